@@ -106,7 +106,8 @@ type keyedOrder struct {
 
 // sort returns where the ids of each partition are in rows: those of partition n are order[ends[n-1]:ends[n]].
 func (o *keyedOrder) sort(hash *keyedHash, rows []KeyedRow) (order []uint32, ends *[keyedPartitions]uint32) {
-	o.partitions, o.ends = o.partitions[:0], [keyedPartitions]uint32{}
+	o.partitions = o.partitions[:0]
+	o.ends = [keyedPartitions]uint32{}
 	for i := range rows {
 		partition := hash.partition(&rows[i].KeyedID)
 		o.partitions = append(o.partitions, partition)
@@ -114,7 +115,8 @@ func (o *keyedOrder) sort(hash *keyedHash, rows []KeyedRow) (order []uint32, end
 	}
 	sum := uint32(0)
 	for i, n := range o.ends {
-		o.ends[i], sum = sum, sum+n // where the partition begins, and after the next loop where it ends
+		o.ends[i] = sum // This is the start of the partition. The next loop advances it to the end.
+		sum += n
 	}
 	if cap(o.order) < len(rows) {
 		o.order = make([]uint32, len(rows))
@@ -185,12 +187,14 @@ func (r *keyedReader) next(k *KeyedRow) bool {
 			return false
 		}
 		versionIs(&r.Reader, keyedVersion)
-		if r.left = int(r.U16()); r.left == 0 {
+		r.left = int(r.U16())
+		if r.left == 0 {
 			r.Fail(errValue)
 		}
 	}
 	r.left--
-	k.Mailbox, k.Seq = r.Uvarint(), r.Uvarint()
+	k.Mailbox = r.Uvarint()
+	k.Seq = r.Uvarint()
 	if another := r.U8(); another == 1 {
 		sender := r.Array16()
 		if !first && sender == k.Sender {
@@ -200,7 +204,8 @@ func (r *keyedReader) next(k *KeyedRow) bool {
 	} else if another != 0 || first {
 		r.Fail(errValue)
 	}
-	k.ID, k.Tag = r.Array16(), r.Array16()
+	k.ID = r.Array16()
+	k.Tag = r.Array16()
 	return r.Err() == nil
 }
 

@@ -28,7 +28,8 @@ func (s *Stores) Reader(group uint16) Reader {
 
 // Snapshot returns a point-in-time reader of a group's rows. Close it promptly, because it holds back compactions.
 func (s *Stores) Snapshot(group uint16) (Reader, io.Closer) {
-	state, keys := s.dbs[State].NewSnapshot(), s.dbs[Keys].NewSnapshot()
+	state := s.dbs[State].NewSnapshot()
+	keys := s.dbs[Keys].NewSnapshot()
 	if s.Absent(group) {
 		gone := &present{s.dbs[State], new(atomic.Bool)}
 		gone.absent.Store(true)

@@ -27,7 +27,8 @@ func (r Reader) Dead(number, after uint64, limit int) (out []Dead, err error) {
 	}
 	if s.Parked.Dead > 0 {
 		err = r.ParkedIn(number, ParkedKey{ParkedDead, 0, after}, func(a *Parked) error {
-			if out = append(out, deadOf(a.message(), &a.Page.Spans[0])); len(out) == limit {
+			out = append(out, deadOf(a.message(), &a.Page.Spans[0]))
+			if len(out) == limit {
 				return ErrStop
 			}
 			return nil
@@ -89,7 +90,8 @@ func (r Reader) CountDead(beforeMinute uint32) (n DeadCounts, err error) {
 			return err
 		}
 		n.All += s.Dead
-		number, before := binary.BigEndian.Uint64(k[3:]), n.Soon
+		number := binary.BigEndian.Uint64(k[3:])
+		before := n.Soon
 		upTo := ParkedKey{Order: ParkedByExpiry, By: uint64(beforeMinute)}
 		err := r.ParkedKeys(number, ParkedKey{Order: ParkedByExpiry}, upTo, func(k ParkedKey) error {
 			a, err := r.Parked(number, k.Seq)
@@ -120,7 +122,8 @@ func (r Reader) Scheduled(number uint64, after Scheduled, limit int) (out []Sche
 		if span.Attempts > 0 || a.Wait.HandedBack {
 			return nil // a receiver has put it off
 		}
-		if out = append(out, Scheduled{a.message(), span.Due}); len(out) == limit {
+		out = append(out, Scheduled{a.message(), span.Due})
+		if len(out) == limit {
 			return ErrStop
 		}
 		return nil

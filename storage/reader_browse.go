@@ -58,7 +58,8 @@ func peeked(m Message, p *Page, s *Span) Peeked {
 
 func (a *Parked) peeked() Peeked {
 	out := peeked(a.message(), &a.Page, &a.Page.Spans[0])
-	out.Link, out.Parked = a.Link, a
+	out.Link = a.Link
+	out.Parked = a
 	return out
 }
 
@@ -94,7 +95,9 @@ func (r Reader) Browse(number uint64, q Query) (out []Peeked, next uint64, err e
 	}
 	b := browsing{Query: q, reader: r, number: number, state: &s, end: s.Next}
 	for _, search := range [...]func() error{b.searchRetained, b.searchParked, b.searchQueue} {
-		if b.found, b.skipped = 0, 0; b.From < b.end {
+		b.found = 0
+		b.skipped = 0
+		if b.From < b.end {
 			if err := search(); err != nil {
 				return nil, 0, err
 			}
@@ -106,7 +109,8 @@ func (r Reader) Browse(number uint64, q Query) (out []Peeked, next uint64, err e
 	}
 	n := sort.Search(len(b.out), func(i int) bool { return b.out[i].Seq >= b.end })
 	if n > q.Limit {
-		n, b.end = q.Limit, b.out[q.Limit].Seq
+		n = q.Limit
+		b.end = b.out[q.Limit].Seq
 	}
 	return b.out[:n], b.end, nil
 }
@@ -132,7 +136,10 @@ func (b *browsing) reachesSeq(seq uint64) bool {
 	return seq < b.end
 }
 
-func (b *browsing) addResult(m Peeked) { b.out, b.found = append(b.out, m), b.found+1 }
+func (b *browsing) addResult(m Peeked) {
+	b.out = append(b.out, m)
+	b.found++
+}
 
 func (b *browsing) searchRetained() error {
 	c := &b.state.Features.Retained
@@ -211,7 +218,8 @@ func (b *browsing) searchPage(seq, end uint64) error {
 		default:
 			span.Last = states.Spans[i].First - 1
 		}
-		span.First, span.Last = at, min(span.Last, last)
+		span.First = at
+		span.Last = min(span.Last, last)
 		seq = page*PageSeqs + uint64(span.Last) + 1
 		if span.State == SpanDone || !b.States.Has(span.State) {
 			b.skipped += int(span.Last-span.First) + 1
@@ -279,7 +287,8 @@ func (r Reader) SeqAt(number uint64, millis int64) (uint64, error) {
 		case len(first) == 0:
 			high = middle
 		case first[0].StoredMillis >= millis:
-			high, found = middle, first[0].Seq
+			high = middle
+			found = first[0].Seq
 		default:
 			low = first[0].Seq + 1
 		}

@@ -74,7 +74,8 @@ func (r Reader) eachParkedDeadline(number uint64, s *MailboxState, upTo int64, f
 			func(k ParkedKey) error {
 				d := Deadline{Mailbox: number, First: k.Seq, Count: 1, AtMillis: int64(k.By)}
 				d.Leased = in.order == ParkedLeased
-				if failed = fn(d); failed != nil || d.AtMillis > upTo {
+				failed = fn(d)
+				if failed != nil || d.AtMillis > upTo {
 					return ErrStop
 				}
 				return nil
@@ -91,7 +92,8 @@ func deadlinesOf(number, page uint64, p *Page, fn func(Deadline) error) error {
 		h := Deadline{Mailbox: number, First: page*PageSeqs + uint64(s.First), Count: uint32(s.Last-s.First) + 1}
 		switch s.State {
 		case SpanLeased:
-			h.AtMillis, h.Leased = p.Leases[s.Ref].DeadlineMillis, true
+			h.AtMillis = p.Leases[s.Ref].DeadlineMillis
+			h.Leased = true
 		case SpanDelayed:
 			h.AtMillis = s.Due
 		default:

@@ -161,7 +161,8 @@ func (r Reader) OldestMillis(number uint64) (int64, error) {
 	retains, skipped := s.Features.Retained.Messages > 0, 0
 	if s.Parked.Any() && (!retains || s.Parked != ParkedCounts{Pieces: s.Parked.Pieces}) {
 		err = r.ParkedFrom(number, 1, s.Next, func(a *Parked) error {
-			if skipped++; retains && a.Address.NotAfterMinutes == Endless && skipped < browseSkips {
+			skipped++
+			if retains && a.Address.NotAfterMinutes == Endless && skipped < browseSkips {
 				return nil
 			}
 			oldest = a.Address.StoredMillis

@@ -63,7 +63,8 @@ func (r Reader) eachLive(l *liveSearch) (err error) {
 // emptyState reports whether the row of a mailbox state says that no message is left. It does not read the rest.
 func emptyState(row []byte) bool {
 	r := codec.NewReader(row)
-	version, parked := r.U8(), uint64(0)
+	version := r.U8()
+	parked := uint64(0)
 	if version == taggedVersion {
 		return false
 	}
@@ -183,7 +184,9 @@ func (p *pageCursor) hasLeftQueue(seq uint64) (bool, error) {
 		return true, nil
 	}
 	if page := seq / PageSeqs; !p.read || page != p.page {
-		p.page, p.read, p.spans = page, true, nil
+		p.page = page
+		p.read = true
+		p.spans = nil
 		if page == p.state.Head/PageSeqs {
 			p.spans = p.state.Page.Spans
 		} else {

@@ -27,7 +27,8 @@ func (w *LiveWalk) Next(r Reader) ([]Placed, error) {
 	w.found = w.found[:0]
 	limit := 2 * w.Limit
 	search.found = func(m *Placed) {
-		if w.found = append(w.found, *m); len(w.found) > limit {
+		w.found = append(w.found, *m)
+		if len(w.found) > limit {
 			w.cutToLimit(search)
 			limit = max(limit, 2*len(w.found))
 		}
@@ -37,7 +38,8 @@ func (w *LiveWalk) Next(r Reader) ([]Placed, error) {
 	}
 	w.sortByAddress(w.cutToLimit(search))
 	// The next entries are likely to have as many. Without this guess, most of what a step finds would be cut again.
-	if w.span = 0; len(w.sorted) > w.Limit/2 {
+	w.span = 0
+	if len(w.sorted) > w.Limit/2 {
 		w.span = search.to - w.sorted[0].Index
 	}
 	w.From = search.to

@@ -72,7 +72,8 @@ func (n *Names) Close() error { return n.iter.Close() }
 
 // Owners counts the mailboxes of each owner (see [Hash16]).
 func (r Reader) Owners() (map[[16]byte]int, error) {
-	owners, table := map[[16]byte]int{}, r.key(nil, tableOwner)
+	owners := map[[16]byte]int{}
+	table := r.key(nil, tableOwner)
 	return owners, r.scan(table, after(table), func(k, _ []byte) error {
 		if len(k) < len(table)+16 {
 			return damaged("owner", errValue)

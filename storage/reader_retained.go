@@ -57,7 +57,8 @@ func (p *pageCursor) isRetained(seq uint64) (bool, error) {
 		if err != nil && !errors.Is(err, ErrNotFound) {
 			return false, err
 		}
-		p.block, p.retained = block, 0
+		p.block = block
+		p.retained = 0
 		for i := range b.Messages {
 			p.retained |= 1 << (b.Messages[i].Seq % BlockSeqs)
 		}

@@ -29,7 +29,8 @@ func (r Reader) Occupied(from uint64, limit int, fn func(*Mailbox, *MailboxState
 	)
 	err = r.scan(r.key(nil, tableState).u64(from), after(r.key(nil, tableState)), func(k, state []byte) error {
 		m.Number = binary.BigEndian.Uint64(k[3:])
-		if limit--; limit < 0 {
+		limit--
+		if limit < 0 {
 			rest = m.Number
 			return ErrStop
 		}
@@ -68,7 +69,8 @@ func (r Reader) Surveyed(from uint64, limit int, keysBefore, keysAfter uint32, f
 	)
 	err = r.scan(r.key(nil, tableMailbox).u64(from), after(r.key(nil, tableMailbox)), func(k, row []byte) (err error) {
 		m.Number = binary.BigEndian.Uint64(k[3:])
-		if limit--; limit < 0 {
+		limit--
+		if limit < 0 {
 			rest = m.Number
 			return ErrStop
 		}
@@ -85,7 +87,8 @@ func (r Reader) Surveyed(from uint64, limit int, keysBefore, keysAfter uint32, f
 		if err := m.decode(row); err != nil || empty && m.KeyVersion == 0 {
 			return err
 		}
-		if s = NewMailboxState(); state != nil {
+		s = NewMailboxState()
+		if state != nil {
 			if err := s.decode(state); err != nil {
 				return err
 			}
@@ -143,7 +146,8 @@ func (r Reader) Front(number uint64, s *MailboxState) (f Front, err error) {
 				if in.order == ParkedDelayed && f.DueMillis == 0 {
 					f.DueMillis = span.Due
 				}
-				if left--; f.addParked(a) || left == 0 {
+				left--
+				if f.addParked(a) || left == 0 {
 					return ErrStop
 				}
 				return nil
@@ -177,7 +181,8 @@ func (f *Front) addParked(a *Parked) bool {
 		}
 	}
 	w := waiterOf(a.Seq, wait.SinceMillis, &a.Page, span)
-	if f.Oldest.KeepOlder(w); wait.HandedBack {
+	f.Oldest.KeepOlder(w)
+	if wait.HandedBack {
 		f.HandedBack.KeepOlder(w)
 	}
 	return true
@@ -213,7 +218,8 @@ func (r Reader) firstInQueue(number uint64, s *MailboxState) (Waiter, error) {
 		if w.Seq/PageSeqs == page {
 			break
 		}
-		page, p = page+1, new(Page)
+		page++
+		p = new(Page)
 		if err := r.Page(number, page, p); err != nil && !errors.Is(err, ErrNotFound) {
 			return Waiter{}, err
 		}

@@ -37,7 +37,8 @@ func (a *Address) Parts() (own, shared Address) {
 	shared = Address{Index: a.Index, Term: a.Term, Offset: a.Shared.Offset, Length: a.Shared.Length}
 	copy(shared.Digest[:], a.Digest[8:])
 	own = *a
-	own.Length, own.Shared.Length = a.ownLength(), 0
+	own.Length = a.ownLength()
+	own.Shared.Length = 0
 	clear(own.Digest[8:])
 	return own, shared
 }
@@ -80,7 +81,9 @@ func appendAddresses(dst []byte, addresses []Address) []byte {
 			dst = codec.AppendUvarint(dst, a.Index-last.Index)
 			dst = codec.AppendUvarint(dst, a.Term-last.Term)
 			dst = codec.AppendUvarint(dst, uint64(a.StoredMillis-last.StoredMillis))
-			last.Offset, last.Length, last.Shared = 0, 0, Extent{}
+			last.Offset = 0
+			last.Length = 0
+			last.Shared = Extent{}
 		}
 		if a.Epoch != last.Epoch {
 			dst[flags] |= addressEpoch
@@ -148,7 +151,8 @@ func readAddresses(r *codec.Reader, limit int) []Address {
 		if flags&addressShared != 0 {
 			a.Shared.Offset = uint32(r.Length(int(a.Offset)))
 			a.Shared.Length = uint32(r.Length(int(a.Offset - a.Shared.Offset)))
-			if a.Length += a.Shared.Length; a.Shared.Length == 0 || a.Length <= a.Shared.Length {
+			a.Length += a.Shared.Length
+			if a.Shared.Length == 0 || a.Length <= a.Shared.Length {
 				r.Fail(errValue)
 			}
 		}
@@ -168,7 +172,8 @@ func (row addressRow) append(dst []byte) []byte {
 func (row *addressRow) decode(bytes []byte) error {
 	r := codec.NewReader(bytes)
 	versionIs(&r, addressVersion)
-	if *row = readAddresses(&r, PageSeqs); len(*row) == 0 {
+	*row = readAddresses(&r, PageSeqs)
+	if len(*row) == 0 {
 		r.Fail(errValue)
 	}
 	return damaged("addresses", r.Done())

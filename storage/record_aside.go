@@ -105,7 +105,8 @@ func (a *Parked) Keys() (keys ParkedKeys) {
 	if a.Turn == DeadHolding {
 		keys[2] = ParkedKey{ParkedHolding, 0, a.Seq}
 	} else if a.Wait.SinceMillis != 0 && s.State != SpanBehind {
-		if keys[2] = (ParkedKey{ParkedWaiting, uint64(a.Wait.SinceMillis), a.Seq}); a.Wait.HandedBack {
+		keys[2] = (ParkedKey{ParkedWaiting, uint64(a.Wait.SinceMillis), a.Seq})
+		if a.Wait.HandedBack {
 			keys[2].Order = ParkedHandedBack
 		}
 	}
@@ -134,7 +135,8 @@ func (a *Parked) append(dst []byte) []byte {
 		dst = a.Link.append(dst)
 	}
 	if a.Wait.SinceMillis != 0 {
-		if dst[flags] |= parkedWait; a.Wait.HandedBack {
+		dst[flags] |= parkedWait
+		if a.Wait.HandedBack {
 			dst[flags] |= parkedHandedBack
 		}
 		dst = codec.AppendU64(dst, uint64(a.Wait.SinceMillis))
@@ -191,37 +193,46 @@ func (a *Parked) decode(row []byte) error {
 		r.Fail(errValue)
 	}
 	flags := r.U8() // Every bit has a meaning.
-	a.ID, a.Link = [16]byte{}, Link{}
+	a.ID = [16]byte{}
+	a.Link = Link{}
 	if flags&parkedID != 0 {
-		if a.ID = r.Array16(); a.ID == ([16]byte{}) {
+		a.ID = r.Array16()
+		if a.ID == ([16]byte{}) {
 			r.Fail(errValue)
 		}
 	}
 	if flags&parkedLink != 0 {
 		a.Link.read(&r)
 	}
-	if a.Wait = (Wait{HandedBack: flags&parkedHandedBack != 0}); flags&parkedWait != 0 {
+	a.Wait = (Wait{HandedBack: flags&parkedHandedBack != 0})
+	if flags&parkedWait != 0 {
 		a.Wait.SinceMillis = int64(r.U64())
 	}
 	if flags&(parkedWait|parkedHandedBack) != 0 && a.Wait.SinceMillis <= 0 {
 		r.Fail(errValue)
 	}
-	if a.Rules = (Rules{}); flags&parkedRules != 0 {
+	a.Rules = (Rules{})
+	if flags&parkedRules != 0 {
 		a.Rules.Read(&r)
 	}
-	if a.LastError = nil; flags&parkedError != 0 {
+	a.LastError = nil
+	if flags&parkedError != 0 {
 		a.LastError = ReadLastError(&r)
 	}
-	a.Turn, a.AfterGap = DeadQueued, false
+	a.Turn = DeadQueued
+	a.AfterGap = false
 	if flags&parkedTurn != 0 {
 		turn := r.U8()
-		a.Turn, a.AfterGap = DeadTurn(turn&^turnAfterGap), turn&turnAfterGap != 0
+		a.Turn = DeadTurn(turn &^ turnAfterGap)
+		a.AfterGap = turn&turnAfterGap != 0
 		if turn == 0 || a.Turn > DeadPassed || a.Turn != DeadQueued && !a.Rules.Ordered {
 			r.Fail(errValue)
 		}
 	}
-	if a.SealedMinutes = 0; flags&parkedSealed != 0 {
-		if a.SealedMinutes = r.U32(); a.SealedMinutes == 0 {
+	a.SealedMinutes = 0
+	if flags&parkedSealed != 0 {
+		a.SealedMinutes = r.U32()
+		if a.SealedMinutes == 0 {
 			r.Fail(errValue)
 		}
 	}
@@ -291,7 +302,8 @@ func (r Reader) ParkedByID(number uint64, id [16]byte) (seq uint64, err error) {
 
 // ParkedFrom calls fn, in order, with the parked messages of a mailbox whose sequence numbers are in [first, last].
 func (r Reader) ParkedFrom(number, first, last uint64, fn func(a *Parked) error) error {
-	lower, upper := r.key(nil, tableParked).u64(number).u64(first), r.key(nil, tableParked).u64(number).u64(last)
+	lower := r.key(nil, tableParked).u64(number).u64(first)
+	upper := r.key(nil, tableParked).u64(number).u64(last)
 	return r.scan(lower, after(upper), func(k, row []byte) error {
 		a := Parked{Seq: binary.BigEndian.Uint64(k[11:])}
 		if err := a.decode(row); err != nil {
@@ -303,8 +315,8 @@ func (r Reader) ParkedFrom(number, first, last uint64, fn func(a *Parked) error)
 
 // ParkedKeys calls fn, in order, with the index keys of a mailbox's parked messages in the range [from, before).
 func (r Reader) ParkedKeys(number uint64, from, before ParkedKey, fn func(ParkedKey) error) error {
-	lower, upper := r.key(nil, tableParkedOrder).parked(number, from),
-		r.key(nil, tableParkedOrder).parked(number, before)
+	lower := r.key(nil, tableParkedOrder).parked(number, from)
+	upper := r.key(nil, tableParkedOrder).parked(number, before)
 	return r.scan(lower, upper, func(k, _ []byte) error {
 		return fn(ParkedKey{ParkedOrder(k[11]), binary.BigEndian.Uint64(k[12:]), binary.BigEndian.Uint64(k[20:])})
 	})
@@ -315,7 +327,8 @@ func (r Reader) ParkedIn(number uint64, after ParkedKey, fn func(a *Parked) erro
 	read := func(seq uint64) (Parked, error) { return r.Parked(number, seq) }
 	if after.Order == ParkedDead {
 		// This index has the order of the rows, so one iterator reads them all. A lookup searches every level again.
-		lower, upper := r.key(nil, tableParked).u64(number), r.key(nil, tableParked).u64(number).u64(math.MaxUint64)
+		lower := r.key(nil, tableParked).u64(number)
+		upper := r.key(nil, tableParked).u64(number).u64(math.MaxUint64)
 		var rows *pebble.Iterator
 		if rows, err = r.state.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper}); err != nil {
 			return err
@@ -339,7 +352,8 @@ func (r Reader) ParkedIn(number uint64, after ParkedKey, fn func(a *Parked) erro
 // seekParked is like [Reader.Parked], but reads through an iterator.
 func (r Reader) seekParked(rows *pebble.Iterator, number, seq uint64) (Parked, error) {
 	var k [maxKey]byte
-	a, want := Parked{Seq: seq}, r.key(k[:], tableParked).u64(number).u64(seq)
+	a := Parked{Seq: seq}
+	want := r.key(k[:], tableParked).u64(number).u64(seq)
 	if !rows.SeekGE(want) || !bytes.Equal(rows.Key(), want) {
 		return a, cmp.Or(rows.Error(), ErrNotFound)
 	}

@@ -102,7 +102,8 @@ func (b *Backups) Append(dst []byte) []byte {
 	dst = append(appendInts(dst, b.Run.RateBytes), b.Run.Failures)
 	dst = b.Newest.Append(codec.AppendBytes(dst, []byte(b.Failure)))
 	dst = codec.AppendUvarint(codec.AppendUvarint(dst, b.Verified), b.LedgerShipped)
-	if dst = appendInts(dst, b.VerifiedMillis, b.OldestSecretsMillis); version == rowVersion {
+	dst = appendInts(dst, b.VerifiedMillis, b.OldestSecretsMillis)
+	if version == rowVersion {
 		return dst
 	}
 	d := &b.Damage
@@ -121,11 +122,14 @@ func (b *Backups) Decode(row []byte) error {
 	b.Run = BackupRun{Point: r.Array16(), Node: string(r.Bytes8()), RateBytes: int64(r.Uvarint()), Failures: r.U8()}
 	b.Failure = string(r.Bytes(len(row)))
 	b.Newest.Read(&r)
-	b.Verified, b.LedgerShipped = r.Uvarint(), r.Uvarint()
+	b.Verified = r.Uvarint()
+	b.LedgerShipped = r.Uvarint()
 	readInts(&r, &b.VerifiedMillis, &b.OldestSecretsMillis)
 	if version == extendedBackups {
 		b.Damage = BackupDamage{int64(r.Uvarint()), r.Uvarint(), r.Uvarint(), r.Uvarint(), readTexts(&r)}
-		b.KitMillis, b.KitDigest, b.ToDo = int64(r.Uvarint()), r.Array32(), readTexts(&r)
+		b.KitMillis = int64(r.Uvarint())
+		b.KitDigest = r.Array32()
+		b.ToDo = readTexts(&r)
 		if !b.Extended() {
 			r.Fail(errValue)
 		}

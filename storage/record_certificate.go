@@ -41,10 +41,12 @@ func (c *Certificate) decode(row []byte) error {
 	r := codec.NewReader(row)
 	c.State = CertificateRenewal
 	if versionIn(&r, rowVersion, certificateWithState) == certificateWithState {
-		if c.State = CertificateState(r.U8()); c.State != CertificateSeen && c.State != CertificateRetired {
+		c.State = CertificateState(r.U8())
+		if c.State != CertificateSeen && c.State != CertificateRetired {
 			r.Fail(errValue)
 		}
 	}
-	c.UntilMillis, c.DER = int64(r.Uvarint()), bytes.Clone(r.Rest())
+	c.UntilMillis = int64(r.Uvarint())
+	c.DER = bytes.Clone(r.Rest())
 	return damaged("certificate", r.Done())
 }

@@ -108,7 +108,9 @@ func (s *MailboxState) readTagged(r *codec.Reader) {
 	}
 	s.eachTagged(func(tag uint8, _ uint64) (count uint64) {
 		if tag == next {
-			if count, next = r.Uvarint(), r.U8(); count == 0 {
+			count = r.Uvarint()
+			next = r.U8()
+			if count == 0 {
 				r.Fail(errValue)
 			}
 		}

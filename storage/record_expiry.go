@@ -18,6 +18,7 @@ func (e *Expiry) append(dst []byte) []byte {
 func (e *Expiry) decode(row []byte) error {
 	r := codec.NewReader(row)
 	version(&r)
-	e.First, e.Last = r.Uvarint(), r.Uvarint()
+	e.First = r.Uvarint()
+	e.Last = r.Uvarint()
 	return damaged("expiry", r.Done())
 }

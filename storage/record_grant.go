@@ -31,7 +31,8 @@ func (l *GrantLimits) Append(dst []byte) []byte {
 // Read reads what Append wrote.
 func (l *GrantLimits) Read(r *codec.Reader) {
 	for _, rate := range []*Rate{&l.Messages, &l.Bytes} {
-		if *rate = (Rate{r.U64(), r.U32()}); (rate.Count == 0) != (rate.PerSeconds == 0) {
+		*rate = (Rate{r.U64(), r.U32()})
+		if (rate.Count == 0) != (rate.PerSeconds == 0) {
 			r.Fail(errValue)
 		}
 	}
@@ -61,7 +62,8 @@ func (g *Grant) decode(row []byte) error {
 	*g = Grant{ID: g.ID, Subject: string(r.Bytes8()), Actions: r.U32(), Resource: string(r.Bytes8()),
 		Grantor: string(r.Bytes8()), CreatedMillis: int64(r.Uvarint())}
 	if v == limitedVersion {
-		if g.Limits.Read(&r); g.Limits == (GrantLimits{}) {
+		g.Limits.Read(&r)
+		if g.Limits == (GrantLimits{}) {
 			r.Fail(errValue)
 		}
 	}

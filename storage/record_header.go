@@ -33,7 +33,9 @@ func (u *HeaderUse) append(dst []byte) []byte {
 func (u *HeaderUse) decode(row []byte) error {
 	r := codec.NewReader(row)
 	version(&r)
-	u.First, u.Last, u.Since = r.Uvarint(), r.Uvarint(), r.U32()
+	u.First = r.Uvarint()
+	u.Last = r.Uvarint()
+	u.Since = r.U32()
 	return damaged("use of a session header", r.Done())
 }
 
@@ -67,7 +69,8 @@ func (r Reader) Header(number uint64, id [16]byte) (Session, error) {
 
 // HeaderChecks calls fn, in order, with the checks that are scheduled for the minutes in [from, before).
 func (r Reader) HeaderChecks(from, before uint32, fn func(HeaderCheck, HeaderUse) error) error {
-	lower, upper := r.key(nil, tableHeaderCheck).u32(from), r.key(nil, tableHeaderCheck).u32(before)
+	lower := r.key(nil, tableHeaderCheck).u32(from)
+	upper := r.key(nil, tableHeaderCheck).u32(before)
 	return r.scan(lower, upper, func(k, row []byte) error {
 		at := HeaderCheck{Minute: binary.BigEndian.Uint32(k[3:]), Mailbox: binary.BigEndian.Uint64(k[7:])}
 		copy(at.ID[:], k[15:])

@@ -14,7 +14,8 @@ func (k *Keyed) append(dst []byte) []byte {
 func (k *Keyed) decode(row []byte) error {
 	r := codec.NewReader(row)
 	version(&r)
-	k.Seq, k.Tag = r.Uvarint(), r.Array16()
+	k.Seq = r.Uvarint()
+	k.Tag = r.Array16()
 	return damaged("retained keyed id", r.Done())
 }
 

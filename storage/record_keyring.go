@@ -19,6 +19,7 @@ func (k *Keyring) append(dst []byte) []byte {
 func (k *Keyring) decode(row []byte) error {
 	r := codec.NewReader(row)
 	version(&r)
-	k.Version, k.Sealed = r.Uvarint(), bytes.Clone(r.Rest())
+	k.Version = r.Uvarint()
+	k.Sealed = bytes.Clone(r.Rest())
 	return damaged("keyring", r.Done())
 }

@@ -112,20 +112,26 @@ func (l *Layout) Decode(row []byte) error {
 	r := codec.NewReader(row)
 	version(&r)
 	*l = Layout{Version: r.Uvarint(), Copies: r.U8()}
-	if l.RepairAfter, l.MoveRate = time.Duration(r.Uvarint()), int64(r.Uvarint()); l.RepairAfter < 0 || l.MoveRate < 0 {
+	l.RepairAfter = time.Duration(r.Uvarint())
+	l.MoveRate = int64(r.Uvarint())
+	if l.RepairAfter < 0 || l.MoveRate < 0 {
 		r.Fail(errLayoutSetting)
 	}
 	before := ""
 	for range r.Count(MaxLayoutNodes, 39) {
 		n := LayoutNode{Name: string(r.Bytes8()), Peer: string(r.Bytes8()), Client: string(r.Bytes8())}
-		n.Zone, n.State = string(r.Bytes8()), NodeState(r.U8())
+		n.Zone = string(r.Bytes8())
+		n.State = NodeState(r.U8())
 		flags := r.U8()
-		n.Destroyed, n.Lost = flags&layoutDestroyed != 0, flags&layoutLost != 0
-		n.Floor, n.FormerKey = r.Uvarint(), r.Array32()
+		n.Destroyed = flags&layoutDestroyed != 0
+		n.Lost = flags&layoutLost != 0
+		n.Floor = r.Uvarint()
+		n.FormerKey = r.Array32()
 		if n.Name <= before || n.State < NodeAdded || n.State > NodeRemoved || flags > layoutDestroyed|layoutLost {
 			r.Fail(errLayoutNode)
 		}
-		l.Nodes, before = append(l.Nodes, n), n.Name
+		l.Nodes = append(l.Nodes, n)
+		before = n.Name
 	}
 	for range r.Count(maxLayoutGroups, 3) {
 		p := Placement{l.readNames(&r), l.readNames(&r), l.readNames(&r)}

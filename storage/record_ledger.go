@@ -41,7 +41,9 @@ func (l *Ledger) decode(row []byte) error {
 	v := versionIn(&r, rowVersion, groupsVersion)
 	*l = Ledger{Entries: r.Uvarint(), Key: r.Array32()}
 	if v == groupsVersion {
-		if l.FirstGroups, l.Groups = r.U16(), r.U16(); l.FirstGroups == 0 || l.Groups <= l.FirstGroups {
+		l.FirstGroups = r.U16()
+		l.Groups = r.U16()
+		if l.FirstGroups == 0 || l.Groups <= l.FirstGroups {
 			r.Fail(errValue)
 		}
 	}
@@ -104,7 +106,8 @@ func (l *Ledger) GroupsOf(e *LedgerEntry, groups int) int {
 // erasure in group 2 of 4 concerns the groups 4 to 6 of 12, and one in group 5 of 12 concerns group 2 of 4. The
 // arguments are those of [Ledger.GroupsOf]. If the erasure's own group does not exist, first is greater than last.
 func (l *Ledger) Concerned(e *LedgerEntry, groups int) (first, last uint16) {
-	group, then := int(e.Group), l.GroupsOf(e, groups)
+	group := int(e.Group)
+	then := l.GroupsOf(e, groups)
 	if group < 1 || group > then {
 		return 1, 0
 	}
@@ -117,7 +120,8 @@ func (e *LedgerEntry) Append(dst []byte) []byte {
 	dst = codec.AppendBytes8(appendInts(dst, e.TimeMillis), []byte(e.Principal))
 	switch e.Kind {
 	case LedgerErasure:
-		if dst = append(codec.AppendU16(dst, e.Group), e.Mailbox[:]...); e.Groups == 0 {
+		dst = append(codec.AppendU16(dst, e.Group), e.Mailbox[:]...)
+		if e.Groups == 0 {
 			return dst
 		}
 		return codec.AppendU16(dst, e.Groups)
@@ -144,19 +148,27 @@ func (e *LedgerEntry) Decode(row []byte) error {
 	}
 	switch e.Kind {
 	case LedgerErasure:
-		if e.Group, e.Mailbox = r.U16(), r.Array16(); v == groupsVersion {
+		e.Group = r.U16()
+		e.Mailbox = r.Array16()
+		if v == groupsVersion {
 			e.Groups = r.U16()
 		}
 	case LedgerGrant:
 		copy(e.Grant[:], r.Take(len(e.Grant)))
 	case LedgerBlock:
-		e.Subject, e.BeforeMillis = string(r.Bytes8()), int64(r.Uvarint())
+		e.Subject = string(r.Bytes8())
+		e.BeforeMillis = int64(r.Uvarint())
 	case LedgerAddresses:
-		e.Subject, e.Ranges = string(r.Bytes8()), string(AppendIPRanges(nil, ReadIPRanges(&r)))
+		e.Subject = string(r.Bytes8())
+		e.Ranges = string(AppendIPRanges(nil, ReadIPRanges(&r)))
 	case LedgerPerson:
-		e.Subject, e.Person, e.Version, e.Role = string(r.Bytes8()), r.Array8(), r.Uvarint(), r.U8()
+		e.Subject = string(r.Bytes8())
+		e.Person = r.Array8()
+		e.Version = r.Uvarint()
+		e.Role = r.U8()
 	case LedgerWithdrawal:
-		e.Subject, e.Withdrawal = string(r.Bytes8()), ReadWithdrawal(&r)
+		e.Subject = string(r.Bytes8())
+		e.Withdrawal = ReadWithdrawal(&r)
 	default:
 		r.Fail(errValue)
 	}

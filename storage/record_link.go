@@ -34,7 +34,8 @@ func (l *Link) append(dst []byte) []byte {
 }
 
 func (l *Link) read(r *codec.Reader) {
-	if *l = (Link{r.Uvarint(), r.U32(), r.Uvarint(), r.Array16()}); l.First == 0 || l.Pieces == 0 {
+	*l = (Link{r.Uvarint(), r.U32(), r.Uvarint(), r.Array16()})
+	if l.First == 0 || l.Pieces == 0 {
 		r.Fail(errValue)
 	}
 }

@@ -94,7 +94,9 @@ func (m *Mailbox) decode(row []byte) error {
 	var extension []byte
 	if len(row) > 0 && row[0] == expiryVersion {
 		r.U8()
-		if keysUntil, extension = r.U32(), append(extension, r.Bytes8()...); keysUntil == 0 && extension == nil {
+		keysUntil = r.U32()
+		extension = append(extension, r.Bytes8()...)
+		if keysUntil == 0 && extension == nil {
 			r.Fail(errValue)
 		}
 		row = row[len(row)-r.Len():]
@@ -102,7 +104,8 @@ func (m *Mailbox) decode(row []byte) error {
 	var consent []byte
 	if len(row) > 0 && row[0] == consentVersion {
 		r.U8()
-		if consent = bytes.Clone(r.Bytes8()); len(consent) == 0 {
+		consent = bytes.Clone(r.Bytes8())
+		if len(consent) == 0 {
 			r.Fail(errValue)
 		}
 		row = row[len(row)-r.Len():]
@@ -111,7 +114,9 @@ func (m *Mailbox) decode(row []byte) error {
 	var lineage []byte
 	if len(row) > 0 && row[0] == identityVersion {
 		r.U8()
-		if since, lineage = int64(r.Uvarint()), append(lineage, r.Bytes(len(row))...); since == 0 && lineage == nil {
+		since = int64(r.Uvarint())
+		lineage = append(lineage, r.Bytes(len(row))...)
+		if since == 0 && lineage == nil {
 			r.Fail(errValue)
 		}
 		row = row[len(row)-r.Len():]
@@ -119,17 +124,24 @@ func (m *Mailbox) decode(row []byte) error {
 	var imported Imported
 	if len(row) > 0 && row[0] == importedVersion {
 		r.U8()
-		if imported = (Imported{r.Array16(), r.Uvarint(), r.Uvarint()}); imported.Source == [16]byte{} {
+		imported = (Imported{r.Array16(), r.Uvarint(), r.Uvarint()})
+		if imported.Source == [16]byte{} {
 			r.Fail(errValue)
 		}
 	}
 	v := versionIn(&r, rowVersion, settingsVersion)
 	*m = Mailbox{Number: m.Number, ID: r.Array16(), Name: string(r.Bytes8()), Owner: string(r.Bytes8())}
-	m.CreatedMillis, m.KeyVersion, m.Imported = int64(r.Uvarint()), r.Uvarint(), imported
-	m.IdentityMillis, m.Lineage, m.ReceiptConsent = since, lineage, consent
-	m.KeysUntil, m.Extension = keysUntil, extension
+	m.CreatedMillis = int64(r.Uvarint())
+	m.KeyVersion = r.Uvarint()
+	m.Imported = imported
+	m.IdentityMillis = since
+	m.Lineage = lineage
+	m.ReceiptConsent = consent
+	m.KeysUntil = keysUntil
+	m.Extension = extension
 	if m.KeyVersion > 0 {
-		m.KeyHash, m.Identity = r.Array32(), r.Array32()
+		m.KeyHash = r.Array32()
+		m.Identity = r.Array32()
 	}
 	if v == settingsVersion {
 		m.readSettings(&r)
@@ -144,7 +156,8 @@ func (m *Mailbox) readSettings(r *codec.Reader) {
 		if s.Number <= last || s.Value == 0 {
 			r.Fail(errValue)
 		}
-		last, m.Settings = s.Number, append(m.Settings, s)
+		last = s.Number
+		m.Settings = append(m.Settings, s)
 	}
 	if len(m.Settings) == 0 {
 		r.Fail(errValue)
@@ -315,7 +328,8 @@ func appendShared(dst []byte, bytes uint64) []byte {
 // would have that version.
 func readShared(r *codec.Reader, all uint64, needed bool) (bytes uint64) {
 	if r.Len() > 0 || needed {
-		if bytes = r.Uvarint(); bytes == 0 || bytes > all {
+		bytes = r.Uvarint()
+		if bytes == 0 || bytes > all {
 			r.Fail(errValue)
 		}
 	}
@@ -368,7 +382,8 @@ func (s *MailboxState) decode(row []byte) error {
 	epochs := s.Epochs[:0:0]
 	*s = MailboxState{}
 	s.readTagged(&r)
-	version, all := versionIn(&r, addressVersion, endedVersion, piecesVersion), s.optionalCounts()
+	version := versionIn(&r, addressVersion, endedVersion, piecesVersion)
+	all := s.optionalCounts()
 	more := version >= endedVersion
 	for _, v := range all[:moreCounts(version)] {
 		*v = r.Uvarint()
@@ -379,8 +394,13 @@ func (s *MailboxState) decode(row []byte) error {
 	s.Base = r.Uvarint()
 	s.Head = s.Base + r.Uvarint()
 	s.Next = s.Head + r.Uvarint()
-	s.Leased, s.Delayed, s.Dead, s.Returned, s.Bytes = r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint()
-	if s.Bucket = uint32(r.Length(1<<32 - 1)); s.Bucket != 0 {
+	s.Leased = r.Uvarint()
+	s.Delayed = r.Uvarint()
+	s.Dead = r.Uvarint()
+	s.Returned = r.Uvarint()
+	s.Bytes = r.Uvarint()
+	s.Bucket = uint32(r.Length(1<<32 - 1))
+	if s.Bucket != 0 {
 		s.BucketFirst = r.Uvarint()
 		s.BucketLast = s.BucketFirst + r.Uvarint()
 	}
@@ -481,8 +501,12 @@ func (g *GroupState) decode(row []byte) error {
 	if more {
 		g.Ended = Ended{r.U64(), r.U64()}
 	}
-	g.NextMailbox, g.DedupWindow, g.SessionDay, g.ExpiryBucket = r.U64(), r.U32(), r.U32(), r.U32()
-	g.ExpiryMailbox, g.Bytes = r.U64(), r.U64()
+	g.NextMailbox = r.U64()
+	g.DedupWindow = r.U32()
+	g.SessionDay = r.U32()
+	g.ExpiryBucket = r.U32()
+	g.ExpiryMailbox = r.U64()
+	g.Bytes = r.U64()
 	if more {
 		g.Shared = readShared(&r, g.Bytes, g.Ended == Ended{})
 	}

@@ -72,12 +72,16 @@ func (k *OrderKey) append(dst []byte) []byte {
 func (k *OrderKey) decode(row []byte) error {
 	r := codec.NewReader(row)
 	version(&r)
-	if k.First, k.Count = r.Uvarint(), r.Uvarint(); k.First == 0 || k.Count == 0 {
+	k.First = r.Uvarint()
+	k.Count = r.Uvarint()
+	if k.First == 0 || k.Count == 0 {
 		r.Fail(errValue)
 	}
-	k.Dead, k.StalledUntil = 0, 0
+	k.Dead = 0
+	k.StalledUntil = 0
 	if r.Len() > 0 {
-		k.Dead, k.StalledUntil = r.Uvarint(), r.Uvarint()
+		k.Dead = r.Uvarint()
+		k.StalledUntil = r.Uvarint()
 		if k.Dead == 0 && k.StalledUntil == 0 {
 			r.Fail(errValue)
 		}
@@ -135,7 +139,8 @@ func (r Reader) HeldKeys(number uint64, limit int) (out []HeldKey, err error) {
 			}
 			return ErrStop
 		})
-		if out = append(out, held); err == nil && len(out) == limit {
+		out = append(out, held)
+		if err == nil && len(out) == limit {
 			return ErrStop
 		}
 		return err

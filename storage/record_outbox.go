@@ -102,7 +102,8 @@ func (q *ReceiptQueue) append(dst []byte) []byte {
 func (q *ReceiptQueue) decode(row []byte) error {
 	r := codec.NewReader(row)
 	version(&r)
-	if *q = (ReceiptQueue{r.Uvarint(), r.Uvarint(), r.U32()}); q.First == 0 || q.Next <= q.First {
+	*q = (ReceiptQueue{r.Uvarint(), r.Uvarint(), r.U32()})
+	if q.First == 0 || q.Next <= q.First {
 		r.Fail(errValue)
 	}
 	return damaged("queue of receipts", r.Done())
@@ -127,12 +128,14 @@ func (r Reader) ReceiptQueue(t *ReceiptTarget) (q ReceiptQueue, err error) {
 
 // ReceiptQueues calls fn with each queue whose target is in a group from first to last.
 func (r Reader) ReceiptQueues(first, last uint16, fn func(ReceiptTarget, ReceiptQueue) error) error {
-	lower, upper := r.key(nil, tableReceiptQueue).u16(first), after(r.key(nil, tableReceiptQueue).u16(last))
+	lower := r.key(nil, tableReceiptQueue).u16(first)
+	upper := after(r.key(nil, tableReceiptQueue).u16(last))
 	return r.scan(lower, upper, func(k, row []byte) error {
 		var t ReceiptTarget
 		var q ReceiptQueue
 		rest := codec.NewReader(k[3:])
-		if t.Read(&rest); rest.Done() != nil {
+		t.Read(&rest)
+		if rest.Done() != nil {
 			return damaged("queue of receipts", errValue)
 		}
 		if err := q.decode(row); err != nil {

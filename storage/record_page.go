@@ -85,7 +85,8 @@ type Span struct {
 
 // Alike reports whether two spans are equal except for First and Last.
 func (s Span) Alike(t Span) bool {
-	s.First, s.Last = t.First, t.Last
+	s.First = t.First
+	s.Last = t.Last
 	return s == t
 }
 
@@ -262,11 +263,13 @@ func (p *Page) read(r *codec.Reader) {
 
 func readPageLease(r *codec.Reader, parties []party) (l PageLease, who int) {
 	copy(l.ID[:], r.Take(8))
-	if who = r.Length(PageSeqs); who >= len(parties) {
+	who = r.Length(PageSeqs)
+	if who >= len(parties) {
 		r.Fail(errValue)
 		return l, 0
 	}
-	l.Principal, l.Receiver = parties[who].principal, parties[who].receiver
+	l.Principal = parties[who].principal
+	l.Receiver = parties[who].receiver
 	l.DeadlineMillis = int64(r.Uvarint())
 	flags := r.U8()
 	if flags&leaseAttempt != 0 {
@@ -292,7 +295,8 @@ func readSpan(r *codec.Reader, next int) (s Span) {
 	if last >= PageSeqs {
 		r.Fail(errValue)
 	}
-	s.First, s.Last = uint8(first), uint8(last)
+	s.First = uint8(first)
+	s.Last = uint8(last)
 	switch s.State {
 	case SpanDone:
 		if head != byte(SpanDone) {
@@ -363,7 +367,9 @@ func renumber[T any](items []T, spans []Span, state SpanState) (_ []T, changed b
 	}
 	var to [2 * PageSeqs]uint16 // new index + 1; a page in memory may have a few more leases than numbers
 	next := uint16(0)
-	inOrder, ascending, last := true, true, uint16(0)
+	inOrder := true
+	ascending := true
+	last := uint16(0)
 	for i := range spans {
 		s := &spans[i]
 		if s.State != state || s.Ref == NoRef {
@@ -371,7 +377,8 @@ func renumber[T any](items []T, spans []Span, state SpanState) (_ []T, changed b
 		}
 		if to[s.Ref] == 0 {
 			inOrder = inOrder && s.Ref == next
-			ascending, last = ascending && s.Ref >= last, s.Ref
+			ascending = ascending && s.Ref >= last
+			last = s.Ref
 			next++
 			to[s.Ref] = next
 		}

@@ -21,7 +21,8 @@ func (t *ReceiptTarget) Append(dst []byte) []byte {
 
 // Read reads what [ReceiptTarget.Append] appended.
 func (t *ReceiptTarget) Read(r *codec.Reader) {
-	if *t = (ReceiptTarget{r.U16(), r.U64(), r.Array16()}); t.Group == 0 {
+	*t = (ReceiptTarget{r.U16(), r.U64(), r.Array16()})
+	if t.Group == 0 {
 		r.Fail(errValue)
 	}
 }
@@ -46,7 +47,8 @@ func (q *ReceiptRequest) appendFields(dst []byte) []byte {
 
 func (q *ReceiptRequest) read(r *codec.Reader) {
 	q.Target.Read(r)
-	q.Message, q.ToldDead = r.Array16(), r.Length(1) == 1
+	q.Message = r.Array16()
+	q.ToldDead = r.Length(1) == 1
 }
 
 func (q *ReceiptRequest) append(dst []byte) []byte { return q.appendFields(append(dst, rowVersion)) }
@@ -72,7 +74,8 @@ func (b *Batch) DeleteReceiptRequest(number, seq uint64) {
 
 // ReceiptRequests calls fn, in order, with the requests of a mailbox's messages from the sequence number from on.
 func (r Reader) ReceiptRequests(number, from uint64, fn func(seq uint64, q *ReceiptRequest) error) error {
-	lower, upper := r.key(nil, tableReceiptRequest).u64(number).u64(from), r.key(nil, tableReceiptRequest).u64(number)
+	lower := r.key(nil, tableReceiptRequest).u64(number).u64(from)
+	upper := r.key(nil, tableReceiptRequest).u64(number)
 	return r.scan(lower, after(upper), func(k, row []byte) error {
 		var q ReceiptRequest
 		if err := q.decode(row); err != nil {

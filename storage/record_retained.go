@@ -108,7 +108,8 @@ func (b *RetainedBlock) Keys() (keys [2]ParkedKey) {
 	acked, expiry := uint32(math.MaxUint32), uint32(math.MaxUint32)
 	for i := range b.Messages {
 		m := &b.Messages[i]
-		acked, expiry = min(acked, m.AckedMinutes), min(expiry, m.Address.NotAfterMinutes)
+		acked = min(acked, m.AckedMinutes)
+		expiry = min(expiry, m.Address.NotAfterMinutes)
 	}
 	return [...]ParkedKey{{RetainedByAck, uint64(acked), b.Number}, {RetainedByExpiry, uint64(expiry), b.Number}}
 }
@@ -118,7 +119,8 @@ func (b *RetainedBlock) append(dst []byte) []byte {
 	var addresses [BlockSeqs]Address
 	for i := range b.Messages {
 		m := &b.Messages[i]
-		addresses[i], present = m.Address, present|1<<(m.Seq%BlockSeqs)
+		addresses[i] = m.Address
+		present = present | 1<<(m.Seq%BlockSeqs)
 		if m.Link != nil {
 			large |= 1 << (m.Seq % BlockSeqs)
 		}
@@ -128,7 +130,8 @@ func (b *RetainedBlock) append(dst []byte) []byte {
 	acked := uint32(0)
 	for i := range b.Messages {
 		m := &b.Messages[i]
-		dst, acked = codec.AppendUvarint(dst, uint64(m.AckedMinutes-acked)), m.AckedMinutes
+		dst = codec.AppendUvarint(dst, uint64(m.AckedMinutes-acked))
+		acked = m.AckedMinutes
 		if m.Link != nil {
 			dst = m.Link.append(dst)
 		}
@@ -139,7 +142,9 @@ func (b *RetainedBlock) append(dst []byte) []byte {
 func (b *RetainedBlock) decode(row []byte) error {
 	r := codec.NewReader(row)
 	version(&r)
-	present, large, addresses := r.U64(), r.Uvarint(), readAddresses(&r, BlockSeqs)
+	present := r.U64()
+	large := r.Uvarint()
+	addresses := readAddresses(&r, BlockSeqs)
 	if present == 0 || large&^present != 0 || len(addresses) != bits.OnesCount64(present) {
 		r.Fail(errValue)
 		addresses = nil
@@ -189,7 +194,8 @@ func (r Reader) RetainedBlock(number, block uint64) (RetainedBlock, error) {
 
 // RetainedFrom calls fn, in order, with the rows of a mailbox's retained messages, starting at the given block.
 func (r Reader) RetainedFrom(number, block uint64, fn func(RetainedBlock) error) error {
-	lower, upper := r.key(nil, tableRetained).u64(number).u64(block), r.key(nil, tableRetained).u64(number+1)
+	lower := r.key(nil, tableRetained).u64(number).u64(block)
+	upper := r.key(nil, tableRetained).u64(number + 1)
 	return r.scan(lower, upper, func(k, row []byte) error {
 		b := RetainedBlock{Number: binary.BigEndian.Uint64(k[11:])}
 		if err := b.decode(row); err != nil {

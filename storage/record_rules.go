@@ -74,11 +74,13 @@ func (u *Rules) Read(r *codec.Reader) {
 	if flags == 0 || flags&^rulesKnown != 0 {
 		r.Fail(errValue)
 	}
-	if u.Ordered = flags&rulesKey != 0; u.Ordered {
+	u.Ordered = flags&rulesKey != 0
+	if u.Ordered {
 		u.Key = r.Array8()
 	}
 	if flags&rulesPriority != 0 {
-		if u.Priority = Priority(r.U8()); u.Priority == PriorityNormal || u.Priority > PriorityUrgent || u.Ordered {
+		u.Priority = Priority(r.U8())
+		if u.Priority == PriorityNormal || u.Priority > PriorityUrgent || u.Ordered {
 			r.Fail(errValue)
 		}
 	}

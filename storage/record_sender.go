@@ -74,7 +74,9 @@ func (s *Session) append(dst []byte) []byte {
 func (s *Session) decode(row []byte) error {
 	r := codec.NewReader(row)
 	version(&r)
-	s.Sender, s.NotAfterMinutes, s.Header = r.Array16(), r.U32(), r.Rest()
+	s.Sender = r.Array16()
+	s.NotAfterMinutes = r.U32()
+	s.Header = r.Rest()
 	return damaged("session", r.Done())
 }
 

@@ -29,13 +29,15 @@ func ReadWithdrawal(r *codec.Reader) Withdrawal {
 // PutWithdrawal writes the withdrawal of one of a subject's titles.
 func (b *Batch) PutWithdrawal(subject string, w *Withdrawal) {
 	b.v = w.Append(append(b.v[:0], rowVersion))
-	hash, id := Hash16(subject), Hash16(string(b.v))
+	hash := Hash16(subject)
+	id := Hash16(string(b.v))
 	b.set(b.key(tableWithdrawal).bytes(hash[:]).bytes(w.Title[:]).bytes(id[:]))
 }
 
 // Withdrawals returns the withdrawals of a title, or those of all titles of the subject if resource is empty.
 func (r Reader) Withdrawals(subject, resource string) (all []Withdrawal, err error) {
-	hash, title := Hash16(subject), TitleHash(subject, resource)
+	hash := Hash16(subject)
+	title := TitleHash(subject, resource)
 	from := r.key(nil, tableWithdrawal).bytes(hash[:])
 	if resource != "" {
 		from = from.bytes(title[:])

@@ -198,7 +198,8 @@ func readMissing(state pebble.Reader, group uint16) (m Missing, err error) {
 	err = get(state, missingKey(group), func(row []byte) error {
 		r := codec.NewReader(row)
 		version(&r)
-		m.From, m.To = r.U64(), r.U64()
+		m.From = r.U64()
+		m.To = r.U64()
 		return damaged("missing bodies", r.Done())
 	})
 	if errors.Is(err, ErrNotFound) {

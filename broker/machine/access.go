@@ -90,7 +90,8 @@ func (l *accessLog) recordNoted(mb *storage.Mailbox, principal, kind string) {
 			if act.Count > 0 {
 				detail = append(detail, ',')
 			}
-			if detail = strconv.AppendUint(detail, rest[0].first, 10); rest[0].count() > 1 {
+			detail = strconv.AppendUint(detail, rest[0].first, 10)
+			if rest[0].count() > 1 {
 				detail = strconv.AppendUint(append(detail, '-'), rest[0].last, 10)
 			}
 			act.Count += rest[0].count()

@@ -24,7 +24,9 @@ func (c *Ack) Append(dst []byte) []byte {
 }
 
 func (c *Ack) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox, c.Lease = n.read(r), r.Array16(), r.Array8()
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.Lease = r.Array8()
 	c.Ranges = readRanges(r, c.Ranges)
 }
 

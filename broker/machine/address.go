@@ -51,7 +51,8 @@ func (c *AddressPut) acts() (all []audit.Act) {
 }
 
 func (c *Control) putAddressRule(cmd *AddressPut, o *Outcome) {
-	former, acts := c.addresses.Ranges(cmd.Subject), cmd.acts()
+	former := c.addresses.Ranges(cmd.Subject)
+	acts := cmd.acts()
 	switch {
 	case !slices.Equal(former, cmd.Former):
 		o.Code = CodeNotFound
@@ -70,7 +71,8 @@ func (c *Control) putAddressRule(cmd *AddressPut, o *Outcome) {
 		}
 	}
 	rule := storage.AddressRule{Subject: cmd.Subject, Ranges: cmd.Ranges, Changer: cmd.Principal, ChangedMillis: c.now}
-	c.addresses, c.changed = c.addresses.With(rule), true
+	c.addresses = c.addresses.With(rule)
+	c.changed = true
 	c.batch.PutAddressRule(&rule)
 	c.appendToLedger(storage.LedgerEntry{
 		Kind: storage.LedgerAddresses, Principal: cmd.Principal, Subject: cmd.Subject,
@@ -122,7 +124,8 @@ func indexAddressRules(bySubject map[string]*storage.AddressRule) AddressRules {
 func (a AddressRules) With(rule storage.AddressRule) AddressRules {
 	bySubject := map[string]*storage.AddressRule{}
 	maps.Copy(bySubject, a.bySubject)
-	if bySubject[rule.Subject] = &rule; len(rule.Ranges) == 0 {
+	bySubject[rule.Subject] = &rule
+	if len(rule.Ranges) == 0 {
 		delete(bySubject, rule.Subject)
 	}
 	return indexAddressRules(bySubject)

@@ -130,7 +130,8 @@ func (b *base) run(entries []Entry, config *Applied, outcomes bool, rules rules)
 		if b.err != nil {
 			return nil, b.err
 		}
-		last.Index, last.Term = e.Index, e.Term
+		last.Index = e.Index
+		last.Term = e.Term
 		if b.barrier {
 			if err := b.writeAtBarrier(last, rules); err != nil {
 				return nil, err
@@ -138,7 +139,8 @@ func (b *base) run(entries []Entry, config *Applied, outcomes bool, rules rules)
 		}
 	}
 	if config != nil && config.Index > last.Index {
-		last.Index, last.Term = config.Index, config.Term
+		last.Index = config.Index
+		last.Term = config.Term
 	}
 	b.advanceStores(last, config)
 	if b.toWrite.config || !rules.mayDeferWrite() {
@@ -154,7 +156,9 @@ func (b *base) run(entries []Entry, config *Applied, outcomes bool, rules rules)
 // onChecksum.
 func (b *base) writeAtBarrier(last Applied, rules rules) error {
 	sum, pointed := b.wantChecksum, b.point
-	b.barrier, b.wantChecksum, b.point = false, false, nil
+	b.barrier = false
+	b.wantChecksum = false
+	b.point = nil
 	b.advanceStores(last, nil)
 	err := b.writeOut(rules)
 	if err == nil && sum && b.onChecksum != nil {
@@ -169,18 +173,25 @@ func (b *base) writeAtBarrier(last Applied, rules rules) error {
 }
 
 func (b *base) advanceStores(last Applied, config *Applied) {
-	b.toWrite.state = b.advanceStore(&b.inState, last, config) || b.toWrite.state
-	b.toWrite.keys = b.advanceStore(&b.inKeys, last, config) || b.toWrite.keys
+	if b.advanceStore(&b.inState, last, config) {
+		b.toWrite.state = true
+	}
+	if b.advanceStore(&b.inKeys, last, config) {
+		b.toWrite.keys = true
+	}
 }
 
 // advanceStore notes that a store's rows are applied up to the end of a run, and reports whether that changed anything.
 func (b *base) advanceStore(have *Applied, last Applied, config *Applied) (moved bool) {
 	if config != nil && config.ConfigIndex > have.ConfigIndex {
-		have.ConfigIndex, have.Config = config.ConfigIndex, append([]byte(nil), config.Config...)
-		b.toWrite.config, moved = true, true
+		have.ConfigIndex = config.ConfigIndex
+		have.Config = append([]byte(nil), config.Config...)
+		b.toWrite.config = true
+		moved = true
 	}
 	if last.Index > have.Index {
-		have.Index, have.Term = last.Index, last.Term
+		have.Index = last.Index
+		have.Term = last.Term
 		moved = true
 	}
 	return moved
@@ -200,7 +211,9 @@ func (b *base) writeOut(rules rules) error {
 	if b.err != nil {
 		return b.err
 	}
-	b.toWrite.state, b.toWrite.keys, b.toWrite.config = false, false, false
+	b.toWrite.state = false
+	b.toWrite.keys = false
+	b.toWrite.config = false
 	rules.afterWrite()
 	return nil
 }
@@ -227,7 +240,8 @@ func (b *base) applyEntry(e *Entry, rules rules) []Outcome {
 		b.now = header.timeMillis
 		rules.afterTimeAdvanced(before)
 	}
-	b.index, b.term = e.Index, e.Term
+	b.index = e.Index
+	b.term = e.Term
 	var out []Outcome
 	if b.wantOutcomes {
 		out = newOutcomes(count)

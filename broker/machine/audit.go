@@ -55,7 +55,8 @@ func (c *Audit) AppendFields(dst []byte) []byte {
 // ReadFields reads what AppendFields wrote.
 func (c *Audit) ReadFields(r *codec.Reader) {
 	c.Act.Read(r)
-	c.Routine, c.Members = r.Length(1) == 1, r.Uvarint()
+	c.Routine = r.Length(1) == 1
+	c.Members = r.Uvarint()
 }
 
 func (c *Audit) decode(r *codec.Reader, _ *names) { c.ReadFields(r) }
@@ -124,7 +125,8 @@ func (l *auditLog) applyAudit(c *Audit, o *Outcome) {
 		}
 		return
 	case c.Act.Kind == audit.Refused:
-		if account.Refused += c.Act.Count; account.Told == 0 && c.Act.Count > 0 { // somebody may be looking for it now
+		account.Refused += c.Act.Count
+		if account.Told == 0 && c.Act.Count > 0 { // somebody may be looking for it now
 			account.Told = c.Act.Count
 			l.appendEvent(c.Act, l.now)
 		}

@@ -34,7 +34,8 @@ func (c *BackupsPut) Append(dst []byte) []byte {
 }
 
 func (c *BackupsPut) decode(r *codec.Reader, _ *names) {
-	if c.LedgerKey = r.Array32(); c.Row.Decode(r.Rest()) != nil {
+	c.LedgerKey = r.Array32()
+	if c.Row.Decode(r.Rest()) != nil {
 		r.Fail(errRange)
 	}
 }
@@ -86,6 +87,7 @@ func (b *base) recordPoint(c *Point, _ rules) {
 	b.batch.PutPoint(c.ID, before)
 	b.barrier = true
 	if b.isNewToBothStores() {
-		b.wantChecksum, b.point = true, c
+		b.wantChecksum = true
+		b.point = c
 	}
 }

@@ -28,7 +28,9 @@ func (c *Block) Append(dst []byte) []byte {
 }
 
 func (c *Block) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Subject, c.BeforeMillis = n.read(r), string(r.Bytes8()), int64(r.U64())
+	c.Principal = n.read(r)
+	c.Subject = string(r.Bytes8())
+	c.BeforeMillis = int64(r.U64())
 	if c.Subject == "" || c.BeforeMillis <= 0 {
 		r.Fail(errRange)
 	}
@@ -50,7 +52,8 @@ func (c *Unblock) Append(dst []byte) []byte {
 }
 
 func (c *Unblock) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Subject = n.read(r), string(r.Bytes8())
+	c.Principal = n.read(r)
+	c.Subject = string(r.Bytes8())
 }
 
 func (c *Control) blockPrincipal(cmd *Block, o *Outcome) {

@@ -52,7 +52,8 @@ func (c *cache) remove(mb *mailbox) {
 }
 
 func (c *cache) pushNewest(mb *mailbox) {
-	mb.older, mb.newer = c.newest, nil
+	mb.older = c.newest
+	mb.newer = nil
 	if c.newest != nil {
 		c.newest.newer = mb
 	} else {
@@ -72,7 +73,8 @@ func (c *cache) unlink(mb *mailbox) {
 	} else {
 		c.oldest = mb.newer
 	}
-	mb.newer, mb.older = nil, nil
+	mb.newer = nil
+	mb.older = nil
 }
 
 // afterWrite is called for each mailbox that was touched, after its rows were written.
@@ -137,7 +139,8 @@ func (m *Mail) cacheMailbox(mb *mailbox, err error) *mailbox {
 	if m.recordError(err) {
 		return nil
 	}
-	if mb.loadLeases(m.rowsOf(mb.number)); m.err != nil {
+	mb.loadLeases(m.rowsOf(mb.number))
+	if m.err != nil {
 		return nil
 	}
 	m.cache.insert(mb)

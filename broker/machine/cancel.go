@@ -30,12 +30,14 @@ func (c *Cancel) Append(dst []byte) []byte {
 }
 
 func (c *Cancel) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox = n.read(r), r.Array16()
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
 	c.IDs = c.IDs[:0]
 	for range r.Count(MaxRangeMessages, 16) {
 		c.IDs = append(c.IDs, r.Array16())
 	}
-	if c.Ranges = readSomeRanges(r, c.Ranges); len(c.IDs)+len(c.Ranges) == 0 {
+	c.Ranges = readSomeRanges(r, c.Ranges)
+	if len(c.IDs)+len(c.Ranges) == 0 {
 		r.Fail(errRange)
 	}
 }
@@ -66,5 +68,6 @@ func (m *Mail) cancelMessages(c *Cancel, o *Outcome) {
 		}
 		o.addCodes(code, 1)
 	}
-	o.Ready, o.Held = mb.countReady(), mb.counts.leased+mb.counts.delayed
+	o.Ready = mb.countReady()
+	o.Held = mb.counts.leased + mb.counts.delayed
 }

@@ -29,7 +29,9 @@ func (c *CertificatePut) Append(dst []byte) []byte {
 }
 
 func (c *CertificatePut) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Key, c.UntilMillis = n.read(r), r.Array16(), int64(r.U64())
+	c.Principal = n.read(r)
+	c.Key = r.Array16()
+	c.UntilMillis = int64(r.U64())
 	c.Certificate = r.Bytes(MaxCertificateBytes)
 	if c.UntilMillis <= 0 || len(c.Certificate) == 0 {
 		r.Fail(errRange)
@@ -56,7 +58,9 @@ func (c *CertificateSeen) AppendFields(dst []byte) []byte {
 
 // ReadFields reads what AppendFields has written.
 func (c *CertificateSeen) ReadFields(r *codec.Reader) {
-	c.Key, c.UntilMillis, c.Certificate = r.Array16(), int64(r.U64()), r.Bytes(MaxCertificateBytes)
+	c.Key = r.Array16()
+	c.UntilMillis = int64(r.U64())
+	c.Certificate = r.Bytes(MaxCertificateBytes)
 	if c.UntilMillis <= 0 || len(c.Certificate) == 0 {
 		r.Fail(errRange)
 	}

@@ -21,7 +21,8 @@ type eventChain struct {
 }
 
 func (l *eventChain) open(t *transaction, bounds chainBounds) (err error) {
-	l.transaction, l.bounds = t, bounds
+	l.transaction = t
+	l.bounds = bounds
 	l.head, err = t.reader.AuditHead()
 	return err
 }
@@ -36,7 +37,8 @@ func (l *eventChain) writeHead() {
 func (l *eventChain) appendEvent(act audit.Act, timeMillis int64) {
 	l.head.Last++
 	event := (&audit.Event{Number: l.head.Last, TimeMillis: timeMillis, Previous: l.head.Hash, Act: act}).Append(nil)
-	l.head.Hash, l.headDirty = audit.Hash(event), true
+	l.head.Hash = audit.Hash(event)
+	l.headDirty = true
 	l.batch.PutAuditEvent(l.head.Last, event)
 	if l.head.Last > l.bounds.events {
 		l.dropEvents(l.head.Last - l.bounds.events)
@@ -56,7 +58,8 @@ func (l *eventChain) endDay(from int64) {
 	if l.head.Last == 0 || from/dayMillis == l.now/dayMillis {
 		return
 	}
-	l.head.Days, l.headDirty = append(l.head.Days, l.head.Last), true
+	l.head.Days = append(l.head.Days, l.head.Last)
+	l.headDirty = true
 	if len(l.head.Days) > l.bounds.days {
 		l.dropEvents(l.head.Days[0])
 		l.head.Days = l.head.Days[1:]

@@ -28,6 +28,7 @@ func (b *base) OnChecksum(fn func(index uint64, rows storage.Reader, done io.Clo
 
 func (b *base) requestChecksum(*Checksum, rules) {
 	if b.isNewToBothStores() {
-		b.barrier, b.wantChecksum = true, true
+		b.barrier = true
+		b.wantChecksum = true
 	}
 }

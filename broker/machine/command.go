@@ -41,7 +41,8 @@ func appendRanges(dst []byte, ranges []SeqRange) []byte {
 // readRanges reads ranges, and reuses the memory of dst. It fails r unless they name between 1 and MaxRangeMessages
 // numbers.
 func readRanges(r *codec.Reader, dst []SeqRange) []SeqRange {
-	if dst = readSomeRanges(r, dst); len(dst) == 0 {
+	dst = readSomeRanges(r, dst)
+	if len(dst) == 0 {
 		r.Fail(errRange)
 	}
 	return dst
@@ -56,7 +57,8 @@ func readSomeRanges(r *codec.Reader, dst []SeqRange) []SeqRange {
 		if s.First == 0 || s.Count == 0 || s.First+uint64(s.Count) < s.First {
 			r.Fail(errRange)
 		}
-		if total += uint64(s.Count); total > MaxRangeMessages {
+		total += uint64(s.Count)
+		if total > MaxRangeMessages {
 			r.Fail(codec.ErrLimit)
 		}
 		if r.Err() != nil {
@@ -90,7 +92,8 @@ const headBytes = 2
 
 // readHead reads a command's kind and version.
 func readHead(r *codec.Reader) (Kind, Code) {
-	kind, version := Kind(r.U8()), r.U8()
+	kind := Kind(r.U8())
+	version := r.U8()
 	switch {
 	case r.Err() != nil:
 		return 0, CodeMalformed

@@ -53,7 +53,8 @@ func (m *Mail) createMailboxes(c *MailboxCreate, o *Outcome) {
 	unstored := m.areUnstored(len(c.Items), func(i int) MailboxCreateItem { return c.Items[i] })
 	for _, item := range c.Items {
 		code, _ := m.addMailbox(&storage.Mailbox{ID: item.ID, Name: item.Name, Owner: c.Principal}, unstored)
-		if o.addCodes(code, 1); m.err != nil {
+		o.addCodes(code, 1)
+		if m.err != nil {
 			return
 		}
 	}
@@ -63,7 +64,8 @@ func (m *Mail) createMailboxes(c *MailboxCreate, o *Outcome) {
 func (m *Mail) areUnstored(n int, item func(int) MailboxCreateItem) bool {
 	names, ids := make([]string, n), make([][16]byte, n)
 	for i := range n {
-		names[i], ids[i] = item(i).Name, item(i).ID
+		names[i] = item(i).Name
+		ids[i] = item(i).ID
 	}
 	unused, err := m.reader.Unused(names, ids)
 	return !m.recordError(err) && unused
@@ -85,7 +87,8 @@ func (m *Mail) addMailbox(row *storage.Mailbox, unstored bool) (code Code, added
 	if m.byName[row.Name] || !unstored && m.nameTaken(row.Name) {
 		return CodeExists, false
 	}
-	row.Number, row.CreatedMillis = m.group.NextMailbox, m.now
+	row.Number = m.group.NextMailbox
+	row.CreatedMillis = m.now
 	m.group.NextMailbox++
 	m.groupDirty = true
 	m.batch.AddMailbox(row)

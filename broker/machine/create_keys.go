@@ -47,14 +47,19 @@ func (c *CreateWithKeys) Append(dst []byte) []byte {
 }
 
 func (c *CreateWithKeys) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Identity, c.Lineage = n.read(r), r.Array32(), r.Bytes(lineage.MaxBytes)
+	c.Principal = n.read(r)
+	c.Identity = r.Array32()
+	c.Lineage = r.Bytes(lineage.MaxBytes)
 	c.Items = make([]MailboxWithKeys, r.Count(MaxCreateItems, 2+16+2+32+3))
 	for i := range c.Items {
 		item := &c.Items[i]
-		item.Name, item.ID = string(r.Bytes8()), r.Array16()
+		item.Name = string(r.Bytes8())
+		item.ID = r.Array16()
 		item.Settings, item.SignedTTL = readSettings(r, nil)
 		item.ReceiptConsent, item.Extension = readSigned(r, item.Settings)
-		item.Hash, item.Record, item.Keyring = r.Array32(), r.Bytes(MaxKeyRecordBytes), r.Bytes(MaxKeyringBytes)
+		item.Hash = r.Array32()
+		item.Record = r.Bytes(MaxKeyRecordBytes)
+		item.Keyring = r.Bytes(MaxKeyringBytes)
 		keeps := SettingsOf(&storage.Mailbox{Settings: item.Settings})[SettingKeys] == KeysCluster
 		if item.Name == "" || item.ID == ([16]byte{}) || len(item.Record) == 0 || keeps != (len(item.Keyring) > 0) {
 			r.Fail(errRange)
@@ -77,14 +82,19 @@ func (m *Mail) createWithKeys(c *CreateWithKeys, o *Outcome) {
 	unstored := m.areUnstored(len(c.Items), func(i int) MailboxCreateItem { return c.Items[i].MailboxCreateItem })
 	for i := 0; i < len(c.Items) && m.err == nil; i++ {
 		item, row := &c.Items[i], common
-		row.Name, row.ID, row.KeyHash = item.Name, item.ID, item.Hash
-		row.ReceiptConsent, row.Extension = bytes.Clone(item.ReceiptConsent), bytes.Clone(item.Extension)
+		row.Name = item.Name
+		row.ID = item.ID
+		row.KeyHash = item.Hash
+		row.ReceiptConsent = bytes.Clone(item.ReceiptConsent)
+		row.Extension = bytes.Clone(item.Extension)
 		row.KeysUntil = m.expiryOf(item.Record)
-		if row.Settings = changed(nil, item.Settings); len(item.SignedTTL) > 0 {
+		row.Settings = changed(nil, item.Settings)
+		if len(item.SignedTTL) > 0 {
 			row.SignedTTL = bytes.Clone(item.SignedTTL)
 		}
 		code, added := m.addMailbox(&row, unstored)
-		if o.addCodes(code, 1); !added {
+		o.addCodes(code, 1)
+		if !added {
 			continue
 		}
 		m.batch.PutKeyRecord(row.Number, 1, item.Record)

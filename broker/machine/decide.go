@@ -146,12 +146,14 @@ func Decide(g *Grants, who Caller, owner string, actions Actions, resource strin
 		// An issuer reads the status for the console's charts, and to learn the nodes.
 		watches := actions == ActionStat && strings.HasPrefix(principal, IssuerPrefix)
 		if actions&^roleActions[g.RoleOf(who)] == 0 || watches {
-			d.Allowed, d.By = true, ByOperator
+			d.Allowed = true
+			d.By = ByOperator
 		}
 		return d
 	}
 	if principal == owner && actions&^ownerActions == 0 {
-		d.Allowed, d.By = true, ByOwner
+		d.Allowed = true
+		d.By = ByOwner
 		return d
 	}
 	missing := actions
@@ -163,7 +165,8 @@ func Decide(g *Grants, who Caller, owner string, actions Actions, resource strin
 	if missing != 0 {
 		return Decision{Version: g.version}
 	}
-	d.Allowed, d.By = true, ByGrant
+	d.Allowed = true
+	d.By = ByGrant
 	return d
 }
 

@@ -18,7 +18,8 @@ func (c *MailboxDelete) Append(dst []byte) []byte {
 }
 
 func (c *MailboxDelete) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox = n.read(r), r.Array16()
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
 }
 
 func (m *Mail) deleteMailbox(c *MailboxDelete, o *Outcome) {

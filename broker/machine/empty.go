@@ -21,7 +21,8 @@ func (mb *mailbox) explainEmpty(keys epochRange) Empty {
 	ready, others := false, false
 	for i := range mb.epochs.list {
 		if e := &mb.epochs.list[i]; e.Ready > 0 {
-			ready, others = ready || keys.has(e.Epoch), others || !keys.has(e.Epoch)
+			ready = ready || keys.has(e.Epoch)
+			others = others || !keys.has(e.Epoch)
 		}
 	}
 	switch {
@@ -32,7 +33,8 @@ func (mb *mailbox) explainEmpty(keys epochRange) Empty {
 	case mb.features.Order.StrictDead != 0 && (ready || others || mb.counts.delayed+mb.counts.parked.Behind > 0):
 		return EmptyHeld
 	case mb.settings.strict && mb.strictlyBlocked():
-		ready, others = false, false
+		ready = false
+		others = false
 	}
 	switch {
 	case ready:

@@ -20,12 +20,14 @@ func (c *EraseNamed) Append(dst []byte) []byte {
 
 func (c *EraseNamed) decode(r *codec.Reader, n *names) {
 	c.Erase.decode(r, n)
-	c.NameHash, c.Audited = r.Array32(), r.Array16()
+	c.NameHash = r.Array32()
+	c.Audited = r.Array16()
 }
 
 func (c *Control) eraseNamedMailbox(cmd *EraseNamed, o *Outcome) {
 	act := cmd.act()
-	if act.Mailbox = cmd.Audited; !c.audit.admitAct(act, o) {
+	act.Mailbox = cmd.Audited
+	if !c.audit.admitAct(act, o) {
 		return
 	}
 	c.recordErasure(&cmd.Erase)

@@ -33,7 +33,10 @@ func (c *Extend) Append(dst []byte) []byte {
 }
 
 func (c *Extend) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox, c.Lease, c.LeaseMillis = n.read(r), r.Array16(), r.Array8(), r.U32()
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.Lease = r.Array8()
+	c.LeaseMillis = r.U32()
 	c.Ranges = readRanges(r, c.Ranges)
 }
 

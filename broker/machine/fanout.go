@@ -46,9 +46,12 @@ func (c *Fanout) decode(r *codec.Reader, n *names) {
 		if kind != KindSend && kind != KindSendWithRules {
 			one.Fail(errUnsupported)
 		}
-		s, fields := &c.Sends[i], uint32(whole-r.Len()-one.Len())
-		s.Items, s.withRules = items[i:i:i+1], kind == KindSendWithRules
-		if s.decode(&one, n); len(s.Items) != 1 {
+		s := &c.Sends[i]
+		fields := uint32(whole - r.Len() - one.Len())
+		s.Items = items[i : i : i+1]
+		s.withRules = kind == KindSendWithRules
+		s.decode(&one, n)
+		if len(s.Items) != 1 {
 			one.Fail(errRange)
 		}
 		if err := one.Done(); err != nil {

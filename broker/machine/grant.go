@@ -49,8 +49,11 @@ func (c *GrantAdd) appendFields(dst []byte) []byte {
 }
 
 func (c *GrantAdd) decode(r *codec.Reader, n *names) {
-	c.Principal, c.ID = n.read(r), r.Array8()
-	c.Subject, c.Actions, c.Resource = string(r.Bytes8()), Actions(r.U32()), string(r.Bytes8())
+	c.Principal = n.read(r)
+	c.ID = r.Array8()
+	c.Subject = string(r.Bytes8())
+	c.Actions = Actions(r.U32())
+	c.Resource = string(r.Bytes8())
 	switch {
 	case c.Actions&^AllActions != 0:
 		r.Fail(errUnsupported)
@@ -74,7 +77,10 @@ func (c *GrantRemove) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *GrantRemove) decode(r *codec.Reader, n *names) { c.Principal, c.ID = n.read(r), r.Array8() }
+func (c *GrantRemove) decode(r *codec.Reader, n *names) {
+	c.Principal = n.read(r)
+	c.ID = r.Array8()
+}
 
 func (c *Control) addGrant(cmd *GrantAdd, o *Outcome) { c.ensureGrant(cmd, storage.GrantLimits{}, o) }
 

@@ -100,7 +100,8 @@ func (x *grantIndex) updateShards(r *rule, n int, change func(shelf *[]*rule, or
 		change(&x.limited[shardOf(r.key)], compareKeys)
 	}
 	if IsService(r.Grantor) {
-		if x.given[r.Grantor] += n; x.given[r.Grantor] == 0 {
+		x.given[r.Grantor] += n
+		if x.given[r.Grantor] == 0 {
 			delete(x.given, r.Grantor)
 		}
 	}

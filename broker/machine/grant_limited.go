@@ -20,13 +20,15 @@ func (c *GrantLimited) Append(dst []byte) []byte {
 
 func (c *GrantLimited) decode(r *codec.Reader, n *names) {
 	c.GrantAdd.decode(r, n)
-	if c.Limits.Read(r); c.Actions&ActionSend == 0 {
+	c.Limits.Read(r)
+	if c.Actions&ActionSend == 0 {
 		r.Fail(errRange)
 	}
 }
 
 func (c *Control) addLimitedGrant(cmd *GrantLimited, o *Outcome) {
-	if c.ensureGrant(&cmd.GrantAdd, cmd.Limits, o); o.Code != CodeOK {
+	c.ensureGrant(&cmd.GrantAdd, cmd.Limits, o)
+	if o.Code != CodeOK {
 		return
 	}
 	old := *c.grants.ByID(o.Grant)

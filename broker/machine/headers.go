@@ -34,7 +34,10 @@ type headerID struct {
 	session [16]byte
 }
 
-func (h *headers) afterWrite() { clear(h.changed); clear(h.deleted) }
+func (h *headers) afterWrite() {
+	clear(h.changed)
+	clear(h.deleted)
+}
 
 func (r mailboxRows) scheduleHeaderCheck(at storage.HeaderCheck, use storage.HeaderUse) {
 	r.headers.changed[at] = use
@@ -65,7 +68,8 @@ func (m *Mail) dropHeaders(budget int) bool {
 		}
 		m.headers.changed[l.HeaderCheck] = storage.HeaderUse{}
 		m.batch.DeleteHeaderCheck(l.HeaderCheck)
-		mb, rows := m.mailboxByNumber(l.Mailbox), m.rowsOf(l.Mailbox)
+		mb := m.mailboxByNumber(l.Mailbox)
+		rows := m.rowsOf(l.Mailbox)
 		if mb != nil && mb.needsHeader(rows, &l.HeaderUse) {
 			l.Minute = now + min(max(now-l.Since, minCheckMinutes), maxCheckMinutes)
 			rows.scheduleHeaderCheck(l.HeaderCheck, l.HeaderUse)
@@ -112,7 +116,8 @@ func (m *Mail) dropSessionDays(budget int) bool {
 		return false
 	}
 	m.batch.DropSessions(m.group.SessionDay, over)
-	m.group.SessionDay, m.groupDirty = over, true
+	m.group.SessionDay = over
+	m.groupDirty = true
 	return true
 }
 
@@ -121,13 +126,15 @@ func (m *Mail) keepNeededHeaders(day uint32, budget int) (all bool) {
 	now := uint32(m.confirmedMillis() / minuteMillis)
 	all = true
 	m.recordError(m.reader.DaySessions(m.headers.moved, day, func(at storage.DaySession, s *storage.Session) error {
-		if budget--; budget < 0 {
+		budget--
+		if budget < 0 {
 			all = false
 			return storage.ErrStop
 		}
 		m.headers.moved = at
 		m.batch.DeleteDaySession(at)
-		mb, rows := m.mailboxByNumber(at.Mailbox), m.rowsOf(at.Mailbox)
+		mb := m.mailboxByNumber(at.Mailbox)
+		rows := m.rowsOf(at.Mailbox)
 		if mb != nil {
 			mb.sessions.evictSession(at.ID) // it is remembered under its day
 		}

@@ -78,7 +78,8 @@ func (it *ImportItem) flags() (flags byte) {
 }
 
 func (it *ImportItem) appendFlagged(dst []byte) []byte {
-	if dst = append(dst, it.flags()); it.Rules != nil {
+	dst = append(dst, it.flags())
+	if it.Rules != nil {
 		dst = it.Rules.Append(dst)
 	}
 	if it.LastError != nil {
@@ -99,7 +100,8 @@ func (it *ImportItem) readFlagged(r *codec.Reader) {
 		it.Rules = readRules(r, it.Link)
 	}
 	if flags&importError != 0 {
-		if it.LastError = storage.ReadLastError(r); it.Link.IsPiece() {
+		it.LastError = storage.ReadLastError(r)
+		if it.Link.IsPiece() {
 			r.Fail(errRange)
 		}
 	}
@@ -128,7 +130,8 @@ func (c *Import) selectFormat(kind Kind, level uint8) {
 
 // Append appends the command to an entry.
 func (c *Import) Append(dst []byte) []byte {
-	start, kind := len(dst), c.kind()
+	start := len(dst)
+	kind := c.kind()
 	dst = appendPrincipal(begin(dst, kind), c.Principal)
 	dst = append(append(dst, c.Mailbox[:]...), c.Source[:]...)
 	dst = appendSessions(codec.AppendUvarint(dst, c.After), c.Sessions)
@@ -173,8 +176,12 @@ const ImportPassed storage.DeadReason = 0x10
 
 func (c *Import) decode(r *codec.Reader, n *names) {
 	whole := r.Len()
-	c.Principal, c.Mailbox, c.Source, c.After = n.read(r), r.Array16(), r.Array16(), r.Uvarint()
-	c.Sessions, c.Items = readSessions(r, c.Sessions), c.Items[:0]
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.Source = r.Array16()
+	c.After = r.Uvarint()
+	c.Sessions = readSessions(r, c.Sessions)
+	c.Items = c.Items[:0]
 	last := c.After
 	for range r.Count(MaxSendItems, minImportItemBytes) {
 		it := ImportItem{
@@ -182,7 +189,9 @@ func (c *Import) decode(r *codec.Reader, n *names) {
 			DueMillis: int64(r.Uvarint()), Dead: storage.DeadReason(r.U8()),
 		}
 		if it.Dead&importLink != 0 {
-			if it.Dead, it.Link = it.Dead&^importLink, readLink(r); it.Link == nil {
+			it.Dead = it.Dead &^ importLink
+			it.Link = readLink(r)
+			if it.Link == nil {
 				r.Fail(errRange)
 			}
 		}
@@ -193,14 +202,17 @@ func (c *Import) decode(r *codec.Reader, n *names) {
 		if it.Seq <= last || it.DueMillis < 0 || max(it.Attempts, it.Failures) > math.MaxInt32 {
 			r.Fail(errRange)
 		}
-		if it.Record = r.Bytes(r.Len()); len(it.Record) == 0 || it.Record[0] != SchemeSealed {
+		it.Record = r.Bytes(r.Len())
+		if len(it.Record) == 0 || it.Record[0] != SchemeSealed {
 			r.Fail(errUnsupported)
 			return
 		}
-		last, it.offset = it.Seq, uint32(whole-r.Len()-len(it.Record))
+		last = it.Seq
+		it.offset = uint32(whole - r.Len() - len(it.Record))
 		c.Items = append(c.Items, it)
 	}
-	if c.Gaps = nil; r.Len() > 0 && c.withGaps {
+	c.Gaps = nil
+	if r.Len() > 0 && c.withGaps {
 		c.Gaps = readOpenGaps(r)
 	}
 	if c.Source == [16]byte{} || c.withRules && c.kind() == KindImport {
@@ -222,7 +234,8 @@ func (m *Mail) importMessages(c *Import, o *Outcome) {
 	case had.Through < c.After:
 		o.Code = CodePrecondition
 	default:
-		if row.Imported = mb.importMessages(rows, o, c); row.Imported != had {
+		row.Imported = mb.importMessages(rows, o, c)
+		if row.Imported != had {
 			m.batch.PutMailbox(&row)
 			mb.setRow(&row)
 			m.staleLookups = append(m.staleLookups, row.ID)
@@ -232,7 +245,9 @@ func (m *Mail) importMessages(c *Import, o *Outcome) {
 
 // importMessages stores the new messages of an import, and returns how far the mailbox has got.
 func (mb *mailbox) importMessages(rows mailboxRows, o *Outcome, c *Import) storage.Imported {
-	s, got, first := sending{mailbox: mb, rows: rows}, mb.row.Imported, mb.queue.next
+	s := sending{mailbox: mb, rows: rows}
+	got := mb.row.Imported
+	first := mb.queue.next
 	got.Source = c.Source
 	again := rows.level >= LevelWholeImport &&
 		!slices.ContainsFunc(c.Items, func(it ImportItem) bool { return !it.Link.IsPiece() })
@@ -247,7 +262,8 @@ func (mb *mailbox) importMessages(rows mailboxRows, o *Outcome, c *Import) stora
 			continue
 		}
 		code := s.importMessage(it)
-		if o.addSendResult(code, it.Seq, false); rows.err != nil || code != CodeOK && code != CodeExpired {
+		o.addSendResult(code, it.Seq, false)
+		if rows.err != nil || code != CodeOK && code != CodeExpired {
 			break
 		}
 		got.Through = max(got.Through, it.Seq)
@@ -267,7 +283,8 @@ func (mb *mailbox) importMessages(rows mailboxRows, o *Outcome, c *Import) stora
 	rows.access.recordNoted(mb.row, c.Principal, audit.Import)
 	mb.queue.finishAppend(rows)
 	mb.queue.advanceHead(rows)
-	o.Ready, o.Deadline = mb.countReady(), s.due
+	o.Ready = mb.countReady()
+	o.Deadline = s.due
 	o.Wake = o.Ready > 0 && mb.queue.next > first
 	return got
 }
@@ -314,7 +331,8 @@ func (s *sending) importMessage(it *ImportItem) Code {
 		Length: uint32(len(it.Record)), Epoch: it.Epoch, NotAfterMinutes: notAfter, Digest: it.Digest,
 		SenderTTL: senderTTL,
 	})
-	if s.noteAccess(seq, link); !link.IsPiece() {
+	s.noteAccess(seq, link)
+	if !link.IsPiece() {
 		s.restoreState(it, seq)
 	}
 	if link != nil {
@@ -324,7 +342,8 @@ func (s *sending) importMessage(it *ImportItem) Code {
 		mb.addGap(rows, it.Rules, seq-1)
 	}
 	if m := mb.parked.changed[seq]; m != nil {
-		m.sealedMinutes, m.lastError = it.SealedMinutes, it.LastError
+		m.sealedMinutes = it.SealedMinutes
+		m.lastError = it.LastError
 		if passed && m.turn != storage.DeadPassed {
 			mb.passDeadLetter(rows, mb.keyQueueFor(rows, m), m)
 		}
@@ -359,7 +378,9 @@ func (s *sending) ageImported(it *ImportItem, senderTTL bool) uint32 {
 	if rows.hasExpired(notAfter) && it.Dead == 0 &&
 		int64(notAfter)*minuteMillis+mb.settings.deadMillis > rows.confirmedMillis() &&
 		s.diesOnImport(it, &storage.Address{NotAfterMinutes: notAfter, SenderTTL: senderTTL}) {
-		it.Dead, it.DueMillis, notAfter = storage.DeadExpired, 0, mb.deadUntil(rows) // as it would be without the move
+		it.Dead = storage.DeadExpired
+		it.DueMillis = 0
+		notAfter = mb.deadUntil(rows) // as it would be without the move
 	}
 	return notAfter
 }
@@ -394,9 +415,11 @@ func (s *sending) restoreState(it *ImportItem, seq uint64) {
 	to := storage.Span{State: storage.SpanReturned, Attempts: it.Attempts, Failures: it.Failures}
 	switch {
 	case it.Dead != 0:
-		to.State, to.Reason = storage.SpanDead, it.Dead
+		to.State = storage.SpanDead
+		to.Reason = it.Dead
 	case it.DueMillis > rows.confirmedMillis():
-		to.State, to.Due = storage.SpanDelayed, it.DueMillis
+		to.State = storage.SpanDelayed
+		to.Due = it.DueMillis
 		if s.due == 0 || to.Due < s.due {
 			s.due = to.Due
 		}

@@ -33,7 +33,8 @@ func (mb *mailbox) importOpenGaps(rows mailboxRows, g *OpenGaps, last uint64) {
 	if g.Version <= mb.features.Gaps.Imported {
 		return
 	}
-	mb.features.Gaps.Imported, mb.dirty = g.Version, true
+	mb.features.Gaps.Imported = g.Version
+	mb.dirty = true
 	for _, key := range g.Keys {
 		mb.addGap(rows, &storage.Rules{Key: key, Ordered: true}, last)
 	}
@@ -49,6 +50,7 @@ func (s *sending) noteSkipped(it *ImportItem) {
 	}
 	gaps := &mb.features.Gaps
 	gaps.Removed++
-	gaps.LastSeq, gaps.LastMillis = 0, uint64(s.rows.now)
+	gaps.LastSeq = 0
+	gaps.LastMillis = uint64(s.rows.now)
 	mb.addGap(s.rows, it.Rules, mb.queue.next-1)
 }

@@ -27,7 +27,9 @@ func (c *KeyPut) Append(dst []byte) []byte {
 }
 
 func (c *KeyPut) decode(r *codec.Reader, _ *names) {
-	c.Mailbox, c.Generation, c.Key = r.Array16(), r.U32(), r.Array32()
+	c.Mailbox = r.Array16()
+	c.Generation = r.U32()
+	c.Key = r.Array32()
 }
 
 // KeyDelete destroys every generation of a mailbox's secret. It writes keys/, and must come after the command that

@@ -36,7 +36,10 @@ func (k *keyedRows) writeRows(b *storage.Batch) {
 
 // reset forgets all rows, because the store has them. It frees their memory if one large run has made that large.
 func (k *keyedRows) reset() {
-	if k.known, k.rows, k.inBatch = nil, k.rows[:0], 0; cap(k.rows) > 2*maxPendingRows {
+	k.known = nil
+	k.rows = k.rows[:0]
+	k.inBatch = 0
+	if cap(k.rows) > 2*maxPendingRows {
 		k.rows = nil
 	}
 }
@@ -98,7 +101,8 @@ func (r mailboxRows) findKeyed(sender, id [16]byte) (storage.Keyed, bool) {
 		f := &k.filters[i]
 		k.sections = f.appendSections(k.sections[:0], h)
 		for _, section := range k.sections {
-			at.Window, at.Section = f.window, section
+			at.Window = f.window
+			at.Section = section
 			if row := k.recent.find(&at); row != nil {
 				return row.Keyed, true
 			}

@@ -143,7 +143,8 @@ func (t *hashTable) findSlot(e uint32) int {
 }
 
 func (t *hashTable) nextSlot(at int) int {
-	if at++; at == len(t.slots) {
+	at++
+	if at == len(t.slots) {
 		return 0
 	}
 	return at

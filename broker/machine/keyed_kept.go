@@ -15,10 +15,12 @@ type keptID struct {
 
 // findKeptID returns what the mailbox remembers of the message with a keyed id because of its settings.
 func (s *sending) findKeptID(id [16]byte) (k storage.Keyed, ok bool) {
-	rows, at := s.rows, keptID{mailbox: s.rows.mailbox, id: senderID(s.sender, id)}
+	rows := s.rows
+	at := keptID{mailbox: s.rows.mailbox, id: senderID(s.sender, id)}
 	today := storage.SessionDay(rows.idMillis())
 	for at.day = today; at.day <= today+MaxDedupMillis/dayMillis+1 && !ok && rows.err == nil; at.day++ {
-		if k, ok = rows.keptIDs[at]; !ok {
+		k, ok = rows.keptIDs[at]
+		if !ok {
 			var err error
 			k, err = rows.reader.KeptID(at.day, at.mailbox, at.id)
 			ok = rows.foundRow(err)

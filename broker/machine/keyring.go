@@ -30,7 +30,9 @@ func (c *KeyringPut) Append(dst []byte) []byte {
 }
 
 func (c *KeyringPut) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox, c.Version = n.read(r), r.Array16(), r.Uvarint()
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.Version = r.Uvarint()
 	c.Keyring = r.Bytes(MaxKeyringBytes)
 	if c.Version == 0 || len(c.Keyring) == 0 {
 		r.Fail(errRange)

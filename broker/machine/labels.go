@@ -29,8 +29,12 @@ func (c *LabelsPut) Append(dst []byte) []byte {
 }
 
 func (c *LabelsPut) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox, c.Identity, c.Previous = n.read(r), r.Array16(), r.Array32(), r.Array32()
-	if c.Labels = r.Bytes(MaxLabelsBytes); len(c.Labels) == 0 {
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.Identity = r.Array32()
+	c.Previous = r.Array32()
+	c.Labels = r.Bytes(MaxLabelsBytes)
+	if len(c.Labels) == 0 {
 		r.Fail(errRange)
 	}
 }

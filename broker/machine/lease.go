@@ -46,7 +46,8 @@ func (c *Lease) selectFormat(kind Kind, _ uint8) { c.decodes = kind }
 
 // Append appends the command to an entry.
 func (c *Lease) Append(dst []byte) []byte {
-	start, kind := len(dst), c.kind()
+	start := len(dst)
+	kind := c.kind()
 	dst = begin(dst, kind)
 	dst = appendPrincipal(dst, c.Principal)
 	dst = append(dst, c.Mailbox[:]...)
@@ -71,22 +72,36 @@ func (c *Lease) Append(dst []byte) []byte {
 }
 
 func (c *Lease) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox = n.read(r), r.Array16()
-	c.Receiver, c.Attempt, c.Lease = r.Array16(), r.Array16(), r.Array8()
-	c.MaxMessages, c.MaxBytes = uint32(r.Length(1<<32-1)), r.Uvarint()
-	c.EpochLow, c.EpochHigh, c.LeaseMillis = r.U32(), r.U32(), r.U32()
-	switch c.Workers, c.Blame, c.PerKey = 0, storage.BlameUnknown, 0; c.decodes {
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.Receiver = r.Array16()
+	c.Attempt = r.Array16()
+	c.Lease = r.Array8()
+	c.MaxMessages = uint32(r.Length(1<<32 - 1))
+	c.MaxBytes = r.Uvarint()
+	c.EpochLow = r.U32()
+	c.EpochHigh = r.U32()
+	c.LeaseMillis = r.U32()
+	c.Workers = 0
+	c.Blame = storage.BlameUnknown
+	c.PerKey = 0
+	switch c.decodes {
 	case KindLeasePerKey:
-		if c.Workers, c.Blame, c.PerKey = r.U16(), storage.Blame(r.U8()), r.U16(); c.Blame > storage.BlameNone ||
+		c.Workers = r.U16()
+		c.Blame = storage.Blame(r.U8())
+		c.PerKey = r.U16()
+		if c.Blame > storage.BlameNone ||
 			c.PerKey < 2 {
 			r.Fail(errRange)
 		}
 	case KindLeaseWorkers:
-		if c.Workers = r.U16(); c.Workers == 0 {
+		c.Workers = r.U16()
+		if c.Workers == 0 {
 			r.Fail(errRange)
 		}
 	case KindLeaseBlame:
-		c.Workers, c.Blame = r.U16(), storage.Blame(r.U8())
+		c.Workers = r.U16()
+		c.Blame = storage.Blame(r.U8())
 		if c.Blame != storage.BlameShared && c.Blame != storage.BlameNone {
 			r.Fail(errRange)
 		}

@@ -23,7 +23,10 @@ func (c *Erase) Append(dst []byte) []byte {
 }
 
 func (c *Erase) decode(r *codec.Reader, n *names) {
-	if c.Principal, c.Group, c.Mailbox = n.read(r), r.U16(), r.Array16(); c.Group == controlGroup {
+	c.Principal = n.read(r)
+	c.Group = r.U16()
+	c.Mailbox = r.Array16()
+	if c.Group == controlGroup {
 		r.Fail(errRange)
 	}
 }
@@ -50,7 +53,8 @@ func (c *Control) appendToLedger(e storage.LedgerEntry) {
 		return
 	}
 	c.ledger.Entries++
-	e.Number, e.TimeMillis = c.ledger.Entries, c.now
+	e.Number = c.ledger.Entries
+	e.TimeMillis = c.now
 	c.batch.PutLedgerEntry(&e)
 	c.batch.PutLedger(&c.ledger)
 }

@@ -90,7 +90,8 @@ func (c *Raise) Append(dst []byte) []byte {
 }
 
 func (c *Raise) decode(r *codec.Reader, _ *names) {
-	if c.Level = r.U8(); c.Level == 0 {
+	c.Level = r.U8()
+	if c.Level == 0 {
 		r.Fail(errRange)
 	}
 }

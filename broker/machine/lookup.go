@@ -31,7 +31,8 @@ func newLookup(cacheBytes int) lookup {
 func (m *Mail) Lookup(id [16]byte) (*storage.Mailbox, error) {
 	l := &m.lookup
 	l.mu.RLock()
-	row, changes := l.rows.Get(id), l.changes.Load()
+	row := l.rows.Get(id)
+	changes := l.changes.Load()
 	l.mu.RUnlock()
 	if row != nil {
 		return row, nil
@@ -62,7 +63,8 @@ func (m *Mail) LookupKnown(rows []*storage.Mailbox, ids [][16]byte) {
 		l.rows.Prefetch(id)
 	}
 	for i, id := range ids {
-		if rows[i] = l.rows.Get(id); rows[i] != nil {
+		rows[i] = l.rows.Get(id)
+		if rows[i] != nil {
 			prefetch.Between(rows[i], &rows[i].CreatedMillis)
 		}
 	}

@@ -78,9 +78,11 @@ func OpenMail(stores *storage.Stores, group uint16, cacheBytes int64) (*Mail, er
 		keyrings: map[uint64]storage.Keyring{}, labels: map[uint64][32]byte{},
 		secrets: map[secretID]bool{}, secretsDeleted: map[[16]byte]bool{},
 	}
-	m.pending.since, m.ownerBytes.reading = m.now, make(chan struct{}, 1)
+	m.pending.since = m.now
+	m.ownerBytes.reading = make(chan struct{}, 1)
 	if m.group, err = b.reader.Group(); errors.Is(err, storage.ErrNotFound) {
-		m.group, err = storage.GroupState{NextMailbox: 1}, nil
+		m.group = storage.GroupState{NextMailbox: 1}
+		err = nil
 	}
 	if err == nil {
 		err = m.ids.loadFilters(m.reader, m.currentWindow())
@@ -196,7 +198,8 @@ func (m *Mail) findMailbox(id [16]byte, o *Outcome) (*mailbox, mailboxRows) {
 // afterTimeAdvanced begins a new dedup window if it is time for one. Before that, it writes what is remembered of
 // senders under the window in which they sent. Otherwise the rows would depend on where a run of Apply ends.
 func (m *Mail) afterTimeAdvanced(from int64) {
-	if m.access.endDay(from); m.restored.Closed {
+	m.access.endDay(from)
+	if m.restored.Closed {
 		m.restored.ClosedMillis += m.now - from
 		m.batch.PutRestored(&m.restored)
 		return
@@ -239,7 +242,8 @@ func (m *Mail) afterWrite() {
 	m.lookup.invalidateRows(m.staleLookups)
 	m.staleLookups = m.staleLookups[:0]
 	for i, mb := range m.touched {
-		if m.ownerBytes.afterWrite(mb); !mb.deleted {
+		m.ownerBytes.afterWrite(mb)
+		if !mb.deleted {
 			m.cache.afterWrite(mb)
 		}
 		m.touched[i] = nil

@@ -76,7 +76,8 @@ type counts struct {
 
 // setRow replaces the mailbox's row, and with it the settings.
 func (mb *mailbox) setRow(row *storage.Mailbox) {
-	mb.row, mb.settings = row, settingsOf(row)
+	mb.row = row
+	mb.settings = settingsOf(row)
 }
 
 // countReady counts the messages that a receiver could get now: none while receiving is paused, or while the first

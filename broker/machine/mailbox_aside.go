@@ -54,18 +54,31 @@ type parkedMessage struct {
 // newParkedMessage returns a message with an address and a state, and without a lease.
 func newParkedMessage(seq uint64, address *storage.Address, state storage.Span) *parkedMessage {
 	m := new(parkedMessage)
-	m.address[0], m.inline.span[0] = *address, state
-	m.number, m.known, m.addresses = pageOf(seq), seq, m.address[:]
-	m.statesRead, m.addressesRead, m.parked = true, true, m
-	m.Spans, m.Leases, m.Acked = m.inline.span[:], m.inline.lease[:0], m.inline.acked[:0]
+	m.address[0] = *address
+	m.inline.span[0] = state
+	m.number = pageOf(seq)
+	m.known = seq
+	m.addresses = m.address[:]
+	m.statesRead = true
+	m.addressesRead = true
+	m.parked = m
+	m.Spans = m.inline.span[:]
+	m.Leases = m.inline.lease[:0]
+	m.Acked = m.inline.acked[:0]
 	return m
 }
 
 func parkedFromRow(a *storage.Parked) *parkedMessage {
 	m := newParkedMessage(a.Seq, &a.Address, a.Page.Spans[0])
 	m.Leases = append(m.Leases, a.Page.Leases...)
-	m.id, m.link, m.wait, m.rules, m.turn = a.ID, a.Link, a.Wait, a.Rules, a.Turn
-	m.lastError, m.sealedMinutes, m.afterGap = a.LastError, a.SealedMinutes, a.AfterGap
+	m.id = a.ID
+	m.link = a.Link
+	m.wait = a.Wait
+	m.rules = a.Rules
+	m.turn = a.Turn
+	m.lastError = a.LastError
+	m.sealedMinutes = a.SealedMinutes
+	m.afterGap = a.AfterGap
 	return m
 }
 
@@ -194,7 +207,8 @@ func (ps *parkedSet) listBetween(rows mailboxRows, first, last uint64, limit int
 		rows.recordError(rows.reader.ParkedFrom(rows.mailbox, unknown.first, unknown.last,
 			func(row *storage.Parked) error {
 				if ps.changed[row.Seq] == nil {
-					all, left = append(all, ps.fromStoredRow(row)), left-1
+					all = append(all, ps.fromStoredRow(row))
+					left--
 				}
 				if left == 0 {
 					return storage.ErrStop
@@ -283,7 +297,9 @@ func (ps *parkedSet) writeRows(rows mailboxRows) {
 
 // afterWrite is called when the store has everything. next is the number that the mailbox's next message gets.
 func (ps *parkedSet) afterWrite(next uint64) {
-	ps.changed, ps.named, ps.storedBelow = nil, nil, next
+	ps.changed = nil
+	ps.named = nil
+	ps.storedBelow = next
 	if len(ps.cursors) > maxKeptCursors { // Most of them belong to key epochs that are over.
 		ps.cursors = nil
 	}

@@ -113,7 +113,8 @@ func (q *parkedCursor) firstKey(rows mailboxRows, ps *parkedSet) (first storage.
 }
 
 func (q *parkedCursor) readAhead(rows mailboxRows) {
-	q.stored, q.exhausted = q.stored[:0], true
+	q.stored = q.stored[:0]
+	q.exhausted = true
 	rows.recordError(rows.reader.ParkedKeys(rows.mailbox, q.from, q.to, func(k storage.ParkedKey) error {
 		q.stored = append(q.stored, k)
 		if len(q.stored) < parkedReadAhead {
@@ -137,5 +138,7 @@ func (q *parkedCursor) afterWrite() {
 	if len(q.changed) > 0 && compareParkedKeys(q.changed[0], q.from) < 0 {
 		q.from = q.changed[0]
 	}
-	q.stored, q.changed, q.exhausted = nil, nil, false
+	q.stored = nil
+	q.changed = nil
+	q.exhausted = false
 }

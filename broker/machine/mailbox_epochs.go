@@ -39,7 +39,8 @@ func (es *keyEpochs) firstReturned(of epochRange) (best seqSpan, ok bool) {
 			continue
 		}
 		if !ok || r.ranges[0].first < best.first {
-			best, ok = r.ranges[0], true
+			best = r.ranges[0]
+			ok = true
 		}
 	}
 	return best, ok
@@ -86,7 +87,8 @@ func (es *keyEpochs) advanceFresh(of epochRange, number uint64) (news bool) {
 	}
 	for i := range es.list {
 		if e := &es.list[i]; of.has(e.Epoch) && e.Fresh < number {
-			e.Fresh, news = number, true
+			e.Fresh = number
+			news = true
 		}
 	}
 	return news

@@ -71,12 +71,14 @@ func (mb *mailbox) expireBucket(
 		mb.touchOrder(rows)
 	}
 	if mb.expiry.bucket == bucket {
-		row.First, row.Last = mb.expiry.first, mb.expiry.last
+		row.First = mb.expiry.first
+		row.Last = mb.expiry.last
 		mb.expiry.closeBucket(rows)
 		mb.dirty = true
 	}
 	if c := &mb.features.Retained; c.Messages > 0 && bucketOf(uint32(c.CheckMinutes)) <= bucket {
-		if spent, whole = mb.expireRetained(rows, budget); !whole {
+		spent, whole = mb.expireRetained(rows, budget)
+		if !whole {
 			return spent, false
 		}
 	}

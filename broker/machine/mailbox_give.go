@@ -42,7 +42,8 @@ func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, princip
 	before := op.findRepeated()
 	switch {
 	case before != nil:
-		o.Lease, o.Deadline = before.id, mb.earliestDeadline(rows, before)
+		o.Lease = before.id
+		o.Deadline = mb.earliestDeadline(rows, before)
 		mb.eachSpanOfLease(rows, before, op.addDeliveries)
 	case mb.leases.has(c.Lease):
 		o.Code = CodeLeaseConflict
@@ -55,11 +56,13 @@ func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, princip
 			op.pickMessages()
 		}
 	}
-	if o.Ready = mb.countReady(); mb.settings.audited {
+	o.Ready = mb.countReady()
+	if mb.settings.audited {
 		rows.access.recordNoted(mb.row, c.Principal, audit.Receive)
 	}
 	if op.leased == 0 && before == nil && o.Code == CodeOK {
-		if o.Empty = mb.explainEmpty(op.keys); op.noKey {
+		o.Empty = mb.explainEmpty(op.keys)
+		if op.noKey {
 			o.Empty = EmptyNoKey
 		}
 	}
@@ -130,7 +133,9 @@ func (op *leasing) pickMessages() {
 		} else {
 			op.pickOldest()
 		}
-		mb.dirty = mb.epochs.advanceFresh(op.keys, op.fresh) || mb.dirty
+		if mb.epochs.advanceFresh(op.keys, op.fresh) {
+			mb.dirty = true
+		}
 	}
 	if op.leased > 0 && op.rows.level >= LevelParked {
 		mb.parkStragglers(op.rows, op.highest)
@@ -185,7 +190,8 @@ func (mb *mailbox) parkSpan(rows mailboxRows, p *page, span storage.Span) {
 func (op *leasing) leaseRange(p *page, s seqSpan) {
 	mb := op.mailbox
 	p.makeRoom()
-	if mb.queue.readAddresses(op.rows, p); op.rows.err != nil {
+	mb.queue.readAddresses(op.rows, p)
+	if op.rows.err != nil {
 		return
 	}
 	for s.first <= s.last && op.left > 0 && !op.full {
@@ -240,7 +246,8 @@ func (op *leasing) selectPrefix(p *page, span storage.Span) (part storage.Span, 
 // leaseSpan puts the messages of a part under the lease.
 func (op *leasing) leaseSpan(p *page, part storage.Span) {
 	to := part
-	to.State, to.Attempts = storage.SpanLeased, part.Attempts+1
+	to.State = storage.SpanLeased
+	to.Attempts = part.Attempts + 1
 	if !op.mailbox.leases.has(op.lease.ID) {
 		to.Ref = p.addLease(op.lease) // the lease is new, so no page has it
 	} else {
@@ -250,7 +257,8 @@ func (op *leasing) leaseSpan(p *page, part storage.Span) {
 	if p.parked != nil {
 		op.noteFront(p.parked, part)
 	}
-	to.First, to.Last = part.First, part.Last
+	to.First = part.First
+	to.Last = part.Last
 	if op.suspects.known {
 		op.suspects.add(op.mailbox.stageOf(&part), part)
 	}
@@ -270,11 +278,13 @@ func (op *leasing) addDeliveries(p *page, s storage.Span) {
 	if !op.rows.wantOutcomes {
 		return
 	}
-	if op.mailbox.queue.readAddresses(op.rows, p); op.rows.err != nil {
+	op.mailbox.queue.readAddresses(op.rows, p)
+	if op.rows.err != nil {
 		return
 	}
 	first := p.seq(s.First)
-	addresses, key := p.addressesOf(first, p.seq(s.Last)), op.mailbox.tagOf(p)
+	addresses := p.addressesOf(first, p.seq(s.Last))
+	key := op.mailbox.tagOf(p)
 	for i := range addresses {
 		a := &addresses[i]
 		op.outcome.Deliveries = append(op.outcome.Deliveries, Delivery{

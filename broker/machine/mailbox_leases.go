@@ -69,7 +69,8 @@ func (ls *leases) addMessages(l *storage.PageLease, s seqSpan, parked bool) {
 	}
 	have := &ls.all[i]
 	if !parked {
-		have.first, have.last = min(have.first, s.first), max(have.last, s.last)
+		have.first = min(have.first, s.first)
+		have.last = max(have.last, s.last)
 	}
 	have.count += s.count()
 }
@@ -83,7 +84,8 @@ func (ls *leases) add(l lease) {
 		if len(ls.all) <= fewLeases {
 			return
 		}
-		ls.byID, ls.attempts = map[[8]byte]int{}, map[[16]byte]int{}
+		ls.byID = map[[8]byte]int{}
+		ls.attempts = map[[16]byte]int{}
 	}
 	for i := len(ls.byID); i < len(ls.all); i++ {
 		ls.byID[ls.all[i].id] = i
@@ -97,7 +99,8 @@ func (ls *leases) removeMessages(id [8]byte, n uint64) {
 	if i < 0 {
 		return
 	}
-	if ls.all[i].count -= n; ls.all[i].count == 0 {
+	ls.all[i].count -= n
+	if ls.all[i].count == 0 {
 		ls.remove(i)
 	}
 }
@@ -112,26 +115,32 @@ func (ls *leases) remove(i int) {
 		}
 		ls.byID[ls.all[last].id] = i
 		delete(ls.byID, l.id)
-		if ls.attempts[l.attempt]--; ls.attempts[l.attempt] == 0 {
+		ls.attempts[l.attempt]--
+		if ls.attempts[l.attempt] == 0 {
 			delete(ls.attempts, l.attempt)
 		}
 	}
-	*l, ls.all = ls.all[last], ls.all[:last]
+	*l = ls.all[last]
+	ls.all = ls.all[:last]
 }
 
 // heldBy returns two numbers between which are all messages that a receiver holds under leases of a principal. The zero
 // principal stands for all. If the receiver holds nothing, first is higher than last.
 func (ls *leases) heldBy(receiver, principal [16]byte) (first, last uint64) {
-	first, last = storage.PageSeqs, 0
+	first = storage.PageSeqs
+	last = 0
 	found := false
 	for _, l := range ls.all { // in any order: bounds do not depend on it
 		if l.receiver != receiver || principal != [16]byte{} && l.principal != principal {
 			continue
 		}
 		if !found {
-			first, last, found = l.first, l.last, true
+			first = l.first
+			last = l.last
+			found = true
 		}
-		first, last = min(first, l.first), max(last, l.last)
+		first = min(first, l.first)
+		last = max(last, l.last)
 	}
 	return first, last
 }

@@ -67,7 +67,8 @@ func (l *queue) getPage(number uint64) *page {
 		p = &page{number: number}
 	}
 	if p.first() >= l.next {
-		p.statesRead, p.addressesRead = true, true // it has no messages yet, so the store has nothing of it
+		p.statesRead = true
+		p.addressesRead = true // it has no messages yet, so the store has nothing of it
 	}
 	p.known = min(p.end()+1, l.next)
 	if number == l.inlinePage {
@@ -102,14 +103,17 @@ func (l *queue) readAddresses(rows mailboxRows, p *page) {
 		if rows.err != nil {
 			return
 		}
-		begin, addresses = append(begin, p.offset(first)), append(addresses, row...)
+		begin = append(begin, p.offset(first))
+		addresses = append(addresses, row...)
 	}
 	if len(addresses) > 0 && start+uint64(len(addresses)) != p.known {
 		rows.recordError(fmt.Errorf("%w: the address rows of a page are not contiguous", storage.ErrDamaged))
 		return
 	}
 	if len(addresses) > 0 {
-		p.known, p.addresses, p.rows = start, append(addresses, p.addresses...), append(begin, p.rows...)
+		p.known = start
+		p.addresses = append(addresses, p.addresses...)
+		p.rows = append(begin, p.rows...)
 	}
 }
 
@@ -152,7 +156,8 @@ func (l *queue) deleteAddresses(rows mailboxRows, p *page) {
 		l.inlineAddresses = 0 // this is the page that is being filled
 	}
 	p.known += uint64(len(p.addresses))
-	p.addresses, p.rows = p.room[:0], nil
+	p.addresses = p.room[:0]
+	p.rows = nil
 }
 
 // advanceHead moves the head past messages that are done with, and deletes rows that are no longer needed.
@@ -228,7 +233,8 @@ func (l *queue) forgetAddresses() {
 // messages are leased next, beginning with that of nextLeased. It also keeps pages with leases, unless there are too
 // many pages.
 func (l *queue) trimPages(nextLeased uint64) {
-	near, tail := pageOf(nextLeased), pageOf(l.next)
+	near := pageOf(nextLeased)
+	tail := pageOf(l.next)
 	tooMany := len(l.pages) > maxPages
 	l.pages = slices.DeleteFunc(l.pages, func(p *page) bool {
 		ends := p.number == tail || p.number == l.inlinePage

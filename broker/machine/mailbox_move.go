@@ -41,7 +41,11 @@ func (mb *mailbox) expireSpanAs(rows mailboxRows, p *page, span, as storage.Span
 		return
 	}
 	if as.State != storage.SpanDead {
-		as.State, as.Reason, as.Ref, as.Due, as.Crashes = storage.SpanDead, storage.DeadExpired, 0, 0, 0
+		as.State = storage.SpanDead
+		as.Reason = storage.DeadExpired
+		as.Ref = 0
+		as.Due = 0
+		as.Crashes = 0
 		as.LastFailed = max(as.LastFailed, uint32(rows.now/1000)) // a message is dead since it last failed
 		as.FirstFailed = cmp.Or(as.FirstFailed, as.LastFailed)
 	}
@@ -98,8 +102,10 @@ func (mb *mailbox) moveSpan(rows mailboxRows, p *page, span, to storage.Span) {
 
 // moveOrParkSpan is move for messages that are aside from then on, or in the line.
 func (mb *mailbox) moveOrParkSpan(rows mailboxRows, p *page, span, to storage.Span, parked bool) {
-	to.First, to.Last = span.First, span.Last
-	if mb.queue.readAddresses(rows, p); rows.err != nil {
+	to.First = span.First
+	to.Last = span.Last
+	mb.queue.readAddresses(rows, p)
+	if rows.err != nil {
 		return
 	}
 	if done := to.State == storage.SpanDone; (p.parked != nil || mb.settings.strict) &&
@@ -149,9 +155,11 @@ func (mb *mailbox) createParked(rows mailboxRows, p *page, from, to storage.Span
 		seq := p.seq(uint8(at))
 		row := storage.Parked{Seq: seq, Address: p.addressesOf(seq, seq)[0]}
 		one := to
-		one.First, one.Last = uint8(at), uint8(at)
+		one.First = uint8(at)
+		one.Last = uint8(at)
 		if one.State == storage.SpanLeased {
-			row.Page.Leases, one.Ref = []storage.PageLease{p.Leases[to.Ref]}, 0
+			row.Page.Leases = []storage.PageLease{p.Leases[to.Ref]}
+			one.Ref = 0
 		}
 		row.Page.Spans = []storage.Span{one}
 		mb.setParkedState(rows, parkedFromRow(&row), from, one)
@@ -165,7 +173,8 @@ func (mb *mailbox) setParkedState(rows mailboxRows, m *parkedMessage, from, to s
 		mb.updateReceipt(rows, m, from, to)
 	}
 	m.moves++
-	if m.setSpan(to); rows.level >= LevelAges {
+	m.setSpan(to)
+	if rows.level >= LevelAges {
 		m.wait = m.waitAfter(from, to, rows.now)
 	}
 	if to.State != storage.SpanDelayed {
@@ -209,29 +218,36 @@ func (m *parkedMessage) waitAfter(from, to storage.Span, now int64) storage.Wait
 }
 
 func (mb *mailbox) leaveState(state storage.SpanState, epoch uint32, s seqSpan, sizeBytes uint64, parked bool) {
-	n, c, a := s.count(), &mb.counts, &mb.counts.parked
+	n := s.count()
+	c := &mb.counts
+	a := &mb.counts.parked
 	switch state {
 	case spanFresh:
 		mb.epochs.stateOf(epoch).Ready -= n
 	case storage.SpanReturned:
 		e := mb.epochs.stateOf(epoch)
-		if e.Ready -= n; parked {
-			e.Parked, a.Ready = e.Parked-n, a.Ready-n
+		e.Ready -= n
+		if parked {
+			e.Parked -= n
+			a.Ready -= n
 			return
 		}
 		mb.epochs.returnedOf(epoch).remove(s)
 		c.returned -= n
 	case storage.SpanLeased:
-		if c.leased -= n; parked {
+		c.leased -= n
+		if parked {
 			a.Leased -= n
 		}
 		mb.leased.add(-sizeBytes)
 	case storage.SpanDelayed:
-		if c.delayed -= n; parked {
+		c.delayed -= n
+		if parked {
 			a.Delayed -= n
 		}
 	case storage.SpanDead:
-		if c.dead -= n; parked {
+		c.dead -= n
+		if parked {
 			a.Dead -= n
 		}
 	case storage.SpanBehind:
@@ -242,28 +258,35 @@ func (mb *mailbox) leaveState(state storage.SpanState, epoch uint32, s seqSpan, 
 }
 
 func (mb *mailbox) enterState(state storage.SpanState, epoch uint32, s seqSpan, sizeBytes uint64, parked bool) {
-	n, c, a := s.count(), &mb.counts, &mb.counts.parked
+	n := s.count()
+	c := &mb.counts
+	a := &mb.counts.parked
 	switch state {
 	case storage.SpanReturned:
 		e := mb.epochs.stateOf(epoch)
-		if e.Ready += n; parked {
-			e.Parked, a.Ready = e.Parked+n, a.Ready+n
+		e.Ready += n
+		if parked {
+			e.Parked += n
+			a.Ready += n
 			return
 		}
 		mb.epochs.returnedOf(epoch).add(s)
 		c.returned += n
 	case storage.SpanLeased:
-		if c.leased += n; parked {
+		c.leased += n
+		if parked {
 			a.Leased += n
 		}
 		mb.leased.add(sizeBytes)
 	case storage.SpanDelayed:
-		if c.delayed += n; parked {
+		c.delayed += n
+		if parked {
 			a.Delayed += n
 		}
 		mb.noteWaiting(s.first)
 	case storage.SpanDead:
-		if c.dead += n; parked {
+		c.dead += n
+		if parked {
 			a.Dead += n
 		}
 		mb.noteWaiting(s.first)
@@ -275,7 +298,8 @@ func (mb *mailbox) enterState(state storage.SpanState, epoch uint32, s seqSpan, 
 	case storage.SpanDone:
 		c.bytes -= sizeBytes
 		e := mb.epochs.stateOf(epoch)
-		if e.Waiting -= n; e.Waiting == 0 {
+		e.Waiting -= n
+		if e.Waiting == 0 {
 			mb.epochs.drop(epoch)
 		}
 	}

@@ -52,7 +52,9 @@ var resumeBudget = resumeSteps
 func (mb *mailbox) touchOrder(rows mailboxRows) *ordering {
 	order := mb.orderState()
 	if !order.listed {
-		order.listed, order.readyBefore, order.freed = true, mb.countReady(), false
+		order.listed = true
+		order.readyBefore = mb.countReady()
+		order.freed = false
 		rows.ordered = append(rows.ordered, mb)
 	}
 	return order
@@ -75,8 +77,12 @@ func (mb *mailbox) keyQueueOf(rows mailboxRows, key [8]byte) *keyQueue {
 	q = &keyQueue{key: key, unread: math.MaxUint64}
 	if order.filled < mb.features.Order.Keys {
 		if row, err := rows.reader.OrderKey(rows.mailbox, key); rows.foundRow(err) {
-			q.stored, q.count, q.seqs, q.unread = row, row.Count, []uint64{row.First}, row.First+1
-			q.dead, q.stalledUntil = row.Dead, row.StalledUntil
+			q.stored = row
+			q.count = row.Count
+			q.seqs = []uint64{row.First}
+			q.unread = row.First + 1
+			q.dead = row.Dead
+			q.stalledUntil = row.StalledUntil
 			order.filled++
 		}
 	}
@@ -100,7 +106,8 @@ func (mb *mailbox) updateKeyQueue(rows mailboxRows, m *parkedMessage, from, to s
 	if from == to {
 		return to
 	}
-	q, seq := mb.keyQueueFor(rows, m), m.seq()
+	q := mb.keyQueueFor(rows, m)
+	seq := m.seq()
 	if q.resuming {
 		q.resuming = false
 		return to
@@ -108,8 +115,10 @@ func (mb *mailbox) updateKeyQueue(rows mailboxRows, m *parkedMessage, from, to s
 	order := mb.touchOrder(rows)
 	queued := from != spanFresh && m.turn != storage.DeadPassed
 	stays := to != storage.SpanDone
-	if mb.setTurn(rows, m, storage.DeadQueued); to == storage.SpanDead && mb.settings.passDead {
-		m.turn, stays = storage.DeadPassed, false
+	mb.setTurn(rows, m, storage.DeadQueued)
+	if to == storage.SpanDead && mb.settings.passDead {
+		m.turn = storage.DeadPassed
+		stays = false
 	}
 	order.countDead(rows, q, queued && from == storage.SpanDead, stays && to == storage.SpanDead)
 	if from == spanFresh && stays && mb.features.Gaps.OpenKeys.Remove(q.key) {
@@ -134,7 +143,8 @@ func (mb *mailbox) updateKeyQueue(rows mailboxRows, m *parkedMessage, from, to s
 	}
 	// The third message of a queue changes nothing about the first one, and neither does a lease.
 	if !q.moved && to != storage.SpanLeased && (from != spanFresh || q.count <= 2) {
-		q.moved, order.moved = true, append(order.moved, q)
+		q.moved = true
+		order.moved = append(order.moved, q)
 	}
 	return to
 }
@@ -149,17 +159,20 @@ func (mb *mailbox) addToKey(q *keyQueue, seq uint64) {
 }
 
 func (mb *mailbox) removeFromKey(q *keyQueue, seq uint64) {
-	if q.remove(seq); q.count == 0 {
+	q.remove(seq)
+	if q.count == 0 {
 		mb.features.Order.Keys--
 		mb.order.filled--
-		q.dead, q.stalledUntil = 0, 0
+		q.dead = 0
+		q.stalledUntil = 0
 	}
 	mb.order.noteChanged(q)
 }
 
 func (order *ordering) noteChanged(q *keyQueue) {
 	if !q.changed {
-		q.changed, order.changed = true, append(order.changed, q)
+		q.changed = true
+		order.changed = append(order.changed, q)
 	}
 }
 
@@ -173,7 +186,8 @@ func (mb *mailbox) setTurn(rows mailboxRows, m *parkedMessage, turn storage.Dead
 	} else if turn == storage.DeadHolding {
 		mb.features.Order.HeldKeys++
 	}
-	m.turn, mb.dirty = turn, true
+	m.turn = turn
+	mb.dirty = true
 	mb.parked.markChanged(rows, m)
 }
 
@@ -188,12 +202,14 @@ func (mb *mailbox) noteReturned(rows mailboxRows, p *page, span storage.Span) {
 		}
 	}
 	if m := p.parked; m != nil && m.rules.Ordered {
-		q, order := mb.keyQueueFor(rows, m), mb.touchOrder(rows)
+		q := mb.keyQueueFor(rows, m)
+		order := mb.touchOrder(rows)
 		if q.cut == 0 || seq < q.cut {
 			q.cut = seq
 		}
 		if !q.moved {
-			q.moved, order.moved = true, append(order.moved, q)
+			q.moved = true
+			order.moved = append(order.moved, q)
 		}
 	}
 }
@@ -223,8 +239,10 @@ func (mb *mailbox) returnUnstarted(
 		if span.First == span.Last {
 			return span, true
 		}
-		rest, ok = span, true
-		rest.Last, unstarted.First = span.First, span.First+1
+		rest = span
+		ok = true
+		rest.Last = span.First
+		unstarted.First = span.First + 1
 	case !mb.settings.strict && !mb.followsInLease(rows, p.parked):
 		return span, true
 	}
@@ -248,8 +266,10 @@ func (m *Mail) resumeOrder(o *Outcome) {
 			more := ready > 0 &&
 				(order.freed || ready > order.readyBefore || mb.settings.strict && ready < order.readyBefore)
 			if of := outcomeFor(o, mb.row.ID); of != nil {
-				of.Ready, of.Wake = ready, more || of.Wake && ready > 0
-				of.Held, of.Behind = mb.counts.leased+mb.counts.delayed, mb.countBehind()
+				of.Ready = ready
+				of.Wake = more || of.Wake && ready > 0
+				of.Held = mb.counts.leased + mb.counts.delayed
+				of.Behind = mb.countBehind()
 			} else if more {
 				o.Freed = true
 				o.Fanout = append(o.Fanout, Outcome{Mailbox: mb.row.ID, Ready: ready, Wake: true})
@@ -305,7 +325,11 @@ func (mb *mailbox) resumeOrder(rows mailboxRows) {
 // resumeKey gives the first message of a queue the state that it must have.
 func (mb *mailbox) resumeKey(rows mailboxRows, q *keyQueue, budget *int) {
 	q.moved = true // The following moves need not list the queue again.
-	defer func() { q.moved, q.cut, q.displaced = false, 0, 0 }()
+	defer func() {
+		q.moved = false
+		q.cut = 0
+		q.displaced = 0
+	}()
 	for q.cut != 0 && len(q.leased) > 0 && q.leased[len(q.leased)-1] > q.cut && rows.err == nil {
 		if m := mb.getOrdered(rows, q.leased[len(q.leased)-1]); m != nil {
 			mb.returnSpan(rows, &m.page, *m.span(), mb.stateAfter(rows, *m.span(), settlement{unattempted: true}))
@@ -369,7 +393,8 @@ func (mb *mailbox) getOrdered(rows mailboxRows, seq uint64) *parkedMessage {
 // moveInKey moves a message between the states storage.SpanReturned and storage.SpanBehind.
 func (mb *mailbox) moveInKey(rows mailboxRows, q *keyQueue, m *parkedMessage, state storage.SpanState) {
 	to := *m.span()
-	to.State, q.resuming = state, true
+	to.State = state
+	q.resuming = true
 	mb.moveSpan(rows, &m.page, *m.span(), to)
 }
 

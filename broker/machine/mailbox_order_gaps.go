@@ -57,7 +57,8 @@ func (mb *mailbox) isAloneInKey(rows mailboxRows, p *page) bool {
 func (mb *mailbox) recordGap(rows mailboxRows, p *page, span storage.Span) {
 	gaps := &mb.features.Gaps
 	gaps.Removed += uint64(span.Last-span.First) + 1
-	gaps.LastSeq, gaps.LastMillis = p.seq(span.Last), uint64(rows.now)
+	gaps.LastSeq = p.seq(span.Last)
+	gaps.LastMillis = uint64(rows.now)
 	mb.addGap(rows, p.orderRules(), gaps.LastSeq)
 }
 
@@ -101,7 +102,8 @@ func (mb *mailbox) markGaps(rows mailboxRows) {
 	order := mb.order
 	if open := &mb.features.Gaps.StrictOpen; *open != 0 && (*open < mb.queue.next || !mb.settings.strict) {
 		mb.addGap(rows, nil, *open-1)
-		*open, mb.dirty = 0, true
+		*open = 0
+		mb.dirty = true
 	}
 	if len(order.gaps) == 0 {
 		return
@@ -123,7 +125,8 @@ func (mb *mailbox) markGaps(rows mailboxRows) {
 			marked = mb.markInKey(rows, g)
 		}
 	}
-	order.gaps, mb.dirty = nil, true
+	order.gaps = nil
+	mb.dirty = true
 }
 
 // unmarkPassed takes the mark from a dead letter that strict order has passed, so that it is handed on only once.

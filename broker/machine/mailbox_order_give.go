@@ -19,7 +19,8 @@ func (op *leasing) pickOrdered() {
 		}
 		expired := op.rows.pending.messages-op.leased != before
 		order.freed = order.freed || expired
-		if mb.resumeOrder(op.rows); !expired || op.left == 0 || op.full {
+		mb.resumeOrder(op.rows)
+		if !expired || op.left == 0 || op.full {
 			break
 		}
 	}
@@ -67,7 +68,8 @@ func (op *leasing) pickBehind() {
 			if m == nil {
 				return
 			}
-			s, a := m.span(), &m.address[0]
+			s := m.span()
+			a := &m.address[0]
 			if s.State != storage.SpanBehind || wasAttempted(s) || !op.keys.has(a.Epoch) ||
 				op.rows.hasExpired(a.NotAfterMinutes) {
 				continue
@@ -85,7 +87,8 @@ func (op *leasing) pickStrict(limit uint64) {
 	if limit == 0 {
 		return
 	}
-	op.picking, op.left = mb.startPicking(op.rows, op.keys), limit
+	op.picking = mb.startPicking(op.rows, op.keys)
+	op.left = limit
 	mb.walkStrictOrder(op.rows, int(limit), func(p *page, span storage.Span) bool {
 		attempted := wasAttempted(&span)
 		if span.State == storage.SpanDelayed || span.State == storage.SpanDead || attempted && op.leased > 0 {
@@ -94,7 +97,8 @@ func (op *leasing) pickStrict(limit uint64) {
 		if attempted {
 			span.Last = span.First
 		}
-		if mb.queue.readAddresses(op.rows, p); op.rows.err != nil {
+		mb.queue.readAddresses(op.rows, p)
+		if op.rows.err != nil {
 			return false
 		}
 		all := seqSpan{p.seq(span.First), p.seq(span.Last)}
@@ -106,8 +110,11 @@ func (op *leasing) pickStrict(limit uint64) {
 		op.leaseRange(p, openable)
 		return openable == all && !attempted && op.left > 0 && !op.full
 	})
-	mb.dirty = mb.epochs.advanceFresh(op.keys, op.fresh) || mb.dirty
-	if op.left = left - uint64(op.leased); op.leased > 1 {
+	if mb.epochs.advanceFresh(op.keys, op.fresh) {
+		mb.dirty = true
+	}
+	op.left = left - uint64(op.leased)
+	if op.leased > 1 {
 		mb.features.Order.StrictRun = 1
 	}
 }

@@ -42,7 +42,8 @@ func (q *keyQueue) add(seq uint64) {
 	if uint64(len(q.seqs)) == q.count {
 		q.unread = math.MaxUint64
 	}
-	if q.count++; seq < q.unread {
+	q.count++
+	if seq < q.unread {
 		q.seqs = insertSeq(q.seqs, seq)
 	} else {
 		q.added = insertSeq(q.added, seq)
@@ -50,7 +51,8 @@ func (q *keyQueue) add(seq uint64) {
 }
 
 func (q *keyQueue) remove(seq uint64) {
-	if q.count--; seq < q.unread {
+	q.count--
+	if seq < q.unread {
 		q.seqs = removeSeq(q.seqs, seq)
 	} else {
 		q.added = removeSeq(q.added, seq)
@@ -101,14 +103,17 @@ func (ps *parkedSet) stillQueued(seq uint64) bool {
 
 // readAhead moves the next part of the queue into seqs.
 func (q *keyQueue) readAhead(rows mailboxRows, ps *parkedSet) {
-	known, from, left := len(q.seqs), q.unread, keyReadAhead
+	known := len(q.seqs)
+	from := q.unread
+	left := keyReadAhead
 	q.unread = math.MaxUint64
 	if uint64(known+len(q.added)) < q.count {
 		rows.recordError(rows.reader.Queued(rows.mailbox, q.key, from, func(seq uint64) error {
 			if ps.stillQueued(seq) {
 				q.seqs = append(q.seqs, seq)
 			}
-			if left--; left > 0 {
+			left--
+			if left > 0 {
 				return nil
 			}
 			q.unread = seq + 1
@@ -116,7 +121,8 @@ func (q *keyQueue) readAhead(rows mailboxRows, ps *parkedSet) {
 		}))
 	}
 	if n, _ := slices.BinarySearch(q.added, q.unread); n > 0 {
-		q.seqs, q.added = append(q.seqs, q.added[:n]...), q.added[n:]
+		q.seqs = append(q.seqs, q.added[:n]...)
+		q.added = q.added[n:]
 		slices.Sort(q.seqs[known:])
 		q.seqs = slices.Compact(q.seqs) // A dead letter may have left the queue and joined it again.
 	}
@@ -124,9 +130,11 @@ func (q *keyQueue) readAhead(rows mailboxRows, ps *parkedSet) {
 
 // afterWrite is called when the store has the whole queue.
 func (q *keyQueue) afterWrite() {
-	q.changed, q.added = false, nil
+	q.changed = false
+	q.added = nil
 	if len(q.seqs) > keyReadAhead {
-		q.unread, q.seqs = q.seqs[keyReadAhead], slices.Clone(q.seqs[:keyReadAhead])
+		q.unread = q.seqs[keyReadAhead]
+		q.seqs = slices.Clone(q.seqs[:keyReadAhead])
 	}
 }
 

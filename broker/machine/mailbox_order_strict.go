@@ -29,7 +29,8 @@ func (mb *mailbox) strictlyBlocked() bool {
 // walkStrictOrder calls fn with the messages that have a place in strict order, oldest first, until fn returns false.
 // Each call has messages of one page that are in one state. It reads up to ahead parked messages at a time.
 func (mb *mailbox) walkStrictOrder(rows mailboxRows, ahead int, fn func(p *page, span storage.Span) bool) {
-	order, found := mb.orderState(), false
+	order := mb.orderState()
+	found := false
 	mb.walkLive(rows, max(order.strictFrom, 1), ahead, func(p *page, span storage.Span) bool {
 		if !mb.hasStrictPlace(span.State) {
 			if p.parked != nil && p.parked.afterGap { // It died before the mailbox was set to pass dead letters.
@@ -38,7 +39,8 @@ func (mb *mailbox) walkStrictOrder(rows mailboxRows, ahead int, fn func(p *page,
 			return true
 		}
 		if !found {
-			order.strictFrom, found = p.seq(span.First), true
+			order.strictFrom = p.seq(span.First)
+			found = true
 		}
 		return fn(p, span)
 	})
@@ -71,7 +73,8 @@ func (mb *mailbox) walkLive(rows mailboxRows, seq uint64, ahead int, fn func(p *
 		if seq > last {
 			p := mb.queue.loadPage(rows, pageOf(seq))
 			span := p.spanAt(p.offset(seq), p.offset(min(p.end(), mb.queue.next-1)))
-			last, parked = p.seq(span.Last), span.State == storage.SpanDone
+			last = p.seq(span.Last)
+			parked = span.State == storage.SpanDone
 			if !parked && !fn(p, span) {
 				return
 			}
@@ -81,12 +84,14 @@ func (mb *mailbox) walkLive(rows mailboxRows, seq uint64, ahead int, fn func(p *
 			width = min(width*16, mb.queue.next)
 			some := mb.parked.listBetween(rows, seq, last, ahead)
 			for _, m := range some {
-				if m = mb.parked.latestCopy(m); !m.isDone() && !fn(&m.page, *m.span()) {
+				m = mb.parked.latestCopy(m)
+				if !m.isDone() && !fn(&m.page, *m.span()) {
 					return
 				}
 			}
 			if len(some) == ahead {
-				last, ahead = some[ahead-1].seq(), max(ahead, parkedReadAhead)
+				last = some[ahead-1].seq()
+				ahead = max(ahead, parkedReadAhead)
 			}
 		}
 		seq = last + 1
@@ -99,7 +104,8 @@ func (mb *mailbox) findStrictFront(rows mailboxRows) {
 	var dead, delayed uint64
 	c := &mb.counts
 	if run := &mb.features.Order.StrictRun; *run != 0 && (!mb.settings.strict || c.leased == 0) {
-		*run, mb.dirty = 0, true
+		*run = 0
+		mb.dirty = true
 	}
 	if mb.settings.strict && c.leased == 0 && (c.delayed > 0 || c.dead > 0 && !mb.settings.passDead) {
 		mb.walkStrictOrder(rows, 1, func(p *page, span storage.Span) bool {
@@ -116,17 +122,21 @@ func (mb *mailbox) findStrictFront(rows mailboxRows) {
 		if counts.StrictDead != 0 && mb.settings.strict && rows.level >= LevelOrderGaps {
 			mb.endStall(rows, nil)
 		}
-		counts.StrictDead, counts.StrictDelayed, mb.dirty = dead, delayed, true
+		counts.StrictDead = dead
+		counts.StrictDelayed = delayed
+		mb.dirty = true
 	}
 	if until := &mb.features.Order.StrictStalledUntil; *until != 0 &&
 		(!mb.settings.strict || mb.countStrictPlaces() == 0) {
-		*until, mb.dirty = 0, true
+		*until = 0
+		mb.dirty = true
 	}
 }
 
 // leadsLease reports whether a leased piece of a strict mailbox was the start of its lease when the command began.
 func (mb *mailbox) leadsLease(rows mailboxRows, p *page, span storage.Span) bool {
-	id, seq := p.Leases[span.Ref].ID, p.seq(span.First)
+	id := p.Leases[span.Ref].ID
+	seq := p.seq(span.First)
 	if mb.touchOrder(rows).isCut(id, seq) {
 		return false
 	}

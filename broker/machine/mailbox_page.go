@@ -49,7 +49,8 @@ func newTailPage(number uint64) *page {
 // withoutAddresses returns the page without its addresses and the room beside it.
 func (p *page) withoutAddresses() *page {
 	b := *p
-	b.addresses, b.room = nil, nil
+	b.addresses = nil
+	b.room = nil
 	return &b
 }
 
@@ -87,7 +88,8 @@ func (p *page) spanAt(first, last uint8) storage.Span {
 	if s.First > first {
 		return storage.Span{First: first, Last: s.First - 1}
 	}
-	s.First, s.Last = first, min(s.Last, last)
+	s.First = first
+	s.Last = min(s.Last, last)
 	return s
 }
 
@@ -111,10 +113,12 @@ func (p *page) setSpan(s storage.Span) {
 	}
 	right, cut := storage.Span{}, false
 	if to > 0 && p.Spans[to-1].Last > s.Last && p.Spans[to-1].First <= s.Last {
-		right, cut = p.Spans[to-1], true
+		right = p.Spans[to-1]
+		cut = true
 		right.First = s.Last + 1
 	} else if to < len(p.Spans) {
-		right, cut = p.Spans[to], true
+		right = p.Spans[to]
+		cut = true
 		to++
 	}
 	put = joinSpan(put, s)
@@ -236,14 +240,17 @@ func (p *page) forgetAddresses(keep int) {
 	kept := p.addresses[gone:]
 	p.addresses = append(p.room[:0], kept...)
 	p.known += uint64(gone)
-	p.rows, p.addressesRead = p.rows[:0], false
+	p.rows = p.rows[:0]
+	p.addressesRead = false
 }
 
 // splitByEpoch divides the numbers from first to last into stretches of one key epoch. It calls fn with each stretch
 // and the size of its body records.
 func (p *page) splitByEpoch(first, last uint64, fn func(epoch uint32, s seqSpan, sizeBytes uint64)) {
 	for addresses := p.addressesOf(first, last); len(addresses) > 0; {
-		epoch, n, size := addresses[0].Epoch, 0, uint64(0)
+		epoch := addresses[0].Epoch
+		n := 0
+		size := uint64(0)
 		for n < len(addresses) && addresses[n].Epoch == epoch {
 			size += uint64(addresses[n].Length)
 			n++
@@ -265,7 +272,8 @@ func (p *page) firstOf(epochs epochRange, among seqSpan) (found seqSpan, ok bool
 		case ok:
 			found.last = s.last
 		default:
-			found, ok = s, true
+			found = s
+			ok = true
 		}
 	})
 	return found, ok

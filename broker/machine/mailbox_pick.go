@@ -67,7 +67,8 @@ func (p *picking) nextFresh(limit uint64) (seqSpan, bool) {
 			continue
 		}
 		gap := seqSpan{p.fresh, min(in.seq(span.Last), p.fresh+limit-1)}
-		if mb.queue.readAddresses(p.rows, in); p.rows.err != nil {
+		mb.queue.readAddresses(p.rows, in)
+		if p.rows.err != nil {
 			break
 		}
 		found, ok := in.firstOf(p.keys, gap)

@@ -48,7 +48,8 @@ func (s *sending) findDuplicatePiece(l *Link) (seq uint64, duplicate bool, code 
 // admitLink says whether a piece or large message can take its place in an upload, and completes its claim.
 func (s *sending) admitLink(l *Link, c *claim) Code {
 	newest := s.newestPiece(l)
-	if c.piece = l.Piece; l.Index > 0 {
+	c.piece = l.Piece
+	if l.Index > 0 {
 		switch before := s.pieceAt(newest, l.Index-1, l.Previous); {
 		case before == nil:
 			return CodePrecondition
@@ -64,11 +65,13 @@ func (s *sending) admitLink(l *Link, c *claim) Code {
 		if code := s.truncateUpload(l); code != CodeOK {
 			return code
 		}
-		if newest = s.newestPiece(l); newest != nil {
+		newest = s.newestPiece(l)
+		if newest != nil {
 			c.upload = newest.seq()
 		}
 	default:
-		c.upload, c.replaced = newest.seq(), newest.link.Bytes-c.before
+		c.upload = newest.seq()
+		c.replaced = newest.link.Bytes - c.before
 	}
 	return CodeOK
 }
@@ -76,14 +79,16 @@ func (s *sending) admitLink(l *Link, c *claim) Code {
 // truncateUpload removes the pieces of an upload from the place of l on: they are those of an earlier attempt with
 // another content.
 func (s *sending) truncateUpload(l *Link) Code {
-	mb, newest := s.mailbox, s.newestPiece(l)
+	mb := s.mailbox
+	newest := s.newestPiece(l)
 	if newest == nil || newest.link.Pieces == l.Index {
 		return CodeOK
 	}
 	name, until := newest.id, newest.address[0].NotAfterMinutes
 	mb.bindPiece(s.rows, newest)
 	if last := mb.truncatePieces(s.rows, newest.link, l.Index); last != nil {
-		if mb.unbindPiece(s.rows, last, name, until); last.link.Pieces > l.Index {
+		mb.unbindPiece(s.rows, last, name, until)
+		if last.link.Pieces > l.Index {
 			return CodeFull // the next attempt removes more
 		}
 	}
@@ -95,7 +100,8 @@ func (s *sending) linkToUpload(l *Link, seq uint64) {
 	mb, rows := s.mailbox, s.rows
 	s.truncateUpload(l)                // follow has left no more than one step removes
 	if mb.parked.changed[seq] == nil { // otherwise it was imported, or has rules
-		p, to := mb.queue.loadPage(rows, pageOf(seq)), storage.Span{State: storage.SpanReturned}
+		p := mb.queue.loadPage(rows, pageOf(seq))
+		to := storage.Span{State: storage.SpanReturned}
 		if l.Piece {
 			to.State = storage.SpanPiece
 		}
@@ -113,7 +119,9 @@ func (s *sending) linkToUpload(l *Link, seq uint64) {
 		if l.Index == 0 {
 			m.link.First = seq
 		}
-		m.link.Pieces, m.link.Bytes, m.link.Last = l.Index+1, m.link.Bytes+uint64(m.address[0].Length), l.ID
+		m.link.Pieces = l.Index + 1
+		m.link.Bytes = m.link.Bytes + uint64(m.address[0].Length)
+		m.link.Last = l.ID
 		mb.unbindPiece(rows, m, senderID(s.sender, l.Upload), m.address[0].NotAfterMinutes)
 	}
 }

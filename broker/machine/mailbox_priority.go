@@ -112,7 +112,9 @@ func (op *leasing) pickByPriority() {
 		if len(all) == 0 {
 			return
 		}
-		chosen, lower, limit := all[turn], all[turn+1:], uint64(math.MaxUint32)
+		chosen := all[turn]
+		lower := all[turn+1:]
+		limit := uint64(math.MaxUint32)
 		for _, c := range lower {
 			limit = min(limit, uint64(MaxPassedOver-mb.passed[c.priority]))
 		}
@@ -181,7 +183,9 @@ func (l *lostReceivers) forgetWorkOrder(mb *mailbox, rows mailboxRows, lease sto
 		return
 	}
 	l.eachHeld(mb, rows, who, func(p *page, s storage.Span) {
-		if p.Leases[s.Ref].Workers, p.dirty = 0, true; p.parked != nil {
+		p.Leases[s.Ref].Workers = 0
+		p.dirty = true
+		if p.parked != nil {
 			mb.parked.markChanged(rows, p.parked)
 		}
 	})

@@ -49,13 +49,17 @@ func (ps *producers) get(rows mailboxRows, id producerID) *producer {
 	}
 	if p != nil {
 		if p.isSilent(window) {
-			p.Floor, p.Runs, p.own = 0, p.Runs[:0], false
+			p.Floor = 0
+			p.Runs = p.Runs[:0]
+			p.own = false
 		}
 		return p
 	}
 	p = &producer{id: id, window: window}
-	if p.own = rows.readProducer(window, id, &p.Producer); !p.own && window > 0 {
-		if p.own = rows.readProducer(window-1, id, &p.Producer); p.own {
+	p.own = rows.readProducer(window, id, &p.Producer)
+	if !p.own && window > 0 {
+		p.own = rows.readProducer(window-1, id, &p.Producer)
+		if p.own {
 			p.window = window - 1
 		}
 	}
@@ -120,7 +124,7 @@ func (ps *producers) anySilent(window uint32) bool {
 	return false
 }
 
-func (p *producer) clone() *producer { c := *p; return &c }
+func (p *producer) clone() *producer { return new(*p) }
 
 // writeRows writes the rows in ps.unwritten.
 func (ps *producers) writeRows(rows mailboxRows) {

@@ -26,7 +26,8 @@ func (t QuotaTerms) AddTo(options []byte) []byte {
 // readQuotaTerms returns the terms in options that have passed checkOptions. Terms that do not parse count as none.
 func readQuotaTerms(options []byte) QuotaTerms {
 	for r := codec.NewReader(options); r.Len() > 0; {
-		tag, value := r.U8(), codec.NewReader(r.Bytes8())
+		tag := r.U8()
+		value := codec.NewReader(r.Bytes8())
 		if tag != optionQuota {
 			continue
 		}

@@ -24,7 +24,8 @@ func (s *settings) retention(nowMillis int64) storage.Retention {
 // RetainsMore reports whether changes of settings enable retention, lengthen it or raise one of its limits. Only the
 // owner may do that, because retention delays the destruction of the owner's keys.
 func RetainsMore(row *storage.Mailbox, changes []storage.Setting) bool {
-	from, to := settingsOf(row), newSettings(&storage.Mailbox{Settings: changed(row.Settings, changes)})
+	from := settingsOf(row)
+	to := newSettings(&storage.Mailbox{Settings: changed(row.Settings, changes)})
 	return to.keepMinutes > from.keepMinutes || to.keepMessages > from.keepMessages || to.keepBytes > from.keepBytes
 }
 
@@ -35,11 +36,15 @@ func minutesUp(millis int64) uint32 { return uint32((millis + minuteMillis - 1) 
 // retainSpan copies messages that are about to be acknowledged. The caller must call limitRetained before the command
 // ends.
 func (mb *mailbox) retainSpan(rows mailboxRows, p *page, span storage.Span, ackedMinutes uint32) {
-	if mb.queue.readAddresses(rows, p); rows.err != nil {
+	mb.queue.readAddresses(rows, p)
+	if rows.err != nil {
 		return
 	}
-	c, t := &mb.features.Retained, mb.settings.retention(rows.confirmedMillis())
-	first, before, until := p.seq(span.First), mb.counts.bytes, uint32(math.MaxUint32)
+	c := &mb.features.Retained
+	t := mb.settings.retention(rows.confirmedMillis())
+	first := p.seq(span.First)
+	before := mb.counts.bytes
+	until := uint32(math.MaxUint32)
 	var b *retainedBlock
 	for i, a := range p.addressesOf(first, p.seq(span.Last)) {
 		m := storage.Retained{Seq: first + uint64(i), Address: a, AckedMinutes: ackedMinutes}
@@ -57,14 +62,17 @@ func (mb *mailbox) retainSpan(rows mailboxRows, p *page, span storage.Span, acke
 			continue
 		}
 		if p.parked != nil && p.parked.link.Pieces > 0 {
-			m.Link, p.parked.link = new(p.parked.link), storage.Link{} // The pieces now belong to the copy.
+			m.Link = new(p.parked.link)
+			p.parked.link = storage.Link{} // The pieces now belong to the copy.
 		}
 		if b == nil || b.Number != m.Seq/storage.BlockSeqs {
 			b = mb.retainedBlock(rows, m.Seq/storage.BlockSeqs)
 			b.reserve(int(span.Last-span.First) + 1 - i)
 		}
 		b.add(&m)
-		c.Messages, c.Bytes, c.First = c.Messages+1, c.Bytes+m.Bytes(), min(cmp.Or(c.First, m.Seq), m.Seq)
+		c.Messages++
+		c.Bytes += m.Bytes()
+		c.First = min(cmp.Or(c.First, m.Seq), m.Seq)
 		c.Highest = max(c.Highest, m.Seq)
 		mb.epochs.stateOf(a.Epoch).Waiting++
 		mb.counts.bytes += uint64(a.Length)
@@ -95,12 +103,14 @@ func (mb *mailbox) retainImported(rows mailboxRows, seq uint64, ackedMinutes uin
 func (mb *mailbox) removeRetained(
 	rows mailboxRows, number uint64, trims bool, unwanted func(*storage.Retained) bool,
 ) (work int) {
-	b, n := mb.retainedBlock(rows, number), 0
+	b := mb.retainedBlock(rows, number)
+	n := 0
 	for i := range b.Messages {
 		if m := &b.Messages[i]; unwanted(m) {
 			work += mb.uncountRetained(rows, m, trims)
 		} else {
-			b.Messages[n], n = *m, n+1
+			b.Messages[n] = *m
+			n++
 		}
 	}
 	b.Messages = b.Messages[:n]
@@ -115,7 +125,8 @@ func (mb *mailbox) removeOldestRetained(rows mailboxRows) (work int) {
 		rows.recordError(errRetainedCount)
 		return 1
 	}
-	work, b.Messages = mb.uncountRetained(rows, &b.Messages[0], true), b.Messages[1:]
+	work = mb.uncountRetained(rows, &b.Messages[0], true)
+	b.Messages = b.Messages[1:]
 	mb.findFirstRetained(rows, b)
 	return work
 }
@@ -123,7 +134,9 @@ func (mb *mailbox) removeOldestRetained(rows mailboxRows) (work int) {
 // uncountRetained undoes what retain has counted for a message, and removes its pieces.
 func (mb *mailbox) uncountRetained(rows mailboxRows, m *storage.Retained, trims bool) (work int) {
 	c, a := &mb.features.Retained, &m.Address
-	c.Messages, c.Bytes, mb.dirty = c.Messages-1, c.Bytes-m.Bytes(), true
+	c.Messages--
+	c.Bytes -= m.Bytes()
+	mb.dirty = true
 	if trims {
 		mb.noteTrimmed(rows, m)
 	}
@@ -140,7 +153,8 @@ func (mb *mailbox) uncountRetained(rows mailboxRows, m *storage.Retained, trims 
 // noteTrimmed records that a reader which has not reached a message has missed it.
 func (mb *mailbox) noteTrimmed(rows mailboxRows, m *storage.Retained) {
 	if c := &mb.features.Retained; m.Seq > c.TrimmedSeq && mb.settings.retention(rows.confirmedMillis()).Trims(m) {
-		c.TrimmedSeq, c.TrimmedMillis = m.Seq, uint64(m.Address.StoredMillis)
+		c.TrimmedSeq = m.Seq
+		c.TrimmedMillis = uint64(m.Address.StoredMillis)
 	}
 }
 
@@ -148,7 +162,8 @@ func (mb *mailbox) noteTrimmed(rows mailboxRows, m *storage.Retained) {
 // all messages end that way.
 func (mb *mailbox) trimUnread(rows mailboxRows, p *page, span storage.Span) {
 	dead := span.State == storage.SpanDead
-	if mb.queue.readAddresses(rows, p); rows.err != nil || dead && rows.level < LevelRetainedGaps ||
+	mb.queue.readAddresses(rows, p)
+	if rows.err != nil || dead && rows.level < LevelRetainedGaps ||
 		span.State == storage.SpanPiece {
 		return
 	}
@@ -163,7 +178,9 @@ func (mb *mailbox) trimUnread(rows mailboxRows, p *page, span storage.Span) {
 func (mb *mailbox) findFirstRetained(rows mailboxRows, b *retainedBlock) {
 	switch c := &mb.features.Retained; {
 	case c.Messages == 0:
-		c.First, c.Highest, c.CheckMinutes = 0, 0, 0
+		c.First = 0
+		c.Highest = 0
+		c.CheckMinutes = 0
 	case b.Number != c.First/storage.BlockSeqs:
 	case len(b.Messages) > 0:
 		c.First = b.Messages[0].Seq
@@ -192,7 +209,8 @@ func (mb *mailbox) limitRetained(rows mailboxRows) {
 // expireRetained removes the retained messages that have ended or exceed the limits, and schedules the next check. It
 // returns how much work that was, and whether the budget was enough.
 func (mb *mailbox) expireRetained(rows mailboxRows, budget int) (spent int, whole bool) {
-	c, t := &mb.features.Retained, mb.settings.retention(rows.confirmedMillis())
+	c := &mb.features.Retained
+	t := mb.settings.retention(rows.confirmedMillis())
 	for ; mb.retainsTooMuch() && rows.err == nil; spent += mb.removeOldestRetained(rows) {
 		if spent >= budget {
 			return spent, false
@@ -224,7 +242,8 @@ func (mb *mailbox) expireRetained(rows mailboxRows, budget int) (spent int, whol
 
 // checkRetainedAt has the retained messages checked when the expiry bucket of a time ends.
 func (mb *mailbox) checkRetainedAt(rows mailboxRows, minutes uint32) {
-	mb.features.Retained.CheckMinutes, mb.dirty = uint64(minutes), true
+	mb.features.Retained.CheckMinutes = uint64(minutes)
+	mb.dirty = true
 	mb.expiry.scheduleVisit(rows, mb.queue.next, minutes)
 }
 
@@ -233,7 +252,9 @@ func (mb *mailbox) checkRetainedSoon(rows mailboxRows) {
 	minutes := uint32(max(rows.confirmedMillis()/minuteMillis-bucketMinutes, bucketMinutes))
 	mb.checkRetainedAt(rows, minutes)
 	if g := &rows.group; g.ExpiryBucket >= bucketOf(minutes) {
-		g.ExpiryBucket, g.ExpiryMailbox, rows.groupDirty = bucketOf(minutes), 0, true
+		g.ExpiryBucket = bucketOf(minutes)
+		g.ExpiryMailbox = 0
+		rows.groupDirty = true
 	}
 }
 
@@ -256,16 +277,20 @@ func (mb *mailbox) retentionChanged(rows mailboxRows, old *settings) {
 func (mb *mailbox) beginRetention(rows mailboxRows) {
 	first, storedMillis := mb.queue.head, rows.now
 	if parked := mb.parked.listBetween(rows, 1, first, 1); len(parked) > 0 {
-		first, storedMillis = parked[0].seq(), parked[0].address[0].StoredMillis-1
+		first = parked[0].seq()
+		storedMillis = parked[0].address[0].StoredMillis - 1
 	} else if first < mb.queue.next {
 		p := mb.queue.loadPage(rows, pageOf(first))
-		if mb.queue.readAddresses(rows, p); rows.err != nil {
+		mb.queue.readAddresses(rows, p)
+		if rows.err != nil {
 			return
 		}
 		storedMillis = p.addressesOf(first, first)[0].StoredMillis - 1
 	}
 	if c := &mb.features.Retained; first-1 > c.TrimmedSeq {
-		c.TrimmedSeq, c.TrimmedMillis, mb.dirty = first-1, uint64(storedMillis), true
+		c.TrimmedSeq = first - 1
+		c.TrimmedMillis = uint64(storedMillis)
+		mb.dirty = true
 	}
 }
 

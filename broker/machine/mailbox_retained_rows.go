@@ -44,7 +44,8 @@ func (mb *mailbox) retainedBlock(rows mailboxRows, number uint64) *retainedBlock
 	b := &retainedBlock{RetainedBlock: storage.RetainedBlock{Number: number}}
 	if c := &mb.features.Retained; c.Messages > 0 && number <= c.Highest/storage.BlockSeqs {
 		if row, err := rows.reader.RetainedBlock(rows.mailbox, number); rows.foundRow(err) {
-			b.RetainedBlock, b.stored = row, row.Keys()
+			b.RetainedBlock = row
+			b.stored = row.Keys()
 		}
 	}
 	if mb.retained == nil {

@@ -41,14 +41,17 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 	}
 	removed := false
 	for before := mb.epochs.countLive(); rows.err == nil; {
-		waiting, uncounted := mb.epochs.countLive(), c.replaced
-		messages, bytes = waiting-mb.counts.parked.Pieces, mb.counts.bytes
+		waiting := mb.epochs.countLive()
+		uncounted := c.replaced
+		messages = waiting - mb.counts.parked.Pieces
+		bytes = mb.counts.bytes
 		if apart && c.piece {
 			bytes = mb.counts.parked.UploadBytes
 		} else if apart {
 			uncounted = mb.counts.parked.UploadBytes - c.before
 		}
-		if bytes -= min(bytes, uncounted); fits() {
+		bytes -= min(bytes, uncounted)
+		if fits() {
 			return true
 		}
 		if before-waiting < MaxDropped && mb.expireFirstParked(rows) {
@@ -67,7 +70,8 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 			return removed
 		}
 		var addresses []storage.Address
-		if ok = ok && !(apart && c.piece); ok {
+		ok = ok && !(apart && c.piece)
+		if ok {
 			addresses = p.addressesOf(p.seq(span.First), p.seq(span.Last))
 		}
 		gone := func(a *storage.Address) bool { return mb.goneByExpiry(rows, p, span, a) }
@@ -82,7 +86,8 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 		}
 		n := 0
 		for n < len(addresses) && !fits() && gone(&addresses[n]) == past {
-			messages, bytes = messages-1, bytes-uint64(addresses[n].Length)
+			messages--
+			bytes = bytes - uint64(addresses[n].Length)
 			n++
 		}
 		span.Last = span.First + uint8(n-1)
@@ -102,13 +107,16 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 func (mb *mailbox) oldestUnleased(rows mailboxRows) (p *page, span storage.Span, ok bool) {
 	ready := mb.startPicking(rows, everyEpoch)
 	p, seqs := ready.nextReady(storage.PageSeqs)
-	mb.dirty = mb.epochs.advanceFresh(everyEpoch, ready.fresh) || mb.dirty
+	if mb.epochs.advanceFresh(everyEpoch, ready.fresh) {
+		mb.dirty = true
+	}
 	before := mb.queue.next
 	if p != nil {
 		before = seqs.first
 	}
 	if waits, at := mb.firstWaiting(rows, before); waits != nil {
-		p, seqs = waits, at
+		p = waits
+		seqs = at
 	}
 	if p == nil || rows.err != nil {
 		return nil, span, false
@@ -133,14 +141,17 @@ func (mb *mailbox) firstWaiting(rows mailboxRows, before uint64) (found *page, a
 		p := mb.queue.loadPage(rows, pageOf(seq))
 		span := p.spanAt(p.offset(seq), p.offset(min(p.end(), before-1)))
 		if isWaiting(span.State) {
-			found, at, before = p, seqSpan{seq, p.seq(span.Last)}, seq
+			found = p
+			at = seqSpan{seq, p.seq(span.Last)}
+			before = seq
 			break
 		}
 		seq = p.seq(span.Last) + 1
 	}
 	if parked+c.parked.Behind > 0 {
 		if m := mb.parked.firstWaiting(rows, mb.noneWaits, before); m != nil {
-			found, before = &m.page, m.seq()
+			found = &m.page
+			before = m.seq()
 			at = seqSpan{before, before}
 		}
 	}
@@ -162,7 +173,8 @@ func (mb *mailbox) leasedBytes(rows mailboxRows) uint64 {
 			if s.State != storage.SpanLeased {
 				continue
 			}
-			if mb.queue.readAddresses(rows, p); rows.err != nil {
+			mb.queue.readAddresses(rows, p)
+			if rows.err != nil {
 				return 0
 			}
 			for _, a := range p.addressesOf(p.seq(s.First), p.seq(s.Last)) {

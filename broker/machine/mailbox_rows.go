@@ -143,6 +143,7 @@ func (r mailboxRows) deleteMailbox(row *storage.Mailbox, s *storage.MailboxState
 func (r mailboxRows) countChanges(messages int, bytes int64) {
 	r.pending.messages += messages
 	if bytes != 0 {
-		r.group.Bytes, r.groupDirty = r.group.Bytes+uint64(bytes), true
+		r.group.Bytes += uint64(bytes)
+		r.groupDirty = true
 	}
 }

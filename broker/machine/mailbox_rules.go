@@ -9,11 +9,13 @@ import (
 // That state is ready or delayed, or dead for an imported message. Every message with rules passes through here once.
 func (mb *mailbox) parkWithRules(rows mailboxRows, seq uint64, rules *storage.Rules, to storage.Span) {
 	p := mb.queue.loadPage(rows, pageOf(seq))
-	if mb.queue.readAddresses(rows, p); rows.err != nil {
+	mb.queue.readAddresses(rows, p)
+	if rows.err != nil {
 		return
 	}
 	fresh := storage.Span{First: p.offset(seq), Last: p.offset(seq), State: spanFresh}
-	to.First, to.Last = fresh.First, fresh.Last
+	to.First = fresh.First
+	to.Last = fresh.Last
 	m := newParkedMessage(seq, &p.addressesOf(seq, seq)[0], to)
 	m.rules = *rules
 	p.setSpan(storage.Span{First: to.First, Last: to.Last, State: storage.SpanDone, Ref: storage.NoRef})
@@ -26,7 +28,8 @@ func (mb *mailbox) parkWithRules(rows mailboxRows, seq uint64, rules *storage.Ru
 // readRules reads the rules of an item that has the given link. Only messages have rules; their pieces have none.
 func readRules(r *codec.Reader, link *Link) *storage.Rules {
 	rules := new(storage.Rules)
-	if rules.Read(r); link.IsPiece() {
+	rules.Read(r)
+	if link.IsPiece() {
 		r.Fail(errRange)
 	}
 	return rules

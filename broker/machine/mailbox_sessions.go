@@ -200,7 +200,9 @@ const knownBytes = 40
 func (s *sessions) read(r *codec.Reader, n int) {
 	for range n {
 		k := knownSession{id: r.Array16()}
-		k.sender, k.day, k.notAfterMinutes = r.Array16(), r.U32(), r.U32()
+		k.sender = r.Array16()
+		k.day = r.U32()
+		k.notAfterMinutes = r.U32()
 		s.few = append(s.few, k)
 	}
 }

@@ -35,13 +35,16 @@ type settlement struct {
 // stateAfter returns the state that messages get after held.
 func (mb *mailbox) stateAfter(rows mailboxRows, held storage.Span, how settlement) storage.Span {
 	to := held
-	to.State, to.Ref, to.Due = storage.SpanReturned, 0, 0
+	to.State = storage.SpanReturned
+	to.Ref = 0
+	to.Due = 0
 	if (how.failed || how.badSeal) && rows.level >= LevelParked {
 		to.LastFailed = uint32(rows.now / 1000)
 		to.FirstFailed = min(cmp.Or(to.FirstFailed, to.LastFailed), to.LastFailed) // the time may have been set back
 	}
 	if how.dueMillis > 0 {
-		to.State, to.Due = storage.SpanDelayed, how.dueMillis
+		to.State = storage.SpanDelayed
+		to.Due = how.dueMillis
 	}
 	if how.failed {
 		to.Failures++
@@ -52,11 +55,17 @@ func (mb *mailbox) stateAfter(rows mailboxRows, held storage.Span, how settlemen
 	}
 	switch {
 	case how.badSeal:
-		to.State, to.Due, to.Reason = storage.SpanDead, 0, storage.DeadBadSeal
+		to.State = storage.SpanDead
+		to.Due = 0
+		to.Reason = storage.DeadBadSeal
 	case how.final:
-		to.State, to.Due, to.Reason = storage.SpanDead, 0, storage.DeadVerdict
+		to.State = storage.SpanDead
+		to.Due = 0
+		to.Reason = storage.DeadVerdict
 	case how.failed && to.Failures >= mb.settings.failures:
-		to.State, to.Due, to.Reason = storage.SpanDead, 0, storage.DeadFailures
+		to.State = storage.SpanDead
+		to.Due = 0
+		to.Reason = storage.DeadFailures
 	}
 	if to.State == storage.SpanDead {
 		to.Crashes = 0
@@ -92,7 +101,8 @@ func (mb *mailbox) settleMessages(rows mailboxRows, o *Outcome, by holder, range
 			if to.State == storage.SpanDelayed {
 				o.Deadline = to.Due
 			}
-			if mb.returnSpan(rows, p, span, to); to.State == storage.SpanDead {
+			mb.returnSpan(rows, p, span, to)
+			if to.State == storage.SpanDead {
 				return CodeDied
 			}
 		}
@@ -115,7 +125,8 @@ func (mb *mailbox) extendLease(rows mailboxRows, o *Outcome, by holder, c *Exten
 			l.Blame = storage.BlameAlone
 		}
 		span.Ref = p.leaseRef(l)
-		if p.setSpan(span); p.parked != nil {
+		p.setSpan(span)
+		if p.parked != nil {
 			mb.parked.markChanged(rows, p.parked)
 		}
 		o.Deadline = deadlineMillis
@@ -136,8 +147,10 @@ func (mb *mailbox) expireDeadlines(rows mailboxRows, o *Outcome, ranges []SeqRan
 		}
 		counts := leased && mb.settings.paused&PauseReceiving == 0
 		if leased {
-			started, crashed := false, counts && mb.blameOf(&p.Leases[span.Ref]) == storage.BlameShared
-			if span, started = mb.returnUnstarted(rows, p, span, crashed); !started {
+			started := false
+			crashed := counts && mb.blameOf(&p.Leases[span.Ref]) == storage.BlameShared
+			span, started = mb.returnUnstarted(rows, p, span, crashed)
+			if !started {
 				return CodeOK
 			}
 		}
@@ -191,7 +204,8 @@ func (mb *mailbox) changeRanges(
 	rows mailboxRows, o *Outcome, ranges []SeqRange, missing Code, fn func(p *page, span storage.Span) Code,
 ) {
 	before := mb.measureOccupancy()
-	kept, next := mb.queue.firstKeptSeq(), mb.queue.next
+	kept := mb.queue.firstKeptSeq()
+	next := mb.queue.next
 	for _, r := range ranges {
 		first, end := r.First, r.First+uint64(r.Count)
 		if low := min(max(first, kept), end); low > first {
@@ -208,7 +222,8 @@ func (mb *mailbox) changeRanges(
 				s := seqSpan{first, p.seq(span.Last)}
 				if span.State == storage.SpanDone {
 					mb.changeParkedIn(rows, o, s, fn, func(s seqSpan) {
-						span.First, span.Last = p.offset(s.first), p.offset(s.last)
+						span.First = p.offset(s.first)
+						span.Last = p.offset(s.last)
 						o.addCodes(fn(p, span), int(s.count()))
 					})
 				} else {
@@ -254,7 +269,8 @@ func (mb *mailbox) finishChange(rows mailboxRows, o *Outcome, before occupancy) 
 		return
 	}
 	mb.queue.advanceHead(rows)
-	o.Ready, o.Held = mb.countReady(), mb.counts.leased+mb.counts.delayed
+	o.Ready = mb.countReady()
+	o.Held = mb.counts.leased + mb.counts.delayed
 	more := o.Ready > before.ready
 	room := before.leased >= MaxInFlight && mb.counts.leased < MaxInFlight
 	o.Wake = o.Ready > 0 && (more || room)
@@ -293,7 +309,8 @@ func (mb *mailbox) splitByAddress(
 		first := false
 		addresses := p.addressesOf(p.seq(part.First), p.seq(span.Last))
 		for i := range addresses {
-			at, now := uint8(next+i), is(&addresses[i])
+			at := uint8(next + i)
+			now := is(&addresses[i])
 			if i == 0 {
 				first = now
 			}

@@ -46,7 +46,8 @@ func (op *leasing) pickNewest() bool {
 	last, size := first+n-1, uint64(0)
 	addresses := p.addressesOf(first, last)
 	for i := range addresses {
-		if size += uint64(addresses[i].Length); op.rows.hasExpired(addresses[i].NotAfterMinutes) {
+		size += uint64(addresses[i].Length)
+		if op.rows.hasExpired(addresses[i].NotAfterMinutes) {
 			return false
 		}
 	}
@@ -59,13 +60,17 @@ func (op *leasing) pickNewest() bool {
 		First: p.offset(first), Last: p.offset(last), State: storage.SpanLeased, Ref: uint16(len(p.Leases) - 1),
 		Attempts: 1,
 	})
-	p.dirty, mb.dirty = true, true
-	e.Ready, e.Fresh = e.Ready-n, last+1
+	p.dirty = true
+	mb.dirty = true
+	e.Ready -= n
+	e.Fresh = last + 1
 	mb.counts.leased += n
 	mb.leased.add(size)
 	mb.leases.addMessages(&op.lease, seqSpan{first, last}, false)
 	op.rows.countChanges(int(n), 0)
-	op.leased, op.highest, op.outcome.Deadline = int(n), last, op.lease.DeadlineMillis
+	op.leased = int(n)
+	op.highest = last
+	op.outcome.Deadline = op.lease.DeadlineMillis
 	if op.rows.wantOutcomes || mb.settings.audited {
 		op.addDeliveries(p, p.Spans[len(p.Spans)-1])
 	}
@@ -78,7 +83,8 @@ func (op *leasing) pickNewest() bool {
 // ackNewest is settle for an ack of exactly one span in the page that is being filled, under a lease that has acked
 // nothing there yet. It changes nothing and returns false for any other.
 func (mb *mailbox) ackNewest(rows mailboxRows, o *Outcome, by *holder, r SeqRange) bool {
-	p, n := mb.shortcutPage(rows, r.First), uint64(r.Count)
+	p := mb.shortcutPage(rows, r.First)
+	n := uint64(r.Count)
 	if p == nil || r.First+n > mb.queue.next || mb.counts.shared > 0 || mb.settings.keepMinutes > 0 ||
 		mb.features.Order.StrictRun != 0 {
 		return false
@@ -96,14 +102,16 @@ func (mb *mailbox) ackNewest(rows mailboxRows, o *Outcome, by *holder, r SeqRang
 	if mb.settings.strict && stallsKey(*s, nil) {
 		return false
 	}
-	before, size := mb.measureOccupancy(), uint64(0)
+	before := mb.measureOccupancy()
+	size := uint64(0)
 	addresses := p.addressesOf(r.First, last)
 	for i := range addresses {
 		size += uint64(addresses[i].Length)
 	}
 	*s = storage.Span{First: s.First, Last: s.Last, State: storage.SpanDone, Ref: uint16(len(p.Acked))}
 	p.Acked = append(p.Acked, by.lease)
-	p.dirty, mb.dirty = true, true
+	p.dirty = true
+	mb.dirty = true
 	mb.counts.leased -= n
 	mb.counts.bytes -= size
 	mb.leased.add(-size)
@@ -111,7 +119,8 @@ func (mb *mailbox) ackNewest(rows mailboxRows, o *Outcome, by *holder, r SeqRang
 	rows.countChanges(int(n), -int64(size))
 	rows.pending.cleared += 2 // the lease and the ack, so that a message that comes and goes counts once
 	e := &mb.epochs.list[0]
-	if e.Waiting -= n; e.Waiting == 0 {
+	e.Waiting -= n
+	if e.Waiting == 0 {
 		mb.epochs.drop(e.Epoch)
 	}
 	o.addCodes(CodeOK, int(n))

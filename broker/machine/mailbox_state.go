@@ -16,11 +16,13 @@ func newMailbox(row *storage.Mailbox, s *storage.MailboxState) *mailbox {
 		leased: s.Leased, delayed: s.Delayed, dead: s.Dead, returned: s.Returned, bytes: s.Bytes, ended: s.Ended,
 		parked: s.Parked, shared: s.Shared,
 	}
-	mb.features, mb.passed = s.Features, passedOverOf(&s.Passed)
+	mb.features = s.Features
+	mb.passed = passedOverOf(&s.Passed)
 	mb.parked.storedBelow = s.Next
 	mb.expiry = expiryBucket{s.Bucket, s.BucketFirst, s.BucketLast}
 	mb.epochs.list = append(mb.room.epochs[:0], s.Epochs...)
-	mb.sessions.few, mb.producers.inline = mb.room.sessions[:0], mb.room.producers[:0]
+	mb.sessions.few = mb.room.sessions[:0]
+	mb.producers.inline = mb.room.producers[:0]
 	for i := range s.Producers {
 		p := &s.Producers[i]
 		mb.producers.inline = append(mb.producers.inline, producer{
@@ -29,7 +31,9 @@ func newMailbox(row *storage.Mailbox, s *storage.MailboxState) *mailbox {
 	}
 	if n := len(s.Inline); n > 0 {
 		p := mb.queue.getPage(pageOf(s.Next))
-		p.addresses, p.known, mb.queue.inlineAddresses = append(p.room, s.Inline...), s.InlineFirst(), n
+		p.addresses = append(p.room, s.Inline...)
+		p.known = s.InlineFirst()
+		mb.queue.inlineAddresses = n
 	}
 	if len(s.Page.Spans) > 0 {
 		mb.queue.getPage(mb.queue.inlinePage).Page = s.Page
@@ -54,9 +58,10 @@ func (mb *mailbox) loadLeases(rows mailboxRows) {
 	}
 	rows.eachPage(mb.queue.head, mb.queue.next, func(number uint64, row *storage.Page) error {
 		p := mb.queue.getPage(number)
-		p.Page, p.statesRead = storage.Page{
+		p.Page = storage.Page{
 			Leases: slices.Clone(row.Leases), Acked: slices.Clone(row.Acked), Spans: slices.Clone(row.Spans),
-		}, true
+		}
+		p.statesRead = true
 		mb.indexPage(rows, p)
 		return rows.err
 	})
@@ -69,7 +74,8 @@ func (mb *mailbox) indexPage(rows mailboxRows, p *page) {
 		case storage.SpanLeased:
 			mb.leases.addMessages(&p.Leases[span.Ref], numbers, false)
 		case storage.SpanReturned:
-			if mb.queue.readAddresses(rows, p); rows.err != nil {
+			mb.queue.readAddresses(rows, p)
+			if rows.err != nil {
 				return
 			}
 			p.splitByEpoch(numbers.first, numbers.last, func(epoch uint32, s seqSpan, _ uint64) {

@@ -32,7 +32,8 @@ func (mb *mailbox) storeMessages(rows mailboxRows, o *Outcome, c *Send, sender [
 		it := &c.Items[i]
 		seq, duplicate, code := s.findDuplicate(it)
 		if code == CodeOK && !duplicate {
-			if code = s.admitMessage(it); code == CodeOK {
+			code = s.admitMessage(it)
+			if code == CodeOK {
 				seq = s.addMessage(it)
 				s.noteAccess(seq, it.Link)
 			}
@@ -47,7 +48,8 @@ func (mb *mailbox) storeMessages(rows mailboxRows, o *Outcome, c *Send, sender [
 			o.addSendResult(code, seq, duplicate)
 		}
 	}
-	if mb.queue.finishAppend(rows); mb.settings.audited {
+	mb.queue.finishAppend(rows)
+	if mb.settings.audited {
 		rows.access.recordNoted(mb.row, c.Principal, audit.Send)
 	}
 	if mb.settings.limited() || c.withRules {
@@ -56,7 +58,9 @@ func (mb *mailbox) storeMessages(rows mailboxRows, o *Outcome, c *Send, sender [
 	if s.producer != nil && mb.producers.recordSend(rows, s.producer) {
 		mb.dirty = true
 	}
-	o.Ready, o.Deadline, o.Uploads = mb.countReady(), s.due, s.uploads
+	o.Ready = mb.countReady()
+	o.Deadline = s.due
+	o.Uploads = s.uploads
 	o.Wake = o.Ready > 0 && mb.queue.next > next
 }
 
@@ -176,7 +180,8 @@ func (s *sending) reserveRoom(c claim) Code {
 		s.full = true
 		return CodeFull
 	case set.limited() && !s.mailbox.makeRoom(s.rows, c):
-		s.full, s.uploads = true, s.mailbox.isCrowdedByUploads(c)
+		s.full = true
+		s.uploads = s.mailbox.isCrowdedByUploads(c)
 		return CodeFull
 	}
 	if excess := s.mailbox.excessOf(&c); excess > 0 {
@@ -205,12 +210,14 @@ func (s *sending) addMessage(it *SendItem) (seq uint64) {
 	if it.Rules != nil {
 		to := storage.Span{State: storage.SpanReturned}
 		if it.DueMillis > s.rows.confirmedMillis() {
-			to.State, to.Due = storage.SpanDelayed, it.DueMillis
+			to.State = storage.SpanDelayed
+			to.Due = it.DueMillis
 		}
 		s.mailbox.parkWithRules(s.rows, seq, it.Rules, to)
 	}
 	if it.Link != nil {
-		if s.linkToUpload(it.Link, seq); it.Link.Piece {
+		s.linkToUpload(it.Link, seq)
+		if it.Link.Piece {
 			return seq
 		}
 	}

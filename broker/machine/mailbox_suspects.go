@@ -144,5 +144,6 @@ func (op *leasing) postponeSuspect(p *page, span storage.Span) {
 	delay := pseudoRandom(mb.row.ID, p.seq(span.First), binary.BigEndian.AppendUint64(nil, uint64(now)), limit)
 	mb.returnSpan(op.rows, p, span, mb.stateAfter(op.rows, span, settlement{dueMillis: now + delay}))
 	op.suspects.postponed++
-	op.outcome.More, op.full = true, op.suspects.postponed == MaxInFlight
+	op.outcome.More = true
+	op.full = op.suspects.postponed == MaxInFlight
 }

@@ -79,7 +79,8 @@ func (mb *mailbox) evictIdleUploads(rows mailboxRows, needed, own uint64) bool {
 	var freed uint64
 	for _, u := range mb.listUploads(rows) {
 		if freed < needed && u.seq != own && UploadIsIdle(u.storedMillis, rows.confirmedMillis()) {
-			idle, freed = append(idle, u.seq), freed+u.bytes
+			idle = append(idle, u.seq)
+			freed += u.bytes
 		}
 	}
 	if freed < needed {
@@ -116,7 +117,9 @@ func (c *UploadDiscard) Append(dst []byte) []byte {
 }
 
 func (c *UploadDiscard) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox, c.Ranges = n.read(r), r.Array16(), readRanges(r, c.Ranges)
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.Ranges = readRanges(r, c.Ranges)
 }
 
 func (m *Mail) discardUploads(c *UploadDiscard, o *Outcome) {
@@ -141,5 +144,6 @@ func (m *Mail) discardUploads(c *UploadDiscard, o *Outcome) {
 			o.addCodes(code, 1)
 		}
 	}
-	o.Ready, o.Held = mb.countReady(), mb.counts.leased+mb.counts.delayed
+	o.Ready = mb.countReady()
+	o.Held = mb.counts.leased + mb.counts.delayed
 }

@@ -63,7 +63,8 @@ func (l *lostReceivers) blameSpan(mb *mailbox, rows mailboxRows, o *Outcome, p *
 			settings := SettingsOf(mb.row)
 			for at := int(part.First); at <= int(part.Last); at++ {
 				one := part
-				one.First, one.Last = uint8(at), uint8(at)
+				one.First = uint8(at)
+				one.Last = uint8(at)
 				delay := suspectDelay(mb.row.ID, p.seq(one.First), crashes,
 					settings[SettingBackOff], settings[SettingBackOffMost])
 				back(one, settlement{crashes: crashes, failed: crashes > freeCrashes, dueMillis: rows.now + delay})
@@ -83,12 +84,14 @@ func (l *lostReceivers) splitByWork(
 	}
 	atWork := l.findAtWork(mb, rows, p.Leases[span.Ref])
 	for first := int(span.First); first <= int(span.Last) && rows.err == nil; {
-		part, seq := span, p.seq(uint8(first))
+		part := span
+		seq := p.seq(uint8(first))
 		part.First = uint8(first)
 		working := false
 		for _, s := range atWork {
 			if s.first <= seq && seq <= s.last {
-				part.Last, working = min(part.Last, p.offset(min(s.last, p.end()))), true
+				part.Last = min(part.Last, p.offset(min(s.last, p.end())))
+				working = true
 			} else if seq < s.first && s.first <= p.seq(part.Last) {
 				part.Last = p.offset(s.first - 1)
 			}
@@ -115,9 +118,12 @@ func (l *lostReceivers) findAtWork(mb *mailbox, rows mailboxRows, lease storage.
 		case left > 0:
 			n := min(left, uint64(s.Last-s.First)+1)
 			atWork = append(atWork, seqSpan{p.seq(s.First), p.seq(s.First) + n - 1})
-			leases, left = append(leases, under.ID), left-n
+			leases = append(leases, under.ID)
+			left -= n
 		case under.Workers != 0 && under.Workers != storage.NoneAtWork && !slices.Contains(leases, under.ID):
-			if under.Workers, p.dirty = storage.NoneAtWork, true; p.parked != nil {
+			under.Workers = storage.NoneAtWork
+			p.dirty = true
+			if p.parked != nil {
 				mb.parked.markChanged(rows, p.parked)
 			}
 		}
@@ -129,7 +135,8 @@ func (l *lostReceivers) findAtWork(mb *mailbox, rows mailboxRows, lease storage.
 // eachHeld calls fn with all spans of messages that a receiver holds, in the order of their numbers.
 func (l *lostReceivers) eachHeld(mb *mailbox, rows mailboxRows, who party, fn func(p *page, s storage.Span)) {
 	if l.atWork == nil {
-		l.atWork, l.parked = map[party][]seqSpan{}, map[party][]*parkedMessage{}
+		l.atWork = map[party][]seqSpan{}
+		l.parked = map[party][]*parkedMessage{}
 		for _, m := range mb.parkedUnderLeases(rows, func(*storage.PageLease) bool { return true }) {
 			of := partyOf(&m.Leases[m.span().Ref])
 			l.parked[of] = append(l.parked[of], m)
@@ -138,7 +145,8 @@ func (l *lostReceivers) eachHeld(mb *mailbox, rows mailboxRows, who party, fn fu
 	same := func(l *storage.PageLease) bool { return partyOf(l) == who }
 	var parked []*parkedMessage
 	for _, m := range l.parked[who] {
-		if m = mb.parked.latestCopy(m); m.span().State == storage.SpanLeased && same(&m.Leases[m.span().Ref]) {
+		m = mb.parked.latestCopy(m)
+		if m.span().State == storage.SpanLeased && same(&m.Leases[m.span().Ref]) {
 			parked = append(parked, m)
 		}
 	}

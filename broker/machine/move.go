@@ -35,7 +35,9 @@ func (c *Move) Append(dst []byte) []byte {
 }
 
 func (c *Move) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox, c.To = n.read(r), r.Array16(), MoveTo(r.U8())
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.To = MoveTo(r.U8())
 	if c.To != MoveReady && c.To != MoveRemoved {
 		r.Fail(errUnsupported)
 	}
@@ -67,8 +69,10 @@ func (c *Requeue) Append(dst []byte) []byte {
 }
 
 func (c *Requeue) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox = n.read(r), r.Array16()
-	c.Ranges, c.SealedMinutes = readRanges(r, c.Ranges), c.SealedMinutes[:0]
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.Ranges = readRanges(r, c.Ranges)
+	c.SealedMinutes = c.SealedMinutes[:0]
 	for _, s := range c.Ranges {
 		for i := uint32(0); i < s.Count && r.Err() == nil; i++ {
 			c.SealedMinutes = append(c.SealedMinutes, r.U32())
@@ -106,7 +110,8 @@ func (m *Mail) requeueDead(c *Requeue, o *Outcome) {
 	minutes := c.SealedMinutes
 	for _, s := range c.Ranges {
 		for i := range uint64(s.Count) {
-			sealed[s.First+i], minutes = minutes[0], minutes[1:]
+			sealed[s.First+i] = minutes[0]
+			minutes = minutes[1:]
 		}
 	}
 	latest := uint32((rows.now + MaxLifeMillis + clockSlackMillis) / minuteMillis)

@@ -51,8 +51,11 @@ func (c *Nack) appendFields(dst []byte) []byte {
 }
 
 func (c *Nack) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox, c.Lease = n.read(r), r.Array16(), r.Array8()
-	c.Reason, c.DelayMillis = NackReason(r.U8()), r.U32()
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.Lease = r.Array8()
+	c.Reason = NackReason(r.U8())
+	c.DelayMillis = r.U32()
 	if c.Reason < NackNoKey || c.Reason > NackFinal {
 		r.Fail(errUnsupported)
 	}
@@ -68,10 +71,14 @@ func (m *Mail) nackMessages(c *Nack, o *Outcome) {
 	if mb == nil {
 		return
 	}
-	how := settlement{badSeal: c.Reason == NackBadSeal, failed: c.Reason == NackReject,
-		unattempted: c.Reason == NackRelease}
+	how := settlement{
+		badSeal:     c.Reason == NackBadSeal,
+		failed:      c.Reason == NackReject,
+		unattempted: c.Reason == NackRelease,
+	}
 	if c.Reason == NackFinal {
-		how.failed, how.final = true, true
+		how.failed = true
+		how.final = true
 	}
 	if c.DelayMillis > 0 {
 		how.dueMillis = m.now + min(int64(c.DelayMillis), MaxDelayMillis)

@@ -21,11 +21,13 @@ func (c *NackError) Append(dst []byte) []byte {
 
 func (c *NackError) decode(r *codec.Reader, n *names) {
 	c.Nack.decode(r, n)
-	c.Code, c.Sealed = r.U32(), r.Bytes(storage.MaxSealedError)
+	c.Code = r.U32()
+	c.Sealed = r.Bytes(storage.MaxSealedError)
 }
 
 func (m *Mail) nackWithError(c *NackError, o *Outcome) {
-	if m.nackMessages(&c.Nack, o); o.Code != CodeOK {
+	m.nackMessages(&c.Nack, o)
+	if o.Code != CodeOK {
 		return
 	}
 	if mb, rows := m.findMailbox(c.Mailbox, o); mb != nil && rows.err == nil {
@@ -41,7 +43,8 @@ func (mb *mailbox) noteError(rows mailboxRows, ranges []SeqRange, results []Code
 		if span.State == storage.SpanDone { // it has expired
 			return CodeOK
 		}
-		first, last := p.seq(span.First), p.seq(span.Last)
+		first := p.seq(span.First)
+		last := p.seq(span.Last)
 		if p.parked == nil {
 			mb.moveOrParkSpan(rows, p, span, span, true)
 		}
@@ -66,13 +69,16 @@ func acceptedRanges(ranges []SeqRange, results []CodeRun) (some []SeqRange) {
 	for _, r := range ranges {
 		for r.Count > 0 && (run.Count > 0 || len(results) > 0) {
 			if run.Count == 0 {
-				run, results = results[0], results[1:]
+				run = results[0]
+				results = results[1:]
 			}
 			n := min(r.Count, run.Count)
 			if run.Code == CodeOK || run.Code == CodeDied {
 				some = append(some, SeqRange{First: r.First, Count: n})
 			}
-			r.First, r.Count, run.Count = r.First+uint64(n), r.Count-n, run.Count-n
+			r.First += uint64(n)
+			r.Count -= n
+			run.Count -= n
 		}
 	}
 	return some

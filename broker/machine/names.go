@@ -28,7 +28,8 @@ func (n *names) read(r *codec.Reader) string {
 	}
 	if string(b) != n.last.name {
 		var ok bool
-		if n.last, ok = n.known[string(b)]; !ok {
+		n.last, ok = n.known[string(b)]
+		if !ok {
 			n.add(string(b))
 		}
 	}
@@ -39,7 +40,8 @@ func (n *names) read(r *codec.Reader) string {
 func (n *names) hash(name string) [16]byte {
 	if name != n.last.name || name == "" {
 		var ok bool
-		if n.last, ok = n.known[name]; !ok {
+		n.last, ok = n.known[name]
+		if !ok {
 			n.add(name)
 		}
 	}

@@ -102,8 +102,10 @@ func (r mailboxRows) receiptQueue(t *storage.ReceiptTarget) storage.ReceiptQueue
 
 // enqueueReceipt appends a receipt to the queue of its target.
 func (r mailboxRows) enqueueReceipt(t *storage.ReceiptTarget, c *storage.Receipt) {
-	rs, q := &r.receipts, r.receiptQueue(t)
-	if rs.last++; q.Len() == 0 {
+	rs := &r.receipts
+	q := r.receiptQueue(t)
+	rs.last++
+	if q.Len() == 0 {
 		q = storage.ReceiptQueue{First: rs.last, Next: rs.last}
 	}
 	r.batch.PutReceipt(t, q.Next, c)
@@ -113,7 +115,9 @@ func (r mailboxRows) enqueueReceipt(t *storage.ReceiptTarget, c *storage.Receipt
 		// Such a row takes the memory of many ordinary ones.
 		r.pending.parked += (len(s.SessionHeader) + len(s.Record)) / (rowsPerParked * pendingRowBytes)
 	}
-	rs.queues[*t], rs.lastDirty, rs.news = q, true, true
+	rs.queues[*t] = q
+	rs.lastDirty = true
+	rs.news = true
 }
 
 // receiptsTaken returns the cursors of the mailbox. The caller may change them.
@@ -128,7 +132,8 @@ func (r mailboxRows) receiptsTaken() storage.ReceiptsTaken {
 }
 
 func (r mailboxRows) putReceiptsTaken(t storage.ReceiptsTaken) {
-	r.receipts.taken[r.mailbox], r.receipts.news = t, true
+	r.receipts.taken[r.mailbox] = t
+	r.receipts.news = true
 }
 
 // owesReceipt reports whether a message in this state gets a receipt when it ends. The sender of a dead letter has been

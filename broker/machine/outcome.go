@@ -74,7 +74,8 @@ func newOutcomes(n int) []Outcome {
 
 // Recycle clears the outcomes of an entry, and lets Apply use their memory again. Copies of them stay valid.
 func Recycle(outcomes []Outcome) {
-	if clear(outcomes); len(outcomes) > fewOutcomes {
+	clear(outcomes)
+	if len(outcomes) > fewOutcomes {
 		spareOutcomes[bits.Len(uint(cap(outcomes)))-1].Put(new(outcomes))
 	}
 }
@@ -151,13 +152,16 @@ type slab struct {
 
 // lendSlices gives an outcome empty slices for its answers, which the next command will use again.
 func (s *slab) lendSlices(o *Outcome) {
-	o.Deliveries, o.Sends, o.Codes = s.deliveries.open, s.sends.open, s.codes.open
+	o.Deliveries = s.deliveries.open
+	o.Sends = s.sends.open
+	o.Codes = s.codes.open
 }
 
 // detachSlices replaces the slices of an outcome with copies that nothing will change.
 func (s *slab) detachSlices(o *Outcome) {
-	o.Deliveries, o.Sends, o.Codes = s.deliveries.keepCopy(o.Deliveries), s.sends.keepCopy(o.Sends),
-		s.codes.keepCopy(o.Codes)
+	o.Deliveries = s.deliveries.keepCopy(o.Deliveries)
+	o.Sends = s.sends.keepCopy(o.Sends)
+	o.Codes = s.codes.keepCopy(o.Codes)
 }
 
 type arena[T any] struct {

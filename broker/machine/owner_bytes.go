@@ -28,7 +28,8 @@ func (mb *mailbox) unwrittenBytes() int64 {
 }
 
 func addBytes(sums map[string]int64, owner string, bytes int64) {
-	if sums[owner] += bytes; sums[owner] == 0 {
+	sums[owner] += bytes
+	if sums[owner] == 0 {
 		delete(sums, owner)
 	}
 }
@@ -95,12 +96,15 @@ func (m *Mail) OwnerBytes() (map[string]int64, error) {
 
 func (m *Mail) startOwnerBytes() error {
 	u := &m.ownerBytes
-	if m.mu.Lock(); u.started {
+	m.mu.Lock()
+	if u.started {
 		m.mu.Unlock()
 		return nil
 	}
 	rows, closer := m.stores.Snapshot(m.number)
-	u.stored, u.uploading, u.started = map[string]int64{}, map[uint64]string{}, true
+	u.stored = map[string]int64{}
+	u.uploading = map[uint64]string{}
+	u.started = true
 	m.mu.Unlock()
 	defer closer.Close()
 

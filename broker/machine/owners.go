@@ -16,7 +16,8 @@ func (o *owners) add(owner [16]byte, n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.total += n
-	if o.of[owner] += n; o.of[owner] == 0 {
+	o.of[owner] += n
+	if o.of[owner] == 0 {
 		delete(o.of, owner)
 	}
 }

@@ -39,7 +39,8 @@ func Matches(pattern, name string) bool {
 		if !patternMore {
 			return true
 		}
-		pattern, name = patternRest, nameRest
+		pattern = patternRest
+		name = nameRest
 	}
 }
 
@@ -59,7 +60,8 @@ func covers(resource, principal, name string) bool {
 func isPattern(p string) bool {
 	for rest, more := p, true; more; {
 		var token string
-		if token, rest, more = strings.Cut(rest, "."); token == "*" || token == ">" {
+		token, rest, more = strings.Cut(rest, ".")
+		if token == "*" || token == ">" {
 			return true
 		}
 	}

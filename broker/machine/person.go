@@ -69,7 +69,9 @@ func (c *Control) changePerson(cmd *PersonPut, o *Outcome) {
 	case cmd.Action == PersonAdd && len(c.people) >= MaxPeople:
 		o.Code = CodeFull
 	case cmd.Action == PersonAdd:
-		if act.Kind, act.Detail = audit.AccountAdd, "role="+cmd.Role.String(); c.audit.admitAct(act, o) {
+		act.Kind = audit.AccountAdd
+		act.Detail = "role=" + cmd.Role.String()
+		if c.audit.admitAct(act, o) {
 			p = storage.Person{Name: cmd.Name, Role: uint8(cmd.Role), Creator: cmd.Principal, CreatedMillis: c.now}
 			c.invitePerson(p, cmd.ID, cmd.Invitation)
 		}
@@ -81,12 +83,15 @@ func (c *Control) changePerson(cmd *PersonPut, o *Outcome) {
 		c.recordAccessLoss(cmd.Principal, &p, RoleNone)
 		c.removePerson(p.Name)
 	case cmd.Action == PersonReset:
-		if act.Kind = audit.AccountReset; c.audit.admitAct(act, o) {
+		act.Kind = audit.AccountReset
+		if c.audit.admitAct(act, o) {
 			c.recordAccessLoss(cmd.Principal, &p, Role(p.Role))
 			c.invitePerson(p, cmd.ID, cmd.Invitation)
 		}
 	case cmd.Role != Role(p.Role):
-		if act.Kind, act.Detail = audit.AccountSet, "role="+cmd.Role.String(); !c.audit.admitAct(act, o) {
+		act.Kind = audit.AccountSet
+		act.Detail = "role=" + cmd.Role.String()
+		if !c.audit.admitAct(act, o) {
 			return
 		}
 		if cmd.Role < Role(p.Role) {
@@ -99,7 +104,11 @@ func (c *Control) changePerson(cmd *PersonPut, o *Outcome) {
 
 // invitePerson deletes the credentials of an account, and ends its certificates. The invitation may be zero.
 func (c *Control) invitePerson(p storage.Person, id [8]byte, invitation [32]byte) {
-	p.ID, p.Invitation, p.InvitedUntilMillis, p.Methods, p.Sealed = id, invitation, 0, 0, nil
+	p.ID = id
+	p.Invitation = invitation
+	p.InvitedUntilMillis = 0
+	p.Methods = 0
+	p.Sealed = nil
 	if invitation != [32]byte{} {
 		p.InvitedUntilMillis = c.now + InvitationMillis
 	}
@@ -116,7 +125,8 @@ func (c *Control) revokePerson(cmd *PersonPut, p storage.Person, exists bool) {
 		act.Kind = audit.AccountRemove
 		c.removePerson(p.Name)
 	default:
-		act.Kind, p.Role = audit.AccountReset, min(p.Role, uint8(cmd.Role))
+		act.Kind = audit.AccountReset
+		p.Role = min(p.Role, uint8(cmd.Role))
 		id := sha256.Sum256(codec.AppendU64(append(p.ID[:], cmd.ID[:]...), cmd.Version))
 		c.invitePerson(p, [8]byte(id[:]), [32]byte{})
 	}
@@ -200,14 +210,18 @@ func (c *Control) storeCredentials(cmd *PersonStore, o *Outcome) {
 		if enrols || cmd.Event == EventSignIn {
 			p.SignedInMillis = c.now
 		}
-		p.Invitation, p.InvitedUntilMillis, p.Methods, p.Sealed = [32]byte{}, 0, cmd.Methods, bytes.Clone(cmd.Sealed)
+		p.Invitation = [32]byte{}
+		p.InvitedUntilMillis = 0
+		p.Methods = cmd.Methods
+		p.Sealed = bytes.Clone(cmd.Sealed)
 		c.putPerson(p)
 	}
 }
 
 // readPerson reads an account, with the changes that are not written yet.
 func (c *Control) readPerson(name string) (p storage.Person, exists bool) {
-	if _, exists = c.people[name]; !exists {
+	_, exists = c.people[name]
+	if !exists {
 		return p, false
 	}
 	if p, changed := c.unwritten[name]; changed {
@@ -222,13 +236,15 @@ func (c *Control) putPerson(p storage.Person) {
 	c.unwritten[p.Name] = p
 	c.batch.PutPerson(&p)
 	if rights := (personRights{p.ID, Role(p.Role)}); c.people[p.Name] != rights {
-		c.people, c.changed = maps.Clone(c.people), true
+		c.people = maps.Clone(c.people)
+		c.changed = true
 		c.people[p.Name] = rights
 	}
 }
 
 func (c *Control) removePerson(name string) {
-	c.people, c.changed = maps.Clone(c.people), true
+	c.people = maps.Clone(c.people)
+	c.changed = true
 	delete(c.people, name)
 	c.batch.DeletePerson(name)
 }
@@ -240,7 +256,8 @@ type personRights struct {
 }
 
 func (c *Control) readPeople() error {
-	c.people, c.unwritten = map[string]personRights{}, map[string]storage.Person{}
+	c.people = map[string]personRights{}
+	c.unwritten = map[string]storage.Person{}
 	return c.reader.People("", func(p *storage.Person) error {
 		c.people[p.Name] = personRights{p.ID, Role(p.Role)}
 		return nil
@@ -256,7 +273,9 @@ func (c *IssuerPut) Append(dst []byte) []byte {
 }
 
 func (c *IssuerPut) decode(r *codec.Reader, n *names) {
-	if c.Principal, c.URL = n.read(r), string(r.Bytes8()); c.Principal == "" || c.URL == "" {
+	c.Principal = n.read(r)
+	c.URL = string(r.Bytes8())
+	if c.Principal == "" || c.URL == "" {
 		r.Fail(errRange)
 	}
 }

@@ -62,7 +62,8 @@ func (m *Mail) prefetchStep(commands []byte, step uint) {
 	}
 	if a := &p.commands[(step-2*linkAhead)%ring]; a.mailbox != nil {
 		rest := commands[a.id+16 : a.end]
-		if a.prefetchParts(rest); a.kind == KindSend && m.ids.len() > 0 {
+		a.prefetchParts(rest)
+		if a.kind == KindSend && m.ids.len() > 0 {
 			if id, keyed := firstKeyedID(rest); keyed {
 				sender := m.names.known[string(commands[a.sender+1:a.id])].hash
 				m.ids.prefetch(&storage.KeyedID{Mailbox: a.number, Sender: sender, ID: id})
@@ -70,7 +71,8 @@ func (m *Mail) prefetchStep(commands []byte, step uint) {
 		}
 	}
 	if a := &p.commands[(step-linkAhead)%ring]; a.kind != 0 {
-		switch a.mailbox = m.cache.byID.Get([16]byte(commands[a.id:])); {
+		a.mailbox = m.cache.byID.Get([16]byte(commands[a.id:]))
+		switch {
 		case a.mailbox == nil:
 		case a.kind == KindSend:
 			prefetch.Between(a.mailbox, &a.leased)
@@ -80,14 +82,18 @@ func (m *Mail) prefetchStep(commands []byte, step uint) {
 		}
 	}
 	a := &p.commands[step%ring]
-	a.mailbox, a.kind = nil, 0
+	a.mailbox = nil
+	a.kind = 0
 	length, n := binary.Uvarint(commands[p.next:])
 	start := p.next + n
-	if p.next = start + int(length); length <= headBytes {
+	p.next = start + int(length)
+	if length <= headBytes {
 		return
 	}
-	a.sender, a.end = start+headBytes, p.next
-	if a.id = a.sender + 1 + int(commands[a.sender]); a.id+16 <= a.end {
+	a.sender = start + headBytes
+	a.end = p.next
+	a.id = a.sender + 1 + int(commands[a.sender])
+	if a.id+16 <= a.end {
 		a.kind = Kind(commands[start])
 		m.cache.byID.Prefetch([16]byte(commands[a.id:]))
 	}

@@ -39,8 +39,12 @@ func (c *KeyRecordPublish) appendFields(dst []byte) []byte {
 }
 
 func (c *KeyRecordPublish) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox, c.Version = n.read(r), r.Array16(), r.Uvarint()
-	c.Previous, c.Hash, c.Identity = r.Array32(), r.Array32(), r.Array32()
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.Version = r.Uvarint()
+	c.Previous = r.Array32()
+	c.Hash = r.Array32()
+	c.Identity = r.Array32()
 	c.Record = r.Bytes(MaxKeyRecordBytes)
 	if c.Version == 0 || len(c.Record) == 0 {
 		r.Fail(errRange)
@@ -81,7 +85,9 @@ func (m *Mail) publishKeyRecord(c *KeyRecordPublish, proof IdentityProof, o *Out
 		o.Code = CodeNotOwner
 		return
 	}
-	row.KeyVersion, row.KeyHash, row.Identity = c.Version, c.Hash, c.Identity
+	row.KeyVersion = c.Version
+	row.KeyHash = c.Hash
+	row.Identity = c.Identity
 	row.KeysUntil = m.expiryOf(c.Record)
 	m.batch.PutKeyRecord(row.Number, c.Version, c.Record)
 	m.dropOldRecords(old, c.Version)

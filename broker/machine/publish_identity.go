@@ -30,7 +30,8 @@ func (c *KeyRecordProven) Append(dst []byte) []byte {
 
 func (c *KeyRecordProven) decode(r *codec.Reader, n *names) {
 	c.KeyRecordPublish.decode(r, n)
-	c.Lineage, c.ReplacesMillis = r.Bytes(lineage.MaxBytes), int64(r.U64())
+	c.Lineage = r.Bytes(lineage.MaxBytes)
+	c.ReplacesMillis = int64(r.U64())
 }
 
 func (m *Mail) publishProvenRecord(c *KeyRecordProven, o *Outcome) {
@@ -52,7 +53,8 @@ func (m *Mail) acceptIdentity(row *storage.Mailbox, key [32]byte, p IdentityProo
 		if l.Since(row.Identity) == nil && !p.Replaces(row) {
 			return false
 		}
-		row.IdentityMillis, row.Lineage = max(m.now, row.IdentityMillis, p.ReplacesMillis), nil
+		row.IdentityMillis = max(m.now, row.IdentityMillis, p.ReplacesMillis)
+		row.Lineage = nil
 	}
 	// Whoever lacks the key can still repeat an old lineage of it, or its end: that shortens none.
 	if invalid == nil && len(p.Lineage) > len(row.Lineage) {

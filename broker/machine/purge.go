@@ -41,7 +41,9 @@ func (c *Purge) Append(dst []byte) []byte {
 }
 
 func (c *Purge) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox, c.States = n.read(r), r.Array16(), storage.States(r.U16())
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.States = storage.States(r.U16())
 	if c.States&^PurgeStates != 0 {
 		r.Fail(errUnsupported)
 	}
@@ -51,7 +53,8 @@ func (c *Purge) decode(r *codec.Reader, n *names) {
 	}
 	c.Parked = make([]uint64, r.Count(MaxPurgeParked, 1))
 	for i := range c.Parked {
-		if c.Parked[i] = r.Uvarint(); i > 0 && c.Parked[i] >= c.Parked[i-1] {
+		c.Parked[i] = r.Uvarint()
+		if i > 0 && c.Parked[i] >= c.Parked[i-1] {
 			r.Fail(errRange)
 		}
 	}
@@ -63,7 +66,8 @@ func (m *Mail) purgeMessages(c *Purge, o *Outcome) {
 	if mb == nil {
 		return
 	}
-	before, removed := mb.measureOccupancy(), 0
+	before := mb.measureOccupancy()
+	removed := 0
 	remove := func(p *page, span storage.Span) {
 		if c.States.Has(span.State) {
 			mb.moveSpan(rows, p, span, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})

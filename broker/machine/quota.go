@@ -27,7 +27,8 @@ func (c *QuotaPut) Append(dst []byte) []byte {
 }
 
 func (c *QuotaPut) decode(r *codec.Reader, n *names) {
-	if *c = (QuotaPut{n.read(r), storage.Quota{Owner: string(r.Bytes8()), Bytes: r.Uvarint()}}); c.Owner == "" {
+	*c = (QuotaPut{n.read(r), storage.Quota{Owner: string(r.Bytes8()), Bytes: r.Uvarint()}})
+	if c.Owner == "" {
 		r.Fail(errRange)
 	}
 }
@@ -35,7 +36,8 @@ func (c *QuotaPut) decode(r *codec.Reader, n *names) {
 func (c *Control) putQuota(cmd *QuotaPut, o *Outcome) {
 	act := audit.Act{Principal: cmd.Principal, Kind: audit.QuotaRemove, Subject: cmd.Owner}
 	if cmd.Bytes > 0 {
-		act.Kind, act.Detail = audit.QuotaSet, fmt.Sprintf("bytes=%d", cmd.Bytes)
+		act.Kind = audit.QuotaSet
+		act.Detail = fmt.Sprintf("bytes=%d", cmd.Bytes)
 	}
 	switch former := c.quotas[cmd.Owner]; {
 	case former == 0 && cmd.Bytes == 0:
@@ -43,8 +45,10 @@ func (c *Control) putQuota(cmd *QuotaPut, o *Outcome) {
 	case former == 0 && len(c.quotas) >= MaxQuotas:
 		o.Code = CodeFull
 	case former != cmd.Bytes && c.audit.admitAct(act, o):
-		c.quotas, c.changed = maps.Clone(c.quotas), true
-		if c.quotas[cmd.Owner] = cmd.Bytes; cmd.Bytes == 0 {
+		c.quotas = maps.Clone(c.quotas)
+		c.changed = true
+		c.quotas[cmd.Owner] = cmd.Bytes
+		if cmd.Bytes == 0 {
 			delete(c.quotas, cmd.Owner)
 		}
 		c.batch.PutQuota(&cmd.Quota)

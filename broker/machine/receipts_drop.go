@@ -25,15 +25,18 @@ func (c *ReceiptsDrop) Append(dst []byte) []byte {
 
 func (c *ReceiptsDrop) decode(r *codec.Reader, _ *names) {
 	c.Target.Read(r)
-	if c.Through = r.Uvarint(); c.Through > MaxCounter {
+	c.Through = r.Uvarint()
+	if c.Through > MaxCounter {
 		r.Fail(errRange)
 	}
 }
 
 func (m *Mail) dropReceipts(c *ReceiptsDrop, o *Outcome) {
-	rs, q := &m.receipts, m.rowsOf(0).receiptQueue(&c.Target)
+	rs := &m.receipts
+	q := m.rowsOf(0).receiptQueue(&c.Target)
 	if c.Through > rs.last {
-		rs.last, rs.lastDirty = c.Through, true
+		rs.last = c.Through
+		rs.lastDirty = true
 	}
 	end := min(q.Next, c.Through+1)
 	if end <= q.First {
@@ -44,7 +47,9 @@ func (m *Mail) dropReceipts(c *ReceiptsDrop, o *Outcome) {
 		m.batch.DeleteReceipt(&c.Target, q.First)
 		q.First++
 	}
-	rs.queues[c.Target], rs.news, o.More = q, true, q.First < end
+	rs.queues[c.Target] = q
+	rs.news = true
+	o.More = q.First < end
 }
 
 // ReceiptsSweep creates the receipts that a deleted mailbox owes, at most [ReceiptsAtOnce] of them. [Outcome.More]
@@ -85,15 +90,19 @@ func (m *Mail) sweepReceipts(c *ReceiptsSweep, o *Outcome) {
 	if owed == (storage.OwedReceipts{}) {
 		return
 	}
-	if o.More = owed.Index == m.index; o.More { // The requests are not written yet.
+	o.More = owed.Index == m.index
+	if o.More { // The requests are not written yet.
 		return
 	}
-	rows, left := m.rowsOf(c.Number), ReceiptsAtOnce
+	rows := m.rowsOf(c.Number)
+	left := ReceiptsAtOnce
 	m.recordError(m.reader.ReceiptRequests(c.Number, owed.From, func(seq uint64, q *storage.ReceiptRequest) error {
-		if o.More = left == 0; o.More {
+		o.More = left == 0
+		if o.More {
 			return storage.ErrStop
 		}
-		left, owed.From = left-1, seq+1
+		left--
+		owed.From = seq + 1
 		m.batch.DeleteReceiptRequest(c.Number, seq)
 		rows.enqueueReceipt(&q.Target, &storage.Receipt{
 			Outcome: storage.ReceiptRemoved, Mailbox: owed.Mailbox, Message: q.Message, EndedMillis: owed.DeletedMillis,
@@ -103,5 +112,6 @@ func (m *Mail) sweepReceipts(c *ReceiptsSweep, o *Outcome) {
 	if !o.More {
 		owed = storage.OwedReceipts{}
 	}
-	m.receipts.owed[c.Number], m.receipts.news = owed, true
+	m.receipts.owed[c.Number] = owed
+	m.receipts.news = true
 }

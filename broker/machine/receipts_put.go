@@ -71,23 +71,29 @@ func (f *ReceiptForm) append(dst []byte) []byte {
 }
 
 func (f *ReceiptForm) read(r *codec.Reader, whole int) {
-	f.NotAfterMinutes, f.Digest, f.Record = r.U32(), r.Array16(), readReceiptRecord(r)
+	f.NotAfterMinutes = r.U32()
+	f.Digest = r.Array16()
+	f.Record = readReceiptRecord(r)
 	f.offset = uint32(whole - r.Len() - len(f.Record))
 }
 
 func (c *ReceiptsPut) decode(r *codec.Reader, _ *names) {
 	whole := r.Len()
 	c.Target.Read(r)
-	c.Source, c.First, c.Sessions = r.U16(), r.Uvarint(), readSessions(r, nil)
+	c.Source = r.U16()
+	c.First = r.Uvarint()
+	c.Sessions = readSessions(r, nil)
 	c.Items = make([]ReceiptItem, r.Count(MaxSendItems, 8+4+16+2+1))
 	for i := range c.Items {
 		it := &c.Items[i]
 		it.EndedMillis = int64(r.U64())
-		if it.Cluster.read(r, whole); r.Length(1) == 0 {
+		it.Cluster.read(r, whole)
+		if r.Length(1) == 0 {
 			continue
 		}
 		it.Sealed = &ReceiptForm{Session: r.U8(), Epoch: r.U32()}
-		if it.Sealed.read(r, whole); int(it.Sealed.Session) >= len(c.Sessions) || it.Sealed.Epoch == ReceiptEpoch {
+		it.Sealed.read(r, whole)
+		if int(it.Sealed.Session) >= len(c.Sessions) || it.Sealed.Epoch == ReceiptEpoch {
 			r.Fail(errRange)
 		}
 	}
@@ -111,7 +117,8 @@ func (m *Mail) putReceipts(c *ReceiptsPut, o *Outcome) {
 		if n > through {
 			code = s.takeReceipt(c, &c.Items[i], &taken)
 		}
-		if o.addCodes(code, 1); ReceiptWaits(code) {
+		o.addCodes(code, 1)
+		if ReceiptWaits(code) {
 			break
 		}
 		through = max(through, n)
@@ -146,7 +153,8 @@ func (s *sending) takeReceipt(c *ReceiptsPut, it *ReceiptItem, taken *storage.Re
 	form, epoch := &it.Cluster, uint32(ReceiptEpoch)
 	switch {
 	case it.Sealed != nil && s.acceptsSealed(it.Sealed):
-		form, epoch = it.Sealed, it.Sealed.Epoch
+		form = it.Sealed
+		epoch = it.Sealed.Epoch
 	case !AcceptsReceipts(mb.row) || uint64(len(form.Record)) > mb.settings.bytes:
 		return CodeUnsupported
 	}

@@ -22,7 +22,9 @@ func (c *Release) Append(dst []byte) []byte {
 }
 
 func (c *Release) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox, c.Receiver = n.read(r), r.Array16(), r.Array16()
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.Receiver = r.Array16()
 }
 
 func (m *Mail) releaseLeases(c *Release, o *Outcome) {

@@ -58,7 +58,8 @@ func (c *Discard) Append(dst []byte) []byte {
 }
 
 func (c *Discard) decode(r *codec.Reader, _ *names) {
-	c.Mailbox, c.Ranges = r.Array16(), readRanges(r, c.Ranges)
+	c.Mailbox = r.Array16()
+	c.Ranges = readRanges(r, c.Ranges)
 }
 
 func (m *Mail) discardMessages(c *Discard, o *Outcome) {

@@ -201,7 +201,10 @@ const minItemBytes = 2 + 1 + 4 + 4 + 16 + 1 + 1
 // the command's fields. sending.addMessage makes them count from the start of the entry.
 func (c *Send) decode(r *codec.Reader, n *names) {
 	whole := r.Len()
-	c.Principal, c.Mailbox, c.Producer, c.Lowest = n.read(r), r.Array16(), r.Array8(), r.Uvarint()
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.Producer = r.Array8()
+	c.Lowest = r.Uvarint()
 	c.NewSessions = readSessions(r, c.NewSessions)
 	c.Sessions = c.Sessions[:0]
 	for range int(r.U8()) {
@@ -232,7 +235,8 @@ func (c *Send) decode(r *codec.Reader, n *names) {
 
 func (it *SendItem) decode(r *codec.Reader, c *Send, whole int) {
 	*it = SendItem{}
-	flags, known := r.U8(), uint8(itemKeyed|itemOptions)
+	flags := r.U8()
+	known := uint8(itemKeyed | itemOptions)
 	if c.withRules {
 		known |= itemDue | itemLink | itemRules
 	}
@@ -243,22 +247,28 @@ func (it *SendItem) decode(r *codec.Reader, c *Send, whole int) {
 	if int(it.Session) >= len(c.Sessions) {
 		r.Fail(errRange)
 	}
-	if it.Keyed = flags&itemKeyed != 0; it.Keyed {
-		it.ID, it.Tag = r.Array16(), r.Array16()
+	it.Keyed = flags&itemKeyed != 0
+	if it.Keyed {
+		it.ID = r.Array16()
+		it.Tag = r.Array16()
 	} else {
 		// The end of a run of counters must not overflow, or the row that has the run would not parse any more.
-		if it.Counter = c.Lowest + r.Uvarint(); it.Counter > MaxCounter {
+		it.Counter = c.Lowest + r.Uvarint()
+		if it.Counter > MaxCounter {
 			r.Fail(errRange)
 		}
 	}
-	it.Epoch, it.NotAfterMinutes = r.U32(), r.U32()
+	it.Epoch = r.U32()
+	it.NotAfterMinutes = r.U32()
 	if flags&itemDue != 0 {
-		if it.DueMillis = int64(r.U64()); it.DueMillis <= 0 {
+		it.DueMillis = int64(r.U64())
+		if it.DueMillis <= 0 {
 			r.Fail(errRange)
 		}
 	}
 	if flags&itemLink != 0 {
-		if it.Link = readLink(r); it.Link == nil || it.Link.Piece && (!it.Keyed || it.DueMillis != 0) {
+		it.Link = readLink(r)
+		if it.Link == nil || it.Link.Piece && (!it.Keyed || it.DueMillis != 0) {
 			r.Fail(errRange)
 		}
 	}

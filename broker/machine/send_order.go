@@ -11,7 +11,8 @@ type Refusals struct {
 
 // Add records a refused item. In a strict mailbox, the item precedes all later ones.
 func (r *Refusals) Add(key [8]byte, ordered, strict bool) {
-	if r.all = r.all || strict; ordered {
+	r.all = r.all || strict
+	if ordered {
 		if r.keys == nil {
 			r.keys = map[[8]byte]bool{}
 		}

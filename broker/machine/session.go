@@ -55,7 +55,8 @@ func (c *SessionPut) Append(dst []byte) []byte {
 }
 
 func (c *SessionPut) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox = n.read(r), r.Array16()
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
 	c.Items = readSessions(r, c.Items)
 	if c.Principal == "" || len(c.Items) == 0 {
 		r.Fail(errRange)

@@ -35,8 +35,10 @@ func (c *MailboxSet) Append(dst []byte) []byte {
 }
 
 func (c *MailboxSet) decode(r *codec.Reader, n *names) {
-	c.Principal, c.Mailbox = n.read(r), r.Array16()
-	if c.Settings, c.SignedTTL = readSettings(r, c.Settings); len(c.Settings) == 0 {
+	c.Principal = n.read(r)
+	c.Mailbox = r.Array16()
+	c.Settings, c.SignedTTL = readSettings(r, c.Settings)
+	if len(c.Settings) == 0 {
 		r.Fail(errRange)
 	}
 	c.ReceiptConsent, c.Extension = readSigned(r, c.Settings)
@@ -65,10 +67,12 @@ func readSettings(r *codec.Reader, reuse []storage.Setting) (all []storage.Setti
 		case s.Value != 0 && (s.Value < settingBounds[s.Number].least || s.Value > settingBounds[s.Number].most):
 			r.Fail(errRange)
 		}
-		last, all = s.Number, append(all, s)
+		last = s.Number
+		all = append(all, s)
 	}
 	long := len(all) > 0 && all[0].Number == SettingLife && all[0].Value > MaxTimeToLiveMillis
-	if signedTTL = r.Bytes8(); (len(signedTTL) > 0) != long {
+	signedTTL = r.Bytes8()
+	if (len(signedTTL) > 0) != long {
 		r.Fail(errRange)
 	}
 	return all, signedTTL
@@ -88,7 +92,8 @@ func appendSigned(dst, consent, extension []byte) []byte {
 func readSigned(r *codec.Reader, settings []storage.Setting) (consent, extension []byte) {
 	read := func(requires storage.Setting) (signed []byte) {
 		if slices.Contains(settings, requires) {
-			if signed = r.Bytes8(); len(signed) == 0 {
+			signed = r.Bytes8()
+			if len(signed) == 0 {
 				r.Fail(errRange)
 			}
 		}
@@ -116,7 +121,8 @@ func (m *Mail) changeSettings(c *MailboxSet, o *Outcome) {
 		o.Code = CodeNotOwner
 		return
 	}
-	before, old := mb.countReady(), mb.settings
+	before := mb.countReady()
+	old := mb.settings
 	row := *mb.row
 	row.Settings = changed(row.Settings, c.Settings)
 	if old.audited && !Audited(&row) && IsService(c.Principal) {
@@ -145,7 +151,8 @@ func (m *Mail) changeSettings(c *MailboxSet, o *Outcome) {
 	mb.retentionChanged(rows, old)
 	if wasStrict || mb.settings.strict || mb.features.Order.HeldKeys > 0 {
 		order := mb.touchOrder(rows)
-		order.strictFrom, order.freed = 0, wasStrict
+		order.strictFrom = 0
+		order.freed = wasStrict
 		mb.resumeOrder(rows)
 	}
 	m.staleLookups = append(m.staleLookups, row.ID)

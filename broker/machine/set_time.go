@@ -37,7 +37,9 @@ func (c *SetTime) Append(dst []byte) []byte {
 }
 
 func (c *SetTime) decode(r *codec.Reader, _ *names) {
-	if c.ToMillis, c.Confirmed = int64(r.U64()), r.Length(1) == 1; c.ToMillis <= 0 {
+	c.ToMillis = int64(r.U64())
+	c.Confirmed = r.Length(1) == 1
+	if c.ToMillis <= 0 {
 		r.Fail(errRange)
 	}
 }
@@ -86,7 +88,9 @@ func (b *base) setTime(c *SetTime, rules rules) {
 func (m *Mail) afterTimeSetBack(byMillis, fromMillis int64) {
 	m.pending.since = min(m.pending.since, m.now)
 	if bucket := bucketOf(uint32(m.now / minuteMillis)); bucket <= m.group.ExpiryBucket {
-		m.group.ExpiryBucket, m.group.ExpiryMailbox, m.groupDirty = bucket, 0, true
+		m.group.ExpiryBucket = bucket
+		m.group.ExpiryMailbox = 0
+		m.groupDirty = true
 	}
 	m.rescheduleHeaderChecks()
 
@@ -114,7 +118,8 @@ func (m *Mail) rescheduleHeaderChecks() {
 	for _, l := range m.dueHeaderChecks(math.MaxUint32, math.MaxInt) {
 		to := l
 		if l.Since >= now {
-			to.Minute, to.Last = l.Since, 0
+			to.Minute = l.Since
+			to.Last = 0
 		} else {
 			to.Minute = min(l.Minute, now+maxCheckMinutes)
 		}

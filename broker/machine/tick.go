@@ -30,7 +30,8 @@ func (m *Mail) applyTick(_ *Tick, o *Outcome) {
 func (m *Mail) dropWindows() {
 	if alive := m.currentWindow() - min(m.currentWindow(), 1); alive > m.group.DedupWindow {
 		m.batch.DropDedup(m.group.DedupWindow, alive)
-		m.group.DedupWindow, m.groupDirty = alive, true
+		m.group.DedupWindow = alive
+		m.groupDirty = true
 	}
 }
 
@@ -58,21 +59,26 @@ func (m *Mail) expireDue(budget int) bool {
 		if m.err != nil {
 			return false
 		}
-		g.ExpiryBucket, g.ExpiryMailbox, m.groupDirty = row.bucket, row.mailbox, true
+		g.ExpiryBucket = row.bucket
+		g.ExpiryMailbox = row.mailbox
+		m.groupDirty = true
 		if budget <= 0 {
 			return false
 		}
 		budget--
 		if mb := m.mailboxByNumber(row.mailbox); mb != nil {
 			spent, whole := mb.expireBucket(m.rowsOf(mb.number), row.bucket, row.Expiry, budget)
-			if budget -= spent; !whole {
+			budget -= spent
+			if !whole {
 				return false
 			}
 		}
 		m.rowsOf(row.mailbox).deleteExpiry(row.bucket)
 	}
 	if len(rows) == 0 && now > g.ExpiryBucket {
-		g.ExpiryBucket, g.ExpiryMailbox, m.groupDirty = now, 0, true
+		g.ExpiryBucket = now
+		g.ExpiryMailbox = 0
+		m.groupDirty = true
 	}
 	return len(rows) == 0 || budget > 0
 }

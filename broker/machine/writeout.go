@@ -67,7 +67,12 @@ func (p *pending) countCommand(kind Kind) {
 
 func (p *pending) reset(now int64) {
 	p.any.Store(false)
-	p.mustWrite, p.commands, p.messages, p.parked, p.cleared, p.since = false, 0, 0, 0, 0, now
+	p.mustWrite = false
+	p.commands = 0
+	p.messages = 0
+	p.parked = 0
+	p.cleared = 0
+	p.since = now
 }
 
 // isBusy reports whether so many commands come that it is better to write what they do together.
@@ -104,7 +109,8 @@ func (m *Mail) NextSeq(number uint64) (uint64, error) {
 	if mb := m.cache.byNumber[number]; mb != nil {
 		next = mb.queue.next
 	}
-	if m.mu.Unlock(); next != 0 {
+	m.mu.Unlock()
+	if next != 0 {
 		return next, nil
 	}
 	state, err := m.reader.MailboxState(number) // a mailbox with pending changes is always in the cache
