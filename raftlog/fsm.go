@@ -109,7 +109,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return &flushBarrier{machine: f.machine, index: f.machine.Applied().Index, stop: f.stop}, nil
 }
 
-// Restore refuses: a node gets state as a seed, never through Raft.
+// Restore refuses: a node gets state as a snapshot, never through Raft.
 func (f *fsm) Restore(io.ReadCloser) error {
 	return errors.New("restoring a state machine through Raft is not supported")
 }

@@ -49,7 +49,7 @@ func snapshotID(index, term uint64) string { return fmt.Sprintf("%d-%d", term, i
 // Open returns what a leader sends to a follower that Raft believes to lack entries which were cut. Often the follower
 // has them, and Raft has only gone back too far, because answers were lost or the follower had no space for a while. So
 // the snapshot has no bytes, and names the first entry of the leader's log. A follower with that entry goes on from
-// there; any other needs a seed (seed.go).
+// there; any other needs a snapshot (snapshot_transfer.go).
 func (s snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	first := s.log.FirstIndex()
 	term, err := s.log.TermOf(first)

@@ -19,7 +19,7 @@ type channel uint8
 
 const (
 	channelControl channel = 1 // votes, heartbeats and everything else that is short
-	channelBulk    channel = 2 // entries, bodies and seeds
+	channelBulk    channel = 2 // entries, bodies and snapshots
 )
 
 func (c channel) String() string {

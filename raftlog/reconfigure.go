@@ -166,7 +166,7 @@ func (g *Group) ask(servers []raft.Server, w Wanted, connected map[string]sighti
 }
 
 // caughtUp waits, at most for the timeout, until a replica has applied everything that was committed at the call. It
-// reports whether the replica has. One that is still taking its seed reports an index too, but no term.
+// reports whether the replica has. One that is still taking its snapshot reports an index too, but no term.
 func (g *Group) caughtUp(s raft.Server) bool {
 	index, term := g.raft.CommitIndex(), g.raft.CurrentTerm()
 	for start := time.Now(); time.Since(start) < g.host.o.Timeout && !g.stopped(); time.Sleep(g.host.o.Timeout / 20) {

@@ -22,8 +22,8 @@ import (
 // replicas; certificates, addresses and everything outside this package know nodes. The first replica of a node has the
 // node's name, each later one the name, "#" and a number that rises.
 //
-// A new replica takes a seed. When it connects, the leader of each group removes the node's old replica, adds the new
-// one without a vote, and gives it a vote once it has everything that is committed: see reconfigure.go.
+// A new replica takes a snapshot. When it connects, the leader of each group removes the node's old replica, adds the
+// new one without a vote, and gives it a vote once it has everything that is committed: see reconfigure.go.
 
 // Replica returns the name of a replacement replica of a node, such as "n2#1".
 func Replica(node string, number uint64) string { return node + "#" + strconv.FormatUint(number, 10) }

@@ -28,7 +28,7 @@ const (
 	AdmitStranger Admission = iota // it is refused, and tries again
 	AdmitRemoved                   // it is refused, and ends with [ErrRemoved]
 	AdmitReplaced                  // it is refused, and ends with [ErrReplaced]
-	AdmitGuest                     // it may take part in Raft, but gets neither seeds nor bodies
+	AdmitGuest                     // it may take part in Raft, but gets neither snapshots nor bodies
 	AdmitMember
 )
 

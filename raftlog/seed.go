@@ -13,21 +13,21 @@ import (
 )
 
 // Raft does not help a follower that lacks entries which its leader has cut: InstallSnapshot sends no state, only the
-// first entry of the leader's log. If the follower does not have that entry, it needs a seed: the group's state.
-// It takes the seed from another node, piece by piece and not through Raft, while the group does not run. This package
-// does not know what a seed holds: questions and answers are opaque.
+// first entry of the leader's log. If the follower does not have that entry, it needs a snapshot: the group's state. It
+// takes the snapshot from another node, piece by piece and not through Raft, while the group does not run. This package
+// does not know what a snapshot holds: questions and answers are opaque.
 
-// MaxReplyBytes is the maximum size of one reply in a snapshot transfer.
+// MaxReplyBytes is the maximum size of a reply to [Host.CallPeer].
 const MaxReplyBytes = MaxBodyBytes
 
-// maxCallBytes is the maximum size of a question to [Options.ServePeer]. Versions up to 0.2.0 accept only 1 KiB.
+// maxCallBytes is the maximum size of a request to [Options.ServePeer]. Versions up to 0.2.0 accept only 1 KiB.
 const maxCallBytes = 1<<20 + smallFrameBytes
 
 // askInstall tells a follower the first entry of the leader's log, after Raft has found no entry that both have.
 type askInstall struct{ index, term uint64 }
 
-// hasEntry answers askInstall. If it is true, Raft goes on after that entry. If not, the follower needs a seed, and has
-// learned so from the question.
+// hasEntry answers askInstall. If it is true, Raft goes on after that entry. If not, the follower needs a snapshot, and
+// has learned so from the question.
 type hasEntry bool
 
 type (
@@ -100,9 +100,8 @@ func (t *transport) untilItHas(id raft.ServerID, target raft.ServerAddress, lead
 	}
 }
 
-// CallPeer requests part of a snapshot from another node; see [Options.ServePeer]. It returns [ErrNotFound] if that
-// node does not offer the part, or has stopped offering it. Any other error is a connection error, and the caller may
-// retry.
+// CallPeer sends a request to another node; see [Options.ServePeer]. It returns [ErrNotFound] if that node does not
+// offer the part, or has stopped offering it. Any other error is a connection error, and the caller may retry.
 func (h *Host) CallPeer(ctx context.Context, node string, question []byte) ([]byte, error) {
 	p := h.known(node)
 	if p == nil {

@@ -114,8 +114,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return err
 }
 
-// awaitGroup waits until the group runs on a node, which may be taking its seed, and reports whether it does. Failing
-// instead would make Raft wait for up to 10 s after the node has started.
+// awaitGroup waits until the group runs on a node, which may be taking its snapshot, and reports whether it does.
+// Failing instead would make Raft wait for up to 10 s after the node has started.
 func (t *transport) awaitGroup(id raft.ServerID, target raft.ServerAddress, leading uint64) bool {
 	for began := time.Now(); time.Since(began) < linkPatience; {
 		if term, leader := t.leader(); term != leading || leader != t.host.o.Replica {

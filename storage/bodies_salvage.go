@@ -13,8 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Usually only one of the three stores is damaged, and only a few blocks of it. When a seed replaces the stores, the
-// bodies that can still be read are kept: the other nodes may be lost before they have sent them again.
+// Usually only one of the three stores is damaged, and only a few blocks of it. When a snapshot replaces the stores,
+// the bodies that can still be read are kept: the other nodes may be lost before they have sent them again.
 
 const (
 	salvageMessages = 64 << 10

@@ -62,7 +62,7 @@ type sweep struct {
 	at    []key
 	list  relocated // messages of the current relocation
 	other relocated
-	dead  []bool // which messages of list are done with
+	dead  []bool // which messages of list are done
 
 	gone    []keyRange // each covers consecutive relocations without live bodies
 	between bool       // a relocation with live bodies followed the last range
@@ -93,9 +93,9 @@ func (w *sweep) read(iter *pebble.Iterator) (there bool, err error) {
 	return false, iter.Error()
 }
 
-// relocation deletes the bodies of the current relocation whose messages are done with, if these are at least half of
-// its bytes or if it has several lists to merge. If no live body is left, it only adds the relocation to w.gone. next
-// is the key of the relocation that follows, nil if there is none.
+// relocation deletes the bodies of the current relocation whose messages are done, if these are at least half of its
+// bytes or if it has several lists to merge. If no live body is left, it only adds the relocation to w.gone. next is
+// the key of the relocation that follows, or nil if there is none.
 func (w *sweep) relocation(next []byte) error {
 	w.dead = w.dead[:0]
 	var all, dead int64
@@ -194,7 +194,7 @@ func (w *sweep) deleteRange(batch *pebble.Batch, table byte, from, to key) error
 	return batch.DeleteRange(from, to, nil)
 }
 
-// thin deletes the bodies of the current relocation whose messages are done with, and rewrites the list of the others.
+// thin deletes the bodies of the current relocation whose messages are done, and rewrites the list of the others.
 func (w *sweep) thin() error {
 	var k [maxKey]byte
 	batch := w.db.NewBatch()

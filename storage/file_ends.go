@@ -15,7 +15,7 @@ import (
 //
 // Readers do not depend on these ends: a store whose files end elsewhere reads the same.
 
-// stateFileEnd returns the key at which a file of state/ that begins with this key must end, nil if it need not.
+// stateFileEnd returns the key at which a file of state/ that begins with this key must end, or nil if it need not.
 func stateFileEnd(key []byte) []byte {
 	if len(key) < 3 {
 		return nil

@@ -108,7 +108,7 @@ func (k key) str(v string) key   { return append(k, v...) }
 // spare.
 const maxKey = 64
 
-// after returns the smallest key that comes after every key that begins with prefix, nil if there is none.
+// after returns the smallest key that comes after every key that begins with prefix, or nil if there is none.
 func after(prefix []byte) []byte {
 	end := append([]byte(nil), prefix...)
 	for i := len(end) - 1; i >= 0; i-- {

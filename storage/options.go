@@ -260,7 +260,7 @@ type systemFailure struct {
 
 func (f *systemFailure) Unwrap() error { return f.errno }
 
-// failure returns the first failure, nil if there was none.
+// failure returns the first failure, or nil if there was none.
 func (l *logger) failure() error {
 	select {
 	case <-l.failed:

@@ -21,7 +21,7 @@ type Deadline struct {
 func (r Reader) Deadlines(fn func(Deadline) error) error {
 	table := r.key(nil, tableState)
 	err := r.scan(table, after(table), func(k, row []byte) error {
-		if emptyState(row) { // as most are where there are many
+		if emptyState(row) { // In a large group, most mailboxes are empty.
 			return nil
 		}
 		var s MailboxState

@@ -86,7 +86,7 @@ func (l *liveSearch) searchMailbox(r Reader, iter *pebble.Iterator, number uint6
 	head, last := s.Head/PageSeqs, (s.Next-1)/PageSeqs
 	upper := r.key(nil, tableAddress).u64(number + 1)
 	var failed error
-	// read returns the row of addresses at the iterator, nil if it belongs to another mailbox or cannot be read.
+	// read returns the row of addresses at the iterator, or nil if it belongs to another mailbox or cannot be read.
 	read := func(there bool) (first uint64, row addressRow) {
 		if !there || string(iter.Key()) >= string(upper) {
 			return 0, nil
@@ -124,7 +124,7 @@ func (l *liveSearch) searchMailbox(r Reader, iter *pebble.Iterator, number uint6
 	return l.searchParked(r, number, s.Next)
 }
 
-// searchParked searches the messages aside of a mailbox. They are in the order of their entries, too.
+// searchParked searches the parked messages of a mailbox. They are in the order of their entries, too.
 func (l *liveSearch) searchParked(r Reader, number, next uint64) (err error) {
 	first := sort.Search(int(next), func(seq int) bool {
 		reached := true
@@ -175,10 +175,10 @@ type pageCursor struct {
 	spans  []Span
 	read   bool
 
-	block, retained uint64 // 1 + the number of the row that retains read last, and a bit for each message in it
+	block, retained uint64 // 1 + the number of the row that isRetained read last, and a bit for each message in it
 }
 
-// hasLeftQueue reports whether a message is done with, or aside.
+// hasLeftQueue reports whether a message is done or parked.
 func (p *pageCursor) hasLeftQueue(seq uint64) (bool, error) {
 	if seq < p.state.Head {
 		return true, nil

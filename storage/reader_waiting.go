@@ -164,7 +164,7 @@ func (r Reader) Front(number uint64, s *MailboxState) (f Front, err error) {
 // level 4. Such a message has no [Wait] that would lead to it.
 const frontScheduled = 16
 
-// addParked takes in a message aside, and reports whether it waits.
+// addParked updates the front with a parked message, and reports whether that message is waiting.
 func (f *Front) addParked(a *Parked) bool {
 	span, wait := &a.Page.Spans[0], a.Wait
 	if wait.SinceMillis == 0 {
@@ -195,7 +195,7 @@ func (w *Waiter) KeepOlder(other Waiter) {
 	}
 }
 
-// frontPages bounds the search for the first message in the line. It is the head, unless that died or was delayed
+// frontPages bounds the search for the first message in the queue. It is the head, unless that died or was delayed
 // before feature level 3.
 const frontPages = 64
 

@@ -57,7 +57,7 @@ func (a *Address) ownLength() uint32 { return a.Length - a.Shared.Length }
 const (
 	addressEntry     = 1 << 0 // another entry than that of the message before
 	addressEpoch     = 1 << 1 // another epoch
-	addressNotAfter  = 1 << 2 // another not-after
+	addressNotAfter  = 1 << 2 // another expiry time
 	addressShared    = 1 << 3 // it has a shared body
 	addressSenderTTL = 1 << 4 // see Address.SenderTTL
 	addressFlags     = addressEntry | addressEpoch | addressNotAfter | addressShared | addressSenderTTL

@@ -270,7 +270,7 @@ func (b *Batch) DeleteParked(number uint64, rows ParkedRows) {
 	b.deleteParkedRows(number, rows, ParkedRows{})
 }
 
-// deleteParkedRows deletes those rows that are not among now.
+// deleteParkedRows deletes the index rows that a parked message had before and does not have now.
 func (b *Batch) deleteParkedRows(number uint64, rows, now ParkedRows) {
 	if rows.ID != now.ID && rows.ID != ([16]byte{}) {
 		b.delete(b.key(tableParkedID).u64(number).bytes(rows.ID[:]))

@@ -324,8 +324,8 @@ func appendShared(dst []byte, bytes uint64) []byte {
 	return codec.AppendUvarint(dst, bytes)
 }
 
-// readShared reads what appendShared wrote, a part of all bytes. needed says that the row has nothing else for which it
-// would have that version.
+// readShared reads the shared bytes that appendShared wrote, which cannot exceed the total. needed means that they must
+// be present, because nothing else requires the row's version.
 func readShared(r *codec.Reader, all uint64, needed bool) (bytes uint64) {
 	if r.Len() > 0 || needed {
 		bytes = r.Uvarint()

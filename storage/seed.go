@@ -11,14 +11,14 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// A seed holds the rows of all groups of a node at one moment, for a node that lacks them: first all of state/, then
-// all of keys/, in the order of their keys. It comes in pages of
+// A snapshot holds the rows of all groups of a node at one moment, for a node that lacks them: first all of state/,
+// then all of keys/, in the order of their keys. It comes in pages of
 //
 //	uvarint length, key, uvarint length, row
 //
-// one after the other. Rows that are about a store, and not about a group, are not part of a seed, except the hash of
-// keyed ids, which decides in which rows the ids are. Nor are bodies: the rows say where they are, and the node that
-// takes the seed may still have most of them.
+// one after the other. Rows that are about a store, and not about a group, are not part of a snapshot, except the hash
+// of keyed ids, which decides in which rows the ids are. Nor are bodies: the rows say where they are, and the node that
+// takes the snapshot may still have most of them.
 
 // NodeSnapshot is a point-in-time snapshot of a node's rows, which is the source of a snapshot transfer. It holds back
 // compactions until it is closed.
@@ -27,7 +27,7 @@ type NodeSnapshot struct {
 	diskBytes int64
 }
 
-// errSnapshotOrder means that bytes are not a page of a seed, or not the next page.
+// errSnapshotOrder means that bytes are not a page of a snapshot, or not the next page.
 var errSnapshotOrder = errors.New("rows out of order")
 
 // SnapshotNode returns a snapshot of the current rows. The state machines must first write everything that they have
@@ -96,7 +96,7 @@ func (d *NodeSnapshot) Page(dst []byte, k Kind, behind []byte, limitBytes int) (
 	return dst, true, iter.Error()
 }
 
-// isStoreRow reports whether a row is about the store that it is in, and so not part of a seed.
+// isStoreRow reports whether a row is about the store that it is in, and so not part of a snapshot.
 func isStoreRow(k []byte) bool {
 	return len(k) < 3 || k[0] == 0xff && k[1] == 0xff && k[2] != tableKeyedHash
 }
@@ -135,7 +135,7 @@ func Stage(o Options, bodies bool) (_ *Staging, err error) {
 	return p, p.stores.readKeyedHash()
 }
 
-// Stores returns the new stores, whose bodies/ is not open. They belong to the planting.
+// Stores returns the new stores, whose bodies/ is not open. They belong to the Staging.
 func (p *Staging) Stores() *Stores { return &p.stores }
 
 // Finish makes the stores durable and closes them.

@@ -246,7 +246,7 @@ func checkFormat(db *pebble.DB, k Kind) error {
 	return errors.Join(err, closer.Close())
 }
 
-// formatError returns what is wrong with a format row, nil if nothing is.
+// formatError returns what is wrong with a format row, or nil if nothing is.
 func formatError(row []byte, k Kind) error {
 	switch {
 	case len(row) == 2 && row[0] == Format && row[1] == byte(k):

@@ -12,8 +12,8 @@ import (
 // Applied identifies the last applied entry of a group's log.
 type Applied = storage.Applied
 
-// base is what both machines have in common. It goes through entries, keeps replicated time, and writes what runs have
-// changed together with the applied index.
+// base is the part that both machines share. It applies entries, keeps replicated time, and writes the changes together
+// with the applied index.
 type base struct {
 	transaction
 	stores *storage.Stores
@@ -33,8 +33,7 @@ type base struct {
 	raised []uint64      // the entries that raised the group to level 2, to 3 and so on
 	newest atomic.Uint32 // the level after the last entry that was applied
 
-	// barrier says that everything up to this entry must be written before a later one is applied. sum says that
-	// onChecksum then gets the rows.
+	// barrier forces a write before the next entry is applied. If wantChecksum is set, onChecksum then gets the rows.
 	barrier, wantChecksum bool
 	onChecksum            func(index uint64, rows storage.Reader, done io.Closer)
 	point                 *Point // of this entry; onPoint gets the rows, too
@@ -48,7 +47,7 @@ type base struct {
 	shownClock atomic.Pointer[storage.Clock]
 }
 
-// rules is what a machine adds to base.
+// rules contains the hooks through which base calls [Mail] or [Control].
 type rules interface {
 	// applyCommand applies one command to one of the stores.
 	applyCommand(kind Kind, r *codec.Reader, o *Outcome)
@@ -61,7 +60,7 @@ type rules interface {
 	afterTimeSetBack(byMillis, fromMillis int64)
 	// mayDeferWrite reports whether what was applied since the last write may stay in memory for now.
 	mayDeferWrite() bool
-	// writeRows puts the changes that are only in memory into the batch. written is called after the batch was
+	// writeRows puts the changes that are only in memory into the batch. afterWrite is called after the batch was
 	// committed.
 	writeRows()
 	afterWrite()
@@ -108,6 +107,7 @@ func (b *base) publishApplied() {
 	}
 }
 
+// run applies consecutive entries, and writes their changes unless the machine allows them to stay pending.
 func (b *base) run(entries []Entry, config *Applied, outcomes bool, rules rules) ([][]Outcome, error) {
 	if b.err != nil {
 		return nil, b.err
@@ -152,8 +152,8 @@ func (b *base) run(entries []Entry, config *Applied, outcomes bool, rules rules)
 	return results, nil
 }
 
-// writeAtBarrier writes everything up to an entry. If the entry has a [Checksum], it then passes the rows to
-// onChecksum.
+// writeAtBarrier writes all changes up to an entry. If the entry has a [Checksum] or a [Point], it then passes a
+// snapshot of the rows to the registered callback.
 func (b *base) writeAtBarrier(last Applied, rules rules) error {
 	sum, pointed := b.wantChecksum, b.point
 	b.barrier = false
@@ -181,7 +181,7 @@ func (b *base) advanceStores(last Applied, config *Applied) {
 	}
 }
 
-// advanceStore notes that a store's rows are applied up to the end of a run, and reports whether that changed anything.
+// advanceStore moves a store's applied position to the end of a run, and reports whether the position changed.
 func (b *base) advanceStore(have *Applied, last Applied, config *Applied) (moved bool) {
 	if config != nil && config.ConfigIndex > have.ConfigIndex {
 		have.ConfigIndex = config.ConfigIndex
@@ -197,8 +197,7 @@ func (b *base) advanceStore(have *Applied, last Applied, config *Applied) (moved
 	return moved
 }
 
-// writeOut writes everything that is only in memory, and the applied index of each store that this moves forward. All
-// runs since the last write count as one run that ends here.
+// writeOut commits all pending changes, together with the applied index of each store that has advanced.
 func (b *base) writeOut(rules rules) error {
 	if b.err != nil {
 		return b.err

@@ -12,8 +12,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// auditBounds bound the audit log. They are such that one principal cannot fill it within the days that it is kept, and
-// so cannot push anything out.
+// auditBounds limits the audit log. One principal cannot fill the log within its retention period, and so cannot push
+// out older events.
 type auditBounds struct {
 	chainBounds
 	// A principal may add allowance events at once, and gets one back each minute. Once it has used routine of them,
@@ -160,7 +160,8 @@ func (l *auditLog) admitAct(act audit.Act, o *Outcome) bool {
 	return true
 }
 
-// recordAct is for acts that must never be refused, and that nobody can repeat without acts that can be.
+// recordAct appends an event without checking the principal's allowance. Use it only for acts that must never be
+// refused, and that cannot be repeated without another act that is checked.
 func (l *auditLog) recordAct(act audit.Act) {
 	if l.level < LevelAudit {
 		return
@@ -173,7 +174,7 @@ func (l *auditLog) recordAct(act audit.Act) {
 	l.appendEvent(act, l.now)
 }
 
-// afterTimeAdvanced ends the hour and the day.
+// afterTimeAdvanced closes the previous hour and day if replicated time has left them.
 func (l *auditLog) afterTimeAdvanced(from int64) {
 	if hour := from / countedMillis; hour != l.now/countedMillis {
 		l.endHour((hour+1)*countedMillis - 1)

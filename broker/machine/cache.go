@@ -15,8 +15,8 @@ const (
 	receivingWrites = 32
 )
 
-// cache holds the mailboxes that were used last. A mailbox that was touched since the last write stays in the cache, so
-// changes that are not written yet are always found here. In the list, the touched mailboxes are the newest.
+// cache holds the most recently used mailboxes. A mailbox that was touched since the last write is never evicted, so
+// pending changes are always found here.
 type cache struct {
 	byID     idmap.Map[[16]byte, *mailbox]
 	byNumber map[uint64]*mailbox
@@ -94,7 +94,7 @@ func (c *cache) afterWrite(mb *mailbox) {
 	c.cost += mb.cost
 }
 
-// mailboxByID returns a mailbox by its id, nil if there is none.
+// mailboxByID returns a mailbox by its id, or nil if there is none.
 func (m *Mail) mailboxByID(id [16]byte) *mailbox {
 	if mb := m.cache.byID.Get(id); mb != nil {
 		m.touchMailbox(mb)
@@ -110,7 +110,7 @@ func (m *Mail) mailboxByID(id [16]byte) *mailbox {
 	return m.loadMailbox(row, err)
 }
 
-// mailboxByNumber returns a mailbox by its number, nil if there is none.
+// mailboxByNumber returns a mailbox by its number, or nil if there is none.
 func (m *Mail) mailboxByNumber(number uint64) *mailbox {
 	if mb := m.cache.byNumber[number]; mb != nil {
 		m.touchMailbox(mb)
@@ -162,8 +162,8 @@ func (m *Mail) touchMailbox(mb *mailbox) {
 	}
 }
 
-// shrinkCache packs the mailboxes that were used longest ago, until the others fit into the cache or have to be written
-// first.
+// shrinkCache packs the least recently used mailboxes until the cache is within its limit, or contains only mailboxes
+// with pending changes.
 func (m *Mail) shrinkCache() {
 	for m.cache.cost > m.cache.limit && m.cache.oldest != nil && !m.cache.oldest.touched {
 		mb := m.cache.oldest

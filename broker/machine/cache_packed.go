@@ -27,8 +27,8 @@ func (p *packed) put(id [16]byte, rows []byte) {
 	}
 }
 
-// take removes a mailbox and returns its rows, nil if it is not there. It must not stay, because the cache will change
-// it.
+// take removes a mailbox and returns its rows, or nil if it is absent. The packed copy would become stale once the
+// mailbox is back in the cache.
 func (p *packed) take(id [16]byte) []byte {
 	rows := p.rows[id]
 	if rows != nil {

@@ -131,7 +131,8 @@ func (c *Control) retireCertificate(cmd *Retire, o *Outcome) {
 	c.writeCertificate(row)
 }
 
-// keepCertificate removes expired certificates, and writes a row unless that makes more than most.
+// keepCertificate removes expired certificates, and then stores row unless the number of certificates would exceed
+// limit.
 func (c *Control) keepCertificate(row storage.Certificate, limit int, o *Outcome) {
 	ended := c.confirmedMillis()
 	if c.level >= LevelClientCerts && len(c.certificates) < limit {

@@ -71,8 +71,8 @@ func (m *Mail) areUnstored(n int, item func(int) MailboxCreateItem) bool {
 	return !m.recordError(err) && unused
 }
 
-// addMailbox gives a row its number and time and adds the mailbox, unless its id or name is taken. If the store is
-// known to have neither, it only looks at what is not written yet.
+// addMailbox creates a mailbox unless its ID or name is taken, and sets the row's number and creation time. If unstored
+// is set, the store is known to have neither, so only pending changes are checked.
 func (m *Mail) addMailbox(row *storage.Mailbox, unstored bool) (code Code, added bool) {
 	mb := m.cache.byID.Get(row.ID)
 	if !unstored {

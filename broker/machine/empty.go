@@ -16,7 +16,7 @@ const (
 	EmptyHeld                 // replaces EmptyDead if messages wait for a dead letter
 )
 
-// explainEmpty returns why a receiver with the keys of some epochs gets nothing.
+// explainEmpty returns the reason why a receiver with the keys of the given epochs gets no message.
 func (mb *mailbox) explainEmpty(keys epochRange) Empty {
 	ready, others := false, false
 	for i := range mb.epochs.list {

@@ -94,7 +94,7 @@ func (mb *mailbox) countSharedBody(rows mailboxRows, body storage.Extent) {
 	rows.sharers++
 }
 
-// uncountSharedBodies takes back what share has counted, for messages that are done with.
+// uncountSharedBodies subtracts the shared bodies of removed messages from the totals of the mailbox and the group.
 func (mb *mailbox) uncountSharedBodies(rows mailboxRows, done []storage.Address) {
 	for i := range done {
 		mb.counts.shared -= uint64(done[i].Shared.Length)

@@ -42,8 +42,8 @@ func newRule(row storage.Grant) *rule {
 func compareIDs(a, b *rule) int  { return bytes.Compare(a.ID[:], b.ID[:]) }
 func compareKeys(a, b *rule) int { return cmp.Or(strings.Compare(a.key, b.key), compareIDs(a, b)) }
 
-// ruleShards holds rules in many short sorted lists. A change copies one list and shares the others with the grants
-// before, which readers may still be using.
+// ruleShards divides rules among short sorted lists. A change copies one list and shares the others with the previous
+// snapshot, which readers may still be using.
 type ruleShards [256][]*rule
 
 func shardOf(key string) uint8 { return uint8(xxhash.Sum64String(key)) }
@@ -90,7 +90,7 @@ func newGrantIndex(rows []storage.Grant) grantIndex {
 	return x
 }
 
-// updateShards counts a rule n times, and calls change with each list that it belongs in.
+// updateShards adds n to the counts that include a rule, and calls change with each list to which the rule belongs.
 func (x *grantIndex) updateShards(r *rule, n int, change func(shelf *[]*rule, order func(a, b *rule) int)) {
 	x.count += n
 	change(&x.byID[r.ID[0]], compareIDs)
@@ -136,7 +136,7 @@ func (x *grantIndex) ByID(id [8]byte) *storage.Grant {
 	return nil
 }
 
-// indexAfter returns where the ids above one begin.
+// indexAfter returns the index of the first rule whose ID is greater than id.
 func indexAfter(rules []*rule, id [8]byte) int {
 	return sort.Search(len(rules), func(i int) bool { return bytes.Compare(rules[i].ID[:], id[:]) > 0 })
 }

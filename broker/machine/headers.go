@@ -10,22 +10,22 @@ import (
 // A receiver opens a message with the header of its session. From feature level 3 on, a header is kept for as long as a
 // message may need it, and then goes within minutes. A mailbox takes any number of them.
 //
-// Nodes do not know which session a message belongs to. But a session can be used only until its not-after, so its
+// Nodes do not know which session a message belongs to. But a session can be used only until its expiry time, so its
 // messages have numbers between those that the mailbox gave when the header came and when the session was over. The
-// header is needed as long as the line has not passed these numbers, or one of them is parked or retained.
+// header is needed as long as the queue has not passed these numbers, or one of them is parked or retained.
 
 const (
-	// A header is looked at when its session can no longer be used, and again after as long as that is ago, but within
-	// these limits.
+	// A header is first checked when its session ends. Each further check waits as long as the session has been over,
+	// within these limits.
 	minCheckMinutes = 10
 	maxCheckMinutes = 24 * 60
 )
 
-// headers says when to look at which session headers.
+// headers holds the pending changes to session headers and to the schedule of their checks.
 type headers struct {
 	changed map[storage.HeaderCheck]storage.HeaderUse // rows of the batch, which reads do not see; zero: deleted
 	deleted map[headerID]bool                         // headers that the batch deletes
-	from    uint32                                    // there are no looks before this minute
+	from    uint32                                    // there are no checks before this minute
 	moved   storage.DaySession                        // the last one that dropSessionDays dealt with
 }
 
@@ -56,8 +56,8 @@ func (r mailboxRows) keepHeader(sender [16]byte, item *SessionItem, next uint64)
 	r.scheduleHeaderCheck(at, storage.HeaderUse{First: next, Since: over})
 }
 
-// dropHeaders looks at the session headers that are due for it, and deletes those that no message needs. It reports
-// whether it has looked at all of them. Otherwise it stops after about budget of them.
+// dropHeaders runs up to budget of the header checks that are due, and deletes the headers that no message needs. It
+// reports whether it has run all of them.
 func (m *Mail) dropHeaders(budget int) bool {
 	now := uint32(m.confirmedMillis() / minuteMillis)
 	due := m.dueHeaderChecks(now, budget)
@@ -85,7 +85,8 @@ func (m *Mail) dropHeaders(budget int) bool {
 	return true
 }
 
-// needsHeader reports whether a message may need a session header. At the first look it notes the last such message.
+// needsHeader reports whether a stored message may need a session header. The first check sets use.Last to the last
+// message that can belong to the session.
 func (mb *mailbox) needsHeader(rows mailboxRows, use *storage.HeaderUse) bool {
 	if use.Last == 0 {
 		use.Last = mb.queue.next - 1
@@ -121,7 +122,8 @@ func (m *Mail) dropSessionDays(budget int) bool {
 	return true
 }
 
-// keepNeededHeaders goes through budget of the session headers that were put before a day.
+// keepNeededHeaders examines up to budget of the session headers that were stored before a day, and moves those that
+// are still needed to undated rows. It reports whether it has examined all of them.
 func (m *Mail) keepNeededHeaders(day uint32, budget int) (all bool) {
 	now := uint32(m.confirmedMillis() / minuteMillis)
 	all = true
@@ -155,8 +157,8 @@ type headerCheck struct {
 	storage.HeaderUse
 }
 
-// dueHeaderChecks returns the looks before a minute, in order. It includes changes that are not written yet. It returns
-// more than limit looks if there are that many, and leaves out none between the first limit ones.
+// dueHeaderChecks returns the checks that are scheduled before a minute, in order and including pending changes. If
+// more than limit are due, it returns more than limit, of which the first limit have no gaps.
 func (m *Mail) dueHeaderChecks(before uint32, limit int) (due []headerCheck) {
 	m.recordError(m.reader.HeaderChecks(m.headers.from, before,
 		func(at storage.HeaderCheck, use storage.HeaderUse) error {

@@ -243,7 +243,7 @@ func (m *Mail) importMessages(c *Import, o *Outcome) {
 	}
 }
 
-// importMessages stores the new messages of an import, and returns how far the mailbox has got.
+// importMessages stores the new messages of an import, and returns the import's progress.
 func (mb *mailbox) importMessages(rows mailboxRows, o *Outcome, c *Import) storage.Imported {
 	s := sending{mailbox: mb, rows: rows}
 	got := mb.row.Imported
@@ -361,7 +361,7 @@ func (it *ImportItem) takeFlag(flag storage.DeadReason) bool {
 	return set
 }
 
-// ageImported gives an item the state that it has reached since its export, and returns its not-after.
+// ageImported gives an item the state that it has reached since its export, and returns its expiry time.
 func (s *sending) ageImported(it *ImportItem, senderTTL bool) uint32 {
 	mb, rows := s.mailbox, s.rows
 	notAfter := s.importedUntil(it)
@@ -380,7 +380,7 @@ func (s *sending) ageImported(it *ImportItem, senderTTL bool) uint32 {
 		s.diesOnImport(it, &storage.Address{NotAfterMinutes: notAfter, SenderTTL: senderTTL}) {
 		it.Dead = storage.DeadExpired
 		it.DueMillis = 0
-		notAfter = mb.deadUntil(rows) // as it would be without the move
+		notAfter = mb.deadUntil(rows) // as at the source
 	}
 	return notAfter
 }
@@ -397,13 +397,13 @@ func (s *sending) hasPlace(it *ImportItem) bool {
 	return it.AckedMinutes == 0 && !it.Link.IsPiece() && (it.Dead == 0 || !s.mailbox.settings.passDead)
 }
 
-// importedUntil returns the not-after of an imported message or piece.
+// importedUntil returns the expiry time of an imported message or piece.
 func (s *sending) importedUntil(it *ImportItem) uint32 {
 	in := func(millis int64) uint32 { return uint32((s.rows.now + millis + clockSlackMillis) / minuteMillis) }
 	switch {
 	case s.rows.level < LevelWholeImport:
 		return s.notAfter(&SendItem{NotAfterMinutes: min(it.NotAfterMinutes, in(s.mailbox.settings.mostMillis))})
-	case it.Link.IsPiece(): // its not-after at the source says nothing about its message
+	case it.Link.IsPiece(): // its expiry time at the source says nothing about its message
 		return in(dayMillis)
 	}
 	return min(it.NotAfterMinutes, in(MaxLifeMillis))

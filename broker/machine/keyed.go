@@ -2,16 +2,15 @@ package machine
 
 import "github.com/sealmq/sealmq/storage"
 
-// keyedRows are the keyed ids that reads of the store do not see yet, in the order in which they came. Every message
-// with a keyed id adds one, but hardly any is ever looked up, because the filters are asked first. So the map is filled
-// only when an id is looked up.
+// keyedRows holds the keyed IDs that reads of the store do not see yet, in order of arrival. The filters answer almost
+// every lookup, so the index is built only on demand.
 type keyedRows struct {
 	rows    []storage.KeyedRow
 	inBatch int                     // how many of rows are in the batch
 	known   map[storage.KeyedID]int // the index in rows, for the first len(known) of them
 }
 
-// find returns the row of an id, nil if there is none.
+// find returns the row of an id, or nil if there is none.
 func (k *keyedRows) find(id *storage.KeyedID) *storage.KeyedRow {
 	if k.known == nil {
 		k.known = make(map[storage.KeyedID]int, len(k.rows))
@@ -44,8 +43,8 @@ func (k *keyedRows) reset() {
 	}
 }
 
-// keyedIDs are the keyed ids that a group remembers, in memory and in the store: those of the current dedup window and
-// of the one before.
+// keyedIDs are the keyed ids that a group remembers, in memory and in the store: those of the current deduplication
+// window and of the one before.
 type keyedIDs struct {
 	filters  [2]filter
 	sections []uint8 // memory for the sections that an id may be in
@@ -76,7 +75,8 @@ func (k *keyedIDs) loadFilters(r storage.Reader, window uint32) error {
 
 func (k *keyedIDs) len() int { return k.filters[0].ids + k.filters[1].ids }
 
-// beginWindow begins a dedup window. The last window stays as the previous one, unless there was a gap between them.
+// beginWindow begins a deduplication window. The last window stays as the previous one, unless there was a gap between
+// them.
 func (k *keyedIDs) beginWindow(window uint32) {
 	if window == k.filters[0].window+1 {
 		k.filters[1] = k.filters[0]

@@ -8,9 +8,9 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// filter knows which keyed ids were not stored in one dedup window. That is true of the ids of nearly all new messages,
-// which then cost no lookup in the store. For any other id, the filter says in which sections of the window to look:
-// mostly one.
+// filter knows which keyed ids were not stored in one deduplication window. That is true of the ids of nearly all new
+// messages, which then cost no lookup in the store. For any other id, the filter says in which sections of the window
+// to look: mostly one.
 //
 // It is a table of hashes with their sections, and not a Bloom filter, for three reasons: a search reads one or two
 // cache lines however many ids there are; it says where to look; and it grows with the ids. The price is 5 to 8 bytes
@@ -90,8 +90,8 @@ func hashKeyed(id *storage.KeyedID) uint64 {
 	return maphash.Bytes(filterSeed, b[:])
 }
 
-// hashTable has an entry for each hash and section. An entry is at the place that follows from its hash, or at the next
-// free one. So the entries are nearly in the order of their hashes, and are moved in that order when the table grows.
+// hashTable is a table of hashes and their sections, with linear probing. Entries are nearly sorted by hash, so growing
+// the table accesses memory sequentially.
 type hashTable struct {
 	slots []uint32 // 0: free
 	used  int

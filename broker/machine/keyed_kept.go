@@ -13,7 +13,7 @@ type keptID struct {
 	id      [16]byte // stands for the sender and its id
 }
 
-// findKeptID returns what the mailbox remembers of the message with a keyed id because of its settings.
+// findKeptID looks up a keyed ID in the mailbox's extended deduplication window.
 func (s *sending) findKeptID(id [16]byte) (k storage.Keyed, ok bool) {
 	rows := s.rows
 	at := keptID{mailbox: s.rows.mailbox, id: senderID(s.sender, id)}
@@ -29,7 +29,7 @@ func (s *sending) findKeptID(id [16]byte) (k storage.Keyed, ok bool) {
 	return k, ok
 }
 
-// keepID remembers the id of a message for as long as the mailbox is set to, and then to the end of the day.
+// keepID stores a keyed ID for the mailbox's deduplication window, rounded up to the end of a day.
 func (s *sending) keepID(id [16]byte, k storage.Keyed) {
 	day := storage.SessionDay(s.rows.idMillis() + s.mailbox.settings.dedupMillis)
 	at := keptID{day, s.rows.mailbox, senderID(s.sender, id)}
@@ -37,5 +37,5 @@ func (s *sending) keepID(id [16]byte, k storage.Keyed) {
 	s.rows.batch.PutKeptID(at.day, at.mailbox, at.id, &k)
 }
 
-// senderID stands for a sender and the id of one of its messages.
+// senderID hashes a sender and a message ID into one lookup key.
 func senderID(sender, id [16]byte) [16]byte { return storage.Hash16(string(sender[:]) + string(id[:])) }

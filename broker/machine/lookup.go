@@ -18,7 +18,7 @@ type lookup struct {
 	mu      sync.RWMutex
 	rows    idmap.Map[[16]byte, *storage.Mailbox]
 	maxRows int
-	// changes counts the changes that forget was told of. If it has changed since Lookup began to read a row, Lookup
+	// changes counts the changes passed to invalidateRows. If it has changed since Lookup began to read a row, Lookup
 	// does not remember that row.
 	changes atomic.Uint64
 }

@@ -27,7 +27,7 @@ type Mail struct {
 	// mu is held by Apply, WriteOut and Remembers, so that only one goroutine at a time uses what is in memory.
 	mu sync.Mutex
 
-	// Figures for other goroutines; see tell.
+	// These figures are for other goroutines. See publishStats.
 	liveBytes atomic.Uint64
 	keyedIDs  atomic.Int64
 	ended     atomic.Pointer[storage.Ended]
@@ -35,8 +35,7 @@ type Mail struct {
 
 	sharedBytes atomic.Pointer[SharedBytes]
 
-	// These fields have what was changed and is not in the store yet. Reads of the store do not see it, even if it is
-	// in the batch.
+	// These fields hold pending changes, which reads of the store do not see even once they are in the batch.
 	touched        []*mailbox
 	byName         map[string]bool   // whether a mailbox has the name
 	deleted        map[[16]byte]bool // ids of deleted mailboxes
@@ -195,8 +194,8 @@ func (m *Mail) findMailbox(id [16]byte, o *Outcome) (*mailbox, mailboxRows) {
 	return mb, m.rowsOf(mb.number)
 }
 
-// afterTimeAdvanced begins a new dedup window if it is time for one. Before that, it writes what is remembered of
-// senders under the window in which they sent. Otherwise the rows would depend on where a run of Apply ends.
+// afterTimeAdvanced starts a new deduplication window when one is due. It first writes the pending IDs under the old
+// window, because the rows would otherwise depend on how entries are divided into runs.
 func (m *Mail) afterTimeAdvanced(from int64) {
 	m.access.endDay(from)
 	if m.restored.Closed {
@@ -223,7 +222,7 @@ func (m *Mail) writeRows() {
 	slices.SortFunc(m.touched, func(a, b *mailbox) int { return cmp.Compare(a.number, b.number) })
 	for _, mb := range m.touched {
 		rows := m.rowsOf(mb.number)
-		// of deleted mailboxes too: another replica may have written them before the delete
+		// This includes deleted mailboxes, because another replica may have written these rows before the deletion.
 		mb.producers.writeRows(rows)
 		if !mb.deleted {
 			mb.writeRows(rows)

@@ -2,22 +2,11 @@ package machine
 
 import "github.com/sealmq/sealmq/storage"
 
-// mailbox is a mailbox in memory. Changes that are not written yet are only here. Commands use its verbs, and see no
-// page, span or row:
-//
-//	store    stores the messages of a send
-//	give     leases the next messages to a receiver
-//	settle   ends a lease for some messages
-//	extend   moves the deadline of leased messages
-//	free     makes messages ready whose lease or delay has run out
-//	release  makes everything ready that a receiver holds
-//	expire   removes messages whose not-after has passed
-//
-// The verbs change the state of a message only through append and move, which also update every count that depends on
-// it. The two exceptions are in mailbox_shortcut.go.
+// mailbox is the cached state of a mailbox, including the changes that are not written yet. The package comment
+// describes the states of its messages and the invariants of its counts.
 type mailbox struct {
-	// With many mailboxes, the processor's nearer caches have little of each. So the fields lie in the order of who
-	// needs them, and a command prefetches only its own. Every command needs these:
+	// The fields are grouped by the commands that use them, so that each command prefetches only its own. Every command
+	// needs these:
 	number   uint64 // the same as in row
 	queue    queue
 	epochs   keyEpochs
@@ -28,8 +17,8 @@ type mailbox struct {
 	deleted  bool
 	passed   passedOver
 
-	// room is where the slices of the other fields begin. So most of what a message needs is on one or two pages of
-	// memory, instead of nine.
+	// room provides the initial backing arrays of other fields, so a message touches one or two pages of memory instead
+	// of nine.
 	room struct {
 		pages  [4]*page
 		epochs [1]storage.EpochState
@@ -44,7 +33,7 @@ type mailbox struct {
 
 	// Leases and acks need these:
 	leased    leasedSum
-	receiving int // for how many more writes the cache counts it as one that somebody receives from
+	receiving int // the number of writes for which its addresses stay cached
 	leases    leases
 
 	// These are needed seldom:
@@ -61,17 +50,17 @@ type mailbox struct {
 	storedBytes uint64 // counts.bytes as of the last write
 }
 
-// roomSenders is how many senders fit into the room of a mailbox: as many as its state row can have.
+// roomSenders is the number of senders for which mailbox.room has memory.
 const roomSenders = maxInlineProducers
 
-// counts says how many messages are in each state. Those that can be leased are counted by key epoch instead.
+// counts contains the number of messages in each state. Ready messages are counted in keyEpochs instead.
 type counts struct {
 	leased, delayed, dead uint64
-	returned              uint64 // in the line, can be leased, and were leased before
+	returned              uint64 // queued messages that are ready again after a lease
 	bytes                 uint64 // of the body records of all live messages
-	shared                uint64 // of bytes, are shared bodies
+	shared                uint64 // the part of bytes that is in shared bodies
 	ended                 storage.Ended
-	parked                storage.ParkedCounts // of those above and of the ready ones
+	parked                storage.ParkedCounts // the parked messages, which the other counts include
 }
 
 // setRow replaces the mailbox's row, and with it the settings.

@@ -9,27 +9,27 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// Most messages are done with soon after those before them, and stay in the line until then. A message that waits for
-// something of its own leaves the line, so that the head need not wait for it: one that is delayed or dead, and what is
-// left when the head has fallen far behind. It is aside from then on, with rows of its own, and keeps its number. The
-// line is done with it.
+// Most messages finish soon after their predecessors, and stay in the queue until then. A message that may wait much
+// longer is parked, so that the head can pass it. It keeps its sequence number, gets rows of its own, and is marked as
+// done in the queue.
 
-// parkedSet has those messages aside of a mailbox that have changed since the last write. The store has the others, and
-// what it says about a message in changed is outdated.
+// parkedSet caches the parked messages of a mailbox that have changed since the last write. They take precedence over
+// the store, from which all others are read on demand.
 type parkedSet struct {
 	changed map[uint64]*parkedMessage // by number; includes finished messages that the store still has
-	ahead   []uint64                  // all numbers from mailbox.noneWaits to the last of these, if there are any
-	named   map[[16]byte]uint64       // the numbers of those that got an id
-	cursors []*parkedCursor           // those that somebody has asked for
-	uploads *uploads                  // nil until somebody has asked for them
+	ahead   []uint64                  // read ahead by firstWaiting, from mailbox.noneWaits on
+	named   map[[16]byte]uint64       // sequence numbers by newly assigned ID
+	cursors []*parkedCursor           // created on demand
+	uploads *uploads                  // nil until first needed
 
 	storedBelow uint64 // the store has no message from this number on
 }
 
-// parkedMessage is a message aside: a page that has nothing but this message.
+// parkedMessage is a parked message in memory. It embeds a page with one span, so the same code can change queued and
+// parked messages.
 type parkedMessage struct {
 	page
-	stored   storage.ParkedRows // what the store has of it besides its state
+	stored   storage.ParkedRows // its index rows in the store
 	id       [16]byte           // see storage.Parked
 	link     storage.Link
 	wait     storage.Wait
@@ -96,7 +96,7 @@ func (m *parkedMessage) row() *storage.Parked {
 	}
 }
 
-// markChanged notes that a message has changed, or is new.
+// markChanged schedules a new or changed message for the next write, and updates the cursors and the list of uploads.
 func (ps *parkedSet) markChanged(rows mailboxRows, m *parkedMessage) {
 	if ps.uploads != nil {
 		ps.uploads.noteChanged(m)
@@ -119,7 +119,7 @@ func (ps *parkedSet) markChanged(rows mailboxRows, m *parkedMessage) {
 	}
 }
 
-// get returns a message, nil if it is not aside.
+// get returns a message, or nil if it is not parked.
 func (ps *parkedSet) get(rows mailboxRows, seq uint64) *parkedMessage {
 	if m := ps.changed[seq]; m != nil {
 		if m.isDone() {
@@ -143,8 +143,7 @@ func (ps *parkedSet) fromStoredRow(row *storage.Parked) *parkedMessage {
 	return m
 }
 
-// assignID gives an id to a message that was just delayed, or to a piece. If the id was used before, it stands for the
-// new one only.
+// assignID sets the lookup ID of a delayed message or a piece. Any other message with that ID loses it.
 func (ps *parkedSet) assignID(rows mailboxRows, seq uint64, id [16]byte) {
 	if before := ps.findByID(rows, id); before != nil {
 		before.id = [16]byte{}
@@ -159,7 +158,7 @@ func (ps *parkedSet) assignID(rows mailboxRows, seq uint64, id [16]byte) {
 	}
 }
 
-// findByID returns the message with an id, nil if there is none.
+// findByID returns the message with an id, or nil if there is none.
 func (ps *parkedSet) findByID(rows mailboxRows, id [16]byte) *parkedMessage {
 	seq, ok := ps.named[id]
 	if !ok {
@@ -174,8 +173,8 @@ func (ps *parkedSet) findByID(rows mailboxRows, id [16]byte) *parkedMessage {
 	return nil
 }
 
-// latestCopy returns the message as it is now. A list of messages is outdated as soon as one of them has changed
-// others.
+// latestCopy returns the current version of a message that was read earlier. Changing one message of a list can change
+// the others, for example its pieces.
 func (ps *parkedSet) latestCopy(m *parkedMessage) *parkedMessage {
 	if now := ps.changed[m.seq()]; now != nil {
 		return now
@@ -183,7 +182,7 @@ func (ps *parkedSet) latestCopy(m *parkedMessage) *parkedMessage {
 	return m
 }
 
-// listBetween returns the messages from the number first to the number last, at most limit of them.
+// listBetween returns up to limit parked messages with sequence numbers in [first, last], in ascending order.
 func (ps *parkedSet) listBetween(rows mailboxRows, first, last uint64, limit int) (all []*parkedMessage) {
 	unknown := seqSpan{first, last} // includes all numbers that only the store can tell about
 	if last-first < uint64(len(ps.changed)) {
@@ -220,8 +219,8 @@ func (ps *parkedSet) listBetween(rows mailboxRows, first, last uint64, limit int
 	return all[:min(len(all), limit)]
 }
 
-// firstWaiting returns the first delayed or dead message with a number from from on and below before, nil if there is
-// none. It reads ahead, because a full mailbox asks for each message that it gets.
+// firstWaiting returns the first delayed, dead or behind message in [from, before), or nil. It reads ahead, because a
+// full mailbox calls it for every new message.
 func (ps *parkedSet) firstWaiting(rows mailboxRows, from, before uint64) *parkedMessage {
 	for rows.err == nil {
 		for len(ps.ahead) > 0 && ps.ahead[0] < before {
@@ -265,8 +264,8 @@ func (ps *parkedSet) listLeased(rows mailboxRows) (all []*parkedMessage) {
 	return all
 }
 
-// firstInIndex returns the first message of an order: of the ready ones of a key epoch, or of all that are not leased
-// by their not-after.
+// firstInIndex returns the first message of an index, or nil if the index is empty. See [parkedSet.cursorFor] for the
+// supported indexes.
 func (ps *parkedSet) firstInIndex(rows mailboxRows, of storage.ParkedKey) *parkedMessage {
 	k, ok := ps.cursorFor(of).firstKey(rows, ps)
 	if !ok {
@@ -295,7 +294,7 @@ func (ps *parkedSet) writeRows(rows mailboxRows) {
 	}
 }
 
-// afterWrite is called when the store has everything. next is the number that the mailbox's next message gets.
+// afterWrite drops the cached messages once the store has them. next is the mailbox's next sequence number.
 func (ps *parkedSet) afterWrite(next uint64) {
 	ps.changed = nil
 	ps.named = nil
@@ -327,7 +326,7 @@ func (mb *mailbox) nextParkedOf(rows mailboxRows, keys epochRange, priority stor
 	return next
 }
 
-// parkedBetween returns the messages aside with numbers from first to last.
+// parkedBetween returns the parked messages with numbers from first to last.
 func (mb *mailbox) parkedBetween(rows mailboxRows, first, last uint64) []*parkedMessage {
 	if !mb.counts.parked.Any() || last < first {
 		return nil
@@ -341,7 +340,7 @@ func (mb *mailbox) parkedBetween(rows mailboxRows, first, last uint64) []*parked
 	return mb.parked.listBetween(rows, first, last, math.MaxInt)
 }
 
-// parkedUnderLeases returns the messages aside that are under leases which wanted accepts.
+// parkedUnderLeases returns the parked messages whose leases satisfy wanted.
 func (mb *mailbox) parkedUnderLeases(rows mailboxRows, wanted func(*storage.PageLease) bool) (all []*parkedMessage) {
 	if mb.counts.parked.Leased == 0 {
 		return nil

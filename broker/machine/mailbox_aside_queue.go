@@ -7,22 +7,23 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// parkedCursor finds the first message of an order, from what the store has and what has changed since the last write.
+// parkedCursor finds the first parked message of an index by merging the stored keys with the pending changes.
 type parkedCursor struct {
-	from, to  storage.ParkedKey   // the store has none that counts below from
-	stored    []storage.ParkedKey // the next ones in the store
-	exhausted bool                // the store has none after these
+	from, to  storage.ParkedKey   // the range of the index that is not read yet
+	stored    []storage.ParkedKey // keys that were read ahead
+	exhausted bool                // the store has no further keys
 	changed   []storage.ParkedKey // of changed messages, which may have changed again
 }
 
-// maxKeptCursors is how many queues a mailbox keeps after a write. Each change of a parked message visits all of them.
+// maxKeptCursors is the number of cursors that a mailbox keeps after a write. Each change of a parked message visits
+// all of them.
 const maxKeptCursors = 16
 
-// parkedReadAhead is how many places a queue reads at a time.
+// parkedReadAhead is the number of index keys or parked messages that one scan reads.
 const parkedReadAhead = 256
 
-// cursorFor returns the queue that a place belongs to. It must be the place of a ready message, or be in one of the
-// orders storage.ParkedByExpiry and storage.ParkedHolding. A queue costs nothing until it is needed for the first time.
+// cursorFor returns the cursor for the index of k, and creates it on first use. The index must be that of ready
+// messages of one priority and key epoch, storage.ParkedByExpiry or storage.ParkedHolding.
 func (ps *parkedSet) cursorFor(k storage.ParkedKey) *parkedCursor {
 	from := storage.ParkedKey{Order: k.Order}
 	to := storage.ParkedKey{Order: k.Order + 1}
@@ -46,7 +47,8 @@ func (ps *parkedSet) cursorFor(k storage.ParkedKey) *parkedCursor {
 	return q
 }
 
-// keyOf returns the place of a message in the queue, as [storage.Parked.Keys] would. ok is false if it has none.
+// keyOf returns a message's key in the cursor's index, as [storage.Parked.Keys] would. ok is false if the message is
+// not in that index.
 func (q *parkedCursor) keyOf(m *parkedMessage) (k storage.ParkedKey, ok bool) {
 	k = storage.ParkedKey{Order: q.from.Order, Seq: m.seq()}
 	switch state := m.span().State; k.Order {
@@ -61,14 +63,14 @@ func (q *parkedCursor) keyOf(m *parkedMessage) (k storage.ParkedKey, ok bool) {
 	}
 }
 
-// noteChanged adds the place of a message that has changed.
+// noteChanged adds the key of a changed message, if the message is in the cursor's index.
 func (q *parkedCursor) noteChanged(m *parkedMessage) {
 	if k, ok := q.keyOf(m); ok {
 		q.addKey(k)
 	}
 }
 
-// isCurrent reports whether a place of own is still that of its message.
+// isCurrent reports whether a changed message still has the key k.
 func (q *parkedCursor) isCurrent(ps *parkedSet, k storage.ParkedKey) bool {
 	m := ps.changed[k.Seq]
 	if m == nil {
@@ -129,8 +131,7 @@ func (q *parkedCursor) readAhead(rows mailboxRows) {
 	}
 }
 
-// afterWrite forgets what the queue knows of the store. It remembers below which place nothing is left: otherwise the
-// next search would pass over every row that was deleted there.
+// afterWrite drops the cached keys. It keeps their lower bound, so that the next scan skips the tombstones before it.
 func (q *parkedCursor) afterWrite() {
 	if len(q.stored) > 0 {
 		q.from = q.stored[0]

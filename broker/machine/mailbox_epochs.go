@@ -15,23 +15,21 @@ func (r epochRange) has(epoch uint32) bool { return r.low <= epoch && epoch <= r
 
 var everyEpoch = epochRange{0, math.MaxUint32}
 
-// keyEpochs are the key epochs of a mailbox's live messages: how many messages each has, and where those are that can
-// be leased.
+// keyEpochs counts a mailbox's live messages by key epoch, and locates the ready ones.
 type keyEpochs struct {
 	list     []storage.EpochState // ascending
 	returned []returned           // ascending
 }
 
-// returned has the messages of a key epoch that are ready and were leased before. There are few of them, and they come
-// before the fresh messages of the epoch. Without this list, they would have to be searched for among messages that are
-// done with.
+// returned lists the queued messages of a key epoch that are ready again after a lease. It saves searching for these
+// few among many finished messages.
 type returned struct {
 	epoch  uint32
 	ranges []seqSpan
 	count  uint64
 }
 
-// firstReturned returns the first stretch of messages of some epochs that are ready and were leased before.
+// firstReturned returns the first range of messages of some epochs that are ready and were leased before.
 func (es *keyEpochs) firstReturned(of epochRange) (best seqSpan, ok bool) {
 	for i := range es.returned {
 		r := &es.returned[i]
@@ -46,8 +44,7 @@ func (es *keyEpochs) firstReturned(of epochRange) (best seqSpan, ok bool) {
 	return best, ok
 }
 
-// firstFresh returns a number below which every message of some epochs was leased before: math.MaxUint64 if that is
-// true of all their messages.
+// firstFresh returns a lower bound for the fresh messages of the given epochs, or math.MaxUint64 if there are none.
 func (es *keyEpochs) firstFresh(of epochRange) uint64 {
 	fresh := uint64(math.MaxUint64)
 	for i := range es.list {
@@ -79,8 +76,8 @@ func (es *keyEpochs) anyFresh(of epochRange) bool {
 	return false
 }
 
-// advanceFresh remembers that every message of some epochs below a number was leased. It ignores math.MaxUint64, which
-// firstFresh returns if all of them were. It reports whether anything changed.
+// advanceFresh records that the given epochs have no fresh message below number, and reports whether a bound has moved.
+// It ignores math.MaxUint64.
 func (es *keyEpochs) advanceFresh(of epochRange, number uint64) (news bool) {
 	if number == math.MaxUint64 {
 		return false
@@ -94,7 +91,7 @@ func (es *keyEpochs) advanceFresh(of epochRange, number uint64) (news bool) {
 	return news
 }
 
-// countFresh counts the messages of an epoch that are in the line, ready, and were never leased.
+// countFresh counts the messages of an epoch that are in the queue, ready, and were never leased.
 func (es *keyEpochs) countFresh(e *storage.EpochState) uint64 {
 	for i := range es.returned {
 		if es.returned[i].epoch == e.Epoch {

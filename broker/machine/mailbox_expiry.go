@@ -3,16 +3,15 @@ package machine
 import "github.com/sealmq/sealmq/storage"
 
 // To find messages that expire, each pair of expiry bucket and mailbox has a row. It says between which numbers the
-// mailbox has its messages whose not-after is in the bucket. A mailbox keeps its newest bucket open in its state row,
+// mailbox has its messages whose expiry time is in the bucket. A mailbox keeps its newest bucket open in its state row,
 // so that consecutive messages cost no row each: only opening or closing a bucket writes one.
 
-// bucketMinutes is how long a bucket is. A message that nobody asks for is removed at most this long after its
-// not-after.
+// bucketMinutes is the length of an expiry bucket. A tick removes an expired message once its bucket has ended.
 const bucketMinutes = 10
 
 func bucketOf(notAfterMinutes uint32) uint32 { return notAfterMinutes / bucketMinutes }
 
-// bucketEnded reports whether the bucket that a not-after is in has ended.
+// bucketEnded reports whether the bucket that an expiry time is in has ended.
 func (t *transaction) bucketEnded(notAfterMinutes uint32) bool {
 	return int64(bucketOf(notAfterMinutes)+1)*bucketMinutes*minuteMillis <= t.confirmedMillis()
 }
@@ -49,8 +48,8 @@ func (d *expiryBucket) closeBucket(rows mailboxRows) {
 	}
 }
 
-// scheduleVisit makes sure that the mailbox is looked at when the bucket of a not-after ends, for a message that is
-// aside. next is the number of the next message.
+// scheduleVisit makes a tick visit the mailbox when the bucket of an expiry time ends, without adding a queued message
+// to the bucket. next is the mailbox's next sequence number.
 func (d *expiryBucket) scheduleVisit(rows mailboxRows, next uint64, notAfterMinutes uint32) {
 	bucket := bucketOf(notAfterMinutes)
 	if d.bucket == bucket {
@@ -61,9 +60,9 @@ func (d *expiryBucket) scheduleVisit(rows mailboxRows, next uint64, notAfterMinu
 	}
 }
 
-// expireBucket has the messages of a bucket expire that has ended. Leased ones expire later, when the lease gives them
-// back. expire stops at the end of the page in which it has looked at budget numbers. The bucket's row then says what
-// is left. It returns how many numbers it looked at, and whether these were all of the bucket.
+// expireBucket expires the messages of a bucket that has ended. Leased messages expire when their lease ends instead.
+// It returns the work done, and whether the bucket is finished. After about budget messages it stops, and the bucket's
+// row records the rest.
 func (mb *mailbox) expireBucket(
 	rows mailboxRows, bucket uint32, row storage.Expiry, budget int,
 ) (spent int, whole bool) {

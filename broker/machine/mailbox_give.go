@@ -8,7 +8,7 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// leasing is the state of a lease command while a mailbox gives it messages.
+// leasing is the state of one lease command while it selects messages.
 type leasing struct {
 	picking // of the epochs whose keys the receiver holds
 	outcome *Outcome
@@ -18,10 +18,10 @@ type leasing struct {
 	bytesLeft uint64
 	full      bool // the next message is too large or must wait, or the command has reached its work limit
 	leased    int
-	highest   uint64 // number of all that were given
+	highest   uint64 // the highest sequence number leased so far
 
 	perKey uint16      // see [Lease.PerKey]
-	queues []*keyQueue // whose first message was given, and whose next ones may follow it
+	queues []*keyQueue // whose first message was leased, and whose next ones may follow it
 	noKey  bool        // the first message of a strict mailbox is of another key epoch
 
 	suspects leasedSuspects
@@ -68,8 +68,8 @@ func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, princip
 	}
 }
 
-// findRepeated returns the lease that the same attempt got before, nil if there is none or it has run out. If there are
-// several it returns the one with the lowest id, so that the answer does not depend on what was in memory.
+// findRepeated returns the lease that the same attempt got before, or nil if there is none or it has expired. If there
+// are several it returns the one with the lowest id, so that the answer does not depend on what was in memory.
 func (op *leasing) findRepeated() (first *lease) {
 	for _, have := range op.mailbox.leases.ofAttempt(op.lease.Attempt) {
 		if have.principal != op.lease.Principal || have.receiver != op.lease.Receiver {
@@ -91,9 +91,8 @@ func (mb *mailbox) eachSpanOfLease(rows mailboxRows, l *lease, fn func(p *page, 
 	mb.eachLeasedSpan(rows, l.first, l.last, mb.parkedUnderLeases(rows, under), under, fn)
 }
 
-// eachLeasedSpan calls fn with the given messages aside, and with all spans of messages in the line under leases that
-// wanted accepts, in the order of their numbers. Those in the line are between first and last, and none is below the
-// head.
+// eachLeasedSpan calls fn, in sequence order, with the given parked messages and with the queued spans whose leases
+// satisfy wanted. It searches the pages that cover [first, last].
 func (mb *mailbox) eachLeasedSpan(
 	rows mailboxRows, first, last uint64, parked []*parkedMessage, wanted func(*storage.PageLease) bool,
 	fn func(p *page, s storage.Span),
@@ -152,13 +151,12 @@ func (op *leasing) pickOldest() {
 	}
 }
 
-// farBehind is how many pages the head may be behind messages that are being leased: more than the 40 that all
+// farBehind is the number of pages by which the head may lag behind newly leased messages. It exceeds the 40 pages that
 // MaxInFlight messages need. Tests change it.
 var farBehind = uint64(64)
 
-// parkStragglers sets aside what is left of pages that are too far behind a number, so that the head moves on:
-// otherwise a single message could keep the rows of all pages behind it. Each time, it goes through no more than 64
-// pages.
+// parkStragglers parks the messages that are more than farBehind pages before a sequence number, so that the head can
+// advance. One message could otherwise keep all later pages stored. A call handles at most 64 pages.
 func (mb *mailbox) parkStragglers(rows mailboxRows, number uint64) {
 	for left := MaxLeftBehind; left > 0 && pageOf(mb.queue.head)+farBehind < pageOf(number) && rows.err == nil; {
 		p := mb.queue.loadPage(rows, pageOf(mb.queue.head))
@@ -176,7 +174,7 @@ func (mb *mailbox) parkStragglers(rows mailboxRows, number uint64) {
 	}
 }
 
-// parkSpan takes messages out of the line, and leaves them in their state.
+// parkSpan takes messages out of the queue, and leaves them in their state.
 func (mb *mailbox) parkSpan(rows mailboxRows, p *page, span storage.Span) {
 	to := span
 	if to.State == spanFresh {
@@ -218,8 +216,8 @@ func (op *leasing) leaseRange(p *page, s seqSpan) {
 	mb.queue.advanceHead(op.rows)
 }
 
-// selectPrefix returns the first part of a piece: either messages that have expired, or messages that have not expired
-// and that the command may still get.
+// selectPrefix returns the longest prefix of a span that either has expired, or has not expired and fits the command's
+// limits. It deducts the size of the latter from bytesLeft.
 func (op *leasing) selectPrefix(p *page, span storage.Span) (part storage.Span, expired bool) {
 	part = span
 	count := uint64(0)

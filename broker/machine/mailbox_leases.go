@@ -6,20 +6,20 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// leases are the leases that still hold messages of a mailbox. Most mailboxes have one or two at a time, and for these
-// maps would cost more than all else that a lease takes. A pointer to a lease is valid until one is added or removed.
+// leases indexes the active leases of a mailbox. Most mailboxes have one or two, so the maps exist only when there are
+// many. A pointer to a lease is valid until one is added or removed.
 type leases struct {
 	all []lease // in any order
 	// Both are nil until there are more than fewLeases, and again when there are none.
 	byID     map[[8]byte]int  // index in all
 	attempts map[[16]byte]int // how many leases have an attempt id
 
-	room [2]lease // where all begins
+	room [2]lease // the initial backing array of all
 }
 
 const fewLeases = 8
 
-// lease is a lease that still holds messages. Those in the line are between first and last, which may be further apart
+// lease is a lease that still holds messages. Those in the queue are between first and last, which may be further apart
 // than necessary. If there are none, first is above last.
 type lease struct {
 	id                [8]byte
@@ -60,7 +60,7 @@ func (ls *leases) ofAttempt(attempt [16]byte) (found []*lease) {
 	return found
 }
 
-// addMessages records messages that a lease holds from now on, aside or in the line.
+// addMessages records messages that a lease holds from now on, parked or in the queue.
 func (ls *leases) addMessages(l *storage.PageLease, s seqSpan, parked bool) {
 	i := ls.index(l.ID)
 	if i < 0 {
@@ -124,8 +124,8 @@ func (ls *leases) remove(i int) {
 	ls.all = ls.all[:last]
 }
 
-// heldBy returns two numbers between which are all messages that a receiver holds under leases of a principal. The zero
-// principal stands for all. If the receiver holds nothing, first is higher than last.
+// heldBy returns bounds for the queued messages that are leased to a principal's receiver. The zero principal matches
+// all principals. If there are no such messages, first is greater than last.
 func (ls *leases) heldBy(receiver, principal [16]byte) (first, last uint64) {
 	first = storage.PageSeqs
 	last = 0

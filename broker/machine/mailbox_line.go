@@ -8,10 +8,11 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// queue has the state of each message of a mailbox and the address of its body, in pages of sequence numbers.
+// queue holds the states and body addresses of the messages that are not parked, in pages of consecutive sequence
+// numbers.
 type queue struct {
 	pages []*page // those in memory, ascending; always inlinePage if it has states
-	head  uint64  // the lowest number that is not done with
+	head  uint64  // the lowest number that is not done
 	next  uint64  // the number that the next message gets
 	base  uint64  // in the page that base is in, addresses begin at base
 	// The state row has the states of inlinePage, and the last inlineAddresses addresses of the page that is being
@@ -37,8 +38,8 @@ func (l *queue) firstKeptSeq() uint64 {
 	return (number - min(number, keptPages)) * storage.PageSeqs
 }
 
-// cachedPage returns the page with a number, nil if it is not in memory. It also returns the index at which the page is
-// in l.pages, or belongs.
+// cachedPage returns the page with a number, or nil if it is not in memory. It also returns the index at which the page
+// is in l.pages, or belongs.
 func (l *queue) cachedPage(number uint64) (*page, int) {
 	n := len(l.pages)
 	if n == 0 || l.pages[n-1].number < number {
@@ -54,8 +55,8 @@ func (l *queue) cachedPage(number uint64) (*page, int) {
 	return nil, i
 }
 
-// getPage returns the page with a number. Its states and addresses may not have been read; see states and
-// readAddresses.
+// getPage returns the page with a number without reading the store. Use loadPage for its states and readAddresses for
+// its addresses.
 func (l *queue) getPage(number uint64) *page {
 	p, i := l.cachedPage(number)
 	if p != nil {
@@ -78,7 +79,7 @@ func (l *queue) getPage(number uint64) *page {
 	return p
 }
 
-// loadPage returns the page with a number, and reads its delivery states if need be.
+// loadPage returns the page with a number, and reads its delivery states if necessary.
 func (l *queue) loadPage(rows mailboxRows, number uint64) *page {
 	p := l.getPage(number)
 	if !p.statesRead {
@@ -88,7 +89,7 @@ func (l *queue) loadPage(rows mailboxRows, number uint64) *page {
 	return p
 }
 
-// readAddresses reads the addresses of a page's messages if need be. The rows of addresses form a chain: each begins
+// readAddresses reads the addresses of a page's messages if necessary. The rows of addresses form a chain: each begins
 // where the one before ends.
 func (l *queue) readAddresses(rows mailboxRows, p *page) {
 	if p.addressesRead {
@@ -130,8 +131,8 @@ func (l *queue) appendAddress(rows mailboxRows, a storage.Address) (seq uint64) 
 	return seq
 }
 
-// finishAppend is called after the last append of a command. If the state row has too many addresses, they get a row of
-// their own.
+// finishAppend moves the inline addresses to a row of their own if the state row has too many. Call it after a
+// command's last new message.
 func (l *queue) finishAppend(rows mailboxRows) {
 	if l.inlineAddresses > maxInlineAddresses {
 		l.putAddresses(rows, l.getPage(pageOf(l.next)))
@@ -146,8 +147,8 @@ func (l *queue) putAddresses(rows mailboxRows, p *page) {
 	l.inlineAddresses = 0
 }
 
-// deleteAddresses deletes the addresses of a page whose messages are all done with. It deletes each row by itself: a
-// range tombstone would cost every later read from the memtable more than these deletes cost once.
+// deleteAddresses deletes the addresses of a page whose messages are all done. It deletes each row by itself: a range
+// tombstone would cost every later read from the memtable more than these deletes cost once.
 func (l *queue) deleteAddresses(rows mailboxRows, p *page) {
 	for _, at := range p.rows {
 		rows.deleteAddresses(p.seq(at))
@@ -160,7 +161,7 @@ func (l *queue) deleteAddresses(rows mailboxRows, p *page) {
 	p.rows = nil
 }
 
-// advanceHead moves the head past messages that are done with, and deletes rows that are no longer needed.
+// advanceHead moves the head past messages that are done, and deletes rows that are no longer needed.
 func (l *queue) advanceHead(rows mailboxRows) {
 	before := l.head
 	for l.head < l.next {
@@ -182,9 +183,8 @@ func (l *queue) advanceHead(rows mailboxRows) {
 	}
 }
 
-// changeHeadPage is called when the head has moved from one page into another. From then on, the states of the new page
-// are in the state row. The command that moved the head has also changed the page that the head left. So that page will
-// be written to a row of its own if it is kept.
+// changeHeadPage moves the states of the head's new page into the state row, and deletes the pages that are no longer
+// kept. The page that the head has left is dirty, so the next write gives it a row if it is kept.
 func (l *queue) changeHeadPage(rows mailboxRows, from, to uint64) {
 	rows.deletePage(to)
 	l.inlinePage = to
@@ -199,8 +199,7 @@ func (l *queue) changeHeadPage(rows mailboxRows, from, to uint64) {
 	}
 }
 
-// deleteTailAddresses is called when the mailbox has no live messages. It deletes the addresses that are left, which
-// are all in the page that is being filled.
+// deleteTailAddresses deletes the remaining addresses of an empty queue, which are all in its last page.
 func (l *queue) deleteTailAddresses(rows mailboxRows) {
 	if l.base == l.next {
 		return

@@ -22,14 +22,13 @@ func (mb *mailbox) appendMessage(rows mailboxRows, a storage.Address) (seq uint6
 	return seq
 }
 
-// expireSpan deals with messages whose not-after has passed, and that nobody has leased.
+// expireSpan removes or dead-letters messages that have expired and are not leased.
 func (mb *mailbox) expireSpan(rows mailboxRows, p *page, span storage.Span) {
 	mb.expireSpanAs(rows, p, span, span)
 }
 
-// expireSpanAs deals with messages whose not-after has passed, and that would have the state as otherwise. Those that
-// were handed back become dead letters (see [transaction.diesOnExpiry]), and so do those whose key was stalled. The
-// others are removed.
+// expireSpanAs removes or dead-letters expired messages. as is the state that they would have had otherwise. They
+// become dead letters if a receiver had returned them (see [transaction.diesOnExpiry]) or their key was stalled.
 func (mb *mailbox) expireSpanAs(rows mailboxRows, p *page, span, as storage.Span) {
 	remove := func(part storage.Span) {
 		mb.removeUnacked(rows, p, part, storage.Ended{Expired: uint64(part.Last-part.First) + 1})
@@ -65,7 +64,7 @@ func (t *transaction) diesOnExpiry(s storage.Span, a *storage.Address) bool {
 	return t.level >= LevelDeadExpiry && s.Attempts > 0 && s.State != storage.SpanDead && !a.SenderTTL
 }
 
-// goneByExpiry reports whether a message of a piece has expired, and is not to become a dead letter.
+// goneByExpiry reports whether a message of a span has expired, and is not to become a dead letter.
 func (mb *mailbox) goneByExpiry(rows mailboxRows, p *page, span storage.Span, a *storage.Address) bool {
 	return rows.hasExpired(a.NotAfterMinutes) && !rows.diesOnExpiry(span, a) &&
 		!expiredInStall(a, mb.spanStalledUntil(rows, p, span))
@@ -76,6 +75,8 @@ func (mb *mailbox) dropSpan(rows mailboxRows, p *page, span storage.Span) {
 	mb.removeUnacked(rows, p, span, storage.Ended{Dropped: uint64(span.Last-span.First) + 1})
 }
 
+// removeUnacked removes expired or dropped messages, and records the loss in the counts, for replays and for their
+// ordering key.
 func (mb *mailbox) removeUnacked(rows mailboxRows, p *page, span storage.Span, ended storage.Ended) {
 	if rows.level >= LevelCountEnded && span.State != storage.SpanPiece {
 		mb.counts.ended.Add(ended)
@@ -92,15 +93,16 @@ func (mb *mailbox) removeUnacked(rows mailboxRows, p *page, span storage.Span, e
 	mb.moveSpan(rows, p, span, done)
 }
 
-// moveSpan gives the messages of a piece the state of to, and updates every count that depends on states. All of them
-// must be in the state that piece has. Messages change their state in no other way, but for the shortcuts, which must
-// follow every change here. Those that become delayed or dead leave the line.
+// moveSpan changes the state of messages from span to to, and updates every count that depends on it. Messages that
+// become delayed or dead are parked. Any change to this logic must also be made in the shortcuts, pickNewest and
+// ackNewest.
 func (mb *mailbox) moveSpan(rows mailboxRows, p *page, span, to storage.Span) {
 	leaves := to.State == storage.SpanDelayed || to.State == storage.SpanDead
 	mb.moveOrParkSpan(rows, p, span, to, p.parked != nil || leaves && rows.level >= LevelParked)
 }
 
-// moveOrParkSpan is move for messages that are aside from then on, or in the line.
+// moveOrParkSpan is like moveSpan, but the caller decides whether the messages are parked afterwards. parked must be
+// true if they are parked already.
 func (mb *mailbox) moveOrParkSpan(rows mailboxRows, p *page, span, to storage.Span, parked bool) {
 	to.First = span.First
 	to.Last = span.Last
@@ -149,7 +151,8 @@ func (mb *mailbox) moveOrParkSpan(rows mailboxRows, p *page, span, to storage.Sp
 	}
 }
 
-// createParked gives each message of a page that is about to leave the line rows of its own, with the state of to.
+// createParked creates a parked message in the state to for each queued message of a span. The caller marks the span as
+// done in the queue.
 func (mb *mailbox) createParked(rows mailboxRows, p *page, from, to storage.Span) {
 	for at := int(to.First); at <= int(to.Last); at++ {
 		seq := p.seq(uint8(at))
@@ -166,7 +169,8 @@ func (mb *mailbox) createParked(rows mailboxRows, p *page, from, to storage.Span
 	}
 }
 
-// setParkedState gives a message aside another state.
+// setParkedState sets the state of a parked message, and updates its receipt, waiting time, expiry time and pieces
+// accordingly.
 func (mb *mailbox) setParkedState(rows mailboxRows, m *parkedMessage, from, to storage.Span) {
 	wasPiece := m.isPiece()
 	if m.rules.Receipt.Asked() {
@@ -217,6 +221,7 @@ func (m *parkedMessage) waitAfter(from, to storage.Span, now int64) storage.Wait
 	return w
 }
 
+// leaveState subtracts messages of one key epoch from the counts of their old state.
 func (mb *mailbox) leaveState(state storage.SpanState, epoch uint32, s seqSpan, sizeBytes uint64, parked bool) {
 	n := s.count()
 	c := &mb.counts
@@ -257,6 +262,8 @@ func (mb *mailbox) leaveState(state storage.SpanState, epoch uint32, s seqSpan, 
 	}
 }
 
+// enterState adds messages of one key epoch to the counts of their new state. For storage.SpanDone, it subtracts them
+// from the live totals.
 func (mb *mailbox) enterState(state storage.SpanState, epoch uint32, s seqSpan, sizeBytes uint64, parked bool) {
 	n := s.count()
 	c := &mb.counts
@@ -313,7 +320,7 @@ func (mb *mailbox) noteWaiting(seq uint64) {
 	}
 }
 
-// deadUntil returns the not-after of a message that dies now.
+// deadUntil returns the expiry time of a message that dies now.
 func (mb *mailbox) deadUntil(rows mailboxRows) uint32 {
 	return uint32((rows.now + mb.settings.deadMillis + minuteMillis - 1) / minuteMillis)
 }

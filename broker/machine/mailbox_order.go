@@ -12,7 +12,7 @@ import (
 // unless it is delayed or dead, or a message of the key is leased. Every other message that would be ready has the
 // state storage.SpanBehind instead, which receivers never see.
 //
-// While a command runs, move only keeps the queues up to date, and never changes a second message. The consequences
+// While a command runs, moveSpan only keeps the queues up to date, and never changes a second message. The consequences
 // follow when the command ends, in [Mail.resumeOrder]. No command therefore needs to know about ordering keys in order
 // to free one.
 
@@ -27,7 +27,7 @@ type ordering struct {
 	listed      bool        // the mailbox is in shared.ordered
 	readyBefore uint64      // the result of mailbox.countReady when it was listed
 	freed       bool        // a message that waited for its key has become ready
-	moved       []*keyQueue // the queues that resume must examine
+	moved       []*keyQueue // the queues that resumeOrder must examine
 	cuts        []leaseCut  // only in a strict mailbox
 	gaps        []gap
 
@@ -48,7 +48,7 @@ const (
 // resumeBudget is resumeSteps, except in tests.
 var resumeBudget = resumeSteps
 
-// touchOrder returns the mailbox's state of ordered delivery, and has resume called at the end of the command.
+// touchOrder returns the mailbox's ordering state, and schedules resumeOrder for the end of the command.
 func (mb *mailbox) touchOrder(rows mailboxRows) *ordering {
 	order := mb.orderState()
 	if !order.listed {
@@ -226,7 +226,7 @@ func (mb *mailbox) followsInLease(rows mailboxRows, m *parkedMessage) bool {
 
 // returnUnstarted is called for leased messages that their receiver will never settle. It returns those to the mailbox
 // that the receiver cannot have started, because they follow another message in their lease. The result is the rest of
-// the piece, and ok is false if there is none.
+// the span, and ok is false if there is none.
 //
 // If crashed is set, they count a crash all the same. That is for receivers that may handle a whole batch before they
 // acknowledge its first message.

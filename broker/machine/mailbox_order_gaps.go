@@ -19,7 +19,7 @@ type gap struct {
 	after uint64
 }
 
-// hasPlace reports whether the messages of a piece belong to a key, so that its later messages wait for them.
+// hasPlace reports whether the messages of a span belong to a key, so that its later messages wait for them.
 func (mb *mailbox) hasPlace(p *page, span storage.Span) bool {
 	if mb.settings.strict {
 		return mb.hasStrictPlace(span.State)
@@ -27,7 +27,7 @@ func (mb *mailbox) hasPlace(p *page, span storage.Span) bool {
 	return p.parked != nil && p.parked.rules.Ordered && p.parked.turn != storage.DeadPassed
 }
 
-// noteRemoved is called before the cluster removes messages that nobody has acknowledged.
+// noteRemoved records a gap if the cluster is about to remove unacknowledged messages whose key has others.
 func (mb *mailbox) noteRemoved(rows mailboxRows, p *page, span storage.Span) {
 	if rows.level >= LevelOrderGaps && mb.hasPlace(p, span) && !mb.isAloneInKey(rows, p) {
 		mb.recordGap(rows, p, span)
@@ -53,7 +53,7 @@ func (mb *mailbox) isAloneInKey(rows mailboxRows, p *page) bool {
 	return mb.keyQueueFor(rows, p.parked).count == 1
 }
 
-// recordGap counts the messages of a piece as missing from their key, and adds the gap that they leave.
+// recordGap counts the messages of a span as missing from their key, and adds the gap that they leave.
 func (mb *mailbox) recordGap(rows mailboxRows, p *page, span storage.Span) {
 	gaps := &mb.features.Gaps
 	gaps.Removed += uint64(span.Last-span.First) + 1
@@ -62,7 +62,7 @@ func (mb *mailbox) recordGap(rows mailboxRows, p *page, span storage.Span) {
 	mb.addGap(rows, p.orderRules(), gaps.LastSeq)
 }
 
-// orderRules returns the rules of a parked message, and nil for a page of the line.
+// orderRules returns the rules of a parked message, and nil for a page of the queue.
 func (p *page) orderRules() *storage.Rules {
 	if p.parked == nil {
 		return nil
@@ -70,7 +70,8 @@ func (p *page) orderRules() *storage.Rules {
 	return &p.parked.rules
 }
 
-// noteLeaving is called before messages end, or are passed as dead letters.
+// noteLeaving ends the stall and hands on the gap mark of messages that are about to be removed, or passed as dead
+// letters.
 func (mb *mailbox) noteLeaving(rows mailboxRows, p *page, span storage.Span, acked bool) {
 	if rows.level < LevelOrderGaps {
 		return
@@ -149,7 +150,7 @@ func (mb *mailbox) markInKey(rows mailboxRows, g gap) uint64 {
 	return seq
 }
 
-// markInStrictOrder is markInKey for a strict mailbox. It parks the message, because the line has no marks.
+// markInStrictOrder is markInKey for a strict mailbox. It parks the message, because the queue has no marks.
 func (mb *mailbox) markInStrictOrder(rows mailboxRows, after uint64) uint64 {
 	seq := mb.queue.next
 	mb.walkLive(rows, after+1, 1, func(p *page, span storage.Span) bool {

@@ -5,8 +5,8 @@ import "github.com/sealmq/sealmq/storage"
 // orderedRounds limits how often a lease command looks for messages again after it has removed expired ones.
 const orderedRounds = 4
 
-// pickOrdered is pick for a mailbox that is strict or has ordering keys. A message that was attempted before is the
-// only one of its key in a lease: it is likely to fail again, and a crash of its receiver must be traced to it.
+// pickOrdered is pickMessages for a mailbox that is strict or has ordering keys. A message that was attempted before is
+// the only one of its key in a lease: it is likely to fail again, and a crash of its receiver must be traced to it.
 func (op *leasing) pickOrdered() {
 	mb := op.mailbox
 	order := mb.touchOrder(op.rows)
@@ -44,7 +44,8 @@ func (op *leasing) expireSpan(p *page, span storage.Span) {
 // wasAttempted reports whether a receiver may have started the messages of a span.
 func wasAttempted(s *storage.Span) bool { return s.Attempts > 0 || s.Crashes > 0 }
 
-// noteFront is called with the state that a parked message had before the command leased it.
+// noteFront records the key of a newly leased message if later messages of that key may join the lease. was is the
+// message's previous state.
 func (op *leasing) noteFront(m *parkedMessage, was storage.Span) {
 	if op.perKey > 1 && m.rules.Ordered && was.State == storage.SpanReturned && !wasAttempted(&was) {
 		if q := op.mailbox.keyQueueFor(op.rows, m); q.count > 1 {
@@ -81,7 +82,7 @@ func (op *leasing) pickBehind() {
 	}
 }
 
-// pickStrict leases up to most messages from the start of a strict mailbox.
+// pickStrict leases up to limit messages from the start of a strict mailbox.
 func (op *leasing) pickStrict(limit uint64) {
 	mb, left := op.mailbox, op.left
 	if limit == 0 {

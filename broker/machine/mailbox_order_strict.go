@@ -133,7 +133,7 @@ func (mb *mailbox) findStrictFront(rows mailboxRows) {
 	}
 }
 
-// leadsLease reports whether a leased piece of a strict mailbox was the start of its lease when the command began.
+// leadsLease reports whether a leased span of a strict mailbox was the start of its lease when the command began.
 func (mb *mailbox) leadsLease(rows mailboxRows, p *page, span storage.Span) bool {
 	id := p.Leases[span.Ref].ID
 	seq := p.seq(span.First)

@@ -28,7 +28,7 @@ type page struct {
 	statesRead    bool
 	addressesRead bool
 	dirty         bool           // states differ from the row
-	parked        *parkedMessage // the message aside that this page is, nil in the line
+	parked        *parkedMessage // the owner of this page; nil for a page of the queue
 
 	storage.Page
 }
@@ -46,7 +46,7 @@ func newTailPage(number uint64) *page {
 	return &t.page
 }
 
-// withoutAddresses returns the page without its addresses and the room beside it.
+// withoutAddresses returns a copy of the page that references no address memory.
 func (p *page) withoutAddresses() *page {
 	b := *p
 	b.addresses = nil
@@ -77,8 +77,7 @@ func (p *page) spanFrom(offset uint8) int {
 	return sort.Search(len(p.Spans), func(i int) bool { return p.Spans[i].Last >= offset })
 }
 
-// spanAt returns the state of the number at offset first, as a span with the numbers after it that are in the same
-// state, up to last.
+// spanAt returns the longest span of one state that starts at offset first and ends at or before last.
 func (p *page) spanAt(first, last uint8) storage.Span {
 	i := p.spanFrom(first)
 	if i == len(p.Spans) || p.Spans[i].First > last {
@@ -151,8 +150,8 @@ func (p *page) makeRoom() {
 	}
 }
 
-// statesRoom is one piece of memory for the states of a page whose messages are leased and acked one by one. Slices
-// that grow by themselves would take twice as much, in three places.
+// statesRoom is a single allocation for the states of a page whose messages are leased and acked one by one. Three
+// separately growing slices would take twice the memory.
 type statesRoom struct {
 	leases [4]storage.PageLease
 	acked  [maxAcked + 1][8]byte
@@ -162,7 +161,7 @@ type statesRoom struct {
 // gatherFrom is how many spans a page must have to get a statesRoom.
 const gatherFrom = 4
 
-// leaseRef returns the index of a lease of the page, adding it if need be.
+// leaseRef returns the index of a lease of the page, adding it if necessary.
 func (p *page) leaseRef(l storage.PageLease) uint16 {
 	for i := range p.Leases {
 		if p.Leases[i].ID == l.ID && p.Leases[i] == l {
@@ -178,7 +177,7 @@ func (p *page) addLease(l storage.PageLease) uint16 {
 	return uint16(len(p.Leases) - 1)
 }
 
-// ackRef returns the index of a lease under which messages were acked, adding it if need be.
+// ackRef returns the index of a lease under which messages were acked, adding it if necessary.
 func (p *page) ackRef(id [8]byte) uint16 {
 	if i := slices.Index(p.Acked, id); i >= 0 {
 		return uint16(i)
@@ -187,7 +186,7 @@ func (p *page) ackRef(id [8]byte) uint16 {
 	return uint16(len(p.Acked) - 1)
 }
 
-// ackedBy reports whether the page remembers that the messages of piece were acked under a lease.
+// ackedBy reports whether the page remembers that the messages of span were acked under a lease.
 func (p *page) ackedBy(span storage.Span, id [8]byte) bool {
 	return span.State == storage.SpanDone && span.Ref != storage.NoRef && p.Acked[span.Ref] == id
 }
@@ -214,7 +213,7 @@ func (p *page) forgetAcked() {
 	p.Normalize()
 }
 
-// isDone reports whether the page is full and all of its messages are done with.
+// isDone reports whether the page is full and all of its messages are done.
 func (p *page) isDone() bool {
 	if n := len(p.Spans); n == 0 || p.Spans[n-1].Last != storage.PageSeqs-1 {
 		return false
@@ -244,8 +243,8 @@ func (p *page) forgetAddresses(keep int) {
 	p.addressesRead = false
 }
 
-// splitByEpoch divides the numbers from first to last into stretches of one key epoch. It calls fn with each stretch
-// and the size of its body records.
+// splitByEpoch divides the numbers from first to last into ranges of one key epoch. It calls fn with each range and the
+// size of its body records.
 func (p *page) splitByEpoch(first, last uint64, fn func(epoch uint32, s seqSpan, sizeBytes uint64)) {
 	for addresses := p.addressesOf(first, last); len(addresses) > 0; {
 		epoch := addresses[0].Epoch
@@ -261,7 +260,7 @@ func (p *page) splitByEpoch(first, last uint64, fn func(epoch uint32, s seqSpan,
 	}
 }
 
-// firstOf returns the first stretch of the given numbers whose messages all have one of the given key epochs.
+// firstOf returns the first range of the given numbers whose messages all have one of the given key epochs.
 func (p *page) firstOf(epochs epochRange, among seqSpan) (found seqSpan, ok bool) {
 	ended := false
 	p.splitByEpoch(among.first, among.last, func(epoch uint32, s seqSpan, _ uint64) {

@@ -2,8 +2,8 @@ package machine
 
 import "github.com/sealmq/sealmq/storage"
 
-// picking finds the messages of a mailbox that can be leased, in the order of their numbers. The caller must move the
-// messages that next returns into another state before it calls next again.
+// picking iterates over a mailbox's ready messages in sequence order. The caller must change the state of the messages
+// that nextReady returns before calling it again.
 type picking struct {
 	mailbox *mailbox
 	rows    mailboxRows
@@ -15,14 +15,14 @@ func (mb *mailbox) startPicking(rows mailboxRows, keys epochRange) picking {
 	return picking{mb, rows, keys, max(mb.epochs.firstFresh(keys), mb.queue.head)}
 }
 
-// nextReady returns the next messages and the page that they are in, nil if there are none. All are in one state:
-// either they were leased before, or they never were. Of the latter it returns no more than most.
+// nextReady returns the next range of ready messages and its page, or a nil page at the end. The messages are either
+// all returned or all fresh, and there are at most limit fresh ones.
 func (p *picking) nextReady(limit uint64) (*page, seqSpan) {
 	s, ok := p.nextInQueue(limit)
 	return p.chooseEarlier(p.mailbox.nextParked(p.rows, p.keys), s, ok)
 }
 
-// chooseEarlier returns the parked message m or the messages s of the line, whichever has the lower number. m may be
+// chooseEarlier returns the parked message m or the messages s of the queue, whichever has the lower number. m may be
 // nil, and s counts only if ok is set.
 func (p *picking) chooseEarlier(m *parkedMessage, s seqSpan, ok bool) (*page, seqSpan) {
 	switch {

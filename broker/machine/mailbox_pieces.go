@@ -2,21 +2,20 @@ package machine
 
 import "github.com/sealmq/sealmq/storage"
 
-// A large body comes in pieces, one behind the other. Each is stored like a message, but lies aside and is never
-// delivered. Whatever came last stands for all pieces before it, which are bound to it: first the newest piece, and in
-// the end the large message. Only that has a not-after, and when it is done with it takes them along. So no command has
-// to touch all pieces, however many there are.
+// A large body is uploaded in pieces. Each piece is stored like a parked message, but is never delivered. Earlier
+// pieces are bound to the newest one, and finally to the large message. Only that last element has an expiry time, and
+// removing it removes the bound pieces. No command therefore has to update all pieces.
 
 // piecesAtOnce is how many pieces are removed in one step. Tests change it.
 var piecesAtOnce = 4_096
 
-// longAgo is the not-after of pieces that only wait to be removed.
+// longAgo is the expiry time of pieces that only wait to be removed.
 const longAgo = 1
 
 func (m *parkedMessage) isPiece() bool { return m.span().State == storage.SpanPiece }
 func (m *parkedMessage) isBound() bool { return m.address[0].NotAfterMinutes == storage.Endless }
 
-// newestPiece returns the newest piece of an upload, nil if it has none or has ended.
+// newestPiece returns the newest piece of an upload, or nil if it has none or has ended.
 func (s *sending) newestPiece(l *Link) *parkedMessage {
 	m := s.mailbox.parked.findByID(s.rows, senderID(s.sender, l.Upload))
 	if m == nil || !m.isPiece() || s.rows.hasExpired(m.address[0].NotAfterMinutes) {
@@ -25,7 +24,7 @@ func (s *sending) newestPiece(l *Link) *parkedMessage {
 	return m
 }
 
-// pieceAt returns the piece with an index of the upload that ends with newest, nil unless it has this id.
+// pieceAt returns the piece with an index of the upload that ends with newest, or nil unless it has this id.
 func (s *sending) pieceAt(newest *parkedMessage, index uint32, id [16]byte) *parkedMessage {
 	m := newest
 	if m != nil && index+1 != m.link.Pieces {
@@ -37,7 +36,8 @@ func (s *sending) pieceAt(newest *parkedMessage, index uint32, id [16]byte) *par
 	return m
 }
 
-// findDuplicatePiece finds out whether a piece was stored before. Its id takes no room among those that are remembered.
+// findDuplicatePiece reports whether a piece is already part of its upload. Pieces need no entry in the deduplication
+// tables.
 func (s *sending) findDuplicatePiece(l *Link) (seq uint64, duplicate bool, code Code) {
 	if m := s.pieceAt(s.newestPiece(l), l.Index, l.ID); m != nil {
 		return m.seq(), true, CodeOK
@@ -45,7 +45,7 @@ func (s *sending) findDuplicatePiece(l *Link) (seq uint64, duplicate bool, code 
 	return 0, false, CodeOK
 }
 
-// admitLink says whether a piece or large message can take its place in an upload, and completes its claim.
+// admitLink checks that a piece or large message continues its upload, and adds the upload's sizes to the claim.
 func (s *sending) admitLink(l *Link, c *claim) Code {
 	newest := s.newestPiece(l)
 	c.piece = l.Piece
@@ -76,8 +76,8 @@ func (s *sending) admitLink(l *Link, c *claim) Code {
 	return CodeOK
 }
 
-// truncateUpload removes the pieces of an upload from the place of l on: they are those of an earlier attempt with
-// another content.
+// truncateUpload removes the pieces of an upload from index l.Index on. They belong to an earlier attempt with
+// different content.
 func (s *sending) truncateUpload(l *Link) Code {
 	mb := s.mailbox
 	newest := s.newestPiece(l)
@@ -95,10 +95,10 @@ func (s *sending) truncateUpload(l *Link) Code {
 	return CodeOK
 }
 
-// linkToUpload puts what was just stored behind the pieces of its upload, as follow has allowed.
+// linkToUpload appends a newly stored piece or large message to its upload. admitLink must have accepted it.
 func (s *sending) linkToUpload(l *Link, seq uint64) {
 	mb, rows := s.mailbox, s.rows
-	s.truncateUpload(l)                // follow has left no more than one step removes
+	s.truncateUpload(l)                // admitLink has left at most one step of work
 	if mb.parked.changed[seq] == nil { // otherwise it was imported, or has rules
 		p := mb.queue.loadPage(rows, pageOf(seq))
 		to := storage.Span{State: storage.SpanReturned}
@@ -126,7 +126,8 @@ func (s *sending) linkToUpload(l *Link, seq uint64) {
 	}
 }
 
-// bindPiece is called for the newest piece of an upload when something comes behind it.
+// bindPiece ties the newest piece of an upload to its successor. The piece loses its own expiry time, and is found by
+// its index from then on.
 func (mb *mailbox) bindPiece(rows mailboxRows, m *parkedMessage) {
 	mb.counts.parked.UploadBytes -= m.link.Bytes
 	m.address[0].NotAfterMinutes = storage.Endless
@@ -134,7 +135,8 @@ func (mb *mailbox) bindPiece(rows mailboxRows, m *parkedMessage) {
 	mb.parked.assignID(rows, m.seq(), m.link.Name(m.link.Pieces-1))
 }
 
-// unbindPiece makes a piece the newest one. The mailbox must be looked at when until has passed.
+// unbindPiece makes a piece the newest of its upload, with the expiry time until. The caller must ensure that a tick
+// visits the mailbox then.
 func (mb *mailbox) unbindPiece(rows mailboxRows, m *parkedMessage, name [16]byte, until uint32) {
 	mb.counts.parked.UploadBytes += m.link.Bytes
 	m.address[0].NotAfterMinutes = until
@@ -142,12 +144,12 @@ func (mb *mailbox) unbindPiece(rows mailboxRows, m *parkedMessage, name [16]byte
 	mb.parked.assignID(rows, m.seq(), name)
 }
 
-// truncatePieces removes bound pieces, from the last one of l on, until keep are left or it has done enough for one
-// step. It returns the last one that is left.
+// truncatePieces removes up to piecesAtOnce bound pieces from the end of l, until keep remain. It returns the last
+// remaining piece, or nil.
 func (mb *mailbox) truncatePieces(rows mailboxRows, l storage.Link, keep uint32) *parkedMessage {
 	for n, budget := l.Pieces, piecesAtOnce; n > 0 && rows.err == nil; n-- {
 		switch m := mb.parked.findByID(rows, l.Name(n-1)); {
-		case m == nil: // done with already, or discarded by a restore
+		case m == nil: // done already, or discarded by a restore
 		case n <= keep || budget == 0:
 			return m
 		default:
@@ -162,7 +164,7 @@ func (mb *mailbox) removePiece(rows mailboxRows, m *parkedMessage) {
 	mb.moveSpan(rows, &m.page, *m.span(), storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
 }
 
-// removeBoundPieces removes the pieces that were bound to m, which is done with.
+// removeBoundPieces removes the pieces that were bound to m, which is done.
 func (mb *mailbox) removeBoundPieces(rows mailboxRows, m *parkedMessage, wasPiece bool) {
 	if wasPiece {
 		mb.counts.parked.UploadBytes -= m.link.Bytes
@@ -178,8 +180,8 @@ func (mb *mailbox) removePieces(rows mailboxRows, l storage.Link) {
 	}
 }
 
-// expireFirstParked makes room by removing the first upload, or message aside, whose time is over. It reports whether
-// there was one.
+// expireFirstParked frees capacity in a mailbox with unfinished uploads, by expiring the upload or parked message that
+// is most overdue. It reports whether there was one.
 func (mb *mailbox) expireFirstParked(rows mailboxRows) bool {
 	if mb.counts.parked.UploadBytes == 0 {
 		return false

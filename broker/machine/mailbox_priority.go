@@ -7,7 +7,7 @@ import (
 )
 
 // Ready messages are leased from the highest priority to the lowest, and oldest first within a priority. Messages of
-// normal priority stay in the line. The others are parked, with an index for each priority.
+// normal priority stay in the queue. The others are parked, with an index for each priority.
 //
 // So that no priority starves, the mailbox counts for each one how many messages of higher priorities were leased while
 // it had a message for the same receiver. When that count reaches MaxPassedOver, the priority gets a turn of one
@@ -18,7 +18,8 @@ var byRank = [...]storage.Priority{
 	storage.PriorityUrgent, storage.PriorityHigh, storage.PriorityNormal, storage.PriorityLow,
 }
 
-// passedOver has those counts by priority. A count is zero while its priority has no ready message.
+// passedOver counts, for each priority, the messages of higher priorities that have overtaken it. A count is zero while
+// its priority has no ready message.
 type passedOver [len(byRank)]uint8
 
 func passedOverOf(s *storage.PassedOver) passedOver {
@@ -63,7 +64,8 @@ func (mb *mailbox) readyParked(priority storage.Priority) uint64 {
 	return *mb.readyCount(priority)
 }
 
-// countPriorities follows a change of state, after the other counts have. m is nil for messages in the line.
+// countPriorities updates the counts by priority for a change of state. The other counts must be up to date. m is nil
+// for queued messages.
 func (mb *mailbox) countPriorities(m *parkedMessage, from, to storage.SpanState) {
 	if m != nil && m.rules.Priority != storage.PriorityNormal {
 		ready := mb.readyCount(m.rules.Priority)
@@ -160,7 +162,7 @@ func (mb *mailbox) nextParked(rows mailboxRows, keys epochRange) (next *parkedMe
 	return next
 }
 
-// forgetWorkOrder is called when a lease runs out. A receiver that holds messages of different priorities did not get
+// forgetWorkOrder is called when a lease expires. A receiver that holds messages of different priorities did not get
 // them oldest first, so nobody knows which ones it was handling. All of them then count as being handled.
 func (l *lostReceivers) forgetWorkOrder(mb *mailbox, rows mailboxRows, lease storage.PageLease) {
 	who := partyOf(&lease)

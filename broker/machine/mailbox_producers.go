@@ -26,7 +26,7 @@ type producerID struct {
 	producer [8]byte
 }
 
-// producer is a producer in memory. window is the dedup window in which it last sent.
+// producer is a producer in memory. window is the deduplication window in which it last sent.
 type producer struct {
 	id     producerID
 	window uint32
@@ -76,9 +76,8 @@ func (ps *producers) index(id producerID) int {
 	return -1
 }
 
-// recordSend notes that a producer sent now, and decides where to store it: in the state row if there is room, unless
-// it already has a row of its own, which would then be out of date. The caller must not use p afterwards. sent reports
-// whether the state row changes.
+// recordSend records that a producer has sent in the current window, and reports whether the state row changes. The
+// producer is stored in that row if it fits and has no row of its own. The caller must not use p afterwards.
 func (ps *producers) recordSend(rows mailboxRows, p *producer) (inline bool) {
 	window := rows.currentWindow()
 	p.window = window

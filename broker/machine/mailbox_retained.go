@@ -131,7 +131,7 @@ func (mb *mailbox) removeOldestRetained(rows mailboxRows) (work int) {
 	return work
 }
 
-// uncountRetained undoes what retain has counted for a message, and removes its pieces.
+// uncountRetained subtracts a retained message from all counts, and removes its pieces.
 func (mb *mailbox) uncountRetained(rows mailboxRows, m *storage.Retained, trims bool) (work int) {
 	c, a := &mb.features.Retained, &m.Address
 	c.Messages--

@@ -6,7 +6,7 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// A claim is the room that a message or piece needs.
+// claim describes the capacity that a new message or piece needs.
 type claim struct {
 	size            uint64 // not above the mailbox's limit
 	piece, imported bool
@@ -18,13 +18,13 @@ type claim struct {
 	rules *storage.Rules // of a message that is sent, if it has any
 }
 
-// makeRoom reports whether a mailbox can meet a claim, after the oldest messages that nobody has leased have made room.
-// Those that are retained or have expired always do. The others do if the mailbox is set to drop them and that is
-// enough, and so do idle uploads. From LevelAdmission on, only what has expired gives way to an import.
+// makeRoom frees capacity for a claim, and reports whether the message may be stored. It removes retained and expired
+// messages, oldest first. If that would be enough, it also removes idle uploads, and unleased messages of a mailbox
+// with overflow=drop-oldest. From LevelAdmission on, an import removes only what has expired.
 //
-// From LevelWholeSend on, whatever has removed something that had not expired is stored. A piece therefore drops no
-// message, because its own may never come: a mailbox that drops messages has its limit of bytes once for messages, and
-// once more for uploads.
+// From LevelWholeSend on, a claim that has removed anything unexpired always succeeds. A piece therefore drops no
+// message, because its upload may never finish. With drop-oldest, the byte limit applies to messages and to uploads
+// separately.
 func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 	set, whole := mb.settings, rows.level >= LevelWholeSend
 	drops := set.dropOldest && !(c.imported && rows.level >= LevelWholeImport)
@@ -102,8 +102,7 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 	return false
 }
 
-// oldestUnleased returns the first messages that nobody has leased: a piece of a page that is all in one state, and
-// whose addresses have been read.
+// oldestUnleased returns the oldest span of messages that are not leased, and reads the addresses of its page.
 func (mb *mailbox) oldestUnleased(rows mailboxRows) (p *page, span storage.Span, ok bool) {
 	ready := mb.startPicking(rows, everyEpoch)
 	p, seqs := ready.nextReady(storage.PageSeqs)
@@ -131,8 +130,8 @@ func isWaiting(s storage.SpanState) bool {
 	return s == storage.SpanDelayed || s == storage.SpanDead || s == storage.SpanBehind
 }
 
-// firstWaiting returns the first messages below a number for which waits is true, all in one page. The page is nil
-// if there are none. It remembers how far there are none, so that it does not look there again.
+// firstWaiting returns the first delayed, dead or behind messages below a sequence number, and their page, which is nil
+// if there are none. The next search starts where this one ended.
 func (mb *mailbox) firstWaiting(rows mailboxRows, before uint64) (found *page, at seqSpan) {
 	c := &mb.counts
 	parked := c.parked.Delayed + c.parked.Dead
@@ -159,8 +158,8 @@ func (mb *mailbox) firstWaiting(rows mailboxRows, before uint64) (found *page, a
 	return found, at
 }
 
-// leasedBytes returns the size of the body records of all leased messages. It looks at each of them once, because only
-// a mailbox that is full and drops its oldest messages asks. From then on move keeps the sum.
+// leasedBytes returns the size of the body records of all leased messages. Only a full mailbox with
+// overflow=drop-oldest needs it, so the sum is computed on first use and maintained from then on.
 func (mb *mailbox) leasedBytes(rows mailboxRows) uint64 {
 	if mb.leased.known || mb.settings.bytes == math.MaxUint64 {
 		return mb.leased.bytes

@@ -6,9 +6,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// mailboxRows reads and writes the rows of one mailbox for the current command. It is the only way from a mailbox in
-// memory to the store: each verb of the mailbox gets one and uses its methods, never the reader or the batch. A read
-// that fails sets err and finds nothing.
+// mailboxRows gives a mailbox access to its rows and to the group's state during one command. A failed read sets err
+// and finds nothing.
 type mailboxRows struct {
 	*transaction
 	*shared
@@ -104,7 +103,8 @@ func (r mailboxRows) putLiveSessions(day uint32, sender [16]byte, row *storage.L
 	r.batch.PutLiveSessions(day, r.mailbox, sender, row)
 }
 
-// readProducer reads into p what the store has of a producer in a dedup window. It returns false if there is nothing.
+// readProducer reads into p what the store has of a producer in a deduplication window. It returns false if there is
+// nothing.
 func (r mailboxRows) readProducer(window uint32, id producerID, p *storage.Producer) bool {
 	return r.foundRow(r.reader.Producer(window, r.mailbox, id.sender, id.producer, p))
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// parkWithRules takes a message with rules out of the line, right after it was appended, and gives it its first state.
+// parkWithRules takes a message with rules out of the queue, right after it was appended, and gives it its first state.
 // That state is ready or delayed, or dead for an imported message. Every message with rules passes through here once.
 func (mb *mailbox) parkWithRules(rows mailboxRows, seq uint64, rules *storage.Rules, to storage.Span) {
 	p := mb.queue.loadPage(rows, pageOf(seq))

@@ -8,8 +8,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// sessions are the end-to-end sessions of a mailbox's messages that are in memory. Most mailboxes have few senders, and
-// a search through a short list waits least for memory.
+// sessions caches the end-to-end sessions of a mailbox. Most mailboxes have few senders, for which a short list causes
+// fewer cache misses than a map.
 type sessions struct {
 	few  []knownSession
 	many map[[16]byte]session      // all of them, if there are more than maxFewSessions
@@ -18,12 +18,12 @@ type sessions struct {
 
 // session is what a send needs to know of a session's row.
 type session struct {
-	day             uint32 // on which it was put; always if the header is kept for as long as it is needed
+	day             uint32 // on which it was put; undated if the header is kept for as long as it is needed
 	sender          [16]byte
 	notAfterMinutes uint32
 }
 
-// undated stands for the day of a header that does not go by days.
+// undated is the day of a session whose header is kept for as long as a message needs it.
 const undated = math.MaxUint32 - 1
 
 type knownSession struct {
@@ -31,7 +31,7 @@ type knownSession struct {
 	session
 }
 
-// liveSessions has the not-afters of the sessions that a sender has put on a day, and on the day before.
+// liveSessions has the expiry times of the sessions that a sender has put on a day, and on the day before.
 type liveSessions struct {
 	day              uint32
 	today, yesterday storage.LiveSessions
@@ -85,7 +85,7 @@ func (s *sessions) checkUsable(rows mailboxRows, id, sender [16]byte) Code {
 }
 
 // get finds a session whose header is kept for as long as it is needed, or that was put today or yesterday; an older
-// one is past its not-after.
+// one is past its expiry time.
 func (s *sessions) get(rows mailboxRows, id [16]byte) (session, bool) {
 	today := storage.SessionDay(rows.now)
 	if have, ok := s.findCached(id); ok {

@@ -20,8 +20,7 @@ func (h holder) holdsSpan(p *page, span storage.Span) bool {
 	return l.ID == h.lease && l.Principal == h.principal
 }
 
-// settlement says what becomes of messages that were leased or delayed. The zero fate makes them ready again, without a
-// failure.
+// settlement describes how a lease or delay ends. The zero value makes the messages ready again without a failure.
 type settlement struct {
 	done        bool  // acknowledged; the other fields do not matter then
 	badSeal     bool  // dead at once
@@ -32,7 +31,7 @@ type settlement struct {
 	dueMillis   int64 // not ready before that; 0: at once
 }
 
-// stateAfter returns the state that messages get after held.
+// stateAfter returns the state that leased or delayed messages get from a settlement other than an ack.
 func (mb *mailbox) stateAfter(rows mailboxRows, held storage.Span, how settlement) storage.Span {
 	to := held
 	to.State = storage.SpanReturned
@@ -134,7 +133,7 @@ func (mb *mailbox) extendLease(rows mailboxRows, o *Outcome, by holder, c *Exten
 	})
 }
 
-// expireDeadlines makes those messages in ranges ready whose lease or delay has run out. A lease that runs out counts
+// expireDeadlines makes those messages in ranges ready whose lease or delay has expired. A lease that expires counts
 // against its messages, except while receiving is paused: the receiver may have been stopped because of that.
 func (mb *mailbox) expireDeadlines(rows mailboxRows, o *Outcome, ranges []SeqRange) {
 	var lost lostReceivers
@@ -197,9 +196,8 @@ func (mb *mailbox) releaseSpan(rows mailboxRows, p *page, span storage.Span) {
 	}
 }
 
-// changeRanges goes through the numbers that a command names, page by page. It calls fn with each stretch of numbers
-// that are in one page and in one state, and answers them with what fn returns. It answers with missing for numbers
-// that have no message yet, or whose page was deleted because its messages were done with.
+// changeRanges calls fn with each span of the given ranges, queued or parked, and adds fn's codes to the outcome.
+// Sequence numbers that are unused, or whose page was deleted, get the code missing.
 func (mb *mailbox) changeRanges(
 	rows mailboxRows, o *Outcome, ranges []SeqRange, missing Code, fn func(p *page, span storage.Span) Code,
 ) {
@@ -240,8 +238,8 @@ func (mb *mailbox) changeRanges(
 	mb.finishChange(rows, o, before)
 }
 
-// changeParkedIn goes through numbers that the line is done with. It calls fn with each message aside among them, and
-// others with the numbers between those.
+// changeParkedIn handles a range that has left the queue. It calls fn with each parked message in it, and others with
+// the ranges in between.
 func (mb *mailbox) changeParkedIn(
 	rows mailboxRows, o *Outcome, s seqSpan, fn func(p *page, span storage.Span) Code, others func(seqSpan),
 ) {
@@ -263,7 +261,8 @@ type occupancy struct{ ready, leased uint64 }
 
 func (mb *mailbox) measureOccupancy() occupancy { return occupancy{mb.countReady(), mb.counts.leased} }
 
-// finishChange ends a command that may have made messages ready, or made room to lease more of them.
+// finishChange advances the head and sets the outcome's counts. It wakes receivers if more messages can be leased than
+// before.
 func (mb *mailbox) finishChange(rows mailboxRows, o *Outcome, before occupancy) {
 	if rows.err != nil {
 		return
@@ -276,7 +275,7 @@ func (mb *mailbox) finishChange(rows mailboxRows, o *Outcome, before occupancy) 
 	o.Wake = o.Ready > 0 && (more || room)
 }
 
-// returnSpan ends the lease or delay of messages: they get the state of to, or expire if their not-after has passed.
+// returnSpan ends the lease or delay of messages: they get the state of to, or expire if their expiry time has passed.
 func (mb *mailbox) returnSpan(rows mailboxRows, p *page, span, to storage.Span) {
 	if span.State == storage.SpanLeased {
 		mb.noteReturned(rows, p, span)
@@ -290,8 +289,8 @@ func (mb *mailbox) returnSpan(rows mailboxRows, p *page, span, to storage.Span) 
 	})
 }
 
-// splitByExpiry divides a piece into parts. It calls fn with each part and what the condition is returns for the
-// not-after of all messages in it.
+// splitByExpiry divides a span wherever a predicate on the expiry time changes its result, and calls fn with each part
+// and that result.
 func (mb *mailbox) splitByExpiry(
 	rows mailboxRows, p *page, span storage.Span, is func(minutes uint32) bool, fn func(part storage.Span, is bool),
 ) {

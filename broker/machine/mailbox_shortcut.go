@@ -8,13 +8,13 @@ import (
 
 // When messages are spread over many mailboxes, nearly each has a lease and an ack of its own, and nearly all of these
 // are alike: they concern the newest messages of a mailbox with one key epoch. The shortcuts do for that case what
-// picking, change and move would do, without their searches.
+// picking, changeRanges and moveSpan would do, without their searches.
 //
 // Whether a shortcut applies depends on what is in memory, which differs between replicas. So it must leave exactly the
 // rows and the outcome that the long way leaves. TestShortcuts compares the two.
 
-// shortcutPage returns the page that is being filled, if it has all that a shortcut needs of the messages from a number
-// on.
+// shortcutPage returns the queue's last page if the mailbox has one key epoch, and the states and addresses from a
+// sequence number on are in memory. Otherwise it returns nil.
 func (mb *mailbox) shortcutPage(rows mailboxRows, from uint64) *page {
 	pages := mb.queue.pages
 	if len(pages) == 0 || len(mb.epochs.list) != 1 || rows.longWay {
@@ -27,8 +27,8 @@ func (mb *mailbox) shortcutPage(rows mailboxRows, from uint64) *page {
 	return p
 }
 
-// pickNewest is pick for a mailbox in which only the newest messages are ready, and none of them was leased before. It
-// changes nothing and returns false if that is not so, or if one of them has expired or is too large.
+// pickNewest is pickMessages for a mailbox in which only the newest messages are ready, and none of them was leased
+// before. It changes nothing and returns false if that is not so, or if one of them has expired or is too large.
 func (op *leasing) pickNewest() bool {
 	mb := op.mailbox
 	if len(mb.epochs.list) == 0 || mb.counts.returned+mb.counts.parked.Ready > 0 || mb.passed != (passedOver{}) {
@@ -80,8 +80,8 @@ func (op *leasing) pickNewest() bool {
 	return true
 }
 
-// ackNewest is settle for an ack of exactly one span in the page that is being filled, under a lease that has acked
-// nothing there yet. It changes nothing and returns false for any other.
+// ackNewest is settleMessages for an ack of exactly one span in the page that is being filled, under a lease that has
+// acked nothing there yet. It changes nothing and returns false for any other.
 func (mb *mailbox) ackNewest(rows mailboxRows, o *Outcome, by *holder, r SeqRange) bool {
 	p := mb.shortcutPage(rows, r.First)
 	n := uint64(r.Count)

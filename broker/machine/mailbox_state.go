@@ -7,7 +7,7 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// newMailbox returns a mailbox with what its two rows say. loadLeases must then read what only the pages say.
+// newMailbox builds a mailbox from its two rows. If it has messages, call loadLeases before using it.
 func newMailbox(row *storage.Mailbox, s *storage.MailboxState) *mailbox {
 	mb := &mailbox{number: row.Number, storedBytes: s.Bytes}
 	mb.setRow(row)
@@ -41,7 +41,7 @@ func newMailbox(row *storage.Mailbox, s *storage.MailboxState) *mailbox {
 	return mb
 }
 
-// loadLeases reads what the pages say about leases and returned messages.
+// loadLeases rebuilds the indexes of leases and returned messages from the stored pages and parked messages.
 func (mb *mailbox) loadLeases(rows mailboxRows) {
 	for _, m := range mb.parkedUnderLeases(rows, func(*storage.PageLease) bool { return true }) {
 		mb.leases.addMessages(&m.Leases[m.span().Ref], seqSpan{m.seq(), m.seq()}, true)
@@ -157,7 +157,7 @@ func (mb *mailbox) appendPacked(dst []byte) []byte {
 	return storage.AppendPacked(mb.sessions.append(dst), mb.row, &s)
 }
 
-// unpackMailbox reads what pack appended. It fails only with other bytes.
+// unpackMailbox reads what appendPacked appended. It fails only with other bytes.
 func unpackMailbox(packed []byte) (*mailbox, error) {
 	r := codec.NewReader(packed)
 	n := int(r.U8())

@@ -15,7 +15,7 @@ type sending struct {
 	command  *Send
 	full     bool  // a message was refused for lack of room
 	uploads  bool  // and the uploads of others take some of that room
-	due      int64 // when the first of those comes that were delayed; 0: there are none
+	due      int64 // the earliest due time of the delayed messages, or 0
 	sender   [16]byte
 	producer *producer // nil until an item with a counted id needs it
 	sessions []Code    // for each session of the command, whether items may use it
@@ -53,7 +53,7 @@ func (mb *mailbox) storeMessages(rows mailboxRows, o *Outcome, c *Send, sender [
 		rows.access.recordNoted(mb.row, c.Principal, audit.Send)
 	}
 	if mb.settings.limited() || c.withRules {
-		mb.queue.advanceHead(rows) // over what had to make room, and what is aside
+		mb.queue.advanceHead(rows) // Skip the messages that were dropped or parked.
 	}
 	if s.producer != nil && mb.producers.recordSend(rows, s.producer) {
 		mb.dirty = true
@@ -120,7 +120,7 @@ func (s *sending) findDuplicate(it *SendItem) (seq uint64, duplicate bool, code 
 	return seq, duplicate, CodeOK
 }
 
-// admitMessage says whether a new message may be stored.
+// admitMessage returns CodeOK if a new message may be stored. It may remove other messages to make room.
 func (s *sending) admitMessage(it *SendItem) Code {
 	if it.Rules != nil || s.refused.all {
 		if code := s.checkOrder(it); code != CodeOK {
@@ -190,7 +190,7 @@ func (s *sending) reserveRoom(c claim) Code {
 	return CodeOK
 }
 
-// notAfter returns when a message ends: at its sender's time, or earlier if the mailbox gives messages a shorter life.
+// notAfter returns a message's expiry time: the sender's, or an earlier one if the mailbox has a shorter TTL.
 func (s *sending) notAfter(it *SendItem) uint32 {
 	ttl := s.mailbox.settings.lifeMillis
 	if ttl == math.MaxInt64 {
@@ -237,7 +237,7 @@ func (s *sending) addMessage(it *SendItem) (seq uint64) {
 
 // delayMessage keeps a message that was just stored from receivers until it is due.
 func (s *sending) delayMessage(it *SendItem, seq uint64) {
-	if it.Rules == nil { // otherwise park has delayed it
+	if it.Rules == nil { // otherwise parkWithRules has delayed it
 		p := s.mailbox.queue.loadPage(s.rows, pageOf(seq))
 		if m := s.mailbox.parked.changed[seq]; m != nil { // a large message
 			p = &m.page

@@ -89,7 +89,7 @@ func suspectDelay(mailbox [16]byte, seq uint64, crashes uint8, first, limit uint
 	return pseudoRandom(mailbox, seq, []byte{crashes}, min(first<<min(crashes, 32), limit))
 }
 
-// pseudoRandom returns a number from 1 to most.
+// pseudoRandom returns a number from 1 to limit.
 func pseudoRandom(mailbox [16]byte, seq uint64, salt []byte, limit uint64) int64 {
 	hash := storage.Hash16(string(append(binary.BigEndian.AppendUint64(mailbox[:], seq), salt...)))
 	return 1 + int64(binary.BigEndian.Uint64(hash[:])%limit)
@@ -110,7 +110,7 @@ func (s *leasedSuspects) add(stage Stage, span storage.Span) {
 	}
 }
 
-// admitSuspects returns the first messages of a piece, as many as can join the suspects that are leased. ok is false if
+// admitSuspects returns the first messages of a span, as many as can join the suspects that are leased. ok is false if
 // none can.
 func (op *leasing) admitSuspects(span storage.Span) (part storage.Span, ok bool) {
 	mb, s := op.mailbox, &op.suspects
@@ -135,7 +135,7 @@ func (op *leasing) admitSuspects(span storage.Span) (part storage.Span, ok bool)
 	return span, true
 }
 
-// postponeSuspect delays the first message of a piece, so that the command can get at the messages behind it. It ends a
+// postponeSuspect delays the first message of a span, so that the command can get at the messages behind it. It ends a
 // command that has postponed MaxInFlight messages.
 func (op *leasing) postponeSuspect(p *page, span storage.Span) {
 	mb, now := op.mailbox, op.rows.now

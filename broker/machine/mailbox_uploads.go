@@ -18,7 +18,7 @@ type upload struct {
 	storedMillis      int64
 }
 
-// noteChanged takes in the state of a message aside.
+// noteChanged lists a parked message if it is the newest piece of an upload, and unlists it otherwise.
 func (us *uploads) noteChanged(m *parkedMessage) {
 	i, listed := slices.BinarySearchFunc(*us, m.seq(), func(u upload, seq uint64) int {
 		return cmp.Compare(u.seq, seq)
@@ -94,7 +94,7 @@ func (mb *mailbox) evictIdleUploads(rows mailboxRows, needed, own uint64) bool {
 	return true
 }
 
-// isCrowdedByUploads reports whether a claim that was refused lacks bytes which the uploads of others take.
+// isCrowdedByUploads reports whether other unfinished uploads occupy capacity that a refused claim needed.
 func (mb *mailbox) isCrowdedByUploads(c claim) bool {
 	counts, set := &mb.counts, mb.settings
 	return counts.parked.UploadBytes > c.before+c.replaced && counts.bytes-c.replaced > set.bytes-c.size &&

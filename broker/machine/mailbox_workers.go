@@ -9,12 +9,12 @@ import (
 // A receiver that says how many messages it handles at once is taken to handle the oldest ones that it holds. When it
 // crashes, only these were attempted. It may hold messages under several leases, which run out one after the other.
 //
-// Under storage.BlameUnknown, all that were attempted have failed. For the other leases, see mailbox_suspects.go.
+// Under storage.BlameUnknown, all that were attempted have failed. The top of this file describes the other leases.
 
-// lostReceivers are those of whose leases one runs out in the present command.
+// lostReceivers caches, for one command, what the receivers whose leases have expired were handling.
 type lostReceivers struct {
 	atWork   map[party][]seqSpan        // what each was handling
-	parked   map[party][]*parkedMessage // what each held aside when the first one was found
+	parked   map[party][]*parkedMessage // the parked messages of each, as of the first search
 	compared map[party]bool             // the priorities of their messages were compared
 }
 
@@ -30,10 +30,11 @@ func (mb *mailbox) blameOf(l *storage.PageLease) storage.Blame {
 	return l.Blame
 }
 
-// blameSpan gives back the messages of a piece whose lease has run out.
+// blameSpan returns messages whose lease has expired to the mailbox, and counts a failure or a crash according to the
+// lease's blame.
 func (l *lostReceivers) blameSpan(mb *mailbox, rows mailboxRows, o *Outcome, p *page, span storage.Span) {
 	if p.parked != nil {
-		// or a search for what the receiver holds would read and change a second copy
+		// Without this, a search for the receiver's messages would read and change a second copy.
 		mb.parked.markChanged(rows, p.parked)
 	}
 	if rows.level >= LevelBlame {
@@ -73,7 +74,7 @@ func (l *lostReceivers) blameSpan(mb *mailbox, rows mailboxRows, o *Outcome, p *
 	})
 }
 
-// splitByWork calls fn with the parts of a piece that is under a lease that has run out: those that the receiver was
+// splitByWork calls fn with the parts of a span that is under a lease that has expired: those that the receiver was
 // handling, and those that only waited.
 func (l *lostReceivers) splitByWork(
 	mb *mailbox, rows mailboxRows, p *page, span storage.Span, fn func(part storage.Span, atWork bool),

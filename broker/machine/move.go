@@ -120,7 +120,7 @@ func (m *Mail) requeueDead(c *Requeue, o *Outcome) {
 		if span.State != storage.SpanDead {
 			return CodeNotFound
 		}
-		if a := p.parked; a != nil { // one that is dead in the line still has its own not-after
+		if a := p.parked; a != nil { // one that is dead in the queue still has its own expiry time
 			until := min(sealed[a.seq()], latest)
 			if until == 0 {
 				return CodeNotFound

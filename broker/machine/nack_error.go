@@ -36,7 +36,7 @@ func (m *Mail) nackWithError(c *NackError, o *Outcome) {
 }
 
 // noteError stores the last error of the messages that a nack has just returned. results are the nack's results for the
-// numbers in ranges. Only a parked message has a row of its own, so messages that are still in the line are parked.
+// numbers in ranges. Only a parked message has a row of its own, so messages that are still in the queue are parked.
 func (mb *mailbox) noteError(rows mailboxRows, ranges []SeqRange, results []CodeRun, e storage.LastError) {
 	e.AtSeconds = uint32(rows.now / 1000)
 	mb.changeRanges(rows, new(Outcome), acceptedRanges(ranges, results), CodeOK, func(p *page, span storage.Span) Code {

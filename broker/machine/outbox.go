@@ -142,7 +142,8 @@ func owesReceipt(s storage.SpanState) bool {
 	return s != spanFresh && s != storage.SpanDead && s != storage.SpanDone
 }
 
-// updateReceipt is called for every change of state of a message that asks for a receipt.
+// updateReceipt tracks whether a message owes a receipt as its state changes, and puts the receipt into the outbox when
+// the message ends or is dead-lettered.
 func (mb *mailbox) updateReceipt(rows mailboxRows, m *parkedMessage, from, to storage.Span) {
 	request, died := &m.rules.Receipt, to.State == storage.SpanDead
 	switch before, after := owesReceipt(from.State), owesReceipt(to.State); {

@@ -107,14 +107,14 @@ type Delivery struct {
 	NotAfterMinutes uint32
 	Attempts        uint32 // leases of this message, this one included
 	Failures        uint32
-	Crashes         uint8          // see mailbox_suspects.go
+	Crashes         uint8          // see poison.go
 	LastTry         bool           // one more failure dead-letters the message
-	AfterGap        bool           // see mailbox_order_gaps.go
+	AfterGap        bool           // see order_gaps.go
 	Stage           Stage          // of a suspect
 	Key             storage.KeyTag // messages with the same nonzero tag must reach the receiver in order
 }
 
-// addCodes answers the next n items of a command.
+// addCodes appends the same result for the next n items of a command.
 func (o *Outcome) addCodes(c Code, n int) {
 	if last := len(o.Codes) - 1; last >= 0 && o.Codes[last].Code == c {
 		o.Codes[last].Count += uint32(n)
@@ -123,7 +123,7 @@ func (o *Outcome) addCodes(c Code, n int) {
 	o.Codes = append(o.Codes, CodeRun{Count: uint32(n), Code: c})
 }
 
-// addSendResult answers the next item of a send.
+// addSendResult appends the result of the next item of a send.
 func (o *Outcome) addSendResult(code Code, seq uint64, duplicate bool) {
 	if code != CodeOK {
 		seq = 0
@@ -142,8 +142,8 @@ func (o *Outcome) addSendResult(code Code, seq uint64, duplicate bool) {
 	o.Sends = append(o.Sends, SendRun{Count: 1, Code: code, Duplicate: duplicate, Seq: seq})
 }
 
-// slab provides the slices of outcomes. A command writes its answers to memory that the next command uses again. What
-// must stay is then copied to larger pieces of memory, so that many outcomes cost few allocations.
+// slab allocates the slices of outcomes. A command appends its results to scratch buffers, from which they are copied
+// to shared blocks, so many outcomes need few allocations.
 type slab struct {
 	deliveries arena[Delivery]
 	sends      arena[SendRun]

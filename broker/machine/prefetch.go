@@ -8,10 +8,9 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// With many busy mailboxes, what a command reads of its mailbox is in none of the processor's caches, and each read
-// says where the next must go. So while one command is applied, the memory of the next ones is on its way, one link of
-// the chain further for those that come sooner ("software-pipelined prefetching", Chen, Ailamaki, Gibbons and Mowry,
-// ICDE 2004). This changes nothing but how long the commands take.
+// With many busy mailboxes, each pointer that a command follows is a CPU cache miss. While one command is applied, the
+// machine therefore prefetches for the next ones, and follows one more pointer as each gets closer ("software-pipelined
+// prefetching", Chen, Ailamaki, Gibbons and Mowry, ICDE 2004). This changes nothing but how long the commands take.
 
 const (
 	// prefetchFrom is how many mailboxes must be in use for prefetching to pay.
@@ -22,7 +21,7 @@ const (
 	commandHead = 128
 )
 
-// prefetching is the commands of an entry whose memory is on its way.
+// prefetching is a ring of the upcoming commands whose memory is being prefetched.
 type prefetching struct {
 	next     int // where the command behind them begins
 	commands [4 * linkAhead]mailboxAhead
@@ -53,7 +52,7 @@ func (m *Mail) prefetchCommands(commands []byte, i, count int) {
 	m.prefetchStep(commands, uint(i))
 }
 
-// prefetchStep takes in one more command, and follows a link for three earlier ones.
+// prefetchStep adds one command to the ring, and follows one more pointer for each of three earlier commands.
 func (m *Mail) prefetchStep(commands []byte, step uint) {
 	p := &m.prefetching
 	const ring = uint(len(p.commands))

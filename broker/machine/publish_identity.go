@@ -56,7 +56,7 @@ func (m *Mail) acceptIdentity(row *storage.Mailbox, key [32]byte, p IdentityProo
 		row.IdentityMillis = max(m.now, row.IdentityMillis, p.ReplacesMillis)
 		row.Lineage = nil
 	}
-	// Whoever lacks the key can still repeat an old lineage of it, or its end: that shortens none.
+	// Anybody can resubmit an old or partial lineage of the key, so only a longer one replaces the stored one.
 	if invalid == nil && len(p.Lineage) > len(row.Lineage) {
 		row.Lineage = bytes.Clone(p.Lineage)
 	}

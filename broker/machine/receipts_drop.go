@@ -65,7 +65,8 @@ func (c *ReceiptsSweep) Append(dst []byte) []byte {
 
 func (c *ReceiptsSweep) decode(r *codec.Reader, _ *names) { c.Number = r.Uvarint() }
 
-// recordOwedReceipts is called when a mailbox is deleted.
+// recordOwedReceipts deletes the receipt cursors of a mailbox that is being deleted, and records that its messages need
+// a [ReceiptsSweep].
 func (m *Mail) recordOwedReceipts(mb *mailbox, rows mailboxRows) {
 	if m.level < LevelReceipts {
 		return

@@ -83,8 +83,8 @@ func (b *base) setTime(c *SetTime, rules rules) {
 	}
 }
 
-// afterTimeSetBack moves back what would otherwise wait for the time that the group has left: deadlines from a time on,
-// and the places where the searches for expired messages and for unused session headers go on.
+// afterTimeSetBack moves back the deadlines at or after fromMillis, and rewinds the searches for expired messages and
+// unused session headers. They would otherwise wait until the old time is reached again.
 func (m *Mail) afterTimeSetBack(byMillis, fromMillis int64) {
 	m.pending.since = min(m.pending.since, m.now)
 	if bucket := bucketOf(uint32(m.now / minuteMillis)); bucket <= m.group.ExpiryBucket {
@@ -149,8 +149,8 @@ func (mb *mailbox) setLeasesBack(rows mailboxRows, byMillis, fromMillis int64) {
 	}
 }
 
-// setRetriesBack moves back when messages are due that wait for another attempt, from a time on. A time that a sender
-// has asked for stays: such a message was never delivered.
+// setRetriesBack moves back the retry delays that end at or after fromMillis. Delivery times that senders have chosen
+// do not change.
 func (mb *mailbox) setRetriesBack(rows mailboxRows, byMillis, fromMillis int64) {
 	for next := uint64(1); mb.counts.parked.Delayed > 0 && next < mb.queue.next && rows.err == nil; {
 		some := mb.parked.listBetween(rows, next, mb.queue.next-1, parkedReadAhead)
@@ -169,8 +169,8 @@ func (mb *mailbox) setRetriesBack(rows mailboxRows, byMillis, fromMillis int64) 
 	}
 }
 
-// afterTimeSetBack keeps allowances and the schedule of backups from waiting for the time that the group has left.
-// Blocks stay as they are.
+// afterTimeSetBack moves back audit allowances and the backup schedule, which would otherwise wait until the old time
+// is reached again. Blocks do not change.
 func (c *Control) afterTimeSetBack(byMillis, fromMillis int64) {
 	for _, who := range slices.Sorted(maps.Keys(c.audit.accounts)) {
 		if account := c.audit.accounts[who]; account.FreeMillis >= fromMillis {

@@ -25,8 +25,8 @@ func (m *Mail) applyTick(_ *Tick, o *Outcome) {
 	o.More = !m.expireDue(TickMessages) || !m.dropHeaders(TickMessages) || !m.dropSessionDays(TickMessages)
 }
 
-// dropWindows deletes the dedup windows that no lookup reads any more. Each is deleted as part of one range, and only
-// once.
+// dropWindows deletes the deduplication windows that no lookup reads any more. Each is deleted as part of one range,
+// and only once.
 func (m *Mail) dropWindows() {
 	if alive := m.currentWindow() - min(m.currentWindow(), 1); alive > m.group.DedupWindow {
 		m.batch.DropDedup(m.group.DedupWindow, alive)

@@ -32,17 +32,17 @@ func (t *transaction) recordError(err error) bool {
 	return err != nil
 }
 
-// dedupWindowMillis is how long a dedup window lasts. The ids of the current window and of the one before are
+// dedupWindowMillis is how long a deduplication window lasts. The ids of the current window and of the one before are
 // remembered. So an id is remembered for at least one window after it was last sent, and for less than two.
 const dedupWindowMillis = schema.DefaultDedupMillis
 
 func dedupWindow(now int64) uint32 { return uint32(now / dedupWindowMillis) }
 
-// currentWindow returns the current dedup window.
+// currentWindow returns the current deduplication window.
 func (t *transaction) currentWindow() uint32 { return dedupWindow(t.idMillis()) }
 
-// idMillis returns the time that remembered ids go by. It stands still while the group is closed, and takes no
-// steps: see [Restored] and [SetTime].
+// idMillis returns the time that determines deduplication windows. It stops while the group is closed, and ignores
+// clock jumps: see [Restored] and [SetTime].
 func (t *transaction) idMillis() int64 {
 	return t.now - t.restored.ClosedMillis - t.clock.SteppedMillis
 }
@@ -51,7 +51,7 @@ func (t *transaction) idMillis() int64 {
 // while a step is held: see [SetTime].
 func (t *transaction) confirmedMillis() int64 { return t.clock.Confirmed(t.now) }
 
-// hasExpired reports whether a not-after has passed.
+// hasExpired reports whether an expiry time has passed.
 func (t *transaction) hasExpired(notAfterMinutes uint32) bool {
 	return int64(notAfterMinutes)*minuteMillis <= t.confirmedMillis()
 }

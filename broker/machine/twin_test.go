@@ -1079,8 +1079,8 @@ func (b *twinBox) mustWait(m *twinMessage) bool {
 	return false
 }
 
-// parkStragglers sets aside what keeps the head more than farBehind pages behind a number: at most 4,096 messages or 64
-// pages.
+// parkStragglers sets parked what keeps the head more than farBehind pages behind a number: at most 4,096 messages or
+// 64 pages.
 func (t *twin) leaveBehind(b *twinBox, number uint64) {
 	b.advance()
 	for left := 4096; left > 0 && b.head/256+farBehind < number/256; left -= 64 {

@@ -2,11 +2,10 @@ package machine
 
 import "sync/atomic"
 
-// What commands do to messages is pending in memory for some runs of Apply, and is then written together. A mailbox
-// whose messages come one by one then costs one state row for many of them, and not one for each. The rows that are
-// written are the same: several runs then count as one, and how entries are grouped into runs makes no difference. A
-// crash loses nothing, because the log has what the stores lack, and the applied index is written together with the
-// changes up to it. But the stores are behind: call [Mail.WriteOut] before reading them.
+// Changes to messages stay pending in memory for several runs of Apply, so that many commands share one write of a
+// mailbox's state row. The resulting rows are the same. A crash loses nothing, because the applied index is written
+// with the changes, and the log has the later entries. The stores lag behind, however: call [Mail.WriteOut] before
+// reading them.
 
 // pendingLimits are how much may be pending.
 type pendingLimits struct{ messages, mailboxes, rows int }
@@ -18,7 +17,7 @@ var maxPending = pendingLimits{messages: 256 << 10, mailboxes: 16 << 10, rows: m
 const (
 	maxPendingRows = 32 << 10
 
-	// rowsPerParked is about how many rows a message aside writes when it changes.
+	// rowsPerParked is about how many rows a parked message writes when it changes.
 	rowsPerParked = 4
 
 	// About how much memory each of these takes. A machine with a small cache has lower limits, so that neither
@@ -45,18 +44,18 @@ const (
 	busyPerMilli  = 30 // messages and commands; a message that is sent, leased and acked by itself counts six times
 )
 
-// pending says what is not written yet.
+// pending measures the changes that are applied but not written yet.
 type pending struct {
 	any       atomic.Bool
 	mustWrite bool // some rows are read without a call of WriteOut, so all is written at once
 	commands  int
-	messages  int   // that are new or have changed their state
-	parked    int   // of these, are aside
-	cleared   int   // of the commands, and of the messages, have left nothing that takes memory or a row of its own
+	messages  int   // new messages and changes of state
+	parked    int   // parked messages and other large rows
+	cleared   int   // commands and changes that have left nothing to write
 	since     int64 // replicated time of the last write
 }
 
-// countCommand is called for every command before it is applied.
+// countCommand counts a command before it is applied, and forces a write unless its kind has the flag deferWrite.
 func (p *pending) countCommand(kind Kind) {
 	if commandTable[kind].flags&deferWrite != 0 {
 		p.commands++
@@ -80,6 +79,7 @@ func (p *pending) isBusy(now int64) bool {
 	return int64(p.commands+p.messages) > busyPerMilli*(now-p.since)
 }
 
+// mayDeferWrite reports whether the pending changes may stay in memory after this run.
 func (m *Mail) mayDeferWrite() bool {
 	limit := pendingWithin(m.cache.limit)
 	rows := m.batch.Len() + len(m.ids.recent.rows) + rowsPerParked*m.pending.parked
