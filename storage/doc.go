@@ -8,6 +8,9 @@
 // implement queue semantics: package broker/machine decides what a row means for a message. It also does not depend on
 // Raft, key management or the network. The caller passes a vfs.FS for each store, which may or may not encrypt.
 //
+// Each rows_*.go file has the rows of one subject, with their encoding and their methods of [Batch] and [Reader]. The
+// reader_*.go files have the searches that combine several tables.
+//
 // # Terms
 //
 //   - A message is live until it is acknowledged, expires or is deleted. Its not-after is its expiry time.

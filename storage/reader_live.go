@@ -3,6 +3,9 @@ package storage
 import (
 	"encoding/binary"
 	"errors"
+	"maps"
+	"math"
+	"slices"
 	"sort"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -256,4 +259,171 @@ func (l *liveness) isMessageLive(number, seq uint64) (bool, error) {
 		return false, nil
 	}
 	return err == nil, err
+}
+
+// LiveWalk iterates over the live messages of the entries in [From, To) in address order, about Limit messages at a
+// time. Each step scans every mailbox.
+type LiveWalk struct {
+	From, To uint64
+	Limit    int
+
+	onlyShared    bool
+	span          uint64 // how many entries the next step looks at; 0 for all
+	found, sorted []Placed
+	order         []uint64
+}
+
+// Next returns the next messages, possibly none, and advances From past their entries. The result is valid until the
+// next call. Use it on a snapshot. Each call may use a different snapshot.
+func (w *LiveWalk) Next(r Reader) ([]Placed, error) {
+	search := &liveSearch{from: w.From, to: w.To, onlyShared: w.onlyShared}
+	if w.span > 0 {
+		search.to = w.From + min(w.span, w.To-w.From)
+	}
+	w.found = w.found[:0]
+	limit := 2 * w.Limit
+	search.found = func(m *Placed) {
+		w.found = append(w.found, *m)
+		if len(w.found) > limit {
+			w.cutToLimit(search)
+			limit = max(limit, 2*len(w.found))
+		}
+	}
+	if err := r.eachLive(search); err != nil {
+		return nil, err
+	}
+	w.sortByAddress(w.cutToLimit(search))
+	// The next entries are likely to have as many. Without this guess, most of what a step finds would be cut again.
+	w.span = 0
+	if len(w.sorted) > w.Limit/2 {
+		w.span = search.to - w.sorted[0].Index
+	}
+	w.From = search.to
+	if len(search.seen) >= maxSeenShared { // some may have been found twice
+		w.sorted = slices.CompactFunc(w.sorted, func(a, b Placed) bool { return comparePlaces(&a, &b) == 0 })
+	}
+	return w.sorted, nil
+}
+
+// cutToLimit keeps the first entries whose messages fit the limit, but at least one, and ends the search behind them.
+// For each, it returns how many messages come before.
+func (w *LiveWalk) cutToLimit(search *liveSearch) map[uint64]int {
+	counts, before := map[uint64]int{}, 0
+	for i := range w.found {
+		counts[w.found[i].Index]++
+	}
+	for _, index := range slices.Sorted(maps.Keys(counts)) {
+		if before > 0 && before+counts[index] > w.Limit {
+			search.to = index
+			w.found = slices.DeleteFunc(w.found, func(m Placed) bool { return m.Index >= index })
+			break
+		}
+		counts[index], before = before, before+counts[index]
+	}
+	return counts
+}
+
+// sortByAddress orders the messages by entry, and those of an entry by offset. It moves each only once: they are large.
+func (w *LiveWalk) sortByAddress(places map[uint64]int) {
+	w.order = slices.Grow(w.order[:0], len(w.found))[:len(w.found)]
+	for i := range w.found {
+		m := &w.found[i]
+		w.order[places[m.Index]] = uint64(m.Offset)<<32 | uint64(i)
+		places[m.Index]++
+	}
+	w.sorted = slices.Grow(w.sorted[:0], len(w.found))
+	for first := 0; first < len(w.order); first = len(w.sorted) {
+		entry := w.order[first:places[w.found[uint32(w.order[first])].Index]]
+		slices.Sort(entry)
+		for _, at := range entry {
+			w.sorted = append(w.sorted, w.found[uint32(at)])
+		}
+	}
+}
+
+// A shared body belongs to messages of many mailboxes, and is live as long as one of them is. Nothing counts or lists
+// these messages, because deleting a mailbox looks at none. Whoever has to know searches the rows for one.
+
+// IsShared reports whether m is a shared body rather than a message.
+func (m *Placed) IsShared() bool { return m.Mailbox == 0 }
+
+// Needs reports whether m is the own part of a message whose shared body is at the given address.
+func (m *Placed) Needs(shared *Address) bool {
+	return m.Index == shared.Index && m.Shared.Offset == shared.Offset
+}
+
+type sharedPlace struct {
+	index  uint64
+	offset uint32
+}
+
+// maxSeenShared bounds how many shared bodies a search remembers. It finds any others once for each message.
+var maxSeenShared = 1 << 20
+
+// reportMessage passes a live message to found, and its shared body if the search has not found that before.
+func (l *liveSearch) reportMessage(number, seq uint64, a *Address) {
+	if a.Shared.Length > 0 {
+		own, shared := a.Parts()
+		l.reportSharedBody(&shared)
+		a = &own
+	}
+	if !l.onlyShared && a.Index < l.to {
+		l.one = Placed{number, seq, *a}
+		l.found(&l.one)
+	}
+}
+
+func (l *liveSearch) reportSharedBody(a *Address) {
+	place := sharedPlace{a.Index, a.Offset}
+	if _, seen := l.seen[place]; seen {
+		return
+	}
+	if l.seen == nil {
+		l.seen = map[sharedPlace]struct{}{}
+	}
+	if len(l.seen) < maxSeenShared {
+		l.seen[place] = struct{}{}
+	}
+	l.one = Placed{Address: *a}
+	l.found(&l.one)
+}
+
+// SharedBytes returns the total size of a group's live shared bodies, counting each once. With more than about a
+// million shared bodies, the result is an overestimate. Use it on a snapshot.
+func (r Reader) SharedBytes() (sum uint64, err error) {
+	add := func(m *Placed) { sum += uint64(m.Length) }
+	err = r.eachLive(&liveSearch{to: math.MaxUint64, onlyShared: true, found: add})
+	return sum, err
+}
+
+// sharedAtOnce is how many shared bodies a liveness looks up at once.
+var sharedAtOnce = 64 << 10
+
+// sharedLiveness tells whether shared bodies are live. It must be asked in the order of their addresses.
+type sharedLiveness struct {
+	walk LiveWalk
+	live []Placed // the next ones, of the entries before walk.From
+}
+
+func (s *sharedLiveness) isBodyLive(r Reader, m *Placed) (_ bool, err error) {
+	if s.walk.To == 0 {
+		applied, _, err := r.Applied()
+		if err != nil {
+			return false, err
+		}
+		s.walk = LiveWalk{To: applied.Index + 1, Limit: sharedAtOnce, onlyShared: true}
+	}
+	if m.Index >= s.walk.To {
+		return true, nil // the rows do not have its messages yet
+	}
+	if m.Index >= s.walk.From {
+		s.walk.From = m.Index
+		if s.live, err = s.walk.Next(r); err != nil {
+			return false, err
+		}
+	}
+	for len(s.live) > 0 && comparePlaces(&s.live[0], m) < 0 {
+		s.live = s.live[1:]
+	}
+	return len(s.live) > 0 && comparePlaces(&s.live[0], m) == 0, nil
 }

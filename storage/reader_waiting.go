@@ -251,3 +251,35 @@ func (r Reader) lastDeath(number uint64) (millis int64, err error) {
 	}
 	return max(int64(a.Page.Spans[0].LastFailed)*1000, a.Address.StoredMillis), nil
 }
+
+// OldestMillis returns when the oldest unacknowledged message of a mailbox was stored, 0 if there is none.
+func (r Reader) OldestMillis(number uint64) (int64, error) {
+	s, err := r.MailboxState(number)
+	if err != nil {
+		return 0, err
+	}
+	oldest := int64(0)
+	// A piece may belong to a retained message. Otherwise its message is about as old, and follows it.
+	retains, skipped := s.Features.Retained.Messages > 0, 0
+	if s.Parked.Any() && (!retains || s.Parked != ParkedCounts{Pieces: s.Parked.Pieces}) {
+		err = r.ParkedFrom(number, 1, s.Next, func(a *Parked) error {
+			skipped++
+			if retains && a.Address.NotAfterMinutes == Endless && skipped < browseSkips {
+				return nil
+			}
+			oldest = a.Address.StoredMillis
+			return ErrStop
+		})
+	}
+	if err != nil || s.Head == s.Next {
+		return oldest, err
+	}
+	addresses, err := r.addressesFrom(number, &s, s.Head)
+	if err != nil {
+		return 0, err
+	}
+	if first := addresses[0].StoredMillis; oldest == 0 || first < oldest {
+		oldest = first
+	}
+	return oldest, nil
+}

@@ -1,9 +1,11 @@
 package machine
 
 import (
+	"encoding/hex"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 
@@ -227,4 +229,158 @@ func grantAct(principal, kind string, g *storage.Grant) audit.Act {
 		act.Mailbox = audit.NameHash(g.Resource)
 	}
 	return act
+}
+
+// chainBounds are the maximum number of events in a chain, and the days for which it keeps them.
+type chainBounds struct {
+	events uint64
+	days   int
+}
+
+// eventChain is a hash chain of events in a group's rows: the audit log of the control group, or the access records of
+// a mail group.
+type eventChain struct {
+	*transaction
+	bounds    chainBounds
+	head      storage.AuditHead
+	headDirty bool // the head, since the last write
+}
+
+func (l *eventChain) open(t *transaction, bounds chainBounds) (err error) {
+	l.transaction = t
+	l.bounds = bounds
+	l.head, err = t.reader.AuditHead()
+	return err
+}
+
+func (l *eventChain) writeHead() {
+	if l.headDirty {
+		l.headDirty = false
+		l.batch.PutAuditHead(&l.head)
+	}
+}
+
+func (l *eventChain) appendEvent(act audit.Act, timeMillis int64) {
+	l.head.Last++
+	event := (&audit.Event{Number: l.head.Last, TimeMillis: timeMillis, Previous: l.head.Hash, Act: act}).Append(nil)
+	l.head.Hash = audit.Hash(event)
+	l.headDirty = true
+	l.batch.PutAuditEvent(l.head.Last, event)
+	if l.head.Last > l.bounds.events {
+		l.dropEvents(l.head.Last - l.bounds.events)
+	}
+}
+
+func (l *eventChain) dropEvents(through uint64) {
+	if l.head.Dropped < through {
+		l.batch.DeleteAuditEvents(l.head.Dropped+1, through)
+		l.head.Dropped = through
+	}
+}
+
+// endDay deletes the events of the oldest day if a new day has begun since from. It counts changes of the day and not
+// days, so that a clock that leaps ahead does not empty the chain.
+func (l *eventChain) endDay(from int64) {
+	if l.head.Last == 0 || from/dayMillis == l.now/dayMillis {
+		return
+	}
+	l.head.Days = append(l.head.Days, l.head.Last)
+	l.headDirty = true
+	if len(l.head.Days) > l.bounds.days {
+		l.dropEvents(l.head.Days[0])
+		l.head.Days = l.head.Days[1:]
+	}
+}
+
+// The bounds of a mail group's access records.
+const (
+	MaxAccessRecords = 2_000_000
+	AccessDays       = 90
+)
+
+// Reading is a way to read messages without a lease.
+type Reading uint8
+
+// The ways of reading.
+const (
+	ReadPeek Reading = iota
+	ReadReplay
+	ReadExport
+)
+
+var readingActs = [...]string{ReadPeek: audit.Peek, ReadReplay: audit.Replay, ReadExport: audit.Export}
+
+// Access records that a principal is about to read messages without a lease. It has no effect unless the mailbox has
+// the setting [AuditAccess]. Sends, imports and leases write their own records.
+type Access struct {
+	Principal string
+	Mailbox   [16]byte
+	Reading   Reading
+	Ranges    []SeqRange
+}
+
+// Append appends the command to an entry.
+func (c *Access) Append(dst []byte) []byte {
+	start := len(dst)
+	dst = append(appendPrincipal(begin(dst, KindAccess), c.Principal), c.Mailbox[:]...)
+	return frame(appendRanges(append(dst, byte(c.Reading)), c.Ranges), start)
+}
+
+func (c *Access) decode(r *codec.Reader, n *names) {
+	*c = Access{n.read(r), r.Array16(), Reading(r.U8()), readRanges(r, nil)}
+	if int(c.Reading) >= len(readingActs) {
+		r.Fail(errRange)
+	}
+}
+
+func (m *Mail) recordReading(c *Access, o *Outcome) {
+	if mb, _ := m.findMailbox(c.Mailbox, o); mb != nil && mb.settings.audited {
+		for _, r := range c.Ranges {
+			m.access.noteMessages(seqSpan{r.First, r.First + uint64(r.Count) - 1})
+		}
+		m.access.recordNoted(mb.row, c.Principal, readingActs[c.Reading])
+	}
+}
+
+// Audited reports whether a mailbox has the setting [AuditAccess].
+func Audited(row *storage.Mailbox) bool {
+	return len(row.Settings) > 0 && SettingsOf(row)[SettingAudit] == AuditAccess
+}
+
+// accessLog keeps the access records of a mail group. A command notes the messages of an audited mailbox that it
+// stores or leases, and then records them together.
+type accessLog struct {
+	eventChain
+	noted []seqSpan
+}
+
+func (l *accessLog) noteMessages(s seqSpan) {
+	if n := len(l.noted) - 1; n >= 0 && l.noted[n].last+1 == s.first {
+		l.noted[n].last = s.last
+	} else {
+		l.noted = append(l.noted, s)
+	}
+}
+
+// recordNoted writes the noted messages as one record, or as several if their numbers do not fit into one. Its text is
+// hashed on every replica, so it must never change within a feature level.
+func (l *accessLog) recordNoted(mb *storage.Mailbox, principal, kind string) {
+	const longestSpan = len(",-") + 2*20
+	for rest := l.noted; len(rest) > 0; {
+		act := audit.Act{Principal: principal, Kind: kind, Mailbox: audit.NameHash(mb.Name)}
+		detail := append(hex.AppendEncode(append(make([]byte, 0, 128), "id="...), mb.ID[:]), " seqs="...)
+		for ; len(rest) > 0 && len(detail)+longestSpan <= audit.DetailBytes; rest = rest[1:] {
+			if act.Count > 0 {
+				detail = append(detail, ',')
+			}
+			detail = strconv.AppendUint(detail, rest[0].first, 10)
+			if rest[0].count() > 1 {
+				detail = strconv.AppendUint(append(detail, '-'), rest[0].last, 10)
+			}
+			act.Count += rest[0].count()
+		}
+		act.Detail = string(detail)
+		l.appendEvent(act, l.now)
+	}
+	l.noted = l.noted[:0]
 }

@@ -3,8 +3,12 @@ package machine
 import (
 	"bytes"
 	"errors"
+	"sync"
+	"sync/atomic"
+	"unique"
 
 	"github.com/sealmq/sealmq/internal/idmap"
+	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -171,4 +175,175 @@ func (m *Mail) shrinkCache() {
 		m.packing = mb.appendPacked(m.packing[:0])
 		m.packed.put(mb.row.ID, bytes.Clone(m.packing))
 	}
+}
+
+// packed holds mailboxes that have left the cache, in the encoding of their rows, which takes a sixth of the memory.
+// Without it, if many mailboxes are each used now and then, reading the four rows of one from the store would cost ten
+// times as much as its message.
+type packed struct {
+	rows  map[[16]byte][]byte
+	bytes int
+	limit int
+}
+
+// packedCost is about how much memory a packed mailbox takes in addition to its rows.
+const packedCost = 64
+
+func newPacked(limit int) packed { return packed{rows: map[[16]byte][]byte{}, limit: limit} }
+
+// put adds a mailbox. If there are then too many, it removes others. It may remove any of them, because mailboxes that
+// are used often are in the cache.
+func (p *packed) put(id [16]byte, rows []byte) {
+	p.rows[id] = rows
+	p.bytes += packedCost + cap(rows)
+	for other := range p.rows {
+		if p.bytes <= p.limit {
+			return
+		}
+		p.take(other)
+	}
+}
+
+// take removes a mailbox and returns its rows, or nil if it is absent. The packed copy would become stale once the
+// mailbox is back in the cache.
+func (p *packed) take(id [16]byte) []byte {
+	rows := p.rows[id]
+	if rows != nil {
+		delete(p.rows, id)
+		p.bytes -= packedCost + cap(rows)
+	}
+	return rows
+}
+
+// About how much memory the parts of a mailbox take.
+const (
+	mailboxCost  = 1200 // including its room
+	pageCost     = 200
+	addressCost  = 72
+	spanCost     = 24
+	leaseCost    = 200
+	producerCost = 120
+	uploadCost   = 32
+	runsCost     = 40 // of a producer that is in the state row
+	sessionCost  = 60
+
+	// maxCachedSenders bounds how many producers, and how many sessions, one mailbox keeps in memory.
+	maxCachedSenders = 4_096
+	// maxIdlePages is how many pages a mailbox may have in memory before those that are not in use are removed, and
+	// maxPages is how many before pages with leases are removed, too.
+	maxIdlePages = 8
+	maxPages     = 256
+)
+
+func (mb *mailbox) estimateMemory() int {
+	cost := mailboxCost + len(mb.leases.all)*leaseCost + mb.order.estimateMemory()
+	cost += len(mb.producers.own)*producerCost + len(mb.producers.inline)*runsCost
+	if n := mb.sessions.len(); n > roomSenders {
+		cost += n * sessionCost
+	}
+	if mb.parked.uploads != nil {
+		cost += len(*mb.parked.uploads) * uploadCost
+	}
+	for _, p := range mb.queue.pages {
+		cost += pageCost + len(p.Spans)*spanCost + cap(p.room)*addressCost
+		if cap(p.addresses) > cap(p.room) {
+			cost += cap(p.addresses) * addressCost // they have outgrown the room
+		}
+	}
+	return cost
+}
+
+// trimMemory removes from memory what the store has and what will hardly be needed soon: pages, senders if there are
+// many, and the addresses of messages if nobody receives from the mailbox.
+func (mb *mailbox) trimMemory(receiving bool) {
+	mb.sessions.live = nil // only useful while a sender opens several sessions at once
+	if len(mb.producers.own) > maxCachedSenders {
+		mb.producers.own = nil
+	}
+	if mb.sessions.len() > maxCachedSenders {
+		mb.sessions = sessions{few: mb.room.sessions[:0]}
+	}
+	if len(mb.queue.pages) > maxIdlePages {
+		mb.queue.trimPages(mb.epochs.lowestFresh(mb.queue.next))
+	}
+	if !receiving && len(mb.leases.all) == 0 {
+		mb.queue.forgetAddresses()
+	}
+}
+
+// lookupBytes is about how much memory a mailbox takes that Lookup remembers.
+const lookupBytes = 256
+
+// lookup remembers the rows of mailboxes for the many goroutines that need a mailbox's name or owner.
+type lookup struct {
+	mu      sync.RWMutex
+	rows    idmap.Map[[16]byte, *storage.Mailbox]
+	maxRows int
+	// changes counts the changes passed to invalidateRows. If it has changed since Lookup began to read a row, Lookup
+	// does not remember that row.
+	changes atomic.Uint64
+}
+
+func newLookup(cacheBytes int) lookup {
+	return lookup{maxRows: cacheBytes / lookupBytes}
+}
+
+// Lookup returns a mailbox by its id, or [storage.ErrNotFound]. The result is shared and must not be changed.
+func (m *Mail) Lookup(id [16]byte) (*storage.Mailbox, error) {
+	l := &m.lookup
+	l.mu.RLock()
+	row := l.rows.Get(id)
+	changes := l.changes.Load()
+	l.mu.RUnlock()
+	if row != nil {
+		return row, nil
+	}
+	read, err := m.reader.MailboxByID(id)
+	if err != nil {
+		return nil, err
+	}
+	read.Owner = unique.Make(read.Owner).Value() // every decision compares it, and few owners have many mailboxes
+	l.mu.Lock()
+	if l.changes.Load() == changes {
+		if l.rows.Len() >= l.maxRows {
+			l.rows.DeleteAny() // rows that are used often are soon back
+		}
+		l.rows.Put(id, &read)
+	}
+	l.mu.Unlock()
+	return &read, nil
+}
+
+// LookupKnown sets rows[i] to the mailbox with ids[i] if Lookup has it cached, and to nil otherwise. It stalls on
+// memory less often than a separate Lookup for each ID.
+func (m *Mail) LookupKnown(rows []*storage.Mailbox, ids [][16]byte) {
+	l := &m.lookup
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for _, id := range ids {
+		l.rows.Prefetch(id)
+	}
+	for i, id := range ids {
+		rows[i] = l.rows.Get(id)
+		if rows[i] != nil {
+			prefetch.Between(rows[i], &rows[i].CreatedMillis)
+		}
+	}
+}
+
+// LookupVersion returns a number that changes whenever Lookup might return a different result for a mailbox that it
+// found earlier.
+func (m *Mail) LookupVersion() uint64 { return m.lookup.changes.Load() }
+
+// invalidateRows removes the rows that a write has replaced or deleted. It is called after the write was committed.
+func (l *lookup) invalidateRows(ids [][16]byte) {
+	if len(ids) == 0 {
+		return
+	}
+	l.mu.Lock()
+	l.changes.Add(1)
+	for _, id := range ids {
+		l.rows.Delete(id)
+	}
+	l.mu.Unlock()
 }

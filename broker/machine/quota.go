@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
+	"slices"
+	"sync"
 
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/codec"
@@ -60,3 +63,221 @@ type Quotas map[string]uint64
 
 // Of returns the quota that applies to an owner, or 0 if none does.
 func (q Quotas) Of(owner string) uint64 { return cmp.Or(q[owner], q[EveryOwner]) }
+
+// QuotaTerms are the conditions that the owner's storage quota sets for a [SendItem]. A quota spans groups, so the
+// leader works them out and passes them in an option. Below LevelAdmission the option is ignored.
+type QuotaTerms struct {
+	// Quota is the whole quota. An upload that would exceed it can never be finished, and is deleted.
+	Quota uint64
+	// Ceiling, unless it is 0, is the size that the mailbox must not exceed. Only retained messages give way to it.
+	Ceiling uint64
+}
+
+const optionQuota = 1
+
+// AddTo returns the options of a [SendItem] with the terms added. It does not change options.
+func (t QuotaTerms) AddTo(options []byte) []byte {
+	value := codec.AppendUvarint(codec.AppendUvarint(nil, t.Quota), t.Ceiling)
+	return codec.AppendBytes8(append(slices.Clip(options), optionQuota), value)
+}
+
+// readQuotaTerms returns the terms in options that have passed checkOptions. Terms that do not parse count as none.
+func readQuotaTerms(options []byte) QuotaTerms {
+	for r := codec.NewReader(options); r.Len() > 0; {
+		tag := r.U8()
+		value := codec.NewReader(r.Bytes8())
+		if tag != optionQuota {
+			continue
+		}
+		if t := (QuotaTerms{Quota: value.Uvarint(), Ceiling: value.Uvarint()}); value.Done() == nil {
+			return t
+		}
+	}
+	return QuotaTerms{}
+}
+
+// outgrowsQuota reports whether a piece or a large message would take its upload above the whole quota.
+func (c *claim) outgrowsQuota() bool { return c.quota.Quota != 0 && c.before+c.size > c.quota.Quota }
+
+// excessOf returns by how many bytes a claim would take the mailbox above the ceiling of its quota terms.
+func (mb *mailbox) excessOf(c *claim) uint64 {
+	if c.quota.Ceiling == 0 {
+		return 0
+	}
+	after := mb.counts.bytes - c.replaced + c.size
+	return after - min(after, c.quota.Ceiling)
+}
+
+// evictRetained removes the oldest retained messages until they have freed some bytes, or one command has done enough.
+func (mb *mailbox) evictRetained(rows mailboxRows, bytes uint64) {
+	r := &mb.features.Retained
+	left := r.Bytes - min(r.Bytes, bytes)
+	for work := 0; r.Bytes > left && work < MaxDropped && rows.err == nil; {
+		work += mb.removeOldestRetained(rows)
+	}
+}
+
+// ownerBytes sums up the sizes of each owner's messages, for quotas. No command depends on it. It does nothing until
+// [Mail.OwnerBytes] is called, and then costs one addition for each mailbox that is written.
+type ownerBytes struct {
+	reading chan struct{} // holds a value during a call of OwnerBytes
+	// stored has the sums of what is in the store. While the first call reads the store, it has only the changes since
+	// that call's snapshot. The following fields require Mail.mu.
+	stored  map[string]int64
+	started bool
+	// uploading has the owners of the mailboxes with unfinished uploads, by the number of the mailbox.
+	uploading map[uint64]string
+}
+
+// unwrittenBytes returns by how much the size of a mailbox's messages has changed since the last write.
+func (mb *mailbox) unwrittenBytes() int64 {
+	if mb.deleted {
+		return -int64(mb.storedBytes)
+	}
+	return int64(mb.counts.bytes - mb.storedBytes)
+}
+
+func addBytes(sums map[string]int64, owner string, bytes int64) {
+	sums[owner] += bytes
+	if sums[owner] == 0 {
+		delete(sums, owner)
+	}
+}
+
+// afterWrite is called for each mailbox that may have changed, after a write.
+func (u *ownerBytes) afterWrite(mb *mailbox) {
+	if u.started {
+		addBytes(u.stored, mb.row.Owner, mb.unwrittenBytes())
+		u.noteUploads(mb)
+	}
+	mb.storedBytes = mb.counts.bytes
+}
+
+func (u *ownerBytes) noteUploads(mb *mailbox) {
+	if mb.counts.parked.UploadBytes > 0 && !mb.deleted {
+		u.uploading[mb.number] = mb.row.Owner
+	} else {
+		delete(u.uploading, mb.number)
+	}
+}
+
+// MailboxesWithUploads returns the owner of each mailbox that may have unfinished uploads, by the mailbox's number. It
+// returns none until [Mail.OwnerBytes] has been called.
+func (m *Mail) MailboxesWithUploads() map[uint64]string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.ownerBytes.started {
+		return nil
+	}
+	for _, mb := range m.touched {
+		m.ownerBytes.noteUploads(mb)
+	}
+	return maps.Clone(m.ownerBytes.uploading)
+}
+
+// MailboxBytes returns the size of a mailbox's messages, and the part that is retained. It includes pending changes.
+func (m *Mail) MailboxBytes(number uint64) (all, retained uint64, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if mb := m.cache.byNumber[number]; mb != nil {
+		return mb.counts.bytes, mb.features.Retained.Bytes, nil
+	}
+	s, err := m.reader.MailboxState(number)
+	return s.Bytes, s.Features.Retained.Bytes, err
+}
+
+// OwnerBytes returns the size of the body records of all live messages, by the owner of their mailbox. It includes
+// pending changes. The first call reads the states of all mailboxes, while entries continue to be applied.
+func (m *Mail) OwnerBytes() (map[string]int64, error) {
+	u := &m.ownerBytes
+	u.reading <- struct{}{}
+	defer func() { <-u.reading }()
+	if err := m.startOwnerBytes(); err != nil {
+		return nil, err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	sums := maps.Clone(u.stored)
+	for _, mb := range m.touched {
+		addBytes(sums, mb.row.Owner, mb.unwrittenBytes())
+	}
+	return sums, nil
+}
+
+func (m *Mail) startOwnerBytes() error {
+	u := &m.ownerBytes
+	m.mu.Lock()
+	if u.started {
+		m.mu.Unlock()
+		return nil
+	}
+	rows, closer := m.stores.Snapshot(m.number)
+	u.stored = map[string]int64{}
+	u.uploading = map[uint64]string{}
+	u.started = true
+	m.mu.Unlock()
+	defer closer.Close()
+
+	before, uploading := map[string]int64{}, map[uint64]string{}
+	_, err := rows.Occupied(0, math.MaxInt, func(mb *storage.Mailbox, s *storage.MailboxState) error {
+		before[mb.Owner] += int64(s.Bytes)
+		if s.Parked.UploadBytes > 0 {
+			uploading[mb.Number] = mb.Owner
+		}
+		return nil
+	})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for owner, bytes := range before {
+		addBytes(u.stored, owner, bytes)
+	}
+	maps.Copy(u.uploading, uploading)
+	u.started = err == nil
+	return err
+}
+
+// owners counts the mailboxes of each owner, for other goroutines. No command depends on it.
+type owners struct {
+	mu    sync.Mutex
+	of    map[[16]byte]int
+	total int
+}
+
+func (o *owners) add(owner [16]byte, n int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.total += n
+	o.of[owner] += n
+	if o.of[owner] == 0 {
+		delete(o.of, owner)
+	}
+}
+
+func (m *Mail) readOwners() (err error) {
+	m.owners.of, err = m.reader.Owners()
+	for _, n := range m.owners.of {
+		m.owners.total += n
+	}
+	return err
+}
+
+// Mailboxes returns how many mailboxes the group has.
+func (m *Mail) Mailboxes() int {
+	m.owners.mu.Lock()
+	defer m.owners.mu.Unlock()
+	return m.owners.total
+}
+
+// Owned returns how many mailboxes one owner has.
+func (m *Mail) Owned(owner [16]byte) int {
+	m.owners.mu.Lock()
+	defer m.owners.mu.Unlock()
+	return m.owners.of[owner]
+}
+
+// Owners returns how many mailboxes each owner has, by the hash of its name.
+func (m *Mail) Owners() map[[16]byte]int {
+	m.owners.mu.Lock()
+	defer m.owners.mu.Unlock()
+	return maps.Clone(m.owners.of)
+}

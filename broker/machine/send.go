@@ -327,3 +327,28 @@ func (m *Mail) sendMessages(c *Send, o *Outcome) {
 		mb.storeMessages(rows, o, c, m.names.hash(c.Principal))
 	}
 }
+
+// readRules reads the rules of an item that has the given link. Only messages have rules; their pieces have none.
+func readRules(r *codec.Reader, link *Link) *storage.Rules {
+	rules := new(storage.Rules)
+	rules.Read(r)
+	if link.IsPiece() {
+		r.Fail(errRange)
+	}
+	return rules
+}
+
+// supportsSend reports whether the group's feature level allows the items of a send. If it does not, the whole command
+// is rejected, as it is by replicas that do not know rules.
+func (m *Mail) supportsSend(c *Send, o *Outcome) bool {
+	if !c.withRules || m.level >= LevelRules {
+		return true
+	}
+	for i := range c.Items {
+		if c.Items[i].Rules != nil {
+			o.Code = CodeUnsupported
+			return false
+		}
+	}
+	return true
+}

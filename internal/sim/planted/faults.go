@@ -134,13 +134,13 @@ var faults = []fault{
 		// A message that its receiver handed back vanishes when it expires, instead of becoming a dead letter.
 		name: "returned-message-vanishes", fixedIn: "0e8598b4",
 		symptom: "is not lost|counts of a mailbox",
-		edits:   replace("broker/machine/mailbox_move.go", "return t.level >= LevelDeadExpiry &&", "return false &&"),
+		edits:   replace("broker/machine/transition.go", "return t.level >= LevelDeadExpiry &&", "return false &&"),
 	},
 	{
 		// An import into a mailbox with overflow=drop-oldest evicts its own messages, and reports them as stored.
 		name: "import-drops-messages", fixedIn: "ec4c64fa",
 		symptom: "is not lost|counts of a mailbox|messages were dropped",
-		edits:   replace("broker/machine/mailbox_room.go", "!(c.imported && rows.level >= LevelWholeImport)", "true"),
+		edits:   replace("broker/machine/capacity.go", "!(c.imported && rows.level >= LevelWholeImport)", "true"),
 	},
 	{
 		// An idle node never compacts bodies/, so the bodies of consumed messages stay on its disk.
