@@ -73,8 +73,8 @@ type Options struct {
 	// Reach returns the durable position of the journal of all groups when it was opened, and the current one.
 	// Positions never decrease. If Reach is nil, this node cannot detect that its log was rolled back.
 	Reach func() (began, now uint64)
-	// ServePeer answers a request from another node. The reply must not exceed [MaxReplyBytes]. If Seed is nil, this
-	// node serves no snapshots.
+	// ServePeer answers a request from another node. The reply must not exceed [MaxReplyBytes]. If it is nil, every
+	// request gets [ErrNotFound].
 	ServePeer func(node string, question []byte) ([]byte, error)
 	// Lacking is called, possibly repeatedly, when a group's log is missing entries that the leader has compacted. This
 	// node then needs a snapshot transfer. Lacking must not block.

@@ -101,7 +101,7 @@ func (t *transport) untilItHas(id raft.ServerID, target raft.ServerAddress, lead
 }
 
 // CallPeer sends a request to another node; see [Options.ServePeer]. It returns [ErrNotFound] if that node does not
-// offer the part, or has stopped offering it. Any other error is a connection error, and the caller may retry.
+// have what was requested. Any other error is a connection error, and the caller may retry.
 func (h *Host) CallPeer(ctx context.Context, node string, question []byte) ([]byte, error) {
 	p := h.known(node)
 	if p == nil {

@@ -328,7 +328,8 @@ func there(files *testkit.CrashFS, name string) bool {
 	return err == nil
 }
 
-// replaceStores does what a node does that has a complete seed, whatever a power cut has left of an earlier attempt.
+// replaceStores does what a node does that has a complete snapshot, whatever a power cut has left of an earlier
+// attempt.
 func replaceStores(o Options) error {
 	fs := o.FS(State)
 	err := InstallStaged(o, "data/seed")
@@ -338,9 +339,9 @@ func replaceStores(o Options) error {
 	return errors.Join(err, fs.RemoveAll("data/seed.done"))
 }
 
-// TestCrashesWhileSeeding cuts the power many times while a node takes a seed, and goes on from what is left. Until the
-// seed is complete, the old stores must be unchanged. In the end the new rows must be there, with the bodies that were
-// relocated before.
+// TestCrashesWhileSeeding cuts the power many times while a node takes a snapshot, and goes on from what is left. Until
+// the snapshot is complete, the old stores must be unchanged. In the end the new rows must be there, with the bodies
+// that were relocated before.
 func TestCrashesWhileSeeding(t *testing.T) {
 	seeds := testkit.Size(t, 6, 25, 2000)
 	if testkit.Race {

@@ -54,8 +54,8 @@
 //	        g 23 mb[8]                         keyring
 //	        g 30 mb[8] page[8]                 delivery states of 256 messages, unless all are fresh: see SpanState
 //	        g 31 mb[8] first seq[8]            addresses of consecutive messages, all in one page
-//	        g 32 mb[8] seq[8]                  parked message: see Aside
-//	        g 33 mb[8] order[1] by[8] seq[8]   index of parked messages: see AsideOrder
+//	        g 32 mb[8] seq[8]                  parked message: see Parked
+//	        g 33 mb[8] order[1] by[8] seq[8]   index of parked messages: see ParkedOrder
 //	        g 34 mb[8] key[8]                  ordering key
 //	        g 35 mb[8] block[8]                retained messages
 //	        g 36 mb[8] id[16]                  message that was sent with a delay and is not due yet

@@ -34,7 +34,7 @@ func fillGroups(t *testing.T, s *Stores, index uint64) {
 	}
 }
 
-// plant takes a seed of s in pages of pageBytes.
+// plant takes a snapshot of s in pages of pageBytes.
 func plant(t *testing.T, s *Stores, o Options, pageBytes int) {
 	t.Helper()
 	seed := s.SnapshotNode()
@@ -47,7 +47,7 @@ func plant(t *testing.T, s *Stores, o Options, pageBytes int) {
 		}
 		promised = append(promised, a)
 	}
-	fillGroups(t, s, 9) // written after the seed was made, so not part of it
+	fillGroups(t, s, 9) // written after the snapshot was made, so not part of it
 	p, err := Stage(o, false)
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func plant(t *testing.T, s *Stores, o Options, pageBytes int) {
 	}
 }
 
-// graft copies a group's rows of some stores from a seed, and leaves the graft unfinished.
+// graft copies a group's rows of some stores from a snapshot, and leaves the graft unfinished.
 func graft(t *testing.T, to *Stores, seed *NodeSnapshot, group uint16, pageBytes int, stores ...Kind) *Graft {
 	t.Helper()
 	g, err := to.Graft(group)
@@ -84,8 +84,8 @@ func graft(t *testing.T, to *Stores, seed *NodeSnapshot, group uint16, pageBytes
 	return g
 }
 
-// TestSeed: a seed must replace the rows that a node had, whatever the size of its pages, and wherever replacing them
-// was interrupted.
+// TestSeed: a snapshot must replace the rows that a node had, whatever the size of its pages, and wherever replacing
+// them was interrupted.
 func TestSeed(t *testing.T) {
 	for _, pageBytes := range []int{1, 500, 1 << 20} {
 		calls := 0
@@ -166,7 +166,7 @@ func TestSeedHasNoBodies(t *testing.T) {
 	}
 }
 
-// TestPlantingFails: Finish must return an error if the seed is incomplete, or if the disk does not take it.
+// TestPlantingFails: Finish must return an error if the snapshot is incomplete, or if the disk does not take it.
 func TestPlantingFails(t *testing.T) {
 	donor := openOn(t, vfs.NewMem(), true)
 	defer closeStores(t, donor)

@@ -101,7 +101,7 @@ func TestPriorityTrickle(t *testing.T) {
 	}
 }
 
-// An urgent message that overtakes a long backlog leaves the backlog in the line.
+// An urgent message that overtakes a long backlog leaves the backlog in the queue.
 func TestPriorityParksNoBacklog(t *testing.T) {
 	b := newPriorityBox(t)
 	b.sendAll(strings.Repeat("n", int(farBehind+2)*storage.PageSeqs) + "u")

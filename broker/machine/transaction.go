@@ -32,7 +32,7 @@ func (t *transaction) recordError(err error) bool {
 	return err != nil
 }
 
-// dedupWindowMillis is how long a deduplication window lasts. The ids of the current window and of the one before are
+// dedupWindowMillis is the length of a deduplication window. The IDs of the current and the previous window are
 // remembered. So an id is remembered for at least one window after it was last sent, and for less than two.
 const dedupWindowMillis = schema.DefaultDedupMillis
 

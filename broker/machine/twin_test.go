@@ -151,7 +151,7 @@ type twinMessage struct {
 	rules      storage.Rules
 	senderTTL  bool
 	justFailed bool
-	parked     bool // it has left the line
+	parked     bool // it has left the queue
 	first      int64
 	last       int64 // when it failed, unix seconds
 	session    [16]byte

@@ -133,7 +133,7 @@ func (r *recorder) mailCommands() (commands []command) {
 			commands = append(commands, &MailboxSet{Principal: "ada", Mailbox: box, Settings: []storage.Setting{
 				{Number: SettingLife, Value: 90 * dayMillis}, {Number: SettingDeadKeep, Value: 3_600_000},
 				{Number: SettingOpens, Value: 7},
-			}, SignedLife: []byte("signed")})
+			}, SignedTTL: []byte("signed")})
 		case n < 42:
 			commands = append(commands, &Discard{box, []SeqRange{{1 + r.Uint64N(200), 10}}})
 		case n < 43:
@@ -304,7 +304,7 @@ func (r *recorder) level4ControlCommand(c *Control) command {
 	case 7, 8:
 		return &PersonPut{by, PersonAction(1 + r.IntN(5)), name, leaseID(r.Uint64N(3)), 0, RoleViewer, id32(2)}
 	case 9, 10:
-		p, _ := c.person(name)
+		p, _ := c.readPerson(name)
 		return &PersonStore{"issuer/web", name, p.ID, p.Version, PersonEvent(r.IntN(6)), "passkey", 1, []byte("sealed")}
 	}
 	id, subject := id32(byte(r.IntN(3))), storage.Hash16(name)
