@@ -18,7 +18,7 @@ import (
 var (
 	// The rows of these tables come back as they are.
 	tablesThatComeBack = strings.Fields(`Applied Group Levels Restored Point Clock Name ID Owner Identity Mailbox State
-		Record Page Address Aside AsideOrder AsideID Session Header HeaderLook Keyed Producer KeptID Expiry
+		Record Page Address Parked ParkedOrder ParkedID Session Header HeaderCheck Keyed Producer KeptID Expiry
 		Grant Block AddressRule Renewal Ledger ErasedName Audit Account Retained OrderKey Quota Person Issuer
 		Receipt ReceiptQueue ReceiptsTaken ReceiptRequest OwedReceipts Statement Withdrawal`)
 	// A backup leaves these tables of a group's state out.
