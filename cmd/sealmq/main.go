@@ -51,6 +51,7 @@ func main() {
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	a := &cli.App{Out: cli.NewOutput(stdout, stderr), Stdin: stdin}
 	root := newRoot(a)
+	cli.UseDurationParser(root)
 	root.SetArgs(args)
 	command, err := root.ExecuteContextC(ctx)
 	if err == nil {

@@ -81,7 +81,7 @@ func OnlyCommands(cmd *cobra.Command, args []string) error {
 // acceptedValues describes the values of pflag's types, whose own errors are those of Go's parsers.
 var acceptedValues = map[string]string{
 	"bool":     "true or false",
-	"duration": "a number with the unit ms, s, m or h, such as 30s or 12h",
+	"duration": "a number with the unit ms, s, m, h or d, such as 30s or 12h",
 	"float":    "a number such as 10 or 0.5",
 	"int":      "a whole number without a unit",
 	"intSlice": "whole numbers with commas between them",

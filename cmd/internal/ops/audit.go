@@ -264,15 +264,13 @@ func (q *AuditQuery) Check() (since time.Time, err error) {
 	case q.Since == "":
 		return since, nil
 	}
-	if ago, err := parse.Span(q.Since); err == nil {
-		return time.Now().Add(-ago), nil
+	if date, err := time.Parse(time.DateOnly, q.Since); err == nil {
+		return date, nil // A date alone is in UTC, like the times of the log.
 	}
-	for _, form := range []string{time.RFC3339, time.DateOnly} {
-		if since, err = time.Parse(form, q.Since); err == nil {
-			return since, nil
-		}
+	if since, err = parse.Since(q.Since); err != nil {
+		return since, fail.Usage("--since takes a duration like 7d, a date, or a time: %v", err)
 	}
-	return since, fail.Usage("--since %q: use a value such as 7d, 2027-01-31 or 2027-01-31T08:00:00Z", q.Since)
+	return since, nil
 }
 
 func (q *AuditQuery) matches(e *client.AuditEvent) bool {

@@ -7,7 +7,6 @@ import (
 	"io"
 	"math/big"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,7 +15,6 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/wire"
 )
 
 var (
@@ -33,7 +31,7 @@ var (
 // Size reads a positive number of bytes, such as 512KiB or 1.5 GB. It rounds down to whole bytes.
 func Size(text string) (int64, error) {
 	wrong := fmt.Errorf("%q is not a size like 512KiB, 32MiB or 1.5GB", text)
-	match := sizeForm.FindStringSubmatch(strings.Join(strings.Fields(text), " "))
+	match := sizeForm.FindStringSubmatch(singleSpaced(text))
 	if match == nil {
 		return 0, wrong
 	}
@@ -62,37 +60,22 @@ func Count(text string) (int, error) {
 	return int(n), nil
 }
 
-// Duration reads a positive duration in Go's syntax. [Span] also accepts days.
-func Duration(text string) (time.Duration, error) {
-	d, err := time.ParseDuration(text)
-	if err != nil || d <= 0 {
-		return 0, fmt.Errorf("%q is not a duration like 500ms, 2s or 10m", text)
+// ByteRate reads a [Size] per second, such as 20MiB or 20MiB/s. It returns 0 for no limit.
+func ByteRate(text string) (int64, error) {
+	if IsNoLimit(text) {
+		return 0, nil
 	}
-	return d, nil
+	return Size(strings.TrimSuffix(text, "/s"))
 }
 
-// Day is the length of the unit d.
-const Day = 24 * time.Hour
+// IsOff reports whether text turns a feature off.
+func IsOff(text string) bool { return text == "none" || text == "off" }
 
-// Span reads a duration of at least 1 ms that may start with days, such as 7d or 1d12h.
-func Span(text string) (time.Duration, error) {
-	wrong := fmt.Errorf("%q is not a duration like 30s, 12h or 7d", text)
-	total := time.Duration(0)
-	if days, rest, ok := strings.Cut(text, "d"); ok {
-		n, err := strconv.ParseUint(days, 10, 16)
-		if err != nil {
-			return 0, wrong
-		}
-		if total, text = time.Duration(n)*Day, rest; rest == "" {
-			text = "0s"
-		}
-	}
-	d, err := time.ParseDuration(text)
-	if total += d; err != nil || d < 0 || total < time.Millisecond {
-		return 0, wrong
-	}
-	return total, nil
-}
+// IsNoLimit reports whether text removes a limit.
+func IsNoLimit(text string) bool { return IsOff(text) || text == "unlimited" }
+
+// singleSpaced trims text, and replaces each run of white space with one plain space.
+func singleSpaced(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 // OneOf returns an error unless text is one of words.
 func OneOf(text string, words ...string) error {
@@ -123,173 +106,4 @@ func SmallFile(path string) ([]byte, error) {
 		return nil, fail.Usage("the file is larger than 1 MiB: is it the right one?")
 	}
 	return b, err
-}
-
-// Time reads a time, which is in the local time zone unless it has an offset. unclear reports that daylight saving time
-// skips or repeats that time. The result is then the later interpretation, so that nothing happens early.
-func Time(text string) (t time.Time, unclear bool, err error) {
-	if t, err = time.Parse(time.RFC3339Nano, text); err == nil {
-		return t, false, nil
-	}
-	for _, layout := range []string{"2006-01-02 15:04", time.DateTime, "2006-01-02T15:04"} {
-		wall, err := time.Parse(layout, text)
-		if err != nil {
-			continue
-		}
-		zone, err := localZone()
-		if err != nil {
-			return t, false, fmt.Errorf("%w. Set TZ to a name like Europe/Paris, or give the time with its offset, "+
-				"like 2027-01-31T18:00:00+01:00", err)
-		}
-		t, unclear = inZone(wall, zone)
-		return t, unclear, nil
-	}
-	return t, false, fmt.Errorf("%q is not a time like \"2027-01-31 18:00\" or 2027-01-31T18:00:00Z", text)
-}
-
-// inZone returns when the clocks of a zone show the time that wall has in UTC. It tries the offsets of the day before
-// and the day after.
-func inZone(wall time.Time, zone *time.Location) (t time.Time, unclear bool) {
-	reading := func(days int) (t time.Time, valid bool) {
-		_, offset := wall.AddDate(0, 0, days).In(zone).Zone()
-		t = wall.Add(-time.Duration(offset) * time.Second).In(zone)
-		_, then := t.Zone()
-		return t, then == offset
-	}
-	before, beforeValid := reading(-1)
-	after, afterValid := reading(1)
-	unclear = beforeValid == afterValid && !before.Equal(after)
-	if unclear && before.After(after) || !unclear && beforeValid {
-		return before, unclear
-	}
-	return after, unclear
-}
-
-// localZone returns the time zone of this machine, or an error where [time.Local] would silently be UTC.
-func localZone() (*time.Location, error) {
-	const systemZone = "/etc/localtime"
-	name, set := os.LookupEnv("TZ")
-	if !set {
-		target, notLink := os.Readlink(systemZone)
-		if _, err := os.Stat(systemZone); notLink == nil && err != nil {
-			return nil, fmt.Errorf("cannot determine the time zone: %s points to %s, which is missing",
-				systemZone, target)
-		}
-		return time.Local, nil
-	}
-	name = strings.TrimPrefix(name, ":")
-	zone, err := time.LoadLocation(name)
-	if filepath.IsAbs(name) {
-		data, _ := SmallFile(name) // a file that cannot be read is no zone either
-		zone, err = time.LoadLocationFromTZData(name, data)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("unknown time zone TZ=%q", name)
-	}
-	return zone, nil
-}
-
-// Settings reads mailbox settings of the form KEY=VALUE.
-func Settings(texts []string) (all []client.Setting, err error) {
-	seen := map[wire.Setting]bool{}
-	for _, text := range texts {
-		name, value, ok := strings.Cut(text, "=")
-		if !ok {
-			return nil, fail.Usage("%q: a setting has the form KEY=VALUE, such as ttl=7d", text)
-		}
-		s, err := settingNamed(name)
-		if err != nil {
-			return nil, err
-		}
-		if seen[s] {
-			if usual := usualName(s); usual != s.String() {
-				name = fmt.Sprintf("%s (%s)", usual, s)
-			}
-			return nil, fail.Usage("%s is given twice", name)
-		}
-		seen[s] = true
-		n, err := parseValue(s, value)
-		if err != nil {
-			return nil, fail.Usage("%s=%s: %v", name, value, err)
-		}
-		all = append(all, client.Setting{Setting: s, Value: n})
-	}
-	return all, nil
-}
-
-// words are the values of settings that have names.
-var words = map[wire.Setting][]string{
-	wire.SettingOverflow: {wire.OverflowReject: "reject", wire.OverflowDropOldest: "drop-oldest"},
-	wire.SettingPause:    {0: "none", wire.PauseSending: "send", wire.PauseReceiving: "receive", 3: "both"},
-	wire.SettingKeys:     {wire.KeysUnset: "local", wire.KeysCluster: "cluster", wire.KeysLocal: "local"},
-	wire.SettingOrder:    {wire.OrderByKey: "key", wire.OrderStrict: "strict"},
-	wire.SettingOnDead:   {wire.OnDeadHold: "hold", wire.OnDeadContinue: "continue"},
-	wire.SettingReceipts: {wire.ReceiptsUnsigned: "unsigned", wire.ReceiptsSigned: "signed"},
-	wire.SettingAudit:    {wire.AuditNone: "none", wire.AuditAccess: "access"},
-	wire.SettingKeysLast: {wire.KeysLastDefault: "30d", wire.KeysLastTTL: "ttl"},
-
-	wire.SettingLeaseExpiry: {wire.LeaseExpiryCrash: "crash", wire.LeaseExpiryFailure: "failure"},
-}
-
-// usualName returns the spelling of a setting that help and docs use.
-func usualName(s wire.Setting) string {
-	return strings.NewReplacer("life", "ttl", "-most", "-max").Replace(s.String())
-}
-
-func settingNamed(name string) (wire.Setting, error) {
-	if s, ok := wire.ParseSetting(name); ok {
-		return s, nil
-	}
-	var names []string
-	for _, s := range wire.Settings() {
-		names = append(names, usualName(s))
-	}
-	for _, known := range append(names, "life", "backoff-most") {
-		if fail.Distance(known, name) <= fail.Typos {
-			return 0, fail.Usage("there is no setting %q; did you mean %s?", name, known)
-		}
-	}
-	return 0, fail.Usage("there is no setting %q: the settings are %s", name, strings.Join(names, ", "))
-}
-
-// parseValue reads the value of a setting. The default is 0, which can be no value of its own.
-func parseValue(s wire.Setting, text string) (uint64, error) {
-	if text == "default" && s == wire.SettingKeys {
-		return wire.KeysCluster, nil // 0 leaves it to the owner of a new mailbox
-	}
-	if text == "default" || text == "none" && s == wire.SettingKeep {
-		return 0, nil
-	}
-	if all, ok := words[s]; ok {
-		for n, word := range slices.Backward(all) {
-			if word == text {
-				return uint64(n), nil
-			}
-		}
-		return 0, fmt.Errorf("the values are %s", strings.Join(all, ", "))
-	}
-	switch s {
-	case wire.SettingLife, wire.SettingLease, wire.SettingBackOff, wire.SettingBackOffMost, wire.SettingDedupWindow,
-		wire.SettingDeadKeep, wire.SettingTargetAge, wire.SettingKeep:
-		d, err := Span(text)
-		return uint64(d.Milliseconds()), err
-	case wire.SettingOpens:
-		forms, err := wire.ParseOpens(text)
-		return uint64(forms), err
-	case wire.SettingMaxBytes, wire.SettingKeepBytes:
-		if text == "none" {
-			return 0, nil
-		}
-		n, err := Size(text)
-		return uint64(n), err
-	case wire.SettingMaxMessages, wire.SettingKeepMessages:
-		if text == "none" {
-			return 0, nil
-		}
-	}
-	n, err := strconv.ParseUint(text, 10, 53)
-	if err != nil || n == 0 {
-		return 0, fmt.Errorf("%q is not a positive integer", text)
-	}
-	return n, nil
 }

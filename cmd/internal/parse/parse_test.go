@@ -1,9 +1,13 @@
 package parse
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/schema"
+	"github.com/sealmq/sealmq/wire"
 )
 
 // A local time is never read as an earlier one, nor in another zone than the one that is set.
@@ -44,6 +48,65 @@ func TestSize(t *testing.T) {
 	} {
 		if got, err := Size(text); got != want || (err != nil) != (want == 0) {
 			t.Errorf("%q: %d, %v", text, got, err)
+		}
+	}
+}
+
+// Durations are accepted as people type them and as the program prints them. -1 stands for an error.
+func TestDurations(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		"90s": 90 * time.Second, "1h30m0s": 90 * time.Minute, "+.5s": time.Second / 2,
+		"1500µs": 1500 * time.Microsecond,
+		"7d":     7 * Day, "1d12h": 36 * time.Hour, "1d+1h": 25 * time.Hour, "1d0": Day, "1d-0s": Day,
+		"65535d": 65535 * Day,
+		"1.5d":   36 * time.Hour, "1d 12h": 36 * time.Hour, "45 s": 45 * time.Second, "5 min": 5 * time.Minute,
+		"3 h": 3 * time.Hour, "14 days": 14 * Day, "1 hour": time.Hour, "2\u00a0minutes": 2 * time.Minute,
+		"": -1, "5": -1, "d": -1, "0s": -1, "-1d": -1, "1d-1h": -1, "1M": -1, "1 5s": -1, "1,5h": -1, "1d5": -1,
+		"213504d": -1, "65535d2000000h": -1,
+	} {
+		for _, read := range []func(string) (time.Duration, error){Duration, Span} {
+			if got, err := read(text); (err != nil) != (want < 0) || err == nil && got != want {
+				t.Errorf("%q: %v, %v", text, got, err)
+			}
+		}
+	}
+}
+
+func TestFormsOfTime(t *testing.T) {
+	t.Setenv("TZ", "Europe/Paris")
+	for text, want := range map[string]string{
+		"2027-01-02T18:00:00": "2027-01-02 17:00:00", "2027-01-02": "2027-01-01 23:00:00",
+		"2027-01-02 18:00:00Z": "2027-01-02 18:00:00", "2027-01-02T18:00+02:00": "2027-01-02 16:00:00",
+		"2027-01-02 18:00 UTC": "2027-01-02 18:00:00", "2027-01-02 18:00:00 UTC": "2027-01-02 18:00:00",
+	} {
+		if got, _, err := Time(text); err != nil || got.UTC().Format(time.DateTime) != want {
+			t.Errorf("%q: %v, %v", text, got, err)
+		}
+	}
+}
+
+func TestNoLimit(t *testing.T) {
+	for _, text := range []string{"max-bytes=none", "max-bytes=off", "max-messages=unlimited", "keep=off"} {
+		if got, err := Settings([]string{text}); err != nil || got[0].Value != 0 {
+			t.Errorf("%s: %v, %v", text, got, err)
+		}
+	}
+	// In these settings, 0 would mean the opposite of what the user asks for.
+	for _, text := range []string{"keep=unlimited", "ttl=none", "failures=off"} {
+		if got, err := Settings([]string{text}); err == nil {
+			t.Errorf("%s is read as %v", text, got)
+		}
+	}
+}
+
+func TestPrintedSettingsAreAccepted(t *testing.T) {
+	for _, s := range schema.Settings {
+		lowest, highest := s.Bounds()
+		for _, value := range []uint64{lowest, highest, cmp.Or(s.ClientDefault, s.Default)} {
+			want := wire.SettingValue{Setting: wire.Setting(s.Number), Value: value}
+			if got, err := Settings([]string{want.String()}); err != nil || got[0] != want {
+				t.Errorf("%v: %v, %v", want, got, err)
+			}
 		}
 	}
 }

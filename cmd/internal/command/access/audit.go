@@ -164,7 +164,7 @@ func newAuditList(a *cli.App) *cobra.Command {
   sealmq --as admin audit ls --act refused --since 2h
   sealmq --as admin audit ls --access --mailbox patients   # who read what?`,
 	}
-	c.Flags().StringVar(&q.Since, "since", "", "only events since `TIME`: a duration (7d), a UTC date, or RFC 3339")
+	c.Flags().StringVar(&q.Since, "since", "", "only events since `TIME`: a duration (7d), a UTC date, or a time")
 	c.Flags().StringVar(&q.By, "by", "", "only events requested by the service or operator `NAME`")
 	c.Flags().StringVar(&q.Mailbox, "mailbox", "", "only events about `MAILBOX`, including grants that cover it")
 	c.Flags().StringSliceVar(&q.Acts, "act", nil, "only these `ACTS`, such as grant_add,refused")

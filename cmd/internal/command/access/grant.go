@@ -238,7 +238,7 @@ To change the limits, add the grant again with all the limits that it should hav
 
 // parseLimits parses the flags of `grant add`.
 func parseLimits(rate, bytes string) (l client.GrantLimits, err error) {
-	if rate != "none" {
+	if !parse.IsNoLimit(rate) {
 		amount, unit, hasUnit := strings.Cut(rate, "/")
 		if !hasUnit {
 			unit = "s"
@@ -249,7 +249,7 @@ func parseLimits(rate, bytes string) (l client.GrantLimits, err error) {
 		}
 		l.Messages = client.Rate{Count: uint64(n), PerSeconds: api.Periods[unit]}
 	}
-	if bytes != "none" {
+	if !parse.IsNoLimit(bytes) {
 		amount, unit, _ := strings.Cut(bytes, "/")
 		n, err := parse.Size(amount)
 		if err != nil || api.Periods[unit] == 0 {

@@ -34,8 +34,12 @@ func newQuotaSet(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "set NAME SIZE", Short: "Set the storage quota of an owner", Args: cobra.ExactArgs(2),
 		Example: `  sealmq --as admin quota set billing 20GiB
-  sealmq --as admin quota set '>' 1GiB   # the default`,
+  sealmq --as admin quota set '>' 1GiB   # the default
+  sealmq --as admin quota set billing none   # like quota rm`,
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {
+			if parse.IsNoLimit(args[1]) {
+				return nil
+			}
 			if bytes, err = parse.Size(args[1]); err != nil {
 				return fail.Usage("%v. To remove a quota, run: sealmq quota rm NAME", err)
 			}
@@ -43,6 +47,12 @@ func newQuotaSet(a *cli.App) *cobra.Command {
 		},
 		RunE: a.Run(func(ctx context.Context, c *client.Client, args []string) error {
 			owner := args[0]
+			if parse.IsNoLimit(args[1]) {
+				if owner != admin.EveryOwner {
+					a.Out.Say("an owner without a quota of its own has the default quota, if one is set")
+				}
+				return removeQuota(ctx, a, c, owner)
+			}
 			if err := admin.New(c).SetQuota(ctx, owner, uint64(bytes)); err != nil {
 				return fail.NeedsAdmin(c, err)
 			}
@@ -64,12 +74,16 @@ func newQuotaRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "rm NAME", Short: "Remove the storage quota of an owner", Args: cobra.ExactArgs(1),
 		RunE: a.Run(func(ctx context.Context, c *client.Client, args []string) error {
-			if err := admin.New(c).SetQuota(ctx, args[0], 0); err != nil {
-				return fail.NeedsAdmin(c, fail.HintOn(client.CodeNotFound, err, "sealmq quota ls lists the quotas"))
-			}
-			return a.Out.Document(api.DoneOf("removed the quota of", args[0]))
+			return removeQuota(ctx, a, c, args[0])
 		}),
 	}
+}
+
+func removeQuota(ctx context.Context, a *cli.App, c *client.Client, owner string) error {
+	if err := admin.New(c).SetQuota(ctx, owner, 0); err != nil {
+		return fail.NeedsAdmin(c, fail.HintOn(client.CodeNotFound, err, "sealmq quota ls lists the quotas"))
+	}
+	return a.Out.Document(api.DoneOf("removed the quota of", owner))
 }
 
 func newQuotaList(a *cli.App) *cobra.Command {

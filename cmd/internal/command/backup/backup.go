@@ -236,10 +236,10 @@ func createAdvice(err error) string {
 }
 
 func parseRate(text string) (int64, error) {
-	if text == "" || text == "off" {
+	if text == "" {
 		return 0, nil
 	}
-	rate, err := parse.Size(strings.TrimSuffix(text, "/s"))
+	rate, err := parse.ByteRate(text)
 	if err != nil {
 		return 0, fail.Usage("--rate: %v", err)
 	}
@@ -267,7 +267,7 @@ func newSchedule(a *cli.App) *cobra.Command {
 would lose with the site: the recovery point objective (RPO). The schedule continues
 after a failover. Settings that you omit are unchanged.`
 	c.PreRunE = func(*cobra.Command, []string) (err error) {
-		if every != "" && every != "off" {
+		if every != "" && !parse.IsOff(every) {
 			if s.Every, err = parse.Span(every); err != nil || s.Every <= 0 {
 				return fail.Usage("--every %s: must be a duration such as 5m, 1h or 1d, or off", every)
 			}

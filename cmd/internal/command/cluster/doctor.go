@@ -147,8 +147,12 @@ func (e *examination) lookAtWeb(f *doctor.Facts) error {
 		return fail.Usage("--web-config %s: %s", e.webConfig, fail.FileReason(err))
 	}
 	f.Web = &doctor.Web{File: e.webConfig}
-	if keys, err := toml.Decode(string(text), f.Web); err != nil || !keys.IsDefined("url") {
-		return fail.Usage("--web-config %s: this is not a valid configuration of sealmq-web", e.webConfig)
+	keys, err := toml.Decode(string(text), f.Web)
+	if err == nil && !keys.IsDefined("url") {
+		err = errors.New("it has no url")
+	}
+	if err != nil {
+		return fail.Usage("--web-config %s: this is not a valid configuration of sealmq-web: %v", e.webConfig, err)
 	}
 	return nil
 }

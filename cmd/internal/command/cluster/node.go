@@ -125,13 +125,12 @@ func parseClusterSettings(args []string) (s cliops.ClusterSettings, err error) {
 			s.Copies = new(int)
 			*s.Copies, err = parse.Count(value)
 		case "repair-after":
-			if s.RepairAfter = new(time.Duration); value != "off" {
+			if s.RepairAfter = new(time.Duration); !parse.IsOff(value) {
 				*s.RepairAfter, err = parse.Span(value)
 			}
 		case "move-rate":
-			if s.MoveRate = new(int64); value != "off" {
-				*s.MoveRate, err = parse.Size(strings.TrimSuffix(value, "/s"))
-			}
+			s.MoveRate = new(int64)
+			*s.MoveRate, err = parse.ByteRate(value)
 		default:
 			return s, fail.Usage("%q is not a setting of the cluster: use copies, repair-after or move-rate", arg)
 		}

@@ -6,7 +6,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -19,6 +21,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -330,51 +333,25 @@ func newExplain(a *cli.App) *cobra.Command {
 	}
 }
 
-const setHelp = `Changes the settings of a mailbox. The mailbox can stay in use.
+// setHelp returns the help of "sealmq mailbox set".
+func setHelp() string {
+	var help strings.Builder
+	help.WriteString("Changes the settings of a mailbox. The mailbox can stay in use.\n\n")
+	for _, group := range schema.Groups {
+		help.WriteString(group + ":\n")
+		for _, s := range schema.InGroup(group) {
+			heading := s.Name + "=" + s.DefaultText()
+			for _, line := range append(human.Wrap(s.Description(), 68), "Values: "+s.RangeText()) {
+				fmt.Fprintf(&help, "  %-19s %s\n", heading, line)
+				heading = ""
+			}
+		}
+		help.WriteString("\n")
+	}
+	return help.String() + setNotes
+}
 
-  ttl=14d            retention: how long a message is kept before it expires, 1m to 400d.
-                     Only the owner can set more than 14d
-  lease=30s          visibility timeout for receivers that do not set their own, 1s to 12h
-  failures=20        number of failures after which a message is dead-lettered
-  lease-expiry=crash what an expired lease counts as: a crash, so that poison messages are
-                     isolated before they fail, or always a failure
-  max-messages=none  maximum number of messages, in any state
-  max-bytes=none     maximum total size of the sealed messages, such as 500MiB
-  overflow=reject    what a full mailbox does: reject new messages, or drop-oldest
-  pause=none         operations to pause: send, receive or both
-  backoff=1s         retry delay after the first failure, 100ms to 12h. It doubles with
-                     each further failure
-  backoff-max=5m     maximum retry delay
-  dedup-window=10m   minimum time for which an idempotency key (--dedup-key) is
-                     remembered, 10m to 7d
-  dead-keep=14d      how long dead letters are kept, up to 14d
-  keys=cluster       where the private keys are stored: cluster (sealed to the owner's
-                     identity) or local (only on the owner's hosts). Only a new mailbox
-                     can be set to local
-  target-age=10m     how long a message can wait before monitoring reports the mailbox as
-                     unhealthy, 1s to 400d
-  opens=none         message formats that all receivers support and senders may use: all,
-                     or any of compressed,large,shared. Add receipts to accept the
-                     cluster's receipts, which all omits. Only the owner can set this
-  order=key          which messages are handled in order, one at a time: those with the
-                     same ordering key, or all of them (strict)
-  on-dead=hold       what the messages behind a dead letter with the same ordering key do:
-                     wait until it is requeued or discarded, or continue
-  keep=none          how long acknowledged messages are retained for replay, 1m to 400d,
-                     but never beyond their TTL. Whoever steals the owner's keys in that
-                     time can read them. Only the owner can enable or lengthen it
-  keep-messages=none maximum number of retained messages; the oldest are deleted first
-  keep-bytes=none    maximum total size of the retained messages
-  keys-last=30d      how long senders can send while the owner is away. With ttl, that is
-                     the mailbox's TTL, which must be above 30d. A stolen key is then
-                     useful for longer. Only the owner can set this
-  receipts=unsigned  with signed, your receivers sign a proof of delivery if the sender
-                     asks for a receipt; see sealmq receipt. Only the owner can set this
-  audit=none         with access, the cluster records who sends and reads which messages;
-                     see sealmq audit. Only an operator can then turn it off, or delete
-                     the mailbox
-
-The values shown are the defaults. KEY=default restores a default. Output prints ttl= as
+const setNotes = `Each key is shown with its default, which KEY=default restores. Output prints ttl= as
 life= and backoff-max= as backoff-most=. Both spellings are accepted.
 
 A change applies to later sends and receives. Stored messages keep their TTL, and lowering
@@ -387,7 +364,7 @@ send or an import never deletes messages.`
 
 func newSet(a *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "set NAME KEY=VALUE...", Short: "Change settings of a mailbox", Long: setHelp,
+		Use: "set NAME KEY=VALUE...", Short: "Change settings of a mailbox", Long: setHelp(),
 		Args: cobra.MinimumNArgs(2),
 		Example: `  sealmq mailbox set orders ttl=7d max-messages=100000
   sealmq mailbox set orders pause=receive`,
@@ -399,9 +376,7 @@ func newSet(a *cli.App) *cobra.Command {
 			return a.With(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				box, err := c.SetMailbox(ctx, args[0], settings...)
 				if err != nil && slices.ContainsFunc(settings, ownersOnly) {
-					return fail.HintOn(client.CodePermissionDenied, err,
-						"only the mailbox's owner can set keys, keys-last, opens, receipts, or a ttl above 14d, "+
-							"and can enable or raise keep, keep-messages and keep-bytes")
+					return fail.HintOn(client.CodePermissionDenied, err, ownersOnlyHint())
 				}
 				if err != nil {
 					return fail.Needs(wire.ActionManage, args[0], c, err)
@@ -422,10 +397,22 @@ func newSet(a *cli.App) *cobra.Command {
 
 // ownersOnly reports whether only the owner of a mailbox can set a value.
 func ownersOnly(s client.Setting) bool {
-	return s.Setting == wire.SettingKeys || s.Setting == wire.SettingOpens || s.Setting == wire.SettingReceipts ||
-		s.Setting == wire.SettingKeysLast ||
+	declared, _ := schema.ByNumber(uint8(s.Setting))
+	return declared.OwnerOnly ||
 		s.Setting == wire.SettingKeep || s.Setting == wire.SettingKeepMessages || s.Setting == wire.SettingKeepBytes ||
 		s.Setting == wire.SettingLife && s.Value > uint64(envelope.UsualLife.Milliseconds())
+}
+
+func ownersOnlyHint() string {
+	var names []string
+	for _, s := range schema.Settings {
+		if s.OwnerOnly {
+			names = append(names, s.Name)
+		}
+	}
+	slices.Sort(names)
+	return "only the mailbox's owner can set " + strings.Join(names, ", ") + ", or a ttl above 14d, " +
+		"and can enable or raise keep, keep-messages and keep-bytes"
 }
 
 // sayBeyond says how much of a mailbox is beyond its limits.

@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -102,20 +101,9 @@ func (r *replay) setStart(text string) error {
 	} else if r.byCursor {
 		return fail.Usage("--from %q is not a cursor such as 1200@0123456789abcdef", text)
 	}
-	if ago, err := parse.Span(text); err == nil {
-		r.options.Since = time.Now().Add(-ago)
-		return nil
-	}
-	if _, err := time.Parse(time.DateOnly, text); err == nil {
-		text += " 00:00"
-	}
-	at, unclear, err := parse.Time(text)
+	at, err := parse.Since(text)
 	if err != nil {
 		return fail.Usage("--from takes a message number, a duration like 2h, a date, or a time: %v", err)
-	}
-	if unclear {
-		return fail.Usage("--from %q: daylight saving time skips or repeats this time. Give it with its offset, "+
-			"like 2027-01-31T18:00:00+01:00", text)
 	}
 	r.options.Since = at
 	return nil

@@ -195,9 +195,12 @@ type send struct {
 func (s *send) due() (client.SendOption, error) {
 	switch {
 	case s.delay != "":
-		d, err := parse.Span(s.delay)
+		d, err := parse.Delay(s.delay)
 		if err != nil {
 			return nil, fail.Usage("--delay: %v", err)
+		}
+		if d == 0 {
+			return nil, nil
 		}
 		return client.After(d), nil
 	case s.at != "":

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/cmd/internal/route"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -43,10 +45,7 @@ func integer(least, most int64) *route.Type {
 func duration(least, most time.Duration) *route.Type {
 	wrong := fmt.Errorf("must be a duration from %s to %s, with its unit", durationText(least), durationText(most))
 	return &route.Type{Kind: route.String, Min: 1, Max: 32, Parse: func(s string) (int64, error) {
-		d, err := time.ParseDuration(s)
-		if err != nil || d != 0 {
-			d, err = parse.Span(s) // It also knows days, but refuses 0.
-		}
+		d, err := parse.Delay(s)
 		if err != nil || d < least || d > most {
 			return 0, wrong
 		}
@@ -176,12 +175,10 @@ var mailboxSpecType = &route.Type{Kind: route.Object, Name: "MailboxRequest", Fi
 
 // settingFields has both spellings of a setting, so that a client can send back the settings of an answer.
 func settingFields() (all []route.Field) {
-	names := []string{"ttl", "backoff-max"}
-	for _, s := range wire.Settings() {
-		names = append(names, s.String())
-	}
-	for _, name := range names {
-		all = append(all, route.Optional(name, text(64, nil), ""))
+	for _, s := range schema.Settings {
+		for _, name := range slices.Compact([]string{s.Name, s.OutputName()}) {
+			all = append(all, route.Optional(name, text(64, nil), ""))
+		}
 	}
 	return all
 }
