@@ -537,7 +537,8 @@ func (b *mailbox) signLife(ctx context.Context, m *wire.MailboxSet) error {
 	if err != nil {
 		return errs.New(CodeConfig, err, "")
 	}
-	signed, err := b.c.opts.Identity.SignLife(m.ID, life)
+	// The signature names no mailbox but by its id, and the id in the request is only the nodes' word.
+	signed, err := b.c.opts.Identity.SignLife(known.ref.ID, life)
 	if err != nil {
 		return errs.New(CodeInternal, err, "")
 	}

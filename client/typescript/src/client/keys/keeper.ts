@@ -278,6 +278,7 @@ export class Keeper {
       }
       // A mailbox without keys may have no place for a keyring yet. Publishing its first keys notes the TTL.
       if (known.record) await this.#copies.change(known, (ring) => noteLife(ring, ttl, known.clocks))
+      else await this.#copies.look(known) // It refuses the id of another mailbox, for which the signature would hold.
       return signLife(this.box.core.identity, known.ref.id, ttl)
     })
   }
