@@ -92,6 +92,14 @@ conformance: build client/typescript/node_modules/.package-lock.json ## one suit
 	$(GO) run ./client/conformance $(if $(RUN),-run '$(RUN)',$(if $(DRIVER),,-table docs/reference/clients.md $(if $(UPDATE),-update))) \
 	  'node client/typescript/test/driver.js' $(if $(DRIVER),'$(DRIVER)')
 
+lies: build client/typescript/node_modules/.package-lock.json ## the same three clients against a node that lies; SEED= for other lies, SEEDS= or ALL=1 for more; RUN= for some scenes
+	cd client/typescript && npx tsc
+	$(GO) run ./client/conformance -lies $(if $(SEED),-seed $(SEED)) $(if $(SEEDS),-seeds $(SEEDS)) $(if $(ALL),-all) \
+	  $(if $(RUN),-v -run '$(RUN)') 'node client/typescript/test/driver.js'
+
+lies-planted: build ## put known bugs back into the Go client, one at a time; the lying node must find each; FAULT= for one
+	$(GO) run ./internal/sim/plantedlies $(FAULT)
+
 %/node_modules/.package-lock.json: %/package-lock.json
 	cd $* && npm ci --include=dev --ignore-scripts
 
@@ -201,5 +209,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-race test-full test-tools test-js conformance interop interop-python browser check promises claims bench bench-peers generate prove sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help build packages vulns demo test test-race test-full test-tools test-js conformance lies lies-planted interop interop-python browser check promises claims bench bench-peers generate prove sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

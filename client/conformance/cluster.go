@@ -26,8 +26,20 @@ type cluster struct {
 
 func (c *cluster) context() string { return filepath.Join(c.dir, "c", "context.toml") }
 
-// start creates and starts one node with two mail groups. Every service may create mailboxes and send to them.
-func (c *cluster) start(ctx context.Context) (err error) {
+func (c *cluster) identityDir(name string) string { return filepath.Join(c.dir, "c", "id", name) }
+
+// startEnforcing starts a cluster that enforces signed names. Each identity has a title for NAME.>.
+func (c *cluster) startEnforcing(ctx context.Context, names []string) error {
+	commands := []string{"grant add * stat >"}
+	for _, name := range names {
+		commands = append(commands, "id new "+name, "org title "+name+" "+name+".>")
+	}
+	return c.start(ctx, "--enforce-names", commands...)
+}
+
+// start creates one node with two mail groups and further flags of sealmq init, starts it, and runs commands. Every
+// service may create mailboxes and send to them.
+func (c *cluster) start(ctx context.Context, flags string, commands ...string) (err error) {
 	if c.dir, err = os.MkdirTemp("", "sealmq-conformance-"); err != nil {
 		return err
 	}
@@ -35,10 +47,10 @@ func (c *cluster) start(ctx context.Context) (err error) {
 		return err
 	}
 	c.nodes = map[string]*exec.Cmd{}
-	for _, words := range []string{
-		"init --out c --nodes 1 --groups 2 --classical-clients --port " + strconv.Itoa(c.port), "start n1",
-		"grant add * manage,send >", "org withdraw * >", "id new " + sender, "id new " + receiver,
-	} {
+	for _, words := range append([]string{
+		"init --out c --nodes 1 --groups 2 --classical-clients --port " + strconv.Itoa(c.port) + " " + flags,
+		"start n1", "grant add * manage,send >", "org withdraw * >",
+	}, commands...) {
 		if err := c.do(ctx, strings.Fields(words)); err != nil {
 			return err
 		}

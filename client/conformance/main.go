@@ -3,7 +3,8 @@
 //
 //	go run ./client/conformance -sealmq bin/sealmq 'node client/typescript/test/driver.js'
 //
-// docs/reference/clients.md describes the suite and the drivers.
+// docs/reference/clients.md describes the suite and the drivers. With -lies, it tests the same clients against a node
+// that lies, as docs/internals/lying-node.md describes.
 package main
 
 import (
@@ -31,6 +32,12 @@ var (
 	page     = flag.String("table", "", "fail unless this `file` contains the feature table")
 	update   = flag.Bool("update", false, "with -table, write the feature table into the file")
 	builtIn  = flag.String("driver", "", "act as the driver of a built-in client: go or http")
+
+	lies    = flag.Bool("lies", false, "test against a lying node; -run then matches CLIENT/SCENE")
+	seed    = flag.Uint64("seed", 1, "with -lies, the first seed")
+	seeds   = flag.Uint64("seeds", 1, "with -lies, the number of seeds")
+	allLies = flag.Bool("all", false, "with -lies, tell every single lie in every scene")
+	verbose = flag.Bool("v", false, "with -lies, print each lie and its outcome")
 )
 
 func main() {
@@ -78,7 +85,13 @@ func check() error {
 		commands = append(commands, strings.Fields(arg))
 	}
 	r := &runner{suite: s, program: sealmq, selected: selected, patience: *patience}
-	if err := r.run(ctx, append(commands, []string{self, "-driver", "http", "-sealmq", sealmq})); err != nil {
+	if err := r.addClients(ctx, append(commands, []string{self, "-driver", "http", "-sealmq", sealmq})); err != nil {
+		return err
+	}
+	if *lies {
+		return r.runLies(ctx, lieOptions{seed: *seed, seeds: *seeds, all: *allLies, verbose: *verbose})
+	}
+	if err := r.run(ctx); err != nil {
 		return err
 	}
 	if *only != "" {

@@ -53,8 +53,8 @@ type runner struct {
 	passed, failed int
 }
 
-// run plays the selected cases in every pairing of the clients that the commands drive.
-func (r *runner) run(ctx context.Context, commands [][]string) error {
+// addClients asks the drivers that the commands start which clients they operate.
+func (r *runner) addClients(ctx context.Context, commands [][]string) error {
 	for _, command := range commands {
 		client := &subject{command: command}
 		if err := r.greet(ctx, client); err != nil {
@@ -62,6 +62,11 @@ func (r *runner) run(ctx context.Context, commands [][]string) error {
 		}
 		r.clients = append(r.clients, client)
 	}
+	return nil
+}
+
+// run plays the selected cases in every pairing of the clients.
+func (r *runner) run(ctx context.Context) error {
 	r.open = r.openStage
 	return r.playAll(ctx)
 }
@@ -165,7 +170,7 @@ func (r *runner) openStage(ctx context.Context, p pairing, output *lastOutput) (
 		}
 		c.close()
 	}
-	if err := c.start(ctx); err != nil {
+	if err := c.start(ctx, "", "id new "+sender, "id new "+receiver); err != nil {
 		return nil, end, err
 	}
 	s := &stage{actors: map[string]actor{operator: c}, context: c.context(), port: c.port, patience: r.patience,

@@ -231,11 +231,16 @@ var arrows = map[string][]string{
 	"internal/human":  {},
 	"internal/schema": {},
 
-	"client/conformance": {"client/conformance/internal/godriver", "client/conformance/internal/httpdriver"},
+	"client/conformance": {"client/conformance/internal/godriver", "client/conformance/internal/httpdriver",
+		"client/conformance/internal/liar", "client/conformance/internal/witness"},
 
 	"client/conformance/internal/godriver":   {"client/conformance/internal/protocol", "client"},
 	"client/conformance/internal/httpdriver": {"client/conformance/internal/protocol"},
 	"client/conformance/internal/protocol":   {},
+	"client/conformance/internal/fields":     {"wire"},
+	"client/conformance/internal/liar":       {"client/conformance/internal/fields", "internal/pki"},
+	"client/conformance/internal/witness":    {"client/internal/keystore"},
+	"internal/sim/plantedlies":               {"internal/sim/overlay"},
 
 	"client/examples/exchange": {"client"},
 	"client/examples/inbox":    {"client"},
@@ -291,7 +296,8 @@ var owners = []struct {
 	{"crypto/tls", []string{"internal/pki", "client", "client/internal/transport", "client/internal/fixture", "broker",
 		"broker/server", "internal/local", "internal/renewal", "internal/sim/workload",
 		"bench", "internal/backup/destination", "cmd/internal/sidecar", "cmd/internal/sidecar/push",
-		"cmd/internal/web", "cmd/internal/web/issuer", "client/conformance/internal/godriver"}},
+		"cmd/internal/web", "cmd/internal/web/issuer", "client/conformance/internal/godriver",
+		"client/conformance/internal/liar"}},
 	{"crypto/x509", []string{"internal/pki", "client", "client/admin", "client/internal/transport",
 		"client/internal/fixture", "broker", "cmd/internal/command/backup", "cmd/internal/command/mailbox",
 		"internal/backup/destination", "internal/sim/workload", "cmd/internal/sidecar/push", "bench",

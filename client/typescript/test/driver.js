@@ -1,11 +1,12 @@
 // Lets the conformance suite operate this client. See docs/reference/clients.md.
+import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { connect, FanoutError, SealMQError } from 'sealmq'
 
-/** The runner has the time limit. */
-const patient = { timeout: Infinity }
+/** The options of the running operation. The runner has the time limit, unless the request has a timeout. */
+let patient
 const held = []
 let client
 let lastSource
@@ -20,6 +21,8 @@ const withoutFiles = ({ cluster, ca, nodes, identity, certificate, key }) => ({
   cluster: { id: cluster, ca, nodes },
   credentials: { identity: Buffer.from(identity, 'base64'), certificate, key },
 })
+
+const settingsOf = ({ keys_last, ...settings } = {}) => ({ ...settings, keysLast: keys_last })
 
 const sendOptions = (r) => ({
   ...patient,
@@ -64,21 +67,26 @@ async function describe(m) {
 const stored = (s) => ({
   ...{ seq: `${s.seq}`, state: s.state, failures: s.failures, ttl: s.expires - s.storedAt },
   ...{ body: s.message?.body.toString('base64'), last_error: s.lastError?.text },
+  ...{ sender: s.message?.sender, mailbox: s.message?.mailbox, reply_to: s.message?.replyTo },
 })
 
 const operations = {
-  hello: () => ({ name: 'Node.js', lacks: ['per_key', 'labels'] }),
+  hello: () => ({ name: 'Node.js', lacks: ['per_key', 'labels', 'resume'] }),
   async connect(r) {
     await client?.close()
     client = await connect({
       ...(r.credentials ? withoutFiles(r.credentials) : { context: r.context, as: r.as }),
       lazy: r.lazy,
+      timeout: r.timeout,
     })
     client.on('failed', () => {}) // the suite makes handlers fail
   },
+  disconnect: () => client.close({ timeout: 100 }),
   health: () => client.health(),
 
-  ensure: ({ mailbox, settings, signed }) => client.ensureMailbox(mailbox, { settings, signed, ...patient }),
+  ensure: ({ mailbox, settings, signed }) =>
+    client.ensureMailbox(mailbox, { settings: settingsOf(settings), signed, ...patient }),
+  set: ({ mailbox, settings }) => client.setMailbox(mailbox, settingsOf(settings), patient),
   async show({ mailbox }) {
     const { owner, settings, ...info } = await client.showMailbox(mailbox, patient)
     const counts = ['ready', 'leased', 'delayed', 'dead', 'bytes'].map((name) => [name, Number(info[name])])
@@ -106,7 +114,7 @@ const operations = {
   request: async (r) => describe(await client.request(r.mailbox, r.body, sendOptions(r))),
 
   async receive({ mailbox, count = 0, lease }) {
-    const [all, options] = [[], { lease, large: true }]
+    const [all, options] = [[], { lease, large: true, signal: patient.signal }]
     if (/[*>]/.test(mailbox)) {
       for await (const m of client.subscribe(mailbox, { ...options, credit: count }))
         if (all.push(await describe(m)) === count) return all
@@ -119,6 +127,7 @@ const operations = {
   },
   async work({ mailbox, count, reason, kind, delay }) {
     const [all, stop] = [[], new AbortController()]
+    patient.signal.addEventListener('abort', () => stop.abort())
     const handler = async (m) => {
       if (all.push(await describe(m)) === count) stop.abort()
       if (kind) await operations.nack({ ref: all.at(-1).ref, kind, delay, reason }).catch(() => {})
@@ -150,11 +159,19 @@ const operations = {
 }
 
 async function answer({ op, body, ...request }) {
+  const late = new AbortController()
+  const timer = request.timeout && setTimeout(() => late.abort(), request.timeout)
+  patient = { timeout: Infinity, signal: late.signal }
   try {
-    return { result: await operations[op]({ ...request, body: Buffer.from(body ?? '', 'base64') }) }
+    const running = operations[op]({ ...request, body: Buffer.from(body ?? '', 'base64') })
+    // An ack takes no signal. A connect has its own limit, and must not finish during a later operation.
+    const ended = once(late.signal, 'abort').then(() => (op === 'connect' ? running : late.signal.throwIfAborted()))
+    return { result: await Promise.race([running, ended]) }
   } catch (e) {
     const { code, outcome, retryable, hint } = e instanceof SealMQError ? e : { code: 'driver' }
     return { error: { code, outcome, retryable, hint, detail: e.message } }
+  } finally {
+    clearTimeout(timer)
   }
 }
 

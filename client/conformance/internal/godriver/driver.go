@@ -25,33 +25,35 @@ type (
 )
 
 type driver struct {
-	ctx    context.Context
+	ctx    context.Context // of the running operation
 	c      *client.Client
 	held   []*client.Message // by their ref
 	source io.Reader         // of the last stream
 }
 
-// Serve answers requests until in ends. No operation has a time limit of its own, because the runner has one.
+// Serve answers requests until in ends.
 func Serve(in io.Reader, out io.Writer) error {
-	ctx, stop := context.WithTimeout(context.Background(), 24*time.Hour)
-	defer stop()
-	d := &driver{ctx: ctx}
+	d := new(driver)
 	defer d.disconnect()
 	ops := protocol.Operations{
 		"hello": func(*request) (any, error) { return protocol.Hello{Name: "Go"}, nil }, "connect": d.connect,
 		"health": func(*request) (any, error) { return object{"ok": d.c.Health().Err == nil}, nil },
 		"ensure": d.ensure, "show": d.show, "list": d.list, "purge": d.purge, "renew_keys": d.renewKeys,
-		"delete":     func(r *request) (any, error) { return nil, d.c.DeleteMailbox(ctx, r.Mailbox) },
-		"set_labels": func(r *request) (any, error) { return nil, d.c.ReplaceLabels(ctx, r.Mailbox, r.Labels) },
-		"labels":     func(r *request) (any, error) { return d.c.Labels(ctx, r.Mailbox) },
+		"delete":     func(r *request) (any, error) { return nil, d.c.DeleteMailbox(d.ctx, r.Mailbox) },
+		"set_labels": func(r *request) (any, error) { return nil, d.c.ReplaceLabels(d.ctx, r.Mailbox, r.Labels) },
+		"labels":     func(r *request) (any, error) { return d.c.Labels(d.ctx, r.Mailbox) },
 		"send":       d.send, "fanout": d.fanout, "publish": d.publish, "request": d.request,
 		"receive": d.receive, "work": d.work, "receipt": d.receipt,
 		"ack": d.settle, "nack": d.settle, "extend": d.settle, "reply": d.settle,
 		"peek": d.peek, "replay": d.replay, "dead": d.dead, "requeue": d.move,
-		"scheduled": d.scheduled, "cancel": d.move,
+		"scheduled": d.scheduled, "cancel": d.move, "set": d.set, "resume": d.resume,
+		"disconnect": func(*request) (any, error) { return nil, d.c.Close() },
 	}
 	for name, op := range ops {
 		ops[name] = func(r *request) (any, error) {
+			ctx, stop := context.WithTimeout(context.Background(), r.Limit())
+			defer stop()
+			d.ctx = ctx
 			result, err := op(r)
 			if e, ok := errors.AsType[*client.Error](err); ok {
 				return nil, reported(e)
@@ -119,11 +121,7 @@ var forms = map[string]client.Opens{
 	"receipts": client.OpensReceipts,
 }
 
-func (d *driver) ensure(r *request) (any, error) {
-	spec, s := client.MailboxSpec{Name: r.Mailbox}, r.Settings
-	if r.Signed {
-		spec.Policy = envelope.PolicySealed | envelope.PolicySigned
-	}
+func settingsOf(s protocol.Settings) (all []client.Setting) {
 	var opens client.Opens
 	for _, form := range s.Opens {
 		opens |= forms[form]
@@ -131,11 +129,33 @@ func (d *driver) ensure(r *request) (any, error) {
 	for _, setting := range []client.Setting{
 		client.LeaseSetting(millis(s.Lease)), client.FailuresSetting(s.Failures), client.OpensSetting(opens),
 		client.StrictOrderSetting(s.Order == "strict"), client.KeepSetting(millis(s.Keep)),
-		client.SignedReceiptsSetting(s.Receipts == "signed"),
+		client.TTLSetting(millis(s.TTL)),
 	} {
 		if setting.Value != 0 {
-			spec.Settings = append(spec.Settings, setting)
+			all = append(all, setting)
 		}
+	}
+	if s.Receipts != "" {
+		all = append(all, client.SignedReceiptsSetting(s.Receipts == "signed"))
+	}
+	if s.Keys != "" {
+		all = append(all, client.KeysSetting(s.Keys == "cluster"))
+	}
+	if s.KeysLast != "" {
+		all = append(all, client.KeysLastSetting(s.KeysLast == "ttl"))
+	}
+	return all
+}
+
+func (d *driver) set(r *request) (any, error) {
+	_, err := d.c.SetMailbox(d.ctx, r.Mailbox, settingsOf(r.Settings)...)
+	return nil, err
+}
+
+func (d *driver) ensure(r *request) (any, error) {
+	spec := client.MailboxSpec{Name: r.Mailbox, Settings: settingsOf(r.Settings)}
+	if r.Signed {
+		spec.Policy = envelope.PolicySealed | envelope.PolicySigned
 	}
 	results, err := d.c.EnsureMailboxes(d.ctx, spec)
 	if len(results) == 0 {
@@ -252,6 +272,14 @@ func (d *driver) request(r *request) (any, error) {
 	return d.describe(m)
 }
 
+func (d *driver) resume(r *request) (any, error) {
+	m, err := d.c.Resume(d.ctx, r.Mailbox, r.Handle)
+	if err != nil {
+		return nil, err
+	}
+	return d.describe(m)
+}
+
 func (d *driver) describe(m *client.Message) (object, error) {
 	stream := m.Open(d.ctx)
 	defer stream.Close()
@@ -262,6 +290,7 @@ func (d *driver) describe(m *client.Message) (object, error) {
 		"sender": m.Sender, "trust": m.Trust, "signed": m.Signed, "attempt": m.Attempt, "priority": m.Priority.String(),
 		"body": body, "large": m.IsLarge(), "headers": m.Headers, "content_type": m.ContentType, "reply_to": m.ReplyTo,
 		"correlation": hex.EncodeToString(m.Correlation), "failures": m.Failures, "last_try": m.LastTry,
+		"handle": m.Handle(),
 	}, err
 }
 
@@ -360,8 +389,8 @@ func (d *driver) nack(m *client.Message, r *request) error {
 func stored(s *client.StoredMessage) any {
 	o := object{"seq": seqText(s.Seq), "state": s.State, "failures": s.Failures,
 		"ttl": s.Expires.Sub(s.StoredAt).Milliseconds()}
-	if s.Message != nil {
-		o["body"] = s.Message.Body
+	if m := s.Message; m != nil {
+		o["body"], o["sender"], o["mailbox"], o["reply_to"] = m.Body, m.Sender, m.Mailbox, m.ReplyTo
 	}
 	if s.LastError != nil {
 		o["last_error"] = s.LastError.Text

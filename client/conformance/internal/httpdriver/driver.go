@@ -5,6 +5,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -33,6 +34,7 @@ var hello = protocol.Hello{Name: "HTTP sidecar", Lacks: []string{
 }}
 
 type driver struct {
+	ctx                context.Context // of the running operation
 	program, tokenFile string
 	client             http.Client
 	sidecar            *exec.Cmd
@@ -49,11 +51,28 @@ func Serve(program string, in io.Reader, out io.Writer) error {
 	d := &driver{program: program, tokenFile: filepath.Join(dir, "token")}
 	d.client.Transport = &http.Transport{} // without a proxy
 	defer d.stop()
-	return protocol.Operations{
+	ops := protocol.Operations{
 		"hello": func(*request) (any, error) { return hello, nil }, "connect": d.connect, "health": d.health,
 		"ensure": d.ensure, "show": d.show, "send": d.send, "reply": d.send, "publish": d.publish, "receive": d.receive,
-		"ack": d.settle, "nack": d.settle, "extend": d.settle, "peek": d.peek,
-	}.Serve(in, out)
+		"ack": d.settle, "nack": d.settle, "extend": d.settle, "peek": d.peek, "set": d.ensure,
+		"disconnect": d.disconnect,
+		// Any sidecar of the identity takes a handle as it is.
+		"resume": func(r *request) (any, error) { return object{"ref": r.Handle}, nil },
+	}
+	for name, op := range ops {
+		ops[name] = func(r *request) (any, error) {
+			ctx, stop := context.WithTimeout(context.Background(), r.Limit())
+			defer stop()
+			d.ctx = ctx
+			return op(r)
+		}
+	}
+	return ops.Serve(in, out)
+}
+
+func (d *driver) disconnect(*request) (any, error) {
+	d.stop()
+	return nil, nil
 }
 
 func (d *driver) stop() {
@@ -89,7 +108,7 @@ func (d *driver) connect(r *request) (any, error) {
 
 // do makes a request, and decodes the answer into result. A *[]byte gets the body as it is.
 func (d *driver) do(method, path string, header http.Header, body io.Reader, result any) (status int, _ error) {
-	req, err := http.NewRequest(method, d.url+path, body)
+	req, err := http.NewRequestWithContext(d.ctx, method, d.url+path, body)
 	if err != nil {
 		return 0, err
 	}
@@ -164,7 +183,8 @@ func (d *driver) health(*request) (any, error) {
 func (d *driver) ensure(r *request) (any, error) {
 	s := r.Settings
 	settings := given(map[string]string{"lease": number(s.Lease, "ms"), "failures": number(s.Failures, ""),
-		"opens": strings.Join(s.Opens, ","), "order": s.Order, "keep": number(s.Keep, "ms"), "receipts": s.Receipts})
+		"opens": strings.Join(s.Opens, ","), "order": s.Order, "keep": number(s.Keep, "ms"), "receipts": s.Receipts,
+		"ttl": number(s.TTL, "ms"), "keys": s.Keys, "keys-last": s.KeysLast})
 	status, err := d.doJSON(http.MethodPut, mailboxPath(r), object{"settings": settings, "signed": r.Signed}, &object{})
 	return object{"created": status == http.StatusCreated}, err
 }
@@ -264,6 +284,8 @@ func (d *driver) peek(r *request) (any, error) {
 	var list struct {
 		Items []struct {
 			Seq, State string
+			Sender     string
+			ReplyTo    string `json:"reply_to"`
 			Failures   int
 			Body       []byte
 			StoredAt   time.Time             `json:"stored_at"`
@@ -276,7 +298,8 @@ func (d *driver) peek(r *request) (any, error) {
 	all := []object{}
 	for _, m := range list.Items {
 		all = append(all, object{"seq": m.Seq, "state": m.State, "failures": m.Failures, "body": m.Body,
-			"ttl": m.ExpiresAt.Sub(m.StoredAt).Milliseconds(), "last_error": m.LastError.Text})
+			"ttl": m.ExpiresAt.Sub(m.StoredAt).Milliseconds(), "last_error": m.LastError.Text,
+			"sender": m.Sender, "mailbox": r.Mailbox, "reply_to": m.ReplyTo})
 	}
 	return all, err
 }

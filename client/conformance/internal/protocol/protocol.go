@@ -4,16 +4,19 @@ package protocol
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"testing/iotest"
+	"time"
 )
 
 // Request asks a driver for one operation. Durations are in milliseconds, and bodies are in base64.
 type Request struct {
-	Op string `json:"op"`
+	Op      string `json:"op"`
+	Timeout int64  `json:"timeout"`
 
 	Context     string       `json:"context"`
 	As          string       `json:"as"`
@@ -46,10 +49,16 @@ type Request struct {
 	Lease  int64    `json:"lease"`
 	PerKey int      `json:"per_key"`
 	Ref    string   `json:"ref"`
+	Handle string   `json:"handle"`
 	Kind   string   `json:"kind"` // of a nack: retry, fail, final or release
 	Reason string   `json:"reason"`
 	States []string `json:"states"`
 	Seq    string   `json:"seq"`
+}
+
+// Limit returns the time limit of the operation. Without a timeout, it leaves the limit to the runner.
+func (r *Request) Limit() time.Duration {
+	return cmp.Or(time.Duration(r.Timeout)*time.Millisecond, 24*time.Hour)
 }
 
 // OpenStream returns the body as the kind of stream that Source names.
@@ -82,6 +91,9 @@ type Settings struct {
 	Order    string   `json:"order"`
 	Keep     int64    `json:"keep"`
 	Receipts string   `json:"receipts"`
+	TTL      int64    `json:"ttl"`
+	Keys     string   `json:"keys"`
+	KeysLast string   `json:"keys_last"`
 }
 
 // Answer has either the result of an operation or its error.

@@ -1,0 +1,242 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/conformance/internal/fields"
+	"github.com/sealmq/sealmq/client/conformance/internal/liar"
+	"github.com/sealmq/sealmq/client/conformance/internal/protocol"
+	"github.com/sealmq/sealmq/client/conformance/internal/witness"
+	"github.com/sealmq/sealmq/envelope"
+)
+
+// partnerNames are the signed identities that a client under test exchanges messages with. The impostor is one more
+// partner. It has the name and the certificate of ann, and a key that nobody has signed.
+var partnerNames = []string{"ann", "bob", "eve"}
+
+const impostor = "an impostor"
+
+// world has a client under test, its lying node and its partners, to which that node tells the truth.
+type world struct {
+	cluster  *cluster
+	client   *subject
+	name     string // of the client's identity
+	patience time.Duration
+
+	ctx      context.Context
+	driver   *driver
+	node     *liar.Node
+	witness  *witness.Witness
+	partners map[string]*client.Client
+	rounds   int           // each has its own copy of the client's files; 0 is the original
+	limit    time.Duration // of the driver's operations
+	broken   error         // the driver has crashed or hangs
+	request  received      // one of ann that stays leased
+	last     received
+
+	mu         sync.Mutex
+	playing    string
+	violations map[string]string // what was playing when each was first seen
+}
+
+func (w *world) open(ctx context.Context, table fields.Table) (err error) {
+	w.ctx, w.limit, w.playing = ctx, w.patience, "the preparation"
+	w.violations, w.partners = map[string]string{}, map[string]*client.Client{}
+	var identities []*envelope.Identity
+	for _, name := range append([]string{w.name}, partnerNames...) {
+		id, err := client.ReadIdentity(filepath.Join(w.cluster.identityDir(name), "identity.key"))
+		if err != nil {
+			return err
+		}
+		identities = append(identities, id)
+	}
+	forged, err := envelope.NewIdentity("ann")
+	if err != nil {
+		return err
+	}
+	identities = append(identities, forged)
+	w.witness = witness.New(w.name, identities, w.noteViolation)
+	w.node, err = liar.Start(liar.Config{Dir: filepath.Dir(w.cluster.context()), Port: w.cluster.port, Subject: w.name,
+		Table: table, Observe: w.witness.Observe, Fail: w.noteViolation})
+	if err != nil {
+		return err
+	}
+	for i, name := range append(slices.Clone(partnerNames), impostor) {
+		if err := w.retry(func() error { return w.connectPartner(name, identities[1+i]) }); err != nil {
+			return err
+		}
+	}
+	if w.driver, err = startDriver(w.client.command, w.cluster.log); err != nil {
+		return err
+	}
+	if err := w.copyFiles(w.cluster.identityDir(w.name), withAllFiles); err != nil {
+		return err
+	}
+	for i, step := range w.listPreparations() {
+		if err := w.retry(step); err != nil {
+			return fmt.Errorf("step %d: %w", i+1, err)
+		}
+	}
+	w.node.Freeze()
+	return nil
+}
+
+func (w *world) connectPartner(name string, id *envelope.Identity) (err error) {
+	o := client.FromContext(w.cluster.context()).As(id.Name())
+	o.Nodes, o.Identity, o.Pins = map[string]string{"n1": w.node.Address()}, id, client.NewPins()
+	if o.KeyStore, err = client.OpenKeyStore(filepath.Join(w.cluster.dir, w.name+"-"+name)); err == nil {
+		w.partners[name], err = client.Connect(w.ctx, o)
+	}
+	return err
+}
+
+func (w *world) close() {
+	if w.driver != nil {
+		w.driver.stop()
+	}
+	for _, partner := range w.partners {
+		partner.Close()
+	}
+	if w.node != nil {
+		w.node.Disconnect()
+		w.node.Close()
+	}
+}
+
+// expand replaces @ by the name of the client's identity.
+func (w *world) expand(names string) string { return strings.ReplaceAll(names, "@", w.name) }
+
+// retry repeats what must succeed, because a busy machine can exceed a time limit inside a client.
+func (w *world) retry(attempt func() error) (err error) {
+	for range 4 {
+		if err = attempt(); err == nil || w.broken != nil {
+			break
+		}
+	}
+	return err
+}
+
+// lostFiles has the prefixes of the files that a client loses in a restart.
+type lostFiles []string
+
+var (
+	withAllFiles           = lostFiles{}
+	withoutPins            = lostFiles{"pins"}
+	withoutPinsAndKeyrings = lostFiles{"pins", "keyring"}
+)
+
+func (w *world) dirOf(round int) string {
+	return filepath.Join(w.cluster.dir, w.name+"-"+strconv.Itoa(round))
+}
+
+// restart ends the client. The next one gets the files that the preparation has left.
+func (w *world) restart(files lostFiles) error {
+	if err := w.disconnect(); w.broken != nil {
+		return err
+	}
+	w.node.Disconnect()
+	w.witness.SetForgetful(slices.Equal(files, withoutPinsAndKeyrings))
+	w.rounds++
+	return w.copyFiles(filepath.Join(w.dirOf(0), "id", w.name), files)
+}
+
+// copyFiles creates the directory of a round, with a context that leads to the lying node.
+func (w *world) copyFiles(from string, files lostFiles) error {
+	file, err := client.LoadContext(w.cluster.context())
+	if err != nil {
+		return err
+	}
+	file.CA, file.Identity = file.CAFile(), filepath.Join("id", w.name)
+	file.Nodes = map[string]string{"n1": w.node.Address()}
+	err = fs.WalkDir(os.DirFS(from), ".", func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || slices.ContainsFunc(files, func(lost string) bool { return strings.HasPrefix(path, lost) }) {
+			return err
+		}
+		to := filepath.Join(w.dirOf(w.rounds), file.Identity, path)
+		if entry.IsDir() {
+			return os.MkdirAll(to, 0o700)
+		}
+		content, err := os.ReadFile(filepath.Join(from, path))
+		return errors.Join(err, os.WriteFile(to, content, 0o600))
+	})
+	return errors.Join(err, file.Save(filepath.Join(w.dirOf(w.rounds), "context.toml")))
+}
+
+// call has the driver perform an operation, and decodes its result unless result is nil.
+func (w *world) call(op string, with protocol.Object, result any) error {
+	if w.broken != nil {
+		return w.broken
+	}
+	ctx, stop := context.WithTimeout(w.ctx, w.limit+w.patience)
+	defer stop()
+	with["timeout"] = w.limit.Milliseconds()
+	var a answer
+	err := w.driver.ask(op, with)
+	if err == nil {
+		a, err = w.driver.answer(ctx)
+	}
+	if err != nil {
+		w.broken = fmt.Errorf("%s in %s: %w", op, w.playing, err)
+		return w.broken
+	}
+	typed := protocol.Answer{Result: result}
+	text, _ := json.Marshal(a)
+	if err := json.Unmarshal(text, &typed); err != nil || typed.Error == nil {
+		return err
+	}
+	return typed.Error
+}
+
+func hasCode(err error, code string) bool {
+	e, ok := errors.AsType[*protocol.Error](err)
+	return ok && e.Code == code
+}
+
+// play plays a scene with lies. label says how to repeat that.
+func (w *world) play(s *scene, lies []liar.Lie, limit time.Duration, label string) (liar.Call, error) {
+	w.mu.Lock()
+	w.playing = fmt.Sprintf("the scene %q with %s: %v", s.name, label, lies)
+	w.mu.Unlock()
+	w.limit = limit
+	defer func() { w.limit = w.patience }()
+	if s.before != nil {
+		if err := s.before(w); err != nil {
+			return liar.Call{}, err
+		}
+	}
+	w.node.BeginCall(lies)
+	err := s.act(w)
+	return w.node.EndCall(), err
+}
+
+func (w *world) noteViolation(err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.violations[err.Error()] == "" {
+		w.violations[err.Error()] = w.playing
+	}
+}
+
+// takeViolations returns the violations since the last call.
+func (w *world) takeViolations() (err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	defer clear(w.violations)
+	for _, text := range slices.Sorted(maps.Keys(w.violations)) {
+		err = errors.Join(err, fmt.Errorf("FAIL %s: %s\n  in %s", w.client.Name, text, w.violations[text]))
+	}
+	return err
+}
