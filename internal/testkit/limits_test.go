@@ -19,61 +19,96 @@ import (
 	"testing/fstest"
 	"text/template"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/schema"
 )
 
-var update = flag.Bool("update", false, "write docs/reference/limits.md")
+var update = flag.Bool("update", false, "write the tables of docs/reference/limits.md and of the guides")
 
-// TestLimits checks that docs/reference/limits.md shows the values in the code. With -update it writes the page. The
-// text of the page is in testdata/limits.tmpl, which also explains how to refer to a value.
+const docsDir = "../../docs/"
+
+// TestLimits checks that the manual shows the values in the code. With -update it writes the tables. Those of
+// docs/reference/limits.md are in testdata/limits.tmpl, which also explains how to refer to a value. The defaults of
+// the guides are in guides.tmpl, and quotes.tmpl lists the sentences that state a value.
 func TestLimits(t *testing.T) {
-	const (
-		page       = "../../docs/reference/limits.md"
-		command    = "go test ./internal/testkit -run TestLimits -update"
-		begin, end = "<!-- figures: " + command + " -->\n", "<!-- end of figures -->\n"
-	)
 	code := readDeclarations(t, os.DirFS("../.."))
 	format := func(scale int64, units ...unit) func(string) string {
 		return func(expression string) string {
 			n, err := code.integer(expression)
 			if err != nil {
-				t.Errorf("testdata/limits.tmpl refers to %s: %v", expression, err)
+				t.Errorf("a template in testdata refers to %s: %v", expression, err)
 			}
 			return inUnits(n*scale, units)
 		}
 	}
-	tables, err := template.New("limits.tmpl").Funcs(template.FuncMap{
-		"count":  format(1),
-		"bytes":  format(1, sizeUnits...),
-		"time":   format(1, timeUnits...),
-		"millis": format(int64(time.Millisecond), timeUnits...),
-	}).ParseFiles("testdata/limits.tmpl")
+	templates, err := template.New("limits.tmpl").Funcs(template.FuncMap{
+		"count":   format(1),
+		"bytes":   format(1, sizeUnits...),
+		"time":    format(1, timeUnits...),
+		"millis":  format(int64(time.Millisecond), timeUnits...),
+		"setting": formatDefault,
+	}).ParseFiles("testdata/limits.tmpl", "testdata/guides.tmpl", "testdata/quotes.tmpl")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var text strings.Builder
-	if err := tables.Execute(&text, nil); err != nil {
-		t.Fatal(err)
+	texts := map[string]string{}
+	for _, each := range templates.Templates() {
+		var text strings.Builder
+		if err := each.Execute(&text, nil); err != nil {
+			t.Fatal(err)
+		}
+		texts[each.Name()] = text.String()
 	}
 	if t.Failed() {
 		return
 	}
 
-	got, err := os.ReadFile(page)
-	if err != nil {
-		t.Fatal(err)
+	checkTables(t, "reference/limits.md", texts["limits.tmpl"])
+	for name, text := range texts {
+		if path.Dir(name) == "guides" {
+			checkTables(t, name, text)
+		}
 	}
-	before, rest, opened := strings.Cut(string(got), begin)
-	_, after, closed := strings.Cut(rest, end)
+	for line := range strings.Lines(texts["quotes.tmpl"]) {
+		page, quote, _ := strings.Cut(strings.TrimSpace(line), ": ")
+		unwrapped := strings.Join(strings.Fields(readFile(t, docsDir+page)), " ")
+		if !strings.Contains(unwrapped, quote) {
+			t.Errorf("docs/%s does not say %q. Correct the page, or testdata/quotes.tmpl", page, quote)
+		}
+	}
+}
+
+// formatDefault returns the default of a mailbox setting, as the guides show it.
+func formatDefault(name string) (string, error) {
+	s, ok := schema.ByName(name)
+	switch {
+	case !ok:
+		return "", fmt.Errorf("there is no mailbox setting %q", name)
+	case s.Kind == schema.Duration && s.Default != 0:
+		return inUnits(int64(schema.DurationOf(s.Default)), timeUnits), nil
+	case s.Kind == schema.Count && s.Default != 0:
+		return inUnits(int64(s.Default), nil), nil
+	}
+	return "`" + s.DefaultText() + "`", nil
+}
+
+// checkTables compares the generated part of a page with tables. With -update, it replaces that part.
+func checkTables(t *testing.T, page, tables string) {
+	const (
+		command    = "go test ./internal/testkit -run TestLimits -update"
+		begin, end = "<!-- figures: " + command + " -->\n", "<!-- end of figures -->\n"
+	)
+	before, rest, opened := strings.Cut(readFile(t, docsDir+page), begin)
+	got, after, closed := strings.Cut(rest, end)
 	if !opened || !closed {
-		t.Fatalf("%s lacks the lines %q and %q", page, begin, end)
+		t.Fatalf("docs/%s lacks the lines %q and %q", page, begin, end)
 	}
-	want := before + begin + text.String() + end + after
 	if *update {
-		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
+		if err := os.WriteFile(docsDir+page, []byte(before+begin+tables+end+after), 0o644); err != nil {
 			t.Fatal(err)
 		}
-	} else if want != string(got) {
-		t.Errorf("docs/reference/limits.md is out of date. Run: %s", command)
+	} else if got != tables {
+		t.Errorf("docs/%s is out of date. Run: %s", page, command)
 	}
 }
 

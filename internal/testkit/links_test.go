@@ -22,7 +22,7 @@ var (
 // releasedLinks are the places that released programs, packages and manifests send their users to.
 var releasedLinks = []string{
 	"docs/CONCEPTS.md", "docs/FORMATS.md#sealing", "docs/INSTALL.md", "docs/NAMES.md#no-first-contact",
-	"docs/PROTOCOL.md", "docs/WORKERS.md#fair-shares",
+	"docs/PROTOCOL.md", "docs/WORKERS.md#fair-shares", "docs/guides/receipts.md",
 }
 
 // TestLinks checks every link in a Markdown file of this repository that leads to another file or to a heading. It does
@@ -48,7 +48,7 @@ func TestLinks(t *testing.T) {
 	}
 	for name := range pages {
 		inIndex := slices.Contains(pages["docs/README.md"].links, strings.TrimPrefix(name, "docs/"))
-		if strings.HasPrefix(path.Dir(name), "docs/") && !inIndex {
+		if strings.HasPrefix(path.Dir(name), "docs/") && !inIndex && !slices.Contains(releasedLinks, name) {
 			t.Errorf("docs/README.md does not list %s", name)
 		}
 	}

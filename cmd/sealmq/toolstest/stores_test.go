@@ -79,7 +79,7 @@ func connectStore(host, key string) (*minio.Client, error) {
 func startStore(t *testing.T, program string) *minio.Client {
 	path, err := exec.LookPath(program)
 	if err != nil {
-		t.Fatalf("%v: install seaweedfs or minio-server, as docs/guides/testing.md says", err)
+		t.Fatalf("%v: install seaweedfs or minio-server, as docs/internals/testing.md says", err)
 	}
 	dir, ports := t.TempDir(), unusedPorts(t, 8)
 	cmd := exec.Command(path)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// These figures come from docs/guides/priorities.md, "The order of delivery".
+// These figures come from docs/reference/delivery.md, "The order of delivery".
 const (
 	turnAfter  = 15 // deliveries of higher priorities after which a priority gets a turn
 	turnWithin = 18 // consecutive deliveries of which each priority with a ready message gets one

@@ -44,7 +44,7 @@ func (m *Model) Receive(q Request) *Receiver {
 
 func (r *Receiver) wildcard() bool { return strings.ContainsAny(r.From, "*>") }
 
-// covers reports whether r receives from b (docs/guides/wildcards.md, "Pattern syntax").
+// covers reports whether r receives from b (docs/guides/workers.md, "Wildcard subscriptions").
 func (r *Receiver) covers(b *mailbox) bool {
 	if r.Principal != b.owner || !r.wildcard() {
 		return r.Principal == b.owner && r.From == b.name
@@ -228,7 +228,7 @@ func (d *Delivery) hiddenUntil(b *mailbox, granted time.Time) time.Time {
 }
 
 // expiryFails reports whether the expiry of this lease counts as a failure, if the message has had at most the given
-// number of crashes in its earlier attempts (docs/guides/retries.md, "Poison messages").
+// number of crashes in its earlier attempts (docs/reference/delivery.md, "Poison message isolation").
 func (d *Delivery) expiryFails(b *mailbox, crashes int) truth {
 	free := freeCrashes
 	if slices.ContainsFunc(b.receivers, func(r *Receiver) bool { return r.Worker || r.PerKey > 1 }) {

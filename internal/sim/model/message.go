@@ -91,7 +91,7 @@ func (x *message) leastTTL() time.Duration {
 	return min(x.ttl(), max(x.box.TTL, defaultTTL)-expiryRounding)
 }
 
-// sealedTTL returns the time after which receivers refuse x (docs/guides/retries.md, "Requeue a message after its
+// sealedTTL returns the time after which receivers refuse x (docs/reference/delivery.md, "Requeue a message after its
 // TTL").
 func (x *message) sealedTTL() time.Duration { return cmp.Or(x.TTL, max(x.box.TTL, defaultTTL)) }
 

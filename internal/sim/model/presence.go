@@ -147,7 +147,7 @@ func (x *message) mayHaveExpired(t time.Time, skew Skew) bool {
 }
 
 // deletedByTTL returns the earliest time at which its TTL can delete x. A message that was delivered first becomes a
-// dead letter, unless its sender set the TTL (docs/guides/retries.md, "Message expiry").
+// dead letter, unless its sender set the TTL (docs/reference/delivery.md, "Message expiry").
 func (x *message) deletedByTTL(t time.Time) time.Time {
 	expiry := x.sent().Add(x.leastTTL())
 	delivered := slices.ContainsFunc(x.deliveries, func(d *Delivery) bool {

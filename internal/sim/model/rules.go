@@ -19,21 +19,22 @@ type Rule struct {
 var (
 	lost    = &Rule{"a stored message is not lost", "concepts/guarantees.md#durability", nil}
 	foreign = &Rule{"a receiver gets only messages that were sent to its mailboxes",
-		"guides/wildcards.md#which-mailboxes-are-included", nil}
-	counts  = &Rule{"the counts of a mailbox agree with its history", "guides/mailboxes.md#inspect-a-mailbox", nil}
+		"reference/workers.md#which-mailboxes-are-included", nil}
+	counts  = &Rule{"the counts of a mailbox agree with its history", "reference/mailboxes.md#counts", nil}
 	exports = &Rule{"an export contains the messages of its mailbox", "operating/export-import.md", nil}
 
 	readInOrder  = &Rule{"a reader sees every message once and in order", "guides/replay.md#replay-a-mailbox", nil}
-	readAsStored = &Rule{"a reader sees a message as it is stored, and changes nothing", "guides/inspecting.md", nil}
-	lastErrors   = &Rule{"the last error is the latest reason that a receiver gave",
-		"guides/inspecting.md#the-last-error", nil}
+	readAsStored = &Rule{"a reader sees a message as it is stored, and changes nothing",
+		"guides/mailboxes.md#list-messages", nil}
+	lastErrors = &Rule{"the last error is the latest reason that a receiver gave",
+		"reference/delivery.md#the-last-error", nil}
 	positions = &Rule{"a replay gets position_gone if and only if it would miss a retained message",
-		"guides/replay.md#positions", nil}
+		"reference/retention.md#positions", nil}
 
-	receiptsArrive = &Rule{"a message that asks gets a receipt", "guides/receipts.md#read-receipts", nil}
-	receiptsTrue   = &Rule{"what a receipt says is true", "guides/receipts.md#read-receipts", nil}
+	receiptsArrive = &Rule{"a message that asks gets a receipt", "reference/replies.md#outcomes", nil}
+	receiptsTrue   = &Rule{"what a receipt says is true", "reference/replies.md#outcomes", nil}
 	receiptsOnce   = &Rule{"a receipt is stored once, and only death is followed by another one",
-		"guides/receipts.md#read-receipts", nil}
+		"reference/replies.md#outcomes", nil}
 )
 
 var deadLetters = &Rule{"a message is a dead letter only for a documented reason",
@@ -47,9 +48,10 @@ var rules = []*Rule{
 	{"a refused message is not stored", "concepts/guarantees.md#idempotent-sends-and-deduplication",
 		neverAfter(NotStored)},
 	{"an acknowledged message is not delivered again", "concepts/guarantees.md#at-least-once-delivery", checkAcked},
-	{"a cancelled or discarded message is not delivered", "guides/sending.md#list-and-cancel-delayed-messages",
+	{"a cancelled or discarded message is not delivered", "reference/sending.md#list-and-cancel-delayed-messages",
 		neverAfter(Cancelled, Discarded)},
-	{"a purged message is not delivered", "guides/purge.md#purging-a-mailbox-that-is-in-use", neverAfter(Purged)},
+	{"a purged message is not delivered",
+		"reference/mailboxes.md#purging-a-mailbox-that-is-in-use", neverAfter(Purged)},
 	{"a deleted or erased message is not delivered", "operating/erasure.md#erasing-compared-with-deleting",
 		neverAfter(Removed)},
 	{"a restore or import brings back only what its snapshot contains", "operating/restore.md#clients-after-a-restore",
@@ -63,17 +65,17 @@ var rules = []*Rule{
 		checkHandlingOrder},
 	{"a Sender with NoGaps stores no message behind one that has failed",
 		"guides/ordering.md#keep-the-order-while-sending", checkNoGaps},
-	{"the highest priority goes first", "guides/priorities.md#the-order-of-delivery", checkPriority},
-	{"no priority starves", "guides/priorities.md#the-order-of-delivery", checkStarvation},
+	{"the highest priority goes first", "reference/delivery.md#the-order-of-delivery", checkPriority},
+	{"no priority starves", "reference/delivery.md#the-order-of-delivery", checkStarvation},
 	{"a message is hidden during its lease and its retry delay", "guides/retries.md#leases-visibility-timeout",
 		checkHidden},
 	{"a delayed message is not delivered before it is due", "guides/sending.md#delayed-and-scheduled-messages",
 		checkDelay},
-	{"an expired message is not delivered", "guides/retries.md#message-expiry", checkTTL},
+	{"an expired message is not delivered", "reference/delivery.md#message-expiry", checkTTL},
 	{"a message gets its whole TTL", "guides/mailboxes.md#message-retention-ttl", checkExpiryTime},
-	{"attempts count deliveries", "guides/retries.md#attempts-and-failures", checkAttempts},
-	{"failures count rejects, and only the expired leases of suspects", "guides/retries.md#poison-messages",
-		checkFailures},
+	{"attempts count deliveries", "reference/delivery.md#attempts-and-failures", checkAttempts},
+	{"failures count rejects, and only the expired leases of suspects",
+		"reference/delivery.md#poison-message-isolation", checkFailures},
 	{"a dead letter is not delivered until it is requeued", "guides/retries.md#dead-letter-queue", checkStaysDead},
 	{"a mailbox stays within its size limits", "guides/mailboxes.md#size-limits-and-full-mailboxes", checkSize},
 	{"a sender stays within its rate limit", "operating/quotas.md#bursts", checkRate},

@@ -11,18 +11,18 @@ import (
 	"github.com/sealmq/sealmq/client"
 )
 
-// TestEveryCode checks that each code of the client has a status, and that the guide lists it under that status.
+// TestEveryCode checks that each code of the client has a status, and that the reference lists it under that status.
 func TestEveryCode(t *testing.T) {
 	source, err := os.ReadFile("../../../../client/error.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	guide, err := os.ReadFile("../../../../docs/guides/http.md")
+	reference, err := os.ReadFile("../../../../docs/reference/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	documented := map[string]int{}
-	for _, row := range regexp.MustCompile(`(?m)^\| (\d{3}) \|([^|]*)\|`).FindAllStringSubmatch(string(guide), -1) {
+	for _, row := range regexp.MustCompile(`(?m)^\| (\d{3}) \|([^|]*)\|`).FindAllStringSubmatch(string(reference), -1) {
 		for code := range strings.SplitSeq(row[2], ",") {
 			documented[strings.Trim(code, " `")], _ = strconv.Atoi(row[1])
 		}
@@ -38,7 +38,7 @@ func TestEveryCode(t *testing.T) {
 		}
 		p := explain(&client.Error{Code: code, Outcome: client.Definite})
 		if p.Status != documented[p.Code] || statusDocs[p.Status] == "" || p.Hint == "" || p.Detail == "" || p.Unknown {
-			t.Errorf("the guide has the status %d for %#v", documented[p.Code], p)
+			t.Errorf("the reference has the status %d for %#v", documented[p.Code], p)
 		}
 		p = explain(&client.Error{Code: code, Outcome: client.Unknown, Retryable: true})
 		if p.Status != http.StatusGatewayTimeout || !p.Unknown {
