@@ -24,6 +24,9 @@ type MailboxSpec struct {
 	Settings []Setting
 	// MustBeNew makes the spec fail with [CodeExists] if the mailbox exists. The mailbox is not modified.
 	MustBeNew bool
+	// InheritChoices keeps the policy and keys=local of the last mailbox with this name, even with MustBeNew. Set it if
+	// the program creates the mailbox whenever it is missing, and ignores [CodeExists].
+	InheritChoices bool
 }
 
 // Ensured is the result for one [MailboxSpec].
@@ -325,7 +328,7 @@ func (e *ensuring) stepByStep(ctx context.Context, w wanted) {
 	defer e.answered()
 	settings := w.spec.settings()
 	w.ID, w.Err = e.c.createStepByStep(ctx, w.Name,
-		createOptions{policy: w.spec.policy(), settings: settings, ensures: !w.spec.MustBeNew})
+		createOptions{policy: w.spec.policy(), settings: settings, ensures: w.spec.inherits()})
 	if w.Created = w.Err == nil; w.spec.MustBeNew || !errs.Is(w.Err, CodeExists) {
 		return
 	}

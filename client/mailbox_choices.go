@@ -50,12 +50,13 @@ func (b *mailbox) lookAllowed(ctx context.Context, known *resolved) (allowed, er
 	return allowedBy(b.recallChoices(known.ref.ID), known), nil
 }
 
-// maySignReceipts reads the keyring only before it refuses, because another host may have turned signing on.
+// maySignReceipts asks for the keyring only before it refuses, because another host may have turned signing on.
 func (b *mailbox) maySignReceipts(ctx context.Context, known *resolved) bool {
 	may := func() bool { return allowedBy(b.recallChoices(known.ref.ID), known).receipts }
 	if known.consent == consentNone || !b.owns(known) {
 		return false
 	}
+	b.rememberStoredChoices(known.ref.ID)
 	if may() {
 		return true
 	}
@@ -166,6 +167,7 @@ func noteBeforeNewKeys(k *keystore.Ring, known *resolved) {
 type rememberedChoices struct {
 	mailbox [16]byte
 	choices keystore.Choices
+	readAt  time.Time // when rememberStoredChoices last read the key store
 }
 
 // rememberChoices merges choices with those that this process has seen, and returns the result.
@@ -174,11 +176,31 @@ func (b *mailbox) rememberChoices(id [16]byte, noted keystore.Choices) keystore.
 	defer b.mu.Unlock()
 	if b.chosen != nil && b.chosen.mailbox == id {
 		noted = noted.With(b.chosen.choices)
-	}
-	if shared := noted.Shared(); shared != (keystore.Choices{}) {
-		b.chosen = &rememberedChoices{id, shared}
+		b.chosen.choices = noted.Shared()
+	} else if shared := noted.Shared(); shared != (keystore.Choices{}) {
+		b.chosen = &rememberedChoices{mailbox: id, choices: shared}
 	}
 	return noted
+}
+
+// rememberStoredChoices reads the key store's note once in keepEvery. It does not ask the nodes, because they can make
+// every lookRing fail while receiving goes on.
+func (b *mailbox) rememberStoredChoices(id [16]byte) {
+	b.mu.Lock()
+	fresh := b.chosen != nil && b.chosen.mailbox == id && time.Since(b.chosen.readAt) < keepEvery
+	b.mu.Unlock()
+	if fresh {
+		return
+	}
+	ring, err := b.c.opts.KeyStore.store.Look(id)
+	b.c.warnUnnoted(err)
+	noted := ring.Noted().Shared()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.chosen != nil && b.chosen.mailbox == id {
+		noted = noted.With(b.chosen.choices)
+	}
+	b.chosen = &rememberedChoices{id, noted, time.Now()}
 }
 
 func (b *mailbox) recallChoices(id [16]byte) keystore.Choices {
@@ -280,6 +302,10 @@ func (b *mailbox) noteSettings(ctx context.Context, known *resolved, settings []
 		note := b.c.readNameNote(b.name)
 		note.Local = ring.Noted().Place == wire.KeysLocal
 		b.c.writeNameNotes(map[string]keystore.NameNote{b.name: note})
+		if asked.releasesKeys && foreign(known.record, ring, known.clocks.earliest()) {
+			b.c.warn(b.name, "this host lacks the mailbox's keys, so it has not uploaded them; if another host has "+
+				"them, set keys=cluster there too, or that host will miss new messages")
+		}
 	}
 	return nil
 }
@@ -324,9 +350,11 @@ func (c *Client) forgetNames(names ...string) {
 	c.writeNameNotes(notes)
 }
 
+func (s *MailboxSpec) inherits() bool { return !s.MustBeNew || s.InheritChoices }
+
 // inheritSpec returns the spec for a mailbox that the nodes report as missing.
 func (c *Client) inheritSpec(spec *MailboxSpec) *MailboxSpec {
-	if spec.MustBeNew {
+	if !spec.inherits() {
 		return spec
 	}
 	note, stricter := c.readNameNote(spec.Name), *spec

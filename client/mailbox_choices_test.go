@@ -3,6 +3,8 @@ package client
 import (
 	"bytes"
 	"io/fs"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -324,4 +326,57 @@ func TestNodesCannotTurnReceiptsOnAgain(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Receiving goes on with the key store's copy when the nodes refuse to return theirs.
+func TestRefusedKeyringHidesNoWithdrawalOfReceipts(t *testing.T) {
+	for _, restarts := range []bool{true, false} {
+		withReceipts(t, func(p receiptParties) {
+			c := &chooser{p.T, p.f, p.alice, p.bob}
+			if !p.deliver() {
+				p.Fatal("no receipt was signed before the withdrawal")
+			}
+			command := connect(p.T, p.f.optionsFor("bob", p.bob.opts.Identity, p.bob.opts.KeyStore))
+			c.set(command, SignedReceiptsSetting(false))
+			p.f.onRequest(func(r *fakeRequest) fault {
+				if r.t == wire.TypeKeyringGet {
+					return fault{failure: refuseWith(wire.CodePermissionDenied)}
+				}
+				return fault{}
+			})
+			if restarts {
+				c.restart()
+				p.bob = c.bob
+			} else {
+				time.Sleep(keepEvery)
+			}
+			if p.deliver() {
+				p.Errorf("with a restart %v, a receipt was signed after the withdrawal", restarts)
+			}
+		})
+	}
+}
+
+func TestEndingLocalKeysWithoutThemWarns(t *testing.T) {
+	for name, hasKeys := range map[string]bool{"with the keyring": true, "without it": false} {
+		withChooser(t, name, func(c *chooser) {
+			host := c.bob
+			if !hasKeys {
+				host = c.emptyHost()
+			}
+			var warned atomic.Bool
+			o := c.f.optionsFor("bob", host.opts.Identity, host.opts.KeyStore)
+			o.OnEvent = func(e Event) {
+				if e.Kind == EventWarning && strings.Contains(e.Err.Error(), "set keys=cluster there too") {
+					warned.Store(true)
+				}
+			}
+			host = connect(c.T, o)
+			c.set(host, KeysSetting(true))
+			host.Close()
+			if warned.Load() == hasKeys {
+				c.Errorf("warned: %v", warned.Load())
+			}
+		}, With(KeysSetting(false)))
+	}
 }

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
 import { POLICY, parseRecord } from 'sealmq/envelope'
 import { Connection } from '../dist/client/conn/connection.js'
+import { SealMQError } from '../dist/client/error.js'
 import { KEYS, OPTION } from '../dist/wire/index.js'
 import { Cluster, take } from './cluster.js'
 
@@ -43,7 +44,9 @@ test('only a host with the keyring ends keys=local', async (t) => {
     assert.equal(node.asked.keyring_put, undefined)
     node.lies = {}
 
-    await (await emptyHost()).setMailbox(box, { keys: 'cluster' })
+    const keyless = await emptyHost()
+    await keyless.setMailbox(box, { keys: 'cluster' })
+    assert.match(keyless.troubles[0].hint, /set keys=cluster there too/)
     const owner = await cluster.client('bob')
     assert.deepEqual(await take(owner, box), ['a'])
     assert.match(owner.troubles[0].message, /keeps the mailbox's keys local/)
@@ -117,4 +120,16 @@ test('an older consent has no receipt signed', async (t) => {
     await take(bob, 'desk')
     assert.equal('receipt_resolve' in node.asked, receipts === 'signed')
   }
+})
+
+test('a refused keyring hides no withdrawal of receipts', async (t) => {
+  await ann.ensureMailbox('proofs', { settings: { opens: ['receipts'] } })
+  const node = intercept(t)
+  await bob.ensureMailbox('counter', { settings: { receipts: 'signed' } })
+  node.lies.resolve = showing([optionOf(node.replied.resolve, 'consent')])
+  await bob.setMailbox('counter', { receipts: 'unsigned' })
+  await ann.send('counter', 'x', { receiptTo: 'proofs' })
+  node.lies.keyring_get = () => Promise.reject(new SealMQError('permission_denied', 'refused'))
+  assert.deepEqual(await take(await cluster.client('bob'), 'counter'), ['x'])
+  assert.equal('receipt_resolve' in node.asked, false)
 })

@@ -100,8 +100,9 @@ func (cr *creation) createMailbox() error {
 	}
 	all := initialValues()
 	maps.Copy(all, cr.given)
-	_, err := cl.EnsureMailboxes(ctx,
-		client.MailboxSpec{Name: cr.mailbox, Settings: append(settings, all.settings()...), MustBeNew: true})
+	_, err := cl.EnsureMailboxes(ctx, client.MailboxSpec{
+		Name: cr.mailbox, Settings: append(settings, all.settings()...), MustBeNew: true, InheritChoices: true,
+	})
 	if errors.Is(err, client.CodeExists) {
 		return nil
 	}

@@ -1,12 +1,14 @@
 package sqs_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar"
+	"github.com/sealmq/sealmq/envelope"
 )
 
 func TestNamedQueueOwner(t *testing.T) {
@@ -59,5 +61,29 @@ func TestReceiptHandlesSignAfterARestart(t *testing.T) {
 			}
 			w.check(receipts[0].Ack(t.Context()))
 		}
+	})
+}
+
+// Applications call CreateQueue at every start, so only the nodes say that the mailbox is missing.
+func TestCreateQueueKeepsTheOwnersChoices(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		owner, local := w.Backend().Client(), client.KeysSetting(false)
+		createAndExpect := func(strict bool) (url string) {
+			t.Helper()
+			url = w.create("jobs")
+			shown, err := owner.ShowMailbox(t.Context(), "jobs")
+			w.check(err)
+			_, err = owner.EnsureMailboxes(t.Context(), client.MailboxSpec{Name: "jobs", Policy: envelope.PolicySigned})
+			if isLocal := slices.Contains(shown.Settings, local); isLocal != strict || (err == nil) != strict {
+				t.Errorf("the keys are local: %v; requiring signatures: %v", isLocal, err)
+			}
+			return url
+		}
+		_, err := owner.CreateMailbox(t.Context(), "jobs", client.Signed(), client.With(local))
+		w.check(err)
+		w.check(w.cluster.Admin().DeleteMailbox(t.Context(), "jobs"))
+		url := createAndExpect(true)
+		w.ok("DeleteQueue", with(url))
+		createAndExpect(false)
 	})
 }

@@ -1,5 +1,5 @@
 // The two places of a mailbox's private keys. If the cluster keeps them, sealed to the owner, the key store is a copy.
-import { SECOND } from '../../internal/time.js'
+import { HOUR, SECOND } from '../../internal/time.js'
 import { KEYS } from '../../wire/index.js'
 import { asError, isCode, SealMQError, unreachable } from '../error.js'
 import { isReadOnly } from '../files/disk.js'
@@ -44,6 +44,8 @@ export class Copies {
   #local?: { ring: Keyring; at: number }
   /** These outlast an older keyring from the nodes, on a host that cannot write its key store. */
   #chosen?: { mailbox: Buffer; choices: Choices }
+  /** When `rememberStoredChoices` last read the key store. */
+  #choicesRead?: { mailbox: Buffer; at: number }
   constructor(readonly box: Mailbox) {}
 
   /** The latest choices that this process has seen in any copy of the keyring. */
@@ -51,7 +53,20 @@ export class Copies {
     return this.#chosen?.mailbox.equals(id) ? this.#chosen.choices : NO_CHOICES
   }
 
+  /** Reads the key store's note once an hour. Nodes can make every `look` fail while receiving goes on. */
+  async rememberStoredChoices(id: Buffer): Promise<void> {
+    if (this.#choicesRead?.mailbox.equals(id) && performance.now() - this.#choicesRead.at < HOUR) return
+    try {
+      const ring = await this.box.core.keyStore?.read(id, this.box.name)
+      if (ring) this.#rememberChoices(ring)
+    } catch (e) {
+      warnUnnoted(this.box, e)
+    }
+    this.#choicesRead = { mailbox: id, at: performance.now() }
+  }
+
   #rememberChoices(ring: Keyring): Keyring {
+    if (!this.#choicesRead?.mailbox.equals(ring.mailbox)) this.#choicesRead = undefined
     const choices = mergeChoices(ring.choices, this.recallChoices(ring.mailbox))
     if (hasSharedChoices(choices)) this.#chosen = { mailbox: ring.mailbox, choices }
     return { ...ring, choices }

@@ -129,10 +129,11 @@ export class Keeper {
     })
   }
 
-  /** It reads the keyring only before it refuses, because another host may have turned signing on. */
+  /** It asks for the keyring only before it refuses, because another host may have turned signing on. */
   async maySignReceipts(known: Known): Promise<boolean> {
     const may = () => allowedBy(this.#copies.recallChoices(known.ref.id), known).receipts
     if (!known.consent || !this.box.owns(known)) return false
+    await this.#copies.rememberStoredChoices(known.ref.id)
     if (!may()) await this.#looking.run(() => this.look(known))
     return may()
   }
@@ -154,6 +155,10 @@ export class Keeper {
       const asked = { ...known, keys: place === KEYS.local ? place : known.keys, releasesKeys: place === KEYS.cluster }
       try {
         const ring = await this.#copies.look(asked)
+        if (asked.releasesKeys && known.record && isForeign(known.record, ring, known.clocks.earliest)) {
+          const hint = 'If another host has them, set keys=cluster there too, or that host will miss new messages'
+          this.#warn("this host lacks the mailbox's keys, so it has not uploaded them", undefined, hint)
+        }
         // A rekey passes over a mailbox without keys, so the cluster gets no keyring yet.
         if (!sameKeyring(ring, note(ring)))
           await (known.record ? this.#copies.change(asked, note) : this.#copies.changeLocal(asked, note))
