@@ -2,10 +2,15 @@ package web
 
 import (
 	"bytes"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"io"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -17,7 +22,9 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/provision"
+	"github.com/sealmq/sealmq/cmd/internal/web/issuer"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/renewal"
 )
 
@@ -191,5 +198,50 @@ func TestRenewedCertificatesNeedNoRestart(t *testing.T) {
 	f.write("client-ca.crt", string(get(os.ReadFile(f.path("client-ca.crt"))))+"\n")
 	if s.reload(t.Context()); s.pages.Issuer.Client() == own || !b.signedIn() {
 		t.Error("the issuer has not connected with the new file")
+	}
+}
+
+// The cluster reports other addresses than the context has behind a load balancer, and just after its nodes have moved.
+func TestIssuerKeepsAnAddressWhileItWorks(t *testing.T) {
+	f := newFixture(t, 1)
+	file := get(client.LoadContext(f.path("context.toml")))
+	reported, proxy := file.Nodes["n1"], get(net.Listen("tcp", "127.0.0.1:0"))
+	defer proxy.Close()
+	go forward(proxy, reported)
+	file.Nodes["n1"] = proxy.Addr().String()
+	must(file.Save(f.path("context.toml")))
+	i := get(issuer.Open(f.path("context.toml"), "test"))
+	defer i.Close()
+
+	key := get(x509.MarshalPKIXPublicKey(get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)).Public()))
+	learn := func() string {
+		must(i.LearnNodes(t.Context()))
+		return get(i.Grant(pki.SignIn{Name: "ann"}, key, time.Hour)).Nodes["n1"]
+	}
+	if got := learn(); got != file.Nodes["n1"] {
+		t.Errorf("people get the address %s, although %s works", got, file.Nodes["n1"])
+	}
+	proxy.Close()
+	f.eventually("people get the reported address", func() bool { return learn() == reported })
+}
+
+// forward passes the connections of a listener on to an address.
+func forward(from net.Listener, to string) {
+	pass := func(dst, src net.Conn) {
+		defer dst.Close()
+		_, _ = io.Copy(dst, src)
+	}
+	for {
+		in, err := from.Accept()
+		if err != nil {
+			return
+		}
+		out, err := net.Dial("tcp", to)
+		if err != nil {
+			in.Close()
+			continue
+		}
+		go pass(in, out)
+		go pass(out, in)
 	}
 }

@@ -4,6 +4,7 @@ package issuer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -16,6 +17,8 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,6 +35,9 @@ const maxReads = 8
 
 // patience is how long a request waits for the cluster. It is long enough for an election.
 const patience = 10 * time.Second
+
+// probeWithin is how long an address has to show that it leads to the cluster.
+const probeWithin = 3 * time.Second
 
 // ErrKey means that a public key is not one that an issuer certifies.
 var ErrKey = errors.New("the key is not an ECDSA key on the curve P-256")
@@ -98,7 +104,7 @@ func (i *Issuer) Reload() (err error) {
 	if err != nil {
 		return err
 	}
-	o.Lazy, o.GetCertificate = true, func() (*tls.Certificate, error) { return i.signer.Certificate(), nil }
+	o.Lazy, o.GetCertificate = true, i.getCertificate
 	if next.own, err = client.Connect(context.Background(), o); err != nil {
 		return err
 	}
@@ -128,14 +134,55 @@ func (i *Issuer) LearnNodes(ctx context.Context) error {
 	if err != nil || len(status.Nodes) == 0 {
 		return err
 	}
+	addresses := make([]string, len(status.Nodes))
+	var probes sync.WaitGroup
+	for at, n := range status.Nodes {
+		probes.Go(func() { addresses[at] = i.chooseAddress(ctx, old, n.Node, n.Address) })
+	}
+	probes.Wait()
 	l := *old
 	l.nodes = map[string]string{}
-	for _, n := range status.Nodes {
-		l.nodes[n.Node] = n.Address
+	for at, n := range status.Nodes {
+		l.nodes[n.Node] = addresses[at]
 	}
 	i.link.CompareAndSwap(old, &l)
 	return nil
 }
+
+// chooseAddress prefers the known addresses of a node while they work. The reported one can be outdated just after a
+// move, or lie behind a load balancer.
+func (i *Issuer) chooseAddress(ctx context.Context, l *link, node, reported string) string {
+	inUse := cmp.Or(l.nodes[node], reported)
+	candidates := slices.Compact([]string{cmp.Or(l.context.Nodes[node], inUse), inUse, reported})
+	if len(candidates) == 1 {
+		return inUse
+	}
+	for _, address := range candidates {
+		if i.canConnect(ctx, l, node, address) {
+			return address
+		}
+	}
+	return inUse
+}
+
+// canConnect reports whether a client reaches the cluster if it knows only one address.
+func (i *Issuer) canConnect(ctx context.Context, l *link, node, address string) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeWithin)
+	defer cancel()
+	o, err := i.options(l)
+	if err != nil {
+		return false
+	}
+	o.Nodes, o.Address = map[string]string{node: address}, ""
+	o.GetCertificate, o.GiveUpRefused = i.getCertificate, time.Millisecond
+	c, err := client.Connect(ctx, o)
+	if err == nil {
+		c.Close()
+	}
+	return err == nil
+}
+
+func (i *Issuer) getCertificate() (*tls.Certificate, error) { return i.signer.Certificate(), nil }
 
 // Close closes the issuer's own connection.
 func (i *Issuer) Close() { i.Client().Close() }
