@@ -310,16 +310,17 @@ func (d *directory) checkNamed(ctx context.Context, owner *pinstore.Claim, mailb
 }
 
 // addTitleAtHome looks up the title of another owner for a mailbox under the client's own name, if the pins need one.
-func (d *directory) addTitleAtHome(ctx context.Context, claim *pinstore.OwnerClaim) error {
+// It reports whether they need one that is missing.
+func (d *directory) addTitleAtHome(ctx context.Context, claim *pinstore.OwnerClaim) (missing bool, err error) {
 	if intrudes, err := d.c.opts.Pins.store.IntrudesAtHome(claim); !intrudes || !claim.By.Exists {
-		return err
+		return intrudes, err
 	}
-	_, err := d.checkOwner(ctx, &claim.Claim, claim.Mailbox, true)
+	_, err = d.checkOwner(ctx, &claim.Claim, claim.Mailbox, true)
 	if err != nil && errs.As(err).Retryable {
-		return err
+		return false, err
 	}
 	claim.Titled = err == nil
-	return nil
+	return !claim.Titled, nil
 }
 
 // checkSubscriber returns an error unless the owner that a node has listed for a mailbox has a title for it. That only

@@ -433,9 +433,13 @@ func (b *mailbox) pinOwner(ctx context.Context, next *resolved) error {
 	}
 	claim.Cluster, claim.Me, claim.KnownOnly = b.c.opts.Cluster, b.c.name(), b.c.opts.KnownOnly
 	claim.Wanted, claim.Asker = b.wanted.Load(), b.c.askers.of(b.name)
-	if err := b.c.directory.addTitleAtHome(ctx, &claim); err != nil {
+	untitled, err := b.c.directory.addTitleAtHome(ctx, &claim)
+	if err != nil {
 		return err
 	}
+	before := b.current() // No reply is waiting while a session is renewed.
+	claim.ReplyOnly = untitled && (claim.MayAwaitReplies() || before != nil && before.replyOnly)
+	next.replyOnly = claim.ReplyOnly
 	moved, unsaved, err := b.c.opts.Pins.store.PinOwner(&claim, next.record, next.newest)
 	if unsaved != nil {
 		b.c.log.Warn("cannot pin a key record", "error", unsaved)
@@ -630,6 +634,7 @@ type resolved struct {
 	incarnation uint64           // of the node that said all this
 	newest      *pinstore.Record // nil if the client has seen no record under this name
 	behind      bool             // record is older than newest, as after a restore
+	replyOnly   bool             // see pinstore.OwnerClaim
 	mayReplace  bool             // the nodes let this identity take the mailbox over without a lineage
 
 	// reclaims is set while this client makes itself the owner in place of an identity that is lost.

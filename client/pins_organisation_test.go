@@ -163,3 +163,34 @@ func TestOwnNameImpliesTheOwner(t *testing.T) {
 		succeeds(t, err)
 	})
 }
+
+func TestReplyUnderOwnNameGivesNoMailboxAway(t *testing.T) {
+	withSigned(t, func(t *testing.T, f *fakeCluster, p *signedPair) {
+		p.Enforced = time.Time{}
+		alice, bob := p.start(p.alice), p.start(p.bob.opts.Identity)
+		mustCreate(t, alice, "alice.requests")
+		mustCreate(t, bob, "alice.replies.bob")
+		_, err := bob.Send(t.Context(), "alice.requests", nil, ReplyTo("alice.replies.bob"))
+		succeeds(t, err)
+		requests, err := alice.Receive(t.Context(), "alice.requests")
+		succeeds(t, err)
+		_, err = alice.DescribeMailbox(t.Context(), "alice.replies.bob")
+		succeeds(t, err)
+		other := p.start(p.alice, usingPins(alice.opts.Pins))
+		for range 70 { // The sessions are renewed meanwhile.
+			_, err = requests[0].Reply(t.Context(), nil)
+			succeeds(t, err)
+			_, err = other.Send(t.Context(), "alice.replies.bob", nil, Answering(requests[0]))
+			succeeds(t, err)
+			time.Sleep(time.Minute)
+		}
+		wantUnsent(t, alice, "alice.replies.bob", CodeKeyChanged)
+		wantUnsent(t, other, "alice.replies.bob", CodeKeyChanged)
+		if owner, err := alice.opts.Pins.store.OwnerOf("alice.replies.bob"); owner != "" || err != nil {
+			t.Fatalf("the replies have pinned the owner %q: %v", owner, err)
+		}
+		_, err = alice.Publish(t.Context(), "alice.replies.*", nil, AllowOwners("bob"))
+		succeeds(t, err)
+		mustSend(t, other, "alice.replies.bob", "the owner was named")
+	})
+}

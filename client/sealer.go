@@ -97,6 +97,9 @@ func (s *sealer) makeHeader(p *Pending, session *sendSession, here time.Time) ([
 	p.session = session
 	p.header.Type, p.header.Flags = wire.BodySealed, session.flags
 	p.header.NotAfterMinutes = uint32(now.Add(session.ttl).Unix() / 60)
+	if session.replyOnly && p.extra.requiredOwner() == nil {
+		return nil, session.owner.OnlyForReplies()
+	}
 	if p.extra != nil {
 		if err := p.extra.owner.Check(session.owner); err != nil {
 			return nil, err
@@ -182,6 +185,7 @@ type sendSession struct {
 	over        atomic.Bool // the mailbox no longer uses it: senders must ask for another
 	short       bool        // no shorter one can be opened
 	strict      bool        // the mailbox has order=strict
+	replyOnly   bool        // see pinstore.OwnerClaim
 	envelope.SendSession
 	mailbox wire.MailboxRef
 	owner   *pinstore.Claim
@@ -207,6 +211,7 @@ func openEpoch(id *envelope.Identity, to *resolved, epoch uint32, now time.Time,
 ) (*sendSession, error) {
 	s := &sendSession{mailbox: to.ref, ttl: to.ttl, form: envelope.FormPadded, flags: wire.HeaderPadded}
 	s.incarnation, s.owner, s.strict = to.incarnation, to.signer, to.strict
+	s.replyOnly = to.replyOnly
 	s.storedTTL = min(cmp.Or(to.shortTTL, to.ttl), to.ttl)
 	if err := s.Open(id, to.record, epoch, now, lasts); err != nil {
 		return nil, err

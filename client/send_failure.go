@@ -105,6 +105,8 @@ func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision 
 		d.retry, d.repair = retryNow, repairResolve
 	case e.Code == CodeKeyChanged && !p.rechecked && o.requiredOwner() != nil && o.owner.Name == s.owner.Name:
 		d.retry, d.repair, p.rechecked = retryNow, repairResolve, true // the owner may have a new key
+	case e.Code == CodeKeyChanged && !p.rechecked && s.replyOnly:
+		d.retry, d.repair, p.rechecked = retryNow, repairResolve, true // the owner may have a title or a pin by now
 	case e.Code == CodeClockSkew && !p.rechecked:
 		d.retry, d.repair, p.rechecked = retryNow, repairNewSession, true // opening it compares the clocks again
 	}

@@ -98,6 +98,12 @@ func (c *Claim) Unverified() *errs.Error {
 		"Ask the service's owner for the output of sealmq id show --key, and run: sealmq trust add NAME KEY")
 }
 
+// OnlyForReplies returns the error for another message than a reply; see OwnerClaim.ReplyOnly.
+func (c *Claim) OnlyForReplies() *errs.Error {
+	return c.refuse("owns a mailbox under this service's name without a title, and is accepted only for replies",
+		"If the message is meant for NAME, pass that name with --owner or client.Owner")
+}
+
 func (c *Claim) blocked() *errs.Error {
 	return c.refuse("is blocked, either manually or because one of its keys has two successors",
 		"Ask the service's owner which key is correct, and run: sealmq trust accept NAME FINGERPRINT")

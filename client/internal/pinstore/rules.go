@@ -286,6 +286,7 @@ type OwnerClaim struct {
 	KnownOnly bool // names that are not pinned are refused
 	Titled    bool // the organisation has signed that the name may own the mailbox
 	Named     bool // a publisher has named this owner
+	ReplyOnly bool // the owner gets only the messages that require it, and is not pinned as the owner
 	Cluster   string
 	Mailbox   string
 	Me        string    // the name of the client's identity
@@ -297,6 +298,9 @@ type OwnerClaim struct {
 func (c *OwnerClaim) isCertain() bool {
 	return c.Name == c.Me || c.Wanted.byName() || c.Named || c.Titled
 }
+
+// MayAwaitReplies reports whether the client may have to answer a request in the mailbox.
+func (c *OwnerClaim) MayAwaitReplies() bool { return c.Wanted != nil || c.Asker != nil }
 
 // Expected is who must own a mailbox: a key or one of its successors, else a name.
 type Expected struct {
@@ -348,12 +352,15 @@ func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 	}
 	home := all.homeOf(c.Mailbox)
 	certain := c.Name == home || c.isCertain()
-	if home != "" && !certain {
+	if home != "" && !certain && !c.ReplyOnly {
 		return all.rival(c, home)
 	}
 	notAsker := c.Asker.Check(&c.Claim)
 	if _, known := all.pins[c.Name]; notAsker != nil && !known && !certain && c.Wanted == nil {
 		return nil, notAsker
+	}
+	if c.ReplyOnly { // Otherwise a request could claim any mailbox under the client's name.
+		return nil, nil
 	}
 	// Mailboxes whose owner is known without a pin leave room for first contacts, which are refused without one.
 	room := ownersMax

@@ -55,6 +55,18 @@ test("another owner under the client's own name needs a title", async () => {
   await ann.send('ann.titled', 'x')
 })
 
+test('a reply reaches such an owner, and gives the mailbox to nobody', async () => {
+  await bob.ensureMailbox('ann.replies.bob')
+  await bob.send('ann', 'x', { replyTo: 'ann.replies.bob' })
+  const request = await next(ann, 'ann')
+  await request.ack()
+  await request.reply('first')
+  await assert.rejects(ann.send('ann.replies.bob', 'x'), /only for replies/)
+  await request.reply('second')
+  await ann.publish('ann.replies.*', 'x', { allowOwners: ['bob'] })
+  await ann.send('ann.replies.bob', 'the owner was named')
+})
+
 test('an ack waits for the pin of its sender', { skip: process.platform !== 'linux' }, async (t) => {
   const client = await newHost('locked')
   await bob.send('ann', 'x')

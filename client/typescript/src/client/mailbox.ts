@@ -12,7 +12,7 @@ import { learnExtension } from './keys/extension.js'
 import { ownerEntry, recordEntry } from './pins/format.js'
 import { Claim, meet } from './pins/names.js'
 import { admits, awaitsOwner, compare, type Newest, newestOf, sameOwner } from './pins/newest.js'
-import { type Admit, type Expected, intrudesAtHome, judgeOwner } from './pins/owners.js'
+import { type Admit, type Expected, intrudesAtHome, judgeOwner, mayAwaitReplies } from './pins/owners.js'
 import { Shared, Turn } from './wait.js'
 
 /** What was known about a mailbox at one time. */
@@ -50,6 +50,8 @@ export interface Known {
   strict: boolean
   /** The nodes let this identity take the mailbox over without a lineage. */
   mayReplace: boolean
+  /** See `OwnerClaim`. */
+  replyOnly?: boolean
   /** Set while this identity takes back a mailbox that a restore has given to its former key. */
   reclaims?: boolean
   /** Set while this client carries out its own command keys=cluster. */
@@ -259,7 +261,7 @@ export class Mailbox {
         if (!mine) throw awaitsOwner(known.lost)
       } else if (!this.isNamesake(signer)) {
         const newest = order === 'follows' ? newestOf(record, this.core.nodes.context.cluster) : undefined
-        await this.#pin(record, signer, newest, wanted, admit)
+        known.replyOnly = await this.#pin(record, signer, newest, wanted, admit)
         if (newest) this.#newest = { ...newest, incarnation }
       } else if (mine && shown && before.mailbox === hex(known.ref.id)) {
         const hint =
@@ -271,18 +273,20 @@ export class Mailbox {
     if (order instanceof SealMQError) throw order
   }
 
-  /** Checks what the owner's organisation has signed, and pins what is new: owner, key and record. */
-  async #pin(record: KeyRecord, signer: Claim, newest?: Newest, wanted?: Expected, admit?: Admit): Promise<void> {
+  /** Checks what the owner's organisation has signed, and pins what is new. Returns `replyOnly`. */
+  async #pin(record: KeyRecord, signer: Claim, newest?: Newest, wanted?: Expected, admit?: Admit): Promise<boolean> {
     const { pins, self, askers, emit, directory } = this.core
     const admission = await (admit ? admit(signer) : directory.checkOwner(signer, this.name))
     const claim = { ...admission, signer, mailbox: this.name, me: self.name, wanted, asker: askers.get(this.name) }
-    if (claim.by && this.name.startsWith(self.name) && (await pins.decide((all) => intrudesAtHome(all, claim))))
-      claim.titled = await directory.hasTitle(signer, this.name)
+    const mayIntrude = signer.name !== self.name && this.name.startsWith(self.name)
+    const intrudes = mayIntrude && (await pins.decide((all) => intrudesAtHome(all, claim)))
+    if (intrudes && claim.by) claim.titled = await directory.hasTitle(signer, this.name)
+    const replyOnly = intrudes && !claim.titled && (mayAwaitReplies(claim) || this.#latest?.known.replyOnly === true)
     let needed = true
     try {
       const standing = await pins.decide((all, changes) => {
         needed = true
-        const isNew = judgeOwner(all, changes, claim)
+        const isNew = judgeOwner(all, changes, { ...claim, replyOnly })
         const standing = signer.name === self.name ? undefined : meet(all, changes, signer, admission)
         if (isNew) changes.push(ownerEntry(this.name, signer.name))
         needed = standing !== undefined && changes.length > 0
@@ -300,5 +304,6 @@ export class Mailbox {
       if (needed || !isCode(e, 'config')) throw e
       emit('warning', asError(e)) // a full disk does not part services that know each other
     }
+    return replyOnly
   }
 }

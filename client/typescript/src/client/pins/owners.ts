@@ -34,6 +34,8 @@ export interface OwnerClaim extends Admission {
   wanted?: Expected
   /** Who has named the mailbox for answers. */
   asker?: Expected
+  /** The owner gets only the messages that require it, and is not pinned as the owner. */
+  replyOnly?: boolean
 }
 
 /** Whether the client has a reason for this owner, whatever the mailbox is called. */
@@ -43,6 +45,16 @@ const isCertain = ({ signer, me, wanted, allowed, titled }: OwnerClaim): boolean
 /** Whether only a title can admit an owner, because the name of the mailbox implies the client. */
 export const intrudesAtHome = (all: Pinned, claim: OwnerClaim): boolean =>
   !isCertain(claim) && !all.owners.has(claim.mailbox) && all.homeOf(claim.mailbox) === claim.me
+
+/** Whether the client may have to answer a request in the mailbox. */
+export const mayAwaitReplies = ({ wanted, asker }: OwnerClaim): boolean => Boolean(wanted || asker)
+
+/** The error for another message than a reply; see `replyOnly`. */
+export const onlyForReplies = (c: Claim): SealMQError =>
+  c.refused(
+    "owns a mailbox under this service's name without a title, and is accepted only for replies",
+    'If the message is meant for NAME, pass that name in the option owner',
+  )
 
 /** An error unless the owner is the expected one. */
 export function unexpected(e: Expected | undefined, c: Claim): SealMQError | undefined {
@@ -67,9 +79,10 @@ export function judgeOwner(all: Pinned, changes: Change[], claim: OwnerClaim): b
   const home = all.homeOf(mailbox)
   const named = c.name === me || (wanted && !wanted.key)
   const certain = c.name === home || isCertain(claim)
-  if (home && !certain) throw rival(all, changes, claim, home)
+  if (home && !certain && !claim.replyOnly) throw rival(all, changes, claim, home)
   const notAsker = unexpected(asker, c)
   if (notAsker && !all.pins.has(c.name) && !certain && !wanted) throw notAsker
+  if (claim.replyOnly) return false // Otherwise a request could claim any mailbox under the client's name.
 
   // Mailboxes whose owner is known without a pin leave room for first contacts, which are refused without one.
   if (named) return all.owners.size < (PINS_MAX * 3) / 4

@@ -202,7 +202,8 @@ export class Outbox {
   async #prepare(draft: Draft): Promise<Sealer> {
     if (draft.compressed) await loadCompression()
     let sealer = this.#sealer
-    if (!sealer?.usable) {
+    // An owner that was accepted only for replies may have a title or a pin by now.
+    if (!sealer?.usable || (sealer.known.replyOnly && !draft.owner)) {
       const rules = this.box.core.directory.revision
       const known = await this.box.resolve(draft.owner, draft.admit)
       const open = (): Sealer => new Sealer(this.box, known, this.#sessionLife, rules)

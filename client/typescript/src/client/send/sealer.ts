@@ -27,7 +27,7 @@ import { asError, SealMQError } from '../error.js'
 import type { Known, Mailbox } from '../mailbox.js'
 import { namesake } from '../pins/names.js'
 import { agrees, awaitsOwner, noKey } from '../pins/newest.js'
-import { unexpected } from '../pins/owners.js'
+import { onlyForReplies, unexpected } from '../pins/owners.js'
 import type { Draft, UploadPart } from './draft.js'
 
 const KEYS_END_SOON = 10 * DAY
@@ -104,6 +104,7 @@ export class Sealer {
   seal(draft: Draft, id: Buffer, body_tag: Buffer, receiptTo?: MailboxRef): SendItem {
     const refusal = unexpected(draft.owner, this.known.signer!)
     if (refusal) throw refusal
+    if (this.known.replyOnly && !draft.owner) throw onlyForReplies(this.known.signer!)
     const ahead = this.box.core.nodes.ahead()
     const now = Date.now() + ahead
     const session = this.#session
