@@ -279,7 +279,7 @@ test('a subscription outlasts the certificate that it began with', async () => {
   await ann.send('nia', 'before')
   await (await messages.next()).value.ack()
   // Synchronously, so that the new certificate is there when the client hears of the old one's end.
-  for (const words of ['block nia --yes', 'renew --offline nia'])
+  for (const words of ['block nia --yes', 'renew --offline --new-keys nia'])
     execFileSync(program, ['--context', cluster.context, ...words.split(' ')], { stdio: 'pipe' })
   await ann.send('nia', 'after')
   await (await messages.next()).value.ack()
