@@ -19,26 +19,27 @@ RACE = -race -tags pebblegozstd $(foreach p,crypto/internal github.com/klauspost
 # The packages of each test target. Tests that need root or another program than Go are in packages named toolstest.
 PACKAGES = $(patsubst github.com/sealmq/sealmq/%,./%,$(shell $(GO) list ./...))
 TOOLS = $(filter %/toolstest,$(PACKAGES))
-PLAIN = $(filter-out %/toolstest ./internal/prove,$(PACKAGES))
-SERVERS = $(filter $(addprefix ./cmd/internal/,sidecar% console web% route page firewall),$(PLAIN))
+# The slowest package starts first, so that it does not run alone at the end.
+PLAIN = ./test/clustertest $(filter-out %/toolstest ./test/prove ./test/clustertest,$(PACKAGES))
 # With SHORT, these packages meet the race detector only inside clusters and clients: their own tests are slow under
 # it, and nearly all run in one goroutine.
-RACED_INDIRECTLY = $(if $(SHORT),./broker/machine ./envelope ./storage ./storage/sealedfs ./internal/sim/%)
-UNRACED = ./broker/layout ./cmd/% ./wire% ./internal/sim ./internal/testkit% %/metamorphictest $(RACED_INDIRECTLY)
-RACED = $(filter-out $(UNRACED),$(PLAIN)) $(SERVERS)
+RACED_INDIRECTLY = $(if $(SHORT),./broker/machine ./envelope ./storage ./storage/sealedfs ./test/sim/%)
+UNRACED = ./broker/layout ./cmd/% ./wire% ./test/sim ./test/testkit% ./test/repo %/metamorphictest \
+  $(addprefix ./manage/,api fail ops parse provision report) $(RACED_INDIRECTLY)
+RACED = $(filter-out $(UNRACED),$(PLAIN))
 # Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
 RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/... ./wire
-SOAK = $(RANDOM) ./client/clienttest ./broker/clustertest ./broker/server ./internal/prove
+SOAK = $(RANDOM) ./client/clienttest ./test/clustertest ./broker/server ./test/prove
 
 # SIM builds the simulator and starts it. If EXACT is not possible with this Go, it says so and runs without.
-SIM_BUILD = $(GO) test -vet=off -c ./internal/sim
-SIM_EXACT = overlay=$$($(GO) run ./internal/sim/exact bin/exact) && \
+SIM_BUILD = $(GO) test -vet=off -c ./test/sim
+SIM_EXACT = overlay=$$($(GO) run ./test/sim/exact bin/exact) && \
   $(SIM_BUILD) -overlay "$$overlay" -o bin/exact/sim.test && bin/exact/sim.test $${overlay:+-exact}
 SIM = $(if $(EXACT),$(SIM_EXACT),$(SIM_BUILD) -o bin/sim.test && bin/sim.test)
 
 # The tests with real clients. Their Python has thousands of files, so it is installed outside this tree, in a directory
 # that is named after its list of packages.
-INTEROP = cmd/sealmq/interop
+INTEROP = test/interop
 PYTHON_ENV = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/sealmq/interop-$(firstword $(shell cksum $(INTEROP)/python/packages.txt))
 BROWSER = $(INTEROP)/browser
 PYTHON_SOURCE = $(INTEROP)/python client/examples
@@ -50,7 +51,7 @@ build: ## build the static binaries into bin/
 	$(GO) build -buildvcs=true -o bin/ ./cmd/sealmq ./cmd/sealmq-web
 
 packages: ## deb, rpm, archives, SBOMs and checksums into dist/; KEY= an SSH key that signs them, SYSTEMS= for fewer
-	cd cmd/sealmq/release && GOTOOLCHAIN=$(shell sed -n 's/^toolchain //p' go.mod) $(GO) run . -key '$(abspath $(or $(wildcard $(KEY)),$(KEY)))' $(SYSTEMS)
+	cd tools/release && GOTOOLCHAIN=$(shell sed -n 's/^toolchain //p' go.mod) $(GO) run . -key '$(abspath $(or $(wildcard $(KEY)),$(KEY)))' $(SYSTEMS)
 
 # govulncheck would pass with an empty directory as its database, and so would npm audit in its offline mode.
 vulns: build ## known vulnerabilities in both programs and the npm package; asks npm's registry, and Go's database or VULNDB=file:///DIR
@@ -78,11 +79,11 @@ test-race: ## the packages with concurrent code under the race detector; needs a
 	$(TEST) -p 2 -parallel 4 $(RACE) $(SHORT) $(filter-out $(RANDOM:/...=),$(RACED))
 
 test-full: ## what make test shortens: more seeds, scripts on three nodes, and the most expensive tests; RUN= for some
-	$(TEST) $(if $(RUN),-run '$(RUN)') ./cmd/sealmq ./broker/clustertest ./broker/layout ./client/clienttest ./cmd/internal/sidecar/backend $(RANDOM)
+	$(TEST) $(if $(RUN),-run '$(RUN)') ./cmd/sealmq ./test/clustertest ./broker/layout ./client/clienttest ./sidecar/backend $(RANDOM)
 
 test-tools: ## the tests that need root, systemd, curl, jq, HAProxy or promtool
 	$(TEST) $(TOOLS)
-	$(GO) test -C cmd/sealmq/release -count=1 .
+	$(GO) test -C tools/release -count=1 .
 
 test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client and its package; needs Node.js 20.19 or later
 	cd client/typescript && npm test && npm run test:package
@@ -98,7 +99,7 @@ lies: build client/typescript/node_modules/.package-lock.json ## the same three 
 	  $(if $(RUN),-v -run '$(RUN)') 'node client/typescript/test/driver.js'
 
 lies-planted: build ## put known bugs back into the Go client, one at a time; the lying node must find each; FAULT= for one
-	$(GO) run ./internal/sim/plantedlies $(FAULT)
+	$(GO) run ./test/sim/plantedlies $(FAULT)
 
 %/node_modules/.package-lock.json: %/package-lock.json
 	cd $* && npm ci --include=dev --ignore-scripts
@@ -116,7 +117,7 @@ interop: ## the sidecar with Amazon's SDKs, Celery, sqs-consumer and curl; needs
 
 browser: ## the part of make interop that tests the pages; needs Node.js and Chromium; SCREENSHOTS= a directory for pictures
 	@$(MAKE) --no-print-directory -j3 build $(INTEROP)/node/node_modules/.package-lock.json $(BROWSER)/node_modules/.package-lock.json
-	cd $(BROWSER) && ../node/node_modules/.bin/biome ci --error-on-warnings . $$(find ../../../internal -name '*.js')
+	cd $(BROWSER) && ../node/node_modules/.bin/biome ci --error-on-warnings . $$(find ../../../web -name '*.js')
 	$(BROWSER)/node_modules/.bin/tsc -p $(BROWSER)
 	cd $(BROWSER) && SEALMQ='$(CURDIR)/bin/sealmq' SEALMQ_WEB='$(CURDIR)/bin/sealmq-web' node --test --test-reporter=spec
 
@@ -133,17 +134,17 @@ check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS m
 	$(GO) vet ./...
 	$(GO) run $(STATICCHECK) ./...
 	cd bench/peers && $(GO) vet . && $(GO) test -short .
-	cd cmd/sealmq/release && $(GO) vet .
+	cd tools/release && $(GO) vet .
 	cd $(INTEROP) && $(GO) vet . && $(GO) run $(STATICCHECK) .
-	$(GO) test -count=1 -vet=off ./internal/testkit -systems '$(filter-out linux/amd64,$(SYSTEMS))'
+	$(GO) test -count=1 -vet=off ./test/repo -systems '$(filter-out linux/amd64,$(SYSTEMS))'
 	GODEBUG=fips140=only $(GO) test ./envelope ./internal/atrest
 
 promises: client/typescript/node_modules/.package-lock.json ## for a release: add what is new to the lists of what programs can rely on
-	SEALMQ_RELEASE=1 $(GO) test -count=1 -run '^TestReleasedAPI$$' ./internal/testkit ./cmd/sealmq ./cmd/internal/sidecar/...
+	SEALMQ_RELEASE=1 $(GO) test -count=1 -run '^TestReleasedAPI$$' ./test/repo ./cmd/sealmq ./sidecar/...
 	cd client/typescript && npx tsc && SEALMQ_RELEASE=1 node --test test/released.test.js
 
 claims: ## the tests of everything that docs/concepts/threat-model.md says an adversary cannot do
-	@$(GO) test -count=1 -timeout 30m -v -run '^TestClaims$$' ./internal/testkit -claims
+	@$(GO) test -count=1 -timeout 30m -v -run '^TestClaims$$' ./test/repo -claims
 
 bench: build ## the main workloads on a real three-node cluster, in under four minutes
 	bin/sealmq bench send --runs 1 --duration 5s
@@ -171,12 +172,12 @@ bench-peers: build ## the same load on SealMQ and other brokers by turns, for 33
 generate: ## write the code and the reference pages that follow from settings, limits, messages and commands
 	$(GO) test ./internal/schema -run TestGeneratedFiles -update
 	$(GO) generate ./wire
-	$(GO) test ./internal/testkit -run TestLimits -update
-	$(GO) test ./cmd/internal/sidecar/rest -run TestOpenAPIFile -update
+	$(GO) test ./test/repo -run TestLimits -update
+	$(GO) test ./sidecar/rest -run TestOpenAPIFile -update
 	$(GO) test ./cmd/sealmq -run TestCLIDocument -update
 
 prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: about an hour; LONG=-long for hours, PROOF= for a small part
-	$(GO) test -count=1 -timeout 0 -v ./internal/prove $(PROOF) $(LONG)
+	$(GO) test -count=1 -timeout 0 -v ./test/prove $(PROOF) $(LONG)
 
 sim: ## whole clusters through faults in simulated time, for two or three CPU minutes; SEED= repeats one; SEEDS=, FOR= or CUTS= for more; EXACT=1 for exact replay
 	@$(SIM) $(if $(PROFILE),-profile $(PROFILE)) $(if $(SEED),-test.run '^TestSchedule$$' -seed $(SEED) -trace -,\
@@ -194,7 +195,7 @@ sim-exact: ## check that schedules replay exactly; the first run rebuilds all pa
 	@$(SIM) -test.run '^TestReplay$$' -test.v $(if $(FROM),-from $(FROM)) $(if $(SEEDS),-seeds $(SEEDS))
 
 sim-planted: ## put known bugs back, one at a time, and report how soon the simulator finds each; FAULT= for one; CPU= for the limit
-	$(GO) run ./internal/sim/planted $(if $(CPU),-cpu $(CPU)) $(FAULT)
+	$(GO) run ./test/sim/planted $(if $(CPU),-cpu $(CPU)) $(FAULT)
 
 stores: ## the cycle of backups against real stores on loopback; STORES= for other programs than weed, such as minio
 	$(GO) test -count=1 -timeout 30m -v -run '^TestRealStores$$' ./cmd/sealmq/toolstest -stores '$(or $(STORES),weed)'

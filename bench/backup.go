@@ -15,7 +15,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
-	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/manage/local"
 )
 
 // BackupRun holds the measurements of the backup workload, other than the sends during the first backup.

@@ -18,7 +18,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/manage/local"
 )
 
 // Target is a broker under load. Its methods are called from one goroutine.

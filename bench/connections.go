@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/internal/process"
+	"github.com/sealmq/sealmq/internal/sys/process"
 )
 
 // ConnectionsRun is what many connections cost a node, and how they get over a failover.

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/network"
+	"github.com/sealmq/sealmq/internal/sys/network"
 )
 
 // Delays make servers on one machine wait as they would in a cloud. Helper processes add them from outside, so they

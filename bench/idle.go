@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/process"
+	"github.com/sealmq/sealmq/internal/sys/process"
 )
 
 // IdleNode is the resource usage of a node after a backlog has been consumed.

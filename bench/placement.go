@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/sealmq/sealmq/internal/process"
+	"github.com/sealmq/sealmq/internal/sys/process"
 )
 
 // Placement maps the name of each process of a benchmark to its CPU.

@@ -10,7 +10,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/manage/local"
 )
 
 // Shares is how a fixed load is divided among the nodes of a cluster. Each figure is that of the node for which it is

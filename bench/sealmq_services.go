@@ -19,9 +19,9 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/internal/local"
-	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/network"
+	"github.com/sealmq/sealmq/manage/local"
 )
 
 // services is a [Target] in which every mailbox belongs to a service with its own certificate, identity, grant

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/network"
+	"github.com/sealmq/sealmq/internal/sys/network"
 )
 
 // The load generator shares its CPUs with what it measures. It therefore writes JSON by appending, and finds the

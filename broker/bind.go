@@ -5,7 +5,7 @@ import (
 	"net"
 	"syscall"
 
-	"github.com/sealmq/sealmq/internal/network"
+	"github.com/sealmq/sealmq/internal/sys/network"
 )
 
 // ListenError reports that the operating system does not let the node listen on an address. Unlike other configuration

@@ -19,8 +19,8 @@ import (
 
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
-	"github.com/sealmq/sealmq/internal/share"
-	"github.com/sealmq/sealmq/internal/throttle"
+	"github.com/sealmq/sealmq/internal/sys/share"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
 )
 
 // Broker is a running node.

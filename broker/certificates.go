@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 const (

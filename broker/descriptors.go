@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/server"
-	"github.com/sealmq/sealmq/internal/beat"
-	"github.com/sealmq/sealmq/internal/process"
-	"github.com/sealmq/sealmq/internal/share"
+	"github.com/sealmq/sealmq/internal/sys/beat"
+	"github.com/sealmq/sealmq/internal/sys/process"
+	"github.com/sealmq/sealmq/internal/sys/share"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"

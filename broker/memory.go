@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/sealmq/sealmq/broker/node"
-	"github.com/sealmq/sealmq/internal/share"
+	"github.com/sealmq/sealmq/internal/sys/share"
 	"github.com/sealmq/sealmq/wire"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/internal/throttle"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
 )
 
 // BodyCheck is the result of verifying the message bodies on a node's disk.

@@ -4,7 +4,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/sealmq/sealmq/internal/share"
+	"github.com/sealmq/sealmq/internal/sys/share"
 )
 
 // operatorPlaces bounds the connections of the operator listener that have made a request, and also those that have

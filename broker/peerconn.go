@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/node"
-	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/wire"
 )
 

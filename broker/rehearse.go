@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sealmq/sealmq/broker/node"
-	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/network"
 )
 
 // Rehearsal is the result of a successful [Rehearse].

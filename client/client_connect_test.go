@@ -18,8 +18,8 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/fixture"
 	"github.com/sealmq/sealmq/client/internal/transport"
-	"github.com/sealmq/sealmq/internal/network"
-	"github.com/sealmq/sealmq/internal/sim/simnet"
+	"github.com/sealmq/sealmq/internal/sys/network"
+	"github.com/sealmq/sealmq/test/sim/simnet"
 	"github.com/sealmq/sealmq/wire"
 )
 

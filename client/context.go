@@ -14,8 +14,8 @@ import (
 	"unicode"
 
 	"github.com/sealmq/sealmq/client/internal/minitoml"
-	"github.com/sealmq/sealmq/internal/durable"
-	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 const contextVersion = 1

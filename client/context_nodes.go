@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/minitoml"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/client/internal/transport"
-	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/sys/durable"
 )
 
 // nodesFile is in the identity's directory. It lists the nodes that the cluster last named, if the context lacks any of

@@ -18,7 +18,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/fixture"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/internal/sim/simdisk"
+	"github.com/sealmq/sealmq/test/sim/simdisk"
 	"github.com/sealmq/sealmq/wire"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/transport"
-	"github.com/sealmq/sealmq/internal/idmap"
-	"github.com/sealmq/sealmq/internal/prefetch"
+	"github.com/sealmq/sealmq/internal/sys/idmap"
+	"github.com/sealmq/sealmq/internal/sys/prefetch"
 	"github.com/sealmq/sealmq/wire"
 )
 

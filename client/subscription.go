@@ -13,8 +13,8 @@ import (
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
-	"github.com/sealmq/sealmq/internal/idmap"
 	"github.com/sealmq/sealmq/internal/rig"
+	"github.com/sealmq/sealmq/internal/sys/idmap"
 	"github.com/sealmq/sealmq/wire"
 )
 

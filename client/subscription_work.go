@@ -10,7 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
-	"github.com/sealmq/sealmq/internal/prefetch"
+	"github.com/sealmq/sealmq/internal/sys/prefetch"
 )
 
 // work handles messages one after the other until the subscription closes.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/sealmq/sealmq/internal/throttle"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
 )
 
 // quietFor is how long a repeated line stays silent. An unreachable peer makes Raft warn several times a second.

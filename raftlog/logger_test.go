@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/sealmq/sealmq/internal/throttle"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
 )
 
 func newTestLog() (*slog.Logger, *bytes.Buffer) {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/sealmq/sealmq/internal/beat"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 const (

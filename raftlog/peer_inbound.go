@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sealmq/sealmq/internal/codec"
-	"github.com/sealmq/sealmq/internal/share"
+	"github.com/sealmq/sealmq/internal/sys/share"
 	"github.com/sealmq/sealmq/raftlog/journal"
 )
 

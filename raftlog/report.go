@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/beat"
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 const (

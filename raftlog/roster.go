@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/beat"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // Roster tells a host which nodes belong to the cluster. Its methods must not block. Its answers may be out of date.

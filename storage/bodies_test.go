@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // listed returns the relocations of a group.

@@ -15,8 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage/sealedfs"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // history notes what was done to stores. The changes of each store are numbered, and what a change writes follows from

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func TestIsolatedFiles(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage/sealedfs"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func noError(t *testing.T, errs ...error) {

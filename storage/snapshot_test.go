@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // fillGroups writes rows of several kinds to two groups.

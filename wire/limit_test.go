@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/codec"
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // of returns n copies of v.

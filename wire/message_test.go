@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/codec"
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func seeded(seed uint64) random { return random{rand.New(rand.NewPCG(seed, 0x5ea1))} }

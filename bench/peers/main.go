@@ -33,7 +33,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/bench"
-	"github.com/sealmq/sealmq/internal/process"
+	"github.com/sealmq/sealmq/internal/sys/process"
 )
 
 // peer is a broker that SealMQ is compared with.

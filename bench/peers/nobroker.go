@@ -19,7 +19,7 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/bench"
-	"github.com/sealmq/sealmq/internal/network"
+	"github.com/sealmq/sealmq/internal/sys/network"
 )
 
 // No-broker does what SealMQ promises, and nothing else. Bodies are sealed and sent over TLS to one of three processes,

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"unsafe"
 
-	"github.com/sealmq/sealmq/internal/network"
+	"github.com/sealmq/sealmq/internal/sys/network"
 )
 
 // runNode runs a node of no-broker: `peers node DIR ADDRESS OTHER OTHER`.

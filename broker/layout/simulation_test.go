@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // world is a model of a cluster that follows its layout, slowly and with faults. A tick stands for 20 seconds.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/audit"
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 var smallAudit = auditBounds{chainBounds: chainBounds{events: 30, days: 2}, allowance: 4, routine: 2}

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // TestOrderRandom applies random commands to mailboxes with ordering keys and strict order, and checks the guarantees

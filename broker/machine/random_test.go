@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/codec"
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // generator makes random commands. Most of them make sense, because it looks at the twin, for example to name leases

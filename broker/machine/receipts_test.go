@@ -7,8 +7,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // postOffice is a group in which messages ask for receipts. Its mailboxes 0 and 1 are the targets.

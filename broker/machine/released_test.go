@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/codec"
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // releasedKinds has the numbers of the commands that came with each released level.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func keepFor(minutes uint64) storage.Setting {

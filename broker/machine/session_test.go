@@ -3,8 +3,8 @@ package machine
 import (
 	"testing"
 
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // TestManySenders checks that a mailbox serves 10,000 processes of one principal that send once each within ten

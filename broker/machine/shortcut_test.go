@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // trickle makes commands for a mailbox whose messages come and go one by one, with a disturbance now and then.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/membership"
-	"github.com/sealmq/sealmq/internal/throttle"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
 )
 
 // fakeTime is the monotonic clock and the wall clock of a computer.

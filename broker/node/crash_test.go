@@ -20,10 +20,10 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/storage/sealedfs"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // loneOptions creates a data directory without a journal and stores, and returns the options of its node, which is the

@@ -13,8 +13,8 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/codec"
-	"github.com/sealmq/sealmq/internal/durable"
-	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 // A node takes erased mailboxes off its disk in rounds, each for all erasures that it knows by then:

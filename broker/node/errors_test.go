@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 )

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // cancelOn is a log that cancels a context when it gets a message.

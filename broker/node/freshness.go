@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/beat"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
-	"github.com/sealmq/sealmq/internal/process"
+	"github.com/sealmq/sealmq/internal/sys/process"
 )
 
 // Disk space and memory make a busy node fast: a long journal, spare segments, caches. An idle node gives them back.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
-	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/sys/durable"
 )
 
 // Keys manages the encryption-at-rest keys of a running node. It is safe for concurrent use.

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/files"
-	"github.com/sealmq/sealmq/internal/sim/simdisk"
+	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/test/sim/simdisk"
 )
 
 // A crash while PEERS is written must not leave a file that stays for ever.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 // ReadRings decrypts the key rings of a data directory with the root key, or else with the old root key. It changes

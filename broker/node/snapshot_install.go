@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/snapshot"
-	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/internal/idmap"
+	"github.com/sealmq/sealmq/internal/sys/idmap"
 )
 
 // deadlines is how a leader remembers when messages in the mailboxes of one group come free: when a lease ends, or the

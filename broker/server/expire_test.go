@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // More messages are due at one moment than a command can name. All of them become ready.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/internal/ingress"
+	"github.com/sealmq/sealmq/internal/sys/ingress"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/share"
+	"github.com/sealmq/sealmq/internal/sys/share"
 )
 
 // TestStrangersMakeRoom checks that a new connection replaces the oldest stranger if that has had its time, and is

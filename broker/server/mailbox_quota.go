@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
-	"github.com/sealmq/sealmq/internal/share"
+	"github.com/sealmq/sealmq/internal/sys/share"
 	"github.com/sealmq/sealmq/storage"
 )
 

@@ -10,7 +10,7 @@ import (
 	"weak"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/internal/share"
+	"github.com/sealmq/sealmq/internal/sys/share"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )

@@ -42,8 +42,8 @@ import (
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/rig"
-	"github.com/sealmq/sealmq/internal/share"
-	"github.com/sealmq/sealmq/internal/throttle"
+	"github.com/sealmq/sealmq/internal/sys/share"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )

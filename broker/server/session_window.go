@@ -3,7 +3,7 @@ package server
 import (
 	"sync"
 
-	"github.com/sealmq/sealmq/internal/idmap"
+	"github.com/sealmq/sealmq/internal/sys/idmap"
 	"github.com/sealmq/sealmq/wire"
 )
 

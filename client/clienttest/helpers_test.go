@@ -7,9 +7,9 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
-	"github.com/sealmq/sealmq/internal/sim/bubble"
-	"github.com/sealmq/sealmq/internal/sim/simdisk"
-	"github.com/sealmq/sealmq/internal/sim/simnet"
+	"github.com/sealmq/sealmq/test/sim/bubble"
+	"github.com/sealmq/sealmq/test/sim/simdisk"
+	"github.com/sealmq/sealmq/test/sim/simnet"
 )
 
 // Most tests start their clusters as applications do, on real sockets and disks and in real time. The two functions

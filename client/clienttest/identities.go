@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/test/harness"
 )
 

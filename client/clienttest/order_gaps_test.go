@@ -8,7 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
-	"github.com/sealmq/sealmq/internal/doctor"
+	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/wire"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
-	"github.com/sealmq/sealmq/internal/sim/bubble"
-	"github.com/sealmq/sealmq/internal/sim/simnet"
+	"github.com/sealmq/sealmq/test/sim/bubble"
+	"github.com/sealmq/sealmq/test/sim/simnet"
 )
 
 // withLatency runs several tests on one cluster in virtual time. Requests take time, so that they overlap.

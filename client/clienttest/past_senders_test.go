@@ -10,8 +10,8 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/internal/files"
-	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/local"
 )
 
 // replaysAs checks the body, the trust level and the signature of every message in "box".

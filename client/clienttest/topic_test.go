@@ -8,8 +8,8 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
-	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/manage/local"
 )
 
 func TestTopics(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 func TestInterruptEndsABlockedOutput(t *testing.T) {

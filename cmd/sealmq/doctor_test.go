@@ -21,16 +21,16 @@ func TestAdviceCanBeTyped(t *testing.T) {
 		}
 		return b
 	}
-	if !json.Valid(read("../../docs/deploy/monitoring/dashboard.json")) {
+	if !json.Valid(read("../../deploy/monitoring/dashboard.json")) {
 		t.Error("the dashboard is not JSON")
 	}
-	text := string(read("../../docs/deploy/monitoring/alerts.yml"))
+	text := string(read("../../deploy/monitoring/alerts.yml"))
 	for _, alert := range strings.Split(text, "- alert: ")[1:] {
 		if !strings.Contains(alert, "command: sealmq ") {
 			t.Errorf("no command in %s", alert)
 		}
 	}
-	sources, _ := filepath.Glob("../../internal/doctor/*.go")
+	sources, _ := filepath.Glob("../../manage/doctor/*.go")
 	for _, path := range append(sources, "../../docs/operating/monitoring.md") {
 		text += string(read(path))
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/wire"
 )
 

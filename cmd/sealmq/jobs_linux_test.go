@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 // TestRoutineJobs sets the jobs up as docs/operating/install.md says, and runs the commands of their units and
@@ -53,11 +53,11 @@ func TestRoutineJobs(t *testing.T) {
 		return all
 	}
 	unit := func(job string, options ...string) []string {
-		line := h.Find(h.Read(clitest.Path("docs/deploy/sealmq-"+job+".service")), `\nExecStart=/usr/bin/sealmq (.*)`)
+		line := h.Find(h.Read(clitest.Path("deploy/sealmq-"+job+".service")), `\nExecStart=/usr/bin/sealmq (.*)`)
 		return arguments(strings.Fields(line), options...)
 	}
 	cronJob := func(job string) []string {
-		manifest := h.Read(clitest.Path("docs/deploy/kubernetes-jobs.yaml"))
+		manifest := h.Read(clitest.Path("deploy/kubernetes-jobs.yaml"))
 		line := h.Find(manifest, `- name: `+job+`\n(?s:.*?)args: \[(.*)\]`)
 		return arguments(strings.Split(line, ", "))
 	}

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/internal/filelock"
+	"github.com/sealmq/sealmq/internal/sys/filelock"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 // pod plays Kubernetes for the node n1: it runs the commands of the manifest in a directory that stands for the volume.
@@ -24,7 +24,7 @@ type pod struct {
 
 func newPod(t *testing.T) *pod {
 	p := &pod{Host: clitest.NewHost(t, "2"), volume: t.TempDir()}
-	p.manifest = p.Read(clitest.Path("docs/deploy/kubernetes.yaml"))
+	p.manifest = p.Read(clitest.Path("deploy/kubernetes.yaml"))
 	bin := t.TempDir()
 	for name, script := range map[string]string{
 		"sleep":   "echo asleep; read -r _", // until the test goes on

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // statefulSet plays Kubernetes for a whole cluster, and runs the commands of docs/operating/install.md. The pod

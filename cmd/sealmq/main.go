@@ -18,8 +18,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/internal/process"
+	"github.com/sealmq/sealmq/internal/sys/process"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 // Unlike main, init is sure to run on the first thread. An exec from another thread would make the process appear to

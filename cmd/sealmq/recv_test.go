@@ -19,10 +19,10 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/parse"
-	"github.com/sealmq/sealmq/internal/sim/bubble"
-	"github.com/sealmq/sealmq/internal/sim/simnet"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/test/sim/bubble"
+	"github.com/sealmq/sealmq/test/sim/simnet"
 	"github.com/sealmq/sealmq/wire"
 )
 

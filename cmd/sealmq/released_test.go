@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/internal/testkit/released"
+	"github.com/sealmq/sealmq/test/testkit/released"
 )
 
 // Commands and flags keep their names and defaults. Unlike a golden file, this list does not follow -update.

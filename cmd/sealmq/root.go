@@ -5,7 +5,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/command/access"
 	"github.com/sealmq/sealmq/cmd/internal/command/backup"
@@ -17,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/command/message"
 	"github.com/sealmq/sealmq/cmd/internal/command/node"
 	"github.com/sealmq/sealmq/cmd/internal/command/sidecar"
+	"github.com/sealmq/sealmq/manage/api"
 )
 
 const rootHelp = `SealMQ is an end-to-end encrypted message queue. Services seal (encrypt) messages and send

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
+	"github.com/sealmq/sealmq/manage/api"
 )
 
 // TestSidecarDeployment prepares a service as docs/operating/sidecar.md says, and runs the commands of the sidecar's
@@ -29,9 +29,9 @@ func TestSidecarDeployment(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 
-	unit := h.Find(h.Read(clitest.Path("docs/deploy/sealmq-sidecar.service")),
+	unit := h.Find(h.Read(clitest.Path("deploy/sealmq-sidecar.service")),
 		`(?s)\nExecStart=/usr/bin/sealmq (.*?) \$OPTIONS\n`)
-	pod := h.Find(h.Read(clitest.Path("docs/deploy/kubernetes-sidecar.yaml")), `args:\n((?: +- .*\n)+)`)
+	pod := h.Find(h.Read(clitest.Path("deploy/kubernetes-sidecar.yaml")), `args:\n((?: +- .*\n)+)`)
 	places := strings.NewReplacer(
 		"/var/lib/sealmq-sidecar", root+"/shop", "/etc/sealmq-sidecar", root,
 		"/etc/sealmq-identity", root+"/shop", "/etc/sealmq-token", root,

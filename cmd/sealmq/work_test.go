@@ -16,7 +16,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 // workArgs returns the arguments of a worker whose program is a shell script, which runs in the test's directory.

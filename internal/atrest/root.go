@@ -10,8 +10,8 @@ import (
 	"io"
 
 	"github.com/sealmq/sealmq/internal/codec"
-	"github.com/sealmq/sealmq/internal/durable"
-	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 // Root is a root key, which decrypts a ring file. The result of Wrap starts with the name and parameters of the key

@@ -4,7 +4,7 @@ import (
 	"hash"
 	"slices"
 
-	"github.com/sealmq/sealmq/internal/process"
+	"github.com/sealmq/sealmq/internal/sys/process"
 )
 
 // yieldBytes is how much a run works on before it lets the node's traffic have the processor.

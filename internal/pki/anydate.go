@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/sys/durable"
 )
 
 // Holder is the remote side of a connection, which has proved that it holds a certificate's private key.

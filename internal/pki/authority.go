@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/bom"
-	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/sys/durable"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"fmt"
 
 	"github.com/sealmq/sealmq/internal/bom"
-	"github.com/sealmq/sealmq/internal/durable"
-	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 // maxFileBytes bounds what is read as a certificate or key.

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // world makes calls on several groups of one journal at once, and always knows what each group must hold.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // The k-th call that changes the disk fails, for every k: with EIO, with ENOSPC or as a short write, alone or with all

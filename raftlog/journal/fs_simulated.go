@@ -1,6 +1,6 @@
 package journal
 
-import "github.com/sealmq/sealmq/internal/files"
+import "github.com/sealmq/sealmq/internal/sys/files"
 
 // simulatedFile is a file on a simulated disk, which has neither a page cache to bypass nor a cheaper kind of sync.
 type simulatedFile struct{ files.File }

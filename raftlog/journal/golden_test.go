@@ -15,8 +15,8 @@ import (
 	"testing/synctest"
 
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // Random calls on real files are compared with the model, with a restart now and then.

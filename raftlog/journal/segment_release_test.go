@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // files counts the segments and spares in a journal's directory.

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // specimen is a journal that a crash has left. Its newest segment has three flushes with one entry each, and the mark

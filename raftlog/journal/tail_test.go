@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // tailTests are tests that each get a specimen of their own. Time stands still meanwhile.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // A segment is ended after 24 hours, even if it has room. The mark then gets a fresh key too.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/sealmq/sealmq/internal/files"
-	"github.com/sealmq/sealmq/internal/sim/simdisk"
+	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/storage/diskfs"
+	"github.com/sealmq/sealmq/test/sim/simdisk"
 )
 
 func TestSameOnBothKindsOfDisk(t *testing.T) {

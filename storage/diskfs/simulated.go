@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 // On returns a file system that makes the same calls on a simulated disk as [vfs.Default] makes on the real one.

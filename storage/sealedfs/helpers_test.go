@@ -13,8 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage/sealedfs"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 const uncategorized = vfs.WriteCategoryUnspecified

@@ -9,9 +9,9 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/internal/files"
-	"github.com/sealmq/sealmq/internal/local"
-	"github.com/sealmq/sealmq/internal/renewal"
+	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
 )
 

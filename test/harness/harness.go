@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/manage/local"
 )
 
 // Patience is how long a test waits for something that must happen. It is long enough for a very busy machine.

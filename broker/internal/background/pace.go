@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/beat"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // maxRest limits a rest. A piece of work may have taken long only because it waited for another node or a stalled disk.

@@ -6,7 +6,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/codec"
-	"github.com/sealmq/sealmq/internal/process"
+	"github.com/sealmq/sealmq/internal/sys/process"
 )
 
 // loanParts has a handler for each part of a loan. A handler appends the records of its result to the loan's page.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
-	"github.com/sealmq/sealmq/internal/beat"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // HoldingsNode is what [Holdings] needs from its node.

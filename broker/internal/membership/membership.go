@@ -15,7 +15,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
-	"github.com/sealmq/sealmq/internal/throttle"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/storage"
 )
 

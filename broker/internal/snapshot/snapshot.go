@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
-	"github.com/sealmq/sealmq/internal/throttle"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/client/internal/store"
-	"github.com/sealmq/sealmq/internal/filelock"
+	"github.com/sealmq/sealmq/internal/sys/filelock"
 )
 
 // Changes that have waited for the lock file run together, and other processes stay out meanwhile.

@@ -18,8 +18,8 @@ import (
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/codec"
-	"github.com/sealmq/sealmq/internal/durable"
-	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 // CacheFor is how old a keyring in memory may be before the client looks at its file again.

@@ -12,9 +12,9 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/fixture"
 	"github.com/sealmq/sealmq/client/internal/store"
-	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/lineage"
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // The owner of a mailbox stays pinned even if the process is killed right after it met the mailbox.

@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/sys/durable"
 )
 
 // dirValueBytes limits the files that a Dir reads.

@@ -10,8 +10,8 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/sealmq/sealmq/internal/durable"
-	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 // IsReadOnly reports whether an error means that this process may not write there, as where secrets are mounted.

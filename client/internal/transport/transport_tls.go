@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/network"
+	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/wire"
 )
 

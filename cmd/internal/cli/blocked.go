@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 // blockedAfter is how long a write may take once its command was interrupted.

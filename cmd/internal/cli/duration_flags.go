@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/sealmq/sealmq/cmd/internal/parse"
+	"github.com/sealmq/sealmq/manage/parse"
 )
 
 // UseDurationParser makes the duration flags of a command and its subcommands accept what [parse.AnyDuration] does.

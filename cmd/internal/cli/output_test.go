@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sealmq/sealmq/cmd/internal/api"
+	"github.com/sealmq/sealmq/manage/api"
 )
 
 func TestBodiesDoNotCommandATerminal(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 // BodyFlagUsage is the help of --body, which makes a command call [Output.StoredBody].

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/bench"
-	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/manage/api"
 )
 
 // Bench is the result of a benchmark.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/sealmq/sealmq/bench"
-	"github.com/sealmq/sealmq/cmd/internal/api"
+	"github.com/sealmq/sealmq/manage/api"
 )
 
 // BenchScale is the result of "sealmq bench scale". A part that was not run is absent.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/sealmq/sealmq/bench"
-	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/manage/api"
 )
 
 // BenchSidecar is the result of "bench sidecar".

@@ -7,8 +7,8 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/manage/api"
 )
 
 // Upgrade is the result of the "upgrade" commands.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/cmd/internal/api"
+	"github.com/sealmq/sealmq/manage/api"
 )
 
 func TestUpgradeIsFinishedOnlyOnOneVersion(t *testing.T) {

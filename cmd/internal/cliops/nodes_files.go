@@ -9,7 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/manage/local"
 )
 
 // followLayout makes the operator's context, and the Prometheus targets beside it, list the present nodes. The context

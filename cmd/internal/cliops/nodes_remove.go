@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/cmd/internal/api"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/local"
 )
 
 // Remove removes a node. force is for a dead node, and destroyed is the operator's word about its disk. If c.CA is

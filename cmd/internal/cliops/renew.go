@@ -3,9 +3,9 @@ package cliops
 import (
 	"context"
 
-	"github.com/sealmq/sealmq/cmd/internal/api"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/internal/renewal"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/renewal"
 )
 
 // Renew runs a renewal and returns its document. If only some certificates fail, it returns both the document and an

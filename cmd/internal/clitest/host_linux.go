@@ -16,7 +16,7 @@ import (
 )
 
 // UnitFile returns the path of the systemd unit of a node.
-func UnitFile() string { return Path("docs/deploy/sealmq.service") }
+func UnitFile() string { return Path("deploy/sealmq.service") }
 
 // Host is a host with the files of a cluster, on which a test plays systemd for the node n1.
 type Host struct {

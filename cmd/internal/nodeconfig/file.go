@@ -10,7 +10,7 @@ import (
 	"github.com/BurntSushi/toml"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 // readConfigFile turns the file into settings. Unknown keys and values of the wrong type are returned in wrong, each

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/internal/process"
+	"github.com/sealmq/sealmq/internal/sys/process"
 	"github.com/sealmq/sealmq/wire"
 )
 

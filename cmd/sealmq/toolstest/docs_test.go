@@ -6,7 +6,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // TestOperatingCommands runs those commands of docs/operating that need other programs. See TestDocumentsRun.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // namespace is a network namespace that one thread lives in. Sockets and programs that it creates are in it too.
@@ -121,7 +121,7 @@ func TestHostFirewall(t *testing.T) {
 	}
 	check(func(string, int) bool { return true })
 	for range 2 {
-		node.run("", "nft", "-f", clitest.Path("docs/deploy/sealmq.nft"))
+		node.run("", "nft", "-f", clitest.Path("deploy/sealmq.nft"))
 	}
 	check(func(source string, port int) bool { return port == 22 || port == sources[source] })
 }

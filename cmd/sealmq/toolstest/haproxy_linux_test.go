@@ -10,7 +10,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // TestBehindHAProxy runs itself again in a new network namespace, in which the script assigns its own addresses.

@@ -10,11 +10,11 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
-	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // A tree can be made on a mount point. If that is then read-only, as a pod's secrets are, the group may read its keys,

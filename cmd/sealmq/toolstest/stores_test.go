@@ -22,9 +22,9 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
-	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination/s3test"
+	"github.com/sealmq/sealmq/manage/parse"
 )
 
 var realStores = flag.String("stores", "", "run the cycle of backups against these programs: weed, minio, or their "+

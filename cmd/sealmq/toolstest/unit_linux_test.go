@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/internal/process"
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/internal/sys/process"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func TestUnitFile(t *testing.T) {
@@ -30,14 +30,14 @@ func TestUnitFile(t *testing.T) {
 		"sealmq-sidecar.service", "sealmq-verify.timer", "sealmq-prune.timer", "sealmq-renew.timer",
 		"sealmq-report.service", "sealmq-report.timer", "sealmq-web.service",
 	} {
-		unit, path := h.Read(clitest.Path("docs/deploy/"+name)), filepath.Join(h.Dir, name)
+		unit, path := h.Read(clitest.Path("deploy/"+name)), filepath.Join(h.Dir, name)
 		h.OK(os.WriteFile(path, []byte(strings.ReplaceAll(unit, "/usr/bin/sealmq", program)), 0o644))
 		verify = append(verify, path)
 		user, isService := strings.CutSuffix(name, ".service")
 		if !isService {
 			continue
 		}
-		made := strings.Contains(h.Read(clitest.Path("docs/deploy/sealmq.sysusers")), "u "+user+" ")
+		made := strings.Contains(h.Read(clitest.Path("deploy/sealmq.sysusers")), "u "+user+" ")
 		if !made || h.Find(unit, `\nUser=(.*)`) != user {
 			t.Errorf("%s has no user of its own", name)
 		}

@@ -19,9 +19,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
-	"github.com/sealmq/sealmq/cmd/internal/web/issuer"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/web/issuer"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -88,8 +88,8 @@ func TestWebDeployment(t *testing.T) {
 		"\ninstall -m 400 " + h.Find(page, `\ninstall -m 640 -g sealmq-web (.*) /etc/sealmq-web/`) + " etc\nrm -r web")
 
 	places := strings.NewReplacer("/usr/bin/", "", "/etc/sealmq-web", root+"/etc", ",", "")
-	manifests := h.Read(clitest.Path("docs/deploy/kubernetes-web.yaml"))
-	unit := places.Replace(h.Find(h.Read(clitest.Path("docs/deploy/sealmq-web.service")), `\nExecStart=(.*)`))
+	manifests := h.Read(clitest.Path("deploy/kubernetes-web.yaml"))
+	unit := places.Replace(h.Find(h.Read(clitest.Path("deploy/sealmq-web.service")), `\nExecStart=(.*)`))
 	var invitation string
 	for _, line := range []string{unit, places.Replace(h.Find(manifests, `command: \[(.*)\]`))} {
 		_, stop := firstLine(h, strings.Fields(line)...)

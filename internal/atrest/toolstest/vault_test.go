@@ -20,7 +20,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func check(t *testing.T, err error) {

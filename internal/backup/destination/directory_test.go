@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 func holds(t *testing.T, dir string, want int) {

@@ -5,7 +5,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 // uncached reads and writes a file past the system's cache, as far as that goes. Otherwise a backup would push a node's

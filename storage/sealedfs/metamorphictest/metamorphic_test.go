@@ -16,8 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/metamorphic"
 
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage/sealedfs"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 var firstSeed = flag.Uint64("metamorphic-seed", 0, "seed of the first round, 0 for a random one")

@@ -136,7 +136,7 @@ func TestMissingFieldIsNoticed(t *testing.T) {
 
 func TestOnlyAdministrationReadsItsReplies(t *testing.T) {
 	table := readTable(t)
-	for _, pattern := range []string{"client/*.go", "client/internal/*/*.go", "cmd/internal/sidecar/*/*.go"} {
+	for _, pattern := range []string{"client/*.go", "client/internal/*/*.go", "sidecar/*/*.go"} {
 		paths, _ := filepath.Glob(root + pattern)
 		if len(paths) == 0 {
 			t.Errorf("no file matches %s", pattern)

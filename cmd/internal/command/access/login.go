@@ -13,11 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/provision"
-	"github.com/sealmq/sealmq/cmd/internal/web/login"
+	"github.com/sealmq/sealmq/internal/login"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/provision"
 )
 
 const loginHelp = `Gives this command line the access of your account for eight hours. The command prints

@@ -14,15 +14,15 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/cliops"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/internal/doctor"
-	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/internal/renewal"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/doctor"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
 )
 

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/manage/parse"
 )
 
 type clockStore struct {

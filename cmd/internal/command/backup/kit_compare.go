@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/internal/backup"
-	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 // The signer, the destination, the head and the members of a new kit are the word of the nodes. They are compared with

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/backup/destination/s3test"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 func TestKitPassphraseAsPeopleSaveIt(t *testing.T) {

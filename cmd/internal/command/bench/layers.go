@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/bench"
-	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/clidoc"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 const layersHelp = `Measures the cost of each layer of protection. The benchmark runs durable sends with all

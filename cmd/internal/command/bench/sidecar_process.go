@@ -15,8 +15,8 @@ import (
 	"github.com/sealmq/sealmq/bench"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/command/sidecar"
-	"github.com/sealmq/sealmq/cmd/internal/sidecar/sqs/sigv4"
-	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/sidecar/sqs/sigv4"
 )
 
 // The names of the two sidecars in placements, logs and profiles.

@@ -15,12 +15,12 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
-	"github.com/sealmq/sealmq/cmd/internal/parse"
-	"github.com/sealmq/sealmq/internal/doctor"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/doctor"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/parse"
 )
 
 const doctorHelp = `Checks nodes, disks, clocks, certificates, settings, backups and mailboxes. For each

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/sealmq/sealmq/cmd/internal/api"
+	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/wire"
 )
 

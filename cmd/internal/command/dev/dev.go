@@ -17,17 +17,17 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/layout"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/command/node"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
-	"github.com/sealmq/sealmq/cmd/internal/provision"
-	"github.com/sealmq/sealmq/cmd/internal/sidecar"
-	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/nodeerr"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ops"
+	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/sidecar"
 )
 
 const devHelp = `Starts a development cluster inside this process. The nodes are real nodes that use TLS,

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/manage/fail"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/wire"
 )
 

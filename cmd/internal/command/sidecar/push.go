@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/parse"
-	"github.com/sealmq/sealmq/cmd/internal/sidecar/push"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/sidecar/push"
 )
 
 const pushHelp = `With --push, the sidecar posts each message of a mailbox to a webhook as JSON, signed as

@@ -12,15 +12,15 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/parse"
-	"github.com/sealmq/sealmq/cmd/internal/provision"
-	"github.com/sealmq/sealmq/cmd/internal/sidecar"
-	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
-	"github.com/sealmq/sealmq/internal/ingress"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/ingress"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/sidecar"
+	"github.com/sealmq/sealmq/sidecar/backend"
 )
 
 const help = `Lets an application in any language use SealMQ. The sidecar holds one service's identity,

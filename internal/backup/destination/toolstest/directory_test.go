@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/backup/destination"
-	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func TestFullDiskAndPowerCut(t *testing.T) {

@@ -1,0 +1,142 @@
+package local
+
+import (
+	"cmp"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"path/filepath"
+
+	"github.com/sealmq/sealmq/internal/bom"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
+)
+
+// CAFiles is an in-memory copy of a CA directory. It maps slash-separated file names to their contents.
+type CAFiles map[string][]byte
+
+// ReadCAFiles reads the certificates and keys of the CAs in a directory, and the files of its organisation.
+func ReadCAFiles(dir string) (CAFiles, error) {
+	all := CAFiles{}
+	for _, kind := range authorityKinds {
+		if _, err := pki.AuthoritiesIn(dir, kind); err != nil { // refuses devices, huge files and exposed keys
+			return nil, &OptionError{"ca", dir, err.Error()}
+		}
+		for _, name := range pki.AuthorityFiles(kind) {
+			if content, err := files.ReadFile(filepath.Join(dir, name)); err == nil {
+				all[name] = content
+			} else if !errors.Is(err, fs.ErrNotExist) {
+				return nil, &OptionError{"ca", dir, err.Error()}
+			}
+		}
+	}
+	if err := all.addOrganisation(dir); err != nil {
+		return nil, &OptionError{"ca", dir, err.Error()}
+	}
+	return all, nil
+}
+
+func (f CAFiles) addOrganisation(dir string) error {
+	o, err := OpenOrganisation(dir)
+	if o == nil {
+		return err
+	}
+	statements, err := o.Statements()
+	paths := []string{filepath.Join(dir, orgPublicFile)}
+	if o.CanSign() {
+		paths = append(paths, filepath.Join(dir, orgKeyFile))
+	}
+	withdrawn, _ := files.Glob(o.withdrawalOf("*"))
+	paths = append(paths, withdrawn...)
+	history, unread := o.History()
+	err = cmp.Or(err, unread)
+	for _, s := range history {
+		f[packedHistoryFile(s)] = statementPEM(s)
+	}
+	for _, s := range statements {
+		paths = append(paths, o.fileOf(s))
+	}
+	for i := 0; i < len(paths) && err == nil; i++ {
+		name, _ := filepath.Rel(dir, paths[i])
+		f[filepath.ToSlash(name)], err = files.ReadFile(paths[i])
+	}
+	return err
+}
+
+// Organisation returns the key and the enforcement of the organisation, or nil if there is none.
+func (f CAFiles) Organisation() *org.Membership {
+	block, _ := pem.Decode(bom.Trim(f[orgPublicFile]))
+	if block == nil {
+		return nil
+	}
+	m, _ := org.ParseMembership(block.Bytes, "")
+	return m
+}
+
+// AddIssued adds the CA directory's copies of issued certificates under their existing paths, and copies of the
+// certificates that exist only elsewhere in the tree. It skips node certificates, because a restore creates new nodes.
+// It returns the number of files added, and an error for each unreadable file.
+func (f CAFiles) AddIssued(dir string) (added int, unread []error) {
+	kept := map[string]bool{}
+	add := func(below string, c *Certificate) {
+		if name := filepath.Base(issuedFile("", c)); c.Name.Role != pki.Node && (below != "" || !kept[name]) {
+			f[path.Join("issued", below, name)], kept[name] = c.PEM(), true
+		}
+	}
+	before := len(f)
+	for _, pattern := range []string{"*.crt", "*/*.crt"} {
+		names, _ := fs.Glob(files.DirFS(issuedDir(dir)), pattern)
+		for _, name := range names {
+			if c, err := ReadCertificate(filepath.Join(issuedDir(dir), name)); err == nil {
+				add(path.Dir(name), &c)
+			}
+		}
+	}
+	all, unread := Certificates(dir)
+	for _, c := range all {
+		add("", &c)
+	}
+	return len(f) - before, unread
+}
+
+// Authorities returns the CAs of all kinds. It fails unless they belong to the given cluster and can sign.
+func (f CAFiles) Authorities(cluster [16]byte) (all []pki.Held, err error) {
+	for _, kind := range authorityKinds {
+		held, err := pki.HeldIn(f, kind)
+		if err != nil {
+			return nil, err
+		}
+		for _, a := range held {
+			if a.Cluster != cluster {
+				return nil, fmt.Errorf("belongs to cluster %x, not to %x", a.Cluster, cluster)
+			}
+		}
+		all = append(all, held...)
+	}
+	return all, nil
+}
+
+// write makes the directory.
+func (f CAFiles) write(dir string) error {
+	byDir := map[string]map[string][]byte{}
+	for name, content := range f {
+		if !filepath.IsLocal(name) {
+			return fmt.Errorf("%.100q is not a path inside the CA directory", name)
+		}
+		parent, base := filepath.Split(filepath.Join(dir, name))
+		if byDir[parent] == nil {
+			byDir[parent] = map[string][]byte{}
+		}
+		byDir[parent][base] = content
+	}
+	for parent, contents := range byDir {
+		if err := cmp.Or(durable.MkdirAll(parent, 0o700), durable.CreateAll(parent, contents)); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(unpackHistory(dir), durable.SyncDir(dir))
+}

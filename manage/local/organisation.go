@@ -1,0 +1,631 @@
+package local
+
+import (
+	"cmp"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// The files of an organisation, beside the CAs.
+const (
+	orgKeyFile     = "org.key"
+	orgNextKeyFile = "org-next.key" // exists only while the key is being replaced
+	orgPublicFile  = "org.pem"
+	signedNames    = "signed/names"
+	signedTitles   = "signed/titles"
+	withdrawnNames = "signed/withdrawn" // Certificates still have these, and their renewals must not bring them back.
+
+	orgBlock, statementBlock = "SEALMQ ORGANISATION", "SEALMQ STATEMENT"
+)
+
+// ErrNoOrgKey means that a directory has an organisation, but not its private key.
+var ErrNoOrgKey = errors.New("the organisation's private key, " + orgKeyFile + ", is not in the directory")
+
+// ErrNoOrgRules means that a directory has the key or the register of an organisation, but not its public file.
+var ErrNoOrgRules = errors.New(orgPublicFile + " is missing. " + CopyOrganisation)
+
+// ErrReplacedBefore means that a key is the successor of another, and some clients may know only that one.
+var ErrReplacedBefore = errors.New("the organisation's key has been replaced before, and clients can follow only " +
+	"one replacement")
+
+// Organisation is the key that signs names and titles, with the register of what it has signed. Renewals go by the
+// register. What a name's key is, and what it may own, is never taken from the cluster.
+type Organisation struct {
+	Signer   org.Signer
+	Enforced time.Time // zero while clients accept unsigned names
+
+	dir     string
+	key     ed25519.PrivateKey // nil if it is kept elsewhere
+	parents []string           // the subjects of the titles for wire.OwnName; nil until they are read
+	others  []org.Signer       // whose statements also count, while the key is being replaced
+}
+
+// CreateOrganisation creates an organisation in a directory. If the directory has a key, it uses that.
+func CreateOrganisation(dir string) (*Organisation, error) {
+	if err := durable.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	o := &Organisation{dir: dir}
+	signed, err := o.Statements()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := files.Stat(filepath.Join(dir, orgKeyFile)); err != nil && len(signed) > 0 {
+		o.Signer = signed[0].Signer // The key is elsewhere.
+		for _, s := range signed {
+			if s.Signer.SpeaksFor(o.Signer.Key) {
+				o.Signer = s.Signer
+			}
+		}
+		if slices.ContainsFunc(signed, func(s *org.Statement) bool { return !o.Signer.SpeaksFor(s.Signer.Key) }) {
+			return nil, &pki.FileError{Path: dir, Reason: "has statements of several organisations. Copy " +
+				orgPublicFile + " from where the organisation's key is"}
+		}
+		return o, o.save()
+	}
+	if o.key, err = ensureOrgKey(filepath.Join(dir, orgKeyFile)); err != nil {
+		return nil, err
+	}
+	o.Signer.Key = publicOf(o.key)
+	if i := slices.IndexFunc(signed, func(s *org.Statement) bool { return s.Signer.Key == o.Signer.Key }); i >= 0 {
+		o.Signer = signed[i].Signer // with its endorsement
+	}
+	return o, o.save()
+}
+
+// KeepEnforcing enforces names if a certificate of the organisation does. The public file may be an older copy.
+func (o *Organisation) KeepEnforcing(certificates *Register) error {
+	if o == nil || !o.Enforced.IsZero() {
+		return nil
+	}
+	for _, c := range certificates.All() {
+		m, _ := org.MembershipOf(c.X509())
+		issuedHere := c.Copy != "" && !c.Found && !c.Retired // It may name a key that was lost since.
+		if m != nil && !m.Enforced.IsZero() && (issuedHere || o.Signer.SpeaksFor(m.Signer.Key)) {
+			o.Enforced = m.Enforced
+			return o.save()
+		}
+	}
+	return nil
+}
+
+// OpenOrganisation returns the organisation in a directory, or nil if there is none.
+func OpenOrganisation(dir string) (*Organisation, error) {
+	o, err := openOrganisation(dir)
+	if o != nil && o.key != nil && publicOf(o.key) != o.Signer.Key {
+		return nil, &pki.FileError{Path: filepath.Join(dir, orgKeyFile), Reason: "does not match " + orgPublicFile +
+			". " + adviseOnMismatch(dir)}
+	}
+	return o, err
+}
+
+func openOrganisation(dir string) (*Organisation, error) {
+	path := filepath.Join(dir, orgPublicFile)
+	b, err := pki.ReadBlock(path, orgBlock)
+	if errors.Is(err, fs.ErrNotExist) {
+		for _, name := range []string{orgKeyFile, filepath.FromSlash(signedNames)} {
+			if _, err := files.Stat(filepath.Join(dir, name)); err == nil {
+				return nil, fmt.Errorf("%s: %w", dir, ErrNoOrgRules)
+			}
+		}
+		return nil, nil
+	}
+	if err != nil {
+		return nil, withRemedy(err, CopyOrganisation)
+	}
+	m, err := org.ParseMembership(b, "")
+	if err != nil {
+		return nil, &pki.FileError{Path: path, Reason: err.Error() + ". " + CopyOrganisation}
+	}
+	key, err := readOrgKey(filepath.Join(dir, orgKeyFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, withRemedy(err, "If it is damaged, restore it from a copy. If you have none, see "+
+			"docs/operating/organisation.md")
+	}
+	return &Organisation{Signer: m.Signer, Enforced: m.Enforced, dir: dir, key: key}, nil
+}
+
+// withRemedy adds a sentence to an error about the content of a file.
+func withRemedy(err error, remedy string) error {
+	if e, is := errors.AsType[*pki.FileError](err); is {
+		return &pki.FileError{Path: e.Path, Reason: e.Reason + ". " + remedy}
+	}
+	return err
+}
+
+func readOrgKey(path string) (ed25519.PrivateKey, error) {
+	parsed, err := pki.ReadPrivateKey(path)
+	key, ok := parsed.(ed25519.PrivateKey)
+	if err == nil && !ok {
+		err = &pki.FileError{Path: path, Reason: "is not an Ed25519 key"}
+	}
+	return key, err
+}
+
+func ensureOrgKey(path string) (ed25519.PrivateKey, error) {
+	if key, err := readOrgKey(path); !errors.Is(err, fs.ErrNotExist) {
+		return key, err
+	}
+	_, key, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	return key, pki.CreatePrivateKey(path, key)
+}
+
+func publicOf(key ed25519.PrivateKey) [32]byte { return [32]byte(key.Public().(ed25519.PublicKey)) }
+
+func (o *Organisation) rules() *org.Membership {
+	return &org.Membership{Signer: o.Signer, Enforced: o.Enforced}
+}
+
+func (o *Organisation) save() error {
+	text := pem.EncodeToMemory(&pem.Block{Type: orgBlock, Bytes: o.rules().Marshal()})
+	return durable.Replace(filepath.Join(o.dir, orgPublicFile), text)
+}
+
+// CanSign reports whether the private key is here. o may be nil.
+func (o *Organisation) CanSign() bool { return o != nil && o.key != nil }
+
+// Enforce makes the certificates that are issued from now on refuse unsigned names.
+func (o *Organisation) Enforce() error {
+	if o.Enforced.IsZero() {
+		o.Enforced = time.UnixMilli(time.Now().UnixMilli())
+	}
+	return o.save()
+}
+
+// ReplaceOrganisationKey gives the organisation in a directory a new key, and signs the whole register with it. The old
+// key signs the new one, so that clients follow. With lost, that is not required. Unless again is true, it
+// refuses to replace a successor. After an interruption, call it again.
+func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error) {
+	o, err := openOrganisation(dir)
+	if o == nil {
+		return nil, err
+	}
+	nextPath := filepath.Join(dir, orgNextKeyFile)
+	switch _, noNext := files.Stat(nextPath); {
+	case noNext == nil, lost && o.key == nil:
+	case o.key == nil:
+		return nil, ErrNoOrgKey
+	case o.Signer.Endorsement != nil && !again:
+		return nil, ErrReplacedBefore
+	}
+	o.others = []org.Signer{o.Signer}
+	if begun, err := readOrgKey(nextPath); err == nil {
+		o.others = append(o.others, org.Signer{Key: publicOf(begun)})
+	}
+	if err := o.CompleteHistory(); err != nil {
+		return nil, err
+	}
+	all, unread := o.Statements()
+	if _, err := o.History(); err != nil || unread != nil {
+		return nil, cmp.Or(unread, err)
+	}
+	next, err := ensureOrgKey(nextPath)
+	if err != nil {
+		return nil, err
+	}
+	if public := publicOf(next); public != o.Signer.Key {
+		if o.key != nil && publicOf(o.key) == o.Signer.Key {
+			o.Signer = org.Endorse(o.key, public)
+		} else {
+			o.Signer = org.Signer{Key: public}
+		}
+	}
+	o.key = next
+	for i := 0; i < len(all) && err == nil; i++ {
+		err = o.sign(all[i])
+	}
+	if err == nil {
+		err = o.signHistoryAnew(all)
+	}
+	if err == nil {
+		err = o.save()
+	}
+	if err != nil {
+		return nil, err
+	}
+	o.others = nil
+	return o, durable.Rename(nextPath, filepath.Join(dir, orgKeyFile))
+}
+
+func (o *Organisation) fileOf(s *org.Statement) string {
+	if s.Kind == org.Name {
+		return filepath.Join(o.dir, filepath.FromSlash(signedNames), s.Subject+".pem")
+	}
+	sum := sha256.Sum256([]byte(s.Subject + " " + s.Resource))
+	return filepath.Join(o.dir, filepath.FromSlash(signedTitles), fmt.Sprintf("%x.pem", sum[:16]))
+}
+
+// Registered returns the register's statement with the kind, subject and resource of like, or nil.
+func (o *Organisation) Registered(like *org.Statement) (*org.Statement, error) {
+	s, err := o.read(o.fileOf(like))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return s, err
+}
+
+func (o *Organisation) read(path string) (*org.Statement, error) {
+	const remedy = "Delete it. sealmq org status then prints the command that signs it again"
+	b, err := pki.ReadBlock(path, statementBlock)
+	if err != nil {
+		return nil, withRemedy(err, remedy)
+	}
+	s, err := org.Parse(b)
+	if err != nil || !s.Genuine() || o.fileOf(s) != path && o.historyFileOf(s) != path {
+		return nil, &pki.FileError{Path: path, Reason: "is damaged or was renamed. " + remedy}
+	}
+	if o.isForeign(s) {
+		return nil, &pki.FileError{Path: path, Reason: "is signed neither by the organisation's key nor by its " +
+			"predecessor. Find out who has put it there, and delete it"}
+	}
+	return s, nil
+}
+
+// isForeign reports whether signing a statement again would give it the organisation's word for the first time. A
+// directory without the key signs nothing, and its register may be several keys behind.
+func (o *Organisation) isForeign(s *org.Statement) bool {
+	vouches := func(signer org.Signer) bool { return signer.SpeaksFor(s.Signer.Key) }
+	return (o.CanSign() || o.others != nil) && !vouches(o.Signer) && !slices.ContainsFunc(o.others, vouches)
+}
+
+func (o *Organisation) readAll(dir string) (all []*org.Statement, err error) {
+	dir = filepath.Join(o.dir, filepath.FromSlash(dir))
+	entries, err := files.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, e := range entries {
+		if filepath.Ext(e.Name()) != ".pem" || e.Name()[0] == '.' {
+			continue
+		}
+		s, err := o.read(filepath.Join(dir, e.Name()))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, s)
+	}
+	return all, nil
+}
+
+// Statements returns the whole register.
+func (o *Organisation) Statements() ([]*org.Statement, error) {
+	names, unread := o.readAll(signedNames)
+	titles, err := o.readAll(signedTitles)
+	return append(names, titles...), errors.Join(unread, err)
+}
+
+// Name returns the statement for a name, or nil if it was never signed.
+func (o *Organisation) Name(name string) (*org.Statement, error) {
+	if pki.CheckID(name) != nil {
+		return nil, nil
+	}
+	return o.Registered(&org.Statement{Kind: org.Name, Subject: name})
+}
+
+// sign signs a statement as it is, and puts it into the register.
+func (o *Organisation) sign(s *org.Statement) error {
+	if o.key == nil {
+		return ErrNoOrgKey
+	}
+	s.Signer = o.Signer
+	if err := s.Sign(o.key); err != nil {
+		return err
+	}
+	return o.register(s)
+}
+
+func (o *Organisation) register(s *org.Statement) error {
+	if err := o.archiveReplaced(s); err != nil {
+		return err
+	}
+	return writeStatement(o.fileOf(s), s)
+}
+
+func statementPEM(s *org.Statement) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: statementBlock, Bytes: s.Marshal()})
+}
+
+func writeStatement(path string, s *org.Statement) error {
+	err := durable.MkdirAll(filepath.Dir(path), 0o700)
+	if err == nil {
+		err = durable.Replace(path, statementPEM(s))
+	}
+	return unlessLocked(err)
+}
+
+// issue signs a statement anew. A lifetime of 0 keeps that of an earlier statement, and is otherwise a year.
+func (o *Organisation) issue(s *org.Statement, lifetime time.Duration) (*org.Statement, error) {
+	before, err := o.Registered(s)
+	if err != nil {
+		return nil, err
+	}
+	s.Issued = time.Now()
+	if before != nil && !s.Issued.After(before.Issued.Add(time.Millisecond)) { // The later statement must win.
+		s.Issued = before.Issued.Add(time.Millisecond)
+	}
+	if s.Since = s.Issued; before != nil && before.SaysSame(s) {
+		if s.Since = before.Since; lifetime == 0 {
+			lifetime = before.Until.Sub(before.Issued)
+		}
+	}
+	s.Until = s.Issued.Add(min(defaultTo(lifetime, pki.LeafLifetime), org.MaxLifetime))
+	return s, o.sign(s)
+}
+
+// SignName signs that a name has a key, in place of any other key.
+func (o *Organisation) SignName(name string, key [32]byte, lifetime time.Duration) (*org.Statement, error) {
+	if err := errors.Join(pki.CheckID(name), envelope.CheckIdentity(name, key)); err != nil {
+		return nil, err
+	}
+	if err := o.CheckName(name); err != nil {
+		return nil, err
+	}
+	return o.issue(&org.Statement{Kind: org.Name, Subject: name, Key: key}, lifetime)
+}
+
+// NestedError means that a name lies below one that may manage all mailboxes under its own name.
+type NestedError struct{ Name, Parent string }
+
+func (e *NestedError) Error() string {
+	return fmt.Sprintf("%s lies below %s, whose services may own all mailboxes under their own names", e.Name, e.Parent)
+}
+
+// CheckName returns a [NestedError] if another service could own the mailboxes under a name.
+func (o *Organisation) CheckName(name string) error {
+	if o.parents == nil {
+		titles, err := o.readAll(signedTitles)
+		if err != nil {
+			return err
+		}
+		o.parents = []string{}
+		for _, t := range titles {
+			if t.Resource == wire.OwnName {
+				o.parents = append(o.parents, t.Subject)
+			}
+		}
+	}
+	if i := slices.IndexFunc(o.parents, func(parent string) bool { return wire.LiesBelow(name, parent) }); i >= 0 {
+		return &NestedError{name, o.parents[i]}
+	}
+	return nil
+}
+
+// CheckTitle returns a [NestedError] if a title would let a signed name own the mailboxes under another. o may be nil.
+func (o *Organisation) CheckTitle(subject, resource string) error {
+	if o == nil || resource != wire.OwnName {
+		return nil
+	}
+	names, err := o.readAll(signedNames)
+	for _, s := range names {
+		if wire.LiesBelow(s.Subject, subject) && time.Now().Before(s.Until) {
+			return &NestedError{s.Subject, subject}
+		}
+	}
+	return err
+}
+
+// SignTitle signs that the names which match subject may own the mailboxes that match resource.
+func (o *Organisation) SignTitle(subject, resource string, lifetime time.Duration) (*org.Statement, error) {
+	if err := o.CheckTitle(subject, resource); err != nil {
+		return nil, err
+	}
+	o.parents = nil
+	return o.issue(&org.Statement{Kind: org.Title, Subject: subject, Resource: resource}, lifetime)
+}
+
+// SignTitleAfter signs a title again, so that it begins after a withdrawal. That time is a node's word. It only orders
+// the title among withdrawals, and does not change how long it is valid.
+func (o *Organisation) SignTitleAfter(title *org.Statement, withdrawn time.Time) error {
+	const mostYears = 100 // A later title must still be possible.
+	if title.Kind != org.Title || withdrawn.Before(title.Since) || withdrawn.Year() > time.Now().Year()+mostYears {
+		return fmt.Errorf("the cluster reports an impossible withdrawal for %s", title.Subject)
+	}
+	title.Since = withdrawn.Add(time.Millisecond)
+	if title.Issued.After(title.Since) {
+		title.Since = title.Issued
+	}
+	return o.sign(title)
+}
+
+// SignGrant signs the title that goes with a grant, if its actions let the subject create mailboxes. It returns the
+// statements to store in the cluster.
+func (o *Organisation) SignGrant(subject string, actions wire.Actions, resource string) ([][]byte, error) {
+	if !org.CreatesMailboxes(actions) {
+		return nil, nil
+	}
+	title, err := o.SignTitle(subject, resource, 0)
+	if err != nil {
+		return nil, err
+	}
+	name, err := o.Name(subject)
+	if name == nil {
+		return Encode(title), err
+	}
+	return Encode(title, name), nil
+}
+
+// Encode returns statements in the form in which the cluster stores them.
+func Encode(all ...*org.Statement) (encoded [][]byte) {
+	for _, s := range all {
+		encoded = append(encoded, s.Marshal())
+	}
+	return encoded
+}
+
+// Remove takes a statement out of the register, so that it is not renewed.
+func (o *Organisation) Remove(s *org.Statement) error {
+	if s.Kind == org.Name {
+		if err := o.archive(s); err != nil {
+			return err
+		}
+		path := o.withdrawalOf(s.Subject)
+		if err := cmp.Or(durable.MkdirAll(filepath.Dir(path), 0o700), durable.Replace(path, nil)); err != nil {
+			return err
+		}
+	}
+	if err := files.Remove(o.fileOf(s)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return durable.SyncDir(filepath.Dir(o.fileOf(s)))
+}
+
+// withdrawalOf returns the empty file that marks a name as withdrawn.
+func (o *Organisation) withdrawalOf(name string) string {
+	return filepath.Join(o.dir, filepath.FromSlash(withdrawnNames), name+".pem")
+}
+
+// WasWithdrawn reports whether a name was ever taken out of the register.
+func (o *Organisation) WasWithdrawn(name string) bool {
+	_, err := files.Stat(o.withdrawalOf(name))
+	return err == nil
+}
+
+// Renew signs the statements again that are due, and returns all statements that have not expired. It leaves out a
+// service whose certificates are all blocked or retired, and does not extend the name of one whose certificates are
+// temporary. Without the key, it signs nothing.
+func (o *Organisation) Renew(certificates *Register) (valid []*org.Statement, renewed int, err error) {
+	all, err := o.Statements()
+	if err != nil {
+		return nil, 0, err
+	}
+	inUse := func(c *Certificate) bool {
+		_, temporary, err := c.Lifetime(o.dir)
+		return !c.Blocked && !c.Retired && !temporary && err == nil
+	}
+	for _, s := range all {
+		known := certificates.Of(s.Subject)
+		if len(known) > 0 && !slices.ContainsFunc(known, isWanted) {
+			continue // Its metadata may have been erased.
+		}
+		if o.CanSign() && s.Due(time.Now()) && (s.Kind == org.Title || len(known) == 0 ||
+			slices.ContainsFunc(known, inUse)) {
+			if s, err = o.issue(s, 0); err != nil {
+				return nil, renewed, err
+			}
+			renewed++
+		}
+		if time.Now().Before(s.Until) {
+			valid = append(valid, s)
+		}
+	}
+	return valid, renewed, nil
+}
+
+func isWanted(c *Certificate) bool { return !c.Blocked && !c.Retired }
+
+// Member returns the CA that issues a new certificate of a service as a member of the organisation. It signs the name
+// for an identity key, unless key is zero, or the name is signed for another key and replace is false. o may be nil.
+func (o *Organisation) Member(a *pki.Authority, name string, key [32]byte, replace bool, lifetime time.Duration,
+) (*pki.Authority, error) {
+	if o == nil {
+		return a, nil
+	}
+	m := o.rules()
+	signed, err := o.Name(name)
+	if err == nil {
+		err = o.CheckName(name)
+	}
+	if err == nil && o.CanSign() && key != [32]byte{} && (signed == nil || signed.Key == key || replace) {
+		signed, err = o.SignName(name, key, defaultTo(lifetime, pki.LeafLifetime))
+	}
+	if signed != nil && signed.Signer.Key == o.Signer.Key && (signed.Key == key || key == [32]byte{}) {
+		m.Name = signed
+	}
+	return a.WithUnit(m.Unit()), err
+}
+
+// renewing is Member for the renewal of a certificate. A directory from an old recovery kit may know less than the
+// certificate. It then adopts the signed name from there, and does not loosen the certificate's rules.
+func (o *Organisation) renewing(a *pki.Authority, c *Certificate, lifetime time.Duration) (*pki.Authority, error) {
+	had, _ := org.MembershipOf(c.X509())
+	if o == nil || c.Name.Role != Service || o.isBehind(had) {
+		return a, nil // The renewal keeps what the certificate has.
+	}
+	signed, err := o.Name(c.Name.ID)
+	if err == nil && had != nil && had.Name != nil && had.Name.From(o.Signer.Key) &&
+		(signed == nil && !o.WasWithdrawn(c.Name.ID) || signed != nil && had.Name.Since.After(signed.Since)) {
+		signed, err = had.Name, o.register(had.Name)
+	}
+	if err == nil && signed != nil && o.CanSign() {
+		lifetime = defaultTo(lifetime, pki.LeafLifetime)
+		if own := signed.Until.Sub(signed.Issued); own < a.Lifetime(c.Certificate)-time.Minute {
+			lifetime = min(lifetime, own) // It was chosen apart from the certificate's.
+		}
+		signed, err = o.issue(signed, lifetime)
+	}
+	m := o.rules()
+	if signed != nil && signed.Signer.Key == o.Signer.Key {
+		m.Name = signed
+	}
+	if had != nil && !had.Enforced.IsZero() {
+		m.Enforced = had.Enforced
+	}
+	return a.WithUnit(m.Unit()), err
+}
+
+// isBehind reports whether a certificate has the successor of the organisation's key.
+func (o *Organisation) isBehind(m *org.Membership) bool {
+	return m != nil && m.Signer.Key != o.Signer.Key && m.Signer.SpeaksFor(o.Signer.Key)
+}
+
+// Outdates reports whether the certificate of a service lacks the organisation's key or its enforcement. o may be nil.
+func (o *Organisation) Outdates(c *Certificate) bool {
+	if o == nil || c.Name.Role != Service {
+		return false
+	}
+	had, _ := org.MembershipOf(c.X509())
+	if had == nil || o.isBehind(had) {
+		return had == nil
+	}
+	return had.Signer.Key != o.Signer.Key || had.Enforced.IsZero() && !o.Enforced.IsZero()
+}
+
+// identityKeyIn returns the public key of the identity with a name in a directory, or zero if there is none.
+func identityKeyIn(dir, name string) [32]byte {
+	b, _ := files.ReadFile(filepath.Join(dir, "identity.key"))
+	defer clear(b)
+	if found, key, _, err := envelope.PublicIdentity(b); err == nil && found == name {
+		return key
+	}
+	return [32]byte{}
+}
+
+// SignLocal signs the unsigned services whose identities are in the same tree as the CAs, and returns their statements.
+func (o *Organisation) SignLocal(certificates *Register) (all []*org.Statement, err error) {
+	for _, c := range certificates.All() {
+		if c.Name.Role != Service || !isWanted(c) || len(c.Files) == 0 || o.WasWithdrawn(c.Name.ID) {
+			continue
+		}
+		key := identityKeyIn(filepath.Dir(c.Files[0]), c.Name.ID)
+		signed, err := o.Name(c.Name.ID)
+		if err == nil && signed == nil && key != [32]byte{} && time.Now().Before(c.Until) {
+			lifetime, _, _ := c.Lifetime(o.dir)
+			signed, err = o.SignName(c.Name.ID, key, lifetime)
+			all = append(all, signed)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}

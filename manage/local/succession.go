@@ -1,0 +1,127 @@
+package local
+
+import (
+	"errors"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
+)
+
+// The steps of a succession go on where an earlier attempt was interrupted: each leaves out the authorities for which
+// it is done.
+
+// AddAuthorities creates a successor for each CA in a directory, and makes the nodes of its tree trust the successors.
+func AddAuthorities(ca string) error {
+	return succeed(ca, pki.AddSuccessor, func(all []pki.AuthorityInfo) (bool, string) { return len(all) == 1, "" },
+		"the CAs already have successors")
+}
+
+// SwitchAuthorities makes the successors the signing CAs.
+func SwitchAuthorities(ca string) error {
+	return succeed(ca, pki.Succeed, func(all []pki.AuthorityInfo) (bool, string) {
+		if len(all) == 1 {
+			return false, "has no successor yet; first run: sealmq authority new"
+		}
+		return slices.ContainsFunc(all, waits), ""
+	}, "the successors are already the signing CAs")
+}
+
+// RetireAuthorities removes the previous CAs from the trusted certificates.
+func RetireAuthorities(ca string) error {
+	return succeed(ca, pki.Retire, func(all []pki.AuthorityInfo) (bool, string) {
+		if slices.ContainsFunc(all, waits) {
+			return false, "has a successor that does not sign yet; first run: sealmq authority switch"
+		}
+		return len(all) > 1, ""
+	}, "there are no old CAs")
+}
+
+func waits(a pki.AuthorityInfo) bool { return a.State == pki.Next }
+
+// NotRenewed returns the principals that still have a certificate signed by a previous CA. It ignores blocked and
+// retired certificates, and temporary certificates that have expired.
+func NotRenewed(r *Register) (left []string, err error) {
+	if len(r.Unread) > 0 {
+		return nil, r.Unread[0]
+	}
+	for _, c := range r.All() {
+		if c.Blocked || c.Retired {
+			continue
+		}
+		current, err := c.Current(r.ca)
+		if err != nil {
+			return nil, err
+		}
+		_, temporary, err := c.Lifetime(r.ca)
+		if err != nil {
+			return nil, err
+		}
+		if !current && (!temporary || time.Now().Before(c.Until)) {
+			left = append(left, c.Name.Principal())
+		}
+	}
+	slices.Sort(left)
+	return slices.Compact(left), nil
+}
+
+// Current reports whether the current CA, rather than its predecessor, signed the certificate.
+func (c *Certificate) Current(ca string) (bool, error) {
+	a, err := pki.LoadAuthority(ca, c.Name.Kind)
+	return err == nil && a.Signed(c.Certificate), err
+}
+
+// succeed does a step for each authority that needs it, and copies what is to be trusted to the nodes of the tree.
+// needs looks at the authorities of one kind; why says what keeps all of them from this step. If none needs it, the
+// error says done.
+func succeed(ca string, step func(ca string, kind pki.Kind) error,
+	needs func([]pki.AuthorityInfo) (needs bool, why string), done string) error {
+	var todo []pki.Kind
+	for _, kind := range authorityKinds {
+		all, err := pki.AuthoritiesIn(ca, kind)
+		if err != nil {
+			return err
+		}
+		needed, why := needs(all)
+		if why != "" {
+			return &pki.FileError{Path: pki.CertFile(ca, kind), Reason: why}
+		}
+		if needed {
+			todo = append(todo, kind)
+		}
+	}
+	for _, kind := range todo {
+		if err := step(ca, kind); err != nil {
+			return err
+		}
+	}
+	for _, kind := range authorityKinds {
+		if err := spread(ca, kind); err != nil {
+			return err
+		}
+	}
+	if len(todo) == 0 {
+		return &pki.FileError{Path: ca, Reason: done}
+	}
+	return nil
+}
+
+// spread copies the certificates of an authority to the nodes and the contexts of its tree.
+func spread(ca string, kind pki.Kind) error {
+	trusted, err := files.ReadFile(pki.CertFile(ca, kind))
+	if err != nil {
+		return err
+	}
+	tree := filepath.Dir(filepath.Clean(ca))
+	paths, err := files.Glob(filepath.Join(tree, "nodes", "*", "tls", string(kind)+"-ca.crt"))
+	if _, missing := files.Stat(TrustFile(tree, kind)); missing == nil {
+		paths = append(paths, TrustFile(tree, kind))
+	}
+	for _, file := range paths {
+		err = errors.Join(err, durable.Renew(file, trusted))
+	}
+	return err
+}

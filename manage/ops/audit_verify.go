@@ -1,0 +1,223 @@
+package ops
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// AuditVerifier checks the audit log together with the access records of any number of mail groups.
+type AuditVerifier struct {
+	Saved AuditHeads // heads that the chains must contain
+
+	chains map[uint16]*exportedChain
+	torn   int // the number of a line that was cut off, until a resumed export continues behind it
+}
+
+// exportedChain is a chain as an export has it: in blocks, each of which ends with a head.
+type exportedChain struct {
+	AuditChain
+	inBlock  uint64     // the events since the last head
+	previous uint64     // the number of the last of them
+	repeated bool       // one of them was in an earlier block
+	recent   [][32]byte // the hashes of the events up to the last one; at least a page of them
+}
+
+func (v *AuditVerifier) chain(group uint16) *exportedChain {
+	if v.chains == nil {
+		v.chains = map[uint16]*exportedChain{}
+	}
+	if v.chains[group] == nil {
+		v.chains[group] = &exportedChain{AuditChain: AuditChain{Saved: v.Saved[group]}}
+	}
+	return v.chains[group]
+}
+
+// Result describes the events that were checked.
+func (v *AuditVerifier) Result() api.AuditVerified {
+	d, heads := v.chain(0).Result(), AuditHeads{}
+	for _, group := range slices.Sorted(maps.Keys(v.chains)) {
+		if heads[group] = v.chains[group].last; group != 0 {
+			r := v.chains[group].Result()
+			d.Access = append(d.Access, api.AccessVerified{Group: group, First: r.First, Last: r.Last, Saved: r.Saved})
+		}
+	}
+	d.Head = heads.String()
+	return d
+}
+
+// VerifyCluster checks the chains of a cluster.
+func (v *AuditVerifier) VerifyCluster(ctx context.Context, readers []*AuditReader) error {
+	for _, r := range readers {
+		if err := r.Verify(ctx, &v.chain(r.group).AuditChain); err != nil {
+			return inGroup(r.group, err)
+		}
+	}
+	return v.end()
+}
+
+// end checks that every saved head was found.
+func (v *AuditVerifier) end() error {
+	for _, group := range slices.Sorted(maps.Keys(v.Saved)) {
+		if c := v.chain(group); v.Saved[group].number > 0 {
+			if err := c.end(c.last); err != nil {
+				return inGroup(group, err)
+			}
+		}
+	}
+	return nil
+}
+
+// VerifyExport checks an export file, or several exports concatenated in order.
+func (v *AuditVerifier) VerifyExport(file io.Reader) error {
+	lines := bufio.NewScanner(transform.NewReader(file, unicode.BOMOverride(transform.Nop)))
+	for n := 1; lines.Scan(); n++ {
+		if line := bytes.Trim(lines.Bytes(), "\ufeff \t\r"); len(line) > 0 {
+			if err := v.verifyLine(n, line); err != nil {
+				return err
+			}
+		}
+	}
+	open := func(c *exportedChain) bool { return c.inBlock > 0 }
+	if err := lines.Err(); err != nil && !errors.Is(err, bufio.ErrTooLong) {
+		return err
+	} else if err != nil || len(v.chains) == 0 || v.torn > 0 ||
+		slices.ContainsFunc(slices.Collect(maps.Values(v.chains)), open) {
+		return brokenAudit(asWritten,
+			"the file does not end with a head: it is truncated or is not an audit log export")
+	}
+	return v.end()
+}
+
+const asWritten = "verify the unmodified output of \"sealmq audit export\""
+
+func (v *AuditVerifier) verifyLine(n int, line []byte) error {
+	var end api.AuditHead
+	var head AuditHead
+	err := json.Unmarshal(line, &end)
+	switch isHead := end.Kind == api.AuditHeadKind; {
+	case err != nil && isTorn(line):
+		v.torn = n
+		return nil
+	case isHead && end.Version == api.AuditFileVersion && v.torn > 0:
+		return brokenAudit(asWritten, "line %d is not a valid line of an audit log export", v.torn)
+	case end.Kind == api.AuditEventKind, end.Kind == api.AccessRecordKind:
+		e, ok := parseAuditEvent(line)
+		if !ok {
+			return brokenAudit(changedHint, "line %d was changed: it does not match its hash", n)
+		}
+		return inGroup(end.Group, v.chain(end.Group).addEvent(&e))
+	case isHead && end.Version > api.AuditStreamVersion:
+		return brokenAudit("use a newer version of sealmq",
+			"the export has the unsupported format version %d", end.Version)
+	case err != nil, !isHead, head.Set(end.Head) != nil, !isLineOf(line, end), end.Version < api.AuditFileVersion:
+		return brokenAudit(asWritten, "line %d is not a valid line of an audit log export", n)
+	}
+	v.torn = 0
+	return inGroup(end.Group, v.chain(end.Group).endBlock(&end, head))
+}
+
+// isTorn reports whether a line is the beginning of an object, as a crash or a full disk leaves it. It counts for
+// nothing, so the chain is broken unless the export has repeated it.
+func isTorn(line []byte) bool {
+	return line[0] == '{' &&
+		json.NewDecoder(bytes.NewReader(line)).Decode(new(json.RawMessage)) == io.ErrUnexpectedEOF
+}
+
+// had reports whether the chain has recently had an event.
+func (c *exportedChain) had(h AuditHead) bool {
+	back := c.last.number - h.number
+	return h.number <= c.last.number && back < uint64(len(c.recent)) && c.recent[len(c.recent)-1-int(back)] == h.hash
+}
+
+// addEvent adds an event. An export that has resumed after a crash repeats its last block, finished or not.
+func (c *exportedChain) addEvent(e *client.AuditEvent) error {
+	if e.Number <= c.previous {
+		c.inBlock = 0
+	}
+	c.previous = e.Number
+	if c.inBlock++; (c.inBlock == 1 || c.repeated) && c.had(AuditHead{e.Number, e.Hash}) {
+		c.repeated = true
+		return nil
+	}
+	if c.recent = append(c.recent, e.Hash); len(c.recent) > 2*wire.PageItems {
+		c.recent = c.recent[wire.PageItems:]
+	}
+	return c.add(e)
+}
+
+func (c *exportedChain) endBlock(end *api.AuditHead, head AuditHead) error {
+	events, repeated := c.inBlock, c.repeated
+	switch c.inBlock, c.repeated = 0, false; {
+	case repeated && end.Version == api.AuditFileVersion:
+		return brokenAudit(changedHint, "after event %d, events are missing or out of order", c.last.number)
+	case end.Events != events:
+		return brokenAudit(changedHint, "the export was written with %d events, but contains %d", end.Events, events)
+	}
+	return c.expect(head)
+}
+
+// parseAuditEvent reads a line, and refuses it unless it says exactly what was hashed: a second "by", which another
+// program might prefer, is a change.
+func parseAuditEvent(line []byte) (e client.AuditEvent, ok bool) {
+	var d api.AuditEvent
+	if json.Unmarshal(line, &d) != nil || d.Number == 0 {
+		return e, false
+	}
+	e = client.AuditEvent{Number: d.Number, By: d.By, Act: d.Act, Subject: d.Subject, Count: d.Count, Detail: d.Detail}
+	e.Time, _ = time.Parse(time.RFC3339, d.Time) // what does not parse is written differently below
+	fillFromHex(e.Mailbox[:], d.MailboxHash)
+	fillFromHex(e.Previous[:], d.Previous)
+	said := audit.Event{Number: e.Number, TimeMillis: e.Time.UnixMilli(), Previous: e.Previous, Act: audit.Act{
+		Principal: e.By, Kind: e.Act, Subject: e.Subject, Mailbox: e.Mailbox, Count: e.Count, Detail: e.Detail,
+	}}
+	event := said.Append(nil)
+	e.Hash = audit.Hash(event)
+	hashed, err := audit.Parse(event)
+	return e, err == nil && hashed == said && isLineOf(line, api.AuditLineOf(d.Group, &e))
+}
+
+// isLineOf reports whether a line has exactly the members of d, in any order and with any escapes.
+func isLineOf(line []byte, d any) bool {
+	written := api.Marshal(d)
+	if bytes.Equal(line, bytes.TrimSpace(written)) {
+		return true
+	}
+	got := membersOf(line)
+	return got != nil && utf8.Valid(line) && maps.Equal(got, membersOf(written))
+}
+
+// membersOf returns the members of an object of strings and numbers, or nil for anything else, and if a name repeats.
+func membersOf(object []byte) map[string]json.Token {
+	tokens := json.NewDecoder(bytes.NewReader(object))
+	tokens.UseNumber()
+	if first, _ := tokens.Token(); first != json.Delim('{') {
+		return nil
+	}
+	members := map[string]json.Token{}
+	for tokens.More() {
+		token, _ := tokens.Token()
+		name, isName := token.(string)
+		value, err := tokens.Token()
+		if _, nested := value.(json.Delim); !isName || err != nil || value == nil || nested || members[name] != nil {
+			return nil
+		}
+		members[name] = value
+	}
+	return members
+}

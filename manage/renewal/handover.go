@@ -1,0 +1,286 @@
+package renewal
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/caerr"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/network"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// handOver gives renewed certificates to the cluster, where their holders fetch them, and asks which certificates it
+// keeps. Only the node that leads the control group takes them.
+type handOver struct {
+	signer *pki.Credentials
+	nodes  map[string][]string // addresses by node, or under anyNode
+	listed bool                // nodes are those that the cluster has named, not those of the context
+
+	node   string // that conn leads to
+	conn   *tls.Conn
+	frames *wire.FrameReader
+}
+
+// anyNode is the name of the address that stands for the whole cluster.
+const anyNode = "any node"
+
+func newHandOver(signer *pki.Credentials, c *client.Context) *handOver {
+	h := &handOver{signer: signer, nodes: map[string][]string{}}
+	for node, address := range c.Nodes {
+		h.nodes[node] = []string{address}
+	}
+	if c.Address != "" {
+		h.nodes[anyNode] = []string{c.Address}
+	}
+	return h
+}
+
+// findNodes replaces the nodes of the context with the present ones, if a node names them. The context may be older
+// than some nodes, and any node may lead the control group.
+func (h *handOver) findNodes(ctx context.Context) {
+	for _, node := range slices.Sorted(maps.Keys(h.nodes)) {
+		if h.listed {
+			return
+		}
+		var reply wire.SlotMapReply
+		refused, err := h.ask(ctx, node, &wire.SlotMap{}, &reply)
+		if err != nil {
+			h.close()
+		} else if refused != nil && refused.Code == wire.CodeUnsupported {
+			return
+		} else if refused == nil && len(reply.Nodes) > 0 {
+			present := map[string][]string{}
+			for _, n := range reply.Nodes {
+				present[n.Node] = slices.Compact(append(h.nodes[n.Node], n.Address))
+			}
+			h.nodes, h.listed = present, true
+		}
+	}
+}
+
+// handOverTimeout limits one attempt at one node.
+const handOverTimeout = 5 * time.Second
+
+// errAway means that no node took a certificate in time.
+var errAway = errors.New("the cluster is unreachable")
+
+// errBlocked means that the holder of a certificate was blocked since it was issued.
+var errBlocked = errors.New("blocked")
+
+// errNotServed means that the node is of a version, or at a feature level, that does not know a request.
+var errNotServed = errors.New("the cluster does not support this request")
+
+// put gives the cluster a certificate that replaces one that was issued at a time.
+func (h *handOver) put(ctx context.Context, c *local.Certificate, replaced time.Time) error {
+	return h.call(ctx, &wire.CertificatePut{Certificate: c.DER(), ReplacedMillis: replaced.UnixMilli()}, &wire.Done{})
+}
+
+// retire tells the cluster that a certificate that it keeps is not to be renewed.
+func (h *handOver) retire(ctx context.Context, c *pki.Certificate) error {
+	m := &wire.CertificatePut{Certificate: c.DER()}
+	m.SetRetire()
+	return h.call(ctx, m, &wire.Done{})
+}
+
+// principalsMost is more items than the list of an honest node has.
+const principalsMost = 1 << 19
+
+// principals returns all pages of the cluster's principals as one, with their certificates.
+func (h *handOver) principals(ctx context.Context) (*wire.PrincipalListReply, error) {
+	all, size := &wire.PrincipalListReply{}, 0
+	for m := (wire.PrincipalList{Limit: wire.PageItems, Certificates: true}); ; {
+		var page wire.PrincipalListReply
+		if err := h.call(ctx, &m, &page); err != nil {
+			return nil, err
+		}
+		for _, item := range page.Items {
+			size += len(item.Certificate)
+			item.Certificate, item.Options = bytes.Clone(item.Certificate), nil
+			all.Items = append(all.Items, item)
+		}
+		if all.Complete = page.Complete; page.Next == "" {
+			return all, nil
+		}
+		if page.Next <= m.After || len(page.Items) == 0 || len(all.Items) > principalsMost || size > 128<<20 {
+			return nil, fmt.Errorf("node %s returned an invalid or oversized list of principals", h.node)
+		}
+		m.After = page.Next
+	}
+}
+
+// call has a request answered. It tries all nodes again and again until ctx ends.
+func (h *handOver) call(ctx context.Context, m, reply wire.Message) error {
+	for {
+		var failed error
+		h.findNodes(ctx)
+		nodes := slices.Sorted(maps.Keys(h.nodes))
+		if i := slices.Index(nodes, h.node); i > 0 {
+			nodes[0], nodes[i] = nodes[i], nodes[0]
+		}
+		for _, node := range nodes {
+			refused, err := h.ask(ctx, node, m, reply)
+			switch {
+			case err != nil:
+				h.close()
+				failed = errors.Join(failed, fmt.Errorf("%s: %w", node, err))
+			case refused == nil:
+				return nil
+			case refused.Code == wire.CodePreconditionFailed:
+				return errBlocked
+			case refused.Code == wire.CodeNotLeader, refused.Code == wire.CodeLeadershipLost,
+				refused.Code == wire.CodeUnavailable, refused.Code == wire.CodeOverloaded:
+				failed = errors.Join(failed, fmt.Errorf("%s: %s", node, refused.Code))
+			case refused.Code == wire.CodeUnsupported:
+				return &caerr.Error{Kind: caerr.Denied, Code: refused.Code, Message: refused.Detail, Err: errNotServed}
+			default:
+				return &caerr.Error{Kind: caerr.Denied, Code: refused.Code, Message: refused.Detail}
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return &caerr.Error{
+				Kind: caerr.Unreachable, Err: errAway,
+				Message: "the cluster is unreachable: " + strings.ReplaceAll(failed.Error(), "\n", "; "),
+				Hint:    "run this command again when the cluster is up. To write local files only, add --offline",
+			}
+		case <-time.After(200 * time.Millisecond):
+		}
+	}
+}
+
+// ask sends a request to one node. refused is the node's answer if that is a failure.
+func (h *handOver) ask(ctx context.Context, node string, m, reply wire.Message) (refused *wire.Failure, err error) {
+	if h.conn == nil || h.node != node {
+		h.close()
+		if err := h.dial(ctx, node); err != nil {
+			return nil, err
+		}
+	}
+	h.conn.SetDeadline(time.Now().Add(handOverTimeout))
+	if _, err := h.conn.Write(wire.AppendFrame(nil, 1, m)); err != nil {
+		return nil, err
+	}
+	typ, _, payload, err := h.frames.Next()
+	switch {
+	case err != nil:
+		return nil, err
+	case typ == reply.Type():
+		return nil, reply.Decode(payload)
+	case typ != wire.TypeFailure:
+		return nil, fmt.Errorf("unexpected reply of type %v from the node", typ)
+	}
+	refused = &wire.Failure{}
+	return refused, refused.Decode(payload)
+}
+
+// dial connects to a node at the first of its addresses that works.
+func (h *handOver) dial(ctx context.Context, node string) (failed error) {
+	for _, address := range h.nodes[node] {
+		if failed = h.dialAt(ctx, node, address); failed == nil {
+			break
+		}
+	}
+	return failed
+}
+
+func (h *handOver) dialAt(ctx context.Context, node, address string) error {
+	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	defer cancel()
+	admit := func(p pki.Holder) error {
+		if p.Role != pki.Node || p.ID != node && node != anyNode {
+			return fmt.Errorf("the server's certificate is for %s, not for node %s", p.Name, node)
+		}
+		return nil
+	}
+	raw, err := network.Dial(ctx, address)
+	if err != nil {
+		return err
+	}
+	config := h.signer.ClientAnyDate(admit, wire.RenewalALPN)
+	config.ServerName, _, _ = net.SplitHostPort(address)
+	conn := tls.Client(raw, config)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		raw.Close()
+		return err
+	}
+	h.conn, h.node = conn, node
+	h.frames = wire.NewFrameReader(h.conn)
+	h.frames.SetLimit(wire.FrameBytes)
+	return nil
+}
+
+// answers reports whether any node answers at present.
+func (h *handOver) answers(ctx context.Context) bool {
+	h.close()
+	return slices.ContainsFunc(slices.Sorted(maps.Keys(h.nodes)), func(node string) bool {
+		return h.dial(ctx, node) == nil
+	})
+}
+
+// behind returns the nodes that do not answer, or do so with a certificate that the present authority has not signed.
+func (h *handOver) behind(ctx context.Context, authority *pki.Authority) (nodes []string) {
+	h.findNodes(ctx)
+	h.close()
+	for _, node := range slices.Sorted(maps.Keys(h.nodes)) {
+		if node == anyNode { // the node that responds there says nothing about the others
+			nodes = append(nodes, "those at "+h.nodes[node][0])
+			continue
+		}
+		if h.dial(ctx, node) != nil {
+			nodes = append(nodes, node)
+			continue
+		}
+		shown, err := pki.ParseCertificateDER(h.conn.ConnectionState().PeerCertificates[0].Raw)
+		if err != nil || !authority.Signed(shown) {
+			nodes = append(nodes, node)
+		}
+		h.close()
+	}
+	return nodes
+}
+
+func (h *handOver) close() {
+	if h.conn != nil {
+		h.conn.Close()
+		h.conn = nil
+	}
+}
+
+// certificateSurvey is what a cluster has said about certificates, beside what the register has learned from that.
+type certificateSurvey struct {
+	complete bool                       // the cluster keeps the certificates that clients connect with
+	kept     map[string]keptCertificate // by public key
+	blocks   map[string]int64           // by principal: certificates that were issued before are refused
+	entitled []string                   // principals that have grants or mailboxes, and are not blocked
+	owners   map[string]bool            // principals that have mailboxes
+	refused  []Failure                  // certificates that the register has not taken
+}
+
+type keptCertificate struct {
+	*pki.Certificate
+	as wire.Kept
+}
+
+func (s *certificateSurvey) isBlocked(c *local.Certificate) bool {
+	return c.Name.Role != pki.Node && c.Issued.UnixMilli() < s.blocks[c.Name.Principal()]
+}
+
+// hasRenewal reports whether a certificate waits for its holder in the cluster already.
+func (s *certificateSurvey) hasRenewal(c *local.Certificate) bool {
+	if s == nil {
+		return false
+	}
+	kept := s.kept[string(c.PublicKey())]
+	return kept.as == wire.KeptRenewal && slices.Equal(kept.DER(), c.DER())
+}

@@ -1,0 +1,658 @@
+// Package renewal renews and retires the certificates of a cluster's CAs, and uploads them to the cluster, where nodes
+// and services fetch them. It also performs the last step of a CA replacement, which depends on those renewals.
+//
+// The package does not depend on the command line. It reports the failures that an operator can act on as a
+// [caerr.Error].
+package renewal
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/caerr"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Renewal renews or retires certificates and uploads them to the cluster. Use a new Renewal for each run.
+type Renewal struct {
+	CA      string        // the directory of the certificate authorities
+	NewKeys bool          // also generate new private keys
+	Offline bool          // only write files, and do not contact the cluster
+	Retire  bool          // retire the named certificates instead of renewing them
+	Life    time.Duration // lifetime of the new certificates; 0 keeps each certificate's lifetime
+	Hosts   []string      // if set, these DNS names and IP addresses replace those in the certificates of one node
+
+	Timeout time.Duration                    // limits each request to the cluster
+	Say     func(format string, args ...any) // reports something that the operator should know
+
+	// LoadContext returns the context that lists the nodes. It is called only if there is no context next to CA.
+	LoadContext func() (*client.Context, error)
+
+	register *local.Register
+	signer   *local.Organisation // nil if the directory has none
+	cluster  *handOver           // nil if only files are written
+	surveyed *certificateSurvey  // nil if the cluster was not asked, or cannot tell
+	report   Report
+}
+
+func (r *Renewal) request(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, r.Timeout)
+}
+
+// RetireAuthorities stops trusting the old CAs. It fails if a node or a client is known to depend on them.
+func (r *Renewal) RetireAuthorities(ctx context.Context) (err error) {
+	r.register = local.OpenRegister(r.CA)
+	if !r.Offline {
+		if r.cluster, err = r.reachCluster(); err != nil {
+			return err
+		}
+		defer r.cluster.close()
+		if r.cluster.answers(ctx) {
+			if r.surveyed, err = r.survey(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	left, err := local.NotRenewed(r.register)
+	if err != nil {
+		return err
+	}
+	if len(left) > 0 {
+		return &caerr.Error{
+			Kind:    caerr.Refused,
+			Message: "these certificates from the old CAs have not been renewed yet: " + strings.Join(left, ", "),
+			Hint: "run sealmq renew, which also fetches the list of blocked principals. To exclude a certificate: " +
+				"sealmq renew --retire NAME",
+		}
+	}
+	if r.Offline {
+		return local.RetireAuthorities(r.CA)
+	}
+	if err := r.checkHandedOver(); err != nil {
+		return err
+	}
+	authority, err := pki.LoadAuthority(r.CA, pki.Client)
+	if err != nil {
+		return err
+	}
+	if behind := r.cluster.behind(ctx, authority); len(behind) > 0 {
+		return refuse("these nodes are unreachable or still use a certificate from the old CA: %s. Start them "+
+			"and wait a minute. To stop trusting the old CAs without checking the nodes, add --offline",
+			strings.Join(behind, ", "))
+	}
+	return local.RetireAuthorities(r.CA)
+}
+
+// checkHandedOver returns an error if a service has a renewal here, but cannot fetch it. It names the operators who
+// have not connected with theirs.
+func (r *Renewal) checkHandedOver() error {
+	if r.surveyed == nil {
+		return nil
+	}
+	var services, operators []string
+	for _, c := range r.register.All() {
+		if err := r.checkBlockKept(c); err != nil && time.Now().Before(c.Until) {
+			return err
+		}
+		kept, ok := r.surveyed.kept[string(c.PublicKey())]
+		if !ok || c.Blocked || c.Retired {
+			continue
+		}
+		renewed, _ := c.Current(r.CA)
+		if arrived, _ := (&local.Certificate{Certificate: kept.Certificate}).Current(r.CA); arrived || !renewed {
+			continue
+		}
+		switch c.Name.Role {
+		case pki.Service:
+			services = append(services, c.Name.Principal())
+		case pki.Human, pki.Issuing:
+			operators = append(operators, c.Name.Principal())
+		}
+	}
+	if len(services) > 0 {
+		return &caerr.Error{Kind: caerr.Refused, Hint: "upload them with: sealmq renew",
+			Message: "the cluster does not have the renewed certificates of: " + strings.Join(services, ", ")}
+	}
+	if len(operators) > 0 {
+		r.Say("these operators have not connected with their new certificates yet; copy the certificates to them: %s",
+			strings.Join(operators, ", "))
+	}
+	return nil
+}
+
+// Run renews the certificates that args name by principal or file, or all that are due if args is empty. The report
+// lists the failures of single certificates, so they do not make Run fail.
+func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error) {
+	if _, err := files.Stat(pki.KeyFile(r.CA, pki.Client)); err != nil {
+		return nil, local.NoAuthority(r.CA, local.Service, err)
+	}
+	r.register = local.OpenRegister(r.CA)
+	if r.signer, err = local.OpenOrganisation(r.CA); err != nil {
+		return nil, err
+	}
+	if !r.Offline && !r.NewKeys {
+		if r.cluster, err = r.reachCluster(); err != nil {
+			return nil, err
+		}
+		defer r.cluster.close()
+	}
+	if err := r.ask(ctx, args); err != nil {
+		return nil, cmp.Or(checkClock(r.register.All()), err)
+	}
+	wanted, err := r.choose(args)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.setHosts(wanted); err != nil {
+		return nil, err
+	}
+	if err := checkClock(wanted); err != nil && !r.Retire {
+		return nil, err
+	}
+	if err := cmp.Or(r.register.CopyAll(), r.signer.KeepEnforcing(r.register)); err != nil {
+		return nil, err
+	}
+	r.report.Selected = len(wanted)
+	r.report.Items = r.renewAll(ctx, wanted, len(args) > 0)
+	if len(args) == 0 {
+		r.report.Items = append(r.report.Items, r.missing()...)
+	}
+	if err := r.renewStatements(ctx); err != nil {
+		r.report.add("signed names and titles", err)
+	}
+	return &r.report, nil
+}
+
+// renewStatements renews the organisation's statements that are due, and gives the cluster all of them. It may lack
+// some, because they were signed offline or after the backup that it was restored from.
+func (r *Renewal) renewStatements(ctx context.Context) error {
+	if r.signer == nil || r.Retire {
+		return nil
+	}
+	valid, _, err := r.signer.Renew(r.register)
+	if err != nil || r.surveyed == nil || !r.surveyed.complete {
+		return err
+	}
+	withdrawn, err := r.putStatements(ctx, local.Encode(valid...))
+	if err != nil {
+		return err
+	}
+	past, err := r.signer.PastStatements(valid)
+	if err == nil {
+		_, err = r.putStatements(ctx, past)
+	}
+	if e, is := errors.AsType[*caerr.Error](err); is && e.Code == wire.CodeBadRequest {
+		err = nil // The node knows no past statements. The first renewal after its upgrade brings them.
+	}
+	return cmp.Or(err, ExplainWithdrawn(withdrawn))
+}
+
+func (r *Renewal) putStatements(ctx context.Context, all [][]byte) (withdrawn []admin.WithdrawnTitle, err error) {
+	for some := range slices.Chunk(all, wire.StatementItems) {
+		m, reply := &wire.StatementPut{Statements: some}, new(wire.Done)
+		m.SetListsWithdrawn()
+		ctx, cancel := r.request(ctx)
+		err := r.cluster.call(ctx, m, reply)
+		if cancel(); err != nil {
+			return nil, err
+		}
+		for _, t := range reply.Withdrawn(m) {
+			withdrawn = append(withdrawn, admin.WithdrawnTitle{Statement: some[t.Index]})
+		}
+	}
+	return withdrawn, nil
+}
+
+// setHosts makes the renewals of a node's certificates name r.Hosts.
+func (r *Renewal) setHosts(wanted []*local.Certificate) error {
+	if len(r.Hosts) == 0 {
+		return nil
+	}
+	for _, c := range wanted {
+		if c.Name.Role != pki.Node || c.Name.ID != wanted[0].Name.ID {
+			return refuse("%s: hosts can be set only for the certificates of one node", c.Name.Principal())
+		}
+		c.Certificate = c.ForHosts(r.Hosts)
+	}
+	return nil
+}
+
+// ask learns what the cluster knows of certificates and blocks, or says that it does not.
+func (r *Renewal) ask(ctx context.Context, args []string) (err error) {
+	// The cluster takes no certificate of an operator or a monitor, so these can be renewed while it is down.
+	needed := len(args) == 0 || r.Retire || slices.ContainsFunc(args, func(arg string) bool {
+		if strings.HasSuffix(arg, ".crt") {
+			c, err := local.ReadCertificate(arg)
+			return err == nil && fetches(&c)
+		}
+		role, _, named := strings.Cut(arg, "/")
+		return !named || !slices.Contains(copied, pki.Role(role))
+	})
+	if r.cluster != nil && (needed || r.cluster.answers(ctx)) {
+		if r.surveyed, err = r.survey(ctx); needed || !errors.Is(err, errAway) {
+			return err
+		}
+	}
+	if !r.NewKeys && !r.Retire {
+		r.Say("the current blocks were not fetched from the cluster: renewing a certificate that was blocked since " +
+			"the last fetch restores its access")
+	}
+	return nil
+}
+
+// renewAll renews or retires certificates, and returns an item for each one with which that did not fail.
+func (r *Renewal) renewAll(ctx context.Context, wanted []*local.Certificate, named bool) (items []Item) {
+	for _, c := range wanted {
+		item, err := r.renew(ctx, c, named)
+		r.report.add(strings.Join(append([]string{c.Name.Principal()}, c.Files...), " "), err)
+		if err == nil || item.Unconfirmed || item.Temporary {
+			items = append(items, item)
+		} else if errors.Is(err, errAway) {
+			return items // the others would fail, too
+		}
+	}
+	r.tellRetired(ctx)
+	return items
+}
+
+// renew renews a certificate if it is due or was named, and hands it to the cluster, also if it was renewed before:
+// that may have been offline.
+func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (item Item, err error) {
+	if r.Retire {
+		if err := c.Retire(r.CA); err != nil {
+			return item, err
+		}
+	}
+	item = Item{Name: c.Name.Principal(), Files: placesOf(c), Until: c.Until}
+	if item.Retired, item.Blocked = c.Retired, !c.Retired && r.isBlocked(c); item.Retired || item.Blocked {
+		if item.Blocked && r.cluster != nil && r.surveyed == nil {
+			r.Say("if an operator has unblocked %s, run: sealmq renew %s", item.Name, c.BlockNote(r.CA))
+		}
+		return item, nil
+	}
+	current, err := c.Current(r.CA)
+	if err != nil {
+		return item, err
+	}
+	own, temporary, err := c.Lifetime(r.CA)
+	if err != nil {
+		return item, err
+	}
+	outdated := r.signer.Outdates(c)
+	renew, ended := named || !current || outdated || c.Due(time.Now()), time.Now().After(c.Until)
+	if temporary && !named && renew && (ended || r.Life != own) {
+		item.Temporary = true
+		if (!current || c.Due(time.Now())) && !c.Found && r.register.MayBeLegacy(c) {
+			return item, undecided(c)
+		}
+		if !ended {
+			r.Say("the certificate of %s is temporary and expires on %s. To extend it: sealmq renew %[1]s",
+				item.Name, c.Until.UTC().Format(time.DateOnly))
+		}
+		return item, nil
+	}
+	if err := r.checkBlockKept(c); err != nil {
+		item.Unconfirmed = true
+		return item, err
+	}
+	if doubt := r.register.Doubt(c); doubt != "" {
+		if !renew && temporary {
+			return item, nil
+		}
+		item.Unconfirmed = true
+		return item, &caerr.Error{Kind: caerr.Unconfirmed,
+			Message: fmt.Sprintf("this certificate was found only in the cluster, and %s. If you recognize it, run: "+
+				"sealmq renew %s. Otherwise, add --retire to that command", doubt, c.Copy)}
+	}
+	next := c.Again()
+	if outdated { // A holder takes only a renewal that expires later, and certificates count in seconds.
+		time.Sleep(min(time.Until(c.Issued.Add(time.Second)), time.Second))
+	}
+	if renew {
+		if temporary && r.Life == 0 && r.register.MayBeLegacy(c) {
+			r.Say("the certificate of %s stays temporary, so only a renewal by name extends it. To change that: "+
+				"sealmq renew %[1]s --lifetime 365d", item.Name)
+		}
+		if next, err = c.Renew(r.CA, r.NewKeys, cmp.Or(r.Life, own)); err != nil {
+			return item, err
+		}
+	}
+	if r.cluster != nil && fetches(c) && !r.surveyed.hasRenewal(&next.Certificate) {
+		ctx, cancel := r.request(ctx)
+		defer cancel()
+		err = r.cluster.put(ctx, &next.Certificate, c.Issued)
+		if item.Blocked = errors.Is(err, errBlocked); err != nil && !item.Blocked {
+			return item, err
+		}
+		if err := c.SetBlocked(r.CA, item.Blocked); err != nil || item.Blocked {
+			return item, err
+		}
+	}
+	if item.Renewed = renew || c.Behind; !item.Renewed {
+		return item, nil
+	}
+	if err := next.Write(r.CA); err != nil {
+		return item, err
+	}
+	item.Files, item.Until = placesOf(&next.Certificate), next.Until
+	if !fetches(c) && len(c.Files) == 0 {
+		r.Say("%s does not fetch renewals automatically: replace its client.crt with %s", item.Name, next.Copy)
+	}
+	return item, nil
+}
+
+// undecided returns the error for a short-lived certificate that is due, and whose holder may rely on routine renewals.
+func undecided(c *local.Certificate) error {
+	return &caerr.Error{Kind: caerr.Unconfirmed,
+		Message: fmt.Sprintf("this certificate lasts for less than a year, until %s, and "+
+			"may be from SealMQ 0.2.0, which would have renewed it. To keep renewing it, run once: sealmq renew %s "+
+			"--lifetime 365d. To let it expire: sealmq renew --retire %[2]s", c.Until.UTC().Format(time.DateOnly),
+			cmp.Or(c.Copy, placesOf(c)[0]))}
+}
+
+// isBlocked reports whether a certificate is known to be blocked, so that a renewal would give the access back.
+func (r *Renewal) isBlocked(c *local.Certificate) bool {
+	switch {
+	case r.NewKeys:
+		return false
+	case r.surveyed != nil:
+		return r.surveyed.isBlocked(c)
+	}
+	return c.Blocked
+}
+
+// checkBlockKept returns an error if the cluster does not report a block that is noted here. A renewal has a later date
+// than the block, so it would give the access back on honest nodes too.
+func (r *Renewal) checkBlockKept(c *local.Certificate) error {
+	if !c.Blocked || c.Retired || r.surveyed == nil || r.surveyed.isBlocked(c) {
+		return nil
+	}
+	return &caerr.Error{Kind: caerr.Unconfirmed,
+		Message: fmt.Sprintf("this certificate of %s was blocked, but the cluster "+
+			"reports no block. If an operator has unblocked it, run: sealmq renew %s. "+
+			"Otherwise run: sealmq block %[1]s",
+			c.Name.Principal(), c.BlockNote(r.CA))}
+}
+
+// reachCluster returns a way to give certificates to the nodes that the context beside the authorities names, or else
+// the one that commands use.
+func (r *Renewal) reachCluster() (*handOver, error) {
+	signer, err := pki.Signer(r.CA)
+	if err := local.NoAuthority(r.CA, local.Operator, err); err != nil {
+		return nil, err
+	}
+	c, err := client.LoadContext(local.ContextFile(filepath.Dir(filepath.Clean(r.CA))))
+	if err != nil {
+		if c, err = r.LoadContext(); err != nil {
+			return nil, err
+		}
+	}
+	return newHandOver(signer, c), nil
+}
+
+// choose returns the certificates that the arguments name, or all if there are none. Then it notes what it cannot read.
+func (r *Renewal) choose(args []string) (chosen []*local.Certificate, err error) {
+	if len(args) == 0 {
+		for _, err := range r.register.Unread {
+			r.report.add("unreadable", err)
+		}
+		forgotten := func(c *local.Certificate) bool { return c.Retired && len(c.Files) == 0 }
+		return slices.DeleteFunc(r.register.All(), forgotten), nil
+	}
+	seen := map[[32]byte]bool{}
+	for _, arg := range args {
+		find := r.named
+		if strings.HasSuffix(arg, ".crt") {
+			find = r.inFile
+		}
+		some, err := find(arg)
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range some {
+			if r.Retire && c.Name.Role == pki.Node {
+				return nil, refuse("%s: the certificate of a node cannot be retired", arg)
+			}
+			if !seen[c.Key()] {
+				chosen = append(chosen, c)
+			}
+			seen[c.Key()] = true
+		}
+	}
+	return chosen, nil
+}
+
+// inFile returns the certificate in a file. Naming its file confirms a certificate, even one that was retired.
+// Naming the note of its block confirms that the block has ended.
+func (r *Renewal) inFile(file string) ([]*local.Certificate, error) {
+	c, err := local.ReadCertificate(file)
+	if err != nil {
+		return nil, err
+	}
+	known := r.register.ForKey(c.Certificate)
+	if known == nil {
+		return []*local.Certificate{&c}, nil
+	}
+	if !r.Retire && isSameFile(file, known.BlockNote(r.CA)) {
+		known.Found, known.Retired, known.Blocked = false, false, false // Its renewal deletes the note.
+		return []*local.Certificate{known}, nil
+	}
+	if r.Retire || isSameFile(file, known.Copy) {
+		known.Found, known.Retired = false, false
+		return []*local.Certificate{known}, nil
+	}
+	if known.Retired {
+		r.Say("this certificate of %s was retired; it will be renewed again from now on", c.Name.Principal())
+	}
+	c.Blocked = known.Blocked && (r.surveyed == nil || !c.Issued.After(known.Issued))
+	known.Retired = false
+	if slices.Contains(known.Files, file) {
+		c.Files = nil
+	}
+	c.Files = append(c.Files, known.Files...)
+	return []*local.Certificate{&c}, nil
+}
+
+// named returns the certificates of a principal or a node. A name confirms a certificate if it can mean only that one.
+func (r *Renewal) named(name string) (some []*local.Certificate, err error) {
+	all := r.register.Of(name)
+	if !r.Retire {
+		all = slices.Concat(all, r.register.Of(string(pki.Node)+"/"+name))
+	}
+	var files []string
+	for _, c := range all {
+		if c.Retired || c.Found && r.NewKeys && len(all) > 1 {
+			continue
+		}
+		c.Found = c.Found && (c.Blocked || r.register.HasRival(c))
+		some = append(some, c)
+		files = append(files, fmt.Sprintf("%s (until %s)", cmp.Or(c.Copy, strings.Join(c.Files, " ")),
+			c.Until.UTC().Format(time.DateOnly)))
+	}
+	switch {
+	case len(all) == 0:
+		return nil, &caerr.Error{Kind: caerr.NotFound, Message: "the CA directory has no certificate of " + name,
+			Hint: "copy the certificate file from its host, and pass that file as the argument"}
+	case len(some) == 0 && r.Retire:
+		return all, nil
+	case len(some) == 0:
+		return nil, &caerr.Error{Kind: caerr.NotFound, Message: fmt.Sprintf("the certificate of %s is retired", name),
+			Hint: "to renew it anyway, pass its file: " + all[len(all)-1].Copy}
+	case len(some) > 1 && r.Retire:
+		return nil, refuse("%s has several keys. Pass the file of each certificate to retire:\n%s", name,
+			strings.Join(files, "\n"))
+	}
+	return some, nil
+}
+
+// survey asks the cluster for its certificates and blocks, and brings the register up to date. The result is nil if the
+// nodes are of a version that cannot tell.
+func (r *Renewal) survey(ctx context.Context) (*certificateSurvey, error) {
+	ctx, cancel := r.request(ctx)
+	defer cancel()
+	list, err := r.cluster.principals(ctx)
+	if errors.Is(err, errNotServed) {
+		r.Say("the nodes run an older version, so this command cannot check for blocked operators or for client " +
+			"certificates that are missing from the CA directory")
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !list.Complete {
+		r.Say("until you run \"sealmq upgrade finish\", this command cannot check for client certificates that are " +
+			"missing from the CA directory")
+	}
+	s := &certificateSurvey{complete: list.Complete, kept: map[string]keptCertificate{}, blocks: map[string]int64{}}
+	s.owners = map[string]bool{}
+	for _, item := range list.Items {
+		person := strings.HasPrefix(item.Principal, string(pki.Person)+"/") // People sign in, and get no renewals.
+		s.blocks[item.Principal] = item.BlockedMillis
+		if item.Grants+item.Mailboxes > 0 && item.BlockedMillis == 0 && !person {
+			s.entitled = append(s.entitled, item.Principal)
+		}
+		if item.Mailboxes > 0 {
+			s.owners[item.Principal] = true
+		}
+		if item.IssuedMillis == 0 || person {
+			continue
+		}
+		c, err := pki.ParseCertificateDER(item.Certificate)
+		if err != nil {
+			err = errors.New("cannot be read")
+		} else {
+			if item.Kept != 0 {
+				s.kept[string(c.PublicKey())] = keptCertificate{c, item.Kept}
+			}
+			if known := r.register.ForKey(c); known != nil {
+				known.Blocked = known.Blocked || s.isBlocked(known)
+			}
+			if s.complete {
+				err = r.learn(c, item.Kept == wire.KeptRetired)
+			}
+		}
+		if err != nil && item.IssuedMillis >= item.BlockedMillis {
+			err = fmt.Errorf("ignored the cluster's certificate of %s: %w", item.Principal, err)
+			s.refused = append(s.refused, Failure{Name: item.Principal, Err: err})
+		}
+	}
+	s.entitled = slices.Compact(s.entitled)
+	for _, c := range r.register.All() {
+		if c.Retired {
+			continue
+		}
+		if err := c.SetBlocked(r.CA, c.Blocked || s.isBlocked(c)); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+// learn gives the register a certificate of the cluster. A retired one is not listed any more, so learn says when that
+// is news here.
+func (r *Renewal) learn(c *pki.Certificate, retired bool) error {
+	known := r.register.ForKey(c)
+	news := known == nil || !known.Retired
+	err := r.register.Learn(c, retired)
+	if known = r.register.ForKey(c); news && known != nil && known.Retired {
+		r.Say("the cluster reports a certificate of %s as retired. If that is wrong, run: sealmq renew %s",
+			c.Name.Principal(), known.Copy)
+	}
+	return err
+}
+
+// tellRetired tells the cluster of the retired certificates that it would still warn of.
+func (r *Renewal) tellRetired(ctx context.Context) {
+	if r.surveyed == nil || !r.surveyed.complete {
+		return
+	}
+	for _, c := range r.register.All() {
+		kept, ok := r.surveyed.kept[string(c.PublicKey())]
+		if !ok || !c.Retired || kept.as == wire.KeptRetired {
+			continue
+		}
+		ctx, cancel := r.request(ctx)
+		err := r.cluster.retire(ctx, kept.Certificate)
+		if cancel(); err != nil {
+			r.report.add(c.Name.Principal()+" "+c.Copy, err)
+		}
+		if errors.Is(err, errAway) {
+			return
+		}
+	}
+}
+
+// missing reports the certificates of the cluster that were not taken, and returns an item for each principal that has
+// grants or mailboxes but no certificate that is known here.
+func (r *Renewal) missing() (items []Item) {
+	if r.surveyed == nil {
+		return nil
+	}
+	for _, f := range r.surveyed.refused {
+		r.report.add(f.Name, f.Err)
+	}
+	for _, name := range r.surveyed.entitled {
+		if len(r.register.Of(name)) > 0 {
+			continue
+		}
+		message := fmt.Sprintf("%s has grants or mailboxes, but no certificate in the CA directory. Copy its "+
+			"client.crt here and run: sealmq renew FILE. If it is no longer used, run: sealmq block %[1]s", name)
+		if !r.surveyed.complete {
+			r.Say("%s", message)
+			continue
+		}
+		if r.surveyed.owners[name] {
+			r.report.add(name, &caerr.Error{Kind: caerr.NotFound, Message: message})
+		} else { // A grant can be made before its service exists.
+			r.Say("%s", message)
+		}
+		items = append(items, Item{Name: name, Missing: true})
+	}
+	return items
+}
+
+// checkClock returns an error if one of the certificates was signed in the future.
+func checkClock(all []*local.Certificate) error {
+	for _, c := range all {
+		if time.Until(c.Issued) > time.Minute {
+			return refuse("the clock of this host is wrong: a certificate was issued here on %s, which is in the "+
+				"future. Correct the clock",
+				c.Issued.UTC().Format(time.RFC3339))
+		}
+	}
+	return nil
+}
+
+// copied are the roles whose renewed certificates somebody has to copy to their holders.
+var copied = []pki.Role{pki.Human, pki.Monitor, pki.Issuing}
+
+// fetches reports whether the holder of a certificate fetches its renewals from the cluster.
+func fetches(c *local.Certificate) bool { return !slices.Contains(copied, c.Name.Role) }
+
+// placesOf returns all files that make "renew" know a certificate.
+func placesOf(c *local.Certificate) []string {
+	if c.Copy == "" {
+		return c.Files
+	}
+	return append(slices.Clone(c.Files), c.Copy)
+}
+
+func isSameFile(a, b string) bool {
+	one, err := files.Stat(a)
+	if err != nil {
+		return false
+	}
+	other, err := files.Stat(b)
+	return err == nil && files.SameFile(one, other)
+}

@@ -1,0 +1,54 @@
+package renewal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/caerr"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/manage/local"
+)
+
+// GiveStatements uploads statements that a person has just asked to sign. If the cluster takes a title among them for a
+// withdrawn one, because the register is old or a clock was wrong, GiveStatements signs it anew.
+func GiveStatements(ctx context.Context, c *client.Client, signer *local.Organisation, statements [][]byte) error {
+	err := admin.New(c).PutStatements(ctx, statements)
+	withdrawn, is := errors.AsType[*admin.WithdrawnError](err)
+	if !is {
+		return err
+	}
+	var anew [][]byte
+	for _, t := range withdrawn.Titles {
+		title, err := org.Parse(t.Statement)
+		if err == nil {
+			err = signer.SignTitleAfter(title, t.Through)
+		}
+		if err != nil {
+			return err
+		}
+		anew = append(anew, title.Marshal())
+	}
+	return admin.New(c).PutStatements(ctx, anew)
+}
+
+// ExplainWithdrawn returns the error for titles of the register that the cluster has refused, or nil if there are none.
+// They stay in the register, because it does not follow a node's word.
+func ExplainWithdrawn(titles []admin.WithdrawnTitle) error {
+	var lines []string
+	for _, t := range titles {
+		if s, err := org.Parse(t.Statement); err == nil && s.Kind == org.Title {
+			lines = append(lines, fmt.Sprintf("  sealmq org withdraw '%s' '%s'", s.Subject, s.Resource))
+		}
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	return &caerr.Error{Kind: caerr.Unconfirmed,
+		Message: "the cluster reports that each of these titles was withdrawn. Give it " +
+			"anew with sealmq org title if it is right, and otherwise remove it from the register:\n" +
+			strings.Join(lines, "\n")}
+}

@@ -1,0 +1,105 @@
+package report
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/manage/fail"
+)
+
+// Directory is the path of a directory of reports. Each report has its time in its name, and none is ever replaced.
+type Directory string
+
+// Saved is a report with the file of its JSON form.
+type Saved struct {
+	Report
+	Path string
+	Hash [32]byte // the SHA-256 of the file
+}
+
+func (s *Saved) name() string { return filepath.Base(s.Path) }
+
+// HTMLPath returns the path of the report's page.
+func (s *Saved) HTMLPath() string { return s.Path[:len(s.Path)-len(".json")] + ".html" }
+
+const (
+	timeInName = "20060102T150405.000Z"
+	// mostBytes is several times the size of a report with the most grants and blocks that a cluster can have.
+	mostBytes = 256 << 20
+)
+
+var reportName = regexp.MustCompile(`^report-\d{8}T\d{6}\.\d{3}Z\.json$`)
+
+// Newest returns the path of the newest report, or "" if there is none.
+func (d Directory) Newest() (path string, _ error) {
+	entries, err := os.ReadDir(string(d))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", fail.Usage("--out %s: %s", d, fail.FileReason(err))
+	}
+	for _, e := range entries {
+		if reportName.MatchString(e.Name()) {
+			path = filepath.Join(string(d), e.Name())
+		}
+	}
+	return path, nil
+}
+
+// Load reads the JSON form of a report.
+func Load(path string) (*Saved, error) {
+	file, err := os.Open(path)
+	var content []byte
+	if err == nil {
+		defer file.Close()
+		content, err = io.ReadAll(io.LimitReader(file, mostBytes))
+	}
+	if err != nil {
+		return nil, fail.Usage("cannot read the previous report %s: %s", path, fail.FileReason(err))
+	}
+	s := &Saved{Path: path, Hash: sha256.Sum256(content)}
+	problem := ""
+	if err := json.Unmarshal(content, &s.Report); s.Kind == kind && s.Version > version {
+		problem = "is from a newer version of SealMQ"
+	} else if err != nil || s.Kind != kind {
+		problem = "is damaged, or is not the JSON form of a report"
+	} else {
+		return s, nil
+	}
+	return nil, &fail.Error{
+		Exit: fail.ExitIntegrity, Code: "damaged", Message: path + " " + problem,
+		Hint: "name the original file or an earlier report with --previous",
+	}
+}
+
+// Save writes a report. The JSON file comes last, so that an interrupted report does not count as the previous one.
+func (d Directory) Save(r *Report) (*Saved, error) {
+	content, err := json.MarshalIndent(r, "", "  ")
+	if err != nil {
+		return nil, err
+	}
+	content = append(content, '\n')
+	name := "report-" + time.Time(r.At).UTC().Format(timeInName) + ".json"
+	s := &Saved{*r, filepath.Join(string(d), name), sha256.Sum256(content)}
+	page, err := s.page()
+	if err == nil {
+		err = os.MkdirAll(string(d), 0o700)
+	}
+	if err == nil {
+		err = durable.Create(s.HTMLPath(), page, 0o600)
+	}
+	if err == nil {
+		err = durable.Create(s.Path, content, 0o600)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("writing the report: %w", err)
+	}
+	return s, nil
+}

@@ -1,0 +1,262 @@
+package report
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/doctor"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/ops"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// mostErasures limits the erasures that a report lists.
+const mostErasures = 100
+
+// Gather reads a cluster. It fails only if no node responds, if the client is no operator, or if ctx ends. previous is
+// nil for a first report.
+func Gather(ctx context.Context, e ops.Env, c *client.Client, previous *Saved) (*Report, error) {
+	if !fail.HasRole(c.Principal()) {
+		return nil, &fail.Error{
+			Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),
+			Message: "only an operator can create a report", Hint: "act as one: sealmq --as admin report create",
+		}
+	}
+	f := doctor.NewFacts()
+	f.Security = &doctor.Security{}
+	request, cancel := context.WithTimeout(ctx, e.Timeout)
+	f.AskCluster(request, c)
+	if cancel(); f.Status == nil {
+		return nil, cmp.Or(f.Unreachable, errors.New("the cluster has not reported its status"))
+	}
+	r := fromFacts(f)
+	r.By = c.Principal()
+	if previous != nil {
+		if previous.Cluster != r.Cluster {
+			return nil, fail.Usage("%s is a report of another cluster: choose another directory", previous.Path)
+		}
+		r.Previous = &Previous{File: previous.name(), At: previous.At, Acts: map[string]int{}}
+		r.Previous.HasHead = previous.Audit != nil && previous.Audit.Events > 0
+	}
+	if health := f.Status.Health; health == client.HealthNoQuorum || health == client.HealthNoLeader {
+		for _, part := range []string{partPermissions, partMailboxes, partAudit, partAccess} {
+			r.Unchecked[part] = "a group has no leader"
+		}
+		return r, ctx.Err()
+	}
+	if err := r.readPeople(ctx, c); err != nil {
+		r.Unchecked[partPermissions] = err.Error()
+	}
+	if err := r.readRetention(ctx, c); err != nil {
+		r.Unchecked[partMailboxes] = err.Error()
+	}
+	if err := r.readAudit(ctx, e, c, previous); err != nil {
+		r.Unchecked[partAudit] = err.Error()
+	}
+	if err := r.readAccess(ctx, e, c); err != nil {
+		r.Unchecked[partAccess] = err.Error()
+	}
+	return r, ctx.Err()
+}
+
+// fromFacts returns a report with the parts that a security audit has read.
+func fromFacts(f *doctor.Facts) *Report {
+	r := &Report{
+		Kind: kind, Version: version, Cluster: f.Status.Cluster, At: Time(f.Now), Program: api.BuildVersion().Version,
+		Unchecked: map[string]string{}, Findings: api.FindingsOf(doctor.Diagnose(f)),
+		Principals: []Principal{}, Grants: []Grant{}, Blocks: []Block{}, Addresses: []AddressRule{},
+		People: []Person{}, Retention: []Retention{},
+	}
+	for _, n := range f.Status.Nodes {
+		r.Nodes = append(r.Nodes, nodeOf(n, f.Keys))
+		unchecked := func(x api.Finding) bool { return x.ID == "security_not_checked" && x.Subject == n.Node }
+		if slices.ContainsFunc(r.Findings, unchecked) {
+			r.Unchecked[partNodes] = "not all nodes have reported on their hosts and keys"
+		}
+	}
+	if b := f.Status.Backups; b == nil {
+		r.Unchecked[partBackups] = "no node has reported the backup status"
+	} else if b.Signer != "" {
+		r.Backups = &Backups{
+			b.Destination, len(b.Recipients), int64(b.Schedule.Every.Seconds()), Time(b.Newest.Time),
+			Time(b.Verified.Time), b.LedgerEntries - b.LedgerShipped,
+		}
+	}
+	if f.Security.Read && f.Failed["blocks"]+f.Unchecked["blocks"] == "" {
+		r.addPermissions(f.Security, f.Blocks)
+	} else {
+		r.Unchecked[partPermissions] = "the cluster has not returned the grants, blocks and address rules"
+	}
+	return r
+}
+
+func nodeOf(n client.NodeStatus, keys []client.NodeKeys) Node {
+	d := Node{Name: n.Node, State: n.State, Version: human.Version(n.Version), Zone: n.Zone}
+	if i := slices.IndexFunc(keys, func(k client.NodeKeys) bool { return k.Node == n.Node }); i >= 0 {
+		d.RootKey, d.DataKeysMadeAt = keys[i].Root, Time(keys[i].Rotated)
+	}
+	if n.Info != nil && len(n.Info.Certificates) > 0 {
+		first := slices.MinFunc(n.Info.Certificates, func(a, b wire.CertificateInfo) int {
+			return cmp.Compare(a.UntilMillis, b.UntilMillis)
+		})
+		d.CertificateUntil = Time(time.UnixMilli(first.UntilMillis))
+	}
+	return d
+}
+
+func (r *Report) addPermissions(s *doctor.Security, blocks []client.Block) {
+	for _, name := range slices.Sorted(maps.Keys(s.Principals.ByName)) {
+		p, issued := s.Principals.ByName[name], time.Time{}
+		for _, c := range p.Certificates {
+			if c.Issued.After(issued) {
+				issued = c.Issued
+			}
+		}
+		if !strings.HasPrefix(name, "node/") {
+			r.Principals = append(r.Principals, Principal{name, p.Mailboxes, Time(issued)})
+		}
+	}
+	for _, g := range s.Grants {
+		r.Grants = append(r.Grants, Grant{g.Subject, g.Actions, g.Resource})
+	}
+	slices.SortFunc(r.Grants, func(a, b Grant) int { return strings.Compare(a.text(), b.text()) })
+	for _, b := range blocks {
+		r.Blocks = append(r.Blocks, Block{b.Principal, Time(b.Before), b.By})
+	}
+	for _, a := range s.Addresses {
+		rule := AddressRule{Name: a.Subject}
+		for _, p := range a.Ranges {
+			rule.Ranges = append(rule.Ranges, p.String())
+		}
+		r.Addresses = append(r.Addresses, rule)
+	}
+}
+
+func (r *Report) readPeople(ctx context.Context, c *client.Client) error {
+	for a, err := range admin.New(c).Accounts(ctx, admin.AccountFilter{}) {
+		if errors.Is(err, client.CodeUnsupported) { // The cluster cannot have accounts yet.
+			break
+		} else if err != nil {
+			return err
+		}
+		r.People = append(r.People, Person{a.Name, string(a.Role), append([]string{}, a.Methods...), Time(a.SignedIn)})
+	}
+	return nil
+}
+
+// readAccess verifies the access records of all mail groups.
+func (r *Report) readAccess(ctx context.Context, e ops.Env, c *client.Client) error {
+	groups, err := ops.OpenAccess(ctx, e, c)
+	if errors.Is(err, client.CodeUnsupported) { // The cluster cannot have any yet.
+		return nil
+	}
+	var v ops.AuditVerifier
+	if err == nil {
+		err = v.VerifyCluster(ctx, groups)
+	}
+	if err != nil && fail.Explain(err).Exit != fail.ExitIntegrity {
+		return err
+	} else if err != nil {
+		r.Access.Broken = err.Error()
+	}
+	result := v.Result()
+	r.Access.Head = strings.TrimPrefix(result.Head, "0,")
+	for _, chain := range result.Access {
+		r.Access.Records += chain.Last + 1 - chain.First
+	}
+	return nil
+}
+
+// readRetention sums the mailboxes up by their retention periods. The report thus stays small and names no mailbox.
+func (r *Report) readRetention(ctx context.Context, c *client.Client) error {
+	sums := map[Periods]Retention{}
+	for m, err := range c.Mailboxes(ctx, client.MailboxFilter{}) {
+		if err != nil {
+			return err
+		}
+		periods := Periods{TTL: int64(m.TTL.Seconds())}
+		for _, s := range m.Settings {
+			switch d, _ := s.Duration(); s.Setting {
+			case wire.SettingDeadKeep:
+				periods.DeadKeep = int64(d.Seconds())
+			case wire.SettingKeep:
+				periods.Keep = int64(d.Seconds())
+			case wire.SettingAudit:
+				r.Access.Mailboxes += int(min(s.Value, 1))
+			}
+		}
+		sum := sums[periods]
+		sum.Periods, sum.Mailboxes = periods, sum.Mailboxes+1
+		sum.Messages += m.Ready + m.Leased + m.Parked + m.Behind + m.Dead + m.Retained
+		if oldest := time.Time(sum.OldestAt); !m.Oldest.IsZero() && (oldest.IsZero() || m.Oldest.Before(oldest)) {
+			sum.OldestAt = Time(m.Oldest)
+		}
+		sums[periods] = sum
+	}
+	r.Retention = slices.AppendSeq(r.Retention, maps.Values(sums))
+	slices.SortFunc(r.Retention, func(a, b Retention) int {
+		x, y := a.Periods, b.Periods
+		return cmp.Or(cmp.Compare(y.TTL, x.TTL), cmp.Compare(y.Keep, x.Keep), cmp.Compare(y.DeadKeep, x.DeadKeep))
+	})
+	return nil
+}
+
+// readAudit verifies the whole audit log, and takes drills, erasures and the proof of the previous report from it.
+func (r *Report) readAudit(ctx context.Context, e ops.Env, c *client.Client, previous *Saved) error {
+	log, err := ops.OpenAudit(ctx, e, c)
+	if err != nil {
+		return err
+	}
+	a, chain := &Audit{Erasures: []Event{}}, &ops.AuditChain{}
+	err = log.Walk(ctx, chain, func(e *client.AuditEvent) error {
+		a.add(e)
+		if previous != nil {
+			r.Previous.add(e, previous)
+		}
+		return nil
+	})
+	if err != nil && fail.Explain(err).Exit != fail.ExitIntegrity {
+		return err
+	} else if err != nil {
+		a.Broken = err.Error()
+	}
+	a.Head, r.Audit = chain.Result().Head, a
+	return nil
+}
+
+func (a *Audit) add(e *client.AuditEvent) {
+	if a.Events++; a.Events == 1 {
+		a.FirstAt = Time(e.Time)
+	}
+	switch event := (Event{e.Number, Time(e.Time), e.By, e.Detail}); e.Act {
+	case audit.BackupDrill:
+		a.LastDrill = &event
+	case audit.MetadataErase:
+		a.Forgotten++
+	case audit.MailboxErase:
+		a.Erased, a.Erasures = a.Erased+1, append(a.Erasures[max(len(a.Erasures)+1-mostErasures, 0):], event)
+	}
+}
+
+func (p *Previous) add(e *client.AuditEvent, saved *Saved) {
+	if e.Act == audit.Report && e.Detail == fmt.Sprintf("sha256=%x", saved.Hash) {
+		p.Recorded = true
+	}
+	if p.HasHead && !p.Continues && saved.Audit.Head == fmt.Sprintf("%d:%x", e.Number, e.Hash) {
+		p.Continues = true
+		clear(p.Acts) // The head is more exact than the time.
+	} else if p.Continues || e.Time.After(time.Time(saved.At)) {
+		p.Acts[e.Act]++
+	}
+}

@@ -1,0 +1,45 @@
+package sidecar
+
+import (
+	"log/slog"
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/sealmq/sealmq/sidecar/backend"
+	"github.com/sealmq/sealmq/sidecar/push"
+	"github.com/sealmq/sealmq/sidecar/rest"
+	"github.com/sealmq/sealmq/sidecar/sqs"
+	"github.com/sealmq/sealmq/sidecar/token"
+)
+
+// parts are what the two APIs and the webhooks are built from.
+type parts struct {
+	Config
+	backend  *backend.Backend
+	tokens   *token.File
+	registry *prometheus.Registry
+	metrics  http.Handler // serves the registry
+	log      *slog.Logger
+}
+
+// rest returns the HTTP API.
+func (p *parts) rest() (http.Handler, error) {
+	return rest.New(p.backend, p.tokens, p.metrics)
+}
+
+// sqs returns the SQS API.
+func (p *parts) sqs() (http.Handler, error) {
+	api, err := sqs.New(sqs.Options{
+		Backend: p.backend, Tokens: p.tokens, Prefix: p.SQSPrefix, Owners: p.SQSOwners, Log: p.log,
+	})
+	if err != nil {
+		return nil, configError(err)
+	}
+	return api, nil
+}
+
+// push returns what delivers to the webhooks.
+func (p *parts) push() (*push.Pusher, error) {
+	return push.New(p.Push, p.backend, p.registry, p.log)
+}

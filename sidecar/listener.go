@@ -1,0 +1,214 @@
+package sidecar
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/bom"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/ingress"
+	"github.com/sealmq/sealmq/internal/sys/network"
+	"github.com/sealmq/sealmq/internal/sys/share"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
+)
+
+const (
+	maxConnections      = 4096
+	maxProbeConnections = 64
+	maxProxyHeaders     = 256 // connections that wait for their PROXY header
+	maxHeaderBytes      = 32 << 10
+	// closeIdleAfter is longer than that of the common clients, so that it is they who close an unused connection.
+	closeIdleAfter = 2 * time.Minute
+	// certificateEvery is how often the TLS files are read again.
+	certificateEvery = time.Second
+)
+
+// listen opens the port of the APIs, and sets the URL.
+func (s *Sidecar) listen() (net.Listener, error) {
+	certificate, err := s.loadCertificate()
+	if err != nil {
+		return nil, configError(err)
+	}
+	listener, address := s.Listener, cmp.Or(s.Listen, DefaultListen)
+	if listener != nil {
+		address = listener.Addr().String()
+	}
+	resolved, err := net.ResolveTCPAddr("tcp", address)
+	if err != nil {
+		return nil, configError(fmt.Errorf("--listen must be HOST:PORT, such as %s: %w", DefaultListen, err))
+	}
+	if certificate == nil && !resolved.IP.IsLoopback() {
+		return nil, configError(fmt.Errorf("--listen %s is not a loopback address, so messages would cross the "+
+			"network as plaintext: add --tls-cert and --tls-key, or listen on %s", address, DefaultListen))
+	}
+	if listener == nil {
+		if listener, err = listenOn(resolved.String(), cmp.Or(s.ListenFlag, "--listen")); err != nil {
+			return nil, err
+		}
+	}
+	listener = s.restrict(listener, s.Ingress)
+	if certificate == nil {
+		s.url = "http://" + listener.Addr().String()
+		return listener, nil
+	}
+	s.url = "https://" + listener.Addr().String()
+	return tls.NewListener(listener, &tls.Config{
+		MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}, GetCertificate: certificate.get,
+	}), nil
+}
+
+// restrict applies an allow-list to a listener.
+func (s *Sidecar) restrict(listener net.Listener, policy ingress.Policy) net.Listener {
+	repeated := throttle.New(s.log, time.Minute)
+	return policy.Listen(listener, share.NewLobby(maxProxyHeaders), func(remote net.Addr, why error) {
+		repeated.Warn("connection refused by address", "remote", remote, "reason", why)
+	})
+}
+
+func listenOn(address, flag string) (net.Listener, error) {
+	listener, err := network.Listen(address)
+	if err != nil {
+		return nil, configError(fmt.Errorf("%w: choose another port with %s", err, flag))
+	}
+	return listener, nil
+}
+
+// serve starts a server on a listener.
+func (s *Sidecar) serve(listener net.Listener, handler http.Handler, connections int) {
+	limited := &limitedListener{
+		Listener: listener, places: make(chan struct{}, connections), closed: make(chan struct{}),
+	}
+	server := &http.Server{
+		Handler: handler, MaxHeaderBytes: maxHeaderBytes, ReadHeaderTimeout: s.progress(), IdleTimeout: closeIdleAfter,
+		DisableGeneralOptionsHandler: true, ConnState: limited.changed,
+		ErrorLog: log.New(serverLog{throttle.New(s.log, time.Minute)}, "", 0),
+	}
+	if connections == maxProbeConnections { // this port needs no token, and its requests never wait
+		server.ReadTimeout, server.WriteTimeout = s.progress(), s.progress()
+		server.SetKeepAlivesEnabled(false)
+	}
+	server.RegisterOnShutdown(limited.closeUnused)
+	s.servers = append(s.servers, server)
+	go func() {
+		if err := server.Serve(limited); !errors.Is(err, http.ErrServerClosed) {
+			s.failed <- err
+		}
+	}()
+}
+
+// serverLog passes the messages of net/http on, at a rate that a client cannot raise.
+type serverLog struct{ log *throttle.Log }
+
+func (l serverLog) Write(line []byte) (int, error) {
+	if text := strings.TrimSpace(string(line)); strings.HasPrefix(text, "http: panic") {
+		l.log.Error("a request failed with a panic", "error", text)
+	} else {
+		l.log.Warn("a connection failed", "error", text)
+	}
+	return len(line), nil
+}
+
+// limitedListener accepts a connection only while fewer than the maximum are open. The others wait in the kernel.
+type limitedListener struct {
+	net.Listener
+	places    chan struct{}
+	unused    sync.Map // the connections that have not begun a request
+	closed    chan struct{}
+	closeOnce sync.Once
+}
+
+func (l *limitedListener) Accept() (net.Conn, error) {
+	select {
+	case l.places <- struct{}{}:
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		<-l.places
+	}
+	return conn, err
+}
+
+func (l *limitedListener) changed(conn net.Conn, state http.ConnState) {
+	switch state {
+	case http.StateNew:
+		l.unused.Store(conn, nil)
+	case http.StateActive:
+		l.unused.Delete(conn)
+	case http.StateClosed, http.StateHijacked:
+		l.unused.Delete(conn)
+		<-l.places
+	}
+}
+
+// closeUnused closes the connections that clients have opened in advance. Shutdown would wait for them.
+func (l *limitedListener) closeUnused() {
+	for conn := range l.unused.Range {
+		conn.(net.Conn).Close()
+	}
+}
+
+func (l *limitedListener) Close() error {
+	l.closeOnce.Do(func() { close(l.closed) })
+	return l.Listener.Close()
+}
+
+// certificate is the sidecar's TLS certificate. It follows its files, so that a renewal needs no restart.
+type certificate struct {
+	certFile, keyFile string
+	log               *throttle.Log
+
+	mu      sync.Mutex
+	current *tls.Certificate
+	read    time.Time
+}
+
+// loadCertificate returns nil if the sidecar does not use TLS.
+func (s *Sidecar) loadCertificate() (*certificate, error) {
+	switch {
+	case s.TLSCert == "" && s.TLSKey == "":
+		return nil, nil
+	case s.TLSCert == "" || s.TLSKey == "":
+		return nil, errors.New("--tls-cert and --tls-key must be given together")
+	}
+	c := &certificate{certFile: s.TLSCert, keyFile: s.TLSKey, log: throttle.New(s.log, time.Minute)}
+	return c, c.load()
+}
+
+func (c *certificate) load() error {
+	c.read = time.Now()
+	if info, err := os.Stat(c.keyFile); err == nil && durable.Exposed(c.keyFile, info) {
+		return fmt.Errorf("other users can access the TLS key %s: %s", c.keyFile,
+			durable.HowToProtect(c.keyFile, 0o600))
+	}
+	chain, noChain := os.ReadFile(c.certFile)
+	key, noKey := os.ReadFile(c.keyFile)
+	pair, err := tls.X509KeyPair(bom.Trim(chain), bom.Trim(key))
+	if err := cmp.Or(noChain, noKey, err); err != nil {
+		return fmt.Errorf("cannot load --tls-cert and --tls-key: %w", err)
+	}
+	c.current = &pair
+	return nil
+}
+
+func (c *certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.read) >= certificateEvery {
+		if err := c.load(); err != nil { // one of the two files may have been replaced before the other
+			c.log.Write(slog.LevelWarn, "tls", "the previous TLS certificate stays in use", "error", err)
+		}
+	}
+	return c.current, nil
+}

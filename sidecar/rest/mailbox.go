@@ -1,0 +1,57 @@
+package rest
+
+import (
+	"errors"
+	"net/http"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/manage/ops"
+	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/sidecar/route"
+)
+
+func (s *server) showMailbox(w http.ResponseWriter, r *route.Request) error {
+	ctx, cancel := s.backend.Request(r.Context())
+	defer cancel()
+	c, name := s.backend.Client(), r.Params.Get("name").Text()
+	d, err := ops.ShowMailbox(ctx, c, name)
+	if errors.Is(err, client.CodePermissionDenied) { // The client's hint has placeholders.
+		p := explain(err)
+		p.Hint = "Ask an operator to run: sealmq grant add " + c.Principal() + " stat " + name
+		return p
+	} else if err != nil {
+		return err
+	}
+	return answer(w, http.StatusOK, d)
+}
+
+func (s *server) ensureMailbox(w http.ResponseWriter, r *route.Request) (err error) {
+	spec := client.MailboxSpec{Name: r.Params.Get("name").Text()}
+	if r.JSON.Get("signed").Bool() {
+		spec.Policy = envelope.PolicySigned
+	}
+	var settings []string
+	for _, v := range r.JSON.Get("settings").Items() {
+		settings = append(settings, v.Name()+"="+v.Text())
+	}
+	if spec.Settings, err = parse.Settings(settings); err != nil {
+		return route.BadRequest("For the settings and their values, run: sealmq help mailbox set",
+			"the settings are invalid: %v", err)
+	}
+	ctx, cancel := s.backend.Request(r.Context())
+	defer cancel()
+	c := s.backend.Client()
+	ensured, err := c.EnsureMailboxes(ctx, spec)
+	if err != nil {
+		return s.backend.OfCreation(spec.Name, err)
+	}
+	d, err := ops.ShowMailbox(ctx, c, spec.Name)
+	switch {
+	case err != nil:
+		return unknownOutcome(explain(err), true, "The mailbox is set up, but cannot be shown. Repeat the request.")
+	case ensured[0].Created:
+		return answer(w, http.StatusCreated, d)
+	}
+	return answer(w, http.StatusOK, d)
+}

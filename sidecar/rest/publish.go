@@ -1,0 +1,91 @@
+package rest
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/sidecar/route"
+)
+
+// published is the document of "sealmq publish -o json", with additions.
+type published struct {
+	Kind      string          `json:"kind"`
+	BodyBytes int             `json:"body_bytes"`
+	Failed    int             `json:"failed"`
+	Items     []publishedItem `json:"items"`
+	Skipped   []publishedItem `json:"skipped"`
+}
+
+type publishedItem struct {
+	api.FanoutItem
+	OK    bool           `json:"ok"`
+	Error *route.Problem `json:"error,omitempty"`
+}
+
+func (s *server) publish(w http.ResponseWriter, r *route.Request) error {
+	opts, p := sendOptions(r.Params)
+	if p != nil {
+		return p
+	}
+	for _, owner := range r.Params.Get(ownerHeader).Items() {
+		opts = append(opts, client.AllowOwners(owner.Text()))
+	}
+	body, release, err := s.backend.ReadBody(r.Context(), r, r.Length, envelope.MaxBodyBytes)
+	defer release()
+	if errors.Is(err, client.CodeTooLarge) {
+		p = explain(err)
+		p.Hint = "A published message is limited to 1 MiB. Send a larger one to each mailbox separately."
+		return p
+	} else if err != nil {
+		return err
+	}
+	result, err := s.backend.Publish(r.Context(), r.Params.Get("pattern").Text(), body, opts...)
+	if len(result.Recipients) == 0 {
+		return explainUnpublished(err, result.Skipped)
+	}
+	d := published{Kind: "Published", BodyBytes: len(body), Skipped: []publishedItem{}}
+	var t tally
+	for _, to := range result.Recipients {
+		if to.Err == nil {
+			d.Items = append(d.Items, storedCopy(to))
+		} else if p := t.add(explainSend(to.Err, r.Params.Get(keyHeader) != nil)); p.Unknown {
+			d.Items = append(d.Items, missingCopy(to.Mailbox, "unknown", p))
+		} else {
+			d.Items = append(d.Items, missingCopy(to.Mailbox, "failed", p))
+		}
+	}
+	for _, to := range result.Skipped {
+		d.Skipped = append(d.Skipped, missingCopy(to.Mailbox, "skipped", explain(to.Err)))
+	}
+	d.Failed = t.failed
+	return t.answer(w, len(d.Items), &d)
+}
+
+func storedCopy(to client.FanoutResult) publishedItem {
+	return publishedItem{OK: true, FanoutItem: api.FanoutItem{
+		Mailbox: to.Mailbox, Result: "stored", ID: to.Sent.ID.String(), Seq: to.Sent.Seq, Duplicate: to.Sent.Duplicate,
+		Shared: to.Shared, DueAt: api.Time(to.Sent.Due),
+	}}
+}
+
+func missingCopy(mailbox, result string, why *route.Problem) publishedItem {
+	return publishedItem{FanoutItem: api.FanoutItem{Mailbox: mailbox, Result: result, Code: why.Code}, Error: why}
+}
+
+// explainUnpublished is [explain] for a message that was sent to nobody.
+func explainUnpublished(err error, skipped []client.FanoutResult) *route.Problem {
+	p := explain(err)
+	unsigned := func(to client.FanoutResult) bool { return errors.Is(to.Err, client.CodeKeyChanged) }
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Code == client.CodeNotFound && len(skipped) == 0 {
+		p.Hint = e.Hint // It names the grant that may be missing.
+	} else if slices.ContainsFunc(skipped, unsigned) {
+		p.Hint = strings.TrimSuffix(p.Hint, ".") + ". Unless signed names are enforced, you can instead name the " +
+			"owner in the header " + ownerHeader + "."
+	}
+	return p
+}

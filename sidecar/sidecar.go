@@ -1,0 +1,230 @@
+// Package sidecar is the process behind "sealmq sidecar". It serves the HTTP API and the SQS API on one port, pushes to
+// webhooks, and stops gracefully. It holds one identity, and plaintext passes through it.
+//
+// These invariants hold:
+//
+//   - Plaintext leaves the process only over loopback or TLS.
+//   - A request with an Origin header, which comes from a web page, reaches neither API.
+//   - A client cannot hold a connection or memory by sending or reading slowly.
+package sidecar
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sys/ingress"
+	"github.com/sealmq/sealmq/sidecar/backend"
+	"github.com/sealmq/sealmq/sidecar/push"
+	"github.com/sealmq/sealmq/sidecar/token"
+)
+
+const (
+	// DefaultListen is the default of [Config.Listen], and DefaultPort its port.
+	DefaultListen = "127.0.0.1:7480"
+	DefaultPort   = 7480
+	// DefaultGrace and finishWithin together stay below the 30 s after which Kubernetes kills a container.
+	DefaultGrace = 25 * time.Second
+	// finishWithin is how long the requests that are running after the grace period have to finish.
+	finishWithin = 3 * time.Second
+)
+
+// Config configures a [Sidecar].
+type Config struct {
+	Client       client.Options
+	IdentityFile string // the identity.key that Client loads
+	TokenFile    string // is created if it is missing
+
+	Listen          string       // must be a loopback address, unless TLSCert and TLSKey are set
+	ListenFlag      string       // the flag that errors name for Listen; "" for --listen
+	Listener        net.Listener // replaces Listen, under the same rule
+	TLSCert, TLSKey string
+	Ingress         ingress.Policy // of Listen
+	ProbeListen     string         // an address that serves nothing but the probes, without TLS; may be empty
+	ProbeAllow      ingress.Ranges
+
+	SQSPrefix    string
+	SQSOwners    []string // see [sqs.Options]
+	ShortHandles bool     // see [backend.Config]
+	Push         push.Config
+
+	Memory  int64           // see [backend.Config]
+	Timeout time.Duration   // see [backend.Config]
+	Grace   time.Duration   // how long sends and acks are still served after the stop has begun
+	Hurry   <-chan struct{} // ends the grace period when it is closed; may be nil
+	Log     *slog.Logger    // may be nil
+
+	progressWithin time.Duration // tests shorten it
+}
+
+// Sidecar is a running sidecar.
+type Sidecar struct {
+	parts
+	url, probeURL string
+	handler       http.Handler
+	servers       []*http.Server
+	failed        chan error // has a place for each server
+
+	stopPushing context.CancelFunc // starts no more pushes
+	abortPushes context.CancelFunc // also ends those that are under way
+	pushed      chan struct{}      // closed when the webhooks have stopped
+	requests    sync.RWMutex       // each running request holds a read lock
+	closeOnce   sync.Once
+}
+
+// Start returns a sidecar that is serving. It does not wait for the cluster.
+func Start(cfg Config) (_ *Sidecar, err error) {
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	s := &Sidecar{
+		parts:  parts{Config: cfg, log: cfg.Log, registry: prometheus.NewRegistry()},
+		failed: make(chan error, 2), pushed: make(chan struct{}),
+	}
+	s.registry.MustRegister(collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	s.metrics = promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{})
+	var opened []func()
+	defer func() {
+		if err != nil {
+			for _, undo := range opened {
+				undo()
+			}
+		}
+	}()
+	listener, err := s.listen()
+	if err != nil {
+		return nil, err
+	}
+	opened = append(opened, func() { listener.Close() })
+	var probes net.Listener
+	if cfg.ProbeListen != "" {
+		if probes, err = listenOn(cfg.ProbeListen, "--probe-listen"); err != nil {
+			return nil, err
+		}
+		probes = s.restrict(probes, ingress.Policy{Allow: cfg.ProbeAllow})
+		opened = append(opened, func() { probes.Close() })
+	}
+	s.backend, err = backend.New(backend.Config{
+		Client: cfg.Client, IdentityFile: cfg.IdentityFile, Memory: cfg.Memory, Timeout: cfg.Timeout,
+		Usable: func() error { return s.tokens.Usable() }, Log: s.log, Metrics: s.registry,
+		ShortHandles: cfg.ShortHandles,
+	})
+	if err != nil {
+		return nil, err
+	}
+	opened = append(opened, s.backend.Close)
+	if s.tokens, err = token.Open(cfg.TokenFile, s.log); err != nil {
+		return nil, configError(err)
+	}
+	if s.handler, err = s.newDispatcher(); err != nil {
+		return nil, err
+	}
+	pusher, err := s.push()
+	if err != nil {
+		return nil, err
+	}
+	s.serve(listener, s.handler, maxConnections)
+	if probes != nil {
+		s.probeURL = "http://" + probes.Addr().String()
+		s.serve(probes, http.HandlerFunc(s.probe), maxProbeConnections)
+	}
+	s.startPushing(pusher)
+	return s, nil
+}
+
+func (s *Sidecar) startPushing(pusher *push.Pusher) {
+	var taking, finishing context.Context
+	finishing, s.abortPushes = context.WithCancel(context.Background())
+	taking, s.stopPushing = context.WithCancel(finishing)
+	go func() {
+		defer close(s.pushed)
+		pusher.Run(taking, finishing)
+	}()
+}
+
+// URL returns the URL of both APIs.
+func (s *Sidecar) URL() string { return s.url }
+
+// ProbeURL returns the URL of [Config.ProbeListen], or "" if that is not set.
+func (s *Sidecar) ProbeURL() string { return s.probeURL }
+
+// Token returns the first token of the token file, or "" while the file is invalid.
+func (s *Sidecar) Token() string {
+	if all := s.tokens.All(); len(all) > 0 {
+		return all[0]
+	}
+	return ""
+}
+
+// Backend returns the backend of the APIs.
+func (s *Sidecar) Backend() *backend.Backend { return s.backend }
+
+// Handler returns the handler of both APIs.
+func (s *Sidecar) Handler() http.Handler { return s.handler }
+
+// Run waits until ctx is done, and then stops the sidecar gracefully. The application is usually stopping too, so the
+// sidecar hands out no more messages, but serves everything else for the grace period. Run also stops the sidecar if a
+// part of it fails, and returns that error.
+func (s *Sidecar) Run(ctx context.Context) (err error) {
+	select {
+	case err = <-s.failed:
+	case <-ctx.Done():
+		s.log.Info("stopping: no more messages are handed out", "grace", s.Grace.String())
+		s.backend.Drain()
+		s.stopPushing()
+		select {
+		case <-time.After(s.Grace):
+		case <-s.Hurry:
+		}
+	}
+	s.Close()
+	return err
+}
+
+// Close stops the sidecar without a grace period. Running requests have a few seconds to finish.
+func (s *Sidecar) Close() {
+	s.closeOnce.Do(func() {
+		s.backend.Drain()
+		s.abortPushes()
+		ctx, cancel := context.WithTimeout(context.Background(), finishWithin)
+		defer cancel()
+		for _, server := range s.servers {
+			if server.Shutdown(ctx) != nil {
+				server.Close()
+			}
+		}
+		select {
+		case <-s.pushed:
+		case <-ctx.Done():
+		}
+		s.awaitRequests()
+		s.backend.Close()
+	})
+}
+
+// awaitRequests gives the requests whose connections were closed a moment to release their messages.
+func (s *Sidecar) awaitRequests() {
+	ended := make(chan struct{})
+	go func() {
+		s.requests.Lock()
+		defer s.requests.Unlock()
+		close(ended)
+	}()
+	select {
+	case <-ended:
+	case <-time.After(time.Second):
+	}
+}
+
+// configError marks an error as one of the sidecar's flags or files.
+func configError(err error) error {
+	return &client.Error{Code: client.CodeConfig, Outcome: client.Definite, Err: err}
+}

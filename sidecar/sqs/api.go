@@ -1,0 +1,171 @@
+// Package sqs serves the JSON protocol of Amazon SQS on top of SealMQ mailboxes. docs/reference/sqs.md describes what
+// applications see.
+//
+// A request is authenticated by package sigv4, looked up in the table of actions, decoded strictly and passed to the
+// action's method of [call]. Whatever the package does not support, it refuses with an error that SDKs can show.
+//
+// A queue is a mailbox. Its attributes are settings of the mailbox, or labels that the mailbox's owner has signed, so
+// the package stores nothing itself and all sidecars see the same queues.
+package sqs
+
+import (
+	"log/slog"
+	"mime"
+	"net/http"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/sealmq/sealmq/sidecar/backend"
+	"github.com/sealmq/sealmq/sidecar/sqs/sigv4"
+	"github.com/sealmq/sealmq/sidecar/token"
+)
+
+const contentType = "application/x-amz-json-1.0"
+
+// maxUnverified limits the bytes of all large request bodies that are being read, verified and decoded. A signature can
+// be verified only after the body was read, so without this limit a caller without the token could occupy all the
+// memory of the backend.
+const maxUnverified = 2 * largeBody
+
+// Options configures an [API].
+type Options struct {
+	Backend *backend.Backend // its identity's name is the access key ID
+	Tokens  *token.File      // the secret access keys
+	Prefix  string           // put before the short name of a queue to form the name of its mailbox
+	Owners  []string         // who must own the mailboxes: PATTERN=NAME, or NAME for all others
+	Log     *slog.Logger
+}
+
+// API is the HTTP handler of the SQS API.
+type API struct {
+	backend    *backend.Backend
+	log        *slog.Logger
+	tokens     *token.File
+	verifier   *sigv4.Verifier
+	unverified *semaphore.Weighted
+	names      names
+	owners     owners
+	queues     queueCache
+	messages   *messageMemory
+}
+
+// New returns the handler of the SQS API.
+func New(o Options) (*API, error) {
+	if err := checkPrefix(o.Prefix); err != nil {
+		return nil, err
+	}
+	owners, err := parseOwners(o.Owners)
+	if err != nil {
+		return nil, err
+	}
+	return &API{
+		backend:    o.Backend,
+		log:        o.Log,
+		tokens:     o.Tokens,
+		verifier:   sigv4.NewVerifier(o.Backend.Name(), o.Tokens.All),
+		unverified: semaphore.NewWeighted(maxUnverified),
+		names:      names{o.Prefix},
+		owners:     owners,
+		messages:   newMessageMemory(o.Log),
+	}, nil
+}
+
+// Recognizes reports whether a request is meant for the SQS API, whatever its path. That includes the requests of the
+// query protocol, so that they can be refused in a form that their senders understand.
+func Recognizes(r *http.Request) bool {
+	return len(r.Header["X-Amz-Target"]) > 0 || strings.HasPrefix(r.Header.Get("Authorization"), "AWS4-") ||
+		r.URL.RawQuery != "" && r.URL.Query().Has("X-Amz-Signature")
+}
+
+// Forbid refuses a request with AccessDenied, in the protocol of that request.
+func Forbid(w http.ResponseWriter, r *http.Request, message string) {
+	writeError(w, r, &apiError{errAccessDenied, message})
+}
+
+func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	c := &call{API: a, ctx: r.Context(), request: r}
+	release := func() {}
+	defer func() { release() }()
+	var out any
+	run, err := c.accept(&release)
+	if err == nil {
+		out, err = run(c)
+	}
+	c.answer(w, out, err)
+}
+
+// accept authenticates and decodes the request. It sets release to the function that returns the body's memory.
+func (c *call) accept(release *func()) (handler, error) {
+	r := c.request
+	if !speaksJSON(r) {
+		return nil, errUnsupportedOperation.errorf("the SealMQ sidecar supports only the JSON protocol of SQS, not " +
+			"the XML query protocol or presigned URLs. Upgrade to a current AWS SDK")
+	}
+	act := actionOf(r.Header.Get("X-Amz-Target"))
+	r.Pattern = act.name
+	claim, err := c.verifier.Parse(r, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	if err := c.tokens.Usable(); err != nil {
+		return nil, errServiceUnavailable.errorf("%v. The sidecar's log has the cause", err)
+	}
+	c.region = claim.Region()
+	done, err := c.admit(act.maxBody)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	var body []byte
+	if body, *release, err = c.backend.ReadBody(c.ctx, r.Body, r.ContentLength, act.maxBody); err != nil {
+		return nil, unreadBody(err, act)
+	}
+	if err := c.verifier.Verify(&claim, r, body); err != nil {
+		return nil, err
+	}
+	if err := checkProtocol(r); err != nil {
+		return nil, err
+	}
+	return act.decode(body)
+}
+
+// admit waits until the request's body fits within maxUnverified.
+func (c *call) admit(maxBody int64) (done func(), err error) {
+	size := c.request.ContentLength
+	if size < 0 {
+		size = maxBody
+	}
+	if size <= smallBody || size > maxBody {
+		return func() {}, nil
+	}
+	ctx, stop := c.backend.Request(c.ctx)
+	defer stop()
+	if c.unverified.Acquire(ctx, size) != nil {
+		return nil, errServiceUnavailable.errorf("the sidecar is reading too many large requests. Try again later")
+	}
+	return func() { c.unverified.Release(size) }, nil
+}
+
+// speaksJSON reports whether the sender of a request expects an answer in JSON.
+func speaksJSON(r *http.Request) bool {
+	return len(r.Header["X-Amz-Target"]) > 0 || strings.Contains(r.Header.Get("Content-Type"), "json")
+}
+
+func checkProtocol(r *http.Request) error {
+	media := r.Header.Get("Content-Type")
+	if media != contentType {
+		media, _, _ = mime.ParseMediaType(media)
+	}
+	switch {
+	case len(r.Header["X-Amz-Target"]) != 1:
+		return errMissingAction.errorf("the request must have one X-Amz-Target header, such as %sListQueues",
+			targetPrefix)
+	case r.Method != http.MethodPost || media != contentType:
+		return errSerialization.errorf("the request must be a POST with the content type %s", contentType)
+	case r.URL.RawQuery != "":
+		return errSerialization.errorf("parameters belong in the body of the request, not in the query of its URL")
+	}
+	return nil
+}

@@ -1,0 +1,135 @@
+package sqs
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/sidecar/backend"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// redriveTimeout is short, because the other messages of the receive wait, and their visibility timeouts run.
+const redriveTimeout = 5 * time.Second
+
+// The copy of a message in a dead-letter queue is sent by the queue's owner. These headers say where it comes from.
+const (
+	headerSource   = headerPrefix + "source"
+	headerID       = headerPrefix + "id"
+	headerSender   = headerPrefix + "sender"
+	headerSent     = headerPrefix + "sent"
+	headerReceives = headerPrefix + "receives"
+)
+
+// origin describes a message as it was first sent.
+type origin struct {
+	id         client.MessageID
+	sender     string
+	sentMillis int64
+	receives   int    // in earlier queues
+	source     string // the mailbox from which it was moved, or ""
+}
+
+// originOf returns the origin of a message. Only the sidecar's own identity is believed when it names another sender.
+func (c *call) originOf(m *incoming) origin {
+	if h := m.content.headers; h[headerSource] != "" && m.Sender == c.backend.Name() {
+		id, idErr := hex.DecodeString(h[headerID])
+		sent, sentErr := strconv.ParseInt(h[headerSent], 10, 64)
+		receives, receivesErr := strconv.ParseUint(h[headerReceives], 10, 30)
+		err := cmp.Or(idErr, sentErr, receivesErr, wire.CheckName(h[headerSource]))
+		if err == nil && len(id) == len(m.ID) && h[headerSender] != "" {
+			return origin{client.MessageID(id), h[headerSender], sent, int(receives), h[headerSource]}
+		}
+	}
+	return origin{id: m.ID, sender: m.Sender, sentMillis: m.SentAt.UnixMilli()}
+}
+
+// redrive copies the messages that were received too often to the dead-letter queue. It returns the other messages, and
+// the handles of the copied ones, which the caller must acknowledge.
+//
+// A message that cannot be copied stays among the others, so it is delivered once more. If the sidecar stops before the
+// acknowledgement, the next receive sends the copy again under the same idempotency key.
+func (c *call) redrive(q *queue, messages []incoming) (others []incoming, moved []string) {
+	overdue := func(m incoming) bool { return m.Attempt > q.redrive.maxReceiveCount && !m.IsLarge() }
+	if q.redrive == nil || !slices.ContainsFunc(messages, overdue) {
+		return messages, nil
+	}
+	step := *c
+	var stop context.CancelFunc
+	step.ctx, stop = context.WithTimeout(c.ctx, redriveTimeout)
+	defer stop()
+	target, err := step.deadLetterQueue(q)
+	if err != nil {
+		c.redriveFailed(err)
+		return messages, nil
+	}
+	var copies []backend.Outgoing
+	var handles []string
+	for _, m := range messages {
+		if !overdue(m) {
+			continue
+		}
+		if out, err := c.deadLetter(q, &m); err != nil {
+			c.redriveFailed(err)
+		} else {
+			copies, handles = append(copies, out), append(handles, m.handle)
+		}
+	}
+	for i, r := range c.backend.SendBatch(step.ctx, target.mailbox, copies) {
+		// A conflict means that an earlier receive has stored a copy, with a lower receive count in its wrapper.
+		if r.Err != nil && !errors.Is(r.Err, client.CodeIDConflict) {
+			c.redriveFailed(r.Err)
+		} else {
+			moved = append(moved, handles[i])
+		}
+	}
+	return slices.DeleteFunc(messages, func(m incoming) bool { return slices.Contains(moved, m.handle) }), moved
+}
+
+// redriveFailed logs only the kind of the error, because its text may name a mailbox.
+func (c *call) redriveFailed(err error) {
+	c.messages.warnings.Warn("a message could not be moved to its dead-letter queue, and stays in its own queue. "+
+		"Check that the queue in the RedrivePolicy exists, belongs to this identity and is not full",
+		"error", asAPIError(err).kind.name)
+}
+
+// deadLetter returns the copy of a message for the dead-letter queue.
+func (c *call) deadLetter(q *queue, m *incoming) (out backend.Outgoing, err error) {
+	from, dead := m.origin, m.content
+	dead.headers = maps.Clone(dead.headers)
+	dead.setHeader(headerSource, q.mailbox)
+	dead.setHeader(headerID, from.id.String())
+	dead.setHeader(headerSender, from.sender)
+	dead.setHeader(headerSent, strconv.FormatInt(from.sentMillis, 10))
+	dead.setHeader(headerReceives, strconv.Itoa(from.receives+m.Attempt-1))
+	if out.Body, out.Options, err = dead.seal(); err != nil {
+		return out, err
+	}
+	// Senders choose their IDs, and an idempotency key gives later messages the same ID, so the ID is not enough.
+	key := fmt.Sprintf("sqs/redrive/%s/%d/%s/%s", q.mailbox, m.Seq, m.ID, m.Sender)
+	// The target may have been replaced since it was checked, so the client checks its owner again when it seals.
+	out.Options = append(out.Options, client.Key(key), client.Owner(c.backend.Name()))
+	if m.ReplyTo != "" {
+		out.Options = append(out.Options, client.ReplyToOther(m.ReplyTo, m.SenderKey))
+	}
+	if len(m.TraceContext) > 0 {
+		//lint:ignore SA1019 The copy keeps what the sender has set.
+		out.Options = append(out.Options, client.TraceContext(m.TraceContext))
+	}
+	if q.fifo {
+		// A receiver does not learn the ordering key of a message from another client. Such messages share one group.
+		group := dead.headers[headerGroup]
+		if checkToken("", &group) != nil {
+			group = q.mailbox
+		}
+		out.Options = append(out.Options, client.OrderKey(group))
+	}
+	return out, nil
+}

@@ -1,0 +1,193 @@
+package interop
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// documentedAddress is the sidecar's default address. The tests replace it with that of a sidecar of their own.
+const documentedAddress = "127.0.0.1:7480"
+
+// foreignAddress matches other ways in which a document might name a server that the tests have not started.
+var foreignAddress = regexp.MustCompile(`:(7480|8000)\b|localhost|amazonaws|https://`)
+
+// blocks returns the code blocks of a page that are in a language and contain a text.
+func blocks(t *testing.T, page, language, text string) (found []string) {
+	t.Helper()
+	markdown, err := os.ReadFile(filepath.Join(repository, page))
+	check(t, err)
+	fenced := regexp.MustCompile("(?ms)^```" + language + "\n(.*?)^```")
+	for _, m := range fenced.FindAllStringSubmatch(string(markdown), -1) {
+		if strings.Contains(m[1], text) {
+			found = append(found, m[1])
+		}
+	}
+	return found
+}
+
+// block returns the first of the blocks, and requires that there is one.
+func block(t *testing.T, page, language, text string) string {
+	t.Helper()
+	found := blocks(t, page, language, text)
+	if len(found) == 0 {
+		t.Fatalf("%s has no %s block with %q", page, language, text)
+	}
+	return found[0]
+}
+
+// terminal is where a reader of the documents works: a directory and some variables.
+type terminal struct {
+	dir string
+	env []string
+	url string // of the reader's sidecar
+}
+
+func newTerminal(t *testing.T) *terminal {
+	dir := t.TempDir()
+	check(t, os.Symlink(filepath.Join(repository, "client"), filepath.Join(dir, "client")))
+	modules := filepath.Join(repository, "test/interop/node/node_modules")
+	check(t, os.Symlink(modules, filepath.Join(dir, "node_modules")))
+	return &terminal{dir: dir, env: []string{"HOME=" + dir}}
+}
+
+var interpreters = map[string][]string{
+	"sh": {"sh", "-euc"}, "python": {"python3", "-c"}, "js": {"node", "--input-type=module", "--eval"},
+}
+
+// start runs code from a document, with the address of the terminal's sidecar.
+func (term *terminal) start(t *testing.T, language, code string) *process {
+	t.Helper()
+	if foreign := foreignAddress.FindString(strings.ReplaceAll(code, documentedAddress, "")); foreign != "" {
+		t.Fatalf("this code is not run, because %q is not a server of the test:\n%s", foreign, code)
+	}
+	if strings.Contains(code, documentedAddress) && term.url == "" {
+		t.Fatalf("this code needs a sidecar:\n%s", code)
+	}
+	code = strings.ReplaceAll(code, documentedAddress, strings.TrimPrefix(term.url, "http://"))
+	cmd := command(term.env, append(interpreters[language], code)...)
+	cmd.Dir = term.dir
+	return start(t, cmd)
+}
+
+// prints runs code, which must succeed and print the texts.
+func (term *terminal) prints(t *testing.T, language, code string, texts ...string) {
+	t.Helper()
+	printed := term.start(t, language, code).wait(t)
+	for _, text := range texts {
+		if !strings.Contains(printed, text) {
+			t.Errorf("this code did not print %q:\n%s\nIt printed:\n%s", text, code, printed)
+		}
+	}
+}
+
+// startSidecar runs a command that starts a sidecar, on a free port instead of the default.
+func (term *terminal) startSidecar(t *testing.T, commandLine string) {
+	t.Helper()
+	commandLine, _, _ = strings.Cut(commandLine, "#")
+	term.url = term.start(t, "sh", strings.TrimSpace(commandLine)+" --listen 127.0.0.1:0").await(t, sidecarURL)
+}
+
+// TestFirstMessage runs what "sealmq dev --sidecar" prints, and the documents that begin with that command.
+func TestFirstMessage(t *testing.T) {
+	t.Parallel()
+	term := newTerminal(t)
+	dev := term.start(t, "sh", "sealmq dev --sidecar --nodes 1 --port 0 -o json")
+	var printed struct {
+		Sidecar struct {
+			URL, Identity string
+			TokenFile     string `json:"token_file"`
+			Curl, Boto3   []string
+		}
+	}
+	check(t, json.Unmarshal([]byte(dev.await(t, `(?m)^\{.*\}$`)), &printed))
+	s := printed.Sidecar
+	term.url = s.URL
+	term.env = append(term.env, "SQS_IDENTITY="+s.Identity, "SQS_TOKEN_FILE="+s.TokenFile)
+	const hello = `"aGVsbG8="`
+
+	t.Run("dev", func(t *testing.T) {
+		term.prints(t, "sh", strings.Join(s.Curl, "\n"), hello)
+		term.prints(t, "python", strings.Join(s.Boto3, "\n"), "hello\n")
+	})
+	t.Run("README", func(t *testing.T) {
+		term.prints(t, "sh", block(t, "README.md", "sh", documentedAddress), hello)
+		term.prints(t, "python", block(t, "README.md", "python", documentedAddress), "hello\n")
+	})
+	t.Run("migrating from SQS", func(t *testing.T) {
+		const page = "docs/guides/migrating-from-sqs.md"
+		term.prints(t, "python", block(t, page, "python", "import boto3")+block(t, page, "python", "def move_back")+`
+dead_url, url = (sqs.create_queue(QueueName=name)["QueueUrl"] for name in ("dead", "source"))
+sqs.send_message(QueueUrl=dead_url, MessageBody="moved back")
+move_back(sqs, dead_url, url)
+print(sqs.receive_message(QueueUrl=url, WaitTimeSeconds=20)["Messages"][0]["Body"])
+`, "order 17\n", "moved back\n")
+	})
+	t.Run("Python example", func(t *testing.T) {
+		commands := block(t, "client/examples/README.md", "sh", "invoices.py")
+		commands = strings.ReplaceAll(commands, "invoices.py", "invoices.py --url http://"+documentedAddress)
+		// A reader pauses between the commands. The test waits for their effects instead.
+		for line := range strings.Lines(commands) {
+			if background, ok := strings.CutSuffix(line, " &\n"); ok {
+				term.start(t, "sh", background).await(t, "ready")
+			} else if last, ok := strings.CutPrefix(line, "sleep 1 && "); ok {
+				eventually(t, "order 18 is a dead letter", func() bool {
+					return strings.Contains(term.start(t, "sh", "sealmq dead ls invoices -o json").wait(t), `"seq"`)
+				})
+				term.prints(t, "sh", last, "Order 17 from you: 42.00")
+			} else {
+				term.prints(t, "sh", line)
+			}
+		}
+	})
+}
+
+// TestGuides follows the guides in which shop sends to billing.
+func TestGuides(t *testing.T) {
+	t.Parallel()
+	term := newTerminal(t)
+	term.env = append(term.env, "SEALMQ_CONTEXT="+shared.contextFile())
+
+	const migrating = "docs/guides/migrating-from-sqs.md"
+	var billingURL string
+	for line := range strings.Lines(block(t, migrating, "sh", "id new")) {
+		if !strings.Contains(line, " sidecar ") {
+			term.prints(t, "sh", line)
+		} else if term.startSidecar(t, line); strings.Contains(line, "--as billing") {
+			billingURL = term.url
+		}
+	}
+	term.url = billingURL
+	token := firstLine(t, filepath.Join(term.dir, "billing.token"))
+	term.prints(t, "js", fmt.Sprintf(`import { CreateQueueCommand, SQSClient } from "@aws-sdk/client-sqs";
+const token = %q;
+%s
+console.log((await sqs.send(new CreateQueueCommand({ QueueName: "invoices" }))).QueueUrl);
+`, token, block(t, migrating, "js", documentedAddress)), "/invoices\n")
+	term.prints(t, "sh", block(t, migrating, "sh", "--as shop send"))
+	term.prints(t, "python", fmt.Sprintf(`from celery import Celery
+token = %q
+%s
+print(app.connection().default_channel.queue_declare("invoices").message_count, "waiting")
+`, token, block(t, migrating, "python", "Celery(")), "1 waiting")
+
+	const webhooks = "docs/guides/webhooks.md"
+	create, push, _ := strings.Cut(block(t, webhooks, "sh", ":8000/"), "\n")
+	term.prints(t, "sh", create)
+	term.prints(t, "sh", "sealmq grant add shop send billing.orders; sealmq --as shop send billing.orders 'order 17'")
+	// The webhook starts first, to find a free port. It needs the secret, which the sidecar would otherwise create.
+	secret := "whsec_" + (rand.Text() + rand.Text())[:32]
+	check(t, os.WriteFile(filepath.Join(term.dir, "hook.secret"), []byte(secret+"\n"), 0o600))
+	const listen = `listen(8000, "127.0.0.1")`
+	hook := term.start(t, "js", strings.Replace(block(t, webhooks, "js", listen), listen,
+		`listen(0, "127.0.0.1", function () { console.log("port", this.address().port) })`, 1))
+	port := hook.await(t, `port (\d+)\D`)
+	term.startSidecar(t, strings.Replace(push, "8000", port, 1))
+	hook.await(t, "shop order 17")
+	drained(t, "billing.orders")
+}

@@ -1,0 +1,312 @@
+package prove
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/manage/local"
+)
+
+// Each release has a directory in testdata/released, which is named after its commit. It holds clusters that the
+// release has left, and what the release's commands answered about each of them.
+const (
+	releasedData = "testdata/released"
+	clusterFile  = "cluster.tar.gz"
+	answersFile  = "answers.txt"
+	// treeName stands for the directory of the cluster in commands and answers.
+	treeName = "$TREE"
+	// firstRelease is 0.1.0, which has feature level 2.
+	firstRelease = "5ac0023"
+)
+
+// The present build opens what a release has left on disk, with the clock at the same day, and commands give the same
+// answers: every message comes with its body, number and sender, and grants, keys, leases and ids of sends are known.
+// That holds at the feature level of the release, and also after the upgrade is finished.
+func TestReleasedData(t *testing.T) {
+	binary := buildWithClock(t, "../..", webProgram)
+	for _, answers := range answerFiles(t) {
+		t.Run(strings.TrimPrefix(filepath.ToSlash(answers), releasedData+"/"), func(t *testing.T) {
+			day, released := parseAnswers(t, string(read(answers)))
+			var commands []string
+			for _, a := range released {
+				commands = append(commands, a.command)
+				leaveOutChance(a.documents)
+			}
+			for _, finished := range []bool{false, true} {
+				c := openPast(t, binary, strings.TrimSuffix(answers, answersFile)+clusterFile, day)
+				if finished {
+					c.command("upgrade finish --yes")
+				}
+				for i, is := range c.ask(commands) {
+					if !includes(is.documents, released[i].documents) {
+						t.Errorf("upgrade finished: %v\nsealmq %s\nanswers  %s\nreleased %s", finished, is.command, is,
+							released[i])
+					}
+				}
+				if level := c.level(); finished && level != machine.Level {
+					t.Errorf("after the upgrade the cluster has level %d", level)
+				} else {
+					t.Logf("%d answers at level %d", len(released), level)
+				}
+				c.Close()
+				shown("answers about released data", len(released))
+			}
+		})
+	}
+}
+
+// releases returns the commits of the releases whose promises must be kept.
+func releases(t *testing.T) (commits []string) {
+	t.Helper()
+	for _, file := range answerFiles(t) {
+		commits = append(commits, filepath.Base(filepath.Dir(file)))
+	}
+	return slices.Compact(commits)
+}
+
+// answerFiles returns the file of answers about each cluster of each release.
+func answerFiles(t *testing.T) []string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(releasedData, "*", "*"+answersFile))
+	must(t, err)
+	if len(files) == 0 {
+		t.Fatalf("%s has no release", releasedData)
+	}
+	return files
+}
+
+// answer is what a command printed.
+type answer struct {
+	command   string
+	documents []any
+}
+
+func (a answer) String() string {
+	var b strings.Builder
+	lines := json.NewEncoder(&b)
+	lines.SetEscapeHTML(false)
+	for _, d := range a.documents {
+		lines.Encode(d)
+	}
+	return b.String()
+}
+
+// The file with the answers has each command behind a prompt, and then its answer, line by line.
+const prompt = "$ sealmq "
+
+func parseAnswers(t *testing.T, text string) (day time.Time, all []answer) {
+	t.Helper()
+	first, rest, _ := strings.Cut(text, "\n")
+	day, err := time.Parse(time.RFC3339, first)
+	must(t, err)
+	for line := range strings.Lines(rest) {
+		line = strings.TrimSpace(line)
+		if command, ok := strings.CutPrefix(line, prompt); ok {
+			all = append(all, answer{command: command})
+		} else if line != "" {
+			last := &all[len(all)-1]
+			last.documents = append(last.documents, document(t, line))
+		}
+	}
+	return day, all
+}
+
+// openPast starts a cluster from its archive, with the clock at the day that it is from.
+func openPast(t *testing.T, binary, archive string, day time.Time) *cluster {
+	t.Helper()
+	dir := t.TempDir()
+	if out, err := exec.Command("tar", "-xzf", archive, "-C", dir).CombinedOutput(); err != nil {
+		t.Fatalf("unpacking %s: %v %s", archive, err, out)
+	}
+	moveToFreePorts(t, dir)
+	setClock(t, day)
+	c := openCluster(t, binary, dir)
+	c.start()
+	if len(c.Nodes) > 1 {
+		c.awaitNewPorts()
+	}
+	return c
+}
+
+// awaitNewPorts waits until the cluster tells its clients the ports from moveToFreePorts.
+func (c *cluster) awaitNewPorts() {
+	c.t.Helper()
+	for until := time.Now().Add(readyWithin); ; time.Sleep(100 * time.Millisecond) {
+		listed := fmt.Sprint(c.command("node ls"))
+		missing := func(n *local.Node) bool { return !strings.Contains(listed, n.Options.Client.Address) }
+		if !slices.ContainsFunc(c.Nodes, missing) {
+			return
+		}
+		if time.Now().After(until) {
+			c.t.Fatalf("the cluster still lists former ports: %s", listed)
+		}
+	}
+}
+
+// ask runs commands, and returns those parts of their answers that are the same in every run.
+func (c *cluster) ask(commands []string) (all []answer) {
+	c.t.Helper()
+	for _, command := range commands {
+		a := answer{command, c.command(command)}
+		leaveOutChance(a.documents)
+		all = append(all, a)
+	}
+	return all
+}
+
+// level returns the feature level that all groups of the cluster have.
+func (c *cluster) level() int {
+	c.t.Helper()
+	return int(c.command("upgrade status")[0].(map[string]any)["level"].(float64))
+}
+
+// A body longer than longText is replaced by its hash.
+const longText = 100
+
+// byChance names the fields that differ from run to run: durations, paths, estimates, the lease that a command has
+// taken, and the end of the audit log, to which an upgrade adds.
+var byChance = []string{
+	"stored_ms", "took_ms", "age_s", "file", "destination", "disk_bytes", "handle", "ReceiptHandle", "head",
+}
+
+// leaveOutChance removes those fields from a document.
+func leaveOutChance(document any) {
+	switch d := document.(type) {
+	case []any:
+		for _, item := range d {
+			leaveOutChance(item)
+		}
+	case map[string]any:
+		for _, name := range byChance {
+			delete(d, name)
+		}
+		if d["kind"] == "NodeList" {
+			keepLayout(d)
+		}
+		if body, ok := d["body"].(string); ok && len(body) > longText {
+			d["body"] = fmt.Sprintf("sha256 %x", sha256.Sum256([]byte(body)))
+		}
+		for _, value := range d {
+			leaveOutChance(value)
+		}
+	}
+}
+
+// keepLayout reduces a list of nodes to their states and votes. Ports and leaders differ from run to run.
+func keepLayout(list map[string]any) {
+	keep := func(document any, names ...string) {
+		unwanted := func(name string, _ any) bool { return !slices.Contains(names, name) }
+		maps.DeleteFunc(document.(map[string]any), unwanted)
+	}
+	keep(list, "kind", "copies", "items")
+	for _, node := range list["items"].([]any) {
+		keep(node, "node", "state", "groups")
+	}
+}
+
+// command runs a command of the program on the cluster and returns what it prints. "sqs ACTION INPUT" stands for a
+// request to the program's sidecar, and "sign-in NAME" for a sign-in at sealmq-web.
+func (c *cluster) command(line string) (documents []any) {
+	c.t.Helper()
+	if request, ok := strings.CutPrefix(line, "sqs "); ok {
+		action, input, _ := strings.Cut(request, " ")
+		return []any{c.callSQS(action, input)}
+	}
+	if name, ok := strings.CutPrefix(line, "sign-in "); ok {
+		c.signIn(name)
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(c.t.Context(), readyWithin)
+	defer cancel()
+	line = strings.ReplaceAll(line, treeName, c.Dir)
+	command := exec.CommandContext(ctx, c.Binary, append(strings.Fields(line), "--output", "json")...)
+	command.Env = append(os.Environ(), "SEALMQ_CONTEXT="+c.context)
+	var stderr strings.Builder
+	command.Stderr = &stderr
+	out, err := command.Output()
+	if err != nil {
+		c.t.Fatalf("sealmq %s: %v %s", line, err, &stderr)
+	}
+	for line := range strings.Lines(string(out)) {
+		documents = append(documents, document(c.t, line))
+	}
+	return documents
+}
+
+// addresses matches the addresses in configurations and contexts.
+var addresses = regexp.MustCompile(`127\.0\.0\.1:\d+`)
+
+// moveToFreePorts gives a cluster that does not run new ports, because other programs may have taken the old ones.
+func moveToFreePorts(t *testing.T, dir string) {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(dir, "nodes", "*", "config.toml"))
+	must(t, err)
+	issuers, err := filepath.Glob(filepath.Join(dir, "*", "context.toml"))
+	must(t, err)
+	files = append(files, issuers...)
+	free := map[string]string{}
+	var held []net.Listener // until every address has a new port
+	for _, file := range append(files, filepath.Join(dir, "context.toml")) {
+		text := addresses.ReplaceAllStringFunc(string(read(file)), func(old string) string {
+			if free[old] == "" {
+				l, err := net.Listen("tcp", "127.0.0.1:0")
+				must(t, err)
+				held = append(held, l)
+				free[old] = l.Addr().String()
+			}
+			return free[old]
+		})
+		must(t, os.WriteFile(file, []byte(text), 0o600))
+	}
+	for _, l := range held {
+		l.Close()
+	}
+}
+
+func document(t *testing.T, line string) (d any) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(line), &d); err != nil {
+		t.Fatalf("%v in %q", err, line)
+	}
+	return d
+}
+
+// includes reports whether a document has everything that the released one has. It may have more.
+func includes(is, released any) bool {
+	switch released := released.(type) {
+	case map[string]any:
+		is, _ := is.(map[string]any)
+		for key, value := range released {
+			if !includes(is[key], value) {
+				return false
+			}
+		}
+		return true
+	case []any:
+		is, _ := is.([]any)
+		if len(is) != len(released) {
+			return false
+		}
+		for i := range released {
+			if !includes(is[i], released[i]) {
+				return false
+			}
+		}
+		return true
+	}
+	return reflect.DeepEqual(is, released)
+}

@@ -1,0 +1,260 @@
+//go:build unix
+
+package prove
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/manage/local"
+)
+
+// A cluster that a release has made is upgraded node by node, under load. The promises are the same as after power
+// cuts. The release's own commands work with every mixture of nodes, and nodes log no warnings but those of restarts.
+// Until an operator finishes the upgrade, a node can go back to the release; from then on the cluster has what is new.
+// The features of the release's levels are used while versions are mixed, and replicas then compare their rows.
+func TestRollingUpgrade(t *testing.T) {
+	for _, commit := range releases(t) {
+		t.Run(commit, func(t *testing.T) {
+			released := build(t, sourceOf(t, commit))
+			present := build(t, "../..")
+			dir := filepath.Join(t.TempDir(), "cluster")
+			initialize(t, released, dir, 3)
+			c, program := openCluster(t, released, dir), openCluster(t, released, dir)
+			for _, n := range c.Nodes {
+				c.configure(n, patientJournal)
+			}
+			c.start()
+			program.commands("id new prove", "grant add prove manage prove.>", "--as prove mailbox create prove.old")
+			newer, level3 := openCluster(t, present, dir), commit != firstRelease
+			level := newer.level()
+			level4 := commit != firstRelease && commit != secondRelease
+			c.checkFinalNack("prove.old", level3)
+			if level3 {
+				program.newVault()
+			}
+			tr := newTraffic(t, c.connect("prove"), "prove.a", "prove.b")
+			c.Binary = present
+			for i, n := range c.Nodes {
+				tr.await(200)
+				c.shutDown([]string{n.Name})
+				c.start()
+				program.commands("--as prove send prove.old message", "--as prove recv prove.old --exit-empty")
+				// A new node asks the leader, which may be an old one, whether a deletion has to be audited.
+				gone := "prove.gone." + n.Name
+				program.commands("--as prove mailbox create "+gone, "--as prove mailbox rm "+gone+" --yes")
+				if level4 && i < len(c.Nodes)-1 {
+					program.useLevel4("prove." + n.Name)
+				}
+				if level3 && i < len(c.Nodes)-1 {
+					program.useLevel3("prove." + n.Name)
+					program.compareReplicas()
+				}
+			}
+			tr.await(200)
+			for _, binary := range []string{released, present} { // a step back, and forward again
+				c.Binary = binary
+				c.shutDown([]string{c.Nodes[0].Name})
+				c.start()
+				program.commands("--as prove send prove.old message", "--as prove recv prove.old --exit-empty")
+				tr.await(200)
+				if level4 && binary == released {
+					newer.useLevel4("prove.newer")
+				}
+				if level3 && binary == released {
+					newer.useLevel3("prove.newer")
+					newer.compareReplicas()
+				}
+				want := map[string]string{released: "versions_differ", present: "upgrade_unfinished"}[binary]
+				found := fmt.Sprint(newer.command("doctor --skip no_leader,link_down"))
+				if !strings.Contains(found, want) {
+					t.Errorf("doctor does not find %s: %s", want, found)
+				}
+			}
+			if c.checkFinalNack("prove.old", level3); c.level() != level {
+				t.Errorf("the cluster has left level %d by itself", level)
+			}
+			if !level4 {
+				c.checkOrderKeysAreRefused("prove.old")
+			}
+			newer.commands("upgrade finish --yes", "--as prove mailbox set prove.old life=1h",
+				"--as prove mailbox create prove.new --set max-messages=1", "--as prove send prove.new message")
+			tr.await(200)
+			if c.checkFinalNack("prove.old", true); c.level() != machine.Level {
+				t.Errorf("after the upgrade the cluster has level %d", c.level())
+			}
+			if level3 {
+				for _, prefix := range []string{"prove.n1", "prove.n2", "prove.newer"} {
+					program.drainLevel3(prefix)
+					if level4 {
+						program.drainLevel4(prefix)
+					}
+				}
+			}
+			c.checkReleasedReceiverKeepsOrder(program, "prove.ordered")
+			c.checkBodies()
+			shown("nodes upgraded under load", len(c.Nodes))
+			sent, lost := tr.audit()
+			for _, line := range append(c.logs(), c.warnings()...) {
+				t.Error(line)
+			}
+			t.Logf("%d sends acknowledged, %d lost, %d of unknown outcome", sent, lost, tr.unknown)
+		})
+	}
+}
+
+// useLevel3 uses the features of level 3 on new mailboxes whose names begin with a prefix. It leaves messages in every
+// state, so that the rows show what each command has done.
+func (c *cluster) useLevel3(prefix string) {
+	c.t.Helper()
+	service := strings.ReplaceAll(prefix, ".", "-")
+	do := func(lines ...string) {
+		c.t.Helper()
+		for _, line := range lines {
+			c.command("--as prove " + strings.ReplaceAll(line, "@", prefix+"."))
+		}
+	}
+	lease := func(box string) string { return c.lease("prove", prefix+"."+box) }
+	must(c.t, os.WriteFile(filepath.Join(c.Dir, "large"), make([]byte, 1<<20+1), 0o600))
+	do("mailbox create @forms @shared @moved @erased --set opens=all --set life=90d",
+		"mailbox create @dead --set failures=1 --set dead-keep=3d",
+		"mailbox create @small --set max-messages=1 --set overflow=drop-oldest",
+		"send @forms -f $TREE/large", "send @forms --compress -f $TREE/large", "send @forms,@shared,@small to-all",
+		"send @small drops-the-oldest", "send @shared cancelled --delay 1h", "send @shared later --delay 20d",
+		"scheduled cancel @shared 2", "send @dead requeued", "send @dead discarded", "send @dead stays --ttl 5d",
+		"send @moved dead", "send @moved imported --dedup-key one")
+	do("nack --reject "+lease("dead"), "nack --final "+lease("dead"), "nack --final "+lease("dead"),
+		"dead requeue @dead 1", "dead discard @dead 2 --yes", "nack "+lease("small"), "nack --final "+lease("moved"),
+		"export @moved --to $TREE/@zst", "mailbox rm @moved --yes", "import $TREE/@zst")
+	c.commands("id new "+service, "grant add "+service+" send "+prefix+".> --rate 10/s", "renew "+service,
+		"--as "+service+" id rekey --yes", "block "+service,
+		"mailbox erase "+prefix+".erased --confirm "+prefix+".erased")
+}
+
+// drainLevel3 receives the messages that useLevel3 has left ready.
+func (c *cluster) drainLevel3(prefix string) {
+	c.t.Helper()
+	c.drainMailboxes(prefix, map[string]int{"forms": 3, "shared": 1, "small": 1, "dead": 1, "moved": 1})
+}
+
+// drainMailboxes checks how many messages can be received from each of some mailboxes.
+func (c *cluster) drainMailboxes(prefix string, counts map[string]int) {
+	c.t.Helper()
+	for box, want := range counts {
+		got := c.command(fmt.Sprintf("--as prove recv %s.%s --max 10 --out %s", prefix, box, c.t.TempDir()))
+		if len(got) != want {
+			c.t.Errorf("%s.%s has %d messages, want %d", prefix, box, len(got), want)
+		}
+	}
+}
+
+// useLevel4 is like useLevel3. It includes the cases that level 5 handles differently: a held key that loses its first
+// message, a log with a gap, receipts with a long TTL, and an erased sender.
+func (c *cluster) useLevel4(prefix string) {
+	c.t.Helper()
+	sender := strings.ReplaceAll(prefix, ".", "-") + "-sender"
+	do := func(lines ...string) {
+		c.t.Helper()
+		for _, line := range lines {
+			c.command("--as prove " + strings.ReplaceAll(line, "@", prefix+"."))
+		}
+	}
+	do("mailbox create @keyed --set max-messages=2 --set overflow=drop-oldest --set keep=1d",
+		"mailbox create @log --set keep=7d --set receipts=signed --set audit=access",
+		"mailbox create @receipts --set opens=receipts --set ttl=90d --set keys-last=ttl", "mailbox label @log team=a",
+		"send @keyed create --order-key k --receipt-to @receipts", "send @keyed pay --order-key k",
+		"send @log signed --receipt-to @receipts", "recv @log", "send @log purged --priority high",
+		"mailbox purge @log --yes")
+	do("nack --final "+c.lease("prove", prefix+".keyed"), "send @keyed drops-the-dead-letter")
+	c.commands("id new "+sender, "grant add "+sender+" send "+prefix+".log", "quota set "+sender+" 1GiB",
+		"--as "+sender+" send "+prefix+".log letter", "metadata erase "+sender+" --confirm "+sender)
+}
+
+// drainLevel4 receives the messages that useLevel4 has left ready.
+func (c *cluster) drainLevel4(prefix string) {
+	c.t.Helper()
+	c.drainMailboxes(prefix, map[string]int{"keyed": 2, "log": 1})
+	c.command(fmt.Sprintf("--as prove receipt recv %s.receipts --exit-empty --out %s", prefix, c.t.TempDir()))
+}
+
+// compareReplicas makes a backup, for which all replicas of every group compute a digest of their rows. It waits until
+// each node has compared its digests with those of all others.
+func (c *cluster) compareReplicas() {
+	c.t.Helper()
+	groups := len(c.command("status")[0].(map[string]any)["groups"].([]any))
+	var before []int
+	for _, n := range c.Nodes {
+		before = append(before, c.comparisons(n)["same"])
+	}
+	c.command("backup create")
+	until := time.Now().Add(patience)
+	for i, n := range c.Nodes {
+		for ; ; time.Sleep(100 * time.Millisecond) {
+			found := c.comparisons(n)
+			if found["differs"]+found["other_differs"] > 0 || time.Now().After(until) {
+				c.t.Fatalf("the replicas do not agree: %s counts %v\n%s", n.Name, found, c.warnings())
+			}
+			if found["same"] >= before[i]+groups {
+				break
+			}
+		}
+	}
+	shown("groups compared across versions", groups)
+}
+
+var comparisonsMetric = regexp.MustCompile(`(?m)^sealmq_checksums_total\{.*result="(\w+)".*} (\d+)$`)
+
+// comparisons returns how often a node has compared a digest since its start, by result.
+func (c *cluster) comparisons(n *local.Node) map[string]int {
+	c.t.Helper()
+	response, err := c.askOperator(n, "/metrics")
+	must(c.t, err)
+	defer response.Body.Close()
+	page, err := io.ReadAll(response.Body)
+	must(c.t, err)
+	counts := map[string]int{}
+	for _, match := range comparisonsMetric.FindAllStringSubmatch(string(page), -1) {
+		counts[match[1]], _ = strconv.Atoi(match[2])
+	}
+	return counts
+}
+
+// ofRestarts has the beginnings of warnings that come with a restart: a node is away, lacks entries, or is elected.
+var ofRestarts = []string{
+	"peer not connected", "failed to contact", "failed to heartbeat to", "failed to appendEntries to",
+	"failed to pipeline appendEntries", "failed to start pipeline replication to", "peer has newer term",
+	"heartbeat timeout reached", "Election timeout reached", "failed to make requestVote RPC",
+	"rejecting vote request", "rejecting pre-vote request", "new leader elected", "clearing log suffix",
+	"failed to get previous log", "previous log term mis-match", "appendEntries rejected, sending older logs",
+	"skipping application of old log", "the journal grows above its size: it keeps what another node lacks",
+	"journal exceeds its size limit because it retains entries for a lagging node",
+}
+
+// warnings returns what the nodes have logged above INFO, except for what comes with a restart.
+func (c *cluster) warnings() (lines []string) {
+	for _, n := range c.Nodes {
+		for line := range strings.Lines(string(read(n.LogFile()))) {
+			var said struct{ Level, Msg, Error string }
+			err := json.Unmarshal([]byte(line), &said)
+			begins := func(text string) bool { return strings.HasPrefix(said.Msg, text) }
+			// A node that stops closes the connections whose handshake is not finished.
+			stops := said.Msg == "peer connection refused" && strings.HasSuffix(said.Error, net.ErrClosed.Error())
+			if err == nil && (said.Level == "INFO" || stops || slices.ContainsFunc(ofRestarts, begins)) {
+				continue
+			}
+			lines = append(lines, n.Name+": "+strings.TrimSpace(line))
+		}
+	}
+	return lines
+}

@@ -1,0 +1,75 @@
+package months
+
+import (
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/test/sim/lifetimes"
+)
+
+// A host is a machine on which a service runs.
+type host struct {
+	empty bool          // it has the identity, but neither pins nor keyrings
+	pins  *client.Pins  // nil for those of the identity
+	ahead time.Duration // how far its clock is ahead
+}
+
+func (h host) String() string { return fmt.Sprintf("host(empty=%v ahead=%v)", h.empty, h.ahead) }
+
+func (r *run) anyHost() host { return host{empty: r.chance(35)} }
+
+// runAs calls f with a new client of a service.
+func (r *run) runAs(s *service, h host, f func(*client.Client)) {
+	if r.ctx.Err() != nil {
+		return
+	}
+	var keys *client.KeyStore
+	pins := h.pins
+	if h.empty {
+		dir := filepath.Join(r.world.Scratch, r.newName("keyring"))
+		defer files.RemoveAll(dir)
+		var err error
+		if keys, err = client.OpenKeyStore(dir); !r.must("create a key store", err) {
+			return
+		}
+		pins = client.NewPins()
+	}
+	c, err := s.ConnectAhead(r.ctx, h.ahead, func(o *client.Options) { o.Lazy, o.KeyStore, o.Pins = false, keys, pins })
+	if r.must("connect as "+s.Name, err) {
+		defer c.Close()
+		f(c)
+	}
+}
+
+// useWrongClock uses a mailbox once from a host whose clock is wrong. The other hosts must not notice.
+func (r *run) useWrongClock() {
+	b, h := pick(r, r.attended()...), r.anyHost()
+	h.ahead = pick(r, 20*time.Minute, 2*time.Hour, 2*day, 8*day, 45*day, 200*day)
+	if r.chance(25) {
+		h.ahead = -h.ahead
+	}
+	switch r.rng.IntN(5) {
+	case 0:
+		r.sendFrom(r.anySender(), b, h)
+	case 1:
+		r.renewKeys(b, h)
+	default:
+		r.receiveFrom(b, h, r.settleAtRandom)
+	}
+	r.checkKeyDate(b)
+}
+
+// recordLife is the validity of a key record.
+const recordLife = 30 * day
+
+// checkKeyDate requires that the keys of a mailbox last no longer than keys that are published today.
+func (r *run) checkKeyDate(b *mailbox) {
+	const tolerance = 10 * time.Minute
+	until, _, err := r.world.Admin().KeysUntil(r.ctx, b.Name)
+	if err != nil || time.Until(until) > max(recordLife, b.longestExtension)+tolerance {
+		r.Reportf(lifetimes.Dated, "the keys of %s last until %v: %v", b.Name, until, err)
+	}
+}

@@ -1,0 +1,247 @@
+package months
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/test/sim/lifetimes"
+	"github.com/sealmq/sealmq/test/sim/world"
+)
+
+var (
+	ownerReplaced = declare("lost identity of an owner replaced")
+	orgReplaced   = declare("organisation key replaced")
+)
+
+// A service sends to all mailboxes, and may own some.
+type service struct {
+	*world.Identity
+	key    *lifetimes.Key
+	former []*lifetimes.Key
+
+	// The remaining fields are those of an owner.
+	receipts *mailbox
+	quota    int
+	untitled bool
+}
+
+func (s *service) keys() []*lifetimes.Key { return append(slices.Clone(s.former), s.key) }
+
+// noteNewKey records the key that is in the directory of s.
+func (r *run) noteNewKey(s *service) {
+	if s.key != nil {
+		s.former = s.keys()
+	}
+	_, public, _, err := client.PublicIdentity(filepath.Join(s.Dir, "identity.key"))
+	r.must("read the key of "+s.Name, err)
+	s.key = &lifetimes.Key{Name: s.Name, Public: public}
+}
+
+func (r *run) caDir() string { return local.CADir(r.world.Dir) }
+
+// addSender creates a service. If lifetime is not 0, its certificate and its signed name are temporary.
+func (r *run) addSender(name string, lifetime time.Duration) *service {
+	r.world.Logf("create %s with the lifetime %v", name, lifetime)
+	id, err := r.world.NewTemporaryIdentity(name, pki.Service, lifetime)
+	if err != nil {
+		panic(err) // The disk of the identities never fails.
+	}
+	s := &service{Identity: id}
+	r.noteNewKey(s)
+	if lifetime > 0 {
+		s.key.Expires = time.Now().Add(lifetime)
+	}
+	r.must("grant "+name, r.world.Grant(r.ctx, name, "send,stat", ">"))
+	r.senders = append(r.senders, s)
+	return s
+}
+
+func (r *run) addOwner(name string) {
+	s := r.addSender(name, 0)
+	r.grantTitle(s)
+	settings := pick(r, lifetimes.Settings{}, lifetimes.Settings{TTL: 60 * day},
+		lifetimes.Settings{TTL: 200 * day, ExtendedKeys: true})
+	s.receipts = r.createMailbox(s, name+".receipts", settings, client.OpensSetting(client.OpensReceipts))
+	r.owners = append(r.owners, s)
+}
+
+func (r *run) addTemporarySender() {
+	s := r.addSender(r.newName("job"), pick(r, time.Hour, 3*day, 30*day))
+	r.sendFrom(s, pick(r, r.mailboxes...), host{})
+}
+
+// anySender returns a service that can connect.
+func (r *run) anySender() *service {
+	return pick(r, slices.DeleteFunc(slices.Clone(r.senders), func(s *service) bool {
+		return !s.key.Expires.IsZero() && !r.Before(s.key.Expires)
+	})...)
+}
+
+// anyLasting returns a service whose name is renewed.
+func (r *run) anyLasting() *service {
+	return pick(r, slices.DeleteFunc(slices.Clone(r.senders), func(s *service) bool {
+		return !s.key.Expires.IsZero()
+	})...)
+}
+
+// dismissSender blocks a service without mailboxes, and mostly erases its metadata too. A new one takes its place.
+func (r *run) dismissSender() {
+	s, erase := pick(r, r.senders[len(r.owners):]...), r.chance(70)
+	r.world.Logf("block %s, erase=%v", s.Name, erase)
+	_, _, err := r.admin().Block(r.ctx, s.Name)
+	if r.must("block "+s.Name, err) && erase {
+		r.must("erase "+s.Name, r.admin().ForgetCertificates(r.ctx, s.Name))
+	}
+	for _, k := range s.keys() {
+		k.Retired, k.Erased = true, erase
+	}
+	r.senders = slices.DeleteFunc(r.senders, func(other *service) bool { return other == s })
+	r.addSender(r.newName("sam"), 0)
+}
+
+// rekey is "sealmq id rekey", which the organisation may follow with "sealmq org sign".
+func (r *run) rekey() {
+	s, sign := r.anyLasting(), r.chance(50)
+	if len(s.former) >= world.MaxRekeys {
+		return
+	}
+	r.world.Logf("rekey %s, sign=%v", s.Name, sign)
+	if !r.must("rekey "+s.Name, s.Rekey(r.ctx)) {
+		return
+	}
+	s.key.Rekeyed = true
+	r.noteNewKey(s)
+	if sign && r.must("sign "+s.Name, r.signName(s)) {
+		s.noteRevocation()
+	}
+}
+
+func (s *service) noteRevocation() {
+	for _, k := range s.former {
+		k.Revoked = true
+	}
+}
+
+func (r *run) signName(s *service) error {
+	signer, err := local.OpenOrganisation(r.caDir())
+	if err != nil {
+		return err
+	}
+	signed, err := signer.SignName(s.Name, s.key.Public, 0)
+	if err != nil {
+		return err
+	}
+	return r.admin().PutStatements(r.ctx, local.Encode(signed))
+}
+
+// loseIdentity deletes all files of a service, and runs "sealmq id new --replace". An owner repeats the settings
+// that need its signature.
+func (r *run) loseIdentity() {
+	s := r.anyLasting()
+	if len(s.former) >= world.MaxRekeys {
+		return
+	}
+	r.world.Logf("replace the lost identity of %s", s.Name)
+	r.settle() // The dates of certificates are whole seconds.
+	if !r.must("replace "+s.Name, r.replaceFiles(s)) {
+		return
+	}
+	r.noteNewKey(s)
+	s.noteRevocation()
+	r.forgetReceiptsOf(s)
+	if r.world.Unenforced {
+		r.acceptReplacement(s)
+	}
+	r.runAs(s, host{}, func(c *client.Client) {
+		_, err := c.ReclaimMailboxes(r.ctx)
+		if !r.must("reclaim the mailboxes of "+s.Name, err) || s.receipts == nil {
+			return
+		}
+		for _, b := range append(r.mailboxesOf(s), s.receipts) {
+			b.LoseKeys()
+			_, err := c.SetMailbox(r.ctx, b.Name, encodeSettings(b.Settings)...)
+			r.must("repeat the settings of "+b.Name, err)
+		}
+		r.world.Count(ownerReplaced)
+	})
+	r.settle()
+}
+
+func (r *run) replaceFiles(s *service) error {
+	before, unlisted := local.IssuedFor(r.caDir(), pki.Service, s.Name)
+	key, err := envelope.NewIdentity(s.Name)
+	if err = errors.Join(unlisted, err); err != nil {
+		return err
+	}
+	replacement := pki.Replacement{Key: key.PublicKey(), Millis: time.Now().UnixMilli()}
+	return errors.Join(
+		files.RemoveAll(s.Dir),
+		files.MkdirAll(filepath.Join(s.Dir, "keyring"), 0o700),
+		client.WriteIdentity(filepath.Join(s.Dir, "identity.key"), key),
+		local.IssueReplacing(r.caDir(), s.Dir, s.Name, pki.Service, 0, replacement),
+		before.Retire(r.caDir()),
+	)
+}
+
+// replaceOrganisationKey is "sealmq org init --replace". Temporary certificates can follow only one replacement.
+func (r *run) replaceOrganisationKey() {
+	if r.orgReplaced {
+		return
+	}
+	r.orgReplaced = true
+	r.world.Logf("replace the organisation's key")
+	_, err := local.ReplaceOrganisationKey(r.caDir(), false, false)
+	if r.must("replace the organisation's key", err) {
+		r.renew()
+		r.world.Count(orgReplaced)
+	}
+}
+
+// renew is "sealmq renew".
+func (r *run) renew() {
+	command := renewal.Renewal{
+		CA: r.caDir(), Timeout: time.Minute, Say: r.world.Logf,
+		LoadContext: func() (*client.Context, error) { return client.LoadContext(local.ContextFile(r.world.Dir)) },
+	}
+	report, err := command.Run(r.ctx, nil)
+	if err == nil && len(report.Failed) > 0 {
+		err = fmt.Errorf("%s: %w", report.Failed[0].Name, report.Failed[0].Err)
+	}
+	r.must("renew the certificates", err)
+}
+
+func (r *run) grantTitle(s *service) {
+	r.world.Logf("sign the title of %s", s.Name)
+	r.must("sign a title", r.world.Grant(r.ctx, s.Name, "manage", s.Name+".>"))
+	s.untitled = false
+}
+
+// withdrawTitle is "sealmq org withdraw". If a title is withdrawn already, it signs that one again instead.
+func (r *run) withdrawTitle() {
+	if i := slices.IndexFunc(r.owners, func(s *service) bool { return s.untitled }); i >= 0 {
+		r.grantTitle(r.owners[i])
+		return
+	}
+	s := pick(r, r.owners...)
+	r.world.Logf("withdraw the title of %s", s.Name)
+	signer, err := local.OpenOrganisation(r.caDir())
+	if !r.must("open the organisation", err) {
+		return
+	}
+	title, err := signer.Registered(&org.Statement{Kind: org.Title, Subject: s.Name, Resource: s.Name + ".>"})
+	if r.must("read a title", err) {
+		r.must("withdraw a title", r.admin().WithdrawTitles(r.ctx, local.Encode(title)))
+		r.must("remove a title from the register", signer.Remove(title))
+		s.untitled = true
+	}
+}

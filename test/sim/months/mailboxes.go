@@ -1,0 +1,182 @@
+package months
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/test/sim/lifetimes"
+)
+
+var settingsChanged = declare("settings changed with messages stored")
+
+// A mailbox has its history, and what its senders and readers can expect.
+type mailbox struct {
+	lifetimes.Mailbox
+	owner *service
+	// keysUntil is the time until which senders certainly find a valid key record.
+	keysUntil        time.Time
+	longestExtension time.Duration // the longest TTL that it has had with keys-last=ttl
+	position         uint64        // of a reader that replays it
+}
+
+// drawSettings returns settings of which about half are the defaults.
+func (r *run) drawSettings() lifetimes.Settings {
+	s := lifetimes.Settings{
+		TTL: pick(r, 0, 0, day, 3*day, 60*day, 200*day, 400*day), DeadKeep: pick(r, 0, 0, 3*day),
+		Keep: pick(r, 0, 0, 7*day, 100*day), MaxMessages: pick(r, 0, 0, 0, 6),
+		DropOldest: r.chance(40), Continue: r.chance(20), Strict: r.chance(20),
+	}
+	s.ExtendedKeys = s.TTL > recordLife && r.chance(60)
+	return s
+}
+
+func encodeSettings(s lifetimes.Settings) []client.Setting {
+	return []client.Setting{
+		client.TTLSetting(s.TTL), client.DeadKeepSetting(s.DeadKeep), client.KeepSetting(s.Keep),
+		client.MaxMessagesSetting(uint64(s.MaxMessages)), client.DropOldestSetting(s.DropOldest),
+		client.ContinueOnDeadSetting(s.Continue), client.StrictOrderSetting(s.Strict),
+		client.KeysLastSetting(s.ExtendedKeys),
+	}
+}
+
+// differences returns what an owner has to set to get from some settings to others.
+func differences(from, to lifetimes.Settings) []client.Setting {
+	had := encodeSettings(from)
+	return slices.DeleteFunc(encodeSettings(to), func(s client.Setting) bool { return slices.Contains(had, s) })
+}
+
+func (r *run) addMailbox(owner *service, s lifetimes.Settings) {
+	r.mailboxes = append(r.mailboxes, r.createMailbox(owner, r.newName(owner.Name+".box"), s, r.drawReceipts(s)...))
+}
+
+// drawReceipts lets most mailboxes sign receipts, but leaves default settings alone.
+func (r *run) drawReceipts(s lifetimes.Settings) []client.Setting {
+	if s == (lifetimes.Settings{}) || r.chance(30) {
+		return nil
+	}
+	return []client.Setting{client.SignedReceiptsSetting(true)}
+}
+
+func (r *run) createMailbox(owner *service, name string, s lifetimes.Settings, more ...client.Setting) *mailbox {
+	b := &mailbox{Mailbox: lifetimes.Mailbox{Checker: &r.Checker, Name: name, Settings: s}, owner: owner, position: 1}
+	settings := append(differences(lifetimes.Settings{}, s), more...)
+	r.world.Logf("create %s with %v", name, settings)
+	r.runAs(owner, host{}, func(c *client.Client) {
+		_, err := c.EnsureMailboxes(r.ctx, client.MailboxSpec{Name: name, Settings: settings})
+		r.must("create "+name, err)
+	})
+	b.noteRenewal()
+	return b
+}
+
+// noteRenewal records that the owner has had the chance to renew the keys. It does so when half of their time is over.
+func (b *mailbox) noteRenewal() {
+	life := recordLife
+	if b.Settings.ExtendedKeys {
+		life = b.Settings.TTL
+		b.longestExtension = max(b.longestExtension, life)
+	}
+	b.keysUntil = time.Now().Add(life / 2)
+}
+
+func (r *run) renewKeys(b *mailbox, h host) {
+	r.runAs(b.owner, h, func(c *client.Client) {
+		_, err := c.EnsureMailboxes(r.ctx, client.MailboxSpec{Name: b.Name})
+		r.world.Logf("ensure %s on %v: %v", b.Name, h, err)
+		if h.ahead != 0 {
+			return
+		}
+		if err != nil {
+			r.Reportf(lifetimes.Serves, "ensure %s: %v", b.Name, err)
+		}
+		b.noteRenewal()
+	})
+}
+
+// changeSettings changes one or two settings of a mailbox that is in use.
+func (r *run) changeSettings() {
+	b, drawn := pick(r, r.attended()[1:]...), r.drawSettings() // The first mailbox keeps the defaults.
+	s := b.Settings
+	switch r.rng.IntN(7) {
+	case 0:
+		s.Keep = drawn.Keep
+	case 1:
+		s.DeadKeep = drawn.DeadKeep
+	case 2:
+		s.MaxMessages, s.DropOldest = drawn.MaxMessages, drawn.DropOldest
+	case 3:
+		s.Continue = !s.Continue
+	default:
+		s.TTL, s.ExtendedKeys = drawn.TTL, drawn.ExtendedKeys
+	}
+	changes, h := differences(b.Settings, s), r.anyHost()
+	if len(changes) == 0 {
+		return
+	}
+	r.world.Logf("set %v in %s on %v", changes, b.Name, h)
+	r.runAs(b.owner, h, func(c *client.Client) {
+		_, err := c.SetMailbox(r.ctx, b.Name, changes...)
+		r.must("change "+b.Name, err)
+	})
+	if b.Settings.ExtendedKeys && (s.TTL < b.Settings.TTL || !s.ExtendedKeys) {
+		b.keysUntil = time.Time{}
+	}
+	if s.ExtendedKeys {
+		b.longestExtension = max(b.longestExtension, s.TTL)
+	}
+	if len(b.In(lifetimes.Waiting, lifetimes.Dead, lifetimes.Retained)) > 0 {
+		r.world.Count(settingsChanged)
+	}
+	b.Change(s)
+	r.settle()
+	r.checkListing(b)
+}
+
+// recreateMailbox deletes a mailbox, and creates another one with its name. That one must refuse its cursors.
+func (r *run) recreateMailbox() {
+	i := 1 + r.rng.IntN(len(r.attended())-1)
+	b, s := r.mailboxes[i], r.drawSettings()
+	options := client.ReplayOptions{Cursor: new(client.Cursor)}
+	r.runAs(b.owner, host{}, func(c *client.Client) {
+		_, err := client.Collect(c.Replay(r.ctx, b.Name, options))
+		r.must("replay and delete "+b.Name, errors.Join(err, c.DeleteMailbox(r.ctx, b.Name)))
+	})
+	r.mailboxes[i] = r.createMailbox(b.owner, b.Name, s, r.drawReceipts(s)...)
+	options.Cursor.Seq = 1 // The new mailbox has this position too.
+	r.runAs(b.owner, host{}, func(c *client.Client) {
+		if _, err := client.Collect(c.Replay(r.ctx, b.Name, options)); !errors.Is(err, client.CodePreconditionFailed) {
+			r.Reportf(lifetimes.Replays, "%s has taken the cursor of a deleted mailbox: %v", b.Name, err)
+		}
+	})
+}
+
+// checkListing compares a mailbox with its history. The operator lists it, because the owner would renew its keys.
+func (r *run) checkListing(b *mailbox) {
+	listing := map[uint64]lifetimes.Listed{}
+	for m, err := range r.world.Admin().Peek(r.ctx, client.PeekFilter{Mailbox: b.Name, Metadata: true}) {
+		if !r.must("list "+b.Name, err) {
+			return
+		}
+		state := lifetimes.Waiting
+		if m.State == client.StateDead || m.State == client.StateRetained {
+			state = lifetimes.State(m.State)
+		}
+		listing[m.Seq] = lifetimes.Listed{State: state, Bytes: int(m.Bytes)}
+	}
+	r.world.Logf("%s lists %v", b.Name, listing)
+	b.CheckListing(listing)
+}
+
+// attended returns the mailboxes that their owners look after. Senders also use the one whose owner is away.
+func (r *run) attended() []*mailbox {
+	if r.awayFor > 0 {
+		return r.mailboxes[:len(r.mailboxes)-1]
+	}
+	return r.mailboxes
+}
+
+func (r *run) mailboxesOf(s *service) []*mailbox {
+	return slices.DeleteFunc(slices.Clone(r.mailboxes), func(b *mailbox) bool { return b.owner != s })
+}

@@ -1,0 +1,62 @@
+package months
+
+import (
+	"errors"
+	"path/filepath"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/test/sim/lifetimes"
+)
+
+// distrust reads a mailbox on a host that has run "sealmq trust block" for a sender, and again after its consent.
+func (r *run) distrust() {
+	b, s := pick(r, r.attended()...), r.anySender()
+	if s == b.owner {
+		return
+	}
+	r.world.Logf("%s blocks %s in its pins", b.owner.Name, s.Name)
+	h := host{pins: client.NewPins()}
+	_, unpinned := h.pins.Add(s.Name, s.key.Public, s.Name)
+	_, err := h.pins.Block(s.Name)
+	r.must("block a pin", errors.Join(unpinned, err))
+	s.setTrust(lifetimes.Distrusted)
+	r.peekAt(b, h)
+	r.allowEarlier(h.pins, s.keys())
+	s.setTrust(lifetimes.Allowed)
+	r.peekAt(b, h)
+	s.setTrust(lifetimes.Trusted)
+}
+
+func (s *service) setTrust(t lifetimes.Trust) {
+	for _, k := range s.keys() {
+		k.Trust = t
+	}
+}
+
+func (r *run) allowEarlier(pins *client.Pins, keys []*lifetimes.Key) {
+	for _, k := range keys {
+		_, err := pins.AllowEarlier(k.Name, k.Public, time.Time{})
+		r.must("allow the earlier messages of "+k.Name, err)
+	}
+}
+
+// acceptReplacement is what the partners of a replaced identity do if they do not enforce names.
+func (r *run) acceptReplacement(s *service) {
+	for _, partner := range r.senders {
+		pins, err := client.OpenPins(filepath.Join(partner.Dir, "pins.toml"))
+		if !r.must("open the pins of "+partner.Name, err) {
+			return
+		}
+		if _, pinned, _ := pins.Lookup(s.Name); !pinned || partner == s {
+			continue
+		}
+		if _, refused := pins.Add(s.Name, s.key.Public, s.Name); refused != nil {
+			_, err = pins.AcceptKey(s.Name, envelope.Fingerprint(s.key.Public))
+			r.must("accept the key of "+s.Name, err)
+			r.allowEarlier(pins, s.former)
+		}
+		r.must("write the pins of "+partner.Name, pins.Sync())
+	}
+}

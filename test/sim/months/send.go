@@ -1,0 +1,108 @@
+package months
+
+import (
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/test/sim/lifetimes"
+	"github.com/sealmq/sealmq/test/sim/world"
+)
+
+var (
+	quotaReached  = declare("send refused at a quota")
+	titleMissed   = declare("send refused for a withdrawn title")
+	ownerMissed   = declare("send refused because the owner was away")
+	sentOffClock  = declare("message sent with a wrong clock")
+	sentWhileHeld = declare("message sent during a clock hold")
+)
+
+func (r *run) send() { r.sendFrom(r.anySender(), pick(r, r.mailboxes...), r.anyHost()) }
+
+// sendFrom sends a few messages, which have one ordering key or none.
+func (r *run) sendFrom(s *service, b *mailbox, h host) {
+	key := pick(r, "", "", "a", "a", "b")
+	var err error
+	r.runAs(s, h, func(c *client.Client) {
+		for n := 1 + r.rng.IntN(3); n > 0 && err == nil; n-- {
+			err = r.sendMessage(c, s, b, h, r.drawMessage(s, b, key))
+		}
+	})
+	if errors.Is(err, client.CodeNoKey) && r.chance(70) { // The sender complains to the owner.
+		r.renewKeys(b, r.anyHost())
+	}
+}
+
+func (r *run) drawMessage(s *service, b *mailbox, key string) *lifetimes.Message {
+	m := &lifetimes.Message{Body: r.newName("m") + strings.Repeat(".", bodyBytes), From: s.key, OrderKey: key}
+	part := b.Settings.EffectiveTTL() / 4 * time.Duration(1+r.rng.IntN(3))
+	switch {
+	case r.chance(10):
+		m.TTL = part
+	case r.chance(5), key == "" && !b.Settings.Strict && r.chance(30):
+		m.Delay = part
+	}
+	return m
+}
+
+func sendOptions(m *lifetimes.Message) []client.SendOption {
+	options := []client.SendOption{client.FailFast()}
+	if m.OrderKey != "" {
+		options = append(options, client.OrderKey(m.OrderKey))
+	}
+	if m.TTL > 0 {
+		options = append(options, client.TTL(m.TTL))
+	}
+	if m.Delay > 0 {
+		options = append(options, client.After(m.Delay))
+	}
+	return options
+}
+
+// sendMessage requires a reason if the cluster refuses a message, and that there is none if it accepts the message.
+func (r *run) sendMessage(c *client.Client, s *service, b *mailbox, h host, m *lifetimes.Message) error {
+	options, asks := sendOptions(m), s.receipts != nil && r.chance(50)
+	if asks {
+		options = append(options, client.ReceiptTo(s.receipts.Name))
+	}
+	room, untitled := r.roomFor(b), b.owner.untitled && !r.world.Unenforced
+	sent, err := c.Send(r.ctx, b.Name, []byte(m.Body), options...)
+	r.world.Logf("%s sends %d to %s on %v, key=%q ttl=%v delay=%v receipt=%v: %v", s.Name, sent.Seq, b.Name, h,
+		m.OrderKey, m.TTL, m.Delay, asks, err)
+	switch full := errors.Is(err, client.CodeFull); {
+	case err == nil:
+		if s != b.owner && (untitled || room == noRoom) {
+			r.Reportf(lifetimes.Refuses, "%s has accepted the message %d", b.Name, sent.Seq)
+		}
+		m.Seq = sent.Seq
+		b.Store(m, room != freeRoom)
+		r.world.Count(world.MessagesChecked)
+		r.countIf(h.ahead != 0, sentOffClock)
+		r.countIf(r.held, sentWhileHeld)
+		if asks {
+			r.receipts = append(r.receipts, &receipt{message: m, id: sent.ID, from: b.owner, to: s})
+		}
+	case h.ahead < 0, h.ahead > day: // A sender corrects a day at most, and may take new keys for future ones.
+	case full && b.Full():
+	case full && room == retainedRoom:
+		r.Reportf(lifetimes.GivesWay, "send to %s: %v", b.Name, err)
+	case full && room != freeRoom:
+		r.world.Count(quotaReached)
+	case errors.Is(err, client.CodeKeyChanged) && untitled:
+		r.world.Count(titleMissed)
+	case errors.Is(err, client.CodeNoKey) && !r.Before(b.keysUntil.Add(-h.ahead)):
+		r.world.Count(ownerMissed)
+	case asks && errors.Is(err, client.CodeReceiptUndeliverable) && !r.takesReceipts(s):
+	default:
+		r.Reportf(lifetimes.Serves, "%s cannot send to %s: %v", s.Name, b.Name, err)
+	}
+	r.checkListing(b)
+	return err
+}
+
+func (r *run) countIf(happened bool, e world.Event) {
+	if happened {
+		r.world.Count(e)
+	}
+}

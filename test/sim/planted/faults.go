@@ -1,0 +1,183 @@
+package main
+
+import "github.com/sealmq/sealmq/test/sim/overlay"
+
+// A fault is a bug that the simulator should find, written as edits of today's code.
+type fault struct {
+	name string
+	// fixedIn is the commit that fixed the bug. It is empty for a synthetic fault, which SealMQ never had.
+	fixedIn string
+	// symptom is a regular expression for the failures that the bug can cause. No other failure counts.
+	symptom string
+	edits   []overlay.Edit
+	// elusive says why the simulator is known to miss the bug. Such a fault runs only if it is named.
+	elusive string
+}
+
+// replace returns the edits of a fault that changes one place.
+func replace(file, old, new string) []overlay.Edit {
+	return []overlay.Edit{{File: file, Old: old, New: new}}
+}
+
+// lostWrite matches the consequences of a power cut that takes back an acknowledged write. If the nodes notice that a
+// journal is shorter than it was, a node exits before the model sees a loss.
+const lostWrite = "is not lost|is lost|acknowledged message is not delivered again|stored once|outdated copy"
+
+// faults lists the planted faults. When a change to the code makes TestEditsApply fail, rewrite the edit so that it
+// brings the same bug back.
+var faults = []fault{
+	{
+		// A voter that missed the promotion of a new replica refuses to vote for it, so a majority elects no leader.
+		name: "unelectable-majority", fixedIn: "11fad394",
+		symptom: "no progress within",
+		edits: replace("raftlog/failover.go", "return ok && (lastTerm > term ||",
+			"return false && ok && (lastTerm > term ||"),
+	},
+	{
+		// Clocks that are ahead at a start expire messages at once, and the cluster's time never goes back.
+		name: "clock-jump", fixedIn: "7bd63bfc",
+		symptom: "is not lost|is lost|before it is due|counts of a mailbox|clock_skew",
+		edits: []overlay.Edit{
+			{File: "broker/node/group_time.go", Old: "case t.rules.Level() < machine.LevelSetTime:", New: "case true:"},
+			{File: "broker/node/clock.go", Old: "\tn.clock.step()\n", New: "\n"},
+		},
+	},
+	{
+		// After `id rekey`, the mailbox's TTL keeps the former key's signature, and senders fall back to 14 days.
+		name: "ttl-after-rekey", fixedIn: "3dfdbb12",
+		symptom: "whole TTL|ignore the TTL",
+		edits: []overlay.Edit{
+			{File: "client/mailbox_rotation.go", Old: "if !known.staleTTL || !b.owns(known) {", New: "if true {"},
+			{File: "client/mailbox.go", Old: "ttl = r.formerTTL(signed)", New: "ttl = 0"},
+		},
+	},
+	{
+		// A reseed deletes the node's relocated bodies before another node has given them back.
+		name: "only-copy-reseed", fixedIn: "6a935735",
+		symptom: "that it had before",
+		edits:   replace("broker/node/snapshot_install.go", "if n.dir.staging().NeedsSalvage() {", "if false {"),
+	},
+	{
+		// Relocation deletes the bodies that are relocated already, and then copies them again.
+		name: "only-copy-relocation", fixedIn: "b5dea128",
+		elusive: "the copy is missing only for a moment, and only after a rare kind of snapshot transfer",
+		symptom: "that it had before|lacks \\d+ bodies|body is (missing|unreadable)",
+		edits: []overlay.Edit{
+			{File: "broker/node/relocate_copy.go", Old: "some := g.someRelocated(live)", New: `
+				some := g.someRelocated(live)
+				for i := 0; some && i < len(live); i++ {
+					if _, err := g.fromLog(&live[i].Address); err == nil {
+						continue
+					}
+					if _, err := g.fetch(&live[i].Address); err != nil {
+						return []uint64{live[i].Index}, nil
+					}
+				}
+				if some {
+					some = false
+					if err := g.node.stores.DropBodies(g.id, live); err != nil {
+						return nil, err
+					}
+				}`},
+			{File: "storage/bodies.go", Old: "// RelocatedBytes returns", New: `
+				func (s *Stores) DropBodies(group uint16, live []Placed) error {
+					for i := range live {
+						k := bodyKey(nil, group, tableBody, &live[i].Address)
+						if err := s.dbs[Bodies].Delete(k, pebble.NoSync); err != nil {
+							return err
+						}
+					}
+					return nil
+				}
+				// RelocatedBytes returns`},
+		},
+	},
+	{
+		// The journal answers a request first, and syncs afterwards.
+		name: "ack-before-fsync", symptom: lostWrite,
+		edits: []overlay.Edit{
+			{File: "raftlog/journal/writer.go", Old: "if err := w.active.file.SyncData(); err != nil {",
+				New: "if err := error(nil); err != nil {"},
+			{File: "raftlog/journal/writer.go", Old: "\tw.answer()\n",
+				New: "w.answer(); if err := w.active.file.SyncData(); err != nil { w.j.fail(err) }\n"},
+			{File: "raftlog/journal/writer.go", Old: "func (w *writer) writeMark() error {",
+				New: "func (w *writer) writeMark() error { w.active.file.SyncData()"},
+			{File: "raftlog/journal/segment_roll.go", Old: "c := closedSegment{number: a.number,",
+				New: "a.file.SyncData(); c := closedSegment{number: a.number,"},
+		},
+	},
+	{
+		// A follower acknowledges entries while its disk is still writing them.
+		name: "follower-acks-early", symptom: lostWrite,
+		edits: replace("raftlog/transport.go", "case last > 0 && !t.logs.unsynced.await(last, gone):", "case false:"),
+	},
+	{
+		// The name of a new journal segment is not synced.
+		name: "directory-not-synced", symptom: lostWrite + "|segment is missing",
+		edits: replace("raftlog/journal/fs.go", "if err := o.FS.SyncDir(o.Dir); err != nil {",
+			"if err := error(nil); err != nil {"),
+	},
+	{
+		// Messages that are handled beside a poison message are dead-lettered with it.
+		name: "poison-kills-others", fixedIn: "1d1c0430",
+		symptom: "dead letter only for|failures count rejects",
+		edits: replace("broker/machine/level.go", "= 4 // an expired lease counts",
+			"= 5 // an expired lease counts"),
+	},
+	{
+		// A requeued dead letter is deleted when dead-keep ends, whatever its own TTL is.
+		name: "requeue-loses-ttl", fixedIn: "0e8598b4",
+		symptom: "whole TTL|is not lost|counts of a mailbox",
+		edits:   replace("broker/server/handle_messages.go", "if restoresTTL {", "if false {"),
+	},
+	{
+		// A message that its receiver handed back vanishes when it expires, instead of becoming a dead letter.
+		name: "returned-message-vanishes", fixedIn: "0e8598b4",
+		symptom: "is not lost|counts of a mailbox",
+		edits:   replace("broker/machine/transition.go", "return t.level >= LevelDeadExpiry &&", "return false &&"),
+	},
+	{
+		// An import into a mailbox with overflow=drop-oldest evicts its own messages, and reports them as stored.
+		name: "import-drops-messages", fixedIn: "ec4c64fa",
+		symptom: "is not lost|counts of a mailbox|messages were dropped",
+		edits:   replace("broker/machine/capacity.go", "!(c.imported && rows.level >= LevelWholeImport)", "true"),
+	},
+	{
+		// An idle node never compacts bodies/, so the bodies of consumed messages stay on its disk.
+		name: "bodies-stay", fixedIn: "0919207f",
+		symptom: "bytes in bodies",
+		edits: []overlay.Edit{
+			{File: "storage/shrink.go", Old: "if !worth ||", New: "if k != State || !worth ||"},
+			{File: "broker/node/idle.go", Old: "|| sweptNow != swept {", New: "|| false && sweptNow != swept {"},
+		},
+	},
+	{
+		// After an outage of five minutes, a sender's younger messages overtake its older ones.
+		name: "order-after-outage", fixedIn: "68fe854c",
+		symptom: "stored in order",
+		edits:   replace("client/sender_retry.go", "if why.reseal || s.sealedLongAgo() {", "if why.reseal {"),
+	},
+	{
+		// A replay silently skips the messages that retention has removed.
+		name: "replay-skips", symptom: "has passed over",
+		edits: replace("broker/server/handle_browse.go", "return max(at, complete) < min(seq, oldest) }",
+			"return false }"),
+	},
+	{
+		// A node deletes a group as soon as the layout moves it away, without asking the group's leader.
+		name: "drop-unconfirmed", symptom: "in which it is a voter",
+		edits: []overlay.Edit{
+			{File: "broker/internal/membership/placer.go",
+				Old: "switch wanted := p.roster.Placement(g.ID()).Has(p.o.Self); {",
+				New: `at := p.roster.Placement(g.ID())
+				switch wanted := at.Has(p.o.Self) && !slices.Contains(at.Leaving, p.o.Self); {`},
+			{File: "broker/internal/membership/placer.go", Old: "return err == nil && !c.Listed",
+				New: "return true || err == nil && !c.Listed"},
+		},
+	},
+	{
+		// A new replica gets its vote when it has the rows, while it still fetches the bodies.
+		name: "vote-before-bodies", symptom: "before it has all bodies",
+		edits: replace("broker/node/replica_status.go", "hasBodies = mail.hasObtainableBodies", ""),
+	},
+}

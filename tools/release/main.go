@@ -1,0 +1,242 @@
+// Command release implements "make packages". It writes archives, deb and rpm packages, SBOMs and signed
+// checksums into dist/. It runs in its own directory, a separate module that keeps its dependencies out of SealMQ.
+//
+// Builds must be reproducible: the output must not depend on the time, the paths, the user or the host.
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"debug/buildinfo"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io/fs"
+	"log"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	repository = "../.."
+	dist       = repository + "/dist"
+)
+
+// programs are in every archive and package.
+var programs = []string{"sealmq", "sealmq-web"}
+
+func main() {
+	log.SetFlags(0)
+	key := flag.String("key", "", "SSH key `FILE` that signs the checksums")
+	flag.Parse()
+	if err := run(*key, flag.Args()); err != nil {
+		log.Fatal("make packages: ", err)
+	}
+}
+
+// release is what all systems share.
+type release struct {
+	work    string // a temporary directory
+	version string
+	date    time.Time // of the commit
+	common  files
+}
+
+func run(key string, systems []string) (err error) {
+	if len(systems) == 0 {
+		return errors.New("specify at least one system, such as SYSTEMS=linux/amd64")
+	}
+	if _, err := os.Stat(key); key != "" && err != nil {
+		return fmt.Errorf("KEY: %w", err)
+	}
+	r := &release{common: files{}}
+	if r.work, err = os.MkdirTemp("", "sealmq-release-"); err != nil {
+		return err
+	}
+	defer os.RemoveAll(r.work)
+	if err := r.prepare(); err != nil {
+		return err
+	}
+	made := files{}
+	for _, system := range systems {
+		log.Printf("sealmq %s for %s", r.version, system)
+		if err := r.pack(system, made); err != nil {
+			return fmt.Errorf("%s: %w", system, err)
+		}
+	}
+	made[sumsFile] = made.sums()
+	if err := errors.Join(os.RemoveAll(dist), made.write(dist, r.date)); err != nil {
+		return err
+	}
+	if key == "" {
+		log.Printf("dist/%s is NOT signed; to sign it, run: make packages KEY=FILE", sumsFile)
+		return nil
+	}
+	return sign(key, filepath.Join(dist, sumsFile))
+}
+
+// output runs a command in a directory, with more variables, and returns its stdout.
+func output(dir string, environment []string, line ...string) (string, error) {
+	c := exec.Command(line[0], line[1:]...)
+	c.Dir, c.Stdin, c.Stderr = dir, os.Stdin, os.Stderr
+	c.Env = append(c.Environ(), environment...)
+	out, err := c.Output()
+	if err != nil {
+		err = fmt.Errorf("%s: %w", strings.Join(line, " "), err)
+	}
+	return string(out), err
+}
+
+// build compiles a program for a system, and sets aside what the user has configured for Go.
+func (r *release) build(program, goos, arch string) (path string, info *buildinfo.BuildInfo, err error) {
+	path = filepath.Join(r.work, program+"-"+goos+"-"+arch)
+	if _, err := output(repository, []string{
+		"GOOS=" + goos, "GOARCH=" + arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0", "GOFLAGS=-mod=readonly",
+		"GOEXPERIMENT=", "GOFIPS140=off", "GOWORK=off",
+	}, "go", "build", "-trimpath", "-buildvcs=true", "-ldflags=-w", "-o", path, "./cmd/"+program); err != nil {
+		return "", nil, err
+	}
+	info, err = buildinfo.ReadFile(path)
+	return path, info, err
+}
+
+// prepare finds the version, and collects documents, manual pages and scripts for shells.
+func (r *release) prepare() error {
+	program, info, err := r.build("sealmq", runtime.GOOS, runtime.GOARCH)
+	if err != nil {
+		return err
+	}
+	said, err := output("", nil, program, "version", "--output", "json")
+	var own struct{ Version string }
+	if err := cmp.Or(err, json.Unmarshal([]byte(said), &own)); err != nil {
+		return err
+	}
+	r.version = strings.TrimPrefix(own.Version, "v")
+	for _, s := range info.Settings {
+		if s.Key == "vcs.time" {
+			r.date, _ = time.Parse(time.RFC3339, s.Value)
+		}
+	}
+	if r.date.IsZero() {
+		return errors.New("the version and date come from git: build in a clone of the repository")
+	}
+	if strings.HasSuffix(r.version, "+dirty") {
+		log.Print("the working tree has uncommitted changes, so this build is not reproducible")
+	}
+	if err := r.common.readDocuments(); err != nil {
+		return err
+	}
+	for _, shell := range []string{"bash", "fish", "zsh"} {
+		script, err := output("", nil, program, "completion", shell)
+		if err != nil {
+			return err
+		}
+		r.common["completion/"+shell] = []byte(script)
+	}
+	if _, err := output(r.work, []string{r.epoch()}, program, "man", "man1"); err != nil {
+		return err
+	}
+	pages, _ := fs.Glob(os.DirFS(r.work), "man1/*")
+	for _, name := range pages {
+		page, err := os.ReadFile(filepath.Join(r.work, name))
+		if err != nil {
+			return err
+		}
+		r.common[name+".gz"] = gzipped(page)
+	}
+	return nil
+}
+
+// readDocuments adds the manual and the deployment files. Archives and packages have the latter in docs/deploy, which
+// in the repository is a symbolic link to deploy.
+func (f files) readDocuments() error {
+	names, err := output(repository, nil, "git", "ls-files",
+		"docs", "deploy", "LICENSE", ":(glob)*.md", ":(exclude)docs/deploy")
+	if err != nil {
+		return err
+	}
+	for name := range strings.FieldsSeq(names) {
+		content, err := os.ReadFile(filepath.Join(repository, name))
+		if err != nil {
+			return err
+		}
+		if strings.HasPrefix(name, "deploy/") {
+			name = "docs/" + name
+		}
+		f[name] = bytes.ReplaceAll(content, []byte("](../../deploy/"), []byte("](../deploy/"))
+	}
+	return nil
+}
+
+func (r *release) epoch() string { return "SOURCE_DATE_EPOCH=" + strconv.FormatInt(r.date.Unix(), 10) }
+
+// pack adds all that is released for a system to made.
+func (r *release) pack(system string, made files) error {
+	goos, arch, ok := strings.Cut(system, "/")
+	if !ok {
+		return errors.New("must be OS/ARCH, such as linux/amd64")
+	}
+	all, ending := maps.Clone(r.common), fmt.Sprintf("_%s_%s_%s", r.version, goos, arch)
+	name, exe, suffix, archive := "sealmq"+ending, "", ".tar.gz", all.tarGz
+	if goos == "windows" {
+		exe, suffix, archive = ".exe", ".zip", all.zip
+	}
+	var builds []*buildinfo.BuildInfo
+	for _, program := range programs {
+		path, info, err := r.build(program, goos, arch)
+		if err != nil {
+			return err
+		}
+		if all[program+exe], err = os.ReadFile(path); err != nil {
+			return err
+		}
+		made[program+ending+".cdx.json"], err = billOfMaterials(info, "v"+r.version, all[program+exe], r.date)
+		if err != nil {
+			return err
+		}
+		builds = append(builds, info)
+	}
+	var err error
+	if all["THIRD-PARTY"], err = licenses(builds); err != nil {
+		return err
+	}
+	if made[name+suffix], err = archive(r.date); err != nil || goos != "linux" {
+		return err
+	}
+	return r.packLinux(all, name, arch, made)
+}
+
+// packLinux adds a deb and an rpm with the files of an archive to made.
+func (r *release) packLinux(all files, name, arch string, made files) error {
+	stage, nfpm := filepath.Join(r.work, name), filepath.Join(r.work, "nfpm")
+	_, err := output("", nil, "go", "build", "-o", nfpm, "github.com/goreleaser/nfpm/v2/cmd/nfpm")
+	err = errors.Join(err, all.read(".", "nfpm.yaml", "postinstall.sh", "preremove.sh"), all.write(stage, r.date))
+	if err != nil {
+		return err
+	}
+	environment := []string{r.epoch(), "PACKAGE_ARCH=" + arch, "PACKAGE_VERSION=" + packageVersion(r.version)}
+	for _, file := range []string{name + ".deb", name + ".rpm"} {
+		if _, err := output(stage, environment, nfpm, "package", "--target", file); err != nil {
+			return err
+		}
+	}
+	return made.read(stage, name+".deb", name+".rpm")
+}
+
+// packageVersion writes a version so that dpkg and rpm sort what comes before a release before it.
+func packageVersion(v string) string {
+	return strings.ReplaceAll(strings.Replace(v, "-", "~", 1), "-", ".")
+}
+
+// sign writes the signature of a file beside it, in the form that "ssh-keygen -Y verify" checks.
+func sign(key, path string) error {
+	_, err := output("", nil, "ssh-keygen", "-q", "-Y", "sign", "-n", "sealmq-release", "-f", key, path)
+	return err
+}

@@ -1,0 +1,252 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/sys/ingress"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/ops"
+	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/web/page"
+	"github.com/sealmq/sealmq/wire"
+)
+
+var grantActions = []string{"send", "receive", "ack", "peek", "stat", "manage", "keys", "admin"}
+
+// principalField returns a field for a principal or a pattern of principals.
+func principalField(name string) page.Field {
+	return page.Field{Name: name, Max: wire.NameBytes, Expected: "a name without spaces",
+		Valid: func(s string) bool { return wire.CheckPrincipal(s) == nil }}
+}
+
+var (
+	whoField  = principalField("who").Required()
+	roleField = page.Enum("role", string(admin.Operator), string(admin.Viewer)).Required()
+	onlyWho   = []page.Field{whoField}
+)
+
+var accessActions = []action{
+	{"grant", administer, []page.Field{whoField, searchField("on").Required(),
+		page.Enum("may", grantActions...).Times(len(grantActions))}, to("/access"), planGrant},
+	{"revoke", administer, []page.Field{whoField, page.Match("id", 16, `[0-9a-f]{16}`, "a grant's id").Required()},
+		to("/access"), planRevoke},
+	{"block", administer, onlyWho, to("/access/blocks"), planBlock},
+	{"unblock", administer, onlyWho, to("/access/blocks"), planUnblock},
+	{"add-addresses", operate, []page.Field{whoField,
+		page.Match("ranges", 2048, `[0-9A-Fa-f.:/, ]+`, "a list of address ranges").Required()},
+		to("/access/addresses"), planAddAddresses},
+	{"remove-addresses", operate, onlyWho, to("/access/addresses"), planRemoveAddresses},
+	{"invite", operate, []page.Field{whoField, roleField}, to("/access/accounts"), planInvite},
+	{"set-role", operate, []page.Field{whoField, roleField}, to("/access/accounts"), planRole},
+	{"reset-account", operate, onlyWho, to("/access/accounts"), planReset},
+	{"remove-account", operate, onlyWho, to("/access/accounts"), planRemoveAccount},
+	{"set-quota", operate, []page.Field{whoField, page.Match("size", 32, `[A-Za-z0-9. ]+`, "a size").Required()},
+		to("/access/quotas"), planQuota},
+	{"remove-quota", operate, onlyWho, to("/access/quotas"), planRemoveQuota},
+}
+
+func planGrant(v *visit) (*plan, error) {
+	spec := client.GrantSpec{
+		Subject: v.Get("who"), Actions: strings.Join(v.Values["may"], ","), Resource: strings.TrimSpace(v.Get("on")),
+	}
+	if spec.Actions == "" {
+		return nil, invalid("select at least one permission")
+	}
+	what := fmt.Sprintf("%s to %s on %s", spec.Actions, spec.Subject, spec.Resource)
+	return &plan{Verb: "Grant", Object: what, Recent: true,
+		Args: []string{"grant", "add", spec.Subject, spec.Actions, spec.Resource},
+		run: func(ctx context.Context) (*notice, error) {
+			_, late, err := v.admin().EnsureGrant(ctx, spec)
+			n, err := done("Granted "+what+".", late, err)
+			if actions, _ := wire.ParseActions(spec.Actions); err == nil && org.CreatesMailboxes(actions) {
+				n.Hint = strings.TrimSpace(n.Hint + " To sign the ownership, run this where the organisation's key " +
+					"is: " + ops.TitleCommand(spec.Subject, spec.Resource))
+			}
+			return n, err
+		}}, nil
+}
+
+func planRevoke(v *visit) (*plan, error) {
+	for g, err := range v.admin().Grants(v.ctx, client.GrantFilter{Subject: v.Get("who")}) {
+		if err != nil {
+			return nil, err
+		} else if g.ID.String() != v.Get("id") {
+			continue
+		}
+		what := fmt.Sprintf("%s from %s on %s", strings.Join(g.Actions, ","), g.Subject, g.Resource)
+		return &plan{Verb: "Revoke", Object: what, Destroy: true, Args: []string{"grant", "rm", g.ID.String()},
+			Effects: []string{"This applies at once. Other grants, and the rights of an owner, stay."},
+			run: func(ctx context.Context) (*notice, error) {
+				late, err := v.admin().RemoveGrant(ctx, g.ID)
+				return done("Revoked "+what+".", late, err)
+			}}, nil
+	}
+	return nil, fail.NotFound("", "the grant no longer exists")
+}
+
+func planBlock(v *visit) (*plan, error) {
+	who := v.Get("who")
+	p := &plan{Verb: "Block", Object: who, Destroy: true, Args: []string{"block", who}, Effects: []string{
+		"Its connections are closed, its leased messages return, and its certificates are refused. Its mailboxes stay.",
+	}}
+	if who == v.Name {
+		p.Effects = append(p.Effects, "This is you. Only another operator can undo it.")
+	}
+	// A block may be urgent, so it does not wait long for what the nodes know of the name.
+	asking, cancel := context.WithTimeout(v.ctx, 3*time.Second)
+	defer cancel()
+	var certificates []admin.PrincipalCertificate
+	if known, err := v.admin().Principals(asking, who); err == nil && known.ByName[who] != nil {
+		certificates = known.ByName[who].Certificates
+	} else if err == nil {
+		if same, _ := client.Collect(v.admin().Accounts(asking, admin.AccountFilter{Name: who})); len(same) > 0 {
+			return nil, invalid("no service is called %s. To block the person, enter person/%[1]s", who)
+		}
+		p.Args = append(p.Args, "--yes")
+		p.Effects = append(p.Effects, "The cluster knows no grant, mailbox, connection or certificate of this name. "+
+			"Check it for a typing error. People are person/NAME, and operators are operator/NAME.")
+	}
+	p.run = func(ctx context.Context) (*notice, error) {
+		before, late, err := v.admin().Block(ctx, who)
+		n, err := done("Blocked "+who+".", late, err)
+		newer := func(c admin.PrincipalCertificate) bool { return !c.Issued.Before(before) }
+		if err == nil && !strings.HasPrefix(who, fail.PersonPrefix) && slices.ContainsFunc(certificates, newer) {
+			n.Failed, n.Text = true, "Only the certificates of "+who+" from before "+before.UTC().Format(time.DateTime)+
+				" UTC are blocked. It has a newer one, which still works."
+		}
+		return n, err
+	}
+	return p, nil
+}
+
+func planUnblock(v *visit) (*plan, error) {
+	who := v.Get("who")
+	afterTheft := v.Command("renew", "--new-keys", who)
+	if name, isPerson := strings.CutPrefix(who, fail.PersonPrefix); isPerson {
+		afterTheft = v.Command("account", "reset", name)
+	}
+	return &plan{Verb: "Unblock", Object: who, Asks: true, Recent: true, Args: []string{"unblock", who},
+		Effects: []string{"All its certificates work again, also a stolen one. After a theft, run: " + afterTheft},
+		run: func(ctx context.Context) (*notice, error) {
+			late, err := v.admin().Unblock(ctx, who)
+			return done("Unblocked "+who+".", late, err)
+		}}, nil
+}
+
+func planAddAddresses(v *visit) (*plan, error) {
+	who, texts := v.Get("who"), strings.Fields(strings.ReplaceAll(v.Get("ranges"), ",", " "))
+	ranges, err := ingress.ParseRanges(strings.Join(texts, ","))
+	if err != nil {
+		return nil, invalid("%v", err)
+	}
+	return &plan{Verb: "Allow", Object: who + " to connect from " + strings.Join(texts, ", "), Destroy: true,
+		Args:    append([]string{"address", "add", who}, texts...),
+		Effects: []string{"If the name has no rule yet, all other addresses are shut out at once."},
+		run: func(ctx context.Context) (*notice, error) {
+			all, late, err := v.admin().AddAddresses(ctx, admin.AddressChange{Subject: who, Ranges: ranges})
+			return done(who+" can connect only from "+ingress.Ranges(all).String()+".", late, err)
+		}}, nil
+}
+
+func planRemoveAddresses(v *visit) (*plan, error) {
+	who := v.Get("who")
+	return &plan{Verb: "Remove", Object: "the address rule of " + who, Destroy: true,
+		Args:    []string{"address", "rm", who, "--all"},
+		Effects: []string{"It can then connect from anywhere, unless another rule matches it."},
+		run: func(ctx context.Context) (*notice, error) {
+			_, late, err := v.admin().RemoveAddresses(ctx, admin.AddressChange{Subject: who})
+			return done("Removed the address rule of "+who+".", late, err)
+		}}, nil
+}
+
+func invited(who string, i admin.Invitation, err error) (*notice, error) {
+	if err != nil {
+		return nil, err
+	}
+	n := &notice{Text: "Give this invitation to " + who + ".", Secrets: i.Links,
+		Hint: "It is a secret, and is not shown again. It works once, within a day."}
+	if len(i.Links) == 0 {
+		n.Secrets = []string{i.Code}
+		n.Hint += " No sealmq-web has run yet. The link will be its URL, followed by /invite# and this code."
+	}
+	return n, nil
+}
+
+func planInvite(v *visit) (*plan, error) {
+	who, role := v.Get("who"), v.Get("role")
+	return &plan{Verb: "Invite", Object: who + " as " + role, Recent: true,
+		Args: []string{"account", "add", who, "--role", role},
+		run: func(ctx context.Context) (*notice, error) {
+			i, err := v.admin().AddAccount(ctx, who, admin.Role(role))
+			return invited(who, i, err)
+		}}, nil
+}
+
+func planRole(v *visit) (*plan, error) {
+	who, role := v.Get("who"), v.Get("role")
+	return &plan{Verb: "Change", Object: "the role of " + who + " to " + role, Asks: true, Recent: true,
+		Args: []string{"account", "set", who, "--role", role}, Effects: []string{"This applies at once."},
+		run: func(ctx context.Context) (*notice, error) {
+			return done("The role of "+who+" is now "+role+".", nil, v.admin().SetRole(ctx, who, admin.Role(role)))
+		}}, nil
+}
+
+func planReset(v *visit) (*plan, error) {
+	who := v.Get("who")
+	if v.Name == "person/"+who {
+		return nil, invalid("a reset of your own account would sign you out before you see the new invitation. " +
+			"Ask another operator")
+	}
+	return &plan{Verb: "Reset", Object: "the account of " + who, Destroy: true,
+		Args:    []string{"account", "reset", who, "--yes"},
+		Effects: []string{"This deletes the person's credentials and ends their sign-ins. You get a new invitation."},
+		run: func(ctx context.Context) (*notice, error) {
+			i, err := v.admin().ResetAccount(ctx, who)
+			return invited(who, i, err)
+		}}, nil
+}
+
+func planRemoveAccount(v *visit) (*plan, error) {
+	who := v.Get("who")
+	return &plan{Verb: "Remove", Object: "the account of " + who, Destroy: true, Args: []string{"account", "rm", who},
+		Effects: []string{"The person is signed out everywhere. Their events stay in the audit log."},
+		run: func(ctx context.Context) (*notice, error) {
+			return done("Removed the account of "+who+".", nil, v.admin().RemoveAccount(ctx, who))
+		}}, nil
+}
+
+func planQuota(v *visit) (*plan, error) {
+	who, text := v.Get("who"), strings.ReplaceAll(v.Get("size"), " ", "")
+	size, err := parse.Size(text)
+	if err != nil {
+		return nil, invalid("%v", err)
+	}
+	p := &plan{Verb: "Set", Object: "the quota of " + who + " to " + text, Args: []string{"quota", "set", who, text},
+		run: func(ctx context.Context) (*notice, error) {
+			return done("The quota of "+who+" is now "+text+".", nil, v.admin().SetQuota(ctx, who, uint64(size)))
+		}}
+	owners, _, _ := v.admin().Quotas(v.ctx, strings.TrimSuffix(who, admin.EveryOwner))
+	for _, u := range owners {
+		if applies := u.Owner == who || u.Default || u.Quota == 0; applies && u.Bytes >= uint64(size) {
+			p.Asks, p.Effects = true, []string{u.Owner + " already has that much, so sends to it will be refused."}
+			break
+		}
+	}
+	return p, nil
+}
+
+func planRemoveQuota(v *visit) (*plan, error) {
+	who := v.Get("who")
+	return &plan{Verb: "Remove", Object: "the quota of " + who, Asks: true, Args: []string{"quota", "rm", who},
+		Effects: []string{"An owner without a quota has the default quota, if there is one."},
+		run: func(ctx context.Context) (*notice, error) {
+			return done("Removed the quota of "+who+".", nil, v.admin().SetQuota(ctx, who, 0))
+		}}, nil
+}

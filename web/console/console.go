@@ -1,0 +1,111 @@
+// Package console has the pages on which people watch and operate a cluster. "sealmq console" serves them with [Local],
+// and sealmq-web serves them to a team.
+//
+// The console is a client, and decides no permission. Every request is made with the client of the person who asked, so
+// the nodes decide, and write the audit log. A [Role] only selects what is offered.
+//
+// Scans whose cost grows with the cluster are shared between all sessions; see [shared]. A page shows their results
+// only after the nodes have answered a request of its own session, so whoever has lost access sees nothing.
+package console
+
+import (
+	"context"
+	"embed"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/manage/report"
+	"github.com/sealmq/sealmq/web/page"
+)
+
+//go:embed templates assets
+var files embed.FS
+
+// A Console has the state that all sessions share.
+type Console struct {
+	session func(*page.Request) (*Session, error)
+
+	history history
+	notices notices
+	survey  shared[*client.Survey]
+	names   shared[map[[16]byte]string]
+	reports map[Role]*shared[*report.Report] // a viewer cannot make all checks
+}
+
+// New returns a console that calls session once for each request. If session returns nil, it must either have answered
+// the request or return an error.
+func New(session func(*page.Request) (*Session, error)) *Console {
+	c := &Console{session: session}
+	c.survey.rest, c.names.rest = restOfRefreshed, restOfRequested
+	c.reports = map[Role]*shared[*report.Report]{Operator: {rest: restOfRequested}, Viewer: {rest: restOfRequested}}
+	return c
+}
+
+// Part returns the console's routes, templates and assets.
+func (c *Console) Part() page.Part {
+	routes := slices.Concat(c.clusterRoutes(), c.mailboxRoutes(), c.accessRoutes(), c.auditRoutes(), c.reportRoutes(),
+		c.inboxRoutes())
+	for _, a := range slices.Concat(mailboxActions, accessActions, backupActions) {
+		routes = append(routes, c.actionRoutes(a)...)
+	}
+	return page.Part{Routes: routes, Files: files, Funcs: funcs}
+}
+
+// Watch feeds the charts until ctx ends. Without it, they cover only the times when somebody had the console open. The
+// client needs the permission to read the status.
+func (c *Console) Watch(ctx context.Context, watcher *client.Client) {
+	for ticks := time.Tick(sampleEvery); ; {
+		request, cancel := context.WithTimeout(ctx, readWithin)
+		if status, err := watcher.Status(request); err == nil {
+			c.history.add(status, time.Now())
+		}
+		cancel()
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticks:
+		}
+	}
+}
+
+// IsRefresh reports whether a page has made the request to refresh itself. It is no sign that somebody is there.
+func IsRefresh(r *page.Request) bool {
+	return r.Method == http.MethodGet && r.Header.Get("Sealmq-Refresh") != ""
+}
+
+// get returns the route of a page for those who have a right.
+func (c *Console) get(path string, need right, show func(*visit) error, fields ...page.Field) page.Route {
+	return page.Get(path, c.handler(need, readWithin, show), append(slices.Clip(fields), noticeField)...)
+}
+
+// The time limits of a page and of an action.
+const (
+	readWithin = 15 * time.Second
+	actWithin  = 2 * time.Minute
+)
+
+func (c *Console) handler(need right, within time.Duration, serve func(*visit) error) func(*page.Request) error {
+	return func(r *page.Request) error {
+		s, err := c.session(r)
+		if s == nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), within)
+		defer cancel()
+		v := &visit{Request: r, Session: s, console: c, ctx: ctx}
+		defer v.end()
+		r.Frame = Frame(r, s, "")
+		if !s.has(need) && need == useInbox {
+			return &page.Error{Status: http.StatusForbidden, Title: "There is no inbox here",
+				Text: "Only the owner of a mailbox can read it, and " + s.Name + " owns none.",
+				Hint: "Run this where the owner's identity is: sealmq --as NAME console"}
+		} else if !s.has(need) {
+			return &page.Error{Status: http.StatusForbidden, Title: "You are not allowed to do this",
+				Text: s.Name + " lacks the permission. Nothing was changed.", Hint: "Ask an operator."}
+		}
+		v.Notice = c.notices.take(r.Get(noticeField.Name), s.Name)
+		return explain(serve(v))
+	}
+}

@@ -1,0 +1,188 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ops"
+	"github.com/sealmq/sealmq/web/page"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// nameField returns a field for the name of a mailbox.
+func nameField(name string) page.Field {
+	return page.Field{Name: name, Max: wire.NameBytes, Expected: "the name of a mailbox",
+		Valid: func(s string) bool { return wire.CheckName(s) == nil }}
+}
+
+// searchField returns a field for a name or a pattern as somebody may type it, which need not be valid.
+func searchField(name string) page.Field {
+	return page.Match(name, wire.NameBytes, `[A-Za-z0-9 ._*>/:@-]+`,
+		"a name of letters, digits and . - _, or a pattern with * for one part and > for all the rest")
+}
+
+var mailboxField = nameField("mailbox").Required()
+
+func (c *Console) mailboxRoutes() []page.Route {
+	return []page.Route{
+		c.get("/mailboxes", anybody, showMailboxes, searchField("q"), nameField("after"),
+			page.Enum("only", "unhealthy"), page.Number("skip")),
+		c.get("/mailboxes/{mailbox}", anybody, showMailbox, mailboxField, page.Number("dead"),
+			page.Match("due", 40, `[0-9]+-[0-9]+`, "a position")),
+		c.get("/mailboxes/{mailbox}/settings", anybody, showSettings, mailboxField),
+	}
+}
+
+// unhealthy returns the unhealthy mailboxes, with the longest wait first.
+func (v *visit) unhealthy() scan[*client.Survey] {
+	maxAge := sampleEvery
+	if v.Role == service && IsRefresh(v.Request) { // Its scan begins with a refused request, which is audited.
+		maxAge = historyLife
+	}
+	return v.console.survey.get(v, maxAge, func(ctx context.Context) (*client.Survey, error) {
+		return v.Client.SurveyMailboxes(ctx, client.SurveyOptions{
+			Troubles: wire.KnownTroubles, By: wire.OrderAge, Limit: wire.PageItems,
+		})
+	})
+}
+
+// A search selects mailboxes by the beginning of their names, or by a pattern.
+type search string
+
+func (s search) prefix() string { return string(s[:strings.IndexAny(string(s)+"*", "*>")]) }
+
+func (s search) matches(name string) bool {
+	if client.IsPattern(string(s)) && wire.CheckPattern(string(s)) == nil {
+		return wire.Matches(string(s), name)
+	}
+	return strings.HasPrefix(name, s.prefix())
+}
+
+// searchMost is the number of names that one page compares with a pattern.
+const searchMost = 200
+
+// page returns the matching mailboxes after a name. next is empty if no mailbox follows.
+func (s search) page(v *visit, after string) (found []client.Mailbox, next string, _ error) {
+	if strings.ContainsAny(s.prefix(), " /:@") {
+		return nil, "", nil
+	}
+	limit := pageSize
+	if s.prefix() != string(s) {
+		limit = searchMost
+	}
+	//lint:ignore SA1019 Every group reads a whole page, and the pages of the iterator are much larger than ours.
+	found, next, err := v.Client.ListMailboxes(v.ctx, s.prefix(), after, limit)
+	found = slices.DeleteFunc(found, func(box client.Mailbox) bool { return !s.matches(box.Name) })
+	if len(found) > pageSize {
+		return found[:pageSize], found[pageSize-1].Name, err
+	}
+	return found, next, err
+}
+
+func showMailboxes(v *visit) (err error) {
+	if err := v.needQuorum(); err != nil {
+		return err
+	}
+	d := struct {
+		*visit
+		Boxes     []client.Mailbox
+		Next      string
+		Scan      scan[*client.Survey]
+		Troubles  map[string]wire.Troubles
+		Unhealthy []client.Condition
+		Matching  int // unhealthy mailboxes
+		Skip      int // of the next page of unhealthy mailboxes, or 0
+	}{visit: v, Troubles: map[string]wire.Troubles{}}
+	query := search(strings.ToLower(strings.TrimSpace(v.Get("q"))))
+	if d.Boxes, d.Next, err = query.page(v, v.Get("after")); err != nil {
+		return err
+	}
+	if d.Scan = v.unhealthy(); d.Scan.Value != nil {
+		for _, c := range d.Scan.Value.First {
+			if d.Troubles[c.Name] = c.Troubles; query.matches(c.Name) {
+				d.Unhealthy = append(d.Unhealthy, c)
+			}
+		}
+	}
+	rows := 8
+	if d.Matching = len(d.Unhealthy); v.Get("only") != "" {
+		rows = pageSize
+	}
+	d.Unhealthy, d.Skip = cut(d.Unhealthy, v.Number("skip"), rows)
+	return v.show("mailboxes", "Mailboxes", d)
+}
+
+// cut returns up to n items after the first skip, and the skip of the next page, which is 0 if there is none.
+func cut[T any](all []T, skip uint64, n int) (page []T, next int) {
+	from := int(min(skip, uint64(len(all))))
+	if len(all) > from+n {
+		return all[from : from+n], from + n
+	}
+	return all[from:], 0
+}
+
+// mailboxView is what the pages of one mailbox share.
+type mailboxView struct {
+	*visit
+	Box   client.Mailbox
+	Pause string
+	Owned bool // the session can open its messages
+}
+
+func (v *visit) mailbox() (d mailboxView, err error) {
+	if err := v.needQuorum(); err != nil {
+		return d, err
+	}
+	d.visit = v
+	d.Box, err = v.Client.ShowMailbox(v.ctx, v.Get("mailbox"))
+	d.Owned = v.Inbox && d.Box.Owner == v.Name
+	if i := slices.IndexFunc(d.Box.Settings, func(s client.Setting) bool {
+		return s.Setting == wire.SettingPause && s.Value != 0
+	}); i >= 0 {
+		d.Pause = d.Box.Settings[i].Text()
+	}
+	return d, err
+}
+
+// messageRows is the number of dead letters, and of scheduled messages, on a page.
+const messageRows = 15
+
+func showMailbox(v *visit) (err error) {
+	var d struct {
+		mailboxView
+		Explanation api.Explanation
+		Dead        []client.DeadMessage
+		Scheduled   []client.ScheduledMessage
+		NextDead    uint64
+		NextDue     string
+	}
+	if d.mailboxView, err = v.mailbox(); err != nil {
+		return err
+	}
+	name := d.Box.Name
+	if d.Explanation, err = ops.ExplainMailbox(v.ctx, v.Client, name); err != nil {
+		return err
+	}
+	dead, more := client.DeadFilter{Mailbox: name, After: v.Number("dead")}, false
+	if d.Dead, more, err = ops.Page(v.Client.DeadMessages(v.ctx, dead), messageRows); err != nil {
+		return err
+	} else if more {
+		d.NextDead = d.Dead[messageRows-1].Seq
+	}
+	due, millis := client.ScheduledFilter{Mailbox: name}, int64(0)
+	if _, err := fmt.Sscanf(v.Get("due"), "%d-%d", &millis, &due.After.Seq); err == nil {
+		due.After.Due = time.UnixMilli(millis)
+	}
+	if d.Scheduled, more, err = ops.Page(v.Client.ScheduledMessages(v.ctx, due), messageRows); err != nil {
+		return err
+	} else if more {
+		last := d.Scheduled[messageRows-1]
+		d.NextDue = fmt.Sprintf("%d-%d", last.Due.UnixMilli(), last.Seq)
+	}
+	return v.show("mailbox", name, d)
+}

@@ -1,0 +1,133 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/sealmq/sealmq/internal/schema"
+	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/web/page"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// A setting describes a mailbox setting for its form.
+type setting struct {
+	id         wire.Setting
+	Name, Help string
+	Choices    []string
+	owners     bool   // only the owner can change it
+	warning    string // if it is set, a change can delete messages or records
+
+	Value   string
+	Entered string // Value, or the change that has just been refused
+	Fixed   bool   // the session cannot change it
+}
+
+type settingGroup struct {
+	Title    string
+	Settings []setting
+}
+
+// settingGroups is the form without a mailbox's values.
+var settingGroups = func() (groups []settingGroup) {
+	for _, title := range schema.Groups {
+		group := settingGroup{Title: title}
+		for _, s := range schema.InGroup(title) {
+			group.Settings = append(group.Settings, newSetting(s))
+		}
+		groups = append(groups, group)
+	}
+	return groups
+}()
+
+func newSetting(s schema.Setting) setting {
+	field := setting{
+		id: wire.Setting(s.Number), Name: s.Name, Help: s.Summary(), owners: s.OwnerOnly, warning: s.Warning,
+	}
+	if s.Kind == schema.Choice {
+		field.Choices = s.Words()
+	} else {
+		field.Help += " Values: " + s.RangeText() + "."
+	}
+	return field
+}
+
+// settingFields returns a field for each setting, and the field "was". That has NAME=VALUE for each setting as the form
+// showed it, so that only the user's own changes are sent, and those of others are not undone.
+func settingFields() []page.Field {
+	fields := []page.Field{mailboxField}
+	for _, g := range settingGroups {
+		for _, s := range g.Settings {
+			fields = append(fields, page.Match(s.Name, 64, `[A-Za-z0-9 .,-]+`, "a word, number, size or duration"))
+		}
+	}
+	return append(fields, page.Match("was", 80, `[a-z-]+=[A-Za-z0-9.,-]+`, "a setting").Times(len(fields)))
+}
+
+func showSettings(v *visit) (err error) {
+	var d struct {
+		mailboxView
+		Groups []settingGroup
+	}
+	if d.mailboxView, err = v.mailbox(); err != nil {
+		return err
+	}
+	for _, g := range settingGroups {
+		shown := settingGroup{Title: g.Title}
+		for _, s := range g.Settings {
+			i := slices.IndexFunc(d.Box.Settings, func(x wire.SettingValue) bool { return x.Setting == s.id })
+			if i >= 0 {
+				s.Value = d.Box.Settings[i].Text()
+			} else if s.Value = (wire.SettingValue{Setting: s.id}).Text(); s.Choices == nil && s.Value != "none" {
+				s.Value = "default" // Nodes leave out some settings that have their default.
+			}
+			if s.Entered = s.Value; v.Typed(s.Name) != "" && !v.Ticked("was", s.Name+"="+v.Typed(s.Name)) {
+				s.Entered = v.Typed(s.Name)
+			}
+			s.Fixed = !v.has(manage) || s.owners && !d.Owned
+			shown.Settings = append(shown.Settings, s)
+		}
+		d.Groups = append(d.Groups, shown)
+	}
+	return v.show("settings", "Settings of "+d.Box.Name, d)
+}
+
+func planSettings(v *visit) (*plan, error) {
+	name, was := v.Get("mailbox"), map[string]string{}
+	for _, text := range v.Values["was"] {
+		key, value, _ := strings.Cut(text, "=")
+		was[key] = value
+	}
+	p := &plan{Verb: "Change", Object: "the settings of " + name, Asks: true}
+	var changes []string
+	// Only the changes stay in the form, so that its URL is short enough to come back to after a new sign-in.
+	v.Values.Del("was")
+	for _, g := range settingGroups {
+		for _, s := range g.Settings {
+			value := cmp.Or(strings.ReplaceAll(v.Get(s.Name), " ", ""), "default")
+			if old, shown := was[s.Name]; shown && old != value {
+				changes, p.Destroy = append(changes, s.Name+"="+value), p.Destroy || s.warning != ""
+				p.Effects = append(p.Effects, s.Name+" changes from "+old+" to "+value+". "+s.warning)
+				v.Values.Add("was", s.Name+"="+old)
+			} else {
+				v.Values.Del(s.Name)
+			}
+		}
+	}
+	if len(changes) == 0 {
+		return nil, invalid("you have not changed any setting")
+	}
+	settings, err := parse.Settings(changes)
+	if err != nil {
+		return nil, invalid("%v", err)
+	}
+	p.Args = append([]string{"mailbox", "set", name}, changes...)
+	p.run = func(ctx context.Context) (*notice, error) {
+		defer v.console.survey.expire()
+		_, err := v.Client.SetMailbox(ctx, name, settings...)
+		return done("The settings are changed.", nil, err)
+	}
+	return p, nil
+}

@@ -1,0 +1,154 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/ops"
+	"github.com/sealmq/sealmq/web/page"
+)
+
+// A visit is one request of a session. The data of every template embeds it.
+type visit struct {
+	*page.Request
+	*Session
+	Notice *notice // the result of the action that has led here, or nil
+
+	console *Console
+	ctx     context.Context
+	started []<-chan struct{} // of the scans that use the session's client
+}
+
+// pageSize is the number of rows in a list.
+const pageSize = 50
+
+// env is the environment of operations, which have no terminal to talk to here.
+var env = ops.Env{Timeout: readWithin, Say: func(string, ...any) {}, Step: func(string, ...any) {}}
+
+func (v *visit) admin() *admin.Client { return admin.New(v.Client) }
+
+func (v *visit) show(template, title string, data any) error {
+	v.Frame.Title = title
+	return v.Render(http.StatusOK, "console-"+template, data)
+}
+
+// end releases the session, once the scans that the visit has started are over.
+func (v *visit) end() {
+	if v.Release == nil {
+		return
+	}
+	if len(v.started) == 0 {
+		v.Release()
+		return
+	}
+	go func() {
+		for _, done := range v.started {
+			<-done
+		}
+		v.Release()
+	}()
+}
+
+// status asks the nodes, which answer even without a quorum.
+func (v *visit) status() (*client.Status, error) {
+	s, err := v.Client.Status(v.ctx)
+	if err == nil {
+		v.console.history.add(s, time.Now())
+	}
+	return s, err
+}
+
+// hasLeaders reports whether requests can be expected to get an answer.
+func hasLeaders(s *client.Status) bool {
+	return s.Health != client.HealthNoQuorum && s.Health != client.HealthNoLeader
+}
+
+// needQuorum fails at once where a request for a leader would wait for its time limit.
+func (v *visit) needQuorum() error {
+	if !v.has(readStatus) {
+		return nil
+	}
+	s, err := v.status()
+	if err == nil && s.Health == client.HealthNoQuorum {
+		return &page.Error{Status: http.StatusServiceUnavailable, Title: "The cluster has no quorum",
+			Text: "This page needs a majority of replicas.", Hint: "The overview says which nodes are missing.",
+			Next: page.Link{Text: "Go to the overview", URL: v.Site.Link("/")}}
+	}
+	return err
+}
+
+// Typed returns what the user had typed into a field of the form that has just failed.
+func (v *visit) Typed(name string) string {
+	if v.Notice == nil {
+		return ""
+	}
+	return v.Notice.typed.Get(name)
+}
+
+// Ticked reports whether the user had chosen a value in the form that has just failed.
+func (v *visit) Ticked(name, value string) bool {
+	return v.Notice != nil && slices.Contains(v.Notice.typed[name], value)
+}
+
+// With returns the URL of the present page with another value of one field.
+func (v *visit) With(name string, value any) string {
+	query := []any{name, value}
+	for other, values := range v.URL.Query() {
+		if other != name && other != noticeField.Name {
+			query = append(query, other, values[0])
+		}
+	}
+	return v.Site.Link(strings.TrimPrefix(v.URL.Path, v.Site.Link("")), query...)
+}
+
+var plainWord = regexp.MustCompile(`^[A-Za-z0-9_.,:/=@+-]+$`)
+
+// Command returns a command line of sealmq for a POSIX shell.
+func (v *visit) Command(args ...string) string {
+	words := slices.Concat([]string{"sealmq"}, v.Flags, args)
+	for i, word := range words {
+		if !plainWord.MatchString(word) {
+			words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// explain converts an error of the client or of an operation for the error page.
+func explain(err error) error {
+	if e, ok := errors.AsType[*page.Error](err); ok {
+		return e
+	}
+	_, remote := errors.AsType[*client.Error](err)
+	if _, known := errors.AsType[*fail.Error](err); !remote && !known && !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	p := fail.Explain(err)
+	e := &page.Error{Text: strings.TrimPrefix(p.Message, p.Code+": "), Hint: p.Hint}
+	switch p.Exit {
+	case fail.ExitUsage:
+		e.Status, e.Title = http.StatusBadRequest, "This is not valid"
+	case fail.ExitNotFound:
+		e.Status, e.Title = http.StatusNotFound, "Not found"
+	case fail.ExitDenied:
+		e.Status, e.Title = http.StatusForbidden, "The cluster has refused this"
+	case fail.ExitUnreachable:
+		e.Status, e.Title = http.StatusServiceUnavailable, "The cluster is not available"
+		if errors.Is(err, client.CodePaused) || errors.Is(err, client.CodeFull) {
+			e.Title = "This is not accepted at the moment"
+		}
+	case fail.ExitUnknown:
+		e.Status, e.Title = http.StatusGatewayTimeout, "It is not known whether this has worked"
+	default:
+		e.Status, e.Title = http.StatusConflict, "This has not worked"
+	}
+	return e
+}

@@ -1,0 +1,212 @@
+// Package provider signs people in at an OpenID Connect provider. It uses the authorization code flow with PKCE, state
+// and nonce, and takes nothing from the ID token but issuer, subject and the time of authentication.
+package provider
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/coreos/go-oidc/v3/oidc"
+	"golang.org/x/oauth2"
+
+	"github.com/sealmq/sealmq/web/account"
+)
+
+const (
+	requestTimeout = 10 * time.Second
+	responseBytes  = 1 << 20
+	maxExchanges   = 16 // at once
+
+	// The provider's endpoints and keys are read again after rediscoverAfter, so that a withdrawn key stops working. A
+	// new key is fetched as soon as a token has it. After a failure, the provider is left alone for retryAfter.
+	rediscoverAfter, retryAfter = 10 * time.Minute, 2 * time.Second
+)
+
+// The errors of this package. They wrap a reason for the log, which contains no code or token.
+var (
+	ErrDown    = errors.New("the provider does not answer")
+	ErrRefused = errors.New("the provider has not confirmed the sign-in")
+)
+
+// Config describes a provider, and this client of it.
+type Config struct {
+	Issuer, ClientID, ClientSecret string
+	RedirectURL                    string
+	// MaxAge is how long ago the person may have authenticated at the provider.
+	MaxAge time.Duration
+	Now    func() time.Time
+}
+
+// Provider is one provider. It is contacted only when somebody signs in, so that sealmq-web starts while it is down.
+type Provider struct {
+	c         Config
+	http      *http.Client
+	exchanges chan struct{}
+
+	mu        sync.Mutex
+	discovery func() (*oidc.Provider, error) // the latest one, which may still be running
+	expires   time.Time
+}
+
+// New returns a provider.
+func New(c Config) *Provider {
+	return &Provider{
+		c: c, exchanges: make(chan struct{}, maxExchanges),
+		http: &http.Client{Timeout: requestTimeout, Transport: guarded{}},
+	}
+}
+
+// CheckURL returns an error unless a URL uses TLS or stays on this host.
+func CheckURL(text string) error {
+	u, err := url.Parse(text)
+	if err != nil || u.Host == "" {
+		return errors.New("must look like https://login.example.com")
+	}
+	ip, _ := netip.ParseAddr(u.Hostname())
+	if u.Scheme != "https" && (u.Scheme != "http" || u.Hostname() != "localhost" && !ip.IsLoopback()) {
+		return errors.New("must begin with https://, unless the provider runs on this host")
+	}
+	return nil
+}
+
+// guarded is a transport that sends nothing in the clear, and reads no more than responseBytes of an answer.
+type guarded struct{}
+
+func (guarded) RoundTrip(r *http.Request) (*http.Response, error) {
+	if err := CheckURL(r.URL.String()); err != nil {
+		return nil, fmt.Errorf("the URL %w", err)
+	}
+	response, err := http.DefaultTransport.RoundTrip(r)
+	if err == nil {
+		response.Body = http.MaxBytesReader(nil, response.Body, responseBytes)
+	}
+	return response, err
+}
+
+// discover returns the provider's endpoints. All callers share one request.
+func (p *Provider) discover() (*oidc.Provider, error) {
+	now := p.c.Now()
+	p.mu.Lock()
+	if !now.Before(p.expires) {
+		p.discovery, p.expires = sync.OnceValues(p.fetch), now.Add(rediscoverAfter)
+	}
+	discovery := p.discovery
+	p.mu.Unlock()
+	return discovery()
+}
+
+func (p *Provider) fetch() (*oidc.Provider, error) {
+	found, err := oidc.NewProvider(oidc.ClientContext(context.Background(), p.http), p.c.Issuer)
+	if err == nil {
+		if err = CheckURL(found.Endpoint().AuthURL); err == nil {
+			return found, nil
+		}
+		err = fmt.Errorf("its authorization endpoint %w", err)
+	}
+	retry := p.c.Now().Add(retryAfter)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.expires = retry
+	return nil, fmt.Errorf("%w: %.300v", ErrDown, err)
+}
+
+func (p *Provider) client(found *oidc.Provider) *oauth2.Config {
+	endpoint := found.Endpoint()
+	if p.c.ClientSecret == "" {
+		endpoint.AuthStyle = oauth2.AuthStyleInParams
+	}
+	return &oauth2.Config{
+		ClientID: p.c.ClientID, ClientSecret: p.c.ClientSecret, RedirectURL: p.c.RedirectURL, Endpoint: endpoint,
+		Scopes: []string{oidc.ScopeOpenID},
+	}
+}
+
+// Flow has the secrets of one sign-in, which only the browser that began it may keep.
+type Flow struct {
+	State, Nonce, Verifier string
+	Again                  bool // the provider was asked to authenticate the person even if it has a session
+}
+
+// Begin returns the URL at which the person signs in.
+func (p *Provider) Begin(again bool) (string, Flow, error) {
+	found, err := p.discover()
+	if err != nil {
+		return "", Flow{}, err
+	}
+	f := Flow{rand.Text(), rand.Text(), oauth2.GenerateVerifier(), again}
+	options := []oauth2.AuthCodeOption{
+		oidc.Nonce(f.Nonce), oauth2.S256ChallengeOption(f.Verifier),
+		oauth2.SetAuthURLParam("max_age", strconv.Itoa(int(p.c.MaxAge.Seconds()))), // which also asks for auth_time
+	}
+	if again {
+		options = append(options, oauth2.SetAuthURLParam("max_age", "0"), oauth2.SetAuthURLParam("prompt", "login"))
+	}
+	return p.client(found).AuthCodeURL(f.State, options...), f, nil
+}
+
+// Finish exchanges the code with which the browser has returned. It returns the person, and when the provider last
+// authenticated the person. That time is zero if it is unknown.
+func (p *Provider) Finish(ctx context.Context, f Flow, state, code string) (account.Subject, time.Time, error) {
+	token, err := p.exchange(ctx, f, state, code)
+	if err != nil {
+		return account.Subject{}, time.Time{}, err
+	}
+	var claims struct {
+		AuthTime float64 `json:"auth_time"`
+	}
+	var proved time.Time
+	if token.Claims(&claims) == nil && claims.AuthTime > 0 {
+		// The token's own date cancels any difference between the provider's clock and this one.
+		proved = p.c.Now().Add(-max(token.IssuedAt.Sub(time.Unix(int64(claims.AuthTime), 0)), 0))
+	} else if f.Again {
+		proved = p.c.Now()
+	}
+	return account.Subject{Issuer: p.c.Issuer, ID: token.Subject}, proved, nil
+}
+
+func (p *Provider) exchange(ctx context.Context, f Flow, state, code string) (*oidc.IDToken, error) {
+	if f.State == "" || subtle.ConstantTimeCompare([]byte(state), []byte(f.State)) != 1 {
+		return nil, fmt.Errorf("%w: the state is not that of this browser", ErrRefused)
+	}
+	found, err := p.discover()
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case p.exchanges <- struct{}{}:
+		defer func() { <-p.exchanges }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: too many sign-ins are waiting for it", ErrDown)
+	}
+	ctx = oidc.ClientContext(ctx, p.http)
+	tokens, err := p.client(found).Exchange(ctx, code, oauth2.VerifierOption(f.Verifier))
+	if answer, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
+		kind := ErrRefused
+		if answer.Response.StatusCode >= http.StatusInternalServerError {
+			kind = ErrDown
+		}
+		return nil, fmt.Errorf("%w: status %d, error %.40q", kind, answer.Response.StatusCode, answer.ErrorCode)
+	} else if err != nil {
+		return nil, fmt.Errorf("%w: %.300v", ErrDown, err)
+	}
+	raw, _ := tokens.Extra("id_token").(string)
+	token, err := found.Verifier(&oidc.Config{ClientID: p.c.ClientID, Now: p.c.Now}).Verify(ctx, raw)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%w: %.300v", ErrRefused, err)
+	case subtle.ConstantTimeCompare([]byte(token.Nonce), []byte(f.Nonce)) != 1:
+		return nil, fmt.Errorf("%w: the ID token has another nonce", ErrRefused)
+	case token.Subject == "" || len(token.Subject) > 255:
+		return nil, fmt.Errorf("%w: the ID token has no valid subject", ErrRefused)
+	}
+	return token, nil
+}

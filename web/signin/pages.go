@@ -1,0 +1,178 @@
+// Package signin has the pages on which people accept an invitation, sign in, manage their credentials and authorize
+// their command line. It tells the console who is signed in.
+//
+// A visitor who has proved nothing leaves no state behind except a counted failure, causes no audit event, and cannot
+// tell an account that exists from one that does not.
+package signin
+
+import (
+	"embed"
+	"errors"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/login"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
+	"github.com/sealmq/sealmq/web/account"
+	"github.com/sealmq/sealmq/web/issuer"
+	"github.com/sealmq/sealmq/web/page"
+	"github.com/sealmq/sealmq/web/passkey"
+	"github.com/sealmq/sealmq/web/password"
+	"github.com/sealmq/sealmq/web/provider"
+	"github.com/sealmq/sealmq/web/session"
+	"github.com/sealmq/sealmq/web/ticket"
+	"github.com/sealmq/sealmq/wire"
+)
+
+//go:embed templates assets
+var files embed.FS
+
+// CallbackPath is where a provider sends the browser back to.
+const CallbackPath = "/oidc/callback"
+
+// Config has what the pages work with.
+type Config struct {
+	URL          *url.URL
+	Methods      wire.SignInMethods // that people may use
+	Provider     *provider.Provider // nil unless Methods has it
+	ProviderName string
+
+	Issuer   *issuer.Issuer
+	Accounts *account.Store
+	Sessions *session.Store
+	Hasher   *password.Hasher
+	Delays   *password.Delays
+
+	Log *slog.Logger
+	Now func() time.Time
+}
+
+// Pages are the pages of one site.
+type Pages struct {
+	Config
+	// Refused counts failed sign-ins. Its reader subtracts what it has reported.
+	Refused atomic.Int64
+
+	party    *passkey.Party
+	tickets  *ticket.Office
+	subjects *account.Subjects
+	log      *throttle.Log
+}
+
+// New returns the pages.
+func New(c Config) (*Pages, error) {
+	party, err := passkey.New(c.URL, c.Accounts.Key)
+	return &Pages{
+		Config: c, party: party, tickets: ticket.NewOffice(c.Now), subjects: account.NewSubjects(c.Accounts),
+		log: throttle.New(c.Log, time.Minute),
+	}, err
+}
+
+// No field is free text, so the firewall's rules never see a name, a password or a code.
+var (
+	nextField = page.Match("next", 1024, `/[A-Za-z0-9._~%!$&'()*+,;=:@/?-]*`, "a path of this site")
+	keyField  = page.Match("key", 43, `[A-Za-z0-9_-]{43}`, "complete, as sealmq login has printed it").Required()
+
+	nameField       = page.Secret("name", 256) // people also type their password into it
+	passwordField   = page.Secret("password", password.MaxBytes).Required()
+	codeField       = page.Secret("code", 64).Required()
+	invitationField = page.Secret("invitation", 512)
+	ticketField     = page.Secret("ticket", 4<<10).Required()
+	responseField   = page.Secret("response", 32<<10).Required()
+)
+
+// Part returns the routes and files of the pages. A method that is switched off has no routes.
+func (p *Pages) Part() page.Part {
+	routes := []page.Route{
+		page.Get("/signin", p.showSignIn, nextField, page.Enum("done", "out")),
+		page.Post("/signout", p.signOut),
+		page.Get("/invite", p.showInvitation),
+		// At /invite itself, a second link would differ only in its fragment, and the browser would not load it.
+		page.Post("/invite/open", p.chooseMethod, invitationField.Required()),
+		page.Get("/me", p.showAccount, page.Enum("done", "added", "removed", "replaced", "cleared")),
+		page.Post("/me/remove", p.removeCredential,
+			page.Match("credential", 43, `[A-Za-z0-9_-]+`, "one of your credentials").Required()),
+		page.Post("/me/clear", p.clearSignIns),
+		page.Get(login.PagePath, p.showLogin, keyField),
+		page.Post(login.PagePath, p.showLoginCode, keyField),
+		page.Post(login.ExchangePath, p.exchangeLoginCode, codeField, page.Secret("public_key", 256).Required()),
+	}
+	if p.allows(wire.MethodPasskey) {
+		label := page.Match("label", 160, `[^\p{Cc}]{0,40}`, "a line of at most 40 characters")
+		routes = append(routes,
+			page.Post("/signin/passkey/options", p.beginPasskeySignIn, nameField, nextField),
+			page.Post("/signin/passkey", p.signInWithPasskey, nameField, nextField, ticketField, responseField),
+			page.Post("/new/passkey/options", p.beginNewPasskey, invitationField, label),
+			page.Post("/new/passkey", p.addPasskey, invitationField, label, ticketField, responseField))
+	}
+	if p.allows(wire.MethodPassword) {
+		routes = append(routes,
+			page.Post("/signin/password", p.signInWithPassword, nameField, passwordField, codeField, nextField),
+			page.Post("/new/password/form", p.beginNewPassword, invitationField),
+			page.Post("/new/password", p.setPassword, invitationField, ticketField, passwordField, codeField,
+				page.Secret("repeated", password.MaxBytes)))
+	}
+	if p.allows(wire.MethodProvider) {
+		callback := page.Get(CallbackPath, p.returnFromProvider, page.Secret("code", 8<<10), page.Secret("state", 256),
+			page.Secret("error", 256))
+		callback.DropUnknown = true
+		routes = append(routes, page.Post("/signin/provider", p.leaveForProvider, invitationField, nextField), callback)
+	}
+	for i, route := range routes {
+		routes[i].Handle = func(r *page.Request) error { return p.explain(r, route.Handle(r)) }
+	}
+	return page.Part{Routes: routes, Files: files, Funcs: map[string]any{
+		"passkeys":  func() bool { return p.allows(wire.MethodPasskey) },
+		"passwords": func() bool { return p.allows(wire.MethodPassword) },
+		"provider":  func() string { return p.ProviderName },
+		"when":      func(t time.Time) string { return t.UTC().Format("2 Jan 2006, 15:04 UTC") },
+	}}
+}
+
+func (p *Pages) allows(m wire.SignInMethods) bool { return p.Methods&m != 0 }
+
+// render answers with a page. It keeps the navigation if the request already has one.
+func render(r *page.Request, status int, name, title string, data any) error {
+	r.Frame.Title, r.Frame.Scripts = title, append(r.Frame.Scripts, "signin.js")
+	r.Frame.Styles = append(r.Frame.Styles, "signin.css")
+	return r.Render(status, name, data)
+}
+
+// goTo sends the browser to a path of this site. A script is told where to go instead.
+func (p *Pages) goTo(r *page.Request, path string) error {
+	if path == "" {
+		path = "/"
+	}
+	if r.Header.Get("Accept") == "application/json" {
+		return r.JSON(http.StatusOK, map[string]string{"next": p.URL.String() + path})
+	}
+	return r.Redirect(p.URL.String() + path)
+}
+
+// typedName returns the name of the account that a visitor means.
+func typedName(r *page.Request) string {
+	return strings.TrimPrefix(strings.ToLower(strings.TrimSpace(r.Get("name"))), "person/")
+}
+
+// readOrBlank reads the account that a visitor has named. If there is none, it returns one without credentials, which
+// goes through the same steps as any other.
+func (p *Pages) readOrBlank(r *page.Request, name string) (*account.Account, error) {
+	a, err := p.Accounts.Read(r.Context(), name)
+	if errors.Is(err, account.ErrSeal) {
+		p.log.Error("cannot open an account: put the right web.key in place, or run sealmq account reset",
+			"account", name)
+	} else if !errors.Is(err, account.ErrNotFound) {
+		return a, err
+	}
+	return new(account.Account), nil
+}
+
+// refuse counts a failed sign-in, and returns its error.
+func (p *Pages) refuse(err error) error {
+	p.Refused.Add(1)
+	return err
+}
