@@ -12,7 +12,7 @@ func TestCreateWithKeysLeavesTheRowsOfItsSteps(t *testing.T) {
 	box := MailboxWithKeys{
 		MailboxCreateItem: MailboxCreateItem{"a.box", boxID(1)},
 		Settings: []storage.Setting{
-			{Number: SettingLife, Value: MaxLifeMillis}, {Number: SettingKeys, Value: KeysCluster},
+			{Number: SettingLife, Value: MaxLongTTLMillis}, {Number: SettingKeys, Value: KeysCluster},
 			{Number: SettingReceipts, Value: ReceiptsSigned}, {Number: SettingKeysLast, Value: KeysLastTTL},
 		},
 		SignedTTL: []byte("life"), Hash: id32(3), Record: recordUntil(7), Keyring: []byte("keys"),

@@ -114,7 +114,7 @@ func (m *Mail) requeueDead(c *Requeue, o *Outcome) {
 			minutes = minutes[1:]
 		}
 	}
-	latest := uint32((rows.now + MaxLifeMillis + clockSlackMillis) / minuteMillis)
+	latest := uint32((rows.now + MaxLongTTLMillis + clockSlackMillis) / minuteMillis)
 	mb.removeExpiredDead(rows, c.Ranges)
 	mb.changeRanges(rows, o, c.Ranges, CodeNotFound, func(p *page, span storage.Span) Code {
 		if span.State != storage.SpanDead {

@@ -402,11 +402,11 @@ func (s *sending) importedUntil(it *ImportItem) uint32 {
 	in := func(millis int64) uint32 { return uint32((s.rows.now + millis + clockSlackMillis) / minuteMillis) }
 	switch {
 	case s.rows.level < LevelWholeImport:
-		return s.notAfter(&SendItem{NotAfterMinutes: min(it.NotAfterMinutes, in(s.mailbox.settings.mostMillis))})
+		return s.notAfter(&SendItem{NotAfterMinutes: min(it.NotAfterMinutes, in(s.mailbox.settings.maxTTLMillis))})
 	case it.Link.IsPiece(): // its expiry time at the source says nothing about its message
 		return in(dayMillis)
 	}
-	return min(it.NotAfterMinutes, in(MaxLifeMillis))
+	return min(it.NotAfterMinutes, in(MaxLongTTLMillis))
 }
 
 // restoreState gives a message that was just stored the state that it had at the source.

@@ -14,9 +14,9 @@ const (
 	MinDelayMillis     = schema.MinBackoffMillis // minimum for a mailbox's backoff settings
 	MaxDelayMillis     = schema.MaxRetryDelayMillis
 	// MaxFailures is the default number of failures after which a message is dead-lettered. A mailbox can set a
-	// different number, up to MostFailures.
-	MaxFailures  = schema.DefaultFailures
-	MostFailures = schema.MaxFailures
+	// different number, up to MaxFailureLimit.
+	MaxFailures     = schema.DefaultFailures
+	MaxFailureLimit = schema.MaxFailures
 	// MaxInFlight is how many messages of one mailbox may be leased at a time.
 	MaxInFlight = 10_000
 	// MaxPassedOver is how many messages of higher priorities are leased before a lower priority gets a turn.
@@ -77,8 +77,8 @@ const (
 	MaxSessionMillis = dayMillis + clockSlackMillis
 	// MaxTimeToLiveMillis is the maximum TTL of a message, unless the mailbox's owner has signed a longer one.
 	MaxTimeToLiveMillis = schema.DefaultTTLMillis
-	// MaxLifeMillis is the maximum TTL that a mailbox's owner can sign.
-	MaxLifeMillis = schema.MaxTTLMillis
+	// MaxLongTTLMillis is the maximum TTL that a mailbox's owner can sign.
+	MaxLongTTLMillis = schema.MaxTTLMillis
 	// MaxDedupMillis is the longest deduplication window that a mailbox can set.
 	MaxDedupMillis = schema.MaxDedupMillis
 	// MaxWaitingEpochs is the maximum number of different key epochs among the live messages of one mailbox.

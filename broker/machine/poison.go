@@ -60,7 +60,7 @@ const (
 // "never give up", so there is no dead letter to protect a message from.
 func StageOf(crashes uint8, failures uint64) Stage {
 	switch {
-	case crashes < SuspectCrashes || failures >= MostFailures:
+	case crashes < SuspectCrashes || failures >= MaxFailureLimit:
 		return StageNone
 	case crashes < trialCrashes:
 		return StageGroup

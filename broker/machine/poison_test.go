@@ -108,7 +108,7 @@ func TestSuspectsOfDifferentPriorities(t *testing.T) {
 }
 
 func TestMailboxThatNeverGivesUpLeasesSuspectsTogether(t *testing.T) {
-	p := newPoisoned(t, MostFailures, 1)
+	p := newPoisoned(t, MaxFailureLimit, 1)
 	p.run(p.send(2, 1, longTTL))
 	for range freeCrashes + 2 {
 		if got := p.round(); len(got) != 2 || got[0].Stage != StageNone {

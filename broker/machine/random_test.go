@@ -206,7 +206,7 @@ func (g *generator) set() *MailboxSet {
 		number := uint8(n)
 		s := storage.Setting{Number: number}
 		if g.IntN(4) == 0 {
-			least := settingBounds[number].least
+			least := settingBounds[number].min
 			s.Value = least + g.Uint64N(uint64(most)-least+1)
 		}
 		if s.Value != 0 || g.IntN(2) == 0 {

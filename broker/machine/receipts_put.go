@@ -172,7 +172,7 @@ func (s *sending) takeReceipt(c *ReceiptsPut, it *ReceiptItem, taken *storage.Re
 	if form == it.Sealed && mb.sessions.keepForReceipt(rows, c.Sessions[form.Session], mb.queue.next) {
 		taken.LateSeq = mb.queue.next
 	}
-	ttl := mb.settings.mostMillis
+	ttl := mb.settings.maxTTLMillis
 	if rows.level < LevelAdmission {
 		ttl = MaxTimeToLiveMillis
 	}

@@ -51,7 +51,7 @@ func (mb *mailbox) retainSpan(rows mailboxRows, p *page, span storage.Span, acke
 	for i, a := range p.addressesOf(first, p.seq(span.Last)) {
 		m := storage.Retained{Seq: first + uint64(i), Address: a, AckedMinutes: ackedMinutes}
 		if rows.level < LevelRetainedGaps {
-			m.Address.NotAfterMinutes = min(a.NotAfterMinutes, minutesUp(a.StoredMillis+mb.settings.mostMillis))
+			m.Address.NotAfterMinutes = min(a.NotAfterMinutes, minutesUp(a.StoredMillis+mb.settings.maxTTLMillis))
 		}
 		// A requeued dead letter can be delivered after its sealed expiry time, but is not retained after it.
 		if p.parked != nil && p.parked.sealedMinutes != 0 {

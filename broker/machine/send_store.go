@@ -131,7 +131,7 @@ func (s *sending) admitMessage(it *SendItem) Code {
 		return code
 	}
 	notAfter := int64(it.NotAfterMinutes) * minuteMillis
-	if notAfter <= s.rows.now || notAfter > s.rows.now+s.mailbox.settings.mostMillis+clockSlackMillis {
+	if notAfter <= s.rows.now || notAfter > s.rows.now+s.mailbox.settings.maxTTLMillis+clockSlackMillis {
 		return CodeExpired
 	}
 	if it.DueMillis >= int64(s.notAfter(it))*minuteMillis {
@@ -192,7 +192,7 @@ func (s *sending) reserveRoom(c claim) Code {
 
 // notAfter returns a message's expiry time: the sender's, or an earlier one if the mailbox has a shorter TTL.
 func (s *sending) notAfter(it *SendItem) uint32 {
-	ttl := s.mailbox.settings.lifeMillis
+	ttl := s.mailbox.settings.ttlMillis
 	if ttl == math.MaxInt64 {
 		return it.NotAfterMinutes
 	}

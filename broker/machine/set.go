@@ -64,7 +64,7 @@ func readSettings(r *codec.Reader, reuse []storage.Setting) (all []storage.Setti
 			r.Fail(errRange)
 		case !known(s.Number):
 			r.Fail(errUnsupported)
-		case s.Value != 0 && (s.Value < settingBounds[s.Number].least || s.Value > settingBounds[s.Number].most):
+		case s.Value != 0 && (s.Value < settingBounds[s.Number].min || s.Value > settingBounds[s.Number].max):
 			r.Fail(errRange)
 		}
 		last = s.Number

@@ -11,10 +11,10 @@ import (
 
 // settingBounds has the lowest and the highest value that can be set for each setting, apart from 0, and its default.
 // It indexes [schema.Settings] by number, for the paths that every message takes.
-var settingBounds = func() (all [maxSetting + 1]struct{ least, most, byDefault uint64 }) {
+var settingBounds = func() (all [maxSetting + 1]struct{ min, max, byDefault uint64 }) {
 	for _, s := range schema.Settings {
 		bounds := &all[s.Number]
-		bounds.least, bounds.most = s.Bounds()
+		bounds.min, bounds.max = s.Bounds()
 		bounds.byDefault = s.Default
 	}
 	return all
@@ -46,20 +46,20 @@ func SettingsOf(row *storage.Mailbox) (values [len(settingBounds)]uint64) {
 
 // settings are the settings of a mailbox in the form that its rules use.
 type settings struct {
-	lifeMillis  int64 // math.MaxInt64 if only the sender's not-after counts
-	mostMillis  int64 // the longest life that a sender may give a message
-	leaseMillis int64
-	deadMillis  int64 // how long dead messages are kept
-	dedupMillis int64 // how long keyed ids are known at least; 0: as in every mailbox
-	failures    uint32
-	messages    uint64 // how many messages may be live; math.MaxUint64 if there is no limit
-	bytes       uint64 // how many bytes their body records may have; likewise
-	dropOldest  bool
-	strict      bool // all messages are delivered in order
-	passDead    bool // a dead letter does not hold the messages behind it
-	audited     bool // sends and reads get access records
-	expiryFails bool // an expired lease is a failure, and no crash
-	paused      uint64
+	ttlMillis    int64 // math.MaxInt64 if only the sender's not-after counts
+	maxTTLMillis int64 // the longest TTL that a sender may give a message
+	leaseMillis  int64
+	deadMillis   int64 // how long dead messages are kept
+	dedupMillis  int64 // how long keyed ids are known at least; 0: as in every mailbox
+	failures     uint32
+	messages     uint64 // how many messages may be live; math.MaxUint64 if there is no limit
+	bytes        uint64 // how many bytes their body records may have; likewise
+	dropOldest   bool
+	strict       bool // all messages are delivered in order
+	passDead     bool // a dead letter does not hold the messages behind it
+	audited      bool // sends and reads get access records
+	expiryFails  bool // an expired lease is a failure, and no crash
+	paused       uint64
 
 	keepMinutes             uint32 // how long acknowledged messages are retained; 0: not at all
 	keepMessages, keepBytes uint64 // limits of the retained messages; math.MaxUint64 if there is none
@@ -92,7 +92,7 @@ func settingsOf(row *storage.Mailbox) *settings {
 func newSettings(row *storage.Mailbox) *settings {
 	v := SettingsOf(row)
 	s := &settings{
-		lifeMillis: int64(v[SettingLife]), leaseMillis: int64(v[SettingLease]), failures: uint32(v[SettingFailures]),
+		ttlMillis: int64(v[SettingLife]), leaseMillis: int64(v[SettingLease]), failures: uint32(v[SettingFailures]),
 		deadMillis: int64(v[SettingDeadKeep]),
 		messages:   cmp.Or(v[SettingMaxMessages], math.MaxUint64), bytes: cmp.Or(v[SettingMaxBytes], math.MaxUint64),
 		dropOldest: v[SettingOverflow] == OverflowDropOldest, paused: v[SettingPause],
@@ -105,8 +105,9 @@ func newSettings(row *storage.Mailbox) *settings {
 	if window := int64(v[SettingDedupWindow]); window > dedupWindowMillis {
 		s.dedupMillis = window
 	}
-	if s.mostMillis = max(s.lifeMillis, MaxTimeToLiveMillis); s.mostMillis == s.lifeMillis {
-		s.lifeMillis = math.MaxInt64
+	s.maxTTLMillis = max(s.ttlMillis, MaxTimeToLiveMillis)
+	if s.maxTTLMillis == s.ttlMillis {
+		s.ttlMillis = math.MaxInt64
 	}
 	return s
 }
@@ -137,17 +138,17 @@ func changed(old []storage.Setting, changes []storage.Setting) []storage.Setting
 
 // SettingBounds returns the lowest and the highest value of a setting, apart from 0, which stands for the default. ok
 // is false if there is no such setting.
-func SettingBounds(number uint8) (least, most uint64, ok bool) {
+func SettingBounds(number uint8) (lowest, highest uint64, ok bool) {
 	if !known(number) {
 		return 0, 0, false
 	}
 	b := &settingBounds[number]
-	return b.least, b.most, true
+	return b.min, b.max, true
 }
 
 // known reports whether there is a setting with a number.
 func known(number uint8) bool {
-	return int(number) < len(settingBounds) && settingBounds[number].most > 0
+	return int(number) < len(settingBounds) && settingBounds[number].max > 0
 }
 
 // Paused reports whether sending to a mailbox or receiving from it is paused.

@@ -35,7 +35,7 @@ func (g *trickle) command() command {
 		return &Expire{Mailbox: box, Ranges: everyMessage}
 	case n == 98 && g.IntN(4) == 0:
 		return &MailboxSet{Principal: "ada", Mailbox: box, Settings: []storage.Setting{
-			{Number: SettingMaxBytes, Value: uint64(g.IntN(2)) * (settingBounds[SettingMaxBytes].least + 900)},
+			{Number: SettingMaxBytes, Value: uint64(g.IntN(2)) * (settingBounds[SettingMaxBytes].min + 900)},
 			{Number: SettingOverflow, Value: uint64(g.IntN(2))},
 		}}
 	}

@@ -28,7 +28,7 @@ func TestEnsureAnswersEachItem(t *testing.T) {
 	m.Items[2].Name = "b.2"
 	m.Items[3].Keyring = []byte("unwanted")
 	m.Items[17].Settings = []wire.SettingValue{{Setting: wire.SettingLease, Value: 1}}
-	m.Items[18].Settings = []wire.SettingValue{{Setting: wire.SettingLife, Value: machine.MaxLifeMillis}}
+	m.Items[18].Settings = []wire.SettingValue{{Setting: wire.SettingLife, Value: machine.MaxLongTTLMillis}}
 	m.Items[19] = wire.MailboxWanted{Name: "a.19"}
 	want := map[int]wire.Code{
 		1: wire.CodeExists, 2: wire.CodePermissionDenied, 3: wire.CodeBadRequest, 17: wire.CodeBadRequest,

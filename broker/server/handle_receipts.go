@@ -171,7 +171,7 @@ func (c *conn) attachReceipts(command *machine.AckReceipts, m *wire.AckReceipts)
 	}
 	command.Target = to.target()
 	// The signer may not know yet that the TTL was shortened. The receipt gets the current one when it is stored.
-	latest := to.group.nowMinutes() + machine.MaxLifeMillis/60_000 + clockSkewMinutes
+	latest := to.group.nowMinutes() + machine.MaxLongTTLMillis/60_000 + clockSkewMinutes
 	for _, it := range m.Items {
 		h, sealed, err := wire.CutClearHeader(it.Body)
 		seq := c.server.numbers.after(it.Seq)

@@ -25,7 +25,7 @@ const (
 	// leave room for its organisation's statements, in the cluster and in the reply to a lookup.
 	statementsOfSelf = wire.StatementItems / 2
 	// expiredKept is how long an expired name stays. It tells receivers until when the mail of that name was signed.
-	expiredKept = (machine.MaxLifeMillis + machine.MaxTimeToLiveMillis) * time.Millisecond
+	expiredKept = (machine.MaxLongTTLMillis + machine.MaxTimeToLiveMillis) * time.Millisecond
 	// nameWait is how long the first connection of a service waits until the cluster has its signed name.
 	nameWait = 2 * time.Second
 	// patternShelf is the subject under which the titles for patterns are stored.
