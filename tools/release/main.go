@@ -158,7 +158,7 @@ func (r *release) prepare() error {
 // in the repository is a symbolic link to deploy.
 func (f files) readDocuments() error {
 	names, err := output(repository, nil, "git", "ls-files",
-		"docs", "deploy", "LICENSE", ":(glob)*.md", ":(exclude)docs/deploy")
+		"docs", "deploy", "LICENSE", "bench/README.md", ":(glob)*.md", ":(exclude)docs/deploy")
 	if err != nil {
 		return err
 	}
