@@ -117,7 +117,9 @@ func samples() []command {
 		&KeyringPut{"ada", id16(1), 300, []byte("sealed keys")},
 		&LabelsPut{"ada", id16(1), id32(2), id32(3), []byte("labels")},
 		&CreateWithKeys{"ada", id32(4), []byte("lineage"), []MailboxWithKeys{{MailboxCreateItem{"a.box", id16(1)},
-			[]storage.Setting{{Number: SettingLife, Value: MaxLongTTLMillis}, {Number: SettingKeys, Value: KeysCluster}},
+			[]storage.Setting{
+				{Number: SettingLife, Value: MaxLongTTLMillis}, {Number: SettingKeys, Value: KeysCluster},
+			},
 			[]byte("life"), id32(3), []byte("record"), []byte("sealed keys"), nil, nil}}},
 		&CreateWithKeys{"ada", id32(4), nil, []MailboxWithKeys{{MailboxCreateItem{"a.box", id16(1)},
 			[]storage.Setting{{Number: SettingKeysLast, Value: KeysLastTTL}},
