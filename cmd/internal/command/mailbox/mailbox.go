@@ -376,7 +376,7 @@ func newSet(a *cli.App) *cobra.Command {
 			return a.With(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				box, err := c.SetMailbox(ctx, args[0], settings...)
 				if err != nil && slices.ContainsFunc(settings, ownersOnly) {
-					return fail.HintOn(client.CodePermissionDenied, err, ownersOnlyHint())
+					return fail.HintOn(client.CodePermissionDenied, err, "%s", ownersOnlyHint())
 				}
 				if err != nil {
 					return fail.Needs(wire.ActionManage, args[0], c, err)
