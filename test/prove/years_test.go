@@ -92,6 +92,11 @@ func TestYears(t *testing.T) {
 		if ended {
 			continue
 		}
+		// The nodes take each step for a jump of their clocks. Days that really pass need no confirmation, and owners
+		// date their keys by the confirmed time.
+		if said, done := run("clock confirm"); !done {
+			t.Fatalf("day %d: clock confirm: %s", d, said)
+		}
 		sent++
 		for until := time.Now().Add(readyWithin); !strings.Contains(string(read(log.Name())), text); {
 			if time.Now().After(until) {
