@@ -85,9 +85,14 @@ func laterOf(a, b time.Time) time.Time {
 
 // warnOfClocks says what an owner does differently unless the clocks agree.
 func (c *Client) warnOfClocks(t clocks) {
-	if !t.agree() {
-		c.warn("", "the local clock and the cluster's confirmed time differ by %v, so keys are dated by the earlier "+
-			"one and old keys are kept longer", t.difference().Round(time.Minute))
+	const warning = "the local clock and the cluster's confirmed time differ by %v, so keys are dated by the earlier " +
+		"one and old keys are kept longer"
+	switch apart := t.difference().Round(time.Minute); {
+	case t.agree():
+	case t.local.Sub(t.cluster).Abs() <= clocksAgreeWithin:
+		c.warn("", warning+". The cluster is in a clock hold, which is normal for some minutes after an outage", apart)
+	default:
+		c.warn("", warning, apart)
 	}
 }
 

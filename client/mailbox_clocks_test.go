@@ -1,6 +1,7 @@
 package client
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -153,5 +154,23 @@ func TestWrongClockDatesNoIdentityKey(t *testing.T) {
 	f.setSkew(2 * day)
 	if _, err := bob.HandOver(t.Context(), next); !errs.Is(err, CodeClockSkew) || next.opts.Identity.Lineage() != nil {
 		t.Error(err)
+	}
+}
+
+func TestClockHoldIsNotBlamedOnAClock(t *testing.T) {
+	for ahead, namesHold := range map[time.Duration]bool{0: true, time.Hour: false} {
+		synctest.Test(t, func(t *testing.T) {
+			o, warnings := newSlowFake(t).options(t, "bob"), make(chan error, 1)
+			o.OnEvent = func(e Event) {
+				if e.Kind == EventWarning && strings.Contains(e.Err.Error(), "confirmed time") {
+					warnings <- e.Err
+				}
+			}
+			now := time.Now()
+			connect(t, o).warnOfClocks(clocks{now.Add(ahead), now, now.Add(-12 * time.Minute)})
+			if warning := <-warnings; strings.Contains(warning.Error(), "clock hold") != namesHold {
+				t.Errorf("%v ahead: %v", ahead, warning)
+			}
+		})
 	}
 }

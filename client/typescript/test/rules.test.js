@@ -8,7 +8,7 @@ import { EpochKey, Identity } from 'sealmq/envelope'
 import { readContext } from '../dist/client/files/context.js'
 import { readSecret } from '../dist/client/files/disk.js'
 import { emptyKeyring, formatKeyring, merged, parseKeyring } from '../dist/client/keys/keyring.js'
-import { Clocks } from '../dist/client/keys/clocks.js'
+import { Clocks, warnOfClocks } from '../dist/client/keys/clocks.js'
 import { retiredEpochs, tidied } from '../dist/client/keys/destruction.js'
 import { leastVersion, planKeys } from '../dist/client/keys/plan.js'
 import { formatPins, formatSeen, readPins, readSeen } from '../dist/client/pins/format.js'
@@ -282,4 +282,14 @@ test('the group may read a key on a read-only mount', { skip: !process.geteuid }
   assert.equal(readSecret(path).toString(), 'key')
   fs.chmodSync(path, 0o644)
   assert.throws(() => readSecret(path), /defaultMode/)
+})
+
+test('a clock hold is not blamed on a clock', () => {
+  const hints = []
+  for (const clocks of [on(2, 2, 1), on(3, 2, 1), on(2, 2, 2)]) {
+    warnOfClocks({ emit: (_, warning) => hints.push(warning.hint) }, clocks)
+  }
+  assert.equal(hints.length, 2)
+  assert.match(hints[0], /clock hold/)
+  assert.match(hints[1], /Correct the clock/)
 })

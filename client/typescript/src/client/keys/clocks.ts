@@ -65,5 +65,9 @@ export function warnOfClocks(core: Core, clocks: Clocks): void {
   const detail =
     `the local clock and the cluster's confirmed time differ by ${Math.round(clocks.difference / MINUTE)} minutes, ` +
     'so keys are dated by the earlier one and old keys are kept longer'
-  core.emit('warning', new SealMQError('clock_skew', detail, { hint: 'Correct the clock that is wrong' }))
+  const hint =
+    Math.abs(clocks.local - clocks.cluster) <= CLOCKS_AGREE_WITHIN
+      ? 'The cluster is in a clock hold, which is normal for some minutes after an outage'
+      : 'Correct the clock that is wrong'
+  core.emit('warning', new SealMQError('clock_skew', detail, { hint }))
 }
