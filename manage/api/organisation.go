@@ -133,7 +133,8 @@ func (d OrganisationStatus) Render(p *Page) {
 	}
 	for _, u := range d.Untitled {
 		if u.Blocked {
-			p.Line("  # %s is removed or blocked. If nobody needs %s, use sealmq mailbox rm", u.Owner, u.Resource)
+			p.Line("  # %s is removed or blocked. If nobody needs %s, use sealmq mailbox rm,", u.Owner, u.Resource)
+			p.Line("  # or sealmq mailbox erase for a certified erasure")
 		} else {
 			p.Line("  %s   # %d mailbox(es)", u.Command, u.Mailboxes)
 		}

@@ -41,7 +41,8 @@ func explainCheck(c client.MailboxCheck, explained wire.Troubles) findings {
 		if blocked, is := errors.AsType[blockedOwnerError](c.Unsigned); is {
 			f.next("to bring %s back, see: sealmq service rm --help", blocked.owner)
 		}
-		f.Next += ". If nobody needs the mailbox or its messages: sealmq mailbox rm " + c.Name
+		f.Next += ". If nobody needs the mailbox or its messages: sealmq mailbox rm " + c.Name +
+			". For a certified erasure, use sealmq mailbox erase instead"
 	} else if !c.SignatureEnds.IsZero() || troubles&wire.TroubleSignatureEnding != 0 {
 		f := e.cause("signature_ending", true, "the owner's signed name or title expires soon",
 			"senders refuse or skip the mailbox when the signature expires")

@@ -218,8 +218,9 @@ func (e *explanation) others() {
 	if e.Leased > 0 {
 		late := e.Troubles&wire.TroubleTooOld != 0 && e.HeldMillis > 0
 		f := e.cause("leased", late, "messages are leased to receivers", "%s leased", count(e.Leased))
-		if f.next("they are redelivered when their leases expire. To redeliver one now: sealmq nack " +
-			"HANDLE"); e.HeldMillis > 0 {
+		f.next("they are redelivered when their leases expire. If a receiver hangs and keeps extending them, " +
+			"restart it")
+		if e.HeldMillis > 0 {
 			f.Evidence += fmt.Sprintf("; %s holds message %d for another %s",
 				cmp.Or(e.Holder, "a receiver that is not requesting more messages"), e.Seq, span(e.HeldMillis))
 		}

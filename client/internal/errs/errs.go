@@ -120,7 +120,8 @@ var hints = map[wire.Code]string{
 	wire.CodeUnavailable:      "Too few nodes may be running. Check them with: sealmq status",
 	wire.CodeExists:           "Choose another name, or use the existing mailbox: sealmq mailbox show NAME",
 	wire.CodeUnauthenticated: "Check that the client's certificate is valid and was issued by the cluster's CA. " +
-		"To issue a new one, run this on the host that has the CA: sealmq renew --new-keys NAME",
+		"If the service was removed, see: sealmq service rm --help. " +
+		"To issue a new certificate, run this on the host that has the CA: sealmq renew --new-keys NAME",
 	wire.CodeNotFound:   "Check the name: sealmq mailbox ls",
 	wire.CodeFull:       "Wait for receivers to catch up, raise the mailbox's limit, or free disk space on the nodes",
 	wire.CodeTooLarge:   "A body is limited to 1 MiB, and a mailbox may have a lower limit: sealmq mailbox show",

@@ -57,7 +57,8 @@ export const HINTS: Partial<Record<Code, string>> = {
   exists: 'Choose another name, or use the existing mailbox: sealmq mailbox show NAME',
   unauthenticated:
     "Check that the client's certificate is valid and was issued by the cluster's CA. " +
-    'To issue a new one, run this on the host that has the CA: sealmq renew --new-keys NAME',
+    'If the service was removed, see: sealmq service rm --help. ' +
+    'To issue a new certificate, run this on the host that has the CA: sealmq renew --new-keys NAME',
   not_found: 'Check the name: sealmq mailbox ls',
   full: "Wait for receivers to catch up, raise the mailbox's limit, or free disk space on the nodes",
   too_large: 'A body is limited to 1 MiB, and a mailbox may have a lower limit: sealmq mailbox show',
