@@ -43,8 +43,8 @@ with mailboxes has no certificate. A name that has only grants causes a warning.
 A certificate keeps its lifetime unless you set --lifetime. A service or operator
 certificate with a lifetime of less than a year is temporary. It is renewed only if you
 pass it as an argument, or if it has not expired and --lifetime equals its lifetime.
-If one is due that SealMQ 0.2.0 may have issued, the exit code is 9 until you renew or
-retire it, because that version renewed certificates of any lifetime.
+If one is due that may not have been meant to be temporary, the exit code is 9 until you
+renew or retire it.
 
 The new certificates are uploaded to the cluster, and their holders fetch them. A node
 does so within a minute, a service within a day, an operator with the next command, and a

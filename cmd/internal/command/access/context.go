@@ -23,7 +23,7 @@ together with it.
 With --address, the context has one address for the whole cluster instead, and the
 command does not contact the cluster. Use a DNS name with the addresses of the nodes, a
 TCP load balancer or a Kubernetes service. Such a context stays valid when nodes are
-replaced. Clients of 0.2.0 or earlier refuse it.`
+replaced.`
 
 // NewContextCommand returns the command "sealmq context".
 func NewContextCommand(a *cli.App) *cobra.Command {

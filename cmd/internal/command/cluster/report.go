@@ -35,7 +35,7 @@ the hash of the JSON file, which in turn has a hash of the page. PATH is either 
 directory, which stands for its newest report.
 
 The exit code is 7 if a file was changed, or if the audit log lacks the report. It is 9
-for a report of version 0.3.0, whose page cannot be checked.`
+for a report that has no hash of its page.`
 
 // NewReportCommand returns the command "sealmq report".
 func NewReportCommand(a *cli.App) *cobra.Command {

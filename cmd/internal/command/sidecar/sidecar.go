@@ -84,7 +84,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	flags.BoolVar(&cfg.SQSKeepOpen, "sqs-keep-open", false,
 		"create queues with keys-last=1y, so that they stay open without a consumer")
 	flags.BoolVar(&cfg.ShortHandles, "short-handles", false,
-		"hand out handles without a digest, for as long as they may reach a sidecar of 0.3.0")
+		"hand out handles without a digest, during a rolling upgrade of sidecars")
 	flags.StringVar(&s.memory, "memory", "128MiB", "`SIZE` of the memory for the bodies of running requests")
 	flags.DurationVar(&cfg.Grace, "grace", sidecar.DefaultGrace, "how long to serve sends and acks after SIGTERM")
 	s.push.define(flags)
