@@ -34,26 +34,11 @@ func TestReleasedAPI(t *testing.T) {
 // exported returns what the packages export now. It reads the export data that the compiler has written.
 func exported(t *testing.T) []string {
 	t.Helper()
-	args := []string{"list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}"}
+	var paths []string
 	for _, name := range apiPackages {
-		args = append(args, module+"/"+name)
+		paths = append(paths, module+"/"+name)
 	}
-	command := exec.Command("go", args...)
-	command.Env = append(os.Environ(), "CGO_ENABLED=0") // as make builds, so the cache has the packages
-	var stderr bytes.Buffer
-	command.Stderr = &stderr
-	out, err := command.Output()
-	if err != nil {
-		t.Fatalf("go list: %v %s", err, &stderr)
-	}
-	files := map[string]string{}
-	for line := range strings.Lines(string(out)) {
-		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")
-		files[path] = file
-	}
-	from := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
-		return os.Open(files[path])
-	})
+	from := compileImports(t, paths)
 	var a api
 	for _, name := range apiPackages {
 		p, err := from.Import(module + "/" + name)
@@ -68,6 +53,28 @@ func exported(t *testing.T) []string {
 		}
 	}
 	return a.lines
+}
+
+// compileImports returns an importer for some packages and their dependencies.
+func compileImports(t *testing.T, paths []string) types.Importer {
+	t.Helper()
+	args := []string{"list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}"}
+	command := exec.Command("go", append(args, paths...)...)
+	command.Env = append(os.Environ(), "CGO_ENABLED=0") // as make builds, so the cache has the packages
+	var stderr bytes.Buffer
+	command.Stderr = &stderr
+	out, err := command.Output()
+	if err != nil {
+		t.Fatalf("go list: %v %s", err, &stderr)
+	}
+	files := map[string]string{}
+	for line := range strings.Lines(string(out)) {
+		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")
+		files[path] = file
+	}
+	return importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
+		return os.Open(files[path])
+	})
 }
 
 // api writes one line for each thing that a program can rely on, so that an addition never changes an existing line.
