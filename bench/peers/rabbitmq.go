@@ -48,27 +48,9 @@ func startRabbitMQ(nodes int) func(context.Context, *servers) (bench.Target, err
 		if err != nil {
 			return nil, err
 		}
-		common := []string{
-			"HOME=" + s.dir, "ERL_EPMD_ADDRESS=127.0.0.1", fmt.Sprintf("ERL_EPMD_PORT=%d", ports[0]),
-			"RABBITMQ_MNESIA_BASE=" + s.dir, "RABBITMQ_LOG_BASE=" + s.dir, "RABBITMQ_NODE_IP_ADDRESS=127.0.0.1",
-			"RABBITMQ_CONFIG_FILE=" + filepath.Join(s.dir, "rabbitmq"),
-			"RABBITMQ_ENABLED_PLUGINS_FILE=" + filepath.Join(s.dir, "plugins"),
-			"RABBITMQ_CTL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}",
-			"RUNNING_UNDER_SYSTEMD=1", // the script then becomes the server, and does not stay as its parent
-			fmt.Sprintf("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1} "+
-				"-start_epmd false -rabbit file_handles_high_watermark %d quorum_tick_interval %d",
-				rabbitFiles, rabbitTick.Milliseconds()),
-		}
-		var config strings.Builder
-		config.WriteString("cluster_formation.peer_discovery_backend = classic_config\nloopback_users = none\n")
-		for i := range nodes {
-			fmt.Fprintf(&config, "cluster_formation.classic_config.nodes.%d = r%d@localhost\n", i+1, i+1)
-		}
-		for name, text := range map[string]string{"rabbitmq.conf": config.String(), "plugins": "[].\n",
-			".erlang.cookie": "BENCH"} {
-			if err := os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o400); err != nil {
-				return nil, err
-			}
+		common, err := configureRabbitMQ(s.dir, nodes, ports[0])
+		if err != nil {
+			return nil, err
 		}
 		if err := s.start("epmd", common, epmd, "-address", "127.0.0.1", "-port", fmt.Sprint(ports[0])); err != nil {
 			return nil, err
@@ -110,6 +92,33 @@ func startRabbitMQ(nodes int) func(context.Context, *servers) (bench.Target, err
 			return nil
 		})
 	}
+}
+
+// configureRabbitMQ writes the configuration of a cluster into dir, and returns the environment of all its programs.
+func configureRabbitMQ(dir string, nodes, epmdPort int) ([]string, error) {
+	env := []string{
+		"HOME=" + dir, "ERL_EPMD_ADDRESS=127.0.0.1", fmt.Sprintf("ERL_EPMD_PORT=%d", epmdPort),
+		"RABBITMQ_MNESIA_BASE=" + dir, "RABBITMQ_LOG_BASE=" + dir, "RABBITMQ_NODE_IP_ADDRESS=127.0.0.1",
+		"RABBITMQ_CONFIG_FILE=" + filepath.Join(dir, "rabbitmq"),
+		"RABBITMQ_ENABLED_PLUGINS_FILE=" + filepath.Join(dir, "plugins"),
+		"RABBITMQ_CTL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1}",
+		"RUNNING_UNDER_SYSTEMD=1", // the script then becomes the server, and does not stay as its parent
+		fmt.Sprintf("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-kernel inet_dist_use_interface {127,0,0,1} "+
+			"-start_epmd false -rabbit file_handles_high_watermark %d quorum_tick_interval %d",
+			rabbitFiles, rabbitTick.Milliseconds()),
+	}
+	var config strings.Builder
+	config.WriteString("cluster_formation.peer_discovery_backend = classic_config\nloopback_users = none\n")
+	for i := range nodes {
+		fmt.Fprintf(&config, "cluster_formation.classic_config.nodes.%d = r%d@localhost\n", i+1, i+1)
+	}
+	for name, text := range map[string]string{"rabbitmq.conf": config.String(), "plugins": "[].\n",
+		".erlang.cookie": "BENCH"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o400); err != nil {
+			return nil, err
+		}
+	}
+	return env, nil
 }
 
 // rabbitTarget has a quorum queue for each mailbox, with a replica on every node.
