@@ -208,6 +208,7 @@ generate: ## write the code and the reference pages that follow from settings, l
 	$(GO) generate ./wire
 	$(GO) test ./test/repo -run TestLimits -update
 	$(GO) test ./manage/doctor -run TestPageHas -update
+	$(GO) test ./manage/fail -run TestIndexOfErrorCodes -update
 	$(GO) test ./test/clustertest -run 'TestOperatorListener$$' -update
 	$(GO) test ./sidecar/rest -run TestOpenAPIFile -update
 	$(GO) test ./cmd/sealmq -run TestCLIDocument -update
