@@ -25,7 +25,8 @@ PLAIN = ./test/clustertest $(filter-out %/toolstest ./test/prove ./test/clustert
 # it, and nearly all run in one goroutine.
 RACED_INDIRECTLY = $(if $(SHORT),./broker/machine ./envelope ./storage ./storage/sealedfs ./test/sim/%)
 UNRACED = ./broker/layout ./cmd/% ./wire% ./test/sim ./test/testkit% ./test/repo %/metamorphictest \
-  $(addprefix ./manage/,api fail ops parse provision report) $(RACED_INDIRECTLY)
+  $(addprefix ./manage/,api fail ops parse provision report) $(RACED_INDIRECTLY) ./client/internal/minitoml \
+  $(addprefix ./internal/,audit codec credentials org schema sys/idmap sys/prefetch tracecontext)
 RACED = $(filter-out $(UNRACED),$(PLAIN))
 # Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
 RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/... ./wire

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -187,6 +188,7 @@ func TestFormerKeyPlantsNoKeyring(t *testing.T) {
 }
 
 func TestPassphraseCoversFormerKeys(t *testing.T) {
+	testkit.NotInShortRace(t)
 	dir, old := t.TempDir(), newIdentity(t, "bob")
 	path := filepath.Join(dir, identityFile)
 	succeeds(t, WriteIdentity(path, old))

@@ -15,6 +15,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // fakeProvider is a provider that can misbehave. The browser tests use a real one.
@@ -206,6 +208,7 @@ func TestProviderIsDownOrRotatesItsKeys(t *testing.T) {
 }
 
 func TestSessionAtTheProviderIsNotARecentSignIn(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s, p := startWithProvider(t, "")
 	b, earlier := s.browser(), map[string]any{"auth_time": s.now().Unix() - 3600}
 	p.signIn(b, s.invite("ann"), "1001", earlier).leadsTo("/")

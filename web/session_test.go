@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/login"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/web/session"
 )
 
@@ -71,6 +72,7 @@ func TestSessionEnds(t *testing.T) {
 }
 
 func TestDangerousActionsNeedARecentSignIn(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s := start(t)
 	b := s.browser()
 	seed := b.enrol("ann")

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // newsroom has the publisher shop, whose only permission is to send, and the subscribers ann and bob.
@@ -103,6 +104,7 @@ func (n *newsroom) publish(fails bool, opts ...client.SendOption) {
 }
 
 func TestLifeOfATitleIsSeen(t *testing.T) {
+	testkit.NotInShortRace(t)
 	t.Parallel()
 	for _, enforce := range []bool{false, true} {
 		n := newNewsroom(t, enforce)
@@ -138,6 +140,7 @@ func TestAnotherSignedKeyIsSeen(t *testing.T) {
 }
 
 func TestRefusedSendsAreSeen(t *testing.T) {
+	testkit.NotInShortRace(t)
 	t.Parallel()
 	n, ctx := newNewsroom(t, true), t.Context()
 	n.upload(n.signer.SignTitle("ann", "news.ann", 0))

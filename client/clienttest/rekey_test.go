@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // These tests change an identity key in the middle of everything that such a key signs or seals.
@@ -182,6 +183,7 @@ func TestNewKeyKeepsALongTTL(t *testing.T) {
 }
 
 func TestExportFromBeforeRekey(t *testing.T) {
+	testkit.NotInShortRace(t)
 	ann, sam := annAndSam(t, client.LifeSetting(longTTL))
 	sam.send("archived")
 	export, old := ann.export(), ann.id()
@@ -283,6 +285,7 @@ func TestRekeyBetweenTwoExports(t *testing.T) {
 }
 
 func TestLineageOfSendersMovesWithMessages(t *testing.T) {
+	testkit.NotInShortRace(t)
 	ann, sam := annAndSam(t)
 	sam.send("first")
 	ann.gets("first")

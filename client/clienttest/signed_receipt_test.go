@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 var toReceipts = client.ReceiptTo("receipts")
@@ -145,6 +146,7 @@ func TestEveryAckSigns(t *testing.T) {
 }
 
 func TestReceiptsForEveryKindOfSend(t *testing.T) {
+	testkit.NotInShortRace(t)
 	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
 		ctx := t.Context()
 		ann, sam := signingAnn(t, cluster)

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/sidecar"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func TestFailingMessagesStarveNoOthers(t *testing.T) {
@@ -141,6 +142,7 @@ func TestARepeatedReceiveAttempt(t *testing.T) {
 }
 
 func TestAReceiveReturnsTenLongMessages(t *testing.T) {
+	testkit.NotInShortRace(t)
 	inWorld(t, func(t *testing.T, w *world) {
 		url := w.create("jobs")
 		for range 11 {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func TestMessagesBetweenSQSClients(t *testing.T) {
@@ -94,6 +95,7 @@ func TestMessagesToOtherClients(t *testing.T) {
 }
 
 func TestInvalidMessages(t *testing.T) {
+	testkit.NotInShortRace(t)
 	inWorld(t, func(t *testing.T, w *world) {
 		url, small := w.create("jobs"), w.create("small", "MaximumMessageSize", "1024")
 		fifo := w.create("jobs.fifo", "FifoQueue", "true")
@@ -311,6 +313,7 @@ func untilNextPeriod(d time.Duration) {
 }
 
 func TestDeduplicationLastsFiveMinutes(t *testing.T) {
+	testkit.NotInShortRace(t)
 	inWorldWith(t, clienttest.Options{Level: 4}, func(t *testing.T, w *world) {
 		url, other := w.create("jobs.fifo", "FifoQueue", "true"), w.sidecar("shop")
 		first := w.send(url, "early", grouped("g", "early")...)
@@ -346,6 +349,7 @@ func TestDeduplicationLastsFiveMinutes(t *testing.T) {
 
 // The sidecar does not know of the first messages. Sends that fail must not make it keep their period.
 func TestARefusedSendDoesNotProlongDeduplication(t *testing.T) {
+	testkit.NotInShortRace(t)
 	inWorldWith(t, clienttest.Options{Level: 4}, func(t *testing.T, w *world) {
 		url, other := w.create("jobs.fifo", "FifoQueue", "true"), w.sidecar("shop")
 		other.batch("a1 b1", "SendMessageBatch", url, member("a1", "1", "1"), member("b1", "2", "2"))

@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -35,6 +36,7 @@ func operatorAt(t *testing.T, c *cluster, name string) (*testConn, string) {
 func TestAddressRuleShutsAnOwnerOut(t *testing.T) { simulate(t, testAddressRuleShutsAnOwnerOut) }
 
 func testAddressRuleShutsAnOwnerOut(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c := startCommon(t)
 	box := c.owned(t, "apps.shop", "shop.box")
 	control, here := operatorAt(t, c, "operator/admin")
@@ -66,6 +68,7 @@ func testAddressRuleShutsAnOwnerOut(t *testing.T) {
 func TestNobodyLocksThemselvesOut(t *testing.T) { simulate(t, testNobodyLocksThemselvesOut) }
 
 func testNobodyLocksThemselvesOut(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c := startCommon(t)
 	eve, here := operatorAt(t, c, "operator/eve")
 	refused(t, eve.call(tie("operator/eve", farAway)), wire.CodePreconditionFailed)

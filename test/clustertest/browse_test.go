@@ -209,6 +209,7 @@ func testPeek(t *testing.T) {
 func TestReplayPositions(t *testing.T) { simulate(t, testReplayPositions) }
 
 func testReplayPositions(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s := newSite(t, 1, 1)
 	ctx, b := t.Context(), s.largeBox(t, "log", client.KeepSetting(time.Hour), client.KeepMessagesSetting(3))
 	from := func(seq uint64) got[[]*client.StoredMessage] { return b.replay(client.ReplayOptions{From: seq}) }

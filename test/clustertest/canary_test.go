@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -74,6 +75,7 @@ func scan(t *testing.T, dir string, all map[string][]byte) (bytesRead int) {
 func TestNothingReadableOnDisk(t *testing.T) { simulate(t, testNothingReadableOnDisk) }
 
 func testNothingReadableOnDisk(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c := startCluster(t, 3, 2, nil)
 	owner, mailbox := "canaryowner", "canary.mailbox-name"
 	box := c.owned(t, owner, mailbox)

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/test/sim/bubble"
+	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -138,6 +139,7 @@ func (w wallClocks) counts(mailbox string, ready, leased, delayed uint64) {
 func TestClocksAheadAtAStart(t *testing.T) { simulate(t, testClocksAheadAtAStart) }
 
 func testClocksAheadAtAStart(t *testing.T) {
+	testkit.NotInShortRace(t)
 	w := newWallClocks(t, 0, time.Millisecond) // the third clock disagrees, so no time is long enough
 	ctx := t.Context()
 	w.create("box")
@@ -182,6 +184,7 @@ func testClocksAheadAtAStart(t *testing.T) {
 func TestBackupDuringAHold(t *testing.T) { simulate(t, testBackupDuringAHold) }
 
 func testBackupDuringAHold(t *testing.T) {
+	testkit.NotInShortRace(t)
 	w := newWallClocks(t, 0, time.Hour)
 	w.create("box")
 	secrets := func() []string { return try(files.Glob(filepath.Join(w.offsite, "*/*/secrets/*"))).in(t) }

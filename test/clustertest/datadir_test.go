@@ -159,6 +159,7 @@ func TestOpenRefusesOptions(t *testing.T) {
 
 // TestOpenRefusesData checks that Open refuses data that is another node's, damaged or missing.
 func TestOpenRefusesData(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c, right := stopped(t)
 	data := right.DataDir
 	change := func(name string, to func([]byte) []byte) func(t *testing.T) {
@@ -287,6 +288,7 @@ func TestFormatRefusesWhatIsThere(t *testing.T) {
 func TestDamagedStoreIsRefused(t *testing.T) { simulate(t, testDamagedStoreIsRefused) }
 
 func testDamagedStoreIsRefused(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c := startCluster(t, 1, 1, nil)
 	box := c.owned(t, "damage", "damage.box")
 	newSender(box).put(c.leading(t, "damage", "damage.box"), 100)

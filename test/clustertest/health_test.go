@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/test/harness"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func (p *patient) reports(metric, label string, want float64) {
@@ -23,6 +24,7 @@ func (p *patient) reports(metric, label string, want float64) {
 func TestExpiringNameIsReported(t *testing.T) { simulate(t, testExpiringNameIsReported) }
 
 func testExpiringNameIsReported(t *testing.T) {
+	testkit.NotInShortRace(t)
 	p, ctx := newPatient(t, 1, func(*broker.Options) {}), t.Context()
 	signer := try(local.OpenOrganisation(local.CADir(p.dir))).in(t)
 	check(t, signer.Enforce())
@@ -53,6 +55,7 @@ func testExpiringNameIsReported(t *testing.T) {
 func TestLostVotersDegrade(t *testing.T) { simulate(t, testLostVotersDegrade) }
 
 func testLostVotersDegrade(t *testing.T) {
+	testkit.NotInShortRace(t)
 	f, ctx := newFleet(t, 3), t.Context()
 	becomes := func(health string, lost int) {
 		t.Helper()

@@ -116,6 +116,7 @@ func (s *site) rekey() {
 // A restore gives a mailbox back to the owner's former key. An export would then lack the private keys, so it fails,
 // and tells the owner to take the mailbox over again.
 func TestExportAfterARestoreFromBeforeARekey(t *testing.T) {
+	testkit.NotInShortRace(t)
 	simulate(t, func(t *testing.T) {
 		s := newSite(t, 1, 1)
 		s.create("box")

@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -59,6 +60,7 @@ func TestOwnerSharesTheWrongClockOfTheNodes(t *testing.T) {
 }
 
 func TestNodesRefuseKeyRecordsFromTheFuture(t *testing.T) {
+	testkit.NotInShortRace(t)
 	simulate(t, func(t *testing.T) {
 		w := newWallClocks(t, 0, time.Hour)
 		box, id := w.owned(t, "ann", "ann.box"), try(envelope.NewIdentity("ann")).in(t)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -112,6 +113,7 @@ func TestMailboxListIsMergedAndPaged(t *testing.T) {
 func TestKeyRecords(t *testing.T) { simulate(t, testKeyRecords) }
 
 func testKeyRecords(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c := startCommon(t)
 	box := c.owned(t, "keyowner", "keys.box")
 	c.grant(t, "keyhelper", wire.ActionKeys, "keys.>")

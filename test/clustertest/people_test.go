@@ -24,6 +24,7 @@ import (
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -130,6 +131,7 @@ func (s *site) actsOf(principal string) (acts []string) {
 func TestPersonActsUnderTheirName(t *testing.T) { simulate(t, testPersonActsUnderTheirName) }
 
 func testPersonActsUnderTheirName(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s, ctx := newSite(t, 3, 1), t.Context()
 	d, operator := s.desk("web"), admin.New(s.admin)
 	check(t, d.Note(ctx, &wire.IssuerNote{URL: "https://mq.example.com"}))
@@ -227,6 +229,7 @@ func TestAccessOfAPersonEnds(t *testing.T) {
 func TestCertificateOfAPerson(t *testing.T) { simulate(t, testCertificateOfAPerson) }
 
 func testCertificateOfAPerson(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s := newSite(t, 1, 1)
 	d := s.desk("web")
 	d.enrol("ann", admin.Viewer)
@@ -249,6 +252,7 @@ func testCertificateOfAPerson(t *testing.T) {
 func TestRestoreDoesNotBringAccessBack(t *testing.T) { simulate(t, testRestoreDoesNotBringAccessBack) }
 
 func testRestoreDoesNotBringAccessBack(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s, ctx := newSite(t, 1, 1), t.Context()
 	d, operator := s.desk("web"), admin.New(s.admin)
 	for _, name := range []string{"kept", "removed", "reset", "demoted", "replaced"} {

@@ -184,6 +184,7 @@ func TestOwnerAtItsQuotaCanDrain(t *testing.T) {
 }
 
 func TestUploadsDoNotHoldAQuota(t *testing.T) {
+	testkit.NotInShortRace(t)
 	simulate(t, func(t *testing.T) {
 		s := newSite(t, 1, 2, withSmallPieces)
 		names, sender := oneInEachGroup("box", 2), s.connectSender()
@@ -210,6 +211,7 @@ func TestUploadsDoNotHoldAQuota(t *testing.T) {
 }
 
 func TestRestartsStopRenewingTheReserve(t *testing.T) {
+	testkit.NotInShortRace(t)
 	simulate(t, func(t *testing.T) {
 		s := newSite(t, 1, 1)
 		s.largeBox(t, "scans")

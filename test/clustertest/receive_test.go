@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -257,6 +258,7 @@ func testWakeGoesOn(t *testing.T) {
 func TestPullIsAnsweredByOneFrame(t *testing.T) { simulate(t, testPullIsAnsweredByOneFrame) }
 
 func testPullIsAnsweredByOneFrame(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c := startCommon(t)
 	box := c.owned(t, "frames", "frames.box")
 	c.grant(t, "frames2", wire.ActionSend, "frames.box")

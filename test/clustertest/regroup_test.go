@@ -151,6 +151,7 @@ func TestMoreGroupsDeliverEachReceiptOnce(t *testing.T) {
 }
 
 func testMoreGroupsDeliverEachReceiptOnce(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s := newSite(t, 1, 2)
 	in := func(prefix string, group uint16, settings ...wire.SettingValue) *postbox {
 		name := nameInGroup(prefix, group, 6)

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/test/harness"
+	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -74,6 +75,7 @@ func (h *holders) runOnce(o client.Options) error {
 func TestOperatorsFetchRenewals(t *testing.T) { simulate(t, testOperatorsFetchRenewals) }
 
 func testOperatorsFetchRenewals(t *testing.T) {
+	testkit.NotInShortRace(t)
 	h := newHolders(t)
 	ann, job := h.create("ann", local.Operator, time.Minute), h.create("job", local.Operator, time.Minute)
 	guest, monitor := h.create("guest", local.Operator, time.Minute), h.create("metrics", local.Monitor, time.Minute)
@@ -122,6 +124,7 @@ func testOperatorsFetchRenewals(t *testing.T) {
 func TestFinishNamesWhoUsesTheOldCAs(t *testing.T) { simulate(t, testFinishNamesWhoUsesTheOldCAs) }
 
 func testFinishNamesWhoUsesTheOldCAs(t *testing.T) {
+	testkit.NotInShortRace(t)
 	h := newHolders(t)
 	ca := local.CADir(h.dir)
 	lazy, pod := h.create("lazy", local.Service, 0), h.create("pod", local.Service, 0)

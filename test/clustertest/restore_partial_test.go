@@ -84,6 +84,7 @@ func testLostGroupCostsNoOtherMail(t *testing.T, quorum bool) {
 func TestRestoreKeepsAccessRecordsOn(t *testing.T) { simulate(t, testRestoreKeepsAccessRecordsOn) }
 
 func testRestoreKeepsAccessRecordsOn(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s := newSite(t, 1, 2)
 	s.create("on", "again", "ended", "undone")
 	set := func(mailbox string, values ...bool) {

@@ -67,6 +67,7 @@ func TestRestoreUndoesNoErasureBlockOrRemoval(t *testing.T) {
 }
 
 func testRestoreUndoesNoErasureBlockOrRemoval(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s, ctx := newSite(t, 1, 2), t.Context()
 	s.create("erased", "deleted")
 	erased := try(s.owner.ShowMailbox(ctx, "erased")).in(t)

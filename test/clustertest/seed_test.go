@@ -298,6 +298,7 @@ func testReseedOfALostNode(t *testing.T) {
 func TestOlderCopyOfANode(t *testing.T) { simulate(t, testOlderCopyOfANode) }
 
 func testOlderCopyOfANode(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c, told := seeded(t)
 	b := newBoxes(t, c)
 	b.fill(t, 40, 8)

@@ -11,11 +11,13 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func TestBackupHasTheSetupOfEveryNode(t *testing.T) { simulate(t, testBackupHasTheSetupOfEveryNode) }
 
 func testBackupHasTheSetupOfEveryNode(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s := newSite(t, 3, 1, func(o *broker.Options) {
 		if o.Node == "n2" {
 			o.Zone, o.Connections = "west", 77
@@ -54,6 +56,7 @@ func testBackupHasTheSetupOfEveryNode(t *testing.T) {
 func TestRestoreOfARestoredCluster(t *testing.T) { simulate(t, testRestoreOfARestoredCluster) }
 
 func testRestoreOfARestoredCluster(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s, ctx := newSite(t, 1, 1, func(o *broker.Options) { o.Zone, o.Peer.Advertise = "west", "mq:1" }), t.Context()
 	schedule := client.BackupSchedule{Every: time.Hour, Rate: 1e9}
 	try(s.admin.ScheduleBackups(ctx, schedule)).in(t)

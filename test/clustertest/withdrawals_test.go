@@ -71,6 +71,7 @@ func belowWithdrawals(o *broker.Options) { o.Testing.Level = machine.LevelWithdr
 func TestWithdrawalLasts(t *testing.T) { simulate(t, testWithdrawalLasts) }
 
 func testWithdrawalLasts(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s, ctx, dir := newSite(t, 1, 1, belowWithdrawals), t.Context(), tempDir(t)
 	o := try(local.CreateOrganisation(dir)).in(t)
 	title, other := s.givesTitle(o, "news"), s.givesTitle(o, "other")

@@ -155,6 +155,7 @@ func TestActions(t *testing.T) {
 }
 
 func TestViewerSeesEverythingAndNoButtons(t *testing.T) {
+	testkit.NotInShortRace(t)
 	t.Parallel()
 	c := startShop(t)
 	ann, vic := c.person("ann", Operator), c.person("vic", Viewer)

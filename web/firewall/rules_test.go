@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // form returns a request with the headers that Chromium sends.
@@ -55,6 +57,7 @@ func TestInjectionsAreRefusedAndExplained(t *testing.T) {
 }
 
 func TestOrdinaryRequestsPass(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s := newSite(t, Config{RateLimit: maxRate})
 	passes := func(r *http.Request) {
 		t.Helper()
