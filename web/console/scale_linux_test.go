@@ -31,7 +31,7 @@ var (
 func boxName(i int) string { return fmt.Sprintf("tenant-%06d.orders", i) }
 
 // BenchmarkScale reports the median time of each page on a large cluster of three processes, and the share of a core
-// that ten open consoles cost the busiest node. docs/operating/console.md has the command.
+// that ten open consoles cost the busiest node. docs/reference/web.md has the command.
 func BenchmarkScale(b *testing.B) {
 	if *binary == "" {
 		b.Skip("this benchmark needs -sealmq")
