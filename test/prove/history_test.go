@@ -307,10 +307,14 @@ func TestHistories(t *testing.T) {
 func (r *recorder) check(c *cluster, disturb func() (faults map[string]int)) {
 	t := r.t
 	r.begun, r.histories = time.Now(), map[string][]operation{}
-	defer r.over.Store(true)
 	boxes := []string{"prove.a", "prove.b", "prove.c", "prove.d"}
 	var clients []*client.Client
 	var work sync.WaitGroup
+	defer func() { // A client that outlived a failed test would end the whole run with a panic.
+		r.over.Store(true)
+		work.Wait()
+		r.late.Wait()
+	}()
 	for i := range 2 * len(boxes) {
 		clients = append(clients, c.connect("prove"))
 		box := boxes[i%len(boxes)]

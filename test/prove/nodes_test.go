@@ -278,7 +278,8 @@ func (f *fleet) retire(l *admin.Layout) {
 	})
 }
 
-var groupMetric = regexp.MustCompile(`(?m)^sealmq_group_\w+\{[^}]*group="(\d+)"`)
+// groupMetric matches the metrics of a replica. A node reports the number of voters for other groups too.
+var groupMetric = regexp.MustCompile(`(?m)^sealmq_group_(?:\w+_index|leading|term)\{[^}]*group="(\d+)"`)
 
 // misplaced compares the layout with the number of copies, and with the groups that each node has metrics for. It
 // returns "" if all agree.
