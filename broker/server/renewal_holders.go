@@ -15,10 +15,16 @@ func needsUnexpired(renewal *pki.Certificate) bool {
 }
 
 // canRestartWith reports whether a client that starts with a certificate can fetch its renewal at any later time, also
-// when former CAs are not trusted any more.
+// when former CAs are not trusted any more, or the organisation's key has been replaced once more.
 func canRestartWith(shown, renewal *pki.Certificate) bool {
-	return shown.Life().Signer == renewal.Life().Signer &&
+	return shown.Life().Signer == renewal.Life().Signer && !namesFormerKey(shown, renewal) &&
 		(!needsUnexpired(renewal) || !shown.Until.Before(renewal.Until))
+}
+
+func namesFormerKey(shown, renewal *pki.Certificate) bool {
+	before, _ := org.MembershipOf(shown.X509())
+	after, _ := org.MembershipOf(renewal.X509())
+	return before != nil && after != nil && before.Signer.Key != after.Signer.Key
 }
 
 // hasUrgentRenewal reports whether a renewal of the caller's certificate should not wait for the client's daily check.

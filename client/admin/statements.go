@@ -79,12 +79,27 @@ func (c *Client) Statements(ctx context.Context) (all [][]byte, err error) {
 // Certificates returns the client certificates that the cluster knows, in DER form, except for blocked and retired
 // ones. It requires the admin permission on ">".
 func (c *Client) Certificates(ctx context.Context) (all [][]byte, err error) {
+	return c.listCertificates(ctx, false)
+}
+
+// PendingRenewals returns those of [Client.Certificates] that are renewals, and whose holders may start with a
+// certificate of a former CA or organisation key. A holder leaves the list by connecting with a saved certificate that
+// has the current ones. The list is empty below feature level 5.
+func (c *Client) PendingRenewals(ctx context.Context) ([][]byte, error) {
+	return c.listCertificates(ctx, true)
+}
+
+func (c *Client) listCertificates(ctx context.Context, onlyPending bool) (all [][]byte, err error) {
 	for m := (&wire.PrincipalList{Limit: wire.PageItems, Certificates: true}); ; {
 		var page wire.PrincipalListReply
 		if err := c.askNames(ctx, m, &page); err != nil {
 			return nil, err
 		}
 		for _, item := range page.Items {
+			pending := page.TracksRenewals() && item.Kept == wire.KeptRenewal && !item.Held()
+			if onlyPending && !pending {
+				continue
+			}
 			if len(item.Certificate) > 0 && item.Kept != wire.KeptRetired && item.IssuedMillis >= item.BlockedMillis {
 				all = append(all, bytes.Clone(item.Certificate))
 			}

@@ -87,7 +87,10 @@ type OrganisationStatus struct {
 	EndSoon    []Statement    `json:"expiring"`
 	NotRenewed []Statement    `json:"not_renewed"`     // statements that the cluster has, and the register lacks
 	FormerKey  []string       `json:"with_former_key"` // services whose certificates name a replaced key
-	Messages   uint64         `json:"stored_messages"`
+
+	MayLag []string `json:"may_have_former_key,omitempty"` // services that are not known to start with the current key
+
+	Messages uint64 `json:"stored_messages"`
 }
 
 // MissingTitle stands for mailboxes of an owner for which it has no title.
@@ -105,7 +108,7 @@ func OrganisationStatusOf(n *doctor.Names, notRenewed []*org.Statement) Organisa
 		Kind: "OrganisationStatus", Services: len(n.Services), Messages: n.Messages, Untitled: []MissingTitle{},
 		Unsigned: append([]string{}, n.Unsigned()...), Lenient: append([]string{}, n.Lenient()...),
 		EndSoon: StatementsOf(n.EndSoon...).Items, NotRenewed: StatementsOf(notRenewed...).Items,
-		FormerKey: append([]string{}, n.WithFormerKey()...),
+		FormerKey: append([]string{}, n.WithFormerKey()...), MayLag: n.MayLag,
 	}
 	if n.Key != [32]byte{} {
 		d.Key = hex.EncodeToString(n.Key[:])
@@ -152,6 +155,9 @@ func (d OrganisationStatus) Render(p *Page) {
 	if len(d.FormerKey) > 0 {
 		p.Line("\n%d service(s) still believe a replaced key of the organisation, such as %s.\nTo change that, %s",
 			len(d.FormerKey), d.FormerKey[0], doctor.FollowReplacement)
+	} else if len(d.MayLag) > 0 {
+		p.Line("\n%d service(s) may still start with the organisation's former key, such as %s.\nTo change that, %s",
+			len(d.MayLag), d.MayLag[0], doctor.UpdateCredentials)
 	}
 	if len(d.EndSoon) > 0 {
 		p.Line("\n%d statement(s) expire soon. Renew them with: sealmq renew", len(d.EndSoon))

@@ -22,6 +22,7 @@ type Facts struct {
 
 	Status      *client.Status
 	Unreachable error // why Status is nil
+	Outage      error // the first failed query that shows a group to be out of service
 	Troubled    *client.Survey
 	Blocks      []client.Block
 	Keys        []client.NodeKeys
@@ -88,6 +89,8 @@ func Diagnose(f *Facts) []Finding {
 		d.kit()
 		d.oldSecrets()
 		d.access()
+	} else if f.Outage != nil {
+		d.add(notServed, "", "%s", reason(f.Outage)).next("ask an operator to run: sealmq doctor")
 	}
 	if f.Security != nil {
 		d.security()

@@ -118,7 +118,15 @@ func (f *Facts) failed(what string, err error) {
 		f.Unchecked[what] = reason(err)
 	default:
 		f.Failed[what] = reason(err)
+		if f.Outage == nil && isOutage(err) {
+			f.Outage = err
+		}
 	}
+}
+
+func isOutage(err error) bool {
+	return errors.Is(err, client.CodeNotLeader) || errors.Is(err, client.CodeUnavailable) ||
+		errors.Is(err, client.CodeUnreachable)
 }
 
 // reason returns the text of an error without the client's advice.

@@ -48,6 +48,7 @@ var (
 	timeAhead           = kind(Problem, "time_ahead", "the cluster's time is ahead of the nodes' clocks")
 	majorityLost        = kind(Problem, "majority_lost", "a majority of the nodes have lost their data")
 	noLeader            = kind(Problem, "no_leader", "a group has no reachable leader")
+	notServed           = kind(Problem, "not_served", "the cluster does not serve this client")
 	diskFull            = kind(Problem, "disk_full", "a disk is nearly full, so all sends are refused")
 	clusterClosed       = kind(Problem, "cluster_closed", "the restored cluster is closed to services")
 	nodeStopped         = kind(Problem, "node_stopped", "the node on this host is not running")

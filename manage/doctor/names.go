@@ -25,6 +25,9 @@ type Names struct {
 	Statements []*org.Statement // that the organisation has signed, and that have not expired
 	EndSoon    []*org.Statement // those in use that are overdue for renewal
 
+	// MayLag has the services that are not known to start with Key, if that has replaced another key.
+	MayLag []string
+
 	Messages, Occupied uint64 // the stored messages, and the mailboxes that have them
 }
 
@@ -74,9 +77,25 @@ func ReadNames(ctx context.Context, c *client.Client, key [32]byte) (*Names, err
 	if s.otherKeys, err = findOtherKeys(ctx, c, s.Key); err != nil {
 		return nil, err
 	}
+	if s.Rules != nil && s.Rules.Signer.Endorsement != nil {
+		if s.MayLag, err = listPendingServices(ctx, c, s.now); err != nil {
+			return nil, err
+		}
+	}
 	names := s.result()
 	markBlockedOwners(ctx, c, names.Untitled)
 	return names, nil
+}
+
+// listPendingServices returns the services that have a pending renewal which has not expired.
+func listPendingServices(ctx context.Context, c *client.Client, now time.Time) (names []string, err error) {
+	pending, err := admin.New(c).PendingRenewals(ctx)
+	for _, der := range pending {
+		if c, err := pki.ParseCertificateDER(der); err == nil && c.Name.Role == pki.Service && now.Before(c.Until) {
+			names = append(names, c.Name.ID)
+		}
+	}
+	return slices.Compact(names), err
 }
 
 type nameSurvey struct {
@@ -210,6 +229,10 @@ func (n *Names) WithFormerKey() []string {
 const FollowReplacement = "put the newest org.pem beside the CAs, and run there: sealmq org init. If you do not have " +
 	"the newest key, it is lost or a thief's: see docs/operating/organisation.md"
 
+// UpdateCredentials says what to do about [Names.MayLag].
+const UpdateCredentials = "let each connect once. If it has a credentials file, first run sealmq service update " +
+	"FILE --yes, and deploy that file. Replace other read-only certificates too"
+
 func (n *Names) where(is func(Service) bool) (names []string) {
 	for _, s := range n.Services {
 		if is(s) {
@@ -241,6 +264,9 @@ func (d *diagnosis) names(n *Names) {
 	if behind := n.WithFormerKey(); len(behind) > 0 {
 		d.add(formerOrgKey, "", "%d service(s) have a certificate that names a replaced key, such as %s", len(behind),
 			list(behind[:min(len(behind), named)])).next(FollowReplacement)
+	} else if len(n.MayLag) > 0 {
+		d.add(formerOrgKey, "", "%d service(s) may still start with the former key, such as %s", len(n.MayLag),
+			list(n.MayLag[:min(len(n.MayLag), named)])).next(UpdateCredentials)
 	}
 	if unsigned := n.Unsigned(); len(unsigned) > 0 {
 		d.add(namesUnsigned, "names", "%d service(s) have no signed name, such as %s", len(unsigned),
