@@ -266,6 +266,8 @@ func (h *handOver) close() {
 
 // certificateSurvey is what a cluster has said about certificates, beside what the register has learned from that.
 type certificateSurvey struct {
+	connected []*pki.Certificate // of the connections to the node that was asked
+
 	complete bool                       // the cluster keeps the certificates that clients connect with
 	tracks   bool                       // it records who holds a renewal, and takes those of all roles
 	kept     map[string]keptCertificate // by public key

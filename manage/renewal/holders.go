@@ -83,12 +83,29 @@ func (r *Renewal) checkHeld() error {
 	if len(programs) > 0 {
 		return &caerr.Error{Kind: caerr.Refused,
 			Message: "these still use a certificate from the old CAs: " + strings.Join(programs, ", "),
-			Hint: "let each connect once. If its files are read-only, first give it its new certificate. If it is " +
+			Hint: "let each connect once. If its files are read-only, first give it its new certificate, or run " +
+				"sealmq service update FILE, deploy that, and restart what uses SEALMQ_CREDENTIALS. If it is " +
 				"out of use: sealmq renew --retire NAME. To finish anyway, add --force"}
 	}
 	if len(others) > 0 {
 		r.Say("warning: these have not connected with their new certificates, which are in ca/issued: %s",
 			strings.Join(others, ", "))
 	}
+	r.warnOfOldConnections()
 	return nil
+}
+
+// warnOfOldConnections names running programs that may not have followed, although another host of their identity has.
+func (r *Renewal) warnOfOldConnections() {
+	var names []string
+	for _, c := range r.surveyed.connected {
+		if current, _ := (&local.Certificate{Certificate: c}).Current(r.CA); !current {
+			names = append(names, c.Name.Principal())
+		}
+	}
+	if len(names) > 0 {
+		r.Say("warning: these still have a connection that was opened with the old CAs: %s. Before the nodes get the "+
+			"new CA files, restart each program that cannot reload its credentials. To find them: sealmq connection ls",
+			strings.Join(slices.Compact(names), ", "))
+	}
 }

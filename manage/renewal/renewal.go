@@ -464,6 +464,9 @@ func (r *Renewal) survey(ctx context.Context) (*certificateSurvey, error) {
 		if err != nil {
 			err = errors.New("cannot be read")
 		} else {
+			if item.Connections > 0 {
+				s.connected = append(s.connected, c)
+			}
 			if item.Kept != 0 {
 				s.kept[string(c.PublicKey())] = keptCertificate{c, item.Kept, item.Held()}
 			}

@@ -3,6 +3,7 @@ package clustertest
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -168,8 +169,14 @@ func testFinishNamesWhoUsesTheOldCAs(t *testing.T) {
 	check(t, errors.Join(h.runOnce(job), h.runOnce(readOnly)))
 	refuses("pod")
 
+	harness.Connect(t, readOnly) // Another host of the pod keeps running with the old files.
 	check(t, h.runOnce(pod))
-	check(t, h.renewal().RetireAuthorities(t.Context()))
+	finish, said := h.renewal(), ""
+	finish.Say = func(format string, args ...any) { said += fmt.Sprintf(format, args...) }
+	check(t, finish.RetireAuthorities(t.Context()))
+	if !strings.Contains(said, "opened with the old CAs: pod.") {
+		t.Errorf("the running pod is not named: %s", said)
+	}
 	lazy.Lazy = false
 	check(t, errors.Join(h.node("n1").Reload(), h.runOnce(pod), h.runOnce(job), h.runOnce(lazy)))
 }

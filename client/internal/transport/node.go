@@ -245,7 +245,8 @@ func dialError(node string, own *x509.Certificate, err error) *errs.Error {
 			return e
 		}
 		e := errs.New(errs.CodeUnauthenticated, err, "node %s is not trusted", node)
-		e.Hint = "Check that the node's address is correct, and that the context specifies the cluster's CA"
+		e.Hint = "Check that the node's address is correct, and that the context specifies the cluster's CA. " +
+			"After a change of CAs, a credentials file needs: sealmq service update FILE"
 		return e
 	}
 	switch alert, ok := alertOf(err); {
