@@ -384,7 +384,9 @@ func whyUnsigned(v org.Verdict) (reason, hint string) {
 		"organisation's key is: sealmq org sign NAME KEY"
 	switch {
 	case v.Other:
-		return "is not the key that the organisation has signed for this name", "If the service has a new key, " + sign
+		return "is not the key that the organisation has signed for this name",
+			"If a restore has brought back a former key, the owner runs: sealmq mailbox create MAILBOX --ensure. " +
+				"If the service has a new key, " + sign
 	case !v.Until.IsZero():
 		return "was signed only until " + v.Until.Format(time.DateOnly),
 			"If the service should still have access, run this where the organisation's key is: sealmq renew NAME"

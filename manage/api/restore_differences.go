@@ -24,6 +24,7 @@ var RestoreDifferences = []Difference{
 	{"statements", "Names and titles that the kit lacks are renewed only after org adopt, and erased ones never"},
 	{"certificates", "There is a new admin. renew has you confirm what the kit lacks, and needs unused ones as files"},
 	{"audit_log", "The audit log continues from the backup, with events for the restore and the ledger"},
+	{"history", "The history of traffic and health starts empty"},
 	{"level", "The feature level rises if the ledger or --groups needs that"},
 }
 

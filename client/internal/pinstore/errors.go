@@ -128,7 +128,8 @@ func (c *Claim) Replaced() *errs.Error {
 // Namesake returns the error for a claim that has the client's own name but a different key.
 func (c *Claim) Namesake() *errs.Error {
 	return c.refuse("has the same name as this identity, but a different key",
-		"If the identity was rekeyed, copy the new identity.key to this host and restart the program")
+		"If the identity was rekeyed, copy the new identity.key to this host and restart the program. "+
+			"If a restore has brought back a former key, run: sealmq mailbox create MAILBOX --ensure")
 }
 
 // CallError returns what the pins have refused or failed at as the error of a call.

@@ -291,8 +291,10 @@ function whyUnsigned({ other, past }: Verdict): [reason: string, hint: string] {
   const sign =
     "ask the service's owner for the output of sealmq id show --key, and run this where the organisation's key is: " +
     'sealmq org sign NAME KEY'
-  if (other)
-    return ['is not the key that the organisation has signed for this name', `If the service has a new key, ${sign}`]
+  const repair =
+    'If a restore has brought back a former key, the owner runs: sealmq mailbox create MAILBOX --ensure. ' +
+    `If the service has a new key, ${sign}`
+  if (other) return ['is not the key that the organisation has signed for this name', repair]
   const renew = "If the service should still have access, run this where the organisation's key is: sealmq renew NAME"
   if (past) return [`was signed only until ${dateOf(past.until)}`, renew]
   return ['is not signed by the organisation', `If the service is genuine, ${sign}`]

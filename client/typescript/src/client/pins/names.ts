@@ -95,7 +95,8 @@ export const replaced = (c: Claim) =>
 export const namesake = (c: Claim) =>
   c.refused(
     'has the name of this identity, but not its key',
-    'If the identity was rekeyed, copy identity.key or the credentials file to this host and restart the program',
+    'If the identity was rekeyed, copy identity.key or the credentials file to this host and restart the program. ' +
+      'If a restore has brought back a former key, run: sealmq mailbox create MAILBOX --ensure',
   )
 const unknown = (c: Claim) =>
   c.refused(
