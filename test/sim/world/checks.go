@@ -209,6 +209,9 @@ func (n *Node) aboveFloor() string {
 		".RINGS.new": 4 << 10, ".PEERS.new": 4 << 10, ".ERASED.new": 4 << 10, // The next write removes these.
 	}
 	used, names := n.usage()
+	// Each flush adds a small file for each kind of row. Even one with a single row takes more than 1 KiB, and Pebble
+	// leaves up to 500 of them uncompacted.
+	floor["state"] += int64(min(len(names["state"]), 500)) << 10
 	var above []string
 	for top, bytes := range used {
 		if bytes > floor[top] {
