@@ -5,6 +5,9 @@ import (
 	"flag"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -38,7 +41,7 @@ func TestNodesComeBackWithASeed(t *testing.T) {
 			c.wipe(node)
 		}
 		gone := time.Now()
-		time.Sleep(7 * time.Second)
+		c.awaitCompactionWithout(node)
 		n, err := c.Node(node)
 		must(t, err)
 		must(t, os.Truncate(n.LogFile(), 0))
@@ -78,6 +81,39 @@ func TestNodesComeBackWithASeed(t *testing.T) {
 	t.Logf("seeds %d, killed %d times meanwhile: %d sends acknowledged, %d lost, %d of unknown outcome", *seeds, kills,
 		sent, lost,
 		tr.unknown)
+}
+
+// awaitCompactionWithout waits until each other node has written and deleted a segment that a stopped node has missed.
+func (c *cluster) awaitCompactionWithout(stopped string) {
+	newest := map[string]uint64{}
+	for _, n := range c.Nodes {
+		if n.Name != stopped {
+			newest[n.Name] = slices.Max(c.listSegments(n.Name))
+		}
+	}
+	until := time.Now().Add(5 * readyWithin)
+	for node, before := range newest {
+		for ; ; time.Sleep(200 * time.Millisecond) {
+			later := slices.DeleteFunc(c.listSegments(node), func(number uint64) bool { return number <= before })
+			if len(later) > 0 && uint64(len(later)) < slices.Max(later)-before {
+				break
+			}
+			if time.Now().After(until) {
+				c.t.Fatalf("%s keeps all %d segments that %s has missed", node, len(later), stopped)
+			}
+		}
+	}
+}
+
+// listSegments returns the numbers of the segments in a node's journal.
+func (c *cluster) listSegments(node string) (numbers []uint64) {
+	paths, _ := filepath.Glob(filepath.Join(c.disks[node].Dir, "data", "journal", "*.seg"))
+	for _, path := range paths {
+		number, err := strconv.ParseUint(strings.TrimSuffix(filepath.Base(path), ".seg"), 16, 64)
+		must(c.t, err)
+		numbers = append(numbers, number)
+	}
+	return numbers
 }
 
 // leave sends messages that no client receives.
