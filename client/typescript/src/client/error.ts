@@ -57,7 +57,6 @@ export const HINTS: Partial<Record<Code, string>> = {
   exists: 'Choose another name, or use the existing mailbox: sealmq mailbox show NAME',
   unauthenticated:
     "Check that the client's certificate is valid and was issued by the cluster's CA. " +
-    'After a change of CAs, a credentials file needs: sealmq service update FILE. ' +
     'If the service was removed, see: sealmq service rm --help. ' +
     'To issue a new certificate, run this on the host that has the CA: sealmq renew --new-keys NAME',
   not_found: 'Check the name: sealmq mailbox ls',

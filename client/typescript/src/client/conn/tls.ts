@@ -32,7 +32,9 @@ export function provedNode(socket: TLSSocket, cluster: string): string | undefin
 /** What is at an address has not proved to be the node. Other nodes may be all right. */
 export class NotTheNode extends SealMQError {
   constructor(node: string, cause: unknown) {
-    const hint = "Check the context's addresses, cluster and ca, and this host's clock"
+    const hint =
+      "Check the context's addresses, cluster and ca, and this host's clock. " +
+      'After a change of CAs, a credentials file needs: sealmq service update FILE'
     super('unauthenticated', `the server could not be authenticated as node ${node}`, { cause, hint })
   }
 }
