@@ -152,8 +152,7 @@ func (o *orgCommand) init() *cobra.Command {
 				return fail.NotFound("run the command where the key is. If it is lost, add --lost", "%v", err)
 			} else if errors.Is(err, local.ErrReplacedBefore) {
 				return fail.WithHint(fail.Usage("%v", err), "to finish the last replacement, run: sealmq org init\n"+
-					"if sealmq org status names no service with a former key, and all partners have the present one, "+
-					"add --again")
+					"if all services and partners have the present key, also in read-only files, add --again")
 			} else if found == nil && err == nil {
 				_, err = o.open()
 			}
