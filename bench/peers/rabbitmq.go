@@ -76,18 +76,19 @@ func startRabbitMQ(nodes int) func(context.Context, *servers) (bench.Target, err
 			t.urls = append(t.urls, fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", ports[1+2*i]))
 		}
 		return t, s.await(ctx, func(ctx context.Context) error {
-			c := exec.CommandContext(ctx, control, "-q", "-n", "r1@localhost", "await_online_nodes", fmt.Sprint(nodes),
-				"--timeout", "5")
-			c.Env = append(os.Environ(), common...)
-			if out, err := c.CombinedOutput(); err != nil {
-				return fmt.Errorf("%w: %s", err, out)
-			}
 			for _, url := range t.urls {
 				conn, err := amqp.Dial(url)
 				if err != nil {
 					return err
 				}
 				conn.Close()
+			}
+			// This comes last, because each call starts an Erlang VM, which takes CPU time from the starting nodes.
+			c := exec.CommandContext(ctx, control, "-q", "-n", "r1@localhost", "await_online_nodes", fmt.Sprint(nodes),
+				"--timeout", "5")
+			c.Env = append(os.Environ(), common...)
+			if out, err := c.CombinedOutput(); err != nil {
+				return fmt.Errorf("%w: %s", err, out)
 			}
 			return nil
 		})
