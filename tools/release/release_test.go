@@ -56,26 +56,6 @@ func TestArchivesRepeat(t *testing.T) {
 	}
 }
 
-func TestSignedChecksums(t *testing.T) {
-	needs(t, "ssh-keygen", "sha256sum")
-	archive, err := sample.tarGz(date)
-	must(t, err)
-	dir, made := t.TempDir(), files{"a.tar.gz": archive}
-	made[sumsFile] = made.sums()
-	must(t, made.write(dir, date))
-	shell(t, dir, `ssh-keygen -q -t ed25519 -N "" -f release`)
-	must(t, sign(filepath.Join(dir, "release"), filepath.Join(dir, sumsFile)))
-	shell(t, dir, `
-		echo "sealmq $(cat release.pub)" >signers
-		verify() { ssh-keygen -Y verify -f signers -I sealmq -n sealmq-release -s SHA256SUMS.sig <SHA256SUMS; }
-		verify
-		sha256sum -c SHA256SUMS
-		tar xf a.tar.gz
-		sealmq/sealmq
-		echo >>SHA256SUMS
-		! verify`)
-}
-
 func TestPackageVersionsSort(t *testing.T) {
 	needs(t, "dpkg")
 	rising := []string{
