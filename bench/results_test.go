@@ -56,6 +56,14 @@ func ratioOf(r VersusRow) string {
 	return fmt.Sprintf("%.1f x (%.*f to %.1f)", r.RatioMedian, digits, r.RatioMin, r.RatioMax)
 }
 
+// labelOf names the peer of a row, and the size of the bodies unless it is the usual 1 KiB.
+func labelOf(r VersusRow) string {
+	if r.Size == 1<<10 {
+		return r.Peer
+	}
+	return r.Peer + ", " + size(r.Size)
+}
+
 // readmeFigures returns the ratios for the best-known peers.
 func readmeFigures(t *testing.T) string {
 	var b strings.Builder
@@ -89,6 +97,10 @@ func performanceFigures(t *testing.T) string {
 		{"Sends per second", "peers", "send"},
 		{"Messages per second, end to end", "peers", "e2e"},
 		{"The same with wildcard subscriptions on 1,000 mailboxes", "patterns", "patterns"},
+		{"End to end with other sizes, per second", "sizes", "e2e"},
+		{"End to end with one mailbox under cloud conditions, per second", "receiver", "e2e"},
+		{"Drained from a backlog, per second", "backlog", "drain"},
+		{"The same with priorities", "backlog", DrainPriorities},
 		{"p99 at 2,000 sends per second, ms", "peers", "latency_p99"},
 		{"p50 of one sender that waits, ms", "single", "single_p50"},
 		{"The same under cloud conditions", "cloud", "single_p50"},
@@ -100,7 +112,7 @@ func performanceFigures(t *testing.T) string {
 		fmt.Fprintf(&b, "\n| %s | Peer | SealMQ | Times better |\n|---|---|---|---|\n", table.title)
 		for _, r := range of.Rows {
 			if r.Workload == table.workload {
-				fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", r.Peer, r.format(r.PeerMedian), r.format(r.OursMedian),
+				fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", labelOf(r), r.format(r.PeerMedian), r.format(r.OursMedian),
 					ratioOf(r))
 			}
 		}
@@ -112,32 +124,6 @@ func performanceFigures(t *testing.T) string {
 		"SealMQ's p50 rose by %.2f times the sum of the two, and that of nats-r3-sync by %.2f times.\n",
 		trip/1000, fsync/1000, (after.OursMedian-before.OursMedian)/(trip+fsync),
 		(after.PeerMedian-before.PeerMedian)/(trip+fsync))
-	return b.String() + loadFigures(t)
-}
-
-// loadFigures returns a table for each comparison of make bench-peers-loads that results/ has.
-func loadFigures(t *testing.T) string {
-	var b strings.Builder
-	for _, table := range []struct{ title, result string }{
-		{"Drained from a backlog per second", "backlog"},
-		{"End to end with other sizes, per second", "sizes"},
-		{"One receiver under cloud conditions, per second", "receiver"},
-	} {
-		if _, err := os.Stat(filepath.Join("results", table.result+".json")); os.IsNotExist(err) {
-			continue
-		}
-		v := result(t, table.result)
-		fmt.Fprintf(&b, "\n| %s (commit %s) | Peer | SealMQ | Times better |\n|---|---|---|---|\n", table.title,
-			commitOf(v))
-		for _, r := range v.Rows {
-			load := size(r.Size)
-			if r.Workload == DrainPriorities {
-				load += " with priorities"
-			}
-			fmt.Fprintf(&b, "| %s, %s | %s | %s | %s |\n", r.Peer, load, r.format(r.PeerMedian), r.format(r.OursMedian),
-				ratioOf(r))
-		}
-	}
 	return b.String()
 }
 
