@@ -190,13 +190,10 @@ COMPARE = cd bench/peers && $(GO) run . compare
 NATS = --peers nats-r3-default,nats-r3-sync
 USUAL_PEERS = --peers nats-r3-default,rabbitmq-quorum-3
 CLOUD = --round-trip 1ms --fsync-delay 2ms
-bench-peers-loads: build ## only the backlogs, body sizes and single receiver of bench-peers
+bench-peers: build ## the same load on SealMQ and other brokers by turns, for about 9 minutes a round; PEERS='--rounds 3' instead of five
 	$(COMPARE) --out ../results/backlog.json $(PEERS) $(USUAL_PEERS) --workloads drain,drain-priorities --mailboxes 1
 	$(COMPARE) --out ../results/sizes.json $(PEERS) $(USUAL_PEERS) --workloads e2e --sizes 128,65536
 	$(COMPARE) --out ../results/receiver.json $(PEERS) --peers nats-r3-default --workloads e2e --sizes 16384 --mailboxes 1 $(CLOUD)
-	$(GO) test ./bench -run Figures -update
-
-bench-peers: bench-peers-loads ## the same load on SealMQ and other brokers by turns, for about 9 minutes a round; PEERS='--rounds 3' instead of five
 	$(COMPARE) --out ../results/peers.json $(PEERS)
 	$(COMPARE) --out ../results/patterns.json $(PEERS) $(NATS) --workloads patterns --mailboxes 1000
 	$(COMPARE) --out ../results/single.json $(PEERS) $(NATS) --workloads single
@@ -215,7 +212,20 @@ generate: ## write the code and the reference pages that follow from settings, l
 	$(GO) test ./cmd/sealmq -run TestCLIDocument -update
 
 prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: about an hour; LONG=-long for hours, PROOF= for a small part
-	$(GO) test -count=1 -timeout 0 -v ./test/prove $(PROOF) $(LONG)
+	@$(MAKE) --no-print-directory -k -j$(or $(JOBS),3) prove-faults prove-transfers prove-others
+
+# The tests often wait, so three series run side by side. The last one has every test that the others do not name,
+# including all that need gigabytes of disk.
+FAULT_TESTS = PowerCuts|KillsAndPauses|DamagedFiles|Partitions|Histories|Schedules
+TRANSFER_TESTS = NodesComeBackWithASeed|NodesChange|RollingUpgrade
+prove-faults: SERIES = -run '$(FAULT_TESTS)'
+prove-transfers: SERIES = -run '$(TRANSFER_TESTS)'
+prove-others: SERIES = -skip '$(FAULT_TESTS)|$(TRANSFER_TESTS)'
+prove-faults prove-transfers prove-others:
+	@mkdir -p bin
+	@echo "writing bin/$@.log"
+	@$(GO) test -count=1 -timeout 0 -v $(SERIES) ./test/prove $(PROOF) $(LONG) >bin/$@.log 2>&1 || { cat bin/$@.log; false; }
+	@grep '^proof: ' bin/$@.log | tail -1
 
 sim: ## whole clusters through faults in simulated time, for two or three CPU minutes; SEED= repeats one; SEEDS=, FOR= or CUTS= for more; EXACT=1 for exact replay
 	@$(SIM) $(if $(PROFILE),-profile $(PROFILE)) $(if $(SEED),-test.run '^TestSchedule$$' -seed $(SEED) -trace -,\
@@ -248,5 +258,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-race test-full test-tools test-js conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers bench-peers-loads generate prove sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help build packages vulns demo test test-race test-full test-tools test-js conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers generate prove prove-faults prove-transfers prove-others sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help
