@@ -24,7 +24,8 @@ const (
 	// would be idle while a disk writes; two and eight are no faster than four.
 	entriesUnderWay = 4
 	entryGoesAt     = 128 << 10
-	// gatherTime is how long after an entry has left the next one may still wait for more commands.
+	// gatherTime is how long after an entry has left the next one may still wait for more commands. Without the wait,
+	// a moderate load takes 1.5 times the CPU time. A longer one saves little, and slows senders with few in flight.
 	gatherTime = 2 * time.Millisecond
 	// admitTime is how long a command waits for room before it is refused. Meanwhile the node reads nothing more from
 	// the connection that the command came from, and so slows its client down.

@@ -145,10 +145,10 @@ func TestGuides(t *testing.T) {
 
 	const migrating = "docs/guides/migrating.md"
 	var billingURL string
-	for line := range strings.Lines(strings.ReplaceAll(block(t, migrating, "sh", "id new"), "\\\n", "")) {
+	for line := range strings.Lines(strings.ReplaceAll(block(t, migrating, "sh", "service add"), "\\\n", "")) {
 		if !strings.Contains(line, " sidecar ") {
 			term.prints(t, "sh", line)
-		} else if term.startSidecar(t, line); strings.Contains(line, "--as billing") {
+		} else if term.startSidecar(t, line); strings.Contains(line, "--context billing.creds") {
 			billingURL = term.url
 		}
 	}
@@ -166,7 +166,7 @@ const token = %q;
 %s
 console.log((await sqs.send(new CreateQueueCommand({ QueueName: "invoices" }))).QueueUrl);
 `, token, block(t, migrating, "js", documentedAddress)), "/invoices\n")
-	term.prints(t, "sh", block(t, migrating, "sh", "--as shop send"))
+	term.prints(t, "sh", block(t, migrating, "sh", "--context shop.creds send"))
 	term.prints(t, "python", fmt.Sprintf(`from celery import Celery
 token = %q
 %s
@@ -176,7 +176,8 @@ print(app.connection().default_channel.queue_declare("invoices").message_count, 
 	const webhooks = "docs/guides/webhooks.md"
 	create, push, _ := strings.Cut(block(t, webhooks, "sh", ":8000/"), "\n")
 	term.prints(t, "sh", create)
-	term.prints(t, "sh", "sealmq grant add shop send billing.orders; sealmq --as shop send billing.orders 'order 17'")
+	term.prints(t, "sh", "sealmq grant add shop send billing.orders")
+	term.prints(t, "sh", "sealmq --context shop.creds send billing.orders 'order 17'")
 	// The webhook starts first, to find a free port. It needs the secret, which the sidecar would otherwise create.
 	secret := "whsec_" + (rand.Text() + rand.Text())[:32]
 	check(t, os.WriteFile(filepath.Join(term.dir, "hook.secret"), []byte(secret+"\n"), 0o600))
