@@ -211,21 +211,8 @@ generate: ## write the code and the reference pages that follow from settings, l
 	$(GO) test ./sidecar/rest -run TestOpenAPIFile -update
 	$(GO) test ./cmd/sealmq -run TestCLIDocument -update
 
-prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: about an hour; LONG=-long for hours, PROOF= for a small part
-	@$(MAKE) --no-print-directory -k -j$(or $(JOBS),3) prove-faults prove-transfers prove-others
-
-# The tests often wait, so three series run side by side. The last one has every test that the others do not name,
-# including all that need gigabytes of disk.
-FAULT_TESTS = PowerCuts|KillsAndPauses|DamagedFiles|Partitions|Histories|Schedules
-TRANSFER_TESTS = NodesComeBackWithASeed|NodesChange|RollingUpgrade
-prove-faults: SERIES = -run '$(FAULT_TESTS)'
-prove-transfers: SERIES = -run '$(TRANSFER_TESTS)'
-prove-others: SERIES = -skip '$(FAULT_TESTS)|$(TRANSFER_TESTS)'
-prove-faults prove-transfers prove-others:
-	@mkdir -p bin
-	@echo "writing bin/$@.log"
-	@$(GO) test -count=1 -timeout 0 -v $(SERIES) ./test/prove $(PROOF) $(LONG) >bin/$@.log 2>&1 || { cat bin/$@.log; false; }
-	@grep '^proof: ' bin/$@.log | tail -1
+prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: one to two hours; LONG=-long for hours, PROOF= for a small part
+	$(GO) test -count=1 -timeout 0 -v ./test/prove $(PROOF) $(LONG)
 
 sim: ## whole clusters through faults in simulated time, for two or three CPU minutes; SEED= repeats one; SEEDS=, FOR= or CUTS= for more; EXACT=1 for exact replay
 	@$(SIM) $(if $(PROFILE),-profile $(PROFILE)) $(if $(SEED),-test.run '^TestSchedule$$' -seed $(SEED) -trace -,\
@@ -258,5 +245,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-race test-full test-tools test-js conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers generate prove prove-faults prove-transfers prove-others sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help build packages vulns demo test test-race test-full test-tools test-js conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers generate prove sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help
