@@ -21,7 +21,8 @@ const (
 	CA            = "client-ca.crt"
 	Certificate   = "client.crt"
 	TLSKey        = "client.key"
-	Request       = "client.csr" // until there is a certificate
+	Request       = "client.csr"     // until there is a certificate
+	NamesEnforced = "names.enforced" // empty; the certificate for the request must enforce names
 	Identity      = "identity.key"
 	Lineage       = "identity.former"
 	NextIdentity  = "identity.next" // during a rekey

@@ -49,9 +49,13 @@ type Spec struct {
 	Lifetime    time.Duration
 	// Request is the certificate request of a service that keeps its private keys. Out then gets only the answer.
 	Request []byte
-	// Reissue certifies the identity key in an existing file, whose certificate is from CAs that were lost.
+	// Reissue certifies an existing identity key although its name is in use, as after the loss of the CAs.
 	Reissue bool
-	Out     Output
+	// From is the service's credentials file for another cluster. The new file gets its identity keys and pins.
+	From string
+	// Confirmed lets such a service stop enforcing names.
+	Confirmed bool
+	Out       Output
 }
 
 // Check validates a spec without the cluster.
@@ -66,6 +70,9 @@ func (s *Spec) Check() error {
 	}
 	if s.Request != nil && s.Out.Secret != "" {
 		return fail.Usage("the answer to a request is not a Secret: pass --secret to sealmq service request")
+	}
+	if s.Request != nil && s.From != "" {
+		return fail.Usage("the request has the identity already: pass --from to sealmq service request")
 	}
 	if s.Request != nil {
 		if keys, err := keysInRequest(s.Request); err != nil {
@@ -130,6 +137,9 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 	if err := a.checkNesting(); err != nil {
 		return err
 	}
+	if err := a.inherit(); err != nil {
+		return err
+	}
 	keys, err := a.findKeys()
 	if err != nil {
 		return err
@@ -145,6 +155,8 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 		keys, err = a.file.createKeys(a.Name)
 	} else if certificate == nil && keys.request == nil {
 		keys, err = a.file.requestAnew(keys)
+	} else if a.From != "" {
+		err = a.file.Save()
 	}
 	if err != nil {
 		return err
@@ -167,6 +179,28 @@ func (a *addition) checkNesting() error {
 	return a.organisation.CheckName(a.Name)
 }
 
+// inherit takes the identity of a service that moves from another cluster.
+func (a *addition) inherit() error {
+	if a.From != "" {
+		source, err := a.file.inherit(a.From, a.Name)
+		if err != nil {
+			return err
+		}
+		if source.keys.certificate.Name.Cluster == a.authority.Cluster() {
+			return fail.Usage("%s already belongs to this cluster: use the context of the new one", a.From)
+		}
+		copied := File{Parts: a.file.Parts, out: Output{Path: a.From}}
+		if err := copied.refuseOutdated(a.organisation, a.Name); err != nil && a.Reissue {
+			return err // Without Reissue, the name may be that of another service.
+		}
+	}
+	return a.file.refuseDowngrade(a.enforcesNames(), a.Confirmed)
+}
+
+func (a *addition) enforcesNames() bool {
+	return a.organisation != nil && !a.organisation.Enforced.IsZero()
+}
+
 // findKeys returns the keys of the request or of the existing file, and none if they have yet to be created.
 func (a *addition) findKeys() (keys publicKeys, err error) {
 	if len(a.file.Parts) > 0 {
@@ -176,14 +210,15 @@ func (a *addition) findKeys() (keys publicKeys, err error) {
 		case keys.name != a.Name:
 			return keys, a.file.errForeign("the credentials of " + keys.name)
 		case keys.certificate != nil && keys.certificate.Name.Cluster != a.authority.Cluster():
-			return keys, a.file.errForeign("credentials for another cluster")
+			return keys, fail.Exists(a.Out.Path+" has credentials for another cluster",
+				"it is unchanged; choose another file. To move the service here, also pass this one as --from")
 		case a.Request == nil && a.file.Parts[credentials.Identity] == nil:
 			return keys, a.file.errForeign("the answer to a request")
 		case a.Request != nil && a.file.Parts[credentials.Identity] != nil:
 			return keys, a.file.errForeign("private keys")
 		}
 	}
-	if a.Reissue && a.file.Parts[credentials.Identity] == nil {
+	if a.Reissue && a.Request == nil && a.file.Parts[credentials.Identity] == nil {
 		return keys, fail.Usage("--reissue requires the service's existing file as --out")
 	}
 	if a.Request != nil {
@@ -211,6 +246,9 @@ func (a *addition) findCertificate(ctx context.Context, keys publicKeys) (*pki.C
 			}
 		}
 	}
+	if a.Reissue && certificate == nil && !blocks[a.Name].IsZero() {
+		revoked = revoked || !hasGrants(known.ByName[a.Name]) // The service was removed.
+	}
 	if revoked || certificate != nil && certificate.Issued.Before(blocks[a.Name]) {
 		return nil, fail.Exists("this certificate of "+a.Name+" is blocked or retired",
 			"to bring a removed service back, first run: sealmq unblock "+a.Name)
@@ -225,8 +263,13 @@ func (a *addition) findCertificate(ctx context.Context, keys publicKeys) (*pki.C
 	inUse := known.ByName[a.Name] != nil || len(issued) > 0
 	signed, err := a.signedName()
 	if err == nil && (inUse && !a.Reissue || signed != nil && signed.Key != keys.identity) {
-		err = fail.Exists("the name "+a.Name+" is in use", "choose another name, or pass the service's own file with "+
-			"--out. If that file is lost, see docs/operating/access-control.md#a-lost-identity")
+		hint := "choose another name, or pass the service's own file with --out. If that file is lost, see " +
+			"docs/operating/access-control.md#a-lost-identity"
+		if a.From != "" || a.Request != nil {
+			hint = "if that service moves from another cluster, see docs/reference/exports.md#move-an-identity. If " +
+				"its keys are lost, see docs/operating/access-control.md#a-lost-identity"
+		}
+		err = fail.Exists("the name "+a.Name+" is in use", hint)
 	}
 	return nil, err
 }
@@ -265,9 +308,8 @@ func (a *addition) complete(ctx context.Context, keys publicKeys, certificate *p
 	if parts[credentials.CA], err = files.ReadFile(pki.CertFile(a.CA, pki.Client)); err != nil {
 		return err
 	}
-	parts[credentials.Certificate] = certificate.PEM()
-	delete(parts, credentials.Request)
-	if a.organisation == nil || a.organisation.Enforced.IsZero() {
+	a.file.setCertificate(certificate)
+	if !a.enforcesNames() {
 		a.Say("names are not enforced, so the service depends on the pins that it saves beside its file. Before you " +
 			"run it from a Secret or a variable, see: sealmq org enforce")
 	}

@@ -47,8 +47,7 @@ func refuseRemoved(ctx context.Context, c *local.Certificate, operator *client.C
 		if err != nil {
 			return err
 		}
-		hasGrants := known.ByName[name] != nil && known.ByName[name].Grants > 0
-		suspect = (c.Blocked || c.Issued.Before(blocks[name])) && !hasGrants
+		suspect = (c.Blocked || c.Issued.Before(blocks[name])) && !hasGrants(known.ByName[name])
 	}
 	if !suspect {
 		return nil
@@ -56,6 +55,8 @@ func refuseRemoved(ctx context.Context, c *local.Certificate, operator *client.C
 	return fail.Usage("%s is blocked, and may have been removed. With a new key, it can connect again: add --yes to "+
 		"confirm", name)
 }
+
+func hasGrants(p *admin.Principal) bool { return p != nil && p.Grants > 0 }
 
 // refuseOutdated returns an error if the organisation, which may be nil, has signed an identity key that is neither the
 // file's nor one of its predecessors.

@@ -73,20 +73,36 @@ func (f *File) createKeys(name string) (publicKeys, error) {
 
 // requestAnew replaces a useless certificate and its key with a request for the same identity key.
 func (f *File) requestAnew(old publicKeys) (publicKeys, error) {
-	request, key, err := pki.NewRequest(old.name, org.RequestUnit(old.identity))
-	if err != nil {
+	if err := f.replaceRequest(old); err != nil {
 		return old, err
 	}
-	f.Parts[credentials.Request], f.Parts[credentials.TLSKey] = request, key
-	delete(f.Parts, credentials.Certificate)
 	if err := f.Save(); err != nil {
 		return old, err
 	}
-	return keysInRequest(request)
+	return keysIn(f.Parts)
 }
 
-// Request creates the private keys of a service unless its file has them, and returns their certificate request.
-func Request(name string, out Output) (d api.Identity, err error) {
+// replaceRequest is [File.requestAnew] without saving.
+func (f *File) replaceRequest(old publicKeys) error {
+	request, key, err := pki.NewRequest(old.name, org.RequestUnit(old.identity))
+	if err != nil {
+		return err
+	}
+	f.Parts[credentials.Request], f.Parts[credentials.TLSKey] = request, key
+	delete(f.Parts, credentials.Certificate)
+	return nil
+}
+
+// setCertificate stores a certificate, and removes what belonged to its request.
+func (f *File) setCertificate(c *pki.Certificate) {
+	f.Parts[credentials.Certificate] = c.PEM()
+	delete(f.Parts, credentials.Request)
+	delete(f.Parts, credentials.NamesEnforced)
+}
+
+// Request creates the private keys of a service unless its file has them, and returns their certificate request. For
+// from, which may be empty, see [Spec].
+func Request(name, from string, out Output) (d api.Identity, err error) {
 	if err := (&Spec{Name: name, Out: out}).Check(); err != nil {
 		return d, err
 	}
@@ -95,10 +111,13 @@ func Request(name string, out Output) (d api.Identity, err error) {
 		return d, err
 	}
 	defer f.Close()
-	if len(f.Parts) == 0 {
-		if _, err := f.createKeys(name); err != nil {
-			return d, err
-		}
+	if from != "" {
+		_, err = f.inherit(from, name)
+	} else if len(f.Parts) == 0 {
+		_, err = f.createKeys(name)
+	}
+	if err != nil {
+		return d, err
 	}
 	keys, err := keysIn(f.Parts)
 	if err != nil {

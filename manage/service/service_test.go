@@ -307,7 +307,7 @@ func TestFileOutlastsItsCAs(t *testing.T) {
 		s.take(s.connect("billing"), "billing.in")
 
 		spec.Out.Path = s.path("stranger")
-		_, err = Request("billing", spec.Out)
+		_, err = Request("billing", "", spec.Out)
 		if s.ok(err); s.operator().Add(s.ctx, spec) == nil {
 			s.Error("another identity key has got the name")
 		}

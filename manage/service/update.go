@@ -54,8 +54,10 @@ func (u Update) takeCertificate(next *pki.Certificate) error {
 			return fail.Usage("the new certificate was refused: %v. If that is intended, add --yes", err)
 		}
 	}
-	u.Parts[credentials.Certificate] = next.PEM()
-	delete(u.Parts, credentials.Request)
+	if err := u.refuseDowngrade(enforcesNames(next), u.Confirmed); err != nil {
+		return err
+	}
+	u.setCertificate(next)
 	return nil
 }
 

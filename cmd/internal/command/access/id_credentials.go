@@ -54,10 +54,7 @@ func (i *idCommand) pack() *cobra.Command {
 		if err := out.Write(parts); err != nil {
 			return err
 		}
-		keyring := filepath.Join(dir, "keyring")
-		if entries, _ := os.ReadDir(keyring); len(entries) > 0 {
-			i.Out.Say("mailboxes with keys=local also need a copy of %s in %s", keyring, credentials.StateDir(out.Path))
-		}
+		mentionKeyring(i.App, dir, out)
 		return i.Out.Document(api.FilesOf(out.Path))
 	}
 	return c
@@ -163,4 +160,12 @@ func withTrustFiles(a *cli.App, pins bool, edit func(dir string) error) error {
 		return nil
 	}
 	return err
+}
+
+// mentionKeyring says that new credentials lack the keys of mailboxes, if the directory of their source has any.
+func mentionKeyring(a *cli.App, dir string, out service.Output) {
+	keyring := filepath.Join(dir, "keyring")
+	if entries, _ := os.ReadDir(keyring); len(entries) > 0 {
+		a.Out.Say("mailboxes with keys=local also need a copy of %s in %s", keyring, credentials.StateDir(out.Path))
+	}
 }

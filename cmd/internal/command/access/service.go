@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
@@ -23,6 +24,8 @@ an operator on the machine that has the certificate authorities (CAs).
 Only the file has the private keys, so keep a backup of it. Run the command again with the
 same file to finish after an interruption, or to add patterns. With any other file, a name
 that is in use is an error.
+
+With --from, a service that moves from another cluster keeps its identity keys and pins.
 
 With --request, the command signs the request of "sealmq service request". It then writes
 an answer without private keys, for "sealmq service update --from".`
@@ -82,6 +85,23 @@ func addOutputFlags(c *cobra.Command, out *service.Output) {
 	c.Flags().StringVar(&out.Namespace, "namespace", "", "`NAMESPACE` of the Secret")
 }
 
+func addFromFlag(c *cobra.Command, from *string) {
+	const usage = "take the identity from its credentials `FILE` for another cluster"
+	c.Flags().Func("from", usage, func(path string) error {
+		if path == "" {
+			return fail.Usage("must be the path of a credentials file")
+		}
+		*from = path
+		return nil
+	})
+}
+
+// explainMove says what the new file of a service does not get from the old one.
+func (s *serviceCommand) explainMove(from string, out service.Output) {
+	s.Out.Say("the pins are copied only once, into a new file: run later sealmq trust commands for both files")
+	mentionKeyring(s.App, credentials.StateDir(from), out)
+}
+
 func addAddressFlag(c *cobra.Command, address *string) {
 	const usage = "store one `HOST:PORT` for the whole cluster, which outlasts its nodes"
 	c.Flags().Func("address", usage, func(text string) error {
@@ -106,12 +126,14 @@ func (s *serviceCommand) add() *cobra.Command {
 	c.Flags().StringArrayVar(&spec.Owns, "owns", nil, "`PATTERN` of mailboxes that it may create and own (repeatable)")
 	c.Flags().StringArrayVar(&spec.Sends, "sends", nil, "`PATTERN` of mailboxes that it may send to (repeatable)")
 	c.Flags().StringVar(&request, "request", "", "sign the request in `FILE` instead of creating keys")
-	c.Flags().BoolVar(&spec.Reissue, "reissue", false, "certify the identity in an existing file whose CAs were lost")
+	c.Flags().BoolVar(&spec.Reissue, "reissue", false, "certify an existing identity whose name is in use")
 	c.Flags().Var(&life, "lifetime", lifetimeUsage)
 	addOutputFlags(c, &spec.Out)
+	addFromFlag(c, &spec.From)
 	addAddressFlag(c, &spec.Address)
 	c.PreRunE = func(cmd *cobra.Command, args []string) error {
 		spec.Name, spec.Lifetime = args[0], time.Duration(life)
+		spec.Confirmed = s.Yes
 		if cmd.Flags().Changed("request") {
 			text, err := parse.SmallFile(request)
 			if err != nil {
@@ -122,7 +144,11 @@ func (s *serviceCommand) add() *cobra.Command {
 		return spec.Check()
 	}
 	return s.asOperator(c, func(ctx context.Context, o service.Operator, _ []string) (api.Document, error) {
-		return api.FilesOf(spec.Out.Path), o.Add(ctx, spec)
+		err := o.Add(ctx, spec)
+		if err == nil && spec.From != "" {
+			s.explainMove(spec.From, spec.Out)
+		}
+		return api.FilesOf(spec.Out.Path), err
 	})
 }
 
@@ -171,6 +197,7 @@ func (s *serviceCommand) remove() *cobra.Command {
 
 func (s *serviceCommand) request() *cobra.Command {
 	var out service.Output
+	var from string
 	c := &cobra.Command{
 		Use: "request NAME --out FILE", Short: "Create a service's keys on its own host", Long: serviceRequestHelp,
 		Args: cobra.ExactArgs(1),
@@ -178,13 +205,17 @@ func (s *serviceCommand) request() *cobra.Command {
   sealmq service add billing --request billing.csr --out billing.answer   # with the CAs
   sealmq service update billing.creds --from billing.answer`,
 		RunE: func(_ *cobra.Command, args []string) error {
-			d, err := service.Request(args[0], out)
+			d, err := service.Request(args[0], from, out)
 			if err != nil {
 				return err
+			}
+			if from != "" {
+				s.explainMove(from, out)
 			}
 			return s.Out.Document(d)
 		},
 	}
 	addOutputFlags(c, &out)
+	addFromFlag(c, &from)
 	return c
 }

@@ -1,0 +1,88 @@
+package service
+
+import (
+	"errors"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/fail"
+)
+
+// origin has the credentials of a service in the cluster that it moves from. They are never changed.
+type origin struct {
+	path  string
+	parts credentials.Files
+	keys  publicKeys
+}
+
+func readOrigin(path, name string) (o *origin, err error) {
+	o = &origin{path: path}
+	if o.parts, err = readExisting(path); err != nil {
+		return nil, err
+	}
+	if err := o.parts.CheckComplete(); err != nil {
+		return nil, fail.Usage("%s: %v", path, err)
+	}
+	if o.keys, err = keysIn(o.parts); err != nil {
+		return nil, err
+	}
+	if o.keys.name != name {
+		return nil, fail.Usage("%s has the credentials of %q, not of %q", path, o.keys.name, name)
+	}
+	if o.parts[credentials.NextIdentity] != nil {
+		return nil, fail.Usage("a rekey of %s was interrupted: finish it with sealmq id rekey", path)
+	}
+	return o, nil
+}
+
+// inherit gives a new file the identity of the credentials at a path, without saving it. An existing file must have
+// that identity already.
+func (f *File) inherit(path, name string) (*origin, error) {
+	o, err := readOrigin(path, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(f.Parts) == 0:
+		return o, f.copyIdentity(o)
+	case !slices.Contains(identityKeys(f.Parts), o.keys.identity):
+		return nil, f.errForeign("another identity key than " + path)
+	}
+	return o, nil
+}
+
+// copyIdentity takes the identity keys and the pins, and creates a new TLS key with its request.
+func (f *File) copyIdentity(o *origin) error {
+	f.Parts = maps.Clone(o.parts)
+	delete(f.Parts, credentials.Context)
+	delete(f.Parts, credentials.CA)
+	if enforcesNames(o.keys.certificate) {
+		f.Parts[credentials.NamesEnforced] = []byte{}
+	}
+	state := credentials.StateDir(o.path)
+	if _, missing := files.Stat(filepath.Join(state, credentials.Pins)); !errors.Is(missing, fs.ErrNotExist) {
+		if err := f.Parts.CopyIn(state, credentials.PinParts...); err != nil {
+			return err
+		}
+	}
+	return f.replaceRequest(o.keys)
+}
+
+func enforcesNames(c *pki.Certificate) bool {
+	m, _ := org.MembershipOf(c.X509())
+	return m != nil && !m.Enforced.IsZero()
+}
+
+// refuseDowngrade keeps a service that enforced names from moving to a cluster that does not.
+func (f *File) refuseDowngrade(enforced, confirmed bool) error {
+	if f.Parts[credentials.NamesEnforced] == nil || enforced || confirmed {
+		return nil
+	}
+	return fail.WithHint(fail.Usage("the service enforced signed names in its former cluster, but would not here"),
+		"run sealmq org enforce and repeat sealmq service add, or confirm with --yes")
+}
