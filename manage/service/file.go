@@ -57,20 +57,12 @@ type File struct {
 
 // Open opens an existing credentials file for a change.
 func Open(path string) (*File, error) {
-	if _, err := readExisting(path); err != nil {
-		return nil, err
-	}
-	return Output{Path: path}.open()
-}
-
-func readExisting(path string) (credentials.Files, error) {
-	parts, _, err := credentials.Read(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	if _, _, err := credentials.Read(path); errors.Is(err, fs.ErrNotExist) {
 		return nil, fail.NotFound("sealmq service add creates a credentials file", "%s does not exist", path)
 	} else if err != nil {
 		return nil, fail.Usage("%v", err)
 	}
-	return parts, nil
+	return Output{Path: path}.open()
 }
 
 // open opens a file that need not exist.

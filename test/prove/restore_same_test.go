@@ -99,9 +99,7 @@ func TestRestoreReturnsTheSameCluster(t *testing.T) {
 	grant := field(old.command("grant add eve stat ann.>")[0], "id")
 	old.commands("backup create", "grant rm "+grant)
 	old.script(afterBackup)
-	harness.Eventually(t, "the ledger", func() bool {
-		return strings.Contains(fmt.Sprint(old.command("backup status")), "ledger_unshipped:0")
-	})
+	old.awaitShippedLedger()
 	before := old.listEverything(old.context)
 	old.Close()
 	must(t, os.RemoveAll(local.CADir(old.Dir)))
@@ -115,6 +113,7 @@ func TestRestoreReturnsTheSameCluster(t *testing.T) {
 		t.Errorf("the register has taken a node's word: %s", listed)
 	}
 	restored.commands("org adopt --yes", "renew", "backup init --to "+filepath.Join(old.Dir, "off"))
+	restored.awaitShippedLedger()
 	compareListings(t, before, restored.listEverything(old.context), valuesOf(result, "differences", "name"))
 
 	must(t, os.Mkdir(filepath.Join(dir, "web"), 0o700))
@@ -187,6 +186,13 @@ func (c *cluster) script(lines string) (last []any) {
 		last = c.command(line)
 	}
 	return last
+}
+
+// awaitShippedLedger waits until the destination has the whole ledger, which the leader writes in the background.
+func (c *cluster) awaitShippedLedger() {
+	harness.Eventually(c.t, "the ledger", func() bool {
+		return strings.Contains(fmt.Sprint(c.command("backup status")), "ledger_unshipped:0")
+	})
 }
 
 // skipDays lets days pass while the nodes are stopped.
