@@ -266,8 +266,9 @@ func (a *addition) findCertificate(ctx context.Context, keys publicKeys) (*pki.C
 		hint := "choose another name, or pass the service's own file with --out. If that file is lost, see " +
 			"docs/operating/access-control.md#a-lost-identity"
 		if a.From != "" || a.Request != nil {
-			hint = "if that service moves from another cluster, see docs/reference/exports.md#move-an-identity. If " +
-				"its keys are lost, see docs/operating/access-control.md#a-lost-identity"
+			hint = "a different service needs another name. To move this one from another cluster, see " +
+				"docs/reference/exports.md#move-an-identity. If its keys are lost, see " +
+				"docs/operating/access-control.md#a-lost-identity"
 		}
 		err = fail.Exists("the name "+a.Name+" is in use", hint)
 	}

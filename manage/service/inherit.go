@@ -23,8 +23,8 @@ type origin struct {
 
 func readOrigin(path, name string) (o *origin, err error) {
 	o = &origin{path: path}
-	if o.parts, err = readExisting(path); err != nil {
-		return nil, err
+	if o.parts, _, err = credentials.Read(path); err != nil {
+		return nil, fail.Usage("--from: %v", err)
 	}
 	if err := o.parts.CheckComplete(); err != nil {
 		return nil, fail.Usage("%s: %v", path, err)
@@ -36,7 +36,7 @@ func readOrigin(path, name string) (o *origin, err error) {
 		return nil, fail.Usage("%s has the credentials of %q, not of %q", path, o.keys.name, name)
 	}
 	if o.parts[credentials.NextIdentity] != nil {
-		return nil, fail.Usage("a rekey of %s was interrupted: finish it with sealmq id rekey", path)
+		return nil, fail.Usage("a rekey of %s was interrupted: finish it with sealmq --context FILE id rekey", path)
 	}
 	return o, nil
 }
@@ -61,9 +61,8 @@ func (f *File) copyIdentity(o *origin) error {
 	f.Parts = maps.Clone(o.parts)
 	delete(f.Parts, credentials.Context)
 	delete(f.Parts, credentials.CA)
-	if enforcesNames(o.keys.certificate) {
-		f.Parts[credentials.NamesEnforced] = []byte{}
-	}
+	// The certificate in the file cannot show that names are not enforced: clients keep their renewals in memory.
+	f.Parts[credentials.NamesEnforced] = []byte{}
 	state := credentials.StateDir(o.path)
 	if _, missing := files.Stat(filepath.Join(state, credentials.Pins)); !errors.Is(missing, fs.ErrNotExist) {
 		if err := f.Parts.CopyIn(state, credentials.PinParts...); err != nil {
@@ -78,11 +77,11 @@ func enforcesNames(c *pki.Certificate) bool {
 	return m != nil && !m.Enforced.IsZero()
 }
 
-// refuseDowngrade keeps a service that enforced names from moving to a cluster that does not.
+// refuseDowngrade keeps a service from moving to a cluster that does not enforce names, unless that is confirmed.
 func (f *File) refuseDowngrade(enforced, confirmed bool) error {
 	if f.Parts[credentials.NamesEnforced] == nil || enforced || confirmed {
 		return nil
 	}
-	return fail.WithHint(fail.Usage("the service enforced signed names in its former cluster, but would not here"),
+	return fail.WithHint(fail.Usage("the service may have enforced signed names so far, and would not in this cluster"),
 		"run sealmq org enforce and repeat sealmq service add, or confirm with --yes")
 }
