@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -14,35 +15,57 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
 )
 
-// TestDocumentsRun checks that every sh block of these pages is selected with [printed]. Their blocks are spread over
-// several scripts, so no script can check that itself.
+// unscripted names the blocks that no script selects, by their page and a text in them. An empty text stands for all
+// blocks of the page. The comments say what runs them instead, with the exceptions in docs/internals/testing.md.
+var unscripted = map[string][]string{
+	"start/nodejs.md":         {""},                                            // make test-js
+	"guides/http.md":          {""},                                            // sidecar/rest/toolstest
+	"guides/migrating.md":     {""},                                            // make interop
+	"guides/webhooks.md":      {"mailbox create"},                              // make interop
+	"operating/console.md":    {"dev --web", "systemctl enable", "docker run"}, // toolstest
+	"operating/deploy.md":     {""},                                            // toolstest
+	"operating/install.md":    {""},                                            // tools/release
+	"operating/kubernetes.md": {""},                                            // make test-deploy
+	"operating/sidecar.md":    {"service add", "systemctl enable", "kubectl"},  // TestSidecarDeployment
+}
+
+// TestDocumentsRun checks that every sh and console block of the task pages is selected with [printed]. A page's blocks
+// can be spread over several scripts, so no script can check that itself.
 func TestDocumentsRun(t *testing.T) {
-	read := func(name string) string {
-		text, err := os.ReadFile(clitest.Path(name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
-	for _, page := range []string{
-		"reference/hosts.md", "operating/access-control.md", "operating/keys.md", "operating/node-repair.md",
-		"reference/clocks.md", "operating/monitoring.md", "operating/nodes.md", "reference/nodes.md",
-	} {
-		blocks := runnableBlock.FindAllStringSubmatch(read("docs/"+page), -1)
+	scripts := readMatching(t, "cmd/sealmq/testdata/script", "*.txtar")
+	for page, text := range readMatching(t, "docs", "start/*.md", "concepts/*.md", "guides/*.md", "operating/*.md",
+		"reference/hosts.md", "reference/clocks.md", "reference/nodes.md") {
+		blocks := runnableBlock.FindAllStringSubmatch(text, -1)
 		var selected []int
-		for _, name := range []string{"doc_operating", "doc_tasks", "nodes", "nodes_files"} {
-			script := read("cmd/sealmq/testdata/script/" + name + ".txtar")
+		for _, script := range scripts {
 			selected = append(selected, selectedBlocks(script, page, blocks)...)
 		}
-		if len(selected) == 0 {
-			t.Errorf("no script runs %s", page)
-		}
 		for i, block := range blocks {
-			if block[1] == "sh" && !slices.Contains(selected, i) {
+			isInBlock := func(text string) bool { return strings.Contains(block[2], text) }
+			if block[1] != "go" && !slices.Contains(selected, i) && !slices.ContainsFunc(unscripted[page], isInBlock) {
 				t.Errorf("no script runs this block of %s:\n%s", page, block[2])
 			}
 		}
 	}
+}
+
+// readMatching returns the texts of the files that match the patterns, by their paths in a directory of the repository.
+func readMatching(t *testing.T, dir string, patterns ...string) map[string]string {
+	root, texts := os.DirFS(clitest.Path(dir)), map[string]string{}
+	for _, pattern := range patterns {
+		names, err := fs.Glob(root, pattern)
+		if len(names) == 0 {
+			t.Fatalf("no file matches %s: %v", pattern, err)
+		}
+		for _, name := range names {
+			text, err := fs.ReadFile(root, name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			texts[name] = string(text)
+		}
+	}
+	return texts
 }
 
 // shellBlocks returns the sh blocks of a Markdown text.
@@ -75,8 +98,9 @@ func selectedBlocks(script, page string, blocks [][]string) (selected []int) {
 var (
 	runnableBlock = regexp.MustCompile("(?ms)^ *```(sh|console|go)\n(.*?)^ *```")
 	consoleStep   = regexp.MustCompile(`(?m)^\$ (.*)\n((?:[^$].*\n)*)`)
-	// varying matches what differs from run to run or between a terminal and a pipe: ids, durations and spacing.
-	varying = regexp.MustCompile(`[0-9a-f]{32}|[0-9.]+ m?s\b|\s`)
+	// varying matches what differs from run to run or between a terminal and a pipe: ids, which a page may shorten,
+	// fingerprints, times, durations and spacing.
+	varying = regexp.MustCompile(`[0-9a-f]{32}|[0-9a-f]{8}…|(\w{4}-){7}\w{4}|[0-9-]{10}T[0-9:.]+Z|[0-9.]+ m?s\b|\s`)
 )
 
 // printed [-save FILE] TEXT [OLD NEW]...: runs the first sh or console block of the page $PAGE that contains the text

@@ -115,7 +115,8 @@ func TestWebDeployment(t *testing.T) {
 func TestDevWithWeb(t *testing.T) {
 	t.Parallel()
 	h := &clitest.Host{T: t, Dir: filepath.Join(t.TempDir(), "d")}
-	command := []string{"dev", "--data", h.Dir, "--nodes", "1", "--port", clitest.ReservePort(t), "--web", "-o", "json"}
+	command := strings.Fields(h.Find(h.Read(clitest.Path("docs/operating/console.md")), `\nsealmq (dev .*)`))
+	command = append(command, "--data", h.Dir, "--nodes", "1", "--port", clitest.ReservePort(t), "-o", "json")
 	start := func(more ...string) (*api.DevWeb, func()) {
 		line, stop := firstLine(h, append(append([]string{"sealmq"}, command...), more...)...)
 		var doc api.Dev
