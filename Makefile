@@ -211,7 +211,7 @@ generate: ## write the code and the reference pages that follow from settings, l
 	$(GO) test ./sidecar/rest -run TestOpenAPIFile -update
 	$(GO) test ./cmd/sealmq -run TestCLIDocument -update
 
-prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: one to two hours; LONG=-long for hours, PROOF= for a small part
+prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: about 90 minutes; LONG=-long for hours, PROOF= for a small part
 	$(GO) test -count=1 -timeout 0 -v ./test/prove $(PROOF) $(LONG)
 
 sim: ## whole clusters through faults in simulated time, for two or three CPU minutes; SEED= repeats one; SEEDS=, FOR= or CUTS= for more; EXACT=1 for exact replay
