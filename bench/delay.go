@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/sys/network"
+	"github.com/sealmq/sealmq/manage/local"
 )
 
 // Delays make servers on one machine wait as they would in a cloud. Helper processes add them from outside, so they
@@ -112,6 +113,7 @@ func (d *Delays) start(files []*os.File, args ...string) error {
 	}
 	h := helper{Cmd: exec.Command(self, slices.Concat(d.Helper, args)...)}
 	h.ExtraFiles, h.Stderr = files, os.Stderr
+	local.LeaveProcessGroup(h.Cmd)
 	if h.input, err = h.StdinPipe(); err == nil {
 		err = h.Start()
 	}

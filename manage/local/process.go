@@ -48,6 +48,7 @@ func spawn(binary string, arguments []string, logFile, readyPrefix string) (*pro
 	command.Stdout, command.Stderr = stdout, log
 	command.Env = nodeEnvironment(os.Environ())
 	DieWithParent(command)
+	LeaveProcessGroup(command)
 	p := &process{command: command, log: logFile, isReady: make(chan struct{}), done: make(chan struct{})}
 	started := make(chan error)
 	go p.run(started)

@@ -201,7 +201,7 @@ func (b *benchRun) prepared(
 	defer func() { err = errors.Join(err, os.RemoveAll(disk)) }()
 	b.Out.Step("measuring the machine")
 	limits, err := bench.MeasureLimits(disk)
-	if err := cmp.Or(ctx.Err(), err); err != nil { // a signal may also have ended the process that delays fsync
+	if err := cmp.Or(ctx.Err(), err); err != nil {
 		return err
 	}
 	d, err := do(ctx, disk, limits)
