@@ -117,7 +117,8 @@ func (g *trickle) note(c command, o *Outcome) {
 
 func TestShortcuts(t *testing.T) {
 	testkit.NotUnderRace(t)
-	seeds := testkit.Size[uint64](t, 2, 6, 60) // The seeds alternate between the last two feature levels.
+	seeds := testkit.Size[uint64](t, 2, 6, 60)
+	levels := []uint8{Level, LevelSQSRules - 1, Level - 1}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			g := &trickle{generator: newGenerator(2 * seed)}
@@ -130,7 +131,7 @@ func TestShortcuts(t *testing.T) {
 				mustEqual(t, describe(e, 0), got, want)
 				g.note(c, &got[0])
 			}
-			both(&Raise{Level - uint8(seed%2)})
+			both(&Raise{levels[int(seed)%len(levels)]})
 			both(&MailboxCreate{Principal: "ada", Items: []MailboxCreateItem{{"box.0", boxID(0)}}})
 			for i := 0; i < 6000 && !t.Failed(); i++ {
 				if g.log.now += int64(g.IntN(200)); g.IntN(100) == 0 {

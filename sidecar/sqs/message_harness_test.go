@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/sys/network"
@@ -34,7 +35,7 @@ func inWorld(t *testing.T, test func(*testing.T, *world)) { inWorldWith(t, clien
 // atBothLevels runs a test with a cluster that has the SQS rules, and with one for which the sidecar imitates them.
 func atBothLevels(t *testing.T, test func(*testing.T, *world)) {
 	t.Parallel()
-	for _, level := range []uint8{4, 5} {
+	for _, level := range []uint8{machine.LevelSQSRules - 1, machine.Level} {
 		t.Run(fmt.Sprint("level", level), func(t *testing.T) { inWorldWith(t, clienttest.Options{Level: level}, test) })
 	}
 }
