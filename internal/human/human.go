@@ -39,7 +39,7 @@ func Span(seconds int64) string {
 	return fmt.Sprintf("%d days", seconds/(24*3600))
 }
 
-// Version formats the version that a node reports. The releases up to 0.3.0 report their commit, which Version
+// Version formats the version that a node reports. The releases up to 0.4.0 report their commit, which Version
 // translates to the release number.
 func Version(reported string) string {
 	switch reported {
@@ -49,6 +49,8 @@ func Version(reported string) string {
 		return "v0.2.0"
 	case "v0.3.0-dev.20261231074435-4fd92e214bb5":
 		return "v0.3.0"
+	case "v0.4.0-dev.20270101200112-ef7d85e69295":
+		return "v0.4.0"
 	}
 	return reported
 }

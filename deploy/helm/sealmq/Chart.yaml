@@ -2,5 +2,7 @@ apiVersion: v2
 name: sealmq
 description: An end-to-end encrypted message queue
 type: application
-version: 0.1.0
+# "make generate" copies both versions from internal/release.
+version: 0.5.0-dev
+appVersion: 0.5.0-dev
 kubeVersion: ">=1.29.0-0"

@@ -2,8 +2,8 @@
 import { hostname } from 'node:os'
 import { SealMQError } from '../error.js'
 
-/** The version in package.json, which a bundled program cannot read. A test compares the two. */
-const VERSION = '0.3.0'
+/** A bundled program cannot read package.json, so "make generate" copies the version from internal/release. */
+const VERSION = '0.5.0-dev'
 
 /** Nodes keep 128 bytes. That many characters always fit into a hello. */
 const LABEL_MAX = 128
