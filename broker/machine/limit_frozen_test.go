@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/schema"
+	"github.com/sealmq/sealmq/storage"
 )
 
 // Nodes of different releases apply the same log, so a different limit needs a new constant and a new level.
@@ -59,6 +60,11 @@ func TestReleasedLimitsAreFrozen(t *testing.T) {
 		{"TickMessages", TickMessages, 4_096},
 		{"clockSlackMillis", clockSlackMillis, 300_000},
 		{"dedupWindowMillis", dedupWindowMillis, 600_000},
+		{"dedupIDMillis", dedupIDMillis, 300_000},
+		{"repeatMillis", repeatMillis, 300_000},
+		{"retakeReserve", retakeReserve, 1_000},
+		{"maxSidelined", maxSidelined, 1_024},
+		{"storage.MaxOpenKeys", storage.MaxOpenKeys, 128},
 	} {
 		if limit.got != limit.released {
 			t.Errorf("%s is %d, but was released as %d", limit.name, limit.got, limit.released)

@@ -24,6 +24,7 @@ var releasedKinds = map[uint8][]Kind{
 		19, 100, 110, 115, 120, 121, 131, 132, 133, 134, 140, 145, 146, 155, 160, 161, 162, 163, 170, 171, 172, 173,
 		174, 175, 176,
 	},
+	5: {141, 142, 147, 177},
 }
 
 // Every released command keeps its level, and a group at a released level refuses every other command without reading
@@ -64,27 +65,22 @@ func TestReleasedLevelsAreFrozen(t *testing.T) {
 	files, _ := filepath.Glob("testdata/released/*/*.gz")
 	seen := map[Kind]bool{}
 	for _, file := range files {
-		entries, digests := readHistory(t, file)
-		for _, e := range entries {
-			for _, kind := range kindsIn(e) {
-				seen[kind] = true
+		logs := readHistories(t, file)
+		for _, log := range logs {
+			for _, e := range log.entries {
+				for _, kind := range kindsIn(e) {
+					seen[kind] = true
+				}
 			}
 		}
 		t.Run(filepath.Base(filepath.Dir(file))+"/"+filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
-			for _, run := range []int{1, 37} { // in longer runs, changes wait in memory
-				if run == 1 && testkit.Short(t) { // a digest after every entry is expensive
-					continue
+			for _, log := range logs {
+				// A digest after every entry is expensive, but a short log can end without a trace of its effects.
+				if len(log.entries) <= shortLog || !testkit.Short(t) {
+					log.checkDigests(t, file, 1)
 				}
-				apply := openForHistory(t, file)
-				for part := range slices.Chunk(entries, run) {
-					last := part[len(part)-1]
-					if got := apply(part); !bytes.HasPrefix(got[:], digests[last.Index-1]) {
-						t.Fatalf("in runs of %d, the rows differ from the release's after entry %d, with commands "+
-							"of the kinds %v: gate the change on a level that is not released",
-							run, last.Index, kindsIn(last))
-					}
-				}
+				log.checkDigests(t, file, 37) // In longer runs, changes wait in memory.
 			}
 		})
 	}
@@ -93,6 +89,27 @@ func TestReleasedLevelsAreFrozen(t *testing.T) {
 			if !seen[kind] {
 				t.Errorf("no history has command %d of level %d", kind, level)
 			}
+		}
+	}
+}
+
+const shortLog = 100
+
+// releasedLog has entries, and for each the first bytes of the digest that follows it in a release.
+type releasedLog struct {
+	number  int // within its file
+	entries []Entry
+	digests [][]byte
+}
+
+func (l *releasedLog) checkDigests(t *testing.T, file string, run int) {
+	apply := openForHistory(t, file)
+	for part := range slices.Chunk(l.entries, run) {
+		last := part[len(part)-1]
+		if got := apply(part); !bytes.HasPrefix(got[:], l.digests[last.Index-1]) {
+			t.Fatalf("in runs of %d, the rows differ from the release's after entry %d of log %d, with commands of "+
+				"the kinds %v: gate the change on a level that is not released",
+				run, last.Index, l.number, kindsIn(last))
 		}
 	}
 }
@@ -120,8 +137,8 @@ func openForHistory(t *testing.T, file string) func([]Entry) [32]byte {
 	}
 }
 
-// readHistory returns the entries of a file, and for each the first bytes of the digest that follows it.
-func readHistory(t *testing.T, file string) (entries []Entry, digests [][]byte) {
+// readHistories returns the logs of a file. An empty entry separates them.
+func readHistories(t *testing.T, file string) []*releasedLog {
 	t.Helper()
 	packed, err := os.ReadFile(file)
 	if err != nil {
@@ -135,13 +152,19 @@ func readHistory(t *testing.T, file string) (entries []Entry, digests [][]byte) 
 	if err != nil {
 		t.Fatal(err)
 	}
+	logs := []*releasedLog{{}}
 	for r := codec.NewReader(data); r.Len() > 0; {
-		entries = append(entries, Entry{Index: uint64(len(entries) + 1), Term: 1, Data: r.Bytes(len(data))})
-		if digests = append(digests, r.Take(4)); r.Err() != nil {
+		if l, entry := logs[len(logs)-1], r.Bytes(len(data)); len(entry) == 0 {
+			logs = append(logs, &releasedLog{number: len(logs)})
+		} else {
+			l.entries = append(l.entries, Entry{Index: uint64(len(l.entries) + 1), Term: 1, Data: entry})
+			l.digests = append(l.digests, r.Take(4))
+		}
+		if r.Err() != nil {
 			t.Fatalf("%s: %v", file, r.Err())
 		}
 	}
-	return entries, digests
+	return logs
 }
 
 func kindsIn(e Entry) (kinds []Kind) {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"sync"
 	"testing"
@@ -16,15 +17,15 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// These limits keep the recorded files small.
+// These limits keep the recorded files small. They end a log, and no further log is added to a file beyond them.
 const (
-	maxCapturedLogs    = 3
 	maxCapturedEntries = 1000
 	maxCapturedBytes   = 600 << 10
 )
 
 type capturedLog struct {
 	group   *base
+	kind    string
 	entries []Entry
 	bytes   int
 }
@@ -34,19 +35,23 @@ var (
 	captured   []*capturedLog
 )
 
-// capture notes the entries of a mail group, from the first one for as long as they have no gap.
+// capture notes the entries of a group, from the first one for as long as they have no gap.
 func capture(b *base, entries []Entry, r rules) {
-	if _, ok := r.(*Mail); !ok {
-		return
+	kind := "control"
+	if _, ok := r.(*Mail); ok {
+		kind = "mail"
 	}
 	capturedMu.Lock()
 	defer capturedMu.Unlock()
-	i := slices.IndexFunc(captured, func(l *capturedLog) bool { return l.group == b })
+	i := slices.IndexFunc(captured, func(l *capturedLog) bool {
+		return l.group.stores == b.stores && l.group.number == b.number
+	})
 	if i < 0 {
 		i = len(captured)
-		captured = append(captured, &capturedLog{group: b})
+		captured = append(captured, &capturedLog{group: b, kind: kind})
 	}
 	l := captured[i]
+	l.group = b
 	for _, e := range entries {
 		if int(e.Index) == len(l.entries)+1 && e.Index <= maxCapturedEntries && l.bytes < maxCapturedBytes {
 			l.entries = append(l.entries, Entry{Index: e.Index, Term: 1, Data: bytes.Clone(e.Data)})
@@ -55,24 +60,40 @@ func capture(b *base, entries []Entry, r rules) {
 	}
 }
 
-// TestCapture applies the longest captured logs again, and writes them with their digests. It must run after the test
-// whose logs it records.
+// TestCapture applies the captured logs that reach the release's level again, and writes them with their digests. It
+// must run after the test whose logs it records.
 func TestCapture(t *testing.T) {
-	logs := slices.Clone(captured)
-	slices.SortStableFunc(logs, func(a, b *capturedLog) int { return b.bytes - a.bytes })
-	logs = slices.CompactFunc(logs, func(a, b *capturedLog) bool { return a.bytes == b.bytes || a.bytes == 0 })
-	for i, l := range logs[:min(len(logs), maxCapturedLogs)] {
-		name := fmt.Sprintf("mail-%s-%d.gz", os.Getenv("RECORD_AS"), i)
+	var logs []*capturedLog
+	for _, l := range captured {
+		same := func(other *capturedLog) bool { return reflect.DeepEqual(other.entries, l.entries) }
+		if l.group.levelAt(uint64(len(l.entries))) == Level && !slices.ContainsFunc(logs, same) {
+			logs = append(logs, l)
+		}
+	}
+	if len(logs) == 0 {
+		t.Fatalf("%s has no log at level %d", os.Getenv("RECORD_AS"), Level)
+	}
+	name := fmt.Sprintf("%s-%s.gz", logs[0].kind, os.Getenv("RECORD_AS"))
+	var file bytes.Buffer
+	w, _ := gzip.NewWriterLevel(&file, gzip.BestCompression)
+	entries, size := 0, 0
+	for i, l := range logs {
+		if l.kind != logs[0].kind || entries >= maxCapturedEntries || size >= maxCapturedBytes {
+			continue
+		}
+		if i > 0 {
+			w.Write(codec.AppendBytes(nil, nil))
+		}
 		apply := openForHistory(t, name)
-		var file bytes.Buffer
-		w, _ := gzip.NewWriterLevel(&file, gzip.BestCompression)
 		for _, e := range l.entries {
 			digest := apply([]Entry{e})
 			w.Write(append(codec.AppendBytes(nil, e.Data), digest[:4]...))
 		}
-		w.Close()
-		if err := os.WriteFile(filepath.Join(os.Getenv("RECORD_TO"), name), file.Bytes(), 0o666); err != nil {
-			t.Fatal(err)
-		}
+		entries += len(l.entries)
+		size += l.bytes
+	}
+	w.Close()
+	if err := os.WriteFile(filepath.Join(os.Getenv("RECORD_TO"), name), file.Bytes(), 0o666); err != nil {
+		t.Fatal(err)
 	}
 }

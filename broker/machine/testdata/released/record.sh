@@ -10,7 +10,7 @@ git -C "$here/../../../.." archive "$1" | tar -x -C "$tree"
 
 cd "$tree/broker/machine"
 # Tests run in the order of their files unless they are parallel, and TestCapture must be the last.
-cp "$here/record_test.go" .
+cp "$here"/record*_test.go .
 cp "$here/capture_test.go" zz_capture_test.go
 sed -i '/^\s*t\.Parallel()$/d' ./*_test.go
 sed -i '/^func (b \*base) run(/a capture(b, entries, rules)' apply.go
@@ -18,9 +18,14 @@ go test -vet=off -c -o recorder
 
 ./recorder -test.run '^TestRecord$'
 for name in OrderRandom RetentionAgainstItsModel PiecesAtRandom EveryMessageIsToldOnce SetTimeIsDeterministic \
-  AccessRecordsAndOwnerBytesInRandomLogs ReceiptsOfManyMessagesComeInSteps ReceiptsWaitForRoomForALimitedTime \
+  ReceiptsOfManyMessagesComeInSteps ReceiptsWaitForRoomForALimitedTime \
   TargetDecidesWhichFormOfAReceiptItTakes LateReceiptKeepsItsSessionHeader ImportedRetainedMessagesAreNeverReady \
   RetainedMessagesGiveWay RetentionFollowsItsSettings ReaderOfALogWithoutAConsumerLearnsWhatItMissed \
-  IdleUploadsGiveWay DiscardUploads ImportDropsNothing PoisonBehindItsOrderingKey ExtensionFollowsItsSetting; do
+  IdleUploadsGiveWay DiscardUploads ImportDropsNothing PoisonBehindItsOrderingKey ExtensionFollowsItsSetting \
+  OrderHasNoSilentGaps LeaseExpiryCanCountAsFailure ImportedDeadLetterStaysPassed \
+  RetryLanesStarveNothing AGapOutlastsAnAckInAnyOrder OnlyTheOwnerRetakesDeliveredMessages \
+  OnlyRetainedMessagesGiveWayToAQuota UploadAboveTheWholeQuotaIsDeleted ImportLeavesRetainedMessagesAlone \
+  ReceiptsGetTheTTLOfTheirMailboxFromItsLevel LowerTTLDoesNotShortenRetention RetentionRecordsTheGapsOfDeadLetters \
+  RestoreFeaturesNeedTheirLevel RenewalIsHeldFromItsLevelOn InvitationsEndWithTheirInviter; do
   RECORD_AS=$name ./recorder -test.short -test.run "^Test($name|Capture)\$"
 done

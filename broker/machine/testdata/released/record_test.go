@@ -27,10 +27,11 @@ type recorder struct {
 	held    []Outcome // the last leases that got messages
 	uploads map[[2]uint64]uint32
 	source  uint64
+	steady  bool // the time does not jump
 }
 
 func TestRecord(t *testing.T) {
-	for seed := range uint64(7) {
+	for _, seed := range []uint64{0, 1, 5} {
 		r := &recorder{generator: newGenerator(seed), t: t, mail: newMail(t), uploads: map[[2]uint64]uint32{}}
 		size, next := 800, r.mailCommands
 		if r.bulk = seed >= 5; r.bulk {
@@ -38,6 +39,11 @@ func TestRecord(t *testing.T) {
 		}
 		r.record(fmt.Sprintf("mail-%d", seed), size, seed%5 == 0, r.mail.Apply,
 			func() storage.Reader { return written(t, r.mail) }, next)
+	}
+	for seed := range uint64(4) {
+		r := &recorder{generator: newGenerator(seed), t: t, mail: newMail(t), steady: true}
+		r.record(fmt.Sprintf("mail-ordered-%d", seed), 800, seed == 0, r.mail.Apply,
+			func() storage.Reader { return written(t, r.mail) }, r.orderedCommands)
 	}
 	for seed := range uint64(2) {
 		c, err := OpenControl(newStores(t))
@@ -56,14 +62,18 @@ func (r *recorder) record(name string, size int, upgraded bool,
 	var file bytes.Buffer
 	w, _ := gzip.NewWriterLevel(&file, gzip.BestCompression)
 	for i := range size {
-		r.advanceTime()
+		if r.steady {
+			r.log.now += r.Int64N(6_000)
+		} else {
+			r.advanceTime()
+		}
 		r.twin.now = max(r.twin.now, r.log.now)
 		var commands []command
 		switch {
 		case upgraded && i == size/8:
-			commands = []command{&Raise{2}}
+			commands = []command{&Raise{Level - 2}}
 		case upgraded && i == size/4:
-			commands = []command{&Raise{3}}
+			commands = []command{&Raise{Level - 1}}
 		case upgraded && i == size/2, !upgraded && i == 0:
 			commands = []command{&Raise{Level}}
 		case r.IntN(20) == 0:
@@ -72,7 +82,7 @@ func (r *recorder) record(name string, size int, upgraded bool,
 			var id [16]byte
 			copy(id[:], codec.AppendU64(nil, uint64(r.log.now)))
 			commands = []command{&Point{id}, &Checksum{}}
-		case i == size*3/4:
+		case i == size*3/4 && !r.steady:
 			commands = []command{&Restored{}}
 		default:
 			commands = next()
@@ -313,6 +323,9 @@ func (r *recorder) level4ControlCommand(c *Control) command {
 }
 
 func (r *recorder) controlCommand(c *Control) command {
+	if r.IntN(3) == 0 {
+		return r.level5ControlCommand(c)
+	}
 	if r.IntN(2) == 0 {
 		return r.level4ControlCommand(c)
 	}
