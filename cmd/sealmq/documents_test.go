@@ -28,9 +28,17 @@ import (
 
 // TestDocuments compares the JSON form of every document, and what people see of it, with a golden file.
 func TestDocuments(t *testing.T) {
+	var b bytes.Buffer
+	for _, d := range sampleDocuments() {
+		fmt.Fprintf(&b, "%s%s\n", api.Marshal(d), api.Text(d))
+	}
+	golden(t, "documents.golden", b.Bytes())
+}
+
+func sampleDocuments() []api.Document {
 	at := api.Time(time.Date(2026, 1, 2, 3, 4, 5, 678e6, time.FixedZone("", 3600)))
 	large := uint64(1<<63 + 1)
-	documents := []api.Document{
+	return []api.Document{
 		api.Fanout{Kind: "Fanout", BodyBytes: 5, Items: []api.FanoutItem{
 			{Mailbox: "m", Result: "stored", ID: "0a0b", Seq: large, Shared: true, DueAt: at},
 			{Mailbox: "n", Result: "unknown", Code: "timeout"},
@@ -381,11 +389,6 @@ func TestDocuments(t *testing.T) {
 				Verdict: bench.VerdictBetter},
 		}},
 	}
-	var b bytes.Buffer
-	for _, d := range documents {
-		fmt.Fprintf(&b, "%s%s\n", api.Marshal(d), api.Text(d))
-	}
-	golden(t, "documents.golden", b.Bytes())
 }
 
 // TestExplain compares the exit code and the Error document of every kind of error with a golden file.
