@@ -30,6 +30,7 @@ type cluster struct {
 	disks   map[string]*testkit.Disk
 	context string
 	former  []*local.Node // those that were removed
+	sidecar string        // the URL of the sidecar, while one is running
 }
 
 const (

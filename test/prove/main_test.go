@@ -44,9 +44,7 @@ func shown(what string, count int) {
 func noteSkip(t *testing.T) {
 	t.Cleanup(func() {
 		if t.Skipped() {
-			proof.mu.Lock()
-			defer proof.mu.Unlock()
-			proof.notRun = append(proof.notRun, t.Name()+" ("+testkit.WhyNoDisk()+")")
+			noteNotRun(t, testkit.WhyNoDisk())
 		}
 	})
 }
@@ -54,10 +52,14 @@ func noteSkip(t *testing.T) {
 // leaveOut skips a test that this machine cannot run, and adds it to that line.
 func leaveOut(t *testing.T, why string) {
 	t.Helper()
-	proof.mu.Lock()
-	proof.notRun = append(proof.notRun, t.Name()+" ("+why+")")
-	proof.mu.Unlock()
+	noteNotRun(t, why)
 	t.Skip("not run: " + why)
+}
+
+func noteNotRun(t *testing.T, why string) {
+	proof.mu.Lock()
+	defer proof.mu.Unlock()
+	proof.notRun = append(proof.notRun, t.Name()+" ("+why+")")
 }
 
 // longer is how many times as much the tests do with -long. They then take hours and not minutes.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 var release = flag.String("release", "", "commit that is released: its build makes data for "+releasedData)
@@ -130,11 +131,15 @@ func startSmallCluster(t *testing.T, flags ...string) *cluster {
 	dir := filepath.Join(t.TempDir(), "cluster")
 	initialize(t, binary, dir, 1, flags...)
 	c := openCluster(t, binary, dir)
-	c.configure(c.Nodes[0], smallestJournal)
-	file := c.Nodes[0].ConfigFile()
-	must(t, os.WriteFile(file, bytes.Replace(read(file), []byte("[limits]\n"), []byte(smallBodies), 1), 0o600))
+	c.configureSmallNode()
 	c.start()
 	return c
+}
+
+func (c *cluster) configureSmallNode() {
+	c.configure(c.Nodes[0], smallestJournal)
+	file := c.Nodes[0].ConfigFile()
+	must(c.t, os.WriteFile(file, bytes.Replace(read(file), []byte("[limits]\n"), []byte(smallBodies), 1), 0o600))
 }
 
 // saveRelease stops the cluster, whose time is now, and writes its archive and its answers to the lines of commands.
@@ -218,12 +223,15 @@ func initialize(t *testing.T, binary, dir string, nodes int, flags ...string) {
 	}
 }
 
-// sourceOf unpacks the source tree of a commit. It skips the test if the repository's history does not go back so far.
+// sourceOf unpacks the source tree of a commit. If the repository's history does not go back so far, the test is
+// skipped, or fails in CI.
 func sourceOf(t *testing.T, commit string) (dir string) {
 	t.Helper()
 	archive := filepath.Join(t.TempDir(), "source.tar")
 	if out, err := exec.Command("git", "-C", "../..", "archive", "-o", archive, commit).CombinedOutput(); err != nil {
-		leaveOut(t, fmt.Sprintf("it needs the history back to %s, and git says: %s", commit, bytes.TrimSpace(out)))
+		why := fmt.Sprintf("it needs the history back to %s, and git says: %s", commit, bytes.TrimSpace(out))
+		noteNotRun(t, why)
+		testkit.CannotRun(t, why)
 	}
 	dir = t.TempDir()
 	if out, err := exec.Command("tar", "-xf", archive, "-C", dir).CombinedOutput(); err != nil {

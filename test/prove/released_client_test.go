@@ -16,9 +16,6 @@ import (
 	"github.com/sealmq/sealmq/manage/local"
 )
 
-// secondRelease is 0.2.0, the last one whose clients do not save the nodes that they learn of.
-const secondRelease = "994fcfd"
-
 // A released sender and a released pattern receiver keep running while three nodes become six, of which only one is in
 // their context. After that, each node gives a released client complete listings, although each group is on only three.
 func TestReleasedClientFollowsTheNodes(t *testing.T) {

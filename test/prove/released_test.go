@@ -19,6 +19,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 // Each release has a directory in testdata/released, which is named after its commit. It holds clusters that the
@@ -29,8 +30,8 @@ const (
 	answersFile  = "answers.txt"
 	// treeName stands for the directory of the cluster in commands and answers.
 	treeName = "$TREE"
-	// firstRelease is 0.1.0, which has feature level 2.
-	firstRelease = "5ac0023"
+	// passphraseFile is in that directory if an identity has a passphrase.
+	passphraseFile = "pass"
 )
 
 // The present build opens what a release has left on disk, with the clock at the same day, and commands give the same
@@ -69,24 +70,18 @@ func TestReleasedData(t *testing.T) {
 	}
 }
 
-// releases returns the commits of the releases whose promises must be kept.
-func releases(t *testing.T) (commits []string) {
-	t.Helper()
-	for _, file := range answerFiles(t) {
-		commits = append(commits, filepath.Base(filepath.Dir(file)))
-	}
-	return slices.Compact(commits)
-}
-
 // answerFiles returns the file of answers about each cluster of each release.
-func answerFiles(t *testing.T) []string {
+func answerFiles(t *testing.T) (all []string) {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(releasedData, "*", "*"+answersFile))
-	must(t, err)
-	if len(files) == 0 {
-		t.Fatalf("%s has no release", releasedData)
+	for _, commit := range allReleases {
+		files, err := filepath.Glob(filepath.Join(releasedData, commit, "*"+answersFile))
+		must(t, err)
+		if len(files) == 0 {
+			t.Fatalf("%s has no data of %s", releasedData, commit)
+		}
+		all = append(all, files...)
 	}
-	return files
+	return all
 }
 
 // answer is what a command printed.
@@ -132,14 +127,31 @@ func openPast(t *testing.T, binary, archive string, day time.Time) *cluster {
 	if out, err := exec.Command("tar", "-xzf", archive, "-C", dir).CombinedOutput(); err != nil {
 		t.Fatalf("unpacking %s: %v %s", archive, err, out)
 	}
-	moveToFreePorts(t, dir)
-	setClock(t, day)
+	if !usesCredentials(dir) {
+		moveToFreePorts(t, dir)
+	}
 	c := openCluster(t, binary, dir)
+	c.awaitFreePorts()
+	setClock(t, day)
 	c.start()
 	if len(c.Nodes) > 1 {
 		c.awaitNewPorts()
 	}
 	return c
+}
+
+// usesCredentials reports whether the services of a cluster have credentials files. Such a cluster keeps its ports,
+// because the files name them, and must stay as the release wrote them.
+func usesCredentials(dir string) bool { return len(read(filepath.Join(dir, "shop.creds"))) > 0 }
+
+// awaitFreePorts waits for another run of this test that has the cluster's ports.
+func (c *cluster) awaitFreePorts() {
+	c.t.Helper()
+	address := c.Nodes[0].Options.Client.Address
+	harness.Eventually(c.t, address+" is free", func() bool {
+		l, err := net.Listen("tcp", address)
+		return err == nil && l.Close() == nil
+	})
 }
 
 // awaitNewPorts waits until the cluster tells its clients the ports from moveToFreePorts.
@@ -178,9 +190,10 @@ func (c *cluster) level() int {
 const longText = 100
 
 // byChance names the fields that differ from run to run: durations, paths, estimates, the lease that a command has
-// taken, and the end of the audit log, to which an upgrade adds.
+// taken, the end of the audit log, to which an upgrade adds, and connections that are still closing.
 var byChance = []string{
 	"stored_ms", "took_ms", "age_s", "file", "destination", "disk_bytes", "handle", "ReceiptHandle", "head",
+	"connections",
 }
 
 // leaveOutChance removes those fields from a document.
@@ -197,6 +210,16 @@ func leaveOutChance(document any) {
 		if d["kind"] == "NodeList" {
 			keepLayout(d)
 		}
+		if d["name"] != nil {
+			// These sentences explain the name, and may be reworded.
+			delete(d, "why")
+			delete(d, "next")
+		}
+		delete(d, "differences") // The list describes the program's restores, and not the backup.
+		if history, ok := d["history"].(map[string]any); ok {
+			clear(d)
+			d["sent_in_history"] = countSent(history)
+		}
 		if body, ok := d["body"].(string); ok && len(body) > longText {
 			d["body"] = fmt.Sprintf("sha256 %x", sha256.Sum256([]byte(body)))
 		}
@@ -204,6 +227,16 @@ func leaveOutChance(document any) {
 			leaveOutChance(value)
 		}
 	}
+}
+
+// countSent adds up the sends in a history, whose steps depend on the moment of the request.
+func countSent(history map[string]any) (sent float64) {
+	for _, point := range history["points"].([]any) {
+		if values, ok := point.(map[string]any)["values"].(map[string]any); ok {
+			sent += values["sent"].(float64)
+		}
+	}
+	return sent
 }
 
 // keepLayout reduces a list of nodes to their states and votes. Ports and leaders differ from run to run.
@@ -219,7 +252,8 @@ func keepLayout(list map[string]any) {
 }
 
 // command runs a command of the program on the cluster and returns what it prints. "sqs ACTION INPUT" stands for a
-// request to the program's sidecar, and "sign-in NAME" for a sign-in at sealmq-web.
+// request to the program's sidecar, and "sign-in NAME" for a sign-in at sealmq-web. After "exit-code", a command may
+// fail, and its exit code is the only answer.
 func (c *cluster) command(line string) (documents []any) {
 	c.t.Helper()
 	if request, ok := strings.CutPrefix(line, "sqs "); ok {
@@ -232,12 +266,14 @@ func (c *cluster) command(line string) (documents []any) {
 	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), readyWithin)
 	defer cancel()
-	line = strings.ReplaceAll(line, treeName, c.Dir)
-	command := exec.CommandContext(ctx, c.Binary, append(strings.Fields(line), "--output", "json")...)
-	command.Env = append(os.Environ(), "SEALMQ_CONTEXT="+c.context)
+	line, mayFail := strings.CutPrefix(line, "exit-code ")
+	command := c.prepareCommand(ctx, line)
 	var stderr strings.Builder
 	command.Stderr = &stderr
 	out, err := command.Output()
+	if mayFail {
+		return []any{float64(command.ProcessState.ExitCode())}
+	}
 	if err != nil {
 		c.t.Fatalf("sealmq %s: %v %s", line, err, &stderr)
 	}
@@ -245,6 +281,16 @@ func (c *cluster) command(line string) (documents []any) {
 		documents = append(documents, document(c.t, line))
 	}
 	return documents
+}
+
+func (c *cluster) prepareCommand(ctx context.Context, line string) *exec.Cmd {
+	line = strings.ReplaceAll(line, treeName, c.Dir)
+	command := exec.CommandContext(ctx, c.Binary, append(strings.Fields(line), "--output", "json")...)
+	command.Env = append(os.Environ(), "SEALMQ_CONTEXT="+c.context)
+	if file := filepath.Join(c.Dir, passphraseFile); len(read(file)) > 0 {
+		command.Env = append(command.Env, "SEALMQ_PASSPHRASE_FILE="+file)
+	}
+	return command
 }
 
 // addresses matches the addresses in configurations and contexts.

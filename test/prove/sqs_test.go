@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
@@ -16,22 +15,38 @@ import (
 
 const sidecarToken = "a-token-for-tests-only-0123456789abcdefghijklmn"
 
-// callSQS starts a sidecar of the service shop, and returns its answer to one action of the SQS API. In the input,
-// $QUEUES stands for the part of a queue's URL before its name.
-func (c *cluster) callSQS(action, input string) any {
+// startSidecar starts a sidecar of the service shop. With a credentials file, it also has the flags of 0.4.0.
+func (c *cluster) startSidecar() (stop func()) {
 	c.t.Helper()
 	tokenFile := filepath.Join(c.t.TempDir(), "token")
 	must(c.t, os.WriteFile(tokenFile, []byte(sidecarToken+"\n"), 0o600))
-	sidecar := exec.Command(c.Binary, "--context", c.context, "--as", "shop", "--output", "json", "sidecar",
-		"--listen", "127.0.0.1:0", "--sqs-prefix", "shop.", "--token-file", tokenFile)
+	flags := "--as shop"
+	if usesCredentials(c.Dir) {
+		flags = "--context $TREE/shop.creds --sqs-keep-open --sqs-group-batches"
+	}
+	sidecar := c.prepareCommand(c.t.Context(),
+		"sidecar --listen 127.0.0.1:0 --sqs-prefix shop. --token-file "+tokenFile+" "+flags)
 	stdout, err := sidecar.StdoutPipe()
 	must(c.t, err)
 	must(c.t, sidecar.Start())
-	defer sidecar.Wait()
-	defer sidecar.Process.Signal(os.Interrupt)
 	ready, err := bufio.NewReader(stdout).ReadString('\n')
 	must(c.t, err)
-	url := field(document(c.t, ready), "url")
+	c.sidecar = field(document(c.t, ready), "url")
+	return func() {
+		sidecar.Process.Signal(os.Interrupt)
+		sidecar.Wait()
+		c.sidecar = ""
+	}
+}
+
+// callSQS returns a sidecar's answer to one action of the SQS API. Unless a sidecar is running, it starts one for this
+// action. In the input, $QUEUES stands for the part of a queue's URL before its name.
+func (c *cluster) callSQS(action, input string) any {
+	c.t.Helper()
+	if c.sidecar == "" {
+		defer c.startSidecar()()
+	}
+	url := c.sidecar
 
 	// The signature must have the sidecar's time, which can be that of a release.
 	response, err := http.Head(url)

@@ -14,8 +14,6 @@ import (
 )
 
 const (
-	// thirdRelease is 0.3.0, which deletes the rows of parked messages one at a time.
-	thirdRelease = "4fd92e21"
 	// backlogPart is enough messages for current nodes to read them in runs and to delete them in ranges.
 	backlogPart = 3_000
 	backlogSize = 4 * backlogPart

@@ -17,7 +17,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 // A cluster that a release has made is upgraded node by node, under load. The promises are the same as after power
@@ -39,12 +41,18 @@ func TestRollingUpgrade(t *testing.T) {
 			program.commands("id new prove", "grant add prove manage prove.>", "--as prove mailbox create prove.old")
 			newer, level3 := openCluster(t, present, dir), commit != firstRelease
 			level := newer.level()
-			level4 := commit != firstRelease && commit != secondRelease
+			level4, level5 := level >= 4, level >= 5
 			c.checkFinalNack("prove.old", level3)
 			if level3 {
 				program.newVault()
 			}
-			tr := newTraffic(t, c.connect("prove"), "prove.a", "prove.b")
+			identity := client.FromContext(c.context).As("prove")
+			if level5 {
+				program.command("id pack prove --out $TREE/prove.creds")
+				program.addService("shop", "--owns shop.> --secret shop-sealmq")
+				identity = client.FromContext(filepath.Join(dir, "prove.creds"))
+			}
+			tr := newTraffic(t, harness.Connect(t, identity), "prove.a", "prove.b")
 			c.Binary = present
 			for i, n := range c.Nodes {
 				tr.await(200)
@@ -54,6 +62,9 @@ func TestRollingUpgrade(t *testing.T) {
 				// A new node asks the leader, which may be an old one, whether a deletion has to be audited.
 				gone := "prove.gone." + n.Name
 				program.commands("--as prove mailbox create "+gone, "--as prove mailbox rm "+gone+" --yes")
+				if level5 && i < len(c.Nodes)-1 {
+					program.useLevel5("prove." + n.Name)
+				}
 				if level4 && i < len(c.Nodes)-1 {
 					program.useLevel4("prove." + n.Name)
 				}
@@ -69,6 +80,9 @@ func TestRollingUpgrade(t *testing.T) {
 				c.start()
 				program.commands("--as prove send prove.old message", "--as prove recv prove.old --exit-empty")
 				tr.await(200)
+				if level5 && binary == released {
+					newer.useLevel5("prove.newer")
+				}
 				if level4 && binary == released {
 					newer.useLevel4("prove.newer")
 				}
@@ -99,6 +113,9 @@ func TestRollingUpgrade(t *testing.T) {
 					program.drainLevel3(prefix)
 					if level4 {
 						program.drainLevel4(prefix)
+					}
+					if level5 {
+						program.drainLevel5(prefix)
 					}
 				}
 			}
@@ -188,6 +205,40 @@ func (c *cluster) drainLevel4(prefix string) {
 	c.command(fmt.Sprintf("--as prove receipt recv %s.receipts --exit-empty --out %s", prefix, c.t.TempDir()))
 }
 
+// useLevel5 is like useLevel3, with a new service that has a credentials file. It leaves a gap, a renewal, a withdrawn
+// title, and a FIFO queue with a deduplication ID and a message that was delivered by the rules of SQS.
+func (c *cluster) useLevel5(prefix string) {
+	c.t.Helper()
+	owner := ownerAtLevel5(prefix)
+	c.addService(owner, "--owns "+owner+" --owns "+owner+".withdrawn")
+	c.commandAs(owner, "mailbox create "+owner+" --set keys-last=1y --set lease-expiry=failure --set max-messages=1 "+
+		"--set overflow=drop-oldest")
+	c.commands("grant add shop send "+owner, "org withdraw "+owner+" "+owner+".withdrawn", "renew "+owner)
+	c.commandAs("shop", "send "+owner+" dropped --order-key k", "send "+owner+" marked --order-key k")
+
+	defer c.startSidecar()()
+	queue := `{"QueueUrl":"$QUEUES/` + owner + `.fifo",`
+	send := `sqs SendMessage ` + queue + `"MessageBody":"once","MessageGroupId":"g","MessageDeduplicationId":"1"}`
+	c.commands(`sqs CreateQueue {"QueueName":"`+owner+`.fifo","Attributes":{"FifoQueue":"true"}}`, send, send,
+		`sqs ReceiveMessage `+queue+`"ReceiveRequestAttemptId":"a","VisibilityTimeout":1,"WaitTimeSeconds":20}`)
+}
+
+func ownerAtLevel5(prefix string) string { return strings.ReplaceAll(prefix, ".", "-") + "-owner" }
+
+// drainLevel5 receives the messages that useLevel5 has left.
+func (c *cluster) drainLevel5(prefix string) {
+	c.t.Helper()
+	owner := ownerAtLevel5(prefix)
+	if got := c.commandAs(owner, "recv --wait 30s "+owner); got["after_gap"] != true {
+		c.t.Errorf("%s has no message after a gap: %v", owner, got)
+	}
+	got := c.callSQS("ReceiveMessage",
+		`{"QueueUrl":"$QUEUES/`+owner+`.fifo","MaxNumberOfMessages":10,"WaitTimeSeconds":20}`)
+	if !includes(got, document(c.t, `{"Messages":[{"Body":"once"}]}`)) {
+		c.t.Errorf("%s.fifo does not have its message once: %v", owner, got)
+	}
+}
+
 // compareReplicas makes a backup, for which all replicas of every group compute a digest of their rows. It waits until
 // each node has compared its digests with those of all others.
 func (c *cluster) compareReplicas() {
@@ -248,8 +299,10 @@ func (c *cluster) warnings() (lines []string) {
 			var said struct{ Level, Msg, Error string }
 			err := json.Unmarshal([]byte(line), &said)
 			begins := func(text string) bool { return strings.HasPrefix(said.Msg, text) }
-			// A node that stops closes the connections whose handshake is not finished.
-			stops := said.Msg == "peer connection refused" && strings.HasSuffix(said.Error, net.ErrClosed.Error())
+			// A node that stops closes the connections whose handshake is not finished. So does a peer whose dial times
+			// out while a node is starting.
+			closed := strings.HasSuffix(said.Error, net.ErrClosed.Error()) || strings.HasSuffix(said.Error, ": EOF")
+			stops := said.Msg == "peer connection refused" && closed
 			if err == nil && (said.Level == "INFO" || stops || slices.ContainsFunc(ofRestarts, begins)) {
 				continue
 			}
