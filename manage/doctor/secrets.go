@@ -1,6 +1,14 @@
 package doctor
 
-import "time"
+import (
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+// formerBackupsKept is how long an operator has to notice that a restore has taken the wrong backup, or lacks a
+// mailbox. It leaves a day to complete the erasures from before the restore.
+const formerBackupsKept = 6 * 24 * time.Hour
 
 // secretsOverdue is a day more than the 7 within which an erasure has to reach all backups.
 const secretsOverdue = 8 * 24 * time.Hour
@@ -17,9 +25,23 @@ func (d *diagnosis) oldSecrets() {
 	case b.OldestSecrets.Before(b.Restored):
 		d.add(oldSecrets, "", "the signer from before the restore has secrets at the destination, and these never "+
 			"expire; sealmq backup ls --signers shows its key").
-			next("sealmq backup prune --former-signer KEY --yes, then: sealmq backup create")
+			next("%s", adviseOnFormerBackups(b, d.Now))
 	case d.Now.Sub(b.OldestSecrets) > secretsOverdue:
 		d.add(oldSecrets, "", "the last backup found secrets from %s at the destination",
 			moment(b.OldestSecrets.UnixMilli())).next("sealmq backup prune --yes, then: sealmq backup create")
 	}
+}
+
+// adviseOnFormerBackups advises deleting the backups from before a restore only when others have replaced them.
+func adviseOnFormerBackups(b *client.Backups, now time.Time) string {
+	switch until := b.Restored.Add(formerBackupsKept); {
+	case now.Before(until):
+		return "keep its backups until " + moment(until.UnixMilli()) + ", in case the restored one lacks something. " +
+			"Then run: sealmq doctor"
+	case !b.Verified.Time.After(b.Restored), b.Damage.Objects > 0, b.Damage.Backup >= b.Verified.Number:
+		return "keep its backups, which may be the only intact ones. Run sealmq backup create, then: " +
+			"sealmq backup verify"
+	}
+	return "to delete all backups from before the restore: sealmq backup prune --former-signer KEY --yes, then: " +
+		"sealmq backup create"
 }
