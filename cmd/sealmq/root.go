@@ -77,7 +77,7 @@ func newRoot(a *cli.App) *cobra.Command {
 		access.NewBlockCommand(a), access.NewUnblockCommand(a), access.NewAddressCommand(a),
 		access.NewAccountCommand(a), access.NewOrgCommand(a), access.NewQuotaCommand(a), access.NewMetadataCommand(a),
 		access.NewIssuerCommand(a), access.NewLoginCommand(a),
-		access.NewRenewCommand(a), access.NewAuthorityCommand(a),
+		access.NewRenewCommand(a), access.NewAuthorityCommand(a, backup.NewAuthorityRestore(a)),
 		access.NewTrustCommand(a), cluster.NewKeyCommand(a), access.NewAuditCommand(a), cluster.NewReportCommand(a))
 	addCommands(root, "use", mailbox.NewCommand(a), message.NewSendCommand(a), message.NewPublishCommand(a),
 		message.NewRecvCommand(a),

@@ -94,11 +94,14 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 
 // RootKeyKind returns "passphrase" or "exec" if the other nodes get their root keys in that way, and otherwise "".
 func (n *NewNode) RootKeyKind() string {
-	if kind := n.Settings["root_key.kind"]; kind == "passphrase" || kind == "exec" {
+	if kind := n.Settings["root_key.kind"]; isChosenKind(kind) {
 		return kind
 	}
 	return ""
 }
+
+// isChosenKind reports whether an operator has to provide a root key of a kind, because an installation cannot.
+func isChosenKind(kind string) bool { return kind == "passphrase" || kind == "exec" }
 
 // operatorListen returns the address of an operator listener like that of the node that has given the settings. It is
 // empty if that node has none, or has it on a separate network in which the new node's address is unknown.

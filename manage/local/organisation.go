@@ -206,7 +206,7 @@ func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error)
 	case o.Signer.Endorsement != nil && !again:
 		return nil, ErrReplacedBefore
 	}
-	if current, past, err := o.Unconfirmed(); err != nil || len(current)+len(past) > 0 {
+	if current, past, err := o.Unconfirmed(); err != nil || len(current)+len(past) > 0 || o.IsFromKit() {
 		return nil, cmp.Or(err, ErrUnconfirmed) // The new key would not sign them, and clients would refuse them.
 	}
 	o.others = []org.Signer{o.Signer}

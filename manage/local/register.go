@@ -64,6 +64,17 @@ func (r *Register) ForKey(c *pki.Certificate) *Certificate {
 	return r.byKey[sha256.Sum256(c.PublicKey())]
 }
 
+// RenewsNode reports whether a node has a certificate of each kind that is not retired.
+func (r *Register) RenewsNode(node string) bool {
+	kinds := map[pki.Kind]bool{}
+	for _, c := range r.Of(string(pki.Node) + "/" + node) {
+		if !c.Retired {
+			kinds[c.Name.Kind] = true
+		}
+	}
+	return len(kinds) == len(authorityKinds)
+}
+
 // Check returns an error unless the current CA or its predecessor signed the certificate.
 func (r *Register) Check(c *pki.Certificate) error {
 	authority, err := pki.LoadAuthority(r.ca, c.Name.Kind)

@@ -60,13 +60,27 @@ func (h *handOver) findNodes(ctx context.Context) {
 		} else if refused != nil && refused.Code == wire.CodeUnsupported {
 			return
 		} else if refused == nil && len(reply.Nodes) > 0 {
-			present := map[string][]string{}
-			for _, n := range reply.Nodes {
-				present[n.Node] = slices.Compact(append(h.nodes[n.Node], n.Address))
-			}
-			h.nodes, h.listed = present, true
+			h.takeNodes(&reply)
 		}
 	}
+}
+
+// awaitNodes is like findNodes, but fails unless a node names the present ones before ctx ends.
+func (h *handOver) awaitNodes(ctx context.Context) error {
+	var reply wire.SlotMapReply
+	if err := h.call(ctx, &wire.SlotMap{}, &reply); err != nil {
+		return err
+	}
+	h.takeNodes(&reply)
+	return nil
+}
+
+func (h *handOver) takeNodes(reply *wire.SlotMapReply) {
+	present := map[string][]string{}
+	for _, n := range reply.Nodes {
+		present[n.Node] = slices.Compact(append(h.nodes[n.Node], n.Address))
+	}
+	h.nodes, h.listed = present, true
 }
 
 // handOverTimeout limits one attempt at one node.
@@ -238,23 +252,26 @@ func (h *handOver) answers(ctx context.Context) bool {
 // behind returns the nodes that do not answer, or do so with a certificate that the present authority has not signed.
 func (h *handOver) behind(ctx context.Context, authority *pki.Authority) (nodes []string) {
 	h.findNodes(ctx)
-	h.close()
 	for _, node := range slices.Sorted(maps.Keys(h.nodes)) {
 		if node == anyNode { // the node that responds there says nothing about the others
 			nodes = append(nodes, "those at "+h.nodes[node][0])
 			continue
 		}
-		if h.dial(ctx, node) != nil {
-			nodes = append(nodes, node)
-			continue
-		}
-		shown, err := pki.ParseCertificateDER(h.conn.ConnectionState().PeerCertificates[0].Raw)
-		if err != nil || !authority.Signed(shown) {
+		if shown, err := h.fetchCertificate(ctx, node); err != nil || !authority.Signed(shown) {
 			nodes = append(nodes, node)
 		}
-		h.close()
 	}
 	return nodes
+}
+
+// fetchCertificate returns the certificate with which a node serves clients at present.
+func (h *handOver) fetchCertificate(ctx context.Context, node string) (*pki.Certificate, error) {
+	h.close()
+	if err := h.dial(ctx, node); err != nil {
+		return nil, err
+	}
+	defer h.close()
+	return pki.PeerCertificate(h.conn.ConnectionState())
 }
 
 func (h *handOver) close() {

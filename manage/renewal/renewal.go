@@ -183,6 +183,9 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 	if err := CheckConfirmed(r.signer, r.Say); err != nil && len(args) == 0 {
 		r.report.add("signed names and titles", err)
 	}
+	if len(args) == 0 { // This comes last, because it waits for the nodes that are down.
+		r.report.Items = append(r.report.Items, r.reportMissingMembers(ctx)...)
+	}
 	return &r.report, nil
 }
 

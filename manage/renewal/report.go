@@ -20,7 +20,7 @@ type Item struct {
 
 	Temporary   bool // it was not renewed because it was issued for less than the default period
 	Unconfirmed bool // only the cluster had it, or its block has vanished, so an operator must confirm it
-	Missing     bool // the name has grants or mailboxes, but no known certificate
+	Missing     bool // the name is a member or has grants or mailboxes, but has no known certificate
 }
 
 // Failure is the error for one certificate or principal.

@@ -15,6 +15,9 @@ func CheckConfirmed(signer *local.Organisation, say func(format string, args ...
 	if !signer.CanSign() {
 		return nil
 	}
+	if signer.IsFromKit() {
+		return &caerr.Error{Kind: caerr.Unconfirmed, Message: local.ErrUnconfirmed.Error()}
+	}
 	waiting, _, err := signer.Unconfirmed()
 	if err != nil || len(waiting) == 0 {
 		return err

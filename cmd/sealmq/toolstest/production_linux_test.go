@@ -34,11 +34,7 @@ func TestProductionPage(t *testing.T) {
 		return
 	}
 	s := newSite(t)
-	var commands string
-	page := s.Read("/mnt/deploy.md")
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(page, -1) {
-		commands += strings.ReplaceAll(block[1], "\\\n", "")
-	}
+	commands := s.readCommands("deploy.md")
 	if n := len(regexp.MustCompile(`\n|;|&&|\||\$\(`).FindAllString(commands, -1)); n > 25 {
 		t.Errorf("the page has %d commands", n)
 	}
@@ -58,6 +54,10 @@ func TestProductionPage(t *testing.T) {
 	s.run("ca", onCA+"mv cluster/id/verify ~; ! sealmq job install verify", `is not the key in`)
 	s.run("ca", onCA+"cp -r /etc/sealmq-verify cluster/id/verify; sealmq job install verify; sealmq renew",
 		`viewer/report`)
+
+	// The CA machine is lost. The rest of the test uses the bundles of its successor.
+	s.shell("mv /mnt/ca /mnt/lost; new-host ca; cd /mnt/lost/mnt/home; cp -p *.env *kit* /mnt/ca/mnt/home")
+	s.run("ca", "set -x\n"+s.readCommands("ca-machine.md"), `node/n3 .* kept`)
 
 	// A lost host gets the very same commands, and joins as a new replica.
 	s.run("10.0.0.3", "systemctl stop sealmq; sealmq config check /etc/sealmq/config.toml", `(?s)user sealmq.*: ok`)
@@ -90,7 +90,7 @@ func newSite(t *testing.T) site {
 	t.Setenv("REPOSITORY", clitest.Path("."))
 	s.shell(`cd "$SITE"; mkdir bin home credentials; chmod 755 .
 		install "$(command -v sealmq)" "$REPOSITORY"/cmd/sealmq/toolstest/testdata/hosts/* bin
-		cp -r "$REPOSITORY/deploy" "$REPOSITORY/docs/operating/deploy.md" .
+		cp -r "$REPOSITORY/deploy" "$REPOSITORY"/docs/operating/*.md .
 		mount -n --bind . /mnt
 		ip link set lo up; for n in 1 2 3; do ip address add 10.0.0.$n/32 dev lo; done`)
 	t.Setenv("PATH", "/mnt/bin:/usr/sbin:/usr/bin:/sbin:/bin")
@@ -115,6 +115,14 @@ func newSite(t *testing.T) site {
 		}
 	})
 	return s
+}
+
+// readCommands returns the sh blocks of a page.
+func (s site) readCommands(page string) (commands string) {
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(s.Read("/mnt/"+page), -1) {
+		commands += strings.ReplaceAll(block[1], "\\\n", "")
+	}
+	return commands
 }
 
 func (s site) shell(script string) {

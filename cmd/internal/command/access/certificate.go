@@ -37,8 +37,8 @@ listed as "unconfirmed", and is not renewed, in any of these cases:
   - Its files were deleted from this machine.
 
 If you recognize such a certificate, confirm it by running "sealmq renew FILE" once with
-its saved copy. The exit code is 9 while any certificate is unconfirmed, or while a name
-with mailboxes has no certificate. A name that has only grants causes a warning.
+its saved copy. The exit code is 9 while any certificate is unconfirmed, or while a node
+or a name with mailboxes has none here. A name that has only grants causes a warning.
 
 A certificate keeps its lifetime unless you set --lifetime. A service or operator
 certificate with a lifetime of less than a year is temporary. It is renewed only if you
@@ -151,8 +151,8 @@ Blocked and retired certificates are not renewed and do not delay it.
 
 Each step makes the recovery kit and every other copy of ca/ outdated. Replace them.`
 
-// NewAuthorityCommand returns the command "sealmq authority".
-func NewAuthorityCommand(a *cli.App) *cobra.Command {
+// NewAuthorityCommand returns the command "sealmq authority". restore is its subcommand that reads a recovery kit.
+func NewAuthorityCommand(a *cli.App, restore *cobra.Command) *cobra.Command {
 	s := &succession{App: a}
 	finish := s.step("finish", "Stop trusting the old CAs",
 		"after this step, nodes and clients that have not fetched their renewed certificate cannot connect", s.finish)
@@ -164,7 +164,7 @@ func NewAuthorityCommand(a *cli.App) *cobra.Command {
 		s.step("switch", "Start signing certificates with the new CAs",
 			"after this step, nodes and clients that do not have the new certificate files from ca/ cannot connect",
 			local.SwitchAuthorities),
-		finish)
+		finish, restore)
 	c.PersistentFlags().StringVar(&s.ca, "ca", "",
 		"`DIR` with the cluster's CAs (default: next to the context file)")
 	return c

@@ -17,7 +17,8 @@ import (
 const orgAdoptHelp = `After a restore, lists the names and titles that the backup has and the recovery kit
 lacks. The organisation's present key has signed them all, but a compromised node could
 have kept one that you have withdrawn. They work until they expire, and are renewed only
-after you have confirmed them.
+after you have confirmed them. After "sealmq authority restore", they come from the
+running cluster.
 
 Remove each wrong one with "sealmq org withdraw". Then add --yes to put the rest into the
 register. Replaced and withdrawn keys go into the history, and are never renewed.`
@@ -27,7 +28,10 @@ func (o *orgCommand) adopt() *cobra.Command {
 		Use: "adopt", Short: "Confirm the names and titles from a restored backup", Long: orgAdoptHelp,
 		Args: cobra.NoArgs,
 	}
-	return o.with(c, func(_ context.Context, found *local.Organisation, _ []string) error {
+	return o.with(c, func(ctx context.Context, found *local.Organisation, _ []string) error {
+		if err := o.catchUpRegister(ctx, found); err != nil {
+			return err
+		}
 		current, past, err := found.Unconfirmed()
 		if err == nil && o.Yes {
 			err = found.Adopt(current, past)
@@ -39,6 +43,32 @@ func (o *orgCommand) adopt() *cobra.Command {
 			Kind: "Adoption", Adopted: o.Yes,
 			Items: api.StatementsOf(current...).Items, History: api.StatementsOf(past...).Items,
 		})
+	})
+}
+
+// catchUpRegister compares a register that has just come from a recovery kit with the running cluster.
+func (o *orgCommand) catchUpRegister(ctx context.Context, found *local.Organisation) error {
+	if !found.IsFromKit() {
+		return nil
+	}
+	return o.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+		statements, err := admin.New(c).Statements(ctx)
+		if err != nil {
+			return err
+		}
+		certificates, err := admin.New(c).Certificates(ctx)
+		if err != nil {
+			return err
+		}
+		removed, doubtful, err := found.CatchUp(statements, certificates)
+		for _, s := range removed {
+			o.Out.Say("dropped a title that the cluster no longer has. If you need it: sealmq org title '%s' '%s'",
+				s.Subject, s.Resource)
+		}
+		for _, s := range doubtful {
+			o.Out.Say("the cluster lacks the name %s. If you had withdrawn it: sealmq org withdraw %[1]s", s.Subject)
+		}
+		return err
 	})
 }
 

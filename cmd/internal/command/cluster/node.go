@@ -26,7 +26,8 @@ the progress, so you can interrupt it and run it again.`
 // NewNodeCommand returns the command "sealmq node".
 func NewNodeCommand(a *cli.App) *cobra.Command {
 	return cli.Group("node", "List, add, remove, move and restart nodes", nodeHelp, newNodeList(a), newNodeAdd(a),
-		newNodeBundle(a), newNodeInstall(a), newNodeRemove(a), newNodeCancel(a), newNodeMove(a), newRestartAll(a))
+		newNodeBundle(a), newNodeInstall(a), newNodeAdopt(a), newNodeRemove(a), newNodeCancel(a), newNodeMove(a),
+		newRestartAll(a))
 }
 
 func newNodeList(a *cli.App) *cobra.Command {

@@ -125,7 +125,7 @@ new CAs or environment variables with "sealmq node install".`,
 		tree := filepath.Dir(filepath.Clean(ca))
 		for _, name := range names {
 			if _, err := os.Stat(local.NodeDir(tree, name)); err != nil || pki.CheckID(name) != nil {
-				return fail.NotFound("run this on the CA machine, or copy the node's config.toml and tls/ there",
+				return fail.NotFound("run this on the CA machine, or see: sealmq node adopt --help",
 					"there is no node in %s", local.NodeDir(tree, name))
 			}
 		}

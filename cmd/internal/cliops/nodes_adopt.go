@@ -1,0 +1,63 @@
+package cliops
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+
+	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
+	"github.com/sealmq/sealmq/internal/bom"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/manage/renewal"
+)
+
+// AdoptNodes checks that the directories have the files of present members, and lists their certificates. If all pass
+// and the operator has confirmed them, it takes them into the tree of r.CA.
+func AdoptNodes(ctx context.Context, r *renewal.Renewal, dirs []string, confirmed bool) (*api.CertificateList, error) {
+	register := local.OpenRegister(r.CA)
+	var nodes []*local.NodeFiles
+	for _, dir := range dirs {
+		withoutKeys := map[string]string{"root_key": "file:-", "old_root_key": ""}
+		config, err := nodeconfig.Read(filepath.Join(dir, local.BundleConfig), nil, withoutKeys)
+		if err != nil {
+			return nil, err
+		}
+		n, err := register.ReadNodeFiles(dir, config.Text("node"))
+		if err != nil {
+			return nil, fail.Usage("%v", err)
+		}
+		if slices.ContainsFunc(nodes, func(other *local.NodeFiles) bool { return other.Name == n.Name }) {
+			return nil, fail.Usage("%s: another directory also has the files of node %s", dir, n.Name)
+		}
+		nodes = append(nodes, n)
+	}
+	if err := r.CheckMembers(ctx, nodes); err != nil {
+		return nil, err
+	}
+	d := &api.CertificateList{Kind: "CertificateList"}
+	for _, n := range nodes {
+		if confirmed {
+			if err := adoptNode(register, n); err != nil {
+				return nil, err
+			}
+		}
+		for _, c := range n.Certificates {
+			d.Items = append(d.Items, api.CertificateItem{
+				Name: c.Name.Principal(), Files: c.Files, Until: api.Time(c.Until), Unconfirmed: !confirmed,
+			})
+		}
+	}
+	return d, nil
+}
+
+func adoptNode(register *local.Register, n *local.NodeFiles) error {
+	file := filepath.Join(n.Dir, local.BundleConfig)
+	config, err := parse.SmallFile(file)
+	if err != nil {
+		return err
+	}
+	return register.AdoptNode(n, string(bom.Trim(config)), nodeconfig.RootKeyKind(file))
+}

@@ -1,0 +1,89 @@
+package backup
+
+import (
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/provision"
+)
+
+const authorityRestoreHelp = `Replaces a lost CA machine while the cluster keeps running. The command creates DIR with
+the CAs and keys of a recovery kit, a new operator "admin", and a context. It contacts
+neither the nodes nor the backups.
+
+A kit has no nodes, and nothing that was signed later. Continue with "sealmq node adopt"
+and "sealmq org adopt", as in docs/operating/ca-machine.md. "sealmq renew" exits with
+code 9 until then.`
+
+// NewAuthorityRestore returns the command "sealmq authority restore".
+func NewAuthorityRestore(a *cli.App) *cobra.Command {
+	var file, passphraseFile, dir string
+	var members []string
+	c := &cobra.Command{
+		Use: "restore --kit FILE --out DIR", Short: "Restore the CAs of a running cluster from a recovery kit",
+		Long: authorityRestoreHelp, Args: cobra.NoArgs,
+	}
+	c.Flags().StringVar(&file, "kit", "", "the recovery kit `FILE`")
+	c.Flags().StringVar(&passphraseFile, "passphrase-file", "", kitPassphraseFlag)
+	c.Flags().StringVar(&dir, "out", "", "`DIR` to create")
+	c.Flags().StringArrayVar(&members, "member", nil, "the present nodes, each `NAME=HOST:PORT` (default: the kit's)")
+	c.RunE = func(*cobra.Command, []string) error {
+		if file == "" || dir == "" || c.Flags().Changed("ca") {
+			return fail.Usage("this command takes --kit FILE and --out DIR, and no --ca")
+		}
+		if _, err := os.Lstat(dir); err == nil {
+			return fail.Exists(dir+" already exists", "name a new directory")
+		}
+		kit, err := readKit(file, func() (string, error) { return kitPassphrase(a, passphraseFile, false) })
+		if err != nil {
+			return err
+		}
+		if members != nil {
+			kit.Members = members
+		}
+		if err := unpackKit(kit, filepath.Clean(dir)); err != nil {
+			return err
+		}
+		a.Out.Say("the kit was created at %s. Next, see: sealmq node adopt --help", api.Time(kit.Made))
+		return a.Out.Document(api.FilesOf(local.CADir(dir), local.ContextFile(dir)))
+	}
+	return c
+}
+
+// unpackKit creates the tree of a CA machine, all or nothing.
+func unpackKit(kit *backup.Kit, dir string) error {
+	members, err := cli.ParseMembers(kit.Members)
+	if err != nil {
+		return err
+	}
+	files := local.CAFiles(kit.CA)
+	if _, err := files.Authorities(kit.Cluster); err != nil {
+		return fail.Usage("--kit: its CAs cannot be used: %v", err)
+	}
+	scratch, err := os.MkdirTemp(filepath.Dir(dir), ".restoring-*")
+	if err != nil {
+		return fail.Usage("--out %s: %s", dir, fail.FileReason(err))
+	}
+	defer os.RemoveAll(scratch)
+	tree := filepath.Join(scratch, filepath.Base(dir)) // The context takes its name from the directory.
+	if err := files.Unpack(local.CADir(tree)); err != nil {
+		return err
+	}
+	if err := writeWebKey(local.CADir(tree), kit.WebKey); err != nil {
+		return err
+	}
+	cluster := local.Open(tree, []broker.Options{{Cluster: kit.Cluster, Members: members}})
+	if err := provision.AddAdmin(cluster); err != nil {
+		return err
+	}
+	return durable.Rename(tree, dir)
+}
