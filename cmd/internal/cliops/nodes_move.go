@@ -29,6 +29,7 @@ func (c *NodeChange) Move(ctx context.Context, m broker.Member) (d api.NodeList,
 	}
 	d = api.NodeListOf(l, false)
 	c.followLayout(ctx, m.Node)
+	c.warnOfLostAddress(ctx, m.Node)
 	if c.CA == "" {
 		c.Say("this machine has no CAs. Prometheus needs a certificate for the new address, so run this on the "+
 			"machine that has them: sealmq renew %s --host %s", m.Node, host)

@@ -32,8 +32,7 @@ func (c *NodeChange) Remove(ctx context.Context, name string, force, destroyed b
 		return d, err
 	}
 	if warn {
-		c.Say("warning: clients of 0.2.0 or earlier can start only if their context lists a node that still exists. "+
-			"If %s is the last such node in a context, replace that context: sealmq context new FILE", name)
+		c.warnOfLostAddress(ctx, name)
 	}
 	if d, err = c.watch(ctx, name, admin.NodeRemoved); err != nil {
 		return d, err
