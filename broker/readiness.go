@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"time"
@@ -8,6 +9,9 @@ import (
 
 // maxTimeAhead is how far the cluster's time can be ahead of the clocks before clients refuse to date messages by it.
 const maxTimeAhead = 24 * time.Hour
+
+// peersWithin is how long a probe waits for other nodes. The probes of the chart time out after five seconds.
+const peersWithin = 2 * time.Second
 
 // obstacle says why clients that come to this node cannot receive or, with storing, send. It is "" if they can.
 func (b *Broker) obstacle(storing bool) string {
@@ -35,14 +39,24 @@ func (b *Broker) obstacle(storing bool) string {
 // serveReady says whether messages can be stored. A follower is ready too: it answers with a hint to the leader.
 // Whatever routes clients by the answer asks with for=connections, or it would keep away the receivers that make room
 // on a full disk, and the operator who opens a restored cluster.
+//
+// Whatever stops nodes by the answer adds copies=complete. That is no value of "for", because earlier versions refuse
+// an unknown value, but ignore an unknown parameter.
 func (b *Broker) serveReady(w http.ResponseWriter, r *http.Request) {
-	purpose := r.URL.Query().Get("for")
-	if purpose != "" && purpose != "connections" {
-		http.Error(w, "use /readyz or /readyz?for=connections", http.StatusBadRequest)
+	purpose, copies := r.URL.Query().Get("for"), r.URL.Query().Get("copies")
+	if purpose != "" && purpose != "connections" || copies != "" && copies != "complete" {
+		http.Error(w, "/readyz takes only for=connections and copies=complete", http.StatusBadRequest)
 		return
 	}
 	if why := b.obstacle(purpose == ""); why != "" {
 		http.Error(w, "cannot store messages: "+why+"; see: sealmq doctor", http.StatusServiceUnavailable)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), peersWithin)
+	defer cancel()
+	if copies != "" && b.node.HoldsUpDrain(ctx) {
+		http.Error(w, "the node is still copying data, so stop no other node; see: sealmq status",
+			http.StatusServiceUnavailable)
 		return
 	}
 	w.Write([]byte("ok\n"))

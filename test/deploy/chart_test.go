@@ -90,6 +90,7 @@ func TestChartRendersValues(t *testing.T) {
 		`HOLD, value: "sealmq-1 sealmq-2"`, "DoNotSchedule", `priorityClassName: "high"`, `{"pool":"mq"}`,
 		`[{"key":"mq"}]`, `{"pool":"jobs"}`, `[{"name":"registry"}]`, `$(SIGNER), "--keep", "30d"]`, "scheme: HTTP}",
 		"role: ingress", "alert: SealMQNodeDown", "${1}.sealmq.mq.svc:7422", `{"release":"prometheus"}`,
+		"/readyz?for=connections&copies=complete",
 	} {
 		if !strings.Contains(rendered, want) {
 			t.Errorf("the manifests lack %s", want)

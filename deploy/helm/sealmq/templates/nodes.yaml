@@ -120,9 +120,9 @@ spec:
               command: [curl, -fsSk, "https://127.0.0.1:7422/livez"]
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe:
+          readinessProbe: # The disruption budget counts ready pods, so a node that still copies data is not ready.
             exec:
-              command: [curl, -fsSk, "https://127.0.0.1:7422/readyz?for=connections"]
+              command: [curl, -fsSk, "https://127.0.0.1:7422/readyz?for=connections&copies=complete"]
             timeoutSeconds: 5
       # Do not add a volume for a backup share: a pod cannot start while one of its volumes cannot be mounted.
       volumes:
