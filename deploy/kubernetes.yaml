@@ -9,6 +9,12 @@ spec:
     matchLabels: {app.kubernetes.io/name: sealmq}
 ---
 apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: sealmq
+automountServiceAccountToken: false
+---
+apiVersion: v1
 kind: Service
 metadata:
   name: sealmq
@@ -48,6 +54,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: sealmq}
     spec:
+      serviceAccountName: "sealmq"
       terminationGracePeriodSeconds: 15
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -6,6 +6,21 @@ image: sealmq
 imagePullPolicy: IfNotPresent
 imagePullSecrets: [] # as in a pod: [{name: registry}]
 
+# The CA certificates of a store for backups, if they are private: --set-file storeCA=FILE. The nodes and the backup
+# jobs get them as /etc/sealmq-store/ca.pem, which the destination names with ca=.
+storeCA: ""
+
+# Each workload has a service account of its own, and takes these values:
+#   podLabels, podAnnotations
+#   serviceAccountAnnotations   such as {eks.amazonaws.com/role-arn: ...}
+#   serviceAccount              the name of an existing account to use instead
+workloads:
+  nodes: {}
+  verify: {}
+  prune: {}
+  console: {}
+  renewal: {}
+
 nodes:
   # Change this only after "sealmq node add" or "sealmq node rm". Each node needs a host of its own.
   replicas: 3

@@ -12,6 +12,46 @@ securityContext:
   seccompProfile: {type: RuntimeDefault}
 {{- end }}
 
+{{/* The service account of a workload, given its name, its values and optionally its namespace. */}}
+{{- define "sealmq.serviceAccount" -}}
+{{- if not .values.serviceAccount -}}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ .name }}
+  {{- with .namespace }}
+  namespace: {{ quote . }}
+  {{- end }}
+  {{- with .values.serviceAccountAnnotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+automountServiceAccountToken: false
+{{- else if .values.serviceAccountAnnotations }}
+  {{- fail (print "serviceAccountAnnotations cannot change the existing account " .values.serviceAccount) }}
+{{- end }}
+{{- end }}
+
+{{/* The beginning of a workload's pod template, given the same. It ends inside spec. */}}
+{{- define "sealmq.podIdentity" -}}
+metadata:
+  labels: {app.kubernetes.io/name: {{ .name }}
+    {{- range $name, $value := .values.podLabels }}, {{ quote $name }}: {{ quote $value }}{{ end -}} }
+  {{- with .values.podAnnotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+spec:
+  serviceAccountName: {{ .values.serviceAccount | default .name | quote }}
+{{- end }}
+
+{{/* The mount and the volume of the store's CA. It is optional, because a node must start without backups. */}}
+{{- define "sealmq.storeCAMount" -}}
+- {name: store-ca, mountPath: /etc/sealmq-store, readOnly: true}
+{{- end }}
+{{- define "sealmq.storeCAVolume" -}}
+- name: store-ca
+  configMap: {name: sealmq-store-ca, optional: true}
+{{- end }}
+
 {{/* The fields that all containers share. */}}
 {{- define "sealmq.container" -}}
 image: {{ .Values.image }}

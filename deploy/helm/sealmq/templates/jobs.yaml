@@ -1,5 +1,8 @@
 {{- if .Values.backups.enabled }}
 {{- range $job := list "verify" "prune" }}
+{{- $workload := dict "name" (print "sealmq-" $job) "values" (dig "workloads" $job dict $.Values.AsMap) }}
+---
+{{ include "sealmq.serviceAccount" $workload }}
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -14,9 +17,7 @@ spec:
       # A hung run fails, so that it does not block the next one.
       activeDeadlineSeconds: {{ eq $job "verify" | ternary 72000 36000 }}
       template:
-        metadata:
-          labels: {app.kubernetes.io/name: sealmq-{{ $job -}} }
-        spec:
+        {{- include "sealmq.podIdentity" $workload | nindent 8 }}
           restartPolicy: Never
           {{- include "sealmq.pod" $ | nindent 10 }}
             fsGroup: 65532
@@ -37,13 +38,19 @@ spec:
           {{- if eq $job "prune" }}
               args: [backup, prune, --yes, --from, $(DESTINATION), --signer, $(SIGNER)
                 {{- range $.Values.backups.pruneOptions }}, {{ quote . }}{{ end }}]
+            {{- if $.Values.storeCA }}
+              volumeMounts: {{- include "sealmq.storeCAMount" $ | nindent 16 }}
+          volumes: {{- include "sealmq.storeCAVolume" $ | nindent 12 }}
+            {{- end }}
           {{- else }}
               args: [--context, /etc/sealmq-verify/context.toml, backup, verify]
               volumeMounts:
                 - {name: identity, mountPath: /etc/sealmq-verify, readOnly: true}
+                {{- if $.Values.storeCA }}{{ include "sealmq.storeCAMount" $ | nindent 16 }}{{ end }}
           volumes:
             - name: identity
               secret: {secretName: sealmq-verify-identity, defaultMode: 0440}
+            {{- if $.Values.storeCA }}{{ include "sealmq.storeCAVolume" $ | nindent 12 }}{{ end }}
           {{- end }}
 {{- end }}
 {{- end }}

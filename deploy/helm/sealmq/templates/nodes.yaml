@@ -1,3 +1,6 @@
+{{- $workload := dict "name" "sealmq" "values" (dig "workloads" "nodes" dict $.Values.AsMap) -}}
+{{ include "sealmq.serviceAccount" $workload }}
+---
 apiVersion: v1
 kind: Service
 metadata:
@@ -44,9 +47,7 @@ spec:
   selector:
     matchLabels: {app.kubernetes.io/name: sealmq}
   template:
-    metadata:
-      labels: {app.kubernetes.io/name: sealmq}
-    spec:
+    {{- include "sealmq.podIdentity" $workload | nindent 4 }}
       terminationGracePeriodSeconds: 15
       {{- with .Values.nodes.priorityClassName }}
       priorityClassName: {{ quote . }}
@@ -104,6 +105,7 @@ spec:
           volumeMounts:
             - {name: node, mountPath: /var/lib/sealmq}
             - {name: root-keys, mountPath: /run/sealmq/root.key, subPathExpr: $(SEALMQ_NODE), readOnly: true}
+            {{- if $.Values.storeCA }}{{ include "sealmq.storeCAMount" $ | nindent 12 }}{{ end }}
           ports:
             - {name: client, containerPort: 7420}
             - {name: peer, containerPort: 7421}
@@ -130,6 +132,7 @@ spec:
           secret: {secretName: sealmq-root-keys, defaultMode: 0440}
         - name: bundles
           secret: {secretName: sealmq-bundles, defaultMode: 0440, optional: true}
+        {{- if $.Values.storeCA }}{{ include "sealmq.storeCAVolume" $ | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     - metadata:
         name: node

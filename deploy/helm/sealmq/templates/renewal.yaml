@@ -3,6 +3,10 @@
 {{- if has $renewal.namespace (list "" "default" .Release.Namespace) }}
   {{- fail "renewal.namespace must be a namespace of its own: whoever can create pods there can read the CAs' keys" }}
 {{- end -}}
+{{- $workload := dict "name" "sealmq-renew" "values" (dig "workloads" "renewal" dict $.Values.AsMap) -}}
+{{- $_ := set $workload "namespace" $renewal.namespace -}}
+{{ include "sealmq.serviceAccount" $workload }}
+---
 apiVersion: v1
 kind: PersistentVolume
 metadata:
@@ -47,9 +51,7 @@ spec:
       backoffLimit: 2
       activeDeadlineSeconds: 3600
       template:
-        metadata:
-          labels: {app.kubernetes.io/name: sealmq-renew}
-        spec:
+        {{- include "sealmq.podIdentity" $workload | nindent 8 }}
           restartPolicy: Never
           {{- include "sealmq.dedicatedHost" "ca" | nindent 10 }}
           # There is no fsGroup, because it would make the keys readable for the group.

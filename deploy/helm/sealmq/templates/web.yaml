@@ -4,6 +4,9 @@
 {{- if and (not $console.tlsSecret) (or (ne $console.serviceType "ClusterIP") (not $console.from)) }}
   {{- fail "without console.tlsSecret, set console.serviceType to ClusterIP and name your Ingress in console.from" }}
 {{- end -}}
+{{- $workload := dict "name" "sealmq-web" "values" (dig "workloads" "console" dict $.Values.AsMap) -}}
+{{ include "sealmq.serviceAccount" $workload }}
+---
 apiVersion: v1
 kind: Service
 metadata:
@@ -29,9 +32,7 @@ spec:
   selector:
     matchLabels: {app.kubernetes.io/name: sealmq-web}
   template:
-    metadata:
-      labels: {app.kubernetes.io/name: sealmq-web}
-    spec:
+    {{- include "sealmq.podIdentity" $workload | nindent 4 }}
       # The host of a node must not receive the issuer's key.
       {{- include "sealmq.dedicatedHost" "console" | nindent 6 }}
       {{- include "sealmq.pod" . | nindent 6 }}
