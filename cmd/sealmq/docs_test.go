@@ -25,6 +25,7 @@ var unscripted = map[string][]string{
 	"operating/console.md":    {"dev --web", "systemctl enable", "docker run"}, // toolstest
 	"operating/deploy.md":     {""},                                            // toolstest
 	"operating/install.md":    {""},                                            // tools/release
+	"operating/keys.md":       {"--credential", "credstore"},                   // toolstest
 	"operating/kubernetes.md": {""},                                            // make test-deploy
 	"operating/sidecar.md":    {"service add", "systemctl enable", "kubectl"},  // TestSidecarDeployment
 }

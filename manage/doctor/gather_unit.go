@@ -14,6 +14,8 @@ type Unit struct {
 	Name, Path      string
 	Enabled, Masked bool
 	Values          map[string][]string // the words assigned to each key, in order of assignment
+
+	LostCredentials []string // missing files without which systemd does not start the unit
 }
 
 // Last returns the last word assigned to a key, which is the effective value of a single-valued key.
@@ -64,7 +66,28 @@ func ReadUnit(root, name string) (*Unit, error) {
 	if err != nil {
 		return nil, err
 	}
+	u.LostCredentials = u.findLostCredentials(root)
 	return u, nil
+}
+
+// findLostCredentials returns the missing files of the credentials that have no default. It skips specifiers.
+func (u *Unit) findLostCredentials(root string) (lost []string) {
+	paths := map[string]string{}
+	for _, word := range slices.Concat(u.Values["LoadCredential"], u.Values["LoadCredentialEncrypted"]) {
+		name, path, _ := strings.Cut(word, ":")
+		paths[name] = path
+	}
+	for _, word := range slices.Concat(u.Values["SetCredential"], u.Values["SetCredentialEncrypted"]) {
+		name, _, _ := strings.Cut(word, ":")
+		delete(paths, name)
+	}
+	for _, path := range slices.Sorted(maps.Values(paths)) {
+		_, err := os.Stat(filepath.Join(root, path))
+		if os.IsNotExist(err) && strings.HasPrefix(path, "/") && !strings.Contains(path, "%") {
+			lost = append(lost, path)
+		}
+	}
+	return lost
 }
 
 func matching(pattern ...string) []string {

@@ -87,6 +87,11 @@ func (d *diagnosis) membership(h *Host, unit string) {
 }
 
 func (d *diagnosis) unit(u *Unit) {
+	for _, path := range u.LostCredentials {
+		d.add(wouldNotStart, u.Name, "the unit loads the credential %s, which does not exist", path).
+			next("put the file back. If it was a former root key, remove its line from the drop-in that systemctl "+
+				"cat %s shows, then: systemctl daemon-reload", u.Name)
+	}
 	switch {
 	case u.Masked:
 		d.add(unitNotEnabled, u.Name,

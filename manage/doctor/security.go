@@ -20,6 +20,8 @@ const (
 	levelAudit = 3
 )
 
+const rootKeyCheck = "root key"
+
 const allowAdvice = "make sure that a firewall restricts the port, or set "
 
 // nodeRisks has the finding for each risk that a node can report. name says what was checked.
@@ -37,9 +39,10 @@ var nodeRisks = []struct {
 	{wire.RiskAnyProxy, anyProxy, "proxies",
 		"the setting proxies of a listener includes every address, so allow-lists and address rules have no effect",
 		"list only your load balancers in proxies, and restart the node"},
-	{wire.RiskRootKeyBesideData, rootKeyBesideData, "root key",
-		"the file that root_key names is on the same file system as the data directory",
-		"move it to another volume, or use a systemd credential or a key service. Then set root_key, and restart"},
+	{wire.RiskRootKeyBesideData, rootKeyBesideData, rootKeyCheck,
+		"the root key, or the host's key that decrypts it without a TPM, is on the same file system as the data",
+		"keep the two on different volumes, or change to a key service or a credential with a TPM: " +
+			"sealmq key rotate --help"},
 	{wire.RiskRunsAsRoot, runsAsRoot, "user", "the node's process has the user ID 0",
 		"give the node's files to the user sealmq, and start it with the packaged unit"},
 	{wire.RiskUnconfined, unconfined, "sandbox", "the node's process can gain privileges (NoNewPrivs is 0)",
@@ -75,8 +78,11 @@ func (d *diagnosis) security() {
 	}
 	for _, n := range d.Status.Nodes {
 		if unchecked := append(d.posture(n), d.dataKeys(n.Node)...); len(unchecked) > 0 {
-			d.add(securityUnchecked, n.Node, "the node has not reported on its %s", list(unchecked)).
-				next(again + ". The nodes of sealmq dev never check their host")
+			f := d.add(securityUnchecked, n.Node, "the node has not reported on its %s", list(unchecked))
+			f.next(again + ". The nodes of sealmq dev never check their host")
+			if slices.Contains(unchecked, rootKeyCheck) {
+				f.Next += ". For a systemd credential, see docs/reference/root-keys.md#credentials"
+			}
 		}
 	}
 	if groups := d.Status.Groups; len(groups) > 0 && groups[0].Level < levelAudit {

@@ -66,7 +66,8 @@ func (n *Node) Install(ctx context.Context) (*nodeconfig.Config, error) {
 	if err := n.prepareEmptyDisk(c.Path("data")); err != nil || n.Dir != "" {
 		return c, err
 	}
-	if err := cmp.Or(loadCredential(c.Text("root_key")), allowRanges(nodeUnit, n.Allow)); err != nil {
+	credential := nodeconfig.CredentialName(c.Text("root_key"))
+	if err := cmp.Or(loadCredential(credential), allowRanges(nodeUnit, n.Allow)); err != nil {
 		return nil, err
 	}
 	if file := n.path(local.BundleEnv); exists(file) {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
@@ -58,7 +59,7 @@ func (n *Node) createRootKey() (source string, err error) {
 	defer clear(key)
 	if n.Dir == "" {
 		if _, err := exec.LookPath("systemd-creds"); err == nil {
-			return "cred:" + rootCredential, encryptCredential(rootCredential, key)
+			return "cred:" + rootCredential, encryptCredential(rootCredential, key, n.Say)
 		}
 		n.Say("warning: this host has no systemd-creds, so only its file mode protects %s", n.path(rootKeyFile))
 	}
@@ -70,14 +71,18 @@ func (n *Node) createRootKey() (source string, err error) {
 
 // encryptCredential stores a secret under the host's key, and under its TPM if it has one. It binds the secret to no
 // PCR, because an update of the firmware would otherwise lock all nodes out.
-func encryptCredential(name string, secret []byte) error {
+func encryptCredential(name string, secret []byte, say func(format string, args ...any)) error {
 	path := nodeconfig.StoredCredential(name)
 	if exists(path) {
 		return nil
 	}
 	sealed, err := run(secret, "systemd-creds", "encrypt", "--name="+name, "--tpm2-pcrs=", "-", "-")
 	if err != nil {
-		return fail.WithHint(err, "to use another kind of root key, add --root-key")
+		return fail.WithHint(err, "use another kind of root key. sealmq node install takes one with --root-key")
+	}
+	if nodeconfig.ParseProtection(sealed) == nodeconfig.ByHostKey {
+		say("warning: no TPM protects the root key, so a copy of the system disk reveals it. Keep the data on " +
+			"another disk")
 	}
 	if err := durable.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
@@ -85,12 +90,46 @@ func encryptCredential(name string, secret []byte) error {
 	return durable.ReplaceAlone(path, sealed)
 }
 
-// loadCredential makes systemd give the node the stored credential that a root key names, if any.
-func loadCredential(source string) error {
-	_, secret := atrest.SplitSource(source)
-	name, is := strings.CutPrefix(secret, "cred:")
-	if !is || !exists(nodeconfig.StoredCredential(name)) {
+// credentialName matches the names that are safe in a path and in a unit.
+var credentialName = regexp.MustCompile(`^[a-zA-Z0-9][\w-]{0,63}$`)
+
+// CreateCredential stores a new root key as an encrypted credential, which the node gets at its next start.
+func CreateCredential(name string, say func(format string, args ...any)) error {
+	if !credentialName.MatchString(name) {
+		return fail.Usage("%q: the name of a credential has up to 64 letters, digits, '-' and '_'", name)
+	}
+	if _, err := findAccount(nodeUnit); err != nil {
+		return err
+	}
+	for _, path := range []string{nodeconfig.StoredCredential(name), dropInFile(nodeUnit, name)} {
+		if exists(path) {
+			return fail.Exists(path+" already exists", "choose another name: the node may need that file")
+		}
+	}
+	key := make([]byte, 32)
+	rand.Read(key)
+	defer clear(key)
+	if err := encryptCredential(name, key, say); err != nil {
+		return err
+	}
+	if err := loadCredential(name); err != nil {
+		return err
+	}
+	_, err := run(nil, "systemctl", "daemon-reload")
+	return err
+}
+
+// loadCredential makes systemd give the node a stored credential, if there is one of that name.
+//
+// A rotation ends with the removal of the file, and systemd refuses to start a unit whose credential has neither a file
+// nor a default. The default is too short for a key or a passphrase. ImportCredential= would need systemd 254.
+func loadCredential(name string) error {
+	path := nodeconfig.StoredCredential(name)
+	if name == "" || !exists(path) {
 		return nil
 	}
-	return writeDropIn(nodeUnit, name, "LoadCredentialEncrypted="+name+":"+nodeconfig.StoredCredential(name))
+	stored := name + nodeconfig.StoredSuffix
+	return writeDropIn(nodeUnit, name,
+		"LoadCredentialEncrypted="+name+":"+path, "SetCredential="+name+":none",
+		"LoadCredential="+stored+":"+path, "SetCredential="+stored+":none")
 }

@@ -71,13 +71,17 @@ func controlUnit(unit string, commands ...string) error {
 	return nil
 }
 
-// writeDropIn adds one setting to a service.
-func writeDropIn(unit, name, setting string) error {
-	path := filepath.Join("/etc/systemd/system", unit+".service.d", name+".conf")
+func dropInFile(unit, name string) string {
+	return filepath.Join("/etc/systemd/system", unit+".service.d", name+".conf")
+}
+
+// writeDropIn adds settings to a service.
+func writeDropIn(unit, name string, settings ...string) error {
+	path := dropInFile(unit, name)
 	if err := durable.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	if err := durable.Replace(path, []byte("[Service]\n"+setting+"\n")); err != nil {
+	if err := durable.Replace(path, []byte("[Service]\n"+strings.Join(settings, "\n")+"\n")); err != nil {
 		return err
 	}
 	return os.Chmod(path, 0o644)

@@ -92,11 +92,20 @@ func isReachable(address string) bool {
 }
 
 // rootKeyBesideData reports whether the file with the root key or its passphrase is on the file system of the data.
+// For a credential, the key that decrypts it counts, because the node reads only a copy in memory.
 func (c *Config) rootKeyBesideData() (found, known bool) {
 	if c.isProgram("root_key") {
 		return false, true
 	}
-	key, keyErr := os.Stat(c.Path("root_key"))
+	path := c.Path("root_key")
+	if CredentialName(c.Text("root_key")) != "" {
+		stored, _ := os.ReadFile(path + StoredSuffix) // Without it, the protection is unknown.
+		if protection := ParseProtection(stored); protection != ByHostKey {
+			return false, protection == ByTPM
+		}
+		path = hostKeyFile
+	}
+	key, keyErr := os.Stat(path)
 	data, dataErr := os.Stat(c.Path("data"))
 	if keyErr != nil || dataErr != nil {
 		return false, false

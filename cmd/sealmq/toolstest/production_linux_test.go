@@ -65,6 +65,30 @@ func TestProductionPage(t *testing.T) {
 	s.run("ca", onCA+"! ssh root@10.0.0.3 sealmq node install - <cluster/bundles/n2.bundle", `n2 is already running`)
 	s.run("ca", onCA+s.Find(commands, `(?s)(ssh .*cluster start.*?)\n`), `already started`)
 	s.run("10.0.0.3", `timeout 300 sh -c 'until grep "now a voter" /var/lib/node.log; do sleep 0.2; done'`, `n3#\d+`)
+
+	s.rotateRootKey()
+}
+
+// rotateRootKey follows keys.md on n1, and restarts the node without its old key.
+func (s site) rotateRootKey() {
+	const awaitNode = "timeout 300 sh -c 'until sealmq key status n1; do sleep 0.2; done'\n"
+	commands := s.readCommands("keys.md")
+	s.run("10.0.0.1", s.Find(commands, `(sealmq key new --credential.*)`)+`
+		sed -i 's/^root_key = .*/root_key = "cred:sealmq-root-2"\nold_&/' /etc/sealmq/config.toml
+		systemctl restart sealmq`, "")
+	s.run("10.0.0.1", "sealmq key new --credential sealmq-root || echo $?", `(?m)^6$`)
+	s.run("10.0.0.1", "sealmq key new --credential ../key || echo $?", `(?m)^2$`)
+	s.run("ca", onCA+awaitNode+"sealmq key rotate --root n1", "")
+
+	// The node starts whether or not the drop-in of the old key is left.
+	s.run("10.0.0.1", `sed -i /^old_root_key/d /etc/sealmq/config.toml
+		rm /etc/credstore.encrypted/sealmq-root; systemctl restart sealmq`, "")
+	s.run("ca", onCA+awaitNode, "")
+	s.run("10.0.0.1", s.Find(commands, `(rm .*credstore.*)`)+"; systemctl restart sealmq", "")
+	s.run("ca", onCA+awaitNode, "")
+	if exec.Command("systemd-creds", "has-tpm2").Run() != nil {
+		s.run("ca", onCA+"sealmq doctor --security || true", `n1.* \[root_key_beside_data\]`)
+	}
 }
 
 // runIsolated runs the test again as the first process of new namespaces, so that nothing outlives it.

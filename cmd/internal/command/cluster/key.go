@@ -9,6 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/install"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/manage/api"
@@ -45,12 +46,15 @@ no file needs them. The rotation resumes automatically after a restart.
 
 With --root, the nodes switch to a new root key instead, which takes only a moment:
 
-  1. Create a key on each node:   sealmq key new /etc/sealmq/root-2.key
+  1. Create a key on each node:   sealmq key new --credential sealmq-root-2
+     or, as a plain file:         sealmq key new /etc/sealmq/root-2.key
   2. In the node's configuration, rename root_key to old_root_key, and set root_key to
-     the new key. The node can now start with either key.
+     the new key. The node can now start with either key. For a credential, run
+     "systemctl restart sealmq" on one host at a time.
   3. sealmq key rotate --root     The nodes reload their configuration. If a node fails,
                                   fix the cause and run the command again.
-  4. Remove old_root_key from the configuration, and destroy the old key.
+  4. Remove old_root_key from the configuration, and destroy the old key. For a
+     credential, also remove its drop-in from /etc/systemd/system/sealmq.service.d.
 
 If the old root key was stolen, also rotate the data keys afterwards.`
 
@@ -116,19 +120,35 @@ func showKeys(ctx context.Context, a *cli.App, first keyRequest, nodes []string,
 }
 
 func newKeyNew(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var credential bool
+	c := &cobra.Command{
 		Use: "new FILE", Short: "Generate a root key file", Args: cobra.ExactArgs(1),
+		Long: `Generates a root key file. With --credential, FILE is a name in /etc/credstore.encrypted.
+systemd-creds encrypts the key, and a drop-in gives it to the unit sealmq from its next
+start. Run that as root on the node's host.`,
 		RunE: func(_ *cobra.Command, args []string) error {
-			if err := atrest.NewKeyFile(args[0]); errors.Is(err, fs.ErrExist) {
-				return fail.Exists(args[0]+" already exists", "choose another name: a node may need the existing key")
-			} else if err != nil {
+			if !credential {
+				return createKeyFile(a, args[0])
+			}
+			if err := install.CreateCredential(args[0], a.Out.Say); err != nil {
 				return err
 			}
-			root, err := atrest.KeyFileRoot(args[0])
-			if err != nil {
-				return err
-			}
-			return a.Out.Document(api.DoneOf("made", root.ID()))
+			return a.Out.Document(api.DoneOf("made", "cred:"+args[0]))
 		},
 	}
+	c.Flags().BoolVar(&credential, "credential", false, "store the key as an encrypted systemd credential")
+	return c
+}
+
+func createKeyFile(a *cli.App, path string) error {
+	if err := atrest.NewKeyFile(path); errors.Is(err, fs.ErrExist) {
+		return fail.Exists(path+" already exists", "choose another name: a node may need the existing key")
+	} else if err != nil {
+		return err
+	}
+	root, err := atrest.KeyFileRoot(path)
+	if err != nil {
+		return err
+	}
+	return a.Out.Document(api.DoneOf("made", root.ID()))
 }
