@@ -16,6 +16,12 @@ import (
 // relocation's bytes are obsolete, those bodies are deleted individually. Other relocations are left unchanged.
 // Everything that the group has applied must be written to state/ before the call.
 func (s *Stores) Sweep(ctx context.Context, group uint16) (left int64, err error) {
+	return s.SweepExcept(ctx, group, func() *Hold { return nil })
+}
+
+// SweepExcept is like [Stores.Sweep], but also keeps the bodies that are live in earlier rows. It calls held for those
+// after it has taken its snapshot of the present rows. held may return nil.
+func (s *Stores) SweepExcept(ctx context.Context, group uint16, held func() *Hold) (left int64, err error) {
 	lower, upper := newKey(nil, group, tableRelocation), newKey(nil, group, tableRelocation+1)
 	// This iterator must be older than the snapshot of state/. Otherwise a body that is relocated in between would be
 	// looked up in a snapshot that may not have its message yet.
@@ -27,6 +33,12 @@ func (s *Stores) Sweep(ctx context.Context, group uint16) (left int64, err error
 	rows, closer := s.Snapshot(group)
 	defer func() { err = errors.Join(err, closer.Close()) }()
 	w := sweep{db: s.dbs[Bodies], group: group, liveness: newLiveness(rows)}
+	hold := held()
+	if earlier, done, ok := hold.Use(); ok {
+		defer done()
+		w.held = newLiveness(earlier)
+		w.heldBelow = hold.Index + 1
+	}
 	defer func() { s.swept.Add(w.deleted) }()
 	for there := iter.First(); there; {
 		if ctx.Err() != nil {
@@ -57,6 +69,9 @@ type sweep struct {
 	liveness *liveness
 	left     int64
 	deleted  int64
+
+	held      *liveness // of earlier rows, which know the entries below heldBelow
+	heldBelow uint64
 
 	// at has the keys of the current relocation: several if relocations overlap, which they do only in older stores.
 	at    []key
@@ -102,6 +117,9 @@ func (w *sweep) relocation(next []byte) error {
 	for i := range w.list {
 		m := &w.list[i]
 		live, err := w.liveness.isBodyLive(m)
+		if err == nil && !live && m.Index < w.heldBelow {
+			live, err = w.held.isBodyLive(m)
+		}
 		if err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/sealmq/sealmq/internal/backup/exactness"
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
@@ -60,6 +61,12 @@ const extendedBackups = 2
 // partialBackups is the version of a row that also has the lost groups of its run, which need feature level 5.
 const partialBackups = 3
 
+// exactBackups is the version of a row that also has the exactness of the newest backup.
+const exactBackups = 4
+
+// HasExactness reports whether the row uses the field that requires feature level 6.
+func (b *Backups) HasExactness() bool { return b.Newest.Exactness != exactness.Level }
+
 // Extended reports whether the row uses fields that require feature level 4.
 func (b *Backups) Extended() bool {
 	return b.Damage.FoundMillis != 0 || b.KitMillis != 0 || len(b.ToDo) > 0
@@ -106,6 +113,8 @@ type Backup struct {
 	Messages            int64
 	Lost                int64 // messages whose bodies no node could read
 	Bytes, ShippedBytes int64 // size of all its objects, and of the objects that its run wrote
+
+	Exactness exactness.Code // Append and Read leave it out
 }
 
 // Append appends the encoding of b to dst.
@@ -122,7 +131,9 @@ func (b *Backup) Read(r *codec.Reader) {
 // Append appends the encoded row to dst. Commands use the same encoding.
 func (b *Backups) Append(dst []byte) []byte {
 	version := byte(rowVersion)
-	if b.Run.Lost != 0 {
+	if b.HasExactness() {
+		version = exactBackups
+	} else if b.Run.Lost != 0 {
 		version = partialBackups
 	} else if b.Extended() {
 		version = extendedBackups
@@ -145,13 +156,17 @@ func (b *Backups) Append(dst []byte) []byte {
 	if version == extendedBackups {
 		return dst
 	}
-	return codec.AppendU64(dst, uint64(b.Run.Lost))
+	dst = codec.AppendU64(dst, uint64(b.Run.Lost))
+	if version == partialBackups {
+		return dst
+	}
+	return append(dst, byte(b.Newest.Exactness))
 }
 
 // Decode reads what Append wrote.
 func (b *Backups) Decode(row []byte) error {
 	r := codec.NewReader(row)
-	version := versionIn(&r, rowVersion, extendedBackups, partialBackups)
+	version := versionIn(&r, rowVersion, extendedBackups, partialBackups, exactBackups)
 	*b = Backups{Version: r.Uvarint(), Destination: string(r.Bytes(len(row))), Recipients: readTexts(&r)}
 	b.Secret = r.Array32()
 	readInts(&r, &b.EveryMillis, &b.RateBytes, &b.FreshMillis, &b.AskedMillis, &b.AskedRateBytes, &b.StartedMillis,
@@ -168,10 +183,14 @@ func (b *Backups) Decode(row []byte) error {
 		b.KitDigest = r.Array32()
 		b.ToDo = readTexts(&r)
 	}
-	if version == partialBackups {
+	if version >= partialBackups {
 		b.Run.Lost = GroupSet(r.U64())
 	}
-	if version == extendedBackups && !b.Extended() || version == partialBackups && b.Run.Lost == 0 {
+	if version == exactBackups {
+		b.Newest.Exactness = exactness.Code(r.U8())
+	}
+	if version == extendedBackups && !b.Extended() || version == partialBackups && b.Run.Lost == 0 ||
+		version == exactBackups && !b.HasExactness() {
 		r.Fail(errValue)
 	}
 	return damaged("backups", r.Done())

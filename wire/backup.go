@@ -98,6 +98,7 @@ const (
 	backupsKit     = 3
 	backupsToDo    = 4
 	backupsNodes   = 5
+	backupsInexact = 6
 )
 
 // These limits keep each backup option within [OptionBytes].
@@ -167,6 +168,17 @@ func (m *BackupStatusReply) SetOldestSecrets(millis int64) {
 func (m *BackupStatusReply) OldestSecrets() (millis int64, ok bool) {
 	ok = readOption(m.Options, backupsSecrets, func(r *codec.Reader) { millis = int64(r.U64()) })
 	return millis, ok
+}
+
+// SetInexact adds the name of the reason why the newest backup is inexact. An empty name says that it is exact.
+func (m *BackupStatusReply) SetInexact(reason string) {
+	m.Options = m.Options.Set(backupsInexact, appendString(nil, reason))
+}
+
+// Inexact returns the name that [BackupStatusReply.SetInexact] added. If ok is false, the backup is not exact either.
+func (m *BackupStatusReply) Inexact() (reason string, ok bool) {
+	ok = readOption(m.Options, backupsInexact, func(r *codec.Reader) { reason = readText(r, "reason") })
+	return reason, ok
 }
 
 // BackupKit identifies the recovery kit that an operator created most recently.

@@ -43,7 +43,8 @@ func (c *BackupsPut) decode(r *codec.Reader, _ *names) {
 }
 
 func (c *Control) putBackups(cmd *BackupsPut, o *Outcome) {
-	if cmd.Row.Extended() && c.level < LevelBackupNotes || cmd.Row.Run.Lost != 0 && c.level < LevelRestore {
+	if cmd.Row.Extended() && c.level < LevelBackupNotes || cmd.Row.Run.Lost != 0 && c.level < LevelRestore ||
+		cmd.Row.HasExactness() && c.level < LevelExactBackups {
 		o.Code = codeOf(errRange) // as on a replica that cannot read the row
 		return
 	}

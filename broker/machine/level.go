@@ -78,6 +78,8 @@ const (
 	LevelRetainedGaps = 5 // a mailbox records every message that a replay would miss
 	LevelSQSRules     = 5 // requests can select the delivery and deduplication rules of Amazon SQS
 	LevelWithdrawals  = 5 // the withdrawal of a title is recorded, and new statements are audited
+
+	LevelExactBackups = 6 // a backup captures all groups at one instant, and the backups row says whether it did
 )
 
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject

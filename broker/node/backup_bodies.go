@@ -8,15 +8,24 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// eachBody calls fn with the bodies of the entries in [from, to) that are live now, wherever they are. A body that no
-// node can read comes without its record.
-func (g *Mail) eachBody(ctx context.Context, from, to uint64, fn func(backup.Body) error) error {
+// bodyExport reads bodies for a backup, wherever they are.
+type bodyExport struct {
+	group *Mail
+	point *storage.Hold
+	add   func(backup.Body) error
+	gaps  bool // a body that was live at the point may have been left out
+}
+
+// addEntries adds the bodies of the entries in [from, to) that were live at the point. A body that no node can read
+// comes without its record if its message is still live, and is left out otherwise.
+func (e *bodyExport) addEntries(ctx context.Context, from, to uint64) error {
 	walk := storage.LiveWalk{From: from, To: to, Limit: relocateMessages}
 	for walk.From < to {
-		live, err := g.nextLive(&walk)
+		live, err := e.nextLive(&walk)
 		for len(live) > 0 && err == nil {
 			n := together(live)
-			err, live = cmp.Or(g.eachBodyOf(ctx, live[:n], fn), context.Cause(ctx)), live[n:]
+			err = cmp.Or(e.addTogether(ctx, live[:n]), context.Cause(ctx))
+			live = live[n:]
 		}
 		if err != nil {
 			return err
@@ -25,9 +34,21 @@ func (g *Mail) eachBody(ctx context.Context, from, to uint64, fn func(backup.Bod
 	return nil
 }
 
-// eachBodyOf is eachBody for messages that are together. It looks into the log first: a body moves from there to
+// nextLive takes a step of a walk through the point's rows or, once those are released, through the present ones.
+func (e *bodyExport) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) {
+	rows, done, ok := e.point.Use()
+	if !ok {
+		e.gaps = true
+		return e.group.nextLive(walk)
+	}
+	defer done()
+	return walk.Next(rows)
+}
+
+// addTogether adds the bodies of messages that are together. It looks into the log first: a body moves from there to
 // bodies/, never back.
-func (g *Mail) eachBodyOf(ctx context.Context, live []storage.Placed, fn func(backup.Body) error) error {
+func (e *bodyExport) addTogether(ctx context.Context, live []storage.Placed) error {
+	g := e.group
 	first, size := extent(live)
 	part, err := g.log.Body(first.Index, first.Term, int(first.Offset), size)
 	if err != nil {
@@ -39,12 +60,15 @@ func (g *Mail) eachBodyOf(ctx context.Context, live []storage.Placed, fn func(ba
 		m := &live[i]
 		record, wanted := bodyIn(part, first, &m.Address), true
 		if checkBody(record, &m.Address) != nil {
-			if record, wanted, err = g.searchBody(m); err != nil || ctx.Err() != nil {
+			if record, wanted, err = e.searchBody(m); err != nil || ctx.Err() != nil {
 				return cmp.Or(err, context.Cause(ctx))
 			}
 		}
+		if record == nil {
+			e.gaps = true
+		}
 		if wanted {
-			if err := fn(backup.Body{Index: m.Index, Offset: m.Offset, Record: record}); err != nil {
+			if err := e.add(backup.Body{Index: m.Index, Offset: m.Offset, Record: record}); err != nil {
 				return err
 			}
 		}
@@ -52,16 +76,21 @@ func (g *Mail) eachBodyOf(ctx context.Context, live []storage.Placed, fn func(ba
 	return nil
 }
 
-// searchBody looks everywhere for a body that is not where it was expected, unless its message is done with by now.
-func (g *Mail) searchBody(m *storage.Placed) (record []byte, live bool, err error) {
-	if live, err = g.isLive(m); !live {
-		return nil, false, err
+// searchBody looks everywhere for a body that is not where it was expected. After the first gap, it spares the other
+// nodes the search for messages that are done with.
+func (e *bodyExport) searchBody(m *storage.Placed) (record []byte, wanted bool, err error) {
+	g := e.group
+	if e.gaps {
+		if live, err := g.isLive(m); !live {
+			return nil, false, err
+		}
 	}
 	record, unreadable := g.Body(m.Address)
 	if unreadable == nil {
 		return record, true, nil
 	}
-	if live, err = g.isLive(m); live {
+	live, err := g.isLive(m)
+	if live {
 		g.node.repeated.Error("backup omits a message body that no node can read", "group", g.id, "index", m.Index,
 			"offset", m.Offset, "err", unreadable)
 	}

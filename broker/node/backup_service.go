@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/backups"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
@@ -26,6 +27,7 @@ func newBackups(n *Node) *Backups {
 		Self: n.o.Node, Cluster: n.o.Cluster, Incarnation: n.Incarnation(), Groups: n.o.Groups,
 		RaftTimeout: n.o.RaftTimeout, DigestTimeout: checksumPatience, PointTimeout: n.o.Testing.PointPatience,
 		Peers: n.rpc, Log: n.log, WrapDestination: n.o.Testing.Destination,
+		ErasureDelay: n.o.Testing.ErasureDelay, BeforeCutStep: n.o.Testing.BeforeCutStep,
 	})
 }
 
@@ -44,6 +46,13 @@ func (n *Node) handleSetup(_ string, call *peerrpc.NodeSetup) error {
 	}
 	call.Reply = n.Setup()
 	return nil
+}
+
+func (n *Node) handleCut(from string, call *peerrpc.BackupCut) error {
+	if n.joined.Load() == nil {
+		return peerrpc.ErrRefused
+	}
+	return n.backups.HandleCut(from, call)
 }
 
 // backupNode implements [backups.Node].
@@ -82,17 +91,54 @@ func (g backupReplica) CommitPoint(ctx context.Context, point [16]byte) error {
 	return err
 }
 
-func (g backupReplica) EachBody(ctx context.Context, from, to uint64, fn func(backup.Body) error) error {
-	return g.mail.eachBody(ctx, from, to, fn)
+func (g backupReplica) PauseCommands(limit time.Duration) (backups.Pause, error) {
+	state := g.log.State()
+	if !state.Leading || g.MustLead() != nil {
+		return nil, ErrNotLeader
+	}
+	paused, err := g.proposer.beginPause(limit)
+	return backupPause{paused, state.Term}, err
 }
 
-func (g backupReplica) EachSecret(fn func(backup.Secret) error) error {
-	return g.rows.Mailboxes(func(mb *storage.Mailbox) error {
-		keyring, err := g.rows.Keyring(mb.Number)
+// backupPause implements [backups.Pause].
+type backupPause struct {
+	*pause
+	term uint64 // in which this node led before the pause began
+}
+
+func (p backupPause) CommitPoint(ctx context.Context, point [16]byte) (uint64, error) {
+	at := p.commitFirst(ctx, (&machine.Point{ID: point}).Append)
+	if at.err == nil && at.term != p.term {
+		return 0, ErrNotLeader // Another leader may have appended commands during the pause.
+	}
+	return at.index, at.err
+}
+
+func (g backupReplica) EachBody(ctx context.Context, at *storage.Hold, from, to uint64, fn func(backup.Body) error,
+) (whole bool, err error) {
+	export := bodyExport{group: g.mail, point: at, add: fn}
+	err = export.addEntries(ctx, from, to)
+	return !export.gaps, err
+}
+
+func (g backupReplica) EachSecret(rows storage.Reader, fn func(backup.Secret) error) error {
+	erasures, err := g.node.erasures.All()
+	if err != nil {
+		return err
+	}
+	erased := map[[16]byte]bool{}
+	for _, e := range ofGroup(erasures, g.id) {
+		erased[e.Mailbox] = true
+	}
+	return rows.Mailboxes(func(mb *storage.Mailbox) error {
+		if erased[mb.ID] {
+			return nil
+		}
+		keyring, err := rows.Keyring(mb.Number)
 		if err != nil && !errors.Is(err, storage.ErrNotFound) {
 			return err
 		}
-		key, err := g.rows.Secret(mb.ID, FirstGeneration)
+		key, err := rows.Secret(mb.ID, FirstGeneration)
 		if errors.Is(err, storage.ErrNotFound) {
 			return nil // deleted just now
 		} else if err != nil {

@@ -24,7 +24,11 @@ func (n *Node) erase(ctx context.Context) {
 		if time.Since(last) < eraseEvery || destroyed == erased && !last.IsZero() {
 			continue
 		}
-		wait := func() error { return background.Sleep(ctx, eraseLook) }
+		began := time.Now()
+		wait := func() error {
+			n.backups.YieldToErasure(began)
+			return background.Sleep(ctx, eraseLook)
+		}
 		if err := n.stores.Erase(ctx, n.o.Groups, wait); err != nil {
 			if ctx.Err() == nil {
 				n.log.Warn("cannot remove destroyed keys from the disk", "err", err)

@@ -92,8 +92,10 @@ func (e *Erasures) round(ctx context.Context, pending []Erasure) error {
 		}
 	}
 	e.say("scrubbing the stores, after any backup or snapshot transfer that is reading them")
+	began := time.Now()
 	patience := firstLooks
 	err := n.stores.Scrub(ctx, n.o.Groups, func() error {
+		n.backups.YieldToErasure(began)
 		patience = min(2*patience, scrubMost)
 		return background.Sleep(ctx, patience)
 	})

@@ -23,6 +23,7 @@ type Mail struct {
 	// Only the relocator uses these:
 	relocatedBytes int64 // size of the group's bodies in bodies/
 	missing        missing
+	spared         *storage.Hold // the first point for which it may have kept bodies that are not live
 
 	committed  atomic.Uint64 // index that was committed when this node started; 0 until it has asked for it
 	suspects   suspects

@@ -92,6 +92,11 @@ type Testing struct {
 	Destination func(destination.Store) destination.Store
 	// AtPoint is called when a group reaches the snapshot point of a backup. It may block the group.
 	AtPoint func(group uint16)
+	// BeforeCutStep is called before a leader takes a step towards the point of a backup: 0 checks, 1 pauses, 2 commits
+	// the point and 3 resumes. It may block.
+	BeforeCutStep func(step uint8)
+	// ErasureDelay overrides how long a backup may delay an erasure.
+	ErasureDelay time.Duration
 	// Dropping is called when a replica has stopped, before its leader is asked whether it may be deleted.
 	Dropping func(group uint16)
 	// Joining is called after the node has connected to its peers and before its groups start. It may block.

@@ -93,6 +93,7 @@ type openEntry struct {
 	data    []byte
 	memory  *[]byte // where data grows, nil once the entry has left
 	waiting []Completion
+	pause   *pause // set if the entry is reserved, and so takes no other commands
 }
 
 // entryMemory is where entries grow. An entry that leaves is copied, because the log keeps it in memory for a while:
@@ -198,23 +199,31 @@ func (p *proposer) addLocked(commands ...Command) error {
 	}
 	could, gathered := p.canGo(), p.gathering()
 	for _, c := range commands {
-		var e *openEntry
-		if n := len(p.queue); n > 0 && len(p.queue[n-1].data) < entryClosesAt {
-			e = p.queue[n-1]
-		} else {
-			e = p.newEntry()
-			p.bytes += len(e.data)
-			p.queue = append(p.queue, e)
+		if n := len(p.queue); n == 0 || len(p.queue[n-1].data) >= entryClosesAt || p.queue[n-1].pause != nil {
+			p.queueEntry()
 		}
-		before := len(e.data)
-		e.data = c.Append(e.data)
-		e.waiting = append(e.waiting, c.Completion)
-		p.bytes += len(e.data) - before
+		p.appendCommand(p.queue[len(p.queue)-1], c)
 	}
 	if p.canGo() && (!could || gathered && !p.gathering()) {
 		p.changed.Broadcast()
 	}
 	return nil
+}
+
+// queueEntry adds a new entry to the queue. The caller holds the lock.
+func (p *proposer) queueEntry() *openEntry {
+	e := p.newEntry()
+	p.bytes += len(e.data)
+	p.queue = append(p.queue, e)
+	return e
+}
+
+// appendCommand adds a command to an entry of the queue. The caller holds the lock.
+func (p *proposer) appendCommand(e *openEntry, c Command) {
+	before := len(e.data)
+	e.data = c.Append(e.data)
+	e.waiting = append(e.waiting, c.Completion)
+	p.bytes += len(e.data) - before
 }
 
 // run hands one entry after the other to the log, until the proposer is closed and its queue is empty.
@@ -235,7 +244,10 @@ func (p *proposer) run() {
 func (p *proposer) complete(going <-chan goingEntry) {
 	defer close(p.finished)
 	for e := range going {
-		result, _, _, err := e.Wait(context.Background())
+		result, index, term, err := e.Wait(context.Background())
+		if e.pause != nil {
+			e.pause.landed <- landing{index, term, err}
+		}
 		p.asked.Add(-1)
 		p.commit.Observe(time.Since(e.begun).Seconds())
 		p.landed(e.openEntry)
@@ -245,6 +257,9 @@ func (p *proposer) complete(going <-chan goingEntry) {
 
 // canGo reports whether the oldest entry may leave now. The caller holds the lock.
 func (p *proposer) canGo() bool {
+	if len(p.queue) > 0 && p.queue[0].pause != nil {
+		return p.queue[0].pause.entry == nil && p.underWay < entriesUnderWay
+	}
 	return len(p.queue) > 0 &&
 		(p.underWay == 0 || p.underWay < entriesUnderWay && len(p.queue[0].data) >= entryGoesAt)
 }
@@ -255,7 +270,7 @@ func (p *proposer) canGo() bool {
 // that number as soon as all of them have sent again. Under a steady stream the number keeps growing, until entries
 // leave gatherTime apart. The caller holds the lock.
 func (p *proposer) gathering() bool {
-	return len(p.queue) == 1 && !p.closed && len(p.queue[0].data) < entryGoesAt &&
+	return len(p.queue) == 1 && !p.closed && p.queue[0].pause == nil && len(p.queue[0].data) < entryGoesAt &&
 		len(p.queue[0].waiting) < slices.Min(p.recent[:])
 }
 
@@ -316,6 +331,7 @@ func (e *openEntry) tell(result any, err error, freed func(*machine.Outcome)) {
 	machine.Recycle(outcomes)
 	clear(e.waiting)
 	e.data, e.waiting = nil, e.waiting[:0]
+	e.pause = nil
 	spareEntries.Put(e)
 }
 

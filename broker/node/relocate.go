@@ -119,6 +119,7 @@ func (s *relocator) tend(ctx context.Context) error {
 	if changes := s.node.membership.Placer.Changes(); changes != s.changes {
 		s.changes, s.kept, s.keptBytes, s.wasteBytes = changes, nil, 0, 0
 	}
+	s.forgetSpared()
 	if err := s.look(ctx); err != nil || !s.node.idle.Load() {
 		return err
 	}
@@ -426,20 +427,16 @@ func (s *relocator) weigh(segments []journal.Segment) (live []int64, err error) 
 	}
 	for g := range s.node.held() {
 		of := parts[g.id]
-		if len(of) == 0 || g.machine.LiveBytes() == 0 {
+		if len(of) == 0 || g.machine.LiveBytes() == 0 && g.heldPoint() == nil {
 			continue
 		}
-		reader, closer, err := g.Messages()
-		if err != nil {
-			return nil, err
-		}
-		err = reader.EachLive(of[0].First, of[len(of)-1].Last+1, func(m *storage.Placed) {
+		err := g.eachNeeded(of[0].First, of[len(of)-1].Last+1, func(m *storage.Placed) {
 			i := sort.Search(len(of), func(i int) bool { return of[i].Last >= m.Index })
 			if of[i].First <= m.Index {
 				live[of[i].segment] += int64(m.Length)
 			}
 		})
-		if err := errors.Join(err, closer.Close()); err != nil {
+		if err != nil {
 			return nil, err
 		}
 	}

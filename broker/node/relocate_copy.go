@@ -48,7 +48,7 @@ func (g *Mail) relocate(ctx context.Context, runs []segmentRun, unread map[uint6
 	relocation := g.node.stores.NewRelocation(g.id)
 	defer relocation.Close()
 	for from, to := runs[0].First, runs[len(runs)-1].Last+1; from < to && ctx.Err() == nil; {
-		live, next, err := g.live(from, to)
+		live, next, err := g.listNeeded(from, to)
 		if err != nil {
 			return err
 		}
@@ -103,6 +103,9 @@ func (g *Mail) copyBodies(ctx context.Context, live []storage.Placed, to *storag
 			record := bodyIn(part, first, &m.Address)
 			if checkBody(record, &m.Address) != nil {
 				if record, err = g.Body(m.Address); err != nil {
+					if live, err := g.isLive(m); !live && err == nil {
+						continue // At most a backup needs the body, and it will notice the loss.
+					}
 					unreadable = append(unreadable, m.Index)
 					if g.caughtUp(ctx) {
 						g.node.repeated.Error("cannot delete a journal segment because a message body in it is "+
@@ -162,7 +165,7 @@ func (g *Mail) sweep(ctx context.Context) error {
 	if err := g.WriteOut(); err != nil {
 		return err
 	}
-	left, err := g.node.stores.Sweep(ctx, g.id)
+	left, err := g.node.stores.SweepExcept(ctx, g.id, g.sparePoint)
 	if err == nil && ctx.Err() == nil {
 		g.relocatedBytes = left
 	}

@@ -241,6 +241,9 @@ func addBackupOptions(r *request, reply *wire.BackupStatusReply, s *node.BackupS
 	if s.OldestSecretsMillis != 0 {
 		reply.SetOldestSecrets(s.OldestSecretsMillis)
 	}
+	if s.HasExactness() {
+		reply.SetInexact(s.Newest.Exactness.Reason())
+	}
 	if s.KitMillis != 0 {
 		reply.SetKit(wire.BackupKit{MadeMillis: s.KitMillis, Digest: s.KitDigest})
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/transport"
+	"github.com/sealmq/sealmq/internal/backup/exactness"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -25,6 +26,9 @@ type Backups struct {
 
 	Newest   Backup
 	Verified Backup // the newest verified backup; only Number and Time are set
+	// Inexact names the reason why Newest does not show all groups at one instant, such as "leaders". A restore may
+	// then lack messages that were passed between mailboxes. It is empty if Newest is exact, or if there is no backup.
+	Inexact string
 
 	Damage BackupDamage
 	// Nodes reports which nodes can use the destination. It is empty if the responding node runs version 0.2.0.
@@ -118,6 +122,11 @@ func backupsOf(r *wire.BackupStatusReply) *Backups {
 	}
 	if millis, ok := r.OldestSecrets(); ok {
 		b.OldestSecrets = transport.TimeOf(millis)
+	}
+	if reason, ok := r.Inexact(); ok {
+		b.Inexact = reason
+	} else if !b.Newest.Time.IsZero() {
+		b.Inexact = exactness.Level.Reason()
 	}
 	if kit, ok := r.Kit(); ok {
 		b.Kit = BackupKit{transport.TimeOf(kit.MadeMillis), kit.Digest}

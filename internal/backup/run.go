@@ -13,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/backup/exactness"
 )
 
 // A run writes a part after so many bytes or so much time. That bounds what is written again after an interruption.
@@ -45,6 +46,8 @@ type Run struct {
 	signer atrest.Signer
 	rings  *atrest.Rings
 	list   List
+
+	exactness exactness.Code
 
 	// What can be built on: the newest backup and the parts of runs after it, the newest first. They have only objects
 	// that may be used again.
@@ -274,7 +277,10 @@ func (r *Run) write(o Object, buffer []byte) error {
 	if err := r.o.Pace(r.ctx, len(buffer)); err != nil {
 		return err
 	}
-	if o.Run = r.list.Run; o.Kind != KindRows {
+	o.Run = r.list.Run
+	if o.Kind == KindSummary {
+		o.ID = summaryID(o.Run, r.exactness)
+	} else if o.Kind != KindRows {
 		o.ID = NewID(r.list.Time())
 	}
 	r.objects = append(r.objects, &o)

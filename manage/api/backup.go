@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/backup/exactness"
 	"github.com/sealmq/sealmq/internal/backup/position"
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/manage/doctor"
@@ -59,17 +60,26 @@ func BackupSummaryOf(b client.Backup, now time.Time) *BackupSummary {
 	return &BackupSummary{age, b.Messages, b.Lost, b.Bytes, b.Shipped}
 }
 
+// inexactText describes a backup that is inexact for the named reason.
+func inexactText(reason string) string {
+	return "the backup may lack messages that were passed between mailboxes: " + exactness.Explain(reason)
+}
+
 // BackupMade is the result of "backup create".
 type BackupMade struct {
 	Kind string `json:"kind"`
 	BackupSummary
-	Head   string  `json:"head"`
-	TookMS float64 `json:"took_ms"`
+	Head    string  `json:"head"`
+	TookMS  float64 `json:"took_ms"`
+	Inexact string  `json:"inexact,omitempty"` // the reason; absent if the backup is exact
 }
 
 func (d BackupMade) Render(p *Page) {
 	p.Line("backup %d of %s: %s messages, %s; uploaded %s in %.1f s; head %s", d.Number, d.Time,
 		human.Count(d.Messages), human.Bytes(d.Bytes), human.Bytes(d.Shipped), d.TookMS/1000, d.Head)
+	if d.Inexact != "" {
+		p.Line("inexact: %s", inexactText(d.Inexact))
+	}
 }
 
 // BackupStatus is the configuration and health of a cluster's backups.
@@ -86,6 +96,7 @@ type BackupStatus struct {
 	Run         *BackupRun     `json:"run"`
 	Failure     string         `json:"failure"`
 	Newest      *BackupSummary `json:"newest"`
+	Inexact     string         `json:"inexact,omitempty"` // the reason; absent if the newest backup is exact
 	Verified    *BackupAge     `json:"verified"`
 	Unshipped   uint64         `json:"ledger_unshipped"`
 	Restored    Time           `json:"restored"`
@@ -107,6 +118,7 @@ func BackupStatusOf(b *client.Backups, now time.Time) *BackupStatus {
 		Rate: b.Schedule.Rate, Next: Time(b.Next), Failure: b.Failure, Newest: BackupSummaryOf(b.Newest, now),
 		Unshipped: b.LedgerEntries - b.LedgerShipped, Restored: Time(b.Restored), Closed: b.Closed, Copies: b.Copies,
 		members: b.Members, findings: doctor.Backups(b, now), Troubles: []string{}, Nodes: []BackupNode{},
+		Inexact: b.Inexact,
 	}
 	for _, f := range d.findings {
 		d.Troubles = append(d.Troubles, f.ID)
@@ -181,6 +193,7 @@ func (d *BackupStatus) essentials() (rows labeled) {
 	default:
 		rows.add(true, "newest backup", "%s", d.Newest.text())
 	}
+	rows.add(d.Inexact != "", "inexact", "%s", inexactText(d.Inexact))
 	if d.Verified == nil {
 		rows.add(true, "newest verified", "none")
 	} else {
@@ -321,6 +334,7 @@ type Backup struct {
 	Secrets    bool     `json:"secrets"` // the backup still has its own secrets
 	Recipients []string `json:"recipients"`
 	Restores   string   `json:"restores,omitempty"` // only inside a list: see RestoresAll
+	Inexact    string   `json:"inexact,omitempty"`  // the reason; absent if the backup is exact
 }
 
 func (d Backup) secretsText() string {
@@ -331,13 +345,15 @@ func (d Backup) secretsText() string {
 }
 
 func (d Backup) Render(p *Page) {
-	p.Table(nil, [][]string{
+	rows := labeled{
 		{"backup", fmt.Sprint(d.Number)}, {"time", d.Time.String()}, {"cluster", d.Cluster},
 		{"size", fmt.Sprintf("%s in %d objects", human.Bytes(d.Bytes), d.Objects)},
 		{"uploaded", human.Bytes(d.Shipped)},
 		{"lost messages", human.Count(d.Lost)}, {"ledger entries", fmt.Sprint(d.Ledger)}, {"secrets", d.secretsText()},
 		{"recipients", strings.Join(d.Recipients, " ")},
-	})
+	}
+	rows.add(d.Inexact != "", "inexact", "%s", inexactText(d.Inexact))
+	p.Table(nil, rows)
 }
 
 // BackupList is the result of "backup ls".
@@ -351,6 +367,8 @@ func (d BackupList) Render(p *Page) {
 		secrets := b.secretsText()
 		if b.Restores == RestoresNothing {
 			secrets += "; cannot be restored: objects are missing"
+		} else if b.Inexact != "" {
+			secrets += "; inexact: " + b.Inexact
 		}
 		return []string{
 			fmt.Sprint(b.Number), b.Time.String(), human.Bytes(b.Bytes), human.Bytes(b.Shipped), secrets,

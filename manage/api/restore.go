@@ -28,6 +28,7 @@ type Restored struct {
 	Released  int64             `json:"released"`
 	LeftOut   int64             `json:"left_out"`
 	Lost      int64             `json:"lost"`
+	Inexact   string            `json:"inexact,omitempty"` // the reason; absent if the restore is exact
 	Erased    []string          `json:"erased"`
 	Deleted   []string          `json:"deleted"`
 	Mailboxes []RestoredMailbox `json:"mailboxes"`
@@ -57,6 +58,7 @@ func (d Restored) Render(p *Page) {
 	rows.add(d.Destination != "", "destination", "%s", d.Destination)
 	rows.add(d.Signer != "", "signer", "%s", d.Signer)
 	rows.add(true, "recovery point", "%s, %s ago", d.Time, human.Span(d.AgeS))
+	rows.add(d.Inexact != "", "inexact", "%s", inexactText(d.Inexact))
 	rows.add(!d.DryRun, "recovery time", "%.1f s; all checksums match", d.TookMS/1000)
 	rows.add(true, "messages", "%s of %s can still be delivered, in %d mailbox(es)", human.Count(d.Messages-d.Expired),
 		human.Count(d.Messages), len(d.Mailboxes))

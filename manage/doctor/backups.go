@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/backup/exactness"
 )
 
 // backupLate is what a backup may take beyond two periods of its schedule.
@@ -14,14 +15,40 @@ const backupLate = 10 * time.Minute
 // releasedLevel is the feature level of 0.2.0.
 const releasedLevel = 3
 
-// Backups returns the findings about a cluster's backups.
+// Backups returns the findings about a cluster's backups that keep their state from being OK.
 func Backups(b *client.Backups, now time.Time) []Finding {
 	d := &diagnosis{Facts: &Facts{Now: now, Status: &client.Status{Backups: b}}}
-	d.backups()
+	d.backupState()
 	return d.findings
 }
 
 func (d *diagnosis) backups() {
+	d.backupState()
+	d.backupExactness()
+}
+
+// backupExactness is no part of the state, because scripts rely on the exit code of "backup status --strict".
+func (d *diagnosis) backupExactness() {
+	b := d.Status.Backups
+	if b == nil || b.Inexact == "" {
+		return
+	}
+	k, next := backupInexact, "sealmq backup create"
+	switch b.Inexact {
+	case exactness.Level.Reason(): // Every upgrade passes through this state.
+		k.Severity = Note
+		k.rank = noSchedule.rank
+		next = "once the cluster is at feature level 6: " + next
+	case exactness.Erasure.Reason(), exactness.Disk.Reason():
+		next += "; if this recurs, raise the rate limit of backups or use a faster destination"
+	case exactness.Partial.Reason():
+		next = "if the groups are lost, restore this backup; otherwise: " + next
+	}
+	d.add(k, "", "backup %d may lack messages that were passed between mailboxes: %s", b.Newest.Number,
+		exactness.Explain(b.Inexact)).next("%s", next)
+}
+
+func (d *diagnosis) backupState() {
 	b := d.Status.Backups
 	if b == nil {
 		return

@@ -90,6 +90,7 @@ var (
 	backupWasDamaged    = kind(Warning, "backup_was_damaged", "no backup was verified since damage was found")
 	destinationUnusable = kind(Warning, "destination_unusable", "a node cannot use the backup destination")
 	backupIncomplete    = kind(Warning, "backup_incomplete", "the newest backup is missing messages")
+	backupInexact       = kind(Warning, "backup_inexact", "the newest backup does not show one instant")
 	ledgerUnshipped     = kind(Warning, "ledger_unshipped", "a restore might undo erasures, blocks or removed grants")
 	backupFailing       = kind(Warning, "backup_failing", "backups are failing or overdue")
 	restoreUnfinished   = kind(Warning, "restore_unfinished", "something must be set up again after a restore")

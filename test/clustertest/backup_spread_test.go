@@ -113,6 +113,7 @@ func testBackupOfSpreadGroups(t *testing.T) {
 	if strings.Contains(f.logs.String(), "backup attempt failed") {
 		t.Error("an attempt has failed")
 	}
+	f.wantInexact("")
 	opened := f.newest().Backup
 	check(t, opened.ReadSecrets(ctx, func(s backup.Secret) error {
 		if gone[s.Mailbox] {
@@ -132,11 +133,7 @@ func testBackupOfSpreadGroups(t *testing.T) {
 		if !try(next.owner.Send(ctx, name, []byte("10"), client.Key("once"))).in(t).Duplicate {
 			t.Errorf("group %d has forgotten an idempotency key", i+1)
 		}
-		// The first backup has the older bodies, so their messages return although they were acknowledged.
-		ready := int(try(next.owner.ShowMailbox(ctx, name)).in(t).Ready)
-		if last := next.lease(name, ready)[ready-8:]; ready != 19 || !bytes.HasPrefix(last[0].Body, []byte("12 ")) {
-			t.Errorf("%s has %d messages, among them %.5q", name, ready, last[0].Body)
-		}
+		next.has(name, 0, 20)
 		largeBox{t, next.owner, large[i]}.drain(body)
 	}
 	for _, name := range sharing {

@@ -21,44 +21,6 @@ import (
 	"github.com/sealmq/sealmq/test/testkit"
 )
 
-// Between the rows and the bodies of a backup, messages are acknowledged, others are relocated, and a mailbox goes.
-func TestBackupLeavesOutWhatWentMeanwhile(t *testing.T) {
-	simulate(t, testBackupLeavesOutWhatWentMeanwhile)
-}
-
-func testBackupLeavesOutWhatWentMeanwhile(t *testing.T) {
-	s := newSite(t, 1, 1)
-	s.create("stays", "goes")
-	for n := 0; n < 40; n += 2 {
-		s.send("stays", n, n+2, 1000)
-		s.send("goes", 0, 2, 1000)
-	}
-	id := try(s.owner.ShowMailbox(t.Context(), "goes")).in(t).ID
-	_, goOn := s.stalled()
-	taken := time.Now()
-	s.consume("stays", 10)
-	check(t, s.owner.DeleteMailbox(t.Context(), "goes"))
-	first := s.segments(t, "n1")[0]
-	s.send("stays", 100, 102, 1000)
-	try(s.admin.RotateDataKeys(t.Context())).in(t) // relocates all bodies
-	eventually(t, "a segment to go", func() bool { return !slices.Contains(s.segments(t, "n1"), first) })
-	check(t, goOn())
-	if s.newest().Backup.List.Time().After(taken) {
-		t.Error("the backup claims a later time than that of its rows")
-	}
-	check(t, s.newest().Backup.ReadSecrets(t.Context(), func(secret backup.Secret) error {
-		if secret.Mailbox == id {
-			t.Error("the backup has the secret of a mailbox that went while it was made")
-		}
-		return nil
-	}))
-	next, result := s.lose()
-	if result.Done != 10 || !slices.Equal(result.Deleted, []string{"goes"}) || s.newest().Backup.List.Lost() != 0 {
-		t.Errorf("%+v", result)
-	}
-	next.has("stays", 10, 40)
-}
-
 func TestBackupGoesOnWhenNodesFail(t *testing.T) { simulate(t, testBackupGoesOnWhenNodesFail) }
 
 func testBackupGoesOnWhenNodesFail(t *testing.T) {

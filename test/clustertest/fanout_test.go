@@ -353,7 +353,8 @@ func TestSharedBodyOutlivesBackupAndExport(t *testing.T) {
 
 func testSharedBodyOutlivesBackupAndExport(t *testing.T) {
 	testkit.NotUnderRace(t)
-	s, ctx := newSite(t, 1, 1), t.Context()
+	var full fullDisk
+	s, ctx := newSite(t, 1, 1, full.install), t.Context()
 	names := s.sharing("acked", "erased", "dead", "moved")
 	try(s.owner.SetMailbox(ctx, "dead", client.FailuresSetting(1))).in(t)
 	first := s.share(names, 300_000)
@@ -363,6 +364,10 @@ func testSharedBodyOutlivesBackupAndExport(t *testing.T) {
 	check(t, s.lease("dead", 1)[0].Nack(ctx, client.Fail(1)))
 	_, goOn := s.stalled()
 	s.consume("acked", 3) // the backup has their rows, and will lack bodies
+	full.Store(true)
+	eventually(t, "a full disk", func() bool { return s.node("n1").node.FullMember() != "" })
+	s.relocateAll()
+	time.Sleep(30 * time.Second) // The idle node empties its caches.
 	check(t, goOn())
 	try(s.admin.EraseMailbox(ctx, "erased")).in(t)
 	eventually(t, "the ledger", func() bool { return try(s.admin.Backups(ctx)).in(t).LedgerShipped == 1 })

@@ -411,13 +411,18 @@ func TestReceiptsOfALargeBacklog(t *testing.T) {
 	})
 }
 
-// A backup captures its groups one after another. Receipts that are carried meanwhile must not be lost, and must not
-// make their mailbox skip those that follow the restore.
+// An inexact backup captures its groups one after another. Receipts that are carried meanwhile must not be lost, and
+// must not make their mailbox skip those that follow the restore.
 func TestReceiptsSurviveARestore(t *testing.T) {
-	for name, groups := range map[string][2]uint16{"outbox first": {1, 3}, "target first": {3, 1}} {
+	for name, groups := range map[string][2]uint16{"outbox first": {1, 3}, "target first": {3, 1}, "exact": {3, 1}} {
+		level := uint8(5)
+		if name == "exact" {
+			level++
+		}
 		simulateSubtest(t, name, func(t *testing.T) {
 			var between atomic.Pointer[func()]
 			s := newSite(t, 1, 3, func(o *broker.Options) {
+				o.Testing.Level = level
 				o.Testing.AtPoint = func(group uint16) {
 					if do := between.Load(); group == 2 && do != nil {
 						(*do)()
@@ -436,6 +441,9 @@ func TestReceiptsSurviveARestore(t *testing.T) {
 			inbox.connect(next.cluster)
 			lab.connect(next.cluster)
 			inbox.consume(5)
+			if name == "outbox first" { // The backup has three receipts whose messages are acknowledged again.
+				ids = append(ids[:3:3], ids...)
+			}
 			lab.told(wire.ReceiptAcknowledged, inbox.name, ids...)
 		})
 	}

@@ -68,6 +68,7 @@ func testLostGroupCostsNoOtherMail(t *testing.T, quorum bool) {
 	if backUp(gone).in(t).Failure == "" {
 		t.Error("the status does not say that a group is old")
 	}
+	f.wantInexact("partial")
 	f.verifyDrillAndExport(boxes[gone-1:gone], 3)
 	if older := f.newest().Backup.List.OlderGroups(); len(older) != 1 || !older[0].Time.Equal(whole.Time) {
 		t.Errorf("the older groups are %v", older)

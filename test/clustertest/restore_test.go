@@ -237,11 +237,22 @@ func testRestoreTellsMailboxesOfOneIDApart(t *testing.T) {
 	createAs(twin, shared)
 	createAs("again", again)
 	try(s.admin.EraseMailbox(ctx, twin)).in(t)
-	_, goOn := s.stalled()
+	s.backUp()
 	check(t, s.owner.DeleteMailbox(ctx, "again"))
 	createAs("again", again) // with another secret
-	check(t, goOn())
-	if r := try(local.Rehearse(ctx, tempDir(t), s.newest())).in(t); len(r.Mailboxes) != 1 ||
+	first, expired := s.newest().Backup.List, try(files.Glob(s.offsite + "/*/*/secrets/*")).in(t)[0]
+	s.backUp()
+	s.admin.Close()
+	s.owner.Close()
+	s.kill()
+	time.Sleep(backup.SecretsLife + time.Hour) // The first backup then takes the secrets of the second.
+	check(t, files.RemoveAll(expired))
+	from := s.newest()
+	from.Backup = try(from.Backup.Series.Open(ctx, first, []*backup.Key{s.key})).in(t)
+	if reason := from.Backup.Series.Exactness(first).Reason(); reason != "secrets" {
+		t.Errorf("the reason for an inexact restore is %q", reason)
+	}
+	if r := try(local.Rehearse(ctx, tempDir(t), from)).in(t); len(r.Mailboxes) != 1 ||
 		r.Mailboxes[0].Name != "victim" {
 		t.Errorf("%+v", r)
 	}

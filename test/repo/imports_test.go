@@ -150,14 +150,14 @@ var arrows = map[string][]string{
 	"raftlog": {"raftlog/journal", "internal/codec", "internal/sys/throttle", "internal/sys/share", "internal/sys/beat",
 		"internal/nodeerr"},
 	"raftlog/journal":  {"internal/atrest", "internal/codec"},
-	"storage":          {"storage/sealedfs", "storage/diskfs", "internal/codec"},
+	"storage":          {"storage/sealedfs", "storage/diskfs", "internal/codec", "internal/backup/exactness"},
 	"storage/diskfs":   {"internal/sys/files"},
 	"storage/sealedfs": {"internal/atrest"},
 
 	"storage/sealedfs/metamorphictest": {"storage/sealedfs"}, // tests only: Pebble's own test runner on our files
 	"client": {"client/admin", "client/internal/keystore", "client/internal/pinstore", "internal/sys/idmap",
 		"internal/release", "internal/export", "internal/tracecontext"},
-	"client/admin": {"client/internal/transport", "internal/audit"},
+	"client/admin": {"client/internal/transport", "internal/audit", "internal/backup/exactness"},
 	"client/internal/transport": {"client/internal/store", "internal/sys/network", "internal/rig", "internal/org",
 		"internal/bom"},
 	"client/internal/pinstore": {"client/internal/store", "client/internal/minitoml", "envelope", "internal/org",
@@ -207,7 +207,8 @@ var arrows = map[string][]string{
 	"test/prove": {}, // tests only: they take a real cluster apart
 
 	"internal/backup": {"internal/backup/destination", "internal/atrest", "internal/sys/process",
-		"internal/backup/position"},
+		"internal/backup/position", "internal/backup/exactness"},
+	"internal/backup/exactness":   {},
 	"internal/backup/position":    {},
 	"internal/backup/destination": {"internal/sys/network", "internal/sys/durable"},
 

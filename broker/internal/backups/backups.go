@@ -5,7 +5,8 @@
 // continues where the previous one stopped. A run is one attempt to make a backup:
 //
 //  1. The leader of the control group writes the run into the row, with a node and a new ID, the point (schedule.go).
-//  2. The leader of each group appends the point to its log. Each replica keeps its rows as of that entry (runner.go).
+//  2. The chosen node has the leaders of all groups append the point to their logs at one instant (cut.go). Failing
+//     that, each does so on its own (runner.go). Each replica keeps its rows as of that entry (points.go).
 //  3. The chosen node writes the backup (writer.go). It reads each group from its own replica (replica_reader.go), or
 //     from that of another node, which is called a loan (loan_reader.go, lender.go).
 //  4. The leader polls that node, and records the backup in the row or assigns the run to the next node.
@@ -16,7 +17,6 @@ package backups
 import (
 	"cmp"
 	"context"
-	"io"
 	"log/slog"
 	"sync"
 	"time"
@@ -24,7 +24,6 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/backup/destination"
-	"github.com/sealmq/sealmq/storage"
 )
 
 const (
@@ -43,10 +42,13 @@ type Options struct {
 	RaftTimeout   time.Duration
 	DigestTimeout time.Duration // how long a replica may take to compute the digest of its rows
 	PointTimeout  time.Duration // how long a replica may take to reach a point; 0 selects the default
+	ErasureDelay  time.Duration // how long a backup may delay an erasure; 0 selects the default
 	Peers         *peerrpc.Client
 	Log           *slog.Logger
 	// WrapDestination, if a test has set it, wraps each destination that is opened.
 	WrapDestination func(destination.Store) destination.Store
+	// BeforeCutStep, if a test has set it, is called before the node takes a [peerrpc.CutStep].
+	BeforeCutStep func(step uint8)
 }
 
 // Service is one node's part in the cluster's backups. It is safe for concurrent use.
@@ -62,12 +64,17 @@ type Service struct {
 	reportedAt time.Time
 }
 
-// New returns the service of a node. Only KeepPoint, Close and the handlers work before the node's groups have started.
+// New returns the service of a node. Before the node's groups have started, only KeepPoint, Close and the handlers
+// other than HandleCut work.
 func New(node Node, o Options) *Service {
 	o.PointTimeout = cmp.Or(o.PointTimeout, pointTimeout)
+	o.ErasureDelay = cmp.Or(o.ErasureDelay, erasureDelay)
 	e := &env{node, o}
 	c := &checker{env: e, trials: make(chan *trial, 1)}
-	r := &runner{env: e, checker: c, points: map[uint16]pointRows{}, readers: map[*replicaReader]struct{}{}}
+	r := &runner{
+		env: e, checker: c, pauser: &pauser{env: e},
+		points: map[uint16]*pointRows{}, readers: map[*replicaReader]struct{}{},
+	}
 	return &Service{env: e, runner: r, lender: &lender{env: e, runner: r}, checker: c, initLock: make(chan struct{}, 1)}
 }
 
@@ -79,14 +86,8 @@ func (b *Service) Run(ctx context.Context) {
 	)
 }
 
-// KeepPoint takes over the rows of a group at a point, and closes done when no run needs them. The node calls it while
-// the group's state machine applies the point.
-func (b *Service) KeepPoint(group uint16, of Machine, point [16]byte, rows storage.Reader, done io.Closer) {
-	b.runner.keepPoint(group, pointRows{point, of, rows, done, time.Now()})
-}
-
 // Close releases all rows. Call it after the last entry was applied, and before the stores close.
-func (b *Service) Close() { b.runner.releasePoints(func(pointRows) bool { return false }) }
+func (b *Service) Close() { b.runner.releasePoints(func(*pointRows) bool { return false }) }
 
 // env is what all parts of the service share.
 type env struct {

@@ -28,7 +28,8 @@ type testSite struct {
 	stores   *storage.Stores
 	nodes    map[string]*Service
 	bodies   []backup.Body
-	diverged atomic.Bool  // every node has a different digest
+	diverged atomic.Bool // every node has a different digest
+	pauses   testPauses
 	held     atomic.Int32 // replicas that are pinned
 }
 
@@ -94,20 +95,22 @@ type testReplica struct {
 	group uint16
 }
 
-func (r testReplica) ID() uint16                                 { return r.group }
-func (r testReplica) Machine() Machine                           { return r.testSite }
-func (r testReplica) Rows() storage.Reader                       { return r.stores.Reader(r.group) }
-func (r testReplica) Lifetime() context.Context                  { return context.Background() }
-func (r testReplica) EachSecret(func(backup.Secret) error) error { return nil }
-func (r testReplica) AwaitErasures(context.Context) error        { return nil }
+func (r testReplica) ID() uint16                          { return r.group }
+func (r testReplica) Machine() Machine                    { return r.testSite }
+func (r testReplica) Rows() storage.Reader                { return r.stores.Reader(r.group) }
+func (r testReplica) Lifetime() context.Context           { return context.Background() }
+func (r testReplica) AwaitErasures(context.Context) error { return nil }
 
 func (*testSite) Applied() machine.Applied { return machine.Applied{Index: 7} }
 
-func (r testReplica) EachBody(_ context.Context, from, to uint64, fn func(backup.Body) error) (err error) {
+func (r testReplica) EachSecret(storage.Reader, func(backup.Secret) error) error { return nil }
+
+func (r testReplica) EachBody(_ context.Context, _ *storage.Hold, from, to uint64, fn func(backup.Body) error,
+) (whole bool, err error) {
 	for _, body := range r.bodies[from:to] {
 		err = errors.Join(err, fn(body))
 	}
-	return err
+	return true, err
 }
 
 func (r testReplica) CommitPoint(_ context.Context, point [16]byte) error {
@@ -180,7 +183,7 @@ func (s *testSite) handlers(node string) peerrpc.Table[string] {
 		}
 		return nil
 	}
-	return peerrpc.NewTable(peerrpc.Handle(b.HandleProgress), peerrpc.Handle(b.HandleLoan),
+	return peerrpc.NewTable(peerrpc.Handle(b.HandleProgress), peerrpc.Handle(b.HandleLoan), peerrpc.Handle(b.HandleCut),
 		peerrpc.Handle(b.HandleTrial), peerrpc.Handle(b.HandleCheck), peerrpc.Handle(digest))
 }
 
@@ -208,11 +211,8 @@ func TestOnlyTheWriterBorrowsAGroup(t *testing.T) {
 		for i := range uint64(4) { // Each body needs its own page.
 			s.bodies = append(s.bodies, backup.Body{Index: i, Record: bytes.Repeat([]byte{byte(i)}, loanPageBytes/2)})
 		}
-		point := backup.NewID(time.Now())
-		must(t, s.nodes["a"].updateRow(t.Context(), func(row *storage.Backups) error {
-			row.Run = storage.BackupRun{Point: point, Node: "c"}
-			return nil
-		}))
+		point := s.assignToStranger(t)
+		must(t, testReplica{testNode{s, "a"}, 1}.CommitPoint(t.Context(), point))
 		open := func(as string) (groupReader, uint64, error) {
 			send := func(_ context.Context, to string, b []byte) ([]byte, error) { return s.handlers(to).Serve(as, b) }
 			e := &env{o: Options{PointTimeout: 6 * time.Second, Peers: &peerrpc.Client{Remote: send}}}

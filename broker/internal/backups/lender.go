@@ -41,7 +41,7 @@ type loan struct {
 	// Only the goroutine of serveLoan uses these fields.
 	reader   groupReader
 	index    uint64 // of the entry with the point
-	released bool   // the rows at the point are closed
+	released bool   // the scan of the rows at the point is over
 	page     []byte // the records that have not been sent yet
 }
 

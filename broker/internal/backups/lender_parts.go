@@ -20,6 +20,7 @@ var loanParts = peerrpc.NewTable(
 	peerrpc.Handle((*loan).addBodies),
 	peerrpc.Handle((*loan).addSecrets),
 	peerrpc.Handle(func(l *loan, _ *peerrpc.LoanCheck) error { return l.reader.checkReplica() }),
+	peerrpc.Handle((*loan).addExactness),
 )
 
 // beforeRelease guards a handler that reads the rows at the point.
@@ -73,11 +74,20 @@ func (l *loan) addBodies(part *peerrpc.LoanBodies) error {
 }
 
 func (l *loan) addSecrets(part *peerrpc.LoanSecrets) error {
+	if !l.released {
+		return peerrpc.ErrMalformed
+	}
 	return l.reader.eachSecret(part.LedgerEntries, func(s backup.Secret) error {
 		err := l.makeRoom(len(s.Keyring))
 		l.page = s.Append(l.page)
 		return err
 	})
+}
+
+func (l *loan) addExactness(*peerrpc.LoanExactness) error {
+	code, err := l.reader.reportExactness()
+	l.page = append(l.page, byte(code))
+	return err
 }
 
 func (l *loan) addNumber(number uint64) error {

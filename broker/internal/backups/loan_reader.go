@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/exactness"
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
@@ -161,6 +162,14 @@ func (l *loanReader) eachSecret(ledgerEntries uint64, fn func(backup.Secret) err
 		}
 		return nil
 	})
+}
+
+func (l *loanReader) reportExactness() (code exactness.Code, err error) {
+	err = l.readPart(&peerrpc.LoanExactness{}, func(r *codec.Reader) error {
+		code = exactness.Code(r.U8())
+		return nil
+	})
+	return code, err
 }
 
 func (l *loanReader) checkReplica() error { return l.readPart(&peerrpc.LoanCheck{}, nil) }

@@ -1,6 +1,9 @@
 package backups
 
-import "github.com/sealmq/sealmq/broker/machine"
+import (
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/backup/exactness"
+)
 
 // RegisterMetrics registers the gauges about backups. All but destination_usable have the same value on every node.
 func (b *Service) RegisterMetrics(register func(name, help string, value func() float64)) {
@@ -22,6 +25,13 @@ func (b *Service) RegisterMetrics(register func(name, help string, value func() 
 		func(s *machine.Backups) int64 { return int64(s.Ledger.Entries) })
 	gauge("lost_messages", "Number of messages missing from the newest backup because no node could read them.",
 		func(s *machine.Backups) int64 { return s.Newest.Lost })
+	gauge("exact", "1 if the newest backup shows all groups at one instant, otherwise 0.",
+		func(s *machine.Backups) int64 {
+			if s.Newest.Exactness == exactness.Exact {
+				return 1
+			}
+			return 0
+		})
 	gauge("damaged_objects", "Number of damaged or missing files at the destination that have not been replaced yet.",
 		func(s *machine.Backups) int64 { return int64(s.Damage.Objects) })
 	gauge("damage_found_timestamp_seconds",

@@ -2,6 +2,7 @@ package backups
 
 import (
 	"context"
+	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
@@ -56,13 +57,24 @@ type Replica interface {
 	Lifetime() context.Context
 	MustLead() error
 	CommitPoint(ctx context.Context, point [16]byte) error
+	// PauseCommands makes a leader hold new commands back, for at most limit.
+	PauseCommands(limit time.Duration) (Pause, error)
 
-	// EachBody calls fn with the live bodies of the entries in [from, to) of a mail group.
-	EachBody(ctx context.Context, from, to uint64, fn func(backup.Body) error) error
-	// EachSecret calls fn with the secret of each mailbox of a mail group.
-	EachSecret(fn func(backup.Secret) error) error
+	// EachBody calls fn with the bodies of the entries in [from, to) of a mail group that were live at a point. If
+	// whole is false, it may have left out some whose messages are no longer live.
+	EachBody(ctx context.Context, at *storage.Hold, from, to uint64, fn func(backup.Body) error) (whole bool, _ error)
+	// EachSecret calls fn with the secret of each mailbox in the rows of a mail group, unless it was erased since.
+	EachSecret(rows storage.Reader, fn func(backup.Secret) error) error
 	// AwaitErasures waits until a mail group has no mailbox that the node knows to be erased.
 	AwaitErasures(context.Context) error
+}
+
+// Pause is a time in which the leader of a group holds new commands back. Either method ends it.
+type Pause interface {
+	// CommitPoint commits a point, and returns its index. If it succeeds, all commands before the point were proposed
+	// before the pause began.
+	CommitPoint(ctx context.Context, point [16]byte) (index uint64, err error)
+	Resume()
 }
 
 // Machine is the state machine of a replica. Its identity distinguishes successive replicas of one group.

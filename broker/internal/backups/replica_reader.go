@@ -6,11 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"sort"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/exactness"
 	"github.com/sealmq/sealmq/internal/sys/process"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -18,14 +19,16 @@ import (
 const (
 	// yieldMessages is how many messages are weighed before other goroutines get the processor.
 	yieldMessages = 4096
-	// heldShare ends a run whose snapshots hold back compactions until state/ has grown by 1/heldShare of the free
+	// heldShare limits a run's snapshots, which hold back compactions: state/ may grow by 1/heldShare of the free
 	// space.
 	heldShare = 8
 )
 
 var (
 	errDiskHeld = errors.New("the destination is too slow: the data retained for the backup would fill the node's disk")
-	errNotFresh = errors.New("the node has lost contact with the control group")
+
+	errErasureHeld = errors.New("the destination is too slow: the data retained for the backup delays an erasure")
+	errNotFresh    = errors.New("the node has lost contact with the control group")
 )
 
 // replicaReader is the [groupReader] of a replica on this node. It pins the replica until it is closed.
@@ -36,20 +39,24 @@ type replicaReader struct {
 	runner  *runner
 	replica Replica
 	unpin   func()
-	at      pointRows
-	// maxStateBytes is how large state/ may become while the reader holds rows; 0 while it holds none.
-	maxStateBytes atomic.Uint64
+	at      *pointRows
+	rows    storage.Reader // of the present scan
+
+	mu            sync.Mutex
+	scanned       func()         // ends the use of rows; nil between scans
+	maxStateBytes uint64         // how large state/ may become while the reader holds rows
+	supplied      exactness.Code // says whether all that was read is as of the point
 }
 
 // openReplica waits until this node's replica of a group has come to a point, and returns a reader and the point's
-// index. If the replica stops or the disk fills up before the reader is closed, abort is called, which must end ctx.
+// index. If the reader cannot go on, for example because the replica stops, it calls abort, which must end ctx.
 func (r *runner) openReplica(ctx context.Context, abort context.CancelCauseFunc, group uint16, point backup.ID,
 	timeout time.Duration) (_ groupReader, index uint64, err error) {
 	g, unpin := r.node.PinReplica(group)
 	if g == nil {
 		return nil, 0, fmt.Errorf("the node does not hold group %d", group)
 	}
-	s := &replicaReader{env: r.env, runner: r, ctx: ctx, abort: abort, replica: g}
+	s := &replicaReader{env: r.env, runner: r, ctx: ctx, abort: abort, replica: g, supplied: exactness.Exact}
 	stop := context.AfterFunc(g.Lifetime(), func() { abort(s.checkReplica()) })
 	s.unpin = func() {
 		stop()
@@ -62,16 +69,14 @@ func (r *runner) openReplica(ctx context.Context, abort context.CancelCauseFunc,
 		s.unpin()
 		return nil, 0, err
 	}
-	applied, _, err := s.at.rows.Applied()
-	if err != nil {
+	if !s.beginScan() {
 		s.close()
-		return nil, 0, err
+		return nil, 0, errOvertaken
 	}
-	s.limitGrowth()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.readers[s] = struct{}{}
-	return s, applied.Index, nil
+	return s, s.at.Index, nil
 }
 
 func (s *replicaReader) close() {
@@ -79,7 +84,8 @@ func (s *replicaReader) close() {
 	r.mu.Lock()
 	delete(r.readers, s)
 	r.mu.Unlock()
-	s.releaseRows()
+	s.endScan()
+	r.releasePoints(func(at *pointRows) bool { return at != s.at })
 	s.unpin()
 }
 
@@ -90,28 +96,61 @@ func (s *replicaReader) checkReplica() error {
 	return context.Cause(s.ctx)
 }
 
-// limitGrowth tells watchDisk that the reader holds rows.
-func (s *replicaReader) limitGrowth() {
-	s.maxStateBytes.Store(s.node.StateBytes() + uint64(s.node.FreeBytes()/heldShare))
+// beginScan makes s.rows readable until endScan. They are the point's rows, or the present ones if it returns false.
+func (s *replicaReader) beginScan() (atPoint bool) {
+	limit := s.node.StateBytes() + uint64(s.node.FreeBytes()/heldShare)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.maxStateBytes = limit
+	if s.rows, s.scanned, atPoint = s.at.Use(); !atPoint {
+		s.rows = s.replica.Rows()
+		s.scanned = func() {}
+	}
+	return atPoint
 }
 
-// watchDisk ends the reading before a destination that stalls can fill this node's disk.
+func (s *replicaReader) endScan() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.scanned != nil {
+		s.scanned()
+		s.scanned = nil
+	}
+}
+
+// yieldRows gives up the point's rows, and with them its bodies. Between scans, the run goes on with the present rows
+// and becomes inexact. A scan cannot change its rows, so the run fails then, and the next one has a new point.
+func (s *replicaReader) yieldRows(reason exactness.Code, failure error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.scanned != nil {
+		s.abort(failure)
+	} else if !s.at.Released() {
+		s.supplied = s.supplied.And(reason)
+		s.at.Release()
+	}
+}
+
+// watchDisk yields the rows before a destination that stalls can fill this node's disk.
 func (s *replicaReader) watchDisk(stateBytes func() uint64) {
-	if limit := s.maxStateBytes.Load(); limit > 0 && stateBytes() > limit {
-		s.abort(errDiskHeld)
+	s.mu.Lock()
+	limit := s.maxStateBytes
+	s.mu.Unlock()
+	if stateBytes() > limit {
+		s.yieldRows(exactness.Disk, errDiskHeld)
 	}
 }
 
 func (s *replicaReader) eachRow(fn func(key, row []byte) error) error {
-	return cmp.Or(s.at.rows.BackupRows(fn), s.checkReplica())
+	return cmp.Or(s.rows.BackupRows(fn), s.checkReplica())
 }
 
-func (s *replicaReader) hasPoint(point [16]byte) (bool, error) { return s.at.rows.HasPoint(point) }
+func (s *replicaReader) hasPoint(point [16]byte) (bool, error) { return s.rows.HasPoint(point) }
 
 func (s *replicaReader) weighEntries(bounds []uint64) (liveBytes []int64, messages int64, err error) {
 	liveBytes = make([]int64, len(bounds)-1)
 	i := 0
-	err = s.at.rows.EachLive(bounds[0], bounds[len(bounds)-1], func(p *storage.Placed) {
+	err = s.rows.EachLive(bounds[0], bounds[len(bounds)-1], func(p *storage.Placed) {
 		if p.Index < bounds[i] || p.Index >= bounds[i+1] {
 			i = sort.Search(len(liveBytes), func(i int) bool { return bounds[i+1] > p.Index })
 		}
@@ -127,27 +166,52 @@ func (s *replicaReader) weighEntries(bounds []uint64) (liveBytes []int64, messag
 	return liveBytes, messages, cmp.Or(err, s.checkReplica())
 }
 
-func (s *replicaReader) releaseRows() (err error) {
-	if s.at.done != nil {
-		err = s.at.done.Close()
-		s.at = pointRows{}
+func (s *replicaReader) releaseRows() error {
+	if s.replica.ID() == controlGroup { // It has neither bodies nor secrets.
+		s.at.Release()
 	}
-	s.maxStateBytes.Store(0)
-	return err
+	s.endScan()
+	return nil
+}
+
+// checkPoint fails once the replica has come to a later point. Later runs reuse the objects of this one, even if it is
+// inexact or unfinished. It may therefore leave out only the bodies of messages that were gone before their points.
+func (s *replicaReader) checkPoint() error {
+	if s.at.superseded.Load() {
+		return errOvertaken
+	}
+	return nil
 }
 
 func (s *replicaReader) eachBody(from, to uint64, fn func(backup.Body) error) error {
-	return cmp.Or(s.replica.EachBody(s.ctx, from, to, fn), s.checkReplica())
+	whole, err := s.replica.EachBody(s.ctx, s.at.Hold, from, to, func(b backup.Body) error {
+		if err := s.checkPoint(); err != nil {
+			return err
+		}
+		return fn(b)
+	})
+	if !whole {
+		s.mu.Lock()
+		s.supplied = s.supplied.And(exactness.Bodies)
+		s.mu.Unlock()
+	}
+	return cmp.Or(err, s.checkPoint(), s.checkReplica())
 }
 
 func (s *replicaReader) eachSecret(ledgerEntries uint64, fn func(backup.Secret) error) error {
 	if err := s.awaitErasures(ledgerEntries); err != nil {
 		return err
 	}
-	s.limitGrowth()
-	defer s.maxStateBytes.Store(0)
-	err := s.replica.EachSecret(fn)
-	return cmp.Or(err, s.checkReplica())
+	s.beginScan() // If the point's rows are gone, yieldRows has noted the reason, or checkPoint fails.
+	defer s.endScan()
+	s.at.Release()
+	return cmp.Or(s.replica.EachSecret(s.rows, fn), s.checkPoint(), s.checkReplica())
+}
+
+func (s *replicaReader) reportExactness() (exactness.Code, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.supplied, nil
 }
 
 // awaitErasures waits until this node knows the first entries of the ledger, and no erased mailbox is in the replica's

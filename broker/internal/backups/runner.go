@@ -3,7 +3,6 @@ package backups
 import (
 	"context"
 	"errors"
-	"io"
 	"maps"
 	"slices"
 	"sync"
@@ -11,7 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
-	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/exactness"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -23,89 +22,27 @@ const pointTimeout = time.Minute
 type runner struct {
 	*env
 	checker *checker
+	pauser  *pauser
 
 	mu      sync.Mutex
-	points  map[uint16]pointRows        // the latest of each group, until it is clear that this node does not need them
+	points  map[uint16]*pointRows       // the latest of each group, until it is clear that this node does not need them
 	writer  *writer                     // the latest run of this node
 	readers map[*replicaReader]struct{} // for this node's run, and for loans
-}
-
-// pointRows are the rows of a group at a point.
-type pointRows struct {
-	point backup.ID
-	of    Machine // distinguishes the replica from an earlier one of the same group
-	rows  storage.Reader
-	done  io.Closer
-	since time.Time
-}
-
-// keepPoint keeps the rows of a group at a point, in place of those at an earlier point.
-func (r *runner) keepPoint(group uint16, at pointRows) {
-	r.mu.Lock()
-	before, had := r.points[group]
-	r.points[group] = at
-	r.mu.Unlock()
-	if had {
-		before.done.Close()
-	}
-}
-
-// releasePoints closes the rows that are not needed.
-func (r *runner) releasePoints(needed func(pointRows) bool) {
-	var closers []io.Closer
-	r.mu.Lock()
-	for group, at := range r.points {
-		if !needed(at) {
-			closers = append(closers, at.done)
-			delete(r.points, group)
-		}
-	}
-	r.mu.Unlock()
-	for _, c := range closers {
-		c.Close()
-	}
-}
-
-// awaitPoint waits for the rows of a group at a point, which the caller has to close.
-func (r *runner) awaitPoint(ctx context.Context, g Replica, point backup.ID) (pointRows, error) {
-	var passed uint64 // an entry after which the group had the point
-	for {
-		late := passed > 0 && g.Machine().Applied().Index >= passed
-		r.mu.Lock()
-		at := r.points[g.ID()]
-		found := at.point == point && at.of == g.Machine()
-		if found {
-			delete(r.points, g.ID())
-		}
-		r.mu.Unlock()
-		switch has, err := g.Rows().HasPoint(point); {
-		case found:
-			return at, nil
-		case err != nil:
-			return pointRows{}, err
-		case late:
-			return pointRows{}, errors.New("the node was restarted, or got the group, during the backup")
-		case has && passed == 0:
-			applied, _, _ := g.Rows().Applied() // after an error, the next poll tries again
-			passed = applied.Index
-		}
-		if err := background.Sleep(ctx, fastPoll); err != nil {
-			return pointRows{}, err
-		}
-	}
 }
 
 func (r *runner) run(ctx context.Context) {
 	writers := background.NewGroup(ctx)
 	defer writers.Stop()
 	var w *writer
+	var point [16]byte // of the latest run
+	var pointSeen time.Time
 	for background.NextBeat(ctx, r.pollInterval()) == nil {
 		row := r.node.Control().Backups().Backups
 		mine := row.Run.Node == r.o.Self
 		wanted := mine || r.node.Layout().Version > 0 // the writing node may ask for a loan
-		r.releasePoints(func(at pointRows) bool {
+		r.releasePoints(func(at *pointRows) bool {
 			ahead := at.point.Time().UnixMilli() > row.StartedMillis // The control group lags on this node.
-			return (wanted && at.point == row.Run.Point || ahead) && time.Since(at.since) < pointTimeout
+			return at.taken || (wanted && at.point == row.Run.Point || ahead) && time.Since(at.since) < pointTimeout
 		})
 		if w != nil && w.row.Run.Point != row.Run.Point {
 			w.cancel(errOvertaken)
@@ -115,24 +52,31 @@ func (r *runner) run(ctx context.Context) {
 		if w == nil && mine && r.node.Control().Fresh() { // otherwise the row may be an old one that is being replayed
 			w = r.startWriter(ctx, writers, row)
 		}
-		if row.Run.Node != "" && r.node.Control().Fresh() {
+		if point != row.Run.Point {
+			point = row.Run.Point
+			pointSeen = time.Now()
+		}
+		if row.Run.Node != "" && r.node.Control().Fresh() && time.Since(pointSeen) >= r.cutTimeout() {
 			r.proposePoints(ctx, row.Run.Point)
 		}
 	}
 }
 
-// watchDisk ends the readers whose snapshots are filling the disk.
-func (r *runner) watchDisk() {
+func (r *runner) listReaders() []*replicaReader {
 	r.mu.Lock()
-	readers := slices.Collect(maps.Keys(r.readers))
-	r.mu.Unlock()
+	defer r.mu.Unlock()
+	return slices.Collect(maps.Keys(r.readers))
+}
+
+// watchDisk takes the rows away from the readers whose snapshots are filling the disk.
+func (r *runner) watchDisk() {
 	stateBytes := sync.OnceValue(r.node.StateBytes)
-	for _, s := range readers {
+	for _, s := range r.listReaders() {
 		s.watchDisk(stateBytes)
 	}
 }
 
-// proposePoints proposes a point in the groups that this node leads and that do not have it yet.
+// proposePoints proposes a point in the groups that this node leads and that have not got it from a cut.
 func (r *runner) proposePoints(ctx context.Context, point [16]byte) {
 	for group := range uint16(r.o.Groups + 1) {
 		g, unpin := r.node.PinReplica(group)
@@ -163,6 +107,9 @@ func (r *runner) runWriter(ctx context.Context, w *writer) *peerrpc.BackupReport
 	if err == nil {
 		r.o.Log.Info("backup completed", "number", end.Backup.Number, "messages", end.Backup.Messages,
 			"shipped_bytes", end.Backup.ShippedBytes, "took", time.Since(w.began).Round(time.Millisecond))
+		if code := end.Backup.Exactness; code != exactness.Exact && code != exactness.Level {
+			r.o.Log.Warn("backup is inexact", "number", end.Backup.Number, "reason", code.Reason())
+		}
 		return &end
 	}
 	err = w.makeRoom(ctx, err)

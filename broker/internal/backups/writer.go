@@ -11,12 +11,9 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/backup/exactness"
 	"github.com/sealmq/sealmq/storage"
 )
-
-// A backup has the rows of each group at its point. Bodies and secrets are read later, as they are by then, so that
-// nothing but the rows has to be held: what was acknowledged or erased meanwhile is left out, and a restore removes
-// its rows.
 
 // writer carries out one run on this node.
 type writer struct {
@@ -33,6 +30,7 @@ type writer struct {
 	sources   []source    // by group; a lost group has no reader
 	stretches [][]stretch // by group
 	messages  int64
+	exactness exactness.Code
 	paced     time.Time // when the limit allows the next object
 }
 
@@ -51,14 +49,16 @@ func (w *writer) writeBackup(ctx context.Context) (end peerrpc.BackupReport, err
 	}
 	defer store.Close()
 	defer w.closeSources()
-	if err := w.openSources(ctx); err != nil {
+	if err := w.openAtCut(ctx); err != nil {
 		return end, err
 	}
 	if err := w.beginBackup(ctx, store); err != nil {
 		return end, err
 	}
 	defer w.run.Close()
-	for _, step := range []func(context.Context) error{w.writeRows, w.findWitnesses, w.askSetups, w.writeContents} {
+	for _, step := range []func(context.Context) error{
+		w.writeRows, w.findWitnesses, w.askSetups, w.writeContents, w.stateExactness,
+	} {
 		if err := step(ctx); err != nil {
 			return end, err
 		}
@@ -70,6 +70,7 @@ func (w *writer) writeBackup(ctx context.Context) (end peerrpc.BackupReport, err
 	}
 	end.Backup = storage.Backup{
 		Number: list.Number, TimeMillis: list.Time().UnixMilli(), Messages: w.messages, Lost: list.Lost(),
+		Exactness: list.Exactness(),
 	}
 	end.Backup.Bytes, end.Backup.ShippedBytes = list.Bytes()
 	oldest, err := w.run.EndSecrets(ctx, time.UnixMilli(w.node.Control().Clock().Confirmed(w.node.NowMillis())))
@@ -83,7 +84,7 @@ func (w *writer) writeBackup(ctx context.Context) (end peerrpc.BackupReport, err
 
 // beginBackup starts the run and its summary.
 func (w *writer) beginBackup(ctx context.Context, store destination.Store) error {
-	control := w.sources[controlGroup].groupReader.(*replicaReader).at.rows
+	control := w.sources[controlGroup].groupReader.(*replicaReader).rows
 	w.summary = backup.Summary{
 		Format: storage.Format, Level: w.node.Control().Level(), Incarnation: w.o.Incarnation, Node: w.o.Self,
 	}
@@ -224,4 +225,18 @@ func (w *writer) writeContents(context.Context) error {
 		}
 		return nil
 	})
+}
+
+// stateExactness makes the manifest call the backup exact if the points are a cut and every source has kept to its own.
+func (w *writer) stateExactness(context.Context) (err error) {
+	for _, from := range w.sources[controlGroup+1:] {
+		if from.groupReader == nil || w.exactness != exactness.Exact {
+			continue
+		}
+		if w.exactness, err = from.reportExactness(); err != nil {
+			return err
+		}
+	}
+	w.run.SetExactness(w.exactness)
+	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/exactness"
 )
 
 // One node writes the whole backup. It reads each group from one replica: its own if it has one, and otherwise that of
@@ -26,11 +27,14 @@ type groupReader interface {
 	weighEntries(bounds []uint64) (liveBytes []int64, messages int64, err error)
 	releaseRows() error
 
-	// eachBody calls fn with the bodies of the entries in [from, to) that are live now.
+	// eachBody calls fn with the bodies of the entries in [from, to) that were live at the point.
 	eachBody(from, to uint64, fn func(backup.Body) error) error
-	// eachSecret calls fn with the secrets of the mailboxes that exist now, after the erasures among the first entries
-	// of the ledger have taken effect.
+	// eachSecret calls fn with the secrets and keyrings at the point, except for the mailboxes that the first entries
+	// of the ledger erase. It comes after releaseRows and the last eachBody.
 	eachSecret(ledgerEntries uint64, fn func(backup.Secret) error) error
+	// reportExactness says whether eachBody and eachSecret have kept to the point. Otherwise they have left out what
+	// was acknowledged or deleted since. It needs feature level 6.
+	reportExactness() (exactness.Code, error)
 
 	// checkReplica returns an error if the replica has stopped.
 	checkReplica() error

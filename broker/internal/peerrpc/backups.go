@@ -8,7 +8,8 @@ import (
 
 // BackupProgress asks the node that writes a backup how far it is.
 type BackupProgress struct {
-	Point [16]byte
+	Point         [16]byte
+	WithExactness bool // the reply has the exactness of the backup; it needs feature level 6
 
 	Reply BackupReport
 }
@@ -17,6 +18,10 @@ func (*BackupProgress) Op() Op { return 5 }
 
 func (c *BackupProgress) RequestFields(f *Fields) {
 	f.ID(&c.Point)
+	if f.Trailing(c.WithExactness) {
+		f.Bool(&c.WithExactness)
+		f.Require(c.WithExactness)
+	}
 	f.End()
 }
 
@@ -26,6 +31,9 @@ func (c *BackupProgress) ReplyFields(f *Fields) {
 	U64(f, &c.Reply.TotalBytes)
 	U64(f, &c.Reply.OldestSecretsMillis)
 	f.Embed(c.Reply.Backup.Append, c.Reply.Backup.Read)
+	if c.WithExactness {
+		U8(f, &c.Reply.Backup.Exactness)
+	}
 	Rest(f, &c.Reply.Failure)
 }
 
@@ -35,6 +43,46 @@ type BackupReport struct {
 	OldestSecretsMillis   int64 // when the oldest run began whose secrets are still at the destination
 	Backup                storage.Backup
 	Failure               string
+}
+
+// BackupCut asks the leader of some groups for a step towards points that lie at one instant. It needs feature level 6.
+type BackupCut struct {
+	Point  [16]byte
+	Round  uint64 // counts the tries for this point, from 1
+	Step   CutStep
+	Groups storage.GroupSet
+
+	Indexes []uint64 // the reply to [CutMark]: the entry with the point for each group, in ascending order of groups
+}
+
+// CutStep is a step of a [BackupCut].
+type CutStep uint8
+
+// The values of [CutStep].
+const (
+	CutCheck  CutStep = 0 // confirm that the node could pause
+	CutPause  CutStep = 1 // hold new commands back
+	CutMark   CutStep = 2 // commit the point ahead of those commands
+	CutResume CutStep = 3 // end the pause without a point
+)
+
+// maxCutGroups is the capacity of a [storage.GroupSet].
+const maxCutGroups = 64
+
+func (*BackupCut) Op() Op { return 34 }
+
+func (c *BackupCut) RequestFields(f *Fields) {
+	f.ID(&c.Point)
+	U64(f, &c.Round)
+	U8(f, &c.Step)
+	f.Require(c.Step <= CutResume)
+	U64(f, &c.Groups)
+	f.End()
+}
+
+func (c *BackupCut) ReplyFields(f *Fields) {
+	f.Version()
+	restList(f, 8, &c.Indexes, maxCutGroups, func(index *uint64) { U64(f, index) })
 }
 
 // Verdict says whether a node can use a backup destination.

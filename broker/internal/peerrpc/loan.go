@@ -99,7 +99,7 @@ func (c *LoanWeigh) RequestFields(f *Fields) {
 	f.Require(len(c.Bounds) >= 2 && slices.IsSorted(c.Bounds))
 }
 
-// LoanRelease releases the rows at the point. The parts that read them fail afterwards.
+// LoanRelease ends the scan of the rows at the point. The three parts above fail afterwards.
 type LoanRelease struct{}
 
 func (*LoanRelease) Op() Op { return 5 }
@@ -137,3 +137,11 @@ type LoanCheck struct{}
 func (*LoanCheck) Op() Op { return 8 }
 
 func (*LoanCheck) RequestFields(f *Fields) { f.End() }
+
+// LoanExactness asks whether the bodies and secrets were those of the point. Its result is a u8, the code of package
+// exactness. It needs feature level 6.
+type LoanExactness struct{}
+
+func (*LoanExactness) Op() Op { return 9 }
+
+func (*LoanExactness) RequestFields(f *Fields) { f.End() }

@@ -41,7 +41,9 @@ func examples() (map[string]Call, []Request) {
 		"page":          page,
 		"end":           &SnapshotEnd{id},
 		"digest":        &Digest{2, 7, [32]byte{9}},
-		"backup":        &BackupProgress{id, BackupReport{1, 2, 9, made, "why"}},
+		"backup":        &BackupProgress{id, false, BackupReport{1, 2, 9, made, "why"}},
+		"backup-exact":  &BackupProgress{id, true, BackupReport{Backup: storage.Backup{Number: 3, Exactness: 1}}},
+		"cut":           &BackupCut{id, 3, CutMark, 5, []uint64{8, 9}},
 		"complete":      &Complete{},
 		"audit":         &RecordAudit{machine.Audit{Act: act}, Outcome{3}},
 		"trial":         &DestinationTrial{id, [32]byte{9}, "/b", Verdict{true, "why"}},
@@ -60,7 +62,7 @@ func examples() (map[string]Call, []Request) {
 	}
 	parts := []Request{
 		&LoanNext{}, &LoanOpen{}, &LoanRows{}, &LoanHasPoint{id}, &LoanWeigh{[]uint64{0, 5, 9}}, &LoanRelease{},
-		&LoanBodies{3, 4}, &LoanSecrets{5}, &LoanCheck{},
+		&LoanBodies{3, 4}, &LoanSecrets{5}, &LoanCheck{}, &LoanExactness{},
 	}
 	pages := []LoanPage{{LoanWait, nil}, {LoanMore, []byte("m")}, {LoanLast, []byte("l")}, {LoanFailed, []byte("why")}}
 	for i, part := range parts {

@@ -230,7 +230,7 @@ func create(ctx context.Context, a *cli.App, c *client.Client, o client.BackupOp
 		a.Out.Say("the destination may not have the complete ledger yet: see sealmq backup status")
 	}
 	made := api.BackupMade{Kind: "BackupMade", BackupSummary: *api.BackupSummaryOf(b.Newest, began),
-		Head: api.BackupHead(b).String(), TookMS: api.Millis(time.Since(began))}
+		Head: api.BackupHead(b).String(), TookMS: api.Millis(time.Since(began)), Inexact: b.Inexact}
 	if err := a.Out.Document(made); err != nil || made.Lost == 0 {
 		return err
 	}

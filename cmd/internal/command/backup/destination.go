@@ -255,6 +255,8 @@ SHIPPED is how much data the backup uploaded; it shares the rest with earlier ba
 SECRETS is "own" if the backup still has its mailbox secrets, which are needed to open
 messages. It is "gone" if they have expired. A restore then uses the secrets of a later
 backup, and cannot recover mailboxes that were deleted before that later backup.
+A backup that is marked "inexact" may lack messages that were passed between mailboxes
+while it was created. "sealmq backup show NUMBER" explains why.
 
 With --signers, the command lists the signers at the destination instead. It also does
 so if you pass --from and have neither a signer nor a cluster. That list is not
@@ -373,6 +375,7 @@ func (o *offsite) describe(kind string, l *backup.List) api.Backup {
 	d := api.Backup{
 		Kind: kind, Number: l.Number, Time: api.Time(l.Time()), Cluster: fmt.Sprintf("%x", o.series.Cluster),
 		Objects: len(l.Objects), Ledger: l.Ledger, Lost: l.Lost(), Secrets: o.series.HasSecrets(l),
+		Inexact: o.series.Exactness(l).Reason(),
 	}
 	d.Bytes, d.Shipped = l.Bytes()
 	for _, r := range l.Recipients {

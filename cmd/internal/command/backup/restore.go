@@ -120,6 +120,7 @@ func (r *restorer) describe(kind string, from node.Restoration, got *node.Restor
 		Rights:  api.Rights{Grants: clidoc.StoredGrantsOf(got.Grants), Blocks: []api.BlockItem{}},
 		Removed: clidoc.StoredGrantsOf(got.Removed), Groups: from.MailGroups(), BackupGroups: from.BackupGroups(),
 		Erasures: clidoc.ErasedOf(got.Erasures), Destination: r.destination, Signer: from.Backup.Series.Signer.String(),
+		Inexact: from.Backup.Series.Exactness(l).Reason(),
 	}
 	d.Changes = api.Changes{
 		Differences: api.RestoreDifferences, Recorded: got.Recorded, FormerNodes: formerNodes(&from.Backup.Summary),

@@ -1,0 +1,77 @@
+package node
+
+import "github.com/sealmq/sealmq/storage"
+
+// A backup needs the bodies that were live at its point, even if their messages are acknowledged while it runs. For the
+// entries up to the point, the relocator therefore goes by the point's rows. That is what it would do on a replica that
+// has applied nothing since, so it loses no body that is live now. Segments are still given up and data keys retired,
+// however closely backups follow each other.
+
+// heldPoint returns the rows whose live bodies must stay for a backup, or nil. A nearly full disk keeps none, because
+// consuming messages must make room there.
+func (g *Mail) heldPoint() *storage.Hold {
+	if g.node.space.isFull(g.node.o.Node) {
+		return nil
+	}
+	return g.node.backups.HeldPoint(g.id, g.rules)
+}
+
+// sparePoint is heldPoint for a caller that keeps bodies because of the result. The caller must already have its
+// snapshot of the present rows: a point that comes later then has no older live body that the snapshot lacks.
+func (g *Mail) sparePoint() *storage.Hold {
+	held := g.heldPoint()
+	if g.spared == nil {
+		g.spared = held
+	}
+	return held
+}
+
+// withNeededRows calls read with the rows that say which bodies must stay, for the entries from the first of [from, to)
+// up to an end that it chooses.
+func (g *Mail) withNeededRows(from, to uint64, read func(rows storage.Reader, end uint64) error) error {
+	present, closer, err := g.Messages()
+	if err != nil {
+		return err
+	}
+	defer closer.Close()
+	if held := g.sparePoint(); held != nil && from <= held.Index {
+		if rows, done, ok := held.Use(); ok {
+			defer done()
+			return read(rows, min(to, held.Index+1))
+		}
+	}
+	return read(present, to)
+}
+
+// eachNeeded is [storage.Reader.EachLive] for the bodies that must stay.
+func (g *Mail) eachNeeded(from, to uint64, fn func(*storage.Placed)) (err error) {
+	for from < to && err == nil {
+		err = g.withNeededRows(from, to, func(rows storage.Reader, end uint64) error {
+			first := from
+			from = end
+			return rows.EachLive(first, end, fn)
+		})
+	}
+	return err
+}
+
+// listNeeded is [storage.Reader.Live] for the bodies that must stay.
+func (g *Mail) listNeeded(from, to uint64) (needed []storage.Placed, upTo uint64, err error) {
+	err = g.withNeededRows(from, to, func(rows storage.Reader, end uint64) (err error) {
+		needed, upTo, err = rows.Live(from, end, relocateMessages)
+		return err
+	})
+	return needed, upTo, err
+}
+
+// forgetSpared makes the relocator look again at the bodies that it has kept for a backup that no longer holds them.
+func (s *relocator) forgetSpared() {
+	for g := range s.node.held() {
+		if g.spared != nil && g.spared != g.heldPoint() {
+			g.spared = nil
+			s.deadBytes = 0
+			s.wasteBytes = 0
+			s.weighedLive = -1
+		}
+	}
+}
