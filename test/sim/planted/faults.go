@@ -182,6 +182,22 @@ var faults = []fault{
 		},
 	},
 	{
+		// A backup reads the bodies that are live by then, instead of those of its point, and calls itself exact.
+		name: "backup-late-bodies", symptom: "an exact backup lacks",
+		edits: replace("broker/node/backup_bodies.go", "return walk.Next(rows)",
+			"_ = rows; return e.group.nextLive(walk)"),
+	},
+	{
+		// The groups of a backup take their points one after another.
+		name: "backup-uncut", symptom: "an exact backup lacks the job",
+		edits: []overlay.Edit{
+			{File: "broker/internal/backups/cut.go", Old: "return e.o.PointTimeout / cutShare", New: "return 0"},
+			{File: "broker/internal/backups/cut.go", Old: "= exactness.Level", New: "= exactness.Exact"},
+			{File: "broker/internal/backups/runner.go", Old: "g.CommitPoint(ctx, point)",
+				New: "time.Sleep(time.Duration(group) * fastPoll); g.CommitPoint(ctx, point)"},
+		},
+	},
+	{
 		// A new replica gets its vote when it has the rows, while it still fetches the bodies.
 		name: "vote-before-bodies", symptom: "before it has all bodies",
 		edits: replace("broker/node/replica_status.go", "hasBodies = mail.hasObtainableBodies", ""),

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -93,6 +94,8 @@ func (t *turn) backUp() bool {
 	}
 	var status *admin.Backups
 	var call *model.Call
+	relay, stopRelay := t.startRelay()
+	defer stopRelay()
 	if !t.repeat("backup create", func(ctx context.Context) (err error) {
 		if attempts++; attempts > 1 {
 			o.Rate = 0
@@ -112,6 +115,11 @@ func (t *turn) backUp() bool {
 	b.latest = &confirmedBackup{number: newest.Number, call: call, made: time.Now(), access: t.operator.access}
 	if !t.verifyBackups(false) {
 		return false
+	}
+	if status.Inexact != "" {
+		t.world.Logf("operator: the backup is inexact: %s", status.Inexact)
+	} else if relay != nil {
+		t.checkExact(relay)
 	}
 	if newest.Shipped < newest.Bytes {
 		t.world.Count(incrementalBackup)
@@ -255,14 +263,23 @@ func (t *turn) drill() {
 	if t.operator.backups.latest == nil && !t.backUp() {
 		return
 	}
-	_, head, ok := t.backupStatus()
-	if ok && t.must("backup drill", t.withSeries(func(_ destination.Store, series *backup.Series) error {
-		from, err := t.openBackup(series, head)
-		if err == nil {
-			_, err = local.Rehearse(t.ctx, t.world.Scratch, from)
-		}
-		return err
-	})) {
+	if t.rehearse() != nil {
 		t.world.Count(backupDrilled)
 	}
+}
+
+// rehearse restores the latest backup into a scratch directory. It returns nil if the schedule has ended.
+func (t *turn) rehearse() (restored *node.Restored) {
+	_, head, ok := t.backupStatus()
+	if !ok {
+		return nil
+	}
+	t.must("backup drill", t.withSeries(func(_ destination.Store, series *backup.Series) error {
+		from, err := t.openBackup(series, head)
+		if err == nil {
+			restored, err = local.Rehearse(t.ctx, t.world.Scratch, from)
+		}
+		return err
+	}))
+	return restored
 }

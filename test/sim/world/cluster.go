@@ -103,3 +103,9 @@ func copyTree(from, to string) error {
 		return durable.Replace(target, content)
 	})
 }
+
+// BackupRunning reports whether the leader of the control group has assigned a backup to a node.
+func (w *World) BackupRunning() bool {
+	p := w.Leader(0).serving()
+	return p != nil && p.inner.Control().Backups().Run.Node != ""
+}
