@@ -1,0 +1,24 @@
+package backup
+
+import (
+	"slices"
+
+	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/cmd/internal/cliops"
+	"github.com/sealmq/sealmq/manage/local"
+)
+
+// warnOfLostAddresses names the clients to update, unless each former node is known to have kept its address.
+func (r *restorer) warnOfLostAddresses(former []string, cluster *local.Cluster, restored *node.Restored) {
+	isGone := func(entry string) bool {
+		return !slices.ContainsFunc(cluster.Nodes[0].Options.Members, func(m broker.Member) bool {
+			return m.Node+"="+m.Client == entry
+		})
+	}
+	if r.newCA || len(former) > 0 && !slices.ContainsFunc(former, isGone) {
+		return // With new CAs, all clients get new files anyway.
+	}
+	clients := append(cliops.ListIssued(local.CADir(cluster.Dir)), cliops.ListHolders(restored.Certificates)...)
+	r.Out.Say("%s", cliops.AdviseOnAddresses("an address that no restored node has", clients))
+}
