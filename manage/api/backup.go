@@ -429,7 +429,8 @@ func (d BackupPruned) Render(p *Page) {
 	}
 	for _, signer := range d.FormerSigners {
 		p.Line("another signer of this cluster has secrets here, which a normal prune does not delete. "+
-			"If that signer's cluster no longer exists: sealmq backup prune --former-signer %s", signer)
+			"Keep its backups for six days after a restore. Then, if its cluster no longer exists, delete them with: "+
+			"sealmq backup prune --former-signer %s", signer)
 	}
 }
 
