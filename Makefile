@@ -205,6 +205,7 @@ generate: ## write the code and the reference pages that follow from settings, l
 	$(GO) test ./internal/schema -run TestGeneratedFiles -update
 	$(GO) generate ./wire
 	$(GO) test ./test/repo -run TestLimits -update
+	$(GO) test ./client/internal/errs -update
 	$(GO) test ./manage/doctor -run TestPageHas -update
 	$(GO) test ./manage/fail -run TestIndexOfErrorCodes -update
 	$(GO) test ./test/clustertest -run 'TestOperatorListener$$' -update

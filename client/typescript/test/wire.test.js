@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import * as wire from 'sealmq/wire'
-import { fromCode, HINTS } from '../dist/client/error.js'
+import { fromCode } from '../dist/client/error.js'
 import { source } from './cluster.js'
 
 const read = (path) => readFileSync(source(path), 'utf8')
@@ -134,11 +134,4 @@ test('a value of keys-last that an older node does not know is unsupported', () 
   const error = fromCode(badRequest, 0, 'keys-last must be from 1 to 1')
   assert.equal(error.code, 'unsupported')
   assert.match(error.hint, /sealmq upgrade finish/)
-})
-
-test('hints are those of the Go client', () => {
-  const table = /^var hints = .*?^}/ms.exec(read('client/internal/errs/errs.go'))[0].replace(/" \+\s+"/g, '')
-  const go = [...table.matchAll(/wire\.Code(\w+):\s+"(.*)",/g)].map(([, code, hint]) => [code.toLowerCase(), hint])
-  const ours = Object.entries(HINTS).map(([code, hint]) => [code.replaceAll('_', ''), hint])
-  assert.deepEqual(Object.fromEntries(ours), Object.fromEntries(go))
 })

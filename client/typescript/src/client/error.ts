@@ -1,4 +1,5 @@
 import { Reader } from '../internal/bytes.js'
+import { USUAL_HINTS } from '../internal/hints.js'
 import { CODES, type Fields, isText, OPTION, option } from '../wire/index.js'
 import { withJSON } from './json.js'
 
@@ -49,33 +50,7 @@ export class Aborted extends Error {
   }
 }
 
-const TOO_FEW = 'Too few nodes may be running. Check them with: sealmq status'
-export const HINTS: Partial<Record<Code, string>> = {
-  permission_denied: 'Ask an operator to run: sealmq grant add SUBJECT ACTION RESOURCE',
-  not_leader: TOO_FEW,
-  unavailable: TOO_FEW,
-  exists: 'Choose another name, or use the existing mailbox: sealmq mailbox show NAME',
-  unauthenticated:
-    "Check that the client's certificate is valid and was issued by the cluster's CA. " +
-    'If the service was removed, see: sealmq service rm --help. ' +
-    'To issue a new certificate, run this on the host that has the CA: sealmq renew --new-keys NAME',
-  not_found: 'Check the name: sealmq mailbox ls',
-  full: "Wait for receivers to catch up, raise the mailbox's limit, or free disk space on the nodes",
-  too_large: 'A body is limited to 1 MiB, and a mailbox may have a lower limit: sealmq mailbox show',
-  paused: 'The owner of the mailbox has paused sending to it. Try again later',
-  id_conflict: 'This idempotency key was already used with a different body. Use a new key',
-  lease_lost:
-    'The lease expired, or the message was settled under another lease. It will be redelivered unless it was ' +
-    'acknowledged or removed, for example by a purge. For slow work, request a longer lease or extend the lease ' +
-    'before it expires',
-  session_limit: 'This identity has too many sessions with the mailbox. Wait for old ones to expire',
-  unsupported_version: 'Update the older of the two programs',
-  wrong_cluster: 'The node at this address belongs to a different cluster. Check the context',
-  receipt_mailbox: 'Receipts go only to an existing mailbox that the sender owns: sealmq mailbox show NAME',
-  receipt_undeliverable:
-    'The recipient signs no receipts, or the keys of the receipt mailbox have expired. Renew them with ' +
-    "sealmq receipt recv NAME, or accept the cluster's receipts: sealmq mailbox set NAME opens=receipts",
-}
+export const HINTS: Partial<Record<Code, string>> = USUAL_HINTS
 
 /** How a node of version 0.3.0 refuses keys-last=1y. */
 const KEYS_YEAR_UNKNOWN = 'keys-last must be from 1 to 1'
