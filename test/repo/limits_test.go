@@ -30,7 +30,7 @@ const docsDir = "../../docs/"
 
 // TestLimits checks that the manual shows the values in the code. With -update it writes the tables. Those of
 // docs/reference/limits.md are in testdata/limits.tmpl, which also explains how to refer to a value. The defaults of
-// the guides are in guides.tmpl, and quotes.tmpl lists the sentences that state a value.
+// the guides are in guides.tmpl, and quotes.tmpl lists the values that stand in sentences.
 func TestLimits(t *testing.T) {
 	code := readDeclarations(t, os.DirFS("../.."))
 	commands := readFile(t, docsDir+"reference/cli.md")
@@ -74,10 +74,25 @@ func TestLimits(t *testing.T) {
 		}
 	}
 	for line := range strings.Lines(texts["quotes.tmpl"]) {
-		page, quote, _ := strings.Cut(strings.TrimSpace(line), ": ")
+		checkQuotedValue(t, line)
+	}
+}
+
+// checkQuotedValue checks a line of quotes.tmpl. It ignores the words around the value, so pages can be reworded.
+func checkQuotedValue(t *testing.T, line string) {
+	columns := strings.Split(line, " | ")
+	if len(columns) != 3 {
+		t.Fatalf("this line of testdata/quotes.tmpl needs three columns: %s", line)
+	}
+	written, inCode, pages := columns[0], columns[1], strings.Fields(columns[2])
+	if written != inCode {
+		t.Errorf("%s has become %s in the code. Correct %s, and then testdata/quotes.tmpl", written, inCode, pages)
+	}
+	value := regexp.MustCompile(`[^\d,.]` + regexp.QuoteMeta(written) + `\D`)
+	for _, page := range pages {
 		unwrapped := strings.Join(strings.Fields(readFile(t, docsDir+page)), " ")
-		if !strings.Contains(unwrapped, quote) {
-			t.Errorf("docs/%s does not say %q. Correct the page, or testdata/quotes.tmpl", page, quote)
+		if !value.MatchString(unwrapped) {
+			t.Errorf("docs/%s does not state %q. Correct the page, or testdata/quotes.tmpl", page, written)
 		}
 	}
 }
