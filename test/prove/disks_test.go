@@ -23,7 +23,7 @@ func TestDisksInMemory(t *testing.T) {
 	tally := t.TempDir()
 	for cuts := 0; cuts < *clones; {
 		c := exec.Command("go", "test", "-count=1", "-run", "Crash|Fault|PowerCut|Seed|Recover|Bodies|Twin",
-			"../../raftlog/journal", "../../storage", "../../test/clustertest", "../../broker/machine")
+			"../../raftlog/journal", "../../storage", "../race/...", "../full/...", "../../broker/machine")
 		c.Env = append(os.Environ(), testkit.TallyDir+"="+tally)
 		if out, err := c.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)

@@ -17,6 +17,7 @@ const module = "github.com/sealmq/sealmq"
 type pkg struct {
 	ImportPath string
 	Imports    []string
+	GoFiles    []string
 	Standard   bool
 }
 
@@ -32,7 +33,7 @@ func goOutput(args []string) ([]byte, error) {
 // goList returns the packages that match patterns. With deps it adds all packages that they need.
 func goList(t *testing.T, deps bool, patterns ...string) map[string]pkg {
 	t.Helper()
-	args := []string{"list", "-json=ImportPath,Imports,Standard"}
+	args := []string{"list", "-json=ImportPath,Imports,GoFiles,Standard"}
 	if deps {
 		args = append(args, "-deps")
 	}
@@ -219,7 +220,7 @@ var arrows = map[string][]string{
 	"broker/internal/history":    {"broker/internal/background", "broker/machine", "wire"},
 	"broker/internal/backups":    {"broker/internal/membership"},
 
-	"test/clustertest": {}, // tests only: whole clusters in one process
+	"test/fixture": {"test/harness", "manage/rekey", "manage/ops", "test/sim/simdisk", "test/sim/simnet"},
 
 	"test/sim/exact":   {"test/sim/overlay"},
 	"test/sim/planted": {"test/sim/overlay"},
@@ -328,11 +329,11 @@ var owners = []struct {
 		"broker/server", "manage/local", "manage/renewal", "test/sim/workload",
 		"bench", "internal/backup/destination", "sidecar", "sidecar/push",
 		"web", "web/issuer", "client/conformance/internal/godriver",
-		"client/conformance/internal/liar"}},
+		"client/conformance/internal/liar", "test/fixture"}},
 	{"crypto/x509", []string{"internal/pki", "client", "client/admin", "client/internal/transport",
 		"client/internal/fixture", "broker", "cmd/internal/command/backup", "cmd/internal/command/mailbox",
 		"internal/backup/destination", "test/sim/workload", "sidecar/push", "bench",
-		"web/issuer", "internal/login", "internal/org", "client/conformance/internal/godriver"}},
+		"web/issuer", "internal/login", "internal/org", "client/conformance/internal/godriver", "test/fixture"}},
 	{"github.com/corazawaf", []string{"web/firewall"}},
 	{"github.com/go-webauthn", []string{"web/passkey"}},
 	{"github.com/coreos/go-oidc", []string{"web/provider"}},
@@ -358,7 +359,8 @@ func TestImportDirection(t *testing.T) {
 	for path, p := range all {
 		name := strings.TrimPrefix(path, module+"/")
 		allowed, known := arrows[name]
-		if !known && !strings.HasSuffix(name, "/toolstest") { // these have only tests, and may import nothing else
+		hasOnlyTests := len(p.GoFiles) == 0 || strings.HasSuffix(name, "/toolstest")
+		if !known && !hasOnlyTests {
 			t.Errorf("%s has no import rule: add one here and to docs/internals/architecture.md", name)
 			continue
 		}

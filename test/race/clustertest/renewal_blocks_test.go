@@ -1,0 +1,45 @@
+package clustertest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/renewal"
+	. "github.com/sealmq/sealmq/test/fixture"
+)
+
+// To the CA's machine, an unblock elsewhere looks the same as a node that omits the block.
+func TestVanishedBlockIsNotLifted(t *testing.T) { Simulate(t, testVanishedBlockIsNotLifted) }
+
+func testVanishedBlockIsNotLifted(t *testing.T) {
+	s, ctx := NewSite(t, 1, 1), t.Context()
+	ca := local.CADir(s.Dir)
+	renew := func(arg string) renewal.Item {
+		r := renewal.Renewal{CA: ca, Timeout: time.Minute, Say: t.Logf, LoadContext: func() (*client.Context, error) {
+			return &client.Context{Address: s.Nodes["n1"].Client.Address}, nil
+		}}
+		return Try(r.Run(ctx, []string{arg})).In(t).Items[0]
+	}
+	time.Sleep(2 * time.Second)
+	Try(First(s.Admin.Block(ctx, SiteOwner))).In(t)
+	if item := renew(SiteOwner); !item.Blocked {
+		t.Fatalf("during the block: %+v", item)
+	}
+	Try(s.Admin.Unblock(ctx, SiteOwner)).In(t)
+	if item := renew(SiteOwner); item.Renewed || !item.Unconfirmed {
+		t.Errorf("after the block has vanished: %+v", item)
+	}
+
+	// A node claims that the certificate is retired, and the operator undoes that.
+	register := local.OpenRegister(ca)
+	c := register.Of(SiteOwner)[0]
+	Check(t, register.Learn(c.Certificate, true))
+	if item := renew(c.Copy); item.Renewed || !item.Unconfirmed {
+		t.Errorf("after a false retirement: %+v", item)
+	}
+	if !renew(c.BlockNote(ca)).Renewed || !renew(SiteOwner).Renewed {
+		t.Error("the confirmation does not last")
+	}
+}
