@@ -11,26 +11,31 @@ PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -b
 # CI replaces GOTEST with a program that also records the time of each test.
 GOTEST = $(GO) test
 # Tests of clusters wait more than they work, and make check runs vet.
-TEST = $(GOTEST) -count=1 -vet=off -p 4 -parallel 8 -timeout 30m
+TEST = $(GOTEST) -vet=off -p 4 -parallel 8 -timeout 1h
 # The race detector, but not inside the arithmetic of libraries, which it makes many times slower.
 # The tag keeps Pebble to the compression in Go that the binary has.
 RACE = -race -tags pebblegozstd $(foreach p,crypto/internal github.com/klauspost golang.org/x/crypto,-gcflags='$p/...=-race=false')
 
-# The packages of each test target. Tests that need root or another program than Go are in packages named toolstest.
+# A test's folder says when it runs; docs/internals/testing.md has the table. A folder that is not named here is in FULL.
 PACKAGES = $(patsubst github.com/sealmq/sealmq/%,./%,$(shell $(GO) list ./...))
 TOOLS = $(filter %/toolstest,$(PACKAGES))
-# The slowest package starts first, so that it does not run alone at the end.
-PLAIN = ./test/clustertest $(filter-out %/toolstest ./test/prove ./test/clustertest,$(PACKAGES))
+SMOKE = ./cmd/sealmq/smoketest
+CORE = ./broker% ./client ./client/admin ./client/internal/% ./envelope ./internal/% ./manage/% ./raftlog% ./storage% ./wire%
+# The slowest packages start first, so that they do not run alone at the end.
+SLOWEST = ./cmd/sealmq ./test/race/clustertest ./test/full/clustertest ./client
+PLAIN = $(SLOWEST) $(filter-out %/toolstest ./test/prove ./test/repo $(SLOWEST),$(PACKAGES))
+QUICK = $(filter $(CORE),$(PLAIN))
+FULL = $(filter-out $(CORE) $(SMOKE) ./test/race/%,$(PLAIN))
 # With SHORT, these packages meet the race detector only inside clusters and clients: their own tests are slow under
 # it, and nearly all run in one goroutine.
 RACED_INDIRECTLY = $(if $(SHORT),./broker/machine ./envelope ./storage ./storage/sealedfs ./test/sim/%)
-UNRACED = ./broker/layout ./cmd/% ./wire% ./test/sim ./test/testkit% ./test/repo %/metamorphictest \
+UNRACED = ./broker/layout ./cmd/% ./wire% ./test/sim ./test/testkit% $(if $(SHORT),./test/full/%) %/metamorphictest \
   $(addprefix ./manage/,api fail ops parse provision report) $(RACED_INDIRECTLY) ./client/internal/minitoml \
   $(addprefix ./internal/,audit codec credentials org schema sys/idmap sys/prefetch tracecontext)
 RACED = $(filter-out $(UNRACED),$(PLAIN))
 # Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
 RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/... ./wire
-SOAK = $(RANDOM) ./client/clienttest ./test/clustertest ./broker/server ./test/prove
+SOAK = $(RANDOM) ./client/clienttest ./test/race/... ./test/full/... ./broker/server ./test/prove
 
 # SIM builds the simulator and starts it. If EXACT is not possible with this Go, it says so and runs without.
 SIM_BUILD = $(GO) test -vet=off -c ./test/sim
@@ -61,8 +66,14 @@ conda = test -e '$1/installed' || { \
   micromamba create --yes --quiet --no-pyc --override-channels --channel conda-forge --prefix '$1' --file $2 && \
   touch '$1/installed'; }
 
+EVERYDAY = demo build test check test-full test-race test-js sim generate ci
+
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' -v everyday='$(EVERYDAY)' ' \
+	  /^[a-z-]+:.*## / { all[++n] = $$1; line[$$1] = sprintf("  make %-12s %s\n", $$1, $$2) } \
+	  END { print "Every day:"; count = split(everyday, first, " "); \
+	    for (i = 1; i <= count; i++) { printf "%s", line[first[i]]; delete line[first[i]] } \
+	    print "\nThe others:"; for (i = 1; i <= n; i++) printf "%s", line[all[i]] }' $(MAKEFILE_LIST)
 
 build: ## build the static binaries into bin/
 	$(GO) build -buildvcs=true -o bin/ ./cmd/sealmq ./cmd/sealmq-web
@@ -87,19 +98,25 @@ demo: ## three nodes, two services; seals, sends and verifies every file up to t
 	$(GO) build -buildvcs=true -o bin/ ./cmd/sealmq
 	bin/sealmq demo .
 
-test: ## the tests that need only Go, in under four minutes
-	$(TEST) -short $(PLAIN)
+# Most of this time goes to the compiler, which needs a fifth less with one thread and fewer garbage collections.
+test: export GOFLAGS += '-toolexec=/usr/bin/env GOMAXPROCS=1 GOGC=400'
+test: ## the core packages, and a failover and a restore with real nodes; @TIME@
+	$(TEST) -short $(QUICK)
+	$(TEST) -count=1 $(SMOKE)
+
+test-full: ## all tests that need only Go, with more seeds; SHORT=-short for CI's share; RUN= for some
+	$(TEST) -count=1 $(if $(RUN),-run '$(RUN)') $(SHORT) $(if $(SHORT),$(FULL),$(PLAIN))
 
 test-race: export CGO_ENABLED = 1
-test-race: ## the packages with concurrent code under the race detector; needs a C compiler; SHORT=-short for the tests of make test
-	$(TEST) -p 2 -parallel 4 $(RACE) -short $(filter $(RANDOM:/...=),$(RACED))
-	$(TEST) -p 2 -parallel 4 $(RACE) $(SHORT) $(filter-out $(RANDOM:/...=),$(RACED))
+test-race: ## concurrent code under the race detector; needs a C compiler; SHORT=-short for CI's share
+	$(TEST) -count=1 -p 2 -parallel 4 $(RACE) $(SHORT) $(filter-out $(RANDOM:/...=),$(RACED))
+	$(TEST) -count=1 -p 2 -parallel 4 $(RACE) -short $(filter $(RANDOM:/...=),$(RACED))
 
-test-full: ## what make test shortens: more seeds, scripts on three nodes, and the most expensive tests; RUN= for some
-	$(TEST) $(if $(RUN),-run '$(RUN)') ./cmd/sealmq ./test/clustertest ./broker/layout ./client/clienttest ./sidecar/backend $(RANDOM)
+ci: ## all that CI runs; needs root on Debian, and installs packages; PARTS= for some
+	.ci/run $(PARTS)
 
 test-tools: ## the tests that need root, systemd, curl, jq, HAProxy or promtool
-	$(TEST) $(TOOLS)
+	$(TEST) -count=1 $(TOOLS)
 	$(GO) test -C tools/release -count=1 .
 
 test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client and its package; needs Node.js 20.19 or later
@@ -208,12 +225,16 @@ generate: ## write the code and the reference pages that follow from settings, l
 	$(GO) test ./client/internal/errs -update
 	$(GO) test ./manage/doctor -run TestPageHas -update
 	$(GO) test ./manage/fail -run TestIndexOfErrorCodes -update
-	$(GO) test ./test/clustertest -run 'TestOperatorListener$$' -update
+	$(GO) test ./test/race/clustertest -run 'TestOperatorListener$$' -update
 	$(GO) test ./sidecar/rest -run TestOpenAPIFile -update
 	$(GO) test ./cmd/sealmq -run TestCLIDocument -update
 
 prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: about 90 minutes; LONG=-long for hours, PROOF= for a small part
 	$(GO) test -count=1 -timeout 0 -v ./test/prove $(PROOF) $(LONG)
+
+prove-sample: ## CI's share of the proof: a few faults of each kind, the data of all releases, and an upgrade from the last
+	$(GOTEST) -count=1 -vet=off -timeout 1h ./test/prove -cuts 5 -faults 3 -operations 50000 -last-release \
+	  -run 'PowerCuts|Kills|Histories|Partitions|Damaged|Backups|ReleasedData|EveryListing|RollingUpgrade'
 
 sim: ## whole clusters through faults in simulated time, for two or three CPU minutes; SEED= repeats one; SEEDS=, FOR= or CUTS= for more; EXACT=1 for exact replay
 	@$(SIM) $(if $(PROFILE),-profile $(PROFILE)) $(if $(SEED),-test.run '^TestSchedule$$' -seed $(SEED) -trace -,\
@@ -246,5 +267,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-race test-full test-tools test-js conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers generate prove sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci build packages vulns demo test test-race test-full test-tools test-js conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

@@ -29,7 +29,7 @@ func TestFaultAtEveryCall(t *testing.T) {
 	const own = "SEALMQ_TEST_OWN_PROCESS"
 	if os.Getenv(own) == "" {
 		c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=20m",
-			fmt.Sprint("-long=", testkit.Long(t)), fmt.Sprint("-test.short=", testkit.Short(t)))
+			fmt.Sprint("-long=", testkit.Long(t)), fmt.Sprint("-test.short=", testing.Short()))
 		c.Env = append(os.Environ(), own+"=1")
 		out, err := c.CombinedOutput()
 		if t.Logf("%s", out); err != nil {

@@ -150,7 +150,7 @@ func TestSeed(t *testing.T) {
 		if calls < 5 {
 			t.Errorf("interrupted %d times", calls)
 		}
-		if testkit.Short(t) {
+		if testing.Short() {
 			break
 		}
 	}

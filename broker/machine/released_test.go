@@ -77,7 +77,7 @@ func TestReleasedLevelsAreFrozen(t *testing.T) {
 			t.Parallel()
 			for _, log := range logs {
 				// A digest after every entry is expensive, but a short log can end without a trace of its effects.
-				if len(log.entries) <= shortLog || !testkit.Short(t) {
+				if len(log.entries) <= shortLog || !testing.Short() {
 					log.checkDigests(t, file, 1)
 				}
 				log.checkDigests(t, file, 37) // In longer runs, changes wait in memory.

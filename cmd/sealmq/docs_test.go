@@ -174,15 +174,3 @@ func saveBlock(ts *testscript.TestScript, file, language, block string) {
 	}
 	ts.Check(os.WriteFile(file, []byte(block), 0o644))
 }
-
-// capture VARIABLE PATTERN: copies the pattern's first group from the last command's output into a variable.
-func capture(ts *testscript.TestScript, neg bool, args []string) {
-	if neg || len(args) != 2 {
-		ts.Fatalf("usage: capture VARIABLE PATTERN")
-	}
-	m := regexp.MustCompile(args[1]).FindStringSubmatch(ts.ReadFile("stdout") + ts.ReadFile("stderr"))
-	if len(m) < 2 {
-		ts.Fatalf("no match for %#q", args[1])
-	}
-	ts.Setenv(args[0], m[1])
-}

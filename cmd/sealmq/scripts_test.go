@@ -45,24 +45,11 @@ func TestScripts(t *testing.T) {
 			return nil
 		},
 		Cmds: clitest.Commands{
-			"lasts": lasts, "aged": aged, "ended": endedCertificate, "printed": printed, "capture": capture,
-			"noprocess": noProcess, "weaken": weaken, "rewrite": rewrite, "hosts": certificateHosts,
+			"lasts": lasts, "aged": aged, "ended": endedCertificate, "printed": printed,
+			"weaken": weaken, "rewrite": rewrite, "hosts": certificateHosts,
 			"unmarked": unmarked,
 		},
 	})
-}
-
-// noprocess DIR: fails if a process has DIR in its arguments.
-func noProcess(ts *testscript.TestScript, neg bool, args []string) {
-	if neg || len(args) != 1 {
-		ts.Fatalf("usage: noprocess DIR")
-	}
-	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
-	for _, f := range files {
-		if line, err := os.ReadFile(f); err == nil && bytes.Contains(line, []byte(args[0])) {
-			ts.Fatalf("still running: %q", line)
-		}
-	}
 }
 
 // weaken KIT PASSPHRASE_FILE: encrypts a recovery kit again with the lowest work factor of scrypt. Every command that

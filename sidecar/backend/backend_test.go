@@ -130,7 +130,7 @@ func (b bench) waiting(box string) int {
 }
 
 func TestOutageAndFailover(t *testing.T) {
-	testkit.NotWhenShort(t)
+	testkit.NotInShortRace(t)
 	b := newBench(t, clienttest.Options{Nodes: 3})
 	box := b.create("shop.jobs")
 	b.post(box, "before")

@@ -117,7 +117,7 @@ func TestFlip(t *testing.T) {
 	s, files := buildStore(t)
 	for name, content := range files {
 		step := 1 + len(content)/60
-		if testkit.Short(t) {
+		if testing.Short() {
 			step = 1 + len(content)/10
 		}
 		for at := 0; at < len(content); at += step {

@@ -62,7 +62,7 @@ func (p profile) vary(seed uint64) profile {
 	return p
 }
 
-// smokeProfile is short enough for "make test".
+// smokeProfile is short enough for "make test-full".
 var smokeProfile = profile{
 	name: "smoke", nodes: 3, groups: 1, drawn: 4, hasty: true, load: workload.Config{Pace: 3 * time.Second},
 }

@@ -18,23 +18,14 @@ func Size[T any](t testing.TB, short, usual, long T) T {
 	switch {
 	case Long(t):
 		return long
-	case Short(t):
+	case testing.Short():
 		return short
 	}
 	return usual
 }
 
-// Short reports whether the tests run with -short, as in make test. Use it instead of [testing.Short]: it notes in the
-// test's log that make test-full has more to run.
-func Short(t testing.TB) bool {
-	if testing.Short() {
-		t.Log("make test-full runs more of this test")
-	}
-	return testing.Short()
-}
-
 // NotUnderRace skips a test under the race detector. It is for tests that would take long there and cannot be made
-// smaller. make test runs every test without the race detector, and make test-race runs chosen packages with it.
+// smaller, or that measure memory.
 func NotUnderRace(t testing.TB) {
 	t.Helper()
 	if Race {
@@ -43,19 +34,10 @@ func NotUnderRace(t testing.TB) {
 }
 
 // NotInShortRace skips a test that is expensive under the race detector, if that runs with -short as it does in CI.
-// make test runs the test without the race detector, and make test-race without SHORT runs it with it.
+// It is for a test that needs the private names or the helpers of its package. Other such tests belong in test/full.
 func NotInShortRace(t testing.TB) {
 	t.Helper()
 	if Race && testing.Short() {
 		t.Skip("make test-race runs this test, unless SHORT is set")
-	}
-}
-
-// NotWhenShort skips an expensive test in make test. Its package must be among those of make test-full. CI finds such
-// tests by the text of the skip, and runs them.
-func NotWhenShort(t testing.TB) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("make test-full runs this test")
 	}
 }

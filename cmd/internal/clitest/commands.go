@@ -2,6 +2,7 @@ package clitest
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -80,12 +81,16 @@ func signalTo(ts *testscript.TestScript, neg bool, args []string) {
 	sent := false
 	for _, c := range ts.BackgroundCmds() {
 		if slices.Contains(c.Args, args[1]) {
-			ts.Check(c.Process.Signal(signals[args[0]]))
+			err := c.Process.Signal(signals[args[0]])
+			if errors.Is(err, os.ErrProcessDone) && args[0] == "KILL" {
+				continue
+			}
+			ts.Check(err)
 			sent = true
 		}
 	}
 	if !sent {
-		ts.Fatalf("no background command has the argument %s", args[1])
+		ts.Fatalf("no running background command has the argument %s", args[1])
 	}
 }
 
@@ -132,4 +137,16 @@ func field(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("no text field %s in %v", args[1], d)
 	}
 	ts.Setenv(args[0], text)
+}
+
+// capture VARIABLE PATTERN: copies the pattern's first group from the last command's output into a variable.
+func capture(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: capture VARIABLE PATTERN")
+	}
+	m := regexp.MustCompile(args[1]).FindStringSubmatch(ts.ReadFile("stdout") + ts.ReadFile("stderr"))
+	if len(m) < 2 {
+		ts.Fatalf("no match for %#q", args[1])
+	}
+	ts.Setenv(args[0], m[1])
 }

@@ -17,25 +17,19 @@ type Commands = map[string]func(ts *testscript.TestScript, neg bool, args []stri
 //
 //	HOME          an empty directory
 //	DOCS          the directory docs of the repository
-//	NODES         a value of --nodes for scripts that work on any cluster: 1 with -short, and otherwise 3
 //	PORT, PORT2   values of --port for two clusters of up to three nodes, reserved for this script
 func RunScripts(t *testing.T, p testscript.Params) {
 	commands := Commands{
 		"await": await, "exits": exits, "field": field, "reload": reload, "signal": signalTo, "timesout": timesOut,
-		"until": until,
+		"until": until, "capture": capture,
 	}
 	maps.Copy(commands, p.Cmds)
-	setup, nodes := p.Setup, "3"
-	if testing.Short() {
-		nodes = "1"
-		t.Log("make test-full runs the scripts on three nodes")
-	}
+	setup := p.Setup
 	p.Cmds, p.RequireExplicitExec = commands, true
 	p.Setup = func(e *testscript.Env) error {
 		first, second := reservePorts(e.T().(testing.TB))
 		e.Setenv("PORT", first)
 		e.Setenv("PORT2", second)
-		e.Setenv("NODES", nodes)
 		e.Setenv("DOCS", Path("docs"))
 		// The tests must not use the home directory or the context of the user who runs them.
 		e.Setenv("HOME", filepath.Join(e.WorkDir, "home"))

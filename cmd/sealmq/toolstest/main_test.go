@@ -3,10 +3,7 @@
 package toolstest
 
 import (
-	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
 
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
@@ -21,16 +18,5 @@ func TestMain(m *testing.M) {
 		m.Run()
 		return
 	}
-	bin, err := os.MkdirTemp("", "sealmq-bin-*")
-	if err != nil {
-		panic(err)
-	}
-	defer os.RemoveAll(bin)
-	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", bin, clitest.Path("cmd/sealmq"),
-		clitest.Path("cmd/sealmq-web"))
-	if out, err := build.CombinedOutput(); err != nil {
-		panic(fmt.Sprintf("building sealmq: %v\n%s", err, out))
-	}
-	os.Setenv("PATH", bin+string(filepath.ListSeparator)+os.Getenv("PATH"))
-	m.Run()
+	clitest.RunWithPrograms(m, "sealmq", "sealmq-web")
 }
