@@ -1,16 +1,4 @@
 # Generated from the Helm chart by "make chart UPDATE=1". See docs/operating/kubernetes.md.
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: sealmq-verify
-automountServiceAccountToken: false
----
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: sealmq-prune
-automountServiceAccountToken: false
----
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -27,7 +15,6 @@ spec:
         metadata:
           labels: {app.kubernetes.io/name: sealmq-verify}
         spec:
-          serviceAccountName: "sealmq-verify"
           restartPolicy: Never
           automountServiceAccountToken: false
           enableServiceLinks: false
@@ -86,7 +73,6 @@ spec:
         metadata:
           labels: {app.kubernetes.io/name: sealmq-prune}
         spec:
-          serviceAccountName: "sealmq-prune"
           restartPolicy: Never
           automountServiceAccountToken: false
           enableServiceLinks: false

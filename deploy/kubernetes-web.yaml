@@ -1,11 +1,5 @@
 # Generated from the Helm chart by "make chart UPDATE=1". See docs/operating/kubernetes.md.
 apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: sealmq-web
-automountServiceAccountToken: false
----
-apiVersion: v1
 kind: Service
 metadata:
   name: sealmq-web
@@ -31,7 +25,6 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: sealmq-web}
     spec:
-      serviceAccountName: "sealmq-web"
       # The host of a node must not receive the issuer's key.
       nodeSelector: {sealmq/dedicated: console}
       tolerations:

@@ -9,12 +9,6 @@ spec:
     matchLabels: {app.kubernetes.io/name: sealmq}
 ---
 apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: sealmq
-automountServiceAccountToken: false
----
-apiVersion: v1
 kind: Service
 metadata:
   name: sealmq
@@ -54,7 +48,6 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: sealmq}
     spec:
-      serviceAccountName: "sealmq"
       terminationGracePeriodSeconds: 15
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -43,6 +43,18 @@ func TestChartKeepsWorkloadsApart(t *testing.T) {
 	}
 }
 
+// An installation may have given its pull secrets or its cloud role to the default account.
+func TestChartLeavesTheDefaultAccountOnlyOnRequest(t *testing.T) {
+	for values, want := range map[string]int{"": 0, ",serviceAccounts=null": 0, ",serviceAccounts=true": 5} {
+		rendered := run(t, "helm", "template", chart, "--set", everything+values)
+		accounts := strings.Count(rendered, "kind: ServiceAccount")
+		users := strings.Count(rendered, "serviceAccountName")
+		if accounts != want || users != want {
+			t.Errorf("%q: %d accounts for %d workloads, want %d", values, accounts, users, want)
+		}
+	}
+}
+
 const storeCA = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
 
 func TestChartMountsTheStoresCA(t *testing.T) {

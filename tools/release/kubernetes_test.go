@@ -44,18 +44,6 @@ func asserter(t *testing.T) func(ok bool, what string) {
 	}
 }
 
-// splitManifests checks the service accounts in a file, and returns its other documents.
-func splitManifests(t *testing.T, text string) (others []string) {
-	for document := range strings.SplitSeq(text, "\n---\n") {
-		if strings.Contains(document, "\nkind: ServiceAccount\n") {
-			must(t, decodeStrictly(document, new(core.ServiceAccount)))
-		} else {
-			others = append(others, document)
-		}
-	}
-	return others
-}
-
 func TestManifests(t *testing.T) {
 	read, holds := documentReader(t), asserter(t)
 	var (
@@ -63,7 +51,7 @@ func TestManifests(t *testing.T) {
 		budget           policy.PodDisruptionBudget
 		set              apps.StatefulSet
 	)
-	documents := splitManifests(t, read("../deploy/kubernetes.yaml"))
+	documents := strings.Split(read("../deploy/kubernetes.yaml"), "\n---\n")
 	if len(documents) != 4 {
 		t.Fatalf("%d documents", len(documents))
 	}
@@ -112,7 +100,7 @@ func TestManifests(t *testing.T) {
 func TestCronJobs(t *testing.T) {
 	read, holds := documentReader(t), asserter(t)
 	nodes := read("../deploy/kubernetes.yaml")
-	documents := splitManifests(t, read("../deploy/kubernetes-jobs.yaml"))
+	documents := strings.Split(read("../deploy/kubernetes-jobs.yaml"), "\n---\n")
 	holds(len(documents) == 2, "there are two jobs")
 	for i, document := range documents {
 		var job batch.CronJob
@@ -165,9 +153,9 @@ func TestWebPod(t *testing.T) {
 		deployment apps.Deployment
 		nodes      apps.StatefulSet
 	)
-	documents := splitManifests(t, read("../deploy/kubernetes-web.yaml"))
-	must(t, errors.Join(decodeStrictly(documents[0], &service), decodeStrictly(documents[1], &deployment),
-		decodeStrictly(splitManifests(t, read("../deploy/kubernetes.yaml"))[3], &nodes)))
+	first, second, _ := strings.Cut(read("../deploy/kubernetes-web.yaml"), "\n---\n")
+	must(t, errors.Join(decodeStrictly(first, &service), decodeStrictly(second, &deployment),
+		decodeStrictly(strings.Split(read("../deploy/kubernetes.yaml"), "\n---\n")[3], &nodes)))
 	holds(service.GroupVersionKind() == core.SchemeGroupVersion.WithKind("Service") &&
 		deployment.GroupVersionKind() == apps.SchemeGroupVersion.WithKind("Deployment"), "the kinds are right")
 	pod, labels, page := deployment.Spec.Template.Spec, deployment.Spec.Template.Labels, read("operating/kubernetes.md")

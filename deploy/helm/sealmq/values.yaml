@@ -10,7 +10,11 @@ imagePullSecrets: [] # as in a pod: [{name: registry}]
 # jobs get them as /etc/sealmq-store/ca.pem, which the destination names with ca=.
 storeCA: ""
 
-# Each workload has a service account of its own, and takes these values:
+# Gives each workload a service account of its own. Otherwise only those with serviceAccountAnnotations get one, and the
+# others keep the role and the pull secrets of the namespace's default account.
+serviceAccounts: false
+
+# Each workload takes these values:
 #   podLabels, podAnnotations
 #   serviceAccountAnnotations   such as {eks.amazonaws.com/role-arn: ...}
 #   serviceAccount              the name of an existing account to use instead

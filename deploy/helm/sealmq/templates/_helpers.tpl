@@ -12,9 +12,9 @@ securityContext:
   seccompProfile: {type: RuntimeDefault}
 {{- end }}
 
-{{/* The service account of a workload, given its name, its values and optionally its namespace. */}}
+{{/* The service account of a workload, given its name, its values, serviceAccounts and optionally its namespace. */}}
 {{- define "sealmq.serviceAccount" -}}
-{{- if not .values.serviceAccount -}}
+{{- if and (not .values.serviceAccount) (or .own .values.serviceAccountAnnotations) -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -26,7 +26,8 @@ metadata:
   annotations: {{ toJson . }}
   {{- end }}
 automountServiceAccountToken: false
-{{- else if .values.serviceAccountAnnotations }}
+---
+{{ else if .values.serviceAccountAnnotations }}
   {{- fail (print "serviceAccountAnnotations cannot change the existing account " .values.serviceAccount) }}
 {{- end }}
 {{- end }}
@@ -40,7 +41,9 @@ metadata:
   annotations: {{ toJson . }}
   {{- end }}
 spec:
+  {{- if or .own .values.serviceAccount .values.serviceAccountAnnotations }}
   serviceAccountName: {{ .values.serviceAccount | default .name | quote }}
+  {{- end }}
 {{- end }}
 
 {{/* The mount and the volume of the store's CA. It is optional, because a node must start without backups. */}}

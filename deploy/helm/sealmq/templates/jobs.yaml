@@ -1,9 +1,8 @@
 {{- if .Values.backups.enabled }}
 {{- range $job := list "verify" "prune" }}
-{{- $workload := dict "name" (print "sealmq-" $job) "values" (dig "workloads" $job dict $.Values.AsMap) }}
+{{- $workload := dict "name" (print "sealmq-" $job) "values" (dig "workloads" $job dict $.Values.AsMap) "own" $.Values.serviceAccounts }}
 ---
-{{ include "sealmq.serviceAccount" $workload }}
----
+{{ include "sealmq.serviceAccount" $workload -}}
 apiVersion: batch/v1
 kind: CronJob
 metadata:

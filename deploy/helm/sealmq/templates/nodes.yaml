@@ -1,6 +1,5 @@
-{{- $workload := dict "name" "sealmq" "values" (dig "workloads" "nodes" dict $.Values.AsMap) -}}
-{{ include "sealmq.serviceAccount" $workload }}
----
+{{- $workload := dict "name" "sealmq" "values" (dig "workloads" "nodes" dict $.Values.AsMap) "own" $.Values.serviceAccounts -}}
+{{ include "sealmq.serviceAccount" $workload -}}
 apiVersion: v1
 kind: Service
 metadata:

@@ -3,10 +3,9 @@
 {{- if has $renewal.namespace (list "" "default" .Release.Namespace) }}
   {{- fail "renewal.namespace must be a namespace of its own: whoever can create pods there can read the CAs' keys" }}
 {{- end -}}
-{{- $workload := dict "name" "sealmq-renew" "values" (dig "workloads" "renewal" dict $.Values.AsMap) -}}
+{{- $workload := dict "name" "sealmq-renew" "values" (dig "workloads" "renewal" dict $.Values.AsMap) "own" $.Values.serviceAccounts -}}
 {{- $_ := set $workload "namespace" $renewal.namespace -}}
-{{ include "sealmq.serviceAccount" $workload }}
----
+{{ include "sealmq.serviceAccount" $workload -}}
 apiVersion: v1
 kind: PersistentVolume
 metadata:

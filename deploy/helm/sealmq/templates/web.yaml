@@ -4,9 +4,8 @@
 {{- if and (not $console.tlsSecret) (or (ne $console.serviceType "ClusterIP") (not $console.from)) }}
   {{- fail "without console.tlsSecret, set console.serviceType to ClusterIP and name your Ingress in console.from" }}
 {{- end -}}
-{{- $workload := dict "name" "sealmq-web" "values" (dig "workloads" "console" dict $.Values.AsMap) -}}
-{{ include "sealmq.serviceAccount" $workload }}
----
+{{- $workload := dict "name" "sealmq-web" "values" (dig "workloads" "console" dict $.Values.AsMap) "own" $.Values.serviceAccounts -}}
+{{ include "sealmq.serviceAccount" $workload -}}
 apiVersion: v1
 kind: Service
 metadata:
