@@ -83,7 +83,6 @@ var unsampledDocuments = []any{
 	api.StatementList{Kind: "StatementList"},
 	api.TrustedOrganisations{Kind: "TrustedOrganisationList"},
 	api.StatusWithHistory{Status: api.Status{Kind: "Status"}},
-	clidoc.BenchBacklog{Kind: "BenchBacklog"},
 	clidoc.BenchFeatures{Kind: "BenchFeatures"},
 	clidoc.BenchLayers{Kind: "BenchLayers"},
 	clidoc.BenchScale{Kind: "BenchScale"},
