@@ -17,7 +17,7 @@ TEST = $(GOTEST) -vet=off -p 4 -parallel 8 -timeout 1h
 RACE = -race -tags pebblegozstd $(foreach p,crypto/internal github.com/klauspost golang.org/x/crypto,-gcflags='$p/...=-race=false')
 
 # A test's folder says when it runs; docs/internals/testing.md has the table. A folder that is not named here is in FULL.
-PACKAGES = $(patsubst github.com/sealmq/sealmq/%,./%,$(shell $(GO) list ./...))
+PACKAGES = $(patsubst github.com/sealmq/sealmq/%,./%,$(shell $(GO) list -e ./...))
 TOOLS = $(filter %/toolstest,$(PACKAGES))
 SMOKE = ./cmd/sealmq/smoketest
 CORE = ./broker% ./client ./client/admin ./client/internal/% ./envelope ./internal/% ./manage/% ./raftlog% ./storage% ./wire%
@@ -184,7 +184,7 @@ check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS m
 	GODEBUG=fips140=only $(GO) test ./envelope ./internal/atrest
 
 promises: client/typescript/node_modules/.package-lock.json ## for a release: add what is new to the lists of what programs can rely on
-	SEALMQ_RELEASE=1 $(GO) test -count=1 -run '^TestReleasedAPI$$' ./test/repo ./cmd/sealmq ./sidecar/...
+	SEALMQ_RELEASE=1 $(GO) test -count=1 -run '^TestReleasedAPI' ./test/repo ./cmd/sealmq ./sidecar/... ./web
 	cd client/typescript && npx tsc && SEALMQ_RELEASE=1 node --test test/released.test.js
 
 claims: ## the tests of everything that docs/reference/threat-model.md says an adversary cannot do
