@@ -436,6 +436,15 @@ groups:
           summary: "Scheduled backups have stopped"
           command: sealmq backup status
 
+      # This includes a cluster that stays below feature level 6.
+      - alert: SealMQBackupsInexact
+        expr: max by (job) (sealmq_backup_exact) == 0 and max by (job) (sealmq_backup_number) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "A restore may lose jobs that workers were passing on"
+          command: sealmq backup status
+
       # The range covers a restart, after which a node reports 1 until it has tested the destination.
       - alert: SealMQBackupDestinationUnusable
         expr: min_over_time(sealmq_backup_destination_usable[10m]) == 0

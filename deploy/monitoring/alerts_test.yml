@@ -725,6 +725,25 @@ tests:
       - {alertname: SealMQBackupLate, eval_time: 35m}
       - {alertname: SealMQBackupLate, eval_time: 36m, exp_alerts: *BackupLate}
 
+  - name: Backups stay inexact, beside a cluster that recovers and one without backups
+    interval: 5m
+    input_series:
+      - {series: 'sealmq_backup_exact{job="sealmq", node="n1"}', values: '0x13'}
+      - {series: 'sealmq_backup_number{job="sealmq", node="n1"}', values: '1+1x13'}
+      - {series: 'sealmq_backup_exact{job="sealmq-recovers"}', values: '0x5 1 0x6'}
+      - {series: 'sealmq_backup_number{job="sealmq-recovers"}', values: '1+1x13'}
+      - {series: 'sealmq_backup_exact{job="sealmq-test"}', values: '0x13'}
+      - {series: 'sealmq_backup_number{job="sealmq-test"}', values: '0x13'}
+    alert_rule_test:
+      - {alertname: SealMQBackupsInexact, eval_time: 59m}
+      - alertname: SealMQBackupsInexact
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "A restore may lose jobs that workers were passing on"
+              command: sealmq backup status
+
   - name: The newest backup is dated in the future, and no other follows
     interval: 1m
     input_series:
