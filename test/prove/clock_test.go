@@ -30,7 +30,7 @@ func buildWithClock(t *testing.T, source string, others ...string) (binary strin
 func build(t *testing.T, source string, more ...string) (binary string) {
 	t.Helper()
 	dir := t.TempDir()
-	arguments := slices.Concat([]string{"build", "-trimpath", "-o", dir}, more, []string{"./cmd/sealmq"})
+	arguments := slices.Concat([]string{"build", "-trimpath", "-ldflags=-w", "-o", dir}, more, []string{"./cmd/sealmq"})
 	command := exec.Command("go", arguments...)
 	command.Dir, command.Env = source, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := command.CombinedOutput(); err != nil {
