@@ -265,26 +265,6 @@ func TestEveryMessageHasItsRight(t *testing.T) {
 			}
 		}
 	})
-	t.Run("OperatorsPutManyStatementsOnRenewal", func(t *testing.T) {
-		m := new(wire.StatementPut)
-		for i := range wire.StatementItems {
-			m.Statements = append(m.Statements, SignedTitle("many", fmt.Sprint("box", i)))
-		}
-		if answer := askOnRenewal(c, t, "all", &wire.StatementPut{Statements: m.Statements[:1]}); !isDenial(answer) {
-			t.Errorf("a service gets %+v", answer)
-		}
-		if answer := askOnRenewal(c, t, "operator/admin", m); answer.Type() != wire.TypeDone {
-			t.Fatalf("an operator gets %+v", answer)
-		}
-		page := Retry[*wire.StatementListReply](t, control, &wire.StatementList{})
-		rest := Retry[*wire.StatementListReply](t, control, &wire.StatementList{After: page.Next})
-		for i, want := range m.Statements {
-			is := func(b []byte) bool { return slices.Equal(b, want) }
-			if slices.ContainsFunc(page.Statements, is) == slices.ContainsFunc(rest.Statements, is) {
-				t.Fatalf("statement %d is not on exactly one page", i)
-			}
-		}
-	})
 	t.Run("ServicesLeaveRoomForTheirOrganisation", func(t *testing.T) {
 		ask := asker(c, t, "stranger")
 		put := func(i int) *wire.StatementPut {
@@ -389,4 +369,32 @@ func isDenial(answer wire.Message) bool {
 		return len(m.Items) == 0
 	}
 	return false
+}
+
+// A node closes a renewal connection after a fixed time, so this test needs virtual time.
+func TestOperatorsPutManyStatementsOnRenewal(t *testing.T) {
+	Simulate(t, func(t *testing.T) {
+		c := StartCluster(t, 1, 1, nil)
+		c.AwaitLevel(t)
+		c.Grant(t, "all", wire.AllActions, ">")
+		control := c.Leader(t, "operator/admin", 0)
+		m := new(wire.StatementPut)
+		for i := range wire.StatementItems {
+			m.Statements = append(m.Statements, SignedTitle("many", fmt.Sprint("box", i)))
+		}
+		if answer := askOnRenewal(c, t, "all", &wire.StatementPut{Statements: m.Statements[:1]}); !isDenial(answer) {
+			t.Errorf("a service gets %+v", answer)
+		}
+		if answer := askOnRenewal(c, t, "operator/admin", m); answer.Type() != wire.TypeDone {
+			t.Fatalf("an operator gets %+v", answer)
+		}
+		page := Retry[*wire.StatementListReply](t, control, &wire.StatementList{})
+		rest := Retry[*wire.StatementListReply](t, control, &wire.StatementList{After: page.Next})
+		for i, want := range m.Statements {
+			is := func(b []byte) bool { return slices.Equal(b, want) }
+			if slices.ContainsFunc(page.Statements, is) == slices.ContainsFunc(rest.Statements, is) {
+				t.Fatalf("statement %d is not on exactly one page", i)
+			}
+		}
+	})
 }
