@@ -100,7 +100,7 @@ demo: ## three nodes, two services; seals, sends and verifies every file up to t
 
 # Most of this time goes to the compiler, which needs a fifth less with one thread and fewer garbage collections.
 test: export GOFLAGS += '-toolexec=/usr/bin/env GOMAXPROCS=1 GOGC=400'
-test: ## the core packages, and a failover and a restore with real nodes; @TIME@
+test: ## the core packages, and a failover and a restore with real nodes; 4 minutes on two cores, 16 seconds if nothing has changed
 	$(TEST) -short $(QUICK)
 	$(TEST) -count=1 $(SMOKE)
 
