@@ -68,6 +68,11 @@ func Backup(ctx context.Context, t Target, o Options) (_ *Report, err error) {
 	if err := b.backUp(ctx, t, report); err != nil {
 		return nil, err
 	}
+	if o.Every > 0 {
+		report.Settings.EveryS = o.Every.Seconds()
+		report.summarize()
+		return report, nil
+	}
 	// The site is lost, which also makes room.
 	o.Nodes.Cluster.Close()
 	Release()
@@ -86,7 +91,11 @@ func Backup(ctx context.Context, t Target, o Options) (_ *Report, err error) {
 
 func (b *backups) backUp(ctx context.Context, t Target, report *Report) (err error) {
 	defer t.Close()
-	if b.senders, err = connect(ctx, t, b.o); err != nil {
+	all := b.o
+	if b.o.Every > 0 {
+		all.Mailboxes *= 2
+	}
+	if b.senders, err = connect(ctx, t, all); err != nil {
 		return err
 	}
 	defer closeAll(b.senders)
@@ -94,6 +103,9 @@ func (b *backups) backUp(ctx context.Context, t Target, report *Report) (err err
 		return err
 	}
 	defer b.operator.Close()
+	if b.o.Every > 0 {
+		return b.measureSchedule(ctx, t, report)
+	}
 	if err := fill(ctx, b.o, b.senders); err != nil {
 		return err
 	}
@@ -107,13 +119,17 @@ func (b *backups) backUp(ctx context.Context, t Target, report *Report) (err err
 	return nil
 }
 
-// beside sends at the fixed rate while work runs, with none of the nodes' files in the system's memory.
+// beside sends at the fixed rate while work runs. A single backup finds none of the nodes' files in memory.
 func (b *backups) beside(ctx context.Context, what string, work func() error) (_ Run, err error) {
 	b.o.Progress("%s", what)
-	l, ctx := newLoad(ctx, b.o, 1, 0, false, false)
+	one := b.o
+	one.Runs = 1 // Late answers count in the last run.
+	l, ctx := newLoad(ctx, one, 1, 0, false, false)
 	defer l.fail(nil)
-	if err := b.o.Nodes.forgetPages(); err != nil {
-		return Run{}, err
+	if b.o.Every == 0 {
+		if err := b.o.Nodes.forgetPages(); err != nil {
+			return Run{}, err
+		}
 	}
 	l.start(ctx, b.senders)
 	var s stretch

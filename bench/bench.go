@@ -205,7 +205,13 @@ CPU core that it then uses during --duration.`,
 --duration, creates a first backup under the same load, creates a second backup, and copies
 a data directory. Finally, the backup is restored to one node and to all nodes, each timed
 until a receiver gets a message. Files are evicted from the page cache beforehand. With
-three nodes, the workload needs six times the backlog in disk space.`,
+three nodes, the workload needs six times the backlog in disk space.
+
+With --every, receivers consume the sends while the backlog waits in other mailboxes. Each
+run then sends for --duration without backups, and as long beside scheduled ones.`,
+			Define: func(o *Options, f Flags) {
+				f.DurationVar(&o.Every, "every", 0, "measure a schedule with this interval instead")
+			},
 		},
 	}
 }
@@ -237,6 +243,7 @@ type Options struct {
 
 	Kills, Hangs  int           // leaders that Recover kills or suspends, instead of its usual runs
 	Rest          time.Duration // how long Idle leaves the nodes idle
+	Every         time.Duration // the interval of the schedule that Backup measures, instead of its usual runs
 	UpTo          int           // the number of mailboxes after an extra run of Mailboxes
 	Bare          int           // how many of these are created without keys before that run
 	Handshakes    int           // how many TLS handshakes the services of Connections have under way at once
@@ -319,6 +326,9 @@ func (o *Options) Check() error {
 		if n.negative {
 			return fmt.Errorf("%s must not be negative", n.name)
 		}
+	}
+	if o.Every != 0 && (o.Every < time.Second || o.Every > o.Duration) {
+		return fmt.Errorf("every must be at least 1s, and at most the duration")
 	}
 	if o.UpTo != 0 && o.UpTo <= o.Runs*o.Mailboxes {
 		return fmt.Errorf("up-to must be above the %d mailboxes that the runs create", o.Runs*o.Mailboxes)

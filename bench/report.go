@@ -44,6 +44,7 @@ type Settings struct {
 	IDs       string  `json:"ids"`                     // counted or keyed
 	WarmupS   float64 `json:"warmup_s"`
 	DurationS float64 `json:"duration_s"`
+	EveryS    float64 `json:"every_s,omitempty"`
 	RestS     float64 `json:"rest_s,omitempty"`
 	Runs      int     `json:"runs"`
 	Seed      uint64  `json:"seed"`
@@ -113,8 +114,9 @@ type Run struct {
 	RecordsRead           int64   `json:"records_read,omitempty"`             // of a sample, after the restart
 	FirstLeaseS           float64 `json:"first_lease_s,omitempty"`            // from the kill of a leader
 
-	Backup  *BackupRun  `json:"backup,omitempty"`
-	Backlog *BacklogRun `json:"backlog,omitempty"`
+	Backup   *BackupRun   `json:"backup,omitempty"`
+	Schedule *ScheduleRun `json:"schedule,omitempty"`
+	Backlog  *BacklogRun  `json:"backlog,omitempty"`
 }
 
 // Latency is the latency of messages, as defined by their workload. See [Workload.Long].

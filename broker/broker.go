@@ -146,7 +146,7 @@ func (b *Broker) newServer() *server.Server {
 		Places: b.descriptors.clientPlaces, Lobby: b.descriptors.clientLobby,
 		Logger: o.Logger, LogNames: o.LogNames, Metrics: b.metrics.server, Backups: b.node.Backups(),
 		Layouts: b.node.Layouts(), Inherited: o.Inherited(), History: b.history,
-	}, b.node, b.node.Control(), mail)
+	}, b.node, node.ServedControl{Control: b.node.Control()}, mail)
 }
 
 // given returns the listeners that the caller passed in the options, by section of the configuration.

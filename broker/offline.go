@@ -56,6 +56,14 @@ func Inspect(o Options) ([]GroupEnd, error) {
 	return node.Inspect(o.node())
 }
 
+// InspectLedger compares the ledger of a stopped node with that at the backup destination.
+func InspectLedger(ctx context.Context, o Options) (node.MissedLedger, error) {
+	if err := o.fill(); err != nil {
+		return node.MissedLedger{}, err
+	}
+	return node.InspectLedger(ctx, o.node())
+}
+
 // Recover reconfigures a stopped node so that it runs without the other nodes after its next [Open]. Use it when the
 // quorum is permanently lost. It returns the end of each group's log.
 func Recover(o Options) ([]GroupEnd, error) {

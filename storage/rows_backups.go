@@ -43,7 +43,18 @@ type Backups struct {
 	KitMillis int64    // when an operator last created a recovery kit
 	KitDigest [32]byte // of that kit; opaque to the cluster
 	ToDo      []string // what the restore that created this cluster could not carry over
+
+	Replay LedgerReplay // zero below feature level 6
 }
+
+// LedgerReplay says whether a recovered cluster has yet to apply the ledger at the destination.
+type LedgerReplay struct {
+	Due     bool
+	Failure string // of the last attempt
+}
+
+// HoldsClients reports whether the first attempt has not ended yet.
+func (r LedgerReplay) HoldsClients() bool { return r.Due && r.Failure == "" }
 
 // BackupDamage describes the damaged or missing files that were last found at the destination. It is reset to zero once
 // a backup that does not need these files has been verified.
@@ -63,6 +74,9 @@ const partialBackups = 3
 
 // exactBackups is the version of a row that also has the exactness of the newest backup.
 const exactBackups = 4
+
+// replayBackups is the version of a row with a due [LedgerReplay].
+const replayBackups = 5
 
 // HasExactness reports whether the row uses the field that requires feature level 6.
 func (b *Backups) HasExactness() bool { return b.Newest.Exactness != exactness.Level }
@@ -131,7 +145,9 @@ func (b *Backup) Read(r *codec.Reader) {
 // Append appends the encoded row to dst. Commands use the same encoding.
 func (b *Backups) Append(dst []byte) []byte {
 	version := byte(rowVersion)
-	if b.HasExactness() {
+	if b.Replay.Due {
+		version = replayBackups
+	} else if b.HasExactness() {
 		version = exactBackups
 	} else if b.Run.Lost != 0 {
 		version = partialBackups
@@ -160,13 +176,17 @@ func (b *Backups) Append(dst []byte) []byte {
 	if version == partialBackups {
 		return dst
 	}
-	return append(dst, byte(b.Newest.Exactness))
+	dst = append(dst, byte(b.Newest.Exactness))
+	if version == exactBackups {
+		return dst
+	}
+	return codec.AppendBytes(dst, []byte(b.Replay.Failure))
 }
 
 // Decode reads what Append wrote.
 func (b *Backups) Decode(row []byte) error {
 	r := codec.NewReader(row)
-	version := versionIn(&r, rowVersion, extendedBackups, partialBackups, exactBackups)
+	version := versionIn(&r, rowVersion, extendedBackups, partialBackups, exactBackups, replayBackups)
 	*b = Backups{Version: r.Uvarint(), Destination: string(r.Bytes(len(row))), Recipients: readTexts(&r)}
 	b.Secret = r.Array32()
 	readInts(&r, &b.EveryMillis, &b.RateBytes, &b.FreshMillis, &b.AskedMillis, &b.AskedRateBytes, &b.StartedMillis,
@@ -186,8 +206,11 @@ func (b *Backups) Decode(row []byte) error {
 	if version >= partialBackups {
 		b.Run.Lost = GroupSet(r.U64())
 	}
-	if version == exactBackups {
+	if version >= exactBackups {
 		b.Newest.Exactness = exactness.Code(r.U8())
+	}
+	if version == replayBackups {
+		b.Replay = LedgerReplay{Due: true, Failure: string(r.Bytes(len(row)))}
 	}
 	if version == extendedBackups && !b.Extended() || version == partialBackups && b.Run.Lost == 0 ||
 		version == exactBackups && !b.HasExactness() {

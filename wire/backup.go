@@ -99,6 +99,8 @@ const (
 	backupsToDo    = 4
 	backupsNodes   = 5
 	backupsInexact = 6
+	backupsRetry   = 7
+	backupsReplay  = 8
 )
 
 // These limits keep each backup option within [OptionBytes].
@@ -179,6 +181,29 @@ func (m *BackupStatusReply) SetInexact(reason string) {
 func (m *BackupStatusReply) Inexact() (reason string, ok bool) {
 	ok = readOption(m.Options, backupsInexact, func(r *codec.Reader) { reason = readText(r, "reason") })
 	return reason, ok
+}
+
+// SetRetrying adds the error that the running backup is retrying.
+func (m *BackupStatusReply) SetRetrying(failure string) {
+	m.Options = m.Options.Set(backupsRetry, appendString(nil, failure))
+}
+
+// Retrying returns the error that [BackupStatusReply.SetRetrying] added, or "".
+func (m *BackupStatusReply) Retrying() string { return failureIn(m.Options, backupsRetry) }
+
+// SetLedgerUnapplied adds why a recovered cluster has not applied the ledger at the destination.
+func (m *BackupStatusReply) SetLedgerUnapplied(failure string) {
+	m.Options = m.Options.Set(backupsReplay, appendString(nil, failure))
+}
+
+// LedgerUnapplied returns the reason that [BackupStatusReply.SetLedgerUnapplied] added, or "".
+func (m *BackupStatusReply) LedgerUnapplied() string { return failureIn(m.Options, backupsReplay) }
+
+func failureIn(o Options, number uint8) (failure string) {
+	if !readOption(o, number, func(r *codec.Reader) { failure = readText(r, "failure") }) {
+		return ""
+	}
+	return failure
 }
 
 // BackupKit identifies the recovery kit that an operator created most recently.

@@ -83,6 +83,9 @@ func (c *Control) applyAudit(cmd *Audit, o *Outcome) {
 		return
 	}
 	c.audit.applyAudit(cmd, o)
+	if cmd.Act.Kind == audit.Recover {
+		c.requestReplay()
+	}
 	if cmd.Recording != nil && o.Code == CodeOK && cmd.Act.Kind != audit.Failed {
 		c.appendToLedger(storage.LedgerEntry{
 			Kind: storage.LedgerRecording, Principal: cmd.Act.Principal, Recording: *cmd.Recording,

@@ -44,7 +44,7 @@ func (c *BackupsPut) decode(r *codec.Reader, _ *names) {
 
 func (c *Control) putBackups(cmd *BackupsPut, o *Outcome) {
 	if cmd.Row.Extended() && c.level < LevelBackupNotes || cmd.Row.Run.Lost != 0 && c.level < LevelRestore ||
-		cmd.Row.HasExactness() && c.level < LevelExactBackups {
+		cmd.Row.HasExactness() && c.level < LevelExactBackups || cmd.Row.Replay.Due && c.level < LevelLedgerReplay {
 		o.Code = codeOf(errRange) // as on a replica that cannot read the row
 		return
 	}
@@ -58,6 +58,16 @@ func (c *Control) putBackups(cmd *BackupsPut, o *Outcome) {
 		c.ledger.Key = cmd.LedgerKey
 		c.batch.PutLedger(&c.ledger)
 	}
+}
+
+// requestReplay notes after a recovery that the destination's ledger may have entries which the group has lost.
+func (c *Control) requestReplay() {
+	if c.level < LevelLedgerReplay || c.backups.Destination == "" {
+		return
+	}
+	c.backups.Replay = storage.LedgerReplay{Due: true}
+	c.backups.Version++
+	c.batch.PutBackups(&c.backups)
 }
 
 // Point marks the entry at which a backup captures a group's rows. It also acts as a [Checksum]. A second command with
@@ -81,12 +91,39 @@ func (c *Point) decode(r *codec.Reader, _ *names) { c.ID = r.Array16() }
 // OnPoint is [base.OnChecksum] for entries with a [Point].
 func (b *base) OnPoint(fn func(id [16]byte, rows storage.Reader, done io.Closer)) { b.onPoint = fn }
 
-func (b *base) recordPoint(c *Point, _ rules) {
+// PointAfter is a [Point] that also forgets the points before that of a finished backup, on which no run builds.
+type PointAfter struct {
+	Point
+	BackupMillis int64
+}
+
+// pointStepMillis is the step in which points are forgotten. One step more is kept, so that a late repetition of a
+// point is still recognized.
+const pointStepMillis = 10 * minuteMillis
+
+// Append appends the command to an entry.
+func (c *PointAfter) Append(dst []byte) []byte {
+	start := len(dst)
+	return frame(codec.AppendU64(append(begin(dst, KindPointAfter), c.ID[:]...), uint64(c.BackupMillis)), start)
+}
+
+func (c *PointAfter) decode(r *codec.Reader, n *names) {
+	c.Point.decode(r, n)
+	c.BackupMillis = int64(r.U64())
+}
+
+func (b *base) recordPoint(c *Point, _ rules) { b.putPoint(c, 0) }
+
+func (b *base) recordPointAfter(c *PointAfter, _ rules) {
+	b.putPoint(&c.Point, (min(c.BackupMillis, b.confirmedMillis())/pointStepMillis-1)*pointStepMillis)
+}
+
+func (b *base) putPoint(c *Point, keepFromMillis int64) {
 	if has, err := b.reader.HasPoint(c.ID); b.recordError(err) || has {
 		return
 	}
 	var before [16]byte
-	binary.BigEndian.PutUint64(before[:], uint64(max(b.confirmedMillis()-pointMillis, 0)))
+	binary.BigEndian.PutUint64(before[:], uint64(max(b.confirmedMillis()-pointMillis, keepFromMillis, 0)))
 	b.batch.PutPoint(c.ID, before)
 	b.barrier = true
 	if b.isNewToBothStores() {

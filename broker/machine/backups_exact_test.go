@@ -1,8 +1,10 @@
 package machine
 
 import (
+	"encoding/binary"
 	"testing"
 
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -14,6 +16,36 @@ func TestExactnessNeedsItsLevel(t *testing.T) {
 		h.apply(&Raise{uint8(LevelExactBackups - 1 + i)})
 		if outcome := h.apply(put); h.c.Backups().Newest.Exactness != want {
 			t.Errorf("at level %d: %s", h.c.Level(), outcome)
+		}
+	}
+}
+
+func TestReplayAfterARecoveryNeedsItsLevel(t *testing.T) {
+	h := newControlHistory(t)
+	h.apply(&Raise{LevelLedgerReplay - 1})
+	h.apply(&BackupsPut{Row: storage.Backups{Version: 1, Destination: "/b"}})
+	for _, want := range []bool{false, true} {
+		h.apply(&Audit{Act: audit.Act{Kind: audit.Recover}})
+		if row, err := h.c.reader.Backups(); err != nil || row.Replay.Due != want {
+			t.Errorf("at level %d: %+v, %v", h.c.Level(), row.Replay, err)
+		}
+		h.apply(&Raise{LevelLedgerReplay})
+	}
+}
+
+func TestPointsBeforeTheNewestBackupAreForgotten(t *testing.T) {
+	h := newControlHistory(t)
+	h.apply(&Raise{LevelFewPoints})
+	var points []PointAfter
+	for hours := range int64(4) { // The second run is the last that succeeds.
+		p := PointAfter{BackupMillis: h.c.now + (min(hours, 2)-5)*60*minuteMillis}
+		binary.BigEndian.PutUint64(p.ID[:], uint64(h.c.now+(hours-4)*60*minuteMillis))
+		h.apply(&p)
+		points = append(points, p)
+	}
+	for i, p := range points {
+		if has, err := h.c.reader.HasPoint(p.ID); err != nil || has != (i > 0) {
+			t.Errorf("point %d: %v, %v", i, has, err)
 		}
 	}
 }

@@ -75,18 +75,20 @@ const (
 	KindIssuerPut        Kind = 175
 	KindStatementPut     Kind = 176
 	KindTitleWithdraw    Kind = 177
+	KindPointAfter       Kind = 190
 )
 
 // commandTable declares every replicated command: the feature level that introduces it, its handler and its flags.
 // The handler's parameter determines the type into which the command is decoded.
 var commandTable = [256]commandSpec{
 	// Every group.
-	KindRaise:    {1, onEveryGroup((*base).raiseLevel), 0},
-	KindSetTime:  {LevelSetTime, onEveryGroup((*base).setTime), 0},
-	KindChecksum: {LevelChecksums, onEveryGroup((*base).requestChecksum), toEitherStore},
-	KindPoint:    {LevelBackups, onEveryGroup((*base).recordPoint), 0},
-	KindRestored: {LevelBackups, onEveryGroup((*base).closeGroup), 0},
-	KindTick:     {1, onMail((*Mail).applyTick).ignoredByControl(), deferWrite},
+	KindRaise:      {1, onEveryGroup((*base).raiseLevel), 0},
+	KindSetTime:    {LevelSetTime, onEveryGroup((*base).setTime), 0},
+	KindChecksum:   {LevelChecksums, onEveryGroup((*base).requestChecksum), toEitherStore},
+	KindPoint:      {LevelBackups, onEveryGroup((*base).recordPoint), 0},
+	KindPointAfter: {LevelFewPoints, onEveryGroup((*base).recordPointAfter), 0},
+	KindRestored:   {LevelBackups, onEveryGroup((*base).closeGroup), 0},
+	KindTick:       {1, onMail((*Mail).applyTick).ignoredByControl(), deferWrite},
 
 	// Mailboxes and their keys.
 	KindKeyPut:           {1, onMail((*Mail).putSecret), toKeyStore | reuseValue},

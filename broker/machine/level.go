@@ -80,6 +80,8 @@ const (
 	LevelWithdrawals  = 5 // the withdrawal of a title is recorded, and new statements are audited
 
 	LevelExactBackups = 6 // a backup captures all groups at one instant, and the backups row says whether it did
+	LevelFewPoints    = 6 // groups forget the backup points before that of the newest backup
+	LevelLedgerReplay = 6 // after a recovery, the cluster applies what it lacks of the ledger at the destination
 )
 
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject

@@ -100,6 +100,7 @@ func samples() []command {
 		&Discard{id16(1), []SeqRange{{7, 2}}},
 		&Restored{},
 		&Point{id16(1)},
+		&PointAfter{Point{id16(1)}, 1_800_000_000_000},
 		&Erase{"ada", 3, id16(1)},
 		&Open{"operator/root"},
 		&BackupsPut{id32(1), storage.Backups{

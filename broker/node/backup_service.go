@@ -87,8 +87,17 @@ func (g backupReplica) Lifetime() context.Context { return g.life }
 func (g backupReplica) CommitPoint(ctx context.Context, point [16]byte) error {
 	ctx, release := g.within(ctx)
 	defer release()
-	_, err := g.Commit(ctx, &machine.Point{ID: point})
+	_, err := g.Commit(ctx, g.pointCommand(point))
 	return err
+}
+
+// pointCommand returns the command that records a point. A control group that lags here only makes it keep more.
+func (g *Group) pointCommand(point [16]byte) appender {
+	if g.rules.Level() < machine.LevelFewPoints {
+		return &machine.Point{ID: point}
+	}
+	newest := g.node.control.Backups().Newest
+	return &machine.PointAfter{Point: machine.Point{ID: point}, BackupMillis: newest.TimeMillis}
 }
 
 func (g backupReplica) PauseCommands(limit time.Duration) (backups.Pause, error) {
@@ -97,17 +106,18 @@ func (g backupReplica) PauseCommands(limit time.Duration) (backups.Pause, error)
 		return nil, ErrNotLeader
 	}
 	paused, err := g.proposer.beginPause(limit)
-	return backupPause{paused, state.Term}, err
+	return backupPause{paused, g.Group, state.Term}, err
 }
 
 // backupPause implements [backups.Pause].
 type backupPause struct {
 	*pause
-	term uint64 // in which this node led before the pause began
+	group *Group
+	term  uint64 // in which this node led before the pause began
 }
 
 func (p backupPause) CommitPoint(ctx context.Context, point [16]byte) (uint64, error) {
-	at := p.commitFirst(ctx, (&machine.Point{ID: point}).Append)
+	at := p.commitFirst(ctx, p.group.pointCommand(point).Append)
 	if at.err == nil && at.term != p.term {
 		return 0, ErrNotLeader // Another leader may have appended commands during the pause.
 	}

@@ -77,3 +77,9 @@ func (c *Control) freshen(ctx context.Context) bool {
 // Fresh reports whether this node's grants are recent enough to authorize requests. A partitioned node may have missed
 // the removal of a grant.
 func (c *Control) Fresh() bool { return c.freshness.holds() }
+
+// ServedControl is the control group as it decides the requests of clients.
+type ServedControl struct{ *Control }
+
+// Fresh is also false while a recovered cluster is fetching the blocks and removed grants that it may have missed.
+func (c ServedControl) Fresh() bool { return c.Control.Fresh() && !c.Backups().Replay.HoldsClients() }

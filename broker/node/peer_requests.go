@@ -20,6 +20,7 @@ func (n *Node) peerHandlers() peerrpc.Table[string] {
 		peerrpc.Handle(n.backups.HandleCheck),
 		peerrpc.Handle(n.handleSetup),
 		peerrpc.Handle(n.handleCut),
+		peerrpc.Handle(n.handleFollowLedger),
 
 		peerrpc.Handle(n.checksums.handleDigest),
 		peerrpc.Handle(n.handleEntryParts),

@@ -190,7 +190,7 @@ type restoring struct {
 	stores *storage.Stores
 	result Restored
 
-	recorded map[storage.Recording]bool // the mailboxes that have access records according to the ledger
+	recorded recordings // the mailboxes that have access records according to the ledger
 
 	heirs   storage.Heirs
 	groupOf func(name string, groups int) uint16

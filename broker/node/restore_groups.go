@@ -80,7 +80,7 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]
 	a := r.amend(controlGroup, control)
 	a.add(offlineCommand(r.o, audit.BackupRestore,
 		fmt.Sprintf("backup=%d at=%s", r.Backup.List.Number, r.now.UTC().Format(time.RFC3339))).Append)
-	later, err := r.laterEntries(a.rows)
+	later, err := laterEntries(a.rows, r.Ledger)
 	if err != nil {
 		return end, nil, err
 	}
@@ -105,36 +105,18 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]
 	for _, e := range later {
 		a.apply()
 		a.entry = machine.AppendEntryHeader(nil, min(e.TimeMillis, r.now.UnixMilli()), 0)
-		switch e.Kind {
-		case storage.LedgerErasure:
-			if err := r.eraseAgain(a, &head, &e, erased); err != nil {
-				return end, nil, err
-			}
-		case storage.LedgerGrant:
-			a.add((&machine.GrantRemove{Principal: e.Principal, ID: e.Grant}).Append)
-		case storage.LedgerBlock:
-			a.add((&machine.Block{Principal: e.Principal, Subject: e.Subject, BeforeMillis: e.BeforeMillis}).Append)
-		case storage.LedgerAddresses:
-			a.add((&machine.AddressPut{
-				Principal: e.Principal, Subject: e.Subject, Former: control.Grants().Addresses().Ranges(e.Subject),
-				Ranges: e.IPRanges(),
-			}).Append)
-		case storage.LedgerWithdrawal:
-			a.add((&machine.TitleWithdraw{Principal: e.Principal, Subject: e.Subject, Withdrawal: e.Withdrawal}).Append)
-		case storage.LedgerRecording:
-			a.add(repeatRecording(&e).Append)
-		case storage.LedgerPerson:
-			a.add((&machine.PersonPut{
-				Principal: e.Principal, Action: machine.PersonRevoke, Name: e.Subject, ID: e.Person, Version: e.Version,
-				Role: machine.Role(e.Role),
-			}).Append)
+		if e.Kind != storage.LedgerErasure {
+			a.add(repeatEntry(&e, control.Grants()).Append)
+		} else if err := r.eraseAgain(a, &head, &e, erased); err != nil {
+			return end, nil, err
 		}
 	}
 	if end, err = a.finish(r.o); err != nil {
 		return end, nil, err
 	}
 	r.result.Addresses = control.Grants().Addresses().Sorted()
-	return end, erased, cmp.Or(r.result.listRights(a.rows, before), r.result.listSigned(a.rows), r.readRecorded(a.rows))
+	r.recorded, err = readRecordings(a.rows)
+	return end, erased, cmp.Or(err, r.result.listRights(a.rows, before), r.result.listSigned(a.rows))
 }
 
 // listRights lists the grants, blocks and accounts. grants are those of the backup.
@@ -222,40 +204,6 @@ func (r *restoring) eraseAgain(a *amending, head *storage.Ledger, e *storage.Led
 		r.result.Erasures = append(r.result.Erasures, RestoredErasure{name, e.Mailbox})
 	}
 	return nil
-}
-
-// repeatable are the kinds of ledger entries whose deeds can be undone, and then done again in the same words.
-var repeatable = []storage.LedgerKind{storage.LedgerBlock, storage.LedgerAddresses, storage.LedgerRecording}
-
-// laterEntries returns the entries at the destination that the rows do not have, each once, the oldest first. Numbers
-// do not tell: they come again after a restore.
-func (r *restoring) laterEntries(rows storage.Reader) (later []storage.LedgerEntry, err error) {
-	known := map[storage.LedgerEntry]int64{} // the latest time of each deed
-	note := func(e storage.LedgerEntry) (fresh bool) {
-		at := e.TimeMillis
-		e.Number, e.TimeMillis = 0, 0
-		last, seen := known[e]
-		known[e] = max(last, at)
-		return !seen || slices.Contains(repeatable, e.Kind) && at > last
-	}
-	err = rows.Ledger(1, func(e *storage.LedgerEntry) error {
-		note(*e)
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	for _, row := range r.Ledger {
-		var e storage.LedgerEntry
-		if err := e.Decode(row); err != nil {
-			return nil, fmt.Errorf("the ledger contains an entry that requires a newer version of SealMQ: %w", err)
-		}
-		if note(e) {
-			later = append(later, e)
-		}
-	}
-	slices.SortStableFunc(later, func(a, b storage.LedgerEntry) int { return cmp.Compare(a.TimeMillis, b.TimeMillis) })
-	return later, nil
 }
 
 // restoreMail restores the heirs of a group of the backup, and returns where their logs begin. It restores them

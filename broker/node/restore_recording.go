@@ -22,21 +22,34 @@ func repeatRecording(e *storage.LedgerEntry) *machine.Audit {
 	}}
 }
 
-// readRecorded reads the whole ledger, because a mail group can be from an earlier moment than the control group.
-func (r *restoring) readRecorded(control storage.Reader) error {
-	r.recorded = map[storage.Recording]bool{}
-	return control.Ledger(1, func(e *storage.LedgerEntry) error {
+// recordings says for each mailbox whether the last entry about its access records turns them on. Its keys are off.
+type recordings map[storage.Recording]bool
+
+// readRecordings reads the whole ledger, because a mail group can be from an earlier moment than the control group.
+func readRecordings(control storage.Reader) (recordings, error) {
+	recorded := recordings{}
+	err := control.Ledger(1, func(e *storage.LedgerEntry) error {
 		if c := e.Recording; e.Kind == storage.LedgerRecording {
-			r.recorded[storage.Recording{Mailbox: c.Mailbox, CreatedMillis: c.CreatedMillis}] = c.On
+			recorded[storage.Recording{Mailbox: c.Mailbox, CreatedMillis: c.CreatedMillis}] = c.On
 		}
 		return nil
 	})
+	return recorded, err
+}
+
+// misses reports whether a mailbox should record accesses, and does not.
+func (r recordings) misses(mb *storage.Mailbox) bool {
+	return r[storage.Recording{Mailbox: mb.ID, CreatedMillis: mb.CreatedMillis}] && !machine.Audited(mb)
+}
+
+func startRecording(mb *storage.Mailbox) *machine.MailboxSet {
+	on := []storage.Setting{{Number: machine.SettingAudit, Value: machine.AuditAccess}}
+	return &machine.MailboxSet{Principal: mb.Owner, Mailbox: mb.ID, Settings: on}
 }
 
 func (r *restoring) resumeRecording(a *amending, mb *storage.Mailbox) {
-	if r.recorded[storage.Recording{Mailbox: mb.ID, CreatedMillis: mb.CreatedMillis}] && !machine.Audited(mb) {
-		on := []storage.Setting{{Number: machine.SettingAudit, Value: machine.AuditAccess}}
-		a.add((&machine.MailboxSet{Principal: mb.Owner, Mailbox: mb.ID, Settings: on}).Append)
+	if r.recorded.misses(mb) {
+		a.add(startRecording(mb).Append)
 		r.result.Recorded = append(r.result.Recorded, mb.Name)
 	}
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -206,10 +207,9 @@ func backupStatus(ctx context.Context, r *request, notes []string) *wire.BackupS
 		LedgerEntries: s.Ledger.Entries, LedgerShipped: s.LedgerShipped,
 		Closed: s.Closed, Members: uint64(len(r.server.node.Members())),
 	}
+	reply.Failure = shownFailure(r, s.Failure)
 	if r.hasRole() {
-		reply.Destination, reply.Failure = plainText(s.Destination), plainText(s.Failure)
-	} else if s.Failure != "" {
-		reply.Failure = operatorsSee
+		reply.Destination = plainText(s.Destination)
 	}
 	for _, note := range notes[:min(len(notes), mostNotes)] {
 		reply.Notes = append(reply.Notes, plainText(note))
@@ -244,12 +244,26 @@ func addBackupOptions(r *request, reply *wire.BackupStatusReply, s *node.BackupS
 	if s.HasExactness() {
 		reply.SetInexact(s.Newest.Exactness.Reason())
 	}
+	if s.Retrying != "" {
+		reply.SetRetrying(shownFailure(r, s.Retrying))
+	}
+	if s.Replay.Due {
+		reply.SetLedgerUnapplied(cmp.Or(shownFailure(r, s.Replay.Failure), "the first attempt is under way"))
+	}
 	if s.KitMillis != 0 {
 		reply.SetKit(wire.BackupKit{MadeMillis: s.KitMillis, Digest: s.KitDigest})
 	}
 	if len(s.ToDo) > 0 {
 		reply.SetToDo(s.ToDo)
 	}
+}
+
+// shownFailure returns an error of the destination as the caller may see it.
+func shownFailure(r *request, failure string) string {
+	if failure != "" && !r.hasRole() {
+		return operatorsSee
+	}
+	return plainText(failure)
 }
 
 // operatorsSee replaces a text that may contain paths, addresses or principals.

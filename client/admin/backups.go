@@ -23,6 +23,7 @@ type Backups struct {
 	Next     time.Time // when the next run is due; zero if no run is scheduled
 	Run      BackupRun
 	Failure  string // why the last run failed; empty if it succeeded
+	Retrying string // the destination's error that the running backup is retrying, if any
 
 	Newest   Backup
 	Verified Backup // the newest verified backup; only Number and Time are set
@@ -41,6 +42,9 @@ type Backups struct {
 	// LedgerEntries counts the erasures, blocks and removed grants that a restore must not undo. LedgerShipped counts
 	// how many of them have been written to the destination.
 	LedgerEntries, LedgerShipped uint64
+	// LedgerUnapplied is why a cluster has not applied the destination's ledger since "sealmq recover". Erasures and
+	// blocks may be undone until it is empty.
+	LedgerUnapplied string
 
 	Restored time.Time // when the cluster was restored; zero if it never was
 	// Closed is true if the cluster was restored and no operator has called [Client.OpenRestored] yet. While it is
@@ -109,7 +113,7 @@ func backupsOf(r *wire.BackupStatusReply) *Backups {
 		Verified:      Backup{Number: r.Verified, Time: transport.TimeOf(r.VerifiedMillis)},
 		LedgerEntries: r.LedgerEntries, LedgerShipped: r.LedgerShipped,
 		Restored: transport.TimeOf(r.RestoredMillis), Closed: r.Closed, Copies: int(r.Copies), Members: int(r.Members),
-		asked: r.AskedMillis, ended: r.EndedMillis,
+		Retrying: r.Retrying(), LedgerUnapplied: r.LedgerUnapplied(), asked: r.AskedMillis, ended: r.EndedMillis,
 	}
 	if r.Signer != [32]byte{} {
 		b.Signer = hex.EncodeToString(r.Signer[:])

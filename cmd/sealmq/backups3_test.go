@@ -33,7 +33,7 @@ func TestBackupsInABucket(t *testing.T) {
 		// Later backups may share the bodies of a backup, but never its summary. No other fault may let this through.
 		case mood == "keeps" && r.Method == http.MethodDelete && strings.Contains(r.URL.Path, "/summary"):
 			s3test.Refuse(w, r, http.StatusForbidden, "AccessDenied")
-		case n == 0:
+		case n == 0, mood == "busy" && strings.Contains(r.URL.Path, "/summary"):
 			s3test.Refuse(w, r, http.StatusServiceUnavailable, "SlowDown")
 		case n == 6: // done, and the answer is lost
 			next.ServeHTTP(httptest.NewRecorder(), r)

@@ -427,10 +427,14 @@ groups:
           summary: "The cluster has no backup or no backup schedule"
           command: sealmq backup status
 
-      # A backup that was created while the clocks were ahead has a negative age.
+      # A backup that was created while the clocks were ahead has a negative age, and a node that is cut off reports too
+      # high a one. Until the first backup, which gets 15 minutes, the age is several decades.
       - alert: SealMQBackupLate
-        expr: max by (job) (abs(sealmq_backup_age_seconds) > 2 * (sealmq_backup_every_seconds > 0) + 600)
-        for: 15m
+        expr: (min by (job) (abs(sealmq_backup_age_seconds)) > max by (job) (2 * (sealmq_backup_every_seconds > 0)
+          + clamp_max(sealmq_backup_every_seconds + 30, 1440)))
+          and on (job) (sealmq_backup_age_seconds < 1e9
+          or sealmq_backup_age_seconds offset 14m > 1e9 and sealmq_backup_every_seconds offset 14m > 0)
+        for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Scheduled backups have stopped"
@@ -497,6 +501,14 @@ groups:
         annotations:
           summary: "The backups may contain secrets older than 8 days, so erasures do not take effect in time"
           command: sealmq backup prune --dry-run
+
+      - alert: SealMQLedgerUnapplied
+        expr: max by (job) (sealmq_backup_ledger_unapplied) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A recovery may have undone an erasure or a block"
+          command: sealmq backup status
 
       - alert: SealMQLedgerNotShipped
         expr: max by (job) (sealmq_backup_ledger_entries > sealmq_backup_ledger_shipped

@@ -707,6 +707,7 @@ tests:
       - {series: 'sealmq_backup_number{job="sealmq", node="n1"}', values: '0x60'}
       - {series: 'sealmq_backup_age_seconds{job="sealmq", node="n1"}', values: '1800000000x60'}
     alert_rule_test:
+      - {alertname: SealMQBackupLate, eval_time: 14m}
       - alertname: SealMQBackupLate
         eval_time: 15m
         exp_alerts: &BackupLate
@@ -722,8 +723,29 @@ tests:
       - {series: 'sealmq_backup_every_seconds{job="sealmq", node="n1"}', values: '300x36'}
       - {series: 'sealmq_backup_age_seconds{job="sealmq", node="n1"}', values: '0+60x36'}
     alert_rule_test:
-      - {alertname: SealMQBackupLate, eval_time: 35m}
-      - {alertname: SealMQBackupLate, eval_time: 36m, exp_alerts: *BackupLate}
+      - {alertname: SealMQBackupLate, eval_time: 16m}
+      - {alertname: SealMQBackupLate, eval_time: 17m, exp_alerts: *BackupLate}
+
+  - name: A short schedule stops after a recovery, beside a cluster with a node that is cut off
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_backup_every_seconds{job="sealmq", node="n1"}', values: '10x2'}
+      - {series: 'sealmq_backup_age_seconds{job="sealmq", node="n1"}', values: '5+60x2'}
+      - {series: 'sealmq_backup_ledger_unapplied{job="sealmq", node="n1"}', values: '0 1 1'}
+      - {series: 'sealmq_backup_every_seconds{job="sealmq-cut", node="n1"}', values: '10x2'}
+      - {series: 'sealmq_backup_age_seconds{job="sealmq-cut", node="n1"}', values: '5+60x2'}
+      - {series: 'sealmq_backup_age_seconds{job="sealmq-cut", node="n2"}', values: '5x2'}
+    alert_rule_test:
+      - {alertname: SealMQBackupLate, eval_time: 1m}
+      - {alertname: SealMQBackupLate, eval_time: 2m, exp_alerts: *BackupLate}
+      - {alertname: SealMQLedgerUnapplied, eval_time: 1m}
+      - alertname: SealMQLedgerUnapplied
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: sealmq}
+            exp_annotations:
+              summary: "A recovery may have undone an erasure or a block"
+              command: sealmq backup status
 
   - name: Backups stay inexact, beside a cluster that recovers and one without backups
     interval: 5m

@@ -83,7 +83,7 @@ func TestUnreadIsNoDamage(t *testing.T) {
 // versioned is a bucket that keeps versions.
 type versioned struct{ *memory }
 
-func (versioned) ListVersions(context.Context, string) ([]destination.History, error) {
+func (versioned) ListVersions(context.Context, string, ...destination.Range) ([]destination.History, error) {
 	return nil, nil
 }
 

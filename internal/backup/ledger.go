@@ -1,9 +1,11 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
@@ -28,27 +30,31 @@ func ledgerKey(key [32]byte, cluster [16]byte) (*atrest.SubKey, error) {
 	return atrest.NewSubKey(key, cluster, "ledger")
 }
 
+// names returns the names of the entries' files. After "sealmq recover", a number may come again for another entry.
+// Both then stay, and both count.
+func (l *Ledger) names(secret [32]byte) (names []string) {
+	id := atrest.NewKeyedHash(secret, "ledger")
+	for i, entry := range l.Entries {
+		id.Reset()
+		id.Write(entry)
+		names = append(names, numberedName(ledgerDir, uint64(i+1), ID(id.Sum(nil))))
+	}
+	return names
+}
+
 // ShipLedger writes the ledger entries that are missing from a destination.
 func ShipLedger(ctx context.Context, store destination.Store, cluster [16]byte, secret [32]byte, l Ledger) error {
 	s := newSeries(store, cluster, SignerOf(secret))
-	if err := s.look(ctx); err != nil {
+	if err := s.look(ctx, s.inDir(ledgerDir)); err != nil {
 		return err
 	}
-	return s.shipLedger(ctx, secret, l)
-}
-
-func (s *Series) shipLedger(ctx context.Context, secret [32]byte, l Ledger) error {
 	key, err := ledgerKey(l.Key, s.Cluster)
 	if err != nil {
 		return err
 	}
-	signer, id := atrest.NewSigner(secret), atrest.NewKeyedHash(secret, "ledger")
+	signer := atrest.NewSigner(secret)
 	var failed []error
-	for i, entry := range l.Entries {
-		// After "sealmq recover" a number may come again for another entry. Both then stay, and both count.
-		id.Reset()
-		id.Write(entry)
-		name := numberedName(ledgerDir, uint64(i+1), ID(id.Sum(nil)))
+	for i, name := range l.names(secret) {
 		if _, there := s.sizes[name]; there && uint64(i) < l.Shipped {
 			continue
 		} else if there {
@@ -56,7 +62,7 @@ func (s *Series) shipLedger(ctx context.Context, secret [32]byte, l Ledger) erro
 				continue
 			}
 		}
-		file := signer.Sign(s.prefix+name, key.Seal([]byte{formatVersion}, pad(entry), nil))
+		file := signer.Sign(s.prefix+name, key.Seal([]byte{formatVersion}, pad(l.Entries[i]), nil))
 		err := s.store.Put(ctx, s.prefix+name, file, time.Time{})
 		if err == nil {
 			_, err = s.readSigned(ctx, name, maxEntryBytes)
@@ -72,12 +78,50 @@ func (s *Series) shipLedger(ctx context.Context, secret [32]byte, l Ledger) erro
 	return errors.Join(failed...)
 }
 
+// MissedEntries returns the entries that a cluster has written to a destination, and that its own ledger l lacks. If
+// some files cannot be read, it returns the other entries with the first error.
+func MissedEntries(ctx context.Context, store destination.Store, cluster [16]byte, secret [32]byte, l Ledger) (
+	entries [][]byte, err error) {
+	key, err := ledgerKey(l.Key, cluster)
+	if err != nil {
+		return nil, err
+	}
+	s := newSeries(store, cluster, SignerOf(secret))
+	if err := s.look(ctx, s.inDir(ledgerDir)); err != nil {
+		return nil, err
+	}
+	for _, name := range l.names(secret) {
+		delete(s.sizes, name)
+	}
+	for names := range slices.Chunk(s.numbered(ledgerDir), smallInFlight) {
+		some, errs := inParallel(names, func(name string) ([]byte, error) {
+			content, err := s.readEntry(ctx, name)
+			if err != nil || len(content) == 0 || content[0] != formatVersion {
+				return nil, cmp.Or(err, ErrVersion)
+			}
+			return openEntry(key, content[1:])
+		})
+		entries = append(entries, slices.DeleteFunc(some, func(entry []byte) bool { return entry == nil })...)
+		err = cmp.Or(err, cmp.Or(errs...))
+	}
+	return entries, err
+}
+
+func openEntry(key *atrest.SubKey, sealed []byte) ([]byte, error) {
+	padded, err := key.Open(nil, sealed, nil)
+	if err != nil {
+		return nil, err
+	}
+	r := codec.NewReader(padded)
+	return r.Bytes(len(padded)), nil
+}
+
 // LedgerDamage reads the ledger at a destination, which should contain the given number of entries. It returns the
 // names of damaged and missing files, in the form used by [Damage].
 func LedgerDamage(ctx context.Context, store destination.Store, cluster [16]byte, signer Signer, entries uint64) (
 	[]string, error) {
 	s := newSeries(store, cluster, signer)
-	if err := s.look(ctx); err != nil {
+	if err := s.look(ctx, s.inDir(ledgerDir)); err != nil {
 		return nil, err
 	}
 	var v Verified
@@ -169,9 +213,8 @@ func (b *Opened) Ledger(ctx context.Context, expect Head) (entries [][]byte, err
 		all = append(all, faults...)
 		for _, one := range sealed {
 			// Anybody can make up a signer. What does not open is not this cluster's.
-			if padded, err := key.Open(nil, one, nil); err == nil {
-				r := codec.NewReader(padded)
-				entries = append(entries, r.Bytes(len(padded)))
+			if entry, err := openEntry(key, one); err == nil {
+				entries = append(entries, entry)
 			}
 		}
 	}

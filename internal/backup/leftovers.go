@@ -40,7 +40,10 @@ func (s *Series) RemoveLeftovers(ctx context.Context, idle bool, now time.Time, 
 // started. newest is the number of the newest backup that the destination is known to have contained.
 func MakeRoom(ctx context.Context, store destination.Store, o Options, newest uint64) (Leftovers, error) {
 	r := &removal{series: newSeries(store, o.Cluster, SignerOf(o.Secret))}
-	if err := r.series.look(ctx); err != nil {
+	if err := r.series.checkMarker(ctx); err != nil {
+		return Leftovers{}, err
+	}
+	if err := r.series.list(ctx); err != nil {
 		return Leftovers{}, err
 	}
 	if r.series.info().Newest < newest { // the objects of backups whose lists are lost would pass for leftovers
@@ -78,7 +81,7 @@ func (r *removal) leftovers(ctx context.Context, over func(ID, destination.Objec
 	// A run finds leftovers by their parts, so none that begins after those are gone builds on any. One that began
 	// before shows in the second listing, or misses the rings before it writes its list.
 	rings := only(names, func(name string) bool { return strings.Contains(name, "/ring-") })
-	for _, step := range [][]string{only(names, isPart), append(rings, names...)} {
+	for _, step := range [][]string{only(names, isPart), rings} {
 		if objects, err := s.store.List(ctx, s.prefix); err != nil {
 			return 0, &Fault{"the destination", ErrUnread, err}
 		} else if slices.ContainsFunc(objects, atWork) {
@@ -88,7 +91,8 @@ func (r *removal) leftovers(ctx context.Context, over func(ID, destination.Objec
 			return 0, err
 		}
 	}
-	return 0, nil
+	_, err = r.removeAll(ctx, names)
+	return 0, err
 }
 
 func only(names []string, wanted func(string) bool) []string {

@@ -46,6 +46,9 @@ func (id ID) Time() time.Time { return time.UnixMilli(int64(binary.BigEndian.Uin
 
 func (id ID) String() string { return hex.EncodeToString(id[:]) }
 
+// timePrefix returns the beginning that the names of all IDs with the same time share.
+func (id ID) timePrefix() string { return hex.EncodeToString(id[:8]) }
+
 func (id ID) compare(other ID) int { return bytes.Compare(id[:], other[:]) }
 
 // Signer is the public key that verifies a cluster's backups. A restored cluster has a new signer.

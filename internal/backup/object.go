@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"path"
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/codec"
@@ -19,9 +20,9 @@ const (
 )
 
 const (
-	// objectBytes is the size at which an object is closed. Objects are small enough to be sealed in one piece and
+	// ObjectBytes is the size at which an object is closed. Objects are small enough to be sealed in one piece and
 	// written with one request, so an interrupted run leaves no half uploads.
-	objectBytes    = 4 << 20
+	ObjectBytes    = 4 << 20
 	maxObjectBytes = 64 << 20
 )
 
@@ -45,6 +46,9 @@ func (o *Object) name() string {
 	kinds := [...]string{KindRing: "ring", KindRows: "rows", KindBodies: "bodies", KindSummary: "summary"}
 	return fmt.Sprintf("%s%s/%s-%s", runDir, o.Run, kinds[o.Kind], o.ID)
 }
+
+// dir returns the directory of the object's name.
+func (o *Object) dir() string { return path.Dir(o.name()) + "/" }
 
 // objectStore is the store id in the header of every object. Its name binds an object to its run.
 var objectStore = atrest.StoreID{6}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -14,11 +15,11 @@ type Pruned struct {
 	Kept    []Restorable // oldest first
 }
 
-// Prune deletes expired secrets and the backups that are older than keep, except the two newest. It then deletes the
+// Prune deletes expired secrets and the backups past their retention, except the two newest. It then deletes the
 // objects that no remaining backup needs. It is safe to interrupt Prune and to run it during a backup, because a
 // manifest is deleted before its objects, and a run reuses only the newest backup and later runs. The files of those
 // later runs are left to [Series.RemoveLeftovers].
-func (s *Series) Prune(ctx context.Context, keep time.Duration, now time.Time, dry bool) (p Pruned, err error) {
+func (s *Series) Prune(ctx context.Context, keep Retention, now time.Time, dry bool) (p Pruned, err error) {
 	r := &removal{series: s, dry: dry}
 	defer func() { p.Removed = r.Removed }()
 	newest, err := s.Backup(ctx, 0, Head{})
@@ -36,35 +37,44 @@ func (s *Series) Prune(ctx context.Context, keep time.Duration, now time.Time, d
 	if err := s.checkStrays(); err != nil {
 		return p, err
 	}
-	needed, recent, dates := map[string]bool{}, newest.Run, s.deletionDates(now)
+	lists, dates := s.numbered(listDir), s.deletionDates(now)
 	var second uint64 // the number of the backup before the newest: numbers may have gaps
-	for _, name := range s.numbered(listDir) {
+	for _, name := range lists {
 		if number := numberOf(listDir, name); number < newest.Number {
 			second = number
 		}
 	}
-	err = s.Each(ctx, func(l *List, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case l.Number >= second:
-			recent = slices.MinFunc([]ID{recent, l.Run}, ID.compare)
-		case now.Sub(dates[l.Run]) > keep:
-			if gone, err := r.remove(ctx, l.name(), s.sizes[l.name()]); err != nil {
-				return err
-			} else if gone {
-				p.Backups++
-				return nil
+	needed, recent, thin := map[string]bool{}, newest.Run, thinning{every: keep.Thin}
+	for names := range slices.Chunk(lists, smallInFlight) {
+		some, errs := s.readLists(ctx, names)
+		if err := cmp.Or(errs...); err != nil {
+			return p, err
+		}
+		var due []string
+		for _, l := range some {
+			if age := now.Sub(dates[l.Run]); l.Number >= second {
+				recent = slices.MinFunc([]ID{recent, l.Run}, ID.compare)
+			} else if age > keep.Keep || age > ThinAfter && !thin.picks(l, s.Restorable(l)) {
+				due = append(due, l.name())
 			}
 		}
-		p.Kept = append(p.Kept, s.Restorable(l))
-		for i := range l.Objects {
-			needed[l.Objects[i].name()] = true
+		locked := r.Locked
+		if _, err := r.removeAll(ctx, due); err != nil {
+			return p, err
 		}
-		return nil
-	})
-	if err != nil {
-		return p, err
+		if len(due) > 1 && r.Locked-locked == len(due) {
+			thin.every = 0 // The thousands of younger lists are locked too.
+		}
+		for _, l := range some {
+			if r.isGone(l.name()) {
+				p.Backups++
+				continue
+			}
+			p.Kept = append(p.Kept, s.Restorable(l))
+			for i := range l.Objects {
+				needed[l.Objects[i].name()] = true
+			}
+		}
 	}
 	LendSecrets(p.Kept, now)
 	_, err = r.removeAll(ctx, slices.DeleteFunc(s.names(""), func(name string) bool {

@@ -53,44 +53,58 @@ func (r *removal) list(ctx context.Context, dir string) ([]destination.Object, e
 	return objects, nil
 }
 
-// remove deletes a file, and reports whether it is gone. The series forgets it, also in a dry run.
-func (r *removal) remove(ctx context.Context, name string, size int64) (gone bool, err error) {
-	if _, gone := r.gone[name]; gone || r.refused[name] {
-		return gone, nil
-	}
-	if r.gone == nil {
-		r.gone, r.refused = map[string]int64{}, map[string]bool{}
-	}
-	if !r.dry {
-		err = r.series.store.Delete(ctx, r.series.prefix+name)
-	}
+// noteDeletion takes in how the deletion of a file has ended. The series forgets a deleted file, also in a dry run.
+func (r *removal) noteDeletion(name string, err error) error {
+	size := r.series.sizes[name]
 	switch {
 	case err == nil:
 		r.Files, r.Bytes, r.gone[name] = r.Files+1, r.Bytes+size, size
 		delete(r.series.sizes, name)
-		return true, nil
+		r.series.indexed = nil
+		return nil
 	case errors.Is(err, destination.ErrLocked):
 		r.Locked++
 	case errors.Is(err, destination.ErrRefused):
 		r.Failure = cmp.Or(r.Failure, err)
 	default:
-		return false, err
+		return err
 	}
 	r.Refused, r.refused[name] = r.Refused+1, true
-	return false, nil
+	return nil
 }
 
-// removeAll deletes files that the series lists, and reports whether all are gone.
+// removeAll deletes files that the series lists, in no particular order, and reports whether all are gone.
 func (r *removal) removeAll(ctx context.Context, names []string) (all bool, err error) {
-	all = true
-	for _, name := range names {
-		gone, err := r.remove(ctx, name, r.series.sizes[name])
+	if r.gone == nil {
+		r.gone = map[string]int64{}
+		r.refused = map[string]bool{}
+	}
+	left := only(names, func(name string) bool { return !r.isGone(name) && !r.refused[name] })
+	for len(left) > 0 && !(r.untilRefused && r.Refused > r.Locked) {
+		some := left[:min(len(left), smallInFlight)]
+		if r.untilRefused && r.Files == 0 {
+			some = some[:1]
+		}
+		left = left[len(some):]
+		_, errs := inParallel(some, func(name string) (_ struct{}, err error) {
+			if !r.dry {
+				err = r.series.store.Delete(ctx, r.series.prefix+name)
+			}
+			return struct{}{}, err
+		})
+		for i, name := range some {
+			err = cmp.Or(err, r.noteDeletion(name, errs[i]))
+		}
 		if err != nil {
 			return false, err
 		}
-		all = all && gone
 	}
-	return all, nil
+	return len(only(names, r.isGone)) == len(names), nil
+}
+
+func (r *removal) isGone(name string) bool {
+	_, gone := r.gone[name]
+	return gone
 }
 
 // confirm looks whether what was deleted is gone. Some stores answer a delete with success, and only hide the object.

@@ -44,20 +44,21 @@ func (b *bucket) hide(names ...string) {
 	}
 }
 
-func (b *bucket) List(ctx context.Context, prefix string) ([]destination.Object, error) {
-	objects, err := b.memory.List(ctx, prefix)
+func (b *bucket) List(ctx context.Context, prefix string, within ...destination.Range) ([]destination.Object, error) {
+	objects, err := b.memory.List(ctx, prefix, within...)
 	for i := range objects {
 		objects[i].Written = b.written[objects[i].Name]
 	}
 	return objects, err
 }
 
-func (b *bucket) ListVersions(_ context.Context, prefix string) (all []destination.History, _ error) {
+func (b *bucket) ListVersions(_ context.Context, prefix string, within ...destination.Range) (
+	all []destination.History, _ error) {
 	if b.unlisted {
 		return nil, destination.ErrVersionsUnknown
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.hidden)) {
-		if strings.HasPrefix(name, prefix) {
+		if strings.HasPrefix(name, prefix) && destination.InRanges(within, name) {
 			all = append(all, destination.History{Name: name, Versions: 1, Size: 1, Hidden: true})
 		}
 	}
@@ -66,6 +67,8 @@ func (b *bucket) ListVersions(_ context.Context, prefix string) (all []destinati
 
 func (b *bucket) Delete(ctx context.Context, name string) error {
 	err := b.memory.Delete(ctx, name)
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	if err == nil && b.hides {
 		b.hide(name)
 	} else if err == nil {
@@ -121,12 +124,12 @@ func (s *site) refuseDeletes(err error) {
 func TestPruneTellsALockFromARefusal(t *testing.T) {
 	s := daily(t, 9)
 	s.refuseDeletes(fmt.Errorf("%w: AccessDenied", destination.ErrRefused))
-	p := must(s.find().Prune(t.Context(), day, time.Now(), false))
+	p := must(s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false))
 	if p.Failure == nil || !strings.Contains(p.Failure.Error(), "AccessDenied") || p.Locked != 0 || p.Secrets != 3 {
 		t.Errorf("without the permission: %+v", p.Removed)
 	}
 	s.refuseDeletes(errors.Join(destination.ErrRefused, destination.ErrLocked))
-	if p := must(s.find().Prune(t.Context(), day, time.Now(), false)); p.Failure != nil || p.Locked != 10 {
+	if p := must(s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false)); p.Failure != nil || p.Locked != 10 {
 		t.Errorf("under a lock: %+v", p.Removed)
 	}
 }
@@ -142,7 +145,7 @@ func TestHiddenSecretsAreNotDestroyed(t *testing.T) {
 	if oldest := b.oldest(); oldest.UnixMilli() != SecretsUnknownMillis {
 		t.Errorf("without a list of versions, the oldest secrets are said to be from %v", oldest)
 	}
-	prune := func() Pruned { return must(b.find().Prune(t.Context(), 30*day, time.Now(), false)) }
+	prune := func() Pruned { return must(b.find().Prune(t.Context(), Retention{Keep: 30 * day}, time.Now(), false)) }
 	if p := prune(); !errors.Is(p.Failure, destination.ErrVersionsUnknown) {
 		t.Errorf("without a list of versions: %+v", p.Removed)
 	}
@@ -161,7 +164,7 @@ func TestPruneSaysWhatCanBeRestored(t *testing.T) {
 	delete(s.files, s.with("/summary-")[5])
 	delete(s.files, s.with(secretsDir)[6])
 	for _, dry := range []bool{true, false} {
-		kept := must(s.find().Prune(t.Context(), 30*day, time.Now(), dry)).Kept
+		kept := must(s.find().Prune(t.Context(), Retention{Keep: 30 * day}, time.Now(), dry)).Kept
 		if len(kept) != 9 || kept[0].SecretsOf != 4 || !kept[0].SecretsTime.Equal(kept[3].Time) {
 			t.Fatalf("%+v", kept)
 		}
@@ -182,11 +185,11 @@ func TestClockThatWasAheadExtendsNoSecrets(t *testing.T) {
 	for s.now = right; s.now.Before(time.Now().Add(-time.Hour)); s.now = s.now.Add(3 * day) {
 		s.backUp()
 	}
-	if must(s.find().Prune(t.Context(), 30*day, time.Now(), false)); len(s.with(secretsDir+ahead)) > 0 {
+	if must(s.find().Prune(t.Context(), Retention{Keep: 30 * day}, time.Now(), false)); len(s.with(secretsDir+ahead)) > 0 {
 		t.Error("the secrets stay")
 	}
 	s.allWhole()
-	if must(s.find().Prune(t.Context(), day, time.Now(), false)); len(s.with(ahead)) > 0 {
+	if must(s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false)); len(s.with(ahead)) > 0 {
 		t.Errorf("%q stay", s.with(ahead))
 	}
 	s.whole()
@@ -336,7 +339,7 @@ func TestBackdatedBackupsEndNoOthers(t *testing.T) {
 	s.now = s.now.Add(-365 * day)
 	s.backUp()
 	s.backUp()
-	if p := must(s.find().Prune(t.Context(), 15*day, time.Now(), false)); len(p.Kept) != 5 || p.Kept[0].SecretsOf != 1 {
+	if p := must(s.find().Prune(t.Context(), Retention{Keep: 15 * day}, time.Now(), false)); len(p.Kept) != 5 || p.Kept[0].SecretsOf != 1 {
 		t.Errorf("%+v", p)
 	}
 }
@@ -349,7 +352,7 @@ func TestStraysMakeNoBackupPassForLeftovers(t *testing.T) {
 		s.files[s.prefix()+numberedName(listDir, 10+i, fourth)] = []byte("x")
 	}
 	files := len(s.files)
-	_, err := s.find().Prune(t.Context(), 30*day, time.Now(), false)
+	_, err := s.find().Prune(t.Context(), Retention{Keep: 30 * day}, time.Now(), false)
 	_, leftErr := s.find().RemoveLeftovers(t.Context(), true, time.Now(), false)
 	if !errors.Is(err, ErrDamaged) || !errors.Is(leftErr, ErrDamaged) || len(s.files) != files {
 		t.Errorf("%d files of %d are left: %v, %v", len(s.files), files, err, leftErr)

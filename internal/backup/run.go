@@ -34,6 +34,11 @@ type Options struct {
 	Damaged    []string  // files that must not be reused, named as in a [Damage]
 	Ledger     Ledger    // the ledger as of Point
 	Lost       []uint16  // the mail groups to take from an earlier backup
+	// Checked is the time of the previous backup. The run repeats the checks of the destination that have become due
+	// since. The zero time makes it check everything.
+	Checked time.Time
+	// OldestSecrets is the result of [Run.EndSecrets] after that backup.
+	OldestSecrets time.Time
 	// Pace is called before each object is written, and may block to limit the rate.
 	Pace func(ctx context.Context, bytes int) error
 }
@@ -54,6 +59,7 @@ type Run struct {
 	earlier      []*List
 	earlierRows  map[ID]Object
 	earlierRings map[ID]Object // by run
+	protected    map[ID]bool   // the runs whose objects the newest backup has
 
 	ctx     context.Context // ends with the first write that fails
 	cancel  func()
@@ -81,7 +87,7 @@ func Begin(ctx context.Context, store destination.Store, o Options) (*Run, error
 			Run: NewID(o.Point.Time()), Point: o.Point, Ledger: uint64(len(o.Ledger.Entries)), Recipients: recipients,
 		},
 		earlierRows: map[ID]Object{}, earlierRings: map[ID]Object{}, buffers: make(chan []byte, inFlight+1),
-		parted: time.Now(),
+		protected: map[ID]bool{}, parted: time.Now(),
 	}
 	r.part = r.list
 	if err := r.readEarlier(ctx); err != nil {
@@ -97,7 +103,9 @@ func Begin(ctx context.Context, store destination.Store, o Options) (*Run, error
 	}
 	// The rows of the backup have the ledger too. An entry that cannot be written is reported by whoever calls
 	// ShipLedger, and is no reason to go without a backup.
-	r.series.shipLedger(ctx, o.Secret, o.Ledger)
+	if entries := uint64(len(o.Ledger.Entries)); entries > o.Ledger.Shipped || entries > 0 && r.isDue(ledgerPhase) {
+		ShipLedger(ctx, store, o.Cluster, o.Secret, o.Ledger)
+	}
 	ctx, r.cancel = context.WithCancel(ctx)
 	r.writes, r.ctx = errgroup.WithContext(ctx)
 	r.writes.SetLimit(inFlight)
@@ -112,7 +120,8 @@ func (r *Run) Close() {
 
 // readEarlier finds out what the run can build on.
 func (r *Run) readEarlier(ctx context.Context) error {
-	if err := r.series.look(ctx); err != nil {
+	newest, err := r.readNewest(ctx)
+	if err != nil {
 		return err
 	}
 	// An object whose lock is half over is written again. Otherwise rows that never change would lose their lock.
@@ -123,9 +132,8 @@ func (r *Run) readEarlier(ctx context.Context) error {
 	if half := r.list.Time().Add(-lock / 2); lock > 0 && half.After(r.o.Fresh) {
 		r.o.Fresh = half
 	}
-	newest, err := r.series.newest(ctx)
-	if err != nil {
-		return err
+	for _, ring := range newest.of(KindRing, 0) {
+		r.protected[ring.Run] = true
 	}
 	r.list.Number = max(newest.Number, r.o.After) + 1
 	r.buildOnParts(ctx)
@@ -328,7 +336,7 @@ func (r *Run) Finish(ctx context.Context, s *Summary) (*List, error) {
 	if err := cmp.Or(r.write(Object{Kind: KindSummary}, s.append(r.buffer())), r.writes.Wait()); err != nil {
 		return nil, err
 	}
-	if err := r.series.look(ctx); err != nil {
+	if err := r.listWritten(ctx); err != nil {
 		return nil, err
 	}
 	for _, o := range r.objects {

@@ -48,7 +48,7 @@ func (r *Run) WriteRows(group uint16, rows Rows) ([32]byte, error) {
 		border.Reset()
 		border.Write(key)
 		if lot := binary.BigEndian.Uint32(border.Sum(sum[:0])) % rowsBytes; int(lot) < len(key)+len(row) ||
-			len(buffer) >= objectBytes {
+			len(buffer) >= ObjectBytes {
 			return end()
 		}
 		return nil
@@ -66,7 +66,7 @@ func (r *Run) WriteBodies(group uint16, each func(add func(Body) error) error) e
 	var o Object
 	var buffer []byte
 	err := each(func(b Body) error {
-		if len(buffer) >= objectBytes && b.Index >= o.To {
+		if len(buffer) >= ObjectBytes && b.Index >= o.To {
 			if err := r.write(o, buffer); err != nil {
 				return err
 			}
@@ -93,7 +93,7 @@ func (r *Run) WriteBodies(group uint16, each func(add func(Body) error) error) e
 func (r *Run) WriteSecrets(each func(add func(Secret) error) error) error {
 	buffer := r.buffer()
 	err := each(func(s Secret) (err error) {
-		if buffer = s.Append(buffer); len(buffer) >= objectBytes {
+		if buffer = s.Append(buffer); len(buffer) >= ObjectBytes {
 			err = r.write(Object{Kind: KindSecrets}, buffer)
 			buffer = r.buffer()
 		}

@@ -18,7 +18,24 @@ const SecretsLife = 6 * 24 * time.Hour
 // secretsEnded reports whether the secrets of a backup are past their life.
 func (s *Series) secretsEnded(l *List) bool {
 	older := l.olderSecretsEnd()
-	return time.Since(s.dates()[l.Run]) > SecretsLife || !older.IsZero() && time.Now().After(older)
+	return time.Since(s.index().dates[l.Run]) > SecretsLife || !older.IsZero() && time.Now().After(older)
+}
+
+// secretsIndex has what it takes to find the secrets for one backup, so that a pass over all need not sort them again.
+type secretsIndex struct {
+	dates       map[ID]time.Time
+	withSecrets []string // the lists whose runs have secrets
+}
+
+func (s *Series) index() *secretsIndex {
+	if s.indexed == nil {
+		runs := s.secretRuns()
+		s.indexed = &secretsIndex{s.dates(), only(s.numbered(listDir), func(name string) bool {
+			_, found := slices.BinarySearchFunc(runs, runOfList(name), ID.compare)
+			return found
+		})}
+	}
+	return s.indexed
 }
 
 // dates returns, for the run of each backup, the time by which it had begun. That is its own time, unless a later
@@ -50,12 +67,13 @@ func (s *Series) deletionDates(now time.Time) map[ID]time.Time {
 
 // withHidden lists the objects below a prefix, and those that a bucket still keeps behind delete markers. If the bucket
 // does not tell of these, it returns the others with [destination.ErrVersionsUnknown].
-func withHidden(ctx context.Context, store destination.Store, prefix string) ([]destination.Object, error) {
-	objects, err := store.List(ctx, prefix)
+func withHidden(ctx context.Context, store destination.Store, prefix string, within ...destination.Range) (
+	[]destination.Object, error) {
+	objects, err := store.List(ctx, prefix, within...)
 	if err != nil {
 		return nil, err
 	}
-	histories, err := store.ListVersions(ctx, prefix)
+	histories, err := store.ListVersions(ctx, prefix, within...)
 	if errors.Is(err, destination.ErrNoVersions) {
 		return objects, nil
 	}
@@ -68,20 +86,20 @@ func withHidden(ctx context.Context, store destination.Store, prefix string) ([]
 	return slices.CompactFunc(objects, func(a, b destination.Object) bool { return a.Name == b.Name }), err
 }
 
-// endSecrets deletes the secrets that have ended, hidden ones too. Those of the newest backup stay whatever their age,
-// and if they or their ring cannot be read, all stay: without secrets no backup is of any use.
+// endSecrets deletes the secrets that have ended, hidden ones too.
 func (r *removal) endSecrets(ctx context.Context, newest *List, now time.Time) error {
-	s := r.series
-	needed := newest.secretRuns()
-	if faults := s.check(ctx, newest.withRings(newest.secrets()), new(Progress)); len(faults) > 0 {
-		return faults[0]
-	}
 	objects, err := r.list(ctx, secretsDir)
 	if err != nil {
 		return err
 	}
-	dates, stayed := s.deletionDates(now), r.Refused
-	for _, o := range objects {
+	return r.removeSecrets(ctx, newest, r.series.endedSecrets(objects, newest, now))
+}
+
+// endedSecrets returns the secrets among some files that have ended. Those of the newest backup stay at any age.
+func (s *Series) endedSecrets(files []destination.Object, newest *List, now time.Time) (ended []destination.Object) {
+	needed, dates := newest.secretRuns(), s.deletionDates(now)
+	for _, o := range files {
+		o.Name = strings.TrimPrefix(o.Name, s.prefix)
 		run, ok := runOf(o.Name)
 		date, finished := dates[run]
 		if !finished {
@@ -89,16 +107,33 @@ func (r *removal) endSecrets(ctx context.Context, newest *List, now time.Time) e
 		}
 		mayBeAtWork := !finished && run.compare(newest.Run) > 0
 		if ok && !slices.Contains(needed, run) && !mayBeAtWork && now.Sub(date) > SecretsLife {
-			if _, err := r.remove(ctx, o.Name, o.Size); err != nil {
-				return err
-			}
-		}
-		if r.untilRefused && r.Refused > r.Locked {
-			break
+			ended = append(ended, o)
 		}
 	}
+	return ended
+}
+
+// removeSecrets deletes nothing if the secrets of the newest backup or their ring cannot be read: without secrets, no
+// backup is of any use.
+func (r *removal) removeSecrets(ctx context.Context, newest *List, ended []destination.Object) error {
+	if faults := r.series.check(ctx, newest.withRings(newest.secrets()), new(Progress)); len(faults) > 0 {
+		return faults[0]
+	}
+	var names, hidden []string
+	for _, o := range ended {
+		names = append(names, o.Name)
+		if _, shown := r.series.sizes[o.Name]; !shown {
+			hidden = append(hidden, o.Name)
+		}
+	}
+	r.series.note(ended...)
+	stayed := r.Refused
+	_, err := r.removeAll(ctx, names)
 	r.Secrets += r.Refused - stayed
-	return nil
+	for _, name := range hidden { // No restore can read those that stay.
+		delete(r.series.sizes, name)
+	}
+	return err
 }
 
 // SecretsUnknownMillis is reported as the time of the oldest secrets if their age is unknown, or if they may contain
@@ -108,25 +143,67 @@ const SecretsUnknownMillis = 1
 // EndSecrets deletes the secrets that had expired at the time of the run, or at sure if that is earlier. Call it after
 // Finish. It returns the start time of the oldest run, of any of the cluster's signers, that still has secrets at the
 // destination. That time is valid even with an error, because nodes may lack permission to delete.
+//
+// If that check is not due, it returns its last result, which overstates the age of this signer's secrets at worst.
 func (r *Run) EndSecrets(ctx context.Context, sure time.Time) (oldest time.Time, err error) {
+	if !r.isDue(secretsPhase) {
+		return r.o.OldestSecrets, nil
+	}
 	if r.list.Time().Before(sure) {
 		sure = r.list.Time()
 	}
-	ending := &removal{series: r.series, untilRefused: true}
-	err = ending.endSecrets(ctx, &r.list, sure)
-	oldest, unknown := r.oldestSecrets(ctx)
+	objects, unknown := r.listSecrets(ctx)
+	if ended := r.series.endedSecrets(objects, &r.list, sure); len(ended) > 0 {
+		ending := &removal{series: r.series, untilRefused: true}
+		err = ending.removeSecrets(ctx, &r.list, ended)
+		err = errors.Join(err, ending.Failure)
+		if ending.Files > 0 { // A delete that has succeeded does not prove that the object is gone.
+			objects, unknown = r.listSecrets(ctx)
+		}
+	}
+	if unknown == nil {
+		oldest, unknown = r.oldestSecrets(objects)
+	}
 	if unknown != nil {
 		return time.UnixMilli(SecretsUnknownMillis), fmt.Errorf("the age of the oldest secrets is unknown: %w", unknown)
 	}
-	return oldest, errors.Join(err, ending.Failure)
+	return oldest, err
 }
 
-// oldestSecrets goes by a listing of its own: a delete that has succeeded does not prove that the object is gone.
-func (r *Run) oldestSecrets(ctx context.Context) (time.Time, error) {
-	objects, err := withHidden(ctx, r.series.store, fmt.Sprintf("%x/", r.series.Cluster))
-	if err != nil {
-		return time.Time{}, err
+// listSecrets lists all files of the cluster's other signers. Of this signer, it lists the markers, and at least the
+// secrets that are expired, the oldest, or misdated. Hidden files are included.
+func (r *Run) listSecrets(ctx context.Context) (objects []destination.Object, err error) {
+	s := r.series
+	own := s.prefix + r.list.of(KindSecrets, 0)[0].name()
+	expired := r.list.Time().Add(-SecretsLife)
+	likely := slices.MaxFunc([]time.Time{expired, r.o.OldestSecrets}, time.Time.Compare).Add(checkEvery)
+	first := destination.Range{After: s.prefix + secretsDir}
+	isFirst := func(o destination.Object) bool {
+		_, ok := runOf(strings.TrimPrefix(o.Name, s.prefix))
+		return ok && o.Name < first.Before
 	}
+	for _, first.Before = range slices.Compact([]string{min(first.After+NewID(likely).timePrefix(), own), own}) {
+		// The last range starts after a name that exists, because some stores know no other start among versions.
+		objects, err = withHidden(ctx, s.store, fmt.Sprintf("%x/", s.Cluster),
+			destination.Range{Before: s.inDir(initPrefix).Before}, first, destination.Range{After: own})
+		if err != nil || slices.ContainsFunc(objects, isFirst) {
+			break
+		}
+	}
+	byName := func(o destination.Object, name string) int { return strings.Compare(o.Name, name) }
+	at, _ := slices.BinarySearchFunc(objects, own, byName)
+	misdated := slices.ContainsFunc(objects[at:], func(o destination.Object) bool {
+		run, ok := runOf(strings.TrimPrefix(o.Name, s.prefix))
+		return ok && r.misdated(run)
+	})
+	if misdated && err == nil { // Only the lists tell when those secrets end.
+		err = s.list(ctx)
+	}
+	return slices.Insert(objects, at, destination.Object{Name: own, Written: r.list.Time()}), err
+}
+
+// oldestSecrets returns the time of the oldest secrets in the result of listSecrets.
+func (r *Run) oldestSecrets(objects []destination.Object) (time.Time, error) {
 	oldest, all := r.list.Time(), allSeries(r.series.store, objects)
 	for _, s := range all {
 		secrets := s.secretRuns()

@@ -22,6 +22,8 @@ type Series struct {
 	sizes  map[string]int64 // by name below the prefix
 	strays []string         // files that only have the name of a list: see sift
 	others []*Series        // of the same cluster, before and after restores
+
+	indexed *secretsIndex // nil after a change of sizes
 }
 
 func newSeries(store destination.Store, cluster [16]byte, signer Signer) *Series {
@@ -64,7 +66,12 @@ func (s *Series) Others(ignore []Signer) (others []Signer) {
 	return others
 }
 
-func (s *Series) note(o destination.Object) { s.sizes[strings.TrimPrefix(o.Name, s.prefix)] = o.Size }
+func (s *Series) note(objects ...destination.Object) {
+	s.indexed = nil
+	for _, o := range objects {
+		s.sizes[strings.TrimPrefix(o.Name, s.prefix)] = o.Size
+	}
+}
 
 // list lists the series anew.
 func (s *Series) list(ctx context.Context) error {
@@ -73,9 +80,7 @@ func (s *Series) list(ctx context.Context) error {
 		return err
 	}
 	clear(s.sizes)
-	for _, o := range objects {
-		s.note(o)
-	}
+	s.note(objects...)
 	reads := strayReads
 	return s.sift(ctx, &reads)
 }
@@ -83,15 +88,40 @@ func (s *Series) list(ctx context.Context) error {
 var errNoMarker = errors.New(`the marker file of "sealmq backup init" is missing at the destination. ` +
 	"A directory must be the same on all nodes; if it was emptied, run that command again")
 
-// look is list for a node that is going to write to the series.
-func (s *Series) look(ctx context.Context) error {
-	if err := s.list(ctx); err != nil {
+// look lists some ranges anew for a node that is going to write to the series, and forgets all other files. It does not
+// sift the lists.
+func (s *Series) look(ctx context.Context, within ...destination.Range) error {
+	clear(s.sizes)
+	if err := s.checkMarker(ctx); err != nil || len(within) == 0 {
 		return err
 	}
-	if len(s.names(initPrefix)) == 0 {
+	return s.listMore(ctx, within...)
+}
+
+// checkMarker fails unless the destination is set up for the series.
+func (s *Series) checkMarker(ctx context.Context) error {
+	markers, err := s.store.List(ctx, s.prefix, s.inDir(initPrefix))
+	if err == nil && len(markers) == 0 {
 		return errNoMarker
 	}
-	return nil
+	s.note(markers...)
+	return err
+}
+
+// listMore adds the files in some ranges to the series.
+func (s *Series) listMore(ctx context.Context, within ...destination.Range) error {
+	objects, err := s.store.List(ctx, s.prefix, within...)
+	s.note(objects...)
+	return err
+}
+
+func (s *Series) inDir(dir string) destination.Range { return destination.Beginning(s.prefix + dir) }
+
+// listsFrom returns the range of the lists with a number and all higher ones.
+func (s *Series) listsFrom(number uint64) destination.Range {
+	r := s.inDir(listDir)
+	r.After += fmt.Sprintf("%010d", number)
+	return r
 }
 
 // names returns the names that begin with a prefix, in order.
@@ -176,6 +206,10 @@ func (s *Series) readList(ctx context.Context, name string) (*List, error) {
 	return l, err
 }
 
+func (s *Series) readLists(ctx context.Context, names []string) ([]*List, []error) {
+	return inParallel(names, func(name string) (*List, error) { return s.readList(ctx, name) })
+}
+
 // spoilt reports whether an error says that a file is of no use, and never will be.
 func spoilt(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(err, ErrMissing) }
 
@@ -213,9 +247,12 @@ func (s *Series) Backup(ctx context.Context, number uint64, expect Head) (l *Lis
 
 // Each calls fn with every backup, oldest first, or with the error from reading its manifest.
 func (s *Series) Each(ctx context.Context, fn func(*List, error) error) error {
-	for _, name := range s.numbered(listDir) {
-		if err := fn(s.readList(ctx, name)); err != nil {
-			return err
+	for names := range slices.Chunk(s.numbered(listDir), smallInFlight) {
+		lists, errs := s.readLists(ctx, names)
+		for i, l := range lists {
+			if err := fn(l, errs[i]); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -233,9 +270,8 @@ func (s *Series) secretsFor(ctx context.Context, l *List) (*List, error) {
 	if s.HasSecrets(l) || !s.secretsEnded(l) {
 		return l, nil
 	}
-	for _, name := range s.numbered(listDir) {
-		_, run, _ := strings.Cut(name, "-")
-		if name <= l.name() || len(s.names(secretsDir+run)) == 0 {
+	for _, name := range s.index().withSecrets {
+		if name <= l.name() {
 			continue
 		}
 		if later, err := s.readList(ctx, name); err == nil && s.HasSecrets(later) || err != nil && !spoilt(err) {

@@ -68,17 +68,20 @@ func (m *memory) Get(_ context.Context, name string, limit int64) (data []byte, 
 	return data, err
 }
 
-func (m *memory) List(_ context.Context, prefix string) (all []destination.Object, err error) {
+func (m *memory) List(_ context.Context, prefix string, within ...destination.Range) (
+	all []destination.Object, err error) {
 	err = m.do("list", prefix, func() error {
 		for _, name := range m.with(prefix) {
-			all = append(all, destination.Object{Name: name, Size: int64(len(m.files[name]))})
+			if destination.InRanges(within, name) {
+				all = append(all, destination.Object{Name: name, Size: int64(len(m.files[name]))})
+			}
 		}
 		return nil
 	})
 	return all, err
 }
 
-func (m *memory) ListVersions(context.Context, string) ([]destination.History, error) {
+func (m *memory) ListVersions(context.Context, string, ...destination.Range) ([]destination.History, error) {
 	return nil, destination.ErrNoVersions
 }
 
@@ -122,7 +125,7 @@ func newSite(t testing.TB) *site {
 
 func (s *site) signWith(secret byte) {
 	s.o.Secret = [32]byte{secret}
-	s.files[s.prefix()+initPrefix] = []byte{1}
+	s.files[s.prefix()+initPrefix+"x"] = []byte{1}
 }
 
 func (s *site) prefix() string { return prefixOf(s.o.Cluster, SignerOf(s.o.Secret)) }

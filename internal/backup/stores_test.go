@@ -36,7 +36,7 @@ func cycle(t *testing.T, d s3test.Dialect, kind string) {
 		fake.Lock(days)
 	}
 	signer := SignerOf(s.o.Secret)
-	found, _, err := Trial{s.o.Cluster, signer, ID{1}}.Begin(ctx, "s3://"+s3test.Bucket+"?endpoint="+server.URL)
+	found, _, err := Trial{s.o.Cluster, signer, ID{1}}.Begin(ctx, "s3://"+s3test.Bucket+"?endpoint="+server.URL, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func cycle(t *testing.T, d s3test.Dialect, kind string) {
 	for _, age := range []time.Duration{9 * day, 8 * day, 5 * day, time.Hour} {
 		s.o.Point, s.bodies = NewID(time.Now().Add(-age)), append(s.bodies, []byte("body"))
 		last = must(Begin(ctx, store, s.o))
-		must(s.finish(last, nil))
+		s.o.After = must(s.finish(last, nil)).Number
 		if age == 5*day && kind != "plain" && !d.NoVersions {
 			fake.Hide(secrets()[0]) // for the node to find
 			fake.Hide(secrets()[2]) // for prune
@@ -70,7 +70,7 @@ func cycle(t *testing.T, d s3test.Dialect, kind string) {
 		}
 	}
 	prune := func(now time.Time) Pruned {
-		return must(must(Find(ctx, store, signer)).Prune(ctx, day, now, false))
+		return must(must(Find(ctx, store, signer)).Prune(ctx, Retention{Keep: day}, now, false))
 	}
 	if kind == "locked" {
 		endsFrom(9*day, 4)

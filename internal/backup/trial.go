@@ -23,9 +23,6 @@ type Trial struct {
 // maxMarkerBytes limits the files whose names begin with initPrefix.
 const maxMarkerBytes = 4 << 10
 
-// trialListing is for how long a node lists the backups in a trial. It is no failure if there are more.
-const trialListing = 4 * time.Second
-
 func (t Trial) marker() string { return prefixOf(t.Cluster, t.Signer) + initPrefix + t.ID.String() }
 
 // nodeSuffix stands for a node in the name of a file.
@@ -34,8 +31,10 @@ func nodeSuffix(node string) string {
 	return "-" + ID(sum[:]).String()
 }
 
-// Begin probes a destination and writes the marker. newest is the number of the newest backup at the destination.
-func (t Trial) Begin(ctx context.Context, address string) (found destination.Findings, newest uint64, err error) {
+// Begin probes a destination and writes the marker. newest is the number of the newest backup at the destination. It
+// is 0 if that backup is older than the one with the number least.
+func (t Trial) Begin(ctx context.Context, address string, least uint64) (
+	found destination.Findings, newest uint64, err error) {
 	found, err = destination.Probe(ctx, address, Trial{t.Cluster, t.Signer, NewID(time.Now())}.marker())
 	if err != nil {
 		return found, 0, err
@@ -50,12 +49,15 @@ func (t Trial) Begin(ctx context.Context, address string) (found destination.Fin
 	defer store.Close()
 	s := newSeries(store, t.Cluster, t.Signer)
 	if err = store.Put(ctx, t.marker(), []byte{formatVersion}, time.Time{}); err == nil {
-		err = s.look(ctx)
+		err = s.look(ctx, s.listsFrom(least))
+	}
+	if err == nil {
+		_, err = s.listRecentRuns(ctx)
 	}
 	return found, s.info().Newest, err
 }
 
-// Join reads the marker, lists the backups and writes the node's file.
+// Join reads and lists the marker, and writes the node's file.
 func (t Trial) Join(ctx context.Context, store destination.Store, node string) error {
 	if _, err := store.Get(ctx, t.marker(), maxMarkerBytes); errors.Is(err, destination.ErrNotFound) {
 		return errors.New("the node cannot see a file that another node has just written; a directory must be the " +
@@ -63,9 +65,7 @@ func (t Trial) Join(ctx context.Context, store destination.Store, node string) e
 	} else if err != nil {
 		return err
 	}
-	some, cancel := context.WithTimeout(ctx, trialListing)
-	defer cancel()
-	if err := newSeries(store, t.Cluster, t.Signer).look(some); err != nil && some.Err() == nil {
+	if err := newSeries(store, t.Cluster, t.Signer).checkMarker(ctx); err != nil {
 		return err
 	}
 	return store.Put(ctx, t.marker()+nodeSuffix(node), t.ID[:], time.Now())

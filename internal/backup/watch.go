@@ -11,6 +11,12 @@ import (
 	"github.com/sealmq/sealmq/internal/backup/destination"
 )
 
+// A node reads at the destination every ReadCheck, and writes every WriteCheck, or at every check while that fails.
+const (
+	ReadCheck  = 15 * time.Second
+	WriteCheck = 5 * time.Minute
+)
+
 // Watch repeatedly checks that a node can use a destination. Each check takes a few small requests.
 type Watch struct {
 	series *Series
@@ -24,7 +30,7 @@ func NewWatch(store destination.Store, cluster [16]byte, signer Signer, node str
 	return &Watch{series: newSeries(store, cluster, signer), own: initPrefix + "node" + nodeSuffix(node)}
 }
 
-// Read reads the newest marker written by a [Trial]. It lists the backups only when it needs to find that marker.
+// Read reads the newest marker written by a [Trial].
 func (w *Watch) Read(ctx context.Context) error {
 	s := w.series
 	if w.marker != "" {
@@ -36,7 +42,6 @@ func (w *Watch) Read(ctx context.Context) error {
 		}
 	}
 	w.marker = ""
-	defer func() { s.sizes, s.strays = map[string]int64{}, nil }()
 	if err := s.look(ctx); err != nil {
 		return err
 	}
@@ -60,7 +65,7 @@ func (w *Watch) Sees(ctx context.Context, number uint64) error {
 		return nil
 	}
 	s := w.series
-	lists, err := s.store.List(ctx, s.prefix+listDir)
+	lists, err := s.store.List(ctx, s.prefix+listDir, s.listsFrom(number))
 	if err == nil && !slices.ContainsFunc(lists, func(o destination.Object) bool {
 		return numberOf(listDir, strings.TrimPrefix(o.Name, s.prefix)) >= number
 	}) {

@@ -95,6 +95,8 @@ type BackupStatus struct {
 	Next        Time           `json:"next"`
 	Run         *BackupRun     `json:"run"`
 	Failure     string         `json:"failure"`
+	Retrying    string         `json:"retrying,omitempty"`
+	Month       *BackupMonth   `json:"month,omitempty"` // only from "backup schedule"
 	Newest      *BackupSummary `json:"newest"`
 	Inexact     string         `json:"inexact,omitempty"` // the reason; absent if the newest backup is exact
 	Verified    *BackupAge     `json:"verified"`
@@ -118,7 +120,7 @@ func BackupStatusOf(b *client.Backups, now time.Time) *BackupStatus {
 		Rate: b.Schedule.Rate, Next: Time(b.Next), Failure: b.Failure, Newest: BackupSummaryOf(b.Newest, now),
 		Unshipped: b.LedgerEntries - b.LedgerShipped, Restored: Time(b.Restored), Closed: b.Closed, Copies: b.Copies,
 		members: b.Members, findings: doctor.Backups(b, now), Troubles: []string{}, Nodes: []BackupNode{},
-		Inexact: b.Inexact,
+		Inexact: b.Inexact, Retrying: b.Retrying,
 	}
 	for _, f := range d.findings {
 		d.Troubles = append(d.Troubles, f.ID)
@@ -156,6 +158,9 @@ func (d *BackupStatus) Render(p *Page) {
 			{"destination", d.Destination}, {"signer", d.Signer}, {"head", d.Head},
 			{"recipients", strings.Join(d.Recipients, " ")}, {"schedule", schedule},
 		}
+	}
+	if d.Month != nil {
+		rows = append(rows, []string{"in 30 days", d.Month.text()})
 	}
 	if r := d.Run; r != nil {
 		rows = append(rows, []string{"running", "on " + r.Node + ": " +
@@ -205,14 +210,39 @@ func (d *BackupStatus) essentials() (rows labeled) {
 			rows.add(true, "backup DAMAGED", "%s", f.Evidence)
 		case "backup_was_damaged":
 			rows.add(true, "damage", "%s", f.Evidence)
+		case "ledger_unapplied":
+			rows.add(true, "ledger", "not applied since the recovery: %s", f.Evidence)
 		case "destination_unusable":
 			rows.add(true, "node "+f.Subject, "cannot use the destination: %s", f.Evidence)
 		}
 	}
+	rows.add(d.Retrying != "", "retrying", "%s", d.Retrying)
 	rows.add(d.Failure != "", "last run failed", "%s", d.Failure)
 	rows.add(d.Unshipped > 0, "ledger", "%d erasures, blocks or removed grants are not at the destination yet",
 		d.Unshipped)
 	return rows
+}
+
+// BackupMonth is what a schedule is expected to ask of the destination in 30 days, including prune.
+type BackupMonth struct {
+	Backups  int64 `json:"backups"`
+	Requests int64 `json:"requests"`
+	Bytes    int64 `json:"uploaded_bytes"`
+	// Basis is the kind of the newest backup, whose upload each one is assumed to repeat.
+	Basis string `json:"basis"`
+}
+
+// The values of [BackupMonth.Basis].
+const BasisNone, BasisFull, BasisIncremental = "none", "full", "incremental"
+
+func (m *BackupMonth) text() string {
+	assumed := map[string]string{
+		BasisNone:        "plus the messages; run this command again after two backups",
+		BasisFull:        "if each is a full backup like the newest; run this command again after the next",
+		BasisIncremental: "if each uploads as much as the newest",
+	}
+	return fmt.Sprintf("%s backups, about %s requests and %s of uploads, %s", human.Count(m.Backups),
+		human.Count(m.Requests), human.Bytes(m.Bytes), assumed[m.Basis])
 }
 
 // BackupDamage is the damage at the destination that was reported to the cluster.

@@ -9,8 +9,13 @@ import (
 	"github.com/sealmq/sealmq/internal/backup/exactness"
 )
 
-// backupLate is what a backup may take beyond two periods of its schedule.
-const backupLate = 10 * time.Minute
+// Backups are overdue when the newest is older than three intervals and lateShort, or two intervals and lateLong.
+const lateShort, lateLong = 30 * time.Second, 10 * time.Minute
+
+func isOverdue(b *client.Backups, now time.Time) bool {
+	every := b.Schedule.Every
+	return every > 0 && now.Sub(b.Newest.Time) > min(3*every+lateShort, 2*every+lateLong)
+}
 
 // releasedLevel is the feature level of 0.2.0.
 const releasedLevel = 3
@@ -66,6 +71,11 @@ func (d *diagnosis) backupState() {
 		d.add(missed(noBackups), "", "backups are not set up").next("sealmq backup init")
 		return
 	}
+	if b.LedgerUnapplied != "" {
+		d.add(ledgerUnapplied, "", "%s", b.LedgerUnapplied).
+			next("remove that cause, and the nodes apply the ledger. If the destination is lost, repeat the latest " +
+				"erasures and blocks, and set another one: sealmq backup init")
+	}
 	d.backupDamage(b)
 	for _, n := range b.Nodes {
 		if n.Tested && n.Reason != "" {
@@ -76,11 +86,15 @@ func (d *diagnosis) backupState() {
 	case b.Failure != "":
 		d.add(backupFailing, "", "%s", b.Failure).
 			next("find the cause with sealmq backup status, fix it, then run: sealmq backup create")
+	case b.Retrying != "" && isOverdue(b, d.Now):
+		d.add(backupFailing, "", "a backup is overdue, and node %s is retrying: %s", b.Run.Node, b.Retrying).
+			next("fix the destination; the backup then continues by itself")
 	case b.Newest.Time.IsZero():
 		d.add(missed(noBackups), "", "no backup has been created yet").next("sealmq backup create")
-	case b.Schedule.Every > 0 && d.Now.Sub(b.Newest.Time) > 2*b.Schedule.Every+backupLate:
+	case isOverdue(b, d.Now):
 		d.add(backupFailing, "", "the newest backup is from %s", moment(b.Newest.Time.UnixMilli())).
-			next("check sealmq backup status; if no backup is running: sealmq backup create")
+			next("check sealmq backup status; if backups take longer than their interval, raise --rate or --every; " +
+				"if none is running: sealmq backup create")
 	}
 	if b.Newest.Lost > 0 {
 		d.add(backupIncomplete, "", "backup %d is missing %s messages that no node could read", b.Newest.Number,

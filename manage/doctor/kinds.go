@@ -55,6 +55,7 @@ var (
 	nodeDown            = kind(Problem, "node_down", "a node is not responding")
 	nodeHidden          = kind(Problem, "node_hidden", "a node is running, but this client cannot use it")
 	linkDown            = kind(Problem, "link_down", "a node cannot reach another running node")
+	ledgerUnapplied     = kind(Problem, "ledger_unapplied", "a recovery may have undone erasures or blocks")
 	backupDamaged       = kind(Problem, "backup_damaged", "the backups are damaged and not repaired yet")
 	unitNotEnabled      = kind(Problem, "unit_not_enabled", "the node does not start at boot")
 	caOnNode            = kind(Problem, "ca_on_node", "the private key of a CA is on a node's host")

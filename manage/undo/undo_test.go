@@ -63,7 +63,7 @@ func newSite(t *testing.T) *site {
 		s.keys, s.recipients = append(s.keys, keyIn(must(file, err))), append(s.recipients, recipient)
 	}
 	for _, secret := range [][32]byte{own, other} {
-		_, _, err := backup.Trial{Cluster: series.Cluster, Signer: backup.SignerOf(secret)}.Begin(ctx, s.dir)
+		_, _, err := backup.Trial{Cluster: series.Cluster, Signer: backup.SignerOf(secret)}.Begin(ctx, s.dir, 0)
 		must(0, err)
 	}
 	s.store = must(destination.Open(s.dir))

@@ -30,6 +30,7 @@ type Status struct {
 	// DoneBytes and TotalBytes are the progress of the running backup, as last seen by this node. TotalBytes is 0 until
 	// the rows have been written.
 	DoneBytes, TotalBytes int64
+	Retrying              string       // the error that the running backup is retrying
 	Nodes                 []NodeResult // this node; on the leader of the control group, all nodes
 }
 
@@ -54,6 +55,7 @@ func (b *Service) Status() Status {
 	if report, _ := b.lastReport(); report.point == s.Run.Point {
 		s.DoneBytes = report.DoneBytes
 		s.TotalBytes = report.TotalBytes
+		s.Retrying = report.Retrying
 	}
 	return s
 }
@@ -75,7 +77,7 @@ func (b *Service) Init(ctx context.Context, address string, recipients []string)
 	if before.Destination == "" {
 		before.Secret = newSecret()
 	}
-	found, newest, err := b.tryDestination(ctx, address, backup.SignerOf(before.Secret))
+	found, newest, err := b.tryDestination(ctx, address, backup.SignerOf(before.Secret), before.Newest.Number)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +88,7 @@ func (b *Service) Init(ctx context.Context, address string, recipients []string)
 		// One destination can have several addresses, so its contents decide whether it is a new one. A backup may also
 		// have ended since the trial began.
 		moved := newest < before.Newest.Number || found.Address != row.Destination && newest < row.Newest.Number
-		notes = append(found.Notes, formerSchedule(row)...)
+		notes = slices.Concat(found.Notes, formerSchedule(row), abandonedReplay(row))
 		if moved {
 			notes = append(notes, "The newest backup is not at this destination. If it is at another destination, "+
 				"that one no longer receives erasures and keeps its mailbox secrets. Empty it once there is a "+

@@ -81,7 +81,7 @@ func New(node Node, o Options) *Service {
 // Run does all background work for backups until ctx ends.
 func (b *Service) Run(ctx context.Context) {
 	background.Run(ctx,
-		b.scheduleRuns, b.keepLedger, b.recheckLedger, b.checker.collectResults, // These act only on the leader.
+		b.scheduleRuns, b.keepLedger, b.recheckLedger, b.replayLedger, b.checker.collectResults, // only on the leader
 		b.runner.run, b.lender.run, b.checker.run, b.checker.joinTrials,
 	)
 }

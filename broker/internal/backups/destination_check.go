@@ -20,11 +20,7 @@ import (
 // destination, and the leader of the control group collects what they find.
 
 const (
-	// A node reads at the destination every readCheck, and writes every writeCheck, or at every check while the check
-	// fails.
-	readCheck  = 15 * time.Second
-	writeCheck = 5 * time.Minute
-	// checkTimeout is how long a check may take. It may have to list all backups.
+	// checkTimeout is how long a check may take.
 	checkTimeout = 2 * time.Minute
 	// collectInterval is how often the leader asks the other nodes what they have found.
 	collectInterval = 2 * time.Second
@@ -128,7 +124,7 @@ func (c *checker) watchDestination(ctx context.Context, address string, signer b
 		runErr := c.runErr
 		c.runErr = nil
 		c.mu.Unlock()
-		if runErr == nil && time.Since(read) < readCheck {
+		if runErr == nil && time.Since(read) < backup.ReadCheck {
 			continue
 		}
 		insist = insist || errors.Is(runErr, destination.ErrRefused)
@@ -145,7 +141,7 @@ func (c *checker) watchDestination(ctx context.Context, address string, signer b
 		if err == nil {
 			err = w.Read(check)
 		}
-		if err == nil && (runErr != nil || c.ownResult(address).fails() || time.Since(written) >= writeCheck) {
+		if err == nil && (runErr != nil || c.ownResult(address).fails() || time.Since(written) >= backup.WriteCheck) {
 			newest := newestAtDestination(c.node.Control().Backups())
 			if err = w.Sees(check, min(settled, newest)); err == nil {
 				err = w.Write(check, insist)

@@ -101,11 +101,11 @@ func (c *checker) runTrialOn(ctx context.Context, m membership.MemberStatus, t *
 
 // tryDestination tries a destination out from all nodes. It refuses one that a running node cannot use. newest is the
 // number of the newest backup that is there.
-func (b *Service) tryDestination(ctx context.Context, address string, signer backup.Signer) (
+func (b *Service) tryDestination(ctx context.Context, address string, signer backup.Signer, least uint64) (
 	found destination.Findings, newest uint64, err error) {
 	t := &trial{Trial: backup.Trial{Cluster: b.o.Cluster, Signer: signer, ID: backup.NewID(time.Now())}}
 	var store destination.Store
-	if found, newest, err = t.Begin(ctx, address); err == nil {
+	if found, newest, err = t.Begin(ctx, address, least); err == nil {
 		store, err = b.openDestination(found.Address)
 	}
 	if err != nil {

@@ -23,6 +23,13 @@ func (b *Service) RegisterMetrics(register func(name, help string, value func() 
 		func(s *machine.Backups) int64 { return int64(s.LedgerShipped) })
 	gauge("ledger_entries", "Number of ledger entries in the cluster.",
 		func(s *machine.Backups) int64 { return int64(s.Ledger.Entries) })
+	gauge("ledger_unapplied", "1 while a recovered cluster has not applied the ledger at the destination, otherwise 0.",
+		func(s *machine.Backups) int64 {
+			if s.Replay.Due {
+				return 1
+			}
+			return 0
+		})
 	gauge("lost_messages", "Number of messages missing from the newest backup because no node could read them.",
 		func(s *machine.Backups) int64 { return s.Newest.Lost })
 	gauge("exact", "1 if the newest backup shows all groups at one instant, otherwise 0.",

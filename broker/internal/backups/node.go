@@ -23,6 +23,9 @@ type Node interface {
 	MemberStatuses() []membership.MemberStatus
 	Holdings(node string) []peerrpc.Holding
 
+	// RepeatEntries applies those entries of a ledger that the cluster lacks. The node must lead the control group.
+	RepeatEntries(ctx context.Context, ledger [][]byte) error
+
 	Setup() backup.NodeSetup
 	NowMillis() int64
 	Stopping() bool

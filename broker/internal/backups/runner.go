@@ -3,6 +3,7 @@ package backups
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -124,6 +125,9 @@ func (r *runner) runWriter(ctx context.Context, w *writer) *peerrpc.BackupReport
 	return &end
 }
 
+// retryingRunes limits the error in a report of progress.
+const retryingRunes = 1000
+
 // HandleProgress reports how far this node's run is.
 func (b *Service) HandleProgress(_ string, call *peerrpc.BackupProgress) error {
 	b.runner.mu.Lock()
@@ -134,6 +138,9 @@ func (b *Service) HandleProgress(_ string, call *peerrpc.BackupProgress) error {
 	}
 	if end := w.end.Load(); end != nil {
 		call.Reply = *end
+	}
+	if err := w.retries.Err(); err != nil {
+		call.Reply.Retrying = fmt.Sprintf("%.*s", retryingRunes, err)
 	}
 	call.Reply.DoneBytes = w.progress.Done.Load()
 	call.Reply.TotalBytes = w.progress.Total.Load()

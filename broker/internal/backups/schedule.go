@@ -133,7 +133,7 @@ func (b *Service) rankWriters() (nodes []string) {
 // watchRun asks the node that runs how far it is, and records the end of the run.
 func (b *Service) watchRun(ctx context.Context, run storage.BackupRun) {
 	call := &peerrpc.BackupProgress{Point: run.Point}
-	call.WithExactness = b.node.Control().Level() >= machine.LevelExactBackups
+	call.Detailed = b.node.Control().Level() >= machine.LevelExactBackups
 	err := b.o.Peers.Call(ctx, run.Node, call)
 	report := runReport{point: run.Point}
 	if err == nil {

@@ -23,6 +23,7 @@ type writer struct {
 	began    time.Time
 	cancel   context.CancelCauseFunc
 	progress backup.Progress
+	retries  destination.Retries
 	end      atomic.Pointer[peerrpc.BackupReport]
 
 	run       *backup.Run
@@ -34,15 +35,9 @@ type writer struct {
 	paced     time.Time // when the limit allows the next object
 }
 
-// stretch is a part of a group's log with live bodies.
-type stretch struct {
-	from, to  uint64
-	liveBytes int64
-	kept      *backup.Object // an object of an earlier backup that has these bodies, or nil
-}
-
 // writeBackup writes the backup to the destination, and then deletes expired secrets there.
 func (w *writer) writeBackup(ctx context.Context) (end peerrpc.BackupReport, err error) {
+	ctx = w.retries.Watch(ctx)
 	store, err := w.openDestination(w.row.Destination)
 	if err != nil {
 		return end, err
@@ -103,8 +98,18 @@ func (w *writer) beginBackup(ctx context.Context, store destination.Store) error
 		Cluster: w.o.Cluster, Groups: w.o.Groups + 1, Secret: w.row.Secret, Recipients: w.row.Recipients,
 		Point: w.row.Run.Point, After: w.row.Newest.Number, Fresh: time.UnixMilli(w.row.FreshMillis), Ledger: ledger,
 		Pace: w.limitRate, Damaged: w.row.Damage.Names, Lost: w.row.Run.Lost.List(),
+		Checked: lastChecked(&w.row), OldestSecrets: time.UnixMilli(w.row.OldestSecretsMillis),
 	})
 	return err
+}
+
+// lastChecked returns [backup.Options.Checked]. A backup that somebody has asked for checks everything, and so does the
+// first one at a destination.
+func lastChecked(row *storage.Backups) time.Time {
+	if row.AskedMillis > row.Newest.TimeMillis || row.Newest.TimeMillis == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(row.Newest.TimeMillis)
 }
 
 // limitRate keeps the run to its rate limit, which an operator may change meanwhile.
@@ -158,43 +163,6 @@ func (w *writer) writeRows(context.Context) error {
 	}
 	w.progress.Total.Store(w.progress.Done.Load() + toWrite)
 	return nil
-}
-
-// planBodies divides the entries up to the point into stretches whose objects are kept, because at least half of them
-// is live, and stretches whose bodies have to be written.
-func (w *writer) planBodies(group uint16, from source) (live []stretch, err error) {
-	earlier, err := w.run.Stretches(group, from.hasPoint)
-	if err != nil {
-		return nil, err
-	}
-	bounds := []uint64{0}
-	for _, o := range earlier {
-		bounds = append(bounds, o.From, o.To)
-	}
-	bounds = append(bounds, from.index+1)
-	liveBytes, messages, err := from.weighEntries(bounds)
-	if err != nil {
-		return nil, err
-	}
-	w.messages += messages
-	for i := range liveBytes {
-		s := stretch{from: bounds[i], to: bounds[i+1], liveBytes: liveBytes[i]}
-		if i%2 == 1 {
-			s.kept = &earlier[i/2]
-		}
-		if s.kept != nil && 2*s.liveBytes < s.kept.Size {
-			s.kept = nil
-		}
-		switch last := len(live) - 1; {
-		case s.liveBytes == 0:
-		case s.kept == nil && last >= 0 && live[last].kept == nil:
-			live[last].to = s.to
-			live[last].liveBytes = live[last].liveBytes + s.liveBytes
-		default:
-			live = append(live, s)
-		}
-	}
-	return live, nil
 }
 
 // writeContents writes the bodies and then the secrets. The secrets come last, so that the backup has none of a mailbox

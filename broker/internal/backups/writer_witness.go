@@ -9,13 +9,15 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/layout"
+	"github.com/sealmq/sealmq/storage"
 )
 
 // findWitnesses waits until, for each group, a node other than its source has the same rows at the point. A replica
 // that has diverged is replaced within the hour, but a backup made from it would stay wrong.
 func (w *writer) findWitnesses(ctx context.Context) error {
 	for group := range uint16(len(w.sources)) {
-		if len(w.node.Layout().Groups[group].Voters) == 1 || w.row.Run.Lost.Has(group) {
+		if countVoters(w.node.Layout(), group) <= 1 || w.row.Run.Lost.Has(group) {
 			continue
 		}
 		witness, err := w.findWitness(ctx, group)
@@ -27,6 +29,16 @@ func (w *writer) findWitnesses(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// countVoters counts the voters of a group that no recovery has given up.
+func countVoters(l *storage.Layout, group uint16) (voters int) {
+	for _, name := range l.Groups[group].Voters {
+		if n := layout.Find(l, name); n == nil || !n.Lost {
+			voters++
+		}
+	}
+	return voters
 }
 
 // findWitness returns a holder of a group that has the same digest as its source. Nodes that have restarted since the

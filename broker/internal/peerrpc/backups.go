@@ -8,8 +8,8 @@ import (
 
 // BackupProgress asks the node that writes a backup how far it is.
 type BackupProgress struct {
-	Point         [16]byte
-	WithExactness bool // the reply has the exactness of the backup; it needs feature level 6
+	Point    [16]byte
+	Detailed bool // the reply has the exactness and the error that is being retried; it needs feature level 6
 
 	Reply BackupReport
 }
@@ -18,9 +18,9 @@ func (*BackupProgress) Op() Op { return 5 }
 
 func (c *BackupProgress) RequestFields(f *Fields) {
 	f.ID(&c.Point)
-	if f.Trailing(c.WithExactness) {
-		f.Bool(&c.WithExactness)
-		f.Require(c.WithExactness)
+	if f.Trailing(c.Detailed) {
+		f.Bool(&c.Detailed)
+		f.Require(c.Detailed)
 	}
 	f.End()
 }
@@ -31,8 +31,9 @@ func (c *BackupProgress) ReplyFields(f *Fields) {
 	U64(f, &c.Reply.TotalBytes)
 	U64(f, &c.Reply.OldestSecretsMillis)
 	f.Embed(c.Reply.Backup.Append, c.Reply.Backup.Read)
-	if c.WithExactness {
+	if c.Detailed {
 		U8(f, &c.Reply.Backup.Exactness)
+		Bytes16(f, &c.Reply.Retrying)
 	}
 	Rest(f, &c.Reply.Failure)
 }
@@ -43,6 +44,7 @@ type BackupReport struct {
 	OldestSecretsMillis   int64 // when the oldest run began whose secrets are still at the destination
 	Backup                storage.Backup
 	Failure               string
+	Retrying              string // the error of a request to the destination that is being repeated
 }
 
 // BackupCut asks the leader of some groups for a step towards points that lie at one instant. It needs feature level 6.
@@ -84,6 +86,19 @@ func (c *BackupCut) ReplyFields(f *Fields) {
 	f.Version()
 	restList(f, 8, &c.Indexes, maxCutGroups, func(index *uint64) { U64(f, index) })
 }
+
+// FollowLedger asks the leader of a mail group to give effect to all that the ledger has about its mailboxes. It needs
+// feature level 6.
+type FollowLedger struct{ Group uint16 }
+
+func (*FollowLedger) Op() Op { return 35 }
+
+func (c *FollowLedger) RequestFields(f *Fields) {
+	U16(f, &c.Group)
+	f.End()
+}
+
+func (*FollowLedger) ReplyFields(f *Fields) { f.Version() }
 
 // Verdict says whether a node can use a backup destination.
 type Verdict struct {

@@ -106,6 +106,16 @@ func (d Bench) table(what string) (header []string, rows [][]string) {
 			column{"RSS", func(r *bench.Run) string { return human.Bytes(r.RSSBytes) }})
 	case "backup":
 		s := func(seconds float64) string { return fmt.Sprintf("%.1f", seconds) }
+		if d.Settings.EveryS > 0 {
+			columns = append(columns[:5],
+				column{"P99 WITHOUT", func(r *bench.Run) string { return us(r.Schedule.QuietP99US) }},
+				column{"BACKUPS", func(r *bench.Run) string { return fmt.Sprint(r.Schedule.Backups) }},
+				column{"EXACT", func(r *bench.Run) string { return fmt.Sprint(r.Schedule.Exact) }},
+				column{"OLDEST S", func(r *bench.Run) string { return s(r.Schedule.OldestS) }},
+				column{"SHIPPED", func(r *bench.Run) string { return human.Bytes(r.Schedule.Shipped) }},
+				column{"MOST FILES", func(r *bench.Run) string { return fmt.Sprint(r.Schedule.MostFiles) }})
+			break
+		}
 		columns = []column{
 			{"COPY S", func(r *bench.Run) string { return s(r.Backup.CopyS) }},
 			{"BACKUP S", func(r *bench.Run) string { return s(r.Backup.FirstS) }},

@@ -50,11 +50,12 @@ type Store interface {
 	Put(ctx context.Context, name string, data []byte, lockUntil time.Time) error
 	// Get returns an object. If the object exceeds limit bytes, Get returns ErrTooLarge without allocating its size.
 	Get(ctx context.Context, name string, limit int64) ([]byte, error)
-	// List returns all objects under prefix, sorted by full name. The prefix must be "" or end in "/".
-	List(ctx context.Context, prefix string) ([]Object, error)
+	// List returns all objects under prefix, sorted by full name. The prefix must be "" or end in "/". Ranges,
+	// which must not overlap, limit the listing and its cost.
+	List(ctx context.Context, prefix string, within ...Range) ([]Object, error)
 	// ListVersions is like List, but includes hidden objects and older versions. It fails with ErrNoVersions if the
 	// destination is not versioned, and with ErrVersionsUnknown if versions may exist that the caller cannot see.
-	ListVersions(ctx context.Context, prefix string) ([]History, error)
+	ListVersions(ctx context.Context, prefix string, within ...Range) ([]History, error)
 	// Delete removes all versions and delete markers of an object, even a hidden one. A missing object is not an error.
 	Delete(ctx context.Context, name string) error
 	// Now returns the time on the destination's clock. A directory has no clock and returns the zero time.

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -245,38 +244,6 @@ func (d *directory) Get(ctx context.Context, name string, limit int64) ([]byte, 
 
 func absent(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) }
 
-func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
-	if err := checkPrefix(prefix); err != nil {
-		return nil, err
-	}
-	var objects []Object
-	if err := d.within(ctx, "listing", prefix, func(ctx context.Context, root files.Root) error {
-		return fs.WalkDir(root.FS(), path.Clean(prefix), func(name string, e fs.DirEntry, err error) error {
-			progress(ctx)
-			switch {
-			case err != nil, name == ".":
-			case checkName(name) != nil, name == "lost+found":
-				if e.IsDir() {
-					return fs.SkipDir
-				}
-			case e.Type().IsRegular() && strings.HasPrefix(name, prefix):
-				var info fs.FileInfo
-				if info, err = e.Info(); err == nil {
-					objects = append(objects, Object{name, info.Size(), info.ModTime()})
-				}
-			}
-			if err != nil && !absent(err) {
-				return err
-			}
-			return context.Cause(ctx)
-		})
-	}); err != nil {
-		return nil, err
-	}
-	sortByName(objects)
-	return objects, nil
-}
-
 func (d *directory) Delete(ctx context.Context, name string) error {
 	if err := checkName(name); err != nil {
 		return err
@@ -300,7 +267,7 @@ func (d *directory) Delete(ctx context.Context, name string) error {
 	})
 }
 
-func (d *directory) ListVersions(context.Context, string) ([]History, error) {
+func (d *directory) ListVersions(context.Context, string, ...Range) ([]History, error) {
 	return nil, ErrNoVersions
 }
 

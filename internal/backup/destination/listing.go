@@ -99,6 +99,8 @@ func (b *bucket) pages(ctx context.Context, first url.Values, fn func(*page) err
 		}
 		asked[query.Encode()] = true
 		maps.Copy(query, first)
+		query.Del("start-after")
+		maps.Copy(query, p.next()) // It replaces a marker of the first query.
 	}
 }
 
@@ -113,31 +115,52 @@ func (b *bucket) nameOf(key, prefix string) (name string, ok bool) {
 	return name, ok && strings.HasPrefix(name, prefix) && checkName(name) == nil
 }
 
-func (b *bucket) List(ctx context.Context, prefix string) ([]Object, error) {
+func (b *bucket) List(ctx context.Context, prefix string, within ...Range) ([]Object, error) {
 	if err := checkPrefix(prefix); err != nil {
 		return nil, err
 	}
 	var objects []Object
-	var last string
-	if err := b.retry(ctx, "listing", prefix, func(ctx context.Context) error {
-		query := b.objectsQuery(prefix)
-		if last != "" { // a long listing goes on where it failed
-			query.Set("start-after", last)
+	for _, r := range orWhole(within) {
+		some, err := b.listRange(ctx, prefix, r)
+		if err != nil {
+			return nil, err
+		}
+		objects = append(objects, some...)
+	}
+	sortByName(objects)
+	return slices.CompactFunc(objects, func(a, b Object) bool { return a.Name == b.Name }), nil
+}
+
+func (b *bucket) listRange(ctx context.Context, prefix string, r Range) (objects []Object, err error) {
+	shared, last := r.narrow(prefix)
+	err = b.retry(ctx, "listing", shared, func(ctx context.Context) error {
+		query := b.objectsQuery(shared)
+		if last != "" { // A long listing also goes on where it failed.
+			query.Set("start-after", b.prefix+last)
 		}
 		return b.pages(ctx, query, func(p *page) error {
-			for _, e := range p.Contents {
-				last = e.Key
+			for _, e := range b.trimPage(p, p.Contents, r) {
 				if name, ok := b.nameOf(e.Key, prefix); ok {
+					last = name
 					objects = append(objects, Object{name, e.Size, e.LastModified})
 				}
 			}
 			return nil
 		})
-	}); err != nil {
-		return nil, err
+	})
+	return objects, err
+}
+
+// trimPage returns those entries of a page that are in a range. If one lies beyond, it makes the page the last one.
+func (b *bucket) trimPage(p *page, entries []entry, r Range) (kept []entry) {
+	for _, e := range entries {
+		if name := strings.TrimPrefix(e.Key, b.prefix); r.has(name) {
+			kept = append(kept, e)
+		} else if r.endsBy(name) {
+			p.IsTruncated = false
+		}
 	}
-	sortByName(objects)
-	return slices.CompactFunc(objects, func(a, b Object) bool { return a.Name == b.Name }), nil
+	return kept
 }
 
 // touch makes the smallest request that every user of a destination has the permission for.

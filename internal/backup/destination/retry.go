@@ -16,6 +16,8 @@ const firstPause, longestPause = 100 * time.Millisecond, 15 * time.Second
 func (b *bucket) retry(ctx context.Context, doing, name string, try func(context.Context) error) error {
 	fail := func(err error) error { return fmt.Errorf("%s s3://%s/%s%s: %w", doing, b.name, b.prefix, name, err) }
 	var since time.Time
+	var reported error
+	defer reportRetry(ctx, &reported, nil)
 	patience := min(b.firstPatience, b.patience)
 	for pause := firstPause; ; pause = min(2*pause, longestPause) {
 		region := b.client.Load().region
@@ -41,6 +43,7 @@ func (b *bucket) retry(ctx context.Context, doing, name string, try func(context
 			answering.Delete(b.endpoint.String())
 			return fail(fmt.Errorf("gave up after %v: %w", failing.Round(time.Second), err))
 		}
+		reportRetry(ctx, &reported, fail(err))
 		select {
 		case <-time.After(pause/2 + rand.N(pause/2)):
 		case <-ctx.Done():

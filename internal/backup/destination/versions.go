@@ -13,16 +13,20 @@ import (
 	"strings"
 )
 
-func (b *bucket) ListVersions(ctx context.Context, prefix string) ([]History, error) {
+func (b *bucket) ListVersions(ctx context.Context, prefix string, within ...Range) ([]History, error) {
 	if err := checkPrefix(prefix); err != nil {
 		return nil, err
 	}
 	var entries []entry
-	if err := b.retry(ctx, "listing the versions of", prefix, func(ctx context.Context) (err error) {
-		entries, err = b.versions(ctx, prefix)
-		return err
-	}); err != nil {
-		return nil, err
+	for _, r := range orWhole(within) {
+		var some []entry
+		if err := b.retry(ctx, "listing the versions of", prefix, func(ctx context.Context) (err error) {
+			some, err = b.versions(ctx, prefix, r)
+			return err
+		}); err != nil {
+			return nil, err
+		}
+		entries = append(entries, some...)
 	}
 	all := map[string]History{}
 	for _, e := range entries {
@@ -41,15 +45,22 @@ func (b *bucket) ListVersions(ctx context.Context, prefix string) ([]History, er
 
 // versions returns the versions and delete markers of the names that begin with prefix. If the store does not list
 // them, the error says whether there can be any.
-func (b *bucket) versions(ctx context.Context, prefix string) (entries []entry, err error) {
-	err = b.pages(ctx, url.Values{"versions": {""}, "prefix": {b.prefix + prefix}}, func(p *page) error {
+func (b *bucket) versions(ctx context.Context, prefix string, r Range) (entries []entry, err error) {
+	shared, after := r.narrow(prefix)
+	query := url.Values{"versions": {""}, "prefix": {b.prefix + shared}}
+	if after != "" && b.google.Load() {
+		query.Set("marker", b.prefix+after)
+	} else if after != "" {
+		query.Set("key-marker", b.prefix+after)
+	}
+	err = b.pages(ctx, query, func(p *page) error {
 		if len(p.Contents) > 0 {
 			return b.notS3("it responds to a listing of versions with a listing of objects")
 		}
 		for i := range p.Markers {
 			p.Markers[i].marker = true
 		}
-		entries = append(append(entries, p.Versions...), p.Markers...)
+		entries = append(entries, b.trimPage(p, slices.Concat(p.Versions, p.Markers), r)...)
 		return nil
 	})
 	a := answerOf(err)
@@ -120,7 +131,7 @@ func (b *bucket) Delete(ctx context.Context, name string) error {
 		return err
 	}
 	return b.retry(ctx, "deleting", name, func(ctx context.Context) error {
-		entries, err := b.versions(ctx, name)
+		entries, err := b.versions(ctx, name, Range{})
 		if errors.Is(err, ErrNoVersions) {
 			entries = []entry{{Key: b.prefix + name}}
 		} else if err != nil {

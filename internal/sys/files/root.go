@@ -14,6 +14,8 @@ type Root interface {
 	Mkdir(name string, perm fs.FileMode) error
 	Remove(name string) error
 	Rename(from, to string) error
+	// ReadNames returns the names in a directory, in any order, without examining its entries.
+	ReadNames(dir string) ([]string, error)
 	FS() fs.FS
 	Close() error
 }
@@ -39,7 +41,24 @@ func (r realRoot) OpenFile(name string, flag int, perm fs.FileMode) (File, error
 	return asFile(r.Root.OpenFile(name, flag, perm))
 }
 
+func (r realRoot) ReadNames(dir string) ([]string, error) {
+	f, err := r.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return f.Readdirnames(0)
+}
+
 type simulatedRoot struct{ dirFS }
+
+func (r simulatedRoot) ReadNames(dir string) (names []string, err error) {
+	entries, err := fs.ReadDir(r.dirFS, dir)
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	return names, err
+}
 
 func (r simulatedRoot) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	return OpenFile(r.path(name), flag, perm)

@@ -212,7 +212,7 @@ func (t *turn) prune() {
 			return err
 		}
 		keep := max(time.Since(list.Time()), 0) + time.Millisecond
-		if pruned, err = series.Prune(t.ctx, keep, time.Now(), false); err != nil {
+		if pruned, err = series.Prune(t.ctx, backup.Retention{Keep: keep}, time.Now(), false); err != nil {
 			return err
 		}
 		idle := status.Run.Node == "" && status.Newest.Number == head.Backup

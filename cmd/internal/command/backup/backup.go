@@ -261,40 +261,6 @@ func parseRate(text string) (int64, error) {
 	return rate, nil
 }
 
-func newSchedule(a *cli.App) *cobra.Command {
-	var every, rate string
-	var s client.BackupSchedule
-	c := backupRequest(a, "schedule", "Schedule automatic backups",
-		func(c *client.Client, ctx context.Context) (*client.Backups, error) {
-			b, err := c.Backups(ctx)
-			if err != nil || every == "" && rate == "" {
-				return b, err
-			}
-			if every == "" {
-				s.Every = b.Schedule.Every
-			}
-			if rate == "" {
-				s.Rate = b.Schedule.Rate
-			}
-			return c.ScheduleBackups(ctx, s)
-		})
-	c.Long = `Sets how often the cluster creates a backup. The interval is roughly how much data you
-would lose with the site: the recovery point objective (RPO). The schedule continues
-after a failover. Settings that you omit are unchanged.`
-	c.PreRunE = func(*cobra.Command, []string) (err error) {
-		if every != "" && !parse.IsOff(every) {
-			if s.Every, err = parse.Span(every); err != nil || s.Every <= 0 {
-				return fail.Usage("--every %s: must be a duration such as 5m, 1h or 1d, or off", every)
-			}
-		}
-		s.Rate, err = parseRate(rate)
-		return err
-	}
-	c.Flags().StringVar(&every, "every", "", "`TIME` between backups, such as 5m, or off")
-	c.Flags().StringVar(&rate, "rate", "", "write at most `SIZE` per second, such as 20MiB, or off")
-	return c
-}
-
 const openHelp = `Until it is opened, a restored cluster serves only the operator that the restore
 created. This command lists the cluster's grants and blocks. Review them, because access
 that was revoked shortly before the old cluster was lost may have been restored. Revoke

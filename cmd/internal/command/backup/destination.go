@@ -306,6 +306,8 @@ func listBackups(ctx context.Context, a *cli.App, o *offsite) error {
 			d.Items, all = append(d.Items, o.describe("", l)), append(all, o.series.Restorable(l))
 		} else if errors.Is(err, backup.ErrDamaged) {
 			faults, err = append(faults, err), nil
+		} else if errors.Is(err, backup.ErrMissing) { // It was pruned just now.
+			err = nil
 		}
 		return err
 	})

@@ -25,6 +25,7 @@ can restore. It deletes:
 
   - mailbox secrets that are older than 6 days
   - backups that are older than --keep, except for the two newest
+  - with --thin, all but one backup per TIME among those that are older than a day
   - objects that no backup needs, including the leftovers of failed backups
 
 Run it daily with credentials that have delete permission. The nodes' credentials do not
@@ -42,8 +43,8 @@ rehearsal, add --rehearsal to delete its ledger too.`
 // pruner has the flags of "backup prune".
 type pruner struct {
 	*cli.App
-	keep, former   string
-	dry, rehearsal bool
+	keep, thin, former string
+	dry, rehearsal     bool
 }
 
 func newPrune(a *cli.App) *cobra.Command {
@@ -51,19 +52,20 @@ func newPrune(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "prune", Short: "Delete backups that are past their retention period", Long: pruneHelp,
 		Args: cobra.NoArgs, Annotations: map[string]string{deletes: "yes"}}
 	c.Flags().StringVar(&p.keep, "keep", "15d", "retention period: keep the backups that are younger than `TIME`")
+	c.Flags().StringVar(&p.thin, "thin", "off", "of the backups older than a day, keep only one per `TIME`, such as 5m")
 	c.Flags().BoolVar(&p.dry, "dry-run", false, "only show what would be deleted")
 	c.Flags().StringVar(&p.former, "former-signer", "", "delete all backups of the former signer `KEY` instead")
 	c.Flags().BoolVar(&p.rehearsal, "rehearsal", false,
 		"the former signer belonged to a rehearsal: also delete its ledger")
 	return readsBackups(a, c, false, func(ctx context.Context, o *offsite) error {
-		keep, err := parse.Span(p.keep)
+		keep, err := p.parseRetention()
 		former := c.Flags().Changed("former-signer")
 		switch {
-		case err != nil || keep <= 0:
-			return fail.Usage("--keep %s: must be a duration such as 15d or 48h", p.keep)
-		case former && c.Flags().Changed("keep"):
-			return fail.Usage("--keep cannot be combined with --former-signer, which deletes all backups of that " +
-				"signer")
+		case err != nil:
+			return err
+		case former && (c.Flags().Changed("keep") || keep.Thin > 0):
+			return fail.Usage("--thin and --keep cannot be combined with --former-signer, which deletes all backups " +
+				"of that signer")
 		case p.rehearsal && !former:
 			return fail.Usage("--rehearsal requires --former-signer KEY")
 		case !p.dry && !a.Yes:
@@ -85,20 +87,33 @@ func newPrune(a *cli.App) *cobra.Command {
 	})
 }
 
+func (p *pruner) parseRetention() (r backup.Retention, err error) {
+	if r.Keep, err = parse.Span(p.keep); err != nil || r.Keep <= 0 {
+		return r, fail.Usage("--keep %s: must be a duration such as 15d or 48h", p.keep)
+	}
+	if parse.IsOff(p.thin) {
+		return r, nil
+	}
+	if r.Thin, err = parse.Span(p.thin); err != nil || r.Thin <= 0 || r.Thin > backup.ThinAfter {
+		return r, fail.Usage("--thin %s: must be a duration of at most a day, such as 5m, or off", p.thin)
+	}
+	return r, nil
+}
+
 // newestDamaged reports whether a cluster knows of damaged files, and of no backup that is free of them. They may have
 // been found in an older backup, on which the newest builds. Damage to the ledger alone names no backup.
 func newestDamaged(b *client.Backups) bool {
 	return b != nil && b.Damage.Objects > 0 && b.Damage.Backup != 0 && b.Damage.Whole == 0
 }
 
-func (p *pruner) prune(ctx context.Context, o *offsite, cluster *client.Backups, keep time.Duration) error {
+func (p *pruner) prune(ctx context.Context, o *offsite, cluster *client.Backups, keep backup.Retention) error {
 	// Where lists have gone missing, all that they name would pass for unneeded.
 	if _, err := o.series.Backup(ctx, 0, o.expect); errors.Is(err, backup.ErrOlder) {
 		return err
 	}
 	var damage error
 	if newestDamaged(cluster) {
-		keep = math.MaxInt64
+		keep = backup.Retention{Keep: math.MaxInt64}
 		damage = fmt.Errorf("backup %d is %w, so all older backups were kept", cluster.Newest.Number, backup.ErrDamaged)
 	}
 	pruned, err := o.series.Prune(ctx, keep, time.Now(), p.dry)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -49,6 +50,7 @@ lost their data. The surviving nodes cannot continue automatically, because they
 missing messages that the cluster had confirmed as stored, and cannot detect this.
 
 Messages that only the lost nodes had are lost. Without --yes, no log entry is changed.
+Erasures and losses of access are applied again from the backup destination's ledger.
 
 With --lost, only the groups that have no quorum without those nodes are recovered, and
 all surviving nodes keep their data. The cluster's upgrade must be finished.
@@ -111,8 +113,30 @@ func NewRecoverCommand(a *cli.App) *cobra.Command {
 				LastIndex: api.Uint64(e.Index), WrittenAt: api.Time(e.Written), Absent: e.Absent,
 				RecoverOn: e.RecoverOn, Recovered: a.Yes && e.RecoverOn == o.Node})
 		}
+		if len(*lost) == 0 || ends[0].RecoverOn == o.Node {
+			previewLedger(ctx, a, o)
+		}
 		return a.Out.Document(d)
 	})
+}
+
+// previewLedger says what a recovery of the control group on this node would lack of the ledger.
+func previewLedger(ctx context.Context, a *cli.App, o broker.Options) {
+	missed, err := broker.InspectLedger(ctx, o)
+	then := "The recovered node tries again with its own credentials, and sealmq doctor reports ledger_unapplied " +
+		"until it succeeds"
+	if !missed.Replays {
+		then = "Below feature level 6, you must repeat the latest erasures, blocks and removals after the recovery"
+	}
+	switch err = cmp.Or(err, missed.Unread); {
+	case err != nil:
+		a.Out.Line(fmt.Sprintf("warning: cannot read the ledger at the backup destination: %v. %s", err, then))
+	case missed.Entries > 0 && !missed.Replays:
+		a.Out.Line(fmt.Sprintf("warning: this node lacks up to %d entries of the ledger. %s", missed.Entries, then))
+	case missed.Entries > 0:
+		a.Out.Say("this node lacks up to %d entries of the ledger at the backup destination. Once it is recovered, "+
+			"it applies them before it serves clients", missed.Entries)
+	}
 }
 
 // onNode completes a command that runs on the node whose configuration file --config names.
