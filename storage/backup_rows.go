@@ -45,10 +45,12 @@ func MailboxesIn(page []byte, fn func(*Mailbox)) error {
 	})
 }
 
-// An ErasureSearch collects the erasures in the backup pages of the control group.
+// An ErasureSearch collects the erasures, and the rest of the ledger, in the backup pages of the control group.
 type ErasureSearch struct {
 	Ledger  Ledger
-	Entries []LedgerEntry
+	Entries []LedgerEntry // the erasures
+	Others  []LedgerEntry
+	Omitted Omissions
 
 	names map[mailboxIn]ErasedName
 }
@@ -57,12 +59,16 @@ type ErasureSearch struct {
 func (s *ErasureSearch) Add(page []byte) error {
 	return eachRow(page, tableErasedName, func(table byte, rest, _, row []byte) (err error) {
 		switch {
+		case table == tableOmission:
+			err = s.Omitted.addRow(row)
 		case table == tableLedger && len(rest) == 0:
 			err = s.Ledger.decode(row)
 		case table == tableLedger && len(rest) == 8:
 			var e LedgerEntry
 			if err = e.Decode(row); err == nil && e.Kind == LedgerErasure {
 				s.Entries = append(s.Entries, e)
+			} else if err == nil {
+				s.Others = append(s.Others, e)
 			}
 		case table == tableErasedName && len(rest) == 2+16:
 			var name ErasedName

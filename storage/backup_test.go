@@ -20,7 +20,7 @@ var (
 	tablesThatComeBack = strings.Fields(`Applied Group Levels Restored Point Clock Name ID Owner Identity Mailbox State
 		Record Page Address Parked ParkedOrder ParkedID Session Header HeaderCheck Keyed Producer KeptID Expiry
 		Grant Block AddressRule Renewal Ledger ErasedName Audit Account Retained OrderKey Quota Person Issuer
-		Receipt ReceiptQueue ReceiptsTaken ReceiptRequest OwedReceipts Statement Withdrawal`)
+		Receipt ReceiptQueue ReceiptsTaken ReceiptRequest OwedReceipts Statement Withdrawal Omission`)
 	// A backup leaves these tables of a group's state out.
 	tablesLeftOut = map[string]string{
 		"Config":  "the restored cluster has other nodes",

@@ -36,6 +36,7 @@ const (
 	tableProducer    = 0x51
 	tableKeptID      = 0x52
 	tableExpiry      = 0x60
+	tableOmission    = 0x6f
 	tableGrant       = 0x70
 	tableBlock       = 0x71
 	tableRenewal     = 0x72

@@ -21,6 +21,8 @@ type Layout struct {
 	// WantedVoters is how many voters a group needs to count as healthy. It is 0, and absent from the row, until a
 	// node is removed at feature level 5.
 	WantedVoters uint8
+	// LeaderZone is the zone whose nodes should lead the groups. If it is empty, it is absent from the row.
+	LeaderZone string
 }
 
 // Placement names the nodes that should hold a group.
@@ -101,8 +103,11 @@ func (l *Layout) Append(dst []byte) []byte {
 			}
 		}
 	}
-	if l.WantedVoters != 0 {
+	if l.WantedVoters != 0 || l.LeaderZone != "" {
 		dst = append(dst, l.WantedVoters)
+	}
+	if l.LeaderZone != "" {
+		dst = codec.AppendBytes8(dst, []byte(l.LeaderZone))
 	}
 	return dst
 }
@@ -150,7 +155,12 @@ func (l *Layout) Decode(row []byte) error {
 		r.Fail(errPlacement)
 	}
 	if r.Len() > 0 {
-		if l.WantedVoters = r.U8(); l.WantedVoters == 0 {
+		if l.WantedVoters = r.U8(); l.WantedVoters == 0 && r.Len() == 0 {
+			r.Fail(errLayoutSetting)
+		}
+	}
+	if r.Len() > 0 {
+		if l.LeaderZone = string(r.Bytes8()); l.LeaderZone == "" {
 			r.Fail(errLayoutSetting)
 		}
 	}

@@ -292,7 +292,7 @@ func samples() map[string]record {
 		"layout": &layoutRow{Layout{300, 3, 1e9, 1 << 20, []LayoutNode{
 			{Name: "n1", Peer: "a:2", Client: "a:1", Zone: "z", State: NodeMember},
 			{Name: "n2", State: NodeRemoved, Destroyed: true, Floor: 8, FormerKey: [32]byte{9}},
-		}, []Placement{{Voters: []string{"n1"}, Learners: []string{"n2"}, Leaving: []string{"n2"}}}, 0}},
+		}, []Placement{{Voters: []string{"n1"}, Learners: []string{"n2"}, Leaving: []string{"n2"}}}, 0, ""}},
 		"ledger":         &Ledger{300, [32]byte{1, 2}, 0, 0},
 		"ledger divided": &Ledger{300, [32]byte{1, 2}, 4, 12},
 		"ledger of more": &LedgerEntry{Number: 1, Kind: LedgerErasure, Group: 7, Mailbox: [16]byte{4}, Groups: 12},

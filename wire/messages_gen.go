@@ -4447,7 +4447,7 @@ func (m *ClusterSet) read(r *codec.Reader) {
 	m.Copies = r.U8()
 	m.RepairAfterMillis = int64(r.U64())
 	m.MoveRate = int64(r.U64())
-	m.Options = readOptions(r, m.Options, setAcceptVoters)
+	m.Options = readOptions(r, m.Options, setAcceptVoters, setLeaderZone)
 }
 
 // Type returns [TypeBackupInit].

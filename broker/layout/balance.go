@@ -80,15 +80,21 @@ func (p *planner) passLead(from string, most int, leads map[string][]int, tried 
 		for _, id := range leads[from] {
 			g := &p.Groups[id]
 			for _, to := range g.Voters {
-				if tried[to] || !p.usable(to) || directly && len(leads[to]) > most {
+				leavesZone := p.inLeaderZone(from) && !p.inLeaderZone(to)
+				if tried[to] || leavesZone || !p.usable(to) || directly && len(leads[to]) > most {
 					continue
 				}
 				if tried[to] = true; directly || p.passLead(to, most, leads, tried) {
-					g.Voters = append([]string{to}, without(g.Voters, to)...)
+					preferLeader(g, to)
 					return true
 				}
 			}
 		}
 	}
 	return false
+}
+
+// preferLeader makes one of a group's voters its preferred leader.
+func preferLeader(g *Placement, voter string) {
+	g.Voters = append([]string{voter}, without(g.Voters, voter)...)
 }

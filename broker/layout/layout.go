@@ -72,7 +72,7 @@ func NewCopies(nodes int) uint8 {
 	return uint8(max(nodes, leastCopies))
 }
 
-// CopySettings gives a layout the values that "sealmq cluster set" changes.
+// CopySettings gives a layout those values of "sealmq cluster set" that a new or restored cluster starts with.
 func CopySettings(to, from *Layout) {
 	to.Copies = from.Copies
 	to.RepairAfter = from.RepairAfter

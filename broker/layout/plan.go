@@ -48,6 +48,7 @@ func Plan(l *Layout, v *View) *Layout {
 	p.eachGroup(func(id int) { p.relieve(id, true) })
 	p.eachGroup(p.grow)
 	p.eachGroup(func(id int) { p.relieve(id, false) })
+	p.preferLeaderZone()
 	if p.calm() {
 		p.eachGroup(p.spreadOverZones)
 		p.balanceCopies()

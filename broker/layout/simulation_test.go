@@ -183,7 +183,7 @@ func (w *world) disturb(most int) {
 	if w.zones > 0 {
 		zone = fmt.Sprint("z", w.rng.IntN(w.zones))
 	}
-	switch w.rng.IntN(12) {
+	switch w.rng.IntN(13) {
 	case 0, 1, 2:
 		if w.named++; count(w.l, present) < most {
 			name := fmt.Sprintf("n%03d", w.named)
@@ -205,6 +205,8 @@ func (w *world) disturb(most int) {
 		next, _ = Move(w.l, n.Name, n.Peer, n.Client, zone)
 	case 11:
 		next, _ = Force(w.l, n.Name, w.up(n.Name))
+	case 12:
+		next, _ = SetLeaderZone(w.l, []string{"", zone}[w.rng.IntN(2)])
 	}
 	if next != nil {
 		w.l = next
@@ -248,6 +250,9 @@ func (w *world) checkRest() {
 		w.t.Fatalf("the planner rests, but is not idle: %+v", progress)
 	}
 	for id, g := range p.Groups {
+		if slices.IndexFunc(g.Voters, p.inLeaderZone) > 0 {
+			w.t.Fatalf("%+v has its leader outside zone %s", g, p.LeaderZone)
+		}
 		size := len(g.Voters)
 		tooFew := size < reachable(size, len(members)-size, int(p.Copies)) &&
 			(!p.survivesZone(g.Voters) || p.zonesCanTake(names, int(p.Copies)))
@@ -268,7 +273,10 @@ func (w *world) checkRest() {
 		leads[g.Voters[0]]++
 	}
 	for _, g := range p.Groups[1:] {
-		if slices.ContainsFunc(g.Voters, func(name string) bool { return leads[g.Voters[0]]-leads[name] > 1 }) {
+		better := func(name string) bool {
+			return leads[g.Voters[0]]-leads[name] > 1 && p.inLeaderZone(name) == p.inLeaderZone(g.Voters[0])
+		}
+		if slices.ContainsFunc(g.Voters, better) {
 			w.t.Fatalf("%+v has the wrong leader, as the nodes lead %v", g, leads)
 		}
 	}

@@ -24,6 +24,10 @@ func (c *LayoutPut) decode(r *codec.Reader, _ *names) {
 }
 
 func (c *Control) putLayout(cmd *LayoutPut, o *Outcome) {
+	if cmd.Row.LeaderZone != "" && c.level < LevelLeaderZone {
+		o.Code = CodeMalformed // as on a replica that does not know the field
+		return
+	}
 	if cmd.Row.Version != c.layout.Version+1 || cmd.Row.WantedVoters != 0 && c.level < LevelLostVoters {
 		o.Code = CodePrecondition
 		return

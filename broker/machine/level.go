@@ -80,6 +80,8 @@ const (
 	LevelWithdrawals  = 5 // the withdrawal of a title is recorded, and new statements are audited
 
 	LevelExactBackups = 6 // a backup captures all groups at one instant, and the backups row says whether it did
+	LevelLeaderZone   = 6 // the layout can name a zone whose nodes should lead the groups
+	LevelOmissions    = 6 // the control group lists the ledger entries that a restore has omitted
 )
 
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject

@@ -36,6 +36,9 @@ func (n *Node) Setup() (s backup.NodeSetup) {
 	if n.o.Setup != nil {
 		s = n.o.Setup(n.keys.Status().Root)
 	}
+	if n.membership.Roster.Layout().LeaderZone != "" { // It depends on the zones, which a restore does not carry over.
+		s.Omitted = append(s.Omitted, "leader-zone")
+	}
 	s.Node = n.o.Node
 	return s
 }

@@ -35,6 +35,8 @@ const restoringFile = "RESTORING"
 type Restoration struct {
 	Backup *backup.Opened
 	Ledger [][]byte // the ledger entries at the destination
+	// Omit has the entries of Ledger that neither this restore nor any of the restored cluster applies.
+	Omit []LedgerItem
 	// Dry skips the message bodies. The resulting directory cannot be used to start a node.
 	Dry bool
 	// Groups is the number of mail groups of the restored cluster, a multiple of the backup's. 0 keeps the backup's.

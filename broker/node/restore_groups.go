@@ -32,6 +32,9 @@ func (r *restoring) amend(group uint16, rules rules) *amending {
 	if r.heirs > 1 { // The ledger then gets entries that older versions cannot read.
 		level = max(level, machine.LevelMoreGroups)
 	}
+	if len(r.Omit) > 0 { // Older versions would apply the omitted entries to later backups.
+		level = max(level, machine.LevelOmissions)
+	}
 	if level > 0 {
 		a.add((&machine.Raise{Level: level}).Append)
 		a.apply()
@@ -80,6 +83,9 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]
 	a := r.amend(controlGroup, control)
 	a.add(offlineCommand(r.o, audit.BackupRestore,
 		fmt.Sprintf("backup=%d at=%s", r.Backup.List.Number, r.now.UTC().Format(time.RFC3339))).Append)
+	if err := r.recordOmissions(a); err != nil {
+		return end, nil, err
+	}
 	later, err := r.laterEntries(a.rows)
 	if err != nil {
 		return end, nil, err
@@ -227,30 +233,45 @@ func (r *restoring) eraseAgain(a *amending, head *storage.Ledger, e *storage.Led
 // repeatable are the kinds of ledger entries whose deeds can be undone, and then done again in the same words.
 var repeatable = []storage.LedgerKind{storage.LedgerBlock, storage.LedgerAddresses, storage.LedgerRecording}
 
-// laterEntries returns the entries at the destination that the rows do not have, each once, the oldest first. Numbers
-// do not tell: they come again after a restore.
+// deeds has the latest time of each deed in a ledger. Numbers do not identify deeds: they come again after a restore.
+type deeds map[storage.LedgerEntry]int64
+
+func deedOf(e storage.LedgerEntry) storage.LedgerEntry {
+	e.Number, e.TimeMillis = 0, 0
+	return e
+}
+
+func (d deeds) addEntry(e storage.LedgerEntry) { d[deedOf(e)] = max(d[deedOf(e)], e.TimeMillis) }
+
+func (d deeds) lacksEntry(e storage.LedgerEntry) bool {
+	last, seen := d[deedOf(e)]
+	return !seen || slices.Contains(repeatable, e.Kind) && e.TimeMillis > last
+}
+
+// laterEntries returns the entries at the destination that the rows neither have nor omit, each once, the oldest first.
 func (r *restoring) laterEntries(rows storage.Reader) (later []storage.LedgerEntry, err error) {
-	known := map[storage.LedgerEntry]int64{} // the latest time of each deed
-	note := func(e storage.LedgerEntry) (fresh bool) {
-		at := e.TimeMillis
-		e.Number, e.TimeMillis = 0, 0
-		last, seen := known[e]
-		known[e] = max(last, at)
-		return !seen || slices.Contains(repeatable, e.Kind) && at > last
+	omitted, err := rows.Omissions()
+	if err != nil {
+		return nil, err
 	}
+	known := deeds{}
 	err = rows.Ledger(1, func(e *storage.LedgerEntry) error {
-		note(*e)
+		known.addEntry(*e)
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
 	for _, row := range r.Ledger {
+		if omitted[storage.LedgerIDOf(row)] {
+			continue
+		}
 		var e storage.LedgerEntry
 		if err := e.Decode(row); err != nil {
 			return nil, fmt.Errorf("the ledger contains an entry that requires a newer version of SealMQ: %w", err)
 		}
-		if note(e) {
+		if known.lacksEntry(e) {
+			known.addEntry(e)
 			later = append(later, e)
 		}
 	}

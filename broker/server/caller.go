@@ -72,6 +72,11 @@ func (c *caller) role() machine.Role { return c.server.control.Grants().RoleOf(c
 // isOperator reports whether the caller has an operator's certificate, or is a person with that role.
 func (c *caller) isOperator() bool { return c.role() == machine.RoleOperator }
 
+// isVerifier reports whether the caller is a viewer that may record the result of verifying a backup.
+func (c *caller) isVerifier() bool {
+	return c.certificate != nil && c.certificate.Role() == pki.Verifier
+}
+
 // hasRole reports whether the caller may see what only operators and viewers may see.
 func (c *caller) hasRole() bool { return c.role() != machine.RoleNone }
 

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -86,11 +87,10 @@ func handleBackupSchedule(r *request, m *wire.BackupSchedule) (wire.Message, err
 }
 
 func handleBackupCreate(r *request, m *wire.BackupCreate) (wire.Message, error) {
+	if found, ok := m.Damage(); ok {
+		return recordDamage(r, storage.BackupDamage(found))
+	}
 	return changeBackups(r, func(ctx context.Context, b Backups) ([]string, error) {
-		if found, ok := m.Damage(); ok {
-			act := r.routineAct(audit.BackupDamage, "backup=%d files=%d", found.Backup, found.Objects)
-			return nil, r.audited(act, func() error { return b.Damaged(ctx, storage.BackupDamage(found)) })
-		}
 		if err := checkRate(m.RateBytes); err != nil {
 			return nil, err
 		}
@@ -104,20 +104,38 @@ func handleBackupCreate(r *request, m *wire.BackupCreate) (wire.Message, error) 
 	})
 }
 
+// recordDamage records a failed verification, which restarts a running backup. A verifier cannot restart the repair
+// that follows, or its reports could keep every backup from finishing.
+func recordDamage(r *request, found storage.BackupDamage) (wire.Message, error) {
+	return recordVerification(r, func(ctx context.Context, b Backups) ([]string, error) {
+		if s := b.Status(); r.isVerifier() {
+			if s.Damage.FoundMillis != 0 && s.Damage.Whole == 0 && s.Run.Node != "" {
+				return nil, refusal(wire.CodePreconditionFailed,
+					"a backup is repairing the damage that was reported before: verify again when it has finished")
+			}
+			found.Backup = min(found.Backup, s.Newest.Number)
+		}
+		act := r.routineAct(audit.BackupDamage, "backup=%d files=%d", found.Backup, found.Objects)
+		return nil, r.audited(act, func() error { return b.Damaged(ctx, found) })
+	})
+}
+
 func handleBackupCancel(r *request, _ *wire.BackupCancel) (wire.Message, error) {
 	return changeBackups(r, func(ctx context.Context, b Backups) ([]string, error) {
 		return nil, r.audited(r.act(audit.BackupCancel, "", ""), func() error { return b.Cancel(ctx) })
 	})
 }
 
-// handleBackupVerified records that an operator has verified a backup, created a recovery kit, or completed tasks that
-// a restore left open.
+// handleBackupVerified records that a backup was verified, or that an operator has created a recovery kit or completed
+// tasks that a restore left open.
 func handleBackupVerified(r *request, m *wire.BackupVerified) (wire.Message, error) {
-	return changeBackups(r, func(ctx context.Context, b Backups) ([]string, error) {
-		if m.Number != 0 || len(m.Options) == 0 {
+	if m.Number != 0 || len(m.Options) == 0 {
+		return recordVerification(r, func(ctx context.Context, b Backups) ([]string, error) {
 			act := r.routineAct(audit.BackupVerify, "backup=%d", m.Number)
 			return nil, r.audited(act, func() error { return b.Verified(ctx, m.Number, m.TimeMillis) })
-		}
+		})
+	}
+	return changeBackups(r, func(ctx context.Context, b Backups) ([]string, error) {
 		if err := needsLevel(r.server.control, machine.LevelBackupNotes); err != nil {
 			return nil, err
 		}
@@ -160,6 +178,18 @@ func changeBackups(r *request, do backupAction) (wire.Message, error) {
 		}
 	}
 	if err := r.mayAdminister(); err != nil {
+		return nil, err
+	}
+	return withBackupStatus(r, do)
+}
+
+// recordVerification is changeBackups for the result of a verification, which a verifier may record too.
+func recordVerification(r *request, do backupAction) (wire.Message, error) {
+	if !r.isVerifier() {
+		return changeBackups(r, do)
+	}
+	control := r.server.control
+	if err := cmp.Or(control.MustLead(), r.mayInspect(">"), needsLevel(control, machine.LevelBackups)); err != nil {
 		return nil, err
 	}
 	return withBackupStatus(r, do)

@@ -58,6 +58,9 @@ func listNodes(o node.Overview) *wire.NodeListReply {
 		MoveRate: uint64(o.Layout.MoveRate), MovesLeft: uint64(o.Progress.MovesLeft),
 		BytesLeft: uint64(o.Progress.BytesLeft),
 	}
+	if o.Layout.LeaderZone != "" {
+		reply.SetLeaderZone(o.Layout.LeaderZone)
+	}
 	for _, n := range o.Layout.Nodes {
 		seen := o.View.Nodes[n.Name]
 		reply.Nodes = append(reply.Nodes, wire.ListedNode{
@@ -89,8 +92,8 @@ func handleNodeChange(r *request, m *wire.NodeChange) (wire.Message, error) {
 		if !isHostPort(m.Address) || !isHostPort(m.Peer) {
 			return nil, refusal(wire.CodeBadRequest, "the addresses of a node must be HOST:PORT")
 		}
-		if m.Zone != "" && wire.CheckPrincipal(m.Zone) != nil {
-			return nil, refusal(wire.CodeBadRequest, "a zone must be an ASCII name without spaces, such as eu-west-1a")
+		if err := checkZone(m.Zone); err != nil {
+			return nil, err
 		}
 		act = r.act(audit.NodeAdd, "node/"+m.Node, "%s", layout.Describe(m.Address, m.Peer, m.Zone))
 	case wire.NodeRemove:
@@ -118,6 +121,13 @@ func handleNodeChange(r *request, m *wire.NodeChange) (wire.Message, error) {
 	})
 }
 
+func checkZone(zone string) error {
+	if zone != "" && wire.CheckPrincipal(zone) != nil {
+		return refusal(wire.CodeBadRequest, "a zone must be an ASCII name without spaces, such as eu-west-1a")
+	}
+	return nil
+}
+
 func isHostPort(address string) bool {
 	host, port, err := net.SplitHostPort(address)
 	return err == nil && host != "" && port != "" && wire.CheckPrincipal(address) == nil
@@ -135,6 +145,10 @@ func handleClusterSet(r *request, m *wire.ClusterSet) (wire.Message, error) {
 	if err := needsLevel(r.server.control, machine.LevelLostVoters); accepts && err != nil {
 		return nil, err
 	}
+	zone, setsZone := m.LeaderZone()
+	if err := cmp.Or(checkZone(zone), needsLevel(r.server.control, machine.LevelLeaderZone)); setsZone && err != nil {
+		return nil, err
+	}
 	var details []string
 	describe := func(name string, given int64, value any) {
 		if given < 0 {
@@ -148,6 +162,9 @@ func handleClusterSet(r *request, m *wire.ClusterSet) (wire.Message, error) {
 	describe("repair-after", m.RepairAfterMillis, after)
 	describe("move-rate", m.MoveRate, rate)
 	describe("accept-voters", int64(voters), voters)
+	if setsZone {
+		details = append(details, "leader-zone="+cmp.Or(zone, "off"))
+	}
 	act := r.act(audit.ClusterSet, "", "%s", strings.Join(details, " "))
 	return changeLayout(r, act, func(l *storage.Layout, v *layout.View) (_ *storage.Layout, err error) {
 		if m.Copies != 0 {
@@ -158,6 +175,9 @@ func handleClusterSet(r *request, m *wire.ClusterSet) (wire.Message, error) {
 		}
 		if m.MoveRate != 0 && err == nil {
 			l, err = layout.SetMoveRate(l, rate)
+		}
+		if setsZone && err == nil {
+			l, err = layout.SetLeaderZone(l, zone)
 		}
 		if accepts && err == nil {
 			l, err = layout.AcceptVoters(l, int(voters))

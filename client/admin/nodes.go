@@ -25,6 +25,8 @@ type Layout struct {
 	Groups    []LayoutGroup // indexed by group; 0 is the control group
 	// Settings are the values that the configuration of a new node should have, by key.
 	Settings map[string]string
+	// LeaderZone is the zone whose nodes should lead the groups, or "".
+	LeaderZone string
 }
 
 // The values of [LayoutNode.State].
@@ -110,7 +112,7 @@ func (c *Client) Layout(ctx context.Context) (*Layout, error) {
 	l := &Layout{
 		Copies: int(reply.Copies), RepairAfter: time.Duration(reply.RepairAfterMillis) * time.Millisecond,
 		MoveRate: int64(reply.MoveRate), MovesLeft: int(reply.MovesLeft), BytesLeft: int64(reply.BytesLeft),
-		Settings: map[string]string{},
+		Settings: map[string]string{}, LeaderZone: reply.LeaderZone(),
 	}
 	for _, n := range reply.Nodes {
 		l.Nodes = append(l.Nodes, LayoutNode{
@@ -225,5 +227,16 @@ func (c *Client) AcceptVoters(ctx context.Context, voters int) error {
 	}
 	m := new(wire.ClusterSet)
 	m.SetAcceptVoters(uint8(voters))
+	return errs.NotYet(c.askControl(ctx, m, &wire.Done{}))
+}
+
+// SetLeaderZone makes the nodes of a zone lead the groups while they are healthy. With "", all nodes share that work.
+// The cluster refuses a zone that has no node. It requires feature level 6.
+func (c *Client) SetLeaderZone(ctx context.Context, zone string) error {
+	if zone != "" && wire.CheckPrincipal(zone) != nil {
+		return errs.New(errs.CodeBadRequest, nil, "leader-zone must be an ASCII name without spaces")
+	}
+	m := new(wire.ClusterSet)
+	m.SetLeaderZone(zone)
 	return errs.NotYet(c.askControl(ctx, m, &wire.Done{}))
 }

@@ -79,17 +79,24 @@ func (c *Client) Statements(ctx context.Context) (all [][]byte, err error) {
 // Certificates returns the client certificates that the cluster knows, in DER form, except for blocked and retired
 // ones. It requires the admin permission on ">".
 func (c *Client) Certificates(ctx context.Context) (all [][]byte, err error) {
-	return c.listCertificates(ctx, false)
+	return c.listCertificates(ctx, certificateFilter{})
+}
+
+// UnblockedCertificates is like [Client.Certificates], but includes retired ones, which work until they expire.
+func (c *Client) UnblockedCertificates(ctx context.Context) ([][]byte, error) {
+	return c.listCertificates(ctx, certificateFilter{withRetired: true})
 }
 
 // PendingRenewals returns those of [Client.Certificates] that are renewals, and whose holders may start with a
 // certificate of a former CA or organisation key. A holder leaves the list by connecting with a saved certificate that
 // has the current ones. The list is empty below feature level 5.
 func (c *Client) PendingRenewals(ctx context.Context) ([][]byte, error) {
-	return c.listCertificates(ctx, true)
+	return c.listCertificates(ctx, certificateFilter{onlyPending: true})
 }
 
-func (c *Client) listCertificates(ctx context.Context, onlyPending bool) (all [][]byte, err error) {
+type certificateFilter struct{ onlyPending, withRetired bool }
+
+func (c *Client) listCertificates(ctx context.Context, f certificateFilter) (all [][]byte, err error) {
 	for m := (&wire.PrincipalList{Limit: wire.PageItems, Certificates: true}); ; {
 		var page wire.PrincipalListReply
 		if err := c.askNames(ctx, m, &page); err != nil {
@@ -97,10 +104,10 @@ func (c *Client) listCertificates(ctx context.Context, onlyPending bool) (all []
 		}
 		for _, item := range page.Items {
 			pending := page.TracksRenewals() && item.Kept == wire.KeptRenewal && !item.Held()
-			if onlyPending && !pending {
+			if f.onlyPending && !pending || !f.withRetired && item.Kept == wire.KeptRetired {
 				continue
 			}
-			if len(item.Certificate) > 0 && item.Kept != wire.KeptRetired && item.IssuedMillis >= item.BlockedMillis {
+			if len(item.Certificate) > 0 && item.IssuedMillis >= item.BlockedMillis {
 				all = append(all, bytes.Clone(item.Certificate))
 			}
 		}

@@ -333,6 +333,9 @@ func sampleDocuments() []api.Document {
 			Expired: 3, LeftOut: 4, Earlier: 5, UndoDays: 6},
 		api.BackupExported{Kind: "BackupExported", File: "m.zst", Signer: "fp", Number: 7, Time: at, SecretsOf: 7,
 			Mailbox: "m", ID: "0a0b", Owner: "hr", CreatedAt: at, Unsearched: true, UndoDays: 6},
+		api.BackupLedger{Kind: "BackupLedger", Number: 7, Time: at, Items: api.LedgerEntries{
+			{Name: "0a1b", Time: at, State: "applies", By: "operator/eve", Type: "erasure", Of: "0a0b", Mailbox: "m"},
+		}},
 		api.Frame{Kind: "Frame", Type: "send", Request: 7, Bytes: 1234},
 		api.Init{Kind: "Init", Cluster: "0a0b", Data: "prod", Context: "prod/context.toml", Nodes: []api.InitNode{
 			{Node: "n1", Client: "n1:7420", Peer: "n1:7421", Config: "prod/nodes/n1/config.toml"},

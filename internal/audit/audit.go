@@ -41,6 +41,7 @@ const (
 	BackupCreate    = "backup_create"
 	BackupCancel    = "backup_cancel"
 	BackupRestore   = "backup_restore"
+	BackupOmit      = "backup_omit"
 	BackupOpen      = "backup_open"
 	BackupDrill     = "backup_drill"
 	Report          = "report"
@@ -109,7 +110,7 @@ var Kinds = []string{
 	MailboxPurge, RetainedDiscard, NodeAdd, NodeRemove, NodeCancel, NodeMove, ClusterSet, AddressAdd, AddressRemove,
 	BackupDrill, Report, QuotaSet, QuotaRemove, MetadataErase, IssuerSet, AccountAdd, AccountSet, AccountReset,
 	AccountRemove, Enrol, SignIn, CredentialAdd, CredentialRemove, CredentialReplace, TitleWithdraw, DeadRequeue,
-	BackupCreate, StatementPut, ConnectionClose,
+	BackupCreate, StatementPut, ConnectionClose, BackupOmit,
 	MailboxCreate, BackupVerify, BackupDamage, BackupKit, BackupTask, BackupDrillFailed, SignInsClear,
 }
 

@@ -18,6 +18,7 @@ type NodeList struct {
 	Copies             int    `json:"copies"`
 	RepairAfterSeconds int64  `json:"repair_after_seconds"` // 0 is off
 	MoveRate           int64  `json:"move_rate"`            // bytes per second; 0 is off
+	LeaderZone         string `json:"leader_zone,omitempty"`
 	// Settled is true if no node and no group waits for anything.
 	Settled   bool        `json:"settled"`
 	MovesLeft int         `json:"moves_left"` // the copies of groups that are still to be made
@@ -84,7 +85,7 @@ func NodeListOf(l *admin.Layout, all bool) NodeList {
 	d := NodeList{
 		Kind: "NodeList", Copies: l.Copies, RepairAfterSeconds: int64(l.RepairAfter / time.Second),
 		MoveRate: l.MoveRate, Settled: l.Settled(), MovesLeft: l.MovesLeft, BytesLeft: l.BytesLeft,
-		Items: []NodeItem{}, Groups: []GroupItem{},
+		Items: []NodeItem{}, Groups: []GroupItem{}, LeaderZone: l.LeaderZone,
 	}
 	for _, g := range l.Groups {
 		d.Groups = append(d.Groups, GroupItem{
@@ -172,6 +173,9 @@ func (d NodeList) Render(p *Page) {
 		rate = Rate{Count: uint64(d.MoveRate), PerSeconds: 1}.text("B", "KiB", "MiB", "GiB", "TiB")
 	}
 	p.Line("copies: %d, repair-after: %s, move-rate: %s", d.Copies, repair, rate)
+	if d.LeaderZone != "" {
+		p.Line("leader-zone: %s", d.LeaderZone)
+	}
 	fewest := d.Copies
 	for _, g := range d.Groups {
 		fewest = min(fewest, len(g.Voters))

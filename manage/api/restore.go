@@ -38,6 +38,8 @@ type Restored struct {
 	Setup    *Setup   `json:"setup"`
 	Erasures []Erased `json:"erasures"`
 
+	Omitted LedgerEntries `json:"omitted,omitempty"`
+
 	Destination string `json:"destination"`
 	Signer      string `json:"signer"`
 
@@ -77,6 +79,7 @@ func (d Restored) Render(p *Page) {
 		rows.add(true, "stays removed", "grant %s %s %s", g.Subject, strings.Join(g.Actions, ","), g.Resource)
 	}
 	p.Table(nil, append(rows, d.Changes.rows()...))
+	d.Omitted.renderOmitted(p)
 	d.renderDifferences(p)
 	d.Setup.Render(p)
 	if d.DryRun {
@@ -282,6 +285,8 @@ type BackupExported struct {
 	Earlier    uint64 `json:"earlier_in,string,omitempty"` // a backup with an earlier mailbox of this name
 	Unsearched bool   `json:"earlier_unsearched,omitempty"`
 	UndoDays   int    `json:"undo_days"`
+
+	Omitted LedgerEntries `json:"omitted,omitempty"`
 }
 
 func (d BackupExported) Render(p *Page) {
@@ -303,6 +308,7 @@ func (d BackupExported) Render(p *Page) {
 	rows.add(d.SecretsOf != d.Number, "secrets", laterSecrets, d.SecretsOf)
 	rows.add(true, "fingerprint", "%s", d.Signer)
 	p.Table(nil, rows)
+	d.Omitted.renderOmitted(p)
 	p.Line("\nGive the file to the owner, and send the fingerprint over a trusted channel. The owner runs one of:")
 	p.Line("  sealmq --as %s import %s --signer %s", d.Owner, d.File, d.Signer)
 	p.Line("  sealmq --as %s unpack %s --signer %s --out DIR", d.Owner, d.File, d.Signer)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/internal/pki"
 )
@@ -28,7 +29,8 @@ type Facts struct {
 	Keys        []client.NodeKeys
 	Starts      map[string]string // by node: why the node would fail to restart
 
-	Undestroyed []string // nodes that were forced out, and whose disks may be readable
+	Layout      *admin.Layout // nil if it is unknown
+	Undestroyed []string      // nodes that were forced out, and whose disks may be readable
 	Checks      []client.MailboxCheck
 	OwnName     OwnName
 
@@ -77,6 +79,7 @@ func Diagnose(f *Facts) []Finding {
 		d.lostNodes()
 		d.senderNames()
 		d.zones()
+		d.checkLeaderZone()
 		d.settings()
 		d.versions()
 		d.starts()

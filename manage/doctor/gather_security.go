@@ -18,6 +18,8 @@ type Security struct {
 	Principals *admin.Principals
 	Accounts   []admin.Account
 	Names      *Names // nil below feature level 4
+
+	OperatorJobs []string // the principals of programs that are operators
 }
 
 // levelPeople is the feature level from which a cluster has accounts and signed names.
@@ -34,6 +36,9 @@ func (s *Security) ask(ctx context.Context, c *client.Client, status *client.Sta
 	}
 	if status == nil || len(status.Groups) == 0 || status.Groups[0].Level >= levelPeople {
 		if s.Accounts, s.Err = client.Collect(admin.New(c).Accounts(ctx, admin.AccountFilter{})); s.Err != nil {
+			return
+		}
+		if s.OperatorJobs, s.Err = findOperatorJobs(ctx, c); s.Err != nil {
 			return
 		}
 		if s.Names, s.Err = ReadNames(ctx, c, [32]byte{}); s.Err != nil {

@@ -17,6 +17,7 @@ func (f *Facts) askLayout(ctx context.Context, c *client.Client) {
 	}
 	l, err := admin.New(c).Layout(ctx)
 	if f.failed("removed nodes", err); err == nil {
+		f.Layout = l
 		f.Undestroyed = l.Undestroyed()
 	}
 }

@@ -48,6 +48,8 @@ var setUpAgain = map[string]struct{ was, next string }{
 	unfinishedBackups: {"the restored cluster has no backup destination", "sealmq backup init --to DESTINATION"},
 	"root_key": {"a passphrase or a key service protected the original root keys, but the new ones are plain files",
 		"on each node, set root_key and point old_root_key to the plain file, then: sealmq key rotate --root"},
+	"leader-zone": {"the original cluster preferred one zone for its leaders",
+		"when the nodes have their zones: sealmq cluster set leader-zone=ZONE"},
 	"operator.listen":  {"the original nodes served metrics and health checks", ""},
 	"zone":             {"the original nodes had zones", ""},
 	"client.advertise": {"clients reached the original nodes at addresses that differ from cluster.members", ""},

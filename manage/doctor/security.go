@@ -66,6 +66,7 @@ func (d *diagnosis) security() {
 		d.grants(s)
 		d.addressRules(s)
 		d.accounts(s)
+		d.checkJobs(s)
 		d.names(s.Names)
 	} else if s.Err != nil {
 		d.add(securityUnchecked, "permissions", "%s", reason(s.Err)).next(again)

@@ -122,6 +122,7 @@ const (
 	Service  = pki.Service
 	Operator = pki.Human
 	Viewer   = pki.Viewer
+	Verifier = pki.Verifier
 	Monitor  = pki.Monitor
 	Issuer   = pki.Issuing
 )
@@ -168,6 +169,8 @@ func issueIdentity(ca, dir, name string, role Role, lifetime time.Duration, r pk
 		issue = a.IssueOperator
 	case Viewer:
 		issue = a.IssueViewer
+	case Verifier:
+		issue = a.IssueVerifier
 	case Monitor:
 		issue = a.IssueMonitor
 	case Issuer:

@@ -42,6 +42,9 @@ func (r *Register) checkNewer(newer, known *Certificate) error {
 			"one, copy its file here and run: sealmq renew FILE. Otherwise run: sealmq renew --retire " +
 			known.Name.Principal())
 	}
+	if newer.Role() == Verifier && known.Role() != Verifier {
+		return errors.New("is a verifier's, unlike the certificate that was issued here for the same key")
+	}
 	if r.compareRights(newer, known) == (Dispute{}) {
 		return nil
 	}

@@ -56,7 +56,7 @@ var rules = []rule{
 		GDPR: "5(1)(f)", SOC2: "CC6.2, CC6.3", Evidence: "access",
 		Yours: "Review the grants, and block the names of people who leave.",
 	}, needs: "permissions nodes register", fault: (*Report).grantFault,
-		findings: "grant_wide scraper_is_operator account_unused"},
+		findings: "grant_wide scraper_is_operator verify_job_is_operator account_unused"},
 	{Control: Control{
 		Topic: "Encryption of stored data", HIPAA: "164.312(a)(2)(iv)", GDPR: "25(1), 32(1)(a)", SOC2: "CC6.1",
 		Evidence: "encryption", Yours: "Protect the root keys, the backup keys and the services' identities.",

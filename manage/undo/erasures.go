@@ -7,6 +7,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/storage"
@@ -31,8 +32,15 @@ func (s *search) checkLedgers(ctx context.Context, b *backup.Opened, mb *storage
 		}
 	}
 	entries, notWhole := b.Ledger(ctx, s.Expect)
+	omitted, err := s.chooseOmissions(ctx, b, entries)
+	if err != nil {
+		return cmp.Or(notWhole, err)
+	}
 	later := map[[16]byte]time.Time{} // the erasures that the backup does not know of
 	for _, row := range entries {
+		if id := storage.LedgerIDOf(row); omitted[id] || known.Omitted[id] {
+			continue
+		}
 		var e storage.LedgerEntry
 		if err := e.Decode(row); err != nil {
 			return fmt.Errorf("%w: a ledger entry: %v", backup.ErrVersion, err)
@@ -48,6 +56,31 @@ func (s *search) checkLedgers(ctx context.Context, b *backup.Opened, mb *storage
 		return notWhole
 	}
 	return s.checkNames(ctx, b, later)
+}
+
+// chooseOmissions returns the entries that the operator omits from this export.
+func (s *search) chooseOmissions(ctx context.Context, b *backup.Opened, entries [][]byte) (storage.Omissions, error) {
+	if s.Omit == nil {
+		return nil, nil
+	}
+	// b lacks the other groups, whose mailboxes the operator needs to recognize too.
+	l, err := s.Series.Backup(ctx, b.List.Number, s.Expect)
+	if err != nil {
+		return nil, err
+	}
+	if b, err = s.open(ctx, s.Series, l, func(o *backup.Object) bool { return o.Kind == backup.KindRows }); err != nil {
+		return nil, err
+	}
+	all, err := node.ListLedger(ctx, b, entries)
+	if err != nil {
+		return nil, err
+	}
+	chosen, err := s.Omit(all)
+	omitted := storage.Omissions{}
+	for _, item := range chosen {
+		omitted[item.ID] = true
+	}
+	return omitted, err
 }
 
 // inGroupOf reports whether the name that is searched for belonged to the group of an erasure. A restore may have

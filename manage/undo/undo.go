@@ -49,6 +49,9 @@ type Options struct {
 	Number uint64
 	Before time.Time
 
+	// Omit, if set, chooses the ledger entries that do not apply to the selected backup.
+	Omit func(all []node.LedgerItem) ([]node.LedgerItem, error)
+
 	// Scratch is the directory in which the mailbox's rows are stored temporarily, encrypted.
 	Scratch string
 	// Progress is called for each backup that is searched, and then with the number of messages written so far.

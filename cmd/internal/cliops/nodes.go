@@ -42,6 +42,7 @@ type ClusterSettings struct {
 	MoveRate    *int64
 
 	AcceptVoters *int
+	LeaderZone   *string // "" turns it off
 }
 
 // Set changes settings of the cluster. If the copies are among them, it waits until the groups have moved.
@@ -52,6 +53,9 @@ func (c *NodeChange) Set(ctx context.Context, s ClusterSettings) (d api.NodeList
 		}
 		if s.RepairAfter != nil && err == nil {
 			err = c.Admin.SetRepairAfter(ctx, *s.RepairAfter)
+		}
+		if s.LeaderZone != nil && err == nil {
+			err = c.Admin.SetLeaderZone(ctx, *s.LeaderZone)
 		}
 		if s.Copies != nil && err == nil {
 			err = c.Admin.SetCopies(ctx, *s.Copies)

@@ -55,7 +55,7 @@ func (j *Job) Install() (err error) {
 	}
 	switch j.Name {
 	case "verify":
-		err = j.writeIdentity(local.Operator)
+		err = j.writeIdentity(local.Verifier)
 	case "report":
 		err = j.writeIdentity(local.Viewer)
 	case "prune":
@@ -73,6 +73,15 @@ func (j *Job) Install() (err error) {
 		return err
 	}
 	return controlUnit(j.unit(), "start "+j.unit()+".service", "enable --now "+j.unit()+".timer")
+}
+
+// ListWarnings returns what is unsafe about the backup jobs on this host, if j is one of them.
+func (j *Job) ListWarnings() []string {
+	verify, prune := Job{Name: "verify"}, Job{Name: "prune"}
+	if j.Name != verify.Name && j.Name != prune.Name {
+		return nil
+	}
+	return CheckVerifyJob(verify.path(""), verify.path("env"), prune.path("env"))
 }
 
 // writeFile writes a file that the job cannot change.
@@ -143,7 +152,7 @@ func (j *Job) ensureIdentity(dir string, role local.Role) error {
 	switch {
 	case err != nil:
 		return err
-	case c.Name.Role != role && c.Name.Role != local.Operator:
+	case c.Role() != role && c.Role() != local.Operator:
 		return fail.Exists(fmt.Sprintf("%s exists, and is no %s", dir, role), "move that identity elsewhere")
 	case !c.IsUnattended():
 		return fail.Exists(dir+" exists, and is not unattended",

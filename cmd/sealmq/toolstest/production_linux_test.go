@@ -48,12 +48,19 @@ func TestProductionPage(t *testing.T) {
 
 	// The jobs can be installed again, and root's commands do not lock the renewals out of their directory.
 	s.run("ca", onCA+`for job in verify prune report; do sealmq job install $job; done
-		echo 'OPTIONS="billing operator/verify --lifetime 400d"' >~/renew.env
+		echo 'OPTIONS="billing viewer/verify --lifetime 400d"' >~/renew.env
 		sealmq job install renew --env ~/renew.env
 		systemctl start sealmq-verify; cat /etc/sealmq-prune/env`, `(?s)is intact.*SIGNER=\w+\nAWS_ACCESS_KEY_ID=prune`)
 	s.run("ca", onCA+"mv cluster/id/verify ~; ! sealmq job install verify", `is not the key in`)
 	s.run("ca", onCA+"cp -r /etc/sealmq-verify cluster/id/verify; sealmq job install verify; sealmq renew",
 		`viewer/report`)
+
+	// A verify job of an earlier version keeps its identity until it is replaced as the warning says.
+	const deleteKeys = "rm -r cluster/id/verify /etc/sealmq-verify/*.key\n"
+	s.run("ca", onCA+deleteKeys+`sealmq renew --retire viewer/verify
+		sealmq id new verify --operator --unattended; sealmq job install verify`, `sealmq block operator/verify`)
+	s.run("ca", onCA+"sealmq block operator/verify; sealmq renew --retire operator/verify\n"+deleteKeys+
+		"sealmq job install verify; sealmq renew; sealmq audit ls --act backup_verify | tail -1", `viewer/verify.*\s*$`)
 
 	// The CA machine is lost. The rest of the test uses the bundles of its successor.
 	s.shell("mv /mnt/ca /mnt/lost; new-host ca; cd /mnt/lost/mnt/home; cp -p *.env *kit* /mnt/ca/mnt/home")

@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"crypto/tls"
 	"fmt"
 	"reflect"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -29,6 +31,9 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 	topic, ownName := &wire.MailboxList{Limit: 9}, &wire.GrantAdd{Subject: "recipients.*", Actions: manage}
 	topic.SetTopic("table.>")
 	ownName.SetResource(wire.OwnName)
+	damage, kit := new(wire.BackupCreate), new(wire.BackupVerified)
+	damage.SetDamage(wire.BackupDamage{Backup: 1, Objects: 1})
+	kit.SetKit(wire.BackupKit{MadeMillis: 1})
 	title := [][]byte{SignedTitle(tableOwner, tableBox)}
 	administersOrOwns := func(a actor) bool { return onAll(admin)(a) || ownerOnly(a) }
 	return []rightsRow{
@@ -141,7 +146,9 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.BackupSchedule{}, operatorsOnly},
 		{&wire.BackupCreate{}, operatorsOnly},
 		{&wire.BackupCancel{}, operatorsOnly},
-		{&wire.BackupVerified{}, operatorsOnly},
+		{&wire.BackupVerified{}, verifies},
+		{damage, verifies},
+		{kit, operatorsOnly},
 		{&wire.BackupOpen{}, operatorsOnly},
 		{&wire.BackupStatus{}, onAll(stat)},
 
@@ -178,7 +185,8 @@ func isService(a actor) bool     { return !strings.Contains(a.name, "/") }
 func operatorsOnly(a actor) bool { return a.name == "operator/admin" || a.name == "person/operator" }
 func issuersOnly(a actor) bool   { return a.name == "issuer/web" }
 func inspects(a actor) bool      { return onAll(wire.ActionAdmin)(a) || isViewer(a) }
-func isViewer(a actor) bool      { return a.name == "person/viewer" || a.name == "viewer/siem" }
+func isViewer(a actor) bool      { return a.name == "person/viewer" || strings.HasPrefix(a.name, "viewer/") }
+func verifies(a actor) bool      { return operatorsOnly(a) || a.name == "viewer/job" }
 func mayOwn(a actor) bool        { return onName(wire.ActionManage)(a) && !operatorsOnly(a) }
 
 func onAll(actions wire.Actions) func(actor) bool {
@@ -220,7 +228,10 @@ func TestEveryMessageHasItsRight(t *testing.T) {
 		{"stat-all", wire.ActionStat, ">"}, {"exporter", wire.ActionPeek | wire.ActionStat, tableBox},
 		{"person/operator", wire.ActionAdmin, ">"}, {"person/viewer", wire.ActionStat, ">"},
 		{"issuer/web", wire.ActionStat, ">"}, {"viewer/siem", wire.ActionStat, ">"},
+		{"viewer/verify", wire.ActionStat, ">"}, {"viewer/job", wire.ActionStat, ">"}, // Only the latter is a verifier.
 	}
+	leaf := Try(Try(pki.LoadAuthority(local.CADir(c.Dir), pki.Operator)).In(t).IssueVerifier("job", 0)).In(t)
+	c.Certs["viewer/job"] = Try(tls.X509KeyPair(leaf.CertPEM, leaf.KeyPEM)).In(t)
 	issuer := c.NewIssuer(t, "web")
 	c.Certs["issuer/web"] = *issuer.Certificate()
 	for name, role := range map[string]wire.Role{"operator": wire.RoleOperator, "viewer": wire.RoleViewer} {

@@ -71,6 +71,12 @@ func (t *turn) changeNodes() {
 		rate := pick(t, []int64{0, 64 << 10})
 		t.repeat("cluster set move-rate", func(ctx context.Context) error { return t.admin().SetMoveRate(ctx, rate) })
 	}
+	if len(t.world.Zones) > 0 && t.chance(50) {
+		zone := pick(t, t.world.Zones) // The cluster refuses a zone that has no node yet.
+		t.change("cluster set leader-zone="+zone, func(ctx context.Context) error {
+			return t.admin().SetLeaderZone(ctx, zone)
+		})
+	}
 	t.runLane(membershipLane, membershipPace, 1)
 }
 

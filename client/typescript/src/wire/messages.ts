@@ -669,7 +669,10 @@ export const MESSAGES = {
   node_list: [202, message({})],
   node_list_reply: [203, nodeListReply],
   node_change: [204, message({ action: u8(), node, address: token(), peer: token(), zone: token() })],
-  cluster_set: [205, struct({ copies: u8(), repair_after_millis: i64, move_rate: i64, options: area({ 1: 'any' }) })],
+  cluster_set: [
+    205,
+    struct({ copies: u8(), repair_after_millis: i64, move_rate: i64, options: area({ 1: 'any', 2: 'any' }) }),
+  ],
   upload_list: [208, message({ name, after: varint(), limit })],
   upload_list_reply: [209, message({ items: list(unfinished), next: varint() })],
   upload_discard: [210, message({ mailbox, seqs })],

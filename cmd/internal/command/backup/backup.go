@@ -49,7 +49,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 		newInit(a), newCreate(a), newSchedule(a), newKit(a),
 		backupRequest(a, "cancel", "Cancel the running backup", (*client.Client).CancelBackup),
 		newStatus(a),
-		newList(a), newShow(a), newVerify(a), newDrill(a), newRestore(a),
+		newList(a), newShow(a), newLedger(a), newVerify(a), newDrill(a), newRestore(a),
 		newOpen(a), newDismiss(a), newExport(a), newPrune(a))
 }
 

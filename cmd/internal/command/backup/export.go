@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/human"
@@ -40,9 +41,10 @@ A deleted mailbox can be exported for %d days after the last backup that contain
 for the --keep period of "backup prune" if that is shorter. Messages of a mailbox that
 still exists can be exported for as long as their backup is retained.
 
-An erased mailbox is never exported. A later erasure does not affect the export file, so
-delete the file after use. The file is signed with a one-time key, and the owner needs
-the fingerprint of that key.`, undoDays)
+An erased mailbox is exported only if you name its entry of "sealmq backup ledger" with
+--omit, and confirm that. A later erasure does not affect the export file, so delete the
+file after use. The file is signed with a one-time key, and the owner needs the
+fingerprint of that key.`, undoDays)
 
 // exporter has the arguments of "backup export".
 type exporter struct {
@@ -50,6 +52,8 @@ type exporter struct {
 	options            undo.Options
 	keys               []string
 	number, before, to string
+	omit               omitFlags
+	omitted            []node.LedgerItem
 }
 
 func newExport(a *cli.App) *cobra.Command {
@@ -66,6 +70,8 @@ func newExport(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&e.before, "before", "", "use a backup from before this `TIME`, such as \"2027-01-31 18:00\"")
 	c.Flags().StringVar(&e.options.Scratch, "scratch", "",
 		"`DIR` for temporary files (default: the system's temporary directory)")
+	e.omit.addSelectors(c)
+	e.omit.addConfirmation(c)
 	read := readsBackups(a, c, true, e.run).RunE
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := e.check(args[0]); err != nil {
@@ -114,6 +120,9 @@ func (e *exporter) run(ctx context.Context, o *offsite) (err error) {
 		}
 		u.Expect.Ledger = max(u.Expect.Ledger, b.LedgerEntries)
 	}
+	if e.omit.isUsed() {
+		u.Omit = e.chooseOmissions
+	}
 	u.Progress = func(number, messages uint64) {
 		e.Out.Step("backup %d: %s messages", number, human.Count(int64(messages)))
 	}
@@ -133,12 +142,20 @@ func (e *exporter) run(ctx context.Context, o *offsite) (err error) {
 		CreatedAt: api.Time(r.Created), Keys: r.Keys, Messages: r.Messages, Delayed: r.Delayed, Dead: r.Dead,
 		Retained: r.Retained,
 		Expired:  r.Expired, LeftOut: r.LeftOut, Earlier: r.Earlier, Unsearched: r.Unsearched, UndoDays: undoDays,
+		Omitted: describeEntries(e.omitted),
 	}
 	if e.to != "-" {
 		return e.Out.Document(d)
 	}
 	e.Out.Line(strings.TrimSuffix(api.Text(d), "\n")) // stdout has the file, which is of no use without the fingerprint
 	return nil
+}
+
+func (e *exporter) chooseOmissions(all []node.LedgerItem) (_ []node.LedgerItem, err error) {
+	if e.omitted, err = e.omit.chooseEntries(e.App, all); err != nil {
+		return nil, err
+	}
+	return e.omitted, e.omit.confirmEntries(e.App, e.omitted)
 }
 
 // explain gives an error its exit code and advice. It does not wrap it, or the advice for a restore would replace that.
@@ -154,7 +171,8 @@ func (e *exporter) explain(err error) error {
 			other)
 	}
 	for _, f := range []fail.Error{
-		{Err: undo.ErrErased, Exit: fail.ExitNotFound, Code: "erased", Hint: "an erased mailbox cannot be recovered"},
+		{Err: undo.ErrErased, Exit: fail.ExitNotFound, Code: "erased",
+			Hint: "only if an attacker has erased it, see --omit in: sealmq backup export --help"},
 		{Err: undo.ErrUnnamed, Exit: fail.ExitConflict, Code: "unnamed_erasure",
 			Hint: "the erased mailbox may have had this name. The next backup resolves this: run sealmq backup " +
 				"create and try again. If the cluster is lost, restore the backup"},

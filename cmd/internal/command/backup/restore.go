@@ -35,6 +35,7 @@ type restorer struct {
 	keys, ignored []string
 	ca, scratch   string
 	despiteLedger bool
+	omit          omitFlags
 	newCA         bool
 	groups        int
 	hasGroups     func() bool
@@ -56,6 +57,7 @@ func newRestorer(a *cli.App, c *cobra.Command) *restorer {
 	c.Flags().StringArrayVar(&r.ignored, "ignore-signer", nil, "do not apply the ledger of the other signer `KEY`")
 	c.Flags().IntVar(&r.groups, "groups", 0,
 		"number of mail groups, a multiple of the backup's (default: as in the backup)")
+	r.omit.addSelectors(c)
 	r.hasGroups = func() bool { return c.Flags().Changed("groups") }
 	return r
 }
@@ -95,6 +97,15 @@ func (r *restorer) open(ctx context.Context, o *offsite) (from node.Restoration,
 		r.Out.Line("warning: " + err.Error())
 		err = nil
 	}
+	if err != nil || !r.omit.isUsed() {
+		return from, err
+	}
+	all, err := node.ListLedger(ctx, from.Backup, from.Ledger)
+	if err != nil {
+		return from, err
+	}
+	from.Backup.Progress.Done.Store(0) // The restore reads the same rows again.
+	from.Omit, err = r.omit.chooseEntries(r.App, all)
 	return from, err
 }
 
@@ -120,7 +131,13 @@ func (r *restorer) describe(kind string, from node.Restoration, got *node.Restor
 		Rights:  api.Rights{Grants: clidoc.StoredGrantsOf(got.Grants), Blocks: []api.BlockItem{}},
 		Removed: clidoc.StoredGrantsOf(got.Removed), Groups: from.MailGroups(), BackupGroups: from.BackupGroups(),
 		Erasures: clidoc.ErasedOf(got.Erasures), Destination: r.destination, Signer: from.Backup.Series.Signer.String(),
-		Inexact: from.Backup.Series.Exactness(l).Reason(),
+		Inexact: from.Backup.Series.Exactness(l).Reason(), Omitted: describeEntries(from.Omit),
+	}
+	for _, item := range from.Omit {
+		if slices.Contains(got.Deleted, item.Mailbox) {
+			r.Out.Line(fmt.Sprintf("warning: %s does not come back, because backup %d lacks its secret", item.Mailbox,
+				d.SecretsOf))
+		}
 	}
 	d.Changes = api.Changes{
 		Differences: api.RestoreDifferences, Recorded: got.Recorded, FormerNodes: formerNodes(&from.Backup.Summary),
@@ -192,7 +209,7 @@ func (r *restorer) drill(ctx context.Context, o *offsite) error {
 			r.Out.Line("warning: a restore needs --member, because " + err.Error())
 		}
 	}
-	if !r.despiteLedger {
+	if !r.despiteLedger && len(from.Omit) == 0 {
 		if err = o.report(ctx, r.App, from.Backup.List, nil); err == nil {
 			o.reportDrill(ctx, r.App, from.Backup.List)
 		}
@@ -216,6 +233,10 @@ Messages that were acknowledged after the backup are redelivered. Messages that 
 sent after the backup are lost. Erasures and all losses of access stay in
 effect. Use --dry-run to preview the result.
 
+To undo an attacker's erasures or blocks, choose a backup from before them, and name their
+entries of "sealmq backup ledger" with --omit. The command lists them, and prints a code
+for --confirm-omit. The restored cluster audits them, and its backups omit them too.
+
 With --kit, the destination, the signer and the keys come from the recovery kit, and the
 nodes are those at the time of the backup, unless other flags override them. The head in
 a kit is only a lower bound and cannot rule out a rollback of the destination. The restore
@@ -237,6 +258,7 @@ func newRestore(a *cli.App) *cobra.Command {
 	var tree cli.TreeFlags
 	var dry, onePass bool
 	tree.Add(c)
+	r.omit.addConfirmation(c)
 	c.Flags().BoolVar(&dry, "dry-run", false, "only list what would be restored")
 	c.Flags().BoolVar(&r.newCA, "new-ca", false,
 		"create new CAs if the old ones are lost; services need new certificates")
@@ -289,6 +311,9 @@ func newRestore(a *cli.App) *cobra.Command {
 			}
 		}
 		if err := r.confirm(ctx, o, from.Backup.List); err != nil {
+			return err
+		}
+		if err := r.omit.confirmEntries(r.App, from.Omit); err != nil {
 			return err
 		}
 		return r.restore(ctx, options, onePass)

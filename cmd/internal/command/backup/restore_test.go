@@ -19,7 +19,7 @@ import (
 func TestEveryClusterSettingComesBackOrIsListed(t *testing.T) {
 	differs := map[string]string{
 		"Version": "nodes", "Groups": "nodes", "WantedVoters": "nodes", "State": "nodes", "Destroyed": "nodes",
-		"Lost": "nodes", "Floor": "nodes", "FormerKey": "nodes", "Zone": "host_settings",
+		"Lost": "nodes", "Floor": "nodes", "FormerKey": "nodes", "Zone": "host_settings", "LeaderZone": "host_settings",
 	}
 	members := []string{"Nodes", "Name", "Peer", "Client"}
 	former := storage.Layout{Copies: 5, RepairAfter: time.Hour, MoveRate: 1 << 20}

@@ -157,7 +157,12 @@ func (o *offsite) reportVerified(ctx context.Context, a *cli.App, l *backup.List
 		return nil
 	}
 	const untold = "could not record the verification in the cluster"
-	if !o.asked || errors.Is(err, errOtherSigner) || fail.Explain(err).Exit == fail.ExitDenied {
+	if fail.Explain(err).Exit == fail.ExitDenied {
+		a.Out.Say("%s: %v", untold, err)
+		a.Out.Say("that takes an operator or a verifier. Nodes of version 0.4.0 treat a verifier as a viewer")
+		return nil
+	}
+	if !o.asked || errors.Is(err, errOtherSigner) {
 		a.Out.Say("%s: %v", untold, err)
 		return nil
 	}

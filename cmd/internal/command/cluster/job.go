@@ -17,7 +17,7 @@ import (
 const jobInstallHelp = `Writes the files of a routine job, runs it once, and enables its systemd timer. Run it as
 root on the machine that has the CAs. The jobs are:
 
-  verify   checks the newest backup daily. It gets its own identity
+  verify   checks the newest backup daily. Its identity can only read, and record results
   prune    deletes old backups twice a day. It gets the present destination and signer
   renew    renews certificates daily, with the CAs in /var/lib/sealmq-renew/cluster
   report   writes a security report weekly. It gets its own identity
@@ -53,6 +53,9 @@ func NewJobCommand(a *cli.App) *cobra.Command {
 		j.FindBackups = func() (string, string, error) { return findBackups(cmd.Context(), a) }
 		if err := j.Install(); err != nil {
 			return err
+		}
+		for _, warning := range j.ListWarnings() {
+			a.Out.Line("warning: " + warning)
 		}
 		return a.Out.Document(api.DoneOf("installed", "sealmq-"+j.Name+".timer"))
 	}

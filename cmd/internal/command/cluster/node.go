@@ -96,6 +96,9 @@ groups (default 30m).
 move-rate=SIZE|off limits each move of a group to that many bytes per second (default
 50MiB).
 
+leader-zone=ZONE|off makes the nodes of one zone lead the groups, once they have been
+healthy for 30 seconds (default off). Other nodes lead while that zone is down.
+
 accept-voters=N ends the state DEGRADED of groups that have lost voters and still have N.
 They grow again if you add nodes, and the next loss of a voter degrades them again.`
 
@@ -103,7 +106,7 @@ They grow again if you add nodes, and the next loss of a voter degrades them aga
 func NewClusterCommand(a *cli.App) *cobra.Command {
 	var settings cliops.ClusterSettings
 	set := &cobra.Command{
-		Use: "set NAME=VALUE...", Short: "Set the number of copies, the repair delay or the rate of moves",
+		Use: "set NAME=VALUE...", Short: "Set the number of copies, the repair delay and other settings",
 		Long:    clusterSetHelp,
 		Example: "  sealmq cluster set copies=5\n  sealmq cluster set repair-after=2h move-rate=off",
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {
@@ -135,12 +138,19 @@ func parseClusterSettings(args []string) (s cliops.ClusterSettings, err error) {
 			if s.RepairAfter = new(time.Duration); !parse.IsOff(value) {
 				*s.RepairAfter, err = parse.Span(value)
 			}
+		case "leader-zone":
+			if value == "" {
+				return s, fail.Usage("%s: must be a zone or off", arg)
+			}
+			if s.LeaderZone = new(string); value != "off" { // Other words for off, such as 0, can be zones.
+				*s.LeaderZone = value
+			}
 		case "move-rate":
 			s.MoveRate = new(int64)
 			*s.MoveRate, err = parse.ByteRate(value)
 		default:
-			return s, fail.Usage("%q is not a setting of the cluster: use accept-voters, copies, repair-after "+
-				"or move-rate", arg)
+			return s, fail.Usage("%q is not a setting of the cluster: use accept-voters, copies, leader-zone, "+
+				"repair-after or move-rate", arg)
 		}
 		if err != nil {
 			return s, fail.Usage("%s: %v", arg, err)

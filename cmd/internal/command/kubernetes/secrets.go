@@ -22,7 +22,7 @@ the nodes to be running. Run it again after "renew", "node add" and "node rm".
   sealmq-node-store                  from node.env, if that exists
   sealmq-prune-store                 from prune.env, if that exists
   sealmq-verify-store                from verify.env, if that exists
-  sealmq-verify-identity             then also from id/verify, a new unattended operator
+  sealmq-verify-identity             then also from id/verify, a new unattended verifier
   sealmq-web, sealmq-web-tls         from web/, if "sealmq issuer new" has written that
 
 It never replaces or removes a root key or a web.key, and refuses a namespace that has
@@ -50,6 +50,9 @@ func newSecrets(a *cli.App) *cobra.Command {
 		secrets, err := t.collectSecrets()
 		if err != nil {
 			return err
+		}
+		for _, warning := range t.listWarnings() {
+			a.Out.Line("warning: " + warning)
 		}
 		written := []string{out}
 		if out != "" {

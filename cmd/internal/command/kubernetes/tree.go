@@ -158,12 +158,18 @@ func (t *tree) addIdentities() error {
 	if !exists(filepath.Join(t.dir, "verify.env")) {
 		return nil
 	}
-	verify, err := t.ensureIdentity("verify", local.Operator, pki.Client)
+	verify, err := t.ensureIdentity("verify", local.Verifier, pki.Client)
 	if err != nil {
 		return err
 	}
 	t.addSecret("sealmq-verify-identity", verify)
 	return t.addContext(verify)
+}
+
+// listWarnings returns what is unsafe about the Secrets of the verify job.
+func (t *tree) listWarnings() []string {
+	file := func(user string) string { return filepath.Join(t.dir, user+".env") }
+	return install.CheckVerifyJob(local.IdentityDir(t.dir, "verify"), file("verify"), file("node"), file("prune"))
 }
 
 // ensureIdentity returns the files of an identity and the CA that it trusts. It creates the identity if necessary.
@@ -184,7 +190,8 @@ func (t *tree) readIdentity(dir string, role local.Role, trusts pki.Kind) (files
 	if err != nil {
 		return nil, err
 	}
-	if c.Name.Role != role || hex.EncodeToString(c.Name.Cluster[:]) != t.context.Cluster {
+	suits := c.Role() == role || role == local.Verifier && c.Role() == local.Operator // See listWarnings.
+	if !suits || hex.EncodeToString(c.Name.Cluster[:]) != t.context.Cluster {
 		return nil, fail.Exists(dir+" is no "+string(role)+" of this cluster", "move that directory aside")
 	}
 	entries, err := os.ReadDir(dir)

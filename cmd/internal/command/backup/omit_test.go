@@ -1,0 +1,36 @@
+package backup
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/storage"
+)
+
+func TestSelectorsMatchOnlyTheirEntries(t *testing.T) {
+	var all []node.LedgerItem
+	var names []string
+	for i, by := range []string{"ann", "eve", "ann", "eve", "x\n\x1b[A"} {
+		all = append(all, node.LedgerItem{ID: storage.LedgerID{byte(i)}, Entry: storage.LedgerEntry{Principal: by}})
+		names = append(names, fmt.Sprint("#", i), all[i].ID.Name())
+	}
+	for selectors, want := range map[string]string{
+		"#2": "2", "#1..#3": "123", "#1..#1": "1", "by=eve": "13", "#4,by=eve,#1": "134",
+		"": "", "..": "", "#1..": "", "#3..#1": "", "#1,by=bob": "", "by=ann..#3": "", "01": "",
+	} {
+		selected, err := selectEntries(all, strings.Split(strings.NewReplacer(names...).Replace(selectors), ","))
+		got := ""
+		for _, item := range selected {
+			got += fmt.Sprint(item.ID[0])
+		}
+		if got != want || (err != nil) != (want == "") {
+			t.Errorf("%q selects %q, %v; want %q", selectors, got, err, want)
+		}
+	}
+	if text := api.Text(describeEntries(all)); strings.Count(text, "\n") != 1+len(all) {
+		t.Errorf("an entry has forged a line:\n%s", text)
+	}
+}
