@@ -82,6 +82,8 @@ const (
 	LevelExactBackups = 6 // a backup captures all groups at one instant, and the backups row says whether it did
 	LevelFewPoints    = 6 // groups forget the backup points before that of the newest backup
 	LevelLedgerReplay = 6 // after a recovery, the cluster applies what it lacks of the ledger at the destination
+	LevelLeaderZone   = 6 // the layout can name a zone whose nodes should lead the groups
+	LevelOmissions    = 6 // the control group lists the ledger entries that a restore has omitted
 )
 
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject

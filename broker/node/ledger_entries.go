@@ -15,25 +15,37 @@ import (
 // repeatable are the kinds of ledger entries whose deeds can be undone, and then done again in the same words.
 var repeatable = []storage.LedgerKind{storage.LedgerBlock, storage.LedgerAddresses, storage.LedgerRecording}
 
-// laterEntries returns the entries of a ledger that the rows do not have, each once, the oldest first. Numbers do not
-// tell: they come again after a restore. It leaves out a value of a setting that the rows have changed since.
+// deeds has the latest time of each deed in a ledger. Numbers do not identify deeds: they come again after a restore.
+type deeds map[storage.LedgerEntry]int64
+
+func deedOf(e storage.LedgerEntry) storage.LedgerEntry {
+	e.Number, e.TimeMillis = 0, 0
+	return e
+}
+
+func (d deeds) addEntry(e storage.LedgerEntry) { d[deedOf(e)] = max(d[deedOf(e)], e.TimeMillis) }
+
+func (d deeds) lacksEntry(e storage.LedgerEntry) bool {
+	last, seen := d[deedOf(e)]
+	return !seen || slices.Contains(repeatable, e.Kind) && e.TimeMillis > last
+}
+
+// laterEntries returns the entries of a ledger that the rows neither have nor omit, each once, the oldest first. It
+// leaves out a value of a setting that the rows have changed since.
 func laterEntries(rows storage.Reader, ledger [][]byte) (later []storage.LedgerEntry, err error) {
-	known := map[storage.LedgerEntry]int64{} // the latest time of each deed
-	note := func(e storage.LedgerEntry) (fresh bool) {
-		at := e.TimeMillis
-		e.Number, e.TimeMillis = 0, 0
-		last, seen := known[e]
-		known[e] = max(last, at)
-		return !seen || slices.Contains(repeatable, e.Kind) && at > last
+	omitted, err := rows.Omissions()
+	if err != nil {
+		return nil, err
 	}
 	_, nowMillis, err := rows.Applied()
 	if err != nil {
 		return nil, err
 	}
 	nowMillis = min(nowMillis, time.Now().Add(time.Minute).UnixMilli())
+	known := deeds{}
 	changed := map[storage.LedgerEntry]int64{} // when the rows last changed each setting, unless the clock was ahead
 	err = rows.Ledger(1, func(e *storage.LedgerEntry) error {
-		note(*e)
+		known.addEntry(*e)
 		if setting, sets := settingOf(e); sets && e.TimeMillis <= nowMillis {
 			changed[setting] = e.TimeMillis
 		}
@@ -43,11 +55,15 @@ func laterEntries(rows storage.Reader, ledger [][]byte) (later []storage.LedgerE
 		return nil, err
 	}
 	for _, row := range ledger {
+		if omitted[storage.LedgerIDOf(row)] {
+			continue
+		}
 		var e storage.LedgerEntry
 		if err := e.Decode(row); err != nil {
 			return nil, fmt.Errorf("the ledger contains an entry that requires a newer version of SealMQ: %w", err)
 		}
-		if setting, _ := settingOf(&e); note(e) && e.TimeMillis >= changed[setting] {
+		if setting, _ := settingOf(&e); known.lacksEntry(e) && e.TimeMillis >= changed[setting] {
+			known.addEntry(e)
 			later = append(later, e)
 		}
 	}

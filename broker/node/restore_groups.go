@@ -32,6 +32,9 @@ func (r *restoring) amend(group uint16, rules rules) *amending {
 	if r.heirs > 1 { // The ledger then gets entries that older versions cannot read.
 		level = max(level, machine.LevelMoreGroups)
 	}
+	if len(r.Omit) > 0 { // Older versions would apply the omitted entries to later backups.
+		level = max(level, machine.LevelOmissions)
+	}
 	if level > 0 {
 		a.add((&machine.Raise{Level: level}).Append)
 		a.apply()
@@ -80,6 +83,9 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]
 	a := r.amend(controlGroup, control)
 	a.add(offlineCommand(r.o, audit.BackupRestore,
 		fmt.Sprintf("backup=%d at=%s", r.Backup.List.Number, r.now.UTC().Format(time.RFC3339))).Append)
+	if err := r.recordOmissions(a); err != nil {
+		return end, nil, err
+	}
 	later, err := laterEntries(a.rows, r.Ledger)
 	if err != nil {
 		return end, nil, err

@@ -96,10 +96,10 @@ func MissedEntries(ctx context.Context, store destination.Store, cluster [16]byt
 	for names := range slices.Chunk(s.numbered(ledgerDir), smallInFlight) {
 		some, errs := inParallel(names, func(name string) ([]byte, error) {
 			content, err := s.readEntry(ctx, name)
-			if err != nil || len(content) == 0 || content[0] != formatVersion {
-				return nil, cmp.Or(err, ErrVersion)
+			if err != nil {
+				return nil, err
 			}
-			return openEntry(key, content[1:])
+			return openEntry(key, content)
 		})
 		entries = append(entries, slices.DeleteFunc(some, func(entry []byte) bool { return entry == nil })...)
 		err = cmp.Or(err, cmp.Or(errs...))
@@ -146,13 +146,20 @@ func pad(entry []byte) []byte {
 // ledgerFaults is how many damaged entries are named.
 const ledgerFaults = 100
 
-// readEntry spares the request for a file whose size shows that it is no entry.
+// readEntry returns a sealed entry. It spares the request for a file whose size shows that it is no entry.
 func (s *Series) readEntry(ctx context.Context, name string) ([]byte, error) {
 	if size := s.sizes[name]; size < paddedBytes || size > maxEntryBytes {
 		return nil, &Fault{s.prefix + name, ErrDamaged, fmt.Errorf("%d bytes is not a valid size for a ledger entry",
 			size)}
 	}
-	return s.readSigned(ctx, name, maxEntryBytes)
+	content, err := s.readSigned(ctx, name, maxEntryBytes)
+	if err != nil {
+		return nil, err
+	}
+	if len(content) == 0 || content[0] != formatVersion { // As damage, it cannot rule out every restore.
+		return nil, &Fault{s.prefix + name, ErrDamaged, errors.New("it has an unknown format, perhaps a newer one")}
+	}
+	return content[1:], nil
 }
 
 // readLedger returns the sealed entries and the highest of their numbers. faults has what is wrong with those above
@@ -169,11 +176,9 @@ func (s *Series) readLedger(ctx context.Context, known, least uint64) (sealed []
 	for _, name := range s.numbered(ledgerDir) {
 		number := numberOf(ledgerDir, name)
 		switch content, err := s.readEntry(ctx, name); {
-		case err == nil && (len(content) == 0 || content[0] != formatVersion):
-			return nil, 0, []error{ErrVersion}
 		case err == nil:
 			reach(number)
-			sealed, last = append(sealed, content[1:]), number
+			sealed, last = append(sealed, content), number
 		case !spoilt(err):
 			return nil, 0, []error{err}
 		case number > known:

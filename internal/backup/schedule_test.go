@@ -47,7 +47,7 @@ func TestRequestsBesideManyOlderBackups(t *testing.T) {
 	plant := func(name string) {
 		must(fake.Backend.PutObject(s3test.Bucket, s.prefix()+name, map[string]string{}, strings.NewReader("x"), 1, nil))
 	}
-	plant(initPrefix + ID{}.String())
+	must(0, store.Put(ctx, s.prefix()+initPrefix+ID{}.String(), []byte{1}, time.Time{}))
 	s.now = s.now.Truncate(checkEvery)
 	s.o.Groups = 5
 	s.o.After = 5000

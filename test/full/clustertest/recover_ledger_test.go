@@ -66,7 +66,7 @@ func (s laggingSurvivor) wantLedgerApplied(ranges int) {
 	if _, err := s.Owner.ShowMailbox(ctx, "erased"); !errors.Is(err, client.CodeNotFound) {
 		t.Errorf("the erased mailbox: %v", err)
 	}
-	if box := Try(s.Owner.ShowMailbox(ctx, "kept")).In(t); !box.Settings.AuditAccess {
+	if box := Try(s.Owner.ShowMailbox(ctx, "kept")).In(t); !slices.Contains(box.Settings, client.AuditSetting(true)) {
 		t.Errorf("access records are off: %+v", box)
 	}
 	rules, _, err := admin.New(s.Admin).AddressRules(ctx)
