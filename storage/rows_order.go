@@ -25,7 +25,7 @@ type DeadTurn uint8
 const (
 	DeadQueued  DeadTurn = 0 // in the queue, but no message waits for it yet; also the value of all other messages
 	DeadHolding DeadTurn = 1 // first in the queue, and other messages wait for it
-	DeadPassed  DeadTurn = 2 // not in the queue, because of the setting on-dead=continue
+	DeadPassed  DeadTurn = 2 // not in the queue, because of on-dead=continue or [Parked.Skipped]
 )
 
 // OrderCounts contains the counts of a mailbox's ordered delivery.
@@ -40,6 +40,9 @@ type OrderCounts struct {
 	StrictRun uint64
 	// StrictStalledUntil is [OrderKey.StalledUntil] for a strict mailbox.
 	StrictStalledUntil uint64
+	// Skipped counts the dead letters with [Parked.Skipped]. If a command has left some to skip, SkipFrom is the
+	// sequence number from which the search for them continues. Otherwise it is 0.
+	Skipped, SkipFrom uint64
 }
 
 // KeyIndex returns the position of a message with an ordering key in the index [ParkedByKey].
@@ -261,8 +264,10 @@ func (r Reader) StrictBlockers(number uint64, s *MailboxState, passDead bool) ([
 	q := Query{From: max(order.StrictDead, order.StrictDelayed, 1), Limit: 1, States: awaitingAck}
 	messages := s.Ready() + s.Leased + s.Delayed + s.Parked.Behind
 	if !passDead {
-		q.States |= StatesOf(SpanDead)
-		messages += s.Dead
+		messages += s.Dead - order.Skipped
+		if order.Skipped == 0 || order.StrictDead != 0 { // Otherwise the search would find a skipped dead letter.
+			q.States |= StatesOf(SpanDead)
+		}
 	}
 	if messages < 2 {
 		return nil, nil

@@ -32,6 +32,9 @@ type Parked struct {
 	// AfterGap means that the cluster has removed a message that preceded this one in its key. See [Gaps].
 	AfterGap bool
 	Lane     Lane // LaneMain unless the message is ready
+	// Skipped means that the message is a dead letter which no receiver has seen, and that its key has continued
+	// without it after a gap.
+	Skipped bool
 }
 
 // Wait records since when a parked message has been waiting for an ack. It is zero for pieces, dead letters, messages
@@ -153,11 +156,14 @@ func (a *Parked) append(dst []byte) []byte {
 		dst[flags] |= parkedError
 		dst = a.LastError.Append(dst)
 	}
-	if a.Turn != DeadQueued || a.AfterGap || a.Lane != LaneMain {
+	if a.Turn != DeadQueued || a.AfterGap || a.Skipped || a.Lane != LaneMain {
 		dst[flags] |= parkedTurn
 		dst = append(dst, byte(a.Turn)|byte(a.Lane)<<turnLaneShift)
 		if a.AfterGap {
 			dst[len(dst)-1] |= turnAfterGap
+		}
+		if a.Skipped {
+			dst[len(dst)-1] |= turnSkipped
 		}
 	}
 	if a.SealedMinutes != 0 {
@@ -181,8 +187,9 @@ const (
 	parkedHandedBack = 1 << 3 // only with parkedWait; nothing follows
 )
 
-// The byte that parkedTurn announces also has two bits for Parked.Lane, and one for Parked.AfterGap.
+// The byte that parkedTurn announces also has the bits of Parked.Skipped, Parked.Lane and Parked.AfterGap.
 const (
+	turnSkipped   = 1 << 4
 	turnLaneShift = 5
 	turnAfterGap  = 1 << 7
 )
@@ -228,10 +235,12 @@ func (a *Parked) decode(row []byte) error {
 	}
 	a.Turn = DeadQueued
 	a.AfterGap = false
+	a.Skipped = false
 	a.Lane = LaneMain
 	if flags&parkedTurn != 0 {
 		turn := r.U8()
-		a.Turn = DeadTurn(turn & (1<<turnLaneShift - 1))
+		a.Turn = DeadTurn(turn & (turnSkipped - 1))
+		a.Skipped = turn&turnSkipped != 0
 		a.Lane = Lane(turn >> turnLaneShift & 3)
 		a.AfterGap = turn&turnAfterGap != 0
 		if turn == 0 || a.Lane > LaneOdd || a.Turn > DeadPassed || a.Turn != DeadQueued && !a.Rules.Ordered {

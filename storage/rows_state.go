@@ -341,6 +341,8 @@ func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
 		{14, &s.Features.Order.StrictDelayed},
 		{15, &s.Features.Order.StrictRun},
 		{16, &s.Features.Order.StrictStalledUntil},
+		{17, &s.Features.Order.Skipped},
+		{18, &s.Features.Order.SkipFrom},
 
 		// Retention has the tags 20 to 29.
 		{20, &s.Features.Retained.Messages},

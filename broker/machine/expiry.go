@@ -121,6 +121,11 @@ func (mb *mailbox) expireBucket(
 		}
 	}
 	mb.queue.advanceHead(rows)
+	if mb.features.Order.SkipFrom != 0 { // The end of each tick takes one step, until no dead letter is left to skip.
+		mb.touchOrder(rows)
+		rows.putExpiry(bucket, storage.Expiry{First: mb.queue.next})
+		return spent, false
+	}
 	return spent, true
 }
 

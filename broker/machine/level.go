@@ -79,6 +79,7 @@ const (
 	LevelSQSRules     = 5 // requests can select the delivery and deduplication rules of Amazon SQS
 	LevelWithdrawals  = 5 // the withdrawal of a title is recorded, and new statements are audited
 
+	LevelBoundedHolds = 6 // after a gap, a key skips the dead letters that no receiver has seen
 	LevelExactBackups = 6 // a backup captures all groups at one instant, and the backups row says whether it did
 )
 

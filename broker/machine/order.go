@@ -30,6 +30,7 @@ type ordering struct {
 	moved       []*keyQueue // the queues that resumeOrder must examine
 	cuts        []leaseCut  // only in a strict mailbox
 	gaps        []gap
+	skippable   []uint64 // the dead letters that skipUnseen must examine
 
 	// strictFrom is a sequence number below which no message has a place in strict order.
 	strictFrom uint64
@@ -98,6 +99,9 @@ func (mb *mailbox) keyQueueFor(rows mailboxRows, m *parkedMessage) *keyQueue {
 	}
 	return m.keyQueue
 }
+
+// isInKeyQueue reports whether a message is in the queue of an ordering key.
+func (m *parkedMessage) isInKeyQueue() bool { return m.rules.Ordered && m.turn != storage.DeadPassed }
 
 // updateKeyQueue records in the queue of its key that a message changes its state. It returns the state that the
 // message gets, which is storage.SpanBehind instead of storage.SpanReturned unless the message is the only one of its
@@ -320,6 +324,7 @@ func (mb *mailbox) resumeOrder(rows mailboxRows) {
 	}
 	mb.findStrictFront(rows)
 	mb.markGaps(rows)
+	mb.skipUnseen(rows, &budget)
 }
 
 // resumeKey gives the first message of a queue the state that it must have.
@@ -353,6 +358,7 @@ func (mb *mailbox) resumeKey(rows mailboxRows, q *keyQueue, budget *int) {
 		if m == nil {
 			return
 		}
+		mb.noteSkippable(rows, m)
 		switch state := m.span().State; {
 		case state == storage.SpanDead && mb.settings.passDead && *budget > 0:
 			mb.passDeadLetter(rows, q, m)

@@ -23,9 +23,9 @@ type gap struct {
 // hasPlace reports whether the messages of a span belong to a key, so that its later messages wait for them.
 func (mb *mailbox) hasPlace(p *page, span storage.Span) bool {
 	if mb.settings.strict {
-		return mb.hasStrictPlace(span.State)
+		return mb.hasStrictPlace(p, span)
 	}
-	return p.parked != nil && p.parked.rules.Ordered && p.parked.turn != storage.DeadPassed
+	return p.parked != nil && p.parked.isInKeyQueue()
 }
 
 // noteRemoved records a gap if the cluster is about to remove unacknowledged messages whose key has others.
@@ -81,7 +81,7 @@ func (mb *mailbox) noteLeaving(rows mailboxRows, p *page, span storage.Span, ack
 	if stallsKey(span, m) && mb.hasPlace(p, span) {
 		mb.endStall(rows, m)
 	}
-	if m != nil && m.afterGap && !acked && (mb.settings.strict || mb.hasPlace(p, span)) {
+	if m != nil && m.afterGap && !m.skipped && !acked && (mb.settings.strict || mb.hasPlace(p, span)) {
 		mb.addGap(rows, &m.rules, m.seq())
 	}
 }
@@ -163,7 +163,7 @@ func (mb *mailbox) markInKey(rows mailboxRows, g gap) uint64 {
 func (mb *mailbox) markInStrictOrder(rows mailboxRows, after uint64) uint64 {
 	seq := mb.queue.next
 	mb.walkLive(rows, after+1, 1, func(p *page, span storage.Span) bool {
-		if !mb.hasStrictPlace(span.State) {
+		if !mb.hasStrictPlace(p, span) {
 			return true
 		}
 		seq = p.seq(span.First)
@@ -185,6 +185,7 @@ func (mb *mailbox) markMessage(rows mailboxRows, seq uint64) {
 	if m := mb.getOrdered(rows, seq); m != nil {
 		m.afterGap = true
 		mb.parked.markChanged(rows, m)
+		mb.noteSkippable(rows, m)
 	}
 }
 
@@ -228,8 +229,7 @@ func (mb *mailbox) stalledUntil(rows mailboxRows, rules *storage.Rules, seq uint
 	case mb.settings.strict:
 		minutes = mb.features.Order.StrictStalledUntil
 		mb.walkStrictOrder(rows, 1, func(p *page, first storage.Span) bool {
-			hasDead := mb.counts.dead > 0 && !mb.settings.passDead
-			stalled = p.seq(first.First) < seq && (hasDead || stallsKey(first, p.parked))
+			stalled = p.seq(first.First) < seq && (mb.countStrictDead() > 0 || stallsKey(first, p.parked))
 			return false
 		})
 	case rules != nil && rules.Ordered:

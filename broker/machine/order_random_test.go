@@ -67,6 +67,7 @@ type orderMessage struct {
 	lease    [8]byte // zero unless it is leased
 	receiver [16]byte
 	anyOrder bool
+	skipped  bool
 	lane     storage.Lane
 }
 
@@ -293,6 +294,7 @@ func (w *orderWorld) apply(c command) {
 		check.wakes(o, boxID(n))
 		check.marks(c)
 		check.lanes()
+		check.skips()
 		switch c := c.(type) {
 		case *Lease:
 			if o.Lease == c.Lease { // Otherwise it has repeated an attempt.
@@ -340,6 +342,7 @@ func (w *orderWorld) read(r storage.Reader, box uint64) (v orderView) {
 	}
 	must(r.ParkedFrom(row.Number, 1, math.MaxUint64, func(a *storage.Parked) error {
 		m := at[a.Seq]
+		m.skipped = a.Skipped
 		m.key, m.turn, m.behind = a.Rules.Key[0], a.Turn, a.Page.Spans[0].State == storage.SpanBehind
 		m.anyOrder, m.lane = len(a.Page.Leases) > 0 && a.Page.Leases[0].AnyOrder, a.Lane
 		return nil
@@ -378,7 +381,7 @@ func (v *orderView) related(a, b *orderMessage) bool { return v.strict || a.key 
 // passed reports whether a message holds up no other.
 func (v *orderView) passed(m *orderMessage) bool {
 	if v.strict {
-		return m.Dead != 0 && v.passDead
+		return m.Dead != 0 && v.passDead || m.skipped
 	}
 	return m.turn == storage.DeadPassed
 }
@@ -422,7 +425,7 @@ func (c *orderCheck) queues(r storage.Reader, machine *Mail, box uint64) {
 			behind++
 		}
 		if was := c.before.find(m.Seq); m.turn == storage.DeadPassed {
-			c.that(m.Dead != 0 && (c.now.passDead || was.turn == m.turn), "%d was passed", m.Seq)
+			c.that(m.Dead != 0 && (c.now.passDead || m.skipped || was.turn == m.turn), "%d was passed", m.Seq)
 		} else if m.key != 0 {
 			queues[m.key] = append(queues[m.key], m)
 		}
@@ -597,6 +600,24 @@ func (c *orderCheck) marks(by command) {
 			}
 		}
 	}
+}
+
+// skips checks that only unseen dead letters after a gap are skipped, and that none of those holds its key unless the
+// search for them continues. A change of the settings leaves such a dead letter until its key changes.
+func (c *orderCheck) skips() {
+	counts, skipped := c.now.state.Features.Order, uint64(0)
+	for _, m := range c.now.messages {
+		skippable := m.Dead == storage.DeadExpired && m.Attempts == 0 && m.AfterGap
+		if m.skipped {
+			c.that(skippable, "%d was skipped", m.Seq)
+			skipped++
+		}
+		was := c.before.find(m.Seq)
+		holds := counts.StrictDead == m.Seq ||
+			!c.now.strict && m.turn == storage.DeadHolding && (was == nil || was.turn != m.turn || !was.AfterGap)
+		c.that(!skippable || !holds || c.now.passDead || counts.SkipFrom != 0, "%d holds its key", m.Seq)
+	}
+	c.that(counts.Skipped == skipped, "%d messages are skipped", skipped)
 }
 
 // lanes checks the count of the retry lanes, and that only ready messages are in them.

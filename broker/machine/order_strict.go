@@ -32,8 +32,9 @@ func (mb *mailbox) walkStrictOrder(rows mailboxRows, ahead int, fn func(p *page,
 	order := mb.orderState()
 	found := false
 	mb.walkLive(rows, max(order.strictFrom, 1), ahead, func(p *page, span storage.Span) bool {
-		if !mb.hasStrictPlace(span.State) {
-			if p.parked != nil && p.parked.afterGap { // It died before the mailbox was set to pass dead letters.
+		if !mb.hasStrictPlace(p, span) {
+			// A marked message may have died before the mailbox was set to pass dead letters.
+			if p.parked != nil && p.parked.afterGap && !p.parked.skipped {
 				mb.addGap(rows, nil, p.parked.seq())
 			}
 			return true
@@ -49,19 +50,26 @@ func (mb *mailbox) walkStrictOrder(rows mailboxRows, ahead int, fn func(p *page,
 	}
 }
 
-// hasStrictPlace reports whether a live message in a state has a place in strict order.
-func (mb *mailbox) hasStrictPlace(s storage.SpanState) bool {
-	return s != storage.SpanPiece && (s != storage.SpanDead || !mb.settings.passDead)
+// hasStrictPlace reports whether the live messages of a span have a place in strict order.
+func (mb *mailbox) hasStrictPlace(p *page, span storage.Span) bool {
+	if span.State == storage.SpanDead {
+		return !mb.settings.passDead && (p.parked == nil || !p.parked.skipped)
+	}
+	return span.State != storage.SpanPiece
+}
+
+// countStrictDead returns how many dead letters have a place in strict order.
+func (mb *mailbox) countStrictDead() uint64 {
+	if mb.settings.passDead {
+		return 0
+	}
+	return mb.counts.dead - mb.features.Order.Skipped
 }
 
 // countStrictPlaces returns how many messages have a place in strict order.
 func (mb *mailbox) countStrictPlaces() uint64 {
 	c := &mb.counts
-	n := mb.epochs.countReady() + c.leased + c.delayed + c.parked.Behind
-	if !mb.settings.passDead {
-		n += c.dead
-	}
-	return n
+	return mb.epochs.countReady() + c.leased + c.delayed + c.parked.Behind + mb.countStrictDead()
 }
 
 // walkLive is walkStrictOrder for all live messages and pieces from a number on.
@@ -107,11 +115,12 @@ func (mb *mailbox) findStrictFront(rows mailboxRows) {
 		*run = 0
 		mb.dirty = true
 	}
-	if mb.settings.strict && c.leased == 0 && (c.delayed > 0 || c.dead > 0 && !mb.settings.passDead) {
+	if mb.settings.strict && c.leased == 0 && (c.delayed > 0 || mb.countStrictDead() > 0) {
 		mb.walkStrictOrder(rows, 1, func(p *page, span storage.Span) bool {
 			switch span.State {
 			case storage.SpanDead:
 				dead = p.seq(span.First)
+				mb.noteSkippable(rows, p.parked)
 			case storage.SpanDelayed:
 				delayed = p.seq(span.First)
 			}

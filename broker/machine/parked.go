@@ -43,6 +43,7 @@ type parkedMessage struct {
 	lastError     *storage.LastError
 	sealedMinutes uint32 // see storage.Parked
 	afterGap      bool   // likewise
+	skipped       bool   // likewise
 	lane          storage.Lane
 
 	// inline holds the states of the page, so that a message that is leased once needs a single allocation.
@@ -81,6 +82,7 @@ func parkedFromRow(a *storage.Parked) *parkedMessage {
 	m.lastError = a.LastError
 	m.sealedMinutes = a.SealedMinutes
 	m.afterGap = a.AfterGap
+	m.skipped = a.Skipped
 	m.lane = a.Lane
 	return m
 }
@@ -96,6 +98,7 @@ func (m *parkedMessage) row() *storage.Parked {
 		SealedMinutes: m.sealedMinutes,
 		Turn:          m.turn,
 		AfterGap:      m.afterGap,
+		Skipped:       m.skipped,
 		Lane:          m.lane,
 	}
 }

@@ -179,6 +179,10 @@ func (mb *mailbox) setParkedState(rows mailboxRows, m *parkedMessage, from, to s
 	if m.lane != storage.LaneMain {
 		mb.leaveRetryLane(m)
 	}
+	if m.skipped {
+		m.skipped = false
+		mb.features.Order.Skipped--
+	}
 	m.moves++
 	m.setSpan(to)
 	if rows.level >= LevelAges {

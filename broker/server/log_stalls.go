@@ -46,7 +46,7 @@ func (s *logStalls) readStalledUntil(key [8]byte) (uint64, error) {
 	if machine.Strict(s.mailbox) {
 		passDead := passesDead(s.mailbox)
 		first, err := s.rows.StrictBlockers(number, s.state, passDead)
-		if s.state.Dead > 0 && !passDead || len(first) > 0 && first[0].Stalls() {
+		if s.state.Dead > s.state.Features.Order.Skipped && !passDead || len(first) > 0 && first[0].Stalls() {
 			return math.MaxUint64, err
 		}
 		return s.state.Features.Order.StrictStalledUntil, err

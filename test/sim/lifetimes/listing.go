@@ -30,6 +30,7 @@ func (b *Mailbox) CheckListing(listing map[uint64]Listed) {
 			m.state = listed.State
 		}
 	}
+	b.noteSkipped()
 	b.room.retained, b.room.unacknowledged = false, false
 }
 

@@ -48,6 +48,8 @@ type Message struct {
 	acknowledged bool
 	requeued     bool
 	passed       bool // its key may have continued without it
+	skipped      bool // its key has certainly continued without it
+	rejected     bool // a handler has failed it
 	mayDie       bool // it has waited behind a message that failed or was refused
 	refused      bool // a receiver that cannot open it may have returned it
 	keyLost      bool // its owner has lost the key that opens it
@@ -151,11 +153,15 @@ func (b *Mailbox) Postpone(m *Message, delay time.Duration) {
 }
 
 // Reject records a final rejection.
-func (b *Mailbox) Reject(m *Message) { b.enter(m, Dead, b.Now().Add(b.Settings.deadKeep())) }
+func (b *Mailbox) Reject(m *Message) {
+	m.rejected = true
+	b.enter(m, Dead, b.Now().Add(b.Settings.deadKeep()))
+}
 
 // Requeue records that a dead letter was requeued.
 func (b *Mailbox) Requeue(m *Message) {
 	m.requeued, m.handedBack, m.due = true, false, b.Now()
+	m.skipped = false
 	b.enter(m, Waiting, later(m.until, m.sealedExpiry))
 }
 

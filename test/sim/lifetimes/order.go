@@ -43,6 +43,31 @@ func (b *Mailbox) noteGap(m *Message) {
 	}
 }
 
+// noteSkipped records which dead letters hold their keys no longer, because they follow a gap and no handler has seen
+// them. The history knows only some of the gaps, and not whether a receiver has refused a message.
+func (b *Mailbox) noteSkipped() {
+	for _, m := range b.In(Dead) {
+		before := b.predecessors(m)
+		if m.rejected || m.handedBack || m.skipped || !b.mayFollowGap(m) ||
+			slices.ContainsFunc(before, func(p *Message) bool { return p.holdsKey() && b.Before(p.until) }) {
+			continue
+		}
+		first := !slices.ContainsFunc(before, func(p *Message) bool { return !p.skipped })
+		if first && m.afterGap && !m.passed && !m.refused && !m.requeued {
+			m.skipped = true
+			b.OnCase(Skipped)
+		}
+		m.passed = true
+	}
+}
+
+// mayFollowGap reports whether another message of the key of m may have left it without an acknowledgement.
+func (b *Mailbox) mayFollowGap(m *Message) bool {
+	return slices.ContainsFunc(b.messages, func(p *Message) bool {
+		return p != m && b.shareKey(m, p) && (p.state == gone && !p.acknowledged || !b.Before(p.until))
+	})
+}
+
 // CheckDelivery checks the place of a delivered message in its key. gap says whether the delivery has reported a gap.
 func (b *Mailbox) CheckDelivery(m *Message, gap bool) {
 	if m.state != Waiting {
@@ -54,9 +79,7 @@ func (b *Mailbox) CheckDelivery(m *Message, gap bool) {
 		}
 	}
 	switch {
-	case gap && !slices.ContainsFunc(b.messages, func(p *Message) bool {
-		return p != m && b.shareKey(m, p) && (p.state == gone && !p.acknowledged || !b.Before(p.until))
-	}):
+	case gap && !b.mayFollowGap(m):
 		b.Reportf(TellsGap, "%s has delivered %v with a gap, although nothing is missing", b.Name, m)
 	case m.afterGap && gap:
 		b.OnCase(GapTold)
@@ -96,10 +119,14 @@ func (b *Mailbox) MayRefuse() bool {
 func (b *Mailbox) CheckIdle() {
 	for _, m := range b.In(Waiting) {
 		held := slices.ContainsFunc(b.predecessors(m), func(p *Message) bool {
-			return p.state == Waiting || !b.Settings.Continue
+			return p.state == Waiting || !b.Settings.Continue && !p.skipped
 		})
 		if due := m.due.Equal(m.sent) || b.After(m.due); due && !held && b.Before(m.until) {
-			b.Reportf(Arrives, "%s withholds %v", b.Name, m)
+			rule := Arrives
+			if slices.ContainsFunc(b.predecessors(m), func(p *Message) bool { return p.skipped }) {
+				rule = Resumes
+			}
+			b.Reportf(rule, "%s withholds %v", b.Name, m)
 		}
 	}
 }

@@ -29,6 +29,7 @@ const (
 	Consented  Rule = "the mail of a distrusted key opens only with consent"
 	Ordered    Rule = "the messages of a key are delivered in order"
 	KeepsPlace Rule = "a message that expires behind a failed one becomes a dead letter"
+	Resumes    Rule = "a key resumes when its failed message has run out"
 	TellsGap   Rule = "the delivery after a gap says so"
 	Replays    Rule = "a replay reports every gap"
 	Explained  Rule = "a client is told why its mail has stopped, and is not alarmed otherwise"
@@ -47,6 +48,7 @@ const (
 	OpenedFormer   Case = "message of a replaced key opened"
 	OpenedAllowed  Case = "message of a blocked key opened with consent"
 	DiedInPlace    Case = "message that expired behind a failed one kept"
+	Skipped        Case = "dead letter skipped after a gap"
 	GapTold        Case = "gap in an ordering key reported"
 	ReplayStopped  Case = "gap in a replay reported"
 	GaveWay        Case = "retained message gave way"
@@ -54,7 +56,7 @@ const (
 
 // Cases lists all cases.
 var Cases = []Case{OpenedOld, OpenedDead, OpenedRetained, OpenedBeyond, OpenedDeparted, OpenedFormer, OpenedAllowed,
-	DiedInPlace, GapTold, ReplayStopped, GaveWay}
+	DiedInPlace, Skipped, GapTold, ReplayStopped, GaveWay}
 
 // A Violation is an observation that breaks a rule.
 type Violation struct {
