@@ -1,12 +1,10 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -60,11 +58,7 @@ func (c *Client) PurgeMailbox(ctx context.Context, mailbox string, o PurgeOption
 	if m.States, err = stateSet(o.States); err != nil {
 		return p, err
 	}
-	ask := func(request, reply wire.Message) error {
-		ctx, stop := context.WithTimeout(ctx, cmp.Or(o.Timeout, pace.DefaultTimeout))
-		defer stop()
-		return errs.NotYet(c.lacksOn(mailbox, wire.ActionManage, c.toSlot(ctx, box.slot, request, reply)))
-	}
+	ask := func(request, reply wire.Message) error { return c.askAsManager(ctx, box, o.Timeout, request, reply) }
 	var known wire.ResolveReply
 	if err := ask(&wire.Resolve{Name: mailbox}, &known); err != nil {
 		return p, err

@@ -170,6 +170,8 @@ func millisSetting(s wire.Setting, d time.Duration) Setting {
 // stored or leased afterwards. The principal must own the mailbox or have the manage permission. Without the stat
 // permission, the result contains only the name, ID, group and owner.
 //
+// To apply a longer TTL to the messages that are waiting, call [Client.ProlongMessages] afterwards.
+//
 // SetMailbox retries if a reply is lost. The retry can overwrite a concurrent change by another client.
 func (c *Client) SetMailbox(ctx context.Context, name string, settings ...Setting) (Mailbox, error) {
 	box, err := c.mailbox(name)

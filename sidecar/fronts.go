@@ -34,6 +34,7 @@ func (p *parts) sqs() (*sqs.API, error) {
 		Map: p.SQSMap, AcceptDenyPolicies: p.SQSAcceptDenyPolicies,
 		Backend: p.backend, Tokens: p.tokens, Prefix: p.SQSPrefix, Owners: p.SQSOwners, Log: p.log,
 		GroupBatches: p.SQSGroupBatches, KeepOpen: p.SQSKeepOpen,
+		DeleteExpired: p.SQSDeleteExpired, PurgeDead: p.SQSPurgeDead,
 	})
 	if err != nil {
 		return nil, configError(err)

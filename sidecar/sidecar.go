@@ -63,6 +63,7 @@ type Config struct {
 	Push         push.Config
 
 	SQSGroupBatches, SQSKeepOpen, SQSAcceptDenyPolicies bool // see [sqs.Options]
+	SQSDeleteExpired, SQSPurgeDead                      bool // likewise
 
 	Memory  int64           // see [backend.Config]
 	Timeout time.Duration   // see [backend.Config]

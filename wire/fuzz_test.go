@@ -82,6 +82,8 @@ func FuzzRetainedDiscardReply(f *testing.F) { fuzzMessage(f, TypeRetainedDiscard
 func FuzzUploadDiscard(f *testing.F)        { fuzzMessage(f, TypeUploadDiscard) }
 func FuzzReceiptResolve(f *testing.F)       { fuzzMessage(f, TypeReceiptResolve) }
 func FuzzAckReceipts(f *testing.F)          { fuzzMessage(f, TypeAckReceipts) }
+func FuzzMailboxProlong(f *testing.F)       { fuzzMessage(f, TypeMailboxProlong) }
+func FuzzMailboxProlongReply(f *testing.F)  { fuzzMessage(f, TypeMailboxProlongReply) }
 func FuzzMailboxPurge(f *testing.F)         { fuzzMessage(f, TypeMailboxPurge) }
 func FuzzMailboxPurgeReply(f *testing.F)    { fuzzMessage(f, TypeMailboxPurgeReply) }
 func FuzzBrowse(f *testing.F)               { fuzzMessage(f, TypeBrowse) }

@@ -52,6 +52,8 @@ const (
 	TypeMailboxSet           Type = 55
 	TypeMailboxEnsure        Type = 190
 	TypeMailboxEnsureReply   Type = 191
+	TypeMailboxProlong       Type = 230
+	TypeMailboxProlongReply  Type = 231
 	TypeMailboxExplain       Type = 152
 	TypeMailboxCondition     Type = 153
 	TypeMailboxSurvey        Type = 154
@@ -207,6 +209,8 @@ var types = [...]typeInfo{
 	TypeMailboxSet:           message[MailboxSet]("mailbox_set", fromClient),
 	TypeMailboxEnsure:        message[MailboxEnsure]("mailbox_ensure", fromClient),
 	TypeMailboxEnsureReply:   message[MailboxEnsureReply]("mailbox_ensure_reply", fromServer),
+	TypeMailboxProlong:       message[MailboxProlong]("mailbox_prolong", fromClient),
+	TypeMailboxProlongReply:  message[MailboxProlongReply]("mailbox_prolong_reply", fromServer),
 	TypeMailboxExplain:       message[MailboxExplain]("mailbox_explain", fromClient),
 	TypeMailboxCondition:     message[MailboxCondition]("mailbox_condition", fromServer),
 	TypeMailboxSurvey:        message[MailboxSurvey]("mailbox_survey", fromClient),
@@ -1238,6 +1242,58 @@ func (m *MailboxEnsured) append(dst []byte) []byte {
 func (m *MailboxEnsured) read(r *codec.Reader) {
 	m.Code = Code(r.U16())
 	m.Detail = readText(r, "detail")
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeMailboxProlong].
+func (m *MailboxProlong) Type() Type { return TypeMailboxProlong }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *MailboxProlong) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeMailboxProlong)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *MailboxProlong) Append(dst []byte) []byte {
+	dst = appendMailbox(dst, &m.Mailbox)
+	dst = appendSwitch(dst, m.CountOnly)
+	dst = codec.AppendUvarint(dst, m.From)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *MailboxProlong) read(r *codec.Reader) {
+	m.Mailbox = readMailbox(r)
+	m.CountOnly = readSwitch(r)
+	m.From = r.Uvarint()
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeMailboxProlongReply].
+func (m *MailboxProlongReply) Type() Type { return TypeMailboxProlongReply }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *MailboxProlongReply) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeMailboxProlongReply)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *MailboxProlongReply) Append(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, m.Prolonged)
+	dst = codec.AppendUvarint(dst, m.Earlier)
+	dst = codec.AppendUvarint(dst, m.Next)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *MailboxProlongReply) read(r *codec.Reader) {
+	m.Prolonged = r.Uvarint()
+	m.Earlier = r.Uvarint()
+	m.Next = r.Uvarint()
 	m.Options = readOptions(r, m.Options)
 }
 

@@ -62,6 +62,7 @@ const (
 	KindImportRules      Kind = 145
 	KindPurge            Kind = 146
 	KindForgetDedup      Kind = 147
+	KindProlong          Kind = 148
 	KindNackError        Kind = 155
 	KindAckReceipts      Kind = 160
 	KindReceiptsPut      Kind = 161
@@ -128,6 +129,7 @@ var commandTable = [256]commandSpec{
 	KindRequeue:       {LevelRequeueTTL, onMail((*Mail).requeueDead), deferWrite},
 	KindCancel:        {LevelDelays, onMail((*Mail).cancelMessages), deferWrite | reuseValue},
 	KindPurge:         {LevelPurge, onMail((*Mail).purgeMessages), 0},
+	KindProlong:       {LevelProlong, onMail((*Mail).prolongMessages), 0},
 	KindForgetDedup:   {LevelSQSRules, onMail((*Mail).forgetDedupIDs), 0},
 	KindDiscard:       {LevelClusterKeys, onMail((*Mail).discardMessages), 0},
 	KindUploadDiscard: {LevelUploads, onMail((*Mail).discardUploads), 0},

@@ -46,6 +46,17 @@ func (d *expiryBucket) addMessage(rows mailboxRows, notAfterMinutes uint32, seq 
 	*d = expiryBucket{bucket, row.First, seq}
 }
 
+// addStored is addMessage for a message that need not be the newest. Its earlier bucket may still cover it, which is
+// harmless, because a tick checks the expiry time of each message.
+func (d *expiryBucket) addStored(rows mailboxRows, notAfterMinutes uint32, seq uint64) {
+	if bucket := bucketOf(notAfterMinutes); d.bucket != bucket {
+		row, _ := rows.expiryOf(bucket)
+		d.addMessage(rows, notAfterMinutes, max(seq, row.Last))
+	}
+	d.first = min(d.first, seq)
+	d.last = max(d.last, seq)
+}
+
 // closeBucket writes the numbers to the row of the bucket.
 func (d *expiryBucket) closeBucket(rows mailboxRows) {
 	if d.bucket != 0 {

@@ -81,6 +81,7 @@ const (
 
 	LevelBoundedHolds = 6 // after a gap, a key skips the dead letters that no receiver has seen
 	LevelExactBackups = 6 // a backup captures all groups at one instant, and the backups row says whether it did
+	LevelProlong      = 6 // a longer TTL can be applied to waiting messages
 )
 
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject

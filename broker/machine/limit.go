@@ -49,6 +49,8 @@ const (
 	// maximum number of parked or retained messages, which cost more. Their pieces count towards it.
 	MaxPurgeQueued = 16_384
 	MaxPurgeParked = 2_048
+	// MaxProlongItems is the maximum number of messages in one prolong command.
+	MaxProlongItems = 2_048
 	// MaxGrants is the maximum number of grants in a cluster.
 	MaxGrants = 65_536
 	// MaxBlocks is the maximum number of blocked principals in a cluster.

@@ -150,6 +150,12 @@ func (w *orderWorld) command() command {
 		return &MailboxDelete{Principal: "ada", Mailbox: box}
 	case c < 196:
 		return &Checksum{}
+	case c < 197:
+		prolong := &Prolong{Principal: "ada", Mailbox: box}
+		for _, m := range w.boxes[n].messages {
+			prolong.Items = append(prolong.Items, ProlongItem{m.Seq, m.NotAfterMinutes + w.Uint32N(15)})
+		}
+		return prolong
 	}
 	return &Tick{}
 }

@@ -147,6 +147,16 @@ func (l *queue) putAddresses(rows mailboxRows, p *page) {
 	l.inlineAddresses = 0
 }
 
+// rewriteAddresses writes the rows of a page again, after its addresses were read and changed. The caller must have the
+// state row written too, which has the inline addresses.
+func (l *queue) rewriteAddresses(rows mailboxRows, p *page) {
+	last := min(p.end(), l.next-1-uint64(l.inlineAddresses))
+	for _, at := range slices.Backward(p.rows) {
+		rows.putAddresses(p.seq(at), p.addressesOf(p.seq(at), last))
+		last = p.seq(at) - 1
+	}
+}
+
 // deleteAddresses deletes the addresses of a page whose messages are all done. It deletes each row by itself: a range
 // tombstone would cost every later read from the memtable more than these deletes cost once.
 func (l *queue) deleteAddresses(rows mailboxRows, p *page) {

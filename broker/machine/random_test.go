@@ -92,6 +92,8 @@ func (g *generator) command() command {
 		return &SessionPut{Principal: g.principal(), Mailbox: g.box(), Items: g.sessions(1 + g.IntN(3))}
 	case n < 11 && g.IntN(2) == 0:
 		return g.purge()
+	case n < 12:
+		return g.prolong()
 	case n < 29:
 		return g.send()
 	case n < 35:

@@ -281,6 +281,11 @@ func (t *twin) apply(c command, e *Entry, at []twinRecord) Outcome {
 			o.Code = CodeUnsupported
 			return o
 		}
+	case *Prolong:
+		if t.level(e.Index) < 6 {
+			o.Code = CodeUnsupported
+			return o
+		}
 	case *Requeue, *Purge, *LabelsPut:
 		if t.level(e.Index) < 4 {
 			o.Code = CodeUnsupported
@@ -342,6 +347,8 @@ func mailboxOf(c command) [16]byte {
 	case *Move:
 		return c.Mailbox
 	case *Requeue:
+		return c.Mailbox
+	case *Prolong:
 		return c.Mailbox
 	case *Purge:
 		return c.Mailbox
@@ -483,6 +490,8 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 			return CodeOK
 		})
 		wake()
+	case *Prolong:
+		t.prolong(b, c, o)
 	case *Purge:
 		b.purge(c, o)
 		wake()

@@ -53,6 +53,7 @@ var handlers = newTable(
 	unary(handlePeek, readsOnly),
 	unary(handleImport, servicesOnly),
 	unary(handleMailboxPurge, audits(audit.MailboxPurge)),
+	unary(handleMailboxProlong, audits(audit.MailboxProlong)),
 	unary(handleDeadList, readsOnly),
 	unary(handleDeadMove, audits(audit.DeadRequeue, audit.DeadDiscard)),
 	unary(handleScheduledList, readsOnly),

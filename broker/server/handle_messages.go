@@ -151,16 +151,24 @@ func (g *mailGroup) deadExpiries(mb *storage.Mailbox, ranges []machine.SeqRange)
 // sealedExpiry returns the expiry time in the clear header of a message. An unreadable body must not delay the other
 // messages, so its message gets the maximum TTL that the mailbox allows.
 func (g *mailGroup) sealedExpiry(mb *storage.Mailbox, a storage.Address) uint32 {
-	if a.Shared.Length > 0 {
-		a, _ = a.Parts() // the header is in the message's own part
-	}
-	if record, err := g.Body(a); err == nil {
-		if header, _, err := wire.CutClearHeader(record[1:]); err == nil {
-			return max(header.NotAfterMinutes, 1)
-		}
+	if sealed, ok := g.readSealedExpiry(a); ok {
+		return max(sealed, 1)
 	}
 	ttl := max(int64(machine.SettingsOf(mb)[machine.SettingLife]), timeToLive.Milliseconds())
 	return uint32((a.StoredMillis+ttl)/60_000) + clockSkewMinutes
+}
+
+// readSealedExpiry returns the expiry time in the clear header of a message. ok is false if the body is unreadable.
+func (g *mailGroup) readSealedExpiry(a storage.Address) (minutes uint32, ok bool) {
+	if a.Shared.Length > 0 {
+		a, _ = a.Parts() // The header is in the message's own part.
+	}
+	record, err := g.Body(a)
+	if err != nil {
+		return 0, false
+	}
+	header, _, err := wire.CutClearHeader(record[1:])
+	return header.NotAfterMinutes, err == nil
 }
 
 // handleScheduledList lists the messages of a mailbox that were sent with a delay.

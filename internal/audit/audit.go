@@ -30,6 +30,7 @@ const (
 	MailboxDelete   = "mailbox_delete"
 	MailboxErase    = "mailbox_erase"
 	MailboxPurge    = "mailbox_purge"
+	MailboxProlong  = "mailbox_prolong"
 	MailboxRekey    = "mailbox_rekey"
 	DeadDiscard     = "dead_discard"
 	DeadRequeue     = "dead_requeue"
@@ -109,7 +110,7 @@ var Kinds = []string{
 	MailboxPurge, RetainedDiscard, NodeAdd, NodeRemove, NodeCancel, NodeMove, ClusterSet, AddressAdd, AddressRemove,
 	BackupDrill, Report, QuotaSet, QuotaRemove, MetadataErase, IssuerSet, AccountAdd, AccountSet, AccountReset,
 	AccountRemove, Enrol, SignIn, CredentialAdd, CredentialRemove, CredentialReplace, TitleWithdraw, DeadRequeue,
-	BackupCreate, StatementPut, ConnectionClose,
+	BackupCreate, StatementPut, ConnectionClose, MailboxProlong,
 	MailboxCreate, BackupVerify, BackupDamage, BackupKit, BackupTask, BackupDrillFailed, SignInsClear,
 }
 

@@ -75,9 +75,16 @@ func mailboxTable(p *Page, items []Mailbox) {
 	})
 }
 
+// Prolongation says what a change of the TTL means for the waiting messages. See [client.ProlongResult].
+type Prolongation struct {
+	Prolonged     uint64 `json:"prolonged,omitempty"`
+	ExpireEarlier uint64 `json:"expire_earlier,omitempty"`
+}
+
 // MailboxDetails is the result of "mailbox show" and "mailbox set".
 type MailboxDetails struct {
 	Mailbox
+	Prolongation
 	DiskBytes uint64 `json:"disk_bytes"` // about what the messages take on the disk of each node
 	// UploadBytes are the pieces of large bodies whose message has not come.
 	UploadBytes uint64 `json:"upload_bytes,omitempty"`

@@ -169,6 +169,9 @@ func (b *Backend) Name() string { return b.name }
 // Client returns the client for one request. Do not keep it, because a rekey replaces it.
 func (b *Backend) Client() *client.Client { return b.current.Load().Client }
 
+// Timeout returns the limit for each request of an operation that can take many.
+func (b *Backend) Timeout() time.Duration { return b.cfg.Timeout }
+
 // Request returns the context for one call of [Backend.Client].
 func (b *Backend) Request(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, b.cfg.Timeout)

@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"errors"
 	"net/http"
 
 	"github.com/sealmq/sealmq/client"
@@ -53,6 +54,20 @@ func (s *server) ensureMailbox(w http.ResponseWriter, r *route.Request) (err err
 		return unknownOutcome(explain(err), true, "The mailbox is set up, but cannot be shown. Repeat the request.")
 	case ensured[0].Created:
 		return answer(w, http.StatusCreated, d)
+	}
+	silent := ops.Env{Timeout: s.backend.Timeout(), Say: func(string, ...any) {}}
+	if r.JSON.Get("prolong").Bool() {
+		d.Prolongation, err = ops.ProlongBacklog(r.Context(), silent, c, spec.Name)
+	} else if ensured[0].Changed {
+		d.Prolongation = ops.WarnOfBacklog(ctx, silent, c, spec.Name, spec.Settings)
+	}
+	switch {
+	case errors.Is(err, client.CodeUnsupported):
+		p := explain(err)
+		p.Hint = "The mailbox has the settings, but prolong needs feature level 6."
+		return p
+	case err != nil:
+		return unknownOutcome(explain(err), true, "Some messages may have kept their expiry. Repeat the request.")
 	}
 	return answer(w, http.StatusOK, d)
 }

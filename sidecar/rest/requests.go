@@ -175,6 +175,8 @@ var mailboxSpecType = &route.Type{Kind: route.Object, Name: "MailboxRequest", Fi
 		`The settings as strings, such as {"ttl":"7d","failures":"5"}.`),
 	route.Optional("signed", route.Bool, "With true, senders must sign each message, so that the mailbox's own keys "+
 		"cannot forge one. This can be chosen only when the mailbox is created."),
+	route.Optional("prolong", route.Bool, "With true, the waiting messages get the TTL too, if they then expire "+
+		"later. None outlives the expiry time that its sender has sealed."),
 )}
 
 // settingFields has both spellings of a setting, so that a client can send back the settings of an answer.

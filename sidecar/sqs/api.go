@@ -39,6 +39,8 @@ type Options struct {
 
 	GroupBatches       bool // a receive can return several messages of a FIFO group
 	KeepOpen           bool // new queues get keys-last=1y
+	DeleteExpired      bool // new queues get the shortest dead-keep
+	PurgeDead          bool // PurgeQueue also deletes the dead letters of the mailbox
 	AcceptDenyPolicies bool // a Policy that denies something is stored, although it has no effect
 }
 
@@ -56,6 +58,7 @@ type API struct {
 	movers     movers
 
 	groupBatches, keepOpen, acceptDenials bool // see Options
+	deleteExpired, purgeDead              bool // likewise
 }
 
 // New returns the handler of the SQS API.
@@ -80,6 +83,7 @@ func New(o Options) (*API, error) {
 		movers:     newMovers(),
 
 		groupBatches: o.GroupBatches, keepOpen: o.KeepOpen, acceptDenials: o.AcceptDenyPolicies,
+		deleteExpired: o.DeleteExpired, purgeDead: o.PurgeDead,
 	}, nil
 }
 

@@ -128,6 +128,9 @@ func (c *call) setQueueAttributes(in *setQueueAttributesInput) (empty, error) {
 		defer stop()
 		_, err = cl.SetMailbox(ctx, a.mailbox, settings...)
 	}
+	if err == nil && given[attrRetention] != "" {
+		return empty{}, c.applyRetention(a.mailbox, d.TTL, given.seconds(attrRetention))
+	}
 	if errors.Is(err, client.CodePermissionDenied) && c.hasValues(a, given) {
 		return empty{}, nil // Producers declare the queues that they send to.
 	}

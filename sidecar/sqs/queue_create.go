@@ -111,6 +111,9 @@ func (cr *creation) createMailbox() error {
 	if cr.keepOpen {
 		settings = append(settings, client.KeysLastYearSetting())
 	}
+	if cr.deleteExpired {
+		settings = append(settings, client.DeadKeepSetting(shortestDeadKeep))
+	}
 	all := initialValues()
 	maps.Copy(all, cr.given)
 	_, err := cl.EnsureMailboxes(ctx, client.MailboxSpec{

@@ -1,10 +1,6 @@
 package sqs
 
-import (
-	"time"
-
-	"github.com/sealmq/sealmq/client"
-)
+import "github.com/sealmq/sealmq/client"
 
 type getQueueURLInput struct {
 	QueueName string
@@ -47,7 +43,8 @@ func (c *call) deleteQueue(in *queueInput) (empty, error) {
 	return empty{}, cl.DeleteMailbox(ctx, a.mailbox)
 }
 
-// purgeQueue deletes the messages that SQS clients can see. The dead letters and retained messages of the mailbox stay.
+// purgeQueue deletes the messages that SQS clients can see. The retained messages of the mailbox stay, and so do its
+// dead letters without [Options.PurgeDead].
 func (c *call) purgeQueue(in *queueInput) (empty, error) {
 	a, err := c.locate(in.QueueURL)
 	if err != nil {
@@ -56,14 +53,12 @@ func (c *call) purgeQueue(in *queueInput) (empty, error) {
 	o := client.PurgeOptions{
 		States: []client.MessageState{client.StateReady, client.StateLeased, client.StateDelayed, client.StateWaiting},
 
+		Timeout:     c.backend.Timeout(),
 		EvenIfEmpty: true, // Deleted messages have deduplication IDs too.
 	}
-	// A long queue takes many requests, so the timeout applies to each of them.
-	cl, ctx, stop := c.cluster()
-	defer stop()
-	if deadline, ok := ctx.Deadline(); ok {
-		o.Timeout = time.Until(deadline)
+	if c.purgeDead {
+		o.States = append(o.States, client.StateDead)
 	}
-	_, err = cl.PurgeMailbox(c.ctx, a.mailbox, o)
+	_, err = c.backend.Client().PurgeMailbox(c.ctx, a.mailbox, o)
 	return empty{}, err
 }

@@ -136,7 +136,9 @@ func planSettings(v *visit) (*plan, error) {
 func (v *visit) setMailbox(ctx context.Context, name string, settings []client.Setting) error {
 	box, err := v.Client.SetMailbox(ctx, name, settings...)
 	if err == nil {
-		ops.WarnOfSettings(ops.Env{Timeout: env.Timeout, Say: v.warn, Step: env.Step}, box)
+		warnings := ops.Env{Timeout: env.Timeout, Say: v.warn, Step: env.Step}
+		ops.WarnOfSettings(warnings, box)
+		ops.WarnOfBacklog(ctx, warnings, v.Client, name, settings)
 	}
 	return err
 }

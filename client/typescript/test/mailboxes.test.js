@@ -271,6 +271,14 @@ test('a replay follows through an outage, pins new senders, and ends quietly', a
   assert.deepEqual([(await waiting).done, await endless], [true, []])
 })
 
+test('a longer TTL reaches waiting messages on request', async () => {
+  await bob.ensureMailbox('backlog', { settings: { ttl: HOUR } })
+  await ann.send('backlog', 'waiting')
+  await bob.setMailbox('backlog', { ttl: 5 * HOUR })
+  assert.deepEqual(await bob.prolongMessages('backlog', { countOnly: true }), { prolonged: 0n, expireEarlier: 1n })
+  assert.equal(JSON.stringify(await bob.prolongMessages('backlog')), '{"prolonged":"1","expireEarlier":"0"}')
+})
+
 test('mailboxes are listed, purged and deleted', async () => {
   for (const name of ['list.a', 'list.b.c', 'listless']) await bob.ensureMailbox(name)
   const listed = async (...args) => (await all(bob.mailboxes(...args))).map((box) => box.name)

@@ -64,6 +64,18 @@ var histories = []struct {
 		h.Change(Settings{TTL: Day})
 		h.list(either(broken, 100*Day, 99*Day), gone, Waiting)
 	}},
+	{"a prolonged message expires early", Stays, Settings{TTL: Day}, func(h *script, broken bool) {
+		h.Change(longLog)
+		h.Prolong()
+		h.list(either(broken, 14*Day, 13*Day), gone, Waiting)
+	}},
+	{"a longer TTL revives a message", Expires, Settings{TTL: Day}, func(h *script, broken bool) {
+		listed := Listed{State: Waiting, Expires: h.time.Add(14 * Day)}
+		h.time = h.time.Add(either(broken, 0, 2*Day))
+		h.Change(longLog)
+		h.Prolong()
+		h.CheckListing(map[uint64]Listed{1: listed, 2: {State: Waiting}})
+	}},
 	{"a waiting message gives way", Stays, longLog, func(h *script, broken bool) {
 		h.Acknowledge(h.first)
 		h.send(true)

@@ -1,9 +1,12 @@
 package lifetimes
 
+import "time"
+
 // Listed is what the nodes say about a stored message.
 type Listed struct {
-	State State
-	Bytes int
+	State   State
+	Bytes   int
+	Expires time.Time
 }
 
 // CheckListing requires a reason for each difference between the history and a listing by sequence number. It then
@@ -28,6 +31,9 @@ func (b *Mailbox) CheckListing(listing map[uint64]Listed) {
 		case listed.State != m.state:
 			b.Reportf(Leaves, "%s lists %v as %s", b.Name, m, listed.State)
 			m.state = listed.State
+		case m.state == Waiting && !m.requeued && listed.Expires.After(m.latestExpiry.Add(slack)):
+			b.Reportf(Expires, "%s keeps %v until %v", b.Name, m, listed.Expires)
+			m.latestExpiry = listed.Expires
 		}
 	}
 	b.noteSkipped()

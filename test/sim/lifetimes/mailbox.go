@@ -42,6 +42,7 @@ type Message struct {
 	bytes        int
 	sent, due    time.Time
 	sealedExpiry time.Time
+	latestExpiry time.Time // until when it may wait, unless it is requeued
 	since, until time.Time // when it got its state, and until when it must keep it
 
 	handedBack   bool // a handler has postponed it
@@ -114,6 +115,7 @@ func (b *Mailbox) Store(m *Message, atQuota bool) {
 	m.due = m.sent.Add(m.Delay)
 	m.sealedExpiry = m.sent.Add(cmp.Or(m.TTL, max(ttl, defaultTTL)))
 	b.enter(m, Waiting, m.sent.Add(cmp.Or(m.TTL, ttl)))
+	m.latestExpiry = m.until
 	b.messages = append(b.messages, m)
 }
 
@@ -133,6 +135,21 @@ func (b *Mailbox) Change(s Settings) {
 	for _, m := range b.In(Dead) {
 		m.until = earlier(m.until, m.since.Add(s.deadKeep()))
 		m.passed = m.passed || s.Continue
+	}
+}
+
+// Prolong records that the waiting messages were given the present TTL. A message that is about to expire may have
+// missed that.
+func (b *Mailbox) Prolong() {
+	for _, m := range b.In(Waiting) {
+		until := earlier(m.sent.Add(b.Settings.EffectiveTTL()), m.sealedExpiry)
+		if !b.After(m.latestExpiry) {
+			m.latestExpiry = later(m.latestExpiry, until)
+		}
+		if b.Before(m.until) && until.After(m.until) {
+			m.until = until
+			b.OnCase(Prolonged)
+		}
 	}
 }
 

@@ -17,6 +17,7 @@ type Rule string
 const (
 	Stays      Rule = "a message stays until it expires or a limit removes it"
 	Leaves     Rule = "a message that has left does not return"
+	Expires    Rule = "a waiting message has the expiry time of its send, or of a prolongation"
 	Opens      Rule = "a message opens for its owner"
 	Arrives    Rule = "a message that is due is delivered"
 	Lives      Rule = "a message becomes a dead letter only for a reason"
@@ -51,12 +52,13 @@ const (
 	Skipped        Case = "dead letter skipped after a gap"
 	GapTold        Case = "gap in an ordering key reported"
 	ReplayStopped  Case = "gap in a replay reported"
+	Prolonged      Case = "waiting message prolonged"
 	GaveWay        Case = "retained message gave way"
 )
 
 // Cases lists all cases.
 var Cases = []Case{OpenedOld, OpenedDead, OpenedRetained, OpenedBeyond, OpenedDeparted, OpenedFormer, OpenedAllowed,
-	DiedInPlace, Skipped, GapTold, ReplayStopped, GaveWay}
+	DiedInPlace, Skipped, GapTold, ReplayStopped, Prolonged, GaveWay}
 
 // A Violation is an observation that breaks a rule.
 type Violation struct {

@@ -111,6 +111,25 @@ func (r *run) changeSettings() {
 	default:
 		s.TTL, s.ExtendedKeys = drawn.TTL, drawn.ExtendedKeys
 	}
+	r.applySettings(b, s)
+}
+
+// saveBacklog raises the TTL of a mailbox if it is short, and prolongs the waiting messages.
+func (r *run) saveBacklog() {
+	b := pick(r, r.attended()[1:]...)
+	if s := b.Settings; s.EffectiveTTL() < 7*day {
+		r.sendFrom(r.anySender(), b, host{})
+		s.TTL = pick(r, 3*day, 7*day, 0, 60*day)
+		r.applySettings(b, s)
+	}
+	result, err := r.world.Admin().ProlongMessages(r.ctx, b.Name, client.ProlongOptions{})
+	r.world.Logf("prolong %s: %+v", b.Name, result)
+	r.must("prolong "+b.Name, err)
+	b.Prolong()
+	r.checkListing(b)
+}
+
+func (r *run) applySettings(b *mailbox, s lifetimes.Settings) {
 	changes, h := differences(b.Settings, s), r.anyHost()
 	if len(changes) == 0 {
 		return
@@ -163,7 +182,7 @@ func (r *run) checkListing(b *mailbox) {
 		if m.State == client.StateDead || m.State == client.StateRetained {
 			state = lifetimes.State(m.State)
 		}
-		listing[m.Seq] = lifetimes.Listed{State: state, Bytes: int(m.Bytes)}
+		listing[m.Seq] = lifetimes.Listed{State: state, Bytes: int(m.Bytes), Expires: m.Expires}
 	}
 	r.world.Logf("%s lists %v", b.Name, listing)
 	b.CheckListing(listing)

@@ -16,6 +16,7 @@ var operations = []operation{
 	{weight: 6, run: (*run).replay},
 	{weight: 5, run: (*run).clearDeadLetters},
 	{weight: 8, run: (*run).changeSettings},
+	{weight: 3, run: (*run).saveBacklog},
 	{weight: 1, run: (*run).recreateMailbox},
 	{weight: 2, run: (*run).collectReceipts},
 	{weight: 7, run: (*run).useWrongClock},

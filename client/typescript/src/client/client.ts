@@ -23,6 +23,7 @@ import { Mailbox } from './mailbox.js'
 import * as parked from './parked.js'
 import { TrustStore } from './pins/admin.js'
 import type { Expected } from './pins/owners.js'
+import { type ProlongOptions, type ProlongResult, prolong } from './prolong.js'
 import { type PurgeOptions, purge } from './purge.js'
 import { Receipts, signsReceipts, updateReceipt } from './receipts/reader.js'
 import type { Receipt } from './receipts/receipt.js'
@@ -413,6 +414,14 @@ export class Client extends EventEmitter<Events> {
    */
   async setMailbox(name: string, settings: MailboxSettings, options: CallOptions = {}): Promise<void> {
     return setMailbox(this.#ends(name).inbox.keeper, settings, options)
+  }
+
+  /**
+   * Gives the waiting messages of a mailbox its present TTL, up to the expiry time that their senders have sealed. Call
+   * it after raising `ttl`. It is safe to repeat, and requires feature level 6, and ownership or `manage`.
+   */
+  async prolongMessages(name: string, options: ProlongOptions = {}): Promise<ProlongResult> {
+    return prolong(this.#ends(name).inbox.box, options)
   }
 
   /** Returns a mailbox's owner, settings and message counts. It requires the `stat` permission. */

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -113,6 +114,7 @@ func createWithKeys(ctx context.Context, a *cli.App, c *client.Client, names []s
 			ops.WarnOfRetention(a.Env(), boxes[i])
 		case r.Changed:
 			item.Existed = "changed"
+			ops.WarnOfBacklog(ctx, a.Env(), c, r.Name, spec.Settings)
 		default:
 			item.Existed = "unchanged"
 		}
@@ -358,40 +360,82 @@ A change applies to later sends and receives. Stored messages keep their TTL, an
 a limit does not delete any message immediately. The exceptions are keep, keep-messages and
 keep-bytes: lowering one of them deletes the retained messages that exceed it.
 
+With --prolong, a longer TTL also applies to the waiting messages, up to the expiry time
+that their senders have sealed. It needs no KEY=VALUE if the TTL was raised before.
+
 With overflow=drop-oldest, the oldest messages are deleted unread until the new message
 fits. This includes delayed messages and dead letters, but not leased messages. A rejected
 send or an import never deletes messages.`
 
 func newSet(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var prolong bool
+	c := &cobra.Command{
 		Use: "set NAME KEY=VALUE...", Short: "Change settings of a mailbox", Long: setHelp(),
-		Args: cobra.MinimumNArgs(2),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if prolong {
+				return cobra.MinimumNArgs(1)(cmd, args)
+			}
+			return cobra.MinimumNArgs(2)(cmd, args)
+		},
 		Example: `  sealmq mailbox set orders ttl=7d max-messages=100000
+  sealmq mailbox set orders ttl=14d --prolong
   sealmq mailbox set orders pause=receive`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			settings, err := parse.Settings(args[1:])
 			if err != nil {
 				return err
 			}
-			return a.With(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				box, err := c.SetMailbox(ctx, args[0], settings...)
-				if err != nil && slices.ContainsFunc(settings, ownersOnly) {
-					return fail.HintOn(client.CodePermissionDenied, err, "%s", ownersOnlyHint())
-				}
-				if err != nil {
-					return fail.Needs(wire.ActionManage, args[0], c, err)
-				}
-				if len(box.Settings) == 0 { // this principal may change it, and not look at it
-					return a.Out.Document(api.DoneOf("changed", box.Name))
-				}
-				if err := a.Out.Document(api.MailboxDetailsOf(box)); err != nil {
-					return err
-				}
-				ops.WarnOfSettings(a.Env(), box)
-				return nil
+			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				return setMailbox(ctx, a, c, args[0], settings, prolong)
 			})
 		},
 	}
+	c.Flags().BoolVar(&prolong, "prolong", false, "also give the waiting messages the TTL, if they then expire later")
+	return c
+}
+
+func setMailbox(
+	ctx context.Context, a *cli.App, c *client.Client, name string, settings []client.Setting, prolong bool,
+) error {
+	request, cancel := a.Request(ctx)
+	defer cancel()
+	box, err := changeSettings(request, c, name, settings)
+	if err != nil {
+		return err
+	}
+	d := api.MailboxDetailsOf(box)
+	if !prolong {
+		d.Prolongation = ops.WarnOfBacklog(ctx, a.Env(), c, name, settings)
+	} else if d.Prolongation, err = ops.ProlongBacklog(ctx, a.Env(), c, name); err != nil {
+		return fail.Needs(wire.ActionManage, name, c, err)
+	}
+	if len(box.Settings) == 0 { // This principal may change the mailbox, and not look at it.
+		return a.Out.Document(api.DoneOf("changed", name))
+	}
+	if err := a.Out.Document(d); err != nil {
+		return err
+	}
+	ops.WarnOfSettings(a.Env(), box)
+	return nil
+}
+
+// changeSettings is [client.Client.SetMailbox] with hints in its errors. Without settings, it only shows the mailbox.
+func changeSettings(ctx context.Context, c *client.Client, name string, all []client.Setting) (client.Mailbox, error) {
+	if len(all) == 0 {
+		box, err := c.ShowMailbox(ctx, name)
+		if errors.Is(err, client.CodePermissionDenied) {
+			return client.Mailbox{}, nil
+		}
+		return box, err
+	}
+	box, err := c.SetMailbox(ctx, name, all...)
+	switch {
+	case err == nil:
+		return box, nil
+	case slices.ContainsFunc(all, ownersOnly):
+		return box, fail.HintOn(client.CodePermissionDenied, err, "%s", ownersOnlyHint())
+	}
+	return box, fail.Needs(wire.ActionManage, name, c, err)
 }
 
 // ownersOnly reports whether only the owner of a mailbox can set a value.

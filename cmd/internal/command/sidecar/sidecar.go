@@ -83,6 +83,10 @@ func NewCommand(a *cli.App) *cobra.Command {
 		"return several messages of a FIFO group in one receive, as Amazon does")
 	flags.BoolVar(&cfg.SQSKeepOpen, "sqs-keep-open", false,
 		"create queues with keys-last=1y, so that they stay open without a consumer")
+	flags.BoolVar(&cfg.SQSDeleteExpired, "sqs-delete-expired", false,
+		"create queues with dead-keep=1m, so that expired messages do not stay readable")
+	flags.BoolVar(&cfg.SQSPurgeDead, "sqs-purge-dead", false,
+		"let PurgeQueue also delete the mailbox's dead letters, such as expired messages")
 	flags.BoolVar(&cfg.ShortHandles, "short-handles", false,
 		"hand out handles without a digest, during a rolling upgrade of sidecars")
 	flags.StringVar(&s.memory, "memory", "128MiB", "`SIZE` of the memory for the bodies of running requests")

@@ -65,6 +65,7 @@ const REPLIES = {
   mailbox_list: 'mailbox_list_reply',
   mailbox_set: 'done',
   mailbox_delete: 'done',
+  mailbox_prolong: 'mailbox_prolong_reply',
   mailbox_purge: 'mailbox_purge_reply',
   key_record_publish: 'done',
   key_lookup: 'key_lookup_reply',
