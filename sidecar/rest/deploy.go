@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/sidecar/route"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -45,15 +46,30 @@ func limitToDeployment(ctx context.Context, c *client.Client, spec *client.Mailb
 		if reserved(s) && !slices.Contains(present.Settings, s) {
 			return deployDenied("choose " + s.String())
 		}
-		if extendsKeys(s, &present) {
-			return deployDenied("raise the TTL under keys-last=ttl, because the keys would last longer")
+		if needsSignature(s) && !slices.Contains(present.Settings, s) {
+			if err := checkShortensTTL(ctx, c, &present, s); err != nil {
+				return err
+			}
 		}
 	}
-	spec.Settings = slices.DeleteFunc(spec.Settings, reserved)
+	spec.Settings = slices.DeleteFunc(spec.Settings, func(s client.Setting) bool {
+		return reserved(s) || needsSignature(s) && slices.Contains(present.Settings, s)
+	})
 	return nil
 }
 
-func extendsKeys(s client.Setting, m *client.Mailbox) bool {
-	return s.Setting == wire.SettingLife && s.Value > client.TTLSetting(m.TTL).Value &&
-		slices.Contains(m.Settings, client.KeysLastSetting(true))
+// needsSignature reports whether a setting is a TTL that the owner must sign, because it keeps its keys for that long.
+func needsSignature(s client.Setting) bool {
+	return s.Setting == wire.SettingLife && s.Value > client.TTLSetting(envelope.UsualLife).Value
+}
+
+// checkShortensTTL returns an error unless a mailbox has a longer TTL that its owner has signed.
+func checkShortensTTL(ctx context.Context, c *client.Client, present *client.Mailbox, ttl client.Setting) error {
+	if present.RecordVersion > 0 {
+		verified, err := c.DescribeMailbox(ctx, present.Name)
+		if err != nil || ttl.Value <= client.TTLSetting(verified.TTL).Value {
+			return err
+		}
+	}
+	return deployDenied("raise the TTL above 14 days, because the keys would last longer")
 }

@@ -138,7 +138,7 @@ func TestDeployTokenTouchesNoMessage(t *testing.T) {
 func TestDeployTokenKeepsSecurityChoices(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		ci := w.pipeline()
-		ci.rest(201, "PUT /v1/mailboxes/dead", `{"settings":{"ttl":"60d","failures":"3"}}`)
+		ci.rest(201, "PUT /v1/mailboxes/dead", `{"settings":{"ttl":"6d","failures":"3"}}`)
 		ci.rest(403, "PUT /v1/mailboxes/new", `{"signed":true}`)
 		for _, choice := range []string{`"keys":"local"`, `"opens":"large"`, `"keep":"1h"`, `"receipts":"signed"`,
 			`"audit":"access"`, `"keys-last":"ttl"`} {
@@ -153,7 +153,8 @@ func TestDeployTokenKeepsSecurityChoices(t *testing.T) {
 
 			// With this setting, the mailbox looks like a queue whose creation was interrupted.
 			ci.rest(200, "PUT /v1/mailboxes/"+name, `{"settings":{"failures":"1000000"}}`)
-			policy := pairs("RedrivePolicy", redriveTo("dead", "1"))
+			ci.create("failed")
+			policy := pairs("RedrivePolicy", redriveTo("failed", "1"))
 			ci.fails("AccessDenied", "CreateQueue", obj{"QueueName": name, "Attributes": policy})
 			ci.fails("AccessDenied", "SetQueueAttributes", with(name, "Attributes", policy))
 			w.ok("SetQueueAttributes", with(name, "Attributes", policy))

@@ -23,6 +23,8 @@ type queue struct {
 	zeroVisibility bool           // otherwise the visibility timeout is the mailbox's lease
 	redrive        *redrivePolicy // nil if there is none
 	clusterDecides bool           // on late handles and deduplication, as it does from feature level 5 on
+
+	plain, deployedRedrive bool // see access_redrive.go
 }
 
 // locate returns the address in a request's QueueUrl. It does not contact the cluster.
@@ -64,6 +66,8 @@ func (c *call) queueAt(a address) (*queue, error) {
 			zeroVisibility: s.values[attrVisibility] == "0",
 			redrive:        s.values.redrive(),
 			clusterDecides: s.SQSRules,
+
+			plain: s.isPlainQueue(), deployedRedrive: s.hasDeployedRedrive(),
 		}, nil
 	})
 }

@@ -154,6 +154,7 @@ func (c *call) setLabels(a address, given values) error {
 	}
 	now := time.Now()
 	err := c.updateLabels(a.mailbox, func(labels map[string]string) error {
+		c.markAuthor(labels, given, false)
 		markModified(labels, now)
 		return given.applyTo(labels)
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/sidecar/token"
 )
 
 // maxDeclaredBytes limits the first labels of a queue, and leaves room for those that the sidecar adds.
@@ -26,8 +27,9 @@ type queueURLOutput struct {
 type creation struct {
 	*call
 	address
-	given  values
-	labels map[string]string // the labels that the given attributes and tags need
+	given   values
+	labels  map[string]string // the labels that the given attributes and tags need
+	created bool              // this request has created the mailbox
 }
 
 // createQueue creates the mailbox and then writes its labels. These are two steps, so it also completes a queue whose
@@ -92,7 +94,7 @@ const redeliveryDelay = 100 * time.Millisecond
 
 // createMailbox creates the mailbox, unless it exists by now. It creates nothing in a cluster that is too old.
 func (cr *creation) createMailbox() error {
-	if err := cr.checkRedrive(cr.address, cr.given); err != nil {
+	if err := cr.checkRedrive(cr.address, cr.given, cr.scope == token.Deploy); err != nil {
 		return err
 	}
 	cl, ctx, stop := cr.cluster()
@@ -119,6 +121,7 @@ func (cr *creation) createMailbox() error {
 	_, err := cl.EnsureMailboxes(ctx, client.MailboxSpec{
 		Name: cr.mailbox, Settings: append(settings, all.settings()...), MustBeNew: true, InheritChoices: true,
 	})
+	cr.created = err == nil
 	if errors.Is(err, client.CodeExists) {
 		return nil
 	}
@@ -178,6 +181,7 @@ func (cr *creation) writeFirstLabels() error {
 	}
 	err = cr.updateLabels(cr.mailbox, func(labels map[string]string) error {
 		if labels[modifiedLabel] == "" {
+			cr.markAuthor(labels, cr.given, cr.created)
 			maps.Copy(labels, cr.labels)
 			markModified(labels, m.Created)
 		}

@@ -84,6 +84,9 @@ func (c *call) deadLetterQueue(q *queue) (*queue, error) {
 	if err != nil {
 		return nil, err
 	}
+	if q.deployedRedrive && !target.plain {
+		return nil, notPlainQueue()
+	}
 	return target, target.allowance.checkSource(q.mailbox)
 }
 
@@ -102,17 +105,18 @@ func (q *queue) canTakeFrom(source *queue) bool {
 
 // checkNewRedrive is checkRedrive for a queue that exists. It also applies the limits of a deployment token.
 func (c *call) checkNewRedrive(q address, v values) error {
-	if c.scope == token.Deploy && v[attrRedrive] != "" && !c.hasValues(q, values{attrRedrive: v[attrRedrive]}) {
+	limited := c.scope == token.Deploy && v[attrRedrive] != "" && !c.hasValues(q, values{attrRedrive: v[attrRedrive]})
+	if limited {
 		if err := c.checkChoicesStay(q.mailbox, "set the RedrivePolicy of"); err != nil {
 			return err
 		}
 	}
-	return c.checkRedrive(q, v)
+	return c.checkRedrive(q, v, limited)
 }
 
 // checkRedrive returns an error unless the dead-letter queue that v names, if any, belongs to the sidecar's identity
-// and allows q.
-func (c *call) checkRedrive(q address, v values) error {
+// and allows q. If limited is set, it must also be a plain queue.
+func (c *call) checkRedrive(q address, v values, limited bool) error {
 	policy := v.redrive()
 	if policy == nil {
 		return nil
@@ -127,6 +131,8 @@ func (c *call) checkRedrive(q address, v values) error {
 			"sidecar's identity", attrRedrive)
 	case err != nil:
 		return err
+	case limited && !target.isPlainQueue():
+		return notPlainQueue()
 	}
 	return redriveAllowance(target.values[attrAllow]).checkSource(q.mailbox)
 }
