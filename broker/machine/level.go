@@ -79,11 +79,13 @@ const (
 	LevelSQSRules     = 5 // requests can select the delivery and deduplication rules of Amazon SQS
 	LevelWithdrawals  = 5 // the withdrawal of a title is recorded, and new statements are audited
 
+	LevelBoundedHolds = 6 // after a gap, a key skips the dead letters that no receiver has seen
 	LevelExactBackups = 6 // a backup captures all groups at one instant, and the backups row says whether it did
 	LevelFewPoints    = 6 // groups forget the backup points before that of the newest backup
 	LevelLedgerReplay = 6 // after a recovery, the cluster applies what it lacks of the ledger at the destination
 	LevelLeaderZone   = 6 // the layout can name a zone whose nodes should lead the groups
 	LevelOmissions    = 6 // the control group lists the ledger entries that a restore has omitted
+	LevelProlong      = 6 // a longer TTL can be applied to waiting messages
 )
 
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject

@@ -42,12 +42,15 @@ type Message struct {
 	bytes        int
 	sent, due    time.Time
 	sealedExpiry time.Time
+	latestExpiry time.Time // until when it may wait, unless it is requeued
 	since, until time.Time // when it got its state, and until when it must keep it
 
 	handedBack   bool // a handler has postponed it
 	acknowledged bool
 	requeued     bool
 	passed       bool // its key may have continued without it
+	skipped      bool // its key has certainly continued without it
+	rejected     bool // a handler has failed it
 	mayDie       bool // it has waited behind a message that failed or was refused
 	refused      bool // a receiver that cannot open it may have returned it
 	keyLost      bool // its owner has lost the key that opens it
@@ -112,6 +115,7 @@ func (b *Mailbox) Store(m *Message, atQuota bool) {
 	m.due = m.sent.Add(m.Delay)
 	m.sealedExpiry = m.sent.Add(cmp.Or(m.TTL, max(ttl, defaultTTL)))
 	b.enter(m, Waiting, m.sent.Add(cmp.Or(m.TTL, ttl)))
+	m.latestExpiry = m.until
 	b.messages = append(b.messages, m)
 }
 
@@ -134,6 +138,21 @@ func (b *Mailbox) Change(s Settings) {
 	}
 }
 
+// Prolong records that the waiting messages were given the present TTL. A message that is about to expire may have
+// missed that.
+func (b *Mailbox) Prolong() {
+	for _, m := range b.In(Waiting) {
+		until := earlier(m.sent.Add(b.Settings.EffectiveTTL()), m.sealedExpiry)
+		if !b.After(m.latestExpiry) {
+			m.latestExpiry = later(m.latestExpiry, until)
+		}
+		if b.Before(m.until) && until.After(m.until) {
+			m.until = until
+			b.OnCase(Prolonged)
+		}
+	}
+}
+
 // Acknowledge records an acknowledgement.
 func (b *Mailbox) Acknowledge(m *Message) {
 	m.acknowledged = true
@@ -151,11 +170,15 @@ func (b *Mailbox) Postpone(m *Message, delay time.Duration) {
 }
 
 // Reject records a final rejection.
-func (b *Mailbox) Reject(m *Message) { b.enter(m, Dead, b.Now().Add(b.Settings.deadKeep())) }
+func (b *Mailbox) Reject(m *Message) {
+	m.rejected = true
+	b.enter(m, Dead, b.Now().Add(b.Settings.deadKeep()))
+}
 
 // Requeue records that a dead letter was requeued.
 func (b *Mailbox) Requeue(m *Message) {
 	m.requeued, m.handedBack, m.due = true, false, b.Now()
+	m.skipped = false
 	b.enter(m, Waiting, later(m.until, m.sealedExpiry))
 }
 

@@ -17,6 +17,7 @@ type Rule string
 const (
 	Stays      Rule = "a message stays until it expires or a limit removes it"
 	Leaves     Rule = "a message that has left does not return"
+	Expires    Rule = "a waiting message has the expiry time of its send, or of a prolongation"
 	Opens      Rule = "a message opens for its owner"
 	Arrives    Rule = "a message that is due is delivered"
 	Lives      Rule = "a message becomes a dead letter only for a reason"
@@ -29,6 +30,7 @@ const (
 	Consented  Rule = "the mail of a distrusted key opens only with consent"
 	Ordered    Rule = "the messages of a key are delivered in order"
 	KeepsPlace Rule = "a message that expires behind a failed one becomes a dead letter"
+	Resumes    Rule = "a key resumes when its failed message has run out"
 	TellsGap   Rule = "the delivery after a gap says so"
 	Replays    Rule = "a replay reports every gap"
 	Explained  Rule = "a client is told why its mail has stopped, and is not alarmed otherwise"
@@ -47,14 +49,16 @@ const (
 	OpenedFormer   Case = "message of a replaced key opened"
 	OpenedAllowed  Case = "message of a blocked key opened with consent"
 	DiedInPlace    Case = "message that expired behind a failed one kept"
+	Skipped        Case = "dead letter skipped after a gap"
 	GapTold        Case = "gap in an ordering key reported"
 	ReplayStopped  Case = "gap in a replay reported"
+	Prolonged      Case = "waiting message prolonged"
 	GaveWay        Case = "retained message gave way"
 )
 
 // Cases lists all cases.
 var Cases = []Case{OpenedOld, OpenedDead, OpenedRetained, OpenedBeyond, OpenedDeparted, OpenedFormer, OpenedAllowed,
-	DiedInPlace, GapTold, ReplayStopped, GaveWay}
+	DiedInPlace, Skipped, GapTold, ReplayStopped, Prolonged, GaveWay}
 
 // A Violation is an observation that breaks a rule.
 type Violation struct {
