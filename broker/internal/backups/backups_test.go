@@ -54,6 +54,8 @@ func (n testNode) Fresh() bool                       { return true }
 func (n testNode) Clock() *storage.Clock             { return new(storage.Clock) }
 func (n testNode) TimeState() peerrpc.TimeState      { return peerrpc.TimeState{} }
 
+func (n testNode) RepeatEntries(context.Context, [][]byte) error { return errors.ErrUnsupported }
+
 func (n testNode) Layout() *storage.Layout {
 	groups := []storage.Placement{{Voters: []string{"a", "b"}}, {Voters: []string{"a"}}}
 	return &storage.Layout{Version: 1, Groups: groups}

@@ -35,6 +35,8 @@ func (w *walk) addDirectory(ctx context.Context, root files.Root, prefix string)
 	if err != nil && !absent(err) {
 		return err
 	}
+	names = slices.DeleteFunc(names, func(name string) bool { return !w.reaches(prefix + name) })
+	slices.Sort(names) // As in a bucket, a listing that has a manifest then has the objects that were written before.
 	for _, name := range names {
 		if err := w.addEntry(ctx, root, prefix+name); err != nil && !absent(err) {
 			return err
@@ -43,11 +45,12 @@ func (w *walk) addDirectory(ctx context.Context, root files.Root, prefix string)
 	return nil
 }
 
+func (w *walk) reaches(name string) bool {
+	inRange := slices.ContainsFunc(w.within, func(r Range) bool { return r.reaches(name) })
+	return inRange && checkName(name) == nil && name != "lost+found"
+}
+
 func (w *walk) addEntry(ctx context.Context, root files.Root, name string) error {
-	reaches := func(r Range) bool { return r.reaches(name) }
-	if !slices.ContainsFunc(w.within, reaches) || checkName(name) != nil || name == "lost+found" {
-		return nil
-	}
 	progress(ctx)
 	switch info, err := root.Lstat(name); {
 	case err != nil:

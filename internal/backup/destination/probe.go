@@ -93,7 +93,7 @@ func (b *bucket) probe(ctx context.Context, name string, data []byte) (Findings,
 		return Findings{}, err
 	}
 	prefix, _ := path.Split(name)
-	_, unlisted := b.ListVersions(ctx, prefix)
+	_, unlisted := b.ListVersions(ctx, prefix, around(name))
 	deleted := b.Delete(ctx, name)
 	if err := f.noteDelete(name, deleted); err != nil {
 		return Findings{}, err
@@ -185,7 +185,7 @@ func (f *Findings) readBack(ctx context.Context, s Store, name string, data []by
 		return fmt.Errorf("the data read back from %s differs from what was written", name)
 	}
 	prefix, _ := path.Split(name)
-	objects, err := s.List(ctx, prefix)
+	objects, err := s.List(ctx, prefix, around(name))
 	if err != nil {
 		return err
 	}
@@ -195,6 +195,9 @@ func (f *Findings) readBack(ctx context.Context, s Store, name string, data []by
 	f.note("Writing, reading and listing work.")
 	return nil
 }
+
+// around returns a small range that has a name, because a destination may have millions of others.
+func around(name string) Range { return Range{name[:len(name)-1], Beginning(name).Before} }
 
 // noteDelete notes how the delete of an object has ended. It returns an error that is more than a refusal.
 func (f *Findings) noteDelete(name string, err error) error {

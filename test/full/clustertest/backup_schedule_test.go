@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/destination"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -24,5 +26,31 @@ func TestWaitingMailKeepsManifestsShort(t *testing.T) {
 		}
 		next, _ := s.Lose()
 		next.Has("box", 0, backups)
+	})
+}
+
+func TestScheduleOutlastsPrunesAndTheLossOfEachNode(t *testing.T) {
+	Simulate(t, func(t *testing.T) {
+		ctx, s := t.Context(), NewSite(t, 3, 2)
+		defer s.CirculateJob()()
+		s.Create("waiting")
+		store := Try(destination.Open(s.Offsite)).In(t)
+		defer store.Close()
+		Try(s.Admin.ScheduleBackups(ctx, client.BackupSchedule{Every: time.Second})).In(t)
+		for i, node := range s.Up() {
+			s.Kill(node)
+			s.Send("waiting", i, i+1, 1000)
+			wanted := Try(s.Admin.Backups(ctx)).In(t).Newest.Number + 3
+			Eventually(t, "backups", func() bool { return Try(s.Admin.Backups(ctx)).In(t).Newest.Number >= wanted })
+			listed := Try(backup.Find(ctx, store, s.Signer)).In(t)
+			Check(t, s.Start(node))
+			time.Sleep(2 * time.Second)
+			if p := Try(listed.Prune(ctx, backup.Retention{Keep: 1}, time.Now(), false)).In(t); p.Backups == 0 {
+				t.Error("nothing was pruned")
+			}
+		}
+		Try(s.Admin.ScheduleBackups(ctx, client.BackupSchedule{})).In(t)
+		Eventually(t, "the last backup", func() bool { return Try(s.Admin.Backups(ctx)).In(t).Run.Node == "" })
+		s.WantExactWithJob()
 	})
 }
