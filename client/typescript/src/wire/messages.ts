@@ -683,7 +683,7 @@ export const MESSAGES = {
   address_list_reply: [227, message({ items: list(addressRule), next: token(), source: token() })],
   mailbox_purge: [228, message({ mailbox, states: varint32(1), before: varint(), cursor: bytes(0, 64) })],
   mailbox_purge_reply: [229, mailboxPurgeReply],
-  mailbox_prolong: [230, message({ mailbox, countOnly: bool, from: varint() })],
+  mailbox_prolong: [230, message({ mailbox, count_only: bool, from: varint() })],
   mailbox_prolong_reply: [231, message({ prolonged: varint(), earlier: varint(), next: varint() })],
   browse: [232, browse],
   browse_reply: [233, browseReply],
