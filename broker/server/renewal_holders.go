@@ -15,16 +15,17 @@ func needsUnexpired(renewal *pki.Certificate) bool {
 }
 
 // canRestartWith reports whether a client that starts with a certificate can fetch its renewal at any later time, also
-// when former CAs are not trusted any more, or the organisation's key has been replaced once more.
+// when former CAs are not trusted any more, or the organisation's key has been replaced once more. Until it has
+// fetched the renewal, it must also refuse the same names.
 func canRestartWith(shown, renewal *pki.Certificate) bool {
-	return shown.Life().Signer == renewal.Life().Signer && !namesFormerKey(shown, renewal) &&
+	return shown.Life().Signer == renewal.Life().Signer && haveSameRules(shown, renewal) &&
 		(!needsUnexpired(renewal) || !shown.Until.Before(renewal.Until))
 }
 
-func namesFormerKey(shown, renewal *pki.Certificate) bool {
+func haveSameRules(shown, renewal *pki.Certificate) bool {
 	before, _ := org.MembershipOf(shown.X509())
 	after, _ := org.MembershipOf(renewal.X509())
-	return before != nil && after != nil && before.Signer.Key != after.Signer.Key
+	return before.SameRules(after)
 }
 
 // hasUrgentRenewal reports whether a renewal of the caller's certificate should not wait for the client's daily check.
@@ -35,12 +36,7 @@ func (c *caller) hasUrgentRenewal() bool {
 		return false
 	}
 	renewed, err := pki.ParseCertificateDER(der)
-	if err != nil {
-		return false
-	}
-	now, _ := org.MembershipOf(shown.X509())
-	next, _ := org.MembershipOf(renewed.X509())
-	return !now.SameRules(next) || !canRestartWith(shown, renewed)
+	return err == nil && !canRestartWith(shown, renewed)
 }
 
 // noteSaved makes sure that the cluster will know whether a client holds its renewal, given the certificate that the

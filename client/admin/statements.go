@@ -88,8 +88,8 @@ func (c *Client) UnblockedCertificates(ctx context.Context) ([][]byte, error) {
 }
 
 // PendingRenewals returns those of [Client.Certificates] that are renewals, and whose holders may start with a
-// certificate of a former CA or organisation key. A holder leaves the list by connecting with a saved certificate that
-// has the current ones. The list is empty below feature level 5.
+// certificate of a former CA or organisation key, or from before names were enforced. A holder leaves the list by
+// connecting with a saved certificate that has the current rules. The list is empty below feature level 5.
 func (c *Client) PendingRenewals(ctx context.Context) ([][]byte, error) {
 	return c.listCertificates(ctx, certificateFilter{onlyPending: true})
 }

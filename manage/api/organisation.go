@@ -89,6 +89,8 @@ type OrganisationStatus struct {
 	FormerKey  []string       `json:"with_former_key"` // services whose certificates name a replaced key
 
 	MayLag []string `json:"may_have_former_key,omitempty"` // services that are not known to start with the current key
+	// MayBeLenient has the services that are not known to start with a certificate that enforces names.
+	MayBeLenient []string `json:"may_not_enforce,omitempty"`
 
 	Messages uint64 `json:"stored_messages"`
 }
@@ -108,7 +110,7 @@ func OrganisationStatusOf(n *doctor.Names, notRenewed []*org.Statement) Organisa
 		Kind: "OrganisationStatus", Services: len(n.Services), Messages: n.Messages, Untitled: []MissingTitle{},
 		Unsigned: append([]string{}, n.Unsigned()...), Lenient: append([]string{}, n.Lenient()...),
 		EndSoon: StatementsOf(n.EndSoon...).Items, NotRenewed: StatementsOf(notRenewed...).Items,
-		FormerKey: append([]string{}, n.WithFormerKey()...), MayLag: n.MayLag,
+		FormerKey: append([]string{}, n.WithFormerKey()...), MayLag: n.MayLag, MayBeLenient: n.MayBeLenient,
 	}
 	if n.Key != [32]byte{} {
 		d.Key = hex.EncodeToString(n.Key[:])
@@ -168,6 +170,10 @@ func (d OrganisationStatus) Render(p *Page) {
 			len(d.Lenient), d.Lenient[0])
 	case d.Services > 0:
 		p.Line("the newest certificate of every service refuses unsigned names")
+	}
+	if len(d.MayBeLenient) > 0 {
+		p.Line("\n%d service(s) may still start without enforcing names, such as %s.\nTo change that, %s",
+			len(d.MayBeLenient), d.MayBeLenient[0], doctor.UpdateCredentials)
 	}
 }
 

@@ -27,6 +27,8 @@ type Names struct {
 
 	// MayLag has the services that are not known to start with Key, if that has replaced another key.
 	MayLag []string
+	// MayBeLenient has the services from before the enforcement that are not known to start with it.
+	MayBeLenient []string
 
 	Messages, Occupied uint64 // the stored messages, and the mailboxes that have them
 }
@@ -77,10 +79,12 @@ func ReadNames(ctx context.Context, c *client.Client, key [32]byte) (*Names, err
 	if s.otherKeys, err = findOtherKeys(ctx, c, s.Key); err != nil {
 		return nil, err
 	}
-	if s.Rules != nil && s.Rules.Signer.Endorsement != nil {
-		if s.MayLag, err = listPendingServices(ctx, c, s.now); err != nil {
+	if s.Rules != nil && (s.Rules.Signer.Endorsement != nil || !s.Rules.Enforced.IsZero()) {
+		pending, err := listPendingServices(ctx, c, s.now)
+		if err != nil {
 			return nil, err
 		}
+		s.addPending(pending)
 	}
 	names := s.result()
 	markBlockedOwners(ctx, c, names.Untitled)
@@ -162,6 +166,21 @@ func (s *nameSurvey) service(name string) *Service {
 	return s.services[name]
 }
 
+// addPending notes what the services with a pending renewal may lack when they start.
+func (s *nameSurvey) addPending(names []string) {
+	if s.Rules.Signer.Endorsement != nil {
+		s.MayLag = names
+	}
+	signedUnderEnforcement := func(st *org.Statement) bool {
+		return st.Kind == org.Name && !st.Since.Before(s.Rules.Enforced)
+	}
+	for _, name := range names {
+		if !s.Rules.Enforced.IsZero() && !slices.ContainsFunc(s.about[name], signedUnderEnforcement) {
+			s.MayBeLenient = append(s.MayBeLenient, name)
+		}
+	}
+}
+
 func (s *nameSurvey) addMailbox(box *client.Mailbox, grants []client.Grant) {
 	if stored := box.Ready + box.Leased + box.Parked + box.Behind + box.Dead + box.Retained; stored > 0 {
 		s.Messages, s.Occupied = s.Messages+stored, s.Occupied+1
@@ -229,7 +248,7 @@ func (n *Names) WithFormerKey() []string {
 const FollowReplacement = "put the newest org.pem beside the CAs, and run there: sealmq org init. If you do not have " +
 	"the newest key, it is lost or a thief's: see docs/operating/organisation.md"
 
-// UpdateCredentials says what to do about [Names.MayLag].
+// UpdateCredentials says what to do about [Names.MayLag] and [Names.MayBeLenient].
 const UpdateCredentials = "let each connect once. If it has a credentials file, first run sealmq service update " +
 	"FILE --yes, and deploy that file. Replace other read-only certificates too"
 
@@ -257,6 +276,9 @@ func (d *diagnosis) names(n *Names) {
 		}
 		d.add(namesNotEnforced, "", "%d service(s) accept any key on first contact, such as %s", len(lenient),
 			list(lenient[:min(len(lenient), named)])).next("where the CAs are: %s", next)
+	} else if lagging := n.MayBeLenient; len(lagging) > 0 {
+		d.add(namesNotEnforced, "", "%d service(s) may still start without enforcing names, such as %s", len(lagging),
+			list(lagging[:min(len(lagging), named)])).next(UpdateCredentials)
 	}
 	if n.Key == [32]byte{} {
 		return
