@@ -278,7 +278,7 @@ func (d *directory) judgeOwner(ctx context.Context, q lookup, owner *pinstore.Cl
 		found.Name = org.Judge(keys, owner.Name, owner.Keys(), now)
 		found.Title = org.TitleOf(titles, owner.Name, q.mailbox)
 		switch {
-		case found.Name.Signed == nil && found.Lapsed(now):
+		case found.Name.Signed == nil && found.Lapsed(now) && !org.EndedAsPlanned(keys, owner.Name, now):
 			return owner.Lapsed(whyUnsigned(found.Name))
 		case found.Name.Signed == nil:
 			return owner.Unsigned(whyUnsigned(found.Name))
@@ -345,12 +345,15 @@ func (d *directory) checkSubscriber(ctx context.Context, owner, mailbox string) 
 	}
 	claim, now := &pinstore.Claim{Name: owner}, d.c.now()
 	q.enough = func(_, titles []*org.Statement) bool { return checkTitle(claim, mailbox, titles, now) == nil }
-	var titles []*org.Statement
+	var keys, titles []*org.Statement
 	var failed *Error
 	if q.ofMailbox.known {
-		_, titles, failed = d.find(ctx, q)
+		keys, titles, failed = d.find(ctx, q)
 	}
 	if refused := checkTitle(claim, mailbox, titles, now); refused != nil {
+		if org.EndedAsPlanned(keys, owner, now) {
+			refused = claim.Unsigned("was signed only for a time that has ended", refused.Hint)
+		}
 		return cmp.Or(failed, refused)
 	}
 	return nil

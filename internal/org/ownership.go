@@ -37,3 +37,19 @@ func (o Ownership) EndingAt(now time.Time) (first time.Time) {
 	}
 	return first
 }
+
+// UsualLifetime is for how long a name is signed, unless its service is temporary or the organisation chooses a time.
+const UsualLifetime = 365 * 24 * time.Hour
+
+// EndedAsPlanned reports whether the newest of the verified statements for a name has expired, was for less than the
+// usual time, and was never renewed. A short lifetime alone proves nothing, because renewals can keep one.
+func EndedAsPlanned(all []*Statement, name string, now time.Time) bool {
+	var newest *Statement
+	for _, s := range all {
+		if s.Kind == Name && s.Subject == name && (newest == nil || s.Issued.After(newest.Issued)) {
+			newest = s
+		}
+	}
+	return newest != nil && !now.Before(newest.Until) && newest.Issued.Equal(newest.Since) &&
+		newest.Until.Sub(newest.Issued) < UsualLifetime
+}

@@ -47,6 +47,17 @@ func (e *OwnerChangedError) Error() string {
 		"owners, then run: sealmq trust accept NAME, where NAME is the mailbox", e.Pinned, e.Offered)
 }
 
+// underOwnNameError is the OwnerChangedError of a mailbox whose name alone has implied that the client owns it.
+type underOwnNameError struct{ *OwnerChangedError }
+
+func (e underOwnNameError) Unwrap() error { return e.OwnerChangedError }
+
+func (e underOwnNameError) Error() string {
+	return fmt.Sprintf("the mailbox is under this service's name, but %q owns it without a title. If that is right, "+
+		"send with --owner %s or client.Owner, or run this where the organisation's key is: sealmq org title %[2]s "+
+		"MAILBOX", e.Offered, errs.ShellWord(e.Offered))
+}
+
 // NameError means that an identity is rejected for any other reason. It is part of the public API, with all its
 // exported fields and methods, through an alias in package client.
 type NameError struct {
@@ -87,7 +98,7 @@ func (c *Claim) Unsigned(reason, hint string) *errs.Error {
 
 // Lapsed is like Unsigned, for an owner whose title has stopped working.
 func (c *Claim) Lapsed(reason, hint string) *errs.Error {
-	e := c.refuse(reason, hint)
+	e := c.refuse(reason, "If NAME has left, end its title with sealmq org withdraw. "+hint)
 	e.Err = unsignedError{e.Err.(*NameError), []error{ErrUnsigned, ErrLapsed}}
 	return e
 }

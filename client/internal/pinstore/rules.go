@@ -340,11 +340,18 @@ func (all *pinned) homeOf(mailbox string) string {
 	return ""
 }
 
+// isPresumedOwn reports whether the client is pinned as the owner of a mailbox only because it has refused another
+// owner there for the mailbox's name. It has never seen a key record of its own for that mailbox.
+func (all *pinned) isPresumedOwn(c *OwnerClaim) bool {
+	box := all.owners[c.Mailbox]
+	return box.name == c.Me && box.offered != "" && len(all.records[c.Mailbox]) == 0 && all.homeOf(c.Mailbox) == c.Me
+}
+
 // judgeOwner compares the name of a mailbox's owner with the pins.
 func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 	if box, found := all.owners[c.Mailbox]; found && box.name == c.Name {
 		return nil, nil
-	} else if found {
+	} else if found && !all.isPresumedOwn(c) {
 		return all.rival(c, box.name)
 	}
 	if err := c.Wanted.Check(&c.Claim); err != nil {
@@ -375,6 +382,9 @@ func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 	if len(all.owners) >= room {
 		return nil, nil
 	}
+	if all.isPresumedOwn(c) {
+		return putOwner(c.Mailbox, "").and(putOwner(c.Mailbox, c.Name)), nil
+	}
 	return putOwner(c.Mailbox, c.Name), nil
 }
 
@@ -386,6 +396,9 @@ func (all *pinned) rival(c *OwnerClaim, rightful string) (change pinChange, err 
 	}
 	if (found || len(all.owners) < ownersMax) && (box.offered != c.Name || all.rivals[c.Mailbox].Key != c.Key) {
 		change = offerOwner(c.Mailbox, rightful, c.first())
+	}
+	if rightful == c.Me && (!found || all.isPresumedOwn(c)) {
+		return change, underOwnNameError{&OwnerChangedError{rightful, c.Name}}
 	}
 	return change, &OwnerChangedError{rightful, c.Name}
 }

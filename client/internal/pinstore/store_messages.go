@@ -57,7 +57,9 @@ func (p *Store) IntrudesAtHome(c *OwnerClaim) (intrudes bool, err error) {
 	if c.isCertain() || c.Me == "" || !under(c.Mailbox, c.Me) {
 		return false, nil
 	}
-	err = p.view(func(all *pinned) { intrudes = all.owners[c.Mailbox].name == "" && all.homeOf(c.Mailbox) == c.Me })
+	err = p.view(func(all *pinned) {
+		intrudes = all.owners[c.Mailbox].name == "" && all.homeOf(c.Mailbox) == c.Me || all.isPresumedOwn(c)
+	})
 	return intrudes, err
 }
 

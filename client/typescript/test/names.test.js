@@ -110,6 +110,33 @@ test('a subscriber with an expired title or another signed key fails the publish
   await assert.rejects(publisher.publish('lapse.*', 'x'), fails(/a title for the mailbox that expired/))
 })
 
+test('the cures work after a refusal under the own name', async () => {
+  const [home, worker] = [await service('home', 'home.first'), await service('worker', 'home.named')]
+  await worker.ensureMailbox('home.titled')
+  for (const mailbox of ['home.named', 'home.titled', 'home.titled'])
+    await assert.rejects(home.send(mailbox, 'x'), { code: 'key_changed', hint: /org title worker/ })
+  await home.send('home.named', 'x', { owner: 'worker' })
+  await cluster.go('org title worker home.titled')
+  const restarted = await cluster.client('home')
+  for (const mailbox of ['home.named', 'home.titled']) {
+    await restarted.send(mailbox, 'x')
+    await worker.deleteMailbox(mailbox)
+  }
+  await home.deleteMailbox('home.first')
+})
+
+test('a subscriber that has ended as planned is skipped', async (t) => {
+  await cluster.go('id new guest --lifetime 5d')
+  await cluster.go('grant add guest manage visit.guest')
+  await cluster.go('--as guest mailbox create visit.guest')
+  const [publisher, now] = [await cluster.client('ann'), Date.now()]
+  const clock = t.mock.method(Date, 'now')
+  for (const days of [7, 400]) {
+    clock.mock.mockImplementation(() => now + days * DAY)
+    await assert.rejects(publisher.publish('visit.*', 'x'), { detail: /^all 1 matching mailboxes were skipped/ })
+  }
+})
+
 test('the errors of publish', async () => {
   await assert.rejects(ann.publish('none.>', 'x'), { code: 'not_found', hint: /grant add ann send 'none\.>'/ })
   await assert.rejects(ann.publish('*.cat', 'x'), { code: 'key_changed', detail: /^all 1 matching mailboxes were/ })

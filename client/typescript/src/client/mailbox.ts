@@ -297,6 +297,7 @@ export class Mailbox {
         needed = true
         const isNew = judgeOwner(all, changes, { ...claim, replyOnly })
         const standing = signer.name === self.name ? undefined : meet(all, changes, signer, admission)
+        if (isNew && all.owners.has(this.name)) changes.push(ownerEntry(this.name, '')) // The owner was only presumed.
         if (isNew) changes.push(ownerEntry(this.name, signer.name))
         needed = standing !== undefined && changes.length > 0
         const owner = all.owners.get(this.name)

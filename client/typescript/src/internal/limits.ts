@@ -41,6 +41,7 @@ export const NOTED_NAME_MAX = 160 // keystore.maxNotedName
 export const EPOCH = 604800000 // client.epochLength / time.Millisecond
 export const FRESH_FOR = 300000 // client.statementsFresh / time.Millisecond
 export const STATEMENT_LIFETIME_MAX = 34560000000 // org.MaxLifetime / time.Millisecond
+export const STATEMENT_LIFETIME_USUAL = 31536000000 // org.UsualLifetime / time.Millisecond
 export const ENTRY_MAX = 4096 // pinstore.seenEntryBytes
 export const HELD_MAX = 1024 // pinstore.heldMax
 export const PINS_MAX = 65536 // pinstore.pinsMax

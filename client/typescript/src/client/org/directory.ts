@@ -15,6 +15,7 @@ import { Recent } from '../recent.js'
 import { type Scope, scopeOf } from './scopes.js'
 import {
   coversUntil,
+  endedAsPlanned,
   entitles,
   isFrom,
   isPrincipal,
@@ -46,7 +47,11 @@ export class Unsigned extends SealMQError {
 }
 
 /** The error for an owner whose title has stopped working: it or the signed name has expired, or is for another key. */
-export class Lapsed extends Unsigned {}
+export class Lapsed extends Unsigned {
+  constructor(owner: Named, reason: string, hint: string) {
+    super(owner, reason, `If NAME has left, end its title with sealmq org withdraw. ${hint}`)
+  }
+}
 
 interface Named {
   name: string
@@ -160,7 +165,7 @@ export class Directory {
       const verdict = verdictOf(keys, owner.keys, now)
       if (verdict.signed) return (titled && untitled(owner, mailbox, titles, now)) || verdict.signed
       const until = titledUntil(titles)
-      const lapsed = until > 0 && (until <= now || verdict.other || verdict.past)
+      const lapsed = until > 0 && (until <= now || verdict.other || verdict.past) && !endedAsPlanned(keys, now)
       return new (lapsed ? Lapsed : Unsigned)(owner, ...whyUnsigned(verdict))
     }
     const found = await this.#find(lookup, (known) => !(check(known) instanceof Unsigned))
@@ -197,6 +202,8 @@ export class Directory {
     const check = (titles: Statement[] = []) => untitled({ name }, mailbox, titles, now)
     const found = lookup.ofMailbox && (await this.#find(lookup, ({ titles }) => !check(titles)))
     const refusal = check(found?.titles)
+    if (refusal && found && endedAsPlanned(found.keys, now))
+      throw found.failed ?? new Unsigned({ name }, 'was signed only for a time that has ended', refusal.hint ?? '')
     if (refusal) throw found?.failed ?? refusal
   }
 

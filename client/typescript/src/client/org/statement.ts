@@ -2,7 +2,7 @@
 // Keys are hexadecimal here, so that they compare as values. Nothing here reads a file or the clock.
 import { checkSignature } from '../../envelope/suite.js'
 import { hex, pae, Reader, unhex, Writer } from '../../internal/bytes.js'
-import { STATEMENT_LIFETIME_MAX } from '../../internal/limits.js'
+import { STATEMENT_LIFETIME_MAX, STATEMENT_LIFETIME_USUAL } from '../../internal/limits.js'
 import { DAY } from '../../internal/time.js'
 import { isPattern, matches } from '../../wire/index.js'
 
@@ -133,4 +133,13 @@ export function verdictOf(all: readonly Statement[], keys: readonly string[], no
   const other = replaced < Infinity
   if (!other && own.ended === undefined && now < own.until) return { signed: own }
   return { other, past: { since: own.since, until: Math.min(coversUntil(own), replaced + OVERLAP) } }
+}
+
+/**
+ * Whether the newest of the verified statements of one name has expired, was for less than the usual time, and was
+ * never renewed. A short lifetime alone proves nothing, because renewals can keep one.
+ */
+export function endedAsPlanned(all: readonly Statement[], now: number): boolean {
+  const [s] = [...all].sort((a, b) => b.issued - a.issued)
+  return s !== undefined && s.until <= now && s.issued === s.since && s.until - s.issued < STATEMENT_LIFETIME_USUAL
 }

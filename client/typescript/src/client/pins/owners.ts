@@ -1,5 +1,5 @@
 // The rules by which a mailbox belongs to a name; see docs/reference/trust.md.
-import { SealMQError } from '../error.js'
+import { SealMQError, shellWord } from '../error.js'
 import type { PinAuthority } from './marks.js'
 import { type Claim, otherPrincipal, PINS_FULL } from './names.js'
 import { type Pinned, PINS_MAX } from './state.js'
@@ -42,9 +42,19 @@ export interface OwnerClaim extends Admission {
 const isCertain = ({ signer, me, wanted, allowed, titled }: OwnerClaim): boolean =>
   Boolean(signer.name === me || (wanted && !wanted.key) || allowed || titled)
 
+/**
+ * Whether the client is pinned as the owner only because it has refused another owner for the mailbox's name. It has
+ * never seen a key record of its own for that mailbox.
+ */
+function isPresumedOwn(all: Pinned, { mailbox, me }: OwnerClaim): boolean {
+  const pinned = all.owners.get(mailbox)
+  return pinned?.name === me && Boolean(pinned.offered) && pinned.records.size === 0 && all.homeOf(mailbox) === me
+}
+
 /** Whether only a title can admit an owner, because the name of the mailbox implies the client. */
 export const intrudesAtHome = (all: Pinned, claim: OwnerClaim): boolean =>
-  !isCertain(claim) && !all.owners.has(claim.mailbox) && all.homeOf(claim.mailbox) === claim.me
+  !isCertain(claim) &&
+  (all.owners.has(claim.mailbox) ? isPresumedOwn(all, claim) : all.homeOf(claim.mailbox) === claim.me)
 
 /** Whether the client may have to answer a request in the mailbox. */
 export const mayAwaitReplies = ({ wanted, asker }: OwnerClaim): boolean => Boolean(wanted || asker)
@@ -72,7 +82,7 @@ export function judgeOwner(all: Pinned, changes: Change[], claim: OwnerClaim): b
   const { signer: c, mailbox, me, wanted, asker } = claim
   const pinned = all.owners.get(mailbox)
   if (pinned?.name === c.name) return false
-  if (pinned) throw rival(all, changes, claim, pinned.name)
+  if (pinned && !isPresumedOwn(all, claim)) throw rival(all, changes, claim, pinned.name)
   const notWanted = unexpected(wanted, c)
   if (notWanted) throw notWanted
 
@@ -101,6 +111,13 @@ function rival(all: Pinned, changes: Change[], claim: OwnerClaim, rightful: stri
       all.setOwner(mailbox, rightful)
       Object.assign(all.owners.get(mailbox)!, { offered: c.name, rival: c.first(by) })
     })
+  }
+  if (rightful === me && (!pinned || isPresumedOwn(all, claim))) {
+    const detail = `the mailbox is under this service's name, but "${c.name}" owns it without a title`
+    const hint =
+      "If that is right, pass that name in the option owner, or run this where the organisation's key is: " +
+      `sealmq org title ${shellWord(c.name)} MAILBOX`
+    return new SealMQError('key_changed', detail, { hint })
   }
   const hint = 'Confirm the change with both owners. Then run: sealmq trust accept MAILBOX'
   return new SealMQError('key_changed', `the owner of the mailbox has changed: pinned "${rightful}", now "${c.name}"`, {
