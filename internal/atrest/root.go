@@ -57,9 +57,22 @@ func KeyFileRoot(path string) (Root, error) {
 	if err != nil {
 		return nil, err
 	}
+	return newKeyRoot(key)
+}
+
+// KeyRoot returns the root key of a key file with the given content.
+func KeyRoot(content []byte) (Root, error) {
+	key, err := secretFrom(content)
+	if err != nil {
+		return nil, err
+	}
+	return newKeyRoot(key)
+}
+
+func newKeyRoot(key *secret) (Root, error) {
 	id, err := hkdf.Key(sha256.New, key.bytes(), nil, string(codec.PAE("sealmq/root-id/v1")), 8)
 	if err != nil {
-		return nil, fmt.Errorf("deriving the key ID of %s: %w", path, err)
+		return nil, fmt.Errorf("deriving the ID of a root key: %w", err)
 	}
 	return &keyFile{key: key, id: "keyfile:" + hex.EncodeToString(id)}, nil
 }
