@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -69,7 +70,8 @@ func (d *diagnosis) backupState() {
 	d.backupDamage(b)
 	for _, n := range b.Nodes {
 		if n.Tested && n.Reason != "" {
-			d.add(destinationUnusable, n.Node, "%s", n.Reason).next("%s", DestinationAdvice(n.Reason))
+			d.add(destinationUnusable, n.Node, "%s", n.Reason).
+				next("%s\nto test all nodes again: sealmq backup init", DestinationAdvice(n.Reason))
 		}
 	}
 	switch {
@@ -121,14 +123,19 @@ func (d *diagnosis) backupDamage(b *client.Backups) {
 	}
 }
 
+// unreachableStore matches the errors of a node whose packets are dropped.
+var unreachableStore = regexp.MustCompile(`deadline exceeded|timeout|timed out|dial (tcp|udp)`)
+
 // DestinationAdvice returns advice for a node that cannot use the backup destination for the given reason.
 func DestinationAdvice(reason string) string {
 	switch {
 	case strings.Contains(reason, "read-only file system"):
 		return "under systemd, add ReadWritePaths=-DIRECTORY to the node's unit and restart it: systemctl edit sealmq"
 	case strings.Contains(reason, "permission denied"):
-		return "give the directory to a user or group of the nodes that has the same ID on all hosts, then: sealmq " +
-			"backup init"
+		return "give the directory to a user or group of the nodes that has the same ID on all hosts"
+	case unreachableStore.MatchString(reason):
+		return "check the mount or the network on that node's host. Under systemd, a store or a name server at a " +
+			"public address needs: sealmq node install FILE --allow-address RANGE"
 	}
-	return "check the mount or the credentials on that node's host; to test all nodes: sealmq backup init"
+	return "check the mount or the credentials on that node's host"
 }
