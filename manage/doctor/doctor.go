@@ -104,7 +104,11 @@ func Diagnose(f *Facts) []Finding {
 	d.mailboxes()
 	d.thisHost()
 	for what, why := range f.Unchecked {
-		d.add(notChecked, what, "%s", why).next("once that is resolved, run again: sealmq doctor")
+		next := "once that is resolved, run again: sealmq doctor"
+		if strings.HasSuffix(why, isNoOperator) {
+			next = "this is normal for a service. To check the nodes too, ask an operator to run: sealmq doctor"
+		}
+		d.add(notChecked, what, "%s", why).next("%s", next)
 	}
 	for what, why := range f.Failed {
 		d.add(checkFailed, what, "%s", why).next("the result of this check is unknown; try again: sealmq doctor")

@@ -41,13 +41,15 @@ func Status(ctx context.Context, c *client.Client) (*client.Status, error) {
 	return s, err
 }
 
+const isNoOperator = " is not an operator, and only operators may inspect nodes"
+
 // AskCluster queries the cluster and adds the results. If a group has no leader, it skips queries that need one.
 func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 	var err error
 	var refusal *client.Error
 	switch f.Status, err = Status(ctx, c); {
 	case errors.As(err, &refusal) && refusal.Code == client.CodePermissionDenied:
-		f.Unchecked["nodes"] = c.Principal() + " is not an operator, and only operators may inspect nodes"
+		f.Unchecked["nodes"] = c.Principal() + isNoOperator
 	case err != nil:
 		f.Unreachable = err
 		return

@@ -46,8 +46,8 @@ func Unfinished(b *client.Backups, nodes []client.NodeStatus) []Finding {
 // setUpAgain has what a restore cannot carry over: what the former cluster had, and how to set it up again.
 var setUpAgain = map[string]struct{ was, next string }{
 	unfinishedBackups: {"the restored cluster has no backup destination", "sealmq backup init --to DESTINATION"},
-	"root_key": {"a passphrase or a key service protected the original root keys, but the new ones are plain files",
-		"on each node, set root_key and point old_root_key to the plain file, then: sealmq key rotate --root"},
+	"root_key": {"a passphrase or a key service protected the original root keys, which a restore does not repeat",
+		"on each node, set root_key and point old_root_key to the present key, then: sealmq key rotate --root"},
 	"operator.listen":  {"the original nodes served metrics and health checks", ""},
 	"zone":             {"the original nodes had zones", ""},
 	"client.advertise": {"clients reached the original nodes at addresses that differ from cluster.members", ""},
