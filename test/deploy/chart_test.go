@@ -18,7 +18,7 @@ const (
 	repository = "../.."
 	chart      = repository + "/deploy/helm/sealmq"
 	renewal    = "renewal.enabled=true,renewal.namespace=ca,renewal.host=h,renewal.path=/srv/cluster"
-	everything = "backups.enabled=true,monitoring.enabled=true,console.enabled=true," + renewal
+	everything = "enabled=true,backups.enabled=true,monitoring.enabled=true,console.enabled=true," + renewal
 )
 
 func must(t *testing.T, err error) {
@@ -113,6 +113,7 @@ func TestChartRefusesWrongValues(t *testing.T) {
 		"nodes.replicas=0":                        "/nodes/replicas",
 		"nodes.storage=20GB":                      "/nodes/storage",
 		"nodes.settings.root_key=secret":          "root_key",
+		"enabled=false":                           "condition: sealmq.enabled",
 		"image=":                                  "/image",
 		"backups.verifySchedule=daily":            "/backups/verifySchedule",
 		"console.enabled=true,console.tlsSecret=": "name your Ingress",

@@ -18,6 +18,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strconv"
 	"strings"
@@ -35,8 +36,9 @@ var programs = []string{"sealmq", "sealmq-web"}
 func main() {
 	log.SetFlags(0)
 	key := flag.String("key", "", "SSH key `FILE` that signs the checksums")
+	out := flag.String("out", "", "`DIR` to add the files to, instead of replacing dist/")
 	flag.Parse()
-	if err := run(*key, flag.Args()); err != nil {
+	if err := run(*out, *key, flag.Args()); err != nil {
 		log.Fatal("make packages: ", err)
 	}
 }
@@ -49,7 +51,7 @@ type release struct {
 	common  files
 }
 
-func run(key string, systems []string) (err error) {
+func run(out, key string, systems []string) (err error) {
 	if len(systems) == 0 {
 		return errors.New("specify at least one system, such as SYSTEMS=linux/amd64")
 	}
@@ -72,14 +74,18 @@ func run(key string, systems []string) (err error) {
 		}
 	}
 	made[sumsFile] = made.sums()
-	if err := errors.Join(os.RemoveAll(dist), made.write(dist, r.date)); err != nil {
+	if out == "" {
+		out = dist
+		err = os.RemoveAll(dist)
+	}
+	if err := errors.Join(err, made.write(out, r.date)); err != nil {
 		return err
 	}
 	if key == "" {
-		log.Printf("dist/%s is NOT signed; to sign it, run: make packages KEY=FILE", sumsFile)
+		log.Printf("%s is NOT signed; to sign it, run: make packages KEY=FILE", sumsFile)
 		return nil
 	}
-	return sign(key, filepath.Join(dist, sumsFile))
+	return sign(key, filepath.Join(out, sumsFile))
 }
 
 // output runs a command in a directory, with more variables, and returns its stdout.
@@ -133,6 +139,7 @@ func (r *release) prepare() error {
 	if err := r.common.readDocuments(); err != nil {
 		return err
 	}
+	r.common.stampChart(r.version)
 	for _, shell := range []string{"bash", "fish", "zsh"} {
 		script, err := output("", nil, program, "completion", shell)
 		if err != nil {
@@ -173,6 +180,15 @@ func (f files) readDocuments() error {
 		f[name] = bytes.ReplaceAll(content, []byte("](../../deploy/"), []byte("](../deploy/"))
 	}
 	return nil
+}
+
+const chartFile = "docs/deploy/helm/sealmq/Chart.yaml"
+
+var chartVersions = regexp.MustCompile(`(?m)^(version|appVersion): .*`)
+
+// stampChart gives the chart the version of the build. Flux ignores changed templates under an unchanged version.
+func (f files) stampChart(version string) {
+	f[chartFile] = chartVersions.ReplaceAll(f[chartFile], []byte("$1: "+version))
 }
 
 func (r *release) epoch() string { return "SOURCE_DATE_EPOCH=" + strconv.FormatInt(r.date.Unix(), 10) }

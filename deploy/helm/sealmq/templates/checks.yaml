@@ -6,3 +6,7 @@
     {{- fail (printf "nodes.replicas is %d, but the cluster has %d nodes. %s" $replicas (len .) $advice) }}
   {{- end }}
 {{- end }}
+{{- /* Helm does not render a dependency whose condition is false. */ -}}
+{{- if eq (toString .Values.enabled) "false" }}
+  {{- fail "enabled=false works only in a parent chart, whose dependency needs: condition: sealmq.enabled" }}
+{{- end }}
