@@ -27,6 +27,7 @@ var unscripted = map[string][]string{
 	"operating/install.md":    {""},                                            // tools/release
 	"operating/keys.md":       {"--credential", "credstore"},                   // toolstest
 	"operating/kubernetes.md": {""},                                            // make test-deploy
+	"operating/nodes.md":      {"--node-env"},                                  // make test-deploy
 	"operating/sidecar.md":    {"service add", "systemctl enable", "kubectl"},  // TestSidecarDeployment
 }
 

@@ -8,6 +8,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path/filepath"
 	"slices"
@@ -18,15 +19,20 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
-// Bundle is all that the host of a node needs. It has neither data nor a root key, so it cannot make a node vote.
+// Bundle is all that the host of a node needs. Unless it [Bundle.HasData], it cannot make a node vote.
 type Bundle struct {
 	Version int               `json:"version"`
 	Created time.Time         `json:"created"`
 	Files   map[string]string `json:"files"` // by their paths in the node's directory, with slashes
 	// RootKeyKind is "passphrase" or "exec" if the other nodes get their root keys in that way.
 	RootKeyKind string `json:"root_key_kind,omitempty"`
+	// Allow has the public addresses that the node's unit may reach.
+	Allow []string `json:"allow,omitempty"`
+	// RestoreKey is the root key of the data that follows the bundle.
+	RestoreKey []byte `json:"restore_key,omitempty"`
 
 	Name pki.Name `json:"-"` // the node and its cluster
+	data io.Reader
 }
 
 // Files of a bundle, beside those in tls/.
@@ -36,7 +42,10 @@ const (
 )
 
 const (
-	bundleBlock, bundleVersion = "SEALMQ NODE BUNDLE", 1
+	bundleBlock = "SEALMQ NODE BUNDLE"
+	bundleEnd   = "-----END " + bundleBlock + "-----"
+	// A bundle with data has its own version, so that no earlier program installs it without the data.
+	bundleVersion, dataBundleVersion = 1, 2
 	// rootKeyKindFile has [Bundle.RootKeyKind] in a node's directory.
 	rootKeyKindFile = "root-key-kind"
 )
@@ -44,14 +53,12 @@ const (
 // BundleFile returns the path of a node's bundle in a tree.
 func BundleFile(tree, node string) string { return filepath.Join(tree, "bundles", node+".bundle") }
 
-// NodeEnvFile returns the path of the environment variables that go into all bundles of a tree.
-func NodeEnvFile(tree string) string { return filepath.Join(tree, "node.env") }
-
 // PackNode returns the bundle of the node in dir, with the present CAs and the newest certificates in the directory ca.
 func PackNode(ca, dir string) (*Bundle, error) {
 	b := &Bundle{Version: bundleVersion, Created: time.Now().UTC(), Files: map[string]string{}}
+	tree := filepath.Dir(filepath.Clean(ca))
 	sources := map[string]string{
-		BundleConfig: filepath.Join(dir, BundleConfig), BundleEnv: NodeEnvFile(filepath.Dir(filepath.Clean(ca))),
+		BundleConfig: filepath.Join(dir, BundleConfig), BundleEnv: filepath.Join(tree, nodeEnvFile),
 	}
 	register := OpenRegister(ca)
 	for _, kind := range authorityKinds {
@@ -81,10 +88,13 @@ func PackNode(ca, dir string) (*Bundle, error) {
 		return nil, err
 	}
 	b.RootKeyKind = string(kind)
+	if b.Allow, err = readAllowed(tree); err != nil {
+		return nil, err
+	}
 	if err := b.identify(); err != nil {
 		return nil, err
 	}
-	b.addLaterMembers(filepath.Dir(filepath.Clean(ca)), register)
+	b.addLaterMembers(tree, register)
 	return b, nil
 }
 
@@ -119,7 +129,7 @@ func ParseBundle(text []byte) (*Bundle, error) {
 	} else if bytes.Contains(text, begin) {
 		return nil, errors.New("contains several bundles")
 	}
-	text, _, found = bytes.Cut(text, []byte("-----END "+bundleBlock+"-----"))
+	text, _, found = bytes.Cut(text, []byte(bundleEnd))
 	if !found {
 		return nil, errors.New("is cut off")
 	}
@@ -129,8 +139,11 @@ func ParseBundle(text []byte) (*Bundle, error) {
 		json.Unmarshal(content[sha256.Size:], b) != nil {
 		return nil, errors.New("is damaged")
 	}
-	if b.Version != bundleVersion {
+	if b.Version != bundleVersion && !b.HasData() {
 		return nil, errors.New("needs a newer version of SealMQ")
+	}
+	if CheckAllowed(b.Allow) != nil {
+		return nil, errors.New("allows an invalid address")
 	}
 	return b, b.identify()
 }

@@ -18,6 +18,7 @@
 //	DIR/ca/                   the client, peer and operator CAs, each with a .crt and a .key
 //	DIR/ca/issued/            a copy of every certificate that the CAs have issued
 //	DIR/bundles/n1.bundle     all that the host of a node needs
+//	DIR/node.env, node.allow  the settings that all bundles share
 //	DIR/start-permit          exists until the cluster has started
 //	DIR/id/NAME/            * one identity
 //	DIR/nodes/n1/config.toml  the configuration for `sealmq server`

@@ -37,6 +37,8 @@ type Options struct {
 	ClassicalClients bool
 	// EnforceNames makes the certificates of services refuse names that the organisation has not signed.
 	EnforceNames bool
+	// OperatorListener makes each node serve metrics and probes, at the port that the [TargetsFile] names.
+	OperatorListener bool
 	// Unformatted skips creating the data directories, which the nodes then create when they start.
 	Unformatted bool
 	Version     string
@@ -149,6 +151,13 @@ func (o *Options) fill() (err error) {
 	}
 	o.RaftTimeout = defaultTo(o.RaftTimeout, TimeoutAcross)
 	o.Groups = defaultTo(o.Groups, GroupsAcross)
+	for _, m := range o.Members {
+		address := operatorAddress(m.Client, nil)
+		isTaken := func(other broker.Member) bool { return other.Client == address }
+		if o.OperatorListener && slices.ContainsFunc(o.Members, isTaken) {
+			return &OptionError{"operator-listener", true, m.Node + " would need another node's address " + address}
+		}
+	}
 	return CheckGroups(o.Groups)
 }
 
@@ -307,6 +316,9 @@ func nodeOptions(o Options, dir string, m broker.Member, cluster [16]byte) broke
 		Client:   broker.Listen{Address: listenAddress(m.Client), TLS: tlsFiles("client")},
 		Peer:     broker.Listen{Address: listenAddress(m.Peer), TLS: tlsFiles("peer")},
 		Operator: broker.Listen{TLS: tlsFiles("operator")},
+	}
+	if o.OperatorListener {
+		n.Operator.Address = listenAddress(operatorAddress(m.Client, nil))
 	}
 	n.ClassicalClients = !o.Shared || o.ClassicalClients
 	if o.Shared {

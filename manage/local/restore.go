@@ -37,6 +37,8 @@ type plan struct {
 	Incarnation uint64
 	Members     []broker.Member
 	Groups      int `json:",omitempty"` // 0 unless the restore changes the number of groups
+
+	OperatorListener bool `json:",omitempty"`
 }
 
 // ErrRunning means that a process is listening on an address of the cluster that is being restored.
@@ -172,7 +174,7 @@ func (o *RestoreOptions) takePlan(anyPorts bool) (_ files.File, err error) {
 	if json.Unmarshal(text, &p) != nil {
 		// Incarnations rise, and none is later than the certificates that its restore issues.
 		time.Sleep(time.Until(wire.RestoredAt(b.Summary.Incarnation).Add(time.Second)))
-		p = plan{b.List.Number, b.List.Run.String(), newIncarnation(), o.Members, groups}
+		p = plan{b.List.Number, b.List.Run.String(), newIncarnation(), o.Members, groups, o.OperatorListener}
 		text, _ = json.Marshal(p)
 		_, err := file.WriteAt(text, 0)
 		if err := cmp.Or(err, file.Truncate(int64(len(text))), file.Sync(), durable.SyncDir(o.Dir)); err != nil {
@@ -187,6 +189,10 @@ func (o *RestoreOptions) takePlan(anyPorts bool) (_ files.File, err error) {
 	if p.Groups != groups {
 		return nil, fmt.Errorf("%s %w: it contains an unfinished restore with --groups %d", o.Dir, nodeerr.ErrExists,
 			cmp.Or(p.Groups, o.From.BackupGroups()))
+	}
+	if p.OperatorListener != o.OperatorListener {
+		return nil, fmt.Errorf("%s %w: it contains an unfinished restore with --operator-listener=%t", o.Dir,
+			nodeerr.ErrExists, p.OperatorListener)
 	}
 	o.incarnation, o.Members = p.Incarnation, p.Members
 	return file, nil

@@ -61,8 +61,7 @@ func WriteTargets(path string, nodes, settings map[string]string) (changed bool,
 			maps.Copy(g.Labels, first.Labels)
 		}
 		if !ok || g.Labels[addressLabel] != nodes[node] {
-			host, _, _ := net.SplitHostPort(nodes[node])
-			g.Targets = []string{net.JoinHostPort(host, operatorPort(nodes[node], settings))}
+			g.Targets = []string{operatorAddress(nodes[node], settings)}
 			g.Labels[nodeLabel], g.Labels[addressLabel] = node, nodes[node]
 		}
 		groups = append(groups, g)
@@ -78,6 +77,12 @@ func WriteTargets(path string, nodes, settings map[string]string) (changed bool,
 		return false, err
 	}
 	return true, files.Chmod(path, 0o644)
+}
+
+// operatorAddress returns a client address with the [operatorPort].
+func operatorAddress(client string, settings map[string]string) string {
+	host, _, _ := net.SplitHostPort(client)
+	return net.JoinHostPort(host, operatorPort(client, settings))
 }
 
 // operatorPort returns the operator port of a node with a client address. It lies as far from the client port as in the

@@ -171,13 +171,10 @@ func ensureMailbox(ctx context.Context, contextFile, name string) error {
 func AddAdmin(c *local.Cluster) error { return addAdmin(c, filepath.Base(c.Dir)) }
 
 // InitCluster creates the files of a cluster with its first operator and the bundles of its nodes, all or nothing.
-// environment has the nodes' environment variables, or is nil.
-func InitCluster(o local.Options, environment []byte) (*local.Cluster, error) {
+func InitCluster(o local.Options, hosts local.HostSettings) (*local.Cluster, error) {
 	o.Complete = func(c *local.Cluster) error {
-		if environment != nil {
-			if err := durable.Replace(local.NodeEnvFile(c.Dir), environment); err != nil {
-				return err
-			}
+		if err := hosts.Save(c.Dir); err != nil {
+			return err
 		}
 		for _, n := range c.Nodes {
 			if _, err := local.WriteBundle(local.CADir(c.Dir), n.Dir); err != nil {

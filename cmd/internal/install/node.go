@@ -28,7 +28,7 @@ type Node struct {
 	Bundle  *local.Bundle
 	Dir     string   // if set, everything goes there, and neither owners nor systemd are involved
 	RootKey string   // the setting root_key; by default a new key is created
-	Allow   []string // public addresses that the unit may reach
+	Allow   []string // public addresses that the unit may reach, in place of the bundle's
 	Say     func(format string, args ...any)
 }
 
@@ -63,20 +63,20 @@ func (n *Node) Install(ctx context.Context) (*nodeconfig.Config, error) {
 		return nil, fail.Exists("--root-key: the node already has the root key "+c.Text("root_key"),
 			"to change it, see: sealmq key rotate --help")
 	}
-	if err := n.prepareEmptyDisk(c.Path("data")); err != nil || n.Dir != "" {
+	if err := n.prepareEmptyDisk(c.Path("data")); err != nil {
+		return nil, err
+	}
+	if err := n.takeRestoredData(ctx, c); err != nil || n.Dir != "" {
 		return c, err
 	}
 	credential := nodeconfig.CredentialName(c.Text("root_key"))
-	if err := cmp.Or(loadCredential(credential), allowRanges(nodeUnit, n.Allow)); err != nil {
+	if err := cmp.Or(loadCredential(credential), n.allowAddresses(c.Options().Members)); err != nil {
 		return nil, err
 	}
 	if file := n.path(local.BundleEnv); exists(file) {
 		if err := writeDropIn(nodeUnit, "sealmq-environment", "EnvironmentFile=-"+file); err != nil {
 			return nil, err
 		}
-	}
-	if len(n.Allow) == 0 && slices.ContainsFunc(c.Options().Members, nodeconfig.IsPublic) {
-		n.Say("warning: the nodes have public addresses, which the unit blocks unless --allow-address has named them")
 	}
 	return c, controlUnit(nodeUnit, "enable --now "+nodeUnit)
 }
@@ -103,6 +103,13 @@ func (n *Node) makeDirs() error {
 	owner, err := findAccount(nodeUnit)
 	if err != nil {
 		return fail.Advise(err, "install the package, and run this as root. To do without systemd, add --dir DIR")
+	}
+	// A new disk that is mounted for the data belongs to root.
+	data := filepath.Join(nodeStateDir, "data")
+	if info, err := os.Lstat(data); err == nil && info.IsDir() {
+		if err := os.Lchown(data, owner.uid, owner.gid); err != nil {
+			return err
+		}
 	}
 	return cmp.Or(owner.claimDir(nodeConfigDir), owner.claimDir(nodeStateDir))
 }
@@ -168,7 +175,9 @@ func (n *Node) checkInstalled(bundled broker.Options) error {
 		if o := c.Options(); o.Cluster != bundled.Cluster || o.Node != bundled.Node {
 			return n.refuse(fmt.Sprintf("%s is for node %s of cluster %x", file, o.Node, o.Cluster))
 		} else if o.Incarnation != bundled.Incarnation {
-			return n.refuse("a restore lies between the bundle and " + file)
+			return fail.Advise(n.refuse("a restore lies between the bundle and "+file),
+				"if this host has the node from before the restore, stop it, and move %s and %s aside",
+				n.path(""), o.DataDir)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.Bundle.Files)) {

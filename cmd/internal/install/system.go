@@ -4,8 +4,8 @@ package install
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
-	"net/netip"
 	"os"
 	"os/exec"
 	"os/user"
@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/parse"
 )
 
@@ -87,23 +88,10 @@ func writeDropIn(unit, name string, settings ...string) error {
 	return os.Chmod(path, 0o644)
 }
 
-// checkRanges checks the values of --allow-address.
-func checkRanges(ranges []string) error {
-	for _, r := range ranges {
-		_, noRange := netip.ParsePrefix(r)
-		if ip, err := netip.ParseAddr(r); (err != nil || ip.Zone() != "") && noRange != nil && r != "any" {
-			return fail.Usage("--allow-address %q: must be an IP address, a range such as 203.0.113.0/24, or any", r)
-		}
-	}
-	return nil
-}
-
-// allowRanges lets a service reach public addresses. Without ranges, it keeps those of an earlier installation.
-func allowRanges(unit string, ranges []string) error {
-	if len(ranges) == 0 {
-		return nil
-	}
-	return writeDropIn(unit, "sealmq-addresses", "IPAddressAllow="+strings.Join(ranges, " "))
+// ReadHostSettings checks the values of --node-env and --allow-address, and reads the file of the former.
+func ReadHostSettings(environment string, allow []string) (local.HostSettings, error) {
+	variables, err := ReadEnvironment(environment)
+	return local.HostSettings{Environment: variables, Allow: allow}, cmp.Or(err, checkRanges(allow))
 }
 
 var assignment = regexp.MustCompile(`^[A-Za-z_]\w*=[^\x00-\x08\x0a-\x1f\x{fffd}]*$`)

@@ -66,7 +66,11 @@ func TestProductionPage(t *testing.T) {
 	s.run("ca", onCA+s.Find(commands, `(?s)(ssh .*cluster start.*?)\n`), `already started`)
 	s.run("10.0.0.3", `timeout 300 sh -c 'until grep "now a voter" /var/lib/node.log; do sleep 0.2; done'`, `n3#\d+`)
 
+	s.checkInstalled("10.0.0.3")
+
 	s.rotateRootKey()
+	s.restoreCluster()
+	s.addNode()
 }
 
 // rotateRootKey follows keys.md on n1, and restarts the node without its old key.
@@ -116,7 +120,7 @@ func newSite(t *testing.T) site {
 		install "$(command -v sealmq)" "$REPOSITORY"/cmd/sealmq/toolstest/testdata/hosts/* bin
 		cp -r "$REPOSITORY/deploy" "$REPOSITORY"/docs/operating/*.md .
 		mount -n --bind . /mnt
-		ip link set lo up; for n in 1 2 3; do ip address add 10.0.0.$n/32 dev lo; done`)
+		ip link set lo up; for n in 1 2 3 4; do ip address add 10.0.0.$n/32 dev lo; done`)
 	t.Setenv("PATH", "/mnt/bin:/usr/sbin:/usr/bin:/sbin:/bin")
 
 	store := httptest.NewUnstartedServer(s3test.NewForChildren(t)) // Its certificate is for *.example.com.

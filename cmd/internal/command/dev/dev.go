@@ -20,7 +20,6 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/command/node"
-	"github.com/sealmq/sealmq/cmd/internal/install"
 	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/manage/api"
@@ -372,7 +371,7 @@ see "sealmq backup restore --groups".`
 // NewInitCommand returns the command "sealmq init".
 func NewInitCommand(a *cli.App) *cobra.Command {
 	var o cli.TreeFlags
-	var environment string
+	var hosts cli.HostFlags
 	c := &cobra.Command{
 		Use: "init --out DIR", Short: "Create the files of a new cluster",
 		Long: initHelp, Args: cobra.NoArgs,
@@ -384,11 +383,11 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 				return cli.FewGroups(o.Groups)
 			}
 			o.Shared = true
-			variables, err := install.ReadEnvironment(environment)
+			settings, err := hosts.Read()
 			if err != nil {
 				return err
 			}
-			cluster, err := provision.InitCluster(o.Options, variables)
+			cluster, err := provision.InitCluster(o.Options, settings)
 			if err != nil {
 				return err
 			}
@@ -417,8 +416,7 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 	c.Flags().IntVar(&o.Groups, "groups", 0, fmt.Sprintf(
 		"number of mail groups, 1 to %d; only a restore can raise it (default %d with --nodes, %d with --member)",
 		broker.MaxGroups, local.GroupsHere, local.GroupsAcross))
-	c.Flags().StringVar(&environment, "node-env", "",
-		"`FILE` with environment variables for the bundles, such as the nodes' S3 credentials")
+	hosts.Add(c)
 	c.Flags().BoolVar(&o.EnforceNames, "enforce-names", false,
 		"make clients refuse names that the organisation has not signed; see sealmq org")
 	c.Flags().BoolVar(&o.ClassicalClients, "classical-clients", false,

@@ -1,0 +1,38 @@
+package toolstest
+
+// checkInstalled checks that a host has all that deploy.md gives to the first nodes.
+func (s site) checkInstalled(host string) {
+	s.Helper()
+	s.run(host, "cat /etc/sealmq/config.toml /etc/sealmq/env /etc/systemd/system/sealmq.service.d/*",
+		`(?s)root_key = "cred:.*`+host+`:7422.*KEY_ID=nodes.*IPAddressAllow=any.*EnvironmentFile=`)
+	s.run(host, "find /etc/sealmq /var/lib/sealmq -ignore_readdir_race ! -user sealmq -o -name root.key", `^$`)
+}
+
+// restoreCluster follows disaster-recovery.md. Only the host of n2 is used again.
+func (s site) restoreCluster() {
+	commands := s.readCommands("disaster-recovery.md")
+	s.shell("cd /mnt/lost/mnt/home; cp -p ann.key *.creds /mnt/ca/mnt/home")
+	s.run("ca", onCA+"sealmq --context ~/shop.creds send billing.orders 'order 18'; sealmq backup create", "")
+	for _, host := range []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"} {
+		s.run(host, s.Find(commands, `(?s)(systemctl disable.*?data.old)`), "")
+	}
+	s.shell(`mv /mnt/ca/mnt/home /mnt/safe; for host in ca 10.0.0.1 10.0.0.3; do new-host $host; done
+		cp -p /mnt/safe/* /mnt/ca/mnt/home`)
+	s.run("ca", "set -x; export $(cat verify.env); DESTINATION='s3://backups/mq?endpoint=s3.example.com'\n"+
+		s.Find(commands, `(?s)(sealmq backup restore.*?job install renew)`)+
+		"\nsealmq --context billing.creds recv billing.orders", `(?m)^order 18`)
+	s.checkInstalled("10.0.0.1")
+	s.checkInstalled("10.0.0.2")
+}
+
+// addNode installs a fourth node, whose allowed addresses then follow only a newer bundle.
+func (s site) addNode() {
+	const install = "ssh root@10.0.0.4 sealmq node install - "
+	s.shell("new-host 10.0.0.4; mkdir /mnt/10.0.0.4/var/lib/sealmq/data") // This is like a new disk.
+	s.run("ca", onCA+"sealmq node add n4=10.0.0.4:7420 --no-wait; mv cluster/bundles/n4.bundle old\n"+
+		install+"<old", "")
+	s.checkInstalled("10.0.0.4")
+	s.run("ca", onCA+"sealmq node bundle n4 --allow-address 203.0.113.0/24\n"+
+		install+"<cluster/bundles/n4.bundle\n"+install+"<old", "")
+	s.run("10.0.0.4", "grep -rh IPAddress /etc/systemd/system/sealmq.service.d", `^IPAddressAllow=203.0.113.0/24\n$`)
+}
