@@ -353,6 +353,7 @@ func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass 
 	d.ClusterSettings = clusterSettings(restored.Layout)
 	d.Dropped = api.StatementsOf(removed...).Items
 	d.Unconfirmed = waiting
+	r.adviseOnInstalling(cluster)
 	r.warnOfLostAddresses(d.FormerNodes, cluster, restored)
 	return r.Out.Document(d)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -81,6 +82,13 @@ func checkMembers(shape *backup.Shape) (members []broker.Member, err error) {
 		members = append(members, broker.Member(m))
 	}
 	return members, nil
+}
+
+// adviseOnInstalling says how the nodes get to their hosts. A restore writes no bundles, because neither a backup nor a
+// kit has the variables and the allowed addresses that belong in them.
+func (r *restorer) adviseOnInstalling(c *local.Cluster) {
+	r.Out.Say("to install the nodes on their own hosts, write their bundles, and add --with-data for %s: "+
+		"sealmq node bundle NAME --ca %s --node-env FILE --allow-address RANGE", c.Nodes[0].Name, local.CADir(c.Dir))
 }
 
 // clusterSettings returns the settings of a layout as "sealmq cluster set" takes them. l may be nil.
