@@ -27,7 +27,7 @@ the nodes to be running. Run it again after "renew", "node add" and "node rm".
 
 It never replaces or removes a root key or a web.key, and refuses a namespace that has
 another cluster. With --out, it only writes a manifest, and cannot check either. Encrypt
-that file before you commit it.`
+that file before you commit it. The same directory always gives the same manifest.`
 
 func newSecrets(a *cli.App) *cobra.Command {
 	var ca, out string
@@ -35,7 +35,7 @@ func newSecrets(a *cli.App) *cobra.Command {
 		Use: "secrets", Short: "Create or update the Secrets of the chart", Long: secretsHelp, Args: cobra.NoArgs,
 	}
 	c.Flags().StringVar(&ca, "ca", "", "`DIR` with the CAs (default: beside the context)")
-	c.Flags().StringVar(&out, "out", "", "write the Secrets to a new `FILE` instead of Kubernetes")
+	c.Flags().StringVar(&out, "out", "", "write the Secrets to a new `FILE`, or - for stdout, instead of Kubernetes")
 	c.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if cmd.Flags().Changed("out") && out == "" {
 			return fail.Usage("--out is empty")
@@ -50,6 +50,9 @@ func newSecrets(a *cli.App) *cobra.Command {
 		secrets, err := t.collectSecrets()
 		if err != nil {
 			return err
+		}
+		if out == "-" {
+			return printManifest(a, secrets)
 		}
 		written := []string{out}
 		if out != "" {
@@ -66,20 +69,39 @@ func newSecrets(a *cli.App) *cobra.Command {
 	return c
 }
 
-func writeManifest(path string, secrets []kube.Secret) error {
-	if exists(path) {
-		return fail.Exists(path+" already exists", "it may contain keys: move it aside, or name another file")
-	}
-	var manifest []byte
+func marshalSecrets(secrets []kube.Secret) (manifest []byte, err error) {
 	for _, s := range secrets {
 		if err := checkRootKeys(s); err != nil {
-			return err
+			return nil, err
 		}
 		document, err := s.Marshal()
 		if err != nil {
-			return err
+			return nil, err
 		}
 		manifest = append(manifest, document...)
+	}
+	return manifest, nil
+}
+
+func printManifest(a *cli.App, secrets []kube.Secret) error {
+	if a.Out.StdoutTerminal {
+		return fail.Usage("--out - writes private keys, so it needs a pipe or a file")
+	}
+	manifest, err := marshalSecrets(secrets)
+	if err == nil {
+		_, err = a.Out.Stdout.Write(manifest)
+	}
+	return err
+}
+
+func writeManifest(path string, secrets []kube.Secret) error {
+	if exists(path) {
+		return fail.Exists(path+" already exists",
+			"it may contain keys: move it aside, name another file, or use --out -")
+	}
+	manifest, err := marshalSecrets(secrets)
+	if err != nil {
+		return err
 	}
 	if err := durable.Replace(path, manifest); err != nil {
 		return fail.Usage("--out %s: %s", path, fail.FileReason(err))

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/install"
@@ -73,6 +74,10 @@ func (t *tree) addSecret(name string, content files) {
 }
 
 func (t *tree) addBundles() error {
+	changed, err := t.findChangeOfCAs()
+	if err != nil {
+		return err
+	}
 	bundles := files{}
 	for _, node := range slices.Sorted(maps.Keys(t.context.Nodes)) {
 		dir := local.NodeDir(t.dir, node)
@@ -85,10 +90,26 @@ func (t *tree) addBundles() error {
 			return fail.Usage("%s has the files of node %s of cluster %x", dir, b.Name.ID, b.Name.Cluster)
 		}
 		delete(b.Files, local.BundleEnv) // A pod gets its variables from another Secret.
+		b.Created = changed
 		bundles[node] = b.Marshal()
 	}
 	t.addSecret(bundlesSecret, bundles)
 	return nil
+}
+
+// findChangeOfCAs returns when the CA certificates were last written. In a pod, the date of a bundle decides only
+// whether those files are replaced. With this date, the same tree therefore gives the same Secrets.
+func (t *tree) findChangeOfCAs() (last time.Time, err error) {
+	for _, kind := range []pki.Kind{pki.Client, pki.Peer, pki.Operator} {
+		info, err := os.Stat(pki.CertFile(t.ca, kind))
+		if err != nil {
+			return last, err
+		}
+		if info.ModTime().After(last) {
+			last = info.ModTime().UTC()
+		}
+	}
+	return last, nil
 }
 
 // addRootKeys leaves a key empty if the tree lacks it. Kubernetes may have the only copy.
