@@ -44,9 +44,6 @@ func (r *restoring) restoreBodies(ctx context.Context, group uint16, heirs []*am
 	if r.Dry {
 		return nil
 	}
-	if len(r.Omit) > 0 { // An earlier try may have applied these entries, and skipped the bodies that they erase.
-		from = 0
-	}
 	err := r.Backup.ReadBodies(ctx, group, from, func(b backup.Body) error {
 		for _, w := range walks { // A shared body may belong to several heirs.
 			if err := w.offer(&b); err != nil {

@@ -38,7 +38,8 @@ type plan struct {
 	Members     []broker.Member
 	Groups      int `json:",omitempty"` // 0 unless the restore changes the number of groups
 
-	OperatorListener bool `json:",omitempty"`
+	OperatorListener bool     `json:",omitempty"`
+	Omitted          []string `json:",omitempty"` // the names of ledger entries
 }
 
 // ErrRunning means that a process is listening on an address of the cluster that is being restored.
@@ -171,10 +172,14 @@ func (o *RestoreOptions) takePlan(anyPorts bool) (_ files.File, err error) {
 	if o.Groups != o.From.BackupGroups() {
 		groups = o.Groups
 	}
+	var omitted []string
+	for _, item := range o.From.Omit {
+		omitted = append(omitted, item.ID.Name())
+	}
 	if json.Unmarshal(text, &p) != nil {
 		// Incarnations rise, and none is later than the certificates that its restore issues.
 		time.Sleep(time.Until(wire.RestoredAt(b.Summary.Incarnation).Add(time.Second)))
-		p = plan{b.List.Number, b.List.Run.String(), newIncarnation(), o.Members, groups, o.OperatorListener}
+		p = plan{b.List.Number, b.List.Run.String(), newIncarnation(), o.Members, groups, o.OperatorListener, omitted}
 		text, _ = json.Marshal(p)
 		_, err := file.WriteAt(text, 0)
 		if err := cmp.Or(err, file.Truncate(int64(len(text))), file.Sync(), durable.SyncDir(o.Dir)); err != nil {
@@ -193,6 +198,9 @@ func (o *RestoreOptions) takePlan(anyPorts bool) (_ files.File, err error) {
 	if p.OperatorListener != o.OperatorListener {
 		return nil, fmt.Errorf("%s %w: it contains an unfinished restore with --operator-listener=%t", o.Dir,
 			nodeerr.ErrExists, p.OperatorListener)
+	}
+	if !slices.Equal(p.Omitted, omitted) {
+		return nil, fmt.Errorf("%s %w: it contains an unfinished restore with another --omit", o.Dir, nodeerr.ErrExists)
 	}
 	o.incarnation, o.Members = p.Incarnation, p.Members
 	return file, nil

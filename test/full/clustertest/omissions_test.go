@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -15,7 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
-	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/storage"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -92,30 +91,27 @@ func TestOmittedErasureNeedsTheSecrets(t *testing.T) {
 	})
 }
 
-func TestResumedRestoreFetchesTheBodiesOfOmittedErasures(t *testing.T) {
+func TestResumedRestoreOmitsTheSameEntries(t *testing.T) {
 	Simulate(t, func(t *testing.T) {
 		s := NewSite(t, 1, 1)
-		s.Create("early", "late")
-		s.Send("early", 0, 3, 10)
-		s.BackUp() // The bodies of the two mailboxes get into different objects.
-		s.Send("late", 0, 3, 10)
+		s.Create("box")
 		s.BackUp()
-		eraseAndShip(s, "early")
+		eraseAndShip(s, "box")
 		s.Kill()
 
 		o, interrupted := s.RestoreOptions(1), errors.New("interrupted")
-		data := filepath.Join(local.NodeDir(o.Dir, "n1"), "data")
+		o.From.Omit = Try(node.ListLedger(t.Context(), o.From.Backup, o.From.Ledger)).In(t)
 		o.Finish = func(*node.Restored) error { return interrupted }
 		if _, _, err := local.Restore(t.Context(), o); !errors.Is(err, interrupted) {
 			t.Fatal(err)
 		}
-		Check(t, files.Rename(filepath.Join(data, "NODE"), filepath.Join(data, "RESTORING"))) // as before the last step
-
 		o.Finish = nil
-		o.From.Omit = Try(node.ListLedger(t.Context(), o.From.Backup, o.From.Ledger)).In(t)
-		s, _ = s.Restore(o)
-		s.Open("n1")
-		s.Has("early", 0, 3)
+		other := o
+		other.From.Omit = nil
+		if _, _, err := local.Restore(t.Context(), other); !errors.Is(err, nodeerr.ErrExists) {
+			t.Fatalf("a restore keeps the mailbox that it should erase: %v", err)
+		}
+		s.Restore(o)
 	})
 }
 
