@@ -63,10 +63,10 @@ func (s laggingSurvivor) wantLedgerApplied(ranges int) {
 	if _, err := s.thief.Send(ctx, "kept", nil); !errors.Is(err, client.CodeUnauthenticated) {
 		t.Errorf("the blocked service sends: %v", err)
 	}
-	if _, err := s.Owner.ShowMailbox(ctx, "erased"); !errors.Is(err, client.CodeNotFound) {
+	if _, err := s.Admin.ShowMailbox(ctx, "erased"); !errors.Is(err, client.CodeNotFound) {
 		t.Errorf("the erased mailbox: %v", err)
 	}
-	if box := Try(s.Owner.ShowMailbox(ctx, "kept")).In(t); !slices.Contains(box.Settings, client.AuditSetting(true)) {
+	if box := Try(s.Admin.ShowMailbox(ctx, "kept")).In(t); !slices.Contains(box.Settings, client.AuditSetting(true)) {
 		t.Errorf("access records are off: %+v", box)
 	}
 	rules, _, err := admin.New(s.Admin).AddressRules(ctx)
