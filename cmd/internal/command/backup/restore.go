@@ -350,6 +350,9 @@ func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass 
 	}
 	d, tree := r.describe("BackupRestore", o.From, restored), clidoc.InitOf(cluster, local.ContextFile(cluster.Dir))
 	d.Cluster = &tree
+	d.Setup.NotCarried = slices.DeleteFunc(d.Setup.NotCarried, func(u api.Unfinished) bool {
+		return u.Name == "operator.listen" && o.OperatorListener
+	})
 	d.ClusterSettings = clusterSettings(restored.Layout)
 	d.Dropped = api.StatementsOf(removed...).Items
 	d.Unconfirmed = waiting
