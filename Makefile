@@ -167,10 +167,15 @@ chart: ## lint and render the Helm chart, and check the manifests made from it; 
 	@$(call conda,$(HELM_ENV),$(DEPLOY)/helm.txt)
 	cd $(DEPLOY) && PATH='$(HELM_ENV)/bin':"$$PATH" $(GO) test -count=1 -vet=off -run '^TestChart' $(if $(UPDATE),-update)
 
-test-deploy: chart ## the chart on Kubernetes' control plane, the image and the Compose file; needs root, buildah and debootstrap; RUN= for some; RELEASED= a sealmq of 0.3.0
+test-deploy: $(if $(filter Systemd,$(RUN)),,chart) ## the package under systemd, the chart on Kubernetes' control plane, the image and the Compose file; needs root, qemu, mmdebstrap, buildah and debootstrap; RUN= for some, such as Systemd; RELEASED= a sealmq of 0.3.0
+ifeq ($(filter-out Systemd,$(RUN)),)
+	cd $(DEPLOY) && $(GO) test -count=1 -vet=off -timeout 3h -v -run '^TestSystemd$$' -cache '$(CACHE)'
+endif
+ifneq ($(RUN),Systemd)
 	@$(call conda,$(KUBERNETES_ENV),$(DEPLOY)/kubernetes.txt)
 	cd $(DEPLOY) && PATH='$(HELM_ENV)/bin:$(KUBERNETES_ENV)/bin':"$$PATH" $(GO) test -count=1 -vet=off -timeout 1h -v \
 	  -run '^TestDeploy$$/$(RUN)' -cache '$(CACHE)' -released '$(abspath $(RELEASED))'
+endif
 
 check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS mode, other systems
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "gofmt would change the files above"; exit 1; }
