@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
@@ -169,19 +170,18 @@ func (o Options) mergeState(s *credentialsSource) (_ Options, err error) {
 			return o, err
 		}
 	}
-	if o.Pins != nil {
-		return o, nil
-	}
-	if hasState {
-		if err := s.current.Load().parts.CopyOut(dir, credentials.PinParts...); err == nil {
-			o.Pins, err = OpenPins(filepath.Join(dir, pinsFile))
-			return o, err
-		} else if !store.IsReadOnly(err) {
+	_, closed := store.Stat(filepath.Join(dir, pinsFile)) // The directory may be another user's.
+	if o.Pins == nil && hasState && !store.IsReadOnly(closed) {
+		if o.Pins, err = OpenPins(filepath.Join(dir, pinsFile)); err != nil {
 			return o, err
 		}
 	}
+	var host *pinstore.Store
+	if o.Pins != nil {
+		host = &o.Pins.store
+	}
 	o.Pins = new(Pins)
-	return o, o.Pins.store.OpenCarried(func() *credentials.Files { return &s.current.Load().parts })
+	return o, o.Pins.store.OpenCarried(s.current.Load().parts, host)
 }
 
 // enforcesNames reports whether the client's certificate makes it refuse unsigned names.

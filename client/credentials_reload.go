@@ -72,6 +72,9 @@ func (c *Client) adoptCredentials(s *credentialsSource) error {
 		return errors.New("it is for another cluster or identity")
 	}
 	if next.key == before.key || !s.suppliesIdentity {
+		if err := c.opts.Pins.store.FollowCarried(next.parts); err != nil {
+			return err
+		}
 		s.current.Store(next)
 		if !slices.Equal(next.certificate.Certificate[0], before.certificate.Certificate[0]) {
 			// The nodes thus learn that the certificate is deployed, which the replacement of a CA waits for.
@@ -85,6 +88,9 @@ func (c *Client) adoptCredentials(s *credentialsSource) error {
 	}
 	if !hasHadKey(new(pinstore.NewClaim(next.name, next.key, "", id.Lineage())), before.name, before.key) {
 		return errors.New("its identity key does not succeed the present one; to use it, restart the program")
+	}
+	if err := c.opts.Pins.store.FollowCarried(next.parts); err != nil {
+		return err
 	}
 	s.current.Store(next)
 	c.switchIdentity(id)

@@ -74,7 +74,7 @@ type Options struct {
 	// need one. See [OpenKeyStore] and [KeyStoreIn].
 	KeyStore *KeyStore
 	// Pins records the trusted key of each identity. If neither this field nor a context file provides pins, the client
-	// keeps them in memory only. See [OpenPins] and [PinsIn].
+	// keeps them in memory only. See [OpenPins] and [PinsIn]. The pins in a credentials file count as well.
 	Pins *Pins
 	// KnownOnly disables trust on first use: the client refuses senders and mailbox owners that are not already pinned.
 	// See [Pins.Add].

@@ -45,6 +45,20 @@ func NewPins() *Pins {
 	return p
 }
 
+// CombinePins returns the pins as a client sees them whose credentials have the pins in file now, and whose state
+// directory has those in host. A block in either place holds, and conflicting manual pins block the name. Changes such
+// as [Pins.Block] go to both. It is meant for tools that edit credentials: [Connect] combines the two by itself.
+func CombinePins(file, host *Pins) (*Pins, error) {
+	p := new(Pins)
+	if err := p.store.OpenCombined(&file.store, &host.store); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// MergeHost replaces p with what [CombinePins] shows for p and host.
+func (p *Pins) MergeHost(host *Pins) error { return p.store.MergeHost(&host.store) }
+
 // List returns all pinned identities, sorted by name.
 func (p *Pins) List() (list []Pin, err error) { return p.store.List() }
 
@@ -90,7 +104,7 @@ func (p *Pins) AcceptKey(name, fingerprint string) (accepted Pin, err error) {
 
 // Block refuses every key for a name, including successors of the pinned key, until you call [Pins.AcceptKey]. Use it
 // when a key may have been stolen. Sessions that this client has already opened to that identity remain in use until
-// they expire.
+// they expire. A name without a pin gets one with a zero key, which [Pins.Remove] deletes again.
 func (p *Pins) Block(name string) (blocked Pin, err error) { return p.store.Block(name) }
 
 // AllowEarlier consents to opening the messages that a key of a pinned name has stored before a time, although the key

@@ -25,6 +25,7 @@ type judged struct {
 	again    time.Time
 	refused  *Error
 	signed   bool
+	own      bool // The sender has the client's name.
 }
 
 // acceptSender says in a message that has opened who its sender is, or returns why it is not shown.
@@ -32,6 +33,7 @@ func (r *reader) acceptSender(ctx context.Context, m *Message, s *acceptedSessio
 	j, revision := s.judged.Load(), r.c.opts.Pins.store.Revision(now)
 	if j == nil || j.revision != revision || !now.Before(j.again) {
 		j = new(r.judgeSender(ctx, &s.sender, now))
+		j.own = s.sender.Name == r.c.name()
 		if j.revision = revision; j.refused == nil || j.refused.Code == CodeKeyChanged {
 			s.judged.Store(j)
 		}
@@ -51,6 +53,9 @@ func (r *reader) acceptSender(ctx context.Context, m *Message, s *acceptedSessio
 		}
 	}
 	m.stranger = m.Trust == TrustNew && !r.c.directory.unverified
+	if j.own {
+		return r.acceptCopy(m)
+	}
 	return nil
 }
 

@@ -81,11 +81,8 @@ func HasState(path string) bool {
 	return path != InVariable && err == nil && info.IsDir()
 }
 
-// CopyOut writes some parts to a directory, unless the last of them is there already.
+// CopyOut writes some parts to a directory.
 func (f Files) CopyOut(dir string, parts ...string) error {
-	if _, err := files.Stat(filepath.Join(dir, parts[len(parts)-1])); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
 	for _, name := range parts {
 		if f[name] == nil {
 			continue

@@ -77,6 +77,9 @@ func PinOf(kind string, p client.Pin) Pin {
 		Kind: kind, Name: p.Name, Key: hex.EncodeToString(p.Key[:]), Fingerprint: p.Fingerprint(),
 		PinnedAt: Time(p.FirstSeen), Principal: p.Principal, Blocked: p.Blocked,
 	}
+	if d.Fingerprint == "" {
+		d.Key = ""
+	}
 	if p.Changed() {
 		d.RefusedKey, d.RefusedFingerprint = hex.EncodeToString(p.Offered[:]), envelope.Fingerprint(p.Offered)
 	}
@@ -90,7 +93,9 @@ func pinTable(p *Page, items []Pin) {
 		return []string{d.Name, d.Fingerprint, d.PinnedAt.String(), d.RefusedFingerprint}
 	})
 	for _, d := range items {
-		if d.Blocked {
+		if d.Blocked && d.Key == "" {
+			p.Line("%s is blocked. To unblock it: sealmq trust rm %[1]s", d.Name)
+		} else if d.Blocked {
 			p.Line("%s is blocked. To unblock it: sealmq trust accept %[1]s FINGERPRINT", d.Name)
 		}
 	}

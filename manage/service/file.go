@@ -152,27 +152,36 @@ func Identity(parts credentials.Files) (api.Identity, error) {
 	return d, err
 }
 
+// editCopy returns credentials in which some public parts are as edit has left them in a temporary directory.
+func editCopy(path string, parts credentials.Files, names []string, edit func(dir string) error,
+) (credentials.Files, error) {
+	dir, err := os.MkdirTemp("", "sealmq-trust-")
+	if err != nil && credentials.HasState(path) { // A container may be able to write nowhere else.
+		dir, err = os.MkdirTemp(credentials.StateDir(path), "sealmq-trust-")
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	if err := parts.CopyOut(dir, names...); err != nil {
+		return nil, err
+	}
+	if err := edit(dir); err != nil {
+		return nil, err
+	}
+	edited := maps.Clone(parts)
+	return edited, edited.CopyIn(dir, names...)
+}
+
 // EditParts calls edit with a directory that has some public parts of the credentials at a path, and stores in the
-// credentials what edit has changed. If dir is empty, it uses a temporary directory.
-func EditParts(path, dir string, names []string, edit func(dir string) error) (changed bool, err error) {
+// credentials what edit has changed.
+func EditParts(path string, names []string, edit func(dir string) error) (changed bool, err error) {
 	carried, _, err := credentials.Read(path)
 	if err != nil {
 		return false, err
 	}
-	if dir == "" {
-		if dir, err = os.MkdirTemp("", "sealmq-trust-"); err != nil {
-			return false, err
-		}
-		defer os.RemoveAll(dir)
-	}
-	before, after := credentials.Files{}, credentials.Files{}
-	if err := errors.Join(carried.CopyOut(dir, names...), before.CopyIn(dir, names...)); err != nil {
-		return false, err
-	}
-	if err := edit(dir); err != nil {
-		return false, err
-	}
-	if err := after.CopyIn(dir, names...); err != nil || maps.EqualFunc(before, after, bytes.Equal) {
+	edited, err := editCopy(path, carried, names, edit)
+	if err != nil || maps.EqualFunc(carried, edited, bytes.Equal) {
 		return false, err
 	}
 	f, err := Open(path)
@@ -183,8 +192,6 @@ func EditParts(path, dir string, names []string, edit func(dir string) error) (c
 	if !maps.EqualFunc(carried, f.Parts, bytes.Equal) {
 		return true, fail.Exists("another command has changed "+path, "run this command again")
 	}
-	if err := f.Parts.CopyIn(dir, names...); err != nil {
-		return true, err
-	}
+	f.Parts = edited
 	return true, f.Save()
 }

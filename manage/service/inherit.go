@@ -2,15 +2,14 @@ package service
 
 import (
 	"errors"
-	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
 
+	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/fail"
 )
 
@@ -63,13 +62,24 @@ func (f *File) copyIdentity(o *origin) error {
 	delete(f.Parts, credentials.CA)
 	// The certificate in the file cannot show that names are not enforced: clients keep their renewals in memory.
 	f.Parts[credentials.NamesEnforced] = []byte{}
-	state := credentials.StateDir(o.path)
-	if _, missing := files.Stat(filepath.Join(state, credentials.Pins)); !errors.Is(missing, fs.ErrNotExist) {
-		if err := f.Parts.CopyIn(state, credentials.PinParts...); err != nil {
+	if credentials.HasState(o.path) {
+		merged, err := editCopy(o.path, f.Parts, credentials.PinParts, o.mergeState)
+		if err != nil {
 			return err
 		}
+		f.Parts = merged
 	}
 	return f.replaceRequest(o.keys)
+}
+
+// mergeState adds the pins of the origin's state directory to those in dir.
+func (o *origin) mergeState(dir string) error {
+	file, fileErr := client.OpenPins(filepath.Join(dir, credentials.Pins))
+	host, hostErr := client.OpenPins(filepath.Join(credentials.StateDir(o.path), credentials.Pins))
+	if err := errors.Join(fileErr, hostErr); err != nil {
+		return err
+	}
+	return file.MergeHost(host)
 }
 
 func enforcesNames(c *pki.Certificate) bool {

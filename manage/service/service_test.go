@@ -345,7 +345,7 @@ func TestRunningClientFollowsABlockedKey(t *testing.T) {
 		s.create(billing, "billing.in")
 		s.send(shop, "billing.in")
 		key := s.take(billing, "billing.in").SenderKey
-		_, err := EditParts(s.path("billing"), "", credentials.PinParts, func(dir string) error {
+		_, err := EditParts(s.path("billing"), credentials.PinParts, func(dir string) error {
 			pins, err := client.OpenPins(filepath.Join(dir, credentials.Pins))
 			s.ok(err)
 			_, err = pins.Add("shop", key, "shop")

@@ -21,6 +21,7 @@ import (
 const redriveTimeout = 5 * time.Second
 
 // The copy of a message in a dead-letter queue is sent by the queue's owner. These headers say where it comes from.
+// Clients read headerSender too, and refuse the copy once that sender is blocked.
 const (
 	headerSource   = headerPrefix + "source"
 	headerID       = headerPrefix + "id"

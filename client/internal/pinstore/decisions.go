@@ -54,7 +54,7 @@ func (p *Store) AllowEarlier(name string, key [32]byte, before time.Time) (until
 	if !before.IsZero() && (before.After(time.Now()) || before.Year() < 2000) {
 		return until, errs.New(errs.CodeBadRequest, nil, "the time must lie between the year 2000 and now")
 	}
-	err = p.byHand(func(all *pinned) error {
+	err = p.decideAbout(name, func(all *pinned) error {
 		k, found := all.known(name)
 		if !found {
 			return ErrNotPinned

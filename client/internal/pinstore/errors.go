@@ -126,9 +126,18 @@ func (c *Claim) OnlyForReplies() *errs.Error {
 		"If the message is meant for NAME, pass that name with --owner or client.Owner")
 }
 
-func (c *Claim) blocked() *errs.Error {
-	return c.refuse("is blocked, either manually or because one of its keys has two successors",
-		"Ask the service's owner which key is correct, and run: sealmq trust accept NAME FINGERPRINT")
+func (k knownName) refuseBlocked(c *Claim) *errs.Error {
+	const (
+		accept = "Ask the service's owner which key is correct, and run: sealmq trust accept NAME FINGERPRINT"
+		where  = "A block ends only where it was made, in the credentials file or on this host. "
+	)
+	switch {
+	case k.conflict:
+		return c.refuse("is pinned differently in the credentials and on this host", accept)
+	case k.Key == noKey:
+		return c.refuse("is blocked", where+"To trust the name again, run: sealmq trust rm NAME")
+	}
+	return c.refuse("is blocked, either manually or because one of its keys has two successors", where+accept)
 }
 
 // Replaced returns the error for a claim whose key has a successor.

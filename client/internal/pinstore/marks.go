@@ -15,6 +15,7 @@ const (
 	markRecorded marks = 1 << iota // The pin is not from version 0.3.0 or older, which recorded no decisions.
 	markAdded                      // A person has set the pin.
 	markOlder                      // The pin is older than the arrival of the organisation.
+	markFollowed                   // The pin last moved while credentials had markAdded for it.
 )
 
 // Authority describes the organisation whose signature counts for a name.
@@ -53,9 +54,10 @@ func (k knownName) heeds(by Authority) bool {
 // NoteArrival marks all pins as older than the organisation that a renewed certificate is about to bring.
 func (p *Store) NoteArrival(ctx context.Context) error {
 	return p.decideWithin(ctx, func(all *pinned) (pinChange, error) {
-		p.sawArrival = true
-		for name := range all.pins {
-			if all.notes[name].marks&markOlder == 0 {
+		p.hostStore().sawArrival = true
+		flat := all.flatten()
+		for name := range flat.pins {
+			if flat.notes[name].marks&markOlder == 0 {
 				return markAllOlder, nil
 			}
 		}
@@ -64,6 +66,13 @@ func (p *Store) NoteArrival(ctx context.Context) error {
 }
 
 func markAllOlder(all *pinned, w *pinWrite) {
+	if all.file != nil { // The credentials cannot take the mark, so the host keeps it for them.
+		for name := range all.file.pins {
+			if k, _ := all.known(name); !k.isAdded() && k.Key != noKey {
+				all.learn(k)
+			}
+		}
+	}
 	for name := range all.pins {
 		note := all.notes[name]
 		note.marks |= markOlder

@@ -26,8 +26,21 @@ type Pin struct {
 	Blocked bool
 }
 
-// Fingerprint returns the fingerprint of the pinned key.
-func (p Pin) Fingerprint() string { return envelope.Fingerprint(p.Key) }
+// Fingerprint returns the fingerprint of the pinned key, or "" for a blocked name without one.
+func (p Pin) Fingerprint() string {
+	if p.Blocked && p.Key == [32]byte{} {
+		return ""
+	}
+	return envelope.Fingerprint(p.Key)
+}
+
+// forCaller returns the pin with zeros in the place of noKey.
+func (p Pin) forCaller() Pin {
+	if p.Key == noKey {
+		p.Key = [32]byte{}
+	}
+	return p
+}
 
 // Changed reports whether another key was offered under the name; see [Store.AcceptKey].
 func (p Pin) Changed() bool { return p.Offered != [32]byte{} }
@@ -88,6 +101,8 @@ type pinNote struct {
 	offers [][32]byte // refused keys
 	marks  marks
 	decisions
+
+	conflict bool // The name is blocked because two places disagree. This is not stored.
 }
 
 func (n pinNote) isEmpty() bool {
@@ -116,7 +131,7 @@ func (k knownName) moved(key [32]byte, steps []lineage.Step) knownName {
 	}
 	return knownName{
 		Pin{Name: k.Name, Key: key, FirstSeen: now, Principal: k.Principal},
-		pinNote{former: former[max(0, len(former)-lineage.MaxSteps):], marks: k.marks, decisions: k.decisions},
+		pinNote{former: lastOf(former, lineage.MaxSteps), marks: k.marks &^ markFollowed, decisions: k.decisions},
 	}
 }
 
@@ -188,10 +203,10 @@ func (all *pinned) judge(c *Claim, knownOnly bool) (s Standing, change pinChange
 		return s, nil, c.refuse("cannot be pinned", errPinsFull.Error())
 	case !found:
 		return Standing{Trust: TrustNew}, nil, nil
-	case c.Key != k.Key && !isFormer:
+	case c.Key != k.Key && !isFormer && k.Key != noKey:
 		return k.judgeOther(c)
 	case k.Blocked:
-		return s, nil, c.blocked()
+		return s, nil, k.refuseBlocked(c)
 	case isFormer:
 		return former, nil, nil
 	}
@@ -221,7 +236,7 @@ func (k knownName) judgeOther(c *Claim) (s Standing, change pinChange, err error
 		change = replaceName(k.offered(c.Key))
 	}
 	if k.Blocked {
-		return s, change, c.blocked()
+		return s, change, k.refuseBlocked(c)
 	}
 	return s, change, k.changedTo(c.Key)
 }
@@ -333,7 +348,7 @@ func under(mailbox, name string) bool {
 // homeOf returns the longest name that a mailbox is under and that owns another mailbox under it, if there is one.
 func (all *pinned) homeOf(mailbox string) string {
 	for name := mailbox; name != ""; name = name[:max(0, strings.LastIndexByte(name, '.'))] {
-		if all.homes[name] > 0 {
+		if all.homes[name] > 0 || all.file != nil && all.file.homes[name] > 0 {
 			return name
 		}
 	}
@@ -343,14 +358,15 @@ func (all *pinned) homeOf(mailbox string) string {
 // isPresumedOwn reports whether the client is pinned as the owner of a mailbox only because it has refused another
 // owner there for the mailbox's name. It has never seen a key record of its own for that mailbox.
 func (all *pinned) isPresumedOwn(c *OwnerClaim) bool {
-	box := all.owners[c.Mailbox]
-	return box.name == c.Me && box.offered != "" && len(all.records[c.Mailbox]) == 0 && all.homeOf(c.Mailbox) == c.Me
+	box, _ := all.ownerOf(c.Mailbox)
+	records := all.placeOf(c.Mailbox).records[c.Mailbox]
+	return box.name == c.Me && box.offered != "" && len(records) == 0 && all.homeOf(c.Mailbox) == c.Me
 }
 
 // judgeOwner compares the name of a mailbox's owner with the pins.
 func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
-	if box, found := all.owners[c.Mailbox]; found && box.name == c.Name {
-		return nil, nil
+	if box, found := all.ownerOf(c.Mailbox); found && box.name == c.Name {
+		return all.confirmOwner(c)
 	} else if found && !all.isPresumedOwn(c) {
 		return all.rival(c, box.name)
 	}
@@ -363,7 +379,7 @@ func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 		return all.rival(c, home)
 	}
 	notAsker := c.Asker.Check(&c.Claim)
-	if _, known := all.pins[c.Name]; notAsker != nil && !known && !certain && c.Wanted == nil {
+	if notAsker != nil && !all.hasPin(c.Name) && !certain && c.Wanted == nil {
 		return nil, notAsker
 	}
 	if c.ReplyOnly { // Otherwise a request could claim any mailbox under the client's name.
@@ -388,10 +404,26 @@ func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 	return putOwner(c.Mailbox, c.Name), nil
 }
 
+// confirmOwner refuses the host's pinned owner if the credentials have another, since a person may have accepted either
+// one. The client creates and deletes its own mailboxes, so the host knows better about those.
+func (all *pinned) confirmOwner(c *OwnerClaim) (pinChange, error) {
+	if all.placeOf(c.Mailbox) != all { // The host needs an owner to keep key records under.
+		return putOwner(c.Mailbox, c.Name), nil
+	}
+	if all.file == nil || c.Name == c.Me {
+		return nil, nil
+	}
+	if box, found := all.file.owners[c.Mailbox]; found && box.name != c.Name && box.name != c.Me {
+		return nil, c.refuse(fmt.Sprintf("owns the mailbox, but the credentials have pinned %q", box.name),
+			"If NAME is right, run sealmq trust rm MAILBOX on the credentials file, and deploy it")
+	}
+	return nil, nil
+}
+
 // rival refuses an owner, and notes it for somebody to accept.
 func (all *pinned) rival(c *OwnerClaim, rightful string) (change pinChange, err error) {
-	box, found := all.owners[c.Mailbox]
-	if !c.From(c.Name) && all.pins[c.Name].Key != c.Key && c.Name != c.Me {
+	box, found := all.ownerOf(c.Mailbox)
+	if !c.From(c.Name) && all.pinOf(c.Name).Key != c.Key && c.Name != c.Me {
 		return nil, c.otherPrincipal()
 	}
 	if (found || len(all.owners) < ownersMax) && (box.offered != c.Name || all.rivals[c.Mailbox].Key != c.Key) {

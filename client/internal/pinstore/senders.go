@@ -74,7 +74,7 @@ func (all *pinned) judgeSender(c *SenderClaim) (Acceptance, pinChange, error) {
 	case !consent.IsZero():
 		return Acceptance{Trust: TrustFormer, Until: consent, Late: c.distrusted()}, nil, nil
 	case k.Blocked && known:
-		return Acceptance{}, nil, c.adviseConsent(c.blocked())
+		return Acceptance{}, nil, c.adviseConsent(k.refuseBlocked(&c.Claim))
 	case distrusted, byStatement && c.Verdict.Since.Before(timeOfMinute(k.accepted)):
 		return Acceptance{}, nil, c.distrusted()
 	case byStatement && (!k.heeds(c.By) || c.Verdict.Since.Before(timeOfMinute(k.withMarks(c.By).accepted))):
@@ -86,14 +86,14 @@ func (all *pinned) judgeSender(c *SenderClaim) (Acceptance, pinChange, error) {
 
 // judgeByEvidence decides by the organisation's statements and by the pins.
 func (all *pinned) judgeByEvidence(c *SenderClaim) (Acceptance, pinChange, error) {
-	knownOnly := c.KnownOnly || all.knownOnly
+	knownOnly := c.KnownOnly || all.isKnownOnly()
 	if a, ok := all.judgeByPastStatement(c, knownOnly); ok {
 		return a, nil, nil
 	}
 	needsPin := c.Unsigned != nil && !c.Unverified
 	s, change, err := all.judge(&c.Claim, knownOnly || needsPin)
 	if err != nil {
-		if _, found := all.pins[c.Name]; c.Unsigned != nil && (!found || !c.PinCountsUntil.IsZero()) {
+		if found := all.hasPin(c.Name); c.Unsigned != nil && (!found || !c.PinCountsUntil.IsZero()) {
 			err = c.refuseUnsigned(found)
 		}
 		return Acceptance{}, change, err

@@ -22,6 +22,8 @@ type pinned struct {
 
 	homes     map[string]int // how many mailboxes a name owns under that name
 	knownOnly bool
+
+	file *pinned // the pins in the credentials, or nil
 }
 
 // heldName is a sender that is pinned if somebody acknowledges a handle.
@@ -40,11 +42,57 @@ func newPinned() pinned {
 func (all *pinned) clone() pinned {
 	return pinned{
 		maps.Clone(all.pins), maps.Clone(all.owners), maps.Clone(all.notes), maps.Clone(all.rivals),
-		maps.Clone(all.records), slices.Clone(all.held), maps.Clone(all.homes), all.knownOnly,
+		maps.Clone(all.records), slices.Clone(all.held), maps.Clone(all.homes), all.knownOnly, all.file,
 	}
 }
 
+// known returns the pin that counts for a name.
 func (all *pinned) known(name string) (knownName, bool) {
+	host, onHost := all.own(name)
+	switch file, inFile := all.file.own(name); {
+	case inFile && onHost:
+		return combinePins(file, host), true
+	case inFile:
+		return file, true
+	}
+	return host, onHost
+}
+
+func (all *pinned) pinOf(name string) Pin {
+	k, _ := all.known(name)
+	return k.Pin
+}
+
+func (all *pinned) hasPin(name string) bool {
+	_, found := all.known(name)
+	return found
+}
+
+func (all *pinned) isKnownOnly() bool { return all.knownOnly || all.file != nil && all.file.knownOnly }
+
+// placeOf returns the pins that have the owner of a mailbox, which are the host's if both have one.
+func (all *pinned) placeOf(mailbox string) *pinned {
+	if _, found := all.owners[mailbox]; found || all.file == nil {
+		return all
+	}
+	return all.file
+}
+
+func (all *pinned) ownerOf(mailbox string) (box owner, found bool) {
+	box, found = all.placeOf(mailbox).owners[mailbox]
+	return box, found
+}
+
+func (all *pinned) removeName(name string) {
+	delete(all.pins, name)
+	delete(all.notes, name)
+}
+
+// own returns the pin of a name without regard to the credentials. all may be nil.
+func (all *pinned) own(name string) (knownName, bool) {
+	if all == nil {
+		return knownName{}, false
+	}
 	pin, found := all.pins[name]
 	k := knownName{pin, all.notes[name]}
 	if pin.Changed() {
@@ -87,6 +135,9 @@ func (all *pinned) record(cluster, mailbox string) *Record {
 		if n.cluster == cluster {
 			return n
 		}
+	}
+	if box, _ := all.ownerOf(mailbox); all.file != nil && all.file.owners[mailbox].name == box.name {
+		return all.file.record(cluster, mailbox)
 	}
 	return nil
 }
@@ -132,7 +183,7 @@ func addName(k knownName) pinChange {
 
 func replaceName(k knownName) pinChange {
 	return func(all *pinned, w *pinWrite) {
-		all.put(k)
+		all.learn(k)
 		w.whole, w.names = true, true
 	}
 }

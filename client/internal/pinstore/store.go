@@ -41,7 +41,7 @@ var errUnwritten = errors.New("pinning")
 type Store struct {
 	path    string       // empty: no files
 	stored  *storedPins  // in place of files
-	carried *carriedPins // in place of files
+	carried *carriedPins // in place of files; another store then does the work
 
 	changes  atomic.Uint64 // rises whenever a sender may stand otherwise
 	looked   atomic.Int64  // when revision last looked at the files, unix nanoseconds
@@ -73,8 +73,16 @@ func (p *Store) Open(path string) error {
 // LogTo sets the logger for problems that no call returns. enforced reports whether the client refuses unsigned names,
 // which protects it without pins.
 func (p *Store) LogTo(log *slog.Logger, enforced func() bool) {
-	p.enforced.Store(&enforced)
-	p.log.Store(log)
+	p.hostStore().enforced.Store(&enforced)
+	p.hostStore().log.Store(log)
+}
+
+// hostStore returns the store that keeps what p learns.
+func (p *Store) hostStore() *Store {
+	if p.carried != nil {
+		return p.carried.host
+	}
+	return p
 }
 
 // warnUnwritten says once that new pins are lost, if the client depends on them.
@@ -90,6 +98,9 @@ func (p *Store) beside(suffix string) string { return strings.TrimSuffix(p.path,
 // Revision returns a number that stays the same for as long as what was decided about senders holds. It never waits
 // for another goroutine.
 func (p *Store) Revision(now time.Time) uint64 {
+	if p.carried != nil {
+		return p.changes.Load() + p.carried.host.Revision(now)
+	}
 	if time.Duration(now.UnixNano()-p.looked.Load()).Abs() >= CacheFor && p.turn.TryLock() {
 		p.looked.Store(now.UnixNano())
 		if p.refresh() != nil {
@@ -110,6 +121,9 @@ func (p *Store) view(read func(*pinned)) error {
 
 // decide makes the change that a rule asks for, and returns the rule's error. The rule may be asked again.
 func (p *Store) decide(rule func(*pinned) (pinChange, error)) error {
+	if p.carried != nil {
+		return p.carried.decide(rule)
+	}
 	p.turn.Lock()
 	defer p.turn.Unlock()
 	if err := p.refresh(); err != nil {
@@ -148,8 +162,6 @@ func (p *Store) decide(rule func(*pinned) (pinChange, error)) error {
 			return fmt.Errorf("%w: %w", errUnwritten, err)
 		}
 		p.warnUnwritten(err)
-	} else if p.carried != nil && !p.all.knownOnly {
-		p.warnUnwritten(errors.New("the credentials have no state directory, and names are not enforced"))
 	}
 	if apply(); p.readOnly && len(p.kept) < minitoml.MaxBytes {
 		p.kept = append(p.kept, w.entries...)
@@ -185,11 +197,14 @@ func (p *Store) byHand(edit func(*pinned) error) error {
 
 // RetryLocked is [store.RetryLocked] with the context of p.
 func (p *Store) RetryLocked(attempt func() error) error {
-	return store.RetryLocked(cmp.Or(p.Context, context.Background()), attempt)
+	return store.RetryLocked(cmp.Or(p.hostStore().Context, context.Background()), attempt)
 }
 
 // Sync writes the appended pins to pins.toml.
 func (p *Store) Sync() error {
+	if p.carried != nil {
+		return p.carried.host.Sync()
+	}
 	p.syncing.Lock()
 	defer p.syncing.Unlock()
 	p.turn.Lock()
@@ -270,9 +285,6 @@ func (p *Store) stat() (toml, seen os.FileInfo, knownOnly bool, err error) {
 func (p *Store) refresh() error {
 	if p.stored != nil {
 		return p.stored.refresh()
-	}
-	if p.carried != nil {
-		return p.refreshCarried()
 	}
 	if p.path == "" {
 		return nil

@@ -15,20 +15,25 @@ import (
 
 // List returns all pins, sorted by name.
 func (p *Store) List() (list []Pin, err error) {
-	err = p.view(func(all *pinned) { list = slices.AppendSeq([]Pin{}, maps.Values(all.pins)) })
+	err = p.view(func(all *pinned) {
+		list = []Pin{}
+		for _, pin := range all.flatten().pins {
+			list = append(list, pin.forCaller())
+		}
+	})
 	slices.SortFunc(list, func(a, b Pin) int { return strings.Compare(a.Name, b.Name) })
 	return list, err
 }
 
 // Mailboxes returns the mailboxes whose owners are pinned, sorted.
 func (p *Store) Mailboxes() (names []string, err error) {
-	err = p.view(func(all *pinned) { names = slices.Sorted(maps.Keys(all.owners)) })
+	err = p.view(func(all *pinned) { names = slices.Sorted(maps.Keys(all.flatten().owners)) })
 	return names, err
 }
 
 // Lookup returns the pin of a name.
 func (p *Store) Lookup(name string) (pin Pin, found bool, err error) {
-	err = p.view(func(all *pinned) { pin, found = all.pins[name] })
+	err = p.view(func(all *pinned) { pin, found = all.pinOf(name).forCaller(), all.hasPin(name) })
 	return pin, found, err
 }
 
@@ -63,7 +68,7 @@ func (p *Store) Add(name string, key [32]byte, principal string) (added Pin, err
 		return added, errs.New(errs.CodeBadRequest, err, "invalid principal")
 	}
 	var refused error
-	err = p.byHand(func(all *pinned) error {
+	err = p.decideAbout(name, func(all *pinned) error {
 		k, found := all.known(name)
 		switch {
 		case !found && len(all.pins) >= pinsMax:
@@ -73,6 +78,8 @@ func (p *Store) Add(name string, key [32]byte, principal string) (added Pin, err
 			k.marks = markRecorded
 		case k.Key == key:
 			k.Principal = principal
+		case k.Key == noKey:
+			k.Pin = Pin{Name: name, Key: key, FirstSeen: pinTime(), Principal: principal, Blocked: k.Blocked}
 		default:
 			k, refused = k.offered(key), k.changedTo(key)
 		}
@@ -91,10 +98,10 @@ func (p *Store) AcceptKey(name, fingerprint string) (accepted Pin, err error) {
 		return fingerprint == "" ||
 			strings.EqualFold(plain.Replace(fingerprint), plain.Replace(envelope.Fingerprint(key)))
 	}
-	err = p.byHand(func(all *pinned) error {
+	err = p.decideAbout(name, func(all *pinned) error {
 		k, _ := all.known(name)
 		keys := slices.Clone(k.offers)
-		if k.Blocked {
+		if k.Blocked && k.Key != noKey {
 			keys = append(keys, k.Key)
 		}
 		if fingerprint != "" { // A person can take back an acceptance.
@@ -123,16 +130,19 @@ func (p *Store) AcceptKey(name, fingerprint string) (accepted Pin, err error) {
 	return accepted, err
 }
 
-// Block refuses every key under a name until AcceptKey is called.
+// Block refuses every key under a name, which needs no pin, until AcceptKey or Remove is called.
 func (p *Store) Block(name string) (blocked Pin, err error) {
-	err = p.byHand(func(all *pinned) error {
+	err = p.decideAbout(name, func(all *pinned) error {
 		k, found := all.known(name)
 		if !found {
-			return ErrNotPinned
+			if err := envelope.CheckIdentity(name, noKey); err != nil {
+				return errs.New(errs.CodeBadRequest, err, "")
+			}
+			k.Pin, k.marks = Pin{Name: name, Key: noKey, FirstSeen: pinTime(), Principal: name}, markRecorded
 		}
 		k.Blocked, k.distrusted = true, withoutConsent(k.distrusted)
 		all.put(k)
-		blocked = k.Pin
+		blocked = k.forCaller()
 		return nil
 	})
 	return blocked, err
@@ -140,12 +150,11 @@ func (p *Store) Block(name string) (blocked Pin, err error) {
 
 // Remove deletes the pins of the identity and the mailbox with a name.
 func (p *Store) Remove(name string) error {
-	return p.byHand(func(all *pinned) error {
+	return p.decideAbout(name, func(all *pinned) error {
 		if _, found := all.pins[name]; !found && all.owners[name].name == "" {
 			return ErrNotPinned
 		}
-		delete(all.pins, name)
-		delete(all.notes, name)
+		all.removeName(name)
 		all.setOwner(name, "")
 		return nil
 	})
@@ -153,12 +162,18 @@ func (p *Store) Remove(name string) error {
 
 // KnownOnly reports what SetKnownOnly has set.
 func (p *Store) KnownOnly() (on bool, err error) {
-	err = p.view(func(all *pinned) { on = all.knownOnly })
+	err = p.view(func(all *pinned) { on = all.isKnownOnly() })
 	return on, err
 }
 
 // SetKnownOnly sets whether all users of the pins refuse names that are not pinned.
 func (p *Store) SetKnownOnly(on bool) error {
+	if c := p.carried; c != nil {
+		if err := c.host.SetKnownOnly(on); err != nil {
+			return err
+		}
+		return c.editFile(func(file *Store) error { return file.SetKnownOnly(on) })
+	}
 	return p.byHand(func(all *pinned) error {
 		switch all.knownOnly = on; {
 		case p.path == "":

@@ -14,7 +14,7 @@ import (
 // PinSender pins a sender if its name is new. It fails only if the pins cannot be read or written.
 func (p *Store) PinSender(ctx context.Context, sender *Claim) error {
 	return p.decideWithin(ctx, func(all *pinned) (pinChange, error) {
-		_, change, _ := all.meet(sender, all.knownOnly)
+		_, change, _ := all.meet(sender, all.isKnownOnly())
 		return change, nil
 	})
 }
@@ -23,7 +23,7 @@ func (p *Store) PinSender(ctx context.Context, sender *Claim) error {
 func (p *Store) HoldSender(ctx context.Context, handle string, sender *Claim) error {
 	isHeld := func(h heldName) bool { return h.handle == handle }
 	return p.decideWithin(ctx, func(all *pinned) (pinChange, error) {
-		if _, found := all.pins[sender.Name]; found || slices.ContainsFunc(all.held, isHeld) {
+		if all.hasPin(sender.Name) || slices.ContainsFunc(all.held, isHeld) {
 			return nil, nil
 		}
 		return holdName(heldName{handle, sender.first()}), nil
@@ -36,7 +36,7 @@ func (p *Store) PinHeld(ctx context.Context, handles []string) error {
 		var names []string
 		for _, h := range all.held {
 			short, _ := wire.CutHandle(h.handle)
-			if _, found := all.pins[h.Name]; !found && !all.knownOnly && len(all.pins)+len(names) < pinsMax &&
+			if !all.hasPin(h.Name) && !all.isKnownOnly() && len(all.pins)+len(names) < pinsMax &&
 				!slices.Contains(names, h.Name) &&
 				(slices.Contains(handles, h.handle) || slices.Contains(handles, short)) {
 				change, names = change.and(addName(h.knownName)), append(names, h.Name)
@@ -48,7 +48,7 @@ func (p *Store) PinHeld(ctx context.Context, handles []string) error {
 
 // OwnerOf returns the name of the pinned owner of a mailbox, or "" if there is none.
 func (p *Store) OwnerOf(mailbox string) (name string, err error) {
-	err = p.view(func(all *pinned) { name = all.owners[mailbox].name })
+	err = p.view(func(all *pinned) { name = all.placeOf(mailbox).owners[mailbox].name })
 	return name, err
 }
 
@@ -58,7 +58,8 @@ func (p *Store) IntrudesAtHome(c *OwnerClaim) (intrudes bool, err error) {
 		return false, nil
 	}
 	err = p.view(func(all *pinned) {
-		intrudes = all.owners[c.Mailbox].name == "" && all.homeOf(c.Mailbox) == c.Me || all.isPresumedOwn(c)
+		_, found := all.ownerOf(c.Mailbox)
+		intrudes = !found && all.homeOf(c.Mailbox) == c.Me || all.isPresumedOwn(c)
 	})
 	return intrudes, err
 }
@@ -67,7 +68,7 @@ func (p *Store) IntrudesAtHome(c *OwnerClaim) (intrudes bool, err error) {
 // owner is neither pinned nor the client's own.
 func (p *Store) Recall(cluster, mailbox string, own func(string, [32]byte) bool) (n *Record, err error) {
 	err = p.view(func(all *pinned) {
-		if r := all.record(cluster, mailbox); r != nil && (all.pins[r.Owner].Key == r.Key || own(r.Owner, r.Key)) {
+		if r := all.record(cluster, mailbox); r != nil && (all.pinOf(r.Owner).Key == r.Key || own(r.Owner, r.Key)) {
 			n = new(*r)
 			n.Recalled = true
 		}
@@ -90,7 +91,7 @@ func (p *Store) PinOwner(c *OwnerClaim, record *envelope.KeyRecord, n *Record,
 		found = found || change != nil
 		if c.Name != c.Me {
 			var name pinChange
-			if s, name, err = all.meet(&c.Claim, c.KnownOnly || all.knownOnly); err != nil {
+			if s, name, err = all.meet(&c.Claim, c.KnownOnly || all.isKnownOnly()); err != nil {
 				return name, err
 			}
 			change = change.and(name)
@@ -112,7 +113,7 @@ func (p *Store) PinOwner(c *OwnerClaim, record *envelope.KeyRecord, n *Record,
 // Repin makes me the pinned owner of a mailbox that it has created, or forgets one of its own that it has deleted.
 func (p *Store) Repin(mailbox, me string, created bool) error {
 	return p.decide(func(all *pinned) (pinChange, error) {
-		switch box, found := all.owners[mailbox]; {
+		switch box, found := all.ownerOf(mailbox); {
 		case found && created && box.name != me:
 			return putOwner(mailbox, "").and(putOwner(mailbox, me)), nil
 		case found && !created && box.name == me:
@@ -144,7 +145,7 @@ func (p *Store) StripOrigins(origins []wire.Origin) error {
 	return p.view(func(all *pinned) {
 		for i, o := range origins {
 			name := lineage.NameOf(o.Lineage)
-			if origins[i].Principal = ""; o.Principal != "" && o.Principal != cmp.Or(all.pins[name].Principal, name) {
+			if origins[i].Principal = ""; o.Principal != "" && o.Principal != cmp.Or(all.pinOf(name).Principal, name) {
 				origins[i].Lineage = nil
 			}
 		}

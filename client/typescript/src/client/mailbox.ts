@@ -9,6 +9,7 @@ import { asError, isCode, OUTDATED_CREDENTIALS, SealMQError } from './error.js'
 import { PATIENCE } from './files/lock.js'
 import { Clocks } from './keys/clocks.js'
 import { learnExtension } from './keys/extension.js'
+import { pinOf } from './pins/combine.js'
 import { ownerEntry, recordEntry } from './pins/format.js'
 import { Claim, meet } from './pins/names.js'
 import { admits, awaitsOwner, compare, type Newest, newestOf, sameOwner } from './pins/newest.js'
@@ -166,7 +167,7 @@ export class Mailbox {
   repin(): Promise<void> {
     const me = this.core.self.name
     return this.core.pins.decide((all, changes) => {
-      if ((all.owners.get(this.name)?.name ?? me) !== me)
+      if ((all.ownerOf(this.name)?.name ?? me) !== me)
         changes.push(ownerEntry(this.name, ''), ownerEntry(this.name, me))
     })
   }
@@ -188,8 +189,8 @@ export class Mailbox {
   #recall(): Promise<Newest | undefined> {
     const { pins, nodes, self } = this.core
     return pins.decide((all) => {
-      const n = all.owners.get(this.name)?.records.get(nodes.context.cluster)
-      return n && (all.pins.get(n.owner)?.key === n.key || self.is(n.owner, n.key)) ? n : undefined
+      const n = all.recordOf(this.name, nodes.context.cluster)
+      return n && (pinOf(all, n.owner)?.key === n.key || self.is(n.owner, n.key)) ? n : undefined
     })
   }
 
@@ -302,7 +303,7 @@ export class Mailbox {
         needed = standing !== undefined && changes.length > 0
         const owner = all.owners.get(this.name)
         if (newest && (isNew || owner)) {
-          const stored = owner?.records.get(newest.cluster)
+          const stored = all.recordOf(this.name, newest.cluster)
           const newer =
             !stored || (stored.hash !== newest.hash && (stored.key !== newest.key || admits(stored, record)))
           if (newer) changes.push(recordEntry(this.name, newest))

@@ -28,7 +28,7 @@ import { StoredKeys } from './keys/storage.js'
 import { KeyStore } from './keys/store.js'
 import { Directory } from './org/directory.js'
 import { checkScopes, type Organisation, readScopes } from './org/scopes.js'
-import { CarriedPins } from './pins/carried.js'
+import { CarriedPins, UnsavedPins } from './pins/carried.js'
 import { StoredPins } from './pins/storage.js'
 import { noteArrival, Pins } from './pins/store.js'
 import { Recent } from './recent.js'
@@ -134,6 +134,7 @@ export async function setUp(o: ConnectOptions, life: AbortSignal, emit: Emit): P
   const routes = new Routes(nodes)
   const self = claimOf(identity)
   const stores = await storesOf(o, holder, { life, emit })
+  if (source) stores.pins = new CarriedPins(source.parts, stores.pins)
   credentials.beforeJoining = () => stores.pins.decide(noteArrival)
   const core: Core = {
     life,
@@ -190,7 +191,7 @@ async function holderOf(o: ConnectOptions, path: string, source: CredentialsSour
     throw new SealMQError('config', `these are the credentials of "${identity.name}", not of "${o.as}"`)
   // Without enforced names, pins are the only protection against a node.
   const needsState = o.storage === undefined && !credentials.membership?.enforced
-  return { dir: openStateDir(path, source.parts, needsState), credentials, identity, source }
+  return { dir: openStateDir(path, needsState), credentials, identity, source }
 }
 
 async function identityOf(o: ConnectOptions, context: Context, ca: Pem): Promise<Holder> {
@@ -250,6 +251,6 @@ async function storesOf(
     emit('warning', new SealMQError('config', 'new pins are lost when the process exits', { hint }))
     warned = true
   }
-  if (source) return { pins: new CarriedPins(source.parts, knownOnly, warn) }
+  if (source) return { pins: new UnsavedPins(knownOnly, warn) }
   return { pins: new StoredPins(memoryStorage(warn), knownOnly, life, emit) }
 }

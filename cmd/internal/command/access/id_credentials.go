@@ -148,15 +148,12 @@ func withTrustFiles(a *cli.App, pins bool, edit func(dir string) error) error {
 	if pins {
 		names = credentials.PinParts
 	}
-	if !pins || !credentials.HasState(path) {
-		dir = ""
-	}
-	changed, err := service.EditParts(path, dir, names, edit)
+	changed, err := service.EditParts(path, names, edit)
 	switch {
 	case changed && err == nil:
 		a.Out.Say("changed %s: deploy it to the service's other hosts", path)
-	case changed && dir != "":
-		a.Out.Say("the change applies only to this host: %v", err)
+	case changed && pins && credentials.HasState(path):
+		a.Out.Say("the change applies only to this host, and lifts no block, pin or mode in the file: %v", err)
 		return nil
 	}
 	return err

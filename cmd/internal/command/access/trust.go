@@ -2,6 +2,7 @@ package access
 
 import (
 	"cmp"
+	"context"
 	"encoding/hex"
 	"errors"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
@@ -101,7 +103,7 @@ func (t *trustCommand) verb(use, short, long string, n cobra.PositionalArgs, run
 	runIn := func(cmd *cobra.Command, dir string, args []string) (err error) {
 		ctx, cancel := t.Request(cmd.Context())
 		defer cancel()
-		t.pins, err = client.OpenPinsContext(ctx, filepath.Join(dir, provision.PinsFile))
+		t.pins, err = t.openPins(ctx, dir)
 		if errors.As(err, new(*client.Error)) {
 			return err
 		} else if err != nil {
@@ -116,6 +118,20 @@ func (t *trustCommand) verb(use, short, long string, n cobra.PositionalArgs, run
 		return withTrustFiles(t.App, true, func(dir string) error { return runIn(cmd, dir, args) })
 	}
 	return c
+}
+
+// openPins opens the pins in a directory. If they are those of credentials, it adds those of their state directory.
+func (t *trustCommand) openPins(ctx context.Context, dir string) (*client.Pins, error) {
+	pins, err := client.OpenPinsContext(ctx, filepath.Join(dir, provision.PinsFile))
+	path := t.CredentialsFile()
+	if err != nil || path == "" || !credentials.HasState(path) {
+		return pins, err
+	}
+	host, err := client.OpenPinsContext(ctx, filepath.Join(credentials.StateDir(path), provision.PinsFile))
+	if err != nil {
+		return nil, err
+	}
+	return client.CombinePins(pins, host)
 }
 
 func (t *trustCommand) list([]string) error {
@@ -180,6 +196,9 @@ func (t *trustCommand) accept(args []string) error {
 	}
 	pin, err := t.pins.AcceptKey(name, fingerprint)
 	switch {
+	case err != nil && old.Fingerprint() == "":
+		return fail.NotFound("pin its key with sealmq trust add and repeat this command, or use: sealmq trust rm",
+			"%q is blocked, and has no key to accept", name)
 	case errors.Is(err, client.ErrWhichKey):
 		return fail.Usage("missing FINGERPRINT: %q is blocked or has presented several keys. Ask its owner for the "+
 			"correct fingerprint",
@@ -227,7 +246,13 @@ func (t *trustCommand) allowEarlier(args []string) error {
 	return t.Out.Document(api.DoneOf("allowed", args[0]))
 }
 
-func (t *trustCommand) block(args []string) error { return t.print(t.pins.Block(args[0])) }
+func (t *trustCommand) block(args []string) error {
+	pin, err := t.pins.Block(args[0])
+	if err == nil && pin.Fingerprint() == "" {
+		t.Out.Say("%q has no pinned key, so check its spelling. sealmq trust rm ends this block", pin.Name)
+	}
+	return t.print(pin, err)
+}
 
 func (t *trustCommand) remove(args []string) error {
 	if err := t.pins.Remove(args[0]); err != nil {

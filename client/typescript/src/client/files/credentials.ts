@@ -4,7 +4,7 @@ import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import { EMPTY, Reader } from '../../internal/bytes.js'
 import { SealMQError } from '../error.js'
-import { isReadOnly, makeDir, readSecret, replace, stamp } from './disk.js'
+import { isReadOnly, makeDir, readSecret, stamp } from './disk.js'
 
 /** The parts of credentials. Each has the name and the format of a file of an identity's directory. */
 export type Parts = ReadonlyMap<string, Buffer>
@@ -63,20 +63,16 @@ export const partOf = (parts: Parts, name: string): Buffer => parts.get(name) ??
 export const readCredentialsText = (path: string): string => readSecret(path, MAX_BYTES).toString()
 
 /**
- * Returns the directory in which a client keeps what it learns, if the file has one. A new one starts with the file's
- * pins. With `create`, the directory is made where that is possible.
+ * Returns the directory in which a client keeps what it learns, if the file has one. With `create`, the directory is
+ * made where that is possible.
  */
-export function openStateDir(path: string, parts: Parts, create: boolean): string | undefined {
+export function openStateDir(path: string, create: boolean): string | undefined {
   if (!path) return undefined
   const dir = `${path}.state`
   try {
     if (create) makeDir(dir)
     if (!statSync(dir, { throwIfNoEntry: false })?.isDirectory()) return undefined
-    if (stamp(join(dir, 'pins.toml'))) return dir
-    for (const name of ['pins.known', 'pins.seen', 'pins.toml']) {
-      const content = parts.get(name)
-      if (content) replace(join(dir, name), content, { locked: false })
-    }
+    stamp(join(dir, 'pins.toml')) // This throws if the directory is another user's.
     return dir
   } catch (e) {
     if (!isReadOnly(e)) throw e

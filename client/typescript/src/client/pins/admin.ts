@@ -4,6 +4,7 @@ import { checkKey } from '../../envelope/suite.js'
 import { isZero, unhex } from '../../internal/bytes.js'
 import { only, SealMQError, usual } from '../error.js'
 import { isPrincipal } from '../org/statement.js'
+import { listPins, NO_KEY, pinOf } from './combine.js'
 import { withAcceptedKey, withBlock, withConsent } from './decisions.js'
 import { PINS_FULL } from './names.js'
 import { MARK, newPin, PINS_MAX, type Pin, type Pinned, withOffer } from './state.js'
@@ -12,7 +13,7 @@ import type { PinStore } from './store.js'
 /** The trusted key of an identity. */
 export interface PinInfo {
   name: string
-  /** The identity key in hexadecimal. */
+  /** The identity key in hexadecimal. It and the fingerprint are empty for a blocked name without a key. */
   key: string
   fingerprint: string
   firstSeen: Date
@@ -28,8 +29,8 @@ const plain = (text: string): string => text.replace(/[-\s]/g, '').toLowerCase()
 
 const infoOf = ({ name, key, firstSeen, principal, blocked, offers }: Pin): PinInfo => ({
   name,
-  key,
-  fingerprint: fingerprintOf(key),
+  key: key === NO_KEY ? '' : key,
+  fingerprint: key === NO_KEY ? '' : fingerprintOf(key),
   firstSeen: new Date(firstSeen),
   principal,
   blocked,
@@ -53,6 +54,10 @@ function checkIdentityKey(given: string): string {
 }
 
 const notPinned = (name: string) => new SealMQError('not_found', `"${name}" is not pinned`)
+const decidedInFile = (name: string) =>
+  new SealMQError('config', `the credentials have decided about "${name}"`, {
+    hint: 'Change their file with sealmq trust, and deploy it',
+  })
 
 /** The keys of other identities that a client trusts. Other processes see a change within a second. */
 export class TrustStore {
@@ -65,7 +70,11 @@ export class TrustStore {
 
   /** Returns all pinned identities, sorted by name. */
   list(): Promise<PinInfo[]> {
-    return this.#pins.decide((all) => [...all.pins.values()].sort((a, b) => (a.name < b.name ? -1 : 1)).map(infoOf))
+    return this.#pins.decide((all) =>
+      listPins(all)
+        .sort((a, b) => (a.name < b.name ? -1 : 1))
+        .map(infoOf),
+    )
   }
 
   /**
@@ -83,6 +92,7 @@ export class TrustStore {
       if (!known && all.pins.size >= PINS_MAX) throw new SealMQError('config', 'the pins are full', { hint: PINS_FULL })
       if (!known) return { ...newPin(name, given, principal), marks: MARK.recorded | MARK.added }
       const marks = known.marks | MARK.added
+      if (known.key === NO_KEY) return { ...known, key: given, firstSeen: Date.now(), marks, principal }
       if (known.key === given) return { ...known, marks, principal }
       return { ...known, marks, offers: withOffer(known.offers, given), offered: { key: given, at: Date.now() } }
     })
@@ -100,7 +110,8 @@ export class TrustStore {
     if (typeof fingerprint !== 'string') throw usual('bad_request', 'the fingerprint must be a string')
     const meant = (key: string) => plain(fingerprintOf(key)) === plain(fingerprint)
     return this.#pins.decide((all, changes) => {
-      const [known, rival] = [all.pins.get(name), all.owners.get(name)?.rival]
+      const [known, rival] = [pinOf(all, name), all.ownerOf(name)?.rival]
+      if (all.file?.pins.get(name)?.blocked) throw decidedInFile(name)
       const earlier = known?.distrusted.map((d) => d.key) ?? []
       const key = known && [...known.offers, ...(known.blocked ? [known.key] : []), ...earlier].find(meant)
       if (key) {
@@ -110,7 +121,7 @@ export class TrustStore {
       }
       if (!rival || !meant(rival.key))
         throw new SealMQError('not_found', `no key with this fingerprint was refused for "${name}"`)
-      const owner = all.pins.get(rival.name) ?? rival
+      const owner = pinOf(all, rival.name) ?? rival
       changes.push((all) => {
         all.pins.set(owner.name, owner)
         all.setOwner(name, owner.name)
@@ -122,13 +133,11 @@ export class TrustStore {
   /**
    * Refuses every key for a name, including successors of the pinned key, until you call `accept`. A client that is
    * already sending to that identity continues until its session expires, within an hour. Restart it to stop at once.
+   * A name without a pin gets one without a key, which `remove` deletes again.
    */
   async block(name: string): Promise<PinInfo> {
     checkName('a name', name)
-    return this.#put(name, (_, known) => {
-      if (!known) throw notPinned(name)
-      return withBlock(known)
-    })
+    return this.#put(name, (_, known) => withBlock(known ?? { ...newPin(name, NO_KEY, name), marks: MARK.recorded }))
   }
 
   /**
@@ -145,19 +154,24 @@ export class TrustStore {
     if (before !== undefined && !(before instanceof Date && before.getFullYear() >= 2000 && +before <= Date.now()))
       throw usual('bad_request', 'before must be a Date between the year 2000 and now')
     return this.#pins.decide((all, changes) => {
-      const known = all.pins.get(name)
+      const known = pinOf(all, name)
       if (!known) throw notPinned(name)
+      if (all.file?.pins.get(name)?.blocked) throw decidedInFile(name)
       const { pin, until } = withConsent(known, given, before?.getTime())
       changes.push((all) => all.pins.set(name, pin))
       return new Date(until)
     })
   }
 
-  /** Deletes the pins of the identity and the mailbox with this name. The next contact is a first contact again. */
+  /**
+   * Deletes the pins of the identity and the mailbox with this name. The next contact is a first contact again, unless
+   * the credentials have a pin too.
+   */
   async remove(name: string): Promise<void> {
     checkName('a name', name)
     await this.#pins.decide((all, changes) => {
-      if (!all.pins.has(name) && !all.owners.has(name)) throw notPinned(name)
+      if (!all.pins.has(name) && !all.owners.has(name))
+        throw pinOf(all, name) || all.ownerOf(name) ? decidedInFile(name) : notPinned(name)
       changes.push((all) => {
         all.pins.delete(name)
         all.setOwner(name, '')
@@ -167,7 +181,7 @@ export class TrustStore {
 
   #put(name: string, make: (all: Pinned, known?: Pin) => Pin): Promise<PinInfo> {
     return this.#pins.decide((all, changes) => {
-      const pin = make(all, all.pins.get(name))
+      const pin = make(all, pinOf(all, name))
       changes.push((all) => all.pins.set(name, pin))
       return infoOf(pin)
     })

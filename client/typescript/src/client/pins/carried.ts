@@ -1,5 +1,4 @@
-// Pins that start as those of a credentials file. New ones last as long as the process.
-import { isDeepStrictEqual } from 'node:util'
+// Lays the pins in a credentials file over those of the host, which gets all that the client learns.
 import type { Parts } from '../files/credentials.js'
 import { readPins, readSeen } from './format.js'
 import { Pinned } from './state.js'
@@ -9,47 +8,76 @@ function pinsIn(parts: Parts): Pinned {
   const [all, toml, seen] = [new Pinned(), parts.get('pins.toml'), parts.get('pins.seen')]
   if (toml) readPins(all, 'pins.toml', toml)
   if (seen) readSeen(all, seen)
+  all.knownOnly = parts.has('pins.known')
   return all
 }
 
-export class CarriedPins implements PinStore {
+/** The pins of a host without a state directory. They last as long as the process. */
+export class UnsavedPins implements PinStore {
   revision = 0
-  readonly #all: Pinned
-  #parts: Parts
+  readonly #all = new Pinned()
 
-  /** `onUnsaved` hears of each change, unless only known names count. */
   constructor(
-    parts: Parts,
-    readonly knownOnly: boolean,
+    knownOnly: boolean,
     readonly onUnsaved: () => void,
   ) {
-    this.#parts = parts
-    this.#all = pinsIn(parts)
-    this.#all.knownOnly = knownOnly || parts.has('pins.known')
+    this.#all.knownOnly = knownOnly
   }
 
-  /** Takes over what has changed in the file, and keeps all else that the process has learned. */
-  follow(parts: Parts): void {
-    const [all, before, after] = [this.#all, pinsIn(this.#parts), pinsIn(parts)]
-    for (const name of before.pins.keys()) if (!after.pins.has(name)) all.pins.delete(name)
-    for (const [name, pin] of after.pins) if (!isDeepStrictEqual(pin, before.pins.get(name))) all.pins.set(name, pin)
-    for (const mailbox of [...before.owners.keys(), ...after.owners.keys()]) {
-      const owner = after.owners.get(mailbox)?.name
-      if (owner !== before.owners.get(mailbox)?.name) all.setOwner(mailbox, owner ?? '')
+  /** Forgets what a person has removed or accepted in the credentials, because no command can reach these pins. */
+  forgetRevised(before: Pinned, next: Pinned): void {
+    const all = this.#all
+    for (const name of all.pins.keys()) {
+      const [was, is] = [before.pins.get(name), next.pins.get(name)]
+      if (is ? is.accepted > (was?.accepted ?? 0) : was) all.pins.delete(name)
     }
-    all.knownOnly = this.knownOnly || parts.has('pins.known')
-    this.#parts = parts
-    this.revision++
+    for (const mailbox of all.owners.keys()) {
+      if (before.owners.get(mailbox)?.name !== next.owners.get(mailbox)?.name) all.setOwner(mailbox, '')
+    }
   }
 
   async decide<T>(rule: Rule<T>): Promise<T> {
     const { changes, value, refusal } = askRule(this.#all, rule)
     applyChanges(this.#all, changes)
     this.revision += changes.length
-    if (changes.length && !this.#all.knownOnly) this.onUnsaved()
+    if (changes.length && !this.#all.isKnownOnly) this.onUnsaved()
     if (refusal) throw refusal
     return value as T
   }
 
   async sync(): Promise<void> {}
+}
+
+export class CarriedPins implements PinStore {
+  readonly #host: PinStore
+  #file: Pinned
+  #versions = 0
+
+  constructor(parts: Parts, host: PinStore) {
+    this.#file = pinsIn(parts)
+    this.#host = host
+  }
+
+  get revision(): number {
+    return this.#versions + this.#host.revision
+  }
+
+  /** Puts the pins of replaced credentials into use. If they are damaged, nothing changes. */
+  follow(parts: Parts): void {
+    const next = pinsIn(parts)
+    if (this.#host instanceof UnsavedPins) this.#host.forgetRevised(this.#file, next)
+    this.#file = next
+    this.#versions++
+  }
+
+  decide<T>(rule: Rule<T>, patience?: number): Promise<T> {
+    return this.#host.decide((all, changes) => {
+      all.file = this.#file
+      return rule(all, changes)
+    }, patience)
+  }
+
+  sync(): Promise<void> {
+    return this.#host.sync()
+  }
 }

@@ -3,9 +3,10 @@ import { fingerprint, parseLineage, STEPS_MAX } from '../../envelope/index.js'
 import { hex, unhex } from '../../internal/bytes.js'
 import { MINUTE, minutes, SECOND } from '../../internal/time.js'
 import { SealMQError, shellWord } from '../error.js'
+import { learnPin, NO_KEY, pinOf } from './combine.js'
 import { nameEntry } from './format.js'
 import { heeds, marksForNewPin, type PinAuthority, withMarks } from './marks.js'
-import { newPin, OFFERS_MAX, type Pin, type Pinned, PINS_MAX, withOffer } from './state.js'
+import { MARK, newPin, OFFERS_MAX, type Pin, type Pinned, PINS_MAX, withOffer } from './state.js'
 import type { Change } from './store.js'
 
 /**
@@ -79,7 +80,7 @@ export class Claim {
 
   /** NAME in the hint stands for the claim's name. */
   refused(reason: string, hint: string): SealMQError {
-    const detail = `"${this.name}" with the key ${this.fingerprint} ${reason}`
+    const detail = `"${this.name}"${this.key && ` with the key ${this.fingerprint}`} ${reason}`
     return new SealMQError('key_changed', detail, { hint: hint.replaceAll('NAME', () => shellWord(this.name)) })
   }
 }
@@ -108,11 +109,14 @@ export const unverified = (c: Claim) =>
     'is neither signed by the organisation nor pinned',
     'Ask that service for the output of sealmq id show --key, and run: sealmq trust add NAME KEY',
   )
-export const blocked = (c: Claim) =>
-  c.refused(
-    'is blocked, either manually or because one of its keys has two successors',
-    'Ask that service which key is correct, and run: sealmq trust accept NAME FINGERPRINT',
-  )
+
+export function blocked(pin: Pin, c: Claim): SealMQError {
+  const accept = 'Ask that service which key is correct, and run: sealmq trust accept NAME FINGERPRINT'
+  const where = 'A block ends only where it was made, in the credentials file or on this host. '
+  if (pin.conflict) return c.refused('is pinned differently in the credentials and on this host', accept)
+  if (pin.key === NO_KEY) return c.refused('is blocked', `${where}To trust the name again, run: sealmq trust rm NAME`)
+  return c.refused('is blocked, either manually or because one of its keys has two successors', where + accept)
+}
 
 function changed(pin: Pin, c: Claim): SealMQError {
   const keys = `pinned ${fingerprint(unhex(pin.key))}, now ${c.fingerprint}`
@@ -122,17 +126,17 @@ function changed(pin: Pin, c: Claim): SealMQError {
 
 /** Compares a claim with the pins. It pins no new name. */
 export function judge(all: Pinned, changes: Change[], c: Claim, vouched: Vouched = {}): Standing {
-  const pin = all.pins.get(c.name)
+  const pin = pinOf(all, c.name)
   if (!c.from(pin ? pin.principal : c.name)) throw otherPrincipal(c)
-  const knownOnly = all.knownOnly || vouched.knownOnly
+  const knownOnly = all.isKnownOnly || vouched.knownOnly
   if (!pin && knownOnly) throw unknown(c)
   const former = pin?.former.find((f) => f.key === c.key)
   if (!pin) {
     if (all.pins.size >= PINS_MAX && !vouched.signed) throw c.refused('cannot be pinned', PINS_FULL)
     return { trust: 'new' }
   }
-  if (c.key !== pin.key && !former) return judgeOther(pin, changes, c, vouched)
-  if (pin.blocked) throw blocked(c)
+  if (c.key !== pin.key && !former && pin.key !== NO_KEY) return judgeOther(all, pin, changes, c, vouched)
+  if (pin.blocked) throw blocked(pin, c)
   return former ? { trust: 'former', replaced: former.replaced } : { trust: 'pinned' }
 }
 
@@ -147,13 +151,13 @@ function predecessors(pin: Pin, c: Claim): Pin['former'] {
 }
 
 /** Decides about a key that the name has never had. */
-function judgeOther(pin: Pin, changes: Change[], c: Claim, { by, signed, knownOnly }: Vouched): Standing {
-  const put = (next: Pin) => changes.push((all) => all.pins.set(pin.name, next))
+function judgeOther(all: Pinned, pin: Pin, changes: Change[], c: Claim, { by, signed, knownOnly }: Vouched): Standing {
+  const put = (next: Pin) => changes.push(learnPin(all, next))
   const heard = !pin.blocked && (pin.principal !== '' || c.from(c.name))
   const move = (steps: Pin['former']): Standing => {
     const former = [...pin.former, ...steps].slice(-STEPS_MAX)
     const { marks, accepted, distrusted } = withMarks(pin, by)
-    put({ ...newPin(pin.name, c.key, pin.principal), former, marks, accepted, distrusted })
+    put({ ...newPin(pin.name, c.key, pin.principal), former, marks: marks & ~MARK.followed, accepted, distrusted })
     return { trust: 'pinned', moved: true }
   }
   if (heard && c.succeeds(pin.key)) return move(c.former.slice(c.former.findIndex((f) => f.key === pin.key)))
@@ -175,7 +179,7 @@ function judgeOther(pin: Pin, changes: Change[], c: Claim, { by, signed, knownOn
       offered: { key: c.key, at: Date.now() },
     })
   }
-  throw pin.blocked || forked ? blocked(c) : changed(pin, c)
+  throw pin.blocked || forked ? blocked(pin, c) : changed(pin, c)
 }
 
 /** Like `judge`, for a key that is to be used from now on: it pins a new name, and refuses a former key. */

@@ -1,5 +1,6 @@
 // The rules by which a mailbox belongs to a name; see docs/reference/trust.md.
 import { SealMQError, shellWord } from '../error.js'
+import { pinOf } from './combine.js'
 import type { PinAuthority } from './marks.js'
 import { type Claim, otherPrincipal, PINS_FULL } from './names.js'
 import { type Pinned, PINS_MAX } from './state.js'
@@ -47,14 +48,14 @@ const isCertain = ({ signer, me, wanted, allowed, titled }: OwnerClaim): boolean
  * never seen a key record of its own for that mailbox.
  */
 function isPresumedOwn(all: Pinned, { mailbox, me }: OwnerClaim): boolean {
-  const pinned = all.owners.get(mailbox)
+  const pinned = all.ownerOf(mailbox)
   return pinned?.name === me && Boolean(pinned.offered) && pinned.records.size === 0 && all.homeOf(mailbox) === me
 }
 
 /** Whether only a title can admit an owner, because the name of the mailbox implies the client. */
 export const intrudesAtHome = (all: Pinned, claim: OwnerClaim): boolean =>
   !isCertain(claim) &&
-  (all.owners.has(claim.mailbox) ? isPresumedOwn(all, claim) : all.homeOf(claim.mailbox) === claim.me)
+  (all.ownerOf(claim.mailbox) ? isPresumedOwn(all, claim) : all.homeOf(claim.mailbox) === claim.me)
 
 /** Whether the client may have to answer a request in the mailbox. */
 export const mayAwaitReplies = ({ wanted, asker }: OwnerClaim): boolean => Boolean(wanted || asker)
@@ -80,8 +81,8 @@ export function unexpected(e: Expected | undefined, c: Claim): SealMQError | und
 /** Compares the name of a mailbox's owner with the pins, and returns whether it is to be pinned now. */
 export function judgeOwner(all: Pinned, changes: Change[], claim: OwnerClaim): boolean {
   const { signer: c, mailbox, me, wanted, asker } = claim
-  const pinned = all.owners.get(mailbox)
-  if (pinned?.name === c.name) return false
+  const pinned = all.ownerOf(mailbox)
+  if (pinned?.name === c.name) return confirmOwner(all, claim)
   if (pinned && !isPresumedOwn(all, claim)) throw rival(all, changes, claim, pinned.name)
   const notWanted = unexpected(wanted, c)
   if (notWanted) throw notWanted
@@ -91,7 +92,7 @@ export function judgeOwner(all: Pinned, changes: Change[], claim: OwnerClaim): b
   const certain = c.name === home || isCertain(claim)
   if (home && !certain && !claim.replyOnly) throw rival(all, changes, claim, home)
   const notAsker = unexpected(asker, c)
-  if (notAsker && !all.pins.has(c.name) && !certain && !wanted) throw notAsker
+  if (notAsker && !pinOf(all, c.name) && !certain && !wanted) throw notAsker
   if (claim.replyOnly) return false // Otherwise a request could claim any mailbox under the client's name.
 
   // Mailboxes whose owner is known without a pin leave room for first contacts, which are refused without one.
@@ -101,11 +102,24 @@ export function judgeOwner(all: Pinned, changes: Change[], claim: OwnerClaim): b
   return true
 }
 
+/**
+ * Refuses the host's pinned owner if the credentials have another, since a person may have accepted either one. The
+ * client creates and deletes its own mailboxes, so the host knows better about those.
+ */
+function confirmOwner(all: Pinned, { signer: c, mailbox, me }: OwnerClaim): boolean {
+  const carried = all.file?.owners.get(mailbox)?.name ?? c.name
+  if (carried !== c.name && carried !== me && c.name !== me) {
+    const hint = 'If NAME is right, run sealmq trust rm MAILBOX on the credentials file, and deploy it'
+    throw c.refused(`owns the mailbox, but the credentials have pinned "${carried}"`, hint)
+  }
+  return !all.owners.has(mailbox) // The host needs an owner to keep key records under.
+}
+
 /** Refuses an owner, and notes it for somebody to accept. */
 function rival(all: Pinned, changes: Change[], claim: OwnerClaim, rightful: string): SealMQError {
   const { signer: c, mailbox, me, by } = claim
-  if (!c.from(c.name) && all.pins.get(c.name)?.key !== c.key && c.name !== me) return otherPrincipal(c)
-  const pinned = all.owners.get(mailbox)
+  if (!c.from(c.name) && pinOf(all, c.name)?.key !== c.key && c.name !== me) return otherPrincipal(c)
+  const pinned = all.ownerOf(mailbox)
   if (pinned ? pinned.offered !== c.name || pinned.rival?.key !== c.key : all.owners.size < PINS_MAX) {
     changes.push((all) => {
       all.setOwner(mailbox, rightful)

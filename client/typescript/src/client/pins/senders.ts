@@ -1,10 +1,12 @@
 // The rule that decides which messages of a sender are accepted. It judges a message by what was true when it was
 // stored, unless a person has distrusted its key since.
+import { EMPTY, unhex } from '../../internal/bytes.js'
 import { SealMQError, shellWord } from '../error.js'
 import { OVERLAP, type Verdict } from '../org/statement.js'
+import { pinOf } from './combine.js'
 import { consentFor } from './decisions.js'
 import { heeds, type PinAuthority, withMarks } from './marks.js'
-import { blocked, type Claim, judge, namesake, replaced, type Standing, type Trust } from './names.js'
+import { blocked, Claim, judge, namesake, replaced, type Standing, type Trust } from './names.js'
 import type { Pinned } from './state.js'
 import { askRule, type Change } from './store.js'
 
@@ -37,7 +39,7 @@ const wasReplaced = ({ past, other }: Verdict): boolean => Boolean(past && other
 export function judgeSender(all: Pinned, changes: Change[], c: Claim, evidence: Evidence): Acceptance {
   const { ownKeys, verdict, by } = evidence
   if (ownKeys && (!wasReplaced(verdict) || c.keys.some((key) => ownKeys.includes(key)))) throw namesake(c)
-  const pin = all.pins.get(c.name)
+  const pin = pinOf(all, c.name)
   if (!pin || !c.from(pin.principal)) return judgeByEvidence(all, changes, c, evidence)
   const found = askRule(all, (all, changes) => judgeByEvidence(all, changes, c, evidence))
   const accepted = found.value
@@ -45,7 +47,7 @@ export function judgeSender(all: Pinned, changes: Change[], c: Claim, evidence: 
   const known = c.key === pin.key || pin.former.some((f) => f.key === c.key)
   if (!accepted || !(known || accepted.moved || c.succeeds(pin.key))) {
     if (consent) return { trust: 'former', until: consent, late: distrusted(c) }
-    if (pin.blocked && known) throw advise(c, blocked(c), 'allow-earlier')
+    if (pin.blocked && known) throw advise(c, blocked(pin, c), 'allow-earlier')
     if (consent === 0 || (accepted && (verdict.past?.since ?? Infinity) < pin.accepted)) throw distrusted(c)
     if (accepted && verdict.past && (!heeds(pin, by) || verdict.past.since < withMarks(pin, by).accepted))
       throw distrusted(c, 'was once signed, but is not the pinned key')
@@ -55,13 +57,25 @@ export function judgeSender(all: Pinned, changes: Change[], c: Claim, evidence: 
   return { ...accepted, until: Math.max(accepted.until, consent ?? 0) }
 }
 
+/**
+ * Decides about a message that the client's own identity has accepted from a sender, and sealed again at a time. The
+ * copy does not name the sender's key, so it counts as one of a distrusted key if it could be.
+ */
+export function judgeCopy(all: Pinned, sender: string, copied: number): void {
+  const pin = pinOf(all, sender)
+  if (!pin || pin.distrusted.some((d) => copied <= (consentFor(pin, d.key) || -1))) return
+  if (pin.blocked) throw blocked(pin, new Claim(sender, EMPTY, ''))
+  const last = pin.distrusted.at(-1)
+  if (last && copied < pin.accepted) throw distrusted(new Claim(sender, unhex(last.key), ''))
+}
+
 function judgeByEvidence(all: Pinned, changes: Change[], c: Claim, evidence: Evidence): Acceptance {
   const { verdict, enforced, unsigned, by } = evidence
   const byStatement = judgeByPastStatement(all, c, evidence)
   if (byStatement) return byStatement
   const signed = enforced ? verdict.signed?.since : undefined
   if (!unsigned) return acceptanceOf(c, judge(all, changes, c, { by, signed }))
-  const late = advise(c, unsigned.error, all.pins.has(c.name) ? 'allow-earlier' : 'add')
+  const late = advise(c, unsigned.error, pinOf(all, c.name) ? 'allow-earlier' : 'add')
   const proposed: Change[] = []
   let byPin: Acceptance
   try {
@@ -80,8 +94,8 @@ function judgeByEvidence(all: Pinned, changes: Change[], c: Claim, evidence: Evi
 /** Accepts the earlier messages of a key that was signed, and that the pins do not know. */
 function judgeByPastStatement(all: Pinned, c: Claim, { verdict, unsigned }: Evidence): Acceptance | undefined {
   const { past, other } = verdict
-  if (!past || all.knownOnly || !(unsigned || other)) return undefined
-  const pin = all.pins.get(c.name)
+  if (!past || all.isKnownOnly || !(unsigned || other)) return undefined
+  const pin = pinOf(all, c.name)
   if (!c.from(pin ? pin.principal : c.name)) return undefined
   if (!pin) return { trust: 'former', until: past.until, late: unsigned?.error }
   if (pin.blocked || c.keys.includes(pin.key)) return undefined

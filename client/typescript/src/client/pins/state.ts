@@ -6,9 +6,9 @@ export { OFFERS_MAX, PINS_MAX }
 
 /**
  * How a name came to be pinned. `recorded`: not by version 0.3.0 or older, which recorded no decisions. `added`: by a
- * person. `older`: before the organisation arrived.
+ * person. `older`: before the organisation arrived. `followed`: it last moved while credentials had `added` for it.
  */
-export const MARK = { recorded: 1, added: 2, older: 4 }
+export const MARK = { recorded: 1, added: 2, older: 4, followed: 8 }
 
 /** A name and the identity key that it belongs to. */
 export interface Pin {
@@ -18,6 +18,8 @@ export interface Pin {
   /** The only principal that may use the name. If it is empty, any may. */
   principal: string
   blocked: boolean
+  /** The name is blocked because two places disagree. This is not stored. */
+  conflict?: boolean
   /** Bits of `MARK`. They stay when the pin moves. */
   marks: number
   former: { key: string; replaced: number }[]
@@ -65,8 +67,24 @@ export class Pinned {
   /** Senders that Go programs pin when a handle is acknowledged. They are only passed on. */
   readonly held: [handle: string, Pin][] = []
   knownOnly = false
+  /** The pins in the credentials. Rules read a name with `pinOf`, which combines both places. */
+  file?: Pinned
   /** How many mailboxes a name owns that are called like it, or begin with it. */
   readonly #homes = new Map<string, number>()
+
+  get isKnownOnly(): boolean {
+    return this.knownOnly || this.file?.knownOnly === true
+  }
+
+  /** The pinned owner of a mailbox, which is the host's if both places have one. */
+  ownerOf(mailbox: string): Owner | undefined {
+    return this.owners.get(mailbox) ?? this.file?.owners.get(mailbox)
+  }
+
+  recordOf(mailbox: string, cluster: string): Newest | undefined {
+    const [owner, carried] = [this.ownerOf(mailbox), this.file?.owners.get(mailbox)]
+    return owner?.records.get(cluster) ?? (carried?.name === owner?.name ? carried?.records.get(cluster) : undefined)
+  }
 
   /** Gives a mailbox another owner, or none if `name` is empty. */
   setOwner(mailbox: string, name: string): void {
@@ -84,7 +102,9 @@ export class Pinned {
 
   /** The longest name that a mailbox is under and that owns another mailbox under it. */
   homeOf(mailbox: string): string | undefined {
-    for (let name = mailbox; name; name = name.replace(/\.?[^.]*$/, '')) if (this.#homes.get(name)) return name
+    for (let name = mailbox; name; name = name.replace(/\.?[^.]*$/, '')) {
+      if (this.#homes.get(name) || (this.file && this.file.#homes.get(name))) return name
+    }
   }
 
   setRecord(mailbox: string, newest: Newest): void {

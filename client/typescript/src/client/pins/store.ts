@@ -9,6 +9,7 @@ import { isReadOnly, readIfThere, replace, stamp } from '../files/disk.js'
 import { Locked, PATIENCE, retryLocked, tryLock } from '../files/lock.js'
 import { TOML_MAX } from '../files/toml.js'
 import { ignore, Turn } from '../wait.js'
+import { learnPin, listPins, NO_KEY } from './combine.js'
 import { formatPins, formatSeen, readAppended, readPins, readSeen } from './format.js'
 import { markAllOlder } from './marks.js'
 import { MARK, type Pin, Pinned } from './state.js'
@@ -52,7 +53,12 @@ export function applyChanges(all: Pinned, changes: Change[]): Buffer[] {
 
 /** Marks all pins as older than the organisation that a renewed certificate is about to bring. */
 export function noteArrival(all: Pinned, changes: Change[]): void {
-  if ([...all.pins.values()].some((pin) => !(pin.marks & MARK.older))) changes.push(markAllOlder)
+  const unmarked = listPins(all).filter((pin) => !(pin.marks & MARK.older))
+  for (const pin of unmarked) {
+    // The credentials cannot take the mark, so the host keeps it for them.
+    if (!all.pins.has(pin.name) && !(pin.marks & MARK.added) && pin.key !== NO_KEY) changes.push(learnPin(all, pin))
+  }
+  if (unmarked.length) changes.push(markAllOlder)
 }
 
 /** Repeats entries on pins that were loaded again. They must not undo a person's later decision, such as a block. */

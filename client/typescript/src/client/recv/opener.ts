@@ -77,6 +77,7 @@ export class Opener {
       this.#accepted.set(id, await this.#accept(item, header))
       return this.open(item, expired)
     }
+    if (sender.name === this.box.core.self.name) await this.senders.acceptCopy(content)
     return { mailbox: this.box.name, item, content, session, sender, trust, signed: judged.signed, link }
   }
 

@@ -7,7 +7,8 @@ import type { Keeper } from '../keys/keeper.js'
 import type { Known } from '../mailbox.js'
 import { FRESH_FOR } from '../org/directory.js'
 import { type Claim, namesake, type Trust } from '../pins/names.js'
-import { type Acceptance, acceptanceOf, judgeSender } from '../pins/senders.js'
+import { type Acceptance, acceptanceOf, judgeCopy, judgeSender } from '../pins/senders.js'
+import { firstSenderOf } from './copies.js'
 import type { Unsealed } from './unsealed.js'
 
 /** What was decided about the sender of a session. It holds until `again`, or until one of the revisions changes. */
@@ -77,6 +78,13 @@ export class Senders {
     return 'new'
   }
 
+  /** Throws if a message of the client's own name is a copy, and a person has distrusted its first sender. */
+  async acceptCopy(content: Dated['content']): Promise<void> {
+    const { self, pins } = this.#core
+    const first = firstSenderOf(content)
+    if (first && first !== self.name) await pins.decide((all) => judgeCopy(all, first, Number(content.sent ?? 0)))
+  }
+
   /**
    * Throws unless a receipt is for a message of this identity, and its signer owned the mailbox that it names. Without
    * that check, a node could confirm any message with an identity of its own.
@@ -90,7 +98,7 @@ export class Senders {
     const { pins, directory } = this.#core
     if (!(await this.#hadOwnKey(proof.sender, proof.senderKey)))
       throw new EnvelopeError('bad_seal', 'the receipt is for a message of another identity')
-    const pinned = await pins.decide((all) => all.owners.get(proof.mailbox)?.name)
+    const pinned = await pins.decide((all) => all.ownerOf(proof.mailbox)?.name)
     if (pinned === proof.recipient && carrier.trust !== 'new') return // even if the mailbox has been deleted since
     let owner: Claim | undefined
     let cause: SealMQError | undefined

@@ -4,6 +4,7 @@ import { retry } from '../conn/retry.js'
 import type { Core } from '../core.js'
 import { asError, badPattern, isCode, notYet, SealMQError, shellWord, usual } from '../error.js'
 import { Lapsed, Unsigned } from '../org/directory.js'
+import { pinOf } from '../pins/combine.js'
 import { type Claim, unverified } from '../pins/names.js'
 import { warnRarely } from '../warnings.js'
 import { type Body, type Draft, draft, type SendOptions, type Sent } from './draft.js'
@@ -84,7 +85,7 @@ export async function publish(
 async function checkNamed(core: Core, owner: Claim, mailbox: string): Promise<void> {
   const { self, pins, directory } = core
   // The key of a pinned name is left to the pins.
-  if (self.is(owner.name, owner.key) || (await pins.decide((all) => all.pins.has(owner.name)))) return
+  if (self.is(owner.name, owner.key) || (await pins.decide((all) => pinOf(all, owner.name)))) return
   if (!directory.authorityOf(owner.name)) {
     const reason = 'is a first contact, so a node could have supplied its key'
     warnRarely(core, `first contact ${mailbox}`, () => owner.refused(reason, 'Confirm the fingerprint with NAME'))
