@@ -195,7 +195,7 @@ func (p *pieceReader) next() ([]byte, error) {
 // accept opens the session of the next piece.
 func (p *pieceReader) accept(init []byte) (err error) {
 	r, s := &p.reader, acceptedSession{init: init}
-	open := func() { p.session, err = s.open(r.mailboxID, &r.addressee, r.keys) }
+	open := func() { p.session, err = r.openSession(r.c.ctx, &s, r.mailboxID, r.keys) }
 	if open(); errors.Is(err, envelope.ErrNoKey) && p.newerKeys != nil {
 		if r.keys, err = p.newerKeys(); err != nil {
 			return errs.As(err)
@@ -208,6 +208,8 @@ func (p *pieceReader) accept(init []byte) (err error) {
 		e.Hint = "Copy the owner's keyring directory from a host that has the key, or ask the sender to resend the " +
 			"body with another idempotency key. The message goes to the dead-letter queue: see sealmq dead"
 		return e
+	case errors.Is(err, errLostIdentity):
+		return err
 	case errors.Is(err, envelope.ErrUnsupported):
 		return tooNew(err)
 	case err != nil:

@@ -245,7 +245,7 @@ func (r *reader) session(ctx context.Context, mailbox wire.MailboxRef, item *wir
 			return nil, refuse(e, wire.NackNoSession, 0)
 		}
 	}
-	_, err := known.open(birth, &r.addressee, r.keys)
+	_, err := r.openSession(ctx, known, birth, r.keys)
 	if errors.Is(err, envelope.ErrNoKey) {
 		// A key is stored before it is published, so a fresh look at the key store finds it if the store ever got it.
 		keys, looked := r.box.recentRing(ctx)
@@ -253,7 +253,7 @@ func (r *reader) session(ctx context.Context, mailbox wire.MailboxRef, item *wir
 			return nil, refuse(errs.As(looked), wire.NackRelease, 0)
 		}
 		if keys != r.keys {
-			_, err = known.open(birth, &r.addressee, keys)
+			_, err = r.openSession(ctx, known, birth, keys)
 		}
 	}
 	switch {
@@ -261,6 +261,8 @@ func (r *reader) session(ctx context.Context, mailbox wire.MailboxRef, item *wir
 		return known, nil
 	case errors.Is(err, envelope.ErrNoKey):
 		return nil, refuse(r.missingKeys(), wire.NackNoKey, 0)
+	case errors.Is(err, errLostIdentity): // NackNoKey would also hold back the other messages of its epoch.
+		return nil, refuse(errs.As(err), wire.NackRetryAfter, refusedDelay)
 	case errors.Is(err, envelope.ErrUnsupported):
 		return nil, refuse(tooNew(err), wire.NackRetryAfter, refusedDelay)
 	}
@@ -382,10 +384,12 @@ func (r *reader) unpack(ctx context.Context, u *Unpacked, body []byte, pieces *s
 	if known == nil || r.known.record == nil {
 		return badSeal(errors.New("its session header or key record is missing"))
 	}
-	session, err := known.open(r.mailboxID, &r.addressee, r.keys)
+	session, err := r.openSession(ctx, known, r.mailboxID, r.keys)
 	switch {
 	case errors.Is(err, envelope.ErrNoKey):
 		return r.missingKeys()
+	case errors.Is(err, errLostIdentity):
+		return err
 	case errors.Is(err, envelope.ErrUnsupported):
 		return tooNew(err)
 	case err != nil:
@@ -455,6 +459,7 @@ type acceptedSession struct {
 	opened      *envelope.ReceiveSession
 	acceptedFor addressee // its owner is the identity key that the session was sealed to
 	keyID       [8]byte   // of the epoch key
+	toLostKey   bool      // That identity key was lost, and the keyring does not name it.
 	sender      pinstore.Claim
 
 	judged   atomic.Pointer[judged]
@@ -498,7 +503,9 @@ func (a *acceptedSessions) putLocked(key sessionKey, s *acceptedSession) {
 }
 
 // open accepts the session, once. birth is the id of the mailbox that it was sealed for, according to the nodes.
-func (s *acceptedSession) open(birth [16]byte, to *addressee, keys *keystore.Ring) (*envelope.ReceiveSession, error) {
+// lost are further identity keys that the owner may have had.
+func (s *acceptedSession) open(birth [16]byte, to *addressee, keys *keystore.Ring, lost ...[32]byte,
+) (*envelope.ReceiveSession, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.opened != nil {
@@ -520,6 +527,14 @@ func (s *acceptedSession) open(birth [16]byte, to *addressee, keys *keystore.Rin
 		sealedTo.owner = key.Former
 		opened, err = envelope.AcceptSession(s.init, birth, sealedTo.mailbox, sealedTo.owner, find)
 	}
+	for i := 0; i < len(lost) && errors.Is(err, envelope.ErrBadSeal); i++ {
+		sealedTo.owner = lost[i]
+		opened, err = envelope.AcceptSession(s.init, birth, sealedTo.mailbox, sealedTo.owner, find)
+		s.toLostKey = err == nil
+	}
+	if key != nil && errors.Is(err, envelope.ErrBadSeal) {
+		return nil, unopenedError{err, key}
+	}
 	if err == nil {
 		s.sender = pinstore.NewClaim(opened.Sender().Subject, opened.Sender().Key, s.origin.Principal, s.origin.Lineage)
 		s.acceptedFor, s.keyID = sealedTo, key.ID()
@@ -538,7 +553,8 @@ func (s *acceptedSession) checkAddressee(to *addressee, keys *keystore.Ring) err
 	if key == nil {
 		return envelope.ErrNoKey
 	}
-	if owner := s.acceptedFor.owner; s.acceptedFor.mailbox != to.mailbox || owner != to.owner && owner != key.Former {
+	owner := s.acceptedFor.owner
+	if s.acceptedFor.mailbox != to.mailbox || owner != to.owner && owner != key.Former && !s.toLostKey {
 		return fmt.Errorf("%w: the session belongs to another mailbox or owner", envelope.ErrBadSeal)
 	}
 	return nil

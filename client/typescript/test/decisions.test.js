@@ -1,6 +1,6 @@
-// What a person has decided in a credentials file holds beside the pins of a host.
+// A person's decisions: the pins in a credentials file, and the replacement of an identity.
 import assert from 'node:assert/strict'
-import { copyFileSync, readFileSync, renameSync } from 'node:fs'
+import { copyFileSync, cpSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
 import { connect } from 'sealmq'
@@ -62,4 +62,26 @@ test('a deployed block reaches a running host with state, and ends with the next
   await billing.ensureMailbox('later')
   await shop.send('later', 'after')
   assert.deepEqual(await take(billing, 'later'), ['after'])
+})
+
+test('a keyring that returns after a replacement makes no mail look forged', async () => {
+  const sam = await cluster.client('sam')
+  await cluster.identity('ann')
+  await cluster.go('--as ann mailbox create signed')
+  await sam.send('signed', 'genuine')
+  const early = scratch()
+  cpSync(cluster.path('c/id/ann/keyring'), early, { recursive: true })
+  const [signer, aside] = [cluster.path('c/ca/org.key'), cluster.path('org.key')]
+  renameSync(signer, aside) // The next key stays unsigned.
+  await cluster.go('--as ann id rekey --yes')
+  renameSync(aside, signer)
+  await cluster.go('--as ann mailbox create unsigned')
+  await sam.send('unsigned', 'genuine')
+  renameSync(cluster.path('c/id/ann'), cluster.path('lost'))
+  await cluster.go('id new ann --replace')
+  for (const from of [cluster.path('lost/keyring'), early])
+    cpSync(from, cluster.path('c/id/ann/keyring'), { recursive: true })
+  const ann = await cluster.client('ann')
+  assert.deepEqual(await take(ann, 'signed'), ['genuine'])
+  await assert.rejects(ann.receive('unsigned'), { code: 'no_key' })
 })

@@ -99,6 +99,12 @@ export class Credentials {
     const [, role, id = ''] = /URI:spiffe:\/\/[^/]+\/([^/]+)\/([^\s,]+)/.exec(subjectAltName) ?? []
     return !role || role === 'svc' ? id : `${role}/${id}`
   }
+  /** When the CA has let a new identity key replace a lost one, or 0. */
+  get identityReplacedAt(): number {
+    const [, text = ''] = /OU=identity1:([\w/+\\]+)/.exec(this.#get().leaf.subject) ?? []
+    const bytes = Buffer.from(text.replaceAll('\\', ''), 'base64')
+    return bytes.length === 32 + 8 ? Number(bytes.readBigUInt64BE(32)) : 0
+  }
   get ends(): number {
     return Date.parse(this.#get().leaf.validTo)
   }

@@ -207,6 +207,12 @@ export class Directory {
     if (refusal) throw found?.failed ?? refusal
   }
 
+  /** Returns the keys that were ever signed for the client's name, as far as it can find that out now. */
+  async findOwnSignedKeys(): Promise<string[]> {
+    const lookup = this.#lookupFor(this.self.name, '')
+    return lookup.ofName ? (await this.#find(lookup, () => true)).keys.flatMap((s) => s.key ?? []) : []
+  }
+
   authorityOf(name: string): Authority | undefined {
     const scope = scopeOf(this.scopes, name)
     if (scope) return { key: scope.key, enforced: true, since: scope.since, chosen: true, joined: Infinity }

@@ -10,7 +10,7 @@ import {
   ReceiveSession,
   reasonOf,
 } from '../../envelope/index.js'
-import { EMPTY, isZero, sessionId } from '../../internal/bytes.js'
+import { EMPTY, isZero, sessionId, unhex } from '../../internal/bytes.js'
 import { MINUTE } from '../../internal/time.js'
 import { clearHeader, cutShared, encode, FLAG, linkOf, NACK, OPTION, type Option, option } from '../../wire/index.js'
 import { SealMQError } from '../error.js'
@@ -37,6 +37,15 @@ interface Accepted {
 
 /** By the mailbox, its owner and the id of the session. */
 export type Sessions = Recent<Header | Accepted>
+
+/** The nack `no_key` would also hold back the other messages of the epoch. */
+function refuseLostIdentity(): Refusal {
+  const detail = 'a message may be sealed to a lost identity key that is not known any more'
+  const hint =
+    'Only a cluster whose organisation has signed the lost key can name it. Otherwise, ask the sender to send the ' +
+    'message again'
+  return new Refusal(new SealMQError('no_key', detail, { hint }), nack(NACK.retry_after, ASIDE_FOR))
+}
 
 export class Opener {
   readonly box: Mailbox
@@ -101,14 +110,27 @@ export class Opener {
     const { keyId } = parseInit(init)
     const key = findKey(keeper.keys(known), keyId) ?? findKey(await keeper.look(known), keyId)
     if (!key || !known.record) return undefined
-    const open = (ownerKey: Buffer) =>
-      new ReceiveSession(init, { mailboxId: this.#idOf(birth), name: this.box.name, ownerKey }, [key.key])
-    try {
-      return open(key.former ?? known.record.owner.key)
-    } catch (e) {
-      if (!key.former || reasonOf(e) !== 'bad_seal') throw e
-      return open(known.record.owner.key)
+    let failure: unknown
+    const openAny = (ownerKeys: Buffer[]) => {
+      for (const ownerKey of ownerKeys) {
+        try {
+          return new ReceiveSession(init, { mailboxId: this.#idOf(birth), name: this.box.name, ownerKey }, [key.key])
+        } catch (e) {
+          if (reasonOf(e) !== 'bad_seal') throw e
+          failure = e
+        }
+      }
     }
+    const { owner, epochs } = known.record
+    const session = openAny(key.former ? [key.former, owner.key] : [owner.key])
+    if (session) return session
+    // A keyring that is found after its identity was replaced does not name the key that its sessions are bound to.
+    const { directory } = this.box.core
+    const isPublished = epochs.some((epoch) => epoch.id === key.key.id)
+    if (isPublished || key.key.notBefore >= directory.credentials.identityReplacedAt) throw failure
+    const toLostKey = openAny((await directory.findOwnSignedKeys()).map(unhex))
+    if (toLostKey) return toLostKey
+    throw refuseLostIdentity()
   }
 
   async unseal(session: ReceiveSession, item: Pick<Sealed, 'header' | 'sealed'>, expired: boolean): Promise<Content> {

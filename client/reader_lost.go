@@ -1,0 +1,65 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/org"
+)
+
+// A session is bound to the public identity key of the mailbox's owner. A keyring that is found after that identity was
+// replaced does not name this key, so the reader tries those that the organisation has signed for its name.
+
+var errLostIdentity = errors.New("a message may be sealed to a lost identity key that is not known any more")
+
+// unopenedError is the failure of a session whose epoch key the reader has.
+type unopenedError struct {
+	error
+	key *keystore.Key
+}
+
+func (e unopenedError) Unwrap() error { return e.error }
+
+// openSession accepts a session, also one that was sealed before the identity was replaced.
+func (r *reader) openSession(ctx context.Context, s *acceptedSession, birth [16]byte, keys *keystore.Ring,
+) (*envelope.ReceiveSession, error) {
+	opened, err := s.open(birth, &r.addressee, keys)
+	if err == nil {
+		return opened, nil
+	}
+	if e, ok := errors.AsType[unopenedError](err); !ok || !r.predatesReplacement(e.key) {
+		return nil, err
+	}
+	opened, err = s.open(birth, &r.addressee, keys, r.c.findOwnSignedKeys(ctx)...)
+	if errors.Is(err, envelope.ErrBadSeal) {
+		e := errs.New(CodeNoKey, errLostIdentity, "")
+		e.Hint = "Only a cluster whose organisation has signed the lost key can name it. Otherwise, ask the sender " +
+			"to send the message again"
+		return nil, e
+	}
+	return opened, err
+}
+
+func (r *reader) predatesReplacement(key *keystore.Key) bool {
+	isKey := func(e envelope.EpochPublic) bool { return e.ID() == key.ID() }
+	return key.Public().NotBefore.Before(r.c.opts.certificate.IdentityReplacedAt()) &&
+		(r.known.record == nil || !slices.ContainsFunc(r.known.record.Epochs, isKey))
+}
+
+// findOwnSignedKeys returns the keys that were ever signed for the client's name, as far as it can find that out now.
+func (c *Client) findOwnSignedKeys(ctx context.Context) (keys [][32]byte) {
+	q, err := c.directory.lookupFor(c.name(), "")
+	if err != nil || !q.ofName.known || c.transport == nil {
+		return nil
+	}
+	q.enough = func(_, _ []*org.Statement) bool { return true }
+	signed, _, _ := c.directory.find(ctx, q)
+	for _, s := range signed {
+		keys = append(keys, s.Key)
+	}
+	return keys
+}
