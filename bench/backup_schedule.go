@@ -36,7 +36,7 @@ func (s shiftedSender) Send(ctx context.Context, mailbox int, body []byte, key s
 	s.Sender.Send(ctx, mailbox+s.by, body, key, done)
 }
 
-// measureSchedule compares sends with and without scheduled backups by turns. The backlog waits in mailboxes of its own.
+// measureSchedule compares sends with and without scheduled backups by turns. The backlog waits in other mailboxes.
 func (b *backups) measureSchedule(ctx context.Context, t Target, report *Report) error {
 	var toBacklog []Sender
 	for _, s := range b.senders {

@@ -27,7 +27,8 @@ func TestPartialBackupKeepsItsSecretsWhileItIsTheNewest(t *testing.T) {
 	s.now = time.Now().Add(-day)
 	must(s.backUpLost())
 	must(s.backUpLost())
-	if p := must(s.find().Prune(ctx, Retention{Keep: 10 * day}, time.Now(), false)); p.Backups != 1 || s.verify(Head{}) != nil {
+	if p := must(s.find().Prune(ctx, Retention{Keep: 10 * day}, time.Now(), false)); p.Backups != 1 ||
+		s.verify(Head{}) != nil {
 		t.Fatalf("after %+v: %v", p, s.verify(Head{}))
 	}
 

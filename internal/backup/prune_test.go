@@ -43,7 +43,8 @@ func TestPrune(t *testing.T) {
 			}
 			return nil
 		}
-		if _, err := s.find().Prune(t.Context(), Retention{Keep: 8 * day}, time.Now(), false); !errors.Is(err, errAway) {
+		if _, err := s.find().Prune(t.Context(), Retention{Keep: 8 * day},
+			time.Now(), false); !errors.Is(err, errAway) {
 			t.Fatal(err)
 		}
 		s.allWhole()
@@ -72,7 +73,8 @@ func TestPruneKeepsWhatALockedListNeeds(t *testing.T) {
 		}
 		return nil
 	}
-	if p := must(s.find().Prune(t.Context(), Retention{Keep: time.Hour}, time.Now(), false)); p.Refused != 4 || len(p.Kept) != 6 {
+	if p := must(s.find().Prune(t.Context(), Retention{Keep: time.Hour}, time.Now(), false)); p.Refused != 4 ||
+		len(p.Kept) != 6 {
 		t.Errorf("%+v", p)
 	}
 	s.allWhole()
@@ -83,7 +85,8 @@ func TestPruneDeletesNothingForABrokenBackup(t *testing.T) {
 		s := daily(t, 8)
 		names, files := s.with(kind), len(s.files)
 		s.files[names[len(names)-1]] = []byte("x")
-		if _, err := s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false); !spoilt(err) || len(s.files) != files {
+		if _, err := s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false); !spoilt(err) ||
+			len(s.files) != files {
 			t.Errorf("%s: %v", kind, err)
 		}
 	}
@@ -140,7 +143,8 @@ func TestRunEndsOldSecrets(t *testing.T) {
 func TestSecretsEndBesideADamagedList(t *testing.T) {
 	s := daily(t, 9)
 	s.files[s.with(listDir)[0]][9]++
-	if _, err := s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false); !spoilt(err) || len(s.with(secretsDir)) != 6 {
+	if _, err := s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false); !spoilt(err) ||
+		len(s.with(secretsDir)) != 6 {
 		t.Errorf("%d secrets are left: %v", len(s.with(secretsDir)), err)
 	}
 }

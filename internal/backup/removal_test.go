@@ -129,7 +129,8 @@ func TestPruneTellsALockFromARefusal(t *testing.T) {
 		t.Errorf("without the permission: %+v", p.Removed)
 	}
 	s.refuseDeletes(errors.Join(destination.ErrRefused, destination.ErrLocked))
-	if p := must(s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false)); p.Failure != nil || p.Locked != 10 {
+	if p := must(s.find().Prune(t.Context(), Retention{Keep: day}, time.Now(), false)); p.Failure != nil ||
+		p.Locked != 10 {
 		t.Errorf("under a lock: %+v", p.Removed)
 	}
 }
@@ -185,7 +186,8 @@ func TestClockThatWasAheadExtendsNoSecrets(t *testing.T) {
 	for s.now = right; s.now.Before(time.Now().Add(-time.Hour)); s.now = s.now.Add(3 * day) {
 		s.backUp()
 	}
-	if must(s.find().Prune(t.Context(), Retention{Keep: 30 * day}, time.Now(), false)); len(s.with(secretsDir+ahead)) > 0 {
+	if must(s.find().Prune(t.Context(), Retention{Keep: 30 * day},
+		time.Now(), false)); len(s.with(secretsDir+ahead)) > 0 {
 		t.Error("the secrets stay")
 	}
 	s.allWhole()
@@ -339,7 +341,8 @@ func TestBackdatedBackupsEndNoOthers(t *testing.T) {
 	s.now = s.now.Add(-365 * day)
 	s.backUp()
 	s.backUp()
-	if p := must(s.find().Prune(t.Context(), Retention{Keep: 15 * day}, time.Now(), false)); len(p.Kept) != 5 || p.Kept[0].SecretsOf != 1 {
+	if p := must(s.find().Prune(t.Context(), Retention{Keep: 15 * day}, time.Now(), false)); len(p.Kept) != 5 ||
+		p.Kept[0].SecretsOf != 1 {
 		t.Errorf("%+v", p)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 // The requests of a run must not depend on the number of backups. Names sort by number or by time, so a run lists only
 // what is as new as the newest backup. It presumes that the older objects of that backup are still there, and looks for
-// each of them once in checkEvery. All of this follows from the times of two backups, so any node can take the next run.
+// each of them once in checkEvery. This follows from the times of two backups, so any node can take the next run.
 
 // checkEvery is how often scheduled runs look for a reused object, for the ledger, and for expired secrets.
 const checkEvery = time.Hour

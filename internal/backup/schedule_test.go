@@ -23,7 +23,9 @@ func (s *site) onSchedule(store destination.Store, every time.Duration) *List {
 	defer r.Close()
 	summary := &Summary{Digests: make([][32]byte, s.o.Groups)}
 	for group := range uint16(s.o.Groups) {
-		must(r.WriteRows(group, func(add func(key, row []byte) error) error { return add([]byte{byte(group)}, s.o.Point[:]) }))
+		must(r.WriteRows(group, func(add func(key, row []byte) error) error {
+			return add([]byte{byte(group)}, s.o.Point[:])
+		}))
 		if group > 1 {
 			must(0, r.WriteBodies(group, func(add func(Body) error) error { return add(Body{Record: []byte{1}}) }))
 		}

@@ -42,7 +42,7 @@ func TestListingOfRanges(t *testing.T) {
 				versions += h.Name + " "
 			}
 			if err != nil || listed != want || unversioned != ErrNoVersions && versions != want {
-				t.Errorf("%v at %s: %q, and the versions %q: %v, %v", within, address, listed, versions, err, unversioned)
+				t.Errorf("%v at %s: %q, versions %q: %v, %v", within, address, listed, versions, err, unversioned)
 			}
 		}
 	}
