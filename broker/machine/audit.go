@@ -83,7 +83,7 @@ func (c *Control) applyAudit(cmd *Audit, o *Outcome) {
 		return
 	}
 	c.audit.applyAudit(cmd, o)
-	if cmd.Act.Kind == audit.Recover {
+	if cmd.Act.Kind == audit.Recover && cmd.Act.Subject != "" { // Only a recovery of this group names a node.
 		c.requestReplay()
 	}
 	if cmd.Recording != nil && o.Code == CodeOK && cmd.Act.Kind != audit.Failed {

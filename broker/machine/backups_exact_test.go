@@ -26,6 +26,10 @@ func TestReplayAfterARecoveryNeedsItsLevel(t *testing.T) {
 	h.apply(&BackupsPut{Row: storage.Backups{Version: 1, Destination: "/b"}})
 	for _, want := range []bool{false, true} {
 		h.apply(&Audit{Act: audit.Act{Kind: audit.Recover}})
+		if h.c.Backups().Replay.Due {
+			t.Error("the recovery of a mail group holds clients")
+		}
+		h.apply(&Audit{Act: audit.Act{Kind: audit.Recover, Subject: "node/n1"}})
 		if row, err := h.c.reader.Backups(); err != nil || row.Replay.Due != want {
 			t.Errorf("at level %d: %+v, %v", h.c.Level(), row.Replay, err)
 		}

@@ -15,23 +15,49 @@ import (
 // repeatable are the kinds of ledger entries whose deeds can be undone, and then done again in the same words.
 var repeatable = []storage.LedgerKind{storage.LedgerBlock, storage.LedgerAddresses, storage.LedgerRecording}
 
-// deeds has the latest time of each deed in a ledger. Numbers do not identify deeds: they come again after a restore.
-type deeds map[storage.LedgerEntry]int64
+// deeds says what a ledger has. Numbers do not identify deeds: they come again after a restore.
+type deeds struct {
+	latest    map[storage.LedgerEntry]int64               // the time of each deed
+	inRows    map[storage.LedgerEntry]storage.LedgerEntry // the rows' last entry about each setting or block
+	nowMillis int64                                       // A later entry comes from a clock that was ahead.
+}
+
+func newDeeds(rowsMillis int64) deeds {
+	return deeds{
+		latest: map[storage.LedgerEntry]int64{}, inRows: map[storage.LedgerEntry]storage.LedgerEntry{},
+		nowMillis: min(rowsMillis, time.Now().Add(time.Minute).UnixMilli()),
+	}
+}
 
 func deedOf(e storage.LedgerEntry) storage.LedgerEntry {
 	e.Number, e.TimeMillis = 0, 0
 	return e
 }
 
-func (d deeds) addEntry(e storage.LedgerEntry) { d[deedOf(e)] = max(d[deedOf(e)], e.TimeMillis) }
+func (d deeds) addEntry(e storage.LedgerEntry) {
+	d.latest[deedOf(e)] = max(d.latest[deedOf(e)], e.TimeMillis)
+}
 
+// addRow is addEntry for an entry of the rows, which has had its effect.
+func (d deeds) addRow(e storage.LedgerEntry) {
+	d.addEntry(e)
+	if setting, _ := settingOf(&e); slices.Contains(repeatable, e.Kind) && e.TimeMillis <= d.nowMillis {
+		d.inRows[setting] = e
+	}
+}
+
+// lacksEntry reports whether an entry is new. It is not if an operator has since set the same setting or block, as
+// happens after a recovery has lost the entry.
 func (d deeds) lacksEntry(e storage.LedgerEntry) bool {
-	last, seen := d[deedOf(e)]
+	setting, _ := settingOf(&e)
+	if since := d.inRows[setting]; since.TimeMillis > e.TimeMillis && since.BeforeMillis >= e.BeforeMillis {
+		return false
+	}
+	last, seen := d.latest[deedOf(e)]
 	return !seen || slices.Contains(repeatable, e.Kind) && e.TimeMillis > last
 }
 
-// laterEntries returns the entries of a ledger that the rows neither have nor omit, each once, the oldest first. It
-// leaves out a value of a setting that the rows have changed since.
+// laterEntries returns the entries of a ledger that the rows neither have nor omit, each once, the oldest first.
 func laterEntries(rows storage.Reader, ledger [][]byte) (later []storage.LedgerEntry, err error) {
 	omitted, err := rows.Omissions()
 	if err != nil {
@@ -41,14 +67,9 @@ func laterEntries(rows storage.Reader, ledger [][]byte) (later []storage.LedgerE
 	if err != nil {
 		return nil, err
 	}
-	nowMillis = min(nowMillis, time.Now().Add(time.Minute).UnixMilli())
-	known := deeds{}
-	changed := map[storage.LedgerEntry]int64{} // when the rows last changed each setting, unless the clock was ahead
+	known := newDeeds(nowMillis)
 	err = rows.Ledger(1, func(e *storage.LedgerEntry) error {
-		known.addEntry(*e)
-		if setting, sets := settingOf(e); sets && e.TimeMillis <= nowMillis {
-			changed[setting] = e.TimeMillis
-		}
+		known.addRow(*e)
 		return nil
 	})
 	if err != nil {
@@ -62,7 +83,7 @@ func laterEntries(rows storage.Reader, ledger [][]byte) (later []storage.LedgerE
 		if err := e.Decode(row); err != nil {
 			return nil, fmt.Errorf("the ledger contains an entry that requires a newer version of SealMQ: %w", err)
 		}
-		if setting, _ := settingOf(&e); known.lacksEntry(e) && e.TimeMillis >= changed[setting] {
+		if known.lacksEntry(e) {
 			known.addEntry(e)
 			later = append(later, e)
 		}
@@ -71,7 +92,7 @@ func laterEntries(rows storage.Reader, ledger [][]byte) (later []storage.LedgerE
 	return later, nil
 }
 
-// settingOf returns what all entries about the same setting have in common, if the entry replaces a setting's value.
+// settingOf returns what all entries about the same setting or block have in common, and whether e replaces a value.
 func settingOf(e *storage.LedgerEntry) (setting storage.LedgerEntry, sets bool) {
 	setting = storage.LedgerEntry{Kind: e.Kind, Subject: e.Subject, Recording: e.Recording}
 	setting.Recording.On = false

@@ -21,6 +21,7 @@ const ledgerPreview = 10 * time.Second
 
 // MissedLedger describes what a stopped node lacks of the ledger at the backup destination.
 type MissedLedger struct {
+	Known   bool  // the stores have a destination; the end of the log may have one even if they do not
 	Entries int   // the end of the node's log may have some of them
 	Unread  error // why there may be more
 	Replays bool  // the feature level lets the node apply them after a recovery
@@ -45,7 +46,7 @@ func InspectLedger(ctx context.Context, o Options) (missed MissedLedger, err err
 		}
 		entries, unread := backups.ReadMissedEntries(ctx, destination.Open, o.Cluster, rows)
 		later, err := missedEntries(rows, entries)
-		missed = MissedLedger{len(later), unread, 1+len(raised) >= machine.LevelLedgerReplay}
+		missed = MissedLedger{true, len(later), unread, 1+len(raised) >= machine.LevelLedgerReplay}
 		return err
 	})
 	return missed, err

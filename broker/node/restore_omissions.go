@@ -55,15 +55,18 @@ func (i *LedgerItem) Describe() (kind, object string) {
 	return "unknown", ""
 }
 
+// Deed returns what the item has in common with those that repeat it, as a recovery does.
+func (i *LedgerItem) Deed() storage.LedgerEntry { return deedOf(i.Entry) }
+
 // ListLedger compares the entries at the destination with a backup. It returns each once, the oldest first.
 func ListLedger(ctx context.Context, b *backup.Opened, entries [][]byte) (items []LedgerItem, err error) {
 	var rows storage.ErasureSearch
 	if err := b.ReadRows(ctx, controlGroup, rows.Add); err != nil && !errors.Is(err, storage.ErrStop) {
 		return nil, err
 	}
-	known := deeds{}
+	known := newDeeds(b.List.Time().UnixMilli())
 	for _, e := range slices.Concat(rows.Entries, rows.Others) {
-		known.addEntry(e)
+		known.addRow(e)
 	}
 	listed := map[storage.LedgerID]bool{}
 	for _, row := range entries {

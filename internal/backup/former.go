@@ -143,7 +143,7 @@ func (s *Series) mayRemove(ctx context.Context, f Former, now time.Time) error {
 
 // FormerSecrets returns the other signers of the cluster that have secrets at the destination.
 func (s *Series) FormerSecrets(ctx context.Context) (signers []Signer, err error) {
-	objects, err := withHidden(ctx, s.store, fmt.Sprintf("%x/", s.Cluster))
+	objects, err := withHidden(ctx, s.store, fmt.Sprintf("%x/", s.Cluster), destination.Range{Without: bulkDirs})
 	if err != nil && !errors.Is(err, destination.ErrVersionsUnknown) { // Prune reports that
 		return nil, &Fault{"the destination", ErrUnread, err}
 	}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -40,8 +42,8 @@ type removal struct {
 }
 
 // list is [withHidden] with names below the series' prefix. It notes it as a failure if hidden objects cannot be seen.
-func (r *removal) list(ctx context.Context, dir string) ([]destination.Object, error) {
-	objects, err := withHidden(ctx, r.series.store, r.series.prefix+dir)
+func (r *removal) list(ctx context.Context, dir string, within ...destination.Range) ([]destination.Object, error) {
+	objects, err := withHidden(ctx, r.series.store, r.series.prefix+dir, within...)
 	if errors.Is(err, destination.ErrVersionsUnknown) {
 		r.Failure = cmp.Or(r.Failure, err)
 	} else if err != nil {
@@ -107,12 +109,29 @@ func (r *removal) isGone(name string) bool {
 	return gone
 }
 
+// deletedRanges returns ranges that have all deleted files. Those are the oldest of their directories.
+func (r *removal) deletedRanges() (ranges []destination.Range) {
+	last := map[string]string{}
+	for name := range r.gone {
+		dir, _, found := strings.Cut(name, "/")
+		if !found {
+			return nil
+		}
+		last[dir] = max(last[dir], name)
+	}
+	for _, dir := range slices.Sorted(maps.Keys(last)) {
+		end := r.series.prefix + last[dir] + " " // No name has a lower character.
+		ranges = append(ranges, destination.Range{After: r.series.prefix + dir + "/", Before: end})
+	}
+	return ranges
+}
+
 // confirm looks whether what was deleted is gone. Some stores answer a delete with success, and only hide the object.
 func (r *removal) confirm(ctx context.Context) error {
 	if r.dry || len(r.gone) == 0 {
 		return nil
 	}
-	objects, err := r.list(ctx, "")
+	objects, err := r.list(ctx, "", r.deletedRanges()...)
 	for _, o := range objects {
 		if size, deleted := r.gone[o.Name]; deleted {
 			r.Files, r.Bytes, r.Refused = r.Files-1, r.Bytes-size, r.Refused+1

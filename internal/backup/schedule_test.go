@@ -94,6 +94,14 @@ func TestRequestsBesideManyOlderBackups(t *testing.T) {
 			t.Errorf("init finds backup %d: %v", newest, err)
 		}
 	})
+	oldest := s.o.OldestSecrets
+	s.o = Options{Cluster: s.o.Cluster, Groups: 5, Secret: [32]byte{9}, Recipients: s.o.Recipients, Pace: s.o.Pace}
+	s.now = time.Now().Add(time.Minute)
+	plant(initPrefix + NewID(s.now).String())
+	count("the first backup after a restore", 50, backUp)
+	if !s.o.OldestSecrets.Equal(oldest) {
+		t.Errorf("the former signer has secrets from %v, not %v", oldest, s.o.OldestSecrets)
+	}
 }
 
 func TestScheduleRepairsAndExpiresWithinAnHour(t *testing.T) {

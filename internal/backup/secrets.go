@@ -82,7 +82,7 @@ func withHidden(ctx context.Context, store destination.Store, prefix string, wit
 			objects = append(objects, destination.Object{Name: h.Name, Size: h.Size})
 		}
 	}
-	slices.SortStableFunc(objects, func(a, b destination.Object) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortStableFunc(objects, compareNames)
 	return slices.CompactFunc(objects, func(a, b destination.Object) bool { return a.Name == b.Name }), err
 }
 
@@ -170,37 +170,50 @@ func (r *Run) EndSecrets(ctx context.Context, sure time.Time) (oldest time.Time,
 	return oldest, err
 }
 
-// listSecrets lists all files of the cluster's other signers. Of this signer, it lists the markers, and at least the
-// secrets that are expired, the oldest, or misdated. Hidden files are included.
-func (r *Run) listSecrets(ctx context.Context) (objects []destination.Object, err error) {
+// bulkDirs have most of a signer's files, and say nothing about its secrets.
+var bulkDirs = []string{listDir, runDir}
+
+// listSecrets lists the cluster's other signers without bulkDirs. Of this signer, it lists the markers, and at least
+// the secrets that are expired, the oldest, or misdated. Hidden files are included.
+func (r *Run) listSecrets(ctx context.Context) ([]destination.Object, error) {
 	s := r.series
-	own := s.prefix + r.list.of(KindSecrets, 0)[0].name()
-	expired := r.list.Time().Add(-SecretsLife)
-	likely := slices.MaxFunc([]time.Time{expired, r.o.OldestSecrets}, time.Time.Compare).Add(checkEvery)
-	first := destination.Range{After: s.prefix + secretsDir}
-	isFirst := func(o destination.Object) bool {
-		_, ok := runOf(strings.TrimPrefix(o.Name, s.prefix))
-		return ok && o.Name < first.Before
+	own := destination.Object{Name: s.prefix + r.list.of(KindSecrets, 0)[0].name(), Written: r.list.Time()}
+	first, err := r.listFirstSecrets(ctx, own.Name)
+	if err != nil {
+		return first, err
 	}
-	for _, first.Before = range slices.Compact([]string{min(first.After+NewID(likely).timePrefix(), own), own}) {
-		// The last range starts after a name that exists, because some stores know no other start among versions.
-		objects, err = withHidden(ctx, s.store, fmt.Sprintf("%x/", s.Cluster),
-			destination.Range{Before: s.inDir(initPrefix).Before}, first, destination.Range{After: own})
-		if err != nil || slices.ContainsFunc(objects, isFirst) {
-			break
-		}
-	}
-	byName := func(o destination.Object, name string) int { return strings.Compare(o.Name, name) }
-	at, _ := slices.BinarySearchFunc(objects, own, byName)
-	misdated := slices.ContainsFunc(objects[at:], func(o destination.Object) bool {
+	others, err := withHidden(ctx, s.store, fmt.Sprintf("%x/", s.Cluster),
+		destination.Range{Before: s.inDir(initPrefix).Before, Without: bulkDirs},
+		destination.Range{After: own.Name, Without: bulkDirs})
+	misdated := slices.ContainsFunc(others, func(o destination.Object) bool {
 		run, ok := runOf(strings.TrimPrefix(o.Name, s.prefix))
 		return ok && r.misdated(run)
 	})
 	if misdated && err == nil { // Only the lists tell when those secrets end.
 		err = s.list(ctx)
 	}
-	return slices.Insert(objects, at, destination.Object{Name: own, Written: r.list.Time()}), err
+	return slices.SortedFunc(slices.Values(slices.Concat(first, others, []destination.Object{own})), compareNames), err
 }
+
+// listFirstSecrets lists at least the expired and the oldest of this signer's secrets before those of the run.
+func (r *Run) listFirstSecrets(ctx context.Context, own string) (objects []destination.Object, err error) {
+	s, expired := r.series, r.list.Time().Add(-SecretsLife)
+	dir := s.prefix + secretsDir
+	likely := slices.MaxFunc([]time.Time{expired, r.o.OldestSecrets}, time.Time.Compare).Add(checkEvery)
+	hasRun := func(o destination.Object) bool {
+		_, ok := runOf(strings.TrimPrefix(o.Name, s.prefix))
+		return ok
+	}
+	for _, end := range slices.Compact([]string{min(dir+NewID(likely).timePrefix(), own), own}) {
+		objects, err = withHidden(ctx, s.store, dir, destination.Range{Before: end})
+		if err != nil || slices.ContainsFunc(objects, hasRun) {
+			break
+		}
+	}
+	return objects, err
+}
+
+func compareNames(a, b destination.Object) int { return strings.Compare(a.Name, b.Name) }
 
 // oldestSecrets returns the time of the oldest secrets in the result of listSecrets.
 func (r *Run) oldestSecrets(objects []destination.Object) (time.Time, error) {

@@ -148,6 +148,10 @@ func (s *Series) survey(ctx context.Context, l *List, lists []string, read map[s
 
 // verifyRest adds the ledger, and the files that nothing needs.
 func (s *Series) verifyRest(ctx context.Context, v *Verified, expect Head) error {
+	// An entry may have come between the listing of the ledger and that of a backup which counts it.
+	if err := s.listMore(ctx, s.inDir(ledgerDir)); err != nil {
+		return &Fault{"the destination", ErrUnread, err}
+	}
 	var faults []error
 	_, v.Head.Ledger, faults = s.readLedger(ctx, 0, max(expect.Ledger, v.Head.Ledger))
 	for _, err := range faults {

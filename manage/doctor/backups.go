@@ -75,13 +75,13 @@ func (d *diagnosis) backupState() {
 	if b.LedgerUnapplied != "" {
 		d.add(ledgerUnapplied, "", "%s", b.LedgerUnapplied).
 			next("remove that cause, and the nodes apply the ledger. If the destination is lost, repeat the latest " +
-				"erasures and blocks, and set another one: sealmq backup init")
+				"erasures and blocks, and set another one: sealmq backup init --to DESTINATION")
 	}
 	d.backupDamage(b)
 	for _, n := range b.Nodes {
 		if n.Tested && n.Reason != "" {
 			d.add(destinationUnusable, n.Node, "%s", n.Reason).
-				next("%s\nto test all nodes again: sealmq backup init", DestinationAdvice(n.Reason))
+				next("%s\nto test all nodes again: sealmq backup init --to DESTINATION", DestinationAdvice(n.Reason))
 		}
 	}
 	switch {

@@ -42,7 +42,7 @@ func (b *Service) Damaged(ctx context.Context, found storage.BackupDamage) error
 // extended says whether the feature level lets the row keep names. If not, the next backup is a full one.
 func recordDamage(row *storage.Backups, found storage.BackupDamage, extended bool) (again bool) {
 	known := row.Damage
-	onlyOlder := found.Whole != 0 && found.Whole == row.Newest.Number
+	onlyOlder := found.Whole != 0 && found.Whole <= row.Newest.Number
 	if !onlyOlder || row.Verified != found.Whole {
 		row.Verified = 0
 		row.VerifiedMillis = 0

@@ -28,6 +28,18 @@ type trial struct {
 	found   NodeResult // under the checker's lock
 }
 
+// destinationSetup changes with each "backup init" that a node takes part in, and with the destination.
+type destinationSetup struct {
+	address string
+	trial   *trial
+}
+
+func (c *checker) setupOf(address string) destinationSetup {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return destinationSetup{address, c.trial}
+}
+
 // HandleTrial starts this node's part in a trial at the first call, and reports the result so far at every call.
 func (b *Service) HandleTrial(_ string, call *peerrpc.DestinationTrial) error {
 	call.Verdict = b.checker.enterTrial(call).verdict()

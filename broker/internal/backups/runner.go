@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
@@ -24,6 +25,8 @@ type runner struct {
 	*env
 	checker *checker
 	pauser  *pauser
+
+	checkedSetup atomic.Value // the destinationSetup of the last backup that this node has made
 
 	mu      sync.Mutex
 	points  map[uint16]*pointRows       // the latest of each group, until it is clear that this node does not need them
@@ -93,7 +96,7 @@ func (r *runner) proposePoints(ctx context.Context, point [16]byte) {
 
 // startWriter starts the run that a row has assigned to this node.
 func (r *runner) startWriter(ctx context.Context, writers *background.Group, row storage.Backups) *writer {
-	w := &writer{env: r.env, runner: r, row: row, began: time.Now()}
+	w := &writer{env: r.env, runner: r, row: row, setup: r.checker.setupOf(row.Destination), began: time.Now()}
 	ctx, w.cancel = context.WithCancelCause(ctx)
 	r.mu.Lock()
 	r.writer = w

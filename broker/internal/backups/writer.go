@@ -20,6 +20,7 @@ type writer struct {
 	*env
 	runner   *runner
 	row      storage.Backups
+	setup    destinationSetup
 	began    time.Time
 	cancel   context.CancelCauseFunc
 	progress backup.Progress
@@ -74,6 +75,7 @@ func (w *writer) writeBackup(ctx context.Context) (end peerrpc.BackupReport, err
 			"err", err)
 	}
 	end.OldestSecretsMillis = oldest.UnixMilli()
+	w.runner.checkedSetup.Store(w.setup)
 	return end, nil
 }
 
@@ -98,18 +100,19 @@ func (w *writer) beginBackup(ctx context.Context, store destination.Store) error
 		Cluster: w.o.Cluster, Groups: w.o.Groups + 1, Secret: w.row.Secret, Recipients: w.row.Recipients,
 		Point: w.row.Run.Point, After: w.row.Newest.Number, Fresh: time.UnixMilli(w.row.FreshMillis), Ledger: ledger,
 		Pace: w.limitRate, Damaged: w.row.Damage.Names, Lost: w.row.Run.Lost.List(),
-		Checked: lastChecked(&w.row), OldestSecrets: time.UnixMilli(w.row.OldestSecretsMillis),
+		Checked: w.lastChecked(), OldestSecrets: time.UnixMilli(w.row.OldestSecretsMillis),
 	})
 	return err
 }
 
-// lastChecked returns [backup.Options.Checked]. A backup that somebody has asked for checks everything, and so does the
-// first one at a destination.
-func lastChecked(row *storage.Backups) time.Time {
-	if row.AskedMillis > row.Newest.TimeMillis || row.Newest.TimeMillis == 0 {
+// lastChecked returns [backup.Options.Checked]. A backup that somebody has asked for checks everything. So does a
+// node's first one after "backup init", because the destination may be an incomplete copy of the former one.
+func (w *writer) lastChecked() time.Time {
+	newest := w.row.Newest.TimeMillis
+	if w.row.AskedMillis > newest || newest == 0 || w.runner.checkedSetup.Load() != w.setup {
 		return time.Time{}
 	}
-	return time.UnixMilli(row.Newest.TimeMillis)
+	return time.UnixMilli(newest)
 }
 
 // limitRate keeps the run to its rate limit, which an operator may change meanwhile.

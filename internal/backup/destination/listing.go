@@ -25,6 +25,8 @@ type page struct {
 	NextKeyMarker                    string
 	NextVersionIDMarker              string `xml:"NextVersionIdMarker"`
 	NextMarker, NextGenerationMarker string // Google's
+
+	skipTo string // if set, the listing goes on after this key instead
 }
 
 // An entry is an object, one of its versions, or a delete marker.
@@ -94,14 +96,29 @@ func (b *bucket) pages(ctx context.Context, first url.Values, fn func(*page) err
 		if err != nil || !p.IsTruncated {
 			return err
 		}
-		if query = p.next(); asked[query.Encode()] {
+		next := p.next()
+		if p.skipTo != "" {
+			next = url.Values{b.startParameter(first): {p.skipTo}}
+		}
+		if asked[next.Encode()] {
 			return b.notS3("its listing is truncated and cannot be continued")
 		}
-		asked[query.Encode()] = true
-		maps.Copy(query, first)
-		query.Del("start-after")
-		maps.Copy(query, p.next()) // It replaces a marker of the first query.
+		asked[next.Encode()] = true
+		query = maps.Clone(first)
+		query.Del(b.startParameter(first))
+		maps.Copy(query, next)
 	}
+}
+
+// startParameter returns the parameter that names the key after which a listing starts.
+func (b *bucket) startParameter(query url.Values) string {
+	switch {
+	case !query.Has("versions"):
+		return "start-after"
+	case b.google.Load():
+		return "marker"
+	}
+	return "key-marker"
 }
 
 // objectsQuery asks for the objects whose names begin with prefix.
@@ -136,7 +153,7 @@ func (b *bucket) listRange(ctx context.Context, prefix string, r Range) (objects
 	err = b.retry(ctx, "listing", shared, func(ctx context.Context) error {
 		query := b.objectsQuery(shared)
 		if last != "" { // A long listing also goes on where it failed.
-			query.Set("start-after", b.prefix+last)
+			query.Set(b.startParameter(query), b.prefix+last)
 		}
 		return b.pages(ctx, query, func(p *page) error {
 			for _, e := range b.trimPage(p, p.Contents, r) {
@@ -151,14 +168,20 @@ func (b *bucket) listRange(ctx context.Context, prefix string, r Range) (objects
 	return objects, err
 }
 
-// trimPage returns those entries of a page that are in a range. If one lies beyond, it makes the page the last one.
+// trimPage returns those entries of a page that are in a range. It spares the listing the pages that have none.
 func (b *bucket) trimPage(p *page, entries []entry, r Range) (kept []entry) {
+	var last string
 	for _, e := range entries {
-		if name := strings.TrimPrefix(e.Key, b.prefix); r.has(name) {
+		name := strings.TrimPrefix(e.Key, b.prefix)
+		last = max(last, name)
+		if r.has(name) {
 			kept = append(kept, e)
-		} else if r.endsBy(name) {
-			p.IsTruncated = false
 		}
+	}
+	if r.endsBy(last) {
+		p.IsTruncated = false
+	} else if end := r.skipTo(last); end != "" {
+		p.skipTo = b.prefix + end
 	}
 	return kept
 }

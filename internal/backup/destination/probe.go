@@ -197,7 +197,9 @@ func (f *Findings) readBack(ctx context.Context, s Store, name string, data []by
 }
 
 // around returns a small range that has a name, because a destination may have millions of others.
-func around(name string) Range { return Range{name[:len(name)-1], Beginning(name).Before} }
+func around(name string) Range {
+	return Range{After: name[:len(name)-1], Before: Beginning(name).Before}
+}
 
 // noteDelete notes how the delete of an object has ended. It returns an error that is more than a refusal.
 func (f *Findings) noteDelete(name string, err error) error {

@@ -27,8 +27,9 @@ func TestListingOfRanges(t *testing.T) {
 		}
 		for want, within := range map[string][]Range{
 			"c/i-1 ":              {Beginning("c/i-")},
-			"c/r/20/b c/r/30/a ":  {{"c/r/20/a", Beginning("c/r/").Before}},
-			"c/r/10/a ":           {{"c/r/", "c/r/2"}},
+			"c/r/20/b c/r/30/a ":  {{After: "c/r/20/a", Before: Beginning("c/r/").Before}},
+			"c/r/10/a ":           {{After: "c/r/", Before: "c/r/2"}},
+			"c/i-1 c/s ":          {{Without: []string{"r/"}}},
 			"c/i-1 c/r/30/a c/s ": {{Before: "c/r/10/a"}, {After: "c/r/20/b"}},
 			"":                    {Beginning("c/x")},
 		} {

@@ -48,10 +48,8 @@ func (b *bucket) ListVersions(ctx context.Context, prefix string, within ...Rang
 func (b *bucket) versions(ctx context.Context, prefix string, r Range) (entries []entry, err error) {
 	shared, after := r.narrow(prefix)
 	query := url.Values{"versions": {""}, "prefix": {b.prefix + shared}}
-	if after != "" && b.google.Load() {
-		query.Set("marker", b.prefix+after)
-	} else if after != "" {
-		query.Set("key-marker", b.prefix+after)
+	if after != "" {
+		query.Set(b.startParameter(query), b.prefix+after)
 	}
 	err = b.pages(ctx, query, func(p *page) error {
 		if len(p.Contents) > 0 {

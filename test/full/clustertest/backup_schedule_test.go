@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -52,5 +53,28 @@ func TestScheduleOutlastsPrunesAndTheLossOfEachNode(t *testing.T) {
 		Try(s.Admin.ScheduleBackups(ctx, client.BackupSchedule{})).In(t)
 		Eventually(t, "the last backup", func() bool { return Try(s.Admin.Backups(ctx)).In(t).Run.Node == "" })
 		s.WantExactWithJob()
+	})
+}
+
+func TestScheduleChecksAnIncompleteCopyAtOnce(t *testing.T) {
+	Simulate(t, func(t *testing.T) {
+		ctx, s := t.Context(), NewSite(t, 1, 1)
+		s.Create("box")
+		s.Send("box", 0, 3, 1000)
+		s.BackUp()
+		s.BackUp()
+		from := Try(destination.Open(s.Offsite)).In(t)
+		s.Offsite = TempDir(t)
+		to := Try(destination.Open(s.Offsite)).In(t)
+		for _, o := range Try(from.List(ctx, "")).In(t) {
+			if !strings.Contains(o.Name, "/bodies-") {
+				Check(t, to.Put(ctx, o.Name, Try(from.Get(ctx, o.Name, o.Size)).In(t), time.Time{}))
+			}
+		}
+		Try(s.Admin.InitBackups(ctx, s.Offsite, nil)).In(t)
+		Try(s.Admin.ScheduleBackups(ctx, client.BackupSchedule{Every: time.Second})).In(t)
+		time.Sleep(3 * time.Second)
+		next, _ := s.Lose()
+		next.Has("box", 0, 3)
 	})
 }

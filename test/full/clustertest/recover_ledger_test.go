@@ -113,11 +113,18 @@ func TestRecoverProceedsWithoutTheLedger(t *testing.T) {
 		s.recoverAndStart()
 		s.Send("erased", 3, 4, 0)
 		s.addRange("10.3.0.0/16") // The lost rule must not replace this one.
+		_, _, err := s.Admin.Block(t.Context(), "thief")
+		Check(t, err)
 		s.Kill("n3")
 		Check(t, s.Start("n3"))
 		s.Finds("ledger_unapplied")
 		Check(t, files.Rename(s.Offsite+".away", s.Offsite))
 		Eventually(t, "the replay", func() bool { return Try(s.Admin.Backups(t.Context())).In(t).LedgerUnapplied == "" })
 		s.wantLedgerApplied(1)
+		Try(s.Admin.Unblock(t.Context(), "thief")).In(t)
+		s.BackUp()
+		if r := Try(local.Rehearse(t.Context(), TempDir(t), s.Newest())).In(t); len(r.Blocks) > 0 {
+			t.Error("a restore brings the lost block back, which the operator has repeated and lifted")
+		}
 	})
 }

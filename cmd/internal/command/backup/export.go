@@ -46,6 +46,9 @@ An erased mailbox is exported only if you name its entry of "sealmq backup ledge
 file after use. The file is signed with a one-time key, and the owner needs the
 fingerprint of that key.`, undoDays)
 
+// manyBackups is the length of a search from which the command advises a shorter one.
+const manyBackups = 100
+
 // exporter has the arguments of "backup export".
 type exporter struct {
 	*cli.App
@@ -123,7 +126,14 @@ func (e *exporter) run(ctx context.Context, o *offsite) (err error) {
 	if e.omit.isUsed() {
 		u.Omit = e.chooseOmissions
 	}
+	searched := 0
 	u.Progress = func(number, messages uint64) {
+		if messages == 0 {
+			searched++
+		}
+		if messages == 0 && searched == manyBackups {
+			e.Out.Say("searching from the newest backup on. To skip some, pass the time of the deletion with --before")
+		}
 		e.Out.Step("backup %d: %s messages", number, human.Count(int64(messages)))
 	}
 	var r *undo.Result

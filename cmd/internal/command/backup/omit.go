@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/storage"
 )
 
 // omitFlags choose the ledger entries that a command does not apply.
@@ -59,7 +60,26 @@ func (f *omitFlags) chooseEntries(a *cli.App, all []node.LedgerItem) (chosen []n
 			earlierBackupHint)
 		printEntries(a, reflected)
 	}
+	if twins := findTwins(all, chosen); len(twins) > 0 {
+		a.Out.Line("warning: these entries repeat omitted ones, and still apply unless you add them to --omit")
+		printEntries(a, twins)
+	}
 	return chosen, nil
+}
+
+// findTwins returns the other entries that have the same effect as a chosen one.
+func findTwins(all, chosen []node.LedgerItem) (twins []node.LedgerItem) {
+	ids, deeds := storage.Omissions{}, map[storage.LedgerEntry]bool{}
+	for _, item := range chosen {
+		ids[item.ID] = true
+		deeds[item.Deed()] = true
+	}
+	for _, item := range all {
+		if item.State == node.LedgerApplies && deeds[item.Deed()] && !ids[item.ID] {
+			twins = append(twins, item)
+		}
+	}
+	return twins
 }
 
 // selectEntries returns the entries that any selector matches, in their order. Each selector must match an entry.

@@ -34,3 +34,16 @@ func TestSelectorsMatchOnlyTheirEntries(t *testing.T) {
 		t.Errorf("an entry has forged a line:\n%s", text)
 	}
 }
+
+func TestRepeatedEntriesAreNamed(t *testing.T) {
+	all := make([]node.LedgerItem, 3)
+	for i := range all {
+		all[i].ID[0] = byte(i)
+		all[i].State = node.LedgerApplies
+		all[i].Entry.TimeMillis = int64(i)
+		all[i].Entry.Mailbox[0] = byte(i % 2)
+	}
+	if twins := findTwins(all, all[:1]); len(twins) != 1 || twins[0] != all[2] {
+		t.Errorf("%+v", twins)
+	}
+}

@@ -132,6 +132,9 @@ func previewLedger(ctx context.Context, a *cli.App, o broker.Options) {
 	switch err = cmp.Or(err, missed.Unread); {
 	case err != nil:
 		a.Out.Line(fmt.Sprintf("warning: cannot read the ledger at the backup destination: %v. %s", err, then))
+	case !missed.Known:
+		a.Out.Say("this node's stores name no backup destination, so no ledger was read. After the recovery, run " +
+			"sealmq doctor, and check the latest erasures and blocks")
 	case missed.Entries > 0 && !missed.Replays:
 		a.Out.Line(fmt.Sprintf("warning: this node lacks up to %d entries of the ledger. %s", missed.Entries, then))
 	case missed.Entries > 0:

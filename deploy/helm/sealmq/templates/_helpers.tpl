@@ -88,11 +88,11 @@ tolerations:
   - {key: sealmq/dedicated, value: {{ . -}} }
 {{- end }}
 
-{{/* The resources of a job. */}}
+{{/* The resources of a job, given its memory limit. */}}
 {{- define "sealmq.jobResources" -}}
 resources:
   requests: {cpu: 100m, memory: 256Mi}
-  limits: {memory: 1Gi}
+  limits: {memory: {{ . -}} }
 {{- end }}
 
 {{/* The fields that both containers of a node share. It ends inside env. */}}

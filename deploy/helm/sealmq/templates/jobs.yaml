@@ -31,7 +31,7 @@ spec:
           containers:
             - name: {{ $job }}
               {{- include "sealmq.container" $ | nindent 14 }}
-              {{- include "sealmq.jobResources" $ | nindent 14 }}
+              {{- include "sealmq.jobResources" (default "1Gi" $.Values.backups.memory) | nindent 14 }}
               envFrom:
                 - secretRef: {name: sealmq-{{ $job }}-store}
           {{- if eq $job "prune" }}

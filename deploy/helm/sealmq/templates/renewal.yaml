@@ -58,7 +58,7 @@ spec:
           containers:
             - name: renew
               {{- include "sealmq.container" . | nindent 14 }}
-              {{- include "sealmq.jobResources" . | nindent 14 }}
+              {{- include "sealmq.jobResources" "1Gi" | nindent 14 }}
               args: [renew, --ca, /var/lib/sealmq/ca]
               volumeMounts:
                 - {name: cluster, mountPath: /var/lib/sealmq}
