@@ -109,14 +109,6 @@ func (b *mailbox) current() *resolved {
 	return b.known
 }
 
-// knownFor returns how long ago the cluster was asked about the mailbox.
-func (b *mailbox) knownFor() time.Duration {
-	if known := b.current(); known != nil {
-		return b.c.now().Sub(known.at)
-	}
-	return 0
-}
-
 // outdated marks what is known as out of date, if it is still about ref. It also drops a session for ref.
 func (b *mailbox) outdated(ref wire.MailboxRef) {
 	b.mu.Lock()
@@ -194,6 +186,9 @@ func (b *mailbox) learn(ctx context.Context, reply *wire.ResolveReply, incarnati
 	next.consent = consentOf(b.name, reply, next.signer)
 	if next.learnTTL(reply.SignedLife()); next.staleTTL && next.ttl <= defaultTTL {
 		b.c.log.Warn("a mailbox's TTL is not signed by its owner; using 14 days")
+	}
+	if s := b.session.Load(); s != nil && next.signer != nil && s.owner.Key != next.signer.Key {
+		b.letGo(s)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -307,6 +302,10 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 			return nil, err
 		}
 	}
+	keyEnds, refused := b.c.directory.checkSendingKey(ctx)
+	if refused != nil {
+		return nil, refused
+	}
 	now := b.c.now()
 	stage := b.stage.Load()
 	wanted := b.c.sessionFor(stage)
@@ -317,6 +316,7 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 	}
 	b.warnAway(known, now)
 	s.leaveOff(now, ahead)
+	s.endBy(keyEnds)
 	s.short = wanted == minSessionFor
 	b.stage.CompareAndSwap(stage, min(stage+1, sessionLater))
 	b.use(s)
@@ -468,10 +468,10 @@ func (b *mailbox) repin(made bool) {
 }
 
 // admits returns an error unless the owner has said that its receivers open these forms. It refuses only on a fresh
-// answer of the cluster.
+// answer of the cluster. An upload always gets one, because it cannot follow a replaced owner once it has begun.
 func (b *mailbox) admits(ctx context.Context, forms Opens) (*resolved, error) {
 	fresh := recordFresh
-	if known := b.current(); known != nil && forms&^known.forms != 0 {
+	if known := b.current(); known != nil && forms&^known.forms != 0 || forms&OpensLarge != 0 {
 		fresh = 0
 	}
 	known, err := b.resolve(ctx, fresh)

@@ -50,7 +50,7 @@ type Pending struct {
 	keyed   bool
 
 	fixed     uint8 // how often a node rejected it for a reason that could be repaired
-	rechecked bool  // sealing failed, and the owner's key or the clocks were checked again
+	rechecked bool  // sealing failed, and the mailbox or the clocks were checked again
 
 	// Owned by the sender until the message has ended, and never changed after that: Wait and Then read them without
 	// the sender's lock.

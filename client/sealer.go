@@ -281,6 +281,13 @@ func (s *sendSession) leaveOff(now time.Time, d time.Duration) {
 	s.endsAt = begin + int64(float64(s.endsAt-begin)*used)
 }
 
+// endBy makes the client stop using the session at t at the latest, unless t is zero.
+func (s *sendSession) endBy(t time.Time) {
+	if !t.IsZero() {
+		s.endsAt = min(s.endsAt, t.UnixNano())
+	}
+}
+
 // openSendSession opens a session to a mailbox with its verified key record.
 func openSendSession(id *envelope.Identity, known *resolved, now time.Time, lasts time.Duration) (*sendSession, error) {
 	if known.behind && !known.newest.Agrees(known.record, now) {

@@ -41,11 +41,10 @@ const (
 // sendRepair tells what must change before the next attempt.
 type sendRepair uint8
 
-// From repairReseal on, the message must be sealed again.
+// From repairNewSession on, the message must be sealed again.
 const (
 	repairNothing        sendRepair = iota
 	repairSessionHeader             // send the session's header again
-	repairReseal                    // use the corrected time
 	repairNewSession                // open another session
 	repairShorterSession            // open the shortest possible session
 	repairResolve                   // look up the mailbox again, and open another session
@@ -70,13 +69,13 @@ func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision 
 		d.retry, d.repair = retryNow, repairNewSession
 	case code == wire.CodeSessionUnknown:
 		d.retry, d.repair = retryNow, repairSessionHeader
-	case code == wire.CodeMailboxGone: // it may have been created again
+	case code == wire.CodeMailboxGone: // it may have been created again, or have other keys or another TTL
 		d.retry, d.repair = retryNow, repairResolve
 	case code == wire.CodeExpired: // the session or the message; sealing it again fails if it was the message
 		d.retry, d.repair = retryNow, repairNewSession
 		d.err.Hint = "The TTL has passed according to the cluster's clock. Check that clock with: sealmq status"
-	case code == wire.CodeClockSkew: // the reply contained the cluster's time
-		d.retry, d.repair = retryNow, repairReseal
+	case code == wire.CodeClockSkew: // a clock or the mailbox's TTL has changed
+		d.retry, d.repair = retryNow, repairResolve
 	case code == wire.CodePreconditionFailed && o != nil && o.piece: // the previous piece is retried first
 		d.retry = retryNow
 	case code == wire.CodeSessionLimit && !s.short:
@@ -103,8 +102,8 @@ func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision 
 	case errors.Is(e, envelope.ErrSessionExhausted) && p.fixed < fixesMost:
 		p.fixed++
 		d.retry, d.repair = retryNow, repairNewSession
-	case errors.As(e, new(endsFirst)) && box.knownFor() > lifeFresh: // the mailbox's TTL may have been raised
-		d.retry, d.repair = retryNow, repairResolve
+	case errors.As(e, new(endsFirst)) && !p.rechecked:
+		d.retry, d.repair, p.rechecked = retryNow, repairResolve, true // the mailbox's TTL may have been raised
 	case e.Code == CodeKeyChanged && !p.rechecked && o.requiredOwner() != nil && o.owner.Name == s.owner.Name:
 		d.retry, d.repair, p.rechecked = retryNow, repairResolve, true // the owner may have a new key
 	case e.Code == CodeKeyChanged && !p.rechecked && s.replyOnly:

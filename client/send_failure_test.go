@@ -19,7 +19,6 @@ func TestClassifySendErrors(t *testing.T) {
 		err     *Error
 		message Pending
 		short   bool // the session is the shortest possible
-		stale   bool // the mailbox was looked up long ago
 		retry   sendRetry
 		repair  sendRepair
 		unknown bool
@@ -42,12 +41,12 @@ func TestClassifySendErrors(t *testing.T) {
 			retry: retryNow, repair: repairSessionHeader},
 		{name: "too many repairs", err: node(wire.CodeSessionUnknown), message: Pending{fixed: fixesMost},
 			repair: repairSessionHeader},
-		{name: "own TTL on an old node", err: node(wire.CodeClockSkew), repair: repairReseal, code: CodeUnsupported,
+		{name: "own TTL on an old node", err: node(wire.CodeClockSkew), repair: repairResolve, code: CodeUnsupported,
 			message: Pending{fixed: fixesMost, extra: &sendOptions{life: time.Hour}}},
 		{name: "exhausted", err: local(CodeBadRequest, envelope.ErrSessionExhausted), retry: retryNow,
 			repair: repairNewSession},
-		{name: "due too late", err: local(CodeBadRequest, endsFirst{})},
-		{name: "due too late, old TTL", err: local(CodeBadRequest, endsFirst{}), stale: true, retry: retryNow,
+		{name: "due too late", err: local(CodeBadRequest, endsFirst{}), message: Pending{rechecked: true}},
+		{name: "due too late, old TTL", err: local(CodeBadRequest, endsFirst{}), retry: retryNow,
 			repair: repairResolve},
 		{name: "new key", err: local(CodeKeyChanged, nil), message: Pending{extra: owner("bob")}, retry: retryNow,
 			repair: repairResolve},
@@ -69,7 +68,7 @@ func TestClassifySendErrors(t *testing.T) {
 		wire.CodeTimeout:        {retry: retryLater, unknown: true},
 		wire.CodeLeadershipLost: {retry: retryLater, unknown: true},
 		wire.CodeSessionLimit:   {retry: retryLater, repair: repairShorterSession},
-		wire.CodeClockSkew:      {retry: retryNow, repair: repairReseal},
+		wire.CodeClockSkew:      {retry: retryNow, repair: repairResolve},
 		wire.CodeSessionUnknown: {retry: retryNow, repair: repairSessionHeader},
 		wire.CodeMailboxGone:    {retry: retryNow, repair: repairResolve},
 		wire.CodeExpired:        {retry: retryNow, repair: repairNewSession},
@@ -83,9 +82,6 @@ func TestClassifySendErrors(t *testing.T) {
 	c := newFake(t, 1).client(t, "alice")
 	for _, r := range rows {
 		box, before := &mailbox{c: c}, *r.err
-		if r.stale {
-			box.known = new(resolved)
-		}
 		if r.code == "" {
 			r.code = r.err.Code
 		}

@@ -127,7 +127,7 @@ func (s *Sender) failLocked(p *Pending, e *Error) (again bool) {
 	if d.repair == repairSessionHeader {
 		s.known = nil
 	}
-	s.why.reseal = s.why.reseal || d.repair >= repairReseal
+	s.why.reseal = s.why.reseal || d.repair >= repairNewSession
 	switch {
 	case p.extra != nil && p.extra.order.doomed != nil:
 		s.endLocked(p, predecessorFailed(p.extra.order.doomed, p.unknown))

@@ -15,7 +15,7 @@ const (
 	labelStatement  = "sealmq/identity-statement/v1"
 	labelEpochKeyID = "sealmq/epoch-key-id/v1"
 	labelKeyRecord  = lineage.LabelKeyRecord
-	labelLife       = "sealmq/life/v1"
+	labelLife       = lineage.LabelTTL
 	labelExtension  = "sealmq/key-extension/v1"
 	labelExport     = "sealmq/export/v1"
 	labelKeyringKey = "sealmq/kept-keys-key/v1"

@@ -32,6 +32,9 @@ const (
 // The capabilities of clients.
 const (
 	ClientCodePaused Capabilities = 1 << 0 // the client supports CodePaused; other clients get CodeFull instead
+	// ClientLongTTL means that the client uses every TTL above 14 days that a mailbox's owner has signed. If it seals a
+	// message for 14 days nevertheless, it has missed a change, and gets CodeMailboxGone.
+	ClientLongTTL Capabilities = 1 << 2
 	// ClientShared means that the client accepts shared bodies. Other clients get only the per-mailbox part of a
 	// fan-out message.
 	ClientShared Capabilities = 1 << 9

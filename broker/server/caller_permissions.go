@@ -42,6 +42,7 @@ type right struct {
 	group           *mailGroup
 	lookups         uint64          // the group's LookupVersion, from before the mailbox was looked up
 	asked, answered machine.Actions // the actions that were checked, and those that are allowed
+	terms           sealingTerms
 }
 
 // rightsCached limits the size of a caller's cache. A full cache evicts an arbitrary entry.
@@ -100,7 +101,7 @@ func (c *caller) use(g *mailGroup, id [16]byte) (use, error) {
 		return u, err
 	}
 	if u.mailbox != mb {
-		u.asked, u.answered = 0, 0
+		u.right = right{}
 	}
 	u.mailbox, u.group, u.lookups = mb, g, lookups
 	if u.asked != 0 {

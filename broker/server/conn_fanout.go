@@ -109,7 +109,7 @@ func (f *fanout) admit(s *fanoutSend, m *wire.Send) (err error) {
 		return refusal(wire.CodeBadRequest, "a large message cannot be sent by fan-out")
 	}
 	s.done.stat = s.use.allowed(machine.ActionStat)
-	if err := c.sendCommand(&s.command, m, s.use.mailbox, f.group.nowMinutes(), &s.done); err != nil {
+	if err := c.sendCommand(&s.command, m, &s.use, f.group.nowMinutes(), &s.done); err != nil {
 		return err
 	}
 	return c.server.sessions.mayBegin(f.group, c.principal, m.Mailbox.ID, len(s.command.NewSessions))

@@ -74,7 +74,7 @@ func (c *conn) takeSend(m *wire.Send, in *intake, done *sendDone) error {
 	mb := u.mailbox
 	command := &c.decoded.command
 	done.stat = u.allowed(machine.ActionStat)
-	if err := c.sendCommand(command, m, mb, in.minutes, done); err != nil {
+	if err := c.sendCommand(command, m, &u, in.minutes, done); err != nil {
 		return err
 	}
 	if err := c.server.sessions.mayBegin(g, c.principal, mb.ID, len(command.NewSessions)); err != nil {
@@ -119,9 +119,11 @@ func readyAtOnce(command *machine.Send) (n uint64) {
 
 // sendCommand converts a send into a command. It omits the items that this node rejects without the state machine, and
 // records them in done.
-func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mailbox, nowMinutes uint32,
-	done *sendDone) error {
-	g := done.group
+func (c *conn) sendCommand(command *machine.Send, m *wire.Send, u *use, nowMinutes uint32, done *sendDone) error {
+	if err := c.checkUpToDate(u, m, nowMinutes); err != nil {
+		return err
+	}
+	g, mb := done.group, u.mailbox
 	ceiling, err := c.admitUnderQuota(g, m, mb)
 	if err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 )
 
-// After a rekey, one host still runs with the former key, and one sender still uses its session with the former key
+// After a rekey, one host still runs with the former key, and another one still uses its session with the former key
 // epoch. That host must not get a message that it can open while an earlier one waits that it cannot open.
 func TestOrderSurvivesRekeying(t *testing.T) {
 	ann, sam := annAndSam(t)
@@ -17,6 +17,7 @@ func TestOrderSurvivesRekeying(t *testing.T) {
 	former := ann.cluster.Identity("ann")
 	former.KeyStore = sure(client.OpenKeyStore(filepath.Join(t.TempDir(), "keys")))
 	stale := ann.cluster.Connect(former)
+	sending := ann.cluster.Connect(former)
 	options := map[string]client.SendOption{"box": client.OrderKey("a"), "strict": nil}
 	receives := func(c *client.Client, mailbox, want string) {
 		t.Helper()
@@ -31,19 +32,18 @@ func TestOrderSurvivesRekeying(t *testing.T) {
 	}
 	for mailbox, key := range options {
 		receives(stale, mailbox, "") // It now has the keys of the first epoch.
-		sure(sam.Send(t.Context(), mailbox, []byte("1"), key))
+		sure(sending.Send(t.Context(), mailbox, []byte("1"), key))
 	}
 	ann.rekey()
-	fresh := ann.cluster.Connect(ann.cluster.Identity("sam"))
 	for mailbox, key := range options {
-		sure(fresh.Send(t.Context(), mailbox, []byte("2"), key))
-		sure(sam.Send(t.Context(), mailbox, []byte("3"), key))
+		sure(sam.Send(t.Context(), mailbox, []byte("2"), key))
+		sure(sending.Send(t.Context(), mailbox, []byte("3"), key))
 		if epochs := sure(ann.ShowMailbox(t.Context(), mailbox)).Waiting; len(epochs) != 2 || epochs[0].Messages != 2 {
 			t.Fatalf("the test needs the first and the last message in the former epoch, but has %+v", epochs)
 		}
 		receives(stale, mailbox, "1")
 	}
-	sure(sam.Send(t.Context(), "box", []byte("other"), client.OrderKey("b")))
+	sure(sending.Send(t.Context(), "box", []byte("other"), client.OrderKey("b")))
 	receives(stale, "box", "other")
 	for mailbox := range options {
 		if messages, _ := stale.Receive(t.Context(), mailbox); len(messages) > 0 {

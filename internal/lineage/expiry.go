@@ -22,6 +22,21 @@ func RecordExpiry(record []byte) uint32 {
 	return binary.BigEndian.Uint32(record[recordExpiryAt:])
 }
 
+// RecordEpochs returns the lowest epoch of a key record and the number of its epochs, or zeros if it is no key record.
+func RecordEpochs(record []byte) (first, count uint32) {
+	if RecordExpiry(record) == 0 {
+		return 0, 0
+	}
+	r := codec.NewReader(record[recordExpiryAt+4:])
+	r.Bytes8() // This is the name.
+	count = uint32(r.U8())
+	first = r.U32()
+	if r.Err() != nil || count == 0 {
+		return 0, 0
+	}
+	return first, count
+}
+
 // Extension lets senders use a key record after it has expired. The owner's signature follows its encoding.
 type Extension struct {
 	Until  uint32   // Unix minutes

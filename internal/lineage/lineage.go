@@ -24,6 +24,8 @@ const (
 	labelStep = "sealmq/successor/v1"
 	// LabelKeyRecord is the label under which key records are signed.
 	LabelKeyRecord = "sealmq/key-record/v1"
+	// LabelTTL is the label under which a TTL above 14 days is signed.
+	LabelTTL = "sealmq/life/v1"
 )
 
 // Lineage lists the changes of an identity's key, the oldest first. The zero value has none.
@@ -101,4 +103,10 @@ func Replaced(steps []Step) uint32 {
 func SignedRecord(key [32]byte, record []byte) bool {
 	body := len(record) - ed25519.SignatureSize
 	return body > 0 && ed25519.Verify(key[:], codec.PAE(LabelKeyRecord, record[:body]), record[body:])
+}
+
+// SignedTTL reports whether a key has signed the statement of a TTL for a mailbox.
+func SignedTTL(key [32]byte, mailbox [16]byte, signed []byte) bool {
+	body := len(signed) - ed25519.SignatureSize
+	return body > 0 && ed25519.Verify(key[:], codec.PAE(LabelTTL, mailbox[:], signed[:body]), signed[body:])
 }

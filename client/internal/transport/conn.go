@@ -117,7 +117,7 @@ func (a alive) Read(b []byte) (int, error) {
 
 func (c *Conn) sayHello(config *Config) error {
 	hello := wire.Hello{MinVersion: wire.Version, MaxVersion: wire.Version, Client: config.Software,
-		Capabilities: wire.ClientCodePaused | wire.ClientCodePredecessor | wire.ClientShared}
+		Capabilities: wire.ClientCodePaused | wire.ClientCodePredecessor | wire.ClientLongTTL | wire.ClientShared}
 	hex.Decode(hello.Cluster[:], []byte(config.Cluster))
 	hello.SetInstance(config.Instance)
 	hello.SetSessions(config.SessionWindow)

@@ -89,7 +89,7 @@ export const OPTION = {
   },
 } as const
 
-export const CLIENT_KNOWS = { paused: 1n, predecessor: 2n, shared: 512n } as const
+export const CLIENT_KNOWS = { paused: 1n, predecessor: 2n, longTtl: 4n, shared: 512n } as const
 export const NODE_KNOWS = { life: 16n, patterns: 256n, fanout: 512n, ensure: 1024n, receipts: 2048n } as const
 
 export { OPENS } from '../internal/schema.js'

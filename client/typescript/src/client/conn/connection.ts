@@ -141,7 +141,7 @@ export class Connection {
     this.hello = await this.request('hello', {
       min_version: 1,
       max_version: 1,
-      capabilities: CLIENT_KNOWS.paused | CLIENT_KNOWS.predecessor | CLIENT_KNOWS.shared,
+      capabilities: CLIENT_KNOWS.paused | CLIENT_KNOWS.predecessor | CLIENT_KNOWS.longTtl | CLIENT_KNOWS.shared,
       cluster: unhex(cluster),
       client: software.client,
       options: [

@@ -132,6 +132,19 @@ export class Directory {
     return !!name?.key && this.self.keys.includes(name.key) && Date.now() < name.until
   }
 
+  /**
+   * Until when receivers accept new messages of the client's key if the organisation has replaced it, or else Infinity.
+   * Without enforced names, each receiver's pins decide, and a sender cannot know them.
+   */
+  async findKeyEnd(): Promise<number> {
+    const lookup = this.#lookupFor(this.self.name, '')
+    if (!lookup.ofName?.enforced || !isPrincipal(lookup.name)) return Infinity
+    const { keys, failed } = await this.#find(lookup, () => true)
+    if (!keys.length && failed?.retryable) throw failed
+    const { other, past } = verdictOf(keys, this.self.keys, Date.now())
+    return other && past ? past.until : Infinity
+  }
+
   /** Until when organisations have vouched for a key, and for its title if there is a mailbox. It is 0 for never. */
   async signedUntil(claim: Pick<Claim, 'name' | 'keys'>, mailbox = ''): Promise<number> {
     const lookup = this.#lookupFor(claim.name, mailbox)

@@ -11,6 +11,7 @@ import type { Connection } from '../conn/connection.js'
 import { asError, closed, fromCode, isCode, lacking, ranOut, SealMQError, withOutcome } from '../error.js'
 import { withJSON } from '../json.js'
 import type { Mailbox } from '../mailbox.js'
+import { unexpected } from '../pins/owners.js'
 import { ROUTE_FOR, receiptRoute } from '../receipts/request.js'
 import { Recent } from '../recent.js'
 import { backoff, ignore, onAbort, sleep, Turn } from '../wait.js'
@@ -93,6 +94,9 @@ export class Outbox {
     if (signal?.aborted) throw ranOut(undefined, signal)
     // The owner may have set a longer life since the session began.
     if (Number(draft.due) > Date.now() + (this.#sealer?.known.ttl ?? Infinity)) this.#sealer = undefined
+    // It may also have the new key that the message demands.
+    const owner = this.#sealer?.known.signer
+    if (owner && owner.name === draft.owner?.name && unexpected(draft.owner, owner)) this.#sealer = undefined
     const counter = isKeyed(draft) ? 0n : ++this.#counter
     const p: Pending = { draft, counter, sealed: undefined, flying: false, fixes: 0, settle, unwatch: ignore }
     if (signal) p.unwatch = onAbort(signal, () => this.#end(p, ranOut(this.#trouble, signal)))
@@ -205,7 +209,10 @@ export class Outbox {
     if (!sealer?.usable || (sealer.known.replyOnly && !draft.owner)) {
       const rules = this.box.core.directory.revision
       const known = await this.box.resolve(draft.owner, draft.admit)
-      const open = (): Sealer => new Sealer(this.box, known, this.#sessionLife, rules)
+      const { directory, nodes } = this.box.core
+      // Receivers go by the time at which the nodes have stored a message.
+      const keyEnds = (await directory.findKeyEnd()) - SEALED_FOR - nodes.skew
+      const open = (): Sealer => new Sealer(this.box, known, this.#sessionLife, rules, keyEnds)
       sealer = await opening.take<Sealer>(() => setImmediate().then(open))
       this.#sealer = sealer
       this.#strict = known.strict

@@ -48,6 +48,8 @@ export class Sealer {
     life: number,
     /** The revision of the directory's rules by which the owner was checked. */
     readonly rules = box.core.directory.revision,
+    /** When the overlap of the client's key ends by this machine's clock, if the key was replaced. */
+    keyEnds = Infinity,
   ) {
     const { identity, nodes, self, emit } = box.core
     const { record, signer, lost, principal } = known
@@ -56,6 +58,7 @@ export class Sealer {
     this.#sender = identity
     if (nodes.farApart) throw nodes.wrongClock()
     if (signer && box.isNamesake(signer) && !(lost && self.is(lost.owner, lost.key))) throw namesake(signer)
+    if (now >= keyEnds) throw keyReplaced()
     if (lost && !agrees(lost, record, now)) throw awaitsOwner(lost)
     if (!record) throw noKey(principal, 'the mailbox has no key yet')
     const until = usableUntil(record)
@@ -73,12 +76,14 @@ export class Sealer {
       throw asError(e, 'bad_seal', "no session can be created from the mailbox's key record")
     }
     // Senders that have started together do not renew together.
-    this.#until = now + Math.min(life - MINUTE, this.#session.notAfter - now) * (0.9 + Math.random() / 20)
+    const lasts = Math.min(life - MINUTE, this.#session.notAfter - now) * (0.9 + Math.random() / 20)
+    this.#until = Math.min(now + lasts, keyEnds)
   }
 
   get usable(): boolean {
     const { hello, farApart } = this.box.core.nodes
     if (this.rules !== this.box.core.directory.revision || this.#sender !== this.box.core.identity) return false
+    if (this.box.latest?.signer?.key !== this.known.signer?.key) return false
     // A new session compares the clocks again: the wrong one may have been corrected.
     if (farApart || this.known.incarnation !== hello.incarnation || this.#revision !== this.box.revision) return false
     return Date.now() < this.#until && this.#session.remaining > 2 * BATCH_MAX
@@ -168,6 +173,13 @@ export class Sealer {
     header.not_after_minutes = Math.min(header.not_after_minutes, Math.ceil(ends / MINUTE))
     return { tag: OPTION.send_item.life, value: new Writer(8).varint(BigInt(ends - now)).done() }
   }
+}
+
+/** This must not be an `Unsigned`, for which a topic would only skip the subscriber. */
+function keyReplaced(): SealMQError {
+  const detail = "the organisation has replaced this identity's key, so receivers would refuse the message"
+  const hint = "Deploy the service's current credentials file or identity.key to this host, and restart the program"
+  return new SealMQError('key_changed', detail, { hint })
 }
 
 function delay(header: ClearHeader, due: number): Option {
