@@ -9,6 +9,8 @@ type Listed struct {
 	Expires time.Time
 }
 
+func (l Listed) expiresBefore(t time.Time) bool { return !l.Expires.IsZero() && l.Expires.Before(t) }
+
 // CheckListing requires a reason for each difference between the history and a listing by sequence number. It then
 // adopts the listing, so that one fault is reported once.
 func (b *Mailbox) CheckListing(listing map[uint64]Listed) {
@@ -34,6 +36,9 @@ func (b *Mailbox) CheckListing(listing map[uint64]Listed) {
 		case m.state == Waiting && !m.requeued && listed.Expires.After(m.latestExpiry.Add(slack)):
 			b.Reportf(Expires, "%s keeps %v until %v", b.Name, m, listed.Expires)
 			m.latestExpiry = listed.Expires
+		case m.state == Waiting && !m.requeued && listed.expiresBefore(m.until.Add(-slack)):
+			b.Reportf(Expires, "%s keeps %v only until %v", b.Name, m, listed.Expires)
+			m.until = listed.Expires
 		}
 	}
 	b.noteSkipped()

@@ -54,6 +54,7 @@ type Message struct {
 	mayDie       bool // it has waited behind a message that failed or was refused
 	refused      bool // a receiver that cannot open it may have returned it
 	keyLost      bool // its owner has lost the key that opens it
+	unwarned     bool // see sendsUnwarned
 	lost         bool // the cluster has removed it from a log
 	afterGap     bool // the cluster has removed a message that it waited behind
 }
@@ -112,6 +113,7 @@ func (b *Mailbox) Store(m *Message, atQuota bool) {
 	b.room.unacknowledged = b.Settings.DropOldest && b.Full()
 	ttl := b.Settings.EffectiveTTL()
 	m.sent = b.Now()
+	m.unwarned = b.sendsUnwarned(m.From)
 	m.due = m.sent.Add(m.Delay)
 	m.sealedExpiry = m.sent.Add(cmp.Or(m.TTL, max(ttl, defaultTTL)))
 	b.enter(m, Waiting, m.sent.Add(cmp.Or(m.TTL, ttl)))

@@ -15,6 +15,23 @@ type Key struct {
 	Erased  bool
 	Rekeyed bool // it has signed a successor, of which a receiver may not have heard
 	Revoked bool // the organisation has signed another key for the name
+
+	// These are the times at which its service got another key, and at which the organisation signed one.
+	ReplacedAt, RevokedAt time.Time
+}
+
+// IsOverdue reports whether the time may be over in which a replaced key can still send.
+func (c *Checker) IsOverdue(k *Key) bool {
+	return !k.ReplacedAt.IsZero() && !c.Before(k.ReplacedAt.Add(overlap))
+}
+
+// sendsUnwarned reports whether receivers may refuse a key without its senders being told. A sender learns of its
+// replacement only from the organisation, and only if it enforces names. Every other send that succeeds must open.
+func (c *Checker) sendsUnwarned(k *Key) bool {
+	if c.Unenforced {
+		return c.IsOverdue(k) || k.Revoked
+	}
+	return c.IsOverdue(k) && (!k.Revoked || !c.After(k.RevokedAt.Add(overlap)))
 }
 
 func (k *Key) String() string {
@@ -43,7 +60,7 @@ func (b *Mailbox) mustOpen(m *Message) bool {
 	if m.state == Retained && b.Expired(m) {
 		return false
 	}
-	return !m.keyLost && m.From.Trust != Distrusted && b.Before(m.sealedExpiry.Add(keysOutlast))
+	return !m.keyLost && !m.unwarned && m.From.Trust != Distrusted && b.Before(m.sealedExpiry.Add(keysOutlast))
 }
 
 // Expired reports whether a reader may refuse m because of its sealed expiry time.

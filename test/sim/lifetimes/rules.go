@@ -73,6 +73,7 @@ type Checker struct {
 	Now         func() time.Time // the true time
 	OnViolation func(Violation)
 	OnCase      func(Case)
+	Unenforced  bool // clients do not require signed names
 }
 
 // Reportf reports a violation.
@@ -87,6 +88,8 @@ const (
 	defaultDeadKeep = 14 * Day
 	// keysOutlast is how long a dead letter opens after its sealed expiry time.
 	keysOutlast = 14 * Day
+	// overlap is how long a replaced key can still send.
+	overlap = Day
 	// slack covers the rounding to minutes, and the difference of clocks that a sender does not correct.
 	slack = 4 * time.Minute
 )

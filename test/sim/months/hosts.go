@@ -15,33 +15,60 @@ type host struct {
 	empty bool          // it has the identity, but neither pins nor keyrings
 	pins  *client.Pins  // nil for those of the identity
 	ahead time.Duration // how far its clock is ahead
+
+	file    *file    // nil for the present credentials
+	program *program // nil for a new client
 }
 
-func (h host) String() string { return fmt.Sprintf("host(empty=%v ahead=%v)", h.empty, h.ahead) }
+// keyOf returns the key with which a service sends from the host.
+func (h host) keyOf(s *service) *lifetimes.Key {
+	if h.file != nil {
+		return h.file.key
+	}
+	return s.key
+}
+
+func (h host) String() string {
+	return fmt.Sprintf("host(empty=%v ahead=%v running=%v)", h.empty, h.ahead, h.program != nil)
+}
 
 func (r *run) anyHost() host { return host{empty: r.chance(35)} }
 
-// runAs calls f with a new client of a service.
+// runAs calls f with a client of a service.
 func (r *run) runAs(s *service, h host, f func(*client.Client)) {
 	if r.ctx.Err() != nil {
 		return
 	}
-	var keys *client.KeyStore
-	pins := h.pins
-	if h.empty {
-		dir := filepath.Join(r.world.Scratch, r.newName("keyring"))
-		defer files.RemoveAll(dir)
-		var err error
-		if keys, err = client.OpenKeyStore(dir); !r.must("create a key store", err) {
-			return
-		}
-		pins = client.NewPins()
+	if h.program != nil {
+		f(h.program.Client)
+		return
 	}
-	c, err := s.ConnectAhead(r.ctx, h.ahead, func(o *client.Options) { o.Lazy, o.KeyStore, o.Pins = false, keys, pins })
+	dir := filepath.Join(r.world.Scratch, r.newName("host"))
+	defer files.RemoveAll(dir)
+	c, err := s.ConnectAhead(r.ctx, h.ahead, func(o *client.Options) { *o = r.prepareHost(s, h, dir) })
 	if r.must("connect as "+s.Name, err) {
 		defer c.Close()
 		f(c)
 	}
+}
+
+// prepareHost returns the options of a new client, whose own files are in dir.
+func (r *run) prepareHost(s *service, h host, dir string) client.Options {
+	o := s.Options()
+	switch {
+	case h.file != nil:
+		o = r.deployFile(s, h.file, dir)
+	case r.usesFiles():
+		o = r.deployFile(s, r.packFile(s), dir)
+	case h.empty:
+		keys, err := client.OpenKeyStore(dir)
+		r.must("create a key store", err)
+		o.KeyStore, o.Pins = keys, client.NewPins()
+	}
+	if h.pins != nil {
+		o.Pins = h.pins
+	}
+	return o
 }
 
 // useWrongClock uses a mailbox once from a host whose clock is wrong. The other hosts must not notice.

@@ -29,6 +29,9 @@ type service struct {
 	key    *lifetimes.Key
 	former []*lifetimes.Key
 
+	earlier *file // from before its last new key
+	program *program
+
 	// The remaining fields are those of an owner.
 	receipts *mailbox
 	quota    int
@@ -40,6 +43,7 @@ func (s *service) keys() []*lifetimes.Key { return append(slices.Clone(s.former)
 // noteNewKey records the key that is in the directory of s.
 func (r *run) noteNewKey(s *service) {
 	if s.key != nil {
+		s.key.ReplacedAt = time.Now()
 		s.former = s.keys()
 	}
 	_, public, _, err := client.PublicIdentity(filepath.Join(s.Dir, "identity.key"))
@@ -98,6 +102,7 @@ func (r *run) anyLasting() *service {
 func (r *run) dismissSender() {
 	s, erase := pick(r, r.senders[len(r.owners):]...), r.chance(70)
 	r.world.Logf("block %s, erase=%v", s.Name, erase)
+	s.stopProgram()
 	_, _, err := r.admin().Block(r.ctx, s.Name)
 	if r.must("block "+s.Name, err) && erase {
 		r.must("erase "+s.Name, r.admin().ForgetCertificates(r.ctx, s.Name))
@@ -115,6 +120,8 @@ func (r *run) rekey() {
 	if len(s.former) >= world.MaxRekeys {
 		return
 	}
+	defer r.sendAcross(r.mailboxesOf(s)...)()
+	s.earlier = r.packFile(s)
 	r.world.Logf("rekey %s, sign=%v", s.Name, sign)
 	if !r.must("rekey "+s.Name, s.Rekey(r.ctx)) {
 		return
@@ -128,7 +135,9 @@ func (r *run) rekey() {
 
 func (s *service) noteRevocation() {
 	for _, k := range s.former {
-		k.Revoked = true
+		if !k.Revoked {
+			k.Revoked, k.RevokedAt = true, time.Now()
+		}
 	}
 }
 
@@ -151,6 +160,8 @@ func (r *run) loseIdentity() {
 	if len(s.former) >= world.MaxRekeys {
 		return
 	}
+	defer r.sendAcross(r.mailboxesOf(s)...)()
+	s.earlier = r.packFile(s)
 	r.world.Logf("replace the lost identity of %s", s.Name)
 	r.settle() // The dates of certificates are whole seconds.
 	if !r.must("replace "+s.Name, r.replaceFiles(s)) {

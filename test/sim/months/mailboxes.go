@@ -134,6 +134,9 @@ func (r *run) applySettings(b *mailbox, s lifetimes.Settings) {
 	if len(changes) == 0 {
 		return
 	}
+	if s.TTL != b.Settings.TTL {
+		defer r.sendAcross(b)()
+	}
 	r.world.Logf("set %v in %s on %v", changes, b.Name, h)
 	r.runAs(b.owner, h, func(c *client.Client) {
 		_, err := c.SetMailbox(r.ctx, b.Name, changes...)

@@ -1,8 +1,8 @@
 // Package months lets mailboxes, senders and keys age for many months, and checks them with package lifetimes.
 //
 // The cluster runs only during short visits, between which hours or months pass. A visit is a random sequence of the
-// operations in operations.go. They run one at a time on a healthy cluster, each in a new client as a command would, so
-// every outcome is known and every error needs a reason.
+// operations in operations.go. They run one at a time on a healthy cluster, so every outcome is known and every error
+// needs a reason. Most use a new client, as a command would.
 package months
 
 import (
@@ -66,6 +66,7 @@ type run struct {
 // has all violations.
 func Run(w *world.World) {
 	r := newRun(w)
+	defer r.stopPrograms()
 	deck, hops := r.chooseOperations(), pick(r, paces...)
 	for i := 0; i < visits && r.ctx.Err() == nil; i++ {
 		r.perform(deck, operationsPerVisit)
@@ -98,7 +99,8 @@ var paces = [][]time.Duration{
 func newRun(w *world.World) *run {
 	r := &run{world: w, ctx: w.Context(), rng: w.Rand("months")}
 	r.Checker = lifetimes.Checker{
-		Now: time.Now, OnViolation: r.noteViolation, OnCase: func(c lifetimes.Case) { w.Count(caseEvents[c]) },
+		Unenforced: w.Unenforced,
+		Now:        time.Now, OnViolation: r.noteViolation, OnCase: func(c lifetimes.Case) { w.Count(caseEvents[c]) },
 	}
 	r.addOwner("ann")
 	r.addOwner("bob")
@@ -137,6 +139,7 @@ func (r *run) must(what string, err error) bool {
 
 // hop lets d pass while the cluster is down, which starts a clock hold.
 func (r *run) hop(d time.Duration) {
+	r.retirePrograms(d)
 	r.renew()
 	if r.ctx.Err() == nil && r.must("hop", r.world.Hop(r.ctx, d)) {
 		r.held = true

@@ -10,7 +10,9 @@ type operation struct {
 }
 
 var operations = []operation{
-	{weight: 30, always: true, run: (*run).send},
+	{weight: 20, always: true, run: (*run).send},
+	{weight: 7, always: true, run: (*run).sendFromProgram},
+	{weight: 3, always: true, run: (*run).rollBack},
 	{weight: 18, always: true, run: (*run).receive},
 	{weight: 8, always: true, run: (*run).peek},
 	{weight: 6, run: (*run).replay},

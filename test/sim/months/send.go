@@ -22,24 +22,27 @@ var (
 func (r *run) send() { r.sendFrom(r.anySender(), pick(r, r.mailboxes...), r.anyHost()) }
 
 // sendFrom sends a few messages, which have one ordering key or none.
-func (r *run) sendFrom(s *service, b *mailbox, h host) {
+func (r *run) sendFrom(s *service, b *mailbox, h host) (err error) {
 	key := pick(r, "", "", "a", "a", "b")
-	var err error
+	if h.program != nil && h.program.knows[b.owner] == nil {
+		h.program.knows[b.owner] = b.owner.key
+	}
 	r.runAs(s, h, func(c *client.Client) {
 		for n := 1 + r.rng.IntN(3); n > 0 && err == nil; n-- {
-			err = r.sendMessage(c, s, b, h, r.drawMessage(s, b, key))
+			err = r.sendMessage(c, s, b, h, r.drawMessage(h.keyOf(s), b, key))
 		}
-		if err == nil && h.ahead == 0 {
+		if err == nil && h.ahead == 0 && h.file == nil {
 			r.requireNoAlarm(c, b)
 		}
 	})
 	if errors.Is(err, client.CodeNoKey) && r.chance(70) { // The sender complains to the owner.
 		r.renewKeys(b, r.anyHost())
 	}
+	return err
 }
 
-func (r *run) drawMessage(s *service, b *mailbox, key string) *lifetimes.Message {
-	m := &lifetimes.Message{Body: r.newName("m") + strings.Repeat(".", bodyBytes), From: s.key, OrderKey: key}
+func (r *run) drawMessage(from *lifetimes.Key, b *mailbox, key string) *lifetimes.Message {
+	m := &lifetimes.Message{Body: r.newName("m") + strings.Repeat(".", bodyBytes), From: from, OrderKey: key}
 	part := b.Settings.EffectiveTTL() / 4 * time.Duration(1+r.rng.IntN(3))
 	switch {
 	case r.chance(10):
@@ -72,11 +75,12 @@ func (r *run) sendMessage(c *client.Client, s *service, b *mailbox, h host, m *l
 	}
 	room, untitled := r.roomFor(b), b.owner.untitled && !r.world.Unenforced
 	sent, err := c.Send(r.ctx, b.Name, []byte(m.Body), options...)
-	r.world.Logf("%s sends %d to %s on %v, key=%q ttl=%v delay=%v receipt=%v: %v", s.Name, sent.Seq, b.Name, h,
-		m.OrderKey, m.TTL, m.Delay, asks, err)
+	r.world.Logf("%s sends %d to %s on %v, key=%q ttl=%v delay=%v receipt=%v former=%v: %v", s.Name, sent.Seq,
+		b.Name, h, m.OrderKey, m.TTL, m.Delay, asks, m.From != s.key, err)
 	switch full := errors.Is(err, client.CodeFull); {
 	case err == nil:
-		if s != b.owner && (untitled || room == noRoom) {
+		// A running program notices a withdrawn title only with its next session.
+		if s != b.owner && (untitled && h.program == nil || room == noRoom) {
 			r.Reportf(lifetimes.Refuses, "%s has accepted the message %d", b.Name, sent.Seq)
 		}
 		m.Seq = sent.Seq
@@ -84,10 +88,12 @@ func (r *run) sendMessage(c *client.Client, s *service, b *mailbox, h host, m *l
 		r.world.Count(world.MessagesChecked)
 		r.countIf(h.ahead != 0, sentOffClock)
 		r.countIf(r.held, sentWhileHeld)
+		r.countIf(m.From != s.key, sentWithFormer)
 		if asks {
 			r.receipts = append(r.receipts, &receipt{message: m, id: sent.ID, from: b.owner, to: s})
 		}
 	case h.ahead < 0, h.ahead > day: // A sender corrects a day at most, and may take new keys for future ones.
+	case r.excusesOutdated(s, b, h, asks, err):
 	case full && b.Full():
 		r.requireCause(c, b, checkup.Full.Or(checkup.Quota), err)
 	case full && room == retainedRoom:

@@ -10,6 +10,8 @@ type fault struct {
 	// symptom is a regular expression for the failures that the bug can cause. No other failure counts.
 	symptom string
 	edits   []overlay.Edit
+	// profile is that of all schedules. If it is empty, each seed selects one.
+	profile string
 	// elusive says why the simulator is known to miss the bug. Such a fault runs only if it is named.
 	elusive string
 }
@@ -201,5 +203,27 @@ var faults = []fault{
 		// A new replica gets its vote when it has the rows, while it still fetches the bodies.
 		name: "vote-before-bodies", symptom: "before it has all bodies",
 		edits: replace("broker/node/replica_status.go", "hasBodies = mail.hasObtainableBodies", ""),
+	},
+	{
+		// After an owner was replaced, running senders go on sealing to the keys that it has lost.
+		name: "outdated-epoch", fixedIn: "cfd3d589", profile: "months",
+		symptom: "opens for its owner.*no_key",
+		edits:   replace("broker/server/send_outdated.go", "item.Header.Epoch < u.terms.firstEpoch", "false"),
+	},
+	{
+		// After a long TTL has changed, the sends of running programs fail, or expire early.
+		name: "outdated-ttl", fixedIn: "cfd3d589", profile: "months",
+		symptom: "cannot send.*clock_skew|only until",
+		edits: []overlay.Edit{
+			{File: "broker/server/send_outdated.go", Old: "if !isLong && !terms.longTTL {", New: "if true {"},
+			{File: "client/send_failure.go", Old: "TTL has changed\n\t\td.retry, d.repair = retryNow, repairResolve",
+				New: "\nd.retry = retryNow"},
+		},
+	},
+	{
+		// A host with a replaced key sends messages that receivers refuse.
+		name: "outdated-sender", fixedIn: "cfd3d589", profile: "months",
+		symptom: "opens for its owner.*key_changed",
+		edits:   replace("client/sender_key.go", "if !v.Other || v.Until.IsZero() {", "if true {"),
 	},
 }

@@ -49,7 +49,7 @@ func run(names []string, limit time.Duration) error {
 		if err != nil {
 			return err
 		}
-		o, err := search(f, planted.run, control.run, limit, os.Stdout)
+		o, err := search(f, planted.runnerFor(f.profile), control.runnerFor(f.profile), limit, os.Stdout)
 		if planted.remove(); err != nil {
 			return err
 		}

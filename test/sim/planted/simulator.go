@@ -15,7 +15,12 @@ import (
 // simulator is a build of the simulator, in a directory of its own.
 type simulator struct {
 	dir     string
-	results map[int]result // by seed; the searches for all faults share those of the control
+	results map[schedule]result // the searches for all faults share those of the control
+}
+
+type schedule struct {
+	profile string
+	seed    int
 }
 
 // build builds the simulator with a fault.
@@ -24,7 +29,7 @@ func build(f fault) (*simulator, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &simulator{dir: filepath.Join(root, "bin", "planted", f.name), results: map[int]result{}}
+	s := &simulator{dir: filepath.Join(root, "bin", "planted", f.name), results: map[schedule]result{}}
 	if err := os.RemoveAll(s.dir); err != nil {
 		return nil, err
 	}
@@ -45,15 +50,20 @@ func (s *simulator) program() string { return filepath.Join(s.dir, "sim.test") }
 // remove deletes the program, which is large, and keeps the traces.
 func (s *simulator) remove() { os.Remove(s.program()) }
 
+// runnerFor returns the runner of a profile, which may be empty.
+func (s *simulator) runnerFor(profile string) runner {
+	return func(seed int) (result, error) { return s.run(profile, seed) }
+}
+
 // run runs the schedule of a seed as `make sim` does.
-func (s *simulator) run(seed int) (result, error) {
-	if r, ok := s.results[seed]; ok {
+func (s *simulator) run(profile string, seed int) (result, error) {
+	if r, ok := s.results[schedule{profile, seed}]; ok {
 		return r, nil
 	}
 	file := filepath.Join(s.dir, fmt.Sprint("result-", seed))
 	defer os.Remove(file)
 	output, failed := exec.Command(s.program(), "-test.run=^TestSchedules$", "-sim", fmt.Sprint("-from=", seed),
-		"-seeds=1", "-result="+file, "-failures="+s.dir).CombinedOutput()
+		"-seeds=1", "-profile="+profile, "-result="+file, "-failures="+s.dir).CombinedOutput()
 	var summary struct {
 		CPU      time.Duration
 		Failures []struct{ Failure string }
@@ -69,6 +79,6 @@ func (s *simulator) run(seed int) (result, error) {
 	if failed != nil {
 		r.failure = summary.Failures[0].Failure
 	}
-	s.results[seed] = r
+	s.results[schedule{profile, seed}] = r
 	return r, nil
 }

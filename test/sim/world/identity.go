@@ -62,7 +62,11 @@ func (w *World) Identity(name string) *Identity {
 
 // Options returns options that load the identity from its files and dial from its host.
 func (id *Identity) Options() client.Options {
-	o := client.FromContext(local.ContextFile(id.world.Dir)).As(id.Name)
+	return id.OnHost(client.FromContext(local.ContextFile(id.world.Dir)).As(id.Name))
+}
+
+// OnHost returns a copy of options that dials from the identity's host.
+func (id *Identity) OnHost(o client.Options) client.Options {
 	o.Dial, o.Logger = id.host.Dial, id.world.logger(id.Name, nil)
 	return o
 }
