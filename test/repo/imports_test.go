@@ -242,7 +242,8 @@ var arrows = map[string][]string{
 	"test/testkit/doctable": {},
 
 	"test/sim/checkup": {"manage/ops"},
-	"test/sim/months":  {"test/sim/lifetimes", "test/sim/checkup", "test/sim/world", "manage/renewal"},
+	"test/sim/months": {"test/sim/lifetimes", "test/sim/checkup", "test/sim/world", "manage/renewal",
+		"manage/service"},
 
 	"test/sim/model": {}, // it must not share a mistake with the product
 	"test/sim/workload": {"test/sim/model", "test/sim/world", "manage/rekey", "manage/renewal",
