@@ -42,7 +42,10 @@ func holdThroughDeadlines(t *testing.T, order uint64) {
 	ann.explains(0, "2 dead letter")
 	cluster.Advance(12 * oneDay)
 	sam.send("ship", key)
-	ann.explains(wire.TroubleHeldKey|wire.TroubleOrderGap, "dead letter 2 holds .* the last was message 1 ")
+	ann.explains(wire.TroubleOrderGap, "the last was message 1 ")
+	if box := sure(ann.ShowMailbox(ctx, "box")); box.HeldKeys != 0 || box.Ready != 1 || box.Dead != 1 {
+		t.Fatalf("a message that nobody has seen holds the key: %+v", box)
+	}
 
 	sure(ann.Requeue(ctx, "box", 2))
 	_, err := ann.Receive(ctx, "box")
@@ -55,7 +58,7 @@ func holdThroughDeadlines(t *testing.T, order uint64) {
 	cluster.Advance(2 * time.Minute)
 	for _, body := range []string{"pay", "ship"} {
 		m := sure(ann.Receive(ctx, "box", client.Expired(), client.Wait(time.Minute)))[0]
-		if string(m.Body) != body || m.AfterGap != (body == "pay") || m.Attempt != 1 {
+		if string(m.Body) != body || !m.AfterGap || m.Attempt != 1 {
 			t.Fatalf("got %q in attempt %d, with AfterGap %t", m.Body, m.Attempt, m.AfterGap)
 		}
 		sure(0, m.Ack(ctx))

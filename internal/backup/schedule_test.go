@@ -47,7 +47,8 @@ func TestRequestsBesideManyOlderBackups(t *testing.T) {
 	store := must(destination.Open("s3://" + s3test.Bucket + "?endpoint=" + server.URL))
 	defer store.Close()
 	plant := func(name string) {
-		must(fake.Backend.PutObject(s3test.Bucket, s.prefix()+name, map[string]string{}, strings.NewReader("x"), 1, nil))
+		name = s.prefix() + name
+		must(fake.Backend.PutObject(s3test.Bucket, name, map[string]string{}, strings.NewReader("x"), 1, nil))
 	}
 	must(0, store.Put(ctx, s.prefix()+initPrefix+ID{}.String(), []byte{1}, time.Time{}))
 	s.now = s.now.Truncate(checkEvery)

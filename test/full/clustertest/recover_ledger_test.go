@@ -119,7 +119,7 @@ func TestRecoverProceedsWithoutTheLedger(t *testing.T) {
 		Check(t, s.Start("n3"))
 		s.Finds("ledger_unapplied")
 		Check(t, files.Rename(s.Offsite+".away", s.Offsite))
-		Eventually(t, "the replay", func() bool { return Try(s.Admin.Backups(t.Context())).In(t).LedgerUnapplied == "" })
+		Eventually(t, "a replay", func() bool { return Try(s.Admin.Backups(t.Context())).In(t).LedgerUnapplied == "" })
 		s.wantLedgerApplied(1)
 		Try(s.Admin.Unblock(t.Context(), "thief")).In(t)
 		s.BackUp()
