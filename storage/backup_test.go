@@ -74,7 +74,7 @@ func TestEveryFieldAboutBackupsComesBackOrIsListed(t *testing.T) {
 		listed       = "Destination"
 		// These describe the former signer and its backups. The restored cluster has others.
 		beginAnew = `Version Secret FreshMillis AskedMillis AskedRateBytes StartedMillis Run EndedMillis Failure Newest
-			Verified VerifiedMillis LedgerShipped OldestSecretsMillis Damage KitMillis KitDigest`
+			Verified VerifiedMillis LedgerShipped OldestSecretsMillis Damage KitMillis KitDigest Replay`
 	)
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[Backups]()) {
 		if !slices.Contains(strings.Fields(inTheSummary+" "+listed+" "+beginAnew), f.Name) {
@@ -86,7 +86,7 @@ func TestEveryFieldAboutBackupsComesBackOrIsListed(t *testing.T) {
 // A restore with more groups must know to whom the rows of each table of a mail group belong.
 func TestEveryMailTableCanBeSplit(t *testing.T) {
 	const ofControl = `Grant Block AddressRule Renewal Ledger ErasedName Account Quota Person Issuer
-		Statement Withdrawal`
+		Statement Withdrawal Omission`
 	s := openOn(t, vfs.NewMem(), true)
 	defer closeStores(t, s)
 	split := s.Split(1, 2, nil)

@@ -109,18 +109,18 @@ func (g backupReplica) PauseCommands(limit time.Duration) (backups.Pause, error)
 		return nil, ErrNotLeader
 	}
 	paused, err := g.proposer.beginPause(limit)
-	return backupPause{paused, g.Group, state.Term}, err
+	return backupPause{paused, g.pointCommand, state.Term}, err
 }
 
 // backupPause implements [backups.Pause].
 type backupPause struct {
 	*pause
-	group *Group
-	term  uint64 // in which this node led before the pause began
+	pointCommand func(point [16]byte) appender
+	term         uint64 // in which this node led before the pause began
 }
 
 func (p backupPause) CommitPoint(ctx context.Context, point [16]byte) (uint64, error) {
-	at := p.commitFirst(ctx, p.group.pointCommand(point).Append)
+	at := p.commitFirst(ctx, p.pointCommand(point).Append)
 	if at.err == nil && at.term != p.term {
 		return 0, ErrNotLeader // Another leader may have appended commands during the pause.
 	}

@@ -34,7 +34,8 @@ func TestPointLiesAloneAtItsPause(t *testing.T) {
 			}
 			time.Sleep(test.wait)
 			go func() {
-				_, err := backupPause{paused, test.term}.CommitPoint(t.Context(), [16]byte{})
+				command := func(id [16]byte) appender { return &machine.Point{ID: id} }
+				_, err := backupPause{paused, command, test.term}.CommitPoint(t.Context(), [16]byte{})
 				if !errors.Is(err, test.want) {
 					t.Errorf("%s: %v", name, err)
 				}

@@ -93,7 +93,7 @@ var rules = []rule{
 	{Control: Control{
 		Topic: "Erasure", GDPR: "17", SOC2: "C1.2, P4.3", Evidence: "erasures",
 		Yours: "Find the mailboxes that a request concerns, keep each erasure certificate, and destroy old disks.",
-	}, needs: "audit backups", findings: "ledger_unshipped old_secrets disk_not_destroyed"},
+	}, needs: "audit backups", findings: "ledger_unshipped ledger_unapplied old_secrets disk_not_destroyed"},
 	{Control: Control{
 		Topic: "Backups", HIPAA: "164.308(a)(7)(ii)(A)", GDPR: "32(1)(c)", SOC2: "A1.2", Evidence: "backups",
 		Yours: "Keep the destination at another site, under separate credentials.",

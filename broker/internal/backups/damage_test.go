@@ -97,7 +97,11 @@ func TestDamageOfAnOlderBackup(t *testing.T) {
 		t.Errorf("the newest backup is whole: %+v", row)
 	}
 	recordDamage(row, damageOf(2, 4, "run/a"), true)
-	if row.Verified != 0 || row.Damage.Objects != 1 {
-		t.Errorf("nobody has looked at the newest backup: %+v", row)
+	if row.Verified != 0 || row.Damage.Objects != 0 || nextBackup(row) != 0 {
+		t.Errorf("the newest backup is unverified, but builds on a whole one: %+v", row)
+	}
+	recordDamage(row, damageOf(2, 0, "run/a"), true)
+	if row.Damage.Objects != 1 || nextBackup(row) == 0 {
+		t.Errorf("no later backup is known to be whole: %+v", row)
 	}
 }

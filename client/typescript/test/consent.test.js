@@ -51,7 +51,7 @@ test('with one, it needs a signed name or an earlier pin', async () => {
 
 test("another owner under the client's own name needs a title", async () => {
   await cluster.go('org title bob ann.titled')
-  await assert.rejects(ann.send('ann.jobs', 'x'), /pinned "ann", now "bob"/)
+  await assert.rejects(ann.send('ann.jobs', 'x'), /key_changed: .*"bob" owns it without a title/)
   await ann.send('ann.titled', 'x')
 })
 
