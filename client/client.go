@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/store"
@@ -41,7 +42,7 @@ type Client struct {
 	receiptTargets receiptTargets
 	suspects       suspects
 	keeper         keyKeeper
-	directory      directory
+	directory      *names.Directory
 	followsFile    bool                              // of credentials
 	successor      atomic.Pointer[envelope.Identity] // replaces opts.Identity; see Client.identity
 	rig            *rig.Rig                          // nil but with a cluster of package clienttest
@@ -93,7 +94,7 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 			option(c)
 		}
 	}
-	c.directory.c = c
+	c.directory = newDirectory(c)
 	c.followsFile = opts.source != nil && opts.source.path != ""
 	opts.Pins.store.LogTo(c.log, opts.enforcesNames)
 	known := &knownNodes{context: opts.nodesFrom, learned: opts.nodesLearned, cluster: opts.Cluster, log: c.log}

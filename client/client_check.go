@@ -73,18 +73,11 @@ func (c *Client) CheckName(ctx context.Context) (ends time.Time, err error) {
 	if err := c.usable(ctx); err != nil || c.identity() == nil {
 		return ends, err
 	}
-	self, fresh := c.self(), &directory{c: c}
-	q, refused := fresh.lookupFor(self.Name, "")
-	if refused != nil {
-		return ends, refused
-	} else if !q.ofName.enforced {
-		return ends, nil
-	}
-	found, refused := fresh.judgeOwner(ctx, q, &self, false)
+	ends, refused := newDirectory(c).CheckOwnName(ctx)
 	if refused != nil {
 		return ends, refused
 	}
-	return found.EndingAt(c.now()), nil
+	return ends, nil
 }
 
 // Destinations returns up to 1,024 of the mailboxes to which the client may send. Those that it owns or has pinned come
@@ -129,7 +122,7 @@ func (c *Client) newDryRun() (dry dryRun, err error) {
 		link: c.link, opts: opts, log: slog.New(slog.DiscardHandler), transport: c.transport, ctx: c.ctx, rig: c.rig,
 		boxes: map[string]*mailbox{},
 	}
-	dry.directory.c = dry.Client
+	dry.directory = newDirectory(dry.Client)
 	return dry, nil
 }
 
@@ -173,19 +166,15 @@ func (c *Client) askSendTroubles(ctx context.Context, name string) (wire.Trouble
 
 // checkSignatures judges an owner as a publisher does, even if it is the client itself.
 func (d dryRun) checkSignatures(ctx context.Context, owner *pinstore.Claim, m *MailboxCheck) error {
-	q, err := d.directory.lookupFor(owner.Name, m.Name)
+	check, err := d.directory.NewTitleCheck(owner, m.Name, d.organisation)
 	if err != nil {
 		return err
 	}
-	if d.organisation != [32]byte{} {
-		q.ofName = authority{known: true, key: d.organisation}
-		q.ofMailbox = q.ofName
-	}
 	flagged := m.Troubles&(wire.TroubleUnsigned|wire.TroubleSignatureEnding) != 0
-	if !q.ofMailbox.known || !q.ofMailbox.enforced && !flagged {
+	if check == nil || !check.Enforced && !flagged {
 		return nil
 	}
-	switch found, refused := d.directory.judgeOwner(ctx, q, owner, true); {
+	switch found, refused := check.Run(ctx); {
 	case refused == nil:
 		m.SignatureEnds = found.EndingAt(d.now())
 	case !errors.Is(refused, pinstore.ErrUnsigned):

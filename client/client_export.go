@@ -375,7 +375,8 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 		return errs.New(CodeConfig, err, "")
 	}
 	c := &Client{opts: opts, log: opts.Logger, accepted: newAcceptedSessions()} // never connected
-	c.directory.c, c.directory.unverified = c, o.Unverified
+	c.directory = newDirectory(c)
+	c.directory.Offline, c.directory.Unverified = true, o.Unverified
 	defer opts.Pins.store.Sync()
 	var pieces spool
 	defer pieces.close()

@@ -298,11 +298,11 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 		return nil, known.signer.Namesake()
 	}
 	if known.signer != nil { // A node that stops answering must not make a statement last longer.
-		if _, err := b.c.directory.checkOwner(ctx, known.signer, b.name, false); err != nil {
+		if _, err := b.c.directory.CheckOwner(ctx, known.signer, b.name, false); err != nil {
 			return nil, err
 		}
 	}
-	keyEnds, refused := b.c.directory.checkSendingKey(ctx)
+	keyEnds, refused := b.c.directory.CheckSendingKey(ctx, sealedFor+b.c.transport.Skew())
 	if refused != nil {
 		return nil, refused
 	}
@@ -442,7 +442,7 @@ func (b *mailbox) pinOwner(ctx context.Context, next *resolved) error {
 	}
 	claim.Cluster, claim.Me, claim.KnownOnly = b.c.opts.Cluster, b.c.name(), b.c.opts.KnownOnly
 	claim.Wanted, claim.Asker = b.wanted.Load(), b.c.askers.of(b.name)
-	untitled, err := b.c.directory.addTitleAtHome(ctx, &claim)
+	untitled, err := b.c.directory.AddTitleAtHome(ctx, &claim)
 	if err != nil {
 		return err
 	}

@@ -52,8 +52,7 @@ func (m *Message) holdSenderWhileLeased(handle string) {
 
 func (m *Message) claimToPin() pinstore.Claim {
 	sender := m.session.sender
-	by, _ := m.c.directory.authorityOf(sender.Name) // After an error, no organisation can move the pin.
-	sender.By = by.forPins()
+	sender.By = m.c.directory.PinAuthority(sender.Name)
 	return sender
 }
 

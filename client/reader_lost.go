@@ -8,7 +8,6 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/internal/org"
 )
 
 // A session is bound to the public identity key of the mailbox's owner. A keyring that is found after that identity was
@@ -34,7 +33,7 @@ func (r *reader) openSession(ctx context.Context, s *acceptedSession, birth [16]
 	if e, ok := errors.AsType[unopenedError](err); !ok || !r.predatesReplacement(e.key) {
 		return nil, err
 	}
-	opened, err = s.open(birth, &r.addressee, keys, r.c.findOwnSignedKeys(ctx)...)
+	opened, err = s.open(birth, &r.addressee, keys, r.c.directory.FindOwnSignedKeys(ctx)...)
 	if errors.Is(err, envelope.ErrBadSeal) {
 		e := errs.New(CodeNoKey, errLostIdentity, "")
 		e.Hint = "Only a cluster whose organisation has signed the lost key can name it. Otherwise, ask the sender " +
@@ -48,18 +47,4 @@ func (r *reader) predatesReplacement(key *keystore.Key) bool {
 	isKey := func(e envelope.EpochPublic) bool { return e.ID() == key.ID() }
 	return key.Public().NotBefore.Before(r.c.opts.certificate.IdentityReplacedAt()) &&
 		(r.known.record == nil || !slices.ContainsFunc(r.known.record.Epochs, isKey))
-}
-
-// findOwnSignedKeys returns the keys that were ever signed for the client's name, as far as it can find that out now.
-func (c *Client) findOwnSignedKeys(ctx context.Context) (keys [][32]byte) {
-	q, err := c.directory.lookupFor(c.name(), "")
-	if err != nil || !q.ofName.known || c.transport == nil {
-		return nil
-	}
-	q.enough = func(_, _ []*org.Statement) bool { return true }
-	signed, _, _ := c.directory.find(ctx, q)
-	for _, s := range signed {
-		keys = append(keys, s.Key)
-	}
-	return keys
 }

@@ -3,10 +3,10 @@ package client
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/org"
@@ -14,35 +14,31 @@ import (
 )
 
 // Every message that is received, replayed, peeked at or unpacked passes acceptSender, and so does every signed
-// receipt. This file collects the evidence for pinstore.Store.JudgeSender, and applies its decision to each message.
+// receipt. This file applies the decisions of package names to each message.
 
 const formerFor = org.Overlap
 
-// judged is what was decided about the sender of a session. It holds until the pins change, or until again.
+// judged is the cached decision about the sender of a session.
 type judged struct {
-	pinstore.Acceptance
-	revision uint64
-	again    time.Time
-	refused  *Error
-	signed   bool
-	own      bool // The sender has the client's name.
+	names.Judgement
+	revision uint64 // The decision holds for this revision of the pins.
+	own      bool   // The sender has the client's name.
 }
 
 // acceptSender says in a message that has opened who its sender is, or returns why it is not shown.
 func (r *reader) acceptSender(ctx context.Context, m *Message, s *acceptedSession, now time.Time) *Error {
 	j, revision := s.judged.Load(), r.c.opts.Pins.store.Revision(now)
-	if j == nil || j.revision != revision || !now.Before(j.again) {
-		j = new(r.judgeSender(ctx, &s.sender, now))
-		j.own = s.sender.Name == r.c.name()
-		if j.revision = revision; j.refused == nil || j.refused.Code == CodeKeyChanged {
+	if j == nil || j.revision != revision || !now.Before(j.Expires) {
+		j = &judged{Judgement: r.judgeSender(ctx, &s.sender, now), revision: revision, own: s.sender.Name == r.c.name()}
+		if j.Refused == nil || j.Refused.Code == CodeKeyChanged {
 			s.judged.Store(j)
 		}
 	}
-	if j.refused != nil {
-		return j.refused
+	if j.Refused != nil {
+		return j.Refused
 	}
 	m.Sender, m.SenderKey, m.Principal, m.Trust = s.sender.Name, s.sender.Key, s.sender.Principal, j.Trust
-	m.session, m.Signed = s, j.signed
+	m.session, m.Signed = s, j.Signed
 	if !j.Until.IsZero() && !r.storedBy(m, j.Until, now) {
 		if j.Late == nil {
 			m.Trust = TrustNew
@@ -52,7 +48,7 @@ func (r *reader) acceptSender(ctx context.Context, m *Message, s *acceptedSessio
 			return j.Late
 		}
 	}
-	m.stranger = m.Trust == TrustNew && !r.c.directory.unverified
+	m.stranger = m.Trust == TrustNew && !r.c.directory.Unverified
 	if j.own {
 		return r.acceptCopy(m)
 	}
@@ -90,88 +86,12 @@ func (r *reader) noteImport(ctx context.Context, m *Message) *Error {
 	return nil
 }
 
-func (r *reader) judgeSender(ctx context.Context, sender *pinstore.Claim, now time.Time) judged {
-	c := r.c
-	if sender.Name != c.name() {
-		return c.judgeOtherKey(ctx, sender, nil, now)
-	}
-	j, self := judged{again: now.Add(statementsFresh)}, c.self()
-	if sender.Key == self.Key {
-		m, _ := c.opts.certificate.Membership()
-		j.Trust = TrustPinned
-		j.signed = m != nil && m.Name != nil && slices.Contains(self.Keys(), m.Name.Key) && m.Name.ValidAt(now)
-		return j
-	}
-	// A host that has nothing but identity.key learns its former keys from the mailbox.
-	if owner := r.known.signer; self.Lineage.Steps == nil && owner != nil && owner.Key == self.Key {
-		self = *owner
-	}
-	if s, is := self.AsFormer(sender.Key); is && (sender.From(self.Name) || sender.From(r.known.owner)) {
-		j.Acceptance = sender.Accept(s)
-		return j
-	}
-	// Any other key with the client's own name counts only as one that was lost and replaced.
-	j = c.judgeOtherKey(ctx, sender, &self, now)
-	j.Late = sender.Namesake()
-	if j.Trust != TrustFormer && (j.refused == nil || j.refused.Code == CodeKeyChanged) {
-		j.refused = j.Late
-	}
-	return j
-}
-
-// judgeOtherKey decides about a key that is not the client's own. self is nil unless the name is.
-func (c *Client) judgeOtherKey(ctx context.Context, sender, self *pinstore.Claim, now time.Time) judged {
-	j := judged{again: now.Add(statementsFresh)}
-	claim, failed := c.collectEvidence(ctx, sender)
-	if failed != nil {
-		j.refused = failed
-		return j
-	}
-	claim.Self = self
-	signed := claim.Verdict.Signed
-	if signed != nil {
-		j.again = earlier(j.again, signed.Until)
-	} else if claim.Unsigned != nil { // The organisation may sign it at any moment.
-		j.again = now.Add(time.Second)
-	}
-	var err error
-	if j.Acceptance, err = c.opts.Pins.store.JudgeSender(ctx, claim); err != nil {
-		j.refused = pinstore.CallError(err)
-		return j
-	}
-	j.signed = signed != nil && j.Trust != TrustFormer && !claim.Verdict.Retired
+func (r *reader) judgeSender(ctx context.Context, sender *pinstore.Claim, now time.Time) names.Judgement {
+	j := r.c.directory.JudgeSender(ctx, sender, names.Inbox{Owner: r.known.signer, Principal: r.known.owner}, now)
 	if j.Moved {
-		c.sayMoved(sender)
+		r.c.sayMoved(sender)
 	}
 	return j
-}
-
-// collectEvidence adds to a claim what its organisation says of it, and what the client requires.
-func (c *Client) collectEvidence(ctx context.Context, sender *pinstore.Claim) (*pinstore.SenderClaim, *Error) {
-	by, err := c.directory.authorityOf(sender.Name)
-	if err != nil {
-		return nil, err
-	}
-	v, err := c.directory.verdictOn(ctx, sender, by)
-	if err != nil {
-		return nil, err
-	}
-	claim := &pinstore.SenderClaim{Claim: *sender, Verdict: v, KnownOnly: c.opts.KnownOnly}
-	claim.By = by.forPins()
-	switch {
-	case !by.enforced:
-	case v.Signed != nil:
-		claim.Signed = v.Signed.Since
-	case c.transport == nil:
-		claim.Unverified = c.directory.unverified
-		claim.Unsigned = sender.Unsigned("is not pinned, and its signed name cannot be looked up without the cluster",
-			"Pin its key with sealmq trust add. To open the message without knowing who sent it, add --unverified")
-	default:
-		claim.Unsigned = sender.Unsigned(whyUnsigned(v))
-		claim.PinCountsUntil = latest(by.since, time.Unix(0, 0)) // A scope without a time was always enforced.
-	}
-	claim.Unvouched = claim.Unsigned != nil
-	return claim, nil
 }
 
 // acceptReceipt returns an error unless a receipt is for a message of this identity, and its signer owned the mailbox
@@ -196,7 +116,7 @@ func (r *reader) acceptReceipt(ctx context.Context, m *Message, proof *envelope.
 	case err != nil && errs.As(err).Retryable:
 		return err
 	case owner == nil && pinned == "": // The mailbox is gone, or its owner is not signed any more.
-		until, failed := c.directory.signedUntil(ctx, &m.session.sender, proof.Mailbox)
+		until, failed := c.directory.SignedUntil(ctx, &m.session.sender, proof.Mailbox)
 		if failed != nil {
 			return failed
 		}
@@ -216,7 +136,7 @@ func (r *reader) checkOwnKey(ctx context.Context, name string, key [32]byte) *Er
 		return nil
 	}
 	if name == r.c.name() {
-		until, err := r.c.directory.signedUntil(ctx, &pinstore.Claim{Name: name, Key: key}, "")
+		until, err := r.c.directory.SignedUntil(ctx, &pinstore.Claim{Name: name, Key: key}, "")
 		if err != nil || !until.IsZero() {
 			return err
 		}

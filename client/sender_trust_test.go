@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/org"
@@ -120,20 +121,20 @@ func TestOwnLostKeyNeedsProofOfItsReplacement(t *testing.T) {
 		statement, err := org.Parse(p.name(lost, year))
 		succeeds(t, err)
 		present := p.name(p.bob.opts.Identity, year)
-		judge := func(sender *envelope.Identity, shown ...[]byte) judged {
+		judge := func(sender *envelope.Identity, shown ...[]byte) names.Judgement {
 			f.showOnly(shown...)
 			r := reader{c: p.start(p.bob.opts.Identity), known: new(resolved)}
 			claim := pinstore.NewClaim("bob", sender.PublicKey(), "bob", sender.Lineage())
 			return r.judgeSender(t.Context(), &claim, time.Now())
 		}
 		past := statement.MarshalPast(statement.Until)
-		if j := judge(lost, past, present); j.refused != nil || time.Until(j.Until) > day {
-			t.Errorf("with the proof: until %v, %v", j.Until, j.refused)
+		if j := judge(lost, past, present); j.Refused != nil || time.Until(j.Until) > day {
+			t.Errorf("with the proof: until %v, %v", j.Until, j.Refused)
 		}
-		if j := judge(lost, past); j.refused == nil {
+		if j := judge(lost, past); j.Refused == nil {
 			t.Errorf("a node that hides the replacement keeps the key alive until %v", j.Until)
 		}
-		if j := judge(successorOf(t, p.bob), p.bobName, past); j.refused == nil {
+		if j := judge(successorOf(t, p.bob), p.bobName, past); j.Refused == nil {
 			t.Errorf("an unknown successor of the client's own key is accepted until %v", j.Until)
 		}
 	})

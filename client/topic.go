@@ -174,7 +174,7 @@ type subscribers struct {
 // owner is pinned that admit refuses.
 func (s *subscribers) expect(ctx context.Context, box *mailbox) (done func(), err error) {
 	if owner := s.owners[box.name]; owner != s.c.Principal() && !slices.Contains(s.allowed, owner) {
-		if err := s.c.directory.checkSubscriber(ctx, owner, box.name); err != nil {
+		if err := s.c.directory.CheckSubscriber(ctx, owner, box.name); err != nil {
 			return nil, err
 		}
 	}
@@ -201,11 +201,16 @@ func (s *subscribers) expect(ctx context.Context, box *mailbox) (done func(), er
 func (s *subscribers) admit(ctx context.Context, owner *pinstore.Claim, mailbox string) (pinstore.OwnerClaim, error) {
 	named := slices.Contains(s.allowed, owner.Name)
 	if named {
-		if err := s.c.directory.checkNamed(ctx, owner, mailbox); err != nil {
+		firstContact, err := s.c.directory.CheckNamed(ctx, owner)
+		if err != nil {
 			return pinstore.OwnerClaim{}, err
 		}
+		if firstContact {
+			s.c.warn(mailbox, "the named owner is a first contact, so a node could have supplied its key; compare "+
+				"its fingerprint, which sealmq trust ls shows")
+		}
 	}
-	claim, err := s.c.directory.checkOwner(ctx, owner, mailbox, !named)
+	claim, err := s.c.directory.CheckOwner(ctx, owner, mailbox, !named)
 	claim.Named = named
 	return claim, err
 }
@@ -216,7 +221,7 @@ func (b *mailbox) admitOwner(ctx context.Context, owner *pinstore.Claim) (claim 
 	topics := slices.Clone(b.topics)
 	b.mu.Unlock()
 	if len(topics) == 0 {
-		return b.c.directory.checkOwner(ctx, owner, b.name, false)
+		return b.c.directory.CheckOwner(ctx, owner, b.name, false)
 	}
 	for _, topic := range topics {
 		if claim, err = topic.admit(ctx, owner, b.name); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -19,25 +20,25 @@ func (c *Client) warnUntitled(ctx context.Context, all []Ensured) {
 	if !slices.ContainsFunc(all, func(box Ensured) bool { return box.Err == nil }) {
 		return
 	}
-	ctx, stop := context.WithTimeout(ctx, lookUpWithin)
+	ctx, stop := context.WithTimeout(ctx, names.LookupTimeout)
 	defer stop()
 	self, asked := new(c.self()), 0
 	for _, box := range all {
 		if box.Err != nil {
 			continue
 		}
-		q, err := c.directory.lookupFor(self.Name, box.Name)
-		if err != nil || !q.ofMailbox.known {
+		check, err := c.directory.NewTitleCheck(self, box.Name, [32]byte{})
+		if err != nil || check == nil {
 			continue
 		}
-		_, refused := c.directory.judgeOwner(ctx, q, self, true)
+		_, refused := check.Run(ctx)
 		if refused == nil {
 			continue
 		}
 		if asked++; asked > untitledAsked || !errors.Is(refused, pinstore.ErrUnsigned) {
 			return
 		}
-		if !q.ofMailbox.enforced { // Only the nodes know whether the grant of a publisher matches.
+		if !check.Enforced { // Only the nodes know whether the grant of a publisher matches.
 			if found, _ := c.askSendTroubles(ctx, box.Name); found&wire.TroubleUnsigned == 0 {
 				continue
 			}

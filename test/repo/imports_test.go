@@ -157,10 +157,11 @@ var arrows = map[string][]string{
 
 	"storage/sealedfs/metamorphictest": {"storage/sealedfs"}, // tests only: Pebble's own test runner on our files
 	"client": {"client/admin", "client/internal/keystore", "client/internal/pinstore", "internal/sys/idmap",
-		"internal/release", "internal/export", "internal/tracecontext"},
+		"internal/release", "internal/export", "internal/tracecontext", "client/internal/names"},
 	"client/admin": {"client/internal/transport", "internal/audit", "internal/backup/exactness"},
 	"client/internal/transport": {"client/internal/store", "internal/sys/network", "internal/rig", "internal/org",
 		"internal/bom"},
+	"client/internal/names": {"client/internal/pinstore"},
 	"client/internal/pinstore": {"client/internal/store", "client/internal/minitoml", "envelope", "internal/org",
 		"internal/credentials"},
 	"client/internal/keystore": {"client/internal/store", "envelope"},

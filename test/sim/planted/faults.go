@@ -224,6 +224,6 @@ var faults = []fault{
 		// A host with a replaced key sends messages that receivers refuse.
 		name: "outdated-sender", fixedIn: "cfd3d589", profile: "months",
 		symptom: "opens for its owner.*key_changed",
-		edits:   replace("client/sender_key.go", "if !v.Other || v.Until.IsZero() {", "if true {"),
+		edits:   replace("client/internal/names/self.go", "if !v.Other || v.Until.IsZero() {", "if true {"),
 	},
 }
