@@ -15,8 +15,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// The statements about an erased name become past statements. Receivers verify the name's stored messages and receipts
-// with them, and they are deleted when no such message can be left.
+// Withdrawn titles, and the statements about an erased name, become past statements. Receivers verify stored messages
+// and receipts with them, and they are deleted when no such message can be left.
 
 const (
 	// pastKeptLeast covers receipts that are on their way, and deleted mailboxes that a backup can still bring back.
@@ -55,11 +55,25 @@ func (s *Server) keepPastStatements(name string) error {
 	return s.commitStatements(&change.command)
 }
 
+// keepPastTitle copies a title that is being withdrawn. No limit may stop a withdrawal, so a full shelf gets no copy.
+func (c *statementChange) keepPastTitle(title org.Statement) error {
+	control := c.server.control
+	if control.Level() < machine.LevelPastTitles {
+		return nil
+	}
+	title.Ended = time.UnixMilli(control.NowMillis())
+	past, _, err := c.load(&title)
+	if err != nil || len(past) >= statementsOfSubject || title.Subject == c.author && len(past) >= statementsOfSelf {
+		return err
+	}
+	return c.add(&title)
+}
+
 // addSignedAnew stores a past statement only beside one that says the same, and in that one's state. So a new key of an
 // organisation can sign its whole history, and brings back nothing that was erased or withdrawn.
 func (c *statementChange) addSignedAnew(s org.Statement) error {
 	s.Ended = time.Time{}
-	for _, shelf := range []string{shelfOf(&s), erasedShelf(s.Subject)} {
+	for _, shelf := range []string{shelfOf(&s), erasedShelf(shelfOf(&s))} {
 		stored, err := c.server.statementsAbout(shelf)
 		if err != nil {
 			return err
@@ -72,9 +86,21 @@ func (c *statementChange) addSignedAnew(s org.Statement) error {
 	return nil
 }
 
-// withPastStatements adds the past statements about a name to its others, unless they were stored again since.
-func (s *Server) withPastStatements(name string, all []storedStatement) ([]storedStatement, error) {
-	past, err := s.statementsAbout(erasedShelf(name))
+// rankInReply sorts past titles last, so that they never take the room of a statement that a send needs.
+func rankInReply(s storedStatement) int {
+	if s.Kind == org.Title && !s.Ended.IsZero() {
+		return 1
+	}
+	return 0
+}
+
+// statementsWithPast returns the statements under a subject, and its past ones unless they were stored again since.
+func (s *Server) statementsWithPast(shelf string) ([]storedStatement, error) {
+	all, err := s.statementsAbout(shelf)
+	if err != nil {
+		return nil, err
+	}
+	past, err := s.statementsAbout(erasedShelf(shelf))
 	return append(all, slices.DeleteFunc(past, func(p storedStatement) bool {
 		return slices.ContainsFunc(all, func(again storedStatement) bool {
 			return again.SaysSame(p.Statement) && again.Signer.Key == p.Signer.Key
@@ -128,6 +154,7 @@ func (s *Server) sweepPastStatements(ctx context.Context, now time.Time) error {
 		case err != nil:
 		case now.Sub(past.CoversUntil()) > expiredKept:
 			outlived = append(outlived, machine.StatementItem{ID: id})
+		case past.ForMany(): // Sessions do not show which of their senders match a pattern.
 		case now.Sub(past.Ended) > pastKeptLeast:
 			sender := storage.Hash16(past.Subject)
 			bySender[sender] = append(bySender[sender], machine.StatementItem{ID: id})

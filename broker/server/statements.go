@@ -33,13 +33,14 @@ const (
 )
 
 func shelfOf(s *org.Statement) string {
-	if !s.Ended.IsZero() {
-		return erasedShelf(s.Subject)
-	}
+	shelf := s.Subject
 	if s.ForMany() {
-		return patternShelf
+		shelf = patternShelf
 	}
-	return s.Subject
+	if !s.Ended.IsZero() {
+		return erasedShelf(shelf)
+	}
+	return shelf
 }
 
 type storedStatement struct {
@@ -109,8 +110,12 @@ func (c *statementChange) withdraw(title *org.Statement) error {
 	same := func(old storedStatement) bool { return old.SaysSame(title) && title.Signer.SpeaksFor(old.Signer.Key) }
 	c.recordWithdrawal(title, recorded)
 	for _, old := range stored {
-		if same(old) {
-			c.recordWithdrawal(old.Statement, recorded)
+		if !same(old) {
+			continue
+		}
+		c.recordWithdrawal(old.Statement, recorded)
+		if err := c.keepPastTitle(*old.Statement); err != nil {
+			return err
 		}
 	}
 	c.deleteFrom(shelfOf(title), same)
@@ -305,25 +310,28 @@ func (s *Server) listStatements(after []byte) (*wire.StatementListReply, error) 
 // lookUpStatements returns the signed keys of a name, and its titles for a mailbox unless that is empty. It leaves out
 // other titles, because they name mailboxes that the client may not know.
 func (s *Server) lookUpStatements(name, mailbox string) (*wire.StatementListReply, error) {
-	all, err := s.statementsAbout(name)
-	if err == nil {
-		all, err = s.withPastStatements(name, all)
-	}
+	all, err := s.statementsWithPast(name)
 	if err == nil && mailbox != "" {
 		var more []storedStatement
-		more, err = s.statementsAbout(patternShelf)
+		more, err = s.statementsWithPast(patternShelf)
 		all = append(all, more...)
 	}
 	all = slices.DeleteFunc(all, func(s storedStatement) bool {
 		return s.Kind != org.Name && (mailbox == "" || !s.Entitles(name, mailbox))
 	})
-	slices.SortFunc(all, func(a, b storedStatement) int { return b.Issued.Compare(a.Issued) })
+	slices.SortFunc(all, func(a, b storedStatement) int {
+		return cmp.Or(cmp.Compare(rankInReply(a), rankInReply(b)), b.Issued.Compare(a.Issued))
+	})
 	reply := new(wire.StatementListReply)
 	for _, statement := range all {
 		if withdrawn, err := s.isWithdrawn(statement.Statement); err != nil {
 			return nil, err
 		} else if withdrawn {
-			continue
+			// The ledger has withdrawn this title during a restore, so its receipts are older than that.
+			statement.Ended = wire.RestoredAt(s.node.Incarnation())
+			if statement.Ended.IsZero() {
+				continue
+			}
 		}
 		// Clients of version 0.3.0 skip past statements, so they get the name of an erased sender in its plain form.
 		if statement.Ended.IsZero() || statement.Kind == org.Name && mailbox == "" {

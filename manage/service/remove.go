@@ -32,6 +32,12 @@ func (o Operator) RemoveRights(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+	for _, t := range s.titles {
+		if t.ForMany() && t.About(name) {
+			o.Say("%s shares the title of %s for %s, which stays. Senders and topics go on storing messages in those "+
+				"of its mailboxes until you delete them", name, t.Subject, t.Resource)
+		}
+	}
 	isOther := func(t *org.Statement) bool { return t.Kind != org.Title || t.Subject != name }
 	registered = slices.DeleteFunc(registered, isOther)
 	titles := slices.Concat(registered, slices.DeleteFunc(s.titles, isOther))

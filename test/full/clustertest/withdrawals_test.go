@@ -1,15 +1,19 @@
 package clustertest
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
+	"github.com/sealmq/sealmq/wire"
 )
 
 func TestWithdrawalLasts(t *testing.T) { Simulate(t, testWithdrawalLasts) }
@@ -31,6 +35,11 @@ func testWithdrawalLasts(t *testing.T) {
 	Eventually(t, "the ledger", func() bool { return Try(s.Admin.Backups(ctx)).In(t).LedgerShipped == 2 })
 	s, _ = s.Lose()
 	s.RefusesTitle(title)
+	lookup := &wire.StatementList{Name: SiteOwner, Mailbox: "news"}
+	shown := Retry[*wire.StatementListReply](t, s.Leader(t, "operator/admin", 0), lookup).Statements
+	if !slices.ContainsFunc(shown, func(b []byte) bool { return org.IsPast(b) && bytes.HasSuffix(b, title.Marshal()) }) {
+		t.Error("the restored receipts have lost their title")
+	}
 	if !s.ShowsTitle(other) {
 		t.Error("the restore has lost another title")
 	}
