@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
@@ -212,7 +211,7 @@ func (e *ensuring) create(ctx context.Context, all []wanted) (left []wanted, err
 		m.Items = append(m.Items, k.item)
 	}
 	results, err := e.request(ctx, &m)
-	var made, unused []*firstKeys
+	var made, unused []*creation
 	for i, k := range keys {
 		switch {
 		case err != nil:
@@ -277,31 +276,15 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 	if err == nil {
 		err = w.spec.fits(box, known)
 	}
-	if err == nil && known.consent != consentCurrent && needsConsent(w.spec.Settings) {
-		differs = true
-	}
-	if err == nil && !known.extends && extendsKeys(w.spec.settings()) {
-		differs = true
-	}
-	if err == nil && known.staleTTL && !differs {
-		if differs = lifeToSign(w.spec.settings()) > 0; !differs {
-			known, err = box.renewTTL(ctx, known)
-		}
-	}
-	if err == nil && differs {
-		if err = box.choose(ctx, known.ref.ID, w.spec.settings()); err == nil {
-			known, err = box.resolve(ctx, 0)
-		}
-	} else if err == nil {
-		err = box.noteSettings(ctx, known, w.spec.settings(), false)
+	if err == nil {
+		known, differs, err = box.ensureSettings(ctx, known, w.spec.settings(), differs)
 	}
 	if err != nil {
 		return err
 	}
 	e.answered()
 	w.ID, w.Changed = known.ref.ID, differs || known.record == nil
-	if !w.Changed && !known.behind && !known.lacksExtension() && !known.clocks.misdates(known.record) &&
-		halfLeft(known.record.Signed(), known.record.UsableUntil(), e.c.now()) {
+	if !w.Changed && !known.mayBeDue(e.c.now()) {
 		return nil
 	}
 	if known, err = box.rotate(ctx, known, w.spec.policy()); err != nil {
@@ -344,65 +327,30 @@ func (e *ensuring) stepByStep(ctx context.Context, w wanted) {
 	}
 }
 
-// firstKeys are the keys of a mailbox that is about to be created. The client draws its id and knows that its first key
-// record has version 1, so the keyring is written once, as it will be when the record is published.
-type firstKeys struct {
+// creation is a mailbox that is about to be created.
+type creation struct {
 	wanted
-	strict  *MailboxSpec // spec, with the choices that the mailbox inherits
-	clocks  clocks
-	item    wire.MailboxWanted
-	ring    *keystore.Ring // until it is stored
-	record  *envelope.KeyRecord
-	choices keystore.Choices
-}
-
-func (k *firstKeys) inCluster() bool { return len(k.item.Keyring) > 0 }
-
-func (k *firstKeys) generate(owner *envelope.Identity) (err error) {
-	id, settings := newID(), ordered(append([]Setting{KeysSetting(true)}, k.strict.settings()...))
-	k.item, k.ring = wire.MailboxWanted{Name: k.Name, ID: id, Settings: settings},
-		&keystore.Ring{Mailbox: id, Name: k.Name}
-	empty := &resolved{ref: wire.MailboxRef{ID: id}, clocks: k.clocks}
-	plan := empty.planKeys(nil)
-	if err := plan.generate(k.ring); err != nil {
-		return err
-	}
-	k.record = nextRecord(k.Name, empty, plan.epochs, plan.date, k.strict.policy())
-	if k.item.Record, err = k.record.Sign(owner); err != nil {
-		return err
-	}
-	notePublished(k.ring, &resolved{record: k.record, version: k.record.Version})
-	k.ring.Choices = withSettings(k.ring, settings, k.clocks.local, true)
-	k.ring.Choices.Policy = k.record.Policy & keystore.NotedPolicies
-	k.choices = k.ring.Choices
-	if needsConsent(settings) {
-		k.item.SetReceiptConsent(owner.SignReceiptConsent(k.Name, id))
-	}
-	if life := lifeToSign(settings); life > 0 {
-		noteLife(k.ring, life.Truncate(time.Minute), keyringTime(k.clocks, life))
-		k.item.SignedLife, err = owner.SignLife(id, life)
-	}
-	if err == nil && extendsKeys(settings) {
-		var signed []byte
-		signed, err = extend(owner, k.record, extensionLength(lifeToSign(settings), settings...))
-		k.item.SetExtension(signed)
-	}
-	if err == nil && valueOf(settings, wire.SettingKeys) == wire.KeysCluster {
-		k.item.Keyring, err = owner.SealKeyring(id, uploadable(k.ring, nil).Marshal())
-	}
-	return err
+	firstKeys
+	policy   envelope.Policy // with the choices that the mailbox inherits
+	settings []Setting       // likewise
 }
 
 // storeFirstKeys makes keys for mailboxes and puts them into the key store. It leaves out those that get an error.
-func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now clocks) (keys []*firstKeys) {
+func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now clocks) (keys []*creation) {
 	var copies []*keystore.Ring
-	var alone []*firstKeys
+	var alone []*creation
 	for _, w := range all {
-		keys = append(keys, &firstKeys{wanted: w, clocks: now})
+		keys = append(keys, &creation{wanted: w, policy: w.spec.policy(), settings: w.spec.settings()})
 	}
-	pace.SeveralAtOnce(keys, func(k *firstKeys) { k.strict = c.inheritSpec(k.spec) })
+	pace.SeveralAtOnce(keys, func(k *creation) {
+		if k.spec.inherits() {
+			k.policy, k.settings = c.addInheritedChoices(k.Name, k.policy, k.settings)
+		}
+	})
 	for _, k := range keys {
-		switch err := k.generate(c.identity()); {
+		var err error
+		k.firstKeys, err = generateFirstKeys(c.identity(), k.Name, newID(), k.policy, k.settings, now)
+		switch {
 		case errs.Is(err, CodeBadRequest):
 			k.Err = err
 		case err != nil:
@@ -416,7 +364,7 @@ func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now clocks) (
 	if err := c.opts.KeyStore.store.AddCopies(copies); err != nil && !store.IsReadOnly(err) {
 		c.log.Warn("cannot copy the keys of new mailboxes to the key store", "error", err)
 	}
-	pace.SeveralAtOnce(alone, func(k *firstKeys) {
+	pace.SeveralAtOnce(alone, func(k *creation) {
 		if ctx.Err() != nil {
 			k.Err = errs.Ended(context.Cause(ctx), nil, false)
 			return
@@ -425,17 +373,17 @@ func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now clocks) (
 			k.Err = errs.New(CodeConfig, err, "")
 		}
 	})
-	return slices.DeleteFunc(keys, func(k *firstKeys) bool { return k.Err != nil })
+	return slices.DeleteFunc(keys, func(k *creation) bool { return k.Err != nil })
 }
 
 // dropFirstKeys removes the keys of mailboxes that were not created. If some stay, they only take room.
-func (c *Client) dropFirstKeys(unused []*firstKeys) {
-	pace.SeveralAtOnce(unused, func(k *firstKeys) { c.opts.KeyStore.store.Replace(&keystore.Ring{Mailbox: k.item.ID}) })
+func (c *Client) dropFirstKeys(unused []*creation) {
+	pace.SeveralAtOnce(unused, func(k *creation) { c.opts.KeyStore.store.Replace(&keystore.Ring{Mailbox: k.item.ID}) })
 }
 
 // noteCreated pins this identity as the owner of new mailboxes, with their key records, in place of whatever the client
 // knew under their names.
-func (c *Client) noteCreated(made []*firstKeys) {
+func (c *Client) noteCreated(made []*creation) {
 	if len(made) == 0 {
 		return
 	}
@@ -451,3 +399,26 @@ func (c *Client) noteCreated(made []*firstKeys) {
 		c.log.Warn("cannot pin the owner of new mailboxes", "error", err)
 	}
 }
+
+// created remembers the first key record, so that the client takes no other in its place. For all else that is to be
+// known of the mailbox it has yet to ask.
+func (b *mailbox) created(k *creation, self *pinstore.Claim) *pinstore.Record {
+	first := &resolved{
+		ref: wire.MailboxRef{Slot: b.slot, ID: k.ID}, record: k.record, signer: self, owner: b.c.Principal(),
+		version: k.record.Version, keys: uint8(valueOf(k.item.Settings, wire.SettingKeys)),
+		ttl: defaultTTL, incarnation: b.c.Incarnation(), clocks: k.clocks,
+	}
+	first.newest = first.asNewest(b.c.opts.Cluster)
+	b.rememberChoices(k.ID, k.choices)
+	if before := b.current(); before != nil {
+		b.outdated(before.ref)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.known == nil || b.known.ref != first.ref {
+		b.known = first
+	}
+	return first.newest
+}
+
+func (s *MailboxSpec) inherits() bool { return !s.MustBeNew || s.InheritChoices }

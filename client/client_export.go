@@ -179,19 +179,7 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	if err != nil || !box.owns(known) {
 		return m, err
 	}
-	ring, err := box.lookRing(ctx, known)
-	if err != nil || ring == nil || keysAreLocal(known, ring) {
-		return m, err
-	}
-	var exposed *keystore.Ring
-	if ring.Choices.Withheld > 0 {
-		kept, err := box.fetchRing(ctx, known)
-		if err != nil {
-			return nil, err
-		}
-		exposed = kept.exposed
-	}
-	m.keys, err = c.identity().SealKeyring(ring.Mailbox, uploadable(ring, exposed).Marshal())
+	m.keys, err = box.sealForExport(ctx, known)
 	return m, err
 }
 

@@ -3,230 +3,13 @@ package client
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"maps"
 	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
-	"github.com/sealmq/sealmq/client/internal/pinstore"
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
-
-// KeysUntil returns the expiry time of a mailbox's published keys. After that time, sends to the mailbox fail until its
-// owner renews them. away reports that the keys expire within 10 days, which means that the owner has not done so for
-// about two weeks or more.
-func (c *Client) KeysUntil(ctx context.Context, mailbox string) (until time.Time, away bool, err error) {
-	s, err := c.PublishedKeys(ctx, mailbox)
-	return s.Until, s.Away, err
-}
-
-// PublishedKeys describes the published keys of a mailbox. It is zero if there are none.
-type PublishedKeys struct {
-	From, Until time.Time // the period in which the keys are valid
-	// Away reports that the keys expire within 10 days; see [Client.KeysUntil].
-	Away bool
-	// Misdated reports that a wrong clock has put From in the future. Sends can fail until the owner receives from the
-	// mailbox on a host with a correct clock, which replaces the keys.
-	Misdated bool
-	// ExtensionUnsigned reports that [KeysLastSetting] has no effect, because a lost identity has signed it.
-	ExtensionUnsigned bool
-}
-
-// PublishedKeys returns the status of a mailbox's published keys. It is for diagnosis, and does not check the pins.
-func (c *Client) PublishedKeys(ctx context.Context, mailbox string) (PublishedKeys, error) {
-	reply, record, err := c.unpinnedRecord(ctx, mailbox)
-	if record == nil {
-		return PublishedKeys{}, err
-	}
-	owner := pinstore.NewClaim(record.Owner().Subject, record.Owner().Key, "", reply.Lineage())
-	known := resolved{ref: wire.MailboxRef{ID: reply.ID}, record: record, signer: &owner}
-	known.learnExtension(reply.Extension())
-	now := c.readClocks(reply.TimeMillis, reply.HeldMillis())
-	return PublishedKeys{
-		From: record.Signed(), Until: record.UsableUntil(), Away: record.UsableUntil().Sub(now.local) <= keysEndSoon,
-		Misdated:          record.Signed().Sub(now.cluster) > envelope.ClockSkew,
-		ExtensionUnsigned: reply.Extension() != nil && !known.extends,
-	}, nil
-}
-
-const (
-	// renewPage is how many key records are asked for at a time, and renewAtOnce how many mailboxes are renewed.
-	renewPage   = 256
-	renewAtOnce = 4
-	// keylessGrace is how long whoever is creating a mailbox has to publish keys, with a policy of its choice.
-	keylessGrace = 2 * time.Second
-)
-
-// RenewKeys renews the keys of all mailboxes that match a wildcard pattern and belong to this client's principal. It
-// renews only keys that are due, and creates keys for mailboxes that have none. There is one result per mailbox,
-// whether or not its keys were due. A non-nil err means that the results are incomplete.
-//
-// Receiving with a pattern does the same in the background, at the start and then every hour. Call RenewKeys in a
-// short-lived program that may exit before the background renewal finishes. Sends to a mailbox fail if its keys have
-// not been renewed for 30 days.
-func (c *Client) RenewKeys(ctx context.Context, pattern string) (results []Result, err error) {
-	if err := c.reached(ctx); err != nil {
-		return nil, err
-	}
-	if err := c.checkPattern(pattern); err != nil {
-		return nil, err
-	}
-	c.beginRenewal(pattern)
-	err = c.renewKeys(ctx, pattern, func(r Result) { results = append(results, r) })
-	return results, err
-}
-
-// renewal says when the keys of a pattern's mailboxes were last looked at.
-type renewal struct {
-	at          time.Time
-	incarnation uint64
-}
-
-// beginRenewal reports whether it is time to look at the keys of a pattern's mailboxes, which is then up to the caller.
-func (c *Client) beginRenewal(pattern string) bool {
-	s, now := &c.patterns, renewal{c.now(), c.Incarnation()}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	maps.DeleteFunc(s.renewals, func(_ string, r renewal) bool {
-		return r.incarnation != now.incarnation || now.at.Sub(r.at).Abs() >= keepEvery
-	})
-	if _, recent := s.renewals[pattern]; recent {
-		return false
-	}
-	if s.renewals == nil {
-		s.renewals = map[string]renewal{}
-	}
-	s.renewals[pattern] = now
-	return true
-}
-
-// renewSoon takes back beginRenewal.
-func (c *Client) renewSoon(pattern string) {
-	c.patterns.mu.Lock()
-	defer c.patterns.mu.Unlock()
-	delete(c.patterns.renewals, pattern)
-}
-
-// renewKeys goes through the published key records. A mailbox that is not due costs no request and no file access.
-func (c *Client) renewKeys(ctx context.Context, pattern string, each func(Result)) error {
-	prefix := pattern[:strings.IndexAny(pattern+">", "*>")]
-	after := prefix
-	if !IsPattern(pattern) {
-		after = prefix[:len(prefix)-1]
-	}
-	renew := func(items []wire.KeyRecordItem) {
-		for _, r := range c.renewDue(ctx, items) {
-			if r.Err != nil && (errs.As(r.Err).Retryable || ctx.Err() != nil) {
-				c.renewSoon(pattern)
-			}
-			if !errs.Is(r.Err, CodeNotFound) {
-				each(r)
-			}
-		}
-	}
-	var keyless []wire.KeyRecordItem
-	for more := true; more; {
-		page, err := c.ownKeyRecords(ctx, after, renewPage)
-		if err != nil {
-			c.renewSoon(pattern)
-			return err
-		}
-		var items []wire.KeyRecordItem
-		for _, item := range page.Items {
-			switch {
-			case !wire.Matches(pattern, item.Name):
-			case item.RecordVersion == 0:
-				keyless = append(keyless, wire.KeyRecordItem{Name: item.Name})
-			default:
-				items = append(items, item)
-			}
-		}
-		renew(items)
-		more, after = page.Next > after && page.Next < prefix+"\xff", page.Next
-	}
-	if len(keyless) > 0 {
-		pace.Sleep(ctx, keylessGrace)
-		renew(keyless)
-	}
-	return nil
-}
-
-// ownKeyRecords returns a page of the principal's mailboxes with their key records.
-func (c *Client) ownKeyRecords(ctx context.Context, after string, limit int) (page wire.KeyLookupReply, err error) {
-	ctx, cancel := context.WithTimeout(ctx, pace.DefaultTimeout)
-	defer cancel()
-	m := &wire.KeyLookup{By: wire.LookupPrincipal, Principal: c.Principal(), After: after, Limit: uint32(limit)}
-	err = c.retry(ctx, func(ctx context.Context) error {
-		conn, err := c.transport.AnyNode(ctx)
-		if err != nil {
-			return err
-		}
-		return conn.RoundTrip(ctx, m, &page)
-	})
-	return page, err
-}
-
-func (c *Client) renewDue(ctx context.Context, items []wire.KeyRecordItem) []Result {
-	results, places := make([]Result, len(items)), make(chan struct{}, renewAtOnce)
-	var all sync.WaitGroup
-	for i, item := range items {
-		results[i].Name = item.Name
-		// The record only says where to look. keep asks for it again, and checks it.
-		if record, err := envelope.ParseKeyRecord(item.Record); err == nil && !c.mayBeDue(record, item.Extension()) {
-			continue
-		}
-		places <- struct{}{}
-		all.Go(func() {
-			results[i].Err = c.renewMailbox(ctx, item.Name)
-			<-places
-		})
-	}
-	all.Wait()
-	return results
-}
-
-// mayBeDue reports whether the owner may have to replace or extend a key record.
-func (c *Client) mayBeDue(record *envelope.KeyRecord, extension []byte) bool {
-	aging := isAging(record, c.now())
-	if extension != nil {
-		aging = !restsOnExtension(record, extension, c.now())
-	}
-	misdated := record.Signed().Sub(c.now()) > envelope.ClockSkew
-	return aging || misdated || record.Version < firstVersion(c.Incarnation()) ||
-		record.Owner().Key != c.identity().PublicKey()
-}
-
-// isAging reports whether a key record has no key for next week, or half of its time behind it.
-func isAging(record *envelope.KeyRecord, now time.Time) bool {
-	return record.NotAfter.Sub(now) < recordLength/2 ||
-		!slices.ContainsFunc(record.Epochs, func(e envelope.EpochPublic) bool { return e.NotBefore.After(now) })
-}
-
-func (c *Client) renewMailbox(ctx context.Context, name string) error {
-	if ctx.Err() != nil {
-		return errs.Ended(context.Cause(ctx), nil, false)
-	}
-	ctx, cancel := context.WithTimeout(ctx, pace.DefaultTimeout)
-	defer cancel()
-	box, err := c.mailbox(name)
-	if err != nil {
-		return err
-	}
-	box.keepSoon()
-	r, err := box.reader(ctx)
-	if err == nil && isAging(r.known.record, r.known.clocks.earliest()) {
-		e := errs.New(CodeNoKey, nil, "the mailbox's keys are due for renewal, but this host could not renew them")
-		e.Hint = fmt.Sprintf("See the client's log for the cause. Sends to the mailbox will fail from %s",
-			r.known.record.UsableUntil().Format(time.DateOnly))
-		return e
-	}
-	return err
-}
 
 // ReclaimMailboxes takes over the mailboxes that belong to the client's principal but whose keys were signed by another
 // identity. Use it after a service has lost its identity key and has been given a new one. It returns the names of the
@@ -513,3 +296,21 @@ func (c *Client) DiscardUnreadable(ctx context.Context, mailbox string) (removed
 // newestKeyHint is for a client whose mailbox belongs to another key of its name.
 const newestKeyHint = "Copy identity.key or the credentials file from the host that has the newest key. If the key " +
 	"is lost, run: sealmq mailbox reclaim"
+
+// rekeyClocksWithin is how far the local clock may be from the nodes' when it dates a new identity key.
+const rekeyClocksWithin = time.Hour
+
+// checkRekeyClock returns an error if the local clock must not date a new identity key. That date cannot be corrected.
+// An early one would close mail that the old key has sent, and a late one would keep the old key valid.
+func (c *Client) checkRekeyClock(ctx context.Context) error {
+	t, err := c.askClocks(ctx, 0)
+	if err != nil {
+		return err
+	}
+	if apart := t.local.Sub(t.cluster).Abs(); apart > rekeyClocksWithin {
+		e := errs.New(CodeClockSkew, nil, "the local and cluster clocks differ by %v", apart.Round(time.Minute))
+		e.Hint = "Correct the clock that is wrong, and try again"
+		return e
+	}
+	return nil
+}

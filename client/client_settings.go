@@ -159,6 +159,24 @@ func KeysSetting(inCluster bool) Setting {
 	return Setting{Setting: wire.SettingKeys, Value: wire.KeysLocal}
 }
 
+// KeysLastSetting sets whether a mailbox accepts messages for as long as its TTL while its owner is away
+// (keys-last=ttl), in place of 30 days. It needs a TTL above 30 days, and only the owner can change it.
+//
+// That has a price. All messages that arrive in that time are sealed to one key, and a compromised node can offer a
+// stolen key to new senders for that long. Senders of version 0.2.0 and older still stop after 30 days.
+func KeysLastSetting(untilTTL bool) Setting {
+	if untilTTL {
+		return Setting{Setting: wire.SettingKeysLast, Value: wire.KeysLastTTL}
+	}
+	return Setting{Setting: wire.SettingKeysLast, Value: wire.KeysLastDefault}
+}
+
+// KeysLastYearSetting lets a mailbox accept messages for up to a year while its owner is away (keys-last=1y), whatever
+// its TTL is. It has the price of [KeysLastSetting], which also turns it off. It needs feature level 5.
+func KeysLastYearSetting() Setting {
+	return Setting{Setting: wire.SettingKeysLast, Value: wire.KeysLastYear}
+}
+
 func millisSetting(s wire.Setting, d time.Duration) Setting {
 	if d < 0 {
 		d = 1 // the cluster refuses that, as it does everything that is too short

@@ -60,7 +60,7 @@ func (g *groupFanout) deliverAll(ctx context.Context, to []*recipient) {
 				pauseEnd = time.Now().Add(backoff.Next(0))
 			}
 			first := slices.MinFunc(waiting, func(a, b *recipient) int { return a.again.Compare(b.again) })
-			due, done = time.After(time.Until(laterOf(pauseEnd, first.again))), ctx.Done()
+			due, done = time.After(max(time.Until(pauseEnd), time.Until(first.again))), ctx.Done()
 		}
 		select {
 		case some := <-g.returned:

@@ -9,7 +9,6 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -125,12 +124,7 @@ func (in *importer) bringSettings(ctx context.Context) error {
 // which a later export may bring.
 const importSkipsEpochs = keystore.MaxKeys
 
-// bringKeys stores the private keys, and then publishes the key record as it was. A record of a former identity key or
-// from the future is not published: the mailbox gets new epoch keys instead.
-//
-// In the cluster that the export is from, senders may have seen later records, of this mailbox or of another with its
-// name, and take no older one. So a new record follows there, as after a restore. Its version is at least the current
-// time, because an earlier restore or import may have made the deleted mailbox skip versions.
+// bringKeys stores the private keys, and then publishes a key record.
 func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 	// Not the client's own mailbox, which may remember key records from before this one was deleted.
 	box := &mailbox{c: in.c, name: in.info.Name, slot: in.ref().Slot}
@@ -139,9 +133,8 @@ func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 		return err
 	}
 	if known.ref == in.ref() && in.c.isNamesake(known.signer) && in.c.follows(known.signer.Key) {
-		before := *known // an earlier import has made the mailbox, and the identity has got a new key since
-		before.skipEpochs = importSkipsEpochs
-		if err := box.takeBack(ctx, &before); err != nil {
+		// An earlier import has made the mailbox, and the identity has got a new key since.
+		if err := box.takeBackImported(ctx, known); err != nil {
 			return err
 		}
 		known = box.current()
@@ -149,33 +142,11 @@ func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 	if known.ref != in.ref() || !box.owns(known) || known.record != nil && known.record.Policy != in.record.Policy {
 		return inTheWay("the mailbox has a different owner or policy in this cluster")
 	}
-	in.c.forgetNames(box.name) // The export says which choices the mailbox has.
-	importing := *known
-	importing.imported = in.opened
-	if ring, err = box.changeRing(ctx, &importing, func(k *keystore.Ring) error {
-		k.Choices = k.Choices.With(ring.Choices)
-		in.clashes = adoptKeys(k, ring, keyringTime(known.clocks, ring.Life))
-		return nil
-	}); err != nil {
+	ring, in.clashes, err = box.importRing(ctx, known, ring, in.opened)
+	if err != nil {
 		return errs.As(err)
 	}
-	switch {
-	case known.record != nil:
-	case in.c.isSelf(in.record.Owner()) && in.record.Signed().Sub(known.clocks.cluster) <= envelope.ClockSkew:
-		known, err = box.publish(ctx, known, in.record, in.rawRecord)
-	default:
-		first := *known
-		if first.skipEpochs = importSkipsEpochs; in.cluster == in.c.Cluster() {
-			first.minVersion = uint64(known.clocks.running().UnixMilli())
-		}
-		known, err = box.rotate(ctx, &first, in.record.Policy)
-	}
-	if err == nil && in.cluster == in.c.Cluster() && known.record != nil && known.record.Hash() == in.record.Hash() {
-		old := *known
-		old.behind, old.skipEpochs = true, importSkipsEpochs
-		old.minVersion = uint64(known.clocks.running().UnixMilli())
-		known, err = box.rotate(ctx, &old, in.record.Policy)
-	}
+	known, err = box.importRecord(ctx, known, in.record, in.rawRecord, in.cluster == in.c.Cluster())
 	if err == nil {
 		err = in.c.retry(ctx, func(ctx context.Context) error { return in.bringLabels(ctx, box, known) })
 	}

@@ -166,9 +166,8 @@ func (b *mailbox) learn(ctx context.Context, reply *wire.ResolveReply, incarnati
 		next.ttl = defaultTTL // nobody takes a node's word for a longer one
 	}
 	if first, most, ok := reply.BackOff(); ok && first > 0 && most > 0 {
-		next.delays = failureDelays{time.Duration(first) * time.Millisecond, time.Duration(most) * time.Millisecond}
-	} else {
-		next.delays = defaultDelays
+		next.backoffFirst = time.Duration(first) * time.Millisecond
+		next.backoffMost = time.Duration(most) * time.Millisecond
 	}
 	var err error
 	if reply.RecordVersion != 0 {
@@ -184,7 +183,8 @@ func (b *mailbox) learn(ctx context.Context, reply *wire.ResolveReply, incarnati
 		return nil, err
 	}
 	next.consent = consentOf(b.name, reply, next.signer)
-	if next.learnTTL(reply.SignedLife()); next.staleTTL && next.ttl <= defaultTTL {
+	next.learnTTL(reply.SignedLife())
+	if next.staleTTL && next.ttl <= defaultTTL {
 		b.c.log.Warn("a mailbox's TTL is not signed by its owner; using 14 days")
 	}
 	if s := b.session.Load(); s != nil && next.signer != nil && s.owner.Key != next.signer.Key {
@@ -626,13 +626,14 @@ type resolved struct {
 	owner   string              // the principal, according to the nodes
 	lease   time.Duration
 	ttl     time.Duration
-	delays  failureDelays // of messages whose handler failed
 	at      time.Time
 	clocks  clocks // when the nodes answered
 	version uint64
 	keys    uint8 // where the owner's private keys are: a value of wire.SettingKeys
 	forms   Opens // the newer ones that its receivers open
 	strict  bool  // it has order=strict
+
+	backoffFirst, backoffMost time.Duration // after a handler has failed; 0 for the defaults
 
 	signedTTL time.Duration // the TTL above 14 days that signer has signed, if any
 	staleTTL  bool          // the mailbox has a TTL above 14 days that another key has signed
@@ -672,7 +673,8 @@ func (r *resolved) asNewest(cluster string) *pinstore.Record {
 // follow compares the key record with the newest one that was known before, and sets newest and behind. An older record
 // is an error, unless the cluster may have been restored, or the mailbox imported, since it had the newer one.
 func (r *resolved) follow(before *pinstore.Record, cluster string) error {
-	if r.newest = before; before != nil && (before.Mailbox == r.ref.ID || before.SameOwner(r.record)) {
+	r.newest = before
+	if before != nil && (before.Mailbox == r.ref.ID || before.SameOwner(r.record)) {
 		switch err := before.Admits(r.record, r.clocks.local); {
 		case err == nil:
 		case r.incarnation > before.Incarnation, before.Recalled, before.Mailbox != r.ref.ID:

@@ -372,24 +372,6 @@ func (c *Client) forgetNames(names ...string) {
 	c.writeNameNotes(notes)
 }
 
-func (s *MailboxSpec) inherits() bool { return !s.MustBeNew || s.InheritChoices }
-
-// inheritSpec returns the spec for a mailbox that the nodes report as missing.
-func (c *Client) inheritSpec(spec *MailboxSpec) *MailboxSpec {
-	if !spec.inherits() {
-		return spec
-	}
-	note, stricter := c.readNameNote(spec.Name), *spec
-	stricter.Policy |= note.Policy
-	if note.Local && valueOf(spec.Settings, wire.SettingKeys) == wire.KeysUnset {
-		stricter.Settings = append(spec.settings(), KeysSetting(false))
-	}
-	if stricter.Policy != spec.Policy || !slices.Equal(stricter.Settings, spec.Settings) {
-		c.warnInherited(spec.Name)
-	}
-	return &stricter
-}
-
 // inheritChoices returns the choices for the first keys of a mailbox that the nodes show without a key record.
 func (b *mailbox) inheritChoices(ctx context.Context, known *resolved) (keystore.NameNote, error) {
 	note := b.c.readNameNote(b.name)
@@ -430,4 +412,44 @@ func (c *Client) warnUnnoted(err error) {
 	if err != nil && !store.IsReadOnly(err) {
 		c.log.Warn("cannot keep the owner's choices in the key store", "error", err)
 	}
+}
+
+// addInheritedChoices returns the policy and the settings for a mailbox that the nodes report as missing.
+func (c *Client) addInheritedChoices(name string, policy envelope.Policy, settings []Setting,
+) (envelope.Policy, []Setting) {
+	note := c.readNameNote(name)
+	staysLocal := note.Local && valueOf(settings, wire.SettingKeys) == wire.KeysUnset
+	if staysLocal {
+		settings = append(slices.Clone(settings), KeysSetting(false))
+	}
+	if staysLocal || note.Policy&^policy != 0 {
+		c.warnInherited(name)
+	}
+	return policy | note.Policy, settings
+}
+
+// ensureSettings gives the owner's mailbox the settings, with their signatures, unless it has them. differs says that
+// the nodes show other values.
+func (b *mailbox) ensureSettings(ctx context.Context, known *resolved, settings []Setting, differs bool,
+) (_ *resolved, changed bool, err error) {
+	lacksSignature := needsConsent(settings) && known.consent != consentCurrent ||
+		extendsKeys(settings) && !known.extends || lifeToSign(settings) > 0 && known.staleTTL
+	if differs || lacksSignature {
+		if err := b.choose(ctx, known.ref.ID, settings); err != nil {
+			return nil, false, err
+		}
+		known, err = b.resolve(ctx, 0)
+		return known, true, err
+	}
+	known, err = b.renewTTL(ctx, known)
+	if err != nil {
+		return nil, false, err
+	}
+	return known, false, b.noteSettings(ctx, known, settings, false)
+}
+
+// mayBeDue reports whether the owner may have to replace or extend the key record, which must exist.
+func (r *resolved) mayBeDue(now time.Time) bool {
+	return r.behind || r.lacksExtension() || r.clocks.misdates(r.record) ||
+		!halfLeft(r.record.Signed(), r.record.UsableUntil(), now)
 }

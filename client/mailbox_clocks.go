@@ -4,18 +4,13 @@ import (
 	"context"
 	"time"
 
-	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
 
-const (
-	// clocksAgreeWithin is how far the local clock may be from the cluster's confirmed time and still date keys. It is
-	// below what senders and nodes tolerate.
-	clocksAgreeWithin = 2 * time.Minute
-	// rekeyClocksWithin is how far the local clock may be from the nodes' when it dates a new identity key.
-	rekeyClocksWithin = time.Hour
-)
+// clocksAgreeWithin is how far the local clock may be from the cluster's confirmed time and still date keys. It is below
+// what senders and nodes tolerate.
+const clocksAgreeWithin = 2 * time.Minute
 
 // clocks has what the clocks showed at one moment. Any of them may be wrong, and the nodes may lie.
 type clocks struct {
@@ -94,19 +89,4 @@ func (c *Client) warnOfClocks(t clocks) {
 	default:
 		c.warn("", warning, apart)
 	}
-}
-
-// checkRekeyClock returns an error if the local clock must not date a new identity key. That date cannot be corrected.
-// An early one would close mail that the old key has sent, and a late one would keep the old key valid.
-func (c *Client) checkRekeyClock(ctx context.Context) error {
-	t, err := c.askClocks(ctx, 0)
-	if err != nil {
-		return err
-	}
-	if apart := t.local.Sub(t.cluster).Abs(); apart > rekeyClocksWithin {
-		e := errs.New(CodeClockSkew, nil, "the local and cluster clocks differ by %v", apart.Round(time.Minute))
-		e.Hint = "Correct the clock that is wrong, and try again"
-		return e
-	}
-	return nil
 }

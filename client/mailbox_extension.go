@@ -11,24 +11,6 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// KeysLastSetting sets whether a mailbox accepts messages for as long as its TTL while its owner is away
-// (keys-last=ttl), in place of 30 days. It needs a TTL above 30 days, and only the owner can change it.
-//
-// That has a price. All messages that arrive in that time are sealed to one key, and a compromised node can offer a
-// stolen key to new senders for that long. Senders of version 0.2.0 and older still stop after 30 days.
-func KeysLastSetting(untilTTL bool) Setting {
-	if untilTTL {
-		return Setting{Setting: wire.SettingKeysLast, Value: wire.KeysLastTTL}
-	}
-	return Setting{Setting: wire.SettingKeysLast, Value: wire.KeysLastDefault}
-}
-
-// KeysLastYearSetting lets a mailbox accept messages for up to a year while its owner is away (keys-last=1y), whatever
-// its TTL is. It has the price of [KeysLastSetting], which also turns it off. It needs feature level 5.
-func KeysLastYearSetting() Setting {
-	return Setting{Setting: wire.SettingKeysLast, Value: wire.KeysLastYear}
-}
-
 const keysYear = 365 * 24 * time.Hour
 
 // extensionLength returns for how long settings that extend keys do so, in a mailbox with a TTL.
@@ -76,7 +58,8 @@ func (b *mailbox) renewExtension(ctx context.Context, known *resolved) (*resolve
 	}
 	m := &wire.MailboxSet{Name: b.name, ID: known.ref.ID, Settings: []Setting{may.keysLast}}
 	signed, err := extend(b.c.identity(), known.record, length)
-	if m.SetExtension(signed); err == nil {
+	m.SetExtension(signed)
+	if err == nil {
 		err = b.c.toSlot(ctx, b.slot, m, &wire.Done{})
 	}
 	if err != nil {
@@ -122,7 +105,8 @@ func (b *mailbox) signExtension(ctx context.Context, m *wire.MailboxSet) error {
 		ttl = lifeToSign(m.Settings)
 	}
 	signed, err := extend(b.c.identity(), known.record, extensionLength(ttl, m.Settings...))
-	if m.SetExtension(signed); !asked {
+	m.SetExtension(signed)
+	if !asked {
 		m.Settings = ordered(append(m.Settings, KeysLastSetting(true)))
 	}
 	return err

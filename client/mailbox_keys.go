@@ -9,7 +9,6 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
-	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
@@ -150,10 +149,12 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 	case known.inherits != nil:
 		ring, unread = known.inherits.Clone(), nil
 	case known.former == [32]byte{}: // they were sealed to an identity key that is saved, or lost
-		if ring, unread = b.c.opts.openFormer(known.record.Owner().Key, id, reply.Keyring); unread != nil {
+		ring, unread = b.c.opts.openFormer(known.record.Owner().Key, id, reply.Keyring)
+		if unread != nil {
 			return nil, unread
 		}
-		if closed = ring == nil; closed {
+		closed = ring == nil
+		if closed {
 			ring = &keystore.Ring{Mailbox: id, Name: b.name}
 		}
 	}
@@ -297,27 +298,6 @@ func (b *mailbox) chooseKeys(ctx context.Context, known *resolved, place Setting
 	return &next
 }
 
-// created remembers the first key record, so that the client takes no other in its place. For all else that is to be
-// known of the mailbox it has yet to ask.
-func (b *mailbox) created(k *firstKeys, self *pinstore.Claim) *pinstore.Record {
-	first := &resolved{
-		ref: wire.MailboxRef{Slot: b.slot, ID: k.ID}, record: k.record, signer: self, owner: b.c.Principal(),
-		version: k.record.Version, keys: uint8(valueOf(k.item.Settings, wire.SettingKeys)),
-		ttl: defaultTTL, delays: defaultDelays, incarnation: b.c.Incarnation(), clocks: k.clocks,
-	}
-	first.newest = first.asNewest(b.c.opts.Cluster)
-	b.rememberChoices(k.ID, k.choices)
-	if before := b.current(); before != nil {
-		b.outdated(before.ref)
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.known == nil || b.known.ref != first.ref {
-		b.known = first
-	}
-	return first.newest
-}
-
 // A restore loses the key records that were published after the backup, but senders remember them and take no older
 // one. So the owner publishes a record whose version is above all that can have been lost. It need not know them: the
 // version is the time of the restore.
@@ -354,7 +334,7 @@ func (b *mailbox) resumeOwnership(ctx context.Context, known *resolved) (*resolv
 // tookOver reports whether this identity took the mailbox over from the one in the key record, and a restore has undone
 // that. It knows from the newest record that it has seen, from its lineage, or from keys that it has inherited.
 func (b *mailbox) tookOver(ctx context.Context, known *resolved) (bool, error) {
-	id, store := b.c.identity(), b.c.opts.KeyStore
+	id := b.c.identity()
 	if id == nil || known.record == nil || b.owns(known) || known.owner != b.c.Principal() ||
 		known.record.Owner().Subject != id.Name() || known.version >= firstVersion(known.incarnation) {
 		return false, nil
@@ -365,7 +345,7 @@ func (b *mailbox) tookOver(ctx context.Context, known *resolved) (bool, error) {
 	if b.c.follows(known.signer.Key) {
 		return true, nil
 	}
-	ring, _ := store.store.Look(known.ref.ID) // keys that cannot be read prove nothing
+	ring, _ := b.c.opts.KeyStore.store.Look(known.ref.ID) // keys that cannot be read prove nothing
 	if known.keys == wire.KeysCluster {
 		if kept, err := b.fetchRing(ctx, known); err == nil {
 			ring = kept.ring
@@ -447,71 +427,121 @@ func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte,
 	return err
 }
 
-// discard takes some messages of a key epoch and acknowledges them unread. Those that ask for a receipt are deleted as
-// dead letters instead, because their senders must not be told that they were acknowledged.
-func (b *mailbox) discard(ctx context.Context, epoch uint32) (n int, err error) {
-	known := b.current()
-	attempt := newID()
-	var parts []*delivery
-	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
-		parts, _, err = b.pullOnce(ctx, known, &wire.Pull{
-			Mailbox: known.ref, Attempt: attempt, Receiver: b.c.receiver, EpochLow: epoch, EpochHigh: epoch,
-			MaxMessages: wire.BatchItems, MaxBytes: 8 << 20,
-		})
-		return err
+// firstKeys are the keys of a mailbox that is about to be created. The client draws its id and knows that its first key
+// record has version 1, so the keyring is written once, as it will be when the record is published.
+type firstKeys struct {
+	clocks  clocks
+	item    wire.MailboxWanted
+	ring    *keystore.Ring // until it is stored
+	record  *envelope.KeyRecord
+	choices keystore.Choices
+}
+
+// inCluster reports whether the request gives the keyring to the cluster.
+func (k *firstKeys) inCluster() bool { return len(k.item.Keyring) > 0 }
+
+// generateFirstKeys makes the keys, the record and the signatures for a new mailbox.
+func generateFirstKeys(owner *envelope.Identity, name string, id [16]byte, policy envelope.Policy, asked []Setting,
+	now clocks) (k firstKeys, err error) {
+	k.clocks = now
+	settings := ordered(append([]Setting{KeysSetting(true)}, asked...))
+	k.item = wire.MailboxWanted{Name: name, ID: id, Settings: settings}
+	k.ring = &keystore.Ring{Mailbox: id, Name: name}
+	empty := &resolved{ref: wire.MailboxRef{ID: id}, clocks: k.clocks}
+	plan := empty.planKeys(nil)
+	if err := plan.generate(k.ring); err != nil {
+		return k, err
+	}
+	k.record = nextRecord(name, empty, plan.epochs, plan.date, policy)
+	if k.item.Record, err = k.record.Sign(owner); err != nil {
+		return k, err
+	}
+	notePublished(k.ring, &resolved{record: k.record, version: k.record.Version})
+	k.ring.Choices = withSettings(k.ring, settings, k.clocks.local, true)
+	k.ring.Choices.Policy = k.record.Policy & keystore.NotedPolicies
+	k.choices = k.ring.Choices
+	if needsConsent(settings) {
+		k.item.SetReceiptConsent(owner.SignReceiptConsent(name, id))
+	}
+	if life := lifeToSign(settings); life > 0 {
+		noteLife(k.ring, life.Truncate(time.Minute), keyringTime(k.clocks, life))
+		k.item.SignedLife, err = owner.SignLife(id, life)
+	}
+	if err == nil && extendsKeys(settings) {
+		var signed []byte
+		signed, err = extend(owner, k.record, extensionLength(lifeToSign(settings), settings...))
+		k.item.SetExtension(signed)
+	}
+	if err == nil && valueOf(settings, wire.SettingKeys) == wire.KeysCluster {
+		k.item.Keyring, err = owner.SealKeyring(id, uploadable(k.ring, nil).Marshal())
+	}
+	return k, err
+}
+
+// sealForExport returns the keyring, sealed to the identity, or nil if the keys must stay on the owner's hosts.
+func (b *mailbox) sealForExport(ctx context.Context, known *resolved) ([]byte, error) {
+	ring, err := b.lookRing(ctx, known)
+	if err != nil || ring == nil || keysAreLocal(known, ring) {
+		return nil, err
+	}
+	var exposed *keystore.Ring
+	if ring.Choices.Withheld > 0 {
+		kept, err := b.fetchRing(ctx, known)
+		if err != nil {
+			return nil, err
+		}
+		exposed = kept.exposed
+	}
+	return b.c.identity().SealKeyring(ring.Mailbox, uploadable(ring, exposed).Marshal())
+}
+
+// takeBackImported takes over a mailbox that a former key of the identity has imported.
+func (b *mailbox) takeBackImported(ctx context.Context, known *resolved) error {
+	before := *known
+	before.skipEpochs = importSkipsEpochs
+	return b.takeBack(ctx, &before)
+}
+
+// importRing adds keys to the mailbox's keyring. exported has those that the export has brought, sealed to the
+// identity. clashes are the epochs for which the keyring has other keys.
+func (b *mailbox) importRing(ctx context.Context, known *resolved, keys, exported *keystore.Ring,
+) (ring *keystore.Ring, clashes []uint32, err error) {
+	b.c.forgetNames(b.name) // The export says which choices the mailbox has.
+	importing := *known
+	importing.imported = exported
+	ring, err = b.changeRing(ctx, &importing, func(k *keystore.Ring) error {
+		k.Choices = k.Choices.With(keys.Choices)
+		clashes = adoptKeys(k, keys, keyringTime(known.clocks, keys.Life))
+		return nil
 	})
-	if err != nil || len(parts) == 0 {
-		return 0, err
-	}
-	d := parts[0] // The pull has not asked for more.
-	var plain, asking []uint64
-	for i := range d.Items {
-		if _, asks := d.Items[i].Header.ReceiptTo(); asks {
-			asking = append(asking, d.Items[i].Seq)
-		} else {
-			plain = append(plain, d.Items[i].Seq)
-		}
-	}
-	lease := d.lease.id
-	d.giveBack()
-	var reply wire.LeaseReply
-	if len(plain) > 0 {
-		ack := &wire.Ack{Mailbox: known.ref, Lease: lease, Seqs: seqRanges(plain)}
-		if err := b.c.toSlot(ctx, b.slot, ack, &reply); err != nil {
-			return 0, err
-		}
-	}
-	if n = accepted(&reply); len(asking) == 0 {
-		return n, nil
-	}
-	nack := &wire.Nack{Mailbox: known.ref, Lease: lease, Seqs: seqRanges(asking), Code: wire.NackReject}
-	nack.SetFinal()
-	if err := b.c.toSlot(ctx, b.slot, nack, &wire.LeaseReply{}); err != nil {
-		return n, err
-	}
-	dead, err := b.c.DiscardDead(ctx, b.name, asking...)
-	return n + dead, err
+	return ring, clashes, err
 }
 
-// seqRanges sorts sequence numbers, and returns them as ranges.
-func seqRanges(seqs []uint64) (ranges []wire.SeqRange) {
-	slices.Sort(seqs)
-	for _, seq := range seqs {
-		ranges = wire.AddSeq(ranges, seq)
-	}
-	return ranges
-}
-
-// discardRetained deletes the retained messages of a key epoch, and returns how many there were.
-func (b *mailbox) discardRetained(ctx context.Context, epoch uint32) (n int, err error) {
-	for m := (wire.RetainedDiscard{Mailbox: b.current().ref, Epoch: epoch}); ; {
-		var reply wire.RetainedDiscardReply
-		if err := b.c.toSlot(ctx, b.slot, &m, &reply); err != nil {
-			return n, err
+// importRecord publishes the key record of an export as it was. A record of a former identity key or
+// from the future is not published: the mailbox gets new epoch keys instead.
+//
+// In the cluster that the export is from, senders may have seen later records, of this mailbox or of another with its
+// name, and take no older one. So a new record follows there, as after a restore. Its version is at least the current
+// time, because an earlier restore or import may have made the deleted mailbox skip versions.
+func (b *mailbox) importRecord(ctx context.Context, known *resolved, record *envelope.KeyRecord, raw []byte,
+	sameCluster bool) (_ *resolved, err error) {
+	switch owner := record.Owner(); {
+	case known.record != nil:
+	case b.c.is(owner.Subject, owner.Key) && record.Signed().Sub(known.clocks.cluster) <= envelope.ClockSkew:
+		known, err = b.publish(ctx, known, record, raw)
+	default:
+		first := *known
+		first.skipEpochs = importSkipsEpochs
+		if sameCluster {
+			first.minVersion = uint64(known.clocks.running().UnixMilli())
 		}
-		if n += int(reply.Removed); reply.Next <= m.After {
-			return n, nil
-		}
-		m.After = reply.Next
+		known, err = b.rotate(ctx, &first, record.Policy)
 	}
+	if err == nil && sameCluster && known.record != nil && known.record.Hash() == record.Hash() {
+		old := *known
+		old.behind, old.skipEpochs = true, importSkipsEpochs
+		old.minVersion = uint64(known.clocks.running().UnixMilli())
+		known, err = b.rotate(ctx, &old, record.Policy)
+	}
+	return known, err
 }

@@ -153,7 +153,8 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 		// Note which keys the current record published before the next record replaces it: after that, no record says
 		// so.
 		notePublished(k, known)
-		if plan = known.planKeys(k); plan.waits {
+		plan = known.planKeys(k)
+		if plan.waits {
 			return errOtherKeeper
 		}
 		plan.highest += known.skipEpochs
@@ -183,7 +184,8 @@ func (b *mailbox) publishPlan(ctx context.Context, known *resolved, plan keyPlan
 	policy, chosen envelope.Policy) (*resolved, error) {
 	record := nextRecord(b.name, known, plan.epochs, plan.date, policy)
 	record.Policy |= chosen
-	if record.Version = max(record.Version, least); record.Version > 1 && known.record == nil {
+	record.Version = max(record.Version, least)
+	if record.Version > 1 && known.record == nil {
 		record.Previous = lostRecord
 	}
 	next, err := b.signAndPublish(ctx, known, record)
@@ -435,15 +437,15 @@ func (b *mailbox) renewTTL(ctx context.Context, known *resolved) (*resolved, err
 	if !known.staleTTL || !b.owns(known) {
 		return known, nil
 	}
-	shown, err := b.c.ShowMailbox(ctx, b.name)
-	if err != nil {
-		return known, err
+	var shown wire.MailboxInfo
+	if err := b.c.toSlot(ctx, b.slot, &wire.MailboxShow{Name: b.name}, &shown); err != nil {
+		return known, b.c.lacksOn(b.name, wire.ActionStat, err)
 	}
 	ring, err := b.lookRing(ctx, known)
 	if err != nil {
 		return known, err
 	}
-	ttl := limitTTL(b.recallChoices(known.ref.ID), lifeToSign(shown.Settings))
+	ttl := limitTTL(b.recallChoices(known.ref.ID), lifeToSign(shown.Settings()))
 	if whole := ttl.Truncate(time.Minute); ring == nil || whole > ring.Life || whole <= envelope.UsualLife {
 		b.c.log.Warn("a mailbox's TTL is not signed by its owner, so messages expire after 14 days; if the TTL is " +
 			"correct, set it again with: sealmq mailbox set NAME ttl=TIME")

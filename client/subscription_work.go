@@ -171,7 +171,7 @@ func (s *subscription) judge(ctx context.Context, in *incoming, panicked bool, e
 	case !explicit || with.Err != nil:
 		s.report("a handler failed", in, in.message, err)
 	}
-	v := nackFor(err, in.message.tries(), in.from.reader.Load().known.delays)
+	v := nackFor(err, in.message.tries(), delaysOf(in.from.reader.Load().known))
 	if explicit && with.Err == nil {
 		err = nil
 	}

@@ -181,6 +181,10 @@ type failureDelays struct{ first, most time.Duration }
 // defaultDelays are those of mailboxes that are set to no others.
 var defaultDelays = failureDelays{time.Second, 5 * time.Minute}
 
+func delaysOf(known *resolved) failureDelays {
+	return cmp.Or(failureDelays{known.backoffFirst, known.backoffMost}, defaultDelays)
+}
+
 // after returns the delay after a number of attempts. It is shortened at random by up to a quarter, so that messages
 // that failed together do not come again together. There are only a few different times, so that nacks can still share
 // frames.

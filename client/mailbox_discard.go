@@ -1,0 +1,77 @@
+package client
+
+import (
+	"context"
+	"slices"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// discard takes some messages of a key epoch and acknowledges them unread. Those that ask for a receipt are deleted as
+// dead letters instead, because their senders must not be told that they were acknowledged.
+func (b *mailbox) discard(ctx context.Context, epoch uint32) (n int, err error) {
+	known := b.current()
+	attempt := newID()
+	var parts []*delivery
+	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
+		parts, _, err = b.pullOnce(ctx, known, &wire.Pull{
+			Mailbox: known.ref, Attempt: attempt, Receiver: b.c.receiver, EpochLow: epoch, EpochHigh: epoch,
+			MaxMessages: wire.BatchItems, MaxBytes: 8 << 20,
+		})
+		return err
+	})
+	if err != nil || len(parts) == 0 {
+		return 0, err
+	}
+	d := parts[0] // The pull has not asked for more.
+	var plain, asking []uint64
+	for i := range d.Items {
+		if _, asks := d.Items[i].Header.ReceiptTo(); asks {
+			asking = append(asking, d.Items[i].Seq)
+		} else {
+			plain = append(plain, d.Items[i].Seq)
+		}
+	}
+	lease := d.lease.id
+	d.giveBack()
+	var reply wire.LeaseReply
+	if len(plain) > 0 {
+		ack := &wire.Ack{Mailbox: known.ref, Lease: lease, Seqs: seqRanges(plain)}
+		if err := b.c.toSlot(ctx, b.slot, ack, &reply); err != nil {
+			return 0, err
+		}
+	}
+	if n = accepted(&reply); len(asking) == 0 {
+		return n, nil
+	}
+	nack := &wire.Nack{Mailbox: known.ref, Lease: lease, Seqs: seqRanges(asking), Code: wire.NackReject}
+	nack.SetFinal()
+	if err := b.c.toSlot(ctx, b.slot, nack, &wire.LeaseReply{}); err != nil {
+		return n, err
+	}
+	dead, err := b.c.DiscardDead(ctx, b.name, asking...)
+	return n + dead, err
+}
+
+// seqRanges sorts sequence numbers, and returns them as ranges.
+func seqRanges(seqs []uint64) (ranges []wire.SeqRange) {
+	slices.Sort(seqs)
+	for _, seq := range seqs {
+		ranges = wire.AddSeq(ranges, seq)
+	}
+	return ranges
+}
+
+// discardRetained deletes the retained messages of a key epoch, and returns how many there were.
+func (b *mailbox) discardRetained(ctx context.Context, epoch uint32) (n int, err error) {
+	for m := (wire.RetainedDiscard{Mailbox: b.current().ref, Epoch: epoch}); ; {
+		var reply wire.RetainedDiscardReply
+		if err := b.c.toSlot(ctx, b.slot, &m, &reply); err != nil {
+			return n, err
+		}
+		if n += int(reply.Removed); reply.Next <= m.After {
+			return n, nil
+		}
+		m.After = reply.Next
+	}
+}
