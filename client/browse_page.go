@@ -57,7 +57,7 @@ func (p *browsePage) prepare(closed error) {
 func (p *browsePage) acceptSessions() bool {
 	r, all := p.reader, true
 	for _, s := range p.reply.Sessions {
-		key := sessionKey{r.known.ref.ID, envelope.SessionID(r.known.ref.ID, s.Init)}
+		key := sessionKey{r.known.Ref.ID, envelope.SessionID(r.known.Ref.ID, s.Init)}
 		r.c.accepted.learn(key, s.Init, wire.OriginOf(s.Options))
 		if session := r.c.accepted.get(key); session != nil {
 			_, err := session.open(key.mailbox, &r.addressee, r.keys)
@@ -72,7 +72,7 @@ func (p *browsePage) acceptSessions() bool {
 func (p *browsePage) awaitsKey(epoch uint32) bool {
 	r := p.reader
 	_, highest, _ := r.keys.Epochs()
-	return slices.ContainsFunc(r.known.record.Epochs, func(e envelope.EpochPublic) bool {
+	return slices.ContainsFunc(r.known.Record.Epochs, func(e envelope.EpochPublic) bool {
 		return (epoch == e.Number || highest < epoch && epoch < e.Number) && r.keys.Find(e.ID(), e.Number) == nil
 	})
 }
@@ -168,7 +168,7 @@ func (p *browsePage) unseal(ctx context.Context, b *browsed, it *wire.BrowseItem
 		return &refusal{err: badSeal(errors.New("it is truncated"))}
 	}
 	r := p.readerOf(b.State)
-	if b.session, no = r.session(ctx, r.known.ref, &item); no != nil {
+	if b.session, no = r.session(ctx, r.known.Ref, &item); no != nil {
 		if p.replay && no.err.Code == CodeNoKey && p.awaitsKey(item.Header.Epoch) {
 			no.says = released // the reader must not move past the message
 		}

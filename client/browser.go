@@ -165,7 +165,7 @@ func (b *browser) fetch(ctx context.Context) (*browsePage, error) {
 	case errs.Is(err, CodePermissionDenied) && m.Bodies && !b.replay:
 		b.closed, m.Bodies = c.lacksOn(b.box.name, wire.ActionPeek, err), false
 		return b.fetch(ctx)
-	case errs.Is(err, CodeMailboxGone) && !m.Continues && m.Bodies && b.box.current().ref == m.Mailbox && !b.stale:
+	case errs.Is(err, CodeMailboxGone) && !m.Continues && m.Bodies && b.box.current().Ref == m.Mailbox && !b.stale:
 		b.box.outdated(m.Mailbox) // the mailbox may have been created again since this client looked it up
 		b.stale = true
 		return b.fetch(ctx)
@@ -193,14 +193,14 @@ func (b *browser) locate(ctx context.Context) (*reader, error) {
 	if m.Bodies {
 		r, err := b.box.reader(ctx)
 		if known := b.box.current(); c.canReceive() != nil ||
-			errs.Is(err, CodeNoKey) && known != nil && known.owner != c.Principal() && !b.box.owns(known) {
+			errs.Is(err, CodeNoKey) && known != nil && known.Owner != c.Principal() && !b.box.owns(known) {
 			err = b.notOwner()
 		}
 		switch {
-		case err == nil && m.Continues && r.known.ref != m.Mailbox:
+		case err == nil && m.Continues && r.known.Ref != m.Mailbox:
 			return nil, errs.FromCode(wire.CodeMailboxGone, 0, "the mailbox was deleted")
 		case err == nil:
-			m.Mailbox, r.large = r.known.ref, true
+			m.Mailbox, r.large = r.known.Ref, true
 			return r, nil
 		case b.replay || m.Continues || errs.As(err).Retryable:
 			return nil, err
@@ -239,8 +239,8 @@ func (b *browser) notOwner() *Error {
 		e.Code = CodeNoKey // as for a receiver
 	}
 	e.Hint = "Connect with the owner's identity and key store"
-	if known := b.box.current(); known != nil && known.owner != b.box.c.Principal() {
-		e.Hint = onlyOwnerOpens(known.owner)
+	if known := b.box.current(); known != nil && known.Owner != b.box.c.Principal() {
+		e.Hint = onlyOwnerOpens(known.Owner)
 	}
 	return e
 }
@@ -250,7 +250,7 @@ func (b *browser) notOwner() *Error {
 func (b *browser) freshReader(ctx context.Context) (*reader, error) {
 	known, err := b.box.resolve(ctx, 0)
 	if err == nil {
-		_, err = b.box.lookRing(ctx, known)
+		_, err = b.box.loadRing(ctx, known)
 	}
 	if err != nil {
 		return nil, err
@@ -259,7 +259,7 @@ func (b *browser) freshReader(ctx context.Context) (*reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.large = true; r.known.ref != b.request.Mailbox {
+	if r.large = true; r.known.Ref != b.request.Mailbox {
 		return nil, errs.FromCode(wire.CodeMailboxGone, 0, "the mailbox was deleted")
 	}
 	return r, nil

@@ -41,7 +41,7 @@ type Client struct {
 	askers         askers
 	receiptTargets receiptTargets
 	suspects       suspects
-	keeper         keyKeeper
+	renewer        renewer
 	directory      *names.Directory
 	followsFile    bool                              // of credentials
 	successor      atomic.Pointer[envelope.Identity] // replaces opts.Identity; see Client.identity

@@ -149,7 +149,7 @@ func (d dryRun) checkMailbox(ctx context.Context, m *MailboxCheck) error {
 	if record == nil {
 		return err
 	}
-	if known := box.current(); known.opens() && box.owns(known) {
+	if known := box.current(); known.hasKeys() && box.owns(known) {
 		m.Undone, m.Receive = box.checkKeyring(ctx, known)
 	}
 	owner := pinstore.NewClaim(record.Owner().Subject, record.Owner().Key, reply.Owner, reply.Lineage())
@@ -190,23 +190,23 @@ func (d dryRun) checkSignatures(ctx context.Context, owner *pinstore.Claim, m *M
 // checkKeyring reads the keyring as a receiver does, but updates neither of its copies.
 func (b *mailbox) checkKeyring(ctx context.Context, known *resolved) (undone []string, err error) {
 	var ring *keystore.Ring
-	if b.inCluster(known) {
+	if b.keepsInCluster(known) {
 		kept, err := b.fetchRing(ctx, known)
 		if err != nil {
 			return nil, err
 		}
 		ring = kept.ring
-	} else if ring, err = b.c.opts.KeyStore.store.Look(known.ref.ID); err != nil {
+	} else if ring, err = b.c.opts.KeyStore.store.Look(known.Ref.ID); err != nil {
 		return nil, errs.New(CodeConfig, err, "")
 	}
-	b.rememberChoices(known.ref.ID, ring.Noted())
+	b.rememberChoices(known.Ref.ID, ring.Noted())
 	return b.findUndoneChoices(known, ring), checkKeysHere(known, ring)
 }
 
 // checkKeysHere returns an error if only another host has the mailbox's current keys.
 func checkKeysHere(known *resolved, ring *keystore.Ring) error {
-	onHosts := known.keys != wire.KeysCluster || keysAreLocal(known, ring)
-	if !onHosts || !foreign(known.record, ring, known.clocks.earliest()) {
+	onHosts := known.Keys != wire.KeysCluster || keysAreLocal(known, ring)
+	if !onHosts || !isForeign(known.Record, ring, known.Clocks.earliest()) {
 		return nil
 	}
 	e := errs.New(CodeNoKey, nil, "another host has keys for this mailbox and may be able to open all its messages")

@@ -54,17 +54,17 @@ func (c *Client) describeMailbox(ctx context.Context, name string, owner *pinsto
 	if err != nil {
 		return MailboxDescription{}, c.lacksOn(name, wire.ActionSend, err)
 	}
-	if known.signer != nil {
-		if err := owner.Check(known.signer); err != nil {
+	if known.Signer != nil {
+		if err := owner.Check(known.Signer); err != nil {
 			return MailboxDescription{}, pinstore.CallError(err)
 		}
 	}
 	var policy envelope.Policy
-	if known.record != nil {
-		policy = known.record.Policy
+	if known.Record != nil {
+		policy = known.Record.Policy
 	}
 	return MailboxDescription{
-		ID: known.ref.ID, Owner: known.owner, Own: known.record != nil && c.isSelf(known.record.Owner()),
-		Lease: known.lease, TTL: cmp.Or(known.shortTTL, known.ttl), SQSRules: known.sqsRules, Policy: policy,
+		ID: known.Ref.ID, Owner: known.Owner, Own: known.Record != nil && c.isSelf(known.Record.Owner()),
+		Lease: known.Lease, TTL: cmp.Or(known.ShortTTL, known.TTL), SQSRules: known.SQSRules, Policy: policy,
 	}, nil
 }

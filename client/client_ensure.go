@@ -86,7 +86,7 @@ func (c *Client) EnsureMailboxes(ctx context.Context, specs ...MailboxSpec) ([]E
 	})
 	for _, r := range results {
 		if r.Err == nil {
-			c.keeper.add(c, r.Name)
+			c.renewer.add(c, r.Name)
 		}
 	}
 	c.warnUntitled(ctx, results)
@@ -208,7 +208,7 @@ func (e *ensuring) create(ctx context.Context, all []wanted) (left []wanted, err
 	keys := c.storeFirstKeys(ctx, all, now)
 	m := wire.MailboxEnsure{OwnerKey: id.PublicKey(), Lineage: id.Lineage()}
 	for _, k := range keys {
-		m.Items = append(m.Items, k.item)
+		m.Items = append(m.Items, k.Item)
 	}
 	results, err := e.request(ctx, &m)
 	var made, unused []*creation
@@ -217,7 +217,7 @@ func (e *ensuring) create(ctx context.Context, all []wanted) (left []wanted, err
 		case err != nil:
 			left = append(left, k.wanted)
 		case results[i].Code == wire.CodeOK:
-			k.ID, k.Created = k.item.ID, true
+			k.ID, k.Created = k.Item.ID, true
 			made = append(made, k)
 			continue
 		case results[i].Code == wire.CodeExists && !k.spec.MustBeNew:
@@ -283,11 +283,11 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 		return err
 	}
 	e.answered()
-	w.ID, w.Changed = known.ref.ID, differs || known.record == nil
+	w.ID, w.Changed = known.Ref.ID, differs || known.Record == nil
 	if !w.Changed && !known.mayBeDue(e.c.now()) {
 		return nil
 	}
-	if known, err = box.rotate(ctx, known, w.spec.policy()); err != nil {
+	if known, err = box.rotateIfDue(ctx, known, w.spec.policy()); err != nil {
 		return err
 	}
 	return w.spec.fits(box, known) // another host may have published the first keys
@@ -300,7 +300,7 @@ func (s *MailboxSpec) fits(box *mailbox, known *resolved) error {
 		e := errs.FromCode(wire.CodeExists, 0, "the mailbox exists, and its keys were created by another identity")
 		e.Hint = newestKeyHint
 		return e
-	case known.record != nil && s.policy()&^known.record.Policy != 0:
+	case known.Record != nil && s.policy()&^known.Record.Policy != 0:
 		e := errs.New(CodePreconditionFailed, nil, "the mailbox exists with a weaker policy than requested")
 		e.Hint = "A mailbox's policy cannot be changed. Use another name, or delete the mailbox first"
 		return e
@@ -356,7 +356,7 @@ func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now clocks) (
 		case err != nil:
 			k.Err = errs.New(CodeInternal, err, "cannot generate keys")
 		case k.inCluster():
-			copies, k.ring = append(copies, k.ring), nil
+			copies, k.Ring = append(copies, k.Ring), nil
 		default:
 			alone = append(alone, k)
 		}
@@ -369,7 +369,7 @@ func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now clocks) (
 			k.Err = errs.Ended(context.Cause(ctx), nil, false)
 			return
 		}
-		if err := store.RetryLocked(ctx, func() error { return c.opts.KeyStore.store.Replace(k.ring) }); err != nil {
+		if err := store.RetryLocked(ctx, func() error { return c.opts.KeyStore.store.Replace(k.Ring) }); err != nil {
 			k.Err = errs.New(CodeConfig, err, "")
 		}
 	})
@@ -378,7 +378,7 @@ func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now clocks) (
 
 // dropFirstKeys removes the keys of mailboxes that were not created. If some stay, they only take room.
 func (c *Client) dropFirstKeys(unused []*creation) {
-	pace.SeveralAtOnce(unused, func(k *creation) { c.opts.KeyStore.store.Replace(&keystore.Ring{Mailbox: k.item.ID}) })
+	pace.SeveralAtOnce(unused, func(k *creation) { c.opts.KeyStore.store.Replace(&keystore.Ring{Mailbox: k.Item.ID}) })
 }
 
 // noteCreated pins this identity as the owner of new mailboxes, with their key records, in place of whatever the client
@@ -390,9 +390,9 @@ func (c *Client) noteCreated(made []*creation) {
 	self, names, records := c.self(), make([]string, len(made)), make([]*pinstore.Record, len(made))
 	notes := map[string]keystore.NameNote{}
 	for i, k := range made {
-		notes[k.Name] = nameNoteOf(k.choices)
+		notes[k.Name] = nameNoteOf(k.Choices)
 		box, _ := c.mailbox(k.Name) // the name was checked
-		names[i], records[i] = k.Name, box.created(k, &self)
+		names[i], records[i] = k.Name, box.rememberFirstRecord(k, &self)
 	}
 	c.writeNameNotes(notes)
 	if err := c.opts.Pins.store.PinCreated(names, records); err != nil {
@@ -400,25 +400,25 @@ func (c *Client) noteCreated(made []*creation) {
 	}
 }
 
-// created remembers the first key record, so that the client takes no other in its place. For all else that is to be
+// rememberFirstRecord remembers the first key record, so that the client takes no other in its place. For all else that is to be
 // known of the mailbox it has yet to ask.
-func (b *mailbox) created(k *creation, self *pinstore.Claim) *pinstore.Record {
+func (b *mailbox) rememberFirstRecord(k *creation, self *pinstore.Claim) *pinstore.Record {
 	first := &resolved{
-		ref: wire.MailboxRef{Slot: b.slot, ID: k.ID}, record: k.record, signer: self, owner: b.c.Principal(),
-		version: k.record.Version, keys: uint8(valueOf(k.item.Settings, wire.SettingKeys)),
-		ttl: defaultTTL, incarnation: b.c.Incarnation(), clocks: k.clocks,
+		Ref: wire.MailboxRef{Slot: b.slot, ID: k.ID}, Record: k.Record, Signer: self, Owner: b.c.Principal(),
+		Version: k.Record.Version, Keys: uint8(valueOf(k.Item.Settings, wire.SettingKeys)),
+		TTL: defaultTTL, Incarnation: b.c.Incarnation(), Clocks: k.Clocks,
 	}
-	first.newest = first.asNewest(b.c.opts.Cluster)
-	b.rememberChoices(k.ID, k.choices)
+	first.Newest = first.asNewest(b.c.opts.Cluster)
+	b.rememberChoices(k.ID, k.Choices)
 	if before := b.current(); before != nil {
-		b.outdated(before.ref)
+		b.outdated(before.Ref)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.known == nil || b.known.ref != first.ref {
+	if b.known == nil || b.known.Ref != first.Ref {
 		b.known = first
 	}
-	return first.newest
+	return first.Newest
 }
 
 func (s *MailboxSpec) inherits() bool { return !s.MustBeNew || s.InheritChoices }

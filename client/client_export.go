@@ -158,11 +158,11 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	}
 	// The export vouches for this very record, so it is checked apart from what the client is resolving meanwhile.
 	apart := &mailbox{c: c, name: name, slot: box.slot}
-	if shown, err := apart.learn(ctx, &reply, c.Incarnation(), before); err != nil {
+	if shown, err := apart.verifyAndCache(ctx, &reply, c.Incarnation(), before); err != nil {
 		return nil, err
-	} else if c.isNamesake(shown.signer) {
-		e := shown.signer.Namesake()
-		if restored, _ := box.tookOver(ctx, shown); restored { // after an error, the general hint applies
+	} else if c.isNamesake(shown.Signer) {
+		e := shown.Signer.Namesake()
+		if restored, _ := box.hadTakenOver(ctx, shown); restored { // after an error, the general hint applies
 			e.Hint = "A restore has given the mailbox back to a former key of this identity. Take it over again, " +
 				"and then repeat the export: sealmq mailbox create NAME --ensure"
 		}
@@ -374,7 +374,7 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 	}
 	return readExport(ctx, export, &opts, &o, check, func(m *exportedMailbox) (pageVisitor, error) {
 		keys, err := m.ring(&opts)
-		r := newReader(&mailbox{c: c, name: m.info.Name}, &resolved{ref: m.ref(), record: m.record}, keys)
+		r := newReader(&mailbox{c: c, name: m.info.Name}, &resolved{Ref: m.ref(), Record: m.record}, keys)
 		r.expired, r.large = true, true
 		clear(pieces.uploads)
 		return func(page *wire.PeekReply) error {

@@ -40,7 +40,7 @@ func (c *Client) ReclaimMailboxes(ctx context.Context) (names []string, err erro
 		}
 		reclaimed := false
 		err = c.retry(ctx, func(ctx context.Context) (err error) {
-			reclaimed, err = box.reclaim(ctx)
+			reclaimed, err = box.reclaimMailbox(ctx)
 			return err
 		})
 		if err != nil {
@@ -152,9 +152,9 @@ func (c *Client) checkKeysInCluster(ctx context.Context, names []string) error {
 			return err
 		} else if known, err := box.resolve(ctx, 0); err != nil {
 			return err
-		} else if ring, err := box.lookRing(ctx, known); err != nil && !errs.Is(err, CodeBadSeal) {
+		} else if ring, err := box.loadRing(ctx, known); err != nil && !errs.Is(err, CodeBadSeal) {
 			return err // After an interrupted attempt, the keys are sealed to the next identity key.
-		} else if known.keys != wire.KeysCluster || err == nil && keysAreLocal(known, ring) {
+		} else if known.Keys != wire.KeysCluster || err == nil && keysAreLocal(known, ring) {
 			return localKeysError(name)
 		}
 	}
@@ -174,8 +174,8 @@ func (c *Client) handOver(ctx context.Context, next *Client, name string) error 
 	if err != nil {
 		return err
 	}
-	known, err := to.resolving.Fresh(ctx, next.transport, to.ask)
-	if err != nil || known.record == nil { // the mailbox may have been made anew meanwhile
+	known, err := to.resolving.Fresh(ctx, next.transport, to.fetchRecord)
+	if err != nil || known.Record == nil { // the mailbox may have been made anew meanwhile
 		return err
 	}
 	if to.owns(known) {
@@ -189,19 +189,19 @@ func (c *Client) handOver(ctx context.Context, next *Client, name string) error 
 	if err != nil {
 		return err
 	}
-	own, err := box.resolving.Fresh(ctx, c.transport, box.ask)
+	own, err := box.resolving.Fresh(ctx, c.transport, box.fetchRecord)
 	if err != nil || !box.owns(own) {
 		return err
 	}
 	// If an earlier attempt was interrupted, the keys are sealed to the next identity already.
-	ring, err := box.lookRing(ctx, own)
+	ring, err := box.loadRing(ctx, own)
 	if err != nil && !errs.Is(err, CodeBadSeal) {
 		return err
 	}
 	if err == nil && keysAreLocal(own, ring) {
 		return localKeysError(name)
 	}
-	return to.succeed(ctx, known, c.identity().PublicKey(), ring)
+	return to.takeOver(ctx, known, c.identity().PublicKey(), ring)
 }
 
 // Unreadable returns the number of messages in a mailbox that can never be opened because their keys are lost. Only the
@@ -234,10 +234,10 @@ func (c *Client) lostEpochs(ctx context.Context, name string) (box *mailbox, los
 	if err != nil {
 		return box, nil, err
 	}
-	if known.record == nil || !box.owns(known) {
+	if known.Record == nil || !box.owns(known) {
 		return box, nil, notOwner
 	}
-	ring, err := box.lookRing(ctx, known)
+	ring, err := box.loadRing(ctx, known)
 	if err != nil {
 		return box, nil, err
 	}
@@ -275,7 +275,7 @@ func (c *Client) DiscardUnreadable(ctx context.Context, mailbox string) (removed
 			}
 		}
 		for {
-			n, err := box.discard(ctx, e.Epoch)
+			n, err := box.discardEpoch(ctx, e.Epoch)
 			removed += n
 			if err != nil {
 				return removed, err
@@ -307,7 +307,7 @@ func (c *Client) checkRekeyClock(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if apart := t.local.Sub(t.cluster).Abs(); apart > rekeyClocksWithin {
+	if apart := t.Local.Sub(t.Cluster).Abs(); apart > rekeyClocksWithin {
 		e := errs.New(CodeClockSkew, nil, "the local and cluster clocks differ by %v", apart.Round(time.Minute))
 		e.Hint = "Correct the clock that is wrong, and try again"
 		return e

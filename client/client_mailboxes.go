@@ -162,14 +162,14 @@ func (c *Client) createStepByStep(ctx context.Context, name string, o createOpti
 		c.forgetNames(name)
 	}
 	if len(o.settings) > 0 { // before there are keys, and so before anybody can send
-		if err := box.choose(ctx, id, o.settings); err != nil {
+		if err := box.chooseSettings(ctx, id, o.settings); err != nil {
 			return id, box.incomplete(ctx, id, err)
 		}
 	}
 	if !o.noKeys {
 		known, err := box.resolve(ctx, 0)
 		if err == nil {
-			_, err = box.rotate(ctx, known, o.policy)
+			_, err = box.rotateIfDue(ctx, known, o.policy)
 		}
 		if err != nil {
 			return id, box.withoutKeys(ctx, id, err)
@@ -438,7 +438,7 @@ func (c *Client) DeleteMailbox(ctx context.Context, name string) error {
 	box.outdated(wire.MailboxRef{Slot: box.slot, ID: known.ID})
 	if err == nil || errs.WasDone(err, CodeNotFound) || errs.WasDone(err, CodeMailboxGone) {
 		box.repin(false)
-		c.keeper.forget(name)
+		c.renewer.forget(name)
 		c.forgetNames(name)
 		return nil
 	}

@@ -274,7 +274,7 @@ func TestManyMailboxesTakeFewRequests(t *testing.T) {
 	}
 	box, _ := bob.mailbox("box.0")
 	store := bob.opts.KeyStore
-	if local, _ := store.store.Look(results[0].ID); local.Keys[0] != box.kept.Load().Keys[0] {
+	if local, _ := store.store.Look(results[0].ID); local.Keys[0] != box.cached.Load().Keys[0] {
 		t.Error("a key is in memory twice")
 	}
 	if err := files.WriteFile(store.store.File(newID()), nil, 0o600); err != nil {

@@ -464,7 +464,7 @@ func TestSignedMailbox(t *testing.T) {
 	// Somebody who has the mailbox's private key makes a message without a signature.
 	box, _ := bob.mailbox("signed")
 	known := box.current()
-	loose := *known.record
+	loose := *known.Record
 	loose.Policy = envelope.PolicySealed
 	raw, err := loose.Sign(bob.opts.Identity)
 	if err != nil {
@@ -474,7 +474,7 @@ func TestSignedMailbox(t *testing.T) {
 	if err := record.Verify(time.Now(), "signed"); err != nil {
 		t.Fatal(err)
 	}
-	forged := &resolved{ref: known.ref, record: record, ttl: known.ttl, incarnation: known.incarnation}
+	forged := &resolved{Ref: known.Ref, Record: record, TTL: known.TTL, Incarnation: known.Incarnation}
 	forger, err := openSendSession(alice.opts.Identity, forged, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)

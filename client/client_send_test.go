@@ -313,13 +313,13 @@ func TestKeysAreLetGo(t *testing.T) {
 	alice, bob := pair(t, f)
 	mustSend(t, alice, "box", "1")
 	box, _ := alice.mailbox("box")
-	if n := len(box.current().record.Epochs); n != 0 {
+	if n := len(box.current().Record.Epochs); n != 0 {
 		t.Errorf("a sender holds the keys of %d epochs", n)
 	}
 	box.letGo(box.session.Load())
 	mustSend(t, alice, "box", "2")
 	mustSend(t, bob, "box", "3")
-	if own, _ := bob.mailbox("box"); len(own.current().record.Epochs) == 0 {
+	if own, _ := bob.mailbox("box"); len(own.current().Record.Epochs) == 0 {
 		t.Error("the owner has let go of the keys")
 	}
 }

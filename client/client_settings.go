@@ -146,10 +146,10 @@ func DedupWindowSetting(d time.Duration) Setting { return millisSetting(wire.Set
 
 // KeysSetting sets where the mailbox's private keys are stored. Only the owner can set it.
 //
-// If inCluster is true, which is the default for new mailboxes, the cluster stores the keys sealed to the owner's
+// If keepsInCluster is true, which is the default for new mailboxes, the cluster stores the keys sealed to the owner's
 // identity. Every host that has the identity can then read all messages.
 //
-// If inCluster is false, the keys exist only in the owner's key store. Reading messages then requires a copy of the key
+// If keepsInCluster is false, the keys exist only in the owner's key store. Reading messages then requires a copy of the key
 // store, so a stolen identity key is not enough. You can choose this only before the mailbox has keys, for example with
 // [With]. The keyring notes the choice, so its keys reach the cluster only if a host that has them changes the setting.
 func KeysSetting(inCluster bool) Setting {
@@ -202,14 +202,14 @@ func (c *Client) SetMailbox(ctx context.Context, name string, settings ...Settin
 	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: name}, &known); err != nil {
 		return Mailbox{}, c.lacksOn(name, wire.ActionManage, err)
 	}
-	if err := box.choose(ctx, known.ID, settings); err != nil {
+	if err := box.chooseSettings(ctx, known.ID, settings); err != nil {
 		return Mailbox{}, err
 	}
 	box.outdated(wire.MailboxRef{Slot: box.slot, ID: known.ID})
 	if valueOf(settings, wire.SettingKeys) == wire.KeysCluster {
-		known, err := box.keep(ctx)
-		if err == nil && box.inCluster(known) {
-			_, err = box.lookRing(ctx, known) // which brings the keys there, if keep could not
+		known, err := box.renewIfDue(ctx)
+		if err == nil && box.keepsInCluster(known) {
+			_, err = box.loadRing(ctx, known) // which brings the keys there, if renewIfDue could not
 		}
 		if err != nil {
 			return Mailbox{}, err

@@ -106,9 +106,9 @@ func (c *Client) switchIdentity(id *envelope.Identity) {
 	boxes := slices.Collect(maps.Values(c.boxes))
 	c.mu.Unlock()
 	for _, box := range boxes {
-		box.keepSoon()
+		box.checkSoon()
 		if known := box.current(); known != nil {
-			box.outdated(known.ref)
+			box.outdated(known.Ref)
 		}
 	}
 	c.transport.Reconnect(errors.New("the identity has a new key"))

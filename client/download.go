@@ -55,7 +55,7 @@ func (d *download) refusal(err error) (v verdict, refused bool) {
 		return v, false
 	case errs.Is(err, CodeBadSeal):
 		return verdict{kind: verdictNack, nack: wire.NackBadSeal}, true
-	case errs.Is(err, CodeNoKey) && r.box.inCluster(r.known): // no other receiver has more keys
+	case errs.Is(err, CodeNoKey) && r.box.keepsInCluster(r.known): // no other receiver has more keys
 		return verdict{kind: verdictNack, nack: wire.NackReject, final: true}, true
 	case errs.Is(err, CodeNoKey):
 		return refuse(nil, wire.NackReject, doublingDelay(d.m.Attempt)).says, true
@@ -90,7 +90,7 @@ func (d *download) fetch(index uint32) (init, body []byte, err error) {
 func (d *download) get(index uint32) (got fetchedPiece) {
 	ctx, stop := pace.WithDeadline(d.ctx)
 	defer stop()
-	ask := &wire.PieceGet{Mailbox: d.m.large.reader.known.ref, Seq: d.m.Seq, Index: index}
+	ask := &wire.PieceGet{Mailbox: d.m.large.reader.known.Ref, Seq: d.m.Seq, Index: index}
 	if l := d.m.lease.Load(); l != nil {
 		ask.Mailbox, ask.Lease = l.mailbox, l.id
 	} else {

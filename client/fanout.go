@@ -236,16 +236,16 @@ func (r *recipient) resolve(ctx context.Context) (err error) {
 		}
 	}
 	known := b.current()
-	if b.c.now().Sub(known.at) > recordFresh {
-		if known, err = b.resolving.Do(ctx, b.c.transport, b.ask); err != nil {
+	if b.c.now().Sub(known.At) > recordFresh {
+		if known, err = b.resolving.Do(ctx, b.c.transport, b.fetchRecord); err != nil {
 			return err
 		}
-		if known.record != nil {
+		if known.Record != nil {
 			b.lighten(known)
 		}
 	}
-	r.plain = r.of.content.CompressedFrom != 0 && known.forms&OpensCompressed == 0
-	r.session, r.shared = s, known.forms&OpensShared != 0 && !r.plain
+	r.plain = r.of.content.CompressedFrom != 0 && known.Forms&OpensCompressed == 0
+	r.session, r.shared = s, known.Forms&OpensShared != 0 && !r.plain
 	return nil
 }
 

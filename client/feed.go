@@ -279,14 +279,14 @@ func (f *feed) readerOf(ctx context.Context, b *member, anew bool) (*reader, err
 	if err != nil {
 		return nil, err
 	}
-	if known := box.current(); anew || known != nil && known.ref.ID != b.id {
-		box.keepSoon()
+	if known := box.current(); anew || known != nil && known.Ref.ID != b.id {
+		box.checkSoon()
 	}
 	r, err := box.reader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if r.known.ref.ID != b.id {
+	if r.known.Ref.ID != b.id {
 		return nil, errs.New(CodeNotFound, nil, "the mailbox was deleted")
 	}
 	r.expired, r.large, r.receipts = f.expired, f.large, f.first.Receipts()
@@ -300,11 +300,11 @@ func (f *feed) keepKeys(ctx context.Context) {
 		f.refreshReaders()
 		return true
 	})()
-	for pattern, refreshed := f.first.Pattern, time.Now(); ctx.Err() == nil; pace.Sleep(ctx, keepAgainAfter) {
+	for pattern, refreshed := f.first.Pattern, time.Now(); ctx.Err() == nil; pace.Sleep(ctx, retryAfter) {
 		if f.c.beginRenewal(pattern) {
 			f.renewKeys()
 		}
-		if time.Since(refreshed) >= keepEvery {
+		if time.Since(refreshed) >= checkEvery {
 			f.refreshReaders()
 			refreshed = time.Now()
 		}

@@ -58,8 +58,8 @@ func (f *fakeCluster) wantTTL(t *testing.T, want time.Duration, unsigned bool) {
 	box, _ := sender.mailbox("box")
 	known, err := box.resolve(t.Context(), 0)
 	succeeds(t, err)
-	if is, err := sender.LifeUnsigned(t.Context(), "box"); known.ttl != want || is != unsigned || err != nil {
-		t.Fatalf("the TTL is %v, want %v; unsigned: %v, %v", known.ttl, want, is, err)
+	if is, err := sender.LifeUnsigned(t.Context(), "box"); known.TTL != want || is != unsigned || err != nil {
+		t.Fatalf("the TTL is %v, want %v; unsigned: %v, %v", known.TTL, want, is, err)
 	}
 }
 
@@ -246,7 +246,7 @@ func TestSealedKeyringFilesOpenAfterRekey(t *testing.T) {
 		return keys
 	}
 	plan, mailbox := planEpochs(nil, nil, time.Now()), newID()
-	_, err := store(old).store.Change(mailbox, "box", plan.generate)
+	_, err := store(old).store.Change(mailbox, "box", plan.generateKeys)
 	succeeds(t, errors.Join(err, WriteIdentity(path, old), SetPassphrase(dir, nil, []byte("a passphrase"))))
 	_, err = SaveFormerKey(dir)
 	succeeds(t, errors.Join(err, next.Succeed(old, time.Now()), WriteFormer(dir, next), rewriteKey(path, next, nil)))
@@ -269,7 +269,7 @@ func TestPassphrase(t *testing.T) {
 		t.Fatal(err)
 	}
 	ring, plan := new(keystore.Ring), planEpochs(nil, nil, time.Now())
-	succeeds(t, plan.generate(ring))
+	succeeds(t, plan.generateKeys(ring))
 	stored := func(s *KeyStore, mailbox [16]byte) {
 		t.Helper()
 		if _, err := s.store.Change(mailbox, "box", func(k *keystore.Ring) error {
@@ -391,7 +391,7 @@ func TestTTLSignedByAFormerKey(t *testing.T) {
 	for i, want := range []time.Duration{0, ttl, ttl} {
 		signed, err := keys[i].SignLife([16]byte{}, ttl)
 		succeeds(t, err)
-		r := resolved{signer: &signer, at: time.Now()}
+		r := resolved{Signer: &signer, At: time.Now()}
 		if got := r.formerTTL(signed); got != want {
 			t.Errorf("signed by key %d: the TTL is %v, want %v", i, got, want)
 		}

@@ -132,14 +132,14 @@ func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 	if err != nil {
 		return err
 	}
-	if known.ref == in.ref() && in.c.isNamesake(known.signer) && in.c.follows(known.signer.Key) {
+	if known.Ref == in.ref() && in.c.isNamesake(known.Signer) && in.c.follows(known.Signer.Key) {
 		// An earlier import has made the mailbox, and the identity has got a new key since.
 		if err := box.takeBackImported(ctx, known); err != nil {
 			return err
 		}
 		known = box.current()
 	}
-	if known.ref != in.ref() || !box.owns(known) || known.record != nil && known.record.Policy != in.record.Policy {
+	if known.Ref != in.ref() || !box.owns(known) || known.Record != nil && known.Record.Policy != in.record.Policy {
 		return inTheWay("the mailbox has a different owner or policy in this cluster")
 	}
 	ring, in.clashes, err = box.importRing(ctx, known, ring, in.opened)
@@ -159,7 +159,7 @@ func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 	box.noteName(known, ring)
 	box.warnOfUndoneChoices(known, ring)
 	if used, err := in.c.mailbox(box.name); err == nil {
-		used.outdated(known.ref)
+		used.outdated(known.Ref)
 	}
 	return nil
 }
@@ -170,13 +170,13 @@ func (in *importer) bringLabels(ctx context.Context, box *mailbox, known *resolv
 	if len(in.labels) == 0 {
 		return nil
 	}
-	if known.record == nil {
+	if known.Record == nil {
 		return errs.New(CodePreconditionFailed, nil, "another client has interrupted the import of the mailbox's keys")
 	}
 	if stored, err := box.fetchLabels(ctx); err != nil || len(stored.Labels) > 0 {
 		return err
 	}
-	signed, ok := in.c.countersign(in.labels, in.record.Owner().Key, box.name, known.ref.ID)
+	signed, ok := in.c.countersign(in.labels, in.record.Owner().Key, box.name, known.Ref.ID)
 	if !ok {
 		signed = in.labels
 	}

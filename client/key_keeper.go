@@ -14,12 +14,12 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// keeperEvery is how often a client looks at the keys of the mailboxes that it has created or ensured.
-const keeperEvery = 24 * time.Hour
+// renewerEvery is how often a client looks at the keys of the mailboxes that it has created or ensured.
+const renewerEvery = 24 * time.Hour
 
-// keyKeeper renews the keys of the mailboxes that a client has created or ensured, so that they stay open for senders
+// renewer renews the keys of the mailboxes that a client has created or ensured, so that they stay open for senders
 // while nobody receives from them.
-type keyKeeper struct {
+type renewer struct {
 	turn sync.Mutex // for due, and held during a look
 	due  time.Time
 
@@ -28,30 +28,30 @@ type keyKeeper struct {
 }
 
 // add makes the keeper look after a mailbox.
-func (k *keyKeeper) add(c *Client, name string) {
+func (k *renewer) add(c *Client, name string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.names == nil {
-		k.names, k.due = map[string]bool{}, c.now().Add(keeperEvery)
-		stop := c.rig.Watch(rig.Clients, func(ctx context.Context) bool { return k.look(ctx, c) })
+		k.names, k.due = map[string]bool{}, c.now().Add(renewerEvery)
+		stop := c.rig.Watch(rig.Clients, func(ctx context.Context) bool { return k.renewIfDue(ctx, c) })
 		context.AfterFunc(c.ctx, stop)
 		c.transport.Go(func() {
-			for pace.Sleep(c.ctx, keepEvery) {
-				k.look(c.ctx, c)
+			for pace.Sleep(c.ctx, checkEvery) {
+				k.renewIfDue(c.ctx, c)
 			}
 		})
 	}
 	k.names[name] = true
 }
 
-func (k *keyKeeper) forget(name string) {
+func (k *renewer) forget(name string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.names, name)
 }
 
-// take returns the sorted names, and forgets them.
-func (k *keyKeeper) take() []string {
+// takeNames returns the sorted names, and forgets them.
+func (k *renewer) takeNames() []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	names := slices.Sorted(maps.Keys(k.names))
@@ -59,26 +59,26 @@ func (k *keyKeeper) take() []string {
 	return names
 }
 
-// look renews the keys that are due, if it is time to look. It forgets the mailboxes that the principal no longer has.
+// renewIfDue renews the keys that are due, if it is time to look. It forgets the mailboxes that the principal no longer has.
 // It reports whether it has finished. Otherwise the next call looks again.
-func (k *keyKeeper) look(ctx context.Context, c *Client) (finished bool) {
+func (k *renewer) renewIfDue(ctx context.Context, c *Client) (finished bool) {
 	k.turn.Lock()
 	defer k.turn.Unlock()
 	began := c.now()
-	if began.Before(k.due) && k.due.Sub(began) <= keeperEvery { // Otherwise the clock was set back.
+	if began.Before(k.due) && k.due.Sub(began) <= renewerEvery { // Otherwise the clock was set back.
 		return true
 	}
 	finished = true
-	for left, after := k.take(), ""; len(left) > 0; {
+	for left, after := k.takeNames(), ""; len(left) > 0; {
 		after = max(after, left[0][:len(left[0])-1]) // This skips most other mailboxes of the principal.
 		page, err := c.ownKeyRecords(ctx, after, min(len(left)+fewOthers, renewPage))
 		if err != nil {
 			for _, name := range left {
 				k.add(c, name)
 			}
-			return k.failed(ctx, c, err)
+			return k.logFailure(ctx, c, err)
 		}
-		finished = k.renew(ctx, c, page.Items, left) && finished
+		finished = k.renewListed(ctx, c, page.Items, left) && finished
 		if page.Next <= after {
 			break
 		}
@@ -87,7 +87,7 @@ func (k *keyKeeper) look(ctx context.Context, c *Client) (finished bool) {
 		left = left[passed:]
 	}
 	if finished {
-		k.due = began.Add(keeperEvery)
+		k.due = began.Add(renewerEvery)
 	}
 	return finished
 }
@@ -95,9 +95,9 @@ func (k *keyKeeper) look(ctx context.Context, c *Client) (finished bool) {
 // fewOthers is the room in a page for mailboxes that the keeper does not look after.
 const fewOthers = 16
 
-// renew renews those of the listed mailboxes that have one of the sorted names. It leaves a mailbox without keys to
+// renewListed renews those of the listed mailboxes that have one of the sorted names. It leaves a mailbox without keys to
 // whoever is creating it, who chooses its policy.
-func (k *keyKeeper) renew(ctx context.Context, c *Client, items []wire.KeyRecordItem, names []string) (finished bool) {
+func (k *renewer) renewListed(ctx context.Context, c *Client, items []wire.KeyRecordItem, names []string) (finished bool) {
 	items = slices.DeleteFunc(items, func(item wire.KeyRecordItem) bool {
 		_, wanted := slices.BinarySearch(names, item.Name)
 		if wanted {
@@ -113,12 +113,12 @@ func (k *keyKeeper) renew(ctx context.Context, c *Client, items []wire.KeyRecord
 		}
 	}
 	if failure != nil {
-		k.failed(ctx, c, failure)
+		k.logFailure(ctx, c, failure)
 	}
 	return finished
 }
 
-func (k *keyKeeper) failed(ctx context.Context, c *Client, err error) (finished bool) {
+func (k *renewer) logFailure(ctx context.Context, c *Client, err error) (finished bool) {
 	if ctx.Err() == nil {
 		c.log.Warn("cannot renew the keys of a mailbox", "error", pinstore.Nameless(err))
 	}

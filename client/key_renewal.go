@@ -43,13 +43,13 @@ func (c *Client) PublishedKeys(ctx context.Context, mailbox string) (PublishedKe
 		return PublishedKeys{}, err
 	}
 	owner := pinstore.NewClaim(record.Owner().Subject, record.Owner().Key, "", reply.Lineage())
-	known := resolved{ref: wire.MailboxRef{ID: reply.ID}, record: record, signer: &owner}
+	known := resolved{Ref: wire.MailboxRef{ID: reply.ID}, Record: record, Signer: &owner}
 	known.learnExtension(reply.Extension())
 	now := c.readClocks(reply.TimeMillis, reply.HeldMillis())
 	return PublishedKeys{
-		From: record.Signed(), Until: record.UsableUntil(), Away: record.UsableUntil().Sub(now.local) <= keysEndSoon,
-		Misdated:          record.Signed().Sub(now.cluster) > envelope.ClockSkew,
-		ExtensionUnsigned: reply.Extension() != nil && !known.extends,
+		From: record.Signed(), Until: record.UsableUntil(), Away: record.UsableUntil().Sub(now.Local) <= keysEndSoon,
+		Misdated:          record.Signed().Sub(now.Cluster) > envelope.ClockSkew,
+		ExtensionUnsigned: reply.Extension() != nil && !known.Extends,
 	}, nil
 }
 
@@ -92,7 +92,7 @@ func (c *Client) beginRenewal(pattern string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.renewals, func(_ string, r renewal) bool {
-		return r.incarnation != now.incarnation || now.at.Sub(r.at).Abs() >= keepEvery
+		return r.incarnation != now.incarnation || now.at.Sub(r.at).Abs() >= checkEvery
 	})
 	if _, recent := s.renewals[pattern]; recent {
 		return false
@@ -175,7 +175,7 @@ func (c *Client) renewDue(ctx context.Context, items []wire.KeyRecordItem) []Res
 	var all sync.WaitGroup
 	for i, item := range items {
 		results[i].Name = item.Name
-		// The record only says where to look. keep asks for it again, and checks it.
+		// The record only says where to look. The keeper asks for it again, and checks it.
 		if record, err := envelope.ParseKeyRecord(item.Record); err == nil && !c.mayBeDue(record, item.Extension()) {
 			continue
 		}
@@ -216,12 +216,12 @@ func (c *Client) renewMailbox(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	box.keepSoon()
+	box.checkSoon()
 	r, err := box.reader(ctx)
-	if err == nil && isAging(r.known.record, r.known.clocks.earliest()) {
+	if err == nil && isAging(r.known.Record, r.known.Clocks.earliest()) {
 		e := errs.New(CodeNoKey, nil, "the mailbox's keys are due for renewal, but this host could not renew them")
 		e.Hint = fmt.Sprintf("See the client's log for the cause. Sends to the mailbox will fail from %s",
-			r.known.record.UsableUntil().Format(time.DateOnly))
+			r.known.Record.UsableUntil().Format(time.DateOnly))
 		return e
 	}
 	return err

@@ -40,12 +40,12 @@ type mailbox struct {
 
 	resolving transport.Flight[*resolved]
 	opening   transport.Flight[*sendSession]
-	keeping   transport.Flight[*resolved]
-	looking   transport.Flight[*keystore.Ring]
+	checking  transport.Flight[*resolved]
+	loading   transport.Flight[*keystore.Ring]
 
-	kept     atomic.Pointer[keystore.Ring] // the private keys, if the cluster keeps them
-	ringIn   atomic.Uint64                 // the incarnation that kept is from
-	lookedAt atomic.Int64                  // when recentRing last looked for keys, unix nanoseconds
+	cached   atomic.Pointer[keystore.Ring] // the private keys, if the cluster keeps them
+	cachedIn atomic.Uint64                 // the incarnation that cached is from
+	loadedAt atomic.Int64                  // when loadRecentRing last looked for keys, unix nanoseconds
 	session  atomic.Pointer[sendSession]
 	stage    atomic.Int32 // the next session's sessionStage
 	renewing atomic.Bool
@@ -56,13 +56,13 @@ type mailbox struct {
 
 	answers answers // see Client.Request
 
-	mu      sync.Mutex
-	known   *resolved
-	sender  *Sender   // shared by all calls of Client.Send
-	sealers []*sealer // for fan-outs, while none uses them
-	keepAt  time.Time // when keep looks at the keys again
-	keptID  [16]byte  // the mailbox that keepAt is about
-	keptIn  uint64    // the incarnation that keepAt is about
+	mu        sync.Mutex
+	known     *resolved
+	sender    *Sender   // shared by all calls of Client.Send
+	sealers   []*sealer // for fan-outs, while none uses them
+	checkAt   time.Time // when renewIfDue looks at the keys again
+	checkedID [16]byte  // the mailbox that checkAt is about
+	checkedIn uint64    // the incarnation that checkAt is about
 
 	seenLabels *seenLabels
 	chosen     *rememberedChoices
@@ -74,7 +74,7 @@ func (b *mailbox) resolve(ctx context.Context, fresh time.Duration) (known *reso
 	b.mu.Lock()
 	known = b.known
 	b.mu.Unlock()
-	if b.holds(known) && b.c.now().Sub(known.at) < fresh {
+	if b.isCurrent(known) && b.c.now().Sub(known.At) < fresh {
 		return known, nil
 	}
 	ask := b.resolving.Do
@@ -82,21 +82,21 @@ func (b *mailbox) resolve(ctx context.Context, fresh time.Duration) (known *reso
 		ask = b.resolving.Fresh
 	}
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
-		known, err = ask(ctx, b.c.transport, b.ask)
+		known, err = ask(ctx, b.c.transport, b.fetchRecord)
 		return err
 	})
 	return known, err
 }
 
-// holds reports whether known, which may be nil, was neither found to be out of date nor overtaken by a restore.
-func (b *mailbox) holds(known *resolved) bool {
-	return known != nil && !known.at.IsZero() && known.incarnation == b.c.Incarnation()
+// isCurrent reports whether known, which may be nil, was neither found to be out of date nor overtaken by a restore.
+func (b *mailbox) isCurrent(known *resolved) bool {
+	return known != nil && !known.At.IsZero() && known.Incarnation == b.c.Incarnation()
 }
 
 // leader returns the connection for a request that rests on known. Connecting may show that the cluster was restored.
 func (b *mailbox) leader(ctx context.Context, known *resolved) (*transport.Conn, error) {
 	conn, err := b.c.transport.LeaderOf(ctx, b.c.transport.KnownGroup(b.slot))
-	if err == nil && conn.Hello.Incarnation != known.incarnation {
+	if err == nil && conn.Hello.Incarnation != known.Incarnation {
 		return nil, errs.Unreachable(errs.ErrRestored, "")
 	}
 	return conn, err
@@ -112,9 +112,9 @@ func (b *mailbox) current() *resolved {
 // outdated marks what is known as out of date, if it is still about ref. It also drops a session for ref.
 func (b *mailbox) outdated(ref wire.MailboxRef) {
 	b.mu.Lock()
-	if b.known != nil && b.known.ref == ref {
+	if b.known != nil && b.known.Ref == ref {
 		old := *b.known
-		old.at = time.Time{}
+		old.At = time.Time{}
 		b.known = &old
 	}
 	b.mu.Unlock()
@@ -123,8 +123,8 @@ func (b *mailbox) outdated(ref wire.MailboxRef) {
 	}
 }
 
-// ask resolves the name once.
-func (b *mailbox) ask(ctx context.Context) (*resolved, error) {
+// fetchRecord resolves the name once.
+func (b *mailbox) fetchRecord(ctx context.Context) (*resolved, error) {
 	group, err := b.c.transport.GroupOf(ctx, b.slot)
 	if err != nil {
 		return nil, err
@@ -145,49 +145,49 @@ func (b *mailbox) ask(ctx context.Context) (*resolved, error) {
 	if reply.TimeMillis != 0 {
 		b.c.transport.NoteTime(reply.TimeMillis)
 	}
-	return b.learn(ctx, &reply, conn.Hello.Incarnation, before)
+	return b.verifyAndCache(ctx, &reply, conn.Hello.Incarnation, before)
 }
 
-// learn checks an answer and stores it. Calls come one at a time, through resolving.
-func (b *mailbox) learn(ctx context.Context, reply *wire.ResolveReply, incarnation uint64, before *pinstore.Record,
+// verifyAndCache checks an answer and stores it. Calls come one at a time, through resolving.
+func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, incarnation uint64, before *pinstore.Record,
 ) (*resolved, error) {
 	next := &resolved{
-		ref:   wire.MailboxRef{Slot: b.slot, ID: reply.ID},
-		owner: reply.Owner, at: b.c.now(), version: reply.RecordVersion,
-		lease: time.Duration(reply.LeaseMillis) * time.Millisecond,
-		ttl:   time.Duration(reply.TTLMillis) * time.Millisecond,
-		keys:  reply.Keys(), forms: reply.Opens(), incarnation: incarnation, strict: reply.Strict(),
+		Ref:   wire.MailboxRef{Slot: b.slot, ID: reply.ID},
+		Owner: reply.Owner, At: b.c.now(), Version: reply.RecordVersion,
+		Lease: time.Duration(reply.LeaseMillis) * time.Millisecond,
+		TTL:   time.Duration(reply.TTLMillis) * time.Millisecond,
+		Keys:  reply.Keys(), Forms: reply.Opens(), Incarnation: incarnation, Strict: reply.Strict(),
 
-		sqsRules: reply.SQSRules(),
-		shortTTL: time.Duration(reply.ShortTTL()) * time.Millisecond,
-		clocks:   b.c.readClocks(reply.TimeMillis, reply.HeldMillis()),
+		SQSRules: reply.SQSRules(),
+		ShortTTL: time.Duration(reply.ShortTTL()) * time.Millisecond,
+		Clocks:   b.c.readClocks(reply.TimeMillis, reply.HeldMillis()),
 	}
-	if next.ttl <= 0 || next.ttl > defaultTTL {
-		next.ttl = defaultTTL // nobody takes a node's word for a longer one
+	if next.TTL <= 0 || next.TTL > defaultTTL {
+		next.TTL = defaultTTL // nobody takes a node's word for a longer one
 	}
 	if first, most, ok := reply.BackOff(); ok && first > 0 && most > 0 {
-		next.backoffFirst = time.Duration(first) * time.Millisecond
-		next.backoffMost = time.Duration(most) * time.Millisecond
+		next.BackoffFirst = time.Duration(first) * time.Millisecond
+		next.BackoffMost = time.Duration(most) * time.Millisecond
 	}
 	var err error
 	if reply.RecordVersion != 0 {
-		if next.record, err = b.verify(reply, next.clocks); err != nil {
+		if next.Record, err = b.verify(reply, next.Clocks); err != nil {
 			return nil, err
 		}
-		owner := next.record.Owner()
-		next.signer = new(pinstore.NewClaim(owner.Subject, owner.Key, reply.Owner, reply.Lineage()))
-		next.mayReplace = b.c.identity() != nil && reply.MayReplace(b.c.identity().PublicKey())
+		owner := next.Record.Owner()
+		next.Signer = new(pinstore.NewClaim(owner.Subject, owner.Key, reply.Owner, reply.Lineage()))
+		next.MayReplace = b.c.identity() != nil && reply.MayReplace(b.c.identity().PublicKey())
 	}
 	next.learnExtension(reply.Extension())
 	if err := b.accept(ctx, next, before); err != nil {
 		return nil, err
 	}
-	next.consent = consentOf(b.name, reply, next.signer)
+	next.Consent = consentOf(b.name, reply, next.Signer)
 	next.learnTTL(reply.SignedLife())
-	if next.staleTTL && next.ttl <= defaultTTL {
+	if next.StaleTTL && next.TTL <= defaultTTL {
 		b.c.log.Warn("a mailbox's TTL is not signed by its owner; using 14 days")
 	}
-	if s := b.session.Load(); s != nil && next.signer != nil && s.owner.Key != next.signer.Key {
+	if s := b.session.Load(); s != nil && next.Signer != nil && s.owner.Key != next.Signer.Key {
 		b.letGo(s)
 	}
 	b.mu.Lock()
@@ -202,7 +202,7 @@ func (b *mailbox) learn(ctx context.Context, reply *wire.ResolveReply, incarnati
 func (b *mailbox) verify(reply *wire.ResolveReply, t clocks) (*envelope.KeyRecord, error) {
 	record, err := envelope.ParseKeyRecord(reply.Record)
 	if err == nil {
-		err = record.Verify(t.local, b.name)
+		err = record.Verify(t.Local, b.name)
 	}
 	if errors.Is(err, envelope.ErrExpired) || errors.Is(err, envelope.ErrNotYetValid) && t.misdates(record) {
 		// Check everything else as of the last moment at which the record is valid.
@@ -279,26 +279,26 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 		}
 	}
 	known := b.current()
-	if !known.opens() || !b.holds(known) || known.behind || b.c.now().Sub(known.at) > recordFresh ||
-		b.c.now().After(known.record.UsableUntil()) || known.clocks.misdates(known.record) ||
+	if !known.hasKeys() || !b.isCurrent(known) || known.Behind || b.c.now().Sub(known.At) > recordFresh ||
+		b.c.now().After(known.Record.UsableUntil()) || known.Clocks.misdates(known.Record) ||
 		b.c.transport.ClocksFarApart() {
-		fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
+		fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.fetchRecord)
 		switch {
 		case err == nil:
 			known = fresh
-		case !known.opens() || !b.holds(known) || !errs.As(err).Retryable:
+		case !known.hasKeys() || !b.isCurrent(known) || !errs.As(err).Retryable:
 			return nil, err
 		}
 	}
 	if b.c.transport.ClocksFarApart() {
 		return nil, b.c.transport.WrongClock()
 	}
-	if b.c.isNamesake(known.signer) && !(known.behind && b.c.is(known.newest.Owner, known.newest.Key)) {
-		b.outdated(known.ref)
-		return nil, known.signer.Namesake()
+	if b.c.isNamesake(known.Signer) && !(known.Behind && b.c.is(known.Newest.Owner, known.Newest.Key)) {
+		b.outdated(known.Ref)
+		return nil, known.Signer.Namesake()
 	}
-	if known.signer != nil { // A node that stops answering must not make a statement last longer.
-		if _, err := b.c.directory.CheckOwner(ctx, known.signer, b.name, false); err != nil {
+	if known.Signer != nil { // A node that stops answering must not make a statement last longer.
+		if _, err := b.c.directory.CheckOwner(ctx, known.Signer, b.name, false); err != nil {
 			return nil, err
 		}
 	}
@@ -333,7 +333,7 @@ const keysEndSoon = 10 * 24 * time.Hour
 
 // warnAway logs once a day that the owner of the mailbox has not received for long.
 func (b *mailbox) warnAway(known *resolved, now time.Time) {
-	until := known.record.UsableUntil()
+	until := known.Record.UsableUntil()
 	if until.Sub(now) > keysEndSoon || now.UnixNano()-b.warned.Load() < int64(24*time.Hour) {
 		return
 	}
@@ -345,11 +345,11 @@ func (b *mailbox) warnAway(known *resolved, now time.Time) {
 // lighten forgets the public keys in the record of another owner's mailbox, which take most of its memory. Opening the
 // next session asks the cluster for them again.
 func (b *mailbox) lighten(known *resolved) {
-	if b.owns(known) || known.behind {
+	if b.owns(known) || known.Behind {
 		return
 	}
 	light := *known
-	light.record = known.record.WithoutKeys()
+	light.Record = known.Record.WithoutKeys()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.known == known {
@@ -383,8 +383,8 @@ func (b *mailbox) String() string { return fmt.Sprintf("mailbox in slot %d", b.s
 
 // newest returns the newest key record that the client has seen, or else the one in the pins. It may be nil.
 func (b *mailbox) newest() (newest *pinstore.Record, err error) {
-	if known := b.current(); known != nil && known.newest != nil && !known.newest.Recalled {
-		return known.newest, nil
+	if known := b.current(); known != nil && known.Newest != nil && !known.Newest.Recalled {
+		return known.Newest, nil
 	}
 	if newest, err = b.c.opts.Pins.store.Recall(b.c.opts.Cluster, b.name, b.c.is); err != nil {
 		return nil, pinstore.CallError(err)
@@ -397,25 +397,25 @@ func (b *mailbox) newest() (newest *pinstore.Record, err error) {
 // It lets a record of a namesake pass without pinning it, so that the mailbox can be taken back. Whoever seals or opens
 // must ask isNamesake.
 func (b *mailbox) accept(ctx context.Context, next *resolved, before *pinstore.Record) error {
-	refused := next.follow(before, b.c.opts.Cluster)
-	if next.record == nil {
+	refused := next.compareWithNewest(before, b.c.opts.Cluster)
+	if next.Record == nil {
 		return refused
 	}
-	if err := b.c.catchUpWith(next.signer); err != nil {
+	if err := b.c.catchUpWith(next.Signer); err != nil {
 		return err
 	}
 	mine := before != nil && b.c.is(before.Owner, before.Key)
-	switch namesake := b.c.isNamesake(next.signer); {
-	case next.behind && !before.SameOwner(next.record) && next.signer.Name == before.Owner &&
+	switch namesake := b.c.isNamesake(next.Signer); {
+	case next.Behind && !before.SameOwner(next.Record) && next.Signer.Name == before.Owner &&
 		(mine || !before.Recalled):
 		// The pins do not hear of an identity that was replaced: somebody might accept it again.
 		if mine {
 			return nil
 		}
 		return before.AwaitsOwner()
-	case namesake && mine && !before.Recalled && before.Mailbox == next.ref.ID:
+	case namesake && mine && !before.Recalled && before.Mailbox == next.Ref.ID:
 		e := errs.New(CodeKeyChanged, nil, "another identity with the same name has taken over the mailbox")
-		if hasHadKey(next.signer, before.Owner, before.Key) {
+		if hasHadKey(next.Signer, before.Owner, before.Key) {
 			e.Detail = "this identity was rekeyed, and this program still uses the former key"
 		}
 		e.Hint = "If the identity was rekeyed, copy the new identity.key to this host and restart the program. " +
@@ -423,7 +423,7 @@ func (b *mailbox) accept(ctx context.Context, next *resolved, before *pinstore.R
 		return e
 	case namesake:
 		if before != nil {
-			next.newest = before
+			next.Newest = before
 		}
 		return refused
 	}
@@ -436,7 +436,7 @@ func (b *mailbox) accept(ctx context.Context, next *resolved, before *pinstore.R
 // pinOwner compares the owner of a key record with what its organisation has signed, and with the pins. It pins what
 // is new: owner, key and record.
 func (b *mailbox) pinOwner(ctx context.Context, next *resolved) error {
-	claim, err := b.admitOwner(ctx, next.signer)
+	claim, err := b.admitOwner(ctx, next.Signer)
 	if err != nil {
 		return err
 	}
@@ -447,14 +447,14 @@ func (b *mailbox) pinOwner(ctx context.Context, next *resolved) error {
 		return err
 	}
 	before := b.current() // No reply is waiting while a session is renewed.
-	claim.ReplyOnly = untitled && (claim.MayAwaitReplies() || before != nil && before.replyOnly)
-	next.replyOnly = claim.ReplyOnly
-	moved, unsaved, err := b.c.opts.Pins.store.PinOwner(&claim, next.record, next.newest)
+	claim.ReplyOnly = untitled && (claim.MayAwaitReplies() || before != nil && before.ReplyOnly)
+	next.ReplyOnly = claim.ReplyOnly
+	moved, unsaved, err := b.c.opts.Pins.store.PinOwner(&claim, next.Record, next.Newest)
 	if unsaved != nil {
 		b.c.log.Warn("cannot pin a key record", "error", unsaved)
 	}
 	if moved {
-		b.c.sayMoved(next.signer)
+		b.c.sayMoved(next.Signer)
 	}
 	return err
 }
@@ -471,21 +471,21 @@ func (b *mailbox) repin(made bool) {
 // answer of the cluster. An upload always gets one, because it cannot follow a replaced owner once it has begun.
 func (b *mailbox) admits(ctx context.Context, forms Opens) (*resolved, error) {
 	fresh := recordFresh
-	if known := b.current(); known != nil && forms&^known.forms != 0 || forms&OpensLarge != 0 {
+	if known := b.current(); known != nil && forms&^known.Forms != 0 || forms&OpensLarge != 0 {
 		fresh = 0
 	}
 	known, err := b.resolve(ctx, fresh)
 	if err != nil {
 		return nil, b.c.lacksOn(b.name, wire.ActionSend, err)
 	}
-	if lacks := forms &^ known.forms; lacks != 0 {
+	if lacks := forms &^ known.Forms; lacks != 0 {
 		e := errs.New(CodeUnsupported, nil, "the mailbox owner has not enabled %s messages", lacks)
-		who := "ask " + known.owner + " to "
-		if known.owner == b.c.Principal() {
+		who := "ask " + known.Owner + " to "
+		if known.Owner == b.c.Principal() {
 			who = ""
 		}
 		e.Hint = fmt.Sprintf("If all its receivers support them, %srun: sealmq mailbox "+
-			"set %s opens=%s", who, b.name, known.forms|forms)
+			"set %s opens=%s", who, b.name, known.Forms|forms)
 		if lacks&OpensLarge != 0 {
 			e.Code = CodeTooLarge
 		}
@@ -509,7 +509,7 @@ func (b *mailbox) require(owner *pinstore.Expected) (done func()) {
 	return func() { b.wanted.CompareAndSwap(owner, nil) }
 }
 
-func (b *mailbox) set(ctx context.Context, id [16]byte, settings []Setting) error {
+func (b *mailbox) signAndSet(ctx context.Context, id [16]byte, settings []Setting) error {
 	m := &wire.MailboxSet{Name: b.name, ID: id, Settings: ordered(settings)}
 	if err := checkSettings(m.Settings); err != nil {
 		return err
@@ -538,20 +538,20 @@ func (b *mailbox) signLife(ctx context.Context, m *wire.MailboxSet) error {
 	}
 	if !b.owns(known) {
 		e := errs.New(CodePermissionDenied, nil, "a TTL above 14 days must be signed by the mailbox owner, %q",
-			known.owner)
+			known.Owner)
 		e.Hint = "Set the TTL as the owner"
 		return e
 	}
 	// From now on, keys must be kept for messages that live that long.
 	_, err = b.changeRing(ctx, known, func(k *keystore.Ring) error {
-		noteLife(k, life, keyringTime(known.clocks, life))
+		noteLife(k, life, keyringTime(known.Clocks, life))
 		return nil
 	})
 	if err != nil {
 		return errs.New(CodeConfig, err, "")
 	}
 	// The signature names no mailbox but by its id, and the id in the request is only the nodes' word.
-	signed, err := b.c.identity().SignLife(known.ref.ID, life)
+	signed, err := b.c.identity().SignLife(known.Ref.ID, life)
 	if err != nil {
 		return errs.New(CodeInternal, err, "")
 	}
@@ -620,33 +620,33 @@ func (b *mailbox) eachSeq(
 
 // resolved holds what was known about a mailbox at one time. It must not be changed.
 type resolved struct {
-	ref     wire.MailboxRef
-	record  *envelope.KeyRecord // verified; nil if there is none; see lighten
-	signer  *pinstore.Claim     // of record
-	owner   string              // the principal, according to the nodes
-	lease   time.Duration
-	ttl     time.Duration
-	at      time.Time
-	clocks  clocks // when the nodes answered
-	version uint64
-	keys    uint8 // where the owner's private keys are: a value of wire.SettingKeys
-	forms   Opens // the newer ones that its receivers open
-	strict  bool  // it has order=strict
+	Ref     wire.MailboxRef
+	Record  *envelope.KeyRecord // verified; nil if there is none; see lighten
+	Signer  *pinstore.Claim     // of record
+	Owner   string              // the principal, according to the nodes
+	Lease   time.Duration
+	TTL     time.Duration
+	At      time.Time
+	Clocks  clocks // when the nodes answered
+	Version uint64
+	Keys    uint8 // where the owner's private keys are: a value of wire.SettingKeys
+	Forms   Opens // the newer ones that its receivers open
+	Strict  bool  // it has order=strict
 
-	backoffFirst, backoffMost time.Duration // after a handler has failed; 0 for the defaults
+	BackoffFirst, BackoffMost time.Duration // after a handler has failed; 0 for the defaults
 
-	signedTTL time.Duration // the TTL above 14 days that signer has signed, if any
-	staleTTL  bool          // the mailbox has a TTL above 14 days that another key has signed
-	extends   bool          // the owner has signed an extension; see allowedBy
-	consent   consent       // to signed receipts
-	shortTTL  time.Duration // the nodes' word for a TTL below 14 days, or 0; only for warnings
-	sqsRules  bool          // see MailboxDescription
+	SignedTTL time.Duration // the TTL above 14 days that signer has signed, if any
+	StaleTTL  bool          // the mailbox has a TTL above 14 days that another key has signed
+	Extends   bool          // the owner has signed an extension; see allowedBy
+	Consent   consent       // to signed receipts
+	ShortTTL  time.Duration // the nodes' word for a TTL below 14 days, or 0; only for warnings
+	SQSRules  bool          // see MailboxDescription
 
-	incarnation uint64           // of the node that said all this
-	newest      *pinstore.Record // nil if the client has seen no record under this name
-	behind      bool             // record is older than newest, as after a restore
-	replyOnly   bool             // see pinstore.OwnerClaim
-	mayReplace  bool             // the nodes let this identity take the mailbox over without a lineage
+	Incarnation uint64           // of the node that said all this
+	Newest      *pinstore.Record // nil if the client has seen no record under this name
+	Behind      bool             // record is older than newest, as after a restore
+	ReplyOnly   bool             // see pinstore.OwnerClaim
+	MayReplace  bool             // the nodes let this identity take the mailbox over without a lineage
 
 	// reclaims is set while this client makes itself the owner in place of an identity that is lost.
 	reclaims bool
@@ -663,24 +663,24 @@ type resolved struct {
 	minVersion uint64
 }
 
-// opens reports whether r has the keys to open a session with.
-func (r *resolved) opens() bool { return r != nil && r.record != nil && len(r.record.Epochs) > 0 }
+// hasKeys reports whether r has the keys to open a session with.
+func (r *resolved) hasKeys() bool { return r != nil && r.Record != nil && len(r.Record.Epochs) > 0 }
 
 func (r *resolved) asNewest(cluster string) *pinstore.Record {
-	return pinstore.NewRecord(r.record, r.signer, cluster, r.ref.ID, r.version, r.incarnation, r.clocks.local)
+	return pinstore.NewRecord(r.Record, r.Signer, cluster, r.Ref.ID, r.Version, r.Incarnation, r.Clocks.Local)
 }
 
-// follow compares the key record with the newest one that was known before, and sets newest and behind. An older record
+// compareWithNewest compares the key record with the newest one that was known before, and sets newest and behind. An older record
 // is an error, unless the cluster may have been restored, or the mailbox imported, since it had the newer one.
-func (r *resolved) follow(before *pinstore.Record, cluster string) error {
-	r.newest = before
-	if before != nil && (before.Mailbox == r.ref.ID || before.SameOwner(r.record)) {
-		switch err := before.Admits(r.record, r.clocks.local); {
+func (r *resolved) compareWithNewest(before *pinstore.Record, cluster string) error {
+	r.Newest = before
+	if before != nil && (before.Mailbox == r.Ref.ID || before.SameOwner(r.Record)) {
+		switch err := before.Admits(r.Record, r.Clocks.Local); {
 		case err == nil:
-		case r.incarnation > before.Incarnation, before.Recalled, before.Mailbox != r.ref.ID:
-			r.behind = true
+		case r.Incarnation > before.Incarnation, before.Recalled, before.Mailbox != r.Ref.ID:
+			r.Behind = true
 			return nil
-		case r.record == nil:
+		case r.Record == nil:
 			return errs.Unreachable(err, "the node does not have the mailbox's key record yet")
 		case errors.Is(err, envelope.ErrRollback):
 			return errs.Unreachable(err,
@@ -689,8 +689,8 @@ func (r *resolved) follow(before *pinstore.Record, cluster string) error {
 			return errs.New(CodeBadSeal, err, "the mailbox's key record is invalid")
 		}
 	}
-	if r.record != nil {
-		r.newest = r.asNewest(cluster)
+	if r.Record != nil {
+		r.Newest = r.asNewest(cluster)
 	}
 	return nil
 }
@@ -700,16 +700,16 @@ func (r *resolved) follow(before *pinstore.Record, cluster string) error {
 
 // learnTTL checks the signature of a long TTL against the key record.
 func (r *resolved) learnTTL(signed []byte) {
-	if signed == nil || r.record == nil {
+	if signed == nil || r.Record == nil {
 		return
 	}
-	ttl, err := envelope.VerifyLife(signed, r.signer.Key, r.ref.ID)
-	r.signedTTL, r.staleTTL = ttl, err != nil
+	ttl, err := envelope.VerifyLife(signed, r.Signer.Key, r.Ref.ID)
+	r.SignedTTL, r.StaleTTL = ttl, err != nil
 	if err != nil {
 		ttl = r.formerTTL(signed)
 	}
-	if ttl > 0 && r.newest.SameOwner(r.record) {
-		r.ttl = ttl
+	if ttl > 0 && r.Newest.SameOwner(r.Record) {
+		r.TTL = ttl
 	}
 }
 
@@ -717,9 +717,9 @@ func (r *resolved) learnTTL(signed []byte) {
 // A former key's signature counts for as long as its messages do, so that no session begins with a short TTL in
 // between. After a restore, that key can be several steps back.
 func (r *resolved) formerTTL(signed []byte) time.Duration {
-	for _, step := range r.signer.Lineage.Steps {
-		if former, _ := r.signer.AsFormer(step.From); r.at.Before(former.Replaced.Add(formerFor)) {
-			if ttl, err := envelope.VerifyLife(signed, step.From, r.ref.ID); err == nil {
+	for _, step := range r.Signer.Lineage.Steps {
+		if former, _ := r.Signer.AsFormer(step.From); r.At.Before(former.Replaced.Add(formerFor)) {
+			if ttl, err := envelope.VerifyLife(signed, step.From, r.Ref.ID); err == nil {
 				return ttl
 			}
 		}
@@ -729,21 +729,21 @@ func (r *resolved) formerTTL(signed []byte) time.Duration {
 
 // leastVersion returns the version that the mailbox's key record must have, so that every sender takes it.
 func (r *resolved) leastVersion(ring *keystore.Ring) uint64 {
-	least := max(firstVersion(r.incarnation), r.minVersion)
-	if ring.PublishedAfter(r.version) {
+	least := max(firstVersion(r.Incarnation), r.minVersion)
+	if ring.PublishedAfter(r.Version) {
 		least = max(least, ring.LastPublished()+lostRenewals)
 	}
-	if r.behind {
-		least = max(least, r.newest.Version+lostRenewals)
+	if r.Behind {
+		least = max(least, r.Newest.Version+lostRenewals)
 	}
 	return least
 }
 
-// inherited marks the keys of the identity that this client replaces, so that they open what was sealed to that
+// markInherited marks the keys of the identity that this client replaces, so that they open what was sealed to that
 // identity and are not published again.
-func (r *resolved) inherited(k *keystore.Ring) *keystore.Ring {
-	if r.reclaims && r.former == ([32]byte{}) && r.record != nil {
-		return k.FormerlyOf(r.record)
+func (r *resolved) markInherited(k *keystore.Ring) *keystore.Ring {
+	if r.reclaims && r.former == ([32]byte{}) && r.Record != nil {
+		return k.FormerlyOf(r.Record)
 	}
 	return k.Formerly(r.former)
 }

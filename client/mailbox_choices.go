@@ -31,10 +31,10 @@ type allowed struct {
 
 func allowedBy(noted keystore.Choices, known *resolved) allowed {
 	return allowed{
-		ttl:       limitTTL(noted, known.signedTTL),
-		extension: known.extends && !noted.Extension.IsOff(),
+		ttl:       limitTTL(noted, known.SignedTTL),
+		extension: known.Extends && !noted.Extension.IsOff(),
 		keysLast:  notedKeysLast(noted),
-		receipts:  known.consent != consentNone && !noted.Receipts.IsOff(),
+		receipts:  known.Consent != consentNone && !noted.Receipts.IsOff(),
 	}
 }
 
@@ -53,25 +53,25 @@ func limitTTL(noted keystore.Choices, shown time.Duration) time.Duration {
 	return shown
 }
 
-// lookAllowed reads the keyring, and returns what it allows.
-func (b *mailbox) lookAllowed(ctx context.Context, known *resolved) (allowed, error) {
-	if _, err := b.lookRing(ctx, known); err != nil {
+// loadAllowed reads the keyring, and returns what it allows.
+func (b *mailbox) loadAllowed(ctx context.Context, known *resolved) (allowed, error) {
+	if _, err := b.loadRing(ctx, known); err != nil {
 		return allowed{}, err
 	}
-	return allowedBy(b.recallChoices(known.ref.ID), known), nil
+	return allowedBy(b.recallChoices(known.Ref.ID), known), nil
 }
 
 // maySignReceipts asks for the keyring only before it refuses, because another host may have turned signing on.
 func (b *mailbox) maySignReceipts(ctx context.Context, known *resolved) bool {
-	may := func() bool { return allowedBy(b.recallChoices(known.ref.ID), known).receipts }
-	if known.consent == consentNone || !b.owns(known) {
+	may := func() bool { return allowedBy(b.recallChoices(known.Ref.ID), known).receipts }
+	if known.Consent == consentNone || !b.owns(known) {
 		return false
 	}
-	b.rememberStoredChoices(known.ref.ID)
+	b.rememberStoredChoices(known.Ref.ID)
 	if may() {
 		return true
 	}
-	_, err := b.recentRing(ctx)
+	_, err := b.loadRecentRing(ctx)
 	return err == nil && may()
 }
 
@@ -84,32 +84,32 @@ func (b *mailbox) warnOfUndoneChoices(known *resolved, ring *keystore.Ring) {
 
 func (b *mailbox) findUndoneChoices(known *resolved, ring *keystore.Ring) (all []string) {
 	const advice = "; on a host with the keyring, set the value that you want with: sealmq mailbox set"
-	may := allowedBy(b.recallChoices(known.ref.ID), known)
-	if known.keys == wire.KeysCluster && keysAreLocal(known, ring) {
+	may := allowedBy(b.recallChoices(known.Ref.ID), known)
+	if known.Keys == wire.KeysCluster && keysAreLocal(known, ring) {
 		all = append(all, "the cluster shows keys=cluster, but this host keeps the mailbox's keys local; if you have "+
 			"chosen keys=cluster, set it on this host too, and otherwise the identity key may be stolen")
 	}
-	if known.extends && !may.extension {
+	if known.Extends && !may.extension {
 		all = append(all, "the cluster shows keys-last=ttl or 1y, which the owner has turned off"+advice)
 	}
-	if known.consent != consentNone && !may.receipts {
+	if known.Consent != consentNone && !may.receipts {
 		all = append(all, "the cluster shows receipts=signed, which the owner has turned off"+advice)
 	}
-	if known.signedTTL != may.ttl {
+	if known.SignedTTL != may.ttl {
 		all = append(all, "the cluster shows a TTL that the owner has shortened"+advice)
 	}
-	if known.record != nil && ring.Noted().Policy&^known.record.Policy != 0 {
+	if known.Record != nil && ring.Noted().Policy&^known.Record.Policy != 0 {
 		all = append(all, "the cluster shows a key record with a weaker policy than the owner has chosen; the "+
 			"identity key may be stolen")
 	}
 	return all
 }
 
-// keysAreLocal reports whether a keyring, as lookRing returns it, must stay on the owner's hosts.
+// keysAreLocal reports whether a keyring, as loadRing returns it, must stay on the owner's hosts.
 func keysAreLocal(known *resolved, ring *keystore.Ring) bool {
 	place := ring.Noted().Place
-	return known.keys == wire.KeysLocal || place == wire.KeysLocal ||
-		known.keys == wire.KeysCluster && place != wire.KeysCluster
+	return known.Keys == wire.KeysLocal || place == wire.KeysLocal ||
+		known.Keys == wire.KeysCluster && place != wire.KeysCluster
 }
 
 // placeKeys decides whether this host follows nodes that show keys=cluster, and up to which epoch it withholds its keys
@@ -120,7 +120,7 @@ func placeKeys(known *resolved, local, exposed *keystore.Ring) (follows bool, wi
 	_, highest, held := local.Epochs()
 	isExposed := func(key keystore.Key) bool { return exposed.Entry(key.ID()) != nil }
 	inUse := exposed != nil && len(exposed.Keys) > 0 &&
-		(known.record == nil || exposed.Entry(known.record.Epochs[len(known.record.Epochs)-1].ID()) != nil)
+		(known.Record == nil || exposed.Entry(known.Record.Epochs[len(known.Record.Epochs)-1].ID()) != nil)
 	switch {
 	case known.releasesKeys:
 		return true, 0
@@ -137,8 +137,8 @@ func placeKeys(known *resolved, local, exposed *keystore.Ring) (follows bool, wi
 	return inUse, highest
 }
 
-// uploadable returns the part of a keyring that may be sealed to the identity and leave this host.
-func uploadable(ring, exposed *keystore.Ring) *keystore.Ring {
+// uploadablePart returns the part of a keyring that may be sealed to the identity and leave this host.
+func uploadablePart(ring, exposed *keystore.Ring) *keystore.Ring {
 	part := ring.Clone()
 	part.Choices = ring.Choices.Shared()
 	part.Keys = slices.DeleteFunc(part.Keys, func(key keystore.Key) bool {
@@ -149,7 +149,7 @@ func uploadable(ring, exposed *keystore.Ring) *keystore.Ring {
 
 // checkRingName refuses the keyring of another mailbox. Without a key record, the id is only the nodes' word.
 func (b *mailbox) checkRingName(known *resolved, ring *keystore.Ring) error {
-	if known.record == nil && ring != nil && !ring.IsFor(b.name) {
+	if known.Record == nil && ring != nil && !ring.IsFor(b.name) {
 		return errs.New(CodeBadSeal, envelope.ErrWrongMailbox, "the node returned the id of another mailbox")
 	}
 	return nil
@@ -162,24 +162,24 @@ func (b *mailbox) gatherChoices(known *resolved, ring *keystore.Ring) keystore.C
 	if !b.owns(known) {
 		return noted
 	}
-	if known.record != nil {
-		noted.Policy |= known.record.Policy & keystore.NotedPolicies
+	if known.Record != nil {
+		noted.Policy |= known.Record.Policy & keystore.NotedPolicies
 	}
-	if known.keys == wire.KeysLocal && noted.Place == wire.KeysUnset && len(ring.Keys) > 0 {
+	if known.Keys == wire.KeysLocal && noted.Place == wire.KeysUnset && len(ring.Keys) > 0 {
 		noted.Place = wire.KeysLocal
 	}
-	return b.rememberChoices(known.ref.ID, noted)
+	return b.rememberChoices(known.Ref.ID, noted)
 }
 
 // noteBeforeNewKeys notes the choices that follow from making keys.
 func noteBeforeNewKeys(k *keystore.Ring, known *resolved) {
 	if len(k.Keys) == 0 && k.Choices.Place != wire.KeysLocal {
 		k.Choices.Place = wire.KeysCluster
-		if known.keys == wire.KeysLocal {
+		if known.Keys == wire.KeysLocal {
 			k.Choices.Place = wire.KeysLocal
 		}
 	}
-	if known.reclaims && !known.extends && k.Choices.Extension.At == 0 {
+	if known.reclaims && !known.Extends && k.Choices.Extension.At == 0 {
 		// An extension that the former key signs later must not count. Every explicit choice overrides this one.
 		k.Choices.Extension.At = 1
 	}
@@ -205,11 +205,11 @@ func (b *mailbox) rememberChoices(id [16]byte, noted keystore.Choices) keystore.
 	return noted
 }
 
-// rememberStoredChoices reads the key store's note once in keepEvery. It does not ask the nodes, because they can make
-// every lookRing fail while receiving goes on.
+// rememberStoredChoices reads the key store's note once in checkEvery. It does not ask the nodes, because they can make
+// every loadRing fail while receiving goes on.
 func (b *mailbox) rememberStoredChoices(id [16]byte) {
 	b.mu.Lock()
-	fresh := b.chosen != nil && b.chosen.mailbox == id && time.Since(b.chosen.readAt) < keepEvery
+	fresh := b.chosen != nil && b.chosen.mailbox == id && time.Since(b.chosen.readAt) < checkEvery
 	b.mu.Unlock()
 	if fresh {
 		return
@@ -264,10 +264,10 @@ func withSettings(k *keystore.Ring, settings []Setting, now time.Time, anew bool
 	return noted
 }
 
-// choose changes settings because the program has asked for it. It notes them afterwards, so that a request that fails
+// chooseSettings changes settings because the program has asked for it. It notes them afterwards, so that a request that fails
 // changes nothing.
-func (b *mailbox) choose(ctx context.Context, id [16]byte, settings []Setting) error {
-	if err := b.set(ctx, id, settings); err != nil {
+func (b *mailbox) chooseSettings(ctx context.Context, id [16]byte, settings []Setting) error {
+	if err := b.signAndSet(ctx, id, settings); err != nil {
 		return err
 	}
 	if !slices.ContainsFunc(settings, isChoice) || b.c.mayOwn() != nil {
@@ -277,7 +277,7 @@ func (b *mailbox) choose(ctx context.Context, id [16]byte, settings []Setting) e
 	pinned, _ := b.newest()
 	known, err := b.resolve(ctx, 0)
 	owns := err == nil && b.owns(known)
-	if pinned != nil && b.c.is(pinned.Owner, pinned.Key) && (!owns || known.record == nil) {
+	if pinned != nil && b.c.is(pinned.Owner, pinned.Key) && (!owns || known.Record == nil) {
 		b.noteOnThisHost(ctx, pinned.Mailbox, settings)
 	}
 	if owns {
@@ -296,17 +296,17 @@ func (b *mailbox) noteSettings(ctx context.Context, known *resolved, settings []
 		return nil
 	}
 	if !anew {
-		ring, err := b.lookRing(ctx, known)
+		ring, err := b.loadRing(ctx, known)
 		if err == nil && ring != nil && withSettings(ring, settings, b.c.now(), false) == ring.Choices {
 			return nil
 		}
 	}
 	asked, place := *known, valueOf(settings, wire.SettingKeys)
 	if place == wire.KeysLocal {
-		asked.keys = wire.KeysLocal
+		asked.Keys = wire.KeysLocal
 	}
 	change := b.changeLocalRing // A rekey passes over a mailbox without keys, so the cluster gets no keyring yet.
-	if known.record != nil {
+	if known.Record != nil {
 		change, asked.releasesKeys = b.changeRing, place == wire.KeysCluster
 	}
 	ring, err := change(ctx, &asked, func(k *keystore.Ring) error {
@@ -314,7 +314,7 @@ func (b *mailbox) noteSettings(ctx context.Context, known *resolved, settings []
 		return nil
 	})
 	if err != nil {
-		b.noteOnThisHost(ctx, known.ref.ID, settings)
+		b.noteOnThisHost(ctx, known.Ref.ID, settings)
 		if asked.releasesKeys || ctx.Err() != nil {
 			return errs.WithOutcome(errs.As(err), true)
 		}
@@ -324,7 +324,7 @@ func (b *mailbox) noteSettings(ctx context.Context, known *resolved, settings []
 		note := b.c.readNameNote(b.name)
 		note.Local = ring.Noted().Place == wire.KeysLocal
 		b.c.writeNameNotes(map[string]keystore.NameNote{b.name: note})
-		if asked.releasesKeys && foreign(known.record, ring, known.clocks.earliest()) {
+		if asked.releasesKeys && isForeign(known.Record, ring, known.Clocks.earliest()) {
 			b.c.warn(b.name, "this host lacks the mailbox's keys, so it has not uploaded them; if another host has "+
 				"them, set keys=cluster there too, or that host will miss new messages")
 		}
@@ -339,7 +339,7 @@ func (b *mailbox) noteOnThisHost(ctx context.Context, id [16]byte, settings []Se
 		k.Choices = b.rememberChoices(id, k.Choices.With(withSettings(k, settings, b.c.now(), true)))
 		return nil
 	}
-	if kept := b.kept.Load(); kept != nil && kept.Mailbox == id {
+	if kept := b.cached.Load(); kept != nil && kept.Mailbox == id {
 		note(kept.Clone())
 	}
 	ring, err := b.c.opts.KeyStore.store.Look(id)
@@ -358,7 +358,7 @@ func nameNoteOf(noted keystore.Choices) keystore.NameNote {
 
 // noteName notes the choices of a mailbox that has a key record under its name.
 func (b *mailbox) noteName(known *resolved, ring *keystore.Ring) {
-	if known.record != nil && ring != nil && b.owns(known) {
+	if known.Record != nil && ring != nil && b.owns(known) {
 		b.c.writeNameNotes(map[string]keystore.NameNote{b.name: nameNoteOf(b.gatherChoices(known, ring))})
 	}
 }
@@ -375,7 +375,7 @@ func (c *Client) forgetNames(names ...string) {
 // inheritChoices returns the choices for the first keys of a mailbox that the nodes show without a key record.
 func (b *mailbox) inheritChoices(ctx context.Context, known *resolved) (keystore.NameNote, error) {
 	note := b.c.readNameNote(b.name)
-	ring, _ := b.c.opts.KeyStore.store.Look(known.ref.ID) // The caller's next look reports an error.
+	ring, _ := b.c.opts.KeyStore.store.Look(known.Ref.ID) // The caller's next look reports an error.
 	if ring == nil && note != (keystore.NameNote{}) {
 		b.c.warnInherited(b.name)
 	}
@@ -432,10 +432,10 @@ func (c *Client) addInheritedChoices(name string, policy envelope.Policy, settin
 // the nodes show other values.
 func (b *mailbox) ensureSettings(ctx context.Context, known *resolved, settings []Setting, differs bool,
 ) (_ *resolved, changed bool, err error) {
-	lacksSignature := needsConsent(settings) && known.consent != consentCurrent ||
-		extendsKeys(settings) && !known.extends || lifeToSign(settings) > 0 && known.staleTTL
+	lacksSignature := needsConsent(settings) && known.Consent != consentCurrent ||
+		extendsKeys(settings) && !known.Extends || lifeToSign(settings) > 0 && known.StaleTTL
 	if differs || lacksSignature {
-		if err := b.choose(ctx, known.ref.ID, settings); err != nil {
+		if err := b.chooseSettings(ctx, known.Ref.ID, settings); err != nil {
 			return nil, false, err
 		}
 		known, err = b.resolve(ctx, 0)
@@ -450,6 +450,6 @@ func (b *mailbox) ensureSettings(ctx context.Context, known *resolved, settings 
 
 // mayBeDue reports whether the owner may have to replace or extend the key record, which must exist.
 func (r *resolved) mayBeDue(now time.Time) bool {
-	return r.behind || r.lacksExtension() || r.clocks.misdates(r.record) ||
-		!halfLeft(r.record.Signed(), r.record.UsableUntil(), now)
+	return r.Behind || r.lacksExtension() || r.Clocks.misdates(r.Record) ||
+		!halfLeft(r.Record.Signed(), r.Record.UsableUntil(), now)
 }

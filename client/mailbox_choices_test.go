@@ -262,7 +262,7 @@ func TestSettingsOfAnOlderReplicaCount(t *testing.T) {
 	withChooser(t, "never withdrawn", func(c *chooser) {
 		c.set(c.bob, TTLSetting(60*day))
 		box, _ := c.emptyHost().mailbox("box")
-		c.must(nil, box.set(c.Context(), c.stored().id, []Setting{TTLSetting(200 * day), KeysLastSetting(true)}))
+		c.must(nil, box.signAndSet(c.Context(), c.stored().id, []Setting{TTLSetting(200 * day), KeysLastSetting(true)}))
 		c.rotate()
 		c.wantKeysFor(200 * day)
 	})
@@ -365,7 +365,7 @@ func TestRefusedKeyringHidesNoWithdrawalOfReceipts(t *testing.T) {
 				c.restart()
 				p.bob = c.bob
 			} else {
-				time.Sleep(keepEvery)
+				time.Sleep(checkEvery)
 			}
 			if p.deliver() {
 				p.Errorf("with a restart %v, a receipt was signed after the withdrawal", restarts)

@@ -14,9 +14,9 @@ const clocksAgreeWithin = 2 * time.Minute
 
 // clocks has what the clocks showed at one moment. Any of them may be wrong, and the nodes may lie.
 type clocks struct {
-	local     time.Time
-	cluster   time.Time
-	confirmed time.Time // earlier than cluster during a clock hold
+	Local     time.Time
+	Cluster   time.Time
+	Confirmed time.Time // earlier than cluster during a clock hold
 }
 
 // readClocks compares the local clock with the time in a reply that has just arrived.
@@ -41,34 +41,34 @@ func (c *Client) askClocks(ctx context.Context, slot uint16) (clocks, error) {
 func (t clocks) agree() bool { return t.difference() <= clocksAgreeWithin }
 
 func (t clocks) difference() time.Duration {
-	return max(t.local.Sub(t.confirmed).Abs(), t.local.Sub(t.cluster).Abs())
+	return max(t.Local.Sub(t.Confirmed).Abs(), t.Local.Sub(t.Cluster).Abs())
 }
 
 // earliest returns the time that has come by all clocks.
-func (t clocks) earliest() time.Time { return t.notAfter(t.confirmed) }
+func (t clocks) earliest() time.Time { return t.notAfter(t.Confirmed) }
 
 // running is like earliest, but believes the jump that has caused a clock hold, as senders do.
-func (t clocks) running() time.Time { return t.notAfter(t.cluster) }
+func (t clocks) running() time.Time { return t.notAfter(t.Cluster) }
 
 func (t clocks) notAfter(other time.Time) time.Time {
-	if t.local.Sub(other) > clocksAgreeWithin {
+	if t.Local.Sub(other) > clocksAgreeWithin {
 		return other
 	}
-	return t.local
+	return t.Local
 }
 
 // latest returns the latest time that it may be. The nodes' word counts for no more than the given lead.
 func (t clocks) latest(lead time.Duration) time.Time {
-	if ahead := t.cluster.Sub(t.local); ahead > clocksAgreeWithin {
-		return t.local.Add(min(ahead, lead))
+	if ahead := t.Cluster.Sub(t.Local); ahead > clocksAgreeWithin {
+		return t.Local.Add(min(ahead, lead))
 	}
-	return t.local
+	return t.Local
 }
 
 // misdates reports whether a key record, which may be nil, is from the future by both the local clock and the nodes'.
 func (t clocks) misdates(record *envelope.KeyRecord) bool {
-	return record != nil && record.Signed().Sub(t.local) > envelope.ClockSkew &&
-		record.Signed().Sub(t.cluster) > clocksAgreeWithin
+	return record != nil && record.Signed().Sub(t.Local) > envelope.ClockSkew &&
+		record.Signed().Sub(t.Cluster) > clocksAgreeWithin
 }
 
 func laterOf(a, b time.Time) time.Time {
@@ -84,7 +84,7 @@ func (c *Client) warnOfClocks(t clocks) {
 		"one and old keys are kept longer"
 	switch apart := t.difference().Round(time.Minute); {
 	case t.agree():
-	case t.local.Sub(t.cluster).Abs() <= clocksAgreeWithin:
+	case t.Local.Sub(t.Cluster).Abs() <= clocksAgreeWithin:
 		c.warn("", warning+". The cluster is in a clock hold, which is normal for some minutes after an outage", apart)
 	default:
 		c.warn("", warning, apart)

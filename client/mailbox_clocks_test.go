@@ -28,7 +28,7 @@ func (f *fakeCluster) keepOn(t *testing.T, owner *Client, ahead time.Duration) *
 	replica := f.replicaOf(t, owner, ahead)
 	defer replica.Close()
 	box := surely(replica.mailbox("box"))
-	return surely(box.ring(surely(box.keep(t.Context()))))
+	return surely(box.cachedRing(surely(box.renewIfDue(t.Context()))))
 }
 
 func (f *fakeCluster) setSkew(skew time.Duration) {

@@ -7,15 +7,15 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// discard takes some messages of a key epoch and acknowledges them unread. Those that ask for a receipt are deleted as
+// discardEpoch takes some messages of a key epoch and acknowledges them unread. Those that ask for a receipt are deleted as
 // dead letters instead, because their senders must not be told that they were acknowledged.
-func (b *mailbox) discard(ctx context.Context, epoch uint32) (n int, err error) {
+func (b *mailbox) discardEpoch(ctx context.Context, epoch uint32) (n int, err error) {
 	known := b.current()
 	attempt := newID()
 	var parts []*delivery
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
 		parts, _, err = b.pullOnce(ctx, known, &wire.Pull{
-			Mailbox: known.ref, Attempt: attempt, Receiver: b.c.receiver, EpochLow: epoch, EpochHigh: epoch,
+			Mailbox: known.Ref, Attempt: attempt, Receiver: b.c.receiver, EpochLow: epoch, EpochHigh: epoch,
 			MaxMessages: wire.BatchItems, MaxBytes: 8 << 20,
 		})
 		return err
@@ -36,7 +36,7 @@ func (b *mailbox) discard(ctx context.Context, epoch uint32) (n int, err error) 
 	d.giveBack()
 	var reply wire.LeaseReply
 	if len(plain) > 0 {
-		ack := &wire.Ack{Mailbox: known.ref, Lease: lease, Seqs: seqRanges(plain)}
+		ack := &wire.Ack{Mailbox: known.Ref, Lease: lease, Seqs: seqRanges(plain)}
 		if err := b.c.toSlot(ctx, b.slot, ack, &reply); err != nil {
 			return 0, err
 		}
@@ -44,7 +44,7 @@ func (b *mailbox) discard(ctx context.Context, epoch uint32) (n int, err error) 
 	if n = accepted(&reply); len(asking) == 0 {
 		return n, nil
 	}
-	nack := &wire.Nack{Mailbox: known.ref, Lease: lease, Seqs: seqRanges(asking), Code: wire.NackReject}
+	nack := &wire.Nack{Mailbox: known.Ref, Lease: lease, Seqs: seqRanges(asking), Code: wire.NackReject}
 	nack.SetFinal()
 	if err := b.c.toSlot(ctx, b.slot, nack, &wire.LeaseReply{}); err != nil {
 		return n, err
@@ -64,7 +64,7 @@ func seqRanges(seqs []uint64) (ranges []wire.SeqRange) {
 
 // discardRetained deletes the retained messages of a key epoch, and returns how many there were.
 func (b *mailbox) discardRetained(ctx context.Context, epoch uint32) (n int, err error) {
-	for m := (wire.RetainedDiscard{Mailbox: b.current().ref, Epoch: epoch}); ; {
+	for m := (wire.RetainedDiscard{Mailbox: b.current().Ref, Epoch: epoch}); ; {
 		var reply wire.RetainedDiscardReply
 		if err := b.c.toSlot(ctx, b.slot, &m, &reply); err != nil {
 			return n, err

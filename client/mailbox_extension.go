@@ -28,22 +28,22 @@ func extendsKeys(settings []Setting) bool {
 // learnExtension applies the extension of the key record. The extension of an earlier record, or one that a former key
 // has signed, only shows that the owner once chose to extend. The setting itself is a node's word.
 func (r *resolved) learnExtension(signed []byte) {
-	if signed == nil || r.record == nil {
+	if signed == nil || r.Record == nil {
 		return
 	}
-	r.extends = r.record.Extend(signed) == nil || slices.ContainsFunc(r.signer.Keys(), func(key [32]byte) bool {
-		return envelope.VerifyExtension(signed, key, r.ref.ID) == nil
+	r.Extends = r.Record.Extend(signed) == nil || slices.ContainsFunc(r.Signer.Keys(), func(key [32]byte) bool {
+		return envelope.VerifyExtension(signed, key, r.Ref.ID) == nil
 	})
 }
 
 // lacksExtension reports whether the owner has chosen to extend its key records, and the current one lasts neither
 // for the TTL nor for a year.
 func (r *resolved) lacksExtension() bool {
-	return r.extends && !r.isExtendedTo(r.signedTTL) && !r.isExtendedTo(keysYear)
+	return r.Extends && !r.isExtendedTo(r.SignedTTL) && !r.isExtendedTo(keysYear)
 }
 
 func (r *resolved) isExtendedTo(length time.Duration) bool {
-	return length > recordLength && r.record.UsableUntil().Sub(r.record.Signed()) == length
+	return length > recordLength && r.Record.UsableUntil().Sub(r.Record.Signed()) == length
 }
 
 // renewExtension extends the current key record of the client's own mailbox, if it lacks that.
@@ -51,13 +51,13 @@ func (b *mailbox) renewExtension(ctx context.Context, known *resolved) (*resolve
 	if !known.lacksExtension() || !b.owns(known) {
 		return known, nil
 	}
-	may, err := b.lookAllowed(ctx, known)
+	may, err := b.loadAllowed(ctx, known)
 	length := extensionLength(may.ttl, may.keysLast)
 	if err != nil || !may.extension || length <= recordLength || known.isExtendedTo(length) {
 		return known, err
 	}
-	m := &wire.MailboxSet{Name: b.name, ID: known.ref.ID, Settings: []Setting{may.keysLast}}
-	signed, err := extend(b.c.identity(), known.record, length)
+	m := &wire.MailboxSet{Name: b.name, ID: known.Ref.ID, Settings: []Setting{may.keysLast}}
+	signed, err := extendRecord(b.c.identity(), known.Record, length)
 	m.SetExtension(signed)
 	if err == nil {
 		err = b.c.toSlot(ctx, b.slot, m, &wire.Done{})
@@ -65,7 +65,7 @@ func (b *mailbox) renewExtension(ctx context.Context, known *resolved) (*resolve
 	if err != nil {
 		return known, err
 	}
-	fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
+	fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.fetchRecord)
 	if err != nil {
 		return known, err
 	}
@@ -83,20 +83,20 @@ func (b *mailbox) signExtension(ctx context.Context, m *wire.MailboxSet) error {
 	}
 	known, err := b.resolve(ctx, 0)
 	switch {
-	case !asked && (err != nil || !known.extends || !b.owns(known)):
+	case !asked && (err != nil || !known.Extends || !b.owns(known)):
 		return nil
 	case err != nil:
 		return b.c.lacksOn(b.name, wire.ActionManage, err)
 	case !b.owns(known):
-		e := errs.New(CodePermissionDenied, nil, "keys-last must be signed by the mailbox owner, %q", known.owner)
+		e := errs.New(CodePermissionDenied, nil, "keys-last must be signed by the mailbox owner, %q", known.Owner)
 		e.Hint = "Change the setting as the owner"
 		return e
-	case known.record == nil:
+	case known.Record == nil:
 		e := errs.New(CodePreconditionFailed, nil, "keys-last needs a mailbox that has keys")
 		e.Hint = "Receive from the mailbox once, and then change the setting"
 		return e
 	}
-	may, err := b.lookAllowed(ctx, known)
+	may, err := b.loadAllowed(ctx, known)
 	if err != nil || !asked && (!may.extension || may.keysLast == KeysLastYearSetting()) {
 		return err
 	}
@@ -104,7 +104,7 @@ func (b *mailbox) signExtension(ctx context.Context, m *wire.MailboxSet) error {
 	if sets(wire.SettingLife) {
 		ttl = lifeToSign(m.Settings)
 	}
-	signed, err := extend(b.c.identity(), known.record, extensionLength(ttl, m.Settings...))
+	signed, err := extendRecord(b.c.identity(), known.Record, extensionLength(ttl, m.Settings...))
 	m.SetExtension(signed)
 	if !asked {
 		m.Settings = ordered(append(m.Settings, KeysLastSetting(true)))
@@ -112,7 +112,7 @@ func (b *mailbox) signExtension(ctx context.Context, m *wire.MailboxSet) error {
 	return err
 }
 
-func extend(owner *envelope.Identity, record *envelope.KeyRecord, ttl time.Duration) ([]byte, error) {
+func extendRecord(owner *envelope.Identity, record *envelope.KeyRecord, ttl time.Duration) ([]byte, error) {
 	if err := checkExtendable(ttl); err != nil {
 		return nil, err
 	}

@@ -38,17 +38,17 @@ func (r keyRules) mayDestroy(key keystore.Key) bool {
 	switch e, missing := r.record.Epoch(key.Number()); {
 	case missing == nil && e.ID() == key.ID():
 		return false
-	case key.Published == 0 && second(r.record, key):
+	case key.Published == 0 && lostRace(r.record, key):
 		return true
 	case !r.clocks.agree():
 		return r.isOverdue(key) && isPostponed(key)
 	}
-	return r.isOverdue(key) || isRetired(key, r.clocks.local) && slices.Contains(r.drained, key.Number())
+	return r.isOverdue(key) || isRetired(key, r.clocks.Local) && slices.Contains(r.drained, key.Number())
 }
 
 // isOverdue reports whether a key has reached its maximum age, after which the nodes' counts do not matter.
 func (r keyRules) isOverdue(key keystore.Key) bool {
-	return !key.Replaced.IsZero() && r.clocks.local.Sub(key.Replaced) > drainedAfter+r.ttl+delayMost
+	return !key.Replaced.IsZero() && r.clocks.Local.Sub(key.Replaced) > drainedAfter+r.ttl+delayMost
 }
 
 // isRetired reports whether no more messages can arrive for a key.
@@ -58,7 +58,7 @@ func isRetired(key keystore.Key, now time.Time) bool {
 
 // replacedAt returns the time from which the age of a key counts, or the zero time while senders may choose the key.
 func (r keyRules) replacedAt(key keystore.Key) time.Time {
-	now := r.clocks.local
+	now := r.clocks.Local
 	switch {
 	case r.isOverdue(key) && !r.clocks.agree() && !isPostponed(key):
 		// A wrong local clock looks just like nodes that lie to keep the key alive, so its age restarts only once.
@@ -92,11 +92,11 @@ func keyringTime(t clocks, ttl time.Duration) time.Time {
 // noteInUse notes what senders may be doing with a key record that is about to be replaced. After a restore, they may
 // have returned to a key that was replaced before.
 func noteInUse(k *keystore.Ring, known *resolved) {
-	noteLife(k, known.signedTTL, keyringTime(known.clocks, known.signedTTL))
-	if known.record == nil {
+	noteLife(k, known.SignedTTL, keyringTime(known.Clocks, known.SignedTTL))
+	if known.Record == nil {
 		return
 	}
-	if current, err := known.record.Choose(known.clocks.local); err == nil {
+	if current, err := known.Record.Choose(known.Clocks.Local); err == nil {
 		if key := k.Entry(current.ID()); key != nil {
 			key.Replaced = time.Time{}
 		}
@@ -121,20 +121,20 @@ func mayForgetLife(k *keystore.Ring, t clocks) bool {
 		!slices.ContainsFunc(k.Keys, fromThen)
 }
 
-// tidied returns the keyring as it should be, or nil if nothing needs to change.
-func tidied(before *keystore.Ring, known *resolved, drained []uint32) *keystore.Ring {
+// planTidyRing returns the keyring as it should be, or nil if nothing needs to change.
+func planTidyRing(before *keystore.Ring, known *resolved, drained []uint32) *keystore.Ring {
 	k := before.Clone()
 	notePublished(k, known)
-	if !known.staleTTL {
-		noteLife(k, known.ttl, keyringTime(known.clocks, known.ttl))
+	if !known.StaleTTL {
+		noteLife(k, known.TTL, keyringTime(known.Clocks, known.TTL))
 	}
-	ttl := max(known.ttl, k.Life)
-	rules := keyRules{known.record, known.clocks, ttl, drained, max(ttl, extensionLength(0, notedKeysLast(k.Choices)))}
+	ttl := max(known.TTL, k.Life)
+	rules := keyRules{known.Record, known.Clocks, ttl, drained, max(ttl, extensionLength(0, notedKeysLast(k.Choices)))}
 	k.Keys = slices.DeleteFunc(k.Keys, rules.mayDestroy)
 	for i, key := range k.Keys {
 		k.Keys[i].Replaced = rules.replacedAt(key)
 	}
-	if mayForgetLife(k, known.clocks) {
+	if mayForgetLife(k, known.Clocks) {
 		k.Life, k.Seen = 0, time.Time{}
 	}
 	if k.Life == before.Life && k.Seen.Equal(before.Seen) && slices.Equal(k.Keys, before.Keys) {
@@ -143,18 +143,18 @@ func tidied(before *keystore.Ring, known *resolved, drained []uint32) *keystore.
 	return k
 }
 
-// tidy notes in the keyring which keys were published and replaced, and destroys those that nobody needs any more. If
+// tidyRing notes in the keyring which keys were published and replaced, and destroys those that nobody needs any more. If
 // it fails, the next check tries again.
-func (b *mailbox) tidy(ctx context.Context, known *resolved, ring *keystore.Ring) {
-	if known.record == nil || ring == nil {
+func (b *mailbox) tidyRing(ctx context.Context, known *resolved, ring *keystore.Ring) {
+	if known.Record == nil || ring == nil {
 		return
 	}
-	drained := b.drained(ctx, known, ring, known.clocks.local)
-	if tidied(ring, known, drained) == nil {
+	drained := b.fetchDrainedEpochs(ctx, known, ring, known.Clocks.Local)
+	if planTidyRing(ring, known, drained) == nil {
 		return
 	}
 	_, err := b.changeRing(ctx, known, func(k *keystore.Ring) error {
-		if next := tidied(k, known, drained); next != nil {
+		if next := planTidyRing(k, known, drained); next != nil {
 			k.Keys, k.Life, k.Seen = next.Keys, next.Life, next.Seen
 		}
 		return nil
@@ -164,13 +164,13 @@ func (b *mailbox) tidy(ctx context.Context, known *resolved, ring *keystore.Ring
 	}
 }
 
-// drained returns the replaced epochs for which, according to the nodes, no message waits any more. A cluster
+// fetchDrainedEpochs returns the replaced epochs for which, according to the nodes, no message waits any more. A cluster
 // speaks only for keys that were published to it: a restored copy may run beside the one whose messages need the
 // others.
-func (b *mailbox) drained(ctx context.Context, known *resolved, ring *keystore.Ring, now time.Time) []uint32 {
+func (b *mailbox) fetchDrainedEpochs(ctx context.Context, known *resolved, ring *keystore.Ring, now time.Time) []uint32 {
 	var old []uint32
 	for _, key := range ring.Keys {
-		here := key.Published >= firstVersion(known.incarnation) && key.Published <= known.version
+		here := key.Published >= firstVersion(known.Incarnation) && key.Published <= known.Version
 		if here && isRetired(key, now) {
 			old = append(old, key.Number())
 		}
@@ -180,7 +180,7 @@ func (b *mailbox) drained(ctx context.Context, known *resolved, ring *keystore.R
 	}
 	var info wire.MailboxInfo
 	err := b.c.toSlot(ctx, b.slot, &wire.MailboxShow{Name: b.name}, &info)
-	if err != nil || info.ID != known.ref.ID || known.incarnation != b.c.Incarnation() {
+	if err != nil || info.ID != known.Ref.ID || known.Incarnation != b.c.Incarnation() {
 		return nil
 	}
 	counted := info.ClusterReceipts()

@@ -20,48 +20,48 @@ import (
 // one place, and of two that do so at once, one looks again. The files of the key store are a copy: they are for the
 // time before the keys came into the cluster, and for programs that know no other place.
 
-// ring returns the private keys of the mailbox, as they were when the client last looked.
-func (b *mailbox) ring(known *resolved) (*keystore.Ring, error) {
-	if ring := b.kept.Load(); ring != nil && ring.Mailbox == known.ref.ID {
+// cachedRing returns the private keys of the mailbox, as they were when the client last looked.
+func (b *mailbox) cachedRing(known *resolved) (*keystore.Ring, error) {
+	if ring := b.cached.Load(); ring != nil && ring.Mailbox == known.Ref.ID {
 		return ring, nil
 	}
-	return b.c.opts.KeyStore.store.Ring(known.ref.ID)
+	return b.c.opts.KeyStore.store.Ring(known.Ref.ID)
 }
 
-// inCluster reports whether the nodes say that they keep the private keys for this client. See also placeKeys.
-func (b *mailbox) inCluster(known *resolved) bool {
-	return known.keys == wire.KeysCluster && b.owns(known)
+// keepsInCluster reports whether the nodes say that they keep the private keys for this client. See also placeKeys.
+func (b *mailbox) keepsInCluster(known *resolved) bool {
+	return known.Keys == wire.KeysCluster && b.owns(known)
 }
 
-// lookRing is ring, but looks first.
-func (b *mailbox) lookRing(ctx context.Context, known *resolved) (*keystore.Ring, error) {
-	if !b.inCluster(known) {
-		return b.lookLocalRing(ctx, known)
+// loadRing reads the private keys of the mailbox from the cluster and the key store.
+func (b *mailbox) loadRing(ctx context.Context, known *resolved) (*keystore.Ring, error) {
+	if !b.keepsInCluster(known) {
+		return b.loadLocalRing(ctx, known)
 	}
 	kept, err := b.fetchRing(ctx, known)
 	if err != nil {
 		return nil, err
 	}
 	if kept.staysLocal {
-		return b.lookLocalRing(ctx, known)
+		return b.loadLocalRing(ctx, known)
 	}
-	if kept.more || kept.newChoices && known.record != nil {
+	if kept.more || kept.newChoices && known.Record != nil {
 		ring, err := b.changeRing(ctx, known, leaveRing)
 		if err == nil || kept.more {
 			return ring, err
 		}
 		b.c.log.Warn("cannot update a keyring", "error", err)
 	}
-	b.noteRing(known, kept, kept.ring)
+	b.cacheRing(known, kept, kept.ring)
 	return kept.ring, nil
 }
 
 func leaveRing(*keystore.Ring) error { return nil }
 
-// lookLocalRing is lookRing for keys that are only in the key store.
-func (b *mailbox) lookLocalRing(ctx context.Context, known *resolved) (*keystore.Ring, error) {
-	b.kept.Store(nil)
-	ring, err := b.c.opts.KeyStore.store.Look(known.ref.ID)
+// loadLocalRing is loadRing for keys that are only in the key store.
+func (b *mailbox) loadLocalRing(ctx context.Context, known *resolved) (*keystore.Ring, error) {
+	b.cached.Store(nil)
+	ring, err := b.c.opts.KeyStore.store.Look(known.Ref.ID)
 	if err != nil {
 		return nil, errs.New(CodeConfig, err, "")
 	}
@@ -79,14 +79,14 @@ func (b *mailbox) lookLocalRing(ctx context.Context, known *resolved) (*keystore
 // changeLocalRing is changeRing for keys that are only in the key store.
 func (b *mailbox) changeLocalRing(ctx context.Context, known *resolved, edit func(*keystore.Ring) error,
 ) (*keystore.Ring, error) {
-	ring, err := b.changeStoredRing(ctx, known.ref.ID, func(k *keystore.Ring) error {
+	ring, err := b.changeStoredRing(ctx, known.Ref.ID, func(k *keystore.Ring) error {
 		if err := b.checkRingName(known, k); err != nil {
 			return err
 		}
 		k.Choices = b.gatherChoices(known, k)
 		return edit(k)
 	})
-	b.rememberChoices(known.ref.ID, ring.Noted())
+	b.rememberChoices(known.Ref.ID, ring.Noted())
 	return ring, err
 }
 
@@ -100,23 +100,23 @@ func (b *mailbox) changeStoredRing(ctx context.Context, id [16]byte, edit func(*
 	return ring, err
 }
 
-// recentRing is lookRing, unless the client has looked a moment ago.
-func (b *mailbox) recentRing(ctx context.Context) (*keystore.Ring, error) {
+// loadRecentRing is loadRing, unless the client has looked a moment ago.
+func (b *mailbox) loadRecentRing(ctx context.Context) (*keystore.Ring, error) {
 	known := b.current()
-	if time.Duration(b.c.now().UnixNano()-b.lookedAt.Load()).Abs() < keystore.CacheFor {
-		return b.ring(known)
+	if time.Duration(b.c.now().UnixNano()-b.loadedAt.Load()).Abs() < keystore.CacheFor {
+		return b.cachedRing(known)
 	}
-	return b.looking.Do(ctx, b.c.transport, func(ctx context.Context) (*keystore.Ring, error) {
-		ring, err := b.lookRing(ctx, known)
+	return b.loading.Do(ctx, b.c.transport, func(ctx context.Context) (*keystore.Ring, error) {
+		ring, err := b.loadRing(ctx, known)
 		if err == nil {
-			b.lookedAt.Store(b.c.now().UnixNano())
+			b.loadedAt.Store(b.c.now().UnixNano())
 		}
 		return ring, err
 	})
 }
 
-// keptRing is what the client found when it looked for keys.
-type keptRing struct {
+// fetchedRing is what the client found when it looked for keys.
+type fetchedRing struct {
 	version uint64         // of the keys in the cluster
 	local   *keystore.Ring // those of the key store; may be nil
 	ring    *keystore.Ring // all of them
@@ -128,10 +128,10 @@ type keptRing struct {
 	staysLocal bool           // this host does not use the cluster's copy, and ring is local
 }
 
-func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, error) {
-	id := known.ref.ID
+func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*fetchedRing, error) {
+	id := known.Ref.ID
 	var reply wire.KeyringReply
-	if err := b.c.toSlot(ctx, b.slot, &wire.KeyringGet{Mailbox: known.ref}, &reply); err != nil {
+	if err := b.c.toSlot(ctx, b.slot, &wire.KeyringGet{Mailbox: known.Ref}, &reply); err != nil {
 		return nil, err
 	}
 	local, err := b.c.opts.KeyStore.store.Look(id)
@@ -139,7 +139,7 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 	if reply.Version > 0 {
 		opened, err := b.c.identity().OpenKeyring(id, reply.Keyring)
 		if err == nil {
-			ring, err = keystore.ParseRing(opened, local, b.kept.Load())
+			ring, err = keystore.ParseRing(opened, local, b.cached.Load())
 		}
 		unread = err
 	}
@@ -149,7 +149,7 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 	case known.inherits != nil:
 		ring, unread = known.inherits.Clone(), nil
 	case known.former == [32]byte{}: // they were sealed to an identity key that is saved, or lost
-		ring, unread = b.c.opts.openFormer(known.record.Owner().Key, id, reply.Keyring)
+		ring, unread = b.c.opts.openFormer(known.Record.Owner().Key, id, reply.Keyring)
 		if unread != nil {
 			return nil, unread
 		}
@@ -163,11 +163,11 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 	}
 	exposed := ring
 	if known.imported != nil {
-		exposed, _ = known.imported.With(ring, known.record)
+		exposed, _ = known.imported.With(ring, known.Record)
 	}
 	follows, withheld := placeKeys(known, local, exposed)
 	if !follows {
-		return &keptRing{local: local, ring: local, closed: closed, staysLocal: true}, nil
+		return &fetchedRing{local: local, ring: local, closed: closed, staysLocal: true}, nil
 	}
 	// Either copy is enough: the other one is written anew.
 	switch {
@@ -175,8 +175,8 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 		return nil, errs.New(CodeConfig, err, "")
 	case err != nil:
 		b.c.log.Warn("cannot read the local copy of a mailbox's keys; using the cluster's copy", "error", err)
-	case unread != nil && (local == nil || known.record == nil ||
-		foreign(known.record, local, known.clocks.earliest())):
+	case unread != nil && (local == nil || known.Record == nil ||
+		isForeign(known.Record, local, known.Clocks.earliest())):
 		e := errs.New(CodeBadSeal, unread, "cannot decrypt the mailbox keys that are stored in the cluster")
 		e.Hint = "If sealmq id rekey was interrupted on a host of this service, run it again on that host"
 		return nil, e
@@ -185,15 +185,15 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 			"error", unread)
 		ring = &keystore.Ring{Mailbox: id, Name: b.name}
 	}
-	all, _ := ring.Clone().With(local, known.record)
-	if before := b.kept.Load(); before != nil && before.Mailbox == id && b.ringIn.Load() != b.c.Incarnation() {
+	all, _ := ring.Clone().With(local, known.Record)
+	if before := b.cached.Load(); before != nil && before.Mailbox == id && b.cachedIn.Load() != b.c.Incarnation() {
 		// On a host that cannot write files, this is the last copy of the keys that were made after the backup.
-		all, _ = all.With(before, known.record)
+		all, _ = all.With(before, known.Record)
 	}
 	all.Choices = b.gatherChoices(known, all)
 	all.Choices.Place, all.Choices.Withheld = wire.KeysCluster, withheld
-	_, more := ring.With(uploadable(all, exposed), known.record)
-	return &keptRing{
+	_, more := ring.With(uploadablePart(all, exposed), known.Record)
+	return &fetchedRing{
 		version: reply.Version, local: local, ring: all, more: more, closed: closed, exposed: exposed,
 		newChoices: all.Choices.Shared() != ring.Choices.Shared(),
 	}, nil
@@ -206,7 +206,7 @@ const changesMost = 8
 // the cluster keeps them, else on this host.
 func (b *mailbox) changeRing(ctx context.Context, known *resolved, edit func(*keystore.Ring) error,
 ) (*keystore.Ring, error) {
-	if !b.inCluster(known) {
+	if !b.keepsInCluster(known) {
 		return b.changeLocalRing(ctx, known, edit)
 	}
 	for range changesMost {
@@ -221,28 +221,28 @@ func (b *mailbox) changeRing(ctx context.Context, known *resolved, edit func(*ke
 		if err := edit(ring); err != nil {
 			return nil, err
 		}
-		sealed, err := b.c.identity().SealKeyring(ring.Mailbox, uploadable(ring, kept.exposed).Marshal())
+		sealed, err := b.c.identity().SealKeyring(ring.Mailbox, uploadablePart(ring, kept.exposed).Marshal())
 		if err != nil {
 			return nil, err
 		}
-		m := &wire.KeyringPut{Mailbox: known.ref, Version: kept.version + 1, Keyring: sealed}
+		m := &wire.KeyringPut{Mailbox: known.Ref, Version: kept.version + 1, Keyring: sealed}
 		switch err := b.c.toSlot(ctx, b.slot, m, &wire.Done{}); {
 		case errs.Is(err, CodePreconditionFailed):
 			continue // another client was first
 		case err != nil:
 			return nil, err
 		}
-		b.noteRing(known, kept, ring)
+		b.cacheRing(known, kept, ring)
 		return ring, nil
 	}
-	b.outdated(known.ref) // perhaps the cluster is to keep no keys any more
+	b.outdated(known.Ref) // perhaps the cluster is to keep no keys any more
 	return nil, errs.Unreachable(nil, "cannot update the mailbox's keys because other clients keep changing them")
 }
 
-// noteRing remembers the keys, and copies them to the key store where that can be written.
-func (b *mailbox) noteRing(known *resolved, kept *keptRing, ring *keystore.Ring) {
-	b.kept.Store(ring)
-	b.ringIn.Store(known.incarnation)
+// cacheRing remembers the keys, and copies them to the key store where that can be written.
+func (b *mailbox) cacheRing(known *resolved, kept *fetchedRing, ring *keystore.Ring) {
+	b.cached.Store(ring)
+	b.cachedIn.Store(known.Incarnation)
 	b.rememberChoices(ring.Mailbox, ring.Choices)
 	if kept.local != nil && bytes.Equal(kept.local.Marshal(), ring.Marshal()) {
 		return
@@ -254,7 +254,7 @@ func (b *mailbox) noteRing(known *resolved, kept *keptRing, ring *keystore.Ring)
 		}
 		// A program that does not know of the cluster's copy may have made keys since, and may be publishing them.
 		newer := k.Without(kept.local)
-		all, _ := newer.With(ring, known.record)
+		all, _ := newer.With(ring, known.Record)
 		if !moved {
 			all.Choices = ring.Choices.With(all.Choices)
 		}
@@ -273,10 +273,10 @@ const (
 	unableFor     = 300 * time.Millisecond
 )
 
-// chooseKeys tells the cluster where the private keys of a new mailbox are to be, unless somebody has said so, or not
+// choosePlace tells the cluster where the private keys of a new mailbox are to be, unless somebody has said so, or not
 // all nodes can keep keys yet.
-func (b *mailbox) chooseKeys(ctx context.Context, known *resolved, place Setting) *resolved {
-	if known.keys != wire.KeysUnset {
+func (b *mailbox) choosePlace(ctx context.Context, known *resolved, place Setting) *resolved {
+	if known.Keys != wire.KeysUnset {
 		return known
 	}
 	patience := newClusterFor
@@ -285,7 +285,7 @@ func (b *mailbox) chooseKeys(ctx context.Context, known *resolved, place Setting
 	}
 	ctx, stop := context.WithTimeout(ctx, patience)
 	defer stop()
-	m := &wire.MailboxSet{Name: b.name, ID: known.ref.ID, Settings: []Setting{place}}
+	m := &wire.MailboxSet{Name: b.name, ID: known.Ref.ID, Settings: []Setting{place}}
 	err := b.c.toSlot(ctx, b.slot, m, &wire.Done{})
 	b.c.unable.Store(err != nil)
 	if err != nil {
@@ -294,7 +294,7 @@ func (b *mailbox) chooseKeys(ctx context.Context, known *resolved, place Setting
 		return known
 	}
 	next := *known
-	next.keys = uint8(place.Value)
+	next.Keys = uint8(place.Value)
 	return &next
 }
 
@@ -322,7 +322,7 @@ func firstVersion(incarnation uint64) uint64 {
 
 // resumeOwnership takes the mailbox over again if a restore has given it back to a former key of this identity.
 func (b *mailbox) resumeOwnership(ctx context.Context, known *resolved) (*resolved, error) {
-	if again, err := b.tookOver(ctx, known); err != nil || !again {
+	if again, err := b.hadTakenOver(ctx, known); err != nil || !again {
 		return known, err
 	}
 	if err := b.takeBack(ctx, known); err != nil {
@@ -331,29 +331,29 @@ func (b *mailbox) resumeOwnership(ctx context.Context, known *resolved) (*resolv
 	return b.current(), nil
 }
 
-// tookOver reports whether this identity took the mailbox over from the one in the key record, and a restore has undone
+// hadTakenOver reports whether this identity took the mailbox over from the one in the key record, and a restore has undone
 // that. It knows from the newest record that it has seen, from its lineage, or from keys that it has inherited.
-func (b *mailbox) tookOver(ctx context.Context, known *resolved) (bool, error) {
+func (b *mailbox) hadTakenOver(ctx context.Context, known *resolved) (bool, error) {
 	id := b.c.identity()
-	if id == nil || known.record == nil || b.owns(known) || known.owner != b.c.Principal() ||
-		known.record.Owner().Subject != id.Name() || known.version >= firstVersion(known.incarnation) {
+	if id == nil || known.Record == nil || b.owns(known) || known.Owner != b.c.Principal() ||
+		known.Record.Owner().Subject != id.Name() || known.Version >= firstVersion(known.Incarnation) {
 		return false, nil
 	}
-	if known.behind {
-		return b.c.is(known.newest.Owner, known.newest.Key), nil
+	if known.Behind {
+		return b.c.is(known.Newest.Owner, known.Newest.Key), nil
 	}
-	if b.c.follows(known.signer.Key) {
+	if b.c.follows(known.Signer.Key) {
 		return true, nil
 	}
-	ring, _ := b.c.opts.KeyStore.store.Look(known.ref.ID) // keys that cannot be read prove nothing
-	if known.keys == wire.KeysCluster {
+	ring, _ := b.c.opts.KeyStore.store.Look(known.Ref.ID) // keys that cannot be read prove nothing
+	if known.Keys == wire.KeysCluster {
 		if kept, err := b.fetchRing(ctx, known); err == nil {
 			ring = kept.ring
 		} else if errs.As(err).Retryable {
 			return false, err
 		}
 	}
-	inherited := func(key keystore.Key) bool { return key.Former == known.record.Owner().Key }
+	inherited := func(key keystore.Key) bool { return key.Former == known.Record.Owner().Key }
 	return ring != nil && slices.ContainsFunc(ring.Keys, inherited), nil
 }
 
@@ -362,9 +362,9 @@ func (b *mailbox) tookOver(ctx context.Context, known *resolved) (bool, error) {
 func (b *mailbox) takeBack(ctx context.Context, known *resolved) error {
 	before := *known
 	before.reclaims = true
-	if !b.c.follows(known.signer.Key) {
-		before.signedTTL = 0 // a node can make up an identity that was lost
-	} else if known.keys == wire.KeysCluster {
+	if !b.c.follows(known.Signer.Key) {
+		before.SignedTTL = 0 // a node can make up an identity that was lost
+	} else if known.Keys == wire.KeysCluster {
 		kept, err := b.fetchRing(ctx, &before)
 		if err != nil {
 			return err
@@ -375,44 +375,44 @@ func (b *mailbox) takeBack(ctx context.Context, known *resolved) error {
 				return err
 			}
 			if kept.ring.LacksAny(shown.Waiting) {
-				e := needsFormerKey(known.signer.Key)
+				e := needsFormerKey(known.Signer.Key)
 				e.Hint += " in: sealmq mailbox reclaim --yes. Without the key, that command abandons these messages"
 				return e
 			}
 		}
 	}
-	return b.succeed(ctx, &before, [32]byte{}, nil)
+	return b.takeOver(ctx, &before, [32]byte{}, nil)
 }
 
-// reclaim publishes a key record of this identity in place of another identity's. It returns false if there is no
+// reclaimMailbox publishes a key record of this identity in place of another identity's. It returns false if there is no
 // reason to.
-func (b *mailbox) reclaim(ctx context.Context) (bool, error) {
-	known, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
-	if err != nil || known.record == nil || known.owner != b.c.Principal() {
+func (b *mailbox) reclaimMailbox(ctx context.Context) (bool, error) {
+	known, err := b.resolving.Fresh(ctx, b.c.transport, b.fetchRecord)
+	if err != nil || known.Record == nil || known.Owner != b.c.Principal() {
 		return false, err
 	}
 	if b.owns(known) {
 		_, err = b.renewSignatures(ctx, known) // an earlier attempt may have stopped before that
 		return false, err
 	}
-	return true, b.succeed(ctx, known, [32]byte{}, nil)
+	return true, b.takeOver(ctx, known, [32]byte{}, nil)
 }
 
-// succeed makes this identity the owner of the mailbox in place of the one that the key record names. If that one is
+// takeOver makes this identity the owner of the mailbox in place of the one that the key record names. If that one is
 // not lost, it leaves its private keys, and what waits can still be opened.
-func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte, keys *keystore.Ring) error {
-	if !known.mayReplace && !b.c.follows(known.signer.Key) {
+func (b *mailbox) takeOver(ctx context.Context, known *resolved, former [32]byte, keys *keystore.Ring) error {
+	if !known.MayReplace && !b.c.follows(known.Signer.Key) {
 		e := errs.New(CodePermissionDenied, nil, "the mailbox owner's key has not signed this key as its successor")
 		e.Hint = "Copy identity.key and identity.former, or the credentials file, from the host that has the newest " +
 			"files. If they are lost, replace the identity on the host with the CA keys: sealmq id new NAME --replace"
 		return e
 	}
-	if err := b.inheritLabels(ctx, known, known.signer.Key); err != nil {
+	if err := b.inheritLabels(ctx, known, known.Signer.Key); err != nil {
 		return err
 	}
 	before := *known
 	before.reclaims, before.former, before.inherits = true, former, keys
-	next, err := b.rotate(ctx, &before, envelope.PolicySealed)
+	next, err := b.rotateIfDue(ctx, &before, envelope.PolicySealed)
 	if err != nil {
 		return err
 	}
@@ -420,7 +420,7 @@ func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte,
 		return errs.Unreachable(nil, "another client published keys for the mailbox concurrently")
 	}
 	// A program with the former key may have changed the labels just before the record was published.
-	if err := b.inheritLabels(ctx, next, known.signer.Key); err != nil {
+	if err := b.inheritLabels(ctx, next, known.Signer.Key); err != nil {
 		return err
 	}
 	_, err = b.renewSignatures(ctx, next)
@@ -430,57 +430,57 @@ func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte,
 // firstKeys are the keys of a mailbox that is about to be created. The client draws its id and knows that its first key
 // record has version 1, so the keyring is written once, as it will be when the record is published.
 type firstKeys struct {
-	clocks  clocks
-	item    wire.MailboxWanted
-	ring    *keystore.Ring // until it is stored
-	record  *envelope.KeyRecord
-	choices keystore.Choices
+	Clocks  clocks
+	Item    wire.MailboxWanted
+	Ring    *keystore.Ring // until it is stored
+	Record  *envelope.KeyRecord
+	Choices keystore.Choices
 }
 
-// inCluster reports whether the request gives the keyring to the cluster.
-func (k *firstKeys) inCluster() bool { return len(k.item.Keyring) > 0 }
+// keepsInCluster reports whether the request gives the keyring to the cluster.
+func (k *firstKeys) inCluster() bool { return len(k.Item.Keyring) > 0 }
 
 // generateFirstKeys makes the keys, the record and the signatures for a new mailbox.
 func generateFirstKeys(owner *envelope.Identity, name string, id [16]byte, policy envelope.Policy, asked []Setting,
 	now clocks) (k firstKeys, err error) {
-	k.clocks = now
+	k.Clocks = now
 	settings := ordered(append([]Setting{KeysSetting(true)}, asked...))
-	k.item = wire.MailboxWanted{Name: name, ID: id, Settings: settings}
-	k.ring = &keystore.Ring{Mailbox: id, Name: name}
-	empty := &resolved{ref: wire.MailboxRef{ID: id}, clocks: k.clocks}
+	k.Item = wire.MailboxWanted{Name: name, ID: id, Settings: settings}
+	k.Ring = &keystore.Ring{Mailbox: id, Name: name}
+	empty := &resolved{Ref: wire.MailboxRef{ID: id}, Clocks: k.Clocks}
 	plan := empty.planKeys(nil)
-	if err := plan.generate(k.ring); err != nil {
+	if err := plan.generateKeys(k.Ring); err != nil {
 		return k, err
 	}
-	k.record = nextRecord(name, empty, plan.epochs, plan.date, policy)
-	if k.item.Record, err = k.record.Sign(owner); err != nil {
+	k.Record = nextRecord(name, empty, plan.epochs, plan.date, policy)
+	if k.Item.Record, err = k.Record.Sign(owner); err != nil {
 		return k, err
 	}
-	notePublished(k.ring, &resolved{record: k.record, version: k.record.Version})
-	k.ring.Choices = withSettings(k.ring, settings, k.clocks.local, true)
-	k.ring.Choices.Policy = k.record.Policy & keystore.NotedPolicies
-	k.choices = k.ring.Choices
+	notePublished(k.Ring, &resolved{Record: k.Record, Version: k.Record.Version})
+	k.Ring.Choices = withSettings(k.Ring, settings, k.Clocks.Local, true)
+	k.Ring.Choices.Policy = k.Record.Policy & keystore.NotedPolicies
+	k.Choices = k.Ring.Choices
 	if needsConsent(settings) {
-		k.item.SetReceiptConsent(owner.SignReceiptConsent(name, id))
+		k.Item.SetReceiptConsent(owner.SignReceiptConsent(name, id))
 	}
 	if life := lifeToSign(settings); life > 0 {
-		noteLife(k.ring, life.Truncate(time.Minute), keyringTime(k.clocks, life))
-		k.item.SignedLife, err = owner.SignLife(id, life)
+		noteLife(k.Ring, life.Truncate(time.Minute), keyringTime(k.Clocks, life))
+		k.Item.SignedLife, err = owner.SignLife(id, life)
 	}
 	if err == nil && extendsKeys(settings) {
 		var signed []byte
-		signed, err = extend(owner, k.record, extensionLength(lifeToSign(settings), settings...))
-		k.item.SetExtension(signed)
+		signed, err = extendRecord(owner, k.Record, extensionLength(lifeToSign(settings), settings...))
+		k.Item.SetExtension(signed)
 	}
 	if err == nil && valueOf(settings, wire.SettingKeys) == wire.KeysCluster {
-		k.item.Keyring, err = owner.SealKeyring(id, uploadable(k.ring, nil).Marshal())
+		k.Item.Keyring, err = owner.SealKeyring(id, uploadablePart(k.Ring, nil).Marshal())
 	}
 	return k, err
 }
 
 // sealForExport returns the keyring, sealed to the identity, or nil if the keys must stay on the owner's hosts.
 func (b *mailbox) sealForExport(ctx context.Context, known *resolved) ([]byte, error) {
-	ring, err := b.lookRing(ctx, known)
+	ring, err := b.loadRing(ctx, known)
 	if err != nil || ring == nil || keysAreLocal(known, ring) {
 		return nil, err
 	}
@@ -492,7 +492,7 @@ func (b *mailbox) sealForExport(ctx context.Context, known *resolved) ([]byte, e
 		}
 		exposed = kept.exposed
 	}
-	return b.c.identity().SealKeyring(ring.Mailbox, uploadable(ring, exposed).Marshal())
+	return b.c.identity().SealKeyring(ring.Mailbox, uploadablePart(ring, exposed).Marshal())
 }
 
 // takeBackImported takes over a mailbox that a former key of the identity has imported.
@@ -511,7 +511,7 @@ func (b *mailbox) importRing(ctx context.Context, known *resolved, keys, exporte
 	importing.imported = exported
 	ring, err = b.changeRing(ctx, &importing, func(k *keystore.Ring) error {
 		k.Choices = k.Choices.With(keys.Choices)
-		clashes = adoptKeys(k, keys, keyringTime(known.clocks, keys.Life))
+		clashes = adoptKeys(k, keys, keyringTime(known.Clocks, keys.Life))
 		return nil
 	})
 	return ring, clashes, err
@@ -526,22 +526,22 @@ func (b *mailbox) importRing(ctx context.Context, known *resolved, keys, exporte
 func (b *mailbox) importRecord(ctx context.Context, known *resolved, record *envelope.KeyRecord, raw []byte,
 	sameCluster bool) (_ *resolved, err error) {
 	switch owner := record.Owner(); {
-	case known.record != nil:
-	case b.c.is(owner.Subject, owner.Key) && record.Signed().Sub(known.clocks.cluster) <= envelope.ClockSkew:
-		known, err = b.publish(ctx, known, record, raw)
+	case known.Record != nil:
+	case b.c.is(owner.Subject, owner.Key) && record.Signed().Sub(known.Clocks.Cluster) <= envelope.ClockSkew:
+		known, err = b.publishRecord(ctx, known, record, raw)
 	default:
 		first := *known
 		first.skipEpochs = importSkipsEpochs
 		if sameCluster {
-			first.minVersion = uint64(known.clocks.running().UnixMilli())
+			first.minVersion = uint64(known.Clocks.running().UnixMilli())
 		}
-		known, err = b.rotate(ctx, &first, record.Policy)
+		known, err = b.rotateIfDue(ctx, &first, record.Policy)
 	}
-	if err == nil && sameCluster && known.record != nil && known.record.Hash() == record.Hash() {
+	if err == nil && sameCluster && known.Record != nil && known.Record.Hash() == record.Hash() {
 		old := *known
-		old.behind, old.skipEpochs = true, importSkipsEpochs
-		old.minVersion = uint64(known.clocks.running().UnixMilli())
-		known, err = b.rotate(ctx, &old, record.Policy)
+		old.Behind, old.skipEpochs = true, importSkipsEpochs
+		old.minVersion = uint64(known.Clocks.running().UnixMilli())
+		known, err = b.rotateIfDue(ctx, &old, record.Policy)
 	}
 	return known, err
 }

@@ -118,7 +118,7 @@ func TestCopyOfAnIdentityStaysGood(t *testing.T) {
 		f := newSlowFake(t)
 		alice, bob := pair(t, f)
 		box, _ := bob.mailbox("box")
-		id := box.current().ref.ID
+		id := box.current().Ref.ID
 		ring, err := bob.opts.KeyStore.store.Ring(id)
 		if err != nil {
 			t.Fatal(err)
@@ -395,7 +395,7 @@ func TestHandOverGoesOn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ring, err := box.lookRing(t.Context(), known)
+		ring, err := box.loadRing(t.Context(), known)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -530,7 +530,7 @@ func TestRecordOfAClaimedRestoreIsOfNoUseLater(t *testing.T) {
 		f.replace(kept, incarnation)
 		time.Sleep(2 * time.Hour)
 		box, _ := alice.mailbox("box")
-		if _, err := box.ask(t.Context()); !errors.Is(err, envelope.ErrRollback) {
+		if _, err := box.fetchRecord(t.Context()); !errors.Is(err, envelope.ErrRollback) {
 			t.Errorf("keys of 16 days ago: %v", err)
 		}
 	})

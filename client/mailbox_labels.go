@@ -34,8 +34,8 @@ type seenLabels struct {
 // versionFor returns the version that labels must at least have. It is 0 if they may have gone back since: in a new
 // mailbox, under a new identity key, after a restore, and after an import, which skips versions of the key record.
 func (s *seenLabels) versionFor(known *resolved) uint64 {
-	if s == nil || known.record == nil || s.id != known.ref.ID || s.owner != known.signer.Key ||
-		s.incarnation != known.incarnation || known.version >= s.record+lostRenewals {
+	if s == nil || known.Record == nil || s.id != known.Ref.ID || s.owner != known.Signer.Key ||
+		s.incarnation != known.Incarnation || known.Version >= s.record+lostRenewals {
 		return 0
 	}
 	return s.version
@@ -45,7 +45,7 @@ func (b *mailbox) noteLabels(known *resolved, version uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	version = max(version, b.seenLabels.versionFor(known))
-	b.seenLabels = &seenLabels{version, known.ref.ID, known.signer.Key, known.version, known.incarnation}
+	b.seenLabels = &seenLabels{version, known.Ref.ID, known.Signer.Key, known.Version, known.Incarnation}
 }
 
 func (b *mailbox) fetchLabels(ctx context.Context) (*storedLabels, error) {
@@ -77,7 +77,7 @@ func (b *mailbox) fetchLabelsIfAny(ctx context.Context, id [16]byte) ([]byte, er
 // resolveLabels finds the key record that belongs to the labels, and checks it against the pins.
 func (b *mailbox) resolveLabels(ctx context.Context, s *storedLabels) error {
 	fits := func(known *resolved) bool {
-		return known.ref.ID == s.ID && known.version == s.RecordVersion && known.incarnation == s.incarnation
+		return known.Ref.ID == s.ID && known.Version == s.RecordVersion && known.Incarnation == s.incarnation
 	}
 	known, err := b.resolve(ctx, recordFresh)
 	if err == nil && !fits(known) {
@@ -88,15 +88,15 @@ func (b *mailbox) resolveLabels(ctx context.Context, s *storedLabels) error {
 		return err
 	case !fits(known):
 		return errLabelsChanged()
-	case b.c.isNamesake(known.signer):
-		if again, err := b.tookOver(ctx, known); err != nil {
+	case b.c.isNamesake(known.Signer):
+		if again, err := b.hadTakenOver(ctx, known); err != nil {
 			return err
 		} else if again {
 			return b.keepForLabels(ctx)
 		}
-		return known.signer.Namesake()
-	case known.behind && !known.newest.SameOwner(known.record) && len(s.Labels) > 0:
-		return known.newest.AwaitsOwner()
+		return known.Signer.Namesake()
+	case known.Behind && !known.Newest.SameOwner(known.Record) && len(s.Labels) > 0:
+		return known.Newest.AwaitsOwner()
 	}
 	s.known = known
 	return nil
@@ -108,8 +108,8 @@ func errLabelsChanged() error {
 
 // keepForLabels gives the mailbox a key record of this identity, and returns an error that makes the caller try again.
 func (b *mailbox) keepForLabels(ctx context.Context) error {
-	b.keepSoon()
-	if _, err := b.keep(ctx); err != nil {
+	b.checkSoon()
+	if _, err := b.renewIfDue(ctx); err != nil {
 		return err
 	}
 	return errLabelsChanged()
@@ -140,10 +140,10 @@ func (b *mailbox) fetchOwnLabels(ctx context.Context) (*storedLabels, error) {
 	case err != nil:
 		return nil, err
 	case !b.owns(s.known):
-		e := errs.New(CodePermissionDenied, nil, "labels must be signed by the mailbox owner, %q", s.known.owner)
+		e := errs.New(CodePermissionDenied, nil, "labels must be signed by the mailbox owner, %q", s.known.Owner)
 		e.Hint = "Change the labels as the owner"
 		return nil, e
-	case s.known.record == nil:
+	case s.known.Record == nil:
 		return nil, b.keepForLabels(ctx)
 	}
 	return s, nil
@@ -154,8 +154,8 @@ func (b *mailbox) verifyLabels(s *storedLabels) (envelope.Labels, error) {
 	labels := envelope.Labels{Values: map[string]string{}}
 	if len(s.Labels) > 0 {
 		err := envelope.ErrSignature
-		if s.known.record != nil {
-			labels, err = envelope.VerifyLabels(s.Labels, s.known.signer.Key, b.name, s.ID)
+		if s.known.Record != nil {
+			labels, err = envelope.VerifyLabels(s.Labels, s.known.Signer.Key, b.name, s.ID)
 		}
 		if err != nil {
 			e := errs.New(CodeBadSeal, err, "the mailbox's labels are not signed by its owner's current key")
@@ -177,7 +177,7 @@ func (b *mailbox) verifyLabels(s *storedLabels) (envelope.Labels, error) {
 // writeLabels replaces resolved labels of the given version. The new version is at least the current time in
 // milliseconds, so it is also above the versions that a restore or an import has lost.
 func (b *mailbox) writeLabels(ctx context.Context, s *storedLabels, version uint64, values map[string]string) error {
-	ahead := s.known.clocks.local.Sub(s.known.clocks.running())
+	ahead := s.known.Clocks.Local.Sub(s.known.Clocks.running())
 	now := max(b.c.now().Add(-ahead).UnixMilli(), 0)
 	version = max(version+1, s.seen.versionFor(s.known)+1, uint64(now))
 	signed, err := b.c.identity().SignLabels(b.name, s.ID, envelope.Labels{Version: version, Values: values})
@@ -199,7 +199,7 @@ func (b *mailbox) writeLabels(ctx context.Context, s *storedLabels, version uint
 // it returns an error that makes the caller try again.
 func (b *mailbox) putLabels(ctx context.Context, known *resolved, previous, signed []byte) error {
 	err := b.c.toSlot(ctx, b.slot, &wire.LabelsPut{
-		Mailbox: known.ref, OwnerKey: known.signer.Key, PreviousHash: sha256.Sum256(previous), Labels: signed,
+		Mailbox: known.Ref, OwnerKey: known.Signer.Key, PreviousHash: sha256.Sum256(previous), Labels: signed,
 	}, &wire.Done{})
 	switch {
 	case errs.Is(err, CodePreconditionFailed):
@@ -212,15 +212,15 @@ func (b *mailbox) putLabels(ctx context.Context, known *resolved, previous, sign
 
 // inheritLabels countersigns the stored labels if the key former has signed them, and this identity has not.
 func (b *mailbox) inheritLabels(ctx context.Context, known *resolved, former [32]byte) error {
-	stored, err := b.fetchLabelsIfAny(ctx, known.ref.ID)
+	stored, err := b.fetchLabelsIfAny(ctx, known.Ref.ID)
 	if err != nil {
 		return err
 	}
-	signed, ok := b.c.countersign(stored, former, b.name, known.ref.ID)
+	signed, ok := b.c.countersign(stored, former, b.name, known.Ref.ID)
 	if !ok {
 		return nil
 	}
-	if known.version < firstVersion(known.incarnation) {
+	if known.Version < firstVersion(known.Incarnation) {
 		b.c.log.Warn("a restore has brought back labels that a former identity key has signed; if that key was " +
 			"stolen, check them with: sealmq mailbox label NAME")
 	}

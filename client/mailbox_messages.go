@@ -101,7 +101,7 @@ func (b *mailbox) pull(ctx context.Context, o *receiveOptions, until time.Time,
 		r.expired, r.large, r.receipts = o.expired, o.large, o.receipts
 		low, high, _ := r.keys.Epochs()
 		m := &wire.Pull{
-			Mailbox: r.known.ref, Attempt: attempt, Receiver: b.c.receiver, EpochLow: low, EpochHigh: high,
+			Mailbox: r.known.Ref, Attempt: attempt, Receiver: b.c.receiver, EpochLow: low, EpochHigh: high,
 			LeaseMillis: leaseMillis(o.lease),
 			MaxMessages: uint32(min(max(o.max, 1), wire.BatchItems)),
 			MaxBytes:    uint32(min(max(o.bytes, 1), wire.CreditBytes)),
@@ -119,7 +119,7 @@ func (b *mailbox) pull(ctx context.Context, o *receiveOptions, until time.Time,
 			m.SetParts()
 		}
 		parts, why, err = b.pullOnce(ctx, r.known, m)
-		return b.retryIfGone(err, r.known.ref)
+		return b.retryIfGone(err, r.known.Ref)
 	})
 	if o.why != nil {
 		*o.why = why
@@ -145,7 +145,7 @@ const quickPull = 250 * time.Millisecond
 // retryIfGone makes err retryable if the mailbox was deleted and perhaps created again, so that the next attempt looks
 // its name up again. The lookup checks that the owner is the same.
 func (b *mailbox) retryIfGone(err error, ref wire.MailboxRef) error {
-	if !errs.Is(err, CodeMailboxGone) || b.current().ref != ref {
+	if !errs.Is(err, CodeMailboxGone) || b.current().Ref != ref {
 		return err
 	}
 	b.outdated(ref)
@@ -196,30 +196,30 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 	if err := b.c.canReceive(); err != nil {
 		return nil, err
 	}
-	known, err := b.keep(ctx)
+	known, err := b.renewIfDue(ctx)
 	if err != nil {
 		return nil, b.c.lacksOn(b.name, wire.ActionReceive, err)
 	}
-	if known.behind && !known.newest.SameOwner(known.record) {
-		b.outdated(known.ref)
-		return nil, known.newest.AwaitsOwner()
+	if known.Behind && !known.Newest.SameOwner(known.Record) {
+		b.outdated(known.Ref)
+		return nil, known.Newest.AwaitsOwner()
 	}
-	if known.record != nil && known.owner == b.c.Principal() && !b.owns(known) {
+	if known.Record != nil && known.Owner == b.c.Principal() && !b.owns(known) {
 		e := errs.New(CodeNoKey, nil, "the mailbox's keys were created by another identity with the same name")
 		e.Hint = newestKeyHint
-		if b.c.follows(known.record.Owner().Key) {
+		if b.c.follows(known.Record.Owner().Key) {
 			e.Hint = reclaimHint
 		}
 		return nil, e
 	}
-	if b.c.isNamesake(known.signer) {
-		return nil, known.signer.Namesake()
+	if b.c.isNamesake(known.Signer) {
+		return nil, known.Signer.Namesake()
 	}
-	keys, err := b.ring(known)
+	keys, err := b.cachedRing(known)
 	if err != nil {
 		return nil, errs.New(CodeConfig, err, "")
 	}
-	if _, _, ok := keys.Epochs(); !ok || known.record == nil {
+	if _, _, ok := keys.Epochs(); !ok || known.Record == nil {
 		e := missingKeys(known)
 		if b.owns(known) {
 			e.Hint = "Copy the keyring directory from the host that has it. If no host has it, create new keys: " +
@@ -235,18 +235,18 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 func (b *mailbox) receiving(ctx context.Context) (*reader, error) {
 	r, err := b.reader(ctx)
 	known := b.current()
-	if !errs.Is(err, CodeNoKey) || known == nil || known.owner == b.c.Principal() {
+	if !errs.Is(err, CodeNoKey) || known == nil || known.Owner == b.c.Principal() {
 		return r, err
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	probe := &wire.Pull{
-		Mailbox: known.ref, Attempt: newID(), Receiver: newID(), EpochLow: math.MaxUint32, EpochHigh: math.MaxUint32,
+		Mailbox: known.Ref, Attempt: newID(), Receiver: newID(), EpochLow: math.MaxUint32, EpochHigh: math.MaxUint32,
 		MaxMessages: 1, MaxBytes: 1,
 	}
 	if _, _, denied := b.pullOnce(ctx, known, probe); errs.Is(denied, CodePermissionDenied) {
 		e := *errs.As(b.c.lacksOn(b.name, wire.ActionReceive, denied))
-		e.Hint = onlyOwnerOpens(known.owner) // a grant would not help
+		e.Hint = onlyOwnerOpens(known.Owner) // a grant would not help
 		return nil, &e
 	}
 	return nil, err

@@ -19,10 +19,10 @@ const (
 	// recordLength is how long a key record is valid. Others can send to an owner that has been away for up to that
 	// long.
 	recordLength = envelope.MaxValidity
-	// keepEvery is how often an owner that receives checks whether its keys are due for renewal.
-	keepEvery = time.Hour
-	// keepAgainAfter is how soon it tries again while senders may be waiting for a key record.
-	keepAgainAfter = 10 * time.Second
+	// checkEvery is how often an owner that receives checks whether its keys are due for renewal.
+	checkEvery = time.Hour
+	// retryAfter is how soon it tries again while senders may be waiting for a key record.
+	retryAfter = 10 * time.Second
 	// takeOverAfter is how long a client leaves a key record alone that was made with another keyring. Without that
 	// delay, two keyrings that share a mailbox by mistake would replace each other's records for ever.
 	takeOverAfter = 24 * time.Hour
@@ -30,61 +30,61 @@ const (
 	recordLeftLeast = 24 * time.Hour
 )
 
-// keep returns what is known about the mailbox. If this client owns the mailbox, keep also renews its keys, so that one
+// renewIfDue returns what is known about the mailbox. If this client owns the mailbox, it also renews its keys, so that one
 // is always in use and the next one is already published. It destroys old keys once no message waits for them.
-func (b *mailbox) keep(ctx context.Context) (known *resolved, err error) {
+func (b *mailbox) renewIfDue(ctx context.Context) (known *resolved, err error) {
 	b.mu.Lock()
 	known = b.known
-	left := b.keepAt.Sub(b.c.now()) // It is above keepEvery if the clock was set back.
-	fresh := b.holds(known) && b.keptID == known.ref.ID && b.keptIn == known.incarnation &&
-		left > 0 && left <= keepEvery
+	left := b.checkAt.Sub(b.c.now()) // It is above checkEvery if the clock was set back.
+	fresh := b.isCurrent(known) && b.checkedID == known.Ref.ID && b.checkedIn == known.Incarnation &&
+		left > 0 && left <= checkEvery
 	b.mu.Unlock()
 	if fresh {
 		return known, nil
 	}
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
-		known, err = b.keeping.Do(ctx, b.c.transport, b.keepNow)
+		known, err = b.checking.Do(ctx, b.c.transport, b.checkKeys)
 		return err
 	})
 	return known, err
 }
 
-func (b *mailbox) keepNow(ctx context.Context) (*resolved, error) {
+func (b *mailbox) checkKeys(ctx context.Context) (*resolved, error) {
 	began := b.c.now()
-	known, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
+	known, err := b.resolving.Fresh(ctx, b.c.transport, b.fetchRecord)
 	if err != nil {
 		return nil, err
 	}
 	if known, err = b.resumeOwnership(ctx, known); err != nil {
 		return nil, err
 	}
-	pause := keepEvery
+	pause := checkEvery
 	if known, err = b.renewSignatures(ctx, known); err != nil {
 		b.c.log.Warn("cannot renew the signature of a mailbox's settings", "error", pinstore.Nameless(err))
-		pause = keepAgainAfter
+		pause = retryAfter
 	}
 	if b.owns(known) {
-		next, err := b.rotate(ctx, known, envelope.PolicySealed)
-		ring, _ := b.ring(known)
+		next, err := b.rotateIfDue(ctx, known, envelope.PolicySealed)
+		ring, _ := b.cachedRing(known)
 		switch _, _, held := ring.Epochs(); {
 		case err == nil:
 			known = next
-		case !held || known.record == nil:
+		case !held || known.Record == nil:
 			return nil, err
 		default:
 			// The keys that were published before are valid for weeks, so receiving can go on.
 			b.c.log.Warn("cannot renew the keys of a mailbox", "error", pinstore.Nameless(err))
-			if known.version < known.leastVersion(ring) || known.extends || known.clocks.misdates(known.record) {
-				pause = keepAgainAfter
+			if known.Version < known.leastVersion(ring) || known.Extends || known.Clocks.misdates(known.Record) {
+				pause = retryAfter
 			}
 		}
 	}
-	again := began.Add(keepEvery) // A clock that has jumped meanwhile makes the next look due.
-	if pause < keepEvery {
+	again := began.Add(checkEvery) // A clock that has jumped meanwhile makes the next look due.
+	if pause < checkEvery {
 		again = b.c.now().Add(pause)
 	}
 	b.mu.Lock()
-	b.keepAt, b.keptID, b.keptIn = again, known.ref.ID, known.incarnation
+	b.checkAt, b.checkedID, b.checkedIn = again, known.Ref.ID, known.Incarnation
 	b.mu.Unlock()
 	return known, nil
 }
@@ -96,38 +96,38 @@ func (b *mailbox) owns(known *resolved) bool {
 	if id == nil {
 		return false
 	}
-	if known.record == nil || known.reclaims {
-		return known.owner == b.c.Principal()
+	if known.Record == nil || known.reclaims {
+		return known.Owner == b.c.Principal()
 	}
-	return known.record.Owner().Key == id.PublicKey()
+	return known.Record.Owner().Key == id.PublicKey()
 }
 
-// rotate renews the mailbox's keys if they are due. The first record gets policy; later ones keep it.
-func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.Policy) (*resolved, error) {
-	if known.record == nil {
+// rotateIfDue renews the mailbox's keys if they are due. The first record gets policy; later ones keep it.
+func (b *mailbox) rotateIfDue(ctx context.Context, known *resolved, policy envelope.Policy) (*resolved, error) {
+	if known.Record == nil {
 		inherited, err := b.inheritChoices(ctx, known)
 		if err != nil {
 			return nil, err
 		}
 		policy |= inherited.Policy
-		known = b.chooseKeys(ctx, known, KeysSetting(!inherited.Local))
+		known = b.choosePlace(ctx, known, KeysSetting(!inherited.Local))
 	}
-	ring, err := b.lookRing(ctx, known)
+	ring, err := b.loadRing(ctx, known)
 	if err != nil {
 		return nil, err
 	}
-	if ring.PublishedAfter(known.version) {
+	if ring.PublishedAfter(known.Version) {
 		// Either another keeper has just published a record, or the cluster has lost one.
-		if fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.ask); err != nil || fresh.version != known.version {
+		if fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.fetchRecord); err != nil || fresh.Version != known.Version {
 			return fresh, err
 		}
 	}
-	least, last := known.leastVersion(ring), max(known.version, ring.LastPublished())
-	ring = known.inherited(ring)
-	b.c.warnOfClocks(known.clocks)
+	least, last := known.leastVersion(ring), max(known.Version, ring.LastPublished())
+	ring = known.markInherited(ring)
+	b.c.warnOfClocks(known.Clocks)
 	b.warnOfUndoneChoices(known, ring)
-	lacks := known.record != nil && !known.reclaims && last == known.version &&
-		foreign(known.record, ring, known.clocks.earliest())
+	lacks := known.Record != nil && !known.reclaims && last == known.Version &&
+		isForeign(known.Record, ring, known.Clocks.earliest())
 	if lacks && keysAreLocal(known, ring) {
 		b.c.log.Warn("not creating keys for a mailbox because its private keys are on another host")
 		return known, nil // new ones would take that host's messages away
@@ -136,8 +136,8 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 		b.c.log.Warn("this host lacks keys that its identity published; to store them in the cluster, run: sealmq " +
 			"mailbox set NAME keys=cluster")
 	}
-	if plan := known.planKeys(ring); plan.waits || !plan.due && known.version >= least {
-		b.tidy(ctx, known, ring)
+	if plan := known.planKeys(ring); plan.waits || !plan.due && known.Version >= least {
+		b.tidyRing(ctx, known, ring)
 		b.noteName(known, ring)
 		return b.renewExtension(ctx, known)
 	}
@@ -147,7 +147,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 		if k.PublishedAfter(last) {
 			return errOtherKeeper
 		}
-		*k = *known.inherited(k)
+		*k = *known.markInherited(k)
 		noteBeforeNewKeys(k, known)
 		noteInUse(k, known)
 		// Note which keys the current record published before the next record replaces it: after that, no record says
@@ -158,11 +158,11 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 			return errOtherKeeper
 		}
 		plan.highest += known.skipEpochs
-		return plan.generate(k)
+		return plan.generateKeys(k)
 	})
 	if errors.Is(err, errOtherKeeper) {
-		if known, err = b.resolving.Fresh(ctx, b.c.transport, b.ask); err == nil {
-			_, err = b.lookRing(ctx, known) // senders may be using the other's keys already
+		if known, err = b.resolving.Fresh(ctx, b.c.transport, b.fetchRecord); err == nil {
+			_, err = b.loadRing(ctx, known) // senders may be using the other's keys already
 		}
 		return known, err
 	} else if errors.As(err, new(*Error)) {
@@ -173,7 +173,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 	if known, err = b.publishPlan(ctx, known, plan, least, policy, ring.Choices.Policy); err != nil {
 		return nil, err
 	}
-	b.tidy(ctx, known, ring)
+	b.tidyRing(ctx, known, ring)
 	b.noteName(known, ring)
 	return b.renewExtension(ctx, known)
 }
@@ -185,11 +185,11 @@ func (b *mailbox) publishPlan(ctx context.Context, known *resolved, plan keyPlan
 	record := nextRecord(b.name, known, plan.epochs, plan.date, policy)
 	record.Policy |= chosen
 	record.Version = max(record.Version, least)
-	if record.Version > 1 && known.record == nil {
+	if record.Version > 1 && known.Record == nil {
 		record.Previous = lostRecord
 	}
 	next, err := b.signAndPublish(ctx, known, record)
-	if errs.Is(err, CodePreconditionFailed) && record.Version > known.version+1 && (plan.due || known.behind) {
+	if errs.Is(err, CodePreconditionFailed) && record.Version > known.Version+1 && (plan.due || known.Behind) {
 		// Versions were lost, or signed for a node that claimed a restore, and this cluster lets none be skipped.
 		record = nextRecord(b.name, known, plan.epochs, plan.date, policy)
 		record.Policy |= chosen
@@ -198,7 +198,7 @@ func (b *mailbox) publishPlan(ctx context.Context, known *resolved, plan keyPlan
 	if err != nil {
 		return nil, err
 	}
-	if next.record != nil && next.version == record.Version {
+	if next.Record != nil && next.Version == record.Version {
 		b.c.log.Info("published a key record", "version", record.Version,
 			"epoch", plan.epochs[len(plan.epochs)-1].Number)
 	}
@@ -212,21 +212,21 @@ var errOtherKeeper = errors.New("another keeper was first")
 // because a process may have ended before it noted that: keeping a useless key costs less than losing one that messages
 // wait for.
 func notePublished(k *keystore.Ring, known *resolved) {
-	if known.record == nil {
+	if known.Record == nil {
 		return
 	}
-	highest := known.record.Epochs[len(known.record.Epochs)-1].Number
+	highest := known.Record.Epochs[len(known.Record.Epochs)-1].Number
 	for i := range k.Keys {
 		key := &k.Keys[i]
-		if key.Published == 0 && key.Number() <= highest && !second(known.record, *key) {
-			key.Published = known.version
+		if key.Published == 0 && key.Number() <= highest && !lostRace(known.Record, *key) {
+			key.Published = known.Version
 		}
 	}
 }
 
-// second reports whether a record has a different key under the number of this key. Only then is it certain that two
+// lostRace reports whether a record has a different key under the number of this key. Only then is it certain that two
 // processes made a key for the same epoch, that the other one was published, and that nobody ever sealed to this one.
-func second(record *envelope.KeyRecord, key keystore.Key) bool {
+func lostRace(record *envelope.KeyRecord, key keystore.Key) bool {
 	e, missing := record.Epoch(key.Number())
 	return missing == nil && e.ID() != key.ID()
 }
@@ -236,17 +236,17 @@ func (b *mailbox) signAndPublish(ctx context.Context, known *resolved, record *e
 	if err != nil {
 		return nil, errs.New(CodeInternal, err, "cannot sign the key record")
 	}
-	return b.publish(ctx, known, record, raw)
+	return b.publishRecord(ctx, known, record, raw)
 }
 
-// publish stores a record if the one before it is still the newest. If another process published a record first,
-// publish returns that one.
-func (b *mailbox) publish(ctx context.Context, known *resolved, record *envelope.KeyRecord, raw []byte,
+// publishRecord stores a record if the one before it is still the newest. If another process published a record first,
+// publishRecord returns that one.
+func (b *mailbox) publishRecord(ctx context.Context, known *resolved, record *envelope.KeyRecord, raw []byte,
 ) (*resolved, error) {
 	message := &wire.KeyRecordPublish{
-		Mailbox: known.ref, Name: b.name, Version: record.Version, OwnerKey: record.Owner().Key, Record: raw,
+		Mailbox: known.Ref, Name: b.name, Version: record.Version, OwnerKey: record.Owner().Key, Record: raw,
 	}
-	if known.record != nil {
+	if known.Record != nil {
 		message.PreviousHash = record.Previous
 	} else {
 		b.repin(true)
@@ -257,11 +257,11 @@ func (b *mailbox) publish(ctx context.Context, known *resolved, record *envelope
 	if err != nil && !errs.Is(err, CodePreconditionFailed) {
 		return nil, err
 	}
-	fresh, asked := b.resolving.Fresh(ctx, b.c.transport, b.ask)
+	fresh, asked := b.resolving.Fresh(ctx, b.c.transport, b.fetchRecord)
 	switch {
 	case asked != nil:
 		return nil, asked
-	case fresh.record == nil || fresh.version <= known.version:
+	case fresh.Record == nil || fresh.Version <= known.Version:
 		if err == nil {
 			err = errs.Unreachable(nil, "the node does not have the key record that was just published")
 		}
@@ -284,24 +284,24 @@ type epochSpan struct{ from, until time.Time }
 
 // planKeys decides what the next key record holds, and how it is dated.
 func (r *resolved) planKeys(ring *keystore.Ring) keyPlan {
-	now, running := r.clocks.earliest(), r.clocks.running()
-	date, misdated := now, r.clocks.misdates(r.record)
-	if r.record != nil && !misdated {
+	now, running := r.Clocks.earliest(), r.Clocks.running()
+	date, misdated := now, r.Clocks.misdates(r.Record)
+	if r.Record != nil && !misdated {
 		// Senders take a record that is dated before the previous one for a rollback.
-		date = laterOf(now, r.record.Signed())
-		now = laterOf(now, r.record.Epochs[0].NotBefore)
-		if !r.reclaims && isYoungAndForeign(r.record, ring, now) {
+		date = laterOf(now, r.Record.Signed())
+		now = laterOf(now, r.Record.Epochs[0].NotBefore)
+		if !r.reclaims && isYoungAndForeign(r.Record, ring, now) {
 			return keyPlan{waits: true}
 		}
 	}
-	plan := planEpochs(r.record, ring, now)
+	plan := planEpochs(r.Record, ring, now)
 	plan.date = date
 	needed := running.Add(recordLeftLeast)
 	switch {
-	case misdated, r.record == nil, r.record.UsableUntil().Before(needed), ring.Noted().Policy&^r.record.Policy != 0:
+	case misdated, r.Record == nil, r.Record.UsableUntil().Before(needed), ring.Noted().Policy&^r.Record.Policy != 0:
 		plan.due = true
-	case date.After(now.Add(epochLength)) && !r.clocks.agree():
-		plan.due = r.reclaims || foreign(r.record, ring, now) // The record was made for this clock hold, as below.
+	case date.After(now.Add(epochLength)) && !r.Clocks.agree():
+		plan.due = r.reclaims || isForeign(r.Record, ring, now) // The record was made for this clock hold, as below.
 	}
 	if date.Add(recordLength).Before(needed) {
 		// The clock hold is so long that a record of the confirmed time would have expired. This one serves whichever
@@ -320,7 +320,7 @@ func epochFrom(t time.Time) epochSpan {
 
 // isYoungAndForeign reports whether a record was made with another keyring, and must be left alone for now.
 func isYoungAndForeign(record *envelope.KeyRecord, ring *keystore.Ring, now time.Time) bool {
-	return ring != nil && len(ring.Keys) > 0 && foreign(record, ring, now) &&
+	return ring != nil && len(ring.Keys) > 0 && isForeign(record, ring, now) &&
 		now.Before(record.Signed().Add(takeOverAfter)) && !ring.PublishedAfter(record.Version)
 }
 
@@ -351,7 +351,7 @@ func planEpochs(record *envelope.KeyRecord, ring *keystore.Ring, now time.Time) 
 		}
 	}
 	plan.due = len(plan.missing) > 0 || record == nil || record.NotAfter.Sub(now) < recordLength/2 ||
-		!published(record, plan.epochs)
+		!hasEpochs(record, plan.epochs)
 	return plan
 }
 
@@ -382,15 +382,15 @@ func usableEpochs(record *envelope.KeyRecord, ring *keystore.Ring, now time.Time
 	return usable, highest
 }
 
-// foreign reports whether a record has an epoch that has not ended and whose private key is not in the keyring.
-func foreign(record *envelope.KeyRecord, ring *keystore.Ring, now time.Time) bool {
+// isForeign reports whether a record has an epoch that has not ended and whose private key is not in the keyring.
+func isForeign(record *envelope.KeyRecord, ring *keystore.Ring, now time.Time) bool {
 	return slices.ContainsFunc(record.Epochs, func(e envelope.EpochPublic) bool {
 		return e.NotAfter.After(now) && ring.Find(e.ID(), e.Number) == nil
 	})
 }
 
-// published reports whether a record holds all these epochs.
-func published(record *envelope.KeyRecord, epochs []envelope.EpochPublic) bool {
+// hasEpochs reports whether a record holds all these epochs.
+func hasEpochs(record *envelope.KeyRecord, epochs []envelope.EpochPublic) bool {
 	for _, e := range epochs {
 		if _, err := record.Epoch(e.Number); err != nil {
 			return false
@@ -399,8 +399,8 @@ func published(record *envelope.KeyRecord, epochs []envelope.EpochPublic) bool {
 	return true
 }
 
-// generate generates the missing keys and adds them to the keyring.
-func (p *keyPlan) generate(k *keystore.Ring) error {
+// generateKeys generates the missing keys and adds them to the keyring.
+func (p *keyPlan) generateKeys(k *keystore.Ring) error {
 	for _, span := range p.missing {
 		p.highest++
 		key, err := envelope.GenerateEpochKey(p.highest, span.from, span.until)
@@ -418,15 +418,15 @@ func (p *keyPlan) generate(k *keystore.Ring) error {
 func nextRecord(name string, known *resolved, epochs []envelope.EpochPublic, now time.Time, policy envelope.Policy,
 ) *envelope.KeyRecord {
 	r := &envelope.KeyRecord{
-		MailboxID: known.ref.ID, Name: name, Version: known.version + 1, NotAfter: now.Add(recordLength),
+		MailboxID: known.Ref.ID, Name: name, Version: known.Version + 1, NotAfter: now.Add(recordLength),
 		Policy: policy, Epochs: epochs,
 	}
-	if known.record != nil {
-		r.Previous = known.record.Hash()
-		r.Policy = known.record.Policy
+	if known.Record != nil {
+		r.Previous = known.Record.Hash()
+		r.Policy = known.Record.Policy
 	}
-	if known.behind && known.newest.Mailbox == known.ref.ID {
-		r.Policy = known.newest.Policy
+	if known.Behind && known.Newest.Mailbox == known.Ref.ID {
+		r.Policy = known.Newest.Policy
 	}
 	return r
 }
@@ -434,36 +434,36 @@ func nextRecord(name string, known *resolved, epochs []envelope.EpochPublic, now
 // renewTTL signs the TTL of the client's own mailbox again if the signature is another key's. It signs no more than the
 // keyring has noted: otherwise a node, or a thief of a former key, could make the owner keep epoch keys for longer.
 func (b *mailbox) renewTTL(ctx context.Context, known *resolved) (*resolved, error) {
-	if !known.staleTTL || !b.owns(known) {
+	if !known.StaleTTL || !b.owns(known) {
 		return known, nil
 	}
 	var shown wire.MailboxInfo
 	if err := b.c.toSlot(ctx, b.slot, &wire.MailboxShow{Name: b.name}, &shown); err != nil {
 		return known, b.c.lacksOn(b.name, wire.ActionStat, err)
 	}
-	ring, err := b.lookRing(ctx, known)
+	ring, err := b.loadRing(ctx, known)
 	if err != nil {
 		return known, err
 	}
-	ttl := limitTTL(b.recallChoices(known.ref.ID), lifeToSign(shown.Settings()))
+	ttl := limitTTL(b.recallChoices(known.Ref.ID), lifeToSign(shown.Settings()))
 	if whole := ttl.Truncate(time.Minute); ring == nil || whole > ring.Life || whole <= envelope.UsualLife {
 		b.c.log.Warn("a mailbox's TTL is not signed by its owner, so messages expire after 14 days; if the TTL is " +
 			"correct, set it again with: sealmq mailbox set NAME ttl=TIME")
 		return known, nil
 	}
-	if err := b.set(ctx, known.ref.ID, []Setting{LifeSetting(ttl)}); err != nil {
+	if err := b.signAndSet(ctx, known.Ref.ID, []Setting{LifeSetting(ttl)}); err != nil {
 		return known, err
 	}
-	fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
+	fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.fetchRecord)
 	if err != nil {
 		return known, err
 	}
 	return fresh, nil
 }
 
-// keepSoon has the next call of keep ask the cluster and look at the keys.
-func (b *mailbox) keepSoon() {
+// checkSoon has the next call of renewIfDue ask the cluster and look at the keys.
+func (b *mailbox) checkSoon() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.keepAt = time.Time{}
+	b.checkAt = time.Time{}
 }

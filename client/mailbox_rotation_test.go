@@ -100,11 +100,11 @@ func TestKeysAreKeptWhileMessagesWait(t *testing.T) {
 		box, _ := bob.mailbox("box")
 		for range 12 {
 			time.Sleep(day)
-			if _, err := box.keep(t.Context()); err != nil {
+			if _, err := box.renewIfDue(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
-		ring, _ := bob.opts.KeyStore.store.Ring(box.current().ref.ID)
+		ring, _ := bob.opts.KeyStore.store.Ring(box.current().Ref.ID)
 		if low, high, _ := ring.Epochs(); low != 1 || high != 3 {
 			t.Errorf("the keyring holds epochs %d to %d", low, high)
 		}
@@ -114,10 +114,10 @@ func TestKeysAreKeptWhileMessagesWait(t *testing.T) {
 		}
 		ms[0].Ack(t.Context())
 		time.Sleep(2 * time.Hour)
-		if _, err := box.keep(t.Context()); err != nil {
+		if _, err := box.renewIfDue(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		ring, _ = bob.opts.KeyStore.store.Ring(box.current().ref.ID)
+		ring, _ = bob.opts.KeyStore.store.Ring(box.current().Ref.ID)
 		if low, _, _ := ring.Epochs(); low != 2 {
 			t.Errorf("the drained key is still there: from epoch %d", low)
 		}
@@ -131,17 +131,17 @@ func TestKeysAreKeptWithoutACount(t *testing.T) {
 	alice, bob := pair(t, f)
 	mustSend(t, alice, "box", "old")
 	box, _ := bob.mailbox("box")
-	ring, _ := bob.opts.KeyStore.store.Ring(box.current().ref.ID)
+	ring, _ := bob.opts.KeyStore.store.Ring(box.current().Ref.ID)
 	ring = ring.Clone()
 	ring.Keys[0].Replaced = now.Add(-2 * day)
-	if got := box.drained(context.Background(), box.current(), ring, now); len(got) != 0 {
+	if got := box.fetchDrainedEpochs(context.Background(), box.current(), ring, now); len(got) != 0 {
 		t.Errorf("drained %v although a message waits", got)
 	}
 	f.onRequest(func(r *fakeRequest) fault { return fault{} })
 	f.mu.Lock()
 	f.boxes["box"].messages[0].item.Header.Epoch = 77
 	f.mu.Unlock()
-	if got := box.drained(context.Background(), box.current(), ring, now); len(got) != 1 {
+	if got := box.fetchDrainedEpochs(context.Background(), box.current(), ring, now); len(got) != 1 {
 		t.Errorf("not drained although nothing waits: %v", got)
 	}
 }
@@ -278,7 +278,7 @@ func twoKeepers(t *testing.T, shared bool) {
 		return
 	}
 	for range 48 {
-		time.Sleep(keepEvery)
+		time.Sleep(checkEvery)
 		for _, c := range []*Client{bob, bob2} {
 			if _, err := c.Receive(t.Context(), "box"); err != nil && !errs.Is(err, CodeNoKey) {
 				t.Error(err)
@@ -402,7 +402,7 @@ func TestTidied(t *testing.T) {
 	}
 	first, fourth := made(1, now.Add(-2*epochLength)), made(4, now.Add(2*epochLength))
 	second, third := made(2, now.Add(-epochLength/2)), made(3, now.Add(epochLength/2))
-	known := &resolved{version: 5, ttl: day, clocks: clocksAt(now), record: &envelope.KeyRecord{
+	known := &resolved{Version: 5, TTL: day, Clocks: clocksAt(now), Record: &envelope.KeyRecord{
 		NotAfter: now.Add(recordLength), Epochs: []envelope.EpochPublic{second.Public(), third.Public()},
 	}}
 	tests := []struct {
@@ -425,7 +425,7 @@ func TestTidied(t *testing.T) {
 	}
 	for _, tt := range tests {
 		k := &keystore.Ring{Keys: []keystore.Key{tt.key}}
-		next := tidied(k, known, tt.drained)
+		next := planTidyRing(k, known, tt.drained)
 		if k.Keys[0] != tt.key {
 			t.Errorf("%s: the keyring that others see was changed", tt.name)
 		}
@@ -437,7 +437,7 @@ func TestTidied(t *testing.T) {
 		} else if !gone && (next.Keys[0].Published != tt.published || next.Keys[0].Replaced.IsZero() == tt.replaced) {
 			t.Errorf("%s: published in %d, replaced at %v", tt.name, next.Keys[0].Published, next.Keys[0].Replaced)
 		}
-		if again := tidied(next, known, tt.drained); again != nil {
+		if again := planTidyRing(next, known, tt.drained); again != nil {
 			t.Errorf("%s: a second look changes something: %+v", tt.name, again.Keys)
 		}
 	}
@@ -454,14 +454,14 @@ func TestKeysOutliveALife(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	known := &resolved{version: 5, ttl: 200 * day, record: &envelope.KeyRecord{
+	known := &resolved{Version: 5, TTL: 200 * day, Record: &envelope.KeyRecord{
 		NotAfter: now.Add(recordLength), Epochs: []envelope.EpochPublic{next.Public()},
 	}}
 	k := &keystore.Ring{Name: "box", Keys: []keystore.Key{{EpochKey: key, Published: 1, Replaced: now.Add(-50 * day)}}}
 	look := func(ttl, later time.Duration) {
 		t.Helper()
-		known.ttl, known.clocks = ttl, clocksAt(now.Add(later))
-		if tidy := tidied(k, known, nil); tidy != nil {
+		known.TTL, known.Clocks = ttl, clocksAt(now.Add(later))
+		if tidy := planTidyRing(k, known, nil); tidy != nil {
 			if k, err = keystore.ParseRing(tidy.Marshal()); err != nil {
 				t.Fatal(err)
 			}
@@ -534,7 +534,7 @@ func TestSubscriptionSeesNewKeys(t *testing.T) {
 		alice, bob := pair(t, f)
 		box, _ := bob.mailbox("box")
 		known := box.current()
-		all, err := bob.opts.KeyStore.store.Ring(known.ref.ID)
+		all, err := bob.opts.KeyStore.store.Ring(known.Ref.ID)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -545,7 +545,7 @@ func TestSubscriptionSeesNewKeys(t *testing.T) {
 		}
 		store := func(n int) {
 			t.Helper()
-			_, err := keys.store.Change(known.ref.ID, "box", func(k *keystore.Ring) error {
+			_, err := keys.store.Change(known.Ref.ID, "box", func(k *keystore.Ring) error {
 				k.Keys = all.Keys[:n]
 				return nil
 			})
@@ -589,7 +589,7 @@ func TestSubscriptionSeesNewKeys(t *testing.T) {
 // sealToSecond makes a client seal to the second epoch of a mailbox called box.
 func sealToSecond(t *testing.T, c *Client, known *resolved) {
 	t.Helper()
-	s, err := openEpoch(c.opts.Identity, known, known.record.Epochs[1].Number, time.Now(), time.Hour)
+	s, err := openEpoch(c.opts.Identity, known, known.Record.Epochs[1].Number, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -604,13 +604,13 @@ func TestEpochMissing(t *testing.T) {
 	alice, bob := pair(t, f)
 	box, _ := bob.mailbox("box")
 	known := box.current()
-	all, _ := bob.opts.KeyStore.store.Ring(known.ref.ID)
+	all, _ := bob.opts.KeyStore.store.Ring(known.Ref.ID)
 	keys, err := OpenKeyStore(keysInMemory(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	third, _ := envelope.GenerateEpochKey(3, time.Now(), time.Now().Add(time.Hour))
-	_, err = keys.store.Change(known.ref.ID, "box", func(k *keystore.Ring) error {
+	_, err = keys.store.Change(known.Ref.ID, "box", func(k *keystore.Ring) error {
 		k.Keys = []keystore.Key{all.Keys[0], {EpochKey: third, Published: 1}}
 		return nil
 	})

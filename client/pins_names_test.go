@@ -573,7 +573,7 @@ func TestNodesCannotKeepAKey(t *testing.T) {
 	f.ttl = 100 * 365 * day
 	f.mu.Unlock()
 	box, _ := bob.mailbox("box")
-	known, err := box.ask(t.Context())
+	known, err := box.fetchRecord(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -583,7 +583,7 @@ func TestNodesCannotKeepAKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	ring := &keystore.Ring{Keys: []keystore.Key{{EpochKey: old, Published: 1, Replaced: now.Add(-393 * day)}}}
-	if next := tidied(ring, known, nil); next == nil || len(next.Keys) != 0 {
+	if next := planTidyRing(ring, known, nil); next == nil || len(next.Keys) != 0 {
 		t.Error("a key is kept that was replaced 393 days ago")
 	}
 }
@@ -599,13 +599,13 @@ func olderRecordAfterARestart(t *testing.T) {
 	alice, bob := pair(t, f)
 	box, _ := bob.mailbox("box")
 	known := box.current()
-	epochs := slices.Clone(known.record.Epochs[1:])
+	epochs := slices.Clone(known.Record.Epochs[1:])
 	epochs[0].NotBefore = time.Now().Add(-time.Hour)
 	next := nextRecord("box", known, epochs, time.Now(), envelope.PolicySealed)
 	f.show(t, next, bob.opts.Identity)
 	mustSend(t, alice, "box", "1")
-	f.show(t, known.record, bob.opts.Identity)
+	f.show(t, known.Record, bob.opts.Identity)
 	if _, err := f.restarted(t, alice).Send(t.Context(), "box", []byte("2")); err == nil {
-		t.Errorf("sealed to what record %d says, after record %d", known.version, next.Version)
+		t.Errorf("sealed to what record %d says, after record %d", known.Version, next.Version)
 	}
 }

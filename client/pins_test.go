@@ -299,7 +299,7 @@ func TestForgedRecordIsRefused(t *testing.T) {
 		"another name":       func(r *envelope.KeyRecord) { r.Name = "other" },
 		"another mailbox id": func(r *envelope.KeyRecord) { r.MailboxID[0] ^= 1 },
 	} {
-		r := nextRecord("box", known, known.record.Epochs, time.Now(), known.record.Policy)
+		r := nextRecord("box", known, known.Record.Epochs, time.Now(), known.Record.Policy)
 		change(r)
 		raw, err := r.Sign(mallory)
 		if err != nil {

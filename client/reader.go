@@ -131,9 +131,9 @@ type addressee struct {
 
 func newReader(b *mailbox, known *resolved, keys *keystore.Ring) *reader {
 	r := &reader{box: b, known: known, keys: keys, c: b.c}
-	r.mailbox, r.mailboxID = b.name, known.ref.ID
-	if known.record != nil { // an export may have a mailbox that never had keys
-		r.policy, r.owner = known.record.Policy, known.record.Owner().Key
+	r.mailbox, r.mailboxID = b.name, known.Ref.ID
+	if known.Record != nil { // an export may have a mailbox that never had keys
+		r.policy, r.owner = known.Record.Policy, known.Record.Owner().Key
 	}
 	return r
 }
@@ -141,9 +141,9 @@ func newReader(b *mailbox, known *resolved, keys *keystore.Ring) *reader {
 // missingKeys returns the error for a receiver that has no key for the mailbox. It says who can change that.
 func missingKeys(known *resolved) *Error {
 	e := errs.New(CodeNoKey, nil, "the key store has no key for the mailbox")
-	owner := known.owner
-	if known.record != nil {
-		owner = known.record.Owner().Subject
+	owner := known.Owner
+	if known.Record != nil {
+		owner = known.Record.Owner().Subject
 	}
 	e.Hint = onlyOwnerOpens(owner)
 	return e
@@ -165,7 +165,7 @@ func onlyOwnerOpens(owner string) string {
 
 // refresh returns a reader with the keys that are in the key store now. Another process may have added some.
 func (r *reader) refresh() *reader {
-	keys, err := r.box.ring(r.known)
+	keys, err := r.box.cachedRing(r.known)
 	if err != nil || keys == nil || keys == r.keys {
 		return r
 	}
@@ -248,7 +248,7 @@ func (r *reader) session(ctx context.Context, mailbox wire.MailboxRef, item *wir
 	_, err := r.openSession(ctx, known, birth, r.keys)
 	if errors.Is(err, envelope.ErrNoKey) {
 		// A key is stored before it is published, so a fresh look at the key store finds it if the store ever got it.
-		keys, looked := r.box.recentRing(ctx)
+		keys, looked := r.box.loadRecentRing(ctx)
 		if looked != nil {
 			return nil, refuse(errs.As(looked), wire.NackRelease, 0)
 		}
@@ -333,9 +333,9 @@ func tooNew(err error) *Error {
 // longestTTL returns the longest TTL that a message in the mailbox can have. The setting may have been higher before.
 func (r *reader) longestTTL() time.Duration {
 	if r.keys == nil {
-		return r.known.ttl
+		return r.known.TTL
 	}
-	return max(r.known.ttl, r.keys.Life)
+	return max(r.known.TTL, r.keys.Life)
 }
 
 // refuseName rejects a message with a delay that doubles. So forged messages die after some days, and a person has
@@ -380,8 +380,8 @@ func (r *reader) unpack(ctx context.Context, u *Unpacked, body []byte, pieces *s
 		}
 		return nil
 	}
-	known := r.box.c.accepted.get(sessionKey{r.known.ref.ID, item.Header.Session})
-	if known == nil || r.known.record == nil {
+	known := r.box.c.accepted.get(sessionKey{r.known.Ref.ID, item.Header.Session})
+	if known == nil || r.known.Record == nil {
 		return badSeal(errors.New("its session header or key record is missing"))
 	}
 	session, err := r.openSession(ctx, known, r.mailboxID, r.keys)

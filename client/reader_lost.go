@@ -46,5 +46,5 @@ func (r *reader) openSession(ctx context.Context, s *acceptedSession, birth [16]
 func (r *reader) predatesReplacement(key *keystore.Key) bool {
 	isKey := func(e envelope.EpochPublic) bool { return e.ID() == key.ID() }
 	return key.Public().NotBefore.Before(r.c.opts.certificate.IdentityReplacedAt()) &&
-		(r.known.record == nil || !slices.ContainsFunc(r.known.record.Epochs, isKey))
+		(r.known.Record == nil || !slices.ContainsFunc(r.known.Record.Epochs, isKey))
 }

@@ -73,7 +73,7 @@ func (b *mailbox) signConsent(ctx context.Context, m *wire.MailboxSet) error {
 		return b.c.lacksOn(b.name, wire.ActionManage, err)
 	}
 	if !b.owns(known) {
-		e := errs.New(CodePermissionDenied, nil, "receipts=signed must be signed by the mailbox owner, %q", known.owner)
+		e := errs.New(CodePermissionDenied, nil, "receipts=signed must be signed by the mailbox owner, %q", known.Owner)
 		e.Hint = "Change the setting as the owner"
 		return e
 	}
@@ -88,16 +88,16 @@ func (b *mailbox) renewSignatures(ctx context.Context, known *resolved) (*resolv
 	if err == nil {
 		known, err = b.renewExtension(ctx, known)
 	}
-	if err != nil || known.consent != consentFormer || !b.owns(known) {
+	if err != nil || known.Consent != consentFormer || !b.owns(known) {
 		return known, err
 	}
-	if may, err := b.lookAllowed(ctx, known); err != nil || !may.receipts {
+	if may, err := b.loadAllowed(ctx, known); err != nil || !may.receipts {
 		return known, err
 	}
-	if err := b.set(ctx, known.ref.ID, []Setting{SignedReceiptsSetting(true)}); err != nil {
+	if err := b.signAndSet(ctx, known.Ref.ID, []Setting{SignedReceiptsSetting(true)}); err != nil {
 		return known, err
 	}
-	fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
+	fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.fetchRecord)
 	if err != nil {
 		return known, err
 	}

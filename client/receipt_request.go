@@ -67,27 +67,27 @@ func (b *mailbox) receiptRoute(ctx context.Context, home *mailbox, fresh time.Du
 		e := errs.New(CodeReceiptMailbox, nil, "the receipt mailbox does not exist")
 		e.Hint = "Create it: sealmq mailbox create " + home.name + " --set opens=receipts"
 		return none, e
-	case errs.Is(err, CodePermissionDenied), err == nil && own.owner != b.c.Principal():
+	case errs.Is(err, CodePermissionDenied), err == nil && own.Owner != b.c.Principal():
 		e := errs.New(CodeReceiptMailbox, nil, "the receipt mailbox does not belong to the sender")
 		e.Hint = "Name a mailbox that you own. To create one: sealmq mailbox create NAME --set opens=receipts"
 		return none, e
 	case err != nil:
 		return none, err
-	case own.forms&OpensReceipts != 0:
-		return own.ref, nil
+	case own.Forms&OpensReceipts != 0:
+		return own.Ref, nil
 	}
 	known, err := b.resolve(ctx, fresh)
 	if err != nil {
 		return none, b.c.lacksOn(b.name, wire.ActionSend, err)
 	}
-	if known.consent == consentNone {
+	if known.Consent == consentNone {
 		e := errs.New(CodeReceiptUndeliverable, nil,
 			"the recipient does not sign receipts, and the receipt mailbox does not accept the cluster's receipts")
-		e.Hint = "Run: sealmq mailbox set " + home.name + " opens=" + (own.forms | OpensReceipts).String() +
-			". Or ask " + known.owner + " to run: sealmq mailbox set " + b.name + " receipts=signed"
+		e.Hint = "Run: sealmq mailbox set " + home.name + " opens=" + (own.Forms | OpensReceipts).String() +
+			". Or ask " + known.Owner + " to run: sealmq mailbox set " + b.name + " receipts=signed"
 		return none, e
 	}
-	return own.ref, nil
+	return own.Ref, nil
 }
 
 // refused makes the next message look up the receipt mailbox again, because a node does not know it by this id.

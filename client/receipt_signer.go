@@ -46,7 +46,7 @@ func (r *reader) oweReceipt(m *Message, h *wire.ClearHeader) {
 		return
 	}
 	m.owed = &owedReceipt{box: r.box, target: target, facts: envelope.Receipt{
-		Cluster: r.c.transport.Hello().Cluster, Mailbox: r.mailbox, MailboxID: r.known.ref.ID, MessageID: m.ID,
+		Cluster: r.c.transport.Hello().Cluster, Mailbox: r.mailbox, MailboxID: r.known.Ref.ID, MessageID: m.ID,
 		Sender: m.Sender, SenderKey: m.SenderKey,
 	}}
 	if m.large == nil {
@@ -98,7 +98,7 @@ func (o *owedReceipt) sign(ctx context.Context, m *Message) error {
 	if err != nil {
 		known = o.box.current()
 	}
-	if known.ref.ID != o.facts.MailboxID || !o.box.maySignReceipts(ctx, known) {
+	if known.Ref.ID != o.facts.MailboxID || !o.box.maySignReceipts(ctx, known) {
 		return nil
 	}
 	body := o.body.Load()
@@ -231,10 +231,10 @@ func (t *receiptTarget) open(c *Client, reply *wire.ResolveReply, sender *pinsto
 		return nil, pinstore.CallError(err)
 	}
 	known := &resolved{
-		ref: t.ref, record: record, signer: &owner, owner: reply.Owner, at: now, ttl: defaultTTL,
-		incarnation: c.Incarnation(), clocks: c.readClocks(reply.TimeMillis, reply.HeldMillis()),
+		Ref: t.ref, Record: record, Signer: &owner, Owner: reply.Owner, At: now, TTL: defaultTTL,
+		Incarnation: c.Incarnation(), Clocks: c.readClocks(reply.TimeMillis, reply.HeldMillis()),
 	}
-	known.newest = known.asNewest(c.opts.Cluster)
+	known.Newest = known.asNewest(c.opts.Cluster)
 	known.learnExtension(reply.Extension())
 	if reply.TTLMillis > uint64(defaultTTL.Milliseconds()) { // Otherwise the nodes may drop a receipt with a long TTL.
 		known.learnTTL(reply.SignedLife())

@@ -221,11 +221,11 @@ const renewBelow = 1 << 16
 // openEpoch opens a session to one key epoch of the mailbox.
 func openEpoch(id *envelope.Identity, to *resolved, epoch uint32, now time.Time, lasts time.Duration,
 ) (*sendSession, error) {
-	s := &sendSession{mailbox: to.ref, ttl: to.ttl, form: envelope.FormPadded, flags: wire.HeaderPadded}
-	s.incarnation, s.owner, s.strict = to.incarnation, to.signer, to.strict
-	s.replyOnly, s.sender = to.replyOnly, id
-	s.storedTTL = min(cmp.Or(to.shortTTL, to.ttl), to.ttl)
-	if err := s.Open(id, to.record, epoch, now, lasts); err != nil {
+	s := &sendSession{mailbox: to.Ref, ttl: to.TTL, form: envelope.FormPadded, flags: wire.HeaderPadded}
+	s.incarnation, s.owner, s.strict = to.Incarnation, to.Signer, to.Strict
+	s.replyOnly, s.sender = to.ReplyOnly, id
+	s.storedTTL = min(cmp.Or(to.ShortTTL, to.TTL), to.TTL)
+	if err := s.Open(id, to.Record, epoch, now, lasts); err != nil {
 		return nil, err
 	}
 	if s.Policy()&envelope.PolicySigned != 0 {
@@ -290,26 +290,26 @@ func (s *sendSession) endBy(t time.Time) {
 
 // openSendSession opens a session to a mailbox with its verified key record.
 func openSendSession(id *envelope.Identity, known *resolved, now time.Time, lasts time.Duration) (*sendSession, error) {
-	if known.behind && !known.newest.Agrees(known.record, now) {
-		return nil, known.newest.AwaitsOwner()
+	if known.Behind && !known.Newest.Agrees(known.Record, now) {
+		return nil, known.Newest.AwaitsOwner()
 	}
-	if known.record == nil {
-		return nil, errs.NoKey(known.owner, "the mailbox has no key yet")
+	if known.Record == nil {
+		return nil, errs.NoKey(known.Owner, "the mailbox has no key yet")
 	}
-	epoch, err := known.record.Choose(now)
+	epoch, err := known.Record.Choose(now)
 	if err == nil {
 		var s *sendSession
 		if s, err = openEpoch(id, known, epoch.Number, now, lasts); err == nil {
 			return s, nil
 		}
 	}
-	if errors.Is(err, envelope.ErrNoEpoch) && known.record.Signed().After(now) {
-		return nil, errs.NoKey(known.owner,
-			"a wrong clock has dated the mailbox's keys "+known.record.Signed().UTC().Format(time.RFC3339))
+	if errors.Is(err, envelope.ErrNoEpoch) && known.Record.Signed().After(now) {
+		return nil, errs.NoKey(known.Owner,
+			"a wrong clock has dated the mailbox's keys "+known.Record.Signed().UTC().Format(time.RFC3339))
 	}
 	if errors.Is(err, envelope.ErrExpired) || errors.Is(err, envelope.ErrNoEpoch) {
-		return nil, errs.NoKey(known.owner,
-			"the mailbox's keys expired on "+known.record.UsableUntil().UTC().Format(time.DateOnly))
+		return nil, errs.NoKey(known.Owner,
+			"the mailbox's keys expired on "+known.Record.UsableUntil().UTC().Format(time.DateOnly))
 	}
 	return nil, errs.New(CodeBadSeal, err, "cannot open a session with the mailbox's key record")
 }

@@ -445,7 +445,7 @@ func (s *Sender) compress(ctx context.Context, p *Pending) error {
 	ctx, stop := context.WithDeadline(ctx, p.deadline)
 	defer stop()
 	known, err := s.box.admitsFor(ctx, 0, p.extra.owner)
-	if err != nil || known.forms&OpensCompressed == 0 {
+	if err != nil || known.Forms&OpensCompressed == 0 {
 		return err
 	}
 	if packed := envelope.Compress(p.body); packed != nil {

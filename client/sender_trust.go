@@ -76,8 +76,8 @@ func (r *reader) noteImport(ctx context.Context, m *Message) *Error {
 		return nil
 	}
 	var reply wire.SessionGetReply
-	request := wire.SessionGet{Mailbox: r.known.ref, IDs: [][16]byte{m.session.opened.ID()}}
-	if err := r.c.toSlot(ctx, r.known.ref.Slot, &request, &reply); err != nil {
+	request := wire.SessionGet{Mailbox: r.known.Ref, IDs: [][16]byte{m.session.opened.ID()}}
+	if err := r.c.toSlot(ctx, r.known.Ref.Slot, &request, &reply); err != nil {
 		return errs.As(err)
 	}
 	if len(reply.Items) == 1 && len(reply.Items[0].Init) > 0 && wire.OriginOf(reply.Options).Principal == "" {
@@ -87,7 +87,7 @@ func (r *reader) noteImport(ctx context.Context, m *Message) *Error {
 }
 
 func (r *reader) judgeSender(ctx context.Context, sender *pinstore.Claim, now time.Time) names.Judgement {
-	j := r.c.directory.JudgeSender(ctx, sender, names.Inbox{Owner: r.known.signer, Principal: r.known.owner}, now)
+	j := r.c.directory.JudgeSender(ctx, sender, names.Inbox{Owner: r.known.Signer, Principal: r.known.Owner}, now)
 	if j.Moved {
 		r.c.sayMoved(sender)
 	}
@@ -132,7 +132,7 @@ func (r *reader) acceptReceipt(ctx context.Context, m *Message, proof *envelope.
 
 // checkOwnKey returns an error unless the sender that a receipt names is this identity, with any key that it has had.
 func (r *reader) checkOwnKey(ctx context.Context, name string, key [32]byte) *Error {
-	if hasHadKey(r.known.signer, name, key) {
+	if hasHadKey(r.known.Signer, name, key) {
 		return nil
 	}
 	if name == r.c.name() {
@@ -156,5 +156,5 @@ func (c *Client) findOwner(ctx context.Context, mailbox string) (*pinstore.Claim
 	if err != nil {
 		return nil, err
 	}
-	return known.signer, nil
+	return known.Signer, nil
 }

@@ -86,7 +86,7 @@ func TestKeyStoreIsShared(t *testing.T) {
 					if n := len(k.Keys); n > 0 {
 						plan.highest = k.Keys[n-1].Number()
 					}
-					return plan.generate(k)
+					return plan.generateKeys(k)
 				})
 				if err != nil {
 					t.Error(err)

@@ -155,7 +155,7 @@ func (s *subscription) await(ctx context.Context, a *stream) (lasted bool, err e
 func (s *subscription) look(a *stream) {
 	ctx, cancel := context.WithTimeout(s.running, transport.FlightTimeout)
 	defer cancel()
-	if _, err := s.box.keep(ctx); err != nil && ctx.Err() == nil {
+	if _, err := s.box.renewIfDue(ctx); err != nil && ctx.Err() == nil {
 		s.tell(s.box.name, nil, err)
 	}
 	r := a.from.reader.Load()
@@ -458,7 +458,7 @@ func (s *subscription) openStream(ctx context.Context) (*stream, error) {
 	a := &stream{s: s, conn: conn, ended: make(chan error, 1), from: &inbox{name: s.box.name}, credit: room}
 	a.from.reader.Store(r)
 	a.first = &wire.Subscribe{
-		Mailbox: r.known.ref, Attempt: newID(), Receiver: s.receiver, EpochLow: low, EpochHigh: high,
+		Mailbox: r.known.Ref, Attempt: newID(), Receiver: s.receiver, EpochLow: low, EpochHigh: high,
 		LeaseMillis: leaseMillis(s.opts.lease), CreditMessages: uint32(room.messages), CreditBytes: uint32(room.bytes),
 	}
 	a.first.SetWorkers(s.opts.atOnce())

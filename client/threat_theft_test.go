@@ -141,7 +141,7 @@ func TestStolenEpochKeyIsNoIdentity(t *testing.T) {
 		wantUnopened(t, alice, "hers", CodeKeyChanged)
 
 		known := surely(bob.mailbox("box")).current()
-		next := nextRecord("box", known, known.record.Epochs, time.Now(), known.record.Policy)
+		next := nextRecord("box", known, known.Record.Epochs, time.Now(), known.Record.Policy)
 		f.show(t, next, thief)
 		wantUnsent(t, f.restarted(t, alice), "box", CodeKeyChanged)
 
@@ -190,7 +190,7 @@ func wantUnreadable(t *testing.T, f *fakeCluster, owner *Client, startThief func
 		thief := startThief()
 		f.change(func() { f.boxes["box"].anyEpoch = true })
 		if asOwner {
-			record := nextRecord("box", known, known.record.Epochs, time.Now(), known.record.Policy)
+			record := nextRecord("box", known, known.Record.Epochs, time.Now(), known.Record.Policy)
 			f.show(t, record, thief.opts.Identity)
 			f.change(func() { f.boxes["box"].owner = thief.Principal() })
 		}

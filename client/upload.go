@@ -145,17 +145,17 @@ func (u *upload) begin(ctx context.Context, mailbox string, size int64) error {
 	if err != nil {
 		return err
 	}
-	if o.compress && known.forms&OpensCompressed != 0 {
+	if o.compress && known.Forms&OpensCompressed != 0 {
 		size /= envelope.MaxCompression
 	}
 	u.ids, u.next = self.DedupAt(u.c.now()), wire.Link{Upload: newID(), Previous: newID()}
-	u.show = wire.UploadShow{Mailbox: known.ref, Bytes: uint64(max(size, 0))}
+	u.show = wire.UploadShow{Mailbox: known.Ref, Bytes: uint64(max(size, 0))}
 	if u.asked.keyed {
 		// Receivers take no pieces that a former key of the identity has sealed, so each key has uploads of its own.
 		// So has an owner that replaces a lost identity, because it cannot open earlier pieces. Its successors can.
 		key, owner := self.PublicKey(), u.owner.FirstKey()
-		u.show.Message = u.ids.KeyedID(known.ref.ID, u.asked.key)
-		u.next.Upload = u.ids.BodyTag(known.ref.ID, u.show.Message, append(key[:], owner[:]...))
+		u.show.Message = u.ids.KeyedID(known.Ref.ID, u.asked.key)
+		u.next.Upload = u.ids.BodyTag(known.Ref.ID, u.show.Message, append(key[:], owner[:]...))
 		u.next.Previous = u.show.Message
 	}
 	u.show.Upload = u.next.Upload

@@ -182,7 +182,7 @@ type failureDelays struct{ first, most time.Duration }
 var defaultDelays = failureDelays{time.Second, 5 * time.Minute}
 
 func delaysOf(known *resolved) failureDelays {
-	return cmp.Or(failureDelays{known.backoffFirst, known.backoffMost}, defaultDelays)
+	return cmp.Or(failureDelays{known.BackoffFirst, known.BackoffMost}, defaultDelays)
 }
 
 // after returns the delay after a number of attempts. It is shortened at random by up to a quarter, so that messages
