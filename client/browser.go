@@ -193,7 +193,7 @@ func (b *browser) locate(ctx context.Context) (*reader, error) {
 	if m.Bodies {
 		r, err := b.box.reader(ctx)
 		if known := b.box.current(); c.canReceive() != nil ||
-			errs.Is(err, CodeNoKey) && known != nil && known.Owner != c.Principal() && !b.box.owns(known) {
+			errs.Is(err, CodeNoKey) && known != nil && known.Owner != c.Principal() && !b.box.keys.Owns(known) {
 			err = b.notOwner()
 		}
 		switch {
@@ -250,7 +250,7 @@ func (b *browser) notOwner() *Error {
 func (b *browser) freshReader(ctx context.Context) (*reader, error) {
 	known, err := b.box.resolve(ctx, 0)
 	if err == nil {
-		_, err = b.box.loadRing(ctx, known)
+		_, err = b.box.keys.LoadRing(ctx, known)
 	}
 	if err != nil {
 		return nil, err

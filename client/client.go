@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
@@ -41,7 +42,8 @@ type Client struct {
 	askers         askers
 	receiptTargets receiptTargets
 	suspects       suspects
-	renewer        renewer
+	renewer        *mailboxkeys.Renewer
+	keys           *mailboxkeys.Owner
 	directory      *names.Directory
 	followsFile    bool                              // of credentials
 	successor      atomic.Pointer[envelope.Identity] // replaces opts.Identity; see Client.identity
@@ -51,7 +53,6 @@ type Client struct {
 	mu       sync.Mutex
 	boxes    map[string]*mailbox
 	settlers map[settleLane]*settler
-	unable   atomic.Bool // the cluster could not keep the private keys of a new mailbox
 }
 
 // link is embedded under this name so that the field is not exported.
@@ -108,6 +109,7 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 		BeforeJoining: opts.Pins.store.NoteArrival,
 	})
 	c.ctx, c.link = c.transport.Context(), transport.NewLink(c.transport, c.erased)
+	c.initKeys()
 	if err := c.transport.Start(ctx, opts.OnEvent != nil); err != nil {
 		c.Close()
 		return nil, err
@@ -272,7 +274,7 @@ func (c *Client) mailbox(name string) (*mailbox, error) {
 	if len(c.boxes) >= maxMailboxes {
 		c.dropIdleMailboxLocked()
 	}
-	b := &mailbox{c: c, name: name, slot: wire.SlotOf(name)}
+	b := newMailbox(c, name)
 	c.boxes[name] = b
 	return b, nil
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
@@ -123,6 +122,7 @@ func (c *Client) newDryRun() (dry dryRun, err error) {
 		boxes: map[string]*mailbox{},
 	}
 	dry.directory = newDirectory(dry.Client)
+	dry.initKeys()
 	return dry, nil
 }
 
@@ -149,8 +149,8 @@ func (d dryRun) checkMailbox(ctx context.Context, m *MailboxCheck) error {
 	if record == nil {
 		return err
 	}
-	if known := box.current(); known.hasKeys() && box.owns(known) {
-		m.Undone, m.Receive = box.checkKeyring(ctx, known)
+	if known := box.current(); known.HasKeys() && box.keys.Owns(known) {
+		m.Undone, m.Receive = box.keys.CheckKeyring(ctx, known)
 	}
 	owner := pinstore.NewClaim(record.Owner().Subject, record.Owner().Key, reply.Owner, reply.Lineage())
 	return cmp.Or(d.checkSignatures(ctx, &owner, m), err)
@@ -185,31 +185,4 @@ func (d dryRun) checkSignatures(ctx context.Context, owner *pinstore.Claim, m *M
 		m.Unsigned = refused
 	}
 	return nil
-}
-
-// checkKeyring reads the keyring as a receiver does, but updates neither of its copies.
-func (b *mailbox) checkKeyring(ctx context.Context, known *resolved) (undone []string, err error) {
-	var ring *keystore.Ring
-	if b.keepsInCluster(known) {
-		kept, err := b.fetchRing(ctx, known)
-		if err != nil {
-			return nil, err
-		}
-		ring = kept.ring
-	} else if ring, err = b.c.opts.KeyStore.store.Look(known.Ref.ID); err != nil {
-		return nil, errs.New(CodeConfig, err, "")
-	}
-	b.rememberChoices(known.Ref.ID, ring.Noted())
-	return b.findUndoneChoices(known, ring), checkKeysHere(known, ring)
-}
-
-// checkKeysHere returns an error if only another host has the mailbox's current keys.
-func checkKeysHere(known *resolved, ring *keystore.Ring) error {
-	onHosts := known.Keys != wire.KeysCluster || keysAreLocal(known, ring)
-	if !onHosts || !isForeign(known.Record, ring, known.Clocks.earliest()) {
-		return nil
-	}
-	e := errs.New(CodeNoKey, nil, "another host has keys for this mailbox and may be able to open all its messages")
-	e.Hint = "Run the command on that host, or copy its keyring directory to this host"
-	return e
 }

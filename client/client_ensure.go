@@ -6,8 +6,10 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
+	"github.com/sealmq/sealmq/client/internal/settinglist"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
@@ -86,7 +88,7 @@ func (c *Client) EnsureMailboxes(ctx context.Context, specs ...MailboxSpec) ([]E
 	})
 	for _, r := range results {
 		if r.Err == nil {
-			c.renewer.add(c, r.Name)
+			c.renewer.Add(r.Name)
 		}
 	}
 	c.warnUntitled(ctx, results)
@@ -106,7 +108,7 @@ func (s *MailboxSpec) check() error {
 	if len(s.Settings) == 0 {
 		return nil
 	}
-	return checkSettings(ordered(s.Settings))
+	return settinglist.Check(settinglist.Ordered(s.Settings))
 }
 
 func (s *MailboxSpec) policy() envelope.Policy { return s.Policy | envelope.PolicySealed }
@@ -114,7 +116,7 @@ func (s *MailboxSpec) policy() envelope.Policy { return s.Policy | envelope.Poli
 // settings returns the settings in order, without one that leaves open where the keys are.
 func (s *MailboxSpec) settings() []Setting {
 	open := func(v Setting) bool { return v.Setting == wire.SettingKeys && v.Value == wire.KeysUnset }
-	return slices.DeleteFunc(ordered(s.Settings), open)
+	return slices.DeleteFunc(settinglist.Ordered(s.Settings), open)
 }
 
 // wanted is a spec with its result.
@@ -200,11 +202,11 @@ func (e *ensuring) create(ctx context.Context, all []wanted) (left []wanted, err
 	if len(all) == 0 {
 		return nil, nil
 	}
-	now, err := c.askClocks(ctx, wire.SlotOf(all[0].Name))
+	now, err := c.keys.AskClocks(ctx, wire.SlotOf(all[0].Name))
 	if err != nil {
 		return all, err
 	}
-	c.warnOfClocks(now)
+	c.keys.WarnOfClocks(now)
 	keys := c.storeFirstKeys(ctx, all, now)
 	m := wire.MailboxEnsure{OwnerKey: id.PublicKey(), Lineage: id.Lineage()}
 	for _, k := range keys {
@@ -227,7 +229,7 @@ func (e *ensuring) create(ctx context.Context, all []wanted) (left []wanted, err
 		}
 		// An attempt whose answer was lost may have created what a later one is refused. The only copy of keys stays.
 		if err != nil && errs.As(err).Outcome == Definite ||
-			err == nil && (k.inCluster() || results[i].Code == wire.CodeExists) {
+			err == nil && (k.InCluster() || results[i].Code == wire.CodeExists) {
 			unused = append(unused, k)
 		}
 	}
@@ -271,23 +273,23 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 	}
 	known, err := box.resolve(ctx, 0)
 	if err == nil {
-		known, err = box.resumeOwnership(ctx, known)
+		known, err = box.keys.ResumeOwnership(ctx, known)
 	}
 	if err == nil {
 		err = w.spec.fits(box, known)
 	}
 	if err == nil {
-		known, differs, err = box.ensureSettings(ctx, known, w.spec.settings(), differs)
+		known, differs, err = box.keys.EnsureSettings(ctx, known, w.spec.settings(), differs)
 	}
 	if err != nil {
 		return err
 	}
 	e.answered()
 	w.ID, w.Changed = known.Ref.ID, differs || known.Record == nil
-	if !w.Changed && !known.mayBeDue(e.c.now()) {
+	if !w.Changed && !known.MayBeDue(e.c.now()) {
 		return nil
 	}
-	if known, err = box.rotateIfDue(ctx, known, w.spec.policy()); err != nil {
+	if known, err = box.keys.RotateIfDue(ctx, known, w.spec.policy()); err != nil {
 		return err
 	}
 	return w.spec.fits(box, known) // another host may have published the first keys
@@ -296,7 +298,7 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 // fits returns an error if a mailbox can never be what the spec says.
 func (s *MailboxSpec) fits(box *mailbox, known *resolved) error {
 	switch {
-	case !box.owns(known):
+	case !box.keys.Owns(known):
 		e := errs.FromCode(wire.CodeExists, 0, "the mailbox exists, and its keys were created by another identity")
 		e.Hint = newestKeyHint
 		return e
@@ -330,13 +332,13 @@ func (e *ensuring) stepByStep(ctx context.Context, w wanted) {
 // creation is a mailbox that is about to be created.
 type creation struct {
 	wanted
-	firstKeys
+	mailboxkeys.FirstKeys
 	policy   envelope.Policy // with the choices that the mailbox inherits
 	settings []Setting       // likewise
 }
 
 // storeFirstKeys makes keys for mailboxes and puts them into the key store. It leaves out those that get an error.
-func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now clocks) (keys []*creation) {
+func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now mailboxkeys.Clocks) (keys []*creation) {
 	var copies []*keystore.Ring
 	var alone []*creation
 	for _, w := range all {
@@ -344,18 +346,18 @@ func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now clocks) (
 	}
 	pace.SeveralAtOnce(keys, func(k *creation) {
 		if k.spec.inherits() {
-			k.policy, k.settings = c.addInheritedChoices(k.Name, k.policy, k.settings)
+			k.policy, k.settings = c.keys.AddInheritedChoices(k.Name, k.policy, k.settings)
 		}
 	})
 	for _, k := range keys {
 		var err error
-		k.firstKeys, err = generateFirstKeys(c.identity(), k.Name, newID(), k.policy, k.settings, now)
+		k.FirstKeys, err = mailboxkeys.GenerateFirstKeys(c.identity(), k.Name, newID(), k.policy, k.settings, now)
 		switch {
 		case errs.Is(err, CodeBadRequest):
 			k.Err = err
 		case err != nil:
 			k.Err = errs.New(CodeInternal, err, "cannot generate keys")
-		case k.inCluster():
+		case k.InCluster():
 			copies, k.Ring = append(copies, k.Ring), nil
 		default:
 			alone = append(alone, k)
@@ -390,26 +392,26 @@ func (c *Client) noteCreated(made []*creation) {
 	self, names, records := c.self(), make([]string, len(made)), make([]*pinstore.Record, len(made))
 	notes := map[string]keystore.NameNote{}
 	for i, k := range made {
-		notes[k.Name] = nameNoteOf(k.Choices)
+		notes[k.Name] = mailboxkeys.NameNoteOf(k.Choices)
 		box, _ := c.mailbox(k.Name) // the name was checked
 		names[i], records[i] = k.Name, box.rememberFirstRecord(k, &self)
 	}
-	c.writeNameNotes(notes)
+	c.keys.WriteNameNotes(notes)
 	if err := c.opts.Pins.store.PinCreated(names, records); err != nil {
 		c.log.Warn("cannot pin the owner of new mailboxes", "error", err)
 	}
 }
 
-// rememberFirstRecord remembers the first key record, so that the client takes no other in its place. For all else that is to be
-// known of the mailbox it has yet to ask.
+// rememberFirstRecord remembers the first key record, so that the client takes no other in its place. For all else that
+// is to be known of the mailbox it has yet to ask.
 func (b *mailbox) rememberFirstRecord(k *creation, self *pinstore.Claim) *pinstore.Record {
 	first := &resolved{
 		Ref: wire.MailboxRef{Slot: b.slot, ID: k.ID}, Record: k.Record, Signer: self, Owner: b.c.Principal(),
-		Version: k.Record.Version, Keys: uint8(valueOf(k.Item.Settings, wire.SettingKeys)),
+		Version: k.Record.Version, Keys: uint8(settinglist.ValueOf(k.Item.Settings, wire.SettingKeys)),
 		TTL: defaultTTL, Incarnation: b.c.Incarnation(), Clocks: k.Clocks,
 	}
-	first.Newest = first.asNewest(b.c.opts.Cluster)
-	b.rememberChoices(k.ID, k.Choices)
+	first.Newest = first.AsNewest(b.c.opts.Cluster)
+	b.keys.RememberChoices(k.ID, k.Choices)
 	if before := b.current(); before != nil {
 		b.outdated(before.Ref)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
@@ -157,12 +158,12 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 		return m, nil
 	}
 	// The export vouches for this very record, so it is checked apart from what the client is resolving meanwhile.
-	apart := &mailbox{c: c, name: name, slot: box.slot}
+	apart := newMailbox(c, name)
 	if shown, err := apart.verifyAndCache(ctx, &reply, c.Incarnation(), before); err != nil {
 		return nil, err
 	} else if c.isNamesake(shown.Signer) {
 		e := shown.Signer.Namesake()
-		if restored, _ := box.hadTakenOver(ctx, shown); restored { // after an error, the general hint applies
+		if restored, _ := box.keys.HadTakenOver(ctx, shown); restored { // after an error, the general hint applies
 			e.Hint = "A restore has given the mailbox back to a former key of this identity. Take it over again, " +
 				"and then repeat the export: sealmq mailbox create NAME --ensure"
 		}
@@ -176,10 +177,10 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 		return m, nil
 	}
 	known, err := box.resolve(ctx, 0)
-	if err != nil || !box.owns(known) {
+	if err != nil || !box.keys.Owns(known) {
 		return m, err
 	}
-	m.keys, err = box.sealForExport(ctx, known)
+	m.keys, err = box.keys.SealForExport(ctx, known)
 	return m, err
 }
 
@@ -278,7 +279,7 @@ func (c *Client) ownKeys(m *exportedMailbox) (*keystore.Ring, error) {
 	}
 	ring, err := m.ring(c.presentOptions())
 	if err == nil && m.closed && ring.LacksAny(m.info.Waiting) {
-		return nil, needsFormerKey(m.record.Owner().Key)
+		return nil, mailboxkeys.NeedsFormerKey(m.record.Owner().Key)
 	}
 	return ring, err
 }
@@ -363,6 +364,7 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 		return errs.New(CodeConfig, err, "")
 	}
 	c := &Client{opts: opts, log: opts.Logger, accepted: newAcceptedSessions()} // never connected
+	c.initKeys()
 	c.directory = newDirectory(c)
 	c.directory.Offline, c.directory.Unverified = true, o.Unverified
 	defer opts.Pins.store.Sync()
@@ -374,7 +376,7 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 	}
 	return readExport(ctx, export, &opts, &o, check, func(m *exportedMailbox) (pageVisitor, error) {
 		keys, err := m.ring(&opts)
-		r := newReader(&mailbox{c: c, name: m.info.Name}, &resolved{Ref: m.ref(), Record: m.record}, keys)
+		r := newReader(newMailbox(c, m.info.Name), &resolved{Ref: m.ref(), Record: m.record}, keys)
 		r.expired, r.large = true, true
 		clear(pieces.uploads)
 		return func(page *wire.PeekReply) error {
@@ -399,7 +401,7 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 					Dead: it.Dead != 0, Retained: acked[it.Seq] != 0,
 				}
 				if u.Err = r.unpack(ctx, u, it.Body, &pieces); m.closed && errs.Is(u.Err, CodeNoKey) {
-					u.Err = needsFormerKey(m.record.Owner().Key)
+					u.Err = mailboxkeys.NeedsFormerKey(m.record.Owner().Key)
 				}
 				if err := fn(u); err != nil {
 					return err

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/client/internal/settinglist"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -40,7 +42,7 @@ func (c *Client) ReclaimMailboxes(ctx context.Context) (names []string, err erro
 		}
 		reclaimed := false
 		err = c.retry(ctx, func(ctx context.Context) (err error) {
-			reclaimed, err = box.reclaimMailbox(ctx)
+			reclaimed, err = box.keys.ReclaimMailbox(ctx)
 			return err
 		})
 		if err != nil {
@@ -152,9 +154,9 @@ func (c *Client) checkKeysInCluster(ctx context.Context, names []string) error {
 			return err
 		} else if known, err := box.resolve(ctx, 0); err != nil {
 			return err
-		} else if ring, err := box.loadRing(ctx, known); err != nil && !errs.Is(err, CodeBadSeal) {
+		} else if ring, err := box.keys.LoadRing(ctx, known); err != nil && !errs.Is(err, CodeBadSeal) {
 			return err // After an interrupted attempt, the keys are sealed to the next identity key.
-		} else if known.Keys != wire.KeysCluster || err == nil && keysAreLocal(known, ring) {
+		} else if known.Keys != wire.KeysCluster || err == nil && mailboxkeys.KeysAreLocal(known, ring) {
 			return localKeysError(name)
 		}
 	}
@@ -178,11 +180,11 @@ func (c *Client) handOver(ctx context.Context, next *Client, name string) error 
 	if err != nil || known.Record == nil { // the mailbox may have been made anew meanwhile
 		return err
 	}
-	if to.owns(known) {
+	if to.keys.Owns(known) {
 		if err := to.inheritLabels(ctx, known, c.identity().PublicKey()); err != nil {
 			return err
 		}
-		_, err = to.renewSignatures(ctx, known)
+		_, err = to.keys.RenewSignatures(ctx, known)
 		return err
 	}
 	box, err := c.mailbox(name)
@@ -190,18 +192,18 @@ func (c *Client) handOver(ctx context.Context, next *Client, name string) error 
 		return err
 	}
 	own, err := box.resolving.Fresh(ctx, c.transport, box.fetchRecord)
-	if err != nil || !box.owns(own) {
+	if err != nil || !box.keys.Owns(own) {
 		return err
 	}
 	// If an earlier attempt was interrupted, the keys are sealed to the next identity already.
-	ring, err := box.loadRing(ctx, own)
+	ring, err := box.keys.LoadRing(ctx, own)
 	if err != nil && !errs.Is(err, CodeBadSeal) {
 		return err
 	}
-	if err == nil && keysAreLocal(own, ring) {
+	if err == nil && mailboxkeys.KeysAreLocal(own, ring) {
 		return localKeysError(name)
 	}
-	return to.takeOver(ctx, known, c.identity().PublicKey(), ring)
+	return to.keys.TakeOver(ctx, known, c.identity().PublicKey(), ring)
 }
 
 // Unreadable returns the number of messages in a mailbox that can never be opened because their keys are lost. Only the
@@ -234,14 +236,14 @@ func (c *Client) lostEpochs(ctx context.Context, name string) (box *mailbox, los
 	if err != nil {
 		return box, nil, err
 	}
-	if known.Record == nil || !box.owns(known) {
+	if known.Record == nil || !box.keys.Owns(known) {
 		return box, nil, notOwner
 	}
-	ring, err := box.loadRing(ctx, known)
+	ring, err := box.keys.LoadRing(ctx, known)
 	if err != nil {
 		return box, nil, err
 	}
-	if err := checkKeysHere(known, ring); err != nil {
+	if err := mailboxkeys.CheckKeysHere(known, ring); err != nil {
 		return box, nil, err
 	}
 	for _, e := range now.Waiting {
@@ -266,7 +268,7 @@ func (c *Client) DiscardUnreadable(ctx context.Context, mailbox string) (removed
 	if err != nil {
 		return 0, err
 	}
-	retains := valueOf(shown.Settings, wire.SettingKeep) > 0
+	retains := settinglist.ValueOf(shown.Settings, wire.SettingKeep) > 0
 	for _, e := range lost {
 		if retains {
 			n, err := box.discardRetained(ctx, e.Epoch)
@@ -303,7 +305,7 @@ const rekeyClocksWithin = time.Hour
 // checkRekeyClock returns an error if the local clock must not date a new identity key. That date cannot be corrected.
 // An early one would close mail that the old key has sent, and a late one would keep the old key valid.
 func (c *Client) checkRekeyClock(ctx context.Context) error {
-	t, err := c.askClocks(ctx, 0)
+	t, err := c.keys.AskClocks(ctx, 0)
 	if err != nil {
 		return err
 	}

@@ -159,17 +159,17 @@ func (c *Client) createStepByStep(ctx context.Context, name string, o createOpti
 		return id, err
 	}
 	if !o.ensures {
-		c.forgetNames(name)
+		c.keys.ForgetNames(name)
 	}
 	if len(o.settings) > 0 { // before there are keys, and so before anybody can send
-		if err := box.chooseSettings(ctx, id, o.settings); err != nil {
+		if err := box.keys.ChooseSettings(ctx, id, o.settings); err != nil {
 			return id, box.incomplete(ctx, id, err)
 		}
 	}
 	if !o.noKeys {
 		known, err := box.resolve(ctx, 0)
 		if err == nil {
-			_, err = box.rotateIfDue(ctx, known, o.policy)
+			_, err = box.keys.RotateIfDue(ctx, known, o.policy)
 		}
 		if err != nil {
 			return id, box.withoutKeys(ctx, id, err)
@@ -205,7 +205,7 @@ func (c *Client) CreateMailboxes(ctx context.Context, names []string) ([]Result,
 			created = append(created, r.Name)
 		}
 	}
-	c.forgetNames(created...)
+	c.keys.ForgetNames(created...)
 	return results, nil
 }
 
@@ -438,8 +438,8 @@ func (c *Client) DeleteMailbox(ctx context.Context, name string) error {
 	box.outdated(wire.MailboxRef{Slot: box.slot, ID: known.ID})
 	if err == nil || errs.WasDone(err, CodeNotFound) || errs.WasDone(err, CodeMailboxGone) {
 		box.repin(false)
-		c.renewer.forget(name)
-		c.forgetNames(name)
+		c.renewer.Forget(name)
+		c.keys.ForgetNames(name)
 		return nil
 	}
 	return err

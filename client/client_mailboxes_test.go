@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/settinglist"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/wire"
@@ -231,7 +232,8 @@ func TestListsAskForPagesAsTheLoopRuns(t *testing.T) {
 
 // Settings are sent in the order of their numbers, and the last value of each counts.
 func TestSettingsInOrder(t *testing.T) {
-	got := ordered([]Setting{PauseSetting(true, false), LifeSetting(1), FailuresSetting(3), PauseSetting(false, true)})
+	got := settinglist.Ordered([]Setting{PauseSetting(true, false), LifeSetting(1), FailuresSetting(3),
+		PauseSetting(false, true)})
 	want := []Setting{
 		{Setting: wire.SettingLife, Value: 1}, {Setting: wire.SettingFailures, Value: 3},
 		{Setting: wire.SettingPause, Value: wire.PauseReceiving},
@@ -274,7 +276,7 @@ func TestManyMailboxesTakeFewRequests(t *testing.T) {
 	}
 	box, _ := bob.mailbox("box.0")
 	store := bob.opts.KeyStore
-	if local, _ := store.store.Look(results[0].ID); local.Keys[0] != box.cached.Load().Keys[0] {
+	if local, _ := store.store.Look(results[0].ID); local.Keys[0] != surely(box.keys.CachedRing(box.current())).Keys[0] {
 		t.Error("a key is in memory twice")
 	}
 	if err := files.WriteFile(store.store.File(newID()), nil, 0o600); err != nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/client/internal/settinglist"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -149,9 +150,10 @@ func DedupWindowSetting(d time.Duration) Setting { return millisSetting(wire.Set
 // If keepsInCluster is true, which is the default for new mailboxes, the cluster stores the keys sealed to the owner's
 // identity. Every host that has the identity can then read all messages.
 //
-// If keepsInCluster is false, the keys exist only in the owner's key store. Reading messages then requires a copy of the key
-// store, so a stolen identity key is not enough. You can choose this only before the mailbox has keys, for example with
-// [With]. The keyring notes the choice, so its keys reach the cluster only if a host that has them changes the setting.
+// If keepsInCluster is false, the keys exist only in the owner's key store. Reading messages then requires a copy of
+// the key store, so a stolen identity key is not enough. You can choose this only before the mailbox has keys, for
+// example with [With]. The keyring notes the choice, so its keys reach the cluster only if a host that has them changes
+// the setting.
 func KeysSetting(inCluster bool) Setting {
 	if inCluster {
 		return Setting{Setting: wire.SettingKeys, Value: wire.KeysCluster}
@@ -202,14 +204,14 @@ func (c *Client) SetMailbox(ctx context.Context, name string, settings ...Settin
 	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: name}, &known); err != nil {
 		return Mailbox{}, c.lacksOn(name, wire.ActionManage, err)
 	}
-	if err := box.chooseSettings(ctx, known.ID, settings); err != nil {
+	if err := box.keys.ChooseSettings(ctx, known.ID, settings); err != nil {
 		return Mailbox{}, err
 	}
 	box.outdated(wire.MailboxRef{Slot: box.slot, ID: known.ID})
-	if valueOf(settings, wire.SettingKeys) == wire.KeysCluster {
-		known, err := box.renewIfDue(ctx)
-		if err == nil && box.keepsInCluster(known) {
-			_, err = box.loadRing(ctx, known) // which brings the keys there, if renewIfDue could not
+	if settinglist.ValueOf(settings, wire.SettingKeys) == wire.KeysCluster {
+		known, err := box.keys.RenewIfDue(ctx)
+		if err == nil && box.keys.KeepsInCluster(known) {
+			_, err = box.keys.LoadRing(ctx, known) // which brings the keys there, if renewIfDue could not
 		}
 		if err != nil {
 			return Mailbox{}, err
@@ -220,54 +222,6 @@ func (c *Client) SetMailbox(ctx context.Context, name string, settings ...Settin
 		return Mailbox{Name: name, ID: known.ID, Group: known.Group, Owner: known.Owner}, nil
 	}
 	return shown, err
-}
-
-// checkSettings checks what the cluster does not, of settings that are in order.
-func checkSettings(settings []Setting) error {
-	if len(settings) == 0 || settings[0].Setting == 0 {
-		return errs.New(CodeBadRequest, nil, "at least one setting is required, and a zero Setting is not valid")
-	}
-	first, most := valueOf(settings, wire.SettingBackOff), valueOf(settings, wire.SettingBackOffMost)
-	if most != 0 && first > most {
-		return errs.New(CodeBadRequest, nil, "the initial backoff (%v) is longer than the maximum backoff (%v)",
-			Setting{Setting: wire.SettingBackOff, Value: first}, Setting{Setting: wire.SettingBackOffMost, Value: most})
-	}
-	return nil
-}
-
-// lifeToSign returns the life that settings give to messages if the owner has to sign it, and else 0.
-func lifeToSign(settings []Setting) time.Duration {
-	millis := valueOf(settings, wire.SettingLife)
-	if millis <= uint64(envelope.UsualLife.Milliseconds()) || millis > uint64(envelope.MaxLife.Milliseconds()) {
-		return 0 // the cluster refuses what is too long
-	}
-	return time.Duration(millis) * time.Millisecond
-}
-
-// valueOf returns the value that settings give to one of them, 0 if it is not among them.
-func valueOf(settings []Setting, of wire.Setting) (value uint64) {
-	for _, s := range settings {
-		if s.Setting == of {
-			value = s.Value
-		}
-	}
-	return value
-}
-
-// ordered puts settings in the order of their numbers. Of several values of one setting the last one counts.
-func ordered(settings []Setting) (all []Setting) {
-	values := map[wire.Setting]uint64{}
-	most := wire.Setting(0)
-	for _, s := range settings {
-		values[s.Setting] = s.Value
-		most = max(most, s.Setting)
-	}
-	for n := range int(most) + 1 {
-		if value, ok := values[wire.Setting(n)]; ok {
-			all = append(all, Setting{Setting: wire.Setting(n), Value: value})
-		}
-	}
-	return all
 }
 
 // Opens is a bit set of optional message formats, which older receivers and clients in other languages may not support.

@@ -106,7 +106,7 @@ func (c *Client) switchIdentity(id *envelope.Identity) {
 	boxes := slices.Collect(maps.Values(c.boxes))
 	c.mu.Unlock()
 	for _, box := range boxes {
-		box.checkSoon()
+		box.keys.CheckSoon()
 		if known := box.current(); known != nil {
 			box.outdated(known.Ref)
 		}

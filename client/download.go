@@ -55,7 +55,7 @@ func (d *download) refusal(err error) (v verdict, refused bool) {
 		return v, false
 	case errs.Is(err, CodeBadSeal):
 		return verdict{kind: verdictNack, nack: wire.NackBadSeal}, true
-	case errs.Is(err, CodeNoKey) && r.box.keepsInCluster(r.known): // no other receiver has more keys
+	case errs.Is(err, CodeNoKey) && r.box.keys.KeepsInCluster(r.known): // no other receiver has more keys
 		return verdict{kind: verdictNack, nack: wire.NackReject, final: true}, true
 	case errs.Is(err, CodeNoKey):
 		return refuse(nil, wire.NackReject, doublingDelay(d.m.Attempt)).says, true

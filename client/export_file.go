@@ -16,6 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/export"
@@ -103,7 +104,7 @@ func (m *exportedMailbox) ring(o *Options) (*keystore.Ring, error) {
 		ring = ring.FormerlyOf(m.record)
 	}
 	if len(ring.Keys) == 0 && m.closed {
-		return nil, needsFormerKey(m.record.Owner().Key)
+		return nil, mailboxkeys.NeedsFormerKey(m.record.Owner().Key)
 	}
 	if len(ring.Keys) == 0 && m.record != nil {
 		e := errs.New(CodeNoKey, nil, "this identity has no keys for a mailbox, in the export or in the key store")

@@ -481,6 +481,6 @@ func mustCreate(t testing.TB, c *Client, name string, opts ...CreateOption) Mail
 	if err != nil {
 		t.Fatalf("creating a mailbox: %v", err)
 	}
-	c.renewer.forget(name)
+	c.renewer.Forget(name)
 	return m
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 
+	"github.com/sealmq/sealmq/client/internal/settinglist"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -22,7 +23,7 @@ func (c *fakeConn) ensure(m *wire.MailboxEnsure) wire.Message {
 		case b == nil:
 			f.create(c.principal, &wire.MailboxCreate{Items: []wire.MailboxNew{{Name: item.Name, ID: item.ID}}})
 			b = f.boxes[item.Name]
-			if b.keys = uint8(valueOf(item.Settings, wire.SettingKeys)); b.keys == wire.KeysCluster {
+			if b.keys = uint8(settinglist.ValueOf(item.Settings, wire.SettingKeys)); b.keys == wire.KeysCluster {
 				b.ringVersion, b.ring = 1, bytes.Clone(item.Keyring)
 			}
 			first := &wire.KeyRecordPublish{

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
@@ -280,7 +281,7 @@ func (f *feed) readerOf(ctx context.Context, b *member, anew bool) (*reader, err
 		return nil, err
 	}
 	if known := box.current(); anew || known != nil && known.Ref.ID != b.id {
-		box.checkSoon()
+		box.keys.CheckSoon()
 	}
 	r, err := box.reader(ctx)
 	if err != nil {
@@ -300,11 +301,11 @@ func (f *feed) keepKeys(ctx context.Context) {
 		f.refreshReaders()
 		return true
 	})()
-	for pattern, refreshed := f.first.Pattern, time.Now(); ctx.Err() == nil; pace.Sleep(ctx, retryAfter) {
+	for pattern, refreshed := f.first.Pattern, time.Now(); ctx.Err() == nil; pace.Sleep(ctx, mailboxkeys.RetryAfter) {
 		if f.c.beginRenewal(pattern) {
 			f.renewKeys()
 		}
-		if time.Since(refreshed) >= checkEvery {
+		if time.Since(refreshed) >= mailboxkeys.CheckEvery {
 			f.refreshReaders()
 			refreshed = time.Now()
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -19,7 +20,7 @@ func TestPatternRenewsKeysOfQuietMailboxes(t *testing.T) {
 		f.caps |= wire.CapPatterns
 		_, bob := pair(t, f)
 		mustCreate(t, bob, "quiet.one")
-		time.Sleep(epochLength - 3*time.Hour)
+		time.Sleep(mailboxkeys.EpochLength - 3*time.Hour)
 		ctx, stop := context.WithTimeout(t.Context(), 5*time.Hour)
 		defer stop()
 		before := len(taken[*wire.Resolve](f))

@@ -305,11 +305,3 @@ type formerKeys struct {
 	dir  string   // of the identity; empty if it has none
 	read sync.Map // *envelope.Identity by public key, because a passphrase takes time and perhaps a person
 }
-
-// needsFormerKey returns the error for messages that only a former key can open.
-func needsFormerKey(key [32]byte) *Error {
-	e := errs.New(CodeNoKey, nil, "some messages require a former key of this identity, %s", envelope.Fingerprint(key))
-	e.Hint = "sealmq id rekey saved the key as " + credentials.FormerKey(key) + ". Copy that file to the " +
-		"identity's directory, or pass it with --former-key"
-	return e
-}

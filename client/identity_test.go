@@ -13,7 +13,6 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
-	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/test/testkit"
@@ -245,8 +244,10 @@ func TestSealedKeyringFilesOpenAfterRekey(t *testing.T) {
 		keys.store.BelongTo(id)
 		return keys
 	}
-	plan, mailbox := planEpochs(nil, nil, time.Now()), newID()
-	_, err := store(old).store.Change(mailbox, "box", plan.generateKeys)
+	mailbox := newID()
+	_, err := store(old).store.Change(mailbox, "box", func(k *keystore.Ring) error {
+		return errors.Join(addEpochKey(k), addEpochKey(k))
+	})
 	succeeds(t, errors.Join(err, WriteIdentity(path, old), SetPassphrase(dir, nil, []byte("a passphrase"))))
 	_, err = SaveFormerKey(dir)
 	succeeds(t, errors.Join(err, next.Succeed(old, time.Now()), WriteFormer(dir, next), rewriteKey(path, next, nil)))
@@ -268,8 +269,8 @@ func TestPassphrase(t *testing.T) {
 	if err := WriteIdentity(filepath.Join(dir, identityFile), id); err != nil {
 		t.Fatal(err)
 	}
-	ring, plan := new(keystore.Ring), planEpochs(nil, nil, time.Now())
-	succeeds(t, plan.generateKeys(ring))
+	ring := new(keystore.Ring)
+	succeeds(t, errors.Join(addEpochKey(ring), addEpochKey(ring)))
 	stored := func(s *KeyStore, mailbox [16]byte) {
 		t.Helper()
 		if _, err := s.store.Change(mailbox, "box", func(k *keystore.Ring) error {
@@ -370,30 +371,5 @@ func TestPassphrase(t *testing.T) {
 	files(false)
 	if got, err := runs.store.Look(after); err != nil || len(got.Keys) != len(ring.Keys) {
 		t.Errorf("in the clear again: %v, %v", got, err)
-	}
-}
-
-// A restore can bring back a TTL that was signed several keys ago. Between the owner's new record and its new
-// signature, senders must still give the whole TTL.
-func TestTTLSignedByAFormerKey(t *testing.T) {
-	const ttl = 90 * 24 * time.Hour
-	began := time.Now().Add(-2 * formerFor)
-	var keys []*envelope.Identity
-	for i := range 4 {
-		id, err := envelope.NewIdentity("ann")
-		succeeds(t, err)
-		if i > 0 {
-			succeeds(t, id.Succeed(keys[i-1], began.Add(time.Duration(i)*formerFor*2/3)))
-		}
-		keys = append(keys, id)
-	}
-	signer := pinstore.NewClaim("ann", keys[3].PublicKey(), "ann", keys[3].Lineage())
-	for i, want := range []time.Duration{0, ttl, ttl} {
-		signed, err := keys[i].SignLife([16]byte{}, ttl)
-		succeeds(t, err)
-		r := resolved{Signer: &signer, At: time.Now()}
-		if got := r.formerTTL(signed); got != want {
-			t.Errorf("signed by key %d: the TTL is %v, want %v", i, got, want)
-		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
+	"github.com/sealmq/sealmq/client/internal/settinglist"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -102,8 +104,8 @@ func (in *importer) bringSettings(ctx context.Context) error {
 		return err
 	}
 	m := &wire.MailboxSet{Name: in.info.Name, ID: in.info.ID}
-	m.Settings = slices.DeleteFunc(ordered(in.info.Settings()), func(s Setting) bool {
-		return s.Setting == wire.SettingPause || s.Value == valueOf(here.Settings, s.Setting)
+	m.Settings = slices.DeleteFunc(settinglist.Ordered(in.info.Settings()), func(s Setting) bool {
+		return s.Setting == wire.SettingPause || s.Value == settinglist.ValueOf(here.Settings, s.Setting)
 	})
 	if len(m.Settings) == 0 {
 		return nil
@@ -111,53 +113,50 @@ func (in *importer) bringSettings(ctx context.Context) error {
 	if m.Settings[0].Setting == wire.SettingLife && len(in.signedLife) > 0 {
 		m.SetSignedLife(in.signedLife)
 	}
-	if needsConsent(m.Settings) {
+	if mailboxkeys.NeedsConsent(m.Settings) {
 		m.SetReceiptConsent(in.info.ReceiptConsent()) // never a new one: the setting is only the old nodes' word
 	}
-	if extendsKeys(m.Settings) {
+	if mailboxkeys.ExtendsKeys(m.Settings) {
 		m.SetExtension(in.info.Extension())
 	}
 	return in.ask(ctx, m, &wire.Done{})
 }
 
-// importSkipsEpochs keeps the epoch keys that an import makes apart from those that the old cluster gets meanwhile,
-// which a later export may bring.
-const importSkipsEpochs = keystore.MaxKeys
-
 // bringKeys stores the private keys, and then publishes a key record.
 func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 	// Not the client's own mailbox, which may remember key records from before this one was deleted.
-	box := &mailbox{c: in.c, name: in.info.Name, slot: in.ref().Slot}
+	box := newMailbox(in.c, in.info.Name)
 	known, err := box.resolve(ctx, 0)
 	if err != nil {
 		return err
 	}
 	if known.Ref == in.ref() && in.c.isNamesake(known.Signer) && in.c.follows(known.Signer.Key) {
 		// An earlier import has made the mailbox, and the identity has got a new key since.
-		if err := box.takeBackImported(ctx, known); err != nil {
+		if err := box.keys.TakeBackImported(ctx, known); err != nil {
 			return err
 		}
 		known = box.current()
 	}
-	if known.Ref != in.ref() || !box.owns(known) || known.Record != nil && known.Record.Policy != in.record.Policy {
+	if known.Ref != in.ref() || !box.keys.Owns(known) || known.Record != nil &&
+		known.Record.Policy != in.record.Policy {
 		return inTheWay("the mailbox has a different owner or policy in this cluster")
 	}
-	ring, in.clashes, err = box.importRing(ctx, known, ring, in.opened)
+	ring, in.clashes, err = box.keys.ImportRing(ctx, known, ring, in.opened)
 	if err != nil {
 		return errs.As(err)
 	}
-	known, err = box.importRecord(ctx, known, in.record, in.rawRecord, in.cluster == in.c.Cluster())
+	known, err = box.keys.ImportRecord(ctx, known, in.record, in.rawRecord, in.cluster == in.c.Cluster())
 	if err == nil {
 		err = in.c.retry(ctx, func(ctx context.Context) error { return in.bringLabels(ctx, box, known) })
 	}
 	if err == nil {
-		_, err = box.renewSignatures(ctx, known)
+		_, err = box.keys.RenewSignatures(ctx, known)
 	}
 	if err != nil {
 		return err
 	}
-	box.noteName(known, ring)
-	box.warnOfUndoneChoices(known, ring)
+	box.keys.NoteName(known, ring)
+	box.keys.WarnOfUndoneChoices(known, ring)
 	if used, err := in.c.mailbox(box.name); err == nil {
 		used.outdated(known.Ref)
 	}
@@ -181,28 +180,6 @@ func (in *importer) bringLabels(ctx context.Context, box *mailbox, known *resolv
 		signed = in.labels
 	}
 	return box.putLabels(ctx, known, nil, signed)
-}
-
-// adoptKeys adds the keys of other to k, and returns the epochs for which k has different ones. Old keys count as just
-// replaced: else a receiver would destroy them because nothing waits for them yet.
-func adoptKeys(k, other *keystore.Ring, now time.Time) (clashes []uint32) {
-	noteLife(k, other.Life, now)
-	for _, key := range other.Keys {
-		i, taken := slices.BinarySearchFunc(k.Keys, key.Number(), func(have keystore.Key, number uint32) int {
-			return cmp.Compare(have.Number(), number)
-		})
-		if !taken {
-			k.Keys = slices.Insert(k.Keys, i, key)
-		}
-		if k.Keys[i].ID() != key.ID() {
-			clashes = append(clashes, key.Number())
-			continue
-		}
-		if k.Keys[i].Former = cmp.Or(k.Keys[i].Former, key.Former); !k.Keys[i].Replaced.IsZero() {
-			k.Keys[i].Replaced = now.UTC().Truncate(time.Millisecond)
-		}
-	}
-	return clashes
 }
 
 // store imports a page. Pieces come only for a message that is still to be stored. Those that an earlier import has
@@ -392,8 +369,8 @@ func (in *importer) safeAtLevel3(ctx context.Context, items []wire.StoredItem) (
 	if err != nil {
 		return 0, err
 	}
-	limit := func(s wire.Setting) uint64 { return cmp.Or(valueOf(here.Settings, s), math.MaxUint64) }
-	drops := valueOf(here.Settings, wire.SettingOverflow) == wire.OverflowDropOldest
+	limit := func(s wire.Setting) uint64 { return cmp.Or(settinglist.ValueOf(here.Settings, s), math.MaxUint64) }
+	drops := settinglist.ValueOf(here.Settings, wire.SettingOverflow) == wire.OverflowDropOldest
 	messages, bytes, now := here.Ready+here.Leased+here.Parked+here.Dead+here.Behind, here.Bytes, in.c.now()
 	for n := range items {
 		it := &items[n]

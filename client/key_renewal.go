@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
@@ -44,8 +44,8 @@ func (c *Client) PublishedKeys(ctx context.Context, mailbox string) (PublishedKe
 	}
 	owner := pinstore.NewClaim(record.Owner().Subject, record.Owner().Key, "", reply.Lineage())
 	known := resolved{Ref: wire.MailboxRef{ID: reply.ID}, Record: record, Signer: &owner}
-	known.learnExtension(reply.Extension())
-	now := c.readClocks(reply.TimeMillis, reply.HeldMillis())
+	known.LearnExtension(reply.Extension())
+	now := c.keys.ReadClocks(reply.TimeMillis, reply.HeldMillis())
 	return PublishedKeys{
 		From: record.Signed(), Until: record.UsableUntil(), Away: record.UsableUntil().Sub(now.Local) <= keysEndSoon,
 		Misdated:          record.Signed().Sub(now.Cluster) > envelope.ClockSkew,
@@ -54,8 +54,7 @@ func (c *Client) PublishedKeys(ctx context.Context, mailbox string) (PublishedKe
 }
 
 const (
-	// renewPage is how many key records are asked for at a time, and renewAtOnce how many mailboxes are renewed.
-	renewPage   = 256
+	// renewAtOnce is how many mailboxes are renewed at a time.
 	renewAtOnce = 4
 	// keylessGrace is how long whoever is creating a mailbox has to publish keys, with a policy of its choice.
 	keylessGrace = 2 * time.Second
@@ -92,7 +91,7 @@ func (c *Client) beginRenewal(pattern string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.renewals, func(_ string, r renewal) bool {
-		return r.incarnation != now.incarnation || now.at.Sub(r.at).Abs() >= checkEvery
+		return r.incarnation != now.incarnation || now.at.Sub(r.at).Abs() >= mailboxkeys.CheckEvery
 	})
 	if _, recent := s.renewals[pattern]; recent {
 		return false
@@ -130,7 +129,7 @@ func (c *Client) renewKeys(ctx context.Context, pattern string, each func(Result
 	}
 	var keyless []wire.KeyRecordItem
 	for more := true; more; {
-		page, err := c.ownKeyRecords(ctx, after, renewPage)
+		page, err := c.ownKeyRecords(ctx, after, mailboxkeys.RecordsPerPage)
 		if err != nil {
 			c.renewSoon(pattern)
 			return err
@@ -176,7 +175,8 @@ func (c *Client) renewDue(ctx context.Context, items []wire.KeyRecordItem) []Res
 	for i, item := range items {
 		results[i].Name = item.Name
 		// The record only says where to look. The keeper asks for it again, and checks it.
-		if record, err := envelope.ParseKeyRecord(item.Record); err == nil && !c.mayBeDue(record, item.Extension()) {
+		if record, err := envelope.ParseKeyRecord(item.Record); err == nil &&
+			!c.keys.MayBeDue(record, item.Extension()) {
 			continue
 		}
 		places <- struct{}{}
@@ -189,23 +189,6 @@ func (c *Client) renewDue(ctx context.Context, items []wire.KeyRecordItem) []Res
 	return results
 }
 
-// mayBeDue reports whether the owner may have to replace or extend a key record.
-func (c *Client) mayBeDue(record *envelope.KeyRecord, extension []byte) bool {
-	aging := isAging(record, c.now())
-	if extension != nil {
-		aging = !restsOnExtension(record, extension, c.now())
-	}
-	misdated := record.Signed().Sub(c.now()) > envelope.ClockSkew
-	return aging || misdated || record.Version < firstVersion(c.Incarnation()) ||
-		record.Owner().Key != c.identity().PublicKey()
-}
-
-// isAging reports whether a key record has no key for next week, or half of its time behind it.
-func isAging(record *envelope.KeyRecord, now time.Time) bool {
-	return record.NotAfter.Sub(now) < recordLength/2 ||
-		!slices.ContainsFunc(record.Epochs, func(e envelope.EpochPublic) bool { return e.NotBefore.After(now) })
-}
-
 func (c *Client) renewMailbox(ctx context.Context, name string) error {
 	if ctx.Err() != nil {
 		return errs.Ended(context.Cause(ctx), nil, false)
@@ -216,9 +199,9 @@ func (c *Client) renewMailbox(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	box.checkSoon()
+	box.keys.CheckSoon()
 	r, err := box.reader(ctx)
-	if err == nil && isAging(r.known.Record, r.known.Clocks.earliest()) {
+	if err == nil && mailboxkeys.IsAging(r.known.Record, r.known.Clocks.Earliest()) {
 		e := errs.New(CodeNoKey, nil, "the mailbox's keys are due for renewal, but this host could not renew them")
 		e.Hint = fmt.Sprintf("See the client's log for the cause. Sends to the mailbox will fail from %s",
 			r.known.Record.UsableUntil().Format(time.DateOnly))

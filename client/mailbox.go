@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
@@ -37,15 +37,11 @@ type mailbox struct {
 	c    *Client
 	name string
 	slot uint16
+	keys *mailboxkeys.Keeper
 
 	resolving transport.Flight[*resolved]
 	opening   transport.Flight[*sendSession]
-	checking  transport.Flight[*resolved]
-	loading   transport.Flight[*keystore.Ring]
 
-	cached   atomic.Pointer[keystore.Ring] // the private keys, if the cluster keeps them
-	cachedIn atomic.Uint64                 // the incarnation that cached is from
-	loadedAt atomic.Int64                  // when loadRecentRing last looked for keys, unix nanoseconds
 	session  atomic.Pointer[sendSession]
 	stage    atomic.Int32 // the next session's sessionStage
 	renewing atomic.Bool
@@ -56,17 +52,19 @@ type mailbox struct {
 
 	answers answers // see Client.Request
 
-	mu        sync.Mutex
-	known     *resolved
-	sender    *Sender   // shared by all calls of Client.Send
-	sealers   []*sealer // for fan-outs, while none uses them
-	checkAt   time.Time // when renewIfDue looks at the keys again
-	checkedID [16]byte  // the mailbox that checkAt is about
-	checkedIn uint64    // the incarnation that checkAt is about
+	mu      sync.Mutex
+	known   *resolved
+	sender  *Sender   // shared by all calls of Client.Send
+	sealers []*sealer // for fan-outs, while none uses them
 
 	seenLabels *seenLabels
-	chosen     *rememberedChoices
 	topics     []*subscribers // of the calls of Publish in progress; see subscribers.expect
+}
+
+func newMailbox(c *Client, name string) *mailbox {
+	b := &mailbox{c: c, name: name, slot: wire.SlotOf(name)}
+	b.keys = mailboxkeys.NewKeeper(c.keys, name, keptMailbox{b})
+	return b
 }
 
 // resolve returns what is known about the mailbox. It asks the cluster if the answer would be older than fresh.
@@ -88,10 +86,7 @@ func (b *mailbox) resolve(ctx context.Context, fresh time.Duration) (known *reso
 	return known, err
 }
 
-// isCurrent reports whether known, which may be nil, was neither found to be out of date nor overtaken by a restore.
-func (b *mailbox) isCurrent(known *resolved) bool {
-	return known != nil && !known.At.IsZero() && known.Incarnation == b.c.Incarnation()
-}
+func (b *mailbox) isCurrent(known *resolved) bool { return known.IsCurrent(b.c.Incarnation()) }
 
 // leader returns the connection for a request that rests on known. Connecting may show that the cluster was restored.
 func (b *mailbox) leader(ctx context.Context, known *resolved) (*transport.Conn, error) {
@@ -149,7 +144,8 @@ func (b *mailbox) fetchRecord(ctx context.Context) (*resolved, error) {
 }
 
 // verifyAndCache checks an answer and stores it. Calls come one at a time, through resolving.
-func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, incarnation uint64, before *pinstore.Record,
+func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, incarnation uint64,
+	before *pinstore.Record,
 ) (*resolved, error) {
 	next := &resolved{
 		Ref:   wire.MailboxRef{Slot: b.slot, ID: reply.ID},
@@ -160,7 +156,7 @@ func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, 
 
 		SQSRules: reply.SQSRules(),
 		ShortTTL: time.Duration(reply.ShortTTL()) * time.Millisecond,
-		Clocks:   b.c.readClocks(reply.TimeMillis, reply.HeldMillis()),
+		Clocks:   b.c.keys.ReadClocks(reply.TimeMillis, reply.HeldMillis()),
 	}
 	if next.TTL <= 0 || next.TTL > defaultTTL {
 		next.TTL = defaultTTL // nobody takes a node's word for a longer one
@@ -178,12 +174,12 @@ func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, 
 		next.Signer = new(pinstore.NewClaim(owner.Subject, owner.Key, reply.Owner, reply.Lineage()))
 		next.MayReplace = b.c.identity() != nil && reply.MayReplace(b.c.identity().PublicKey())
 	}
-	next.learnExtension(reply.Extension())
+	next.LearnExtension(reply.Extension())
 	if err := b.accept(ctx, next, before); err != nil {
 		return nil, err
 	}
-	next.Consent = consentOf(b.name, reply, next.Signer)
-	next.learnTTL(reply.SignedLife())
+	next.Consent = mailboxkeys.ConsentOf(b.name, reply, next.Signer)
+	next.LearnTTL(reply.SignedLife())
 	if next.StaleTTL && next.TTL <= defaultTTL {
 		b.c.log.Warn("a mailbox's TTL is not signed by its owner; using 14 days")
 	}
@@ -199,12 +195,12 @@ func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, 
 // verify checks that a key record belongs to this mailbox, and is signed by whom it names. It accepts a record that has
 // expired or is misdated, because that still says who the owner is, and the owner must be able to replace it. Sessions
 // need an epoch that is valid now.
-func (b *mailbox) verify(reply *wire.ResolveReply, t clocks) (*envelope.KeyRecord, error) {
+func (b *mailbox) verify(reply *wire.ResolveReply, t mailboxkeys.Clocks) (*envelope.KeyRecord, error) {
 	record, err := envelope.ParseKeyRecord(reply.Record)
 	if err == nil {
 		err = record.Verify(t.Local, b.name)
 	}
-	if errors.Is(err, envelope.ErrExpired) || errors.Is(err, envelope.ErrNotYetValid) && t.misdates(record) {
+	if errors.Is(err, envelope.ErrExpired) || errors.Is(err, envelope.ErrNotYetValid) && t.Misdates(record) {
 		// Check everything else as of the last moment at which the record is valid.
 		err = record.Verify(record.NotAfter, b.name)
 	}
@@ -279,14 +275,14 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 		}
 	}
 	known := b.current()
-	if !known.hasKeys() || !b.isCurrent(known) || known.Behind || b.c.now().Sub(known.At) > recordFresh ||
-		b.c.now().After(known.Record.UsableUntil()) || known.Clocks.misdates(known.Record) ||
+	if !known.HasKeys() || !b.isCurrent(known) || known.Behind || b.c.now().Sub(known.At) > recordFresh ||
+		b.c.now().After(known.Record.UsableUntil()) || known.Clocks.Misdates(known.Record) ||
 		b.c.transport.ClocksFarApart() {
 		fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.fetchRecord)
 		switch {
 		case err == nil:
 			known = fresh
-		case !known.hasKeys() || !b.isCurrent(known) || !errs.As(err).Retryable:
+		case !known.HasKeys() || !b.isCurrent(known) || !errs.As(err).Retryable:
 			return nil, err
 		}
 	}
@@ -345,7 +341,7 @@ func (b *mailbox) warnAway(known *resolved, now time.Time) {
 // lighten forgets the public keys in the record of another owner's mailbox, which take most of its memory. Opening the
 // next session asks the cluster for them again.
 func (b *mailbox) lighten(known *resolved) {
-	if b.owns(known) || known.Behind {
+	if b.keys.Owns(known) || known.Behind {
 		return
 	}
 	light := *known
@@ -397,7 +393,7 @@ func (b *mailbox) newest() (newest *pinstore.Record, err error) {
 // It lets a record of a namesake pass without pinning it, so that the mailbox can be taken back. Whoever seals or opens
 // must ask isNamesake.
 func (b *mailbox) accept(ctx context.Context, next *resolved, before *pinstore.Record) error {
-	refused := next.compareWithNewest(before, b.c.opts.Cluster)
+	refused := next.CompareWithNewest(before, b.c.opts.Cluster)
 	if next.Record == nil {
 		return refused
 	}
@@ -509,56 +505,6 @@ func (b *mailbox) require(owner *pinstore.Expected) (done func()) {
 	return func() { b.wanted.CompareAndSwap(owner, nil) }
 }
 
-func (b *mailbox) signAndSet(ctx context.Context, id [16]byte, settings []Setting) error {
-	m := &wire.MailboxSet{Name: b.name, ID: id, Settings: ordered(settings)}
-	if err := checkSettings(m.Settings); err != nil {
-		return err
-	}
-	if err := b.signConsent(ctx, m); err != nil {
-		return err
-	}
-	if err := b.signExtension(ctx, m); err != nil {
-		return err
-	}
-	if err := b.signLife(ctx, m); err != nil {
-		return err
-	}
-	return errs.NotYet(b.c.lacksOn(b.name, wire.ActionManage, b.c.toSlot(ctx, b.slot, m, &wire.Done{})))
-}
-
-// signLife adds the owner's signature to a life above 14 days, without which senders do not believe it.
-func (b *mailbox) signLife(ctx context.Context, m *wire.MailboxSet) error {
-	life := lifeToSign(m.Settings)
-	if life == 0 {
-		return nil
-	}
-	known, err := b.resolve(ctx, 0)
-	if err != nil {
-		return b.c.lacksOn(b.name, wire.ActionManage, err)
-	}
-	if !b.owns(known) {
-		e := errs.New(CodePermissionDenied, nil, "a TTL above 14 days must be signed by the mailbox owner, %q",
-			known.Owner)
-		e.Hint = "Set the TTL as the owner"
-		return e
-	}
-	// From now on, keys must be kept for messages that live that long.
-	_, err = b.changeRing(ctx, known, func(k *keystore.Ring) error {
-		noteLife(k, life, keyringTime(known.Clocks, life))
-		return nil
-	})
-	if err != nil {
-		return errs.New(CodeConfig, err, "")
-	}
-	// The signature names no mailbox but by its id, and the id in the request is only the nodes' word.
-	signed, err := b.c.identity().SignLife(known.Ref.ID, life)
-	if err != nil {
-		return errs.New(CodeInternal, err, "")
-	}
-	m.SetSignedLife(signed)
-	return nil
-}
-
 // withoutKeys returns the error of a mailbox that was created without its keys. If it can never get any, it is deleted.
 func (b *mailbox) withoutKeys(ctx context.Context, id [16]byte, err error) error {
 	if errs.Is(err, CodePermissionDenied) {
@@ -616,134 +562,4 @@ func (b *mailbox) eachSeq(
 		}
 	}
 	return n, nil
-}
-
-// resolved holds what was known about a mailbox at one time. It must not be changed.
-type resolved struct {
-	Ref     wire.MailboxRef
-	Record  *envelope.KeyRecord // verified; nil if there is none; see lighten
-	Signer  *pinstore.Claim     // of record
-	Owner   string              // the principal, according to the nodes
-	Lease   time.Duration
-	TTL     time.Duration
-	At      time.Time
-	Clocks  clocks // when the nodes answered
-	Version uint64
-	Keys    uint8 // where the owner's private keys are: a value of wire.SettingKeys
-	Forms   Opens // the newer ones that its receivers open
-	Strict  bool  // it has order=strict
-
-	BackoffFirst, BackoffMost time.Duration // after a handler has failed; 0 for the defaults
-
-	SignedTTL time.Duration // the TTL above 14 days that signer has signed, if any
-	StaleTTL  bool          // the mailbox has a TTL above 14 days that another key has signed
-	Extends   bool          // the owner has signed an extension; see allowedBy
-	Consent   consent       // to signed receipts
-	ShortTTL  time.Duration // the nodes' word for a TTL below 14 days, or 0; only for warnings
-	SQSRules  bool          // see MailboxDescription
-
-	Incarnation uint64           // of the node that said all this
-	Newest      *pinstore.Record // nil if the client has seen no record under this name
-	Behind      bool             // record is older than newest, as after a restore
-	ReplyOnly   bool             // see pinstore.OwnerClaim
-	MayReplace  bool             // the nodes let this identity take the mailbox over without a lineage
-
-	// reclaims is set while this client makes itself the owner in place of an identity that is lost.
-	reclaims bool
-	// former is that identity's key, and inherits its private keys, if it is not lost and only gives way.
-	former   [32]byte
-	inherits *keystore.Ring
-	// releasesKeys is set while this client carries out its own command keys=cluster.
-	releasesKeys bool
-	// imported has the private keys that an export has brought, sealed to the identity.
-	imported *keystore.Ring
-	// skipEpochs is how many epoch numbers the next new keys leave out.
-	skipEpochs uint32
-	// minVersion, if it is set, is the lowest version that the next key record may have.
-	minVersion uint64
-}
-
-// hasKeys reports whether r has the keys to open a session with.
-func (r *resolved) hasKeys() bool { return r != nil && r.Record != nil && len(r.Record.Epochs) > 0 }
-
-func (r *resolved) asNewest(cluster string) *pinstore.Record {
-	return pinstore.NewRecord(r.Record, r.Signer, cluster, r.Ref.ID, r.Version, r.Incarnation, r.Clocks.Local)
-}
-
-// compareWithNewest compares the key record with the newest one that was known before, and sets newest and behind. An older record
-// is an error, unless the cluster may have been restored, or the mailbox imported, since it had the newer one.
-func (r *resolved) compareWithNewest(before *pinstore.Record, cluster string) error {
-	r.Newest = before
-	if before != nil && (before.Mailbox == r.Ref.ID || before.SameOwner(r.Record)) {
-		switch err := before.Admits(r.Record, r.Clocks.Local); {
-		case err == nil:
-		case r.Incarnation > before.Incarnation, before.Recalled, before.Mailbox != r.Ref.ID:
-			r.Behind = true
-			return nil
-		case r.Record == nil:
-			return errs.Unreachable(err, "the node does not have the mailbox's key record yet")
-		case errors.Is(err, envelope.ErrRollback):
-			return errs.Unreachable(err,
-				"the node returned an older key record for the mailbox than the client has already seen")
-		default:
-			return errs.New(CodeBadSeal, err, "the mailbox's key record is invalid")
-		}
-	}
-	if r.Record != nil {
-		r.Newest = r.asNewest(cluster)
-	}
-	return nil
-}
-
-// A TTL above 14 days counts only if the identity key in the mailbox's key record has signed it. So a new identity key
-// signs it again, right after it has published its first record.
-
-// learnTTL checks the signature of a long TTL against the key record.
-func (r *resolved) learnTTL(signed []byte) {
-	if signed == nil || r.Record == nil {
-		return
-	}
-	ttl, err := envelope.VerifyLife(signed, r.Signer.Key, r.Ref.ID)
-	r.SignedTTL, r.StaleTTL = ttl, err != nil
-	if err != nil {
-		ttl = r.formerTTL(signed)
-	}
-	if ttl > 0 && r.Newest.SameOwner(r.Record) {
-		r.TTL = ttl
-	}
-}
-
-// formerTTL returns the TTL that a recently replaced key has signed, or 0. The record and the TTL change in two steps.
-// A former key's signature counts for as long as its messages do, so that no session begins with a short TTL in
-// between. After a restore, that key can be several steps back.
-func (r *resolved) formerTTL(signed []byte) time.Duration {
-	for _, step := range r.Signer.Lineage.Steps {
-		if former, _ := r.Signer.AsFormer(step.From); r.At.Before(former.Replaced.Add(formerFor)) {
-			if ttl, err := envelope.VerifyLife(signed, step.From, r.Ref.ID); err == nil {
-				return ttl
-			}
-		}
-	}
-	return 0
-}
-
-// leastVersion returns the version that the mailbox's key record must have, so that every sender takes it.
-func (r *resolved) leastVersion(ring *keystore.Ring) uint64 {
-	least := max(firstVersion(r.Incarnation), r.minVersion)
-	if ring.PublishedAfter(r.Version) {
-		least = max(least, ring.LastPublished()+lostRenewals)
-	}
-	if r.Behind {
-		least = max(least, r.Newest.Version+lostRenewals)
-	}
-	return least
-}
-
-// markInherited marks the keys of the identity that this client replaces, so that they open what was sealed to that
-// identity and are not published again.
-func (r *resolved) markInherited(k *keystore.Ring) *keystore.Ring {
-	if r.reclaims && r.former == ([32]byte{}) && r.Record != nil {
-		return k.FormerlyOf(r.Record)
-	}
-	return k.Formerly(r.former)
 }

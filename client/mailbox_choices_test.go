@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
@@ -228,7 +229,7 @@ func TestNodesCannotTurnExtensionsOnAgain(t *testing.T) {
 
 func TestNodesCannotHaveKeysExtendedToAYear(t *testing.T) {
 	for want, choice := range map[time.Duration]Setting{
-		30 * day: KeysLastSetting(false), 60 * day: KeysLastSetting(true), keysYear: KeysLastYearSetting(),
+		30 * day: KeysLastSetting(false), 60 * day: KeysLastSetting(true), mailboxkeys.KeysYear: KeysLastYearSetting(),
 	} {
 		withChooser(t, choice.Text(), func(c *chooser) {
 			c.set(c.bob, TTLSetting(60*day), KeysLastYearSetting())
@@ -261,8 +262,9 @@ func TestNodesCannotHaveAnEarlierTTLSigned(t *testing.T) {
 func TestSettingsOfAnOlderReplicaCount(t *testing.T) {
 	withChooser(t, "never withdrawn", func(c *chooser) {
 		c.set(c.bob, TTLSetting(60*day))
-		box, _ := c.emptyHost().mailbox("box")
-		c.must(nil, box.signAndSet(c.Context(), c.stored().id, []Setting{TTLSetting(200 * day), KeysLastSetting(true)}))
+		unnoted := c.stored().ring
+		c.set(c.emptyHost(), TTLSetting(200*day), KeysLastSetting(true))
+		c.lie(func(b *fakeBox) { b.ring = unnoted })
 		c.rotate()
 		c.wantKeysFor(200 * day)
 	})
@@ -365,7 +367,7 @@ func TestRefusedKeyringHidesNoWithdrawalOfReceipts(t *testing.T) {
 				c.restart()
 				p.bob = c.bob
 			} else {
-				time.Sleep(checkEvery)
+				time.Sleep(mailboxkeys.CheckEvery)
 			}
 			if p.deliver() {
 				p.Errorf("with a restart %v, a receipt was signed after the withdrawal", restarts)

@@ -8,11 +8,10 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/rig"
 )
-
-func clocksAt(now time.Time) clocks { return clocks{now, now, now} }
 
 // replicaOf connects an owner on a host that starts empty, and whose clock is ahead by a time.
 func (f *fakeCluster) replicaOf(t *testing.T, owner *Client, ahead time.Duration) *Client {
@@ -28,7 +27,7 @@ func (f *fakeCluster) keepOn(t *testing.T, owner *Client, ahead time.Duration) *
 	replica := f.replicaOf(t, owner, ahead)
 	defer replica.Close()
 	box := surely(replica.mailbox("box"))
-	return surely(box.cachedRing(surely(box.renewIfDue(t.Context()))))
+	return surely(box.keys.CachedRing(surely(box.keys.RenewIfDue(t.Context()))))
 }
 
 func (f *fakeCluster) setSkew(skew time.Duration) {
@@ -167,7 +166,8 @@ func TestClockHoldIsNotBlamedOnAClock(t *testing.T) {
 				}
 			}
 			now := time.Now()
-			connect(t, o).warnOfClocks(clocks{now.Add(ahead), now, now.Add(-12 * time.Minute)})
+			clocks := mailboxkeys.Clocks{Local: now.Add(ahead), Cluster: now, Confirmed: now.Add(-12 * time.Minute)}
+			connect(t, o).keys.WarnOfClocks(clocks)
 			if warning := <-warnings; strings.Contains(warning.Error(), "clock hold") != namesHold {
 				t.Errorf("%v ahead: %v", ahead, warning)
 			}

@@ -7,8 +7,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// discardEpoch takes some messages of a key epoch and acknowledges them unread. Those that ask for a receipt are deleted as
-// dead letters instead, because their senders must not be told that they were acknowledged.
+// discardEpoch takes some messages of a key epoch and acknowledges them unread. Those that ask for a receipt are
+// deleted as dead letters instead, because their senders must not be told that they were acknowledged.
 func (b *mailbox) discardEpoch(ctx context.Context, epoch uint32) (n int, err error) {
 	known := b.current()
 	attempt := newID()

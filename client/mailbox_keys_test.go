@@ -14,6 +14,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/test/testkit"
@@ -134,7 +135,7 @@ func TestCopyOfAnIdentityStaysGood(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 3 {
-			time.Sleep(epochLength)
+			time.Sleep(mailboxkeys.EpochLength)
 			if _, err := bob.Receive(t.Context(), "box"); err != nil {
 				t.Fatal(err)
 			}
@@ -389,26 +390,18 @@ func TestHandOverGoesOn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		next := f.host(t, id)
 		box, _ := bob.mailbox("box")
 		known, err := box.resolve(t.Context(), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		ring, err := box.loadRing(t.Context(), known)
+		ring, err := box.keys.LoadRing(t.Context(), known)
 		if err != nil {
 			t.Fatal(err)
 		}
-		to, _ := next.mailbox("box")
-		half := *known
-		half.reclaims, half.former, half.inherits = true, bob.opts.Identity.PublicKey(), ring
-		if _, err := to.changeRing(t.Context(), &half, func(k *keystore.Ring) error {
-			*k = *k.Formerly(half.former)
-			return nil
-		}); err != nil {
-			t.Fatal(err)
-		}
-		next = f.host(t, id)
+		sealed := surely(id.SealKeyring(ring.Mailbox, ring.Formerly(bob.opts.Identity.PublicKey()).Marshal()))
+		f.change(func() { f.boxes["box"].ring = sealed })
+		next := f.host(t, id)
 		if names, err := f.host(t, bob.opts.Identity).HandOver(t.Context(), next); err != nil || len(names) != 1 {
 			t.Fatalf("handed over %v, %v", names, err)
 		}

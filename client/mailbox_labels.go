@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -35,7 +36,7 @@ type seenLabels struct {
 // mailbox, under a new identity key, after a restore, and after an import, which skips versions of the key record.
 func (s *seenLabels) versionFor(known *resolved) uint64 {
 	if s == nil || known.Record == nil || s.id != known.Ref.ID || s.owner != known.Signer.Key ||
-		s.incarnation != known.Incarnation || known.Version >= s.record+lostRenewals {
+		s.incarnation != known.Incarnation || known.Version >= s.record+mailboxkeys.LostRenewals {
 		return 0
 	}
 	return s.version
@@ -89,7 +90,7 @@ func (b *mailbox) resolveLabels(ctx context.Context, s *storedLabels) error {
 	case !fits(known):
 		return errLabelsChanged()
 	case b.c.isNamesake(known.Signer):
-		if again, err := b.hadTakenOver(ctx, known); err != nil {
+		if again, err := b.keys.HadTakenOver(ctx, known); err != nil {
 			return err
 		} else if again {
 			return b.keepForLabels(ctx)
@@ -108,8 +109,8 @@ func errLabelsChanged() error {
 
 // keepForLabels gives the mailbox a key record of this identity, and returns an error that makes the caller try again.
 func (b *mailbox) keepForLabels(ctx context.Context) error {
-	b.checkSoon()
-	if _, err := b.renewIfDue(ctx); err != nil {
+	b.keys.CheckSoon()
+	if _, err := b.keys.RenewIfDue(ctx); err != nil {
 		return err
 	}
 	return errLabelsChanged()
@@ -139,7 +140,7 @@ func (b *mailbox) fetchOwnLabels(ctx context.Context) (*storedLabels, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case !b.owns(s.known):
+	case !b.keys.Owns(s.known):
 		e := errs.New(CodePermissionDenied, nil, "labels must be signed by the mailbox owner, %q", s.known.Owner)
 		e.Hint = "Change the labels as the owner"
 		return nil, e
@@ -177,7 +178,7 @@ func (b *mailbox) verifyLabels(s *storedLabels) (envelope.Labels, error) {
 // writeLabels replaces resolved labels of the given version. The new version is at least the current time in
 // milliseconds, so it is also above the versions that a restore or an import has lost.
 func (b *mailbox) writeLabels(ctx context.Context, s *storedLabels, version uint64, values map[string]string) error {
-	ahead := s.known.Clocks.Local.Sub(s.known.Clocks.running())
+	ahead := s.known.Clocks.Local.Sub(s.known.Clocks.Running())
 	now := max(b.c.now().Add(-ahead).UnixMilli(), 0)
 	version = max(version+1, s.seen.versionFor(s.known)+1, uint64(now))
 	signed, err := b.c.identity().SignLabels(b.name, s.ID, envelope.Labels{Version: version, Values: values})
@@ -220,7 +221,7 @@ func (b *mailbox) inheritLabels(ctx context.Context, known *resolved, former [32
 	if !ok {
 		return nil
 	}
-	if known.Version < firstVersion(known.Incarnation) {
+	if known.Version < mailboxkeys.FirstVersion(known.Incarnation) {
 		b.c.log.Warn("a restore has brought back labels that a former identity key has signed; if that key was " +
 			"stolen, check them with: sealmq mailbox label NAME")
 	}

@@ -196,7 +196,7 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 	if err := b.c.canReceive(); err != nil {
 		return nil, err
 	}
-	known, err := b.renewIfDue(ctx)
+	known, err := b.keys.RenewIfDue(ctx)
 	if err != nil {
 		return nil, b.c.lacksOn(b.name, wire.ActionReceive, err)
 	}
@@ -204,7 +204,7 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 		b.outdated(known.Ref)
 		return nil, known.Newest.AwaitsOwner()
 	}
-	if known.Record != nil && known.Owner == b.c.Principal() && !b.owns(known) {
+	if known.Record != nil && known.Owner == b.c.Principal() && !b.keys.Owns(known) {
 		e := errs.New(CodeNoKey, nil, "the mailbox's keys were created by another identity with the same name")
 		e.Hint = newestKeyHint
 		if b.c.follows(known.Record.Owner().Key) {
@@ -215,13 +215,13 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 	if b.c.isNamesake(known.Signer) {
 		return nil, known.Signer.Namesake()
 	}
-	keys, err := b.cachedRing(known)
+	keys, err := b.keys.CachedRing(known)
 	if err != nil {
 		return nil, errs.New(CodeConfig, err, "")
 	}
 	if _, _, ok := keys.Epochs(); !ok || known.Record == nil {
 		e := missingKeys(known)
-		if b.owns(known) {
+		if b.keys.Owns(known) {
 			e.Hint = "Copy the keyring directory from the host that has it. If no host has it, create new keys: " +
 				"sealmq mailbox set " + b.name + " keys=cluster"
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -44,10 +45,11 @@ func TestCreatedMailboxHasTwoEpochs(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(r.Epochs) != 2 || r.Epochs[0].NotAfter != r.Epochs[1].NotBefore || r.Version != 1 ||
-		r.Epochs[0].NotAfter.Sub(r.Epochs[0].NotBefore) != epochLength || r.Policy != envelope.PolicySealed {
+		r.Epochs[0].NotAfter.Sub(r.Epochs[0].NotBefore) != mailboxkeys.EpochLength ||
+		r.Policy != envelope.PolicySealed {
 		t.Errorf("%+v", r)
 	}
-	if left := time.Until(r.NotAfter); left < recordLength-time.Hour {
+	if left := time.Until(r.NotAfter); left < mailboxkeys.RecordLength-time.Hour {
 		t.Errorf("the record is good for %v", left)
 	}
 	ring, err := bob.opts.KeyStore.store.Ring(r.MailboxID)
@@ -100,7 +102,7 @@ func TestKeysAreKeptWhileMessagesWait(t *testing.T) {
 		box, _ := bob.mailbox("box")
 		for range 12 {
 			time.Sleep(day)
-			if _, err := box.renewIfDue(t.Context()); err != nil {
+			if _, err := box.keys.RenewIfDue(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -114,7 +116,7 @@ func TestKeysAreKeptWhileMessagesWait(t *testing.T) {
 		}
 		ms[0].Ack(t.Context())
 		time.Sleep(2 * time.Hour)
-		if _, err := box.renewIfDue(t.Context()); err != nil {
+		if _, err := box.keys.RenewIfDue(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		ring, _ = bob.opts.KeyStore.store.Ring(box.current().Ref.ID)
@@ -122,28 +124,6 @@ func TestKeysAreKeptWhileMessagesWait(t *testing.T) {
 			t.Errorf("the drained key is still there: from epoch %d", low)
 		}
 	})
-}
-
-// If a node's counts leave out messages, no key is destroyed.
-func TestKeysAreKeptWithoutACount(t *testing.T) {
-	now := time.Now()
-	f := newSlowFake(t)
-	alice, bob := pair(t, f)
-	mustSend(t, alice, "box", "old")
-	box, _ := bob.mailbox("box")
-	ring, _ := bob.opts.KeyStore.store.Ring(box.current().Ref.ID)
-	ring = ring.Clone()
-	ring.Keys[0].Replaced = now.Add(-2 * day)
-	if got := box.fetchDrainedEpochs(context.Background(), box.current(), ring, now); len(got) != 0 {
-		t.Errorf("drained %v although a message waits", got)
-	}
-	f.onRequest(func(r *fakeRequest) fault { return fault{} })
-	f.mu.Lock()
-	f.boxes["box"].messages[0].item.Header.Epoch = 77
-	f.mu.Unlock()
-	if got := box.fetchDrainedEpochs(context.Background(), box.current(), ring, now); len(got) != 1 {
-		t.Errorf("not drained although nothing waits: %v", got)
-	}
 }
 
 // While the owner is away for weeks, messages still arrive, sealed to the last key. The owner can read them on return.
@@ -170,7 +150,7 @@ func TestOwnerAwayForWeeks(t *testing.T) {
 			}
 		}
 		// On return there are fresh keys, which the sender uses from its next session on.
-		if r := f.recordOf(t, "box"); r.Version != 2 || time.Until(r.NotAfter) < recordLength-time.Hour {
+		if r := f.recordOf(t, "box"); r.Version != 2 || time.Until(r.NotAfter) < mailboxkeys.RecordLength-time.Hour {
 			t.Errorf("%+v", r)
 		}
 		time.Sleep(2 * time.Hour)
@@ -241,7 +221,7 @@ func twoKeepers(t *testing.T, shared bool) {
 	}
 	bob2 := connect(t, f.optionsFor("bob", bob.opts.Identity, keys))
 	for week := range 4 {
-		time.Sleep(epochLength + time.Hour)
+		time.Sleep(mailboxkeys.EpochLength + time.Hour)
 		failures := make(chan error, 2)
 		for _, c := range []*Client{bob, bob2} {
 			go func() {
@@ -278,7 +258,7 @@ func twoKeepers(t *testing.T, shared bool) {
 		return
 	}
 	for range 48 {
-		time.Sleep(checkEvery)
+		time.Sleep(mailboxkeys.CheckEvery)
 		for _, c := range []*Client{bob, bob2} {
 			if _, err := c.Receive(t.Context(), "box"); err != nil && !errs.Is(err, CodeNoKey) {
 				t.Error(err)
@@ -383,101 +363,6 @@ func TestKeeperDiesBeforeNoting(t *testing.T) {
 			t.Errorf("the drained key is still there: %+v", k)
 		}
 	})
-}
-
-// If the keyring does not say whether a key was published, the record does. Only a key under whose number the record
-// has another one is certainly unused.
-func TestTidied(t *testing.T) {
-	now := time.Now()
-	made := func(number uint32, from time.Time) keystore.Key {
-		key, err := envelope.GenerateEpochKey(number, from, from.Add(epochLength))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return keystore.Key{EpochKey: key}
-	}
-	replaced := func(key keystore.Key, ago time.Duration) keystore.Key {
-		key.Published, key.Replaced = 1, now.Add(-ago)
-		return key
-	}
-	first, fourth := made(1, now.Add(-2*epochLength)), made(4, now.Add(2*epochLength))
-	second, third := made(2, now.Add(-epochLength/2)), made(3, now.Add(epochLength/2))
-	known := &resolved{Version: 5, TTL: day, Clocks: clocksAt(now), Record: &envelope.KeyRecord{
-		NotAfter: now.Add(recordLength), Epochs: []envelope.EpochPublic{second.Public(), third.Public()},
-	}}
-	tests := []struct {
-		name      string
-		key       keystore.Key
-		drained   []uint32
-		gone      bool
-		published uint64
-		replaced  bool
-	}{
-		{"in the record, not noted", second, nil, false, 5, false},
-		{"before the record, not noted", first, nil, false, 5, true},
-		{"after the record", fourth, nil, false, 0, false},
-		{"another of the record's number", made(2, now), nil, true, 0, false},
-		{"replaced", replaced(first, day), nil, false, 1, true},
-		{"replaced and drained", replaced(first, 2*day), []uint32{1}, true, 0, false},
-		{"kept for dead messages", replaced(first, 17*day), nil, false, 1, true},
-		{"overdue", replaced(first, 18*day), nil, true, 0, false},
-		{"overdue by its date, in the record", replaced(second, 18*day), nil, false, 1, true},
-	}
-	for _, tt := range tests {
-		k := &keystore.Ring{Keys: []keystore.Key{tt.key}}
-		next := planTidyRing(k, known, tt.drained)
-		if k.Keys[0] != tt.key {
-			t.Errorf("%s: the keyring that others see was changed", tt.name)
-		}
-		if next == nil {
-			next = k
-		}
-		if gone := len(next.Keys) == 0; gone != tt.gone {
-			t.Errorf("%s: destroyed: %v", tt.name, gone)
-		} else if !gone && (next.Keys[0].Published != tt.published || next.Keys[0].Replaced.IsZero() == tt.replaced) {
-			t.Errorf("%s: published in %d, replaced at %v", tt.name, next.Keys[0].Published, next.Keys[0].Replaced)
-		}
-		if again := planTidyRing(next, known, tt.drained); again != nil {
-			t.Errorf("%s: a second look changes something: %+v", tt.name, again.Keys)
-		}
-	}
-}
-
-// A key is kept for messages of a long life, also after the mailbox was set to a shorter one; but not for ever.
-func TestKeysOutliveALife(t *testing.T) {
-	now := time.Now()
-	key, err := envelope.GenerateEpochKey(1, now.Add(-100*day), now.Add(-93*day))
-	if err != nil {
-		t.Fatal(err)
-	}
-	next, err := envelope.GenerateEpochKey(2, now.Add(-day), now.Add(day))
-	if err != nil {
-		t.Fatal(err)
-	}
-	known := &resolved{Version: 5, TTL: 200 * day, Record: &envelope.KeyRecord{
-		NotAfter: now.Add(recordLength), Epochs: []envelope.EpochPublic{next.Public()},
-	}}
-	k := &keystore.Ring{Name: "box", Keys: []keystore.Key{{EpochKey: key, Published: 1, Replaced: now.Add(-50 * day)}}}
-	look := func(ttl, later time.Duration) {
-		t.Helper()
-		known.TTL, known.Clocks = ttl, clocksAt(now.Add(later))
-		if tidy := planTidyRing(k, known, nil); tidy != nil {
-			if k, err = keystore.ParseRing(tidy.Marshal()); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	look(200*day, 0)
-	look(14*day, day)
-	look(14*day, 160*day)
-	if len(k.Keys) != 1 || k.Life != 200*day {
-		t.Fatalf("%d keys are left, and a life of %v", len(k.Keys), k.Life)
-	}
-	look(14*day, 170*day)
-	look(14*day, 220*day)
-	if len(k.Keys) != 0 || k.Life != 0 || k.Marshal()[0] != 1 {
-		t.Errorf("%d keys are left, and a life of %v", len(k.Keys), k.Life)
-	}
 }
 
 // After the loss of a key store that has the only keys, the owner makes new ones, and reads the messages that are

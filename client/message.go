@@ -397,7 +397,7 @@ func (m *Message) Open(ctx context.Context) io.ReadCloser {
 	d.pieces.newerKeys = func() (*keystore.Ring, error) {
 		ctx, stop := pace.WithDeadline(d.ctx)
 		defer stop()
-		return m.large.reader.box.loadRecentRing(ctx)
+		return m.large.reader.box.keys.LoadRecentRing(ctx)
 	}
 	if m.received() {
 		m.c.transport.Go(d.keepLease)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
@@ -373,7 +373,7 @@ func TestClaimedRestoreStopsNoRotation(t *testing.T) {
 		exchange(t, alice, bob)
 		f.replace(honest, incarnation)
 		f.onRequest(func(r *fakeRequest) (what fault) {
-			if m, is := r.message.(*wire.KeyRecordPublish); is && m.Version > lostRenewals {
+			if m, is := r.message.(*wire.KeyRecordPublish); is && m.Version > mailboxkeys.LostRenewals {
 				what.failure = refuseWith(wire.CodePreconditionFailed)
 			}
 			return what
@@ -443,7 +443,7 @@ func (f *fakeCluster) usurp(t *testing.T, owner *Client, name string, by *envelo
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := nextRecord(name, box.current(), []envelope.EpochPublic{key.Public()}, now, envelope.PolicySealed)
+	r := mailboxkeys.NextRecord(name, box.current(), []envelope.EpochPublic{key.Public()}, now, envelope.PolicySealed)
 	f.show(t, r, by)
 	f.change(func() { f.boxes[name].owner = by.Name() })
 }
@@ -567,25 +567,18 @@ func TestNodesCannotLengthenALife(t *testing.T) {
 // The owner of a mailbox destroys a replaced key once every message that was sealed to it has expired, whatever a node
 // says about how long they live.
 func TestNodesCannotKeepAKey(t *testing.T) {
-	f := newFake(t, 1)
-	_, bob := pair(t, f)
-	f.mu.Lock()
-	f.ttl = 100 * 365 * day
-	f.mu.Unlock()
-	box, _ := bob.mailbox("box")
-	known, err := box.fetchRecord(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	now := time.Now()
-	old, err := envelope.GenerateEpochKey(1, now.Add(-400*day), now.Add(-393*day))
-	if err != nil {
-		t.Fatal(err)
-	}
-	ring := &keystore.Ring{Keys: []keystore.Key{{EpochKey: old, Published: 1, Replaced: now.Add(-393 * day)}}}
-	if next := planTidyRing(ring, known, nil); next == nil || len(next.Keys) != 0 {
-		t.Error("a key is kept that was replaced 393 days ago")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newSlowFake(t)
+		alice, bob := pair(t, f)
+		mustSend(t, alice, "box", "waits for ever")
+		f.change(func() { f.ttl = 100 * 365 * day })
+		for _, kept := range []bool{true, true, false} {
+			time.Sleep(16 * day)
+			if f.keepOn(t, bob, 0).Has(1) != kept {
+				t.Fatalf("the first key is kept: %v", !kept)
+			}
+		}
+	})
 }
 
 // A sender that restarts does not accept an older key record than it used before: the older keys may have been stolen
@@ -601,7 +594,7 @@ func olderRecordAfterARestart(t *testing.T) {
 	known := box.current()
 	epochs := slices.Clone(known.Record.Epochs[1:])
 	epochs[0].NotBefore = time.Now().Add(-time.Hour)
-	next := nextRecord("box", known, epochs, time.Now(), envelope.PolicySealed)
+	next := mailboxkeys.NextRecord("box", known, epochs, time.Now(), envelope.PolicySealed)
 	f.show(t, next, bob.opts.Identity)
 	mustSend(t, alice, "box", "1")
 	f.show(t, known.Record, bob.opts.Identity)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 )
@@ -299,7 +300,7 @@ func TestForgedRecordIsRefused(t *testing.T) {
 		"another name":       func(r *envelope.KeyRecord) { r.Name = "other" },
 		"another mailbox id": func(r *envelope.KeyRecord) { r.MailboxID[0] ^= 1 },
 	} {
-		r := nextRecord("box", known, known.Record.Epochs, time.Now(), known.Record.Policy)
+		r := mailboxkeys.NextRecord("box", known, known.Record.Epochs, time.Now(), known.Record.Policy)
 		change(r)
 		raw, err := r.Sign(mallory)
 		if err != nil {

@@ -165,7 +165,7 @@ func onlyOwnerOpens(owner string) string {
 
 // refresh returns a reader with the keys that are in the key store now. Another process may have added some.
 func (r *reader) refresh() *reader {
-	keys, err := r.box.cachedRing(r.known)
+	keys, err := r.box.keys.CachedRing(r.known)
 	if err != nil || keys == nil || keys == r.keys {
 		return r
 	}
@@ -248,7 +248,7 @@ func (r *reader) session(ctx context.Context, mailbox wire.MailboxRef, item *wir
 	_, err := r.openSession(ctx, known, birth, r.keys)
 	if errors.Is(err, envelope.ErrNoKey) {
 		// A key is stored before it is published, so a fresh look at the key store finds it if the store ever got it.
-		keys, looked := r.box.loadRecentRing(ctx)
+		keys, looked := r.box.keys.LoadRecentRing(ctx)
 		if looked != nil {
 			return nil, refuse(errs.As(looked), wire.NackRelease, 0)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -80,7 +81,7 @@ func (b *mailbox) receiptRoute(ctx context.Context, home *mailbox, fresh time.Du
 	if err != nil {
 		return none, b.c.lacksOn(b.name, wire.ActionSend, err)
 	}
-	if known.Consent == consentNone {
+	if known.Consent == mailboxkeys.ConsentNone {
 		e := errs.New(CodeReceiptUndeliverable, nil,
 			"the recipient does not sign receipts, and the receipt mailbox does not accept the cluster's receipts")
 		e.Hint = "Run: sealmq mailbox set " + home.name + " opens=" + (own.Forms | OpensReceipts).String() +

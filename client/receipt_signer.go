@@ -98,7 +98,7 @@ func (o *owedReceipt) sign(ctx context.Context, m *Message) error {
 	if err != nil {
 		known = o.box.current()
 	}
-	if known.Ref.ID != o.facts.MailboxID || !o.box.maySignReceipts(ctx, known) {
+	if known.Ref.ID != o.facts.MailboxID || !o.box.keys.MaySignReceipts(ctx, known) {
 		return nil
 	}
 	body := o.body.Load()
@@ -232,12 +232,12 @@ func (t *receiptTarget) open(c *Client, reply *wire.ResolveReply, sender *pinsto
 	}
 	known := &resolved{
 		Ref: t.ref, Record: record, Signer: &owner, Owner: reply.Owner, At: now, TTL: defaultTTL,
-		Incarnation: c.Incarnation(), Clocks: c.readClocks(reply.TimeMillis, reply.HeldMillis()),
+		Incarnation: c.Incarnation(), Clocks: c.keys.ReadClocks(reply.TimeMillis, reply.HeldMillis()),
 	}
-	known.Newest = known.asNewest(c.opts.Cluster)
-	known.learnExtension(reply.Extension())
+	known.Newest = known.AsNewest(c.opts.Cluster)
+	known.LearnExtension(reply.Extension())
 	if reply.TTLMillis > uint64(defaultTTL.Milliseconds()) { // Otherwise the nodes may drop a receipt with a long TTL.
-		known.learnTTL(reply.SignedLife())
+		known.LearnTTL(reply.SignedLife())
 	}
 	lasts, ahead := c.sessionLasts(c.opts.SessionFor)
 	s, err := openSendSession(c.identity(), known, now, lasts)

@@ -508,7 +508,7 @@ func TestClockThatIsBehindIsNamed(t *testing.T) {
 	reply := &wire.ResolveReply{Record: raw, RecordVersion: record.Version, ID: record.MailboxID}
 	there := time.Now().Add(10 * time.Minute).UnixMilli()
 	alice.transport.NoteTime(there)
-	if _, err := box.verify(reply, alice.readClocks(there, 0)); !errs.Is(err, CodeClockSkew) {
+	if _, err := box.verify(reply, alice.keys.ReadClocks(there, 0)); !errs.Is(err, CodeClockSkew) {
 		t.Error(err)
 	}
 }

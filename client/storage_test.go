@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/fixture"
 	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/envelope"
 )
 
 func TestHostsShareAStorage(t *testing.T) {
@@ -81,13 +82,7 @@ func TestKeyStoreIsShared(t *testing.T) {
 		stores = append(stores, s)
 		all.Go(func() {
 			for range 5 {
-				_, err := s.store.Change(mailbox, "box", func(k *keystore.Ring) error {
-					plan := keyPlan{missing: []epochSpan{{time.Unix(0, 0), time.Unix(3600, 0)}}}
-					if n := len(k.Keys); n > 0 {
-						plan.highest = k.Keys[n-1].Number()
-					}
-					return plan.generateKeys(k)
-				})
+				_, err := s.store.Change(mailbox, "box", addEpochKey)
 				if err != nil {
 					t.Error(err)
 				}
@@ -107,3 +102,10 @@ func TestKeyStoreIsShared(t *testing.T) {
 }
 
 func dirOf(s *KeyStore) string { return filepath.Dir(s.store.File([16]byte{})) }
+
+func addEpochKey(k *keystore.Ring) error {
+	_, highest, _ := k.Epochs()
+	key, err := envelope.GenerateEpochKey(highest+1, time.Unix(0, 0), time.Unix(3600, 0))
+	k.Keys = append(k.Keys, keystore.Key{EpochKey: key})
+	return err
+}

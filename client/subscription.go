@@ -155,7 +155,7 @@ func (s *subscription) await(ctx context.Context, a *stream) (lasted bool, err e
 func (s *subscription) look(a *stream) {
 	ctx, cancel := context.WithTimeout(s.running, transport.FlightTimeout)
 	defer cancel()
-	if _, err := s.box.renewIfDue(ctx); err != nil && ctx.Err() == nil {
+	if _, err := s.box.keys.RenewIfDue(ctx); err != nil && ctx.Err() == nil {
 		s.tell(s.box.name, nil, err)
 	}
 	r := a.from.reader.Load()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/wire"
@@ -141,7 +142,7 @@ func TestStolenEpochKeyIsNoIdentity(t *testing.T) {
 		wantUnopened(t, alice, "hers", CodeKeyChanged)
 
 		known := surely(bob.mailbox("box")).current()
-		next := nextRecord("box", known, known.Record.Epochs, time.Now(), known.Record.Policy)
+		next := mailboxkeys.NextRecord("box", known, known.Record.Epochs, time.Now(), known.Record.Policy)
 		f.show(t, next, thief)
 		wantUnsent(t, f.restarted(t, alice), "box", CodeKeyChanged)
 
@@ -190,7 +191,7 @@ func wantUnreadable(t *testing.T, f *fakeCluster, owner *Client, startThief func
 		thief := startThief()
 		f.change(func() { f.boxes["box"].anyEpoch = true })
 		if asOwner {
-			record := nextRecord("box", known, known.Record.Epochs, time.Now(), known.Record.Policy)
+			record := mailboxkeys.NextRecord("box", known, known.Record.Epochs, time.Now(), known.Record.Policy)
 			f.show(t, record, thief.opts.Identity)
 			f.change(func() { f.boxes["box"].owner = thief.Principal() })
 		}

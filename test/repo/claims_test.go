@@ -54,7 +54,7 @@ func claimsOf(page string) (all []claim) {
 // for example by a cache above them.
 var innerLayers = []string{
 	"envelope", "wire", "org", "pinstore", "keystore", "transport", "pki", "machine", "storage", "sealedfs", "journal",
-	"token",
+	"token", "mailboxkeys",
 }
 
 // reachesTheProduct reports whether the claim names a test outside the inner layers.

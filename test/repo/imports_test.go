@@ -156,9 +156,12 @@ var arrows = map[string][]string{
 	"storage/sealedfs": {"internal/atrest"},
 
 	"storage/sealedfs/metamorphictest": {"storage/sealedfs"}, // tests only: Pebble's own test runner on our files
-	"client": {"client/admin", "client/internal/keystore", "client/internal/pinstore", "internal/sys/idmap",
+	"client": {"client/admin", "client/internal/mailboxkeys", "client/internal/pinstore", "internal/sys/idmap",
 		"internal/release", "internal/export", "internal/tracecontext", "client/internal/names"},
-	"client/admin": {"client/internal/transport", "internal/audit", "internal/backup/exactness"},
+	"client/internal/mailboxkeys": {"client/internal/keystore", "client/internal/pinstore", "client/internal/transport",
+		"client/internal/settinglist"},
+	"client/internal/settinglist": {"client/internal/errs"},
+	"client/admin":                {"client/internal/transport", "internal/audit", "internal/backup/exactness"},
 	"client/internal/transport": {"client/internal/store", "internal/sys/network", "internal/rig", "internal/org",
 		"internal/bom"},
 	"client/internal/names": {"client/internal/pinstore"},

@@ -304,7 +304,7 @@ func readDeclarations(t *testing.T, files fs.FS) declarations {
 	return all
 }
 
-// integer returns the value of an expression such as "client.epochLength / 2".
+// integer returns the value of an expression such as "mailboxkeys.EpochLength / 2".
 func (all declarations) integer(expression string) (int64, error) {
 	e, err := parser.ParseExpr(expression)
 	if err != nil {

@@ -8,6 +8,12 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 )
 
+// Runner runs work in the background until its context ends, as a [Transport] does.
+type Runner interface {
+	Context() context.Context
+	Go(work func()) (started bool)
+}
+
 // Flight does work once for all callers that want it at the same time. The work continues if a caller stops waiting.
 type Flight[T any] struct {
 	mu  sync.Mutex
@@ -23,7 +29,7 @@ type flying[T any] struct {
 // Do returns the result of the work that is under way, or begins it. The work ends when the client is closed, or after
 // FlightTimeout. If work that was under way finds no mailbox or no key, Do repeats it: the caller may know that they
 // have been created since.
-func (f *Flight[T]) Do(ctx context.Context, t *Transport, work func(context.Context) (T, error)) (T, error) {
+func (f *Flight[T]) Do(ctx context.Context, t Runner, work func(context.Context) (T, error)) (T, error) {
 	w, joined := f.join(t, work)
 	value, err := w.wait(ctx)
 	if joined && (errs.Is(err, errs.CodeNotFound) || errs.Is(err, errs.CodeNoKey)) {
@@ -35,7 +41,7 @@ func (f *Flight[T]) Do(ctx context.Context, t *Transport, work func(context.Cont
 
 // Fresh is like Do, but returns only the result of work that begins after the call. That result reflects all changes
 // that the caller has made or seen.
-func (f *Flight[T]) Fresh(ctx context.Context, t *Transport, work func(context.Context) (T, error)) (T, error) {
+func (f *Flight[T]) Fresh(ctx context.Context, t Runner, work func(context.Context) (T, error)) (T, error) {
 	w, joined := f.join(t, work)
 	if value, err := w.wait(ctx); !joined || ctx.Err() != nil {
 		return value, err
@@ -45,7 +51,7 @@ func (f *Flight[T]) Fresh(ctx context.Context, t *Transport, work func(context.C
 }
 
 // join returns the work that is under way, or begins it.
-func (f *Flight[T]) join(t *Transport, work func(context.Context) (T, error)) (w *flying[T], joined bool) {
+func (f *Flight[T]) join(t Runner, work func(context.Context) (T, error)) (w *flying[T], joined bool) {
 	f.mu.Lock()
 	w = f.now
 	if joined = w != nil; !joined {
@@ -75,8 +81,8 @@ func (w *flying[T]) wait(ctx context.Context) (T, error) {
 // FlightTimeout limits how long shared work runs, because all its callers may have stopped waiting.
 const FlightTimeout = 15 * time.Second
 
-func (f *Flight[T]) run(t *Transport, w *flying[T], work func(context.Context) (T, error)) {
-	ctx, cancel := context.WithTimeout(t.ctx, FlightTimeout)
+func (f *Flight[T]) run(t Runner, w *flying[T], work func(context.Context) (T, error)) {
+	ctx, cancel := context.WithTimeout(t.Context(), FlightTimeout)
 	defer cancel()
 	w.value, w.err = work(ctx)
 	f.finish(w)

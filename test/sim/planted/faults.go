@@ -49,8 +49,9 @@ var faults = []fault{
 		name: "ttl-after-rekey", fixedIn: "3dfdbb12",
 		symptom: "whole TTL|ignore the TTL",
 		edits: []overlay.Edit{
-			{File: "client/mailbox_rotation.go", Old: "if !known.staleTTL || !b.owns(known) {", New: "if true {"},
-			{File: "client/mailbox.go", Old: "ttl = r.formerTTL(signed)", New: "ttl = 0"},
+			{File: "client/internal/mailboxkeys/signatures.go", Old: "if !known.StaleTTL || !k.Owns(known) {",
+				New: "if true {"},
+			{File: "client/internal/mailboxkeys/view.go", Old: "ttl = v.formerTTL(signed)", New: "ttl = 0"},
 		},
 	},
 	{

@@ -21,8 +21,8 @@ var faults = []fault{
 		New:  `if true {`,
 	}}},
 	{"old-extension-is-consent", `settings: keys-last=ttl is signed`, []overlay.Edit{{
-		File: "client/mailbox_choices.go",
-		Old:  `known.extends && !noted.Extension.IsOff()`,
-		New:  `known.extends`,
+		File: "client/internal/mailboxkeys/choices.go",
+		Old:  `known.Extends && !noted.Extension.IsOff()`,
+		New:  `known.Extends`,
 	}}},
 }

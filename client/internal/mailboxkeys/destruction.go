@@ -1,13 +1,11 @@
-package client
+package mailboxkeys
 
 import (
-	"context"
 	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // This file alone decides when the private key of an epoch is destroyed: see [keyRules.mayDestroy]. All that the
@@ -26,7 +24,7 @@ const (
 // keyRules has the facts that decide about the keys of one mailbox.
 type keyRules struct {
 	record  *envelope.KeyRecord
-	clocks  clocks
+	clocks  Clocks
 	ttl     time.Duration // the longest that a message may have
 	drained []uint32      // the epochs for which the nodes have no message in any state, nor a receipt on its way
 	usable  time.Duration // the longest that an extension may let senders use a key record
@@ -64,7 +62,7 @@ func (r keyRules) replacedAt(key keystore.Key) time.Time {
 		// A wrong local clock looks just like nodes that lie to keep the key alive, so its age restarts only once.
 		return postponedAt(now)
 	case key.Replaced.IsZero(), r.clocks.agree() && key.Replaced.Sub(now) > envelope.ClockSkew:
-		current, err := r.record.Choose(r.clocks.earliest())
+		current, err := r.record.Choose(r.clocks.Earliest())
 		if err != nil || key.Number() >= current.Number || key.Published == 0 {
 			return time.Time{}
 		}
@@ -85,13 +83,13 @@ func isPostponed(key keystore.Key) bool {
 
 // keyringTime returns the present as a keyring notes it. A time that is too early would hasten a destruction, so nodes
 // that are ahead are believed, for as long as senders can have used a key record that is valid by the local clock.
-func keyringTime(t clocks, ttl time.Duration) time.Time {
-	return t.latest(max(recordLength, ttl)).UTC().Truncate(time.Second)
+func keyringTime(t Clocks, ttl time.Duration) time.Time {
+	return t.latest(max(RecordLength, ttl)).UTC().Truncate(time.Second)
 }
 
 // noteInUse notes what senders may be doing with a key record that is about to be replaced. After a restore, they may
 // have returned to a key that was replaced before.
-func noteInUse(k *keystore.Ring, known *resolved) {
+func noteInUse(k *keystore.Ring, known *View) {
 	noteLife(k, known.SignedTTL, keyringTime(known.Clocks, known.SignedTTL))
 	if known.Record == nil {
 		return
@@ -114,15 +112,15 @@ func noteLife(k *keystore.Ring, ttl time.Duration, now time.Time) {
 
 // mayForgetLife reports whether no message can have the noted TTL. The mailbox may have had it long after the owner
 // last looked, but only with the keys that were published by then.
-func mayForgetLife(k *keystore.Ring, t clocks) bool {
+func mayForgetLife(k *keystore.Ring, t Clocks) bool {
 	seen := k.Seen.Add(noteLifeEvery)
-	fromThen := func(key keystore.Key) bool { return !key.Public().NotBefore.After(seen.Add(epochLength)) }
-	return k.Life > 0 && t.earliest().Sub(seen) > drainedAfter+k.Life+delayMost &&
+	fromThen := func(key keystore.Key) bool { return !key.Public().NotBefore.After(seen.Add(EpochLength)) }
+	return k.Life > 0 && t.Earliest().Sub(seen) > drainedAfter+k.Life+delayMost &&
 		!slices.ContainsFunc(k.Keys, fromThen)
 }
 
 // planTidyRing returns the keyring as it should be, or nil if nothing needs to change.
-func planTidyRing(before *keystore.Ring, known *resolved, drained []uint32) *keystore.Ring {
+func planTidyRing(before *keystore.Ring, known *View, drained []uint32) *keystore.Ring {
 	k := before.Clone()
 	notePublished(k, known)
 	if !known.StaleTTL {
@@ -141,59 +139,4 @@ func planTidyRing(before *keystore.Ring, known *resolved, drained []uint32) *key
 		return nil
 	}
 	return k
-}
-
-// tidyRing notes in the keyring which keys were published and replaced, and destroys those that nobody needs any more. If
-// it fails, the next check tries again.
-func (b *mailbox) tidyRing(ctx context.Context, known *resolved, ring *keystore.Ring) {
-	if known.Record == nil || ring == nil {
-		return
-	}
-	drained := b.fetchDrainedEpochs(ctx, known, ring, known.Clocks.Local)
-	if planTidyRing(ring, known, drained) == nil {
-		return
-	}
-	_, err := b.changeRing(ctx, known, func(k *keystore.Ring) error {
-		if next := planTidyRing(k, known, drained); next != nil {
-			k.Keys, k.Life, k.Seen = next.Keys, next.Life, next.Seen
-		}
-		return nil
-	})
-	if err != nil {
-		b.c.log.Warn("cannot update a keyring", "error", err)
-	}
-}
-
-// fetchDrainedEpochs returns the replaced epochs for which, according to the nodes, no message waits any more. A cluster
-// speaks only for keys that were published to it: a restored copy may run beside the one whose messages need the
-// others.
-func (b *mailbox) fetchDrainedEpochs(ctx context.Context, known *resolved, ring *keystore.Ring, now time.Time) []uint32 {
-	var old []uint32
-	for _, key := range ring.Keys {
-		here := key.Published >= firstVersion(known.Incarnation) && key.Published <= known.Version
-		if here && isRetired(key, now) {
-			old = append(old, key.Number())
-		}
-	}
-	if len(old) == 0 {
-		return nil
-	}
-	var info wire.MailboxInfo
-	err := b.c.toSlot(ctx, b.slot, &wire.MailboxShow{Name: b.name}, &info)
-	if err != nil || info.ID != known.Ref.ID || known.Incarnation != b.c.Incarnation() {
-		return nil
-	}
-	counted := info.ClusterReceipts()
-	for _, w := range info.Waiting {
-		counted += w.Messages
-		if w.Messages > 0 {
-			old = slices.DeleteFunc(old, func(n uint32) bool { return n == w.Epoch })
-		}
-	}
-	retained, _ := info.Retained()
-	// If the counts leave out messages, those may need any of the old keys, so none is destroyed.
-	if pieces, _ := info.Pieces(); counted != info.Ready+info.Leased+info.Parked+info.Dead+pieces+retained {
-		return nil
-	}
-	return old
 }

@@ -1,0 +1,138 @@
+package mailboxkeys
+
+import (
+	"context"
+	"slices"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// ResumeOwnership takes the mailbox over again if a restore has given it back to a former key of this identity.
+func (k *Keeper) ResumeOwnership(ctx context.Context, known *View) (*View, error) {
+	if again, err := k.HadTakenOver(ctx, known); err != nil || !again {
+		return known, err
+	}
+	if err := k.takeBack(ctx, known); err != nil {
+		return nil, err
+	}
+	return k.box.CachedView(), nil
+}
+
+// HadTakenOver reports whether this identity took the mailbox over from the one in the key record, and a restore has
+// undone that. It knows from the newest record that it has seen, from its lineage, or from keys that it has inherited.
+func (k *Keeper) HadTakenOver(ctx context.Context, known *View) (bool, error) {
+	id := k.host.Identity()
+	if id == nil || known.Record == nil || k.Owns(known) || known.Owner != k.host.Principal() ||
+		known.Record.Owner().Subject != id.Name() || known.Version >= FirstVersion(known.Incarnation) {
+		return false, nil
+	}
+	if known.Behind {
+		return k.isSelf(known.Newest.Owner, known.Newest.Key), nil
+	}
+	if k.host.IsFormerKey(known.Signer.Key) {
+		return true, nil
+	}
+	ring, _ := k.store.Look(known.Ref.ID) // keys that cannot be read prove nothing
+	if known.Keys == wire.KeysCluster {
+		if kept, err := k.fetchRing(ctx, known); err == nil {
+			ring = kept.ring
+		} else if errs.As(err).Retryable {
+			return false, err
+		}
+	}
+	inherited := func(key keystore.Key) bool { return key.Former == known.Record.Owner().Key }
+	return ring != nil && slices.ContainsFunc(ring.Keys, inherited), nil
+}
+
+// takeBack takes the mailbox over from a former key of the identity, without anybody having asked for it. That replaces
+// the keyring in the cluster, so it refuses while messages wait that the saved former key could still open.
+func (k *Keeper) takeBack(ctx context.Context, known *View) error {
+	before := *known
+	before.reclaims = true
+	if !k.host.IsFormerKey(known.Signer.Key) {
+		before.SignedTTL = 0 // a node can make up an identity that was lost
+	} else if known.Keys == wire.KeysCluster {
+		kept, err := k.fetchRing(ctx, &before)
+		if err != nil {
+			return err
+		}
+		if kept.closed {
+			var shown wire.MailboxInfo
+			if err := k.askLeader(ctx, &wire.MailboxShow{Name: k.name}, &shown); err != nil {
+				return err
+			}
+			if kept.ring.LacksAny(shown.Waiting) {
+				e := NeedsFormerKey(known.Signer.Key)
+				e.Hint += " in: sealmq mailbox reclaim --yes. Without the key, that command abandons these messages"
+				return e
+			}
+		}
+	}
+	return k.TakeOver(ctx, &before, [32]byte{}, nil)
+}
+
+// ReclaimMailbox publishes a key record of this identity in place of another identity's. It returns false if there is
+// no reason to.
+func (k *Keeper) ReclaimMailbox(ctx context.Context) (bool, error) {
+	known, err := k.box.FetchView(ctx)
+	if err != nil || known.Record == nil || known.Owner != k.host.Principal() {
+		return false, err
+	}
+	if k.Owns(known) {
+		_, err = k.RenewSignatures(ctx, known) // an earlier attempt may have stopped before that
+		return false, err
+	}
+	return true, k.TakeOver(ctx, known, [32]byte{}, nil)
+}
+
+// TakeOver makes this identity the owner of the mailbox in place of the one that the key record names. If that one is
+// not lost, it leaves its private keys, and what waits can still be opened.
+func (k *Keeper) TakeOver(ctx context.Context, known *View, former [32]byte, keys *keystore.Ring) error {
+	if !known.MayReplace && !k.host.IsFormerKey(known.Signer.Key) {
+		e := errs.New(errs.CodePermissionDenied, nil,
+			"the mailbox owner's key has not signed this key as its successor")
+		e.Hint = "Copy identity.key and identity.former, or the credentials file, from the host that has the newest " +
+			"files. If they are lost, replace the identity on the host with the CA keys: sealmq id new NAME --replace"
+		return e
+	}
+	if err := k.box.InheritLabels(ctx, known, known.Signer.Key); err != nil {
+		return err
+	}
+	before := *known
+	before.reclaims, before.former, before.inherits = true, former, keys
+	next, err := k.RotateIfDue(ctx, &before, envelope.PolicySealed)
+	if err != nil {
+		return err
+	}
+	if !k.Owns(next) {
+		return errs.Unreachable(nil, "another client published keys for the mailbox concurrently")
+	}
+	// A program with the former key may have changed the labels just before the record was published.
+	if err := k.box.InheritLabels(ctx, next, known.Signer.Key); err != nil {
+		return err
+	}
+	_, err = k.RenewSignatures(ctx, next)
+	return err
+}
+
+// markInherited marks the keys of the identity that this client replaces, so that they open what was sealed to that
+// identity and are not published again.
+func (v *View) markInherited(k *keystore.Ring) *keystore.Ring {
+	if v.reclaims && v.former == ([32]byte{}) && v.Record != nil {
+		return k.FormerlyOf(v.Record)
+	}
+	return k.Formerly(v.former)
+}
+
+// NeedsFormerKey returns the error for messages that only a former key can open.
+func NeedsFormerKey(key [32]byte) *errs.Error {
+	e := errs.New(errs.CodeNoKey, nil, "some messages require a former key of this identity, %s",
+		envelope.Fingerprint(key))
+	e.Hint = "sealmq id rekey saved the key as " + credentials.FormerKey(key) + ". Copy that file to the " +
+		"identity's directory, or pass it with --former-key"
+	return e
+}

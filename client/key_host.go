@@ -1,0 +1,77 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
+	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/client/internal/pinstore"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/rig"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// This file connects package mailboxkeys to the client.
+
+// resolved holds what was known about a mailbox at one time.
+type resolved = mailboxkeys.View
+
+// initKeys must be called before the client uses a mailbox.
+func (c *Client) initKeys() {
+	c.keys = mailboxkeys.NewOwner(keyHost{c}, c.transport, &c.opts.KeyStore.store, c.log)
+	c.renewer = mailboxkeys.NewRenewer(keyHost{c}, c.log)
+}
+
+// keyHost implements [mailboxkeys.Host] and [mailboxkeys.RenewerHost].
+type keyHost struct{ *Client }
+
+func (h keyHost) Identity() *envelope.Identity             { return h.identity() }
+func (h keyHost) IsFormerKey(key [32]byte) bool            { return h.follows(key) }
+func (h keyHost) CheckMayOwn() error                       { return h.mayOwn() }
+func (h keyHost) Now() time.Time                           { return h.now() }
+func (h keyHost) Warn(mailbox, format string, args ...any) { h.warn(mailbox, format, args...) }
+
+func (h keyHost) OpenFormerRing(key [32]byte, mailbox [16]byte, sealed []byte) (*keystore.Ring, error) {
+	return h.opts.openFormer(key, mailbox, sealed)
+}
+
+func (h keyHost) Schedule(check func(context.Context) bool) {
+	stop := h.rig.Watch(rig.Clients, check)
+	context.AfterFunc(h.ctx, stop)
+	h.transport.Go(func() {
+		for pace.Sleep(h.ctx, mailboxkeys.CheckEvery) {
+			check(h.ctx)
+		}
+	})
+}
+
+func (h keyHost) ListRecords(ctx context.Context, after string, limit int) (wire.KeyLookupReply, error) {
+	return h.ownKeyRecords(ctx, after, limit)
+}
+
+func (h keyHost) RenewRecords(ctx context.Context, items []wire.KeyRecordItem) (failures []error) {
+	for _, r := range h.renewDue(ctx, items) {
+		if r.Err != nil {
+			failures = append(failures, r.Err)
+		}
+	}
+	return failures
+}
+
+// keptMailbox implements [mailboxkeys.Mailbox].
+type keptMailbox struct{ *mailbox }
+
+func (b keptMailbox) CachedView() *resolved                   { return b.current() }
+func (b keptMailbox) MarkOutdated(ref wire.MailboxRef)        { b.outdated(ref) }
+func (b keptMailbox) NewestRecord() (*pinstore.Record, error) { return b.newest() }
+func (b keptMailbox) PinSelf()                                { b.repin(true) }
+
+func (b keptMailbox) FetchView(ctx context.Context) (*resolved, error) {
+	return b.resolving.Fresh(ctx, b.c.transport, b.fetchRecord)
+}
+
+func (b keptMailbox) InheritLabels(ctx context.Context, known *resolved, former [32]byte) error {
+	return b.inheritLabels(ctx, known, former)
+}
