@@ -10,6 +10,9 @@ import (
 // l0Files is the number of files in L0 at which Pebble compacts, however few of them overlap.
 const l0Files = 500
 
+// A store with crowdedFiles files that have at most crowdedBytes together is cheap to merge into one.
+const crowdedFiles, crowdedBytes = 64, 4 << 20
+
 // DrainL0 moves the files of state/ that overlap no other file out of L0, once L0 has half of l0Files. A file is
 // rewritten only if it has newer rows above it by then. DrainL0 returns how many files it has moved. Call it every few
 // seconds while rows are written.
@@ -18,6 +21,9 @@ const l0Files = 500
 // that overlap, so it would leave these in L0 until there are l0Files of them. From then on it would compact after
 // every flush, and each time rewrite the indexes of all mailboxes.
 func (s *Stores) DrainL0(ctx context.Context) (moved int, err error) {
+	if err := s.mergeTinyFiles(ctx); err != nil {
+		return 0, err
+	}
 	db := s.dbs[State]
 	if db.Metrics().Levels[0].TablesCount < l0Files/2 {
 		return 0, nil
@@ -43,6 +49,21 @@ func (s *Stores) DrainL0(ctx context.Context) (moved int, err error) {
 		moved++
 	}
 	return moved, nil
+}
+
+// mergeTinyFiles compacts each small store that has many files in L0. On a quiet node every flush leaves a tiny file,
+// and Pebble never merges files whose keys do not overlap. So its disk use would keep growing.
+func (s *Stores) mergeTinyFiles(ctx context.Context) error {
+	for _, k := range Kinds() {
+		m := s.dbs[k].Metrics()
+		if m.Levels[0].TablesCount < crowdedFiles || m.Total().TablesSize > crowdedBytes {
+			continue
+		}
+		if err := s.dbs[k].Compact(ctx, []byte{0}, []byte{0xff}, false); err != nil {
+			return fmt.Errorf("store %s: %w", k, err)
+		}
+	}
+	return nil
 }
 
 // fileSpan is a file's place in a store. Both keys are inclusive.

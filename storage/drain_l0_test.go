@@ -2,10 +2,13 @@ package storage
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/sealmq/sealmq/test/testkit"
 )
@@ -24,6 +27,25 @@ func TestIsolatedFiles(t *testing.T) {
 	}
 }
 
+func TestTinyFilesOfASmallStoreAreMerged(t *testing.T) {
+	fs := testkit.NewStoreFS()
+	if err := fs.MkdirAll("data", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	s := openOn(t, fs, true)
+	defer closeStores(t, s)
+	db := s.dbs[State]
+	for i := range byte(100) {
+		if err := errors.Join(db.Set([]byte{1, i}, nil, pebble.NoSync), db.Flush()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, err := s.DrainL0(t.Context())
+	if files := db.Metrics().Total().TablesCount; err != nil || files > 10 {
+		t.Errorf("%d files are left: %v", files, err)
+	}
+}
+
 // However many key records were appended, the other rows must be compacted only when many of their files overlap.
 func TestAppendedRowsCauseNoCompactions(t *testing.T) {
 	const flushes = l0Files // of two appended files each
@@ -34,6 +56,9 @@ func TestAppendedRowsCauseNoCompactions(t *testing.T) {
 	s := openOn(t, fs, true)
 	defer closeStores(t, s)
 	db := s.dbs[State]
+	ballast := make([]byte, crowdedBytes) // A small store would be merged as a whole.
+	_, _ = rand.Read(ballast)
+	flushed(t, s, 2, func(b *Batch) { b.PutKeyRecord(1, 1, ballast) })
 	secret := func(n uint64) []byte { return bytes.Repeat([]byte{byte(n), byte(n >> 8)}, 16) }
 	for n := range uint64(flushes) {
 		flushed(t, s, 1, func(b *Batch) {
