@@ -299,6 +299,11 @@ func (d *diagnosis) names(n *Names) {
 		d.add(namesUnsigned, "titles", "%d title(s) are missing, such as that of %s for %s", len(n.Untitled),
 			first.Owner, first.Resource).next("sealmq org status")
 	}
+	if first, second := org.FindRivals(n.Statements); first != nil {
+		d.add(titlesOverlap, "", "the title of %s for %s overlaps that of %s for %s, so a node can choose the reader",
+			first.Subject, first.Resource, second.Subject, second.Resource).
+			next("give each service patterns of its own; sealmq org ls lists the titles")
+	}
 	if len(n.EndSoon) > 0 {
 		first := slices.MinFunc(n.EndSoon, func(a, b *org.Statement) int { return a.Until.Compare(b.Until) })
 		d.add(statementsEnding, "", "%d statement(s) are overdue; one about %s expires at %s", len(n.EndSoon),

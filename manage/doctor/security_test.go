@@ -9,6 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -100,6 +101,11 @@ func TestSecurityFindings(t *testing.T) {
 		{"org_key_replaced", func() { f.Security.Names.Replaced = true }},
 		{"org_key_replaced", func() { f.Security.Names.Key = [32]byte{2} }},
 		{"names_unsigned", func() { f.Security.Names.Services[0].Until = time.Time{} }},
+		{"titles_overlap", func() {
+			f.Security.Names.Statements = []*org.Statement{
+				{Kind: org.Title, Subject: "a", Resource: ">"}, {Kind: org.Title, Subject: "b", Resource: ">"},
+			}
+		}},
 
 		{"issuer_on_node", found(wire.RiskIssuerOnHost)},
 		{"", active},

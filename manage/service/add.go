@@ -366,6 +366,7 @@ func (a *addition) signTitles(ctx context.Context, keys publicKeys) error {
 		if err != nil {
 			return err
 		}
+		a.organisation.WarnOfRival(a.Name, pattern, a.Say)
 		statements = append(statements, title)
 	}
 	return renewal.GiveStatements(ctx, a.Client, a.organisation, local.Encode(statements...))

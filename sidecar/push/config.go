@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/bom"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/wire"
@@ -81,7 +82,7 @@ func (c *Config) parse() (s settings, err error) {
 			return s, fail.Usage("--push number %d: %v", i+1, err)
 		}
 		for _, earlier := range s.destinations {
-			if overlap(earlier.mailbox, d.mailbox) {
+			if org.PatternsOverlap(earlier.mailbox, d.mailbox) {
 				return s, fail.Usage("--push: %s and %s overlap, so each message would go to only one of "+
 					"the webhooks, at random: give each mailbox one webhook", earlier.mailbox, d.mailbox)
 			}
@@ -152,21 +153,6 @@ func portOf(u *url.URL) string {
 		return cmp.Or(u.Port(), "443")
 	}
 	return cmp.Or(u.Port(), "80")
-}
-
-// overlap reports whether a mailbox name can match both patterns.
-func overlap(a, b string) bool {
-	for a != "" && b != "" {
-		if a == ">" || b == ">" {
-			return true
-		}
-		var x, y string
-		x, a, _ = strings.Cut(a, ".")
-		if y, b, _ = strings.Cut(b, "."); x != y && x != "*" && y != "*" {
-			return false
-		}
-	}
-	return a == b
 }
 
 func readRoots(path string) (*x509.CertPool, error) {

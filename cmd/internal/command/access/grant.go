@@ -118,6 +118,7 @@ func signTitle(ctx context.Context, a *cli.App, c *client.Client, subject, resou
 	if signer.CanSign() {
 		var statements [][]byte
 		if statements, err = signer.SignGrant(subject, wire.ActionManage, resource); err == nil {
+			signer.WarnOfRival(subject, resource, a.Out.Say)
 			if err := uploadSoon(ctx, c, signer, statements); err != nil {
 				a.Out.Say("the title is signed, but not uploaded: %s. Upload it with: sealmq org renew",
 					fail.Explain(err).Message)

@@ -467,6 +467,7 @@ the console.`,
 		if err := checkTitle(args[0], args[1]); err != nil {
 			return err
 		}
+		found.WarnOfRival(args[0], args[1], o.Out.Say)
 		s, err := found.SignTitle(args[0], args[1], time.Duration(o.life))
 		return o.publish(ctx, found, s, err)
 	})
