@@ -368,6 +368,27 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 	c.directory = newDirectory(c)
 	c.directory.Offline, c.directory.Unverified = true, o.Unverified
 	defer opts.Pins.store.Sync()
+	return c.unpackExport(ctx, export, o, fn)
+}
+
+// Unpack is like the function [Unpack], but looks up the signed names of the senders in the cluster. So a client that
+// enforces names needs no pins. The cluster can be any that has those names, and need not have the mailboxes.
+func (c *Client) Unpack(ctx context.Context, export io.ReadSeeker, o TransferOptions, fn func(*Unpacked) error) error {
+	if err := c.usable(ctx); err != nil {
+		return err
+	}
+	if o.Unverified {
+		return errs.New(CodeConfig, nil, "Unverified applies only to the function Unpack, which has no cluster")
+	}
+	// The sessions of an export have no principals, so they must not get into the cache that receivers use.
+	offline := &Client{opts: *c.presentOptions(), log: c.log, accepted: newAcceptedSessions(), directory: c.directory}
+	return offline.unpackExport(ctx, export, o, fn)
+}
+
+// unpackExport opens the messages of an export with a client that was never connected.
+func (c *Client) unpackExport(ctx context.Context, export io.ReadSeeker, o TransferOptions, fn func(*Unpacked) error,
+) error {
+	opts := c.opts
 	var pieces spool
 	defer pieces.close()
 	check := func(m *exportedMailbox) (pageVisitor, error) {

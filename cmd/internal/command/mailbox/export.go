@@ -199,25 +199,31 @@ func withExport(a *cli.App, path string, use func(io.ReadSeeker) error) error {
 
 const unpackHelp = `Decrypts and lists the messages in an export, including expired messages. You must use the
 identity that owns the mailboxes. --out writes each body to a file, and -o json prints one
-line per message, including its body. No cluster is needed. FILE can be - for standard
-input.
+line per message, including its body. FILE can be - for standard input.
+
+No cluster is needed. But if you enforce signed names, senders that are not pinned can be
+verified only with --online.
 
 For a file from "sealmq backup export", pass the fingerprint that it printed to --signer.`
 
 // NewUnpackCommand returns the command "sealmq unpack".
 func NewUnpackCommand(a *cli.App) *cobra.Command {
 	var signer, dir string
-	var unverified bool
+	var unverified, online bool
 	c := &cobra.Command{
 		Use: "unpack FILE [MAILBOX...]", Short: "Read the messages of an export", Long: unpackHelp,
 		Args: cobra.MinimumNArgs(1), Example: "  sealmq --as billing unpack billing.zst --out messages",
 	}
 	c.Flags().StringVar(&dir, "out", "", "write each decrypted body to `DIR`/MAILBOX/SEQ-ID")
+	c.Flags().BoolVar(&online, "online", false, "look up the signed names of the senders in the cluster")
 	c.Flags().BoolVar(&unverified, "unverified", false,
 		"open the messages of senders that are not pinned, although signed names are enforced")
 	c.Flags().StringVar(&signer, "signer", "", signerUsage)
 	a.FormerKeyFlag(c)
 	c.RunE = func(cmd *cobra.Command, args []string) error {
+		if online && unverified {
+			return fail.Usage("give either --online or --unverified")
+		}
 		if _, err := a.IdentityDir(); err != nil {
 			return err
 		}
@@ -229,12 +235,18 @@ func NewUnpackCommand(a *cli.App) *cobra.Command {
 		as.Passphrase, as.FormerKeyFiles, o.Unverified = cli.AskPassphrase(), a.FormerKeys, unverified
 		var all, closed int64
 		var first error
+		show := func(m *client.Unpacked) error {
+			if all++; m.Err != nil {
+				closed, first = closed+1, cmp.Or(first, m.Err)
+			}
+			return unpacked(a, m, dir)
+		}
 		if err := withExport(a, args[0], func(file io.ReadSeeker) error {
-			return client.Unpack(cmd.Context(), as, file, o, func(m *client.Unpacked) error {
-				if all++; m.Err != nil {
-					closed, first = closed+1, cmp.Or(first, m.Err)
-				}
-				return unpacked(a, m, dir)
+			if !online {
+				return client.Unpack(cmd.Context(), as, file, o, show)
+			}
+			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				return c.Unpack(ctx, file, o, show)
 			})
 		}); err != nil {
 			return err
