@@ -44,6 +44,7 @@ type Client struct {
 	suspects       suspects
 	renewer        *mailboxkeys.Renewer
 	keys           *mailboxkeys.Owner
+	abandoned      abandonedPulls
 	directory      *names.Directory
 	followsFile    bool                              // of credentials
 	successor      atomic.Pointer[envelope.Identity] // replaces opts.Identity; see Client.identity
@@ -153,11 +154,13 @@ func (c *Client) lacksOn(mailbox string, action wire.Actions, err error) error {
 }
 
 // Close closes the client and cancels all calls in progress. A message whose send has not completed may or may not be
-// stored, so call [Sender.Flush] first.
+// stored, so call [Sender.Flush] first. After a cancelled [Client.Receive], Close takes up to a second to return the
+// messages that were on their way.
 func (c *Client) Close() error {
 	if c.unmade() {
 		return nil
 	}
+	c.abandoned.awaitReleases()
 	c.transport.Close()
 	c.events.close()
 	if err := c.opts.Pins.store.Sync(); err != nil && !store.IsLocked(err) { // Appended pins are not lost.

@@ -30,7 +30,7 @@ const defaultReceiveBytes = 8 << 20
 //
 // Receive refuses a message if its sender does not match the pins ([KeyChangedError], [NameError]), if the client has
 // no key to open it, or if its seal does not verify. It returns refused messages to the mailbox and looks for others.
-// If it finds no others, the error explains the refusal.
+// If it finds no others, the error explains the refusal. If it goes on waiting, it first emits an [EventError].
 //
 // mailbox may be a wildcard pattern; see [IsPattern]. With a pattern, refused messages are reported as [EventError]
 // events instead of as an error.
@@ -73,6 +73,9 @@ func (c *Client) receive(ctx context.Context, mailbox string, opts ...ReceiveOpt
 		case len(messages) > 0:
 			return messages, nil
 		case no != nil:
+			if refused == nil && time.Now().Before(until) { // The error itself comes only after the wait.
+				c.emit(Event{Kind: EventError, Mailbox: mailbox, Err: no})
+			}
 			refused = no
 		}
 		if !time.Now().Before(until) {
@@ -198,11 +201,15 @@ func (c *Client) refuseOne(l *lease, seq uint64, no *refusal, then func(error)) 
 
 // releaseStrays gives messages back. If that fails, their leases end by themselves.
 func (c *Client) releaseStrays(ctx context.Context, strays []stray) {
+	c.startReleasing(strays).wait(ctx)
+}
+
+func (c *Client) startReleasing(strays []stray) *verdicts {
 	v := newVerdicts(len(strays))
 	for i, s := range strays {
 		c.settle(s.key, settleOp{seq: s.seq, then: func(err error) { v.came(i, err) }})
 	}
-	v.wait(ctx)
+	return v
 }
 
 // warm prefetches what it takes to open the first messages, one link of each chain at a time.

@@ -176,6 +176,57 @@ func TestCancelledReceiveReleases(t *testing.T) {
 	})
 }
 
+func TestCloseReleasesWhatACancelledReceiveHasLeased(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		alice, bob := pair(t, f)
+		mustSend(t, alice, "box", "x")
+		ctx, cancel := context.WithCancel(t.Context())
+		f.onRequest(func(r *fakeRequest) (none fault) {
+			if r.t == wire.TypePull {
+				cancel()
+			}
+			return none
+		})
+		if ms, _ := bob.Receive(ctx, "box"); len(ms) > 0 { // The reply can win the race.
+			_ = ms[0].Nack(t.Context(), Release())
+		}
+		bob.Close()
+		time.Sleep(time.Second)
+		if state, deliveries, _ := f.state("box", 1); state != stateReady || deliveries != 0 {
+			t.Errorf("state %d, %d deliveries", state, deliveries)
+		}
+	})
+}
+
+func TestWaitingReceiveReportsARefusalAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		ctx, cancel := context.WithCancelCause(t.Context())
+		defer cancel(nil)
+		o := f.options(t, "bob")
+		o.KnownOnly = true
+		o.OnEvent = func(e Event) {
+			if e.Kind == EventError {
+				cancel(e.Err)
+			}
+		}
+		bob, err := Connect(ctx, o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer bob.Close()
+		if _, err := bob.CreateMailbox(ctx, "box"); err != nil {
+			t.Fatal(err)
+		}
+		mustSend(t, f.client(t, "alice"), "box", "x")
+		_, _ = bob.Receive(ctx, "box", Wait(20*time.Second))
+		if !errors.Is(context.Cause(ctx), CodeKeyChanged) {
+			t.Errorf("the event: %v", context.Cause(ctx))
+		}
+	})
+}
+
 func TestSettling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)

@@ -163,7 +163,7 @@ func (b *mailbox) pullOnce(ctx context.Context, known *resolved, m *wire.Pull) (
 		return nil, 0, err
 	}
 	rules, _ := m.SQSRules()
-	p := &pullCall{Call: transport.NewCall(m), c: c, named: rules.NamedAttempt, inParts: m.Parts()}
+	p := &pullCall{Call: transport.NewCall(m), c: c, named: rules.NamedAttempt, inParts: m.Parts(), began: time.Now()}
 	if !conn.Enqueue(p) {
 		return nil, 0, errs.Unreachable(errs.ErrNotSent, "the connection to node %s was closed", conn.Node)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/wire"
@@ -19,6 +20,7 @@ type pullCall struct {
 	c       *Client
 	named   bool // the messages stay leased instead: see AttemptID
 	inParts bool // see [wire.Pull.SetParts]
+	began   time.Time
 
 	mu        sync.Mutex
 	parts     []*delivery
@@ -26,6 +28,9 @@ type pullCall struct {
 	malformed error
 	answered  bool
 	left      bool
+
+	releasing sync.Once
+	releases  *verdicts // These are set if unread messages are being given back.
 }
 
 var _ transport.PartsWaiter = (*pullCall)(nil)
@@ -39,7 +44,7 @@ func (p *pullCall) IsPart(t wire.Type) bool { return p.inParts && t == wire.Type
 
 func (p *pullCall) Answer(c *transport.Conn, t wire.Type, payload []byte, err error) {
 	if p.takeFrame(c, t, payload, err) {
-		p.releaseUnread()
+		p.releasing.Do(p.releaseUnread)
 	}
 }
 
@@ -101,7 +106,26 @@ func (p *pullCall) leave() {
 	answered := p.answered
 	p.mu.Unlock()
 	if answered {
-		p.releaseUnread()
+		p.releasing.Do(p.releaseUnread)
+	}
+	p.c.abandoned.add(p)
+}
+
+// awaitRelease waits until the messages of a pull that its caller has left are back, if its reply comes in time.
+func (p *pullCall) awaitRelease(ctx context.Context) {
+	select {
+	case <-p.Done:
+	case <-time.After(time.Until(p.began.Add(pullAnswerTime))):
+	}
+	p.mu.Lock()
+	answered := p.answered
+	p.mu.Unlock()
+	if !answered {
+		return
+	}
+	p.releasing.Do(p.releaseUnread)
+	if p.releases != nil {
+		p.releases.wait(ctx)
 	}
 }
 
@@ -110,11 +134,13 @@ func (p *pullCall) releaseUnread() {
 	if p.named || !p.hasDelivered() {
 		return
 	}
+	var unread []stray
 	for _, d := range p.parts {
 		for i := range d.Items {
-			p.c.settle(settleKey{d.Mailbox, d.Lease, released}, settleOp{seq: d.Items[i].Seq, then: func(error) {}})
+			unread = append(unread, stray{key: settleKey{d.Mailbox, d.Lease, released}, seq: d.Items[i].Seq})
 		}
 	}
+	p.releases = p.c.startReleasing(unread)
 }
 
 // openPulled opens the messages of a pull, and gives back those that it refuses. no is the reason for the last refusal.

@@ -405,3 +405,21 @@ test('the examples run, and end by themselves', async () => {
   assert.deepEqual(await worker, { stdout: "shipped { order: '1' }\n", stderr: '' })
   assert.deepEqual([(await hello).stdout, await counts(bob, 'orders')], ['bob says hello\n', {}])
 })
+
+test('close returns what a cancelled receive has leased', async (t) => {
+  const [box, leaving, stop] = [await mailbox(1), await cluster.client('bob'), new AbortController()]
+  const { ask } = Routes.prototype
+  t.mock.method(Routes.prototype, 'ask', async function (...request) {
+    const reply = await ask.apply(this, request)
+    if (request[1] !== 'pull') return reply
+    stop.abort()
+    await new Promise((resolve) => setTimeout(resolve, 20))
+    return reply
+  })
+  const now = performance.now()
+  const clock = t.mock.method(performance, 'now', () => now) // A slow node must not make the pull look idle.
+  await assert.rejects(leaving.receive(box, { signal: stop.signal }))
+  clock.mock.restore()
+  await leaving.close()
+  assert.equal((await bob.showMailbox(box)).ready, 1)
+})

@@ -86,7 +86,7 @@ export class Client extends EventEmitter<Events> {
   readonly #sending = new Map<string, Ends>()
   readonly #sent = new Bell()
   readonly #unreported = new Unreported()
-  /** Uploads and publications, which send further messages as they go. */
+  /** Uploads and publications, which send further messages as they go, and pulls that their callers have left. */
   readonly #unfinished = new Set<Promise<unknown>>()
   /** Each subscription, with what waits until the program is done with it. */
   readonly #subscriptions = new Map<Subscription<unknown>, () => Promise<unknown>>()
@@ -300,7 +300,11 @@ export class Client extends EventEmitter<Events> {
   async #receive<T>(kind: Kind<T>, mailbox: string, options: ReceiveOptions): Promise<T[]> {
     if (hasWildcard(mailbox))
       throw new SealMQError('bad_request', 'receive takes no wildcard pattern', { hint: 'Use work or subscribe' })
-    const delivered = await receive(this.#ends(mailbox).inbox, kind, this.#receiver, this.#closing.signal, options)
+    const { inbox } = this.#ends(mailbox)
+    const delivered = await receive(inbox, kind, this.#receiver, this.#closing.signal, options, (returning) => {
+      this.#unfinished.add(returning)
+      void returning.then(() => this.#unfinished.delete(returning))
+    })
     return delivered.map((d) => d.message)
   }
 

@@ -18,6 +18,8 @@ export interface ReceiveOptions extends LeaseOptions, CallOptions {
 const PULL_BYTES = 8 << 20
 /** A program that comes back for more messages within this many ms can handle a larger lease in time. */
 const QUICK_PULL = 250
+/** How many ms a pull may take on a mailbox that has messages. An older one is a long poll of an empty mailbox. */
+const PULL_ANSWER_TIME = 500
 const IN_PARTS = { tag: OPTION.pull.parts, value: EMPTY }
 
 /** Adds the messages of a frame to `parts`, unless it is no valid part of the reply to a pull. */
@@ -29,13 +31,14 @@ function addPart(inbox: Inbox, parts: Held[][], frame: Decoded): boolean {
   return true
 }
 
-/** `closing` ends the call. */
+/** `closing` ends the call. `onAbandon` then gets what waits until the messages on their way are being returned. */
 export async function receive<T>(
   inbox: Inbox,
   kind: Kind<T>,
   receiver: Buffer,
   closing: AbortSignal,
   o: ReceiveOptions,
+  onAbandon?: (returning: Promise<unknown>) => void,
 ): Promise<Delivered<T>[]> {
   only(o, ['max', 'wait', ...LEASE_OPTIONS, ...CALL_OPTIONS])
   const max = inRange('max', o.max ?? 1, 1, BATCH_MAX)
@@ -72,9 +75,12 @@ export async function receive<T>(
     if (refused) await sleep(Math.min(backoff(round), left(until)), closing, o.signal) // it may come again at once
     const attempt = randomBytes(16)
     let last: Promise<Held[]> | undefined
+    const answeredBy = performance.now() + PULL_ANSWER_TIME
     const call = { signal: o.signal, timeout: left(deadline) }
     const delivered = await retry(closing, call, 'asks', () => (last = pull(attempt))).catch((e) => {
-      last?.then((late) => late.forEach((held) => held.release()), ignore) // a pull cannot be taken back
+      // A pull cannot be taken back.
+      const returning = last?.then((late) => late.forEach((held) => held.release()), ignore)
+      if (returning) onAbandon?.(within(returning, left(answeredBy)))
       throw e
     })
     const messages = []
