@@ -127,6 +127,31 @@ func (m *KeyringReply) checkKeyring(r *codec.Reader) {
 	require(r, (m.Version == 0) == (len(m.Keyring) == 0), "keyring", ErrForm)
 }
 
+// keyringKept is an option of a KeyringGet, a u8, and of its reply, an identity key.
+const keyringKept = 1
+
+// SetKept asks for the nth keyring that the cluster has kept from replaced identities, counted from 1.
+func (m *KeyringGet) SetKept(n uint8) { m.Options = m.Options.Set(keyringKept, []byte{n}) }
+
+// Kept returns the number of the kept keyring that is asked for, or 0 for the current keyring.
+func (m *KeyringGet) Kept() uint8 {
+	if value := m.Options.value(keyringKept); len(value) == 1 {
+		return value[0]
+	}
+	return 0
+}
+
+// SetKeptFrom marks the keyring as that of a replaced identity key.
+func (m *KeyringReply) SetKeptFrom(key [32]byte) { m.Options = m.Options.Set(keyringKept, key[:]) }
+
+// KeptFrom returns the identity key of a kept keyring. If ok is false, the reply has the current keyring.
+func (m *KeyringReply) KeptFrom() (key [32]byte, ok bool) {
+	if value := m.Options.value(keyringKept); len(value) == len(key) {
+		return [32]byte(value), true
+	}
+	return key, false
+}
+
 // KeyringPut replaces the sealed keyring that the cluster stores for a mailbox's owner. It fails if another client has
 // replaced the keyring in the meantime. The reply is [Done].
 type KeyringPut struct {

@@ -116,7 +116,13 @@ func handleKeyringGet(r *request, m *wire.KeyringGet) (wire.Message, error) {
 	if err != nil && !errors.Is(err, storage.ErrNotFound) {
 		return nil, err
 	}
-	return &wire.KeyringReply{Version: keyring.Version, Keyring: keyring.Sealed}, nil
+	all := parseKeyrings(keyring.Sealed)
+	reply := &wire.KeyringReply{Version: keyring.Version, Keyring: all.current}
+	if n := int(m.Kept()); n > 0 && n <= len(all.kept) {
+		reply.Keyring = all.kept[n-1].sealed
+		reply.SetKeptFrom(all.kept[n-1].identity)
+	}
+	return reply, nil
 }
 
 // handleKeyringPut replaces a mailbox's stored keyring.
@@ -128,7 +134,11 @@ func handleKeyringPut(r *request, m *wire.KeyringPut) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	command := machine.KeyringPut{Principal: r.principal, Mailbox: mb.ID, Version: m.Version, Keyring: m.Keyring}
+	stored, err := r.composeKeyrings(g, mb, m)
+	if err != nil {
+		return nil, err
+	}
+	command := machine.KeyringPut{Principal: r.principal, Mailbox: mb.ID, Version: m.Version, Keyring: stored}
 	return r.propose(change{group: g, mailbox: mb, needs: wire.ActionKeys, command: command.Append})
 }
 

@@ -124,7 +124,7 @@ func (r *Result) write(ctx context.Context, w io.Writer, x *node.Extract, progre
 		}
 	}
 	if x.Secret.KeyringVersion > 0 && machine.SettingsOf(mb)[machine.SettingKeys] == machine.KeysCluster {
-		r.Keys, keyring = true, x.Secret.Keyring
+		r.Keys, keyring = true, server.CurrentKeyring(x.Secret.Keyring)
 	}
 	labels, err := x.Rows.Labels(mb.Number)
 	if err != nil {

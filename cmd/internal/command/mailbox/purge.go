@@ -1,10 +1,8 @@
 package mailbox
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -97,19 +95,8 @@ func (p *purge) confirm(ctx context.Context, d api.Purged) error {
 	case !cli.IsTerminal(p.Stdin):
 		return fail.Usage("this permanently removes %s from %s: add --yes to confirm", d.Selection(), d.Mailbox)
 	}
-	fmt.Fprintf(p.Out.Stderr, "This permanently removes %s from %s. Continue? [y/N] ", d.Selection(), d.Mailbox)
-	answer := make(chan string, 1)
-	go func() { // An interrupt only ends ctx, so it would not end the read.
-		line, _ := bufio.NewReader(p.Stdin).ReadString('\n')
-		answer <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case text := <-answer:
-		if text == "y" || text == "yes" {
-			return nil
-		}
-	case <-ctx.Done():
-		fmt.Fprintln(p.Out.Stderr)
+	if p.AskToContinue(ctx, "This permanently removes %s from %s.", d.Selection(), d.Mailbox) {
+		return nil
 	}
 	return fail.Usage("the purge was not confirmed: nothing was removed")
 }
