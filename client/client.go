@@ -10,7 +10,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -46,10 +45,12 @@ type Client struct {
 	keys           *mailboxkeys.Owner
 	abandoned      abandonedPulls
 	directory      *names.Directory
-	followsFile    bool                              // of credentials
-	successor      atomic.Pointer[envelope.Identity] // replaces opts.Identity; see Client.identity
-	rig            *rig.Rig                          // nil but with a cluster of package clienttest
-	recorder       *recorder                         // nil but behind a message that a test has made
+	followed       followedFile
+	succession     succession
+	keyWatch       keyWatch
+	watchesKey     bool      // The identity is from credentials or from a followed file.
+	rig            *rig.Rig  // nil but with a cluster of package clienttest
+	recorder       *recorder // nil but behind a message that a test has made
 
 	mu       sync.Mutex
 	boxes    map[string]*mailbox
@@ -97,7 +98,7 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 		}
 	}
 	c.directory = newDirectory(c)
-	c.followsFile = opts.source != nil && opts.source.path != ""
+	c.initFollowing()
 	opts.Pins.store.LogTo(c.log, opts.enforcesNames)
 	known := &knownNodes{context: opts.nodesFrom, learned: opts.nodesLearned, cluster: opts.Cluster, log: c.log}
 	c.transport = transport.New(transport.Config{
@@ -115,9 +116,7 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 		c.Close()
 		return nil, err
 	}
-	if c.followsFile {
-		c.transport.Go(c.watchCredentials)
-	}
+	c.startFollowing(ctx)
 	return c, nil
 }
 
@@ -207,7 +206,8 @@ func (c *Client) CertificateEnds() (at time.Time, soon bool) {
 // Health describes the client's connection to the cluster. For the state of the cluster itself, see [Client.Status].
 type Health struct {
 	// Err is nil if a node responds and every group has a leader. Otherwise it describes a problem that has lasted for
-	// several seconds, or reports that the client is not connected yet or is closed.
+	// several seconds, or reports that the client is not connected yet or is closed. It has [CodeKeyChanged] if
+	// the credentials are outdated, so that the client cannot receive or cannot send.
 	Err error
 	// Since is the last time that Err changed from nil to non-nil or back.
 	Since time.Time
@@ -223,6 +223,9 @@ func (c *Client) Health() (h Health) {
 		return Health{Err: errs.New(CodeClosed, errs.ErrClosed, "")}
 	}
 	h.Nodes, h.Since, h.Err = c.transport.Health()
+	if outdated := c.findOutdatedKey(); h.Err == nil && outdated != nil {
+		h.Since, h.Err = outdated.since, outdated.err
+	}
 	return h
 }
 

@@ -61,6 +61,7 @@ func (c *Client) EnsureMailboxes(ctx context.Context, specs ...MailboxSpec) ([]E
 		if _, err := c.transport.Groups(ctx); err != nil {
 			return err
 		}
+		c.lookForSwitch(ctx, 0)
 		return c.mayOwn()
 	})
 	results := make([]Ensured, len(specs))

@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/settinglist"
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -20,6 +21,9 @@ import (
 // Existing messages remain readable only if the key store has their keys or the client has the former identity key. See
 // [Options.FormerKeyFiles] and [Client.DiscardUnreadable]. Senders reject the new identity until they accept its key.
 // The client's certificate must name the new identity key, as certificates from "sealmq id new --replace" do.
+//
+// The cluster keeps the keyring of a lost identity while messages need it. If the lost key is found, call
+// ReclaimMailboxes again with it. The result then includes the mailboxes whose keys it has recovered.
 func (c *Client) ReclaimMailboxes(ctx context.Context) (names []string, err error) {
 	if err := c.usable(ctx); err != nil {
 		return nil, err
@@ -42,7 +46,13 @@ func (c *Client) ReclaimMailboxes(ctx context.Context) (names []string, err erro
 		}
 		reclaimed := false
 		err = c.retry(ctx, func(ctx context.Context) (err error) {
-			reclaimed, err = box.keys.ReclaimMailbox(ctx)
+			taken, err := box.keys.ReclaimMailbox(ctx)
+			reclaimed = reclaimed || taken
+			if err != nil {
+				return err
+			}
+			recovered, err := box.keys.RecoverKeptKeys(ctx)
+			reclaimed = reclaimed || recovered
 			return err
 		})
 		if err != nil {
@@ -75,6 +85,8 @@ func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, er
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
+	c.succession.heir.Store(next.identity())
+	defer c.succession.heir.Store(nil)
 	own, done, err := c.mailboxesByKey(ctx, next)
 	if err == nil {
 		err = c.checkKeysInCluster(ctx, own)
@@ -83,11 +95,8 @@ func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, er
 		return nil, err
 	}
 	if !next.follows(c.identity().PublicKey()) {
-		if err := c.checkRekeyClock(ctx); err != nil {
+		if err := c.signSuccessor(ctx, next.identity()); err != nil {
 			return nil, err
-		}
-		if err := next.identity().Succeed(c.identity(), time.Now()); err != nil {
-			return nil, errs.New(CodeBadRequest, err, "")
 		}
 	}
 	for range handOverRounds {
@@ -110,6 +119,24 @@ func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, er
 	e := errs.New(CodePreconditionFailed, nil, "%s still belongs to the old key", own[0])
 	e.Hint = "Stop the programs that create mailboxes with the old key, and try again"
 	return names, e
+}
+
+// signSuccessor makes next the successor of the client's key. A repeated rekey keeps the date of its first attempt.
+func (c *Client) signSuccessor(ctx context.Context, next *envelope.Identity) error {
+	if err := c.checkRekeyClock(ctx); err != nil {
+		return err
+	}
+	if err := c.directory.CheckSoleSuccessor(ctx, next.PublicKey()); err != nil {
+		return err
+	}
+	at, begun := c.findSwitch(ctx, next.PublicKey())
+	if !begun {
+		at = time.Now()
+	}
+	if err := next.Succeed(c.identity(), at); err != nil {
+		return errs.New(CodeBadRequest, err, "")
+	}
+	return nil
 }
 
 // handOverRounds is how often HandOver transfers the mailboxes that it finds with the old key before it gives up.
@@ -172,6 +199,14 @@ func localKeysError(name string) error {
 
 // handOver gives one mailbox to the next identity, or finishes what an earlier attempt has begun.
 func (c *Client) handOver(ctx context.Context, next *Client, name string) error {
+	err := c.transferMailbox(ctx, next, name)
+	if errs.Is(err, CodeKeyChanged) { // A host with the prepared key may just have transferred it.
+		return c.transferMailbox(ctx, next, name)
+	}
+	return err
+}
+
+func (c *Client) transferMailbox(ctx context.Context, next *Client, name string) error {
 	to, err := next.mailbox(name)
 	if err != nil {
 		return err

@@ -34,9 +34,13 @@ func (c *Client) send(ctx context.Context, mailbox string, body []byte, opts []S
 	if err != nil || ctx == nil {
 		return c.Sender(mailbox).Send(ctx, body, opts...).Wait(ctx) // which fails at once
 	}
+	return box.sendAndWait(ctx, body, opts)
+}
+
+func (b *mailbox) sendAndWait(ctx context.Context, body []byte, opts []SendOption) (Sent, error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	s := box.ownSender()
+	s := b.ownSender()
 	p := s.Send(ctx, body, opts...)
 	if p.batch == nil {
 		return p.sent, p.err

@@ -221,7 +221,7 @@ func (c *Client) stay(ctx context.Context, follow func() (lasted bool, err error
 			continue
 		}
 		e := errs.As(err)
-		if errors.Is(e, errOutdatedCredentials) {
+		if errors.Is(e, errOutdatedCredentials) && c.followed.path != "" {
 			c.warn("", "a subscription waits for new credentials: %w", e)
 		} else if !e.Retryable {
 			return e

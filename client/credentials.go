@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 
 	"github.com/sealmq/sealmq/client/internal/pinstore"
@@ -74,6 +73,7 @@ type loadedCredentials struct {
 	cluster       string
 	name          string
 	key           [32]byte
+	preparedKey   [32]byte // zero if there is none
 	roots         *x509.CertPool
 	certificate   tls.Certificate
 	organisations []Organisation
@@ -92,6 +92,11 @@ func decodeCredentials(file *Context) (l *loadedCredentials, err error) {
 	if l.name, l.key, _, err = envelope.PublicIdentity(parts[credentials.Identity]); err != nil {
 		return nil, err
 	}
+	if b := parts[credentials.PreparedKey(l.key)]; b != nil {
+		if _, l.preparedKey, _, err = envelope.PublicIdentity(b); err != nil {
+			return nil, err
+		}
+	}
 	if text := parts[credentials.Organisations]; text != nil {
 		l.organisations, err = parseOrganisations(credentials.Organisations, text)
 	}
@@ -109,6 +114,15 @@ func (l *loadedCredentials) openIdentity(ask func() ([]byte, error)) (*envelope.
 	return id, nil
 }
 
+// openPrepared returns the prepared key, or nil if there is none.
+func (l *loadedCredentials) openPrepared(ask func() ([]byte, error)) (*envelope.Identity, error) {
+	b := l.parts[credentials.PreparedKey(l.key)]
+	if b == nil {
+		return nil, nil
+	}
+	return openIdentityKey("the credentials", b, ask)
+}
+
 // credentialsSource has the credentials that a client uses.
 type credentialsSource struct {
 	path    string // empty unless they are in a file
@@ -116,8 +130,7 @@ type credentialsSource struct {
 	// The program can set these two options itself.
 	suppliesIdentity, suppliesOrganisations bool
 
-	reloading sync.Mutex
-	seen      os.FileInfo // of the file, when it was last read
+	firstPrepared *envelope.Identity // the prepared key at the start, or nil
 }
 
 // mergeCredentials sets the options that are not set yet from credentials.
@@ -145,7 +158,12 @@ func (o Options) mergeCredentials(file *Context) (Options, error) {
 		}
 	}
 	if s.suppliesIdentity {
-		if o.Identity, err = first.openIdentity(o.Passphrase); err != nil {
+		ask, forget := askOnce(o.Passphrase)
+		defer forget()
+		if o.Identity, err = first.openIdentity(ask); err != nil {
+			return o, err
+		}
+		if s.firstPrepared, err = first.openPrepared(ask); err != nil {
 			return o, err
 		}
 	}

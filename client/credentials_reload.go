@@ -1,64 +1,98 @@
 package client
 
 import (
+	"context"
 	"errors"
-	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/credentials"
 )
 
-// reloadEvery is how often a client looks whether its credentials file was replaced.
+// reloadEvery is how often a client looks whether its file was replaced.
 const reloadEvery = time.Second
 
-// errOutdatedCredentials means that a rekey has transferred a mailbox, and the new file has not arrived yet.
-// Subscriptions wait for it.
-var errOutdatedCredentials = errors.New("this identity was rekeyed, and the credentials still have the former key")
+// followedFile is the credentials file of a client, or the identity.key in its directory.
+type followedFile struct {
+	path string      // empty if the client follows no file
+	seen os.FileInfo // when the file was last read; guarded by succession.mu
+}
 
-// identity returns the identity that the client has at present, or nil.
-func (c *Client) identity() *envelope.Identity {
-	if id := c.successor.Load(); id != nil {
-		return id
+// initFollowing determines the changes of its credentials that the client follows.
+func (c *Client) initFollowing() {
+	if s := c.opts.source; s != nil {
+		c.followed.path, c.watchesKey = s.path, s.suppliesIdentity
+		c.succession.prepared.Store(s.firstPrepared)
+	} else if c.opts.FollowIdentityFiles && c.opts.identityPath != "" {
+		c.followed.path, c.watchesKey = c.opts.identityPath, true
 	}
-	return c.opts.Identity
 }
 
-// presentOptions returns a copy of the options with the present identity.
-func (c *Client) presentOptions() *Options {
-	o := c.opts
-	o.Identity = c.identity()
-	return &o
+func (c *Client) startFollowing(ctx context.Context) {
+	if !c.opts.Lazy {
+		c.lookForSwitch(ctx, 0)
+	}
+	if c.followed.path != "" {
+		c.transport.Go(c.watchFiles)
+	}
+	if c.watchesKey {
+		c.transport.Go(c.watchOwnKey)
+	}
 }
 
-func (c *Client) watchCredentials() {
+func (c *Client) watchFiles() {
 	for pace.Sleep(c.ctx, reloadEvery) {
-		c.reloadCredentials()
+		c.reloadFiles()
 	}
 }
 
-// reloadCredentials puts a replaced file into use. If it is not usable, the client keeps what it has.
-func (c *Client) reloadCredentials() {
-	s := c.opts.source
-	s.reloading.Lock()
-	defer s.reloading.Unlock()
-	info, _ := store.Stat(s.path)
-	if info == nil || store.Same(info, s.seen) {
+// reloadFiles puts a replaced file into use. If it is not usable, the client keeps what it has.
+func (c *Client) reloadFiles() {
+	if c.followed.path == "" {
 		return
 	}
+	c.succession.mu.Lock()
+	defer c.succession.mu.Unlock()
+	info, _ := store.Stat(c.followed.path)
+	if info == nil || store.Same(info, c.followed.seen) {
+		return
+	}
+	adopt := c.adoptCredentialsLocked
+	if c.opts.source == nil {
+		adopt = c.adoptIdentityFileLocked
+	}
 	// A failure is tried again, because its repair may only change the file's owner or mode.
-	if err := c.adoptCredentials(s); err != nil {
+	if err := adopt(); err != nil {
 		c.warn("", "the credentials file was replaced, but the client keeps the earlier one: %w", err)
 		return
 	}
-	s.seen = info
+	c.followed.seen = info
 }
 
-func (c *Client) adoptCredentials(s *credentialsSource) error {
+func (c *Client) adoptIdentityFileLocked() error {
+	name, key, _, err := PublicIdentity(c.followed.path)
+	if err != nil || c.is(name, key) {
+		return err
+	}
+	id, err := readIdentity(c.followed.path, c.opts.Passphrase)
+	if err != nil {
+		return err
+	}
+	if err := c.checkNextIdentity(id); err != nil {
+		return err
+	}
+	c.switchIdentityLocked(id)
+	return nil
+}
+
+func (c *Client) adoptCredentialsLocked() error {
+	s := c.opts.source
 	file, err := loadCredentials(s.path)
 	if err != nil {
 		return err
@@ -71,62 +105,67 @@ func (c *Client) adoptCredentials(s *credentialsSource) error {
 	if next.cluster != before.cluster || next.name != before.name {
 		return errors.New("it is for another cluster or identity")
 	}
-	if next.key == before.key || !s.suppliesIdentity {
-		if err := c.opts.Pins.store.FollowCarried(next.parts); err != nil {
-			return err
-		}
-		s.current.Store(next)
-		if !slices.Equal(next.certificate.Certificate[0], before.certificate.Certificate[0]) {
-			// The nodes thus learn that the certificate is deployed, which the replacement of a CA waits for.
-			c.transport.Reconnect(errors.New("the credentials have a new certificate"))
-		}
-		return nil
-	}
-	id, err := next.openIdentity(c.opts.Passphrase)
+	id, prepared, err := c.chooseKeys(next)
 	if err != nil {
 		return err
-	}
-	if !hasHadKey(new(pinstore.NewClaim(next.name, next.key, "", id.Lineage())), before.name, before.key) {
-		return errors.New("its identity key does not succeed the present one; to use it, restart the program")
 	}
 	if err := c.opts.Pins.store.FollowCarried(next.parts); err != nil {
 		return err
 	}
 	s.current.Store(next)
-	c.switchIdentity(id)
+	if id != c.identity() {
+		c.switchIdentityLocked(id)
+	} else if !slices.Equal(next.certificate.Certificate[0], before.certificate.Certificate[0]) {
+		// The nodes thus learn that the certificate is deployed, which the replacement of a CA waits for.
+		c.transport.Reconnect(errors.New("the credentials have a new certificate"))
+	}
+	c.succession.prepared.Store(prepared)
 	return nil
 }
 
-// switchIdentity makes the client continue with the successor of its key. Subscriptions read the keys of their
-// mailboxes again when they reconnect.
-func (c *Client) switchIdentity(id *envelope.Identity) {
-	c.successor.Store(id)
-	c.opts.KeyStore.store.PassTo(id, c.presentOptions().openAnyFormer)
-	c.mu.Lock()
-	boxes := slices.Collect(maps.Values(c.boxes))
-	c.mu.Unlock()
-	for _, box := range boxes {
-		box.keys.CheckSoon()
-		if known := box.current(); known != nil {
-			box.outdated(known.Ref)
+// chooseKeys returns the identity and the prepared key with which the client continues under other credentials.
+func (c *Client) chooseKeys(next *loadedCredentials) (id, prepared *envelope.Identity, err error) {
+	id, prepared = c.identity(), c.succession.prepared.Load()
+	if !c.opts.source.suppliesIdentity || next.preparedKey == id.PublicKey() {
+		return id, nil, nil
+	}
+	if next.key != id.PublicKey() {
+		if id, err = next.openIdentity(c.opts.Passphrase); err != nil {
+			return nil, nil, err
+		}
+		if err := c.checkNextIdentity(id); err != nil {
+			return nil, nil, err
 		}
 	}
-	c.transport.Reconnect(errors.New("the identity has a new key"))
-	c.log.Info("the identity has a new key, and the client uses it", "fingerprint", id.Fingerprint())
+	if prepared == nil || prepared.PublicKey() != next.preparedKey {
+		prepared, err = next.openPrepared(c.opts.Passphrase)
+	}
+	return id, prepared, err
 }
 
-// catchUpWith reloads the credentials file if a mailbox's owner is a successor of the client's key. It returns an
-// error if the file does not have that key yet.
-func (c *Client) catchUpWith(owner *pinstore.Claim) error {
-	isAhead := func() bool { return c.isNamesake(owner) && hasHadKey(owner, c.name(), c.identity().PublicKey()) }
-	if !c.followsFile || !c.opts.source.suppliesIdentity || !isAhead() {
+// checkNextIdentity returns an error unless the running client may continue with another key.
+func (c *Client) checkNextIdentity(id *envelope.Identity) error {
+	claim := pinstore.NewClaim(id.Name(), id.PublicKey(), "", id.Lineage())
+	former := claim.Keys()
+	switch {
+	case id.Name() != c.name():
+		return errors.New("it is for another identity")
+	case c.follows(id.PublicKey()):
+		return errors.New("its identity key was replaced; deploy the current file before the program restarts")
+	case c.opts.FollowIdentityFiles, slices.Contains(former, c.identity().PublicKey()):
+		return nil
+	case slices.Contains(former, c.opts.source.current.Load().key): // A thief may have switched to the prepared key.
 		return nil
 	}
-	c.reloadCredentials()
-	if !isAhead() {
-		return nil
+	return errors.New("its identity key does not succeed the present one; to use it, restart the program")
+}
+
+// isRekeyUnderWay reports whether "sealmq id rekey" is about to replace the file that the client follows.
+func (c *Client) isRekeyUnderWay() bool {
+	if c.opts.source != nil {
+		parts, _, _ := credentials.Read(c.followed.path)
+		return parts[credentials.NextIdentity] != nil
 	}
-	e := errs.New(CodeKeyChanged, errOutdatedCredentials, "")
-	e.Hint = "Deploy the file that sealmq id rekey has changed. If that command was interrupted, run it again"
-	return e
+	next, _ := store.Stat(filepath.Join(filepath.Dir(c.followed.path), credentials.NextIdentity))
+	return next != nil
 }

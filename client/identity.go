@@ -99,6 +99,47 @@ func openIdentityKey(path string, b []byte, ask func() ([]byte, error)) (*envelo
 	return id, nil
 }
 
+// askOnce returns a function that asks for the passphrase only until it has one. ask may be nil.
+func askOnce(ask func() ([]byte, error)) (again func() ([]byte, error), forget func()) {
+	if ask == nil {
+		ask = givenPassphrase
+	}
+	var passphrase []byte
+	once := sync.OnceValue(func() error {
+		given, err := ask()
+		passphrase = bytes.Clone(given)
+		return err
+	})
+	again = func() ([]byte, error) {
+		err := once()
+		return bytes.Clone(passphrase), err // Its reader clears it.
+	}
+	return again, func() { clear(passphrase) }
+}
+
+// findKeyBytes returns the bytes of an identity key from a key file, or from any part of a credentials file. It returns
+// nil if the file does not have that key.
+func findKeyBytes(path, name string, key [32]byte) (_ []byte, err error) {
+	parts := credentials.Files{}
+	if credentials.AreAt(path) {
+		parts, _, err = credentials.Read(path)
+	} else {
+		parts[credentials.Identity], err = readKeyBytes(path)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for part, b := range parts {
+		if !credentials.IsIdentityKey(part) {
+			continue
+		}
+		if holder, found, _, err := envelope.PublicIdentity(b); err != nil || holder == name && found == key {
+			return b, err
+		}
+	}
+	return nil, nil
+}
+
 // givenPassphrase reads the file that PassphraseFile names.
 func givenPassphrase() ([]byte, error) {
 	path := os.Getenv(PassphraseFile)
@@ -194,14 +235,8 @@ func storeKeys(ctx context.Context, dir string, ask func() ([]byte, error), pass
 		return errs.NoContext()
 	}
 	path := filepath.Join(dir, identityFile)
-	if ask == nil {
-		ask = givenPassphrase
-	}
-	once := sync.OnceValues(ask)
-	present := func() ([]byte, error) {
-		b, err := once()
-		return bytes.Clone(b), err // its reader clears it
-	}
+	present, forget := askOnce(ask)
+	defer forget()
 	id, err := readIdentity(path, present)
 	if err != nil {
 		return err

@@ -29,12 +29,17 @@ type keyHost struct{ *Client }
 
 func (h keyHost) Identity() *envelope.Identity             { return h.identity() }
 func (h keyHost) IsFormerKey(key [32]byte) bool            { return h.follows(key) }
+func (h keyHost) HasYielded(key [32]byte) bool             { return h.hasYielded(key) }
 func (h keyHost) CheckMayOwn() error                       { return h.mayOwn() }
 func (h keyHost) Now() time.Time                           { return h.now() }
 func (h keyHost) Warn(mailbox, format string, args ...any) { h.warn(mailbox, format, args...) }
 
 func (h keyHost) OpenFormerRing(key [32]byte, mailbox [16]byte, sealed []byte) (*keystore.Ring, error) {
 	return h.opts.openFormer(key, mailbox, sealed)
+}
+
+func (h keyHost) CheckNotSealedToNext(ctx context.Context, mailbox [16]byte, sealed []byte) error {
+	return h.checkNotSealedToNext(ctx, mailbox, sealed)
 }
 
 func (h keyHost) Schedule(check func(context.Context) bool) {

@@ -39,6 +39,8 @@ type mailbox struct {
 	slot uint16
 	keys *mailboxkeys.Keeper
 
+	sendsAs *envelope.Identity // nil unless this is the result of forUpload
+
 	resolving transport.Flight[*resolved]
 	opening   transport.Flight[*sendSession]
 
@@ -55,6 +57,7 @@ type mailbox struct {
 	mu      sync.Mutex
 	known   *resolved
 	sender  *Sender   // shared by all calls of Client.Send
+	uploads *mailbox  // see forUpload
 	sealers []*sealer // for fan-outs, while none uses them
 
 	seenLabels *seenLabels
@@ -118,8 +121,21 @@ func (b *mailbox) outdated(ref wire.MailboxRef) {
 	}
 }
 
-// fetchRecord resolves the name once.
+// transferWait is how long a client waits for a rekey that has transferred other mailboxes of the owner, and not yet
+// this one.
+const transferWait = 5 * time.Second
+
+// fetchRecord resolves the name. It does not repeat a request that has failed.
 func (b *mailbox) fetchRecord(ctx context.Context) (*resolved, error) {
+	for until := time.Now().Add(transferWait); ; {
+		known, err := b.askForRecord(ctx)
+		if !errors.Is(err, pinstore.ErrJustReplaced) || time.Now().After(until) || !pace.Sleep(ctx, transferWait/20) {
+			return known, err
+		}
+	}
+}
+
+func (b *mailbox) askForRecord(ctx context.Context) (*resolved, error) {
 	group, err := b.c.transport.GroupOf(ctx, b.slot)
 	if err != nil {
 		return nil, err
@@ -265,10 +281,10 @@ func (b *mailbox) renew() {
 // open opens a session with a fresh key record of the mailbox. If the cluster cannot be asked, it uses the record that
 // is known.
 func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
-	id := b.c.identity()
-	if id == nil {
+	if b.c.identity() == nil {
 		return nil, errs.New(CodeConfig, nil, "sending requires an identity")
 	}
+	b.c.lookForSwitch(ctx, recordFresh)
 	if s := b.session.Load(); s != nil {
 		if usable, renew := s.usable(b.c.now().UnixNano()); usable && !renew {
 			return s, nil
@@ -289,6 +305,12 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 	if b.c.transport.ClocksFarApart() {
 		return nil, b.c.transport.WrongClock()
 	}
+	if known.Signer != nil && b.c.hasYielded(known.Signer.Key) {
+		var err error
+		if known, err = b.keys.RenewIfDue(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if b.c.isNamesake(known.Signer) && !(known.Behind && b.c.is(known.Newest.Owner, known.Newest.Key)) {
 		b.outdated(known.Ref)
 		return nil, known.Signer.Namesake()
@@ -298,11 +320,11 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 			return nil, err
 		}
 	}
-	keyEnds, refused := b.c.directory.CheckSendingKey(ctx, sealedFor+b.c.transport.Skew())
+	keyEnds, refused := b.c.checkSendingKey(ctx)
 	if refused != nil {
 		return nil, refused
 	}
-	now := b.c.now()
+	id, now := b.chooseSender(), b.c.now()
 	stage := b.stage.Load()
 	wanted := b.c.sessionFor(stage)
 	lasts, ahead := b.c.sessionLasts(wanted)
@@ -316,7 +338,7 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 	s.short = wanted == minSessionFor
 	b.stage.CompareAndSwap(stage, min(stage+1, sessionLater))
 	b.use(s)
-	if id != b.c.identity() { // The credentials were replaced meanwhile.
+	if id != b.chooseSender() { // The credentials were replaced meanwhile.
 		b.letGo(s)
 	}
 	b.lighten(known)
@@ -397,7 +419,7 @@ func (b *mailbox) accept(ctx context.Context, next *resolved, before *pinstore.R
 	if next.Record == nil {
 		return refused
 	}
-	if err := b.c.catchUpWith(next.Signer); err != nil {
+	if err := b.catchUpWith(next.Signer); err != nil {
 		return err
 	}
 	mine := before != nil && b.c.is(before.Owner, before.Key)
@@ -416,7 +438,7 @@ func (b *mailbox) accept(ctx context.Context, next *resolved, before *pinstore.R
 		}
 		e.Hint = "If the identity was rekeyed, copy the new identity.key to this host and restart the program. " +
 			"Otherwise the certificate may have been stolen, and you should block it"
-		return e
+		return b.c.noteOutdatedKey(b.c.identity(), b, e)
 	case namesake:
 		if before != nil {
 			next.Newest = before

@@ -193,6 +193,15 @@ func waitMillis(d time.Duration) int64 {
 // reader returns the reader of the mailbox. The owner's key comes from the key record, which is checked against the
 // pins.
 func (b *mailbox) reader(ctx context.Context) (*reader, error) {
+	for {
+		id := b.c.identity()
+		if r, err := b.prepareReader(ctx); id == b.c.identity() {
+			return r, err
+		}
+	}
+}
+
+func (b *mailbox) prepareReader(ctx context.Context) (*reader, error) {
 	if err := b.c.canReceive(); err != nil {
 		return nil, err
 	}
@@ -227,6 +236,7 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 		}
 		return nil, e
 	}
+	b.noteReceiving(known)
 	return newReader(b, known, keys), nil
 }
 

@@ -68,8 +68,11 @@ type Options struct {
 	// is nil, the passphrase is read from the file in [PassphraseFile].
 	Passphrase func() ([]byte, error)
 	// FormerKeyFiles lists files with former keys of the identity, in addition to those in its directory (see
-	// [SaveFormerKey]). They are used only to open keyrings in backups and exports that predate a rekey.
+	// [SaveFormerKey]). They are used only to open keyrings that predate a rekey or a replacement.
 	FormerKeyFiles []string
+	// FollowIdentityFiles makes the client follow identity.key in its directory as it follows a credentials file, and
+	// also take a key from "sealmq id new --replace". While a rekey is changing these files, calls wait for it.
+	FollowIdentityFiles bool
 	// KeyStore holds the private keys of the mailboxes that the client receives from. Only mailboxes with keys=local
 	// need one. See [OpenKeyStore] and [KeyStoreIn].
 	KeyStore *KeyStore
@@ -125,6 +128,7 @@ type Options struct {
 	source       *credentialsSource       // nil unless the context is that of credentials
 	nodesFrom    string                   // the context file that Nodes are from, if any
 	nodesLearned string                   // the path of nodesFile, if there is a place for it
+	identityPath string                   // the identity.key that Identity is from, if any
 	as           string
 	certificate  *transport.Certificate
 	former       *formerKeys
@@ -270,7 +274,8 @@ func (o Options) merge(file *Context) (Options, error) {
 		}
 	}
 	if o.Identity == nil {
-		if o.Identity, err = readIdentity(filepath.Join(dir, identityFile), o.Passphrase); err != nil {
+		o.identityPath = filepath.Join(dir, identityFile)
+		if o.Identity, err = readIdentity(o.identityPath, o.Passphrase); err != nil {
 			return o, err
 		}
 	}
@@ -324,11 +329,13 @@ func (o *Options) formerKey(key [32]byte) (*envelope.Identity, error) {
 		paths = append(paths, filepath.Join(o.former.dir, credentials.FormerKey(key)))
 	}
 	for _, path := range paths {
-		name, found, _, err := PublicIdentity(path)
-		if errors.Is(err, os.ErrNotExist) || err == nil && (found != key || name != o.Identity.Name()) {
+		b, err := findKeyBytes(path, o.Identity.Name(), key)
+		if errors.Is(err, os.ErrNotExist) || err == nil && b == nil {
 			continue
+		} else if err != nil {
+			return nil, errs.New(CodeConfig, err, "cannot read a former identity key from %s", path)
 		}
-		id, err := readIdentityKey(path, o.Passphrase)
+		id, err := openIdentityKey(path, b, o.Passphrase)
 		if e, ok := errors.AsType[*Error](err); ok {
 			return nil, e
 		} else if err != nil {

@@ -87,6 +87,7 @@ func (r *reader) noteImport(ctx context.Context, m *Message) *Error {
 }
 
 func (r *reader) judgeSender(ctx context.Context, sender *pinstore.Claim, now time.Time) names.Judgement {
+	r.c.followClaim(sender)
 	j := r.c.directory.JudgeSender(ctx, sender, names.Inbox{Owner: r.known.Signer, Principal: r.known.Owner}, now)
 	if j.Moved {
 		r.c.sayMoved(sender)

@@ -159,6 +159,7 @@ func (s *subscription) look(a *stream) {
 		s.tell(s.box.name, nil, err)
 	}
 	r := a.from.reader.Load()
+	s.box.noteReceiving(r.known)
 	if next := r.refresh(); next != r {
 		a.from.reader.Store(next)
 		s.giveCredit(true)

@@ -130,9 +130,11 @@ func (u *upload) step(ctx context.Context) (context.Context, context.CancelFunc)
 func (u *upload) begin(ctx context.Context, mailbox string, size int64) error {
 	o, self := u.asked.extra, u.c.identity()
 	u.self = self
-	if u.sender = u.c.Sender(mailbox, BufferBytes(3*piecesInFlight*pieceBytes)); u.sender.err != nil {
-		return u.sender.err
+	box, err := u.c.mailbox(mailbox)
+	if err != nil {
+		return err
 	}
+	u.sender = newSender(u.c, box.forUpload(self), BufferBytes(3*piecesInFlight*pieceBytes))
 	ctx, stop := u.step(ctx)
 	defer stop()
 	known, err := u.sender.box.admitsFor(ctx, OpensLarge, o.owner)
@@ -271,7 +273,11 @@ func (u *upload) store(ctx context.Context, mailbox string, body []byte, opts []
 	ctx, stop := u.step(ctx)
 	defer stop()
 	pieces := u.SealedBytes
-	u.Sent, err = u.c.send(ctx, mailbox, body, opts)
+	if u.sender == nil {
+		u.Sent, err = u.c.send(ctx, mailbox, body, opts)
+	} else {
+		u.Sent, err = u.sender.box.sendAndWait(ctx, body, opts)
+	}
 	u.SealedBytes += pieces
 	return err
 }

@@ -33,6 +33,8 @@ const (
 
 	// A former identity key has the beginning of its public key between these.
 	formerPrefix, formerSuffix = "identity.former-", ".key"
+	// A prepared key is named after the key that it is to succeed, so it lapses when any program replaces that key.
+	preparedPrefix = "identity.after-"
 )
 
 // PinParts are the parts that together hold the pins.
@@ -46,6 +48,14 @@ func FormerKey(key [32]byte) string {
 // IsFormerKey reports whether a name is a result of [FormerKey].
 func IsFormerKey(name string) bool {
 	return strings.HasPrefix(name, formerPrefix) && strings.HasSuffix(name, formerSuffix)
+}
+
+// PreparedKey returns the name of the part with the key that is to succeed an identity key.
+func PreparedKey(after [32]byte) string { return fmt.Sprintf("%s%x.key", preparedPrefix, after[:8]) }
+
+// IsIdentityKey reports whether a part has a present, former or future identity key.
+func IsIdentityKey(name string) bool {
+	return name == Identity || name == NextIdentity || IsFormerKey(name) || strings.HasPrefix(name, preparedPrefix)
 }
 
 const (

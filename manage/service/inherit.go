@@ -35,7 +35,7 @@ func readOrigin(path, name string) (o *origin, err error) {
 		return nil, fail.Usage("%s has the credentials of %q, not of %q", path, o.keys.name, name)
 	}
 	if o.parts[credentials.NextIdentity] != nil {
-		return nil, fail.Usage("a rekey of %s was interrupted: finish it with sealmq --context FILE id rekey", path)
+		return nil, errInterruptedRekey(path)
 	}
 	return o, nil
 }

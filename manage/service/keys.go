@@ -2,7 +2,6 @@ package service
 
 import (
 	"bytes"
-	"context"
 	"maps"
 	"path/filepath"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/rekey"
 )
 
 // publicKeys are the keys of a service, with either their request or their certificate.
@@ -131,39 +129,6 @@ func Request(name, from string, out Output) (d api.Identity, err error) {
 	return d, f.Save()
 }
 
-// Rekey gives the identity a new key, transfers its mailboxes, and returns their names. c must be connected with the
-// options o, which load this file. The file keeps the former key for earlier backups and exports.
-func (f *File) Rekey(ctx context.Context, c *client.Client, o client.Options) (mailboxes []string, err error) {
-	name, former, _, err := envelope.PublicIdentity(f.Parts[credentials.Identity])
-	if err != nil {
-		return nil, err
-	}
-	if f.Parts[credentials.NextIdentity] == nil {
-		next, err := envelope.NewIdentity(name)
-		if err != nil {
-			return nil, err
-		}
-		f.Parts[credentials.NextIdentity] = next.Marshal()
-	}
-	if err := f.Save(); err != nil {
-		return nil, err
-	}
-	next, err := envelope.ParseIdentity(f.Parts[credentials.NextIdentity])
-	if err != nil {
-		return nil, err
-	}
-	if mailboxes, err = rekey.HandOver(ctx, c, o, next); err != nil {
-		return nil, err
-	}
-	if f.Parts[credentials.Lineage], err = next.MarshalFormer(); err != nil {
-		return nil, err
-	}
-	f.Parts[credentials.FormerKey(former)] = f.Parts[credentials.Identity]
-	f.Parts[credentials.Identity] = next.Marshal()
-	delete(f.Parts, credentials.NextIdentity)
-	return mailboxes, f.Save()
-}
-
 // SetPassphrase encrypts the identity keys with the next passphrase, or stores them unencrypted if that is nil.
 func (f *File) SetPassphrase(present, next []byte) error {
 	if next != nil {
@@ -173,7 +138,7 @@ func (f *File) SetPassphrase(present, next []byte) error {
 		}
 	}
 	for name, content := range maps.Clone(f.Parts) {
-		if !isIdentityKey(name) {
+		if !credentials.IsIdentityKey(name) {
 			continue
 		}
 		id, err := envelope.ParseIdentity(content)

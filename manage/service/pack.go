@@ -66,13 +66,9 @@ func (o Output) Write(parts credentials.Files) error {
 	return f.Save()
 }
 
-func isIdentityKey(part string) bool {
-	return part == credentials.Identity || part == credentials.NextIdentity || credentials.IsFormerKey(part)
-}
-
 func identityKeys(parts credentials.Files) (keys [][32]byte) {
 	for name, content := range parts {
-		if isIdentityKey(name) {
+		if credentials.IsIdentityKey(name) {
 			_, key, _, _ := envelope.PublicIdentity(content)
 			keys = append(keys, key)
 		}

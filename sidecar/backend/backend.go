@@ -30,15 +30,11 @@ const (
 	// failure.
 	renewEvery = time.Hour
 	renewRetry = time.Minute
-	// watchEvery is how often the identity's key file is checked for a new key.
-	watchEvery = time.Second
-	// retireAfter is how long the client of a former key stays open for short requests. Others hold it.
-	retireAfter = 10 * time.Minute
 )
 
 // Config configures a [Backend].
 type Config struct {
-	Client       client.Options // always connects lazily, and again whenever the key in IdentityFile changes
+	Client       client.Options // always connects lazily, and follows the identity's files
 	IdentityFile string         // the identity.key or the credentials that Client loads
 	Memory       int64          // the budget for bodies, in bytes; 0 for DefaultMemory
 	Timeout      time.Duration  // how long a request waits for the cluster or for memory; 0 for DefaultTimeout
@@ -54,11 +50,10 @@ type Config struct {
 type Backend struct {
 	cfg     Config
 	name    string
-	current atomic.Pointer[connection]
+	conn    *connection
 	memory  *budget
 	turns   turnstiles
 	pulls   atomic.Int64 // receives that are at the nodes
-	holds   holds
 	metrics metrics
 
 	serving    context.Context // ends with Drain
@@ -68,80 +63,53 @@ type Backend struct {
 	background sync.WaitGroup
 }
 
-// A connection is the client of one identity key, with everything that depends on that client.
+// A connection is the client with the senders and leases that depend on it.
 type connection struct {
 	*client.Client
-	key     [32]byte
 	senders senderPool
 	leases  leases
-
-	receiving context.Context // ends when the backend drains, or when the connection is replaced
-	inUse     context.Context // ends when the connection is replaced
-	replace   context.CancelFunc
 }
 
 // New loads the identity and returns without waiting for the cluster.
 func New(cfg Config) (*Backend, error) {
 	cfg.Timeout, cfg.renewEvery = cmp.Or(cfg.Timeout, DefaultTimeout), cmp.Or(cfg.renewEvery, renewEvery)
 	cfg.Client.Lazy, cfg.Client.Logger = true, cfg.Log
+	cfg.Client.FollowIdentityFiles = true
 	cfg.Client.Propagate = tracecontext.Propagate
 	b := &Backend{cfg: cfg}
 	var err error
 	if b.memory, err = newBudget(cmp.Or(cfg.Memory, DefaultMemory), cfg.Timeout); err != nil {
 		return nil, err
 	}
-	var key [32]byte
-	if b.name, key, _, err = client.PublicIdentity(cfg.IdentityFile); err != nil {
+	if b.name, _, _, err = client.PublicIdentity(cfg.IdentityFile); err != nil {
 		return nil, failure(client.CodeConfig, err, "the sidecar needs the identity of a service",
 			"Name one with --as. To create one, run: sealmq id new NAME")
 	}
 	b.open, b.close = context.WithCancel(context.Background())
 	b.serving, b.drain = context.WithCancel(b.open)
-	b.metrics.register(b)
-	if err := b.connect(key); err != nil {
+	c, err := client.Connect(b.open, cfg.Client)
+	if err != nil {
 		b.close()
 		return nil, err
 	}
-	b.background.Go(b.followRekeys)
+	c.Health() // starts the checks in the background
+	b.conn = &connection{Client: c}
+	b.conn.leases.init()
+	b.metrics.register(b)
+	b.background.Go(b.renewKeys)
 	return b, nil
 }
 
-// connect makes a new client the current one. key is the public key that the identity's file had just before.
-func (b *Backend) connect(key [32]byte) error {
-	c, err := client.Connect(b.open, b.cfg.Client)
-	if err != nil {
-		return err
-	}
-	c.Health() // starts the checks in the background
-	conn := &connection{Client: c, key: key}
-	conn.leases.init()
-	conn.inUse, conn.replace = context.WithCancel(b.open)
-	var stopReceiving context.CancelFunc
-	conn.receiving, stopReceiving = context.WithCancel(b.serving)
-	if former := b.current.Swap(conn); former != nil {
-		former.replace()
-	}
-	b.background.Go(func() {
-		b.renewKeys(conn)
-		stopReceiving()
-		b.awaitRetirement(conn)
-		if err := conn.Close(); err != nil {
-			b.cfg.Log.Error("cannot close the client", "error", err)
-		}
-	})
-	return nil
-}
-
-// renewKeys renews the keys of the identity's mailboxes until conn is replaced. Receiving renews them too, but senders
+// renewKeys renews the keys of the identity's mailboxes until Close. Receiving renews them too, but senders
 // must be able to reach a mailbox that the application has not read for a month.
-func (b *Backend) renewKeys(conn *connection) {
-	for pause := time.Duration(0); sleep(conn.inUse, pause); {
+func (b *Backend) renewKeys() {
+	for pause := time.Duration(0); sleep(b.open, pause); {
 		pause = b.cfg.renewEvery
-		results, err := conn.RenewKeys(conn.inUse, ">")
+		results, err := b.conn.RenewKeys(b.open, ">")
 		for _, r := range results {
 			err = cmp.Or(err, r.Err)
 		}
-		if err != nil && conn.inUse.Err() == nil {
+		if err != nil && b.open.Err() == nil {
 			e := asError(err) // its text may name a mailbox
 			if e.Retryable || e.Code == client.CodeTimeout {
 				pause = min(pause, renewRetry)
@@ -166,8 +134,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // Name returns the name of the identity.
 func (b *Backend) Name() string { return b.name }
 
-// Client returns the client for one request. Do not keep it, because a rekey replaces it.
-func (b *Backend) Client() *client.Client { return b.current.Load().Client }
+// Client returns the client.
+func (b *Backend) Client() *client.Client { return b.conn.Client }
 
 // Timeout returns the limit for each request of an operation that can take many.
 func (b *Backend) Timeout() time.Duration { return b.cfg.Timeout }
@@ -177,7 +145,8 @@ func (b *Backend) Request(ctx context.Context) (context.Context, context.CancelF
 	return context.WithTimeout(ctx, b.cfg.Timeout)
 }
 
-// Ready returns nil if the cluster is usable and the backend is not draining. It contacts no node.
+// Ready returns nil if the cluster and the credentials are usable, and the backend is not draining. It contacts
+// no node.
 func (b *Backend) Ready() error {
 	if b.serving.Err() != nil {
 		return errDraining()
@@ -200,4 +169,7 @@ func (b *Backend) Draining() <-chan struct{} { return b.serving.Done() }
 func (b *Backend) Close() {
 	b.close()
 	b.background.Wait()
+	if err := b.conn.Close(); err != nil {
+		b.cfg.Log.Error("cannot close the client", "error", err)
+	}
 }

@@ -1,7 +1,6 @@
 package backend
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"path/filepath"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/rekey"
 	"github.com/sealmq/sealmq/test/testkit"
 )
@@ -179,13 +179,7 @@ func TestRekey(t *testing.T) {
 	b.post(box, "waiting")
 	handle := b.take(box, "leased", 1)
 
-	clients, polled := make(chan *client.Client, 2), make(chan *Delivery, 1)
-	go b.Use(t.Context(), func(ctx context.Context, c *client.Client) error {
-		clients <- c
-		<-ctx.Done()
-		return nil
-	})
-	former := <-clients
+	polled := make(chan *Delivery, 1)
 	go func() {
 		d, _ := b.Receive(t.Context(), idle, Poll{Wait: patience})
 		polled <- d
@@ -200,15 +194,12 @@ func TestRekey(t *testing.T) {
 	_, err = rekey.Finish(dir, next)
 	b.ok(err)
 
-	// The backend has not seen the new key yet. The former client has never used this mailbox, so it would refuse it.
+	// The backend has not seen the new key yet.
 	_, err = b.cluster.Connect(b.cluster.Identity("shop")).CreateMailbox(t.Context(), "shop.new")
 	b.ok(err)
 	_, err = b.Send(t.Context(), "shop.new", []byte("own"))
 	b.ok(err)
 	b.take("shop.new", "own", 1)
-	if c := <-clients; c == former || c != b.Client() {
-		t.Error("Use has not got the new client")
-	}
 	b.take(box, "waiting", 1)
 	b.ok(b.Ack(t.Context(), handle)...)
 	b.signed(receipts, "leased")
@@ -217,6 +208,31 @@ func TestRekey(t *testing.T) {
 	if d := <-polled; d == nil || len(d.Messages) != 1 {
 		t.Errorf("the poll got %+v", d)
 	}
+}
+
+func TestOutdatedKeyIsNotReadyAndNotTakenAgain(t *testing.T) {
+	b := newBench(t, clienttest.Options{})
+	box, dir := b.create("shop.jobs"), filepath.Dir(b.cfg.IdentityFile)
+	b.post(box, "waiting")
+	next, err := rekey.Begin(dir, "shop")
+	b.ok(err)
+	_, err = rekey.HandOver(t.Context(), b.cluster.Client("shop"), b.cluster.Identity("shop"), next)
+	b.ok(err)
+	warned := make(chan error, 16)
+	b = b.as("shop", func(c *Config) {
+		c.Client.OnEvent = func(e client.Event) {
+			if e.Kind == client.EventWarning && !errors.Is(e.Err, client.CodeKeyChanged) {
+				warned <- e.Err
+			}
+		}
+	})
+	b.until("it is outdated", func() bool { return errors.Is(b.Ready(), client.CodeKeyChanged) })
+	former, err := rekey.Finish(dir, next)
+	b.ok(err)
+	b.until("it is ready", func() bool { return b.Ready() == nil })
+	b.ok(durable.Rename(former, b.cfg.IdentityFile))
+	b.until("it warns of the rollback", func() bool { return len(warned) > 0 })
+	b.take(box, "waiting", 1)
 }
 
 func TestDrain(t *testing.T) {

@@ -19,27 +19,24 @@ type bodyReader struct {
 	io.Reader
 	body    io.Closer
 	release func()
-	unhold  func()
 }
 
 func (r *bodyReader) Close() error {
 	defer r.release()
-	defer r.unhold()
 	return r.body.Close()
 }
 
 // Open returns the body of a message that is not settled yet. The lease of a large message is extended until the body
 // is closed.
 func (b *Backend) Open(ctx context.Context, handle string) (body *Body, err error) {
-	conn := b.current.Load()
-	large := conn.leases.get(handle)[0]
+	large := b.conn.leases.get(handle)[0]
 	if large == nil || !large.IsLarge() {
 		finding, cancel := b.Request(ctx)
 		defer cancel()
-		err = conn.resume(finding, handle, func(m *client.Message) (err error) {
+		err = b.conn.resume(finding, handle, func(m *client.Message) (err error) {
 			if large = m; m.IsLarge() {
 				// The ack must use the same message, because it can sign a receipt only for a body that was read.
-				conn.leases.put([]string{handle}, []*client.Message{m})
+				b.conn.leases.put([]string{handle}, []*client.Message{m})
 			} else {
 				body, err = b.Stream(ctx, m)
 			}
@@ -55,7 +52,6 @@ func (b *Backend) Open(ctx context.Context, handle string) (body *Body, err erro
 // Stream waits for memory, and opens the body of a message. It reads the first piece of a large body, so that a caller
 // learns of a lost lease before it begins its answer.
 func (b *Backend) Stream(ctx context.Context, m *client.Message) (*Body, error) {
-	unhold := b.Hold(b.Client())
 	var release func()
 	var err error
 	if m.IsLarge() {
@@ -64,12 +60,11 @@ func (b *Backend) Stream(ctx context.Context, m *client.Message) (*Body, error) 
 		release, err = b.Reserve(ctx, m.Size())
 	}
 	if err != nil {
-		unhold()
 		return nil, err
 	}
 	opened := m.Open(ctx)
 	buffered := bufio.NewReaderSize(opened, 0)
-	r := &bodyReader{buffered, opened, release, unhold}
+	r := &bodyReader{buffered, opened, release}
 	if _, err := buffered.Peek(1); err != nil && err != io.EOF {
 		r.Close()
 		return nil, err

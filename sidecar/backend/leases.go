@@ -197,13 +197,12 @@ func (c *connection) message(ctx context.Context, handle string) (m *client.Mess
 func (b *Backend) FindByHandle(ctx context.Context, mailbox, handle string) (*client.Message, error) {
 	ctx, cancel := b.Request(ctx)
 	defer cancel()
-	conn := b.current.Load()
-	release, err := hold(ctx, conn.leases.resuming)
+	release, err := hold(ctx, b.conn.leases.resuming)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	m, err := conn.FindByHandle(ctx, mailbox, handle)
+	m, err := b.conn.FindByHandle(ctx, mailbox, handle)
 	if err != nil {
 		return nil, err
 	}
@@ -218,7 +217,7 @@ func (b *Backend) Retake(ctx context.Context, m *client.Message, handle string, 
 	defer cancel()
 	err := m.Retake(ctx, d)
 	if err == nil {
-		b.current.Load().leases.put([]string{handle}, []*client.Message{m})
+		b.conn.leases.put([]string{handle}, []*client.Message{m})
 	}
 	return err
 }

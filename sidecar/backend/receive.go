@@ -58,7 +58,6 @@ type Delivery struct {
 	Empty    client.Empty // why there are no messages, if the nodes say so
 
 	b      *Backend
-	conn   *connection
 	leased []*client.Message // Messages and Handles, which the caller may change
 	given  []string
 	cost   int64
@@ -76,31 +75,23 @@ func (b *Backend) Receive(ctx context.Context, mailbox string, p Poll) (*Deliver
 	until := time.Now().Add(max(p.Wait, 0))
 	ctx, cancel := context.WithDeadline(ctx, until.Add(b.cfg.Timeout))
 	defer cancel()
-	for {
-		conn := b.current.Load()
-		d, err := b.receive(ctx, conn, mailbox, &p, until)
-		switch {
-		case err == nil:
-			return d, nil
-		case b.serving.Err() != nil:
-			return &Delivery{}, nil
-		case !b.rekeyed(ctx, conn, err):
-			return nil, err
-		}
+	d, err := b.receive(ctx, mailbox, &p, until)
+	if err != nil && b.serving.Err() != nil {
+		return &Delivery{}, nil
 	}
+	return d, err
 }
 
-// receive is Receive on one connection.
+// receive leases messages that fit into the memory budget.
 //
 // It cannot reserve memory while it waits, because a thousand requests may wait at once. If there is none when the
 // messages arrive, it releases them, waits for as much as they need, and asks for them again.
-func (b *Backend) receive(ctx context.Context, conn *connection, mailbox string, p *Poll, until time.Time,
-) (*Delivery, error) {
+func (b *Backend) receive(ctx context.Context, mailbox string, p *Poll, until time.Time) (*Delivery, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(conn.receiving, cancel)()
+	defer context.AfterFunc(b.serving, cancel)()
 	for reserved := int64(0); ; {
-		d, waitUntil := &Delivery{b: b, conn: conn}, until
+		d, waitUntil := &Delivery{b: b}, until
 		if reserved > 0 {
 			waitUntil = time.Time{}
 		}
@@ -145,9 +136,9 @@ func (b *Backend) pull(ctx context.Context, d *Delivery, mailbox string, p *Poll
 	// until the node has answered. Otherwise impatient callers could use up the requests of the connection.
 	deadline, _ := ctx.Deadline()
 	answered, gone := make(chan error), make(chan struct{})
-	own := &Delivery{b: b, conn: d.conn}
+	own := &Delivery{b: b}
 	go func() {
-		asking, cancel := context.WithDeadline(own.conn.receiving, deadline)
+		asking, cancel := context.WithDeadline(b.serving, deadline)
 		err := b.ask(asking, own, mailbox, p, until, reserved)
 		cancel()
 		leave()
@@ -161,7 +152,7 @@ func (b *Backend) pull(ctx context.Context, d *Delivery, mailbox string, p *Poll
 	select {
 	case err = <-answered:
 	case <-ctx.Done():
-		if ctx.Err() == context.Canceled && d.conn.receiving.Err() == nil {
+		if ctx.Err() == context.Canceled && b.serving.Err() == nil {
 			close(gone)
 			return errCancelled(ctx)
 		}
@@ -176,7 +167,7 @@ func (b *Backend) ask(ctx context.Context, d *Delivery, mailbox string, p *Poll,
 ) (err error) {
 	opts := p.options(max(time.Until(until), 0), b.allowance(mailbox, reserved, b.pulls.Add(1)), &d.Empty)
 	defer b.pulls.Add(-1)
-	if d.Messages, err = d.conn.Receive(ctx, mailbox, opts...); err != nil {
+	if d.Messages, err = d.b.conn.Receive(ctx, mailbox, opts...); err != nil {
 		return err
 	}
 	var size int64
@@ -213,7 +204,7 @@ func (d *Delivery) release(handles []string) {
 	}
 	ctx, cancel := d.b.Request(d.b.open)
 	defer cancel()
-	count(d.b.metrics.released, d.conn.Handles(handles...).Nack(ctx, client.Release())...)
+	count(d.b.metrics.released, d.b.conn.Handles(handles...).Nack(ctx, client.Release())...)
 }
 
 // remember makes the messages known by their handles. A caller may settle one before Done is called.
@@ -222,7 +213,7 @@ func (d *Delivery) remember() {
 	for _, m := range d.leased {
 		detach(m)
 	}
-	d.conn.leases.put(d.given, d.leased)
+	d.b.conn.leases.put(d.given, d.leased)
 	d.b.metrics.received.Add(float64(len(d.leased)))
 }
 
@@ -238,7 +229,7 @@ func (d *Delivery) Done(err error) {
 	d.leased = nil
 	d.b.memory.give(d.cost)
 	if err != nil {
-		d.release(d.conn.leases.notSettled(d.given))
+		d.release(d.b.conn.leases.notSettled(d.given))
 	}
 }
 

@@ -25,14 +25,9 @@ func (b *Backend) Send(ctx context.Context, mailbox string, body []byte, opts ..
 ) (client.Sent, error) {
 	ctx, cancel := b.Request(ctx)
 	defer cancel()
-	for {
-		conn := b.current.Load()
-		sent, err := conn.Send(ctx, mailbox, body, failFast(opts)...)
-		if err == nil || asError(err).Outcome != client.Definite || !b.rekeyed(ctx, conn, err) {
-			count(b.metrics.sent, err)
-			return sent, err
-		}
-	}
+	sent, err := b.conn.Send(ctx, mailbox, body, failFast(opts)...)
+	count(b.metrics.sent, err)
+	return sent, err
 }
 
 // Publish sends a message to the subscribers of a topic, like [client.Client.Publish].
@@ -40,28 +35,21 @@ func (b *Backend) Publish(ctx context.Context, topic string, body []byte, opts .
 ) (client.Published, error) {
 	ctx, cancel := b.Request(ctx)
 	defer cancel()
-	mayBeStored := func(r client.FanoutResult) bool { return r.Err == nil || asError(r.Err).Outcome != client.Definite }
-	for {
-		conn := b.current.Load()
-		p, err := conn.Publish(ctx, topic, body, failFast(opts)...)
-		if !slices.ContainsFunc(p.Recipients, mayBeStored) && b.rekeyed(ctx, conn, err) {
-			continue
+	p, err := b.conn.Publish(ctx, topic, body, failFast(opts)...)
+	for _, r := range p.Recipients {
+		count(b.metrics.sent, r.Err)
+		if r.Err != nil {
+			b.metrics.failedCopies.Inc()
 		}
-		for _, r := range p.Recipients {
-			count(b.metrics.sent, r.Err)
-			if r.Err != nil {
-				b.metrics.failedCopies.Inc()
-			}
-		}
-		b.metrics.skippedCopies.Add(float64(len(p.Skipped)))
-		if len(p.Recipients) == 0 {
-			count(b.metrics.sent, err)
-		}
-		if err != nil {
-			return p, asError(err)
-		}
-		return p, nil
 	}
+	b.metrics.skippedCopies.Add(float64(len(p.Skipped)))
+	if len(p.Recipients) == 0 {
+		count(b.metrics.sent, err)
+	}
+	if err != nil {
+		return p, asError(err)
+	}
+	return p, nil
 }
 
 // Upload sends a body of any size as one message. length is the body's length, or -1 if that is unknown.
@@ -96,9 +84,7 @@ func (b *Backend) Upload(ctx context.Context, mailbox string, r io.Reader, lengt
 	defer release()
 	opts = append(failFast(opts), client.PieceTimeout(b.cfg.Timeout))
 	body := &uploadReader{Reader: r, length: int(max(length, 0))}
-	c := b.Client()
-	defer b.Hold(c)()
-	uploaded, err := c.SendReader(ctx, mailbox, body, opts...)
+	uploaded, err := b.conn.SendReader(ctx, mailbox, body, opts...)
 	if err != nil && body.failure != nil {
 		err = errReading(body.failure)
 	}
@@ -140,8 +126,7 @@ type Result struct {
 func (b *Backend) SendBatch(ctx context.Context, mailbox string, messages []Outgoing) []Result {
 	ctx, cancel := b.Request(ctx)
 	defer cancel()
-	conn := b.current.Load()
-	sender := conn.senders.take(conn.Client, mailbox)
+	sender := b.conn.senders.take(b.conn.Client, mailbox)
 	pending := make([]*client.Pending, len(messages))
 	for i, m := range messages {
 		pending[i] = sender.Send(ctx, m.Body, failFast(m.Options)...)
@@ -157,7 +142,7 @@ func (b *Backend) SendBatch(ctx context.Context, mailbox string, messages []Outg
 		count(b.metrics.sent, results[i].Err)
 	}
 	if ended.Err() == nil && wire.CheckName(mailbox) == nil {
-		conn.senders.put(mailbox, sender)
+		b.conn.senders.put(mailbox, sender)
 	}
 	return results
 }

@@ -15,26 +15,25 @@ import (
 func (b *Backend) Ack(ctx context.Context, handles ...string) []error {
 	ctx, cancel := b.Request(ctx)
 	defer cancel()
-	conn := b.current.Load()
-	messages := conn.leases.get(handles...)
+	messages := b.conn.leases.get(handles...)
 	if slices.Contains(messages, nil) {
-		b.resumeForReceipts(ctx, conn, handles, messages)
+		b.resumeForReceipts(ctx, handles, messages)
 	}
 	results := settle(handles, messages,
-		func(texts []string) []error { return conn.Handles(texts...).Ack(ctx) },
-		func(known []*client.Message) []error { return conn.AckAll(ctx, known...) })
-	conn.leases.settled(handles, results)
+		func(texts []string) []error { return b.conn.Handles(texts...).Ack(ctx) },
+		func(known []*client.Message) []error { return b.conn.AckAll(ctx, known...) })
+	b.conn.leases.settled(handles, results)
 	count(b.metrics.acked, results...)
 	return results
 }
 
 // resumeForReceipts fills in the missing messages of mailboxes that sign receipts. It leaves half of the time for the
 // ack, which goes ahead in any case: the cluster's own receipt then takes the place of the signed one.
-func (b *Backend) resumeForReceipts(ctx context.Context, conn *connection, handles []string,
+func (b *Backend) resumeForReceipts(ctx context.Context, handles []string,
 	messages []*client.Message) {
 	ctx, cancel := context.WithTimeout(ctx, b.cfg.Timeout/2)
 	defer cancel()
-	names, _ := conn.mailboxesOf(ctx, handles...)
+	names, _ := b.conn.mailboxesOf(ctx, handles...)
 	signs := map[string]bool{"": false}
 	var resumes sync.WaitGroup
 	for i, name := range names {
@@ -42,10 +41,10 @@ func (b *Backend) resumeForReceipts(ctx context.Context, conn *connection, handl
 			continue
 		}
 		if _, asked := signs[name]; !asked {
-			signs[name], _ = conn.SignsReceipts(ctx, name)
+			signs[name], _ = b.conn.SignsReceipts(ctx, name)
 		}
 		if signs[name] {
-			resumes.Go(func() { messages[i], _ = conn.message(ctx, handles[i]) })
+			resumes.Go(func() { messages[i], _ = b.conn.message(ctx, handles[i]) })
 		}
 	}
 	resumes.Wait()
@@ -97,29 +96,28 @@ func concurrently(do func(*client.Message) error) func([]*client.Message) []erro
 func (b *Backend) Nack(ctx context.Context, handles []string, cause string, opts ...client.NackOption) []error {
 	ctx, cancel := b.Request(ctx)
 	defer cancel()
-	conn := b.current.Load()
 	messages, withCause := make([]*client.Message, len(handles)), opts
 	if cause != "" {
-		b.resumeAll(ctx, conn, handles, messages)
+		b.resumeAll(ctx, handles, messages)
 		withCause = append(slices.Clip(opts), client.Cause(errors.New(cause)))
 	}
 	results := settle(handles, messages,
-		func(texts []string) []error { return conn.Handles(texts...).Nack(ctx, opts...) },
+		func(texts []string) []error { return b.conn.Handles(texts...).Nack(ctx, opts...) },
 		concurrently(func(m *client.Message) error { return m.Nack(ctx, withCause...) }))
-	conn.leases.settled(handles, results)
+	b.conn.leases.settled(handles, results)
 	count(b.metrics.nacked, results...)
 	return results
 }
 
 // resumeAll reads messages back from the cluster, as far as it can in half of the time. The remembered messages will
 // not do: the client's event for a dead letter reads the body, which [Delivery.Done] may be removing.
-func (b *Backend) resumeAll(ctx context.Context, conn *connection, handles []string, messages []*client.Message) {
+func (b *Backend) resumeAll(ctx context.Context, handles []string, messages []*client.Message) {
 	ctx, cancel := context.WithTimeout(ctx, b.cfg.Timeout/2)
 	defer cancel()
 	var resumes sync.WaitGroup
 	for i, handle := range handles {
 		resumes.Go(func() {
-			_ = conn.resume(ctx, handle, func(m *client.Message) error { // the nack reports an invalid handle
+			_ = b.conn.resume(ctx, handle, func(m *client.Message) error { // the nack reports an invalid handle
 				detach(m)
 				dropBody(m)
 				messages[i] = m
@@ -134,10 +132,9 @@ func (b *Backend) resumeAll(ctx context.Context, conn *connection, handles []str
 func (b *Backend) Extend(ctx context.Context, d time.Duration, handles ...string) []error {
 	ctx, cancel := b.Request(ctx)
 	defer cancel()
-	conn := b.current.Load()
 	// A remembered message must learn its new lease, which limits the time for signing its receipt.
-	return settle(handles, conn.leases.get(handles...),
-		func(texts []string) []error { return conn.Handles(texts...).Extend(ctx, d) },
+	return settle(handles, b.conn.leases.get(handles...),
+		func(texts []string) []error { return b.conn.Handles(texts...).Extend(ctx, d) },
 		concurrently(func(m *client.Message) error { return m.Extend(ctx, d) }))
 }
 
@@ -146,7 +143,7 @@ func (b *Backend) Reply(ctx context.Context, handle string, body []byte, opts ..
 ) (sent client.Sent, mailbox string, err error) {
 	ctx, cancel := b.Request(ctx)
 	defer cancel()
-	m, err := b.current.Load().message(ctx, handle)
+	m, err := b.conn.message(ctx, handle)
 	if err != nil {
 		return sent, "", err
 	}

@@ -54,8 +54,7 @@ type webhook struct {
 	overloads atomic.Int32 // consecutive results that suggest an overloaded webhook
 	breaker   breaker
 	recovered atomic.Bool // the breaker has closed since the last pause
-	// After a pause or a rekey, a worker finishes its requests beside the next one. All share one slot for each
-	// request.
+	// After a pause, a worker finishes its requests beside the next one. All share one slot for each request.
 	workers sync.WaitGroup
 	slots   chan struct{}
 }
@@ -155,21 +154,7 @@ func (w *webhook) work(ctx, finishing context.Context) error {
 	if w.expired {
 		options = append(options, client.Expired())
 	}
-	w.workers.Go(func() {
-		pause(w.backend.Use(taking, func(ctx context.Context, c *client.Client) error {
-			ended := make(chan error, 1)
-			w.workers.Go(func() {
-				defer w.backend.Hold(c)()
-				ended <- c.Work(ctx, w.mailbox, handle, options...)
-			})
-			select {
-			case err := <-ended:
-				return err
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		}))
-	})
+	w.workers.Go(func() { pause(w.backend.Client().Work(taking, w.mailbox, handle, options...)) })
 	if w.awaitRecovery(taking) {
 		w.metrics.paused.Set(0)
 	}

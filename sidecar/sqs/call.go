@@ -44,16 +44,6 @@ func (c *call) cluster() (*client.Client, context.Context, context.CancelFunc) {
 	return c.backend.Client(), ctx, stop
 }
 
-// withKeys runs a step that depends on the identity's key, and that can be repeated. During a rekey, it waits for the
-// new key instead of failing.
-func (c *call) withKeys(step func(context.Context, *client.Client) error) error {
-	return c.backend.Use(c.ctx, func(ctx context.Context, cl *client.Client) error {
-		ctx, stop := c.backend.Request(ctx)
-		defer stop()
-		return step(ctx, cl)
-	})
-}
-
 // url returns the URL of a queue. It repeats the request's host, under which the caller can reach the sidecar.
 func (c *call) url(queue string) string {
 	scheme := "http://"

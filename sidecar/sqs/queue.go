@@ -1,7 +1,6 @@
 package sqs
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"time"
@@ -109,14 +108,13 @@ func (c *call) readAll(a address) (queueState, error) {
 }
 
 func (c *call) describe(mailbox string) (d client.MailboxDescription, err error) {
-	err = c.withKeys(func(ctx context.Context, cl *client.Client) (err error) {
-		if owner := c.owners.of(mailbox); owner != "" {
-			d, err = cl.DescribeMailboxOf(ctx, owner, mailbox)
-		} else {
-			d, err = cl.DescribeMailbox(ctx, mailbox)
-		}
-		return err
-	})
+	cl, ctx, stop := c.cluster()
+	defer stop()
+	if owner := c.owners.of(mailbox); owner != "" {
+		d, err = cl.DescribeMailboxOf(ctx, owner, mailbox)
+	} else {
+		d, err = cl.DescribeMailbox(ctx, mailbox)
+	}
 	if errors.Is(err, client.CodeNotFound) {
 		err = &client.Error{Code: client.CodeNotFound, Outcome: client.Definite,
 			Detail: "the queue's mailbox " + mailbox + " does not exist",
@@ -127,10 +125,9 @@ func (c *call) describe(mailbox string) (d client.MailboxDescription, err error)
 
 // labels returns the verified labels of a mailbox. In a cluster that cannot store labels yet, there are none.
 func (c *call) labels(mailbox string) (labels map[string]string, err error) {
-	err = c.withKeys(func(ctx context.Context, cl *client.Client) (err error) {
-		labels, err = cl.Labels(ctx, mailbox)
-		return err
-	})
+	cl, ctx, stop := c.cluster()
+	defer stop()
+	labels, err = cl.Labels(ctx, mailbox)
 	if errors.Is(err, client.CodeUnsupported) {
 		return map[string]string{}, nil
 	}
@@ -139,8 +136,8 @@ func (c *call) labels(mailbox string) (labels map[string]string, err error) {
 
 // updateLabels edits the labels of a mailbox. If another sidecar changes them concurrently, edit is called again.
 func (c *call) updateLabels(mailbox string, edit func(labels map[string]string) error) error {
-	return c.withKeys(func(ctx context.Context, cl *client.Client) error {
-		_, err := cl.UpdateLabels(ctx, mailbox, edit)
-		return err
-	})
+	cl, ctx, stop := c.cluster()
+	defer stop()
+	_, err := cl.UpdateLabels(ctx, mailbox, edit)
+	return err
 }

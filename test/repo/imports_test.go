@@ -97,7 +97,7 @@ var arrows = map[string][]string{
 		"sidecar/sqs/sigv4", "internal/sys/throttle"},
 	"sidecar/sqs/sigv4": {},
 
-	"sidecar/backend": {"manage/rekey"},
+	"sidecar/backend": {"client"},
 	"sidecar/push": {"sidecar/backend", "manage/api", "manage/parse",
 		"internal/atrest", "internal/sys/throttle"},
 	"sidecar/token": {"internal/sys/durable"},

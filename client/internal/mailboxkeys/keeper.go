@@ -43,9 +43,10 @@ type Keeper struct {
 	loadedAt atomic.Int64                  // when LoadRecentRing last looked for keys, unix nanoseconds
 
 	mu        sync.Mutex
-	checkAt   time.Time // when RenewIfDue looks at the keys again
-	checkedID [16]byte  // the mailbox that checkAt is about
-	checkedIn uint64    // the incarnation that checkAt is about
+	checkAt   time.Time          // when RenewIfDue looks at the keys again
+	checkedID [16]byte           // the mailbox that checkAt is about
+	checkedIn uint64             // the incarnation that checkAt is about
+	checkedBy *envelope.Identity // the identity that checkAt is about
 	chosen    *rememberedChoices
 }
 
@@ -74,7 +75,7 @@ func (k *Keeper) RenewIfDue(ctx context.Context) (known *View, err error) {
 	k.mu.Lock()
 	left := k.checkAt.Sub(k.host.Now()) // It is above CheckEvery if the clock was set back.
 	fresh := known.IsCurrent(k.nodes.Incarnation()) && k.checkedID == known.Ref.ID &&
-		k.checkedIn == known.Incarnation && left > 0 && left <= CheckEvery
+		k.checkedIn == known.Incarnation && k.checkedBy == k.host.Identity() && left > 0 && left <= CheckEvery
 	k.mu.Unlock()
 	if fresh {
 		return known, nil
@@ -93,7 +94,17 @@ func (k *Keeper) CheckSoon() {
 	k.checkAt = time.Time{}
 }
 
+// checkKeys starts again if the client switches to another identity key meanwhile.
 func (k *Keeper) checkKeys(ctx context.Context) (*View, error) {
+	for {
+		id := k.host.Identity()
+		if known, err := k.checkKeysAs(ctx, id); id == k.host.Identity() {
+			return known, err
+		}
+	}
+}
+
+func (k *Keeper) checkKeysAs(ctx context.Context, id *envelope.Identity) (*View, error) {
 	began := k.host.Now()
 	known, err := k.box.FetchView(ctx)
 	if err != nil {
@@ -128,7 +139,7 @@ func (k *Keeper) checkKeys(ctx context.Context) (*View, error) {
 		again = k.host.Now().Add(pause)
 	}
 	k.mu.Lock()
-	k.checkAt, k.checkedID, k.checkedIn = again, known.Ref.ID, known.Incarnation
+	k.checkAt, k.checkedID, k.checkedIn, k.checkedBy = again, known.Ref.ID, known.Incarnation, id
 	k.mu.Unlock()
 	return known, nil
 }

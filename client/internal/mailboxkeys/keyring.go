@@ -141,6 +141,11 @@ func (k *Keeper) fetchRing(ctx context.Context, known *View) (*fetchedRing, erro
 		}
 		unread = err
 	}
+	if unread != nil && !known.reclaims && k.Owns(known) {
+		if err := k.checkStillOwner(ctx, known, reply.Keyring); err != nil {
+			return nil, err
+		}
+	}
 	closed := false
 	switch {
 	case unread == nil || !known.reclaims:

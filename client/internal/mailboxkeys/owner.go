@@ -18,6 +18,10 @@ type Host interface {
 	Identity() *envelope.Identity
 	// IsFormerKey reports whether the identity's own lineage has the key.
 	IsFormerKey(key [32]byte) bool
+	// HasYielded reports whether the client has switched from the key to its prepared successor.
+	HasYielded(key [32]byte) bool
+	// CheckNotSealedToNext returns an error if a rekey that is under way has sealed a keyring to the next key.
+	CheckNotSealedToNext(ctx context.Context, mailbox [16]byte, sealed []byte) error
 	// OpenFormerRing opens a keyring that is sealed to a former key. It returns nil if the client lacks that key.
 	OpenFormerRing(key [32]byte, mailbox [16]byte, sealed []byte) (*keystore.Ring, error)
 	// CheckMayOwn returns an error if the client cannot have mailboxes with keys.

@@ -119,7 +119,11 @@ func (k *Keeper) publishPlan(ctx context.Context, known *View, plan keyPlan, lea
 }
 
 func (k *Keeper) signAndPublish(ctx context.Context, known *View, record *envelope.KeyRecord) (*View, error) {
-	raw, err := record.Sign(k.host.Identity())
+	id := k.host.Identity()
+	if known.Record != nil && !known.reclaims && known.Record.Owner().Key != id.PublicKey() {
+		return nil, errNewIdentity() // The plan has epoch keys that the former identity key can open.
+	}
+	raw, err := record.Sign(id)
 	if err != nil {
 		return nil, errs.New(errs.CodeInternal, err, "cannot sign the key record")
 	}

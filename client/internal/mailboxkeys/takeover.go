@@ -27,7 +27,13 @@ func (k *Keeper) ResumeOwnership(ctx context.Context, known *View) (*View, error
 func (k *Keeper) HadTakenOver(ctx context.Context, known *View) (bool, error) {
 	id := k.host.Identity()
 	if id == nil || known.Record == nil || k.Owns(known) || known.Owner != k.host.Principal() ||
-		known.Record.Owner().Subject != id.Name() || known.Version >= FirstVersion(known.Incarnation) {
+		known.Record.Owner().Subject != id.Name() {
+		return false, nil
+	}
+	if k.host.HasYielded(known.Signer.Key) { // The switch has not reached this mailbox yet, or was interrupted.
+		return true, nil
+	}
+	if known.Version >= FirstVersion(known.Incarnation) {
 		return false, nil
 	}
 	if known.Behind {
@@ -118,6 +124,21 @@ func (k *Keeper) TakeOver(ctx context.Context, known *View, former [32]byte, key
 	_, err = k.RenewSignatures(ctx, next)
 	return err
 }
+
+// checkStillOwner returns an error if a keyring does not open because another identity key is taking the mailbox over.
+// Repairing such a keyring from a local copy would destroy the new owner's keys.
+func (k *Keeper) checkStillOwner(ctx context.Context, known *View, sealed []byte) error {
+	if err := k.host.CheckNotSealedToNext(ctx, known.Ref.ID, sealed); err != nil {
+		return err
+	}
+	fresh, err := k.box.FetchView(ctx)
+	if err == nil && (!k.Owns(fresh) || !k.Owns(known)) {
+		return errNewIdentity()
+	}
+	return err
+}
+
+func errNewIdentity() error { return errs.Unreachable(nil, "the identity has a new key") }
 
 // markInherited marks the keys of the identity that this client replaces, so that they open what was sealed to that
 // identity and are not published again.

@@ -58,12 +58,7 @@ func (d *Directory) CheckOwnName(ctx context.Context) (ends time.Time, _ *errs.E
 
 // FindOwnSignedKeys returns the keys that were ever signed for the client's name, as far as it can find that out now.
 func (d *Directory) FindOwnSignedKeys(ctx context.Context) (keys [][32]byte) {
-	q, err := d.newLookup(d.host.Identity().Name(), "")
-	if err != nil || !q.ofName.known || d.Offline {
-		return nil
-	}
-	q.enough = func(_, _ []*org.Statement) bool { return true }
-	signed, _, _ := d.findStatements(ctx, q)
+	signed, _ := d.findOwnStatements(ctx, true)
 	for _, s := range signed {
 		keys = append(keys, s.Key)
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/envelope"
@@ -17,6 +18,9 @@ var (
 	ErrUnsigned   = errors.New("the organisation has not signed the name or the title")
 	ErrLapsed     = errors.New("the title has stopped working")
 )
+
+// ErrJustReplaced marks the refusal of an owner's former key while a rekey may still be transferring its mailboxes.
+var ErrJustReplaced = errors.New("the key was replaced a moment ago")
 
 // KeyChangedError means that an identity has a different key than the pinned one. It is part of the public API, with
 // all its exported fields and methods, through an alias in package client.
@@ -67,13 +71,13 @@ type NameError struct {
 	Reason    string // human-readable
 }
 
-// unsignedError is a NameError that is also ErrUnsigned, and perhaps ErrLapsed.
-type unsignedError struct {
+// markedError is a NameError that is also ErrUnsigned, ErrLapsed or ErrJustReplaced.
+type markedError struct {
 	*NameError
 	kinds []error
 }
 
-func (e unsignedError) Unwrap() []error { return append([]error{e.NameError}, e.kinds...) }
+func (e markedError) Unwrap() []error { return append([]error{e.NameError}, e.kinds...) }
 
 func (e *NameError) Error() string {
 	if e.Key == [32]byte{} {
@@ -92,14 +96,14 @@ func (c *Claim) refuse(reason, hint string) *errs.Error {
 // Unsigned returns the error for a claim that no organisation has signed. NAME in the hint stands for its name.
 func (c *Claim) Unsigned(reason, hint string) *errs.Error {
 	e := c.refuse(reason, hint)
-	e.Err = unsignedError{e.Err.(*NameError), []error{ErrUnsigned}}
+	e.Err = markedError{e.Err.(*NameError), []error{ErrUnsigned}}
 	return e
 }
 
 // Lapsed is like Unsigned, for an owner whose title has stopped working.
 func (c *Claim) Lapsed(reason, hint string) *errs.Error {
 	e := c.refuse(reason, "If NAME has left, end its title with sealmq org withdraw. "+hint)
-	e.Err = unsignedError{e.Err.(*NameError), []error{ErrUnsigned, ErrLapsed}}
+	e.Err = markedError{e.Err.(*NameError), []error{ErrUnsigned, ErrLapsed}}
 	return e
 }
 
@@ -143,6 +147,15 @@ func (k knownName) refuseBlocked(c *Claim) *errs.Error {
 // Replaced returns the error for a claim whose key has a successor.
 func (c *Claim) Replaced() *errs.Error {
 	return c.refuse("has a newer key", "A host of NAME still uses the old identity.key, or that key was stolen")
+}
+
+// refuseFormer is Replaced for a key that was replaced at a known time.
+func (c *Claim) refuseFormer(replaced time.Time) *errs.Error {
+	e := c.Replaced()
+	if time.Since(replaced) < envelope.ClockSkew {
+		e.Err = markedError{e.Err.(*NameError), []error{ErrJustReplaced}}
+	}
+	return e
 }
 
 // Namesake returns the error for a claim that has the client's own name but a different key.

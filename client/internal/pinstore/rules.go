@@ -260,7 +260,7 @@ func (all *pinned) meet(c *Claim, knownOnly bool) (Standing, pinChange, error) {
 			change = addName(c.first())
 		}
 	case TrustFormer:
-		err = c.Replaced()
+		err = c.refuseFormer(s.Replaced)
 	}
 	return s, change, err
 }

@@ -104,6 +104,7 @@ test('a running client follows a Secret through a rekey, a new TLS key and a blo
   const late = await start(t, join(dir, 'credentials'))
   work(late, 'late')
   await assert.rejects(late.receive('late'), { code: 'key_changed', hint: /Deploy/ })
+  await until(() => late.health().error?.code === 'key_changed')
   const shop = await start(t, { credentialsText: textOf('shop') })
   for (const box of boxes) await shop.send(box, box)
   deploy(textOf('billing').slice(0, 900))
@@ -118,6 +119,56 @@ test('a running client follows a Secret through a rekey, a new TLS key and a blo
   await until(async () => (await billing.pins.list()).some((pin) => pin.blocked))
   await billing.send('named', 'after')
   await until(() => got.includes('after'))
+})
+
+test('a prepared file works through the switch, and after a rollback', async (t) => {
+  const [dir, got] = [scratch(), []]
+  await cluster.go('service add plan --owns plan.> --out plan')
+  await cluster.go('service add job --out job')
+  await cluster.go('--context job id rekey --yes')
+  const first = textOf('plan')
+  mountSecret(dir, { credentials: first })
+  const mounted = await start(t, join(dir, 'credentials'))
+  for (const name of ['plan', 'job']) await cluster.go(`--context ${name} id rekey --prepare`)
+  const [prepared, preparedJob] = [textOf('plan'), textOf('job')]
+  mountSecret(dir, { credentials: prepared })
+  const variable = await start(t, { credentialsText: prepared })
+  for (const box of ['plan.a', 'plan.b', 'plan.c']) await variable.ensureMailbox(box)
+  mounted.work('plan.a', (m) => void got.push(m.text()))
+  variable.work('plan.b', (m) => void got.push(m.text()))
+  await variable.send('plan.c', 'earlier', { key: 'once' })
+
+  for (const name of ['plan', 'job']) {
+    await cluster.go(`--context ${name} id rekey --switch --yes`)
+    await cluster.go(`service update ${name}`)
+  }
+  const job = await start(t, { credentialsText: preparedJob })
+  for (const box of ['plan.a', 'plan.b', 'plan.c']) await job.send(box, box)
+  await until(() => got.length === 2)
+  assert.ok((await variable.send('plan.c', 'earlier', { key: 'once' })).duplicate)
+  assert.deepEqual(await take(await start(t, { credentialsText: prepared }), 'plan.c'), ['earlier'])
+  const [{ fingerprint }] = await cluster.json('--context job id show')
+  assert.ok((await cluster.go('--context plan recv plan.c -o json')).includes(fingerprint))
+
+  // The client that has switched takes over a mailbox that an outdated host has created.
+  const outdated = await start(t, { credentialsText: first })
+  await outdated.ensureMailbox('plan.late')
+  await outdated.send('plan.late', 'one')
+  await variable.send('plan.late', 'two')
+  assert.deepEqual(await take(mounted, 'plan.late', 2), ['one', 'two'])
+  await assert.rejects(outdated.work('plan.a', assert.fail), { code: 'key_changed', hint: /Restart/ })
+  assert.deepEqual([mounted.troubles, variable.troubles, job.troubles], [[], [], []])
+})
+
+test('mail opens when the lost file turns up', async (t) => {
+  await cluster.go('service add lost --owns lost --out lost')
+  await cluster.go('--context lost mailbox create lost')
+  await cluster.go('--context shop send lost waiting')
+  await cluster.go('id new lost --replace')
+  await cluster.go('id pack lost --out replaced')
+  await (await start(t, cluster.path('replaced'))).setMailbox('lost', { ttl: 20 * 86_400_000 }) // It puts a keyring.
+  await cluster.go('--context replaced mailbox reclaim --former-key lost --yes')
+  assert.deepEqual(await take(await start(t, cluster.path('replaced')), 'lost'), ['waiting'])
 })
 
 test('the paths of a context follow a Secret', () => {

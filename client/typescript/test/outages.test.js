@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { mkdirSync, readFileSync, rmSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
+import { connect } from 'sealmq'
 import { Cluster, counts, edit, next, range, take, until } from './cluster.js'
 
 test('a leader is killed under load, and the next one hangs: each message is stored once, in order', async (t) => {
@@ -47,8 +48,10 @@ test('clients go on after a restore that undoes a rekey, with numbers above 2^53
   t.after(() => cluster.end())
   await (await cluster.client('bob')).ensureMailbox('box')
   await cluster.go('--as bob mailbox set box life=100d')
+  await cluster.go('--as bob mailbox create labelled')
+  await cluster.go('--as bob mailbox label labelled team=billing')
   await cluster.identity('ann')
-  await cluster.go('--as ann send box saved')
+  for (const box of ['box', 'labelled']) await cluster.go(`--as ann send ${box} saved`)
   mkdirSync(cluster.path('vault'))
   for (const key of ['a', 'b']) await cluster.go(`backup key new ${key}.key`)
   await cluster.go(`backup init --to ${cluster.path('vault')} --recipient a.key.pub --recipient b.key.pub`)
@@ -77,7 +80,14 @@ test('clients go on after a restore that undoes a rekey, with numbers above 2^53
   assert.equal((await restored)[0].incarnation, ann.incarnation)
   // A host that lacks the epoch keys leaves the keyring in the cluster for the saved former key.
   rmSync(cluster.path('c/id/bob/keyring'), { recursive: true })
+  await cluster.go('id pack bob --out bob.creds')
+  const saved = readdirSync(cluster.path('c/id/bob')).find((name) => name.startsWith('identity.former-'))
+  rmSync(cluster.path(`c/id/bob/${saved}`))
   await assert.rejects((await cluster.client('bob')).receive('box'), { code: 'no_key', message: /former key/ })
+  // A credentials file has that key, and needs no other state.
+  const packed = await connect({ credentialsText: readFileSync(cluster.path('bob.creds'), 'utf8') })
+  assert.deepEqual(await take(packed, 'labelled').finally(() => packed.close()), ['saved'])
+  assert.match(await cluster.go('--as bob mailbox label labelled'), /billing/)
   assert.deepEqual(await take(bob, 'box'), ['saved'])
   assert.doesNotMatch(await cluster.go('--as bob mailbox show box'), /has not signed/)
   await ann.send('box', 'after')

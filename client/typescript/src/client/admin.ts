@@ -124,6 +124,7 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
   const policy = POLICY.sealed | (options.signed ? POLICY.signed : 0)
   const creation = new Creation(box, wanted, policy)
   const attempt = async () => {
+    await keeper.box.core.succession?.lookForSwitch()
     // Asking first takes no right to manage, leaves nothing in the audit log, and pins no other owner.
     const show = () => routes.ask(box, 'mailbox_show', { name: box.name })
     const info = await show().catch(async (e) => {

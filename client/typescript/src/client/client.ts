@@ -139,6 +139,7 @@ export class Client extends EventEmitter<Events> {
         hint: 'Check that the cluster is running: sealmq status',
       })
     })
+    await core.succession?.lookForSwitch()
     await within(core.routes.begin(), o.timeout ?? Infinity, o.signal)
   }
 
@@ -164,7 +165,8 @@ export class Client extends EventEmitter<Events> {
    * client checks the cluster every 10 s, and whenever it loses a connection or a leader.
    */
   health(): Health {
-    return this.#health.read()
+    const [health, outdated] = [this.#health.read(), this.#core.succession?.outdated]
+    return health.ok && outdated ? { ...health, ok: false, error: outdated.error, since: outdated.since } : health
   }
 
   /**

@@ -8,6 +8,7 @@ import type { Claim } from './pins/names.js'
 import type { Expected } from './pins/owners.js'
 import type { PinStore } from './pins/store.js'
 import type { Recent } from './recent.js'
+import type { Succession } from './succession.js'
 import type { Tracer } from './tracer.js'
 
 /** What all parts of one client share. */
@@ -26,6 +27,10 @@ export interface Core {
   keyStore?: Keys
   /** Reads the credentials file again, if the client follows one. That can replace `identity` and `self`. */
   reload?: () => Promise<void>
+  /** Only a client with a credentials file or its text has one. */
+  succession?: Succession
+  /** Returns the identity with a former key, if the client has saved it. */
+  openFormer(key: string): Promise<Identity | undefined>
   /** Who was first to name a mailbox for answers. */
   askers: Recent<Expected>
   tracer?: Tracer

@@ -11,10 +11,10 @@ import { Clocks } from './keys/clocks.js'
 import { learnExtension } from './keys/extension.js'
 import { pinOf } from './pins/combine.js'
 import { ownerEntry, recordEntry } from './pins/format.js'
-import { Claim, meet } from './pins/names.js'
+import { Claim, justReplaced, meet } from './pins/names.js'
 import { admits, awaitsOwner, compare, type Newest, newestOf, sameOwner } from './pins/newest.js'
 import { type Admit, type Expected, intrudesAtHome, judgeOwner, mayAwaitReplies } from './pins/owners.js'
-import { Shared, Turn } from './wait.js'
+import { Shared, sleep, Turn } from './wait.js'
 
 /** What was known about a mailbox at one time. */
 export interface Known {
@@ -64,6 +64,8 @@ export const FORMER_FOR = DAY
 
 /** A sender notices a change of a mailbox's settings within this time. */
 const SETTINGS_FOR = MINUTE
+/** How long a client waits for a rekey that has transferred other mailboxes of the owner, and not yet this one. */
+const TRANSFER_WAIT = 5 * SECOND
 
 /** Record and TTL change in two steps, so former keys count for a while. Sets `staleTtl`. */
 export function signedTtl(signed: Buffer, record: KeyRecord, known: Pick<Known, 'signer' | 'staleTtl'>): number {
@@ -110,7 +112,17 @@ export class Mailbox {
    * Asks the cluster, once. A record of a namesake passes unpinned: whoever seals or opens must ask `isNamesake`. With
    * `admit`, the owner must pass that check in place of the usual one.
    */
-  resolve(wanted?: Expected, admit?: Admit): Promise<Known> {
+  async resolve(wanted?: Expected, admit?: Admit): Promise<Known> {
+    for (const until = performance.now() + TRANSFER_WAIT; ; await sleep(TRANSFER_WAIT / 20, this.core.life)) {
+      try {
+        return await this.#askForRecord(wanted, admit)
+      } catch (e) {
+        if (!justReplaced.has(asError(e)) || performance.now() > until || this.core.life.aborted) throw e
+      }
+    }
+  }
+
+  #askForRecord(wanted?: Expected, admit?: Admit): Promise<Known> {
     return this.#turn.take(async () => {
       const before = this.#newest ?? (await this.#recall())
       const known = await this.core.routes.at(this, async (c) =>
@@ -255,7 +267,7 @@ export class Mailbox {
     const order = before ? compare(before, hex(known.ref.id), record, incarnation) : 'follows'
     if (order === 'behind') known.lost = before
     if (record && signer) {
-      if (this.core.reload) await this.#catchUpWith(signer)
+      if (this.core.succession) await this.#catchUpWith(signer)
       const mine = before && this.core.self.is(before.owner, before.key)
       const shown = before?.incarnation !== undefined
       if (known.lost?.owner === signer.name && !sameOwner(known.lost, record) && (mine || shown)) {
@@ -269,18 +281,27 @@ export class Mailbox {
         const hint =
           'If the identity was rekeyed, copy identity.key or the credentials file here and restart the program. ' +
           'Otherwise the certificate may have been stolen, and you should block it'
-        throw new SealMQError('key_changed', 'another identity with this name took over the mailbox', { hint })
+        throw this.#noteOutdated('another identity with this name took over the mailbox', hint)
       }
     }
     if (order instanceof SealMQError) throw order
   }
 
-  /** Reloads the credentials if the owner is a successor of the client's key, and throws if they lack its key. */
+  /** Switches keys if the owner is a successor of the client's key, and throws if the credentials lack that key. */
   async #catchUpWith(owner: Claim): Promise<void> {
     const isAhead = () => this.isNamesake(owner) && owner.succeeds(this.core.self.key)
     if (isAhead()) await this.core.reload?.()
-    const hint = 'Deploy the file that sealmq id rekey has changed. If that command was interrupted, run it again'
-    if (isAhead()) throw new SealMQError('key_changed', OUTDATED_CREDENTIALS, { hint })
+    this.core.succession?.followClaim(owner)
+    const hint = this.core.reload
+      ? 'Deploy the file that sealmq id rekey has changed. If that command was interrupted, run it again'
+      : 'Restart the program with the credentials that sealmq id rekey has changed'
+    if (isAhead()) throw this.#noteOutdated(OUTDATED_CREDENTIALS, hint)
+  }
+
+  #noteOutdated(detail: string, hint: string): SealMQError {
+    const error = new SealMQError('key_changed', detail, { hint })
+    this.core.succession?.noteOutdated(error, this)
+    return error
   }
 
   /** Checks what the owner's organisation has signed, and pins what is new. Returns `replyOnly`. */

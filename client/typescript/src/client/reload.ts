@@ -1,5 +1,6 @@
 // Uses the parts of a credentials file, and follows that file when it is replaced.
 import { Identity } from '../envelope/index.js'
+import { hex } from '../internal/bytes.js'
 import { SECOND } from '../internal/time.js'
 import { Credentials } from './conn/credentials.js'
 import type { Pem } from './conn/pem.js'
@@ -10,7 +11,7 @@ import { type Parts, partOf } from './files/credentials.js'
 import { stamp } from './files/disk.js'
 import { parseScopes, type Scope } from './org/scopes.js'
 import { CarriedPins } from './pins/carried.js'
-import { Claim } from './pins/names.js'
+import { claimOf } from './succession.js'
 import { onAbort, Shared } from './wait.js'
 import { warnRarely } from './warnings.js'
 
@@ -22,11 +23,20 @@ interface Given {
   organisations?: unknown
 }
 
-export const claimOf = (identity: Identity): Claim => new Claim(identity.name, identity.publicKey, '', identity.lineage)
+/** Opens a former or prepared identity key, if there is one. */
+export async function openKey(bytes: Buffer | undefined, given: Given): Promise<Identity | undefined> {
+  try {
+    return bytes && (await Identity.open(bytes, passphraseOf(given.passphrase)))
+  } catch (e) {
+    throw asError(e, 'config', 'a former or prepared identity key')
+  }
+}
 
 export class CredentialsSource {
   readonly #given: Given
   #parts: Parts
+  /** That of the part identity.key, once it is open. */
+  #identity!: Identity
   #seen = ''
   /** Counts the changes of the certificate and the CAs. */
   #revision = 0
@@ -54,10 +64,16 @@ export class CredentialsSource {
       const identity = await Identity.open(key, passphraseOf(this.#given.passphrase))
       const former = this.#parts.get('identity.former')
       if (former) identity.readFormer(former)
+      this.#identity = identity
       return identity
     } catch (e) {
       throw asError(e, 'config', 'the identity in the credentials')
     }
+  }
+
+  /** Returns the key that is to succeed an identity's, if `sealmq id rekey --prepare` has added one. */
+  openPrepared(after: Identity): Promise<Identity | undefined> {
+    return openKey(this.#parts.get(`identity.after-${hex(after.publicKey).slice(0, 16)}.key`), this.#given)
   }
 
   readScopes(): Scope[] {
@@ -90,25 +106,33 @@ export class CredentialsSource {
 
   async #adopt(core: Core, next: CredentialsSource): Promise<void> {
     const differs = (name: string) => !partOf(next.parts, name).equals(partOf(this.#parts, name))
-    const identity = differs('identity.key') ? await next.openIdentity() : core.identity
-    const self = claimOf(identity)
-    if (self.name !== core.self.name || !self.keys.includes(core.self.key))
-      throw new Error('its identity key does not succeed the present one; to use it, restart the program')
+    const succession = core.succession!
+    const inFile = differs('identity.key') ? await next.openIdentity() : this.#identity
+    const prepared = await next.openPrepared(inFile)
+    const hasSwitched = prepared?.publicKey.equals(core.identity.publicKey)
+    const rekeyed = !hasSwitched && !inFile.publicKey.equals(core.identity.publicKey)
+    if (rekeyed) this.#checkSuccessor(core, inFile)
     next.openCertificate()
     const scopes = next.readScopes()
     if (core.pins instanceof CarriedPins) core.pins.follow(next.parts)
 
-    const [rekeyed, certified] = [self.key !== core.self.key, differs('client.crt')]
+    const certified = differs('client.crt')
     if (certified || differs('client-ca.crt')) this.#revision++
     this.#parts = next.parts
     if (this.#given.organisations === undefined) core.directory.scopes = scopes
-    if (rekeyed) {
-      core.identity = identity
-      core.self = self
-      core.directory.self = self
-      if (core.keyStore) core.keyStore.identity = identity
-    }
-    // Subscriptions then read their keys again, and the nodes learn that the certificate is deployed.
-    if (rekeyed || certified) core.nodes.reconnect('the credentials were replaced')
+    this.#identity = inFile
+    if (rekeyed) succession.switchTo(inFile)
+    // The nodes thus learn that the certificate is deployed.
+    else if (certified) core.nodes.reconnect('the credentials were replaced')
+    succession.prepared = hasSwitched ? undefined : prepared
+  }
+
+  #checkSuccessor({ self }: Core, identity: Identity): void {
+    const next = claimOf(identity)
+    if (self.succeeds(next.key))
+      throw new Error('its identity key was replaced; deploy the current file before the program restarts')
+    // A thief may have switched to the prepared key, so a successor of the file's own key counts too.
+    if (next.name !== self.name || !(next.succeeds(self.key) || next.succeeds(hex(this.#identity.publicKey))))
+      throw new Error('its identity key does not succeed the present one; to use it, restart the program')
   }
 }

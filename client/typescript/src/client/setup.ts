@@ -22,7 +22,7 @@ import {
   readIdentity,
 } from './files/context.js'
 import { openStateDir, partOf } from './files/credentials.js'
-import { stamp } from './files/disk.js'
+import { readIfThere, stamp } from './files/disk.js'
 import { SavedNodes } from './files/nodes.js'
 import { StoredKeys } from './keys/storage.js'
 import { KeyStore } from './keys/store.js'
@@ -32,8 +32,9 @@ import { CarriedPins, UnsavedPins } from './pins/carried.js'
 import { StoredPins } from './pins/storage.js'
 import { noteArrival, Pins } from './pins/store.js'
 import { Recent } from './recent.js'
-import { CredentialsSource, claimOf } from './reload.js'
+import { CredentialsSource, openKey } from './reload.js'
 import { checkStorage, memoryStorage, type Storage } from './storage.js'
+import { claimOf, Succession } from './succession.js'
 import { guardTracer, type Tracer } from './tracer.js'
 import { within } from './wait.js'
 
@@ -147,7 +148,10 @@ export async function setUp(o: ConnectOptions, life: AbortSignal, emit: Emit): P
     ...stores,
     askers: new Recent(MAILBOXES_KEPT),
     tracer,
+    openFormer: async (key) => (core.succession?.hasYielded(key) ? core.succession.yielded : openSaved(o, holder, key)),
   }
+  if (source) core.succession = new Succession(core, await source.openPrepared(identity))
+  core.succession?.watch()
   if (context.path) source?.watch(core, context.path)
   return core
 }
@@ -183,6 +187,13 @@ interface Holder {
   credentials: Credentials
   identity: Identity
   source?: CredentialsSource
+}
+
+/** Opens a former key that `sealmq id rekey` has saved in the credentials or in the identity's directory. */
+function openSaved(o: ConnectOptions, { source, dir }: Holder, key: string): Promise<Identity | undefined> {
+  const name = `identity.former-${key.slice(0, 16)}.key`
+  if (source || !dir) return openKey(source?.parts.get(name), o)
+  return openKey(readIfThere(join(dir, name)), o)
 }
 
 async function holderOf(o: ConnectOptions, path: string, source: CredentialsSource): Promise<Holder> {

@@ -1,12 +1,15 @@
 import { createHmac, createPublicKey, createSecretKey, hkdfSync, type KeyObject, randomBytes, sign } from 'node:crypto'
 import { isZero, pae, Writer } from '../internal/bytes.js'
-import { minutes } from '../internal/time.js'
+import { DAY, MINUTE, minutes } from '../internal/time.js'
 import { checkName, fail, parse, readDigest, readLabel, readMinutes, readName, readVersion } from './parse.js'
-import { parseLineage } from './statement.js'
+import { parseLineage, STEPS_MAX } from './statement.js'
 import { seal, signingKey, unseal } from './suite.js'
 
 const LABEL = 'sealmq identity private key'
 const SEALED = 2
+const STEP_BYTES = 32 + 32 + 4 + 2 * 64
+/** The longest time for which a mailbox remembers keyed ids. */
+const FORMER_DEDUP_FOR = 7 * DAY
 
 /** A service's name and signing key. Printing an identity reveals no secret. */
 export class Identity {
@@ -80,6 +83,18 @@ export class Identity {
     this.#former = former
   }
 
+  /** Makes this key the successor of another with its name. Both sign the change, which is dated `at`. */
+  succeed(old: Identity, at: number): void {
+    const [from, to, minute] = [old.publicKey, this.publicKey, new Writer().u32(minutes(at)).done()]
+    const signed = pae('sealmq/successor/v1', this.name, from, to, minute)
+    const earlier = old.lineage?.subarray(3 + Buffer.byteLength(this.name)) ?? Buffer.alloc(0)
+    const all = Buffer.concat([earlier, from, to, minute, old.sign(signed), this.sign(signed)])
+    const steps = all.subarray(-STEPS_MAX * STEP_BYTES)
+    const count = steps.length / STEP_BYTES
+    const lineage = new Writer().u8(1).bytes8(this.name).u8(count).put(steps).done()
+    this.#former = { lineage, dedup: old.#dedupAt(at), until: (minutes(at) + 1) * MINUTE + FORMER_DEDUP_FOR }
+  }
+
   /** The chain of signatures from the identity's former keys to this key, if it was rekeyed. */
   get lineage(): Buffer | undefined {
     return this.#former?.lineage
@@ -107,9 +122,12 @@ export class Identity {
     return this.#mac(pae('sealmq/body-tag/v1', mailboxId, id, body), now)
   }
 
+  #dedupAt(now: number): KeyObject {
+    return this.#former && now < this.#former.until ? this.#former.dedup : this.#dedup
+  }
+
   #mac(input: Buffer, now: number): Buffer {
-    const secret = this.#former && now < this.#former.until ? this.#former.dedup : this.#dedup
-    return createHmac('sha256', secret).update(input).digest().subarray(0, 16)
+    return createHmac('sha256', this.#dedupAt(now)).update(input).digest().subarray(0, 16)
   }
 
   /** Seals the private keys of a mailbox so that only this identity can open them. */

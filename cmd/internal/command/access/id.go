@@ -73,9 +73,10 @@ Otherwise it prints a certificate signing request (CSR). Sign the request with
 the identity's directory.
 
 If a service has lost its identity, create a new one with --replace. The new identity
-takes over the mailboxes that belong to NAME. The messages already in those mailboxes
-can no longer be opened: see "sealmq mailbox discard". Senders that do not enforce signed
-names must accept the new identity with "sealmq trust accept". If the old identity may
+takes over the mailboxes that belong to NAME. The command first says what they store and
+who is connected, and asks if it runs on a terminal. The stored messages open again only
+if the lost key is found: see "sealmq mailbox reclaim". Senders that do not enforce
+signed names must accept the new key with "sealmq trust accept". If the old identity may
 have been stolen, revoke it first with "sealmq block NAME".`
 
 func (i *idCommand) create() *cobra.Command {
@@ -111,6 +112,12 @@ func (i *idCommand) create() *cobra.Command {
 			}
 		}
 		dir := filepath.Join(parent, name)
+		replacing := replacement{App: i.App, name: name}
+		if _, missing := os.Stat(filepath.Join(dir, provision.IdentityFile)); replace && missing != nil {
+			if err := replacing.confirm(cmd.Context()); err != nil {
+				return err
+			}
+		}
 		var before local.Copies
 		if replace {
 			if before, err = local.IssuedFor(ca, role, name); err != nil {
@@ -142,7 +149,7 @@ func (i *idCommand) create() *cobra.Command {
 			if err := before.Retire(ca); err != nil {
 				return err
 			}
-			if d.Reclaimed, err = i.reclaim(cmd.Context(), name); err != nil {
+			if d.Reclaimed, err = replacing.reclaimMailboxes(cmd.Context()); err != nil {
 				return fail.WithHint(err,
 					"the identity was created. When the cluster is up, run: sealmq --as %s mailbox reclaim --yes", name)
 			}
@@ -184,17 +191,6 @@ func (o *certificateOrder) writeFiles(dir string) error {
 		return err
 	}
 	return pki.Leaf{KeyPEM: key}.Save("", filepath.Join(dir, provision.ClientKeyFile))
-}
-
-// reclaim takes over the mailboxes that belong to a name.
-func (i *idCommand) reclaim(ctx context.Context, name string) (names []string, err error) {
-	a := *i.App
-	a.As = name
-	err = a.With(ctx, func(ctx context.Context, c *client.Client) error {
-		names, err = c.ReclaimMailboxes(ctx)
-		return err
-	})
-	return names, err
 }
 
 // lifetime is how long a certificate lasts, 0 for a year.
@@ -392,6 +388,10 @@ are sent with the old key during the next day are still delivered, marked as "fo
 With a credentials file as the context, the command changes that file. Deploy it, and
 running programs follow it without a restart.
 
+A routine rekey of a credentials file needs no outage. Add the next key with --prepare,
+and deploy the file everywhere. Then run --switch and "sealmq service update". Programs
+with the prepared file follow by themselves. After a theft, use neither flag.
+
 Earlier backups and exports can be opened only with the old key, so it is saved as
 identity.former-ID.key in the identity's directory. That file has no other use. Create a
 new backup, then archive the file, or delete it once no backup or export needs it.
@@ -401,7 +401,8 @@ sealed during the next day. If the certificate may also have been stolen, block 
 renew the certificate with --new-keys.`
 
 func (i *idCommand) rekey() *cobra.Command {
-	return &cobra.Command{
+	var prepare, switches bool
+	c := &cobra.Command{
 		Use: "rekey [NAME]", Short: "Rotate the end-to-end key of an identity", Long: idRekeyHelp,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -417,10 +418,18 @@ func (i *idCommand) rekey() *cobra.Command {
 				return fail.Usage("cannot rekey an identity that has a passphrase. Remove the passphrase first, and " +
 					"set it again afterwards: sealmq id passphrase --remove")
 			}
-			if !i.Yes {
+			switch {
+			case prepare && switches:
+				return fail.Usage("deploy the file between --prepare and --switch")
+			case (prepare || switches) && !i.usesCredentials():
+				return fail.Usage("--prepare and --switch need a credentials file: write one with sealmq id pack")
+			case prepare:
+				return i.prepareRekey(dir, old)
+			case switches:
+				return i.switchKey(cmd.Context(), dir)
+			case !i.Yes:
 				return fail.Usage("every host of the service will need the new key: add --yes to confirm")
-			}
-			if i.usesCredentials() {
+			case i.usesCredentials():
 				return i.rekeyCredentials(cmd.Context(), dir)
 			}
 			id, err := rekey.Begin(dir, old.Name)
@@ -443,6 +452,9 @@ func (i *idCommand) rekey() *cobra.Command {
 			return i.Out.Document(d)
 		},
 	}
+	c.Flags().BoolVar(&prepare, "prepare", false, "only add the next key to the credentials file")
+	c.Flags().BoolVar(&switches, "switch", false, "start using the key that --prepare has added")
+	return c
 }
 
 // signSuccessor has the organisation sign the new key of an identity, or says how to. The key works without that, but

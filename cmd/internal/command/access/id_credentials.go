@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 
@@ -131,6 +132,55 @@ func (i *idCommand) rekeyCredentials(ctx context.Context, path string) error {
 	i.Out.Say("deploy %s to all hosts of the service, and create a new backup. The file keeps the former key", path)
 	i.Out.Say("the old key stays signed until you run this where the organisation's key is: sealmq org sign %s %s",
 		d.Name, d.Key)
+	return i.Out.Document(d)
+}
+
+func (i *idCommand) prepareRekey(path string, present api.Identity) error {
+	f, err := service.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := f.PrepareRekey(); err != nil {
+		return err
+	}
+	i.Out.Say("deploy %s to all hosts of the service, and then run: sealmq --context %[1]s id rekey --switch --yes",
+		path)
+	return i.Out.Document(present)
+}
+
+func (i *idCommand) switchKey(ctx context.Context, path string) error {
+	if !i.Yes {
+		return fail.Usage("hosts without the prepared file, and programs up to version 0.4.0, will stop receiving: " +
+			"add --yes to confirm")
+	}
+	o, err := i.ClientOptions()
+	if err != nil {
+		return err
+	}
+	f, err := service.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	ctx, stop := cli.UntilSignal(ctx)
+	defer stop()
+	ctx, cancel := i.Request(ctx)
+	defer cancel()
+	mailboxes, err := f.SwitchKey(ctx, o)
+	if _, fromClient := errors.AsType[*client.Error](err); fromClient {
+		return fail.WithHint(err, "run this command again to complete the switch")
+	} else if err != nil {
+		return err
+	}
+	d, err := service.Identity(f.Parts)
+	if err != nil {
+		return err
+	}
+	d.Reclaimed, d.FormerKeyFile = mailboxes, path
+	i.Out.Say("now have the new key signed on the CA machine: sealmq service update %s, or sealmq org sign %s %s",
+		path, d.Name, d.Key)
+	i.Out.Say("after that, deploy the file at any time, and create a new backup. The prepared file keeps working")
 	return i.Out.Document(d)
 }
 

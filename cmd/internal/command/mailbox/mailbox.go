@@ -468,7 +468,8 @@ does this. Your certificate must come from "sealmq id new --replace" or
 
 Use this command only if the old identity is permanently lost. The messages that are
 waiting in the mailboxes become unreadable, and programs that still use the old identity
-stop receiving messages.
+stop receiving messages. The cluster keeps the sealed keys of these messages. If the lost
+key or credentials file turns up, run this command with --former-key to recover them.
 
 The exception is a mailbox that still has a key from before "sealmq id rekey", for example
 after a restore. In that case any certificate is accepted, and the waiting messages stay
@@ -497,7 +498,8 @@ func newDiscard(a *cli.App) *cobra.Command {
 		Use: "discard NAME", Short: "Delete messages whose keys are lost", Args: cobra.ExactArgs(1),
 		Long: `Deletes the messages that are sealed to keys that you, the mailbox's owner, do not have
 because an identity or a keyring was lost. "sealmq mailbox show" counts these messages. If
-another host might still have the keys, copy them from there first.`,
+another host might still have the keys, copy them from there first. If the lost identity
+may turn up, wait: "sealmq mailbox reclaim --former-key" then makes them readable again.`,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, args []string) error {
 			n, err := c.Unreadable(ctx, args[0])
 			if err != nil {

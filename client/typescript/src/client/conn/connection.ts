@@ -69,6 +69,8 @@ const REPLIES = {
   mailbox_purge: 'mailbox_purge_reply',
   key_record_publish: 'done',
   key_lookup: 'key_lookup_reply',
+  labels_get: 'labels_reply',
+  labels_put: 'done',
   keyring_get: 'keyring_reply',
   keyring_put: 'done',
   statement_list: 'statement_list_reply',

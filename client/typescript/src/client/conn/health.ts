@@ -11,7 +11,7 @@ const CHECK_EVERY = 10 * SECOND
 const REFUSED_PAUSE = 2 * SECOND
 
 export interface Health {
-  /** Whether a node responds and every Raft group has a leader. */
+  /** Whether a node responds, every Raft group has a leader, and the credentials are not outdated. */
   ok: boolean
   /** Set unless `ok`: a problem that has lasted for several seconds, or that the client is not connected yet. */
   error?: SealMQError

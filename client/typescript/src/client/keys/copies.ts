@@ -38,6 +38,14 @@ export function noKeyStore(): SealMQError {
   return new SealMQError('config', 'this client has no place for the private keys of the mailbox', { hint })
 }
 
+/** Marks the keys up to an epoch as those of a former identity key. They open its messages, and are not published. */
+function inherit(ring: Keyring, former: Buffer, lastEpoch = Infinity): Keyring {
+  return { ...ring, keys: ring.keys.map((k) => (k.former || k.key.number > lastEpoch ? k : { ...k, former })) }
+}
+
+const markInherited = ({ reclaims, record }: Known, ring: Keyring): Keyring =>
+  reclaims && record ? inherit(ring, record.owner.key, record.epochs.at(-1)!.number) : ring
+
 export class Copies {
   #last?: { ring: Keyring; incarnation: bigint }
   /** What the key store had at a time. */
@@ -148,8 +156,12 @@ export class Copies {
     const { routes, identity, emit } = this.box.core
     for (let i = 0; i < CHANGES_MAX; i++) {
       const fetched = this.#inCluster(known) ? await this.fetch(known) : undefined
-      if (!fetched || fetched.staysLocal) return edit ? this.changeLocal(known, edit) : this.#lookLocal(known)
-      const { version, kept, local, all } = fetched
+      if (!fetched || fetched.staysLocal) {
+        if (edit) return this.changeLocal(known, (ring) => edit(markInherited(known, ring)))
+        return markInherited(known, await this.#lookLocal(known))
+      }
+      const { version, kept, local } = fetched
+      const all = markInherited(known, fetched.all)
       const ring = edit?.(all) ?? all
       const upload = uploadable(ring, kept)
       if (!sameKeyring(upload, kept) && (known.record || upload.keys.length)) {
@@ -183,6 +195,9 @@ export class Copies {
       const hint = 'If sealmq id rekey was interrupted on a host of this service, run it again on that host'
       unread = new SealMQError('bad_seal', "the mailbox's keyring in the cluster cannot be decrypted", { cause, hint })
     }
+    if (unread && !known.reclaims) await this.#checkStillOwner(known, keyring)
+    const inherited = unread && known.reclaims ? await this.#openFormer(known, keyring) : undefined
+    if (inherited) [kept, unread] = [inherited, undefined]
     try {
       local = await this.#read(known)
     } catch (e) {
@@ -204,6 +219,23 @@ export class Copies {
     }
     const choices = { ...this.#gatherChoices(known, all).choices, place: KEYS.cluster, withheld }
     return { version, kept, local, all: { ...all, choices }, closed }
+  }
+
+  /** Repairing a keyring from the local copy would destroy the keys of an identity that is taking the mailbox over. */
+  async #checkStillOwner(known: Known, sealed: Buffer): Promise<void> {
+    await this.box.core.succession?.followKeyring(known.ref.id, sealed)
+    const fresh = await this.box.resolve()
+    if (!this.box.owns(fresh) || !this.box.owns(known)) throw unreachable('the identity has a new key')
+  }
+
+  /** Opens a keyring that is sealed to the key in the record, if the client has saved that key. */
+  async #openFormer({ ref, signer }: Known, sealed: Buffer): Promise<Keyring | undefined> {
+    const former = await this.box.core.openFormer(signer!.key)
+    try {
+      return former && inherit(parseKeyring(former.openKeyring(ref.id, sealed)), former.publicKey)
+    } catch {
+      return undefined
+    }
   }
 
   async #copy(known: Known, read: Keyring, ring: Keyring): Promise<void> {

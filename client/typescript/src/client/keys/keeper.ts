@@ -38,6 +38,7 @@ import { noteInUse, noteLife, retiredEpochs, tidied } from './destruction.js'
 import { extendsForAYear, extendsKeys, extensionFor, KEYS_YEAR } from './extension.js'
 import { nameNoteOf, readNameNote, warnInherited, writeNameNote } from './inheritance.js'
 import { highest, isEmpty, isForeign, type Keyring, lastPublished, sameKeyring } from './keyring.js'
+import { inheritLabels } from './labels.js'
 import { firstVersion, leastVersion, notePublished, planKeys } from './plan.js'
 
 const KEEP_EVERY = HOUR
@@ -81,6 +82,19 @@ export class Keeper {
 
   /** Returns what is known about the mailbox, and renews its keys if they are due. */
   async keep(): Promise<Known> {
+    for (const { core } = this.box; ; ) {
+      const { self } = core
+      try {
+        const known = await this.#keepIfDue()
+        if (!this.#kept || this.#kept.ownKey === core.self.key) return known
+      } catch (e) {
+        if (self === core.self) throw e // Otherwise the client has switched keys meanwhile.
+      }
+    }
+  }
+
+  async #keepIfDue(): Promise<Known> {
+    if (this.box.core.succession?.outdated?.box) this.forget()
     const kept = this.#kept
     const left = (kept?.until ?? 0) - Date.now() // It is above KEEP_EVERY if the clock was set back.
     const recent = left > 0 && left <= KEEP_EVERY && kept?.ownKey === this.box.core.self.key
@@ -101,6 +115,7 @@ export class Keeper {
       let pause = KEEP_EVERY
       if (await this.#tookOver(known)) {
         await this.#checkNothingIsLost(known)
+        await inheritLabels(this.box, known)
         known = { ...(await this.#rotate({ ...known, reclaims: true }, policy)), reclaims: false }
       }
       try {
@@ -181,9 +196,12 @@ export class Keeper {
     const { self, nodes } = this.box.core
     const { signer, lost } = known
     if (!signer || !this.box.isNamesake(signer) || known.principal !== nodes.hello.principal) return false
+    // The switch to a prepared key has not reached this mailbox yet, or was interrupted.
+    if (this.box.core.succession?.hasYielded(signer.key)) return true
     if (known.version >= firstVersion(known, Date.now()) || !(known.mayReplace || self.succeeds(signer.key)))
       return false
     if (lost) return self.is(lost.owner, lost.key)
+    if (self.succeeds(signer.key)) return true
     const inCluster = known.keys === KEYS.cluster
     const ring = inCluster ? (await this.#copies.fetch({ ...known, reclaims: true })).all : await this.load(known)
     return ring.keys.some((k) => k.former && hex(k.former) === signer.key)
@@ -374,6 +392,8 @@ export class Keeper {
       core: { identity, routes },
     } = this.box
     const { ref, record: before, lost } = known
+    // The plan has epoch keys that the former identity key can open.
+    if (before && !this.box.owns(known)) throw unreachable('the identity has a new key')
     const shownPolicy = lost?.mailbox === hex(ref.id) ? lost.policy : (before?.policy ?? firstPolicy)
     const record = signRecord(identity, {
       mailboxId: ref.id,

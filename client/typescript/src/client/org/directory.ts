@@ -222,8 +222,17 @@ export class Directory {
 
   /** Returns the keys that were ever signed for the client's name, as far as it can find that out now. */
   async findOwnSignedKeys(): Promise<string[]> {
+    return (await this.#findOwnStatements()).flatMap((s) => s.key ?? [])
+  }
+
+  /** Returns since when the organisation signs a key for the client's name, as far as it can find that out now. */
+  async findSigningTime(key: string): Promise<number | undefined> {
+    return (await this.#findOwnStatements()).find((s) => s.key === key)?.since
+  }
+
+  async #findOwnStatements(): Promise<Statement[]> {
     const lookup = this.#lookupFor(this.self.name, '')
-    return lookup.ofName ? (await this.#find(lookup, () => true)).keys.flatMap((s) => s.key ?? []) : []
+    return lookup.ofName ? (await this.#find(lookup, () => true)).keys : []
   }
 
   authorityOf(name: string): Authority | undefined {

@@ -1,5 +1,5 @@
 // The rules by which a name belongs to a key; see docs/reference/trust.md.
-import { fingerprint, parseLineage, STEPS_MAX } from '../../envelope/index.js'
+import { CLOCK_SKEW, fingerprint, parseLineage, STEPS_MAX } from '../../envelope/index.js'
 import { hex, unhex } from '../../internal/bytes.js'
 import { MINUTE, minutes, SECOND } from '../../internal/time.js'
 import { SealMQError, shellWord } from '../error.js'
@@ -93,6 +93,16 @@ export const otherPrincipal = (c: Claim) =>
   )
 export const replaced = (c: Claim) =>
   c.refused('uses a key that was replaced', 'A host of NAME still uses the old identity.key, or that key was stolen')
+
+/** The refusals of an owner's former key while a rekey may still be transferring its mailboxes. */
+export const justReplaced = new WeakSet<SealMQError>()
+
+function refuseFormer(c: Claim, replacedAt: number): SealMQError {
+  const error = replaced(c)
+  if (Date.now() - replacedAt < CLOCK_SKEW) justReplaced.add(error)
+  return error
+}
+
 export const namesake = (c: Claim) =>
   c.refused(
     'has the name of this identity, but not its key',
@@ -185,7 +195,7 @@ function judgeOther(all: Pinned, pin: Pin, changes: Change[], c: Claim, { by, si
 /** Like `judge`, for a key that is to be used from now on: it pins a new name, and refuses a former key. */
 export function meet(all: Pinned, changes: Change[], c: Claim, vouched?: Vouched): Standing {
   const standing = judge(all, changes, c, vouched)
-  if (standing.trust === 'former') throw replaced(c)
+  if (standing.trust === 'former') throw refuseFormer(c, standing.replaced ?? 0)
   // If the pins are full, only a signed name gets here, and that needs no pin.
   if (standing.trust === 'new' && all.pins.size < PINS_MAX) changes.push(nameEntry(c.first(vouched?.by)))
   return standing

@@ -48,6 +48,9 @@ const WARN_AFTER = 30
 /** An attempt that has lasted this long has worked. */
 const WORKED_AFTER = 10 * SECOND
 
+/** Whether an error ends when the credentials file is replaced. */
+export const awaitsFile = (core: Core, e: SealMQError): boolean => !!core.reload && e.detail === OUTDATED_CREDENTIALS
+
 /** Repeats `attempt` until it returns false or the subscription stops. An error that is not retryable stops it. */
 export async function stay(
   sink: Sink,
@@ -60,7 +63,7 @@ export async function stay(
       if (!(await attempt())) return
     } catch (thrown) {
       const e = explain(thrown)
-      if (!e.retryable && e.detail !== OUTDATED_CREDENTIALS) sink.stop(e)
+      if (!e.retryable && !awaitsFile(sink.core, e)) sink.stop(e)
       if (performance.now() - began > WORKED_AFTER) failures = 0
       if (++failures % WARN_AFTER === 0) sink.core.emit('warning', e)
       await sleep(backoff(failures, e.retryAfter), sink.stopping)

@@ -104,14 +104,15 @@ export class Inbox implements Origin {
     if (lost && !sameOwner(lost, record)) throw awaitsOwner(lost)
     if (known.principal === this.box.core.nodes.hello.principal && !this.box.owns(known)) {
       const hint =
-        'Copy the newest identity.key to this host. If that key is lost, take over the mailbox with: ' +
-        'sealmq mailbox reclaim'
+        'Deploy the newest credentials file or identity.key to this host. If it has that already, or if the key is ' +
+        'lost, take over the mailbox with: sealmq mailbox reclaim'
       throw new SealMQError('no_key', 'another identity with this name created the mailbox keys', { hint })
     }
     if (signer && this.box.isNamesake(signer)) throw namesake(signer)
     const { keys } = await this.keeper.load(known)
     if (!record || !keys.length) throw this.opener.missingKeys(known)
     this.opener.known = known
+    if (this.box.core.succession && this.box.owns(known)) this.box.core.succession.received = this.box
     return { known, epochs: { epoch_low: keys[0].key.number, epoch_high: keys.at(-1)!.key.number } }
   }
 

@@ -122,7 +122,9 @@ export class Opener {
       }
     }
     const { owner, epochs } = known.record
-    const session = openAny(key.former ? [key.former, owner.key] : [owner.key])
+    // The client may have switched keys since it looked at the mailbox.
+    const owners = this.box.isNamesake(known.signer!) ? [owner.key, this.box.core.identity.publicKey] : [owner.key]
+    const session = openAny(key.former ? [key.former, ...owners] : owners)
     if (session) return session
     // A keyring that is found after its identity was replaced does not name the key that its sessions are bound to.
     const { directory } = this.box.core

@@ -46,6 +46,7 @@ export class Senders {
   }
 
   async judge(sender: Claim): Promise<Judged> {
+    this.#core.succession?.followClaim(sender)
     const { self, pins, directory, emit } = this.#core
     const now = Date.now()
     const basis = { signed: false, again: now + FRESH_FOR, pins: pins.revision, rules: directory.revision }

@@ -3,9 +3,9 @@ import { randomBytes } from 'node:crypto'
 import { Writer } from '../../internal/bytes.js'
 import { type Decoded, type MailboxRef, OPTION } from '../../wire/index.js'
 import type { Connection } from '../conn/connection.js'
-import { OUTDATED_CREDENTIALS, type SealMQError, unreachable } from '../error.js'
+import { type SealMQError, unreachable } from '../error.js'
 import { onAbort, within } from '../wait.js'
-import { bytesOf, type Credit, type Feed, type Sink, stay } from './feed.js'
+import { awaitsFile, bytesOf, type Credit, type Feed, type Sink, stay } from './feed.js'
 import type { Inbox } from './inbox.js'
 
 /** The subscription on one connection, with the credit that the node has left. */
@@ -66,7 +66,7 @@ export class MailboxFeed implements Feed {
     } catch (thrown) {
       const e = this.inbox.failed(thrown)
       const lasts = e.code === 'key_changed' || (e.code === 'no_key' && !e.retryable)
-      if (lasts && e.detail !== OUTDATED_CREDENTIALS) this.sink.stop(e)
+      if (lasts && !awaitsFile(this.sink.core, e)) this.sink.stop(e)
       else this.sink.core.emit('warning', e)
     }
   }

@@ -10,6 +10,7 @@ import { countedId, type Fields, type MailboxRef, OPTION, option, type SendItem,
 import type { Connection } from '../conn/connection.js'
 import { asError, closed, fromCode, isCode, lacking, ranOut, SealMQError, withOutcome } from '../error.js'
 import { withJSON } from '../json.js'
+import { Keeper } from '../keys/keeper.js'
 import type { Mailbox } from '../mailbox.js'
 import { unexpected } from '../pins/owners.js'
 import { ROUTE_FOR, receiptRoute } from '../receipts/request.js'
@@ -208,10 +209,11 @@ export class Outbox {
     // An owner that was accepted only for replies may have a title or a pin by now.
     if (!sealer?.usable || (sealer.known.replyOnly && !draft.owner)) {
       const rules = this.box.core.directory.revision
-      const known = await this.box.resolve(draft.owner, draft.admit)
-      const { directory, nodes } = this.box.core
+      let known = await this.box.resolve(draft.owner, draft.admit)
+      const { directory, nodes, succession } = this.box.core
       // Receivers go by the time at which the nodes have stored a message.
-      const keyEnds = (await directory.findKeyEnd()) - SEALED_FOR - nodes.skew
+      const keyEnds = (await (succession ?? directory).findKeyEnd()) - SEALED_FOR - nodes.skew
+      if (known.signer && succession?.hasYielded(known.signer.key)) known = await new Keeper(this.box).keep()
       const open = (): Sealer => new Sealer(this.box, known, this.#sessionLife, rules, keyEnds)
       sealer = await opening.take<Sealer>(() => setImmediate().then(open))
       this.#sealer = sealer

@@ -58,7 +58,10 @@ export class Sealer {
     this.#sender = identity
     if (nodes.farApart) throw nodes.wrongClock()
     if (signer && box.isNamesake(signer) && !(lost && self.is(lost.owner, lost.key))) throw namesake(signer)
-    if (now >= keyEnds) throw keyReplaced()
+    if (now >= keyEnds) {
+      box.core.succession?.noteOutdated(keyReplaced())
+      throw keyReplaced()
+    }
     if (lost && !agrees(lost, record, now)) throw awaitsOwner(lost)
     if (!record) throw noKey(principal, 'the mailbox has no key yet')
     const until = usableUntil(record)
