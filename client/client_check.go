@@ -31,6 +31,9 @@ type MailboxCheck struct {
 	Unsigned error
 	// OtherKey is the owner's name if Unsigned says that the organisation has signed another key for it.
 	OtherKey string
+	// UnsignedKey is the fingerprint of the owner's key if the organisation has signed only a predecessor of it. Senders
+	// accept such a key, although a thief of the predecessor may have made it.
+	UnsignedKey string
 	// SignatureEnds is when the owner's signed name or title expires, if that is soon and the signatures are needed.
 	SignatureEnds time.Time
 
@@ -171,10 +174,16 @@ func (d dryRun) checkSignatures(ctx context.Context, owner *pinstore.Claim, m *M
 		return err
 	}
 	flagged := m.Troubles&(wire.TroubleUnsigned|wire.TroubleSignatureEnding) != 0
-	if check == nil || !check.Enforced && !flagged {
+	needed := check != nil && (check.Enforced || flagged)
+	if check == nil || !needed && len(owner.Lineage.Steps) == 0 {
 		return nil
 	}
-	switch found, refused := check.Run(ctx); {
+	found, refused := check.Run(ctx)
+	if signed := found.Name.Signed; signed != nil && signed.Key != owner.Key {
+		m.UnsignedKey = envelope.Fingerprint(owner.Key)
+	}
+	switch {
+	case !needed:
 	case refused == nil:
 		m.SignatureEnds = found.EndingAt(d.now())
 	case !errors.Is(refused, pinstore.ErrUnsigned):

@@ -51,6 +51,9 @@ type Mailbox struct {
 	// Ready nor as Parked. HeldKeys is the number of keys whose messages wait for a dead letter, and
 	// [Client.ExplainMailbox] names them. A mailbox with [StrictOrderSetting] counts its waiting messages as Ready.
 	Behind, HeldKeys uint64
+	// OwnerKey is the identity key of the key record, for diagnosis. It is not verified, and is zero if there is no
+	// record or the node is older than version 0.5.0.
+	OwnerKey [32]byte
 }
 
 // EpochCount is the number of messages in a mailbox that are sealed to the key of one epoch.
@@ -71,6 +74,7 @@ func mailboxFrom(m *wire.MailboxInfo) Mailbox {
 	}
 	b.Settings = m.Settings()
 	b.Expired, b.Dropped = m.Ended()
+	b.OwnerKey = m.OwnerKey()
 	b.DiskBytes = m.Disk()
 	b.Pieces, b.UploadBytes = m.Pieces()
 	b.Retained, b.RetainedBytes = m.Retained()

@@ -20,7 +20,7 @@ var (
 	tablesThatComeBack = strings.Fields(`Applied Group Levels Restored Point Clock Name ID Owner Identity Mailbox State
 		Record Page Address Parked ParkedOrder ParkedID Session Header HeaderCheck Keyed Producer KeptID Expiry
 		Grant Block AddressRule Renewal Ledger ErasedName Audit Account Retained OrderKey Quota Person Issuer
-		Receipt ReceiptQueue ReceiptsTaken ReceiptRequest OwedReceipts Statement Withdrawal Omission`)
+		Receipt ReceiptQueue ReceiptsTaken ReceiptRequest OwedReceipts Statement Withdrawal Omission Revocation`)
 	// A backup leaves these tables of a group's state out.
 	tablesLeftOut = map[string]string{
 		"Config":  "the restored cluster has other nodes",
@@ -86,7 +86,7 @@ func TestEveryFieldAboutBackupsComesBackOrIsListed(t *testing.T) {
 // A restore with more groups must know to whom the rows of each table of a mail group belong.
 func TestEveryMailTableCanBeSplit(t *testing.T) {
 	const ofControl = `Grant Block AddressRule Renewal Ledger ErasedName Account Quota Person Issuer
-		Statement Withdrawal Omission`
+		Statement Withdrawal Omission Revocation`
 	s := openOn(t, vfs.NewMem(), true)
 	defer closeStores(t, s)
 	split := s.Split(1, 2, nil)

@@ -36,6 +36,7 @@ const (
 	tableProducer    = 0x51
 	tableKeptID      = 0x52
 	tableExpiry      = 0x60
+	tableRevocation  = 0x6e
 	tableOmission    = 0x6f
 	tableGrant       = 0x70
 	tableBlock       = 0x71

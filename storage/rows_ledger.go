@@ -64,6 +64,7 @@ const (
 
 	LedgerWithdrawal LedgerKind = 6 // a title or a signed name was withdrawn
 	LedgerRecording  LedgerKind = 7 // the access records of a mailbox were turned on or off
+	LedgerRevocation LedgerKind = 8 // a key was revoked
 )
 
 // LedgerEntry is an erasure or a loss of access that a restore must not undo.
@@ -81,7 +82,7 @@ type LedgerEntry struct {
 
 	Grant [8]byte // that was removed
 
-	Subject      string // of a block, an address rule, an account or a title
+	Subject      string // of a block, an address rule, an account, a title or a revocation
 	BeforeMillis int64
 	Ranges       string // of the rule after the change, from [AppendIPRanges]; a string keeps entries comparable
 
@@ -91,6 +92,9 @@ type LedgerEntry struct {
 
 	Withdrawal Withdrawal
 	Recording  Recording
+
+	Revocation Revocation
+	Successor  string // the signed name that replaces a revoked identity key, if any
 }
 
 // Recording is a change of a mailbox's audit setting. Clients choose IDs, so it takes the time of creation too to
@@ -161,6 +165,8 @@ func (e *LedgerEntry) Append(dst []byte) []byte {
 		return e.Withdrawal.Append(codec.AppendBytes8(dst, []byte(e.Subject)))
 	case LedgerRecording:
 		return e.Recording.Append(dst)
+	case LedgerRevocation:
+		return codec.AppendBytes(e.Revocation.Append(dst), []byte(e.Successor))
 	default:
 		return appendInts(codec.AppendBytes8(dst, []byte(e.Subject)), e.BeforeMillis)
 	}
@@ -198,6 +204,10 @@ func (e *LedgerEntry) Decode(row []byte) error {
 		e.Withdrawal = ReadWithdrawal(&r)
 	case LedgerRecording:
 		e.Recording = ReadRecording(&r)
+	case LedgerRevocation:
+		e.Revocation = ReadRevocation(&r)
+		e.Subject = e.Revocation.Subject
+		e.Successor = string(r.Bytes(len(row)))
 	default:
 		r.Fail(errValue)
 	}

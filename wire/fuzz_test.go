@@ -115,6 +115,7 @@ func FuzzErasureGet(f *testing.F)           { fuzzMessage(f, TypeErasureGet) }
 func FuzzErasureStatement(f *testing.F)     { fuzzMessage(f, TypeErasureStatement) }
 func FuzzBlockAdd(f *testing.F)             { fuzzMessage(f, TypeBlockAdd) }
 func FuzzBlockAddReply(f *testing.F)        { fuzzMessage(f, TypeBlockAddReply) }
+func FuzzKeyRevoke(f *testing.F)            { fuzzMessage(f, TypeKeyRevoke) }
 func FuzzBlockRemove(f *testing.F)          { fuzzMessage(f, TypeBlockRemove) }
 func FuzzBlockRemoveReply(f *testing.F)     { fuzzMessage(f, TypeBlockRemoveReply) }
 func FuzzBlockList(f *testing.F)            { fuzzMessage(f, TypeBlockList) }

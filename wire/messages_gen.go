@@ -164,6 +164,7 @@ const (
 	TypeStatementPut         Type = 144
 	TypeStatementList        Type = 145
 	TypeStatementListReply   Type = 146
+	TypeKeyRevoke            Type = 147
 )
 
 var types = [...]typeInfo{
@@ -321,6 +322,7 @@ var types = [...]typeInfo{
 	TypeStatementPut:         message[StatementPut]("statement_put", fromClient),
 	TypeStatementList:        message[StatementList]("statement_list", fromClient),
 	TypeStatementListReply:   message[StatementListReply]("statement_list_reply", fromServer),
+	TypeKeyRevoke:            message[KeyRevoke]("key_revoke", fromClient),
 }
 
 // Type returns [TypeHello].
@@ -5101,5 +5103,45 @@ func (m *StatementListReply) read(r *codec.Reader) {
 		*v = r.Bytes(StatementBytes)
 	})
 	m.Next = r.Bytes(32)
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeKeyRevoke].
+func (m *KeyRevoke) Type() Type { return TypeKeyRevoke }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *KeyRevoke) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeKeyRevoke)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *KeyRevoke) Append(dst []byte) []byte {
+	dst = appendString(dst, m.Subject)
+	dst = codec.AppendUvarint(dst, uint64(len(m.TLSKeys)))
+	for i := range m.TLSKeys {
+		dst = append(dst, m.TLSKeys[i][:]...)
+	}
+	dst = codec.AppendUvarint(dst, uint64(len(m.IdentityKeys)))
+	for i := range m.IdentityKeys {
+		dst = append(dst, m.IdentityKeys[i][:]...)
+	}
+	dst = codec.AppendBytes(dst, m.Successor)
+	dst = appendSwitch(dst, m.Drain)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *KeyRevoke) read(r *codec.Reader) {
+	m.Subject = readString(r, "subject", NameBytes, CheckPrincipal)
+	m.TLSKeys = readList(r, m.TLSKeys, RevokedItems, 32, func(r *codec.Reader, v *[32]byte) {
+		*v = r.Array32()
+	})
+	m.IdentityKeys = readList(r, m.IdentityKeys, RevokedItems, 32, func(r *codec.Reader, v *[32]byte) {
+		*v = r.Array32()
+	})
+	m.Successor = r.Bytes(StatementBytes)
+	m.Drain = readSwitch(r)
 	m.Options = readOptions(r, m.Options)
 }

@@ -76,6 +76,7 @@ const (
 	KindIssuerPut        Kind = 175
 	KindStatementPut     Kind = 176
 	KindTitleWithdraw    Kind = 177
+	KindKeyRevoke        Kind = 178
 	KindPointAfter       Kind = 190
 )
 
@@ -161,6 +162,7 @@ var commandTable = [256]commandSpec{
 	KindIssuerPut:       {LevelPeople, onControl((*Control).putIssuer), 0},
 	KindStatementPut:    {LevelStatements, onControl((*Control).putStatements), 0},
 	KindTitleWithdraw:   {LevelWithdrawals, onControl((*Control).withdrawTitle), 0},
+	KindKeyRevoke:       {LevelRevocations, onControl((*Control).revokeKey), 0},
 
 	// Operating the cluster.
 	KindLayoutPut:  {LevelLayout, onControl((*Control).putLayout), 0},

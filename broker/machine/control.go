@@ -22,6 +22,7 @@ type Control struct {
 
 	addresses AddressRules
 	quotas    Quotas                    // shared like blocks
+	revoked   Revocations               // likewise
 	people    map[string]personRights   // likewise; by name
 	unwritten map[string]storage.Person // the accounts that have changed since the last write
 	inviters  map[string]string         // who has made each open invitation, by the name of its account
@@ -93,13 +94,18 @@ func OpenControl(stores *storage.Stores) (*Control, error) {
 	if c.quotas, err = b.reader.Quotas(); err != nil {
 		return nil, err
 	}
+	revoked, err := b.reader.Revocations()
+	if err != nil {
+		return nil, err
+	}
+	c.revoked = IndexRevocations(revoked)
 	err = c.readPeople()
 	c.publishGrants()
 	return c, err
 }
 
 func (c *Control) publishGrants() {
-	c.compiled.Store(&Grants{c.inState.Index, c.grants, c.blocks, c.addresses, c.quotas, c.people})
+	c.compiled.Store(&Grants{c.inState.Index, c.grants, c.blocks, c.addresses, c.quotas, c.people, c.revoked})
 }
 
 // Apply applies consecutive entries. See [Mail.Apply].

@@ -75,17 +75,20 @@ type Grants struct {
 	addresses AddressRules
 	quotas    Quotas
 	people    map[string]personRights
+	revoked   Revocations
 }
 
 // Caller is the identity that a request's certificate authenticates.
 type Caller struct {
 	Principal    string
-	IssuedMillis int64 // when the certificate was issued, to the second
+	IssuedMillis int64    // when the certificate was issued, to the second
+	Key          [32]byte // the SHA-256 of its public key
 	Address      netip.Addr
 
 	// The certificate of a person also has these.
 	Issuer       string // the principal
 	IssuerMillis int64  // when the issuer's own certificate was issued
+	IssuerKey    [32]byte
 	Account      [8]byte
 }
 
@@ -94,6 +97,9 @@ func (g *Grants) Version() uint64 { return g.version }
 
 // Blocks returns the blocks of the cluster, in any order.
 func (g *Grants) Blocks() iter.Seq[storage.Block] { return maps.Values(g.blocks) }
+
+// Revoked returns the revoked keys of the cluster.
+func (g *Grants) Revoked() Revocations { return g.revoked }
 
 // Addresses returns the address rules of the cluster.
 func (g *Grants) Addresses() AddressRules { return g.addresses }
@@ -106,15 +112,18 @@ func (g *Grants) Quotas() Quotas { return g.quotas }
 
 // BlockOf returns the block that applies to a caller, if there is one. The block of a person applies to certificates of
 // any date, because the person could otherwise just sign in again. So does the block of the issuer's certificate.
+// A revoked key counts as blocked, and its block has only a subject.
 func (g *Grants) BlockOf(who Caller) (b storage.Block, blocked bool) {
 	b, ok := g.blocks[who.Principal]
 	switch {
+	case g.revoked.Find(who.Principal, storage.TLSKey, who.Key) != nil && who.Key != [32]byte{}:
+		return storage.Block{Subject: who.Principal}, true
 	case who.Issuer == "":
 		return b, ok && who.IssuedMillis < b.BeforeMillis
 	case ok:
 		return b, true
 	}
-	return g.BlockOf(Caller{Principal: who.Issuer, IssuedMillis: who.IssuerMillis})
+	return g.BlockOf(Caller{Principal: who.Issuer, IssuedMillis: who.IssuerMillis, Key: who.IssuerKey})
 }
 
 // RoleOf returns the role of a caller. A person has none if the account was removed or reset after signing in.

@@ -77,6 +77,7 @@ var ledgerLevels = map[storage.LedgerKind]uint8{
 	storage.LedgerPerson:     LevelPeople,
 	storage.LedgerWithdrawal: LevelWithdrawals,
 	storage.LedgerRecording:  LevelRestore,
+	storage.LedgerRevocation: LevelRevocations,
 }
 
 // EraseNamed is an [Erase] that also stores a hash of the mailbox's name. A node can then confirm the erasure to a

@@ -88,6 +88,7 @@ const (
 	LevelOmissions    = 6 // the control group lists the ledger entries that a restore has omitted
 	LevelPastTitles   = 6 // a withdrawn title stays as a past statement
 	LevelProlong      = 6 // a longer TTL can be applied to waiting messages
+	LevelRevocations  = 6 // a key can be revoked for good
 )
 
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject

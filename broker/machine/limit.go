@@ -55,6 +55,8 @@ const (
 	MaxGrants = 65_536
 	// MaxBlocks is the maximum number of blocked principals in a cluster.
 	MaxBlocks = 65_536
+	// MaxRevocations is the maximum number of revoked keys in a cluster.
+	MaxRevocations = 262_144
 	// MaxAddressRules is the maximum number of address rules in a cluster.
 	MaxAddressRules = 4096
 	// MaxQuotas is the maximum number of storage quotas in a cluster.

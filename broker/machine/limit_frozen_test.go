@@ -40,6 +40,7 @@ func TestReleasedLimitsAreFrozen(t *testing.T) {
 		{"MaxPurgeParked", MaxPurgeParked, 2_048},
 		{"MaxGrants", MaxGrants, 65_536},
 		{"MaxBlocks", MaxBlocks, 65_536},
+		{"MaxRevocations", MaxRevocations, 262_144},
 		{"MaxAddressRules", MaxAddressRules, 4_096},
 		{"MaxQuotas", MaxQuotas, 4_096},
 		{"MaxPeople", MaxPeople, 65_536},

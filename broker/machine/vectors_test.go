@@ -152,6 +152,9 @@ func samples() []command {
 		&TitleWithdraw{"op", "a", storage.Withdrawal{
 			Title: id16(1), Signer: id32(1), Endorsement: "e", SinceMillis: 2, IssuedMillis: 3,
 		}},
+		&KeyRevoke{"op", storage.Revocation{
+			Subject: "a", Kind: storage.IdentityKey, Key: id32(1), TimeMillis: 2, LastMailMillis: 3,
+		}, []byte("statement")},
 		&Forget{"operator/root", "svc.a", [][16]byte{id16(1)}},
 		&Access{"svc.a", id16(1), ReadReplay, []SeqRange{{7, 3}}},
 		&EraseNamed{Erase{"operator/root", 2, id16(1)}, [32]byte{7}, id16(8)},

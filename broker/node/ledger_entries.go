@@ -116,6 +116,8 @@ func repeatEntry(e *storage.LedgerEntry, present *machine.Grants) appender {
 		}
 	case storage.LedgerWithdrawal:
 		return &machine.TitleWithdraw{Principal: e.Principal, Subject: e.Subject, Withdrawal: e.Withdrawal}
+	case storage.LedgerRevocation:
+		return &machine.KeyRevoke{Principal: e.Principal, Revocation: e.Revocation, Successor: []byte(e.Successor)}
 	case storage.LedgerRecording:
 		return repeatRecording(e)
 	case storage.LedgerPerson:

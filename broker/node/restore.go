@@ -70,6 +70,7 @@ type Restored struct {
 	// The files of a recovery kit are compared with the rest.
 	Statements, Certificates [][]byte
 	Withdrawals              []storage.Withdrawal
+	revoked                  machine.Revocations
 	Enrolled                 []storage.Person // with their sealed credentials
 }
 

@@ -121,6 +121,7 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]
 		return end, nil, err
 	}
 	r.result.Addresses = control.Grants().Addresses().Sorted()
+	r.result.revoked = control.Grants().Revoked()
 	r.recorded, err = readRecordings(a.rows)
 	return end, erased, cmp.Or(err, r.result.listRights(a.rows, before), r.result.listSigned(a.rows))
 }
@@ -173,6 +174,16 @@ func (r *Restored) listSigned(rows storage.Reader) error {
 		r.Statements = append(r.Statements, slices.Clone(statement))
 		return nil
 	})
+}
+
+// RevokesTLSKey reports whether the restored cluster refuses a principal's TLS key, given the key's SHA-256.
+func (r *Restored) RevokesTLSKey(principal string, key [32]byte) bool {
+	return r.revoked.Find(principal, storage.TLSKey, key) != nil
+}
+
+// RevokesIdentityKey reports whether the restored cluster refuses a principal's identity key.
+func (r *Restored) RevokesIdentityKey(principal string, key [32]byte) bool {
+	return r.revoked.Find(principal, storage.IdentityKey, key) != nil
 }
 
 // RestoredErasure is an erasure that happened after the backup and that the restore applied from the ledger.

@@ -46,6 +46,8 @@ func (i *LedgerItem) Describe() (kind, object string) {
 		return "account", e.Subject
 	case storage.LedgerWithdrawal:
 		return "withdrawal", e.Subject
+	case storage.LedgerRevocation:
+		return "revocation", fmt.Sprintf("%s %s %x", e.Subject, e.Revocation.Kind, e.Revocation.Key[:8])
 	case storage.LedgerRecording:
 		if e.Recording.On {
 			return "audit_on", fmt.Sprintf("%x", e.Recording.Mailbox)

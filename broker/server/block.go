@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"net/netip"
@@ -30,6 +31,7 @@ func Blocked(g *machine.Grants, s tls.ConnectionState, remote string) bool {
 	}
 	return shutOut(g, machine.Caller{
 		Principal: principal, IssuedMillis: pki.IssuedAt(s.PeerCertificates[0]).UnixMilli(), Address: hostOf(remote),
+		Key: sha256.Sum256(s.PeerCertificates[0].RawSubjectPublicKeyInfo),
 	})
 }
 

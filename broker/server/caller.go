@@ -25,7 +25,8 @@ type caller struct {
 
 	principal    string
 	certificate  *pki.Certificate
-	issuedMillis int64 // when the certificate was issued
+	issuedMillis int64    // when the certificate was issued
+	tlsKey       [32]byte // the SHA-256 of its public key
 	expires      time.Time
 	replacement  pki.Replacement
 	remote       net.Addr
@@ -47,6 +48,7 @@ type caller struct {
 type issuance struct {
 	issuer       string
 	issuerMillis int64
+	issuerKey    [32]byte
 	account      [8]byte
 }
 
@@ -62,8 +64,9 @@ func (c *caller) reject(g Group, err error) *wire.Failure {
 // credential returns the properties of the caller that its permissions depend on.
 func (c *caller) credential() machine.Caller {
 	return machine.Caller{
-		Principal: c.principal, IssuedMillis: c.issuedMillis, Address: c.address,
-		Issuer: c.issuance.issuer, IssuerMillis: c.issuance.issuerMillis, Account: c.issuance.account,
+		Principal: c.principal, IssuedMillis: c.issuedMillis, Key: c.tlsKey, Address: c.address,
+		Issuer: c.issuance.issuer, IssuerMillis: c.issuance.issuerMillis, IssuerKey: c.issuance.issuerKey,
+		Account: c.issuance.account,
 	}
 }
 
@@ -95,6 +98,9 @@ func (c *caller) blocked() error {
 	case c.issuance.issuer != "" && !c.hasRole():
 		return &hinted{refusal(wire.CodeUnauthenticated, "%s has signed in with an account that was removed or reset",
 			c.principal), "Ask an operator for a new invitation"}
+	case blocked && block.BeforeMillis == 0:
+		return &hinted{refusal(wire.CodeUnauthenticated, "%s is blocked: the key of this certificate was revoked",
+			c.principal), "Deploy the newest credentials file or certificate to this host"}
 	case !blocked: // A thief must not learn the ranges.
 		hint := "An operator can list the allowed ranges with: sealmq address ls " + c.principal
 		if c.isOperator() {

@@ -155,6 +155,7 @@ func (u *use) allowed(actions machine.Actions) bool {
 	grants := c.server.control.Grants()
 	if u.version != grants.Version() {
 		u.version, u.asked, u.answered = grants.Version(), 0, 0
+		u.terms = sealingTerms{} // A key may have been revoked.
 	}
 	if u.asked&actions == actions {
 		return u.answered&actions == actions

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -86,6 +87,7 @@ func (c *conn) shake() error {
 		state := c.tls.ConnectionState()
 		certificate := state.PeerCertificates[0]
 		c.issuedMillis, c.expires = pki.IssuedAt(certificate).UnixMilli(), certificate.NotAfter
+		c.tlsKey = sha256.Sum256(certificate.RawSubjectPublicKeyInfo)
 		c.replacement = pki.ReplacementOf(certificate)
 		if c.certificate, err = pki.PeerCertificate(state); err == nil {
 			c.principal = c.certificate.Name.Principal()
@@ -108,7 +110,9 @@ func (c *conn) readIssuance(state tls.ConnectionState) error {
 	if err != nil {
 		return err
 	}
-	c.issuance = issuance{by.Issuer.Name.Principal(), by.Issuer.Issued.UnixMilli(), by.Account}
+	c.issuance = issuance{
+		by.Issuer.Name.Principal(), by.Issuer.Issued.UnixMilli(), sha256.Sum256(by.Issuer.PublicKey()), by.Account,
+	}
 	if by.From.IsValid() {
 		c.address = by.From
 	}

@@ -78,6 +78,7 @@ var handlers = newTable(
 	unary(handleAuditList, readsOnly),
 	unary(handleAuditNote, audits(audit.BackupDrill, audit.BackupDrillFailed, audit.Report)),
 	unary(handleStatementPut, audits(audit.StatementPut, audit.TitleWithdraw)),
+	unary(handleKeyRevoke, audits(audit.KeyRevoke)),
 	unary(handleStatementList, readsOnly),
 	unary(handleQuotaSet, audits(audit.QuotaSet, audit.QuotaRemove)),
 	unary(handleQuotaList, readsOnly),
@@ -122,6 +123,7 @@ var renewalHandlers = newTable(
 	unary(handleCertificateGet, readsOnly),
 	unary(handleCertificatePut, audits(audit.Renew, audit.Retire)),
 	unary(handleRenewalList, readsOnly),
+	unary(handleRenewalKeyRevoke, audits(audit.KeyRevoke)),
 	unary(handleRenewalSlotMap, readsOnly),
 	unary(handleRenewalStatementPut, audits(audit.StatementPut, audit.TitleWithdraw)),
 )

@@ -53,7 +53,11 @@ func (g *mailGroup) info(mb *storage.Mailbox) (wire.MailboxInfo, error) {
 		return wire.MailboxInfo{}, err
 	}
 	defer closer.Close()
-	return mailboxInfo(snapshot, mb, g.ID(), g.server.numbers)
+	info, err := mailboxInfo(snapshot, mb, g.ID(), g.server.numbers)
+	if mb.KeyVersion > 0 {
+		info.SetOwnerKey(mb.Identity)
+	}
+	return info, err
 }
 
 func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, numbers numbering,
@@ -170,7 +174,7 @@ func listSubscribers(c *caller, m *wire.MailboxList, topic string, part scope) (
 
 // infoSize returns the most that an item adds to a page.
 func infoSize(info *wire.MailboxInfo) int {
-	return 450 + len(info.Name) + len(info.Owner) + 14*len(info.Waiting)
+	return 490 + len(info.Name) + len(info.Owner) + 14*len(info.Waiting)
 }
 
 var errOtherID = refusal(wire.CodeMailboxGone, "the mailbox with this name has a different id")

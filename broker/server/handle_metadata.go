@@ -160,6 +160,9 @@ func (s *metadataSearch) permissions(grants *machine.Grants) {
 			s.add(metadata.Changes, b.CreatedMillis, "block of %s", b.Subject)
 		}
 	}
+	for _, v := range grants.Revoked()[s.Principal] {
+		s.add(metadata.Block, v.TimeMillis, "revocation of the %s key %x", v.Kind, v.Key)
+	}
 	for _, rule := range grants.Addresses().Sorted() {
 		if rule.Subject == s.Principal {
 			s.add(metadata.AddressRule, rule.ChangedMillis, "%s", strings.Join(rangeTexts(rule.Ranges), ", "))
@@ -218,6 +221,7 @@ var ledgerTexts = map[storage.LedgerKind]string{
 	storage.LedgerErasure: "erasure of a mailbox", storage.LedgerGrant: "removal of a grant",
 	storage.LedgerBlock: "block", storage.LedgerAddresses: "address rule", storage.LedgerPerson: "change of an account",
 	storage.LedgerWithdrawal: "withdrawal of a title", storage.LedgerRecording: "change of an audit setting",
+	storage.LedgerRevocation: "revocation of a key",
 }
 
 func (s *metadataSearch) ledger(rows storage.Reader) error {

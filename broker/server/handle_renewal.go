@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
@@ -93,7 +94,10 @@ func storeRenewal(r *request, m *wire.CertificatePut) error {
 		return refusal(wire.CodeBadRequest, "the certificate was not issued by a CA of this cluster: %s", err)
 	}
 	if renewed.Name.Role != pki.Node {
-		holder := machine.Caller{Principal: renewed.Name.Principal(), IssuedMillis: m.ReplacedMillis}
+		holder := machine.Caller{
+			Principal: renewed.Name.Principal(), IssuedMillis: m.ReplacedMillis,
+			Key: sha256.Sum256(renewed.PublicKey()),
+		}
 		if _, blocked := control.Grants().BlockOf(holder); blocked {
 			return refusal(wire.CodePreconditionFailed, "%s is blocked", holder.Principal)
 		}

@@ -72,7 +72,7 @@ func TestPastStatementsStayOnlyWhileMessagesCan(t *testing.T) {
 			}
 			for _, days := range []int{0, 6, 8, 414, 416} {
 				succeeds(s.sweepPastStatements(t.Context(), now.AddDate(0, 0, days).Add(n.control.held)))
-				reply, err := s.lookUpStatements("sam", "")
+				reply, err := s.lookUpStatements("sam", "", "")
 				if got := len(reply.Statements); err != nil || (got == 0) != (days >= tt.goneOn) {
 					t.Fatalf("%d statements on day %d: %v", got, days, err)
 				}

@@ -32,6 +32,9 @@ type sealingTerms struct {
 
 // checkUpToDate refuses a whole send if one of its messages is outdated, so that no other one overtakes that message.
 func (c *conn) checkUpToDate(u *use, m *wire.Send, nowMinutes uint32) error {
+	if c.server.findRevocation(u.mailbox.Owner, u.mailbox.Identity) != nil {
+		return errRevokedOwner
+	}
 	if mb := u.mailbox; !u.terms.loaded {
 		first, err := c.findFirstEpoch(u.group, mb)
 		if err != nil {
@@ -85,6 +88,9 @@ func (c *conn) findFirstEpoch(g *mailGroup, mb *storage.Mailbox) (uint32, error)
 		records[age] = record
 	}
 	first, _ := lineage.RecordEpochs(records[0])
+	if c.server.isRevokedRecord(mb.Owner, records[1]) {
+		return first, nil
+	}
 	before, count := lineage.RecordEpochs(records[1])
 	// A clock that is behind cannot use the record of a weekly rotation at once.
 	rotated := first < before+count

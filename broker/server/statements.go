@@ -144,6 +144,9 @@ func (c *statementChange) add(s *org.Statement) error {
 	renews := slices.ContainsFunc(stored, func(old storedStatement) bool {
 		return old.SaysSame(s) && old.Since.Equal(s.Since) && s.Signer.SpeaksFor(old.Signer.Key)
 	})
+	if err := c.server.checkNotRevoked(s); err != nil && !renews {
+		return err
+	}
 	shelf := shelfOf(s)
 	c.deleteFrom(shelf, same)
 	if s.Subject == c.author && len(c.shelves[shelf]) >= statementsOfSelf {
@@ -284,7 +287,7 @@ func handleStatementList(r *request, m *wire.StatementList) (wire.Message, error
 		if asked.Name == "" {
 			return s.listStatements(asked.After)
 		}
-		return s.lookUpStatements(asked.Name, asked.Mailbox)
+		return s.lookUpStatements(asked.Name, asked.Mailbox, r.principal)
 	})
 }
 
@@ -309,7 +312,7 @@ func (s *Server) listStatements(after []byte) (*wire.StatementListReply, error) 
 
 // lookUpStatements returns the signed keys of a name, and its titles for a mailbox unless that is empty. It leaves out
 // other titles, because they name mailboxes that the client may not know.
-func (s *Server) lookUpStatements(name, mailbox string) (*wire.StatementListReply, error) {
+func (s *Server) lookUpStatements(name, mailbox, asker string) (*wire.StatementListReply, error) {
 	all, err := s.statementsWithPast(name)
 	if err == nil && mailbox != "" {
 		var more []storedStatement
@@ -323,6 +326,7 @@ func (s *Server) lookUpStatements(name, mailbox string) (*wire.StatementListRepl
 		return cmp.Or(cmp.Compare(rankInReply(a), rankInReply(b)), b.Issued.Compare(a.Issued))
 	})
 	reply := new(wire.StatementListReply)
+	fitsTwice := 2*len(all) < wire.StatementItems // A thief may have stored many names for a key that is now revoked.
 	for _, statement := range all {
 		if withdrawn, err := s.isWithdrawn(statement.Statement); err != nil {
 			return nil, err
@@ -333,8 +337,9 @@ func (s *Server) lookUpStatements(name, mailbox string) (*wire.StatementListRepl
 				continue
 			}
 		}
+		s.endIfRevoked(statement.Statement, asker)
 		// Clients of version 0.3.0 skip past statements, so they get the name of an erased sender in its plain form.
-		if statement.Ended.IsZero() || statement.Kind == org.Name && mailbox == "" {
+		if statement.Ended.IsZero() || statement.Kind == org.Name && mailbox == "" && fitsTwice {
 			reply.Statements = append(reply.Statements, statement.Marshal())
 		}
 		if !statement.Ended.IsZero() {

@@ -44,6 +44,9 @@ func newNameCheck(s *Server) *nameCheck {
 
 // findTroubles returns [wire.TroubleUnsigned], [wire.TroubleSignatureEnding] or 0.
 func (c *nameCheck) findTroubles(mb *storage.Mailbox) (wire.Troubles, error) {
+	if c.server.findRevocation(mb.Owner, mb.Identity) != nil {
+		return wire.TroubleUnsigned, nil
+	}
 	if len(c.signers) == 0 || mb.KeyVersion == 0 || c.server.control.Level() < machine.LevelStatements {
 		return 0, nil
 	}
@@ -106,6 +109,7 @@ func (c *nameCheck) readShelf(shelf string) ([]*org.Statement, error) {
 		if withdrawn, err := c.server.isWithdrawn(s.Statement); err != nil {
 			return nil, err
 		} else if !withdrawn && !c.replaced[s.Signer.Key] {
+			c.server.endIfRevoked(s.Statement, "")
 			all = append(all, s.Statement)
 		}
 	}

@@ -22,6 +22,7 @@ const (
 	AddressRemove   = "address_remove"
 	ConnectionClose = "connection_close"
 	Renew           = "renew"
+	KeyRevoke       = "key_revoke"
 	Retire          = "retire"
 	StatementPut    = "statement_put"
 	TitleWithdraw   = "title_withdraw"
@@ -111,7 +112,7 @@ var Kinds = []string{
 	MailboxPurge, RetainedDiscard, NodeAdd, NodeRemove, NodeCancel, NodeMove, ClusterSet, AddressAdd, AddressRemove,
 	BackupDrill, Report, QuotaSet, QuotaRemove, MetadataErase, IssuerSet, AccountAdd, AccountSet, AccountReset,
 	AccountRemove, Enrol, SignIn, CredentialAdd, CredentialRemove, CredentialReplace, TitleWithdraw, DeadRequeue,
-	BackupCreate, StatementPut, ConnectionClose, BackupOmit, MailboxProlong,
+	BackupCreate, StatementPut, ConnectionClose, BackupOmit, MailboxProlong, KeyRevoke,
 	MailboxCreate, BackupVerify, BackupDamage, BackupKit, BackupTask, BackupDrillFailed, SignInsClear,
 }
 

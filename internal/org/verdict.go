@@ -49,6 +49,10 @@ func Judge(all []*Statement, name string, keys [][32]byte, now time.Time) (v Ver
 	return v
 }
 
+// SignsKey reports whether the statement is for this very key, and not for a predecessor. Until it is, the
+// organisation may choose among several successors, so a client must not rely on statements that it remembers.
+func (v Verdict) SignsKey(key [32]byte) bool { return v.Signed != nil && v.Signed.Key == key }
+
 // EverSigned reports whether the organisation signs the key, or did so in the past.
 func (v Verdict) EverSigned() bool { return v.Signed != nil || !v.Until.IsZero() }
 

@@ -146,7 +146,10 @@ func (a *Authority) Renew(c *Certificate, newKey bool, lifetime time.Duration) (
 	if err := a.Check(c); err != nil {
 		return Leaf{}, err
 	}
-	a = a.Replacing(ReplacementOf(old)).Unattended(c.unattended)
+	if a.replacement.Millis == 0 {
+		a = a.Replacing(ReplacementOf(old))
+	}
+	a = a.Unattended(c.unattended)
 	for _, unit := range old.Subject.OrganizationalUnit {
 		if a.unit == "" && !strings.HasPrefix(unit, replacementPrefix) {
 			a.unit = unit

@@ -92,7 +92,15 @@ type OrganisationStatus struct {
 	// MayBeLenient has the services that are not known to start with a certificate that enforces names.
 	MayBeLenient []string `json:"may_not_enforce,omitempty"`
 
+	Successors []UnsignedSuccessor `json:"unsigned_successors,omitempty"`
+
 	Messages uint64 `json:"stored_messages"`
+}
+
+// UnsignedSuccessor is the key of a rekey that the organisation has not signed.
+type UnsignedSuccessor struct {
+	Name        string `json:"name"`
+	Fingerprint string `json:"fingerprint"`
 }
 
 // MissingTitle stands for mailboxes of an owner for which it has no title.
@@ -115,6 +123,11 @@ func OrganisationStatusOf(n *doctor.Names, notRenewed []*org.Statement) Organisa
 	if n.Key != [32]byte{} {
 		d.Key = hex.EncodeToString(n.Key[:])
 	}
+	for _, s := range n.Services {
+		if s.UnsignedKey != "" {
+			d.Successors = append(d.Successors, UnsignedSuccessor{s.Name, s.UnsignedKey})
+		}
+	}
 	for _, u := range n.Untitled {
 		d.Untitled = append(d.Untitled, MissingTitle{u.Owner, u.Resource, u.Mailboxes, u.Command(), u.Blocked})
 	}
@@ -132,6 +145,12 @@ func (d OrganisationStatus) Render(p *Page) {
 	}
 	for _, name := range d.Unsigned {
 		p.Line("  sealmq org sign %s KEY", name)
+	}
+	if len(d.Successors) > 0 {
+		p.Line("\nThese services were rekeyed, and their new keys are not signed.\nFor each, %s", doctor.SettleSuccessor)
+	}
+	for _, s := range d.Successors {
+		p.Line("  %s   %s", s.Name, s.Fingerprint)
 	}
 	if len(d.Untitled) > 0 {
 		p.Line("\nThe nodes report these owners without a title. Sign only those that you know to be right:")

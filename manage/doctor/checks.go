@@ -50,6 +50,10 @@ func explainCheck(c client.MailboxCheck, explained wire.Troubles) findings {
 			f.Evidence += " at " + moment(c.SignatureEnds.UnixMilli())
 		}
 	}
+	if c.UnsignedKey != "" {
+		e.cause("key_unsigned", false, "the owner has a new key that the organisation has not signed",
+			"senders seal to the key %s, which only its predecessor vouches for", c.UnsignedKey).next(SettleSuccessor)
+	}
 	if troubles&wire.TroublePaused != 0 {
 		e.cause("sending_paused", true, "sending is paused", "sends are refused").
 			next("as the owner: sealmq mailbox set %s pause=none", c.Name)

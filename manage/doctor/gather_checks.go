@@ -41,13 +41,11 @@ func isService(c *client.Client) bool { return !strings.Contains(c.Principal(), 
 // organisation in the newest certificate.
 func CheckMailboxes(ctx context.Context, c *client.Client, all ...client.Condition) ([]client.MailboxCheck, error) {
 	var names []string
-	var troubles wire.Troubles
 	for _, box := range all {
 		names = append(names, box.Name)
-		troubles |= box.Troubles
 	}
 	var key [32]byte
-	if troubles&signatureTroubles != 0 && !isService(c) {
+	if len(all) > 0 && !isService(c) {
 		certificates, _ := admin.New(c).Certificates(ctx) // Without them, the findings only lack their details.
 		if rules := NewestRules(certificates); rules != nil {
 			key = rules.Signer.Key

@@ -113,6 +113,7 @@ var (
 	namesNotEnforced    = kind(Warning, "names_not_enforced", "a node could impersonate a service on first contact")
 	namesUnsigned       = kind(Warning, "names_unsigned", "the organisation has not signed some names or owners")
 	titlesOverlap       = kind(Note, "titles_overlap", "several services may own the same mailboxes")
+	successorUnsigned   = kind(Warning, "successor_unsigned", "the organisation has not signed the key of a rekey")
 	formerOrgKey        = kind(Warning, "org_key_replaced", "services believe a replaced key of the organisation")
 	statementsEnding    = kind(Warning, "signed_names_end_soon", "signed names or titles expire soon")
 	auditLogOff         = kind(Warning, "audit_log_off", "the cluster keeps no audit log")

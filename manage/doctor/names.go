@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
@@ -39,8 +40,12 @@ type Service struct {
 	Until    time.Time // when its signed name expires; zero if it has none for the key of its mailboxes
 	Enforces bool      // its newest certificate refuses unsigned names
 
-	issued time.Time // of that certificate; zero if it has none
-	root   [32]byte  // the organisation's key in it
+	// UnsignedKey is the fingerprint of a key of its mailboxes that only succeeds the signed one, or empty.
+	UnsignedKey string
+
+	issued time.Time  // of that certificate; zero if it has none
+	root   [32]byte   // the organisation's key in it
+	keys   [][32]byte // the identity keys of its mailboxes
 }
 
 // Untitled are mailboxes of one owner for which it has no title.
@@ -188,7 +193,9 @@ func (s *nameSurvey) addMailbox(box *client.Mailbox, grants []client.Grant) {
 	if pki.CheckID(box.Owner) != nil { // An operator's mailbox never has keys.
 		return
 	}
-	s.service(box.Owner)
+	if owner := s.service(box.Owner); box.OwnerKey != [32]byte{} && !slices.Contains(owner.keys, box.OwnerKey) {
+		owner.keys = append(owner.keys, box.OwnerKey)
+	}
 	title := cmp.Or(org.TitleOf(s.about[box.Owner], box.Owner, box.Name), org.TitleOf(s.about[""], box.Owner, box.Name))
 	if title != nil {
 		s.used[title] = true
@@ -214,6 +221,7 @@ func (s *nameSurvey) result() *Names {
 		}
 		if newest != nil && !s.otherKeys[name] {
 			s.services[name].Until, s.used[newest] = newest.Until, true
+			s.services[name].noteUnsignedKey(newest.Key)
 		}
 		s.Services = append(s.Services, *s.services[name])
 	}
@@ -230,6 +238,18 @@ func (s *nameSurvey) result() *Names {
 	})
 	return &s.Names
 }
+
+func (s *Service) noteUnsignedKey(signed [32]byte) {
+	for _, key := range s.keys {
+		if key != signed {
+			s.UnsignedKey = envelope.Fingerprint(key)
+		}
+	}
+}
+
+// SettleSuccessor says what to do about [Service.UnsignedKey].
+const SettleSuccessor = "compare the key with sealmq id show on the service's host. If it is the same, run sealmq " +
+	"service update FILE or sealmq org sign. Otherwise a thief may have rekeyed: sealmq service update FILE --stolen"
 
 // Unsigned returns the names of the services that are not signed.
 func (n *Names) Unsigned() []string { return n.where(func(s Service) bool { return s.Until.IsZero() }) }
@@ -293,6 +313,12 @@ func (d *diagnosis) names(n *Names) {
 	if unsigned := n.Unsigned(); len(unsigned) > 0 {
 		d.add(namesUnsigned, "names", "%d service(s) have no signed name, such as %s", len(unsigned),
 			list(unsigned[:min(len(unsigned), named)])).next("sealmq org status")
+	}
+	for _, s := range n.Services {
+		if s.UnsignedKey != "" {
+			d.add(successorUnsigned, s.Name, "mailboxes of %s have the key %s, which only its predecessor vouches for",
+				s.Name, s.UnsignedKey).next(SettleSuccessor)
+		}
 	}
 	if len(n.Untitled) > 0 {
 		first := n.Untitled[0]

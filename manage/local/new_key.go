@@ -6,8 +6,9 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
-// IssueForNewKey returns a new private key with a renewal of the certificate. The caller stores both.
-func (c *Certificate) IssueForNewKey(ca string, lifetime time.Duration) (pki.Leaf, error) {
+// IssueForNewKey returns a new private key with a renewal of the certificate. The caller stores both. Unless r
+// is zero, it takes the place of the certificate's replacement.
+func (c *Certificate) IssueForNewKey(ca string, lifetime time.Duration, r pki.Replacement) (pki.Leaf, error) {
 	authority, err := pki.LoadAuthority(ca, c.Name.Kind)
 	if err != nil {
 		return pki.Leaf{}, err
@@ -19,5 +20,5 @@ func (c *Certificate) IssueForNewKey(ca string, lifetime time.Duration) (pki.Lea
 	if authority, err = signer.renewing(authority, c, lifetime); err != nil {
 		return pki.Leaf{}, err
 	}
-	return authority.Renew(c.Certificate, true, lifetime)
+	return authority.Replacing(r).Renew(c.Certificate, true, lifetime)
 }

@@ -52,7 +52,10 @@ func (o *Organisation) Reconcile(backup *node.Restored, point time.Time) (remove
 			stored = append(stored, s)
 		}
 	}
-	isWithdrawn := server.MatchWithdrawn(backup.Withdrawals)
+	hasWithdrawal := server.MatchWithdrawn(backup.Withdrawals)
+	isWithdrawn := func(s *org.Statement) bool {
+		return hasWithdrawal(s) || s.Kind == org.Name && backup.RevokesIdentityKey(s.Subject, s.Key)
+	}
 	if removed, err = o.removeEnded(stored, isWithdrawn, point); err != nil {
 		return nil, err
 	}

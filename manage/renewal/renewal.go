@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/caerr"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
@@ -174,6 +175,10 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 	}
 	r.report.Selected = len(wanted)
 	r.report.Items = r.renewAll(ctx, wanted, len(args) > 0)
+	if r.NewKeys {
+		r.revokeFormerKeys(ctx, wanted)
+	}
+	r.revokeAllReplaced(ctx)
 	if len(args) == 0 {
 		r.report.Items = append(r.report.Items, r.missing()...)
 	}
@@ -326,6 +331,10 @@ func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (
 	}
 	if err := r.checkBlockKept(c); err != nil {
 		item.Unconfirmed = true
+		if !renew && !r.hasDueStatement(item.Name) { // Nothing is missed yet.
+			r.Say("%v", err)
+			return item, nil
+		}
 		return item, err
 	}
 	if doubt := r.register.Doubt(c); doubt != "" {
@@ -412,6 +421,17 @@ func (r *Renewal) checkBlockKept(c *local.Certificate) error {
 			"reports no block. If an operator has unblocked it, run: sealmq renew %s. "+
 			"Otherwise run: sealmq block %[1]s",
 			c.Name.Principal(), c.BlockNote(r.CA))}
+}
+
+// hasDueStatement reports whether the signed name or a title of a principal should be renewed, or cannot be read.
+func (r *Renewal) hasDueStatement(principal string) bool {
+	if r.signer == nil {
+		return false
+	}
+	all, err := r.signer.Statements()
+	return err != nil || slices.ContainsFunc(all, func(s *org.Statement) bool {
+		return s.Subject == principal && s.Due(time.Now())
+	})
 }
 
 // reachCluster returns a way to give certificates to the nodes that the context beside the authorities names, or else

@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/wire"
 )
 
 // Update brings the CAs, the certificate and the addresses in a credentials file up to date. The CAs never come from
@@ -28,6 +29,13 @@ type Update struct {
 	// Confirmed accepts a certificate that a client would refuse as a renewal, as after the loss of the organisation's
 	// key. It also allows a new key for a removed service.
 	Confirmed bool
+	Say       func(format string, args ...any) // reports what the operator should know; may be nil
+}
+
+func (u Update) say(format string, args ...any) {
+	if u.Say != nil {
+		u.Say(format, args...)
+	}
 }
 
 // checkSuccessor returns an error if a certificate is older than another for the same key, or has looser rules.
@@ -134,10 +142,49 @@ func (u Update) FromCluster(ctx context.Context, connect func(client.Options) (*
 // FromCA takes the CAs in a directory and the newest certificate that they have issued for the file's key. With newKey,
 // it replaces that key. It does not connect as the holder, which the nodes would take for a deployment of the file.
 // operator is nil if the cluster is not to be contacted.
+//
+// A key that it replaces under a block is revoked.
 func (u Update) FromCA(ctx context.Context, ca string, operator *client.Client, newKey bool) error {
-	own, err := keysIn(u.Parts)
+	issued, err := u.findIssued(ca)
 	if err != nil {
 		return err
+	}
+	if err := u.checkService(ctx, ca, issued, operator, newKey); err != nil {
+		return err
+	}
+	if err := u.takeIssued(ctx, ca, issued, operator); err != nil {
+		return err
+	}
+	plan := renewal.PlanReplacement(ca, issued.Name.Principal())
+	if newKey {
+		plan.TLSKey = issued.Key()
+		if err := u.replaceTLSKey(ca, issued, pki.Replacement{}); err != nil {
+			return err
+		}
+	}
+	if issued.Name.Role == local.Service && (newKey || !issued.Blocked) {
+		err = u.signSuccessor(ctx, ca, issued.Name.ID, operator)
+	}
+	u.revokeReplaced(ctx, ca, operator, plan.WithoutKept(ca))
+	return err
+}
+
+func (u Update) revokeReplaced(ctx context.Context, ca string, operator *client.Client, replaced renewal.Replacement) {
+	switch {
+	case replaced.IsEmpty():
+	case operator == nil:
+		replaced.Report(u.say, wire.KeyRevoke{}, renewal.ErrOffline)
+	default:
+		revoked, err := renewal.RevokeReplaced(ctx, operator, ca, replaced.Principal)
+		replaced.Report(u.say, revoked, err)
+	}
+}
+
+// findIssued returns the newest certificate that the CAs have issued for the file's key, unless that is retired.
+func (u Update) findIssued(ca string) (*local.Certificate, error) {
+	own, err := keysIn(u.Parts)
+	if err != nil {
+		return nil, err
 	}
 	register := local.OpenRegister(ca)
 	issued := register.ForKey(own.certificate)
@@ -146,32 +193,24 @@ func (u Update) FromCA(ctx context.Context, ca string, operator *client.Client, 
 	}
 	if err := register.Check(issued.Certificate); err != nil {
 		err = fail.Usage("the certificate in %s does not fit the CAs in %s: it %v", u.out.Path, ca, err)
-		return fail.WithHint(err, "%s", reissueHint)
+		return nil, fail.WithHint(err, "%s", reissueHint)
 	}
 	if issued.Retired {
-		return fail.Usage("the certificate in %s was retired or replaced: use the newest copy of the file", u.out.Path)
+		return nil, fail.Usage("the certificate in %s was retired or replaced: use the newest copy of the file",
+			u.out.Path)
 	}
-	if err := u.checkService(ctx, ca, issued, operator, newKey); err != nil {
-		return err
-	}
+	return issued, nil
+}
+
+// takeIssued saves the file with a certificate, the present CAs and the present nodes.
+func (u Update) takeIssued(ctx context.Context, ca string, issued *local.Certificate, c *client.Client) (err error) {
 	if err := u.takeCertificate(issued.Certificate); err != nil {
 		return err
 	}
 	if u.Parts[credentials.CA], err = files.ReadFile(pki.CertFile(ca, pki.Client)); err != nil {
 		return err
 	}
-	if err := u.finish(ctx, operator); err != nil {
-		return err
-	}
-	if newKey {
-		if err := u.replaceTLSKey(ca, issued); err != nil {
-			return err
-		}
-	}
-	if issued.Name.Role != local.Service || issued.Blocked && !newKey {
-		return nil
-	}
-	return u.signSuccessor(ctx, ca, own.name, operator)
+	return u.finish(ctx, c)
 }
 
 // checkService refuses an outdated copy of a service's file, and a new key for a removed service.
@@ -190,12 +229,12 @@ func (u Update) checkService(ctx context.Context, ca string, issued *local.Certi
 	return refuseRemoved(ctx, issued, operator)
 }
 
-func (u Update) replaceTLSKey(ca string, old *local.Certificate) error {
+func (u Update) replaceTLSKey(ca string, old *local.Certificate, r pki.Replacement) error {
 	lifetime, _, err := old.Lifetime(ca)
 	if err != nil {
 		return err
 	}
-	leaf, err := old.IssueForNewKey(ca, lifetime)
+	leaf, err := old.IssueForNewKey(ca, lifetime, r)
 	if err != nil {
 		return err
 	}

@@ -19,15 +19,21 @@ func (k *Keeper) RecoverKeptKeys(ctx context.Context) (recovered bool, err error
 	if err != nil || len(kept) == 0 {
 		return false, err
 	}
+	return k.AdoptEarlierKeys(ctx, known, kept...)
+}
+
+// AdoptEarlierKeys adds those keys of some keyrings that precede the current key record. It reports whether it has
+// added any.
+func (k *Keeper) AdoptEarlierKeys(ctx context.Context, known *View, rings ...*keystore.Ring) (added bool, err error) {
 	_, err = k.changeRing(ctx, known, func(stored *keystore.Ring) error {
 		before := len(stored.Keys)
-		for _, ring := range kept {
+		for _, ring := range rings {
 			adoptKeys(stored, selectEarlierKeys(ring, known), keyringTime(known.Clocks, ring.Life))
 		}
-		recovered = len(stored.Keys) > before
+		added = len(stored.Keys) > before
 		return nil
 	})
-	return recovered, err
+	return added, err
 }
 
 // fetchKeptRings returns the kept keyrings that the client can open.

@@ -54,7 +54,9 @@ func (d *Directory) judgeOwner(ctx context.Context, q lookup, owner *pinstore.Cl
 		}
 		return nil
 	}
-	q.enough = func(keys, titles []*org.Statement) bool { return check(keys, titles) == nil }
+	q.enough = func(keys, titles []*org.Statement) bool {
+		return check(keys, titles) == nil && found.Name.SignsKey(owner.Key)
+	}
 	keys, titles, failed := d.findStatements(ctx, q)
 	if refused = check(keys, titles); refused != nil {
 		return found, cmp.Or(failed, refused)

@@ -119,7 +119,7 @@ func (d *Directory) findVerdict(ctx context.Context, claim *pinstore.Claim, by a
 	q.enough = func(keys, _ []*org.Statement) bool { return len(keys) == 0 || judge(keys).EverSigned() }
 	if by.enforced {
 		q.timeout = LookupTimeout
-		q.enough = func(keys, _ []*org.Statement) bool { return judge(keys).Signed != nil }
+		q.enough = func(keys, _ []*org.Statement) bool { return judge(keys).SignsKey(claim.Key) }
 	}
 	keys, _, failed := d.findStatements(ctx, q)
 	v := judge(keys)

@@ -32,6 +32,7 @@ func combinePins(file, host knownName) knownName {
 	}
 	k.marks |= other.marks & (markAdded | markOlder)
 	k.Blocked, k.conflict = file.Blocked || host.Blocked || conflict, conflict
+	k.forked = host.forked && !file.Blocked && !conflict
 	k.decisions = decisions{max(file.accepted, host.accepted), combineDistrusted(file, host)}
 	if conflict {
 		k.distrusted = withoutConsent(k.distrusted)
@@ -152,6 +153,7 @@ func (all *pinned) learn(next knownName) {
 	if next.accepted != before.accepted {
 		k.accepted = next.accepted
 	}
-	k.Blocked = host.Blocked || next.Blocked && !before.Blocked
+	k.Blocked = next.Blocked && (host.Blocked || !before.Blocked)
+	k.forked = next.forked
 	all.put(k)
 }

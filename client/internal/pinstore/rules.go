@@ -103,6 +103,7 @@ type pinNote struct {
 	decisions
 
 	conflict bool // The name is blocked because two places disagree. This is not stored.
+	forked   bool // Only two successors have blocked the name. This is not stored, so a saved block needs a person.
 }
 
 func (n pinNote) isEmpty() bool {
@@ -194,6 +195,10 @@ func (c *Claim) AsFormer(key [32]byte) (Standing, bool) { return c.first().asFor
 func (all *pinned) judge(c *Claim, knownOnly bool) (s Standing, change pinChange, err error) {
 	k, found := all.known(c.Name)
 	former, isFormer := k.asFormer(c.Key)
+	if k.forked && !isFormer && k.yieldsTo(c) { // The organisation has chosen among the successors.
+		k.Blocked, k.forked = false, false
+		change = replaceName(k)
+	}
 	switch {
 	case !found && !c.From(c.Name), !c.From(k.Principal):
 		return s, nil, c.otherPrincipal()
@@ -210,7 +215,13 @@ func (all *pinned) judge(c *Claim, knownOnly bool) (s Standing, change pinChange
 	case isFormer:
 		return former, nil, nil
 	}
-	return Standing{Trust: TrustPinned}, nil, nil
+	return Standing{Trust: TrustPinned}, change, nil
+}
+
+// yieldsTo reports whether the organisation's signature for a claim overrules the pin. A statement from before the pin
+// proves nothing against it: a node may have kept that of a stolen key.
+func (k knownName) yieldsTo(c *Claim) bool {
+	return !c.Signed.IsZero() && !c.Signed.Before(k.FirstSeen) && k.heeds(c.By)
 }
 
 // judgeOther decides about a key that the name has never had.
@@ -219,8 +230,7 @@ func (k knownName) judgeOther(c *Claim) (s Standing, change pinChange, err error
 	if steps := c.Lineage.Since(k.Key); heard && steps != nil {
 		return Standing{Trust: TrustPinned, Moved: true}, replaceName(k.withMarks(c.By).moved(c.Key, steps)), nil
 	}
-	// A statement from before the pin proves nothing against it: a node may have kept that of a stolen key.
-	if heard && !c.Signed.IsZero() && !c.Signed.Before(k.FirstSeen) && k.heeds(c.By) {
+	if heard && k.yieldsTo(c) {
 		step := lineage.Step{From: k.Key, To: c.Key, Minute: uint32(c.Signed.Unix() / 60)}
 		next := k.withMarks(c.By).moved(c.Key, []lineage.Step{step}).withPredecessors(c)
 		return Standing{Trust: TrustPinned, Moved: true}, replaceName(next), nil
@@ -231,7 +241,9 @@ func (k knownName) judgeOther(c *Claim) (s Standing, change pinChange, err error
 	}
 	// If one key has two successors, one of them is a thief's, and it may be the one that came first.
 	forked := heard && descends
-	k.Blocked = k.Blocked || forked
+	if forked {
+		k.Blocked, k.forked = true, true
+	}
 	if forked || len(k.offers) < offersMax && !slices.Contains(k.offers, c.Key) {
 		change = replaceName(k.offered(c.Key))
 	}

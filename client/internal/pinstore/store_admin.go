@@ -141,6 +141,7 @@ func (p *Store) Block(name string) (blocked Pin, err error) {
 			k.Pin, k.marks = Pin{Name: name, Key: noKey, FirstSeen: pinTime(), Principal: name}, markRecorded
 		}
 		k.Blocked, k.distrusted = true, withoutConsent(k.distrusted)
+		k.forked = false
 		all.put(k)
 		blocked = k.forCaller()
 		return nil

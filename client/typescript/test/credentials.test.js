@@ -13,6 +13,7 @@ import {
 } from 'node:fs'
 import { basename, join } from 'node:path'
 import { after, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from 'sealmq'
 import { readContext } from '../dist/client/files/context.js'
 import { parseCredentials } from '../dist/client/files/credentials.js'
@@ -169,6 +170,41 @@ test('mail opens when the lost file turns up', async (t) => {
   await (await start(t, cluster.path('replaced'))).setMailbox('lost', { ttl: 20 * 86_400_000 }) // It puts a keyring.
   await cluster.go('--context replaced mailbox reclaim --former-key lost --yes')
   assert.deepEqual(await take(await start(t, cluster.path('replaced')), 'lost'), ['waiting'])
+})
+
+test('a running sender leaves the key of a thief who has rekeyed first', async (t) => {
+  await cluster.go('service add robbed --owns robbed --out robbed')
+  await cluster.go('--context robbed mailbox create robbed')
+  await sleep(1000) // A pin has its time in seconds, and must be newer than the signed name.
+  const shop = await start(t, { credentialsText: textOf('shop') })
+  await shop.send('robbed', 'before')
+  writeFileSync(cluster.path('copy'), textOf('robbed'), { mode: 0o600 })
+  await cluster.go('--context copy id rekey --yes')
+  await shop.send('robbed', 'to the thief')
+  await cluster.go('service update robbed --stolen')
+  await cluster.go('--context robbed mailbox discard robbed --yes')
+  await shop.send('robbed', 'after')
+  assert.deepEqual(await take(await start(t, cluster.path('robbed')), 'robbed'), ['after'])
+  await assert.rejects(connect(cluster.path('copy')), { code: 'unauthenticated' })
+})
+
+test('a running receiver follows the successor that the organisation has chosen', async (t) => {
+  await cluster.go('service add twice --out twice')
+  await sleep(1000)
+  const shop = await start(t, { credentialsText: textOf('shop') })
+  await shop.ensureMailbox('forks')
+  writeFileSync(cluster.path('rolled-back'), textOf('twice'), { mode: 0o600 })
+  const got = []
+  shop.work('forks', (m) => void got.push(m.text()))
+  for (const file of ['twice', 'rolled-back']) {
+    await cluster.go(`--context ${file} id rekey --yes`)
+    await cluster.go(`--context ${file} send forks ${file}`)
+    const isSeen = (pin) => pin.name === 'twice' && pin.blocked === (file === 'rolled-back')
+    await until(async () => (await shop.pins.list()).some(isSeen))
+  }
+  await cluster.go('service update rolled-back')
+  await cluster.go('--context rolled-back send forks signed')
+  await until(() => got.includes('signed'))
 })
 
 test('the paths of a context follow a Secret', () => {

@@ -146,6 +146,7 @@ func (a *auditTable) changeAccess() {
 	own := Retry[*wire.ConnectionListReply](a.t, a.Leader(a.t, "eve", 0), &wire.ConnectionList{})
 	a.expect(audit.ConnectionClose, &wire.ConnectionClose{ID: own.Items[0].ID})
 	a.expect(audit.Block, &wire.BlockAdd{Subject: "eve"})
+	a.expect(audit.KeyRevoke, &wire.KeyRevoke{Subject: "eve", TLSKeys: [][32]byte{{1}}})
 	a.expect(audit.Unblock, &wire.BlockRemove{Subject: "eve"})
 	a.expect(audit.AddressAdd, &wire.AddressChange{Subject: "eve", Ranges: []string{"10.0.0.0/8"}})
 	a.expect(audit.AddressRemove, &wire.AddressChange{Subject: "eve", Remove: true})

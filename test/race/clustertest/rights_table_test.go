@@ -103,6 +103,7 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.GrantRemove{ID: [8]byte{1}}, func(a actor) bool { return a.has(admin) }}, // "none that you administer"
 		{&wire.BlockAdd{Subject: "Nobody"}, onAll(admin)},
 		{&wire.BlockRemove{Subject: "nobody"}, onAll(admin)},
+		{&wire.KeyRevoke{Subject: "nobody"}, operatorsOnly},
 		{&wire.BlockList{Limit: 1}, inspects},
 		{&wire.AddressChange{Subject: "nobody", Remove: true}, operatorsOnly},
 		{&wire.AddressList{Limit: 1}, inspects},

@@ -411,6 +411,13 @@ const erasureStatement = message({
 })
 
 const statements = list(bytes(0, 768), 256)
+const keyRevoke = message({
+  subject: token(1),
+  tls_keys: list(fixed(32), 1024),
+  identity_keys: list(fixed(32), 1024),
+  successor: bytes(0, 768),
+  drain: bool,
+})
 
 const ipRanges = list(token(), 32)
 const addressRule = message({ subject: token(1), ranges: ipRanges, changer: token(), changed_millis: u64() })
@@ -648,6 +655,7 @@ export const MESSAGES = {
   statement_put: [144, message({ withdraw: bool, statements })],
   statement_list: [145, message({ name: token(), mailbox: prefix, after: bytes(0, 32) })],
   statement_list_reply: [146, message({ statements, next: bytes(0, 32) })],
+  key_revoke: [147, keyRevoke],
   node_show: [150, nothing],
   node_info: [151, nodeInfo],
   mailbox_explain: [152, message({ name })],

@@ -29,7 +29,8 @@ blocks it and prints a warning. Grants to a pattern do not count for this check.
 NAME can also be viewer/NAME; person/NAME, who then cannot sign in; or issuer/NAME, which
 ends the access of everybody who has signed in there.
 
-"sealmq unblock NAME" restores access, including for the old certificates.`
+"sealmq unblock NAME" restores access, except for keys that were replaced under the block.
+For a stolen credentials file, see "sealmq service update --stolen".`
 
 // NewBlockCommand returns the command "sealmq block".
 func NewBlockCommand(a *cli.App) *cobra.Command {
@@ -48,6 +49,7 @@ func NewBlockCommand(a *cli.App) *cobra.Command {
 
 // block blocks a principal, and calls show with the result. ca is the value of --ca, if the command has that flag.
 func block(ctx context.Context, a *cli.App, c *client.Client, name, ca string, show func(api.Document) error) error {
+	tryRevokeMissed(ctx, a, c, ca, name)
 	b := a.Access(c).PlanBlock(ctx, name)
 	d, err := b.Run(ctx)
 	if err != nil {
@@ -86,13 +88,15 @@ func newBlockList(a *cli.App) *cobra.Command {
 func NewUnblockCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "unblock NAME", Short: "Restore the access of a blocked service", Args: cobra.ExactArgs(1),
-		Long: `Restores the access of a blocked service, for all of its certificates. Do not unblock
-after a theft, because the stolen certificate would work again. Issue a new certificate
-instead, with "sealmq renew --new-keys NAME".
+		Long: `Restores the access of a blocked service. Its certificates work again, except those whose
+keys were replaced under the block. So after a theft, replace the keys first.
 
 Run this command on the machine that has the CAs. Otherwise "sealmq renew" lists the
 certificates as "unconfirmed" until you confirm the unblock there.`,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, args []string) error {
+			if err := revokeBeforeUnblock(ctx, a, c, args[0]); err != nil {
+				return err
+			}
 			if err := a.Access(c).Unblock(ctx, args[0]); err != nil {
 				return err
 			}

@@ -22,6 +22,7 @@ import (
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/rekey"
+	"github.com/sealmq/sealmq/manage/renewal"
 )
 
 // NewIDCommand returns the command "sealmq id".
@@ -119,7 +120,9 @@ func (i *idCommand) create() *cobra.Command {
 			}
 		}
 		var before local.Copies
+		var plan renewal.Replacement
 		if replace {
+			plan = renewal.PlanReplacement(ca, name)
 			if before, err = local.IssuedFor(ca, role, name); err != nil {
 				return err
 			}
@@ -149,6 +152,7 @@ func (i *idCommand) create() *cobra.Command {
 			if err := before.Retire(ca); err != nil {
 				return err
 			}
+			finishReplacement(cmd.Context(), i.App, ca, plan)
 			if d.Reclaimed, err = replacing.reclaimMailboxes(cmd.Context()); err != nil {
 				return fail.WithHint(err,
 					"the identity was created. When the cluster is up, run: sealmq --as %s mailbox reclaim --yes", name)
@@ -390,7 +394,7 @@ running programs follow it without a restart.
 
 A routine rekey of a credentials file needs no outage. Add the next key with --prepare,
 and deploy the file everywhere. Then run --switch and "sealmq service update". Programs
-with the prepared file follow by themselves. After a theft, use neither flag.
+with the prepared file follow by themselves.
 
 Earlier backups and exports can be opened only with the old key, so it is saved as
 identity.former-ID.key in the identity's directory. That file has no other use. Create a
@@ -398,7 +402,8 @@ new backup, then archive the file, or delete it once no backup or export needs i
 
 Anyone who has the old key can still open messages that were sealed earlier or are
 sealed during the next day. If the certificate may also have been stolen, block NAME and
-renew the certificate with --new-keys.`
+renew the certificate with --new-keys first. For a stolen credentials file, use
+"sealmq service update --stolen" instead.`
 
 func (i *idCommand) rekey() *cobra.Command {
 	var prepare, switches bool
@@ -474,6 +479,9 @@ func (i *idCommand) signSuccessor(ctx context.Context, dir string, id *envelope.
 		// Only a successor of the signed key is signed. Another identity may have the same name.
 		signed, _ := signer.Name(id.Name())
 		if l, _ := lineage.Verify(id.Lineage(), id.PublicKey()); signed != nil && l.Since(signed.Key) != nil {
+			if ca, _ := a.CADir(""); hasCAs(ca) {
+				defer finishReplacement(ctx, i.App, ca, renewal.PlanReplacement(ca, id.Name()))
+			}
 			if signed, err = signer.SignName(id.Name(), id.PublicKey(), signed.Until.Sub(signed.Issued)); err == nil {
 				err = a.With(ctx, func(ctx context.Context, c *client.Client) error {
 					return uploadSoon(ctx, c, signer, local.Encode(signed))

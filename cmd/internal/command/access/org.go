@@ -422,15 +422,22 @@ that was rekeyed on another host.`,
 		if err := pki.CheckID(args[0]); err != nil {
 			return fail.Usage("service name: %v", err)
 		}
+		plan := renewal.PlanReplacement(o.ca, args[0])
 		s, err := found.SignName(args[0], key, time.Duration(o.life))
-		return o.publish(ctx, found, s, err)
+		return o.publish(ctx, found, s, plan.WithoutKept(o.ca), err)
 	})
 }
 
-func (o *orgCommand) publish(ctx context.Context, found *local.Organisation, s *org.Statement, err error) error {
+func (o *orgCommand) publish(ctx context.Context, found *local.Organisation, s *org.Statement,
+	replaced renewal.Replacement, err error) error {
 	if err == nil {
 		err = o.upload(ctx, func(ctx context.Context, c *client.Client) error {
-			return renewal.GiveStatements(ctx, c, found, local.Encode(s))
+			err := renewal.GiveStatements(ctx, c, found, local.Encode(s))
+			if err == nil && !replaced.IsEmpty() {
+				revoked, failed := renewal.RevokeReplaced(ctx, c, o.ca, s.Subject)
+				replaced.Report(o.Out.Say, revoked, failed)
+			}
+			return err
 		})
 	}
 	if err != nil {
@@ -469,7 +476,7 @@ the console.`,
 		}
 		found.WarnOfRival(args[0], args[1], o.Out.Say)
 		s, err := found.SignTitle(args[0], args[1], time.Duration(o.life))
-		return o.publish(ctx, found, s, err)
+		return o.publish(ctx, found, s, renewal.Replacement{}, err)
 	})
 }
 

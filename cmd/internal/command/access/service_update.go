@@ -21,13 +21,21 @@ present nodes, and the organisation signs the key of a rekey. Elsewhere, it gets
 certificate and the nodes from the cluster, and keeps its CAs.
 
 With --from, the file gets only what that file has: the answer of "sealmq service add
---request", or the CAs in a copy of client-ca.crt.`
+--request", or the CAs in a copy of client-ca.crt.
+
+After --new-key, the earlier file still works, unless it is blocked. A key that is replaced
+under a block is revoked for good.
+
+If a copy of the file was stolen, use --stolen. It blocks the service, replaces both keys,
+revokes the earlier ones and takes the mailboxes back, even if the thief has rekeyed. The
+service has no access until the file is deployed.`
 
 type serviceUpdate struct {
 	*cli.App
 	update          service.Update
 	ca, from        string
 	offline, newKey bool
+	stolen          bool
 }
 
 func newServiceUpdate(a *cli.App) *cobra.Command {
@@ -40,13 +48,18 @@ func newServiceUpdate(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&s.from, "from", "", "`FILE` with the answer to a request, or with the client CAs")
 	c.Flags().BoolVar(&s.offline, "offline", false, "use only the CAs on this machine, and not the cluster")
 	c.Flags().BoolVar(&s.newKey, "new-key", false, "replace the TLS key, as after sealmq block")
+	c.Flags().BoolVar(&s.stolen, "stolen", false, "replace all keys, and revoke the earlier ones at once")
 	addAddressFlag(c, &s.update.Address)
 	c.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if s.stolen && (s.offline || cmd.Flags().Changed("from")) {
+			return fail.Usage("--stolen cannot be combined with --offline or --from")
+		}
 		if s.update.File, err = service.Open(args[0]); err != nil {
 			return err
 		}
 		defer s.update.Close()
 		s.update.Confirmed = s.Yes
+		s.update.Say = s.Out.Say
 		if cmd.Flags().Changed("from") {
 			err = s.takeFile(cmd.Context())
 		} else {
@@ -71,6 +84,18 @@ func (s *serviceUpdate) takeFile(ctx context.Context) error {
 	return s.update.FromText(ctx, append([]byte{}, text...))
 }
 
+func (s *serviceUpdate) replaceStolen(ctx context.Context, ca string) error {
+	err := s.With(ctx, func(ctx context.Context, c *client.Client) error {
+		connect := func(o client.Options) (*client.Client, error) { return client.Connect(ctx, o) }
+		return s.update.ReplaceStolen(ctx, ca, c, connect)
+	})
+	if err == nil {
+		s.Out.Say("every earlier copy of the file is refused. Deploy this one, and continue with " +
+			"docs/operating/access-control.md#a-stolen-credentials-file")
+	}
+	return err
+}
+
 func (s *serviceUpdate) refresh(ctx context.Context) error {
 	if err := s.update.Parts.CheckComplete(); err != nil {
 		return fail.Usage("%v", err)
@@ -79,13 +104,15 @@ func (s *serviceUpdate) refresh(ctx context.Context) error {
 	switch here := err == nil && hasCAs(ca); {
 	case err != nil && s.ContextPath != "":
 		return err
+	case here && s.stolen:
+		return s.replaceStolen(ctx, ca)
 	case here && s.offline:
 		return s.update.FromCA(ctx, ca, nil, s.newKey)
 	case here:
 		return s.With(ctx, func(ctx context.Context, c *client.Client) error {
 			return s.update.FromCA(ctx, ca, c, s.newKey)
 		})
-	case s.ca != "" || s.offline || s.newKey:
+	case s.ca != "" || s.offline || s.newKey || s.stolen:
 		return fail.NotFound("run this where the CAs are, or pass their directory with --ca DIR", "found no CAs")
 	}
 	s.Out.Say("the CAs are not on this machine, so the file keeps its own. To change them, pass --from client-ca.crt")

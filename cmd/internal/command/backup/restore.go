@@ -331,6 +331,9 @@ func (r *restorer) nodesFor(kit *backup.Kit, b *backup.Opened) ([]broker.Member,
 // reconcile makes the register of a restored tree follow the backup. It returns the statements that it has removed, and
 // the number of those that wait for confirmation.
 func reconcile(o *local.RestoreOptions, got *node.Restored) (removed []*org.Statement, waiting int, err error) {
+	if err := local.OpenRegister(local.CADir(o.Dir)).RetireRevoked(got); err != nil {
+		return nil, 0, err
+	}
 	signer, err := local.OpenOrganisation(local.CADir(o.Dir))
 	if signer == nil {
 		return nil, 0, err

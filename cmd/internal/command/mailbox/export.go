@@ -114,8 +114,12 @@ func NewImportCommand(a *cli.App) *cobra.Command {
 		Args: cobra.MinimumNArgs(1), Example: "  sealmq --context new/context.toml --as billing import billing.zst",
 	}
 	c.Flags().StringVar(&signer, "signer", "", signerUsage)
+	keysOnly := c.Flags().Bool("keys-only", false, "only give existing mailboxes their lost keys back")
 	a.FormerKeyFlag(c)
 	c.RunE = func(cmd *cobra.Command, args []string) error {
+		if *keysOnly {
+			return importKeys(cmd.Context(), a, args[0], client.TransferOptions{Mailboxes: args[1:], Signer: signer})
+		}
 		var done []client.Transfer
 		var importer string
 		unmatched, dead := map[string][]api.Uint64{}, map[string][]api.Uint64{}
@@ -159,6 +163,18 @@ func NewImportCommand(a *cli.App) *cobra.Command {
 		return &fail.Error{Exit: fail.ExitPartial, Code: p.Code, Hint: p.Hint, Err: err, Message: p.Message}
 	}
 	return c
+}
+
+func importKeys(ctx context.Context, a *cli.App, path string, o client.TransferOptions) error {
+	return withExport(a, path, func(file io.ReadSeeker) error {
+		return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+			names, err := c.ImportKeys(ctx, file, o)
+			if err != nil {
+				return err
+			}
+			return a.Out.Document(api.DoneOf("recovered", fmt.Sprintf("keys of %d mailbox(es)", len(names))))
+		})
+	})
 }
 
 const receiptsDroppedWarning = `warning: %s: %d imported message(s) ask for a receipt and will get none

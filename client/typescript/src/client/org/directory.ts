@@ -115,7 +115,8 @@ export class Directory {
     const { enforced } = by
     const enough = ({ keys }: Found) => {
       const { signed, past } = verdictOf(keys, sender.keys, now)
-      return Boolean(signed || (!enforced && (past || !keys.length)))
+      // Until the key itself is signed, the organisation may choose among several successors.
+      return enforced ? signed?.key === sender.key : Boolean(signed || past || !keys.length)
     }
     const lookup = { name: sender.name, mailbox: '', ofName: by, glance: !enforced }
     const found = isPrincipal(sender.name) ? await this.#find(lookup, enough) : undefined
@@ -181,7 +182,10 @@ export class Directory {
       const lapsed = until > 0 && (until <= now || verdict.other || verdict.past) && !endedAsPlanned(keys, now)
       return new (lapsed ? Lapsed : Unsigned)(owner, ...whyUnsigned(verdict))
     }
-    const found = await this.#find(lookup, (known) => !(check(known) instanceof Unsigned))
+    const found = await this.#find(lookup, (known) => {
+      const signed = check(known)
+      return !(signed instanceof Unsigned) && signed.key === owner.key
+    })
     const result = check(found)
     if (result instanceof Unsigned) throw found.failed ?? result
     return { by: lookup.ofName, signed: result.since, titled }

@@ -32,6 +32,7 @@ export function combinePins(file: Pin, host: Pin): Pin {
     ...pin,
     principal,
     conflict,
+    forked: host.forked && !file.blocked && !conflict,
     firstSeen: pin.key === other.key ? Math.max(pin.firstSeen, other.firstSeen) : pin.firstSeen,
     blocked: file.blocked || host.blocked || conflict,
     marks: pin.marks | (other.marks & (MARK.added | MARK.older)),
@@ -105,10 +106,10 @@ export function learnPin(all: Pinned, next: Pin): (all: Pinned) => unknown {
 
 function hostPartOf(next: Pin, before: Pin, host?: Pin): Pin {
   const accepted = next.accepted === before.accepted ? (host?.accepted ?? 0) : next.accepted
-  const blocked = host?.blocked || (next.blocked && !before.blocked)
+  const blocked = next.blocked && (host?.blocked || !before.blocked)
   if (host && next.key === before.key) {
     const offered = next.offered && next.offered.key !== host.key ? next.offered : host.offered
-    return { ...host, accepted, blocked, offered, offers: withOffer(host.offers, offered?.key) }
+    return { ...host, accepted, blocked, forked: next.forked, offered, offers: withOffer(host.offers, offered?.key) }
   }
   const marks = (next.marks & ~MARK.added) | ((host?.marks ?? 0) & MARK.added) | (isAdded(next) ? MARK.followed : 0)
   return { ...next, accepted, blocked, marks, distrusted: host?.distrusted ?? [] }

@@ -21,7 +21,9 @@ export function consentFor(pin: Pin, key: string): number | undefined {
   return from && from + OVERLAP
 }
 
-export const withBlock = (pin: Pin): Pin => ({ ...pin, blocked: true, distrusted: withoutConsent(pin.distrusted) })
+export function withBlock(pin: Pin): Pin {
+  return { ...pin, blocked: true, forked: false, distrusted: withoutConsent(pin.distrusted) }
+}
 
 export function withAcceptedKey(pin: Pin, key: string): Pin {
   const others = withoutConsent([...pin.distrusted, ...pin.former, pin]).filter((d) => d.key !== key)

@@ -136,7 +136,7 @@ function changed(pin: Pin, c: Claim): SealMQError {
 
 /** Compares a claim with the pins. It pins no new name. */
 export function judge(all: Pinned, changes: Change[], c: Claim, vouched: Vouched = {}): Standing {
-  const pin = pinOf(all, c.name)
+  let pin = pinOf(all, c.name)
   if (!c.from(pin ? pin.principal : c.name)) throw otherPrincipal(c)
   const knownOnly = all.isKnownOnly || vouched.knownOnly
   if (!pin && knownOnly) throw unknown(c)
@@ -144,6 +144,11 @@ export function judge(all: Pinned, changes: Change[], c: Claim, vouched: Vouched
   if (!pin) {
     if (all.pins.size >= PINS_MAX && !vouched.signed) throw c.refused('cannot be pinned', PINS_FULL)
     return { trust: 'new' }
+  }
+  // The organisation has chosen among the successors.
+  if (pin.forked && !former && yieldsTo(pin, vouched)) {
+    pin = { ...pin, blocked: false, forked: false }
+    if (c.key === pin.key) changes.push(learnPin(all, pin))
   }
   if (c.key !== pin.key && !former && pin.key !== NO_KEY) return judgeOther(all, pin, changes, c, vouched)
   if (pin.blocked) throw blocked(pin, c)
@@ -160,6 +165,13 @@ function predecessors(pin: Pin, c: Claim): Pin['former'] {
   return room > 0 ? c.former.filter((f) => !known.has(f.key)).slice(-room) : []
 }
 
+/**
+ * Whether the organisation's signature overrules a pin. A statement from before the pin proves nothing against it: a
+ * node may have kept that of a stolen key. The files have the time of a pin in seconds.
+ */
+const yieldsTo = (pin: Pin, { by, signed }: Vouched): boolean =>
+  !!signed && signed >= Math.floor(pin.firstSeen / SECOND) * SECOND && heeds(pin, by)
+
 /** Decides about a key that the name has never had. */
 function judgeOther(all: Pinned, pin: Pin, changes: Change[], c: Claim, { by, signed, knownOnly }: Vouched): Standing {
   const put = (next: Pin) => changes.push(learnPin(all, next))
@@ -171,9 +183,7 @@ function judgeOther(all: Pinned, pin: Pin, changes: Change[], c: Claim, { by, si
     return { trust: 'pinned', moved: true }
   }
   if (heard && c.succeeds(pin.key)) return move(c.former.slice(c.former.findIndex((f) => f.key === pin.key)))
-  // A statement from before the pin proves nothing against it: a node may have kept that of a stolen key. The files
-  // have the time of a pin in seconds.
-  if (heard && signed && signed >= Math.floor(pin.firstSeen / SECOND) * SECOND && heeds(pin, by))
+  if (heard && signed && yieldsTo(pin, { by, signed }))
     return move([{ key: pin.key, replaced: minutes(Math.min(signed, Date.now())) * MINUTE }, ...predecessors(pin, c)])
   // Of the former keys in the claim's lineage, the nearest one counts.
   const parent = c.former.flatMap(({ key }) => pin.former.find((f) => f.key === key) ?? []).at(-1)
@@ -185,6 +195,7 @@ function judgeOther(all: Pinned, pin: Pin, changes: Change[], c: Claim, { by, si
     put({
       ...pin,
       blocked: pin.blocked || forked,
+      forked: pin.forked || forked,
       offers: withOffer(pin.offers, c.key),
       offered: { key: c.key, at: Date.now() },
     })

@@ -20,6 +20,8 @@ export interface Pin {
   blocked: boolean
   /** The name is blocked because two places disagree. This is not stored. */
   conflict?: boolean
+  /** Only two successors have blocked the name. This is not stored, so a saved block needs a person. */
+  forked?: boolean
   /** Bits of `MARK`. They stay when the pin moves. */
   marks: number
   former: { key: string; replaced: number }[]

@@ -1,0 +1,134 @@
+package server
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/lineage"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// A revoked TLS key is refused like a blocked certificate. A mailbox with a revoked identity key takes no messages, and
+// the signed name of that key is shown as a past statement. Clients need no rule of their own: a node that hides a
+// revocation could withhold a signed one just as well.
+
+var errRevokedOwner = &hinted{
+	refusal(wire.CodeNoKey, "the mailbox still has an identity key that was revoked"),
+	"The owner must run this with its newest credentials: sealmq mailbox reclaim --yes",
+}
+
+func handleKeyRevoke(r *request, m *wire.KeyRevoke) (wire.Message, error) {
+	commands, err := readRevocations(r, m)
+	if err != nil {
+		return nil, err
+	}
+	return r.background(func() (wire.Message, error) { return commitRevocations(r, commands) })
+}
+
+// handleRenewalKeyRevoke is handleKeyRevoke for an operator who renews certificates.
+func handleRenewalKeyRevoke(r *request, m *wire.KeyRevoke) (wire.Message, error) {
+	commands, err := readRevocations(r, m)
+	if err != nil {
+		return nil, err
+	}
+	return commitRevocations(r, commands)
+}
+
+// readRevocations returns a command for each key of a request that is not revoked yet.
+func readRevocations(r *request, m *wire.KeyRevoke) (commands []machine.KeyRevoke, err error) {
+	if err := checkRevocation(r, m); err != nil {
+		return nil, err
+	}
+	control := r.server.control
+	add := func(keys [][32]byte, row storage.Revocation, successor []byte) {
+		row.Subject = m.Subject
+		for _, row.Key = range keys {
+			if control.Grants().Revoked().Find(row.Subject, row.Kind, row.Key) == nil {
+				commands = append(commands,
+					machine.KeyRevoke{Principal: r.principal, Revocation: row, Successor: successor})
+			}
+		}
+	}
+	now := control.NowMillis()
+	grace := clockSkewMinutes * time.Minute // The clock of another node has dated the last messages.
+	if m.Drain {
+		grace = org.Overlap
+	}
+	identity := storage.Revocation{Kind: storage.IdentityKey, TimeMillis: now, LastMailMillis: now + grace.Milliseconds()}
+	add(m.TLSKeys, storage.Revocation{Kind: storage.TLSKey, TimeMillis: now}, nil)
+	add(m.IdentityKeys, identity, bytes.Clone(m.Successor))
+	return commands, nil
+}
+
+func checkRevocation(r *request, m *wire.KeyRevoke) error {
+	if err := cmp.Or(mayAdministerLeader(r, machine.LevelRevocations), checkBlocked(m.Subject)); err != nil {
+		return err
+	}
+	switch {
+	case !r.isOperator() || r.server.node.NowMillis() > r.expires.UnixMilli():
+		return notOperator("only an operator can revoke keys")
+	case slices.Contains(m.TLSKeys, r.tlsKey):
+		return refusal(wire.CodeBadRequest, "an operator cannot revoke the key that it is using")
+	case len(m.Successor) == 0:
+		return nil
+	}
+	s, err := org.Parse(m.Successor)
+	if err != nil || s.Kind != org.Name || s.Subject != m.Subject || !s.Genuine() ||
+		slices.Contains(m.IdentityKeys, s.Key) {
+		return refusal(wire.CodeBadRequest, "the successor is not a signed name of %s for another key", m.Subject)
+	}
+	return r.server.checkNotRevoked(s)
+}
+
+func commitRevocations(r *request, commands []machine.KeyRevoke) (wire.Message, error) {
+	if err := commitAll(r.server.control, commands, (*machine.KeyRevoke).Append); err != nil {
+		return nil, err
+	}
+	// A node that is away stops serving by itself, and a block has usually shut the keys out already.
+	propagationFor(r).wait(addWait, false)
+	return &wire.Done{}, nil
+}
+
+// findRevocation returns the revocation of a principal's identity key, or nil.
+func (s *Server) findRevocation(principal string, key [32]byte) *storage.Revocation {
+	return s.control.Grants().Revoked().Find(principal, storage.IdentityKey, key)
+}
+
+// checkNotRevoked refuses a name that was signed after its key was revoked, because it would displace the successor.
+func (s *Server) checkNotRevoked(name *org.Statement) error {
+	v := s.findRevocation(name.Subject, name.Key)
+	if v == nil || name.Kind != org.Name || !name.Ended.IsZero() || name.Since.UnixMilli() <= v.TimeMillis {
+		return nil
+	}
+	return refusal(wire.CodeBadRequest, "this identity key of %s was revoked: sign its newest key with sealmq org sign",
+		name.Subject)
+}
+
+// endIfRevoked turns the signed name of a revoked key into a past statement. Clients add the overlap to the end of such
+// a statement, so it is dated back by that much. The subject itself gets no grace, so that it stops sending before
+// receivers stop accepting.
+func (s *Server) endIfRevoked(name *org.Statement, asker string) {
+	v := s.findRevocation(name.Subject, name.Key)
+	if v == nil || name.Kind != org.Name {
+		return
+	}
+	last := v.LastMailMillis
+	if asker == name.Subject {
+		last = v.TimeMillis
+	}
+	if ended := time.UnixMilli(last).Add(-org.Overlap); name.Ended.IsZero() || ended.Before(name.Ended) {
+		name.Ended = ended
+	}
+}
+
+// isRevokedRecord reports whether a revoked identity key of an owner has signed a key record.
+func (s *Server) isRevokedRecord(owner string, record []byte) bool {
+	return slices.ContainsFunc(s.control.Grants().Revoked()[owner], func(v storage.Revocation) bool {
+		return v.Kind == storage.IdentityKey && lineage.SignedRecord(v.Key, record)
+	})
+}

@@ -1,0 +1,47 @@
+package access
+
+import (
+	"context"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/renewal"
+)
+
+// finishReplacement revokes the keys that a command has replaced under a block, or says that they still work.
+func finishReplacement(ctx context.Context, a *cli.App, ca string, plan renewal.Replacement) {
+	if plan = plan.WithoutKept(ca); plan.IsEmpty() {
+		return
+	}
+	revoked, err := withApp(&renewal.Renewal{CA: ca}, a).RevokeReplaced(ctx, plan.Principal)
+	plan.Report(a.Out.Say, revoked, err)
+}
+
+// revokeMissed revokes the keys that this machine has replaced offline under a block. It must precede a change of that
+// block, after which nothing shows when they were replaced.
+func revokeMissed(ctx context.Context, a *cli.App, c *client.Client, ca, name string) error {
+	if ca, _ = a.CADir(ca); ca == "" || !hasCAs(ca) {
+		return nil
+	}
+	_, err := renewal.RevokeReplaced(ctx, c, ca, name)
+	return err
+}
+
+// revokeBeforeUnblock fails if an unblock would bring a replaced key back, unless the operator confirms that.
+func revokeBeforeUnblock(ctx context.Context, a *cli.App, c *client.Client, name string) error {
+	if err := revokeMissed(ctx, a, c, "", name); err != nil && !a.Yes {
+		return fail.Advise(err, "the keys of %s that were replaced under the block may work again. To unblock "+
+			"anyway, add --yes", name)
+	}
+	return nil
+}
+
+// tryRevokeMissed is revokeMissed for a new block, which may be urgent and must not fail because of it.
+func tryRevokeMissed(ctx context.Context, a *cli.App, c *client.Client, ca, name string) {
+	ctx, cancel := context.WithTimeout(ctx, a.Env().Timeout/4)
+	defer cancel()
+	if err := revokeMissed(ctx, a, c, ca, name); err != nil {
+		a.Out.Line("warning: could not revoke the keys that were replaced under an earlier block: " + err.Error())
+	}
+}

@@ -1,0 +1,191 @@
+package renewal
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// A key that is replaced under a block is revoked, so that it does not return with an unblock. The commands that
+// replace a key do that at once. Every renewal and every unblock makes up for those that could not reach the cluster.
+
+// ErrCannotRevoke means that the cluster is below the feature level for revocations.
+var ErrCannotRevoke = errors.New("the cluster cannot revoke keys before sealmq upgrade finish, so the replaced keys " +
+	"are refused only while their block lasts")
+
+// ErrOffline is why a command that only writes files revokes nothing.
+var ErrOffline = errors.New("the cluster was not contacted")
+
+// Revoke revokes keys through an operator's connection.
+func Revoke(ctx context.Context, c *client.Client, keys wire.KeyRevoke) error {
+	err := admin.New(c).RevokeKeys(ctx, keys)
+	if errors.Is(err, client.CodeUnsupported) {
+		return ErrCannotRevoke
+	}
+	return err
+}
+
+// RevokeReplaced revokes the keys of a principal that a CA directory has replaced under its present block, and returns
+// them. It does nothing for a client that may not list the blocks.
+func RevokeReplaced(ctx context.Context, c *client.Client, ca, principal string) (keys wire.KeyRevoke, err error) {
+	blocks, err := client.Collect(c.Blocks(ctx))
+	if errors.Is(err, client.CodePermissionDenied) {
+		return keys, nil
+	}
+	i := slices.IndexFunc(blocks, func(b client.Block) bool { return b.Principal == principal })
+	if i < 0 {
+		return keys, err
+	}
+	signer, err := local.OpenOrganisation(ca)
+	if err != nil {
+		return keys, err
+	}
+	keys, err = local.OpenRegister(ca).FindReplacedUnder(blocks[i].Before, principal, signer)
+	if err != nil || isEmpty(keys) {
+		return keys, err
+	}
+	return keys, Revoke(ctx, c, keys)
+}
+
+func isEmpty(keys wire.KeyRevoke) bool { return len(keys.TLSKeys)+len(keys.IdentityKeys) == 0 }
+
+// RevokeReplaced is like the function [RevokeReplaced], but connects with the CAs and needs no operator.
+func (r *Renewal) RevokeReplaced(ctx context.Context, principal string) (keys wire.KeyRevoke, err error) {
+	if r.Offline {
+		return keys, ErrOffline
+	}
+	r.register = local.OpenRegister(r.CA)
+	if r.signer, err = local.OpenOrganisation(r.CA); err != nil {
+		return keys, err
+	}
+	if r.cluster, err = r.reachCluster(); err != nil {
+		return keys, err
+	}
+	defer r.cluster.close()
+	if !r.cluster.answers(ctx) {
+		return keys, errAway
+	}
+	ctx, cancel := r.request(ctx)
+	defer cancel()
+	var page wire.PrincipalListReply
+	err = r.cluster.call(ctx, &wire.PrincipalList{Limit: 1, Only: principal}, &page)
+	if err != nil || len(page.Items) == 0 {
+		return keys, err
+	}
+	return r.revokeUnder(ctx, page.Items[0].BlockedMillis, principal)
+}
+
+// revokeFormerKeys follows a run with new keys, which has retired some certificates.
+func (r *Renewal) revokeFormerKeys(ctx context.Context, former []*local.Certificate) {
+	for _, c := range former {
+		if c.Retired && c.Name.Role != pki.Node {
+			online := *r
+			revoked, err := online.RevokeReplaced(ctx, c.Name.Principal())
+			Replacement{Principal: c.Name.Principal(), TLSKey: c.Key()}.Report(r.Say, revoked, err)
+		}
+	}
+}
+
+// revokeAllReplaced revokes what was replaced under any of the surveyed blocks.
+func (r *Renewal) revokeAllReplaced(ctx context.Context) {
+	if r.surveyed == nil {
+		return
+	}
+	for _, principal := range slices.Sorted(maps.Keys(r.surveyed.blocks)) {
+		_, err := r.revokeUnder(ctx, r.surveyed.blocks[principal], principal)
+		if err != nil && !errors.Is(err, ErrCannotRevoke) {
+			r.report.add("the replaced keys of "+principal, err)
+		}
+		if errors.Is(err, errAway) || errors.Is(err, ErrCannotRevoke) {
+			return
+		}
+	}
+}
+
+func (r *Renewal) revokeUnder(ctx context.Context, blockMillis int64, principal string,
+) (keys wire.KeyRevoke, err error) {
+	if blockMillis == 0 {
+		return keys, nil
+	}
+	keys, err = r.register.FindReplacedUnder(time.UnixMilli(blockMillis), principal, r.signer)
+	if err != nil || isEmpty(keys) {
+		return keys, err
+	}
+	ctx, cancel := r.request(ctx)
+	defer cancel()
+	if err = r.cluster.call(ctx, &keys, new(wire.Done)); errors.Is(err, errNotServed) {
+		return keys, ErrCannotRevoke
+	}
+	return keys, err
+}
+
+// Replacement names the keys of a principal that a command has just replaced.
+type Replacement struct {
+	Principal   string
+	TLSKey      [32]byte // its SHA-256; zero if no TLS key was replaced
+	IdentityKey [32]byte // zero if no signed identity key was replaced
+}
+
+// Report tells the operator which of the keys still work, given the results of [RevokeReplaced].
+func (p Replacement) Report(say func(format string, args ...any), revoked wire.KeyRevoke, err error) {
+	if err != nil {
+		say("no key was revoked: %v. The earlier files of %s work unless they are blocked. If they are, run sealmq "+
+			"renew here before any unblock", err, p.Principal)
+		return
+	}
+	if slices.Contains(revoked.TLSKeys, p.TLSKey) {
+		say("the former TLS key of %s was replaced under a block, and is revoked for good", p.Principal)
+	} else if p.TLSKey != [32]byte{} {
+		say("the earlier files of %s still work until their certificate expires. If they were stolen, see "+
+			"docs/operating/access-control.md#revoke-access", p.Principal)
+	}
+	if slices.Contains(revoked.IdentityKeys, p.IdentityKey) {
+		say("the former identity key of %s was replaced under a block, and is revoked for good", p.Principal)
+	} else if p.IdentityKey != [32]byte{} {
+		say("the earlier files of %s can still send with the former identity key for a day", p.Principal)
+	}
+}
+
+// PlanReplacement returns the keys that a principal has in a CA directory, before a command replaces them.
+func PlanReplacement(ca, principal string) Replacement {
+	p := Replacement{Principal: principal, IdentityKey: findSignedKey(ca, principal)}
+	for _, c := range local.OpenRegister(ca).Of(principal) {
+		if !c.Retired {
+			p.TLSKey = c.Key()
+		}
+	}
+	return p
+}
+
+// findSignedKey returns zero if a name is not signed. The command that replaces a key reports a damaged directory.
+func findSignedKey(ca, name string) [32]byte {
+	if signer, _ := local.OpenOrganisation(ca); signer != nil {
+		if signed, _ := signer.Name(name); signed != nil {
+			return signed.Key
+		}
+	}
+	return [32]byte{}
+}
+
+// WithoutKept leaves out the keys of a plan that the directory still has as current.
+func (p Replacement) WithoutKept(ca string) Replacement {
+	isRetired := func(c *local.Certificate) bool { return c.Retired && c.Key() == p.TLSKey }
+	if !slices.ContainsFunc(local.OpenRegister(ca).Of(p.Principal), isRetired) {
+		p.TLSKey = [32]byte{}
+	}
+	if findSignedKey(ca, p.Principal) == p.IdentityKey {
+		p.IdentityKey = [32]byte{}
+	}
+	return p
+}
+
+// IsEmpty reports whether no key was replaced.
+func (p Replacement) IsEmpty() bool { return p == Replacement{Principal: p.Principal} }

@@ -1,0 +1,262 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// The new identity key of a stolen file has two proofs. The former key signs it, so that partners and running programs
+// follow as after a rekey. The certificate names it as a replacement, so that it can also take the mailboxes from a
+// successor that the thief has made.
+
+// theft is one run of [Update.ReplaceStolen].
+type theft struct {
+	Update
+	ca       string
+	operator *client.Client
+	issued   *local.Certificate
+	former   *envelope.Identity
+	signer   *local.Organisation // nil if there is none
+
+	blocked   time.Time
+	stolen    [][32]byte // the identity keys that the thief may have
+	localKeys bool       // a mailbox keeps its private keys on the service's hosts
+}
+
+// ReplaceStolen blocks a service, gives its file a new TLS key and a new identity key, revokes all earlier keys, and
+// takes the mailboxes back. After an error, call it again, which replaces the keys once more.
+func (u Update) ReplaceStolen(ctx context.Context, ca string, operator *client.Client,
+	connect func(client.Options) (*client.Client, error)) error {
+	t := &theft{Update: u, ca: ca, operator: operator}
+	if err := t.checkFile(ctx); err != nil {
+		return err
+	}
+	if err := t.blockService(ctx); err != nil {
+		return fail.NeedsAdmin(operator, err)
+	}
+	next, err := t.replaceKeys(ctx)
+	if err != nil {
+		return fail.Advise(err, "%s is blocked. To finish, run this command again", t.former.Name())
+	}
+	var unsigned error
+	if t.signer != nil && !t.signer.CanSign() {
+		unsigned = &fail.Error{Exit: fail.ExitPartial, Code: "partial",
+			Message: "the keys are replaced, but the new identity key is not signed",
+			Hint:    adviseSigning(t.signer, next.Name(), next.PublicKey())}
+	}
+	unclaimed := t.reclaimMailboxes(ctx, connect)
+	if unclaimed != nil && unsigned != nil {
+		t.say("%s", fail.Explain(unsigned).Hint)
+	}
+	return cmp.Or(unclaimed, unsigned)
+}
+
+// checkFile refuses a file whose keys cannot be replaced, before the service is blocked.
+func (t *theft) checkFile(ctx context.Context) (err error) {
+	if t.issued, err = t.findIssued(t.ca); err != nil {
+		return err
+	}
+	if t.issued.Name.Role != local.Service {
+		return fail.Usage("--stolen is for services. Block %s, and then use --new-key", t.issued.Name.Principal())
+	}
+	if t.former, err = t.openIdentity(t.issued.Name.ID); err != nil {
+		return err
+	}
+	if t.signer, err = local.OpenOrganisation(t.ca); err != nil {
+		return err
+	}
+	if !t.Confirmed {
+		if err := t.refuseOutdated(t.signer, t.former.Name()); err != nil {
+			return fail.Advise(err, "use the newest copy of the file. If the signed key is the thief's, add --yes")
+		}
+		if err := refuseRemoved(ctx, t.issued, t.operator); err != nil {
+			return err
+		}
+	}
+	return t.takeIssued(ctx, t.ca, t.issued, t.operator)
+}
+
+func (t *theft) openIdentity(holder string) (*envelope.Identity, error) {
+	name, _, sealed, err := envelope.PublicIdentity(t.Parts[credentials.Identity])
+	switch {
+	case err != nil:
+		return nil, err
+	case sealed:
+		return nil, fail.Usage("cannot replace an identity key that has a passphrase. Remove that first: "+
+			"sealmq --context %s id passphrase --remove", t.out.Path)
+	case name != holder: // Otherwise the file's author could have a key signed for another service.
+		return nil, fail.Usage("the identity in %s has another name than its certificate", t.out.Path)
+	}
+	id, err := envelope.ParseIdentity(t.Parts[credentials.Identity])
+	if err != nil || t.Parts[credentials.Lineage] == nil {
+		return id, err
+	}
+	return id, id.UnmarshalFormer(t.Parts[credentials.Lineage])
+}
+
+func (t *theft) blockService(ctx context.Context) (err error) {
+	if t.blocked, _, err = t.operator.Block(ctx, t.former.Name()); err != nil {
+		return err
+	}
+	// The block would also cover a certificate from a clock that is behind the cluster's.
+	select {
+	case <-time.After(time.Until(t.blocked)):
+	case <-ctx.Done():
+		return fail.Usage("%s is blocked, but this machine's clock is behind the block. Correct it, or run this "+
+			"command again after %s", t.former.Name(), t.blocked.UTC().Format(time.RFC3339))
+	}
+	return local.OpenRegister(t.ca).NoteBlock(t.former.Name(), t.blocked)
+}
+
+func (t *theft) replaceKeys(ctx context.Context) (*envelope.Identity, error) {
+	t.stolen = identityKeys(t.Parts)
+	if err := t.listMailboxKeys(ctx); err != nil {
+		return nil, err
+	}
+	next, err := t.replaceIdentityKey()
+	if err != nil {
+		return nil, err
+	}
+	if err := t.signIdentityKey(next); err != nil {
+		return nil, err
+	}
+	replacement := pki.Replacement{Key: next.PublicKey(), Millis: time.Now().UnixMilli()}
+	if err := t.replaceTLSKey(t.ca, t.issued, replacement); err != nil {
+		return nil, err
+	}
+	return next, t.revokeKeys(ctx)
+}
+
+// listMailboxKeys notes the identity keys of the service's mailboxes, among which are those that the thief has made.
+func (t *theft) listMailboxKeys(ctx context.Context) error {
+	for box, err := range t.operator.Mailboxes(ctx, client.MailboxFilter{}) {
+		if err != nil {
+			return err
+		}
+		if box.Owner != t.former.Name() || box.RecordVersion == 0 {
+			continue
+		}
+		t.localKeys = t.localKeys || !slices.Contains(box.Settings, client.KeysSetting(true))
+		if box.OwnerKey == [32]byte{} || slices.Contains(t.stolen, box.OwnerKey) {
+			continue
+		}
+		t.say("warning: %s has the key %s, which is not in this file. What was sent to that key cannot be opened: "+
+			"see sealmq mailbox show", box.Name, envelope.Fingerprint(box.OwnerKey))
+		if len(t.stolen) < wire.RevokedItems/2 { // The thief must not be able to overfill the request.
+			t.stolen = append(t.stolen, box.OwnerKey)
+		}
+	}
+	return nil
+}
+
+// replaceIdentityKey saves a successor in the file. All other keys become former ones, because the thief has them too.
+func (t *theft) replaceIdentityKey() (*envelope.Identity, error) {
+	next, err := envelope.NewIdentity(t.former.Name())
+	if err != nil {
+		return nil, err
+	}
+	if err := next.Succeed(t.former, time.Now()); err != nil {
+		return nil, err
+	}
+	if t.Parts[credentials.Lineage], err = next.MarshalFormer(); err != nil {
+		return nil, err
+	}
+	for part, content := range maps.Clone(t.Parts) {
+		if _, key, _, err := envelope.PublicIdentity(content); credentials.IsIdentityKey(part) && err == nil {
+			delete(t.Parts, part)
+			t.Parts[credentials.FormerKey(key)] = content
+		}
+	}
+	t.Parts[credentials.Identity] = next.Marshal()
+	return next, t.Save()
+}
+
+func (t *theft) signIdentityKey(next *envelope.Identity) error {
+	if !t.signer.CanSign() {
+		return nil
+	}
+	before, err := t.signer.Name(next.Name())
+	if err != nil {
+		return err
+	}
+	var lifetime time.Duration
+	if before != nil {
+		lifetime = before.Until.Sub(before.Issued)
+	}
+	_, err = t.signer.SignName(next.Name(), next.PublicKey(), lifetime)
+	return err
+}
+
+// revokeKeys revokes all keys from before the block, because the stolen copy may be of any earlier version of the file.
+func (t *theft) revokeKeys(ctx context.Context) error {
+	register := local.OpenRegister(t.ca)
+	for _, c := range register.Of(t.former.Name()) {
+		if c.Retired || !c.Issued.Before(t.blocked) {
+			continue
+		}
+		if err := c.Retire(t.ca); err != nil {
+			return err
+		}
+	}
+	keys, err := register.FindReplacedUnder(t.blocked, t.former.Name(), t.signer)
+	if err != nil {
+		return err
+	}
+	keys.Drain = false
+	keys.TLSKeys = unite(keys.TLSKeys, t.issued.Key())
+	keys.IdentityKeys = unite(keys.IdentityKeys, t.stolen...)
+	if keys.Successor != nil {
+		if err := renewal.GiveStatements(ctx, t.operator, t.signer, [][]byte{keys.Successor}); err != nil {
+			return err
+		}
+	}
+	if err = renewal.Revoke(ctx, t.operator, keys); errors.Is(err, renewal.ErrCannotRevoke) {
+		t.say("warning: %v", err)
+		return nil
+	}
+	return err
+}
+
+func unite(keys [][32]byte, more ...[32]byte) [][32]byte {
+	for _, key := range more {
+		if !slices.Contains(keys, key) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+func (t *theft) reclaimMailboxes(ctx context.Context, connect func(client.Options) (*client.Client, error)) error {
+	unclaimed := func(reason any) error {
+		return &fail.Error{Exit: fail.ExitPartial, Code: "partial",
+			Message: fmt.Sprintf("the keys are replaced, but the mailboxes take no messages yet: %v", reason),
+			Hint: "deploy the file, and run this on a host of the service: sealmq --context " + t.out.Path +
+				" mailbox reclaim --yes"}
+	}
+	if t.localKeys {
+		return unclaimed("some keep their keys on the service's hosts")
+	}
+	c, err := connect(client.FromCredentials(t.Parts.Marshal()))
+	if err != nil {
+		return unclaimed(err)
+	}
+	defer c.Close()
+	if _, err := c.ReclaimMailboxes(ctx); err != nil {
+		return unclaimed(err)
+	}
+	return nil
+}
