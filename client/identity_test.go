@@ -125,7 +125,7 @@ func TestBackupFromBeforeRekey(t *testing.T) {
 				dir := t.TempDir()
 				bob := f.host(t, last.opts.Identity)
 				if bob.opts.former.dir = dir; pins {
-					bob.opts.Pins = last.opts.Pins
+					bob.usePins(last.opts.Pins)
 				}
 				if _, err := bob.Receive(t.Context(), "box"); !errs.Is(err, CodeNoKey) {
 					t.Fatalf("while the former key is put away: %v", err)

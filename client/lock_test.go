@@ -20,7 +20,7 @@ func TestLockedPinsObeyTheDeadline(t *testing.T) {
 	cancel()
 	pins, err := OpenPinsContext(ended, path)
 	succeeds(t, err)
-	alice.opts.Pins = pins
+	alice.usePins(pins)
 	succeeds(t, new(store.Lock).With(path+".lock", func() error {
 		if _, err := pins.Check("carol", key(1)); err == nil || !strings.Contains(err.Error(), path+".lock") {
 			t.Errorf("a change by hand: %v", err)
@@ -44,7 +44,7 @@ func TestAckWaitsForThePin(t *testing.T) {
 	t.Parallel()
 	f, path := newFake(t, 1), filepath.Join(t.TempDir(), "pins.toml")
 	alice, bob := pair(t, f)
-	bob.opts.Pins = openPins(t, path)
+	bob.usePins(openPins(t, path))
 	mustSend(t, alice, "box", "x")
 	m, handle := receiveBody(t, bob, "x"), make(chan string, 1)
 	succeeds(t, m.Extend(t.Context(), time.Hour))

@@ -127,13 +127,13 @@ func TestRefusedNamesDieSlowly(t *testing.T) {
 func TestEveryAckPins(t *testing.T) {
 	withPair(t, func(t *testing.T, f *fakeCluster, _, bob *Client) {
 		path := filepath.Join(t.TempDir(), "pins.toml")
-		bob.opts.Pins = openPins(t, path)
+		bob.usePins(openPins(t, path))
 		for name, ack := range map[string]func(){
 			"one": func() { receiveBody(t, bob, "x").Ack(t.Context()) },
 			"all": func() { bob.AckAll(t.Context(), receiveBody(t, bob, "x")) },
 			"handle": func() {
 				handle, other := receiveBody(t, bob, "x").Handle(), f.restarted(t, bob)
-				other.opts.Pins = openPins(t, path)
+				other.usePins(openPins(t, path))
 				other.AckHandles(t.Context(), handle)
 			},
 			"handler": func() {
@@ -155,7 +155,7 @@ func TestEveryAckPins(t *testing.T) {
 func TestBlockReachesABusyReceiver(t *testing.T) {
 	withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
 		path := filepath.Join(t.TempDir(), "pins.toml")
-		bob.opts.Pins = openPins(t, path)
+		bob.usePins(openPins(t, path))
 		exchange(t, alice, bob)
 		exchange(t, alice, bob)
 		openPins(t, path).Block("alice")
@@ -173,6 +173,7 @@ func TestKnownOnly(t *testing.T) {
 	withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
 		mustCreate(t, alice, "hers")
 		bob.opts.KnownOnly = true
+		bob.directory = newDirectory(bob)
 		wantUnsent(t, bob, "hers", CodeKeyChanged)
 		wantRefused(t, alice, bob)
 		bob.opts.Pins.Add("alice", alice.opts.Identity.PublicKey(), "alice")
@@ -295,7 +296,7 @@ func TestOwnFormerKeys(t *testing.T) {
 func TestLiesAboutAMailbox(t *testing.T) {
 	withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
 		path := filepath.Join(t.TempDir(), "pins.toml")
-		alice.opts.Pins = openPins(t, path)
+		alice.usePins(openPins(t, path))
 		deleted := f.backup()
 		time.Sleep(time.Hour)
 		bob.DeleteMailbox(t.Context(), "box")
@@ -326,7 +327,7 @@ func TestLiesAboutAMailbox(t *testing.T) {
 		} {
 			f.replace(honest, incarnation)
 			lie.tell()
-			alice.opts.Pins = openPins(t, path)
+			alice.usePins(openPins(t, path))
 			_, err := f.restarted(t, alice).Send(t.Context(), "box", nil)
 			if !errs.Is(err, lie.want) || len(taken[*wire.Send](f)) > 0 {
 				t.Errorf("%s: %v, want %s", lie.name, err, lie.want)

@@ -310,7 +310,7 @@ func TestForgedRecordIsRefused(t *testing.T) {
 		f.boxes["box"].record, f.boxes["box"].version = raw, r.Version
 		f.mu.Unlock()
 		fresh := connect(t, f.optionsFor("alice", alice.opts.Identity, alice.opts.KeyStore))
-		fresh.opts.Pins = alice.opts.Pins
+		fresh.usePins(alice.opts.Pins)
 		_, err = fresh.Send(ctx, "box", []byte("2"))
 		if !errs.Is(err, CodeKeyChanged) && !errs.Is(err, CodeBadSeal) {
 			t.Errorf("%s: %v", name, err)
@@ -354,4 +354,10 @@ func TestUnwantedSendersAreNotPinned(t *testing.T) {
 	if _, found, err := bob.opts.Pins.Lookup("alice"); found || err != nil {
 		t.Errorf("pinned: %v, %v", found, err)
 	}
+}
+
+// usePins gives other pins to a client that is connected.
+func (c *Client) usePins(pins *Pins) {
+	c.opts.Pins = pins
+	c.directory = newDirectory(c)
 }
