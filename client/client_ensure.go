@@ -28,6 +28,9 @@ type MailboxSpec struct {
 	// InheritChoices keeps the policy and keys=local of the last mailbox with this name, even with MustBeNew. Set it if
 	// the program creates the mailbox whenever it is missing, and ignores [CodeExists].
 	InheritChoices bool
+	// ShortKeysByDefault gives a new mailbox keys-last=30d in place of 1y, unless Settings has keys-last. Unlike that
+	// setting, it leaves an existing mailbox alone.
+	ShortKeysByDefault bool
 }
 
 // Ensured is the result for one [MailboxSpec].
@@ -47,8 +50,11 @@ type Ensured struct {
 // principal needs the manage permission for the names. Until it is closed, the client renews the keys of these
 // mailboxes in the background, so they keep accepting messages even if nobody receives from them.
 //
-// A missing mailbox keeps the policy and keys=local of the last one with its name, unless that was deleted with this
-// key store or the spec has MustBeNew. Otherwise a node could remove both by hiding the mailbox.
+// A new mailbox gets [KeysLastYearSetting], unless its spec has keys-last or keys=local, or the cluster is below
+// feature level 5.
+//
+// A missing mailbox keeps the policy, keys=local and the lack of that year from the last one with its name, unless that
+// was deleted with this key store or the spec has MustBeNew. Otherwise a node could undo them by hiding the mailbox.
 //
 // A mailbox that senders would refuse or skip for lack of a title causes an [EventWarning].
 //
@@ -215,6 +221,7 @@ func (e *ensuring) create(ctx context.Context, all []wanted) (left []wanted, err
 	}
 	results, err := e.request(ctx, &m)
 	var made, unused []*creation
+	var again []wanted
 	for i, k := range keys {
 		switch {
 		case err != nil:
@@ -225,6 +232,10 @@ func (e *ensuring) create(ctx context.Context, all []wanted) (left []wanted, err
 			continue
 		case results[i].Code == wire.CodeExists && !k.spec.MustBeNew:
 			left = append(left, k.wanted)
+		case k.defaultYear && errs.Is(e.refused(k.wanted, results[i]), CodeUnsupported):
+			short := *k.spec // The cluster may be below feature level 5.
+			short.ShortKeysByDefault = true
+			again = append(again, wanted{&short, k.Ensured})
 		default:
 			k.Err = e.refused(k.wanted, results[i])
 		}
@@ -236,7 +247,10 @@ func (e *ensuring) create(ctx context.Context, all []wanted) (left []wanted, err
 	}
 	c.noteCreated(made)
 	c.dropFirstKeys(unused)
-	return left, err
+	if len(again) > 0 {
+		again, err = e.create(ctx, again)
+	}
+	return append(left, again...), err
 }
 
 func (e *ensuring) request(ctx context.Context, m *wire.MailboxEnsure) ([]wire.MailboxEnsured, error) {
@@ -287,10 +301,7 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 	}
 	e.answered()
 	w.ID, w.Changed = known.Ref.ID, differs || known.Record == nil
-	if !w.Changed && !known.MayBeDue(e.c.now()) {
-		return nil
-	}
-	if known, err = box.keys.RotateIfDue(ctx, known, w.spec.policy()); err != nil {
+	if known, err = box.keys.RenewForEnsure(ctx, known, w.spec.policy(), w.Changed); err != nil {
 		return err
 	}
 	return w.spec.fits(box, known) // another host may have published the first keys
@@ -316,7 +327,7 @@ func (e *ensuring) stepByStep(ctx context.Context, w wanted) {
 	defer e.answered()
 	settings := w.spec.settings()
 	w.ID, w.Err = e.c.createStepByStep(ctx, w.Name,
-		createOptions{policy: w.spec.policy(), settings: settings, ensures: w.spec.inherits()})
+		createOptions{policy: w.spec.policy(), settings: settings, spec: w.spec})
 	if w.Created = w.Err == nil; w.spec.MustBeNew || !errs.Is(w.Err, CodeExists) {
 		return
 	}
@@ -336,6 +347,8 @@ type creation struct {
 	mailboxkeys.FirstKeys
 	policy   envelope.Policy // with the choices that the mailbox inherits
 	settings []Setting       // likewise
+
+	defaultYear bool // settings has keys-last=1y only by default
 }
 
 // storeFirstKeys makes keys for mailboxes and puts them into the key store. It leaves out those that get an error.
@@ -348,6 +361,9 @@ func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now mailboxke
 	pace.SeveralAtOnce(keys, func(k *creation) {
 		if k.spec.inherits() {
 			k.policy, k.settings = c.keys.AddInheritedChoices(k.Name, k.policy, k.settings)
+		}
+		if c.allowsDefaultYear(k.spec, k.settings) {
+			k.settings, k.defaultYear = mailboxkeys.AddDefaultYear(k.settings)
 		}
 	})
 	for _, k := range keys {
@@ -377,6 +393,15 @@ func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now mailboxke
 		}
 	})
 	return slices.DeleteFunc(keys, func(k *creation) bool { return k.Err != nil })
+}
+
+// allowsDefaultYear reports whether neither the spec nor the mailbox's predecessor declines the default keys-last=1y.
+func (c *Client) allowsDefaultYear(spec *MailboxSpec, settings []Setting) bool {
+	if spec.ShortKeysByDefault || !spec.inherits() {
+		return !spec.ShortKeysByDefault
+	}
+	before, _ := c.opts.Pins.store.Recall(c.opts.Cluster, spec.Name, c.is) // No node can cause an error.
+	return before == nil || !c.keys.InheritsShortKeys(spec.Name, before.Mailbox, settings)
 }
 
 // dropFirstKeys removes the keys of mailboxes that were not created. If some stay, they only take room.

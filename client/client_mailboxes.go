@@ -13,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
@@ -88,12 +89,13 @@ type CreateOption func(*createOptions)
 
 type createOptions struct {
 	noKeys   bool
-	ensures  bool // the mailbox is created only because the nodes report it as missing
+	spec     *MailboxSpec // nil with noKeys
 	policy   envelope.Policy
 	settings []Setting
 }
 
-// NoKeys creates a mailbox without keys. Sends to it fail until its owner receives from it for the first time.
+// NoKeys creates a mailbox without keys. Sends to it fail until its owner receives from it for the first time. It
+// has keys-last=30d, because there is no key record to extend.
 func NoKeys() CreateOption { return func(o *createOptions) { o.noKeys = true } }
 
 // Signed requires senders to sign every message. Without this option, anyone who has the mailbox's private keys could
@@ -162,7 +164,8 @@ func (c *Client) createStepByStep(ctx context.Context, name string, o createOpti
 	if err != nil {
 		return id, err
 	}
-	if !o.ensures {
+	defaultYear := !o.noKeys && c.allowsDefaultYear(o.spec, o.settings)
+	if o.noKeys || !o.spec.inherits() {
 		c.keys.ForgetNames(name)
 	}
 	if len(o.settings) > 0 { // before there are keys, and so before anybody can send
@@ -177,6 +180,12 @@ func (c *Client) createStepByStep(ctx context.Context, name string, o createOpti
 		}
 		if err != nil {
 			return id, box.withoutKeys(ctx, id, err)
+		}
+	}
+	if defaultYear {
+		if err := box.keys.ChooseDefaultYear(ctx, id, o.settings); err != nil {
+			c.warn(name, "a new mailbox closes after 30 idle days unless you set keys-last=1y: %v",
+				pinstore.Nameless(err))
 		}
 	}
 	return id, nil

@@ -175,6 +175,7 @@ func KeysLastSetting(untilTTL bool) Setting {
 
 // KeysLastYearSetting lets a mailbox accept messages for up to a year while its owner is away (keys-last=1y), whatever
 // its TTL is. It has the price of [KeysLastSetting], which also turns it off. It needs feature level 5.
+// It is the default for new mailboxes with keys=cluster.
 func KeysLastYearSetting() Setting {
 	return Setting{Setting: wire.SettingKeysLast, Value: wire.KeysLastYear}
 }
@@ -216,6 +217,9 @@ func (c *Client) SetMailbox(ctx context.Context, name string, settings ...Settin
 		if err != nil {
 			return Mailbox{}, err
 		}
+	}
+	if known.Owner == c.Principal() {
+		box.keys.RenewInPassing(ctx)
 	}
 	shown, err := c.ShowMailbox(ctx, name)
 	if errs.Is(err, CodePermissionDenied) {

@@ -37,25 +37,26 @@ type fakeCluster struct {
 	// millions of pings, which test nothing.
 	lookEvery time.Duration
 
-	mu        sync.Mutex
-	nodes     map[string]*fakeNode
-	leaders   map[uint16]string
-	boxes     map[string]*fakeBox
-	origins   map[[16]byte]wire.Origin // by session
-	grants    []wire.Grant
-	signed    [][]byte // the statements with which nodes answer every lookup
-	limits    wire.Limits
-	skew      time.Duration
-	ttl       time.Duration
-	caps      wire.Capabilities
-	opens     Opens              // of all mailboxes
-	keepsKeys bool               // mailboxes can keep private keys
-	signer    *envelope.Identity // signs ttl if it is above 14 days
-	undying   bool               // expired messages are delivered all the same
-	incarn    uint64
-	elections uint64 // so far
-	notOpen   bool   // hellos are refused, as after a restore
-	observed  []observed
+	mu          sync.Mutex
+	nodes       map[string]*fakeNode
+	leaders     map[uint16]string
+	boxes       map[string]*fakeBox
+	origins     map[[16]byte]wire.Origin // by session
+	grants      []wire.Grant
+	signed      [][]byte // the statements with which nodes answer every lookup
+	limits      wire.Limits
+	skew        time.Duration
+	ttl         time.Duration
+	caps        wire.Capabilities
+	opens       Opens               // of all mailboxes
+	keepsKeys   bool                // mailboxes can keep private keys
+	refusesYear wire.MailboxEnsured // the answer to keys-last=1y below feature level 5
+	signer      *envelope.Identity  // signs ttl if it is above 14 days
+	undying     bool                // expired messages are delivered all the same
+	incarn      uint64
+	elections   uint64 // so far
+	notOpen     bool   // hellos are refused, as after a restore
+	observed    []observed
 	// sessionWindow is how many sessions the last hello said that its client keeps.
 	sessionWindow int
 	// sessionMinutes is how many minutes the sessions of a mailbox may have left together; 0 means no limit.

@@ -210,6 +210,7 @@ func (r *recipient) prepare(ctx context.Context) error {
 		}
 		defer done()
 	}
+	r.box.c.renewReturnMailboxes(ctx, r.extra)
 	if err := r.box.requestReceipt(ctx, r.extra); err != nil {
 		return err
 	}

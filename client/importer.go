@@ -103,13 +103,28 @@ func (in *importer) bringSettings(ctx context.Context) error {
 	if err != nil || here.RecordVersion != 0 {
 		return err
 	}
-	m := &wire.MailboxSet{Name: in.info.Name, ID: in.info.ID}
-	m.Settings = slices.DeleteFunc(settinglist.Ordered(in.info.Settings()), func(s Setting) bool {
+	settings := slices.DeleteFunc(settinglist.Ordered(in.info.Settings()), func(s Setting) bool {
 		return s.Setting == wire.SettingPause || s.Value == settinglist.ValueOf(here.Settings, s.Setting)
 	})
-	if len(m.Settings) == 0 {
+	err = in.putSettings(ctx, settings)
+	year := slices.Index(settings, KeysLastYearSetting())
+	if year < 0 || !errs.Is(err, CodeUnsupported) {
+		return err
+	}
+	// New mailboxes have that setting by default, so it must not keep them out of an older cluster.
+	err = in.putSettings(ctx, slices.Delete(settings, year, year+1))
+	if err == nil {
+		in.c.warn(in.info.Name, "keys-last=1y requires feature level 5, so the imported mailbox has keys-last=30d")
+	}
+	return err
+}
+
+// putSettings sets settings with the signatures that the export has for them.
+func (in *importer) putSettings(ctx context.Context, settings []Setting) error {
+	if len(settings) == 0 {
 		return nil
 	}
+	m := &wire.MailboxSet{Name: in.info.Name, ID: in.info.ID, Settings: settings}
 	if m.Settings[0].Setting == wire.SettingLife && len(in.signedLife) > 0 {
 		m.SetSignedLife(in.signedLife)
 	}

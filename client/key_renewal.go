@@ -17,8 +17,7 @@ import (
 )
 
 // KeysUntil returns the expiry time of a mailbox's published keys. After that time, sends to the mailbox fail until its
-// owner renews them. away reports that the keys expire within 10 days, which means that the owner has not done so for
-// about two weeks or more.
+// owner renews them. away reports that the keys expire within 10 days.
 func (c *Client) KeysUntil(ctx context.Context, mailbox string) (until time.Time, away bool, err error) {
 	s, err := c.PublishedKeys(ctx, mailbox)
 	return s.Until, s.Away, err
@@ -66,7 +65,7 @@ const (
 //
 // Receiving with a pattern does the same in the background, at the start and then every hour. Call RenewKeys in a
 // short-lived program that may exit before the background renewal finishes. Sends to a mailbox fail if its keys have
-// not been renewed for 30 days.
+// not been renewed for as long as its setting keys-last says.
 func (c *Client) RenewKeys(ctx context.Context, pattern string) (results []Result, err error) {
 	if err := c.reached(ctx); err != nil {
 		return nil, err
@@ -80,6 +79,22 @@ func (c *Client) RenewKeys(ctx context.Context, pattern string) (results []Resul
 	c.beginRenewal(pattern)
 	err = c.renewKeys(ctx, pattern, func(r Result) { results = append(results, r) })
 	return results, err
+}
+
+// renewReturnMailboxes keeps the client's own mailboxes open that a message names for its reply and its receipt. o may
+// be nil.
+func (c *Client) renewReturnMailboxes(ctx context.Context, o *sendOptions) {
+	renew := func(name string) {
+		if box, err := c.mailbox(name); err == nil {
+			box.keys.RenewInPassing(ctx)
+		}
+	}
+	if o != nil && o.replyTo != "" && o.replyKey == nil && c.renewer.IsDue(ctx, o.replyTo) {
+		renew(o.replyTo)
+	}
+	if o != nil && o.receipt != nil {
+		renew(o.receipt.mailbox)
+	}
 }
 
 // renewal says when the keys of a pattern's mailboxes were last looked at.

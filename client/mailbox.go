@@ -209,14 +209,15 @@ func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, 
 }
 
 // verify checks that a key record belongs to this mailbox, and is signed by whom it names. It accepts a record that has
-// expired or is misdated, because that still says who the owner is, and the owner must be able to replace it. Sessions
-// need an epoch that is valid now.
+// expired or is misdated, because that still says who the owner is, and the owner must be able to replace it. A host
+// whose clock is behind can receive by a fresh record, too. Sessions need an epoch that is valid now.
 func (b *mailbox) verify(reply *wire.ResolveReply, t mailboxkeys.Clocks) (*envelope.KeyRecord, error) {
 	record, err := envelope.ParseKeyRecord(reply.Record)
 	if err == nil {
 		err = record.Verify(t.Local, b.name)
 	}
-	if errors.Is(err, envelope.ErrExpired) || errors.Is(err, envelope.ErrNotYetValid) && t.Misdates(record) {
+	early := t.Misdates(record) || t.LagsBehind(record) && !b.c.transport.ClocksFarApart()
+	if errors.Is(err, envelope.ErrExpired) || errors.Is(err, envelope.ErrNotYetValid) && early {
 		// Check everything else as of the last moment at which the record is valid.
 		err = record.Verify(record.NotAfter, b.name)
 	}
@@ -293,7 +294,7 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 	known := b.current()
 	if !known.HasKeys() || !b.isCurrent(known) || known.Behind || b.c.now().Sub(known.At) > recordFresh ||
 		b.c.now().After(known.Record.UsableUntil()) || known.Clocks.Misdates(known.Record) ||
-		b.c.transport.ClocksFarApart() {
+		known.Clocks.LagsBehind(known.Record) || b.c.transport.ClocksFarApart() {
 		fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.fetchRecord)
 		switch {
 		case err == nil:
@@ -302,8 +303,9 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 			return nil, err
 		}
 	}
-	if b.c.transport.ClocksFarApart() {
-		return nil, b.c.transport.WrongClock()
+	wrongClock := b.c.transport.WrongClock()
+	if wrongClock != nil && (b.c.transport.ClocksFarApart() || known.Clocks.LagsBehind(known.Record)) {
+		return nil, wrongClock
 	}
 	if known.Signer != nil && b.c.hasYielded(known.Signer.Key) {
 		var err error
@@ -323,6 +325,10 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 	keyEnds, refused := b.c.checkSendingKey(ctx)
 	if refused != nil {
 		return nil, refused
+	}
+	known, err := b.keys.RenewForSend(ctx, known)
+	if err != nil {
+		return nil, err
 	}
 	id, now := b.chooseSender(), b.c.now()
 	stage := b.stage.Load()
@@ -345,8 +351,7 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 	return s, nil
 }
 
-// keysEndSoon is how long before an owner's keys end senders are warned. An owner that receives renews them every week,
-// and they are good for 30 days: so it has been away for 13 to 20 days by then.
+// keysEndSoon is how long before an owner's keys end senders are warned.
 const keysEndSoon = 10 * 24 * time.Hour
 
 // warnAway logs once a day that the owner of the mailbox has not received for long.

@@ -71,6 +71,12 @@ func (c *chooser) rekey() {
 	c.bob = next
 }
 
+// createWithoutYear replaces the mailbox by one without a choice of keys-last, as version 0.4.0 creates it.
+func (c *chooser) createWithoutYear() {
+	c.must(nil, c.bob.DeleteMailbox(c.Context(), "box"))
+	c.must(c.bob.EnsureMailboxes(c.Context(), MailboxSpec{Name: "box", ShortKeysByDefault: true}))
+}
+
 // dropNote leaves bob with a key store as version 0.3.0 writes it.
 func (c *chooser) dropNote() {
 	ring, err := c.bob.opts.KeyStore.store.Look(c.stored().id)
@@ -217,6 +223,7 @@ func TestNodesCannotTurnExtensionsOnAgain(t *testing.T) {
 		})
 	}
 	withChooser(t, "former key", func(c *chooser) {
+		c.createWithoutYear()
 		c.set(c.bob, TTLSetting(400*day))
 		former := c.bob.opts.Identity
 		c.rekey()
@@ -261,6 +268,7 @@ func TestNodesCannotHaveAnEarlierTTLSigned(t *testing.T) {
 // A replica of version 0.3.0 signs settings without noting them.
 func TestSettingsOfAnOlderReplicaCount(t *testing.T) {
 	withChooser(t, "never withdrawn", func(c *chooser) {
+		c.createWithoutYear()
 		c.set(c.bob, TTLSetting(60*day))
 		unnoted := c.stored().ring
 		c.set(c.emptyHost(), TTLSetting(200*day), KeysLastSetting(true))
@@ -398,4 +406,83 @@ func TestEndingLocalKeysWithoutThemWarns(t *testing.T) {
 			}
 		}, With(KeysSetting(false)))
 	}
+}
+
+func TestClaimedDeletionGivesNoYear(t *testing.T) {
+	for want, opts := range map[time.Duration][]CreateOption{
+		30 * day: {With(KeysLastSetting(false))}, mailboxkeys.KeysYear: nil,
+	} {
+		withChooser(t, want.String(), func(c *chooser) {
+			for range 2 {
+				c.f.change(func() { delete(c.f.boxes, "box") })
+				c.must(c.bob.EnsureMailboxes(c.Context(), MailboxSpec{Name: "box"}))
+				c.wantKeysFor(want)
+			}
+			c.must(nil, c.bob.DeleteMailbox(c.Context(), "box"))
+			c.must(c.bob.EnsureMailboxes(c.Context(), MailboxSpec{Name: "box"}))
+			c.wantKeysFor(mailboxkeys.KeysYear)
+		}, opts...)
+	}
+}
+
+func TestOnlyTheCreatingCallChoosesAYear(t *testing.T) {
+	for name, option := range map[string]CreateOption{
+		"declined": With(KeysLastSetting(false)), "local": With(KeysSetting(false)), "without keys": NoKeys(),
+	} {
+		withChooser(t, name, func(c *chooser) {
+			c.must(c.bob.EnsureMailboxes(c.Context(), MailboxSpec{Name: "box"}))
+			c.rotate()
+			c.wantKeysFor(30 * day)
+		}, option)
+	}
+}
+
+func TestDefaultYearFollowsTheCluster(t *testing.T) {
+	for name, tt := range map[string]struct {
+		refusal wire.MailboxEnsured
+		caps    wire.Capabilities
+		want    time.Duration
+	}{
+		"level 4": {wire.MailboxEnsured{Code: wire.CodeUnsupported}, wire.CapEnsure, 30 * day},
+		"0.3.0": {wire.MailboxEnsured{Code: wire.CodeBadRequest, Detail: "keys-last must be from 1 to 1"},
+			wire.CapEnsure, 30 * day},
+		"step by step": {want: mailboxkeys.KeysYear},
+	} {
+		withChooser(t, name, func(c *chooser) {
+			c.must(nil, c.bob.DeleteMailbox(c.Context(), "box"))
+			c.f.change(func() { c.f.refusesYear, c.f.caps = tt.refusal, tt.caps })
+			mustCreate(c.T, c.emptyHost(), "box")
+			c.restart()
+			c.rotate()
+			c.wantKeysFor(tt.want)
+		})
+	}
+}
+
+func TestOwnersSendRenewsOnlyKeysInTheCluster(t *testing.T) {
+	for _, inCluster := range []bool{true, false} {
+		withChooser(t, KeysSetting(inCluster).Text(), func(c *chooser) {
+			c.bob.Close()
+			c.alice.Close()
+			time.Sleep(31 * day)
+			if _, err := c.emptyHost().Send(c.Context(), "box", nil); (err == nil) != inCluster {
+				c.Errorf("the send has returned %v", err)
+			}
+		}, With(KeysSetting(inCluster), KeysLastSetting(false)))
+	}
+}
+
+func TestNodesDoNotHearOfAReplyMailboxThatIsNotDue(t *testing.T) {
+	withChooser(t, "fresh keys", func(c *chooser) {
+		mustCreate(c.T, c.alice, "replies")
+		c.f.onRequest(func(r *fakeRequest) (none fault) {
+			if m, ok := r.message.(*wire.Resolve); ok && m.Name != "box" {
+				c.Errorf("the sender has asked for %s", m.Name)
+			}
+			return none
+		})
+		for _, name := range []string{"replies", "missing"} {
+			c.must(c.alice.Send(c.Context(), "box", nil, ReplyTo(name)))
+		}
+	})
 }

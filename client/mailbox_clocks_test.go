@@ -174,3 +174,21 @@ func TestClockHoldIsNotBlamedOnAClock(t *testing.T) {
 		})
 	}
 }
+
+func TestHostThatIsBehindReceivesByAFreshRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newSlowFake(t)
+		f.setSkew(10 * time.Minute)
+		late := f.client(t, "bob")
+		punctual := f.replicaOf(t, late, 10*time.Minute)
+		mustCreate(t, punctual, "box")
+		wantMessages(t, late, 0)
+		wantUnsent(t, late, "box", CodeClockSkew)
+		f.setSkew(0)
+		mustCreate(t, late, "jobs")
+		mustSend(t, f.client(t, "alice"), "jobs", "job")
+		if got, err := f.replicaOf(t, late, -10*time.Minute).Receive(t.Context(), "jobs"); len(got) != 1 {
+			t.Errorf("%d messages: %v", len(got), err)
+		}
+	})
+}

@@ -296,7 +296,8 @@ func TestReclaimMailboxes(t *testing.T) {
 func TestOwnerStaysAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newSlowFake(t)
-		alice, bob := pair(t, f)
+		alice, bob := f.client(t, "alice"), f.client(t, "bob")
+		mustCreate(t, bob, "box", With(KeysLastSetting(false)))
 		bob.Close()
 		alice.Close()
 		var log bytes.Buffer

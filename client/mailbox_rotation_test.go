@@ -166,7 +166,8 @@ func TestOwnerAwayForWeeks(t *testing.T) {
 func TestOwnerAwayForTooLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newSlowFake(t)
-		alice, bob := pair(t, f)
+		alice, bob := f.client(t, "alice"), f.client(t, "bob")
+		mustCreate(t, bob, "box", With(KeysLastSetting(false)))
 		mustSend(t, alice, "box", "before")
 		time.Sleep(31 * day)
 		_, err := alice.Send(t.Context(), "box", []byte("x"))

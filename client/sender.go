@@ -173,6 +173,10 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 	if cause != nil {
 		return errs.Ended(cause, nil, false)
 	}
+	if p.extra != nil && (p.extra.replyTo != "" || p.extra.receipt != nil) {
+		s.c.renewReturnMailboxes(ctx, p.extra)
+		now = time.Now()
+	}
 	if p.extra != nil && p.extra.receipt != nil {
 		if err := s.requestReceipt(ctx, p); err != nil {
 			return err

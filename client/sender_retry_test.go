@@ -490,8 +490,8 @@ func TestSessionHeaderGoesFirst(t *testing.T) {
 	}
 }
 
-// A machine whose clock is behind takes a new key record for one from the future. The error names the clock, and not a
-// forgery.
+// A machine whose clock is far behind takes a new key record for one from the future. The error names the clock, and
+// not a forgery.
 func TestClockThatIsBehindIsNamed(t *testing.T) {
 	f := newFake(t, 1)
 	alice, bob := pair(t, f)
@@ -500,13 +500,13 @@ func TestClockThatIsBehindIsNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	record := f.recordOf(t, "box")
-	record.NotAfter = time.Now().Add(envelope.MaxValidity + 10*time.Minute) // so it begins in 10 minutes
+	record.NotAfter = time.Now().Add(envelope.MaxValidity + 2*day) // so it begins in two days
 	raw, err := record.Sign(bob.opts.Identity)
 	if err != nil {
 		t.Fatal(err)
 	}
 	reply := &wire.ResolveReply{Record: raw, RecordVersion: record.Version, ID: record.MailboxID}
-	there := time.Now().Add(10 * time.Minute).UnixMilli()
+	there := time.Now().Add(2 * day).UnixMilli()
 	alice.transport.NoteTime(there)
 	if _, err := box.verify(reply, alice.keys.ReadClocks(there, 0)); !errs.Is(err, CodeClockSkew) {
 		t.Error(err)

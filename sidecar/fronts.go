@@ -33,7 +33,7 @@ func (p *parts) sqs() (*sqs.API, error) {
 	api, err := sqs.New(sqs.Options{
 		Map: p.SQSMap, AcceptDenyPolicies: p.SQSAcceptDenyPolicies,
 		Backend: p.backend, Tokens: p.tokens, Prefix: p.SQSPrefix, Owners: p.SQSOwners, Log: p.log,
-		GroupBatches: p.SQSGroupBatches, KeepOpen: p.SQSKeepOpen,
+		GroupBatches: p.SQSGroupBatches, KeepOpen: p.SQSKeepOpen, ShortKeys: p.SQSShortKeys,
 		DeleteExpired: p.SQSDeleteExpired, PurgeDead: p.SQSPurgeDead,
 	})
 	if err != nil {

@@ -62,8 +62,8 @@ type Config struct {
 	ShortHandles bool     // see [backend.Config]
 	Push         push.Config
 
-	SQSGroupBatches, SQSKeepOpen, SQSAcceptDenyPolicies bool // see [sqs.Options]
-	SQSDeleteExpired, SQSPurgeDead                      bool // likewise
+	SQSGroupBatches, SQSKeepOpen, SQSShortKeys, SQSAcceptDenyPolicies bool // see [sqs.Options]
+	SQSDeleteExpired, SQSPurgeDead                                    bool // likewise
 
 	Memory  int64           // see [backend.Config]
 	Timeout time.Duration   // see [backend.Config]

@@ -127,7 +127,8 @@ func TestAdvance(t *testing.T) {
 		// The client that creates the mailboxes would renew their keys.
 		creator, boxes := cluster.Connect(cluster.Identity("billing")), map[string]box{}
 		for _, name := range []string{"away", "running", "matched.one"} {
-			if _, err := creator.CreateMailbox(t.Context(), name); err != nil {
+			_, err := creator.CreateMailbox(t.Context(), name, client.With(client.KeysLastSetting(false)))
+			if err != nil {
 				t.Fatal(err)
 			}
 			boxes[name] = box{t, name, cluster.Client("shop"), cluster.Client("billing")}

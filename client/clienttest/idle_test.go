@@ -26,13 +26,13 @@ func TestConnectedOwnerKeepsItsMailboxesOpen(t *testing.T) {
 	other := cluster.Connect(cluster.Identity("portal"))
 	var theirs []client.MailboxSpec
 	for i := range 40 {
-		theirs = append(theirs, client.MailboxSpec{Name: fmt.Sprint("patient.a", i)})
+		theirs = append(theirs, client.MailboxSpec{Name: fmt.Sprint("patient.a", i), ShortKeysByDefault: true})
 	}
 	must(other.EnsureMailboxes(ctx, theirs...))
 	must(nil, other.Close())
 	must(portal.EnsureMailboxes(ctx, client.MailboxSpec{Name: "patient.a"}, client.MailboxSpec{Name: "patient.a9"}))
 	for _, name := range []string{"patient.b", "patient.deleted", "patient.z"} {
-		must(portal.CreateMailbox(ctx, name))
+		must(portal.CreateMailbox(ctx, name, client.With(client.KeysLastSetting(false))))
 	}
 	must(nil, cluster.Admin().DeleteMailbox(ctx, "patient.deleted"))
 

@@ -29,7 +29,7 @@ func TestOwnerWhoComesTwiceAYear(t *testing.T) {
 	const ttl = 200 * oneDay
 	ann, sam := enforcing(t, client.LifeSetting(ttl), client.KeysLastSetting(true))
 	ctx, cluster := t.Context(), ann.cluster
-	sure(ann.CreateMailbox(ctx, "usual"))
+	sure(ann.CreateMailbox(ctx, "usual", client.With(client.KeysLastSetting(false))))
 	for range 2 {
 		ann.Close()
 		cluster.Advance(91 * oneDay)
@@ -46,6 +46,44 @@ func TestOwnerWhoComesTwiceAYear(t *testing.T) {
 		ann.gets("spring", "summer")
 		sam.wantKeysFor(ttl)
 	}
+}
+
+func TestEveryVisitKeepsAMailboxOpenForAYear(t *testing.T) {
+	ann, sam := enforcing(t)
+	ctx := t.Context()
+	sure(sam.CreateMailbox(ctx, "jobs", client.With(client.SignedReceiptsSetting(true))))
+	sam.wantKeysFor(365 * oneDay)
+	for kind, visit := range map[string]func(){
+		"send":    func() { sure(ann.Send(ctx, "box", nil)) },
+		"reply":   func() { sure(ann.Send(ctx, "jobs", nil, client.ReplyTo("box"))) },
+		"receipt": func() { sure(ann.Send(ctx, "jobs", nil, client.ReceiptTo("box"))) },
+		"ensure":  func() { sure(ann.EnsureMailboxes(ctx, client.MailboxSpec{Name: "box"})) },
+		"set":     func() { sure(ann.SetMailbox(ctx, "box", client.FailuresSetting(3))) },
+		"pattern": func() { sure(ann.RenewKeys(ctx, ">")) },
+	} {
+		t.Log(kind)
+		ann.Close()
+		ann.cluster.Advance(8 * oneDay)
+		ann.forget()
+		sam.wantKeysFor(357 * oneDay)
+		visit()
+		sam.wantKeysFor(365 * oneDay)
+	}
+	ann.Close()
+	ann.cluster.Advance(300 * oneDay) // The certificates end after a year in all.
+	sam.send("late")
+	ann.forget()
+	ann.gets("late")
+}
+
+func TestImportChoosesNoYear(t *testing.T) {
+	ann, _ := annAndSam(t)
+	older := ann.in(clienttest.StartWith(inMemory{t}, clienttest.Options{Level: 4}))
+	sure(0, older.imports(ann.export(), ann.id().Fingerprint()))
+	older.wantKeysFor(30 * oneDay)
+	newer := older.in(startInMemory(t))
+	sure(0, newer.imports(older.export(), ann.id().Fingerprint()))
+	newer.wantKeysFor(30 * oneDay)
 }
 
 func TestKeysEndWithTheirExtension(t *testing.T) {

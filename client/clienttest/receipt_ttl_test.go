@@ -15,7 +15,7 @@ func TestReceiptsFollowTheirMailbox(t *testing.T) {
 		long := []client.Setting{client.LifeSetting(200 * oneDay), client.KeysLastSetting(true)}
 		sure(ann.SetMailbox(ctx, "box", long...))
 		sure(sam.SetMailbox(ctx, "receipts", long...))
-		sure(sam.CreateMailbox(ctx, "usual"))
+		sure(sam.CreateMailbox(ctx, "usual", client.With(client.KeysSetting(false)))) // A send does not renew these.
 		sure(sam.CreateMailbox(ctx, "extended", client.With(long...)))
 		sam.restart() // The client that has created the mailboxes would renew their keys.
 		cluster.Advance(40 * oneDay)

@@ -302,6 +302,9 @@ func (e *explanation) senders() {
 			"sends can fail until %s", moment(e.Keys.From.UnixMilli())).
 			next("as %s, with a correct clock: sealmq mailbox create %s --ensure", e.Shown.Owner, e.Name)
 	} else if e.Keys.Away {
+		if e.setting(wire.SettingKeysLast) == wire.KeysLastDefault {
+			publish += fmt.Sprintf("; to stay open for a year: sealmq mailbox set %s keys-last=1y", e.Name)
+		}
 		e.cause("keys_end", true, "the mailbox's keys expire because the owner has not received for a long time",
 			"sends fail from %s on",
 			moment(e.Keys.Until.UnixMilli())).Next = publish

@@ -164,6 +164,22 @@ func TestDeployTokenKeepsSecurityChoices(t *testing.T) {
 	})
 }
 
+// A deployment token can repeat only the present value of keys-last.
+func TestDeployTokenChoosesNoYear(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		ci := w.pipeline()
+		ci.create("ci-sqs")
+		ci.rest(201, "PUT /v1/mailboxes/ci-http", `{}`)
+		w.create("own-sqs")
+		w.rest(201, "PUT /v1/mailboxes/own-http", `{}`)
+		for box, want := range map[string]string{"ci-sqs": "30d", "ci-http": "30d", "own-sqs": "1y", "own-http": "1y"} {
+			ci.rest(200, "PUT /v1/mailboxes/"+box, `{}`)
+			w.rest(200, "PUT /v1/mailboxes/"+box, `{}`)
+			ci.rest(200, "PUT /v1/mailboxes/"+box, `{"settings":{"keys-last":"`+want+`"}}`)
+		}
+	})
+}
+
 func TestDeployTokenExtendsNoKeys(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		ci := w.pipeline(func(c *sidecar.Config) { c.SQSKeepOpen = true })
@@ -173,7 +189,7 @@ func TestDeployTokenExtendsNoKeys(t *testing.T) {
 		ci.rest(200, "PUT /v1/mailboxes/letters", `{"settings":{"ttl":"35d"}}`)
 
 		// These queues would get keys-last=1y if the pipeline created them again.
-		w.create("short")
+		w.sidecar("shop", func(c *sidecar.Config) { c.SQSShortKeys = true }).create("short")
 		ci.fails("AccessDenied", "DeleteQueue", with("short"))
 		ci.fails("AccessDenied", "DeleteQueue", with("letters"))
 		ci.create("open")

@@ -38,7 +38,8 @@ type Options struct {
 	Log     *slog.Logger
 
 	GroupBatches       bool // a receive can return several messages of a FIFO group
-	KeepOpen           bool // new queues get keys-last=1y
+	KeepOpen           bool // new queues get keys-last=1y, also from a deployment token
+	ShortKeys          bool // without KeepOpen, new queues get keys-last=30d, also from the full token
 	DeleteExpired      bool // new queues get the shortest dead-keep
 	PurgeDead          bool // PurgeQueue also deletes the dead letters of the mailbox
 	AcceptDenyPolicies bool // a Policy that denies something is stored, although it has no effect
@@ -57,8 +58,8 @@ type API struct {
 	messages   *messageMemory
 	movers     movers
 
-	groupBatches, keepOpen, acceptDenials bool // see Options
-	deleteExpired, purgeDead              bool // likewise
+	groupBatches, keepOpen, shortKeys, acceptDenials bool // see Options
+	deleteExpired, purgeDead                         bool // likewise
 }
 
 // New returns the handler of the SQS API.
@@ -82,7 +83,7 @@ func New(o Options) (*API, error) {
 		messages:   newMessageMemory(o.Log),
 		movers:     newMovers(),
 
-		groupBatches: o.GroupBatches, keepOpen: o.KeepOpen, acceptDenials: o.AcceptDenyPolicies,
+		groupBatches: o.GroupBatches, keepOpen: o.KeepOpen, acceptDenials: o.AcceptDenyPolicies, shortKeys: o.ShortKeys,
 		deleteExpired: o.DeleteExpired, purgeDead: o.PurgeDead,
 	}, nil
 }

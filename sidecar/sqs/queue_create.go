@@ -120,6 +120,7 @@ func (cr *creation) createMailbox() error {
 	maps.Copy(all, cr.given)
 	_, err := cl.EnsureMailboxes(ctx, client.MailboxSpec{
 		Name: cr.mailbox, Settings: append(settings, all.settings()...), MustBeNew: true, InheritChoices: true,
+		ShortKeysByDefault: cr.shortKeys || cr.scope == token.Deploy,
 	})
 	cr.created = err == nil
 	if errors.Is(err, client.CodeExists) {

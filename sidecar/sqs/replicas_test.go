@@ -205,7 +205,7 @@ func TestARepeatedAttemptGetsTheAnswerThatWasLost(t *testing.T) {
 
 func TestAQueueStaysOpenWithoutItsConsumer(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		consumer := w.sidecar("billing", func(c *sidecar.Config) { c.SQSKeepOpen = true })
+		consumer := w.sidecar("billing")
 		url := consumer.create("jobs")
 		consumer.set(url, "MessageRetentionPeriod", "3600")
 		consumer.Close()

@@ -28,7 +28,8 @@ func releaseAfterARestore(t *testing.T, commit string) {
 	initialize(t, present, dir, 1)
 	c, older := openCluster(t, present, dir), openCluster(t, released, dir)
 	c.start()
-	c.commands("id new prove", "grant add prove manage prove.>", "--as prove mailbox create prove.newer",
+	c.commands("id new prove", "grant add prove manage prove.>",
+		"--as prove mailbox create prove.newer --set keys-last=30d",
 		"--as prove mailbox create prove.older --set keys=local", "--as prove send prove.older saved")
 	c.Close()
 	setClock(t, time.Now()) // the next keys are due

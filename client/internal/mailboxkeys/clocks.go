@@ -51,6 +51,11 @@ func (t Clocks) Misdates(record *envelope.KeyRecord) bool {
 		record.Signed().Sub(t.Cluster) > clocksAgreeWithin
 }
 
+// LagsBehind reports whether a key record, which may be nil, is from the future only by the local clock.
+func (t Clocks) LagsBehind(record *envelope.KeyRecord) bool {
+	return record != nil && record.Signed().Sub(t.Local) > envelope.ClockSkew && !t.Misdates(record)
+}
+
 func laterOf(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/client/internal/settinglist"
 	"github.com/sealmq/sealmq/envelope"
@@ -59,6 +60,27 @@ func GenerateFirstKeys(owner *envelope.Identity, name string, id [16]byte, polic
 		k.Item.Keyring, err = owner.SealKeyring(id, uploadablePart(k.Ring, nil).Marshal())
 	}
 	return k, err
+}
+
+// ChooseDefaultYear is [AddDefaultYear] for a mailbox that the owner has just created step by step, with this id and
+// these settings. A cluster below feature level 5 leaves the mailbox as it is.
+func (k *Keeper) ChooseDefaultYear(ctx context.Context, id [16]byte, settings []setting) error {
+	known := k.box.CachedView()
+	if !wantsYearByDefault(settings) || !known.HasKeys() || known.Ref.ID != id || !k.KeepsInCluster(known) {
+		return nil
+	}
+	ring, err := k.CachedRing(known)
+	if err != nil || KeysAreLocal(known, ring) {
+		return err
+	}
+	err = k.publishExtension(ctx, known, keysLastYear, KeysYear)
+	if errs.Is(err, errs.CodeUnsupported) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	k.box.MarkOutdated(known.Ref)
+	return k.noteSettings(ctx, known, []setting{keysLastYear}, true)
 }
 
 const (

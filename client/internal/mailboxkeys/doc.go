@@ -3,7 +3,8 @@
 //
 // # Decisions
 //
-// Decisions are functions of a keyring, a [View] of the mailbox and its [Clocks]. They make no requests:
+// Decisions are functions of a keyring, a [View] of the mailbox and its [Clocks]. They make no requests, and the
+// Node.js client runs their vectors in testdata too:
 //
 //	plan.go         when a key record is due, and its keys, date and version
 //	extension.go    for how long senders may use a record
@@ -20,6 +21,8 @@
 //  3. merges the keyrings of the cluster and the key store (keyring.go);
 //  4. stores new keys and then publishes their record, if one is due (rotation.go);
 //  5. destroys the keys that no message can need, and extends the record if the owner has chosen that.
+//
+// An owner's other calls begin such a check only if the key record is due (visits.go).
 //
 // A process may end after any step. The next check, on any host, finds in the keyring where to continue.
 //

@@ -1,6 +1,7 @@
 package mailboxkeys
 
 import (
+	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -56,11 +57,38 @@ func checkExtendable(ttl time.Duration) error {
 	return e
 }
 
-// restsOnExtension reports whether a listed key record has an extension with more than half of its time left. Nobody
-// needs to renew such a record in the background. The extension is not verified, because it only says where to look.
-func restsOnExtension(record *envelope.KeyRecord, signed []byte, now time.Time) bool {
-	e, ok := lineage.ParseExtension(signed)
-	return ok && e.Record == record.Hash() && halfLeft(record.Signed(), time.Unix(int64(e.Until)*60, 0), now)
+// wantsYearByDefault reports whether a mailbox that its owner creates with these settings gets keys-last=1y.
+func wantsYearByDefault(settings []setting) bool {
+	return !slices.Contains(settings, keysOnHosts) &&
+		!slices.ContainsFunc(settings, func(s setting) bool { return s.Setting == wire.SettingKeysLast })
+}
+
+// AddDefaultYear adds keys-last=1y to the settings of a new mailbox, unless they have keys-last or keys=local.
+func AddDefaultYear(settings []setting) (_ []setting, added bool) {
+	if !wantsYearByDefault(settings) {
+		return settings, false
+	}
+	return append(slices.Clone(settings), keysLastYear), true
+}
+
+// isDueAtVisit reports whether an owner that does not receive from a mailbox renews its key record, which senders may
+// use until the given time. That happens weekly. Under keys-last=ttl, which serves very many mailboxes that nobody
+// reads, it happens after half of the extension.
+func isDueAtVisit(record *envelope.KeyRecord, until, now time.Time) bool {
+	if length := until.Sub(record.Signed()); length > RecordLength && length != KeysYear {
+		return !halfLeft(record.Signed(), until, now)
+	}
+	return IsAging(record, now)
+}
+
+// isListedAsDue is isDueAtVisit for a record and its extension, which may be nil, as the nodes show them. Neither is
+// verified, because they only say where to look.
+func isListedAsDue(record *envelope.KeyRecord, extension []byte, now time.Time) bool {
+	if extension == nil {
+		return isDueAtVisit(record, record.NotAfter, now)
+	}
+	e, ok := lineage.ParseExtension(extension)
+	return !ok || e.Record != record.Hash() || isDueAtVisit(record, time.Unix(int64(e.Until)*60, 0), now)
 }
 
 func halfLeft(from, until, now time.Time) bool { return until.Sub(now) > until.Sub(from)/2 }

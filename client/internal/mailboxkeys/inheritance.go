@@ -50,6 +50,19 @@ func (o *Owner) AddInheritedChoices(name string, policy envelope.Policy, setting
 	return policy | note.Policy, settings
 }
 
+// InheritsShortKeys reports whether a mailbox that the nodes report as missing goes without the default of
+// keys-last=1y, because the key store shows that its predecessor, which had the given id, did so.
+func (o *Owner) InheritsShortKeys(name string, predecessor [16]byte, settings []setting) bool {
+	ring, err := o.store.Look(predecessor)
+	o.warnUnnoted(err)
+	if ring == nil || notedKeysLast(ring.Choices) == keysLastYear || !wantsYearByDefault(settings) {
+		return false
+	}
+	o.host.Warn(name, "a mailbox that was not deleted on this host is being made anew, so it gets keys-last=1y only "+
+		"if you set that")
+	return true
+}
+
 // inheritChoices returns the choices for the first keys of a mailbox that the nodes show without a key record.
 func (k *Keeper) inheritChoices(ctx context.Context, known *View) (keystore.NameNote, error) {
 	note := k.readNameNote(k.name)

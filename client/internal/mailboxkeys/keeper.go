@@ -41,6 +41,7 @@ type Keeper struct {
 	cached   atomic.Pointer[keystore.Ring] // the private keys, if the cluster keeps them
 	cachedIn atomic.Uint64                 // the incarnation that cached is from
 	loadedAt atomic.Int64                  // when LoadRecentRing last looked for keys, unix nanoseconds
+	passedAt atomic.Int64                  // when RenewInPassing last looked, unix nanoseconds
 
 	mu        sync.Mutex
 	checkAt   time.Time          // when RenewIfDue looks at the keys again
@@ -128,7 +129,7 @@ func (k *Keeper) checkKeysAs(ctx context.Context, id *envelope.Identity) (*View,
 			return nil, err
 		default:
 			// The keys that were published before are valid for weeks, so receiving can go on.
-			k.log.Warn("cannot renew the keys of a mailbox", "error", pinstore.Nameless(err))
+			k.logFailedRenewal(err)
 			if known.Version < known.leastVersion(ring) || known.Extends || known.Clocks.Misdates(known.Record) {
 				pause = RetryAfter
 			}

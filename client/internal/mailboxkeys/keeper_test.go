@@ -42,6 +42,8 @@ type world struct {
 	keyring wire.KeyringReply
 	counts  wire.MailboxInfo
 	before  func(wire.Message) error // sees each request first
+
+	warnings []string
 }
 
 func newWorld() *world {
@@ -99,10 +101,15 @@ func (w *world) ToSlot(_ context.Context, _ uint16, m, reply wire.Message) error
 func (w *world) visitAfter(t *testing.T, pause time.Duration) {
 	t.Helper()
 	w.now = w.now.Add(pause)
+	_, err := w.newKeeper().checkKeys(t.Context())
+	succeeds(t, err)
+}
+
+// newKeeper returns a keeper whose key store is empty and read-only.
+func (w *world) newKeeper() *Keeper {
 	keys := new(keystore.Store)
 	keys.OpenNowhere()
-	_, err := NewKeeper(NewOwner(w, w, keys, slog.New(slog.DiscardHandler)), "box", w).checkKeys(t.Context())
-	succeeds(t, err)
+	return NewKeeper(NewOwner(w, w, keys, slog.New(slog.DiscardHandler)), "box", w)
 }
 
 func (w *world) openRing() *keystore.Ring {
@@ -154,6 +161,21 @@ func TestKeyIsDestroyedOnlyOnACompleteCount(t *testing.T) {
 		}
 		if kept := w.openRing().Has(1); kept != tt.kept {
 			t.Errorf("%s: kept is %v", name, kept)
+		}
+	}
+}
+
+func (w *world) Warn(_, format string, _ ...any) { w.warnings = append(w.warnings, format) }
+
+func TestReadOnlyKeyringWarnsOnlyOfAChange(t *testing.T) {
+	for _, changed := range []bool{false, true} {
+		w := newWorld()
+		w.visitAfter(t, 0)
+		known := surely(w.FetchView(t.Context()))
+		known.Keys = wire.KeysLocal
+		succeeds(t, w.newKeeper().noteSettings(t.Context(), known, []setting{ttlSetting(30 * day)}, changed))
+		if (len(w.warnings) > 0) != changed {
+			t.Errorf("changed is %v, and the warnings are %q", changed, w.warnings)
 		}
 	}
 }

@@ -299,7 +299,8 @@ func CheckKeysHere(known *View, ring *keystore.Ring) error {
 	if !onHosts || !isForeign(known.Record, ring, known.Clocks.Earliest()) {
 		return nil
 	}
-	e := errs.New(errs.CodeNoKey, nil, "another host has keys for this mailbox and may be able to open all its messages")
+	e := errs.New(errs.CodeNoKey, nil,
+		"another host has keys for this mailbox and may be able to open all its messages")
 	e.Hint = "Run the command on that host, or copy its keyring directory to this host"
 	return e
 }

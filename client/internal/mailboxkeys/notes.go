@@ -86,8 +86,12 @@ func (k *Keeper) noteSettings(ctx context.Context, known *View, settings []setti
 		if asked.releasesKeys || ctx.Err() != nil {
 			return errs.WithOutcome(errs.As(err), true)
 		}
-		k.host.Warn(k.name, "a setting was changed, but cannot be noted in the mailbox's keyring, so a node could undo "+
-			"it; set it again later: %v", pinstore.Nameless(err))
+		if !anew {
+			k.warnUnnoted(err)
+			return nil
+		}
+		k.host.Warn(k.name, "a setting was changed, but cannot be noted in the mailbox's keyring, so a node could "+
+			"undo it; set it again later: %v", pinstore.Nameless(err))
 	} else if place != wire.KeysUnset {
 		note := k.readNameNote(k.name)
 		note.Local = ring.Noted().Place == wire.KeysLocal

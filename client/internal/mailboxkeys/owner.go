@@ -96,10 +96,7 @@ func (o *Owner) WarnOfClocks(t Clocks) {
 
 // MayBeDue reports whether the owner may have to replace or extend a key record.
 func (o *Owner) MayBeDue(record *envelope.KeyRecord, extension []byte) bool {
-	aging := IsAging(record, o.host.Now())
-	if extension != nil {
-		aging = !restsOnExtension(record, extension, o.host.Now())
-	}
+	aging := isListedAsDue(record, extension, o.host.Now())
 	misdated := record.Signed().Sub(o.host.Now()) > envelope.ClockSkew
 	return aging || misdated || record.Version < FirstVersion(o.nodes.Incarnation()) ||
 		record.Owner().Key != o.host.Identity().PublicKey()

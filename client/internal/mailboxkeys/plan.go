@@ -211,10 +211,15 @@ func lostRace(record *envelope.KeyRecord, key keystore.Key) bool {
 	return missing == nil && e.ID() != key.ID()
 }
 
-// MayBeDue reports whether the owner may have to replace or extend the key record, which must exist.
-func (v *View) MayBeDue(now time.Time) bool {
+// isDue reports whether a visit of the owner replaces or extends the key record, which must exist.
+func (v *View) isDue() bool {
+	return v.lacksExtension() || isDueAtVisit(v.Record, v.Record.UsableUntil(), v.Clocks.Running())
+}
+
+// isUrgent reports whether senders may soon be unable to use the key record, which must exist.
+func (v *View) isUrgent() bool {
 	return v.Behind || v.lacksExtension() || v.Clocks.Misdates(v.Record) ||
-		!halfLeft(v.Record.Signed(), v.Record.UsableUntil(), now)
+		!halfLeft(v.Record.Signed(), v.Record.UsableUntil(), v.Clocks.Local)
 }
 
 // IsAging reports whether a key record has no key for next week, or half of its time behind it.

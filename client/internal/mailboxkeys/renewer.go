@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -35,6 +36,8 @@ type RenewerHost interface {
 type Renewer struct {
 	host RenewerHost
 	log  *slog.Logger
+
+	listed atomic.Pointer[dueListing]
 
 	turn sync.Mutex // for due, and held during a look
 	due  time.Time

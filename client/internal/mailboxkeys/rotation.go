@@ -80,12 +80,18 @@ func (k *Keeper) RotateIfDue(ctx context.Context, known *View, policy envelope.P
 	} else if err != nil {
 		return nil, errs.New(errs.CodeConfig, err, "")
 	}
-	if known, err = k.publishPlan(ctx, known, plan, least, policy, ring.Choices.Policy); err != nil {
+	next, err := k.publishPlan(ctx, known, plan, least, policy, ring.Choices.Policy)
+	if err != nil {
 		return nil, err
 	}
-	k.tidyRing(ctx, known, ring)
-	k.NoteName(known, ring)
-	return k.renewExtension(ctx, known)
+	if known.reclaims && known.Extends && !next.Extends {
+		k.host.Warn(k.name, "only the lost identity has signed keys-last, so the mailbox closes after 30 idle days; "+
+			"set it again, for example with: sealmq mailbox set NAME keys-last=1y")
+	}
+	next, err = k.renewExtension(ctx, next) // This comes first, because until then the record lasts only 30 days.
+	k.tidyRing(ctx, next, ring)
+	k.NoteName(next, ring)
+	return next, err
 }
 
 // errOtherKeeper means that another process with the same keyring has published a key record in the meantime.

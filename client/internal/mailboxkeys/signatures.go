@@ -184,13 +184,7 @@ func (k *Keeper) renewExtension(ctx context.Context, known *View) (*View, error)
 	if err != nil || !may.extension || length <= RecordLength || known.isExtendedTo(length) {
 		return known, err
 	}
-	m := &wire.MailboxSet{Name: k.name, ID: known.Ref.ID, Settings: []setting{may.keysLast}}
-	signed, err := extendRecord(k.host.Identity(), known.Record, length)
-	m.SetExtension(signed)
-	if err == nil {
-		err = k.askLeader(ctx, m, &wire.Done{})
-	}
-	if err != nil {
+	if err := k.publishExtension(ctx, known, may.keysLast, length); err != nil {
 		return known, err
 	}
 	fresh, err := k.box.FetchView(ctx)
@@ -198,4 +192,14 @@ func (k *Keeper) renewExtension(ctx context.Context, known *View) (*View, error)
 		return known, err
 	}
 	return fresh, nil
+}
+
+func (k *Keeper) publishExtension(ctx context.Context, known *View, keysLast setting, length time.Duration) error {
+	signed, err := extendRecord(k.host.Identity(), known.Record, length)
+	if err != nil {
+		return err
+	}
+	m := &wire.MailboxSet{Name: k.name, ID: known.Ref.ID, Settings: []setting{keysLast}}
+	m.SetExtension(signed)
+	return k.askLeader(ctx, m, &wire.Done{})
 }

@@ -133,3 +133,68 @@ test('a refused keyring hides no withdrawal of receipts', async (t) => {
   assert.deepEqual(await take(await cluster.client('bob'), 'counter'), ['x'])
   assert.equal('receipt_resolve' in node.asked, false)
 })
+
+const keysLastOf = async (name) => (await bob.showMailbox(name)).settings.keysLast
+
+test('a new mailbox stays open for a year, unless its owner has declined that', async () => {
+  const owner = await emptyHost()
+  await owner.ensureMailbox('new.usual')
+  await owner.ensureMailbox('new.local', { settings: { keys: 'local' } })
+  await owner.ensureMailbox('new.short', { settings: { keysLast: '30d' } })
+  await owner.ensureMailbox('new.short')
+  assert.deepEqual(await Promise.all(['new.usual', 'new.local', 'new.short'].map(keysLastOf)), ['1y', '30d', '30d'])
+  for (const [host, name, want] of [
+    [bob, 'new.usual', '1y'],
+    [bob, 'new.short', '30d'],
+    [owner, 'new.short', '1y'],
+  ]) {
+    await host.deleteMailbox(name)
+    await owner.ensureMailbox(name)
+    assert.equal(await keysLastOf(name), want)
+  }
+})
+
+test('an older cluster goes without the default year, and a new one gets it in a second step', async (t) => {
+  t.mock.method(Connection.prototype, 'request', async function (type, fields, ...rest) {
+    const item = type === 'mailbox_ensure' && fields.items[0]
+    if (item.name === 'level.1') throw new SealMQError('unsupported', 'the cluster is still initializing')
+    if (item.options?.length) item.settings.push({ setting: 200, value: 1n }) // The node refuses it as unsupported.
+    return request.call(this, type, fields, ...rest)
+  })
+  for (const name of ['level.4', 'level.1']) assert.deepEqual(await bob.ensureMailbox(name), { created: true })
+  assert.deepEqual([await keysLastOf('level.4'), await keysLastOf('level.1')], ['30d', '1y'])
+})
+
+test('every visit of the owner renews the year', async (t) => {
+  const visits = {
+    send: (c, name) => c.send(name, 'x'),
+    expired: (c, name) => c.send(name, 'x'),
+    reply: (c, replyTo) => Promise.all([c.send('ann', 'x'), c.send('ann', 'x', { replyTo })]),
+    receipt: (c, receiptTo) => c.send('ann', 'x', { receiptTo }),
+    ensure: (c, name) => c.ensureMailbox(name),
+    set: (c, name) => c.setMailbox(name, { failures: 3 }),
+    pattern: (c) => c.renewKeys('visit.*'),
+  }
+  const node = intercept(t)
+  await ann.ensureMailbox('ann')
+  const [creator, visitor] = [await emptyHost(), await emptyHost()]
+  for (const [kind, visit] of Object.entries(visits)) {
+    const name = `visit.${kind}`
+    t.mock.timers.enable({ apis: ['Date'], now: Date.now() - (kind === 'expired' ? 370 : 8) * DAY })
+    await creator.ensureMailbox(name, { settings: { opens: ['receipts'] } })
+    t.mock.timers.reset()
+    await visit(visitor, name)
+    await ann.send(name, 'x')
+    const until = optionOf(node.replied.resolve, 'extension').value.readUInt32BE(1) * 60_000
+    assert.equal(Math.round((until - Date.now()) / DAY), 365, kind)
+  }
+})
+
+test('a host that is ten minutes behind receives by a fresh key record', async (t) => {
+  await bob.ensureMailbox('fresh')
+  await ann.send('fresh', 'job')
+  const late = await emptyHost()
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() - 600_000 })
+  assert.deepEqual(await take(late, 'fresh'), ['job'])
+  await assert.rejects(late.send('fresh', 'x'), { code: 'clock_skew' })
+})

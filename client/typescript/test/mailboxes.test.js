@@ -338,7 +338,7 @@ test('showMailbox counts what waits behind a dead letter, and what was dropped',
 test('renewKeys opens mailboxes again whose keys have expired', async (t) => {
   const dan = await cluster.client('dan')
   t.mock.timers.enable({ apis: ['Date'], now: Date.now() - 31 * DAY })
-  for (const name of ['away.a', 'away.b']) await dan.ensureMailbox(name)
+  for (const name of ['away.a', 'away.b']) await dan.ensureMailbox(name, { settings: { keysLast: '30d' } })
   t.mock.timers.reset()
   await dan.ensureMailbox('away.c')
   await assert.rejects(ann.send('away.a', 'x'), { code: 'no_key' })

@@ -225,17 +225,6 @@ test('which keys are made', () => {
     assert.equal(merged(ringOf([a, 0n]), ringOf([b, 0n]), second).keys[0].key, k3)
 })
 
-test('how a key record is dated while the clocks differ', () => {
-  const ring = ringOf([k1, 1n], [k2, 1n])
-  const dates = ({ due, date, missing }) => due && [date, ...missing.map((e) => e.notBefore)]
-  assert.equal(dates(planKeys(first, ring, on(45, 6))), false)
-  assert.deepEqual(dates(planKeys(first, ring, on(45, 8))), [8, 14].map(day))
-  assert.deepEqual(dates(planKeys(first, ring, on(8, 45))), [8, 14].map(day))
-  assert.equal(dates(planKeys(first, ring, on(20, 20, 6))), false, 'a clock hold')
-  assert.deepEqual(dates(planKeys(first, ring, on(45, 45, 6))), [45, 6, 45].map(day), 'a hold that outlasts a record')
-  assert.deepEqual(dates(planKeys(second, ring, on(1))), [1, 1, 8].map(day), 'a record from the future')
-})
-
 const tidy = (ring, clocks, drained = [], ttl = 14 * DAY) => tidied(ring, { record: second, clocks, ttl, drained })
 
 test('clocks that differ postpone a destruction, but only once', () => {

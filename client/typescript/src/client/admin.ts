@@ -23,6 +23,7 @@ import { EXTEND_KEYS, extendsKeys, extensionFor } from './keys/extension.js'
 import { writeNameNote } from './keys/inheritance.js'
 import type { Keeper } from './keys/keeper.js'
 import { NO_NAME_NOTE } from './keys/note.js'
+import { renewInPassing } from './keys/visits.js'
 import type { Mailbox } from './mailbox.js'
 import { warnIfUntitled } from './org/untitled.js'
 import {
@@ -39,7 +40,10 @@ import {
 export interface CreateOptions extends CallOptions {
   /** Requires senders to sign each message, so that even the mailbox's own keys cannot forge one. */
   signed?: boolean
-  /** They apply to a new and to an existing mailbox. Settings that are not listed keep their values. */
+  /**
+   * They apply to a new and to an existing mailbox. Settings that are not listed keep their values. A new mailbox gets
+   * `keysLast: '1y'`, unless they have `keysLast` or `keys: 'local'`.
+   */
   settings?: MailboxSettings
 }
 
@@ -103,6 +107,7 @@ export async function setMailbox(keeper: Keeper, wanted: MailboxSettings, option
     await apply(keeper, (await locate(box)).id, settings)
     await placeKeys(keeper, settings)
   })
+  await renewInPassing(keeper)
 }
 
 export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Promise<{ created: boolean }> {
@@ -148,6 +153,7 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
     if (!box.owns(known)) throw usual('exists', 'another identity created the keys of the mailbox')
     if (options.signed && !((known.record?.policy ?? 0) & POLICY.signed))
       throw usual('exists', 'the mailbox does not require signatures')
+    await creation.chooseDefaultYear(keeper, known)
     // That keys are extended or receipts are signed is only the nodes' word, until the owner's signature shows it.
     const unproven = (s: Setting) => (extendsKeys(s) && !known.extends) || (signsReceipts(s) && !known.consent)
     const late = wanted.filter((s) => (changed.includes(s) ? !early.includes(s) : unproven(s)))

@@ -458,7 +458,7 @@ export class Client extends EventEmitter<Events> {
 
   /**
    * Renews the keys that are due, in this principal's mailboxes that match a name or a wildcard pattern. Receiving does
-   * that too. A mailbox refuses messages if its keys have not been renewed for 30 days, so call this regularly for
+   * that too. A mailbox refuses messages if its keys are not renewed within `keysLast`, so call this regularly for
    * mailboxes that are seldom read. It returns one result for each mailbox. `timeout` applies to each of them.
    */
   async renewKeys(pattern: string, options: CallOptions = {}): Promise<Renewal[]> {
@@ -563,7 +563,8 @@ export class Client extends EventEmitter<Events> {
     const found = this.#sending.get(name) ?? this.#mailboxes.get(name)
     if (found) return found
     const box = new Mailbox(this.#core, checkMailbox(name))
-    const outbox = new Outbox(box, this.#boxOf, (busy) => {
+    const keeperOf = (other: string) => this.#find(other).inbox.keeper
+    const outbox = new Outbox(box, keeperOf, (busy) => {
       if (busy) this.#sending.set(name, ends)
       else this.#sending.delete(name)
       this.#sent.ring()

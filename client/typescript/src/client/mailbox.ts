@@ -250,7 +250,9 @@ export class Mailbox {
   #verify(reply: Fields<'resolve_reply'>, clocks: Clocks): KeyRecord {
     try {
       const record = parseRecord(Buffer.from(reply.record), this.name, Infinity)
-      if (!clocks.misdates(record)) checkWindow(record.owner, Math.min(clocks.local, record.notAfter))
+      // A host whose clock is behind can receive by a fresh record.
+      const early = clocks.misdates(record) || (clocks.lagsBehind(record) && !this.core.nodes.farApart)
+      if (!early) checkWindow(record.owner, Math.min(clocks.local, record.notAfter))
       if (record.mailboxId.equals(reply.id) && record.version === reply.record_version) return record
       throw new Error('its id or version differs from what the node reported')
     } catch (e) {

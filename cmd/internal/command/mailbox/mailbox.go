@@ -50,6 +50,9 @@ contain lower-case letters, digits, - and _.
 With --ensure, the command is idempotent and can run at every startup. If you already own
 the mailbox, the command applies the given settings instead of failing.
 
+A new mailbox accepts messages for a year while you are away (keys-last=1y). With
+--set keys-last=30d, --set keys=local or --no-keys, it does so for 30 days.
+
 Only your identity can decrypt the messages, so keep a copy of its directory. Messages
 expire after 14 days unless you set another TTL with --set ttl=TIME. See also: sealmq help
 limits`
@@ -354,7 +357,8 @@ func setHelp() string {
 }
 
 const setNotes = `Each key is shown with its default, which KEY=default restores. Output prints ttl= as
-life= and backoff-max= as backoff-most=. Both spellings are accepted.
+life= and backoff-max= as backoff-most=. Both spellings are accepted. Most new mailboxes
+start with keys-last=1y; see sealmq help mailbox create.
 
 A change applies to later sends and receives. Stored messages keep their TTL, and lowering
 a limit does not delete any message immediately. The exceptions are keep, keep-messages and

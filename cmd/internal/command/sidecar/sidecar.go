@@ -54,7 +54,10 @@ func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "sidecar --token-file FILE", Short: "Serve HTTP, the SQS API and webhooks for one service",
 		Long: help + "\n\n" + pushHelp, Example: example, Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return s.run(cmd.Context()) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			s.config.SQSShortKeys = cmd.Flags().Changed("sqs-keep-open") && !s.config.SQSKeepOpen
+			return s.run(cmd.Context())
+		},
 	}
 	flags, cfg := c.Flags(), &s.config
 	flags.StringVar(&cfg.TokenFile, "token-file", "", "`FILE` with the application's token; created if it is missing")
@@ -82,7 +85,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	flags.BoolVar(&cfg.SQSGroupBatches, "sqs-group-batches", false,
 		"return several messages of a FIFO group in one receive, as Amazon does")
 	flags.BoolVar(&cfg.SQSKeepOpen, "sqs-keep-open", false,
-		"create queues with keys-last=1y, so that they stay open without a consumer")
+		"give a deployment token's new queues keys-last=1y too; with =false, no queue gets it")
 	flags.BoolVar(&cfg.SQSDeleteExpired, "sqs-delete-expired", false,
 		"create queues with dead-keep=1m, so that expired messages do not stay readable")
 	flags.BoolVar(&cfg.SQSPurgeDead, "sqs-purge-dead", false,

@@ -53,6 +53,11 @@ export class Clocks {
   misdates(record: KeyRecord): boolean {
     return signedAt(record) - this.local > CLOCK_SKEW && signedAt(record) - this.cluster > CLOCKS_AGREE_WITHIN
   }
+
+  /** Whether a key record is from the future only by the local clock. */
+  lagsBehind(record: KeyRecord): boolean {
+    return signedAt(record) - this.local > CLOCK_SKEW && !this.misdates(record)
+  }
 }
 
 /** When each client has last warned, because it may own very many mailboxes. */

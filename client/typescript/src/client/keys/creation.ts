@@ -12,14 +12,15 @@ import {
 import { Writer } from '../../internal/bytes.js'
 import { type Fields, KEYS, NODE_KNOWS, OPTION, type Option, option, SETTING_KEYS } from '../../wire/index.js'
 import { fromCode, isCode, type SealMQError } from '../error.js'
-import type { Mailbox } from '../mailbox.js'
+import type { Known, Mailbox } from '../mailbox.js'
 import { byNumber, needsSignature, type Setting, signsReceipts } from '../settings.js'
 import { placeIn, uploadable, withSettings } from './choices.js'
 import { Clocks } from './clocks.js'
 import { noKeyStore } from './copies.js'
 import { noteLife } from './destruction.js'
-import { extendsKeys, extensionFor } from './extension.js'
-import { nameNoteOf, readNameNote, warnInherited, writeNameNote } from './inheritance.js'
+import { EXTEND_FOR_A_YEAR, extendsKeys, extensionFor, KEYS_YEAR, wantsYearByDefault } from './extension.js'
+import { inheritsShortKeys, nameNoteOf, readNameNote, warnInherited, writeNameNote } from './inheritance.js'
+import type { Keeper } from './keeper.js'
 import { emptyKeyring, formatKeyring } from './keyring.js'
 import { NO_CHOICES, NOTED_POLICIES } from './note.js'
 import { planKeys } from './plan.js'
@@ -33,6 +34,9 @@ export class Creation {
   /** Every attempt sends the same keys, because one whose reply was lost may have published them. */
   #item?: Item
   #choices = NO_CHOICES
+  /** Whether the mailbox is to get keys-last=1y by default. */
+  #defaultYear?: boolean
+  #isBare = false
 
   constructor(
     readonly box: Mailbox,
@@ -52,12 +56,31 @@ export class Creation {
         const verdict = fromCode(code, 0, detail)
         if (verdict.code === 'ok') await writeNameNote(box, nameNoteOf(this.#choices))
         if (verdict.code !== 'unsupported') return verdict
+        if (this.#defaultYear) {
+          // The cluster may be below feature level 5.
+          this.#defaultYear = false
+          this.#item = undefined
+          return await this.attempt()
+        }
       } catch (e) {
         if (!isCode(e, 'unsupported')) throw e
       }
     }
+    this.#isBare = true
     const { items } = await routes.ask(box, 'mailbox_create', { items: [{ name: box.name, id, options: [] }] })
     return fromCode(items[0].code)
+  }
+
+  /** Gives the default to a mailbox that a new cluster has created bare, once it has keys. */
+  async chooseDefaultYear(keeper: Keeper, known: Known): Promise<void> {
+    if (!this.#isBare || !this.#defaultYear || !known.ref.id.equals(this.id) || known.keys !== KEYS.cluster) return
+    try {
+      await keeper.publishExtension(known, EXTEND_FOR_A_YEAR, KEYS_YEAR)
+    } catch (e) {
+      if (isCode(e, 'unsupported')) return
+      throw e
+    }
+    await keeper.noteSettings(this.id, [EXTEND_FOR_A_YEAR], true)
   }
 
   async #askClocks(): Promise<Clocks> {
@@ -77,7 +100,10 @@ export class Creation {
     const place = asked || (inherited.local ? KEYS.local : KEYS.cluster)
     if (policy !== this.policy || (inherited.local && !asked)) warnInherited(this.box)
     const others = this.settings.filter((s) => s.setting !== SETTING_KEYS)
-    const settings = [...others, { setting: SETTING_KEYS, value: BigInt(place) }].sort(byNumber)
+    const settings = [...others, { setting: SETTING_KEYS, value: BigInt(place) }]
+    this.#defaultYear ??= wantsYearByDefault(settings) && !(await inheritsShortKeys(this.box))
+    if (this.#defaultYear) settings.push(EXTEND_FOR_A_YEAR)
+    settings.sort(byNumber)
     const ttl = Number(settings.find(needsSignature)?.value ?? 0)
 
     const clocks = await this.#askClocks()

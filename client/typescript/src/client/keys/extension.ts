@@ -10,14 +10,15 @@ import {
 } from '../../envelope/index.js'
 import { unhex } from '../../internal/bytes.js'
 import { DAY, MINUTE, minutes } from '../../internal/time.js'
-import { KEYS_LAST, SETTING_KEYS_LAST } from '../../wire/index.js'
+import { KEYS, KEYS_LAST, SETTING_KEYS, SETTING_KEYS_LAST } from '../../wire/index.js'
 import { SealMQError } from '../error.js'
 import type { Setting } from '../settings.js'
 import type { Choices } from './note.js'
 
 export const EXTEND_KEYS: Setting = { setting: SETTING_KEYS_LAST, value: BigInt(KEYS_LAST.ttl) }
-const EXTEND_FOR_A_YEAR: Setting = { setting: SETTING_KEYS_LAST, value: BigInt(KEYS_LAST.year) }
+export const EXTEND_FOR_A_YEAR: Setting = { setting: SETTING_KEYS_LAST, value: BigInt(KEYS_LAST.year) }
 export const KEYS_YEAR = 365 * DAY
+const LOCAL = BigInt(KEYS.local)
 
 export const extendsKeys = (s: Setting): boolean => s.setting === SETTING_KEYS_LAST && s.value > 0n
 export const extendsForAYear = (s: Setting): boolean => extendsKeys(s) && s.value === EXTEND_FOR_A_YEAR.value
@@ -44,10 +45,31 @@ export function learnExtension(record: KeyRecord, keys: string[], signed: Buffer
   return { record: extended ?? record, extends: extended !== undefined || keys.some(signedBy) }
 }
 
-/** Whether a key record has an extension with more than half of its time left, so that it needs no renewal yet. */
-export function restsOnExtension(record: KeyRecord, signed: Buffer, now: number): boolean {
-  const until = attempt(() => usableUntil(extendRecord(record, signed)))
-  return until !== undefined && until - now > (until - signedAt(record)) / 2
+/** Whether a mailbox that its owner creates with these settings gets keys-last=1y. */
+export const wantsYearByDefault = (settings: Setting[]): boolean =>
+  !settings.some((s) => s.setting === SETTING_KEYS_LAST || (s.setting === SETTING_KEYS && s.value === LOCAL))
+
+export const isExtendedTo = (record: KeyRecord, length: number): boolean =>
+  length > VALIDITY_MAX && usableUntil(record) - signedAt(record) === length
+
+/** Whether a key record lasts neither for the signed TTL nor for a year. */
+export const lacksExtension = (record: KeyRecord, ttl: number): boolean =>
+  !isExtendedTo(record, ttl) && !isExtendedTo(record, KEYS_YEAR)
+
+/**
+ * Whether an owner that does not receive from a mailbox renews its key record. That happens weekly. Under
+ * keys-last=ttl, which serves very many mailboxes that nobody reads, it happens after half of the extension.
+ */
+export function isDueAtVisit(record: KeyRecord, now: number): boolean {
+  const length = usableUntil(record) - signedAt(record)
+  if (length > VALIDITY_MAX && length !== KEYS_YEAR) return usableUntil(record) - now <= length / 2
+  return record.notAfter - now < VALIDITY_MAX / 2 || !record.epochs.some((e) => e.notBefore > now)
+}
+
+/** Like `isDueAtVisit`, for a record and its extension as the nodes show them. */
+export function isListedAsDue(record: KeyRecord, extension: Buffer | undefined, now: number): boolean {
+  const extended = extension ? attempt(() => extendRecord(record, extension)) : record
+  return !extended || isDueAtVisit(extended, now)
 }
 
 /** Returns for how long to extend the key records of a mailbox with this TTL and these settings. */

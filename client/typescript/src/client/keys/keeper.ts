@@ -5,11 +5,9 @@ import {
   POLICY,
   signConsent,
   signExtension,
-  signedAt,
   signLife,
   signRecord,
   USUAL_LIFE,
-  usableUntil,
   VALIDITY_MAX,
 } from '../../envelope/index.js'
 import { hex, Reader } from '../../internal/bytes.js'
@@ -35,8 +33,8 @@ import {
 import { warnOfClocks } from './clocks.js'
 import { Copies } from './copies.js'
 import { noteInUse, noteLife, retiredEpochs, tidied } from './destruction.js'
-import { extendsForAYear, extendsKeys, extensionFor, KEYS_YEAR } from './extension.js'
-import { nameNoteOf, readNameNote, warnInherited, writeNameNote } from './inheritance.js'
+import { extendsForAYear, extendsKeys, extensionFor, isExtendedTo, KEYS_YEAR, lacksExtension } from './extension.js'
+import { nameNoteOf, readNameNote, warnInherited, warnUnnoted, writeNameNote } from './inheritance.js'
 import { highest, isEmpty, isForeign, type Keyring, lastPublished, sameKeyring } from './keyring.js'
 import { inheritLabels } from './labels.js'
 import { firstVersion, leastVersion, notePublished, planKeys } from './plan.js'
@@ -181,7 +179,8 @@ export class Keeper {
       } catch (e) {
         if ((asked.releasesKeys && known.record) || asError(e).retryable) throw e
         const detail = "a setting cannot be noted in the mailbox's keyring, so a node could undo it"
-        if (known.record) this.#warn(detail, e, 'Set it again later')
+        if (known.record && anew) this.#warn(detail, e, 'Set it again later')
+        else if (known.record) warnUnnoted(this.box, e)
       }
       if (place) await writeNameNote(this.box, { ...(await readNameNote(this.box)), local: place === KEYS.local })
     })
@@ -255,19 +254,23 @@ export class Keeper {
 
   /** Extends the current key record, if the owner has chosen that and the record does not last that long. */
   async #renewExtension(known: Known): Promise<Known> {
-    const { record, ref } = known
+    const { record } = known
     if (!known.extends || !record || !this.box.owns(known)) return known
-    const isExtendedTo = (lasts: number) => lasts > VALIDITY_MAX && usableUntil(record) - signedAt(record) === lasts
-    if (isExtendedTo(ownTtl(known)) || isExtendedTo(KEYS_YEAR)) return known
+    if (!lacksExtension(record, ownTtl(known))) return known
     const { extension, keysLast, ttl } = await this.#lookAllowed(known)
     const length = extendsForAYear(keysLast) ? KEYS_YEAR : ttl
-    if (!extension || length <= VALIDITY_MAX || isExtendedTo(length)) return known
+    if (!extension || length <= VALIDITY_MAX || isExtendedTo(record, length)) return known
+    return this.publishExtension(known, keysLast, length)
+  }
+
+  /** Extends the known key record, which must exist. */
+  async publishExtension(known: Known, keysLast: Setting, length: number): Promise<Known> {
     const { routes, identity } = this.box.core
     await routes.ask(known, 'mailbox_set', {
       name: this.box.name,
-      id: ref.id,
+      id: known.ref.id,
       settings: [keysLast],
-      options: [{ tag: OPTION.mailbox_set.extension, value: signExtension(identity, record, length) }],
+      options: [{ tag: OPTION.mailbox_set.extension, value: signExtension(identity, known.record!, length) }],
     })
     return this.box.resolve()
   }
@@ -366,6 +369,8 @@ export class Keeper {
       fresh = await publish(version + 1n) // this cluster lets no version be skipped
     }
     if (epochs && fresh.version <= version) throw unreachable('the cluster did not accept the new key record')
+    // Until it is extended, the record lasts only 30 days. After a failure, `keepNow` tries again and reports it.
+    fresh = await this.#renewExtension(fresh).catch(() => fresh)
     return this.#tidy(fresh, await this.#copies.look(fresh))
   }
 

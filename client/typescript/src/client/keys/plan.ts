@@ -4,7 +4,9 @@ import { EPOCH } from '../../internal/limits.js'
 import { DAY, MINUTE, minutes } from '../../internal/time.js'
 import { restoredAt } from '../../wire/index.js'
 import type { Known } from '../mailbox.js'
+import { ownTtl } from './choices.js'
 import type { Clocks } from './clocks.js'
+import { isDueAtVisit, lacksExtension } from './extension.js'
 import { epochIn, findKey, highest, isForeign, type Keyring, lastPublished, type RingKey } from './keyring.js'
 
 export { EPOCH }
@@ -77,6 +79,10 @@ function planEpochs(record: KeyRecord | undefined, ring: Keyring, now: number): 
     !record || missing.length > 0 || record.notAfter - now < VALIDITY_MAX / 2 || epochs.some((e) => e.number > last)
   return { epochs, missing, due }
 }
+
+/** Whether a visit of the owner replaces or extends the key record, which must exist. */
+export const isDue = (known: Known): boolean =>
+  (known.extends && lacksExtension(known.record!, ownTtl(known))) || isDueAtVisit(known.record!, known.clocks.running)
 
 /** The lowest version of records that are made in an incarnation: the time of its restore, unless that lies ahead. */
 export function firstVersion({ incarnation }: Pick<Known, 'incarnation'>, now: number): bigint {

@@ -1,13 +1,13 @@
 // Renews the keys of all of a principal's mailboxes that match a pattern. One that is not due costs no request.
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { parseRecord, VALIDITY_MAX } from '../../envelope/index.js'
+import { parseRecord } from '../../envelope/index.js'
 import { SECOND } from '../../internal/time.js'
 import { type Fields, isName, matches, OPTION, option } from '../../wire/index.js'
 import { type CallOptions, retry } from '../conn/retry.js'
 import type { Core } from '../core.js'
 import { asError, isCode, type SealMQError } from '../error.js'
 import { sleep } from '../wait.js'
-import { restsOnExtension } from './extension.js'
+import { isListedAsDue } from './extension.js'
 import type { Keeper } from './keeper.js'
 import { firstVersion } from './plan.js'
 
@@ -18,27 +18,29 @@ const KEYLESS_GRACE = 2 * SECOND
 type Item = Fields<'key_lookup_reply'>['items'][number]
 
 /** The record only says where to look. The keeper asks for it again, and checks it. */
-function mayBeDue({ nodes, identity }: Core, item: Item): boolean {
+export function mayBeDue({ nodes, identity }: Core, item: Item): boolean {
   const now = Date.now()
   try {
     const record = parseRecord(item.record, item.name)
-    const { notAfter, epochs, version, owner } = record
-    const extension = option(item.options, OPTION.key_lookup_item.extension)
-    const aging = extension
-      ? !restsOnExtension(record, extension, now)
-      : notAfter - now < VALIDITY_MAX / 2 || !epochs.some((e) => e.notBefore > now)
+    const { version, owner } = record
+    const aging = isListedAsDue(record, option(item.options, OPTION.key_lookup_item.extension), now)
     return aging || version < firstVersion(nodes.hello, now) || !owner.key.equals(identity.publicKey)
   } catch {
     return true
   }
 }
 
+/** Returns a page of the principal's mailboxes with their key records. */
+export function listRecords({ nodes, routes }: Core, after: string): Promise<Fields<'key_lookup_reply'>> {
+  const { principal } = nodes.hello
+  const lookup = { by: 1, principal, identity_key: Buffer.alloc(32), group: 0, after, limit: PAGE }
+  return routes.ask({ slot: 0 }, 'key_lookup', lookup)
+}
+
 async function* ownMailboxes(core: Core, pattern: string, stop: AbortSignal, call: CallOptions): AsyncGenerator<Item> {
   const prefix = pattern.split(/[*>]/)[0]
-  const { principal } = core.nodes.hello
   for (let after = isName(prefix) ? prefix.slice(0, -1) : prefix; ; ) {
-    const lookup = { by: 1, principal, identity_key: Buffer.alloc(32), group: 0, after, limit: PAGE }
-    const { items, next } = await retry(stop, call, 'asks', () => core.routes.ask({ slot: 0 }, 'key_lookup', lookup))
+    const { items, next } = await retry(stop, call, 'asks', () => listRecords(core, after))
     yield* items.filter((item) => matches(pattern, item.name))
     if (next <= after || (next > prefix && !next.startsWith(prefix))) return
     after = next

@@ -10,7 +10,8 @@ import { countedId, type Fields, type MailboxRef, OPTION, option, type SendItem,
 import type { Connection } from '../conn/connection.js'
 import { asError, closed, fromCode, isCode, lacking, ranOut, SealMQError, withOutcome } from '../error.js'
 import { withJSON } from '../json.js'
-import { Keeper } from '../keys/keeper.js'
+import type { Keeper } from '../keys/keeper.js'
+import { mayNeedRenewal, renewForSend, renewInPassing, renewReplyMailbox } from '../keys/visits.js'
 import type { Mailbox } from '../mailbox.js'
 import { unexpected } from '../pins/owners.js'
 import { ROUTE_FOR, receiptRoute } from '../receipts/request.js'
@@ -79,7 +80,7 @@ export class Outbox {
   /** `onBusy` hears when the first message comes, and when the last one has its result. */
   constructor(
     readonly box: Mailbox,
-    readonly boxOf: (name: string) => Mailbox,
+    readonly keeperOf: (name: string) => Keeper,
     readonly onBusy: (busy: boolean) => void,
   ) {}
 
@@ -205,6 +206,7 @@ export class Outbox {
   /** Gets all that is needed to seal a message. */
   async #prepare(draft: Draft): Promise<Sealer> {
     if (draft.compressed) await loadCompression()
+    if (this.#awaitsRenewal(draft)) await renewReplyMailbox(this.keeperOf(draft.content.replyTo!), draft.deadline)
     let sealer = this.#sealer
     // An owner that was accepted only for replies may have a title or a pin by now.
     if (!sealer?.usable || (sealer.known.replyOnly && !draft.owner)) {
@@ -213,7 +215,9 @@ export class Outbox {
       const { directory, nodes, succession } = this.box.core
       // Receivers go by the time at which the nodes have stored a message.
       const keyEnds = (await (succession ?? directory).findKeyEnd()) - SEALED_FOR - nodes.skew
-      if (known.signer && succession?.hasYielded(known.signer.key)) known = await new Keeper(this.box).keep()
+      const keeper = this.keeperOf(this.box.name)
+      if (known.signer && succession?.hasYielded(known.signer.key)) known = await keeper.keepNow()
+      if (Date.now() < keyEnds) known = await renewForSend(keeper, known, draft.deadline)
       const open = (): Sealer => new Sealer(this.box, known, this.#sessionLife, rules, keyEnds)
       sealer = await opening.take<Sealer>(() => setImmediate().then(open))
       this.#sealer = sealer
@@ -225,11 +229,17 @@ export class Outbox {
     return sealer
   }
 
+  /** Whether a message names a reply mailbox of the sender's own whose keys may be due. */
+  #awaitsRenewal({ content: { replyTo, replyKey } }: Draft): boolean {
+    return replyTo && !replyKey ? mayNeedRenewal(this.box.core, replyTo) : false
+  }
+
   /** Makes sure that the receipt that a message asks for can arrive. */
-  async findReceiptMailbox({ receiptTo, owner, admit }: Draft): Promise<void> {
+  async findReceiptMailbox({ receiptTo, owner, admit, deadline }: Draft): Promise<void> {
     if (!receiptTo || this.#knowsReceiptMailbox(receiptTo)) return
     const resolve = async (maxAge: number) => (maxAge && this.box.fresh) || this.box.resolve(owner, admit)
-    const ref = await receiptRoute(this.box, this.boxOf(receiptTo), resolve)
+    const ref = await receiptRoute(this.box, this.keeperOf(receiptTo).box, resolve)
+    await renewInPassing(this.keeperOf(receiptTo), deadline)
     this.#receiptMailboxes ??= new Recent(RECEIPT_MAILBOXES_KEPT)
     this.#receiptMailboxes.set(receiptTo, { ref, until: performance.now() + ROUTE_FOR })
   }
@@ -267,6 +277,7 @@ export class Outbox {
     for (const p of this.#queue) {
       // A message of a fan-out goes alone, and is not sealed ahead.
       if (!p.flying && (!this.#knowsForm(p.draft) || (p.draft.fanout && !first))) break
+      if (!first && !p.flying && this.#awaitsRenewal(p.draft)) break
       first = false
       if (p.flying) continue
       if (p.draft.admit && p.admitted !== sealer) break
@@ -363,7 +374,7 @@ export class Outbox {
       again = ++p.fixes <= FIXES_MAX
     } else if (isCode(e, 'receipt_mailbox', 'receipt_undeliverable') && p.draft.receiptTo) {
       // The receipt mailbox may have been created again. If not, looking it up gives the better error.
-      this.boxOf(p.draft.receiptTo).outdate()
+      this.keeperOf(p.draft.receiptTo).box.outdate()
       this.box.outdate()
       this.#receiptMailboxes = undefined
       again = ++p.fixes <= FIXES_MAX

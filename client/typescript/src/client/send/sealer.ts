@@ -56,7 +56,8 @@ export class Sealer {
     const now = Date.now()
     this.#revision = box.revision
     this.#sender = identity
-    if (nodes.farApart) throw nodes.wrongClock()
+    const wrongClock = nodes.wrongClock()
+    if (wrongClock && (nodes.farApart || (record && known.clocks.lagsBehind(record)))) throw wrongClock
     if (signer && box.isNamesake(signer) && !(lost && self.is(lost.owner, lost.key))) throw namesake(signer)
     if (now >= keyEnds) {
       box.core.succession?.noteOutdated(keyReplaced())
