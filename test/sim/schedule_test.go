@@ -63,7 +63,7 @@ func TestSchedule(t *testing.T) {
 	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // as in a batch, whose failure this run may repeat
 	c := world.Config{Seed: seed, Nodes: p.nodes, Groups: p.groups, Zones: p.zones, Trace: openTrace(t)}
-	c.Changing = p.load.Membership
+	c.Changing, c.Credentials = p.load.Membership, world.DrawCredentials(seed)
 	if p.name == monthsProfile.name {
 		months.Configure(&c)
 	}

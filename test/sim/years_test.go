@@ -60,7 +60,7 @@ func TestYears(t *testing.T) {
 	if exact {
 		repeat += " EXACT=1"
 	}
-	c := world.Config{Seed: seed, Nodes: 3, Groups: 1, Trace: openTrace(t)}
+	c := world.Config{Seed: seed, Nodes: 3, Groups: 1, Credentials: world.DrawCredentials(seed), Trace: openTrace(t)}
 	bubble.Run(t, func(t *testing.T) {
 		w := world.New(t, c)
 		y, err := newYears(w)

@@ -45,7 +45,7 @@ func (r *run) runAs(s *service, h host, f func(*client.Client)) {
 	}
 	dir := filepath.Join(r.world.Scratch, r.newName("host"))
 	defer files.RemoveAll(dir)
-	c, err := s.ConnectAhead(r.ctx, h.ahead, func(o *client.Options) { *o = r.prepareHost(s, h, dir) })
+	c, err := r.world.ConnectAhead(r.ctx, h.ahead, r.prepareHost(s, h, dir))
 	if r.must("connect as "+s.Name, err) {
 		defer c.Close()
 		f(c)
@@ -58,7 +58,7 @@ func (r *run) prepareHost(s *service, h host, dir string) client.Options {
 	switch {
 	case h.file != nil:
 		o = r.deployFile(s, h.file, dir)
-	case r.usesFiles():
+	case r.world.Credentials:
 		o = r.deployFile(s, r.packFile(s), dir)
 	case h.empty:
 		keys, err := client.OpenKeyStore(dir)

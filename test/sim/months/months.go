@@ -41,7 +41,7 @@ const (
 
 // Configure prepares a world for [Run]. Its nodes look for expired messages every second, which keeps the visits short.
 func Configure(c *world.Config) {
-	c.Unenforced = c.Seed%3 == 2
+	c.Unenforced = !c.Credentials && c.Seed%3 != 1
 	c.Tune = func(o *broker.Options) { o.Testing.TickEvery = time.Second }
 }
 

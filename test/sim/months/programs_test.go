@@ -25,7 +25,7 @@ type scene struct {
 
 func inScene(t *testing.T, f func(*scene)) {
 	bubble.Run(t, func(t *testing.T) {
-		r := newRun(world.New(t, world.Config{Nodes: 1, Groups: 1}))
+		r := newRun(world.New(t, world.Config{Nodes: 1, Groups: 1, Credentials: true}))
 		defer r.stopPrograms()
 		s := &scene{run: r, t: t, sender: r.senders[len(r.owners)]}
 		s.box = r.createMailbox(r.owners[0], "ann.news.all", lifetimes.Settings{},

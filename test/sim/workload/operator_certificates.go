@@ -239,7 +239,8 @@ func (t *turn) replaceCAs() {
 
 // renewAll renews all certificates of a former CA in the files of their holders. A blocked one would be left out.
 func (t *turn) renewAll() bool {
-	return (!t.operator.access.blocked || t.allowGuest()) && t.renew(local.CADir(t.world.Dir))
+	return (!t.operator.access.blocked || t.allowGuest()) && t.renew(local.CADir(t.world.Dir)) &&
+		t.must("deploying the credentials", t.world.DeployAll())
 }
 
 // retireCAs is "sealmq authority finish". Afterwards the nodes must trust only the new CAs.
@@ -270,7 +271,7 @@ func (t *turn) changeCAs(step string, run func() error) {
 		defer release()
 		defer t.holdPower()()
 		t.fleet.caSteps.Add(1)
-		t.must(step, run())
+		t.must(step, errors.Join(run(), t.world.DeployAll()))
 	}
 }
 

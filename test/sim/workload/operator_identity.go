@@ -119,10 +119,12 @@ func (t *turn) renewKeys(s *service) bool {
 // key beyond its maximum age. The model notices a key that was destroyed too early, because its messages are lost.
 func (t *turn) checkEpochs() {
 	o := &t.operator
+	dirs := map[*service]string{}
 	for _, s := range t.owners {
 		if !t.renewKeys(s) {
 			return
 		}
+		dirs[s] = t.findKeyrings(s)
 	}
 	before := o.epochs
 	o.epochs = map[[16]byte][]heldKey{}
@@ -131,13 +133,36 @@ func (t *turn) checkEpochs() {
 		if !exists {
 			continue
 		}
-		held, err := readKeyring(filepath.Join(b.owner.identity.Dir, "keyring", hex.EncodeToString(m.ID[:])+".keys"))
+		held, err := readKeyring(filepath.Join(dirs[b.owner], hex.EncodeToString(m.ID[:])+".keys"))
 		if !t.must("reading the keyring of "+b.name, err) {
 			return
 		}
 		o.epochs[m.ID] = held
 		t.checkKeyring(m, before[m.ID], held)
 	}
+}
+
+// findKeyrings returns a directory with the keyrings of a service. If its programs have no key store, a further client
+// copies the keyrings from the cluster.
+func (t *turn) findKeyrings(s *service) (dir string) {
+	if !t.world.Credentials {
+		return filepath.Join(s.identity.Dir, "keyring")
+	}
+	dir = t.scratchPath("keyring")
+	t.repeat("copying the keyrings of "+s.name, func(ctx context.Context) error {
+		keys, err := client.OpenKeyStore(dir)
+		if err != nil {
+			return err
+		}
+		c, err := s.identity.Connect(ctx, func(o *client.Options) { o.KeyStore = keys })
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		_, err = c.RenewKeys(ctx, s.name+".>")
+		return err
+	})
+	return dir
 }
 
 func (t *turn) checkKeyring(m client.Mailbox, before, held []heldKey) {

@@ -100,7 +100,11 @@ func (t *turn) export(b *mailbox) *export {
 // unpack is "sealmq unpack". Every message must open, and the model judges which ones the export contains.
 func (t *turn) unpack(b *mailbox, x *export) bool {
 	var labels []string
-	err := client.Unpack(t.ctx, b.owner.identity.Options(), bytes.NewReader(x.file),
+	o, err := b.owner.identity.Deploy()
+	if !t.must("deploying "+b.owner.name, err) {
+		return false
+	}
+	err = client.Unpack(t.ctx, o, bytes.NewReader(x.file),
 		client.TransferOptions{Signer: x.signer, Unverified: true}, func(m *client.Unpacked) (err error) {
 			body := m.Body
 			if err = m.Err; err == nil && m.Large != nil {

@@ -18,13 +18,15 @@ import (
 
 const adminName = "admin"
 
-// Identity is a service or an operator on a host of its own. Its keys, certificate and pins are files in Dir, so they
-// outlive its clients.
+// Identity is a service or an operator on a host of its own. Its keys, certificate and pins are files in Dir, on which
+// commands work. With [Config.Credentials], the programs of a service get only a credentials file.
 type Identity struct {
 	Name, Dir string
 
-	world *World
-	host  *simnet.Host
+	world     *World
+	host      *simnet.Host
+	packed    bool // its programs have a credentials file
+	deploying sync.Mutex
 }
 
 // NewIdentity creates the files of an identity. It adds no grants.
@@ -35,6 +37,7 @@ func (w *World) NewIdentity(name string, role local.Role) (*Identity, error) {
 // NewTemporaryIdentity is like [World.NewIdentity], with a lifetime for the certificate. 0 selects the default.
 func (w *World) NewTemporaryIdentity(name string, role local.Role, lifetime time.Duration) (*Identity, error) {
 	id := &Identity{Name: name, Dir: local.IdentityDir(w.Dir, name), world: w, host: w.network.NewHost()}
+	id.packed = w.Credentials && role == local.Service
 	err := errors.Join(
 		files.MkdirAll(filepath.Join(id.Dir, "keyring"), 0o700),
 		harness.CreateIdentity(w.Dir, name, role, lifetime),
@@ -60,7 +63,7 @@ func (w *World) Identity(name string) *Identity {
 	return nil
 }
 
-// Options returns options that load the identity from its files and dial from its host.
+// Options returns options that load the identity from its directory and dial from its host.
 func (id *Identity) Options() client.Options {
 	return id.OnHost(client.FromContext(local.ContextFile(id.world.Dir)).As(id.Name))
 }
@@ -73,7 +76,10 @@ func (id *Identity) OnHost(o client.Options) client.Options {
 
 // Connect returns a client without waiting for a node. [World.Hop] and [World.Close] close the client.
 func (id *Identity) Connect(ctx context.Context, change ...func(*client.Options)) (*client.Client, error) {
-	o := id.Options()
+	o, err := id.Deploy()
+	if err != nil {
+		return nil, err
+	}
 	o.Lazy = true
 	for _, f := range change {
 		f(&o)

@@ -43,6 +43,9 @@ type Config struct {
 	Changing bool
 	// Unenforced is true if clients accept names that the organisation has not signed.
 	Unenforced bool
+	// Credentials is true if the programs of services have a credentials file without a state directory, as the manual
+	// recommends. Otherwise they use their identity directories.
+	Credentials bool
 	// Tune, if set, changes the options of a node at each of its starts.
 	Tune func(*broker.Options)
 	// Trace, if set, receives each line of the trace at once.
@@ -63,6 +66,7 @@ type World struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
+	disk    *simdisk.Disk // has all files but those of the nodes
 	network *simnet.Network
 	links   links
 	gate    gate
@@ -90,10 +94,10 @@ type World struct {
 // called inside a bubble. The world is closed when the test ends.
 func New(t testing.TB, c Config) *World {
 	t.Helper()
-	root, _ := simdisk.TempDir(t)
+	root, disk := simdisk.TempDir(t)
 	w := &World{
 		Config: c, Dir: filepath.Join(root, "cluster"), Scratch: filepath.Join(root, "scratch"),
-		groups: c.Groups, counts: map[Event]int{}, leaders: map[uint64]leader{},
+		disk: disk, groups: c.Groups, counts: map[Event]int{}, leaders: map[uint64]leader{},
 	}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	w.redundant.Store(c.Nodes >= 3)
