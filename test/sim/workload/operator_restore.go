@@ -3,7 +3,6 @@ package workload
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
-	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/test/sim/world"
 )
@@ -94,10 +92,8 @@ func (t *turn) openBackup(series *backup.Series, head backup.Head) (from node.Re
 	return from, err
 }
 
-// installBackup is "sealmq backup restore". It then copies the new tree to the nodes' hosts and starts them.
+// installBackup restores the latest confirmed backup.
 func (t *turn) installBackup(head backup.Head) error {
-	dir, ca := t.scratchPath("restored"), local.CADir(t.world.Dir)
-	defer files.RemoveAll(dir)
 	return t.withSeries(func(_ destination.Store, series *backup.Series) error {
 		from, err := t.openBackup(series, head)
 		if err != nil {
@@ -106,26 +102,8 @@ func (t *turn) installBackup(head backup.Head) error {
 		if from.Groups = t.config.RestoredGroups; from.Groups > t.world.Groups() {
 			t.world.Count(groupsDivided)
 		}
-		tree, restored, err := local.Restore(t.ctx, local.RestoreOptions{
-			Options: local.Options{Dir: dir, Members: t.world.Members()}, From: from, CA: ca,
-			Check: func() error { return from.Backup.Check(t.ctx) },
-		})
-		if err != nil {
-			return err
-		}
-		t.world.Logf("operator: restored backup %d: %+v", from.Backup.List.Number, restored.Mailboxes)
-		// The restored tree replaces the CA machine's, so the certificates of the lost nodes are forgotten.
-		return errors.Join(files.RemoveAll(filepath.Join(ca, "issued")), t.world.Replace(tree), t.replaceOperator())
+		return t.world.Restore(t.ctx, from)
 	})
-}
-
-// replaceOperator gives the operator a new certificate, because no earlier one may open a restored cluster.
-func (t *turn) replaceOperator() error {
-	id := t.world.Identity("admin")
-	return errors.Join(
-		files.Remove(filepath.Join(id.Dir, "client.crt")), files.Remove(filepath.Join(id.Dir, "client.key")),
-		local.Issue(local.CADir(t.world.Dir), id.Dir, id.Name, local.Operator, 0),
-	)
 }
 
 // openRestored is "sealmq backup open" and "sealmq clock confirm". Sometimes a node loses power first, while it starts

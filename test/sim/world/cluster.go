@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
@@ -48,7 +49,7 @@ func (w *World) Hop(ctx context.Context, d time.Duration) error {
 }
 
 // Destroy cuts the power of all nodes and throws their disks away. Clients stay as they are, and the addresses of the
-// nodes refuse connections until [World.Replace]. No fault may be active.
+// nodes refuse connections until [World.Restore]. No fault may be active.
 func (w *World) Destroy() {
 	w.Logf("all nodes are destroyed")
 	CutPower(w.Nodes()...)
@@ -61,9 +62,34 @@ func (w *World) Destroy() {
 	clear(w.leaders) // A restored cluster uses the same terms again.
 }
 
-// Replace installs a restored tree after [World.Destroy], and starts the nodes. It copies each node's directory to that
-// node's disk, and the CAs over those in Dir. It neither waits for the nodes nor opens the cluster.
-func (w *World) Replace(restored *local.Cluster) error {
+// Restore is "sealmq backup restore" after [World.Destroy]. It starts the nodes, but neither waits for them nor opens
+// the cluster.
+func (w *World) Restore(ctx context.Context, from node.Restoration) error {
+	dir, ca := filepath.Join(w.Scratch, "restored"), local.CADir(w.Dir)
+	defer files.RemoveAll(dir)
+	tree, restored, err := local.Restore(ctx, local.RestoreOptions{
+		Options: local.Options{Dir: dir, Members: w.Members()}, From: from, CA: ca,
+		Check: func() error { return from.Backup.Check(ctx) },
+	})
+	if err != nil {
+		return err
+	}
+	w.Logf("operator: restored backup %d: %+v", from.Backup.List.Number, restored.Mailboxes)
+	// The restored tree replaces the CA machine's, so the certificates of the lost nodes are forgotten.
+	return errors.Join(files.RemoveAll(filepath.Join(ca, "issued")), w.replaceNodes(tree), w.replaceOperator())
+}
+
+// replaceOperator gives the operator a new certificate, because no earlier one may open a restored cluster.
+func (w *World) replaceOperator() error {
+	id := w.Identity(adminName)
+	return errors.Join(
+		files.Remove(filepath.Join(id.Dir, "client.crt")), files.Remove(filepath.Join(id.Dir, "client.key")),
+		local.Issue(local.CADir(w.Dir), id.Dir, id.Name, local.Operator, 0),
+	)
+}
+
+// replaceNodes copies each restored node's directory to its disk, and the CAs over those in Dir. It starts the nodes.
+func (w *World) replaceNodes(restored *local.Cluster) error {
 	err := copyTree(local.CADir(restored.Dir), local.CADir(w.Dir))
 	for i, n := range w.Nodes() {
 		from := restored.Nodes[i]
