@@ -38,6 +38,22 @@ func (c *cluster) startEnforcing(ctx context.Context, names []string) error {
 	return c.start(ctx, "--enforce-names", commands...)
 }
 
+// credentialsFile returns the place of the credentials file of an identity.
+func (c *cluster) credentialsFile(name string) string { return filepath.Join(c.dir, name+".creds") }
+
+// startForCases starts a cluster with the identities of the sender and the receiver. If it enforces names, each has a
+// credentials file and a title for all mailboxes.
+func (c *cluster) startForCases(ctx context.Context, unenforced bool) error {
+	commands := []string{"id new " + sender, "id new " + receiver}
+	if unenforced {
+		return c.start(ctx, "", commands...)
+	}
+	for _, name := range []string{sender, receiver} {
+		commands = append(commands, "org title "+name+" >", "id pack "+name+" --out "+name+".creds")
+	}
+	return c.start(ctx, "--enforce-names", commands...)
+}
+
 // start creates one node with two mail groups and further flags of sealmq init, starts it, and runs commands. Every
 // service may create mailboxes and send to them.
 func (c *cluster) start(ctx context.Context, flags string, commands ...string) (err error) {

@@ -28,6 +28,9 @@ const (
 	stallAfter  = 500 * time.Millisecond
 )
 
+// sceneSetups has the setups of the scenes. The witness is checked with the last one, in which it judges all settings.
+var sceneSetups = []setup{withCredentialsFile, withoutPins}
+
 // lieOptions select the lies of a run.
 type lieOptions struct {
 	seed, seeds uint64
@@ -88,6 +91,7 @@ type part struct {
 	scene
 	selected bool
 	limit    time.Duration
+	replies  []liar.Reply // of the rehearsal
 	possible []liar.Lie
 	queue    [][]liar.Lie // the lies of the next calls
 	misses   int          // how often the first of them was not told
@@ -110,7 +114,7 @@ func (t *trial) run(ctx context.Context, table fields.Table) error {
 	if err := t.open(ctx, table); err != nil {
 		return fmt.Errorf("preparing: %w", err)
 	}
-	if err := t.rehearse(); err != nil {
+	if err := t.listLies(); err != nil {
 		return fmt.Errorf("without a lie: %w", err)
 	}
 	if err := t.checkWitness(); err != nil {
@@ -118,8 +122,10 @@ func (t *trial) run(ctx context.Context, table fields.Table) error {
 	}
 	t.witness.CountChecks()
 	t.rows = map[*fields.Row]bool{}
-	if err := t.tellFixedLies(); err != nil {
-		return err
+	for _, s := range sceneSetups {
+		if err := t.tellFixedLies(s); err != nil {
+			return err
+		}
 	}
 	for seed := t.seed; seed < t.seed+t.seeds; seed++ {
 		if err := t.tellCombinedLies(seed); err != nil {
@@ -133,32 +139,41 @@ func (t *trial) run(ctx context.Context, table fields.Table) error {
 	return t.checkCoverage(checks)
 }
 
-// rehearse plays each scene without a lie, which must succeed, and lists the lies that can be told about its replies.
-func (t *trial) rehearse() error {
-	replies := map[*part][]liar.Reply{}
-	err := t.retry(func() error {
-		if err := t.restart(withoutPins); err != nil {
+// rehearse plays the scenes of a setup without a lie, which must succeed, and notes their replies.
+func (t *trial) rehearse(s setup) error {
+	if err := t.restart(s); err != nil {
+		return err
+	}
+	for i, p := range t.parts {
+		if p.setup != s && i > 0 { // The first scene connects.
+			continue
+		}
+		began := time.Now()
+		call, err := t.play(&p.scene, nil, t.patience, "the rehearsal")
+		p.limit = stallAfter + stallFactor*time.Since(began)
+		if p.refused && !hasCode(err, "key_changed") {
+			return fmt.Errorf("%s: the client has not refused the key: %v", p.name, err)
+		} else if !p.refused && err != nil {
+			return fmt.Errorf("%s: %w", p.name, err)
+		}
+		p.replies = call.Replies
+	}
+	return nil
+}
+
+// listLies lists the lies that can be told about the replies of each scene.
+func (t *trial) listLies() error {
+	for _, s := range sceneSetups {
+		if err := t.retry(func() error { return t.rehearse(s) }); err != nil {
 			return err
 		}
-		for _, p := range t.parts {
-			began := time.Now()
-			call, err := t.play(&p.scene, nil, t.patience, "the rehearsal")
-			p.limit = stallAfter + stallFactor*time.Since(began)
-			if p.refused && !hasCode(err, "key_changed") {
-				return fmt.Errorf("%s: the client has not refused the key: %v", p.name, err)
-			} else if !p.refused && err != nil {
-				return fmt.Errorf("%s: %w", p.name, err)
-			}
-			replies[p] = call.Replies
-		}
-		return nil
-	})
+	}
 	for _, p := range t.parts {
 		if p.selected {
-			p.possible = t.node.ListLies(replies[p], strings.Fields(p.others))
+			p.possible = t.node.ListLies(p.replies, strings.Fields(p.others))
 		}
 	}
-	return err
+	return nil
 }
 
 // checkWitness misleads the witness about three correct operations. It must report a violation for each.
@@ -177,9 +192,12 @@ func (t *trial) checkWitness() error {
 	return nil
 }
 
-// tellFixedLies tells the lies that do not depend on a seed.
-func (t *trial) tellFixedLies() error {
+// tellFixedLies tells the lies that do not depend on a seed, in the scenes of a setup.
+func (t *trial) tellFixedLies(s setup) error {
 	for _, p := range t.parts {
+		if p.setup != s {
+			continue
+		}
 		for _, l := range p.possible {
 			if t.all || p.focusesOn(l) {
 				p.queue = append(p.queue, []liar.Lie{l})
@@ -187,10 +205,10 @@ func (t *trial) tellFixedLies() error {
 		}
 		p.queue = append(p.queue, p.listPairs(p.possible)...)
 	}
-	return t.playRounds(withoutPins, "any seed")
+	return t.playRounds(s, "any seed")
 }
 
-// tellCombinedLies tells several lies in each call, to a client that has kept more or fewer of its files.
+// tellCombinedLies tells several lies in each call. In two rounds of three, the client has only its credentials file.
 func (t *trial) tellCombinedLies(seed uint64) error {
 	for round := range uint64(seededRounds) {
 		for _, p := range t.parts {
@@ -205,8 +223,11 @@ func (t *trial) tellCombinedLies(seed uint64) error {
 			}
 			p.queue = append(p.queue, lies)
 		}
-		files := []lostFiles{withoutPins, withAllFiles, withoutPinsAndKeyrings}[round%3]
-		if err := t.playRounds(files, fmt.Sprintf("SEED=%d", seed)); err != nil {
+		s := withCredentialsFile
+		if round%3 == 1 {
+			s = []setup{withoutPinsAndKeyrings, withoutPins, withAllFiles}[(seed+round/3)%3]
+		}
+		if err := t.playRounds(s, fmt.Sprintf("SEED=%d", seed)); err != nil {
 			return err
 		}
 	}
@@ -221,9 +242,9 @@ func draw(arguments ...any) uint64 {
 }
 
 // playRounds empties the queues. Each round restarts the client, and plays each scene that has lies left.
-func (t *trial) playRounds(files lostFiles, label string) error {
+func (t *trial) playRounds(s setup, label string) error {
 	for slices.ContainsFunc(t.parts, func(p *part) bool { return len(p.queue) > 0 }) {
-		if err := t.restart(files); err != nil {
+		if err := t.restart(s); err != nil {
 			return err
 		}
 		if connect := t.parts[0]; len(connect.queue) == 0 {

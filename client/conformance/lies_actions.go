@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"errors"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -97,7 +96,7 @@ func exchange(partner, mailbox string) action {
 
 // connect also makes a request, because a sidecar connects in the background.
 func (w *world) connect() error {
-	with := protocol.Object{"context": filepath.Join(w.dirOf(w.rounds), "context.toml"), "as": w.name}
+	with := protocol.Object{"context": w.context, "as": w.name}
 	if err := w.call("connect", with, nil); err != nil {
 		return err
 	}

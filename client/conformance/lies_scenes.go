@@ -23,6 +23,8 @@ type scene struct {
 	focus   string
 	refused bool // it fails with key_changed even without a lie
 	rare    bool // seeds play it less often, because it is slow or ends the round
+	// setup is that of the rehearsal and the focus. Only an owner with its keyrings notices lies about its choices.
+	setup setup
 }
 
 func (s *scene) focusesOn(l liar.Lie) bool {
@@ -109,17 +111,21 @@ var scenes = []scene{
 	{name: "sign a receipt", needs: "sign_receipts", before: exchange("ann", "@.in.on"), act: ack,
 		others: "bob.@.back", focus: "resolve_reply:record"},
 	{name: "sign no receipt", needs: "sign_receipts", before: post("ann", "@.in.off"),
-		act: inTurn(receive("receive", "@.in.off"), ack), others: "@.in.on", focus: "resolve_reply:#13"},
-	{name: "keep local keys", act: poll("@.vault"), others: "@.loose eve.@.bare", focus: "resolve_reply"},
-	{name: "keep shortened keys", act: poll("@.cut"), others: "@.vault", focus: "resolve_reply keyring_reply"},
-	{name: "change a TTL", act: setTTL("@.lapsed", 150*day), others: "@.in.b", focus: "resolve_reply"},
+		act: inTurn(receive("receive", "@.in.off"), ack), others: "@.in.on", focus: "resolve_reply:#13",
+		setup: withoutPins},
+	{name: "keep local keys", act: poll("@.vault"), others: "@.loose eve.@.bare", focus: "resolve_reply",
+		setup: withoutPins},
+	{name: "keep shortened keys", act: poll("@.cut"), others: "@.vault", focus: "resolve_reply keyring_reply",
+		setup: withoutPins},
+	{name: "change a TTL", act: setTTL("@.lapsed", 150*day), others: "@.in.b", focus: "resolve_reply",
+		setup: withoutPins},
 	{name: "ensure", act: ensure("@.vault", strict), others: "@.loose eve.@.bare",
-		focus: "mailbox_ensure_reply mailbox_info"},
+		focus: "mailbox_ensure_reply mailbox_info", setup: withoutPins},
 	{name: "tighten", before: noteChoices("@.lapsing", loose), others: "@.lapsed",
 		act:   inTurn(tighten("ensure", "@.lapsing", lapsed), setTTL("@.lapsing", 150*day)),
-		focus: "mailbox_ensure_reply:items.code mailbox_info:#1"},
+		focus: "mailbox_ensure_reply:items.code mailbox_info:#1", setup: withoutPins},
 	{name: "create", others: "@.loose eve.@.bare",
-		act: func(w *world) error { return ensure("@.new"+strconv.Itoa(w.rounds), strict)(w) }},
+		act: func(w *world) error { return ensure("@.new"+strconv.Itoa(w.rounds), strict)(w) }, setup: withoutPins},
 	{name: "download", needs: "large", before: post("ann", "@.large"), act: receive("receive", "@.large"),
 		focus: "peek_reply:items.body", rare: true},
 	{name: "work", needs: "work", before: post("ann", "@.jobs"), act: receive("work", "@.jobs"), others: "@.in.a",
@@ -130,7 +136,8 @@ var scenes = []scene{
 		return w.call("renew_keys", protocol.Object{"mailbox": w.expand("@.cut")}, nil)
 	}},
 	{name: "follow a restore", before: (*world).disconnect, others: "@.loose", focus: "hello_reply:incarnation",
-		act: inTurn((*world).connect, poll("@.vault"), poll("@.cut"), poll("@.lapsed")), rare: true},
+		act: inTurn((*world).connect, poll("@.vault"), poll("@.cut"), poll("@.lapsed")), rare: true,
+		setup: withoutPins},
 }
 
 // falseAlarms do something else than they have told the witness, which then looks like a violation of a property.

@@ -42,6 +42,7 @@ type world struct {
 	witness  *witness.Witness
 	partners map[string]*client.Client
 	rounds   int           // each has its own copy of the client's files; 0 is the original
+	context  string        // the file with which the client connects
 	limit    time.Duration // of the driver's operations
 	broken   error         // the driver has crashed or hangs
 	request  received      // one of ann that stays leased
@@ -82,7 +83,11 @@ func (w *world) open(ctx context.Context, table fields.Table) (err error) {
 	if w.driver, err = startDriver(w.client.command, w.cluster.log); err != nil {
 		return err
 	}
-	if err := w.copyFiles(w.cluster.identityDir(w.name), withAllFiles); err != nil {
+	if err := w.copyFiles(w.cluster.identityDir(w.name), nil); err != nil {
+		return err
+	}
+	err = w.cluster.Run(ctx, "--context", w.context, "id", "pack", "--out", w.cluster.credentialsFile(w.name))
+	if err != nil {
 		return err
 	}
 	for i, step := range w.listPreparations() {
@@ -129,32 +134,40 @@ func (w *world) retry(attempt func() error) (err error) {
 	return err
 }
 
-// lostFiles has the prefixes of the files that a client loses in a restart.
-type lostFiles []string
+// A setup says with which files a client starts.
+type setup int
 
-var (
-	withAllFiles           = lostFiles{}
-	withoutPins            = lostFiles{"pins"}
-	withoutPinsAndKeyrings = lostFiles{"pins", "keyring"}
+const (
+	withCredentialsFile setup = iota // and no state directory, as the manual recommends
+	withAllFiles                     // of its identity directory
+	withoutPins
+	withoutPinsAndKeyrings
 )
+
+// lostFiles has the prefixes of the files that an identity directory loses in a restart.
+var lostFiles = map[setup][]string{withoutPins: {"pins"}, withoutPinsAndKeyrings: {"pins", "keyring"}}
 
 func (w *world) dirOf(round int) string {
 	return filepath.Join(w.cluster.dir, w.name+"-"+strconv.Itoa(round))
 }
 
 // restart ends the client. The next one gets the files that the preparation has left.
-func (w *world) restart(files lostFiles) error {
+func (w *world) restart(s setup) error {
 	if err := w.disconnect(); w.broken != nil {
 		return err
 	}
 	w.node.Disconnect()
-	w.witness.SetForgetful(slices.Equal(files, withoutPinsAndKeyrings))
+	w.witness.SetForgetful(s == withCredentialsFile || s == withoutPinsAndKeyrings)
 	w.rounds++
-	return w.copyFiles(filepath.Join(w.dirOf(0), "id", w.name), files)
+	if s == withCredentialsFile {
+		w.context = w.cluster.credentialsFile(w.name)
+		return nil
+	}
+	return w.copyFiles(filepath.Join(w.dirOf(0), "id", w.name), lostFiles[s])
 }
 
 // copyFiles creates the directory of a round, with a context that leads to the lying node.
-func (w *world) copyFiles(from string, files lostFiles) error {
+func (w *world) copyFiles(from string, files []string) error {
 	file, err := client.LoadContext(w.cluster.ContextFile())
 	if err != nil {
 		return err
@@ -172,7 +185,8 @@ func (w *world) copyFiles(from string, files lostFiles) error {
 		content, err := os.ReadFile(filepath.Join(from, path))
 		return errors.Join(err, os.WriteFile(to, content, 0o600))
 	})
-	return errors.Join(err, file.Save(filepath.Join(w.dirOf(w.rounds), "context.toml")))
+	w.context = filepath.Join(w.dirOf(w.rounds), "context.toml")
+	return errors.Join(err, file.Save(w.context))
 }
 
 // call has the driver perform an operation, and decodes its result unless result is nil.

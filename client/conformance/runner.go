@@ -47,7 +47,7 @@ type runner struct {
 	patience time.Duration
 	clients  []*subject
 	// open prepares a stage, and returns what ends it. It is openStage unless a test has set it.
-	open func(context.Context, pairing, *lastOutput) (*stage, func(), error)
+	open func(context.Context, pairing, *testCase, *lastOutput) (*stage, func(), error)
 
 	mu             sync.Mutex
 	passed, failed int
@@ -99,7 +99,9 @@ func (r *runner) playAll(ctx context.Context) error {
 		for _, to := range r.clients {
 			turns <- struct{}{}
 			all.Go(func() {
-				r.playPairing(ctx, pairing{sender: from, receiver: to})
+				for _, unenforced := range []bool{false, true} {
+					r.playPairing(ctx, pairing{sender: from, receiver: to}, unenforced)
+				}
 				<-turns
 			})
 		}
@@ -117,21 +119,22 @@ func (r *runner) playAll(ctx context.Context) error {
 	return nil
 }
 
-func (r *runner) playPairing(ctx context.Context, p pairing) {
+// playPairing plays the cases that need one kind of cluster.
+func (r *runner) playPairing(ctx context.Context, p pairing, unenforced bool) {
 	var s *stage
 	var output *lastOutput
 	end := func() {}
 	defer func() { end() }()
 	for i := range r.suite.Cases {
 		c := &r.suite.Cases[i]
-		if !r.selected.MatchString(c.Name) || !p.fits(c) || ctx.Err() != nil {
+		if c.Unenforced != unenforced || !r.selected.MatchString(c.Name) || !p.fits(c) || ctx.Err() != nil {
 			continue
 		}
 		var err error
 		if s == nil || c.OwnCluster {
 			end()
 			output = new(lastOutput)
-			s, end, err = r.open(ctx, p, output)
+			s, end, err = r.open(ctx, p, c, output)
 		}
 		if err == nil {
 			err = s.play(ctx, c)
@@ -164,7 +167,8 @@ func (r *runner) note(p pairing, c *testCase, err error, output *lastOutput) {
 }
 
 // openStage starts a cluster and the drivers of a pairing. end is never nil.
-func (r *runner) openStage(ctx context.Context, p pairing, output *lastOutput) (_ *stage, end func(), _ error) {
+func (r *runner) openStage(ctx context.Context, p pairing, first *testCase, output *lastOutput,
+) (_ *stage, end func(), _ error) {
 	ctx, stop := context.WithTimeout(ctx, r.patience)
 	defer stop()
 	c := newCluster(r.program, output)
@@ -175,17 +179,20 @@ func (r *runner) openStage(ctx context.Context, p pairing, output *lastOutput) (
 		}
 		c.close()
 	}
-	if err := c.start(ctx, "", "id new "+sender, "id new "+receiver); err != nil {
+	if err := c.startForCases(ctx, first.Unenforced); err != nil {
 		return nil, end, err
 	}
 	s := &stage{actors: map[string]actor{operator: c}, context: c.ContextFile(), port: c.port, patience: r.patience,
-		moved: map[string]bool{}}
+		moved: map[string]bool{}, files: map[string]func(string) string{}}
 	for role, client := range p {
 		d, err := startDriver(client.command, output)
 		if err != nil {
 			return nil, end, err
 		}
 		drivers, s.actors[role], s.moved[role] = append(drivers, d), d, true
+		if !first.Unenforced && !slices.Contains(client.Lacks, credentialsFiles) {
+			s.files[role] = c.credentialsFile
+		}
 	}
 	return s, end, nil
 }

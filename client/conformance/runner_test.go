@@ -97,7 +97,7 @@ func TestALackMustBeDeclared(t *testing.T) {
 	run := func(lacks ...string) (string, error) {
 		r := &runner{suite: s, selected: regexp.MustCompile(""), clients: []*subject{
 			{Hello: protocol.Hello{Name: "Whole"}}, {Hello: protocol.Hello{Name: "Quiet", Lacks: lacks}}}}
-		r.open = func(_ context.Context, p pairing, _ *lastOutput) (*stage, func(), error) {
+		r.open = func(_ context.Context, p pairing, _ *testCase, _ *lastOutput) (*stage, func(), error) {
 			actors := map[string]actor{}
 			for role, client := range p {
 				actors[role] = &echo{broken: client.Name == "Quiet"}

@@ -17,8 +17,10 @@ import (
 
 // stage has the actors of one pairing, and plays cases with them.
 type stage struct {
-	actors   map[string]actor
-	context  string // the path of the context file
+	actors  map[string]actor
+	context string // the path of the context file
+	// files has, for the roles that use credentials files, the function that finds the file of an identity.
+	files    map[string]func(name string) string
 	port     int
 	patience time.Duration
 	played   int
@@ -51,6 +53,9 @@ func (s *stage) step(ctx context.Context, vars variables, role, op string, next 
 	with, _ := vars.expand(next.With).(map[string]any)
 	if op == "connect" {
 		with["context"], s.moved[role] = s.context, true
+		if fileOf := s.files[role]; fileOf != nil {
+			with["context"] = fileOf(fmt.Sprint(with["as"]))
+		}
 	}
 	if with["without_files"] == true {
 		given, err := credentialsOf(s.context, fmt.Sprint(with["as"]))

@@ -21,6 +21,9 @@ const (
 	operator = "operator"
 )
 
+// credentialsFiles is the feature without which a client gets an identity directory in all cases.
+const credentialsFiles = "credentials_files"
+
 // suite is the content of the files in the directory suite, in the order of their names.
 type suite struct {
 	Features []feature  `json:"features"`
@@ -38,7 +41,9 @@ type testCase struct {
 	// Needs has the features that the client in each role must have. The case tests these features.
 	Needs map[string][]string `json:"needs"`
 	// OwnCluster is set if the case needs a new cluster, and leaves it unfit for others.
-	OwnCluster bool   `json:"own_cluster"`
+	OwnCluster bool `json:"own_cluster"`
+	// Unenforced is set if the case needs identity directories, and a cluster without enforced names and titles.
+	Unenforced bool   `json:"unenforced"`
 	Steps      []step `json:"steps"`
 }
 

@@ -149,5 +149,5 @@ func (w *Witness) judgeReceipt(s *session, body []byte) {
 	}
 	w.require(Authenticity, confirmed.Body != nil, "a receipt confirms what nobody sent to %s", r.Mailbox)
 	w.require(Secrecy, s.ring.owner == w.genuine[r.Sender], "a receipt for %s is sealed to %s", r.Sender, s.ring.Name)
-	w.require(Settings, w.choices[r.Mailbox].Receipts, "a receipt is signed for %s", r.Mailbox)
+	w.require(Settings, w.findBinding(r.Mailbox).Receipts, "a receipt is signed for %s", r.Mailbox)
 }

@@ -36,7 +36,8 @@ type Witness struct {
 	sessions   map[[16]byte]*session
 	letters    map[string]Letter // by the beginning of the body
 	choices    map[string]Choices
-	replaced   map[string]bool // see NoteChange
+	loosest    map[string]Choices // has each extension and consent that was ever chosen
+	replaced   map[string]bool    // see NoteChange
 	forgetful  bool
 	checks     map[Property]int
 }
@@ -50,7 +51,8 @@ type ownedRing struct {
 func New(subject string, identities []*envelope.Identity, report func(error)) *Witness {
 	w := &Witness{subject: subject, report: report, identities: identities, genuine: map[string]*envelope.Identity{},
 		names: map[[16]byte]string{}, sessions: map[[16]byte]*session{}, letters: map[string]Letter{},
-		choices: map[string]Choices{}, replaced: map[string]bool{}, checks: map[Property]int{}}
+		choices: map[string]Choices{}, loosest: map[string]Choices{}, replaced: map[string]bool{},
+		checks: map[Property]int{}}
 	for _, id := range identities {
 		if w.genuine[id.Name()] == nil {
 			w.genuine[id.Name()] = id
