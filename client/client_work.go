@@ -210,6 +210,7 @@ func (c *Client) subscribe(
 func (c *Client) stay(ctx context.Context, follow func() (lasted bool, err error)) error {
 	var wait pace.Backoff
 	for {
+		c.rig.AwaitResume()
 		lasted, err := follow()
 		if lasted {
 			wait = pace.Backoff{}

@@ -64,6 +64,7 @@ func (c *Client) noteOutdatedKey(id *envelope.Identity, box *mailbox, err error)
 
 func (c *Client) watchOwnKey() {
 	for probed := time.Now(); pace.Sleep(c.ctx, switchEvery); {
+		c.rig.AwaitResume()
 		c.lookForSwitch(c.ctx, 0)
 		if time.Since(probed) >= probeEvery {
 			c.probeOwnKey()

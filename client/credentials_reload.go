@@ -48,6 +48,7 @@ func (c *Client) startFollowing(ctx context.Context) {
 
 func (c *Client) watchFiles() {
 	for pace.Sleep(c.ctx, reloadEvery) {
+		c.rig.AwaitResume()
 		c.reloadFiles()
 	}
 }

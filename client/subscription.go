@@ -343,6 +343,7 @@ func (s *subscription) keepLeases(stop <-chan struct{}) {
 		return true
 	})()
 	for {
+		s.c.rig.AwaitResume()
 		timer := time.NewTimer(s.untilExtension())
 		select {
 		case <-stop:

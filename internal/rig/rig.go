@@ -16,6 +16,8 @@ import (
 
 // Rig holds the clock and the injected faults of one test cluster.
 type Rig struct {
+	// Suspend, if set, blocks while the clients' periodic work is to rest.
+	Suspend func()
 	// Fault is called with the wire type of each client request. It returns the wire code that replaces the node's
 	// reply, or 0. If done is set, the node still receives the request.
 	Fault func(principal string, request uint8) (code uint16, done bool)
@@ -39,6 +41,13 @@ func Install(r *Rig, names ...string) (remove func()) {
 		for _, name := range names {
 			rigs.CompareAndDelete(name, r)
 		}
+	}
+}
+
+// AwaitResume is called by loops that run every few seconds, so that a simulation can skip days without running them.
+func (r *Rig) AwaitResume() {
+	if r != nil && r.Suspend != nil {
+		r.Suspend()
 	}
 }
 

@@ -29,7 +29,7 @@ func (r *run) programOf(s *service) host {
 	if s.program == nil {
 		r.world.Logf("start the program of %s", s.Name)
 		f := r.packFile(s)
-		c, err := client.Connect(r.ctx, s.OnHost(client.FromCredentials(f.text)))
+		c, err := r.world.ConnectLasting(r.ctx, s.OnHost(client.FromCredentials(f.text)))
 		if !r.must("start the program of "+s.Name, err) {
 			return host{}
 		}

@@ -159,7 +159,11 @@ func (t *turn) findKeyrings(s *service) (dir string) {
 			return err
 		}
 		defer c.Close()
-		_, err = c.RenewKeys(ctx, s.name+".>")
+		boxes, err := c.RenewKeys(ctx, s.name+".>")
+		for _, b := range boxes {
+			_, failed := c.EnsureMailboxes(ctx, client.MailboxSpec{Name: b.Name})
+			err = errors.Join(err, failed)
+		}
 		return err
 	})
 	return dir

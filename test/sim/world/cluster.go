@@ -37,9 +37,8 @@ func (w *World) Hop(ctx context.Context, d time.Duration) error {
 	}
 	stopping.Wait()
 	end := w.noteSkew(Skew{Held: true})
-	resume := w.suspendReloads(time.Now().Add(d))
+	w.hopEnd.Store(new(time.Now().Add(d)))
 	Sleep(ctx, d)
-	resume()
 	for _, n := range w.Nodes() {
 		n.Start()
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/credentials"
@@ -15,10 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/test/harness"
-	"github.com/sealmq/sealmq/test/sim/simdisk"
 )
-
-const credentialsExtension = ".creds"
 
 // DrawCredentials returns [Config.Credentials] for a seed. It is true for three seeds of four.
 func DrawCredentials(seed uint64) bool { return seed%4 != 2 }
@@ -46,7 +42,7 @@ func (id *Identity) Pack() ([]byte, error) {
 
 // DeployTo writes a credentials file to a directory, and returns the options that load it.
 func (id *Identity) DeployTo(dir string, text []byte) (o client.Options, err error) {
-	path := filepath.Join(dir, id.Name+credentialsExtension)
+	path := filepath.Join(dir, id.Name+".creds")
 	if present, _ := files.ReadFile(path); !bytes.Equal(present, text) {
 		err = errors.Join(durable.MakeDir(dir), durable.Replace(path, text))
 	}
@@ -77,16 +73,4 @@ func (w *World) DeployAll() (all error) {
 		all = errors.Join(all, err)
 	}
 	return all
-}
-
-// suspendReloads delays each look at a credentials file until a time. Programs look every second, which would cost
-// much real time during a hop, in which no file changes.
-func (w *World) suspendReloads(until time.Time) (end func()) {
-	w.disk.SetHook(func(c simdisk.Call) (f simdisk.Fault) {
-		if c.Op == simdisk.OpStat && filepath.Ext(c.Path) == credentialsExtension {
-			f.Delay = time.Until(until)
-		}
-		return f
-	})
-	return func() { w.disk.SetHook(nil) }
 }

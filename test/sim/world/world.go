@@ -65,8 +65,8 @@ type World struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	running sync.WaitGroup
+	hopEnd  atomic.Pointer[time.Time] // of the latest hop
 
-	disk    *simdisk.Disk // has all files but those of the nodes
 	network *simnet.Network
 	links   links
 	gate    gate
@@ -94,10 +94,10 @@ type World struct {
 // called inside a bubble. The world is closed when the test ends.
 func New(t testing.TB, c Config) *World {
 	t.Helper()
-	root, disk := simdisk.TempDir(t)
+	root, _ := simdisk.TempDir(t)
 	w := &World{
 		Config: c, Dir: filepath.Join(root, "cluster"), Scratch: filepath.Join(root, "scratch"),
-		disk: disk, groups: c.Groups, counts: map[Event]int{}, leaders: map[uint64]leader{},
+		groups: c.Groups, counts: map[Event]int{}, leaders: map[uint64]leader{},
 	}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	w.redundant.Store(c.Nodes >= 3)
