@@ -161,7 +161,7 @@ func (t *turn) findKeyrings(s *service) (dir string) {
 		defer c.Close()
 		boxes, err := c.RenewKeys(ctx, s.name+".>")
 		for _, b := range boxes {
-			_, failed := c.EnsureMailboxes(ctx, client.MailboxSpec{Name: b.Name})
+			_, failed := c.Unreadable(ctx, b.Name) // It loads the keyring.
 			err = errors.Join(err, failed)
 		}
 		return err
