@@ -12,6 +12,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { basename, join } from 'node:path'
+import { PassThrough } from 'node:stream'
 import { after, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from 'sealmq'
@@ -138,6 +139,11 @@ test('a prepared file works through the switch, and after a rollback', async (t)
   mounted.work('plan.a', (m) => void got.push(m.text()))
   variable.work('plan.b', (m) => void got.push(m.text()))
   await variable.send('plan.c', 'earlier', { key: 'once' })
+  await cluster.go('--context plan mailbox create plan.large --set opens=large')
+  const body = new PassThrough()
+  const uploading = variable.sendStream('plan.large', body)
+  body.write(Buffer.alloc(3 << 20))
+  await until(async () => (await variable.showMailbox('plan.large')).bytes > 0)
 
   for (const name of ['plan', 'job']) {
     await cluster.go(`--context ${name} id rekey --switch --yes`)
@@ -148,8 +154,11 @@ test('a prepared file works through the switch, and after a rollback', async (t)
   await until(() => got.length === 2)
   assert.ok((await variable.send('plan.c', 'earlier', { key: 'once' })).duplicate)
   assert.deepEqual(await take(await start(t, { credentialsText: prepared }), 'plan.c'), ['earlier'])
-  const [{ fingerprint }] = await cluster.json('--context job id show')
-  assert.ok((await cluster.go('--context plan recv plan.c -o json')).includes(fingerprint))
+  const [fromJob] = await cluster.json('--context plan recv plan.c')
+  assert.deepEqual([fromJob.sender, fromJob.signed], ['job', true]) // The former key is not signed any more.
+  body.end(Buffer.alloc(2 << 20))
+  await uploading
+  assert.ok((await cluster.go('--context plan recv plan.large')).length >= 5 << 20)
 
   // The client that has switched takes over a mailbox that an outdated host has created.
   const outdated = await start(t, { credentialsText: first })

@@ -2,24 +2,43 @@
 // something, or the organisation has signed it. A node can therefore delay a switch, but cannot cause one.
 import type { Identity } from '../envelope/index.js'
 import { hex } from '../internal/bytes.js'
-import { MINUTE, SECOND } from '../internal/time.js'
+import { HOUR, MINUTE, SECOND } from '../internal/time.js'
 import { OPTION, option, slotOf } from '../wire/index.js'
+import type { Nodes } from './conn/nodes.js'
 import { retry } from './conn/retry.js'
-import type { Core } from './core.js'
+import type { Routes } from './conn/routes.js'
 import { isCode, SealMQError } from './error.js'
-import type { Mailbox } from './mailbox.js'
-import { LOOK_UP_WITHIN } from './org/directory.js'
+import type { Emit } from './events.js'
+import type { Keys } from './keys/store.js'
+import { type Directory, LOOK_UP_WITHIN } from './org/directory.js'
 import { Claim } from './pins/names.js'
 import { onAbort, Shared } from './wait.js'
-import { warnRarely } from './warnings.js'
 
 /** How often a client with a prepared key looks for the switch. */
 const SWITCH_EVERY = 2 * SECOND
 /** Nodes deliver only the epochs that a receiver asks for, so with an outdated key it would see empty mailboxes. */
 const PROBE_EVERY = 15 * SECOND
+/** For how long after the switch an upload may continue with the former key. That is half of the overlap. */
+const UPLOAD_FOR = 12 * HOUR
 const BY_IDENTITY_KEY = 2
 
 export const claimOf = (identity: Identity): Claim => new Claim(identity.name, identity.publicKey, '', identity.lineage)
+
+/** The parts of a client that a change of its key concerns. */
+interface Host {
+  life: AbortSignal
+  emit: Emit
+  nodes: Nodes
+  routes: Routes
+  identity: Identity
+  self: Claim
+  directory: Directory
+  keyStore?: Keys
+}
+
+interface Mailbox {
+  resolve(): Promise<unknown>
+}
 
 /** The evidence that the client's key does not work any more. */
 interface Outdated {
@@ -37,10 +56,11 @@ export class Succession {
   received?: Mailbox
   readonly #looking = new Shared<void>()
   readonly #probing = new Shared<void>()
+  #warnedOfEnd = 0
   #lookedAt = -Infinity
 
   constructor(
-    readonly core: Core,
+    readonly core: Host,
     public prepared?: Identity,
   ) {}
 
@@ -74,6 +94,12 @@ export class Succession {
 
   hasYielded(key: string): boolean {
     return this.yielded !== undefined && hex(this.yielded.publicKey) === key
+  }
+
+  /** Returns the key from before the switch if an upload has begun with it, and its overlap is far from its end. */
+  findUploader(key: Buffer): Identity | undefined {
+    const former = this.core.self.former.find((f) => f.key === hex(key))
+    return former && this.hasYielded(former.key) && Date.now() < former.replaced + UPLOAD_FOR ? this.yielded : undefined
   }
 
   /** Switches to the prepared key if a claim shows that it has succeeded the present one. */
@@ -126,10 +152,11 @@ export class Succession {
     const end = await core.directory.findKeyEnd()
     await this.lookForSwitch(end === Infinity ? MINUTE : 0)
     if (self !== core.self) return this.findKeyEnd()
-    if (end === Infinity || end < Date.now()) return end
+    if (end === Infinity || end < Date.now() || end === this.#warnedOfEnd) return end
+    this.#warnedOfEnd = end
     const detail = `the organisation has signed a newer identity key, so sends will fail from ${new Date(end).toJSON()}`
     const hint = "Deploy the service's current credentials"
-    warnRarely(core, detail, () => new SealMQError('key_changed', detail, { hint }))
+    core.emit('warning', new SealMQError('key_changed', detail, { hint }))
     return end
   }
 

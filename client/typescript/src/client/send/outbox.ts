@@ -69,6 +69,8 @@ export class Outbox {
   readonly #producer = randomBytes(8)
   #counter = 0n
   #sealer?: Sealer
+  /** The session of the client's other key, while an upload outlasts a switch. */
+  #spare?: Sealer
   #sessionLife = SESSION.first
   #running = false
   #strict = false
@@ -207,6 +209,9 @@ export class Outbox {
   async #prepare(draft: Draft): Promise<Sealer> {
     if (draft.compressed) await loadCompression()
     if (this.#awaitsRenewal(draft)) await renewReplyMailbox(this.keeperOf(draft.content.replyTo!), draft.deadline)
+    const sender = this.#chooseSender(draft)
+    if (this.#sealer && this.#sealer.sender !== sender)
+      [this.#sealer, this.#spare] = [this.#spare?.sender === sender ? this.#spare : undefined, this.#sealer]
     let sealer = this.#sealer
     // An owner that was accepted only for replies may have a title or a pin by now.
     if (!sealer?.usable || (sealer.known.replyOnly && !draft.owner)) {
@@ -218,7 +223,8 @@ export class Outbox {
       const keeper = this.keeperOf(this.box.name)
       if (known.signer && succession?.hasYielded(known.signer.key)) known = await keeper.keepNow()
       if (Date.now() < keyEnds) known = await renewForSend(keeper, known, draft.deadline)
-      const open = (): Sealer => new Sealer(this.box, known, this.#sessionLife, rules, keyEnds)
+      const open = (): Sealer =>
+        new Sealer(this.box, known, this.#sessionLife, rules, keyEnds, this.#chooseSender(draft))
       sealer = await opening.take<Sealer>(() => setImmediate().then(open))
       this.#sealer = sealer
       this.#strict = known.strict
@@ -232,6 +238,11 @@ export class Outbox {
   /** Whether a message names a reply mailbox of the sender's own whose keys may be due. */
   #awaitsRenewal({ content: { replyTo, replyKey } }: Draft): boolean {
     return replyTo && !replyKey ? mayNeedRenewal(this.box.core, replyTo) : false
+  }
+
+  #chooseSender({ upload }: Draft): Sealer['sender'] {
+    const { identity, succession } = this.box.core
+    return (upload && succession?.findUploader(upload.senderKey)) ?? identity
   }
 
   /** Makes sure that the receipt that a message asks for can arrive. */
@@ -280,6 +291,7 @@ export class Outbox {
       if (!first && !p.flying && this.#awaitsRenewal(p.draft)) break
       first = false
       if (p.flying) continue
+      if (this.#chooseSender(p.draft) !== sealer.sender) break
       if (p.draft.admit && p.admitted !== sealer) break
       if (batch.length && !p.sealed && performance.now() > deadline) break
       try {

@@ -38,7 +38,6 @@ export class Sealer {
   /** Whether the nodes are known to have the session's header. */
   stored = false
   readonly #session: SendSession
-  readonly #sender: Identity
   readonly #until: number
   readonly #revision: number
 
@@ -50,12 +49,12 @@ export class Sealer {
     readonly rules = box.core.directory.revision,
     /** When the overlap of the client's key ends by this machine's clock, if the key was replaced. */
     keyEnds = Infinity,
+    readonly sender: Identity = box.core.identity,
   ) {
-    const { identity, nodes, self, emit } = box.core
+    const { nodes, self, emit } = box.core
     const { record, signer, lost, principal } = known
     const now = Date.now()
     this.#revision = box.revision
-    this.#sender = identity
     const wrongClock = nodes.wrongClock()
     if (wrongClock && (nodes.farApart || (record && known.clocks.lagsBehind(record)))) throw wrongClock
     if (signer && box.isNamesake(signer) && !(lost && self.is(lost.owner, lost.key))) throw namesake(signer)
@@ -75,7 +74,7 @@ export class Sealer {
 
     // For nodes whose clock is ahead, a short session would be over before it begins.
     try {
-      this.#session = new SendSession(identity, record, now, life + Math.max(nodes.skew, 0))
+      this.#session = new SendSession(sender, record, now, life + Math.max(nodes.skew, 0))
     } catch (e) {
       throw asError(e, 'bad_seal', "no session can be created from the mailbox's key record")
     }
@@ -86,7 +85,7 @@ export class Sealer {
 
   get usable(): boolean {
     const { hello, farApart } = this.box.core.nodes
-    if (this.rules !== this.box.core.directory.revision || this.#sender !== this.box.core.identity) return false
+    if (this.rules !== this.box.core.directory.revision) return false
     if (this.box.latest?.signer?.key !== this.known.signer?.key) return false
     // A new session compares the clocks again: the wrong one may have been corrected.
     if (farApart || this.known.incarnation !== hello.incarnation || this.#revision !== this.box.revision) return false
@@ -96,7 +95,7 @@ export class Sealer {
   /** The fields of a `send` that follow from the session. */
   head(): Pick<Input<'send'>, 'mailbox' | 'sessions' | 'options'> {
     const { id, init } = this.#session
-    const lineage = this.stored ? undefined : this.#sender.lineage
+    const lineage = this.stored ? undefined : this.sender.lineage
     return {
       mailbox: this.known.ref,
       sessions: [{ id, init: this.stored ? EMPTY : init }],
@@ -161,7 +160,7 @@ export class Sealer {
       const detail = "the mailbox's owner has a new identity, which cannot open the earlier pieces"
       throw new SealMQError('key_changed', detail, { hint: 'Send the body again' })
     }
-    if (!senderKey.equals(this.#sender.publicKey)) {
+    if (!senderKey.equals(this.sender.publicKey)) {
       const detail = 'this identity got a new key during the upload'
       throw new SealMQError('key_changed', detail, { hint: 'Send the body again' })
     }
