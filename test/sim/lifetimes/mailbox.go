@@ -12,6 +12,8 @@ type Settings struct {
 	TTL, DeadKeep, Keep                        time.Duration
 	MaxMessages                                int
 	DropOldest, Continue, Strict, ExtendedKeys bool
+	// ShortKeys is keys-last=30d, which declines the default of a year. ExtendedKeys overrides it.
+	ShortKeys bool
 }
 
 // EffectiveTTL returns the TTL of new messages.
@@ -37,6 +39,8 @@ type Message struct {
 	From       *Key
 	OrderKey   string
 	TTL, Delay time.Duration // as chosen by the sender
+	// EitherKey says that the sender had both keys of a rekey, and may have used another one than From.
+	EitherKey bool
 
 	state        State
 	bytes        int
@@ -54,6 +58,7 @@ type Message struct {
 	mayDie       bool // it has waited behind a message that failed or was refused
 	refused      bool // a receiver that cannot open it may have returned it
 	keyLost      bool // its owner has lost the key that opens it
+	keyFound     bool // its owner has found that key again
 	unwarned     bool // see sendsUnwarned
 	lost         bool // the cluster has removed it from a log
 	afterGap     bool // the cluster has removed a message that it waited behind
@@ -191,5 +196,12 @@ func (b *Mailbox) Remove(m *Message) { m.state = gone }
 func (b *Mailbox) LoseKeys() {
 	for _, m := range b.messages {
 		m.keyLost = true
+	}
+}
+
+// RecoverKeys records that the owner has reclaimed the mailbox with all identity keys that it had lost.
+func (b *Mailbox) RecoverKeys() {
+	for _, m := range b.messages {
+		m.keyLost, m.keyFound = false, m.keyFound || m.keyLost
 	}
 }

@@ -54,6 +54,7 @@ type Opened struct {
 	Err          error
 	Body, Sender string
 	Signed       bool
+	Forged       bool // Err says that the seal is false
 }
 
 func (b *Mailbox) mustOpen(m *Message) bool {
@@ -69,7 +70,12 @@ func (b *Mailbox) Expired(m *Message) bool { return !b.Before(m.sealedExpiry) }
 // CheckOpened checks what an owner whose clock is right has read.
 func (b *Mailbox) CheckOpened(m *Message, o Opened) {
 	if o.Err != nil {
-		if b.mustOpen(m) {
+		switch {
+		case o.Forged:
+			b.Reportf(Genuine, "%v in %s: %v", m, b.Name, o.Err)
+		case b.mustOpen(m) && m.keyFound:
+			b.Reportf(Recovers, "%v in %s: %v", m, b.Name, o.Err)
+		case b.mustOpen(m):
 			b.Reportf(Opens, "%v in %s, of the key %v: %v", m, b.Name, m.From, o.Err)
 		}
 		return
@@ -83,7 +89,9 @@ func (b *Mailbox) CheckOpened(m *Message, o Opened) {
 	}
 	departed := k.Erased || !k.Expires.IsZero() && b.After(k.Expires)
 	current := !k.Erased && !k.Retired && !k.Rekeyed && !k.Revoked && (k.Expires.IsZero() || b.Before(k.Expires))
-	if o.Signed && (departed || k.Revoked || k.Trust == Allowed) || !o.Signed && current && k.Trust == Trusted {
+	mustBeUnsigned := departed || k.Revoked && !m.EitherKey || k.Trust == Allowed
+	mustBeSigned := current && k.Trust == Trusted && !m.EitherKey
+	if o.Signed && mustBeUnsigned || !o.Signed && mustBeSigned {
 		b.Reportf(Signed, "%v in %s, of the key %v, has signed=%v", m, b.Name, k, o.Signed)
 	}
 	age := b.Now().Sub(m.sent)
@@ -91,6 +99,7 @@ func (b *Mailbox) CheckOpened(m *Message, o Opened) {
 		OpenedOld: age > 31*Day, OpenedDead: m.state == Dead, OpenedRetained: m.state == Retained,
 		OpenedBeyond:   m.state == Waiting && !m.requeued && age > b.Settings.EffectiveTTL(),
 		OpenedDeparted: departed, OpenedFormer: k.Rekeyed || k.Revoked, OpenedAllowed: k.Trust == Allowed,
+		OpenedRecovered: m.keyFound,
 	} {
 		if reached {
 			b.OnCase(c)

@@ -108,6 +108,15 @@ func (b *Mailbox) NoteReceiver(ahead time.Duration) {
 	}
 }
 
+// NoteOutdatedReceiver records a receive by a client that lacks the owner's present key. It may return any message, but
+// must not make it a dead letter.
+func (b *Mailbox) NoteOutdatedReceiver() {
+	for _, m := range b.In(Waiting) {
+		m.due = later(m.due, b.Now().Add(refusalDelay))
+		m.refused = true
+	}
+}
+
 // MayRefuse reports whether a receiver whose clock is right has a reason to refuse a waiting message.
 func (b *Mailbox) MayRefuse() bool {
 	return slices.ContainsFunc(b.In(Waiting), func(m *Message) bool {

@@ -33,6 +33,11 @@ const (
 	Resumes    Rule = "a key resumes when its failed message has run out"
 	TellsGap   Rule = "the delivery after a gap says so"
 	Replays    Rule = "a replay reports every gap"
+	StaysOpen  Rule = "a quiet mailbox stays open"
+	Works      Rule = "a worker that has its owner's key gets its jobs"
+	Recovers   Rule = "the mail of a replaced identity opens with its former key"
+	Genuine    Rule = "genuine mail is not reported as forged"
+	StaysDead  Rule = "a stolen key stays dead"
 	Explained  Rule = "a client is told why its mail has stopped, and is not alarmed otherwise"
 )
 
@@ -41,24 +46,25 @@ type Case string
 
 // The cases.
 const (
-	OpenedOld      Case = "message opened after more than a month"
-	OpenedDead     Case = "dead letter opened"
-	OpenedRetained Case = "retained message opened"
-	OpenedBeyond   Case = "message opened beyond a TTL that was shortened"
-	OpenedDeparted Case = "message of an expired or erased sender opened"
-	OpenedFormer   Case = "message of a replaced key opened"
-	OpenedAllowed  Case = "message of a blocked key opened with consent"
-	DiedInPlace    Case = "message that expired behind a failed one kept"
-	Skipped        Case = "dead letter skipped after a gap"
-	GapTold        Case = "gap in an ordering key reported"
-	ReplayStopped  Case = "gap in a replay reported"
-	Prolonged      Case = "waiting message prolonged"
-	GaveWay        Case = "retained message gave way"
+	OpenedOld       Case = "message opened after more than a month"
+	OpenedDead      Case = "dead letter opened"
+	OpenedRetained  Case = "retained message opened"
+	OpenedBeyond    Case = "message opened beyond a TTL that was shortened"
+	OpenedDeparted  Case = "message of an expired or erased sender opened"
+	OpenedFormer    Case = "message of a replaced key opened"
+	OpenedAllowed   Case = "message of a blocked key opened with consent"
+	OpenedRecovered Case = "message of a replaced owner opened with its former key"
+	DiedInPlace     Case = "message that expired behind a failed one kept"
+	Skipped         Case = "dead letter skipped after a gap"
+	GapTold         Case = "gap in an ordering key reported"
+	ReplayStopped   Case = "gap in a replay reported"
+	Prolonged       Case = "waiting message prolonged"
+	GaveWay         Case = "retained message gave way"
 )
 
 // Cases lists all cases.
 var Cases = []Case{OpenedOld, OpenedDead, OpenedRetained, OpenedBeyond, OpenedDeparted, OpenedFormer, OpenedAllowed,
-	DiedInPlace, Skipped, GapTold, ReplayStopped, Prolonged, GaveWay}
+	OpenedRecovered, DiedInPlace, Skipped, GapTold, ReplayStopped, Prolonged, GaveWay}
 
 // A Violation is an observation that breaks a rule.
 type Violation struct {

@@ -16,13 +16,17 @@ type host struct {
 	pins  *client.Pins  // nil for those of the identity
 	ahead time.Duration // how far its clock is ahead
 
-	file    *file    // nil for the present credentials
-	program *program // nil for a new client
+	formerKeys []string // files with identity keys that were lost
+	file       *file    // nil for the present credentials
+	program    *program // nil for a new client
 }
+
+// isOutdated reports whether the host lacks the present key of a service.
+func (h host) isOutdated(s *service) bool { return h.file != nil && !h.file.hasKeyOf(s) }
 
 // keyOf returns the key with which a service sends from the host.
 func (h host) keyOf(s *service) *lifetimes.Key {
-	if h.file != nil {
+	if h.isOutdated(s) {
 		return h.file.key
 	}
 	return s.key
@@ -34,6 +38,8 @@ func (h host) String() string {
 
 func (r *run) anyHost() host { return host{empty: r.chance(35)} }
 
+func (r *run) newHostDir() string { return filepath.Join(r.world.Scratch, r.newName("host")) }
+
 // runAs calls f with a client of a service.
 func (r *run) runAs(s *service, h host, f func(*client.Client)) {
 	if r.ctx.Err() != nil {
@@ -43,7 +49,7 @@ func (r *run) runAs(s *service, h host, f func(*client.Client)) {
 		f(h.program.Client)
 		return
 	}
-	dir := filepath.Join(r.world.Scratch, r.newName("host"))
+	dir := r.newHostDir()
 	defer files.RemoveAll(dir)
 	c, err := r.world.ConnectAhead(r.ctx, h.ahead, r.prepareHost(s, h, dir))
 	if r.must("connect as "+s.Name, err) {
@@ -65,6 +71,7 @@ func (r *run) prepareHost(s *service, h host, dir string) client.Options {
 		r.must("create a key store", err)
 		o.KeyStore, o.Pins = keys, client.NewPins()
 	}
+	o.FormerKeyFiles = h.formerKeys
 	if h.pins != nil {
 		o.Pins = h.pins
 	}
@@ -89,14 +96,17 @@ func (r *run) useWrongClock() {
 	r.checkKeyDate(b)
 }
 
-// recordLife is the validity of a key record.
-const recordLife = 30 * day
+// A key record is valid for recordLife, and is by default extended to a year.
+const recordLife, year = 30 * day, 365 * day
 
-// checkKeyDate requires that the keys of a mailbox last no longer than keys that are published today.
+// checkKeyDate requires that the keys of a mailbox last as long as was promised, and no longer than keys that are
+// published today.
 func (r *run) checkKeyDate(b *mailbox) {
 	const tolerance = 10 * time.Minute
 	until, _, err := r.world.Admin().KeysUntil(r.ctx, b.Name)
 	if err != nil || time.Until(until) > max(recordLife, b.longestExtension)+tolerance {
 		r.Reportf(lifetimes.Dated, "the keys of %s last until %v: %v", b.Name, until, err)
+	} else if r.Before(b.keysUntil) && until.Before(b.keysUntil.Add(-tolerance)) {
+		r.Reportf(lifetimes.StaysOpen, "the keys of %s last until %v instead of %v", b.Name, until, b.keysUntil)
 	}
 }

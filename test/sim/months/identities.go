@@ -26,16 +26,21 @@ var (
 // A service sends to all mailboxes, and may own some.
 type service struct {
 	*world.Identity
-	key    *lifetimes.Key
-	former []*lifetimes.Key
+	key      *lifetimes.Key
+	former   []*lifetimes.Key
+	next     *lifetimes.Key // of a prepared rekey
+	lostKeys []string       // the files of those that it has lost
 
 	earlier *file // from before its last new key
+	stolen  *file
 	program *program
 
 	// The remaining fields are those of an owner.
-	receipts *mailbox
-	quota    int
-	untitled bool
+	receipts  *mailbox
+	jobs      *mailbox // has the worker of its program
+	quota     int
+	untitled  bool
+	withdrawn time.Time // when it became untitled
 }
 
 func (s *service) keys() []*lifetimes.Key { return append(slices.Clone(s.former), s.key) }
@@ -49,6 +54,10 @@ func (r *run) noteNewKey(s *service) {
 	_, public, _, err := client.PublicIdentity(filepath.Join(s.Dir, "identity.key"))
 	r.must("read the key of "+s.Name, err)
 	s.key = &lifetimes.Key{Name: s.Name, Public: public}
+	if s.next != nil && s.next.Public == public {
+		s.key = s.next
+	}
+	s.next = nil
 }
 
 func (r *run) caDir() string { return local.CADir(r.world.Dir) }
@@ -73,9 +82,10 @@ func (r *run) addSender(name string, lifetime time.Duration) *service {
 func (r *run) addOwner(name string) {
 	s := r.addSender(name, 0)
 	r.grantTitle(s)
-	settings := pick(r, lifetimes.Settings{}, lifetimes.Settings{TTL: 60 * day},
+	settings := pick(r, lifetimes.Settings{}, lifetimes.Settings{TTL: 60 * day, ShortKeys: true},
 		lifetimes.Settings{TTL: 200 * day, ExtendedKeys: true})
 	s.receipts = r.createMailbox(s, name+".receipts", settings, client.OpensSetting(client.OpensReceipts))
+	s.jobs = r.createMailbox(s, name+".jobs", lifetimes.Settings{})
 	r.owners = append(r.owners, s)
 }
 
@@ -114,54 +124,14 @@ func (r *run) dismissSender() {
 	r.addSender(r.newName("sam"), 0)
 }
 
-// rekey is "sealmq id rekey", which the organisation may follow with "sealmq org sign".
-func (r *run) rekey() {
-	s, sign := r.anyLasting(), r.chance(50)
-	if len(s.former) >= world.MaxRekeys {
-		return
-	}
-	defer r.sendAcross(r.mailboxesOf(s)...)()
-	s.earlier = r.packFile(s)
-	r.world.Logf("rekey %s, sign=%v", s.Name, sign)
-	if !r.must("rekey "+s.Name, s.Rekey(r.ctx)) {
-		return
-	}
-	s.key.Rekeyed = true
-	r.noteNewKey(s)
-	if sign && r.must("sign "+s.Name, r.signName(s)) {
-		s.noteRevocation()
-	}
-}
-
-func (s *service) noteRevocation() {
-	for _, k := range s.former {
-		if !k.Revoked {
-			k.Revoked, k.RevokedAt = true, time.Now()
-		}
-	}
-}
-
-func (r *run) signName(s *service) error {
-	signer, err := local.OpenOrganisation(r.caDir())
-	if err != nil {
-		return err
-	}
-	signed, err := signer.SignName(s.Name, s.key.Public, 0)
-	if err != nil {
-		return err
-	}
-	return r.admin().PutStatements(r.ctx, local.Encode(signed))
-}
-
-// loseIdentity deletes all files of a service, and runs "sealmq id new --replace". An owner repeats the settings
-// that need its signature.
+// loseIdentity deletes all files of a service, and runs "sealmq id new --replace".
 func (r *run) loseIdentity() {
 	s := r.anyLasting()
-	if len(s.former) >= world.MaxRekeys {
-		return
-	}
-	defer r.sendAcross(r.mailboxesOf(s)...)()
-	s.earlier = r.packFile(s)
+	r.changeKey(s, func() { r.replaceIdentity(s) })
+}
+
+func (r *run) replaceIdentity(s *service) {
+	r.mislayKey(s)
 	r.world.Logf("replace the lost identity of %s", s.Name)
 	r.settle() // The dates of certificates are whole seconds.
 	if !r.must("replace "+s.Name, r.replaceFiles(s)) {
@@ -171,21 +141,55 @@ func (r *run) loseIdentity() {
 	s.noteRevocation()
 	r.forgetReceiptsOf(s)
 	if r.world.Unenforced {
-		r.acceptReplacement(s)
+		r.acceptReplacements()
 	}
 	r.runAs(s, host{}, func(c *client.Client) {
 		_, err := c.ReclaimMailboxes(r.ctx)
 		if !r.must("reclaim the mailboxes of "+s.Name, err) || s.receipts == nil {
 			return
 		}
-		for _, b := range append(r.mailboxesOf(s), s.receipts) {
+		for _, b := range r.allMailboxesOf(s) {
 			b.LoseKeys()
-			_, err := c.SetMailbox(r.ctx, b.Name, encodeSettings(b.Settings)...)
-			r.must("repeat the settings of "+b.Name, err)
 		}
+		r.repeatSettings(c, s)
 		r.world.Count(ownerReplaced)
 	})
 	r.settle()
+}
+
+// repeatSettings signs the settings of an owner's mailboxes again, after it has taken them from an unrelated key.
+func (r *run) repeatSettings(c *client.Client, s *service) {
+	for _, b := range r.allMailboxesOf(s) {
+		_, err := c.SetMailbox(r.ctx, b.Name, encodeSettings(b.Settings)...)
+		r.must("repeat the settings of "+b.Name, err)
+	}
+}
+
+// mislayKey leaves a copy of the present key where [run.findLostKeys] finds it.
+func (r *run) mislayKey(s *service) {
+	path := filepath.Join(r.world.Scratch, r.newName("lost"))
+	key, err := files.ReadFile(filepath.Join(s.Dir, "identity.key"))
+	r.must("copy the key of "+s.Name, errors.Join(err, files.WriteFile(path, key, 0o600)))
+	s.lostKeys = append(s.lostKeys, path)
+}
+
+// findLostKeys is "sealmq mailbox reclaim --former-key". Afterwards the waiting mail must open on every host.
+func (r *run) findLostKeys() {
+	for _, s := range r.owners {
+		if len(s.lostKeys) == 0 {
+			continue
+		}
+		r.world.Logf("%s finds %d lost keys", s.Name, len(s.lostKeys))
+		r.runAs(s, host{formerKeys: s.lostKeys}, func(c *client.Client) {
+			_, err := c.ReclaimMailboxes(r.ctx)
+			r.must("reclaim the mailboxes of "+s.Name, err)
+		})
+		s.lostKeys = nil
+		for _, b := range r.mailboxesOf(s) {
+			b.RecoverKeys()
+			r.peekAt(b, r.anyHost())
+		}
+	}
 }
 
 func (r *run) replaceFiles(s *service) error {
@@ -253,6 +257,7 @@ func (r *run) withdrawTitle() {
 	if r.must("read a title", err) {
 		r.must("withdraw a title", r.admin().WithdrawTitles(r.ctx, local.Encode(title)))
 		r.must("remove a title from the register", signer.Remove(title))
-		s.untitled = true
+		s.untitled, s.withdrawn = true, time.Now()
+		r.collectReceipts()
 	}
 }

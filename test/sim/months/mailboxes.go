@@ -17,7 +17,7 @@ type mailbox struct {
 	owner *service
 	// keysUntil is the time until which senders certainly find a valid key record.
 	keysUntil        time.Time
-	longestExtension time.Duration // the longest TTL that it has had with keys-last=ttl
+	longestExtension time.Duration // that its settings have ever allowed
 	position         uint64        // of a reader that replays it
 }
 
@@ -29,16 +29,32 @@ func (r *run) drawSettings() lifetimes.Settings {
 		DropOldest: r.chance(40), Continue: r.chance(20), Strict: r.chance(20),
 	}
 	s.ExtendedKeys = s.TTL > recordLife && r.chance(60)
+	s.ShortKeys = r.chance(40)
 	return s
 }
 
 func encodeSettings(s lifetimes.Settings) []client.Setting {
+	keysLast := client.KeysLastYearSetting()
+	if s.ExtendedKeys || s.ShortKeys {
+		keysLast = client.KeysLastSetting(s.ExtendedKeys)
+	}
 	return []client.Setting{
 		client.TTLSetting(s.TTL), client.DeadKeepSetting(s.DeadKeep), client.KeepSetting(s.Keep),
 		client.MaxMessagesSetting(uint64(s.MaxMessages)), client.DropOldestSetting(s.DropOldest),
 		client.ContinueOnDeadSetting(s.Continue), client.StrictOrderSetting(s.Strict),
-		client.KeysLastSetting(s.ExtendedKeys),
+		keysLast,
 	}
+}
+
+// extensionOf returns the time to which the keys of a mailbox are extended, or 0.
+func extensionOf(s lifetimes.Settings) time.Duration {
+	switch {
+	case s.ExtendedKeys:
+		return s.TTL
+	case s.ShortKeys:
+		return 0
+	}
+	return year
 }
 
 // differences returns what an owner has to set to get from some settings to others.
@@ -71,14 +87,26 @@ func (r *run) createMailbox(owner *service, name string, s lifetimes.Settings, m
 	return b
 }
 
-// noteRenewal records that the owner has had the chance to renew the keys. It does so when half of their time is over.
+// noteRenewal records that the owner has had the chance to renew the keys. It does so at the latest when half of their
+// time is over.
 func (b *mailbox) noteRenewal() {
-	life := recordLife
-	if b.Settings.ExtendedKeys {
-		life = b.Settings.TTL
-		b.longestExtension = max(b.longestExtension, life)
+	extension := extensionOf(b.Settings)
+	b.longestExtension = max(b.longestExtension, extension)
+	b.keysUntil = time.Now().Add(max(extension, recordLife) / 2)
+	b.noteVisit()
+}
+
+// noteVisit records any use by the owner, after which a mailbox with the default stays open for a year less a week.
+func (b *mailbox) noteVisit() {
+	if extensionOf(b.Settings) == year {
+		b.keysUntil = time.Now().Add(year - 7*day)
 	}
-	b.keysUntil = time.Now().Add(life / 2)
+}
+
+// isPunctual reports whether a use of a mailbox from a host must renew the keys that are due. A running program looks
+// at them only every hour.
+func (r *run) isPunctual(b *mailbox, h host) bool {
+	return h.ahead == 0 && !r.held && h.program == nil && !h.isOutdated(b.owner)
 }
 
 func (r *run) renewKeys(b *mailbox, h host) {
@@ -109,7 +137,7 @@ func (r *run) changeSettings() {
 	case 3:
 		s.Continue = !s.Continue
 	default:
-		s.TTL, s.ExtendedKeys = drawn.TTL, drawn.ExtendedKeys
+		s.TTL, s.ExtendedKeys, s.ShortKeys = drawn.TTL, drawn.ExtendedKeys, drawn.ShortKeys
 	}
 	r.applySettings(b, s)
 }
@@ -142,12 +170,10 @@ func (r *run) applySettings(b *mailbox, s lifetimes.Settings) {
 		_, err := c.SetMailbox(r.ctx, b.Name, changes...)
 		r.must("change "+b.Name, err)
 	})
-	if b.Settings.ExtendedKeys && (s.TTL < b.Settings.TTL || !s.ExtendedKeys) {
+	if extensionOf(s) < extensionOf(b.Settings) {
 		b.keysUntil = time.Time{}
 	}
-	if s.ExtendedKeys {
-		b.longestExtension = max(b.longestExtension, s.TTL)
-	}
+	b.longestExtension = max(b.longestExtension, extensionOf(s))
 	if len(b.In(lifetimes.Waiting, lifetimes.Dead, lifetimes.Retained)) > 0 {
 		r.world.Count(settingsChanged)
 	}
@@ -201,4 +227,12 @@ func (r *run) attended() []*mailbox {
 
 func (r *run) mailboxesOf(s *service) []*mailbox {
 	return slices.DeleteFunc(slices.Clone(r.mailboxes), func(b *mailbox) bool { return b.owner != s })
+}
+
+// allMailboxesOf includes the mailboxes for receipts and jobs.
+func (r *run) allMailboxesOf(s *service) []*mailbox {
+	if s.jobs == nil {
+		return nil
+	}
+	return append(r.mailboxesOf(s), s.receipts, s.jobs)
 }

@@ -34,7 +34,7 @@ var caseEvents = func() map[lifetimes.Case]world.Event {
 
 const (
 	day                        = lifetimes.Day
-	visits, operationsPerVisit = 14, 14
+	visits, operationsPerVisit = 14, 12
 	// settleWithin is how long the nodes need to remove expired messages, and to add up the usage of the owners.
 	settleWithin = 2500 * time.Millisecond
 )
@@ -84,6 +84,9 @@ func Run(w *world.World) {
 	for _, s := range r.owners {
 		r.collectReceiptsOf(s)
 	}
+	if w.Credentials && r.chance(50) {
+		r.restoreAcrossTheft()
+	}
 	if len(r.violations) > 0 {
 		w.Failf("%v", r.joinViolations())
 	}
@@ -109,7 +112,7 @@ func newRun(w *world.World) *run {
 	for range 2 {
 		r.addMailbox(pick(r, r.owners...), r.drawSettings())
 	}
-	r.addMailbox(r.owners[1], lifetimes.Settings{TTL: pick(r, 60*day, 200*day), ExtendedKeys: true})
+	r.addMailbox(r.owners[1], lifetimes.Settings{TTL: pick(r, 60*day, 200*day), ExtendedKeys: r.chance(50)})
 	r.awayFor = r.rng.IntN(visits / 2)
 	return r
 }
@@ -152,6 +155,9 @@ func (r *run) endHold() {
 	r.must("confirm the clocks", r.admin().ConfirmClock(r.ctx))
 	r.held = false
 	r.checkListings()
+	for _, b := range r.mailboxes {
+		r.checkKeyDate(b)
+	}
 }
 
 // cutPower makes the nodes recover their state from their journals.

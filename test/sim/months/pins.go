@@ -42,21 +42,27 @@ func (r *run) allowEarlier(pins *client.Pins, keys []*lifetimes.Key) {
 	}
 }
 
-// acceptReplacement is what the partners of a replaced identity do if they do not enforce names.
-func (r *run) acceptReplacement(s *service) {
+// acceptReplacements is what the partners of replaced identities do if they do not enforce names. A partner without a
+// pin needs one too, because its first contact could be a message of the lost key.
+func (r *run) acceptReplacements() {
 	for _, partner := range r.senders {
 		pins, err := client.OpenPins(filepath.Join(partner.Dir, "pins.toml"))
 		if !r.must("open the pins of "+partner.Name, err) {
 			return
 		}
-		if _, pinned, _ := pins.Lookup(s.Name); !pinned || partner == s {
-			continue
-		}
-		if _, refused := pins.Add(s.Name, s.key.Public, s.Name); refused != nil {
-			_, err = pins.AcceptKey(s.Name, envelope.Fingerprint(s.key.Public))
-			r.must("accept the key of "+s.Name, err)
-			r.allowEarlier(pins, s.former)
+		for _, s := range r.senders {
+			if s != partner && s.hasLostKeySince(s.keys()[0]) {
+				r.acceptKey(pins, s)
+			}
 		}
 		r.must("write the pins of "+partner.Name, pins.Sync())
 	}
+}
+
+func (r *run) acceptKey(pins *client.Pins, s *service) {
+	if _, refused := pins.Add(s.Name, s.key.Public, s.Name); refused != nil {
+		_, err := pins.AcceptKey(s.Name, envelope.Fingerprint(s.key.Public))
+		r.must("accept the key of "+s.Name, err)
+	}
+	r.allowEarlier(pins, s.former)
 }

@@ -15,27 +15,59 @@ var (
 	formerRefused    = declare("send refused for a replaced key")
 )
 
-// A program is a client that keeps running, also between visits. It has its credentials from the environment, so it
-// never gets a newer file.
+// A program is a client that keeps running, also between visits.
 type program struct {
 	*client.Client
-	file *file
+	first, file *file   // the credentials with which it has started, and those that it has now
+	dir         string  // has its file; empty if it has the text from its environment
+	worker      *worker // only an owner has one
 	// knows has the key with which the program has first seen each owner.
 	knows map[*service]*lifetimes.Key
 }
 
+func (p *program) reloads() bool { return p.dir != "" }
+
 // programOf returns the host with the running program of a service.
 func (r *run) programOf(s *service) host {
-	if s.program == nil {
-		r.world.Logf("start the program of %s", s.Name)
-		f := r.packFile(s)
-		c, err := r.world.ConnectLasting(r.ctx, s.OnHost(client.FromCredentials(f.text)))
-		if !r.must("start the program of "+s.Name, err) {
-			return host{}
-		}
-		s.program = &program{Client: c, file: f, knows: map[*service]*lifetimes.Key{}}
+	if s.program == nil && !r.startProgram(s) {
+		return host{}
 	}
 	return host{file: s.program.file, program: s.program}
+}
+
+func (r *run) startProgram(s *service) bool {
+	f := r.packFile(s)
+	p := &program{first: f, file: f, knows: map[*service]*lifetimes.Key{}}
+	o := s.OnHost(client.FromCredentials(f.text))
+	if r.chance(50) {
+		p.dir = r.newHostDir()
+		o = r.deployFile(s, f, p.dir)
+	}
+	r.world.Logf("start the program of %s, reloads=%v", s.Name, p.reloads())
+	var err error
+	if p.Client, err = r.world.ConnectLasting(r.ctx, o); err == nil {
+		s.program = p
+	}
+	if err == nil && s.jobs != nil && r.hasReceivers() {
+		p.worker = r.startWorker(p.Client, s.jobs)
+	}
+	return r.must("start the program of "+s.Name, err)
+}
+
+func (r *run) deploy() { r.deployTo(r.anyLasting()) }
+
+// deployTo gives the present file to the program of a service. It restarts a program that cannot follow.
+func (r *run) deployTo(s *service) {
+	p := s.program
+	if p == nil || !p.reloads() || s.hasLostKeySince(p.file.key) {
+		s.stopProgram()
+		r.startProgram(s)
+		return
+	}
+	r.world.Logf("deploy the file of %s", s.Name)
+	p.file = r.packFile(s)
+	r.deployFile(s, p.file, p.dir)
+	r.settle()
 }
 
 func (s *service) stopProgram() {
@@ -51,10 +83,10 @@ func (r *run) stopPrograms() {
 	}
 }
 
-// retirePrograms ends the programs that would be more than ten days old after a hop, because idling costs real time.
+// retirePrograms ends the programs that would be more than ten days old after a hop, because their timers cost time.
 func (r *run) retirePrograms(hop time.Duration) {
 	for _, s := range r.senders {
-		if s.program != nil && time.Since(s.program.file.written)+hop > 10*day {
+		if s.program != nil && time.Since(s.program.first.written)+hop > 10*day {
 			s.stopProgram()
 		}
 	}
@@ -72,10 +104,9 @@ func (r *run) sendAcross(changing ...*mailbox) (after func()) {
 		return func() {}
 	}
 	s, i := r.anyLasting(), slices.Index(r.mailboxes, pick(r, changing...))
-	h := r.programOf(s)
-	before := r.sendFrom(s, r.mailboxes[i], h)
+	before := r.sendFrom(s, r.mailboxes[i], r.programOf(s))
 	return func() {
-		err := r.sendAndOpen(s, r.mailboxes[i], h)
+		err := r.sendAndOpen(s, r.mailboxes[i], r.programOf(s))
 		r.countIf(before == nil && err == nil, sentAcrossChange)
 	}
 }

@@ -8,7 +8,10 @@ import (
 	"github.com/sealmq/sealmq/test/sim/lifetimes"
 )
 
-var oldReceipt = declare("receipt collected after more than 14 days")
+var (
+	oldReceipt      = declare("receipt collected after more than 14 days")
+	untitledReceipt = declare("receipt collected after its signer's title was withdrawn")
+)
 
 // A receipt is one that a sender has asked for.
 type receipt struct {
@@ -23,10 +26,12 @@ func (r *run) takesReceipts(s *service) bool {
 	return r.Before(s.receipts.keysUntil) && !s.untitled
 }
 
-// expectReceipt is called when m has been acknowledged.
+// expectReceipt is called when m has been acknowledged. A withdrawn title is proof only for the receipts of one more
+// day.
 func (r *run) expectReceipt(m *lifetimes.Message) {
 	for _, asked := range r.receipts {
-		if asked.message == m && r.takesReceipts(asked.to) {
+		if asked.message == m && r.takesReceipts(asked.to) &&
+			(!asked.from.untitled || r.Before(asked.from.withdrawn.Add(day))) {
 			asked.stored = time.Now()
 			r.settle()
 		}
@@ -60,12 +65,12 @@ func (r *run) collectReceiptsOf(s *service) {
 		if asked.to != s || asked.stored.IsZero() {
 			return false
 		}
-		// Once a title is withdrawn, nothing shows that the signer of a receipt has owned the mailbox.
-		if !got[asked.id] && !asked.from.untitled && r.Before(asked.stored.Add(b.Settings.EffectiveTTL())) {
+		if !got[asked.id] && r.Before(asked.stored.Add(b.Settings.EffectiveTTL())) {
 			r.Reportf(lifetimes.Receipted, "%s lacks the receipt of %s for %v: %v", b.Name,
 				asked.stored.Format(time.DateTime), asked.message, err)
 		}
 		r.countIf(got[asked.id] && time.Since(asked.stored) > 14*day, oldReceipt)
+		r.countIf(got[asked.id] && asked.from.untitled, untitledReceipt)
 		return true
 	})
 }

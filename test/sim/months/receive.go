@@ -30,11 +30,16 @@ func (r *run) receiveFrom(b *mailbox, h host, handle handler) (more bool) {
 		more = true
 		for n := 1 + r.rng.IntN(3); n > 0 && more; n-- {
 			b.NoteReceiver(h.ahead)
+			if h.isOutdated(b.owner) {
+				b.NoteOutdatedReceiver()
+			}
 			all, err := c.Receive(r.ctx, b.Name, options...)
 			r.world.Logf("receive %d from %s on %v: %v", len(all), b.Name, h, err)
 			more = len(all) > 0
 			switch {
-			case h.ahead != 0:
+			case errors.Is(err, client.CodeBadSeal):
+				r.Reportf(lifetimes.Genuine, "receive from %s: %v", b.Name, err)
+			case h.ahead != 0, h.isOutdated(b.owner):
 			case err != nil && !b.MayRefuse():
 				r.Reportf(lifetimes.Serves, "receive from %s: %v", b.Name, err)
 			case err != nil && !more:
@@ -48,7 +53,7 @@ func (r *run) receiveFrom(b *mailbox, h host, handle handler) (more bool) {
 			r.checkListing(b)
 		}
 	})
-	if h.ahead == 0 && !r.held {
+	if r.isPunctual(b, h) {
 		b.noteRenewal()
 	}
 	return more
@@ -65,6 +70,7 @@ func (r *run) handleDelivery(b *mailbox, h host, d *client.Message, handle handl
 	b.CheckDelivery(m, d.AfterGap)
 	r.countIf(h.ahead != 0, receivedOffClock)
 	r.countIf(h.empty, receivedEmpty)
+	r.countIf(h.program != nil && h.program.first.key != b.owner.key, receivedRunning)
 	handle(b, m, d)
 }
 
@@ -78,7 +84,7 @@ func (r *run) find(b *mailbox, seq uint64) *lifetimes.Message {
 
 func opened(m *client.Message, err error) lifetimes.Opened {
 	if err != nil {
-		return lifetimes.Opened{Err: err}
+		return lifetimes.Opened{Err: err, Forged: errors.Is(err, client.CodeBadSeal)}
 	}
 	return lifetimes.Opened{Body: string(m.Body), Sender: m.Sender, Signed: m.Signed}
 }
@@ -156,6 +162,9 @@ func (r *run) peekAt(b *mailbox, h host) {
 			}
 		}
 	})
+	if r.isPunctual(b, h) {
+		b.noteVisit()
+	}
 }
 
 // replay reads a mailbox from a position to its end, and goes on after each gap.

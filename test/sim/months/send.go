@@ -35,6 +35,9 @@ func (r *run) sendFrom(s *service, b *mailbox, h host) (err error) {
 			r.requireNoAlarm(c, b)
 		}
 	})
+	if err == nil && s == b.owner && r.isPunctual(b, h) {
+		b.noteVisit()
+	}
 	if errors.Is(err, client.CodeNoKey) && r.chance(70) { // The sender complains to the owner.
 		r.renewKeys(b, r.anyHost())
 	}
@@ -84,6 +87,7 @@ func (r *run) sendMessage(c *client.Client, s *service, b *mailbox, h host, m *l
 			r.Reportf(lifetimes.Refuses, "%s has accepted the message %d", b.Name, sent.Seq)
 		}
 		m.Seq = sent.Seq
+		m.EitherKey = h.file != nil && h.file.next != nil && h.file.key != s.key
 		b.Store(m, room != freeRoom)
 		r.world.Count(world.MessagesChecked)
 		r.countIf(h.ahead != 0, sentOffClock)

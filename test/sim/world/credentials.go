@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/credentials"
@@ -29,7 +28,7 @@ func (id *Identity) Pack() ([]byte, error) {
 	entries, unlisted := files.ReadDir(id.Dir)
 	names := []string{credentials.Certificate, credentials.TLSKey}
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), "identity.") {
+		if isIdentityPart(e.Name()) {
 			names = append(names, e.Name())
 		}
 	}
@@ -38,6 +37,27 @@ func (id *Identity) Pack() ([]byte, error) {
 		return nil, fmt.Errorf("packing the credentials of %s: %w", id.Name, err)
 	}
 	return parts.Marshal(), nil
+}
+
+func isIdentityPart(name string) bool {
+	return credentials.IsIdentityKey(name) || name == credentials.Lineage
+}
+
+// Unpack replaces the keys and the certificate in the identity's directory with those of a credentials file.
+func (id *Identity) Unpack(parts credentials.Files) error {
+	entries, err := files.ReadDir(id.Dir)
+	for _, e := range entries {
+		if isIdentityPart(e.Name()) {
+			err = errors.Join(err, files.Remove(filepath.Join(id.Dir, e.Name())))
+		}
+	}
+	names := []string{credentials.Certificate, credentials.TLSKey}
+	for name := range parts {
+		if isIdentityPart(name) {
+			names = append(names, name)
+		}
+	}
+	return errors.Join(err, parts.CopyOut(id.Dir, names...))
 }
 
 // DeployTo writes a credentials file to a directory, and returns the options that load it.
