@@ -421,5 +421,5 @@ test('close returns what a cancelled receive has leased', async (t) => {
   await assert.rejects(leaving.receive(box, { signal: stop.signal }))
   clock.mock.restore()
   await leaving.close()
-  assert.equal((await bob.showMailbox(box)).ready, 1)
+  assert.equal((await bob.showMailbox(box)).ready, 1n)
 })

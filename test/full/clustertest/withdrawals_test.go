@@ -37,7 +37,8 @@ func testWithdrawalLasts(t *testing.T) {
 	s.RefusesTitle(title)
 	lookup := &wire.StatementList{Name: SiteOwner, Mailbox: "news"}
 	shown := Retry[*wire.StatementListReply](t, s.Leader(t, "operator/admin", 0), lookup).Statements
-	if !slices.ContainsFunc(shown, func(b []byte) bool { return org.IsPast(b) && bytes.HasSuffix(b, title.Marshal()) }) {
+	isPastTitle := func(b []byte) bool { return org.IsPast(b) && bytes.HasSuffix(b, title.Marshal()) }
+	if !slices.ContainsFunc(shown, isPastTitle) {
 		t.Error("the restored receipts have lost their title")
 	}
 	if !s.ShowsTitle(other) {
