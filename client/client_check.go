@@ -31,7 +31,7 @@ type MailboxCheck struct {
 	Unsigned error
 	// OtherKey is the owner's name if Unsigned says that the organisation has signed another key for it.
 	OtherKey string
-	// UnsignedKey is the fingerprint of the owner's key if the organisation has signed only a predecessor of it. Senders
+	// UnsignedKey is the fingerprint of the owner's key if the organisation has signed only its predecessor. Senders
 	// accept such a key, although a thief of the predecessor may have made it.
 	UnsignedKey string
 	// SignatureEnds is when the owner's signed name or title expires, if that is soon and the signatures are needed.

@@ -59,7 +59,8 @@ func readRevocations(r *request, m *wire.KeyRevoke) (commands []machine.KeyRevok
 	if m.Drain {
 		grace = org.Overlap
 	}
-	identity := storage.Revocation{Kind: storage.IdentityKey, TimeMillis: now, LastMailMillis: now + grace.Milliseconds()}
+	identity := storage.Revocation{Kind: storage.IdentityKey, TimeMillis: now}
+	identity.LastMailMillis = now + grace.Milliseconds()
 	add(m.TLSKeys, storage.Revocation{Kind: storage.TLSKey, TimeMillis: now}, nil)
 	add(m.IdentityKeys, identity, bytes.Clone(m.Successor))
 	return commands, nil

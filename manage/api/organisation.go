@@ -147,7 +147,7 @@ func (d OrganisationStatus) Render(p *Page) {
 		p.Line("  sealmq org sign %s KEY", name)
 	}
 	if len(d.Successors) > 0 {
-		p.Line("\nThese services were rekeyed, and their new keys are not signed.\nFor each, %s", doctor.SettleSuccessor)
+		p.Line("\nThese were rekeyed, and their new keys are not signed.\nFor each, %s", doctor.SettleSuccessor)
 	}
 	for _, s := range d.Successors {
 		p.Line("  %s   %s", s.Name, s.Fingerprint)

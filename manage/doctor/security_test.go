@@ -26,7 +26,9 @@ func secure() *Facts {
 	certified := &admin.Principal{Certificates: make([]admin.PrincipalCertificate, 1)}
 	f.Security = &Security{
 		Names: &Names{Key: [32]byte{1}, Services: []Service{
-			{"shop", f.Now.AddDate(1, 0, 0), true, f.Now, [32]byte{1}},
+			{
+				Name: "shop", Until: f.Now.AddDate(1, 0, 0), Enforces: true, issued: f.Now, root: [32]byte{1},
+			},
 		}},
 		Read: true, Addresses: []admin.AddressRule{{Subject: ">"}, {Subject: "operator/admin"}},
 		Principals: &admin.Principals{Complete: true, ByName: map[string]*admin.Principal{

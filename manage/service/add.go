@@ -241,7 +241,8 @@ func (a *addition) findCertificate(ctx context.Context, keys publicKeys) (*pki.C
 	for _, c := range issued {
 		if bytes.Equal(c.PublicKey(), keys.tls) {
 			if c.Retired && slices.ContainsFunc(issued, func(next *local.Certificate) bool { return !next.Retired }) {
-				return nil, fail.Exists("this certificate of "+a.Name+" was replaced", "use the newest copy of the file")
+				return nil, fail.Exists("this certificate of "+a.Name+" was replaced",
+					"use the newest copy of the file")
 			}
 			revoked = c.Retired || c.Blocked
 			if !c.Found && (certificate == nil || checkSuccessor(certificate, c.Certificate) == nil) {

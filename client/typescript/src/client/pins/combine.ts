@@ -32,7 +32,6 @@ export function combinePins(file: Pin, host: Pin): Pin {
     ...pin,
     principal,
     conflict,
-    forked: host.forked && !file.blocked && !conflict,
     firstSeen: pin.key === other.key ? Math.max(pin.firstSeen, other.firstSeen) : pin.firstSeen,
     blocked: file.blocked || host.blocked || conflict,
     marks: pin.marks | (other.marks & (MARK.added | MARK.older)),
@@ -40,6 +39,7 @@ export function combinePins(file: Pin, host: Pin): Pin {
     accepted: Math.max(file.accepted, host.accepted),
     distrusted: combineDistrusted(file, host).map((d) => (conflict ? { ...d, replaced: 0 } : d)),
   }
+  if (host.forked) combined.forked = !file.blocked && !conflict
   const known = [...combined.former, ...combined.distrusted]
   for (const key of [...other.offers, other.key]) {
     if (key !== pin.key && key !== NO_KEY && !has(known, key)) combined.offers = withOffer(combined.offers, key)
