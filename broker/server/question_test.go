@@ -23,7 +23,9 @@ func TestQuestionsSurviveEncoding(t *testing.T) {
 	form := machine.ReceiptForm{Session: 1, Epoch: 2, NotAfterMinutes: 3, Digest: id, Record: some}
 	for _, q := range []question{
 		&pageQuestion{
-			"a", -1, &wire.MailboxList{Prefix: "p", Limit: 1}, some, issuance{"i", 2, [8]byte{3}},
+			"a", -1, &wire.MailboxList{Prefix: "p", Limit: 1}, some, issuance{
+				issuer: "i", issuerMillis: 2, account: [8]byte{3},
+			},
 			&wire.MailboxListReply{Next: "n"},
 		},
 		&bytesQuestion{"a", []ownerBytes{{"a", 1}}},
