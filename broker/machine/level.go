@@ -85,6 +85,7 @@ const (
 	LevelKeptKeyrings = 6 // the keyring row also has the keyrings of identities that were replaced
 	LevelLedgerReplay = 6 // after a recovery, the cluster applies what it lacks of the ledger at the destination
 	LevelLeaderZone   = 6 // the layout can name a zone whose nodes should lead the groups
+	LevelOneIsolator  = 6 // a mailbox leases suspects to one isolating receiver at a time
 	LevelOmissions    = 6 // the control group lists the ledger entries that a restore has omitted
 	LevelPastTitles   = 6 // a withdrawn title stays as a past statement
 	LevelProlong      = 6 // a longer TTL can be applied to waiting messages

@@ -11,7 +11,8 @@ import (
 
 // A poison message crashes its receiver, so the leases of healthy messages expire together with its own. From
 // LevelBlame on, an expired lease therefore counts as a crash, and a message with several crashes is a suspect. A
-// receiver that isolates suspects reports when it handles one alone, and only that lease counts as a failure.
+// receiver that isolates suspects reports when it handles one alone, and only that lease counts as a failure. Its
+// other handlers wait meanwhile, so from LevelOneIsolator on, only one such receiver holds suspects at a time.
 //
 // For all other receivers (storage.BlameShared), the mailbox keeps suspects apart itself. All suspects that it leases
 // at one time are in the same stage:
@@ -96,11 +97,12 @@ func pseudoRandom(mailbox [16]byte, seq uint64, salt []byte, limit uint64) int64
 	return 1 + int64(binary.BigEndian.Uint64(hash[:])%limit)
 }
 
-// leasedSuspects is what a lease command knows about the suspects that are leased under storage.BlameShared.
+// leasedSuspects is what a lease command knows about the suspects that are leased to its kind of receiver.
 type leasedSuspects struct {
 	known     bool  // the command has met a suspect, and has counted those that are leased
 	stages    uint8 // a bit for each of their stages; there are several only after SettingFailures has changed
 	count     uint16
+	elsewhere bool   // another isolating receiver holds a suspect
 	postponed uint16 // by this command
 }
 
@@ -115,6 +117,9 @@ func (s *leasedSuspects) add(stage Stage, span storage.Span) {
 // none can.
 func (op *leasing) admitSuspects(span storage.Span) (part storage.Span, ok bool) {
 	mb, s := op.mailbox, &op.suspects
+	if span.Crashes >= SuspectCrashes && op.lease.Blame == storage.BlameNone && op.rows.level >= LevelOneIsolator {
+		return span, !op.hasOtherIsolator()
+	}
 	stage := mb.stageOf(&span)
 	if stage == StageNone || op.lease.Blame != storage.BlameShared {
 		return span, true
@@ -134,6 +139,21 @@ func (op *leasing) admitSuspects(span storage.Span) (part storage.Span, ok bool)
 	}
 	span.Last = uint8(min(int(span.Last), int(span.First)+room-1))
 	return span, true
+}
+
+// hasOtherIsolator reports whether another receiver that isolates suspects holds one.
+func (op *leasing) hasOtherIsolator() bool {
+	mb, s := op.mailbox, &op.suspects
+	if !s.known {
+		s.known = true
+		own := partyOf(&op.lease)
+		other := func(l *storage.PageLease) bool {
+			return (l.Blame == storage.BlameNone || l.Blame == storage.BlameAlone) && partyOf(l) != own
+		}
+		mb.eachLeasedSpan(op.rows, mb.queue.head, mb.leases.lastSeq(), mb.parkedUnderLeases(op.rows, other), other,
+			func(_ *page, held storage.Span) { s.elsewhere = s.elsewhere || held.Crashes >= SuspectCrashes })
+	}
+	return s.elsewhere
 }
 
 // postponeSuspect delays the first message of a span, so that the command can get at the messages behind it. It ends a

@@ -116,3 +116,29 @@ func TestMailboxThatNeverGivesUpLeasesSuspectsTogether(t *testing.T) {
 		}
 	}
 }
+
+func TestOneIsolatingReceiverHoldsSuspects(t *testing.T) {
+	for level, want := range map[uint8]uint64{LevelOneIsolator - 1: 3, LevelOneIsolator: 4} {
+		b := newLimitBox(t)
+		b.run(&Raise{level})
+		b.run(b.send(4, 1, longTTL))
+		lease := func(receiver byte, n uint32) uint64 {
+			c := b.lease(n)
+			c.Blame, c.Receiver = storage.BlameNone, [16]byte{receiver}
+			return b.run(c)[0].Deliveries[0].Seq
+		}
+		expire := func() {
+			b.log.now += DefaultLeaseMillis
+			b.run(&Expire{Mailbox: boxID(1), Ranges: []SeqRange{{1, 4}}})
+		}
+		for range SuspectCrashes {
+			lease(1, 3)
+			expire()
+		}
+		got := []uint64{lease(1, 1), lease(1, 1), lease(2, 1)}
+		expire()
+		if got = append(got, lease(2, 1)); !slices.Equal(got, []uint64{1, 2, want, 1}) {
+			t.Errorf("at level %d, the leases began with %v", level, got)
+		}
+	}
+}

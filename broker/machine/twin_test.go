@@ -1041,7 +1041,7 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 		if left == 0 {
 			break
 		}
-		if c.Blame == storage.BlameShared && b.mustWait(m) {
+		if c.Blame == storage.BlameShared && b.mustWait(m) || b.isolatesElsewhere(c, m) {
 			most := uint64(min(b.leaseMillis(0), 10_000)) + 2*b.count(twinDelayed)
 			o.More = true
 			delay := pseudoRandom(c.Mailbox, m.Seq, codec.AppendU64(nil, uint64(t.now)), most)
@@ -1070,6 +1070,21 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 	if b.level >= 3 {
 		t.leaveBehind(b, highest)
 	}
+}
+
+// isolatesElsewhere reports whether a message is a suspect that has to wait for another isolating receiver.
+func (b *twinBox) isolatesElsewhere(c *Lease, m *twinMessage) bool {
+	if b.level < 6 || c.Blame != storage.BlameNone || m.Crashes < 2 {
+		return false
+	}
+	for _, o := range b.messages {
+		isolates := o.blame == storage.BlameNone || o.blame == storage.BlameAlone
+		own := o.receiver == c.Receiver && o.principal == c.Principal
+		if o.state == twinLeased && o.Crashes >= 2 && isolates && !own {
+			return true
+		}
+	}
+	return false
 }
 
 // mustWait reports whether a message is a suspect that cannot join those that are leased.
