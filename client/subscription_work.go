@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/internal/sys/prefetch"
 )
 
@@ -142,6 +143,11 @@ func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Ti
 	case !s.forgetLost(in):
 		v = s.judge(ctx, in, panicked, err)
 		s.decide(in, v, err)
+	}
+	if m.Failures >= schema.ManyFailures && !m.LastTry && v.name() == VerdictFailed {
+		s.c.warn(in.from.name, "a message has failed many times and is not a dead letter: limit failures and raise "+
+			"backoff-max with sealmq mailbox set. The redrive policy of an SQS queue applies only to receivers that "+
+			"use the SQS API")
 	}
 	m.decided.Store(true) // a body that was left open extends the lease no longer
 	for _, h := range s.opts.hooks {

@@ -30,6 +30,8 @@ const (
 	DefaultFailures = 20
 	MaxFailures     = 1_000_000
 
+	// ManyFailures is the number of failures of a message from which workers warn that its mailbox never gives up.
+	ManyFailures = 100
 	// MaxSuspects is the number of suspected poison messages that a mailbox leases, and a client holds, at once. It is
 	// the square root of a mailbox's maximum of leased messages, which clears that many suspects in the fewest rounds:
 	// first in groups, and then one group one by one.

@@ -27,8 +27,6 @@ const (
 	lastThrottle  = time.Second
 	// unreadableDelay postpones a large message whose body the cluster cannot supply at present.
 	unreadableDelay = 10 * time.Second
-	// manyFailures suggests that a mailbox never gives up on a message.
-	manyFailures = 100
 )
 
 // errRelease returns a message as if it had not been delivered.
@@ -138,10 +136,6 @@ func (w *webhook) work(ctx, finishing context.Context) error {
 				delay := w.breaker.chooseDelay(m.Attempt, time.Since(began))
 				return client.NackWith(nil, client.Delay(delay), client.Cause(w.resultOf(m, a, err)))
 			}
-		}
-		if m.Failures >= manyFailures {
-			w.warnings.Warn("a message has failed many times and is not a dead letter: limit failures and raise " +
-				"backoff with sealmq mailbox set. The redrive policy of an SQS queue does not apply to pushes")
 		}
 		w.slowDown(taking, a, err)
 		return w.resultOf(m, a, err)

@@ -47,6 +47,7 @@ export const HELD_MAX = 1024 // pinstore.heldMax
 export const PINS_MAX = 65536 // pinstore.pinsMax
 export const OFFERS_MAX = 8 // pinstore.offersMax
 export const SEEN_MAX = 268435456 // pinstore.seenBytes
+export const MANY_FAILURES = 100 // schema.ManyFailures
 export const MAX_SUSPECTS = 100 // schema.MaxSuspects
 export const MAX_SUSPECT_DELAY = 10000 // schema.MaxSuspectDelayMillis
 export const REPEAT_FOR = 540000 // client.resendFor / time.Millisecond

@@ -1,5 +1,6 @@
 // Turns the calls `retry`, `reject` and `release` of messages and receipts into verdicts.
 import { inspect, types } from 'node:util'
+import { MANY_FAILURES } from '../../internal/limits.js'
 import { LEASE_MAX, NACK } from '../../wire/index.js'
 import { checkFlag, inRange, only, SealMQError, usual } from '../error.js'
 import { formatSpan, warnRarely } from '../warnings.js'
@@ -89,6 +90,7 @@ export class Nacks {
     const delay = this.#clampDelay(options.delay) ?? this.origin.backoff(history ? history.failures + 1 : item.attempts)
     const code = inRange('code', options.code, 0, 0xffff_ffff)
     const verdict = nack(NACK.reject, delay, code, checkFlag('final', options.final ?? false))
+    if (history && history.failures >= MANY_FAILURES && !history.lastTry && !options.final) this.#warnOfManyFailures()
     if (options.cause === undefined || !this.message || verdict.kind !== 'nack') return verdict
     try {
       const text = describeCause(options.cause)
@@ -96,6 +98,14 @@ export class Nacks {
     } catch {
       return verdict // A cause that has no text must not prevent the nack.
     }
+  }
+
+  #warnOfManyFailures(): void {
+    const detail = 'a message has failed many times and is not a dead letter'
+    const hint =
+      'Limit failures and raise backoff-max with sealmq mailbox set. ' +
+      'The redrive policy of an SQS queue applies only to receivers that use the SQS API'
+    warnRarely(this.held.settler.core, detail, () => new SealMQError('config', detail, { hint }))
   }
 
   #clampDelay(delay?: number): number | undefined {
