@@ -88,7 +88,7 @@ func (d *Receiving) render(p *Page, mailbox string) {
 	if d.HasAck() {
 		p.Line("last acknowledgement: %s", d.LastAckAt)
 	} else if !d.AckTime().IsZero() {
-		p.Line("last acknowledgement: none since %s", d.NoAckSince)
+		p.Line("last acknowledgement: none since %s, and unknown before", d.NoAckSince)
 	}
 	Tabulate(p, d.Connections, "CONNECTION, RECEIVER, INSTANCE, ADDRESS, CLIENT, AGE, LEASES",
 		func(c Connection) []string { return append(c.cells(), count(c.Leases)) })
