@@ -71,6 +71,46 @@ type ConnectionItem struct {
 	Options          Options
 }
 
+// ReceiverState says why a receiver of a mailbox gets fewer messages than others.
+type ReceiverState struct {
+	Failures  uint64 // since its last acknowledgement; 0 if none was recent
+	Silent    bool   // it has not answered the node's ping
+	Isolating bool   // it is handling a suspected poison message alone
+}
+
+const (
+	// connectionReceiver is an option of a ConnectionItem: a u8 with the flags below, and a u64 for Failures.
+	connectionReceiver = 1
+
+	receiverSilent    = 1 << 0
+	receiverIsolating = 1 << 1
+)
+
+// SetReceiverState adds the state of a receiver, unless it is the zero value.
+func (m *ConnectionItem) SetReceiverState(s ReceiverState) {
+	if s == (ReceiverState{}) {
+		return
+	}
+	var flags byte
+	if s.Silent {
+		flags |= receiverSilent
+	}
+	if s.Isolating {
+		flags |= receiverIsolating
+	}
+	m.Options = m.Options.Set(connectionReceiver, codec.AppendU64([]byte{flags}, s.Failures))
+}
+
+// ReceiverState returns the value of [ConnectionItem.SetReceiverState], or zero if there is none or it is malformed.
+func (m *ConnectionItem) ReceiverState() ReceiverState {
+	var flags byte
+	var failures uint64
+	if !readOption(m.Options, connectionReceiver, func(r *codec.Reader) { flags, failures = r.U8(), r.U64() }) {
+		return ReceiverState{}
+	}
+	return ReceiverState{failures, flags&receiverSilent != 0, flags&receiverIsolating != 0}
+}
+
 // ConnectionClose makes a node close one of its client connections. The reply is [Done].
 type ConnectionClose struct {
 	ID      uint64

@@ -41,6 +41,9 @@ type conn struct {
 
 	inFlight atomic.Int32  // requests whose reply is not in the outbox yet
 	settled  atomic.Uint64 // applied acks, nacks and extends, counted before their replies are sent
+	// quiet counts the checks for silence since the client's last frame. After a ping, it counts down from -1.
+	quiet   atomic.Int32
+	streaks streaks
 
 	decoded decoded                    // used by the reading goroutine only
 	limited map[senderKey]firstRefused // used by the reading goroutine only

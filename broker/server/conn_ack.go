@@ -69,11 +69,15 @@ func (c *conn) handleNack(request uint32, payload []byte) error {
 	default:
 		return c.fail(request, g, refusal(wire.CodeUnsupported, "unknown nack code"))
 	}
+	verb := leaseNack
+	if m.Code == wire.NackReject && !m.Final() {
+		verb = leaseFail
+	}
 	if code, sealed := errorOfNack(m); (code != 0 || len(sealed) > 0) && g.Level() >= machine.LevelLastError {
 		withError := machine.NackError{Nack: command, Code: code, Sealed: sealed}
-		return c.proposeLease(request, g, mb, withError.Append, leaseNack)
+		return c.proposeLease(request, g, mb, withError.Append, verb)
 	}
-	return c.proposeLease(request, g, mb, command.Append, leaseNack)
+	return c.proposeLease(request, g, mb, command.Append, verb)
 }
 
 // errorOfNack returns the parts of a nack that become the last error of its messages. A text is sealed for one message,
@@ -129,6 +133,7 @@ type leaseVerb uint8
 const (
 	leaseAck leaseVerb = iota
 	leaseNack
+	leaseFail // a nack that counts a failure and asks for a retry
 	leaseExtend
 )
 
@@ -151,8 +156,13 @@ func (d *leaseCommandDone) Done(o *machine.Outcome, err error) {
 	case d.verb == leaseAck:
 		m.acks.Add(float64(n))
 		d.group.lastAcks.note(o)
+		d.conn.streaks.noteAck(o.Mailbox)
 	case d.verb == leaseNack:
 		m.nacks.Add(float64(n))
+		d.conn.streaks.noteReturned(o.Mailbox, n)
+	case d.verb == leaseFail:
+		m.nacks.Add(float64(n))
+		d.conn.streaks.noteFailures(o.Mailbox, n)
 	case o.Deadline != 0:
 		reply.LeaseMillis = d.group.millisLeft(o.Deadline)
 	}
@@ -292,6 +302,7 @@ func (d *ackManyDone) Done(o *machine.Outcome, err error) {
 			d.reply.Add(wireCode(run.Code), run.Count)
 		}
 		d.group.lastAcks.note(o)
+		d.conn.streaks.noteAck(o.Mailbox)
 		d.group.deadlines.settled(o)
 		d.group.wake(o)
 	}

@@ -45,6 +45,7 @@ type listedConn struct {
 	conn                  *conn
 	subscriptions, leases uint64
 	sources               []string
+	state                 wire.ReceiverState // only in the list of one mailbox
 }
 
 // addSource keeps the name of a mailbox or a pattern, if it is among the first in alphabetical order.

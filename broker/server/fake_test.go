@@ -400,6 +400,10 @@ func (c *client) read() (m wire.Message, request uint32, err error) {
 		return nil, 0, err
 	}
 	typ, request, payload, err := c.frames.Next()
+	if err == nil && typ == wire.TypePing {
+		c.tls.Write(wire.AppendFrame(nil, request, &wire.Pong{})) // If this fails, so does the next read.
+		return c.read()
+	}
 	if err == nil {
 		m, err = wire.Decode(typ, payload)
 	}

@@ -34,12 +34,18 @@ func handlePing(r *request, m *wire.Ping) (wire.Message, error) {
 // A node aims at 500 pings per second and CPU. If it hangs, its subscribers notice at that rate, which is
 // about as fast as the next leader can accept them. The random part separates clients that once pinged together.
 func pingIntervalMillis(connections, cpus int) uint32 {
-	const pingsPerCPU, usualMillis, mostMillis = 500, 2000, 20_000
-	mean := min(1000*connections/(pingsPerCPU*cpus), mostMillis)
-	if mean <= usualMillis {
+	mean := meanPingMillis(connections, cpus)
+	if mean == usualPingMillis {
 		return 0
 	}
 	return uint32(mean*3/4 + rand.N(mean/2))
+}
+
+const usualPingMillis = 2000
+
+func meanPingMillis(connections, cpus int) int {
+	const pingsPerCPU, mostMillis = 500, 20_000
+	return min(max(1000*connections/(pingsPerCPU*cpus), usualPingMillis), mostMillis)
 }
 
 func handleSlotMap(r *request, _ *wire.SlotMap) (wire.Message, error) {

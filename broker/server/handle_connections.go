@@ -91,6 +91,11 @@ func (list *connectionList) readPage(after uint64) (*wire.ConnectionListReply, e
 			break
 		}
 		item := l.describe(!list.ownOnly || l.conn.principal == list.caller.principal)
+		if list.mailbox != nil {
+			l.state.Failures = l.conn.streaks.countRecent(list.mailbox.ID)
+			l.state.Silent = l.conn.isSilent()
+			item.SetReceiverState(l.state)
+		}
 		reply.Items = append(reply.Items, item)
 		room -= connectionItemBytes(&item)
 	}
@@ -99,7 +104,7 @@ func (list *connectionList) readPage(after uint64) (*wire.ConnectionListReply, e
 
 // connectionItemBytes returns an upper bound for the size of an encoded item.
 func connectionItemBytes(item *wire.ConnectionItem) int {
-	const numbersAndLengths = 56
+	const numbersAndLengths = 72
 	n := numbersAndLengths + len(item.Principal) + len(item.Address) + len(item.Client) + len(item.Instance)
 	for _, name := range item.Sources {
 		n += len(name)
@@ -150,6 +155,7 @@ func (list *connectionList) countLeases(g *mailGroup) error {
 			err = rows.CountLeased(mb.Number, func(lease *storage.PageLease, messages uint64) {
 				if l := list.holders[leaseHolder{lease.Principal, lease.Receiver}]; l != nil {
 					l.leases += messages
+					l.state.Isolating = l.state.Isolating || lease.Blame == storage.BlameAlone
 					l.addSource(mb.Name)
 				}
 			})

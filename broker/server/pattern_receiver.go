@@ -45,6 +45,7 @@ type patternReceiver struct {
 	bytes     int64      // credit; below zero after a delivery that was larger
 	keep      uint32
 	probe     uint32
+	turn      patternTurn
 	searching bool
 	charged   int
 	leasing   <-chan struct{} // closed when its last lease commands are complete
@@ -136,6 +137,9 @@ func (p *patternReceiver) step() error {
 	}
 	if err := p.announce(left, found); err != nil {
 		return err
+	}
+	if p.conn.isSilent() {
+		return nil
 	}
 	if !complete {
 		return p.round(p.answered)

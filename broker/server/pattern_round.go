@@ -48,6 +48,7 @@ type claim struct {
 	match    *match
 	box      *watched
 	messages uint32
+	extra    uint32 // see [streaks.limitLease]
 	bytes    int64
 	epochs   epochRange
 	workers  uint16
@@ -87,7 +88,24 @@ func (p *patternReceiver) round(probe uint32) error {
 	if r.err != nil {
 		return r.err
 	}
+	r.screenLeases()
 	return r.deliver(probe)
+}
+
+// screenLeases releases the messages that a failing worker must not get.
+func (r *patternRound) screenLeases() {
+	p := r.receiver
+	for i := range r.claims {
+		c := &r.claims[i]
+		if p.workers == 0 || len(c.leased) == 0 || c.extra == 0 && !p.conn.streaks.some.Load() {
+			continue
+		}
+		var release []machine.Delivery
+		c.leased, release = worker{p.conn, p.group, c.box.ref.ID, p.workers}.screenLease(c.leased, c.messages)
+		if len(release) > 0 {
+			p.group.release(p.conn.principal, c.box.ref.ID, r.command.Lease, release, pending{})
+		}
+	}
 }
 
 // plan shares the credit evenly among the mailboxes at the front of the queue.
@@ -116,19 +134,31 @@ func (r *patternRound) plan() {
 			m.offer()
 			continue
 		}
+		ready := min(m.countShare(), leaseMessages)
+		if ready == 0 {
+			p.yieldTurn(m)
+			continue
+		}
+		allowed, extra := uint32(leaseMessages), uint32(0)
+		if p.workers > 0 {
+			allowed, extra = p.conn.streaks.limitLease(m.box.ref.ID, allowed)
+		}
+		if allowed == 0 {
+			continue
+		}
 		size := cmp.Or(m.box.size, p.size, 1)
 		share := bytes / among
 		if share > leaseBytes {
 			listed, _ := p.group.waits.countTakers(m.box.ref.ID)
 			share = min(share, limitLease(readable/among, int64(m.box.ready)*size, listed+len(m.box.matches)))
 		}
-		ready := min(m.box.unclaimed(), leaseMessages)
 		ready += min(uint64(m.box.behind), ready*uint64(p.perKey-1))
-		take := max(min(messages/among, share/size, int64(min(ready, leaseMessages))), 1)
+		take := max(min(messages/among, share/size, int64(min(ready, uint64(allowed)))), 1)
 		m.box.claimed += uint64(take)
 		messages, bytes = messages-take, bytes-take*size
 		r.claims = append(r.claims, claim{
 			match: m, box: m.box, messages: uint32(take), bytes: share, epochs: m.epochs[m.turn%len(m.epochs)],
+			extra: extra,
 		})
 	}
 	if clear(p.queue[:n]); n == len(p.queue) {
@@ -139,6 +169,7 @@ func (r *patternRound) plan() {
 	if len(r.claims) > 0 {
 		r.complete = make(chan struct{})
 		p.leasing = r.complete
+		p.turn.idle = false
 	}
 }
 
@@ -199,7 +230,7 @@ func (r *patternRound) decide() error {
 func (r *patternRound) appendNext(dst []byte) []byte {
 	c, l := &r.claims[len(r.named)], &r.command
 	r.named = append(r.named, c.box.ref.ID)
-	l.Mailbox, l.MaxMessages, l.MaxBytes = c.box.ref.ID, c.messages, uint64(c.bytes)
+	l.Mailbox, l.MaxMessages, l.MaxBytes = c.box.ref.ID, c.messages+c.extra, uint64(c.bytes)
 	l.EpochLow, l.EpochHigh, l.Workers, l.Blame = c.epochs.low, c.epochs.high, c.workers, c.blame
 	return l.Append(dst)
 }
@@ -383,6 +414,9 @@ func (p *patternReceiver) spend(messages uint32, bytes int64, last bool) (return
 	defer p.group.patterns.mu.Unlock()
 	p.messages -= messages
 	p.bytes -= bytes
+	if last && p.messages > 0 && p.workers > 0 {
+		p.turn.idle = true
+	}
 	if goesOn = len(p.queue) > 0 && p.messages > 0 && p.bytes > 0; goesOn {
 		p.signal()
 	} else if last && p.messages > p.keep {

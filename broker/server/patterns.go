@@ -23,6 +23,7 @@ type patterns struct {
 	mu      sync.Mutex
 	all     []*patternReceiver // replaced, never changed
 	version uint64             // grows whenever a mailbox may match more receivers than before
+	turns   uint64             // counts the leases that have brought messages
 	boxes   idmap.Map[[16]byte, *watched]
 	others  map[[16]byte]struct{} // mailboxes that match no receiver
 }
@@ -123,6 +124,17 @@ func (w *patterns) countMatches(id [16]byte) int {
 		return len(b.matches)
 	}
 	return 0
+}
+
+// on calls f for each match of a mailbox, under the lock.
+func (w *patterns) on(id [16]byte, f func(*match)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if b := w.boxes.Get(id); b != nil {
+		for _, m := range b.matches {
+			f(m)
+		}
+	}
 }
 
 // drop forgets a match, and has its client told. The caller holds the lock.
@@ -291,6 +303,8 @@ func (w *patterns) leased(m *match, claimed uint32, o *machine.Outcome) {
 	default:
 		b.ready, b.behind, m.misses, m.used = o.Ready, o.Behind, 0, true
 		if len(o.Deliveries) > 0 {
+			w.turns++
+			m.receiver.turn.served = w.turns
 			b.size = bytesOf(o.Deliveries) / int64(len(o.Deliveries))
 		}
 	}

@@ -70,6 +70,7 @@ func (r *reader) read() (move bool, _ error) {
 			c.greet()
 			return true, nil
 		}
+		c.noteFrame()
 		if c.out.room() != nil {
 			return false, nil
 		}

@@ -31,6 +31,7 @@ type receiver struct {
 	isolates bool     // the client handles suspects alone
 	places   []place  // its places in successions, guarded by the lock of the takeovers
 	leasing  pending  // the lease command of the round that is on its way
+	allowed  uint32   // how many messages of that command may be delivered
 	rules    machine.LeaseRules
 
 	mu       sync.Mutex
@@ -44,6 +45,7 @@ type receiver struct {
 	held     []*leasedMessages // what earlier connections had leased when it took over; delivered first
 	busy     bool              // a round is on its way
 	again    bool              // messages became ready during the round
+	behind   bool              // at its last lease, ordered messages waited for others; a share does not count those
 	expired  bool              // a pull's wait is over
 	final    wire.Message      // the answer that ends it, once that is known
 	ended    bool              // final was sent
@@ -60,7 +62,7 @@ type leasedMessages struct {
 
 // begin starts the first round of a new receiver. If no round can start, a pull without a wait is answered at once.
 func (r *receiver) begin() {
-	r.offer(0)
+	r.askAgain()
 	if r.conn.leaving.Load() {
 		r.fail(errStopping) // it was added while the connection was ending all others
 	}
@@ -79,10 +81,13 @@ func (r *receiver) wait(d time.Duration) {
 	}
 }
 
+// askAgain starts a round without an offer of the wait list.
+func (r *receiver) askAgain() { r.offer(0, leaseMessages) }
+
 // offer starts a round if the receiver can take messages. round is the round of the wait list that offers them, or 0 if
 // the receiver starts by itself. offer returns how many messages the receiver has asked for.
-func (r *receiver) offer(round uint64) uint64 {
-	command, held := r.ask(round)
+func (r *receiver) offer(round, share uint64) uint64 {
+	command, held := r.ask(round, share)
 	if held != nil {
 		r.bring(held)
 		return 0
@@ -90,6 +95,7 @@ func (r *receiver) offer(round uint64) uint64 {
 	if command == nil {
 		return 0
 	}
+	asked := uint64(r.allowed)
 	command.MaxBytes = min(command.MaxBytes, uint64(r.limitLease()))
 	rand.Read(command.Lease[:])
 	if !r.pull {
@@ -119,7 +125,7 @@ func (r *receiver) offer(round uint64) uint64 {
 		r.rest(false)
 		return 0
 	}
-	return uint64(command.MaxMessages)
+	return asked
 }
 
 // limitLease returns how many bytes the next lease may have, if the credit allows.
@@ -134,7 +140,7 @@ func (r *receiver) limitLease() int64 {
 
 // ask returns what the next round begins with: messages that the client held before it came back, or a command for a
 // new lease. Both are nil if no round can begin.
-func (r *receiver) ask(round uint64) (command *machine.Lease, held *leasedMessages) {
+func (r *receiver) ask(round, share uint64) (command *machine.Lease, held *leasedMessages) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if round != 0 {
@@ -143,13 +149,24 @@ func (r *receiver) ask(round uint64) (command *machine.Lease, held *leasedMessag
 		}
 		r.round, r.misses = round, 0
 	}
-	if r.final != nil || r.messages == 0 || r.bytes <= 0 || len(r.epochs) == 0 {
+	if r.final != nil || r.messages == 0 || r.bytes <= 0 || len(r.epochs) == 0 || r.conn.isSilent() {
 		return nil, nil
 	}
 	if r.busy {
 		r.again = true
 		return nil, nil
 	}
+	allowed, extra := min(r.messages, leaseMessages), uint32(0)
+	if !prefetches(r.messages, r.workers) && !r.behind {
+		allowed = uint32(min(uint64(allowed), share))
+	}
+	if r.workers > 0 {
+		allowed, extra = r.conn.streaks.limitLease(r.mailbox.ID, allowed)
+	}
+	if allowed == 0 {
+		return nil, nil
+	}
+	r.allowed = allowed
 	r.busy, r.again = true, false
 	r.conn.out.meter.rounds.Add(1)
 	if len(r.held) > 0 {
@@ -161,7 +178,7 @@ func (r *receiver) ask(round uint64) (command *machine.Lease, held *leasedMessag
 	}
 	return &machine.Lease{
 		Mailbox: r.mailbox.ID, Principal: r.conn.principal, Receiver: r.id, Attempt: r.attempt,
-		MaxMessages: min(r.messages, leaseMessages), MaxBytes: uint64(r.bytes),
+		MaxMessages: allowed + extra, MaxBytes: uint64(r.bytes),
 		EpochLow: epochs.low, EpochHigh: epochs.high, LeaseMillis: r.lease, Workers: workers,
 		PerKey: r.group.perKey(r.perKey), Rules: r.rules,
 	}, nil
@@ -201,8 +218,11 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	// that.
 	r.mu.Lock()
 	r.again = false
+	r.behind = o.Behind > 0
 	r.mu.Unlock()
-	r.group.waits.noteReady(r.mailbox.ID, estimateReadyBytes(o))
+	// A receiver that cannot take the ready messages has had its turn too. A pull with messages leaves the line anyway.
+	hadTurn := len(o.Deliveries) > 0 && !r.pull || len(o.Deliveries) == 0 && o.Ready > 0
+	r.group.waits.noteLease(r.mailbox.ID, r, estimateReadyBytes(o), hadTurn)
 	r.group.wake(o) // The command may have removed expired messages that held up others.
 	r.group.deadlines.postponed(o)
 	if len(o.Deliveries) == 0 {
@@ -210,8 +230,15 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 		return
 	}
 	r.group.deadlines.push(o.Mailbox, o.Deadline)
+	leased := &leasedMessages{Outcome: new(*o)}
+	if r.workers > 0 {
+		var release []machine.Delivery
+		w := worker{r.conn, r.group, r.mailbox.ID, r.workers}
+		leased.Deliveries, release = w.screenLease(o.Deliveries, r.allowed)
+		r.giveBack(leased, release)
+	}
 	// Bodies may have to be read from the disk, and other commands must not wait for that.
-	r.bring(&leasedMessages{Outcome: new(*o)})
+	r.bring(leased)
 }
 
 // bring hands messages to the connection's delivery queue.
@@ -255,8 +282,12 @@ func (r *receiver) rest(more bool) {
 	again := r.final == nil && (more || r.again || len(r.held) > 0)
 	r.mu.Unlock()
 	if again {
-		r.offer(0)
-		return
+		if r.offer(0, leaseMessages) > 0 || !r.pull {
+			return
+		}
+		r.mu.Lock()
+		r.answerEmpty() // The connection may have fallen silent after the pull's wait had ended.
+		r.mu.Unlock()
 	}
 	r.close()
 }
@@ -433,7 +464,7 @@ func (r *receiver) credit(m *wire.Credit, without []uint32) {
 	r.bytes = min(r.bytes+int64(m.Bytes), wire.CreditBytes)
 	r.epochs, r.misses = withReceipts(epochsWithout(m.EpochLow, m.EpochHigh, without), r.receipts), 0
 	r.mu.Unlock()
-	r.offer(0)
+	r.askAgain()
 }
 
 // exclude keeps messages of a key epoch away from the receiver.

@@ -261,6 +261,7 @@ func (s *Server) Serve() {
 	s.upkeep.Go(func() { s.watchGrants(ctx) })
 	s.upkeep.Go(func() { s.recordRefusals(ctx) })
 	s.upkeep.Go(func() { s.watchBlocks(ctx) })
+	s.upkeep.Go(func() { s.watchSilence(ctx) })
 	s.upkeep.Go(func() { s.watchCertificates(ctx) })
 	s.upkeep.Go(func() { s.watchPastStatements(ctx) })
 	s.upkeep.Go(func() { s.certificates.run(ctx) })

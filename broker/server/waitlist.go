@@ -8,8 +8,9 @@ import (
 // taker waits for messages of a mailbox.
 type taker interface {
 	// offer tells the taker that messages are ready, so that it can ask for some. It returns how many it has asked for:
-	// 0 if it has no credit, is busy, or was asked in this round already.
-	offer(round uint64) uint64
+	// 0 if it has no credit, is busy, or was asked in this round already. If it asks for more than share, others
+	// may get too few.
+	offer(round, share uint64) uint64
 }
 
 // waitList has the pulls and subscriptions of one group, by mailbox. A mailbox that has none costs nothing.
@@ -101,8 +102,7 @@ func (w *waitList[T]) leave(mailbox [16]byte, t T) {
 	}
 }
 
-// wake begins a round for messages that became ready. The receiver that is offered them first goes to the end of the
-// line.
+// wake begins a round for messages that became ready.
 func (w *waitList[T]) wake(mailbox [16]byte, ready uint64) {
 	if w.also != nil {
 		w.also(mailbox, ready)
@@ -117,12 +117,22 @@ func (w *waitList[T]) lists(mailbox [16]byte) bool {
 	return w.by[mailbox] != nil
 }
 
-// noteReady records how many bytes a lease has left in a mailbox.
-func (w *waitList[T]) noteReady(mailbox [16]byte, bytes int64) {
+// noteLease records how many bytes a taker's lease has left in a mailbox. If the taker has had its turn, it goes to the
+// end of the line. A wake does not move the line, because one message can cause several.
+func (w *waitList[T]) noteLease(mailbox [16]byte, t T, readyBytes int64, hadTurn bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if l := w.by[mailbox]; l != nil {
-		l.readyBytes = bytes
+	l := w.by[mailbox]
+	if l == nil {
+		return
+	}
+	l.readyBytes = readyBytes
+	if !hadTurn {
+		return
+	}
+	all := l.takers()
+	if i := slices.Index(all, t); i >= 0 && i < len(all)-1 {
+		l.all = slices.Concat(all[:i], all[i+1:], all[i:i+1])
 	}
 }
 
@@ -146,10 +156,6 @@ func (w *waitList[T]) wakeListed(mailbox [16]byte, ready uint64) {
 	}
 	l.round++
 	all, round := l.takers(), l.round
-	if len(all) > 1 {
-		turned := make([]T, 0, len(all))
-		l.all = append(append(turned, all[1:]...), all[0])
-	}
 	w.mu.Unlock()
 	offer(all, round, ready)
 }
@@ -169,8 +175,12 @@ func (w *waitList[T]) pass(mailbox [16]byte, ready uint64) {
 
 // offer asks one receiver after the other, until they have asked for all that is ready.
 func offer[T taker](all []T, round, ready uint64) {
-	for _, t := range all {
-		asked := t.offer(round)
+	for i, t := range all {
+		share := evenShare(ready, uint64(len(all)-i))
+		if share >= ready {
+			share = leaseMessages // There is nothing to divide, and the lease may find more.
+		}
+		asked := t.offer(round, share)
 		if asked >= ready {
 			return
 		}

@@ -14,7 +14,7 @@ type fakeTaker struct {
 	asked *[]string
 }
 
-func (f *fakeTaker) offer(round uint64) uint64 {
+func (f *fakeTaker) offer(round, _ uint64) uint64 {
 	if f.round == round {
 		return 0
 	}
@@ -43,10 +43,16 @@ func TestWakeTakesTurns(t *testing.T) {
 	}
 	w.wake(box, 1)
 	expect("one message", "a")
+	w.wake(box, 1)
+	expect("the same message", "a")
+	w.noteLease(box, takers["a"], 0, true)
 	w.wake(box, 2)
 	expect("two messages", "b", "c")
+	w.noteLease(box, takers["b"], 0, true)
+	w.noteLease(box, takers["c"], 0, false)
 	w.wake(box, 10)
 	expect("many messages", "c", "a", "b")
+	w.noteLease(box, takers["c"], 0, true)
 	takers["a"].want = 0 // no credit
 	w.wake(box, 1)
 	expect("the first has no credit", "a", "b")
@@ -60,7 +66,7 @@ func TestWakeTakesTurns(t *testing.T) {
 	w.leave(box, takers["b"])
 	w.leave(box, takers["b"])
 	w.wake(box, 10)
-	expect("without b", "c", "a")
+	expect("without b", "a", "c")
 	w.on(box, func(f *fakeTaker) { asked = append(asked, f.name) })
 	expect("all on the mailbox", "a", "c")
 }

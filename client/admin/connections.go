@@ -29,6 +29,8 @@ type ConnectionInfo struct {
 	Subscriptions    uint64   // including receive calls that are waiting
 	Leases           uint64   // number of leased messages
 	Sources          []string // up to four of the mailboxes and patterns from which it receives
+
+	Receiver wire.ReceiverState // set only with [ConnectionFilter.Mailbox]
 }
 
 // ConnectionFilter selects connections. The zero value selects all that the caller may see.
@@ -104,6 +106,7 @@ func readConnections(filter ConnectionFilter, ask func(m, reply wire.Message) er
 				Node: reply.Node, Principal: item.Principal, Address: item.Address, Client: item.Client,
 				Instance: item.Instance, Age: time.Duration(item.AgeMillis) * time.Millisecond,
 				Subscriptions: item.Subscriptions, Leases: item.Leases, Sources: item.Sources,
+				Receiver: item.ReceiverState(),
 			}
 			if item.ID != 0 {
 				info.ID = fmt.Sprintf("%s/%012x", reply.Node, item.ID)

@@ -101,6 +101,7 @@ func Explain(m *Mailbox) []Finding {
 	e.blockers()
 	e.gaps()
 	e.fullOfHeld()
+	e.sickReceivers()
 	e.ready()
 	e.behind()
 	e.others()
@@ -182,7 +183,7 @@ func (e *explanation) ready() {
 	case e.Troubles&wire.TroubleNoProgress != 0:
 		e.cause("no_progress", true, "receivers get messages but acknowledge none", "no ack for %s; %s",
 			span(e.QuietMillis), waits).
-			next("check the log of the receiving service, or restart it%s", e.locateReceivers())
+			next("check the log of the receiving service, or restart it%s", locateReceivers(e.Connections))
 	case e.Ready == 0, e.waitsInStrictOrder():
 	case e.Leased >= LeasedMost:
 		e.cause("lease_limit", late, "the mailbox has reached its limit of leased messages", "%s", waits).
@@ -194,6 +195,7 @@ func (e *explanation) ready() {
 		}
 		e.cause("no_receiver", late, "no receiver is requesting messages", "%s", waits).
 			next("start the service %q, or run on its host: sealmq %s %s", e.Shown.Owner, recv, e.Name)
+	case e.hasOnlySilentReceivers():
 	default:
 		e.cause("receivers_busy", late, "all receivers are busy and have reached their prefetch limit",
 			"%d receiver(s); %s",

@@ -122,3 +122,18 @@ func TestExpiredMessagesArePushedOnRequest(t *testing.T) {
 		w.awaitOnlyDead("bills", 0)
 	})
 }
+
+func TestBrokenReplicaKillsNoGoodMessage(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.create("bills", client.FailuresSetting(3))
+		alone := func(c *sidecar.Config) { c.Push.Concurrency = 1 }
+		w.push("bills", w.hook(func(_ http.ResponseWriter, r *request) { r.linger(3 * time.Second) }).start(), alone)
+		broken := w.hook(func(out http.ResponseWriter, _ *request) { out.WriteHeader(http.StatusNotFound) }).start()
+		w.push("bills", broken)
+		for range 5 {
+			w.send("bills", "good")
+		}
+		broken.await(4)
+		w.awaitOnlyDead("bills", 0)
+	})
+}

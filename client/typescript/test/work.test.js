@@ -241,3 +241,31 @@ test('a client holds only one suspect on trial, whichever mailboxes they come fr
   await Promise.all([ordinary.ack(), first.ack()])
   assert.equal((await take(worker, names[1], HOUR)).attempt, 4)
 })
+
+test('a broken worker leaves the last try to a healthy one', async () => {
+  const box = await mailbox(1)
+  await cluster.go(`--as bob mailbox set ${box} failures=3 backoff=400ms backoff-max=400ms`)
+  const healthy = start(await cluster.client('bob'), box, {})
+  await until(() => healthy.jobs.length === 1)
+  let failures = 0
+  const broken = start(await cluster.client('bob'), box, {}, () => assert.fail(`failure ${++failures}`))
+  for (const n of [2, 4]) {
+    await bob.send(box, 'good')
+    await until(() => failures >= n)
+  }
+  await broken.stop()
+  const stopped = healthy.stop()
+  healthy.jobs[0].resolve()
+  await stopped
+  assert.equal(failures, 4)
+})
+
+test('a message that fails without end is reported', async () => {
+  const box = await mailbox(1)
+  await cluster.go(`--as bob mailbox set ${box} failures=1000000`)
+  const worker = await cluster.client('bob')
+  const warnings = []
+  worker.on('warning', (e) => warnings.push(e.message))
+  for (const _ of range(102)) await (await worker.receive(box, { wait: 30_000 }))[0].reject({ delay: 0 })
+  assert.equal(warnings.filter((text) => text.includes('has failed many times')).length, 1)
+})

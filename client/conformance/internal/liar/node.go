@@ -108,6 +108,9 @@ func (n *Node) takeRequest(l *link, id uint32, request wire.Message) wire.Messag
 
 // takeReply notes a reply of the real node, and returns what the client gets in its place.
 func (n *Node) takeReply(l *link, id uint32, truth wire.Message) wire.Message {
+	if truth.Type() == wire.TypePing { // It is the node's own request.
+		return truth
+	}
 	fields.Walk(truth, truth, func(f fields.Field) {
 		if !n.Table.Has(f) {
 			n.Fail(fmt.Errorf("%s lacks %s %s", fields.Page, f.Message, f.Name))

@@ -1,0 +1,229 @@
+package clienttest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/client/clienttest"
+)
+
+var errJob = errors.New("the job failed")
+
+// fleet has workers of the mailbox shop.jobs, each with a client of its own.
+type fleet struct {
+	box
+	cluster *clienttest.Cluster
+	from    string // the mailbox or a pattern
+}
+
+// withFleets runs a test for workers that name the mailbox, and for workers with a wildcard.
+func withFleets(t *testing.T, failures uint64, test func(*testing.T, fleet)) {
+	for _, from := range []string{"shop.jobs", "shop.*"} {
+		t.Run(from, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+				test(t, fleet{newBox(t, cluster, "shop.jobs", client.FailuresSetting(failures)), cluster, from})
+			})
+		})
+	}
+}
+
+// start starts a worker, and returns the count of its deliveries. A job that does not fail takes some time.
+func (f fleet) start(instance string, handlers int, takes time.Duration, job func(*client.Message) error,
+) *atomic.Int32 {
+	o := f.cluster.Identity("billing")
+	o.Instance = instance
+	c, got := f.cluster.Connect(o), new(atomic.Int32)
+	var worker sync.WaitGroup
+	f.t.Cleanup(worker.Wait)
+	worker.Go(func() {
+		c.Work(f.t.Context(), f.from, func(_ context.Context, m *client.Message) error {
+			got.Add(1)
+			if err := job(m); err != nil {
+				return err
+			}
+			select {
+			case <-time.After(takes):
+			case <-f.t.Context().Done():
+			}
+			return nil
+		}, client.Concurrency(handlers))
+	})
+	time.Sleep(100 * time.Millisecond)
+	return got
+}
+
+func goodJob(*client.Message) error { return nil }
+
+func (f fleet) sendJobs(n int, apart time.Duration) {
+	for range n {
+		f.send()
+		time.Sleep(apart)
+	}
+}
+
+func (f fleet) countDead() uint64 {
+	m, err := f.owner.ShowMailbox(f.t.Context(), f.name)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return m.Dead
+}
+
+func TestEqualWorkersGetEqualShares(t *testing.T) {
+	for _, workers := range []int{2, 4} {
+		t.Run(fmt.Sprint(workers), func(t *testing.T) {
+			withFleets(t, 5, func(t *testing.T, f fleet) {
+				var shares []*atomic.Int32
+				for range workers {
+					shares = append(shares, f.start("equal", 32, time.Hour, goodJob))
+				}
+				check := func(when string) {
+					for i, share := range shares {
+						if n := share.Swap(0); n < 3 || n > 5 {
+							t.Errorf("%s, worker %d got %d jobs instead of about 4", when, i, n)
+						}
+					}
+				}
+				f.sendJobs(4*workers, 70*time.Millisecond)
+				check("one by one")
+				for range 4 * workers {
+					f.send(client.After(time.Second))
+				}
+				time.Sleep(3 * time.Second)
+				check("all at once")
+			})
+		})
+	}
+}
+
+func TestBrokenWorkerKillsNoGoodJob(t *testing.T) {
+	withFleets(t, 5, func(t *testing.T, f fleet) {
+		for range 3 {
+			f.start("healthy", 1, 3*time.Second, goodJob)
+		}
+		var repaired atomic.Bool
+		got := f.start("broken", 1, 0, func(*client.Message) error {
+			if repaired.Load() {
+				return nil
+			}
+			return errJob
+		})
+		f.sendJobs(60, 0)
+		time.Sleep(30 * time.Second)
+		if n := got.Load(); n > 60+10 {
+			t.Errorf("the broken worker got %d deliveries", n)
+		}
+		list, err := admin.New(f.owner).Connections(t.Context(), admin.ConnectionFilter{Mailbox: f.name})
+		if err != nil || len(list.Items) != 4 {
+			t.Fatal(list, err)
+		}
+		for _, c := range list.Items {
+			if (c.Instance == "broken") != (c.Receiver.Failures > 0) {
+				t.Errorf("a receiver is listed as %+v", c)
+			}
+		}
+		repaired.Store(true)
+		time.Sleep(10 * time.Second)
+		if m, err := f.owner.ShowMailbox(t.Context(), f.name); err != nil || m.Dead+m.Ready > 0 {
+			t.Errorf("after the repair, %d are dead and %d are ready: %v", m.Dead, m.Ready, err)
+		}
+	})
+}
+
+// No pace could save a job that waits behind a long one.
+func TestLastTryWaitsForAHealthyWorker(t *testing.T) {
+	withFleets(t, 3, func(t *testing.T, f fleet) {
+		const bad = 2
+		f.start("healthy", 1, 12*time.Second, func(m *client.Message) error {
+			if m.Seq == bad {
+				return errJob
+			}
+			return nil
+		})
+		f.sendJobs(1, time.Second)
+		got := f.start("broken", 1, 0, func(*client.Message) error { return errJob })
+		f.sendJobs(2, 5*time.Second) // The second job must get past the last try of the first.
+		if dead := f.countDead(); dead != 0 || got.Load() != 4 {
+			t.Errorf("%d are dead after %d deliveries to the broken worker", dead, got.Load())
+		}
+		time.Sleep(3 * time.Second)
+		if dead := f.countDead(); dead != 1 {
+			t.Errorf("%d are dead instead of the bad message", dead)
+		}
+	})
+}
+
+// Each worker has a colleague that is healthy but busy, so the node would restrain it if it seemed broken.
+func TestBadMessagesSlowNoWorker(t *testing.T) {
+	for name, result := range map[string]func(seq uint64) error{
+		"half bad":    func(seq uint64) error { return []error{errJob, nil}[seq/8%2] },
+		"not now":     func(uint64) error { return client.NotNow(time.Hour) },
+		"never again": func(uint64) error { return client.NeverAgain(errJob) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+				f := fleet{newBox(t, cluster, "shop.jobs"), cluster, "shop.jobs"}
+				f.start("busy", 1, time.Hour, goodJob)
+				f.sendJobs(1, time.Second)
+				var fresh atomic.Int32
+				f.start("tested", 1, 0, func(m *client.Message) error {
+					if m.Attempt == 1 {
+						fresh.Add(1)
+					}
+					return result(m.Seq)
+				})
+				if f.sendJobs(48, 50*time.Millisecond); fresh.Load() != 48 {
+					t.Errorf("the worker got %d of 48 messages", fresh.Load())
+				}
+			})
+		})
+	}
+}
+
+func TestFleetThatFailsAlikeIsNotRestrained(t *testing.T) {
+	withFleets(t, 2, func(t *testing.T, f fleet) {
+		for range 2 {
+			f.start("failing", 1, 0, func(*client.Message) error { return errJob })
+		}
+		f.sendJobs(50, 10*time.Millisecond)
+		time.Sleep(2 * time.Second)
+		if dead := f.countDead(); dead != 50 {
+			t.Errorf("%d of 50 bad messages are dead", dead)
+		}
+	})
+}
+
+func TestSuspectsOccupyOneWorker(t *testing.T) {
+	withFleets(t, 5, func(t *testing.T, f fleet) {
+		const suspects = 12
+		f.sendJobs(suspects, 0)
+		for range 2 {
+			f.receive(suspects, client.Max(suspects), client.Lease(time.Second))
+			time.Sleep(6 * time.Second)
+		}
+		var ordinary atomic.Int32
+		for range 2 {
+			f.start("worker", 8, 0, func(m *client.Message) error {
+				if m.Seq <= suspects {
+					<-t.Context().Done()
+				}
+				ordinary.Add(1)
+				return nil
+			})
+		}
+		if f.sendJobs(10, 200*time.Millisecond); ordinary.Load() != 10 {
+			t.Errorf("%d of 10 ordinary jobs are done", ordinary.Load())
+		}
+		list, err := admin.New(f.owner).Connections(t.Context(), admin.ConnectionFilter{Mailbox: f.name})
+		if err != nil || len(list.Items) != 2 || list.Items[0].Receiver.Isolating == list.Items[1].Receiver.Isolating {
+			t.Errorf("the receivers are %+v, %v", list, err)
+		}
+	})
+}
