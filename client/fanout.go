@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
@@ -219,9 +220,24 @@ func (r *recipient) prepare(ctx context.Context) error {
 	if err != nil && errs.As(err).Retryable {
 		err = r.resolve(ctx) // the leader may be known by now, and a later attempt would store the body again
 	}
-	if err == nil && topic != nil {
-		_, err = topic.admit(ctx, r.session.owner, r.box.name)
+	if err != nil || topic == nil {
+		return err
 	}
+	return r.admitSubscriber(ctx)
+}
+
+// admitSubscriber checks the owner of the session. If the organisation no longer vouches for that key, the mailbox may
+// have a new one, so it looks once more.
+func (r *recipient) admitSubscriber(ctx context.Context) error {
+	_, err := r.of.topic.admit(ctx, r.session.owner, r.box.name)
+	if !errors.Is(err, pinstore.ErrLapsed) {
+		return err
+	}
+	r.box.outdated(r.session.mailbox)
+	if err := r.resolve(ctx); err != nil {
+		return err
+	}
+	_, err = r.of.topic.admit(ctx, r.session.owner, r.box.name)
 	return err
 }
 
