@@ -32,6 +32,16 @@ test('a running sender follows a longer TTL and a replaced owner', async () => {
   assert.match(await receive(), /^after/)
 })
 
+test("a running publisher follows a subscriber's replaced key", async () => {
+  await cluster.go('--as ann mailbox create ann.other')
+  await sam.publish('ann.>', 'before')
+  await receive()
+  await replace('ann')
+  await sam.send('ann.other', 'This brings the new statements.')
+  await sam.publish('ann.>', 'after', { requireAll: true })
+  assert.match(await receive(), /^after/)
+})
+
 test('a replaced key sends until its overlap ends', async (t) => {
   const earlier = cluster.host('sam', 'earlier')
   await replace('sam')

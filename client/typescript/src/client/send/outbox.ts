@@ -13,6 +13,7 @@ import { withJSON } from '../json.js'
 import type { Keeper } from '../keys/keeper.js'
 import { mayNeedRenewal, renewForSend, renewInPassing, renewReplyMailbox } from '../keys/visits.js'
 import type { Mailbox } from '../mailbox.js'
+import { Lapsed } from '../org/directory.js'
 import { unexpected } from '../pins/owners.js'
 import { ROUTE_FOR, receiptRoute } from '../receipts/request.js'
 import { Recent } from '../recent.js'
@@ -267,7 +268,9 @@ export class Outbox {
       return true
     } catch (e) {
       if (asError(e).retryable) throw e
-      this.#end(p, asError(e))
+      // The mailbox may have a new key since the session began.
+      if (e instanceof Lapsed && ++p.fixes <= FIXES_MAX) this.#sealer = undefined
+      else this.#end(p, asError(e))
       return false
     }
   }
