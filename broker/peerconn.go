@@ -89,9 +89,11 @@ func (b *Broker) dialPeer(ctx context.Context, node, address string) (net.Conn, 
 	}
 	records := &recordConn{Conn: raw}
 	c := &peerConn{tls.Client(records, b.identities.peer.ClientAnyDate(b.admitPeer(node), peerProtocol)), records}
+	ctx, cancel := context.WithTimeout(ctx, wire.PreAuthMillis*time.Millisecond)
+	defer cancel()
 	if err := c.handshake(ctx); err != nil {
 		raw.Close()
-		return nil, err
+		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)
 	}
 	return c, nil
 }

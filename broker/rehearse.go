@@ -109,13 +109,13 @@ const visitorMark = "sealmq-visit/1"
 
 // visitPeer connects a stopped node to another node. The connection expires after askWithin.
 func visitPeer(ctx context.Context, o *Options, own *identity, name, address string) (net.Conn, error) {
-	deadline := time.Now().Add(askWithin)
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
 	raw, err := network.DialFrom(ctx, o.Peer.Address, address)
 	if err != nil {
 		return nil, err
 	}
+	deadline := time.Now().Add(askWithin)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
 	c := tls.Client(raw, own.Client(func(n pki.Name) error {
 		if n != (pki.Name{Kind: pki.Peer, Cluster: o.Cluster, Role: pki.Node, ID: name}) {
 			return &strangerError{n, "peer", false}

@@ -56,7 +56,8 @@ type Options struct {
 	// PeerName returns the name of the node at the other end of an accepted connection, and may perform the TLS
 	// handshake. If it is nil, the connection must have a method PeerNode() (string, error).
 	PeerName func(net.Conn) (string, error)
-	// Dial connects to a node and verifies its identity. ctx applies only to establishing the connection.
+	// Dial connects to a node and verifies its identity. ctx applies only to establishing the connection. It has no
+	// deadline, so Dial must limit each of its steps.
 	Dial func(ctx context.Context, node, address string) (net.Conn, error)
 	// CacheBytes limits the entry cache that all groups share. The default is 64 MiB.
 	CacheBytes int64

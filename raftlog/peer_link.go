@@ -15,7 +15,7 @@ import (
 
 const (
 	firstBackoff = 20 * time.Millisecond
-	// handshakeTimeout bounds TLS and hello on a new connection, whatever the Raft timeout is.
+	// handshakeTimeout bounds the hello, and on an accepted connection TLS too, whatever the Raft timeout is.
 	handshakeTimeout = 5 * time.Second
 )
 
@@ -142,12 +142,12 @@ func (l *link) dial(ctx context.Context, address string) (*conn, error) {
 	if address == "" {
 		return nil, errNoAddress
 	}
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-	defer cancel()
 	n, err := l.host.o.Dial(ctx, l.peer.node, address)
 	if err != nil {
 		return nil, fmt.Errorf("dial: %w", err)
 	}
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
 	c := newConn(n)
 	stop := context.AfterFunc(ctx, func() { c.close(errTimeout) })
 	w, err := l.greet(c)

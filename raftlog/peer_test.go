@@ -224,3 +224,14 @@ func TestAddressesComeFromOptions(t *testing.T) {
 		c.close(errClosed)
 	})
 }
+
+func TestSlowDialLeavesTimeForTheHello(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newTestNet(t, 0)
+		c.net.dialTime.Store(int64(2 * handshakeTimeout))
+		c.start("n1", "n2")
+		defer c.stop("n1", "n2")
+		time.Sleep(2 * handshakeTimeout)
+		c.until("connection", func() bool { return c.nodes["n1"].host.Reachable("n2") })
+	})
+}

@@ -83,7 +83,7 @@ func (h *handOver) takeNodes(reply *wire.SlotMapReply) {
 	h.nodes, h.listed = present, true
 }
 
-// handOverTimeout limits one attempt at one node.
+// handOverTimeout limits the handshake with a node, and each request.
 const handOverTimeout = 5 * time.Second
 
 // errAway means that no node took a certificate in time.
@@ -216,8 +216,6 @@ func (h *handOver) dial(ctx context.Context, node string) (failed error) {
 }
 
 func (h *handOver) dialAt(ctx context.Context, node, address string) error {
-	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
-	defer cancel()
 	admit := func(p pki.Holder) error {
 		if p.Role != pki.Node || p.ID != node && node != anyNode {
 			return fmt.Errorf("the server's certificate is for %s, not for node %s", p.Name, node)
@@ -228,6 +226,8 @@ func (h *handOver) dialAt(ctx context.Context, node, address string) error {
 	if err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	defer cancel()
 	config := h.signer.ClientAnyDate(admit, wire.RenewalALPN)
 	config.ServerName, _, _ = net.SplitHostPort(address)
 	conn := tls.Client(raw, config)

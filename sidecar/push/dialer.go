@@ -10,9 +10,11 @@ import (
 	"net/netip"
 	"net/url"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/sys/network"
 )
 
-// connectTimeout limits each step of opening a connection: the name lookup, each address, and the TLS handshake.
+// connectTimeout limits connecting to each address, and the TLS handshake.
 const connectTimeout = 5 * time.Second
 
 // A dialer opens every connection to a webhook. It resolves the host's name itself and dials only addresses that have
@@ -49,7 +51,7 @@ func (d *dialer) resolve(ctx context.Context, host string) ([]netip.Addr, error)
 	if isLocalhost(host) {
 		return []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, network.LookupTimeout)
 	defer cancel()
 	addresses, err := d.lookUp(ctx, "ip", host)
 	if err == nil && len(addresses) == 0 {

@@ -39,9 +39,7 @@ type client struct {
 const dialTimeout = 30 * time.Second
 
 func dial(ctx context.Context, _, address string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	return network.Dial(ctx, address)
+	return network.DialWithin(ctx, address, dialTimeout)
 }
 
 func openBucket(a address, ca []byte) (*bucket, error) {
