@@ -32,6 +32,7 @@ spec:
             - --token-file=/etc/sealmq-token/token
             - --probe-listen=:7481
             - --grace=2s
+            - --outage-timeout=10s
           ports:
             - {name: probes, containerPort: 7481}
           # A readiness probe would take every pod of the application out of service while the cluster is down.

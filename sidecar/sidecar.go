@@ -65,11 +65,12 @@ type Config struct {
 	SQSGroupBatches, SQSKeepOpen, SQSShortKeys, SQSAcceptDenyPolicies bool // see [sqs.Options]
 	SQSDeleteExpired, SQSPurgeDead                                    bool // likewise
 
-	Memory  int64           // see [backend.Config]
-	Timeout time.Duration   // see [backend.Config]
-	Grace   time.Duration   // how long sends and acks are still served after the stop has begun
-	Hurry   <-chan struct{} // ends the grace period when it is closed; may be nil
-	Log     *slog.Logger    // may be nil
+	Memory        int64           // see [backend.Config]
+	Timeout       time.Duration   // see [backend.Config]
+	OutageTimeout time.Duration   // see [backend.Config]
+	Grace         time.Duration   // how long sends and acks are still served after the stop has begun
+	Hurry         <-chan struct{} // ends the grace period when it is closed; may be nil
+	Log           *slog.Logger    // may be nil
 
 	progressWithin time.Duration // tests shorten it
 }
@@ -124,7 +125,7 @@ func Start(cfg Config) (_ *Sidecar, err error) {
 	s.backend, err = backend.New(backend.Config{
 		Client: cfg.Client, IdentityFile: cfg.IdentityFile, Memory: cfg.Memory, Timeout: cfg.Timeout,
 		Usable: func() error { return s.tokens.Ready() }, Log: s.log, Metrics: s.registry,
-		ShortHandles: cfg.ShortHandles,
+		ShortHandles: cfg.ShortHandles, OutageTimeout: cfg.OutageTimeout,
 	})
 	if err != nil {
 		return nil, err

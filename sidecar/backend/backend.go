@@ -43,6 +43,10 @@ type Config struct {
 	Log          *slog.Logger
 	Metrics      prometheus.Registerer
 
+	// OutageTimeout, unless it is 0, is how long requests wait for the cluster from when an outage is noticed. Later
+	// requests fail at once, except for those that settle or extend a lease.
+	OutageTimeout time.Duration
+
 	renewEvery time.Duration // tests shorten it
 }
 
@@ -136,14 +140,6 @@ func (b *Backend) Name() string { return b.name }
 
 // Client returns the client.
 func (b *Backend) Client() *client.Client { return b.conn.Client }
-
-// Timeout returns the limit for each request of an operation that can take many.
-func (b *Backend) Timeout() time.Duration { return b.cfg.Timeout }
-
-// Request returns the context for one call of [Backend.Client].
-func (b *Backend) Request(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, b.cfg.Timeout)
-}
 
 // Ready returns nil if the cluster and the credentials are usable, and the backend is not draining. It contacts
 // no node.

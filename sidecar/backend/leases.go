@@ -195,7 +195,7 @@ func (c *connection) message(ctx context.Context, handle string) (m *client.Mess
 
 // FindByHandle returns a message whose lease may have ended, without its body; see [client.Client.FindByHandle].
 func (b *Backend) FindByHandle(ctx context.Context, mailbox, handle string) (*client.Message, error) {
-	ctx, cancel := b.Request(ctx)
+	ctx, cancel := b.limitSettling(ctx)
 	defer cancel()
 	release, err := hold(ctx, b.conn.leases.resuming)
 	if err != nil {
@@ -213,7 +213,7 @@ func (b *Backend) FindByHandle(ctx context.Context, mailbox, handle string) (*cl
 
 // Retake makes the handle of a message from [Backend.FindByHandle] valid for d; see [client.Message.Retake].
 func (b *Backend) Retake(ctx context.Context, m *client.Message, handle string, d time.Duration) error {
-	ctx, cancel := b.Request(ctx)
+	ctx, cancel := b.limitSettling(ctx)
 	defer cancel()
 	err := m.Retake(ctx, d)
 	if err == nil {

@@ -73,7 +73,7 @@ func (b *Backend) Receive(ctx context.Context, mailbox string, p Poll) (*Deliver
 	b.metrics.polls.Inc()
 	defer b.metrics.polls.Dec()
 	until := time.Now().Add(max(p.Wait, 0))
-	ctx, cancel := context.WithDeadline(ctx, until.Add(b.cfg.Timeout))
+	ctx, cancel := context.WithDeadline(ctx, until.Add(b.pollTimeout(p.Wait)))
 	defer cancel()
 	d, err := b.receive(ctx, mailbox, &p, until)
 	if err != nil && b.serving.Err() != nil {
@@ -202,7 +202,7 @@ func (d *Delivery) release(handles []string) {
 	if len(handles) == 0 || d.named {
 		return
 	}
-	ctx, cancel := d.b.Request(d.b.open)
+	ctx, cancel := d.b.limitSettling(d.b.open)
 	defer cancel()
 	count(d.b.metrics.released, d.b.conn.Handles(handles...).Nack(ctx, client.Release())...)
 }

@@ -82,7 +82,7 @@ func (b *Backend) Upload(ctx context.Context, mailbox string, r io.Reader, lengt
 		return client.Uploaded{}, err
 	}
 	defer release()
-	opts = append(failFast(opts), client.PieceTimeout(b.cfg.Timeout))
+	opts = append(failFast(opts), client.PieceTimeout(b.Timeout()))
 	body := &uploadReader{Reader: r, length: int(max(length, 0))}
 	uploaded, err := b.conn.SendReader(ctx, mailbox, body, opts...)
 	if err != nil && body.failure != nil {

@@ -13,7 +13,7 @@ import (
 // Ack acknowledges messages, and returns one error for each handle. It signs the receipts that their senders have asked
 // for, as [client.Message.Ack] does.
 func (b *Backend) Ack(ctx context.Context, handles ...string) []error {
-	ctx, cancel := b.Request(ctx)
+	ctx, cancel := b.limitSettling(ctx)
 	defer cancel()
 	messages := b.conn.leases.get(handles...)
 	if slices.Contains(messages, nil) {
@@ -94,7 +94,7 @@ func concurrently(do func(*client.Message) error) func([]*client.Message) []erro
 // Nack returns messages to their mailboxes, and returns one error for each handle. cause, unless it is empty, is stored
 // as the last error of each message; see [client.Cause]. A cause that cannot be stored does not prevent the nack.
 func (b *Backend) Nack(ctx context.Context, handles []string, cause string, opts ...client.NackOption) []error {
-	ctx, cancel := b.Request(ctx)
+	ctx, cancel := b.limitSettling(ctx)
 	defer cancel()
 	messages, withCause := make([]*client.Message, len(handles)), opts
 	if cause != "" {
@@ -130,7 +130,7 @@ func (b *Backend) resumeAll(ctx context.Context, handles []string, messages []*c
 
 // Extend makes leases expire d from now, and returns one error for each handle.
 func (b *Backend) Extend(ctx context.Context, d time.Duration, handles ...string) []error {
-	ctx, cancel := b.Request(ctx)
+	ctx, cancel := b.limitSettling(ctx)
 	defer cancel()
 	// A remembered message must learn its new lease, which limits the time for signing its receipt.
 	return settle(handles, b.conn.leases.get(handles...),

@@ -94,6 +94,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 		"hand out handles without a digest, during a rolling upgrade of sidecars")
 	flags.StringVar(&s.memory, "memory", "128MiB", "`SIZE` of the memory for the bodies of running requests")
 	flags.DurationVar(&cfg.Grace, "grace", sidecar.DefaultGrace, "how long to serve sends and acks after SIGTERM")
+	flags.DurationVar(&cfg.OutageTimeout, "outage-timeout", 0,
+		"fail requests at once after the cluster has been unreachable for this long; 0 for never")
 	s.push.define(flags)
 	return c
 }
@@ -123,6 +125,9 @@ func (s *command) configure() (err error) {
 	}
 	if cfg.ProbeAllow != nil && cfg.ProbeListen == "" {
 		return fail.Usage("--probe-allow needs --probe-listen")
+	}
+	if cfg.OutageTimeout < 0 {
+		return fail.Usage("--outage-timeout must not be negative")
 	}
 	if cfg.Grace < 0 {
 		return fail.Usage("--grace must not be negative")

@@ -1,0 +1,52 @@
+package backend
+
+import (
+	"context"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+// These are the limits of a request after an outage has lasted for [Config.OutageTimeout].
+const (
+	// unreachableTimeout applies while no node is connected.
+	unreachableTimeout = 10 * time.Millisecond
+	// degradedTimeout applies otherwise, because the request's own group may have a leader.
+	degradedTimeout = time.Second
+)
+
+// Timeout returns the limit for each request of an operation that begins now.
+func (b *Backend) Timeout() time.Duration {
+	if b.cfg.OutageTimeout == 0 {
+		return b.cfg.Timeout
+	}
+	return b.cfg.timeoutFor(b.conn.Health())
+}
+
+func (cfg *Config) timeoutFor(h client.Health) time.Duration {
+	if h.Err == nil || !asError(h.Err).Retryable { // Requests report a permanent error themselves.
+		return cfg.Timeout
+	}
+	least := degradedTimeout
+	if len(h.Nodes) == 0 {
+		least = unreachableTimeout
+	}
+	return min(cfg.Timeout, max(cfg.OutageTimeout-time.Since(h.Since), least))
+}
+
+// Request returns the context for one call of [Backend.Client].
+func (b *Backend) Request(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, b.Timeout())
+}
+
+// limitSettling returns the context for a call that settles or extends a lease. An outage does not shorten it, because
+// a job is repeated if that call fails.
+func (b *Backend) limitSettling(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, b.cfg.Timeout)
+}
+
+// pollTimeout returns how long a receive may take beyond its wait. The cluster may return during a long poll, whose
+// answer then needs time to arrive.
+func (b *Backend) pollTimeout(wait time.Duration) time.Duration {
+	return max(b.Timeout(), min(wait, degradedTimeout, b.cfg.Timeout))
+}
