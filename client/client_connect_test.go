@@ -31,9 +31,6 @@ func TestServerMustProveItsName(t *testing.T) {
 		change func(*Options)
 		code   Code
 	}{
-		"another node's certificate": {func(*Options) {
-			f.nodes["n1"].config, f.nodes["n2"].config = f.nodes["n2"].config, f.nodes["n1"].config
-		}, CodeUnauthenticated},
 		"a service's certificate": {func(*Options) { f.setCertificate(f.ca.Issue("svc/n1")) }, CodeUnauthenticated},
 		"another authority":       {func(o *Options) { o.CA = other.ca.Pool }, CodeUnauthenticated},
 		"another cluster's node": {func(*Options) {

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/fixture"
-	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -212,7 +212,7 @@ func (f *fakeCluster) dial(ctx context.Context, address string) (net.Conn, error
 		return nil, errors.New("connection refused")
 	}
 	if f.tcp {
-		return transport.DialTCP(ctx, address)
+		return network.Dial(ctx, address)
 	}
 	a, b := net.Pipe()
 	node.serve(b)

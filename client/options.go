@@ -209,9 +209,6 @@ func (o Options) fill() (Options, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.Dial == nil {
-		o.Dial = transport.DialTCP
-	}
 	o.firstFor = o.SessionFor
 	if o.SessionFor == 0 {
 		o.firstFor, o.SessionFor = firstSessionFor, envelope.DefaultSessionLifetime

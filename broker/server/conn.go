@@ -81,11 +81,8 @@ func newConn(s *Server, raw net.Conn, config *tls.Config) *conn {
 
 // shake performs the TLS handshake within the time limit for authentication, and fills in the caller.
 func (c *conn) shake() error {
-	deadline := time.Now().Add(wire.PreAuthMillis * time.Millisecond)
-	c.tls.SetDeadline(deadline)
-	ctx, cancel := context.WithDeadline(context.Background(), deadline)
-	defer cancel()
-	err := c.tls.HandshakeContext(ctx)
+	c.tls.SetDeadline(time.Now().Add(wire.PreAuthMillis * time.Millisecond))
+	err := c.tls.Handshake()
 	if err == nil {
 		state := c.tls.ConnectionState()
 		certificate := state.PeerCertificates[0]

@@ -23,7 +23,8 @@ const (
 	Strangers = 1024
 )
 
-// listener accepts clients, bounds how many there are, and gives each wire.PreAuthMillis to prove who it is.
+// listener accepts clients, bounds how many there are, and gives each wire.PreAuthMillis to prove who it is. A
+// client whose handshake the node has answered gets more time, because the node would otherwise do that work again.
 type listener struct {
 	server *Server
 	inner  net.Listener
@@ -78,7 +79,10 @@ func (l *listener) enter(c *conn) error {
 	if !l.lobby.Enter(s.Conn) {
 		return errCrowded
 	}
-	s.replying = func() { l.lobby.Begin(s.Conn) }
+	s.replying = func() {
+		l.lobby.Begin(s.Conn)
+		s.SetDeadline(time.Now().Add(share.BegunPatience))
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {

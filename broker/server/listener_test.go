@@ -19,7 +19,10 @@ func TestStrangersMakeRoom(t *testing.T) {
 		l := newListener(s, nil, nil)
 		var conns []*conn
 		come := func() error {
-			ours, _ := net.Pipe()
+			ours, theirs := net.Pipe()
+			if len(conns) == 0 {
+				go theirs.Read(make([]byte, 16))
+			}
 			c := newConn(s, ours, &tls.Config{})
 			conns = append(conns, c)
 			return l.enter(c)
@@ -34,7 +37,6 @@ func TestStrangersMakeRoom(t *testing.T) {
 		}
 		answered := conns[0] // the node's answer to its handshake gives it more time
 		conns = conns[1:]
-		socketOf(answered.tls).SetWriteDeadline(time.Now())
 		socketOf(answered.tls).Write([]byte("answer"))
 		time.Sleep(share.Patience + 1)
 		if err := come(); err != nil {
@@ -52,6 +54,24 @@ func TestStrangersMakeRoom(t *testing.T) {
 		}
 		if l.count() != 0 || len(l.strangers) != 0 {
 			t.Errorf("%d clients, %d strangers", l.count(), len(l.strangers))
+		}
+	})
+}
+
+func TestAnsweredHandshakeGetsMoreTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Server{outboxes: &budget{}}
+		ours, theirs := net.Pipe()
+		c := newConn(s, ours, &tls.Config{})
+		if err := newListener(s, nil, nil).enter(c); err != nil {
+			t.Fatal(err)
+		}
+		c.tls.SetDeadline(time.Now().Add(time.Second))
+		go theirs.Read(make([]byte, 16))
+		socketOf(c.tls).Write([]byte("answer"))
+		began := time.Now()
+		if _, err := ours.Read(make([]byte, 1)); time.Since(began) != share.BegunPatience {
+			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 	})
 }

@@ -242,7 +242,7 @@ func (c *Client) Principals(ctx context.Context, only string) (*Principals, erro
 		asked.Go(func() {
 			for m := (wire.PrincipalList{Only: only, Limit: wire.PageItems}); ctx.Err() == nil; {
 				var page wire.PrincipalListReply
-				ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+				ctx, cancel := n.LimitAfterLookup(ctx, statusTimeout)
 				conn, err := n.Connect(ctx)
 				if err == nil {
 					err = conn.RoundTrip(ctx, &m, &page)

@@ -25,12 +25,14 @@ func askAllNodes[T any](ctx context.Context, c *Client, ask func(context.Context
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*statusTimeout)
-	defer cancel()
 	results, failures := make([]T, len(nodes)), make([]error, len(nodes))
 	var asked sync.WaitGroup
 	for i, n := range nodes {
-		asked.Go(func() { results[i], failures[i] = ask(ctx, n) })
+		asked.Go(func() {
+			ctx, cancel := n.LimitAfterLookup(ctx, 2*statusTimeout)
+			defer cancel()
+			results[i], failures[i] = ask(ctx, n)
+		})
 	}
 	asked.Wait()
 	for i, n := range nodes {

@@ -67,7 +67,7 @@ func (c *Client) Erasure(ctx context.Context, name string, id [16]byte) (*Erasur
 			continue
 		}
 		asked.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+			ctx, cancel := n.LimitAfterLookup(ctx, statusTimeout)
 			defer cancel()
 			var s wire.ErasureStatement
 			if c.askNode(ctx, n, &wire.ErasureGet{Name: name, ID: first.ID}, &s) == nil {

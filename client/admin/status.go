@@ -74,7 +74,7 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 	var asked sync.WaitGroup
 	for i, n := range nodes {
 		asked.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+			ctx, cancel := n.LimitAfterLookup(ctx, statusTimeout)
 			defer cancel()
 			conn, err := n.Connect(ctx)
 			var reply wire.ClusterStatusReply

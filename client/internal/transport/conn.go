@@ -130,7 +130,7 @@ func (c *Conn) sayHello(config *Config) error {
 	case unsent != nil && !isAlert(err):
 		return unsent
 	case errors.Is(err, io.EOF):
-		return errors.New("the node closed the connection immediately")
+		return fmt.Errorf("the node closed the connection immediately: %w", err)
 	case err != nil:
 		return err
 	case t == wire.TypeFailure:
@@ -166,7 +166,7 @@ func (c *Conn) run(running *sync.WaitGroup) {
 // Enqueue gives a source a turn. It returns false if the connection takes no more requests.
 func (c *Conn) Enqueue(s Source) bool {
 	c.mu.Lock()
-	if c.err != nil || c.draining {
+	if c.refusesLocked(s) {
 		c.mu.Unlock()
 		return false
 	}
@@ -178,6 +178,13 @@ func (c *Conn) Enqueue(s Source) bool {
 	c.mu.Unlock()
 	c.signal()
 	return true
+}
+
+// refusesLocked reports whether it is too late for a source or a waiter. Pings continue after a GoAway, because the
+// node's host may disappear before it has answered the remaining requests.
+func (c *Conn) refusesLocked(request any) bool {
+	_, isPing := request.(ping)
+	return c.err != nil || c.draining && !isPing
 }
 
 func (c *Conn) signal() {
@@ -293,7 +300,7 @@ type urgent interface{ urgent() }
 func (c *Conn) Register(request uint32, w Waiter, bytes int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.err != nil || c.draining {
+	if c.refusesLocked(w) {
 		return false
 	}
 	c.calls.put(request, w, bytes)
@@ -463,13 +470,26 @@ func (r *readClock) note() { r.since.Store(int64(time.Since(r.born))) }
 
 func (r *readClock) last() time.Time { return r.born.Add(time.Duration(r.since.Load())) }
 
+// pingWait measures how long a ping has been unanswered while this process was running. After a suspension, the answer
+// may be waiting in the socket.
+type pingWait struct {
+	sent, looked time.Time
+	open         time.Duration
+}
+
+// advance counts the time since the last look, but no more than a running process would have taken.
+func (w *pingWait) advance(now time.Time, lookEvery time.Duration) {
+	w.open += min(now.Sub(w.looked), lookEvery+replacedTimeout)
+	w.looked = now
+}
+
 // keep pings a silent node, and ends the connection if the node stays silent. If other nodes have taken over the groups
 // that the node led, keep ends the connection without waiting for the timeout: the node may hang, and its clients would
 // hang with it.
 func (c *Conn) keep() {
 	tick := time.NewTimer(c.lookEvery)
 	defer tick.Stop()
-	var asked time.Time
+	var asked pingWait
 	for ; ; c.schedule(tick) {
 		select {
 		case <-c.dead:
@@ -478,18 +498,19 @@ func (c *Conn) keep() {
 		}
 		last, now := c.lastRead.last(), time.Now()
 		silent := now.Sub(last)
-		switch open := now.Sub(asked); {
-		case asked.IsZero() || !last.Before(asked):
-			asked = time.Time{}
+		asked.advance(now, c.lookEvery)
+		switch {
+		case !last.Before(asked.sent):
+			asked = pingWait{}
 			c.mu.Lock()
 			due := silent >= c.quiet()
 			c.mu.Unlock()
 			if due && c.Enqueue(ping{}) {
-				asked = now
+				asked = pingWait{sent: now, looked: now}
 			}
-		case open >= AnswerTimeout-AskAfter:
+		case asked.open >= AnswerTimeout-AskAfter:
 			c.End(fmt.Errorf("the node did not respond for %v", silent.Round(time.Second)))
-		case open >= SuspectAfter && c.replaced() && c.lastRead.last().Equal(last):
+		case asked.open >= SuspectAfter && c.replaced() && c.lastRead.last().Equal(last):
 			c.End(fmt.Errorf("the node did not respond for %v and lost its leadership", silent.Round(time.Second)))
 		}
 	}

@@ -174,9 +174,19 @@ func TestSlowDialIsNoRefusal(t *testing.T) {
 	} {
 		tr := new(Transport)
 		tr.Dial = func(context.Context, string) (net.Conn, error) { return nil, tt.err }
-		_, err := tr.connect(context.Background(), "n1", "n1:7420")
-		if got := errors.As(err, new(*refusedError)); got != tt.refused || !errors.Is(err, tt.err) {
+		err := tr.newAttempt("n1", "n1:7420").run(t.Context(), nil, nil)
+		failure, _ := errors.AsType[*stepError](err)
+		if got := failure.isRefusal(); got != tt.refused || !errors.Is(err, tt.err) {
 			t.Errorf("%v: refused %v", tt.err, got)
 		}
+	}
+}
+
+func TestSuspensionIsNotTheNodesSilence(t *testing.T) {
+	now := time.Now()
+	asked := pingWait{sent: now, looked: now}
+	asked.advance(now.Add(time.Hour), time.Second/4)
+	if asked.open >= AnswerTimeout-AskAfter {
+		t.Errorf("the ping counts as unanswered for %v", asked.open)
 	}
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -16,6 +17,8 @@ type Runner interface {
 
 // Flight does work once for all callers that want it at the same time. The work continues if a caller stops waiting.
 type Flight[T any] struct {
+	timeout time.Duration // replaces FlightTimeout unless it is zero
+
 	mu  sync.Mutex
 	now *flying[T]
 }
@@ -82,7 +85,7 @@ func (w *flying[T]) wait(ctx context.Context) (T, error) {
 const FlightTimeout = 15 * time.Second
 
 func (f *Flight[T]) run(t Runner, w *flying[T], work func(context.Context) (T, error)) {
-	ctx, cancel := context.WithTimeout(t.Context(), FlightTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), cmp.Or(f.timeout, FlightTimeout))
 	defer cancel()
 	w.value, w.err = work(ctx)
 	f.finish(w)

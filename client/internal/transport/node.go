@@ -5,8 +5,6 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
-	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -14,19 +12,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/wire"
 )
-
-// redialAfter is how long after a failed attempt the node is not dialled again. Callers get the last error instead.
-const redialAfter = 50 * time.Millisecond
-
-// redialMost is what that time grows to while a node turns the client away after the handshake, which is costly for
-// both. A restored cluster may do so for hours, to all its clients.
-const redialMost = 5 * time.Second
-
-// A node closes connections during the handshake if thousands of clients come at once. The time before the next dial
-// is then random, up to a bound that doubles from crowdedFirst to crowdedMost.
-const crowdedFirst, crowdedMost = 500 * time.Millisecond, 4 * time.Second
 
 // hedgeFailingAfter is the result of hedgeAfter for a failing node. Each node that hangs can cost that much.
 const hedgeFailingAfter = 2 * time.Second
@@ -40,19 +28,18 @@ type Node struct {
 	ID         string // AnyName for the cluster's own address, which never has a connection of its own
 	configured bool   // guarded by the lock of the routes
 
-	elected  atomic.Bool // it has won an election since the last dial, so a crowded pause ends
+	elected  atomic.Bool             // it has won an election since the last dial, so the pause ends
+	attempt  atomic.Pointer[attempt] // nil unless one is under way
 	dialling Flight[*Conn]
 	keeping  sync.Mutex // held while a new connection is started; taken before mu
 
-	mu           sync.Mutex
-	addresses    []string // the one that worked last comes first
-	conn         *Conn
-	failed       error
-	failedAt     time.Time
-	pause        time.Duration // after failedAt, before the next dial
-	crowded      time.Duration // the bound for pause; zero unless the node closed the last connection in the handshake
-	turnedAwayAt time.Time     // since when the node turns the client away; zero if it did not the last time
-	refusedAt    time.Time     // since when every address has refused connections; zero if one did not the last time
+	mu        sync.Mutex
+	addresses []string // the one that worked last comes first
+	conn      *Conn
+	failed    error
+	failedAt  time.Time
+	redial    redial
+	refusedAt time.Time // since when every address has refused connections; zero if one did not the last time
 }
 
 // suggest adds an address. It is trusted only once the server there has shown a certificate that names the node.
@@ -85,11 +72,7 @@ func (n *Node) Connect(ctx context.Context) (*Conn, error) {
 		return c, nil
 	}
 	n.mu.Lock()
-	failed := n.failed
-	recent := time.Since(n.failedAt) < n.pause && !n.t.Certificate.renewedSince(n.failedAt)
-	if n.elected.Swap(false) && n.crowded > 0 { // a proxy closes connections in the same way while its node is down
-		recent, n.pause = false, 0
-	}
+	failed, recent := n.failed, n.pauseLocked() > 0
 	n.mu.Unlock()
 	if failed != nil && recent {
 		return nil, failed
@@ -97,40 +80,63 @@ func (n *Node) Connect(ctx context.Context) (*Conn, error) {
 	return n.dialling.Do(ctx, n.t, n.dial)
 }
 
-// dial tries the addresses one after the other.
+// LimitAfterLookup returns a context for requests to the node. It first begins to connect, and waits for the DNS lookup
+// for up to half of the time that ctx has left. A short limit would otherwise blame the node for a slow name server.
+func (n *Node) LimitAfterLookup(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	patience := network.LookupTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		patience = time.Until(deadline) / 2
+	}
+	for began := time.Now(); ctx.Err() == nil && time.Since(began) < patience; {
+		moment, cancel := context.WithTimeout(ctx, min(askNext, patience))
+		_, err := n.Connect(moment)
+		cancel()
+		if a := n.attempt.Load(); !errs.Is(err, errs.CodeTimeout) || a == nil || a.step() != stepLookup {
+			break
+		}
+	}
+	return context.WithTimeout(ctx, limit)
+}
+
+// pauseLocked returns for how much longer callers get the last error instead of a new dial.
+func (n *Node) pauseLocked() time.Duration {
+	if n.elected.Swap(false) || n.t.Certificate.renewedSince(n.failedAt) {
+		n.redial.at = time.Time{}
+	}
+	if !n.refusedAt.IsZero() && n.t.GiveUpRefused > 0 { // A call must not give up because of an old refusal.
+		return redialAfter - time.Since(n.failedAt)
+	}
+	return time.Until(n.redial.at)
+}
+
+// crowdedFor returns the rest of the pause if the node seemed crowded.
+func (n *Node) crowdedFor() time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.redial.crowded == 0 {
+		return 0
+	}
+	return n.pauseLocked()
+}
+
+// dial connects to the node, and notes the result.
 func (n *Node) dial(ctx context.Context) (*Conn, error) {
 	if c := n.live(); c != nil {
 		return c, nil
 	}
-	n.mu.Lock()
-	addresses := slices.Clone(n.addresses)
-	n.mu.Unlock()
-	var c *Conn
-	var failures []error
-	refused := 0
 	if n.t.Certificate.ended() {
 		n.t.fetchRenewal(ctx) // without a renewal, what follows says what is wrong
 	}
-	for _, address := range addresses {
-		var err error
-		if c, err = n.open(ctx, address); err == nil {
-			n.works(address)
-			break
-		}
-		failures = append(failures, fmt.Errorf("%s: %w", address, err))
-		if errors.As(err, new(*refusedError)) {
-			refused++
-		}
-	}
-	var err error
-	if c == nil {
-		err = dialError(called(n.ID), n.t.Certificate.leaf(), errors.Join(failures...))
-	}
+	c, refused, err := n.tryAddresses(ctx)
 	n.mu.Lock()
 	again := n.failed != nil
 	n.failed, n.failedAt = err, time.Now()
-	n.pause = n.nextPause()
-	if refused == 0 || refused < len(addresses) {
+	if err == nil {
+		n.redial = redial{}
+	} else {
+		n.redial.postpone(errs.As(err))
+	}
+	if !refused {
 		n.refusedAt = time.Time{}
 	} else if n.refusedAt.IsZero() {
 		n.refusedAt = n.failedAt
@@ -151,26 +157,52 @@ func (n *Node) dial(ctx context.Context) (*Conn, error) {
 	return c, err
 }
 
-// nextPause returns how long not to dial after the attempt that has just ended. The caller holds the lock.
-func (n *Node) nextPause() time.Duration {
-	crowded, since := n.crowded, cmp.Or(n.turnedAwayAt, n.failedAt)
-	n.crowded, n.turnedAwayAt = 0, time.Time{}
-	switch {
-	case errs.Is(n.failed, errs.CodeUnavailable), errors.Is(n.failed, errs.ErrRestored):
-		n.turnedAwayAt = since
-		return min(max(n.failedAt.Sub(since)/2, redialAfter), redialMost)
-	case errors.As(n.failed, new(*closedError)):
-		n.crowded = min(max(2*crowded, crowdedFirst), crowdedMost)
-		return n.crowded/4 + rand.N(n.crowded*3/4)
+// tryAddresses tries the addresses one after the other. refused reports whether each has refused the connection.
+func (n *Node) tryAddresses(ctx context.Context) (c *Conn, refused bool, err error) {
+	n.mu.Lock()
+	addresses := slices.Clone(n.addresses)
+	n.mu.Unlock()
+	var failures []error
+	refused = len(addresses) > 0
+	for _, address := range addresses {
+		if c, err = n.open(ctx, address); err == nil {
+			return c, false, nil
+		}
+		n.moveLast(address)
+		failures = append(failures, err)
+		failure, ok := errors.AsType[*stepError](err)
+		refused = refused && ok && failure.isRefusal()
+		if ctx.Err() != nil {
+			break
+		}
 	}
-	return redialAfter
+	e := dialError(called(n.ID), n.t.Certificate.leaf(), errors.Join(failures...))
+	if n.t.routes.isKnown() && n.t.isStranger(e) {
+		e.Retryable = true // The configuration has worked, so the address has probably passed to another server.
+	}
+	return nil, refused, e
+}
+
+// isStranger reports whether a dial has reached a TLS server that is not the client port of any node of the cluster.
+func (t *Transport) isStranger(err error) bool {
+	if e, ok := errors.AsType[*certificateError](err); ok {
+		return e.leaf == nil || t.nodeIn(e.leaf) == ""
+	}
+	alert, _ := alertOf(err)
+	return alert == alertNoProtocol
 }
 
 // open connects to the node at one address.
 func (n *Node) open(ctx context.Context, address string) (*Conn, error) {
-	c, err := n.t.openConn(ctx, n.ID, address)
+	a := n.t.newAttempt(n.ID, address)
+	n.attempt.Store(a)
+	c, err := a.open(ctx)
+	n.attempt.Store(nil)
+	if other, ok := errors.AsType[otherNodeError](err); ok {
+		err = cmp.Or(n.t.addIfRestored(ctx, other.node, address), err)
+	}
 	if err != nil {
-		return nil, n.findSuccessor(ctx, address, err)
+		return nil, err
 	}
 	if n.ID == AnyName {
 		if n = n.t.routes.node(c.Node, ""); n == nil {
@@ -196,6 +228,7 @@ func (n *Node) keep(c *Conn) (*Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.conn, n.failed, n.failedAt, n.refusedAt = c, nil, time.Now(), time.Time{}
+	n.redial = redial{}
 	return c, nil
 }
 
@@ -223,12 +256,12 @@ func (n *Node) refusing() bool {
 	return !since.IsZero()
 }
 
-func (n *Node) works(address string) {
+// moveLast gives the other addresses their turn before one that has failed, even if a dial has time for only one.
+func (n *Node) moveLast(address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	i := slices.Index(n.addresses, address)
-	if i > 0 {
-		n.addresses = slices.Insert(slices.Delete(n.addresses, i, i+1), 0, address)
+	if i := slices.Index(n.addresses, address); i >= 0 {
+		n.addresses = append(slices.Delete(n.addresses, i, i+1), address)
 	}
 }
 
@@ -267,7 +300,7 @@ func dialError(node string, own *x509.Certificate, err error) *errs.Error {
 		}
 		return e
 	}
-	return errs.Unreachable(err, "no connection to node %s", node)
+	return noConnection(node, err)
 }
 
 // alertNoProtocol is the TLS alert no_application_protocol. RFC 8446 lists the numbers in section 6.
@@ -285,10 +318,10 @@ func (n *Node) failing() bool {
 }
 
 // hedgeAfter returns how long to wait before a second, parallel attempt that involves the node. That is the usual time,
-// unless the node is failing: thousands of clients would then add work to a cluster that is already overloaded. A
-// refused connection is no sign of overload.
+// unless the node is failing, or is slow to finish a handshake that it has answered: thousands of clients would then
+// add work to a cluster that is already overloaded. A refused connection is no sign of overload.
 func (n *Node) hedgeAfter(usual time.Duration) time.Duration {
-	if n.failing() && !n.refusing() {
+	if a := n.attempt.Load(); a != nil && a.step() == stepHello || n.failing() && !n.refusing() {
 		return hedgeFailingAfter
 	}
 	return usual
@@ -302,28 +335,16 @@ func (n *Node) wasLost() bool {
 	return tried && n.live() == nil
 }
 
-// findSuccessor looks into why an address of the node could not be used. The nodes of a restored cluster may have other
-// names at the same addresses: such a node is added under the name in its certificate, and the error becomes one that
-// passes. It also passes if the node was removed, so that its address is free for another one. Otherwise, another name
-// is a mistake.
-func (n *Node) findSuccessor(ctx context.Context, address string, err error) error {
-	var other otherNodeError
-	if !errors.As(err, &other) {
+// addIfRestored adds a node that was found at another node's address, if it belongs to a restored cluster. Such a
+// cluster may have other names at the same addresses. It returns the error if that node cannot be asked.
+func (t *Transport) addIfRestored(ctx context.Context, node, address string) error {
+	conn, err := t.newAttempt(node, address).open(ctx)
+	if err != nil {
 		return err
 	}
-	if wire.RestoredAt(n.t.Incarnation()).IsZero() {
-		if n.t.routes.isRemoved(n.ID) {
-			return errs.Unreachable(err, "node %s was removed", n.ID)
-		}
-		conn, refused := n.t.openConn(ctx, other.node, address)
-		if refused != nil {
-			return refused // it may not be open yet
-		}
-		conn.End(errs.ErrClosed)
-		if wire.RestoredAt(conn.Hello.Incarnation).IsZero() {
-			return err
-		}
+	conn.End(errs.ErrClosed)
+	if !wire.RestoredAt(conn.Hello.Incarnation).IsZero() {
+		t.routes.node(node, address)
 	}
-	n.t.routes.node(other.node, address)
-	return errs.Unreachable(errs.ErrRestored, "node %s responded at the address of node %s", other.node, n.ID)
+	return nil
 }

@@ -65,6 +65,24 @@ func (r *routes) refused() (since time.Time, why error) {
 	return since, why
 }
 
+// blameDial describes an unfinished dial that holds calls up, or returns nil. Once a node is connected, only the dial
+// of a leader does so.
+func (r *routes) blameDial() *errs.Error {
+	connected := r.t.hasConn()
+	for _, n := range r.KnownNodes() {
+		if a := n.attempt.Load(); a != nil && (!connected || r.isLeader(n.ID)) {
+			return noConnection(called(n.ID), a.blameStep(context.DeadlineExceeded))
+		}
+	}
+	return nil
+}
+
+func (r *routes) isLeader(node string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.ContainsFunc(slices.Collect(maps.Values(r.leaders)), func(l leader) bool { return l.node == node })
+}
+
 // AnyNode returns a connection to some node.
 func (r *routes) AnyNode(ctx context.Context) (*Conn, error) {
 	if !r.t.hasConn() {
@@ -135,12 +153,24 @@ func (r *routes) connectLeader(ctx context.Context, group uint16, n *Node) (*Nod
 				}
 			}
 		})
+		// Every failure makes its caller ask for the leader again, which a crowded cluster cannot afford.
+		if pause := n.crowdedFor(); pause > 0 && !r.isHinted(group) {
+			pace.Sleep(waiting, pause)
+		}
 		c, err := n.Connect(waiting)
 		if stop(); err == nil || len(successor) == 0 {
 			return n, c, err
 		}
 		n = <-successor
 	}
+}
+
+// isHinted reports whether only a hint has named a group's leader. A slot map would show an election, which ends the
+// pause before the next dial.
+func (r *routes) isHinted(group uint16) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.leaders[group].term == 0
 }
 
 // Leader returns the node that is believed to lead a group, or nil.
@@ -183,9 +213,12 @@ func (r *routes) moved(group uint16, from string, to wire.Leader) {
 	r.leaders[group] = leader{node: to.Node}
 }
 
+// replacedTimeout limits a call of replaced.
+const replacedTimeout = time.Second
+
 // replaced asks for the slot map again, and reports whether every group has a leader and none of them is this node.
 func (r *routes) replaced(ctx context.Context, node string) bool {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, replacedTimeout)
 	defer cancel()
 	if r.Refresh(ctx) != nil {
 		return false

@@ -41,6 +41,7 @@ func (r *routes) add(id, address string) *Node {
 	n := r.nodes[id]
 	if n == nil && len(r.nodes) < wire.Nodes {
 		n = &Node{t: r.t, ID: id}
+		n.dialling.timeout = dialTimeout
 		r.nodes[id] = n
 	}
 	r.mu.Unlock()

@@ -20,7 +20,7 @@ func (n *Node) AskAside(ctx context.Context, m, reply wire.Message) bool {
 	addresses := slices.Clone(n.addresses)
 	n.mu.Unlock()
 	return slices.ContainsFunc(addresses, func(address string) bool {
-		c, err := n.t.openConn(ctx, n.ID, address)
+		c, err := n.t.newAttempt(n.ID, address).open(ctx)
 		if err != nil {
 			return false
 		}

@@ -3,6 +3,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -33,7 +34,8 @@ type Config struct {
 	Software        string                   // the name of the client's software
 	Instance        string                   // where the client runs
 	SessionWindow   uint32                   // how many session headers the client promises each node to remember
-	Dial            func(ctx context.Context, address string) (net.Conn, error)
+
+	Dial func(ctx context.Context, address string) (net.Conn, error) // nil for TCP
 
 	Lazy          bool          // Start does not wait for a node
 	GiveUpRefused time.Duration // calls fail once all nodes have refused connections for this long; 0: never
@@ -92,6 +94,7 @@ type Transport struct {
 func New(config Config) *Transport {
 	t := &Transport{Config: config, conns: map[*Conn]struct{}{}, urgent: make(chan struct{}, 1)}
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
+	t.renewing.timeout = dialTimeout
 	t.routes = newRoutes(t, config.Addresses)
 	for id, address := range config.FormerAddresses {
 		t.routes.node(id, address)
@@ -232,8 +235,9 @@ func (t *Transport) Reached(ctx context.Context) error {
 	if !errs.Is(err, errs.CodeTimeout) || since.IsZero() || errors.Is(ctx.Err(), context.Canceled) {
 		return err
 	}
-	e := errs.Unreachable(context.Cause(ctx), "every node refuses the connection (%v)", errs.As(why).Err)
-	e.Hint = "Check that the cluster is running and that the node addresses are correct"
+	refusal := allRefuse(why)
+	e := errs.Unreachable(context.Cause(ctx), "%s (%v)", refusal.Detail, refusal.Err)
+	e.Hint = cmp.Or(refusal.Hint, "Check that the cluster is running and that the node addresses are correct")
 	return e
 }
 

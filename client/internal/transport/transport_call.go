@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -190,6 +191,9 @@ func (t *Transport) TimeIsUp(ctx context.Context, last *errs.Error, unknown bool
 	if gone := t.Hopeless(ctx); gone != nil {
 		return errs.WithOutcome(gone, unknown)
 	}
+	if last == nil || errs.RanOut(last) && last.Detail == "" {
+		last = cmp.Or(t.routes.blameDial(), last)
+	}
 	return errs.Ended(context.Cause(ctx), last, unknown)
 }
 
@@ -204,11 +208,7 @@ func (t *Transport) Hopeless(ctx context.Context) *errs.Error {
 	if since.IsZero() || ctx.Err() == nil && time.Since(since) < t.GiveUpRefused {
 		return nil
 	}
-	var failed *errs.Error
-	if errors.As(why, &failed) {
-		why = failed.Err
-	}
-	return errs.Unreachable(why, "every node refuses the connection")
+	return allRefuse(why)
 }
 
 // LacksOn makes a permission error name the permission that the call itself needs on a mailbox. If any of several

@@ -124,8 +124,6 @@ func (t *Transport) askNodesForRenewal(ctx context.Context) (failed error) {
 }
 
 func (t *Transport) fetchRenewalFrom(ctx context.Context, node, address string) (found bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-	defer cancel()
 	reply, err := t.askRenewal(ctx, node, address)
 	if err != nil {
 		t.Log.Debug("no renewed certificate from a node", "node", node, "error", err)
@@ -135,7 +133,9 @@ func (t *Transport) fetchRenewalFrom(ctx context.Context, node, address string) 
 	}
 	renewed, err := t.checkRenewal(reply.Certificate, reply.Authority())
 	if err == nil && t.bringsOrganisation(renewed) {
-		err = t.BeforeJoining(ctx)
+		joining, cancel := context.WithTimeout(ctx, handshakeTimeout)
+		defer cancel()
+		err = t.BeforeJoining(joining)
 	}
 	if err != nil {
 		t.Log.Warn("a node has a renewed certificate that the client cannot use", "node", node, "error", err)
@@ -165,19 +165,20 @@ func (t *Transport) bringsOrganisation(renewed *x509.Certificate) bool {
 // newer one. Neither side minds on this connection that a certificate has ended: nothing secret goes over it, and what
 // comes is checked.
 func (t *Transport) askRenewal(ctx context.Context, node, address string) (*wire.CertificateGetReply, error) {
-	raw, err := t.Dial(ctx, address)
-	if err != nil {
-		return nil, err
-	}
 	config := t.config(node)
 	config.NextProtos = []string{wire.RenewalALPN}
 	config.VerifyConnection = func(cs tls.ConnectionState) error { return t.verify(cs, node, true) }
-	conn := tls.Client(raw, config)
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { raw.Close() })()
-	if err := conn.Handshake(); err != nil {
-		return nil, err
-	}
+	var reply *wire.CertificateGetReply
+	err := t.newAttempt(node, address).run(ctx, config, func(conn *tlsConn) (err error) {
+		defer conn.gather.Close()
+		defer conn.farewell()
+		reply, err = t.requestRenewal(conn)
+		return err
+	})
+	return reply, err
+}
+
+func (t *Transport) requestRenewal(conn *tlsConn) (*wire.CertificateGetReply, error) {
 	request := new(wire.CertificateGet)
 	if t.Certificate.afterRestart() != nil {
 		request.SetUnsaved()

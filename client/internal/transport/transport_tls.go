@@ -1,51 +1,21 @@
 package transport
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"reflect"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/wire"
 )
 
-// handshakeTimeout limits connecting, the TLS handshake and the hello together.
-const handshakeTimeout = 5 * time.Second
-
 // maxPEMBytes is the size of the largest certificate file that is read.
 const maxPEMBytes = 1 << 20
-
-// DialTCP connects without TLS.
-func DialTCP(ctx context.Context, address string) (net.Conn, error) {
-	return network.Dial(ctx, address)
-}
-
-// connect dials an address and returns a connection whose other end has proved that it is the node.
-func (t *Transport) connect(ctx context.Context, node, address string) (*tlsConn, error) {
-	raw, err := t.Dial(ctx, address)
-	if err != nil {
-		if !timedOut(err) && ctx.Err() == nil {
-			err = &refusedError{err}
-		}
-		return nil, err
-	}
-	gather := &gatherConn{Conn: raw}
-	conn := tls.Client(gather, t.config(node))
-	if err := conn.HandshakeContext(ctx); err != nil {
-		raw.Close()
-		return nil, handshakeError(err)
-	}
-	gather.start()
-	return &tlsConn{conn, gather}, nil
-}
 
 // config is the client's whole TLS policy. VerifyConnection checks the name in the certificate, even if a session were
 // resumed. The address that was dialled does not matter.
@@ -97,7 +67,7 @@ func (t *Transport) verify(cs tls.ConnectionState, node string, anyDate bool) er
 	case name == "":
 		return &certificateError{node, leaf, fmt.Errorf("its certificate names %v", leaf.URIs)}
 	case name != node && node != AnyName:
-		return &certificateError{node, leaf, otherNodeError{name}}
+		return otherNodeError{name}
 	}
 	return nil
 }
@@ -116,25 +86,10 @@ func (t *Transport) nodeIn(leaf *x509.Certificate) string {
 	return name
 }
 
-// otherNodeError means that a certificate is that of another node of the cluster.
+// otherNodeError means that a certificate is that of another node of the cluster. The address may only be stale.
 type otherNodeError struct{ node string }
 
 func (e otherNodeError) Error() string { return "its certificate names node " + e.node }
-
-// refusedError means that dialling failed quickly: nothing listens at the address, or no route leads there.
-type refusedError struct{ error }
-
-func (e *refusedError) Unwrap() error { return e.error }
-
-// closedError means that the other side accepted the connection, and closed it during the handshake without a reason.
-type closedError struct{ error }
-
-func (e *closedError) Unwrap() error { return e.error }
-
-func timedOut(err error) bool {
-	var slow interface{ Timeout() bool }
-	return errors.As(err, &slow) && slow.Timeout()
-}
 
 // certificateError means that the other side could not prove that it is the node.
 type certificateError struct {
@@ -148,19 +103,6 @@ func (e *certificateError) Error() string {
 }
 
 func (e *certificateError) Unwrap() error { return e.err }
-
-// handshakeError explains errors of the handshake whose own text is not clear.
-func handshakeError(err error) error {
-	var header tls.RecordHeaderError
-	if errors.As(err, &header) {
-		return fmt.Errorf("the server does not use TLS: %w", err)
-	}
-	_, failed := errors.AsType[*net.OpError](err)
-	if errors.Is(err, io.EOF) || failed && !timedOut(err) && !isAlert(err) {
-		return &closedError{err}
-	}
-	return err
-}
 
 // tlsConn writes many TLS records with one system call.
 type tlsConn struct {
@@ -229,32 +171,6 @@ func (c *gatherConn) flush() error {
 
 // Close closes the connection and drops whatever was not flushed.
 func (c *gatherConn) Close() error { return c.Conn.Close() }
-
-// openConn connects to a node and says hello.
-func (t *Transport) openConn(ctx context.Context, node, address string) (*Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-	defer cancel()
-	tc, err := t.connect(ctx, node, address)
-	if err != nil {
-		return nil, err
-	}
-	stop := context.AfterFunc(ctx, func() { tc.Conn.Close() })
-	c := &Conn{
-		Node: t.nodeIn(tc.ConnectionState().PeerCertificates[0]), tls: tc, lookEvery: t.LookEvery,
-		wake: make(chan struct{}, 1), dead: make(chan struct{}),
-	}
-	c.lastRead.born = time.Now()
-	c.frames = wire.NewFrameReader(alive{tc, &c.lastRead})
-	err = c.sayHello(&t.Config)
-	if !stop() && err == nil {
-		err = context.Cause(ctx)
-	}
-	if err != nil {
-		tc.Conn.Close()
-		return nil, err
-	}
-	return c, nil
-}
 
 // isAlert reports whether err is a TLS alert, with which the other side refused the handshake.
 func isAlert(err error) bool {

@@ -126,6 +126,15 @@ export class Cluster {
     return client
   }
 
+  /** Fails unless a client refuses the node at a context's address for its name, and keeps trying. */
+  async expectOtherNode(context) {
+    const client = await this.client('eve', { context, lazy: true })
+    await until(() => client.health().ok || /names node/.test(client.health().error.message))
+    const { error } = client.health()
+    await client.close()
+    if (!error?.retryable) throw error ?? new Error('the client has accepted another node')
+  }
+
   /** Writes a changed copy of the context, and returns its path. */
   otherContext(change) {
     const path = this.path(`c/${crypto.randomUUID()}.toml`)

@@ -37,12 +37,10 @@ test('clients follow while every node is replaced', { skip: process.platform !==
   const ann = await cluster.client('ann', { context: old })
   assert.ok(!existsSync(saved('ann')), 'the context has all nodes')
   // Only the cluster's own address accepts any node. It does not accept a node of another cluster.
-  const wrong = [
-    (text) => text.replace(/\[nodes].*/s, `[nodes]\nn1 = "${address}"\n`),
-    (text) => text.replace(/\[nodes].*/s, `address = "${address}"\n`).replace(/[0-9a-f]{32}/, '1'.repeat(32)),
-  ]
-  for (const change of wrong)
-    await assert.rejects(cluster.client('eve', { context: cluster.otherContext(change) }), { code: 'unauthenticated' })
+  const withNodes = (text, nodes) => text.replace(/\[nodes].*/s, nodes)
+  await cluster.expectOtherNode(cluster.otherContext((text) => withNodes(text, `[nodes]\nn1 = "${address}"\n`)))
+  const foreign = (text) => withNodes(text, `address = "${address}"\n`).replace(/[0-9a-f]{32}/, '1'.repeat(32))
+  await assert.rejects(cluster.client('eve', { context: cluster.otherContext(foreign) }), { code: 'unauthenticated' })
 
   // This client is idle all the time. It learns of the new nodes only from its timer.
   const timers = t.mock.method(globalThis, 'setInterval')

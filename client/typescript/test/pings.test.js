@@ -12,7 +12,7 @@ function afterPong(t, options) {
     getPeerX509Certificate: () => ({ subjectAltName: 'URI:spiffe://client.c/node/n1' }),
     write: (frame) => (pinged ||= frame[4] === MESSAGES.ping[0]),
   })
-  const connection = new Connection(socket, 'n1', { cluster: 'c', signal: new AbortController().signal })
+  const connection = new Connection(socket, { node: 'n1' }, { cluster: 'c', signal: new AbortController().signal })
   connection.hello = { limits: { idle_millis: 0 } }
   socket.emit('secureConnect')
   connection.subscribe('slot_map', {}, assert.fail, assert.fail) // The type of the request does not matter here.

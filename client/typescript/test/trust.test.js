@@ -304,8 +304,8 @@ test('wrong files stop it, and are left as they are', async () => {
 })
 
 test('another node, cluster or authority is refused, and so is a blocked service', async () => {
+  await cluster.expectOtherNode(cluster.otherContext((text) => text.replace('"n1"', '"n2"')))
   for (const [from, to] of [
-    ['"n1"', '"n2"'],
     [/[0-9a-f]{32}/, '1'.repeat(32)],
     ['ca/client.crt', 'ca/peer.crt'],
   ]) {

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"path/filepath"
+	"strings"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -25,12 +26,12 @@ func (a *App) voidStartPermit() {
 // adviseFirstStart explains a failure to reach a cluster that still has its permit.
 func (a *App) adviseFirstStart(err error) error {
 	e, ok := errors.AsType[*client.Error](err)
-	if !ok || e.Hint != "" || e.Code != client.CodeUnreachable && e.Code != client.CodeTimeout {
+	if !ok || e.Code != client.CodeUnreachable && e.Code != client.CodeTimeout {
 		return err
 	}
 	if c, unread := a.LoadContext(); unread != nil || c.HasCredentials() || StartPermitOf(c).Check() != nil {
 		return err
 	}
-	return fail.Advise(err, "is the cluster running? Nodes that were installed from bundles wait for: sealmq "+
-		"cluster start")
+	const advice = "is the cluster running? Nodes that were installed from bundles wait for: sealmq cluster start"
+	return fail.Advise(err, "%s", strings.TrimSpace(advice+"\n"+e.Hint))
 }

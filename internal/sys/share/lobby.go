@@ -11,8 +11,8 @@ import (
 // Patience is longer than a legitimate handshake takes.
 const Patience = 500 * time.Millisecond
 
-// begunPatience takes the place of Patience after [Lobby.Begin]. Clients give up on a handshake after this time.
-const begunPatience = 5 * time.Second
+// BegunPatience takes the place of Patience after [Lobby.Begin]. Clients give up on a handshake after this time.
+const BegunPatience = 10 * time.Second
 
 // Lobby limits the number of unauthenticated connections. When it is full, it evicts the oldest connection of the host
 // with the most connections. It does so immediately for a host with fewer connections, and otherwise only once the old
@@ -84,7 +84,7 @@ func (l *Lobby) overdue(many int, now time.Time) (host netip.Addr, i int) {
 			continue
 		}
 		at := slices.IndexFunc(guests, func(g guest) bool {
-			return now.Sub(g.since) > begunPatience || !g.begun && now.Sub(g.since) > Patience
+			return now.Sub(g.since) > BegunPatience || !g.begun && now.Sub(g.since) > Patience
 		})
 		if at >= 0 && (i < 0 || guests[at].since.Before(l.hosts[host][i].since)) {
 			host, i = h, at

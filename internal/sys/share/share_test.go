@@ -101,7 +101,7 @@ func TestLobbyKeepsHandshakesThatHaveBegun(t *testing.T) {
 		if come("192.0.2.2").closed || !first.closed {
 			t.Error("one host's handshakes keep another host out")
 		}
-		if time.Sleep(begunPatience); come("192.0.2.1").closed || !second.closed {
+		if time.Sleep(BegunPatience); come("192.0.2.1").closed || !second.closed {
 			t.Error("a connection that has begun keeps its place for ever")
 		}
 	})

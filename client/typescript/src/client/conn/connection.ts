@@ -22,7 +22,8 @@ import { amended, asError, closed, fromFailure, SealMQError, unreachable, withOu
 import { Bell, ignore, onAbort } from '../wait.js'
 import type { Credentials } from './credentials.js'
 import type { Software } from './software.js'
-import { dial, NotTheNode, type Protocol, provedNode, socketError } from './tls.js'
+import { type Attempt, type Step, STEPS } from './steps.js'
+import { dial, NotTheNode, type Protocol, provedNode, refusalIn } from './tls.js'
 
 /** How many session headers the client promises a node to remember. */
 export const SESSION_WINDOW = 4096
@@ -100,6 +101,7 @@ export class Connection {
   onSuspect: () => void = ignore
 
   readonly #socket: TLSSocket
+  readonly #attempt: Attempt
   readonly #frames = new FrameReader()
   readonly #open = new Map<number, Listener>()
   readonly #changed = new Bell()
@@ -117,26 +119,41 @@ export class Connection {
   #intervalAge = 0
 
   /** Connects to a node of the cluster. The caller must check that `node` is the one that it has meant. */
-  static async open(meant: string, address: string, protocol: Protocol, how: Dialing): Promise<Connection> {
+  static async open(attempt: Attempt, protocol: Protocol, how: Dialing): Promise<Connection> {
     if (how.signal.aborted) throw closed()
-    const c = new Connection(dial(address, protocol, how.credentials), meant, how)
+    const c = new Connection(dial(attempt, protocol, how.credentials), attempt, how)
     await c.#changed.until(() => c.node || c.#error)
     if (c.#error) throw c.#error
     return c
   }
 
-  private constructor(socket: TLSSocket, meant: string, how: Dialing) {
+  private constructor(socket: TLSSocket, attempt: Attempt, how: Dialing) {
+    const meant = attempt.node
+    this.#attempt = attempt
     this.#socket = socket
     this.#unwatch = onAbort(how.signal, () => this.end(closed()))
-    socket.on('error', (e) => this.end(socketError(e, socket, meant, how.credentials)))
-    socket.on('close', () => this.end(unreachable(`the connection to node ${meant} was closed`)))
+    socket.on('error', (e) => this.end(refusalIn(e, socket, meant, how.credentials) ?? this.#explainLoss(e)))
+    socket.on('close', () => this.#error || this.end(this.#explainLoss()))
+    socket.on('lookup', (e) => e || this.#beginStep('connect'))
+    socket.on('connect', () => this.#beginStep('handshake'))
     socket.on('secureConnect', () => {
       this.node = provedNode(socket, how.cluster) ?? ''
       if (!this.node)
         return this.end(new NotTheNode(meant, new Error('its certificate is not for a node of this cluster')))
+      this.#beginStep('hello')
       socket.on('data', (chunk) => this.#read(chunk))
       this.#changed.ring()
     })
+  }
+
+  #beginStep(step: Step): void {
+    this.#attempt.step = step
+    this.#silent = 0
+  }
+
+  #explainLoss(cause?: Error): SealMQError {
+    if (!this.hello) return this.#attempt.fail('failed', cause)
+    return unreachable(`the connection to node ${this.node} was closed`, cause)
   }
 
   async greet({ cluster, credentials, software }: Dialing): Promise<void> {
@@ -290,13 +307,15 @@ export class Connection {
     this.#silent += TICK
     this.#intervalAge += TICK
     if (this.#intervalAge >= INTERVAL_TTL) this.#interval = 0
-    if (this.hello && this.#pingedAt === undefined) {
+    if (!this.hello) {
+      if (this.#silent >= STEPS[this.#attempt.step].limit) this.end(this.#attempt.fail('timed out'))
+    } else if (this.#pingedAt === undefined) {
       const idle = Math.min(PING_IDLE_AFTER, this.hello.limits.idle_millis / 2 || Infinity)
       const waiting = this.#requests ? PING_AFTER : Math.max(PING_AFTER, Math.min(this.#interval, idle))
       if (this.#silent < (this.#open.size ? waiting : idle)) return
       this.#pingedAt = this.#silent
       this.tell('ping', this.#nextId(), {})
-    } else if (this.#silent - (this.#pingedAt ?? 0) >= GIVE_UP_AFTER) {
+    } else if (this.#silent - this.#pingedAt >= GIVE_UP_AFTER) {
       this.end(unreachable(`a node did not respond for ${this.#silent / SECOND} s`))
     } else if (this.suspect) {
       this.onSuspect()

@@ -10,8 +10,10 @@ import { ANY_NODE, type Context, readContext } from '../files/context.js'
 import { isReadOnly } from '../files/disk.js'
 import type { Addresses, SavedNodes } from '../files/nodes.js'
 import { withJSON } from '../json.js'
-import { ignore, onAbort, Shared } from '../wait.js'
+import { ignore, onAbort, Shared, sleep, within } from '../wait.js'
 import { Connection, type Dialing } from './connection.js'
+import { Redial } from './redial.js'
+import { Attempt } from './steps.js'
 import { NotTheNode } from './tls.js'
 
 /** How many nodes a client believes. If it asked on, every client would connect to every node in an election. */
@@ -25,6 +27,9 @@ interface Node {
   configured?: boolean
   connection?: Connection
   connecting: Shared<Connection>
+  /** The attempt that is under way, if any. */
+  attempt?: Attempt
+  redial: Redial
 }
 
 /** What a node says about itself and the client. */
@@ -86,7 +91,7 @@ export class Nodes {
   }
 
   #add(name: string, address = ''): Node {
-    const node: Node = this.#all.get(name) ?? { name, addresses: [], connecting: new Shared() }
+    const node: Node = this.#all.get(name) ?? { name, addresses: [], connecting: new Shared(), redial: new Redial() }
     if (address && !node.addresses.includes(address))
       node.addresses = [...node.addresses.slice(0, ADDRESSES_MAX - 1), address]
     this.#all.set(name, node)
@@ -118,7 +123,10 @@ export class Nodes {
 
   /** Ends all connections. Calls and subscriptions open new ones. */
   reconnect(reason: string): void {
-    for (const node of this.#all.values()) node.connection?.end(unreachable(reason))
+    for (const node of this.#all.values()) {
+      node.redial.endPause()
+      node.connection?.end(unreachable(reason))
+    }
   }
 
   connected(name: string): Connection | undefined {
@@ -137,33 +145,61 @@ export class Nodes {
     return this.connected(name) ?? node.connecting.run(() => this.#connect(node))
   }
 
+  /** Connects to a leader. Each failure has its caller ask for the leader again, so a crowded node fails slowly. */
+  async connectLeader(name: string, patience: number): Promise<Connection | undefined> {
+    const pause = this.#all.get(name)?.redial.crowdedFor
+    if (pause) await sleep(Math.min(pause, patience), this.how.signal)
+    return within(this.connect(name), patience)
+  }
+
+  /** Lets a node be dialled at once. */
+  endPause(name: string): void {
+    this.#all.get(name)?.redial.endPause()
+  }
+
+  /** Describes an unfinished attempt to connect to one of some nodes. */
+  blameDial(names: string[]): SealMQError | undefined {
+    const attempts = names.map((name) => this.#all.get(name)?.attempt)
+    return attempts.find(Boolean)?.blameStep('is slow')
+  }
+
   async #connect(node: Node): Promise<Connection> {
+    const { refusal } = node.redial
+    if (refusal) throw refusal
     if (this.how.credentials.ends <= Date.now() + Math.max(this.skew, 0) + SKEW_IGNORED) await this.renew()
-    let first: SealMQError | undefined
+    let first: { error: SealMQError; attempt: Attempt } | undefined
     for (const address of node.addresses) {
+      const attempt = new Attempt(node.name || "at the cluster's address", address)
+      node.attempt = attempt
       try {
-        const c = await this.#open(node.name, address)
+        const c = await this.#open(node.name, attempt)
+        node.redial = new Redial()
         node.addresses = [...new Set([address, ...node.addresses])]
         return c
       } catch (e) {
         // One wrong address must not end the calls of a client that has found its cluster.
-        first ??= e instanceof NotTheNode && this.#found ? amended(e, { retryable: true }) : asError(e)
+        const error = e instanceof NotTheNode && this.#found ? amended(e, { retryable: true }) : asError(e)
+        first ??= { error: withOutcome(error, false), attempt }
+      } finally {
+        node.attempt = undefined
       }
     }
-    throw withOutcome(first ?? unreachable(`node ${node.name} has no address`), false)
+    if (!first) throw unreachable(`node ${node.name} has no address`)
+    node.redial.postpone(first.error, first.attempt)
+    throw first.error
   }
 
-  async #open(name: string, address: string): Promise<Connection> {
+  async #open(name: string, attempt: Attempt): Promise<Connection> {
     const again = this.#found // The first connection is followed by a renewal anyway.
-    const c = await Connection.open(name || `at ${address}`, address, 'sealmq/1', this.how)
+    const c = await Connection.open(attempt, 'sealmq/1', this.how)
     try {
       await c.greet(this.how)
       if (c.node !== name && name !== ANY_NODE) {
         // Only the nodes of a restored cluster may have other names at the same addresses.
-        if (!restoredAt(c.hello.incarnation))
-          throw new NotTheNode(name, new Error(`its certificate names node ${c.node}`))
-        this.add(c.node, address)
-        throw unreachable(`node ${c.node} responded at the address of node ${name}`)
+        if (restoredAt(c.hello.incarnation)) this.add(c.node, attempt.address)
+        const detail = `no connection to node ${name}: the certificate at ${attempt.address} names node ${c.node}`
+        const hint = "If this lasts, correct the node's address in the context, or its DNS record"
+        throw amended(unreachable(detail), { hint })
       }
       this.#adopt(c.hello)
     } catch (e) {
@@ -249,7 +285,7 @@ export class Nodes {
   }
 
   async #askRenewal(name: string, address: string) {
-    const c = await Connection.open(name, address, 'sealmq-renewal/1', this.how).catch(ignore)
+    const c = await Connection.open(new Attempt(name, address), 'sealmq-renewal/1', this.how).catch(ignore)
     if (!c) return undefined
     const options = this.how.credentials.flagUnsaved(OPTION.certificate_get.unsaved)
     const reply = await c.request('certificate_get', { options }).catch(ignore)
@@ -266,6 +302,7 @@ export class Nodes {
       const authority = option(reply.options, OPTION.certificate_get_reply.authority)
       try {
         if (!reply.certificate.length || !(await credentials.renew(reply.certificate, authority))) return true
+        for (const node of this.#all.values()) node.redial.endPause()
         this.emit('certificate', new Date(credentials.ends))
         if (await credentials.save()) await this.#askRenewal(name, address) // This shows that the renewal is saved.
         return true

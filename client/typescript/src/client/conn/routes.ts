@@ -38,6 +38,8 @@ export class Routes {
   #map: SlotMap = { incarnation: 0n, version: 0n, ranges: [] }
   #widened = -Infinity
   readonly #leaders = new Map<number, { node: string; term: bigint }>()
+  /** The highest term of each group, which outlasts the loss of its leader. */
+  readonly #terms = new Map<number, bigint>()
   readonly #asking = new Map<string, Promise<void>>()
   readonly #beginning = new Shared<void>()
   #begun = false
@@ -47,7 +49,10 @@ export class Routes {
   constructor(readonly nodes: Nodes) {
     const timer = setInterval(() => this.refresh().catch(ignore), NODES_EVERY).unref()
     onAbort(nodes.how.signal, () => clearInterval(timer))
-    nodes.onRestore = () => this.#leaders.clear()
+    nodes.onRestore = () => {
+      this.#leaders.clear()
+      this.#terms.clear()
+    }
     nodes.onSuspect = (c) => {
       const replaced = () => ![...this.#leaders.values()].some((leader) => leader.node === c.node)
       const leave = () => c.suspect && c.end(unreachable(`node ${c.node} does not respond, and is no longer a leader`))
@@ -80,7 +85,7 @@ export class Routes {
     round.over = true
     if (heard) return
     this.nodes.readContext()
-    if (heard === undefined) throw unreachable('a node is slow to respond')
+    if (heard === undefined) throw this.nodes.blameDial(this.nodes.names) ?? unreachable('a node is slow to respond')
     if (!round.answers) throw round.errors.find((e) => !e.retryable) ?? round.errors[0]
     const hint = 'To see which nodes are down, run: sealmq status'
     throw new SealMQError('not_leader', 'no leader: a majority of replicas is down', { retryable: true, hint })
@@ -138,6 +143,10 @@ export class Routes {
     for (const leader of leaders) {
       if (leader.node && leader.term >= (this.#leaders.get(leader.group)?.term ?? 0n))
         this.#leaders.set(leader.group, leader)
+      if (leader.node && leader.term > (this.#terms.get(leader.group) ?? 0n)) {
+        this.#terms.set(leader.group, leader.term)
+        this.nodes.endPause(leader.node)
+      }
     }
   }
 
@@ -162,8 +171,8 @@ export class Routes {
     }
     let c: Connection | undefined
     try {
-      c = this.nodes.connected(node) ?? (await within(this.nodes.connect(node), PATIENCE))
-      if (!c) throw unreachable(`node ${node} is slow to respond`)
+      c = this.nodes.connected(node) ?? (await this.nodes.connectLeader(node, PATIENCE))
+      if (!c) throw this.nodes.blameDial([node]) ?? unreachable(`node ${node} is slow to respond`)
       if (incarnation && incarnation !== c.hello.incarnation)
         throw unreachable('the cluster was restored from a backup')
       return await use(c)

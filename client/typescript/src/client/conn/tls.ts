@@ -1,16 +1,20 @@
 // The client's whole TLS policy, and what its failures mean.
+import { isIP } from 'node:net'
 import { connect, type TLSSocket } from 'node:tls'
 import { HINTS, SealMQError, unreachable } from '../error.js'
 import { ADDRESS } from '../files/context.js'
 import { errno } from '../files/disk.js'
 import { type Credentials, postQuantumTLS } from './credentials.js'
+import type { Attempt } from './steps.js'
 
 export type Protocol = 'sealmq/1' | 'sealmq-renewal/1'
 
 /** Checks the authority only. Host names mean nothing: ask `provedNode` before anything is written. */
-export function dial(address: string, protocol: Protocol, credentials: Credentials): TLSSocket {
+export function dial(attempt: Attempt, protocol: Protocol, credentials: Credentials): TLSSocket {
+  const { address } = attempt
   const [, v6, host, port] = ADDRESS.exec(address) ?? []
   if (!(Number(port) < 65_536)) throw unreachable(`${address} is not a valid address`)
+  if (!isIP(v6 ?? host)) attempt.step = 'lookup'
   return connect({
     host: v6 ?? host,
     port: Number(port),
@@ -39,7 +43,8 @@ export class NotTheNode extends SealMQError {
   }
 }
 
-export function socketError(e: Error, socket: TLSSocket, node: string, credentials: Credentials): SealMQError {
+/** Explains a socket's error if one side has refused the other. */
+export function refusalIn(e: Error, socket: TLSSocket, node: string, credentials: Credentials) {
   if (socket.authorizationError) return new NotTheNode(node, e)
   if (/ALERT_HANDSHAKE_FAILURE/.test(errno(e)) && !postQuantumTLS) {
     const detail = `node ${node} requires ML-KEM in TLS, which Node.js ${process.version} does not support`
@@ -49,7 +54,7 @@ export function socketError(e: Error, socket: TLSSocket, node: string, credentia
       'Message bodies are still sealed with ML-KEM'
     return new SealMQError('unsupported', detail, { hint })
   }
-  if (!/ALERT_.*(CERTIFICATE|UNKNOWN_CA)/.test(errno(e))) return unreachable(`node ${node}`, e)
+  if (!/ALERT_.*(CERTIFICATE|UNKNOWN_CA)/.test(errno(e))) return undefined
   if (credentials.ends > Date.now()) {
     return new SealMQError('unauthenticated', `node ${node} rejected the client's certificate`, {
       hint: HINTS.unauthenticated,
