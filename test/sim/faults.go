@@ -33,7 +33,7 @@ func (f fault) conflicts(active world.Class) bool {
 }
 
 // faults is the table of all faults.
-var faults = []fault{
+var faults = append([]fault{
 	{"crash", world.Outages, 2, crash},
 	{"graceful restart", world.Outages, 1, restart},
 	{"power cut of one node", world.Outages, 4, cutOne},
@@ -70,6 +70,12 @@ var faults = []fault{
 	{"reseed without other copies", world.AllFaults, 0, reseedAlone},
 	{"lost disk while a member is away", world.AllFaults, 0, lostDiskUnseen},
 	bareMajorityFault,
+}, lastingFaults...)
+
+// lastingFaults continue while the service is judged.
+var lastingFaults = []fault{
+	{"hanging disk", world.AllFaults, 0, hangingDisk},
+	{"disk that stays slow", world.AllFaults, 0, lastingSlowDisk},
 }
 
 var bareMajorityFault = fault{"bare majority", world.AllFaults, 1, bareMajority}

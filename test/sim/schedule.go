@@ -19,6 +19,7 @@ type profile struct {
 	dealt, drawn int
 	// aimed is the number of faults that wait for a step of a change of the nodes.
 	aimed    int
+	fixed    []fault // further faults that every schedule has
 	zones    []string
 	hasty    bool // faults are short and follow each other quickly
 	backlog  bool // the schedule begins with so many bodies that a slow move of their group takes seconds
@@ -67,6 +68,10 @@ var smokeProfile = profile{
 	name: "smoke", nodes: 3, groups: 1, drawn: 4, hasty: true, load: workload.Config{Pace: 3 * time.Second},
 }
 
+// serviceProfile has only the faults under which the service is judged.
+var serviceProfile = profile{name: "service", nodes: 3, groups: 3, fixed: lastingFaults, hasty: true,
+	load: workload.Config{Pace: 3 * time.Second, Operator: true}}
+
 // monthsProfile injects no faults, and runs package months instead of the workload.
 var monthsProfile = profile{name: "months", nodes: 1, groups: 2}
 
@@ -84,7 +89,7 @@ func profileOf(name string, seed uint64) (profile, error) {
 		return rotation[seed%uint64(len(rotation))].vary(seed), nil
 	}
 	var names []string
-	for _, p := range append(slices.Clone(rotation), monthsProfile, smokeProfile) {
+	for _, p := range append(slices.Clone(rotation), monthsProfile, serviceProfile, smokeProfile) {
 		if p.name == name {
 			return p.vary(seed), nil
 		}
@@ -121,6 +126,7 @@ func deal(seed uint64, p profile) (steps []step) {
 		hand = append(hand, weighted[rng.IntN(len(weighted))])
 	}
 	hand = append(hand, slices.Repeat([]fault{stepFault}, p.aimed)...)
+	hand = append(hand, p.fixed...)
 	for i, at := range rng.Perm(len(hand)) {
 		s := step{fault: hand[at], overlaps: rng.IntN(3) == 0, stream: fmt.Sprint("fault ", seed, " ", i)}
 		if s.gap = between(rng, p.longestPause()/8, p.longestPause()); s.overlaps {

@@ -48,6 +48,7 @@ var (
 // diskFaults is the state of the faults of a node's disk.
 type diskFaults struct {
 	slowBy       time.Duration
+	hangs        bool
 	full         bool // other programs have taken all space but freeBytes
 	freeBytes    int64
 	failIn       int   // the change with this number fails, counting from 1; 0 if none does
@@ -94,6 +95,7 @@ func (n *Node) beforeDiskCall(c simdisk.Call) (fault simdisk.Fault) {
 	case c.Op == simdisk.OpSync && (part == Journal || part == Mark):
 		p.syncing.Add(1)
 		defer p.syncing.Add(-1)
+		n.awaitDisk(p)
 		if Sleep(p.alive, delay+slowBy) && slowBy > 0 {
 			w.Count(slowSync)
 		}
