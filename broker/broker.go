@@ -102,7 +102,7 @@ func (b *Broker) startNode(ctx context.Context) (err error) {
 		return err
 	}
 	if inspect := b.o.Testing.Inspect; inspect != nil {
-		inspect(b.node, b.metrics.registry)
+		inspect(b.node, b.metrics.registry.Registry)
 	}
 	b.descriptors.members = b.node.Members
 	b.identities.client.GoBy(b.now)
@@ -290,6 +290,7 @@ func (b *Broker) close(ctx context.Context, flush bool) (err error) {
 			b.probes.Wait()
 		}
 		if b.node != nil {
+			b.metrics.registry.close()
 			err = b.node.Close(ctx, flush)
 		}
 		for _, l := range b.unused {

@@ -13,7 +13,7 @@ import (
 
 // metrics are all metrics of a node: about what it holds, about what clients do, and about its certificates.
 type metrics struct {
-	registry *prometheus.Registry
+	registry *timelyRegistry
 	labelled prometheus.Registerer // adds a label with the node's name
 	server   *server.Metrics
 
@@ -21,7 +21,7 @@ type metrics struct {
 }
 
 func newMetrics(node string) *metrics {
-	registry := prometheus.NewRegistry()
+	registry := &timelyRegistry{Registry: prometheus.NewRegistry()}
 	labelled := prometheus.WrapRegistererWith(prometheus.Labels{"node": node}, registry)
 	refusals := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "sealmq_address_refusals_total",

@@ -66,7 +66,7 @@ func newGroup(h *Host, id uint16, m Machine, events func(LeaderState)) (*Group, 
 	g.raft = r
 	g.logs.raft.Store(r)
 	g.pipeline = newPipeline(r, h.o.InFlightBytes, max(h.o.Timeout/20, time.Millisecond))
-	g.leadership.attach(r, g.pipeline)
+	g.leadership.attach(r, g.pipeline, &h.aside)
 	g.run(events)
 	return g, nil
 }

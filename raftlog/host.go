@@ -118,6 +118,7 @@ type Host struct {
 	peersChanged  chan struct{} // a dial has failed or succeeded; holds one signal
 	rosterChanged chan struct{} // holds one signal
 
+	aside  atomic.Bool
 	failed sync.Once
 }
 
@@ -363,9 +364,21 @@ func (h *Host) silence(ch channel) time.Duration {
 	return h.o.Timeout
 }
 
-// stalled reports whether a write to any group's log has been pending for so long that this node should not pass for
+// Stalled reports whether a write to any group's log has been pending for so long that this node should not pass for
 // a healthy leader. The groups of a node share a disk.
-func (h *Host) stalled() bool { return h.WritePending() > 2*h.o.Timeout }
+func (h *Host) Stalled() bool { return h.WritePending() > 2*h.o.Timeout }
+
+// SetAside hides or shows what Raft knows of leaders, which stands still while Raft waits for a stalled log. While the
+// host stands aside, no [LeaderState] has a leader. Raft itself is not affected.
+func (h *Host) SetAside(aside bool) {
+	h.aside.Store(aside)
+	for _, g := range *h.running.Load() {
+		g.leadership.reviewState()
+	}
+}
+
+// StandsAside returns the value of the last call of [Host.SetAside].
+func (h *Host) StandsAside() bool { return h.aside.Load() }
 
 // WritePending returns the age of the oldest unfinished write to any group's log, or 0 if no write is pending.
 func (h *Host) WritePending() (longest time.Duration) {

@@ -30,6 +30,7 @@ type leadership struct {
 	raft     *raft.Raft
 	pipeline *pipeline
 	retry    time.Duration
+	aside    *atomic.Bool // see [Host.SetAside]
 
 	won      chan bool             // Raft's NotifyCh
 	observed chan raft.Observation // only wakes follow up
@@ -51,8 +52,8 @@ func newLeadership(group uint16, retry time.Duration) *leadership {
 }
 
 // attach connects to a Raft that has just started.
-func (l *leadership) attach(r *raft.Raft, q *pipeline) {
-	l.raft, l.pipeline = r, q
+func (l *leadership) attach(r *raft.Raft, q *pipeline, aside *atomic.Bool) {
+	l.raft, l.pipeline, l.aside = r, q, aside
 	r.RegisterObserver(raft.NewObserver(l.observed, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.RaftState:
@@ -68,6 +69,10 @@ func (l *leadership) follow(stop <-chan struct{}) {
 	var barrierTerm, readyTerm uint64
 	for {
 		term, leader, leads := l.current()
+		if l.aside.Load() {
+			leader, leads = "", false
+			readyTerm = 0 // If the node leads again in this term, it first applies what it has proposed before.
+		}
 		if leads && readyTerm != term && barrier == nil {
 			barrier, barrierTerm = newProposal(nil), term
 			barrier.barrier = true
@@ -97,6 +102,14 @@ func (l *leadership) follow(stop <-chan struct{}) {
 			}
 			barrier = nil
 		}
+	}
+}
+
+// reviewState makes follow work out the state again.
+func (l *leadership) reviewState() {
+	select {
+	case l.observed <- raft.Observation{}:
+	default:
 	}
 }
 

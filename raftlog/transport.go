@@ -146,7 +146,7 @@ func (t *transport) awaitGroup(id raft.ServerID, target raft.ServerAddress, lead
 // beginAppend sends entries or a heartbeat that fit in one frame.
 func (t *transport) beginAppend(id raft.ServerID, target raft.ServerAddress, ch channel,
 	args *raft.AppendEntriesRequest) (*sent, error) {
-	if t.host.stalled() {
+	if t.host.Stalled() {
 		return nil, errStalled
 	}
 	args.LeaderCommitIndex = min(args.LeaderCommitIndex, t.logs.unsynced.below())
@@ -290,7 +290,7 @@ func (t *transport) deliver(from string, command any, gone <-chan struct{}) (any
 		// counts them as durable here, and takes any answer for a sign of life. So no answer leaves before the disk has
 		// the entries, and none to a heartbeat while the disk hangs.
 		switch {
-		case last == 0 && t.host.stalled():
+		case last == 0 && t.host.Stalled():
 			return nil, errStalled
 		case last > 0 && !t.logs.unsynced.await(last, gone):
 			return nil, errClosed

@@ -13,12 +13,7 @@ func (n *Node) OnDisk(live uint64) uint64 {
 	if all == 0 {
 		return live
 	}
-	files := uint64(n.journal.Stats().Bytes)
-	for _, s := range n.stores.Metrics() {
-		if s.Kind == storage.Bodies {
-			files += uint64(s.DiskBytes)
-		}
-	}
+	files := uint64(n.journal.Stats().Bytes) + n.storeBytes(storage.Bodies)
 	return uint64(float64(live) * min(max(float64(files)/float64(all), 1), diskMost))
 }
 

@@ -25,6 +25,18 @@ type DiskStatus struct {
 	Growth, TrendMillis int64
 }
 
+// storeSizesWithin is how long a node waits for the sizes of its stores. Pebble tells them only between two writes of
+// a manifest.
+const storeSizesWithin = 500 * time.Millisecond
+
+// storeBytes returns the disk space that a store uses. While the disk is slow or hangs, the figure can be old.
+func (n *Node) storeBytes(kind storage.Kind) uint64 {
+	if sizes, _ := n.storeSizes.Get(); sizes != nil {
+		return sizes[kind].DiskBytes
+	}
+	return 0
+}
+
 // Disk returns the usage of this node's disk.
 func (n *Node) Disk() DiskStatus {
 	n.space.mu.Lock()
@@ -37,13 +49,7 @@ func (n *Node) Disk() DiskStatus {
 	for g := range n.held() {
 		d.Live += int64(g.liveBytes())
 	}
-	needed := d.Live
-	for _, s := range n.stores.Metrics() {
-		if s.Kind == storage.Bodies {
-			needed -= int64(s.DiskBytes)
-		}
-	}
-	needed = max(needed, LeastSegments*n.o.JournalSegmentBytes)
+	needed := max(d.Live-int64(n.storeBytes(storage.Bodies)), LeastSegments*n.o.JournalSegmentBytes)
 	d.Room = max(d.Free-d.Least+max(d.Journal-needed, 0), 0)
 	if t := n.trend.Load(); t != nil {
 		d.Growth, d.TrendMillis = t.growth, t.over.Milliseconds()

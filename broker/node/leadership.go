@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"sync"
 	"time"
 
@@ -19,38 +20,39 @@ import (
 // interrupt its groups each time.
 const leadAfter = 30 * time.Second
 
+// slowProbation is how many times as long a node waits after its disk was slow. A disk may be slow only under the load
+// of a leader.
+const slowProbation = 10
+
 // preferredLeader returns the preferred leader of a group, given the names of the voters in ascending order.
 func preferredLeader(group uint16, voters []string) string { return voters[int(group)%len(voters)] }
-
-// deputy is the state of a group that this node leads in place of its preferred leader.
-type deputy struct {
-	since  time.Time // since when the preferred leader has been well
-	commit uint64    // the group's commit index at the last look
-}
 
 // leadWherePreferred gives leaderships back to preferred leaders, as long as the node runs.
 func (n *Node) leadWherePreferred(ctx context.Context) {
 	after := cmp.Or(n.o.Testing.LeadAfter, leadAfter)
-	instead := map[uint16]deputy{}
+	wellSince := map[uint16]time.Time{} // of the preferred leaders in whose place this node leads
+	commits := map[uint16]uint64{}      // at the last look
+	probationEnds := map[string]time.Time{}
 	for background.NextBeat(ctx, reportLook) == nil {
 		reports := n.reports()
+		for node, r := range reports {
+			if r.slowDisk {
+				probationEnds[node] = time.Now().Add(slowProbation * after)
+			}
+		}
+		n.leaveIfUnfit(ctx, reports, commits)
 		for g := range n.groups() {
-			if n.noClients.Load() && g.MustLead() == nil {
-				g.transferToHealthyVoter(ctx, reports)
-			}
 			preferred := n.Placement(g.id).Voters[0]
-			if preferred == n.o.Node || g.MustLead() != nil || !n.well(preferred, reports) {
-				delete(instead, g.id)
-				continue
+			switch since, seen := wellSince[g.id]; {
+			case preferred == n.o.Node || g.MustLead() != nil || !n.well(preferred, reports):
+				delete(wellSince, g.id)
+			case !seen:
+				wellSince[g.id] = time.Now()
+			case time.Since(since) < after || time.Now().Before(probationEnds[preferred]):
+			case g.giveTo(ctx, preferred, commits[g.id]):
+				delete(wellSince, g.id)
 			}
-			before, seen := instead[g.id]
-			if !seen {
-				before.since = time.Now()
-			}
-			instead[g.id] = deputy{before.since, g.log.Status().Commit}
-			if seen && time.Since(before.since) >= after && g.giveTo(ctx, preferred, before.commit) {
-				delete(instead, g.id)
-			}
+			commits[g.id] = g.log.Status().Commit
 		}
 	}
 }
@@ -59,11 +61,32 @@ func (n *Node) leadWherePreferred(ctx context.Context) {
 // that it leads, and other nodes give it none back.
 func (n *Node) SetAdmitsClients(admits bool) { n.noClients.Store(!admits) }
 
-// transferToHealthyVoter hands leadership to the first voter that could lead. Without one, this node keeps it.
-func (g *Group) transferToHealthyVoter(ctx context.Context, reports map[string]report) {
+// leaveIfUnfit hands over the groups of a node that admits no clients or has a slow disk. Each transfer waits for that
+// disk, so they run concurrently.
+func (n *Node) leaveIfUnfit(ctx context.Context, reports map[string]report, commits map[uint16]uint64) {
+	switch {
+	case n.noClients.Load():
+	case n.speed.slow.Load():
+		reports = maps.Clone(reports)
+		maps.DeleteFunc(reports, func(_ string, r report) bool { return !r.isFarFasterThan(n.speed.writeTime()) })
+	default:
+		return
+	}
+	var all sync.WaitGroup
+	for g := range n.groups() {
+		if g.MustLead() == nil {
+			all.Go(func() { g.transferToHealthyVoter(ctx, reports, commits[g.id]) })
+		}
+	}
+	all.Wait()
+}
+
+// transferToHealthyVoter hands leadership to the first voter that could lead, and has applied the log up to index.
+// Without one, this node keeps it.
+func (g *Group) transferToHealthyVoter(ctx context.Context, reports map[string]report, index uint64) {
 	n := g.node
 	for _, voter := range n.Placement(g.id).Voters {
-		if voter != n.o.Node && n.well(voter, reports) && g.giveTo(ctx, voter, 0) {
+		if voter != n.o.Node && n.well(voter, reports) && g.giveTo(ctx, voter, index) {
 			return
 		}
 	}
@@ -100,8 +123,8 @@ func (n *Node) HandOver(ctx context.Context) {
 // meanwhile.
 func (n *Node) well(node string, reports map[string]report) bool {
 	r, heard := reports[node]
-	return heard && r.lacks == LacksNothing && !r.noVote && !r.noClients && !n.space.isFull(node) &&
-		n.host.Reachable(node)
+	return heard && r.lacks == LacksNothing && !r.noVote && !r.declinesToLead && !r.stalled &&
+		!n.space.isFull(node) && n.host.Reachable(node)
 }
 
 // giveTo hands leadership to a node if that node has applied the log up to index. It reports whether it has tried to.
@@ -116,7 +139,7 @@ func (g *Group) giveTo(ctx context.Context, node string, index uint64) bool {
 	select {
 	case err := <-given:
 		if err != nil && !errors.Is(err, raftlog.ErrNotLeader) {
-			g.node.log.Warn("leadership transfer to the preferred leader failed", "group", g.id, "to", node, "err", err)
+			g.node.log.Warn("leadership transfer failed", "group", g.id, "to", node, "err", err)
 		}
 	case <-ctx.Done(): // closing the group ends the attempt
 	}

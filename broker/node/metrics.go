@@ -45,6 +45,16 @@ func (m *metrics) gauge(labels prometheus.Labels, name, help string, value func(
 	m.to.MustRegister(prometheus.NewGaugeFunc(o, value))
 }
 
+// flag registers a gauge that is 1 while a condition holds.
+func (m *metrics) flag(name, help string, holds func() bool) {
+	m.gauge(nil, name, help, func() float64 {
+		if holds() {
+			return 1
+		}
+		return 0
+	})
+}
+
 // observe registers the metrics that can be read once the node has started.
 func (n *Node) observe() {
 	m := n.metrics
@@ -59,6 +69,9 @@ func (n *Node) observe() {
 	m.gauge(nil, "disk_reserve_bytes",
 		"Disk space that the node reserves for use when the disk is full. 0 after the reserve is released.",
 		func() float64 { return float64(n.Disk().Reserve) })
+	m.flag("disk_stalled", "1 while a write to the journal has been pending for 5 seconds, otherwise 0.", n.Stalled)
+	m.flag("disk_slow", "1 while this node's disk is far slower than those of the other nodes, otherwise 0.",
+		n.speed.slow.Load)
 	m.gauge(nil, "peers_differing",
 		"Number of other nodes that differ from this node in a setting that must be identical.",
 		func() float64 { return float64(n.alike.count.Load()) })
@@ -80,13 +93,8 @@ func (n *Node) observe() {
 	m.gauge(nil, "time_ahead_seconds",
 		"How far the cluster's time is ahead of the nodes' clocks. 0 if the difference is small.",
 		func() float64 { return n.TimeState().Ahead.Seconds() })
-	m.gauge(nil, "cluster_closed", "1 while a restored cluster is waiting for sealmq backup open, otherwise 0.",
-		func() float64 {
-			if n.backups.Closed() {
-				return 1
-			}
-			return 0
-		})
+	m.flag("cluster_closed", "1 while a restored cluster is waiting for sealmq backup open, otherwise 0.",
+		n.backups.Closed)
 	m.gauge(nil, "data_key_age_seconds", "Age of the oldest data key that is not retired.",
 		func() float64 { return time.Since(n.keys.Status().Oldest).Seconds() })
 	m.gauge(nil, "erasures_pending", "Number of erased mailboxes whose keys are still on this node's disk.",
@@ -125,14 +133,8 @@ func (n *Node) observe() {
 	m.ended("expired", "because their TTL expired", func(e storage.Ended) uint64 { return e.Expired }, n)
 	m.ended("dropped", "to make space for newer messages", func(e storage.Ended) uint64 { return e.Dropped }, n)
 	for _, kind := range storage.Kinds() {
-		m.gauge(nil, kind.String()+"_bytes", "Disk space used by the store "+kind.String()+".", func() float64 {
-			for _, s := range n.stores.Metrics() {
-				if s.Kind == kind {
-					return float64(s.DiskBytes)
-				}
-			}
-			return 0
-		})
+		m.gauge(nil, kind.String()+"_bytes", "Disk space used by the store "+kind.String()+".",
+			func() float64 { return float64(n.storeBytes(kind)) })
 	}
 	m.gauge(nil, "memory_entries_bytes", "Memory used by cached log entries.",
 		func() float64 { return float64(n.host.CachedBytes()) })

@@ -61,7 +61,10 @@ type Node struct {
 	stores   *storage.Stores
 	// journalBytes is how large the journal may be before its oldest segments are given up.
 	journalBytes int64
+	storeSizes   *background.Reading[[]storage.Metrics]
 	space        diskSpace
+	speed        diskSpeed
+	stalls       stalls
 	keyedFull    atomic.Pointer[keyedTally] // nil while every sender has room
 	idle         atomic.Bool                // hardly anything has been written for a while
 	checksums    checksums

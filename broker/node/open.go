@@ -86,6 +86,8 @@ func Open(o Options) (*Node, error) {
 		n.mail = append(n.mail, &MailGroup{node: n, id: id + 1, receipts: make(chan struct{}, 1)})
 	}
 	n.space.node = n
+	n.stalls.steppedAside = make(chan struct{}, 1)
+	n.storeSizes = background.NewReading(storeSizesWithin, func() []storage.Metrics { return n.stores.Metrics() })
 	n.snapshots = newSnapshots(n)
 	n.checksums.prepare(n)
 	n.backups = newBackups(n)
@@ -113,6 +115,7 @@ func (n *Node) Start(ctx context.Context) error {
 	if err := n.join(); err != nil {
 		return err
 	}
+	n.storeSizes.Get() // so that there are figures if the disk hangs later
 	n.startTasks()
 	n.observe()
 	n.backups.RegisterMetrics(func(name, help string, value func() float64) { n.metrics.gauge(nil, name, help, value) })
@@ -233,7 +236,7 @@ func (n *Node) startTasks() {
 	n.tasks.Go(
 		n.snapshots.Run, n.membership.Run, n.backups.Run,
 		n.watchNodes, n.leadWherePreferred, n.control.keepFresh, n.control.keepAudit, n.checksums.run,
-		n.flush, n.drainL0, relocator.run, n.followDisk, n.watchIdle,
+		n.flush, n.drainL0, relocator.run, n.followDisk, n.watchIdle, n.watchStalls, n.watchDiskSpeed,
 		n.erase, n.erasures.run, n.keys.retireAll,
 	)
 }
@@ -266,6 +269,7 @@ func (n *Node) Close(ctx context.Context, flush bool) (err error) {
 		n.snapshots.Close()
 		n.checksums.close()
 		n.backups.Close()
+		n.storeSizes.Close()
 		if n.stores != nil {
 			if flush {
 				// What is not flushed in time is still in the journal.

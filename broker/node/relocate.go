@@ -346,7 +346,7 @@ func (s *relocator) cutFor(
 // waitFor returns a function that says for which nodes entries are kept. For a node that is away, they are kept for
 // journal.grace, unless the disk is nearly full, or the old segments that logs still need are larger than the journal's
 // size. For a node that is not away, they are kept unless both are true. A node that lacks entries that were cut needs
-// a snapshot.
+// a snapshot. A node whose disk hangs counts as away.
 func (s *relocator) waitFor(old []journal.Segment) func(node string) bool {
 	held, first := int64(0), s.firstIndexes()
 	for i := range old {
@@ -356,7 +356,7 @@ func (s *relocator) waitFor(old []journal.Segment) func(node string) bool {
 	}
 	much, full := held > s.node.journalBytes, s.node.space.isFull(s.node.o.Node)
 	return func(node string) bool {
-		_, heard := s.node.host.Report(node)
+		heard := s.node.lastAtWork(node)
 		if heard.Before(s.node.opened) {
 			heard = s.node.opened
 		}

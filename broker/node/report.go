@@ -20,13 +20,10 @@ const (
 	// silentAfter is how old the last report of a node may be before it no longer counts.
 	silentAfter = membership.SilentAfter
 
-	// Reports of reportOldest end behind the level.
-	reportOldest, reportVersion = 3, 4
+	// Reports of reportOldest end behind the level, and those of reportWithFlags behind the settings.
+	reportOldest, reportWithFlags, reportVersion = 3, 4, 5
 
-	flagNoVote, flagStalled, flagNoClients = 1, 2, 4
-
-	// stalledAfter is how long a write to the journal may be pending before the node counts as not at work.
-	stalledAfter = 5 * time.Second
+	flagNoVote, flagStalled, flagDeclinesToLead, flagSlowDisk = 1, 2, 4, 8
 )
 
 // report is what every node tells every other one each second: what its wall clock says, how much room it has, what it
@@ -39,7 +36,10 @@ type report struct {
 	noVote     bool
 	stalled    bool
 	settings   digests
-	noClients  bool // see [Node.SetAdmitsClients]
+	// declinesToLead is set if the node admits no clients. A stalled or slow disk implies it.
+	declinesToLead bool
+	slowDisk       bool
+	writeTime      time.Duration // see diskSpeed; 0 if unknown
 }
 
 func (r *report) append(dst []byte) []byte {
@@ -52,14 +52,17 @@ func (r *report) append(dst []byte) []byte {
 	if r.stalled {
 		flags |= flagStalled
 	}
-	if r.noClients {
-		flags |= flagNoClients
+	if r.slowDisk {
+		flags |= flagSlowDisk
+	}
+	if r.declinesToLead || r.stalled || r.slowDisk {
+		flags |= flagDeclinesToLead
 	}
 	dst = append(dst, byte(r.lacks), r.level, flags)
 	for _, d := range r.settings {
 		dst = codec.AppendU32(dst, d)
 	}
-	return dst
+	return codec.AppendU16(dst, uint16(r.writeTime.Milliseconds()))
 }
 
 // parseReport reads a report of reportOldest or a later version, which may only have more at its end. It returns false
@@ -70,13 +73,16 @@ func parseReport(b []byte) (report, bool) {
 	said := report{
 		wallMillis: int64(r.U64()), disk: disk{int64(r.U64()), int64(r.U64())}, lacks: Lack(r.U8()), level: r.U8(),
 	}
-	if version >= reportVersion {
+	if version >= reportWithFlags {
 		flags := r.U8()
 		said.noVote, said.stalled = flags&flagNoVote != 0, flags&flagStalled != 0
-		said.noClients = flags&flagNoClients != 0
+		said.declinesToLead, said.slowDisk = flags&flagDeclinesToLead != 0, flags&flagSlowDisk != 0
 		for i := range said.settings {
 			said.settings[i] = r.U32()
 		}
+	}
+	if version >= reportVersion {
+		said.writeTime = time.Duration(r.U16()) * time.Millisecond
 	}
 	return said, version >= reportOldest && r.Err() == nil
 }
@@ -85,14 +91,10 @@ func parseReport(b []byte) (report, bool) {
 func (n *Node) report() []byte {
 	r := report{
 		n.clock.wall().UnixMilli(), n.space.disk(), n.Lacks(), machine.Level, n.noVote(), n.Stalled(), n.ownSettings(),
-		n.noClients.Load(),
+		n.noClients.Load(), n.speed.slow.Load(), n.speed.writeTime(),
 	}
 	return r.append(nil)
 }
-
-// Stalled reports whether a write to this node's journal is hanging. A stalled node still responds to requests that it
-// can serve from memory.
-func (n *Node) Stalled() bool { return n.joined.Load() != nil && n.host.WritePending() > stalledAfter }
 
 // noVote reports whether this node should vote, but a group has not given it a vote yet.
 func (n *Node) noVote() bool {
@@ -149,7 +151,9 @@ func (n *Node) reports() map[string]report {
 // MemberStatuses returns the state of all members, including this node.
 func (n *Node) MemberStatuses() []MemberStatus {
 	reports := n.reports()
-	reports[n.o.Node] = report{lacks: n.Lacks(), level: machine.Level, noVote: n.noVote(), stalled: n.Stalled()}
+	reports[n.o.Node] = report{
+		lacks: n.Lacks(), level: machine.Level, noVote: n.noVote(), stalled: n.Stalled(), slowDisk: n.speed.slow.Load(),
+	}
 	all := make([]MemberStatus, 0, len(n.Members()))
 	for _, m := range n.Members() {
 		heard := int64(0)
@@ -159,7 +163,8 @@ func (n *Node) MemberStatuses() []MemberStatus {
 		all = append(all, MemberStatus{
 			Member: m, Reachable: m.Node == n.o.Node || n.host.Reachable(m.Node), Full: n.space.isFull(m.Node),
 			Lacks: reports[m.Node].lacks, Level: reports[m.Node].level, NoVote: reports[m.Node].noVote,
-			Stalled: reports[m.Node].stalled, HeardMillis: heard, Zone: n.zoneOf(m.Node),
+			Stalled: reports[m.Node].stalled, SlowDisk: reports[m.Node].slowDisk,
+			HeardMillis: heard, Zone: n.zoneOf(m.Node),
 		})
 	}
 	return all

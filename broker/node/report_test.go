@@ -3,6 +3,7 @@ package node
 import (
 	"encoding/hex"
 	"testing"
+	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
 )
@@ -17,9 +18,14 @@ func TestReportVector(t *testing.T) {
 		t.Errorf("version 3 comes as %+v, %v", r, ok)
 	}
 	want.noVote, want.settings = true, digestsOf([]Setting{{"key", "abc"}})
+	old, _ = hex.DecodeString(text)
+	if r, ok := parseReport(old); !ok || r != want {
+		t.Errorf("version 4 comes as %+v, %v", r, ok)
+	}
+	want.writeTime = 400 * time.Millisecond
 	b := want.append(nil)
-	if hex.EncodeToString(b) != text {
-		t.Errorf("the report is %x, want %s", b, text)
+	if fifth := "05" + text[2:] + "0190"; hex.EncodeToString(b) != fifth {
+		t.Errorf("the report is %x, want %s", b, fifth)
 	}
 	if r, ok := parseReport(b); !ok || r != want {
 		t.Errorf("comes back as %+v, %v", r, ok)
@@ -32,7 +38,7 @@ func TestReportVector(t *testing.T) {
 			t.Errorf("%s is taken", name)
 		}
 	}
-	if r, ok := parseReport(append([]byte{5}, append(b[1:len(b):len(b)], 9, 9)...)); !ok || r.lacks != LacksBodies {
+	if r, ok := parseReport(append([]byte{6}, append(b[1:len(b):len(b)], 9, 9)...)); !ok || r.lacks != LacksBodies {
 		t.Errorf("of a later version: %+v, %v", r, ok)
 	}
 }

@@ -202,7 +202,7 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 		return fail(wire.CodeWrongCluster, "this node belongs to another cluster")
 	}
 	if refused == nil {
-		refused = cmp.Or(c.closedOut(), c.blocked(), c.nested())
+		refused = cmp.Or(c.closedOut(), c.blocked(), c.refuseIfAside(), c.nested())
 	}
 	var no *requestError
 	if errors.As(refused, &no) {

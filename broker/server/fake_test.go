@@ -94,6 +94,9 @@ func (n *fakeNode) Incarnation() uint64       { return max(n.restored, 1) }
 func (n *fakeNode) NowMillis() int64          { return n.millis.Load() }
 func (n *fakeNode) OnDisk(live uint64) uint64 { return 2 * live }
 
+func (n *fakeNode) StandsAside() bool             { return false }
+func (n *fakeNode) SteppedAside() <-chan struct{} { return nil }
+
 func (n *fakeNode) Outstanding() []string  { return []string{"n1"} }
 func (n *fakeNode) LayoutVersion() uint64  { return 0 }
 func (n *fakeNode) Members() []node.Member { return []node.Member{{Node: "n1", Client: "n1:1"}} }

@@ -86,6 +86,9 @@ func (s *Server) Status() *wire.ClusterStatusReply {
 		if m.Level > 0 {
 			n.SetLevel(m.Level)
 		}
+		if m.SlowDisk {
+			n.SetSlowDisk()
+		}
 		if m.Zone != "" {
 			n.SetZone(m.Zone)
 		}

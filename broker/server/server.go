@@ -52,6 +52,8 @@ import (
 type Node interface {
 	Ready() bool
 	Stopping() bool
+	StandsAside() bool
+	SteppedAside() <-chan struct{}
 	Incarnation() uint64
 	NowMillis() int64
 	Members() []node.Member
@@ -259,6 +261,7 @@ func (s *Server) Serve() {
 	s.upkeep.Go(func() { s.census.run(ctx) })
 	s.upkeep.Go(func() { s.quotas.run(ctx) })
 	s.upkeep.Go(func() { s.watchGrants(ctx) })
+	s.upkeep.Go(func() { s.watchStalls(ctx) })
 	s.upkeep.Go(func() { s.recordRefusals(ctx) })
 	s.upkeep.Go(func() { s.watchBlocks(ctx) })
 	s.upkeep.Go(func() { s.watchSilence(ctx) })

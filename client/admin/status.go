@@ -30,6 +30,8 @@ type Status struct {
 	TimeHeld, TimeAhead time.Duration
 	// Disagreeing names nodes that run as separate clusters with the same ID. The other fields are then unreliable.
 	Disagreeing []string
+	// OnlySlowDisks is true if the health is degraded for no other reason than [NodeStatus.SlowDisk].
+	OnlySlowDisks bool
 }
 
 // NodeStatus is the state of a node.
@@ -41,6 +43,8 @@ type NodeStatus struct {
 	Zone          string // empty if it has none, or if that is unknown
 	// CertificateEnds is when a certificate of the node expires. It is zero if no certificate is due for renewal.
 	CertificateEnds time.Time
+	// SlowDisk is true if the node's disk is far slower than those of the others. It still votes, but avoids leading.
+	SlowDisk bool
 
 	Info *wire.NodeInfo // the node's own details; nil if it did not respond or runs an older version
 	Err  error          // why the node did not respond
@@ -115,6 +119,10 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 	}
 	s.judge(answers)
 	s.findSplit(slices.Concat(answers, outside))
+	if s.Health == HealthOK && slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return n.SlowDisk }) {
+		s.Health = HealthDegraded
+		s.OnlySlowDisks = true
+	}
 	return s, nil
 }
 
@@ -163,6 +171,7 @@ func mergeStatus(answers []*wire.ClusterStatusReply) *Status {
 			for _, other := range a.Nodes {
 				if other.Node == n.Node {
 					state.Level = max(state.Level, int(other.Level()))
+					state.SlowDisk = state.SlowDisk || other.SlowDisk()
 				}
 			}
 		}

@@ -192,6 +192,22 @@ groups:
           summary: "The disk of {{ $labels.node }} is slow"
           command: sealmq doctor
 
+      - alert: SealMQDiskStalled
+        expr: sealmq_disk_stalled == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.node }} is not responding"
+          command: sealmq doctor
+
+      - alert: SealMQDiskSlowerThanPeers
+        expr: sealmq_disk_slow == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.node }} is far slower than those of the other nodes"
+          command: sealmq doctor
+
       - alert: SealMQCertificateEndsSoon
         expr: sealmq_certificate_expiry_timestamp_seconds - time() < 30 * 86400
         for: 5m

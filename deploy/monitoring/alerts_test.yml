@@ -408,6 +408,36 @@ tests:
       - {alertname: SealMQDiskSlow, eval_time: 12m}
       - {alertname: SealMQDiskSlow, eval_time: 25m, exp_alerts: *DiskSlow}
 
+  - name: A disk hangs, first for a moment and then for good
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_disk_stalled{job="sealmq", node="n1"}', values: '0 1 0 1x5'}
+      - {series: 'sealmq_disk_stalled{job="sealmq", node="n2"}', values: '0x8'}
+    alert_rule_test:
+      - {alertname: SealMQDiskStalled, eval_time: 1m}
+      - alertname: SealMQDiskStalled
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq, node: n1}
+            exp_annotations:
+              summary: "The disk of n1 is not responding"
+              command: sealmq doctor
+
+  - name: One disk is far slower, first for a moment and then for good
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_disk_slow{job="sealmq", node="n1"}', values: '0 1 0 1x5'}
+      - {series: 'sealmq_disk_slow{job="sealmq", node="n2"}', values: '0x8'}
+    alert_rule_test:
+      - {alertname: SealMQDiskSlowerThanPeers, eval_time: 1m}
+      - alertname: SealMQDiskSlowerThanPeers
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq, node: n1}
+            exp_annotations:
+              summary: "The disk of n1 is far slower than those of the other nodes"
+              command: sealmq doctor
+
   - name: A node's certificate has 31, 29 and 6 days left
     interval: 1m
     input_series:

@@ -46,7 +46,7 @@ func StatusOf(s *client.Status) Status {
 	for _, n := range s.Nodes {
 		node := StatusNode{
 			Node: n.Node, Address: n.Address, State: n.State, Version: human.Version(n.Version), Zone: n.Zone,
-			CanLose: s.CanLoseNode(n.Node), CertificateEnds: Time(n.CertificateEnds),
+			CanLose: s.CanLoseNode(n.Node), CertificateEnds: Time(n.CertificateEnds), SlowDisk: n.SlowDisk,
 		}
 		if i := n.Info; i != nil {
 			node.Disk = &StatusDisk{i.Disk.Total, i.Disk.Free, i.Disk.Reserve}
@@ -120,6 +120,9 @@ func (d Status) Render(p *Page) {
 			p.Line("%s is not responding. If it is not running, start it. If it cannot start, "+
 				"it prints the cause and the fix",
 				n.Node)
+		}
+		if n.SlowDisk {
+			p.Line("%s has a far slower disk than the other nodes, so it leaves its groups to them", n.Node)
 		}
 		if at := time.Time(n.CertificateEnds); !at.IsZero() {
 			p.Line("%s has a certificate that expires on %s: run sealmq renew on the machine that has the CAs",
@@ -197,13 +200,15 @@ type StatusDisk struct {
 type StatusNode struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`
-	State   string `json:"state"` // ok, starting, unreachable, quarantined, locked, full or seeding
+	State   string `json:"state"` // ok, starting, unreachable, quarantined, locked, full, seeding or stalled
 	Version string `json:"version"`
 	// CertificateEnds is the expiry time of the node's certificates. It is set only when they are due for renewal.
 	CertificateEnds Time        `json:"certificate_ends,omitzero"`
 	Disk            *StatusDisk `json:"disk,omitempty"`
 	Zone            string      `json:"zone,omitempty"`
 	CanLose         bool        `json:"can_lose"` // all groups have a quorum without this node
+	// SlowDisk is true if the node's disk is far slower than those of the other nodes.
+	SlowDisk bool `json:"slow_disk,omitempty"`
 }
 
 // StatusGroup is the replication state of one group.

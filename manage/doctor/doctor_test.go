@@ -67,6 +67,8 @@ func TestDiagnose(t *testing.T) {
 		{"names_unsigned", func() { f.OwnName.Refused = errors.New("expired") }},
 		{"mailbox_check", func() { f.Checks = []client.MailboxCheck{{Undone: []string{"keys", "ttl"}}} }},
 		{"disk_slow", func() { n.Info.FsyncMicros = 1e6 }},
+		{"disk_slow", func() { n.SlowDisk, n.Info.FsyncMicros = true, 1e6 }},
+		{"disk_stalled", func() { n.State, n.Info, n.Err = "stalled", nil, errors.New("refused") }},
 		{"memory_high", func() { n.Info.MemoryBytes = 2e9 }},
 		{"journal_large", func() { n.Info.Disk.Journal = 2e9 }},
 		{"", func() { n.Info.Disk.Journal, n.Info.Disk.Live = 2e9, 1e9 }},

@@ -114,6 +114,9 @@ func (d *diagnosis) settings() {
 	}
 }
 
+// levelWithNodeInfo is the lowest feature level of the versions that describe their nodes.
+const levelWithNodeInfo = 3
+
 func (d *diagnosis) versions() {
 	versions, oldest := variants{}, 255
 	for _, n := range d.Status.Nodes {
@@ -121,9 +124,13 @@ func (d *diagnosis) versions() {
 			continue
 		}
 		version := fmt.Sprintf("%s (level %d)", human.Version(n.Version), n.Level)
-		if versions[version] = append(versions[version], n.Node); n.Info == nil {
-			d.add(notChecked, n.Node, "the node did not report its disk, settings and certificates").
-				next("check whether the node runs an older version: sealmq upgrade status")
+		versions[version] = append(versions[version], n.Node)
+		if n.Info == nil {
+			next := "run sealmq doctor again when the node and its disk respond in time"
+			if n.Level < levelWithNodeInfo {
+				next = "check whether the node runs an older version: sealmq upgrade status"
+			}
+			d.add(notChecked, n.Node, "the node did not report its disk, settings and certificates").next("%s", next)
 		}
 	}
 	// No node knows the level of a group whose voters are all down.

@@ -126,7 +126,7 @@ func (d *diagnosis) nodeStates() (out outage) {
 			out.empty = append(out.empty, n.Node)
 			d.add(nodeSeeding, n.Node, "the node cannot vote until it has copied the state of all groups").
 				next("do not stop another node until this one is ok in: sealmq status")
-		case n.Err != nil:
+		case n.Err != nil && n.State != wire.NodeStalled.String(): // A stalled node refuses services.
 			out.missing = append(out.missing, n.Node)
 			d.silent(n)
 		case n.State == wire.NodeStalled.String():

@@ -26,6 +26,11 @@ func DaysLeft(disk wire.DiskInfo) (days float64, filling bool) {
 func (d *diagnosis) resources() {
 	const makeRoom = "enlarge the disk, or consume messages: sealmq mailbox ls --sort bytes"
 	for _, n := range d.Status.Nodes {
+		if n.SlowDisk {
+			d.add(diskSlow, n.Node, "its writes take far longer than those of the other nodes, so it leaves its "+
+				"groups to them; sends will be slow if another node fails").
+				next("on the node's host, check the disk's load and limits, and its errors: journalctl -k -p warning")
+		}
 		switch full := d.Status.Full(n.Node); {
 		case full && n.Info == nil:
 			d.add(diskFull, n.Node, "the node has reported a full disk to the other nodes").next(makeRoom)
@@ -43,7 +48,7 @@ func (d *diagnosis) resources() {
 		}
 	}
 	for _, n := range d.described() {
-		if took := time.Duration(n.Info.FsyncMicros) * time.Microsecond; took >= slowFsync {
+		if took := time.Duration(n.Info.FsyncMicros) * time.Microsecond; took >= slowFsync && !n.SlowDisk {
 			d.add(diskSlow, n.Node, "1 in 100 fsyncs since the node started took more than %v", took).
 				next("on the node's host, check for disk errors: journalctl -k -p warning")
 		}

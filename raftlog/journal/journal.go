@@ -78,6 +78,7 @@ type Journal struct {
 	failure failure
 	unpin   atomic.Bool // set by Unpin for the writer
 	roll    atomic.Bool // set by Roll for the writer
+	probe   atomic.Bool // set by Probe for the writer
 	// began and reached are places: see Reach.
 	began   uint64
 	reached atomic.Uint64

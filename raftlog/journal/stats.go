@@ -19,9 +19,16 @@ type Stats struct {
 	Marks        uint64    // writes of the mark
 	Rolls        uint64    // segments closed
 	Fsync        Histogram // fdatasync latency of the flushes
+	Writes       Writes    // of the flushes and the mark
 
 	NoSpace bool // the last attempt to reserve a segment found the disk full
 	Failed  bool
+}
+
+// Writes adds up durable writes. Their time includes both the write and its fdatasync.
+type Writes struct {
+	Count uint64
+	Time  time.Duration
 }
 
 // Histogram counts durations in fixed, non-cumulative buckets. FsyncBounds()[i] is the inclusive upper bound of
@@ -66,6 +73,13 @@ func (s *stats) flushed(bytes, records int, end uint32, took time.Duration) {
 	s.end = int64(end)
 }
 
+func (s *stats) countWrite(took time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.s.Writes.Count++
+	s.s.Writes.Time += took
+}
+
 func (s *stats) marked() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,6 +94,12 @@ func (s *stats) began(end uint32, rolled bool) {
 	if rolled {
 		s.s.Rolls++
 	}
+}
+
+// Probe asks the journal to write its mark again, without waiting. [Stats.Writes] then shows the speed of an idle disk.
+func (j *Journal) Probe() {
+	j.probe.Store(true)
+	j.queue.signal()
 }
 
 // Stats returns the journal's counters.

@@ -204,6 +204,7 @@ func (w *writer) add(rec record) {
 
 // writeOut writes and syncs the packed flush.
 func (w *writer) writeOut() error {
+	began := time.Now()
 	if err := writeFull(w.active.file, w.packer.buf, int64(w.active.end)); err != nil {
 		return fmt.Errorf("writing the journal: %w", err)
 	}
@@ -212,6 +213,7 @@ func (w *writer) writeOut() error {
 		return fmt.Errorf("syncing the journal: %w", err)
 	}
 	took := time.Since(start)
+	w.j.stats.countWrite(time.Since(began))
 	w.active.end, w.active.tag = w.packer.place(), w.packer.prev
 	w.j.reached.Store(placeIn(w.active.number, w.active.end))
 	w.j.stats.flushed(len(w.packer.buf), len(w.effects), w.active.end, took)
@@ -296,7 +298,7 @@ func (w *writer) keepUp(now time.Time) {
 	if err := w.release(); err != nil {
 		return
 	}
-	if !w.markDue.IsZero() && !now.Before(w.markDue) {
+	if w.j.probe.Swap(false) || !w.markDue.IsZero() && !now.Before(w.markDue) {
 		w.writeMark()
 	}
 }
@@ -314,12 +316,14 @@ func (w *writer) nextMark() mark {
 
 // writeMark makes the mark say what is durable. A failure poisons the journal.
 func (w *writer) writeMark() error {
+	began := time.Now()
 	if err := w.mark.write(w.nextMark()); err != nil {
 		w.j.fail(err)
 		return w.j.failure.err()
 	}
 	w.markDue = time.Time{}
 	w.j.stats.marked()
+	w.j.stats.countWrite(time.Since(began))
 	return nil
 }
 

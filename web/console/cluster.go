@@ -67,6 +67,9 @@ func nodesOf(s *client.Status) (all []node) {
 		case "starting", "seeding":
 			n.Tone = "warning"
 		}
+		if n.State == "ok" && n.SlowDisk {
+			n.Tone = "warning"
+		}
 		if n.State == "starting" && s.Health == client.HealthNoQuorum {
 			n.State = "waiting for a quorum"
 		}

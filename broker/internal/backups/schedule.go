@@ -103,7 +103,7 @@ func (b *Service) assignRun(row *storage.Backups, run storage.BackupRun) {
 }
 
 // rankWriters returns the nodes that can make a backup, first those that lead the fewest mail groups, and last those
-// that are joining or leaving.
+// that are joining or leaving or have a slow disk.
 func (b *Service) rankWriters() (nodes []string) {
 	leads := map[string]int{b.o.Self: 1}
 	for group := 1; group <= b.o.Groups; group++ {
@@ -115,7 +115,10 @@ func (b *Service) rankWriters() (nodes []string) {
 		}
 	}
 	for _, m := range b.node.MemberStatuses() {
-		if m.Node == b.o.Self || m.Reachable && m.Lacks == membership.LacksNothing {
+		if m.SlowDisk {
+			leads[m.Node] += 2 * (b.o.Groups + 1)
+		}
+		if m.Node == b.o.Self || m.Reachable && !m.Stalled && m.Lacks == membership.LacksNothing {
 			nodes = append(nodes, m.Node)
 		}
 	}
@@ -130,11 +133,22 @@ func (b *Service) rankWriters() (nodes []string) {
 	return nodes
 }
 
+var errStalled = errors.New("the node's disk is stalled")
+
+// isStalled reports whether the disk of a node hangs. Such a node still answers, but reaches no point of a backup.
+func isStalled(self Node, node string) bool {
+	return slices.ContainsFunc(self.MemberStatuses(),
+		func(m membership.MemberStatus) bool { return m.Node == node && m.Stalled })
+}
+
 // watchRun asks the node that runs how far it is, and records the end of the run.
 func (b *Service) watchRun(ctx context.Context, run storage.BackupRun) {
 	call := &peerrpc.BackupProgress{Point: run.Point}
 	call.Detailed = b.node.Control().Level() >= machine.LevelExactBackups
 	err := b.o.Peers.Call(ctx, run.Node, call)
+	if err == nil && run.Node != b.o.Self && isStalled(b.node, run.Node) {
+		err = errStalled // The node would go on reporting a run that cannot end.
+	}
 	report := runReport{point: run.Point}
 	if err == nil {
 		report.BackupReport = call.Reply

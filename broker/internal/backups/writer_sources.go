@@ -124,7 +124,7 @@ func (w *writer) rankHolders(group uint16) []string {
 		all := w.node.Holdings(node)
 		i := slices.IndexFunc(all, func(h peerrpc.Holding) bool { return h.Group == group })
 		switch {
-		case node != w.o.Self && !w.o.Peers.Reachable(node):
+		case node != w.o.Self && !w.o.Peers.Reachable(node), isStalled(w.node, node):
 			drawbacks[node] = 5
 		case i < 0:
 			drawbacks[node] = 4

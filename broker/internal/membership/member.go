@@ -25,6 +25,7 @@ type MemberStatus struct {
 	Zone      string // according to the layout
 	NoVote    bool   // it should vote, but is not yet a voter in every group
 	Stalled   bool   // a write to its journal is hanging
+	SlowDisk  bool   // its disk is far slower than those of the other nodes
 	// HeardMillis is when the member's last report arrived, in Unix milliseconds, or 0 if none has.
 	HeardMillis int64
 }

@@ -81,7 +81,7 @@ func checkNodes(ctx context.Context, c *client.Client) (versions map[string]stri
 	if err != nil {
 		return nil, err
 	}
-	if status.Health != admin.HealthOK {
+	if status.Health != admin.HealthOK && !status.OnlySlowDisks {
 		return nil, fmt.Errorf("the status is %s", strings.ToUpper(status.Health))
 	}
 	versions = map[string]string{}

@@ -1,0 +1,109 @@
+package node
+
+import (
+	"context"
+	"math"
+	"runtime"
+	"sync/atomic"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/raftlog/journal"
+)
+
+// A leader answers nobody before its own disk has the entry, whereas a majority can do without a slow follower. So
+// every node reports how long its latest writes took, and compares that with the reports of the others each second.
+// Only the difference counts: if all disks are slow, another leader would be no better.
+
+const (
+	// A write is far slower than another if it takes slowFactor times as long, and at least slowLeast.
+	slowFactor, slowLeast = 8, 50 * time.Millisecond
+	// A disk is slow when it has been far slower for slowScore more seconds than it has not. It recovers likewise.
+	slowScore = 15
+	// A wait for a processor explains a write that takes less than waitsPerWrite times as long.
+	waitsPerWrite = 4
+)
+
+// diskSpeed judges the speed of this node's disk.
+type diskSpeed struct {
+	writeMillis atomic.Uint32 // the mean time of the latest writes, rounded up; 0 before the first write
+	slow        atomic.Bool
+
+	// Only watchDiskSpeed uses these fields.
+	counted journal.Writes
+	score   int
+}
+
+// watchDiskSpeed compares this node's disk with the others, as long as the node runs.
+func (n *Node) watchDiskSpeed(ctx context.Context) {
+	s := &n.speed
+	for background.NextBeat(ctx, reportLook) == nil {
+		wrote, wasSlow := s.measureWrites(n.journal.Stats().Writes), s.slow.Load()
+		if inDoubt := s.compareWith(n.reports(), measureProcessorWait); inDoubt && !wrote {
+			n.journal.Probe()
+		}
+		switch slow := s.slow.Load(); {
+		case slow && !wasSlow:
+			n.log.Warn("disk is far slower than those of the other nodes; this node hands over its groups",
+				"write_time", s.writeTime())
+		case wasSlow && !slow:
+			n.log.Info("disk is no longer far slower than those of the other nodes")
+		}
+	}
+}
+
+func (s *diskSpeed) writeTime() time.Duration {
+	return time.Duration(s.writeMillis.Load()) * time.Millisecond
+}
+
+// measureWrites notes the mean time of the writes since the last call, and reports whether there were any.
+func (s *diskSpeed) measureWrites(now journal.Writes) bool {
+	count := now.Count - s.counted.Count
+	if count == 0 {
+		return false
+	}
+	mean := (now.Time - s.counted.Time) / time.Duration(count)
+	s.writeMillis.Store(uint32(min(mean.Milliseconds()+1, math.MaxUint16)))
+	s.counted = now
+	return true
+}
+
+// compareWith scores one second. The disk loses if it is far slower than most of the disks whose speed is known.
+// inDoubt is true while any disk stands out. An idle node must then keep writing, so that no old figure decides.
+func (s *diskSpeed) compareWith(reports map[string]report, processorWait func() time.Duration) (inDoubt bool) {
+	own, known, faster := s.writeTime(), 0, 0
+	for _, r := range reports {
+		if r.writeTime > 0 {
+			known++
+		}
+		if r.isFarFasterThan(own) {
+			faster++
+		}
+		inDoubt = inDoubt || isFarSlower(r.writeTime, own)
+	}
+	if 2*faster > known && (s.slow.Load() || own > waitsPerWrite*processorWait()) {
+		s.score = min(s.score+1, slowScore)
+	} else {
+		s.score = max(s.score-1, 0)
+	}
+	if s.score == 0 || s.score == slowScore {
+		s.slow.Store(s.score == slowScore)
+	}
+	return inDoubt || faster > 0 || s.score > 0
+}
+
+func isFarSlower(write, than time.Duration) bool { return write >= max(slowLeast, slowFactor*than) }
+
+// isFarFasterThan reports whether a node is known to need far less time for a write.
+func (r *report) isFarFasterThan(write time.Duration) bool {
+	return r.writeTime > 0 && !r.stalled && isFarSlower(write, r.writeTime)
+}
+
+// measureProcessorWait returns how long a goroutine waits after a blocking call, first for the system and then for its
+// turn in this process. That wait is part of the time of every write, and is longest on a busy leader.
+func measureProcessorWait() time.Duration {
+	began := time.Now()
+	time.Sleep(time.Millisecond)
+	runtime.Gosched()
+	return time.Since(began)
+}
