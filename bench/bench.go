@@ -182,10 +182,15 @@ acknowledgement, measured from when it was due.
 With --kills or --hangs, the command prints the distribution of that many failovers
 instead. A failover lasts from the loss of the leader until every sender has had a new
 message acknowledged. The next one starts when the node has caught up. The nodes use the
-Raft timeout of a cluster on several hosts.`,
+Raft timeout of a cluster on several hosts.
+
+--hung-disks and --slow-disks do the same with the leader's disk, on Linux. Such a failover
+lasts until the senders' median latency is at most twice what it was before the fault.`,
 			Define: func(o *Options, f Flags) {
 				f.IntVar(&o.Kills, "kills", 0, "number of leaders to kill, one after the other")
 				f.IntVar(&o.Hangs, "hangs", 0, "number of leaders to suspend, as if their hosts hung")
+				f.IntVar(&o.HungDisks, "hung-disks", 0, "number of leaders whose fsyncs stop returning")
+				f.IntVar(&o.SlowDisks, "slow-disks", 0, "number of leaders whose fsyncs take 400ms longer")
 			},
 		},
 		{
@@ -266,6 +271,10 @@ type Options struct {
 	Measuring func() (stop func() error, err error)
 	// Progress prints the current step.
 	Progress func(format string, args ...any)
+
+	// HungDisks and SlowDisks are like Kills. They need DelayDisk, which comes from [Delays.ControlDisks].
+	HungDisks, SlowDisks int
+	DelayDisk            func(pid int, by time.Duration) error
 }
 
 // Flags has the methods of a flag set that Define needs. Flag sets of the standard library and of cobra have them.
@@ -322,6 +331,7 @@ func (o *Options) Check() error {
 	}{
 		{"warmup", o.Warmup < 0}, {"rate", o.Rate < 0}, {"backlog", o.Backlog < 0},
 		{"kills", o.Kills < 0}, {"hangs", o.Hangs < 0}, {"rest", o.Rest < 0},
+		{"hung-disks", o.HungDisks < 0}, {"slow-disks", o.SlowDisks < 0},
 	} {
 		if n.negative {
 			return fmt.Errorf("%s must not be negative", n.name)

@@ -31,7 +31,7 @@ type Delays struct {
 // helper is a process that ends when its standard input is closed.
 type helper struct {
 	*exec.Cmd
-	input io.Closer
+	input io.WriteCloser
 }
 
 // Define adds a flag for each delay.
@@ -60,6 +60,23 @@ func (d *Delays) SlowFsync() error {
 	if d.Fsync == 0 {
 		return nil
 	}
+	return d.startFsyncHelper()
+}
+
+// ControlDisks returns a function that delays each fsync of one process, until it is called again. It works for the
+// processes that this one starts afterwards. It cannot be undone, or combined with [Delays.SlowFsync].
+func (d *Delays) ControlDisks() (delayDisk func(pid int, by time.Duration) error, err error) {
+	if err := d.startFsyncHelper(); err != nil {
+		return nil, err
+	}
+	orders := d.helpers[len(d.helpers)-1].input
+	return func(pid int, by time.Duration) error {
+		_, err := fmt.Fprintln(orders, pid, by.Nanoseconds())
+		return err
+	}, nil
+}
+
+func (d *Delays) startFsyncHelper() error {
 	calls, err := interceptFsync()
 	if err != nil {
 		return fmt.Errorf("cannot delay fsync on this system: %w", err)
@@ -181,8 +198,9 @@ func ServeDelay(args []string) error {
 		return err
 	}
 	ended := make(chan error, len(args))
+	var sick sickDisk
 	if args[0] == "fsync" {
-		go func() { ended <- delayCalls(firstFile, delay) }()
+		go func() { ended <- delayCalls(firstFile, delay, sick.delayThread) }()
 	}
 	for i, target := range args[2:] {
 		l, err := net.FileListener(os.NewFile(uintptr(firstFile+i), target))
@@ -191,10 +209,7 @@ func ServeDelay(args []string) error {
 		}
 		go func() { ended <- forward(l, target, delay) }()
 	}
-	go func() {
-		_, err := io.Copy(io.Discard, os.Stdin)
-		ended <- err
-	}()
+	go func() { ended <- sick.followOrders(os.Stdin) }()
 	return <-ended
 }
 

@@ -45,11 +45,12 @@ func interceptFsync() (*os.File, error) {
 	return os.NewFile(fd, "seccomp"), nil
 }
 
-// delayCalls continues each call that interceptFsync has stopped, after a delay.
-func delayCalls(fd uintptr, delay time.Duration) error {
+// delayCalls continues each call that interceptFsync has stopped, after a delay and a call of hold.
+func delayCalls(fd uintptr, delay time.Duration, hold func(thread uint32)) error {
 	type notification struct { // struct seccomp_notif
-		id uint64
-		_  [72]byte
+		id     uint64
+		thread uint32
+		_      [68]byte
 	}
 	type response struct { // struct seccomp_notif_resp
 		id    uint64
@@ -69,6 +70,7 @@ func delayCalls(fd uintptr, delay time.Duration) error {
 		due := time.Now().Add(delay)
 		go func() {
 			sleepExactly(time.Until(due))
+			hold(call.thread)
 			answer := response{id: call.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
 			for errno := unix.EINTR; errno == unix.EINTR; { // other errors mean that the caller is gone
 				_, _, errno = unix.Syscall(unix.SYS_IOCTL, fd, send, uintptr(unsafe.Pointer(&answer)))

@@ -12,4 +12,4 @@ func sleepExactly(d time.Duration) { time.Sleep(d) }
 
 func interceptFsync() (*os.File, error) { return nil, errors.ErrUnsupported }
 
-func delayCalls(uintptr, time.Duration) error { return errors.ErrUnsupported }
+func delayCalls(uintptr, time.Duration, func(uint32)) error { return errors.ErrUnsupported }

@@ -11,9 +11,10 @@ import (
 	"github.com/sealmq/sealmq/client"
 )
 
-// Failovers are the times from the loss of a leader until every sender had a new message acknowledged.
+// Failovers are the times from the loss of a leader until every sender had a new message acknowledged. For a
+// disk, they last from the fault until the senders had their earlier latency.
 type Failovers struct {
-	Fault   string    `json:"fault"`   // kill or hang
+	Fault   string    `json:"fault"`   // kill, hang, hung-disk or slow-disk
 	Seconds []float64 `json:"seconds"` // one value per failover, the shortest first
 	P50S    float64   `json:"p50_s"`
 	P90S    float64   `json:"p90_s"`
@@ -32,15 +33,20 @@ type fault struct {
 	name       string
 	times      int
 	lose, mend func(node string) error
+	prepare    func() error // runs before each loss, unless it is nil
+	await      func() (recovered time.Time, err error)
 }
 
 // failoverNodes is the least number of nodes that can go on without their leader.
 const failoverNodes = 3
 
-// CheckFailovers rejects kills and hangs if the cluster has too few nodes to survive the loss of a leader.
+// HasFailovers reports whether [Recover] measures a series of failovers instead of its usual runs.
+func (o *Options) HasFailovers() bool { return o.Kills+o.Hangs > 0 || o.HasDiskFaults() }
+
+// CheckFailovers rejects failovers if the cluster has too few nodes to survive the loss of a leader.
 func (o *Options) CheckFailovers(nodes int) error {
-	if o.Kills+o.Hangs > 0 && nodes < failoverNodes {
-		return fmt.Errorf("kills and hangs need at least %d nodes", failoverNodes)
+	if o.HasFailovers() && nodes < failoverNodes {
+		return fmt.Errorf("kills, hangs and disk faults need at least %d nodes", failoverNodes)
 	}
 	return nil
 }
@@ -55,9 +61,15 @@ func (l *load) failovers(ctx context.Context, operator *client.Client, senders [
 	}
 	l.run.Store(0)
 	kill := func(node string) error { return nodes.kill(node) }
+	answered := func() (time.Time, error) {
+		err := l.probe(ctx, senders)
+		return time.Now(), err
+	}
 	for _, f := range []fault{
-		{"kill", l.o.Kills, kill, func(string) error { return nodes.start(ctx) }},
-		{"hang", l.o.Hangs, nodes.hang, nodes.Cluster.Resume},
+		{"kill", l.o.Kills, kill, func(string) error { return nodes.start(ctx) }, nil, answered},
+		{"hang", l.o.Hangs, nodes.hang, nodes.Cluster.Resume, nil, answered},
+		l.diskFault(ctx, operator, senders, fault{name: "hung-disk", times: l.o.HungDisks}, hungDiskDelay),
+		l.diskFault(ctx, operator, senders, fault{name: "slow-disk", times: l.o.SlowDisks}, slowDiskDelay),
 	} {
 		var seconds []float64
 		for len(seconds) < f.times {
@@ -93,6 +105,11 @@ func (l *load) failover(
 	if err := l.probe(ctx, senders); err != nil { // so that no backlog of the last one counts
 		return 0, err
 	}
+	if f.prepare != nil {
+		if err := f.prepare(); err != nil {
+			return 0, err
+		}
+	}
 	victim, term, err := nodes.leader(ctx, operator, sealmqMailbox(0))
 	if err != nil {
 		return 0, err
@@ -102,10 +119,11 @@ func (l *load) failover(
 	if err := f.lose(victim); err != nil {
 		return 0, err
 	}
-	if err := l.probe(ctx, senders); err != nil {
+	recovered, err := f.await()
+	if err != nil {
 		return 0, err
 	}
-	took = time.Since(began)
+	took = recovered.Sub(began)
 	if err := f.mend(victim); err != nil {
 		return 0, err
 	}

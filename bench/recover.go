@@ -39,7 +39,7 @@ func Recover(ctx context.Context, t Target, o Options) (*Report, error) {
 			return nil, err
 		}
 	}
-	series := o.Kills+o.Hangs > 0
+	series := o.HasFailovers()
 	if series {
 		o.Runs = 1
 	}

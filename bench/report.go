@@ -22,7 +22,7 @@ type Report struct {
 	PerSecMin    float64 `json:"per_s_min"`
 	PerSecMax    float64 `json:"per_s_max"`
 
-	Failovers []Failovers `json:"failovers,omitempty"` // only for recover with kills or hangs
+	Failovers []Failovers `json:"failovers,omitempty"` // only for recover with a series of faults
 	Idle      []IdleNode  `json:"idle,omitempty"`      // only for idle
 
 	MemorySlope *MemorySlope    `json:"memory_slope,omitempty"` // only for mailboxes with several runs

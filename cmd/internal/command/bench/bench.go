@@ -81,8 +81,8 @@ func newWorkload(a *cli.App, w bench.Workload) *cobra.Command {
 				return err
 			}
 			for _, name := range []string{"runs", "duration", "profile"} {
-				if b.o.Kills+b.o.Hangs > 0 && cmd.Flags().Changed(name) {
-					return fail.Usage("--%s cannot be combined with --kills or --hangs", name)
+				if b.o.HasFailovers() && cmd.Flags().Changed(name) {
+					return fail.Usage("--%s cannot be combined with --kills, --hangs or a disk fault", name)
 				}
 			}
 			for _, name := range startFlags {
@@ -99,8 +99,8 @@ func newWorkload(a *cli.App, w bench.Workload) *cobra.Command {
 	if w.Mailboxes > 0 { // its default is a number
 		c.Flags().Lookup("mailboxes").Usage = "number of mailboxes"
 	}
+	b.delays.Helper = []string{"bench", "delay"}
 	if !w.Own {
-		b.delays.Helper = []string{"bench", "delay"}
 		b.delays.Define(c.Flags())
 	}
 	if w.Define != nil {
@@ -193,6 +193,11 @@ func (b *benchRun) prepared(
 	defer b.delays.Close()
 	if err := b.delays.SlowFsync(); err != nil {
 		return err
+	}
+	if b.o.HasDiskFaults() {
+		if b.o.DelayDisk, err = b.delays.ControlDisks(); err != nil {
+			return err
+		}
 	}
 	disk, err := os.MkdirTemp(b.dir, "sealmq-bench-*")
 	if err != nil {
