@@ -161,7 +161,7 @@ func (s *metadataSearch) permissions(grants *machine.Grants) {
 		}
 	}
 	for _, v := range grants.Revoked()[s.Principal] {
-		s.add(metadata.Block, v.TimeMillis, "revocation of the %s key %x", v.Kind, v.Key)
+		s.add(metadata.RevokedKeys, v.TimeMillis, "%s key %x", v.Kind, v.Key)
 	}
 	for _, rule := range grants.Addresses().Sorted() {
 		if rule.Subject == s.Principal {

@@ -26,6 +26,7 @@ const (
 
 	PastStatements   = "past_statements"
 	Withdrawals      = "withdrawals"
+	RevokedKeys      = "revoked_keys"
 	DeletedMailboxes = "deleted_mailboxes"
 	PatternGrants    = "pattern_grants" // The command line finds these, among the grants that its user may list.
 )
@@ -55,6 +56,7 @@ var Kinds = []Kind{
 		"a deleted mailbox cannot be erased", "7 days after each deletion, if you create a backup daily"},
 	{Block, "the revocation of its certificates", "its certificates would work again",
 		"you run sealmq unblock, after its last certificate has expired"},
+	{RevokedKeys, "its revoked public keys", "a thief could use them again", "the cluster is gone"},
 	{PatternGrants, "grants of others that have the name in a pattern, or in that of a mailbox that it does not own",
 		"they can also apply to the mailboxes of others", "you remove them with sealmq grant rm"},
 	{Changes, "grants, blocks, rules and accounts of others that it has made", "others depend on them",

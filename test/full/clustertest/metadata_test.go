@@ -51,6 +51,7 @@ func useEverything(s *Site, name string) *client.Client {
 	Try(First(c.Block(ctx, "enemy"))).In(t)
 	Check(t, operator.PutStatements(ctx, [][]byte{SignedTitle(name, "own")}))
 	Check(t, operator.WithdrawTitles(ctx, [][]byte{SignedTitle(name, "former")}))
+	Check(t, operator.RevokeKeys(ctx, wire.KeyRevoke{Subject: name, IdentityKeys: [][32]byte{{1}}}))
 	Check(t, operator.ForgetCertificates(ctx, name))
 	Check(t, operator.PutStatements(ctx, [][]byte{SignedTitle(name, "own")}))
 	Try(c.CreateMailbox(ctx, "deleted")).In(t)
