@@ -107,7 +107,11 @@ func (c *caller) composeKeyrings(g *mailGroup, mb *storage.Mailbox, m *wire.Keyr
 		k.kept = append(k.kept, keptKeyring{mb.Identity, end, g.NowMillis(), k.current})
 	}
 	k.current = m.Keyring
-	return k.marshal(), nil
+	stored := k.marshal()
+	if len(parseKeyrings(stored).kept) < len(k.kept) {
+		c.server.log.Warn("a mailbox has no room for the keyring of a replaced identity; only earlier backups have it")
+	}
+	return stored, nil
 }
 
 // findEndEpoch returns an epoch above all that the mailbox's senders have used.
