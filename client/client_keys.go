@@ -60,9 +60,18 @@ func (c *Client) ReclaimMailboxes(ctx context.Context) (names []string, err erro
 		}
 		if reclaimed {
 			names = append(names, name)
+			c.warnOfInvalidLabels(ctx, name)
 		}
 	}
 	return names, nil
+}
+
+// warnOfInvalidLabels warns if the labels of a reclaimed mailbox were signed by a key that the identity cannot trust.
+func (c *Client) warnOfInvalidLabels(ctx context.Context, name string) {
+	if _, err := c.Labels(ctx, name); errs.Is(err, CodeBadSeal) {
+		c.warn(name, "another key has signed the labels, so they are invalid, and SQS requests fail; review and "+
+			"adopt them with: sealmq mailbox label NAME --unverified")
+	}
 }
 
 // HandOver transfers this client's mailboxes to a new key of the same identity. next must be connected with the new

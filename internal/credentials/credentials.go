@@ -25,7 +25,8 @@ const (
 	NamesEnforced = "names.enforced" // empty; the certificate for the request must enforce names
 	Identity      = "identity.key"
 	Lineage       = "identity.former"
-	NextIdentity  = "identity.next" // during a rekey
+	NextIdentity  = "identity.next"     // during a rekey
+	LastSwitch    = "identity.switched" // the public keys before and after the last rekey in two steps
 	Organisations = "orgs.toml"
 	Pins          = "pins.toml"
 	PinNotes      = "pins.seen"

@@ -66,8 +66,11 @@ func (f *File) SwitchKey(ctx context.Context, o client.Options) (mailboxes []str
 	if mailboxes, err = rekey.HandOver(ctx, c, o, next); err != nil {
 		return nil, err
 	}
+	f.Parts[credentials.LastSwitch] = encodeSwitch(present.PublicKey(), next.PublicKey())
 	return mailboxes, f.promoteKey(part, present, next)
 }
+
+func encodeSwitch(from, to [32]byte) []byte { return append(from[:], to[:]...) }
 
 // openIdentity returns the identity with its lineage. It must have no passphrase.
 func (f *File) openIdentity() (*envelope.Identity, error) {

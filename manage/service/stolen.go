@@ -250,7 +250,13 @@ func (t *theft) reclaimMailboxes(ctx context.Context, connect func(client.Option
 	if t.localKeys {
 		return unclaimed("some keep their keys on the service's hosts")
 	}
-	c, err := connect(client.FromCredentials(t.Parts.Marshal()))
+	o := client.FromCredentials(t.Parts.Marshal())
+	o.OnEvent = func(e client.Event) {
+		if e.Kind == client.EventWarning {
+			t.say("warning: %s: %v", cmp.Or(e.Mailbox, t.former.Name()), e.Err)
+		}
+	}
+	c, err := connect(o)
 	if err != nil {
 		return unclaimed(err)
 	}

@@ -163,7 +163,7 @@ func (u Update) FromCA(ctx context.Context, ca string, operator *client.Client, 
 		}
 	}
 	if issued.Name.Role == local.Service && (newKey || !issued.Blocked) {
-		err = u.signSuccessor(ctx, ca, issued.Name.ID, operator)
+		err = u.signSuccessor(ctx, ca, issued.Name.ID, operator, newKey)
 	}
 	u.revokeReplaced(ctx, ca, operator, plan.WithoutKept(ca))
 	return err
@@ -248,8 +248,9 @@ func (u Update) replaceTLSKey(ca string, old *local.Certificate, r pki.Replaceme
 	return old.Retire(ca)
 }
 
-// signSuccessor has the organisation sign the identity key, if a rekey leads to it from the signed one.
-func (u Update) signSuccessor(ctx context.Context, ca, holder string, operator *client.Client) error {
+// signSuccessor has the organisation sign the identity key, if a rekey leads to it from the signed one. newKey
+// says that the TLS key was replaced too, which is no part of a routine rekey.
+func (u Update) signSuccessor(ctx context.Context, ca, holder string, operator *client.Client, newKey bool) error {
 	signer, err := local.OpenOrganisation(ca)
 	if err != nil || !signer.CanSign() || u.Parts[credentials.Lineage] == nil {
 		return err
@@ -273,6 +274,11 @@ func (u Update) signSuccessor(ctx context.Context, ca, holder string, operator *
 			return &fail.Error{Exit: fail.ExitPartial, Code: "partial",
 				Message: "the file is updated, but the organisation has signed another identity key",
 				Hint:    fmt.Sprintf("if this file has the newest key, run: sealmq org sign %s %x", name, key)}
+		}
+		if !newKey && bytes.Equal(u.Parts[credentials.LastSwitch], encodeSwitch(signed.Key, key)) {
+			if err := signer.NoteRoutineRekey(name, key); err != nil {
+				return err
+			}
 		}
 		if signed, err = signer.SignName(name, key, signed.Until.Sub(signed.Issued)); err != nil {
 			return err

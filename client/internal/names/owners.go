@@ -204,7 +204,7 @@ func whyUnsigned(v org.Verdict) (reason, hint string) {
 	case v.Other:
 		return "is not the key that the organisation has signed for this name",
 			"If a restore has brought back a former key, the owner runs: sealmq mailbox create MAILBOX --ensure. " +
-				"If the service has a new key, " + sign
+				"After a theft, it runs: sealmq mailbox reclaim --yes. If the service has a new key, " + sign
 	case !v.Until.IsZero():
 		return "was signed only until " + v.Until.Format(time.DateOnly),
 			"If the service should still have access, run this where the organisation's key is: sealmq renew NAME"

@@ -178,8 +178,8 @@ func (i *idCommand) switchKey(ctx context.Context, path string) error {
 		return err
 	}
 	d.Reclaimed, d.FormerKeyFile = mailboxes, path
-	i.Out.Say("now have the new key signed on the CA machine: sealmq service update %s, or sealmq org sign %s %s",
-		path, d.Name, d.Key)
+	i.Out.Say("now have the new key signed on the CA machine: sealmq service update %s, or sealmq org sign %s %s "+
+		"--routine", path, d.Name, d.Key)
 	i.Out.Say("after that, deploy the file at any time, and create a new backup. The prepared file keeps working")
 	return i.Out.Document(d)
 }

@@ -414,6 +414,7 @@ from the service's own host, with "sealmq id show --key", and never through the 
 You need this command only for a service that was created before the organisation, or
 that was rekeyed on another host.`,
 	}
+	routine := c.Flags().Bool("routine", false, "do not revoke the former key because of an earlier block")
 	return o.with(o.lifetimeFlag(c), func(ctx context.Context, found *local.Organisation, args []string) error {
 		key, err := parseIdentityKey(args[1])
 		if err != nil {
@@ -421,6 +422,11 @@ that was rekeyed on another host.`,
 		}
 		if err := pki.CheckID(args[0]); err != nil {
 			return fail.Usage("service name: %v", err)
+		}
+		if *routine {
+			if err := found.NoteRoutineRekey(args[0], key); err != nil {
+				return err
+			}
 		}
 		plan := renewal.PlanReplacement(o.ca, args[0])
 		s, err := found.SignName(args[0], key, time.Duration(o.life))

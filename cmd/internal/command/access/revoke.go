@@ -31,8 +31,8 @@ func revokeMissed(ctx context.Context, a *cli.App, c *client.Client, ca, name st
 // revokeBeforeUnblock fails if an unblock would bring a replaced key back, unless the operator confirms that.
 func revokeBeforeUnblock(ctx context.Context, a *cli.App, c *client.Client, name string) error {
 	if err := revokeMissed(ctx, a, c, "", name); err != nil && !a.Yes {
-		return fail.Advise(err, "the keys of %s that were replaced under the block may work again. To unblock "+
-			"anyway, add --yes", name)
+		return fail.Advise(err, "after a theft, leave %s blocked: its newer certificates work in spite of the block. "+
+			"To unblock it, although the replaced keys may then work again, add --yes", name)
 	}
 	return nil
 }

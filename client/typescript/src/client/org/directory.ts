@@ -332,7 +332,7 @@ function whyUnsigned({ other, past }: Verdict): [reason: string, hint: string] {
     'sealmq org sign NAME KEY'
   const repair =
     'If a restore has brought back a former key, the owner runs: sealmq mailbox create MAILBOX --ensure. ' +
-    `If the service has a new key, ${sign}`
+    `After a theft, it runs: sealmq mailbox reclaim --yes. If the service has a new key, ${sign}`
   if (other) return ['is not the key that the organisation has signed for this name', repair]
   const renew = "If the service should still have access, run this where the organisation's key is: sealmq renew NAME"
   if (past) return [`was signed only until ${dateOf(past.until)}`, renew]
