@@ -76,6 +76,8 @@ var faults = append([]fault{
 var lastingFaults = []fault{
 	{"hanging disk", world.AllFaults, 0, hangingDisk},
 	{"disk that stays slow", world.AllFaults, 0, lastingSlowDisk},
+	{"frozen worker", world.AllFaults, 0, frozenWorker},
+	{"broken worker", world.AllFaults, 0, brokenWorker},
 }
 
 var bareMajorityFault = fault{"bare majority", world.AllFaults, 1, bareMajority}

@@ -34,6 +34,9 @@ func Hosts(nodes ...*Node) (all []*simnet.Host) {
 	return all
 }
 
+// NewHost returns a host that belongs to no node or identity.
+func (w *World) NewHost() *simnet.Host { return w.network.NewHost() }
+
 // ClientHosts returns the hosts of all identities except the operator "admin".
 func (w *World) ClientHosts() (all []*simnet.Host) {
 	w.mu.Lock()
