@@ -37,8 +37,10 @@ func TestBusyNodeDrainsL0(t *testing.T) {
 	const unusedGroup = 2
 	b := n.stores.NewBatch(unusedGroup)
 	defer b.Close()
+	record := make([]byte, 40<<10) // A small store would have its files merged instead.
+	rand.NewChaCha8([32]byte{}).Read(record)
 	for number := range uint64(150) {
-		b.PutKeyRecord(number, 1, []byte("record"))
+		b.PutKeyRecord(number, 1, record)
 		b.PutKeyring(number, &storage.Keyring{Version: 1})
 		if err := errors.Join(b.Commit(&storage.Marks{}, nil), n.stores.FlushOne(storage.State)); err != nil {
 			t.Fatal(err)
