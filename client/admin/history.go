@@ -114,6 +114,9 @@ func (c *Client) History(ctx context.Context, o HistoryOptions) (*History, error
 	}
 	if o.Mailbox == "" {
 		h.Periods = mergePeriods(m, answers)
+		if len(missing) == 0 {
+			h.Periods = markTotalOutages(h.Periods, answers)
+		}
 		h.Events = mergeEvents(answers)
 	}
 	return h, nil
@@ -209,6 +212,31 @@ func mergePeriods(m *wire.HistoryGet, answers []*nodeHistory) (periods []HealthP
 		}
 	}
 	return periods
+}
+
+// markTotalOutages turns a gap between two records into a time without a quorum, if every node was down then.
+func markTotalOutages(periods []HealthPeriod, answers []*nodeHistory) (marked []HealthPeriod) {
+	for i, p := range periods {
+		mayHaveRun := func(a *nodeHistory) bool { return !a.wasDownAt(p.From.UnixMilli()) }
+		if p.Health == HealthUnknown && i > 0 && i < len(periods)-1 && !slices.ContainsFunc(answers, mayHaveRun) {
+			p.Health = HealthNoQuorum
+		}
+		if last := len(marked) - 1; last >= 0 && marked[last].Health == p.Health {
+			marked[last].Until = p.Until
+		} else {
+			marked = append(marked, p)
+		}
+	}
+	return marked
+}
+
+// wasDownAt reports whether the first thing that a node has recorded after a time is its own start.
+func (h *nodeHistory) wasDownAt(millis int64) bool {
+	return slices.ContainsFunc(h.Events, func(e wire.HistoryEvent) bool {
+		precedesStart := func(p wire.HealthPeriod) bool { return p.FromMillis > millis && p.FromMillis < e.TimeMillis }
+		return e.Kind == wire.HistoryStarted && e.Node == h.node && e.TimeMillis >= millis &&
+			!slices.ContainsFunc(h.Periods, precedesStart)
+	})
 }
 
 // mergeEvents lists an event once, even if several nodes have seen it.

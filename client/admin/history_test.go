@@ -41,6 +41,25 @@ func TestHistoryOfANodeThatWasCutOff(t *testing.T) {
 	}
 }
 
+func TestGapBeforeARestartOfAllNodesIsAnOutage(t *testing.T) {
+	view := func(node string, started int64) *nodeHistory {
+		return &nodeHistory{node, wire.HistoryReply{
+			Periods: []wire.HealthPeriod{
+				{FromMillis: 10, UntilMillis: 20, Health: HealthOK},
+				{FromMillis: 30, UntilMillis: 40, Health: HealthOK},
+			},
+			Events: []wire.HistoryEvent{{TimeMillis: started, Node: node, Kind: wire.HistoryStarted}},
+		}}
+	}
+	for started, want := range map[int64]string{10: HealthUnknown, 30: HealthNoQuorum, 45: HealthUnknown} {
+		answers := []*nodeHistory{view("n1", 30), view("n2", started)}
+		got := markTotalOutages(mergePeriods(&wire.HistoryGet{UntilMillis: 50}, answers), answers)
+		if len(got) != 5 || got[0].Health != HealthUnknown || got[2].Health != want {
+			t.Errorf("n2 has started at %d: %v", started, got)
+		}
+	}
+}
+
 func TestShortHistoryHasAPoint(t *testing.T) {
 	for _, mailbox := range []string{"", "orders"} {
 		o := HistoryOptions{Mailbox: mailbox, Since: time.Second}
