@@ -243,7 +243,7 @@ func TestWorkStopsGracefully(t *testing.T) {
 		time.Sleep(time.Second)
 		w.stopsAfter(stop, 20*time.Second, "")
 		w.expect(1, stateAcked, 1, 0)
-		w.expect(2, stateReady, 0, 0)
+		w.expect(2, stateReady, 1, 0)
 		w.expect(3, stateReady, 1, 1) // a failure of its own stays one
 		w.expect(4, stateReady, 0, 0)
 		if told := w.told(EventError); len(told) != 1 {
@@ -259,7 +259,7 @@ func TestWorkLeavesAHandlerThatHangs(t *testing.T) {
 		time.Sleep(time.Second)
 		w.stopsAfter(stop, 23*time.Second, CodeTimeout)
 		time.Sleep(time.Minute)
-		w.expect(1, stateReady, 0, 0)
+		w.expect(1, stateReady, 1, 0)
 		if n := len(taken[*wire.Ack](w.f)); n > 0 {
 			t.Error("it acked a message that it had given back")
 		}
@@ -628,7 +628,7 @@ func TestBatchLosesALease(t *testing.T) {
 		w.f.boxes["box"].messages[0].state = stateDead
 		w.f.mu.Unlock()
 		time.Sleep(time.Minute)
-		w.expect(2, stateAcked, 1, 0)
+		w.expect(2, stateAcked, 2, 0)
 		if stop(); !slices.Equal(verdicts, []Verdict{VerdictLost, VerdictReleased, VerdictDone}) {
 			t.Error(verdicts)
 		}

@@ -72,7 +72,7 @@ func (d *download) Close() error {
 func (d *download) fetch(index uint32) (init, body []byte, err error) {
 	for len(d.ahead) < int(min(piecesAhead, d.m.large.link.Index-index)) {
 		next, answer := index+uint32(len(d.ahead)), make(chan fetchedPiece, 1)
-		if !d.m.c.transport.Go(func() { answer <- d.get(next) }) {
+		if !d.m.c.transport.Go(func() { answer <- d.awaitPiece(next) }) {
 			return nil, nil, errs.New(CodeClosed, errs.ErrClosed, "")
 		}
 		d.ahead = append(d.ahead, answer)
@@ -85,6 +85,18 @@ func (d *download) fetch(index uint32) (init, body []byte, err error) {
 		return nil, nil, nil
 	}
 	return got.Inits[0], got.Items[0].Body, nil
+}
+
+// awaitPiece gets a piece. For a handler, it waits until an outage has ended, so that the job need not start again.
+func (d *download) awaitPiece(index uint32) fetchedPiece {
+	for {
+		got := d.get(index)
+		// A node that cannot read the piece answers with CodeUnavailable, and that may last.
+		waits := d.m.subscribed && IsOutage(got.err) && !errs.Is(got.err, CodeUnavailable)
+		if !waits || d.m.decided.Load() || d.m.c.ctx.Err() != nil || !pace.Sleep(d.ctx, pace.BackoffMost) {
+			return got
+		}
+	}
 }
 
 func (d *download) get(index uint32) (got fetchedPiece) {

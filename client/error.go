@@ -105,3 +105,10 @@ const (
 //
 // *Error implements error. Its Unwrap method returns Err, and its Is method reports whether the target equals Code.
 type Error = errs.Error
+
+// IsOutage reports whether a call has failed because the cluster was unreachable, had no leader or did not answer in
+// time. The call may still have had its effect; see [Error.Outcome].
+func IsOutage(err error) bool {
+	return errs.Is(err, CodeUnreachable) || errs.Is(err, CodeTimeout) || errs.Is(err, CodeNotLeader) ||
+		errs.Is(err, CodeUnavailable) || errs.Is(err, CodeShuttingDown)
+}

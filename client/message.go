@@ -66,20 +66,22 @@ type Message struct {
 	// before the cluster's upgrade was finished.
 	Principal string
 
-	counted  bool             // the node has said Failures
-	stranger bool             // the sender is not pinned
-	mark     sealMark         // see Digest
-	session  *acceptedSession // nil unless the message was received
-	replyKey *[32]byte        // see ReplyToOther
-	large    *largeBody
-	owed     *owedReceipt // nil unless the sender has asked for a receipt
-	receipt  *Receipt     // what the message stands for, if it was received as a receipt
+	counted    bool             // the node has said Failures
+	subscribed bool             // a subscription keeps the lease, even through an outage
+	stranger   bool             // the sender is not pinned
+	mark       sealMark         // see Digest
+	session    *acceptedSession // nil unless the message was received
+	replyKey   *[32]byte        // see ReplyToOther
+	large      *largeBody
+	owed       *owedReceipt // nil unless the sender has asked for a receipt
+	receipt    *Receipt     // what the message stands for, if it was received as a receipt
 
-	c         *Client
-	lease     atomic.Pointer[lease]
-	decided   atomic.Bool             // the program has acked or nacked it, or its handler has returned
-	confirmed atomic.Bool             // the program has acked it, and the cluster has confirmed that
-	nacked    atomic.Pointer[verdict] // how, if it was a nack
+	c          *Client
+	lease      atomic.Pointer[lease]
+	decided    atomic.Bool             // the program has acked or nacked it, or its handler has returned
+	confirmed  atomic.Bool             // the program has acked it, and the cluster has confirmed that
+	unanswered atomic.Bool             // the program's last ack or nack has failed in an outage
+	nacked     atomic.Pointer[verdict] // how, if it was a nack
 }
 
 // tries returns what the delay after a failure goes by: the failures with this one, or else the deliveries.
@@ -231,12 +233,16 @@ func (m *Message) settle(ctx context.Context, v verdict, cause error) error {
 		op.died = func() { m.c.died(m.Mailbox, m.Seq, m, cause) }
 	}
 	m.c.settle(settleKey{l.mailbox, l.id, v}, op)
+	var err error
 	select {
-	case err := <-result:
-		return err
+	case err = <-result:
 	case <-ctx.Done():
-		return errs.Ended(context.Cause(ctx), nil, true)
+		err = errs.Ended(context.Cause(ctx), nil, true)
 	}
+	if v.kind != verdictExtend {
+		m.unanswered.Store(IsOutage(err))
+	}
+	return err
 }
 
 // ackAnswered takes the result of an ack by the program.

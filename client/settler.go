@@ -147,6 +147,9 @@ func (s *settler) round(round []*settling) {
 				}
 				g.done(failed, nil)
 			}
+			if gone != nil { // Subscriptions repeat their verdicts at once.
+				pace.Sleep(ctx, releasePause)
+			}
 			return
 		}
 	}

@@ -296,19 +296,21 @@ func (s *subscription) close() {
 // abandon releases the messages that workers still have, and returns how many of them are opened.
 func (s *subscription) abandon() (begun int) {
 	s.abandoned.Store(true)
-	var left []*incoming
+	left := map[*incoming]verdict{}
 	s.mu.Lock()
 	for in := range s.held.Values() {
 		if !in.open() {
 			continue
 		}
-		if left = append(left, in); in.message != nil {
+		left[in] = released
+		if in.message != nil {
+			left[in] = interrupted
 			begun++
 		}
 	}
 	s.mu.Unlock()
-	for _, in := range left {
-		s.decide(in, released, nil)
+	for in, v := range left {
+		s.decide(in, v, nil)
 	}
 	return begun
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -50,7 +51,7 @@ type incoming struct {
 	acked   bool                    // the verdict is an ack
 	lost    bool                    // another receiver has it, or will
 	skipped bool                    // it is ordered, and goes back without a result
-	lastAck bool                    // see ackAgain
+	lastTry bool                    // see mayRepeat
 
 	suspect bool // see isolate
 }
@@ -198,21 +199,28 @@ func (s *subscription) release(unread []*incoming) (wait func()) {
 			continue
 		}
 		answers.Add(1)
-		s.c.settle(settleKey{l.mailbox, l.id, released}, settleOp{seq: in.seq, then: func(err error) {
-			s.answered(in, err)
-			answers.Done()
-		}})
+		s.sendVerdict(in, l, released, nil, answers.Done)
 	}
 	return answers.Wait
 }
 
 // decide sends the verdict on a message, unless it has one. cause is the error that has led to it, if one has.
 func (s *subscription) decide(in *incoming, v verdict, cause error) {
-	l := s.beginVerdict(in, v)
-	if l == nil {
-		return
+	if l := s.beginVerdict(in, v); l != nil {
+		s.sendVerdict(in, l, v, cause, func() {})
 	}
-	op := settleOp{seq: in.seq, then: func(err error) { s.answered(in, err) }}
+}
+
+// sendVerdict sends a verdict until it has its answer, and then calls done.
+func (s *subscription) sendVerdict(in *incoming, l *lease, v verdict, cause error, done func()) {
+	op := settleOp{seq: in.seq, then: func(err error) {
+		if err != nil && s.mayRepeat(in, err) {
+			s.sendVerdict(in, l, v, cause, done)
+			return
+		}
+		s.answered(in, err)
+		done()
+	}}
 	if v.kind == verdictAck { // other verdicts can come while a worker is opening the message
 		op.receipt = in.message.signedReceipt()
 	}
@@ -220,6 +228,19 @@ func (s *subscription) decide(in *incoming, v verdict, cause error) {
 		op.died = func() { s.onError(s.c.died(in.from.name, in.seq, in.message, cause)) }
 	}
 	s.c.settle(settleKey{l.mailbox, l.id, v}, op)
+}
+
+// mayRepeat reports whether a verdict that has failed is sent again. A verdict must outlast an outage, or its message
+// would be handled again. The ack of an ordered message is repeated whatever has delayed it, because the node would
+// refuse the acks of its successors. A subscription that is stopping repeats only such an ack, and only once.
+func (s *subscription) mayRepeat(in *incoming, err error) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if in.lastTry || s.c.ctx.Err() != nil {
+		return false
+	}
+	in.lastTry = s.running.Err() != nil
+	return IsOutage(err) && !in.lastTry || in.lane != nil && in.acked && errs.RanOut(errs.As(err))
 }
 
 // beginVerdict counts the verdict on a message and returns the message's lease, or nil if it has a verdict already.
@@ -232,7 +253,7 @@ func (s *subscription) beginVerdict(in *incoming, v verdict) *lease {
 	s.verdicts++
 	s.window.sent(in)
 	in.decided, in.acked = true, v.kind == verdictAck
-	if in.lane != nil && v == released {
+	if in.lane != nil && v.isRelease() {
 		in.skipped = true
 	}
 	return in.lease
@@ -240,10 +261,7 @@ func (s *subscription) beginVerdict(in *incoming, v verdict) *lease {
 
 // answered takes the result of a verdict.
 func (s *subscription) answered(in *incoming, err error) {
-	if err != nil && in.lane != nil && s.ackAgain(in, err) {
-		return
-	}
-	if err != nil && (in.lane == nil || s.unsettled(in, err)) {
+	if err != nil && (in.lane == nil || s.unsettled(in, err)) && !s.isKnownLoss(in) {
 		s.report("cannot settle a message", in, in.message, err)
 	}
 	s.mu.Lock()
@@ -253,6 +271,13 @@ func (s *subscription) answered(in *incoming, err error) {
 	if s.verdicts--; s.verdicts == 0 || in.lane != nil {
 		s.settled.Broadcast()
 	}
+}
+
+// isKnownLoss reports whether a message was given back after the program had been told that its lease was lost.
+func (s *subscription) isKnownLoss(in *incoming) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return in.lost && !in.acked
 }
 
 // forget forgets a message. The node may deliver it again. The caller holds the lock.

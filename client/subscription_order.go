@@ -241,21 +241,6 @@ func (s *subscription) sweepLanes(now time.Time) {
 	}
 }
 
-// ackAgain repeats an acknowledgement that has run out of time, and reports whether it did. Otherwise the node would
-// refuse the acknowledgements of its successors, and all of them would be handled again. The repetition shares a
-// request with the successors. A subscription that is stopping repeats it only once.
-func (s *subscription) ackAgain(in *incoming, err error) bool {
-	s.mu.Lock()
-	l, again := in.lease, in.acked && !in.lastAck && errs.RanOut(errs.As(err)) && s.c.ctx.Err() == nil
-	in.lastAck = s.running.Err() != nil
-	s.mu.Unlock()
-	if again {
-		op := settleOp{seq: in.seq, receipt: in.message.signedReceipt(), then: func(err error) { s.answered(in, err) }}
-		s.c.settle(settleKey{l.mailbox, l.id, verdict{kind: verdictAck}}, op)
-	}
-	return again
-}
-
 // unsettled takes the failure of a verdict on an ordered message. It reports whether the program should hear of it.
 func (s *subscription) unsettled(in *incoming, err error) bool {
 	s.mu.Lock()

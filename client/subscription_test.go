@@ -764,3 +764,33 @@ func TestPuttingOffIsNoError(t *testing.T) {
 		t.Errorf("its text: panic: %v", v)
 	}
 }
+
+func TestResultOutlastsAnOutage(t *testing.T) {
+	for _, kind := range []string{"returned", "explicit", "impatient"} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFake(t, 1)
+			alice, bob := pair(t, f)
+			if kind == "impatient" {
+				bob.transport.GiveUpRefused = testPatience
+			}
+			mustSend(t, alice, "box", "job")
+			runs := 0
+			stop := subscribe(t, bob, func(ctx context.Context, m *Message) error {
+				runs++
+				if runs == 1 {
+					f.setDown("n1", true)
+				}
+				if kind == "explicit" {
+					return m.Ack(ctx)
+				}
+				return nil
+			}, Lease(time.Hour))
+			time.Sleep(3 * time.Minute)
+			f.setDown("n1", false)
+			time.Sleep(15 * time.Second)
+			if err := stop(); err != nil || runs != 1 || !emptied(t, bob) {
+				t.Errorf("%s: the job ran %d times: %v", kind, runs, err)
+			}
+		})
+	}
+}

@@ -78,14 +78,14 @@ func (s *subscription) show(in *incoming, cancel context.CancelCauseFunc) bool {
 		return false
 	}
 	lost := in.lost || !now.Before(in.lease.ends()) // another receiver has the message by now, or will get it
-	if lost {
-		s.forget(in)
-	}
+	in.lost = lost
 	in.message, in.cancel = m, cancel
+	m.subscribed = true
 	m.lease.Store(in.lease)
 	s.mu.Unlock()
 	if lost {
 		s.report("a lease expired before its message was handled", in, m, errLeaseLost)
+		s.decide(in, released, nil) // After an outage, the lease still holds.
 	}
 	return !lost
 }
@@ -131,11 +131,15 @@ func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Ti
 		if own := m.nacked.Load(); own != nil {
 			v = *own
 		}
+		if m.unanswered.Load() {
+			s.decide(in, v, nil)
+			break
+		}
 		s.mu.Lock()
 		s.forget(in)
 		s.mu.Unlock()
 	case s.abandoned.Load(), err == nil && !m.awaitPin(ctx):
-		v = released
+		v = interrupted
 		s.decide(in, v, nil)
 	case err == nil:
 		m.signReceipt(ctx)
@@ -161,7 +165,7 @@ func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Ti
 			h.End(handled)
 		}
 	}
-	return v == released
+	return v.isRelease()
 }
 
 // judge returns the verdict that a handler's error stands for, and reports the error if it is one.
@@ -169,11 +173,11 @@ func (s *subscription) judge(ctx context.Context, in *incoming, panicked bool, e
 	with, explicit := errors.AsType[*NackError](err)
 	// Handlers do not always pass on the error of their context, and some watch that of the whole call.
 	gaveUp := errors.Is(err, context.Canceled) || ctx.Err() != nil && !explicit
-	interrupted := s.opts.graceful && s.running.Err() != nil || context.Cause(ctx) == errLeaseLost
+	cancelled := s.opts.graceful && s.running.Err() != nil || context.Cause(ctx) == errLeaseLost
 	switch {
 	case panicked:
-	case interrupted && gaveUp:
-		return released
+	case cancelled && gaveUp:
+		return interrupted
 	case !explicit || with.Err != nil:
 		s.report("a handler failed", in, in.message, err)
 	}
@@ -343,7 +347,7 @@ func (s *subscription) callBatch(ctx context.Context, batch []*incoming, began t
 		case singly && in.message.decided.Load():
 			pause = s.conclude(ctx, in, began, false, nil) || pause
 		case singly && s.running.Err() != nil:
-			s.conclude(ctx, in, began, false, NackWith(nil, Release()))
+			s.conclude(ctx, in, began, false, NackWith(nil, Interrupted()))
 		case singly:
 			pause = s.callBatch(ctx, batch[i:i+1], began) || pause
 		case panicked:

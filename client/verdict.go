@@ -18,6 +18,7 @@ type verdict struct {
 	final       bool // with NackReject: the message is dead at once
 	alone       bool // with verdictExtend: see isolate
 	retake      bool // with verdictExtend: see Message.Retake
+	interrupted bool // with NackRetry: see Interrupted
 	shortened   bool // the delay that was asked for is above DelayMost
 	appCode     uint32
 	delayMillis uint32
@@ -34,7 +35,7 @@ const (
 	VerdictFailed     Verdict = "failed"      // retried with backoff, or dead-lettered after too many failures
 	VerdictNotNow     Verdict = "not_now"     // redelivered without counting a failure
 	VerdictNeverAgain Verdict = "never_again" // moved to the dead-letter queue
-	VerdictReleased   Verdict = "released"    // returned as if it had never been delivered
+	VerdictReleased   Verdict = "released"    // returned unhandled; see [Release] and [Interrupted]
 	VerdictLost       Verdict = "lost"        // not settled, because the lease expired
 )
 
@@ -54,13 +55,19 @@ func (v verdict) name() Verdict {
 		return VerdictNeverAgain
 	case v.nack == wire.NackReject:
 		return VerdictFailed
-	case v.nack == wire.NackRelease:
+	case v.nack == wire.NackRelease, v.interrupted:
 		return VerdictReleased
 	}
 	return VerdictNotNow
 }
 
-var released = verdict{kind: verdictNack, nack: wire.NackRelease}
+var (
+	released    = verdict{kind: verdictNack, nack: wire.NackRelease}
+	interrupted = verdict{kind: verdictNack, nack: wire.NackRetry, interrupted: true}
+)
+
+// isRelease reports whether the verdict makes a message that was not handled to its end available at once.
+func (v verdict) isRelease() bool { return v == released || v == interrupted }
 
 // NotNow returns an error that a [Handler] can return to have its message redelivered after d, without counting a
 // failure. d is clamped to the range from 100 ms to [MaxDelay], and a longer value causes an [EventWarning].
@@ -146,6 +153,10 @@ func Release() NackOption {
 	}
 }
 
+// Interrupted is like [Release] for a message whose handling has begun. The delivery counts as an attempt, so that the
+// next handler can recognise the repetition, but not as a failure.
+func Interrupted() NackOption { return func(v *verdict) { v.interrupted = true } }
+
 const releasePause = 100 * time.Millisecond
 
 // nackOf returns the verdict that options mean. plain is its code if they name none.
@@ -155,6 +166,9 @@ func nackOf(plain wire.NackCode, opts []NackOption) verdict {
 		if option != nil {
 			option(&v)
 		}
+	}
+	if v.interrupted {
+		plain = wire.NackRetry
 	}
 	v.nack = cmp.Or(v.nack, plain)
 	return v

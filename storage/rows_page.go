@@ -55,6 +55,9 @@ type PageLease struct {
 	AnyOrder bool
 	// RepeatUntil is the Unix second until which an attempt that the application has named can be repeated, or 0.
 	RepeatUntil uint32
+	// LengthMillis is how long before its deadline the lease was granted or last extended. It is 0 if the lease gets no
+	// grace after an outage, because it has had one since then or is from below feature level 6.
+	LengthMillis uint32
 }
 
 // Blame determines whether the expiry of a lease counts as a failure of its messages.
@@ -165,6 +168,10 @@ func (l *PageLease) append(dst []byte, parties []party) []byte {
 		dst[flags] |= leaseRepeat
 		dst = codec.AppendU32(dst, l.RepeatUntil)
 	}
+	if l.LengthMillis != 0 {
+		dst[flags] |= leaseLength
+		dst = codec.AppendU32(dst, l.LengthMillis)
+	}
 	return dst
 }
 
@@ -177,7 +184,8 @@ const (
 
 	leaseAnyOrder = 1 << 4 // nothing follows
 	leaseRepeat   = 1 << 5
-	leaseFlags    = 1<<6 - 1
+	leaseLength   = 1 << 6
+	leaseFlags    = 1<<7 - 1
 )
 
 // spanFailures, spanAttempts and spanCrashes say that a count follows. Without the flag, the count is the usual one: 0
@@ -305,10 +313,14 @@ func readPageLease(r *codec.Reader, parties []party) (l PageLease, who int) {
 	if flags&leaseRepeat != 0 {
 		l.RepeatUntil = r.U32()
 	}
+	if flags&leaseLength != 0 {
+		l.LengthMillis = r.U32()
+	}
 	l.Blame = Blame(flags >> leaseBlameShift & 3)
 	l.AnyOrder = flags&leaseAnyOrder != 0
 	if flags&^leaseFlags != 0 || (flags&leaseAttempt != 0) != (l.Attempt != [16]byte{}) ||
-		(flags&leaseWorkers != 0) != (l.Workers != 0) || (flags&leaseRepeat != 0) != (l.RepeatUntil != 0) {
+		(flags&leaseWorkers != 0) != (l.Workers != 0) || (flags&leaseRepeat != 0) != (l.RepeatUntil != 0) ||
+		(flags&leaseLength != 0) != (l.LengthMillis != 0) {
 		r.Fail(errValue)
 	}
 	return l, who

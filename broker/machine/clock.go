@@ -144,8 +144,11 @@ func (mb *mailbox) setLeasesBack(rows mailboxRows, byMillis, fromMillis int64) {
 			all = append(all, stretch{p.Leases[s.Ref], SeqRange{p.seq(s.First), uint32(s.Last-s.First) + 1}})
 		})
 	for _, s := range all {
-		by := holder{s.lease.ID, s.lease.Principal}
-		mb.extendLease(rows, new(Outcome), by, &Extend{Ranges: []SeqRange{s.seqs}}, s.lease.DeadlineMillis-byMillis)
+		s.lease.DeadlineMillis -= byMillis
+		mb.changeRanges(rows, new(Outcome), []SeqRange{s.seqs}, CodeOK, func(p *page, span storage.Span) Code {
+			mb.replaceLease(rows, p, span, s.lease)
+			return CodeOK
+		})
 	}
 }
 

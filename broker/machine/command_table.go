@@ -59,6 +59,7 @@ const (
 	KindLeasePerKey      Kind = 140
 	KindLeaseRules       Kind = 141
 	KindRetake           Kind = 142
+	KindExpireGrace      Kind = 143
 	KindImportRules      Kind = 145
 	KindPurge            Kind = 146
 	KindForgetDedup      Kind = 147
@@ -126,6 +127,7 @@ var commandTable = [256]commandSpec{
 	KindExtendAlone:  {LevelBlame, onMail((*Mail).extendLease), deferWrite | reuseValue},
 	KindRelease:      {1, onMail((*Mail).releaseLeases), deferWrite | reuseValue},
 	KindExpire:       {1, onMail((*Mail).expireDeadlines), deferWrite | reuseValue},
+	KindExpireGrace:  {LevelGrace, onMail((*Mail).expireAfterOutage), deferWrite | reuseValue},
 
 	// Managing stored messages.
 	KindMove:          {LevelDeadLetters, onMail((*Mail).moveDead), deferWrite | reuseValue},

@@ -179,9 +179,10 @@ func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, princip
 		outcome: o, bytesLeft: c.MaxBytes, perKey: c.PerKey,
 		lease: storage.PageLease{
 			ID: c.Lease, Principal: principal, Receiver: c.Receiver, Attempt: c.Attempt,
-			DeadlineMillis: rows.now + mb.leaseMillis(c.LeaseMillis), Workers: c.Workers, Blame: c.Blame,
+			Workers: c.Workers, Blame: c.Blame,
 		},
 	}
+	rows.renewLease(&op.lease, rows.now+mb.leaseMillis(c.LeaseMillis))
 	o.Lease = c.Lease
 	if c.Rules != RulesNative {
 		op.selectSQSRules(c.Rules)

@@ -82,6 +82,7 @@ const (
 	LevelBoundedHolds = 6 // after a gap, a key skips the dead letters that no receiver has seen
 	LevelExactBackups = 6 // a backup captures all groups at one instant, and the backups row says whether it did
 	LevelFewPoints    = 6 // groups forget the backup points before that of the newest backup
+	LevelGrace        = 6 // a lease outlasts an outage of its group
 	LevelKeptKeyrings = 6 // the keyring row also has the keyrings of identities that were replaced
 	LevelLedgerReplay = 6 // after a recovery, the cluster applies what it lacks of the ledger at the destination
 	LevelLeaderZone   = 6 // the layout can name a zone whose nodes should lead the groups
@@ -89,6 +90,7 @@ const (
 	LevelOmissions    = 6 // the control group lists the ledger entries that a restore has omitted
 	LevelPastTitles   = 6 // a withdrawn title stays as a past statement
 	LevelProlong      = 6 // a longer TTL can be applied to waiting messages
+	LevelRedeliveries = 6 // a lease that its holder has lost counts as an attempt of all its messages
 	LevelRevocations  = 6 // a key can be revoked for good
 )
 

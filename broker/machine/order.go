@@ -27,6 +27,7 @@ type ordering struct {
 	listed      bool        // the mailbox is in shared.ordered
 	readyBefore uint64      // the result of mailbox.countReady when it was listed
 	freed       bool        // a message that waited for its key has become ready
+	lost        bool        // leases end without a verdict, so a handler may have seen any of their messages
 	moved       []*keyQueue // the queues that resumeOrder must examine
 	cuts        []leaseCut  // only in a strict mailbox
 	gaps        []gap
@@ -56,6 +57,7 @@ func (mb *mailbox) touchOrder(rows mailboxRows) *ordering {
 		order.listed = true
 		order.readyBefore = mb.countReady()
 		order.freed = false
+		order.lost = false
 		rows.ordered = append(rows.ordered, mb)
 	}
 	return order
@@ -229,14 +231,18 @@ func (mb *mailbox) followsInLease(rows mailboxRows, m *parkedMessage) bool {
 }
 
 // returnUnstarted is called for leased messages that their receiver will never settle. It returns those to the mailbox
-// that the receiver cannot have started, because they follow another message in their lease. The result is the rest of
-// the span, and ok is false if there is none.
+// that are not to blame, because they follow another message in their lease. The result is the rest of the span, and
+// ok is false if there is none.
 //
 // If crashed is set, they count a crash all the same. That is for receivers that may handle a whole batch before they
 // acknowledge its first message.
 func (mb *mailbox) returnUnstarted(
 	rows mailboxRows, p *page, span storage.Span, crashed bool,
 ) (rest storage.Span, ok bool) {
+	counts := rows.countsEveryAttempt(&p.Leases[span.Ref])
+	if counts && (mb.settings.strict || p.parked != nil && p.parked.rules.Ordered) {
+		mb.touchOrder(rows).lost = true
+	}
 	unstarted := span
 	switch {
 	case mb.settings.strict && mb.leadsLease(rows, p, span):
@@ -250,7 +256,7 @@ func (mb *mailbox) returnUnstarted(
 	case !mb.settings.strict && !mb.followsInLease(rows, p.parked):
 		return span, true
 	}
-	how := settlement{unattempted: true}
+	how := settlement{unattempted: !counts}
 	if crashed {
 		how.crashes = crashesAfter(span.Crashes, false)
 	}
@@ -340,7 +346,7 @@ func (mb *mailbox) resumeKey(rows mailboxRows, q *keyQueue, budget *int) {
 		if m == nil || m.isLeasedInAnyOrder() {
 			break
 		}
-		mb.returnSpan(rows, &m.page, *m.span(), mb.stateAfter(rows, *m.span(), settlement{unattempted: true}))
+		mb.returnSpan(rows, &m.page, *m.span(), mb.stateAfter(rows, *m.span(), settlement{unattempted: !mb.order.lost}))
 	}
 	if q.displaced != 0 {
 		if m := mb.parked.get(rows, q.displaced); m != nil && m.span().State == storage.SpanReturned {

@@ -568,8 +568,10 @@ func (c *orderCheck) returned(named []SeqRange) {
 			if !now.leased() && !slices.Contains(named, SeqRange{was.Seq, 1}) {
 				// A crash counts against every message of a lease, but uses up no trial of one that was not handled.
 				crashes := max(was.Crashes, min(was.Crashes+1, trialCrashes))
-				c.that(now.Attempts == was.Attempts-1 && now.Failures == was.Failures && now.Crashes <= crashes,
-					"%d was blamed", was.Seq)
+				// TestLostLeaseCountsEveryAttempt checks which leases count.
+				counted := named == nil && now.Attempts == was.Attempts
+				c.that((counted || now.Attempts == was.Attempts-1) && now.Failures == was.Failures &&
+					now.Crashes <= crashes, "%d was blamed", was.Seq)
 			}
 		}
 	}

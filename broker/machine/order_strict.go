@@ -172,7 +172,7 @@ func (mb *mailbox) cutStrictLeases(rows mailboxRows) {
 			}
 		})
 		mb.changeRanges(rows, new(Outcome), later, CodeLeaseLost, func(p *page, span storage.Span) Code {
-			mb.returnSpan(rows, p, span, mb.stateAfter(rows, span, settlement{unattempted: true}))
+			mb.returnSpan(rows, p, span, mb.stateAfter(rows, span, settlement{unattempted: !order.lost}))
 			return CodeOK
 		})
 	}

@@ -170,9 +170,10 @@ func (op *leasing) postponeSuspect(p *page, span storage.Span) {
 }
 
 // A receiver that says how many messages it handles at once is taken to handle the oldest ones that it holds. When it
-// crashes, only these were attempted. It may hold messages under several leases, which run out one after the other.
+// crashes, only these are blamed. It may hold messages under several leases, which run out one after the other. From
+// LevelRedeliveries on, the others count an attempt too, because a receiver that is cut off continues with them.
 //
-// Under storage.BlameUnknown, all that were attempted have failed. The top of this file describes the other leases.
+// Under storage.BlameUnknown, all that are blamed have failed. The top of this file describes the other leases.
 
 // lostReceivers caches, for one command, what the receivers whose leases have expired were handling.
 type lostReceivers struct {
@@ -191,6 +192,12 @@ func (mb *mailbox) blameOf(l *storage.PageLease) storage.Blame {
 		return storage.BlameUnknown
 	}
 	return l.Blame
+}
+
+// countsEveryAttempt reports whether the loss of a lease counts as an attempt of all its messages. A principal that may
+// not settle messages has leases with storage.BlameUnknown. It must not be able to use up an SQS queue's receive count.
+func (t *transaction) countsEveryAttempt(l *storage.PageLease) bool {
+	return t.level >= LevelRedeliveries && l.Blame != storage.BlameUnknown
 }
 
 // blameSpan returns messages whose lease has expired to the mailbox, and counts a failure or a crash according to the
@@ -216,14 +223,15 @@ func (l *lostReceivers) blameSpan(mb *mailbox, rows mailboxRows, o *Outcome, p *
 		back(span, settlement{failed: true, dueMillis: rows.now + int64(SettingsOf(mb.row)[SettingBackOff])})
 		return
 	}
+	counts := rows.countsEveryAttempt(&p.Leases[span.Ref])
 	l.splitByWork(mb, rows, p, span, func(part storage.Span, atWork bool) {
 		crashes := crashesAfter(part.Crashes, atWork && blame == storage.BlameShared)
 		switch {
 		case blame == storage.BlameUnknown:
-			back(part, settlement{failed: atWork, unattempted: !atWork})
+			back(part, settlement{failed: atWork, unattempted: !atWork && !counts})
 		case blame == storage.BlameNone || !atWork || crashes < SuspectCrashes:
 			// A message that seems to have waited may be the cause too, because acks of older ones may have been lost.
-			back(part, settlement{crashes: crashes, unattempted: !atWork})
+			back(part, settlement{crashes: crashes, unattempted: !atWork && !counts})
 		default:
 			settings := SettingsOf(mb.row)
 			for at := int(part.First); at <= int(part.Last); at++ {

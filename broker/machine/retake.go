@@ -45,10 +45,8 @@ func (m *Mail) retakeMessages(c *Retake, o *Outcome) {
 	if mb == nil {
 		return
 	}
-	l := storage.PageLease{
-		ID: c.Lease, Principal: m.names.hash(c.Principal), Blame: storage.BlameNone,
-		DeadlineMillis: rows.now + mb.leaseMillis(c.LeaseMillis),
-	}
+	l := storage.PageLease{ID: c.Lease, Principal: m.names.hash(c.Principal), Blame: storage.BlameNone}
+	rows.renewLease(&l, rows.now+mb.leaseMillis(c.LeaseMillis))
 	allowed := mb.row.Owner == c.Principal
 	if i := mb.leases.index(c.Lease); i >= 0 { // All messages of a lease have the same holder.
 		have := &mb.leases.all[i]

@@ -124,29 +124,35 @@ func (mb *mailbox) extendLease(rows mailboxRows, o *Outcome, by holder, c *Exten
 			return CodeLeaseLost
 		}
 		l := p.Leases[span.Ref]
-		l.DeadlineMillis = deadlineMillis
+		rows.renewLease(&l, deadlineMillis)
 		if c.Alone && l.Blame == storage.BlameNone {
 			l.Blame = storage.BlameAlone
 		}
-		span.Ref = p.leaseRef(l)
-		p.setSpan(span)
-		if p.parked != nil {
-			mb.parked.markChanged(rows, p.parked)
-		}
+		mb.replaceLease(rows, p, span, l)
 		o.Deadline = deadlineMillis
 		return CodeOK
 	})
 }
 
+// replaceLease puts a leased span under a changed copy of its lease.
+func (mb *mailbox) replaceLease(rows mailboxRows, p *page, span storage.Span, l storage.PageLease) {
+	span.Ref = p.leaseRef(l)
+	p.setSpan(span)
+	if p.parked != nil {
+		mb.parked.markChanged(rows, p.parked)
+	}
+}
+
 // expireDeadlines makes those messages in ranges ready whose lease or delay has expired. A lease that expires counts
 // against its messages, except while receiving is paused: the receiver may have been stopped because of that.
-func (mb *mailbox) expireDeadlines(rows mailboxRows, o *Outcome, ranges []SeqRange) {
+// resumedMillis is when the group's last outage ended, or 0.
+func (mb *mailbox) expireDeadlines(rows mailboxRows, o *Outcome, ranges []SeqRange, resumedMillis int64) {
 	var lost lostReceivers
 	mb.changeRanges(rows, o, ranges, CodeNotDue, func(p *page, span storage.Span) Code {
 		leased := span.State == storage.SpanLeased &&
 			rows.clock.LeaseEnd(p.Leases[span.Ref].DeadlineMillis) <= rows.now
 		delayed := span.State == storage.SpanDelayed && span.Due <= rows.confirmedMillis()
-		if !leased && !delayed {
+		if !leased && !delayed || leased && mb.grantGrace(rows, p, span, resumedMillis) {
 			return CodeNotDue
 		}
 		counts := leased && mb.settings.paused&PauseReceiving == 0

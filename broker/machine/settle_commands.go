@@ -298,10 +298,11 @@ type Expire struct {
 // Append appends the command to an entry.
 func (c *Expire) Append(dst []byte) []byte {
 	start := len(dst)
-	dst = begin(dst, KindExpire)
-	dst = append(dst, c.Mailbox[:]...)
-	dst = appendRanges(dst, c.Ranges)
-	return frame(dst, start)
+	return frame(c.appendFields(begin(dst, KindExpire)), start)
+}
+
+func (c *Expire) appendFields(dst []byte) []byte {
+	return appendRanges(append(dst, c.Mailbox[:]...), c.Ranges)
 }
 
 func (c *Expire) decode(r *codec.Reader, _ *names) {
@@ -311,6 +312,6 @@ func (c *Expire) decode(r *codec.Reader, _ *names) {
 
 func (m *Mail) expireDeadlines(c *Expire, o *Outcome) {
 	if mb, rows := m.findMailbox(c.Mailbox, o); mb != nil {
-		mb.expireDeadlines(rows, o, c.Ranges)
+		mb.expireDeadlines(rows, o, c.Ranges, 0)
 	}
 }

@@ -550,7 +550,7 @@ func (t *twin) lapse(b *twinBox, id [16]byte, m *twinMessage, known map[twinRece
 		return int64(first)
 	}
 	atWork := m.workers == 0 || slices.Contains(b.atWork(known, m), m)
-	if !atWork {
+	if !atWork && (b.level < 6 || m.blame == storage.BlameUnknown) {
 		m.Attempts--
 	}
 	switch {

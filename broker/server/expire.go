@@ -23,12 +23,8 @@ const (
 
 // expire proposes to free messages whose lease or delay has ended, whenever this node leads the group, until ctx ends.
 func (g *mailGroup) expire(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-g.deadlines.some():
-		}
+	for g.awaitDeadline(ctx) {
+		g.outages.noteLook(g.MustLead() == nil, g.NowMillis())
 		select {
 		case <-ctx.Done():
 			return
@@ -54,6 +50,28 @@ func (g *mailGroup) expire(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// awaitDeadline waits until the group has a deadline. It returns false if ctx ends first.
+func (g *mailGroup) awaitDeadline(ctx context.Context) bool {
+	some := g.deadlines.some()
+	select {
+	case <-some:
+		return true
+	default:
+	}
+	g.outages.noteIdle(g.NowMillis())
+	select {
+	case <-some:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// leaseEnd returns the time at which a lease expires, including a grace that it has yet to get.
+func (g *mailGroup) leaseEnd(l *storage.PageLease) int64 {
+	return max(g.Clock().LeaseEnd(l.DeadlineMillis), machine.GraceEnd(l, g.outages.findLastEnd(g.NowMillis())))
 }
 
 // expireMailbox proposes to free what is due in one mailbox, and notes the mailbox's next deadline.
@@ -93,7 +111,13 @@ func (g *mailGroup) expireMailbox(id [16]byte, now int64) error {
 	if err != nil || len(command.Ranges) == 0 {
 		return err
 	}
-	if err := g.ProposeNow(node.NewCommand(command.Append, done)); err != nil {
+	encode := command.Append
+	resumed := g.outages.findLastEnd(g.NowMillis())
+	if now < resumed+machine.GraceMillis && g.Level() >= machine.LevelGrace {
+		encode = (&machine.ExpireGrace{Expire: command, ResumedMillis: resumed}).Append
+	}
+	g.outages.noteProposal()
+	if err := g.ProposeNow(node.NewCommand(encode, done)); err != nil {
 		done.Done(nil, err)
 	}
 	return nil
@@ -107,6 +131,7 @@ type expireDone struct {
 }
 
 func (d *expireDone) Done(o *machine.Outcome, err error) {
+	d.group.outages.noteOutcome(d.group.NowMillis())
 	left := d.more || err != nil
 	if err == nil {
 		for _, run := range o.Codes {

@@ -362,12 +362,11 @@ func readPieceIn(r *request, g *mailGroup, rows storage.Reader, mb *storage.Mail
 }
 
 // holdsLease reports whether the caller has leased a message under a lease that has not expired.
-func holdsLease(r *request, g Group, a *storage.Parked, lease [8]byte) bool {
+func holdsLease(r *request, g *mailGroup, a *storage.Parked, lease [8]byte) bool {
 	span := &a.Page.Spans[0]
 	if span.State != storage.SpanLeased {
 		return false
 	}
 	l := &a.Page.Leases[span.Ref]
-	return l.ID == lease && l.Principal == storage.Hash16(r.principal) &&
-		g.Clock().LeaseEnd(l.DeadlineMillis) > g.NowMillis()
+	return l.ID == lease && l.Principal == storage.Hash16(r.principal) && g.leaseEnd(l) > g.NowMillis()
 }

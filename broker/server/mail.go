@@ -26,6 +26,7 @@ type mailGroup struct {
 	lastAcks  lastAcks
 	writeOuts sharedWriteOut
 	deadlines *deadlines
+	outages   outages
 	carrier   *carrier
 	remote    remoteCache // used while the group is not local
 	cached    cacheLeases
@@ -103,6 +104,7 @@ func confirmedNow(g Group) (unixMillis int64) {
 // new leader.
 func (g *mailGroup) follow(leading bool) {
 	g.carrier.follow(leading)
+	g.outages.noteLeading(leading, g.NowMillis())
 	if !leading {
 		g.waits.close(func(r *receiver) { r.fail(node.ErrNotLeader) })
 		for _, p := range g.patterns.receivers() {

@@ -57,6 +57,7 @@ type Backend struct {
 	conn    *connection
 	memory  *budget
 	turns   turnstiles
+	owed    owedAcks
 	pulls   atomic.Int64 // receives that are at the nodes
 	metrics metrics
 
@@ -101,6 +102,7 @@ func New(cfg Config) (*Backend, error) {
 	b.conn.leases.init()
 	b.metrics.register(b)
 	b.background.Go(b.renewKeys)
+	b.background.Go(b.repeatAcks)
 	return b, nil
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // Ack acknowledges messages, and returns one error for each handle. It signs the receipts that their senders have asked
-// for, as [client.Message.Ack] does.
+// for, as [client.Message.Ack] does. An ack that fails in an outage is repeated in the background.
 func (b *Backend) Ack(ctx context.Context, handles ...string) []error {
 	ctx, cancel := b.limitSettling(ctx)
 	defer cancel()
@@ -23,6 +23,7 @@ func (b *Backend) Ack(ctx context.Context, handles ...string) []error {
 		func(texts []string) []error { return b.conn.Handles(texts...).Ack(ctx) },
 		func(known []*client.Message) []error { return b.conn.AckAll(ctx, known...) })
 	b.conn.leases.settled(handles, results)
+	b.owed.noteResults(handles, results)
 	count(b.metrics.acked, results...)
 	return results
 }

@@ -420,7 +420,7 @@ func TestStop(t *testing.T) {
 			w.Errorf("after %v and %d requests, the mailbox has %v", time.Since(began), len(h.got()), left)
 		}
 		for body, m := range left {
-			if m.State != client.StateReady || m.Attempts+m.Failures > 0 {
+			if m.State != client.StateReady || m.Failures > 0 || (m.Attempts == 0) != (body == "0s") {
 				w.Errorf("message %s: %+v", body, m)
 			}
 		}

@@ -32,6 +32,9 @@ const (
 // errRelease returns a message as if it had not been delivered.
 var errRelease = client.NackWith(nil, client.Release())
 
+// errInterrupted returns a message that the endpoint may have seen, without a failure.
+var errInterrupted = client.NackWith(nil, client.Interrupted())
+
 // errSilent is the reason for a pause while the breaker is open.
 var errSilent = errors.New("different messages in a row got no answer")
 
@@ -124,12 +127,12 @@ func (w *webhook) work(ctx, finishing context.Context) error {
 				w.recovered.Store(true)
 			}
 		case handling.Err() != nil:
-			return errRelease
+			return errInterrupted
 		case errors.Is(err, errUnreachable):
 			pause(err)
 			return errRelease
 		case ctx.Err() != nil && !errors.Is(err, errTimeout): // the webhook was probably stopped with the sidecar
-			return errRelease
+			return errInterrupted
 		case errors.Is(err, errTimeout), errors.Is(err, errClosed):
 			if w.breaker.noteSilence(webhookID(m)) {
 				pause(errSilent)

@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { after, test } from 'node:test'
+import { ranOut } from '../dist/client/error.js'
 import { Inbox } from '../dist/client/recv/inbox.js'
+import { Settler } from '../dist/client/recv/settler.js'
 import { Share } from '../dist/client/recv/share.js'
 import { stopTimes } from '../dist/client/recv/work.js'
 import { Cluster, counts, next, range, until } from './cluster.js'
@@ -124,11 +126,11 @@ test('in the grace time verdicts count, what waits goes back, and an abort is no
   const left = (await bob.receive(box, { max: 10 })).filter((m) => m.json() !== 1)
   assert.deepEqual(
     [worker.jobs.length, client.troubles, left.map((m) => m.attempt)],
-    [4, [failure], Array(8).fill(1)],
+    [4, [failure], [2, 2, ...Array(6).fill(1)]],
   )
 })
 
-test('after the grace time signals are aborted, and giving up costs nothing', async () => {
+test('after the grace time signals are aborted, and giving up costs only an attempt', async () => {
   for (const end of ['stop', 'close']) {
     const [box, client] = [await mailbox(3), await cluster.client('bob')]
     const worker = start(client, box, { concurrency: 2, grace: 1, stopWithin: Infinity })
@@ -138,8 +140,19 @@ test('after the grace time signals are aborted, and giving up costs nothing', as
     worker.jobs[0].resolve()
     worker.jobs[1].reject(new Error('any error'))
     await Promise.all([ended, worker.done])
-    assert.deepEqual([await attempts(box), client.troubles], [[1, 1], []])
+    assert.deepEqual([await attempts(box), client.troubles], [[2, 1], []])
   }
+})
+
+test('the result of a job outlasts an outage', async (t) => {
+  const [box, client] = [await mailbox(1), await cluster.client('bob')]
+  const worker = start(client, box)
+  await worker.begun(1)
+  t.mock.method(Settler.prototype, 'settle', () => Promise.reject(ranOut()), { times: 3 })
+  worker.jobs[0].resolve()
+  await until(async () => !(await counts(bob, box)).leased)
+  await worker.stop()
+  assert.deepEqual([worker.jobs.length, await counts(bob, box)], [1, {}])
 })
 
 test('the message of a handler that hangs goes back, and its late result counts for nothing', async (t) => {
@@ -151,7 +164,7 @@ test('the message of a handler that hangs goes back, and its late result counts 
   worker.jobs[0].m.signal.onabort = () => t.mock.method(performance, 'now', () => now() - HOUR)
   await assert.rejects(worker.stop(), { code: 'timeout', outcome: 'definite', message: /still running \(1\)/ })
   worker.jobs[0].resolve()
-  assert.equal((await next(bob, box)).attempt, 1)
+  assert.equal((await next(bob, box)).attempt, 2)
   await client.close()
   assert.deepEqual([await counts(bob, box), client.troubles], [{ leased: 1 }, []])
 })

@@ -200,6 +200,9 @@ func (w *work) run(ctx context.Context, mailbox string) error {
 // errRelease gives a message back as if it had not been delivered.
 var errRelease = client.NackWith(nil, client.Release())
 
+// errInterrupted gives back a message whose program has started, without a failure.
+var errInterrupted = client.NackWith(nil, client.Interrupted())
+
 // handle runs the program for one message, and returns the verdict.
 func (w *work) handle(ctx context.Context, m *client.Message) error {
 	reply := w.reply && !ops.IsAnswer(m)
@@ -249,12 +252,27 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 	case !reply:
 		return nil
 	}
-	send, cancel := w.Request(tracecontext.NewContext(ctx, trace))
-	defer cancel()
-	if err := ops.SendAnswer(send, w.client, m, output.body); err != nil {
+	if err := w.sendReply(tracecontext.NewContext(ctx, trace), m, output.body); err != nil {
 		return fmt.Errorf("sending the reply to %s: %w", ops.AnswerMailbox(m), err)
 	}
 	return nil
+}
+
+// sendReply sends a program's output. It waits until an outage has ended, so that the program need not run again.
+func (w *work) sendReply(ctx context.Context, m *client.Message, body []byte) error {
+	for {
+		send, cancel := w.Request(ctx)
+		err := ops.SendAnswer(send, w.client, m, body)
+		cancel()
+		if !client.IsOutage(err) {
+			return err
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return err
+		}
+	}
 }
 
 // verdictOf returns the verdict for a program that has not succeeded.
@@ -271,9 +289,9 @@ func (w *work) verdictOf(err error, stderr *stderrTail) error {
 		// Every program that prints would fail. Ctrl-C causes this too, by ending the rest of a pipeline.
 		w.giveUp(&fail.Error{Exit: fail.ExitFailure, Code: "closed_stdout",
 			Message: "the output of the programs was closed"})
-		return errRelease
+		return errInterrupted
 	case wasAskedToStop(exit) && trueEnd(w.taking) != nil:
-		return errRelease // a service manager has signalled all processes of the service
+		return errInterrupted // a service manager has signalled all processes of the service
 	}
 	return stderr.failure(fmt.Errorf("the program failed: %w", err), exit)
 }

@@ -30,6 +30,8 @@ export interface Access {
   request(): Omit<Input<'piece_get'>, 'seq' | 'index'>
   /** Keeps the right until the returned function is called. */
   keep?(): () => void
+  /** Whether a read without a timeout of its own waits until the cluster is back. */
+  outlastsOutage?(): boolean
   /** Gives back a message with a piece that does not open. If the program released it, it would come again at once. */
   refuse?(verdict: Verdict): void
 }
@@ -129,6 +131,8 @@ export class Download extends Readable {
       return await retry(life, { timeout: this.#call.timeout, signal: this.#stop.signal }, 'asks', get)
     } catch (e) {
       if (isCode(e, 'not_found')) return undefined
+      const waits = this.#call.timeout === undefined && !this.#stop.signal.aborted && this.#access.outlastsOutage?.()
+      if (waits && (isCode(e, 'timeout') || isCode(e, 'not_leader'))) return this.#fetch(index)
       throw e
     }
   }

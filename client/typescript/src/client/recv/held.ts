@@ -25,6 +25,8 @@ export class Held {
   /** Called when the verdict has its answer, or the message is lost. Perhaps for both. */
   onDone: (held: Held) => void = ignore
   lost?: SealMQError
+  /** Until this is aborted, a verdict that has timed out is repeated, so that it outlasts an outage. */
+  repeatsUntil?: AbortSignal
   /** Ends when the receipt is signed. A repeated ack signs no second one. */
   signing?: Promise<unknown>
   #lease!: Lease
@@ -94,21 +96,30 @@ export class Held {
   }
 
   async #decide(verdict: Verdict, first?: Promise<void>): Promise<void> {
+    let [sent, repeats] = [false, false]
     try {
       if (first) await first
+      sent = true
       await this.#tell(verdict)
       this.settled = true
     } catch (e) {
       this.#result = undefined
+      repeats = asError(e).retryable && !this.lost && this.repeatsUntil?.aborted === false && sent
       throw e
     } finally {
-      this.onDone(this)
+      if (repeats) this.decide(verdict).catch(ignore)
+      else this.onDone(this)
     }
   }
 
   /** Gives back a message that nobody has looked at. If that fails, its lease ends by itself. */
   release(): Promise<void> {
     return this.decide(nack(NACK.release)).catch(ignore)
+  }
+
+  /** Gives back a message whose handler was interrupted. That counts as an attempt, but not as a failure. */
+  giveUp(): Promise<void> {
+    return this.decide(nack(NACK.retry)).catch(ignore)
   }
 
   /** Whether less than two thirds of the lease are left. `asked` is the lease that the receiver wants, or 0. */

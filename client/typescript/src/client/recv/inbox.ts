@@ -155,6 +155,7 @@ export class Inbox implements Origin {
       attempt: held.item.attempts,
       request: () => ({ mailbox: held.lease.mailbox, lease: held.lease.id }),
       keep: () => held.keep(),
+      outlastsOutage: () => held.repeatsUntil?.aborted === false && !held.verdict && !held.lost,
       refuse: (verdict: Verdict) => void held.decide(verdict).catch(ignore),
     }
     return new Download(this.opener, message, access, call)

@@ -120,7 +120,11 @@ export class Subscription<T> implements Sink {
       // It stays in the queue until it is open, so that it goes back with the others if they do meanwhile.
       const { held, from } = this.#queue[0]
       // Only the nodes know whether a lease that looks over still holds.
-      if (!held.lost && performance.now() >= held.ends) await held.extend(this.lease).catch((e) => held.lose(e))
+      if (!held.lost && performance.now() >= held.ends) {
+        const failure = await held.extend(this.lease).then(() => undefined, asError)
+        if (failure?.retryable) continue // The lease outlasts an outage.
+        if (failure) held.lose(failure)
+      }
       const message = held.lost ? undefined : await from.open(held, this.options, this.kind)
       if (this.#stopped || this.#queue[0]?.held !== held) continue
       this.#queue.shift()
@@ -213,6 +217,7 @@ export class Subscription<T> implements Sink {
         continue
       }
       held.onDone = this.#drop
+      held.repeatsUntil = this.stopping
       this.#held.set(key, held)
       this.#heldBytes += held.item.sealed.length
       this.#queue.push({ held, from })

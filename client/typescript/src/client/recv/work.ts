@@ -13,7 +13,7 @@ import type { TraceHandler } from './traced.js'
  */
 export type Handler = (message: Message) => unknown
 
-export type Settleable = Pick<Message, 'ack' | 'reject' | 'release'>
+export type Settleable = Pick<Message, 'ack' | 'reject'>
 
 export interface WorkOptions extends SubscribeOptions {
   /** The number of concurrent handlers. Defaults to 1, which handles messages in the order of delivery. */
@@ -105,7 +105,7 @@ export async function work<T extends Settleable>(
       const failed = !gaveUp(held, e)
       if (failed) onFailed(e, message)
       if (!held.lost) sendIntended(held)
-      if (!held.verdict && !held.lost) (failed ? message.reject({ cause: e }) : message.release()).catch(ignore)
+      if (!held.verdict && !held.lost) (failed ? message.reject({ cause: e }) : held.giveUp()).catch(ignore)
     }
     held.answer?.catch(warn)
     running.delete(held)
@@ -134,7 +134,7 @@ export async function work<T extends Settleable>(
   for (const held of running) held.interrupt(why)
   await within(idle, times.givingUp, life)
   const hanging = running.size
-  for (const held of running) held.release()
+  for (const held of running) held.giveUp()
   // Verdicts get their time even if a handler has blocked the event loop until the deadline.
   await within(subscription.end(), Math.max(deadline - performance.now(), times.verdicts), life)
   const unsettled = subscription.abandon(why)

@@ -1,0 +1,56 @@
+package server
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+)
+
+func TestNewLeaderGivesLeasesAGrace(t *testing.T) {
+	for level, kept := range map[uint8]uint64{machine.LevelGrace - 1: 0, machine.LevelGrace: 1} {
+		n := newFakeNode(t)
+		box := n.newBox(t, "p", "b")
+		n.mail.apply(t, &machine.Raise{Level: level})
+		n.mail.apply(t, &machine.Lease{Principal: "p", Mailbox: box, Lease: [8]byte{4}, MaxMessages: 1})
+		n.millis.Add(60_000)
+		g := n.server().mail[0]
+		g.follow(true)
+		g.search.work.Wait()
+		for _, want := range []uint64{kept, 0} {
+			if err := g.expireMailbox(box, n.NowMillis()); err != nil || g.WriteOut() != nil {
+				t.Fatal(err)
+			}
+			if s, err := g.Rows().MailboxState(1); err != nil || s.Leased != want {
+				t.Errorf("level %d: %d are leased instead of %d: %v", level, s.Leased, want, err)
+			}
+			n.millis.Add(machine.GraceMillis)
+		}
+	}
+}
+
+func TestLeaderNoticesThatItStoodStill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var o outages
+		expect := func(what string, want int64) {
+			if got := o.findLastEnd(100); got != want {
+				t.Errorf("%s: the last outage ended at %d instead of %d", what, got, want)
+			}
+		}
+		o.noteLeading(true, 1)
+		o.noteLook(true, 2)
+		o.noteIdle(2)
+		time.Sleep(time.Hour)
+		o.noteLook(true, 3)
+		expect("idle", 1)
+		time.Sleep(outageFrom)
+		o.noteLook(true, 4)
+		expect("suspended", 4)
+		o.noteProposal()
+		o.noteIdle(5)
+		time.Sleep(outageFrom)
+		o.noteOutcome(6)
+		expect("hanging log", 6)
+	})
+}

@@ -1,0 +1,60 @@
+package backend
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+const (
+	// maxOwedAcks limits the acks that the backend repeats, and so their memory.
+	maxOwedAcks = 10_000
+	// repeatAcksEvery is the pause between two rounds of repetitions.
+	repeatAcksEvery = time.Second
+)
+
+// owedAcks has the handles whose acks have failed in an outage. Few applications repeat an ack for as long as an outage
+// lasts, and their finished jobs would run again.
+type owedAcks struct {
+	mu      sync.Mutex
+	handles map[string]struct{}
+}
+
+// noteResults adds the handles whose acks did not reach the cluster, and removes the others.
+func (o *owedAcks) noteResults(handles []string, results []error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for i, handle := range handles {
+		switch {
+		case !client.IsOutage(results[i]) || !isHandle(handle):
+			delete(o.handles, handle)
+		case o.handles == nil:
+			o.handles = map[string]struct{}{handle: {}}
+		case len(o.handles) < maxOwedAcks:
+			o.handles[handle] = struct{}{}
+		}
+	}
+}
+
+func isHandle(text string) bool {
+	_, err := client.ParseHandle(text)
+	return err == nil
+}
+
+func (o *owedAcks) listHandles() []string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Sorted(maps.Keys(o.handles))
+}
+
+// repeatAcks repeats the owed acks until Close.
+func (b *Backend) repeatAcks() {
+	for sleep(b.open, repeatAcksEvery) {
+		if handles := b.owed.listHandles(); len(handles) > 0 {
+			b.Ack(b.open, handles...)
+		}
+	}
+}
