@@ -6,11 +6,15 @@ func (r Reader) CountLeased(number uint64, add func(lease *PageLease, messages u
 	if err != nil {
 		return err
 	}
+	addParked := func(a *Parked) error {
+		add(&a.Page.Leases[a.Page.Spans[0].Ref], 1)
+		return nil
+	}
 	if s.Parked.Leased > 0 {
-		err = r.ParkedIn(number, ParkedKey{Order: ParkedLeased}, func(a *Parked) error {
-			add(&a.Page.Leases[a.Page.Spans[0].Ref], 1)
-			return nil
-		})
+		err = r.ParkedIn(number, ParkedKey{Order: ParkedLeased}, addParked)
+	}
+	if err == nil && s.Features.Spilled.Messages > 0 {
+		err = r.ParkedIn(number, ParkedKey{Order: ParkedSpilled}, addParked)
 	}
 	if err != nil || s.Leased == s.Parked.Leased {
 		return err

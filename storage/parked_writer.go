@@ -21,7 +21,7 @@ type ParkedWriter struct {
 
 const (
 	// messageRows stands for the rows of the messages themselves, where they are treated like one more index.
-	messageRows = ParkedHolding + 1
+	messageRows = ParkedSpilledByKey + 1
 	parkedLists = messageRows + 1
 
 	// trimEvery is the lowest number of deletions from an index for each range. See [Batch.deleteRange] for the cost.

@@ -65,7 +65,10 @@ func (r Reader) eachParkedDeadline(number uint64, s *MailboxState, upTo int64, f
 	for _, in := range [...]struct {
 		order ParkedOrder
 		count uint64
-	}{{ParkedLeased, s.Parked.Leased}, {ParkedDelayed, s.Parked.Delayed}} {
+	}{
+		{ParkedLeased, s.Parked.Leased}, {ParkedSpilled, s.Features.Spilled.Messages},
+		{ParkedDelayed, s.Parked.Delayed},
+	} {
 		if in.count == 0 {
 			continue
 		}
@@ -73,7 +76,7 @@ func (r Reader) eachParkedDeadline(number uint64, s *MailboxState, upTo int64, f
 		err := r.ParkedKeys(number, ParkedKey{Order: in.order}, ParkedKey{Order: in.order + 1},
 			func(k ParkedKey) error {
 				d := Deadline{Mailbox: number, First: k.Seq, Count: 1, AtMillis: int64(k.By)}
-				d.Leased = in.order == ParkedLeased
+				d.Leased = in.order != ParkedDelayed
 				failed = fn(d)
 				if failed != nil || d.AtMillis > upTo {
 					return ErrStop
@@ -129,39 +132,53 @@ type Leased struct {
 // delivered to the receiver again when it reconnects. Use Leased on a snapshot.
 func (r Reader) Leased(number uint64, receiver [16]byte, principal string) ([]Leased, error) {
 	who := Hash16(principal)
-	return r.readLeased(number, func(l *PageLease) bool { return l.Receiver == receiver && l.Principal == who })
-}
-
-// LeasedUnder returns the messages that one lease of a principal holds, like [Reader.Leased].
-func (r Reader) LeasedUnder(number uint64, lease [8]byte, principal string) ([]Leased, error) {
-	who := Hash16(principal)
-	return r.readLeased(number, func(l *PageLease) bool { return l.ID == lease && l.Principal == who })
-}
-
-// Holders returns the receivers of a principal that hold leases in a mailbox. If principal is "", it returns the
-// receivers of all principals.
-func (r Reader) Holders(number uint64, principal string) (receivers [][16]byte, err error) {
-	who := Hash16(principal)
-	_, err = r.readLeased(number, func(l *PageLease) bool {
-		if (principal == "" || l.Principal == who) && !slices.Contains(receivers, l.Receiver) {
-			receivers = append(receivers, l.Receiver)
-		}
-		return false
+	wanted := func(l *PageLease) bool { return l.Receiver == receiver && l.Principal == who }
+	return r.readLeased(number, wanted, func(read func(seq uint64) error) error {
+		low, high := HolderRange(receiver)
+		return r.ParkedKeysBy(number, ParkedSpilledByHolder, low, high, func(k ParkedKey) error { return read(k.Seq) })
 	})
-	return receivers, err
 }
 
-func (r Reader) readLeased(number uint64, wanted func(*PageLease) bool) (out []Leased, err error) {
+// LeasedUnder returns the messages that one lease of a principal holds, like [Reader.Leased]. It may omit those that
+// are not among seqs.
+func (r Reader) LeasedUnder(number uint64, lease [8]byte, principal string, seqs []uint64) ([]Leased, error) {
+	who := Hash16(principal)
+	wanted := func(l *PageLease) bool { return l.ID == lease && l.Principal == who }
+	return r.readLeased(number, wanted, func(read func(seq uint64) error) error {
+		for _, seq := range seqs {
+			if err := read(seq); err != nil && !errors.Is(err, ErrNotFound) {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// readLeased returns the messages whose leases are wanted. Of the spilled ones, it reads those that eachSpilled names.
+func (r Reader) readLeased(
+	number uint64, wanted func(*PageLease) bool, eachSpilled func(read func(seq uint64) error) error,
+) (out []Leased, err error) {
 	s, err := r.MailboxState(number)
 	if err != nil || s.Leased == 0 {
 		return nil, err
 	}
-	if s.Parked.Leased > 0 {
-		err = r.ParkedIn(number, ParkedKey{Order: ParkedLeased}, func(a *Parked) error {
-			span := a.Page.Spans[0]
-			if l := &a.Page.Leases[span.Ref]; wanted(l) {
-				out = append(out, Leased{l.ID, l.Attempt, l.DeadlineMillis, []Message{a.message()}})
+	addParked := func(a *Parked) {
+		if l := &a.Page.Leases[a.Page.Spans[0].Ref]; wanted(l) {
+			out = append(out, Leased{l.ID, l.Attempt, l.DeadlineMillis, []Message{a.message()}})
+		}
+	}
+	if s.Features.Spilled.Messages > 0 {
+		err = eachSpilled(func(seq uint64) error {
+			a, err := r.Parked(number, seq)
+			if err == nil && a.Page.IsSpilled(a.Page.Spans[0]) {
+				addParked(&a)
 			}
+			return err
+		})
+	}
+	if err == nil && s.Parked.Leased > 0 {
+		err = r.ParkedIn(number, ParkedKey{Order: ParkedLeased}, func(a *Parked) error {
+			addParked(a)
 			return nil
 		})
 	}

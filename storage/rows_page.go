@@ -58,6 +58,8 @@ type PageLease struct {
 	// LengthMillis is how long before its deadline the lease was granted or last extended. It is 0 if the lease gets no
 	// grace after an outage, because it has had one since then or is from below feature level 6.
 	LengthMillis uint32
+	// Spilled means that the message is parked and is found through indexes of its own. See [SpilledCounts].
+	Spilled bool
 }
 
 // Blame determines whether the expiry of a lease counts as a failure of its messages.
@@ -168,6 +170,9 @@ func (l *PageLease) append(dst []byte, parties []party) []byte {
 		dst[flags] |= leaseRepeat
 		dst = codec.AppendU32(dst, l.RepeatUntil)
 	}
+	if l.Spilled {
+		dst[flags] |= leaseSpilled
+	}
 	if l.LengthMillis != 0 {
 		dst[flags] |= leaseLength
 		dst = codec.AppendU32(dst, l.LengthMillis)
@@ -185,7 +190,7 @@ const (
 	leaseAnyOrder = 1 << 4 // nothing follows
 	leaseRepeat   = 1 << 5
 	leaseLength   = 1 << 6
-	leaseFlags    = 1<<7 - 1
+	leaseSpilled  = 1 << 7 // nothing follows
 )
 
 // spanFailures, spanAttempts and spanCrashes say that a count follows. Without the flag, the count is the usual one: 0
@@ -318,7 +323,8 @@ func readPageLease(r *codec.Reader, parties []party) (l PageLease, who int) {
 	}
 	l.Blame = Blame(flags >> leaseBlameShift & 3)
 	l.AnyOrder = flags&leaseAnyOrder != 0
-	if flags&^leaseFlags != 0 || (flags&leaseAttempt != 0) != (l.Attempt != [16]byte{}) ||
+	l.Spilled = flags&leaseSpilled != 0
+	if (flags&leaseAttempt != 0) != (l.Attempt != [16]byte{}) ||
 		(flags&leaseWorkers != 0) != (l.Workers != 0) || (flags&leaseRepeat != 0) != (l.RepeatUntil != 0) ||
 		(flags&leaseLength != 0) != (l.LengthMillis != 0) {
 		r.Fail(errValue)

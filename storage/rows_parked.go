@@ -74,6 +74,11 @@ const (
 	ParkedHandedBack ParkedOrder = 10
 
 	ParkedHolding ParkedOrder = 13 // dead letters that are [DeadHolding], by sequence number only
+
+	// A message whose lease is spilled is in these indexes instead of ParkedLeased.
+	ParkedSpilled         ParkedOrder = 14 // by lease deadline in Unix milliseconds
+	ParkedSpilledByHolder ParkedOrder = 15 // by [HolderIndex]
+	ParkedSpilledByKey    ParkedOrder = 16 // by ordering key, if it has one
 )
 
 // ParkedKey is the position of a message in an index. Messages with the same By are ordered by sequence number.
@@ -85,7 +90,8 @@ type ParkedKey struct {
 // ParkedKeys contains a message's index keys. Most messages have the first two, but a leased message or a piece lacks
 // the second. A message with a [Wait] also has the third, and so does a dead letter that holds its ordering key. A
 // message in the queue of an ordering key has the fourth, and has neither the first nor the third while it is behind.
-type ParkedKeys [4]ParkedKey
+// A spilled message has the second too, and the fifth if it has an ordering key.
+type ParkedKeys [5]ParkedKey
 
 // Keys returns the index keys of the message.
 func (a *Parked) Keys() (keys ParkedKeys) {
@@ -97,7 +103,7 @@ func (a *Parked) Keys() (keys ParkedKeys) {
 	case SpanDelayed:
 		keys[0] = ParkedKey{ParkedDelayed, uint64(s.Due), a.Seq}
 	case SpanLeased:
-		keys = ParkedKeys{{ParkedLeased, uint64(a.Page.Leases[s.Ref].DeadlineMillis), a.Seq}}
+		keys = a.keysOfLease(&a.Page.Leases[s.Ref])
 	case SpanDead:
 		keys[0] = ParkedKey{ParkedDead, 0, a.Seq}
 	case SpanPiece:
@@ -113,6 +119,18 @@ func (a *Parked) Keys() (keys ParkedKeys) {
 		if a.Wait.HandedBack {
 			keys[2].Order = ParkedHandedBack
 		}
+	}
+	return keys
+}
+
+func (a *Parked) keysOfLease(l *PageLease) (keys ParkedKeys) {
+	if !l.Spilled {
+		return ParkedKeys{{ParkedLeased, uint64(l.DeadlineMillis), a.Seq}}
+	}
+	keys[0] = ParkedKey{ParkedSpilled, uint64(l.DeadlineMillis), a.Seq}
+	keys[1] = ParkedKey{ParkedSpilledByHolder, HolderIndex(l.Receiver, l.Attempt), a.Seq}
+	if a.Rules.Ordered {
+		keys[4] = ParkedKey{ParkedSpilledByKey, KeyIndex(a.Rules.Key, 0).By, a.Seq}
 	}
 	return keys
 }

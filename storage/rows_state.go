@@ -308,6 +308,8 @@ type FeatureCounts struct {
 	Retries RetryLanes
 	// PurgedBefore is the sequence number below which a purge has made the mailbox forget deduplication IDs.
 	PurgedBefore uint64
+
+	Spilled SpilledCounts
 }
 
 // taggedVersion begins a state row that has tagged counts. A row of an earlier version follows the counts.
@@ -371,6 +373,11 @@ func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
 		{54, &s.Features.Retries.Passed[PriorityHigh]},
 		{55, &s.Features.Retries.Passed[PriorityUrgent]},
 		{56, &s.Features.PurgedBefore},
+
+		// Spilled leases have the tags 60 to 69.
+		{60, &s.Features.Spilled.Messages},
+		{61, &s.Features.Spilled.Bytes},
+		{62, &s.Features.Spilled.PieceBytes},
 	} {
 		if v := fn(c.tag, *c.count); v != *c.count {
 			*c.count = v

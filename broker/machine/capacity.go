@@ -164,7 +164,7 @@ func (mb *mailbox) leasedBytes(rows mailboxRows) uint64 {
 	if mb.leased.known || mb.settings.bytes == math.MaxUint64 {
 		return mb.leased.bytes
 	}
-	mb.leased = leasedSum{known: true}
+	mb.leased = leasedSum{known: true, bytes: mb.features.Spilled.Bytes}
 	inQueue := mb.counts.leased > mb.counts.parked.Leased
 	for number := pageOf(mb.queue.head); inQueue && number <= pageOf(mb.leases.lastSeq()); number++ {
 		p := mb.queue.loadPage(rows, number)

@@ -105,7 +105,7 @@ func (m *Mail) afterTimeSetBack(byMillis, fromMillis int64) {
 	for _, number := range slices.Sorted(maps.Keys(numbers)) {
 		if mb := m.mailboxByNumber(number); mb != nil && !mb.deleted {
 			mb.setLeasesBack(m.rowsOf(number), byMillis, fromMillis)
-			mb.setRetriesBack(m.rowsOf(number), byMillis, fromMillis)
+			mb.setParkedBack(m.rowsOf(number), byMillis, fromMillis)
 		}
 	}
 }
@@ -152,10 +152,11 @@ func (mb *mailbox) setLeasesBack(rows mailboxRows, byMillis, fromMillis int64) {
 	}
 }
 
-// setRetriesBack moves back the retry delays that end at or after fromMillis. Delivery times that senders have chosen
-// do not change.
-func (mb *mailbox) setRetriesBack(rows mailboxRows, byMillis, fromMillis int64) {
-	for next := uint64(1); mb.counts.parked.Delayed > 0 && next < mb.queue.next && rows.err == nil; {
+// setParkedBack moves back the retry delays and spilled leases that end at or after fromMillis. Delivery times that
+// senders have chosen do not change.
+func (mb *mailbox) setParkedBack(rows mailboxRows, byMillis, fromMillis int64) {
+	count := mb.counts.parked.Delayed + mb.features.Spilled.Messages
+	for next := uint64(1); count > 0 && next < mb.queue.next && rows.err == nil; {
 		some := mb.parked.listBetween(rows, next, mb.queue.next-1, parkedReadAhead)
 		if len(some) == 0 {
 			return
@@ -167,6 +168,10 @@ func (mb *mailbox) setRetriesBack(rows mailboxRows, byMillis, fromMillis int64) 
 			if to.State == storage.SpanDelayed && to.Due >= fromMillis && !scheduled {
 				to.Due -= byMillis
 				mb.moveSpan(rows, &m.page, *m.span(), to)
+			} else if m.IsSpilled(to) && m.Leases[to.Ref].DeadlineMillis >= fromMillis {
+				l := m.Leases[to.Ref]
+				l.DeadlineMillis -= byMillis
+				mb.replaceLease(rows, &m.page, to, l)
 			}
 		}
 	}

@@ -14,7 +14,8 @@
 // A message that needs data of its own, or that would hold back the head, is parked: it gets its own rows, and the
 // queue marks its number as done. This applies to delayed and dead messages (from [LevelParked] on), large messages and
 // their pieces, messages with an ordering key, a priority, a receipt request, a last error or a gap mark, and messages
-// that the receivers have left far behind. A parked message never returns to the queue, but is leased like any other.
+// that the receivers have left far behind or whose leases are spilled (see lease_spill.go). A parked message never
+// returns to the queue, but is leased like any other.
 //
 // # States of a message
 //
@@ -70,7 +71,7 @@
 // In addition:
 //
 //   - Leased, Delayed and Dead include their parked messages. Returned counts only messages in the queue.
-//   - Leased is the number of messages that all leases hold, and is at most [MaxInFlight] plus retakeReserve.
+//   - Leased is the number of messages that all leases hold, and is at most [MaxInFlight] plus leaseReserve.
 //   - 1 <= Head <= Next, and every message below Head is done or parked.
 //   - A key epoch is listed while its Waiting is above zero. None of its messages below Fresh is fresh.
 //   - Bytes is the size of the body records of everything that Waiting counts, and Shared is the part of it in shared

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"math"
+	"slices"
 
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/codec"
@@ -200,7 +201,7 @@ func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, princip
 		o.Code = CodeLeaseConflict
 	case mb.settings.paused&PauseReceiving != 0:
 	default:
-		op.left = min(uint64(c.MaxMessages), MaxInFlight-min(MaxInFlight, mb.counts.leased))
+		op.left = min(uint64(c.MaxMessages), MaxResident, rows.maxLeased()-min(rows.maxLeased(), mb.counts.leased))
 		if mb.settings.strict || mb.counts.parked.Ready > 0 && mb.features.Order.Keys > 0 {
 			op.pickOrdered()
 		} else {
@@ -212,7 +213,7 @@ func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, princip
 		rows.access.recordNoted(mb.row, c.Principal, audit.Receive)
 	}
 	if op.leased == 0 && before == nil && o.Code == CodeOK {
-		o.Empty = mb.explainEmpty(op.keys)
+		o.Empty = mb.explainEmpty(rows, op.keys)
 		if op.noKey {
 			o.Empty = EmptyNoKey
 		}
@@ -222,7 +223,7 @@ func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, princip
 // findRepeated returns the lease that the same attempt got before, or nil if there is none or it has expired. If there
 // are several it returns the one with the lowest id, so that the answer does not depend on what was in memory.
 func (op *leasing) findRepeated() (first *lease) {
-	for _, have := range op.mailbox.leases.ofAttempt(op.lease.Attempt) {
+	for _, have := range op.listLeasesOfAttempt() {
 		if have.principal != op.lease.Principal || have.receiver != op.lease.Receiver {
 			continue
 		}
@@ -239,7 +240,12 @@ func (op *leasing) findRepeated() (first *lease) {
 // eachSpanOfLease calls fn with all spans of messages that a lease holds, in the order of their numbers.
 func (mb *mailbox) eachSpanOfLease(rows mailboxRows, l *lease, fn func(p *page, s storage.Span)) {
 	under := func(of *storage.PageLease) bool { return of.ID == l.id }
-	mb.eachLeasedSpan(rows, l.first, l.last, mb.parkedUnderLeases(rows, under), under, fn)
+	parked := mb.listSpilledOfAttempt(rows, l.receiver, l.attempt, under)
+	if l.count > 0 {
+		parked = append(parked, mb.parkedUnderLeases(rows, under)...)
+		slices.SortFunc(parked, func(a, b *parkedMessage) int { return cmp.Compare(a.seq(), b.seq()) })
+	}
+	mb.eachLeasedSpan(rows, l.first, l.last, parked, under, fn)
 }
 
 // eachLeasedSpan calls fn, in sequence order, with the given parked messages and with the queued spans whose leases
@@ -303,7 +309,7 @@ func (op *leasing) pickOldest() {
 }
 
 // farBehind is the number of pages by which the head may lag behind newly leased messages. It exceeds the 40 pages that
-// MaxInFlight messages need. Tests change it.
+// MaxResident messages need. Tests change it.
 var farBehind = uint64(64)
 
 // parkStragglers parks the messages that are more than farBehind pages before a sequence number, so that the head can
@@ -345,7 +351,7 @@ func (op *leasing) leaseRange(p *page, s seqSpan) {
 	}
 	for s.first <= s.last && op.left > 0 && !op.full {
 		span, ok := op.admitSuspects(p.spanAt(p.offset(s.first), p.offset(s.last)))
-		if !ok {
+		if !ok || !op.hasRoomFor(&span) {
 			op.postponeSuspect(p, span)
 			s.first++
 			continue
@@ -398,26 +404,27 @@ func (op *leasing) leaseSpan(p *page, part storage.Span) {
 	to.State = storage.SpanLeased
 	to.Attempts = part.Attempts + 1
 	to.FirstReceived = cmp.Or(part.FirstReceived, op.receivedAt)
-	if !op.mailbox.leases.has(op.lease.ID) {
+	n := int(part.Last-part.First) + 1
+	switch {
+	case op.mailbox.mustSpill(op.rows, uint64(n)) && !op.keepsApart(&part):
+		to.Ref = p.leaseRef(spilledCopy(op.lease))
+	case !op.mailbox.leases.has(op.lease.ID):
 		to.Ref = p.addLease(op.lease) // the lease is new, so no page has it
-	} else {
+	default:
 		to.Ref = p.leaseRef(op.lease)
 	}
+	op.addDeliveries(p, to) // A page loses its addresses when its last message is spilled.
 	op.mailbox.moveSpan(op.rows, p, part, to)
 	if p.parked != nil {
 		op.noteFront(p.parked, part)
 	}
-	to.First = part.First
-	to.Last = part.Last
 	if op.suspects.known {
 		op.suspects.add(op.mailbox.stageOf(&part), part)
 	}
-	n := int(part.Last-part.First) + 1
 	op.leased += n
 	op.highest = max(op.highest, p.seq(part.Last))
 	op.outcome.Deadline = op.lease.DeadlineMillis
 	op.left -= uint64(n)
-	op.addDeliveries(p, to)
 }
 
 // addDeliveries lists the messages of a leased span in the outcome, and notes them for the command's access record.
@@ -455,7 +462,7 @@ type Empty uint8
 const (
 	EmptyNotSaid Empty = iota // there are messages that the receiver could get
 	EmptyPaused               // receiving is paused
-	EmptyLimit                // MaxInFlight messages are leased
+	EmptyLimit                // no more messages may be leased
 	EmptyNoKey                // only messages of other key epochs are ready
 	EmptyLeased               // no message is ready, and some are leased
 	EmptyDelayed              // all messages are delayed or dead-lettered
@@ -465,7 +472,7 @@ const (
 )
 
 // explainEmpty returns the reason why a receiver with the keys of the given epochs gets no message.
-func (mb *mailbox) explainEmpty(keys epochRange) Empty {
+func (mb *mailbox) explainEmpty(rows mailboxRows, keys epochRange) Empty {
 	ready, others := false, false
 	for i := range mb.epochs.list {
 		if e := &mb.epochs.list[i]; e.Ready > 0 {
@@ -476,7 +483,7 @@ func (mb *mailbox) explainEmpty(keys epochRange) Empty {
 	switch {
 	case mb.settings.paused&PauseReceiving != 0:
 		return EmptyPaused
-	case mb.counts.leased >= MaxInFlight:
+	case mb.counts.leased >= rows.maxLeased():
 		return EmptyLimit
 	case mb.features.Order.StrictDead != 0 && (ready || others || mb.counts.delayed+mb.counts.parked.Behind > 0):
 		return EmptyHeld

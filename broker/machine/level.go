@@ -92,6 +92,7 @@ const (
 	LevelProlong      = 6 // a longer TTL can be applied to waiting messages
 	LevelRedeliveries = 6 // a lease that its holder has lost counts as an attempt of all its messages
 	LevelRevocations  = 6 // a key can be revoked for good
+	LevelSpill        = 6 // a mailbox can have more leased messages than it keeps in memory
 )
 
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject

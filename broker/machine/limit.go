@@ -18,7 +18,13 @@ const (
 	MaxFailures     = schema.DefaultFailures
 	MaxFailureLimit = schema.MaxFailures
 	// MaxInFlight is how many messages of one mailbox may be leased at a time.
-	MaxInFlight = 10_000
+	MaxInFlight = 120_000
+	// MaxResident is how many of them have their leases in memory, and how many one command leases. Below LevelSpill,
+	// no others can be leased.
+	MaxResident = 10_000
+	// leaseReserve is how far retakes may exceed the limit of leased messages, so that a mailbox at that limit can
+	// still be drained. Suspects may exceed MaxResident by as much.
+	leaseReserve = 1000
 	// MaxPassedOver is how many messages of higher priorities are leased before a lower priority gets a turn.
 	MaxPassedOver = 15
 

@@ -20,7 +20,8 @@ func TestReleasedLimitsAreFrozen(t *testing.T) {
 		{"MaxDelayMillis", MaxDelayMillis, 43_200_000},
 		{"MaxFailures", MaxFailures, 20},
 		{"MaxFailureLimit", MaxFailureLimit, 1_000_000},
-		{"MaxInFlight", MaxInFlight, 10_000},
+		{"MaxInFlight", MaxInFlight, 120_000},
+		{"MaxResident", MaxResident, 10_000},
 		{"MaxPassedOver", MaxPassedOver, 15},
 		{"MaxLimit", MaxLimit, 9_007_199_254_740_991},
 		{"MaxDropped", MaxDropped, 65_536},
@@ -63,7 +64,7 @@ func TestReleasedLimitsAreFrozen(t *testing.T) {
 		{"dedupWindowMillis", dedupWindowMillis, 600_000},
 		{"dedupIDMillis", dedupIDMillis, 300_000},
 		{"repeatMillis", repeatMillis, 300_000},
-		{"retakeReserve", retakeReserve, 1_000},
+		{"leaseReserve", leaseReserve, 1_000},
 		{"maxSidelined", maxSidelined, 1_024},
 		{"storage.MaxOpenKeys", storage.MaxOpenKeys, 128},
 	} {

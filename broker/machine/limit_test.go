@@ -50,11 +50,11 @@ func (b *limitBox) lease(n uint32) *Lease {
 	}
 }
 
-// A mailbox has at most MaxInFlight messages leased. An ack that makes room sets Wake, so that receivers ask again.
+// Below LevelSpill, at most MaxResident messages are leased. An ack that makes room wakes the receivers.
 func TestInFlightLimit(t *testing.T) {
 	b := newLimitBox(t)
-	b.run(b.send(MaxInFlight+500, 1, 60))
-	if o := b.run(b.lease(MaxInFlight - 1))[0]; len(o.Deliveries) != MaxInFlight-1 {
+	b.run(b.send(MaxResident+500, 1, 60))
+	if o := b.run(b.lease(MaxResident - 1))[0]; len(o.Deliveries) != MaxResident-1 {
 		t.Fatalf("leased %d", len(o.Deliveries))
 	}
 	if o := b.run(b.lease(5))[0]; len(o.Deliveries) != 1 || o.Ready != 500 {

@@ -129,7 +129,7 @@ func (mb *mailbox) loadLeases(rows mailboxRows) {
 		mb.leases.addMessages(&m.Leases[m.span().Ref], seqSpan{m.seq(), m.seq()}, true)
 		if m.rules.Ordered {
 			q := mb.keyQueueFor(rows, m)
-			q.leased = append(q.leased, m.seq())
+			q.leased = insertSeq(q.leased, m.seq())
 		}
 	}
 	if mb.counts.leased-mb.counts.parked.Leased+mb.counts.returned == 0 {

@@ -87,6 +87,9 @@ func (mb *mailbox) keyQueueOf(rows mailboxRows, key [8]byte) *keyQueue {
 			q.dead = row.Dead
 			q.stalledUntil = row.StalledUntil
 			order.filled++
+			if mb.features.Spilled.Messages > 0 {
+				q.loadSpilled(rows)
+			}
 		}
 	}
 	order.keys[key] = q
@@ -436,7 +439,7 @@ func (order *ordering) afterWrite() {
 	}
 	if len(order.keys) > cachedKeys {
 		maps.DeleteFunc(order.keys, func(_ [8]byte, q *keyQueue) bool {
-			unused := len(q.leased) == 0 && (!q.changed || q.count == 0)
+			unused := len(q.leased) == q.spilled && (!q.changed || q.count == 0)
 			if unused && q.count > 0 {
 				order.filled--
 			}

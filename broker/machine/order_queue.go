@@ -21,6 +21,8 @@ type keyQueue struct {
 	leased []uint64 // ascending; all have the same lease, apart from those that are leased in any order
 	stored storage.OrderKey
 
+	spilled int // how many of leased are spilled
+
 	dead, stalledUntil uint64 // see storage.OrderKey
 
 	changed bool // the queue is in ordering.changed

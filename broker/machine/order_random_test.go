@@ -17,7 +17,14 @@ import (
 // of ordered delivery against the rows after each one. In the end every mailbox must drain. The same log must then
 // produce the same outcomes and rows with other write-outs, with an empty cache, and through crashes. Odd seeds mix
 // in the SQS rules.
-func TestOrderRandom(t *testing.T) {
+func TestOrderRandom(t *testing.T) { runOrderRandom(t) }
+
+func TestOrderRandomWithSpilledLeases(t *testing.T) {
+	spillEarly(t, 3)
+	runOrderRandom(t)
+}
+
+func runOrderRandom(t *testing.T) {
 	testkit.NotUnderRace(t)
 	ahead, budget, behind := keyReadAhead, resumeBudget, farBehind
 	t.Cleanup(func() { keyReadAhead, resumeBudget, farBehind = ahead, budget, behind })

@@ -149,6 +149,9 @@ func (mb *mailbox) leadsLease(rows mailboxRows, p *page, span storage.Span) bool
 	if mb.touchOrder(rows).isCut(id, seq) {
 		return false
 	}
+	if p.IsSpilled(span) { // It was leased before the mailbox became strict.
+		return true
+	}
 	leads := true
 	mb.eachSpanOfLease(rows, &mb.leases.all[mb.leases.index(id)], func(p *page, s storage.Span) {
 		leads = leads && p.seq(s.First) >= seq

@@ -19,6 +19,7 @@ type parkedSet struct {
 	changed map[uint64]*parkedMessage // by number; includes finished messages that the store still has
 	ahead   []uint64                  // read ahead by firstWaiting, from mailbox.noneWaits on
 	named   map[[16]byte]uint64       // sequence numbers by newly assigned ID
+	spilled map[uint64][]uint64       // newly spilled sequence numbers, by storage.HolderIndex
 	cursors []*parkedCursor           // created on demand
 	uploads *uploads                  // nil until first needed
 
@@ -253,7 +254,7 @@ func (ps *parkedSet) firstWaiting(rows mailboxRows, from, before uint64) *parked
 	return nil
 }
 
-// listLeased returns the leased messages in the order of their numbers.
+// listLeased returns the resident leased messages in the order of their numbers.
 func (ps *parkedSet) listLeased(rows mailboxRows) (all []*parkedMessage) {
 	rows.recordError(rows.reader.ParkedIn(rows.mailbox, storage.ParkedKey{Order: storage.ParkedLeased},
 		func(row *storage.Parked) error {
@@ -263,7 +264,7 @@ func (ps *parkedSet) listLeased(rows mailboxRows) (all []*parkedMessage) {
 			return nil
 		}))
 	for _, m := range ps.changed {
-		if m.span().State == storage.SpanLeased {
+		if m.span().State == storage.SpanLeased && !m.IsSpilled(*m.span()) {
 			all = append(all, m)
 		}
 	}
@@ -311,6 +312,7 @@ func (ps *parkedSet) writeRows(rows mailboxRows) {
 func (ps *parkedSet) afterWrite(next uint64) {
 	ps.changed = nil
 	ps.named = nil
+	ps.spilled = nil
 	ps.storedBelow = next
 	if len(ps.cursors) > maxKeptCursors { // Most of them belong to key epochs that are over.
 		ps.cursors = nil
@@ -366,9 +368,9 @@ func (mb *mailbox) parkedBetween(rows mailboxRows, first, last uint64) []*parked
 	return mb.parked.listBetween(rows, first, last, math.MaxInt)
 }
 
-// parkedUnderLeases returns the parked messages whose leases satisfy wanted.
+// parkedUnderLeases returns the parked messages whose leases satisfy wanted, except for spilled ones.
 func (mb *mailbox) parkedUnderLeases(rows mailboxRows, wanted func(*storage.PageLease) bool) (all []*parkedMessage) {
-	if mb.counts.parked.Leased == 0 {
+	if mb.counts.parked.Leased == mb.features.Spilled.Messages {
 		return nil
 	}
 	for _, m := range mb.parked.listLeased(rows) {

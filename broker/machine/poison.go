@@ -157,7 +157,7 @@ func (op *leasing) hasOtherIsolator() bool {
 }
 
 // postponeSuspect delays the first message of a span, so that the command can get at the messages behind it. It ends a
-// command that has postponed MaxInFlight messages.
+// command that has postponed MaxResident messages.
 func (op *leasing) postponeSuspect(p *page, span storage.Span) {
 	mb, now := op.mailbox, op.rows.now
 	span.Last = span.First
@@ -166,7 +166,7 @@ func (op *leasing) postponeSuspect(p *page, span storage.Span) {
 	mb.returnSpan(op.rows, p, span, mb.stateAfter(op.rows, span, settlement{dueMillis: now + delay}))
 	op.suspects.postponed++
 	op.outcome.More = true
-	op.full = op.suspects.postponed == MaxInFlight
+	op.full = op.suspects.postponed == MaxResident
 }
 
 // A receiver that says how many messages it handles at once is taken to handle the oldest ones that it holds. When it

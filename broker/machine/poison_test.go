@@ -27,7 +27,7 @@ func newPoisoned(t *testing.T, failures uint64, poisons ...uint64) *poisoned {
 
 // round leases as many messages as possible, and acknowledges all or none. Afterwards, every delay is over.
 func (p *poisoned) round() []Delivery {
-	c := p.lease(MaxInFlight)
+	c := p.lease(MaxResident)
 	c.Blame, c.PerKey = storage.BlameShared, p.perKey
 	got := p.run(c)[0].Deliveries
 	if slices.ContainsFunc(got, func(d Delivery) bool { return slices.Contains(p.poisons, d.Seq) }) {

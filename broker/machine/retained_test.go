@@ -166,7 +166,7 @@ func TestRetentionFollowsItsSettings(t *testing.T) {
 func TestDisabledRetentionIsClearedByTheNextTicks(t *testing.T) {
 	b := newKeepBox(t, keepFor(600))
 	b.run(b.send(2*TickMessages+100, 1, 600))
-	b.consume(MaxInFlight)
+	b.consume(MaxResident)
 	b.pass(15)
 	b.set(keepFor(0))
 	if len(b.browse(storage.AllMessages)) != 0 || b.m.LiveBytes() == 0 {

@@ -16,9 +16,6 @@ type Retake struct {
 	Ranges      []SeqRange
 }
 
-// retakeReserve is how far retakes may exceed MaxInFlight, so that a mailbox at that limit can still be drained.
-const retakeReserve = 1000
-
 // Append appends the command to an entry.
 func (c *Retake) Append(dst []byte) []byte {
 	start := len(dst)
@@ -59,13 +56,17 @@ func (m *Mail) retakeMessages(c *Retake, o *Outcome) {
 		switch {
 		case !allowed || !mb.mayRetake(rows, p, span):
 			return CodeLeaseLost
-		case span.State != storage.SpanLeased && mb.counts.leased+count > MaxInFlight+retakeReserve:
+		case span.State != storage.SpanLeased && mb.counts.leased+count > rows.maxLeased()+leaseReserve:
 			return CodeFull
 		}
 		to := span
 		to.State = storage.SpanLeased
 		to.Due = 0
-		to.Ref = p.leaseRef(l)
+		if resident := span.State == storage.SpanLeased && !p.IsSpilled(span); !resident && mb.mustSpill(rows, count) {
+			to.Ref = p.leaseRef(spilledCopy(l))
+		} else {
+			to.Ref = p.leaseRef(l)
+		}
 		mb.moveSpan(rows, p, span, to)
 		o.Deadline = l.DeadlineMillis
 		return CodeOK

@@ -177,25 +177,29 @@ func (mb *mailbox) expireDeadlines(rows mailboxRows, o *Outcome, ranges []SeqRan
 // all.
 func (mb *mailbox) releaseLeases(rows mailboxRows, o *Outcome, receiver, principal [16]byte) {
 	before := mb.measureOccupancy()
+	held := func(l *storage.PageLease) bool {
+		return l.Receiver == receiver && (principal == [16]byte{} || l.Principal == principal)
+	}
 	first, last := mb.leases.heldBy(receiver, principal)
 	for number := pageOf(max(first, mb.queue.head)); number <= pageOf(last) && rows.err == nil; number++ {
 		p := mb.queue.loadPage(rows, number)
 		for next := 0; next < storage.PageSeqs; {
 			span := p.spanAt(uint8(next), storage.PageSeqs-1)
 			next = int(span.Last) + 1
-			if span.State != storage.SpanLeased {
-				continue
-			}
-			l := &p.Leases[span.Ref]
-			if l.Receiver == receiver && (principal == [16]byte{} || l.Principal == principal) {
+			if span.State == storage.SpanLeased && held(&p.Leases[span.Ref]) {
 				mb.releaseSpan(rows, p, span)
 			}
 		}
 	}
-	for _, m := range mb.parkedUnderLeases(rows, func(l *storage.PageLease) bool {
-		return l.Receiver == receiver && (principal == [16]byte{} || l.Principal == principal)
-	}) {
+	for _, m := range mb.parkedUnderLeases(rows, held) {
 		mb.releaseSpan(rows, &m.page, *m.span())
+	}
+	if left := MaxResident - int(before.leased-mb.counts.leased); left > 0 && mb.features.Spilled.Messages > 0 {
+		low, high := storage.HolderRange(receiver)
+		for _, m := range mb.listSpilled(rows, low, high, left, held) {
+			m = mb.parked.latestCopy(m)
+			mb.releaseSpan(rows, &m.page, *m.span())
+		}
 	}
 	mb.finishChange(rows, o, before)
 }
@@ -283,7 +287,7 @@ func (mb *mailbox) finishChange(rows mailboxRows, o *Outcome, before occupancy) 
 	o.Ready = mb.countReady()
 	o.Held = mb.counts.leased + mb.counts.delayed
 	more := o.Ready > before.ready
-	room := before.leased >= MaxInFlight && mb.counts.leased < MaxInFlight
+	room := before.leased >= rows.maxLeased() && mb.counts.leased < rows.maxLeased()
 	o.Wake = o.Ready > 0 && (more || room)
 }
 

@@ -253,7 +253,7 @@ func (m *Mail) extendLease(c *Extend, o *Outcome) {
 
 // Release returns all messages of a mailbox that a receiver holds, without counting a failure. If Principal is set,
 // only that principal's leases are released. Principal is empty when the node itself releases the messages of a
-// disconnected receiver.
+// disconnected receiver. The command may stop after MaxResident messages; see [PlanReleases].
 type Release struct {
 	Principal string
 	Mailbox   [16]byte

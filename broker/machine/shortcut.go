@@ -52,7 +52,7 @@ func (op *leasing) pickNewest() bool {
 			return false
 		}
 	}
-	if size > op.bytesLeft && n > 1 {
+	if size > op.bytesLeft && n > 1 || mb.mustSpill(op.rows, n) {
 		return false
 	}
 	p.makeRoom()

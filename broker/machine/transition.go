@@ -94,10 +94,10 @@ func (mb *mailbox) removeUnacked(rows mailboxRows, p *page, span storage.Span, e
 }
 
 // moveSpan changes the state of messages from span to to, and updates every count that depends on it. Messages that
-// become delayed or dead are parked. Any change to this logic must also be made in the shortcuts, pickNewest and
-// ackNewest.
+// become delayed, dead or spilled are parked. Any change to this logic must also be made in the shortcuts, pickNewest
+// and ackNewest.
 func (mb *mailbox) moveSpan(rows mailboxRows, p *page, span, to storage.Span) {
-	leaves := to.State == storage.SpanDelayed || to.State == storage.SpanDead
+	leaves := to.State == storage.SpanDelayed || to.State == storage.SpanDead || p.IsSpilled(to)
 	mb.moveOrParkSpan(rows, p, span, to, p.parked != nil || leaves && rows.level >= LevelParked)
 }
 
@@ -130,10 +130,15 @@ func (mb *mailbox) moveOrParkSpan(rows mailboxRows, p *page, span, to storage.Sp
 		mb.uncountSharedBodies(rows, p.addressesOf(numbers.first, numbers.last))
 	}
 	rows.countChanges(int(numbers.count()), int64(mb.counts.bytes-live))
-	if span.State == storage.SpanLeased {
+	if p.IsSpilled(span) {
+		mb.countSpilled(rows, p, numbers, -1)
+	} else if span.State == storage.SpanLeased {
 		mb.leases.removeMessages(p.Leases[span.Ref].ID, numbers.count())
 	}
-	if to.State == storage.SpanLeased {
+	if p.IsSpilled(to) {
+		mb.countSpilled(rows, p, numbers, 1)
+		mb.parked.noteSpilled(&p.Leases[to.Ref], numbers)
+	} else if to.State == storage.SpanLeased {
 		mb.leases.addMessages(&p.Leases[to.Ref], numbers, parked)
 	}
 	mb.dirty = true

@@ -380,7 +380,7 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 	wake := func() {
 		b.advance()
 		o.Ready, o.Held = b.ready(), b.count(twinLeased)+b.count(twinDelayed)
-		o.Wake = o.Ready > ready || o.Ready > 0 && leased >= MaxInFlight && b.count(twinLeased) < MaxInFlight
+		o.Wake = o.Ready > ready || o.Ready > 0 && leased >= MaxResident && b.count(twinLeased) < MaxResident
 	}
 	switch c := c.(type) {
 	case *MailboxDelete:
@@ -979,7 +979,7 @@ func (b *twinBox) empty(c *Lease) Empty {
 		is  bool
 		why Empty
 	}{
-		{b.paused(PauseReceiving), EmptyPaused}, {b.count(twinLeased) >= MaxInFlight, EmptyLimit},
+		{b.paused(PauseReceiving), EmptyPaused}, {b.count(twinLeased) >= MaxResident, EmptyLimit},
 		{ready, EmptyNotSaid}, {others, EmptyNoKey}, {b.count(twinLeased) > 0, EmptyLeased},
 		{b.count(twinDelayed) > 0, EmptyDelayed}, {b.count(twinDead) > 0, EmptyDead},
 	} {
@@ -1033,7 +1033,7 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 	if b.paused(PauseReceiving) {
 		return
 	}
-	room := MaxInFlight - int(b.count(twinLeased))
+	room := MaxResident - int(b.count(twinLeased))
 	left := min(int(c.MaxMessages), room)
 	bytesLeft := c.MaxBytes
 	highest := uint64(0)

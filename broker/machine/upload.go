@@ -206,7 +206,7 @@ func (mb *mailbox) piecesInUse(rows mailboxRows) uint64 {
 	if mb.counts.parked.Pieces == 0 {
 		return 0
 	}
-	bytes := mb.counts.parked.UploadBytes
+	bytes := mb.counts.parked.UploadBytes + mb.features.Spilled.PieceBytes
 	for _, m := range mb.parkedUnderLeases(rows, func(*storage.PageLease) bool { return true }) {
 		bytes += m.link.Bytes
 	}

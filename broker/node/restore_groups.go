@@ -292,9 +292,9 @@ func (r *restoring) restoreMailbox(a *amending, mb *storage.Mailbox, erased bool
 		return err
 	}
 	r.result.Released += int64(state.Leased)
-	receivers, err := a.rows.Holders(mb.Number, "")
-	for _, id := range receivers {
-		a.add((&machine.Release{Mailbox: mb.ID, Receiver: id}).Append)
+	releases, err := machine.PlanReleases(a.rows, mb, "")
+	for _, command := range releases {
+		a.add(command.Append)
 	}
 	return err
 }

@@ -118,9 +118,8 @@ func (g *mailGroup) giveBackBlocked() error {
 
 // releaseAll gives back what a principal has leased of a mailbox.
 func (g *mailGroup) releaseAll(rows storage.Reader, mb *storage.Mailbox, principal string) error {
-	receivers, err := rows.Holders(mb.Number, principal)
-	for _, id := range receivers {
-		command := machine.Release{Principal: principal, Mailbox: mb.ID, Receiver: id}
+	releases, err := machine.PlanReleases(rows, mb, principal)
+	for _, command := range releases {
 		// An error means that this node no longer leads the group, or is stopping. The next leader looks again.
 		g.ProposeNow(node.NewCommand(command.Append, released{group: g}))
 	}

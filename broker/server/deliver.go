@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 
@@ -223,7 +222,12 @@ func (g *mailGroup) heldBy(c *conn, mb *storage.Mailbox, receiver [16]byte,
 	if err != nil {
 		return nil, err
 	}
-	var all []*leasedMessages
+	return g.describeHeld(mb, leases, wanted), nil
+}
+
+// describeHeld returns the wanted messages of some leases as deliveries.
+func (g *mailGroup) describeHeld(mb *storage.Mailbox, leases []storage.Leased,
+	wanted func(lease [8]byte, m *storage.Message) bool) (all []*leasedMessages) {
 	failures := machine.SettingsOf(mb)[machine.SettingFailures]
 	if current, err := g.Lookup(mb.ID); err == nil {
 		mb = current // Its settings may have changed since the receiver began.
@@ -250,7 +254,7 @@ func (g *mailGroup) heldBy(c *conn, mb *storage.Mailbox, receiver [16]byte,
 			all = append(all, &leasedMessages{o, true})
 		}
 	}
-	return all, nil
+	return all
 }
 
 // inherit takes over from the receiver's earlier connections, and notes the messages that they have leased. It waits
@@ -275,11 +279,14 @@ func (r *receiver) inherit() (err error) {
 // as they have the same deadline. It returns nil if there are none: the client has settled them all before they were
 // delivered again.
 func (r *receiver) stillHeld(lease [8]byte, messages []machine.Delivery) (*machine.Outcome, error) {
-	all, err := r.group.heldBy(r.conn, r.row, r.id, func(l [8]byte, m *storage.Message) bool {
-		_, named := slices.BinarySearchFunc(messages, m.Seq, func(d machine.Delivery, seq uint64) int {
-			return cmp.Compare(d.Seq, seq)
-		})
-		return named && l == lease
+	seqs := make([]uint64, len(messages))
+	for i := range messages {
+		seqs[i] = messages[i].Seq
+	}
+	leases, err := r.group.readLease(r.row, r.conn.principal, lease, seqs)
+	all := r.group.describeHeld(r.row, leases, func(_ [8]byte, m *storage.Message) bool {
+		_, named := slices.BinarySearch(seqs, m.Seq)
+		return named
 	})
 	if err != nil || len(all) == 0 {
 		return nil, err
@@ -287,15 +294,27 @@ func (r *receiver) stillHeld(lease [8]byte, messages []machine.Delivery) (*machi
 	return all[0].Outcome, nil
 }
 
-// epochsOf returns the key epochs of those messages in ranges that a principal holds under a lease.
-func (g *mailGroup) epochsOf(mb *storage.Mailbox, principal string, lease [8]byte, ranges []machine.SeqRange) (
-	[]uint32, error) {
+// readLease is [storage.Reader.LeasedUnder] on the current rows.
+func (g *mailGroup) readLease(mb *storage.Mailbox, principal string, lease [8]byte, seqs []uint64) (
+	[]storage.Leased, error) {
 	snapshot, closer, err := g.Messages()
 	if err != nil {
 		return nil, err
 	}
 	defer closer.Close()
-	leases, err := snapshot.LeasedUnder(mb.Number, lease, principal)
+	return snapshot.LeasedUnder(mb.Number, lease, principal, seqs)
+}
+
+// epochsOf returns the key epochs of those messages in ranges that a principal holds under a lease.
+func (g *mailGroup) epochsOf(mb *storage.Mailbox, principal string, lease [8]byte, ranges []machine.SeqRange) (
+	[]uint32, error) {
+	var seqs []uint64
+	for _, r := range ranges {
+		for i := uint64(0); i < uint64(r.Count) && len(seqs) < machine.MaxResident; i++ {
+			seqs = append(seqs, r.First+i)
+		}
+	}
+	leases, err := g.readLease(mb, principal, lease, seqs)
 	if err != nil {
 		return nil, err
 	}

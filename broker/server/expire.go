@@ -85,7 +85,7 @@ func (g *mailGroup) expireMailbox(id [16]byte, now int64) error {
 	}
 	command := machine.Expire{Mailbox: id}
 	done := &expireDone{group: g, mailbox: id}
-	messages, clock := 0, g.Clock()
+	messages, leased, clock := 0, 0, g.Clock()
 	err = g.Rows().DeadlinesOf(mb.Number, now, func(h storage.Deadline) error {
 		if at := clock.Reached(h); at > now {
 			if g.deadlines.push(id, at); !h.Leased && h.AtMillis <= now {
@@ -93,7 +93,10 @@ func (g *mailGroup) expireMailbox(id [16]byte, now int64) error {
 			}
 			return nil
 		}
-		if messages+int(h.Count) > machine.MaxRangeMessages {
+		if h.Leased {
+			leased += int(h.Count)
+		}
+		if messages+int(h.Count) > machine.MaxRangeMessages || leased > machine.MaxResident {
 			done.more = true
 			return storage.ErrStop
 		}

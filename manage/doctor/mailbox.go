@@ -70,6 +70,7 @@ type Mailbox struct {
 	Shown      client.Mailbox
 	Unreadable uint64 // messages whose keys are lost; known only to the owner
 	Keys       client.PublishedKeys
+	Level      int  // the cluster's feature level, or 0 if it is not known
 	Scheduled  bool // some of the delayed messages were sent with a delay
 
 	Connections []admin.ConnectionInfo // of its receivers, the one with the most leases first
@@ -85,7 +86,19 @@ type Mailbox struct {
 }
 
 // LeasedMost is the maximum number of messages in one mailbox that can be leased at the same time.
-const LeasedMost = 10_000
+const LeasedMost = 120_000
+
+// FormerLeasedMost replaces LeasedMost below levelManyLeases. Retaken messages can exceed it by retakenMost.
+const (
+	FormerLeasedMost = 10_000
+	retakenMost      = 1000
+	levelManyLeases  = 6
+)
+
+func (m *Mailbox) isAtLeaseLimit() bool {
+	return m.Leased >= LeasedMost ||
+		m.Level < levelManyLeases && m.Leased >= FormerLeasedMost && m.Leased <= FormerLeasedMost+retakenMost
+}
 
 type explanation struct {
 	*Mailbox
@@ -185,7 +198,7 @@ func (e *explanation) ready() {
 			span(e.QuietMillis), waits).
 			next("check the log of the receiving service, or restart it%s", locateReceivers(e.Connections))
 	case e.Ready == 0, e.waitsInStrictOrder():
-	case e.Leased >= LeasedMost:
+	case e.isAtLeaseLimit():
 		e.cause("lease_limit", late, "the mailbox has reached its limit of leased messages", "%s", waits).
 			next("make receivers acknowledge sooner, or reduce their prefetch")
 	case e.Receivers == 0:

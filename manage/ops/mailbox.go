@@ -117,6 +117,11 @@ func ExplainMailbox(ctx context.Context, c *client.Client, name string) (d api.E
 	if m.QuotaReached() > 0 {
 		m.FindSpaceUses(c.Mailboxes(ctx, client.MailboxFilter{}))
 	}
+	if m.Leased >= doctor.FormerLeasedMost && fail.HasRole(c.Principal()) {
+		if s, err := doctor.Status(ctx, c); err == nil && len(s.Groups) > 0 {
+			m.Level = s.Groups[0].Level
+		}
+	}
 	m.RefusedSender = findRefusedSender(ctx, c, &m)
 	if m.Delayed > 0 {
 		first, _, err := Page(c.ScheduledMessages(ctx, client.ScheduledFilter{Mailbox: name}), 1)

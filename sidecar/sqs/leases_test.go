@@ -2,11 +2,15 @@ package sqs_test
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // The longer outage also starts a clock hold.
@@ -41,4 +45,46 @@ func TestOutageRepeatsNoJob(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestOnlyShortPollsAtAmazonsLimitFail(t *testing.T) {
+	testkit.NotUnderRace(t)
+	for level, limit := range map[uint8]int{machine.LevelSpill - 1: 10_000, machine.LevelSpill: 120_000} {
+		t.Run(fmt.Sprint("level", level), func(t *testing.T) {
+			inWorldWith(t, clienttest.Options{Level: level}, func(t *testing.T, w *world) {
+				url := w.create("jobs")
+				w.leaseNew("jobs", limit-1)
+				w.send(url, "last")
+				w.send(url, "next")
+				last := w.expect("last", url)
+				w.expect("", url, "WaitTimeSeconds", 1)
+				if level < machine.LevelSpill {
+					w.expect("", url, "WaitTimeSeconds", 0)
+				} else {
+					w.fails("OverLimit", "ReceiveMessage", with(url))
+				}
+				w.remove(url, last...)
+				w.expect("next", url)
+			})
+		})
+	}
+}
+
+// leaseNew sends n messages, and leases them for an hour.
+func (w *world) leaseNew(mailbox string, n int) {
+	shop, ctx := w.cluster.Client("shop"), w.t.Context()
+	sender := shop.Sender(mailbox)
+	for range n {
+		sender.Send(ctx, []byte("x"))
+	}
+	if err := sender.Flush(ctx); err != nil {
+		w.t.Fatal(err)
+	}
+	for n > 0 {
+		got, err := shop.Receive(ctx, mailbox, client.Max(256), client.Lease(time.Hour))
+		if err != nil || len(got) == 0 {
+			w.t.Fatalf("%d messages are left: %v", n, err)
+		}
+		n -= len(got)
+	}
 }

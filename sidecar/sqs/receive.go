@@ -86,10 +86,11 @@ func (c *call) receiveMessage(in *receiveMessageInput) (any, error) {
 			poll.PerKey = poll.Max
 		}
 	}
-	until := time.Now().Add(q.wait)
+	wait := q.wait
 	if in.WaitTimeSeconds != nil {
-		until = time.Now().Add(time.Duration(*in.WaitTimeSeconds) * time.Second)
+		wait = time.Duration(*in.WaitTimeSeconds) * time.Second
 	}
+	until := time.Now().Add(wait)
 	for round := 0; round < leastRounds || poll.AttemptID == "" && time.Now().Before(until); round++ {
 		poll.Wait = time.Until(until)
 		d, err := c.backend.Receive(c.ctx, q.mailbox, poll)
@@ -101,7 +102,7 @@ func (c *call) receiveMessage(in *receiveMessageInput) (any, error) {
 			return nil, err
 		}
 		if len(d.Messages) == 0 {
-			break
+			return empty{}, c.checkInFlight(q, d.Empty, wait)
 		}
 		c.answered = d.Done
 		if messages := c.sortOut(q, d, nil); len(messages) > 0 {
