@@ -54,13 +54,14 @@ func (j *jobs) write(name, text string) {
 	j.must(os.WriteFile(filepath.Join(j.dir, name), []byte(text), 0o755))
 }
 
-// untouched checks that the mailbox has n messages that were never charged with an attempt.
-func (j *jobs) untouched(n int) {
+// expectReady checks that the mailbox has n messages, which come with the given attempt and without a failure.
+func (j *jobs) expectReady(n, attempt int) {
 	j.t.Helper()
 	messages, err := j.owner.Receive(j.t.Context(), "jobs", client.Max(100), client.Large())
 	j.must(err)
-	if len(messages) != n || slices.ContainsFunc(messages, func(m *client.Message) bool { return m.Attempt != 1 }) {
-		j.t.Errorf("%d messages are ready, not %d, or one has had an attempt: %+v", len(messages), n, j.show())
+	differs := func(m *client.Message) bool { return m.Attempt != attempt || m.Failures > 0 }
+	if len(messages) != n || slices.ContainsFunc(messages, differs) {
+		j.t.Errorf("%d messages are ready, not %d, or one has other counts: %+v", len(messages), n, j.show())
 	}
 }
 
@@ -187,7 +188,7 @@ func TestWorkProgramThatCannotStart(t *testing.T) {
 	for _, args := range [][]string{{"jobs", "true"}, {"jobs", "--"}, {"jobs", "--concurrency=0", "--", "true"}} {
 		j.exits(j.start(io.Discard, append([]string{"work"}, args...)...), fail.ExitUsage)
 	}
-	j.untouched(2)
+	j.expectReady(2, 1)
 }
 
 func TestWorkOutputClosed(t *testing.T) {
@@ -198,7 +199,7 @@ func TestWorkOutputClosed(t *testing.T) {
 	defer w.Close()
 	r.Close()
 	j.exits(j.start(w, j.workArgs("while echo; do :; done; exit 1")...), fail.ExitFailure)
-	j.untouched(1)
+	j.expectReady(1, 2)
 }
 
 func TestWorkReply(t *testing.T) {
@@ -340,7 +341,7 @@ func TestWorkStops(t *testing.T) {
 			j.await("begun")
 			j.must(w.Process.Signal(syscall.SIGTERM))
 			j.awaitGone(w)
-			if j.untouched(1); j.has("asked") != (name == "obeys") {
+			if j.expectReady(1, 2); j.has("asked") != (name == "obeys") {
 				t.Error("the program was not asked to terminate")
 			}
 		})
@@ -353,7 +354,7 @@ func TestWorkStops(t *testing.T) {
 		work.interrupt()
 		j.write("go", "")
 		j.exits(work, 0)
-		j.untouched(1)
+		j.expectReady(1, 2)
 	})
 	t.Run("a killed worker leaves no process", func(t *testing.T) {
 		j := startJobs(t)
