@@ -74,6 +74,7 @@ type orderMessage struct {
 	lease    [8]byte // zero unless it is leased
 	receiver [16]byte
 	anyOrder bool
+	spilled  bool
 	skipped  bool
 	lane     storage.Lane
 }
@@ -356,6 +357,7 @@ func (w *orderWorld) read(r storage.Reader, box uint64) (v orderView) {
 	must(r.ParkedFrom(row.Number, 1, math.MaxUint64, func(a *storage.Parked) error {
 		m := at[a.Seq]
 		m.skipped = a.Skipped
+		m.spilled = a.Page.IsSpilled(a.Page.Spans[0])
 		m.key, m.turn, m.behind = a.Rules.Key[0], a.Turn, a.Page.Spans[0].State == storage.SpanBehind
 		m.anyOrder, m.lane = len(a.Page.Leases) > 0 && a.Page.Leases[0].AnyOrder, a.Lane
 		return nil
@@ -568,6 +570,10 @@ func (c *orderCheck) returned(named []SeqRange) {
 		}
 		for _, earlier := range c.before.messages[:i] {
 			if earlier.lease != was.lease || !c.now.related(was, &earlier) {
+				continue
+			}
+			// A spilled lease is from before the mailbox became strict, and keeps only the order of its keys.
+			if (was.spilled || earlier.spilled) && (was.anyOrder || was.key == 0 || was.key != earlier.key) {
 				continue
 			}
 			still := c.now.find(earlier.Seq)

@@ -149,8 +149,8 @@ func (mb *mailbox) leadsLease(rows mailboxRows, p *page, span storage.Span) bool
 	if mb.touchOrder(rows).isCut(id, seq) {
 		return false
 	}
-	if p.IsSpilled(span) { // It was leased before the mailbox became strict.
-		return true
+	if p.IsSpilled(span) { // It was leased before the mailbox became strict, so only its key orders it.
+		return !mb.followsInLease(rows, p.parked)
 	}
 	leads := true
 	mb.eachSpanOfLease(rows, &mb.leases.all[mb.leases.index(id)], func(p *page, s storage.Span) {

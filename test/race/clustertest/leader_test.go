@@ -256,7 +256,7 @@ func testLeaseRunsOutUnderANewLeader(t *testing.T) {
 	}
 	c.Kill(c.LeaderOf(t, c.GroupOf("heir.box")))
 	waiting := Pull(box)
-	waiting.WaitMillis = 20_000
+	waiting.WaitMillis = 40_000 // The lease gets a grace.
 	again := Expect[*wire.Deliver](t, c.Leading(t, "heir", "heir.box").Call(waiting))
 	if !slices.Equal(Seqs(again), []uint64{1, 2}) || !slices.Equal(attempts(again), []uint32{2, 2}) {
 		t.Errorf("came again: %v, attempts %v", Seqs(again), attempts(again))
