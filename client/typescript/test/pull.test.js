@@ -37,7 +37,7 @@ async function receiveAs(t, quick, replies) {
       }
     },
   })
-  const connection = new Connection(socket, 'n1', { cluster: 'c', signal: life.signal })
+  const connection = new Connection(socket, { node: 'n1' }, { cluster: 'c', signal: life.signal })
   connection.hello = { limits: { batch_items: 1024, wait_millis: 0 } }
   socket.emit('secureConnect')
   const inbox = {
