@@ -24,13 +24,13 @@ const (
 // expire proposes to free messages whose lease or delay has ended, whenever this node leads the group, until ctx ends.
 func (g *mailGroup) expire(ctx context.Context) {
 	for g.awaitDeadline(ctx) {
-		g.outages.noteLook(g.MustLead() == nil, g.NowMillis())
+		g.outages.noteLook(g.isServing(), g.NowMillis())
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(beat.Until(expireEvery)):
 		}
-		if g.MustLead() != nil {
+		if !g.isServing() {
 			continue
 		}
 		now := g.NowMillis()
@@ -51,6 +51,10 @@ func (g *mailGroup) expire(ctx context.Context) {
 		}
 	}
 }
+
+// isServing reports whether receivers can extend their leases at this node. The only node of a cluster keeps leading
+// while its disk hangs, and what it proposes meanwhile is applied before they have had their grace.
+func (g *mailGroup) isServing() bool { return g.MustLead() == nil && !g.server.node.Stalled() }
 
 // awaitDeadline waits until the group has a deadline. It returns false if ctx ends first.
 func (g *mailGroup) awaitDeadline(ctx context.Context) bool {

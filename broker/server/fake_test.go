@@ -29,6 +29,7 @@ type fakeNode struct {
 	millis   atomic.Int64
 	stale    atomic.Bool // the node has not heard from the control group for too long
 	full     atomic.Bool
+	stalled  atomic.Bool
 	level    uint8  // that the node says it knows
 	restored uint64 // the incarnation, if it is not 1
 	share    share.Percent
@@ -94,6 +95,7 @@ func (n *fakeNode) Incarnation() uint64       { return max(n.restored, 1) }
 func (n *fakeNode) NowMillis() int64          { return n.millis.Load() }
 func (n *fakeNode) OnDisk(live uint64) uint64 { return 2 * live }
 
+func (n *fakeNode) Stalled() bool                 { return n.stalled.Load() }
 func (n *fakeNode) StandsAside() bool             { return false }
 func (n *fakeNode) SteppedAside() <-chan struct{} { return nil }
 

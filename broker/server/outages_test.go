@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,6 +28,30 @@ func TestNewLeaderGivesLeasesAGrace(t *testing.T) {
 			}
 			n.millis.Add(machine.GraceMillis)
 		}
+	}
+}
+
+func TestLeaseOutlastsAHangingDisk(t *testing.T) {
+	n := newFakeNode(t)
+	box := n.newBox(t, "p", "b")
+	n.mail.apply(t, &machine.Raise{Level: machine.LevelGrace})
+	n.mail.apply(t, &machine.Lease{Principal: "p", Mailbox: box, Lease: [8]byte{4}, MaxMessages: 1})
+	g := n.server().mail[0]
+	g.follow(true)
+	g.search.work.Wait()
+	n.stalled.Store(true)
+	for range 2 {
+		n.millis.Add(60_000)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*expireEvery)
+		g.expire(ctx)
+		cancel()
+	}
+	n.stalled.Store(false)
+	if err := g.expireMailbox(box, n.NowMillis()); err != nil || g.WriteOut() != nil {
+		t.Fatal(err)
+	}
+	if s, err := g.Rows().MailboxState(1); err != nil || s.Leased != 1 {
+		t.Errorf("%d are leased: %v", s.Leased, err)
 	}
 }
 

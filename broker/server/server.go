@@ -52,6 +52,7 @@ import (
 type Node interface {
 	Ready() bool
 	Stopping() bool
+	Stalled() bool
 	StandsAside() bool
 	SteppedAside() <-chan struct{}
 	Incarnation() uint64
