@@ -19,7 +19,7 @@ type health uint8
 
 const (
 	healthy health = iota
-	failing        // It does not get the last try of a message that has failed before.
+	failing        // It gets no late tries; see isLateTry.
 	broken         // It also gets only one message for each handler between two pauses.
 )
 
@@ -57,7 +57,7 @@ type streak struct {
 
 	compared  time.Time
 	healthier []epochRange // the key epochs that healthier workers could open then
-	withheld  int          // the last tries in the last lease
+	withheld  int          // the late tries in the last lease
 	paused    bool
 	pause     time.Duration // the last one after a delivery
 }
@@ -143,7 +143,7 @@ func (all *streaks) countRecent(mailbox [16]byte) (failures uint64) {
 }
 
 // limitLease returns how many of the wanted messages a worker may get now. Its lease command should ask for extra ones,
-// so that it reaches the messages behind the last tries.
+// so that it reaches the messages behind the late tries.
 func (all *streaks) limitLease(mailbox [16]byte, wanted uint32) (allowed, extra uint32) {
 	allowed = wanted
 	all.with(mailbox, func(s *streak) {
@@ -170,6 +170,10 @@ type worker struct {
 func (w worker) screenLease(leased []machine.Delivery, allowed uint32) (deliver, release []machine.Delivery) {
 	n := min(len(leased), int(allowed))
 	deliver, release = leased[:n], leased[n:]
+	if !w.conn.streaks.some.Load() {
+		return deliver, release
+	}
+	limit := w.findFailureLimit()
 	w.compareHealth()
 	w.conn.streaks.with(w.mailbox, func(s *streak) {
 		s.handlers = int(w.handlers)
@@ -177,14 +181,14 @@ func (w worker) screenLease(leased []machine.Delivery, allowed uint32) (deliver,
 		if paced {
 			n = min(n, s.handlers)
 		}
-		deliver, release = s.withholdLastTries(leased, n)
+		deliver, release = s.withholdLateTries(leased, n, limit)
 		switch {
 		case s.paused:
 		case len(deliver) > 0 && paced:
 			s.paused = true
 			s.pause = min(max(2*s.pause, minWorkerPause), maxWorkerPause)
 			w.pauseUntil(time.Now().Add(s.pause))
-		case len(deliver) == 0 && s.withheld <= before: // A longer lease has found nothing behind the last tries.
+		case len(deliver) == 0 && s.withheld <= before: // A longer lease has found nothing behind the late tries.
 			s.paused = true
 			w.pauseUntil(time.Now().Add(minWorkerPause))
 		}
@@ -192,13 +196,30 @@ func (w worker) screenLease(leased []machine.Delivery, allowed uint32) (deliver,
 	return deliver, release
 }
 
-// withholdLastTries selects up to n messages, but no last try that a healthier worker can open.
-func (s *streak) withholdLastTries(leased []machine.Delivery, n int) (deliver, release []machine.Delivery) {
+// findFailureLimit returns the number of failures at which a message of the mailbox dies.
+func (w worker) findFailureLimit() uint64 {
+	mb, err := w.group.Lookup(w.mailbox)
+	if err != nil {
+		return machine.MaxFailureLimit
+	}
+	return machine.SettingsOf(mb)[machine.SettingFailures]
+}
+
+// isLateTry reports whether a retry is the last try of its message, or follows half of the failures that it may have.
+// A streak ends with its connection or its leader, and a broken worker then fails all waiting messages once more. They
+// need tries to spare for that.
+func isLateTry(d *machine.Delivery, limit uint64) bool {
+	return d.LastTry && d.Failures > 0 || uint64(d.Failures) >= max(limit/2, failingFrom)
+}
+
+// withholdLateTries selects up to n messages, but no late try that a healthier worker can open.
+func (s *streak) withholdLateTries(leased []machine.Delivery, n int, limit uint64) (
+	deliver, release []machine.Delivery) {
 	s.withheld = 0
 	deliver = make([]machine.Delivery, 0, n)
 	for _, d := range leased {
 		switch {
-		case d.LastTry && d.Failures > 0 && contains(s.healthier, d.Epoch):
+		case isLateTry(&d, limit) && contains(s.healthier, d.Epoch):
 			s.withheld++
 			release = append(release, d)
 		case len(deliver) == n:

@@ -160,6 +160,21 @@ func TestLastTryWaitsForAHealthyWorker(t *testing.T) {
 	})
 }
 
+// The leader knows nothing of a new connection, as after a failover. The restart of a node causes two failovers.
+func TestWaitingJobsSurviveNewConnectionsOfABrokenWorker(t *testing.T) {
+	withFleets(t, 5, func(t *testing.T, f fleet) {
+		f.start("healthy", 1, time.Hour, goodJob)
+		f.sendJobs(6, 0)
+		for range 3 {
+			f.start("broken", 1, 0, func(*client.Message) error { return errJob })
+			time.Sleep(20 * time.Second)
+		}
+		if dead := f.countDead(); dead != 0 {
+			t.Errorf("%d good jobs are dead", dead)
+		}
+	})
+}
+
 // Each worker has a colleague that is healthy but busy, so the node would restrain it if it seemed broken.
 func TestBadMessagesSlowNoWorker(t *testing.T) {
 	for name, result := range map[string]func(seq uint64) error{
