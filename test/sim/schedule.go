@@ -29,10 +29,10 @@ type profile struct {
 
 // rotation has the profiles that seeds take in turn. Together they are dealt at least the whole table of faults.
 var rotation = []profile{
-	{name: "mixed", nodes: 3, groups: 1, dealt: 9, drawn: 3, thinning: true,
+	{name: "mixed", nodes: 3, groups: 1, dealt: 10, drawn: 2, thinning: true,
 		load: workload.Config{Operator: true, Large: true}},
 	{name: "groups", nodes: 3, groups: 3, dealt: 8, drawn: 3, blackout: true, load: workload.Config{Operator: true}},
-	{name: "five", nodes: 5, groups: 1, dealt: 8, drawn: 3, load: workload.Config{Large: true}},
+	{name: "five", nodes: 5, groups: 1, dealt: 9, drawn: 2, load: workload.Config{Large: true}},
 	{name: "restore", nodes: 3, groups: 2, dealt: 7, drawn: 3,
 		load: workload.Config{Operator: true, Restore: true, Large: true}},
 	{name: "cuts", nodes: 3, groups: 1, drawn: 50, hasty: true, load: workload.Config{Pace: 3 * time.Second}},

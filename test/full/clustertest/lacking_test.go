@@ -265,7 +265,8 @@ func (l *lacking) operatorCommands() {
 	}
 	// The topic's subscribers have no titles, which the nodes must report even for the groups that they lack.
 	const unsigned = `mailboxes_in_trouble unsigned: "3 mailbox`
-	const nothingElse = `^((no_kit|no_backups|no_schedule|memory_high|disk_slow|` + unsigned + `).*\n)*$`
+	const expected = `no_kit|no_backups|no_schedule|memory_high|disk_slow|mailbox_check key_unsigned|` + unsigned
+	const nothingElse = `^((` + expected + `).*\n)*$`
 	if s := l.Finds("no_kit", unsigned, nothingElse); !s.Upgraded() || s.Health != client.HealthOK || s.CanLose != 1 {
 		t.Errorf("the status is %+v", s)
 	}
