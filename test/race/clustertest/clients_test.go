@@ -44,7 +44,10 @@ func testOneAddressStandsForTheCluster(t *testing.T) {
 	otherCA.CA = x509.NewCertPool()
 	otherCA.CA.AppendCertsFromPEM(Try(files.ReadFile(pki.CertFile(local.CADir(s.Dir), pki.Peer))).In(t))
 	otherNode := s.ContextWith("", map[string]string{"n1": ClusterName}, d)
-	for i, o := range []client.Options{otherNode, otherCluster, otherCA} {
+	if _, err := client.Connect(t.Context(), otherNode); err == nil || !strings.Contains(err.Error(), "names node n2") {
+		t.Errorf("another node: %v", err)
+	}
+	for i, o := range []client.Options{otherCluster, otherCA} {
 		if _, err := client.Connect(t.Context(), o); !errors.Is(err, client.CodeUnauthenticated) {
 			t.Errorf("case %d: %v", i, err)
 		}

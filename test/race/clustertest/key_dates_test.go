@@ -27,24 +27,27 @@ func TestOwnerSharesTheWrongClockOfTheNodes(t *testing.T) {
 	for _, ahead := range []time.Duration{20 * 24 * time.Hour, 45 * 24 * time.Hour} {
 		SimulateSubtest(t, ahead.String(), func(t *testing.T) {
 			w, ctx := NewWallClocks(t, 0, time.Hour), t.Context()
-			w.Create("old")
+			w.Create("old", "year")
+			Try(w.Owner.SetMailbox(ctx, "old", client.KeysLastSetting(false))).In(t)
+			before := Try(w.Owner.ShowMailbox(ctx, "old")).In(t).RecordVersion
 			w.Restart(ahead, w.Names...)
 			w.AwaitStep()
 			Try(ownerAhead(w, ahead).CreateMailbox(ctx, "new")).In(t)
-			for _, name := range []string{"old", "new"} {
+			for _, name := range []string{"old", "year", "new"} {
 				Try(ownerAhead(w, ahead).Receive(ctx, name)).In(t)
 				wrong := ownerAhead(w, ahead)
 				Try(wrong.Receive(ctx, name)).In(t)
 				Try(wrong.Send(ctx, name, []byte("during"))).In(t)
-				if version := Try(wrong.ShowMailbox(ctx, name)).In(t).RecordVersion; version > 2 {
+				if version := Try(wrong.ShowMailbox(ctx, name)).In(t).RecordVersion; version > before+1 {
 					t.Errorf("%s has had %d key records", name, version)
 				}
 			}
 			w.Set(0, w.Names...)
 			w.AwaitStatus("the right time", TimeIsRight)
 			w.Owner = w.Connect(SiteOwner, local.Service)
-			for _, name := range []string{"old", "new"} {
-				if s := Try(w.Owner.PublishedKeys(ctx, name)).In(t); s.Misdated != (ahead > envelope.MaxValidity) {
+			for _, name := range []string{"old", "year", "new"} {
+				misdated := ahead > envelope.MaxValidity && name != "year" // Keys for a year outlast the jump.
+				if s := Try(w.Owner.PublishedKeys(ctx, name)).In(t); s.Misdated != misdated {
 					t.Errorf("the keys of %s are dated %v", name, s.From)
 				}
 				Try(w.Owner.Send(ctx, name, []byte("after"))).In(t)
