@@ -183,8 +183,8 @@ func (e *explanation) ready() {
 	case e.Unreadable > 0:
 		e.cause("keys_lost", true, "messages are sealed to keys that are lost", "%s message(s) cannot be opened",
 			count(e.Unreadable)).
-			next("restore a copy of the identity's directory, or delete the messages: sealmq mailbox discard %s",
-				e.Name)
+			next("if you find the lost identity's file, run: sealmq mailbox reclaim --former-key FILE --yes. "+
+				"Otherwise restore a copy of its keyring, or delete the messages: sealmq mailbox discard %s", e.Name)
 	case e.Keyless > 0:
 		advice := "as %[1]s, on a host that has the keys: sealmq mailbox set %[2]s keys=cluster"
 		if e.takesReceipts() {
