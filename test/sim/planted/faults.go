@@ -227,4 +227,24 @@ var faults = []fault{
 		symptom: "opens for its owner.*key_changed",
 		edits:   replace("client/internal/names/self.go", "if !v.Other || v.Until.IsZero() {", "if true {"),
 	},
+	{
+		// A new mailbox closes after 30 idle days.
+		name: "quiet-mailbox-closes", fixedIn: "bed7b1e7", profile: "months",
+		symptom: "a quiet mailbox stays open",
+		edits: replace("client/internal/mailboxkeys/extension.go", "return !slices.Contains(settings, keysOnHosts) &&",
+			"return false && !slices.Contains(settings, keysOnHosts) &&"),
+	},
+	{
+		// The replacement of an identity overwrites the only keys of the waiting messages.
+		name: "keyring-overwritten", fixedIn: "75843079", profile: "months",
+		symptom: "opens with its former key",
+		edits:   replace("broker/server/keyrings.go", "if row.Version > 0 && !isKept &&", "if false && !isKept &&"),
+	},
+	{
+		// A stolen key is only blocked, so an unblock or a restore brings it back.
+		name: "stolen-key-returns", fixedIn: "6a95a06e", profile: "months",
+		symptom: "a stolen key stays dead",
+		edits: replace("broker/server/revocations.go", "commitAll(r.server.control, commands,",
+			"commitAll(r.server.control, commands[:0],"),
+	},
 }
