@@ -247,7 +247,9 @@ func (r *run) withdrawTitle() {
 		r.grantTitle(r.owners[i])
 		return
 	}
-	s := pick(r, r.owners...)
+	i := r.rng.IntN(len(r.owners))
+	s, partner := r.owners[i], r.owners[(i+1)%len(r.owners)]
+	r.earnReceipts(s, partner)
 	r.world.Logf("withdraw the title of %s", s.Name)
 	signer, err := local.OpenOrganisation(r.caDir())
 	if !r.must("open the organisation", err) {
@@ -258,6 +260,6 @@ func (r *run) withdrawTitle() {
 		r.must("withdraw a title", r.admin().WithdrawTitles(r.ctx, local.Encode(title)))
 		r.must("remove a title from the register", signer.Remove(title))
 		s.untitled, s.withdrawn = true, time.Now()
-		r.collectReceipts()
+		r.collectReceiptsOf(partner)
 	}
 }

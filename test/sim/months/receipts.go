@@ -10,7 +10,7 @@ import (
 
 var (
 	oldReceipt      = declare("receipt collected after more than 14 days")
-	untitledReceipt = declare("receipt collected after its signer's title was withdrawn")
+	untitledReceipt = declare("receipt of another owner verified after its title was withdrawn")
 )
 
 // A receipt is one that a sender has asked for.
@@ -42,11 +42,22 @@ func (r *run) forgetReceiptsOf(s *service) {
 	r.receipts = slices.DeleteFunc(r.receipts, func(asked *receipt) bool { return asked.to == s })
 }
 
+// earnReceipts has an owner acknowledge messages of another one, some of which ask for receipts.
+func (r *run) earnReceipts(signer, sender *service) {
+	for _, b := range r.attended() {
+		if b.owner == signer {
+			r.sendFrom(sender, b, host{})
+			r.receiveFrom(b, host{}, r.acknowledge)
+		}
+	}
+}
+
 func (r *run) collectReceipts() { r.collectReceiptsOf(pick(r, r.owners...)) }
 
 // collectReceiptsOf empties a receipt mailbox, which must have a receipt for each acknowledgement within its TTL.
 func (r *run) collectReceiptsOf(s *service) {
-	b, h, got := s.receipts, r.anyHost(), map[client.MessageID]bool{}
+	b, h := s.receipts, r.anyHost()
+	got, signed := map[client.MessageID]bool{}, map[client.MessageID]bool{}
 	var err error
 	r.runAs(s, h, func(c *client.Client) {
 		for more := true; more; {
@@ -56,6 +67,7 @@ func (r *run) collectReceiptsOf(s *service) {
 			more = len(all) > 0
 			for _, one := range all {
 				got[one.ID] = got[one.ID] || one.Outcome == client.ReceiptAcknowledged
+				signed[one.ID] = signed[one.ID] || one.Proof != nil
 				r.must("acknowledge a receipt", one.Ack(r.ctx))
 			}
 		}
@@ -70,7 +82,7 @@ func (r *run) collectReceiptsOf(s *service) {
 				asked.stored.Format(time.DateTime), asked.message, err)
 		}
 		r.countIf(got[asked.id] && time.Since(asked.stored) > 14*day, oldReceipt)
-		r.countIf(got[asked.id] && asked.from.untitled, untitledReceipt)
+		r.countIf(signed[asked.id] && asked.from.untitled && asked.from != s, untitledReceipt)
 		return true
 	})
 }

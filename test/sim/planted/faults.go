@@ -247,4 +247,11 @@ var faults = []fault{
 		edits: replace("broker/server/revocations.go", "commitAll(r.server.control, commands,",
 			"commitAll(r.server.control, commands[:0],"),
 	},
+	{
+		// The withdrawal of a title makes the receipts that its holder has signed look forged.
+		name: "receipts-look-forged", fixedIn: "ab28c52c", profile: "months",
+		symptom: "lacks the receipt.*not known to own",
+		edits: replace("broker/server/past_statements.go", "if control.Level() < machine.LevelPastTitles {",
+			"if true || control.Level() < machine.LevelPastTitles {"),
+	},
 }
