@@ -33,6 +33,8 @@ const (
 	brokenFrom = 16
 	// The pause of a broken worker doubles from minWorkerPause to maxWorkerPause.
 	minWorkerPause, maxWorkerPause = time.Second, 8 * time.Second
+	// probeEvery limits how often a failing worker gets a late try; see mayProbe.
+	probeEvery = 8 * time.Second
 	// compareEvery limits how often a worker is compared with the others.
 	compareEvery = 100 * time.Millisecond
 	// streakReported is how long after its last failure a streak appears in connection lists.
@@ -58,6 +60,7 @@ type streak struct {
 	compared  time.Time
 	healthier []epochRange // the key epochs that healthier workers could open then
 	withheld  int          // the late tries in the last lease
+	probed    time.Time    // when it last got a late try all the same
 	paused    bool
 	pause     time.Duration // the last one after a delivery
 }
@@ -73,6 +76,13 @@ func (s *streak) grade() health {
 }
 
 func (s *streak) isPaced() bool { return len(s.healthier) > 0 && s.grade() == broken }
+
+// mayProbe reports whether the worker gets one late try. A whole fleet may have failed for a cause that has passed, and
+// left nothing but late tries. The first worker to recover would then handle them alone. Only an ack of another worker
+// since the last failure suggests that, so messages keep their tries while they wait for workers that are busy.
+func (s *streak) mayProbe(lastAck time.Time) bool {
+	return lastAck.After(s.last) && time.Since(s.probed) >= probeEvery
+}
 
 // with calls f under the lock if the mailbox has a streak.
 func (all *streaks) with(mailbox [16]byte, f func(*streak)) {
@@ -173,7 +183,7 @@ func (w worker) screenLease(leased []machine.Delivery, allowed uint32) (deliver,
 	if !w.conn.streaks.some.Load() {
 		return deliver, release
 	}
-	limit := w.findFailureLimit()
+	limit, lastAck := w.inspectMailbox()
 	w.compareHealth()
 	w.conn.streaks.with(w.mailbox, func(s *streak) {
 		s.handlers = int(w.handlers)
@@ -181,7 +191,7 @@ func (w worker) screenLease(leased []machine.Delivery, allowed uint32) (deliver,
 		if paced {
 			n = min(n, s.handlers)
 		}
-		deliver, release = s.withholdLateTries(leased, n, limit)
+		deliver, release = s.withholdLateTries(leased, n, limit, lastAck)
 		switch {
 		case s.paused:
 		case len(deliver) > 0 && paced:
@@ -196,13 +206,18 @@ func (w worker) screenLease(leased []machine.Delivery, allowed uint32) (deliver,
 	return deliver, release
 }
 
-// findFailureLimit returns the number of failures at which a message of the mailbox dies.
-func (w worker) findFailureLimit() uint64 {
+// inspectMailbox returns the number of failures at which a message of the mailbox dies, and the time of its last ack,
+// which is zero if the leader has seen none.
+func (w worker) inspectMailbox() (limit uint64, lastAck time.Time) {
 	mb, err := w.group.Lookup(w.mailbox)
 	if err != nil {
-		return machine.MaxFailureLimit
+		return machine.MaxFailureLimit, lastAck
 	}
-	return machine.SettingsOf(mb)[machine.SettingFailures]
+	now := w.group.NowMillis()
+	if ack := w.group.lastAcks.find(mb, now); ack.Seen {
+		lastAck = time.Now().Add(time.Duration(ack.Millis-now) * time.Millisecond)
+	}
+	return machine.SettingsOf(mb)[machine.SettingFailures], lastAck
 }
 
 // isLateTry reports whether a retry is the last try of its message, or follows half of the failures that it may have.
@@ -212,14 +227,19 @@ func isLateTry(d *machine.Delivery, limit uint64) bool {
 	return d.LastTry && d.Failures > 0 || uint64(d.Failures) >= max(limit/2, failingFrom)
 }
 
-// withholdLateTries selects up to n messages, but no late try that a healthier worker can open.
-func (s *streak) withholdLateTries(leased []machine.Delivery, n int, limit uint64) (
+// withholdLateTries selects up to n messages, but no late try that a healthier worker can open. The exception is a
+// probe, which is never the last try of its message.
+func (s *streak) withholdLateTries(leased []machine.Delivery, n int, limit uint64, lastAck time.Time) (
 	deliver, release []machine.Delivery) {
 	s.withheld = 0
 	deliver = make([]machine.Delivery, 0, n)
 	for _, d := range leased {
+		late := isLateTry(&d, limit) && contains(s.healthier, d.Epoch)
 		switch {
-		case isLateTry(&d, limit) && contains(s.healthier, d.Epoch):
+		case late && !d.LastTry && len(deliver) < n && s.mayProbe(lastAck):
+			s.probed = time.Now()
+			deliver = append(deliver, d)
+		case late:
 			s.withheld++
 			release = append(release, d)
 		case len(deliver) == n:

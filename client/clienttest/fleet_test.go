@@ -215,6 +215,33 @@ func TestFleetThatFailsAlikeIsNotRestrained(t *testing.T) {
 	})
 }
 
+// A worker proves its recovery with an ack, so it needs a message even if all that are left have failed often.
+func TestFleetRecoversFromASharedOutage(t *testing.T) {
+	withFleets(t, 5, func(t *testing.T, f fleet) {
+		var recovered atomic.Bool
+		var done [4]atomic.Int32
+		for i := range done {
+			f.start("worker", 1, 0, func(m *client.Message) error {
+				if m.Failures < 2 {
+					return errJob
+				}
+				if recovered.Swap(true) { // One worker is ahead of the others.
+					time.Sleep(time.Second)
+				}
+				done[i].Add(1)
+				return nil
+			})
+		}
+		f.sendJobs(40, 0)
+		time.Sleep(time.Minute)
+		for i := range done {
+			if n := done[i].Load(); n < 5 {
+				t.Errorf("worker %d has done %d of 40 jobs", i, n)
+			}
+		}
+	})
+}
+
 func TestSuspectsOccupyOneWorker(t *testing.T) {
 	withFleets(t, 5, func(t *testing.T, f fleet) {
 		const suspects = 12
