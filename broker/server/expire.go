@@ -53,8 +53,11 @@ func (g *mailGroup) expire(ctx context.Context) {
 }
 
 // isServing reports whether receivers can extend their leases at this node. The only node of a cluster keeps leading
-// while its disk hangs, and what it proposes meanwhile is applied before they have had their grace.
-func (g *mailGroup) isServing() bool { return g.MustLead() == nil && !g.server.node.Stalled() }
+// while its disk hangs, and what it proposes meanwhile is applied before they have had their grace. A leader that has
+// lost contact with the control group refuses them, because it cannot check their permissions.
+func (g *mailGroup) isServing() bool {
+	return g.MustLead() == nil && !g.server.node.Stalled() && g.server.control.Fresh()
+}
 
 // awaitDeadline waits until the group has a deadline. It returns false if ctx ends first.
 func (g *mailGroup) awaitDeadline(ctx context.Context) bool {

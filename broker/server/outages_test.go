@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,20 +34,30 @@ func TestNewLeaderGivesLeasesAGrace(t *testing.T) {
 
 func TestLeaseOutlastsAHangingDisk(t *testing.T) {
 	n := newFakeNode(t)
+	checkLeaseOutlasts(t, n, &n.stalled)
+}
+
+// With more nodes than copies, a mail group can keep its leader while the control group has none.
+func TestLeaseOutlastsAnOutageOfTheControlGroup(t *testing.T) {
+	n := newFakeNode(t)
+	checkLeaseOutlasts(t, n, &n.stale)
+}
+
+func checkLeaseOutlasts(t *testing.T, n *fakeNode, outage *atomic.Bool) {
 	box := n.newBox(t, "p", "b")
 	n.mail.apply(t, &machine.Raise{Level: machine.LevelGrace})
 	n.mail.apply(t, &machine.Lease{Principal: "p", Mailbox: box, Lease: [8]byte{4}, MaxMessages: 1})
 	g := n.server().mail[0]
 	g.follow(true)
 	g.search.work.Wait()
-	n.stalled.Store(true)
+	outage.Store(true)
 	for range 2 {
 		n.millis.Add(60_000)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*expireEvery)
 		g.expire(ctx)
 		cancel()
 	}
-	n.stalled.Store(false)
+	outage.Store(false)
 	if err := g.expireMailbox(box, n.NowMillis()); err != nil || g.WriteOut() != nil {
 		t.Fatal(err)
 	}
