@@ -141,3 +141,18 @@ func (m *MailboxCondition) LastAck() (a LastAck, ok bool) {
 	ok = readOption(m.Options, conditionLastAck, func(r *codec.Reader) { a = LastAck{r.U8() == 1, int64(r.U64())} })
 	return a, ok
 }
+
+// These options of a MailboxCondition are texts that describe the connection of the last acknowledgement.
+const conditionLastInstance, conditionLastAddress = 21, 22
+
+// SetLastReceiver adds where the last acknowledgement came from.
+func (m *MailboxCondition) SetLastReceiver(instance, address string) {
+	m.Options = m.Options.setSome(conditionLastInstance, []byte(instance))
+	m.Options = m.Options.setSome(conditionLastAddress, []byte(address))
+}
+
+// LastReceiver returns the values of [MailboxCondition.SetLastReceiver], or "". They are safe to print.
+func (m *MailboxCondition) LastReceiver() (instance, address string) {
+	read := func(option uint8) string { return CleanClientLabel(string(m.Options.value(option))) }
+	return read(conditionLastInstance), read(conditionLastAddress)
+}

@@ -230,7 +230,7 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 	c.knows = h.Capabilities
 	c.window.open(h.SessionWindow())
 	// Nobody must find and close the connection before the reply is queued, or miss it afterwards.
-	p := newProfile(c.principal, &h)
+	p := newProfile(c.principal, c.remote.String(), &h)
 	return c.out.append(func(dst []byte) []byte {
 		c.profile.Store(p)
 		return wire.AppendFrame(dst, request, reply)

@@ -155,7 +155,7 @@ func (d *leaseCommandDone) Done(o *machine.Outcome, err error) {
 	switch n, m := d.group.settled(o, reply), d.conn.server.metrics; {
 	case d.verb == leaseAck:
 		m.acks.Add(float64(n))
-		d.group.lastAcks.note(o)
+		d.group.lastAcks.note(o, d.conn.profile.Load())
 		d.conn.streaks.noteAck(o.Mailbox)
 	case d.verb == leaseNack:
 		m.nacks.Add(float64(n))
@@ -301,7 +301,7 @@ func (d *ackManyDone) Done(o *machine.Outcome, err error) {
 		for _, run := range o.Codes {
 			d.reply.Add(wireCode(run.Code), run.Count)
 		}
-		d.group.lastAcks.note(o)
+		d.group.lastAcks.note(o, d.conn.profile.Load())
 		d.conn.streaks.noteAck(o.Mailbox)
 		d.group.deadlines.settled(o)
 		d.group.wake(o)

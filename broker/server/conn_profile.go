@@ -13,14 +13,15 @@ import (
 type profile struct {
 	id               uint64 // is random, so that an id from before a restart names no other connection
 	client, instance string // are the client's claims, on which no decision depends
+	address          string
 	opened           time.Time
 	principalHash    [16]byte
 }
 
-func newProfile(principal string, h *wire.Hello) *profile {
+func newProfile(principal, address string, h *wire.Hello) *profile {
 	return &profile{
 		id: 1 + rand.Uint64N(1<<48-1), client: wire.CleanClientLabel(h.Client), instance: h.Instance(),
-		opened: time.Now(), principalHash: storage.Hash16(principal),
+		address: address, opened: time.Now(), principalHash: storage.Hash16(principal),
 	}
 }
 
@@ -91,7 +92,7 @@ func (l *listedConn) describe(details bool) wire.ConnectionItem {
 		return wire.ConnectionItem{Principal: l.conn.principal, Subscriptions: l.subscriptions, Leases: l.leases}
 	}
 	return wire.ConnectionItem{
-		ID: l.id, Principal: l.conn.principal, Address: l.conn.remote.String(), Client: l.client, Instance: l.instance,
+		ID: l.id, Principal: l.conn.principal, Address: l.address, Client: l.client, Instance: l.instance,
 		AgeMillis:     uint64(time.Since(l.opened).Milliseconds()),
 		Subscriptions: l.subscriptions, Leases: l.leases, Sources: l.sources,
 	}

@@ -23,6 +23,11 @@ func (c *caller) maySeeAllConnections() error {
 	return c.mayInspect(">")
 }
 
+// mayLocate reports whether the caller may learn where the client of a connection runs.
+func (c *caller) mayLocate(p *profile) bool {
+	return p.principalHash == storage.Hash16(c.principal) || c.maySeeAllConnections() == nil
+}
+
 // handleConnectionList lists this node's connections. Everybody sees those of their own principal. The stat permission
 // on a mailbox also reveals which other principals receive from it, but not from where.
 func handleConnectionList(r *request, m *wire.ConnectionList) (wire.Message, error) {

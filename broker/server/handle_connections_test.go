@@ -85,7 +85,7 @@ func TestForgottenAckIsNotTakenForSilence(t *testing.T) {
 	}
 	const now = 2*lastAcksKept + 10
 	for i := int64(2); i <= now; i++ {
-		acks.note(&machine.Outcome{Mailbox: box(i).ID, TimeMillis: i, Codes: []machine.CodeRun{{Count: 1}}})
+		acks.note(&machine.Outcome{Mailbox: box(i).ID, TimeMillis: i, Codes: []machine.CodeRun{{Count: 1}}}, nil)
 	}
 	if got := acks.find(new(box(lastAcksKept)), now); got.Seen || got.Millis < lastAcksKept {
 		t.Errorf("a forgotten mailbox has %+v", got)
@@ -136,7 +136,7 @@ func TestLargestConnectionsFitIntoPages(t *testing.T) {
 	const count = 2000
 	for range count {
 		c := &conn{caller: caller{principal: long, remote: &net.TCPAddr{IP: net.IPv6loopback}}, receivers: receivers}
-		c.profile.Store(newProfile(long, hello))
+		c.profile.Store(newProfile(long, c.remote.String(), hello))
 		s.clients.conns[c] = struct{}{}
 	}
 	list, found := connectionList{caller: &caller{server: s}}, 0

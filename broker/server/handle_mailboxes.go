@@ -361,6 +361,9 @@ func handleMailboxExplain(r *request, m *wire.MailboxExplain) (wire.Message, err
 		return nil, err
 	}
 	condition, err := g.explain(mb)
+	if last := g.lastAcks.findReceiver(mb.ID); last != nil && r.mayLocate(last) {
+		condition.SetLastReceiver(last.instance, last.address)
+	}
 	return &condition, err
 }
 

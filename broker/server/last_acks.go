@@ -23,7 +23,12 @@ type lastAcks struct {
 
 type ackGeneration struct {
 	sinceMillis int64
-	millis      idmap.Map[[16]byte, int64] // by mailbox
+	byMailbox   idmap.Map[[16]byte, lastAck]
+}
+
+type lastAck struct {
+	millis int64
+	by     *profile // outlasts its connection, so that a worker that has died can be found
 }
 
 // reset forgets everything. sinceMillis is the time at which this node began to lead, or 0 if it has ceased to.
@@ -34,18 +39,18 @@ func (a *lastAcks) reset(sinceMillis int64) {
 	a.older = ackGeneration{sinceMillis: sinceMillis}
 }
 
-// note takes in the outcome of an ack command.
-func (a *lastAcks) note(o *machine.Outcome) {
+// note takes in the outcome of a connection's ack command.
+func (a *lastAcks) note(o *machine.Outcome, by *profile) {
 	if !slices.ContainsFunc(o.Codes, func(run machine.CodeRun) bool { return run.Code == machine.CodeOK }) {
 		return
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.newer.millis.Len() >= lastAcksKept {
+	if a.newer.byMailbox.Len() >= lastAcksKept {
 		a.older = a.newer
 		a.newer = ackGeneration{sinceMillis: o.TimeMillis}
 	}
-	a.newer.millis.Put(o.Mailbox, o.TimeMillis)
+	a.newer.byMailbox.Put(o.Mailbox, lastAck{o.TimeMillis, by})
 }
 
 // prefetch asks for the memory that the acks of some mailboxes will need.
@@ -56,21 +61,32 @@ func (a *lastAcks) prefetch(mailboxes [][16]byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, id := range mailboxes {
-		a.newer.millis.Prefetch(id)
+		a.newer.byMailbox.Prefetch(id)
 	}
 }
 
 func (a *lastAcks) forget(mailbox [16]byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.newer.millis.Delete(mailbox)
-	a.older.millis.Delete(mailbox)
+	a.newer.byMailbox.Delete(mailbox)
+	a.older.byMailbox.Delete(mailbox)
+}
+
+func (a *lastAcks) getLocked(mailbox [16]byte) lastAck {
+	return cmp.Or(a.newer.byMailbox.Get(mailbox), a.older.byMailbox.Get(mailbox))
+}
+
+// findReceiver returns the connection that sent the last ack, or nil if that is not known.
+func (a *lastAcks) findReceiver(mailbox [16]byte) *profile {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.getLocked(mailbox).by
 }
 
 func (a *lastAcks) find(mb *storage.Mailbox, nowMillis int64) wire.LastAck {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if at := cmp.Or(a.newer.millis.Get(mb.ID), a.older.millis.Get(mb.ID)); at != 0 {
+	if at := a.getLocked(mb.ID).millis; at != 0 {
 		return wire.LastAck{Seen: true, Millis: at}
 	}
 	if a.older.sinceMillis == 0 { // The server has not learnt yet that this node leads.

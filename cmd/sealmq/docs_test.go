@@ -101,8 +101,9 @@ var (
 	runnableBlock = regexp.MustCompile("(?ms)^ *```(sh|console|go)\n(.*?)^ *```")
 	consoleStep   = regexp.MustCompile(`(?m)^\$ (.*)\n((?:[^$].*\n)*)`)
 	// varying matches what differs from run to run or between a terminal and a pipe: ids, which a page may shorten,
-	// fingerprints, times, durations and spacing.
-	varying = regexp.MustCompile(`[0-9a-f]{32}|[0-9a-f]{8}…|(\w{4}-){7}\w{4}|[0-9-]{10}T[0-9:.]+Z|[0-9.]+ m?s\b|\s`)
+	// fingerprints, times, durations, clients' ports and spacing.
+	varying = regexp.MustCompile(`[0-9a-f]{32}|[0-9a-f]{8}…|(\w{4}-){7}\w{4}|[0-9-]{10}T[0-9:.]+Z|[0-9.]+ m?s\b|` +
+		`" at [0-9.]+:\d+|\s`)
 )
 
 // printed [-save FILE] TEXT [OLD NEW]...: runs the first sh or console block of the page $PAGE that contains the text

@@ -76,6 +76,9 @@ type Receiving struct {
 	// nodes report neither time.
 	LastAckAt  Time `json:"last_ack_at"`
 	NoAckSince Time `json:"no_ack_since"`
+	// The last acknowledgement came from there. Both are empty unless the caller may see that connection.
+	LastAckInstance string `json:"last_ack_instance,omitempty"`
+	LastAckAddress  string `json:"last_ack_address,omitempty"`
 }
 
 // AckTime returns whichever of the two times is set.
@@ -85,7 +88,9 @@ func (d *Receiving) AckTime() time.Time { return time.Time(cmp.Or(d.LastAckAt, d
 func (d *Receiving) HasAck() bool { return !time.Time(d.LastAckAt).IsZero() }
 
 func (d *Receiving) render(p *Page, mailbox string) {
-	if d.HasAck() {
+	if d.LastAckAddress != "" {
+		p.Line("last acknowledgement: %s, from %q at %s", d.LastAckAt, d.LastAckInstance, d.LastAckAddress)
+	} else if d.HasAck() {
 		p.Line("last acknowledgement: %s", d.LastAckAt)
 	} else if !d.AckTime().IsZero() {
 		p.Line("last acknowledgement: none since %s, and unknown before", d.NoAckSince)

@@ -24,6 +24,7 @@ func findReceivers(ctx context.Context, c *client.Client, m *doctor.Mailbox) *ap
 	} else if ok {
 		d.NoAckSince = api.Time(time.UnixMilli(last.Millis))
 	}
+	d.LastAckInstance, d.LastAckAddress = m.LastReceiver()
 	if m.Receivers+m.Leased == 0 {
 		return d
 	}
