@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"math/rand/v2"
 	"reflect"
 	"testing"
 
@@ -85,6 +86,17 @@ func TestSpilledLeaseIsRepeatedAndExpires(t *testing.T) {
 	b.run(expire)
 	if s, _ := written(t, b.m).MailboxState(1); err != nil || s.Features.Spilled != (storage.SpilledCounts{}) {
 		t.Errorf("%+v are left: %v", s.Features.Spilled, err)
+	}
+}
+
+func TestSpilledLeasesAgreeWithTheTwinAndOnEveryReplica(t *testing.T) {
+	testkit.NotUnderRace(t)
+	spillEarly(t, 0)
+	for seed := range uint64(testkit.Size(t, 2, 2, 40)) {
+		log := compareWithTwin(t, seed, 500)
+		for _, longest := range []int{30, 1} {
+			replay(t, log, rand.New(rand.NewPCG(seed, uint64(longest))), longest, longest > 1)
+		}
 	}
 }
 

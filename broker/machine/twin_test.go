@@ -152,6 +152,7 @@ type twinMessage struct {
 	senderTTL  bool
 	justFailed bool
 	parked     bool // it has left the queue
+	spilled    bool // its last lease was
 	first      int64
 	last       int64 // when it failed, unix seconds
 	session    [16]byte
@@ -1025,7 +1026,7 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 		}
 	}()
 	for _, m := range b.messages {
-		if m.state == twinLeased && m.lease == c.Lease {
+		if m.state == twinLeased && m.lease == c.Lease && !m.spilled {
 			o.Code = CodeLeaseConflict
 			return
 		}
@@ -1061,6 +1062,7 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 		m.receiver, m.attempt, m.until = c.Receiver, c.Attempt, t.now+b.leaseMillis(c.LeaseMillis)
 		m.Attempts++
 		m.workers, m.blame = int(c.Workers), c.Blame
+		b.spill(m)
 		o.Deadline = m.until
 		o.Deliveries = append(o.Deliveries, b.delivered(m))
 		if m.rules.Priority == storage.PriorityNormal {
@@ -1069,6 +1071,17 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 	}
 	if b.level >= 3 {
 		t.leaveBehind(b, highest)
+	}
+}
+
+// spill decides whether a new lease of a message is spilled. The twin knows only the case that no lease fits in memory.
+func (b *twinBox) spill(m *twinMessage) {
+	apart := m.blame == storage.BlameNone && m.Crashes >= 2 ||
+		m.blame == storage.BlameShared && b.delivered(m).Stage != StageNone
+	m.spilled = spillFrom == 0 && b.level >= 6 && !apart
+	m.parked = m.parked || m.spilled
+	if m.spilled && m.workers != storage.NoneAtWork {
+		m.workers = 0
 	}
 }
 
