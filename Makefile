@@ -212,14 +212,19 @@ COMPARE = cd bench/peers && $(GO) run . compare
 NATS = --peers nats-r3-default,nats-r3-sync
 USUAL_PEERS = --peers nats-r3-default,rabbitmq-quorum-3
 CLOUD = --round-trip 1ms --fsync-delay 2ms
-bench-peers: build ## the same load on SealMQ and other brokers by turns, for about 9 minutes a round; PEERS='--rounds 3' instead of five
+README_PEERS = --peers nats-r3-sync,nats-r3-default,rabbitmq-quorum-3,redis-streams
+bench-peers: build ## the same load on SealMQ and other brokers by turns, for about 10 minutes a round; PEERS='--rounds 3' instead of five
 	$(COMPARE) --out ../results/backlog.json $(PEERS) $(USUAL_PEERS) --workloads drain,drain-priorities --mailboxes 1
 	$(COMPARE) --out ../results/sizes.json $(PEERS) $(USUAL_PEERS) --workloads e2e --sizes 128,65536
 	$(COMPARE) --out ../results/receiver.json $(PEERS) --peers nats-r3-default --workloads e2e --sizes 16384 --mailboxes 1 $(CLOUD)
-	$(COMPARE) --out ../results/peers.json $(PEERS)
 	$(COMPARE) --out ../results/patterns.json $(PEERS) $(NATS) --workloads patterns --mailboxes 1000
 	$(COMPARE) --out ../results/single.json $(PEERS) $(NATS) --workloads single
 	$(COMPARE) --out ../results/cloud.json $(PEERS) $(NATS) --workloads single $(CLOUD)
+	@$(MAKE) --no-print-directory -o build bench-readme
+
+bench-readme: build ## the part of bench-peers with the README's table and the calls of services, for about 4 minutes a round
+	$(COMPARE) --out ../results/calls.json $(PEERS) --peers nats-r3-default --workloads calls
+	$(COMPARE) --out ../results/peers.json $(PEERS) $(README_PEERS) --workloads topic-10,e2e,latency,send
 	cd bench/peers && $(GO) run . plot --out ../results ../results/peers.json
 	$(GO) test ./bench -run Figures -update
 
@@ -272,5 +277,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help ci build packages vulns demo test test-race test-full test-tools test-js conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci build packages vulns demo test test-race test-full test-tools test-js conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

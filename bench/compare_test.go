@@ -116,7 +116,7 @@ func TestVersus(t *testing.T) {
 		t.Errorf("%+v", row)
 	}
 	text := (&Versus{Rows: []VersusRow{row}}).Markdown()
-	if !strings.Contains(text, "| peer: settings | 1.0 | 5.0 | **5.0** (5.0 to 5.0) | 1 |") {
+	if !strings.Contains(text, "| peer: settings | 1.0 | 5.0 | **5.00** (5.00 to 5.00) | 1 |") {
 		t.Error(text)
 	}
 }

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -14,11 +15,14 @@ import (
 var update = flag.Bool("update", false, "write the figures of documents anew")
 
 // readmePeers are the peers that most people know, with the names that they know them by.
-var readmePeers = []struct{ peer, name string }{
-	{"nats-r3-sync", "NATS JetStream, 3 replicas, `sync_interval: always`"},
-	{"nats-r3-default", "NATS JetStream, 3 replicas, default (fsync every 2 minutes)"},
-	{"rabbitmq-quorum-3", "RabbitMQ quorum queues, 3 nodes"},
-	{"redis-streams", "Redis Streams, one server, no replica, fsync always"},
+var readmePeers = []struct {
+	peer, name string
+	topics     bool
+}{
+	{"nats-r3-sync", "NATS JetStream, 3 replicas, `sync_interval: always`", true},
+	{"nats-r3-default", "NATS JetStream, 3 replicas, default (fsync every 2 minutes)", true},
+	{"rabbitmq-quorum-3", "RabbitMQ quorum queues, 3 nodes", false},
+	{"redis-streams", "Redis Streams, one server, no replica, fsync always", false},
 }
 
 // result reads a comparison that make bench-peers has written.
@@ -40,12 +44,17 @@ func result(t *testing.T, name string) *Versus {
 
 func commitOf(v *Versus) string { return v.Version[strings.LastIndex(v.Version, "-")+1:] }
 
-func rowOf(t *testing.T, v *Versus, peer, workload string) VersusRow {
-	i := slices.IndexFunc(v.Rows, func(r VersusRow) bool { return r.Peer == peer && r.Workload == workload })
+// originOf says on which commit and with which setup a comparison was measured.
+func originOf(v *Versus) string {
+	return fmt.Sprintf("commit %s, with %s", commitOf(v), cmp.Or(v.Setup, "one mail group and one identity"))
+}
+
+func rowOf(t *testing.T, rows []VersusRow, peer, workload string) VersusRow {
+	i := slices.IndexFunc(rows, func(r VersusRow) bool { return r.Peer == peer && r.Workload == workload })
 	if i < 0 {
 		t.Fatalf("there is no result for %s on %s", workload, peer)
 	}
-	return v.Rows[i]
+	return rows[i]
 }
 
 func ratioOf(r VersusRow) string {
@@ -53,8 +62,15 @@ func ratioOf(r VersusRow) string {
 	if r.RatioMin < 0.1 {
 		digits = 2
 	}
-	return fmt.Sprintf("%.1f x (%.*f to %.1f)", r.RatioMedian, digits, r.RatioMin, r.RatioMax)
+	ratio := r.medianRound().Ratio
+	if len(r.ByRound) > 0 && ratio < 2 { // Near 1, a rounded ratio could hide which side is better.
+		return fmt.Sprintf("%.2f x (%.2f to %.2f)", ratio, r.RatioMin, r.RatioMax)
+	}
+	return fmt.Sprintf("%.1f x (%.*f to %.1f)", ratio, digits, r.RatioMin, r.RatioMax)
 }
+
+// hasCalls reports whether the results include the calls of services. They do once they come from a [Deployment].
+func hasCalls(peers *Versus) bool { return peers.Setup != "" }
 
 // labelOf names the peer of a row, and the size of the bodies unless it is the usual 1 KiB.
 func labelOf(r VersusRow) string {
@@ -67,58 +83,134 @@ func labelOf(r VersusRow) string {
 // readmeFigures returns the ratios for the best-known peers.
 func readmeFigures(t *testing.T) string {
 	var b strings.Builder
-	b.WriteString("| Compared with | Send throughput | End-to-end throughput | p99 latency at 2,000/s |\n")
-	b.WriteString("|---|---|---|---|\n")
 	v := result(t, "peers")
-	for _, p := range readmePeers {
-		fmt.Fprintf(&b, "| %s", p.name)
-		for _, workload := range []string{"send", "e2e", "latency_p99"} {
-			fmt.Fprintf(&b, " | %s", ratioOf(rowOf(t, v, p.peer, workload)))
-		}
-		b.WriteString(" |\n")
+	titles := []string{"Compared with", "Send throughput", "End-to-end throughput", "p99 latency at 2,000/s"}
+	if hasCalls(v) {
+		titles = append(titles, "Topic with ten subscribers")
 	}
-	fmt.Fprintf(&b, "\n`make bench-peers` measured [these results](bench/results/peers.json) on commit %s.\n",
-		commitOf(v))
+	writeHeader(&b, titles...)
+	for _, p := range readmePeers {
+		cells := []string{p.name}
+		for _, workload := range []string{"send", "e2e", "latency_p99"} {
+			cells = append(cells, ratioOf(rowOf(t, v.Rows, p.peer, workload)))
+		}
+		if hasCalls(v) && p.topics {
+			cells = append(cells, ratioOf(rowOf(t, v.Rows, p.peer, "topic-10")))
+		} else if hasCalls(v) {
+			cells = append(cells, "")
+		}
+		writeCells(&b, cells...)
+	}
+	fmt.Fprintf(&b, "\n`make bench-peers` measured [these results](bench/results/peers.json) on\n%s.\n", originOf(v))
 	return b.String()
+}
+
+func writeCells(b *strings.Builder, cells ...string) {
+	fmt.Fprintf(b, "| %s |\n", strings.Join(cells, " | "))
+}
+
+func writeHeader(b *strings.Builder, titles ...string) {
+	writeCells(b, titles...)
+	b.WriteString(strings.Repeat("|---", len(titles)) + "|\n")
+}
+
+// ratiosByRound lists the ratios in the order in which the rounds ran.
+func ratiosByRound(r VersusRow) string {
+	var all []string
+	for _, round := range r.ByRound {
+		all = append(all, fmt.Sprintf("%.2f", round.Ratio))
+	}
+	return strings.Join(all, ", ")
+}
+
+// writeCalls writes the tables of the calls that services make.
+func writeCalls(t *testing.T, b *strings.Builder, v *Versus) {
+	const peer = "nats-r3-default"
+	b.WriteString("\n")
+	writeHeader(b, "Waiting calls per second", peer, "SealMQ", "Times better", "By round", "SealMQ's p50 and p99, ms")
+	for _, workload := range []string{"send-16", "send-128", "receive-16", "topic-10", "topic-10-shared", "topic-1"} {
+		r := rowOf(t, v.Rows, peer, workload)
+		m := r.medianRound()
+		writeCells(b, workloadNames[workload], r.format(m.Peer), r.format(m.Ours), fmt.Sprintf("%.2f x", m.Ratio),
+			ratiosByRound(r),
+			fmt.Sprintf("%.1f and %.1f", float64(m.OursLatencyUS.P50)/1000, float64(m.OursLatencyUS.P99)/1000))
+	}
+	b.WriteString("\n")
+	writeHeader(b, "Within SealMQ", "First", "Second", "Times better", "By round")
+	for _, row := range []struct{ title, workload, baseline string }{
+		{"`Publish` to one subscriber against `Send`, per second", "topic-1", "send-16"},
+		{"`Request` from 32 replicas, one reply mailbox against one each, per second", "request-shared",
+			"request-separate"},
+		{"The same, p99 in ms", "request-shared_p99", "request-separate"},
+	} {
+		r := rowOf(t, v.Within, row.baseline, row.workload)
+		m := r.medianRound()
+		writeCells(b, row.title, r.format(m.Ours), r.format(m.Peer), fmt.Sprintf("%.2f x", m.Ratio), ratiosByRound(r))
+	}
 }
 
 // performanceFigures returns all rows of all comparisons.
 func performanceFigures(t *testing.T) string {
 	var b strings.Builder
 	v, cloud := result(t, "peers"), result(t, "cloud")
-	fmt.Fprintf(&b, "`make bench-peers` measured [these results](../../bench/results) on commit %s.\n", commitOf(v))
-	b.WriteString("\n| Peer | Setup |\n|---|---|\n")
+	b.WriteString("`make bench-peers` measured [these results](../../bench/results).\n\n")
+	writeHeader(&b, "Peer", "Setup")
 	for _, r := range v.Rows {
 		if r.Workload == "send" {
-			fmt.Fprintf(&b, "| %s | %s |\n", r.Peer, r.PeerSettings)
+			writeCells(&b, r.Peer, r.PeerSettings)
 		}
+	}
+	var origin string
+	introduce := func(of *Versus) {
+		if originOf(of) == origin {
+			return
+		}
+		origin = originOf(of)
+		figures := "A row has the figures of the round with the median ratio."
+		if len(of.Rows[0].ByRound) == 0 {
+			figures = "Each column has its own median, so a ratio can differ from that of the two figures."
+		}
+		fmt.Fprintf(&b, "\n**The next tables are from %s.**\nThe machine has %d cores: %s.\n%s\n", origin,
+			of.Machine.Cores, of.Machine.CPU, figures)
+	}
+	if hasCalls(v) {
+		calls := result(t, "calls")
+		introduce(calls)
+		writeCalls(t, &b, calls)
 	}
 	for _, table := range []struct{ title, result, workload string }{
 		{"Sends per second", "peers", "send"},
 		{"Messages per second, end to end", "peers", "e2e"},
-		{"The same with wildcard subscriptions on 1,000 mailboxes", "patterns", "patterns"},
+		{"p99 at 2,000 sends per second, ms", "peers", "latency_p99"},
+		{"Copies per second, with ten subscribers", "peers", "topic-10"},
+		{"End to end with wildcard subscriptions on 1,000 mailboxes", "patterns", "patterns"},
 		{"End to end with other sizes, per second", "sizes", "e2e"},
 		{"End to end with one mailbox under cloud conditions, per second", "receiver", "e2e"},
 		{"Drained from a backlog, per second", "backlog", "drain"},
 		{"The same with priorities", "backlog", DrainPriorities},
-		{"p99 at 2,000 sends per second, ms", "peers", "latency_p99"},
 		{"p50 of one sender that waits, ms", "single", "single_p50"},
 		{"The same under cloud conditions", "cloud", "single_p50"},
 	} {
-		of := result(t, table.result)
-		if of.Version != v.Version {
-			t.Errorf("%s is of the version %s, and peers of %s", table.result, of.Version, v.Version)
+		if table.workload == "topic-10" && !hasCalls(v) {
+			continue
 		}
-		fmt.Fprintf(&b, "\n| %s | Peer | SealMQ | Times better |\n|---|---|---|---|\n", table.title)
+		of := result(t, table.result)
+		introduce(of)
+		b.WriteString("\n")
+		writeHeader(&b, table.title, "Peer", "SealMQ", "Times better")
 		for _, r := range of.Rows {
 			if r.Workload == table.workload {
-				fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", labelOf(r), r.format(r.PeerMedian), r.format(r.OursMedian),
-					ratioOf(r))
+				m := r.medianRound()
+				writeCells(&b, labelOf(r), r.format(m.Peer), r.format(m.Ours), ratioOf(r))
 			}
 		}
 	}
 	single := result(t, "single")
-	before, after := rowOf(t, single, "nats-r3-sync", "single_p50"), rowOf(t, cloud, "nats-r3-sync", "single_p50")
+	if originOf(single) != originOf(cloud) {
+		t.Errorf("single is from %s, and cloud from %s", originOf(single), originOf(cloud))
+	}
+	before := rowOf(t, single.Rows, "nats-r3-sync", "single_p50")
+	after := rowOf(t, cloud.Rows, "nats-r3-sync", "single_p50")
 	trip, fsync := cloud.Machine.RoundTripP50US, cloud.Machine.FdatasyncP50US-single.Machine.FdatasyncP50US
 	fmt.Fprintf(&b, "\nUnder cloud conditions, a round trip took %.2f ms, and an fsync took %.2f ms longer.\n"+
 		"SealMQ's p50 rose by %.2f times the sum of the two, and that of nats-r3-sync by %.2f times.\n",

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/bits"
@@ -16,8 +17,11 @@ import (
 // both are part of the measured time.
 type SealMQ struct {
 	Connect client.Options // with a context and an identity
+	// SendAs are the options of the senders, if they are another identity than the mailboxes' owner.
+	SendAs *client.Options
 	// Keys is a directory for the mailboxes' private keys. Thousands of throwaway keys are created, and each is synced.
-	// An in-memory directory speeds up the preparation without affecting the measurements.
+	// An in-memory directory speeds up the preparation without affecting the measurements. If it is empty,
+	// the clients keep their keys as Connect says.
 	Keys string
 	// SealAgain makes the client seal every message once more, to see what that costs.
 	SealAgain bool
@@ -31,15 +35,20 @@ var _ Target = (*SealMQ)(nil)
 // owners is how many clients share the mailboxes. Each has a key store of its own.
 const owners = 4
 
-// sealmqMailbox returns the name of a mailbox. The name decides which group the mailbox is in. With random names, a few
-// mailboxes could all be in one group, and many would be spread evenly. So these names are chosen to spread even a few
-// mailboxes evenly. The second part of a name is the number of its owner.
+// sealmqMailbox returns the name of a mailbox. Its second part is the number of its owner.
 func sealmqMailbox(number int) string {
+	return spreadName(fmt.Sprintf("bench.%d.%d", number%owners, number), number)
+}
+
+// spreadName returns a name that begins with stem. The name decides which group a mailbox is in. With random names, a
+// few mailboxes could all be in one group, and many would be spread evenly. So these names are chosen to spread even a
+// few mailboxes with consecutive numbers evenly.
+func spreadName(stem string, number int) string {
 	const parts = 16
 	want := int(bits.Reverse64(uint64(number)) >> 60) // in 0 to 15: 0, 8, 4, 12, 2 and so on (van der Corput)
-	name := fmt.Sprintf("bench.%d.%d", number%owners, number)
+	name := stem
 	for try := 1; int(wire.SlotOf(name))*parts/wire.Slots != want; try++ {
-		name = fmt.Sprintf("bench.%d.%d.%d", number%owners, number, try)
+		name = fmt.Sprint(stem, ".", try)
 	}
 	return name
 }
@@ -52,9 +61,11 @@ func (s *SealMQ) Open(ctx context.Context, mailboxes int) error {
 	}
 	for i := len(s.owners); i < owners; i++ {
 		o := s.Connect
-		var err error
-		if o.KeyStore, err = client.OpenKeyStore(filepath.Join(s.Keys, strconv.Itoa(i))); err != nil {
-			return err
+		if s.Keys != "" {
+			var err error
+			if o.KeyStore, err = client.OpenKeyStore(filepath.Join(s.Keys, strconv.Itoa(i))); err != nil {
+				return err
+			}
 		}
 		c, err := client.Connect(ctx, o)
 		if err != nil {
@@ -82,12 +93,13 @@ func (s *SealMQ) Close() error {
 	for _, c := range s.owners {
 		c.Close()
 	}
+	s.owners, s.names = nil, nil
 	return nil
 }
 
 // Sender returns a sender that has its own client, with a [client.Sender] for each mailbox.
 func (s *SealMQ) Sender(ctx context.Context) (Sender, error) {
-	c, err := client.Connect(ctx, s.Connect)
+	c, err := client.Connect(ctx, *cmp.Or(s.SendAs, &s.Connect))
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,10 @@ type Versus struct {
 	Machine Machine     `json:"machine"` // with the median of its limits over all rounds
 	Rows    []VersusRow `json:"rows"`
 	Missing []Missing   `json:"missing,omitempty"`
+	// Setup describes SealMQ's cluster and services. Without it, they were those of `sealmq bench`.
+	Setup string `json:"setup,omitempty"`
+	// Within compares workloads on SealMQ with each other. The peer of such a row is the other workload.
+	Within []VersusRow `json:"within,omitempty"`
 	// RoundTripUS and FsyncDelayUS are the [Delays] that were added.
 	RoundTripUS  int64 `json:"round_trip_us,omitempty"`
 	FsyncDelayUS int64 `json:"fsync_delay_us,omitempty"`
@@ -21,7 +25,7 @@ type Versus struct {
 
 // VersusRow is one load on SealMQ and on one peer. A ratio above 1 means that SealMQ was better.
 type VersusRow struct {
-	Workload     string  `json:"workload"` // latency_p99 and single_p50 are in microseconds, the others per second
+	Workload     string  `json:"workload"` // in microseconds if it ends in _p50 or _p99, otherwise per second
 	Size         int     `json:"size"`
 	Mailboxes    int     `json:"mailboxes"`
 	Peer         string  `json:"peer"`
@@ -32,11 +36,37 @@ type VersusRow struct {
 	RatioMin     float64 `json:"ratio_min"`
 	RatioMax     float64 `json:"ratio_max"`
 	Rounds       int     `json:"rounds"`
+	// ByRound has the figures of each round, in the order in which the rounds ran.
+	ByRound []RoundFigures `json:"by_round,omitempty"`
+}
+
+// RoundFigures are the figures of one round of a [VersusRow].
+type RoundFigures struct {
+	Ours          float64 `json:"ours"`
+	Peer          float64 `json:"peer"`
+	Ratio         float64 `json:"ratio"`
+	OursLatencyUS Latency `json:"ours_latency_us"`
+	PeerLatencyUS Latency `json:"peer_latency_us"`
+}
+
+// medianRound returns the round with the median ratio, whose figures therefore match that ratio. Of two such rounds, it
+// is the one that is worse for SealMQ. A row without the figures of its rounds yields its three medians instead.
+func (r *VersusRow) medianRound() RoundFigures {
+	if len(r.ByRound) == 0 {
+		return RoundFigures{Ours: r.OursMedian, Peer: r.PeerMedian, Ratio: r.RatioMedian}
+	}
+	byRatio := func(a, b RoundFigures) int { return cmp.Compare(a.Ratio, b.Ratio) }
+	return slices.SortedFunc(slices.Values(r.ByRound), byRatio)[(len(r.ByRound)-1)/2]
+}
+
+// isLatency reports whether the row's figures are latencies, of which less is better.
+func (r *VersusRow) isLatency() bool {
+	return strings.HasSuffix(r.Workload, "_p99") || strings.HasSuffix(r.Workload, "_p50")
 }
 
 // format returns one of the row's figures for people. Latencies are in milliseconds.
 func (r *VersusRow) format(figure float64) string {
-	if r.Workload == "latency_p99" || r.Workload == "single_p50" {
+	if r.isLatency() {
 		return fmt.Sprintf("%.1f", figure/1000)
 	}
 	return thousands(figure)
@@ -56,36 +86,59 @@ type Round struct{ Ours, Peer *Report }
 
 // NewVersusRow makes a row of all rounds of one load.
 func NewVersusRow(workload, peer, settings string, rounds []Round) VersusRow {
+	switch workload {
+	case "latency":
+		workload += "_p99"
+	case "single":
+		workload += "_p50"
+	}
 	row := VersusRow{Workload: workload, Peer: peer, PeerSettings: settings, Rounds: len(rounds)}
-	figure := func(r *Report) float64 { return r.PerSecMedian }
-	lessIsBetter := false
-	if workload == "latency" || workload == "single" {
-		row.Workload, lessIsBetter = "latency_p99", true
-		of := func(l Latency) int64 { return l.P99 }
-		if workload == "single" {
-			row.Workload, of = "single_p50", func(l Latency) int64 { return l.P50 }
+	figure := func(r *Report) float64 {
+		if !row.isLatency() {
+			return r.PerSecMedian
 		}
-		figure = func(r *Report) float64 {
-			var all []float64
-			for _, run := range r.Runs {
-				all = append(all, float64(of(run.LatencyUS)))
+		var all []float64
+		for _, run := range r.Runs {
+			if strings.HasSuffix(workload, "_p50") {
+				all = append(all, float64(run.LatencyUS.P50))
+			} else {
+				all = append(all, float64(run.LatencyUS.P99))
 			}
-			return median(all)
 		}
+		return median(all)
 	}
 	var ours, theirs, ratios []float64
 	for _, r := range rounds {
 		row.Size, row.Mailboxes = r.Ours.Settings.Size, r.Ours.Settings.Mailboxes
-		a, b := figure(r.Ours), figure(r.Peer)
-		ours, theirs = append(ours, a), append(theirs, b)
-		if lessIsBetter {
-			a, b = b, a
+		f := RoundFigures{Ours: figure(r.Ours), Peer: figure(r.Peer)}
+		f.OursLatencyUS, f.PeerLatencyUS = r.Ours.lastLatency(), r.Peer.lastLatency()
+		f.Ratio = f.Ours / f.Peer
+		if row.isLatency() {
+			f.Ratio = f.Peer / f.Ours
 		}
-		ratios = append(ratios, a/b)
+		ours, theirs, ratios = append(ours, f.Ours), append(theirs, f.Peer), append(ratios, f.Ratio)
+		row.ByRound = append(row.ByRound, f)
 	}
 	row.OursMedian, row.PeerMedian = median(ours), median(theirs)
 	row.RatioMedian, row.RatioMin, row.RatioMax = Spread(ratios)
 	return row
+}
+
+// lastLatency returns the latency of the last run, which is the only one in a comparison.
+func (r *Report) lastLatency() Latency {
+	if len(r.Runs) == 0 {
+		return Latency{}
+	}
+	return r.Runs[len(r.Runs)-1].LatencyUS
+}
+
+// NewWithinRows makes a row for the rates of two workloads on SealMQ, and one for their p99.
+func NewWithinRows(rounds []Round) []VersusRow {
+	workload, baseline := rounds[0].Ours.Workload, rounds[0].Peer.Workload
+	return []VersusRow{
+		NewVersusRow(workload, baseline, "on SealMQ", rounds),
+		NewVersusRow(workload+"_p99", baseline, "on SealMQ", rounds),
+	}
 }
 
 // Figure returns a broker's median for a workload. SealMQ runs once for every two peers, so its figure is the median
@@ -132,13 +185,27 @@ var workloadNames = map[string]string{
 	DrainPriorities: "drained from a backlog with priorities a second",
 	"latency_p99":   "99th percentile of latency at a fixed rate, ms",
 	"single_p50":    "median latency of one sender that waits, ms",
+
+	"send-16":            "`Send` from 16 goroutines",
+	"send-128":           "`Send` from 128 goroutines",
+	"receive-16":         "`Receive` of one and `Ack`, from 16 goroutines",
+	"topic-10":           "Copies of `Publish` to ten subscribers",
+	"topic-10-shared":    "Copies of `Publish` to ten with `opens=shared`",
+	"topic-1":            "`Publish` to one subscriber",
+	"topic-1_p99":        "p99 of `Publish` to one subscriber, ms",
+	"request-shared":     "`Request` from 32 replicas that share a reply mailbox",
+	"request-shared_p99": "p99 of `Request` with a shared reply mailbox, ms",
+	"request-separate":   "`Request` with a reply mailbox for each replica",
 }
 
 // Markdown returns a table for each workload.
 func (v *Versus) Markdown() string {
 	var b strings.Builder
-	rows := slices.Clone(v.Rows)
+	rows := slices.Concat(v.Rows, v.Within)
 	order := []string{"send", "e2e", "patterns", "drain", DrainPriorities, "latency_p99", "single_p50"}
+	for _, w := range CallWorkloads() {
+		order = append(order, w.Name, w.Name+"_p99")
+	}
 	slices.SortStableFunc(rows, func(a, b VersusRow) int {
 		return cmp.Or(cmp.Compare(slices.Index(order, a.Workload), slices.Index(order, b.Workload)),
 			cmp.Compare(a.Size, b.Size), cmp.Compare(a.Mailboxes, b.Mailboxes))
@@ -153,10 +220,10 @@ func (v *Versus) Markdown() string {
 				"|---|---|---|---|---|\n",
 				workloadNames[r.Workload], size(r.Size), thousands(float64(r.Mailboxes)))
 		}
-		ours, theirs := r.format(r.OursMedian), r.format(r.PeerMedian)
-		fmt.Fprintf(&b, "| %s: %s | %s | %s | **%.1f** (%.1f to %.1f) | %d |\n", r.Peer, r.PeerSettings, ours, theirs,
-			r.RatioMedian,
-			r.RatioMin, r.RatioMax, r.Rounds)
+		round := r.medianRound()
+		ours, theirs := r.format(round.Ours), r.format(round.Peer)
+		fmt.Fprintf(&b, "| %s: %s | %s | %s | **%.2f** (%.2f to %.2f) | %d |\n", r.Peer, r.PeerSettings, ours, theirs,
+			round.Ratio, r.RatioMin, r.RatioMax, r.Rounds)
 	}
 	if v.RoundTripUS+v.FsyncDelayUS > 0 {
 		fmt.Fprintf(&b, "\nAdded delays: %d us per round trip, %d us per fsync.\n", v.RoundTripUS, v.FsyncDelayUS)

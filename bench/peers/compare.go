@@ -40,10 +40,21 @@ type comparison struct {
 	ours    []*bench.Report
 }
 
+// baselines has, for some workloads, another workload on SealMQ that it is compared with.
+var baselines = map[string]string{"topic-1": "send-16", "request-shared": "request-separate"}
+
 // row identifies one row of the result.
 type row struct {
 	peer, workload  string
 	size, mailboxes int
+}
+
+// opponent returns what SealMQ is compared with in a row: a peer, or another workload on SealMQ.
+func (r row) opponent() string {
+	if r.peer == ours {
+		return baselines[r.workload]
+	}
+	return r.peer
 }
 
 func compare(ctx context.Context, args []string) error {
@@ -56,22 +67,22 @@ func compare(ctx context.Context, args []string) error {
 		}
 	}
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
-	f.StringVar(&c.sealmq, "sealmq", "../../bin/sealmq", "path of the sealmq `binary`")
+	f.StringVar(&c.sealmq, "sealmq", defaultSealMQ, "path of the sealmq `binary`")
 	names := f.String("peers", strings.Join(brokers, ","), "`names` of the peers, which may include no-broker")
 	workloads := f.String("workloads", "e2e,latency,send",
-		"`names` of the workloads, which a peer runs in this order; sends leave a backlog")
+		"`names` of the workloads, run in this order; sends leave a backlog; calls stands for several")
 	sizes := f.String("sizes", "1024", "body sizes in `bytes`")
 	mailboxes := f.String("mailboxes", "4", "`numbers` of mailboxes")
 	f.IntVar(&c.rounds, "rounds", 5, "number of `times` to repeat each measurement")
 	f.DurationVar(&c.duration, "duration", 3*time.Second, "`time` of each measurement")
 	f.DurationVar(&c.warmup, "warmup", time.Second, "`time` under load before each measurement")
-	f.Int64Var(&c.backlog, "backlog", defaultBacklog, "total `bytes` of the messages in drain and drain-priorities")
+	f.Int64Var(&c.backlog, "backlog", defaultBacklog, "total `bytes` of the messages that are stored before a run")
 	c.delays.Define(f)
 	f.StringVar(&c.out, "out", "", "`file` for the BenchCompare document (default: standard output)")
 	if err := cmp.Or(f.Parse(args), noArguments(f)); err != nil {
 		return err
 	}
-	c.peers, c.workloads = strings.Split(*names, ","), strings.Split(*workloads, ",")
+	c.peers, c.workloads = strings.Split(*names, ","), splitWorkloads(*workloads)
 	var err, failed error
 	c.sizes, err = numbers(*sizes)
 	c.mailboxes, failed = numbers(*mailboxes)
@@ -83,18 +94,13 @@ func compare(ctx context.Context, args []string) error {
 			return fmt.Errorf("unknown peer %q; the peers are %s", name, strings.Join(all, ", "))
 		}
 	}
-	for _, workload := range c.workloads {
-		if _, err := newLoad(&peer{priorities: true}, workload, c.loadFlags(workload, c.sizes[0], 1)); err != nil {
-			return err
-		}
+	if _, err := newSession(&sealmqPeer, c.workloads, c.loadFlags(c.workloads, c.sizes[0], 1)); err != nil {
+		return err
 	}
-	c.sealmq, err = filepath.Abs(c.sealmq)
+	c.sealmq, err = findSealMQ(c.sealmq)
 	c.self, failed = os.Executable()
 	if err := errors.Join(err, failed); err != nil {
 		return err
-	}
-	if _, err := os.Stat(c.sealmq); err != nil {
-		return fmt.Errorf("%w; build it with: make build", err)
 	}
 	if err := os.MkdirAll(filepath.Dir(c.out), 0o755); err != nil { // fail before anything is measured
 		return err
@@ -122,11 +128,13 @@ func (c *comparison) run(ctx context.Context) error {
 	if len(c.rows) == 0 {
 		err = errors.Join(err, errors.New("no peer was measured"))
 	}
+	for _, m := range c.missing {
+		if m.Peer == ours {
+			err = errors.Join(err, fmt.Errorf("%s failed on SealMQ: %s", m.Workload, m.Why))
+		}
+	}
 	return errors.Join(err, c.report())
 }
-
-// ours is SealMQ's name among the peers.
-const ours = "sealmq"
 
 // measureAll runs every peer right before or right after SealMQ. Two peers share one run of SealMQ, between them. Every
 // other round runs in the opposite order.
@@ -149,47 +157,55 @@ func (c *comparison) measureAll(ctx context.Context) error {
 	return nil
 }
 
-// measure runs all workloads on one system after another, and adds a round to the rows of the peers.
+// workloadsOf returns the workloads that a system runs by turns with others. SealMQ leaves out a workload if none of
+// these peers supports it, but another peer of the comparison does.
+func (c *comparison) workloadsOf(name string, turns []string) []string {
+	return slices.DeleteFunc(slices.Clone(c.workloads), func(workload string) bool {
+		supports := func(name string) bool { return name != ours && findPeer(name).supports(workload) }
+		if name != ours {
+			return !supports(name)
+		}
+		return !slices.ContainsFunc(turns, supports) && slices.ContainsFunc(c.peers, supports)
+	})
+}
+
+// measure runs the workloads on a new cluster of one system after another, and adds a round to the rows.
 func (c *comparison) measure(ctx context.Context, round int, names []string, size, mailboxes int) error {
 	reports, failures := map[row]*bench.Report{}, map[string]error{}
 	for _, name := range names {
-		for i, command := range c.commands(name, size, mailboxes) {
-			if name == ours { // `peers run` has its own rest before each workload.
-				rest(ctx, c.workloads[i])
-			}
-			if c.delays.RoundTrip != 0 || c.delays.Fsync != 0 { // Earlier builds of SealMQ lack these flags.
-				command = append(command, "--round-trip", c.delays.RoundTrip.String(),
-					"--fsync-delay", c.delays.Fsync.String())
-			}
-			all, err := reportsOf(ctx, command)
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			if err != nil {
-				fmt.Fprintf(os.Stderr, "round %d: %s: %v\n", round+1, name, err)
-				failures[name] = errors.Join(failures[name], err)
-			}
-			for i := range all {
-				reports[row{name, all[i].Workload, size, mailboxes}] = &all[i]
-			}
+		workloads := c.workloadsOf(name, names)
+		if len(workloads) == 0 {
+			continue
+		}
+		all, err := reportsOf(ctx, c.command(name, workloads, size, mailboxes))
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err != nil {
+			fmt.Fprintf(os.Stderr, "round %d: %s: %v\n", round+1, name, err)
+			failures[name] = err
+		}
+		for i := range all {
+			reports[row{name, all[i].Workload, size, mailboxes}] = &all[i]
 		}
 	}
-	for _, workload := range c.workloads {
-		own := reports[row{ours, workload, size, mailboxes}]
-		for _, name := range names {
-			r := row{name, workload, size, mailboxes}
+	for _, name := range names {
+		for _, workload := range c.workloadsOf(name, names) {
+			r, own := row{name, workload, size, mailboxes}, reports[row{ours, workload, size, mailboxes}]
 			switch {
-			case name != ours && !findPeer(name).supports(workload):
 			case reports[r] == nil:
 				c.miss(r, failures[name])
 			case name == ours:
 				c.ours = append(c.ours, own)
+				if baseline := reports[row{ours, baselines[workload], size, mailboxes}]; baseline != nil {
+					c.add(r, bench.Round{Ours: own, Peer: baseline}, round)
+				}
 			case own != nil:
 				c.add(r, bench.Round{Ours: own, Peer: reports[r]}, round)
 			}
 		}
 	}
-	if len(c.ours) == 0 {
+	if len(c.ours) == 0 && failures[ours] != nil {
 		return fmt.Errorf("the SealMQ run failed: %w", failures[ours])
 	}
 	return nil
@@ -202,18 +218,20 @@ func (c *comparison) add(r row, pair bench.Round, round int) {
 	c.rows[r] = append(c.rows[r], pair)
 	v := bench.NewVersusRow(r.workload, r.peer, "", []bench.Round{pair})
 	fmt.Fprintf(os.Stderr, "round %d of %d: %s, %d B, %d mailboxes: %.0f, %s %.0f, ratio %.2f\n", round+1, c.rounds,
-		v.Workload, r.size, pair.Ours.Settings.Mailboxes, v.OursMedian, r.peer, v.PeerMedian, v.RatioMedian)
+		v.Workload, r.size, pair.Ours.Settings.Mailboxes, v.OursMedian, r.opponent(), v.PeerMedian, v.RatioMedian)
 }
 
 // A sender has at most maxInFlight messages and maxInFlightBytes in flight. With more bytes, four senders would exceed
 // the 64 MiB that a NATS server buffers for a connection.
 const maxInFlight, maxInFlightBytes = 500, 8 << 20
 
-// loadFlags returns the flags of a workload, which are the same for SealMQ and its peers.
-func (c *comparison) loadFlags(workload string, size, mailboxes int) (flags []string) {
-	w, _ := findWorkload(workload) // newLoad reports an unknown one.
+// loadFlags returns the flags of some workloads, which are the same for SealMQ and its peers.
+func (c *comparison) loadFlags(workloads []string, size, mailboxes int) (flags []string) {
 	add := func(name string, value any) {
-		if !slices.Contains(w.Unused, name) {
+		if slices.ContainsFunc(workloads, func(workload string) bool {
+			w, _ := findWorkload(workload) // newSession reports an unknown one.
+			return usesFlag(w, name)
+		}) {
 			flags = append(flags, "--"+name, fmt.Sprint(value))
 		}
 	}
@@ -223,33 +241,22 @@ func (c *comparison) loadFlags(workload string, size, mailboxes int) (flags []st
 	add("inflight", max(min(maxInFlight, maxInFlightBytes/size), 1))
 	add("duration", c.duration)
 	add("warmup", c.warmup)
-	if w.Fills {
-		add("backlog", c.backlog)
+	add("backlog", c.backlog)
+	if c.delays.RoundTrip != 0 || c.delays.Fsync != 0 {
+		add("round-trip", c.delays.RoundTrip)
+		add("fsync-delay", c.delays.Fsync)
 	}
 	return flags
 }
 
-// commands returns the commands that run all workloads on a system. SealMQ has one for each workload. A peer takes long
-// to start, so it runs consecutive workloads with the same flags in one command.
-func (c *comparison) commands(name string, size, mailboxes int) (all [][]string) {
-	const workloadsAt = 3 // in the command of a peer
-	var previous []string
-	for _, workload := range c.workloads {
-		flags := c.loadFlags(workload, size, mailboxes)
-		switch {
-		case name == ours && workload == bench.DrainPriorities:
-			all = append(all, append([]string{c.sealmq, "bench", "drain", "--priorities", "-o", "json"}, flags...))
-		case name == ours:
-			all = append(all, append([]string{c.sealmq, "bench", workload, "-o", "json"}, flags...))
-		case !findPeer(name).supports(workload):
-		case slices.Equal(flags, previous):
-			all[len(all)-1][workloadsAt] += "," + workload
-		default:
-			all = append(all, append([]string{c.self, "run", name, workload, "--machine=false"}, flags...))
-			previous = flags
-		}
+// command returns the command that runs workloads on a system. The machine is measured only before SealMQ's.
+func (c *comparison) command(name string, workloads []string, size, mailboxes int) []string {
+	own := "--machine=false"
+	if name == ours {
+		own = "--sealmq=" + c.sealmq
 	}
-	return all
+	command := []string{c.self, "run", name, strings.Join(workloads, ","), own}
+	return append(command, c.loadFlags(workloads, size, mailboxes)...)
 }
 
 // miss notes that a row could not be measured. The reason is the line of err that is about its workload, or else all of
@@ -295,10 +302,15 @@ func reportsOf(ctx context.Context, command []string) ([]bench.Report, error) {
 // report writes the result of all rounds.
 func (c *comparison) report() error {
 	v := bench.Versus{Kind: "BenchCompare", Version: c.ours[0].Version, Machine: c.ours[0].Machine, Missing: c.missing}
+	v.Setup = sealmqPeer.settings
 	v.Machine.Limits = bench.MedianLimits(c.ours)
 	v.RoundTripUS, v.FsyncDelayUS = c.ours[0].Settings.RoundTripUS, c.ours[0].Settings.FsyncDelayUS
 	for _, l := range c.order {
 		rounds := c.rows[l]
+		if l.peer == ours {
+			v.Within = append(v.Within, bench.NewWithinRows(rounds)...)
+			continue
+		}
 		settings := rounds[0].Peer.Version + ", " + findPeer(l.peer).settings
 		v.Rows = append(v.Rows, bench.NewVersusRow(l.workload, l.peer, settings, rounds))
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -112,6 +113,7 @@ type natsTarget struct {
 
 	mailboxes int
 	receivers []*nats.Conn
+	services  []*nats.Conn
 }
 
 func (t *natsTarget) connect() (*nats.Conn, error) { return nats.Connect(t.url, t.options...) }
@@ -160,12 +162,12 @@ func (t *natsTarget) subject(mailbox int) string {
 }
 
 func (t *natsTarget) Close() error {
-	for _, conn := range append(t.receivers, t.conn) {
+	for _, conn := range append(slices.Concat(t.receivers, t.services), t.conn) {
 		if conn != nil {
 			conn.Close()
 		}
 	}
-	t.receivers = nil
+	t.receivers, t.services = nil, nil
 	return nil
 }
 

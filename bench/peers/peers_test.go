@@ -80,25 +80,31 @@ func TestCompareHasAPlaceForItsResult(t *testing.T) {
 }
 
 func TestCommandsOfAComparison(t *testing.T) {
-	c := comparison{sealmq: "sealmq", self: "peers", workloads: []string{"drain", bench.DrainPriorities, "single"},
+	c := comparison{sealmq: "sealmq", self: "peers", workloads: []string{"drain", bench.DrainPriorities, "topic-10"},
 		duration: time.Second, backlog: 1 << 20}
-	const drain = " --runs 1 --size 65536 --mailboxes 4 --inflight 128 --backlog 1048576\n"
-	const single = " --runs 1 --size 65536 --duration 1s --warmup 0s\n"
-	for name, want := range map[string]string{
-		ours: "sealmq bench drain -o json" + drain + "sealmq bench drain --priorities -o json" + drain +
-			"sealmq bench single -o json" + single,
-		"nats-r3-sync": "peers run nats-r3-sync drain --machine=false" + drain +
-			"peers run nats-r3-sync single --machine=false" + single,
-		"rabbitmq-quorum-3": "peers run rabbitmq-quorum-3 drain,drain-priorities --machine=false" + drain +
-			"peers run rabbitmq-quorum-3 single --machine=false" + single,
+	c.peers = []string{"nats-r3-sync", "redis-streams"}
+	const flags = " --runs 1 --size 65536 --mailboxes 4 --inflight 128 --duration 1s --warmup 0s --backlog 1048576"
+	for _, test := range []struct{ name, beside, want string }{
+		{ours, "nats-r3-sync", "peers run sealmq drain,drain-priorities,topic-10 --sealmq=sealmq" + flags},
+		{"nats-r3-sync", ours, "peers run nats-r3-sync drain,topic-10 --machine=false" + flags},
+		{ours, "redis-streams", "peers run sealmq drain,drain-priorities --sealmq=sealmq" +
+			strings.Replace(flags, " --duration 1s --warmup 0s", "", 1)},
 	} {
-		var got strings.Builder
-		for _, command := range c.commands(name, 64<<10, 4) {
-			got.WriteString(strings.Join(command, " ") + "\n")
+		workloads := c.workloadsOf(test.name, []string{test.name, test.beside})
+		if got := strings.Join(c.command(test.name, workloads, 64<<10, 4), " "); got != test.want {
+			t.Errorf("got\n%s\nwant\n%s", got, test.want)
 		}
-		if got.String() != want {
-			t.Errorf("got\n%swant\n%s", &got, want)
-		}
+	}
+}
+
+func TestFlagsReachOnlyTheWorkloadsThatUseThem(t *testing.T) {
+	r, err := newSession(&sealmqPeer, []string{"send", "single", "receive-16"}, []string{"--rate", "7"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	send, single, receive := r.loads[0].options, r.loads[1].options, r.loads[2].options
+	if send.Rate != 7 || single.Rate != 0 || send.Backlog != 0 || receive.Backlog != defaultBacklog {
+		t.Errorf("%+v", r.loads)
 	}
 }
 
@@ -107,7 +113,9 @@ func TestWrongArguments(t *testing.T) {
 		"compare stray --rounds 1":              `unexpected argument "stray"`,
 		"compare --workloads nope":              `no workload "nope"`,
 		"compare --workloads drain --backlog 0": "backlog must be above zero",
-		"run nats-r3-sync drain-priorities":     "does not support priorities",
+		"run nats-r3-sync drain-priorities":     "does not support drain-priorities",
+		"run redis-streams topic-10":            "does not support topic-10",
+		"run nats-r3-sync request-shared":       "does not support request-shared",
 		"compare --duration -1s":                "duration must be above zero",
 		"run no-broker single --senders 2":      "--senders does not apply to single",
 		"run no-broker send stray --senders 2":  `unexpected argument "stray"`,

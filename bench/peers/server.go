@@ -25,6 +25,11 @@ type servers struct {
 	delays  *bench.Delays
 	all     []*server
 	dirs    []string // with their data
+
+	// Only SealMQ uses these.
+	sealmq   string   // path of the binary
+	profiles string   // directory for profiles; empty if none are wanted
+	sockets  []string // through which the nodes are profiled
 }
 
 type server struct {
