@@ -222,7 +222,7 @@ bench-peers: build ## the same load on SealMQ and other brokers by turns, for ab
 	$(COMPARE) --out ../results/cloud.json $(PEERS) $(NATS) --workloads single $(CLOUD)
 	@$(MAKE) --no-print-directory -o build bench-readme
 
-bench-readme: build ## the part of bench-peers with the README's table and the calls of services, for about 4 minutes a round
+bench-readme: build ## the part of bench-peers with the README's table and the calls of services, for about 5 minutes a round
 	$(COMPARE) --out ../results/calls.json $(PEERS) --peers nats-r3-default --workloads calls
 	$(COMPARE) --out ../results/peers.json $(PEERS) $(README_PEERS) --workloads topic-10,e2e,latency,send
 	cd bench/peers && $(GO) run . plot --out ../results ../results/peers.json

@@ -22,7 +22,7 @@ const ours = "sealmq"
 
 // sealmqPeer is what the peers are compared with.
 var sealmqPeer = peer{
-	name: ours, settings: "four mail groups, enforced names, a credentials file for each service",
+	name: ours, settings: "four mail groups, enforced names and credentials files",
 	start: startSealMQ, placed: true, priorities: true, calls: true, requests: true,
 }
 
