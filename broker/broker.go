@@ -146,6 +146,7 @@ func (b *Broker) newServer() *server.Server {
 		Places: b.descriptors.clientPlaces, Lobby: b.descriptors.clientLobby,
 		Logger: o.Logger, LogNames: o.LogNames, Metrics: b.metrics.server, Backups: b.node.Backups(),
 		Layouts: b.node.Layouts(), Inherited: o.Inherited(), History: b.history,
+		ListCurrent: b.node.QuorumReads().ListCurrent,
 	}, b.node, node.ServedControl{Control: b.node.Control()}, mail)
 }
 

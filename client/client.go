@@ -38,6 +38,8 @@ type Client struct {
 	events         events
 	warnings       warnings
 	patterns       patternState
+	topics         transport.Flights[string, subscriberList]
+	statements     transport.Flights[[2]string, [][]byte] // by name and mailbox
 	askers         askers
 	receiptTargets receiptTargets
 	suspects       suspects

@@ -149,7 +149,8 @@ func firstFailure(results []FanoutResult) error {
 	if len(failed) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d of %d mailboxes failed; first error: %w", len(failed), len(results), failed[0].Err)
+	return fmt.Errorf("%d of %d mailboxes failed; first error, for %.255q: %w", len(failed), len(results),
+		failed[0].Mailbox, failed[0].Err)
 }
 
 // Request sends a message and waits for the reply that its receiver sends with [Message.Reply]. The returned reply has

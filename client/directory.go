@@ -33,8 +33,22 @@ func (h directoryHost) FindScope(name string) (key [32]byte, since time.Time, fo
 	return key, since, false
 }
 
-func (h directoryHost) FetchStatements(ctx context.Context, name, mailbox string) ([][]byte, error) {
-	var reply wire.StatementListReply
-	err := h.c.toGroup(ctx, transport.ControlGroup, &wire.StatementList{Name: name, Mailbox: mailbox}, &reply)
-	return reply.Statements, err
+// FetchStatements lets concurrent callers share requests, because every publish asks about each subscriber that it skips.
+func (h directoryHost) FetchStatements(ctx context.Context, name, mailbox string) (statements [][]byte, err error) {
+	nodes := h.c.transport
+	fetch := func(ctx context.Context) ([][]byte, error) {
+		conn, err := nodes.LeaderOf(ctx, transport.ControlGroup)
+		if err != nil {
+			return nil, err
+		}
+		var reply wire.StatementListReply
+		err = conn.RoundTrip(ctx, &wire.StatementList{Name: name, Mailbox: mailbox}, &reply)
+		nodes.NoteRoute(transport.ControlGroup, conn, err)
+		return reply.Statements, err
+	}
+	err = h.c.retry(ctx, func(ctx context.Context) (err error) {
+		statements, err = h.c.statements.Fresh(ctx, nodes, [2]string{name, mailbox}, fetch)
+		return err
+	})
+	return statements, err
 }

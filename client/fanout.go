@@ -332,6 +332,9 @@ func (r *recipient) fail(err error) {
 	}
 	d := r.classify(errs.As(err), r.box, r.session)
 	d.repair.apply(r.box, r.session)
+	if topic := r.of.topic; topic != nil && (d.err.Code == CodeFull || d.err.Code == CodePaused) {
+		topic.c.directory.ExpireStatements(topic.listed[r.box.name].owner) // The subscriber may have been removed.
+	}
 	if !errs.RanOut(d.err) || r.last == nil {
 		r.last = d.err
 	}

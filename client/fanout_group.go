@@ -170,12 +170,17 @@ func (g *groupFanout) sendPrepared(ctx context.Context, to []*recipient) {
 			sharing = append(sharing, r)
 		default:
 			g.copies <- struct{}{}
-			copying.Go(func() {
+			sendCopy := func() {
 				defer func() { <-g.copies }()
 				if err := a.sendCopy(ctx, r); err != nil {
 					r.fail(err)
 				}
-			})
+			}
+			if len(to) == 1 { // This is the usual case, and a new goroutine would cost as much as the sealing.
+				sendCopy()
+			} else {
+				copying.Go(sendCopy)
+			}
 		}
 	}
 	if len(sharing) > 0 {

@@ -12,7 +12,6 @@ import (
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // Published is the result of [Client.Publish]. Both lists are sorted by mailbox.
@@ -48,6 +47,9 @@ func RequireAll() SendOption { return func(p *Pending) { p.options().requireAll 
 // with [CodeTooLarge] if more than 1,000 match. It has then sent nothing. Otherwise it works like [Client.Fanout], and
 // skipped mailboxes are no error without [RequireAll]. A subscriber is not skipped, but fails with [CodeKeyChanged], if
 // its title or its signed name has expired, or if the organisation has signed another key for it.
+//
+// A full or paused subscriber is retried until ctx is done, which delays the return. To report it at once, pass
+// [FailFast] and a [Key], and repeat the call later with the same key.
 func (c *Client) Publish(ctx context.Context, topic string, body []byte, opts ...SendOption) (Published, error) {
 	ctx, end := c.traceSend(ctx, Operation{Name: OperationPublish, Destination: topic}, opts)
 	published, err := c.publish(ctx, topic, body, opts)
@@ -67,15 +69,15 @@ func (c *Client) publish(ctx context.Context, topic string, body []byte, opts []
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	names, owners, err := c.subscribers(ctx, topic)
+	listed, err := c.listSubscribers(ctx, topic)
 	if err != nil {
 		return Published{}, err
 	}
-	f.topic = &subscribers{c: c, owners: owners}
+	f.topic = &subscribers{c: c, listed: listed.byName}
 	if o := f.message.extra; o != nil {
 		f.topic.allowed = o.allowed
 	}
-	results, err := f.send(ctx, names)
+	results, err := f.send(ctx, listed.names)
 	if err != nil {
 		return Published{}, err
 	}
@@ -113,70 +115,24 @@ func (c *Client) report(e Event, summary string) {
 	}
 }
 
-// subscribers returns the sorted mailboxes that match a topic, and their owners according to the nodes.
-func (c *Client) subscribers(ctx context.Context, topic string) (names []string, owners map[string]string, err error) {
-	if wire.CheckPattern(topic) != nil {
-		return nil, nil, badPattern()
-	}
-	owners = map[string]string{}
-	for after := ""; ; {
-		page, err := c.listTopic(ctx, topic, after)
-		if err != nil {
-			return nil, nil, err
-		}
-		for _, item := range page.Items {
-			// A title is for a mailbox, so a node must not be able to bring in a mailbox of another topic.
-			if _, listed := owners[item.Name]; !listed && wire.Matches(topic, item.Name) {
-				names, owners[item.Name] = append(names, item.Name), item.Owner
-			}
-		}
-		if len(names) > wire.FanoutMailboxes {
-			e := errs.New(CodeTooLarge, nil, "more than %d mailboxes match the topic", wire.FanoutMailboxes)
-			e.Hint = "Publish to narrower patterns, one after another"
-			return nil, nil, e
-		}
-		if page.Next <= after {
-			break
-		}
-		after = page.Next
-	}
-	if slices.Sort(names); len(names) == 0 {
-		e := errs.New(CodeNotFound, nil, "the topic has no subscriber: no mailbox that you may send to matches it")
-		e.Hint = "A consumer subscribes by creating a matching mailbox. The publisher needs this grant: sealmq grant " +
-			"add " + errs.ShellWord(c.Principal()) + " send " + errs.ShellWord(topic)
-		return nil, nil, e
-	}
-	return names, owners, nil
-}
-
-// listTopic returns a page of the mailboxes that match a topic, and to which the client may send.
-func (c *Client) listTopic(ctx context.Context, topic, after string) (page wire.MailboxListReply, err error) {
-	m := &wire.MailboxList{Prefix: topic[:strings.IndexAny(topic+">", "*>")], After: after, Limit: wire.PageItems}
-	m.SetTopic(topic)
-	err = c.retry(ctx, func(ctx context.Context) error {
-		conn, err := c.transport.AnyNode(ctx)
-		if err != nil {
-			return err
-		}
-		return conn.RoundTrip(ctx, m, &page)
-	})
-	return page, errs.NotYet(err)
-}
-
 // subscribers decides who may get the copies of a published message.
 type subscribers struct {
 	c       *Client
-	owners  map[string]string // by mailbox, according to the nodes
-	allowed []string          // see AllowOwners
+	listed  map[string]listedMailbox // by name, according to the nodes
+	allowed []string                 // see AllowOwners
 }
 
 // expect returns an error if a mailbox will be skipped anyway, before its keys are fetched. Until done is called, no
 // owner is pinned that admit refuses.
 func (s *subscribers) expect(ctx context.Context, box *mailbox) (done func(), err error) {
-	if owner := s.owners[box.name]; owner != s.c.Principal() && !slices.Contains(s.allowed, owner) {
-		if err := s.c.directory.CheckSubscriber(ctx, owner, box.name); err != nil {
+	listed := s.listed[box.name]
+	if listed.owner != s.c.Principal() && !slices.Contains(s.allowed, listed.owner) {
+		if err := s.c.directory.CheckSubscriber(ctx, listed.owner, box.name); err != nil {
 			return nil, err
 		}
+	}
+	if known := box.current(); known != nil && known.Ref.ID != listed.id {
+		box.outdated(known.Ref) // The name was taken again, and its earlier owner must not decide about the copy.
 	}
 	box.mu.Lock()
 	defer box.mu.Unlock()

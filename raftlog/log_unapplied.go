@@ -70,6 +70,13 @@ func (t *unapplied) advance(index uint64) (before uint64) {
 	return before
 }
 
+// nextMove returns a channel that is closed when the machine has applied more entries.
+func (t *unapplied) nextMove() <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.moved
+}
+
 // reached returns the index up to which the machine has applied everything that Raft has handed over. handed is the
 // last index that Raft has handed over.
 func (t *unapplied) reached(handed uint64) uint64 {

@@ -3,6 +3,7 @@ package raftlog
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -61,6 +62,55 @@ func (g *Group) ReadIndex(ctx context.Context) (uint64, error) {
 		return parseReadIndex(b)
 	})
 	return uint64(index), err
+}
+
+// AwaitApplied waits until this node has applied the log up to an index.
+func (g *Group) AwaitApplied(ctx context.Context, index uint64) error {
+	for {
+		moved := g.logs.unapplied.nextMove()
+		if g.Status().Applied >= index {
+			return nil
+		}
+		select {
+		case <-moved:
+		case <-time.After(internalEntriesLook):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// internalEntriesLook is how often AwaitApplied looks for Raft's own entries, which never reach the state machine.
+const internalEntriesLook = 20 * time.Millisecond
+
+// Witness is what one replica contributes to a quorum read. If a leader and a majority of its voters are in the same
+// term, no later leader was elected before they were asked.
+type Witness struct {
+	Replica string
+	Term    uint64
+	Voters  []string // empty unless the replica leads in Term, and has applied the entries of all earlier terms
+}
+
+// Witness returns this replica's part of a quorum read.
+func (g *Group) Witness() Witness {
+	led := g.State()
+	w := Witness{Replica: g.host.o.Replica, Term: g.raft.CurrentTerm()}
+	if led.Leading && led.Term == w.Term {
+		for _, s := range g.listVoters() {
+			w.Voters = append(w.Voters, string(s.ID))
+		}
+	}
+	return w
+}
+
+// listVoters returns the voters of the latest configuration that this replica knows.
+func (g *Group) listVoters() (voters []raft.Server) {
+	for _, s := range g.raft.GetConfiguration().Configuration().Servers {
+		if s.Suffrage == raft.Voter {
+			voters = append(voters, s)
+		}
+	}
+	return voters
 }
 
 // AppliedBy asks another node for its applied index in this group.
@@ -139,12 +189,7 @@ func (g *Group) readIndexHere() (readIndex, error) {
 // confirmed asks the voters for their terms. If a majority is still in this term, no other leader was elected before
 // the question was asked: its voters would be in a later one.
 func (g *Group) confirmed(term uint64) bool {
-	var voters []raft.Server
-	for _, s := range g.raft.GetConfiguration().Configuration().Servers {
-		if s.Suffrage == raft.Voter {
-			voters = append(voters, s)
-		}
-	}
+	voters := g.listVoters()
 	confirms := make(chan bool, len(voters))
 	for _, s := range voters {
 		if string(s.ID) == g.host.o.Replica {

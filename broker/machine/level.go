@@ -90,6 +90,7 @@ const (
 	LevelOmissions    = 6 // the control group lists the ledger entries that a restore has omitted
 	LevelPastTitles   = 6 // a withdrawn title stays as a past statement
 	LevelProlong      = 6 // a longer TTL can be applied to waiting messages
+	LevelQuorumReads  = 6 // all nodes tell each other when the mailboxes of their groups have last changed
 	LevelRedeliveries = 6 // a lease that its holder has lost counts as an attempt of all its messages
 	LevelRevocations  = 6 // a key can be revoked for good
 	LevelSpill        = 6 // a mailbox can have more leased messages than it keeps in memory

@@ -34,6 +34,8 @@ type Mail struct {
 	ended     atomic.Pointer[storage.Ended]
 	destroyed atomic.Uint64 // see KeysDestroyed
 
+	mailboxesIndex atomic.Uint64 // see MailboxesIndex
+
 	sharedBytes atomic.Pointer[SharedBytes]
 
 	// These fields hold pending changes, which reads of the store do not see even once they are in the batch.
@@ -80,6 +82,7 @@ func OpenMail(stores *storage.Stores, group uint16, cacheBytes int64) (*Mail, er
 	}
 	m.parkedRows = storage.NewParkedCache(b.reader, cache.limit/parkedCacheShare)
 	m.pending.since = m.now
+	m.mailboxesIndex.Store(m.inState.Index)
 	m.ownerBytes.reading = make(chan struct{}, 1)
 	if m.group, err = b.reader.Group(); errors.Is(err, storage.ErrNotFound) {
 		m.group = storage.GroupState{NextMailbox: 1}
@@ -132,6 +135,10 @@ func (m *Mail) publishStats() {
 
 // Ended returns the number of the group's messages that were deleted without an ack.
 func (m *Mail) Ended() storage.Ended { return *m.ended.Load() }
+
+// MailboxesIndex returns a log index after which no applied entry has created or deleted a mailbox, or changed its
+// owner, settings or key record. A replica that has applied the log up to it has the same mailboxes as this one.
+func (m *Mail) MailboxesIndex() uint64 { return m.mailboxesIndex.Load() }
 
 // KeyedIDs returns the number of keyed IDs that the group retains, including those that are not written yet.
 func (m *Mail) KeyedIDs() int64 { return m.keyedIDs.Load() }
@@ -242,6 +249,9 @@ func (m *Mail) writeRows() {
 
 func (m *Mail) afterWrite() {
 	m.parkedRows.Clear()
+	if len(m.byName) > 0 || len(m.staleLookups) > 0 {
+		m.mailboxesIndex.Store(m.inState.Index)
+	}
 	m.lookup.invalidateRows(m.staleLookups)
 	m.staleLookups = m.staleLookups[:0]
 	for i, mb := range m.touched {

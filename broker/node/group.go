@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
@@ -170,10 +169,10 @@ func (g *Group) CatchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, g.node.o.RaftTimeout)
 	defer cancel()
 	index, err := g.log.ReadIndex(ctx)
-	for err == nil && g.log.Status().Applied < index {
-		err = background.Sleep(ctx, firstLooks)
+	if err != nil {
+		return err
 	}
-	return err
+	return g.log.AwaitApplied(ctx, index)
 }
 
 // Leader returns the name of the group's leader, or "" if no leader is known.

@@ -330,6 +330,14 @@ func (g *MailGroup) LookupVersion() uint64 {
 	return 1 << 63
 }
 
+// MailboxesIndex is [machine.Mail.MailboxesIndex], or 0 if the group is not held.
+func (g *MailGroup) MailboxesIndex() uint64 {
+	if r := g.replica.Load(); r != nil {
+		return r.machine.MailboxesIndex()
+	}
+	return 0
+}
+
 // Owners returns the number of mailboxes per owner, keyed by the hash of the owner's name. It is empty if the group is
 // not held.
 func (g *MailGroup) Owners() map[[16]byte]int {

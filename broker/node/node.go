@@ -75,6 +75,8 @@ type Node struct {
 	membership *membership.Service
 	backups    *backups.Service
 
+	quorumReads QuorumReads
+
 	rpc  *peerrpc.Client
 	host *raftlog.Host
 	// newestHost is host or, before the node has joined, the one with which it copies a snapshot.

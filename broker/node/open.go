@@ -90,6 +90,7 @@ func Open(o Options) (*Node, error) {
 	n.storeSizes = background.NewReading(storeSizesWithin, func() []storage.Metrics { return n.stores.Metrics() })
 	n.snapshots = newSnapshots(n)
 	n.checksums.prepare(n)
+	n.quorumReads.node = n
 	n.backups = newBackups(n)
 	n.keys.prepare(n)
 	n.rpc.Local = n.peerHandlers()

@@ -25,6 +25,7 @@ func (n *Node) peerHandlers() peerrpc.Table[string] {
 		peerrpc.Handle(n.checksums.handleDigest),
 		peerrpc.Handle(n.handleEntryParts),
 		peerrpc.Handle(n.handleGroupQuestion),
+		peerrpc.Handle(n.quorumReads.handleRead),
 
 		peerrpc.Handle(n.membership.Holdings.HandleExchange),
 		peerrpc.Handle(n.membership.Layouts.HandleAnnounce),

@@ -86,6 +86,8 @@ func (n *fakeNode) server() *Server {
 		Metrics: NewMetrics(prometheus.NewRegistry()), Erasures: noErasures{}, Backups: opened{},
 		Describe: func() *wire.NodeInfo { return new(wire.NodeInfo) },
 		Trusted:  func() []pki.Life { return nil },
+
+		ListCurrent: func(context.Context) []uint16 { return nil },
 	}, n, n.control, []Mail{n.mail})
 }
 
@@ -271,6 +273,7 @@ func (g *fakeMail) WriteOut() error                                     { return
 func (g *fakeMail) MayRemember(*storage.Mailbox, string, [16]byte) bool { return true }
 func (g *fakeMail) ForgetKey([16]byte)                                  {}
 
+func (g *fakeMail) MailboxesIndex() uint64   { return g.rules.MailboxesIndex() }
 func (g *fakeMail) Mailboxes() int           { return g.rules.Mailboxes() }
 func (g *fakeMail) Owners() map[[16]byte]int { return g.rules.Owners() }
 

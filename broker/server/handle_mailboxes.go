@@ -114,8 +114,8 @@ func handleMailboxList(r *request, m *wire.MailboxList) (wire.Message, error) {
 }
 
 func listMailboxes(c *caller, m *wire.MailboxList, part scope) (wire.Message, error) {
-	if topic := m.Topic(); topic != "" {
-		return listSubscribers(c, m, topic, part)
+	if m.Topic() != "" {
+		return listSubscribers(c, m, part)
 	}
 	found, more, err := c.page(query{
 		groups: part.groups, in: storage.AllNames(), prefix: m.Prefix, after: m.After, limit: int(m.Limit),
@@ -144,32 +144,6 @@ func listMailboxes(c *caller, m *wire.MailboxList, part scope) (wire.Message, er
 		reply.Next = found[len(found)-1].Name
 	}
 	return reply, nil
-}
-
-// listSubscribers lists the mailboxes that match a topic, and to which the caller may send.
-func listSubscribers(c *caller, m *wire.MailboxList, topic string, part scope) (wire.Message, error) {
-	if wire.CheckPattern(topic) != nil {
-		return nil, refusal(wire.CodeBadRequest, "the topic is not a valid pattern")
-	}
-	grants := c.server.control.Grants()
-	found, more, err := c.page(query{
-		groups: part.groups, in: storage.AllNames(), prefix: m.Prefix, after: m.After, use: wire.ActionSend,
-		limit: max(min(int(m.Limit), part.room/(450+2*wire.NameBytes)), 1), step: part.step,
-		only: func(mb *storage.Mailbox) bool {
-			return wire.Matches(topic, mb.Name) && c.allowed(grants, machine.ActionSend, mb.Name, mb.Owner)
-		},
-	})
-	reply := &wire.MailboxListReply{}
-	for _, mb := range found {
-		reply.Items = append(reply.Items, wire.MailboxInfo{
-			Name: mb.Name, ID: mb.ID, Slot: wire.SlotOf(mb.Name), Group: mb.group.ID(), Owner: mb.Owner,
-			Policy: defaultPolicy, RecordVersion: mb.KeyVersion,
-		})
-	}
-	if more {
-		reply.Next = found[len(found)-1].Name
-	}
-	return reply, err
 }
 
 // infoSize returns the most that an item adds to a page.

@@ -22,46 +22,77 @@ type scope struct {
 // groups itself, and asks other nodes for a page of each remaining group. If any group fails, the request fails.
 func (r *request) listGroups(group uint16, m wire.Message) (wire.Message, error) {
 	local, remote := byLocality(r.server.listed(group))
-	return r.listing(asGroups(local), func(step func() error) (wire.Message, error) {
-		own, err := r.readPage(m, scope{local, pageRoom, step})
-		if err != nil || len(remote) == 0 {
-			return own, err
+	catchUp := func() error {
+		if !r.server.control.Fresh() {
+			return errStale
 		}
-		pages := make([]wire.Message, len(remote))
-		err = forEach(remote, func(i int, g *mailGroup) error {
-			q := pageQuestion{
-				principal: r.principal, issuedMillis: r.issuedMillis, request: partOf(m, len(local)+len(remote)),
-				address: r.address.AsSlice(), issuance: r.issuance,
+		return r.catchUp(r.server.listLagging(r.ctx, m, local))
+	}
+	return r.jobAfter(catchUp, func() (wire.Message, error) {
+		if len(remote) == 0 {
+			if page := r.findTopicPage(m, local, pageRoom); page != nil {
+				return page, nil
 			}
-			if err := g.ask(r.ctx, slowAnswer, &q); err != nil {
-				return err
-			}
-			if pages[i] = q.page; q.page.Type() != own.Type() {
-				return errNotListing
-			}
-			return nil
-		})
-		switch {
-		case err != nil:
-			return nil, err
-		case !r.server.control.Fresh():
-			return nil, errStale
 		}
-		return mergeReplies(m, append(pages, own)), nil
+		return r.runInPlace(r.account.listings, func() (wire.Message, error) { return r.gatherPage(m, local, remote) })
 	})
 }
 
-func asGroups(mail []*mailGroup) (groups []Group) {
-	for _, g := range mail {
-		groups = append(groups, g)
+// listLagging returns the groups that must catch up before a listing reads them. Key records and the subscribers of a
+// topic do not depend on messages, so a quorum read usually shows that none must.
+func (s *Server) listLagging(ctx context.Context, m wire.Message, groups []*mailGroup) (lagging []Group) {
+	var current []uint16
+	if list, ok := m.(*wire.MailboxList); len(groups) > 0 && (!ok || list.Topic() != "") {
+		current = s.o.ListCurrent(ctx)
 	}
-	return groups
+	for _, g := range groups {
+		if !slices.Contains(current, g.ID()) {
+			lagging = append(lagging, g)
+		}
+	}
+	return lagging
+}
+
+// gatherPage merges the page of the local groups with those that other nodes read.
+func (r *request) gatherPage(m wire.Message, local, remote []*mailGroup) (wire.Message, error) {
+	own, err := r.readPage(m, local, pageRoom)
+	if err != nil || len(remote) == 0 {
+		return own, err
+	}
+	pages := make([]wire.Message, len(remote))
+	err = forEach(remote, func(i int, g *mailGroup) error {
+		q := pageQuestion{
+			principal: r.principal, issuedMillis: r.issuedMillis, request: partOf(m, len(local)+len(remote)),
+			address: r.address.AsSlice(), issuance: r.issuance,
+		}
+		if err := g.ask(r.ctx, slowAnswer, &q); err != nil {
+			return err
+		}
+		if pages[i] = q.page; q.page.Type() != own.Type() {
+			return errNotListing
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case !r.server.control.Fresh():
+		return nil, errStale
+	}
+	return mergeReplies(m, append(pages, own)), nil
 }
 
 var errNotListing = refusal(wire.CodeInternal, "the message does not belong to a listing of mailboxes")
 
-// readPage answers a [wire.MailboxList] or a [wire.KeyLookup] from this node's replicas.
-func (c *caller) readPage(m wire.Message, in scope) (wire.Message, error) {
+// readPage answers a [wire.MailboxList] or a [wire.KeyLookup] from this node's replicas. It throttles the caller
+// for the scan, unless the page is cached.
+func (c *caller) readPage(m wire.Message, groups []*mailGroup, room int) (wire.Message, error) {
+	if page := c.findTopicPage(m, groups, room); page != nil {
+		return page, nil
+	}
+	p := c.listingPace()
+	defer p.rest()
+	in := scope{groups, room, p.step}
 	switch m := m.(type) {
 	case *wire.MailboxList:
 		return listMailboxes(c, m, in)
@@ -171,7 +202,8 @@ func (q *pageQuestion) answer(ctx context.Context, g *mailGroup) (err error) {
 	if !s.control.Fresh() {
 		return errStale
 	}
-	if g.CatchUp(ctx) != nil {
+	groups := []*mailGroup{g}
+	if len(s.listLagging(ctx, q.request, groups)) > 0 && g.CatchUp(ctx) != nil {
 		return errNotCurrent(g)
 	}
 	c := &caller{
@@ -182,8 +214,6 @@ func (q *pageQuestion) answer(ctx context.Context, g *mailGroup) (err error) {
 	if err := c.blocked(); err != nil { // The page would be empty, and look complete.
 		return err
 	}
-	p := c.listingPace()
-	defer p.rest()
-	q.page, err = c.readPage(q.request, scope{[]*mailGroup{g}, questionRoom, p.step})
+	q.page, err = c.readPage(q.request, groups, questionRoom)
 	return err
 }

@@ -72,22 +72,39 @@ func (r *request) background(do func() (wire.Message, error)) (wire.Message, err
 // job is background for expensive work. It counts against the principal's quota of jobs, and waits for the caller's
 // other jobs and for a place.
 func (r *request) job(place turn, do func() (wire.Message, error)) (wire.Message, error) {
+	return r.jobAfter(func() error { return nil }, func() (wire.Message, error) { return r.runInPlace(place, do) })
+}
+
+// jobAfter is job without a place, and with a first step that does not wait for the caller's other jobs.
+func (r *request) jobAfter(prepare func() error, do func() (wire.Message, error)) (wire.Message, error) {
 	if r.account.jobs.Add(1) > jobsPerPrincipal {
 		r.account.jobs.Add(-1)
 		return nil, errTooManyJobs
 	}
 	r.jobs.all.Go(func() {
 		defer r.account.jobs.Add(-1)
+		if err := prepare(); err != nil {
+			r.finish(nil, err)
+			return
+		}
 		r.jobs.one <- struct{}{}
 		defer func() { <-r.jobs.one }()
-		if r.writable() != nil || !place.enter(r.ctx.Done(), time.Time{}) {
+		if r.writable() != nil {
 			r.finish(nil, errStopping)
 			return
 		}
-		defer place.leave()
 		r.finish(do())
 	})
 	return nil, nil
+}
+
+// runInPlace waits for a place, and holds it while do runs.
+func (r *request) runInPlace(place turn, do func() (wire.Message, error)) (wire.Message, error) {
+	if !place.enter(r.ctx.Done(), time.Time{}) {
+		return nil, errStopping
+	}
+	defer place.leave()
+	return do()
 }
 
 var errTooManyJobs = refusal(wire.CodeOverloaded, "this principal has too many long-running requests in progress")
@@ -95,16 +112,21 @@ var errTooManyJobs = refusal(wire.CodeOverloaded, "this principal has too many l
 // listing is job for a listing. It first catches up with the given groups, because clients act on what a listing
 // contains and on what it lacks. read must call step for each item that it examines.
 func (r *request) listing(groups []Group, read func(step func() error) (wire.Message, error)) (wire.Message, error) {
-	return r.job(r.account.listings, func() (wire.Message, error) {
+	catchUp := func() error {
 		if !r.server.control.Fresh() {
-			return nil, errStale
+			return errStale
 		}
-		if err := r.catchUp(groups); err != nil {
-			return nil, err
-		}
-		p := r.listingPace()
-		defer p.rest()
-		return read(p.step)
+		return r.catchUp(groups)
+	}
+	return r.jobAfter(catchUp, func() (wire.Message, error) {
+		return r.runInPlace(r.account.listings, func() (wire.Message, error) {
+			if !r.server.control.Fresh() {
+				return nil, errStale
+			}
+			p := r.listingPace()
+			defer p.rest()
+			return read(p.step)
+		})
 	})
 }
 

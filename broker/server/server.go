@@ -111,6 +111,7 @@ type Mail interface {
 	Lookup(mailbox [16]byte) (*storage.Mailbox, error)
 	LookupKnown(rows []*storage.Mailbox, mailboxes [][16]byte)
 	LookupVersion() uint64
+	MailboxesIndex() uint64
 	Mailboxes() int
 	Owners() map[[16]byte]int
 	Owned(owner [16]byte) int
@@ -154,6 +155,9 @@ type Options struct {
 
 	// Inherited are the settings that a new node should copy.
 	Inherited []wire.NodeSetting
+
+	// ListCurrent is [node.QuorumReads.ListCurrent].
+	ListCurrent func(context.Context) []uint16
 
 	Layouts  Layouts
 	Backups  Backups
@@ -216,6 +220,7 @@ type Server struct {
 	earlyWithdrawals earlyWithdrawals
 	nameRules        nameRulesCache
 	senderNames      senderNames
+	topics           topicCache
 
 	start      [16]byte // identifies this run of the node
 	rehearsing sync.Mutex

@@ -2,6 +2,7 @@ package clienttest_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +11,8 @@ import (
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/test/sim/bubble"
+	"github.com/sealmq/sealmq/test/sim/simnet"
 )
 
 func TestTopics(t *testing.T) {
@@ -56,9 +59,7 @@ func TestTopics(t *testing.T) {
 	}
 
 	// A publisher notices within five minutes that a title was withdrawn.
-	like := &org.Statement{Kind: org.Title, Subject: "audit", Resource: "orders.created.audit"}
-	title := sure(sure(local.OpenOrganisation(caOf(cluster))).Registered(like))
-	sure(0, admin.New(cluster.Admin()).WithdrawTitles(ctx, local.Encode(title)))
+	withdrawTitle(t, cluster, "audit", "orders.created.audit")
 	cluster.Advance(5 * time.Minute)
 	publish("[orders.created.billing] 1")
 	publish("[orders.created.audit orders.created.billing] 0", client.AllowOwners("audit"))
@@ -87,4 +88,70 @@ func TestTopics(t *testing.T) {
 	if n := sure(audit.ShowMailbox(ctx, "orders.created.audit")).NextSeq; n != 4 {
 		t.Errorf("the refused message has made the next number %d", n)
 	}
+}
+
+func TestFullSubscriber(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		simnet.New(t, simnet.Options{})
+		cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{NoGrants: true, EnforceNames: true})
+		ctx, shop := t.Context(), cluster.Client("shop")
+		cluster.Grant("shop", "send", "news.>")
+		for _, name := range []string{"audit", "billing"} {
+			owner := cluster.Client(name)
+			cluster.Grant(name, "manage", "news."+name)
+			sure(owner.CreateMailbox(ctx, "news."+name))
+		}
+		audit := cluster.Client("audit")
+		sure(audit.SetMailbox(ctx, "news.audit", client.MaxMessagesSetting(1)))
+		sure(shop.Publish(ctx, "news.>", nil))
+
+		_, err := shop.Publish(ctx, "news.>", nil, client.Key("2"), client.FailFast())
+		if wantCode(t, err, client.CodeFull); !strings.Contains(err.Error(), "news.audit") {
+			t.Errorf("the error does not name the mailbox: %v", err)
+		}
+		sure(0, sure(audit.Receive(ctx, "news.audit"))[0].Ack(ctx))
+		again := sure(shop.Publish(ctx, "news.>", nil, client.Key("2"), client.FailFast())).Recipients
+		if again[0].Duplicate || !again[1].Duplicate {
+			t.Errorf("the repetition came to %+v", again)
+		}
+
+		// By default, the call waits for the subscriber, until that is removed.
+		began := time.Now()
+		time.AfterFunc(10*time.Second, func() { withdrawTitle(t, cluster, "audit", "news.audit") })
+		p, err := shop.Publish(ctx, "news.>", nil)
+		if waited := time.Since(began); err != nil || len(p.Skipped) != 1 || waited < 10*time.Second {
+			t.Errorf("after %v: %+v, %v", waited, p, err)
+		}
+	})
+}
+
+func TestRunningPublisherReachesANewOwner(t *testing.T) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		simnet.New(t, simnet.Options{})
+		cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{NoGrants: true, EnforceNames: true})
+		ctx, shop, first, second := t.Context(), cluster.Client("shop"), cluster.Client("a"), cluster.Client("b")
+		cluster.Grant("shop", "send", "news.>")
+		cluster.Grant("a", "manage", "news.box")
+		sure(first.CreateMailbox(ctx, "news.box"))
+		sure(shop.Publish(ctx, "news.>", nil))
+		time.Sleep(6 * time.Minute) // The first session is short, and the next one lasts an hour.
+		sure(shop.Publish(ctx, "news.>", nil))
+
+		sure(0, first.DeleteMailbox(ctx, "news.box"))
+		withdrawTitle(t, cluster, "a", "news.box")
+		time.Sleep(6 * time.Minute)
+		cluster.Grant("b", "manage", "news.box")
+		sure(second.CreateMailbox(ctx, "news.box"))
+		if _, err := shop.Publish(ctx, "news.>", nil); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func withdrawTitle(t *testing.T, cluster *clienttest.Cluster, owner, mailbox string) {
+	like := &org.Statement{Kind: org.Title, Subject: owner, Resource: mailbox}
+	title := sure(sure(local.OpenOrganisation(caOf(cluster))).Registered(like))
+	sure(0, admin.New(cluster.Admin()).WithdrawTitles(t.Context(), local.Encode(title)))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -36,6 +37,7 @@ func examples() (map[string]Call, []Request) {
 	applied := []storage.Applied{{Index: 7, Term: 1}, {Index: 8, Term: 2}}
 	group := GroupStatus{layout.Replica{Votes: true}, 3, 300, []string{"a", "b#1"}, []string{"c"}}
 	held := Holding{1, 2, 300, 4, "a", 5, true, false, []string{"a", "b"}, 6, 7, TimeState{time.Second, time.Hour}}
+	leader := raftlog.Witness{Replica: "a", Term: 7, Voters: []string{"a", "b"}}
 	calls := map[string]Call{
 		"begin":         &SnapshotBegin{id, SnapshotOffer{5, 1 << 16, applied}},
 		"page":          page,
@@ -44,6 +46,7 @@ func examples() (map[string]Call, []Request) {
 		"backup":        &BackupProgress{id, false, BackupReport{1, 2, 9, made, "why", ""}},
 		"backup-exact":  &BackupProgress{id, true, BackupReport{Backup: storage.Backup{Exactness: 1}, Retrying: "r"}},
 		"follow-ledger": &FollowLedger{2},
+		"quorum-read":   &QuorumRead{[]Witness{{leader, 2, 300}}},
 		"cut":           &BackupCut{id, 3, CutMark, 5, []uint64{8, 9}},
 		"complete":      &Complete{},
 		"audit":         &RecordAudit{machine.Audit{Act: act}, Outcome{3}},

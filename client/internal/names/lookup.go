@@ -12,6 +12,8 @@ import (
 const (
 	// statementsFresh is how long the client relies on statements before it asks for them again.
 	statementsFresh = 5 * time.Minute
+	// askAgainAfter is how long it relies on them even if it has a reason for doubt.
+	askAgainAfter = 2 * time.Second
 	// LookupTimeout limits a lookup that a message depends on.
 	LookupTimeout = 5 * time.Second
 	// A lookup that only sets Message.Signed has a shorter timeout, and pauses after a failure.
@@ -67,6 +69,17 @@ func (d *Directory) findStatements(ctx context.Context, q lookup) (keys, titles 
 		return n.mergeAnswer(q, answer, now)
 	})
 	return known.keys, known.titlesFor(q, fresh), nil
+}
+
+// ExpireStatements makes the next lookup of a name ask the cluster, unless one has just done so.
+func (d *Directory) ExpireStatements(name string) {
+	now := d.host.Now()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if n, ok := d.names[name]; ok && now.Sub(n.at).Abs() >= askAgainAfter {
+		n.at = time.Time{}
+		d.names[name] = n
+	}
 }
 
 // updateName returns what is known about the name of a lookup, after a change unless that is nil.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -50,6 +51,8 @@ func outOfDate(err error, whose string, c *x509.Certificate) *errs.Error {
 type Certificate struct {
 	certPath, keyPath string                           // empty if the program has set Options.Certificate
 	ask               func() (*tls.Certificate, error) // Options.GetCertificate
+
+	parsed atomic.Pointer[parsedMembership]
 
 	mu                sync.Mutex
 	current           *tls.Certificate
@@ -144,7 +147,8 @@ func (o *Certificate) leaf() *x509.Certificate {
 	return leaf
 }
 
-// Membership returns what the certificate says about the client's organisation, or nil. o may be nil.
+// Membership returns what the certificate says about the client's organisation, or nil. o may be nil. The result is
+// shared, and must not be changed.
 func (o *Certificate) Membership() (*org.Membership, error) {
 	if o == nil {
 		return nil, nil
@@ -153,7 +157,20 @@ func (o *Certificate) Membership() (*org.Membership, error) {
 	if leaf == nil {
 		return nil, errors.New("it cannot be parsed")
 	}
-	return org.MembershipOf(leaf)
+	parsed := o.parsed.Load()
+	if parsed == nil || !bytes.Equal(parsed.certificate, leaf.Raw) {
+		parsed = &parsedMembership{certificate: leaf.Raw}
+		parsed.membership, parsed.err = org.MembershipOf(leaf)
+		o.parsed.Store(parsed)
+	}
+	return parsed.membership, parsed.err
+}
+
+// parsedMembership is the membership in a certificate. A publisher needs it for each copy.
+type parsedMembership struct {
+	certificate []byte
+	membership  *org.Membership
+	err         error
 }
 
 // issued reports whether the certificate is that of a person. It comes from a sign-in, and is never renewed.

@@ -97,3 +97,40 @@ func (f *Flight[T]) finish(w *flying[T]) {
 	f.mu.Unlock()
 	close(w.done)
 }
+
+// Flights has a [Flight] for each key that a caller waits for. The zero value is ready for use.
+type Flights[K comparable, T any] struct {
+	mu    sync.Mutex
+	byKey map[K]*keyedFlight[T]
+}
+
+type keyedFlight[T any] struct {
+	Flight[T]
+	callers int
+}
+
+// Fresh is [Flight.Fresh] among the callers with the same key.
+func (f *Flights[K, T]) Fresh(ctx context.Context, t Runner, key K, work func(context.Context) (T, error)) (T, error) {
+	flight := f.countCallers(key, 1)
+	defer f.countCallers(key, -1)
+	return flight.Fresh(ctx, t, work)
+}
+
+// countCallers changes the number of callers that wait for a key, and returns its flight.
+func (f *Flights[K, T]) countCallers(key K, change int) *keyedFlight[T] {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	flight := f.byKey[key]
+	if flight == nil {
+		if f.byKey == nil {
+			f.byKey = map[K]*keyedFlight[T]{}
+		}
+		flight = new(keyedFlight[T])
+		f.byKey[key] = flight
+	}
+	flight.callers += change
+	if flight.callers == 0 {
+		delete(f.byKey, key)
+	}
+	return flight
+}

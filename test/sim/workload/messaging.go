@@ -101,9 +101,9 @@ func (t *turn) fanOut(l *letter, to []*mailbox) bool {
 	return err == nil
 }
 
-// publish has each owner subscribe to a new topic, and publishes a message. Every subscriber must be a recipient.
+// publish has one owner after the other subscribe to a new topic, and publishes a message after each.
 func publish(t *turn) {
-	suffix := fmt.Sprint("topic-", t.serial.Add(1))
+	suffix, from := fmt.Sprint("topic-", t.serial.Add(1)), t.anySender()
 	var to []*mailbox
 	for _, owner := range t.owners {
 		b := t.declare(owner, suffix, model.Settings{TTL: 60 * 24 * time.Hour})
@@ -111,14 +111,19 @@ func publish(t *turn) {
 			return
 		}
 		to = append(to, b)
+		t.publishTo("*."+suffix, t.write(from, t.someFeatures()...), to)
 	}
-	l, ends := t.write(t.anySender(), t.someFeatures()...), map[string]func(client.Sent, error){}
+}
+
+// publishTo publishes a letter. Every subscriber must be a recipient.
+func (t *turn) publishTo(topic string, l *letter, to []*mailbox) {
+	ends := map[string]func(client.Sent, error){}
 	for _, b := range to {
 		ends[b.name] = t.beginSend(l, b)
 	}
 	ctx, cancel := t.deadline()
 	defer cancel()
-	result, err := l.from.client().Publish(ctx, "*."+suffix, l.body, l.sendOptions()...)
+	result, err := l.from.client().Publish(ctx, topic, l.body, l.sendOptions()...)
 	for _, r := range slices.Concat(result.Recipients, result.Skipped) {
 		ends[r.Mailbox](r.Sent, r.Err)
 		delete(ends, r.Mailbox)
