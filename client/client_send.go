@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -11,7 +10,6 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/internal/codec"
 )
 
 // Send seals a message, sends it, and returns when a majority of replicas has written it to disk. For higher
@@ -122,7 +120,8 @@ type FanoutResult struct {
 // difference, and do not learn who else received the message.
 //
 // Fanout always returns one result for each name, in the order of mailboxes. A mailbox that is listed twice gets the
-// message once. The error is nil if the message was stored in all mailboxes. Otherwise it wraps the first failure.
+// message once. The error is nil if the message was stored in all mailboxes. Otherwise it wraps the first failure, and
+// names its mailbox.
 //
 // Each mailbox is retried independently, as with [Client.Send]. Fanout returns only when all mailboxes have a result,
 // so a mailbox that stays full delays the return until ctx is done. [FailFast] avoids that. Calling Fanout again with
@@ -159,8 +158,8 @@ func firstFailure(results []FanoutResult) error {
 // [TTL].
 //
 // The [ReplyTo] option is required. It must name a mailbox that this identity owns and uses only for replies. Any
-// number of calls and processes may share that mailbox. A mailbox for each process is fastest, because a process has to
-// return the replies that are meant for other processes. Later calls delete replies that arrived too late.
+// number of calls and processes may share that mailbox: the nodes deliver each reply to the process that waits for it.
+// A reply that arrives too late expires within minutes.
 //
 // [Key] and [Correlation] are not allowed. A reply is limited to 1 MiB.
 func (c *Client) Request(ctx context.Context, mailbox string, body []byte, opts ...SendOption) (*Message, error) {
@@ -192,7 +191,7 @@ func (c *Client) Request(ctx context.Context, mailbox string, body []byte, opts 
 		return nil, &e
 	}
 	deadline, _ := ctx.Deadline()
-	correlation := c.newCorrelation(deadline)
+	correlation := c.newCorrelation(deadline, box.name)
 	answer := box.expect(correlation)
 	defer box.answers.take(correlation)
 	if _, err := c.Send(ctx, mailbox, body, append(slices.Clip(opts), Correlation(correlation))...); err != nil {
@@ -213,49 +212,6 @@ func (c *Client) Request(ctx context.Context, mailbox string, body []byte, opts 
 	}
 	replies[0].Ack(ctx) // if that fails, it comes again and is too late
 	return replies[0], nil
-}
-
-// requestMark begins the correlation of a request, and ends with its version. See docs/reference/formats.md.
-const requestMark = "sealmq request\x01"
-
-// newCorrelation returns a secret: only who has opened the request can answer it.
-func (c *Client) newCorrelation(deadline time.Time) []byte {
-	secret, ends := newID(), deadline.Add(c.transport.Skew())
-	return slices.Concat(codec.AppendU64([]byte(requestMark), uint64(ends.UnixMilli())), c.receiver[:8], secret[:])
-}
-
-// tooLate reports whether nobody waits for an answer that no call of this client waits for.
-func (c *Client) tooLate(correlation []byte) (late, isAnswer bool) {
-	rest, marked := bytes.CutPrefix(correlation, []byte(requestMark))
-	r := codec.NewReader(rest)
-	ends, own := time.UnixMilli(int64(r.U64())), bytes.Equal(r.Take(8), c.receiver[:8])
-	return own || time.Now().Add(c.transport.Skew()).Sub(ends) > answerLate, marked && r.Len() == 16
-}
-
-const (
-	// answerLease is short, because a process that ends may hold the answers of others.
-	answerLease = 5 * time.Second
-	// answerRounds is how often an answer is passed on without a pause: many times the processes that may wait.
-	answerRounds = 128
-	// answerLate is how long after its request's end an answer is removed. Clocks are known to half a minute.
-	answerLate = time.Minute
-)
-
-// passOn settles a message that no call of this client waits for. An answer goes back for the other processes, at first
-// at once and then ever later, until it is too late. Nothing else is ever removed, and no sender is pinned.
-func (c *Client) passOn(m *Message) {
-	v := verdict{kind: verdictNack}
-	switch late, isAnswer := c.tooLate(m.Correlation); {
-	case !isAnswer:
-		Delay(refusedDelay)(&v)
-	case late:
-		v.kind = verdictAck
-	default:
-		beyond := time.Duration(min(max(m.Attempt-answerRounds, 0), 256))
-		Delay(beyond * beyond * time.Millisecond / 8)(&v)
-	}
-	l := m.lease.Load()
-	c.settle(settleKey{l.mailbox, l.id, v}, settleOp{seq: m.Seq, then: func(error) {}})
 }
 
 // sessionFor returns how long a session is to last.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -558,10 +557,22 @@ func FuzzRequestCorrelation(f *testing.F) {
 	const vector = "sealmq request\x01\x00\x00\x01\x00\x00\x00\x00\x00a client0123456789abcdef"
 	f.Add([]byte(vector))
 	f.Add([]byte(vector[:20]))
-	c := &Client{transport: new(transport.Transport)}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if _, is := c.tooLate(b); is != (len(b) == len(vector) && string(b[:15]) == vector[:15]) {
+		_, is := parseCaller(b)
+		if is != (len(b) == len(vector) && string(b[:15]) == vector[:15]) || !is && findCaller(b, "inbox") != nil {
 			t.Error(is)
 		}
 	})
+}
+
+// The Node.js client is tested with the same bytes.
+func TestCorrelationIsTiedToItsReplyMailbox(t *testing.T) {
+	id := []byte("sealmq request\x01\x00\x00\x01\x00\x00\x00\x00\x00a client0123456789ab\x44\x3a\x64\xe8")
+	from := findCaller(id, "shop.replies")
+	if from == nil || string(from.route[:]) != "a client" || from.ends.UnixMilli() != 1<<40 {
+		t.Errorf("the caller is %+v", from)
+	}
+	if findCaller(id, "shop.audit") != nil {
+		t.Error("the ID is also valid in another mailbox")
+	}
 }

@@ -115,6 +115,9 @@ func (b *mailbox) pull(ctx context.Context, o *receiveOptions, until time.Time,
 		if o.receipts {
 			m.SetReceipts()
 		}
+		if o.route != (wire.ReplyRoute{}) {
+			m.SetReplyRoute(o.route)
+		}
 		if inParts {
 			m.SetParts()
 		}
@@ -325,8 +328,9 @@ func (b *mailbox) expect(correlation []byte) <-chan *Message {
 // receiveAnswers runs while somebody waits. No error ends it: it may be about a stranger's message.
 func (b *mailbox) receiveAnswers() {
 	c := b.c
+	routed := receiveFunc(func(o *receiveOptions) { o.route = c.replyRoute() })
 	for c.ctx.Err() == nil {
-		messages, err := c.receive(c.ctx, b.name, Max(256), Wait(2*time.Second), Lease(answerLease))
+		messages, err := c.receive(c.ctx, b.name, Max(256), Wait(2*time.Second), Lease(answerLease), routed)
 		for _, m := range messages {
 			if answer := b.answers.take(m.Correlation); answer != nil {
 				answer <- m

@@ -21,6 +21,8 @@ type receiveOptions struct {
 
 	expired, large, receipts bool
 
+	route wire.ReplyRoute // of a receive for the replies to Request
+
 	sqs       bool // see SQSRules
 	attemptID string
 }

@@ -35,6 +35,7 @@ type sendOptions struct {
 	priority Priority
 	dedup    *dedupID
 	receipt  *receiptRequest // nil if the sender asks for none
+	caller   *caller         // nil unless the message is the reply to a Request
 
 	life  time.Duration // 0: as long as the mailbox says
 	began time.Time     // when the message was sealed first
@@ -118,6 +119,9 @@ func (p *Pending) addTo(m *wire.Send) {
 		}
 		if o.dedup != nil {
 			item.SetDedupID(o.dedup.hash)
+		}
+		if o.caller != nil {
+			item.SetReplyRoute(o.caller.route)
 		}
 	}
 }

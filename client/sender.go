@@ -173,6 +173,9 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 	if cause != nil {
 		return errs.Ended(cause, nil, false)
 	}
+	if p.extra != nil && p.extra.correlation != nil {
+		p.extra.caller = findCaller(p.extra.correlation, s.box.name)
+	}
 	if p.extra != nil && (p.extra.replyTo != "" || p.extra.receipt != nil) {
 		s.c.renewReturnMailboxes(ctx, p.extra)
 		now = time.Now()

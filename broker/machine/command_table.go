@@ -60,6 +60,7 @@ const (
 	KindLeaseRules       Kind = 141
 	KindRetake           Kind = 142
 	KindExpireGrace      Kind = 143
+	KindLeaseReserved    Kind = 144
 	KindImportRules      Kind = 145
 	KindPurge            Kind = 146
 	KindForgetDedup      Kind = 147
@@ -114,20 +115,21 @@ var commandTable = [256]commandSpec{
 	KindImportRules:   {LevelRules, onMail((*Mail).importMessages), 0},
 
 	// Leasing and settling messages.
-	KindLease:        {1, direct[Lease](), deferWrite},
-	KindLeaseWorkers: {LevelWorkers, direct[Lease](), deferWrite},
-	KindLeaseBlame:   {LevelBlame, direct[Lease](), deferWrite},
-	KindLeasePerKey:  {LevelOrder, direct[Lease](), deferWrite},
-	KindLeaseRules:   {LevelSQSRules, direct[Lease](), deferWrite},
-	KindRetake:       {LevelSQSRules, onMail((*Mail).retakeMessages), deferWrite},
-	KindAck:          {1, direct[Ack](), deferWrite},
-	KindNack:         {1, onMail((*Mail).nackMessages), deferWrite | reuseValue},
-	KindNackError:    {LevelLastError, onMail((*Mail).nackWithError), deferWrite},
-	KindExtend:       {1, onMail((*Mail).extendLease), deferWrite | reuseValue},
-	KindExtendAlone:  {LevelBlame, onMail((*Mail).extendLease), deferWrite | reuseValue},
-	KindRelease:      {1, onMail((*Mail).releaseLeases), deferWrite | reuseValue},
-	KindExpire:       {1, onMail((*Mail).expireDeadlines), deferWrite | reuseValue},
-	KindExpireGrace:  {LevelGrace, onMail((*Mail).expireAfterOutage), deferWrite | reuseValue},
+	KindLease:         {1, direct[Lease](), deferWrite},
+	KindLeaseWorkers:  {LevelWorkers, direct[Lease](), deferWrite},
+	KindLeaseBlame:    {LevelBlame, direct[Lease](), deferWrite},
+	KindLeasePerKey:   {LevelOrder, direct[Lease](), deferWrite},
+	KindLeaseRules:    {LevelSQSRules, direct[Lease](), deferWrite},
+	KindLeaseReserved: {LevelReservations, onMail((*Mail).leaseReserved), deferWrite | reuseValue},
+	KindRetake:        {LevelSQSRules, onMail((*Mail).retakeMessages), deferWrite},
+	KindAck:           {1, direct[Ack](), deferWrite},
+	KindNack:          {1, onMail((*Mail).nackMessages), deferWrite | reuseValue},
+	KindNackError:     {LevelLastError, onMail((*Mail).nackWithError), deferWrite},
+	KindExtend:        {1, onMail((*Mail).extendLease), deferWrite | reuseValue},
+	KindExtendAlone:   {LevelBlame, onMail((*Mail).extendLease), deferWrite | reuseValue},
+	KindRelease:       {1, onMail((*Mail).releaseLeases), deferWrite | reuseValue},
+	KindExpire:        {1, onMail((*Mail).expireDeadlines), deferWrite | reuseValue},
+	KindExpireGrace:   {LevelGrace, onMail((*Mail).expireAfterOutage), deferWrite | reuseValue},
 
 	// Managing stored messages.
 	KindMove:          {LevelDeadLetters, onMail((*Mail).moveDead), deferWrite | reuseValue},

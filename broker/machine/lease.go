@@ -58,7 +58,11 @@ func (c *Lease) selectFormat(kind Kind, _ uint8) { c.decodes = kind }
 func (c *Lease) Append(dst []byte) []byte {
 	start := len(dst)
 	kind := c.kind()
-	dst = begin(dst, kind)
+	return frame(c.appendFields(begin(dst, kind), kind), start)
+}
+
+// appendFields appends the fields that a command of a kind has.
+func (c *Lease) appendFields(dst []byte, kind Kind) []byte {
 	dst = appendPrincipal(dst, c.Principal)
 	dst = append(dst, c.Mailbox[:]...)
 	dst = append(dst, c.Receiver[:]...)
@@ -81,7 +85,7 @@ func (c *Lease) Append(dst []byte) []byte {
 	if kind == KindLeaseRules {
 		dst = append(dst, byte(c.Rules))
 	}
-	return frame(dst, start)
+	return dst
 }
 
 func (c *Lease) decode(r *codec.Reader, n *names) {
@@ -133,10 +137,11 @@ func (c *Lease) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (m *Mail) leaseMessages(c *Lease, o *Outcome) {
+// leaseMessages applies a lease command. reserved is nil unless that is a [LeaseReserved].
+func (m *Mail) leaseMessages(c *Lease, reserved []MessageKey, o *Outcome) {
 	if mb, rows := m.findMailbox(c.Mailbox, o); mb != nil {
 		mb.receiving = m.cache.leased
-		mb.leaseMessages(rows, o, c, m.names.hash(c.Principal))
+		mb.leaseMessages(rows, o, c, reserved, m.names.hash(c.Principal))
 	}
 }
 
@@ -174,7 +179,7 @@ type leasing struct {
 
 // leaseMessages leases the next messages to a receiver, by priority and then by number. If the attempt is a repeated
 // one, the answer is the lease that it got before, with the messages that this lease still holds.
-func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, principal [16]byte) {
+func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, reserved []MessageKey, principal [16]byte) {
 	op := leasing{
 		picking: picking{mailbox: mb, rows: rows, keys: epochRange{c.EpochLow, c.EpochHigh}},
 		outcome: o, bytesLeft: c.MaxBytes, perKey: c.PerKey,
@@ -202,6 +207,7 @@ func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, princip
 	case mb.settings.paused&PauseReceiving != 0:
 	default:
 		op.left = min(uint64(c.MaxMessages), MaxResident, rows.maxLeased()-min(rows.maxLeased(), mb.counts.leased))
+		op.pickReserved(reserved)
 		if mb.settings.strict || mb.counts.parked.Ready > 0 && mb.features.Order.Keys > 0 {
 			op.pickOrdered()
 		} else {

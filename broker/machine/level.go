@@ -92,6 +92,7 @@ const (
 	LevelProlong      = 6 // a longer TTL can be applied to waiting messages
 	LevelQuorumReads  = 6 // all nodes tell each other when the mailboxes of their groups have last changed
 	LevelRedeliveries = 6 // a lease that its holder has lost counts as an attempt of all its messages
+	LevelReservations = 6 // a lease can take the replies that are reserved for its receiver
 	LevelRevocations  = 6 // a key can be revoked for good
 	LevelSpill        = 6 // a mailbox can have more leased messages than it keeps in memory
 )

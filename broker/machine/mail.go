@@ -158,7 +158,7 @@ func (m *Mail) applyCommand(kind Kind, r *codec.Reader, o *Outcome) {
 	case KindLease, KindLeaseWorkers, KindLeaseBlame, KindLeasePerKey, KindLeaseRules:
 		c.lease.selectFormat(kind, m.level)
 		if m.decodeCommand(&c.lease, r, o) {
-			m.leaseMessages(&c.lease, o)
+			m.leaseMessages(&c.lease, nil, o)
 		}
 	case KindAck:
 		if m.decodeCommand(&c.ack, r, o) {

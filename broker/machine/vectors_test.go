@@ -72,6 +72,10 @@ func samples() []command {
 		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 2, 0, 0, KindLeaseBlame},
 		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 2, 16, 0, KindLeasePerKey},
 		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 2, 16, 2, KindLeaseRules},
+		&LeaseReserved{
+			Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 2, 0, 0, KindLease},
+			[]MessageKey{id16(5)},
+		},
 		&Retake{"ada", id16(1), id8(2), 30_000, []SeqRange{{7, 2}}},
 		&ForgetDedup{id16(1), 300},
 		&AckReceipts{Ack{"ada", id16(1), id8(2), []SeqRange{{7, 2}}}, target, sessions[0],

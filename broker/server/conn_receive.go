@@ -36,6 +36,9 @@ func (c *conn) handlePull(request uint32, payload []byte) error {
 			r.rules = machine.RulesSQSNamed
 		}
 	}
+	if r.rules == machine.RulesNative && r.perKey < 2 {
+		r.route = m.ReplyRoute()
+	}
 	if err := c.addReceiver(r, true); err != nil {
 		return c.fail(request, g, err)
 	}

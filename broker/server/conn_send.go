@@ -84,12 +84,16 @@ func (c *conn) takeSend(m *wire.Send, in *intake, done *sendDone) error {
 		done.Done(&machine.Outcome{}, nil)
 		return nil
 	}
+	reserved := g.reserveReplies(command, m, mb, done.refused)
 	add := func(stands func() bool) error { return g.Propose(stands, node.NewCommand(in.append, done)) }
 	if err = add(in.stands); err == node.ErrMoved {
 		err = c.underRight(func() error { return u.may(wire.ActionSend) }, add)
 	}
 	if err != nil {
 		return err
+	}
+	if len(reserved) > 0 {
+		g.offerReserved(reserved)
 	}
 	// Wake receivers that wait already: their lease command then goes into the same entry, and a delivery costs one
 	// commit instead of two.

@@ -31,6 +31,8 @@ type mailGroup struct {
 	remote    remoteCache // used while the group is not local
 	cached    cacheLeases
 	search    search // for deadlines in the rows, when this node has begun to lead
+
+	reservations reservations
 	// blocked has, by principal, the time of the last block after which this node gave its leases back, or did not have
 	// to. Only watchBlocks uses it.
 	blocked map[string]int64

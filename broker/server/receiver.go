@@ -33,6 +33,7 @@ type receiver struct {
 	leasing  pending  // the lease command of the round that is on its way
 	allowed  uint32   // how many messages of that command may be delivered
 	rules    machine.LeaseRules
+	route    wire.ReplyRoute // of a pull that waits for replies
 
 	mu       sync.Mutex
 	messages uint32 // credit left, in messages
@@ -119,7 +120,7 @@ func (r *receiver) offer(round, share uint64) uint64 {
 		r.rest(false)
 		return 0
 	}
-	if err := r.group.ProposeNow(node.NewCommand(command.Append, (*leaseDone)(r))); err != nil {
+	if err := r.group.ProposeNow(node.NewCommand(r.encodeLease(command), (*leaseDone)(r))); err != nil {
 		r.leasing.done()
 		r.fail(err)
 		r.rest(false)
@@ -270,8 +271,8 @@ func (r *receiver) miss(o *machine.Outcome) {
 	}
 }
 
-// rest ends a round, and begins another one if more is true, if messages became ready meanwhile, or if there are held
-// messages left. If the receiver has ended meanwhile, rest closes it.
+// rest ends a round, and begins another one if more is true, if messages became ready meanwhile, or if there are held or
+// reserved messages left. If the receiver has ended meanwhile, rest closes it.
 func (r *receiver) rest(more bool) {
 	r.conn.out.meter.rounds.Add(-1)
 	r.mu.Lock()
@@ -279,7 +280,7 @@ func (r *receiver) rest(more bool) {
 	if !more {
 		r.answerEmpty()
 	}
-	again := r.final == nil && (more || r.again || len(r.held) > 0)
+	again := r.final == nil && (more || r.again || len(r.held) > 0 || r.hasReserved())
 	r.mu.Unlock()
 	if again {
 		if r.offer(0, leaseMessages) > 0 || !r.pull {
