@@ -81,12 +81,21 @@ type proposer struct {
 	bytes    int          // of all entries that are not complete
 	closed   bool
 
-	// recent says how many commands the group had when each of the last entries landed, including that entry's.
-	recent   [3]int
+	// recent says how much work the group had when each of the last entries landed, including that entry's.
+	recent   [3]workload
 	left     time.Time   // when the last entry left
 	gathered *time.Timer // wakes take when the open entry must not wait any longer
 
 	finished chan struct{} // closed when all entries are complete and no more can come
+}
+
+// workload is an amount of commands.
+type workload struct{ commands, bytes int }
+
+// reaches reports whether w is as large as another workload by either measure. A client that batches its messages
+// divides the same bytes among more or fewer commands, whose own fields make a small difference.
+func (w workload) reaches(other workload) bool {
+	return w.commands >= other.commands || w.bytes >= other.bytes-other.bytes/16
 }
 
 type openEntry struct {
@@ -95,6 +104,8 @@ type openEntry struct {
 	waiting []Completion
 	pause   *pause // set if the entry is reserved, and so takes no other commands
 }
+
+func (e *openEntry) measure() workload { return workload{len(e.waiting), len(e.data)} }
 
 // entryMemory is where entries grow. An entry that leaves is copied, because the log keeps it in memory for a while:
 // the copy has no unused capacity, and costs less than new memory that is cleared first and moved as it grows.
@@ -266,12 +277,12 @@ func (p *proposer) canGo() bool {
 
 // gathering reports whether the open entry should wait for more commands. An entry costs every node a write, an fsync
 // and several wake-ups, whatever its size, and at moderate load that is most of a node's work. So a small entry waits
-// until it has as many commands as the group has recently had at the least. Clients that wait for their answers reach
-// that number as soon as all of them have sent again. Under a steady stream the number keeps growing, until entries
+// until it has as much work as the group has recently had at the least. Clients that wait for their answers reach
+// that amount as soon as all of them have sent again. Under a steady stream the amount keeps growing, until entries
 // leave gatherTime apart. The caller holds the lock.
 func (p *proposer) gathering() bool {
 	return len(p.queue) == 1 && !p.closed && p.queue[0].pause == nil && len(p.queue[0].data) < entryGoesAt &&
-		len(p.queue[0].waiting) < slices.Min(p.recent[:])
+		!slices.ContainsFunc(p.recent[:], p.queue[0].measure().reaches)
 }
 
 // gather waits until the oldest entry has stopped gathering, or its time is over. The caller holds the lock.
@@ -341,9 +352,10 @@ func (p *proposer) landed(e *openEntry) {
 	p.underWay--
 	p.bytes -= len(e.data)
 	copy(p.recent[1:], p.recent[:])
-	p.recent[0] = len(e.waiting)
+	p.recent[0] = e.measure()
 	if len(p.queue) > 0 {
-		p.recent[0] += len(p.queue[0].waiting)
+		p.recent[0].commands += len(p.queue[0].waiting)
+		p.recent[0].bytes += len(p.queue[0].data)
 	}
 	p.mu.Unlock()
 	p.changed.Broadcast()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -435,4 +436,30 @@ func TestProposerDoesNotDelayWaitingClients(t *testing.T) {
 			all.Wait()
 		})
 	}
+}
+
+// A client batches the messages of its waiting callers, so the same work can come as fewer commands.
+func TestProposerDoesNotDelayAFullBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log timedLog
+		p := log.proposer()
+		defer p.close()
+		send := func(commands int) time.Duration {
+			begun, batch := time.Now(), make([]Command, commands)
+			for i := range batch {
+				batch[i] = Command{say(strings.Repeat("m", 240/commands)), make(answered)}
+			}
+			if err := p.addAll(nil, batch...); err != nil {
+				t.Fatal(err)
+			}
+			<-batch[commands-1].Completion.(answered)
+			return time.Since(begun)
+		}
+		for range len(p.recent) {
+			send(3)
+		}
+		if took := send(1); took != commitTime {
+			t.Errorf("the batch took %v, want %v", took, commitTime)
+		}
+	})
 }
