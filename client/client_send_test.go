@@ -559,7 +559,7 @@ func FuzzRequestCorrelation(f *testing.F) {
 	f.Add([]byte(vector[:20]))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_, is := parseCaller(b)
-		if is != (len(b) == len(vector) && string(b[:15]) == vector[:15]) || !is && findCaller(b, "inbox") != nil {
+		if is != (len(b) == len(vector) && string(b[:15]) == vector[:15]) || !is && findCaller(b, "inbox", time.Time{}) != nil {
 			t.Error(is)
 		}
 	})
@@ -568,11 +568,11 @@ func FuzzRequestCorrelation(f *testing.F) {
 // The Node.js client is tested with the same bytes.
 func TestCorrelationIsTiedToItsReplyMailbox(t *testing.T) {
 	id := []byte("sealmq request\x01\x00\x00\x01\x00\x00\x00\x00\x00a client0123456789ab\x44\x3a\x64\xe8")
-	from := findCaller(id, "shop.replies")
+	from := findCaller(id, "shop.replies", time.Time{})
 	if from == nil || string(from.route[:]) != "a client" || from.ends.UnixMilli() != 1<<40 {
 		t.Errorf("the caller is %+v", from)
 	}
-	if findCaller(id, "shop.audit") != nil {
+	if findCaller(id, "shop.audit", time.Time{}) != nil {
 		t.Error("the ID is also valid in another mailbox")
 	}
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // The correlation ID of a call of Request says which process waits for the reply, until when, and in which mailbox. A
-// client that sends such an ID to that mailbox tells the nodes the route to the process, and lets the reply expire soon
-// after the wait. The route is only a shortcut: a process that gets the reply of another passes it on.
+// client that sends such an ID to that mailbox tells the nodes the route to the process, and the rest of the wait, soon
+// after which the reply expires. The route is only a shortcut: a process that gets another's reply passes it on.
 // docs/reference/formats.md has the bytes.
 
 const (
@@ -25,7 +25,8 @@ const (
 // caller is what the correlation ID of a request says about the process that waits for its reply.
 type caller struct {
 	route wire.ReplyRoute
-	ends  time.Time // by the cluster's clock
+	// When the wait ends, and when the reply was sent, by the cluster's clock.
+	ends, repliedAt time.Time
 }
 
 func (c *Client) replyRoute() wire.ReplyRoute { return wire.ReplyRoute(c.receiver[:8]) }
@@ -55,7 +56,8 @@ func parseCaller(correlation []byte) (from caller, ok bool) {
 }
 
 // findCaller returns who waits for a message to a mailbox, or nil if the message is not the reply to a Request.
-func findCaller(correlation []byte, mailbox string) *caller {
+// now is the cluster's time.
+func findCaller(correlation []byte, mailbox string, now time.Time) *caller {
 	from, ok := parseCaller(correlation)
 	if !ok {
 		return nil
@@ -64,22 +66,14 @@ func findCaller(correlation []byte, mailbox string) *caller {
 	if !bytes.Equal(correlation[cut:], computeMailboxCheck(correlation[:cut], mailbox)) {
 		return nil
 	}
+	from.repliedAt = now
 	return &from
 }
 
-// limitReplyTTL lets the reply to a Request expire soon after its caller's wait, unless the program has chosen a TTL or
-// a delay. now is the cluster's time.
-func (p *Pending) limitReplyTTL(now time.Time, nodes wire.Capabilities) {
-	o := p.extra
-	if o.life > 0 {
-		return
-	}
-	o.left = 0
-	wait := max(o.caller.ends.Sub(now), 0)
-	if wait < p.session.ttl-answerLate && o.due == 0 && nodes&wire.CapLife != 0 {
-		o.left = wait + answerLate
-		p.limitExpiry(now)
-	}
+// addTo tells the nodes who waits for a reply, and for how long.
+func (c *caller) addTo(item *wire.SendItem) {
+	item.SetReplyRoute(c.route)
+	item.SetCallerWait(uint32(max(c.ends.Sub(c.repliedAt), 0) / time.Minute))
 }
 
 const (

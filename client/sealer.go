@@ -122,9 +122,6 @@ func (s *sealer) makeHeader(p *Pending, session *sendSession, here time.Time) ([
 		if err := p.delay(now); err != nil {
 			return nil, err
 		}
-		if p.extra.caller != nil {
-			p.limitReplyTTL(now, s.c.transport.Hello().Capabilities)
-		}
 		p.extra.priority.addTo(&p.header)
 		p.extra.receipt.addTo(&p.header)
 		p.extra.order.addTo(&p.header, session.mailbox.ID)
@@ -155,14 +152,9 @@ func (s *sealer) limitLife(p *Pending, now, here time.Time) error {
 	case s.c.transport.Hello().Capabilities&wire.CapLife == 0:
 		return noOwnLife()
 	}
-	p.limitExpiry(now)
-	return nil
-}
-
-// limitExpiry makes the header say that the message expires when the rest of its own TTL has passed, or earlier.
-func (p *Pending) limitExpiry(now time.Time) {
-	end := uint32((now.Add(p.extra.left).UnixMilli() + 59_999) / 60_000)
+	end := uint32((now.Add(o.left).UnixMilli() + 59_999) / 60_000)
 	p.header.NotAfterMinutes = min(p.header.NotAfterMinutes, end)
+	return nil
 }
 
 // endsFirst is the error of a message that would be removed before it is due.

@@ -54,7 +54,7 @@ const (
 // from the connection or from sealing, and is not modified. s is the session of the attempt, or nil if none was open.
 //
 // classify records in p that the outcome is unknown, and how many repairs were tried. It changes nothing else, except
-// that it drops what a node has refused: the known receipt mailbox, or the route and short TTL of a reply.
+// that it drops what is known of a receipt mailbox that a node has refused.
 func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision {
 	p.unknown = p.unknown || e.Outcome == Unknown
 	d, o, code := sendDecision{err: new(*e)}, p.extra, wire.CodeOK
@@ -74,9 +74,6 @@ func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision 
 	case code == wire.CodeExpired: // the session or the message; sealing it again fails if it was the message
 		d.retry, d.repair = retryNow, repairNewSession
 		d.err.Hint = "The TTL has passed according to the cluster's clock. Check that clock with: sealmq status"
-	case code == wire.CodeClockSkew && o != nil && o.caller != nil: // an older node accepts only the mailbox's TTL
-		d.retry, d.repair = retryNow, repairResolve
-		o.caller, o.left = nil, 0
 	case code == wire.CodeClockSkew: // a clock or the mailbox's TTL has changed
 		d.retry, d.repair = retryNow, repairResolve
 	case code == wire.CodePreconditionFailed && o != nil && o.piece: // the previous piece is retried first

@@ -121,7 +121,7 @@ func (p *Pending) addTo(m *wire.Send) {
 			item.SetDedupID(o.dedup.hash)
 		}
 		if o.caller != nil {
-			item.SetReplyRoute(o.caller.route)
+			o.caller.addTo(item)
 		}
 	}
 }

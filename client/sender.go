@@ -174,7 +174,7 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 		return errs.Ended(cause, nil, false)
 	}
 	if p.extra != nil && p.extra.correlation != nil {
-		p.extra.caller = findCaller(p.extra.correlation, s.box.name)
+		p.extra.caller = findCaller(p.extra.correlation, s.box.name, now.Add(s.c.transport.Skew()))
 	}
 	if p.extra != nil && (p.extra.replyTo != "" || p.extra.receipt != nil) {
 		s.c.renewReturnMailboxes(ctx, p.extra)

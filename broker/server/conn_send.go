@@ -189,7 +189,7 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, u *use, nowMinut
 			Digest: machine.RecordDigest(header, item.Sealed), Header: header, Sealed: item.Sealed,
 		}
 		if len(item.Options) > 0 || ceiling != 0 || link != nil {
-			c.addItemOptions(&out, item, mb, ceiling)
+			c.addItemOptions(&out, item, mb, ceiling, nowMinutes)
 		}
 		if item.Keyed {
 			out.ID, out.Tag = item.Header.ID, item.BodyTag
@@ -204,9 +204,15 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, u *use, nowMinut
 }
 
 // addItemOptions gives an item of a command its options, in the order of their tags.
-func (c *conn) addItemOptions(out *machine.SendItem, item *wire.SendItem, mb *storage.Mailbox, ceiling uint64) {
+func (c *conn) addItemOptions(out *machine.SendItem, item *wire.SendItem, mb *storage.Mailbox, ceiling uint64,
+	nowMinutes uint32,
+) {
 	if len(item.Options) > 0 && !out.Link.IsPiece() && senderSetsTTL(item, mb) {
 		out.Options = machine.SenderTTLOptions
+	}
+	if ttl, ok := findReplyTTL(item, out, mb); ok {
+		out.NotAfterMinutes = min(out.NotAfterMinutes, nowMinutes+ttl)
+		out.Options = machine.SenderTTLOptions // Its expiry then makes no dead letter.
 	}
 	if ceiling != 0 || out.Link != nil {
 		c.server.quotas.addTerms(out, mb, ceiling)

@@ -84,6 +84,26 @@ func (all *reservations) take(to routeKey, messages uint32, bytes uint64) (taken
 	return taken
 }
 
+// replyMarginMinutes is how long a reply outlasts its caller's wait. The wait and the present time are both rounded down,
+// so at least one minute remains.
+const replyMarginMinutes = 3
+
+// findReplyTTL returns the TTL in minutes of a reply that nobody will want after its caller's wait. ok is false for any
+// other item. A mailbox with keep would lose its retained copy with that TTL.
+func findReplyTTL(item *wire.SendItem, out *machine.SendItem, mb *storage.Mailbox) (minutes uint32, ok bool) {
+	wait, ok := item.CallerWait()
+	if !ok || item.Life() != 0 || out.DueMillis != 0 || out.Link != nil {
+		return 0, false
+	}
+	settings, ttl := machine.SettingsOf(mb), uint64(wait)+replyMarginMinutes
+	return uint32(ttl), settings[machine.SettingKeep] == 0 && ttl*60_000 < settings[machine.SettingLife]
+}
+
+// mayReserve reports whether a delay would hide a reply for just its time, and a lease could end that.
+func (g *mailGroup) mayReserve(mb *storage.Mailbox) bool {
+	return g.Level() >= machine.LevelReservations && !machine.Strict(mb) && g.TimeState().Held == 0
+}
+
 // reserveReplies gives a delay to the items of a command that have a route, and returns their reservations. The command
 // lacks the items of m that were refused. A message with rules or a delay of its own stays as it is.
 func (g *mailGroup) reserveReplies(command *machine.Send, m *wire.Send, mb *storage.Mailbox, refused []refusedItem,
@@ -101,7 +121,7 @@ func (g *mailGroup) reserveReplies(command *machine.Send, m *wire.Send, mb *stor
 		now := g.NowMillis()
 		due := now + machine.ReservationMillis
 		expiresFirst := due >= int64(out.NotAfterMinutes)*60_000
-		if expiresFirst || g.Level() < machine.LevelReservations || machine.Strict(mb) || !g.reservations.admit(now) {
+		if expiresFirst || !g.mayReserve(mb) || !g.reservations.admit(now) {
 			continue
 		}
 		out.DueMillis = due

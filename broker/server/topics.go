@@ -3,6 +3,7 @@ package server
 import (
 	"encoding/binary"
 	"sync"
+	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
@@ -104,12 +105,16 @@ func (p topicPage) weigh() int {
 // topicCacheItems limits the weight of all cached pages, which then take a few MiB.
 const topicCacheItems = 16 << 10
 
-// topicCache has pages that were read under the same grants. It starts empty again when it is full.
+// topicCacheKept is how long a page stays in memory at most, because it may have names that are erased meanwhile.
+const topicCacheKept = time.Minute
+
+// topicCache has pages that were read under the same grants. It starts empty again when it is full or old.
 type topicCache struct {
 	mu     sync.Mutex
 	grants *machine.Grants
 	pages  map[topicRequest]topicPage
 	weight int
+	expiry *time.Timer // nil while there are no pages
 }
 
 // findPage returns the zero value if it has no page for the request under these grants.
@@ -130,6 +135,17 @@ func (t *topicCache) putPage(grants *machine.Grants, request topicRequest, page 
 		t.pages = map[topicRequest]topicPage{}
 		t.weight = 0
 	}
+	if t.expiry == nil {
+		t.expiry = time.AfterFunc(topicCacheKept, t.dropPages)
+	}
 	t.weight += page.weigh() - t.pages[request].weigh()
 	t.pages[request] = page
+}
+
+func (t *topicCache) dropPages() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.grants = nil
+	t.pages = nil
+	t.expiry = nil
 }

@@ -3,6 +3,8 @@ package server
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
@@ -50,14 +52,21 @@ func TestTopicIsScannedOnlyAfterAChange(t *testing.T) {
 	}
 }
 
-func TestTopicCacheIsBounded(t *testing.T) {
-	var cache topicCache
-	grants, page := new(machine.Grants), topicPage{reply: &wire.MailboxListReply{Items: make([]wire.MailboxInfo, 998)}}
-	for limit := range uint32(100) {
-		cache.putPage(grants, topicRequest{limit: limit}, page)
-		cache.putPage(grants, topicRequest{limit: limit}, page)
-		if cache.weight != 1000*len(cache.pages) || cache.weight > topicCacheItems {
-			t.Fatalf("%d pages weigh %d", len(cache.pages), cache.weight)
+func TestTopicCacheIsBoundedInSizeAndTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var cache topicCache
+		grants := new(machine.Grants)
+		page := topicPage{reply: &wire.MailboxListReply{Items: make([]wire.MailboxInfo, 998)}}
+		for limit := range uint32(100) {
+			cache.putPage(grants, topicRequest{limit: limit}, page)
+			cache.putPage(grants, topicRequest{limit: limit}, page)
+			if cache.weight != 1000*len(cache.pages) || cache.weight > topicCacheItems {
+				t.Fatalf("%d pages weigh %d", len(cache.pages), cache.weight)
+			}
 		}
-	}
+		time.Sleep(topicCacheKept + time.Second)
+		if cache.findPage(grants, topicRequest{limit: 99}).reply != nil {
+			t.Error("an old page is still there")
+		}
+	})
 }

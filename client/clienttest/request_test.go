@@ -88,7 +88,7 @@ func TestOnlyALateReplyToRequestExpiresEarly(t *testing.T) {
 		sure(requests[0].Reply(ctx, []byte("own TTL"), client.TTL(time.Hour)))
 		sure(requests[1].Reply(ctx, []byte("no Request")))
 		sure(prices.Send(ctx, "shop.audit", []byte("passed on"), client.Correlation(requests[0].Correlation)))
-		cluster.Advance(14 * time.Minute)
+		cluster.Advance(15 * time.Minute)
 
 		if ready := sure(shop.ShowMailbox(ctx, "shop.answers")).Ready; ready != 2 {
 			t.Errorf("%d replies are left", ready)
@@ -121,5 +121,21 @@ func TestReplyOutlastsItsReservation(t *testing.T) {
 		sure(request.Reply(ctx, []byte("tea")))
 		cluster.Restart()
 		sure(shop.SetMailbox(ctx, "shop.answers", client.PauseSetting(false, false)))
+	})
+}
+
+func TestMailboxWithKeepRetainsReplies(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+		ctx := t.Context()
+		prices, shop := createReplyMailboxes(t, cluster)
+		sure(shop.SetMailbox(ctx, "shop.answers", client.KeepSetting(oneDay)))
+		var serving sync.WaitGroup
+		serving.Go(func() { sure(sure(prices.Receive(ctx, "prices", client.Wait(time.Minute)))[0].Reply(ctx, nil)) })
+		sure(shop.Request(ctx, "prices", nil, client.ReplyTo("shop.answers")))
+		serving.Wait()
+		cluster.Advance(time.Hour)
+		if kept := sure(client.Collect(shop.Replay(ctx, "shop.answers", client.ReplayOptions{}))); len(kept) != 1 {
+			t.Errorf("%d replies are retained", len(kept))
+		}
 	})
 }

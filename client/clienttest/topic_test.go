@@ -1,6 +1,7 @@
 package clienttest_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -126,7 +127,8 @@ func TestFullSubscriber(t *testing.T) {
 	})
 }
 
-func TestRunningPublisherReachesANewOwner(t *testing.T) {
+// The pins refuse the new owner until a person accepts it. That is a failure, whereas a skip would go unnoticed.
+func TestRunningPublisherDoesNotSkipANewOwner(t *testing.T) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		simnet.New(t, simnet.Options{})
@@ -144,8 +146,9 @@ func TestRunningPublisherReachesANewOwner(t *testing.T) {
 		time.Sleep(6 * time.Minute)
 		cluster.Grant("b", "manage", "news.box")
 		sure(second.CreateMailbox(ctx, "news.box"))
-		if _, err := shop.Publish(ctx, "news.>", nil); err != nil {
-			t.Error(err)
+		p, err := shop.Publish(ctx, "news.>", nil)
+		if _, changed := errors.AsType[*client.OwnerChangedError](err); !changed || len(p.Skipped) > 0 {
+			t.Errorf("%+v, %v", p, err)
 		}
 	})
 }
