@@ -238,6 +238,9 @@ export class Client extends EventEmitter<Events> {
    * It fails with `not_found` if no mailbox matches, with `key_changed` if it has to skip all of them, and with
    * `too_large` if more than 1,000 match. It has then sent nothing. Otherwise it works like `fanout`, and throws a
    * `PublishError` if a subscriber fails.
+   *
+   * A full or paused subscriber is retried until the timeout. To report it at once, pass `failFast` and a `key`, and
+   * repeat the call later with the same key.
    */
   async publish(topic: string, body: Body, options: PublishOptions = {}): Promise<Published> {
     if (this.#refusing) throw closed()

@@ -8,8 +8,10 @@ import type { Claim } from './pins/names.js'
 import type { Expected } from './pins/owners.js'
 import type { PinStore } from './pins/store.js'
 import type { Recent } from './recent.js'
+import type { Subscribers } from './send/listing.js'
 import type { Succession } from './succession.js'
 import type { Tracer } from './tracer.js'
+import type { Flights } from './wait.js'
 
 /** What all parts of one client share. */
 export interface Core {
@@ -33,5 +35,7 @@ export interface Core {
   openFormer(key: string): Promise<Identity | undefined>
   /** Who was first to name a mailbox for answers. */
   askers: Recent<Expected>
+  /** The listings that are under way, by topic. */
+  listings: Flights<Subscribers>
   tracer?: Tracer
 }

@@ -36,7 +36,7 @@ import { CredentialsSource, openKey } from './reload.js'
 import { checkStorage, memoryStorage, type Storage } from './storage.js'
 import { claimOf, Succession } from './succession.js'
 import { guardTracer, type Tracer } from './tracer.js'
-import { within } from './wait.js'
+import { Flights, within } from './wait.js'
 
 export interface ConnectOptions extends CallOptions {
   /**
@@ -147,6 +147,7 @@ export async function setUp(o: ConnectOptions, life: AbortSignal, emit: Emit): P
     directory: new Directory(life, routes, credentials, scopes, self),
     ...stores,
     askers: new Recent(MAILBOXES_KEPT),
+    listings: new Flights(),
     tracer,
     openFormer: async (key) => (core.succession?.hasYielded(key) ? core.succession.yielded : openSaved(o, holder, key)),
   }

@@ -1,5 +1,5 @@
 // Ways to wait.
-import { MINUTE } from '../internal/time.js'
+import { MINUTE, SECOND } from '../internal/time.js'
 
 export const ignore = (): void => {}
 
@@ -70,6 +70,31 @@ export class Shared<T> {
   #running?: Promise<T>
   run(task: () => Promise<T>): Promise<T> {
     return (this.#running ??= task().finally(() => (this.#running = undefined)))
+  }
+}
+
+/** For how long a task that may hang holds up the next one with its key. */
+const FLIGHT_PATIENCE = SECOND
+
+/** Lets callers with the same key share tasks. Each gets the result of one that began after its call. */
+export class Flights<T> {
+  readonly #newest = new Map<string, { begun: boolean; result: Promise<T> }>()
+
+  runFresh(key: string, task: () => Promise<T>): Promise<T> {
+    const before = this.#newest.get(key)
+    if (before && !before.begun) return before.result
+    const run = async (): Promise<T> => {
+      await (before && within(before.result.catch(ignore), FLIGHT_PATIENCE))
+      flight.begun = true
+      try {
+        return await task()
+      } finally {
+        if (this.#newest.get(key) === flight) this.#newest.delete(key)
+      }
+    }
+    const flight = { begun: false, result: run() }
+    this.#newest.set(key, flight)
+    return flight.result
   }
 }
 

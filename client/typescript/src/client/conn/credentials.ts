@@ -33,6 +33,7 @@ export class Credentials {
   beforeJoining?: () => Promise<void>
   readonly #sources: { ca: Pem; cert: Pem; key: Pem }
   #stamp = ''
+  #checkedInTurn = false
   /** Whether the certificate in use is a renewal that the next process will not start with. */
   #unsaved = false
   #current?: { secure: SecureContext; leaf: X509Certificate; authorities: X509Certificate[]; membership?: Membership }
@@ -90,8 +91,14 @@ export class Credentials {
   get secure(): SecureContext {
     return this.#get().secure
   }
+  /** A publisher needs it for each copy, so it looks at the sources only once in a turn of the event loop. */
   get membership(): Membership | undefined {
-    return this.#get().membership
+    if (!this.#checkedInTurn) {
+      this.#get()
+      this.#checkedInTurn = true
+      setImmediate(() => (this.#checkedInTurn = false))
+    }
+    return this.#current!.membership
   }
   /** The name that grants refer to. */
   get principal(): string {

@@ -12,6 +12,7 @@ import type { Claim } from '../pins/names.js'
 import type { Admission } from '../pins/owners.js'
 import type { Evidence } from '../pins/senders.js'
 import { Recent } from '../recent.js'
+import { Flights } from '../wait.js'
 import { type Scope, scopeOf } from './scopes.js'
 import {
   coversUntil,
@@ -32,6 +33,8 @@ export { FRESH_FOR }
 export const LOOK_UP_WITHIN = 5 * SECOND
 /** The limit for a lookup that only sets `Message.signed`, and the pause after it has failed. */
 const GLANCE = { within: SECOND, again: MINUTE }
+/** How long the client relies on statements even if it has a reason for doubt. */
+const ASK_AGAIN_AFTER = 2 * SECOND
 const NAMES_KEPT = 32_768
 const TITLES_KEPT = 256
 /** Stands among the statements about a name if all its certificates are retired or blocked. */
@@ -93,6 +96,8 @@ interface Remembered {
 
 export class Directory {
   readonly #names = new Recent<Remembered>(NAMES_KEPT)
+  /** Every publish asks about each subscriber that it skips. */
+  readonly #lookups = new Flights<{ statements: Buffer[] }>()
 
   constructor(
     readonly life: AbortSignal,
@@ -224,6 +229,15 @@ export class Directory {
     if (refusal) throw found?.failed ?? refusal
   }
 
+  /** Makes the next lookup of a name and its title for a mailbox ask the cluster, unless one has just done so. */
+  expireStatements(name: string, mailbox: string): void {
+    const known = this.#names.get(name)
+    if (!known) return
+    const now = Date.now()
+    for (const entry of [known, ...known.titles.filter((t) => entitles(t.title, name, mailbox))])
+      if (Math.abs(now - entry.at) >= ASK_AGAIN_AFTER) entry.at = -Infinity
+  }
+
   /** Returns the keys that were ever signed for the client's name, as far as it can find that out now. */
   async findOwnSignedKeys(): Promise<string[]> {
     return (await this.#findOwnStatements()).flatMap((s) => s.key ?? [])
@@ -266,7 +280,8 @@ export class Directory {
     const mayBeBack = before.retired && !q.mailbox // The name can get a new certificate at any moment.
     if (fresh(before.at) && !mayBeBack && enough(known)) return known
     try {
-      const ask = () => this.routes.ask(CONTROL, 'statement_list', { name: q.name, mailbox: q.mailbox, after: EMPTY })
+      const list = () => this.routes.ask(CONTROL, 'statement_list', { name: q.name, mailbox: q.mailbox, after: EMPTY })
+      const ask = () => this.#lookups.runFresh(`${q.mailbox} ${q.name}`, list)
       const reply = await retry(this.life, { timeout: q.glance ? GLANCE.within : LOOK_UP_WITHIN }, 'asks', ask)
       // Another lookup may have learned more in the meantime.
       return select(this.#names.set(q.name, merged(this.#recall(q), q, reply.statements, now)), q, fresh)

@@ -1,9 +1,10 @@
 // Requests, and the replies that they wait for in one mailbox. Any number of processes may share that mailbox: the
-// correlation id of a reply says which process waits for it, and until when.
-import { randomBytes } from 'node:crypto'
+// nodes deliver a reply to the process that waits for it. That is only a shortcut, so other replies are passed on.
 import { LIFE_MAX } from '../../envelope/index.js'
-import { hex, Writer } from '../../internal/bytes.js'
-import { MINUTE, SECOND } from '../../internal/time.js'
+import { hex } from '../../internal/bytes.js'
+import { SECOND } from '../../internal/time.js'
+import { OPTION } from '../../wire/index.js'
+import { LATE_AFTER, newCorrelation, parseCaller, ROUTE_BYTES } from '../caller.js'
 import { retry } from '../conn/retry.js'
 import { about, asError, closed, ranOut, SealMQError, withOutcome } from '../error.js'
 import type { Draft, SendOptions, Sent } from '../send/draft.js'
@@ -20,15 +21,11 @@ export interface RequestOptions extends Omit<SendOptions, 'key' | 'correlation'>
   replyTo: string
 }
 
-/** Begins the correlation id of a request. The rest is its end (8 bytes), its process (8) and a secret (16). */
-const MARK = Buffer.from('sealmq request\x01')
 /** The lease is short, because a process that ends may hold the replies of others. */
 const RECEIVE = { max: 256, wait: 2 * SECOND, lease: 5 * SECOND }
 const AGAIN_AFTER = SECOND / 2
 /** How often a reply is passed on without a pause: many times the number of processes that may wait. */
 const QUICK_ROUNDS = 128
-/** How long after the end of its request a reply is deleted. Clocks are known to half a minute. */
-const LATE_AFTER = MINUTE
 
 export function checkRequest(mailbox: string, o: SendOptions): string {
   if (!o.replyTo || o.replyTo === mailbox) {
@@ -43,6 +40,7 @@ export function checkRequest(mailbox: string, o: SendOptions): string {
 export class Answers {
   /** By correlation id. */
   readonly #waiting = new Map<string, (reply: Message) => void>()
+  readonly #route: Buffer
   #receiving = false
   /** What has gone wrong in receiving since the last reply. */
   #trouble?: SealMQError
@@ -51,15 +49,17 @@ export class Answers {
   constructor(
     readonly inbox: Inbox,
     readonly receiver: Buffer,
-  ) {}
+  ) {
+    this.#route = receiver.subarray(0, ROUTE_BYTES)
+  }
 
   async request(draft: Draft, send: (draft: Draft) => Promise<Sent>): Promise<Message> {
     const { life, nodes, tracer } = this.inbox.box.core
     const { signal, deadline } = draft
     const left = () => Math.max(deadline - performance.now(), 0)
     await this.#prepare(signal, left()) // nothing is sent whose reply could not be opened
-    const ends = BigInt(Math.ceil(Date.now() + nodes.skew + Math.min(left(), LIFE_MAX)))
-    const correlation = new Writer().put(MARK).u64(ends).put(this.receiver.subarray(0, 8)).put(randomBytes(16)).done()
+    const ends = Math.ceil(Date.now() + nodes.skew + Math.min(left(), LIFE_MAX))
+    const correlation = newCorrelation({ route: this.#route, ends }, this.inbox.box.name)
     draft.content.correlation = correlation
     const answer = new Promise<Message>((resolve) => this.#waiting.set(hex(correlation), resolve))
     if (!this.#receiving) void this.#receive()
@@ -100,11 +100,12 @@ export class Answers {
   /** Runs while somebody waits. No error ends it: it may be about a stranger's message. */
   async #receive(): Promise<void> {
     const { life } = this.inbox.box.core
+    const routed = { ...MESSAGES, asks: [{ tag: OPTION.pull.reply_route, value: this.#route }] }
     this.#receiving = true
     this.#trouble = undefined
     while (this.#waiting.size && !life.aborted) {
       try {
-        for (const reply of await receive(this.inbox, MESSAGES, this.receiver, life, RECEIVE)) this.#hand(reply)
+        for (const reply of await receive(this.inbox, routed, this.receiver, life, RECEIVE)) this.#hand(reply)
       } catch (e) {
         this.#trouble = asError(e)
         await sleep(AGAIN_AFTER, life)
@@ -127,12 +128,11 @@ export class Answers {
    * once and then ever later, until it is too late. Nothing else is ever deleted, and no sender is pinned.
    */
   #passOn({ message, held }: Delivered): Promise<void> {
-    const { correlation: id, attempt } = message
-    if (id?.length !== MARK.length + 32 || !id.subarray(0, MARK.length).equals(MARK))
-      return message.retry({ delay: ASIDE_FOR })
-    const own = id.subarray(MARK.length + 8, MARK.length + 16).equals(this.receiver.subarray(0, 8))
-    const ends = Number(id.readBigUInt64BE(MARK.length))
-    if (own || Date.now() + this.inbox.box.core.nodes.skew - ends > LATE_AFTER) return held.decide(ACK)
+    const { correlation, attempt } = message
+    const caller = parseCaller(correlation)
+    if (!caller) return message.retry({ delay: ASIDE_FOR })
+    const isLate = Date.now() + this.inbox.box.core.nodes.skew - caller.ends > LATE_AFTER
+    if (isLate || caller.route.equals(this.#route)) return held.decide(ACK)
     return message.retry({ delay: Math.min(Math.max(attempt - QUICK_ROUNDS, 0), 256) ** 2 / 8 })
   }
 }

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { EMPTY } from '../../internal/bytes.js'
 import { PULL_PARTS_MAX } from '../../internal/limits.js'
-import { BATCH_MAX, type Decoded, OPTION } from '../../wire/index.js'
+import { BATCH_MAX, CRITICAL, type Decoded, OPTION, type Option } from '../../wire/index.js'
 import { CALL_OPTIONS, type CallOptions, deadlineOf, DEFAULT_TIMEOUT, retry } from '../conn/retry.js'
 import { inRange, only, SealMQError } from '../error.js'
 import { backoff, ignore, sleep, within } from '../wait.js'
@@ -21,6 +21,8 @@ const QUICK_PULL = 250
 /** How many ms a pull may take on a mailbox that has messages. An older one is a long poll of an empty mailbox. */
 const PULL_ANSWER_TIME = 500
 const IN_PARTS = { tag: OPTION.pull.parts, value: EMPTY }
+
+const byNumber = (a: Option, b: Option) => (a.tag & ~CRITICAL) - (b.tag & ~CRITICAL)
 
 /** Adds the messages of a frame to `parts`, unless it is no valid part of the reply to a pull. */
 function addPart(inbox: Inbox, parts: Held[][], frame: Decoded): boolean {
@@ -59,7 +61,7 @@ export async function receive<T>(
         max_bytes: PULL_BYTES,
         wait_millis: Math.min(left(until), wait_millis),
       }
-      const options = inParts ? [...kind.asks, IN_PARTS] : kind.asks
+      const options = inParts ? [...kind.asks, IN_PARTS].sort(byNumber) : kind.asks
       const fields = { mailbox: known.ref, attempt, receiver, lease_millis, ...epochs, ...limits, options }
       // If the reply fails, its parts are dropped. The node has taken their messages back, or a retry gets them again.
       const parts: Held[][] = []

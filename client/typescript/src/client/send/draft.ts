@@ -2,6 +2,7 @@
 import { type Content, compressed, LIFE_MAX, type SharedBody } from '../../envelope/index.js'
 import { MINUTE } from '../../internal/time.js'
 import { type Fields, type Input, isName, type Link, PRIORITIES, type Priority } from '../../wire/index.js'
+import type { Caller } from '../caller.js'
 import type { Connection } from '../conn/connection.js'
 import type { Nodes } from '../conn/nodes.js'
 import { CALL_OPTIONS, type CallOptions, deadlineOf } from '../conn/retry.js'
@@ -99,6 +100,10 @@ export interface Draft {
   fanout?: FanoutPart
   /** Set for a published message. No owner that it refuses is pinned for this message. */
   admit?: Admit
+  /** The id with which the nodes have listed the mailbox of a published message, until the client has looked it up. */
+  listedId?: Buffer
+  /** Set for the reply to a request. */
+  caller?: Caller
 }
 
 /** What a piece or a large message has beyond an ordinary message. */

@@ -15,6 +15,8 @@ const COPY_BYTES = 4 << 20
 const GATHER_FOR = 250
 /** More than a part takes in a request besides its sealed bytes, its session header and its options. */
 const PART_ROOM = 512
+/** An error quotes so much of a name, which may be an invalid one. */
+const NAME_SHOWN = 255
 
 /** The result of a fan-out for one mailbox. It has either `sent` or `error`. */
 export interface FanoutResult {
@@ -26,8 +28,8 @@ export interface FanoutResult {
 }
 
 /**
- * The error of a fan-out that has failed for at least one mailbox. It has the code and the hint of the first failure.
- * Its outcome is `definite` only if the message is certainly in none of the mailboxes.
+ * The error of a fan-out that has failed for at least one mailbox. It has the code and the hint of the first failure,
+ * and names its mailbox. Its outcome is `definite` only if the message is certainly in none of the mailboxes.
  */
 export class FanoutError extends SealMQError {
   constructor(
@@ -35,9 +37,11 @@ export class FanoutError extends SealMQError {
     readonly results: FanoutResult[],
     first: SealMQError,
   ) {
-    const failed = results.filter((r) => r.error).length
+    const failed = results.filter((r) => r.error)
     const outcome = results.every((r) => r.error?.outcome === 'definite') ? 'definite' : 'unknown'
-    const detail = [`${failed} of ${results.length} mailboxes failed`, first.detail].filter(Boolean).join(': ')
+    const summary = `${failed.length} of ${results.length} mailboxes failed`
+    const name = JSON.stringify(String(failed[0]?.mailbox).slice(0, NAME_SHOWN))
+    const detail = [`${summary}; first error, for ${name}`, first.detail].filter(Boolean).join(': ')
     super(first.code, detail, { ...first, cause: first.cause, outcome })
   }
 }

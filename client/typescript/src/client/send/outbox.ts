@@ -7,6 +7,7 @@ import { hex } from '../../internal/bytes.js'
 import { REPEAT_FOR } from '../../internal/limits.js'
 import { HOUR, MINUTE } from '../../internal/time.js'
 import { countedId, type Fields, type MailboxRef, OPTION, option, type SendItem, ZERO_ID } from '../../wire/index.js'
+import { findCaller } from '../caller.js'
 import type { Connection } from '../conn/connection.js'
 import { asError, closed, fromCode, isCode, lacking, ranOut, SealMQError, withOutcome } from '../error.js'
 import { withJSON } from '../json.js'
@@ -41,6 +42,8 @@ const BATCH_ITEMS = 512
 /** For how many ms messages are sealed before timers and sockets get their turn. */
 const SEAL_FOR = 2
 const RECEIPT_MAILBOXES_KEPT = 64
+/** So many small copies of other fan-outs may join the batch of a copy. They need no room of their own in memory. */
+const JOINING = { copies: 31, bodyBytes: 8 << 10 }
 
 /** Opening a session takes milliseconds of processor time, so only one is opened in each turn of the event loop. */
 const opening = new Turn()
@@ -102,6 +105,7 @@ export class Outbox {
     // It may also have the new key that the message demands.
     const owner = this.#sealer?.known.signer
     if (owner && owner.name === draft.owner?.name && unexpected(draft.owner, owner)) this.#sealer = undefined
+    if (!draft.fanout && !draft.upload) draft.caller = findCaller(draft.content.correlation, this.box.name)
     const counter = isKeyed(draft) ? 0n : ++this.#counter
     const p: Pending = { draft, counter, sealed: undefined, flying: false, fixes: 0, settle, unwatch: ignore }
     if (signal) p.unwatch = onAbort(signal, () => this.#end(p, ranOut(this.#trouble, signal)))
@@ -166,9 +170,17 @@ export class Outbox {
     // Such trouble affects the whole group, whose parts should still share one request afterwards.
     if (isCode(trouble, 'not_leader', 'unavailable')) return
     for (const p of this.#queue) {
+      this.#doubtSubscriber(p, trouble)
       if (p.draft.fanout && failsFast(p.draft, trouble)) this.#end(p, trouble)
       else p.draft.fanout?.fallBehind()
     }
+  }
+
+  /** A subscriber that takes no messages may have been removed. */
+  #doubtSubscriber({ draft }: Pending, e: SealMQError): void {
+    const owner = this.box.latest?.signer
+    if (draft.admit && owner && isCode(e, 'full', 'paused'))
+      this.box.core.directory.expireStatements(owner.name, this.box.name)
   }
 
   #sweep(): void {
@@ -189,12 +201,14 @@ export class Outbox {
     try {
       const sealer = await this.#prepare(draft)
       if (draft.admit && !(await this.#admit(first, sealer))) return undefined
+      const isCopy = fanout && !sealer.shares(draft)
+      const joining = isCopy && this.#queue.size > 1 ? await this.#admitJoining(first, sealer) : undefined
       const send = () =>
         this.box.core.routes.at(sealer.known, async (c) => {
-          batch = this.#nextBatch(sealer, c)
+          batch = this.#nextBatch(sealer, c, joining)
           return batch.length ? this.#land(sealer, batch, began, await this.#fly(sealer, batch, c)) : undefined
         })
-      return await (fanout && !sealer.shares(draft) ? fanout.sendCopy(send) : send())
+      return await (isCopy ? fanout.sendCopy(send) : send())
     } catch (thrown) {
       const e = asError(thrown)
       if (batch) return batch.filter((p) => this.#failed(p, e, began)).length ? e : undefined
@@ -215,7 +229,7 @@ export class Outbox {
       [this.#sealer, this.#spare] = [this.#spare?.sender === sender ? this.#spare : undefined, this.#sealer]
     let sealer = this.#sealer
     // An owner that was accepted only for replies may have a title or a pin by now.
-    if (!sealer?.usable || (sealer.known.replyOnly && !draft.owner)) {
+    if (!sealer?.usable || (sealer.known.replyOnly && !draft.owner) || isForOtherMailbox(draft, sealer)) {
       const rules = this.box.core.directory.revision
       let known = await this.box.resolve(draft.owner, draft.admit)
       const { directory, nodes, succession } = this.box.core
@@ -228,6 +242,7 @@ export class Outbox {
         new Sealer(this.box, known, this.#sessionLife, rules, keyEnds, this.#chooseSender(draft))
       sealer = await opening.take<Sealer>(() => setImmediate().then(open))
       this.#sealer = sealer
+      draft.listedId = undefined
       this.#strict = known.strict
       this.#sessionLife = SESSION.later
     }
@@ -275,6 +290,25 @@ export class Outbox {
     }
   }
 
+  /** Returns the copies after `first` that may go in its batch, so that concurrent fan-outs share round trips. */
+  async #admitJoining(first: Pending, sealer: Sealer): Promise<Set<Pending>> {
+    const joining = new Set<Pending>()
+    for (const p of this.#queue) {
+      if (p === first) continue
+      const { draft } = p
+      if (joining.size === JOINING.copies || !draft.fanout || draft.content.body.length > JOINING.bodyBytes) break
+      if (!this.#knowsForm(draft) || sealer.shares(draft) || isForOtherMailbox(draft, sealer)) break
+      try {
+        await draft.admit?.(sealer.known.signer!)
+      } catch {
+        break // It gets its answer when it is the first.
+      }
+      p.admitted = sealer
+      joining.add(p)
+    }
+    return joining
+  }
+
   /** Whether the form of a message can be chosen now. */
   #knowsForm({ compressed, fanout, receiptTo }: Draft): boolean {
     if ((compressed && !compressionLoaded()) || (receiptTo && !this.#knowsReceiptMailbox(receiptTo))) return false
@@ -282,15 +316,17 @@ export class Outbox {
   }
 
   /** Seals the oldest messages that are not under way, as many as a frame takes and `SEAL_FOR` allows. */
-  #nextBatch(sealer: Sealer, { hello: { limits } }: Connection): Pending[] {
+  #nextBatch(sealer: Sealer, { hello: { limits } }: Connection, joining?: Set<Pending>): Pending[] {
     const deadline = performance.now() + SEAL_FOR
     const most = Math.min(limits.batch_items, BATCH_ITEMS, Math.max(HALVE_ABOVE, this.#queue.size / 2))
     const batch: Pending[] = []
     let bytes = FRAME_ROOM
     let first = true
     for (const p of this.#queue) {
-      // A message of a fan-out goes alone, and is not sealed ahead.
-      if (!p.flying && (!this.#knowsForm(p.draft) || (p.draft.fanout && !first))) break
+      // A message of a fan-out goes alone or with other copies, and is not sealed ahead.
+      const joins = joining?.has(p) && batch.length > 0 && !isSharedPart(batch[0]) && !sealer.shares(p.draft)
+      if (!joins && batch[0]?.draft.fanout) break
+      if (!p.flying && (!this.#knowsForm(p.draft) || (p.draft.fanout && !first && !joins))) break
       if (!first && !p.flying && this.#awaitsRenewal(p.draft)) break
       first = false
       if (p.flying) continue
@@ -301,7 +337,8 @@ export class Outbox {
         if (isForgotten(p)) throw ranOut(this.#trouble)
         // A compressed body counts in full, which limits for how long a batch blocks the event loop.
         bytes += Math.max(this.#seal(sealer, p).sealed.length, p.draft.content.body.length) + ITEM_ROOM
-        if ((batch.length && bytes > limits.frame_bytes) || batch.push(p) >= most || p.draft.fanout) break
+        if ((batch.length && bytes > limits.frame_bytes) || batch.push(p) >= most) break
+        if (joins) p.draft.fanout?.fallBehind()
       } catch (e) {
         this.#end(p, asError(e))
       }
@@ -334,7 +371,7 @@ export class Outbox {
     }
     const { fanout } = batch[0].draft
     const reply =
-      fanout && option(send.items[0].header.options, OPTION.header.shared)
+      fanout && isSharedPart(batch[0])
         ? fanout.sendShared(c, this.box.core.routes.groupOf(this.box.slot), send)
         : c.request('send', send)
     void this.#sealAhead(sealer, c, batch[0])
@@ -382,6 +419,8 @@ export class Outbox {
     p.flying = false
     if (e.outcome === 'unknown') p.doubt ??= began
     let again = e.retryable && !failsFast(p.draft, e)
+    if (e.code === 'clock_skew') p.draft.caller = undefined // An older node accepts only the mailbox's TTL.
+    this.#doubtSubscriber(p, e)
     if (isCode(e, 'session_unknown', 'mailbox_gone', 'expired', 'clock_skew')) {
       // If the header does not help, an import may have stored it, and the session then belongs to no sender.
       if (e.code === 'session_unknown' && p.fixes !== NEW_SESSION_AFTER) p.sealed!.by.stored = false
@@ -427,6 +466,11 @@ function predecessorFailed(cause: SealMQError): SealMQError {
   const hint = 'Handle the earlier failure first, then send the messages again in their order'
   return new SealMQError('predecessor_failed', detail, { hint })
 }
+
+/** Whether the name was taken again since a session began. Its earlier owner must not decide about a copy. */
+const isForOtherMailbox = ({ listedId }: Draft, { known }: Sealer) => listedId?.equals(known.ref.id) === false
+
+const isSharedPart = (p: Pending) => option(p.sealed!.item.header.options, OPTION.header.shared) !== undefined
 
 const failsFast = (draft: Draft, e: SealMQError) => draft.failFast && isCode(e, 'full', 'paused')
 

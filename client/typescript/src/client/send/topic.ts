@@ -1,5 +1,5 @@
 // One message for every mailbox that matches a topic. Nodes can omit a subscriber, but they cannot add one.
-import { CRITICAL, isPattern, matches, OPTION } from '../../wire/index.js'
+import { isPattern } from '../../wire/index.js'
 import { retry } from '../conn/retry.js'
 import type { Core } from '../core.js'
 import { asError, badPattern, isCode, notYet, SealMQError, shellWord, usual } from '../error.js'
@@ -8,9 +8,8 @@ import { pinOf } from '../pins/combine.js'
 import { type Claim, unverified } from '../pins/names.js'
 import { warnRarely } from '../warnings.js'
 import { type Body, type Draft, draft, type SendOptions, type Sent } from './draft.js'
-import { Fanout, FanoutError, type FanoutResult, MAILBOXES_MAX } from './fanout.js'
-
-const PAGE = 1024
+import { Fanout, FanoutError, type FanoutResult } from './fanout.js'
+import { fetchSubscribers, type Subscribers } from './listing.js'
 
 export interface PublishOptions extends Omit<SendOptions, 'owner'> {
   /**
@@ -60,10 +59,10 @@ export async function publish(
   const [allowed, options] = splitOptions(o)
   const message = draft(core.nodes, body, options, traceHeaders)
   if (typeof topic !== 'string' || !isPattern(topic)) throw badPattern()
-  const owners = await subscribers(core, topic, message)
-  const results = await new Fanout([...owners.keys()].sort(), message).results(async (mailbox, part) => {
+  const subscribers = await listSubscribers(core, topic, message)
+  const results = await new Fanout([...subscribers.keys()], message).results(async (mailbox, part) => {
     // A mailbox that will be skipped anyway is skipped before its keys are fetched and pinned.
-    const listed = owners.get(mailbox) ?? ''
+    const { id: listedId, owner: listed } = subscribers.get(mailbox) ?? { owner: '' }
     if (listed !== core.nodes.hello.principal && !allowed.has(listed))
       await ask(core, message, () => core.directory.checkSubscriber(listed, mailbox))
     const admit = async (owner: Claim) => {
@@ -71,7 +70,7 @@ export async function publish(
       if (named) await checkNamed(core, owner, mailbox)
       return { ...(await core.directory.checkOwner(owner, mailbox, !named)), allowed: named }
     }
-    return send(mailbox, { ...part, admit })
+    return send(mailbox, { ...part, admit, listedId })
   })
   for (const { mailbox, error } of results) {
     if (!error || !isLeftOut(error)) continue
@@ -109,25 +108,13 @@ function splitOptions(o: PublishOptions): [allowed: Set<string>, options: SendOp
 const ask = <T>({ life }: Core, { signal, deadline }: Draft, attempt: () => Promise<T>): Promise<T> =>
   retry(life, { signal, timeout: Math.max(deadline - performance.now(), 0) }, 'asks', attempt)
 
-/** Returns the mailboxes that match a topic, with their owners according to the nodes. */
-async function subscribers(core: Core, topic: string, message: Draft): Promise<Map<string, string>> {
-  const owners = new Map<string, string>()
-  const options = [{ tag: OPTION.mailbox_list.topic | CRITICAL, value: Buffer.from(topic) }]
-  const list = { prefix: topic.split(/[*>]/)[0], after: '', limit: PAGE, group: 0, options }
-  for (;;) {
-    const page = await ask(core, message, () => core.routes.ask({ slot: 0 }, 'mailbox_list', list)).catch((e) => {
-      throw notYet(asError(e))
-    })
-    // A title is for a mailbox, so a node must not be able to bring in a mailbox of another topic.
-    for (const { name, owner } of page.items) if (matches(topic, name) && !owners.has(name)) owners.set(name, owner)
-    if (owners.size > MAILBOXES_MAX) {
-      const hint = 'Publish to narrower patterns, one after another'
-      throw new SealMQError('too_large', `more than ${MAILBOXES_MAX} mailboxes match the topic`, { hint })
-    }
-    if (page.next <= list.after) break
-    list.after = page.next
-  }
-  if (owners.size) return owners
+/** Concurrent calls share listings, but each takes only one that began after it did, so that it misses no mailbox. */
+async function listSubscribers(core: Core, topic: string, message: Draft): Promise<Subscribers> {
+  const list = () => core.listings.runFresh(topic, () => fetchSubscribers(core.routes, topic))
+  const subscribers = await ask(core, message, list).catch((e) => {
+    throw notYet(asError(e))
+  })
+  if (subscribers.size) return subscribers
   const hint =
     'A consumer subscribes by creating a matching mailbox. The publisher needs this grant: ' +
     `sealmq grant add ${shellWord(core.nodes.hello.principal)} send ${shellWord(topic)}`
