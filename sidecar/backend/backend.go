@@ -4,7 +4,7 @@
 // These invariants hold:
 //
 //   - Everything that it remembers is bounded, and is only a cache. A handle therefore works after a restart.
-//   - Bodies in memory share one budget. A request that waits for a message takes none of it.
+//   - Bodies in memory share one budget. A receive that waits for a message takes none of it.
 //   - A message that was leased for a caller who has gone is released, and no attempt is counted.
 //   - Every error is a *[client.Error].
 package backend

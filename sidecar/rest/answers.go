@@ -128,6 +128,10 @@ var messageType = object("Message", "A received message.", append(fields(
 	optional("body_url", anyString, "The path from which to download the body of a large message."),
 ), contentFields...)...)
 
+var replyType = object("Reply", "The reply to a request.", append(fields(
+	kind("Reply"), mailboxField, required("id", anyString, "The message ID, in hexadecimal."),
+), contentFields...)...)
+
 var messageListType = object("MessageList", "The result of a receive.",
 	kind("MessageList"), items(messageType, "The messages."),
 	optional("empty", anyString, "Why there are no messages, if the cluster has said so: nothing, leased, delayed, "+

@@ -36,7 +36,7 @@ func TestOpenAPISuitsGenerators(t *testing.T) {
 	}
 	text := strings.Join(listPromises("", description), "\n")
 	for part, want := range map[string]int{
-		"requestBody content application/octet-stream schema format": 3,
+		"requestBody content application/octet-stream schema format": 4,
 		"Sealmq-Header schema type: array":                           0,
 		"Sealmq-Owner schema type: array":                            0,
 		"parameters after schema anyOf type: string":                 1,
@@ -61,6 +61,7 @@ func TestAnswerTypes(t *testing.T) {
 		{publishedType, published{}, nil},
 		{ackListType, ackList{}, nil},
 		{messageListType, messageList{}, []string{"file"}},
+		{replyType, receivedReply{}, nil},
 		{storedListType, api.StoredList{}, nil},
 		{mailboxType, api.MailboxDetails{}, []string{"code", "existed"}},
 	} {

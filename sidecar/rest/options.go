@@ -28,6 +28,8 @@ const (
 	keyHeader, keyField         = "Idempotency-Key", "idempotency_key"
 	headersHeader, headersField = "Sealmq-Header", "headers"
 	ownerHeader                 = "Sealmq-Owner"
+	replyToHeader               = "Sealmq-Reply-To"
+	correlationHeader           = "Sealmq-Correlation"
 	requireAllHeader            = "Sealmq-Require-All"
 
 	maxKeyBytes = 255
@@ -64,11 +66,11 @@ var options = []option{{
 		return client.WithPriority(client.PriorityLow + client.Priority(v.Int()))
 	},
 }, {
-	header: "Sealmq-Reply-To", field: "reply_to", typ: nameType,
+	header: replyToHeader, field: "reply_to", typ: nameType,
 	doc:   "The mailbox in which you expect a reply, such as shop.replies. This service must own it.",
 	apply: func(v *route.Value) client.SendOption { return client.ReplyTo(v.Text()) },
 }, {
-	header: "Sealmq-Correlation", field: "correlation", typ: text(2*envelope.MaxCorrelationBytes, checkHex),
+	header: correlationHeader, field: "correlation", typ: text(2*envelope.MaxCorrelationBytes, checkHex),
 	doc: "A correlation ID in hexadecimal, such as 7f3a. A reply repeats it.",
 	apply: func(v *route.Value) client.SendOption {
 		id, _ := hex.DecodeString(v.Text()) // The type has checked it.
@@ -106,6 +108,11 @@ var (
 	ownerField = route.Optional(ownerHeader, ownerType, "The name of the service that must own the mailbox, such as "+
 		"billing. If another one owns it, nothing is sent, and the code is key_changed.")
 	sendHeaders = append(slices.Clip(optionHeaders), ownerField)
+
+	requestHeaders = append(headerFields(func(o option) bool {
+		return o.header != keyHeader && o.header != correlationHeader && o.header != replyToHeader
+	}), ownerField, route.Required(replyToHeader, nameType, "The mailbox for the reply, such as shop.replies. This "+
+		"service must own it, and use it only for this route."))
 
 	publishHeaders = append(slices.Clip(optionHeaders), route.Optional(ownerHeader, ownersType,
 		"The name of a service whose matching mailboxes get a copy even without a signed title, such as billing. "+

@@ -56,7 +56,7 @@ func (s *server) publish(w http.ResponseWriter, r *route.Request) error {
 	for _, to := range result.Recipients {
 		if to.Err == nil {
 			d.Items = append(d.Items, storedCopy(to))
-		} else if p := t.add(explainSend(to.Err, r.Params.Get(keyHeader) != nil)); p.Unknown {
+		} else if p := t.add(explainCopy(to, r.Params.Get(keyHeader) != nil)); p.Unknown {
 			d.Items = append(d.Items, missingCopy(to.Mailbox, "unknown", p))
 		} else {
 			d.Items = append(d.Items, missingCopy(to.Mailbox, "failed", p))
@@ -78,6 +78,13 @@ func storedCopy(to client.FanoutResult) publishedItem {
 
 func missingCopy(mailbox, result string, why *route.Problem) publishedItem {
 	return publishedItem{FanoutItem: api.FanoutItem{Mailbox: mailbox, Result: result, Code: why.Code}, Error: why}
+}
+
+// explainCopy is [explainSend] for one subscriber. It names the mailbox, because the problem may be the whole answer.
+func explainCopy(to client.FanoutResult, keyed bool) *route.Problem {
+	p := explainSend(to.Err, keyed)
+	p.Detail = "mailbox " + to.Mailbox + ": " + p.Detail
+	return p
 }
 
 // explainUnpublished is [explain] for a message that was sent to nobody.

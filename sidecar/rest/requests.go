@@ -26,6 +26,7 @@ const (
 	maxHandleBytes  = 128
 	maxHandlesBytes = 256 << 10
 	maxWait         = time.Minute
+	maxReplyWait    = 10 * time.Minute
 )
 
 // text returns the type of a string of 1 to maxBytes bytes. check may be nil.
@@ -122,6 +123,10 @@ var receiveParams = []route.Field{
 	route.Optional("expired", route.Bool,
 		"With true, dead letters that were requeued after their TTL had passed are delivered too."),
 }
+
+var timeoutParam = route.Optional("timeout", duration(time.Second, maxReplyWait),
+	"How long the send and the wait for the reply may take together, from 1s to 10m. The default is the sidecar's "+
+		"--timeout.")
 
 var stateType = route.Enum(strings.Split(parse.StateNames, ", ")...)
 

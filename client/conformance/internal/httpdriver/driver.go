@@ -29,7 +29,7 @@ type (
 )
 
 var hello = protocol.Hello{Name: "HTTP sidecar", Lacks: []string{
-	"compress", "fanout", "request", "work", "replay", "dead_letters", "scheduled", "receipts", "renew_keys", "admin",
+	"compress", "fanout", "work", "replay", "dead_letters", "scheduled", "receipts", "renew_keys", "admin",
 	"labels", "without_files", "used_streams",
 }}
 
@@ -55,7 +55,7 @@ func Serve(program string, in io.Reader, out io.Writer) error {
 		"hello": func(*request) (any, error) { return hello, nil }, "connect": d.connect, "health": d.health,
 		"ensure": d.ensure, "show": d.show, "send": d.send, "reply": d.send, "publish": d.publish, "receive": d.receive,
 		"ack": d.settle, "nack": d.settle, "extend": d.settle, "peek": d.peek, "set": d.ensure,
-		"disconnect": d.disconnect,
+		"request": d.request, "disconnect": d.disconnect,
 		// Any sidecar of the identity takes a handle as it is.
 		"resume": func(r *request) (any, error) { return object{"ref": r.Handle}, nil },
 	}
@@ -228,6 +228,22 @@ func (d *driver) send(r *request) (any, error) {
 	return sent, err
 }
 
+func (d *driver) request(r *request) (any, error) {
+	reply := object{}
+	path := mailboxPath(r) + "/request?timeout=" + number(min(r.Limit(), 10*time.Minute).Milliseconds(), "ms")
+	_, err := d.do(http.MethodPost, path, sendHeader(r), bytes.NewReader(r.Body), &reply)
+	addDefaults(reply)
+	return reply, err
+}
+
+// addDefaults sets the fields of a message that the sidecar leaves out.
+func addDefaults(m object) {
+	m["signed"] = m["signed"] == true
+	if m["priority"] == nil {
+		m["priority"] = "normal"
+	}
+}
+
 func (d *driver) publish(r *request) (any, error) {
 	var p struct{ Items, Skipped []object }
 	path := "/v1/topics/" + url.PathEscape(r.Mailbox) + "/messages"
@@ -252,10 +268,8 @@ func (d *driver) receive(r *request) (any, error) {
 		}
 		for _, m := range list.Items {
 			path, large := m["body_url"].(string)
-			m["ref"], m["large"], m["signed"] = m["handle"], large, m["signed"] == true
-			if m["priority"] == nil {
-				m["priority"] = "normal"
-			}
+			m["ref"], m["large"] = m["handle"], large
+			addDefaults(m)
 			if body := new([]byte); large {
 				if _, err := d.do(http.MethodGet, path, nil, nil, body); err != nil {
 					return nil, err
