@@ -51,8 +51,8 @@ func (s *server) routes() []route.Route {
 	}, {
 		ID: "request", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/request", Handle: s.request,
 		Summary: "Send a request, and wait for its reply",
-		Doc: "Any number of calls and sidecars may share the reply mailbox. If no reply arrives in time, the status is " +
-			"504, and the request may still be handled until it expires.",
+		Doc: "Any number of calls and sidecars may share the reply mailbox. If no reply arrives in time, the " +
+			"status is 504, and the request may still be handled until it expires.",
 		InPath: fields(mailboxName), InQuery: fields(timeoutParam), InHeader: requestHeaders,
 		Body: &route.Body{Optional: true, Doc: "The body of the request, as any bytes up to 1 MiB. The header " +
 			"Content-Type becomes its content type."},
