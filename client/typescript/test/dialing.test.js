@@ -25,7 +25,7 @@ for (const [seconds, message] of [
     t.mock.timers.enable({ apis: ['setInterval'] })
     const lookup = t.mock.method(dns, 'lookup', dns.lookup)
     const { nodes } = await withClosingServer(t, 'node.test')
-    const asked = new Promise((resolve) => lookup.mock.mockImplementation((host, options, answer) => resolve(answer)))
+    const asked = new Promise((resolve) => lookup.mock.mockImplementation((...args) => resolve(args[2])))
     const failed = assert.rejects(nodes.connect('n1'), { code: 'unreachable', retryable: true, message })
     const answer = await asked
     assert.match(nodes.blameDial(['n1']).message, /DNS lookup/)

@@ -106,7 +106,8 @@ export class CredentialsSource {
 
   async #adopt(core: Core, next: CredentialsSource): Promise<void> {
     const differs = (name: string) => !partOf(next.parts, name).equals(partOf(this.#parts, name))
-    const succession = core.succession!
+    const { succession } = core
+    if (!succession) throw new Error('a client that follows a credentials file has no succession')
     const inFile = differs('identity.key') ? await next.openIdentity() : this.#identity
     const prepared = await next.openPrepared(inFile)
     const hasSwitched = prepared?.publicKey.equals(core.identity.publicKey)

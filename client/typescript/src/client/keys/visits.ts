@@ -80,6 +80,6 @@ export async function renewReplyMailbox(keeper: Keeper, deadline: number): Promi
     const page = await limitVisit(keeper, deadline, () => listRecords(core, '')).catch(() => undefined)
     for (const item of page?.items ?? []) if (item.record_version && mayBeDue(core, item)) due.add(item.name)
   }
-  const wasDue = listings.get(core)!.due.delete(name)
+  const wasDue = listings.get(core)?.due.delete(name)
   if (wasDue) await renewInPassing(keeper, deadline)
 }

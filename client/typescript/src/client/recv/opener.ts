@@ -123,7 +123,8 @@ export class Opener {
     }
     const { owner, epochs } = known.record
     // The client may have switched keys since it looked at the mailbox.
-    const owners = this.box.isNamesake(known.signer!) ? [owner.key, this.box.core.identity.publicKey] : [owner.key]
+    const hasSwitched = known.signer && this.box.isNamesake(known.signer)
+    const owners = hasSwitched ? [owner.key, this.box.core.identity.publicKey] : [owner.key]
     const session = openAny(key.former ? [key.former, ...owners] : owners)
     if (session) return session
     // A keyring that is found after its identity was replaced does not name the key that its sessions are bound to.
