@@ -1,9 +1,10 @@
 // The correlation id of a request says which process waits for the reply, until when, and in which mailbox. A client
-// that sends such an id to that mailbox tells the nodes the route to the process, and lets the reply expire soon after
-// the wait. docs/reference/formats.md has the bytes.
+// that sends such an id to that mailbox tells the nodes the route to the process, and the rest of the wait, soon after
+// which the reply expires. docs/reference/formats.md has the bytes.
 import { randomBytes } from 'node:crypto'
 import { pae, sha256, Writer } from '../internal/bytes.js'
 import { MINUTE } from '../internal/time.js'
+import { OPTION, type Option } from '../wire/index.js'
 
 /** Begins the id. The end of the wait, the route, a secret and a check of the reply mailbox follow. */
 const MARK = Buffer.from('sealmq request\x01')
@@ -12,9 +13,6 @@ const SECRET_BYTES = 12
 const CHECK_BYTES = 4
 const ROUTE_AT = MARK.length + 8
 const CHECK_AT = ROUTE_AT + ROUTE_BYTES + SECRET_BYTES
-
-/** How long after the end of its request a reply is deleted. Clocks are known to half a minute. */
-export const LATE_AFTER = MINUTE
 
 /** The process that waits for a reply. */
 export interface Caller {
@@ -47,4 +45,13 @@ export function findCaller(correlation: Uint8Array | undefined, mailbox: string)
   if (!caller || !correlation) return undefined
   const fits = computeMailboxCheck(correlation.subarray(0, CHECK_AT), mailbox).equals(correlation.subarray(CHECK_AT))
   return fits ? caller : undefined
+}
+
+/** Returns the options that tell the nodes who waits for a reply, and for how long. `now` is the cluster's time. */
+export function describeCaller({ route, ends }: Caller, now: number): Option[] {
+  const minutes = Math.min(Math.floor(Math.max(ends - now, 0) / MINUTE), 2 ** 32 - 1)
+  return [
+    { tag: OPTION.send_item.reply_route, value: route },
+    { tag: OPTION.send_item.caller_wait, value: new Writer(4).u32(minutes).done() },
+  ]
 }

@@ -62,7 +62,7 @@ export const OPTION = {
   browsed: { id: 1, last_error: 2 },
   piece_get: { unleased: 1 },
   send: { lineage: 1 },
-  send_item: { life: 1, due: 2, reply_route: 4 },
+  send_item: { life: 1, due: 2, reply_route: 4, caller_wait: 5 },
   pull: { parts: 9, reply_route: 10 },
   subscribe: { workers: 1 },
   /** Of pull, subscribe and pattern_subscribe. */

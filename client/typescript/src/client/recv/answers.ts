@@ -2,9 +2,9 @@
 // nodes deliver a reply to the process that waits for it. That is only a shortcut, so other replies are passed on.
 import { LIFE_MAX } from '../../envelope/index.js'
 import { hex } from '../../internal/bytes.js'
-import { SECOND } from '../../internal/time.js'
+import { MINUTE, SECOND } from '../../internal/time.js'
 import { OPTION } from '../../wire/index.js'
-import { LATE_AFTER, newCorrelation, parseCaller, ROUTE_BYTES } from '../caller.js'
+import { newCorrelation, parseCaller, ROUTE_BYTES } from '../caller.js'
 import { retry } from '../conn/retry.js'
 import { about, asError, closed, ranOut, SealMQError, withOutcome } from '../error.js'
 import type { Draft, SendOptions, Sent } from '../send/draft.js'
@@ -26,6 +26,8 @@ const RECEIVE = { max: 256, wait: 2 * SECOND, lease: 5 * SECOND }
 const AGAIN_AFTER = SECOND / 2
 /** How often a reply is passed on without a pause: many times the number of processes that may wait. */
 const QUICK_ROUNDS = 128
+/** How long after the end of its request a reply is deleted. Clocks are known to half a minute. */
+const LATE_AFTER = MINUTE
 
 export function checkRequest(mailbox: string, o: SendOptions): string {
   if (!o.replyTo || o.replyTo === mailbox) {

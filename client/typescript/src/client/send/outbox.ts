@@ -419,7 +419,6 @@ export class Outbox {
     p.flying = false
     if (e.outcome === 'unknown') p.doubt ??= began
     let again = e.retryable && !failsFast(p.draft, e)
-    if (e.code === 'clock_skew') p.draft.caller = undefined // An older node accepts only the mailbox's TTL.
     this.#doubtSubscriber(p, e)
     if (isCode(e, 'session_unknown', 'mailbox_gone', 'expired', 'clock_skew')) {
       // If the header does not help, an import may have stored it, and the session then belongs to no sender.

@@ -24,7 +24,7 @@ import {
   PRIORITIES,
   type SendItem,
 } from '../../wire/index.js'
-import { LATE_AFTER } from '../caller.js'
+import { describeCaller } from '../caller.js'
 import { asError, SealMQError } from '../error.js'
 import type { Known, Mailbox } from '../mailbox.js'
 import { namesake } from '../pins/names.js'
@@ -128,11 +128,10 @@ export class Sealer {
       options: [],
     }
     const options = []
-    const ends = draft.ends ? draft.ends + ahead : this.#findReplyEnd(draft, now)
-    if (ends) options.push(this.#limitLife(header, ends, now))
+    if (draft.ends) options.push(this.#limitLife(header, draft.ends + ahead, now))
     const due = draft.due instanceof Date ? draft.due.getTime() : (draft.due ?? -Infinity) + ahead
     if (due > now) options.push(delay(header, due))
-    if (draft.caller) options.push({ tag: OPTION.send_item.reply_route, value: draft.caller.route })
+    if (draft.caller) options.push(...describeCaller(draft.caller, Date.now() + this.box.core.nodes.skew))
     if (draft.orderKey)
       addOption(header, OPTION.header.order_key | CRITICAL, hashOrderKey(this.known.ref.id, draft.orderKey))
     if (draft.priority)
@@ -168,13 +167,6 @@ export class Sealer {
       throw new SealMQError('key_changed', detail, { hint: 'Send the body again' })
     }
     addLink(header, link)
-  }
-
-  /** The reply to a request expires soon after its caller's wait, unless the program has chosen a delay. */
-  #findReplyEnd({ caller, due }: Draft, now: number): number | undefined {
-    if (!caller || due || !(this.box.core.nodes.hello.capabilities & NODE_KNOWS.life)) return undefined
-    const ends = Math.max(caller.ends, now) + LATE_AFTER
-    return ends < now + this.known.ttl ? ends : undefined
   }
 
   #limitLife(header: ClearHeader, ends: number, now: number): Option {
