@@ -559,7 +559,8 @@ func FuzzRequestCorrelation(f *testing.F) {
 	f.Add([]byte(vector[:20]))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_, is := parseCaller(b)
-		if is != (len(b) == len(vector) && string(b[:15]) == vector[:15]) || !is && findCaller(b, "inbox", time.Time{}) != nil {
+		found := findCaller(b, "inbox", time.Time{}) != nil
+		if is != (len(b) == len(vector) && string(b[:15]) == vector[:15]) || found && !is {
 			t.Error(is)
 		}
 	})

@@ -33,7 +33,7 @@ func (h directoryHost) FindScope(name string) (key [32]byte, since time.Time, fo
 	return key, since, false
 }
 
-// FetchStatements lets concurrent callers share requests, because every publish asks about each subscriber that it skips.
+// FetchStatements lets concurrent callers share requests: every publish asks about each subscriber that it skips.
 func (h directoryHost) FetchStatements(ctx context.Context, name, mailbox string) (statements [][]byte, err error) {
 	nodes := h.c.transport
 	fetch := func(ctx context.Context) ([][]byte, error) {

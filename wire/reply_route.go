@@ -12,8 +12,8 @@ const (
 	pullReplyRoute = 10 // 8 bytes
 )
 
-// SetCallerWait says for how many more minutes the caller waits for the message. The node lets it expire soon afterwards,
-// unless it has a TTL or a delay of its own, or its mailbox retains messages.
+// SetCallerWait says for how many more minutes the caller waits for the message. The node lets it expire soon
+// afterwards, unless it has a TTL or a delay of its own, or its mailbox retains messages.
 func (it *SendItem) SetCallerWait(minutes uint32) {
 	it.Options = it.Options.Set(itemCallerWait, codec.AppendU32(nil, minutes))
 }

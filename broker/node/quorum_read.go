@@ -107,8 +107,8 @@ func (all witnesses) confirmsAll(wanted []peerrpc.Witness) bool {
 	return true
 }
 
-// findConfirmedIndex returns the index of a group's leader, if a majority of its voters is in its term. Only that leader
-// and earlier ones can have reported a change as complete before the read began, and it has applied all of those.
+// findConfirmedIndex returns the index of a group's leader, if a majority of its voters is in its term. Only that
+// leader and earlier ones can have reported a change as complete before the read began, and it has applied all of them.
 func (all witnesses) findConfirmedIndex(group uint16) (mailboxesIndex uint64, ok bool) {
 	for _, leader := range all {
 		if leader.Group == group && 2*all.countFollowers(&leader) > len(leader.Voters) {

@@ -271,8 +271,8 @@ func (r *receiver) miss(o *machine.Outcome) {
 	}
 }
 
-// rest ends a round, and begins another one if more is true, if messages became ready meanwhile, or if there are held or
-// reserved messages left. If the receiver has ended meanwhile, rest closes it.
+// rest ends a round, and begins another one if more is true, if messages became ready meanwhile, or if there are held
+// or reserved messages left. If the receiver has ended meanwhile, rest closes it.
 func (r *receiver) rest(more bool) {
 	r.conn.out.meter.rounds.Add(-1)
 	r.mu.Lock()

@@ -84,8 +84,8 @@ func (all *reservations) take(to routeKey, messages uint32, bytes uint64) (taken
 	return taken
 }
 
-// replyMarginMinutes is how long a reply outlasts its caller's wait. The wait and the present time are both rounded down,
-// so at least one minute remains.
+// replyMarginMinutes is how long a reply outlasts its caller's wait. The wait and the present time are both rounded
+// down, so at least one minute remains.
 const replyMarginMinutes = 3
 
 // findReplyTTL returns the TTL in minutes of a reply that nobody will want after its caller's wait. ok is false for any

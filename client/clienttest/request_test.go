@@ -58,7 +58,7 @@ func testReplicasShareAMailbox(t *testing.T, level uint8) {
 						if err != nil || string(m.Body) != question {
 							t.Errorf("%s: %v, %v", question, m, err)
 						} else if took := time.Since(began); level == 0 && (m.Attempt != 1 || took >= time.Second) {
-							t.Errorf("%s: the reply came as attempt %d, after %v of virtual time", question, m.Attempt, took)
+							t.Errorf("%s: attempt %d came after %v of virtual time", question, m.Attempt, took)
 						}
 					}
 				})

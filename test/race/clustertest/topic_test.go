@@ -39,7 +39,7 @@ func testEveryNodeListsANewSubscriber(t *testing.T) {
 	}
 }
 
-// A follower learns of a commit only with the next entry. A topic's listing must not wait for that. The time is virtual.
+// A follower learns of a commit only with the next entry. A topic's listing must not wait for that.
 func TestTopicListingWaitsForNoSend(t *testing.T) { Simulate(t, testTopicListingWaitsForNoSend) }
 
 func testTopicListingWaitsForNoSend(t *testing.T) {
