@@ -60,8 +60,11 @@ func TestTopicCacheIsBoundedInSizeAndTime(t *testing.T) {
 		for limit := range uint32(100) {
 			cache.putPage(grants, topicRequest{limit: limit}, page)
 			cache.putPage(grants, topicRequest{limit: limit}, page)
-			if cache.weight != 1000*len(cache.pages) || cache.weight > topicCacheItems {
-				t.Fatalf("%d pages weigh %d", len(cache.pages), cache.weight)
+			cache.mu.Lock()
+			pages, weight := len(cache.pages), cache.weight
+			cache.mu.Unlock()
+			if weight != 1000*pages || weight > topicCacheItems {
+				t.Fatalf("%d pages weigh %d", pages, weight)
 			}
 		}
 		time.Sleep(topicCacheKept + time.Second)
