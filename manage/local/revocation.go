@@ -1,13 +1,17 @@
 package local
 
 import (
+	"crypto/ed25519"
+	"encoding/hex"
+	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/node"
-	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
@@ -33,11 +37,10 @@ func (r *Register) FindReplacedUnder(block time.Time, principal string, signer *
 	if present == nil || present.Since.Before(block) {
 		return keys, err
 	}
-	history, err := signer.History()
-	for _, s := range history {
-		if s.Subject == principal && s.Key != present.Key && s.Since.Before(block) &&
-			signer.findRoutineRekey(s).Before(block) {
-			keys.IdentityKeys = append(keys.IdentityKeys, s.Key)
+	older, err := signer.findKeysBefore(block, principal)
+	for _, key := range older {
+		if key != present.Key && readNote(signer.routineFileOf(principal, key)).Before(block) {
+			keys.IdentityKeys = append(keys.IdentityKeys, key)
 		}
 	}
 	keys.Successor = present.Marshal()
@@ -48,8 +51,48 @@ func (r *Register) FindReplacedUnder(block time.Time, principal string, signer *
 	return keys, err
 }
 
-func (o *Organisation) routineFileOf(s *org.Statement) string {
-	return filepath.Join(o.dir, "signed", "routine", fmt.Sprintf("%s.%x", s.Subject, s.Key[:8]))
+// findKeysBefore returns the identity keys that a name had before a time, according to the history and the notes.
+func (o *Organisation) findKeysBefore(at time.Time, name string) (keys [][32]byte, err error) {
+	history, err := o.History()
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range history {
+		if s.Subject == name && s.Since.Before(at) {
+			keys = append(keys, s.Key)
+		}
+	}
+	notes, err := files.ReadDir(o.unsignedDir())
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, note := range notes {
+		text, isOfName := strings.CutPrefix(note.Name(), name+".")
+		key, err := hex.DecodeString(text)
+		if !isOfName || err != nil || len(key) != ed25519.PublicKeySize || slices.Contains(keys, [32]byte(key)) {
+			continue
+		}
+		if readNote(filepath.Join(o.unsignedDir(), note.Name())).Before(at) {
+			keys = append(keys, [32]byte(key))
+		}
+	}
+	return keys, nil
+}
+
+func (o *Organisation) unsignedDir() string { return filepath.Join(o.dir, "signed", "unsigned") }
+
+// NoteUnsignedKey notes that a name has had an unsigned identity key together with a certificate from that time. A
+// block that covers the certificate then covers the key too, even if the organisation signs it later or never.
+func (o *Organisation) NoteUnsignedKey(name string, key [32]byte, issued time.Time) error {
+	path := filepath.Join(o.unsignedDir(), fmt.Sprintf("%s.%x", name, key))
+	if noted := readNote(path); !noted.IsZero() && noted.Before(issued) {
+		return nil
+	}
+	return writeNote(path, issued)
+}
+
+func (o *Organisation) routineFileOf(name string, key [32]byte) string {
+	return filepath.Join(o.dir, "signed", "routine", fmt.Sprintf("%s.%x", name, key[:8]))
 }
 
 // NoteRoutineRekey notes that the signed key of a name is about to give way to next in a routine rekey. A block that is
@@ -59,16 +102,19 @@ func (o *Organisation) NoteRoutineRekey(name string, next [32]byte) error {
 	if signed == nil || signed.Key == next {
 		return err
 	}
-	path := o.routineFileOf(signed)
+	return writeNote(o.routineFileOf(name, signed.Key), time.Now())
+}
+
+func writeNote(path string, at time.Time) error {
 	if err := durable.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return durable.Replace(path, []byte(time.Now().UTC().Format(time.RFC3339Nano)))
+	return durable.Replace(path, []byte(at.UTC().Format(time.RFC3339Nano)))
 }
 
-// findRoutineRekey returns when a routine rekey replaced a signed key. Without a readable note, it returns zero.
-func (o *Organisation) findRoutineRekey(s *org.Statement) time.Time {
-	text, _ := files.ReadFile(o.routineFileOf(s))
+// readNote returns the time in a note. Without a readable note, it returns zero, which is older than every block.
+func readNote(path string) time.Time {
+	text, _ := files.ReadFile(path)
 	at, _ := time.Parse(time.RFC3339Nano, string(text))
 	return at
 }

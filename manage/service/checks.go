@@ -72,7 +72,7 @@ func (f *File) refuseOutdated(signer *local.Organisation, holder string) error {
 	if signed == nil && err == nil {
 		signed, err = signer.Name(holder)
 	}
-	if err != nil || signed == nil || signed.Key == key || succeeds(f.Parts, signed.Key) {
+	if err != nil || signed == nil || signed.Key == key || findStepsSince(f.Parts, signed.Key) != nil {
 		return err
 	}
 	history, err := signer.History()

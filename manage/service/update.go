@@ -158,6 +158,9 @@ func (u Update) FromCA(ctx context.Context, ca string, operator *client.Client, 
 	plan := renewal.PlanReplacement(ca, issued.Name.Principal())
 	if newKey {
 		plan.TLSKey = issued.Key()
+		if err := u.noteUnsignedKeys(ca, issued); err != nil {
+			return err
+		}
 		if err := u.replaceTLSKey(ca, issued, pki.Replacement{}); err != nil {
 			return err
 		}
@@ -167,6 +170,25 @@ func (u Update) FromCA(ctx context.Context, ca string, operator *client.Client, 
 	}
 	u.revokeReplaced(ctx, ca, operator, plan.WithoutKept(ca))
 	return err
+}
+
+// noteUnsignedKeys notes the keys from rekeys that the organisation has not signed yet. A blocked certificate cannot
+// rekey, so they are older than any block that covers the file's certificate.
+func (u Update) noteUnsignedKeys(ca string, issued *local.Certificate) error {
+	signer, err := local.OpenOrganisation(ca)
+	if signer == nil || issued.Name.Role != local.Service {
+		return err
+	}
+	signed, err := signer.Name(issued.Name.ID)
+	if signed == nil {
+		return err
+	}
+	for _, step := range findStepsSince(u.Parts, signed.Key) {
+		if err := signer.NoteUnsignedKey(issued.Name.ID, step.To, issued.Issued); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (u Update) revokeReplaced(ctx context.Context, ca string, operator *client.Client, replaced renewal.Replacement) {
@@ -270,7 +292,7 @@ func (u Update) signSuccessor(ctx context.Context, ca, holder string, operator *
 		return checkUnregistered(signer, name, key)
 	}
 	if signed.Key != key {
-		if sealed || !succeeds(u.Parts, signed.Key) {
+		if sealed || findStepsSince(u.Parts, signed.Key) == nil {
 			return &fail.Error{Exit: fail.ExitPartial, Code: "partial",
 				Message: "the file is updated, but the organisation has signed another identity key",
 				Hint:    fmt.Sprintf("if this file has the newest key, run: sealmq org sign %s %x", name, key)}
@@ -301,11 +323,12 @@ func checkUnregistered(signer *local.Organisation, name string, key [32]byte) er
 		Message: "the file is updated, but its identity key is not signed", Hint: adviseSigning(signer, name, key)}
 }
 
-func succeeds(parts credentials.Files, former [32]byte) bool {
+// findStepsSince returns the rekeys that lead from a former key to that of a file, or nil if none do.
+func findStepsSince(parts credentials.Files, former [32]byte) []lineage.Step {
 	id, err := envelope.ParseIdentity(parts[credentials.Identity])
 	if err != nil || id.UnmarshalFormer(parts[credentials.Lineage]) != nil {
-		return false
+		return nil
 	}
 	l, _ := lineage.Verify(id.Lineage(), id.PublicKey())
-	return l.Since(former) != nil
+	return l.Since(former)
 }

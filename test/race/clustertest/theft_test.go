@@ -111,6 +111,42 @@ func TestRunningPartnerLeavesTheThiefsKey(t *testing.T) {
 	})
 }
 
+// The organisation first signs the stolen key under the block, so the date of that signature does not tell its age.
+func TestUnsignedKeyIsRevokedUnderABlock(t *testing.T) {
+	Simulate(t, func(t *testing.T) {
+		s, ctx := newTheftSite(t), t.Context()
+		ca := local.CADir(s.Dir)
+		f := Try(service.Open(s.path("billing"))).In(t)
+		defer f.Close()
+		rekey := func() [32]byte {
+			Try(f.Rekey(ctx, s.start("billing"), client.FromCredentials(f.Parts.Marshal()))).In(t)
+			return Try(s.Admin.ShowMailbox(ctx, "billing")).In(t).OwnerKey
+		}
+		stolen := [][32]byte{Try(s.Admin.ShowMailbox(ctx, "billing")).In(t).OwnerKey, rekey(), rekey()}
+		block, _, err := s.Admin.Block(ctx, "billing")
+		Check(t, err)
+		time.Sleep(time.Until(block) + time.Second)
+		Check(t, service.Update{File: f}.FromCA(ctx, ca, s.Admin, true))
+		findRevoked := func() [][32]byte {
+			Check(t, service.Update{File: f}.FromCA(ctx, ca, s.Admin, false))
+			signer := Try(local.OpenOrganisation(ca)).In(t)
+			return Try(local.OpenRegister(ca).FindReplacedUnder(block, "billing", signer)).In(t).IdentityKeys
+		}
+		if slices.Contains(findRevoked(), stolen[2]) {
+			t.Error("the present key is revoked")
+		}
+		for range 2 { // The second rekey replaces a key that is newer than the block.
+			rekey()
+			revoked := findRevoked()
+			isSpared := func(key [32]byte) bool { return !slices.Contains(revoked, key) }
+			if len(revoked) != len(stolen) || slices.ContainsFunc(stolen, isSpared) {
+				t.Errorf("revoked %x, want %x", revoked, stolen)
+			}
+		}
+		s.send(s.shop, "billing", "later")
+	})
+}
+
 func TestRevokedKeyStopsARunningSender(t *testing.T) {
 	Simulate(t, func(t *testing.T) {
 		s, ctx := newTheftSite(t), t.Context()
