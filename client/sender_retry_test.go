@@ -189,7 +189,7 @@ func TestForgottenIsNotSentAgain(t *testing.T) {
 		later  func(since time.Duration) fault // the faults of later attempts
 		stored uint64
 		code   Code          // empty if it succeeds
-		after  time.Duration // the earliest time of its result, which may come up to a second later
+		after  time.Duration // the earliest time of its result
 	}{
 		{"nobody for a quarter of an hour", nil, fault{after: true},
 			func(f *fakeCluster) { away(f, 15*time.Minute) }, ok, 1, CodeTimeout, resendFor},
@@ -236,7 +236,8 @@ func TestForgottenIsNotSentAgain(t *testing.T) {
 					e.Outcome != Unknown || !errors.Is(err, errForgotten)) {
 					t.Errorf("%v", err)
 				}
-				if d := time.Since(began); d < tt.after || d > tt.after+time.Second {
+				const slack = 1500 * time.Millisecond // the longest pause between dials, and then the longest backoff
+				if d := time.Since(began); d < tt.after || d > tt.after+slack {
 					t.Errorf("the result came after %v", d)
 				}
 				time.Sleep(time.Hour)
