@@ -314,7 +314,7 @@ func (a *addition) complete(ctx context.Context, keys publicKeys, certificate *p
 		return err
 	}
 	a.file.setCertificate(certificate)
-	if !a.enforcesNames() {
+	if !a.enforcesNames() && !local.IsDevelopment(a.CA) {
 		a.Say("names are not enforced, so the service depends on the pins that it saves beside its file. Before you " +
 			"run it from a Secret or a variable, see: sealmq org enforce")
 	}

@@ -38,6 +38,9 @@ check permissions and encrypt all data. The cluster has three identities:
   echo     a service that replies with the message that it receives
   admin    an operator, who grants permissions
 
+Add your own services with "sealmq service add", as on a production cluster. Each gets only
+the permissions that you name, so a missing one shows here first.
+
 All data is stored in one directory and survives a restart. Delete the directory to start
 over. If you have no context yet, ~/.config/sealmq/context.toml is linked to this cluster,
 so that other commands find it. The cluster is reachable only from this machine. Press
@@ -51,7 +54,7 @@ sign in, and prints an invitation for you.`
 
 // devServices are the services of a dev cluster. Commands act as the first one.
 var devServices = []provision.Service{
-	{Name: "you", Role: local.Service, Mailbox: true,
+	{Name: local.Developer, Role: local.Service, Mailbox: true,
 		Grants: []provision.Permission{{Actions: "send,peek,stat,manage,admin", Resource: ">"}}},
 	{Name: "echo", Role: local.Service, Mailbox: true,
 		Grants: []provision.Permission{{Actions: "manage", Resource: "echo"}, {Actions: "send", Resource: ">"}}},
@@ -125,6 +128,9 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 	cluster.Logger = d.logger
 	cluster.Fatal = func(node string, err error) { d.failed <- fmt.Errorf("%s: %w", node, err) }
 	defer cluster.Close()
+	if err := local.MarkDevelopment(d.dir); err != nil {
+		return err
+	}
 	linked := d.link()
 	logs := filepath.Join(d.dir, "nodes", "*", "log")
 	starting, started := d.watchStart(ctx, logs)
