@@ -154,6 +154,11 @@ func (c *Certificate) Renew(ca string, newKey bool, lifetime time.Duration) (*Re
 	if err != nil {
 		return nil, err
 	}
+	if newKey {
+		if err := c.noteDirectoryKeys(ca); err != nil {
+			return nil, err
+		}
+	}
 	r := &Renewal{Certificate: Certificate{Files: c.Files, Found: c.Found}, old: c}
 	if r.leaf, err = authority.Renew(c.Certificate, newKey, lifetime); err != nil {
 		return nil, fmt.Errorf("the certificate of %s %w", c.Name.ID, err)

@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
@@ -62,6 +65,23 @@ func (o *Organisation) findKeysBefore(at time.Time, name string) (keys [][32]byt
 			keys = append(keys, s.Key)
 		}
 	}
+	noted, err := o.listNotedKeys(name)
+	for _, key := range noted {
+		if !slices.Contains(keys, key) && readNote(o.unsignedFileOf(name, key)).Before(at) {
+			keys = append(keys, key)
+		}
+	}
+	return keys, err
+}
+
+func (o *Organisation) unsignedDir() string { return filepath.Join(o.dir, "signed", "unsigned") }
+
+func (o *Organisation) unsignedFileOf(name string, key [32]byte) string {
+	return filepath.Join(o.unsignedDir(), fmt.Sprintf("%s.%x", name, key))
+}
+
+// listNotedKeys returns the keys that [NoteIdentityKeys] has noted for a name.
+func (o *Organisation) listNotedKeys(name string) (keys [][32]byte, err error) {
 	notes, err := files.ReadDir(o.unsignedDir())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -69,40 +89,99 @@ func (o *Organisation) findKeysBefore(at time.Time, name string) (keys [][32]byt
 	for _, note := range notes {
 		text, isOfName := strings.CutPrefix(note.Name(), name+".")
 		key, err := hex.DecodeString(text)
-		if !isOfName || err != nil || len(key) != ed25519.PublicKeySize || slices.Contains(keys, [32]byte(key)) {
-			continue
-		}
-		if readNote(filepath.Join(o.unsignedDir(), note.Name())).Before(at) {
+		if isOfName && err == nil && len(key) == ed25519.PublicKeySize {
 			keys = append(keys, [32]byte(key))
 		}
 	}
 	return keys, nil
 }
 
-func (o *Organisation) unsignedDir() string { return filepath.Join(o.dir, "signed", "unsigned") }
+// NoteIdentityKeys notes in a CA directory that a service had some identity keys at a time. A later block then covers
+// these keys, even if the organisation signs them only afterwards, or never. It does nothing for an unsigned name.
+func NoteIdentityKeys(ca, name string, at time.Time, keys [][32]byte) error {
+	o, err := OpenOrganisation(ca)
+	if o == nil {
+		return err
+	}
+	signed, err := o.Name(name)
+	if signed == nil {
+		return err
+	}
+	known, err := o.findKeysBefore(at, name)
+	if err != nil {
+		return err
+	}
+	for _, key := range keys {
+		if slices.Contains(known, key) || key == signed.Key && signed.Since.Before(at) {
+			continue
+		}
+		if err := writeNote(o.unsignedFileOf(name, key), at); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
-// NoteUnsignedKey notes that a name has had an unsigned identity key together with a certificate from that time. A
-// block that covers the certificate then covers the key too, even if the organisation signs it later or never.
-func (o *Organisation) NoteUnsignedKey(name string, key [32]byte, issued time.Time) error {
-	path := filepath.Join(o.unsignedDir(), fmt.Sprintf("%s.%x", name, key))
-	if noted := readNote(path); !noted.IsZero() && noted.Before(issued) {
+// noteDirectoryKeys notes the identity keys that lie beside a service's certificate, which is about to be replaced.
+func (c *Certificate) noteDirectoryKeys(ca string) error {
+	if c.Name.Role != Service {
 		return nil
 	}
-	return writeNote(path, issued)
+	dir := filepath.Dir(c.keyFile())
+	entries, err := files.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	parts := credentials.Files{}
+	for _, entry := range entries {
+		if credentials.IsIdentityKey(entry.Name()) {
+			// An unreadable key must not keep the operator from replacing a stolen certificate.
+			parts[entry.Name()], _ = files.ReadFile(filepath.Join(dir, entry.Name()))
+		}
+	}
+	return NoteIdentityKeys(ca, c.Name.ID, c.Issued, ListIdentityKeys(parts))
+}
+
+// ListIdentityKeys returns the present, former and prepared public keys in credentials. It needs no passphrase.
+func ListIdentityKeys(parts credentials.Files) (keys [][32]byte) {
+	for name, content := range parts {
+		_, key, _, err := envelope.PublicIdentity(content)
+		if credentials.IsIdentityKey(name) && err == nil {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
 
 func (o *Organisation) routineFileOf(name string, key [32]byte) string {
 	return filepath.Join(o.dir, "signed", "routine", fmt.Sprintf("%s.%x", name, key[:8]))
 }
 
-// NoteRoutineRekey notes that the signed key of a name is about to give way to next in a routine rekey. A block that is
-// left from earlier, as from a stolen certificate, then does not get that key revoked.
+// NoteRoutineRekey notes that the keys of a name are about to give way to next in a routine rekey. A block that is left
+// from earlier, as from a stolen certificate, then does not get them revoked.
 func (o *Organisation) NoteRoutineRekey(name string, next [32]byte) error {
 	signed, err := o.Name(name)
 	if signed == nil || signed.Key == next {
 		return err
 	}
-	return writeNote(o.routineFileOf(name, signed.Key), time.Now())
+	history, err := o.History()
+	if err != nil {
+		return err
+	}
+	noted, err := o.listNotedKeys(name)
+	if err != nil {
+		return err
+	}
+	// Between the signed key and next, there may be keys from rekeys that were never signed.
+	skipped := slices.DeleteFunc(noted, func(key [32]byte) bool {
+		return key == next || slices.ContainsFunc(history, func(s *org.Statement) bool { return s.Key == key })
+	})
+	for _, key := range append(skipped, signed.Key) {
+		if err := writeNote(o.routineFileOf(name, key), time.Now()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func writeNote(path string, at time.Time) error {

@@ -55,6 +55,27 @@ func RevokeReplaced(ctx context.Context, c *client.Client, ca, principal string)
 	return keys, Revoke(ctx, c, keys)
 }
 
+// maxKeysNoted limits the keys that one block notes, so that a thief cannot overfill a revocation with its own.
+const maxKeysNoted = 32
+
+// NoteBlockedKeys notes the identity keys of a service's mailboxes as older than the block that it has just got. The CA
+// machine may never see these keys otherwise: the service may have been rekeyed on another host.
+func NoteBlockedKeys(ctx context.Context, c *client.Client, ca, name string, block time.Time) error {
+	if findSignedKey(ca, name) == [32]byte{} {
+		return nil
+	}
+	keys := map[[32]byte]bool{}
+	for box, err := range c.Mailboxes(ctx, client.MailboxFilter{}) {
+		if err != nil {
+			return err
+		}
+		if box.Owner == name && box.OwnerKey != [32]byte{} && len(keys) < maxKeysNoted {
+			keys[box.OwnerKey] = true
+		}
+	}
+	return local.NoteIdentityKeys(ca, name, block.Add(-time.Millisecond), slices.Collect(maps.Keys(keys)))
+}
+
 func isEmpty(keys wire.KeyRevoke) bool { return len(keys.TLSKeys)+len(keys.IdentityKeys) == 0 }
 
 // RevokeReplaced is like the function [RevokeReplaced], but connects with the CAs and needs no operator.

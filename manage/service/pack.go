@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
 )
 
@@ -55,8 +55,8 @@ func (o Output) Write(parts credentials.Files) error {
 		return err
 	}
 	defer f.Close()
-	kept := identityKeys(parts)
-	if slices.ContainsFunc(identityKeys(f.Parts), func(key [32]byte) bool { return !slices.Contains(kept, key) }) {
+	kept := local.ListIdentityKeys(parts)
+	if slices.ContainsFunc(local.ListIdentityKeys(f.Parts), func(key [32]byte) bool { return !slices.Contains(kept, key) }) {
 		return f.errForeign("another identity key")
 	}
 	if before := f.Parts[credentials.TLSKey]; before != nil && !bytes.Equal(before, parts[credentials.TLSKey]) {
@@ -64,16 +64,6 @@ func (o Output) Write(parts credentials.Files) error {
 	}
 	f.Parts = parts
 	return f.Save()
-}
-
-func identityKeys(parts credentials.Files) (keys [][32]byte) {
-	for name, content := range parts {
-		if credentials.IsIdentityKey(name) {
-			_, key, _, _ := envelope.PublicIdentity(content)
-			keys = append(keys, key)
-		}
-	}
-	return keys
 }
 
 func setContext(parts credentials.Files, cluster client.Context) (err error) {

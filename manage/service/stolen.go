@@ -123,7 +123,7 @@ func (t *theft) blockService(ctx context.Context) (err error) {
 }
 
 func (t *theft) replaceKeys(ctx context.Context) (*envelope.Identity, error) {
-	t.stolen = identityKeys(t.Parts)
+	t.stolen = local.ListIdentityKeys(t.Parts)
 	if err := t.listMailboxKeys(ctx); err != nil {
 		return nil, err
 	}

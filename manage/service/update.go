@@ -158,7 +158,9 @@ func (u Update) FromCA(ctx context.Context, ca string, operator *client.Client, 
 	plan := renewal.PlanReplacement(ca, issued.Name.Principal())
 	if newKey {
 		plan.TLSKey = issued.Key()
-		if err := u.noteUnsignedKeys(ca, issued); err != nil {
+		// A blocked certificate cannot rekey, so the file's keys are older than any block that covers its certificate.
+		keys := local.ListIdentityKeys(u.Parts)
+		if err := local.NoteIdentityKeys(ca, plan.Principal, issued.Issued, keys); err != nil {
 			return err
 		}
 		if err := u.replaceTLSKey(ca, issued, pki.Replacement{}); err != nil {
@@ -170,25 +172,6 @@ func (u Update) FromCA(ctx context.Context, ca string, operator *client.Client, 
 	}
 	u.revokeReplaced(ctx, ca, operator, plan.WithoutKept(ca))
 	return err
-}
-
-// noteUnsignedKeys notes the keys from rekeys that the organisation has not signed yet. A blocked certificate cannot
-// rekey, so they are older than any block that covers the file's certificate.
-func (u Update) noteUnsignedKeys(ca string, issued *local.Certificate) error {
-	signer, err := local.OpenOrganisation(ca)
-	if signer == nil || issued.Name.Role != local.Service {
-		return err
-	}
-	signed, err := signer.Name(issued.Name.ID)
-	if signed == nil {
-		return err
-	}
-	for _, step := range findStepsSince(u.Parts, signed.Key) {
-		if err := signer.NoteUnsignedKey(issued.Name.ID, step.To, issued.Issued); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (u Update) revokeReplaced(ctx context.Context, ca string, operator *client.Client, replaced renewal.Replacement) {

@@ -139,7 +139,7 @@ var arrows = map[string][]string{
 	"internal/credentials": {"internal/codec", "internal/sys/durable"},
 
 	"bench": {"client", "manage/local", "internal/sys/process"},
-	"manage/local": {"broker", "internal/pki", "envelope",
+	"manage/local": {"broker", "internal/pki", "envelope", "internal/credentials",
 		"internal/caerr"},
 	"broker": {"broker/server", "broker/node", "internal/sys/network", "internal/sys/ingress",
 		"broker/internal/history"},

@@ -59,6 +59,7 @@ func block(ctx context.Context, a *cli.App, c *client.Client, name, ca string, s
 	if err := show(d); err != nil {
 		return err
 	}
+	tryNoteBlockedKeys(ctx, a, c, ca, name, time.Time(d.Before))
 	return b.CheckComplete(d)
 }
 

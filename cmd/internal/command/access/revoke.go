@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
@@ -43,5 +44,15 @@ func tryRevokeMissed(ctx context.Context, a *cli.App, c *client.Client, ca, name
 	defer cancel()
 	if err := revokeMissed(ctx, a, c, ca, name); err != nil {
 		a.Out.Line("warning: could not revoke the keys that were replaced under an earlier block: " + err.Error())
+	}
+}
+
+// tryNoteBlockedKeys notes the identity keys that a new block covers, if the CAs are on this machine.
+func tryNoteBlockedKeys(ctx context.Context, a *cli.App, c *client.Client, ca, name string, block time.Time) {
+	if ca, _ = a.CADir(ca); ca == "" || !hasCAs(ca) {
+		return
+	}
+	if err := renewal.NoteBlockedKeys(ctx, c, ca, name, block); err != nil {
+		a.Out.Line("warning: could not note the keys of the blocked service's mailboxes: " + err.Error())
 	}
 }
