@@ -8,9 +8,9 @@ scrape_configs:
     scrape_interval: 15s # Grafana's default. If you change it (up to 1m), change the data source too
     scheme: https
     tls_config:
-      ca_file: sealmq/operator.crt
-      cert_file: sealmq/client.crt
-      key_file: sealmq/client.key
+      ca_file: sealmq/operator-ca.crt
+      cert_file: sealmq/id/prometheus/client.crt
+      key_file: sealmq/id/prometheus/client.key
     file_sd_configs:
       - files: [sealmq/prometheus-targets.json] # written by sealmq init and sealmq node
     # This disables SealMQNoBackups for a cluster that needs no backups:
