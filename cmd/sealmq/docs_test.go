@@ -172,7 +172,7 @@ func saveBlock(ts *testscript.TestScript, file, language, block string) {
 		block = step[1] + "\n"
 	}
 	if strings.Count(block, "\n") == 1 {
-		block = "exec " + block // so that signals reach the command
+		block = "exec env " + block // so that signals reach the command
 	}
 	ts.Check(os.WriteFile(file, []byte(block), 0o644))
 }

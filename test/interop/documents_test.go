@@ -115,7 +115,6 @@ func TestFirstMessage(t *testing.T) {
 		term.prints(t, "python", strings.Join(s.Boto3, "\n"), "hello\n")
 	})
 	t.Run("README", func(t *testing.T) {
-		term.prints(t, "sh", block(t, "README.md", "sh", documentedAddress), hello)
 		term.prints(t, "python", block(t, "README.md", "python", documentedAddress), "hello\n")
 	})
 	t.Run("Python example", func(t *testing.T) {

@@ -1,4 +1,8 @@
 // Handles the orders of producer.js, eight at a time, until Ctrl-C or SIGTERM. Running handlers get 10 s to finish.
+//
+//   sealmq service add billing --owns 'billing.>' --out billing.creds
+//   sealmq service add shop --sends billing.orders --out shop.creds
+//   SEALMQ_CONTEXT=billing.creds node worker.js
 import { setTimeout } from 'node:timers/promises'
 import { connect } from 'sealmq'
 
@@ -17,6 +21,7 @@ async function ship(message) {
   console.log('shipped', message.json())
 }
 
-await client.ensureMailbox('orders')
-await client.work('orders', ship, { concurrency: 8, signal: stop.signal, grace: 10_000 })
+await client.ensureMailbox('billing.orders')
+console.log('waiting for orders')
+await client.work('billing.orders', ship, { concurrency: 8, signal: stop.signal, grace: 10_000 })
 await client.close()

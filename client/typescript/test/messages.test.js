@@ -396,14 +396,22 @@ test('mistakes fail alone, and say what to do', async () => {
 })
 
 test('the examples run, and end by themselves', async () => {
-  const env = { ...process.env, SEALMQ_CONTEXT: cluster.otherContext((text) => text.replace('id/admin', 'id/bob')) }
-  const example = (name) => run(process.execPath, [source(`client/typescript/examples/${name}.js`)], { env })
-  const [hello, producer, worker] = ['hello', 'producer', 'worker'].map(example)
+  await cluster.go('service add billing --owns billing.> --out billing.creds')
+  await cluster.go('service add shop --sends billing.orders --out shop.creds')
+  function example(name, service) {
+    const env = { ...process.env, SEALMQ_CONTEXT: cluster.path(`${service}.creds`) }
+    return run(process.execPath, [source(`client/typescript/examples/${name}.js`)], { env })
+  }
+  const worker = example('worker', 'billing')
+  const nextLine = () => Promise.race([worker, once(worker.child.stdout, 'data')])
+  await nextLine()
+  const producer = example('producer', 'shop')
   producer.child.stdin.end('1\n1\n')
-  await Promise.all([producer, Promise.race([worker, once(worker.child.stdout, 'data')])])
+  await Promise.all([producer, nextLine()])
   worker.child.kill('SIGTERM')
-  assert.deepEqual(await worker, { stdout: "shipped { order: '1' }\n", stderr: '' })
-  assert.deepEqual([(await hello).stdout, await counts(bob, 'orders')], ['bob says hello\n', {}])
+  assert.deepEqual(await worker, { stdout: "waiting for orders\nshipped { order: '1' }\n", stderr: '' })
+  assert.match(await cluster.go('mailbox ls'), /\nbilling\.orders +\d+ +0 +0 +0 +0 /)
+  assert.equal((await example('hello', 'shop')).stdout, 'shop says hello\n')
 })
 
 test('close returns what a cancelled receive has leased', async (t) => {

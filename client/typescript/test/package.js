@@ -49,25 +49,6 @@ async function install(what, inside) {
   return cwd
 }
 
-/** Saves the programs of the getting-started page, runs its commands and compares their output with the page's. */
-async function followPage(cwd) {
-  const page = readFileSync(source('docs/start/nodejs.md'), 'utf8')
-  for (const [, name, code] of page.matchAll(/as `(\w+\.mjs)`:\n\n```js\n(.*?)```/gs)) {
-    writeFileSync(join(cwd, name), code)
-  }
-  const commands = [...page.matchAll(/^\$ node (\S+)\n([^$`]*)/gm)]
-  assert.equal(commands.length, 3)
-  for (const [, name, shown] of commands) {
-    const running = run('node', [name], { cwd, env })
-    let lines = shown.split('\n').length - 1
-    running.child.stdout.on('data', (text) => {
-      lines -= text.split('\n').length - 1
-      if (lines <= 0 && name === 'worker.mjs') running.child.kill('SIGINT')
-    })
-    assert.equal((await running).stdout, shown)
-  }
-}
-
 /** Bundles the program in test/testdata/bundled.js, and runs it where there are no packages and no other programs. */
 async function bundle(cwd) {
   await run('npm', ['install', '--no-audit', '--ignore-scripts', `esbuild@${ESBUILD}`], { cwd, env })
@@ -89,7 +70,7 @@ test('from npm pack, and bundled', async () => {
 })
 
 test('from a git URL, as in docs/start/nodejs.md', async () => {
-  await followPage(await install(`git+${pathToFileURL(source(''))}`, 'client/typescript'))
+  await install(`git+${pathToFileURL(source(''))}`, 'client/typescript')
 })
 
 test('both manifests agree, and the lock file names no registry', () => {
