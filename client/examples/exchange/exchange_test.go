@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -72,10 +73,10 @@ func (p *party) signedBy(org *local.Organisation) {
 	must(p.t, admin.New(p.cluster.Connect(p.Options)).PutStatements(p.t.Context(), local.Encode(name, title)))
 }
 
-// trust does what "sealmq trust org add" does.
+// trust does what the flag -partner does.
 func (p *party) trust(others ...*party) {
 	for _, other := range others {
-		p.Organisations = append(p.Organisations, scopes(other.name, other.org.Signer.Key)...)
+		must(p.t, (*partners)(&p.Organisations).add(fmt.Sprintf("%s=%x", other.name, other.org.Signer.Key)))
 	}
 }
 
@@ -121,12 +122,8 @@ func TestExchange(t *testing.T) {
 	must(t, acme.send("bank", "100 EUR"))
 
 	stranger := &party{t: t, cluster: cluster, name: "stranger"}
-	path := cluster.ContextOf(stranger.name)
-	file, err := client.LoadContext(path)
-	must(t, err)
-	must(t, client.WriteOrganisations(file.IdentityDir(""), acme.Organisations))
-	stranger.Options, err = options(path, stranger.name)
-	must(t, err)
+	stranger.Options = client.FromContext(cluster.ContextOf(stranger.name))
+	stranger.trust(bank)
 	stranger.openInbox()
 	must(t, stranger.send("bank", "999 EUR"))
 

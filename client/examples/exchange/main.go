@@ -7,6 +7,7 @@ package main
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"flag"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/sealmq/sealmq/client"
@@ -34,16 +36,28 @@ const (
 
 func inboxOf(organisation string) string { return organisation + ".inbox" }
 
-// partners are the scopes that "sealmq trust org add" has given to other organisations.
+// partners are the scopes of names for which other organisations are the authorities.
 type partners []client.Organisation
+
+// add takes NAME=KEY, and trusts the key for that name and for the mailboxes under it.
+func (p *partners) add(text string) error {
+	name, digits, _ := strings.Cut(text, "=")
+	key, err := hex.DecodeString(digits)
+	if err != nil || len(key) != 32 {
+		return errors.New("must be NAME=KEY, with the key that sealmq org show --key prints")
+	}
+	for _, scope := range []string{name, name + ".>"} {
+		*p = append(*p, client.Organisation{Names: scope, Key: [32]byte(key)})
+	}
+	return nil
+}
 
 // check refuses a name unless a partner's organisation is the authority for it, and for the mailboxes under it. The
 // client leaves all other names to the organisation of the cluster's operator.
 func (p partners) check(name string) error {
 	for _, scope := range []string{name, name + ".>"} {
 		if !slices.ContainsFunc(p, func(o client.Organisation) bool { return o.Names == scope }) {
-			return fmt.Errorf("%q is %w: add its organisation with sealmq trust org add KEY --names NAME --names "+
-				"'NAME.>'", name, errNoPartner)
+			return fmt.Errorf("%q is %w: add its organisation with -partner NAME=KEY", name, errNoPartner)
 		}
 	}
 	return nil
@@ -54,8 +68,8 @@ var errNoPartner = errors.New("not a partner")
 func digest(body []byte) string { return fmt.Sprintf("%x", sha256.Sum256(body)) }
 
 func main() {
-	contextFile := flag.String("context", "sealmq-dev/context.toml", "the context `file` of the cluster")
-	as := flag.String("as", "", "the `identity` to use instead of the context's default")
+	var trusted partners
+	flag.Func("partner", "trust the organisation key in `NAME=KEY` for that name (repeatable)", trusted.add)
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, usage)
 		flag.PrintDefaults()
@@ -63,23 +77,11 @@ func main() {
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal kills
-	o, err := options(*contextFile, *as)
-	if err == nil {
-		err = run(ctx, o, flag.Args()...)
-	}
-	if err != nil {
+	o := client.FromEnvironment()
+	o.Organisations = trusted
+	if err := run(ctx, o, flag.Args()...); err != nil {
 		log.Fatal(err)
 	}
-}
-
-// options reads the trusted organisations itself, because they are also the list of partners.
-func options(contextFile, as string) (client.Options, error) {
-	o := client.FromContext(contextFile).As(as)
-	file, err := client.LoadContext(contextFile)
-	if err == nil {
-		o.Organisations, err = client.ReadOrganisations(file.IdentityDir(as))
-	}
-	return o, err
 }
 
 func run(ctx context.Context, o client.Options, args ...string) error {

@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"log"
@@ -18,24 +17,17 @@ import (
 	"github.com/sealmq/sealmq/client"
 )
 
-const usage = `usage: inbox [flags] open PATIENT               create the inbox
-       inbox [flags] send PATIENT SUBJECT       send standard input as a letter
-       inbox [flags] list PATIENT               list new and read letters
-       inbox [flags] show PATIENT NUMBER        print a letter, and change nothing
-       inbox [flags] read PATIENT               print the new letters, and mark them as read
-       inbox [flags] notify PATIENT FILE        announce each letter; FILE stores the position`
+const usage = `usage: inbox open PATIENT               create the inbox
+       inbox send PATIENT SUBJECT       send standard input as a letter
+       inbox list PATIENT               list new and read letters
+       inbox show PATIENT NUMBER        print a letter, and change nothing
+       inbox read PATIENT               print the new letters, and mark them as read
+       inbox notify PATIENT FILE        announce each letter; FILE stores the position`
 
 func main() {
-	contextFile := flag.String("context", "sealmq-dev/context.toml", "the context `file` of the cluster")
-	as := flag.String("as", "", "the `identity` to use instead of the context's default")
-	flag.Usage = func() {
-		fmt.Fprintln(os.Stderr, usage)
-		flag.PrintDefaults()
-	}
-	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, client.FromContext(*contextFile).As(*as), os.Stdin, os.Stdout, flag.Args()...); err != nil {
+	if err := run(ctx, client.FromEnvironment(), os.Stdin, os.Stdout, os.Args[1:]...); err != nil {
 		log.Fatal(err)
 	}
 }

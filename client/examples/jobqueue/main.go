@@ -28,8 +28,6 @@ type settings struct {
 }
 
 func main() {
-	contextFile := flag.String("context", "sealmq-dev/context.toml", "the context `file` of the cluster")
-	as := flag.String("as", "", "the `identity` to use instead of the context's default")
 	var s settings
 	flag.IntVar(&s.workers, "workers", runtime.GOMAXPROCS(0), "with work: how many jobs run at once")
 	flag.DurationVar(&s.delay, "in", 0, "with add: delay the jobs by this duration")
@@ -40,7 +38,7 @@ func main() {
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal kills
-	if err := run(ctx, client.FromContext(*contextFile).As(*as), s, flag.Args()...); err != nil {
+	if err := run(ctx, client.FromEnvironment(), s, flag.Args()...); err != nil {
 		log.Fatal(err)
 	}
 }

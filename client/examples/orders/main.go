@@ -6,8 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
-	"fmt"
 	"log"
 	"os"
 	"os/signal"
@@ -17,22 +15,15 @@ import (
 	"github.com/sealmq/sealmq/client"
 )
 
-const usage = `usage: orders [flags] work DIRECTORY
-       orders [flags] send ORDER:EVENT...   (EVENT is create, pay, ship or cancel)`
+const usage = `usage: orders work DIRECTORY
+       orders send ORDER:EVENT...   (EVENT is create, pay, ship or cancel)`
 
 const mailbox = "orders.events"
 
 func main() {
-	contextFile := flag.String("context", "sealmq-dev/context.toml", "the context `file` of the cluster")
-	as := flag.String("as", "", "the `identity` to use instead of the context's default")
-	flag.Usage = func() {
-		fmt.Fprintln(os.Stderr, usage)
-		flag.PrintDefaults()
-	}
-	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal kills
-	if err := run(ctx, client.FromContext(*contextFile).As(*as), flag.Args()...); err != nil {
+	if err := run(ctx, client.FromEnvironment(), os.Args[1:]...); err != nil {
 		log.Fatal(err)
 	}
 }

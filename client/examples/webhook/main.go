@@ -5,8 +5,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
-	"fmt"
 	"log"
 	"os"
 	"os/signal"
@@ -15,22 +13,15 @@ import (
 	"github.com/sealmq/sealmq/client"
 )
 
-const usage = `usage: webhook [flags] accept ADDRESS   with the provider's secret in WEBHOOK_SECRET
-       webhook [flags] deliver URL`
+const usage = `usage: webhook accept ADDRESS   with the provider's secret in WEBHOOK_SECRET
+       webhook deliver URL`
 
 const mailbox = "webhooks"
 
 func main() {
-	contextFile := flag.String("context", "sealmq-dev/context.toml", "the context `file` of the cluster")
-	as := flag.String("as", "", "the `identity` to use instead of the context's default")
-	flag.Usage = func() {
-		fmt.Fprintln(os.Stderr, usage)
-		flag.PrintDefaults()
-	}
-	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal kills
-	if err := run(ctx, client.FromContext(*contextFile).As(*as), flag.Args()...); err != nil {
+	if err := run(ctx, client.FromEnvironment(), os.Args[1:]...); err != nil {
 		log.Fatal(err)
 	}
 }
