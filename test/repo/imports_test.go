@@ -73,9 +73,10 @@ var arrows = map[string][]string{
 	"cmd/internal/command/cluster": {"cmd/internal/cli", "manage/report"},
 	"cmd/internal/command/dev":     {"cmd/internal/command/node", "sidecar"},
 	"cmd/internal/command/mailbox": {"cmd/internal/cli"},
-	"cmd/internal/command/message": {"cmd/internal/cli"},
+	"cmd/internal/command/message": {"cmd/internal/cli", "cmd/internal/program"},
 	"cmd/internal/command/node":    {"cmd/internal/cli"},
-	"cmd/internal/command/sidecar": {"cmd/internal/cli", "sidecar"},
+	"cmd/internal/command/sidecar": {"cmd/internal/cli", "cmd/internal/program", "sidecar"},
+	"cmd/internal/program":         {"manage/fail"},
 	"cmd/internal/clitest":         {}, // only tests import it
 	"cmd/internal/install":         {"cmd/internal/nodeconfig", "manage/provision"},
 	"cmd/internal/cliops":          {"manage/ops", "cmd/internal/nodeconfig", "manage/provision"},

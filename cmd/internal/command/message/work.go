@@ -19,6 +19,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/program"
 	"github.com/sealmq/sealmq/internal/tracecontext"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -135,7 +136,7 @@ type work struct {
 	env  []string // what it inherits
 
 	client   *client.Client
-	programs programSet
+	programs *program.Set
 	taking   context.Context         // ends when no more messages are taken
 	giveUp   context.CancelCauseFunc // ends taking
 }
@@ -170,11 +171,10 @@ func (w *work) run(ctx context.Context, mailbox string) error {
 		return err
 	}
 	defer w.client.Close()
-	if w.programs.guard, err = startGuard(); err != nil {
-		return fmt.Errorf("cannot start the guard process, which stops the programs if this worker is killed: %w", err)
+	if w.programs, err = program.NewSet(); err != nil {
+		return err
 	}
-	defer w.programs.guard.close()
-	defer reapOrphans(&w.programs)()
+	defer w.programs.Close()
 	w.taking, w.giveUp = context.WithCancelCause(ctx)
 	defer w.giveUp(nil)
 	defer context.AfterFunc(w.taking, func() {
@@ -229,7 +229,7 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 	if w.recordStderr {
 		cmd.Stderr = &stderr
 	}
-	p, err := w.programs.startProgram(cmd)
+	p, err := startJob(w.programs, cmd)
 	if err != nil {
 		return w.notStarted(err)
 	}
@@ -285,12 +285,12 @@ func (w *work) verdictOf(err error, stderr *stderrTail) error {
 		return client.NotNow(w.later)
 	case exit.ExitCode() == programNever:
 		return stderr.failure(fmt.Errorf("the program reported a permanent failure: %w", err), exit, client.Final())
-	case !w.reply && hasNoReader(w.Out.Stdout), hasNoReader(w.Out.Stderr):
+	case !w.reply && program.HasNoReader(w.Out.Stdout), program.HasNoReader(w.Out.Stderr):
 		// Every program that prints would fail. Ctrl-C causes this too, by ending the rest of a pipeline.
 		w.giveUp(&fail.Error{Exit: fail.ExitFailure, Code: "closed_stdout",
 			Message: "the output of the programs was closed"})
 		return errInterrupted
-	case wasAskedToStop(exit) && trueEnd(w.taking) != nil:
+	case program.WasAskedToStop(exit) && trueEnd(w.taking) != nil:
 		return errInterrupted // a service manager has signalled all processes of the service
 	}
 	return stderr.failure(fmt.Errorf("the program failed: %w", err), exit)
@@ -313,14 +313,9 @@ func (w *work) notStarted(err error) error {
 }
 
 func (w *work) cannotStart(err error) error {
-	for errors.Unwrap(err) != nil {
-		err = errors.Unwrap(err)
-	}
-	return &fail.Error{
-		Exit: fail.ExitUsage, Code: "program", Message: fmt.Sprintf("cannot start %q: %v", w.args[0], err),
-		Hint: "name an executable file, such as ./handle-job. A script must start with a line such as #!/bin/sh " +
-			"that names an installed interpreter. No failure was counted for any message",
-	}
+	e := program.CannotStart(w.args[0], err)
+	e.Hint += ". No failure was counted for any message"
+	return e
 }
 
 // sayWorkEvent prints what goes wrong while the work goes on.
@@ -420,13 +415,11 @@ func headerVariable(name string) string {
 	return headerPrefix + name
 }
 
-// guardCommand is the hidden command that "sealmq work" starts beside itself; see guard.
-const guardCommand = "work-guard"
-
 // NewWorkGuardCommand returns the command "sealmq work-guard".
 func NewWorkGuardCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: guardCommand, Short: "Stop the programs of a worker that was killed", Hidden: true, Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error { return runGuard(a.Stdin) },
+		Use: program.GuardCommand, Short: "Stop the programs of a command that was killed", Hidden: true,
+		Args: cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error { return program.RunGuard(a.Stdin) },
 	}
 }

@@ -5,8 +5,9 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"sync"
 	"time"
+
+	"github.com/sealmq/sealmq/cmd/internal/program"
 )
 
 const (
@@ -21,22 +22,14 @@ const (
 	drainAfterFailure = 2 * time.Second
 )
 
-// A program is one run of the program of "sealmq work", with all processes that it starts.
-type program struct {
-	group          *processGroup
+// A job is one run of the program of "sealmq work", with its input and output.
+type job struct {
+	*program.Run
 	stdin          *os.File
 	stdout, stderr *relay
-	exited         chan error
 }
 
-// A programSet starts programs, and knows whose exits are yet to be collected.
-type programSet struct {
-	guard    *guard
-	starting sync.RWMutex // held for reading until a new process is in running
-	running  sync.Map     // has process IDs as its keys
-}
-
-func (s *programSet) startProgram(cmd *exec.Cmd) (*program, error) {
+func startJob(programs *program.Set, cmd *exec.Cmd) (*job, error) {
 	stdout, err := startRelay(cmd.Stdout)
 	if err != nil {
 		return nil, err
@@ -53,27 +46,18 @@ func (s *programSet) startProgram(cmd *exec.Cmd) (*program, error) {
 	}
 	defer r.Close()
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = r, stdout.stream(), stderr.stream()
-	s.starting.RLock()
-	defer s.starting.RUnlock()
-	group, err := s.guard.start(cmd)
+	run, err := programs.Start(cmd)
 	if err != nil {
 		w.Close()
 		return nil, err
 	}
-	p := &program{group: group, stdin: w, stdout: stdout, stderr: stderr, exited: make(chan error, 1)}
-	pid := cmd.Process.Pid
-	s.running.Store(pid, p)
-	go func() {
-		p.exited <- cmd.Wait()
-		s.running.CompareAndDelete(pid, p)
-	}()
-	return p, nil
+	return &job{Run: run, stdin: w, stdout: stdout, stderr: stderr}, nil
 }
 
 // finish gives the program its input, and returns when none of its processes is left. exit is the result of
 // exec.Cmd.Wait. err says that exit means nothing: the body could not be read to its end, the reply has no end,
 // or ctx has ended. reply says that standard output is a reply, which may still be on its way through a filter.
-func (p *program) finish(ctx context.Context, body io.ReadCloser, reply bool) (exit, err error) {
+func (p *job) finish(ctx context.Context, body io.ReadCloser, reply bool) (exit, err error) {
 	defer body.Close()
 	input := &watchedReader{from: body}
 	fed, broken := make(chan struct{}), make(chan struct{})
@@ -87,7 +71,7 @@ func (p *program) finish(ctx context.Context, body io.ReadCloser, reply bool) (e
 		}
 	}()
 	select {
-	case exit = <-p.exited:
+	case exit = <-p.Exited:
 	case <-broken:
 		err = input.err
 	case <-ctx.Done():
@@ -98,7 +82,7 @@ func (p *program) finish(ctx context.Context, body io.ReadCloser, reply bool) (e
 	} else if exit == nil && reply {
 		err = p.stdout.awaitEnd(ctx, outputWithin)
 	}
-	p.group.close()
+	p.Close()
 	p.stdin.Close()
 	drain := drainAfterSuccess
 	if exit != nil {
@@ -115,15 +99,15 @@ func (p *program) finish(ctx context.Context, body io.ReadCloser, reply bool) (e
 }
 
 // end ends a program that is still running. If gently is set, the program has a moment to clean up.
-func (p *program) end(gently bool) {
+func (p *job) end(gently bool) {
 	if gently {
-		p.group.terminate()
+		p.Terminate()
 		select {
-		case <-p.exited:
+		case <-p.Exited:
 			return
 		case <-time.After(killAfter):
 		}
 	}
-	p.group.kill()
-	<-p.exited
+	p.Kill()
+	<-p.Exited
 }

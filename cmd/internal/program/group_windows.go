@@ -1,4 +1,4 @@
-package message
+package program
 
 import (
 	"errors"
@@ -15,7 +15,7 @@ type guard struct{}
 
 func startGuard() (*guard, error) { return &guard{}, nil }
 func (*guard) close()             {}
-func runGuard(io.Reader) error    { return errors.ErrUnsupported }
+func RunGuard(io.Reader) error    { return errors.ErrUnsupported }
 
 // A processGroup is a program and the processes that it starts.
 type processGroup struct {
@@ -45,7 +45,7 @@ func (*guard) start(cmd *exec.Cmd) (*processGroup, error) {
 	if err := p.join(); err != nil {
 		cmd.Process.Kill()
 		cmd.Wait()
-		p.close()
+		p.Close()
 		return nil, err
 	}
 	return p, nil
@@ -67,16 +67,16 @@ func (p *processGroup) join() error {
 	return err
 }
 
-func (p *processGroup) terminate() { windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, p.id) }
-func (p *processGroup) kill()      { windows.TerminateJobObject(p.job, 1) }
+func (p *processGroup) Terminate() { windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, p.id) }
+func (p *processGroup) Kill()      { windows.TerminateJobObject(p.job, 1) }
 
-// close kills the processes that are left.
-func (p *processGroup) close() { windows.CloseHandle(p.job) }
+// Close kills the processes that are left.
+func (p *processGroup) Close() { windows.CloseHandle(p.job) }
 
-// wasAskedToStop reports whether a program has ended by an event of its console.
-func wasAskedToStop(exit *exec.ExitError) bool {
+// WasAskedToStop reports whether a program has ended by an event of its console.
+func WasAskedToStop(exit *exec.ExitError) bool {
 	return uint32(exit.ExitCode()) == uint32(windows.STATUS_CONTROL_C_EXIT)
 }
 
-// hasNoReader reports false: Windows does not tell without a write.
-func hasNoReader(io.Writer) bool { return false }
+// HasNoReader reports false: Windows does not tell without a write.
+func HasNoReader(io.Writer) bool { return false }

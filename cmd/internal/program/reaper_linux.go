@@ -1,4 +1,4 @@
-package message
+package program
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 
 // reapOrphans collects the exits of the processes that programs leave behind. The first process of a container inherits
 // them, and their zombies would use up its process IDs.
-func reapOrphans(programs *programSet) (stop func()) {
+func reapOrphans(programs *Set) (stop func()) {
 	if !inheritsOrphans() {
 		return func() {}
 	}
@@ -43,7 +43,7 @@ func inheritsOrphans() bool {
 }
 
 // reapOthers reaps the zombies that are not programs. It returns false if that of a program hides the rest.
-func (s *programSet) reapOthers() (done bool) {
+func (s *Set) reapOthers() (done bool) {
 	s.starting.Lock()
 	defer s.starting.Unlock()
 	for pid := findZombie(); pid != 0; pid = findZombie() {

@@ -1,6 +1,6 @@
 //go:build unix
 
-package message
+package program
 
 import (
 	"bufio"
@@ -28,7 +28,7 @@ func startGuard() (*guard, error) {
 		return nil, err
 	}
 	g := &guard{cmd: &exec.Cmd{
-		Path: self, Args: []string{"sealmq", guardCommand}, SysProcAttr: &syscall.SysProcAttr{Setsid: true},
+		Path: self, Args: []string{"sealmq", GuardCommand}, SysProcAttr: &syscall.SysProcAttr{Setsid: true},
 	}}
 	if g.pipe, err = g.cmd.StdinPipe(); err != nil {
 		return nil, err
@@ -41,8 +41,8 @@ func (g *guard) close() {
 	g.cmd.Wait()
 }
 
-// runGuard is the process of a guard.
-func runGuard(pipe io.Reader) error {
+// RunGuard is the process of a guard.
+func RunGuard(pipe io.Reader) error {
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	running := map[int]bool{}
 	lines := bufio.NewScanner(pipe)
@@ -76,18 +76,18 @@ func (g *guard) start(cmd *exec.Cmd) (*processGroup, error) {
 	return &processGroup{cmd.Process.Pid, g}, nil
 }
 
-func (p *processGroup) terminate() { syscall.Kill(-p.id, syscall.SIGTERM) }
-func (p *processGroup) kill()      { syscall.Kill(-p.id, syscall.SIGKILL) }
+func (p *processGroup) Terminate() { syscall.Kill(-p.id, syscall.SIGTERM) }
+func (p *processGroup) Kill()      { syscall.Kill(-p.id, syscall.SIGKILL) }
 
-// close kills the processes that are left.
-func (p *processGroup) close() {
-	p.kill()
+// Close kills the processes that are left.
+func (p *processGroup) Close() {
+	p.Kill()
 	fmt.Fprintln(p.guard.pipe, -p.id)
 }
 
-// wasAskedToStop reports whether a program has ended by a signal that asks for that. A shell reports such an end of its
+// WasAskedToStop reports whether a program has ended by a signal that asks for that. A shell reports such an end of its
 // own child as 128 plus the signal.
-func wasAskedToStop(exit *exec.ExitError) bool {
+func WasAskedToStop(exit *exec.ExitError) bool {
 	by := syscall.Signal(exit.ExitCode() - 128)
 	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		by = status.Signal()
@@ -95,8 +95,8 @@ func wasAskedToStop(exit *exec.ExitError) bool {
 	return by == syscall.SIGINT || by == syscall.SIGTERM || by == syscall.SIGHUP
 }
 
-// hasNoReader reports whether a stream is a pipe, socket or terminal whose other end is closed.
-func hasNoReader(stream io.Writer) bool {
+// HasNoReader reports whether a stream is a pipe, socket or terminal whose other end is closed.
+func HasNoReader(stream io.Writer) bool {
 	f, ok := stream.(*os.File)
 	if !ok {
 		return false

@@ -1,0 +1,6 @@
+//go:build !linux
+
+package program
+
+// reapOrphans does nothing, because only on Linux can this process inherit processes.
+func reapOrphans(*Set) (stop func()) { return func() {} }
