@@ -59,14 +59,19 @@ func errReading(cause error) error {
 
 // OfCreation explains why this identity may not create a mailbox. The client only asks for the manage permission,
 // which would let a producer become the owner of its consumer's mailbox.
-func (b *Backend) OfCreation(mailbox string, err error) error {
+func (b *Backend) OfCreation(ctx context.Context, mailbox string, err error) error {
 	if !errors.Is(err, client.CodePermissionDenied) {
 		return err
 	}
+	grant := ""
+	// Only an identity with some permission on a name learns that the mailbox is missing.
+	if _, err := b.Client().DescribeMailbox(ctx, mailbox); errors.Is(err, client.CodePermissionDenied) {
+		grant = fmt.Sprintf(", and ask an operator for: sealmq grant add %s send %s", b.name, mailbox)
+	}
 	return failure(client.CodePermissionDenied, nil, fmt.Sprintf("%s may not create %s", b.name, mailbox),
 		fmt.Sprintf("Only the service that creates a mailbox can read it. If %[1]s only sends, let the receiving "+
-			"service create it, and ask an operator for: sealmq grant add %[1]s send %[2]s. If %[1]s receives, ask "+
-			"for: sealmq grant add %[1]s manage %[2]s", b.name, mailbox))
+			"service create it first%[3]s. To make %[1]s its owner and only receiver instead, ask for: "+
+			"sealmq grant add %[1]s manage %[2]s", b.name, mailbox, grant))
 }
 
 // ofUnknownHandle explains the errors that a handle from another sidecar may have caused.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -72,7 +73,7 @@ func (f *secretFile) read() error {
 	if err != nil {
 		return err
 	}
-	keys, err := parseSecrets(string(text))
+	keys, err := parseSecrets(string(bom.Trim(text)))
 	if err == nil {
 		f.keys.Store(&keys)
 	}

@@ -54,7 +54,7 @@ func TestSecretFile(t *testing.T) {
 	secret := func(n int) string { return secretPrefix + base64.StdEncoding.EncodeToString(make([]byte, n)) + "\n" }
 	path, log := filepath.Join(t.TempDir(), "secret"), slog.New(slog.DiscardHandler)
 	for text, valid := range map[string]bool{
-		secret(24): true, secret(64) + "\n" + secret(32): true,
+		secret(24): true, secret(64) + "\n" + secret(32): true, "\ufeff" + secret(32) + "\r\n": true,
 		"": false, secret(23): false, secret(65): false, secret(32)[len(secretPrefix):]: false,
 		secret(32) + secretPrefix + "AAAA!": false, strings.Repeat(secret(32), 3): false,
 	} {

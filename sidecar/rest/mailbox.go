@@ -46,7 +46,7 @@ func (s *server) ensureMailbox(w http.ResponseWriter, r *route.Request) (err err
 	}
 	ensured, err := c.EnsureMailboxes(ctx, spec)
 	if err != nil {
-		return s.backend.OfCreation(spec.Name, err)
+		return s.backend.OfCreation(ctx, spec.Name, err)
 	}
 	d, err := ops.ShowMailbox(ctx, c, spec.Name)
 	switch {

@@ -46,7 +46,7 @@ func (c *call) deleteAll(a address, entries []deleteEntry) []error {
 		}
 	}
 	if len(handles) == 0 {
-		return errs
+		return c.preferMissingQueue(a, errs...)
 	}
 	results := c.backend.Ack(c.ctx, handles...)
 	var late sync.WaitGroup

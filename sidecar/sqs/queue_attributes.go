@@ -51,10 +51,10 @@ func (c *call) getQueueAttributes(in *getQueueAttributesInput) (*getQueueAttribu
 	v := s.values
 	v[attrARN] = c.arn(a.mailbox)
 	if policy := v.redrive(); policy != nil {
-		v[attrRedrive] = policy.document(c.arn(policy.mailbox))
+		v[attrRedrive] = policy.document(c.givenARNs(s.labels, attrRedrive)(policy.mailbox))
 	}
 	if v[attrAllow] != "" {
-		v[attrAllow] = redriveAllowance(v[attrAllow]).document(c.arn)
+		v[attrAllow] = redriveAllowance(v[attrAllow]).document(c.givenARNs(s.labels, attrAllow))
 	}
 	v.presentEncryption()
 	if all || len(needStat) > 0 {
@@ -118,7 +118,7 @@ func (c *call) setQueueAttributes(in *setQueueAttributesInput) (empty, error) {
 	}
 	defer c.queues.forget(a.mailbox)
 	if d.Own {
-		err = c.setLabels(a, given)
+		err = c.setLabels(a, given, in.Attributes)
 	} else {
 		err = c.checkLabelsStay(a, given.applyTo, errAccessDenied.errorf("only the queue's owner can change "+
 			"attributes other than %s and %s", attrVisibility, attrRetention))
@@ -148,7 +148,7 @@ func (c *call) hasValues(a address, given values) bool {
 	return err == nil
 }
 
-func (c *call) setLabels(a address, given values) error {
+func (c *call) setLabels(a address, given values, texts map[string]string) error {
 	if err := c.checkNewRedrive(a, given); err != nil {
 		return err
 	}
@@ -156,7 +156,11 @@ func (c *call) setLabels(a address, given values) error {
 	err := c.updateLabels(a.mailbox, func(labels map[string]string) error {
 		c.markAuthor(labels, given, false)
 		markModified(labels, now)
-		return given.applyTo(labels)
+		if err := given.applyTo(labels); err != nil {
+			return err
+		}
+		c.noteGivenARNs(labels, texts)
+		return nil
 	})
 	if errors.Is(err, client.CodeUnsupported) {
 		return c.checkLabelsStay(a, given.applyTo, err)

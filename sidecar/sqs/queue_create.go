@@ -14,7 +14,7 @@ import (
 const maxDeclaredBytes = client.MaxLabelBytes - 1<<10
 
 type createQueueInput struct {
-	QueueName  string
+	QueueName  *string
 	Attributes map[string]string
 	Tags       map[string]string `json:"tags"`
 }
@@ -56,10 +56,10 @@ func (c *call) createQueue(in *createQueueInput) (*queueURLOutput, error) {
 }
 
 func (c *call) checkCreation(in *createQueueInput) (*creation, error) {
-	if in.QueueName == "" {
+	if in.QueueName == nil {
 		return nil, missing("QueueName")
 	}
-	a, ok := c.names.address(in.QueueName)
+	a, ok := c.names.address(*in.QueueName)
 	if !ok {
 		return nil, errInvalidParameterValue.errorf("a QueueName has up to %d letters, digits, hyphens and "+
 			"underscores, and ends in %s for a FIFO queue. A name with other dots must be the name of a mailbox",
@@ -85,6 +85,7 @@ func (c *call) checkCreation(in *createQueueInput) (*creation, error) {
 		return nil, errInvalidParameterValue.errorf("the attributes and tags of a queue can have %d bytes in all",
 			maxDeclaredBytes)
 	}
+	c.noteGivenARNs(cr.labels, in.Attributes)
 	return cr, c.checkUnenforced(a, given)
 }
 
@@ -126,7 +127,7 @@ func (cr *creation) createMailbox() error {
 	if errors.Is(err, client.CodeExists) {
 		return nil
 	}
-	return cr.backend.OfCreation(cr.mailbox, err)
+	return cr.backend.OfCreation(ctx, cr.mailbox, err)
 }
 
 // complete gives an existing mailbox of this identity what it lacks, and compares the queue with the request.

@@ -3,17 +3,20 @@ package sqs
 import "github.com/sealmq/sealmq/client"
 
 type getQueueURLInput struct {
-	QueueName string
+	QueueName *string
 	Account   string `json:"QueueOwnerAWSAccountId"` // As in URLs and ARNs, the account does not matter.
 }
 
 func (c *call) getQueueURL(in *getQueueURLInput) (*queueURLOutput, error) {
-	a, ok := c.names.address(in.QueueName)
-	switch {
-	case in.QueueName == "":
+	if in.QueueName == nil {
 		return nil, missing("QueueName")
+	}
+	a, ok := c.names.address(*in.QueueName)
+	switch {
+	case *in.QueueName == "":
+		return nil, errInvalidParameterValue.errorf("the QueueName is empty")
 	case !ok:
-		return nil, errQueueDoesNotExist.errorf("no queue can have the name %s", shown(in.QueueName))
+		return nil, errQueueDoesNotExist.errorf("no queue can have the name %s", shown(*in.QueueName))
 	}
 	if _, err := c.describe(a.mailbox); err != nil {
 		return nil, err

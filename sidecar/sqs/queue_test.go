@@ -222,6 +222,23 @@ func (w queueWorld) testBadParameters(t *testing.T) {
 	}
 	w.shop.fails("MissingParameter", "CreateQueue", obj{})
 	w.shop.fails("MissingParameter", "GetQueueUrl", obj{})
+	w.shop.fails("InvalidParameterValue", "CreateQueue", obj{"QueueName": ""})
+	w.shop.fails("InvalidParameterValue", "GetQueueUrl", obj{"QueueName": ""})
+	w.shop.fails("QueueDoesNotExist", "DeleteMessage", obj{"QueueUrl": "missing", "ReceiptHandle": "x"})
+	w.shop.fails("QueueDoesNotExist", "ChangeMessageVisibility",
+		obj{"QueueUrl": "missing", "ReceiptHandle": "x", "VisibilityTimeout": 1})
+	for _, c := range []struct {
+		action, want string
+		in           obj
+	}{
+		{"SendMessage", `"DelaySeconds"`, obj{"DelaySeconds": "1"}},
+		{"ChangeMessageVisibility", `"ReceiptHandle"`, obj{"ReceiptHandle": 1}},
+		{"DeleteMessageBatch", `"Entries.Id"`, obj{"Entries": []obj{{"Id": 1}}}},
+	} {
+		if text := w.shop.fails("SerializationException", c.action, c.in); !strings.Contains(text, c.want) {
+			t.Errorf("%s: the error does not name %s: %s", c.action, c.want, text)
+		}
+	}
 }
 
 func (w queueWorld) testRepeatedCreation(t *testing.T) {
@@ -329,7 +346,8 @@ func (w queueWorld) testProducer(t *testing.T) {
 	}
 	for _, name := range []string{"shared.new", "new"} {
 		if text := w.producer.fails("AccessDenied", "CreateQueue", obj{"QueueName": name}); !strings.Contains(text,
-			"grant add producer manage "+name) || !strings.Contains(text, "let the receiving service create it") {
+			"grant add producer manage "+name) || !strings.Contains(text, "let the receiving service create it") ||
+			strings.Contains(text, "producer send") == strings.HasPrefix(name, "shared.") {
 			t.Errorf("the error does not name the grant: %s", text)
 		}
 	}
@@ -499,7 +517,13 @@ func (w queueWorld) testRedrivePolicy(t *testing.T) {
 	w.shop.create("first", "RedrivePolicy", redriveTo("Failed", "3"))
 	w.shop.create("second", "RedrivePolicy", `{"deadLetterTargetArn": "arn:aws:sqs:eu-west-1:123456789012:Failed"}`)
 	w.twin.has("first", "RedrivePolicy", redriveTo("Failed", "3"))
+	w.twin.has("second", "RedrivePolicy",
+		`{"deadLetterTargetArn":"arn:aws:sqs:eu-west-1:123456789012:Failed","maxReceiveCount":10}`)
+	w.shop.set("second", "RedrivePolicy", redriveTo("Failed", "10"))
 	w.twin.has("second", "RedrivePolicy", redriveTo("Failed", "10"))
+	const allowed = `{"redrivePermission":"byQueue","sourceQueueArns":["arn:aws:sqs:eu-west-1:123456789012:first"]}`
+	w.shop.set("second", "RedriveAllowPolicy", allowed)
+	w.twin.has("second", "RedriveAllowPolicy", allowed)
 	sources := func(queue, want string) {
 		t.Helper()
 		got, _ := w.shop.list("ListDeadLetterSourceQueues", obj{"QueueUrl": queue, "MaxResults": 1})

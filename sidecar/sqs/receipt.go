@@ -2,8 +2,10 @@ package sqs
 
 import (
 	"encoding/base64"
+	"errors"
 	"hash/crc32"
 	"strings"
+	"sync"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/codec"
@@ -79,4 +81,19 @@ func parseReceipt(mailbox, given string) (receipt, error) {
 	}
 	return receipt{}, errReceiptHandleIsInvalid.errorf("the ReceiptHandle is incomplete, or is not from this queue. " +
 		"Use the one that ReceiveMessage returned")
+}
+
+// preferMissingQueue replaces the errors of invalid receipt handles if their queue does not exist, as Amazon does.
+func (c *call) preferMissingQueue(a address, errs ...error) []error {
+	findQueue := sync.OnceValue(func() error {
+		_, err := c.queueAt(a)
+		return err
+	})
+	for i, err := range errs {
+		invalid := err != nil && asAPIError(err).kind == errReceiptHandleIsInvalid
+		if invalid && errors.Is(findQueue(), client.CodeNotFound) {
+			errs[i] = findQueue()
+		}
+	}
+	return errs
 }

@@ -57,7 +57,7 @@ func (c *call) changeVisibility(a address, f *visibilityFields) error {
 	}
 	r, err := parseReceipt(a.mailbox, f.ReceiptHandle)
 	if err = cmp.Or(err, checkRange("VisibilityTimeout", f.VisibilityTimeout, 0, maxVisibilitySeconds)); err != nil {
-		return err
+		return c.preferMissingQueue(a, err)[0]
 	}
 	if *f.VisibilityTimeout == 0 {
 		err = c.backend.Nack(c.ctx, []string{r.handle}, "")[0]
