@@ -33,6 +33,11 @@ spec:
             - --probe-listen=:7481
             - --grace=2s
             - --outage-timeout=10s
+            - --sqs-group-batches
+          env:
+            - name: SEALMQ_SIDECAR_SQS_URL_TOKEN
+              valueFrom:
+                secretKeyRef: {name: shop-sealmq-token, key: url-token, optional: true}
           ports:
             - {name: probes, containerPort: 7481}
           # A readiness probe would take every pod of the application out of service while the cluster is down.
@@ -58,6 +63,11 @@ spec:
           env:
             - {name: SIDECAR_URL, value: "http://127.0.0.1:7480"}
             - {name: SIDECAR_TOKEN_FILE, value: /etc/sealmq-token/token}
+            # These two lead SQS clients to the sidecar. Remove them if the application must reach Amazon SQS.
+            - name: SQS_URL_TOKEN
+              valueFrom:
+                secretKeyRef: {name: shop-sealmq-token, key: url-token, optional: true}
+            - {name: AWS_ENDPOINT_URL_SQS, value: "http://127.0.0.1:7480/sqs-token/$(SQS_URL_TOKEN)"}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}

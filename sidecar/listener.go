@@ -47,9 +47,11 @@ func (s *Sidecar) listen() (net.Listener, error) {
 	if err != nil {
 		return nil, configError(fmt.Errorf("--listen must be HOST:PORT, such as %s: %w", DefaultListen, err))
 	}
-	if s.SQSURLTokenFile != "" && (!resolved.IP.IsLoopback() || len(s.Ingress.Proxies) > 0) {
+	hasURLTokens := s.SQSURLTokenFile != "" || len(s.SQSURLTokens) > 0
+	if hasURLTokens && (!resolved.IP.IsLoopback() || len(s.Ingress.Proxies) > 0) {
 		return nil, configError(errors.New("--sqs-url-token-file needs a loopback address in --listen, and no " +
-			"--proxies, because URLs end up in logs: give other hosts' SQS clients the token as their credentials"))
+			"--proxies, because URLs end up in logs. So do its variable and a sidecar that runs a program: " +
+			"give other hosts' SQS clients the token of --token-file as their credentials"))
 	}
 	if certificate == nil && !resolved.IP.IsLoopback() {
 		return nil, configError(fmt.Errorf("--listen %s is not a loopback address, so messages would cross the "+

@@ -35,6 +35,8 @@ const (
 	DefaultPort   = 7480
 	// DefaultGrace and finishWithin together stay below the 30 s after which Kubernetes kills a container.
 	DefaultGrace = 25 * time.Second
+	// AdvisedOutageTimeout is the [Config.OutageTimeout] of a sidecar that runs a program, and of "sealmq dev".
+	AdvisedOutageTimeout = 10 * time.Second
 	// finishWithin is how long the requests that are running after the grace period have to finish.
 	finishWithin = 3 * time.Second
 )
@@ -43,10 +45,12 @@ const (
 type Config struct {
 	Client       client.Options
 	IdentityFile string // the identity.key that Client loads
-	TokenFile    string // is created if it is missing
+	TokenFile    string // is optional, and is created if it is missing
 
 	// These files have limited tokens; see [token.Scope]. Each is optional, and is created if it is missing.
 	DeployTokenFile, SQSURLTokenFile string
+	// These tokens are accepted besides those of the three files.
+	Tokens, DeployTokens, SQSURLTokens []string
 
 	Listen          string       // must be a loopback address, unless TLSCert and TLSKey are set
 	ListenFlag      string       // the flag that errors name for Listen; "" for --listen
@@ -131,7 +135,10 @@ func Start(cfg Config) (_ *Sidecar, err error) {
 		return nil, err
 	}
 	opened = append(opened, s.backend.Close)
-	if s.tokens, err = token.OpenSet(cfg.TokenFile, cfg.DeployTokenFile, cfg.SQSURLTokenFile, s.log); err != nil {
+	s.tokens, err = token.OpenSet(token.Source{File: cfg.TokenFile, Fixed: cfg.Tokens},
+		token.Source{File: cfg.DeployTokenFile, Fixed: cfg.DeployTokens},
+		token.Source{File: cfg.SQSURLTokenFile, Fixed: cfg.SQSURLTokens}, s.log)
+	if err != nil {
 		return nil, configError(err)
 	}
 	if s.handler, err = s.newDispatcher(); err != nil {
@@ -199,6 +206,19 @@ func (s *Sidecar) Run(ctx context.Context) (err error) {
 	return err
 }
 
+// Failed gets the error of a part that has failed. It is for a caller that does not use [Sidecar.Run].
+func (s *Sidecar) Failed() <-chan error { return s.failed }
+
+// Finish stops a sidecar whose application has exited. Until ctx is done, it first completes the running requests, and
+// the acks that an outage has held up. It returns the number of acks that the cluster has not confirmed.
+func (s *Sidecar) Finish(ctx context.Context) (unconfirmed int) {
+	defer s.Close()
+	s.backend.Drain()
+	s.stopPushing()
+	s.awaitRequests(ctx)
+	return s.backend.AwaitOwedAcks(ctx)
+}
+
 // Close stops the sidecar without a grace period. Running requests have a few seconds to finish.
 func (s *Sidecar) Close() {
 	s.closeOnce.Do(func() {
@@ -216,13 +236,16 @@ func (s *Sidecar) Close() {
 		case <-ctx.Done():
 		}
 		s.queues.Close(ctx)
-		s.awaitRequests()
+		// The requests whose connections were closed get a moment to release their messages.
+		moment, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		s.awaitRequests(moment)
 		s.backend.Close()
 	})
 }
 
-// awaitRequests gives the requests whose connections were closed a moment to release their messages.
-func (s *Sidecar) awaitRequests() {
+// awaitRequests waits until no request is running, or ctx is done.
+func (s *Sidecar) awaitRequests(ctx context.Context) {
 	ended := make(chan struct{})
 	go func() {
 		s.requests.Lock()
@@ -231,7 +254,7 @@ func (s *Sidecar) awaitRequests() {
 	}()
 	select {
 	case <-ended:
-	case <-time.After(time.Second):
+	case <-ctx.Done():
 	}
 }
 

@@ -23,6 +23,7 @@ func TestSidecarDeployment(t *testing.T) {
 	root := filepath.Dir(h.Dir)
 	page := h.Read(clitest.Path("docs/operating/sidecar.md"))
 	blocks := shellBlocks(h.Find(page, "(?s)## Prepare the service\n(.*?)\n## "))
+	blocks = append(blocks, shellBlocks(h.Find(page, "(?s)## The token\n(.*?)\n## "))...)
 	prepare := exec.Command("sh", "-ec", "ln -s c cluster\n"+strings.Join(blocks, "\n"))
 	prepare.Dir = root
 	if out, err := prepare.CombinedOutput(); err != nil {

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -55,6 +56,16 @@ func (b *Backend) repeatAcks() {
 	for sleep(b.open, repeatAcksEvery) {
 		if handles := b.owed.listHandles(); len(handles) > 0 {
 			b.Ack(b.open, handles...)
+		}
+	}
+}
+
+// AwaitOwedAcks waits until the cluster has answered every owed ack, or ctx is done. It returns how many are left.
+func (b *Backend) AwaitOwedAcks(ctx context.Context) (left int) {
+	for {
+		left = len(b.owed.listHandles())
+		if left == 0 || !sleep(ctx, repeatAcksEvery/20) {
+			return left
 		}
 	}
 }

@@ -24,6 +24,11 @@ const (
 	defaultRegion = "sealmq"
 )
 
+// EndpointFor returns the endpoint of the SQS API for a sidecar's URL and a token of the scope [token.URL].
+func EndpointFor(sidecarURL, urlToken string) string {
+	return sidecarURL + tokenPath + url.PathEscape(urlToken)
+}
+
 // checkHeaders authenticates a request as far as that is possible without its body. Unless it sets the call's scope,
 // the caller must pass the claim to checkSignature.
 func (c *call) checkHeaders() (claim sigv4.Claim, err error) {
@@ -79,7 +84,8 @@ func (c *call) checkURLToken() error {
 	escaped, _, _ := strings.Cut(strings.TrimPrefix(c.request.URL.EscapedPath(), tokenPath), "/")
 	presented, _ := url.PathUnescape(escaped)
 	if c.tokens.ScopeOf(presented) != token.URL {
-		return errInvalidClientTokenID.errorf("the token in the URL is not in the sidecar's --sqs-url-token-file")
+		return errInvalidClientTokenID.errorf("the token in the URL is not the sidecar's. It must come from " +
+			"--sqs-url-token-file, or from the AWS_ENDPOINT_URL_SQS that this sidecar has given its program")
 	}
 	if c.request.Method != http.MethodPost { // A web page can make a GET without an Origin header.
 		return errAccessDenied.errorf("a request with a token in its URL must be a POST")

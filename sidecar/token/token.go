@@ -101,7 +101,7 @@ func read(path string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	tokens, ok := parse(string(text))
+	tokens, ok := Parse(string(text))
 	if !ok {
 		return nil, fmt.Errorf("the token file %s must have one or two lines, each with %d to %d printable ASCII "+
 			"characters and no space: delete it to get a new token at the next start", path, MinLength, MaxLength)
@@ -109,7 +109,8 @@ func read(path string) ([]string, error) {
 	return tokens, nil
 }
 
-func parse(text string) (tokens []string, ok bool) {
+// Parse returns the tokens in the text of a file or a variable. ok is false unless there are one or two valid ones.
+func Parse(text string) (tokens []string, ok bool) {
 	for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
 		if line = strings.TrimSpace(line); line != "" {
 			tokens = append(tokens, line)

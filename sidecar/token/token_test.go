@@ -78,7 +78,7 @@ func TestInvalidFiles(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	f.Add(other + "\r\n" + other)
 	f.Fuzz(func(t *testing.T, text string) {
-		tokens, ok := parse(text)
+		tokens, ok := Parse(text)
 		for _, token := range tokens {
 			if ok && (len(token) < MinLength || strings.ContainsAny(token, " \t\r\n") || len(tokens) > maxTokens) {
 				t.Errorf("accepted %q", tokens)

@@ -3,11 +3,9 @@ package interop
 import (
 	"crypto/rand"
 	"encoding/json"
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -142,36 +140,9 @@ func TestGuides(t *testing.T) {
 	term := newTerminal(t)
 	term.env = append(term.env, "SEALMQ_CONTEXT="+shared.ContextFile())
 
-	const migrating = "docs/guides/migrating.md"
-	var billingURL string
-	for line := range strings.Lines(strings.ReplaceAll(block(t, migrating, "sh", "service add"), "\\\n", "")) {
-		if !strings.Contains(line, " sidecar ") {
-			term.prints(t, "sh", line)
-		} else if term.startSidecar(t, line); strings.Contains(line, "--context billing.creds") {
-			billingURL = term.url
-		}
-	}
-	term.url = billingURL
-	unchanged := *term
-	unchanged.env = slices.Concat(term.env, amazonCredentials, []string{
-		"PYTHON_PROGRAM=" + block(t, migrating, "python", "import boto3"),
-		`JS_PROGRAM=new (require("@aws-sdk/client-sqs").SQS)().getQueueUrl({ QueueName: "jobs" }).then(console.log)`,
-	})
-	unchanged.prints(t, "sh", block(t, migrating, "sh", "AWS_ENDPOINT_URL_SQS")+
-		`python3 -c "$PYTHON_PROGRAM"; node --eval "$JS_PROGRAM"`, "order 17\n", "/000000000000/jobs")
-	token := firstLine(t, filepath.Join(term.dir, "billing.token"))
-	term.prints(t, "js", fmt.Sprintf(`import { CreateQueueCommand, SQSClient } from "@aws-sdk/client-sqs";
-const token = %q;
-%s
-console.log((await sqs.send(new CreateQueueCommand({ QueueName: "invoices" }))).QueueUrl);
-`, token, block(t, migrating, "js", documentedAddress)), "/invoices\n")
-	term.prints(t, "sh", block(t, migrating, "sh", "--context shop.creds send"))
-	term.prints(t, "python", fmt.Sprintf(`from celery import Celery
-token = %q
-%s
-print(app.connection().default_channel.queue_declare("invoices").message_count, "waiting")
-`, token, block(t, migrating, "python", "Celery(")), "1 waiting")
+	followMigration(t, *term)
 
+	term.prints(t, "sh", "sealmq service add billing --owns 'billing.>' --out billing.creds")
 	const webhooks = "docs/guides/webhooks.md"
 	create, push, _ := strings.Cut(block(t, webhooks, "sh", ":8000/"), "\n")
 	term.prints(t, "sh", create)

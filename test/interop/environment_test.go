@@ -29,7 +29,10 @@ func isolate(dir string) (*trap, error) {
 		return nil, err
 	}
 	// The environment has more programs than Python, which must not hide those of the system.
-	programs := map[string]string{"sealmq": *binary, "python3": filepath.Join(*pythonDir, "bin", "python3")}
+	programs := map[string]string{
+		"sealmq": *binary, "python3": filepath.Join(*pythonDir, "bin", "python3"),
+		"celery": filepath.Join(*pythonDir, "bin", "celery"),
+	}
 	for name, target := range programs {
 		if err := os.Symlink(target, filepath.Join(home, "bin", name)); err != nil {
 			return nil, err

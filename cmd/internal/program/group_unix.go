@@ -29,6 +29,7 @@ func startGuard() (*guard, error) {
 	}
 	g := &guard{cmd: &exec.Cmd{
 		Path: self, Args: []string{"sealmq", GuardCommand}, SysProcAttr: &syscall.SysProcAttr{Setsid: true},
+		Env: []string{}, // Programs can read the environment of the guard, so it must not have the credentials.
 	}}
 	if g.pipe, err = g.cmd.StdinPipe(); err != nil {
 		return nil, err
@@ -79,6 +80,37 @@ func (g *guard) start(cmd *exec.Cmd) (*processGroup, error) {
 func (p *processGroup) Terminate() { syscall.Kill(-p.id, syscall.SIGTERM) }
 func (p *processGroup) Kill()      { syscall.Kill(-p.id, syscall.SIGKILL) }
 
+// IsEmpty reports whether all processes of the group have ended.
+func (p *processGroup) IsEmpty() bool { return syscall.Kill(-p.id, 0) != nil }
+
+// Signals are those that [Run.PassSignal] passes on.
+var Signals = []os.Signal{
+	syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2,
+	syscall.SIGWINCH, syscall.SIGTSTP, syscall.SIGCONT,
+}
+
+// PassSignal gives the program a signal that this process has got. The signals of a terminal go to the whole group, as
+// they would without this process. The others go to the program alone, which may want to stop its children in order.
+func (p *processGroup) PassSignal(got os.Signal) {
+	switch number := got.(syscall.Signal); number {
+	case syscall.SIGTSTP: // The system discards this signal for a group that has no terminal.
+		syscall.Kill(-p.id, syscall.SIGSTOP)
+		syscall.Kill(os.Getpid(), syscall.SIGSTOP)
+	case syscall.SIGINT, syscall.SIGQUIT, syscall.SIGWINCH, syscall.SIGCONT:
+		syscall.Kill(-p.id, number)
+	default:
+		syscall.Kill(p.id, number)
+	}
+}
+
+// ExitCode returns the exit code of a program, or 128 plus the signal that has ended it, as a shell does.
+func ExitCode(exit *exec.ExitError) int {
+	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
+		return 128 + int(status.Signal())
+	}
+	return exit.ExitCode()
+}
+
 // Close kills the processes that are left.
 func (p *processGroup) Close() {
 	p.Kill()
@@ -88,10 +120,7 @@ func (p *processGroup) Close() {
 // WasAskedToStop reports whether a program has ended by a signal that asks for that. A shell reports such an end of its
 // own child as 128 plus the signal.
 func WasAskedToStop(exit *exec.ExitError) bool {
-	by := syscall.Signal(exit.ExitCode() - 128)
-	if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		by = status.Signal()
-	}
+	by := syscall.Signal(ExitCode(exit) - 128)
 	return by == syscall.SIGINT || by == syscall.SIGTERM || by == syscall.SIGHUP
 }
 

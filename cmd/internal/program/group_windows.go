@@ -3,6 +3,7 @@ package program
 import (
 	"errors"
 	"io"
+	"os"
 	"os/exec"
 	"syscall"
 	"unsafe"
@@ -69,6 +70,28 @@ func (p *processGroup) join() error {
 
 func (p *processGroup) Terminate() { windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, p.id) }
 func (p *processGroup) Kill()      { windows.TerminateJobObject(p.job, 1) }
+
+// IsEmpty reports whether all processes of the group have ended.
+func (p *processGroup) IsEmpty() bool {
+	var accounting struct { // This is JOBOBJECT_BASIC_ACCOUNTING_INFORMATION, which package windows does not have.
+		_      [4]int64
+		_      [2]uint32
+		active uint32
+		_      uint32
+	}
+	err := windows.QueryInformationJobObject(p.job, windows.JobObjectBasicAccountingInformation,
+		uintptr(unsafe.Pointer(&accounting)), uint32(unsafe.Sizeof(accounting)), nil)
+	return err != nil || accounting.active == 0
+}
+
+// Signals are those that [Run.PassSignal] passes on.
+var Signals = []os.Signal{syscall.SIGINT, syscall.SIGTERM}
+
+// PassSignal sends Ctrl-Break, which is the only signal that a process group of Windows can get.
+func (p *processGroup) PassSignal(os.Signal) { p.Terminate() }
+
+// ExitCode returns the exit code of a program.
+func ExitCode(exit *exec.ExitError) int { return exit.ExitCode() }
 
 // Close kills the processes that are left.
 func (p *processGroup) Close() { windows.CloseHandle(p.job) }

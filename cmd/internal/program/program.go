@@ -26,7 +26,7 @@ type Set struct {
 func NewSet() (*Set, error) {
 	guard, err := startGuard()
 	if err != nil {
-		return nil, fmt.Errorf("cannot start the guard process, which stops the programs if this one is killed: %w", err)
+		return nil, fmt.Errorf("cannot start the guard process, which stops programs if this one is killed: %w", err)
 	}
 	s := &Set{guard: guard}
 	s.stopReaping = reapOrphans(s)

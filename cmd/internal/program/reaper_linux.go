@@ -36,6 +36,10 @@ func reapOrphans(programs *Set) (stop func()) {
 	return stop
 }
 
+// AdoptOrphans makes this process the parent of the processes that programs leave behind, so that it can tell when they
+// have ended. Call it before [NewSet].
+func AdoptOrphans() { unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
+
 func inheritsOrphans() bool {
 	var subreaper int32
 	unix.Syscall(unix.SYS_PRCTL, unix.PR_GET_CHILD_SUBREAPER, uintptr(unsafe.Pointer(&subreaper)), 0)

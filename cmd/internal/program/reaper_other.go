@@ -4,3 +4,6 @@ package program
 
 // reapOrphans does nothing, because only on Linux can this process inherit processes.
 func reapOrphans(*Set) (stop func()) { return func() {} }
+
+// AdoptOrphans does nothing, for the same reason.
+func AdoptOrphans() {}

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/sidecar"
+	"github.com/sealmq/sealmq/sidecar/sqs"
 	"github.com/sealmq/sealmq/sidecar/token"
 )
 
@@ -59,25 +60,29 @@ func (d *dev) startSidecar(address, contextFile string) (*sidecar.Sidecar, *api.
 			return nil, nil, err
 		}
 	}
+	urlTokenFile := absolute(filepath.Join(d.dir, "sidecar.url-token"))
 	options := client.FromContext(contextFile).As(name)
 	options.Passphrase = cli.AskPassphraseOnce()
 	s, err := sidecar.Start(sidecar.Config{
 		Client: options, IdentityFile: filepath.Join(local.IdentityDir(d.dir, name), provision.IdentityFile),
 		TokenFile: tokenFile, Listen: address, ListenFlag: "--sidecar-port", Timeout: d.Timeout,
+		SQSURLTokenFile: urlTokenFile, SQSGroupBatches: true, OutageTimeout: sidecar.AdvisedOutageTimeout,
 		Log: cli.NewLogger(log, "json", new(slog.LevelVar)),
 	})
 	if err != nil {
 		return nil, nil, err
 	}
-	return s, describeSidecar(s.URL(), name, tokenFile), nil
+	return s, describeSidecar(s.URL(), name, tokenFile, urlTokenFile), nil
 }
 
 // describeSidecar returns commands that can be pasted. They read the token from its file, so that it is not printed.
-func describeSidecar(url, name, tokenFile string) *api.DevSidecar {
+func describeSidecar(url, name, tokenFile, urlTokenFile string) *api.DevSidecar {
 	curl := fmt.Sprintf(`curl -H "Authorization: Bearer $(head -n1 %s)"`, shellWord(tokenFile))
 	mailbox, queue := url+"/v1/mailboxes/"+name, url+"/000000000000/"+name
 	return &api.DevSidecar{
 		URL: url, Identity: name, TokenFile: tokenFile, Mailbox: name, QueueURL: queue,
+		Export: fmt.Sprintf(`export AWS_ENDPOINT_URL_SQS="%s$(head -n1 %s)"`, sqs.EndpointFor(url, ""),
+			shellWord(urlTokenFile)),
 		Curl: []string{
 			curl + " -H 'Content-Type: text/plain' -d hello " + mailbox + "/messages",
 			curl + " -X POST " + mailbox + "/receive",

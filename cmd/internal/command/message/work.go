@@ -171,6 +171,9 @@ func (w *work) run(ctx context.Context, mailbox string) error {
 		return err
 	}
 	defer w.client.Close()
+	if err := program.HideProcess(); err != nil {
+		w.Out.Say("warning: programs may be able to read the environment of this process: %v", err)
+	}
 	if w.programs, err = program.NewSet(); err != nil {
 		return err
 	}

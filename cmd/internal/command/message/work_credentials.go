@@ -1,14 +1,12 @@
 package message
 
 import (
+	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 
+	"github.com/sealmq/sealmq/cmd/internal/program"
 	"github.com/sealmq/sealmq/internal/credentials"
 )
-
-const contextVariable = "SEALMQ_CONTEXT"
 
 // chooseCredentials removes the variables that lead to credentials from a program's environment. With
 // --pass-credentials, the program gets those of this command instead.
@@ -17,16 +15,15 @@ func (w *work) chooseCredentials(environment []string) []string {
 	if w.passCredentials && own == credentials.InVariable {
 		return environment
 	}
-	environment = slices.DeleteFunc(environment, func(v string) bool {
-		name, value, _ := strings.Cut(v, "=")
-		return strings.EqualFold(name, credentials.Variable) ||
-			strings.EqualFold(name, contextVariable) && credentials.AreAt(value)
-	})
+	environment = program.RemoveVariables(environment, credentials.Variable)
+	if credentials.AreAt(os.Getenv(program.ContextVariable)) {
+		environment = program.RemoveVariables(environment, program.ContextVariable)
+	}
 	if !w.passCredentials {
 		return environment
 	}
 	if absolute, err := filepath.Abs(own); err == nil {
 		own = absolute
 	}
-	return append(environment, contextVariable+"="+own)
+	return append(environment, program.ContextVariable+"="+own)
 }

@@ -27,17 +27,27 @@ API of Amazon SQS. It can also push messages to webhooks.
 Messages travel between the application and the sidecar as plaintext, so run both on the
 same host or in the same pod. Any address other than loopback requires TLS.
 
-Every request needs the token in --token-file. If the file is missing, the sidecar creates
-it. For SQS, the access key ID is the identity's name and the secret access key is the
-token. To change the token without a restart, add the new one as a second line.
+With a PROGRAM, the sidecar runs it, passes signals on to it, and ends with its exit code.
+It listens on a free port, and gives the program private tokens in these variables:
 
-With --sqs-url-token-file, an SQS application keeps its AWS credentials. It needs only
-AWS_ENDPOINT_URL_SQS=http://127.0.0.1:7480/sqs-token/TOKEN, with the token from that file.
+  AWS_ENDPOINT_URL_SQS    for SQS clients; other AWS services are not affected
+  SEALMQ_SIDECAR_URL      for the HTTP API
+  SEALMQ_SIDECAR_TOKEN    its bearer token
 
-The sidecar starts even if the cluster is down. After SIGTERM it hands out no more messages,
-but serves sends and acks for the time in --grace. Ctrl-C stops it at once.`
+The program does not inherit the variables with the service's credentials. This form
+implies --sqs-group-batches and --outage-timeout 10s.
 
-const example = `  sealmq --as shop sidecar --token-file shop.token
+Without a PROGRAM, the sidecar needs a token from a file or a variable; see "sealmq help
+environment". A missing file is created. The token of --token-file is the bearer token of
+HTTP, and the secret access key of SQS, whose access key ID is the service's name. That of
+--sqs-url-token-file goes into AWS_ENDPOINT_URL_SQS=http://127.0.0.1:7480/sqs-token/TOKEN.
+After SIGTERM, this form hands out no more messages, but serves sends and acks for the
+time in --grace. Ctrl-C stops it at once.
+
+The sidecar starts even if the cluster is down.`
+
+const example = `  sealmq --context billing.creds sidecar -- celery --app tasks worker
+  sealmq --context shop.creds sidecar --token-file shop.token
   curl -H "Authorization: Bearer $(cat shop.token)" --json '{"order":17}' \
     http://127.0.0.1:7480/v1/mailboxes/billing.orders/messages`
 
@@ -52,10 +62,22 @@ type command struct {
 func NewCommand(a *cli.App) *cobra.Command {
 	s := &command{App: a}
 	c := &cobra.Command{
-		Use: "sidecar --token-file FILE", Short: "Serve HTTP, the SQS API and webhooks for one service",
-		Long: help + "\n\n" + pushHelp, Example: example, Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		Use: "sidecar [flags] [-- PROGRAM [ARG...]]", Short: "Serve HTTP, the SQS API and webhooks for one service",
+		Long: help + "\n\n" + pushHelp, Example: example,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if dash := cmd.ArgsLenAtDash(); len(args) > 0 && dash != 0 {
+				return errors.New("put -- before the program, as in: sealmq sidecar -- celery worker")
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
 			s.config.SQSShortKeys = cmd.Flags().Changed("sqs-keep-open") && !s.config.SQSKeepOpen
+			if err := readTokenVariables(&s.config); err != nil {
+				return err
+			}
+			if len(args) > 0 {
+				return s.runProgram(cmd.Context(), cmd.Flags(), args)
+			}
 			return s.run(cmd.Context())
 		},
 	}
@@ -93,7 +115,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 	flags.BoolVar(&cfg.ShortHandles, "short-handles", false,
 		"hand out handles without a digest, during a rolling upgrade of sidecars")
 	flags.StringVar(&s.memory, "memory", "128MiB", "`SIZE` of the memory for the bodies of running requests")
-	flags.DurationVar(&cfg.Grace, "grace", sidecar.DefaultGrace, "how long to serve sends and acks after SIGTERM")
+	flags.DurationVar(&cfg.Grace, "grace", sidecar.DefaultGrace,
+		"how long to serve sends and acks after SIGTERM, or after the program has exited")
 	flags.DurationVar(&cfg.OutageTimeout, "outage-timeout", 0,
 		"fail requests at once after the cluster has been unreachable for this long; 0 for never")
 	s.push.define(flags)
@@ -119,9 +142,8 @@ func (f rangesFlag) Set(text string) error {
 // configure completes the configuration from the flags and the context.
 func (s *command) configure() (err error) {
 	cfg := &s.config
-	if cfg.TokenFile == "" {
-		return fail.WithHint(fail.Usage("--token-file is required"),
-			"name any path, and the sidecar creates the token: --token-file sidecar.token")
+	if err := checkAnyToken(cfg); err != nil {
+		return err
 	}
 	if cfg.ProbeAllow != nil && cfg.ProbeListen == "" {
 		return fail.Usage("--probe-allow needs --probe-listen")
@@ -151,7 +173,8 @@ func (s *command) configure() (err error) {
 	// An operator cannot send or receive, and its token would let an application delete any mailbox.
 	if c != nil && c.Name.Principal() != c.Name.ID {
 		return fail.WithHint(fail.Usage("%s is not a service, so it cannot have a sidecar", c.Name.Principal()),
-			"name a service with --as NAME. To create one: sealmq id new NAME")
+			"pass a service's credentials file with --context. To create one: "+
+				"sealmq service add NAME --out NAME.creds")
 	}
 	cfg.IdentityFile, cfg.Timeout, cfg.Log = file, s.Timeout, s.logger()
 	return nil
