@@ -55,7 +55,11 @@ type Opened struct {
 	Body, Sender string
 	Signed       bool
 	Forged       bool // Err says that the seal is false
+	Running      bool // the reader has been running, and may have cached the sender's signed name
 }
+
+// namesCachedFor is how long a running client may go by a signed name before it looks the name up again.
+const namesCachedFor = 5 * time.Minute
 
 func (b *Mailbox) mustOpen(m *Message) bool {
 	if m.state == Retained && b.Expired(m) {
@@ -89,7 +93,8 @@ func (b *Mailbox) CheckOpened(m *Message, o Opened) {
 	}
 	departed := k.Erased || !k.Expires.IsZero() && b.After(k.Expires)
 	current := !k.Erased && !k.Retired && !k.Rekeyed && !k.Revoked && (k.Expires.IsZero() || b.Before(k.Expires))
-	mustBeUnsigned := departed || k.Revoked && !m.EitherKey || k.Trust == Allowed
+	mayBeCached := o.Running && !b.After(k.RevokedAt.Add(namesCachedFor))
+	mustBeUnsigned := departed || k.Revoked && !m.EitherKey && !mayBeCached || k.Trust == Allowed
 	mustBeSigned := current && k.Trust == Trusted && !m.EitherKey
 	if o.Signed && mustBeUnsigned || !o.Signed && mustBeSigned {
 		b.Reportf(Signed, "%v in %s, of the key %v, has signed=%v", m, b.Name, k, o.Signed)

@@ -65,7 +65,9 @@ func (r *run) handleDelivery(b *mailbox, h host, d *client.Message, handle handl
 		return
 	}
 	if h.ahead == 0 {
-		b.CheckOpened(m, opened(d, nil))
+		o := opened(d, nil)
+		o.Running = h.program != nil
+		b.CheckOpened(m, o)
 	}
 	b.CheckDelivery(m, d.AfterGap)
 	r.countIf(h.ahead != 0, receivedOffClock)
