@@ -24,6 +24,7 @@ type HistoryOptions struct {
 	Mailbox string        // empty for the whole cluster
 	Since   time.Duration // how far to go back; the default and the maximum are [HistoryRetention]
 	Points  int           // about how many points are wanted at most; the default is 120, and the maximum is 250
+	Until   time.Time     // where the history ends, and from where Since counts; the default is now
 }
 
 // History is what the nodes have recorded. Its lists begin with the oldest item.
@@ -136,6 +137,9 @@ func (o HistoryOptions) request(now time.Time) *wire.HistoryGet {
 	points := int64(min(cmp.Or(max(o.Points, 0), 120), 250))
 	step := ((since-1)/(points*o.resolution()) + 1) * o.resolution()
 	until := now.Add(-recordedWithin).UnixMilli()
+	if !o.Until.IsZero() {
+		until = min(until, o.Until.UnixMilli())
+	}
 	from := (until - since) / step * step
 	return &wire.HistoryGet{Mailbox: o.Mailbox, FromMillis: from, UntilMillis: until, StepMillis: uint32(step)}
 }

@@ -110,3 +110,16 @@ func TestPrintedSettingsAreAccepted(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeOfDayIsItsLatestOccurrence(t *testing.T) {
+	t.Setenv("TZ", "Pacific/Auckland")
+	now := time.Date(2027, 1, 2, 12, 0, 0, 0, time.UTC) // There, it is 01:00 on the next day.
+	for text, want := range map[string]string{
+		"00:30": "2027-01-02 11:30:00", "1:30": "2027-01-01 12:30:00", "11:59:30 UTC": "2027-01-02 11:59:30",
+		"12:01Z": "2027-01-01 12:01:00", "23:00-11:00": "2027-01-02 10:00:00",
+	} {
+		if got, _, err := pastTime(text, now); err != nil || got.UTC().Format(time.DateTime) != want {
+			t.Errorf("%q: %v, %v", text, got, err)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -39,18 +40,39 @@ func Time(text string) (t time.Time, unclear bool, err error) {
 	return t, false, fmt.Errorf("%q is not a time like \"2027-01-31 18:00\" or 2027-01-31T18:00:00Z", text)
 }
 
-// Since reads the start of a period: a [Time], or a duration before now. It refuses an unclear time, because the wrong
-// guess would leave out an hour.
+// Since reads a limit of a past period: a [Time], a duration before now, or a time of day, which is its latest
+// occurrence. It refuses an unclear time, because the wrong guess would leave out an hour.
 func Since(text string) (time.Time, error) {
 	if ago, err := Span(text); err == nil {
 		return time.Now().Add(-ago), nil
 	}
-	t, unclear, err := Time(text)
+	t, unclear, err := pastTime(text, time.Now())
 	if unclear {
 		return time.Time{}, fmt.Errorf("%q: daylight saving time skips or repeats this time. Give it with its offset, "+
 			"like 2027-01-31T18:00:00+01:00", text)
 	}
 	return t, err
+}
+
+// timeOfDay matches the beginning of a time without a date.
+var timeOfDay = regexp.MustCompile(`^\s*\d\d?:\d\d`)
+
+// pastTime is [Time], but also reads a time of day as its latest occurrence up to now.
+func pastTime(text string, now time.Time) (t time.Time, unclear bool, err error) {
+	if !timeOfDay.MatchString(text) {
+		return Time(text)
+	}
+	// The date in the zone of the text is within a day of that in UTC.
+	for days := 1; days >= -2; days-- {
+		t, unclear, err = Time(now.UTC().AddDate(0, 0, days).Format(time.DateOnly) + " " + text)
+		if err != nil || !t.After(now) {
+			break
+		}
+	}
+	if _, zoneErr := localZone(); err != nil && zoneErr == nil {
+		err = fmt.Errorf("%q is not a time of day like 18:00 or \"18:00 UTC\"", text)
+	}
+	return t, unclear, err
 }
 
 // inZone returns when the clocks of a zone show the time that wall has in UTC. It tries the offsets of the day before

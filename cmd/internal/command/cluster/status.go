@@ -38,14 +38,15 @@ full. A node is in one of these states:
   stalled       running, but a write to its disk is hanging
 
 With --since, it also shows the past health, the changes of nodes and leaders, and the
-traffic, in UTC. The nodes keep 24 hours. The past does not affect the exit code.`
+traffic, in UTC. The nodes keep 24 hours. The past does not affect the exit code. A time
+of day is local, unless it ends with UTC. A shorter period is shown in shorter steps.`
 
 // NewStatusCommand returns the command "sealmq status".
 func NewStatusCommand(a *cli.App) *cobra.Command {
 	var past historyFlags
 	c := &cobra.Command{
 		Use: "status", Short: "Show the health of the cluster", Args: cobra.NoArgs, Long: statusHelp,
-		Example: "  sealmq status --since 12h",
+		Example: "  sealmq status --since 12h\n  sealmq status --since 03:10 --until 03:30",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := past.parse(cmd); err != nil {
 				return err
