@@ -20,8 +20,8 @@ const (
 type chart struct {
 	Title       string
 	Lines       []line
-	Top, Middle string   // the labels of the vertical axis
-	Times       []string // the labels of the horizontal axis
+	Top, Middle string      // the labels of the vertical axis
+	Times       []time.Time // the labels of the horizontal axis
 	Columns     []chartColumn
 }
 
@@ -49,9 +49,8 @@ func (a axis) band(from, until time.Time) band {
 	return band{scale * float64(from.Sub(a.from)), scale * float64(until.Sub(from))}
 }
 
-func (a axis) labels() []string {
-	middle := a.from.Add(a.until.Sub(a.from) / 2)
-	return []string{a.from.UTC().Format("15:04"), middle.UTC().Format("15:04"), a.until.UTC().Format("15:04 UTC")}
+func (a axis) labels() []time.Time {
+	return []time.Time{a.from, a.from.Add(a.until.Sub(a.from) / 2), a.until}
 }
 
 // A measure is one of the values that the charts show.

@@ -38,7 +38,7 @@ type activity struct {
 // timeline is the cluster's health and events of the last day.
 type timeline struct {
 	Strip     []healthSpan
-	Times     []string     // the labels of the strip
+	Times     []time.Time  // the labels of the strip
 	Incidents []healthSpan // the periods without full health, the newest first
 	Events    []timelineEvent
 	Hidden    int // incidents and events
@@ -49,6 +49,7 @@ type healthSpan struct {
 	band
 	Tone, Name string
 	Length     time.Duration
+	Continues  bool
 }
 
 type timelineEvent struct {
@@ -108,6 +109,7 @@ func timelineOf(h *admin.History) *timeline {
 		span := healthSpan{
 			HealthPeriod: p, band: day.band(p.From, p.Until), Tone: healths[p.Health].Tone,
 			Name: cmp.Or(healthNames[p.Health], p.Health), Length: max(p.Until.Sub(p.From), time.Second),
+			Continues: !p.Until.Before(h.Until),
 		}
 		t.Strip = append(t.Strip, span)
 		if p.Health != client.HealthOK {

@@ -22,6 +22,7 @@ func TestNewConsoleShowsAnEarlierOutage(t *testing.T) {
 	s.shows("/", "The records of n1 are missing")
 	s.shows("/?events=all", "n2 became unreachable, as seen by n3")
 	s.shows("/", "No quorum from")
+	s.shows("/", "so far, and not over")
 	check(t, c.Start(t.Context()))
 
 	s = newSite(t, sessionOf(c.connectAs("admin"), Operator))
@@ -46,7 +47,7 @@ func TestChartsShowWhatIsMissing(t *testing.T) {
 	if sent := c.Lines[0]; sent.Path != "M15.00 50.0L15.00 50.0M75.00 0.0L75.00 0.0" || sent.Now != "–" {
 		t.Errorf("the line is %+v", sent)
 	}
-	if c.Top != "20" || strings.Join(c.Times, " ") != "03:00 03:02 03:04 UTC" ||
+	if c.Top != "20" || !c.Times[1].Equal(points[2].Time) ||
 		c.Columns[1].Text != "Jan 1, 03:01:00 UTC\nNo record" || !strings.HasSuffix(c.Columns[2].Text, "in part") {
 		t.Errorf("the chart is %+v", c)
 	}

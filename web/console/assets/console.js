@@ -1,4 +1,4 @@
-// Refreshes the elements that have data-live, copies commands, and focuses the search on "/".
+// Refreshes the elements that have data-live, shows local times, copies commands, and focuses the search on "/".
 
 const refreshEvery = 5000
 /** A region is left alone for this long after the pointer has moved over one of its rows, links or buttons. */
@@ -10,6 +10,31 @@ let paused = false
 let updated = new Date()
 /** @type {{target: Element, at: number} | undefined} */
 let aimed
+
+/** @type {Intl.DateTimeFormatOptions} */
+const minute = { hour: '2-digit', minute: '2-digit', hourCycle: 'h23', timeZoneName: 'short' }
+/** @type {Record<string, Intl.DateTimeFormatOptions>} */
+const timeFormats = {
+  minute,
+  second: { ...minute, second: '2-digit' },
+  day: { ...minute, second: '2-digit', month: 'short', day: 'numeric' },
+  year: { ...minute, second: '2-digit', month: 'short', day: 'numeric', year: 'numeric' },
+}
+
+/**
+ * Shows the times of a page in the browser's zone. Each keeps its time in UTC as a tooltip.
+ * @param {Document} page
+ */
+function localizeTimes(page) {
+  for (const element of page.querySelectorAll('time')) {
+    const time = new Date(element.dateTime)
+    if (!time.getTimezoneOffset()) continue
+    element.title = element.textContent ?? ''
+    element.textContent = time.toLocaleString('en-US', timeFormats[element.dataset.format ?? 'year'])
+  }
+}
+
+localizeTimes(document)
 
 /**
  * Makes a node equal to a fresh one. Nodes that have not changed stay, and with them the scroll positions.
@@ -67,6 +92,7 @@ async function refresh() {
   if (paused) return
   if (response.type === 'opaqueredirect') return say(`${since}. Reload the page to sign in again.`, true)
   if (!response.ok) return say(`${since}. ${fresh.querySelector('h1')?.textContent ?? response.statusText}.`, true)
+  localizeTimes(fresh)
   let held = false
   for (const region of document.querySelectorAll('[data-live]')) {
     const replacement = fresh.getElementById(region.id)
