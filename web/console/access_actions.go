@@ -31,10 +31,13 @@ var (
 	whoField  = principalField("who").Required()
 	roleField = page.Enum("role", string(admin.Operator), string(admin.Viewer)).Required()
 	onlyWho   = []page.Field{whoField}
+
+	resourceField = page.Match("on", wire.NameBytes, `[A-Za-z0-9 ._*>/:@{}-]+`,
+		"the name of a mailbox, a pattern with * or >, or "+wire.OwnName).Required()
 )
 
 var accessActions = []action{
-	{"grant", administer, []page.Field{whoField, searchField("on").Required(),
+	{"grant", administer, []page.Field{whoField, resourceField,
 		page.Enum("may", grantActions...).Times(len(grantActions))}, to("/access"), planGrant},
 	{"revoke", administer, []page.Field{whoField, page.Match("id", 16, `[0-9a-f]{16}`, "a grant's id").Required()},
 		to("/access"), planRevoke},

@@ -82,6 +82,7 @@ func examples(t *testing.T, c *testCluster) []example {
 			"mailbox set shop overflow=drop-oldest", "selected>drop-oldest"},
 		{"purge", "mailbox=shop", true, true, "mailbox purge shop", "Deleted 2 messages."},
 		{"grant", "who=a.*&may=send&may=stat&on=b", false, true, "grant add 'a.*' send,stat b", ">a.*</th>"},
+		{"grant", "who=p.*&may=stat&on={self}", false, true, "grant add 'p.*' stat '{self}'", ">p.*</th>"},
 		{"revoke", "who=old&id=" + g.ID.String(), true, true, "grant rm " + g.ID.String(), "Revoked send from old"},
 		{"block", "who=thief", true, true, "block thief --yes", ">thief</th>"},
 		{"unblock", "who=thief", true, true, "unblock thief", "Nobody is blocked"},
