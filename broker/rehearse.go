@@ -98,7 +98,7 @@ func CheckMember(ctx context.Context, o Options) error {
 				return nil
 			}
 			return &ConfigError{Option: "node", Reason: fmt.Sprintf("%s reports that %s is not a member of its "+
-				"cluster. To add a node, run: sealmq node add", m.Node, o.Node)}
+				"cluster. To add a node, run: sealmq node add NAME=HOST:PORT", m.Node, o.Node)}
 		})
 	}
 	return asking.Wait()

@@ -180,8 +180,8 @@ func (c *Client) mailboxesByKey(ctx context.Context, next *Client) (own, done []
 }
 
 // reclaimHint is the hint for a mailbox that belongs to a key from before a rekey.
-const reclaimHint = "The mailbox still belongs to a key from before a rekey. To transfer it, run this on a host " +
-	"that has the saved former key: sealmq mailbox reclaim --yes"
+const reclaimHint = "The mailbox still belongs to a key from before a rekey. To take it over with its messages, run " +
+	"this on a host that has the saved former key: sealmq mailbox reclaim --yes"
 
 // checkKeysInCluster returns an error unless all the mailboxes store their private keys in the cluster.
 func (c *Client) checkKeysInCluster(ctx context.Context, names []string) error {
@@ -341,7 +341,7 @@ func (c *Client) DiscardUnreadable(ctx context.Context, mailbox string) (removed
 
 // newestKeyHint is for a client whose mailbox belongs to another key of its name.
 const newestKeyHint = "Copy identity.key or the credentials file from the host that has the newest key. If the key " +
-	"is lost, run: sealmq mailbox reclaim"
+	"is lost, take over the mailbox, which leaves its waiting messages unreadable: sealmq mailbox reclaim"
 
 // rekeyClocksWithin is how far the local clock may be from the nodes' when it dates a new identity key.
 const rekeyClocksWithin = time.Hour

@@ -144,8 +144,9 @@ func (c *Client) mayOwn() error {
 		e := errs.New(CodePermissionDenied, nil,
 			"%s has no permission to publish keys: an operator cannot own a mailbox that receives messages",
 			c.Principal())
-		e.Hint = "Create the mailbox as the identity that will receive from it: sealmq grant add NAME manage " +
-			"MAILBOX, then sealmq --as NAME mailbox create MAILBOX"
+		e.Hint = "The service that receives from a mailbox creates it, and so owns it. If it is new, first run: " +
+			"sealmq service add NAME --owns MAILBOX --out SERVICE_FILE. Then run: sealmq --context SERVICE_FILE " +
+			"mailbox create MAILBOX"
 		return e
 	}
 	return nil

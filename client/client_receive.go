@@ -484,7 +484,7 @@ func (c *Client) settle(key settleKey, op settleOp) {
 // died reports the death of a message, and returns it as an error. m and cause may be nil.
 func (c *Client) died(mailbox string, seq uint64, m *Message, cause error) error {
 	e := errs.New(CodeDead, cause, "message %d was moved to the dead-letter queue", seq)
-	e.Hint = "To redeliver it, run: sealmq dead requeue"
+	e.Hint = "To redeliver it, run: sealmq dead requeue MAILBOX NUMBER"
 	c.log.Error("a message was moved to the dead-letter queue", "seq", seq)
 	c.emit(Event{Kind: EventDead, Mailbox: mailbox, Message: m, Err: e})
 	return e

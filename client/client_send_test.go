@@ -371,7 +371,7 @@ func TestSendErrors(t *testing.T) {
 		code Code
 		hint string
 	}{
-		{"no such mailbox", alice, "nowhere", nil, CodeNotFound, "mailbox ls"},
+		{"no such mailbox", alice, "nowhere", nil, CodeNotFound, "mailbox create"},
 		{"not a name", alice, "No Such Name", nil, CodeBadRequest, ""},
 		{"no key yet", alice, "empty", nil, CodeNoKey, "Ask bob to run a receiver"},
 		{"too large", alice, "box", make([]byte, wire.BodyBytes+1), CodeTooLarge, ""},

@@ -193,7 +193,8 @@ func checkAddress(address string) error {
 // Save writes the context to path atomically. A crash leaves either the old file or the new file.
 func (c *Context) Save(path string) error {
 	if c.HasCredentials() || credentials.AreAt(path) {
-		return errors.New("context: credentials cannot be saved or replaced as a context; use: sealmq service update")
+		return errors.New("context: credentials cannot be saved or replaced as a context; use: sealmq service update " +
+			"FILE")
 	}
 	text, err := c.Marshal()
 	if err != nil {

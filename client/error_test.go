@@ -175,7 +175,7 @@ func TestRefusalNamesTheRight(t *testing.T) {
 		err := call()
 		if e := asErrorOrNil(err); e == nil || e.Code != CodePermissionDenied ||
 			e.Detail != "alice has no grant for "+action ||
-			!strings.Contains(e.Hint, "sealmq grant add alice "+action+" box") {
+			!strings.Contains(e.Hint, "grant add alice "+strings.Replace(action, "receive", "manage", 1)+" box") {
 			t.Errorf("%s: %v", action, err)
 		}
 	}
@@ -203,7 +203,7 @@ func TestMailboxWithoutRightToKeys(t *testing.T) {
 	operator := connect(t, f.optionsFor("operator/admin", id, keys))
 	_, err = operator.CreateMailbox(ctx, "box")
 	if e := asErrorOrNil(err); e == nil || e.Code != CodePermissionDenied || e.Outcome != Definite ||
-		!strings.Contains(e.Detail, "keys") || !strings.Contains(e.Hint, "--as NAME mailbox create") {
+		!strings.Contains(e.Detail, "keys") || !strings.Contains(e.Hint, "SERVICE_FILE mailbox create") {
 		t.Errorf("%v", err)
 	}
 	bob := f.client(t, "bob")
@@ -287,7 +287,7 @@ func TestCertificateIsMissing(t *testing.T) {
 	dir := t.TempDir()
 	cert, key := filepath.Join(dir, certificateFile), filepath.Join(dir, keyFile)
 	_, err := transport.CertificateFiles(cert, key)
-	if e := asErrorOrNil(err); e == nil || e.Code != CodeConfig || !strings.Contains(e.Hint, "sealmq id new") {
+	if e := asErrorOrNil(err); e == nil || e.Code != CodeConfig || !strings.Contains(e.Hint, "sealmq service add") {
 		t.Errorf("without both: %v", err)
 	}
 	if err := os.WriteFile(key, []byte("key"), 0o600); err != nil {

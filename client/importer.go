@@ -420,7 +420,8 @@ func (in *importer) safeAtLevel3(ctx context.Context, items []wire.StoredItem) (
 
 func needsLevel4(format string, seq uint64, hint string) error {
 	e := errs.New(CodeUnsupported, nil, "the upgrade is not finished: "+format, seq)
-	e.Hint = hint + " all nodes and have an operator run: sealmq upgrade finish --yes. Then import again"
+	e.Hint = hint + " all nodes, and when no rollback is needed, have an operator run: sealmq upgrade finish --yes. " +
+		"Then import again"
 	return e
 }
 

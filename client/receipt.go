@@ -152,7 +152,8 @@ func parseClusterReceipt(body []byte) (*Receipt, *refusal) {
 
 func refuseReceipt() *refusal {
 	e := errs.New(CodeConfig, nil, "this receiver does not accept receipts, and the mailbox contains one")
-	e.Hint = "Read it with sealmq receipt recv or another receiver of receipts, and use a separate mailbox for receipts"
+	e.Hint = "Consume it with sealmq receipt recv or another receiver of receipts, and use a separate mailbox for " +
+		"receipts"
 	return refuse(e, wire.NackRetryAfter, refusedDelay)
 }
 
@@ -163,7 +164,7 @@ func (r *reader) openSignedReceipt(ctx context.Context, m *Message) *refusal {
 	}
 	if m.ContentType != signedAckType {
 		e := errs.New(CodeConfig, ErrNotAReceipt, "")
-		e.Hint = "Read it with sealmq recv or another ordinary receiver, and use a separate mailbox for receipts"
+		e.Hint = "Consume it with sealmq recv or another ordinary receiver, and use a separate mailbox for receipts"
 		return refuse(e, wire.NackRetryAfter, refusedDelay)
 	}
 	proof, err := envelope.ParseReceipt(m.Body)

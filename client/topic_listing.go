@@ -7,6 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/transport"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -34,8 +35,7 @@ func (c *Client) listSubscribers(ctx context.Context, topic string) (list subscr
 	})
 	if err == nil && len(list.names) == 0 {
 		e := errs.New(CodeNotFound, nil, "the topic has no subscriber: no mailbox that you may send to matches it")
-		e.Hint = "A consumer subscribes by creating a matching mailbox. The publisher needs this grant: sealmq grant " +
-			"add " + errs.ShellWord(c.Principal()) + " send " + errs.ShellWord(topic)
+		e.Hint = advice.ForEmptyTopic(c.Principal(), topic, false)
 		return list, e
 	}
 	return list, errs.NotYet(err)

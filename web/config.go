@@ -63,7 +63,8 @@ func LoadConfig(path string) (*Config, error) {
 	c := &Config{Context: "context.toml", KeyFile: "web.key"}
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return nil, ConfigError{fmt.Errorf("%w. Create the configuration with: sealmq issuer new", err)}
+		return nil, ConfigError{fmt.Errorf("%w. Create the configuration with: sealmq issuer new NAME --people --out "+
+			"DIR --url URL", err)}
 	}
 	meta, err := toml.Decode(string(text), c)
 	if unknown := meta.Undecoded(); err == nil && len(unknown) > 0 {

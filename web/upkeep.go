@@ -28,8 +28,8 @@ func (s *Server) upkeep(ctx context.Context, ready func()) error {
 		case errors.As(err, new(ConfigError)):
 			return err
 		case code == client.CodeUnsupported:
-			return ConfigError{fmt.Errorf("accounts need feature level 4. Upgrade all nodes, and then run "+
-				"sealmq upgrade finish: %w", err)}
+			return ConfigError{fmt.Errorf("accounts need feature level 4. Upgrade all nodes, and when you need no "+
+				"rollback, run sealmq upgrade finish: %w", err)}
 		case code == client.CodeUnauthenticated, code == client.CodeWrongCluster:
 			return ConfigError{fmt.Errorf("the cluster does not accept %s: %w", s.pages.Issuer.Principal(), err)}
 		}
@@ -88,8 +88,8 @@ func (s *Server) announce(ctx context.Context) error {
 	}
 	if i := slices.IndexFunc(known.Items, func(a wire.Account) bool { return a.Methods != 0 }); i >= 0 {
 		if _, err := s.pages.Accounts.Read(ctx, known.Items[i].Name); errors.Is(err, account.ErrSeal) {
-			s.log.Error("web.key does not open an account. Put your copy of the key in place. If the key is lost, run "+
-				"sealmq account reset for each account", "account", known.Items[i].Name)
+			s.log.Error("web.key does not open an account. Put your copy of the key in place. If the key is lost, "+
+				"delete the credentials of each account with sealmq account reset", "account", known.Items[i].Name)
 		}
 	}
 	return own.Note(ctx, &wire.IssuerNote{URL: s.config.URL})
@@ -122,7 +122,8 @@ func (s *Server) checkMove(ctx context.Context, previous string) error {
 	default:
 		return ConfigError{fmt.Errorf("url was %s, and passkeys work only at the host name for which they were made. "+
 			"The change would end the passkeys of: %s. To go on, add previous_url = %q to web.toml. Whoever has no "+
-			"password then needs: sealmq account reset NAME", previous, list, previous)}
+			"password then needs an invitation that replaces the passkeys: sealmq account reset "+
+			"NAME", previous, list, previous)}
 	}
 	return nil
 }

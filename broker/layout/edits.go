@@ -26,7 +26,7 @@ func Add(l *Layout, name, peer, client, zone string) (*Layout, error) {
 	case n != nil && stays(n) && n.Peer == peer && n.Client == client:
 		return l, nil
 	case n != nil && n.State == storage.NodeAdded:
-		return refuse("%s was added with the address %s. To correct that, first run: sealmq node rm %[1]s",
+		return refuse("%s was added with the address %s. To correct that, first remove it: sealmq node rm %[1]s",
 			name, n.Client)
 	case n != nil && stays(n):
 		return refuse("the node at %s already has the name %s: choose another name", n.Client, name)
@@ -179,7 +179,7 @@ func Cancel(l *Layout, name string) (*Layout, error) {
 	case n == nil:
 		return unknown(name)
 	case n.State == storage.NodeAdded:
-		return refuse("%s is not being removed. To take back its addition, run: sealmq node rm %[1]s", name)
+		return refuse("%s is not being removed. To take back its addition, remove it: sealmq node rm %[1]s", name)
 	case stays(n):
 		return l, nil
 	case !present(n):

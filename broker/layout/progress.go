@@ -173,13 +173,15 @@ func (p *planner) nodeWaitsFor(n *Node, coming []int, groups []string) string {
 		return fmt.Sprintf("it has not connected: start it, and check that the other nodes can reach %s. If it is "+
 			"running, their logs say why they refuse it, for example because it belongs to another cluster", n.Peer)
 	case !s.Answers && n.Lost && n.State != storage.NodeForced:
-		return fmt.Sprintf("a recovery has given up its data: reseed it, or run: sealmq node rm %s --force", n.Name)
+		return fmt.Sprintf("a recovery has given up its data: reseed it, or remove it: sealmq node rm %s "+
+			"--force", n.Name)
 	case !s.Answers && n.State == storage.NodeMember && len(coming) == 0:
 		return ""
 	case !s.Answers && n.State == storage.NodeJoining && s.Seeding && s.SilentFor < installWithin:
 		return "it is copying the control group"
 	case !s.Answers && n.State != storage.NodeForced && (stays(n) || len(held) == 0):
-		return fmt.Sprintf("it does not respond: start it, or if it is dead, run: sealmq node rm %s --force", n.Name)
+		return fmt.Sprintf("it does not respond: start it, or if it is dead, remove it: sealmq node rm %s "+
+			"--force", n.Name)
 	case n.State == storage.NodeJoining && s.Full:
 		return "its disk is too small or nearly full: free some space, or remove the node"
 	case n.State == storage.NodeJoining:
@@ -190,7 +192,7 @@ func (p *planner) nodeWaitsFor(n *Node, coming []int, groups []string) string {
 		return "all groups must confirm that they do not need it; " + about(p.neededBy(n.Name))
 	case n.State == storage.NodeLeaving && s.Seeding:
 		return fmt.Sprintf("it cannot destroy its keys before it has copied the control group. If that does not "+
-			"finish, stop it and run: sealmq node rm %s --force", n.Name)
+			"finish, stop it and remove it: sealmq node rm %s --force", n.Name)
 	case n.State == storage.NodeForced:
 		return "its removal is being recorded"
 	case !stays(n):

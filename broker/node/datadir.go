@@ -236,8 +236,8 @@ func noNode(dir string) error {
 			Reason: "is missing, and the other files cannot be read without it"}
 	}
 	return &DataError{Path: dir,
-		Reason: "contains no node; create one with: sealmq init. To rebuild a node that has lost its data, run: " +
-			"sealmq reseed"}
+		Reason: "contains no node; create one with: sealmq init. To replace the lost data of a node with a copy from " +
+			"the others, run: sealmq reseed --config FILE"}
 }
 
 // takeLock locks the directory for as long as this process uses it.

@@ -158,7 +158,8 @@ func (g *Group) announceTime() {
 		log.Warn("cluster time was set back to match the clocks of the nodes", "by", -step.Round(time.Second))
 	case now.HeldMillis > before.HeldMillis:
 		log.Warn("clocks jumped forward; the jump does not expire messages or make them due until the clocks have "+
-			"agreed for 5 minutes. If the clocks are correct, end the hold with: sealmq clock confirm",
+			"agreed for 5 minutes. If the clocks are correct, end the hold, which deletes the messages that have "+
+			"expired: sealmq clock confirm",
 			"by", step.Round(time.Second))
 	default:
 		log.Info("cluster time is confirmed")

@@ -125,7 +125,7 @@ func (g *Mail) countDead(rows storage.Reader) error {
 	}
 	g.dead.Store(&dead)
 	if dead.Soon > 0 && g.MustLead() == nil {
-		g.node.log.Warn("dead letters will expire within a day; list or requeue them with: sealmq dead",
+		g.node.log.Warn("dead letters will expire within a day; list them with: sealmq dead ls MAILBOX",
 			"group", g.id, "messages", dead.Soon, "mailboxes", dead.MailboxesSoon)
 	}
 	return nil

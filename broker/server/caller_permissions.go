@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/idmap"
 	"github.com/sealmq/sealmq/internal/sys/prefetch"
@@ -339,6 +340,8 @@ type denial struct {
 
 func (d *denial) Unwrap() error { return d.error }
 
+const useAnotherIdentity = "To make changes, " + advice.AsOperator + " To send or receive, " + advice.AsService
+
 // denied returns the error for a missing permission. Its text names the principal and the actions, but not the
 // resource.
 func (c *caller) denied(actions wire.Actions, resource string) error {
@@ -348,14 +351,14 @@ func (c *caller) denied(actions wire.Actions, resource string) error {
 	err := refusal(wire.CodePermissionDenied, "%s has no grant for %s", c.principal, actions)
 	switch {
 	case c.isOperator():
-		err = &hinted{err, "Operators cannot send or receive, regardless of grants: act as a service with --as NAME"}
+		err = &hinted{err, "Operators cannot send or receive, regardless of grants, so " + advice.AsService}
 	case strings.HasPrefix(c.principal, machine.ViewerPrefix):
-		err = &hinted{err, "A viewer only reads, regardless of grants: act as an operator or a service with --as NAME"}
+		err = &hinted{err, "A viewer only reads, regardless of grants. " + useAnotherIdentity}
 	case c.hasRole():
 		err = &hinted{refusal(wire.CodePermissionDenied, "%s is a viewer, and lacks %s", c.principal, actions),
 			"An operator can change the role: sealmq account set NAME --role operator"}
 	case !machine.IsService(c.principal):
-		err = &hinted{err, "An issuer only signs people in: act as an operator or a service with --as NAME"}
+		err = &hinted{err, "An issuer only signs people in. " + useAnotherIdentity}
 	}
 	return &denial{err, actions, resource}
 }
@@ -368,7 +371,7 @@ func notOwner(detail string) error {
 
 // notOperator rejects a request that only operators may make. The audit log stores detail.
 func notOperator(detail string) error {
-	return &hinted{refusal(wire.CodePermissionDenied, "%s", detail), "Act as an operator: sealmq --as admin ..."}
+	return &hinted{refusal(wire.CodePermissionDenied, "%s", detail), "To do this, " + advice.AsOperator}
 }
 
 // query selects a page of the mailboxes that a principal may see. These are the mailboxes on which it has stat or the

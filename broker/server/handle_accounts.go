@@ -37,7 +37,7 @@ func handleAccountChange(r *request, m *wire.AccountChange) (wire.Message, error
 	}
 	if p, err := r.server.control.Rows().Person(m.Name); err == nil && m.Action == wire.AccountAdd && p.ID != m.ID {
 		return nil, &hinted{refusal(wire.CodeExists, "%s already has an account", m.Name),
-			"For a new invitation, reset the account: sealmq account reset " + m.Name}
+			"To delete its credentials and get a new invitation, run: sealmq account reset " + m.Name}
 	}
 	command := machine.PersonPut{
 		Principal: r.principal, Action: machine.PersonAction(m.Action), Name: m.Name, ID: m.ID,

@@ -104,7 +104,7 @@ func changedRanges(former []netip.Prefix, m *wire.AddressChange) ([]netip.Prefix
 	if len(left) == 0 {
 		return nil, &hinted{
 			refusal(wire.CodePreconditionFailed, "without its last range, %s could connect from anywhere", m.Subject),
-			"Add the new range first. To allow every address, run: sealmq address rm NAME --all",
+			"Add the new range first. To remove the rule and allow every address, run: sealmq address rm NAME --all",
 		}
 	}
 	return left, nil

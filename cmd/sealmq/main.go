@@ -64,6 +64,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		p = misused(command, p)
 	} else {
 		p = a.SuggestName(command, p)
+		p.Hint = a.FitHint(p.Hint)
 	}
 	if !p.Silent {
 		a.Out.Problem(p)

@@ -47,7 +47,7 @@ func TestScripts(t *testing.T) {
 		Cmds: clitest.Commands{
 			"lasts": lasts, "aged": aged, "ended": endedCertificate, "printed": printed,
 			"weaken": weaken, "rewrite": rewrite, "hosts": certificateHosts,
-			"unmarked": unmarked, "scrapes": scrapes,
+			"unmarked": unmarked, "follow": follow, "scrapes": scrapes,
 		},
 	})
 }

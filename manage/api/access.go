@@ -94,9 +94,9 @@ func pinTable(p *Page, items []Pin) {
 	})
 	for _, d := range items {
 		if d.Blocked && d.Key == "" {
-			p.Line("%s is blocked. To unblock it: sealmq trust rm %[1]s", d.Name)
+			p.Line("%s is blocked. To remove the block: sealmq trust rm %[1]s", d.Name)
 		} else if d.Blocked {
-			p.Line("%s is blocked. To unblock it: sealmq trust accept %[1]s FINGERPRINT", d.Name)
+			p.Line("%s is blocked. To unblock it and replace its key: sealmq trust accept %[1]s FINGERPRINT", d.Name)
 		}
 	}
 }

@@ -237,10 +237,11 @@ func TimeStateOf(s *client.Status) TimeState {
 func (t TimeState) warn(p *Page) {
 	if t.AheadSeconds > 0 {
 		p.Line("the cluster's time is %s ahead of the nodes' clocks. If the clocks are right, finish any upgrade and "+
-			"set it back with: sealmq clock confirm", human.Span(t.AheadSeconds))
+			"set it back, which deletes nothing: sealmq clock confirm", human.Span(t.AheadSeconds))
 	} else if t.HeldSeconds > 0 {
 		p.Line("the clocks jumped forward by %s: expiry, delays and scheduled backups are paused until the clocks "+
-			"have agreed for 5 minutes. If the clocks are correct, resume now with: sealmq clock confirm",
+			"have agreed for 5 minutes. If the clocks are correct, resume now, which deletes the messages that have "+
+			"expired: sealmq clock confirm",
 			human.Span(t.HeldSeconds))
 	}
 }
@@ -483,7 +484,7 @@ func (d Capacity) Render(p *Page) {
 		human.Bytes(d.MessageBytes), human.Count(d.RoomMessages))
 	p.Line("a new mailbox with its keys takes about %s on each node of its group", human.Bytes(d.MailboxBytes))
 	if len(d.Nodes)+len(d.Unknown) < d.MostNodes {
-		p.Line("with %d copies of each mail group, the cluster can grow to %d nodes: sealmq node add",
+		p.Line("with %d copies of each mail group, the cluster can grow to %d nodes: sealmq node add NAME=HOST:PORT",
 			d.Copies, d.MostNodes)
 	} else {
 		p.Line("with %d copies of each mail group, more than %d nodes add no space. "+

@@ -209,7 +209,8 @@ func (d NodeList) renderNode(p *Page, n NodeItem) {
 		p.Line("%s: it has not responded for %s. In %s, other nodes take its groups if they can", n.Node,
 			human.Span(n.SilentSeconds), human.Span(left))
 	default:
-		p.Line("%s: it has not responded for %s. Start it, or if it is dead, run: sealmq node rm %[1]s --force", n.Node,
+		p.Line("%s: it has not responded for %s. Start it, or if it is dead, remove it: sealmq node rm %[1]s "+
+			"--force", n.Node,
 			human.Span(n.SilentSeconds))
 	}
 }

@@ -136,8 +136,9 @@ func (d MailboxDetails) Render(p *Page) {
 		p.Line("unfinished uploads: %s. To list them: sealmq upload ls %s", human.Bytes(int64(d.UploadBytes)), d.Name)
 	}
 	if d.Unreadable > 0 {
-		p.Line("unreadable: %s, sealed to lost keys. If the lost identity's file turns up: sealmq mailbox reclaim "+
-			"--former-key FILE --yes. To delete them: sealmq mailbox discard %s", count(d.Unreadable), d.Name)
+		p.Line("unreadable: %s, sealed to lost keys. If the lost identity's file turns up, take over its keys: "+
+			"sealmq mailbox reclaim --former-key FILE --yes. To delete them: sealmq mailbox discard "+
+			"%s", count(d.Unreadable), d.Name)
 	}
 	if d.LifeUnsigned {
 		p.Line("messages expire after 14 days, because the key of %s has not signed the TTL. As %[1]s, run: "+
@@ -340,8 +341,8 @@ func (d Imported) Render(p *Page) {
 	})
 	for _, it := range d.Items {
 		if len(it.Unmatched) > 0 {
-			p.Line("%s has %s scheduled message(s) that are not in the export. "+
-				"If they were cancelled in the old cluster, run:",
+			p.Line("%s has %s scheduled message(s) that are not in the export. If they were cancelled in the old "+
+				"cluster, delete them:",
 				it.Mailbox, count(len(it.Unmatched)))
 			p.Line("  sealmq scheduled cancel %s %s", it.Mailbox, strings.Trim(fmt.Sprint(it.Unmatched), "[]"))
 		}

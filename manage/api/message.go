@@ -256,7 +256,8 @@ func (d DeadMoved) Verb() string {
 func (d DeadMoved) Notes() (lines []string) {
 	if d.Expired > 0 {
 		lines = append(lines, "past their sealed expiry time: "+count(d.Expired),
-			"  Ordinary receivers return these messages for a minute each time. Stop those receivers, then run:",
+			"  Ordinary receivers return these messages for a minute each time. Stop those receivers, then print and "+
+				"delete the messages:",
 			"  sealmq recv "+d.Mailbox+" --expired --wait 2m",
 			"  To process them, use work --expired, sidecar --push-expired, or client.Expired in Go.")
 	}

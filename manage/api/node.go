@@ -80,8 +80,8 @@ func (d Recover) Render(p *Page) {
 		return
 	}
 	if d.Alone {
-		p.Line("start %s now: it continues alone with this data. "+
-			"Run sealmq reseed on all other nodes before you start them",
+		p.Line("start %s now: it continues alone with this data. Before you start the other nodes, replace their "+
+			"data with sealmq reseed",
 			d.Node)
 		return
 	}
@@ -112,7 +112,7 @@ func (d Recover) renderSteps(p *Page) {
 	case elsewhere:
 		p.Line("start %s now. Then stop the next node that is named above, and run this command there", d.Node)
 	case recovered:
-		p.Line("start %s now. Then reseed each lost node, or run: sealmq node rm NAME --force", d.Node)
+		p.Line("start %s now. Then reseed each lost node, or remove it: sealmq node rm NAME --force", d.Node)
 	default:
 		p.Line("start %s now: every group has a quorum without the lost nodes, so no entry was changed", d.Node)
 	}
@@ -266,7 +266,8 @@ type DevWeb struct {
 func (d *DevWeb) Render(p *Page) {
 	p.Line("\nsealmq-web runs at %s, with its settings in %s and its log in %s.", d.URL, d.Config, d.Log)
 	if d.Invitation == "" {
-		p.Line("Sign in as %q. For a new invitation: sealmq --as admin account reset %[1]s", d.Account)
+		p.Line("Sign in as %q. To delete its credentials and get a new invitation, run as an operator: sealmq "+
+			"account reset %[1]s", d.Account)
 		return
 	}
 	p.Line("Open this invitation to choose how you sign in as %q:\n%s", d.Account, d.Invitation)

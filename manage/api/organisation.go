@@ -141,7 +141,8 @@ func (d OrganisationStatus) Render(p *Page) {
 	}
 	p.Line("%d of %d services are signed", d.Services-len(d.Unsigned), d.Services)
 	if len(d.Unsigned) > 0 {
-		p.Line("\nGet the KEY of each of these from its own host, with sealmq id show --key:")
+		p.Line("\nGet the KEY of each of these from its own host, with sealmq id show --key. It replaces any other " +
+			"key:")
 	}
 	for _, name := range d.Unsigned {
 		p.Line("  sealmq org sign %s KEY", name)
@@ -157,20 +158,22 @@ func (d OrganisationStatus) Render(p *Page) {
 	}
 	for _, u := range d.Untitled {
 		if u.Blocked {
-			p.Line("  # %s is removed or blocked. If nobody needs %s, use sealmq mailbox rm,", u.Owner, u.Resource)
-			p.Line("  # or sealmq mailbox erase for a certified erasure")
+			p.Line("  # %s is removed or blocked. If nobody needs %s, delete it with sealmq mailbox "+
+				"rm,", u.Owner, u.Resource)
+			p.Line("  # or for a certified erasure, sealmq mailbox erase")
 		} else {
 			p.Line("  %s   # %d mailbox(es)", u.Command, u.Mailboxes)
 		}
 	}
 	if len(d.NotRenewed) > 0 {
-		p.Line("\nThese statements are not in the register, so they will expire. Sign those that are right:")
+		p.Line("\nThese statements are not in the register, so they will expire. Sign those that are right, which " +
+			"replaces a key or confirms an owner, and withdraw the others:")
 	}
 	for _, s := range d.NotRenewed {
 		if s.Owns == "" {
 			p.Line("  sealmq org sign %s KEY", s.Name)
 		} else {
-			p.Line("  sealmq org title|withdraw '%s' '%s'", s.Name, s.Owns)
+			p.Line("  sealmq org title '%s' '%s'", s.Name, s.Owns)
 		}
 	}
 	if len(d.FormerKey) > 0 {

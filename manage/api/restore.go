@@ -153,7 +153,8 @@ func (d Rights) renderAddresses(p *Page) {
 		addressTable(p, d.Addresses)
 	}
 	if len(d.Accounts) > 0 {
-		p.Line("accounts: %d. For one that needs a reset, run: sealmq account reset NAME", len(d.Accounts))
+		p.Line("accounts: %d. To delete the credentials of one and invite it again, run: sealmq account reset "+
+			"NAME", len(d.Accounts))
 		AccountList{Items: d.Accounts}.Render(p)
 	}
 }
@@ -309,9 +310,10 @@ func (d BackupExported) Render(p *Page) {
 	rows.add(true, "fingerprint", "%s", d.Signer)
 	p.Table(nil, rows)
 	d.Omitted.renderOmitted(p)
-	p.Line("\nGive the file to the owner, and send the fingerprint over a trusted channel. The owner runs one of:")
-	p.Line("  sealmq --as %s import %s --signer %s", d.Owner, d.File, d.Signer)
-	p.Line("  sealmq --as %s unpack %s --signer %s --out DIR", d.Owner, d.File, d.Signer)
+	p.Line("\nGive the file to the owner, and send the fingerprint over a trusted channel. With its own credentials, " +
+		"the owner runs one of:")
+	p.Line("  sealmq import %s --signer %s", d.File, d.Signer)
+	p.Line("  sealmq unpack %s --signer %s --out DIR", d.File, d.Signer)
 	p.Line("Later erasures do not affect this file, so delete it after use.")
 	p.Line("A deletion can be undone for %d days after the last backup that precedes it.", d.UndoDays)
 }

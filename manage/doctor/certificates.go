@@ -84,7 +84,8 @@ func (d *diagnosis) clientCertificates() {
 				"files: sealmq renew --unattended " + c.Principal
 		}
 		d.add(kind, c.Principal, "the certificate %s at %s, and %s%s", ends, moment(c.UntilMillis), lacks, more).
-			next("on the host with the CA keys: %s. If the certificate is unused: sealmq renew --retire %s",
+			next("on the host with the CA keys: %s. If the certificate is unused, stop its renewals: sealmq renew "+
+				"--retire %s",
 				renew, c.Principal)
 	}
 }

@@ -39,10 +39,10 @@ func explainCheck(c client.MailboxCheck, explained wire.Troubles) findings {
 			f.describeRefusal(c.Unsigned, f.Next)
 		}
 		if blocked, is := errors.AsType[blockedOwnerError](c.Unsigned); is {
-			f.next("if its keys were replaced, run with the new file: sealmq mailbox reclaim --yes. Otherwise, "+
-				"to bring %s back, see: sealmq service rm --help", blocked.owner)
+			f.next("if its keys were replaced, take over the mailbox with the new file: sealmq mailbox reclaim "+
+				"--yes. Otherwise, to bring %s back, see: sealmq service rm --help", blocked.owner)
 		}
-		f.Next += ". If nobody needs the mailbox or its messages: sealmq mailbox rm " + c.Name +
+		f.Next += ". If nobody needs the mailbox or its messages, delete them: sealmq mailbox rm " + c.Name +
 			". For a certified erasure, use sealmq mailbox erase instead"
 	} else if !c.SignatureEnds.IsZero() || troubles&wire.TroubleSignatureEnding != 0 {
 		f := e.cause("signature_ending", true, "the owner's signed name or title expires soon",

@@ -110,6 +110,8 @@ func Diagnose(f *Facts) []Finding {
 		next := "once that is resolved, run again: sealmq doctor"
 		if strings.HasSuffix(why, isNoOperator) {
 			next = "this is normal for a service. To check the nodes too, ask an operator to run: sealmq doctor"
+		} else if why == needsOperator || strings.HasPrefix(why, string(client.CodePermissionDenied)) {
+			next = "to include this check, ask an operator to run: sealmq doctor"
 		}
 		d.add(notChecked, what, "%s", why).next("%s", next)
 	}

@@ -41,7 +41,11 @@ func Status(ctx context.Context, c *client.Client) (*client.Status, error) {
 	return s, err
 }
 
-const isNoOperator = " is not an operator, and only operators may inspect nodes"
+// These reasons for an omitted check are no fault, so the reader has nothing to resolve.
+const (
+	isNoOperator  = " is not an operator, and only operators may inspect nodes"
+	needsOperator = "this check requires an operator"
+)
 
 // AskCluster queries the cluster and adds the results. If a group has no leader, it skips queries that need one.
 func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
@@ -83,7 +87,6 @@ func (f *Facts) askNodes(ctx context.Context, c *client.Client) {
 	var err error
 	f.Keys, err = c.KeyStatus(ctx)
 	f.failed("keys", err)
-	const needsOperator = "this check requires an operator: sealmq --as admin doctor"
 	errs := make([]error, len(f.Status.Nodes))
 	var asked sync.WaitGroup
 	for i, n := range f.Status.Nodes {

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
@@ -20,6 +21,9 @@ type Security struct {
 	Names      *Names // nil below feature level 4
 
 	OperatorJobs []string // the principals of programs that are operators
+
+	// Issued has the principals to which the CAs on this machine have issued a certificate, and when they did.
+	Issued map[string]time.Time
 }
 
 // levelPeople is the feature level from which a cluster has accounts and signed names.

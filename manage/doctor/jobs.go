@@ -15,9 +15,9 @@ const formerVerifyJob = "operator/verify"
 
 // ReplaceVerifyJob returns the steps that turn a verify job with an operator's identity into a verifier.
 func ReplaceVerifyJob(principal string) string {
-	return fmt.Sprintf("once all nodes are upgraded, run: sealmq block %s; sealmq renew --retire %[1]s. Then delete "+
-		"its directory in id/ and /etc/sealmq-verify/*.key, and run sealmq job install verify or "+
-		"sealmq kubernetes secrets", principal)
+	return fmt.Sprintf("once all nodes are upgraded, end its access and its renewals: sealmq block %s; sealmq renew "+
+		"--retire %[1]s. Then delete its directory in id/ and /etc/sealmq-verify/*.key, and run sealmq job install "+
+		"verify or sealmq kubernetes secrets", principal)
 }
 
 // findOperatorJobs returns the operators that are programs, unless they are blocked. A retired certificate still

@@ -152,9 +152,9 @@ func (e *explanation) handedBack() {
 		return
 	}
 	advice := "check the receiver's log. The receiver may be unable to open large, compressed or shared bodies, or " +
-		"expired messages. sealmq recv %[1]s --expired opens all of these. For a receipt, use sealmq receipt recv"
+		"expired messages. To look at the messages without consuming them: sealmq peek %[1]s"
 	if e.takesReceipts() {
-		advice = "read receipts with sealmq receipt recv %[1]s, and other messages with sealmq recv %[1]s. Each " +
+		advice = "consume receipts with sealmq receipt recv %[1]s, and other messages with sealmq recv %[1]s. Each " +
 			"returns the other kind, so use this mailbox only for receipts"
 	}
 	deliveries := ""
@@ -183,12 +183,14 @@ func (e *explanation) ready() {
 	case e.Unreadable > 0:
 		e.cause("keys_lost", true, "messages are sealed to keys that are lost", "%s message(s) cannot be opened",
 			count(e.Unreadable)).
-			next("if you find the lost identity's file, run: sealmq mailbox reclaim --former-key FILE --yes. "+
-				"Otherwise restore a copy of its keyring, or delete the messages: sealmq mailbox discard %s", e.Name)
+			next("if you find the lost identity's file, take over its keys: sealmq mailbox reclaim --former-key FILE "+
+				"--yes. Otherwise restore a copy of its keyring, or delete the messages: sealmq mailbox discard "+
+				"%s", e.Name)
 	case e.Keyless > 0:
 		advice := "as %[1]s, on a host that has the keys: sealmq mailbox set %[2]s keys=cluster"
 		if e.takesReceipts() {
-			advice = "ordinary receivers do not get receipts: use sealmq receipt recv %[2]s. Otherwise, " + advice
+			advice = "ordinary receivers do not get receipts: consume them with sealmq receipt recv %[2]s. " +
+				"Otherwise, " + advice
 		}
 		e.cause("no_key", true, "no receiver has the key", "%d receiver(s) cannot open %s of %s", e.Receivers,
 			count(e.Keyless), waits).
@@ -202,12 +204,7 @@ func (e *explanation) ready() {
 		e.cause("lease_limit", late, "the mailbox has reached its limit of leased messages", "%s", waits).
 			next("make receivers acknowledge sooner, or reduce their prefetch")
 	case e.Receivers == 0:
-		recv := "recv"
-		if e.takesReceipts() {
-			recv = "receipt recv"
-		}
-		e.cause("no_receiver", late, "no receiver is requesting messages", "%s", waits).
-			next("start the service %q, or run on its host: sealmq %s %s", e.Shown.Owner, recv, e.Name)
+		e.cause("no_receiver", late, "no receiver is requesting messages", "%s", waits).Next = e.adviseReceiver()
 	case e.hasOnlySilentReceivers():
 	default:
 		e.cause("receivers_busy", late, "all receivers are busy and have reached their prefetch limit",
@@ -215,6 +212,22 @@ func (e *explanation) ready() {
 			e.Receivers, waits).
 			next("start more receivers. If such waits are normal: sealmq mailbox set %s target-age=TIME", e.Name)
 	}
+}
+
+// adviseReceiver says who must receive. If no message has ever left the mailbox, a sender may have created it.
+func (e *explanation) adviseReceiver() string {
+	if e.takesReceipts() {
+		return fmt.Sprintf("start the service %q, or save and remove the receipts on its host: sealmq receipt recv %s",
+			e.Shown.Owner, e.Name)
+	}
+	next := fmt.Sprintf("start the service %q, which owns the mailbox. To list the messages: sealmq peek %s",
+		e.Shown.Owner, e.Name)
+	if e.Shown.NextSeq == e.Ready+1 {
+		next += fmt.Sprintf("\nif %q only sends, no other service can ever open these messages. Let the receiver "+
+			"create the mailbox instead. First delete it with its messages: sealmq mailbox rm %s",
+			e.Shown.Owner, e.Name)
+	}
+	return next
 }
 
 // others accounts for the messages that are not ready.
@@ -227,8 +240,9 @@ func (e *explanation) others() {
 			"message %d has failed %d time(s) in %d deliveries and becomes a dead letter after %d failures",
 			e.Seq, e.Failures, e.Attempts,
 			e.setting(wire.SettingFailures)).
-			next("check the receiver's log, also for a refused sender. If the handler needs more time: "+
-				"sealmq mailbox set %s lease=TIME", e.Name)
+			next("as %s, read the message's last error: sealmq peek %s %d. If it has none, check the receiver's log, "+
+				"also for a refused sender. If the handler needs more time: sealmq mailbox set %[2]s lease=TIME",
+				e.Shown.Owner, e.Name, e.Seq)
 	}
 	if e.Leased > 0 {
 		late := e.Troubles&wire.TroubleTooOld != 0 && e.HeldMillis > 0
@@ -252,7 +266,8 @@ func (e *explanation) others() {
 	}
 	if e.Dead > 0 {
 		e.cause("dead", true, "messages are in the dead-letter queue", "%s dead letter(s)", count(e.Dead)).
-			next("sealmq dead ls %s", e.Name)
+			next("sealmq dead ls %s. As %s, read the last error of one: sealmq dead show %[1]s NUMBER. "+
+				"When its cause is fixed: sealmq dead requeue %[1]s --all", e.Name, e.Shown.Owner)
 	}
 }
 
@@ -295,7 +310,8 @@ func (e *explanation) senders() {
 		e.cause("uploads", false, "unfinished uploads use space",
 			"%s in pieces of large messages that have not been completed",
 			human.Bytes(int64(e.Shown.UploadBytes))).
-			next("sealmq upload ls %s; if a sender has abandoned its upload: sealmq upload discard %[1]s NUMBER --yes",
+			next("sealmq upload ls %s; to delete one that its sender has abandoned: sealmq upload discard %[1]s "+
+				"NUMBER --yes",
 				e.Name)
 	}
 	if e.LifeUnsigned {
@@ -308,7 +324,8 @@ func (e *explanation) senders() {
 			"the owner's key has not signed keys-last").
 			next("as %s: sealmq mailbox set %s keys-last=%s", e.Shown.Owner, e.Name, chosen.Text())
 	}
-	publish := fmt.Sprintf("as %s: sealmq recv %s", e.Shown.Owner, e.Name)
+	publish := fmt.Sprintf("start the service %s, or run as that service: sealmq mailbox create %s --ensure",
+		e.Shown.Owner, e.Name)
 	if e.Shown.RecordVersion == 0 {
 		e.cause("no_keys_published", true, "the mailbox cannot accept messages yet",
 			"the owner has not published any keys").Next = publish

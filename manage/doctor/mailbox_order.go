@@ -22,7 +22,7 @@ func (e *explanation) heldKeys() {
 			summary = "a dead letter holds up the strictly ordered mailbox"
 		}
 		e.cause("held_key", true, summary, "dead letter %s%s", describeHold(k), deadlines[k.Seq]).
-			next("to retry it: sealmq dead requeue %s %d; to skip it: sealmq dead discard %[1]s %[2]d --yes", e.Name,
+			next("to retry it: sealmq dead requeue %s %d; to delete it: sealmq dead discard %[1]s %[2]d --yes", e.Name,
 				k.Seq)
 	}
 	if more := order.HeldKeys - min(order.HeldKeys, uint64(len(order.Held))); more > 0 {

@@ -248,8 +248,9 @@ func (s *Service) noteUnsignedKey(signed [32]byte) {
 }
 
 // SettleSuccessor says what to do about [Service.UnsignedKey].
-const SettleSuccessor = "compare the key with sealmq id show on the service's host. If it is the same, run sealmq " +
-	"service update FILE or sealmq org sign. Otherwise a thief may have rekeyed: sealmq service update FILE --stolen"
+const SettleSuccessor = "compare the key with sealmq id show on the service's host. If it is the same, sign it in " +
+	"place of the former key with sealmq service update FILE or sealmq org sign. Otherwise a thief may have rekeyed, " +
+	"so block the service and replace its keys: sealmq service update FILE --stolen"
 
 // Unsigned returns the names of the services that are not signed.
 func (n *Names) Unsigned() []string { return n.where(func(s Service) bool { return s.Until.IsZero() }) }
@@ -286,7 +287,7 @@ func (d *diagnosis) names(n *Names) {
 	const named = 5
 	if n == nil {
 		d.add(namesNotEnforced, "", "the cluster cannot store signed names before feature level 4").
-			next("sealmq upgrade finish, and then: sealmq org init")
+			next("once you no longer need a rollback, run sealmq upgrade finish, and then: sealmq org init")
 		return
 	}
 	if lenient := n.Lenient(); len(lenient) > 0 {

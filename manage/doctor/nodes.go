@@ -185,11 +185,12 @@ func (d *diagnosis) clocks() {
 			wrong(n.Node, n.Info.AheadMillis)
 		}
 	}
-	const confirm = "correct any wrong clocks, then: sealmq clock confirm"
+	const confirm = "correct any wrong clocks, then confirm the time, which deletes the messages that have expired " +
+		"by it: sealmq clock confirm"
 	switch s := d.Status; {
 	case s.TimeAhead > 0 && !s.Upgraded():
 		d.add(timeAhead, "", "the cluster's time is %s ahead", span(s.TimeAhead.Milliseconds())).
-			next("sealmq upgrade finish --yes; then %s", confirm)
+			next("once you no longer need a rollback: sealmq upgrade finish --yes; then %s", confirm)
 		return
 	case s.TimeAhead > 0:
 		d.add(timeAhead, "", "the cluster's time is %s ahead", span(s.TimeAhead.Milliseconds())).next(confirm)
@@ -215,5 +216,6 @@ func (d *diagnosis) wrongMajority() {
 	}
 	d.add(timeHeld, "", "the clocks of most nodes jumped forward by %s, but this host's clock did not",
 		span(d.Status.TimeHeld.Milliseconds())).
-		next("correct the wrong clocks. If it is this host's clock that is wrong: sealmq clock confirm")
+		next("correct the wrong clocks. If it is this host's clock that is wrong, confirm the nodes' time, which " +
+			"deletes the messages that have expired by it: sealmq clock confirm")
 }

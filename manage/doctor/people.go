@@ -37,7 +37,7 @@ func (d *diagnosis) accounts(s *Security) {
 		}
 		if !a.Blocked && d.Now.Sub(last) > unusedAfter && !a.InvitedUntil.After(d.Now) {
 			d.add(accountUnused, "person/"+a.Name, "the %s %s %s", a.Role, what, moment(last.UnixMilli())).
-				next("unless the person still needs access: sealmq account rm %s", a.Name)
+				next("unless the person still needs access, remove the account: sealmq account rm %s", a.Name)
 		}
 	}
 	if len(s.Accounts) > 0 && d.Web == nil {

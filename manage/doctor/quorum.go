@@ -175,7 +175,8 @@ func (d *diagnosis) lostQuorum(v voterSet, out outage) {
 	case !v.survives(out.empty) && v.only:
 		d.add(majorityLost, "", "%s started without data, and can only rejoin if %d nodes still have theirs",
 			list(out.empty), v.majority()).
-			next("stop all nodes, then run on each node that still has its data: sealmq recover --config FILE")
+			next("a recovery can lose the latest messages. Stop all nodes, then run on each node that still has its " +
+				"data: sealmq recover --config FILE")
 	case v.groups[0].Group != 0 && len(v.voters) > 0 && len(out.missing)+len(out.empty) == len(v.voters):
 		kind := noQuorum
 		if !v.survives(out.empty) {
@@ -186,12 +187,12 @@ func (d *diagnosis) lostQuorum(v voterSet, out outage) {
 				"sealmq backup create --lost-groups: see docs/operating/disaster-recovery.md#a-lost-group")
 	case !v.survives(out.empty):
 		d.add(majorityLost, "", "%s; started without data: %s", v.needs(), list(out.empty)).
-			next("stop these nodes and one that still has the group, and run there: sealmq recover --config FILE "+
-				"--lost %s", strings.Join(out.empty, ","))
+			next("a recovery can lose the latest messages. Stop these nodes and one that still has the group, and "+
+				"run there: sealmq recover --config FILE --lost %s", strings.Join(out.empty, ","))
 	case len(out.missing) > 0:
 		d.add(noQuorum, "", "%s; missing: %s", v.needs(), list(append(out.missing, out.empty...))).
-			next("on their hosts: systemctl start sealmq. Only if their data is lost, stop a surviving node " +
-				"and run there: sealmq recover --config FILE --lost NODES")
+			next("on their hosts: systemctl start sealmq. A recovery can lose the latest messages. Only if their " +
+				"data is lost, stop a surviving node and run there: sealmq recover --config FILE --lost NODES")
 	case len(out.stalled) > 0:
 		d.add(noQuorum, "", "%s; stalled: %s", v.needs(), list(out.stalled)).
 			next("repair the disks of these nodes, then: sealmq status")

@@ -28,7 +28,8 @@ func (d *diagnosis) oldSecrets() {
 			next("%s", adviseOnFormerBackups(b, d.Now))
 	case d.Now.Sub(b.OldestSecrets) > secretsOverdue:
 		d.add(oldSecrets, "", "the last backup found secrets from %s at the destination",
-			moment(b.OldestSecrets.UnixMilli())).next("sealmq backup prune --yes, then: sealmq backup create")
+			moment(b.OldestSecrets.UnixMilli())).next("delete the old secrets and backups: sealmq backup prune " +
+			"--yes, then: sealmq backup create")
 	}
 }
 

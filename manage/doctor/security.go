@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -35,7 +36,8 @@ var nodeRisks = []struct {
 		"move ca/ to a machine that runs no node. If this host was exposed, replace the CAs: sealmq authority new"},
 	{wire.RiskIssuerOnHost, issuerOnNode, "issuer keys",
 		"the files of sealmq-web are beside the node's files, so whoever breaks in can sign in as any person",
-		"move them to a machine that runs no node. If this host was exposed: sealmq block issuer/NAME"},
+		"move them to a machine that runs no node. If this host was exposed, end the issuer's access: sealmq block " +
+			"issuer/NAME"},
 	{wire.RiskAnyProxy, anyProxy, "proxies",
 		"the setting proxies of a listener includes every address, so allow-lists and address rules have no effect",
 		"list only your load balancers in proxies, and restart the node"},
@@ -87,7 +89,8 @@ func (d *diagnosis) security() {
 		}
 	}
 	if groups := d.Status.Groups; len(groups) > 0 && groups[0].Level < levelAudit {
-		d.add(auditLogOff, "", "the cluster is at feature level %d", groups[0].Level).next("sealmq upgrade finish")
+		d.add(auditLogOff, "", "the cluster is at feature level %d", groups[0].Level).
+			next("once you no longer need a rollback: sealmq upgrade finish")
 	}
 	const verify = "run sealmq backup verify, and enable sealmq-verify.timer"
 	switch b := d.Status.Backups; {
@@ -140,6 +143,12 @@ func (d *diagnosis) dataKeys(node string) (unchecked []string) {
 	return nil
 }
 
+// awaitsService reports whether a service has been added, although the cluster may not have seen its certificate yet.
+func (s *Security) awaitsService(name string) bool {
+	signsName := func(st *org.Statement) bool { return st.Kind == org.Name && st.Subject == name }
+	return !s.Issued[name].IsZero() || s.Names != nil && slices.ContainsFunc(s.Names.Statements, signsName)
+}
+
 func (d *diagnosis) grants(s *Security) {
 	everything := func(pattern string) bool { return strings.Trim(pattern, "*>.") == "" }
 	harmful := func(action string) bool { return action != "send" && action != "stat" }
@@ -148,12 +157,13 @@ func (d *diagnosis) grants(s *Security) {
 		wide := everything(g.Subject) && g.Resource != wire.OwnName || everything(g.Resource)
 		if wide && slices.ContainsFunc(g.Actions, harmful) {
 			d.add(grantWide, g.ID.String(), "%s", evidence).
-				next("add grants for the services and mailboxes that need it, then: sealmq grant rm %s", g.ID)
+				next("add grants for the services and mailboxes that need it, then remove this one: sealmq grant rm "+
+					"%s", g.ID)
 		}
 		p := s.Principals.ByName[g.Subject]
-		if s.Principals.Complete && p != nil && len(p.Certificates) == 0 {
+		if s.Principals.Complete && p != nil && len(p.Certificates) == 0 && !s.awaitsService(g.Subject) {
 			d.add(grantUnused, g.ID.String(), "%s, but the cluster knows no certificate of that name", evidence).
-				next("unless the service is new: sealmq grant rm %s", g.ID)
+				next("unless the service is new, remove the grant: sealmq grant rm %s", g.ID)
 		}
 	}
 }

@@ -94,6 +94,10 @@ func TestSecurityFindings(t *testing.T) {
 		{"grant_wide", grant("*", "peek", "shop.orders")},
 		{"", grant("*", "manage", wire.OwnName)},
 		{"grant_unused", grant("gone", "send", "shop.orders")},
+		{"", func() {
+			grant("gone", "send", "shop.orders")()
+			f.Security.Issued = map[string]time.Time{"gone": f.Now}
+		}},
 		{"no_address_rule", func() { f.Security.Addresses = f.Security.Addresses[:1] }},
 		{"no_address_rule", func() { f.Security.Addresses[0].Subject = "apps.>" }},
 		{"no_address_rule", func() { f.Security.Addresses[0].Ranges = []netip.Prefix{netip.MustParsePrefix("::/0")} }},

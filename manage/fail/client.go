@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -127,21 +128,21 @@ func HasRole(principal string) bool {
 		strings.HasPrefix(principal, PersonPrefix)
 }
 
-// Needs adds a hint to a permission error on how to get the permission that the command needs.
+// Needs adds a hint to a permission error on how to get the permission that the command needs. It also names the
+// mailbox in the hint for a missing one.
 func Needs(action wire.Actions, mailbox string, c *client.Client, err error) error {
 	name := c.Principal()
 	switch {
+	case err == nil:
+		return nil
+	case Explain(err).Hint == advice.ForMissingMailbox("NAME"):
+		return Advise(err, "%s", advice.ForMissingMailbox(mailbox))
 	case needsOperator(err):
 		return OperatorsOnly(err)
 	case !HasRole(name):
-		hint := "an operator can allow it: sealmq grant add %s %s %s"
-		if action&wire.ActionReceive != 0 {
-			hint += "\nbut only the owner of a mailbox can decrypt its messages. To receive as the owner, use --as NAME"
-		}
-		return HintOn(client.CodePermissionDenied, err, hint, name, action, mailbox)
+		return HintOn(client.CodePermissionDenied, err, "%s", advice.ForMissingGrant(name, action, mailbox))
 	case action&(wire.ActionSend|wire.ActionReceive|wire.ActionAck|wire.ActionPeek) != 0: // which no grant can change
-		const hint = "operators cannot send or receive: use a service's identity with --as NAME. " +
-			"sealmq id ls lists the identities"
+		const hint = "operators cannot send or receive, so " + advice.AsService
 		if action&wire.ActionReceive != 0 { // keys are looked for before the cluster is asked
 			err = HintOn(client.CodeNoKey, err, hint)
 		}
@@ -157,8 +158,8 @@ func NeedsAdmin(c *client.Client, err error) error {
 	} else if needsOperator(err) {
 		return OperatorsOnly(err)
 	}
-	return HintOn(client.CodePermissionDenied, err, "run this as an operator (sealmq --as admin ...), "+
-		"or as a service with the %s permission on '>'", wire.ActionAdmin)
+	return HintOn(client.CodePermissionDenied, err, "run this as an operator, or as a service with the %s permission "+
+		"on '>'. You can %s", wire.ActionAdmin, advice.AsOperator)
 }
 
 // NeedsUpgrade adds a hint to the error of a node that does not support a request.
@@ -175,7 +176,7 @@ func needsOperator(err error) bool {
 
 // OperatorsOnly adds a hint to a permission error that the command requires an operator.
 func OperatorsOnly(err error) error {
-	return HintOn(client.CodePermissionDenied, err, "act as an operator: sealmq --as admin ...")
+	return HintOn(client.CodePermissionDenied, err, advice.AsOperator)
 }
 
 // CannotStore maps each health state in which a cluster rejects messages to its error.
@@ -229,7 +230,7 @@ func Unanswered(err error, own string) error {
 	p := Explain(err)
 	f := &Error{Exit: p.Exit, Code: p.Code,
 		Message: "the message is stored, but waiting for the reply failed: " + p.Message,
-		Hint:    "do not send it again. The reply may still arrive: sealmq recv " + own}
+		Hint:    "do not send it again. The reply may still arrive. To consume it: sealmq recv " + own}
 	if p.Exit == ExitUnreachable || p.Exit == ExitUnknown {
 		f.Exit, f.Code = ExitPartial, "no_answer"
 	}

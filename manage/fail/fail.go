@@ -177,7 +177,8 @@ func Explain(err error) Problem {
 	case errors.As(err, &data):
 		p.Exit, p.Code, p.Hint = ExitIntegrity, "data", cures[data.Cure]
 		if errors.Is(err, nodeerr.ErrRemoved) {
-			p.Hint = "disable the service of this node. To use its host again, add a new node: sealmq node add"
+			p.Hint = "disable the service of this node. To use its host again, add a new node: sealmq node add " +
+				"NAME=HOST:PORT"
 		}
 	case errors.As(err, &rootKey):
 		p.Exit, p.Code, p.Hint = ExitLocked, "no_key", keyHint

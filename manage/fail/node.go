@@ -95,10 +95,10 @@ func NodeEnded(why error) error {
 // cures are the advice for data that a node cannot use.
 var cures = map[nodeerr.Cure]string{
 	nodeerr.CureNone: "nothing was changed",
-	nodeerr.CureReseed: "run sealmq reseed --config FILE, then start this node again: it copies the state from the " +
-		"other nodes",
+	nodeerr.CureReseed: "to replace this node's state with a copy from the other nodes, run sealmq reseed --config " +
+		"FILE, and start it again",
 	nodeerr.CureReplace: "restore this node's most recent data directory. If it is lost, move the current directory " +
-		"aside, run sealmq reseed --config FILE and start the node: it copies the state from the other nodes",
+		"aside. To replace it with a copy from the other nodes, run sealmq reseed --config FILE, and start the node",
 	nodeerr.CureCopy: "no other node has this data: restore the data directory from a copy. If the cluster has " +
 		"grown, list one more of its nodes in cluster.members and start this node again",
 }

@@ -39,7 +39,7 @@ func (r *Register) compareRights(newer, known *Certificate) Dispute {
 func (r *Register) checkNewer(newer, known *Certificate) error {
 	if known.Blocked {
 		return errors.New("the certificate that was issued here for the same key is blocked. If you trust the newer " +
-			"one, copy its file here and run: sealmq renew FILE. Otherwise run: sealmq renew --retire " +
+			"one, copy its file here and run: sealmq renew FILE. Otherwise stop its renewals: sealmq renew --retire " +
 			known.Name.Principal())
 	}
 	if newer.Role() == Verifier && known.Role() != Verifier {

@@ -137,8 +137,9 @@ func (c *Certificate) Again() *Renewal {
 // Renew reissues a certificate with the CA in the directory ca. If newKey is set, it also generates a new key.
 func (c *Certificate) Renew(ca string, newKey bool, lifetime time.Duration) (*Renewal, error) {
 	if _, err := files.Stat(c.keyFile()); newKey && err != nil {
-		return nil, fmt.Errorf("the private key of %s is on another host. For a credentials file, run: sealmq service "+
-			"update FILE --new-key. Otherwise create a new identity there and sign its request", c.Name.ID)
+		return nil, fmt.Errorf("the private key of %s is on another host. To replace the key in a credentials file, "+
+			"run: sealmq service update FILE --new-key. Otherwise create a new identity there and sign its "+
+			"request", c.Name.ID)
 	}
 	authority, err := pki.LoadAuthority(ca, c.Name.Kind)
 	if err != nil {

@@ -53,8 +53,8 @@ func (a Access) RemoveGrant(ctx context.Context, id client.GrantID) error {
 func (a Access) WarnNoService(subject string, known ...string) {
 	i := slices.IndexFunc(known, func(name string) bool { return path.Base(name) == subject })
 	if i >= 0 && !slices.Contains(known, subject) {
-		a.Say("this grant applies to a service named %s and has no effect on %s. Create a service with: sealmq "+
-			"id new NAME", subject, known[i])
+		a.Say("this grant applies to a service named %s and has no effect on %s. Add a service with: sealmq service "+
+			"add NAME --out FILE", subject, known[i])
 	}
 }
 
@@ -178,7 +178,8 @@ func AccountName(typed string) string { return strings.TrimPrefix(typed, fail.Pe
 func (a Access) AddAccount(ctx context.Context, name string, role admin.Role) (admin.Invitation, error) {
 	i, err := admin.New(a.Client).AddAccount(ctx, name, role)
 	if err != nil {
-		err = fail.HintOn(client.CodeExists, err, "for a new invitation, run: sealmq account reset %s", name)
+		err = fail.HintOn(client.CodeExists, err, "to delete its credentials and get a new invitation, run: sealmq "+
+			"account reset %s", name)
 		return i, fail.NeedsAdmin(a.Client, err)
 	}
 	for account, err := range admin.New(a.Client).Accounts(ctx, admin.AccountFilter{Name: name}) {

@@ -88,12 +88,13 @@ func (a Access) compareAccounts(ctx context.Context, principal string, change fu
 		a.Say("%s created these accounts, which remain: %s", principal, strings.Join(created, ", "))
 	}
 	if len(ended) > 0 {
-		a.Say("the invitations of %s have ended. For a new one, run: sealmq account reset NAME",
+		a.Say("the invitations of %s have ended. To delete an account's credentials and invite it again, run: sealmq "+
+			"account reset NAME",
 			strings.Join(ended, ", "))
 	}
 	if len(open) > 0 {
 		a.Alert("warning: the invitations of " + strings.Join(open, ", ") + " are still valid. If " + principal +
-			" has seen one, run: sealmq account reset NAME")
+			" has seen one, replace it: sealmq account reset NAME")
 	}
 	return nil
 }

@@ -140,7 +140,7 @@ func (b *Blocking) CheckComplete(d api.Blocked) error {
 	case strings.HasPrefix(b.name, fail.PersonPrefix): // The block of a person covers certificates of any date.
 	case b.name == b.access.Client.Principal():
 		b.access.Say("the certificate that you are using and newer ones are not blocked. If this certificate was "+
-			"stolen, first run: sealmq renew --new-keys %s", b.name)
+			"stolen, first replace its key: sealmq renew --new-keys %s", b.name)
 	case !b.newest.Before(time.Time(d.Before)):
 		return &fail.Error{
 			Exit: fail.ExitPartial, Code: "partial",

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/manage/api"
@@ -39,7 +40,7 @@ func Gather(ctx context.Context, e ops.Env, c *client.Client, files Files) (*Rep
 		return nil, &fail.Error{
 			Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),
 			Message: "only an operator or a viewer can create a report",
-			Hint:    "act as one: sealmq --as admin report create",
+			Hint:    advice.AsOperator,
 		}
 	}
 	f := doctor.NewFacts()

@@ -78,7 +78,7 @@ func testPermissions(t *testing.T, f fixture) {
 	f.cluster.RemoveGrants("guest")
 	for request, grant := range map[string]string{
 		"POST /v1/mailboxes/private/messages": "guest send private",
-		"POST /v1/mailboxes/private/receive":  "guest receive",
+		"POST /v1/mailboxes/private/receive":  "guest manage private",
 		"GET /v1/mailboxes/private":           "guest stat private",
 		"GET /v1/mailboxes/private/messages":  "guest stat",
 		"PUT /v1/mailboxes/own":               "guest manage own",

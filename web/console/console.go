@@ -83,7 +83,7 @@ func (c *Console) handler(need right, within time.Duration, serve func(*visit) e
 		if !s.has(need) && need == useInbox {
 			return &page.Error{Status: http.StatusForbidden, Title: "There is no inbox here",
 				Text: "Only the owner of a mailbox can read it, and " + s.Name + " owns none.",
-				Hint: "Run this where the owner's identity is: sealmq --as NAME console"}
+				Hint: "Run this with the owner's credentials file: sealmq --context SERVICE_FILE console"}
 		} else if !s.has(need) {
 			return &page.Error{Status: http.StatusForbidden, Title: "You are not allowed to do this",
 				Text: s.Name + " lacks the permission. Nothing was changed.", Hint: "Ask an operator."}

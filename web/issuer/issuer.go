@@ -73,7 +73,7 @@ func Open(contextFile, software string) (*Issuer, error) {
 		return nil, err
 	}
 	if i.signer, err = pki.NewIssuer(i.credentials); err != nil {
-		return nil, fmt.Errorf("%w. Create one with: sealmq issuer new", err)
+		return nil, fmt.Errorf("%w. Create one with: sealmq issuer new NAME --people --out DIR --url URL", err)
 	}
 	if err := i.Reload(); err != nil {
 		return nil, err

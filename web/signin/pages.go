@@ -162,7 +162,8 @@ func typedName(r *page.Request) string {
 func (p *Pages) readOrBlank(r *page.Request, name string) (*account.Account, error) {
 	a, err := p.Accounts.Read(r.Context(), name)
 	if errors.Is(err, account.ErrSeal) {
-		p.log.Error("cannot open an account: put the right web.key in place, or run sealmq account reset",
+		p.log.Error("cannot open an account: put the right web.key in place, or delete its credentials with sealmq "+
+			"account reset",
 			"account", name)
 	} else if !errors.Is(err, account.ErrNotFound) {
 		return a, err

@@ -81,7 +81,7 @@ func (p *Pages) checkPassword(r *page.Request, a *account.Account) (admission, e
 	}
 	if !p.Delays.Admit(a.Name, p.Now()) {
 		p.log.Warn("an account is delayed, because one of its two factors was right in many tries. If its owner did "+
-			"not make them, run sealmq account reset", "account", a.Name)
+			"not make them, delete its credentials with sealmq account reset", "account", a.Name)
 		return admission{}, fmt.Errorf("%w, or was not judged because the account is delayed", errWrong)
 	}
 	if !rightPassword || !rightCode {

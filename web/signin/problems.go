@@ -30,7 +30,8 @@ var (
 	errLoginCode    = errors.New("the code is not valid for the key")
 )
 
-const askForReset = "Ask an operator for a new invitation. The command is: sealmq account reset NAME"
+const askForReset = "Ask an operator for a new invitation. The command also deletes the account's passkeys and " +
+	"password: sealmq account reset NAME"
 
 // problems has the page for each error that a person can do something about.
 var problems = []struct {

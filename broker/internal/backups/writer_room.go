@@ -30,6 +30,6 @@ func (w *writer) makeRoom(ctx context.Context, failure error) error {
 		w.o.Log.Info("files from failed backups remain at the backup destination", "files", left.Refused, "err", err)
 		return fmt.Errorf("%w; to delete the files of failed backups, run sealmq backup prune", failure)
 	}
-	return fmt.Errorf("%w; add space to the destination, or keep fewer backups with sealmq backup prune --keep",
+	return fmt.Errorf("%w; add space to the destination, or delete older backups with sealmq backup prune --keep TIME",
 		failure)
 }

@@ -75,7 +75,7 @@ func newLayouts(node LayoutsNode, o *Options, roster *Roster, holdings *Holdings
 }
 
 const errNoLayout = layout.Refusal("nodes can be added and removed only after the cluster's upgrade is finished. " +
-	"Upgrade all nodes, and run: sealmq upgrade finish --yes")
+	"Upgrade all nodes, and when you need no rollback, run: sealmq upgrade finish --yes")
 
 // Edit is one of the changes in package layout.
 type Edit func(*storage.Layout, *layout.View) (*storage.Layout, error)

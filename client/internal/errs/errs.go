@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -119,13 +120,15 @@ var hints = map[wire.Code]string{
 	wire.CodeNotLeader:        "Too few nodes may be running. Check them with: sealmq status",
 	wire.CodeUnavailable:      "Too few nodes may be running. Check them with: sealmq status",
 	wire.CodeExists:           "Choose another name, or use the existing mailbox: sealmq mailbox show NAME",
-	wire.CodeUnauthenticated: "Check that the client's certificate is valid and was issued by the cluster's CA. " +
-		"If the service was removed, see: sealmq service rm --help. " +
-		"To issue a new certificate, run this on the host that has the CA: sealmq renew --new-keys NAME",
-	wire.CodeNotFound:   "Check the name: sealmq mailbox ls",
-	wire.CodeFull:       "Wait for receivers to catch up, raise the mailbox's limit, or free disk space on the nodes",
-	wire.CodeTooLarge:   "A body is limited to 1 MiB, and a mailbox may have a lower limit: sealmq mailbox show",
-	wire.CodePaused:     "The owner of the mailbox has paused sending to it. Try again later",
+	wire.CodeUnauthenticated: "Check that the client's certificate is valid and was issued by the cluster's CA. If " +
+		"the service was removed, see: sealmq service rm --help. To replace the TLS key and its certificate, run " +
+		"this on the host that has the CA: sealmq service update FILE --new-key. For a directory of identities: " +
+		"sealmq renew --new-keys NAME",
+	wire.CodeNotFound: advice.ForMissingMailbox("NAME"),
+	wire.CodeFull:     "Wait for receivers to catch up, raise the mailbox's limit, or free disk space on the nodes",
+	wire.CodeTooLarge: "A body is limited to 1 MiB, and a mailbox may have a lower limit: sealmq mailbox show NAME",
+	wire.CodePaused: "The owner of the mailbox has paused sending to it. Try again later, or have the owner run: " +
+		"sealmq mailbox set NAME pause=none",
 	wire.CodeIDConflict: "This idempotency key was already used with a different body. Use a new key",
 	wire.CodeLeaseLost: "The lease expired, or the message was settled under another lease. It will be redelivered " +
 		"unless it was acknowledged or removed, for example by a purge. For slow work, request a longer lease or " +
@@ -136,8 +139,8 @@ var hints = map[wire.Code]string{
 
 	wire.CodeReceiptMailbox: "Receipts go only to an existing mailbox that the sender owns: sealmq mailbox show NAME",
 	wire.CodeReceiptUndeliverable: "The recipient signs no receipts, or the keys of the receipt mailbox have " +
-		"expired. Renew them with sealmq receipt recv NAME, or accept the cluster's receipts: " +
-		"sealmq mailbox set NAME opens=receipts",
+		"expired. Renew them with sealmq mailbox create NAME --ensure, or accept the cluster's receipts: sealmq " +
+		"mailbox set NAME opens=receipts",
 }
 
 // keysYearUnknown is how a node of version 0.3.0 refuses keys-last=1y.
@@ -263,7 +266,7 @@ func NotYet(err error) error {
 		return err
 	}
 	e := *As(err)
-	e.Hint = "Upgrade all nodes, then have an operator run: sealmq upgrade finish --yes"
+	e.Hint = "Upgrade all nodes. When no rollback is needed, have an operator run: sealmq upgrade finish --yes"
 	return &e
 }
 
@@ -294,15 +297,4 @@ func NoKey(owner, detail string) *Error {
 	}
 	e.Hint = "Ask " + owner + " to run a receiver for the mailbox, which creates and publishes new keys"
 	return e
-}
-
-// ShellWord quotes a name for a command line if necessary.
-func ShellWord(s string) string {
-	safe := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:@", r)
-	}
-	if s != "" && s[0] != '-' && !strings.ContainsFunc(s, func(r rune) bool { return !safe(r) }) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

@@ -73,7 +73,8 @@ func (k *Keeper) takeBack(ctx context.Context, known *View) error {
 			}
 			if kept.ring.LacksAny(shown.Waiting) {
 				e := NeedsFormerKey(known.Signer.Key)
-				e.Hint += " in: sealmq mailbox reclaim --yes. Without the key, that command abandons these messages"
+				e.Hint += ". Without the key, these messages are abandoned when you take over the mailbox: sealmq " +
+					"mailbox reclaim --yes"
 				return e
 			}
 		}
@@ -102,7 +103,7 @@ func (k *Keeper) TakeOver(ctx context.Context, known *View, former [32]byte, key
 		e := errs.New(errs.CodePermissionDenied, nil,
 			"the mailbox owner's key has not signed this key as its successor")
 		e.Hint = "Copy identity.key and identity.former, or the credentials file, from the host that has the newest " +
-			"files. If they are lost, replace the identity on the host with the CA keys: sealmq id new NAME --replace"
+			"files. If they are lost, see docs/operating/access-control.md#a-lost-identity"
 		return e
 	}
 	if err := k.box.InheritLabels(ctx, known, known.Signer.Key); err != nil {
@@ -153,7 +154,7 @@ func (v *View) markInherited(k *keystore.Ring) *keystore.Ring {
 func NeedsFormerKey(key [32]byte) *errs.Error {
 	e := errs.New(errs.CodeNoKey, nil, "some messages require a former key of this identity, %s",
 		envelope.Fingerprint(key))
-	e.Hint = "sealmq id rekey saved the key as " + credentials.FormerKey(key) + ". Copy that file to the " +
+	e.Hint = "The rekey has saved the key as " + credentials.FormerKey(key) + ". Copy that file to the " +
 		"identity's directory, or pass it with --former-key"
 	return e
 }

@@ -198,13 +198,14 @@ func checkTitle(owner *pinstore.Claim, mailbox string, titles []*org.Statement, 
 
 // whyUnsigned returns why a name is not signed, and what its organisation can do about that.
 func whyUnsigned(v org.Verdict) (reason, hint string) {
-	const sign = "ask the service's owner for the output of sealmq id show --key, and run this where the " +
-		"organisation's key is: sealmq org sign NAME KEY"
+	const sign = "ask the service's owner for the output of sealmq id show --key, and sign it in place of any other " +
+		"key, where the organisation's key is: sealmq org sign NAME KEY"
 	switch {
 	case v.Other:
 		return "is not the key that the organisation has signed for this name",
 			"If a restore has brought back a former key, the owner runs: sealmq mailbox create MAILBOX --ensure. " +
-				"After a theft, it runs: sealmq mailbox reclaim --yes. If the service has a new key, " + sign
+				"After a theft, it takes its mailboxes back: sealmq mailbox reclaim --yes. If the service has a new " +
+				"key, " + sign
 	case !v.Until.IsZero():
 		return "was signed only until " + v.Until.Format(time.DateOnly),
 			"If the service should still have access, run this where the organisation's key is: sealmq renew NAME"

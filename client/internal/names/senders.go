@@ -97,8 +97,8 @@ func (d *Directory) collectEvidence(ctx context.Context, sender *pinstore.Claim)
 	case d.Offline:
 		claim.Unverified = d.Unverified
 		claim.Unsigned = sender.Unsigned("is not pinned, and its signed name cannot be looked up without the cluster",
-			"To look it up, add --online, or pin its key with sealmq trust add. To open the message without "+
-				"knowing who sent it, add --unverified")
+			"To look it up, add --online, or pin its key in place of any other with sealmq trust add. To open the "+
+				"message without knowing who sent it, add --unverified")
 	default:
 		claim.Unsigned = sender.Unsigned(whyUnsigned(v))
 		claim.PinCountsUntil = later(by.since, time.Unix(0, 0)) // A scope without a time was always enforced.

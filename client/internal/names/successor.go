@@ -32,8 +32,8 @@ func (d *Directory) CheckSoleSuccessor(ctx context.Context, next [32]byte) error
 		return nil
 	}
 	e := errs.New(errs.CodeKeyChanged, nil, "the organisation has already replaced this identity's key")
-	e.Hint = "Use the service's current credentials file or identity.key. If that is lost, run this on the host " +
-		"with the CA keys: sealmq id new NAME --replace"
+	e.Hint = "Use the service's current credentials file or identity.key. If that is lost, see " +
+		"docs/operating/access-control.md#a-lost-identity"
 	return e
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/advice"
 )
 
 // Errors that package client exports and documents.
@@ -36,8 +37,9 @@ func (e *KeyChangedError) Error() string {
 
 // Advice returns the end of the error's text, which says what to do.
 func (e *KeyChangedError) Advice() string {
-	return fmt.Sprintf("Ask %q for its fingerprint, and run: sealmq trust accept %s FINGERPRINT", e.Name,
-		errs.ShellWord(e.Name))
+	return fmt.Sprintf("Ask %q for its fingerprint, and replace the pinned key: sealmq trust accept %s "+
+		"FINGERPRINT", e.Name,
+		advice.ShellWord(e.Name))
 }
 
 // OwnerChangedError means that a mailbox has a different owner than the pinned one. It is part of the public API, with
@@ -48,7 +50,8 @@ type OwnerChangedError struct {
 
 func (e *OwnerChangedError) Error() string {
 	return fmt.Sprintf("the owner of the mailbox has changed: pinned %q, now %q. Confirm the change with both "+
-		"owners, then run: sealmq trust accept NAME, where NAME is the mailbox", e.Pinned, e.Offered)
+		"owners, then replace the pinned owner: sealmq trust accept NAME, where NAME is the "+
+		"mailbox", e.Pinned, e.Offered)
 }
 
 // underOwnNameError is the OwnerChangedError of a mailbox whose name alone has implied that the client owns it.
@@ -59,7 +62,7 @@ func (e underOwnNameError) Unwrap() error { return e.OwnerChangedError }
 func (e underOwnNameError) Error() string {
 	return fmt.Sprintf("the mailbox is under this service's name, but %q owns it without a title. If that is right, "+
 		"send with --owner %s or client.Owner, or run this where the organisation's key is: sealmq org title %[2]s "+
-		"MAILBOX", e.Offered, errs.ShellWord(e.Offered))
+		"MAILBOX", e.Offered, advice.ShellWord(e.Offered))
 }
 
 // NameError means that an identity is rejected for any other reason. It is part of the public API, with all its
@@ -89,7 +92,7 @@ func (e *NameError) Error() string {
 // refuse returns the error for a claim. NAME in the hint stands for its name.
 func (c *Claim) refuse(reason, hint string) *errs.Error {
 	e := errs.New(errs.CodeKeyChanged, &NameError{c.Name, c.Key, c.Principal, reason}, "")
-	e.Hint = strings.ReplaceAll(hint, "NAME", errs.ShellWord(c.Name))
+	e.Hint = strings.ReplaceAll(hint, "NAME", advice.ShellWord(c.Name))
 	return e
 }
 
@@ -109,19 +112,22 @@ func (c *Claim) Lapsed(reason, hint string) *errs.Error {
 
 func (c *Claim) otherPrincipal() *errs.Error {
 	return c.refuse(fmt.Sprintf("used the certificate of %q", c.Principal),
-		"If both names belong to the same service, ask for its key, and run: sealmq trust add NAME KEY --principal "+
-			errs.ShellWord(c.Principal))
+		"If both names belong to the same service, ask for its key, and pin it in place of any other: sealmq trust "+
+			"add NAME KEY --principal "+
+			advice.ShellWord(c.Principal))
 }
 
 func (c *Claim) unknown() *errs.Error {
 	return c.refuse("is not known, and only known services are trusted",
-		"Ask the service's owner for the output of sealmq id show --key, and run: sealmq trust add NAME KEY")
+		"Ask the service's owner for the output of sealmq id show --key, and pin that in place of any other key: "+
+			"sealmq trust add NAME KEY")
 }
 
 // Unverified returns the error for a named subscriber that would be a first contact.
 func (c *Claim) Unverified() *errs.Error {
 	return c.refuse("is neither signed by the organisation nor pinned",
-		"Ask the service's owner for the output of sealmq id show --key, and run: sealmq trust add NAME KEY")
+		"Ask the service's owner for the output of sealmq id show --key, and pin that in place of any other key: "+
+			"sealmq trust add NAME KEY")
 }
 
 // OnlyForReplies returns the error for another message than a reply; see OwnerClaim.ReplyOnly.
@@ -132,14 +138,16 @@ func (c *Claim) OnlyForReplies() *errs.Error {
 
 func (k knownName) refuseBlocked(c *Claim) *errs.Error {
 	const (
-		accept = "Ask the service's owner which key is correct, and run: sealmq trust accept NAME FINGERPRINT"
-		where  = "A block ends only where it was made, in the credentials file or on this host. "
+		accept = "Ask the service's owner which key is correct, and replace the pinned key: sealmq trust accept NAME " +
+			"FINGERPRINT"
+		where = "A block ends only where it was made, in the credentials file or on this host. "
 	)
 	switch {
 	case k.conflict:
 		return c.refuse("is pinned differently in the credentials and on this host", accept)
 	case k.Key == noKey:
-		return c.refuse("is blocked", where+"To trust the name again, run: sealmq trust rm NAME")
+		return c.refuse("is blocked", where+"To trust the name again, remove its block and its pin: sealmq trust rm "+
+			"NAME")
 	}
 	return c.refuse("is blocked, either manually or because one of its keys has two successors", where+accept)
 }

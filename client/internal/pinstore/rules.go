@@ -427,7 +427,8 @@ func (all *pinned) confirmOwner(c *OwnerClaim) (pinChange, error) {
 	}
 	if box, found := all.file.owners[c.Mailbox]; found && box.name != c.Name && box.name != c.Me {
 		return nil, c.refuse(fmt.Sprintf("owns the mailbox, but the credentials have pinned %q", box.name),
-			"If NAME is right, run sealmq trust rm MAILBOX on the credentials file, and deploy it")
+			"If NAME is right, remove the pin from the credentials file with sealmq trust rm MAILBOX, and deploy the "+
+				"file")
 	}
 	return nil, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/org"
 )
 
@@ -176,6 +177,6 @@ func (c *Claim) adviseConsent(e *errs.Error) *errs.Error { return c.advise(e, "a
 func (c *Claim) advise(e *errs.Error, command string) *errs.Error {
 	advised := *e
 	advised.Hint += fmt.Sprintf(". To open only its earlier messages, confirm the fingerprint %s with its owner, and "+
-		"run: sealmq trust %s %s %x", envelope.Fingerprint(c.Key), command, errs.ShellWord(c.Name), c.Key)
+		"run: sealmq trust %s %s %x", envelope.Fingerprint(c.Key), command, advice.ShellWord(c.Name), c.Key)
 	return &advised
 }

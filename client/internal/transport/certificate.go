@@ -221,10 +221,11 @@ func certificateFileError(certPath, keyPath string, err error) error {
 		return fmt.Errorf("client certificate %s: %w", certPath, err)
 	}
 	e := errs.New(errs.CodeConfig, nil, "the client certificate %s does not exist", certPath)
-	e.Hint = "Ask the holder of the cluster's CA to sign the request that sealmq id new printed: " +
-		"sealmq id sign. Then save the certificate at that path"
+	e.Hint = "Ask the holder of the cluster's CA to sign this identity's certificate request: sealmq id sign FILE. " +
+		"Then save the certificate at that path"
 	if _, missing := files.Stat(keyPath); errors.Is(missing, os.ErrNotExist) {
-		e.Hint = "Its key is missing, too. Create an identity with: sealmq id new"
+		e.Hint = "Its key is missing, too. Use the service's credentials file. To add a service: sealmq service add " +
+			"NAME --out FILE"
 	}
 	return e
 }

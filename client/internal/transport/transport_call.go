@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -222,9 +223,7 @@ func (t *Transport) LacksOn(mailbox string, action wire.Actions, err error) erro
 		return err
 	}
 	e.Detail = fmt.Sprintf("%s has no grant for %s", t.Hello().Principal, action)
-	e.Hint = fmt.Sprintf("Ask an operator to run: sealmq grant add %s %s %s", errs.ShellWord(t.Hello().Principal),
-		action,
-		errs.ShellWord(mailbox))
+	e.Hint = advice.ForMissingGrant(t.Hello().Principal, action, mailbox)
 	return &e
 }
 

@@ -365,7 +365,7 @@ test('mistakes fail alone, and say what to do', async () => {
   const box = await mailbox()
   const mistakes = [
     [ann.send('Orders', 'x'), /bad_request.*lower-case/],
-    [ann.send('nowhere', 'x'), /not_found.*mailbox ls/],
+    [ann.send('nowhere', 'x'), /not_found.*mailbox create/],
     [ann.send(box, { a: 1 }), /JSON.stringify/],
     [ann.send(box, 'x', { dedupKey: 'k' }), /no option dedupKey/],
     [ann.send(box, 'x', { key: 17 }), /key must be a string/],

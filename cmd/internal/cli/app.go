@@ -21,6 +21,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/kubectl"
 	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/process"
 	"github.com/sealmq/sealmq/manage/api"
@@ -184,18 +185,20 @@ func (a *App) IdentityDir() (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if c.HasCredentials() {
+		return c.IdentityDir(""), CheckHolder(c.Path(), a.As)
+	}
 	if a.As != "" && (a.As != filepath.Base(a.As) || a.As[0] == '.') {
 		return "", &fail.Error{
-			Exit: fail.ExitUsage, Code: "usage", Hint: "sealmq id ls lists the identities",
+			Exit: fail.ExitUsage, Code: "usage",
+			Hint:    "pass a credentials file with --context FILE, or a name that sealmq id ls lists",
 			Message: fmt.Sprintf("--as %q: not the name of an identity", a.As),
 		}
 	}
 	dir := c.IdentityDir(a.As)
-	if c.HasCredentials() {
-		return dir, CheckHolder(c.Path(), a.As)
-	}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return "", fail.NotFound("sealmq id ls lists the identities",
+		return "", fail.NotFound("--as selects only the identities that sealmq id ls lists. For another service, pass "+
+			"its credentials file: sealmq "+advice.ServiceFlag+" ...",
 			"no identity %q in %s%s", filepath.Base(dir), filepath.Dir(dir),
 			fail.DidYouMean(fail.Nearest(filepath.Base(dir), a.identityNames())))
 	}

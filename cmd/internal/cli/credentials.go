@@ -24,7 +24,7 @@ func CheckHolder(path, name string) error {
 		return fail.Usage("%v", err)
 	}
 	if name != "" && name != holder {
-		return fail.NotFound("pass the other identity's own file with --context",
+		return fail.NotFound("leave out --as, and pass the other identity's own file with --context FILE",
 			"%s has only the identity %q, not %q", path, holder, name)
 	}
 	return nil

@@ -58,7 +58,8 @@ func (d Upgrade) Render(p *api.Page) {
 	case "finished":
 		p.Line("finished: the cluster uses all features that its nodes support")
 	case "ready":
-		p.Line("ready: all nodes support a higher feature level. Finish with: sealmq upgrade finish --yes")
+		p.Line("ready: all nodes support a higher feature level. When you need no rollback, finish with: sealmq " +
+			"upgrade finish --yes")
 	default:
 		p.Line("waiting: not all nodes are known to run the newest version")
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/metadata"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -109,7 +110,7 @@ func (m *MetadataErasure) Run(ctx context.Context, plan api.MetadataErased) (api
 	if machine.IsService(m.Client.Principal()) {
 		return plan, &fail.Error{
 			Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),
-			Message: "only an operator can erase metadata", Hint: "act as one: sealmq --as admin metadata erase",
+			Message: "only an operator can erase metadata", Hint: advice.AsOperator,
 		}
 	}
 	// Access ends first. The principal could otherwise create more, and its certificate would work from any address.

@@ -45,8 +45,8 @@ func (c *NodeChange) Remove(ctx context.Context, name string, force, destroyed b
 	}
 	c.followLayout(ctx, "")
 	if c.CA == "" {
-		c.Say("this machine has no CAs. To stop renewing the certificates of %s, run this on the machine that has "+
-			"them: sealmq node rm %[1]s --offline", name)
+		c.Say("this machine has no CAs. To stop renewing the certificates of the removed node %s, run this on the "+
+			"machine that has them: sealmq node rm %[1]s --offline", name)
 	} else if _, err := c.retire(name); err != nil {
 		return d, fail.Advise(err, "%s is removed. Run this command again where you can write to the CA directory",
 			name)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -33,7 +34,7 @@ type RollingRestart struct {
 func (r *RollingRestart) choose(ctx context.Context, named []string) (chosen []string, err error) {
 	if !fail.HasRole(r.client.Principal()) {
 		return nil, &fail.Error{Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),
-			Message: "only operators can restart nodes", Hint: "act as an operator: sealmq --as admin ..."}
+			Message: "only operators can restart nodes", Hint: advice.AsOperator}
 	}
 	ctx, cancel := r.RequestContext(ctx)
 	defer cancel()

@@ -405,7 +405,7 @@ func testFullDiskOfANewNode(t *testing.T, room int64) {
 	if f.Node("n4") != nil {
 		f.isTold("n4")
 	} else {
-		f.stays("n1 n2 n3 n4:leaving", "n4", "stop it and run: sealmq node rm n4 --force")
+		f.stays("n1 n2 n3 n4:leaving", "n4", "stop it and remove it: sealmq node rm n4 --force")
 		f.down("n4")
 		Eventually(t, "n4 to count as dead", func() bool { return f.ops.ForceOutNode(t.Context(), "n4") == nil })
 	}

@@ -118,8 +118,8 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
   if (nodes.hello.principal.startsWith('operator/')) {
     const detail = `${nodes.hello.principal} is an operator, and an operator cannot publish the keys of a mailbox`
     const hint =
-      'Connect as the service that will receive from the mailbox, using the option as. ' +
-      `That service needs a grant: sealmq grant add NAME manage ${box.name}`
+      'Connect with the credentials of the service that will receive from the mailbox, which then owns it. To ' +
+        `add such a service: sealmq service add NAME --owns ${box.name} --out FILE`
     throw new SealMQError('permission_denied', detail, { hint })
   }
   if (options.settings?.keys === 'local' && !box.core.keyStore) throw noKeyStore()

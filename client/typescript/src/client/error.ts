@@ -113,7 +113,8 @@ export const amended = (e: SealMQError, parts: Parts) =>
 /** Says what to do about a request that the nodes do not know yet. */
 export const notYet = (e: SealMQError): SealMQError =>
   e.code === 'unsupported'
-    ? amended(e, { hint: 'Upgrade all nodes, then have an operator run: sealmq upgrade finish --yes' })
+    ? amended(e, { hint: 'Upgrade all nodes. When no rollback is needed, have an operator run: sealmq upgrade ' +
+      'finish --yes' })
     : e
 
 /** Says which mailbox an error is about, if that is not the one that the program has named. */
@@ -145,7 +146,13 @@ export const shellWord = (s: string): string => (/^(?!-)[\w./:@-]+$/.test(s) ? s
 /** Makes a refusal name the grant that the call needs, unless the node has advice of its own. */
 export function lacking(e: SealMQError, principal: string, action: string, mailbox: string): SealMQError {
   if (e.hint !== HINTS.permission_denied) return e
-  const hint = `Ask an operator to run: sealmq grant add ${shellWord(principal)} ${action} ${shellWord(mailbox)}`
+  const [service, name] = [shellWord(principal), shellWord(mailbox)]
+  // Only the owner can open messages, so a grant to receive would not help.
+  const hint = /receive|manage/.test(action)
+    ? 'A mailbox is created, managed and read by its owner, the service that receives from it. If that is another ' +
+      `service, leave this to it, or use its credentials. Only if ${service} is to own the mailbox, ask an operator ` +
+      `to run: sealmq grant add ${service} manage ${name}`
+    : `Ask an operator to run: sealmq grant add ${service} ${action} ${name}`
   return new SealMQError(e.code, `${principal} has no grant for ${action}`, { hint, outcome: e.outcome })
 }
 

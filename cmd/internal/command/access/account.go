@@ -147,7 +147,8 @@ func showAccount(ctx context.Context, a *cli.App, c *client.Client, name string)
 	}
 	d := api.AccountOf("Account", account, time.Now())
 	if d.State == "needs_reset" {
-		a.Out.Say("%s cannot sign in. For a new invitation, run: sealmq account reset %[1]s", name)
+		a.Out.Say("%s cannot sign in. To delete its credentials and get a new invitation, run: sealmq account reset "+
+			"%[1]s", name)
 	}
 	return a.Out.Document(d)
 }

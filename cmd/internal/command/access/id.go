@@ -65,9 +65,13 @@ directory next to the context file. Commands act as the context's identity, unle
 select another with --as. To create a service with one command and one file, see
 "sealmq service add".`
 
-const idNewHelp = `Creates an identity. The command also issues its TLS certificate if the cluster's client
-certificate authority (CA) is on this machine, in --ca DIR or next to the context file. The
-organisation's key then signs the name: see "sealmq org".
+const idNewHelp = `Creates an identity in a directory, such as an operator or a monitor. For a service, use
+"sealmq service add". If a service has the name already, the command warns, and asks if it
+runs on a terminal.
+
+The command also issues the TLS certificate if the cluster's client certificate authority
+(CA) is on this machine, in --ca DIR or next to the context file. The organisation's key
+then signs the name: see "sealmq org".
 
 Otherwise it prints a certificate signing request (CSR). Sign the request with
 "sealmq id sign" on the host that has the CA, and save the certificate as client.crt in
@@ -113,11 +117,16 @@ func (i *idCommand) create() *cobra.Command {
 			}
 		}
 		dir := filepath.Join(parent, name)
-		replacing := replacement{App: i.App, name: name}
-		if _, missing := os.Stat(filepath.Join(dir, provision.IdentityFile)); replace && missing != nil {
-			if err := replacing.confirm(cmd.Context()); err != nil {
-				return err
-			}
+		replacing, taken := replacement{App: i.App, name: name}, false
+		switch _, missing := os.Stat(filepath.Join(dir, provision.IdentityFile)); {
+		case missing == nil:
+		case replace:
+			err = replacing.confirm(cmd.Context())
+		case role == local.Service && ca != "":
+			taken, err = confirmSecondIdentity(cmd.Context(), i.App, ca, name)
+		}
+		if err != nil {
+			return err
 		}
 		var before local.Copies
 		var plan renewal.Replacement
@@ -134,7 +143,7 @@ func (i *idCommand) create() *cobra.Command {
 		if err != nil {
 			return orgError(err)
 		}
-		if signer, _ := local.OpenOrganisation(ca); ca != "" && role == local.Service {
+		if signer, _ := local.OpenOrganisation(ca); ca != "" && role == local.Service && !taken {
 			warnUnsigned(i.App, signer, name, id.PublicKey())
 		}
 		d := api.IdentityOf(name, id.PublicKey())
@@ -155,7 +164,8 @@ func (i *idCommand) create() *cobra.Command {
 			finishReplacement(cmd.Context(), i.App, ca, plan)
 			if d.Reclaimed, err = replacing.reclaimMailboxes(cmd.Context()); err != nil {
 				return fail.WithHint(err,
-					"the identity was created. When the cluster is up, run: sealmq --as %s mailbox reclaim --yes", name)
+					"the identity was created. When the cluster is up, take over the mailboxes: sealmq --as %s "+
+						"mailbox reclaim --yes", name)
 			}
 		}
 		return i.Out.Document(d)
@@ -492,7 +502,7 @@ func (i *idCommand) signSuccessor(ctx context.Context, dir string, id *envelope.
 			}
 		}
 	}
-	i.Out.Say("the old key stays signed until you run this where the organisation's key is: sealmq org sign %s %x",
+	i.Out.Say("the old key stays signed until you replace it, where the organisation's key is: sealmq org sign %s %x",
 		id.Name(), id.PublicKey())
 }
 

@@ -130,7 +130,7 @@ func (i *idCommand) rekeyCredentials(ctx context.Context, path string) error {
 	}
 	d.Reclaimed, d.FormerKeyFile = mailboxes, path
 	i.Out.Say("deploy %s to all hosts of the service, and create a new backup. The file keeps the former key", path)
-	i.Out.Say("the old key stays signed until you run this where the organisation's key is: sealmq org sign %s %s",
+	i.Out.Say("the old key stays signed until you replace it, where the organisation's key is: sealmq org sign %s %s",
 		d.Name, d.Key)
 	return i.Out.Document(d)
 }
@@ -144,7 +144,8 @@ func (i *idCommand) prepareRekey(path string, present api.Identity) error {
 	if err := f.PrepareRekey(); err != nil {
 		return err
 	}
-	i.Out.Say("deploy %s to all hosts of the service, and then run: sealmq --context %[1]s id rekey --switch --yes",
+	i.Out.Say("deploy %s to all hosts of the service, and then replace the key: sealmq --context %[1]s id rekey "+
+		"--switch --yes",
 		path)
 	return i.Out.Document(present)
 }
@@ -178,8 +179,8 @@ func (i *idCommand) switchKey(ctx context.Context, path string) error {
 		return err
 	}
 	d.Reclaimed, d.FormerKeyFile = mailboxes, path
-	i.Out.Say("now have the new key signed on the CA machine: sealmq service update %s, or sealmq org sign %s %s "+
-		"--routine", path, d.Name, d.Key)
+	i.Out.Say("now have the new key signed in place of the old one, on the CA machine: sealmq service update %s, or "+
+		"sealmq org sign %s %s --routine", path, d.Name, d.Key)
 	i.Out.Say("after that, deploy the file at any time, and create a new backup. The prepared file keeps working")
 	return i.Out.Document(d)
 }

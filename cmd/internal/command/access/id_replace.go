@@ -118,8 +118,8 @@ func (r *replacement) sayWayBack(ctx context.Context, c *client.Client) {
 			levelKeptKeyrings)
 		return
 	}
-	r.Out.Say("the cluster keeps their sealed keys, except with keys=local. If the lost file turns up, run this as " +
-		"the new identity: sealmq mailbox reclaim --former-key FILE --yes")
+	r.Out.Say("the cluster keeps their sealed keys, except with keys=local. If the lost file turns up, take over its " +
+		"keys as the new identity: sealmq mailbox reclaim --former-key FILE --yes")
 }
 
 func listStakes(items []string) string {

@@ -216,11 +216,12 @@ func warnUnsigned(a *cli.App, o *local.Organisation, name string, key [32]byte) 
 	case err != nil, signed != nil && (signed.Key == key || key == [32]byte{}):
 	case key == [32]byte{}:
 		a.Out.Say("the request has no identity key, so the organisation has not signed %s. Get KEY with sealmq id "+
-			"show --key, and run: sealmq org sign %[1]s KEY", name)
+			"show --key, and sign it in place of any other key: sealmq org sign %[1]s KEY", name)
 	case signed != nil:
-		a.Out.Say("the organisation has signed another key for %s. If this one replaces it, run: sealmq org sign "+
-			"%[1]s %x", name, key)
+		a.Out.Say("the organisation has signed another key for %s. Signing this one replaces it, and senders then "+
+			"refuse the mailboxes of the other key. Only if that key is lost, run: sealmq org sign %[1]s %x", name, key)
 	default:
-		a.Out.Say("to sign the name, run this where the organisation's key is: sealmq org sign %s %x", name, key)
+		a.Out.Say("to sign the name with this key in place of any other, run this where the organisation's key is: "+
+			"sealmq org sign %s %x", name, key)
 	}
 }

@@ -62,11 +62,13 @@ func (o *orgCommand) catchUpRegister(ctx context.Context, found *local.Organisat
 		}
 		removed, doubtful, err := found.CatchUp(statements, certificates)
 		for _, s := range removed {
-			o.Out.Say("dropped a title that the cluster no longer has. If you need it: sealmq org title '%s' '%s'",
+			o.Out.Say("dropped a title that the cluster no longer has. If the service is to own these names: sealmq "+
+				"org title '%s' '%s'",
 				s.Subject, s.Resource)
 		}
 		for _, s := range doubtful {
-			o.Out.Say("the cluster lacks the name %s. If you had withdrawn it: sealmq org withdraw %[1]s", s.Subject)
+			o.Out.Say("the cluster lacks the name %s. If you had withdrawn it, remove it again: sealmq org withdraw "+
+				"%[1]s", s.Subject)
 		}
 		return err
 	})

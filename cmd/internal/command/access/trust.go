@@ -197,7 +197,8 @@ func (t *trustCommand) accept(args []string) error {
 	pin, err := t.pins.AcceptKey(name, fingerprint)
 	switch {
 	case err != nil && old.Fingerprint() == "":
-		return fail.NotFound("pin its key with sealmq trust add and repeat this command, or use: sealmq trust rm",
+		return fail.NotFound("pin its key in place of any other with sealmq trust add and repeat this command, or "+
+			"remove the entry: sealmq trust rm NAME",
 			"%q is blocked, and has no key to accept", name)
 	case errors.Is(err, client.ErrWhichKey):
 		return fail.Usage("missing FINGERPRINT: %q is blocked or has presented several keys. Ask its owner for the "+
@@ -205,7 +206,7 @@ func (t *trustCommand) accept(args []string) error {
 			name)
 	case errors.Is(err, client.ErrNotOffered) && fingerprint != "":
 		return fail.NotFound("compare the fingerprint with: sealmq trust show NAME. If the service has not presented "+
-			"the key yet, use: sealmq trust add",
+			"the key yet, pin it in place of any other: sealmq trust add NAME KEY",
 			"no key with this fingerprint was refused for %q: nothing was accepted", name)
 	case errors.Is(err, client.ErrNotOffered):
 		return fail.NotFound("sealmq trust ls lists the known services", "there is no new key of %q to accept", name)
@@ -249,7 +250,7 @@ func (t *trustCommand) allowEarlier(args []string) error {
 func (t *trustCommand) block(args []string) error {
 	pin, err := t.pins.Block(args[0])
 	if err == nil && pin.Fingerprint() == "" {
-		t.Out.Say("%q has no pinned key, so check its spelling. sealmq trust rm ends this block", pin.Name)
+		t.Out.Say("%q has no pinned key, so check its spelling. To remove this block, use sealmq trust rm", pin.Name)
 	}
 	return t.print(pin, err)
 }

@@ -48,7 +48,7 @@ func newTrustOrg(a *cli.App) *cobra.Command {
 		Use: "add KEY --names SCOPE", Short: "Trust an organisation for a scope of names", Args: cobra.ExactArgs(1),
 		Long: trustOrgHelp + "\n\nGet KEY from the partner, who prints it with \"sealmq org show --key\". Adding a " +
 			"scope\nagain replaces its key.",
-		Example: `  sealmq --as clinic.orders trust org add KEY --names 'lab.>'`,
+		Example: `  sealmq --context clinic.creds trust org add KEY --names 'lab.>'`,
 		RunE: edit(func(all []client.Organisation, args []string) ([]client.Organisation, error) {
 			return addScopes(a, all, args[0], scopes)
 		}),

@@ -54,7 +54,7 @@ func readsBackups(a *cli.App, c *cobra.Command, needsHead bool, run func(context
 	c.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if len(args) > 0 {
 			if o.number, err = strconv.ParseUint(args[0], 10, 64); err != nil || o.number == 0 {
-				return fail.Usage("%q is not a backup number: sealmq backup ls lists the backups", args[0])
+				return fail.Usage("%q is not a backup number; sealmq backup ls lists the backups", args[0])
 			}
 		}
 		if err := o.takeKit(a, cmd); err != nil {
@@ -156,7 +156,7 @@ func (o *offsite) with(ctx context.Context, run func(context.Context, *offsite) 
 }
 
 const damageHint = "if the cluster is running, create a full backup with: sealmq backup create --full\notherwise, " +
-	"try an older backup: sealmq backup ls lists their numbers"
+	"try an older backup; sealmq backup ls lists their numbers"
 
 const kitHint = "use another copy of the kit. If the cluster is running, create a new kit with: sealmq backup kit"
 

@@ -64,7 +64,7 @@ func newExport(a *cli.App) *cobra.Command {
 		Use: "export MAILBOX --key FILE --to FILE", Short: "Recover the messages of one mailbox from a backup",
 		Long: exportHelp, Args: cobra.ExactArgs(1),
 		Example: "  sealmq backup export orders --key ann.key --to orders.zst\n" +
-			"  sealmq --as shop import orders.zst --signer FINGERPRINT",
+			"  sealmq --context shop.creds import orders.zst --signer FINGERPRINT",
 	}
 	e := &exporter{App: a}
 	c.Flags().StringArrayVar(&e.keys, "key", nil, "`FILE` with an operator's backup key, or - for stdin")

@@ -27,6 +27,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/org"
@@ -328,7 +329,7 @@ func askLiving(ctx context.Context, a *cli.App) (s *client.Status, err error) {
 		case b.Signer != "" && b.Destination == "":
 			return &fail.Error{Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),
 				Message: "the cluster reveals its backup destination only to operators",
-				Hint:    "act as an operator: sealmq --as admin ..."}
+				Hint:    advice.AsOperator}
 		case !slices.ContainsFunc(s.Nodes, func(n client.NodeStatus) bool { return n.Info != nil }):
 			return &fail.Error{Exit: fail.ExitUnreachable, Code: string(client.CodeUnavailable), Again: true,
 				Message: "no node reported which CAs it trusts", Hint: "check sealmq status and try again"}
@@ -413,7 +414,7 @@ func (o *offsite) askAboutKit(ctx context.Context, a *cli.App, cmd *cobra.Comman
 	if err == nil {
 		rules, err = askRules(ctx, a)
 	}
-	const hint = "create a new kit on the host that has the CAs: sealmq backup kit --out FILE --yes"
+	const hint = "replace the kit on the host that has the CAs: sealmq backup kit --out FILE --yes"
 	switch {
 	case err != nil:
 		a.Out.Line(fmt.Sprintf("warning: could not compare the kit with the running cluster: %v", err))

@@ -440,7 +440,7 @@ func (r *restorer) checkAuthorities(ctx context.Context, o *offsite, b *backup.O
 	}
 	if newest.Summary.Setup == nil {
 		r.Out.Line(fmt.Sprintf("warning: cannot check that the nodes trusted these CAs, because backup %d does not "+
-			"record them. Backups record the CAs after you run: sealmq upgrade finish", newest.List.Number))
+			"record them. Backups record the CAs only after sealmq upgrade finish", newest.List.Number))
 	}
 	switch match := local.CompareAuthorities(newest.Summary.Setup, livesOf(held)); {
 	case match.Outdated != "":

@@ -221,7 +221,7 @@ func (o *offsite) reportDamage(ctx context.Context, a *cli.App, d backup.Damage,
 		return outcome
 	case d.Whole != 0:
 		advice = fmt.Sprintf("only older backups are damaged: backup %d needs none of these files.\nThe older "+
-			"backups cannot be repaired; sealmq backup prune eventually deletes them", d.Whole)
+			"backups cannot be repaired; they are eventually deleted by sealmq backup prune", d.Whole)
 	case after.Damage.Found.IsZero():
 		advice = "a full backup was requested. The cluster raises no alert for damage until its upgrade is " +
 			"finished.\nWait for that backup with sealmq backup create, then verify again"

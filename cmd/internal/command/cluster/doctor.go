@@ -130,6 +130,9 @@ func (e *examination) lookAtCluster(ctx context.Context, f *doctor.Facts) error 
 	var certificate []byte
 	err = e.With(ctx, func(ctx context.Context, c *client.Client) error {
 		f.AskCluster(ctx, c)
+		if f.Security != nil {
+			f.Security.Issued = e.Access(c).Issued()
+		}
 		if file.HasCredentials() {
 			if leaf, _ := c.FetchCertificate(ctx); leaf != nil {
 				certificate = leaf.Raw

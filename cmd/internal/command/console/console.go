@@ -32,7 +32,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "console", Short: "Open the cluster in a web browser", Long: help, Args: cobra.NoArgs,
 		Example: `  sealmq --as admin console
-  sealmq --as billing console   # with the inbox of billing`,
+  sealmq --context billing.creds console   # with the inbox of billing`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			listener, err := network.Listen("127.0.0.1:" + strconv.Itoa(int(port)))
 			if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/kubectl"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/doctor"
@@ -58,7 +59,7 @@ func newRoll(a *cli.App) *cobra.Command {
 		return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 			if !fail.HasRole(c.Principal()) {
 				return &fail.Error{Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),
-					Message: "only operators can replace pods", Hint: "act as an operator: sealmq --as admin ..."}
+					Message: "only operators can replace pods", Hint: advice.AsOperator}
 			}
 			r.checkNodes = func(ctx context.Context) (map[string]string, error) {
 				ctx, cancel := a.Request(ctx)

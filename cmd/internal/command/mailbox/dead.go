@@ -137,7 +137,7 @@ func deadPage(ctx context.Context, c *client.Client, mailbox string, after uint6
 func messageNumber(text string) (uint64, error) {
 	seq, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || seq == 0 {
-		return 0, fail.Usage("%q is not a message number: sealmq dead ls lists the numbers", text)
+		return 0, fail.Usage("%q is not a message number; sealmq dead ls lists the numbers", text)
 	}
 	return seq, nil
 }
@@ -232,8 +232,8 @@ func (d *deadMove) moveAndReport(ctx context.Context, c *client.Client, mailbox 
 	}
 	if doc.Expired, doc.Shortened = d.expired, d.shortened; d.uncounted {
 		d.Out.Say("warning: a node of version 0.2.0 handled the request. It deletes the requeued messages when "+
-			"dead-keep ends, and does not count expired messages. If receivers return some unprocessed, run: "+
-			"sealmq recv %s --expired",
+			"dead-keep ends, and does not count expired messages. If receivers return some unprocessed, consume them "+
+			"with: sealmq recv %s --expired",
 			mailbox)
 	}
 	if err != nil && doc.Messages > 0 {

@@ -212,7 +212,7 @@ func newErasureVerify(a *cli.App) *cobra.Command {
 				return err
 			}
 			return &fail.Error{Exit: fail.ExitPartial, Code: "partial",
-				Hint:    "get a newer one with: sealmq erasure show",
+				Hint:    "get a newer one with: sealmq erasure show NAME",
 				Message: "the certificate is genuine, but the erasure was not complete"}
 		},
 	}

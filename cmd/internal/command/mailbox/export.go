@@ -35,7 +35,7 @@ func NewExportCommand(a *cli.App) *cobra.Command {
 	var to string
 	c := &cobra.Command{
 		Use: "export [MAILBOX...]", Short: "Export mailboxes and their sealed messages to a file", Long: exportHelp,
-		Args: cobra.ArbitraryArgs, Example: "  sealmq --as billing export --all --to billing.zst",
+		Args: cobra.ArbitraryArgs, Example: "  sealmq --context billing.creds export --all --to billing.zst",
 	}
 	c.Flags().BoolVar(&all, "all", false, "export all mailboxes that you may read")
 	c.Flags().StringVar(&to, "to", "", "write to the new `FILE`; - is standard output")
@@ -52,7 +52,7 @@ func NewExportCommand(a *cli.App) *cobra.Command {
 			) (err error) {
 				o.Mailboxes = names
 				if done, err = c.Export(ctx, w, o); err == nil && len(done) == 0 {
-					return fail.NotFound("export as the owner (--as NAME), or get the peek and stat permissions",
+					return fail.NotFound("export with the owner's credentials, or get the peek and stat permissions",
 						"%s has no permission to read any mailbox", c.Principal())
 				}
 				return err
@@ -111,7 +111,7 @@ func NewImportCommand(a *cli.App) *cobra.Command {
 	var signer string
 	c := &cobra.Command{
 		Use: "import FILE [MAILBOX...]", Short: "Import mailboxes from an export into this cluster", Long: importHelp,
-		Args: cobra.MinimumNArgs(1), Example: "  sealmq --context new/context.toml --as billing import billing.zst",
+		Args: cobra.MinimumNArgs(1), Example: "  sealmq --context new/billing.creds import billing.zst",
 	}
 	c.Flags().StringVar(&signer, "signer", "", signerUsage)
 	keysOnly := c.Flags().Bool("keys-only", false, "only give existing mailboxes their lost keys back")
@@ -228,7 +228,7 @@ func NewUnpackCommand(a *cli.App) *cobra.Command {
 	var unverified, online bool
 	c := &cobra.Command{
 		Use: "unpack FILE [MAILBOX...]", Short: "Read the messages of an export", Long: unpackHelp,
-		Args: cobra.MinimumNArgs(1), Example: "  sealmq --as billing unpack billing.zst --out messages",
+		Args: cobra.MinimumNArgs(1), Example: "  sealmq --context billing.creds unpack billing.zst --out messages",
 	}
 	c.Flags().StringVar(&dir, "out", "", "write each decrypted body to `DIR`/MAILBOX/SEQ-ID")
 	c.Flags().BoolVar(&online, "online", false, "look up the signed names of the senders in the cluster")

@@ -478,7 +478,7 @@ key or credentials file turns up, run this command with --former-key to recover 
 The exception is a mailbox that still has a key from before "sealmq id rekey", for example
 after a restore. In that case any certificate is accepted, and the waiting messages stay
 readable if the former key is in the identity's directory or is given with --former-key.`,
-		Example: "  sealmq --as billing mailbox reclaim --yes",
+		Example: "  sealmq --context billing.creds mailbox reclaim --yes",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !a.Yes {
 				return fail.Usage(
@@ -519,8 +519,9 @@ may turn up, wait: "sealmq mailbox reclaim --former-key" then makes them readabl
 				return err
 			}
 			if left := int64(n) - int64(removed); left > 0 {
-				a.Out.Say("%s more are dead letters, delayed, leased, or pieces of large messages. "+
-					"For dead letters: sealmq dead discard %s --all. For unfinished uploads: sealmq upload ls %[2]s",
+				a.Out.Say("%s more are dead letters, delayed, leased, or pieces of large messages. To delete all "+
+					"dead letters, also those that can be read: sealmq dead discard %s --all. For unfinished "+
+					"uploads: sealmq upload ls %[2]s",
 					human.Count(left), args[0])
 			}
 			return a.Out.Document(api.Discarded{Kind: "Discarded", Mailbox: args[0], Messages: removed})

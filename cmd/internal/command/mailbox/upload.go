@@ -71,7 +71,7 @@ func newUploadDiscard(a *cli.App) *cobra.Command {
 		for _, text := range args[1:] {
 			seq, err := strconv.ParseUint(text, 10, 64)
 			if err != nil || seq == 0 {
-				return fail.Usage("%q is not an upload number: sealmq upload ls lists the numbers", text)
+				return fail.Usage("%q is not an upload number; sealmq upload ls lists the numbers", text)
 			}
 			seqs = append(seqs, seq)
 		}

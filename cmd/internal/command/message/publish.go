@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -96,6 +97,7 @@ func (s *send) publish(ctx context.Context, topic string, text []string, options
 			doc.Skipped = append(doc.Skipped, api.FanoutItem{Mailbox: r.Mailbox, Result: "skipped", Code: why.Code})
 		}
 		if len(p.Recipients) == 0 {
+			err = ops.ExplainEmptyTopic(ctx, c, topic, err)
 			return fail.Needs(wire.ActionSend, topic, c, err)
 		}
 		return s.printFanout(c, doc, p.Recipients)

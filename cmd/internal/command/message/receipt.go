@@ -113,7 +113,8 @@ func (r *receiptRecv) drain(ctx context.Context, c *client.Client, mailbox strin
 		if cancel(); errors.Is(err, client.ErrNotAReceipt) {
 			if passing.IsZero() {
 				passing = time.Now()
-				r.Out.Say("passing over messages that are not receipts: in a minute, sealmq recv %s can get them",
+				r.Out.Say("passing over messages that are not receipts: in a minute, you can consume them with "+
+					"sealmq recv %s",
 					mailbox)
 			}
 			if time.Since(passing) < passOverFor {

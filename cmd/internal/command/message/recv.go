@@ -219,7 +219,8 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 			continue
 		}
 		if err != nil {
-			err = fail.HintOn(client.CodeExpired, err, "to open it anyway: sealmq recv %s --expired", mailbox)
+			err = fail.HintOn(client.CodeExpired, err, "to open and consume it anyway: sealmq recv %s "+
+				"--expired", mailbox)
 			return fail.Needs(wire.ActionReceive|wire.ActionAck, mailbox, c, fail.KeyChanged(err))
 		}
 		failing = time.Time{}
@@ -244,7 +245,7 @@ func (r *recv) reportEmpty(ctx context.Context, c *client.Client, mailbox string
 	}
 	if why := emptyTexts[r.why]; why != "" {
 		if r.why == wire.EmptyNoKey && r.takesReceipts(ctx, c, mailbox) {
-			why = "this is a receipt mailbox; read it with sealmq receipt recv MAILBOX"
+			why = "this is a receipt mailbox; consume its receipts with sealmq receipt recv MAILBOX"
 		}
 		r.Out.Say("no message: %s", strings.ReplaceAll(why, "MAILBOX", mailbox))
 	}

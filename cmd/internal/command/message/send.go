@@ -527,7 +527,7 @@ func (s *send) printAnswer(sent api.Sent, own string, m *client.Message, took ti
 		return &fail.Error{Exit: fail.ExitPartial, Code: "no_answer",
 			Message: "the message is stored, but its reply is " +
 				human.Bytes(m.Size()) + ", which is too large for --reply",
-			Hint: "do not send it again. To receive the reply: sealmq recv " + own + " --out DIR"}
+			Hint: "do not send it again. To consume the reply: sealmq recv " + own + " --out DIR"}
 	}
 	if err := s.Out.Received(); err != nil {
 		return err

@@ -42,8 +42,8 @@ export class Credentials {
     const cert = join(dir, 'client.crt')
     if (!stamp(cert)) {
       const hint =
-        "Ask the holder of the cluster's CA to sign the request that sealmq id new printed, with: " +
-        'sealmq id sign. Then save the certificate at that path'
+        "Ask the holder of the cluster's CA to sign this identity's certificate request: sealmq id sign FILE. " +
+          'Then save the certificate at that path'
       throw new SealMQError('config', `the client certificate ${cert} does not exist`, { hint })
     }
     return new Credentials(ca, pemFile(cert), pemFile(join(dir, 'client.key'), true))

@@ -104,7 +104,8 @@ export function identityDir(context: Context, as?: string): string {
   if (as !== undefined && !/^[^./\\][^/\\]*$/.test(as)) throw new Error(`"${as}" is not the name of an identity`)
   const dir = as ? join(dirname(context.identity), as) : context.identity
   if (!stamp(dir))
-    throw new SealMQError('config', `there is no identity at ${dir}`, { hint: 'Create one with: sealmq id new NAME' })
+    throw new SealMQError('config', `there is no identity at ${dir}`, { hint: 'Pass the credentials file of the ' +
+      'service as the context. To add a service: sealmq service add NAME --out FILE' })
   return dir
 }
 

@@ -214,7 +214,8 @@ export class Keeper {
     if (!closed) return
     const { waiting } = await routes.ask(known, 'mailbox_show', { name: this.box.name })
     if (waiting.every((w) => !w.messages || all.keys.some((k) => k.key.number === w.epoch))) return
-    const hint = "With the saved former key in the identity's directory, run: sealmq mailbox reclaim --yes"
+    const hint = "With the saved former key in the identity's directory, take over the mailbox: sealmq mailbox " +
+      'reclaim --yes'
     throw new SealMQError('no_key', 'stored messages can only be opened with a former key of this identity', { hint })
   }
 

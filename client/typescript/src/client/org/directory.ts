@@ -343,11 +343,11 @@ function untitled(owner: Named, mailbox: string, titles: Statement[], now: numbe
 /** Says why a name is not signed, and what its organisation can do about that. */
 function whyUnsigned({ other, past }: Verdict): [reason: string, hint: string] {
   const sign =
-    "ask the service's owner for the output of sealmq id show --key, and run this where the organisation's key is: " +
-    'sealmq org sign NAME KEY'
+    "ask the service's owner for the output of sealmq id show --key, and sign it in place of any other key, " +
+    "where the organisation's key is: sealmq org sign NAME KEY"
   const repair =
-    'If a restore has brought back a former key, the owner runs: sealmq mailbox create MAILBOX --ensure. ' +
-    `After a theft, it runs: sealmq mailbox reclaim --yes. If the service has a new key, ${sign}`
+    'If a restore has brought back a former key, the owner runs: sealmq mailbox create MAILBOX --ensure. After a ' +
+    `theft, it takes its mailboxes back: sealmq mailbox reclaim --yes. If the service has a new key, ${sign}`
   if (other) return ['is not the key that the organisation has signed for this name', repair]
   const renew = "If the service should still have access, run this where the organisation's key is: sealmq renew NAME"
   if (past) return [`was signed only until ${dateOf(past.until)}`, renew]

@@ -31,7 +31,7 @@ export interface Vouched {
   knownOnly?: boolean
 }
 
-export const PINS_FULL = `The limit of ${PINS_MAX} pins is reached. Remove some with: sealmq trust rm`
+export const PINS_FULL = `The limit of ${PINS_MAX} pins is reached. Remove some with: sealmq trust rm NAME`
 
 /** A key that has signed a session or a key record under a name. */
 export class Claim {
@@ -88,7 +88,8 @@ export class Claim {
 export const otherPrincipal = (c: Claim) =>
   c.refused(
     `was presented with the certificate of "${c.principal}"`,
-    'If both names belong to one service, ask it for its key and run: sealmq trust add NAME KEY --principal ' +
+    'If both names belong to one service, ask it for its key, and pin that in place of any other: sealmq trust ' +
+      'add NAME KEY --principal ' +
       shellWord(c.principal),
   )
 export const replaced = (c: Claim) =>
@@ -112,25 +113,30 @@ export const namesake = (c: Claim) =>
 const unknown = (c: Claim) =>
   c.refused(
     'is not pinned, and this client trusts only pinned identities',
-    'Ask that service for the output of sealmq id show --key, and run: sealmq trust add NAME KEY',
+    'Ask that service for the output of sealmq id show --key, and pin that in place of any other key: sealmq ' +
+      'trust add NAME KEY',
   )
 export const unverified = (c: Claim) =>
   c.refused(
     'is neither signed by the organisation nor pinned',
-    'Ask that service for the output of sealmq id show --key, and run: sealmq trust add NAME KEY',
+    'Ask that service for the output of sealmq id show --key, and pin that in place of any other key: sealmq ' +
+      'trust add NAME KEY',
   )
 
 export function blocked(pin: Pin, c: Claim): SealMQError {
-  const accept = 'Ask that service which key is correct, and run: sealmq trust accept NAME FINGERPRINT'
+  const accept = 'Ask that service which key is correct, and replace the pinned key: sealmq trust accept NAME ' +
+    'FINGERPRINT'
   const where = 'A block ends only where it was made, in the credentials file or on this host. '
   if (pin.conflict) return c.refused('is pinned differently in the credentials and on this host', accept)
-  if (pin.key === NO_KEY) return c.refused('is blocked', `${where}To trust the name again, run: sealmq trust rm NAME`)
+  if (pin.key === NO_KEY) return c.refused('is blocked', `${where}To trust the name again, remove its block and ` +
+    'its pin: sealmq trust rm NAME')
   return c.refused('is blocked, either manually or because one of its keys has two successors', where + accept)
 }
 
 function changed(pin: Pin, c: Claim): SealMQError {
   const keys = `pinned ${fingerprint(unhex(pin.key))}, now ${c.fingerprint}`
-  const hint = `Ask "${c.name}" for its fingerprint, and run: sealmq trust accept ${shellWord(c.name)} FINGERPRINT`
+  const hint = `Ask "${c.name}" for its fingerprint, and replace the pinned key: sealmq trust accept ` +
+    `${shellWord(c.name)} FINGERPRINT`
   return new SealMQError('key_changed', `the identity key of "${c.name}" has changed: ${keys}`, { hint })
 }
 

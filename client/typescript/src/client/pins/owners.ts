@@ -109,7 +109,8 @@ export function judgeOwner(all: Pinned, changes: Change[], claim: OwnerClaim): b
 function confirmOwner(all: Pinned, { signer: c, mailbox, me }: OwnerClaim): boolean {
   const carried = all.file?.owners.get(mailbox)?.name ?? c.name
   if (carried !== c.name && carried !== me && c.name !== me) {
-    const hint = 'If NAME is right, run sealmq trust rm MAILBOX on the credentials file, and deploy it'
+    const hint = 'If NAME is right, remove the pin from the credentials file with sealmq trust rm MAILBOX, and ' +
+      'deploy the file'
     throw c.refused(`owns the mailbox, but the credentials have pinned "${carried}"`, hint)
   }
   return !all.owners.has(mailbox) // The host needs an owner to keep key records under.
@@ -133,7 +134,7 @@ function rival(all: Pinned, changes: Change[], claim: OwnerClaim, rightful: stri
       `sealmq org title ${shellWord(c.name)} MAILBOX`
     return new SealMQError('key_changed', detail, { hint })
   }
-  const hint = 'Confirm the change with both owners. Then run: sealmq trust accept MAILBOX'
+  const hint = 'Confirm the change with both owners. Then replace the pinned owner: sealmq trust accept MAILBOX'
   return new SealMQError('key_changed', `the owner of the mailbox has changed: pinned "${rightful}", now "${c.name}"`, {
     hint,
   })

@@ -29,7 +29,8 @@ export class Receipts implements Kind<Receipt> {
     const carrier = await inbox.opener.open(held.item, expired)
     if (carrier.content.contentType !== SIGNED_ACK) {
       const detail = 'this receiver accepts only receipts, and the mailbox contains another message'
-      const hint = 'Read it with sealmq recv or another ordinary receiver, and use a separate mailbox for receipts'
+      const hint =
+        'Consume it with sealmq recv or another ordinary receiver, and use a separate mailbox for ' + 'receipts'
       throw new Refusal(new SealMQError('config', detail, { hint }), nack(NACK.retry_after, ASIDE_FOR))
     }
     const proof = SignedReceipt.parse(carrier.content.body)

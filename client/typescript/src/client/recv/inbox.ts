@@ -104,8 +104,9 @@ export class Inbox implements Origin {
     if (lost && !sameOwner(lost, record)) throw awaitsOwner(lost)
     if (known.principal === this.box.core.nodes.hello.principal && !this.box.owns(known)) {
       const hint =
-        'Deploy the newest credentials file or identity.key to this host. If it has that already, or if the key is ' +
-        'lost, take over the mailbox with: sealmq mailbox reclaim'
+        'Deploy the newest credentials file or identity.key to this host. If it has that already, or if the key ' +
+          'is lost, take over the mailbox, which leaves the messages of a lost key unreadable: sealmq mailbox ' +
+          'reclaim'
       throw new SealMQError('no_key', 'another identity with this name created the mailbox keys', { hint })
     }
     if (signer && this.box.isNamesake(signer)) throw namesake(signer)

@@ -448,7 +448,8 @@ export class Outbox {
 function explained(e: SealMQError, { due, priority, orderKey }: Draft): SealMQError {
   if (e.code === 'unsupported' && (due || priority || orderKey)) {
     const feature = priority ? 'priorities' : orderKey ? 'ordering keys' : 'delayed messages'
-    const hint = 'Upgrade all nodes, then have an operator run: sealmq upgrade finish --yes'
+    const hint = 'Upgrade all nodes. When no rollback is needed, have an operator run: sealmq upgrade finish ' +
+      '--yes'
     return new SealMQError(e.code, `the cluster does not support ${feature}`, { hint })
   }
   if (e.code !== 'bad_request' || !(due || priority)) return e

@@ -115,9 +115,12 @@ async function listSubscribers(core: Core, topic: string, message: Draft): Promi
     throw notYet(asError(e))
   })
   if (subscribers.size) return subscribers
-  const hint =
-    'A consumer subscribes by creating a matching mailbox. The publisher needs this grant: ' +
-    `sealmq grant add ${shellWord(core.nodes.hello.principal)} send ${shellWord(topic)}`
+  const hint = /[*>]/.test(topic)
+    ? 'A service subscribes by creating a mailbox that matches the topic: sealmq mailbox create NAME. If there is ' +
+      'one, the publisher lacks a grant. Then ask an operator to run: ' +
+      `sealmq grant add ${shellWord(core.nodes.hello.principal)} send ${shellWord(topic)}`
+    : 'A topic without a wildcard matches only the mailbox of that name. To reach the mailboxes below it, ' +
+      `publish to ${shellWord(`${topic}.>`)}`
   throw new SealMQError('not_found', 'the topic has no subscriber: no mailbox that you may send to matches it', {
     hint,
   })
