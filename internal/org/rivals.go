@@ -1,6 +1,8 @@
 package org
 
 import (
+	"iter"
+	"slices"
 	"strings"
 
 	"github.com/sealmq/sealmq/wire"
@@ -18,14 +20,12 @@ func (s *Statement) Rivals(other *Statement) bool {
 	if s.repeatsOwnName(other) || other.repeatsOwnName(s) {
 		return false
 	}
-	for _, mine := range s.listPatterns() {
-		for _, theirs := range other.listPatterns() {
-			if PatternsOverlap(mine, theirs) {
-				return true
-			}
-		}
-	}
-	return false
+	return slices.ContainsFunc(other.listPatterns(), s.Overlaps)
+}
+
+// Overlaps reports whether a title covers a mailbox that matches a pattern.
+func (s *Statement) Overlaps(pattern string) bool {
+	return slices.ContainsFunc(s.listPatterns(), func(own string) bool { return PatternsOverlap(own, pattern) })
 }
 
 // repeatsOwnName reports whether a title gives its subject only what a shared title for {self} gives it anyway.
@@ -56,30 +56,35 @@ func PatternsOverlap(a, b string) bool {
 	return a == b
 }
 
-// FindRivals returns the first two titles that are rivals, or nil. It compares only titles whose literal prefixes
-// agree, because a fleet has thousands of them.
+// FindRivals returns the first two titles that are rivals, or nil.
 func FindRivals(all []*Statement) (first, second *Statement) {
-	byPrefix := map[string][]*Statement{}
-	for _, s := range all {
-		if s.Kind == Title {
-			prefix := s.findLiteralPrefix()
-			byPrefix[prefix] = append(byPrefix[prefix], s)
-		}
+	for first, second = range AllRivals(all) {
+		break
 	}
-	for _, s := range all {
-		if s.Kind != Title {
-			continue
-		}
+	return first, second
+}
+
+// AllRivals yields the pairs of titles that are rivals, some in both orders. It compares only titles whose literal
+// prefixes agree, because a fleet has thousands of them.
+func AllRivals(all []*Statement) iter.Seq2[*Statement, *Statement] {
+	titles := slices.DeleteFunc(slices.Clone(all), func(s *Statement) bool { return s.Kind != Title })
+	byPrefix := map[string][]*Statement{}
+	for _, s := range titles {
 		prefix := s.findLiteralPrefix()
-		for end := range len(prefix) + 1 {
-			for _, wider := range byPrefix[prefix[:end]] {
-				if wider.Rivals(s) {
-					return wider, s
+		byPrefix[prefix] = append(byPrefix[prefix], s)
+	}
+	return func(yield func(wider, other *Statement) bool) {
+		for _, s := range titles {
+			prefix := s.findLiteralPrefix()
+			for end := range len(prefix) + 1 {
+				for _, wider := range byPrefix[prefix[:end]] {
+					if wider.Rivals(s) && !yield(wider, s) {
+						return
+					}
 				}
 			}
 		}
 	}
-	return nil, nil
 }
 
 // findLiteralPrefix returns the tokens of a title's resource before the first wildcard, each followed by a dot.
