@@ -18,6 +18,7 @@ type Security struct {
 	Addresses  []admin.AddressRule
 	Principals *admin.Principals
 	Accounts   []admin.Account
+	Quotas     []admin.Usage
 	Names      *Names // nil below feature level 4
 
 	OperatorJobs []string // the principals of programs that are operators
@@ -43,6 +44,9 @@ func (s *Security) ask(ctx context.Context, c *client.Client, status *client.Sta
 			return
 		}
 		if s.OperatorJobs, s.Err = findOperatorJobs(ctx, c); s.Err != nil {
+			return
+		}
+		if s.Quotas, _, s.Err = admin.New(c).Quotas(ctx, ""); s.Err != nil {
 			return
 		}
 		if s.Names, s.Err = ReadNames(ctx, c, [32]byte{}); s.Err != nil {

@@ -137,6 +137,8 @@ var (
 	listenerOpen        = kind(Note, "listener_open", "a listener has no allow-list")
 	noAddressRule       = kind(Note, "no_address_rule", "certificates work from any address")
 	grantUnused         = kind(Note, "grant_unused", "a grant is for a service that has no known certificate")
+	nameUnknown         = kind(Note, "name_unknown", "a title or a quota is for a name that no known service has")
+	ownersOverlap       = kind(Note, "owners_overlap", "grants let several services create the same mailboxes")
 	namesInLog          = kind(Note, "names_in_log", "a node's log has the names of mailboxes and services")
 	notChecked          = kind(Note, "not_checked", "a check was skipped")
 )

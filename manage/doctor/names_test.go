@@ -66,7 +66,8 @@ func TestNameFindings(t *testing.T) {
 		{"names_unsigned", "that of shop for shop.*", enforcing, [][]byte{name, title[:50]}},
 		{"names_unsigned", "title(s)", enforcing, [][]byte{name, signed(own, "shop", "other", 0, 365)}},
 		{"", "", enforcing, [][]byte{name, signed(own, "*", wire.OwnName, 0, 365)}},
-		{"titles_overlap", "of other", enforcing, [][]byte{name, title, signed(own, "other", "shop.in", 0, 365)}},
+		{"titles_overlap name_unknown", "of other", enforcing,
+			[][]byte{name, title, signed(own, "other", "shop.in", 0, 365)}},
 
 		{"signed_names_end_soon", "about shop", enforcing, [][]byte{signed(own, "shop", "", -300, 59), title}},
 		{"signed_names_end_soon", "sealmq renew", enforcing, [][]byte{name, signed(own, "shop", ">", -300, 59)}},

@@ -70,6 +70,8 @@ func (d *diagnosis) security() {
 		d.accounts(s)
 		d.checkJobs(s)
 		d.names(s.Names)
+		d.findOverlappingOwners(s)
+		d.findUnknownNames(s)
 	} else if s.Err != nil {
 		d.add(securityUnchecked, "permissions", "%s", reason(s.Err)).next(again)
 	} else {

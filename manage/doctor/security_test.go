@@ -109,8 +109,21 @@ func TestSecurityFindings(t *testing.T) {
 		{"names_unsigned", func() { f.Security.Names.Services[0].Until = time.Time{} }},
 		{"titles_overlap", func() {
 			f.Security.Names.Statements = []*org.Statement{
+				{Kind: org.Name, Subject: "a"}, {Kind: org.Name, Subject: "b"},
 				{Kind: org.Title, Subject: "a", Resource: ">"}, {Kind: org.Title, Subject: "b", Resource: ">"},
 			}
+		}},
+
+		{"owners_overlap", func() {
+			grant("shop", "manage", "orders.>")()
+			f.Security.Names.Statements = []*org.Statement{{Kind: org.Title, Subject: "b.*", Resource: "orders.new.b"}}
+		}},
+		{"name_unknown", func() { f.Security.Quotas = []admin.Usage{{Owner: "gone", Quota: 1}} }},
+		{"", func() {
+			f.Security.Quotas = []admin.Usage{{Owner: "shop", Quota: 1}, {Owner: "x", Quota: 1, Default: true}}
+		}},
+		{"name_unknown", func() {
+			f.Security.Names.Statements = []*org.Statement{{Kind: org.Title, Subject: "shpo", Resource: "shop.>"}}
 		}},
 
 		{"issuer_on_node", found(wire.RiskIssuerOnHost)},

@@ -1,0 +1,77 @@
+package doctor
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// mostNamed is how many overlaps or unknown names get a finding each.
+const mostNamed = 5
+
+func (s *Security) listStatements() []*org.Statement {
+	if s.Names == nil {
+		return nil
+	}
+	return s.Names.Statements
+}
+
+// findOverlappingOwners finds the overlaps that involve a grant without a title. Nodes go by grants alone, so such a
+// service can delete the other's mailboxes, whether or not names are enforced.
+func (d *diagnosis) findOverlappingOwners(s *Security) {
+	type scope struct{ subject, resource string }
+	owners, titled, listed := slices.Clone(s.listStatements()), map[scope]bool{}, map[scope]bool{}
+	for _, title := range owners {
+		titled[scope{title.Subject, title.Resource}] = true
+	}
+	for _, g := range s.Grants {
+		actions, _ := wire.ParseActions(strings.Join(g.Actions, ","))
+		if at := (scope{g.Subject, g.Resource}); org.CreatesMailboxes(actions) && !titled[at] && !listed[at] {
+			listed[at] = true
+			owners = append(owners, &org.Statement{Kind: org.Title, Subject: g.Subject, Resource: g.Resource})
+		}
+	}
+	reported := map[[2]*org.Statement]bool{}
+	for a, b := range org.AllRivals(owners) {
+		bothTitled := titled[scope{a.Subject, a.Resource}] && titled[scope{b.Subject, b.Resource}]
+		if bothTitled || reported[[2]*org.Statement{b, a}] {
+			continue
+		}
+		d.add(ownersOverlap, b.Subject, "%s may own %s, and %s may own %s, so either can create such a mailbox",
+			b.Subject, b.Resource, a.Subject, a.Resource).
+			next("give each service patterns of its own; sealmq service ls lists them")
+		if reported[[2]*org.Statement{a, b}] = true; len(reported) == mostNamed {
+			return
+		}
+	}
+}
+
+// findUnknownNames finds the titles and quotas whose service has no certificate, mailbox or signed name.
+func (d *diagnosis) findUnknownNames(s *Security) {
+	settled := map[string]bool{}
+	for name, p := range s.Principals.ByName {
+		settled[name] = len(p.Certificates) > 0 || p.Mailboxes > 0
+	}
+	for _, signed := range s.listStatements() {
+		settled[signed.Subject] = settled[signed.Subject] || signed.Kind == org.Name || signed.ForMany()
+	}
+	found := 0
+	report := func(name, what string) {
+		if settled[name] || found == mostNamed {
+			return
+		}
+		settled[name], found = true, found+1
+		d.add(nameUnknown, name, "%s has %s, but the cluster knows no service of that name", name, what).
+			next("unless the service is new, the name is mistyped or outdated. Compare it with: sealmq service export")
+	}
+	for _, title := range s.listStatements() {
+		report(title.Subject, "a title for "+title.Resource)
+	}
+	for _, u := range s.Quotas {
+		if u.Quota > 0 && !u.Default {
+			report(u.Owner, "a quota")
+		}
+	}
+}
