@@ -46,6 +46,16 @@ func sampleDocuments() []api.Document {
 		api.Service{Kind: "Service", Name: "shop", State: "active", Owns: []string{"shop.*"}, Sends: []string{},
 			Titles: []string{"shop.*"}, Mailboxes: 2, Connections: 1, CertificateUntil: at,
 			Grants: []api.Grant{{ID: "0a0b", Subject: "shop", Actions: []string{"manage"}, Resource: "shop.*"}}},
+		api.Access{Kind: "Access", DefaultQuotaBytes: 1500e6, Services: []api.ServiceAccess{{
+			Name: "shop.eu", Owns: []string{"shop.>"}, Sends: []string{"a", "b.*"}, Titles: []string{"old"},
+			QuotaBytes: 20 << 30, Grants: []api.AccessGrant{{Actions: []string{"send", "stat"}, Resource: "c",
+				Rate: api.Rate{Count: 5, PerSeconds: 90}, Bytes: api.Rate{Count: 1 << 20, PerSeconds: 60}}},
+		}}},
+		api.AccessChanges{Kind: "AccessChanges", Items: []api.AccessChange{
+			{Change: "update", What: "grant", Subject: "shop", Actions: []string{"send"}, Resource: "a", From: "5/s",
+				To: "9/s", State: "done"},
+			{Change: "add", What: "service", Subject: "tax", State: "waiting", Command: "sealmq service add tax"},
+		}},
 		api.Sent{Kind: "Sent", Mailbox: "m", ID: "0a0b", Seq: large, BodyBytes: 5, SealedBytes: 1234, StoredMS: 2.1},
 		api.Sent{Kind: "Sent", Mailbox: "m", ID: "0a0b", Duplicate: true, BodyBytes: 1234567, SealedBytes: 1300000,
 			StoredMS: 2.1},

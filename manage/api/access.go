@@ -144,7 +144,7 @@ func grantTable(p *Page, items []Grant) {
 	rows := make([][]string, len(items))
 	for i, d := range items {
 		rows[i] = []string{d.ID, d.Subject, strings.Join(d.Actions, ","), d.Resource,
-			d.Rate.text(""), d.Bytes.text("B", "KiB", "MiB", "GiB", "TiB")}[:len(head)]
+			d.Rate.text(""), d.Bytes.text(byteUnits...)}[:len(head)]
 	}
 	p.Table(head, rows)
 }

@@ -54,7 +54,7 @@ var ExitCodes = []ExitCode{
 	{ExitPartial, "partial success: the output lists what failed; send --reply: stored, but no reply",
 		"the failed items"},
 	{ExitEmpty, "recv --exit-empty: there was no message", "later"},
-	{ExitFindings, "doctor: found something wrong, which the output describes", "after fixing it"},
+	{ExitFindings, "doctor or service apply --check: found something wrong; see the output", "after fixing it"},
 	{ExitUnknown, "unknown outcome: the response was lost, and the request may have taken effect",
 		"with the same --dedup-key"},
 }

@@ -3,7 +3,6 @@ package local
 import (
 	"path/filepath"
 
-	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 )
@@ -24,10 +23,4 @@ func MarkDevelopment(dir string) error {
 func IsDevelopment(ca string) bool {
 	_, err := files.Stat(filepath.Join(ca, "..", developmentFile))
 	return err == nil
-}
-
-// IsDeveloperTitle reports whether a statement is the title that a development cluster gives to [Developer]. It
-// overlaps every other title on purpose, so that is no reason for a warning.
-func (o *Organisation) IsDeveloperTitle(s *org.Statement) bool {
-	return s.Subject == Developer && s.Resource == ">" && IsDevelopment(o.dir)
 }

@@ -114,7 +114,7 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 	if err := spec.Check(); err != nil {
 		return err
 	}
-	if err := o.refuseViewer(ctx); err != nil {
+	if err := RefuseViewer(ctx, o.Client, "add a service"); err != nil {
 		return err
 	}
 	a := &addition{Operator: o, Spec: spec}
@@ -370,7 +370,6 @@ func (a *addition) signTitles(ctx context.Context, keys publicKeys) error {
 		if err != nil {
 			return err
 		}
-		a.organisation.WarnOfRival(a.Name, pattern, a.Say)
 		statements = append(statements, title)
 	}
 	return renewal.GiveStatements(ctx, a.Client, a.organisation, local.Encode(statements...))

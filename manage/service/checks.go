@@ -15,12 +15,13 @@ import (
 	"github.com/sealmq/sealmq/manage/local"
 )
 
-// refuseViewer keeps a viewer from issuing a certificate whose grants the cluster would then refuse.
-func (o Operator) refuseViewer(ctx context.Context) error {
-	principal := o.Client.Principal()
+// RefuseViewer keeps a viewer from signing something on this machine that the cluster would then refuse. deed is what
+// the viewer cannot do.
+func RefuseViewer(ctx context.Context, c *client.Client, deed string) error {
+	principal := c.Principal()
 	isViewer := strings.HasPrefix(principal, fail.ViewerPrefix)
 	if name, isPerson := strings.CutPrefix(principal, fail.PersonPrefix); isPerson {
-		for account, err := range admin.New(o.Client).Accounts(ctx, admin.AccountFilter{Name: name}) {
+		for account, err := range admin.New(c).Accounts(ctx, admin.AccountFilter{Name: name}) {
 			if err != nil {
 				return err
 			}
@@ -31,7 +32,7 @@ func (o Operator) refuseViewer(ctx context.Context) error {
 		return nil
 	}
 	return &fail.Error{Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),
-		Message: "a viewer cannot add a service", Hint: "act as an operator: sealmq --as admin ..."}
+		Message: "a viewer cannot " + deed, Hint: "act as an operator: sealmq --as admin ..."}
 }
 
 // refuseRemoved returns an error if a new certificate might give a removed service its access back. A service that is

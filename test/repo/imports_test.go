@@ -67,7 +67,7 @@ var arrows = map[string][]string{
 	"cmd/internal/command/console": {"cmd/internal/cli", "web/console"},
 	"web/console": {"web/page", "manage/report",
 		"internal/sys/ingress"},
-	"cmd/internal/command/access":  {"cmd/internal/cli", "manage/service"},
+	"cmd/internal/command/access":  {"cmd/internal/cli", "manage/service", "manage/access"},
 	"cmd/internal/command/backup":  {"cmd/internal/cli", "manage/undo", "web/account"},
 	"cmd/internal/command/bench":   {"cmd/internal/command/node", "cmd/internal/command/sidecar"},
 	"cmd/internal/command/cluster": {"cmd/internal/cli", "manage/report"},
@@ -135,6 +135,7 @@ var arrows = map[string][]string{
 	"manage/renewal": {"client", "manage/local"},
 	"manage/rekey":   {"client"},
 	"manage/service": {"manage/provision", "manage/ops", "manage/rekey", "manage/kube"},
+	"manage/access":  {"manage/ops", "manage/renewal"},
 	"manage/kube":    {},
 
 	"internal/credentials": {"internal/codec", "internal/sys/durable"},

@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,11 +13,11 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/access"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
-	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -59,9 +58,9 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "add SUBJECT ACTION[,ACTION] RESOURCE", Short: "Grant permissions to a service", Args: cobra.ExactArgs(3),
 		Long: grantHelp + "\n\n" + grantTitleHelp + "\n\n" + grantLimitsHelp,
-		Example: `  sealmq --as admin grant add billing send 'team.orders.>'
-  sealmq --as admin grant add shop send billing --rate 100/s --bytes 1GiB/d
-  sealmq --as admin grant add 'patients.*' manage '{self}'`,
+		Example: `  sealmq grant add billing send 'team.orders.>'
+  sealmq grant add shop send billing --rate 100/s --bytes 1GiB/d
+  sealmq grant add 'patients.*' manage '{self}'`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			actions, err := wire.ParseActions(args[1])
 			if err != nil {
@@ -75,7 +74,12 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 				return err
 			}
 			warnNoService(a, args[0])
-			return a.With(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				if _, err := reviewProposal(ctx, a, c, "", proposeGrant(args[0], actions, args[2])); err != nil {
+					return err
+				}
+				ctx, cancel := a.Request(ctx)
+				defer cancel()
 				spec := client.GrantSpec{Subject: args[0], Actions: args[1], Resource: args[2]}
 				if cmd.Flags().Changed("rate") || cmd.Flags().Changed("bytes") {
 					spec.Limits = &limits
@@ -95,6 +99,17 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&rate, "rate", "none", "rate limit in messages: `N/s`, /m, /h or /d")
 	c.Flags().StringVar(&bytes, "bytes", "none", "rate limit in sealed bytes: `SIZE/s`, /m, /h or /d")
 	return c
+}
+
+func proposeGrant(subject string, actions wire.Actions, resource string) access.Proposal {
+	p := access.Proposal{Subject: subject}
+	if org.CreatesMailboxes(actions) {
+		p.Owns = []string{resource}
+	}
+	if actions&wire.ActionSend != 0 {
+		p.Sends = []string{resource}
+	}
+	return p
 }
 
 // signerHere returns the organisation beside the context's CAs, or nil if there is none or it cannot be read.
@@ -118,7 +133,6 @@ func signTitle(ctx context.Context, a *cli.App, c *client.Client, subject, resou
 	if signer.CanSign() {
 		var statements [][]byte
 		if statements, err = signer.SignGrant(subject, wire.ActionManage, resource); err == nil {
-			signer.WarnOfRival(subject, resource, a.Out.Say)
 			if err := uploadSoon(ctx, c, signer, statements); err != nil {
 				a.Out.Say("the title is signed, but not uploaded: %s. Upload it with: sealmq org renew",
 					fail.Explain(err).Message)
@@ -160,7 +174,7 @@ func newGrantList(a *cli.App) *cobra.Command {
 	var subject, mailbox string
 	c := &cobra.Command{
 		Use: "ls", Short: "List grants", Args: cobra.NoArgs,
-		Example: `  sealmq --as admin grant ls --mailbox orders   # who has which permissions on it`,
+		Example: `  sealmq grant ls --mailbox orders   # who has which permissions on it`,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, _ []string) error {
 			grants, err := client.Collect(c.Grants(ctx, client.GrantFilter{Subject: subject}))
 			if err != nil {
@@ -229,25 +243,11 @@ To change the limits, add the grant again with all the limits that it should hav
 
 // parseLimits parses the flags of `grant add`.
 func parseLimits(rate, bytes string) (l client.GrantLimits, err error) {
-	if !parse.IsNoLimit(rate) {
-		amount, unit, hasUnit := strings.Cut(rate, "/")
-		if !hasUnit {
-			unit = "s"
-		}
-		n, err := parse.Count(amount)
-		if err != nil || api.Periods[unit] == 0 {
-			return l, fail.Usage("--rate %q must be a rate such as 100/s, 5/m, 1000/h or 50000/d, or none", rate)
-		}
-		l.Messages = client.Rate{Count: uint64(n), PerSeconds: api.Periods[unit]}
+	if l.Messages, err = access.ParseRate(rate); err != nil {
+		return l, fail.Usage("--rate %v", err)
 	}
-	if !parse.IsNoLimit(bytes) {
-		amount, unit, _ := strings.Cut(bytes, "/")
-		n, err := parse.Size(amount)
-		if err != nil || api.Periods[unit] == 0 {
-			return l, fail.Usage("--bytes %q must be a size per period such as 10MiB/s or 1GiB/d, or none. To limit "+
-				"the size of a mailbox, use sealmq mailbox set", bytes)
-		}
-		l.Bytes = client.Rate{Count: uint64(n), PerSeconds: api.Periods[unit]}
+	if l.Bytes, err = access.ParseByteRate(bytes); err != nil {
+		return l, fail.Usage("--bytes %v. To limit the size of a mailbox, use sealmq mailbox set", err)
 	}
 	return l, nil
 }

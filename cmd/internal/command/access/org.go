@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/access"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -480,10 +481,26 @@ the console.`,
 		if err := checkTitle(args[0], args[1]); err != nil {
 			return err
 		}
-		found.WarnOfRival(args[0], args[1], o.Out.Say)
+		if err := o.reviewTitle(ctx, args[0], args[1]); err != nil {
+			return err
+		}
 		s, err := found.SignTitle(args[0], args[1], time.Duration(o.life))
 		return o.publish(ctx, found, s, renewal.Replacement{}, err)
 	})
+}
+
+// reviewTitle goes by the register alone if the cluster does not answer, because a title can be signed without it.
+func (o *orgCommand) reviewTitle(ctx context.Context, subject, resource string) error {
+	var c *client.Client
+	if !o.offline {
+		briefly, cancel := context.WithTimeout(ctx, access.ReviewWithin)
+		defer cancel()
+		if c, _ = o.Connect(briefly); c != nil {
+			defer c.Close()
+		}
+	}
+	_, err := reviewProposal(ctx, o.App, c, o.ca, access.Proposal{Subject: subject, Owns: []string{resource}})
+	return err
 }
 
 func (o *orgCommand) withdraw() *cobra.Command {

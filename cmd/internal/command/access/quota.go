@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/manage/access"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/ops"
@@ -33,31 +34,51 @@ func newQuotaSet(a *cli.App) *cobra.Command {
 	var bytes uint64
 	return &cobra.Command{
 		Use: "set NAME SIZE", Short: "Set the storage quota of an owner", Args: cobra.ExactArgs(2),
-		Example: `  sealmq --as admin quota set billing 20GiB
-  sealmq --as admin quota set '>' 1GiB   # the default
-  sealmq --as admin quota set billing none   # succeeds even if there is no quota`,
+		Example: `  sealmq quota set billing 20GiB
+  sealmq quota set '>' 1GiB   # the default
+  sealmq quota set billing none   # succeeds even if there is no quota`,
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {
 			bytes, err = ops.ParseQuota(args[1])
 			return err
 		},
-		RunE: a.Run(func(ctx context.Context, c *client.Client, args []string) error {
-			if err := a.Access(c).SetQuota(ctx, args[0], bytes); err != nil {
-				return err
-			}
+		RunE: func(cmd *cobra.Command, args []string) error {
 			if bytes == 0 {
-				return a.Out.Document(api.DoneOf("removed the quota of", args[0]))
+				return a.With(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+					return clearQuota(ctx, a, c, args[0])
+				})
 			}
-			if warning := a.Access(c).QuotaWarning(ctx, args[0], bytes); warning != "" {
-				a.Out.Say("warning: %s", warning)
-			}
-			owner := strings.TrimSuffix(args[0], admin.EveryOwner)
-			if err := listQuotas(ctx, a, c, owner); err != nil {
-				return &fail.Error{Exit: fail.ExitPartial, Code: "partial", Hint: "try again: sealmq quota ls",
-					Message: "the quota is set, but its usage is unknown: " + fail.Explain(err).Message}
-			}
-			return nil
-		}),
+			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				return setQuota(ctx, a, c, args[0], bytes)
+			})
+		},
 	}
+}
+
+// clearQuota succeeds even if the owner has no quota.
+func clearQuota(ctx context.Context, a *cli.App, c *client.Client, owner string) error {
+	if err := a.Access(c).SetQuota(ctx, owner, 0); err != nil {
+		return err
+	}
+	return a.Out.Document(api.DoneOf("removed the quota of", owner))
+}
+
+func setQuota(ctx context.Context, a *cli.App, c *client.Client, owner string, bytes uint64) error {
+	if _, err := reviewProposal(ctx, a, c, "", access.Proposal{Subject: owner}); err != nil {
+		return err
+	}
+	ctx, cancel := a.Request(ctx)
+	defer cancel()
+	if err := admin.New(c).SetQuota(ctx, owner, bytes); err != nil {
+		return fail.NeedsAdmin(c, err)
+	}
+	if warning := a.Access(c).QuotaWarning(ctx, owner, bytes); warning != "" {
+		a.Out.Say("warning: %s", warning)
+	}
+	if err := listQuotas(ctx, a, c, strings.TrimSuffix(owner, admin.EveryOwner)); err != nil {
+		return &fail.Error{Exit: fail.ExitPartial, Code: "partial", Hint: "try again: sealmq quota ls",
+			Message: "the quota is set, but its usage is unknown: " + fail.Explain(err).Message}
+	}
+	return nil
 }
 
 func newQuotaRemove(a *cli.App) *cobra.Command {

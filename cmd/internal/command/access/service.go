@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/manage/access"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
@@ -23,7 +24,8 @@ an operator on the machine that has the certificate authorities (CAs).
 
 Only the file has the private keys, so keep a backup of it. Run the command again with the
 same file to finish after an interruption, or to add patterns. With any other file, a name
-that is in use is an error.
+that is in use is an error. The command only adds, and says which other grants it keeps. To
+take access away, see "sealmq service apply".
 
 With --from, a service that moves from another cluster keeps its identity keys and pins.
 
@@ -43,7 +45,8 @@ The name stays in use. To bring the service back, run "sealmq unblock NAME", and
 func NewServiceCommand(a *cli.App) *cobra.Command {
 	s := &serviceCommand{App: a}
 	return cli.Group("service", "Add and remove services, each with one credentials file", serviceHelp,
-		s.add(), s.list(), s.show(), s.remove(), s.request(), newServiceUpdate(a))
+		s.add(), s.list(), s.show(), s.remove(), s.request(), newServiceUpdate(a), newServiceExport(a),
+		newServiceApply(a))
 }
 
 type serviceCommand struct {
@@ -57,18 +60,10 @@ const caUsage = "`DIR` with the cluster's CAs (default: next to the context file
 func (s *serviceCommand) asOperator(c *cobra.Command,
 	do func(context.Context, service.Operator, []string) (api.Document, error)) *cobra.Command {
 	c.Flags().StringVar(&s.ca, "ca", "", caUsage)
-	c.RunE = s.Run(func(ctx context.Context, c *client.Client, args []string) (err error) {
-		o := service.Operator{Client: c, Say: s.Out.Say}
-		if o.Context, err = s.LoadContext(); err != nil {
+	c.RunE = s.Run(func(ctx context.Context, c *client.Client, args []string) error {
+		o, err := s.newOperator(c)
+		if err != nil {
 			return err
-		}
-		if o.CA, err = s.CADir(s.ca); err != nil {
-			return err
-		}
-		if s.ca != "" {
-			if _, err := o.LoadAuthority(); err != nil {
-				return err
-			}
 		}
 		d, err := do(ctx, o, args)
 		if err != nil {
@@ -77,6 +72,17 @@ func (s *serviceCommand) asOperator(c *cobra.Command,
 		return s.Out.Document(d)
 	})
 	return c
+}
+
+func (s *serviceCommand) newOperator(c *client.Client) (o service.Operator, err error) {
+	o = service.Operator{Client: c, Say: s.Out.Say}
+	if o.Context, err = s.LoadContext(); err != nil {
+		return o, err
+	}
+	if o.CA, err = s.CADir(s.ca); err == nil && s.ca != "" {
+		_, err = o.LoadAuthority()
+	}
+	return o, err
 }
 
 func addOutputFlags(c *cobra.Command, out *service.Output) {
@@ -143,13 +149,37 @@ func (s *serviceCommand) add() *cobra.Command {
 		}
 		return spec.Check()
 	}
-	return s.asOperator(c, func(ctx context.Context, o service.Operator, _ []string) (api.Document, error) {
-		err := o.Add(ctx, spec)
-		if err == nil && spec.From != "" {
-			s.explainMove(spec.From, spec.Out)
-		}
-		return api.FilesOf(spec.Out.Path), err
-	})
+	c.Flags().StringVar(&s.ca, "ca", "", caUsage)
+	c.RunE = func(cmd *cobra.Command, _ []string) error {
+		return s.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return s.addService(ctx, c, spec)
+		})
+	}
+	return c
+}
+
+func (s *serviceCommand) addService(ctx context.Context, c *client.Client, spec service.Spec) error {
+	o, err := s.newOperator(c)
+	if err != nil {
+		return err
+	}
+	proposal := access.Proposal{Subject: spec.Name, Creates: true, Owns: spec.Owns, Sends: spec.Sends}
+	review, err := reviewProposal(ctx, s.App, c, s.ca, proposal)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := s.Request(ctx)
+	defer cancel()
+	if err := o.Add(ctx, spec); err != nil {
+		return orgError(err)
+	}
+	for _, kept := range review.Kept {
+		s.Out.Say("%s", kept)
+	}
+	if spec.From != "" {
+		s.explainMove(spec.From, spec.Out)
+	}
+	return s.Out.Document(api.FilesOf(spec.Out.Path))
 }
 
 func (s *serviceCommand) list() *cobra.Command {

@@ -1,0 +1,237 @@
+package access
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/BurntSushi/toml"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/schema"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/wire"
+)
+
+const mostFileBytes = 16 << 20
+
+// File is an access file.
+type File struct {
+	rules
+	subjects map[string]bool // the names of its tables
+	// MayBeCutOff is true if the file lacks the last line of an export, and either has the first or has no service.
+	MayBeCutOff bool
+}
+
+// ReadFile reads and checks an access file.
+func ReadFile(path string) (*File, error) {
+	text, err := readLimited(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, fail.NotFound("sealmq service export prints a file to start with", "%s does not exist", path)
+	case err != nil:
+		return nil, fail.Usage("cannot read %s: %s", path, fail.FileReason(err))
+	case len(text) > mostFileBytes:
+		return nil, fail.Usage("%s is larger than 16 MiB: is it the right file?", path)
+	}
+	return parseFile(path, text)
+}
+
+func readLimited(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, mostFileBytes+1))
+}
+
+// A fileReader turns a document into a [File].
+type fileReader struct {
+	document
+	file *File
+}
+
+func parseFile(name string, text []byte) (*File, error) {
+	r := &fileReader{document{name: name}, &File{rules: newRules(), subjects: map[string]bool{}}}
+	root := r.parse(text)
+	for _, key := range slices.Sorted(maps.Keys(root)) {
+		switch key {
+		case "default_quota":
+			r.readQuota(admin.EveryOwner, root[key])
+		case "service":
+			r.readServices(root[key])
+		default:
+			r.reportKey(root[key], "", key, "default_quota", "service")
+		}
+	}
+	if len(r.problems) > 0 {
+		slices.SortStableFunc(r.problems, func(a, b fail.ConfigProblem) int { return cmp.Compare(a.Line, b.Line) })
+		return nil, r.problems
+	}
+	needsEnd := strings.Contains(r.text, api.AccessFirstLine) || len(r.file.subjects) == 0
+	r.file.MayBeCutOff = needsEnd && !strings.Contains(r.text, api.AccessLastLine)
+	return r.file, nil
+}
+
+func (r *fileReader) reportKey(at toml.Primitive, part, key string, known ...string) {
+	advice := cmp.Or(fail.DidYouMean(fail.Nearest(key, known)), "; the keys here are "+strings.Join(known, ", "))
+	r.reportAt(at, part, "unknown key %+.80q%s", key, advice)
+}
+
+func (r *fileReader) readServices(value toml.Primitive) {
+	services := r.decodeTable(value)
+	if services == nil {
+		r.reportAt(value, "", "each service needs a table such as [service.billing]")
+	}
+	for _, subject := range slices.Sorted(maps.Keys(services)) {
+		if err := checkSubject(subject); err != nil {
+			r.reportAt(services[subject], "", "%v", err)
+		} else {
+			r.readService(subject, services[subject])
+		}
+	}
+}
+
+func (r *fileReader) readService(subject string, value toml.Primitive) {
+	r.file.subjects[subject] = true
+	keys := r.decodeTable(value)
+	if keys == nil {
+		r.reportAt(value, "", "each service needs a table such as [service.billing]")
+	}
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		switch at := keys[key]; {
+		case r.decodeTable(at) != nil && key != "grants":
+			r.reportAt(at, "", "unknown key %+.80q. A name with a dot needs quotes: [service.%+.150q]", key,
+				subject+"."+key)
+		case key == "owns":
+			for _, scope := range r.readScopes(subject, key, at) {
+				r.addGrant(Grant{scope, wire.ActionManage}, client.GrantLimits{}, at)
+				r.file.titles[scope] = true
+			}
+		case key == "sends":
+			for _, scope := range r.readScopes(subject, key, at) {
+				r.addGrant(Grant{scope, wire.ActionSend}, client.GrantLimits{}, at)
+			}
+		case key == "titles":
+			for _, scope := range r.readScopes(subject, key, at) {
+				r.file.titles[scope] = true
+			}
+		case key == "grants":
+			r.readGrants(subject, at, value)
+		case key == "quota" && isPattern(subject):
+			r.reportAt(at, "", "a pattern cannot have a quota: give each service one, or set default_quota")
+		case key == "quota":
+			r.readQuota(subject, at)
+		case key == "default_quota":
+			r.reportAt(at, "", "default_quota must come before the first table")
+		default:
+			r.reportKey(at, "", key, "owns", "sends", "quota", "grants", "titles")
+		}
+	}
+}
+
+func (r *fileReader) readScopes(subject, key string, at toml.Primitive) (all []Scope) {
+	const expected = `%s must be a list of strings, such as ["billing.>"]`
+	items, isList := r.decodeValue(at).([]any)
+	if !isList {
+		r.reportAt(at, "", expected, key)
+	}
+	for _, item := range items {
+		resource, isText := item.(string)
+		scope := Scope{subject, resource}
+		if !isText {
+			r.reportAt(at, "", expected, key)
+		} else if err := scope.checkResource(); err != nil {
+			r.reportAt(at, resource, "%v", err)
+		} else {
+			all = append(all, scope)
+		}
+	}
+	return all
+}
+
+func (r *fileReader) readQuota(owner string, at toml.Primitive) {
+	text, isText := r.decodeValue(at).(string)
+	size, err := parse.Size(text)
+	switch {
+	case !isText:
+		r.reportAt(at, "", `a quota must be a size in quotes, such as "20GiB"`)
+	case parse.IsNoLimit(text):
+	case err != nil:
+		r.reportAt(at, "", "%v", err)
+	case size > schema.MaxAmount:
+		r.reportAt(at, "", "a quota can be at most %d bytes", int64(schema.MaxAmount))
+	default:
+		r.file.quotas[owner] = uint64(size)
+	}
+}
+
+const grantExample = `{ actions = "send,stat", on = "billing.*" }`
+
+func (r *fileReader) readGrants(subject string, at, service toml.Primitive) {
+	switch list := r.decodeValue(at).(type) {
+	case []any:
+		for _, item := range list {
+			fields, _ := item.(map[string]any)
+			r.readGrant(subject, fields, at)
+		}
+	case []map[string]any: // Each has a header of its own, and the TOML library knows only the line of the last.
+		for _, fields := range list {
+			r.readGrant(subject, fields, service)
+		}
+	default:
+		r.reportAt(at, "", "grants must be a list, such as [%s]", grantExample)
+	}
+}
+
+func (r *fileReader) readGrant(subject string, fields map[string]any, at toml.Primitive) {
+	known, texts := []string{"actions", "on", "rate", "bytes"}, map[string]string{"rate": "none", "bytes": "none"}
+	for _, key := range slices.Sorted(maps.Keys(fields)) {
+		text, isText := fields[key].(string)
+		if !slices.Contains(known, key) {
+			r.reportKey(at, key, key, known...)
+			return
+		} else if !isText {
+			r.reportAt(at, key, "%s must be a string in quotes", key)
+			return
+		}
+		texts[key] = text
+	}
+	if texts["actions"] == "" || texts["on"] == "" {
+		r.reportAt(at, texts["on"]+texts["actions"], "a grant needs actions and on, as in %s", grantExample)
+		return
+	}
+	g, limits, wrong := Grant{Scope: Scope{subject, texts["on"]}}, client.GrantLimits{}, map[string]error{}
+	wrong["on"] = g.checkResource()
+	g.Actions, wrong["actions"] = wire.ParseActions(strings.ReplaceAll(texts["actions"], " ", ""))
+	limits.Messages, wrong["rate"] = ParseRate(texts["rate"])
+	limits.Bytes, wrong["bytes"] = ParseByteRate(texts["bytes"])
+	for _, key := range known {
+		if wrong[key] != nil {
+			r.reportAt(at, texts[key], "%v", wrong[key])
+			return
+		}
+	}
+	if limits != (client.GrantLimits{}) && g.Actions&wire.ActionSend == 0 {
+		r.reportAt(at, texts["actions"], "only a grant that includes send can have rate limits")
+		return
+	}
+	r.addGrant(g, limits, at)
+}
+
+func (r *fileReader) addGrant(g Grant, limits client.GrantLimits, at toml.Primitive) {
+	if earlier, exists := r.file.grants[g]; exists && earlier != limits {
+		r.reportAt(at, g.Resource, "%s has %s on %s twice, with different rate limits", g.Subject, g.Actions,
+			g.Resource)
+	}
+	r.file.grants[g] = limits
+}

@@ -1,0 +1,270 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Mode says what a [Plan] is for.
+type Mode int
+
+// The modes.
+const (
+	Check Mode = iota // The plan is only shown.
+	Add               // What the file lacks is kept.
+	Prune             // What the file lacks is removed.
+)
+
+// Plan is the difference between a file and a cluster.
+type Plan struct {
+	// Warnings are the likely mistakes. Doubtful is true if the plan itself makes owners overlap.
+	Warnings []string
+	Doubtful bool
+
+	cluster Cluster
+	file    *File
+	state   *state
+	mode    Mode
+	// steps has titles before their grants, and additions before removals. An interrupted run therefore leaves every
+	// service the access that the cluster and the file agree on.
+	steps []*step
+}
+
+type step struct {
+	api.AccessChange
+	removes  bool                        // it needs [Prune]
+	needsKey bool                        // it lets a service own more
+	perform  func(context.Context) error // nil if only another command can do it
+}
+
+// Compare returns the steps that make the cluster match a file. It changes nothing.
+func (c Cluster) Compare(ctx context.Context, f *File, mode Mode) (*Plan, error) {
+	s, err := c.readState(ctx, mode == Check)
+	if err != nil {
+		return nil, err
+	}
+	return c.plan(f, s, mode), nil
+}
+
+func (c Cluster) plan(f *File, s *state, mode Mode) *Plan {
+	p := &Plan{cluster: c, file: f, state: s, mode: mode, Warnings: s.listWarnings(f)}
+	p.planTitles()
+	p.planGrants()
+	p.planQuotas()
+	p.holdBack()
+	p.planRemovals()
+	for _, step := range p.steps {
+		if step.removes && mode == Add {
+			step.State = api.AccessKept
+		}
+	}
+	p.warnOfOverlaps()
+	for _, name := range s.listUncovered(f.subjects) {
+		p.warn("%s is not in the file, but can connect and use the %d mailbox(es) that it owns. This blocks it, and "+
+			"removes its grants and titles: sealmq service rm %[1]s", name, s.services[name].mailboxes)
+	}
+	return p
+}
+
+func (p *Plan) warn(format string, args ...any) {
+	p.Warnings = append(p.Warnings, fmt.Sprintf(format, args...))
+}
+
+func (p *Plan) addStep(change, what string, g Grant, perform func(context.Context) error) *step {
+	s := &step{removes: change == api.AccessRemove, perform: perform, AccessChange: api.AccessChange{
+		Change: change, What: what, Subject: g.Subject, Actions: g.Actions.Names(), Resource: g.Resource,
+		State: api.AccessPending,
+	}}
+	p.steps = append(p.steps, s)
+	return s
+}
+
+func (p *Plan) planTitles() {
+	if !p.state.exists() {
+		if len(p.file.titles) > 0 {
+			p.warn("the cluster has no organisation, so owners get their grants but no titles. See: sealmq org init")
+		}
+		return
+	}
+	for _, title := range p.file.listTitles() {
+		if !p.state.holdsTitle(title) {
+			sign := func(ctx context.Context) error { return p.signTitle(ctx, title) }
+			p.addStep(api.AccessAdd, "title", Grant{Scope: title}, sign).needsKey = true
+		}
+	}
+}
+
+func (p *Plan) planGrants() {
+	for _, g := range p.file.listGrants() {
+		wanted := p.file.grants[g]
+		present, exists := p.state.grants[g]
+		ensure := func(ctx context.Context) error { return p.ensureGrant(ctx, g, present, wanted) }
+		if !exists {
+			s := p.addStep(api.AccessAdd, "grant", g, ensure)
+			s.To = api.DescribeLimits(wanted)
+			s.needsKey = !p.state.absent && org.CreatesMailboxes(g.Actions) && !p.state.titles[g.Scope] &&
+				!hasWiderTitle(p.state.titles, g.Scope)
+		} else if present != wanted {
+			s := p.addStep(api.AccessUpdate, "grant", g, ensure)
+			s.From, s.To = api.DescribeLimits(present), api.DescribeLimits(wanted)
+			s.removes = dropsLimit(present, wanted)
+		}
+	}
+}
+
+func dropsLimit(present, wanted client.GrantLimits) bool {
+	return present.Messages.Count > 0 && wanted.Messages.Count == 0 ||
+		present.Bytes.Count > 0 && wanted.Bytes.Count == 0
+}
+
+func (p *Plan) planQuotas() {
+	for _, owner := range slices.Sorted(maps.Keys(p.file.quotas)) {
+		if present := p.state.quotas[owner]; present == 0 {
+			p.addQuotaStep(api.AccessAdd, owner)
+		} else if present != p.file.quotas[owner] {
+			p.addQuotaStep(api.AccessUpdate, owner)
+		}
+	}
+}
+
+func (p *Plan) addQuotaStep(change, owner string) {
+	set := func(ctx context.Context) error { return p.setQuota(ctx, owner, p.file.quotas[owner]) }
+	s := p.addStep(change, "quota", Grant{Scope: Scope{Subject: owner}}, set)
+	s.From, s.To = api.ExactSize(p.state.quotas[owner]), api.ExactSize(p.file.quotas[owner])
+}
+
+// holdBack gives nothing to a missing service, because "service add" refuses a name that has a grant. It gives nothing
+// to a blocked one, because the file may be older than the removal of that service.
+func (p *Plan) holdBack() {
+	granted, mentioned, gaining := map[string]bool{}, map[string]bool{}, map[string][]*step{}
+	for g := range p.state.grants {
+		granted[g.Subject] = true
+	}
+	for title := range p.state.titles {
+		mentioned[title.Subject] = true
+	}
+	for _, s := range p.steps {
+		gaining[s.Subject] = append(gaining[s.Subject], s)
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.file.subjects)) {
+		found, change, command := p.state.services[name], api.AccessAdd, ""
+		isComplete := len(gaining[name]) == 0 && (mentioned[name] || p.state.quotas[name] > 0)
+		switch {
+		case found == nil && !isPattern(name) && !granted[name] && !isComplete:
+			command = p.file.composeAdd(name)
+		case found != nil && found.blocked && len(gaining[name]) > 0:
+			change, command = api.AccessUnblock, "sealmq unblock "+name
+		default:
+			continue
+		}
+		manual := p.addStep(change, "service", Grant{Scope: Scope{Subject: name}}, nil)
+		manual.Command = command
+		for _, s := range append(gaining[name], manual) {
+			s.State, s.removes = api.AccessWaiting, false
+		}
+	}
+}
+
+// composeAdd returns the command that creates a service. Names and patterns cannot contain a quote.
+func (f *File) composeAdd(name string) string {
+	command := "sealmq service add " + name
+	for _, g := range f.listGrants() {
+		if g.Subject == name && g.Actions == wire.ActionManage && f.titles[g.Scope] {
+			command += " --owns '" + g.Resource + "'"
+		} else if g.Subject == name && g.Actions == wire.ActionSend && f.grants[g] == (client.GrantLimits{}) {
+			command += " --sends '" + g.Resource + "'"
+		}
+	}
+	return command + " --out " + name + ".creds"
+}
+
+func (p *Plan) planRemovals() {
+	for _, g := range p.state.listGrants() {
+		if _, wanted := p.file.grants[g]; !wanted {
+			remove := func(ctx context.Context) error { return p.removeGrant(ctx, g) }
+			p.addStep(api.AccessRemove, "grant", g, remove).From = api.DescribeLimits(p.state.grants[g])
+		}
+	}
+	for _, title := range p.state.listAllTitles() {
+		if !p.file.titles[title] {
+			withdraw := func(ctx context.Context) error { return p.withdrawTitle(ctx, title) }
+			p.addStep(api.AccessRemove, "title", Grant{Scope: title}, withdraw)
+		}
+	}
+	for _, owner := range slices.Sorted(maps.Keys(p.state.quotas)) {
+		if p.file.quotas[owner] == 0 {
+			p.addQuotaStep(api.AccessRemove, owner)
+		}
+	}
+}
+
+// warnOfOverlaps adds the overlaps between new owners and those that are kept although the file lacks them.
+func (p *Plan) warnOfOverlaps() {
+	owners, inFile, inCluster := p.file.listOwners(), map[Scope]bool{}, map[Scope]bool{}
+	for _, owner := range owners {
+		inFile[owner] = true
+	}
+	for _, owner := range p.state.listOwners() {
+		if inCluster[owner] = true; p.mode == Add && !inFile[owner] {
+			owners = append(owners, owner)
+		}
+	}
+	for _, pair := range p.state.listOverlaps(owners) {
+		isNew := !inCluster[pair[0]] || !inCluster[pair[1]]
+		p.Doubtful = p.Doubtful || isNew
+		if isNew && (!inFile[pair[0]] || !inFile[pair[1]]) {
+			p.warn("%s", describeOverlap(pair[1], pair[0]))
+		}
+	}
+}
+
+// CheckSigning returns an error if this machine cannot sign all that the plan needs.
+func (p *Plan) CheckSigning() error {
+	var growing []string
+	for _, s := range p.steps {
+		if !s.needsKey || s.State != api.AccessPending {
+			continue
+		}
+		if !p.state.signer.CanSign() {
+			growing = append(growing, "\n  "+s.Subject+" for "+s.Resource)
+		} else if err := p.state.signer.CheckTitle(s.Subject, s.Resource); err != nil {
+			return err
+		}
+	}
+	if len(growing) == 0 {
+		return nil
+	}
+	slices.Sort(growing)
+	return fail.NotFound("run the command on the CA machine, or pass the key's directory with --ca DIR",
+		"nothing was changed, because these owners are new, and the organisation's key is not here:%s",
+		strings.Join(slices.Compact(growing), ""))
+}
+
+// ListRemovals returns what applying the plan takes away.
+func (p *Plan) ListRemovals() api.AccessChanges {
+	return p.describe(func(s *step) bool { return s.removes && s.State == api.AccessPending })
+}
+
+// Describe returns all steps, and how far each has come.
+func (p *Plan) Describe() api.AccessChanges { return p.describe(func(*step) bool { return true }) }
+
+func (p *Plan) describe(selects func(*step) bool) api.AccessChanges {
+	d := api.AccessChanges{Kind: "AccessChanges", Items: []api.AccessChange{}}
+	for _, s := range p.steps {
+		if selects(s) {
+			d.Items = append(d.Items, s.AccessChange)
+		}
+	}
+	slices.SortStableFunc(d.Items, func(a, b api.AccessChange) int { return cmp.Compare(a.Subject, b.Subject) })
+	return d
+}
