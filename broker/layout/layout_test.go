@@ -333,7 +333,7 @@ func TestEdits(t *testing.T) {
 	}{
 		{"a c | a a", "", add("b", "b"), "b:added |"},
 		{"a b:joining | a a", "", add("b", "b"), "b:joining |"},
-		{"a b:added | a a", "", add("b", "x"), "first run: sealmq node rm b"},
+		{"a b:added | a a", "", add("b", "x"), "first remove it: sealmq node rm b"},
 		{"a b | a a", "", add("b", "x"), "choose another name"},
 		{"a b:leaving | a a", "", add("b", "b"), "sealmq node cancel b"},
 		{"a | a a", "", add("b", "a"), "a already uses the address a:2"},

@@ -28,8 +28,14 @@ func TestNewConsoleShowsAnEarlierOutage(t *testing.T) {
 	s = newSite(t, sessionOf(c.connectAs("admin"), Operator))
 	s.shows("/", "The cluster is healthy")
 	outage := regexp.MustCompile(`No quorum from \S+ \d\d:\d\d:\d\d until \S+ \d\d:\d\d:\d\d UTC`)
-	if page := s.shows("/", "No quorum from"); !outage.MatchString(page) {
-		t.Errorf("the outage has no clock times: %s", content(page))
+	// The history ends a moment before the present, so the outage gets its end a little later.
+	for limit := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		page := s.shows("/", "No quorum from")
+		if outage.MatchString(page) {
+			break
+		} else if time.Now().After(limit) {
+			t.Fatalf("the outage has no clock times: %s", content(page))
+		}
 	}
 	s.shows("/mailboxes/shop?period=6h", "Oldest message since")
 }

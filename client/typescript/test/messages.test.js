@@ -357,7 +357,7 @@ test('a message of a new mailbox is not taken for the one that had its number in
 
 test('an operator makes no mailbox: nobody could send to it, and its name would be taken', async () => {
   const admin = await cluster.client('admin')
-  await assert.rejects(admin.ensureMailbox('free'), { code: 'permission_denied', hint: /the option as/ })
+  await assert.rejects(admin.ensureMailbox('free'), { code: 'permission_denied', hint: /sealmq service add/ })
   assert.deepEqual(await bob.ensureMailbox('free'), { created: true })
 })
 

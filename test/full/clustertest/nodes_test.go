@@ -178,7 +178,7 @@ func testAbsentNewNodesStopNothing(t *testing.T) {
 	f.BackUp()
 
 	n3 := f.layout().Node("n3")
-	f.refuses(f.ops.AddNode(ctx, "n3", "10.9.9.9:1", "10.9.9.9:2"), "first run: sealmq node rm n3")
+	f.refuses(f.ops.AddNode(ctx, "n3", "10.9.9.9:1", "10.9.9.9:2"), "first remove it: sealmq node rm n3")
 	f.refuses(f.ops.AddNode(ctx, "n2", "10.9.9.9:1", "10.9.9.9:2"), "choose another name")
 	f.refuses(f.ops.AddNode(ctx, "n4", n3.Client, n3.Peer), "n3 already uses the address")
 	Check(t, f.ops.AddNode(ctx, "n3", n3.Client, n3.Peer))
