@@ -19,7 +19,7 @@ import (
 
 var errRevokedOwner = &hinted{
 	refusal(wire.CodeNoKey, "the mailbox still has an identity key that was revoked"),
-	"The owner must run this with its newest credentials: sealmq mailbox reclaim --yes",
+	"The owner must take the mailbox back, with its newest credentials: sealmq mailbox reclaim --yes",
 }
 
 func handleKeyRevoke(r *request, m *wire.KeyRevoke) (wire.Message, error) {
@@ -106,7 +106,8 @@ func (s *Server) checkNotRevoked(name *org.Statement) error {
 	if v == nil || name.Kind != org.Name || !name.Ended.IsZero() || name.Since.UnixMilli() <= v.TimeMillis {
 		return nil
 	}
-	return refusal(wire.CodeBadRequest, "this identity key of %s was revoked: sign its newest key with sealmq org sign",
+	return refusal(wire.CodeBadRequest, "this identity key of %s was revoked: sign its newest key in place of it "+
+		"with sealmq org sign",
 		name.Subject)
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -12,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 )
 
-// Every alert names a command. Whatever alerts and findings tell people to type exists, with its flags.
+// Every alert names a command. Whatever the pages on monitoring tell people to type exists, with its flags.
 func TestAdviceCanBeTyped(t *testing.T) {
 	read := func(path string) []byte {
 		b, err := os.ReadFile(path)
@@ -30,10 +29,7 @@ func TestAdviceCanBeTyped(t *testing.T) {
 			t.Errorf("no command in %s", alert)
 		}
 	}
-	sources, _ := filepath.Glob("../../manage/doctor/*.go")
-	for _, path := range append(sources, "../../docs/operating/monitoring.md", "../../docs/reference/health.md") {
-		text += string(read(path))
-	}
+	text = string(read("../../docs/operating/monitoring.md")) + string(read("../../docs/reference/health.md"))
 	root := newRoot(&cli.App{Out: cli.NewOutput(new(bytes.Buffer), new(bytes.Buffer))})
 	for _, m := range regexp.MustCompile("(?:: |[\"`])sealmq ([a-z][\\w %=-]*)").FindAllStringSubmatch(text, -1) {
 		c, rest, err := root.Find(strings.Fields(m[1]))

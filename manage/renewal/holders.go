@@ -84,8 +84,8 @@ func (r *Renewal) checkHeld() error {
 		return &caerr.Error{Kind: caerr.Refused,
 			Message: "these still use a certificate from the old CAs: " + strings.Join(programs, ", "),
 			Hint: "let each connect once. If its files are read-only, first give it its new certificate, or run " +
-				"sealmq service update FILE, deploy that, and restart what uses SEALMQ_CREDENTIALS. If it is " +
-				"out of use: sealmq renew --retire NAME. To finish anyway, add --force"}
+				"sealmq service update FILE, deploy that, and restart what uses SEALMQ_CREDENTIALS. If it is out of " +
+				"use, stop its renewals: sealmq renew --retire NAME. To finish anyway, add --force"}
 	}
 	if len(others) > 0 {
 		r.Say("warning: these have not connected with their new certificates, which are in ca/issued: %s",

@@ -79,8 +79,8 @@ func (r *Renewal) RetireAuthorities(ctx context.Context) (err error) {
 		return &caerr.Error{
 			Kind:    caerr.Refused,
 			Message: "these certificates from the old CAs have not been renewed yet: " + strings.Join(left, ", "),
-			Hint: "run sealmq renew, which also fetches the list of blocked principals. To exclude a certificate: " +
-				"sealmq renew --retire NAME",
+			Hint: "run sealmq renew, which also fetches the list of blocked principals. To stop renewing a " +
+				"certificate: sealmq renew --retire NAME",
 		}
 	}
 	if r.Offline {
@@ -417,9 +417,8 @@ func (r *Renewal) checkBlockKept(c *local.Certificate) error {
 		return nil
 	}
 	return &caerr.Error{Kind: caerr.Unconfirmed,
-		Message: fmt.Sprintf("this certificate of %s was blocked, but the cluster "+
-			"reports no block. If an operator has unblocked it, run: sealmq renew %s. "+
-			"Otherwise run: sealmq block %[1]s",
+		Message: fmt.Sprintf("this certificate of %s was blocked, but the cluster reports no block. If an operator "+
+			"has unblocked it, run: sealmq renew %s. Otherwise end its access: sealmq block %[1]s",
 			c.Name.Principal(), c.BlockNote(r.CA))}
 }
 
@@ -568,8 +567,8 @@ func (r *Renewal) missing() (items []Item) {
 			continue
 		}
 		message := fmt.Sprintf("%s has grants or mailboxes, but no certificate in the CA directory. Copy its "+
-			"client.crt or credentials file here and run: sealmq renew FILE. If it is no longer used, run: "+
-			"sealmq block %[1]s. After a restore with --new-ca, it needs a new certificate: see "+
+			"client.crt or credentials file here and run: sealmq renew FILE. If it is no longer used, end its "+
+			"access: sealmq block %[1]s. After a restore with --new-ca, it needs a new certificate: see "+
 			"docs/reference/restore.md", name)
 		if !r.surveyed.complete {
 			r.Say("%s", message)

@@ -48,7 +48,7 @@ func ExplainWithdrawn(titles []admin.WithdrawnTitle) error {
 		return nil
 	}
 	return &caerr.Error{Kind: caerr.Unconfirmed,
-		Message: "the cluster reports that each of these titles was withdrawn. Give it " +
-			"anew with sealmq org title if it is right, and otherwise remove it from the register:\n" +
+		Message: "the cluster reports that each of these titles was withdrawn. If the service is to own these names, " +
+			"give it anew with sealmq org title, and otherwise remove it from the register:\n" +
 			strings.Join(lines, "\n")}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -32,7 +33,7 @@ func RefuseViewer(ctx context.Context, c *client.Client, deed string) error {
 		return nil
 	}
 	return &fail.Error{Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),
-		Message: "a viewer cannot " + deed, Hint: "act as an operator: sealmq --as admin ..."}
+		Message: "a viewer cannot " + deed, Hint: advice.AsOperator}
 }
 
 // refuseRemoved returns an error if a new certificate might give a removed service its access back. A service that is
@@ -85,7 +86,8 @@ func (f *File) refuseOutdated(signer *local.Organisation, holder string) error {
 		if sealed && f.Parts[credentials.Lineage] != nil {
 			return nil // Only the passphrase would show the predecessors.
 		}
-		hint += fmt.Sprintf(". If this is the newest, first run: sealmq org sign %s %x", holder, key)
+		hint += fmt.Sprintf(". If this is the newest, first sign it in place of the other: sealmq org sign %s "+
+			"%x", holder, key)
 	}
 	return fail.Exists("the organisation has signed another identity key than that in "+f.out.Path, hint)
 }
@@ -110,7 +112,7 @@ func adviseSigning(signer *local.Organisation, name string, key [32]byte) string
 	case waiting != nil:
 		return "the name is from a backup. Confirm it with sealmq org adopt, and run this command again"
 	case signer.CanSign():
-		return "if this is the newest key of " + name + ", run: " + sign
+		return "if this is the newest key of " + name + ", sign it in place of any other: " + sign
 	}
-	return elsewhere + sign
+	return "to sign this key in place of any other, " + elsewhere + sign
 }

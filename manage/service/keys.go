@@ -32,7 +32,8 @@ func keysInRequest(text []byte) (publicKeys, error) {
 	}
 	identity, found := org.RequestedKey(request)
 	if !found {
-		return publicKeys{}, fail.Usage("the request names no identity key. Create it with: sealmq service request")
+		return publicKeys{}, fail.Usage("the request names no identity key. Create it with: sealmq service request " +
+			"NAME --out FILE")
 	}
 	return publicKeys{
 		name: request.Subject.CommonName, tls: request.RawSubjectPublicKeyInfo, identity: identity, request: text,

@@ -51,7 +51,8 @@ func (f *File) SwitchKey(ctx context.Context, o client.Options) (mailboxes []str
 	}
 	part := credentials.PreparedKey(present.PublicKey())
 	if f.Parts[part] == nil {
-		return nil, fail.Usage("%s has no prepared key: run sealmq id rekey --prepare, and deploy the file", f.out.Path)
+		return nil, fail.Usage("%s has no prepared key: add the key that will replace its own with sealmq id rekey "+
+			"--prepare, and deploy the file", f.out.Path)
 	}
 	next, err := f.ensureKey(part, present.Name())
 	if err != nil {
@@ -92,7 +93,8 @@ func (f *File) openSettledIdentity() (*envelope.Identity, error) {
 }
 
 func errInterruptedRekey(path string) error {
-	return fail.Usage("a rekey of %s was interrupted: finish it with sealmq --context FILE id rekey", path)
+	return fail.Usage("a rekey of %s was interrupted: finish replacing the key with sealmq --context FILE id "+
+		"rekey", path)
 }
 
 // ensureKey returns the key in a part, which it creates if necessary. It always saves the file, so that no mailbox is

@@ -244,7 +244,8 @@ func (t *theft) reclaimMailboxes(ctx context.Context, connect func(client.Option
 	unclaimed := func(reason any) error {
 		return &fail.Error{Exit: fail.ExitPartial, Code: "partial",
 			Message: fmt.Sprintf("the keys are replaced, but the mailboxes take no messages yet: %v", reason),
-			Hint: "deploy the file, and run this on a host of the service: sealmq --context " + t.out.Path +
+			Hint: "deploy the file, and take the mailboxes back on a host of the service: sealmq " +
+				"--context " + t.out.Path +
 				" mailbox reclaim --yes"}
 	}
 	if t.localKeys {

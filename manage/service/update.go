@@ -278,7 +278,8 @@ func (u Update) signSuccessor(ctx context.Context, ca, holder string, operator *
 		if sealed || findStepsSince(u.Parts, signed.Key) == nil {
 			return &fail.Error{Exit: fail.ExitPartial, Code: "partial",
 				Message: "the file is updated, but the organisation has signed another identity key",
-				Hint:    fmt.Sprintf("if this file has the newest key, run: sealmq org sign %s %x", name, key)}
+				Hint: fmt.Sprintf("if this file has the newest key, sign it in place of the other: sealmq org "+
+					"sign %s %x", name, key)}
 		}
 		if !newKey && bytes.Equal(u.Parts[credentials.LastSwitch], encodeSwitch(signed.Key, key)) {
 			if err := signer.NoteRoutineRekey(name, key); err != nil {

@@ -88,7 +88,7 @@ func New(cfg Config) (*Backend, error) {
 	}
 	if b.name, _, _, err = client.PublicIdentity(cfg.IdentityFile); err != nil {
 		return nil, failure(client.CodeConfig, err, "the sidecar needs the identity of a service",
-			"Name one with --as. To create one, run: sealmq id new NAME")
+			"Pass its credentials file with --context. To add one, run: sealmq service add NAME --out FILE")
 	}
 	b.open, b.close = context.WithCancel(context.Background())
 	b.serving, b.drain = context.WithCancel(b.open)

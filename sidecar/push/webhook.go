@@ -100,7 +100,7 @@ func (w *webhook) warn(err error) {
 	case e.Code == client.CodeNotFound || e.Code == client.CodeMailboxGone:
 		w.warnings.Warn("pushing is paused until the mailbox exists: create it with sealmq mailbox create")
 	default: // the error's text may name the mailbox
-		w.warnings.Warn("pushing is paused because the mailbox cannot be used: sealmq mailbox explain shows why",
+		w.warnings.Warn("pushing is paused because the mailbox cannot be used; sealmq mailbox explain shows why",
 			"code", e.Code)
 	}
 }

@@ -103,7 +103,8 @@ func (cr *creation) createMailbox() error {
 	if cr.fifo || len(cr.labels) > 0 { // Ordering keys need the same feature level as labels.
 		if _, err := cl.Labels(ctx, cr.mailbox); errors.Is(err, client.CodeUnsupported) {
 			return errUnsupportedOperation.errorf("FIFO queues, tags and attributes other than %s and %s require "+
-				"feature level 4. Upgrade all nodes, then have an operator run: sealmq upgrade finish --yes",
+				"feature level 4. Upgrade all nodes. When no rollback is needed, have an operator run: sealmq "+
+				"upgrade finish --yes",
 				attrVisibility, attrRetention)
 		}
 	}

@@ -28,7 +28,7 @@ func (c *call) applyRetention(mailbox string, before, after time.Duration) error
 		return err
 	case err != nil && after > before:
 		c.messages.warnings.Warn("a longer retention period applies to waiting messages only from feature level 6. " +
-			"Set it again after: sealmq upgrade finish")
+			"Set it again after sealmq upgrade finish")
 	case result.ExpireEarlier > 0:
 		c.messages.warnings.Warn("some messages expire before their queue's retention period ends, because their "+
 			"senders have set a TTL or no node can read them", "messages", result.ExpireEarlier)

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/access"
@@ -86,8 +87,7 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 				}
 				g, err := a.Access(c).AddGrant(ctx, spec)
 				if err != nil {
-					return fail.HintOn(client.CodePermissionDenied, err,
-						"act as an operator: sealmq --as admin grant add ...")
+					return fail.HintOn(client.CodePermissionDenied, err, advice.AsOperator)
 				}
 				if org.CreatesMailboxes(actions) {
 					signTitle(ctx, a, c, args[0], args[2])
