@@ -223,7 +223,7 @@ func (e *explanation) adviseReceiver() string {
 	next := fmt.Sprintf("start the service %q, which owns the mailbox. To list the messages: sealmq peek %s",
 		e.Shown.Owner, e.Name)
 	if e.Shown.NextSeq == e.Ready+1 {
-		next += fmt.Sprintf("\nif %q only sends, no other service can ever open these messages. Let the receiver "+
+		next += fmt.Sprintf(". If %q only sends, no other service can ever open these messages. Let the receiver "+
 			"create the mailbox instead. First delete it with its messages: sealmq mailbox rm %s",
 			e.Shown.Owner, e.Name)
 	}
