@@ -195,8 +195,8 @@ func (o Options) mergeState(s *credentialsSource) (_ Options, err error) {
 		}
 	}
 	var host *pinstore.Store
-	if o.Pins != nil {
-		host = &o.Pins.store
+	if pins := cmp.Or(o.Pins, o.FallbackPins); pins != nil {
+		host = &pins.store
 	}
 	o.Pins = new(Pins)
 	return o, o.Pins.store.OpenCarried(s.current.Load().parts, host)

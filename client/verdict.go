@@ -51,6 +51,8 @@ func (v verdict) name() Verdict {
 	switch {
 	case v.kind == verdictAck:
 		return VerdictDone
+	case v.kind == verdictExtend:
+		return VerdictLost
 	case v.final, v.nack == wire.NackBadSeal:
 		return VerdictNeverAgain
 	case v.nack == wire.NackReject:
@@ -157,6 +159,13 @@ func Release() NackOption {
 // next handler can recognise the repetition, but not as a failure.
 func Interrupted() NackOption { return func(v *verdict) { v.interrupted = true } }
 
+// Crashed returns an error for a [Handler] that has passed its message to another process, which has died. The message
+// is not settled. Its lease expires within a second, so that the cluster counts the crash and can isolate a poison
+// message.
+func Crashed() error {
+	return NackWith(nil, func(v *verdict) { v.kind, v.leaseMillis = verdictExtend, leaseMillis(MinLease) })
+}
+
 const releasePause = 100 * time.Millisecond
 
 // nackOf returns the verdict that options mean. plain is its code if they name none.
@@ -166,6 +175,9 @@ func nackOf(plain wire.NackCode, opts []NackOption) verdict {
 		if option != nil {
 			option(&v)
 		}
+	}
+	if v.kind == verdictExtend {
+		return v
 	}
 	if v.interrupted {
 		plain = wire.NackRetry
