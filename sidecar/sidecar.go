@@ -228,6 +228,7 @@ func (s *Sidecar) Close() {
 		defer cancel()
 		for _, server := range s.servers {
 			if server.Shutdown(ctx) != nil {
+				s.backend.InterruptWorkers()
 				server.Close()
 			}
 		}

@@ -58,6 +58,7 @@ type Backend struct {
 	memory  *budget
 	turns   turnstiles
 	owed    owedAcks
+	workers workers
 	pulls   atomic.Int64 // receives that are at the nodes
 	metrics metrics
 

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"sync"
@@ -24,6 +25,7 @@ const (
 type leases struct {
 	mu         sync.Mutex
 	young, old map[string]*client.Message // by handle; old is dropped when young is full
+	jobs       map[string]*client.Message // by handle; a [Worker] has these, and they keep their bodies
 	names      map[[16]byte]string        // of mailboxes, by ID; "" if the identity has no such mailbox
 
 	listing  chan struct{} // held while the mailboxes are listed
@@ -40,6 +42,7 @@ func (b *Backend) PresentHandle(handle string) string {
 
 func (l *leases) init() {
 	l.young, l.names = map[string]*client.Message{}, map[[16]byte]string{}
+	l.jobs = map[string]*client.Message{}
 	l.listing, l.resuming = make(chan struct{}, 1), make(chan struct{}, resumesAtOnce)
 }
 
@@ -60,9 +63,30 @@ func (l *leases) get(handles ...string) []*client.Message {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, handle := range handles {
-		if messages[i] = l.young[handle]; messages[i] == nil {
-			messages[i] = l.old[handle]
-		}
+		messages[i] = cmp.Or(l.jobs[handle], l.young[handle], l.old[handle])
+	}
+	return messages
+}
+
+func (l *leases) putJob(handle string, m *client.Message) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.jobs[handle] = m
+}
+
+func (l *leases) removeJob(handle string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.jobs, handle)
+}
+
+// getJobs returns the message of each handle, or nil for one that no worker has.
+func (l *leases) getJobs(handles []string) []*client.Message {
+	messages := make([]*client.Message, len(handles))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i, handle := range handles {
+		messages[i] = l.jobs[handle]
 	}
 	return messages
 }

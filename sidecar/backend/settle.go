@@ -97,7 +97,8 @@ func concurrently(do func(*client.Message) error) func([]*client.Message) []erro
 func (b *Backend) Nack(ctx context.Context, handles []string, cause string, opts ...client.NackOption) []error {
 	ctx, cancel := b.limitSettling(ctx)
 	defer cancel()
-	messages, withCause := make([]*client.Message, len(handles)), opts
+	// A worker must see the nack of its job, or it would go on with the job's ordering key.
+	messages, withCause := b.conn.leases.getJobs(handles), opts
 	if cause != "" {
 		b.resumeAll(ctx, handles, messages)
 		withCause = append(slices.Clip(opts), client.Cause(errors.New(cause)))
@@ -110,13 +111,16 @@ func (b *Backend) Nack(ctx context.Context, handles []string, cause string, opts
 	return results
 }
 
-// resumeAll reads messages back from the cluster, as far as it can in half of the time. The remembered messages will
-// not do: the client's event for a dead letter reads the body, which [Delivery.Done] may be removing.
+// resumeAll reads the missing messages back from the cluster, as far as it can in half of the time. The remembered
+// messages will not do: the client's event for a dead letter reads the body, which [Delivery.Done] may be removing.
 func (b *Backend) resumeAll(ctx context.Context, handles []string, messages []*client.Message) {
 	ctx, cancel := context.WithTimeout(ctx, b.cfg.Timeout/2)
 	defer cancel()
 	var resumes sync.WaitGroup
 	for i, handle := range handles {
+		if messages[i] != nil {
+			continue
+		}
 		resumes.Go(func() {
 			_ = b.conn.resume(ctx, handle, func(m *client.Message) error { // the nack reports an invalid handle
 				detach(m)

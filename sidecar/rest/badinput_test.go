@@ -86,7 +86,7 @@ func testInvalid(t *testing.T, f fixture) {
 	}{
 		{"GET /v1/mailbox/patients", "", "", 404, "GET /v1/mailboxes/{name}"},
 		{"GET " + box + "/receive", "", "", 405, "-X POST"},
-		{"DELETE " + box, "", "", 405, "PUT or GET"},
+		{"PATCH " + box, "", "", 405, "PUT or GET or DELETE"},
 		{"POST /v1/mailboxes/Patients/messages", "", "", 400, "a-z, 0-9"},
 		{"POST /v1/mailboxes/patients.*/messages", "", "", 400, "not the name of a mailbox"},
 		{"POST /v1/mailboxes//receive", "", "", 400, "name is empty"},

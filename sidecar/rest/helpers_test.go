@@ -39,6 +39,12 @@ type document struct {
 	Failed              int
 	OK, Duplicate       bool
 	Empty, Next, State  string
+	Kind, Name, Worker  string
+	Cursor              string
+	More                bool
+	Message             *document
+	Messages, Missing   int
+	Removed, Ignored    int
 	Mailbox, Handle, ID string
 	Seq, Sender, Trust  string
 	Attempt, Failures   int

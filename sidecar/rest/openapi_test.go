@@ -64,6 +64,13 @@ func TestAnswerTypes(t *testing.T) {
 		{replyType, receivedReply{}, nil},
 		{storedListType, api.StoredList{}, nil},
 		{mailboxType, api.MailboxDetails{}, []string{"code", "existed"}},
+		{mailboxListType, api.MailboxList{}, []string{"code", "existed", "missing_groups"}},
+		{workEventType, workEvent{}, []string{"file"}},
+		{workerType, workerStatus{}, nil},
+		{replayedType, replayed{}, nil},
+		{deadMovedType, api.DeadMoved{}, nil},
+		{purgedType, api.Purged{}, nil},
+		{doneType, api.Done{}, nil},
 	} {
 		compareFields(t, c.described, reflect.TypeOf(c.document), c.neverSet)
 	}

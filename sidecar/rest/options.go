@@ -51,6 +51,10 @@ var options = []option{{
 	doc:   "Deliver the message only after this time, such as 90s or 2d. It must be shorter than the TTL.",
 	apply: func(v *route.Value) client.SendOption { return client.After(v.Duration()) },
 }, {
+	header: "Sealmq-Deliver-At", field: "deliver_at", typ: instant,
+	doc:   "Deliver the message only from this time on, such as 2026-03-01T12:00:00Z.",
+	apply: func(v *route.Value) client.SendOption { return client.At(time.UnixMilli(v.Int())) },
+}, {
 	header: "Sealmq-TTL", field: "ttl", typ: duration(time.Minute, envelope.MaxLife), inReply: true,
 	doc:   "The message expires after this time, such as 10m or 7d. The mailbox's TTL applies if it is shorter.",
 	apply: func(v *route.Value) client.SendOption { return client.TTL(v.Duration()) },
@@ -75,6 +79,20 @@ var options = []option{{
 	apply: func(v *route.Value) client.SendOption {
 		id, _ := hex.DecodeString(v.Text()) // The type has checked it.
 		return client.Correlation(id)
+	},
+}, {
+	header: "Sealmq-Receipt-To", field: "receipt_to", typ: nameType,
+	doc:   "The mailbox for a receipt, such as shop.receipts. This service must own it.",
+	apply: func(v *route.Value) client.SendOption { return client.ReceiptTo(v.Text()) },
+}, {
+	header: "Sealmq-Compress", field: "compress", typ: route.Bool, inReply: true,
+	doc: "With true, the body is compressed if the mailbox has opens=compressed. Its length then shows how well it " +
+		"compresses, so do not use this where the text of others stands next to a secret.",
+	apply: func(v *route.Value) client.SendOption {
+		if v.Bool() {
+			return client.Compress()
+		}
+		return nil
 	},
 }}
 
@@ -144,6 +162,10 @@ func jsonFields() (all []route.Field) {
 
 // sendOptions returns the options among the parameters of a request, or among the fields of a message in a batch.
 func sendOptions(from *route.Value) (all []client.SendOption, _ *route.Problem) {
+	if (from.Get("delay") != nil || from.Get("Sealmq-Delay") != nil) &&
+		(from.Get("deliver_at") != nil || from.Get("Sealmq-Deliver-At") != nil) {
+		return nil, route.BadRequest("Omit one of them.", "a delay cannot be combined with a time of delivery")
+	}
 	given := from.Items()
 	for i := range given {
 		v, name := &given[i], given[i].Name()

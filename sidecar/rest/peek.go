@@ -22,10 +22,7 @@ func (s *server) peek(w http.ResponseWriter, r *route.Request) error {
 	limit := int(cmp.Or(r.Params.Get("max").Int(), 10))
 	filter := client.PeekFilter{
 		Mailbox: r.Params.Get("name").Text(), After: uint64(r.Params.Get("after").Int()), Limit: limit + 1,
-		Metadata: r.Params.Get("metadata").Bool(),
-	}
-	for _, state := range r.Params.Get("state").Items() {
-		filter.States = append(filter.States, client.MessageState(state.Text()))
+		Metadata: r.Params.Get("metadata").Bool(), States: statesOf(r.Params.Get("state")),
 	}
 	if !filter.Metadata {
 		release, err := s.backend.Reserve(r.Context(), peekMemory)

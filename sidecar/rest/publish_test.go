@@ -141,7 +141,7 @@ func testTopicLimits(t *testing.T, f fixture) {
 	f.shop.call(200, topic("size.*"), randomText(envelope.MaxBodyBytes))
 	equal(t, "the largest body", f.billing.receive("size.a", 1)[0].BodyBytes, envelope.MaxBodyBytes)
 
-	says(t, f.shop.call(404, topic("absent.*"), ""), "not_found", "no subscriber", "creating a matching mailbox")
+	says(t, f.shop.call(404, topic("absent.*"), ""), "not_found", "no subscriber", "creating a mailbox that matches")
 
 	specs := make([]client.MailboxSpec, wire.FanoutMailboxes+1)
 	for i := range specs {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -45,6 +46,24 @@ func integer(least, most int64) *route.Type {
 func sequenceNumber(least int64) *route.Type {
 	return &route.Type{Kind: route.Integer, Min: least, Max: math.MaxInt64, AlsoString: true}
 }
+
+// seqText is a sequence number in a JSON body, as answers have it.
+var seqText = &route.Type{Kind: route.String, Min: 1, Max: 19, Parse: func(s string) (int64, error) {
+	seq, err := strconv.ParseInt(s, 10, 64)
+	if err != nil || seq < 1 {
+		return 0, errors.New("must be a sequence number")
+	}
+	return seq, nil
+}}
+
+// instant is the type of a time. Its value is in Unix milliseconds.
+var instant = &route.Type{Kind: route.String, Min: 1, Max: 64, Parse: func(s string) (int64, error) {
+	t, err := time.Parse(time.RFC3339Nano, s)
+	if err != nil {
+		return 0, errors.New("must be a time with its zone, in the format of RFC 3339")
+	}
+	return t.UnixMilli(), nil
+}}
 
 // duration returns the type of a duration between two limits, in the syntax of the command line.
 func duration(least, most time.Duration) *route.Type {
@@ -120,19 +139,30 @@ var receiveParams = []route.Field{
 	leaseField,
 	route.Optional("per_key", integer(1, maxMessages), "The maximum number of messages with the same ordering key. "+
 		"The default is 1. Handle such messages in their order, and stop at the first one that fails."),
-	route.Optional("expired", route.Bool,
-		"With true, dead letters that were requeued after their TTL had passed are delivered too."),
+	expiredParam,
 }
+
+var expiredParam = route.Optional("expired", route.Bool,
+	"With true, dead letters that were requeued after their TTL had passed are delivered too.")
 
 var timeoutParam = route.Optional("timeout", duration(time.Second, maxReplyWait),
 	"How long the send and the wait for the reply may take together, from 1s to 10m. The default is the sidecar's "+
 		"--timeout.")
 
-var stateType = route.Enum(strings.Split(parse.StateNames, ", ")...)
+var (
+	stateType  = route.Enum(strings.Split(parse.StateNames, ", ")...)
+	statesType = &route.Type{Kind: route.List, Elem: stateType, Min: 1, Max: int64(len(stateType.Enum))}
+)
+
+func statesOf(list *route.Value) (states []client.MessageState) {
+	for _, state := range list.Items() {
+		states = append(states, client.MessageState(state.Text()))
+	}
+	return states
+}
 
 var peekParams = []route.Field{
-	route.Optional("state", &route.Type{Kind: route.List, Elem: stateType, Min: 1, Max: int64(len(stateType.Enum))},
-		"List only messages in these states, such as delayed,dead."),
+	route.Optional("state", statesType, "List only messages in these states, such as delayed,dead."),
 	route.Optional("after", sequenceNumber(0),
 		"Start after this sequence number. To get the next page, pass the value of `next`."),
 	route.Optional("max", integer(1, maxMessages), "The maximum number of messages. The default is 10."),
@@ -156,9 +186,11 @@ var nackFields = []route.Field{
 		"moves to the dead-letter queue. Add a delay, because the mailbox's backoff setting does not apply."),
 	route.Optional("final", route.Bool, "With true, the messages move to the dead-letter queue immediately."),
 	route.Optional("release", route.Bool, "With true, this delivery does not count as an attempt."),
-	route.Optional("reason", text(8<<10, nil), "Why the messages are returned. The first 510 bytes are encrypted and "+
-		"stored as their last error."),
+	reasonField,
 }
+
+var reasonField = route.Optional("reason", text(8<<10, nil), "Why the messages are returned. The first 510 bytes are "+
+	"encrypted and stored as their last error.")
 
 var batchType = &route.Type{Kind: route.Object, Name: "BatchRequest", Fields: fields(
 	route.Required("messages", &route.Type{Kind: route.List, Elem: outgoingType, Min: 1, Max: maxMessages},

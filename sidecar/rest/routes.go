@@ -64,6 +64,26 @@ func (s *server) routes() []route.Route {
 		InPath:  fields(mailboxOrPattern), InQuery: receiveParams,
 		Answers: ok(messageListType, "The messages. The list is empty if none has arrived in time."),
 	}, {
+		ID: "work", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/work", Handle: s.work,
+		Summary: "Run a worker",
+		Doc: "The answer lasts for as long as the worker, and has a line for each job. Report the result of each job " +
+			"with finishJobs. The sidecar extends the leases, and keeps ordering keys in order. If you close the " +
+			"connection, that counts as a crash during the running jobs. End a worker with stopWorker instead.",
+		InPath: fields(mailboxOrPattern), InQuery: workParams,
+		Answers: []route.Answer{{Status: http.StatusOK, Type: workEventType, MediaType: linesMediaType,
+			Doc: "One JSON document on each line."}},
+	}, {
+		ID: "finishJobs", Method: http.MethodPost, Path: "/v1/workers/{worker}/results", Handle: s.finishJobs,
+		Summary: "Report the results of jobs",
+		Doc:     "The sidecar settles the messages in the background. The request is safe to repeat.",
+		InPath:  fields(workerParam), Body: jobResultsBody, Answers: ok(workerType, "The sidecar has the results."),
+	}, {
+		ID: "stopWorker", Method: http.MethodPost, Path: "/v1/workers/{worker}/stop", Handle: s.stopWorker,
+		Summary: "Stop a worker gracefully",
+		Doc: "No more jobs start. The stream ends when the running jobs have their results, or five seconds " +
+			"after the grace period.",
+		InPath: fields(workerParam), Answers: ok(workerType, "The stop has begun."),
+	}, {
 		ID: "ack", Method: http.MethodPost, Path: "/v1/ack", Handle: s.ack,
 		Summary: "Acknowledge messages", Doc: "An acknowledged message is not delivered again. " + listDoc,
 		Body: handlesBody("AckRequest"), Answers: results(ackListType),
@@ -101,6 +121,20 @@ func (s *server) routes() []route.Route {
 		Summary: "Download the body of a message without receiving it",
 		InPath:  fields(mailboxName, seqParam), InQuery: fields(digestParam), Answers: bodyAnswer,
 	}, {
+		ID: "replay", Method: http.MethodGet, Path: "/v1/mailboxes/{name}/replay", Handle: s.replay,
+		Summary: "Read a mailbox like a log",
+		Doc: "A replay leases and changes nothing. It has acknowledged messages only if the mailbox's setting keep " +
+			"retains them. Where the cluster has removed messages, the code is position_gone.",
+		InPath: fields(mailboxName), InQuery: replayParams, Answers: ok(replayedType, "One page of messages."),
+	}, {
+		ID: "requeueDead", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/dead/requeue", Handle: s.requeueDead,
+		Summary: "Move dead letters back into their mailbox", Doc: "To list them, peek with state=dead.",
+		InPath: fields(mailboxName), Body: deadLettersBody, Answers: ok(deadMovedType, "They are ready again."),
+	}, {
+		ID: "discardDead", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/dead/discard", Handle: s.discardDead,
+		Summary: "Delete dead letters",
+		InPath:  fields(mailboxName), Body: deadLettersBody, Answers: ok(deadMovedType, "They are deleted."),
+	}, {
 		ID: "ensureMailbox", Method: http.MethodPut, Path: "/v1/mailboxes/{name}", Handle: s.ensureMailbox,
 		Summary: "Create a mailbox, or change its settings",
 		Doc:     "The request is idempotent. Settings that it does not name keep their values.",
@@ -115,6 +149,17 @@ func (s *server) routes() []route.Route {
 		ID: "showMailbox", Method: http.MethodGet, Path: "/v1/mailboxes/{name}", Handle: s.showMailbox,
 		Summary: "Show a mailbox", InPath: fields(mailboxName),
 		Answers: ok(mailboxType, "The mailbox, with its settings and message counts."),
+	}, {
+		ID: "listMailboxes", Method: http.MethodGet, Path: "/v1/mailboxes", Handle: s.listMailboxes,
+		Summary: "List mailboxes", InQuery: listParams, Answers: ok(mailboxListType, "One page of mailboxes."),
+	}, {
+		ID: "purgeMailbox", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/purge", Handle: s.purgeMailbox,
+		Summary: "Delete the messages of a mailbox", Doc: "Messages that arrive during the request stay.",
+		InPath: fields(mailboxName), Body: purgeBody, Answers: ok(purgedType, "The messages are deleted."),
+	}, {
+		ID: "deleteMailbox", Method: http.MethodDelete, Path: "/v1/mailboxes/{name}", Handle: s.deleteMailbox,
+		Summary: "Delete a mailbox with all its messages", InPath: fields(mailboxName),
+		Answers: ok(doneType, "The mailbox is deleted."),
 	}, {
 		ID: "live", Method: http.MethodGet, Path: "/livez", Handle: s.live, Public: true,
 		Summary: "Liveness probe", Answers: ok(probeType, "The sidecar is running."),

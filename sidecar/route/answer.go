@@ -14,7 +14,8 @@ const jsonMediaType = "application/json"
 type Answer struct {
 	Status int
 	Doc    string
-	// Type describes a JSON document. If it is nil, the response consists of bytes of the type MediaType.
+	// Type describes a JSON document, or each line of a response that has a MediaType too. If it is nil, the response
+	// consists of any bytes.
 	Type      *Type
 	MediaType string
 }
@@ -46,14 +47,18 @@ func writeJSON(w http.ResponseWriter, status int, mediaType string, document any
 	return err
 }
 
-// WriteHeader begins an answer of a known length. It forbids caches to store the answer, and browsers to guess its
-// type.
+// WriteHeader begins an answer of a known length.
 func WriteHeader(w http.ResponseWriter, status int, mediaType string, length int64) {
-	values := []string{mediaType, strconv.FormatInt(length, 10), "no-store", "nosniff"}
-	h := w.Header()
-	h["Content-Type"], h["Content-Length"] = values[0:1:1], values[1:2:2]
-	h["Cache-Control"], h["X-Content-Type-Options"] = values[2:3:3], values[3:4:4]
+	setHeaders(w, mediaType)
+	w.Header()["Content-Length"] = []string{strconv.FormatInt(length, 10)}
 	w.WriteHeader(status)
+}
+
+// setHeaders sets the type of an answer. It forbids caches to store the answer, and browsers to guess its type.
+func setHeaders(w http.ResponseWriter, mediaType string) {
+	values := []string{mediaType, "no-store", "nosniff"}
+	h := w.Header()
+	h["Content-Type"], h["Cache-Control"], h["X-Content-Type-Options"] = values[0:1:1], values[1:2:2], values[2:3:3]
 }
 
 // marshal is like json.MarshalIndent, but leaves <, > and & readable.

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -88,7 +89,7 @@ var errUnread = errors.New("the answer cannot be read")
 // allow. An error answer must also have a cause and a hint. The answer's body can still be read afterwards.
 func (s *Spec) Check(r *http.Request, answer *http.Response) error {
 	var body []byte
-	isJSON := strings.HasSuffix(answer.Header.Get("Content-Type"), "json")
+	isJSON := slices.Contains([]string{"application/json", "application/problem+json"}, answer.Header.Get("Content-Type"))
 	if isJSON { // Other answers may be streams of any length.
 		var err error
 		body, err = io.ReadAll(answer.Body)

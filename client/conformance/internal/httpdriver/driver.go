@@ -29,8 +29,7 @@ type (
 )
 
 var hello = protocol.Hello{Name: "HTTP sidecar", Lacks: []string{
-	"compress", "fanout", "work", "replay", "dead_letters", "scheduled", "receipts", "renew_keys", "admin",
-	"labels", "without_files", "used_streams",
+	"fanout", "scheduled", "receipts", "renew_keys", "labels", "without_files", "used_streams",
 }}
 
 type driver struct {
@@ -55,7 +54,8 @@ func Serve(program string, in io.Reader, out io.Writer) error {
 		"hello": func(*request) (any, error) { return hello, nil }, "connect": d.connect, "health": d.health,
 		"ensure": d.ensure, "show": d.show, "send": d.send, "reply": d.send, "publish": d.publish, "receive": d.receive,
 		"ack": d.settle, "nack": d.settle, "extend": d.settle, "peek": d.peek, "set": d.ensure,
-		"request": d.request, "disconnect": d.disconnect,
+		"request": d.request, "disconnect": d.disconnect, "work": d.work, "replay": d.replay, "dead": d.listDead,
+		"requeue": d.requeue, "list": d.list, "purge": d.purge, "delete": d.delete,
 		// Any sidecar of the identity takes a handle as it is.
 		"resume": func(r *request) (any, error) { return object{"ref": r.Handle}, nil },
 	}
@@ -106,17 +106,21 @@ func (d *driver) connect(r *request) (any, error) {
 	return nil, errors.New("the sidecar has ended")
 }
 
-// do makes a request, and decodes the answer into result. A *[]byte gets the body as it is.
-func (d *driver) do(method, path string, header http.Header, body io.Reader, result any) (status int, _ error) {
+func (d *driver) open(method, path string, header http.Header, body io.Reader) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(d.ctx, method, d.url+path, body)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	if header != nil {
 		req.Header = header
 	}
 	req.Header.Set("Authorization", "Bearer "+d.token)
-	answer, err := d.client.Do(req)
+	return d.client.Do(req)
+}
+
+// do makes a request, and decodes the answer into result. A *[]byte gets the body as it is.
+func (d *driver) do(method, path string, header http.Header, body io.Reader, result any) (status int, _ error) {
+	answer, err := d.open(method, path, header, body)
 	if err != nil {
 		return 0, err
 	}
@@ -209,6 +213,9 @@ func sendHeader(r *request) http.Header {
 	}) {
 		h.Set(name, value.(string))
 	}
+	if r.Compress {
+		h.Set("Sealmq-Compress", "true")
+	}
 	for name, value := range r.Headers {
 		h.Add("Sealmq-Header", name+"="+url.PathEscape(value))
 	}
@@ -267,19 +274,78 @@ func (d *driver) receive(r *request) (any, error) {
 			return nil, err
 		}
 		for _, m := range list.Items {
-			path, large := m["body_url"].(string)
-			m["ref"], m["large"] = m["handle"], large
-			addDefaults(m)
-			if body := new([]byte); large {
-				if _, err := d.do(http.MethodGet, path, nil, nil, body); err != nil {
-					return nil, err
-				}
-				m["body"] = body
+			if err := d.completeMessage(m); err != nil {
+				return nil, err
 			}
 			all = append(all, m)
 		}
 	}
 	return all, nil
+}
+
+// completeMessage adds what the suite expects to a received message, and downloads a large body.
+func (d *driver) completeMessage(m object) (err error) {
+	path, large := m["body_url"].(string)
+	m["ref"], m["large"] = m["handle"], large
+	addDefaults(m)
+	if large {
+		m["body"] = new([]byte)
+		_, err = d.do(http.MethodGet, path, nil, nil, m["body"])
+	}
+	return err
+}
+
+func (d *driver) work(r *request) (any, error) {
+	answer, err := d.open(http.MethodPost, mailboxPath(r)+"/work", nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer answer.Body.Close()
+	var all []object
+	var worker string
+	for lines := json.NewDecoder(answer.Body); ; {
+		var event struct {
+			Kind, Worker string
+			Message      object
+			Error        *protocol.Error
+		}
+		if err := lines.Decode(&event); err != nil {
+			return nil, err
+		}
+		switch {
+		case event.Error != nil:
+			return nil, event.Error
+		case event.Kind == "WorkerEnded":
+			return all, nil
+		case event.Kind == "WorkerStarted":
+			worker = "/v1/workers/" + event.Worker
+		case event.Kind == "Job":
+			all = append(all, event.Message)
+			if err := d.handleJob(r, worker, event.Message, len(all) == r.Count); err != nil {
+				return nil, err
+			}
+		}
+	}
+}
+
+func (d *driver) handleJob(r *request, worker string, m object, isLast bool) error {
+	err := d.completeMessage(m)
+	if err == nil && isLast {
+		_, err = d.do(http.MethodPost, worker+"/stop", nil, nil, &object{})
+	}
+	if err != nil {
+		return err
+	}
+	result := object{"handle": m["handle"], "verdict": "done"}
+	if r.Kind != "" {
+		nack := *r
+		nack.Op, nack.Ref = "nack", m["handle"].(string)
+		_, _ = d.settle(&nack) // The handler stands for one that only logs this error.
+	} else if r.Reason != "" && m["attempt"] == 1.0 {
+		result["verdict"], result["reason"] = "failed", r.Reason
+	}
+	_, err = d.doJSON(http.MethodPost, worker+"/results", object{"results": []object{result}}, &object{})
+	return err
 }
 
 func (d *driver) settle(r *request) (any, error) {
@@ -294,7 +360,51 @@ func (d *driver) settle(r *request) (any, error) {
 	return nil, err
 }
 
+func (d *driver) list(r *request) (any, error) {
+	var page struct{ Items []struct{ Name string } }
+	_, err := d.do(http.MethodGet, "/v1/mailboxes"+query(map[string]string{"pattern": r.Mailbox}), nil, nil, &page)
+	names := []string{}
+	for _, m := range page.Items {
+		names = append(names, m.Name)
+	}
+	return names, err
+}
+
+func (d *driver) purge(r *request) (any, error) {
+	body, purged := object{}, object{}
+	if len(r.States) > 0 {
+		body["states"] = r.States
+	}
+	_, err := d.doJSON(http.MethodPost, mailboxPath(r)+"/purge", body, &purged)
+	return purged, err
+}
+
+func (d *driver) delete(r *request) (any, error) {
+	_, err := d.do(http.MethodDelete, mailboxPath(r), nil, nil, &object{})
+	return nil, err
+}
+
+func (d *driver) listDead(r *request) (any, error) {
+	var page struct{ Items []object }
+	_, err := d.do(http.MethodGet, mailboxPath(r)+"/messages?state=dead", nil, nil, &page)
+	return page.Items, err
+}
+
+func (d *driver) requeue(r *request) (any, error) {
+	var moved object
+	_, err := d.doJSON(http.MethodPost, mailboxPath(r)+"/dead/requeue", object{"seqs": []string{r.Seq}}, &moved)
+	return moved, err
+}
+
 func (d *driver) peek(r *request) (any, error) {
+	return d.listStored(r, "/messages"+query(map[string]string{"state": strings.Join(r.States, ","), "max": "100"}))
+}
+
+func (d *driver) replay(r *request) (any, error) {
+	return d.listStored(r, "/replay"+query(map[string]string{"from": r.Seq}))
+}
+
+func (d *driver) listStored(r *request, route string) (any, error) {
 	var list struct {
 		Items []struct {
 			Seq, State string
@@ -307,8 +417,7 @@ func (d *driver) peek(r *request) (any, error) {
 			LastError  struct{ Text string } `json:"last_error"`
 		}
 	}
-	q := query(map[string]string{"state": strings.Join(r.States, ","), "max": "100"})
-	_, err := d.do(http.MethodGet, mailboxPath(r)+"/messages"+q, nil, nil, &list)
+	_, err := d.do(http.MethodGet, mailboxPath(r)+route, nil, nil, &list)
 	all := []object{}
 	for _, m := range list.Items {
 		all = append(all, object{"seq": m.Seq, "state": m.State, "failures": m.Failures, "body": m.Body,
