@@ -35,6 +35,14 @@ const (
 
 // listen opens the port of the APIs, and sets the URL.
 func (s *Sidecar) listen() (net.Listener, error) {
+	if s.Socket != "" {
+		listener, err := listenOnSocket(s.Socket)
+		if err != nil {
+			return nil, configError(err)
+		}
+		s.url = "unix:" + s.Socket
+		return listener, nil
+	}
 	certificate, err := s.loadCertificate()
 	if err != nil {
 		return nil, configError(err)
@@ -102,6 +110,9 @@ func (s *Sidecar) serve(listener net.Listener, handler http.Handler, connections
 	if connections == maxProbeConnections { // this port needs no token, and its requests never wait
 		server.ReadTimeout, server.WriteTimeout = s.progress(), s.progress()
 		server.SetKeepAlivesEnabled(false)
+	}
+	if s.Socket != "" { // A request that crosses the closing of an idle connection would have an unknown outcome.
+		server.IdleTimeout = 0
 	}
 	server.RegisterOnShutdown(limited.closeUnused)
 	s.servers = append(s.servers, server)

@@ -14,7 +14,15 @@ const (
 	progressWithin = 10 * time.Second
 )
 
-func (s *Sidecar) progress() time.Duration { return cmp.Or(s.progressWithin, progressWithin) }
+// progressOnSocket replaces progressWithin on a Unix socket, whose client may stop for its own work or a debugger.
+const progressOnSocket = 24 * time.Hour
+
+func (s *Sidecar) progress() time.Duration {
+	if s.Socket != "" {
+		return progressOnSocket
+	}
+	return cmp.Or(s.progressWithin, progressWithin)
+}
 
 // pacedWriter sets the deadlines of an answer, and notes its status.
 type pacedWriter struct {

@@ -3,9 +3,10 @@
 //
 // These invariants hold:
 //
-//   - Plaintext leaves the process only over loopback or TLS.
+//   - Plaintext leaves the process only over loopback, TLS or a private Unix socket.
 //   - A request with an Origin header, which comes from a web page, reaches neither API.
-//   - A client cannot hold a connection or memory by sending or reading slowly.
+//   - A client cannot hold a connection or memory by sending or reading slowly. The exceptions are the stream of a
+//     worker, and the Unix socket, which only the sidecar's own user can reach.
 package sidecar
 
 import (
@@ -55,6 +56,7 @@ type Config struct {
 	Listen          string       // must be a loopback address, unless TLSCert and TLSKey are set
 	ListenFlag      string       // the flag that errors name for Listen; "" for --listen
 	Listener        net.Listener // replaces Listen, under the same rule
+	Socket          string       // the path of a Unix socket, in a private directory; replaces Listen
 	TLSCert, TLSKey string
 	Ingress         ingress.Policy // of Listen
 	ProbeListen     string         // an address that serves nothing but the probes, without TLS; may be empty

@@ -122,7 +122,13 @@ func (s *command) finishProgram(ctx context.Context, run *program.Run, running *
 		s.config.Log.Warn("killing the processes that the program has left behind")
 	}
 	run.Close()
-	if unconfirmed := running.Finish(ctx); unconfirmed > 0 {
+	s.finishAcks(ctx, running)
+}
+
+// finishAcks stops a sidecar whose application has gone.
+func (s *command) finishAcks(ctx context.Context, running *sidecar.Sidecar) {
+	unconfirmed := running.Finish(ctx)
+	if unconfirmed > 0 {
 		s.config.Log.Error("the cluster has not confirmed some acks, so their messages may be delivered again",
 			"acks", unconfirmed)
 	}

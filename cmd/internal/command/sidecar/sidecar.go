@@ -53,9 +53,10 @@ const example = `  sealmq --context billing.creds sidecar -- celery --app tasks 
 
 type command struct {
 	*cli.App
-	config sidecar.Config
-	memory string
-	push   pushFlags
+	config     sidecar.Config
+	memory     string
+	privateDir string
+	push       pushFlags
 }
 
 // NewCommand returns the command "sealmq sidecar".
@@ -75,6 +76,9 @@ func NewCommand(a *cli.App) *cobra.Command {
 			if err := readTokenVariables(&s.config); err != nil {
 				return err
 			}
+			if cmd.Flags().Changed("private") {
+				return s.runPrivate(cmd, args)
+			}
 			if len(args) > 0 {
 				return s.runProgram(cmd.Context(), cmd.Flags(), args)
 			}
@@ -88,6 +92,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 	flags.StringVar(&cfg.SQSURLTokenFile, "sqs-url-token-file", "",
 		"`FILE` with a token for the SQS endpoint's URL, on loopback only; created if it is missing")
 	flags.StringVar(&cfg.Listen, "listen", sidecar.DefaultListen, "`ADDRESS` of both APIs; port 0 picks a free port")
+	flags.StringVar(&s.privateDir, "private", "",
+		"for client packages: listen on a Unix socket in `DIR` until standard input ends")
 	flags.StringVar(&cfg.TLSCert, "tls-cert", "", "serve HTTPS with the certificate chain in this PEM `FILE`")
 	flags.StringVar(&cfg.TLSKey, "tls-key", "", "PEM `FILE` with the private key of --tls-cert")
 	flags.Var(rangesFlag{&cfg.Ingress.Allow}, "allow", "accept connections only from these IP address `RANGES`")
@@ -176,18 +182,18 @@ func (s *command) configure() (err error) {
 			"pass a service's credentials file with --context. To create one: "+
 				"sealmq service add NAME --out NAME.creds")
 	}
-	cfg.IdentityFile, cfg.Timeout, cfg.Log = file, s.Timeout, s.logger()
+	cfg.IdentityFile, cfg.Timeout, cfg.Log = file, s.Timeout, cli.NewLogger(s.Out.Stderr, "auto", s.logLevel())
 	return nil
 }
 
-func (s *command) logger() *slog.Logger {
+func (s *command) logLevel() *slog.LevelVar {
 	var level slog.LevelVar
 	if s.Out.Verbose {
 		level.Set(slog.LevelDebug)
 	} else if s.Out.Quiet {
 		level.Set(slog.LevelError)
 	}
-	return cli.NewLogger(s.Out.Stderr, "auto", &level)
+	return &level
 }
 
 func (s *command) run(ctx context.Context) error {
