@@ -56,7 +56,8 @@ func (o Output) Write(parts credentials.Files) error {
 	}
 	defer f.Close()
 	kept := local.ListIdentityKeys(parts)
-	if slices.ContainsFunc(local.ListIdentityKeys(f.Parts), func(key [32]byte) bool { return !slices.Contains(kept, key) }) {
+	isLost := func(key [32]byte) bool { return !slices.Contains(kept, key) }
+	if slices.ContainsFunc(local.ListIdentityKeys(f.Parts), isLost) {
 		return f.errForeign("another identity key")
 	}
 	if before := f.Parts[credentials.TLSKey]; before != nil && !bytes.Equal(before, parts[credentials.TLSKey]) {
