@@ -48,13 +48,17 @@ SIM = $(if $(EXACT),$(SIM_EXACT),$(SIM_BUILD) -o bin/sim.test && bin/sim.test)
 INTEROP = test/interop
 PYTHON_ENV = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/sealmq/interop-$(firstword $(shell cksum $(INTEROP)/python/packages.txt))
 BROWSER = $(INTEROP)/browser
-PYTHON_SOURCE = $(INTEROP)/python client/examples tools/docs/hooks.py
+PYTHON_SOURCE = $(INTEROP)/python tools/docs/hooks.py
 
 # The programs for the tests of the chart are installed in the same way. CI needs only Helm.
 DEPLOY = test/deploy
 CACHE = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/sealmq
 HELM_ENV = $(CACHE)/helm-$(firstword $(shell cksum $(DEPLOY)/helm.txt))
 KUBERNETES_ENV = $(CACHE)/kubernetes-$(firstword $(shell cksum $(DEPLOY)/kubernetes.txt))
+
+# The Python package is built and tested with the oldest Python that it supports. VENV has it installed.
+PACKAGE_ENV = $(CACHE)/python-$(firstword $(shell cksum client/python/packages.txt))
+VENV = $(CURDIR)/bin/venv
 
 DOCS_ENV = $(CACHE)/docs-$(firstword $(shell cksum tools/docs/packages.txt))
 
@@ -78,8 +82,8 @@ help: ## list the targets
 build: ## build the static binaries into bin/
 	$(GO) build -buildvcs=true -o bin/ ./cmd/sealmq ./cmd/sealmq-web
 
-packages: ## deb, rpm, archives, SBOMs and checksums into dist/; KEY= an SSH key that signs them, SYSTEMS= for fewer
-	cd tools/release && GOTOOLCHAIN=$(shell sed -n 's/^toolchain //p' go.mod) $(GO) run . -key '$(abspath $(or $(wildcard $(KEY)),$(KEY)))' $(SYSTEMS)
+packages: python-tools ## deb, rpm, archives, wheels, SBOMs and checksums into dist/; KEY= an SSH key that signs them, SYSTEMS= for fewer
+	cd tools/release && GOTOOLCHAIN=$(shell sed -n 's/^toolchain //p' go.mod) $(GO) run . -python '$(PACKAGE_ENV)/bin/python' -key '$(abspath $(or $(wildcard $(KEY)),$(KEY)))' $(SYSTEMS)
 
 # govulncheck would pass with an empty directory as its database, and so would npm audit in its offline mode.
 vulns: build ## known vulnerabilities in both programs and the npm package; asks npm's registry, and Go's database or VULNDB=file:///DIR
@@ -122,12 +126,28 @@ test-tools: ## the tests that need root, systemd, curl, jq, HAProxy or promtool
 test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client and its package; needs Node.js 20.19 or later
 	cd client/typescript && npm test && npm run test:package
 
-conformance: build client/typescript/node_modules/.package-lock.json ## one suite against the Go client, the Node.js client and the sidecar; DRIVER= adds a client; RUN= for some cases
+python-tools:
+	@$(call conda,$(PACKAGE_ENV),client/python/packages.txt)
+
+python-package: build python-tools
+	'$(PACKAGE_ENV)/bin/python' -m venv --clear --system-site-packages --without-pip '$(VENV)'
+	SEALMQ_WHEEL_PROGRAM='$(CURDIR)/bin/sealmq' '$(VENV)/bin/python' -m pip install --quiet --no-index --no-build-isolation ./client/python
+
+test-python: python-package ## the Python package as an installed wheel, and its linters; needs micromamba; RUN= for some tests
+	cd client/python && '$(PACKAGE_ENV)/bin/ruff' check --no-cache && '$(PACKAGE_ENV)/bin/ruff' format --no-cache --diff
+	cd client/python && '$(PACKAGE_ENV)/bin/mypy' --cache-dir '$(PACKAGE_ENV)/mypy'
+	cd client/python && '$(VENV)/bin/python' -I -m pytest -q -p no:cacheprovider $(if $(RUN),-k '$(RUN)')
+
+bench-python: python-package client/typescript/node_modules/.package-lock.json ## the Python package beside boto3 and the Node.js client, in about five minutes
+	cd client/typescript && npx tsc
+	'$(VENV)/bin/python' client/python/bench/compare.py
+
+conformance: python-package client/typescript/node_modules/.package-lock.json ## one suite against the Go, Node.js and Python clients and the sidecar; DRIVER= adds a client; RUN= for some cases
 	cd client/typescript && npx tsc
 	$(GO) run ./client/conformance $(if $(RUN),-run '$(RUN)',$(if $(DRIVER),,-table docs/reference/clients.md $(if $(UPDATE),-update))) \
-	  'node client/typescript/test/driver.js' $(if $(DRIVER),'$(DRIVER)')
+	  'node client/typescript/test/driver.js' 'bin/venv/bin/python client/python/tests/driver.py' $(if $(DRIVER),'$(DRIVER)')
 
-lies: build client/typescript/node_modules/.package-lock.json ## the same three clients against a node that lies; SEED= for other lies, SEEDS= or ALL=1 for more; RUN= for some scenes
+lies: build client/typescript/node_modules/.package-lock.json ## the Go client, the Node.js client and the sidecar against a node that lies; SEED= for other lies, SEEDS= or ALL=1 for more; RUN= for some scenes
 	cd client/typescript && npx tsc
 	$(GO) run ./client/conformance -lies $(if $(SEED),-seed $(SEED)) $(if $(SEEDS),-seeds $(SEEDS)) $(if $(ALL),-all) \
 	  $(if $(RUN),-v -run '$(RUN)') 'node client/typescript/test/driver.js'
@@ -277,5 +297,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help ci build packages vulns demo test test-race test-full test-tools test-js conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci build packages vulns demo test test-race test-full test-tools test-js python-tools python-package test-python bench-python conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

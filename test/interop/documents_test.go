@@ -115,23 +115,6 @@ func TestFirstMessage(t *testing.T) {
 	t.Run("README", func(t *testing.T) {
 		term.prints(t, "python", block(t, "README.md", "python", documentedAddress), "hello\n")
 	})
-	t.Run("Python example", func(t *testing.T) {
-		commands := block(t, "client/examples/README.md", "sh", "invoices.py")
-		commands = strings.ReplaceAll(commands, "invoices.py", "invoices.py --url http://"+documentedAddress)
-		// A reader pauses between the commands. The test waits for their effects instead.
-		for line := range strings.Lines(commands) {
-			if background, ok := strings.CutSuffix(line, " &\n"); ok {
-				term.start(t, "sh", background).await(t, "ready")
-			} else if last, ok := strings.CutPrefix(line, "sleep 1 && "); ok {
-				eventually(t, "order 18 is a dead letter", func() bool {
-					return strings.Contains(term.start(t, "sh", "sealmq dead ls invoices -o json").wait(t), `"seq"`)
-				})
-				term.prints(t, "sh", last, "Order 17 from you: 42.00")
-			} else {
-				term.prints(t, "sh", line)
-			}
-		}
-	})
 }
 
 // TestGuides follows the guides in which shop sends to billing.

@@ -1,4 +1,4 @@
-// Command release implements "make packages". It writes archives, deb and rpm packages, SBOMs and signed
+// Command release implements "make packages". It writes archives, deb and rpm packages, wheels, SBOMs and signed
 // checksums into dist/. It runs in its own directory, a separate module that keeps its dependencies out of SealMQ.
 //
 // Builds must be reproducible: the output must not depend on the time, the paths, the user or the host.
@@ -37,8 +37,9 @@ func main() {
 	log.SetFlags(0)
 	key := flag.String("key", "", "SSH key `FILE` that signs the checksums")
 	out := flag.String("out", "", "`DIR` to add the files to, instead of replacing dist/")
+	python := flag.String("python", "", "the `PROGRAM` of a Python with hatchling; without it, no wheels are built")
 	flag.Parse()
-	if err := run(*out, *key, flag.Args()); err != nil {
+	if err := run(*out, *key, *python, flag.Args()); err != nil {
 		log.Fatal("make packages: ", err)
 	}
 }
@@ -49,16 +50,17 @@ type release struct {
 	version string
 	date    time.Time // of the commit
 	common  files
+	python  string // empty if no wheels are built
 }
 
-func run(out, key string, systems []string) (err error) {
+func run(out, key, python string, systems []string) (err error) {
 	if len(systems) == 0 {
 		return errors.New("specify at least one system, such as SYSTEMS=linux/amd64")
 	}
 	if _, err := os.Stat(key); key != "" && err != nil {
 		return fmt.Errorf("KEY: %w", err)
 	}
-	r := &release{common: files{}}
+	r := &release{common: files{}, python: python}
 	if r.work, err = os.MkdirTemp("", "sealmq-release-"); err != nil {
 		return err
 	}
@@ -223,10 +225,34 @@ func (r *release) pack(system string, made files) error {
 	if all["THIRD-PARTY"], err = licenses(builds); err != nil {
 		return err
 	}
+	if r.python != "" && goos != "windows" {
+		if err := r.packWheel(system, all, made); err != nil {
+			return err
+		}
+	}
 	if made[name+suffix], err = archive(r.date); err != nil || goos != "linux" {
 		return err
 	}
 	return r.packLinux(all, name, arch, made)
+}
+
+// packWheel adds the Python package to made, with the program and the licences of an archive.
+func (r *release) packWheel(system string, all, made files) error {
+	stage := filepath.Join(r.work, "wheel", system)
+	if err := (files{"sealmq": all["sealmq"], "THIRD-PARTY": all["THIRD-PARTY"]}).write(stage, r.date); err != nil {
+		return err
+	}
+	environment := []string{
+		r.epoch(), "SEALMQ_WHEEL_PLATFORM=" + system, "SEALMQ_WHEEL_PROGRAM=" + filepath.Join(stage, "sealmq"),
+		"SEALMQ_WHEEL_LICENSES=" + filepath.Join(stage, "THIRD-PARTY"),
+	}
+	_, err := output(repository+"/client/python", environment,
+		r.python, "-B", "-m", "hatchling", "build", "--target", "wheel", "--directory", stage)
+	if err != nil {
+		return err
+	}
+	wheels, _ := fs.Glob(os.DirFS(stage), "*.whl")
+	return made.read(stage, wheels...)
 }
 
 // packLinux adds a deb and an rpm with the files of an archive to made.

@@ -1,0 +1,361 @@
+"""Builds the requests of the HTTP API and reads its answers, for the blocking client and the asyncio client."""
+
+from __future__ import annotations
+
+import json
+from binascii import b2a_base64
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, Generic, TypeVar
+from urllib.parse import quote, urlencode
+
+from ._errors import BatchError, ConflictError, PublishError, SealMQError, make_argument_error, parse_problem
+from ._models import Contents, Copy, Delivery, Document, Mailbox, Published, Requeued, Sent, StoredMessage
+from ._options import (
+    Body,
+    Duration,
+    MailboxSettings,
+    MessageOptions,
+    Outgoing,
+    ReceiveOptions,
+    ReplyOptions,
+    RequestOptions,
+    SendOptions,
+    check_names,
+    encode_fields,
+    encode_headers,
+    encode_texts,
+    to_bytes,
+    to_seconds,
+)
+
+T = TypeVar("T")
+
+MAX_WAIT = 60.0
+"""The longest wait of one request, in seconds."""
+MAX_LIST = 1000
+"""The most handles or sequence numbers in one request."""
+_MAX_BATCH_MESSAGES = 100
+_MAX_BATCH_BYTES = 6 << 20
+
+
+@dataclass
+class Call(Generic[T]):
+    """A request, with the function that reads its answer."""
+
+    method: str
+    path: str
+    parse: Callable[[Document], T]
+    headers: dict[str, str] = field(default_factory=dict, repr=False)
+    body: bytes | None = field(default=None, repr=False)
+    repeatable: bool = False
+    """Whether it is safe to send it again after a broken connection."""
+    harmless: bool = False
+    """Whether it changes nothing that the caller must know of."""
+    wait: float | None = 0
+    """How many seconds it may take beyond the client's timeout. None stands for no limit."""
+
+    def read_answer(self, status: int, content: bytes) -> T:
+        if status >= 300:
+            raise read_failure(status, content)
+        try:
+            return self.parse({**json.loads(content), "http_status": status})
+        except SealMQError:
+            raise
+        except (ValueError, KeyError, TypeError):
+            raise _make_foreign_error(status) from None
+
+
+def read_failure(status: int, content: bytes) -> SealMQError:
+    try:
+        return parse_problem(json.loads(content))
+    except (ValueError, KeyError, TypeError):
+        return _make_foreign_error(status)
+
+
+def _make_foreign_error(status: int) -> SealMQError:
+    if status == 431:
+        return make_argument_error("the options of the call are too large")
+    detail = f"the answer with the status {status} is not that of a sidecar"
+    return SealMQError("internal", detail, "Check the URL, and any proxy before the sidecar", "unknown")
+
+
+def _quote_name(name: str) -> str:
+    if not name or "/" in name:  # Either would lead to another route.
+        raise make_argument_error("the name is empty or has a slash", "Use a name such as team.orders")
+    return quote(name, "")
+
+
+def build_mailbox_path(mailbox: str, rest: str = "", **params: object) -> str:
+    return add_query(f"/v1/mailboxes/{_quote_name(mailbox)}{rest}", params)
+
+
+def add_query(path: str, params: Mapping[str, object]) -> str:
+    query = urlencode(encode_texts(params)) if params else ""
+    return f"{path}?{query}" if query else path
+
+
+def make_json_call(method: str, path: str, document: object, parse: Callable[[Document], T]) -> Call[T]:
+    body = json.dumps(document, separators=(",", ":")).encode()
+    return Call(method, path, parse, {"Content-Type": "application/json"}, body)
+
+
+def _make_query(path: str, parse: Callable[[Document], T], wait: float = 0) -> Call[T]:
+    return Call("GET", path, parse, repeatable=True, harmless=True, wait=wait)
+
+
+def _repeat_safely(call: Call[T]) -> Call[T]:
+    call.repeatable = True
+    return call
+
+
+def _make_send(path: str, body: bytes | None, options: Mapping[str, Any], parse: Callable[[Document], T]) -> Call[T]:
+    keyed = options.get("idempotency_key") is not None
+    return Call("POST", path, parse, encode_headers(options), body, repeatable=keyed)
+
+
+def send(mailbox: str, body: bytes | None, options: SendOptions) -> Call[Sent]:
+    """Without a body, the caller supplies a stream."""
+    check_names(options, SendOptions)
+    call = _make_send(build_mailbox_path(mailbox, "/messages"), body, options, Sent._parse)
+    if body is None or len(body) > 1 << 20:
+        call.wait = None  # The sidecar limits the time for each piece.
+    return call
+
+
+def reply(handle: str, body: Body, options: ReplyOptions) -> Call[Sent]:
+    check_names(options, ReplyOptions)
+    return _make_send(f"/v1/messages/{_quote_name(handle)}/reply", to_bytes(body), options, Sent._parse)
+
+
+def request(
+    mailbox: str, body: Body, reply_to: str, timeout: Duration | None, options: RequestOptions
+) -> Call[Contents]:
+    check_names(options, RequestOptions)
+    path = build_mailbox_path(mailbox, "/request", timeout=timeout)
+    call = _make_send(path, to_bytes(body), {**options, "reply_to": reply_to}, Contents)
+    call.wait = to_seconds("timeout", timeout or 0)
+    return call
+
+
+def publish(
+    topic: str, body: Body, owners: Iterable[str], require_all: bool, options: MessageOptions
+) -> Call[Published]:
+    check_names(options, MessageOptions)
+    named = owners if isinstance(owners, str) else ",".join(owners)
+    extended = {**options, "owner": named or None, "require_all": require_all or None}
+    return _make_send(f"/v1/topics/{_quote_name(topic)}/messages", to_bytes(body), extended, _parse_published)
+
+
+def _parse_published(d: Document) -> Published:
+    published = Published([Copy._parse(c) for c in d["items"]], [Copy._parse(c) for c in d["skipped"]])
+    failures = [copy.error for copy in published.recipients if copy.error]
+    if not failures:
+        return published
+    error = _sum_up(PublishError, failures, f"{len(failures)} of {len(published.recipients)} copies failed")
+    error.published = published
+    raise error
+
+
+E = TypeVar("E", bound=SealMQError)
+
+
+def _sum_up(kind: type[E], failures: Sequence[SealMQError], what: str) -> E:
+    """Return one error for the failures of a call that has succeeded in part, and so is not safe to repeat."""
+    first = failures[0]
+    unknown = any(failure.outcome == "unknown" for failure in failures)
+    return kind(
+        first.code, f"{what}, the first because {first.detail}", first.hint, "unknown" if unknown else "definite"
+    )
+
+
+class Batch:
+    """Sends any number of messages, in as many requests as they need. It stops after a request with a failure."""
+
+    def __init__(self, mailbox: str, messages: Iterable[Body | Outgoing], owner: str | None) -> None:
+        if isinstance(messages, Body):
+            raise TypeError("messages must be a list of bodies, not one body")
+        self._path = build_mailbox_path(mailbox, "/batch")
+        self._headers = encode_headers({"owner": owner})
+        self._messages = [_encode_outgoing(m if isinstance(m, Outgoing) else Outgoing(m)) for m in messages]
+        self._results: list[Sent | SealMQError] = []
+        self._end = 0  # of the messages in the latest call
+        self._failed = False
+
+    def build_next_call(self) -> Call[list[Sent | SealMQError]] | None:
+        start = len(self._results)
+        if self._failed or start == len(self._messages):
+            return None
+        size = 0
+        for message in self._messages[start : start + _MAX_BATCH_MESSAGES]:
+            size += len(message["body"])
+            if size > _MAX_BATCH_BYTES and self._end > start:
+                break
+            self._end += 1
+        part = self._messages[start : self._end]
+        call = make_json_call("POST", self._path, {"messages": part}, _parse_sent_list)
+        call.headers.update(self._headers)
+        call.repeatable = all("idempotency_key" in message for message in part)
+        return call
+
+    def note_failure(self, error: SealMQError) -> None:
+        self.note_results([error] * (self._end - len(self._results)))
+
+    def note_results(self, results: list[Sent | SealMQError]) -> None:
+        self._results += results
+        self._failed = any(isinstance(result, SealMQError) for result in results)
+
+    def finish(self) -> list[Sent]:
+        """Return the results if all messages are stored, and raise BatchError otherwise."""
+        if not self._failed:
+            return [result for result in self._results if isinstance(result, Sent)]
+        skipped = ConflictError("predecessor_failed", "an earlier message of the batch has failed", "Send it again")
+        results = self._results + [skipped] * (len(self._messages) - len(self._results))
+        failures = [result for result in results if isinstance(result, SealMQError)]
+        error = _sum_up(BatchError, failures, f"{len(failures)} of {len(results)} messages failed")
+        error.results = results
+        raise error
+
+
+def _encode_outgoing(message: Outgoing) -> Document:
+    return {**encode_fields(message.options), "body": b2a_base64(to_bytes(message.body), newline=False).decode()}
+
+
+def _parse_sent_list(d: Document) -> list[Sent | SealMQError]:
+    return [Sent._parse(item) if item["ok"] else parse_problem(item["error"]) for item in d["items"]]
+
+
+def receive(mailbox: str, max_messages: int, wait: float, options: ReceiveOptions) -> Call[list[Document]]:
+    check_names(options, ReceiveOptions)
+    wait = min(max(wait, 0), MAX_WAIT)
+    path = build_mailbox_path(mailbox, "/receive", max=max_messages, wait=wait, **options)
+    return Call("POST", path, lambda d: list(d["items"]), repeatable=True, harmless=True, wait=wait)
+
+
+def settle(verb: str, messages: Sequence[Delivery | str], **options: object) -> list[Call[None]]:
+    """Return the calls of an ack, a nack or an extend."""
+    handles = [m.handle if isinstance(m, Delivery) else m for m in messages]
+    fields = encode_fields(options)
+    return [
+        _repeat_safely(make_json_call("POST", f"/v1/{verb}", {"handles": part, **fields}, _raise_first_failure))
+        for part in _split(handles)
+    ]
+
+
+def nack(message: Delivery | str, delay: Duration | None, reason: str | None, **kinds: bool) -> Call[None]:
+    return settle("nack", [message], delay=delay, reason=shorten_reason(reason), **kinds)[0]
+
+
+def shorten_reason(reason: str | None) -> str | None:
+    """Return the part of a reason that can be stored, as valid UTF-8."""
+    return reason.encode(errors="replace")[:512].decode(errors="ignore") if reason else None
+
+
+def _raise_first_failure(d: Document) -> None:
+    for item in d["items"]:
+        if not item["ok"]:
+            error = parse_problem(item["error"])
+            error.detail += f" ({d['failed']} of {len(d['items'])} messages failed; the others are done)"
+            raise error
+
+
+def _split(items: list[T]) -> list[list[T]]:
+    return [items[start : start + MAX_LIST] for start in range(0, len(items), MAX_LIST)]
+
+
+def download(message: Contents) -> Call[None]:
+    d = message._document
+    path = d.get("body_url") or build_mailbox_path(d["mailbox"], f"/messages/{d['seq']}/body", digest=d.get("digest"))
+    return _make_query(path, lambda _: None)
+
+
+def ensure_mailbox(mailbox: str, signed: bool, prolong: bool, settings: MailboxSettings) -> Call[Mailbox]:
+    check_names(settings, MailboxSettings)
+    texts = {name.replace("_", "-"): text for name, text in encode_texts(settings).items()}
+    spec = {"settings": texts, "signed": signed} | ({"prolong": True} if prolong else {})
+    path = build_mailbox_path(mailbox)
+    call = make_json_call("PUT", path, spec, lambda d: Mailbox._parse(d, d["http_status"] == 201))
+    call.wait = None if prolong else 0
+    return _repeat_safely(call)
+
+
+def show_mailbox(mailbox: str) -> Call[Mailbox]:
+    return _make_query(build_mailbox_path(mailbox), Mailbox._parse)
+
+
+def list_mailboxes(pattern: str | None, after: str | None) -> Call[tuple[list[Mailbox], str | None]]:
+    path = add_query("/v1/mailboxes", {"pattern": pattern, "after": after, "max": MAX_LIST})
+    return _make_query(path, lambda d: ([Mailbox._parse(m) for m in d["items"]], d["next"] or None))
+
+
+def purge_mailbox(mailbox: str, states: Iterable[str] | None) -> Call[int]:
+    selection = {} if states is None else {"states": list_states(states)}
+    call = make_json_call("POST", build_mailbox_path(mailbox, "/purge"), selection, lambda d: int(d["removed"]))
+    call.wait = None
+    return call
+
+
+def list_states(states: Iterable[str] | None) -> list[str] | None:
+    if states is None:
+        return None
+    return [states] if isinstance(states, str) else list(states)
+
+
+def delete_mailbox(mailbox: str) -> Call[None]:
+    return Call("DELETE", build_mailbox_path(mailbox), lambda _: None)
+
+
+def peek(mailbox: str, states: list[str] | None, after: str | None) -> Call[tuple[list[StoredMessage], str | None]]:
+    state = None if states is None else ",".join(states)
+    path = build_mailbox_path(mailbox, "/messages", state=state, after=after, max=100)
+    return _make_query(path, lambda d: (_parse_stored(d), None if d["next"] == "0" else d["next"]))
+
+
+def _parse_stored(page: Document) -> list[StoredMessage]:
+    return [StoredMessage._parse(page["mailbox"], item) for item in page["items"]]
+
+
+def move_dead_letters(verb: str, mailbox: str, seqs: Iterable[int]) -> list[Call[Requeued]]:
+    """Return the calls that requeue or discard dead letters."""
+    path = build_mailbox_path(mailbox, f"/dead/{verb}")
+    return [
+        make_json_call("POST", path, {"seqs": part}, lambda d: Requeued(d["messages"], d.get("expired", 0)))
+        for part in _split([str(seq) for seq in seqs])
+    ]
+
+
+def add_up(parts: Sequence[Requeued]) -> Requeued:
+    return Requeued(sum(part.messages for part in parts), sum(part.expired for part in parts))
+
+
+class Replay:
+    """The position of a replay."""
+
+    def __init__(self, mailbox: str, start: int | str | datetime | None, follow: bool, strict: bool) -> None:
+        self._mailbox = mailbox
+        self._start = start
+        self._follow = follow
+        self._strict = strict
+        self._has_begun = False
+        self.has_ended = False
+
+    def build_next_call(self) -> Call[list[StoredMessage]]:
+        position = {"since" if isinstance(self._start, datetime) else "from": self._start}
+        wait = MAX_WAIT if self._follow and self._has_begun else 0
+        path = build_mailbox_path(self._mailbox, "/replay", wait=wait, strict=self._strict, max=MAX_LIST, **position)
+        return _make_query(path, self._advance, wait)
+
+    def _advance(self, page: Document) -> list[StoredMessage]:
+        self._start = page["cursor"]
+        self._has_begun = True
+        self.has_ended = not page["more"] and not self._follow
+        return _parse_stored(page)
+
+    def outlasts(self, error: SealMQError) -> bool:
+        """Report whether the replay goes on after an error, as one that follows does through an outage."""
+        return self._follow and self._has_begun and error.retryable
+
+
+def check_ready() -> Call[None]:
+    return _make_query("/readyz", lambda _: None)

@@ -1,0 +1,172 @@
+"""Turns the options of `connect` into the sidecar to use, and explains the failures of a connection to it."""
+
+from __future__ import annotations
+
+import ipaddress
+import os
+import secrets
+from dataclasses import dataclass, field
+from typing import Any
+from urllib.parse import urlsplit
+
+from ._calls import Call
+from ._child import Child
+from ._errors import SealMQError, UnavailableError, make_config_error
+from ._options import ConnectOptions, check_names, to_seconds
+from ._program import find_program
+
+_CREDENTIALS = "SEALMQ_CREDENTIALS"
+_CONTEXT = "SEALMQ_CONTEXT"
+_PASSPHRASE_FILE = "SEALMQ_PASSPHRASE_FILE"
+_URL = "SEALMQ_SIDECAR_URL"
+_TOKEN = "SEALMQ_SIDECAR_TOKEN"
+
+REPEAT_AFTER = 0.2
+"""The pause before a request is repeated. A sidecar that is dying may accept a connection for a moment."""
+
+_DEFAULT_TIMEOUT = 30.0
+_BROKEN = "the connection to the sidecar broke"
+_CHILD_OPTIONS = ("credentials", "identity", "program", "runtime_dir")
+
+
+@dataclass(frozen=True)
+class Endpoint:
+    """A sidecar: either a child, or one at a URL."""
+
+    token: str = field(repr=False)
+    timeout: float
+    child: Child | None = None
+    url: str = "http://sealmq"
+    ca_file: str | None = None
+
+    def build_headers(self, call: Call[Any]) -> dict[str, str]:
+        return {**call.headers, "Authorization": f"Bearer {self.token}"}
+
+    def limit_answer(self, call: Call[Any]) -> float | None:
+        """Return how long to wait for a sidecar that is silent.
+
+        The sidecar limits each of its steps by the timeout, and explains the cause better, so this leaves it the time.
+        """
+        return None if call.wait is None else 2 * self.timeout + 5 + call.wait
+
+
+def choose_endpoint(path: str | os.PathLike[str] | None, options: ConnectOptions) -> Endpoint:
+    check_names(options, ConnectOptions)
+    given = options.get("timeout")
+    timeout = _DEFAULT_TIMEOUT if given is None else to_seconds("timeout", given)
+    if timeout == 0:
+        raise make_config_error("timeout must be above zero", "Leave it out for the default of 30 seconds")
+    credentials = _choose_credentials(path, options.get("credentials"))
+    url = options.get("url")
+    if url is None and not credentials:
+        url = os.environ.get(_URL) or None
+    if url is None:
+        return _plan_child(credentials, timeout, options)
+    if path is not None or any(options.get(name) is not None for name in _CHILD_OPTIONS):
+        raise make_config_error(
+            "a sidecar at a URL has its own credentials and program", f"Leave out the path and {_CHILD_OPTIONS}"
+        )
+    return _check_remote(url, timeout, options)
+
+
+def _choose_credentials(path: str | os.PathLike[str] | None, text: str | None) -> dict[str, str]:
+    """Return the variable that gives the child its credentials, or nothing."""
+    if path is not None and text is not None:
+        raise make_config_error("connect has both a path and credentials", "Pass only one of them")
+    if path is None and text is None:
+        text = os.environ.get(_CREDENTIALS) or None
+        path = None if text else os.environ.get(_CONTEXT) or None
+    if text is not None:
+        if not text or "\0" in text:  # The program would take an empty variable for none, and use its default.
+            raise make_config_error("the credentials are empty or damaged", "Pass the whole text of the file")
+        return {_CREDENTIALS: text}
+    if path is None:
+        return {}
+    if "BEGIN SEALMQ" in os.fspath(path):  # An error about the path would show the keys.
+        raise make_config_error("the path is the text of a credentials file", "Pass it as credentials=TEXT")
+    return {_CONTEXT: os.path.abspath(path)}
+
+
+def _plan_child(credentials: dict[str, str], timeout: float, options: ConnectOptions) -> Endpoint:
+    if options.get("token") is not None or options.get("ca_file") is not None:
+        raise make_config_error("token and ca_file are only for a sidecar at a URL", "Add url, or leave them out")
+    if not credentials:
+        raise make_config_error(
+            f"there are no credentials: neither ${_CREDENTIALS} nor ${_CONTEXT} is set",
+            f"Create a file with: sealmq service add NAME --out FILE. Then put its text into ${_CREDENTIALS}, "
+            f"or its path into ${_CONTEXT}",
+        )
+    command = [find_program(options.get("program")), "--output", "json", "--timeout", f"{timeout:.3f}s"]
+    identity = options.get("identity")
+    command += [f"--as={identity}", "sidecar"] if identity else ["sidecar"]
+    token = secrets.token_urlsafe(32)
+    environment = {
+        name: value
+        for name, value in os.environ.items()
+        if name not in (_CREDENTIALS, _CONTEXT) and not name.startswith("SEALMQ_SIDECAR_")
+    }
+    if environment.get(_PASSPHRASE_FILE):
+        environment[_PASSPHRASE_FILE] = os.path.abspath(environment[_PASSPHRASE_FILE])
+    parent_dir = options.get("runtime_dir")
+    child = Child(command, {**environment, **credentials, _TOKEN: token}, os.fspath(parent_dir or "") or None)
+    return Endpoint(token, timeout, child)
+
+
+def _check_remote(url: str, timeout: float, options: ConnectOptions) -> Endpoint:
+    try:
+        parts = urlsplit(url)
+        is_plain = parts.path in ("", "/") and not (parts.query or parts.username or parts.port == 0)
+    except ValueError:
+        is_plain = False
+    if not is_plain or parts.scheme not in ("http", "https") or not parts.hostname:
+        raise make_config_error("the URL of the sidecar is invalid", "Use one such as http://127.0.0.1:7480")
+    if parts.scheme == "http" and not _is_loopback(parts.hostname):
+        raise make_config_error(
+            "messages would cross the network as plaintext", "Use an https URL, or a sidecar on this machine"
+        )
+    ca_file = options.get("ca_file")
+    if ca_file is not None and (parts.scheme != "https" or not os.path.isfile(ca_file)):
+        raise make_config_error("ca_file needs an https URL, and must be a file", "Correct it, or leave it out")
+    lines = (options.get("token") or os.environ.get(_TOKEN, "")).removeprefix("\ufeff").split()
+    if not lines or not (lines[0].isascii() and lines[0].isprintable()):
+        raise make_config_error("the token of the sidecar is missing or damaged", f"Pass token, or set ${_TOKEN}")
+    return Endpoint(lines[0], timeout, None, url.rstrip("/"), os.fspath(ca_file) if ca_file else None)
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+def explain_unreachable(cause: object) -> SealMQError:
+    """Return the error of a request that has not reached the sidecar."""
+    return UnavailableError(
+        "unreachable", f"cannot connect to the sidecar: {cause}", "Check that it runs, and its URL", retryable=True
+    )
+
+
+def explain_broken(call: Call[Any], timed_out: bool = False) -> SealMQError:
+    """Return the error of a request that has got no complete answer."""
+    code, detail = "unreachable", _BROKEN
+    if timed_out:
+        code, detail = "timeout", "the sidecar has not answered"
+    if call.harmless:
+        return UnavailableError(code, detail, "Repeat the call", retryable=True)
+    hint = "The call may have taken effect, and is safe to repeat"
+    if not call.repeatable:
+        hint = "The call may have taken effect. To make a send safe to repeat, give it an idempotency_key"
+    return UnavailableError(code, detail, hint, "unknown", call.repeatable)
+
+
+def may_repeat(call: Call[Any], error: SealMQError) -> bool:
+    """Report whether to send a request again, because its connection broke."""
+    return call.repeatable and error.detail == _BROKEN
+
+
+def keep_doubt(call: Call[Any], error: SealMQError) -> SealMQError:
+    """Return the error of a repetition, after a first attempt that may have taken effect."""
+    if not call.harmless:
+        error.outcome = "unknown"
+    return error

@@ -1,0 +1,158 @@
+"""What the blocking worker and the asyncio worker share.
+
+A worker is a stream of jobs from the sidecar. The sidecar extends their leases, keeps ordering keys in order, computes
+backoffs and isolates poison messages. This package only calls the handler, and reports how that has ended.
+"""
+
+from __future__ import annotations
+
+import inspect
+import json
+import logging
+import threading
+import time
+import traceback
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from ._calls import Call, build_mailbox_path, make_json_call, shorten_reason
+from ._errors import NeverAgain, NotNow, SealMQError, UnavailableError, make_argument_error, parse_problem
+from ._models import Delivery, Document
+from ._options import WorkOptions, check_names, encode_fields, to_seconds
+
+_log = logging.getLogger("sealmq")
+
+MAX_RESULTS = 250
+"""The most results in one request. Even with long reasons, they stay below its size limit."""
+_DEFAULT_GRACE = 20.0
+_AFTER_GRACE = 7.0
+"""The sidecar ends a worker five seconds after its grace period. This leaves it the time to say so."""
+_MIN_DELAY = 0.1
+_MAX_DELAY = 12 * 3600.0
+_REPORT_EVERY = 10.0
+
+
+@dataclass(frozen=True)
+class WorkPlan:
+    """The checked options of a worker."""
+
+    mailbox: str
+    start: Call[None]
+    concurrency: int
+    stop_within: float
+
+
+def plan_work(mailbox: str, handler: object, options: WorkOptions) -> WorkPlan:
+    # Calling a generator function runs none of its code, so every message would be acknowledged unseen.
+    if not callable(handler) or inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+        raise TypeError("the handler must be a function that takes a message, and not a generator")
+    check_names(options, WorkOptions)
+    concurrency, grace = options.get("concurrency"), options.get("grace")
+    if concurrency is not None and not (isinstance(concurrency, int) and 1 <= concurrency <= 1000):
+        raise make_argument_error("concurrency must be an integer from 1 to 1000")
+    path = build_mailbox_path(mailbox, "/work", **options)
+    start = Call("POST", path, lambda _: None, repeatable=True, harmless=True)
+    stop_within = (_DEFAULT_GRACE if grace is None else to_seconds("grace", grace)) + _AFTER_GRACE
+    return WorkPlan(mailbox, start, concurrency or 1, stop_within)
+
+
+def finish_jobs(worker: str, results: Sequence[Document]) -> Call[None]:
+    call = make_json_call("POST", f"/v1/workers/{worker}/results", {"results": results}, lambda _: None)
+    call.repeatable = call.harmless = True
+    return call
+
+
+def stop_worker(worker: str) -> Call[None]:
+    return Call("POST", f"/v1/workers/{worker}/stop", lambda _: None, repeatable=True, harmless=True)
+
+
+class LineSplitter:
+    """Parses the chunks of a stream into its events."""
+
+    def __init__(self) -> None:
+        self._parts: list[bytes] = []
+
+    def feed(self, chunk: bytes) -> list[Document]:
+        self._parts.append(chunk)
+        if b"\n" not in chunk:
+            return []
+        *lines, rest = b"".join(self._parts).split(b"\n")
+        self._parts = [rest]
+        return [json.loads(line) for line in lines]
+
+
+def read_ending(event: Document) -> SealMQError | None:
+    return parse_problem(event["error"]) if "error" in event else None
+
+
+def make_lost_error() -> SealMQError:
+    return UnavailableError("unreachable", "the worker has lost its sidecar", "Start it again", retryable=True)
+
+
+def make_late_error() -> SealMQError:
+    return UnavailableError(
+        "timeout", "the worker has not stopped in time", "Its unfinished messages are delivered again", "unknown"
+    )
+
+
+def choose_pause(failures: int) -> float:
+    """Return how long to wait before connecting a worker again."""
+    return min(0.05 * 2.0 ** min(failures, 10), 5.0)
+
+
+class Judge:
+    """Turns the end of a handler into the result of its job, and reports failures."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._next_report = 0.0
+        self._unreported = 0
+
+    def judge(self, message: Delivery, error: BaseException | None) -> Document:
+        if error is None:
+            return {"handle": message.handle, "verdict": "done"}
+        if isinstance(error, NotNow):
+            delay = min(error.seconds, _MAX_DELAY) if error.seconds > _MIN_DELAY else _MIN_DELAY
+            return {"handle": message.handle, "verdict": "not_now", **encode_fields({"delay": delay})}
+        is_final = isinstance(error, NeverAgain)
+        if isinstance(error, KeyboardInterrupt) or (message.cancelled and not is_final):
+            return make_interrupted_result(message)
+        self._report_failure(message, error, is_final or message.last_try)
+        verdict = "never_again" if is_final else "failed"
+        return {"handle": message.handle, "verdict": verdict, "reason": shorten_reason(_describe(error))}
+
+    def _report_failure(self, message: Delivery, error: BaseException, is_dead: bool) -> None:
+        fate = "becomes a dead letter" if is_dead else "will be retried"
+        if _log.hasHandlers():
+            _log.error("message %d of %s has failed, and %s", message.seq, message.mailbox, fate, exc_info=error)
+            return
+        # Nobody has chosen where the log goes, so it gets no name and no text that may be confidential.
+        with self._lock:
+            if time.monotonic() < self._next_report:
+                self._unreported += 1
+                return
+            self._next_report = time.monotonic() + _REPORT_EVERY
+            unreported, self._unreported = self._unreported, 0
+        more = f" ({unreported} more have failed since the last report)" if unreported else ""
+        stack = "".join(traceback.format_tb(error.__traceback__)).rstrip()
+        _log.error("sealmq: a handler raised %s, and its message %s%s\n%s", type(error).__name__, fate, more, stack)
+
+
+def make_interrupted_result(message: Delivery) -> Document:
+    return {"handle": message.handle, "verdict": "interrupted"}
+
+
+def _describe(error: BaseException) -> str:
+    try:
+        text = str(error)
+    except Exception:
+        text = ""
+    if isinstance(error, NeverAgain) and text:
+        return text
+    return f"{type(error).__name__}: {text}" if text else type(error).__name__
+
+
+def report_interruption(error: SealMQError, failures: int) -> None:
+    """Log why a worker connects again. After the first few times, that is about once a minute."""
+    if failures % 12 == 0:
+        _log.warning("a worker waits for its sidecar: %s", error)

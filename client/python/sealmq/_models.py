@@ -1,0 +1,269 @@
+"""What calls return."""
+
+from __future__ import annotations
+
+import json
+from binascii import a2b_base64
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, TypeAlias
+
+from ._errors import InvalidRequestError, SealMQError, parse_problem
+from ._options import Priority, State
+
+Document: TypeAlias = dict[str, Any]
+
+
+def parse_time(text: str) -> datetime:
+    return datetime.fromisoformat(text.replace("Z", "+00:00"))
+
+
+def _parse_optional_time(text: str | None) -> datetime | None:
+    return parse_time(text) if text else None
+
+
+@dataclass(frozen=True)
+class Sent:
+    """A message that a majority of replicas has on disk."""
+
+    id: str
+    seq: int
+    """The sequence number in the mailbox, or 0 if this service may not see it."""
+    duplicate: bool
+    """Whether an earlier send with the same idempotency key had already stored it."""
+    due_at: datetime | None
+
+    @classmethod
+    def _parse(cls, d: Document) -> Sent:
+        return cls(d["id"], int(d["seq"]), d["duplicate"], _parse_optional_time(d.get("due_at")))
+
+
+@dataclass(frozen=True)
+class Copy:
+    """The result of a publish for one mailbox. It has either `sent` or `error`."""
+
+    mailbox: str
+    sent: Sent | None
+    error: SealMQError | None
+    shared: bool
+    """Whether the body is stored once for several mailboxes."""
+
+    @classmethod
+    def _parse(cls, d: Document) -> Copy:
+        if d["ok"]:
+            return cls(d["mailbox"], Sent._parse(d), None, d["shared"])
+        return cls(d["mailbox"], None, parse_problem(d["error"]), d["shared"])
+
+
+@dataclass(frozen=True)
+class Published:
+    """The results of a publish."""
+
+    recipients: list[Copy]
+    skipped: list[Copy]
+    """The matching mailboxes that got nothing, because their owner has no signed title or they were deleted."""
+
+
+@dataclass(frozen=True)
+class Mailbox:
+    """A mailbox with its message counts."""
+
+    name: str
+    owner: str
+    ready: int
+    leased: int
+    delayed: int
+    dead: int
+    bytes: int
+    oldest_at: datetime | None
+    settings: Mapping[str, str]
+    """The settings as text, under the names that `ensure_mailbox` takes. A listing may leave them out."""
+    created: bool = False
+    """Whether `ensure_mailbox` has just created it."""
+
+    @classmethod
+    def _parse(cls, d: Document, created: bool = False) -> Mailbox:
+        renamed = {"life": "ttl", "backoff-most": "backoff_max"}
+        settings = {renamed.get(name, name.replace("-", "_")): text for name, text in d.get("settings", {}).items()}
+        counts = d["ready"], d["leased"], d["delayed"], d["dead"], d["bytes"]
+        return cls(d["name"], d.get("owner", ""), *counts, _parse_optional_time(d["oldest_at"]), settings, created)
+
+
+@dataclass(frozen=True)
+class Requeued:
+    """The result of `requeue`."""
+
+    messages: int
+    expired: int
+    """How many of them are past their TTL. Only receivers with `expired=True` get those."""
+
+
+class Contents:
+    """A decrypted message. All its properties are authenticated end to end. Its repr shows no content."""
+
+    def __init__(self, document: Document) -> None:
+        self._document = document
+        self._body: bytes | None = None
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.id} from {self.sender}, {self.size} bytes>"
+
+    @property
+    def mailbox(self) -> str:
+        return str(self._document["mailbox"])
+
+    @property
+    def id(self) -> str:
+        """The message ID, which is the same in every delivery."""
+        return str(self._document["id"])
+
+    @property
+    def sender(self) -> str:
+        """The name of the sending service."""
+        return str(self._document["sender"])
+
+    @property
+    def signed(self) -> bool:
+        """Whether the sender's organisation has signed its name and key."""
+        return bool(self._document.get("signed"))
+
+    @property
+    def trust(self) -> str:
+        """How the sender's key was verified: "pinned", "new" or "former"."""
+        return str(self._document["trust"])
+
+    @property
+    def sent_at(self) -> datetime | None:
+        return _parse_optional_time(self._document["sent_at"])
+
+    @property
+    def content_type(self) -> str | None:
+        return self._document.get("content_type")
+
+    @property
+    def headers(self) -> Mapping[str, str]:
+        return self._document.get("headers") or {}
+
+    @property
+    def priority(self) -> Priority:
+        return self._document.get("priority") or "normal"
+
+    @property
+    def reply_to(self) -> str | None:
+        return self._document.get("reply_to")
+
+    @property
+    def correlation(self) -> bytes | None:
+        return bytes.fromhex(self._document.get("correlation", "")) or None
+
+    @property
+    def size(self) -> int:
+        """The length of the body in bytes."""
+        return int(self._document["body_bytes"])
+
+    @property
+    def is_large(self) -> bool:
+        """Whether the body must be read as a stream."""
+        return self._document["body"] is None and self.size > 0
+
+    @property
+    def body(self) -> bytes:
+        """The body, unless it is large."""
+        if self.is_large:
+            raise InvalidRequestError(
+                "too_large",
+                f"the body is a stream of {self.size} bytes",
+                "Read it with open_body of the client. is_large tells which messages need that",
+            )
+        if self._body is None:
+            self._body = a2b_base64(self._document["body"] or "")
+        return self._body
+
+    def text(self) -> str:
+        """Return the body as UTF-8 text."""
+        return self.body.decode()
+
+    def json(self) -> Any:
+        """Parse the body as JSON."""
+        return json.loads(self.body)
+
+
+@dataclass(frozen=True)
+class StoredMessage:
+    """A message that was read without a lease, by `peek`, `dead_letters` or `replay`."""
+
+    seq: int
+    id: str | None
+    state: State
+    attempts: int
+    failures: int
+    stored_at: datetime | None
+    expires_at: datetime | None
+    dead_reason: str | None
+    """Why it is a dead letter: "failures", "verdict", "bad_seal" or "expired"."""
+    last_error: str | None = field(repr=False)
+    """The reason with which a receiver last returned it."""
+    message: Contents | None
+    error: SealMQError | None
+    """Why `message` is None."""
+    cursor: str | None
+    """In a replay, the `start` that continues after this message."""
+
+    @classmethod
+    def _parse(cls, mailbox: str, d: Document) -> StoredMessage:
+        unopened = d.get("unopened")
+        return cls(
+            seq=int(d["seq"]),
+            id=d.get("id"),
+            state=d["state"],
+            attempts=d["attempts"],
+            failures=d["failures"],
+            stored_at=_parse_optional_time(d["stored_at"]),
+            expires_at=_parse_optional_time(d["expires_at"]),
+            dead_reason=d.get("reason"),
+            last_error=d.get("last_error", {}).get("text"),
+            message=Contents({**d, "mailbox": mailbox}) if "sender" in d else None,
+            error=SealMQError(unopened["code"], unopened["message"]) if unopened else None,
+            cursor=d.get("cursor"),
+        )
+
+
+class Delivery(Contents):
+    """A message that is leased. The cluster reports the properties that this class adds."""
+
+    _cancelled = False
+
+    @property
+    def handle(self) -> str:
+        """Identifies this delivery. Any client of the same service can settle the message with it."""
+        return str(self._document["handle"])
+
+    @property
+    def seq(self) -> int:
+        return int(self._document["seq"])
+
+    @property
+    def attempt(self) -> int:
+        """The number of deliveries, including this one."""
+        return int(self._document["attempt"])
+
+    @property
+    def failures(self) -> int:
+        """The number of earlier failures."""
+        return int(self._document["failures"])
+
+    @property
+    def last_try(self) -> bool:
+        """Whether one more failure moves the message to the dead-letter queue."""
+        return bool(self._document["last_try"])
+
+    @property
+    def after_gap(self) -> bool:
+        """Whether the cluster has removed an earlier message of its ordering key."""
+        return bool(self._document.get("after_gap"))
+
+    @property
+    def cancelled(self) -> bool:
+        """Whether the handler should give up, because the lease is lost or the worker's grace period is over."""
+        return self._cancelled

@@ -1,0 +1,251 @@
+"""The keyword arguments of calls, and their forms in the HTTP API."""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypedDict
+from urllib.parse import quote
+
+from ._errors import make_argument_error
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+Duration: TypeAlias = timedelta | float
+"""A length of time. A number means seconds."""
+
+Body: TypeAlias = bytes | bytearray | memoryview | str
+State: TypeAlias = Literal["ready", "leased", "delayed", "waiting", "dead", "retained"]
+Priority: TypeAlias = Literal["low", "normal", "high", "urgent"]
+
+
+class ConnectOptions(TypedDict, total=False):
+    """The options of `connect`. None stands for an option that is left out, here and in all other calls."""
+
+    credentials: str | None
+    """The text of a credentials file, in place of its path."""
+    identity: str | None
+    """With a context file, the identity directory to use."""
+    timeout: Duration | None
+    """How long a call waits for the cluster. The default is 30 seconds."""
+    tracing: bool | None
+    """Create OpenTelemetry spans, and pass their context on in messages."""
+    program: str | os.PathLike[str] | None
+    """The program sealmq, in place of $SEALMQ_PROGRAM or the one in the package."""
+    runtime_dir: str | os.PathLike[str] | None
+    """Where the private directory with the child's socket is created. The default is the temporary directory."""
+    url: str | None
+    """The URL of a sidecar that is already running. No child is started."""
+    token: str | None
+    """The token of that sidecar. The default is $SEALMQ_SIDECAR_TOKEN."""
+    ca_file: str | os.PathLike[str] | None
+    """The certificate authorities of an https URL. The default is the system's."""
+
+
+class ReplyOptions(TypedDict, total=False):
+    """The options that a reply can have."""
+
+    idempotency_key: str | None
+    """Sends with the same key are stored once, so the send is safe to repeat."""
+    content_type: str | None
+    headers: Mapping[str, str] | None
+    """Up to 1 KiB of your own headers, which are encrypted with the body."""
+    ttl: Duration | None
+    """The message expires after this time, from one minute."""
+    priority: Priority | None
+    compress: bool | None
+    """Compress the body if the mailbox allows that. Do not use it where others' text stands next to a secret."""
+
+
+class MessageOptions(ReplyOptions, total=False):
+    """The options that each message of a batch can have."""
+
+    order_key: str | None
+    """Messages with the same ordering key are handled one after another."""
+    delay: Duration | None
+    """Deliver the message only after this time."""
+    deliver_at: datetime | None
+    """Deliver the message only from this time on. It needs a time zone."""
+    reply_to: str | None
+    """The service's own mailbox in which it expects a reply."""
+    correlation: bytes | None
+    """An ID that a reply repeats."""
+    receipt_to: str | None
+    """The service's own mailbox for a receipt."""
+
+
+class SendOptions(MessageOptions, total=False):
+    """The options of a send."""
+
+    owner: str | None
+    """The service that must own the mailbox."""
+
+
+class RequestOptions(TypedDict, total=False):
+    """The options of a request that waits for its reply. See `SendOptions`."""
+
+    content_type: str | None
+    headers: Mapping[str, str] | None
+    ttl: Duration | None
+    priority: Priority | None
+    compress: bool | None
+    order_key: str | None
+    owner: str | None
+
+
+class ReceiveOptions(TypedDict, total=False):
+    """The options that `receive` and `work` share."""
+
+    lease: Duration | None
+    """How long a message stays hidden from other receivers. The default is the mailbox's setting."""
+    per_key: int | None
+    """How many messages of one ordering key may be leased at a time."""
+    expired: bool | None
+    """Also accept dead letters that were requeued after their TTL."""
+
+
+class WorkOptions(ReceiveOptions, total=False):
+    """The options of `work`."""
+
+    concurrency: int | None
+    """How many handlers run at a time. The default is 1."""
+    grace: Duration | None
+    """How long running handlers may take after a stop. The default is 20 seconds."""
+
+
+class MailboxSettings(TypedDict, total=False):
+    """The settings of a mailbox. `sealmq help mailbox set` describes them."""
+
+    lease: Duration | None
+    pause: Literal["none", "send", "receive", "both"] | None
+    dedup_window: Duration | None
+    target_age: Duration | None
+    order: Literal["key", "strict"] | None
+    failures: int | None
+    backoff: Duration | None
+    backoff_max: Duration | None
+    dead_keep: Duration | None
+    on_dead: Literal["hold", "continue"] | None
+    lease_expiry: Literal["crash", "failure"] | None
+    ttl: Duration | None
+    max_messages: int | Literal["none"] | None
+    max_bytes: int | str | None
+    overflow: Literal["reject", "drop-oldest"] | None
+    keep: Duration | Literal["none"] | None
+    keep_messages: int | Literal["none"] | None
+    keep_bytes: int | str | None
+    keys: Literal["cluster", "local"] | None
+    keys_last: str | None
+    opens: str | None
+    receipts: Literal["unsigned", "signed"] | None
+    audit: Literal["none", "access"] | None
+
+
+class Outgoing:
+    """A message of a batch that has options."""
+
+    def __init__(self, body: Body, **options: Unpack[MessageOptions]) -> None:
+        check_names(options, MessageOptions)
+        self.body = body
+        self.options = options
+
+
+_DURATIONS = frozenset(
+    ["backoff", "backoff_max", "dead_keep", "dedup_window", "delay", "grace", "keep", "lease", "target_age", "ttl"]
+    + ["timeout", "wait"]
+)
+
+_HEADER_BY_OPTION = {
+    "compress": "Sealmq-Compress",
+    "content_type": "Content-Type",
+    "correlation": "Sealmq-Correlation",
+    "delay": "Sealmq-Delay",
+    "deliver_at": "Sealmq-Deliver-At",
+    "idempotency_key": "Idempotency-Key",
+    "order_key": "Sealmq-Order-Key",
+    "owner": "Sealmq-Owner",
+    "priority": "Sealmq-Priority",
+    "receipt_to": "Sealmq-Receipt-To",
+    "reply_to": "Sealmq-Reply-To",
+    "require_all": "Sealmq-Require-All",
+    "ttl": "Sealmq-TTL",
+}
+
+
+def check_names(options: Mapping[str, object], allowed: type) -> None:
+    """Refuse a keyword argument that a TypedDict does not have, as a function with those parameters would."""
+    for name in options:
+        if name not in allowed.__annotations__:
+            raise TypeError(f"unexpected keyword argument {name!r}; the options are {sorted(allowed.__annotations__)}")
+
+
+def to_seconds(name: str, value: object) -> float:
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if not isinstance(seconds, int | float) or isinstance(seconds, bool):
+        raise TypeError(f"{name} must be a timedelta or a number of seconds")
+    if not 0 <= seconds < math.inf:
+        raise make_argument_error(f"{name} must be finite, and not negative")
+    return seconds
+
+
+def to_bytes(body: Body) -> bytes:
+    if isinstance(body, str):
+        return body.encode()
+    if not isinstance(body, bytes | bytearray | memoryview):
+        raise TypeError(
+            f"the body must be bytes or str, not {type(body).__name__}: encode it first, as with json.dumps"
+        )
+    return bytes(body)
+
+
+def encode_fields(options: Mapping[str, object]) -> dict[str, Any]:
+    """Return the options that are not None, in the form of JSON fields."""
+    return {name: _encode_value(name, value) for name, value in options.items() if value is not None}
+
+
+def _encode_value(name: str, value: object) -> object:
+    if name in _DURATIONS and not isinstance(value, str):
+        return f"{math.ceil(round(to_seconds(name, value) * 1000, 3))}ms"
+    if isinstance(value, datetime):
+        if value.utcoffset() is None:
+            raise make_argument_error(f"{name} has no time zone", "Use datetime.now(timezone.utc), or astimezone()")
+        return value.isoformat()
+    if name == "correlation":
+        return memoryview(value).hex()  # type: ignore[arg-type]  # It raises the TypeError.
+    if isinstance(value, Mapping):
+        return dict(value)
+    return value
+
+
+def encode_texts(options: Mapping[str, object]) -> dict[str, str]:
+    """Return the options that are not None, in the form of parameters."""
+    return {name: _to_text(name, value) for name, value in encode_fields(options).items()}
+
+
+def _to_text(name: str, value: object) -> str:
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, bytes | dict | list | tuple):
+        raise TypeError(f"{name} must be a str, not {type(value).__name__}")
+    return str(value)
+
+
+def encode_headers(options: Mapping[str, Any]) -> dict[str, str]:
+    """Return the options of a message as the headers of a request."""
+    headers = {}
+    for name, value in encode_fields(options).items():
+        if name != "headers":
+            headers[_HEADER_BY_OPTION[name]] = _check_header(name, _to_text(name, value))
+        elif value:
+            headers["Sealmq-Header"] = ",".join(f"{quote(k, '')}={quote(v, '')}" for k, v in value.items())
+    return headers
+
+
+def _check_header(name: str, text: str) -> str:
+    # HTTP drops the spaces around a value, so two different keys would become the same.
+    if text != text.strip(" ") or any(c < " " or c == "\x7f" for c in text):
+        raise make_argument_error(f"{name} has a control character, or begins or ends with a space")
+    return text

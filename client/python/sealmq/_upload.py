@@ -1,0 +1,93 @@
+"""Reads the body of a message from a file or an iterable."""
+
+from __future__ import annotations
+
+import collections
+import io
+import weakref
+from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
+from contextlib import suppress
+from typing import IO, Any, TypeAlias
+
+from ._errors import make_argument_error
+
+Stream: TypeAlias = IO[bytes] | Iterable[bytes]
+
+_CHUNK_BYTES = 256 << 10
+
+# These have the streams that a failed send has read from. Sending one again would store the rest as the whole body.
+_spent: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
+_spent_without_weak_reference: collections.deque[Any] = collections.deque(maxlen=64)
+
+
+class Upload:
+    """The source of a streamed body. Use it as a context manager around the send."""
+
+    def __init__(self, source: Stream | AsyncIterable[bytes]) -> None:
+        is_file = hasattr(source, "read")
+        if isinstance(source, dict) or not (is_file or isinstance(source, Iterable | AsyncIterable)):
+            raise TypeError(f"the body must be bytes, str or a stream, not {type(source).__name__}: encode it first")
+        if _spent.get(id(source)) is source or any(source is other for other in _spent_without_weak_reference):
+            raise make_argument_error(
+                "a failed send has already read a part of this stream", "Open the source of the body again"
+            )
+        self.source: Any = source
+        self.failure: Exception | None = None
+        """What the source has raised. The HTTP library would report it as a broken connection."""
+        self.length: int | None = None
+        self._is_file = is_file
+        self._start = 0
+        self._count = 0
+        if is_file and not isinstance(source, AsyncIterable):
+            self._measure_file()
+
+    def _measure_file(self) -> None:
+        # Only plain files and buffers seek cheaply. A decompressor would have to read all of its input.
+        if isinstance(getattr(self.source, "raw", self.source), io.FileIO | io.BytesIO) and self.source.seekable():
+            self._start = self.source.tell()
+            with suppress(OSError):
+                # The files of /proc claim to be empty.
+                self.length = max(self.source.seek(0, io.SEEK_END) - self._start, 0) or None
+            self.source.seek(self._start)
+
+    def __enter__(self) -> Upload:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if kind is None:
+            return
+        if self._count > 0 or self.failure:
+            self._rewind_or_remember()
+        if self.failure and issubclass(kind, Exception):
+            raise self.failure from None
+
+    def _rewind_or_remember(self) -> None:
+        if self.length is not None:
+            with suppress(OSError, ValueError):
+                self.source.seek(self._start)
+                return
+        if self._is_file or isinstance(self.source, Iterator | AsyncIterator):
+            try:
+                _spent[id(self.source)] = self.source
+            except TypeError:
+                _spent_without_weak_reference.append(self.source)
+
+    def read_chunks(self) -> Iterator[bytes]:
+        try:
+            source = iter(lambda: self.source.read(_CHUNK_BYTES), b"") if self._is_file else self.source
+            for chunk in source:
+                yield self.check_chunk(chunk)
+            if self.length not in (None, self._count):
+                raise make_argument_error("the file has shrunk while it was sent")
+        except Exception as error:
+            self.failure = error
+            raise
+
+    def check_chunk(self, chunk: object) -> bytes:
+        if not isinstance(chunk, bytes | bytearray | memoryview):
+            raise TypeError(f"a stream must yield bytes, not {type(chunk).__name__}: open a file in binary mode")
+        data = bytes(chunk)
+        self._count += len(data)
+        if self.length is not None and self._count > self.length:
+            raise make_argument_error("the file has grown while it was sent")
+        return data

@@ -1,0 +1,271 @@
+"""The worker of the blocking client.
+
+A reader thread queues the jobs of the sidecar's stream, and a pool of threads calls the handler. A supervisor thread
+reports their results, and opens a new stream if one breaks. The calling thread only waits, so an exception from a
+signal handler can interrupt nothing but that.
+"""
+
+from __future__ import annotations
+
+import contextvars
+import inspect
+import queue
+import socket
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Protocol
+
+from urllib3 import HTTPResponse
+from urllib3.exceptions import HTTPError
+
+from . import _calls, _jobs
+from ._errors import SealMQError
+from ._forks import keep_from_forks
+from ._message import Message
+from ._models import Document
+from ._signals import stopping_at_signals
+from ._tracing import Tracer
+from ._transport import Transport
+
+_POLL_SECONDS = 0.05
+
+
+class StopEvent(Protocol):
+    """An Event of threading or multiprocessing."""
+
+    def is_set(self) -> bool: ...
+
+
+class _Stream:
+    """One connection on which the sidecar sends jobs."""
+
+    def __init__(self, answer: HTTPResponse) -> None:
+        assert answer.connection and answer.connection.sock
+        self.answer = answer
+        self.socket: socket.socket = answer.connection.sock
+        self.socket.settimeout(None)
+        keep_from_forks(self.socket)
+        self.worker_id = ""
+        self.running: dict[str, Message] = {}
+        self.has_ended = False
+        self.error: SealMQError | None = None
+
+    def cut(self) -> None:
+        """End the stream as a crash would, unless the sidecar has ended it."""
+        if not self.has_ended:
+            with suppress(OSError):
+                self.socket.shutdown(socket.SHUT_RDWR)
+
+
+class Worker:
+    def __init__(
+        self,
+        transport: Transport,
+        tracer: Tracer,
+        plan: _jobs.WorkPlan,
+        handler: Callable[[Message], object],
+    ) -> None:
+        self._transport = transport
+        self._tracer = tracer
+        self._plan = plan
+        self._handler = handler
+        self._judge = _jobs.Judge()
+        self._jobs: queue.SimpleQueue[tuple[_Stream, Message] | None] = queue.SimpleQueue()
+        # None only wakes the supervisor.
+        self._results: queue.SimpleQueue[tuple[_Stream, Document] | None] = queue.SimpleQueue()
+        self._streams: list[_Stream] = []  # the present one, and earlier ones whose jobs still run
+        self._stop_by: float | None = None
+        self._raised: BaseException | None = None
+        self._threads: list[threading.Thread] = []  # those that call the handler
+        self.has_ended = threading.Event()
+
+    def run(self, stop: StopEvent | None) -> None:
+        """Work until a stop, and raise what has ended the worker."""
+        with stopping_at_signals(self.stop):
+            _start_thread("sealmq-worker", self._supervise)
+            try:
+                self._await_end(stop)
+            except BaseException:
+                self._stop_after_exception()
+                raise
+        if self._raised:
+            raise self._raised
+
+    def _await_end(self, stop: StopEvent | None) -> None:
+        while not self.has_ended.wait(_POLL_SECONDS):
+            if stop is not None and stop.is_set():
+                self.stop()
+
+    def _stop_after_exception(self) -> None:
+        """Stop gracefully, unless a stop was already under way or another exception follows."""
+        try:
+            if self._stop_by is None:
+                self.stop()
+                self._await_end(None)
+        finally:
+            self._abort()
+
+    def stop(self) -> None:
+        """Begin a graceful stop. It takes no lock, so a signal handler can call it."""
+        if self._stop_by is None:
+            self._stop_by = time.monotonic() + self._plan.stop_within
+            self._results.put(None)
+
+    def is_own_thread(self) -> bool:
+        return threading.current_thread() in self._threads
+
+    def _abort(self) -> None:
+        self._stop_by = 0
+        for stream in list(self._streams):
+            stream.cut()
+        self._results.put(None)
+
+    def _supervise(self) -> None:
+        try:
+            for _ in range(self._plan.concurrency):
+                self._threads.append(_start_thread("sealmq-handler", self._handle_jobs))
+            self._follow_streams()
+        except BaseException as error:
+            self._raised = self._raised or error
+        finally:
+            for _ in range(self._plan.concurrency):
+                self._jobs.put(None)
+            self.has_ended.set()
+
+    def _follow_streams(self) -> None:
+        failures = 0
+        while self._stop_by is None:
+            began = time.monotonic()
+            try:
+                self._follow_stream()
+            except SealMQError as error:
+                is_late = self._stop_by is not None and error.code == "timeout"
+                if is_late or not error.retryable:
+                    raise
+                failures = 0 if time.monotonic() - began > 10 else failures
+                _jobs.report_interruption(error, failures)
+                self._pause(_jobs.choose_pause(failures))
+                failures += 1
+        while any(stream.running and stream.error for stream in self._streams):
+            self._settle_orphans(self._take_results(self._stop_by))
+
+    def _pause(self, seconds: float) -> None:
+        until = time.monotonic() + seconds
+        while self._stop_by is None and time.monotonic() < until:
+            self._settle_orphans(self._take_results(until))
+
+    def _follow_stream(self) -> None:
+        """Report the results of a new stream until it ends."""
+        answer = self._transport.open_answer(self._plan.start)
+        assert isinstance(answer, HTTPResponse)
+        stream = _Stream(answer)
+        self._streams = [earlier for earlier in self._streams if earlier.running] + [stream]
+        _start_thread("sealmq-reader", lambda: self._read_events(stream))
+        try:
+            self._report_results(stream)
+        finally:
+            stream.cut()
+        if stream.error:
+            raise stream.error
+
+    def _report_results(self, stream: _Stream) -> None:
+        has_asked_to_stop = False
+        while not stream.has_ended:
+            taken = self._take_results(self._stop_by)
+            results = [result for source, result in taken if source is stream]
+            try:
+                # The stop comes first, or an interrupted message would come back to this worker.
+                if self._stop_by is not None and stream.worker_id and not has_asked_to_stop:
+                    has_asked_to_stop = True
+                    self._transport.perform(_jobs.stop_worker(stream.worker_id))
+                if results:
+                    self._transport.perform(_jobs.finish_jobs(stream.worker_id, results))
+                taken = [(source, result) for source, result in taken if source is not stream]
+            except SealMQError as error:
+                if error.code != "lease_lost":  # With that code, the last line of the stream is on its way.
+                    stream.cut()
+            self._settle_orphans(taken)
+
+    def _take_results(self, until: float | None) -> list[tuple[_Stream, Document]]:
+        """Wait for results or a wake-up. Raise an error if the worker should have stopped by now."""
+        if self._stop_by is not None and time.monotonic() >= self._stop_by:
+            raise _jobs.make_late_error()
+        taken = []
+        with suppress(queue.Empty):
+            item = self._results.get(timeout=None if until is None else max(until - time.monotonic(), 0))
+            while True:
+                if item:
+                    taken.append(item)
+                    item[0].running.pop(item[1]["handle"], None)
+                if len(taken) == _jobs.MAX_RESULTS:
+                    break
+                item = self._results.get_nowait()
+        return taken
+
+    def _settle_orphans(self, orphans: list[tuple[_Stream, Document]]) -> None:
+        """Acknowledge the jobs that have succeeded after their stream ended. The leases of the others expire."""
+        done = [result["handle"] for _, result in orphans if result["verdict"] == "done"]
+        for call in _calls.settle("ack", done):
+            with suppress(SealMQError):
+                self._transport.perform(call)
+
+    def _read_events(self, stream: _Stream) -> None:
+        splitter = _jobs.LineSplitter()
+        stream.error = _jobs.make_lost_error()
+        try:
+            for chunk in stream.answer.stream(None):
+                for event in splitter.feed(chunk):
+                    self._follow_event(stream, event)
+        except (HTTPError, OSError, ValueError):
+            pass
+        finally:
+            for message in list(stream.running.values()):
+                message._cancelled = True
+            stream.has_ended = True
+            stream.answer.close()
+            self._results.put(None)
+
+    def _follow_event(self, stream: _Stream, event: Document) -> None:
+        if event["kind"] == "Job":
+            message = Message(event["message"], self._transport, self._tracer)
+            stream.running[message.handle] = message
+            self._jobs.put((stream, message))
+        elif event["kind"] == "JobCancelled":
+            with suppress(KeyError):
+                stream.running[event["handle"]]._cancelled = True
+        elif event["kind"] == "WorkerStarted":
+            stream.worker_id = event["worker"]
+            self._results.put(None)
+        elif event["kind"] == "WorkerEnded":
+            stream.error = _jobs.read_ending(event)
+
+    def _handle_jobs(self) -> None:
+        for stream, message in iter(self._jobs.get, None):
+            result = _jobs.make_interrupted_result(message) if message.cancelled else self._call_handler(message)
+            self._results.put((stream, result))
+
+    def _call_handler(self, message: Message) -> Document:
+        try:
+            with self._tracer.trace_handler(self._plan.mailbox, message):
+                returned = self._handler(message)
+            if inspect.isawaitable(returned):  # Its work has not begun, so the message must not be acknowledged.
+                self._end_with(TypeError("the handler is async: use sealmq.aio.connect"))
+                return _jobs.make_interrupted_result(message)
+        except BaseException as error:
+            if not isinstance(error, Exception):
+                self._end_with(error)
+            return self._judge.judge(message, error)
+        return self._judge.judge(message, None)
+
+    def _end_with(self, error: BaseException) -> None:
+        self._raised = self._raised or error
+        self.stop()
+
+
+def _start_thread(name: str, function: Callable[[], None]) -> threading.Thread:
+    """Start a thread with the context variables of this one. A handler that hangs must not keep the process alive."""
+    thread = threading.Thread(target=contextvars.copy_context().run, args=(function,), name=name, daemon=True)
+    thread.start()
+    return thread

@@ -1,0 +1,159 @@
+"""Makes the requests of the asyncio client, with aiohttp."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import os
+import ssl
+from collections.abc import AsyncIterable, AsyncIterator, Iterator
+from typing import Any, TypeVar
+
+import aiohttp
+from yarl import URL
+
+from .._calls import Call, read_failure
+from .._endpoint import REPEAT_AFTER, Endpoint, explain_broken, explain_unreachable, keep_doubt, may_repeat
+from .._errors import SealMQError, make_closed_error
+from .._upload import Upload
+
+T = TypeVar("T")
+
+_CHUNK_BYTES = 256 << 10
+
+
+class Transport:
+    """The connections to a sidecar. Each process and each event loop has its own."""
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self.endpoint = endpoint
+        self._sessions: dict[tuple[int, asyncio.AbstractEventLoop, str | None], aiohttp.ClientSession] = {}
+        self._closed = False
+
+    async def start_child(self) -> str | None:
+        """Start the child, if there is one and it is not running. Return the path of its socket."""
+        child = self.endpoint.child
+        return await asyncio.to_thread(child.ensure_running) if child else None
+
+    async def _get_session(self) -> aiohttp.ClientSession:
+        child = self.endpoint.child
+        path = (child.find_socket() or await self.start_child()) if child else None
+        if self._closed:
+            raise make_closed_error()
+        key = (os.getpid(), asyncio.get_running_loop(), path)
+        if key not in self._sessions:
+            self._sessions[key] = aiohttp.ClientSession(
+                connector=self._make_connector(path),
+                cookie_jar=aiohttp.DummyCookieJar(),
+                skip_auto_headers=["Content-Type", "Accept-Encoding"],
+            )
+        return self._sessions[key]
+
+    def _make_connector(self, path: str | None) -> aiohttp.BaseConnector:
+        if path:
+            return aiohttp.UnixConnector(path, limit=0)
+        ca_file = self.endpoint.ca_file
+        return aiohttp.TCPConnector(limit=0, ssl=ssl.create_default_context(cafile=ca_file) if ca_file else True)
+
+    async def perform(self, call: Call[T], upload: Upload | None = None) -> T:
+        """Make a request, and return its result. If the connection breaks, repeat it once where that is safe."""
+        try:
+            status, content = await self._exchange(call, upload)
+        except SealMQError as error:
+            if upload or not may_repeat(call, error):
+                raise
+            await asyncio.sleep(REPEAT_AFTER)
+            try:
+                return call.read_answer(*await self._exchange(call, None))
+            except SealMQError as second:
+                raise keep_doubt(call, second) from None
+        return call.read_answer(status, content)
+
+    async def _exchange(self, call: Call[Any], upload: Upload | None) -> tuple[int, bytes]:
+        async with await self._request(call, upload, self.endpoint.limit_answer(call)) as answer:
+            return answer.status, await self._read_all(call, answer)
+
+    async def _read_all(self, call: Call[Any], answer: aiohttp.ClientResponse) -> bytes:
+        try:
+            return await answer.read()
+        except aiohttp.ClientError as error:
+            raise self._explain(call, error) from error
+
+    async def open_answer(self, call: Call[Any], limit: float | None) -> aiohttp.ClientResponse:
+        """Make a request whose answer the caller reads and closes. The limit is for each read."""
+        answer = await self._request(call, None, limit)
+        if answer.status == 200:
+            return answer
+        async with answer:
+            raise read_failure(answer.status, await self._read_all(call, answer))
+
+    async def download(self, call: Call[Any]) -> AsyncIterator[bytes]:
+        async with await self.open_answer(call, self.endpoint.limit_answer(call)) as answer:
+            try:
+                async for chunk in answer.content.iter_any():
+                    yield chunk
+            except aiohttp.ClientError as error:
+                raise self._explain(call, error) from error
+
+    async def _request(self, call: Call[Any], upload: Upload | None, limit: float | None) -> aiohttp.ClientResponse:
+        try:
+            try:
+                return await self._send(call, upload, limit)
+            except aiohttp.ClientConnectorError:
+                if not await self.start_child():
+                    raise
+                return await self._send(call, upload, limit)
+        except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
+            raise explain_unreachable(error) from error
+        except aiohttp.ClientError as error:
+            raise self._explain(call, error) from error
+
+    async def _send(self, call: Call[Any], upload: Upload | None, limit: float | None) -> aiohttp.ClientResponse:
+        headers = self.endpoint.build_headers(call)
+        if upload and upload.length is not None:
+            headers["Content-Length"] = str(upload.length)
+        body: Any = call.body
+        if upload:
+            body = _read_chunks(upload)
+        elif body and len(body) > _CHUNK_BYTES:
+            body = io.BytesIO(body)  # One big write would block the event loop.
+        session = await self._get_session()
+        return await session.request(
+            call.method,
+            URL(self.endpoint.url + call.path, encoded=True),
+            data=body,
+            headers=headers,
+            allow_redirects=False,
+            timeout=aiohttp.ClientTimeout(sock_connect=self.endpoint.timeout, sock_read=limit),
+        )
+
+    def _explain(self, call: Call[Any], error: aiohttp.ClientError) -> SealMQError:
+        if self._closed:
+            return keep_doubt(call, make_closed_error())
+        return explain_broken(call, isinstance(error, aiohttp.ServerTimeoutError))
+
+    async def close(self) -> None:
+        self._closed = True
+        for (pid, loop, _), session in list(self._sessions.items()):
+            if pid == os.getpid() and (loop is asyncio.get_running_loop() or loop.is_closed()):
+                await session.close()
+        if self.endpoint.child:
+            await asyncio.to_thread(self.endpoint.child.close)
+
+
+async def _read_chunks(upload: Upload) -> AsyncIterator[bytes]:
+    if not isinstance(upload.source, AsyncIterable):
+        chunks = upload.read_chunks()
+        while (chunk := await _read_in_thread(chunks)) is not None:
+            yield chunk
+        return
+    try:
+        async for part in upload.source:
+            yield upload.check_chunk(part)
+    except Exception as error:
+        upload.failure = error
+        raise
+
+
+async def _read_in_thread(chunks: Iterator[bytes]) -> bytes | None:
+    return await asyncio.to_thread(lambda: next(chunks, None))

@@ -1,0 +1,230 @@
+"""The worker of the asyncio client.
+
+One task reads the sidecar's stream, and starts a task for each job. Another reports their results. The caller's task
+only waits, so that its cancellation can become a graceful stop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import json
+import socket
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+import aiohttp
+
+from .. import _calls, _jobs
+from .._errors import SealMQError
+from .._forks import keep_from_forks
+from .._models import Document
+from .._signals import stopping_at_signals
+from .._tracing import Tracer
+from ._message import Message
+from ._transport import Transport
+
+
+class _Stream:
+    """One connection on which the sidecar sends jobs."""
+
+    def __init__(self, answer: aiohttp.ClientResponse) -> None:
+        self.answer = answer
+        self.worker_id = ""
+        self.running: dict[str, Message] = {}
+        self.results: list[Document] = []
+        self.has_news = asyncio.Event()
+        self.has_ended = False
+        transport = answer.connection and answer.connection.transport
+        self._socket = transport and _SocketNumber(transport.get_extra_info("socket"))
+        if self._socket:
+            keep_from_forks(self._socket)
+
+
+class _SocketNumber:
+    """Stands for the socket of a transport, which allows no weak reference."""
+
+    def __init__(self, wrapped: socket.socket) -> None:
+        self._wrapped = wrapped
+
+    def fileno(self) -> int:
+        return self._wrapped.fileno()
+
+
+class Worker:
+    def __init__(
+        self,
+        transport: Transport,
+        tracer: Tracer,
+        plan: _jobs.WorkPlan,
+        handler: Callable[[Message], Awaitable[object]],
+    ) -> None:
+        self._transport = transport
+        self._tracer = tracer
+        self._plan = plan
+        self._handler = handler
+        self._judge = _jobs.Judge()
+        self._places = asyncio.Semaphore(plan.concurrency)  # The jobs of a broken stream may still have some.
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._handling: dict[Message, asyncio.Task[None]] = {}
+        self._stream: _Stream | None = None
+        self._stopping = asyncio.Event()
+        self._raised: BaseException | None = None
+        self.has_ended = asyncio.Event()
+
+    async def run(self, stop: asyncio.Event | None) -> None:
+        """Work until a stop, and raise what has ended the worker."""
+        loop = asyncio.get_running_loop()
+        following = asyncio.ensure_future(self._follow_streams())
+        reasons = [asyncio.ensure_future(event.wait()) for event in (self._stopping, stop) if event]
+        try:
+            with stopping_at_signals(lambda: loop.call_soon_threadsafe(self.stop)):
+                try:
+                    await asyncio.wait([following, *reasons], return_when=asyncio.FIRST_COMPLETED)
+                finally:
+                    self.stop()
+                    await asyncio.wait([following], timeout=self._plan.stop_within)
+            if self._raised:
+                raise self._raised
+            if not following.done():
+                raise _jobs.make_late_error()
+            following.result()
+        finally:
+            for task in (following, *reasons, *self._tasks):
+                task.cancel()
+            self.has_ended.set()
+
+    def stop(self) -> None:
+        """Begin a graceful stop."""
+        self._stopping.set()
+        if self._stream:
+            self._stream.has_news.set()
+
+    def is_own_task(self) -> bool:
+        return asyncio.current_task() in self._tasks
+
+    async def _follow_streams(self) -> None:
+        failures = 0
+        while not self._stopping.is_set():
+            began = time.monotonic()
+            try:
+                await self._follow_stream()
+            except SealMQError as error:
+                is_late = self._stopping.is_set() and error.code == "timeout"
+                if is_late or not error.retryable:
+                    raise
+                failures = 0 if time.monotonic() - began > 10 else failures
+                _jobs.report_interruption(error, failures)
+                with suppress(asyncio.TimeoutError):
+                    await asyncio.wait_for(self._stopping.wait(), _jobs.choose_pause(failures))
+                failures += 1
+        if self._tasks:
+            await asyncio.wait(self._tasks)
+
+    async def _follow_stream(self) -> None:
+        """Start the jobs of a new stream until it ends."""
+        stream = self._stream = _Stream(await self._transport.open_answer(self._plan.start, None))
+        self._start_task(self._report_results(stream))
+        splitter = _jobs.LineSplitter()
+        try:
+            async for chunk in stream.answer.content.iter_any():
+                for event in splitter.feed(chunk):
+                    if event["kind"] == "WorkerEnded":
+                        return _raise_ending(event)
+                    self._follow_event(stream, event)
+        except (aiohttp.ClientError, json.JSONDecodeError):
+            pass
+        finally:
+            stream.has_ended = True
+            stream.has_news.set()
+            stream.answer.close()
+            for message in stream.running.values():
+                message._cancelled = True
+        raise _jobs.make_lost_error()
+
+    def _follow_event(self, stream: _Stream, event: Document) -> None:
+        if event["kind"] == "Job":
+            message = Message(event["message"], self._transport, self._tracer)
+            stream.running[message.handle] = message
+            self._start_task(self._handle_job(stream, message))
+        elif event["kind"] == "JobCancelled" and event["handle"] in stream.running:
+            message = stream.running[event["handle"]]
+            message._cancelled = True
+            if message in self._handling:
+                self._handling[message].cancel()
+        elif event["kind"] == "WorkerStarted":
+            stream.worker_id = event["worker"]
+            stream.has_news.set()
+
+    def _start_task(self, work: Awaitable[None]) -> None:
+        task = asyncio.ensure_future(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _report_results(self, stream: _Stream) -> None:
+        """Report the results of a stream until it has ended, and all its jobs too."""
+        has_asked_to_stop = False
+        while not stream.has_ended or stream.running or stream.results:
+            if not stream.results:
+                await stream.has_news.wait()
+            stream.has_news.clear()
+            results, stream.results = stream.results[: _jobs.MAX_RESULTS], stream.results[_jobs.MAX_RESULTS :]
+            if stream.has_ended:
+                await self._settle_orphans(results)
+                continue
+            try:
+                # The stop comes first, or an interrupted message would come back to this worker.
+                if self._stopping.is_set() and stream.worker_id and not has_asked_to_stop:
+                    has_asked_to_stop = True
+                    await self._transport.perform(_jobs.stop_worker(stream.worker_id))
+                if results:
+                    await self._transport.perform(_jobs.finish_jobs(stream.worker_id, results))
+            except SealMQError as error:
+                if error.code != "lease_lost":  # With that code, the last line of the stream is on its way.
+                    stream.answer.close()
+                await self._settle_orphans(results)
+
+    async def _settle_orphans(self, results: list[Document]) -> None:
+        """Acknowledge the jobs that have succeeded after their stream ended. The leases of the others expire."""
+        for call in _calls.settle("ack", [result["handle"] for result in results if result["verdict"] == "done"]):
+            with suppress(SealMQError):
+                await self._transport.perform(call)
+
+    async def _handle_job(self, stream: _Stream, message: Message) -> None:
+        result = _jobs.make_interrupted_result(message)
+        try:
+            async with self._places:
+                if not message.cancelled:
+                    result = await self._call_handler(message)
+        finally:
+            del stream.running[message.handle]
+            stream.results.append(result)
+            stream.has_news.set()
+
+    async def _call_handler(self, message: Message) -> Document:
+        task = asyncio.current_task()
+        assert task
+        self._handling[message] = task
+        try:
+            with self._tracer.trace_handler(self._plan.mailbox, message):
+                returned = self._handler(message)
+                if inspect.isawaitable(returned):
+                    await returned
+        except BaseException as error:
+            # Unless the worker is ending, a cancellation comes from what the handler awaits, and is a failure.
+            if isinstance(error, asyncio.CancelledError) and self._stopping.is_set():
+                message._cancelled = True
+            elif not isinstance(error, Exception | asyncio.CancelledError):
+                self._raised = self._raised or error
+                self.stop()
+            return self._judge.judge(message, error)
+        finally:
+            del self._handling[message]
+        return self._judge.judge(message, None)
+
+
+def _raise_ending(event: Document) -> None:
+    error = _jobs.read_ending(event)
+    if error:
+        raise error

@@ -1,0 +1,229 @@
+"""What services do, with both clients."""
+
+import hashlib
+import inspect
+import io
+import pickle
+import random
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timedelta, timezone
+
+import pytest
+from helpers import PATIENCE, working
+
+import sealmq
+import sealmq.aio
+
+LARGE = random.Random(1).randbytes(3_000_000)
+
+
+def receive(mq, mailbox):
+    (message,) = mq.receive(mailbox, wait=PATIENCE)
+    return message
+
+
+@pytest.mark.parametrize("name", ["Client", "Message"])
+def test_both_clients_have_the_same_methods(name):
+    def describe(kind):
+        methods = inspect.getmembers(kind, inspect.isfunction)
+        return {n: list(inspect.signature(f).parameters) for n, f in methods if not n.startswith("_")}
+
+    assert describe(getattr(sealmq, name)) == describe(getattr(sealmq.aio, name))
+
+
+def test_a_message_arrives_with_its_options(shop, billing, box):
+    headers = {"tenant": "a,b=%c ü", "empty": ""}
+    options = {"idempotency_key": "bestellung-ü", "content_type": "application/json", "headers": headers}
+    sent = shop.send(box, '{"n": "ü"}', priority="high", correlation=b"\0\xff", ttl=timedelta(hours=1), **options)
+    again = shop.send(box, '{"n": "ü"}', priority="high", correlation=b"\0\xff", ttl=3600, **options)
+    assert (sent.duplicate, again.duplicate, again.id) == (False, True, sent.id)
+
+    m = receive(billing, box)
+    assert (m.json(), m.headers, m.priority, m.correlation) == ({"n": "ü"}, headers, "high", b"\0\xff")
+    assert (m.id, m.sender, m.signed, m.attempt, m.content_type) == (sent.id, "shop", True, 1, "application/json")
+    m.extend(timedelta(minutes=1))
+    m.ack()
+    assert billing.receive(box) == []
+
+
+def test_a_key_means_the_same_in_a_send_and_a_batch(shop, box):
+    shop.send(box, b"", idempotency_key="schlüssel")
+    assert shop.send_batch(box, [sealmq.Outgoing(b"", idempotency_key="schlüssel")])[0].duplicate
+
+
+def test_a_plain_send_has_no_content_type(shop, billing, box):
+    shop.send(box, b"")
+    m = receive(billing, box)
+    assert (m.body, m.content_type, m.is_large) == (b"", None, False)
+
+
+def test_delays(shop, billing, box):
+    at = datetime.now(timezone(timedelta(hours=2))).replace(microsecond=0) + timedelta(hours=1)
+    assert abs(shop.send(box, "a", deliver_at=at).due_at - at) < timedelta(seconds=30)
+    assert abs(shop.send(box, "b", delay=timedelta(hours=1)).due_at - at) < timedelta(minutes=2)
+    assert billing.show_mailbox(box).delayed == 2
+
+
+def test_compression(shop, billing, box):
+    billing.ensure_mailbox(box, opens="compressed")
+    shop.send(box, "a" * 100_000, compress=True)
+    assert billing.show_mailbox(box).bytes < 50_000
+    assert receive(billing, box).text() == "a" * 100_000
+
+
+@pytest.mark.parametrize(
+    ("body", "options", "kind"),
+    [
+        ({"a": 1}, {}, TypeError),
+        (17, {}, TypeError),
+        (["text"], {}, TypeError),
+        (b"", {"key": "misspelled"}, TypeError),
+        (b"", {"idempotency_key": b"bytes"}, TypeError),
+        (b"", {"idempotency_key": "secret\r\nX: y"}, sealmq.InvalidRequestError),
+        (b"", {"idempotency_key": "secret "}, sealmq.InvalidRequestError),
+        (b"", {"idempotency_key": ""}, sealmq.InvalidRequestError),
+        (b"", {"delay": -1}, sealmq.InvalidRequestError),
+        (b"", {"deliver_at": datetime(2100, 1, 1)}, sealmq.InvalidRequestError),
+        (b"", {"headers": {"a": "secret\n"}}, sealmq.InvalidRequestError),
+        (b"", {"owner": "shop"}, sealmq.KeyChangedError),
+        (LARGE, {}, sealmq.SealMQError),
+    ],
+    ids=lambda value: type(value).__name__,
+)
+def test_a_bad_send_stores_nothing(shop, billing, box, body, options, kind):
+    with pytest.raises(kind) as caught:
+        shop.send(box, body, **options)
+    assert "secret" not in str(caught.value)
+    assert getattr(caught.value, "outcome", "definite") == "definite"
+    assert billing.show_mailbox(box).ready == 0
+
+
+def test_errors(shop, box):
+    with pytest.raises(sealmq.NotFoundError) as caught:
+        shop.send("billing.missing", b"")
+    error = pickle.loads(pickle.dumps(caught.value))
+    assert (error.code, error.outcome, error.retryable) == ("not_found", "definite", False)
+    assert error.hint and error.hint in str(error)
+    with pytest.raises(sealmq.PermissionDeniedError):
+        shop.receive(box)
+    with pytest.raises(sealmq.InvalidRequestError):
+        shop.show_mailbox(box + "/messages")
+
+
+def test_a_batch_of_any_size_keeps_its_order(shop, billing, box):
+    bodies = [b"%d" % n for n in range(150)] + [bytes([n]) * 1_000_000 for n in range(9)]
+    sent = shop.send_batch(box, iter(bodies))
+    assert [stored.message.body for stored in billing.peek(box)] == bodies
+    assert [stored.id for stored in billing.peek(box)] == [s.id for s in sent]
+
+
+def test_a_batch_reports_each_message(shop, billing, box):
+    billing.ensure_mailbox(box, max_messages=120)
+    with pytest.raises(sealmq.BatchError) as caught:
+        shop.send_batch(box, [b"x"] * 250)
+    results = caught.value.results
+    assert (len(results), caught.value.code, results[-1].code) == (250, "full", "predecessor_failed")
+    assert sum(isinstance(r, sealmq.Sent) for r in results) == billing.show_mailbox(box).ready >= 100
+
+
+@pytest.mark.parametrize(
+    "wrap", [bytes, io.BytesIO, lambda b: iter([b[:7], b"", b[7:]])], ids=["bytes", "file", "iter"]
+)
+def test_large_bodies(shop, billing, box, wrap):
+    billing.ensure_mailbox(box, opens="large")
+    shop.send(box, wrap(LARGE))
+    (stored,) = billing.peek(box)
+    for m in (stored.message, receive(billing, box)):
+        assert (m.is_large, m.size) == (True, len(LARGE))
+        with billing.open_body(m) as body:
+            assert hashlib.sha256(body.read()).digest() == hashlib.sha256(LARGE).digest()
+        with pytest.raises(sealmq.InvalidRequestError, match="open_body"):
+            m.text()
+
+
+def test_a_failed_stream_is_never_sent_in_part(shop, billing, box):
+    def break_after(data):
+        yield data
+        raise OSError("the disk broke")
+
+    file = io.BytesIO(b"header" + LARGE)
+    file.seek(6)
+    with pytest.raises(sealmq.SealMQError):
+        shop.send(box, file)
+    assert file.tell() == 6
+    billing.ensure_mailbox(box, opens="large")
+    source = break_after(LARGE)
+    with pytest.raises(OSError, match="the disk broke"):
+        shop.send(box, source)
+    with pytest.raises(sealmq.InvalidRequestError, match="already read"):
+        shop.send(box, source)
+    assert billing.show_mailbox(box).ready == 0
+
+
+def test_topics(shop, billing, box):
+    topic = "events." + box.split(".")[1]
+    billing.ensure_mailbox(topic + ".billing", max_messages=1)
+    shop.ensure_mailbox(topic + ".shop")
+    published = shop.publish(topic + ".>", "first")
+    assert [copy.mailbox for copy in published.recipients if copy.sent] == [topic + ".billing", topic + ".shop"]
+    with pytest.raises(sealmq.PublishError) as caught:
+        shop.publish(topic + ".>", "second")
+    assert [copy.error and copy.error.code for copy in caught.value.published.recipients] == ["full", None]
+    assert receive(billing, topic + ".*").text() == "first"
+
+
+def test_requests_get_their_own_replies(shop, billing, box):
+    shop.ensure_mailbox("shop.replies")
+    with working(billing, box, lambda m: m.reply(m.body.upper()), concurrency=4), ThreadPoolExecutor(4) as pool:
+        replies = pool.map(lambda text: shop.request(box, text, reply_to="shop.replies", timeout=PATIENCE), "abcdefgh")
+        assert "".join(reply.text() for reply in replies) == "ABCDEFGH"
+    with pytest.raises(sealmq.UnavailableError) as caught:
+        shop.request(box, "nobody answers", reply_to="shop.replies", timeout=1)
+    assert (caught.value.outcome, caught.value.retryable) == ("unknown", False)
+
+
+def test_dead_letters(shop, billing, box):
+    shop.send_batch(box, ["a", "b"])
+    for _ in range(2):
+        receive(billing, box).nack(final=True, reason="ü" * 5000 + "\ud800")
+    a, b = billing.dead_letters(box)
+    assert (a.message.text(), a.dead_reason, a.last_error[:3]) == ("a", "verdict", "üüü")
+    assert billing.requeue(box, [a.seq, a.seq, 999]) == sealmq.Requeued(1, 0)
+    assert (billing.discard_dead(box, [b.seq]), billing.discard_dead(box, [])) == (1, 0)
+    assert [(m.state, m.message.text()) for m in billing.peek(box)] == [("ready", "a")]
+
+
+def test_replay(shop, billing, box):
+    billing.ensure_mailbox(box, keep=timedelta(hours=1))
+    bodies = [b"%d" % n for n in range(1100)]
+    shop.send_batch(box, bodies)
+    billing.ack(*billing.receive(box, max_messages=10, wait=PATIENCE))
+    replayed = list(billing.replay(box))
+    assert [stored.message.body for stored in replayed] == bodies
+    assert [stored.message.body for stored in billing.replay(box, start=replayed[-2].cursor)] == bodies[-1:]
+    assert len(list(billing.replay(box, start=replayed[0].stored_at - timedelta(seconds=1)))) == 1100
+
+    following = billing.replay(box, start=replayed[-1].cursor, follow=True)
+    with ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(next, following)
+        shop.send(box, "later")
+        assert waiting.result(PATIENCE).message.text() == "later"
+    billing.ensure_mailbox(box + "-other")
+    with pytest.raises(sealmq.ConflictError, match="another mailbox"):
+        list(billing.replay(box + "-other", start=replayed[0].cursor))
+
+
+def test_mailboxes(shop, billing, box):
+    created = billing.ensure_mailbox(box + ".sub", lease=timedelta(minutes=2), failures=3, ttl=86400)
+    assert (created.created, created.owner, created.settings["failures"]) == (True, "billing", "3")
+    assert {"ttl", "backoff_max"} <= created.settings.keys()
+    assert not billing.ensure_mailbox(box + ".sub").created
+    assert [mailbox.name for mailbox in billing.mailboxes(box + ".>")] == [box + ".sub"]
+
+    shop.send_batch(box, ["ready", sealmq.Outgoing("delayed", delay=3600)])
+    with pytest.raises(sealmq.InvalidRequestError):
+        billing.purge_mailbox(box, states=[])
+    assert (billing.purge_mailbox(box, states=["delayed"]), billing.purge_mailbox(box)) == (1, 1)
+    billing.delete_mailbox(box)
+    with pytest.raises(sealmq.NotFoundError):
+        shop.send(box, b"")

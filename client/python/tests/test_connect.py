@@ -1,0 +1,120 @@
+"""Where a client gets its sidecar from, and what it says if it cannot."""
+
+import json
+import signal
+import socket
+import subprocess
+import sys
+
+import pytest
+from helpers import PATIENCE, eventually, find_sidecars, is_empty, working
+
+import sealmq
+from sealmq import _program
+
+TOKEN = "t" * 40
+
+
+def refuse(connect, phrase, *args, **options):
+    with pytest.raises(sealmq.ConfigError, match=phrase) as caught, connect(*args, **options):
+        pass
+    assert caught.value.hint
+    return str(caught.value)
+
+
+def test_credentials_come_from_the_environment(connect, billing_file, shop_file, monkeypatch):
+    monkeypatch.chdir(shop_file.parent)
+    monkeypatch.setenv("SEALMQ_CONTEXT", shop_file.name)
+    with connect() as mq:
+        assert mq.ensure_mailbox("shop.own").owner == "shop"
+    monkeypatch.setenv("SEALMQ_CREDENTIALS", "\ufeff" + billing_file.read_text().replace("\n", "\r\n"))
+    with connect() as mq:
+        assert mq.ensure_mailbox("billing.own").owner == "billing"
+
+
+def test_bad_credentials(connect, billing_file, programs, tmp_path):
+    text, place = billing_file.read_text(), {"runtime_dir": programs.runtime_dir}
+    refuse(connect, "SEALMQ_CREDENTIALS")
+    refuse(connect, "empty", credentials="")
+    refuse(connect, "missing.creds", tmp_path / "missing.creds", **place)
+    errors = [
+        refuse(connect, "cut off|damaged", credentials=text[: len(text) // 2], **place),
+        refuse(connect, "=", text),
+    ]
+    assert not any(line in error for error in errors for line in text.splitlines() if len(line) == 64)
+
+
+def test_no_program(connect, billing_file, tmp_path, monkeypatch, programs):
+    foreign = tmp_path / "foreign"
+    foreign.write_bytes(b"\x7fELF for another machine")
+    foreign.chmod(0o755)
+    refuse(connect, "cannot start", billing_file, program=foreign, runtime_dir=programs.runtime_dir)
+    monkeypatch.delenv("SEALMQ_PROGRAM", raising=False)
+    monkeypatch.setattr(_program, "PACKAGED_PROGRAM", str(tmp_path / "none"))
+    refuse(connect, "has no program", billing_file)
+    monkeypatch.setattr(sys, "platform", "win32")
+    refuse(connect, "pass url", billing_file)
+
+
+def test_no_directory_for_the_socket(connect, billing_file, tmp_path, monkeypatch):
+    long = tmp_path / ("x" * 100)
+    long.mkdir()
+    refuse(connect, "more than 103 bytes", billing_file, runtime_dir=long)
+    refuse(connect, "no directory", billing_file, runtime_dir=billing_file)
+    monkeypatch.setenv("TMPDIR", str(long))
+    with connect(billing_file) as mq:  # It goes on to the next place.
+        eventually(mq.is_ready)
+    assert list(long.iterdir()) == []
+
+
+def test_a_forgotten_client_ends_its_child(billing_file, programs):
+    mq = sealmq.connect(billing_file, runtime_dir=programs.runtime_dir)
+    assert find_sidecars(programs.runtime_dir)
+    del mq
+    eventually(lambda: not find_sidecars(programs.runtime_dir))
+
+
+def start_sidecar(billing_file, address):
+    command = [_program.find_program(None), "--context", billing_file, "-o", "json", "sidecar", "--listen", address]
+    sidecar = subprocess.Popen([*command, "--grace=0s"], env={"SEALMQ_SIDECAR_TOKEN": TOKEN}, stdout=subprocess.PIPE)
+    with sidecar.stdout:
+        return sidecar, json.loads(sidecar.stdout.readline())["url"]
+
+
+def test_a_running_sidecar(connect, billing_file, box, monkeypatch):
+    sidecar, url = start_sidecar(billing_file, "127.0.0.1:0")
+    monkeypatch.setenv("SEALMQ_SIDECAR_URL", url)
+    monkeypatch.setenv("SEALMQ_SIDECAR_TOKEN", TOKEN + "\n")
+    try:
+        with connect(url=url, token="wrong") as mq, pytest.raises(sealmq.ConfigError, match="bad_token"):
+            mq.send(box, b"")
+        with connect() as mq, working(mq, box, lambda m: None):
+            mq.send(box, b"")
+            eventually(lambda: is_empty(mq, box))
+            sidecar.send_signal(signal.SIGTERM)
+            sidecar.wait(PATIENCE)
+            eventually(lambda: not mq.is_ready())
+            with pytest.raises(sealmq.UnavailableError) as caught:
+                mq.send(box, b"")
+            assert (caught.value.outcome, caught.value.retryable) == ("definite", True)
+            sidecar, _ = start_sidecar(billing_file, url.removeprefix("http://"))
+            mq.send(box, b"")
+            eventually(lambda: is_empty(mq, box))
+    finally:
+        sidecar.kill()
+        sidecar.wait()
+
+
+def test_a_silent_sidecar_does_not_hang_a_call(connect, box):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        url = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        with connect(url=url, token=TOKEN, timeout=0.1) as mq, pytest.raises(sealmq.UnavailableError) as caught:
+            mq.send(box, b"")
+    assert (caught.value.code, caught.value.outcome) == ("timeout", "unknown")
+
+
+def test_bad_urls(connect, billing_file):
+    refuse(connect, "plaintext", url="http://sidecar.invalid:7480", token=TOKEN)
+    assert "secret" not in refuse(connect, "invalid", url="http://user:secret@127.0.0.1:7480", token=TOKEN)
+    refuse(connect, "token", url="http://127.0.0.1:7480")
+    refuse(connect, "own credentials", billing_file, url="http://127.0.0.1:7480", token=TOKEN)
