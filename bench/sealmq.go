@@ -61,6 +61,7 @@ func (s *SealMQ) Open(ctx context.Context, mailboxes int) error {
 	}
 	for i := len(s.owners); i < owners; i++ {
 		o := s.Connect
+		o.Quiet = true // Reports would disturb the progress line.
 		if s.Keys != "" {
 			var err error
 			if o.KeyStore, err = client.OpenKeyStore(filepath.Join(s.Keys, strconv.Itoa(i))); err != nil {

@@ -66,6 +66,7 @@ func (d *Deployment) Close() error {
 }
 
 func (d *Deployment) connectClient(ctx context.Context, o client.Options) (*client.Client, error) {
+	o.Quiet = true // Reports would disturb the progress line.
 	c, err := client.Connect(ctx, o)
 	if err == nil {
 		d.clients = append(d.clients, c)

@@ -336,6 +336,9 @@ func (c *Client) emitTransport(from transport.Event) {
 	if e.Kind == EventRestored {
 		e.Restore = Restore{from.Incarnation, wire.RestoredAt(from.Incarnation)}
 	}
+	if e.Kind == EventRecovered {
+		c.opts.reporter.reportRecovery()
+	}
 	c.emit(e)
 }
 

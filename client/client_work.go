@@ -26,7 +26,8 @@ type Handler func(ctx context.Context, m *Message) error
 //
 // A handler returns nil to acknowledge its message, an error to retry it with backoff, [NotNow] to postpone it, or
 // [NeverAgain] to move it to the dead-letter queue. Failures, panics and dead letters are reported to [Options.OnEvent]
-// and to the logger. Delivery is at least once, so handlers must be idempotent; see [Once].
+// and to the logger, or else on standard error; see [Options.Quiet]. Delivery is at least once, so handlers must be
+// idempotent; see [Once].
 //
 // Work takes the same options as [Client.Subscribe], but its defaults suit a pool of competing workers:
 //
@@ -224,6 +225,7 @@ func (c *Client) stay(ctx context.Context, follow func() (lasted bool, err error
 		e := errs.As(err)
 		if errors.Is(e, errOutdatedCredentials) && c.followed.path != "" {
 			c.warn("", "a subscription waits for new credentials: %w", e)
+			c.opts.reporter.reportFailure("a subscription waits for new credentials", nil, e)
 		} else if !e.Retryable {
 			return e
 		}

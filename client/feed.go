@@ -42,13 +42,14 @@ type patternState struct {
 // A feed brings the messages of all mailboxes that match a pattern. It has a stream for each mail group, and moves one
 // credit between them.
 type feed struct {
-	c       *Client
-	first   wire.PatternSubscribe // but for the group
-	expired bool
-	large   bool
-	sink    sink
-	onError func(error)
-	pulls   bool // credit is only lent for messages that are there, and the client does not know what it holds
+	c        *Client
+	first    wire.PatternSubscribe // but for the group
+	expired  bool
+	large    bool
+	sink     sink
+	onError  func(error)
+	reporter *reporter // may be nil
+	pulls    bool      // credit is only lent for messages that are there, and the client does not know what it holds
 
 	stop  context.CancelCauseFunc
 	ctx   context.Context
@@ -156,6 +157,7 @@ func (f *feed) report(what, mailbox string, err error) {
 	}
 	f.c.log.Warn(what, "error", pinstore.Nameless(err))
 	f.c.emit(Event{Kind: EventError, Mailbox: mailbox, Err: err})
+	f.reporter.reportFailure(what, nil, err)
 	f.onError(err)
 }
 

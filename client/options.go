@@ -117,8 +117,12 @@ type Options struct {
 	Trace TraceFunc
 
 	// Logger receives log records about connections, key renewals and refused messages. The records contain no mailbox
-	// names, bodies or keys. If Logger is nil, nothing is logged.
+	// names, bodies or keys.
 	Logger *slog.Logger
+	// Quiet keeps workers from writing to standard error. If neither Logger nor OnEvent is set, they otherwise report
+	// panics, failed messages and outages there. Each kind of failure is printed at most once a minute, with its code
+	// or stack, but without a mailbox name, a panic value or the text of an error.
+	Quiet bool
 	// Name is the name and version of the program, such as "billing/1.4.2". "sealmq connection ls" shows it after the
 	// version of this package.
 	Name string
@@ -132,6 +136,7 @@ type Options struct {
 	nodesLearned string                   // the path of nodesFile, if there is a place for it
 	identityPath string                   // the identity.key that Identity is from, if any
 	as           string
+	reporter     *reporter
 	certificate  *transport.Certificate
 	former       *formerKeys
 	roots        func() *x509.CertPool // what CA is, or its file has, now
@@ -208,6 +213,7 @@ func (o Options) fill() (Options, error) {
 	if o.Pins == nil {
 		o.Pins = NewPins()
 	}
+	o.reporter = newReporter(&o)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

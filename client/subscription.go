@@ -27,7 +27,8 @@ type subscription struct {
 	handle      Handler
 	handleBatch BatchHandler // instead of handle
 	opts        subscribeOptions
-	receiver    [16]byte // its own id, so that after a reconnect it gets back its own leases only
+	reporter    *reporter // nil if the program learns of failures in another way
+	receiver    [16]byte  // its own id, so that after a reconnect it gets back its own leases only
 
 	running   context.Context // ends when it takes no more messages
 	stop      context.CancelFunc
@@ -69,6 +70,9 @@ func (s *subscription) run(ctx context.Context) error {
 	defer context.AfterFunc(s.c.ctx, s.interrupt)() // a closed client can acknowledge nothing
 	if s.opts.onError != nil {
 		defer s.c.transport.OnOutage(s.opts.onError)()
+	} else if s.c.opts.reporter != nil {
+		s.reporter = s.c.opts.reporter
+		defer s.c.transport.OnOutage(s.reporter.reportOutage)()
 	}
 	work := s.work
 	if s.handleBatch != nil {
@@ -156,7 +160,7 @@ func (s *subscription) look(a *stream) {
 	ctx, cancel := context.WithTimeout(s.running, transport.FlightTimeout)
 	defer cancel()
 	if _, err := s.box.keys.RenewIfDue(ctx); err != nil && ctx.Err() == nil {
-		s.tell(s.box.name, nil, err)
+		s.tell("cannot renew the keys of a mailbox", s.box.name, nil, err)
 	}
 	r := a.from.reader.Load()
 	s.box.noteReceiving(r.known)
@@ -169,11 +173,12 @@ func (s *subscription) look(a *stream) {
 // report logs an error about a message, and tells the program. m is nil unless the message was opened.
 func (s *subscription) report(what string, in *incoming, m *Message, err error) {
 	s.c.log.Warn(what, "seq", in.seq, "error", pinstore.Nameless(err))
-	s.tell(in.from.name, m, err)
+	s.tell(what, in.from.name, m, err)
 }
 
 // tell tells the program of an error that does not end the subscription. m may be nil.
-func (s *subscription) tell(mailbox string, m *Message, err error) {
+func (s *subscription) tell(what, mailbox string, m *Message, err error) {
+	s.reporter.reportFailure(what, m, err)
 	s.c.emit(Event{Kind: EventError, Mailbox: mailbox, Message: m, Err: err})
 	s.onError(err)
 }
@@ -205,7 +210,7 @@ func (s *subscription) stayByPattern(ctx context.Context) error {
 	for ; ctx.Err() == nil; first.Resumes = true {
 		f := &feed{
 			c: s.c, first: first, expired: s.opts.expired, large: s.opts.large, sink: s, onError: s.onError,
-			mu: &s.mu, window: &s.window, atOnce: s.opts.atOnce(),
+			mu: &s.mu, window: &s.window, atOnce: s.opts.atOnce(), reporter: s.reporter,
 		}
 		s.mu.Lock()
 		s.feed = f

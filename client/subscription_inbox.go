@@ -225,7 +225,10 @@ func (s *subscription) sendVerdict(in *incoming, l *lease, v verdict, cause erro
 		op.receipt = in.message.signedReceipt()
 	}
 	if cause != nil {
-		op.died = func() { s.onError(s.c.died(in.from.name, in.seq, in.message, cause)) }
+		op.died = func() {
+			s.reporter.reportFailure("a message was moved to the dead-letter queue", in.message, CodeDead)
+			s.onError(s.c.died(in.from.name, in.seq, in.message, cause))
+		}
 	}
 	s.c.settle(settleKey{l.mailbox, l.id, v}, op)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"time"
@@ -96,7 +97,7 @@ func (s *subscription) isEnding() bool { return s.running.Err() != nil || s.c.ct
 // refuse gives back a message that cannot be shown.
 func (s *subscription) refuse(in *incoming, no *refusal) {
 	if s.running.Err() == nil {
-		s.tell(in.from.name, nil, no.err)
+		s.tell("refused a message and returned it to the mailbox", in.from.name, nil, no.err)
 	}
 	if l := s.beginVerdict(in, no.says); l != nil {
 		s.c.refuseOne(l, in.seq, no, func(error) { s.answered(in, nil) })
@@ -202,7 +203,9 @@ func (s *subscription) forgetLost(in *incoming) bool {
 func guarded(handle func() error) (panicked bool, err error) {
 	defer func() {
 		if v := recover(); v != nil {
-			panicked, err = true, errs.New(CodePanic, &panicError{v, debug.Stack()}, "the handler panicked")
+			callers := make([]uintptr, 64)
+			callers = callers[:runtime.Callers(2, callers)]
+			panicked, err = true, errs.New(CodePanic, &panicError{v, debug.Stack(), callers}, "the handler panicked")
 		}
 	}()
 	return false, handle()
@@ -210,8 +213,9 @@ func guarded(handle func() error) (panicked bool, err error) {
 
 // panicError holds the value that a handler panicked with.
 type panicError struct {
-	value any
-	stack []byte
+	value   any
+	stack   []byte
+	callers []uintptr
 }
 
 func (e *panicError) Error() string { return fmt.Sprintf("%v\n%s", e.value, e.stack) }

@@ -160,7 +160,8 @@ var arrows = map[string][]string{
 
 	"storage/sealedfs/metamorphictest": {"storage/sealedfs"}, // tests only: Pebble's own test runner on our files
 	"client": {"client/admin", "client/internal/mailboxkeys", "client/internal/pinstore", "internal/sys/idmap",
-		"internal/release", "internal/export", "internal/tracecontext", "client/internal/names"},
+		"internal/release", "internal/export", "internal/tracecontext", "client/internal/names",
+		"internal/sys/throttle"},
 	"client/internal/mailboxkeys": {"client/internal/keystore", "client/internal/pinstore", "client/internal/transport",
 		"client/internal/settinglist"},
 	"client/internal/settinglist": {"client/internal/errs"},

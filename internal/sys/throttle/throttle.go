@@ -16,6 +16,11 @@ const mostKinds = 256
 // Log writes each kind of line at most once in an interval.
 type Log struct {
 	out   *slog.Logger
+	limit *Limit
+}
+
+// Limit allows each kind of line at most once in an interval.
+type Limit struct {
 	every time.Duration
 
 	mu   sync.Mutex
@@ -30,8 +35,11 @@ type written struct {
 
 // New returns a log that writes to out, each kind of line at most once in the interval every.
 func New(out *slog.Logger, every time.Duration) *Log {
-	return &Log{out: out, every: every, last: map[string]*written{}}
+	return &Log{out: out, limit: NewLimit(every)}
 }
+
+// NewLimit returns a limit with the interval every.
+func NewLimit(every time.Duration) *Limit { return &Limit{every: every, last: map[string]*written{}} }
 
 // Info logs a line at the info level. Lines with the same message are of the same kind, whatever their attributes.
 func (l *Log) Info(msg string, args ...any) { l.Write(slog.LevelInfo, msg, msg, args...) }
@@ -44,7 +52,7 @@ func (l *Log) Error(msg string, args ...any) { l.Write(slog.LevelError, msg, msg
 
 // Write logs a line of a caller-defined kind, such as a message combined with the name of a node.
 func (l *Log) Write(level slog.Level, kind, msg string, args ...any) {
-	skipped, ok := l.allow(kind)
+	skipped, ok := l.limit.Allow(kind)
 	if !ok {
 		return
 	}
@@ -54,8 +62,8 @@ func (l *Log) Write(level slog.Level, kind, msg string, args ...any) {
 	l.out.Log(context.Background(), level, msg, args...)
 }
 
-// allow reports whether a line of a kind may be written now, and how many were left out since the last one.
-func (l *Log) allow(kind string) (skipped int, ok bool) {
+// Allow reports whether a line of a kind may be written now, and how many were left out since the last one.
+func (l *Limit) Allow(kind string) (skipped int, ok bool) {
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()

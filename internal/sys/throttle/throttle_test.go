@@ -33,8 +33,8 @@ func TestRepeatedLinesAreSkipped(t *testing.T) {
 		for i := range 3 * mostKinds {
 			l.Warn(fmt.Sprint(i))
 		}
-		if len(l.last) > mostKinds {
-			t.Errorf("%d kinds are remembered", len(l.last))
+		if len(l.limit.last) > mostKinds {
+			t.Errorf("%d kinds are remembered", len(l.limit.last))
 		}
 	})
 }

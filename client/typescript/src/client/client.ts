@@ -42,6 +42,7 @@ import { SUBSCRIBE_OPTIONS, type SubscribeOptions, Subscription } from './recv/s
 import { Suspects } from './recv/suspects.js'
 import { type TraceHandler, traceHandlers } from './recv/traced.js'
 import { type Handler, type Settleable, stopTimes, work, type WorkOptions } from './recv/work.js'
+import { Reporter } from './reporter.js'
 import { type Body, checkMailbox, type Draft, draft, type SendOptions, type Sent } from './send/draft.js'
 import { Fanout, type FanoutResult } from './send/fanout.js'
 import { Outbox } from './send/outbox.js'
@@ -51,7 +52,7 @@ import { type BodySource, Source } from './send/source.js'
 import { type Published, type PublishOptions, publish } from './send/topic.js'
 import { Upload, type Uploaded } from './send/upload.js'
 import type { MailboxSettings } from './settings.js'
-import { type ConnectOptions, MAILBOXES_KEPT, setUp } from './setup.js'
+import { type ConnectOptions, MAILBOXES_KEPT, mergeOptions, setUp } from './setup.js'
 import type { Storage } from './storage.js'
 import { beginReceive, type Operation, resultOf, traceSend } from './tracer.js'
 import { Bell, within } from './wait.js'
@@ -90,13 +91,14 @@ export class Client extends EventEmitter<Events> {
   readonly #unfinished = new Set<Promise<unknown>>()
   /** Each subscription, with what waits until the program is done with it. */
   readonly #subscriptions = new Map<Subscription<unknown>, () => Promise<unknown>>()
-  readonly #warned = new Set<string>()
   /** For a mailbox that work in progress needs, even while the client is closing. */
   readonly #boxOf = (name: string): Mailbox => this.#find(name).inbox.box
   readonly #receipts = new Receipts(this.#boxOf)
   #core!: Core
   #receiving!: Receiving
   #health!: HealthChecks
+  /** A quiet client has none. */
+  #reporter?: Reporter
   /** Events from before the program could listen. */
   #early?: (() => void)[] = []
   #refusing = false
@@ -107,10 +109,10 @@ export class Client extends EventEmitter<Events> {
   }
 
   /** Connects to a cluster, and resolves when a node has responded. A string argument is the path of the context. */
-  static async connect(options: ConnectOptions | string = {}): Promise<Client> {
+  static async connect(options: ConnectOptions | string = {}, more?: Omit<ConnectOptions, 'context'>): Promise<Client> {
     const client = new Client()
     try {
-      await client.#open(typeof options === 'string' ? { context: options } : options)
+      await client.#open(mergeOptions(options, more))
     } catch (e) {
       client.#life.abort(closed())
       throw asError(e, 'config')
@@ -122,6 +124,7 @@ export class Client extends EventEmitter<Events> {
 
   async #open(o: ConnectOptions): Promise<void> {
     const core = (this.#core = await setUp(o, this.#life.signal, this.#emit))
+    if (!o.quiet) this.#reporter = new Reporter()
     this.#receiving = {
       sessions: new Recent(3 * SESSION_WINDOW),
       settler: new Settler(core),
@@ -367,6 +370,7 @@ export class Client extends EventEmitter<Events> {
 
   #subscribe<T>(kind: Kind<T>, mailbox: string, o: SubscribeOptions, workers: number, fair: boolean): Subscription<T> {
     if (this.#closing.signal.aborted) throw closed()
+    if (this.#reporter) this.#health.start()
     const inboxOf = (name: string) => this.#ends(name).inbox
     const subject = hasWildcard(mailbox) ? { pattern: checkPattern(mailbox), inboxOf } : inboxOf(mailbox)
     return new Subscription(this.#core, this.#receiving.settler, subject, kind, o, workers, fair)
@@ -578,18 +582,11 @@ export class Client extends EventEmitter<Events> {
 
   /** Listeners run outside of the client's own work, so that one that throws leaves nothing half done. */
   readonly #emit = (event: keyof Events, ...args: unknown[]): void => {
-    const tell = () => (this as EventEmitter).emit(event, ...args) || this.#unheard(event, args[0])
+    const working = this.#subscriptions.size > 0
+    const tell = () =>
+      (this as EventEmitter).emit(event, ...args) || this.#reporter?.reportEvent(event, args[0], working)
     if (this.#early) this.#early.push(tell)
     else if (!this.#life.signal.aborted) queueMicrotask(tell)
-  }
-
-  /** Trouble that nobody listens for is printed once, without names: errors may have those of mailboxes. */
-  #unheard(event: keyof Events, error: unknown): void {
-    if (!['warning', 'refused', 'failed', 'receiptFailed'].includes(event)) return
-    const what = error instanceof SealMQError ? error.code : 'a handler threw an error'
-    const text = `${what}. For details, listen to the client's event '${event}'`
-    if (!this.#warned.has(text)) process.emitWarning(text, 'SealMQWarning')
-    this.#warned.add(text)
   }
 }
 

@@ -74,6 +74,8 @@ export interface ConnectOptions extends CallOptions {
   instance?: string
   /** Traces sends, receives and handlers. For OpenTelemetry, pass `openTelemetry()` of `sealmq/opentelemetry`. */
   tracer?: Tracer
+  /** Keeps the client from printing failures, outages and warnings whose events have no listener. */
+  quiet?: boolean
 }
 
 /** What a context file says about a cluster. It needs `nodes`, `address` or both. */
@@ -113,13 +115,23 @@ const NAMES = [
   'knownOnly',
   'organisations',
   'tracer',
+  'quiet',
 ] as const
 
 export const MAILBOXES_KEPT = 16_384
 
+/** Joins the arguments of `connect`. Array methods such as `map` pass an index as the second one, which is ignored. */
+export function mergeOptions(first: ConnectOptions | string, more?: ConnectOptions): ConnectOptions {
+  if (typeof more !== 'object' || !more) return typeof first === 'string' ? { context: first } : first
+  if (typeof first !== 'string' || more.context !== undefined)
+    throw usual('bad_request', 'connect takes a path and further options, or all options in one object')
+  return { ...more, context: first }
+}
+
 export async function setUp(o: ConnectOptions, life: AbortSignal, emit: Emit): Promise<Core> {
   only(o, [...NAMES, 'lazy', ...CALL_OPTIONS])
   checkFlag('lazy', o.lazy)
+  checkFlag('quiet', o.quiet)
   const tracer = guardTracer(o.tracer, emit)
   const [context, ca] = clusterOf(o)
   const holder = await identityOf(o, context, ca)
