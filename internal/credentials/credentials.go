@@ -91,11 +91,15 @@ func Recognize(text []byte) bool {
 		bytes.Contains(text, []byte("# SealMQ credentials. Pass"))
 }
 
-// Parse reads the credentials in a text. It ignores white space, and whatever surrounds them.
+// Parse reads the credentials in a text. It ignores whatever surrounds them, white space, and line breaks that are
+// written as \n or \r, as some stores of variables return them.
 func Parse(text []byte) (Files, error) {
 	_, encoded, _, err := splitText(text)
 	if err != nil {
 		return nil, err
+	}
+	for _, escape := range []string{`\n`, `\r`} {
+		encoded = bytes.ReplaceAll(encoded, []byte(escape), nil)
 	}
 	b, err := base64.StdEncoding.AppendDecode(nil, bytes.Join(bytes.Fields(encoded), nil))
 	end := len(b) - sha256.Size

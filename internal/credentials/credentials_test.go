@@ -34,6 +34,19 @@ func TestTextSurvivesEditors(t *testing.T) {
 	}
 }
 
+func TestVariable(t *testing.T) {
+	for _, escape := range []string{`\n`, `\r\n`} {
+		t.Setenv(Variable, strings.ReplaceAll(string(example.Marshal()), "\n", escape))
+		if got, _, err := Read(InVariable); err != nil || !reflect.DeepEqual(got, example) {
+			t.Errorf("%s: %v, %v", escape, got, err)
+		}
+	}
+	t.Setenv(Variable, "/run/shop.creds")
+	if _, _, err := Read(InVariable); err == nil || !strings.Contains(err.Error(), "SEALMQ_CONTEXT") {
+		t.Errorf("a path: %v", err)
+	}
+}
+
 func TestDamageIsNamed(t *testing.T) {
 	text := strings.TrimSpace(string(example.Marshal()))
 	first, last := len(comment+beginMarker), len(text)-len(endMarker)

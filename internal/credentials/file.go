@@ -33,6 +33,10 @@ func Read(path string) (f Files, text []byte, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	if path == InVariable && !Recognize(text) {
+		return nil, nil, errors.New(InVariable + " must have the text of a credentials file. Put the path of a file " +
+			"into $SEALMQ_CONTEXT instead")
+	}
 	if f, err = Parse(text); err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}

@@ -233,3 +233,10 @@ test('a read-only mount is recognized without the permission to write', () => {
     [true, true, false],
   )
 })
+
+test('a variable may have escaped line breaks, and a path in it leads to the right variable', () => {
+  const text = readFileSync(source('internal/credentials/testdata/example.creds'), 'utf8')
+  const parse = (value) => parseCredentials('$SEALMQ_CREDENTIALS', value)
+  assert.deepEqual(parse(text.replaceAll('\n', '\\r\\n')), parse(text))
+  assert.throws(() => parse('/run/shop.creds'), /SEALMQ_CONTEXT/)
+})

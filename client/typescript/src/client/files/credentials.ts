@@ -22,17 +22,19 @@ const DIGEST_BYTES = 32
 export const isCredentials = (text: string): boolean =>
   /SEALMQ CREDENTIALS-|-BEGIN SEALMQ C|# SealMQ credentials\. Pass/.test(text)
 
-/** Ignores white space, and whatever surrounds the credentials. `label` is what errors call the text. */
+/** Ignores white space, escaped line breaks and whatever surrounds the credentials. Errors call the text `label`. */
 export function parseCredentials(label: string, text: string): Parts {
   const refusal = (why: string) => new SealMQError('config', `${label}: ${why}`)
   const damaged = 'the credentials are damaged: a part of the text is cut out or changed'
   if (text.length > MAX_BYTES) throw refusal(`credentials cannot be larger than ${MAX_BYTES} bytes`)
+  if (label === IN_VARIABLE && !isCredentials(text))
+    throw refusal('it must have the text of a credentials file. Put the path of a file into $SEALMQ_CONTEXT instead')
   const [, rest, another] = text.split(BEGIN)
   if (rest === undefined)
     throw refusal('the line BEGIN SEALMQ CREDENTIALS is missing: the text is cut off, or is not that of credentials')
   if (!rest.includes(END)) throw refusal('the credentials are cut off: the line END SEALMQ CREDENTIALS is missing')
   if (another !== undefined) throw refusal('there are several credentials in one text')
-  const encoded = rest.split(END)[0].replace(/\s/g, '')
+  const encoded = rest.split(END)[0].replace(/\s|\\[nr]/g, '')
   const bytes = Buffer.from(encoded, 'base64')
   const r = new Reader(bytes.subarray(0, -DIGEST_BYTES))
   const intact = createHash('sha256').update(r.bytes).digest().equals(bytes.subarray(-DIGEST_BYTES))
