@@ -264,7 +264,7 @@ func (m *Message) usable(ctx context.Context) error {
 		return errs.New(CodeConfig, nil, "the message was read with Peek or Replay, and has no lease")
 	case !m.received():
 		e := errs.New(CodeConfig, nil, "the message was not received from a mailbox")
-		e.Hint = "To test a handler with a message that you created, call it through clienttest.Handle"
+		e.Hint = "To test a handler with a message that you created, call it through handlertest.Handle"
 		return e
 	case ctx == nil:
 		return errs.NoContext()

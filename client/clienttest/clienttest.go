@@ -16,7 +16,7 @@
 //
 // The package supports these kinds of tests:
 //
-//   - Unit tests of a handler, without a cluster: [Handle].
+//   - Unit tests of a handler, without a cluster: package [handlertest].
 //   - Code that calls client.Connect itself: [Cluster.Identity] and [Cluster.ContextOf].
 //   - Missing permissions: [Options.NoGrants], [Cluster.Grant] and [Cluster.RemoveGrants].
 //   - Node failures: [Options.Nodes], [Cluster.Failover], [Cluster.Kill] and [Cluster.Revive].

@@ -18,7 +18,9 @@ import (
 )
 
 // apiPackages are the packages that programs import.
-var apiPackages = []string{"client", "client/admin", "client/clienttest", "client/otelsealmq", "envelope", "wire"}
+var apiPackages = []string{
+	"client", "client/admin", "client/clienttest", "client/handlertest", "client/otelsealmq", "envelope", "wire",
+}
 
 // A program that compiles with one release compiles with every later one.
 func TestReleasedAPI(t *testing.T) {

@@ -182,7 +182,8 @@ var arrows = map[string][]string{
 	"client/otelsealmq":     {"client"},
 	"internal/tracecontext": {"envelope"},
 
-	"client/clienttest":     {"test/harness"},
+	"client/handlertest":    {"client"},
+	"client/clienttest":     {"test/harness", "client/handlertest"},
 	"test/harness":          {"manage/renewal"},
 	"envelope":              {"internal/lineage", "internal/schema"},
 	"internal/org":          {"wire"},

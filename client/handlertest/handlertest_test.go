@@ -1,4 +1,4 @@
-package clienttest_test
+package handlertest_test
 
 import (
 	"context"
@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/client/handlertest"
 )
 
 // Handle tests a handler without a cluster.
@@ -17,7 +17,7 @@ func ExampleHandle() {
 		_, err := m.Reply(ctx, fmt.Appendf(nil, "hello, %s", m.Body))
 		return err
 	}
-	r := clienttest.Handle(context.Background(), greet, &client.Message{Body: []byte("Ada"), ReplyTo: "answers"})
+	r := handlertest.Handle(context.Background(), greet, &client.Message{Body: []byte("Ada"), ReplyTo: "answers"})
 	fmt.Printf("%s; %q to %s\n", r.Verdict, r.Replies[0].Body, r.Replies[0].Mailbox)
 	// Output: done; "hello, Ada" to answers
 }
@@ -31,14 +31,16 @@ func TestHandle(t *testing.T) {
 		client.VerdictNotNow:     client.NotNow(time.Hour),
 		client.VerdictReleased:   client.NackWith(no, client.Release()),
 	} {
-		r := clienttest.Handle(t.Context(), func(context.Context, *client.Message) error { return err }, m)
+		r := handlertest.Handle(t.Context(), func(context.Context, *client.Message) error { return err }, m)
 		if r.Verdict != want || r.Err != err {
 			t.Errorf("got %+v, want %s", r, want)
 		}
 	}
-	r := clienttest.Handle(t.Context(), func(ctx context.Context, m *client.Message) error {
+	r := handlertest.Handle(t.Context(), func(ctx context.Context, m *client.Message) error {
 		err := errors.Join(m.Extend(ctx, time.Hour), m.Nack(ctx, client.Delay(time.Minute), client.Fail(7)))
-		wantCode(t, m.Ack(ctx), client.CodeLeaseLost)
+		if err := m.Ack(ctx); !errors.Is(err, client.CodeLeaseLost) {
+			t.Errorf("an ack after the nack: %v", err)
+		}
 		if m.Handle() == "" || time.Until(m.LeaseEnds()) < time.Minute {
 			t.Errorf("handle %q, until %v", m.Handle(), m.LeaseEnds())
 		}
@@ -51,13 +53,13 @@ func TestHandle(t *testing.T) {
 }
 
 func TestHandleBatch(t *testing.T) {
-	r := clienttest.HandleBatch(t.Context(), func(_ context.Context, all []*client.Message) error {
+	r := handlertest.HandleBatch(t.Context(), func(_ context.Context, all []*client.Message) error {
 		return client.BatchError{all[1]: client.NotNow(time.Hour)}
 	}, new(client.Message), new(client.Message))
 	if r[0].Verdict != client.VerdictDone || r[1].Verdict != client.VerdictNotNow || r[1].Delay != time.Hour {
 		t.Errorf("%+v", r)
 	}
-	r = clienttest.HandleBatch(t.Context(), func(ctx context.Context, all []*client.Message) error {
+	r = handlertest.HandleBatch(t.Context(), func(ctx context.Context, all []*client.Message) error {
 		var unconnected *client.Client
 		if err := errors.Join(unconnected.AckAll(ctx, all[:1]...)...); err != nil {
 			t.Error(err)
