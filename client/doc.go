@@ -5,11 +5,11 @@
 //
 // # Connecting
 //
-// [Connect] reads the cluster's addresses and the client's credentials from a context file. "sealmq dev" starts a
-// local cluster and writes such a file. Create one [Client] and share it: it is safe for concurrent use, and it
-// reconnects automatically.
+// A service has a credentials file, which "sealmq service add" writes. [FromEnvironment] takes its path from
+// $SEALMQ_CONTEXT, or its text from $SEALMQ_CREDENTIALS. "sealmq dev" starts a local cluster. Create one [Client] and
+// share it: it is safe for concurrent use, and it reconnects automatically.
 //
-//	c, err := client.Connect(ctx, client.FromContext("sealmq-dev/context.toml"))
+//	c, err := client.Connect(ctx, client.FromEnvironment())
 //	if err != nil {
 //		return err
 //	}
@@ -53,12 +53,37 @@
 // [NotNow] to postpone a message without counting a failure, or [NeverAgain] to dead-letter it immediately.
 // [Client.DeadMessages] lists dead letters, and [Client.Requeue] moves them back for redelivery.
 //
-// # Wildcards, fan-out and request-reply
+// # Topics, order and replies
+//
+// [Client.Publish] sends a copy to every mailbox that matches a pattern, such as "orders.created.*". A service
+// subscribes by creating such a mailbox. Messages with the same [OrderKey] are handled one after another, however many
+// workers there are. [Client.Request] sends a message and waits for the receiver's [Message.Reply].
+//
+// # Errors and timeouts
+//
+// Failed calls return an [Error] with a [Code] that you can test with [errors.Is]. The client retries transient
+// failures until the context is done, or for 30 s if the context has no deadline.
+//
+// The error's [Outcome] tells whether the request may have taken effect. If a send fails with an [Unknown] outcome, the
+// message may be stored. Resending it can create a duplicate, unless both sends use the same idempotency key.
+//
+// Workers report failures and outages on standard error, unless you set [Options.OnEvent], [Options.Logger] or
+// [Options.Quiet]. [Client.Health] suits a readiness probe. Package [github.com/sealmq/sealmq/client/otelsealmq] adds
+// OpenTelemetry tracing.
+//
+// # Testing
+//
+// Package [github.com/sealmq/sealmq/client/handlertest] calls a handler without a cluster. Package
+// [github.com/sealmq/sealmq/client/clienttest] runs a real cluster inside a test, with a simulated clock and fault
+// injection.
+//
+// The examples in this documentation call ConnectTwo, a test helper that connects the identities "alice" and "bob" to
+// an in-memory cluster. Applications call [Connect] instead.
+//
+// # Wildcards, fan-out and large messages
 //
 // A receiver can serve many mailboxes with a wildcard pattern such as "billing.>"; see [IsPattern]. [Client.Fanout]
-// sends one message to many mailboxes. [Client.Request] sends a message and waits for the receiver's [Message.Reply].
-//
-// # Large messages
+// sends one message to a list of mailboxes.
 //
 // [Client.SendReader] streams a body above the 1 MiB limit to the cluster in pieces. The mailbox must allow this with
 // [OpensSetting]. Receivers pass the [Large] option and stream the body with [Message.Open].
@@ -69,38 +94,20 @@
 // agreed with [SignedReceiptsSetting], its acknowledgement is a signed proof. A [ReceiptTracker] finds the messages
 // that were not confirmed.
 //
-// # Errors and timeouts
-//
-// Failed calls return an [Error] with a [Code] that you can test with [errors.Is]. The client retries transient
-// failures until the context is done, or for 30 s if the context has no deadline.
-//
-// The error's [Outcome] tells whether the request may have taken effect. If a send fails with an [Unknown] outcome, the
-// message may be stored. Resending it can create a duplicate, unless both sends use the same idempotency key.
-//
-// [Options.OnEvent] reports outages, failed handlers and dead letters. [Client.Health] suits a readiness probe.
-//
 // # Keys and trust
 //
 // The client creates and rotates mailbox keys automatically. By default, the cluster stores the private keys sealed to
 // the owner's identity. If you keep them only on your hosts instead ([KeysSetting]), all receivers of the mailbox must
 // share one [KeyStore], and losing it makes the messages unreadable.
 //
-// The client pins the key of each sender and mailbox owner on first use; see [Pins]. It refuses a different key unless
-// the pinned key has signed it or you accept it. Verify a changed key with its owner before you accept it.
-//
-// # Testing
-//
-// Package [github.com/sealmq/sealmq/client/clienttest] runs a real cluster inside a test, with a simulated clock and
-// fault injection. It can also call a handler without a cluster.
-//
-// The examples in this documentation call ConnectTwo, a test helper that connects the identities "alice" and "bob" to
-// an in-memory cluster. Applications call [Connect] instead.
+// Where signed names are enforced, the client accepts only the senders and mailbox owners that the organisation has
+// signed. Otherwise it pins the key of each on first use; see [Pins]. It refuses a different key unless the pinned key
+// has signed it or you accept it. Verify a changed key with its owner before you accept it.
 //
 // # Administration
 //
 // Package [github.com/sealmq/sealmq/client/admin] is the API for operators. It covers cluster status, grants, backups,
-// upgrades, erasure and the audit log. Some of its calls also exist as [Client] methods that forward to it, and the
-// others exist only in that package. Applications do not need these calls.
+// upgrades, erasure and the audit log. The [Client] methods that forward to it are deprecated.
 package client
 
 // Invariants for maintainers of this package:

@@ -28,8 +28,8 @@ Try it:
   sealmq dev                          start a cluster on this machine
   sealmq send echo "hello" --reply    in another terminal: send it a message
 
-Commands find a cluster through a context, a file that lists the addresses of the nodes
-and the identity to use. "sealmq dev" and "sealmq init" create this file.`
+Commands find a cluster through --context or $SEALMQ_CONTEXT. A service passes the credentials
+file that "sealmq service add" writes. "sealmq dev" and "sealmq init" create the operator's context.`
 
 func newRoot(a *cli.App) *cobra.Command {
 	root := &cobra.Command{
@@ -55,9 +55,10 @@ func newRoot(a *cli.App) *cobra.Command {
 	flags.BoolVarP(&a.Out.Quiet, "quiet", "q", false, "print results and errors only")
 	flags.BoolVarP(&a.Out.Verbose, "verbose", "v", false, "print more details")
 	root.AddGroup(
+		&cobra.Group{ID: "everyday", Title: "Everyday commands:"},
+		&cobra.Group{ID: "use", Title: "More on messages:"},
 		&cobra.Group{ID: "run", Title: "Run a cluster:"},
 		&cobra.Group{ID: "access", Title: "Identities and permissions:"},
-		&cobra.Group{ID: "use", Title: "Mailboxes and messages:"},
 		&cobra.Group{ID: "repair", Title: "Back up and repair:"},
 		&cobra.Group{ID: "measure", Title: "Demonstrate and measure:"},
 		&cobra.Group{ID: "other", Title: "Other:"},
@@ -68,25 +69,24 @@ func newRoot(a *cli.App) *cobra.Command {
 	root.SetErr(a.Out.Stderr)
 	// Help and docs/reference/cli.md show the commands in this order, in which a user comes to need them.
 	cobra.EnableCommandSorting = false
-	addCommands(root, "run", dev.NewCommand(a), dev.NewInitCommand(a), node.NewConfigCommand(a),
-		node.NewServerCommand(a), cluster.NewStatusCommand(a), console.NewCommand(a), cluster.NewUpgradeCommand(a),
+	addCommands(root, "everyday", dev.NewCommand(a), access.NewServiceCommand(a), mailbox.NewCommand(a),
+		message.NewSendCommand(a), message.NewPublishCommand(a), message.NewWorkCommand(a), sidecar.NewCommand(a),
+		message.NewPeekCommand(a), mailbox.NewDeadCommand(a), cluster.NewStatusCommand(a), cluster.NewDoctorCommand(a))
+	addCommands(root, "use", message.NewRecvCommand(a), message.NewAckCommand(a), message.NewNackCommand(a),
+		message.NewExtendCommand(a), message.NewReplayCommand(a), mailbox.NewScheduledCommand(a),
+		mailbox.NewUploadCommand(a), mailbox.NewExportCommand(a), mailbox.NewImportCommand(a),
+		mailbox.NewUnpackCommand(a), mailbox.NewErasureCommand(a), message.NewReceiptCommand(a))
+	addCommands(root, "run", dev.NewInitCommand(a), node.NewConfigCommand(a),
+		node.NewServerCommand(a), console.NewCommand(a), cluster.NewUpgradeCommand(a),
 		cluster.NewClockCommand(a), cluster.NewNodeCommand(a), cluster.NewClusterCommand(a), cluster.NewJobCommand(a),
 		cluster.NewConnectionCommand(a), kubernetes.NewCommand(a))
-	addCommands(root, "access", access.NewServiceCommand(a),
-		access.NewIDCommand(a), access.NewContextCommand(a), access.NewGrantCommand(a),
+	addCommands(root, "access", access.NewIDCommand(a), access.NewContextCommand(a), access.NewGrantCommand(a),
 		access.NewBlockCommand(a), access.NewUnblockCommand(a), access.NewAddressCommand(a),
 		access.NewAccountCommand(a), access.NewOrgCommand(a), access.NewQuotaCommand(a), access.NewMetadataCommand(a),
 		access.NewIssuerCommand(a), access.NewLoginCommand(a),
 		access.NewRenewCommand(a), access.NewAuthorityCommand(a, backup.NewAuthorityRestore(a)),
 		access.NewTrustCommand(a), cluster.NewKeyCommand(a), access.NewAuditCommand(a), cluster.NewReportCommand(a))
-	addCommands(root, "use", mailbox.NewCommand(a), message.NewSendCommand(a), message.NewPublishCommand(a),
-		message.NewRecvCommand(a),
-		message.NewWorkCommand(a), message.NewAckCommand(a), message.NewNackCommand(a), message.NewExtendCommand(a),
-		message.NewPeekCommand(a), message.NewReplayCommand(a),
-		mailbox.NewScheduledCommand(a), mailbox.NewDeadCommand(a), mailbox.NewUploadCommand(a),
-		mailbox.NewExportCommand(a), mailbox.NewImportCommand(a), mailbox.NewUnpackCommand(a),
-		mailbox.NewErasureCommand(a), message.NewReceiptCommand(a), sidecar.NewCommand(a))
-	addCommands(root, "repair", cluster.NewDoctorCommand(a), cluster.NewCapacityCommand(a), backup.NewCommand(a),
+	addCommands(root, "repair", cluster.NewCapacityCommand(a), backup.NewCommand(a),
 		node.NewReseedCommand(a), node.NewRecoverCommand(a), node.NewDebugCommand(a))
 	addCommands(root, "measure", dev.NewDemoCommand(a), bench.NewCommand(a))
 	addCommands(root, "other", newVersion(a))
