@@ -89,6 +89,7 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
+	opts.Trace = opts.identifyInTraces()
 	c := &Client{
 		opts: opts, log: opts.Logger, accepted: newAcceptedSessions(), rig: rigOf(&opts),
 		receiver: newID(), boxes: map[string]*mailbox{}, settlers: map[settleLane]*settler{},

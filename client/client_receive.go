@@ -248,6 +248,11 @@ func (c *Client) warm(next []*incoming) {
 // AckAll acknowledges several messages in a batch. It returns one error per message, in the same order. A nil error
 // means that the message was acknowledged.
 func (c *Client) AckAll(ctx context.Context, messages ...*Message) []error {
+	op := Operation{Name: OperationAck, Messages: messages, BatchSize: len(messages)}
+	return c.traceSettling(ctx, op, func() []error { return c.ackAll(ctx, messages) })
+}
+
+func (c *Client) ackAll(ctx context.Context, messages []*Message) []error {
 	if ctx == nil {
 		return slices.Repeat([]error{errs.NoContext()}, len(messages))
 	}
@@ -365,7 +370,7 @@ func (c *Client) Handles(texts ...string) Handles { return Handles{c, texts} }
 
 // Ack acknowledges each message, like [Message.Ack]. It signs no receipts, because a handle does not identify a body.
 func (h Handles) Ack(ctx context.Context) []error {
-	return h.c.settleHandles(ctx, verdict{kind: verdictAck}, h.texts)
+	return h.settleTraced(ctx, OperationAck, verdict{kind: verdictAck})
 }
 
 // Nack returns each message for redelivery, like [Message.Nack].
@@ -375,7 +380,12 @@ func (h Handles) Nack(ctx context.Context, opts ...NackOption) []error {
 		err := errs.New(CodeConfig, nil, "the Cause option needs the message itself, not a handle: use Message.Nack")
 		return slices.Repeat([]error{err}, len(h.texts))
 	}
-	return h.c.settleHandles(ctx, v, h.texts)
+	return h.settleTraced(ctx, OperationNack, v)
+}
+
+func (h Handles) settleTraced(ctx context.Context, name OperationName, v verdict) []error {
+	op := Operation{Name: name, BatchSize: len(h.texts)}
+	return h.c.traceSettling(ctx, op, func() []error { return h.c.settleHandles(ctx, v, h.texts) })
 }
 
 // Extend extends the lease of each message, like [Message.Extend].

@@ -210,7 +210,7 @@ func (c *Client) Request(ctx context.Context, mailbox string, body []byte, opts 
 	if err != nil {
 		return nil, err
 	}
-	replies[0].Ack(ctx) // if that fails, it comes again and is too late
+	replies[0].ack(ctx) // if that fails, it comes again and is too late
 	return replies[0], nil
 }
 

@@ -174,6 +174,10 @@ func (m *Message) Ack(ctx context.Context) error {
 	if err := m.usable(ctx); err != nil {
 		return err
 	}
+	return m.traceSettling(ctx, OperationAck, func() error { return m.ack(ctx) })
+}
+
+func (m *Message) ack(ctx context.Context) error {
 	if err := m.pinSender(ctx); err != nil {
 		return err
 	}
@@ -188,7 +192,7 @@ func (m *Message) Nack(ctx context.Context, opts ...NackOption) error {
 	if err := m.usable(ctx); err != nil {
 		return err
 	}
-	return m.nack(ctx, nackOf(wire.NackRetry, opts), nil)
+	return m.traceSettling(ctx, OperationNack, func() error { return m.nack(ctx, nackOf(wire.NackRetry, opts), nil) })
 }
 
 func (m *Message) nack(ctx context.Context, v verdict, cause error) error {

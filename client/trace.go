@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -23,16 +24,20 @@ const (
 	OperationPublish OperationName = "publish" // a send to a topic
 	OperationReceive OperationName = "receive" // reported when it has ended, unless it has found nothing
 	OperationProcess OperationName = "process" // one call of a handler
+	OperationAck     OperationName = "ack"     // an ack by the program itself; a worker's own acks are not traced
+	OperationNack    OperationName = "nack"    // likewise
 )
 
 // Operation describes a call to a [TraceFunc], which must not change it.
 type Operation struct {
 	Name        OperationName
-	Destination string // a mailbox or a wildcard pattern; empty for a fan-out
+	Destination string // a mailbox or a wildcard pattern; empty for a fan-out, for handles and for several mailboxes
 	Began       time.Time
 	Headers     Headers    // the sender's own headers
-	Messages    []*Message // the messages that were received, or are processed
+	Messages    []*Message // the messages that were received, or are processed or settled; none for handles
 	BatchSize   int        // the number of messages; 0 for an operation that always has one
+	ClientID    string     // [Options.Instance], and a random part for each client
+	Server      string     // host:port of [Options.Address], or else of the first of [Options.Nodes] by name
 }
 
 // OperationResult says how an [Operation] has ended. It has no error text, because that may quote a body.
@@ -41,6 +46,52 @@ type OperationResult struct {
 	ID MessageID
 	// Failure is empty after a success. Otherwise it is a [Code], [VerdictFailed] or [VerdictNeverAgain].
 	Failure string
+}
+
+// identifyInTraces returns o.Trace with the client and its cluster added to each operation, or nil without tracing.
+func (o *Options) identifyInTraces() TraceFunc {
+	if o.Trace == nil {
+		return nil
+	}
+	trace, random, server := o.Trace, newID(), o.Address
+	id := o.describeInstance() + "@" + hexString(random[:4])
+	if server == "" {
+		server = o.Nodes[slices.Min(slices.Collect(maps.Keys(o.Nodes)))]
+	}
+	return func(ctx context.Context, op Operation) (context.Context, func(OperationResult)) {
+		op.ClientID, op.Server = id, server
+		return trace(ctx, op)
+	}
+}
+
+// traceSettling runs an ack or a nack of the program in a span. c and ctx may be nil.
+func (c *Client) traceSettling(ctx context.Context, op Operation, settle func() []error) []error {
+	if c == nil || ctx == nil || c.opts.Trace == nil || op.BatchSize+len(op.Messages) == 0 {
+		return settle()
+	}
+	op.Began = time.Now()
+	op.Messages = slices.DeleteFunc(slices.Clone(op.Messages), func(m *Message) bool { return m == nil })
+	elsewhere := func(m *Message) bool { return m.Mailbox != op.Messages[0].Mailbox }
+	if len(op.Messages) > 0 && !slices.ContainsFunc(op.Messages, elsewhere) {
+		op.Destination = op.Messages[0].Mailbox
+	}
+	_, end := c.opts.Trace(ctx, op)
+	results := settle()
+	var failure string
+	for _, err := range results {
+		failure = cmp.Or(failure, failureOf(err))
+	}
+	end(OperationResult{Failure: failure})
+	return results
+}
+
+// traceSettling is [Client.traceSettling] for one message that has a lease. Receipts are not traced.
+func (m *Message) traceSettling(ctx context.Context, name OperationName, settle func() error) error {
+	if m.c.opts.Trace == nil || m.receipt != nil {
+		return settle()
+	}
+	op := Operation{Name: name, Messages: []*Message{m}}
+	return m.c.traceSettling(ctx, op, func() []error { return []error{settle()} })[0]
 }
 
 func failureOf(err error) string {

@@ -2,15 +2,17 @@
 //
 //	c, err := client.Connect(ctx, otelsealmq.Instrument(client.FromContext("sealmq-dev/context.toml")))
 //
-// Sends, receives and handlers then have spans that follow the messaging conventions, and the trace context travels in
-// the encrypted headers of each message. Spans have mailbox names and message IDs. They have no body, no application
-// header and no error text.
+// Sends, receives, handlers and acks then have spans that follow the messaging conventions, and the trace context
+// travels in the encrypted headers of each message. Spans have mailbox names and message IDs. They have no body, no
+// application header and no error text.
 //
 // Only programs that import this package link OpenTelemetry.
 package otelsealmq
 
 import (
 	"context"
+	"net"
+	"strconv"
 	"strings"
 
 	"go.opentelemetry.io/otel"
@@ -34,6 +36,9 @@ const (
 	keyMessageID     = attribute.Key("messaging.message.id")
 	keyBatchSize     = attribute.Key("messaging.batch.message_count")
 	keyAttempt       = attribute.Key("messaging.sealmq.message.delivery_attempt")
+	keyClientID      = attribute.Key("messaging.client.id")
+	keyServerAddress = attribute.Key("server.address")
+	keyServerPort    = attribute.Key("server.port")
 	keyErrorType     = attribute.Key("error.type")
 )
 
@@ -100,7 +105,7 @@ func (t *tracing) startSpan(ctx context.Context, op client.Operation) (context.C
 		if op.BatchSize == 0 {
 			ctx = t.propagator.Extract(ctx, op.Messages[0].Headers)
 		}
-	case op.Name != client.OperationReceive && links == nil: // The message carries the context of this span.
+	case typeOf(op) == "send" && links == nil: // The message carries the context of this span.
 		kind = trace.SpanKindProducer
 	}
 	ctx, span := t.tracer.Start(ctx, strings.TrimSpace(string(op.Name)+" "+op.Destination), trace.WithSpanKind(kind),
@@ -126,19 +131,30 @@ func (t *tracing) appendLink(links []trace.Link, h client.Headers, attributes ..
 	return append(links, link)
 }
 
-func describeOperation(op client.Operation) []attribute.KeyValue {
-	operationType := op.Name
-	if op.Name == client.OperationPublish {
-		operationType = client.OperationSend
+// typeOf returns the type that the messaging conventions give an operation.
+func typeOf(op client.Operation) string {
+	switch op.Name {
+	case client.OperationPublish:
+		return "send"
+	case client.OperationAck, client.OperationNack:
+		return "settle"
 	}
+	return string(op.Name)
+}
+
+func describeOperation(op client.Operation) []attribute.KeyValue {
 	all := []attribute.KeyValue{
-		keySystem.String("sealmq"), keyOperationName.String(string(op.Name)),
-		keyOperationType.String(string(operationType)),
+		keySystem.String("sealmq"), keyOperationName.String(string(op.Name)), keyOperationType.String(typeOf(op)),
+		keyClientID.String(op.ClientID),
+	}
+	if host, port, err := net.SplitHostPort(op.Server); err == nil {
+		number, _ := strconv.Atoi(port)
+		all = append(all, keyServerAddress.String(host), keyServerPort.Int(number))
 	}
 	if op.BatchSize > 0 {
 		all = append(all, keyBatchSize.Int(op.BatchSize))
 	}
-	byPattern := operationType != client.OperationSend && client.IsPattern(op.Destination)
+	byPattern := typeOf(op) != "send" && client.IsPattern(op.Destination)
 	if byPattern {
 		all = append(all, keyTemplate.String(op.Destination))
 	}

@@ -134,7 +134,7 @@ func TestEverySendHasOneSpan(t *testing.T) {
 			w.Helper()
 			send := w.takeSpans("producer " + name)[0]
 			carried := trace.SpanContextFromContext(otelsealmq.Extract(w.ctx, w.receive()))
-			receive := w.takeSpans("client receive jobs.a")[0]
+			receive := w.takeSpans("client receive jobs.a", "client ack jobs.a")[0]
 			w.wantSame("the parent", send.Parent(), trace.SpanContextFromContext(w.ctx))
 			w.wantSame("the context of the message", carried, send.SpanContext())
 			w.wantSame("the link", receive.Links()[0].SpanContext, send.SpanContext())
@@ -201,7 +201,6 @@ func TestHandlerSpans(t *testing.T) {
 			{"", func(*client.Message) error { return nil }},
 			{"", func(*client.Message) error { return client.NotNow(time.Hour) }},
 			{" failed", func(*client.Message) error { return client.NackWith(cause, client.Fail(0), later) }},
-			{" failed", func(m *client.Message) error { return m.Nack(w.ctx, client.Fail(0), later) }},
 			{" never_again", func(*client.Message) error { return client.NeverAgain(cause) }},
 			{" panic", func(*client.Message) error { panic(cause) }},
 		} {
@@ -218,6 +217,31 @@ func TestHandlerSpans(t *testing.T) {
 				"destination.name": box, "destination.template": "jobs.*", "sealmq.message.delivery_attempt": "1",
 			})
 		}
+	})
+}
+
+func TestSettlingHasSpans(t *testing.T) {
+	simulate(t, func(w *world) {
+		const send, receive = "producer send jobs.a", "client receive jobs.a"
+		w.must(w.c.Send(w.ctx, box, body))
+		w.workOnce(box, func(ctx context.Context, m *client.Message) error { return m.Nack(ctx, client.Final()) })
+		spans := w.takeSpans(send, "client nack jobs.a", "consumer process jobs.a never_again")
+		w.wantSame("the parent", spans[1].Parent(), spans[2].SpanContext())
+		w.wantSame("the link", spans[1].Links()[0].SpanContext, spans[0].SpanContext())
+		w.wantValues(spans[1], map[attribute.Key]string{"operation.type": "settle", "destination.name": box})
+		for _, key := range []attribute.Key{"messaging.client.id", "server.address", "server.port"} {
+			if value := valueOf(spans[0], key); value == "" || value != valueOf(spans[1], key) {
+				w.Errorf("%s is %q and %q", key, value, valueOf(spans[1], key))
+			}
+		}
+
+		w.must(w.c.Send(w.ctx, box, body))
+		messages, err := w.c.Receive(w.ctx, box)
+		w.must(nil, err)
+		w.c.AckAll(w.ctx, messages...)
+		w.c.AckAll(w.ctx)
+		w.c.Handles(messages[0].Handle()).Nack(w.ctx)
+		w.takeSpans(send, receive, "client ack jobs.a", "client nack lease_lost")
 	})
 }
 

@@ -92,7 +92,7 @@ test('every send has one span, whose context the message carries', async () => {
   ]) {
     await inTrace(send)
     const { id, headers } = await takeMessage('box.a')
-    const [sent, received] = takeSpans(`PRODUCER ${name}`, 'CLIENT receive box.a')
+    const [sent, received] = takeSpans(`PRODUCER ${name}`, 'CLIENT receive box.a', 'CLIENT ack box.a')
     assert.deepEqual(headers, { ...TRACE, traceparent: `00-${TRACE_ID}-${idOf(sent)}-01` })
     assert.equal(parentOf(sent), SPAN_ID)
     assert.equal(received.links[0].context.spanId, idOf(sent))
@@ -114,7 +114,7 @@ test("the sender's own trace stays, and another trace makes no second message", 
     await message.ack()
     break
   }
-  takeSpans('CLIENT send box.a', 'PRODUCER send box.a', 'CLIENT receive box.a')
+  takeSpans('CLIENT send box.a', 'PRODUCER send box.a', 'CLIENT receive box.a', 'CLIENT ack box.a')
   await plain.send('box.a', '', { traceContext: TRACE.traceparent })
   assert.equal((await takeMessage('box.a')).headers.traceparent, TRACE.traceparent)
 })
@@ -134,17 +134,21 @@ test('a request, its handler and the reply share a trace', async () => {
 })
 
 test("a malformed traceparent starts a new trace, and a handler's span has its failure", async () => {
-  for (const [failure, handler] of [
+  for (const [failure, handler, ...settling] of [
     ['', () => assert.equal(trace.getActiveSpan().name, 'process jobs')],
-    ['', (message) => message.retry({ delay: 3_600_000 })],
-    [' never_again', (message) => message.reject({ final: true, cause: SECRET })],
+    ['', (message) => message.retry({ delay: 3_600_000 }), 'CLIENT nack jobs'],
+    [' never_again', (message) => message.reject({ final: true, cause: SECRET }), 'CLIENT nack jobs'],
     [' failed', () => Promise.reject(new Error(SECRET))],
   ]) {
     const { id } = await plain.send('jobs', SECRET, { headers: { traceparent: '00-\0' } })
     await inTrace(() => workOnce('jobs', handler))
-    const [span] = takeSpans(`CONSUMER process jobs${failure}`)
+    const [span, nack] = takeSpans(`CONSUMER process jobs${failure}`, ...settling)
+    if (nack) assert.deepEqual([parentOf(nack), nack.attributes['messaging.operation.type']], [idOf(span), 'settle'])
+    const { 'messaging.client.id': clientId, 'server.port': port, ...attributes } = span.attributes
+    assert.ok(/.@[0-9a-f]{8}$/.test(clientId) && port > 0)
     assert.equal(parentOf(span), undefined)
-    assert.deepEqual(span.attributes, {
+    assert.deepEqual(attributes, {
+      'server.address': '127.0.0.1',
       'messaging.system': 'sealmq',
       'messaging.operation.name': 'process',
       'messaging.operation.type': 'process',

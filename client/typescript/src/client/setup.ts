@@ -1,4 +1,5 @@
 // The options of `connect`, and the parts of a client that follow from them. Nothing here contacts a node.
+import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import { Identity } from '../envelope/index.js'
 import { Credentials } from './conn/credentials.js'
@@ -132,15 +133,19 @@ export async function setUp(o: ConnectOptions, life: AbortSignal, emit: Emit): P
   only(o, [...NAMES, 'lazy', ...CALL_OPTIONS])
   checkFlag('lazy', o.lazy)
   checkFlag('quiet', o.quiet)
-  const tracer = guardTracer(o.tracer, emit)
   const [context, ca] = clusterOf(o)
+  const software = describeSoftware(o)
+  const tracer = guardTracer(o.tracer, emit, {
+    clientId: `${software.instance}@${randomBytes(4).toString('hex')}`,
+    server: context.nodes.get(ANY_NODE) ?? context.nodes.get([...context.nodes.keys()].sort()[0]),
+  })
   const holder = await identityOf(o, context, ca)
   const { dir, credentials, identity, source } = holder
   const savedScopes = () => source?.readScopes() ?? (dir ? readScopes(dir) : [])
   const scopes = o.organisations !== undefined ? checkScopes(o.organisations) : savedScopes()
   const nodes = new Nodes(
     context,
-    { cluster: context.cluster, credentials, software: describeSoftware(o), signal: life },
+    { cluster: context.cluster, credentials, software, signal: life },
     new SavedNodes(dir, context),
     emit,
   )

@@ -9,17 +9,21 @@ export interface Tracer {
 
 export interface Operation {
   /** A receive is reported when it has ended, unless it has found nothing. Later versions may add names. */
-  name: 'send' | 'publish' | 'receive' | 'process'
+  name: 'send' | 'publish' | 'receive' | 'process' | 'ack' | 'nack'
   /** A mailbox or a wildcard pattern. A fan-out has none. */
   destination?: string
   /** When a receive began. */
   began?: Date
   /** The sender's own headers. */
   headers?: Record<string, string>
-  /** The messages that were received, or the one that is processed. */
+  /** The messages that were received, or the one that is processed or settled. */
   messages?: readonly TracedMessage[]
   /** The number of messages, unless the operation always has one. */
   batchSize?: number
+  /** The option `instance`, and a random part for each client. */
+  clientId?: string
+  /** The `host:port` of the cluster's address, or else of its first node by name. */
+  server?: string
 }
 
 export interface TracedMessage {
@@ -47,8 +51,8 @@ export interface OperationResult {
 
 const NO_SPAN: Span = { run: (handler) => handler(), end() {} }
 
-/** Returns a tracer that never throws, and warns of the first error. */
-export function guardTracer(tracer: Tracer | undefined, emit: Emit): Tracer | undefined {
+/** Returns a tracer that never throws, warns of the first error, and adds `common` to each operation. */
+export function guardTracer(tracer: Tracer | undefined, emit: Emit, common: Partial<Operation>): Tracer | undefined {
   if (tracer === undefined) return undefined
   if (typeof tracer?.startSpan !== 'function')
     throw usual('bad_request', "the option tracer must be a Tracer, such as openTelemetry() of 'sealmq/opentelemetry'")
@@ -64,7 +68,7 @@ export function guardTracer(tracer: Tracer | undefined, emit: Emit): Tracer | un
   }
   return {
     startSpan(operation) {
-      const span = attempt(() => tracer.startSpan(operation)) ?? NO_SPAN
+      const span = attempt(() => tracer.startSpan({ ...operation, ...common })) ?? NO_SPAN
       return {
         headers: span.headers,
         run: (handler) => span.run(handler),
@@ -106,5 +110,30 @@ export function beginReceive(tracer: Tracer, destination: string): (outcome: Tra
   return (outcome) => {
     if (outcome instanceof SealMQError) tracer.startSpan(operation).end(resultOf(outcome))
     else if (outcome.length) tracer.startSpan({ ...operation, messages: outcome, batchSize: outcome.length }).end({})
+  }
+}
+
+/** The messages that the client settles itself. It does not wait for those verdicts, so they have no spans. */
+export const settledByClient = new WeakSet<object>()
+
+/** Runs an ack or a nack of the program in a span. */
+export function traceSettling(
+  tracer: Tracer | undefined,
+  name: 'ack' | 'nack',
+  message: TracedMessage,
+  settle: () => Promise<void>,
+): Promise<void> {
+  if (!tracer || settledByClient.has(message)) return settle()
+  const span = tracer.startSpan({ name, destination: message.mailbox, messages: [message] })
+  try {
+    const settled = settle()
+    settled.then(
+      () => span.end({}),
+      (e) => span.end(resultOf(asError(e))),
+    )
+    return settled
+  } catch (e) {
+    span.end(resultOf(asError(e)))
+    throw e
   }
 }

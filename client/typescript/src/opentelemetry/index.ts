@@ -39,7 +39,8 @@ export function openTelemetry(options: OpenTelemetryOptions = {}): Tracer {
   }
 }
 
-const typeOf = ({ name }: Operation) => (name === 'publish' ? 'send' : name)
+const TYPES: Record<string, string> = { publish: 'send', ack: 'settle', nack: 'settle' }
+const typeOf = ({ name }: Operation) => TYPES[name] ?? name
 
 /** A send is a producer only if the message carries the context of its span. */
 function kindOf(operation: Operation, links: api.Link[]): api.SpanKind {
@@ -48,12 +49,15 @@ function kindOf(operation: Operation, links: api.Link[]): api.SpanKind {
 }
 
 function describeOperation(operation: Operation): api.Attributes {
-  const { name, destination, messages, batchSize } = operation
+  const { name, destination, messages, batchSize, clientId, server } = operation
   const all: api.Attributes = {
     'messaging.system': 'sealmq',
     'messaging.operation.name': name,
     'messaging.operation.type': typeOf(operation),
   }
+  if (clientId) all['messaging.client.id'] = clientId
+  const [, host, port] = /^\[?(.*?)\]?:(\d+)$/.exec(server ?? '') ?? []
+  if (host) Object.assign(all, { 'server.address': host, 'server.port': Number(port) })
   if (batchSize) all['messaging.batch.message_count'] = batchSize
   if (destination) {
     const byPattern = typeOf(operation) !== 'send' && hasWildcard(destination)

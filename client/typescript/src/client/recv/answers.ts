@@ -8,7 +8,7 @@ import { newCorrelation, parseCaller, ROUTE_BYTES } from '../caller.js'
 import { retry } from '../conn/retry.js'
 import { about, asError, closed, ranOut, SealMQError, withOutcome } from '../error.js'
 import type { Draft, SendOptions, Sent } from '../send/draft.js'
-import { beginReceive } from '../tracer.js'
+import { beginReceive, settledByClient } from '../tracer.js'
 import { ignore, sleep, within } from '../wait.js'
 import { type Delivered, type Inbox, MESSAGES } from './inbox.js'
 import type { Message } from './message.js'
@@ -119,6 +119,7 @@ export class Answers {
   #hand(delivered: Delivered): void {
     const key = delivered.message.correlation?.toString('hex') ?? ''
     const resolve = this.#waiting.get(key)
+    settledByClient.add(delivered.message)
     this.#trouble = undefined
     this.#waiting.delete(key)
     if (resolve) resolve(delivered.message)

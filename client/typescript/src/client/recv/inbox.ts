@@ -13,6 +13,7 @@ import { Pins } from '../pins/store.js'
 import { awaitsOwner, sameOwner } from '../pins/newest.js'
 import { SIGNED_ACK, type Signer } from '../receipts/signer.js'
 import { ignore, within } from '../wait.js'
+import type { Tracer } from '../tracer.js'
 import { Download } from './download.js'
 import { Held } from './held.js'
 import { type Answer, askerOf, checkLease, Message, type Origin } from './message.js'
@@ -85,6 +86,7 @@ export class Inbox implements Origin {
   readonly keeper: Keeper
   readonly opener: Opener
   readonly answer: Answer
+  readonly tracer?: Tracer
   /** When a pull last returned messages, by `performance.now`. */
   pulledAt: number = -Infinity
 
@@ -92,6 +94,7 @@ export class Inbox implements Origin {
     readonly box: Mailbox,
     readonly shared: Receiving,
   ) {
+    this.tracer = box.core.tracer
     this.keeper = new Keeper(box)
     this.opener = new Opener(this.keeper, shared.sessions)
     this.answer = shared.answer

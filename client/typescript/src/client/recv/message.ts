@@ -6,6 +6,7 @@ import type { CallOptions } from '../conn/retry.js'
 import { inRange, usual } from '../error.js'
 import type { Expected } from '../pins/owners.js'
 import type { Body, SendOptions, Sent } from '../send/draft.js'
+import { type Tracer, traceSettling } from '../tracer.js'
 import type { Held } from './held.js'
 import { historyOf } from './history.js'
 import { Nacks, type RejectOptions } from './nacks.js'
@@ -26,6 +27,7 @@ export type Answer = (mailbox: string, body: Body, options: SendOptions, asker: 
 /** What a message needs of the inbox that it came from. */
 export interface Origin {
   answer: Answer
+  tracer?: Tracer
   /** Pins a new sender and signs a receipt, if an ack has to wait for that. It fails if the pins stay locked. */
   beforeAck(held: Held, message: Unsealed): Promise<void> | undefined
   backoff(attempt: number): number
@@ -85,12 +87,12 @@ export class Message extends Opened {
    * receipt and the mailbox has `receipts: 'signed'`, it is signed. A large body must first be read to its end.
    */
   ack(): Promise<void> {
-    return this.#held.decide(ACK, this.#origin.beforeAck(this.#held, this.#unsealed))
+    return this.#trace('ack', () => this.#held.decide(ACK, this.#origin.beforeAck(this.#held, this.#unsealed)))
   }
 
   /** Returns the message for redelivery, immediately or after `delay` ms. This does not count as a failure. */
   async retry(options: { delay?: number } = {}): Promise<void> {
-    return this.#nacks.retry(options)
+    return this.#trace('nack', () => this.#nacks.retry(options))
   }
 
   /**
@@ -100,17 +102,21 @@ export class Message extends Opened {
    * `Error` in place of the options is the cause.
    */
   async reject(options: RejectOptions | Error = {}): Promise<void> {
-    return this.#nacks.reject(options)
+    return this.#trace('nack', () => this.#nacks.reject(options))
   }
 
   /** Returns the message as if it had never been delivered, immediately or after `delay` ms. */
   async release(options: { delay?: number } = {}): Promise<void> {
-    return this.#nacks.release(options)
+    return this.#trace('nack', () => this.#nacks.release(options))
   }
 
   /** Extends the lease to `lease` ms from now. The default is the mailbox's lease. */
   async extend(lease?: number): Promise<void> {
     return this.#held.extend(checkLease(lease))
+  }
+
+  #trace(name: 'ack' | 'nack', settle: () => Promise<void>): Promise<void> {
+    return traceSettling(this.#origin.tracer, name, this, settle)
   }
 
   get #nacks(): Nacks {

@@ -1,5 +1,5 @@
 import { NACK, OPTION } from '../../wire/index.js'
-import type { TracedMessage, Tracer } from '../tracer.js'
+import { settledByClient, type TracedMessage, type Tracer } from '../tracer.js'
 import type { Held } from './held.js'
 
 /** Calls the handler of a message within a span. An error for which `gaveUp` is true is not a failure. */
@@ -19,6 +19,8 @@ export function traceHandlers<T extends TracedMessage>(tracer: Tracer, destinati
     } catch (e) {
       span.end({ failure: failureOf(held) ?? (gaveUp(held, e) ? undefined : 'failed') })
       throw e
+    } finally {
+      settledByClient.add(message)
     }
   }
 }
