@@ -13,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/manage/local"
@@ -157,7 +158,7 @@ func (b *backups) once(ctx context.Context) (Run, error) {
 	if err != nil {
 		return Run{}, err
 	}
-	first, err := b.operator.InitBackups(ctx, b.dir, b.recipients)
+	first, err := admin.New(b.operator).InitBackups(ctx, b.dir, b.recipients)
 	if err != nil {
 		return Run{}, err
 	}
@@ -167,7 +168,7 @@ func (b *backups) once(ctx context.Context) (Run, error) {
 			return err
 		}
 		began := time.Now()
-		first, err = b.operator.CreateBackup(ctx, client.BackupOptions{})
+		first, err = admin.New(b.operator).CreateBackup(ctx, client.BackupOptions{})
 		r.FirstS = time.Since(began).Seconds()
 		return cmp.Or(err, stop())
 	})
@@ -176,7 +177,7 @@ func (b *backups) once(ctx context.Context) (Run, error) {
 	}
 	b.o.Progress("the next backup")
 	began := time.Now()
-	next, err := b.operator.CreateBackup(ctx, client.BackupOptions{})
+	next, err := admin.New(b.operator).CreateBackup(ctx, client.BackupOptions{})
 	if err != nil {
 		return Run{}, err
 	}
@@ -274,7 +275,7 @@ func firstMessage(ctx context.Context, lost, restored *local.Cluster) error {
 		return err
 	}
 	defer operator.Close()
-	for _, err = operator.OpenRestored(ctx); err != nil; _, err = operator.OpenRestored(ctx) {
+	for _, err = admin.New(operator).OpenRestored(ctx); err != nil; _, err = admin.New(operator).OpenRestored(ctx) {
 		if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != client.CodePreconditionFailed {
 			return err
 		}

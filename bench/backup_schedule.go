@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
@@ -45,14 +46,14 @@ func (b *backups) measureSchedule(ctx context.Context, t Target, report *Report)
 	if err := fill(ctx, b.o, toBacklog); err != nil {
 		return err
 	}
-	status, err := b.operator.InitBackups(ctx, b.dir, b.recipients)
+	status, err := admin.New(b.operator).InitBackups(ctx, b.dir, b.recipients)
 	if err != nil {
 		return err
 	}
 	if b.signer, err = backup.ParseSigner(status.Signer); err != nil {
 		return err
 	}
-	if _, err := b.operator.CreateBackup(ctx, client.BackupOptions{}); err != nil {
+	if _, err := admin.New(b.operator).CreateBackup(ctx, client.BackupOptions{}); err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancelCause(ctx)
@@ -99,11 +100,11 @@ func (b *backups) compareOnce(ctx context.Context) (Run, error) {
 		return Run{}, err
 	}
 	// The schedule begins with a recent backup, as if it had never been off.
-	before, err := b.operator.CreateBackup(ctx, client.BackupOptions{})
+	before, err := admin.New(b.operator).CreateBackup(ctx, client.BackupOptions{})
 	if err != nil {
 		return Run{}, err
 	}
-	if _, err := b.operator.ScheduleBackups(ctx, client.BackupSchedule{Every: b.o.Every}); err != nil {
+	if _, err := admin.New(b.operator).ScheduleBackups(ctx, client.BackupSchedule{Every: b.o.Every}); err != nil {
 		return Run{}, err
 	}
 	r := &ScheduleRun{QuietP99US: quiet.LatencyUS.P99}
@@ -125,7 +126,7 @@ func (b *backups) compareOnce(ctx context.Context) (Run, error) {
 // watchAge returns an upper bound of the newest backup's age during one run.
 func (b *backups) watchAge(ctx context.Context) (seconds float64, err error) {
 	for end := time.Now().Add(b.o.Duration); time.Now().Before(end); {
-		status, err := b.operator.Backups(ctx)
+		status, err := admin.New(b.operator).Backups(ctx)
 		if err := cmp.Or(err, sleep(ctx, statusEvery)); err != nil {
 			return 0, err
 		}
@@ -136,10 +137,10 @@ func (b *backups) watchAge(ctx context.Context) (seconds float64, err error) {
 
 // endSchedule returns when the last scheduled backup has ended.
 func (b *backups) endSchedule(ctx context.Context) error {
-	status, err := b.operator.ScheduleBackups(ctx, client.BackupSchedule{})
+	status, err := admin.New(b.operator).ScheduleBackups(ctx, client.BackupSchedule{})
 	for err == nil && status.Run.Node != "" {
 		time.Sleep(statusEvery)
-		status, err = b.operator.Backups(ctx)
+		status, err = admin.New(b.operator).Backups(ctx)
 	}
 	return err
 }

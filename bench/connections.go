@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/process"
 )
 
@@ -117,7 +118,7 @@ func (l *load) measureConnections(ctx context.Context, all *services) (*Connecti
 		}
 	}
 	r := &ConnectionsRun{BytesEach: float64(own-least) / float64(l.o.Mailboxes), Handshakes: l.o.Handshakes}
-	before, err := all.operator.Status(ctx)
+	before, err := admin.New(all.operator).Status(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +152,7 @@ func (l *load) measureConnections(ctx context.Context, all *services) (*Connecti
 	}
 	r.BackS = back.at.Sub(killed.at).Seconds()
 	r.NodesCPUS, r.ClientCPUS = (back.usage.CPU - killed.usage.CPU).Seconds(), (back.client - killed.client).Seconds()
-	after, err := all.operator.Status(ctx)
+	after, err := admin.New(all.operator).Status(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 )
 
 const (
@@ -80,7 +81,7 @@ func awaitHealth(ctx context.Context, operator *client.Client) error {
 		if err := sleep(ctx, time.Second); err != nil {
 			return err
 		}
-		if s, err := operator.Status(ctx); err != nil || s.Health == client.HealthOK {
+		if s, err := admin.New(operator).Status(ctx); err != nil || s.Health == client.HealthOK {
 			return err
 		}
 	}

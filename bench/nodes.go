@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
 )
 
@@ -106,7 +107,7 @@ func (n *Nodes) leader(ctx context.Context, c *client.Client, mailbox string) (n
 		if failed != nil {
 			return "", 0, failed
 		}
-		s, failed := c.Status(ctx)
+		s, failed := admin.New(c).Status(ctx)
 		if failed != nil {
 			return "", 0, failed
 		}
@@ -125,8 +126,8 @@ const caughtUpEvery = 10 * time.Millisecond
 
 // catchUp returns when a node has applied everything that was committed at the time of the call.
 func (n *Nodes) catchUp(ctx context.Context, c *client.Client, node string) error {
-	first, err := c.Status(ctx)
-	for s := first; err == nil; s, err = c.Status(ctx) {
+	first, err := admin.New(c).Status(ctx)
+	for s := first; err == nil; s, err = admin.New(c).Status(ctx) {
 		behind := false
 		for _, g := range s.Groups {
 			for _, then := range first.Groups {

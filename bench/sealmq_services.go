@@ -52,7 +52,7 @@ func (s *services) Open(ctx context.Context, mailboxes int) error {
 	if err != nil {
 		return err
 	}
-	status, err := s.operator.Status(ctx)
+	status, err := admin.New(s.operator).Status(ctx)
 	if err != nil {
 		return err
 	}

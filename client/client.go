@@ -206,7 +206,7 @@ func (c *Client) CertificateEnds() (at time.Time, soon bool) {
 	return c.transport.CertificateEnds()
 }
 
-// Health describes the client's connection to the cluster. For the state of the cluster itself, see [Client.Status].
+// Health describes the client's connection to the cluster. Package admin reports on the cluster itself.
 type Health struct {
 	// Err is nil if a node responds and every group has a leader. Otherwise it describes a problem that has lasted for
 	// several seconds, or reports that the client is not connected yet or is closed. It has [CodeKeyChanged] if

@@ -100,121 +100,169 @@ func VerifyErasure(certificate []byte, authorities *x509.CertPool) (*Erasure, er
 }
 
 // AuditLog calls [admin.Client.AuditLog].
+//
+// Deprecated: Use [admin.Client.AuditLog], with [admin.New].
 func (c *Client) AuditLog(ctx context.Context, after uint64, since time.Time) (AuditPage, error) {
 	return admin.New(c).AuditLog(ctx, after, since)
 }
 
 // Backups calls [admin.Client.Backups].
+//
+// Deprecated: Use [admin.Client.Backups], with [admin.New].
 func (c *Client) Backups(ctx context.Context) (*Backups, error) {
 	return admin.New(c).Backups(ctx)
 }
 
 // InitBackups calls [admin.Client.InitBackups].
+//
+// Deprecated: Use [admin.Client.InitBackups], with [admin.New].
 func (c *Client) InitBackups(ctx context.Context, destination string, recipients []string) (*Backups, error) {
 	return admin.New(c).InitBackups(ctx, destination, recipients)
 }
 
 // ScheduleBackups calls [admin.Client.ScheduleBackups].
+//
+// Deprecated: Use [admin.Client.ScheduleBackups], with [admin.New].
 func (c *Client) ScheduleBackups(ctx context.Context, s BackupSchedule) (*Backups, error) {
 	return admin.New(c).ScheduleBackups(ctx, s)
 }
 
 // CreateBackup calls [admin.Client.CreateBackup].
+//
+// Deprecated: Use [admin.Client.CreateBackup], with [admin.New].
 func (c *Client) CreateBackup(ctx context.Context, o BackupOptions) (*Backups, error) {
 	return admin.New(c).CreateBackup(ctx, o)
 }
 
 // CancelBackup calls [admin.Client.CancelBackup].
+//
+// Deprecated: Use [admin.Client.CancelBackup], with [admin.New].
 func (c *Client) CancelBackup(ctx context.Context) (*Backups, error) {
 	return admin.New(c).CancelBackup(ctx)
 }
 
 // NoteVerified calls [admin.Client.NoteVerified].
+//
+// Deprecated: Use [admin.Client.NoteVerified], with [admin.New].
 func (c *Client) NoteVerified(ctx context.Context, b Backup) (*Backups, error) {
 	return admin.New(c).NoteVerified(ctx, b)
 }
 
 // OpenRestored calls [admin.Client.OpenRestored].
+//
+// Deprecated: Use [admin.Client.OpenRestored], with [admin.New].
 func (c *Client) OpenRestored(ctx context.Context) (*Backups, error) {
 	return admin.New(c).OpenRestored(ctx)
 }
 
 // Block calls [admin.Client.Block].
+//
+// Deprecated: Use [admin.Client.Block], with [admin.New].
 func (c *Client) Block(ctx context.Context, principal string) (before time.Time, late []string, err error) {
 	return admin.New(c).Block(ctx, principal)
 }
 
 // Unblock calls [admin.Client.Unblock].
+//
+// Deprecated: Use [admin.Client.Unblock], with [admin.New].
 func (c *Client) Unblock(ctx context.Context, principal string) (late []string, err error) {
 	return admin.New(c).Unblock(ctx, principal)
 }
 
 // Blocks calls [admin.Client.Blocks].
+//
+// Deprecated: Use [admin.Client.Blocks], with [admin.New].
 func (c *Client) Blocks(ctx context.Context) iter.Seq2[Block, error] {
 	return admin.New(c).Blocks(ctx)
 }
 
 // EraseMailbox calls [admin.Client.EraseMailbox].
+//
+// Deprecated: Use [admin.Client.EraseMailbox], with [admin.New].
 func (c *Client) EraseMailbox(ctx context.Context, name string) (id [16]byte, err error) {
 	return admin.New(c).EraseMailbox(ctx, name)
 }
 
 // Erasure calls [admin.Client.Erasure].
+//
+// Deprecated: Use [admin.Client.Erasure], with [admin.New].
 func (c *Client) Erasure(ctx context.Context, name string, id [16]byte) (*Erasure, error) {
 	return admin.New(c).Erasure(ctx, name, id)
 }
 
 // EnsureGrant calls [admin.Client.EnsureGrant].
+//
+// Deprecated: Use [admin.Client.EnsureGrant], with [admin.New].
 func (c *Client) EnsureGrant(ctx context.Context, spec GrantSpec) (g Grant, late []string, err error) {
 	return admin.New(c).EnsureGrant(ctx, spec)
 }
 
 // RemoveGrant calls [admin.Client.RemoveGrant].
+//
+// Deprecated: Use [admin.Client.RemoveGrant], with [admin.New].
 func (c *Client) RemoveGrant(ctx context.Context, id GrantID) (late []string, err error) {
 	return admin.New(c).RemoveGrant(ctx, id)
 }
 
 // Grants calls [admin.Client.Grants].
+//
+// Deprecated: Use [admin.Client.Grants], with [admin.New].
 func (c *Client) Grants(ctx context.Context, f GrantFilter) iter.Seq2[Grant, error] {
 	return admin.New(c).Grants(ctx, f)
 }
 
 // KeyStatus calls [admin.Client.KeyStatus].
+//
+// Deprecated: Use [admin.Client.KeyStatus], with [admin.New].
 func (c *Client) KeyStatus(ctx context.Context, nodes ...string) ([]NodeKeys, error) {
 	return admin.New(c).KeyStatus(ctx, nodes...)
 }
 
 // RotateDataKeys calls [admin.Client.RotateDataKeys].
+//
+// Deprecated: Use [admin.Client.RotateDataKeys], with [admin.New].
 func (c *Client) RotateDataKeys(ctx context.Context, nodes ...string) ([]NodeKeys, error) {
 	return admin.New(c).RotateDataKeys(ctx, nodes...)
 }
 
 // RotateRootKey calls [admin.Client.RotateRootKey].
+//
+// Deprecated: Use [admin.Client.RotateRootKey], with [admin.New].
 func (c *Client) RotateRootKey(ctx context.Context, nodes ...string) ([]NodeKeys, error) {
 	return admin.New(c).RotateRootKey(ctx, nodes...)
 }
 
 // CheckNode calls [admin.Client.CheckNode].
+//
+// Deprecated: Use [admin.Client.CheckNode], with [admin.New].
 func (c *Client) CheckNode(ctx context.Context, node string) (NodeStart, error) {
 	return admin.New(c).CheckNode(ctx, node)
 }
 
 // RehearseRestart calls [admin.Client.RehearseRestart].
+//
+// Deprecated: Use [admin.Client.RehearseRestart], with [admin.New].
 func (c *Client) RehearseRestart(ctx context.Context, node string) (NodeStart, error) {
 	return admin.New(c).RehearseRestart(ctx, node)
 }
 
 // RestartNode calls [admin.Client.RestartNode].
+//
+// Deprecated: Use [admin.Client.RestartNode], with [admin.New].
 func (c *Client) RestartNode(ctx context.Context, start NodeStart) error {
 	return admin.New(c).RestartNode(ctx, start)
 }
 
 // Status calls [admin.Client.Status].
+//
+// Deprecated: Use [admin.Client.Status], with [admin.New].
 func (c *Client) Status(ctx context.Context) (*Status, error) {
 	return admin.New(c).Status(ctx)
 }
 
 // FinishUpgrade calls [admin.Client.FinishUpgrade].
+//
+// Deprecated: Use [admin.Client.FinishUpgrade], with [admin.New].
 func (c *Client) FinishUpgrade(ctx context.Context) error {
 	return admin.New(c).FinishUpgrade(ctx)
 }
@@ -222,14 +270,14 @@ func (c *Client) FinishUpgrade(ctx context.Context) error {
 // AddGrant adds a grant. actions is a comma-separated list, such as "send,stat". AddGrant is idempotent: if an
 // identical grant exists, it returns that grant. late lists the nodes that do not enforce the grant yet.
 //
-// Deprecated: Use [Client.EnsureGrant].
+// Deprecated: Use [admin.Client.EnsureGrant].
 func (c *Client) AddGrant(ctx context.Context, subject, actions, resource string) (g Grant, late []string, err error) {
 	return c.EnsureGrant(ctx, GrantSpec{Subject: subject, Actions: actions, Resource: resource})
 }
 
 // ListGrants returns the grants with exactly this subject, or all grants if subject is empty.
 //
-// Deprecated: Use [Client.Grants].
+// Deprecated: Use [admin.Client.Grants].
 func (c *Client) ListGrants(ctx context.Context, subject string) ([]Grant, error) {
 	return Collect(c.Grants(ctx, GrantFilter{Subject: subject}))
 }

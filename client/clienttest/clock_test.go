@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/test/testkit"
 )
@@ -116,7 +117,7 @@ func TestAdvance(t *testing.T) {
 		b := newBox(t, cluster, "rate")
 		limits := client.GrantLimits{Messages: client.Rate{Count: 1, PerSeconds: 86400}}
 		grant := client.GrantSpec{Subject: "shop", Actions: "send", Resource: b.name, Limits: &limits}
-		if _, _, err := cluster.Admin().EnsureGrant(t.Context(), grant); err != nil {
+		if _, _, err := admin.New(cluster.Admin()).EnsureGrant(t.Context(), grant); err != nil {
 			t.Fatal(err)
 		}
 		b.send()

@@ -40,7 +40,7 @@ func newNewsroom(t *testing.T, enforce bool) *newsroom {
 	cluster.Grant("bob", "manage", "news.bob")
 	sure(n.connect("bob").CreateMailbox(t.Context(), "news.bob"))
 	grant := client.GrantSpec{Subject: "ann", Actions: "manage", Resource: "*.ann"}
-	_, _, err := cluster.Admin().EnsureGrant(t.Context(), grant)
+	_, _, err := admin.New(cluster.Admin()).EnsureGrant(t.Context(), grant)
 	sure(0, err)
 	if !enforce {
 		sure(n.ann.CreateMailbox(t.Context(), "private.ann")) // No publisher's grant matches it.

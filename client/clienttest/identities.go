@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/test/harness"
@@ -68,12 +69,12 @@ func (c *Cluster) Grant(subject, actions, resource string) {
 func (c *Cluster) RemoveGrants(subject string) {
 	c.t.Helper()
 	c.do("removing the grants of "+subject, func(ctx context.Context) error {
-		grants, err := client.Collect(c.admin.Grants(ctx, client.GrantFilter{Subject: subject}))
+		grants, err := client.Collect(admin.New(c.admin).Grants(ctx, client.GrantFilter{Subject: subject}))
 		if err == nil && len(grants) == 0 {
 			return errors.New("the subject has no grants")
 		}
 		for _, g := range grants {
-			if _, err := c.admin.RemoveGrant(ctx, g.ID); err != nil {
+			if _, err := admin.New(c.admin).RemoveGrant(ctx, g.ID); err != nil {
 				return err
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
 )
 
@@ -21,7 +22,7 @@ func TestLimitedSenderKeepsItsOrder(t *testing.T) {
 		}
 		limits := client.GrantLimits{Messages: client.Rate{Count: 1500, PerSeconds: 1}}
 		spec := client.GrantSpec{Subject: "*", Actions: "send", Resource: ">", Limits: &limits}
-		if g, _, err := cluster.Client("admin").EnsureGrant(ctx, spec); g.Limits != limits {
+		if g, _, err := admin.New(cluster.Client("admin")).EnsureGrant(ctx, spec); g.Limits != limits {
 			t.Fatalf("%+v, %v", g, err)
 		}
 		began, sender := time.Now(), shop.Sender("orders")
@@ -43,14 +44,14 @@ func TestLimitedSenderKeepsItsOrder(t *testing.T) {
 // However often a client repeats a message, the rate counts it once.
 func TestRateCountsAMessageOnce(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
-		shop, admin := cluster.Client("shop"), cluster.Admin()
+		shop, operator := cluster.Client("shop"), cluster.Admin()
 		fine := newBox(t, cluster, "b.fine")
 		full := newBox(t, cluster, "b.full", client.MaxMessagesSetting(1), client.OpensSetting(client.OpensAll))
 		newBox(t, cluster, "b.paused", client.PauseSetting(true, false), client.OpensSetting(client.OpensAll))
 		full.send()
 		limits := client.GrantLimits{Messages: client.Rate{Count: 20, PerSeconds: 86400}}
 		spec := client.GrantSpec{Subject: "shop", Actions: "send", Resource: "b.*", Limits: &limits}
-		if _, _, err := admin.EnsureGrant(t.Context(), spec); err != nil {
+		if _, _, err := admin.New(operator).EnsureGrant(t.Context(), spec); err != nil {
 			t.Fatal(err)
 		}
 		body, large := make([]byte, 8<<10), make([]byte, 1<<20+1) // two pieces

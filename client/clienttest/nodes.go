@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+
+	"github.com/sealmq/sealmq/client/admin"
 )
 
 // Nodes returns the names of all nodes: n1, n2 and so on.
@@ -80,7 +82,7 @@ func (c *Cluster) hasMajority() bool { return len(c.running()) > len(c.tree.Node
 func (c *Cluster) awaitLeaders() (leader string) {
 	c.t.Helper()
 	c.await("waiting for a leader", func(ctx context.Context) error {
-		s, err := c.admin.Status(ctx)
+		s, err := admin.New(c.admin).Status(ctx)
 		if err != nil {
 			return notYet(err.Error())
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
 )
 
@@ -13,14 +14,14 @@ import (
 func TestSenderLosesItsGrant(t *testing.T) {
 	ctx := t.Context()
 	cluster := clienttest.Start(t)
-	shop, admin := cluster.Client("shop"), cluster.Client("admin")
+	shop, operator := cluster.Client("shop"), cluster.Client("admin")
 	_, created := cluster.Client("billing").CreateMailbox(ctx, "billing")
 	_, sent := shop.Send(ctx, "billing", []byte("first"))
-	grants, listed := client.Collect(admin.Grants(ctx, client.GrantFilter{Subject: "shop"}))
+	grants, listed := client.Collect(admin.New(operator).Grants(ctx, client.GrantFilter{Subject: "shop"}))
 	if err := errors.Join(created, sent, listed); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := admin.RemoveGrant(ctx, grants[0].ID); err != nil {
+	if _, err := admin.New(operator).RemoveGrant(ctx, grants[0].ID); err != nil {
 		t.Fatal(err)
 	}
 	_, err := shop.Send(ctx, "billing", []byte("second"))
@@ -29,7 +30,7 @@ func TestSenderLosesItsGrant(t *testing.T) {
 		t.Errorf("without the grant: %v", err)
 	}
 	spec := client.GrantSpec{Subject: "shop", Actions: "send", Resource: "billing"}
-	if _, _, err := admin.EnsureGrant(ctx, spec); err != nil {
+	if _, _, err := admin.New(operator).EnsureGrant(ctx, spec); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := shop.Send(ctx, "billing", []byte("third")); err != nil {

@@ -16,7 +16,7 @@ func findShutOut(ctx context.Context, c *client.Client, names ...string) map[str
 	if len(names) == 0 {
 		return shutOut
 	}
-	blocks, _ := client.Collect(c.Blocks(ctx))
+	blocks, _ := client.Collect(admin.New(c).Blocks(ctx))
 	for _, b := range blocks {
 		if !slices.Contains(names, b.Principal) {
 			continue

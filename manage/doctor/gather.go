@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -29,10 +30,10 @@ const electionWait = 2 * time.Second
 // Status is like [client.Client.Status], but waits up to two seconds for a leader election to finish.
 func Status(ctx context.Context, c *client.Client) (*client.Status, error) {
 	began := time.Now()
-	s, err := c.Status(ctx)
+	s, err := admin.New(c).Status(ctx)
 	for err == nil && s.Health == client.HealthNoLeader && time.Since(began) < electionWait {
 		time.Sleep(electionWait / 20)
-		again, err := c.Status(ctx)
+		again, err := admin.New(c).Status(ctx)
 		if err != nil || ctx.Err() != nil {
 			break
 		}
@@ -64,7 +65,7 @@ func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 		if f.Status.Backups == nil && len(f.Status.Groups) > 0 && f.Status.Groups[0].Level >= levelBackups {
 			f.Failed["backups"] = "no node reported the backup status"
 		}
-		f.Blocks, err = client.Collect(c.Blocks(ctx))
+		f.Blocks, err = client.Collect(admin.New(c).Blocks(ctx))
 		f.failed("blocks", err)
 		f.askLayout(ctx, c)
 		defer f.askNodes(ctx, c) // last, because a key service may use up the time
@@ -85,7 +86,7 @@ const wouldNotStartAgain = "it would not start again: "
 // askNodes asks each node about its keys, and has it rehearse its next start with its own files and environment.
 func (f *Facts) askNodes(ctx context.Context, c *client.Client) {
 	var err error
-	f.Keys, err = c.KeyStatus(ctx)
+	f.Keys, err = admin.New(c).KeyStatus(ctx)
 	f.failed("keys", err)
 	errs := make([]error, len(f.Status.Nodes))
 	var asked sync.WaitGroup
@@ -93,7 +94,7 @@ func (f *Facts) askNodes(ctx context.Context, c *client.Client) {
 		if strings.HasPrefix(c.Principal(), "viewer/") { // Each report would leave a denial in the audit log.
 			f.Unchecked["next start of "+n.Node] = needsOperator
 		} else if n.Info != nil {
-			asked.Go(func() { _, errs[i] = c.RehearseRestart(ctx, n.Node) })
+			asked.Go(func() { _, errs[i] = admin.New(c).RehearseRestart(ctx, n.Node) })
 		}
 	}
 	asked.Wait()

@@ -36,7 +36,7 @@ func (s *Security) ask(ctx context.Context, c *client.Client, status *client.Sta
 	if s.Principals, s.Err = admin.New(c).Principals(ctx, ""); s.Err != nil {
 		return
 	}
-	if s.Grants, s.Err = client.Collect(c.Grants(ctx, client.GrantFilter{})); s.Err != nil {
+	if s.Grants, s.Err = client.Collect(admin.New(c).Grants(ctx, client.GrantFilter{})); s.Err != nil {
 		return
 	}
 	if status == nil || len(status.Groups) == 0 || status.Groups[0].Level >= levelPeople {

@@ -70,7 +70,7 @@ func ReadNames(ctx context.Context, c *client.Client, key [32]byte) (*Names, err
 	if err != nil {
 		return nil, err
 	}
-	grants, err := client.Collect(c.Grants(ctx, client.GrantFilter{}))
+	grants, err := client.Collect(admin.New(c).Grants(ctx, client.GrantFilter{}))
 	if err != nil {
 		return nil, err
 	}

@@ -76,7 +76,7 @@ func (b *Blocking) Run(ctx context.Context) (api.Blocked, error) {
 	var before time.Time
 	var late []string
 	err := b.access.endAccess(ctx, b.name, func() (err error) {
-		before, late, err = b.access.Client.Block(ctx, b.name)
+		before, late, err = admin.New(b.access.Client).Block(ctx, b.name)
 		return err
 	})
 	if err != nil {
@@ -154,9 +154,9 @@ func (b *Blocking) CheckComplete(d api.Blocked) error {
 
 // Unblock restores the access of a name.
 func (a Access) Unblock(ctx context.Context, name string) error {
-	late, err := a.Client.Unblock(ctx, name)
+	late, err := admin.New(a.Client).Unblock(ctx, name)
 	if errors.Is(err, client.CodeNotFound) {
-		blocks, _ := client.Collect(a.Client.Blocks(ctx))
+		blocks, _ := client.Collect(admin.New(a.Client).Blocks(ctx))
 		var names []string
 		for _, b := range blocks {
 			names = append(names, b.Principal)

@@ -204,7 +204,7 @@ func (r *AuditReader) names(ctx context.Context, events []client.AuditEvent) map
 	}
 	ctx, cancel := r.RequestContext(ctx)
 	defer cancel()
-	grants, err := client.Collect(r.client.Grants(ctx, client.GrantFilter{}))
+	grants, err := client.Collect(admin.New(r.client).Grants(ctx, client.GrantFilter{}))
 	for _, g := range grants {
 		try(g.Resource)
 	}

@@ -128,7 +128,7 @@ func grantAll(ctx context.Context, contextFile, ca string, services []Service) e
 	}
 	defer c.Close()
 	// A cluster for development is stopped for hours all the time, and its nodes have the clock of its user.
-	if s, err := c.Status(ctx); err == nil && (s.TimeHeld > 0 || s.TimeAhead > 0 && s.Upgraded()) {
+	if s, err := admin.New(c).Status(ctx); err == nil && (s.TimeHeld > 0 || s.TimeAhead > 0 && s.Upgraded()) {
 		if err := admin.New(c).ConfirmClock(ctx); err != nil {
 			return fmt.Errorf("confirming the time: %w", err)
 		}
@@ -136,7 +136,7 @@ func grantAll(ctx context.Context, contextFile, ca string, services []Service) e
 	for _, s := range services {
 		for _, r := range s.Grants {
 			spec := client.GrantSpec{Subject: s.Name, Actions: r.Actions, Resource: r.Resource}
-			if _, _, err := c.EnsureGrant(ctx, spec); err != nil {
+			if _, _, err := admin.New(c).EnsureGrant(ctx, spec); err != nil {
 				return fmt.Errorf("granting %s to %s: %w", r.Actions, s.Name, err)
 			}
 			if actions, _ := wire.ParseActions(r.Actions); signer.CanSign() {

@@ -36,7 +36,7 @@ func Revoke(ctx context.Context, c *client.Client, keys wire.KeyRevoke) error {
 // RevokeReplaced revokes the keys of a principal that a CA directory has replaced under its present block, and returns
 // them. It does nothing for a client that may not list the blocks.
 func RevokeReplaced(ctx context.Context, c *client.Client, ca, principal string) (keys wire.KeyRevoke, err error) {
-	blocks, err := client.Collect(c.Blocks(ctx))
+	blocks, err := client.Collect(admin.New(c).Blocks(ctx))
 	if errors.Is(err, client.CodePermissionDenied) {
 		return keys, nil
 	}

@@ -338,7 +338,8 @@ func (a *addition) issue(keys publicKeys) (*pki.Certificate, error) {
 
 func (a *addition) grant(ctx context.Context, action string, patterns []string) error {
 	for _, pattern := range patterns {
-		_, late, err := a.Client.EnsureGrant(ctx, client.GrantSpec{Subject: a.Name, Actions: action, Resource: pattern})
+		_, late, err := admin.New(a.Client).EnsureGrant(ctx,
+			client.GrantSpec{Subject: a.Name, Actions: action, Resource: pattern})
 		if err != nil {
 			return err
 		}

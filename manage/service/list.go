@@ -28,7 +28,7 @@ type survey struct {
 
 func (o Operator) readBlocks(ctx context.Context) (map[string]time.Time, error) {
 	before := map[string]time.Time{}
-	for b, err := range o.Client.Blocks(ctx) {
+	for b, err := range admin.New(o.Client).Blocks(ctx) {
 		if err != nil {
 			return nil, err
 		}
@@ -46,7 +46,7 @@ func (o Operator) survey(ctx context.Context) (*survey, error) {
 	if s.blocks, err = o.readBlocks(ctx); err != nil {
 		return nil, err
 	}
-	if s.grants, err = client.Collect(o.Client.Grants(ctx, client.GrantFilter{})); err != nil {
+	if s.grants, err = client.Collect(admin.New(o.Client).Grants(ctx, client.GrantFilter{})); err != nil {
 		return nil, err
 	}
 	if known.Complete {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/test/harness"
@@ -29,7 +30,7 @@ func TestNewKeyRevivesNoRemovedService(t *testing.T) {
 	simulate(t, func(s site) {
 		time.Sleep(2 * time.Second)
 		before := s.read("shop")
-		_, _, err := s.world.Admin().Block(s.ctx, "shop")
+		_, _, err := admin.New(s.world.Admin()).Block(s.ctx, "shop")
 		s.ok(err)
 		s.ok(s.operator().RemoveRights(s.ctx, "shop"))
 		s.refuses(s.replaceTLSKey("shop", s.world.Admin(), false), "removed")

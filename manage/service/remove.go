@@ -20,7 +20,7 @@ func (o Operator) RemoveRights(ctx context.Context, name string) error {
 		if g.Subject != name {
 			continue
 		}
-		if _, err := o.Client.RemoveGrant(ctx, g.ID); err != nil {
+		if _, err := admin.New(o.Client).RemoveGrant(ctx, g.ID); err != nil {
 			return err
 		}
 	}

@@ -272,7 +272,7 @@ func TestRunningClientFollowsCAsAndKeys(t *testing.T) {
 		s.send(billing, "billing.in")
 
 		s.deploy("billing", "stolen")
-		_, _, err := s.world.Admin().Block(s.ctx, "billing")
+		_, _, err := admin.New(s.world.Admin()).Block(s.ctx, "billing")
 		s.ok(err)
 		s.update("billing", true)
 		time.Sleep(5 * time.Second)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -109,7 +110,7 @@ func (t *theft) openIdentity(holder string) (*envelope.Identity, error) {
 }
 
 func (t *theft) blockService(ctx context.Context) (err error) {
-	if t.blocked, _, err = t.operator.Block(ctx, t.former.Name()); err != nil {
+	if t.blocked, _, err = admin.New(t.operator).Block(ctx, t.former.Name()); err != nil {
 		return err
 	}
 	// The block would also cover a certificate from a clock that is behind the cluster's.

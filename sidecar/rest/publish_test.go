@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
@@ -66,7 +67,7 @@ func testPublish(t *testing.T, f fixture) {
 func untitled(t *testing.T, cluster *clienttest.Cluster, owner, mailbox string) *client.Client {
 	c := cluster.Client(owner)
 	grant := client.GrantSpec{Subject: owner, Actions: "manage", Resource: mailbox}
-	if _, _, err := cluster.Admin().EnsureGrant(t.Context(), grant); err != nil {
+	if _, _, err := admin.New(cluster.Admin()).EnsureGrant(t.Context(), grant); err != nil {
 		t.Fatal(err)
 	}
 	mustCreate(t, c, mailbox)

@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -97,7 +98,7 @@ func (w *world) beginRekey() {
 
 // backUp makes a backup. restore replaces the cluster by one node with that backup, at the address of the first node.
 func (w *world) backUp() (restore func()) {
-	ctx, admin, disk := w.t.Context(), w.cluster.Admin(), onSimulatedDisk{w.t}
+	ctx, operator, disk := w.t.Context(), w.cluster.Admin(), onSimulatedDisk{w.t}
 	file, recipient, err := backup.NewKey()
 	w.check(err)
 	_, spare, err := backup.NewKey()
@@ -105,11 +106,11 @@ func (w *world) backUp() (restore func()) {
 	key, err := backup.ParseKey(strings.Split(string(file), "\n")[1])
 	w.check(err)
 	offsite := disk.TempDir()
-	setup, err := admin.InitBackups(ctx, offsite, []string{recipient, spare})
+	setup, err := admin.New(operator).InitBackups(ctx, offsite, []string{recipient, spare})
 	w.check(err)
 	signer, err := backup.ParseSigner(setup.Signer)
 	w.check(err)
-	_, err = admin.CreateBackup(ctx, client.BackupOptions{})
+	_, err = admin.New(operator).CreateBackup(ctx, client.BackupOptions{})
 	w.check(err)
 
 	return func() {
@@ -144,7 +145,7 @@ func (w *world) backUp() (restore func()) {
 		w.check(files.Remove(filepath.Join(dir, "client.key")))
 		w.check(files.Remove(filepath.Join(dir, "client.crt")))
 		w.check(local.Issue(local.CADir(tree.Dir), dir, "admin", local.Operator, 0))
-		_, err = w.cluster.Admin().OpenRestored(ctx)
+		_, err = admin.New(w.cluster.Admin()).OpenRestored(ctx)
 		w.check(err)
 	}
 }

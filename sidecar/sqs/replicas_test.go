@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/sidecar"
 	"github.com/sealmq/sealmq/test/testkit"
@@ -233,7 +234,7 @@ func TestMessagesAcrossTheEndOfAnUpgrade(t *testing.T) {
 		w.holds("jobs", 2)
 		s.fail("2", url)
 
-		w.check(w.cluster.Admin().FinishUpgrade(t.Context()))
+		w.check(admin.New(w.cluster.Admin()).FinishUpgrade(t.Context()))
 		time.Sleep(2 * time.Second)
 		w.remove(url, late[1])
 		w.holds("jobs", 0)

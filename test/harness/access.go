@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
@@ -48,7 +49,7 @@ func NewContext(cluster [16]byte, members []broker.Member, identity string) *cli
 // organisation's key. It can be repeated after a failure.
 func Grant(ctx context.Context, operator *client.Client, tree, subject, actions, resource string) error {
 	spec := client.GrantSpec{Subject: subject, Actions: actions, Resource: resource}
-	if _, _, err := operator.EnsureGrant(ctx, spec); err != nil {
+	if _, _, err := admin.New(operator).EnsureGrant(ctx, spec); err != nil {
 		return err
 	}
 	signer, err := local.OpenOrganisation(local.CADir(tree))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/test/harness"
 )
 
@@ -51,7 +52,7 @@ func (c *cluster) healthy(ctx context.Context) (client.GroupStatus, error) {
 	var status *client.Status
 	var err error
 	if !harness.Poll(func() bool {
-		status, err = c.admin.Status(ctx)
+		status, err = admin.New(c.admin).Status(ctx)
 		return err == nil && status.Health == client.HealthOK
 	}) {
 		return client.GroupStatus{}, fmt.Errorf("the cluster is not healthy: %+v, %v\n%s", status, err, c.ReadLogs())

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -146,8 +147,8 @@ func (c *cluster) members(prefix string) (flags string) {
 // returns when the backup was made.
 func (c *cluster) backUpDespiteKill(writer bool) (ended time.Time) {
 	c.t.Helper()
-	admin := c.connect("admin")
-	defer admin.Close()
+	operator := c.connect("admin")
+	defer operator.Close()
 	ctx, cancel := context.WithTimeout(c.t.Context(), 5*patience)
 	defer cancel()
 	killed, share := false, rand.Float64()*0.6-0.1 // sometimes before it has written anything
@@ -157,7 +158,7 @@ func (c *cluster) backUpDespiteKill(writer bool) (ended time.Time) {
 		}
 		victim := run.Node
 		if !writer {
-			status, err := admin.Status(ctx)
+			status, err := admin.New(operator).Status(ctx)
 			must(c.t, err)
 			victim = status.Groups[rand.N(2)*rand.N(len(status.Groups))].Leader // mostly that of the control group
 		}
@@ -168,7 +169,7 @@ func (c *cluster) backUpDespiteKill(writer bool) (ended time.Time) {
 		}
 	}
 	for full := false; !killed; full = true { // a backup may be over before it is seen
-		b, err := admin.CreateBackup(ctx, client.BackupOptions{Full: full, Rate: 4 << 20, Progress: kill})
+		b, err := admin.New(operator).CreateBackup(ctx, client.BackupOptions{Full: full, Rate: 4 << 20, Progress: kill})
 		must(c.t, err)
 		if b.Newest.Lost > 0 {
 			c.t.Errorf("backup %d lacks %d bodies", b.Newest.Number, b.Newest.Lost)

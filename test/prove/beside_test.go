@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/wire"
@@ -46,9 +47,10 @@ func TestBesideGreedyClients(t *testing.T) {
 	t.Cleanup(c.showLogsIfFailed)
 	c.start()
 	c.people("owner", "nobody", "few")
-	admin := c.connect("admin")
+	operator := c.connect("admin")
 	for _, g := range [][3]string{{"owner", "manage", "a.>"}, {"few", "stat", "*.none"}} {
-		_, _, err := admin.EnsureGrant(t.Context(), client.GrantSpec{Subject: g[0], Actions: g[1], Resource: g[2]})
+		_, _, err := admin.New(operator).EnsureGrant(t.Context(),
+			client.GrantSpec{Subject: g[0], Actions: g[1], Resource: g[2]})
 		must(t, err)
 	}
 	owner, made := c.connect("owner"), 0
@@ -197,10 +199,10 @@ func (c *cluster) silent(connections, bytes int) func() (end func() int) {
 		CAs: []string{pki.CertFile(local.CADir(c.Dir), pki.Client)},
 	})
 	must(c.t, err)
-	config, admin := credentials.Client(func(pki.Name) error { return nil }, wire.ALPN), c.connect("admin")
+	config, operator := credentials.Client(func(pki.Name) error { return nil }, wire.ALPN), c.connect("admin")
 	half := append(binary.BigEndian.AppendUint32(nil, wire.FrameBytes), make([]byte, bytes)...)
 	return func() func() int {
-		status, err := admin.Status(c.t.Context())
+		status, err := admin.New(operator).Status(c.t.Context())
 		must(c.t, err)
 		leader, err := c.Node(status.Groups[1].Leader)
 		must(c.t, err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/testkit"
@@ -136,9 +137,9 @@ func (c *cluster) people(more ...string) {
 	for name, role := range roles {
 		must(c.t, harness.CreateIdentity(c.Dir, name, role, 0))
 	}
-	admin := c.connect("admin")
+	operator := c.connect("admin")
 	spec := client.GrantSpec{Subject: "prove", Actions: "manage", Resource: "prove.>"}
-	_, _, err := admin.EnsureGrant(c.t.Context(), spec)
+	_, _, err := admin.New(operator).EnsureGrant(c.t.Context(), spec)
 	must(c.t, err)
 }
 

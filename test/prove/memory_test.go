@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 )
 
 var waiting = flag.Int("waiting", 100, "MiB of messages that wait while the memory of nodes is looked at")
@@ -80,9 +81,9 @@ func TestMemoryIsBounded(t *testing.T) {
 // caughtUp returns when a node has applied everything that is committed.
 func (c *cluster) caughtUp(node string) {
 	c.t.Helper()
-	admin := c.connect("admin")
+	operator := c.connect("admin")
 	for until := time.Now().Add(5 * readyWithin); ; time.Sleep(100 * time.Millisecond) {
-		s, err := admin.Status(c.t.Context())
+		s, err := admin.New(operator).Status(c.t.Context())
 		if err == nil &&
 			!slices.ContainsFunc(s.Groups, func(g client.GroupStatus) bool { return g.Applied[node] < g.Commit }) {
 			return

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
 )
 
@@ -152,7 +153,7 @@ func (w *ward) checkStaysAway() {
 func (w *ward) awaitHealth() {
 	w.t.Helper()
 	w.await("a healthy cluster", 2*readyWithin, func() bool {
-		s, err := w.operator.Status(w.t.Context())
+		s, err := admin.New(w.operator).Status(w.t.Context())
 		return err == nil && s.Health == client.HealthOK
 	})
 }

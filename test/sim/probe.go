@@ -114,7 +114,7 @@ func (p *probe) pass(ctx context.Context, mailbox string, size int) error {
 func (p *probe) progress(ctx context.Context) error {
 	err := retry(ctx, func() error {
 		spec := client.GrantSpec{Subject: probeName, Actions: "stat", Resource: fmt.Sprint(probeName, ".", p.number())}
-		_, _, err := p.world.Admin().EnsureGrant(ctx, spec)
+		_, _, err := admin.New(p.world.Admin()).EnsureGrant(ctx, spec)
 		return err
 	})
 	if err != nil {

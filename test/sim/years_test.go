@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
@@ -262,7 +263,7 @@ func (y *years) measure() {
 		historyKiB = 128
 	)
 	w, ctx := y.world, y.world.Context()
-	status, err := w.Admin().Backups(ctx)
+	status, err := admin.New(w.Admin()).Backups(ctx)
 	if err != nil {
 		w.Failf("backup status: %v", err)
 		return

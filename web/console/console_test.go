@@ -50,7 +50,7 @@ func startShop(t *testing.T) *testCluster {
 // members, so that only the test's own requests add events.
 func (c *testCluster) auditHead() uint64 {
 	for deadline := time.Now().Add(5 * time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
-		log, err := c.admin.AuditLog(c.t.Context(), 0, time.Time{})
+		log, err := admin.New(c.admin).AuditLog(c.t.Context(), 0, time.Time{})
 		check(c.t, err)
 		if slices.ContainsFunc(log.Events, func(e client.AuditEvent) bool { return e.Act == "members" }) {
 			return log.Last
@@ -69,7 +69,8 @@ type example struct {
 
 // examples has every action, in an order in which each succeeds on the cluster of startShop.
 func examples(t *testing.T, c *testCluster) []example {
-	g, _, err := c.admin.EnsureGrant(t.Context(), client.GrantSpec{Subject: "old", Actions: "send", Resource: "shop"})
+	g, _, err := admin.New(c.admin).EnsureGrant(t.Context(),
+		client.GrantSpec{Subject: "old", Actions: "send", Resource: "shop"})
 	check(t, err)
 	all := []example{
 		{"requeue", "mailbox=shop&seq=1", false, false, "dead requeue shop 1", "Requeued 1 message."},
@@ -132,7 +133,7 @@ func TestActions(t *testing.T) {
 			t.Errorf("%s has changed something before it was confirmed", e.action)
 		}
 		s.act(e.action, confirmed, "<code>sealmq "+e.command+"</code>", e.shows)
-		log, err := c.admin.AuditLog(t.Context(), head, time.Time{})
+		log, err := admin.New(c.admin).AuditLog(t.Context(), head, time.Time{})
 		check(t, err)
 		if !slices.ContainsFunc(log.Events, func(e client.AuditEvent) bool { return e.By == ann.Name }) {
 			t.Errorf("%s has left no audit event", e.action)
@@ -247,9 +248,9 @@ func TestBackupOutlivesItsRequestAndCanBeStopped(t *testing.T) {
 		check(t, err)
 		recipients = append(recipients, key.Recipient().String())
 	}
-	_, err := c.admin.InitBackups(ctx, t.TempDir(), recipients)
+	_, err := admin.New(c.admin).InitBackups(ctx, t.TempDir(), recipients)
 	check(t, err)
-	_, err = c.admin.ScheduleBackups(ctx, client.BackupSchedule{Rate: 10_000})
+	_, err = admin.New(c.admin).ScheduleBackups(ctx, client.BackupSchedule{Rate: 10_000})
 	check(t, err)
 	for range 4 { // seven minutes at that rate
 		_, err = c.shop.Send(ctx, "shop", make([]byte, 1<<20))
@@ -291,7 +292,8 @@ func TestPaging(t *testing.T) {
 	_, err := c.shop.CreateMailboxes(ctx, append(names, "b.1.last"))
 	check(t, err)
 	for i := range pageSize + 5 {
-		_, _, err := c.admin.EnsureGrant(ctx, client.GrantSpec{Subject: "g", Actions: "stat", Resource: names[i]})
+		_, _, err := admin.New(c.admin).EnsureGrant(ctx,
+			client.GrantSpec{Subject: "g", Actions: "stat", Resource: names[i]})
 		check(t, err)
 		_, err = c.shop.Send(ctx, "shop", nil, client.After(time.Hour))
 		check(t, err)

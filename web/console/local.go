@@ -144,7 +144,7 @@ func roleOf(ctx context.Context, c *client.Client) Role {
 	if strings.HasPrefix(c.Principal(), fail.ViewerPrefix) {
 		return Viewer
 	}
-	status, err := c.Status(ctx)
+	status, err := admin.New(c).Status(ctx)
 	if errors.Is(err, client.CodePermissionDenied) {
 		return service
 	}

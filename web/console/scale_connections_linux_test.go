@@ -43,7 +43,7 @@ func (c *testCluster) connectReceivers() {
 		Key: filepath.Join(dir, "client.key"), CAs: []string{pki.CertFile(local.CADir(c.Dir), pki.Client)}})
 	check(c.t, err)
 	config := credentials.Client(func(pki.Name) error { return nil }, wire.ALPN)
-	status, err := c.admin.Status(ctx)
+	status, err := admin.New(c.admin).Status(ctx)
 	check(c.t, err)
 	addresses := map[string]string{}
 	for _, n := range c.Nodes {

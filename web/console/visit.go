@@ -75,7 +75,7 @@ func (v *visit) end() {
 }
 
 // status asks the nodes, which answer even without a quorum.
-func (v *visit) status() (*client.Status, error) { return v.Client.Status(v.ctx) }
+func (v *visit) status() (*client.Status, error) { return admin.New(v.Client).Status(v.ctx) }
 
 // hasLeaders reports whether requests can be expected to get an answer.
 func hasLeaders(s *client.Status) bool {

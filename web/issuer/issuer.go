@@ -131,7 +131,7 @@ func (i *Issuer) LearnNodes(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	old := i.link.Load()
-	status, err := old.own.Status(ctx)
+	status, err := admin.New(old.own).Status(ctx)
 	if err != nil || len(status.Nodes) == 0 {
 		return err
 	}

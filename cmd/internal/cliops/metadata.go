@@ -50,7 +50,7 @@ func withMailboxGrants(ctx context.Context, c *client.Client, name string, found
 		return found, nil
 	}
 	hasName := func(pattern string) bool { return strings.Contains("."+pattern+".", "."+name+".") }
-	for g, err := range c.Grants(ctx, client.GrantFilter{}) {
+	for g, err := range admin.New(c).Grants(ctx, client.GrantFilter{}) {
 		if err != nil {
 			return nil, err
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/manage/api"
@@ -38,7 +39,7 @@ func (r *RollingRestart) choose(ctx context.Context, named []string) (chosen []s
 	}
 	ctx, cancel := r.RequestContext(ctx)
 	defer cancel()
-	status, err := r.client.Status(ctx)
+	status, err := admin.New(r.client).Status(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +70,7 @@ func (r *RollingRestart) rehearse(ctx context.Context, chosen []string) error {
 	}
 	for _, node := range chosen {
 		request, cancel := r.RequestContext(ctx)
-		start, err := r.client.RehearseRestart(request, node)
+		start, err := admin.New(r.client).RehearseRestart(request, node)
 		if cancel(); err != nil {
 			return aboutNode(node, err)
 		}
@@ -117,7 +118,7 @@ func (r *RollingRestart) restart(ctx context.Context, item *api.RestartItem) err
 	node, before := item.Node, r.starts[item.Node]
 	r.Say("restarting %s", node)
 	request, cancel := r.RequestContext(ctx)
-	err := r.client.RestartNode(request, before)
+	err := admin.New(r.client).RestartNode(request, before)
 	if cancel(); err != nil && fail.Explain(err).Exit != fail.ExitUnknown { // what follows shows whether it has
 		return aboutNode(node, err)
 	}
@@ -157,7 +158,7 @@ func (r *RollingRestart) await(ctx context.Context, node string, limit time.Dura
 ) (client.NodeStart, error) {
 	for until := time.Now().Add(limit); ; time.Sleep(restartLook) {
 		request, cancel := r.RequestContext(ctx)
-		start, err := r.client.CheckNode(request, node)
+		start, err := admin.New(r.client).CheckNode(request, node)
 		if cancel(); err == nil && start.ID == over {
 			err = errors.New("the node has not restarted")
 		}

@@ -93,14 +93,14 @@ func ApplySetup(d *api.Setup, c *local.Cluster) error {
 // ListRights returns all grants, blocks, address rules and accounts of a cluster.
 func ListRights(ctx context.Context, c *client.Client) (api.Rights, error) {
 	d := api.Rights{Grants: []api.Grant{}, Blocks: []api.BlockItem{}}
-	grants, err := client.Collect(c.Grants(ctx, client.GrantFilter{}))
+	grants, err := client.Collect(admin.New(c).Grants(ctx, client.GrantFilter{}))
 	if err != nil {
 		return d, err
 	}
 	for _, g := range grants {
 		d.Grants = append(d.Grants, api.GrantOf("", g))
 	}
-	blocks, err := client.Collect(c.Blocks(ctx))
+	blocks, err := client.Collect(admin.New(c).Blocks(ctx))
 	if d.Blocks = api.BlocksOf(blocks); err != nil {
 		return d, err
 	}
@@ -124,7 +124,7 @@ func LeftToSetUp(ctx context.Context, c *client.Client, b *client.Backups) ([]ap
 	if len(b.ToDo) == 0 {
 		return left, nil
 	}
-	s, err := c.Status(ctx)
+	s, err := admin.New(c).Status(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -16,7 +17,7 @@ func TestWaitingMailKeepsManifestsShort(t *testing.T) {
 		const backups = 40
 		s := NewSite(t, 1, 1)
 		s.Create("box")
-		Try(s.Admin.ScheduleBackups(t.Context(), client.BackupSchedule{Every: time.Second})).In(t)
+		Try(admin.New(s.Admin).ScheduleBackups(t.Context(), client.BackupSchedule{Every: time.Second})).In(t)
 		for i := range backups {
 			s.Send("box", i, i+1, 1000)
 			time.Sleep(1200 * time.Millisecond)
@@ -37,12 +38,14 @@ func TestScheduleOutlastsPrunesAndTheLossOfEachNode(t *testing.T) {
 		s.Create("waiting")
 		store := Try(destination.Open(s.Offsite)).In(t)
 		defer store.Close()
-		Try(s.Admin.ScheduleBackups(ctx, client.BackupSchedule{Every: time.Second})).In(t)
+		Try(admin.New(s.Admin).ScheduleBackups(ctx, client.BackupSchedule{Every: time.Second})).In(t)
 		for i, node := range s.Up() {
 			s.Kill(node)
 			s.Send("waiting", i, i+1, 1000)
-			wanted := Try(s.Admin.Backups(ctx)).In(t).Newest.Number + 3
-			Eventually(t, "backups", func() bool { return Try(s.Admin.Backups(ctx)).In(t).Newest.Number >= wanted })
+			wanted := Try(admin.New(s.Admin).Backups(ctx)).In(t).Newest.Number + 3
+			Eventually(t, "backups", func() bool {
+				return Try(admin.New(s.Admin).Backups(ctx)).In(t).Newest.Number >= wanted
+			})
 			listed := Try(backup.Find(ctx, store, s.Signer)).In(t)
 			Check(t, s.Start(node))
 			time.Sleep(2 * time.Second)
@@ -50,8 +53,10 @@ func TestScheduleOutlastsPrunesAndTheLossOfEachNode(t *testing.T) {
 				t.Error("nothing was pruned")
 			}
 		}
-		Try(s.Admin.ScheduleBackups(ctx, client.BackupSchedule{})).In(t)
-		Eventually(t, "the last backup", func() bool { return Try(s.Admin.Backups(ctx)).In(t).Run.Node == "" })
+		Try(admin.New(s.Admin).ScheduleBackups(ctx, client.BackupSchedule{})).In(t)
+		Eventually(t, "the last backup", func() bool {
+			return Try(admin.New(s.Admin).Backups(ctx)).In(t).Run.Node == ""
+		})
 		s.WantExactWithJob()
 	})
 }
@@ -71,8 +76,8 @@ func TestScheduleChecksAnIncompleteCopyAtOnce(t *testing.T) {
 				Check(t, to.Put(ctx, o.Name, Try(from.Get(ctx, o.Name, o.Size)).In(t), time.Time{}))
 			}
 		}
-		Try(s.Admin.InitBackups(ctx, s.Offsite, nil)).In(t)
-		Try(s.Admin.ScheduleBackups(ctx, client.BackupSchedule{Every: time.Second})).In(t)
+		Try(admin.New(s.Admin).InitBackups(ctx, s.Offsite, nil)).In(t)
+		Try(admin.New(s.Admin).ScheduleBackups(ctx, client.BackupSchedule{Every: time.Second})).In(t)
 		time.Sleep(3 * time.Second)
 		next, _ := s.Lose()
 		next.Has("box", 0, 3)

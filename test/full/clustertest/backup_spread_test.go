@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/manage/local"
@@ -106,7 +107,8 @@ func testBackupOfSpreadGroups(t *testing.T) {
 	}
 	time.AfterFunc(2*time.Second, func() { busy.Store(false) })
 	Check(t, goOn())
-	if second := Try(f.Admin.Backups(ctx)).In(t).Newest; second.Shipped > first.Shipped/10 || second.Lost > 0 {
+	second := Try(admin.New(f.Admin).Backups(ctx)).In(t).Newest
+	if second.Shipped > first.Shipped/10 || second.Lost > 0 {
 		t.Errorf("after %+v comes %+v", first, second)
 	}
 	if strings.Contains(f.Logs.String(), "backup attempt failed") {
@@ -213,7 +215,7 @@ func testBackupWhenItsSourcesFail(t *testing.T) {
 	batch.AddMailbox(&storage.Mailbox{Number: 1 << 40, Name: "odd row"})
 	at, _, millis, err := stores.Applied(group)
 	Check(t, errors.Join(err, batch.Commit(&storage.Marks{Applied: at, TimeMillis: millis}, nil), batch.Close()))
-	isWhole(Try(f.Admin.CreateBackup(ctx, client.BackupOptions{})).Err)
+	isWhole(Try(admin.New(f.Admin).CreateBackup(ctx, client.BackupOptions{})).Err)
 	f.hasLogged("no other node confirmed that it has the same state as node %s", source)
 	Eventually(t, "the end of the faulty node", func() (ended bool) {
 		_, ended = f.ended.LoadAndDelete(source)

@@ -77,7 +77,7 @@ func testNoBackupWithoutAWitness(t *testing.T) {
 	s.Create("box")
 	s.BackUp()
 	s.Node("n2").AddOddRow(t.Fatal)
-	_, err := s.Admin.CreateBackup(t.Context(), client.BackupOptions{})
+	_, err := admin.New(s.Admin).CreateBackup(t.Context(), client.BackupOptions{})
 	if err == nil || !strings.Contains(err.Error(), "no other node confirmed") || s.Newest().Backup.List.Number != 1 {
 		t.Errorf("nodes differ: %v", err)
 	}
@@ -93,15 +93,15 @@ func testDestinationThatStallsOrFails(t *testing.T) {
 	})
 	s.Create("box")
 	_, goOn := s.Stalled()
-	Try(s.Admin.CancelBackup(t.Context())).In(t)
+	Try(admin.New(s.Admin).CancelBackup(t.Context())).In(t)
 	if err := goOn(); err == nil || !strings.Contains(err.Error(), "cancelled") {
 		t.Errorf("cancelled: %v", err)
 	}
 
 	fail := func(context.Context, string, string) error { return errors.New("no space\nleft") }
 	s.OnPut.Store(&fail)
-	if err := Try(s.Admin.CreateBackup(t.Context(), client.BackupOptions{})).Err; err == nil ||
-		!strings.Contains(Try(s.Admin.Status(t.Context())).In(t).Backups.Failure, "no space left") {
+	if err := Try(admin.New(s.Admin).CreateBackup(t.Context(), client.BackupOptions{})).Err; err == nil ||
+		!strings.Contains(Try(admin.New(s.Admin).Status(t.Context())).In(t).Backups.Failure, "no space left") {
 		t.Errorf("a full destination: %v", err)
 	}
 	s.Finds("backup_failing .*no space left.* -> find the cause with sealmq backup status")
@@ -125,7 +125,7 @@ func testBackupKeepsToItsRate(t *testing.T) {
 	s.Create("box")
 	s.Send("box", 0, 30, 10_000)
 	began, total := time.Now(), int64(0)
-	Try(s.Admin.CreateBackup(t.Context(), client.BackupOptions{
+	Try(admin.New(s.Admin).CreateBackup(t.Context(), client.BackupOptions{
 		Rate: 100_000, Progress: func(r client.BackupRun) { total = max(total, r.Total) },
 	})).In(t)
 	if took := time.Since(began); took < 2500*time.Millisecond || total < 300_000 {
@@ -139,7 +139,7 @@ func testDestinationLearnsNothing(t *testing.T) {
 	s, ctx := NewSite(t, 1, 1), t.Context()
 	box := Try(s.Owner.CreateMailbox(ctx, "canary.mailbox")).In(t)
 	Try(s.Owner.Send(ctx, box.Name, []byte("canary in a body"))).In(t)
-	_, _, err := s.Admin.Block(ctx, "canary-blocked")
+	_, _, err := admin.New(s.Admin).Block(ctx, "canary-blocked")
 	Check(t, err)
 	s.BackUp()
 	rows := s.Node("n1").Mail(1).Rows()
@@ -171,10 +171,12 @@ func testDestinationLearnsNothing(t *testing.T) {
 		}))
 	}
 
-	_, _, err = s.Admin.EnsureGrant(ctx, client.GrantSpec{Subject: "deputy", Actions: "admin,stat", Resource: ">"})
+	_, _, err = admin.New(s.Admin).EnsureGrant(ctx,
+		client.GrantSpec{Subject: "deputy", Actions: "admin,stat", Resource: ">"})
 	Check(t, err)
 	deputy := s.Connect("deputy", local.Service)
-	if Try(deputy.CancelBackup(ctx)).Err == nil || Try(deputy.Backups(ctx)).In(t).Destination != "" {
+	if Try(admin.New(deputy).CancelBackup(ctx)).Err == nil ||
+		Try(admin.New(deputy).Backups(ctx)).In(t).Destination != "" {
 		t.Error("a service may look after backups")
 	}
 }
@@ -187,9 +189,9 @@ func testBackupRepairsDamageThatIsReportedDuringARun(t *testing.T) {
 	s, ctx := NewSite(t, 1, 1), t.Context()
 	s.Create("box")
 	s.Send("box", 0, 10, 1000)
-	_, _, err := s.Admin.Block(ctx, "thief")
+	_, _, err := admin.New(s.Admin).Block(ctx, "thief")
 	Check(t, err)
-	Try(s.Admin.NoteVerified(ctx, s.BackUp())).In(t)
+	Try(admin.New(s.Admin).NoteVerified(ctx, s.BackUp())).In(t)
 	var names []string
 	for _, pattern := range []string{"ledger/*", "run/*/bodies-*"} {
 		path := Try(files.Glob(filepath.Join(s.Offsite, "*/*", pattern))).In(t)[0]
@@ -264,7 +266,7 @@ func testBackupInitTestsEveryNode(t *testing.T) {
 	recipients := s.Node("n1").Control().Backups().Recipients
 	for _, why := range []string{"cannot read the file that this node wrote", "cannot see a file"} {
 		to := TempDir(t)
-		_, err := s.Admin.InitBackups(t.Context(), to, recipients)
+		_, err := admin.New(s.Admin).InitBackups(t.Context(), to, recipients)
 		if err == nil || !strings.Contains(err.Error(), follower+" fails") || !strings.Contains(err.Error(), why) {
 			t.Errorf("%s %s: %v", follower, why, err)
 		}
@@ -273,10 +275,10 @@ func testBackupInitTestsEveryNode(t *testing.T) {
 		}
 		reads.Store(true)
 	}
-	if b := Try(s.Admin.Backups(t.Context())).In(t); b.Destination != s.Offsite {
+	if b := Try(admin.New(s.Admin).Backups(t.Context())).In(t); b.Destination != s.Offsite {
 		t.Errorf("the destination is %s", b.Destination)
 	}
-	if Try(s.Admin.InitBackups(t.Context(), s.Offsite, recipients)).Err == nil {
+	if Try(admin.New(s.Admin).InitBackups(t.Context(), s.Offsite, recipients)).Err == nil {
 		t.Error("the present destination passes")
 	}
 	s.Finds("destination_unusable " + follower)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
@@ -32,7 +33,7 @@ func testClientsFollowTheNodes(t *testing.T) {
 	f.add("n4", "n5", "n6")
 	f.remove("n2")
 	f.remove("n3")
-	c.Status(t.Context()) // the owner may not read the status, but the client asks for the nodes first
+	admin.New(c).Status(t.Context()) // the owner may not read the status, but the client asks for the nodes first
 	f.remove("n1")
 	f.reaches("n4 n5 n6")
 	Try(c.Send(t.Context(), "load.more", nil)).In(t)

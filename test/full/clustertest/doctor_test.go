@@ -38,7 +38,7 @@ func testDoctorOddNode(t *testing.T) {
 	if n := strings.Count(p.Logs.String(), "at=n1 node=n3 keys=journal.grace\n"); n != 1 {
 		t.Errorf("the log of n1 names node and key %d times", n)
 	}
-	_, _, err := p.Admin.Block(t.Context(), "eve")
+	_, _, err := admin.New(p.Admin).Block(t.Context(), "eve")
 	Check(t, err)
 	p.Finds("principal_blocked eve.*operator/admin")
 
@@ -247,7 +247,7 @@ func testDoctorDiskThatHangs(t *testing.T) {
 		p.Probes(hung, "/readyz?for=connections", 503, "disk")
 		other := slices.DeleteFunc([]string{"n1", "n2", "n3"}, func(n string) bool { return n == hung })[0]
 		Eventually(t, "a restart to be refused", func() bool {
-			_, err := p.Admin.CheckNode(t.Context(), other)
+			_, err := admin.New(p.Admin).CheckNode(t.Context(), other)
 			return err != nil && strings.Contains(err.Error(), "the disk of node "+hung+" is stalled")
 		})
 	}()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -108,7 +109,7 @@ func testSharedBodyOutlivesRelocationAndSweep(t *testing.T) {
 	})
 	s.Takes("b", bodies...)
 	Check(t, s.Owner.DeleteMailbox(t.Context(), "c"))
-	Try(s.Admin.EraseMailbox(t.Context(), "e")).In(t)
+	Try(admin.New(s.Admin).EraseMailbox(t.Context(), "e")).In(t)
 	Check(t, s.Node("n1").Sweep(t.Context()))
 	s.Node("n1").FlushStores(t)
 	s.Kill()
@@ -171,8 +172,8 @@ func testSharedBodyOutlivesBackupAndExport(t *testing.T) {
 	s.RelocateAll()
 	time.Sleep(30 * time.Second) // The idle node empties its caches.
 	Check(t, goOn())
-	Try(s.Admin.EraseMailbox(ctx, "erased")).In(t)
-	Eventually(t, "the ledger", func() bool { return Try(s.Admin.Backups(ctx)).In(t).LedgerShipped == 1 })
+	Try(admin.New(s.Admin).EraseMailbox(ctx, "erased")).In(t)
+	Eventually(t, "the ledger", func() bool { return Try(admin.New(s.Admin).Backups(ctx)).In(t).LedgerShipped == 1 })
 	size := int64(0)
 	Check(t, files.WalkDir(s.Offsite, func(_ string, e fs.DirEntry, err error) error {
 		if err == nil && !e.IsDir() {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
@@ -69,7 +70,7 @@ func testImportAtLevel3(t *testing.T) {
 	expiring.Load(first).In(t)
 	expiring.Load(second).Fails(t, client.CodeUnsupported)
 
-	Check(t, s.Admin.FinishUpgrade(t.Context()))
+	Check(t, admin.New(s.Admin).FinishUpgrade(t.Context()))
 	short.Load(long).In(t)
 	short.Drain(one)
 	Try(s.Owner.DiscardUploads(t.Context(), "expiring", expiring.Uploads()[0].Seq)).In(t)

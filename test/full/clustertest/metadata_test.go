@@ -39,7 +39,7 @@ func tablesWith(s *Site, text string) map[byte]bool {
 // useEverything makes a service use every feature that leaves a row. Add new features here.
 func useEverything(s *Site, name string) *client.Client {
 	t, ctx, operator := s.T, s.T.Context(), admin.New(s.Admin)
-	Try(First(s.Admin.Block(ctx, name))).In(t)
+	Try(First(admin.New(s.Admin).Block(ctx, name))).In(t)
 	time.Sleep(2 * time.Second)
 	AddGrant(ctx, s.Admin, name, "admin,send", ">").In(t)
 	Check(t, operator.SetQuota(ctx, name, 1<<30))
@@ -48,7 +48,7 @@ func useEverything(s *Site, name string) *client.Client {
 	}
 	c := s.Connect(name, local.Service)
 	AddGrant(ctx, c, "friend", "send", "own").In(t)
-	Try(First(c.Block(ctx, "enemy"))).In(t)
+	Try(First(admin.New(c).Block(ctx, "enemy"))).In(t)
 	Check(t, operator.PutStatements(ctx, [][]byte{SignedTitle(name, "own")}))
 	Check(t, operator.WithdrawTitles(ctx, [][]byte{SignedTitle(name, "former")}))
 	Check(t, operator.RevokeKeys(ctx, wire.KeyRevoke{Subject: name, IdentityKeys: [][32]byte{{1}}}))
@@ -91,7 +91,7 @@ func testMetadataShowMissesNoTable(t *testing.T) {
 	d.Enrol("a-long-person", admin.Operator)
 	person := s.ConnectAs(d.CertificateOf("a-long-person")).In(t)
 	Try(admin.New(person).AddAccount(ctx, "friend", admin.Viewer)).In(t)
-	Try(person.EraseMailbox(ctx, "plain")).In(t)
+	Try(admin.New(person).EraseMailbox(ctx, "plain")).In(t)
 
 	documented, numbers, seen := DocumentedTables(t), StorageTables(t), map[string]bool{}
 	for _, outsideState := range []string{"Secret", "Body", "Relocation", "Format", "KeyedHash", "Missing", "Absent"} {

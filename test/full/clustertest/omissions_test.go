@@ -23,7 +23,7 @@ import (
 // eraseAndShip erases a mailbox, and waits until the destination has the ledger's entry.
 func eraseAndShip(s *Site, mailbox string) {
 	before := len(s.Newest().Ledger)
-	Try(s.Admin.EraseMailbox(s.T.Context(), mailbox)).In(s.T)
+	Try(admin.New(s.Admin).EraseMailbox(s.T.Context(), mailbox)).In(s.T)
 	Eventually(s.T, "the entry", func() bool { return len(s.Newest().Ledger) > before })
 }
 
@@ -59,7 +59,7 @@ func testOmittedEntriesStayOmitted(t *testing.T) {
 			t.Fatalf("restored %+v with %d blocks", got.Mailboxes, len(got.Blocks))
 		}
 		s.Open("n1")
-		s.Signer = Try(backup.ParseSigner(Try(s.Admin.InitBackups(ctx, s.Offsite, nil)).In(t).Signer)).In(t)
+		s.Signer = Try(backup.ParseSigner(Try(admin.New(s.Admin).InitBackups(ctx, s.Offsite, nil)).In(t).Signer)).In(t)
 		s.BackUp()
 		s.Has("kept", 0, 3)
 	}

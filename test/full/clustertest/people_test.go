@@ -55,7 +55,7 @@ func testPersonActsUnderTheirName(t *testing.T) {
 
 	Check(t, operator.SetRole(ctx, "ann", admin.Viewer)) // Her connection is open.
 	AddGrant(ctx, ann, "a", "send", ">").Fails(t, client.CodePermissionDenied)
-	Try(ann.AuditLog(ctx, 0, time.Time{})).In(t)
+	Try(admin.New(ann).AuditLog(ctx, 0, time.Time{})).In(t)
 
 	Try(operator.AddAccount(ctx, "late", admin.Viewer)).In(t)
 	s.Outwait(machine.InvitationMillis * time.Millisecond)
@@ -106,7 +106,7 @@ func testRestoreDoesNotBringAccessBack(t *testing.T) {
 		d.StoreAccount("replaced", wire.EventCredentialReplace, "later"),
 		d.StoreAccount("invited", wire.EventEnrol, "later"),
 	))
-	Eventually(t, "the ledger", func() bool { return Try(s.Admin.Backups(ctx)).In(t).LedgerShipped == 10 })
+	Eventually(t, "the ledger", func() bool { return Try(admin.New(s.Admin).Backups(ctx)).In(t).LedgerShipped == 10 })
 
 	s.Kill()
 	next, _ := s.Restore(s.RestoreOptions(1))

@@ -26,7 +26,8 @@ type laggingSurvivor struct {
 func newLaggingSurvivor(t *testing.T) laggingSurvivor {
 	ctx, s := t.Context(), laggingSurvivor{Site: NewSite(t, 3, 2)}
 	s.thief = s.Connect("thief", local.Service)
-	_, _, err := s.Admin.EnsureGrant(ctx, client.GrantSpec{Subject: "thief", Actions: "send", Resource: "kept"})
+	_, _, err := admin.New(s.Admin).EnsureGrant(ctx,
+		client.GrantSpec{Subject: "thief", Actions: "send", Resource: "kept"})
 	Check(t, err)
 	s.Create("erased", "kept")
 	s.Send("erased", 0, 3, 0)
@@ -35,13 +36,13 @@ func newLaggingSurvivor(t *testing.T) laggingSurvivor {
 	time.Sleep(time.Second)
 	Check(t, s.Stop("n3"))
 
-	Try(s.Admin.EraseMailbox(ctx, "erased")).In(t)
-	_, _, err = s.Admin.Block(ctx, "thief")
+	Try(admin.New(s.Admin).EraseMailbox(ctx, "erased")).In(t)
+	_, _, err = admin.New(s.Admin).Block(ctx, "thief")
 	Check(t, err)
 	Try(s.Owner.SetMailbox(ctx, "kept", client.AuditSetting(true))).In(t)
 	s.addRange("10.1.0.0/16")
 	s.addRange("10.2.0.0/16")
-	Eventually(t, "the ledger", func() bool { return Try(s.Admin.Backups(ctx)).In(t).LedgerShipped >= 5 })
+	Eventually(t, "the ledger", func() bool { return Try(admin.New(s.Admin).Backups(ctx)).In(t).LedgerShipped >= 5 })
 	s.Kill("n1", "n2")
 	return s
 }
@@ -113,15 +114,17 @@ func TestRecoverProceedsWithoutTheLedger(t *testing.T) {
 		s.recoverAndStart()
 		s.Send("erased", 3, 4, 0)
 		s.addRange("10.3.0.0/16") // The lost rule must not replace this one.
-		_, _, err := s.Admin.Block(t.Context(), "thief")
+		_, _, err := admin.New(s.Admin).Block(t.Context(), "thief")
 		Check(t, err)
 		s.Kill("n3")
 		Check(t, s.Start("n3"))
 		s.Finds("ledger_unapplied")
 		Check(t, files.Rename(s.Offsite+".away", s.Offsite))
-		Eventually(t, "a replay", func() bool { return Try(s.Admin.Backups(t.Context())).In(t).LedgerUnapplied == "" })
+		Eventually(t, "a replay", func() bool {
+			return Try(admin.New(s.Admin).Backups(t.Context())).In(t).LedgerUnapplied == ""
+		})
 		s.wantLedgerApplied(1)
-		Try(s.Admin.Unblock(t.Context(), "thief")).In(t)
+		Try(admin.New(s.Admin).Unblock(t.Context(), "thief")).In(t)
 		s.BackUp()
 		if r := Try(local.Rehearse(t.Context(), TempDir(t), s.Newest())).In(t); len(r.Blocks) > 0 {
 			t.Error("a restore brings the lost block back, which the operator has repeated and lifted")

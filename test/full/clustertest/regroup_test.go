@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -17,7 +18,8 @@ import (
 
 // resumeBackups gives a restored site the destination and the recipients of the former one.
 func resumeBackups(s *Site) {
-	s.Signer = Try(backup.ParseSigner(Try(s.Admin.InitBackups(s.T.Context(), s.Offsite, nil)).In(s.T).Signer)).In(s.T)
+	backups := Try(admin.New(s.Admin).InitBackups(s.T.Context(), s.Offsite, nil)).In(s.T)
+	s.Signer = Try(backup.ParseSigner(backups.Signer)).In(s.T)
 }
 
 func mailboxNames(s *Site) (names []string) {
@@ -172,9 +174,9 @@ func testErasuresHoldAcrossNumbersOfGroups(t *testing.T) {
 	early, late, newer := NameInGroup("early", 6, 6), NameInGroup("late", 5, 6), NameInGroup("newer", 3, 6)
 	kept := NameInGroup("kept", 1, 6)
 	erase := func(s *Site, name string) {
-		Try(s.Admin.EraseMailbox(ctx, name)).In(t)
+		Try(admin.New(s.Admin).EraseMailbox(ctx, name)).In(t)
 		Eventually(t, "the ledger", func() bool {
-			b := Try(s.Admin.Backups(ctx)).In(t)
+			b := Try(admin.New(s.Admin).Backups(ctx)).In(t)
 			return b.LedgerShipped == b.LedgerEntries
 		})
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/ops"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
@@ -32,7 +33,7 @@ func testLostGroupCostsNoOtherMail(t *testing.T, quorum bool) {
 		return Try(f.ops.CreatePartialBackup(ctx, []int{group}, client.BackupOptions{}))
 	}
 	whole := f.BackUp()
-	Try(f.Admin.EraseMailbox(ctx, erased[gone-1])).In(t)
+	Try(admin.New(f.Admin).EraseMailbox(ctx, erased[gone-1])).In(t)
 	Try(f.Owner.SetMailbox(ctx, boxes[gone-1], client.AuditSetting(true))).In(t)
 	for _, box := range boxes {
 		f.Send(box, 3, 6, 100)
@@ -57,7 +58,7 @@ func testLostGroupCostsNoOtherMail(t *testing.T, quorum bool) {
 	if _, err := ops.ExplainMailbox(ctx, f.Admin, boxes[gone-1]); err == nil {
 		t.Error("a mailbox of the lost group was explained")
 	}
-	if _, err := f.Admin.CreateBackup(ctx, client.BackupOptions{}); err == nil {
+	if _, err := admin.New(f.Admin).CreateBackup(ctx, client.BackupOptions{}); err == nil {
 		t.Fatal("an ordinary backup has left out a group")
 	}
 	backUp(gone).In(t)
@@ -96,7 +97,9 @@ func testRestoreKeepsAccessRecordsOn(t *testing.T) {
 	set("on", true, true)
 	set("again", true)
 	set("undone", true, false)
-	Eventually(t, "the ledger", func() bool { return Try(s.Admin.Backups(t.Context())).In(t).LedgerShipped == 8 })
+	Eventually(t, "the ledger", func() bool {
+		return Try(admin.New(s.Admin).Backups(t.Context())).In(t).LedgerShipped == 8
+	})
 	next, _ := s.Lose()
 	for mailbox, want := range map[string]bool{"on": true, "again": true, "ended": false, "undone": false} {
 		settings := Try(next.Owner.ShowMailbox(t.Context(), mailbox)).In(t).Settings

@@ -26,19 +26,21 @@ func testRestoreUndoesNoErasureBlockOrRemoval(t *testing.T) {
 	s, ctx := NewSite(t, 1, 2), t.Context()
 	s.Create("erased", "deleted")
 	erased := Try(s.Owner.ShowMailbox(ctx, "erased")).In(t)
-	grant, _, err := s.Admin.EnsureGrant(ctx, client.GrantSpec{Subject: "eve", Actions: "send", Resource: ">"})
+	grant, _, err := admin.New(s.Admin).EnsureGrant(ctx,
+		client.GrantSpec{Subject: "eve", Actions: "send", Resource: ">"})
 	Check(t, err)
-	_, _, err = s.Admin.Block(ctx, "pardoned")
-	Check(t, errors.Join(err, Try(s.Admin.Unblock(ctx, "pardoned")).Err))
+	_, _, err = admin.New(s.Admin).Block(ctx, "pardoned")
+	Check(t, errors.Join(err, Try(admin.New(s.Admin).Unblock(ctx, "pardoned")).Err))
 	s.BackUp()
-	_, _, err = s.Admin.Block(ctx, "eve")
-	Check(t, errors.Join(err, Try(s.Admin.RemoveGrant(ctx, grant.ID)).Err, s.Owner.DeleteMailbox(ctx, "deleted"),
-		Try(s.Admin.EraseMailbox(ctx, "erased")).Err))
-	Eventually(t, "the ledger", func() bool { return Try(s.Admin.Backups(ctx)).In(t).LedgerShipped == 4 })
+	_, _, err = admin.New(s.Admin).Block(ctx, "eve")
+	Check(t, errors.Join(err, Try(admin.New(s.Admin).RemoveGrant(ctx, grant.ID)).Err,
+		s.Owner.DeleteMailbox(ctx, "deleted"),
+		Try(admin.New(s.Admin).EraseMailbox(ctx, "erased")).Err))
+	Eventually(t, "the ledger", func() bool { return Try(admin.New(s.Admin).Backups(ctx)).In(t).LedgerShipped == 4 })
 
 	next, result := s.Lose()
-	blocks := Try(client.Collect(next.Admin.Blocks(ctx))).In(t)
-	grants := Try(client.Collect(next.Admin.Grants(ctx, client.GrantFilter{Subject: "eve"}))).In(t)
+	blocks := Try(client.Collect(admin.New(next.Admin).Blocks(ctx))).In(t)
+	grants := Try(client.Collect(admin.New(next.Admin).Grants(ctx, client.GrantFilter{Subject: "eve"}))).In(t)
 	if len(blocks) != 1 || blocks[0].Principal != "eve" || len(grants) > 0 {
 		t.Errorf("blocks %v, or a grant is back", blocks)
 	}
@@ -46,7 +48,8 @@ func testRestoreUndoesNoErasureBlockOrRemoval(t *testing.T) {
 		result.Mailboxes[0].Name != "deleted" || next.Node("n1").HasKey(erased.Group, erased.ID) {
 		t.Errorf("%+v", result)
 	}
-	if b := Try(next.Admin.Backups(ctx)).In(t); b.Destination != "" || b.Signer != "" || b.LedgerEntries != 4 {
+	b := Try(admin.New(next.Admin).Backups(ctx)).In(t)
+	if b.Destination != "" || b.Signer != "" || b.LedgerEntries != 4 {
 		t.Errorf("the restored cluster has %+v", b)
 	}
 }
@@ -187,7 +190,7 @@ func testRestoreTellsMailboxesOfOneIDApart(t *testing.T) {
 	createAs("victim", shared)
 	createAs(twin, shared)
 	createAs("again", again)
-	Try(s.Admin.EraseMailbox(ctx, twin)).In(t)
+	Try(admin.New(s.Admin).EraseMailbox(ctx, twin)).In(t)
 	s.BackUp()
 	Check(t, s.Owner.DeleteMailbox(ctx, "again"))
 	createAs("again", again) // with another secret
@@ -230,7 +233,7 @@ func testRestoreOntoSixNodes(t *testing.T) {
 	away := f.holders(2)[:2]
 	next.Kill(away...)
 	time.Sleep(10 * time.Second)
-	f.refuses(Try(next.Admin.OpenRestored(t.Context())).Err, "group 2 needs more copies")
+	f.refuses(Try(admin.New(next.Admin).OpenRestored(t.Context())).Err, "group 2 needs more copies")
 	next.Open(away[0])
 	next.Has("orders", 0, 20)
 }

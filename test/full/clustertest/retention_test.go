@@ -7,6 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -99,7 +100,7 @@ func TestRetention(t *testing.T) {
 
 	run("only the owner retains more", func(t *testing.T, s *Site, b LargeBox) {
 		spec := client.GrantSpec{Subject: "manager", Actions: "manage", Resource: ">"}
-		_, _, err := s.Admin.EnsureGrant(t.Context(), spec)
+		_, _, err := admin.New(s.Admin).EnsureGrant(t.Context(), spec)
 		Check(t, err)
 		manager := s.Connect("manager", local.Service)
 		Try(manager.SetMailbox(t.Context(), b.Name, client.KeepSetting(2*time.Hour))).
@@ -110,7 +111,7 @@ func TestRetention(t *testing.T) {
 		if got := n.Metric("sealmq_retained_messages", ""); got != 1 {
 			t.Errorf("the metric is %v", got)
 		}
-		Try(s.Admin.EraseMailbox(t.Context(), b.Name)).In(t)
+		Try(admin.New(s.Admin).EraseMailbox(t.Context(), b.Name)).In(t)
 		Eventually(t, "no live bytes", func() bool { return n.Metric("sealmq_live_bytes", "") == 0 })
 	})
 }

@@ -57,7 +57,7 @@ func TestRestoreOfARestoredCluster(t *testing.T) { Simulate(t, testRestoreOfARes
 func testRestoreOfARestoredCluster(t *testing.T) {
 	s, ctx := NewSite(t, 1, 1, func(o *broker.Options) { o.Zone, o.Peer.Advertise = "west", "mq:1" }), t.Context()
 	schedule := client.BackupSchedule{Every: time.Hour, Rate: 1e9}
-	Try(s.Admin.ScheduleBackups(ctx, schedule)).In(t)
+	Try(admin.New(s.Admin).ScheduleBackups(ctx, schedule)).In(t)
 	s.BackUp()
 	next, _ := s.Lose()
 	b := Try(admin.New(next.Admin).NoteDone(ctx, "peer.advertise")).In(t)
@@ -65,7 +65,7 @@ func testRestoreOfARestoredCluster(t *testing.T) {
 		t.Errorf("without a destination: %+v", b)
 	}
 	next.Offsite = TempDir(t)
-	if b = Try(next.Admin.InitBackups(ctx, next.Offsite, nil)).In(t); b.Schedule != schedule {
+	if b = Try(admin.New(next.Admin).InitBackups(ctx, next.Offsite, nil)).In(t); b.Schedule != schedule {
 		t.Errorf("with a destination: %+v", b)
 	}
 	next.Signer = Try(backup.ParseSigner(b.Signer)).In(t)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -38,7 +39,9 @@ func newSickSite(t *testing.T, nodes int, changes ...func(*broker.Options)) sick
 	return s
 }
 
-func (s sickSite) status() *client.Status { return Try(s.Admin.Status(s.T.Context())).In(s.T) }
+func (s sickSite) status() *client.Status {
+	return Try(admin.New(s.Admin).Status(s.T.Context())).In(s.T)
+}
 
 func TestClientsLeaveALeaderWhoseDiskHangs(t *testing.T) {
 	Simulate(t, func(t *testing.T) {
@@ -59,7 +62,7 @@ func TestClientsLeaveALeaderWhoseDiskHangs(t *testing.T) {
 			// The node leads nothing now, which would make it the first choice for a backup.
 			ctx, cancel = context.WithTimeout(t.Context(), 8*time.Second)
 			defer cancel()
-			Try(s.Admin.CreateBackup(ctx, client.BackupOptions{})).In(t)
+			Try(admin.New(s.Admin).CreateBackup(ctx, client.BackupOptions{})).In(t)
 		}()
 		Eventually(t, "the node to lead again", func() bool { return s.status().Groups[1].Leader == hung })
 		s.Send("box", 2, 3, 1)

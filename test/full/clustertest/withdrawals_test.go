@@ -28,11 +28,11 @@ func testWithdrawalLasts(t *testing.T) {
 	Check(t, fast.Sign(Try(pki.ReadPrivateKey(dir+"/org.key")).In(t).(ed25519.PrivateKey)))
 	Check(t, admin.New(s.Admin).PutStatements(ctx, local.Encode(&fast)))
 	s.BackUp()
-	Check(t, s.Admin.FinishUpgrade(ctx))
+	Check(t, admin.New(s.Admin).FinishUpgrade(ctx))
 	Check(t, admin.New(s.Admin).WithdrawTitles(ctx, local.Encode(title, &fast)))
 	s.RefusesTitle(title)
 
-	Eventually(t, "the ledger", func() bool { return Try(s.Admin.Backups(ctx)).In(t).LedgerShipped == 2 })
+	Eventually(t, "the ledger", func() bool { return Try(admin.New(s.Admin).Backups(ctx)).In(t).LedgerShipped == 2 })
 	s, _ = s.Lose()
 	s.RefusesTitle(title)
 	lookup := &wire.StatementList{Name: SiteOwner, Mailbox: "news"}

@@ -148,7 +148,7 @@ func testOnlyOperatorsEndAccessRecords(t *testing.T) {
 	for _, c := range []*client.Client{s.Owner, s.Connect("deputy", local.Service)} {
 		Try(c.SetMailbox(ctx, "box", client.AuditSetting(false))).Fails(t, client.CodePermissionDenied)
 		Try(0, c.DeleteMailbox(ctx, "box")).Fails(t, client.CodePermissionDenied)
-		Try(c.EraseMailbox(ctx, "box")).Fails(t, client.CodePermissionDenied)
+		Try(admin.New(c).EraseMailbox(ctx, "box")).Fails(t, client.CodePermissionDenied)
 	}
 	// Neither a declaration without the setting nor a new key turns it off.
 	Try(s.Owner.EnsureMailboxes(ctx, client.MailboxSpec{Name: "box"})).In(t)
@@ -161,7 +161,7 @@ func testOnlyOperatorsEndAccessRecords(t *testing.T) {
 	s.Consume("box", 1)
 	w.gained()
 	var changes []string
-	for _, e := range Try(s.Admin.AuditLog(ctx, 0, time.Time{})).In(t).Events {
+	for _, e := range Try(admin.New(s.Admin).AuditLog(ctx, 0, time.Time{})).In(t).Events {
 		if e.Act == audit.MailboxSet && strings.Contains(e.Detail, "audit=") {
 			changes = append(changes, e.By+" "+strings.Fields(e.Detail)[0])
 		}
@@ -182,7 +182,7 @@ func testAccessRecordsOutlastErasureAndRestore(t *testing.T) {
 		s.LargeBox(t, name, client.AuditSetting(true))
 		s.Send(name, 0, 1, 10)
 	}
-	Try(s.Admin.EraseMailbox(ctx, names[0])).In(t)
+	Try(admin.New(s.Admin).EraseMailbox(ctx, names[0])).In(t)
 	before := accessChain(s, 1)
 	if len(before) != 3 || bytes.Contains(fmt.Append(nil, before), []byte("secret-box")) {
 		t.Errorf("the records are %+v", before)

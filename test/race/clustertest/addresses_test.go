@@ -67,7 +67,7 @@ func TestRestoreKeepsLaterAddressRules(t *testing.T) {
 					t.Errorf("a rule below its level: %v", err)
 				}
 				s.BackUp()
-				Check(t, s.Admin.FinishUpgrade(ctx))
+				Check(t, admin.New(s.Admin).FinishUpgrade(ctx))
 			}
 			s.ChangeAddresses(add, "shop", "10.2.0.0/16")
 			s.ChangeAddresses(add, "shop", FarAway)
@@ -76,7 +76,9 @@ func TestRestoreKeepsLaterAddressRules(t *testing.T) {
 			}
 			s.ChangeAddresses(remove, "shop", FarAway) // The ledger has this state already.
 			s.ChangeAddresses(add, "apps.>", FarAway)
-			Eventually(t, "the ledger", func() bool { return Try(s.Admin.Backups(ctx)).In(t).LedgerShipped == 4 })
+			Eventually(t, "the ledger", func() bool {
+				return Try(admin.New(s.Admin).Backups(ctx)).In(t).LedgerShipped == 4
+			})
 			next, result := s.Lose()
 			got := addressRules(next)
 			if got != "apps.>[192.0.2.0/24]shop[10.2.0.0/16]" || len(result.Addresses) != 2 {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
@@ -149,7 +150,7 @@ func TestBackupsAreExactFromTheirLevel(t *testing.T) {
 		s.BackUp()
 		s.WantInexact("level")
 		_, goOn := s.Stalled()
-		Check(t, s.Admin.FinishUpgrade(t.Context()))
+		Check(t, admin.New(s.Admin).FinishUpgrade(t.Context()))
 		Check(t, goOn())
 		s.WantInexact("level")
 		hook.Store(nil)

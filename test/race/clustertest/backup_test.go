@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -23,19 +24,19 @@ func testBackupGoesOnWhenNodesFail(t *testing.T) {
 	}
 	s.Kill(runner)
 	Check(t, goOn())
-	second := Try(s.Admin.Backups(t.Context())).In(t).Newest
+	second := Try(admin.New(s.Admin).Backups(t.Context())).In(t).Newest
 	if second.Messages != 50 || second.Shipped > first.Shipped/10 {
 		t.Errorf("after %+v another node made %+v", first, second)
 	}
 	Check(t, s.Start(runner))
 
-	Try(s.Admin.ScheduleBackups(t.Context(), client.BackupSchedule{Every: time.Second})).In(t)
+	Try(admin.New(s.Admin).ScheduleBackups(t.Context(), client.BackupSchedule{Every: time.Second})).In(t)
 	s.Kill(s.LeaderOf(t, 0))
 	s.Consume("box", 30)
 	since := time.Now()
 	var last client.Backup
 	Eventually(t, "a backup by the schedule", func() bool {
-		last = Try(s.Admin.Backups(t.Context())).In(t).Newest
+		last = Try(admin.New(s.Admin).Backups(t.Context())).In(t).Newest
 		return last.Time.After(since)
 	})
 	if last.Bytes > first.Bytes*2/3 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
@@ -31,7 +32,7 @@ func testPeek(t *testing.T) {
 	Check(t, b.Next().Nack(ctx, client.Final(), client.Fail(1), because("too early")))
 	Try(client.Collect(s.Owner.Peek(ctx, client.PeekFilter{Mailbox: "jobs"}))).Fails(t, client.CodeUnsupported)
 	b.Replay(client.ReplayOptions{}).Fails(t, client.CodeUnsupported)
-	Check(t, s.Admin.FinishUpgrade(ctx))
+	Check(t, admin.New(s.Admin).FinishUpgrade(ctx))
 	b.Set(client.KeepSetting(time.Hour))
 
 	// Every state, and every form of body.

@@ -90,7 +90,7 @@ func testTimeIsSetBack(t *testing.T) {
 	w.AwaitStep()
 	w.AwaitStatus("the end of the hold", TimeIsRight)
 	Try(w.Owner.Receive(ctx, "box", client.Lease(5*time.Second), client.Wait(Patience))).In(t)
-	_, _, err := w.Admin.Block(ctx, "thief")
+	_, _, err := admin.New(w.Admin).Block(ctx, "thief")
 	Check(t, err)
 	w.BackUp()
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
@@ -34,7 +35,7 @@ func testPiecesInSeedAndErasure(t *testing.T) {
 	}
 
 	m := erased.Next()
-	Try(s.Admin.EraseMailbox(ctx, erased.Name)).In(t)
+	Try(admin.New(s.Admin).EraseMailbox(ctx, erased.Name)).In(t)
 	if kept.Send(body, io.EOF, client.Key("k")).In(t).Resumed == 0 {
 		t.Error("the upload began anew")
 	}

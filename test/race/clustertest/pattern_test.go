@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -83,7 +84,7 @@ func TestReceivingByPattern(t *testing.T) {
 	run("ABadMailboxStopsNoOther", func(t *testing.T, s *Site) {
 		bad := s.Filled("mixed", 1)
 		spec := client.GrantSpec{Subject: "guest", Actions: "manage,receive,ack", Resource: "mixed.>"}
-		_, _, err := s.Admin.EnsureGrant(t.Context(), spec)
+		_, _, err := admin.New(s.Admin).EnsureGrant(t.Context(), spec)
 		Check(t, err)
 		guest := s.Connect("guest", local.Service)
 		l := ListenTo(t, guest.Subscribe, "mixed.>")

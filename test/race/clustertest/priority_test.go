@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -44,7 +45,7 @@ func testPriorities(t *testing.T) {
 	b := s.LargeBox(t, "jobs")
 	b.Send(job, io.EOF, urgent).Fails(t, client.CodeUnsupported)
 	b.Send(job, io.EOF, client.WithPriority(client.PriorityNormal)).In(t)
-	Check(t, s.Admin.FinishUpgrade(ctx))
+	Check(t, admin.New(s.Admin).FinishUpgrade(ctx))
 	b.Send(job, io.EOF, client.WithPriority(3)).Fails(t, client.CodeBadRequest)
 	b.Send(job, io.EOF, urgent, client.OrderKey("k")).Fails(t, client.CodeBadRequest)
 

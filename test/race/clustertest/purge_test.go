@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/audit"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
@@ -21,7 +22,7 @@ func testPurge(t *testing.T) {
 	ctx, job, large, nothing := t.Context(), []byte("job"), Sealed(3*SmallPiece), func() {}
 	b := s.LargeBox(t, "jobs")
 	b.Purge(nothing).Fails(t, client.CodeUnsupported)
-	Check(t, s.Admin.FinishUpgrade(ctx))
+	Check(t, admin.New(s.Admin).FinishUpgrade(ctx))
 	b.Purge(nothing, "lost").Fails(t, client.CodeBadRequest)
 	b.Set(client.KeepSetting(time.Hour))
 
@@ -57,7 +58,7 @@ func testPurge(t *testing.T) {
 	}
 	Try(0, leased.Ack(ctx)).Fails(t, client.CodeLeaseLost)
 	b.Drain() // No piece is left.
-	events := Try(s.Admin.AuditLog(ctx, 0, time.Time{})).In(t).Events
+	events := Try(admin.New(s.Admin).AuditLog(ctx, 0, time.Time{})).In(t).Events
 	if !slices.ContainsFunc(events, func(e client.AuditEvent) bool {
 		return e.Act == audit.MailboxPurge && e.By == SiteOwner && e.Count == 1 &&
 			strings.HasPrefix(e.Detail, "states=dead ")

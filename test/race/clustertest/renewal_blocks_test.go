@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -23,11 +24,11 @@ func testVanishedBlockIsNotLifted(t *testing.T) {
 		return Try(r.Run(ctx, []string{arg})).In(t).Items[0]
 	}
 	time.Sleep(2 * time.Second)
-	Try(First(s.Admin.Block(ctx, SiteOwner))).In(t)
+	Try(First(admin.New(s.Admin).Block(ctx, SiteOwner))).In(t)
 	if item := renew(SiteOwner); !item.Blocked {
 		t.Fatalf("during the block: %+v", item)
 	}
-	Try(s.Admin.Unblock(ctx, SiteOwner)).In(t)
+	Try(admin.New(s.Admin).Unblock(ctx, SiteOwner)).In(t)
 	if item := renew(SiteOwner); item.Renewed || !item.Unconfirmed {
 		t.Errorf("after the block has vanished: %+v", item)
 	}

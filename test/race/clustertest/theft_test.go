@@ -123,7 +123,7 @@ func TestUnsignedKeyIsRevokedUnderABlock(t *testing.T) {
 			return Try(s.Admin.ShowMailbox(ctx, "billing")).In(t).OwnerKey
 		}
 		stolen := [][32]byte{Try(s.Admin.ShowMailbox(ctx, "billing")).In(t).OwnerKey, rekey(), rekey()}
-		block, _, err := s.Admin.Block(ctx, "billing")
+		block, _, err := admin.New(s.Admin).Block(ctx, "billing")
 		Check(t, err)
 		time.Sleep(time.Until(block) + time.Second)
 		Check(t, service.Update{File: f}.FromCA(ctx, ca, s.Admin, true))

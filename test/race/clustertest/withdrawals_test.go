@@ -30,7 +30,7 @@ func testWithdrawalBeforeTheUpgradeLasts(t *testing.T) {
 		t.Error("the released level has changed")
 	}
 
-	Check(t, s.Admin.FinishUpgrade(ctx))
+	Check(t, admin.New(s.Admin).FinishUpgrade(ctx))
 	s.RefusesTitle(one)
 	s.RefusesTitle(two)
 	s.GivesTitle(o, "back")

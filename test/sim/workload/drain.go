@@ -201,7 +201,7 @@ func (t *turn) clear(b *mailbox, box *client.Mailbox, stuck bool) {
 	if !stuck {
 		return
 	}
-	if status, err := t.world.Admin().Status(ctx); err == nil && status.TimeHeld+status.TimeAhead > 0 {
+	if status, err := admin.New(t.world.Admin()).Status(ctx); err == nil && status.TimeHeld+status.TimeAhead > 0 {
 		err = admin.New(t.world.Admin()).ConfirmClock(ctx)
 		t.failed(err, "confirm the clock")
 	}

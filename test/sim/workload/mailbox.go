@@ -177,8 +177,9 @@ func (t *turn) ensureStanding() {
 	}
 	rate := wire.Rate{Count: meteredCount, PerSeconds: uint32(meteredPeriod / time.Second)}
 	t.insist("set the rate limit", func(ctx context.Context) error {
-		_, _, err := t.world.Admin().EnsureGrant(ctx, admin.GrantSpec{Subject: t.senders[0].name, Actions: "send",
-			Resource: t.metered.name, Limits: &admin.GrantLimits{Messages: rate}})
+		_, _, err := admin.New(t.world.Admin()).EnsureGrant(ctx,
+			admin.GrantSpec{Subject: t.senders[0].name, Actions: "send",
+				Resource: t.metered.name, Limits: &admin.GrantLimits{Messages: rate}})
 		return err
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/test/sim/model"
 	"github.com/sealmq/sealmq/test/sim/world"
 )
@@ -206,7 +207,7 @@ func exceedRate(t *turn) {
 
 // terms returns the Raft terms of all groups, or nil if some group has no leader.
 func (t *turn) terms(ctx context.Context) (all []uint64) {
-	status, err := t.world.Admin().Status(ctx)
+	status, err := admin.New(t.world.Admin()).Status(ctx)
 	if err != nil {
 		return nil
 	}

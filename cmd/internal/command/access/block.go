@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -76,7 +77,7 @@ func newBlockList(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Short: "List the blocked services, operators and monitors", Args: cobra.NoArgs,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, _ []string) error {
-			blocks, err := client.Collect(c.Blocks(ctx))
+			blocks, err := client.Collect(admin.New(c).Blocks(ctx))
 			if err != nil {
 				return fail.NeedsAdmin(c, err)
 			}

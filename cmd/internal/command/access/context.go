@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
@@ -73,7 +74,7 @@ func NewContextCommand(a *cli.App) *cobra.Command {
 }
 
 func addNodes(ctx context.Context, c *client.Client, file *client.Context) error {
-	status, err := c.Status(ctx)
+	status, err := admin.New(c).Status(ctx)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/org"
@@ -176,7 +177,7 @@ func newGrantList(a *cli.App) *cobra.Command {
 		Use: "ls", Short: "List grants", Args: cobra.NoArgs,
 		Example: `  sealmq grant ls --mailbox orders   # who has which permissions on it`,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, _ []string) error {
-			grants, err := client.Collect(c.Grants(ctx, client.GrantFilter{Subject: subject}))
+			grants, err := client.Collect(admin.New(c).Grants(ctx, client.GrantFilter{Subject: subject}))
 			if err != nil {
 				return err
 			}

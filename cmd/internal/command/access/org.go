@@ -295,7 +295,7 @@ func (o *orgCommand) withoutBlocked(ctx context.Context, all []*org.Statement) [
 	}
 	blocked := map[string]bool{}
 	_ = o.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		blocks, err := client.Collect(c.Blocks(ctx))
+		blocks, err := client.Collect(admin.New(c).Blocks(ctx))
 		if err != nil || len(blocks) == 0 {
 			return err
 		}

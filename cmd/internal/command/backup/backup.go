@@ -47,7 +47,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	return cli.Group("backup", "Create, verify and restore off-site backups", backupHelp,
 		cli.Group("key", "Generate an operator's backup key", "", newKeyNew(a)),
 		newInit(a), newCreate(a), newSchedule(a), newKit(a),
-		backupRequest(a, "cancel", "Cancel the running backup", (*client.Client).CancelBackup),
+		backupRequest(a, "cancel", "Cancel the running backup", (*admin.Client).CancelBackup),
 		newStatus(a),
 		newList(a), newShow(a), newLedger(a), newVerify(a), newDrill(a), newRestore(a),
 		newOpen(a), newDismiss(a), newExport(a), newPrune(a))
@@ -55,12 +55,12 @@ func NewCommand(a *cli.App) *cobra.Command {
 
 // backupRequest returns a command that makes one request, and prints how backups stand after it.
 func backupRequest(
-	a *cli.App, use, short string, ask func(*client.Client, context.Context) (*client.Backups, error),
+	a *cli.App, use, short string, ask func(*admin.Client, context.Context) (*client.Backups, error),
 ) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Args: cobra.NoArgs,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, _ []string) error {
-			b, err := ask(c, ctx)
+			b, err := ask(admin.New(c), ctx)
 			if err != nil {
 				return fail.OperatorsOnly(err)
 			}
@@ -82,7 +82,7 @@ With --strict, the exit code is 11 in any other state.`
 func newStatus(a *cli.App) *cobra.Command {
 	var strict, ok bool
 	c := backupRequest(a, "status", "Show the status of backups",
-		func(c *client.Client, ctx context.Context) (*client.Backups, error) {
+		func(c *admin.Client, ctx context.Context) (*client.Backups, error) {
 			b, err := c.Backups(ctx)
 			ok = err == nil && len(doctor.Backups(b, time.Now())) == 0
 			return b, err
@@ -120,7 +120,7 @@ func newInit(a *cli.App) *cobra.Command {
 	var scheduled bool
 	c := backupRequest(a, "init --to DESTINATION --recipient A --recipient B",
 		"Configure the backup destination and recipients",
-		func(c *client.Client, ctx context.Context) (*client.Backups, error) {
+		func(c *admin.Client, ctx context.Context) (*client.Backups, error) {
 			if len(recipients) == 0 {
 				if b, err := c.Backups(ctx); err != nil {
 					return nil, err
@@ -215,7 +215,7 @@ func create(ctx context.Context, a *cli.App, c *client.Client, o client.BackupOp
 	if len(lost) > 0 {
 		b, err = admin.New(c).CreatePartialBackup(ctx, lost, o)
 	} else {
-		b, err = c.CreateBackup(ctx, o)
+		b, err = admin.New(c).CreateBackup(ctx, o)
 	}
 	if ctx.Err() != nil {
 		return fail.Advise(context.Canceled,
@@ -277,7 +277,7 @@ func newOpen(a *cli.App) *cobra.Command {
 			if err != nil {
 				return fail.OperatorsOnly(err)
 			}
-			b, err := c.Backups(ctx)
+			b, err := admin.New(c).Backups(ctx)
 			if err == nil && a.Yes {
 				b, err = openRestored(ctx, a, c, b)
 			}
@@ -299,16 +299,16 @@ func openRestored(ctx context.Context, a *cli.App, c *client.Client, b *client.B
 	for b.Closed && b.Copies <= b.Members/2 && time.Until(until) > 2*progressEvery {
 		a.Out.Step("%d of %d nodes have all the restored data", b.Copies, b.Members)
 		time.Sleep(progressEvery)
-		if b, err = c.Backups(ctx); err != nil {
+		if b, err = admin.New(c).Backups(ctx); err != nil {
 			return nil, err
 		}
 	}
 	// A majority of the nodes does not have to include a majority of each group's replicas.
-	b, err = c.OpenRestored(ctx)
+	b, err = admin.New(c).OpenRestored(ctx)
 	for errors.Is(err, client.CodePreconditionFailed) && time.Until(until) > 2*progressEvery {
 		a.Out.Step("waiting for more copies of some groups")
 		time.Sleep(progressEvery)
-		b, err = c.OpenRestored(ctx)
+		b, err = admin.New(c).OpenRestored(ctx)
 	}
 	return b, fail.HintOn(client.CodePreconditionFailed, err,
 		"start the other nodes, which copy the data from the first node, and try again. To wait longer, add "+
@@ -324,7 +324,7 @@ func newDismiss(a *cli.App) *cobra.Command {
 		Use: "dismiss NAME...", Short: "Dismiss the warning about a setting that was not restored",
 		Long: dismissHelp, Args: cobra.MinimumNArgs(1), Example: "  sealmq backup dismiss zone operator.listen",
 		RunE: a.Run(func(ctx context.Context, c *client.Client, names []string) error {
-			b, err := c.Backups(ctx)
+			b, err := admin.New(c).Backups(ctx)
 			if err != nil {
 				return fail.OperatorsOnly(err)
 			}

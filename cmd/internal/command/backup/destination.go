@@ -100,7 +100,7 @@ func askBackups(ctx context.Context, a *cli.App, current bool) (b *client.Backup
 		if current {
 			b, err = admin.New(c).CurrentBackups(ctx)
 		} else {
-			b, err = c.Backups(ctx)
+			b, err = admin.New(c).Backups(ctx)
 		}
 		return err
 	})

@@ -20,7 +20,7 @@ func (o *offsite) reportFailedDrill(ctx context.Context, a *cli.App, outcome err
 		return
 	}
 	err := a.With(ctx, func(ctx context.Context, c *client.Client) error {
-		if b, err := c.Backups(ctx); err != nil || b.Signer != o.signer {
+		if b, err := admin.New(c).Backups(ctx); err != nil || b.Signer != o.signer {
 			return err
 		}
 		return admin.New(c).NoteFailedDrill(ctx, o.number)

@@ -319,9 +319,9 @@ func writeKit(file string, kit *backup.Kit, passphrase string, replace bool) err
 // askLiving returns how the cluster stands, with the backups as their leader knows them.
 func askLiving(ctx context.Context, a *cli.App) (s *client.Status, err error) {
 	err = a.With(ctx, func(ctx context.Context, c *client.Client) error {
-		b, err := c.Backups(ctx)
+		b, err := admin.New(c).Backups(ctx)
 		if err == nil {
-			s, err = c.Status(ctx)
+			s, err = admin.New(c).Status(ctx)
 		}
 		switch {
 		case err != nil:

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/api"
@@ -64,7 +65,7 @@ func (s *scheduler) run(ctx context.Context, c *client.Client, _ []string) error
 	if b.Schedule.Every == 0 {
 		return s.Out.Document(d)
 	}
-	if status, err := c.Status(ctx); err == nil {
+	if status, err := admin.New(c).Status(ctx); err == nil {
 		d.Month = estimateMonth(b, len(status.Groups))
 	} else {
 		s.Out.Say("the cost of the schedule cannot be estimated now: %v", err)
@@ -77,7 +78,7 @@ func (s *scheduler) run(ctx context.Context, c *client.Client, _ []string) error
 }
 
 func (s *scheduler) changeSchedule(ctx context.Context, c *client.Client) (*client.Backups, error) {
-	b, err := c.Backups(ctx)
+	b, err := admin.New(c).Backups(ctx)
 	if err != nil || s.every == "" && s.rate == "" {
 		return b, err
 	}
@@ -87,7 +88,7 @@ func (s *scheduler) changeSchedule(ctx context.Context, c *client.Client) (*clie
 	if s.rate == "" {
 		s.wanted.Rate = b.Schedule.Rate
 	}
-	return c.ScheduleBackups(ctx, s.wanted)
+	return admin.New(c).ScheduleBackups(ctx, s.wanted)
 }
 
 // estimateMonth assumes that every backup uploads as much as the newest. groups includes the control group.

@@ -130,7 +130,7 @@ var errOtherSigner = errors.New("the cluster has a different signer")
 func (o *offsite) tell(ctx context.Context, a *cli.App,
 	note func(context.Context, *client.Client, *client.Backups) error) error {
 	return a.With(ctx, func(ctx context.Context, c *client.Client) error {
-		b, err := c.Backups(ctx)
+		b, err := admin.New(c).Backups(ctx)
 		if err != nil {
 			return err
 		}
@@ -146,7 +146,7 @@ func (o *offsite) reportVerified(ctx context.Context, a *cli.App, l *backup.List
 		return nil
 	}
 	err := o.tell(ctx, a, func(ctx context.Context, c *client.Client, _ *client.Backups) error {
-		b, err := c.NoteVerified(ctx, client.Backup{Number: l.Number, Time: l.Time()})
+		b, err := admin.New(c).NoteVerified(ctx, client.Backup{Number: l.Number, Time: l.Time()})
 		if err == nil && !b.Damage.Found.IsZero() {
 			a.Out.Say("damage was reported, and backups from before its repair do not count as verified: see sealmq " +
 				"backup status")

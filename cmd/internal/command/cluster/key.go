@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/install"
 	"github.com/sealmq/sealmq/internal/atrest"
@@ -33,7 +34,7 @@ func newKeyStatus(a *cli.App) *cobra.Command {
 created its current data keys. LEFT TO SEAL is how much data is still encrypted with old
 data keys. The rotation is complete when the node has re-encrypted or deleted that data.`,
 		RunE: func(cmd *cobra.Command, nodes []string) error {
-			return showKeys(cmd.Context(), a, (*client.Client).KeyStatus, nodes, wait)
+			return showKeys(cmd.Context(), a, (*admin.Client).KeyStatus, nodes, wait)
 		},
 	}
 	c.Flags().BoolVar(&wait, "wait", false, "wait until the old data keys are retired")
@@ -64,9 +65,9 @@ func newKeyRotate(a *cli.App) *cobra.Command {
 		Use: "rotate [NODE...]", Short: "Rotate the data keys or the root key", Long: keyRotateHelp,
 		RunE: func(cmd *cobra.Command, nodes []string) error {
 			if root {
-				return showKeys(cmd.Context(), a, (*client.Client).RotateRootKey, nodes, wait)
+				return showKeys(cmd.Context(), a, (*admin.Client).RotateRootKey, nodes, wait)
 			}
-			return showKeys(cmd.Context(), a, (*client.Client).RotateDataKeys, nodes, wait)
+			return showKeys(cmd.Context(), a, (*admin.Client).RotateDataKeys, nodes, wait)
 		},
 	}
 	c.Flags().BoolVar(&root, "root", false, "switch to the root key that is set in each node's configuration")
@@ -75,21 +76,21 @@ func newKeyRotate(a *cli.App) *cobra.Command {
 }
 
 // keyRequest is a method of the client that nodes answer with their keys.
-type keyRequest func(*client.Client, context.Context, ...string) ([]client.NodeKeys, error)
+type keyRequest func(*admin.Client, context.Context, ...string) ([]client.NodeKeys, error)
 
 // showKeys makes a request and prints the answers. Each request has --timeout, but the wait has no limit.
 func showKeys(ctx context.Context, a *cli.App, first keyRequest, nodes []string, wait bool) error {
 	var all []client.NodeKeys
 	err := a.Poll(ctx, func(ctx context.Context, c *client.Client) (done bool, err error) {
 		if all == nil {
-			all, err = first(c, ctx, nodes...)
+			all, err = first(admin.New(c), ctx, nodes...)
 		}
 		done, left := true, uint64(0)
 		for i, n := range all {
 			if !wait || n.OldKeys == 0 || n.Err != nil {
 				continue
 			}
-			now, err := c.KeyStatus(ctx, n.Node)
+			now, err := admin.New(c).KeyStatus(ctx, n.Node)
 			if err != nil {
 				return false, err
 			}

@@ -91,7 +91,7 @@ func startNodes(ctx context.Context, a *cli.App, file *client.Context, neverRan 
 func awaitHealth(ctx context.Context, a *cli.App, suffices func(health string) bool) error {
 	return a.With(ctx, func(ctx context.Context, c *client.Client) error {
 		for {
-			if s, err := c.Status(ctx); err == nil && suffices(s.Health) {
+			if s, err := admin.New(c).Status(ctx); err == nil && suffices(s.Health) {
 				return nil
 			}
 			select {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/doctor"
@@ -115,7 +116,7 @@ func NewCapacityCommand(a *cli.App) *cobra.Command {
 					"less than an exabyte", leastRate)
 			}
 			return a.With(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				s, err := c.Status(ctx)
+				s, err := admin.New(c).Status(ctx)
 				if err != nil {
 					return err
 				}

@@ -42,7 +42,7 @@ func newUpgradeStatus(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the progress of an upgrade", Long: upgradeStatusHelp, Args: cobra.NoArgs,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, _ []string) error {
-			s, err := c.Status(ctx)
+			s, err := admin.New(c).Status(ctx)
 			if err != nil {
 				return err
 			}
@@ -64,11 +64,11 @@ func newUpgradeFinish(a *cli.App) *cobra.Command {
 					"confirm")
 			}
 			return a.With(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				if err := c.FinishUpgrade(ctx); err != nil {
+				if err := admin.New(c).FinishUpgrade(ctx); err != nil {
 					return fail.HintOn(client.CodePreconditionFailed, err,
 						"upgrade and start that node first. To find it, run: sealmq upgrade status")
 				}
-				s, err := c.Status(ctx)
+				s, err := admin.New(c).Status(ctx)
 				if err != nil {
 					return err
 				}
@@ -138,7 +138,7 @@ func NewClockCommand(a *cli.App) *cobra.Command {
 		Use: "confirm", Short: "Confirm that the nodes' clocks are correct", Long: clockConfirmHelp,
 		Args: cobra.NoArgs,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, _ []string) error {
-			s, err := c.Status(ctx)
+			s, err := admin.New(c).Status(ctx)
 			if refused := admin.New(c).ConfirmClock(ctx); refused != nil || err != nil {
 				return cmp.Or(refused, err) // the first names the permission that is missing
 			}

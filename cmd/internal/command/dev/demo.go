@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/command/node"
 	"github.com/sealmq/sealmq/manage/api"
@@ -512,7 +513,7 @@ func (d *demo) leader(ctx context.Context, c *client.Client) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	status, err := c.Status(ctx)
+	status, err := admin.New(c).Status(ctx)
 	if err != nil {
 		return "", err
 	}

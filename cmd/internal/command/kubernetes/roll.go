@@ -87,7 +87,7 @@ func checkNodes(ctx context.Context, c *client.Client) (versions map[string]stri
 	}
 	versions = map[string]string{}
 	for _, n := range status.Nodes {
-		if _, err := c.CheckNode(ctx, n.Node); err != nil {
+		if _, err := admin.New(c).CheckNode(ctx, n.Node); err != nil {
 			return nil, fmt.Errorf("node %s: %w", n.Node, err)
 		}
 		versions[n.Node] = human.Version(n.Version)

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/sys/durable"
@@ -58,7 +59,7 @@ func newErase(a *cli.App) *cobra.Command {
 				return fail.Usage("%q does not match %q: nothing was erased", again, name)
 			}
 			err := a.With(cmd.Context(), func(ctx context.Context, c *client.Client) (err error) {
-				e.id, err = c.EraseMailbox(ctx, name)
+				e.id, err = admin.New(c).EraseMailbox(ctx, name)
 				return fail.HintOn(client.CodeNotFound, err, "if it was already erased, see: sealmq erasure show %s",
 					name)
 			})
@@ -110,7 +111,7 @@ func (e *erasure) checkOut() error {
 func (e *erasure) show(ctx context.Context, name string) error {
 	var signed *client.Erasure
 	err := e.Poll(ctx, func(ctx context.Context, c *client.Client) (done bool, err error) {
-		if signed, err = c.Erasure(ctx, name, e.id); err != nil {
+		if signed, err = admin.New(c).Erasure(ctx, name, e.id); err != nil {
 			return false, err
 		}
 		e.id = signed.ID
