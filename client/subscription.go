@@ -72,7 +72,7 @@ func (s *subscription) run(ctx context.Context) error {
 		defer s.c.transport.OnOutage(s.opts.onError)()
 	} else if s.c.opts.reporter != nil {
 		s.reporter = s.c.opts.reporter
-		defer s.c.transport.OnOutage(s.reporter.reportOutage)()
+		defer s.c.transport.OnLostCluster(s.reporter.reportOutage)()
 	}
 	work := s.work
 	if s.handleBatch != nil {

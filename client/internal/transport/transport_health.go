@@ -2,6 +2,7 @@ package transport
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -27,6 +28,7 @@ func (t *Transport) Health() (nodes []string, since time.Time, err error) {
 
 type health struct {
 	watching sync.Once
+	polls    atomic.Bool   // the cluster is also looked at without a doubt
 	doubts   chan struct{} // holds one signal
 
 	mu    sync.Mutex
@@ -61,6 +63,13 @@ func (h *health) note(err error, lasted bool) {
 // OnOutage calls f once for each outage, until stop is called.
 func (t *Transport) OnOutage(f func(error)) (stop func()) {
 	t.watchHealth()
+	return t.OnLostCluster(f)
+}
+
+// OnLostCluster is like OnOutage, but causes no requests until a connection or a leader is lost. That is enough for a
+// subscription, which notices both.
+func (t *Transport) OnLostCluster(f func(error)) (stop func()) {
+	t.watchDoubts()
 	h := &t.health
 	h.telling.Lock()
 	defer h.telling.Unlock()
@@ -83,8 +92,14 @@ func (h *health) tell(err error) {
 	}
 }
 
-// watchHealth starts keepHealth. A client whose health nobody asks for does without its requests.
+// watchHealth starts regular checks. A client whose health nobody asks for does without their requests.
 func (t *Transport) watchHealth() {
+	t.health.polls.Store(true)
+	t.watchDoubts()
+}
+
+// watchDoubts starts keepHealth.
+func (t *Transport) watchDoubts() {
 	t.health.watching.Do(func() {
 		if len(t.routes.connected()) == 0 {
 			t.health.note(errs.Unreachable(nil, "no connection to a node yet"), true)
@@ -101,6 +116,9 @@ func (t *Transport) keepHealth() {
 			return
 		case <-t.health.doubts:
 		case <-time.After(healthLooks * t.LookEvery):
+			if !t.health.polls.Load() {
+				continue
+			}
 		}
 		t.awaitHealth()
 		pace.Sleep(t.ctx, time.Second)

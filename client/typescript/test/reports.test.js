@@ -64,7 +64,8 @@ test('options beside a path are checked', async () => {
 test('a worker prints a lasting outage', async () => {
   const worker = await connect(cluster.context, { as: 'shop' })
   const working = worker.work('secret-mailbox', () => {})
-  await cluster.end()
+  await owner.close()
+  await Promise.all([...cluster.nodes.keys()].map((node) => cluster.kill(node)))
   while (!printed.some((text) => text.includes('cannot use the cluster'))) await once(process, 'warning')
   await Promise.allSettled([worker.close({ timeout: 1 }), working])
 })

@@ -370,7 +370,7 @@ export class Client extends EventEmitter<Events> {
 
   #subscribe<T>(kind: Kind<T>, mailbox: string, o: SubscribeOptions, workers: number, fair: boolean): Subscription<T> {
     if (this.#closing.signal.aborted) throw closed()
-    if (this.#reporter) this.#health.start()
+    if (this.#reporter) this.#health.watchDoubts()
     const inboxOf = (name: string) => this.#ends(name).inbox
     const subject = hasWildcard(mailbox) ? { pattern: checkPattern(mailbox), inboxOf } : inboxOf(mailbox)
     return new Subscription(this.#core, this.#receiving.settler, subject, kind, o, workers, fair)

@@ -26,6 +26,7 @@ export class HealthChecks {
   #error?: SealMQError
   #since = new Date()
   #running = false
+  #polls = false
 
   constructor(readonly routes: Routes) {}
 
@@ -37,7 +38,15 @@ export class HealthChecks {
     return { ok: !this.#error, ...(this.#error && { error: this.#error }), since: this.#since, nodes: connected }
   }
 
+  /** Starts regular checks. */
   start(): void {
+    if (this.#running && !this.#polls) this.#doubt.ring()
+    this.#polls = true
+    this.watchDoubts()
+  }
+
+  /** Checks once, and then whenever a connection or a leader is lost. A subscription notices both. */
+  watchDoubts(): void {
     if (this.#running) return
     this.#running = true
     const { nodes } = this.routes
@@ -60,7 +69,7 @@ export class HealthChecks {
       })
       await this.#untilHealthy()
       await sleep(SECOND, signal)
-      if (doubt) await within(doubt, CHECK_EVERY - SECOND, signal)
+      if (doubt) await within(doubt, this.#polls ? CHECK_EVERY - SECOND : Infinity, signal)
     }
   }
 
