@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/wire"
@@ -20,7 +21,7 @@ func ExplainEmptyTopic(ctx context.Context, c *client.Client, topic string, err 
 		return fail.Advise(err, "operators cannot publish, so "+advice.AsService)
 	}
 	// If the grants cannot be read, the hint stays as it is.
-	grants, _ := client.Collect(c.Grants(ctx, client.GrantFilter{Subject: c.Principal()}))
+	grants, _ := client.Collect(admin.New(c).Grants(ctx, client.GrantFilter{Subject: c.Principal()}))
 	granted := slices.ContainsFunc(grants, func(g client.Grant) bool {
 		return slices.Contains(g.Actions, wire.ActionSend.String()) && wire.Covers(g.Resource, c.Principal(), topic)
 	})
