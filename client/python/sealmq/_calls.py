@@ -6,7 +6,7 @@ import json
 from binascii import b2a_base64
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Generic, TypeVar
 from urllib.parse import quote, urlencode
 
@@ -36,6 +36,7 @@ MAX_WAIT = 60.0
 """The longest wait of one request, in seconds."""
 MAX_LIST = 1000
 """The most handles or sequence numbers in one request."""
+_MAX_DELAY = 12 * 3600.0
 _MAX_BATCH_MESSAGES = 100
 _MAX_BATCH_BYTES = 6 << 20
 
@@ -243,8 +244,15 @@ def settle(verb: str, messages: Sequence[Delivery | str], **options: object) -> 
     ]
 
 
-def nack(message: Delivery | str, delay: Duration | None, reason: str | None, **kinds: bool) -> Call[None]:
-    return settle("nack", [message], delay=delay, reason=shorten_reason(reason), **kinds)[0]
+def nack(message: Delivery, delay: Duration | None, reason: str | None, **kinds: bool) -> Call[None]:
+    seconds = None if delay is None else clamp_delay(delay)
+    return settle("nack", [message], delay=seconds, reason=shorten_reason(reason), **kinds)[0]
+
+
+def clamp_delay(delay: Duration) -> float:
+    """Return the nearest delay that a nack can have, in seconds. An error would leave the message unsettled."""
+    seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
+    return min(seconds, _MAX_DELAY) if seconds > 0 else 0
 
 
 def shorten_reason(reason: str | None) -> str | None:

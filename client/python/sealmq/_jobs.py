@@ -15,7 +15,7 @@ import traceback
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from ._calls import Call, build_mailbox_path, make_json_call, shorten_reason
+from ._calls import Call, build_mailbox_path, clamp_delay, make_json_call, shorten_reason
 from ._errors import NeverAgain, NotNow, SealMQError, UnavailableError, make_argument_error, parse_problem
 from ._models import Delivery, Document
 from ._options import WorkOptions, check_names, encode_fields, to_seconds
@@ -28,7 +28,6 @@ _DEFAULT_GRACE = 20.0
 _AFTER_GRACE = 7.0
 """The sidecar ends a worker five seconds after its grace period. This leaves it the time to say so."""
 _MIN_DELAY = 0.1
-_MAX_DELAY = 12 * 3600.0
 _REPORT_EVERY = 10.0
 
 
@@ -109,10 +108,12 @@ class Judge:
         self._unreported = 0
 
     def judge(self, message: Delivery, error: BaseException | None) -> Document:
+        if error is None and message._has_failed_nack:
+            error = RuntimeError("the handler has returned after its nack had failed")
         if error is None:
             return {"handle": message.handle, "verdict": "done"}
         if isinstance(error, NotNow):
-            delay = min(error.seconds, _MAX_DELAY) if error.seconds > _MIN_DELAY else _MIN_DELAY
+            delay = max(clamp_delay(error.seconds), _MIN_DELAY)
             return {"handle": message.handle, "verdict": "not_now", **encode_fields({"delay": delay})}
         is_final = isinstance(error, NeverAgain)
         if isinstance(error, KeyboardInterrupt) or (message.cancelled and not is_final):

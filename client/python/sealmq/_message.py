@@ -38,13 +38,15 @@ class Message(Delivery):
         """Return the message to its mailbox.
 
         Args:
-            delay: Deliver it again after this time, instead of at once.
+            delay: Deliver it again after this time, at most 12 hours, instead of at once.
             fail: Count a failure.
             final: Move it to the dead-letter queue.
             release: Do not count this delivery as an attempt.
             reason: Is encrypted, and stored as its last error.
         """
+        self._has_failed_nack = True
         self._transport.perform(_calls.nack(self, delay, reason, fail=fail, final=final, release=release))
+        self._has_failed_nack = False
 
     def extend(self, lease: Duration | None = None) -> None:
         """Make the lease end after this time from now. `work` does that by itself."""

@@ -233,6 +233,7 @@ class Delivery(Contents):
     """A message that is leased. The cluster reports the properties that this class adds."""
 
     _cancelled = False
+    _has_failed_nack = False  # A worker must not acknowledge the message then.
 
     @property
     def handle(self) -> str:

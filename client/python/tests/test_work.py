@@ -2,6 +2,7 @@
 
 import asyncio
 import collections
+import contextlib
 import queue
 import threading
 import time
@@ -71,6 +72,19 @@ def test_an_ordering_key_waits_for_its_failed_message(billing, box, how):
         eventually(lambda: is_empty(billing, box) and len(seen) >= 21)
     assert "".join(text[1] for text in seen if text[0] == "a") == "01233456789"
     assert "".join(text[1] for text in seen if text[0] == "b") == "0123456789"
+
+
+def test_a_message_whose_nack_has_failed_is_not_acknowledged(billing, box):
+    billing.ensure_mailbox(box, failures=1)
+    billing.send(box, b"")
+
+    def handle(m):
+        with contextlib.suppress(sealmq.InvalidRequestError):
+            m.nack(release=True, fail=True)
+
+    with working(billing, box, handle):
+        eventually(lambda: is_empty(billing, box))
+    assert billing.show_mailbox(box).dead == 1
 
 
 def test_a_stop_lets_running_handlers_finish(billing, box):

@@ -34,7 +34,9 @@ class Message(Delivery):
         release: bool = False,
         reason: str | None = None,
     ) -> None:
+        self._has_failed_nack = True
         await self._transport.perform(_calls.nack(self, delay, reason, fail=fail, final=final, release=release))
+        self._has_failed_nack = False
 
     async def extend(self, lease: Duration | None = None) -> None:
         await self._transport.perform(_calls.settle("extend", [self], lease=lease)[0])
