@@ -25,15 +25,15 @@ type passage struct {
 var (
 	// unshipped matches the paths of tests and tools, and of the manual.
 	unshipped = regexp.MustCompile(`^(\.|docs$|tools$|bench$|bin$|client/conformance$)|` +
-		`(^|/)(test|testdata|node_modules|dist)$|_test\.(go|yml)$`)
+		`(^|/)(tests?|testdata|node_modules|dist|\.venv|hatch_build\.py)$|_test\.(go|yml)$`)
 	namesProgram = regexp.MustCompile(`sealmq[ "]|--as `)
 	goVerb       = regexp.MustCompile(`%(\[\d\])?[+#]?[a-z]`)
 	insertion    = regexp.MustCompile(`\$\{[^{}]*(\{[^{}]*\}[^{}]*)*\}|\{\{.*?\}\}|</?code>|</?pre>`)
 	joint        = regexp.MustCompile("['\"`] \\+\\s+['\"`]")
-	comment      = regexp.MustCompile(`^\s*(//|/\*|\*|#)`)
+	comment      = regexp.MustCompile(`^\s*(//|/\*|\*|#|""")`)
 )
 
-// readPassages returns the texts of the Go code, the Node.js client, the templates and the alert rules.
+// readPassages returns the texts of the Go code, the other clients, the templates and the alert rules.
 func readPassages(t *testing.T) (all []passage) {
 	const root = "../.."
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
@@ -67,7 +67,7 @@ func readerFor(file string) func(t *testing.T, file, source string) []passage {
 	switch filepath.Ext(file) {
 	case ".go":
 		return readGoPassages
-	case ".ts", ".html":
+	case ".ts", ".py", ".html":
 		return readLinePassages
 	}
 	if name := filepath.Base(file); name == "alerts.yml" || name == "NOTES.txt" {

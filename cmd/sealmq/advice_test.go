@@ -252,7 +252,7 @@ func TestAdviceIsSafeToFollow(t *testing.T) {
 			t.Errorf("%s:%d: %q does not work with a credentials file", p.file, p.line, word)
 		}
 	}
-	for _, kind := range []string{".go", ".ts", ".html", ".yml", ".txt"} {
+	for _, kind := range []string{".go", ".ts", ".py", ".html", ".yml", ".txt"} {
 		if found[kind] == 0 {
 			t.Errorf("no command was found in the files that end with %s", kind)
 		}
