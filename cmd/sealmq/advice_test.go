@@ -72,13 +72,13 @@ var (
 	// verbatim matches the words before a command that is meant to be typed as it stands.
 	verbatim = regexp.MustCompile(`(: +|\n  )$`)
 	// directoryOnly matches what works only with a directory of identities. Jobs and operators have one.
-	directoryOnly = regexp.MustCompile(`--as\b|sealmq id new( \w+)?($|[^\w ]| --replace)`)
+	directoryOnly = regexp.MustCompile(`--as(?:[ .,:)]|$)|sealmq id new( \w+)?($|[^\w ]| --replace)`)
 )
 
 // forDirectories lists the files whose texts are shown only to users of a directory of identities, or explain it.
 var forDirectories = regexp.MustCompile(`^cmd/internal/cli/(app|hint|credentials)\.go$|` +
 	`^cmd/internal/command/(access/(id\w*|login)|console/console)\.go$|` +
-	`^manage/provision/provision\.go$|^client/typescript/src/testing/`)
+	`^manage/provision/provision\.go$|^client/(typescript/src/testing/|python/sealmq/testing\.py$)`)
 
 // builtCommands has the dangerous commands that a file returns without any text. Their callers put the warning first.
 var builtCommands = map[string]string{
