@@ -79,7 +79,7 @@ type Options struct {
 	// Pins records the trusted key of each identity. If neither this field nor a context file provides pins, the client
 	// keeps them in memory only. See [OpenPins] and [PinsIn]. The pins in a credentials file count as well.
 	Pins *Pins
-	// FallbackPins takes the place of memory if a client with a credentials file has neither Pins nor a state directory.
+	// FallbackPins takes the place of memory if a client with credentials has no Pins and no state directory.
 	FallbackPins *Pins
 	// KnownOnly disables trust on first use: the client refuses senders and mailbox owners that are not already pinned.
 	// See [Pins.Add].
