@@ -50,7 +50,8 @@ var doneType = object("Done", "A change that has taken effect.",
 )
 
 func pickFields(t *route.Type, names ...string) []route.Field {
-	return slices.DeleteFunc(slices.Clone(t.Fields), func(f route.Field) bool { return !slices.Contains(names, f.Name) })
+	isUnwanted := func(f route.Field) bool { return !slices.Contains(names, f.Name) }
+	return slices.DeleteFunc(slices.Clone(t.Fields), isUnwanted)
 }
 
 func (s *server) listMailboxes(w http.ResponseWriter, r *route.Request) error {

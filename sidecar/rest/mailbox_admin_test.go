@@ -38,7 +38,8 @@ func testReplay(t *testing.T, f fixture) {
 	}
 	first := s.call(200, route+"?max=2", "")
 	rest := s.call(200, route+"?max=2&wait=1m&from="+first.Cursor, "")
-	equal(t, "the pages", list(bodies(first.Items), first.More, bodies(rest.Items), rest.More), "[[a b] true [c] false]")
+	equal(t, "the pages", list(bodies(first.Items), first.More, bodies(rest.Items), rest.More),
+		"[[a b] true [c] false]")
 	end := s.call(200, route+"?wait=10ms&from="+rest.Cursor, "")
 	equal(t, "the page at the end", list(len(end.Items), end.Cursor), list(0, rest.Cursor))
 	equal(t, "a replay by time", len(s.call(200, route+"?since=2000-01-01T00:00:00Z", "").Items), 3)

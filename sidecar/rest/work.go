@@ -47,7 +47,8 @@ var jobResultsBody = &route.Body{
 			`1 to 1,000 results, such as [{"handle":"h1.AAAA","verdict":"done"}].`),
 	)},
 	MaxBytes: maxResultBytes,
-	Doc:      `Up to 1,000 results in up to 1 MiB of JSON, such as {"results":[{"handle":"h1.AAAA","verdict":"done"}]}.`,
+	Doc: `Up to 1,000 results in up to 1 MiB of JSON, ` +
+		`such as {"results":[{"handle":"h1.AAAA","verdict":"done"}]}.`,
 }
 
 var (

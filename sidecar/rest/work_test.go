@@ -74,7 +74,9 @@ func testVerdicts(t *testing.T, f fixture) {
 	says(t, w.finish(400, job, `"verdict":"done","delay":"1s"`), "bad_request", "delay")
 	says(t, w.finish(400, job, `"verdict":"not_now"`), "bad_request", "needs a delay")
 	var failures []int
-	for _, fields := range []string{`"verdict":"not_now","delay":"1ms"`, `"verdict":"failed"`, `"verdict":"interrupted"`} {
+	for _, fields := range []string{
+		`"verdict":"not_now","delay":"1ms"`, `"verdict":"failed"`, `"verdict":"interrupted"`,
+	} {
 		equal(t, "ignored results", w.finish(200, job, fields).Ignored, 0)
 		equal(t, "ignored repeats", w.finish(200, job, `"verdict":"done"`).Ignored, 1)
 		job = w.next("Job")

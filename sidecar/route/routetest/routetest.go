@@ -89,7 +89,8 @@ var errUnread = errors.New("the answer cannot be read")
 // allow. An error answer must also have a cause and a hint. The answer's body can still be read afterwards.
 func (s *Spec) Check(r *http.Request, answer *http.Response) error {
 	var body []byte
-	isJSON := slices.Contains([]string{"application/json", "application/problem+json"}, answer.Header.Get("Content-Type"))
+	isJSON := slices.Contains([]string{"application/json", "application/problem+json"},
+		answer.Header.Get("Content-Type"))
 	if isJSON { // Other answers may be streams of any length.
 		var err error
 		body, err = io.ReadAll(answer.Body)

@@ -52,7 +52,8 @@ func (d *privateDirectory) awaitLock(within time.Duration) error {
 		if !errors.Is(err, filelock.ErrLocked) || time.Now().After(deadline) {
 			return err
 		}
-		if conn, err := net.Dial("unix", d.socketPath()); err == nil {
+		conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: d.socketPath(), Net: "unix"})
+		if err == nil {
 			conn.Close()
 			return errServed
 		}
