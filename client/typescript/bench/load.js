@@ -1,5 +1,5 @@
 // Runs one load of client/python/bench/compare.py, and prints its seconds: load.js KIND MAILBOX CONCURRENCY COUNT.
-import { connect } from 'sealmq'
+import { connect } from '../dist/client/index.js'
 
 const [kind, mailbox] = process.argv.slice(2)
 const [concurrency, count] = process.argv.slice(4).map(Number)
