@@ -9,6 +9,7 @@ from __future__ import annotations
 import inspect
 import json
 import logging
+import os
 import threading
 import time
 import traceback
@@ -17,6 +18,7 @@ from dataclasses import dataclass
 
 from ._calls import Call, build_mailbox_path, clamp_delay, make_json_call, shorten_reason
 from ._errors import NeverAgain, NotNow, SealMQError, UnavailableError, make_argument_error, parse_problem
+from ._forks import exit_fork
 from ._models import Delivery, Document
 from ._options import WorkOptions, check_names, encode_fields, to_seconds
 
@@ -103,11 +105,14 @@ class Judge:
     """Turns the end of a handler into the result of its job, and reports failures."""
 
     def __init__(self) -> None:
+        self._pid = os.getpid()
         self._lock = threading.Lock()
         self._next_report = 0.0
         self._unreported = 0
 
     def judge(self, message: Delivery, error: BaseException | None) -> Document:
+        if os.getpid() != self._pid:
+            exit_fork(error)
         if error is None and message._has_failed_nack:
             error = RuntimeError("the handler has returned after its nack had failed")
         if error is None:

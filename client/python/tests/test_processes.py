@@ -73,6 +73,30 @@ def test_leases_end_with_the_process_although_its_fork_lives(programs, owner, bo
     assert find_sidecars(programs.runtime_dir), "the fork is still a user of the child"
 
 
+@pytest.mark.parametrize("work", ["sealmq.connect().work(BOX, handle)", "asyncio.run(work())"])
+def test_the_forks_of_a_handler_can_end(programs, owner, box, work):
+    owner.send(box, b"")
+    program = programs.start(
+        f"""
+        import sealmq.aio
+        def handle(m):
+            if not os.fork():
+                sys.exit(3)
+            print(os.waitstatus_to_exitcode(os.wait()[1]))
+            if not os.fork():  # This C code never looks for the signals that Python handles.
+                import ctypes, itertools
+                kill, sleep = ctypes.PyDLL(None).kill, ctypes.PyDLL(None).sleep
+                list(itertools.chain(map(kill, [os.getpid()], [signal.SIGTERM]), map(sleep, [600])))
+            print(os.waitstatus_to_exitcode(os.wait()[1]))
+        async def work():
+            await sealmq.aio.connect().work(BOX, handle)
+        {work}
+        """
+    )
+    assert (program.read(), program.read()) == ("3", "-15")
+    eventually(lambda: is_empty(owner, box))
+
+
 def test_a_poison_message_becomes_a_dead_letter_alone(programs, owner, box):
     owner.ensure_mailbox(box, failures=1)
     owner.send_batch(box, ["a", "poison", "b"])
