@@ -80,7 +80,7 @@ class Client:
         for worker in workers:
             worker.stop()
         for worker in workers:
-            worker.has_ended.wait()
+            worker.await_end()
         self._transport.close()
 
     def is_ready(self) -> bool:

@@ -84,17 +84,24 @@ class Worker:
     def run(self, stop: StopEvent | None) -> None:
         """Work until a stop, and raise what has ended the worker."""
         with stopping_at_signals(self.stop):
+            if stop is not None and stop.is_set():
+                self.stop()
             _start_thread("sealmq-worker", self._supervise)
             try:
-                self._await_end(stop)
+                self.await_end(stop)
             except BaseException:
                 self._stop_after_exception()
                 raise
         if self._raised:
             raise self._raised
 
-    def _await_end(self, stop: StopEvent | None) -> None:
+    def await_end(self, stop: StopEvent | None = None) -> None:
+        """Wait until the worker has ended, or is late. The supervisor may be waiting for a frozen sidecar."""
         while not self.has_ended.wait(_POLL_SECONDS):
+            if self._stop_by is not None and time.monotonic() >= self._stop_by:
+                self._raised = self._raised or _jobs.make_late_error()
+                self._abort()
+                return
             if stop is not None and stop.is_set():
                 self.stop()
 
@@ -103,7 +110,7 @@ class Worker:
         try:
             if self._stop_by is None:
                 self.stop()
-                self._await_end(None)
+                self.await_end()
         finally:
             self._abort()
 

@@ -3,12 +3,14 @@
 import asyncio
 import collections
 import contextlib
+import os
 import queue
+import signal
 import threading
 import time
 
 import pytest
-from helpers import PATIENCE, eventually, is_empty, kill_sidecar, working
+from helpers import PATIENCE, eventually, find_sidecars, is_empty, kill_sidecar, working
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
@@ -173,6 +175,31 @@ def test_a_worker_outlives_its_child(connect, billing_file, owner, box, programs
         assert seen.get(timeout=PATIENCE) == "after"
         eventually(lambda: is_empty(owner, box))  # The first job was acknowledged, although its stream had ended.
     assert seen.empty()
+
+
+def test_a_frozen_child_does_not_hold_up_a_stop(connect, billing_file, owner, box, programs, monkeypatch):
+    monkeypatch.setattr(sealmq._jobs, "_AFTER_GRACE", 0.2)
+    started = threading.Event()
+    owner.send(box, b"")
+    with connect(billing_file, runtime_dir=programs.runtime_dir, timeout=600) as mq:
+        (pid,) = find_sidecars(programs.runtime_dir)
+        rescue = threading.Timer(PATIENCE, os.kill, (pid, signal.SIGKILL))
+        rescue.start()
+        with pytest.raises(sealmq.UnavailableError), working(mq, box, lambda m: started.set(), grace=0):
+            assert started.wait(PATIENCE)
+            os.kill(pid, signal.SIGSTOP)
+        assert rescue.is_alive()
+        rescue.cancel()
+        os.kill(pid, signal.SIGCONT)
+
+
+def test_a_worker_that_is_already_stopped_takes_nothing(owner, box, monkeypatch):
+    monkeypatch.setattr(sealmq._worker, "_POLL_SECONDS", 1)
+    stop = threading.Event()
+    stop.set()
+    owner.send(box, b"")
+    owner.work(box, print, stop=stop)
+    assert owner.show_mailbox(box).ready == 1
 
 
 def test_closing_the_client_stops_its_workers(connect, billing_file, owner, box):
