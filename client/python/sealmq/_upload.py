@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import collections
 import io
+import threading
 import weakref
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator
 from contextlib import suppress
@@ -35,8 +36,12 @@ class Upload:
         self.failure: Exception | None = None
         """What the source has raised. The HTTP library would report it as a broken connection."""
         self.length: int | None = None
+        self.has_begun = False
+        """Whether a read has begun. A generator is used up even if its first step is interrupted."""
         self._is_file = is_file
-        self._start = 0
+        self._start: int | None = None  # of a file that can be rewound
+        self._reading = threading.Lock()  # The asyncio client reads in a thread, which may outlast the send.
+        self._is_rewound = False
         self._count = 0
         if is_file and not isinstance(source, AsyncIterable):
             self._measure_file()
@@ -56,14 +61,16 @@ class Upload:
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is None:
             return
-        if self._count > 0 or self.failure:
+        failure = self.failure
+        if self.has_begun:
             self._rewind_or_remember()
-        if self.failure and issubclass(kind, Exception):
-            raise self.failure from None
+        if failure and issubclass(kind, Exception):
+            raise failure from None
 
     def _rewind_or_remember(self) -> None:
-        if self.length is not None:
-            with suppress(OSError, ValueError):
+        if self._start is not None:
+            with self._reading, suppress(OSError, ValueError):
+                self._is_rewound = True
                 self.source.seek(self._start)
                 return
         if self._is_file or isinstance(self.source, Iterator | AsyncIterator):
@@ -73,8 +80,9 @@ class Upload:
                 _spent_without_weak_reference.append(self.source)
 
     def read_chunks(self) -> Iterator[bytes]:
+        self.has_begun = True
         try:
-            source = iter(lambda: self.source.read(_CHUNK_BYTES), b"") if self._is_file else self.source
+            source = iter(self._read_file, b"") if self._is_file else self.source
             for chunk in source:
                 yield self.check_chunk(chunk)
             if self.length not in (None, self._count):
@@ -82,6 +90,12 @@ class Upload:
         except Exception as error:
             self.failure = error
             raise
+
+    def _read_file(self) -> object:
+        with self._reading:
+            if self._is_rewound:
+                raise make_argument_error("the send has already failed")
+            return self.source.read(_CHUNK_BYTES)
 
     def check_chunk(self, chunk: object) -> bytes:
         if not isinstance(chunk, bytes | bytearray | memoryview):

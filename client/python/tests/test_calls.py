@@ -1,10 +1,13 @@
 """What services do, with both clients."""
 
+import asyncio
 import hashlib
 import inspect
 import io
 import pickle
 import random
+import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 
@@ -158,6 +161,48 @@ def test_a_failed_stream_is_never_sent_in_part(shop, billing, box):
     with pytest.raises(sealmq.InvalidRequestError, match="already read"):
         shop.send(box, source)
     assert billing.show_mailbox(box).ready == 0
+
+
+async def cancel_send(mq, mailbox, source, reading):
+    sending = asyncio.ensure_future(mq.send(mailbox, source))
+    assert await asyncio.to_thread(reading.wait, PATIENCE)
+    sending.cancel()
+    await asyncio.wait([sending])
+
+
+def test_a_stream_that_was_cancelled_before_its_first_chunk_is_refused(shop_file, box):
+    reading = threading.Event()
+
+    async def produce():
+        reading.set()
+        yield await asyncio.sleep(PATIENCE, b"body")
+
+    async def main():
+        async with sealmq.aio.connect(shop_file) as mq:
+            source = produce()
+            await cancel_send(mq, box, source, reading)
+            with pytest.raises(sealmq.InvalidRequestError, match="already read"):
+                await mq.send(box, source)
+
+    asyncio.run(main())
+
+
+def test_a_cancelled_send_rewinds_its_file_after_the_last_read(shop_file, box):
+    reading = threading.Event()
+
+    class SlowFile(io.BytesIO):
+        def read(self, size):
+            reading.set()
+            time.sleep(0.2)
+            return super().read(size)
+
+    async def main(file):
+        async with sealmq.aio.connect(shop_file) as mq:
+            await cancel_send(mq, box, file, reading)
+
+    file = SlowFile(LARGE)
+    asyncio.run(main(file))  # It waits for its threads.
+    assert file.tell() == 0
 
 
 def test_topics(shop, billing, box):

@@ -142,6 +142,7 @@ class Transport:
 
 
 async def _read_chunks(upload: Upload) -> AsyncIterator[bytes]:
+    upload.has_begun = True
     if not isinstance(upload.source, AsyncIterable):
         chunks = upload.read_chunks()
         while (chunk := await _read_in_thread(chunks)) is not None:
