@@ -1,15 +1,20 @@
 """Where a client gets its sidecar from, and what it says if it cannot."""
 
+import asyncio
+import gc
 import json
+import os
 import signal
 import socket
 import subprocess
 import sys
+import time
 
 import pytest
 from helpers import PATIENCE, eventually, find_sidecars, is_empty, working
 
 import sealmq
+import sealmq.aio
 from sealmq import _program
 
 TOKEN = "t" * 40
@@ -72,6 +77,31 @@ def test_a_forgotten_client_ends_its_child(billing_file, programs):
     assert find_sidecars(programs.runtime_dir)
     del mq
     eventually(lambda: not find_sidecars(programs.runtime_dir))
+
+
+def test_the_connections_of_an_ended_event_loop_are_closed(billing_file):
+    def count_files_after_loops(loops):
+        for _ in range(loops):
+            asyncio.run(mq.is_ready())
+        gc.collect()
+        return len(os.listdir("/dev/fd"))
+
+    mq = sealmq.aio.connect(billing_file)
+    assert count_files_after_loops(1) + 10 > count_files_after_loops(20)
+    asyncio.run(mq.close())
+
+
+def test_a_blocked_event_loop_is_no_outage(billing_file, box):
+    async def main():
+        async with sealmq.aio.connect(billing_file, timeout=0.05) as mq:
+            sending = asyncio.ensure_future(mq.send(box, b"", idempotency_key=""))
+            for _ in range(3):
+                await asyncio.sleep(0)
+                time.sleep(0.1)
+            await sending
+
+    with pytest.raises(sealmq.InvalidRequestError):  # Only the child refuses an empty key.
+        asyncio.run(main())
 
 
 def start_sidecar(billing_file, address):

@@ -42,6 +42,8 @@ class Transport:
             raise make_closed_error()
         key = (os.getpid(), asyncio.get_running_loop(), path)
         if key not in self._sessions:
+            await self._close_sessions(None)  # A program may call asyncio.run for each message.
+        if key not in self._sessions:
             self._sessions[key] = aiohttp.ClientSession(
                 connector=self._make_connector(path),
                 cookie_jar=aiohttp.DummyCookieJar(),
@@ -118,13 +120,15 @@ class Transport:
         elif body and len(body) > _CHUNK_BYTES:
             body = io.BytesIO(body)  # One big write would block the event loop.
         session = await self._get_session()
+        # A Unix socket connects at once, so only a blocked event loop could exceed a limit.
+        connect_limit = None if self.endpoint.child else self.endpoint.timeout
         return await session.request(
             call.method,
             URL(self.endpoint.url + call.path, encoded=True),
             data=body,
             headers=headers,
             allow_redirects=False,
-            timeout=aiohttp.ClientTimeout(sock_connect=self.endpoint.timeout, sock_read=limit),
+            timeout=aiohttp.ClientTimeout(sock_connect=connect_limit, sock_read=limit),
         )
 
     def _explain(self, call: Call[Any], error: aiohttp.ClientError) -> SealMQError:
@@ -134,11 +138,16 @@ class Transport:
 
     async def close(self) -> None:
         self._closed = True
-        for (pid, loop, _), session in list(self._sessions.items()):
-            if pid == os.getpid() and (loop is asyncio.get_running_loop() or loop.is_closed()):
-                await session.close()
+        await self._close_sessions(asyncio.get_running_loop())
         if self.endpoint.child:
             await asyncio.to_thread(self.endpoint.child.close)
+
+    async def _close_sessions(self, ending: asyncio.AbstractEventLoop | None) -> None:
+        """Close this process's sessions of one event loop, and of all that have ended."""
+        for (pid, loop, path), session in self._sessions.copy().items():
+            if pid == os.getpid() and (loop is ending or loop.is_closed()):
+                self._sessions.pop((pid, loop, path), None)
+                await session.close()
 
 
 async def _read_chunks(upload: Upload) -> AsyncIterator[bytes]:
