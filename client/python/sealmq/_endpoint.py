@@ -25,8 +25,10 @@ REPEAT_AFTER = 0.2
 """The pause before a request is repeated. A sidecar that is dying may accept a connection for a moment."""
 
 _DEFAULT_TIMEOUT = 30.0
+_DEFAULT_MEMORY = "1GiB"
+"""It is only a limit. The sidecar's own default allows five streams, and a few handlers would take them all."""
 _BROKEN = "the connection to the sidecar broke"
-_CHILD_OPTIONS = ("credentials", "identity", "program", "runtime_dir")
+_CHILD_OPTIONS = ("credentials", "identity", "memory", "program", "runtime_dir")
 
 
 @dataclass(frozen=True)
@@ -99,6 +101,7 @@ def _plan_child(credentials: dict[str, str], timeout: float, options: ConnectOpt
     command = [find_program(options.get("program")), "--output", "json", "--timeout", f"{timeout:.3f}s"]
     identity = options.get("identity")
     command += [f"--as={identity}", "sidecar"] if identity else ["sidecar"]
+    command += [f"--memory={options.get('memory') or _DEFAULT_MEMORY}"]
     token = secrets.token_urlsafe(32)
     environment = {
         name: value

@@ -33,6 +33,8 @@ class ConnectOptions(TypedDict, total=False):
     """How long a call waits for the cluster. The default is 30 seconds."""
     tracing: bool | None
     """Create OpenTelemetry spans, and pass their context on in messages."""
+    memory: int | str | None
+    """The child's --memory, which limits the bodies under way. The default of "1GiB" allows 42 streams at a time."""
     program: str | os.PathLike[str] | None
     """The program sealmq, in place of $SEALMQ_PROGRAM or the one in the package."""
     runtime_dir: str | os.PathLike[str] | None

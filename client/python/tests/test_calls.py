@@ -1,6 +1,7 @@
 """What services do, with both clients."""
 
 import asyncio
+import contextlib
 import hashlib
 import inspect
 import io
@@ -203,6 +204,14 @@ def test_a_cancelled_send_rewinds_its_file_after_the_last_read(shop_file, box):
     file = SlowFile(LARGE)
     asyncio.run(main(file))  # It waits for its threads.
     assert file.tell() == 0
+
+
+def test_each_of_many_handlers_can_have_a_stream(owner, box):
+    owner.ensure_mailbox(box, opens="large")
+    owner.send(box, LARGE)
+    m = receive(owner, box)
+    with contextlib.ExitStack() as streams:
+        assert [streams.enter_context(owner.open_body(m)).read(1) for _ in range(8)] == [LARGE[:1]] * 8
 
 
 def test_topics(shop, billing, box):

@@ -72,6 +72,10 @@ def test_no_directory_for_the_socket(connect, billing_file, tmp_path, monkeypatc
     assert list(long.iterdir()) == []
 
 
+def test_the_child_gets_the_memory_limit(billing_file):
+    refuse(sealmq.connect, "at least 24MiB", billing_file, memory=1 << 20)
+
+
 def test_a_forgotten_client_ends_its_child(billing_file, programs):
     mq = sealmq.connect(billing_file, runtime_dir=programs.runtime_dir)
     assert find_sidecars(programs.runtime_dir)
