@@ -136,7 +136,7 @@ def request(
     check_names(options, RequestOptions)
     path = build_mailbox_path(mailbox, "/request", timeout=timeout)
     call = _make_send(path, to_bytes(body), {**options, "reply_to": reply_to}, Contents)
-    call.wait = to_seconds("timeout", timeout or 0)
+    call.wait = to_seconds("timeout", timeout or 1)  # A call with a wait may last long.
     return call
 
 

@@ -218,6 +218,20 @@ def test_a_send_of_unknown_outcome_is_repeated_only_with_a_key(connect, billing_
         assert mq.show_mailbox(box).ready == (1 if key else 0)
 
 
+def test_asyncio_can_gather_more_sends_than_it_may_open_files(programs):
+    program = programs.start(
+        """
+        import resource, sealmq.aio
+        resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256))
+        async def main():
+            async with sealmq.aio.connect() as mq:
+                print(len(await asyncio.gather(*(mq.send(BOX, b"") for _ in range(400)))))
+        asyncio.run(main())
+        """
+    )
+    assert (program.wait(PATIENCE), program.read()) == (0, "400")
+
+
 def test_a_fork_keeps_the_child_after_its_parent(programs, owner, box):
     program = programs.start(
         """

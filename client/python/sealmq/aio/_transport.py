@@ -14,12 +14,14 @@ from yarl import URL
 
 from .._calls import Call, read_failure
 from .._endpoint import REPEAT_AFTER, Endpoint, explain_broken, explain_unreachable, keep_doubt, may_repeat
-from .._errors import SealMQError, make_closed_error
+from .._errors import SealMQError, UnavailableError, make_closed_error
 from .._upload import Upload
 
 T = TypeVar("T")
 
 _CHUNK_BYTES = 256 << 10
+_CALLS_AT_ONCE = 128
+"""Each call under way needs a socket, and macOS allows a process 256 files."""
 
 
 class Transport:
@@ -28,6 +30,7 @@ class Transport:
     def __init__(self, endpoint: Endpoint) -> None:
         self.endpoint = endpoint
         self._sessions: dict[tuple[int, asyncio.AbstractEventLoop, str | None], aiohttp.ClientSession] = {}
+        self._places: dict[aiohttp.ClientSession, asyncio.Semaphore] = {}
         self._closed = False
 
     async def start_child(self) -> str | None:
@@ -49,6 +52,7 @@ class Transport:
                 cookie_jar=aiohttp.DummyCookieJar(),
                 skip_auto_headers=["Content-Type", "Accept-Encoding"],
             )
+            self._places[self._sessions[key]] = asyncio.Semaphore(_CALLS_AT_ONCE)
         return self._sessions[key]
 
     def _make_connector(self, path: str | None) -> aiohttp.BaseConnector:
@@ -72,8 +76,23 @@ class Transport:
         return call.read_answer(status, content)
 
     async def _exchange(self, call: Call[Any], upload: Upload | None) -> tuple[int, bytes]:
-        async with await self._request(call, upload, self.endpoint.limit_answer(call)) as answer:
-            return answer.status, await self._read_all(call, answer)
+        # Calls that may last long take no place, and a worker's results must not wait behind sends.
+        places = await self._take_place() if call.wait == 0 and not call.harmless else None
+        try:
+            async with await self._request(call, upload, self.endpoint.limit_answer(call)) as answer:
+                return answer.status, await self._read_all(call, answer)
+        finally:
+            if places:
+                places.release()
+
+    async def _take_place(self) -> asyncio.Semaphore:
+        places = self._places[await self._get_session()]
+        try:
+            await asyncio.wait_for(places.acquire(), self.endpoint.timeout if places.locked() else None)
+        except asyncio.TimeoutError:
+            detail = f"{_CALLS_AT_ONCE} other calls are under way"
+            raise UnavailableError("timeout", detail, "Check the cluster, or use send_batch", retryable=True) from None
+        return places
 
     async def _read_all(self, call: Call[Any], answer: aiohttp.ClientResponse) -> bytes:
         try:
@@ -147,6 +166,7 @@ class Transport:
         for (pid, loop, path), session in self._sessions.copy().items():
             if pid == os.getpid() and (loop is ending or loop.is_closed()):
                 self._sessions.pop((pid, loop, path), None)
+                self._places.pop(session, None)
                 await session.close()
 
 
