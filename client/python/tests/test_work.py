@@ -146,6 +146,16 @@ def test_a_handler_that_does_not_run_acknowledges_nothing(owner, box):
     assert owner.show_mailbox(box).ready == 1
 
 
+def test_an_asyncio_worker_refuses_an_event_that_would_block_its_loop(billing_file, box):
+    async def main(stop):
+        async with sealmq.aio.connect(billing_file) as mq:
+            stop.set()
+            await mq.work(box, print, stop=stop)
+
+    with pytest.raises(TypeError, match="asyncio.Event"):
+        asyncio.run(main(threading.Event()))
+
+
 def test_a_worker_streams_a_large_body(billing, box):
     billing.ensure_mailbox(box, opens="large")
     billing.send(box, b"x" * 2_000_000)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import os
 import time
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable
@@ -142,6 +143,8 @@ class Client:
 
         A handler is cancelled when its lease is lost, or when the grace period is over.
         """
+        if stop is not None and not inspect.iscoroutinefunction(stop.wait):
+            raise TypeError("stop must be an asyncio.Event")
         if self._is_closing:
             raise make_closed_error()
         worker = Worker(self._transport, self._tracer, _jobs.plan_work(mailbox, handler, options), handler)
