@@ -129,7 +129,9 @@ def parse_problem(problem: Mapping[str, Any]) -> SealMQError:
     if code == "no_route":
         return SealMQError("unsupported", "the sidecar does not have this call", "Upgrade the sidecar")
     kind = _CLASS_BY_CODE.get(code) or _CLASS_BY_STATUS.get(problem["status"], SealMQError)
-    return kind(code, problem["detail"], problem["hint"], problem["outcome"], problem["retryable"])
+    hint = problem["hint"].replace("PUT /v1/mailboxes/NAME", "ensure_mailbox")
+    hint = hint.replace("POST /v1/mailboxes/NAME/messages", "send")
+    return kind(code, problem["detail"], hint, problem["outcome"], problem["retryable"])
 
 
 def make_config_error(detail: str, hint: str) -> ConfigError:

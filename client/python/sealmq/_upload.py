@@ -85,7 +85,9 @@ class Upload:
             source = iter(self._read_file, b"") if self._is_file else self.source
             for chunk in source:
                 yield self.check_chunk(chunk)
-            if self.length not in (None, self._count):
+                if self._count == self.length:  # The sidecar has the whole body, so it is too late for an error.
+                    return
+            if self.length is not None:
                 raise make_argument_error("the file has shrunk while it was sent")
         except Exception as error:
             self.failure = error

@@ -107,7 +107,7 @@ def test_errors(shop, box):
         shop.send("billing.missing", b"")
     error = pickle.loads(pickle.dumps(caught.value))
     assert (error.code, error.outcome, error.retryable) == ("not_found", "definite", False)
-    assert error.hint and error.hint in str(error)
+    assert "ensure_mailbox" in error.hint and error.hint in str(error)
     with pytest.raises(sealmq.PermissionDeniedError):
         shop.receive(box)
     with pytest.raises(sealmq.InvalidRequestError):
@@ -162,6 +162,15 @@ def test_a_failed_stream_is_never_sent_in_part(shop, billing, box):
     with pytest.raises(sealmq.InvalidRequestError, match="already read"):
         shop.send(box, source)
     assert billing.show_mailbox(box).ready == 0
+
+
+def test_a_file_that_grows_after_its_last_byte_was_sent_is_no_failure(shop, billing, box):
+    class Log(io.BytesIO):
+        def read(self, size):
+            return super().read(size) or b"a new line"
+
+    shop.send(box, Log(b"the first line"))
+    assert receive(billing, box).text() == "the first line"
 
 
 async def cancel_send(mq, mailbox, source, reading):
