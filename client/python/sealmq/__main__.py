@@ -12,6 +12,9 @@ def main() -> None:
     """Replace this process with the program of the package."""
     try:
         program = find_program(None)
+        if os.path.realpath(program) == os.path.realpath(sys.argv[0]):  # This command would start itself without end.
+            del os.environ["SEALMQ_PROGRAM"]
+            program = find_program(None)
         # Python ignores this signal, and the program would inherit that.
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)
         os.execv(program, [program, *sys.argv[1:]])

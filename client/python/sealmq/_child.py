@@ -244,7 +244,7 @@ def _await_start(output: BinaryIO) -> None:
 
 def _explain_refusal(record: Mapping[str, Any]) -> SealMQError:
     hint = record.get("hint") or "Pass the whole credentials file that sealmq service add has written"
-    return ConfigError("config", record["message"], hint)
+    return ConfigError("config", record["message"].removeprefix("config: "), hint)
 
 
 def _log_record(record: dict[str, Any]) -> None:

@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import sys
+import sysconfig
 import time
 
 import pytest
@@ -23,7 +24,7 @@ TOKEN = "t" * 40
 def refuse(connect, phrase, *args, **options):
     with pytest.raises(sealmq.ConfigError, match=phrase) as caught, connect(*args, **options):
         pass
-    assert caught.value.hint
+    assert caught.value.hint and not caught.value.detail.startswith("config")
     return str(caught.value)
 
 
@@ -59,6 +60,11 @@ def test_no_program(connect, billing_file, tmp_path, monkeypatch, programs):
     refuse(connect, "has no program", billing_file)
     monkeypatch.setattr(sys, "platform", "win32")
     refuse(connect, "pass url", billing_file)
+
+
+def test_the_command_does_not_start_itself():
+    command = os.path.join(sysconfig.get_path("scripts"), "sealmq")
+    subprocess.run([command, "version"], env={"SEALMQ_PROGRAM": command}, timeout=PATIENCE, check=True)
 
 
 def test_no_directory_for_the_socket(connect, billing_file, tmp_path, monkeypatch):
