@@ -266,5 +266,5 @@ class Delivery(Contents):
 
     @property
     def cancelled(self) -> bool:
-        """Whether the handler should give up, because the lease is lost or the worker's grace period is over."""
+        """Whether the handler should give up and raise an exception, because its lease or the grace period is over."""
         return self._cancelled
