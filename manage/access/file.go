@@ -27,7 +27,7 @@ const mostFileBytes = 16 << 20
 type File struct {
 	rules
 	subjects map[string]bool // the names of its tables
-	// MayBeCutOff is true if the file lacks the last line of an export, and either has the first or has no service.
+	// MayBeCutOff is true unless the file ends as an export does. Nothing else shows that TOML is complete.
 	MayBeCutOff bool
 }
 
@@ -77,8 +77,7 @@ func parseFile(name string, text []byte) (*File, error) {
 		slices.SortStableFunc(r.problems, func(a, b fail.ConfigProblem) int { return cmp.Compare(a.Line, b.Line) })
 		return nil, r.problems
 	}
-	needsEnd := strings.Contains(r.text, api.AccessFirstLine) || len(r.file.subjects) == 0
-	r.file.MayBeCutOff = needsEnd && !strings.Contains(r.text, api.AccessLastLine)
+	r.file.MayBeCutOff = !strings.HasSuffix(strings.TrimSpace(r.text), api.AccessLastLine)
 	return r.file, nil
 }
 

@@ -9,11 +9,8 @@ import (
 	"github.com/sealmq/sealmq/client"
 )
 
-// The first and the last line of an exported access file. A file that has only the first was probably cut off.
-const (
-	AccessFirstLine = "# SealMQ access file. Apply it with: sealmq service apply FILE"
-	AccessLastLine  = "# End of the access file. Keep this line last."
-)
+// AccessLastLine ends an access file. A file without it may have been cut off.
+const AccessLastLine = "# End of the access file. Keep this line last."
 
 // Access is the result of "service export". Its text is an access file.
 type Access struct {
@@ -41,7 +38,7 @@ type AccessGrant struct {
 }
 
 func (d Access) Render(p *Page) {
-	p.Line("%s", AccessFirstLine)
+	p.Line("# SealMQ access file. Apply it with: sealmq service apply FILE")
 	if d.DefaultQuotaBytes > 0 {
 		p.Line("\ndefault_quota = %q", ExactSize(d.DefaultQuotaBytes))
 	}

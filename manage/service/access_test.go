@@ -47,8 +47,8 @@ func readAccess(t *testing.T, text string) (*access.File, error) {
 
 func TestAccessFileAsPeopleSaveIt(t *testing.T) {
 	want, err := readAccess(t, narrowAccess)
-	if err != nil || want.MayBeCutOff {
-		t.Fatal(want, err)
+	if err != nil {
+		t.Fatal(err)
 	}
 	utf16, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(narrowAccess)
 	for _, text := range []string{
@@ -104,15 +104,26 @@ func TestAccessFileErrorsNameTheirLine(t *testing.T) {
 	}
 }
 
-func TestCutOffExportIsNoticed(t *testing.T) {
+func TestCutOffFileIsNoticed(t *testing.T) {
 	export := strings.TrimSpace(api.Text(api.Access{DefaultQuotaBytes: 10, Services: []api.ServiceAccess{
 		{Name: "a", Owns: []string{"a.>"}, QuotaBytes: 1 << 30}, {Name: "b", Sends: []string{"a.x", "a.y"}},
 	}}))
-	for end := range len(export) + 1 {
-		f, err := readAccess(t, export[:end])
-		if isWhole := err == nil && !f.MayBeCutOff; isWhole != (end == len(export)) {
-			t.Errorf("%q: got %+v, %v", export[:end], f, err)
+	isWhole := func(text string) bool {
+		f, err := readAccess(t, text)
+		return err == nil && !f.MayBeCutOff
+	}
+	for _, text := range []string{export, narrowAccess + api.AccessLastLine} {
+		for end := range len(text) + 1 {
+			if isWhole(text[:end]) != (end == len(text)) {
+				t.Errorf("misjudged %q", text[:end])
+			}
 		}
+	}
+	if !isWhole(export + " \r\n\r\n") {
+		t.Error("empty lines at the end count as a cut")
+	}
+	if isWhole(export + "\n[service.c]\n") {
+		t.Error("a table after the last line counts as whole")
 	}
 }
 

@@ -124,7 +124,7 @@ func (s *serviceApply) compare(ctx context.Context, cluster access.Cluster, mode
 		return nil, err
 	}
 	if s.file.MayBeCutOff {
-		s.Out.Say("warning: %s is empty or may be cut off, because it lacks this line: %s", s.path, api.AccessLastLine)
+		s.Out.Say("warning: %s may be cut off, because it does not end with this line: %s", s.path, api.AccessLastLine)
 	}
 	return plan, nil
 }
