@@ -53,6 +53,10 @@ func (c Cluster) readState(ctx context.Context, mayGuess bool) (*state, error) {
 	ctx, cancel := c.RequestContext(ctx)
 	defer cancel()
 	cluster := admin.New(c.Client)
+	blocks, err := client.Collect(cluster.Blocks(ctx)) // This waits for a quorum, which the next call does not.
+	if err != nil {
+		return nil, fail.NeedsAdmin(c.Client, err)
+	}
 	known, err := cluster.Principals(ctx, "") // This fails for a caller that would see only some of the grants.
 	if err != nil {
 		return nil, fail.NeedsAdmin(c.Client, err)
@@ -90,7 +94,8 @@ func (c Cluster) readState(ctx context.Context, mayGuess bool) (*state, error) {
 	}
 	s.addServices(known, certificates, statements)
 	s.addIssued(issued)
-	return s, s.readBlocks(ctx, cluster)
+	s.addBlocks(blocks)
+	return s, nil
 }
 
 func (s *state) readQuotas(ctx context.Context, cluster *admin.Client) error {
@@ -212,17 +217,13 @@ func (s *state) addIssued(certificates []*pki.Certificate) {
 	}
 }
 
-func (s *state) readBlocks(ctx context.Context, cluster *admin.Client) error {
-	for b, err := range cluster.Blocks(ctx) {
-		if err != nil {
-			return err
-		}
+func (s *state) addBlocks(blocks []client.Block) {
+	for _, b := range blocks {
 		if isServiceName(b.Principal) {
 			blocked := s.addService(b.Principal, time.Time{})
 			blocked.blocked = blocked.issued.Before(b.Before)
 		}
 	}
-	return nil
 }
 
 func isServiceName(name string) bool { return !isPattern(name) && checkSubject(name) == nil }

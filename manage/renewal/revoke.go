@@ -1,6 +1,7 @@
 package renewal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -60,20 +61,30 @@ const maxKeysNoted = 32
 
 // NoteBlockedKeys notes the identity keys of a service's mailboxes as older than the block that it has just got. The CA
 // machine may never see these keys otherwise: the service may have been rekeyed on another host.
+//
+// It has to list all mailboxes of the cluster. It uses only half the time of ctx, and notes what it has found by then.
 func NoteBlockedKeys(ctx context.Context, c *client.Client, ca, name string, block time.Time) error {
 	if findSignedKey(ca, name) == [32]byte{} {
 		return nil
 	}
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
 	keys := map[[32]byte]bool{}
+	var unlisted error
 	for box, err := range c.Mailboxes(ctx, client.MailboxFilter{}) {
 		if err != nil {
-			return err
+			unlisted = err
+			break
 		}
 		if box.Owner == name && box.OwnerKey != [32]byte{} && len(keys) < maxKeysNoted {
 			keys[box.OwnerKey] = true
 		}
 	}
-	return local.NoteIdentityKeys(ca, name, block.Add(-time.Millisecond), slices.Collect(maps.Keys(keys)))
+	err := local.NoteIdentityKeys(ca, name, block.Add(-time.Millisecond), slices.Collect(maps.Keys(keys)))
+	return cmp.Or(err, unlisted)
 }
 
 func isEmpty(keys wire.KeyRevoke) bool { return len(keys.TLSKeys)+len(keys.IdentityKeys) == 0 }

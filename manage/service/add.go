@@ -229,13 +229,13 @@ func (a *addition) findKeys() (keys publicKeys, err error) {
 
 // findCertificate returns the certificate that was issued for the keys, or nil if one may be issued.
 func (a *addition) findCertificate(ctx context.Context, keys publicKeys) (*pki.Certificate, error) {
-	known, err := admin.New(a.Client).Principals(ctx, a.Name)
-	if err != nil {
-		return nil, fail.NeedsAdmin(a.Client, err)
-	}
 	blocks, err := a.readBlocks(ctx)
 	if err != nil {
 		return nil, err
+	}
+	known, err := admin.New(a.Client).Principals(ctx, a.Name)
+	if err != nil {
+		return nil, fail.NeedsAdmin(a.Client, err)
 	}
 	issued, certificate, revoked := a.register.Of(a.Name), keys.certificate, false
 	for _, c := range issued {

@@ -26,11 +26,12 @@ type survey struct {
 	titles       []*org.Statement
 }
 
+// readBlocks waits for a quorum. Call it before [admin.Client.Principals], which asks each node only once.
 func (o Operator) readBlocks(ctx context.Context) (map[string]time.Time, error) {
 	before := map[string]time.Time{}
 	for b, err := range admin.New(o.Client).Blocks(ctx) {
 		if err != nil {
-			return nil, err
+			return nil, fail.NeedsAdmin(o.Client, err)
 		}
 		before[b.Principal] = b.Before
 	}
@@ -38,14 +39,15 @@ func (o Operator) readBlocks(ctx context.Context) (map[string]time.Time, error) 
 }
 
 func (o Operator) survey(ctx context.Context) (*survey, error) {
+	blocks, err := o.readBlocks(ctx)
+	if err != nil {
+		return nil, err
+	}
 	known, err := admin.New(o.Client).Principals(ctx, "")
 	if err != nil {
 		return nil, fail.NeedsAdmin(o.Client, err)
 	}
-	s := &survey{principals: known.ByName, certificates: map[string]*pki.Certificate{}}
-	if s.blocks, err = o.readBlocks(ctx); err != nil {
-		return nil, err
-	}
+	s := &survey{principals: known.ByName, blocks: blocks, certificates: map[string]*pki.Certificate{}}
 	if s.grants, err = client.Collect(admin.New(o.Client).Grants(ctx, client.GrantFilter{})); err != nil {
 		return nil, err
 	}
