@@ -204,6 +204,9 @@ func Send(mailbox string, keyed bool, err error) error {
 	switch {
 	case !errors.As(err, &e):
 		return err
+	case errors.Is(e, wire.ErrName) && client.IsPattern(mailbox) && wire.CheckPattern(mailbox) == nil:
+		return Advise(err, "name a single mailbox. To reach every mailbox that matches the pattern: "+
+			"sealmq publish %s ...", advice.ShellWord(mailbox))
 	case e.Outcome != client.Unknown && e.Code == client.CodeFull:
 		message := "full: " + mailbox + " has no space for the message"
 		if e.Detail != "" {

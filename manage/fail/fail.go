@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/nodeerr"
 )
@@ -158,7 +159,8 @@ func Explain(err error) Problem {
 		}
 	case errors.As(err, &noCA):
 		p.Exit, p.Code = ExitNotFound, "not_found"
-		p.Hint = "pass the CA directory that `sealmq init` created: --ca DIR"
+		p.Hint = "pass the CA directory that `sealmq init` created: --ca DIR\n" +
+			"or run this on the CA machine, and " + advice.AsOperator
 	case errors.As(err, &renew):
 		p.Exit, p.Code = classifyRenewal(renew)
 		p.Hint, p.Retryable = renew.Hint, renew.Kind == caerr.Unreachable

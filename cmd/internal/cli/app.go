@@ -100,20 +100,22 @@ func (a *App) ContextFile() (string, error) {
 	if path == "" {
 		path = os.Getenv("SEALMQ_CONTEXT")
 	}
+	hint := "check the path in --context or $SEALMQ_CONTEXT. It names a service's credentials file, or the " +
+		"context.toml of a cluster"
 	if path == "" {
 		var err error
 		if path, err = HomeContext(); err != nil {
 			return "", err
 		}
+		hint = "start a cluster with: sealmq dev\n" +
+			"or name the context of another one with --context FILE or $SEALMQ_CONTEXT"
 	}
 	if err := credentials.CheckPath(path); err != nil {
 		return "", fail.Usage("%v", err)
 	}
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return "", &fail.Error{
-			Exit: fail.ExitUsage, Code: "no_context", Message: "no context: " + path + " does not exist",
-			Hint: "start a cluster with: sealmq dev\n" +
-				"or name the context of another one with --context FILE or $SEALMQ_CONTEXT",
+			Exit: fail.ExitUsage, Code: "no_context", Message: "no context: " + path + " does not exist", Hint: hint,
 		}
 	}
 	return path, nil
