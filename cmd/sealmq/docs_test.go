@@ -19,6 +19,7 @@ import (
 // blocks of the page. The comments say what runs them instead, with the exceptions in docs/internals/testing.md.
 var unscripted = map[string][]string{
 	"start/nodejs.md":         {""},                                                    // make test-js
+	"start/python.md":         {""},                                                    // make test-python
 	"guides/http.md":          {""},                                                    // sidecar/rest/toolstest
 	"guides/migrating.md":     {""},                                                    // make interop
 	"guides/webhooks.md":      {"mailbox create"},                                      // make interop
