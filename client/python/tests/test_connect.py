@@ -153,6 +153,17 @@ def test_a_silent_sidecar_does_not_hang_a_call(connect, box):
     assert (caught.value.code, caught.value.outcome) == ("timeout", "unknown")
 
 
+def test_a_send_that_waits_behind_others_fails_in_an_outage(monkeypatch):
+    async def main(url):
+        async with sealmq.aio.connect(url=url, token=TOKEN, timeout=0.1) as mq:
+            await asyncio.gather(mq.send("first", b""), mq.send("second", b""))
+
+    monkeypatch.setattr(sealmq.aio._transport, "_CALLS_AT_ONCE", 1)
+    with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(sealmq.UnavailableError) as caught:
+        asyncio.run(main(f"http://127.0.0.1:{silent.getsockname()[1]}"))
+    assert (caught.value.outcome, caught.value.retryable) == ("definite", True)
+
+
 def test_bad_urls(connect, billing_file):
     refuse(connect, "plaintext", url="http://sidecar.invalid:7480", token=TOKEN)
     assert "secret" not in refuse(connect, "invalid", url="http://user:secret@127.0.0.1:7480", token=TOKEN)

@@ -326,7 +326,7 @@ def test_uvicorn(programs, owner, box, listener):
                 await send({"type": "lifespan.startup.complete"})
                 await receive()
             await worker
-            print("stopped")
+            os.write(1, b"stopped\\n")  # The two writes of print could mix with those of the other worker.
             await send({"type": "lifespan.shutdown.complete"})
         """
     )

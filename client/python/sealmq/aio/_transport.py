@@ -7,6 +7,7 @@ import io
 import os
 import ssl
 from collections.abc import AsyncIterable, AsyncIterator, Iterator
+from contextlib import suppress
 from typing import Any, TypeVar
 
 import aiohttp
@@ -31,6 +32,7 @@ class Transport:
         self.endpoint = endpoint
         self._sessions: dict[tuple[int, asyncio.AbstractEventLoop, str | None], aiohttp.ClientSession] = {}
         self._places: dict[aiohttp.ClientSession, asyncio.Semaphore] = {}
+        self._successes = 0  # of the calls that take a place
         self._closed = False
 
     async def start_child(self) -> str | None:
@@ -80,19 +82,24 @@ class Transport:
         places = await self._take_place() if call.wait == 0 and not call.harmless else None
         try:
             async with await self._request(call, upload, self.endpoint.limit_answer(call)) as answer:
+                if places and answer.ok:
+                    self._successes += 1
                 return answer.status, await self._read_all(call, answer)
         finally:
             if places:
                 places.release()
 
     async def _take_place(self) -> asyncio.Semaphore:
+        """Wait for as long as other calls succeed, so that only an outage makes a long queue fail."""
         places = self._places[await self._get_session()]
-        try:
-            await asyncio.wait_for(places.acquire(), self.endpoint.timeout if places.locked() else None)
-        except asyncio.TimeoutError:
-            detail = f"{_CALLS_AT_ONCE} other calls are under way"
-            raise UnavailableError("timeout", detail, "Check the cluster, or use send_batch", retryable=True) from None
-        return places
+        while True:
+            successes = self._successes
+            with suppress(asyncio.TimeoutError):
+                await asyncio.wait_for(places.acquire(), self.endpoint.timeout if places.locked() else None)
+                return places
+            if successes == self._successes:
+                hint = "Check the cluster with: sealmq status"
+                raise UnavailableError("timeout", "earlier calls are still under way", hint, retryable=True)
 
     async def _read_all(self, call: Call[Any], answer: aiohttp.ClientResponse) -> bytes:
         try:
