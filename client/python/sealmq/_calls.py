@@ -119,10 +119,7 @@ def _make_send(path: str, body: bytes | None, options: Mapping[str, Any], parse:
 def send(mailbox: str, body: bytes | None, options: SendOptions) -> Call[Sent]:
     """Without a body, the caller supplies a stream."""
     check_names(options, SendOptions)
-    call = _make_send(build_mailbox_path(mailbox, "/messages"), body, options, Sent._parse)
-    if body is None or len(body) > 1 << 20:
-        call.wait = None  # The sidecar limits the time for each piece.
-    return call
+    return _make_send(build_mailbox_path(mailbox, "/messages"), body, options, Sent._parse)
 
 
 def reply(handle: str, body: Body, options: ReplyOptions) -> Call[Sent]:

@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import io
 import json
 import os
 import signal
@@ -145,11 +146,12 @@ def test_a_running_sidecar(connect, billing_file, box, monkeypatch):
         sidecar.wait()
 
 
-def test_a_silent_sidecar_does_not_hang_a_call(connect, box):
+@pytest.mark.parametrize("wrap", [bytes, io.BytesIO])
+def test_a_silent_sidecar_does_not_hang_a_call(connect, box, wrap):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"http://127.0.0.1:{silent.getsockname()[1]}"
         with connect(url=url, token=TOKEN, timeout=0.1) as mq, pytest.raises(sealmq.UnavailableError) as caught:
-            mq.send(box, b"")
+            mq.send(box, wrap(b"x"))
     assert (caught.value.code, caught.value.outcome) == ("timeout", "unknown")
 
 

@@ -340,8 +340,9 @@ func (d *driver) handleJob(r *request, worker string, m object, isLast bool) err
 	if r.Kind != "" {
 		nack := *r
 		nack.Op, nack.Ref = "nack", m["handle"].(string)
-		nack.Delay = min(max(r.Delay, 0), (12 * time.Hour).Milliseconds()) // The API refuses any other delay.
-		_, _ = d.settle(&nack)                                             // The handler stands for one that only logs this error.
+		// The API refuses any other delay.
+		nack.Delay = min(max(r.Delay, 0), (12 * time.Hour).Milliseconds())
+		_, _ = d.settle(&nack) // The handler stands for one that only logs this error.
 	} else if r.Reason != "" && m["attempt"] == 1.0 {
 		result["verdict"], result["reason"] = "failed", r.Reason
 	}
