@@ -372,7 +372,7 @@ func TestImportDirection(t *testing.T) {
 		allowed, known := arrows[name]
 		hasOnlyTests := len(p.GoFiles) == 0 || strings.HasSuffix(name, "/toolstest")
 		if !known && !hasOnlyTests {
-			t.Errorf("%s has no import rule: add one here and to docs/internals/architecture.md", name)
+			t.Errorf("%s has no import rule: add one here", name)
 			continue
 		}
 		reach := closure(allowed)
