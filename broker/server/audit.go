@@ -17,8 +17,9 @@ import (
 // audit log can therefore contain an action that did not happen, but no action happens without an event.
 
 const (
-	// recordsOfNode limits the audit events that a node writes concurrently, and recordsOfConn those of one caller.
-	recordsOfNode, recordsOfConn = 32, 8
+	// maxAuditWritesPerNode limits the audit events that a node writes concurrently, and maxAuditWritesPerConn those of
+	// one caller.
+	maxAuditWritesPerNode, maxAuditWritesPerConn = 32, 8
 	// refusalsEvery is how often a node adds the refusals that it has counted to the audit log.
 	refusalsEvery = 2 * time.Second
 	// refusedPrincipals limits the principals that are counted by name in that time. Others are counted anonymously.
@@ -35,10 +36,10 @@ var (
 	}
 )
 
-// record writes to the audit log, if the cluster has one yet.
-func (s *Server) record(command *machine.Audit) error {
-	s.recording <- struct{}{}
-	defer func() { <-s.recording }()
+// writeAuditEvent writes to the audit log, if the cluster has one yet.
+func (s *Server) writeAuditEvent(command *machine.Audit) error {
+	s.auditSlots <- struct{}{}
+	defer func() { <-s.auditSlots }()
 	if audits, err := s.control.Audits(context.Background()); err != nil {
 		return errNotRecorded
 	} else if !audits {
@@ -53,16 +54,16 @@ func (s *Server) record(command *machine.Audit) error {
 	return nil
 }
 
-// act returns the audit event for an action that the caller requests.
-func (c *caller) act(kind, subject, format string, args ...any) *machine.Audit {
+// newAuditEvent returns the audit event for an action that the caller requests.
+func (c *caller) newAuditEvent(kind, subject, format string, args ...any) *machine.Audit {
 	return &machine.Audit{Act: audit.Act{
 		Principal: c.principal, Kind: kind, Subject: subject, Detail: fmt.Sprintf(format, args...),
 	}}
 }
 
-// routineAct is act for an action that must not be refused when the caller has used its allowance of events.
-func (c *caller) routineAct(kind, format string, args ...any) *machine.Audit {
-	command := c.act(kind, "", format, args...)
+// newRoutineEvent is act for an action that must not be refused when the caller has used its allowance of events.
+func (c *caller) newRoutineEvent(kind, format string, args ...any) *machine.Audit {
+	command := c.newAuditEvent(kind, "", format, args...)
 	command.Routine = true
 	return command
 }
@@ -73,9 +74,10 @@ func (c *caller) isOwningService(mb *storage.Mailbox) bool {
 	return mb.Owner == c.principal && machine.IsService(c.principal)
 }
 
-// mailboxAct returns the audit event for an action on a mailbox or on some of its messages.
-func (c *caller) mailboxAct(kind string, mb *storage.Mailbox, seqs []wire.SeqRange, details ...string) *machine.Audit {
-	command := c.act(kind, "", "%s", strings.Join(append(details, fmt.Sprintf("id=%x", mb.ID)), " "))
+// newMailboxEvent returns the audit event for an action on a mailbox or on some of its messages.
+func (c *caller) newMailboxEvent(kind string, mb *storage.Mailbox, seqs []wire.SeqRange, details ...string,
+) *machine.Audit {
+	command := c.newAuditEvent(kind, "", "%s", strings.Join(append(details, fmt.Sprintf("id=%x", mb.ID)), " "))
 	command.Act.Mailbox, command.Routine = audit.NameHash(mb.Name), c.isOwningService(mb)
 	for _, r := range seqs {
 		command.Act.Count += uint64(r.Count)
@@ -83,25 +85,25 @@ func (c *caller) mailboxAct(kind string, mb *storage.Mailbox, seqs []wire.SeqRan
 	return command
 }
 
-// audited writes an event to the audit log and then calls do. If do definitely fails, it also records the failure.
-func (c *caller) audited(command *machine.Audit, do func() error) error {
+// runAudited writes an event to the audit log and then calls do. If do definitely fails, it also records the failure.
+func (c *caller) runAudited(command *machine.Audit, do func() error) error {
 	s := c.server
 	select {
-	case c.recording <- struct{}{}:
+	case c.auditSlots <- struct{}{}:
 	case <-c.ctx.Done():
 		return errStopping
 	}
-	err := s.record(command)
-	if <-c.recording; err != nil {
+	err := s.writeAuditEvent(command)
+	if <-c.auditSlots; err != nil {
 		return err
 	}
 	if err = do(); err == nil {
 		return nil
 	}
-	if code := s.failure(s.control, err).Code; code.Outcome() == wire.Definite {
+	if code := s.toFailure(s.control, err).Code; code.Outcome() == wire.Definite {
 		failed := *command
 		failed.Act.Kind, failed.Act.Detail = audit.Failed, fmt.Sprintf("act=%s code=%s", command.Act.Kind, code)
-		s.record(&failed) // if this fails, the log still contains the request
+		s.writeAuditEvent(&failed) // if this fails, the log still contains the request
 	}
 	return err
 }
@@ -128,7 +130,7 @@ func (r *refusals) add(act audit.Act) {
 	r.by[act.Principal] = act
 }
 
-func (r *refusals) take() (all map[string]audit.Act) {
+func (r *refusals) takeAll() (all map[string]audit.Act) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all, r.by = r.by, nil
@@ -145,7 +147,7 @@ func (s *Server) recordRefusals(ctx context.Context) {
 			return
 		case <-look.C:
 		}
-		counted := s.refusals.take()
+		counted := s.refusals.takeAll()
 		if len(counted) == 0 {
 			continue
 		}

@@ -29,13 +29,13 @@ func Blocked(g *machine.Grants, s tls.ConnectionState, remote string) bool {
 	if err != nil {
 		return true
 	}
-	return shutOut(g, machine.Caller{
+	return isShutOut(g, machine.Caller{
 		Principal: principal, IssuedMillis: pki.IssuedAt(s.PeerCertificates[0]).UnixMilli(), Address: hostOf(remote),
 		Key: sha256.Sum256(s.PeerCertificates[0].RawSubjectPublicKeyInfo),
 	})
 }
 
-func shutOut(g *machine.Grants, who machine.Caller) bool {
+func isShutOut(g *machine.Grants, who machine.Caller) bool {
 	_, blocked := g.BlockOf(who)
 	return blocked || g.Addresses().Against(who) != nil || who.Issuer != "" && g.RoleOf(who) == machine.RoleNone
 }
@@ -56,7 +56,7 @@ func (s *Server) watchBlocks(ctx context.Context) {
 		case <-s.blocks:
 		}
 		for _, g := range s.mail {
-			if err := g.giveBackBlocked(); err != nil && !errors.Is(err, storage.ErrAbsent) {
+			if err := g.releaseBlockedLeases(); err != nil && !errors.Is(err, storage.ErrAbsent) {
 				s.log.Error("cannot read the leases of blocked principals; their messages are redelivered when the "+
 					"leases expire",
 					"group", g.ID(), "err", err)
@@ -65,17 +65,17 @@ func (s *Server) watchBlocks(ctx context.Context) {
 	}
 }
 
-// lookForBlocks makes watchBlocks look again.
-func (s *Server) lookForBlocks() {
+// signalBlockCheck makes watchBlocks look again.
+func (s *Server) signalBlockCheck() {
 	select {
 	case s.blocks <- struct{}{}:
 	default:
 	}
 }
 
-// giveBackBlocked gives back what principals have leased that were blocked since the last call, if this node leads the
-// group.
-func (g *mailGroup) giveBackBlocked() error {
+// releaseBlockedLeases gives back what principals have leased that were blocked since the last call, if this node leads
+// the group.
+func (g *mailGroup) releaseBlockedLeases() error {
 	if g.MustLead() != nil {
 		return nil
 	}
@@ -109,19 +109,19 @@ func (g *mailGroup) giveBackBlocked() error {
 		}
 		for _, principal := range fresh {
 			if err == nil {
-				err = g.releaseAll(rows, &mb, principal)
+				err = g.releaseLeasesOf(rows, &mb, principal)
 			}
 		}
 		return err
 	})
 }
 
-// releaseAll gives back what a principal has leased of a mailbox.
-func (g *mailGroup) releaseAll(rows storage.Reader, mb *storage.Mailbox, principal string) error {
+// releaseLeasesOf gives back what a principal has leased of a mailbox.
+func (g *mailGroup) releaseLeasesOf(rows storage.Reader, mb *storage.Mailbox, principal string) error {
 	releases, err := machine.PlanReleases(rows, mb, principal)
 	for _, command := range releases {
 		// An error means that this node no longer leads the group, or is stopping. The next leader looks again.
-		g.ProposeNow(node.NewCommand(command.Append, released{group: g}))
+		g.ProposeNow(node.NewCommand(command.Append, releaseDone{group: g}))
 	}
 	return err
 }

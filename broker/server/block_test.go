@@ -36,7 +36,7 @@ func TestLeasesOfTheBlockedGoBack(t *testing.T) {
 	first := n.server().mail[0]
 	look := func(g *mailGroup, want uint64) {
 		t.Helper()
-		if err := g.giveBackBlocked(); err != nil {
+		if err := g.releaseBlockedLeases(); err != nil {
 			t.Fatal(err)
 		}
 		if got := leased(); got != want {
@@ -67,7 +67,7 @@ func TestOperatorsOnlyLookOnAStaleNode(t *testing.T) {
 	for _, stale := range []bool{false, true} {
 		n.stale.Store(stale)
 		for _, actions := range []wire.Actions{wire.ActionStat, wire.ActionAdmin, wire.ActionManage | wire.ActionStat} {
-			err := c.mayAll(actions, ">")
+			err := c.mayOnPattern(actions, ">")
 			if want := stale && actions != wire.ActionStat; errors.Is(err, errStale) != want || err != nil != want {
 				t.Errorf("stale: %v, %v: %v", stale, actions, err)
 			}

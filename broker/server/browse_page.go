@@ -40,11 +40,11 @@ type browsePage struct {
 	full     bool
 }
 
-// add adds a message, unless the page is full. The first message always fits. A message whose body no node can read is
-// added without it, and ends the page, because each such read may wait for other nodes.
-func (b *browsePage) add(p *storage.Peeked) bool {
+// addMessage adds a message, unless the page is full. The first message always fits. A message whose body no node can
+// read is added without it, and ends the page, because each such read may wait for other nodes.
+func (b *browsePage) addMessage(p *storage.Peeked) bool {
 	it := wire.BrowseItem{
-		Seq: b.group.server.numbers.out(p.Seq), State: messageStates[p.State], StoredMillis: p.StoredMillis,
+		Seq: b.group.server.numbers.toClient(p.Seq), State: messageStates[p.State], StoredMillis: p.StoredMillis,
 		NotAfterMinutes: p.NotAfterMinutes, UntilMillis: uint64(max(p.DueMillis, p.DeadlineMillis)),
 		Attempts: p.Attempts, Failures: p.Failures, FirstFailed: p.FirstFailed, LastFailed: p.LastFailed,
 		Dead: wire.DeadReason(p.Dead), Bytes: uint64(p.Length) + p.Link.Bytes,
@@ -53,10 +53,10 @@ func (b *browsePage) add(p *storage.Peeked) bool {
 		it.NotAfterMinutes = min(it.NotAfterMinutes, p.UntilMinutes)
 	}
 	switch {
-	case b.full, b.ids.spent():
+	case b.full, b.ids.isExhausted():
 		return false
 	case !b.bodies:
-		if id, ok := b.ids.read(b.group, p.Address); ok {
+		if id, ok := b.ids.readID(b.group, p.Address); ok {
 			it.SetID(id)
 		}
 	case !b.addBody(&it, p):

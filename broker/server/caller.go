@@ -33,15 +33,15 @@ type caller struct {
 	address      netip.Addr // of remote, or of the browser for which an issuer has connected
 	issuance     issuance   // zero unless the caller is a person
 
-	ctx      context.Context // canceled when the client is disconnected
-	leaving  atomic.Bool     // the client was asked to disconnect
-	writable func() error    // blocks until the client has read enough of its earlier replies
+	ctx           context.Context // canceled when the client is disconnected
+	leaving       atomic.Bool     // the client was asked to disconnect
+	awaitWritable func() error    // blocks until the client has read enough of its earlier replies
 
-	account   *account // nil unless the client was admitted
-	rights    rightsCache
-	recording chan struct{} // holds a value for each audit event that is being written
-	browsing  chan struct{} // holds a value while a page of messages is being read
-	jobs      jobs
+	account    *account // nil unless the client was admitted
+	rights     rightsCache
+	auditSlots chan struct{} // holds a value for each audit event that is being written
+	browseSlot chan struct{} // holds a value while a page of messages is being read
+	jobs       jobs
 }
 
 // issuance has the fields of [machine.Caller] that only a person has.
@@ -52,12 +52,12 @@ type issuance struct {
 	account      [8]byte
 }
 
-// reject returns the failure that the client receives for err, and reports it to the metrics, the log and the audit
-// log. g is the group that the request was for. It supplies the leader hint.
-func (c *caller) reject(g Group, err error) *wire.Failure {
-	c.noteDenied(err)
-	f := c.server.failure(g, err)
-	c.noteRefused(f.Code, f.Detail, 1)
+// reportFailure returns the failure that the client receives for err, and reports it to the metrics, the log and the
+// audit log. g is the group that the request was for. It supplies the leader hint.
+func (c *caller) reportFailure(g Group, err error) *wire.Failure {
+	c.reportIfDenied(err)
+	f := c.server.toFailure(g, err)
+	c.reportRefusal(f.Code, f.Detail, 1)
 	return f
 }
 
@@ -83,13 +83,13 @@ func (c *caller) isVerifier() bool {
 // hasRole reports whether the caller may see what only operators and viewers may see.
 func (c *caller) hasRole() bool { return c.role() != machine.RoleNone }
 
-// blocked returns an error if a block revokes the caller's certificate, an address rule lacks its address, or its
-// account is gone.
-func (c *caller) blocked() error {
+// checkNotBlocked returns an error if a block revokes the caller's certificate, an address rule lacks its address, or
+// its account is gone.
+func (c *caller) checkNotBlocked() error {
 	grants := c.server.control.Grants()
 	block, blocked := grants.BlockOf(c.credential())
 	switch {
-	case !shutOut(grants, c.credential()):
+	case !isShutOut(grants, c.credential()):
 		return nil
 	case !c.server.control.Fresh(): // the block or the rule may have been removed
 		return errStale
@@ -108,30 +108,30 @@ func (c *caller) blocked() error {
 				"are: sealmq id new NAME --operator"
 		}
 		err := refusal(wire.CodeUnauthenticated, "%s may not connect from %s", c.principal, c.address)
-		return misplaced{&hinted{err, hint}}
+		return addressDenial{&hinted{err, hint}}
 	}
 	return refusal(wire.CodeUnauthenticated, "%s is blocked: its certificates issued before %s are refused, and "+
 		"this certificate was issued at %s according to the machine that signed it", c.principal,
-		moment(block.BeforeMillis), moment(c.issuedMillis))
+		formatUnixMillis(block.BeforeMillis), formatUnixMillis(c.issuedMillis))
 }
 
-// misplaced is the error for a caller outside its address ranges.
-type misplaced struct{ error }
+// addressDenial is the error for a caller outside its address ranges.
+type addressDenial struct{ error }
 
-func (m misplaced) Unwrap() error { return m.error }
+func (m addressDenial) Unwrap() error { return m.error }
 
 // logRefused logs why the caller's connection is refused. The line names the principal only if names are logged.
 func (c *caller) logRefused(reason error) {
 	if c.principal != "" && !c.server.o.LogNames {
 		reason = errors.New(strings.Replace(reason.Error(), ": "+c.principal+" ", ": the client ", 1))
 	}
-	c.server.refused(c.remote, reason)
+	c.server.logRefusedConn(c.remote, reason)
 }
 
-// closedOut rejects the caller if the cluster was restored and is not open yet. The restore may have brought back
-// permissions that had been removed, so only an operator whose certificate was issued after the restore has access.
-// People never have, because their certificates are always new.
-func (c *caller) closedOut() error {
+// checkClusterOpen rejects the caller if the cluster was restored and is not open yet. The restore may have brought
+// back permissions that had been removed, so only an operator whose certificate was issued after the restore has
+// access. People never have, because their certificates are always new.
+func (c *caller) checkClusterOpen() error {
 	s := c.server
 	restored := wire.RestoredAt(s.node.Incarnation())
 	if restored.IsZero() || !s.o.Backups.Closed() || isOperator(c.principal) && c.issuedMillis >= restored.UnixMilli() {
@@ -144,12 +144,12 @@ func (c *caller) closedOut() error {
 	}
 }
 
-// noteDenied reports an error to the log and the audit log if the error is a missing permission.
-func (c *caller) noteDenied(err error) {
+// reportIfDenied reports an error to the log and the audit log if the error is a missing permission.
+func (c *caller) reportIfDenied(err error) {
 	var lacks, resource string
 	if d, ok := errors.AsType[*denial](err); ok {
 		lacks, resource = d.actions.String(), d.resource
-	} else if _, ok := errors.AsType[misplaced](err); ok {
+	} else if _, ok := errors.AsType[addressDenial](err); ok {
 		lacks = "address"
 	} else if r, ok := errors.AsType[*requestError](err); ok && r.code == wire.CodePermissionDenied {
 		lacks = r.detail
@@ -172,7 +172,7 @@ func (c *caller) noteDenied(err error) {
 }
 
 // remedies tells operators what to do about a rejected request. Routine codes, such as not_leader or exists, have no
-// entry. [caller.noteDenied] logs missing permissions.
+// entry. [caller.reportIfDenied] logs missing permissions.
 var remedies = map[wire.Code]string{
 	wire.CodeFull: "check for a full disk with sealmq status, for a full mailbox with sealmq mailbox " +
 		"show, and for a storage quota with sealmq quota ls; otherwise see limits.share",
@@ -190,11 +190,11 @@ var remedies = map[wire.Code]string{
 	wire.CodeBadRequest:   "fix this client: the error that it received describes the problem",
 }
 
-// noteRefused counts rejected requests or items. If the code has a remedy, it logs the client and the remedy. The log
+// reportRefusal counts rejected requests or items. If the code has a remedy, it logs the client and the remedy. The log
 // line is throttled for each code.
-func (c *caller) noteRefused(code wire.Code, detail string, count int) {
+func (c *caller) reportRefusal(code wire.Code, detail string, count int) {
 	s := c.server
-	s.metrics.failures(code).Add(float64(count))
+	s.metrics.failureCounter(code).Add(float64(count))
 	remedy, ok := remedies[code]
 	if !ok {
 		return
@@ -209,27 +209,27 @@ func (c *caller) noteRefused(code wire.Code, detail string, count int) {
 	s.repeated.Write(slog.LevelInfo, code.String(), "request refused", line...)
 }
 
-func (c *caller) listingPace() *pace { return &pace{c, listingPart, stretchMost, time.Now()} }
-func (c *caller) batchPace() *pace   { return &pace{c, batchPart, pieceMost, time.Now()} }
+func (c *caller) listingPace() *pace { return &pace{c, listingPart, maxStretchCharge, time.Now()} }
+func (c *caller) batchPace() *pace   { return &pace{c, batchPart, maxPieceCharge, time.Now()} }
 
 // renewRate is how many bytes of keys a principal may store while a disk is nearly full.
 var renewRate = storage.Rate{Count: 1 << 20, PerSeconds: 3600}
 
-// mayRenew is [Server.mayStore] for the keys of a mailbox. If the mailbox already has keys, a limited rate is allowed
-// even when a disk is nearly full. An owner renews its keys before it receives, and receiving frees disk space.
-func (c *caller) mayRenew(g Group, mb *storage.Mailbox, bytes int) error {
+// mayStoreKeys is [Server.mayStore] for the keys of a mailbox. If the mailbox already has keys, a limited rate is
+// allowed even when a disk is nearly full. An owner renews its keys before it receives, and receiving frees disk space.
+func (c *caller) mayStoreKeys(g Group, mb *storage.Mailbox, bytes int) error {
 	err := c.server.mayStore(g)
 	if err == nil || mb.KeyVersion == 0 {
 		return err
 	}
 	a, now := c.account, c.server.rig.Now()
-	cost, burst := costOf(max(bytes, 1<<10), renewRate)
+	cost, burst := bucketCost(max(bytes, 1<<10), renewRate)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.renewed.wait(now, cost, burst) > 0 {
+	if a.renewed.waitTime(now, cost, burst) > 0 {
 		return err
 	}
-	a.renewed.use(now, cost)
+	a.renewed.consume(now, cost)
 	return nil
 }
 
@@ -251,9 +251,9 @@ func (c *caller) reserveGrant(add *machine.GrantAdd) (release func(), err error)
 	return func() { underWay.Add(-1) }, nil
 }
 
-// maySpend returns an error unless the rate limits of grants allow all session headers and imported messages of a
-// request.
-func (c *caller) maySpend(mb *storage.Mailbox, inits [][]byte, imported []wire.StoredItem) error {
+// chargeRateLimits returns an error unless the rate limits of grants allow all session headers and imported messages of
+// a request.
+func (c *caller) chargeRateLimits(mb *storage.Mailbox, inits [][]byte, imported []wire.StoredItem) error {
 	grants := c.server.control.Grants().AppendLimiting(nil, c.principal, mb.Name)
 	if len(grants) == 0 {
 		return nil
@@ -267,8 +267,8 @@ func (c *caller) maySpend(mb *storage.Mailbox, inits [][]byte, imported []wire.S
 		binary.BigEndian.PutUint64(key.id[:], imported[i].Seq)
 		all = append(all, charge{key: key, bytes: len(imported[i].Body)})
 	}
-	if wait := c.account.spend(grants, c.server.rig.Now(), all); wait > 0 {
-		return overLimit(wait)
+	if wait := c.account.chargeIfAllowed(grants, c.server.rig.Now(), all); wait > 0 {
+		return grantRateError(wait)
 	}
 	return nil
 }

@@ -39,11 +39,11 @@ type rightsCache struct {
 
 // right is a mailbox with the authorization decisions that have been made for it.
 type right struct {
-	mailbox         *storage.Mailbox
-	group           *mailGroup
-	lookups         uint64          // the group's LookupVersion, from before the mailbox was looked up
-	asked, answered machine.Actions // the actions that were checked, and those that are allowed
-	terms           sealingTerms
+	mailbox          *storage.Mailbox
+	group            *mailGroup
+	lookups          uint64          // the group's LookupVersion, from before the mailbox was looked up
+	checked, granted machine.Actions // the actions that were checked, and those that are allowed
+	terms            sealingTerms
 }
 
 // rightsCached limits the size of a caller's cache. A full cache evicts an arbitrary entry.
@@ -58,38 +58,38 @@ var errNoMailbox = refusal(wire.CodeMailboxGone, "no mailbox with this id exists
 
 var errNoName = refusal(wire.CodeNotFound, "there is no mailbox with this name")
 
-// mailbox returns the mailbox with an id if the caller has all of actions on it.
-func (c *caller) mailbox(g *mailGroup, id [16]byte, actions wire.Actions) (*storage.Mailbox, error) {
-	u, err := c.use(g, id)
+// authorizeMailbox returns the mailbox with an id if the caller has all of actions on it.
+func (c *caller) authorizeMailbox(g *mailGroup, id [16]byte, actions wire.Actions) (*storage.Mailbox, error) {
+	u, err := c.lookUpAccess(g, id)
 	if err != nil {
 		return nil, err
 	}
-	return u.mailbox, u.mayBy(c.server.basis(), actions)
+	return u.mailbox, u.mayByID(c.server.readGrantsState(), actions)
 }
 
-// leadingMailbox returns a mailbox and its group if this node leads the group and the caller has all of actions.
-func (c *caller) leadingMailbox(ref wire.MailboxRef, actions wire.Actions) (*mailGroup, *storage.Mailbox, error) {
-	g, err := c.server.leading(ref.Slot)
+// authorizeAtLeader returns a mailbox and its group if this node leads the group and the caller has all of actions.
+func (c *caller) authorizeAtLeader(ref wire.MailboxRef, actions wire.Actions) (*mailGroup, *storage.Mailbox, error) {
+	g, err := c.server.requireSlotLeader(ref.Slot)
 	if err != nil {
 		return g, nil, err
 	}
-	mb, err := c.mailbox(g, ref.ID, actions)
+	mb, err := c.authorizeMailbox(g, ref.ID, actions)
 	return g, mb, err
 }
 
-// use is the mailbox of a request together with the caller's cached permissions on it, so that a request needs only one
-// cache lookup.
-type use struct {
+// mailboxAccess is the mailbox of a request together with the caller's cached permissions on it, so that a request
+// needs only one cache lookup.
+type mailboxAccess struct {
 	caller *caller
 	right
 	version uint64 // the version of the grants that the decisions are based on
 }
 
-// use looks up a mailbox by its id.
-func (c *caller) use(g *mailGroup, id [16]byte) (use, error) {
+// lookUpAccess looks up a mailbox by its id.
+func (c *caller) lookUpAccess(g *mailGroup, id [16]byte) (mailboxAccess, error) {
 	lookups := g.LookupVersion()
 	c.rights.mu.Lock()
-	u := use{c, c.rights.by.Get(id), c.rights.version}
+	u := mailboxAccess{c, c.rights.by.Get(id), c.rights.version}
 	c.rights.mu.Unlock()
 	if u.mailbox != nil && u.group == g && u.lookups == lookups {
 		return u, nil
@@ -97,7 +97,7 @@ func (c *caller) use(g *mailGroup, id [16]byte) (use, error) {
 	mb, err := g.Lookup(id)
 	switch {
 	case errors.Is(err, storage.ErrNotFound):
-		return u, c.missing()
+		return u, c.unknownMailboxError()
 	case err != nil:
 		return u, err
 	}
@@ -105,70 +105,71 @@ func (c *caller) use(g *mailGroup, id [16]byte) (use, error) {
 		u.right = right{}
 	}
 	u.mailbox, u.group, u.lookups = mb, g, lookups
-	if u.asked != 0 {
-		c.rights.remember(&u)
+	if u.checked != 0 {
+		c.rights.store(&u)
 	}
 	return u, nil
 }
 
-// missing returns the error for an unknown mailbox id. [use.mayBy] returns the same for an inaccessible mailbox.
-func (c *caller) missing() error {
+// unknownMailboxError returns the error for an unknown mailbox id. [mailboxAccess.mayByID] returns the same for an
+// inaccessible mailbox.
+func (c *caller) unknownMailboxError() error {
 	if !c.server.control.Fresh() {
 		return errStale
 	}
-	return cmp.Or(c.blocked(), errNoMailbox)
+	return cmp.Or(c.checkNotBlocked(), errNoMailbox)
 }
 
 // may returns an error unless the caller still has all of actions on the mailbox.
-func (u *use) may(actions wire.Actions) error {
+func (u *mailboxAccess) may(actions wire.Actions) error {
 	switch {
 	case !u.caller.server.control.Fresh():
 		return errStale
-	case !u.allowed(machine.Actions(actions)):
-		return u.caller.denied(actions, u.mailbox.Name)
+	case !u.isAllowed(machine.Actions(actions)):
+		return u.caller.denialError(actions, u.mailbox.Name)
 	}
 	return nil
 }
 
-// mayBy is the first check of a request that names a mailbox by id. Anyone who once had a key record knows the id, so a
-// principal without any permission on the mailbox must not learn whether the mailbox still exists.
-func (u *use) mayBy(on basis, actions wire.Actions) error {
+// mayByID is the first check of a request that names a mailbox by id. Anyone who once had a key record knows the id, so
+// a principal without any permission on the mailbox must not learn whether the mailbox still exists.
+func (u *mailboxAccess) mayByID(on grantsState, actions wire.Actions) error {
 	switch {
 	case !on.fresh:
 		return errStale
-	case u.allowed(machine.Actions(actions)):
+	case u.isAllowed(machine.Actions(actions)):
 		return nil
 	}
 	for other := machine.ActionSend; other&machine.AllActions != 0; other <<= 1 {
-		if u.allowed(other) {
-			return u.caller.denied(actions, u.mailbox.Name)
+		if u.isAllowed(other) {
+			return u.caller.denialError(actions, u.mailbox.Name)
 		}
 	}
-	if err := u.caller.blocked(); err != nil {
+	if err := u.caller.checkNotBlocked(); err != nil {
 		return err
 	}
 	return &denial{errNoMailbox, actions, u.mailbox.Name}
 }
 
-// allowed reports whether the caller has all of actions on the mailbox.
-func (u *use) allowed(actions machine.Actions) bool {
+// isAllowed reports whether the caller has all of actions on the mailbox.
+func (u *mailboxAccess) isAllowed(actions machine.Actions) bool {
 	c := u.caller
 	grants := c.server.control.Grants()
 	if u.version != grants.Version() {
-		u.version, u.asked, u.answered = grants.Version(), 0, 0
+		u.version, u.checked, u.granted = grants.Version(), 0, 0
 		u.terms = sealingTerms{} // A key may have been revoked.
 	}
-	if u.asked&actions == actions {
-		return u.answered&actions == actions
+	if u.checked&actions == actions {
+		return u.granted&actions == actions
 	}
 	allowed := machine.Decide(grants, c.credential(), u.mailbox.Owner, actions, u.mailbox.Name).Allowed
 	// A check of several actions is cached only if it succeeds, because a denial does not identify the action.
 	if allowed || actions&(actions-1) == 0 {
-		u.asked |= actions
+		u.checked |= actions
 		if allowed {
-			u.answered |= actions
+			u.granted |= actions
 		}
-		c.rights.remember(u)
+		c.rights.store(u)
 	}
 	return allowed
 }
@@ -185,8 +186,8 @@ func (r *rightsCache) prefetch(ids [][16]byte) {
 	}
 }
 
-// remember keeps a decision for later requests.
-func (r *rightsCache) remember(u *use) {
+// store keeps a decision for later requests.
+func (r *rightsCache) store(u *mailboxAccess) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.version < u.version {
@@ -200,10 +201,10 @@ func (r *rightsCache) remember(u *use) {
 	}
 }
 
-// useOf is [caller.use] for a mailbox that was looked up before.
-func (c *caller) useOf(mb *storage.Mailbox) use {
+// cachedAccess is [caller.lookUpAccess] for a mailbox that was looked up before.
+func (c *caller) cachedAccess(mb *storage.Mailbox) mailboxAccess {
 	c.rights.mu.Lock()
-	u := use{c, c.rights.by.Get(mb.ID), c.rights.version}
+	u := mailboxAccess{c, c.rights.by.Get(mb.ID), c.rights.version}
 	c.rights.mu.Unlock()
 	if u.mailbox != mb {
 		u.right = right{mailbox: mb} // its group is unknown here; the next request for the mailbox looks it up
@@ -211,52 +212,54 @@ func (c *caller) useOf(mb *storage.Mailbox) use {
 	return u
 }
 
-// mayUse is [use.may] for a mailbox that was looked up before.
+// mayUse is [mailboxAccess.may] for a mailbox that was looked up before.
 func (c *caller) mayUse(mb *storage.Mailbox, actions wire.Actions) error {
-	u := c.useOf(mb)
+	u := c.cachedAccess(mb)
 	return u.may(actions)
 }
 
 func (c *caller) mayAck(mb *storage.Mailbox) bool {
-	u := c.useOf(mb)
-	return u.allowed(machine.ActionAck)
+	u := c.cachedAccess(mb)
+	return u.isAllowed(machine.ActionAck)
 }
 
 // mayReceive returns an error unless the caller may receive from the mailbox. It must be called before every lease and
 // before every delivery.
 func (c *caller) mayReceive(mb *storage.Mailbox) error { return c.mayUse(mb, wire.ActionReceive) }
 
-// basis is the state of the grants on which a decision is based.
-type basis struct {
+// grantsState is the state of the grants on which a decision is based.
+type grantsState struct {
 	version uint64 // of the grants
 	fresh   bool
 }
 
-func (s *Server) basis() basis { return basis{s.control.Grants().Version(), s.control.Fresh()} }
+func (s *Server) readGrantsState() grantsState {
+	return grantsState{s.control.Grants().Version(), s.control.Fresh()}
+}
 
-// stands reports whether a decision made on that basis is still valid.
-func (s *Server) stands(on basis) bool {
+// grantsUnchanged reports whether a decision made on that basis is still valid.
+func (s *Server) grantsUnchanged(on grantsState) bool {
 	return s.control.Grants().Version() == on.version && (!on.fresh || s.control.Fresh())
 }
 
-// underRight calls propose if decide permits it. A proposal may have to wait for capacity. The permission can be
+// proposeAuthorized calls propose if decide permits it. A proposal may have to wait for capacity. The permission can be
 // removed during that wait, and the removal may already have been confirmed to an operator. If the grants have changed,
-// underRight therefore calls decide again before the commands are proposed.
-func (c *caller) underRight(decide func() error, propose func(stands func() bool) error) error {
+// proposeAuthorized therefore calls decide again before the commands are proposed.
+func (c *caller) proposeAuthorized(decide func() error, propose func(stands func() bool) error) error {
 	for {
-		on := c.server.basis()
+		on := c.server.readGrantsState()
 		if err := decide(); err != nil {
 			return err
 		}
-		if err := propose(func() bool { return c.server.stands(on) }); err != node.ErrMoved {
+		if err := propose(func() bool { return c.server.grantsUnchanged(on) }); err != node.ErrMoved {
 			return err
 		}
 	}
 }
 
-// proposeIf proposes commands to a group if decide permits them. See [caller.underRight].
+// proposeIf proposes commands to a group if decide permits them. See [caller.proposeAuthorized].
 func (c *caller) proposeIf(decide func() error, g Group, commands ...node.Command) error {
-	return c.underRight(decide, func(stands func() bool) error { return g.Propose(stands, commands...) })
+	return c.proposeAuthorized(decide, func(stands func() bool) error { return g.Propose(stands, commands...) })
 }
 
 // may returns an error unless the caller has all of actions on a mailbox name. The mailbox need not exist. Operators
@@ -270,47 +273,47 @@ func (c *caller) may(actions wire.Actions, name, owner string) error {
 	case !c.server.control.Fresh():
 		return errStale
 	case !d.Allowed:
-		return c.denied(actions, name)
+		return c.denialError(actions, name)
 	}
 	return nil
 }
 
-// mayAll is may for every name that a pattern matches.
-func (c *caller) mayAll(actions wire.Actions, pattern string) error {
+// mayOnPattern is may for every name that a pattern matches.
+func (c *caller) mayOnPattern(actions wire.Actions, pattern string) error {
 	return c.may(actions, pattern, "")
 }
 
 // mayAdminister returns an error unless the caller has admin on all mailboxes.
-func (c *caller) mayAdminister() error { return c.mayAll(wire.ActionAdmin, ">") }
+func (c *caller) mayAdminister() error { return c.mayOnPattern(wire.ActionAdmin, ">") }
 
-// mayInspect is [caller.mayAll] with admin, for a request that only reads. It also admits viewers.
+// mayInspect is [caller.mayOnPattern] with admin, for a request that only reads. It also admits viewers.
 func (c *caller) mayInspect(pattern string) error {
 	if c.role() == machine.RoleViewer && c.server.control.Fresh() {
-		return c.blocked()
+		return c.checkNotBlocked()
 	}
-	return c.mayAll(wire.ActionAdmin, pattern)
+	return c.mayOnPattern(wire.ActionAdmin, pattern)
 }
 
-// mayInspectOrIs returns an error unless the caller may read everything, or asks about itself.
-func (c *caller) mayInspectOrIs(principal string) error {
+// mayInspectOrIsSelf returns an error unless the caller may read everything, or asks about itself.
+func (c *caller) mayInspectOrIsSelf(principal string) error {
 	switch {
 	case principal != c.principal:
 		return c.mayInspect(">")
 	case !c.server.control.Fresh():
 		return errStale
 	}
-	return c.blocked()
+	return c.checkNotBlocked()
 }
 
-// allowed checks a permission without the cache, which a request for many mailboxes would overrun. The grants must be
+// isAllowed checks a permission without the cache, which a request for many mailboxes would overrun. The grants must be
 // fresh.
-func (c *caller) allowed(grants *machine.Grants, actions machine.Actions, name, owner string) bool {
+func (c *caller) isAllowed(grants *machine.Grants, actions machine.Actions, name, owner string) bool {
 	return machine.Decide(grants, c.credential(), owner, actions, name).Allowed
 }
 
-// named returns the mailbox with a name if the caller has any of actions on it. Otherwise the error does not reveal
-// whether the mailbox exists.
-func (c *caller) named(g *mailGroup, name string, actions ...wire.Actions) (storage.Mailbox, error) {
+// authorizeByName returns the mailbox with a name if the caller has any of actions on it. Otherwise the error does not
+// reveal whether the mailbox exists.
+func (c *caller) authorizeByName(g *mailGroup, name string, actions ...wire.Actions) (storage.Mailbox, error) {
 	mb, missing := g.Rows().MailboxByName(name)
 	if missing != nil && !errors.Is(missing, storage.ErrNotFound) {
 		return mb, missing
@@ -342,10 +345,10 @@ func (d *denial) Unwrap() error { return d.error }
 
 const useAnotherIdentity = "To make changes, " + advice.AsOperator + " To send or receive, " + advice.AsService
 
-// denied returns the error for a missing permission. Its text names the principal and the actions, but not the
+// denialError returns the error for a missing permission. Its text names the principal and the actions, but not the
 // resource.
-func (c *caller) denied(actions wire.Actions, resource string) error {
-	if err := c.blocked(); err != nil {
+func (c *caller) denialError(actions wire.Actions, resource string) error {
+	if err := c.checkNotBlocked(); err != nil {
 		return err
 	}
 	err := refusal(wire.CodePermissionDenied, "%s has no grant for %s", c.principal, actions)
@@ -392,12 +395,13 @@ type located struct {
 	group *mailGroup
 }
 
-// page reads a page of mailboxes, ordered by name. more reports whether further mailboxes follow. A slow page is never
-// cut short, because the cursor would then reveal the name of a mailbox that the principal may not see.
-func (c *caller) page(q query) (page []located, more bool, err error) {
+// listVisibleMailboxes reads a page of mailboxes, ordered by name. more reports whether further mailboxes follow. A
+// slow page is never cut short, because the cursor would then reveal the name of a mailbox that the principal may not
+// see.
+func (c *caller) listVisibleMailboxes(q query) (page []located, more bool, err error) {
 	reach := spansOf(c.server.control.Grants().Reach(c.principal, machine.Actions(wire.ActionStat|q.use)))
 	for _, g := range q.groups {
-		found, err := c.visible(g, &q, reach)
+		found, err := c.listVisibleInGroup(g, &q, reach)
 		if err != nil {
 			return nil, false, err
 		}
@@ -410,9 +414,9 @@ func (c *caller) page(q query) (page []located, more bool, err error) {
 	return page[:min(len(page), q.limit)], len(page) > q.limit, nil
 }
 
-// visible returns a page of one group, plus one mailbox. It skips the names that the principal does not own and that
-// are outside reach.
-func (c *caller) visible(g *mailGroup, q *query, reach []span) (found []located, err error) {
+// listVisibleInGroup returns a page of one group, plus one mailbox. It skips the names that the principal does not own
+// and that are outside reach.
+func (c *caller) listVisibleInGroup(g *mailGroup, q *query, reach []span) (found []located, err error) {
 	names, err := g.Rows().Names(q.in)
 	if err != nil {
 		return nil, err
@@ -439,12 +443,12 @@ func (c *caller) visible(g *mailGroup, q *query, reach []span) (found []located,
 			name = names.Seek(next)
 			continue
 		}
-		if own == name || c.sees(q.use, name, "") {
+		if own == name || c.canSeeMailbox(q.use, name, "") {
 			mb, err := names.Mailbox()
 			if err != nil && !errors.Is(err, storage.ErrNotFound) {
 				return nil, err
 			}
-			if err == nil && c.sees(q.use, mb.Name, mb.Owner) && (q.only == nil || q.only(&mb)) {
+			if err == nil && c.canSeeMailbox(q.use, mb.Name, mb.Owner) && (q.only == nil || q.only(&mb)) {
 				found = append(found, located{mb, g})
 			}
 		}
@@ -453,7 +457,7 @@ func (c *caller) visible(g *mailGroup, q *query, reach []span) (found []located,
 	return found, nil
 }
 
-func (c *caller) sees(use wire.Actions, name, owner string) bool {
+func (c *caller) canSeeMailbox(use wire.Actions, name, owner string) bool {
 	grants := c.server.control.Grants()
 	return machine.Decide(grants, c.credential(), owner, machine.ActionStat, name).Allowed ||
 		use != wire.ActionStat && machine.Decide(grants, c.credential(), owner, machine.Actions(use), name).Allowed

@@ -45,29 +45,29 @@ func (c *census) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case taken := <-c.asked:
-			worked := c.take(ctx)
+			worked := c.countLedGroups(ctx)
 			close(taken)
-			idle(ctx, max(censusEvery, censusRest*worked))
+			sleepOrCancel(ctx, max(censusEvery, censusRest*worked))
 		}
 	}
 }
 
-func idle(ctx context.Context, d time.Duration) {
+func sleepOrCancel(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):
 	}
 }
 
-// take takes a census, and returns for how long it was at work.
-func (c *census) take(ctx context.Context) (worked time.Duration) {
+// countLedGroups takes a census, and returns for how long it was at work.
+func (c *census) countLedGroups(ctx context.Context) (worked time.Duration) {
 	var all []groupCount
 	for _, g := range c.server.mail {
 		if g.MustLead() != nil {
 			continue
 		}
 		count := groupCount{group: g, at: time.Now()}
-		took, err := count.read(ctx)
+		took, err := count.scanMailboxes(ctx)
 		if worked += took; err == nil {
 			all = append(all, count)
 		} else if ctx.Err() == nil && !errors.Is(err, storage.ErrAbsent) {
@@ -78,7 +78,7 @@ func (c *census) take(ctx context.Context) (worked time.Duration) {
 	return worked
 }
 
-func (n *groupCount) read(ctx context.Context) (worked time.Duration, err error) {
+func (n *groupCount) scanMailboxes(ctx context.Context) (worked time.Duration, err error) {
 	rows, closer, err := n.group.Messages()
 	if err != nil {
 		return 0, err
@@ -89,21 +89,21 @@ func (n *groupCount) read(ctx context.Context) (worked time.Duration, err error)
 		count := func(mb *storage.Mailbox, s *storage.MailboxState) error {
 			n.retained += s.Features.Retained.Messages
 			n.retainedBytes += s.Features.Retained.Bytes
-			c, err := n.group.surveyed(rows, mb, s, now, names)
-			n.add(&c)
+			c, err := n.group.assessForSurvey(rows, mb, s, now, names)
+			n.addMailbox(&c)
 			return err
 		}
 		from, err = rows.Surveyed(from, surveyPart/8, count)
-		took := min(time.Since(began), pieceMost) // a disk that hung once must not silence alerts for hours
+		took := min(time.Since(began), maxPieceCharge) // a disk that hung once must not silence alerts for hours
 		if worked += took; err != nil || from == 0 {
 			return worked, err
 		}
-		idle(ctx, 3*took) // messages come first
+		sleepOrCancel(ctx, 3*took) // messages come first
 	}
 	return worked, ctx.Err()
 }
 
-func (n *groupCount) add(c *wire.MailboxCondition) {
+func (n *groupCount) addMailbox(c *wire.MailboxCondition) {
 	n.ready, n.leased, n.delayed, n.dead = n.ready+c.Ready, n.leased+c.Leased, n.delayed+c.Delayed, n.dead+c.Dead
 	order := c.Ordering()
 	n.behind, n.heldKeys = n.behind+order.Behind, n.heldKeys+order.HeldKeys

@@ -24,9 +24,9 @@ const (
 	// certificatesAtOnce is how many are proposed together. They then share an entry, after which every node copies
 	// its table of all certificates.
 	certificatesAtOnce = 64
-	// seenBytesMost lets a certificate fit into the 1 KiB that one node may ask of another. Those that SealMQ signs for
-	// clients are smaller.
-	seenBytesMost = 960
+	// maxSeenCertificateBytes lets a certificate fit into the 1 KiB that one node may ask of another. Those that SealMQ
+	// signs for clients are smaller.
+	maxSeenCertificateBytes = 960
 	// keepRetry is how long a node waits when the cluster cannot keep them at present, and fullRetry when it has no
 	// room.
 	keepRetry, fullRetry = time.Second, time.Hour
@@ -64,15 +64,15 @@ type knownCertificate struct {
 	shownUntilMillis int64 // see storage.Certificate
 }
 
-// temporary reports whether the certificate lasts for less than a year. Early versions recorded the time of issue to
+// isTemporary reports whether the certificate lasts for less than a year. Early versions recorded the time of issue to
 // within an hour.
-func (c *knownCertificate) temporary() bool {
+func (c *knownCertificate) isTemporary() bool {
 	return c.UntilMillis-c.issuedMillis < (pki.LeafLifetime - time.Hour).Milliseconds()
 }
 
-// note makes sure that the cluster will keep a certificate, unless it is the short-lived one of a person. It never
-// waits.
-func (k *clientCertificates) note(shown *pki.Certificate) {
+// enqueueIfNew makes sure that the cluster will keep a certificate, unless it is the short-lived one of a person. It
+// never waits.
+func (k *clientCertificates) enqueueIfNew(shown *pki.Certificate) {
 	command := machine.CertificateSeen{
 		Key: storage.Hash16(string(shown.PublicKey())), UntilMillis: shown.Until.UnixMilli(),
 		Certificate: shown.DER(),
@@ -83,7 +83,7 @@ func (k *clientCertificates) note(shown *pki.Certificate) {
 }
 
 func (k *clientCertificates) enqueue(command machine.CertificateSeen) {
-	if len(command.Certificate) > seenBytesMost {
+	if len(command.Certificate) > maxSeenCertificateBytes {
 		return
 	}
 	k.mu.Lock()
@@ -104,8 +104,8 @@ func (k *clientCertificates) wake() {
 	}
 }
 
-// noteName makes sure that the cluster will store the signed name in a certificate. It never waits.
-func (k *clientCertificates) noteName(shown *pki.Certificate) {
+// enqueueSignedName makes sure that the cluster will store the signed name in a certificate. It never waits.
+func (k *clientCertificates) enqueueSignedName(shown *pki.Certificate) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.unnamed == nil {
@@ -117,13 +117,13 @@ func (k *clientCertificates) noteName(shown *pki.Certificate) {
 	k.wake()
 }
 
-// keepNames stores the signed names that are waiting. It reports whether it has stored all.
-func (k *clientCertificates) keepNames(ctx context.Context) bool {
+// storeQueuedNames stores the signed names that are waiting. It reports whether it has stored all.
+func (k *clientCertificates) storeQueuedNames(ctx context.Context) bool {
 	k.mu.Lock()
 	unnamed := maps.Clone(k.unnamed)
 	k.mu.Unlock()
 	for _, principal := range slices.Sorted(maps.Keys(unnamed)) {
-		if !k.server.keepName(ctx, unnamed[principal]) {
+		if !k.server.storeSignedName(ctx, unnamed[principal]) {
 			return false
 		}
 		k.mu.Lock()
@@ -143,16 +143,17 @@ func (k *clientCertificates) run(ctx context.Context) {
 			return
 		case <-k.noted:
 		}
-		for retry := k.keep(ctx); retry > 0 && ctx.Err() == nil; retry = k.keep(ctx) {
-			idle(ctx, retry)
+		for retry := k.storeQueued(ctx); retry > 0 && ctx.Err() == nil; retry = k.storeQueued(ctx) {
+			sleepOrCancel(ctx, retry)
 		}
 	}
 }
 
-// keep gives the waiting certificates to the control group. If some have to wait longer, it returns for how long.
-func (k *clientCertificates) keep(ctx context.Context) (retry time.Duration) {
+// storeQueued gives the waiting certificates to the control group. If some have to wait longer, it returns for how
+// long.
+func (k *clientCertificates) storeQueued(ctx context.Context) (retry time.Duration) {
 	control := k.server.control
-	if control.Level() < machine.LevelClientCerts || !k.keepNames(ctx) {
+	if control.Level() < machine.LevelClientCerts || !k.storeQueuedNames(ctx) {
 		return keepRetry
 	}
 	k.mu.Lock()
@@ -162,7 +163,7 @@ func (k *clientCertificates) keep(ctx context.Context) (retry time.Duration) {
 		retries := make([]time.Duration, len(some))
 		var all sync.WaitGroup
 		for i := range some {
-			all.Go(func() { retries[i] = k.keepOne(ctx, &some[i]) })
+			all.Go(func() { retries[i] = k.storeCertificate(ctx, &some[i]) })
 		}
 		all.Wait()
 		if retry = max(retry, slices.Max(retries)); retry == fullRetry {
@@ -177,8 +178,9 @@ func (k *clientCertificates) keep(ctx context.Context) (retry time.Duration) {
 	return retry
 }
 
-// keepOne is keep for one certificate.
-func (k *clientCertificates) keepOne(ctx context.Context, command *machine.CertificateSeen) (retry time.Duration) {
+// storeCertificate is keep for one certificate.
+func (k *clientCertificates) storeCertificate(ctx context.Context, command *machine.CertificateSeen,
+) (retry time.Duration) {
 	control := k.server.control
 	if kept := control.Renewals(); !kept.Has(command) || kept.ChangesHeld(command) {
 		switch code, err := control.KeepCertificate(ctx, command); {
@@ -196,7 +198,7 @@ func (k *clientCertificates) keepOne(ctx context.Context, command *machine.Certi
 	return 0
 }
 
-func parseKnown(der []byte) (knownCertificate, bool) {
+func parseKnownCertificate(der []byte) (knownCertificate, bool) {
 	c, err := pki.ParseCertificateDER(der)
 	if err != nil {
 		return knownCertificate{}, false
@@ -213,9 +215,9 @@ var keptAs = [...]wire.Kept{
 	storage.CertificateRetired: wire.KeptRetired, storage.CertificateHeld: wire.KeptRenewal,
 }
 
-// kept returns the certificates that the cluster keeps, without those that have expired long ago and those of
+// listStored returns the certificates that the cluster keeps, without those that have expired long ago and those of
 // authorities that this node does not trust any more.
-func (k *clientCertificates) kept() (all []knownCertificate) {
+func (k *clientCertificates) listStored() (all []knownCertificate) {
 	trusted := map[[8]byte]bool{}
 	for _, life := range k.server.o.Trusted() {
 		trusted[life.Signer] = trusted[life.Signer] || life.Authority
@@ -228,7 +230,7 @@ func (k *clientCertificates) kept() (all []knownCertificate) {
 	for key, row := range rows {
 		c, ok := k.parsed[key]
 		if !ok || !bytes.Equal(c.der, row.DER) {
-			if c, ok = parseKnown(row.DER); !ok {
+			if c, ok = parseKnownCertificate(row.DER); !ok {
 				continue
 			}
 		}
@@ -242,10 +244,10 @@ func (k *clientCertificates) kept() (all []knownCertificate) {
 	return all
 }
 
-// keptAndConnected is kept with the connections of this node, and with the other certificates that these have.
-func (k *clientCertificates) keptAndConnected() []knownCertificate {
-	all := k.kept()
-	clients, _ := k.server.clients.all()
+// listStoredAndConnected is kept with the connections of this node, and with the other certificates that these have.
+func (k *clientCertificates) listStoredAndConnected() []knownCertificate {
+	all := k.listStored()
+	clients, _ := k.server.clients.listConns()
 	connected := map[string]uint64{}
 	for _, c := range clients {
 		connected[string(c.certificate.DER())]++
@@ -255,7 +257,7 @@ func (k *clientCertificates) keptAndConnected() []knownCertificate {
 		delete(connected, string(all[i].der))
 	}
 	for der, n := range connected {
-		if c, ok := parseKnown([]byte(der)); ok {
+		if c, ok := parseKnownCertificate([]byte(der)); ok {
 			c.connections = n
 			all = append(all, c)
 		}
@@ -263,14 +265,14 @@ func (k *clientCertificates) keptAndConnected() []knownCertificate {
 	return all
 }
 
-// expiring returns the first certificate of a client to expire without a renewal, by whether it is temporary. Blocked
-// and retired ones are meant to expire.
-func (k *clientCertificates) expiring() map[bool]wire.ExpiringCertificate {
+// findFirstExpiring returns the first certificate of a client to expire without a renewal, by whether it is temporary.
+// Blocked and retired ones are meant to expire.
+func (k *clientCertificates) findFirstExpiring() map[bool]wire.ExpiringCertificate {
 	all := map[bool]wire.ExpiringCertificate{}
 	grants, now := k.server.control.Grants(), k.server.node.NowMillis()
-	for _, c := range k.kept() {
+	for _, c := range k.listStored() {
 		_, blocked := grants.BlockOf(machine.Caller{Principal: c.principal, IssuedMillis: c.issuedMillis})
-		if blocked || c.node || c.kept == wire.KeptRetired || c.temporary() && c.UntilMillis < now {
+		if blocked || c.node || c.kept == wire.KeptRetired || c.isTemporary() && c.UntilMillis < now {
 			continue
 		}
 		// A renewal does not help a holder who can fetch it only until the present certificate expires.
@@ -280,21 +282,21 @@ func (k *clientCertificates) expiring() map[bool]wire.ExpiringCertificate {
 			c.RenewMillis -= early
 			c.UntilMillis -= early
 		}
-		first, found := all[c.temporary()]
+		first, found := all[c.isTemporary()]
 		if !found || c.UntilMillis < first.UntilMillis {
 			first.Principal, first.RenewMillis, first.UntilMillis = c.principal, c.RenewMillis, c.UntilMillis
 		}
 		if c.RenewMillis <= now {
 			first.Due++
 		}
-		all[c.temporary()] = first
+		all[c.isTemporary()] = first
 	}
 	return all
 }
 
-// describe adds the first certificates to expire to what a node says of itself.
-func (k *clientCertificates) describe(info *wire.NodeInfo) {
-	for temporary, first := range k.expiring() {
+// addExpiryInfo adds the first certificates to expire to what a node says of itself.
+func (k *clientCertificates) addExpiryInfo(info *wire.NodeInfo) {
+	for temporary, first := range k.findFirstExpiring() {
 		info.SetExpiring(temporary, first)
 	}
 }
@@ -305,7 +307,7 @@ var expiryMetric = prometheus.NewDesc("sealmq_client_certificate_expiry_timestam
 func (k *clientCertificates) Describe(to chan<- *prometheus.Desc) { to <- expiryMetric }
 
 func (k *clientCertificates) Collect(to chan<- prometheus.Metric) {
-	for temporary, first := range k.expiring() {
+	for temporary, first := range k.findFirstExpiring() {
 		to <- prometheus.MustNewConstMetric(expiryMetric, prometheus.GaugeValue, float64(first.UntilMillis/1000),
 			strconv.FormatBool(temporary))
 	}

@@ -47,7 +47,7 @@ func newCertifying(t *testing.T, level uint8) *certifying {
 func (n *certifying) connects(t *testing.T, name string, lifetime time.Duration) *pki.Certificate {
 	t.Helper()
 	shown := n.shows(t, name, lifetime)
-	n.s.certificates.keep(t.Context())
+	n.s.certificates.storeQueued(t.Context())
 	return shown
 }
 
@@ -62,7 +62,7 @@ func (n *certifying) shows(t *testing.T, name string, lifetime time.Duration) *p
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.s.certificates.note(shown)
+	n.s.certificates.enqueueIfNew(shown)
 	return shown
 }
 
@@ -70,7 +70,7 @@ func TestOneWriteForEachNewCertificate(t *testing.T) {
 	n := newCertifying(t, machine.LevelClientCerts-1)
 	writes := func(since, want uint64) {
 		t.Helper()
-		n.s.certificates.keep(t.Context())
+		n.s.certificates.storeQueued(t.Context())
 		if got := n.control.Status().Applied - since; got != want {
 			t.Fatalf("%d writes, want %d", got, want)
 		}
@@ -83,7 +83,7 @@ func TestOneWriteForEachNewCertificate(t *testing.T) {
 	writes(2, 0) // no leader takes it
 	n.control.lost.Store(false)
 	writes(2, 1)
-	n.s.certificates.note(shown)
+	n.s.certificates.enqueueIfNew(shown)
 	writes(2, 1)
 	if n.control.Renewals().Waiting(shown.PublicKey(), 0) != nil {
 		t.Error("a certificate that nobody has handed over can be fetched")
@@ -117,11 +117,11 @@ func TestManyNewCertificates(t *testing.T) {
 	}
 	n.s.control = control
 	before := n.control.Status().Applied
-	if retry := n.s.certificates.keep(t.Context()); retry != keepRetry {
+	if retry := n.s.certificates.storeQueued(t.Context()); retry != keepRetry {
 		t.Errorf("after failures, it retries in %v", retry)
 	}
 	control.refuses = false
-	if retry := n.s.certificates.keep(t.Context()); retry != 0 {
+	if retry := n.s.certificates.storeQueued(t.Context()); retry != 0 {
 		t.Errorf("after no failure, it retries in %v", retry)
 	}
 	if writes := n.control.Status().Applied - before; writes != services || control.calls != services+services/3 {
@@ -135,7 +135,7 @@ func TestFirstCertificateToExpire(t *testing.T) {
 	first := func(temporary bool, want string, due uint64) {
 		t.Helper()
 		var info wire.NodeInfo
-		n.s.certificates.describe(&info)
+		n.s.certificates.addExpiryInfo(&info)
 		if got, _ := info.Expiring(temporary); got.Principal != want || got.Due != due {
 			t.Fatalf("the first is %+v, want %q of %d", got, want, due)
 		}
@@ -166,10 +166,10 @@ func TestBlockReachesACertificateFromTheFuture(t *testing.T) {
 	issued := n.connects(t, "shop", 0).Issued.UnixMilli()
 	n.control.fakeGroup.rules = lagging{n.control.rules}
 	n.millis.Add(-time.Hour.Milliseconds())
-	if before := n.s.blockBefore("shop"); before <= issued {
+	if before := n.s.blockCutoffMillis("shop"); before <= issued {
 		t.Errorf("a block refuses certificates from before %d, and one was issued at %d", before, issued)
 	}
-	if before := n.s.blockBefore("billing"); before > n.NowMillis()+1000 {
+	if before := n.s.blockCutoffMillis("billing"); before > n.NowMillis()+1000 {
 		t.Errorf("the block of another principal reaches %d ms ahead", before-n.NowMillis())
 	}
 }

@@ -81,8 +81,8 @@ type hinted struct {
 
 func (h *hinted) Unwrap() error { return h.error }
 
-// hintAt copies the hint of an error, if any, to its failure.
-func hintAt(f *wire.Failure, err error) *wire.Failure {
+// copyHint copies the hint of an error, if any, to its failure.
+func copyHint(f *wire.Failure, err error) *wire.Failure {
 	if h, ok := errors.AsType[*hinted](err); ok {
 		f.SetHint(h.hint)
 	}
@@ -131,9 +131,9 @@ func waitHelps(code wire.Code) bool {
 	return false
 }
 
-// failure converts an error into the failure that a client receives. An unexpected error is logged, and the client
+// toFailure converts an error into the failure that a client receives. An unexpected error is logged, and the client
 // receives only the code internal.
-func (s *Server) failure(g Group, err error) *wire.Failure {
+func (s *Server) toFailure(g Group, err error) *wire.Failure {
 	if refused, ok := errors.AsType[node.BackupRefusal](err); ok {
 		err = refusal(wire.CodePreconditionFailed, "%s", plainText(string(refused)))
 	}
@@ -143,27 +143,27 @@ func (s *Server) failure(g Group, err error) *wire.Failure {
 	var r *requestError
 	switch {
 	case errors.As(err, &r):
-		f := &wire.Failure{Code: r.code, Detail: clip(r.detail)}
+		f := &wire.Failure{Code: r.code, Detail: clipText(r.detail)}
 		if waitHelps(r.code) {
 			f.RetryAfterMillis = waitMillis(r.wait)
 		}
-		return hintAt(f, err)
+		return copyHint(f, err)
 	case errors.Is(err, storage.ErrAbsent), errors.Is(err, node.ErrNoHolder):
 		if mail, ok := g.(*mailGroup); ok && mail != nil && !mail.Held() {
-			return s.failure(g, node.ErrNotLeader)
+			return s.toFailure(g, node.ErrNotLeader)
 		}
-		return s.failure(g, refusal(wire.CodeUnavailable, "a mail group that the request needs is not on this node"))
+		return s.toFailure(g, refusal(wire.CodeUnavailable, "a mail group that the request needs is not on this node"))
 	case errors.Is(err, node.ErrNotYet):
 		// This usually ends with the next commit, so the client's own backoff fits better than retryAfterMillis.
-		return &wire.Failure{Code: wire.CodeUnavailable, Detail: clip(err.Error())}
+		return &wire.Failure{Code: wire.CodeUnavailable, Detail: clipText(err.Error())}
 	case errors.Is(err, node.ErrNotLeader):
-		leader := s.leader(g)
+		leader := s.leaderHint(g)
 		if leader.Node == s.o.Node {
-			return s.failure(g, node.ErrNotYet)
+			return s.toFailure(g, node.ErrNotYet)
 		}
 		return &wire.Failure{Code: wire.CodeNotLeader, Leader: leader}
 	case errors.Is(err, node.ErrLeadershipLost), errors.Is(err, node.ErrOutcomeLost):
-		return &wire.Failure{Code: wire.CodeLeadershipLost, Leader: s.leader(g)}
+		return &wire.Failure{Code: wire.CodeLeadershipLost, Leader: s.leaderHint(g)}
 	case errors.Is(err, node.ErrStopping):
 		return &wire.Failure{Code: wire.CodeShuttingDown}
 	case errors.Is(err, node.ErrBusy):
@@ -175,10 +175,10 @@ func (s *Server) failure(g Group, err error) *wire.Failure {
 	return &wire.Failure{Code: wire.CodeInternal}
 }
 
-// leader returns the hint for a client that has asked a node that does not lead the group.
-func (s *Server) leader(g Group) wire.Leader {
+// leaderHint returns the hint for a client that has asked a node that does not lead the group.
+func (s *Server) leaderHint(g Group) wire.Leader {
 	leader := g.Leader()
-	return wire.Leader{Node: leader, Address: s.address(leader)}
+	return wire.Leader{Node: leader, Address: s.clientAddressOf(leader)}
 }
 
 func decodeError(err error) error {
@@ -199,8 +199,8 @@ func needsLevel(g Group, level uint8) error {
 	return refusal(wire.CodeUnsupported, "the cluster's upgrade is not finished")
 }
 
-// clip shortens a detail to the protocol's limit.
-func clip(s string) string {
+// clipText shortens a detail to the protocol's limit.
+func clipText(s string) string {
 	if len(s) > wire.TextBytes {
 		s = strings.ToValidUTF8(s[:wire.TextBytes], "")
 	}
@@ -209,14 +209,14 @@ func clip(s string) string {
 
 // printable converts arbitrary text into text that the protocol allows, and collapses unprintable characters.
 func printable(text string) string {
-	return clip(strings.Join(strings.FieldsFunc(strings.ToValidUTF8(text, "?"), func(r rune) bool {
+	return clipText(strings.Join(strings.FieldsFunc(strings.ToValidUTF8(text, "?"), func(r rune) bool {
 		return !unicode.IsPrint(r)
 	}), " "))
 }
 
 // plainText converts a message from a backup destination into text that the protocol allows.
 func plainText(s string) string {
-	return clip(strings.Map(func(r rune) rune {
+	return clipText(strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return ' '
 		}
@@ -224,6 +224,6 @@ func plainText(s string) string {
 	}, s))
 }
 
-func moment(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
+func formatUnixMillis(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
 
 func millis(n uint64) time.Duration { return time.Duration(n) * time.Millisecond }

@@ -47,7 +47,7 @@ func TestFailuresSayWhatIsKnown(t *testing.T) {
 		{codeError(machine.CodeIDConflict), wire.CodeIDConflict, wire.Definite},
 		{errors.New("anything"), wire.CodeInternal, wire.Unknown},
 	} {
-		f := s.failure(s.mail[0], x.err)
+		f := s.toFailure(s.mail[0], x.err)
 		if f.Code != x.code || f.Code.Outcome() != x.outcome {
 			t.Errorf("%v becomes %v, %v", x.err, f.Code, f.Code.Outcome())
 		}
@@ -67,7 +67,7 @@ func TestFailuresSayWhatIsKnown(t *testing.T) {
 
 func TestClipKeepsTextWhole(t *testing.T) {
 	long := strings.Repeat("é", wire.TextBytes)
-	got := clip(long)
+	got := clipText(long)
 	if len(got) > wire.TextBytes || len(got) < wire.TextBytes-1 || !strings.HasPrefix(long, got) {
 		t.Errorf("%d bytes, %q", len(got), got[len(got)-4:])
 	}

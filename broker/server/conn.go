@@ -45,23 +45,23 @@ type conn struct {
 	quiet   atomic.Int32
 	streaks streaks
 
-	decoded decoded                    // used by the reading goroutine only
-	limited map[senderKey]firstRefused // used by the reading goroutine only
-	window  sessionWindow
-	knows   wire.Capabilities // set by the hello
+	decoded            decoded                    // used by the reading goroutine only
+	limited            map[senderKey]firstRefused // used by the reading goroutine only
+	window             sessionWindow
+	clientCapabilities wire.Capabilities // set by the hello
 
 	profile atomic.Pointer[profile] // nil until the hello is accepted
 
-	mu        sync.Mutex
-	greeted   bool           // the hello is complete, and its deadline was lifted
-	left      bool           // reading has stopped permanently
-	open      map[uint32]int // sizes of the requests without a reply, by request id
-	openBytes int
-	receivers map[uint32]*receiver        // by the request id of their subscribe or pull
-	patterns  map[uint32]*patternReceiver // by request id
-	attending map[[2][16]byte]int         // number of subscriptions, by mailbox and receiver id
-	ended     endedReceivers
-	noKey     map[[16]byte][]uint32 // by mailbox: the key epochs for which the client has reported a missing key
+	mu                 sync.Mutex
+	greeted            bool           // the hello is complete, and its deadline was lifted
+	readStopped        bool           // reading has stopped permanently
+	open               map[uint32]int // sizes of the requests without a reply, by request id
+	openBytes          int
+	receivers          map[uint32]*receiver        // by the request id of their subscribe or pull
+	patterns           map[uint32]*patternReceiver // by request id
+	subscriptionCounts map[[2][16]byte]int         // number of subscriptions, by mailbox and receiver id
+	ended              endedReceivers
+	noKey              map[[16]byte][]uint32 // by mailbox: the epochs whose keys the client has reported missing
 }
 
 func newConn(s *Server, raw net.Conn, config *tls.Config) *conn {
@@ -70,17 +70,17 @@ func newConn(s *Server, raw net.Conn, config *tls.Config) *conn {
 	return &conn{
 		caller: caller{
 			server: s, ctx: ctx, remote: raw.RemoteAddr(), address: hostOf(raw.RemoteAddr().String()),
-			writable:  out.room,
-			recording: make(chan struct{}, recordsOfConn), jobs: jobs{one: make(chan struct{}, 1)},
-			browsing: make(chan struct{}, 1),
+			awaitWritable: out.awaitRoom,
+			auditSlots:    make(chan struct{}, maxAuditWritesPerConn), jobs: jobs{one: make(chan struct{}, 1)},
+			browseSlot: make(chan struct{}, 1),
 		},
 		tls: tls.Server(&socket{Conn: raw}, config), out: out, cancel: cancel,
-		open: map[uint32]int{}, receivers: map[uint32]*receiver{}, attending: map[[2][16]byte]int{},
+		open: map[uint32]int{}, receivers: map[uint32]*receiver{}, subscriptionCounts: map[[2][16]byte]int{},
 	}
 }
 
-// shake performs the TLS handshake within the time limit for authentication, and fills in the caller.
-func (c *conn) shake() error {
+// handshake performs the TLS handshake within the time limit for authentication, and fills in the caller.
+func (c *conn) handshake() error {
 	c.tls.SetDeadline(time.Now().Add(wire.PreAuthMillis * time.Millisecond))
 	err := c.tls.Handshake()
 	if err == nil {
@@ -122,33 +122,33 @@ func (c *conn) readIssuance(state tls.ConnectionState) error {
 // run serves the connection from the end of the handshake until it is closed, and then calls done. It may return before
 // that. If refused is not nil, the hello is answered with that error and the connection is closed.
 func (c *conn) run(refused error, done func()) {
-	c.out.open(pieceWriter{c.tls}, c.cut) // a failed write ends the reader too
+	c.out.open(pieceWriter{c.tls}, c.closeNow) // a failed write ends the reader too
 	newReader(c, refused, done).run()
 }
 
-// finish closes the connection once reading has stopped. If err is not nil, the client is told.
-func (c *conn) finish(err error) {
-	told := c.refuse(err)
+// shutDown closes the connection once reading has stopped. If err is not nil, the client is told.
+func (c *conn) shutDown(err error) {
+	told := c.sendCloseReason(err)
 	c.endReceivers()
 	c.out.close()
 	c.deliveries.close()
-	c.out.wait()
+	c.out.awaitWriter()
 	if told {
 		c.linger()
 	} else {
 		c.tls.Close()
 	}
-	c.cut()
+	c.closeNow()
 	c.jobs.all.Wait()
 }
 
-// broken converts a read error into the error for the client. It returns nil if the client has disconnected or was
-// asked to disconnect.
-func (c *conn) broken(err error) error {
+// translateReadError converts a read error into the error for the client. It returns nil if the client has disconnected
+// or was asked to disconnect.
+func (c *conn) translateReadError(err error) error {
 	var frame *wire.FrameError
 	var refused *requestError
 	c.mu.Lock()
-	left := c.left
+	left := c.readStopped
 	c.mu.Unlock()
 	switch {
 	case left:
@@ -161,9 +161,9 @@ func (c *conn) broken(err error) error {
 	return nil
 }
 
-// refuse tells the client why its connection is closed, unless the reply to its hello has done so. It returns false if
-// there is no error to report.
-func (c *conn) refuse(err error) bool {
+// sendCloseReason tells the client why its connection is closed, unless the reply to its hello has done so. It returns
+// false if there is no error to report.
+func (c *conn) sendCloseReason(err error) bool {
 	if err == nil || errors.Is(err, errHelloRefused) {
 		return err != nil
 	}
@@ -172,13 +172,13 @@ func (c *conn) refuse(err error) bool {
 	if errors.As(err, &refused) {
 		code = refused.code
 	}
-	c.server.metrics.failures(code).Inc()
+	c.server.metrics.failureCounter(code).Inc()
 	c.logRefused(err)
-	c.send(0, &wire.Failure{Code: code, Detail: clip(err.Error())})
+	c.send(0, &wire.Failure{Code: code, Detail: clipText(err.Error())})
 	return true
 }
 
-func (c *conn) hello(request uint32, payload []byte, refused error) error {
+func (c *conn) handleHello(request uint32, payload []byte, refused error) error {
 	var h wire.Hello
 	if err := h.Decode(payload); err != nil {
 		return err
@@ -186,13 +186,13 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 	o := &c.server.o
 	fail := func(code wire.Code, detail string) error {
 		c.server.metrics.refused.Inc()
-		c.server.metrics.failures(code).Inc()
+		c.server.metrics.failureCounter(code).Inc()
 		c.logRefused(refusal(code, "%s", detail))
 		f := &wire.Failure{Code: code, Detail: detail}
 		if code == wire.CodeUnsupportedVersion {
 			f.MinVersion, f.MaxVersion = wire.Version, wire.Version
 		}
-		c.send(request, hintAt(f, refused))
+		c.send(request, copyHint(f, refused))
 		return errHelloRefused
 	}
 	if _, ok := h.Common(); !ok {
@@ -202,11 +202,11 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 		return fail(wire.CodeWrongCluster, "this node belongs to another cluster")
 	}
 	if refused == nil {
-		refused = cmp.Or(c.closedOut(), c.blocked(), c.refuseIfAside(), c.nested())
+		refused = cmp.Or(c.checkClusterOpen(), c.checkNotBlocked(), c.refuseIfAside(), c.checkNameNotNested())
 	}
 	var no *requestError
 	if errors.As(refused, &no) {
-		c.noteDenied(refused)
+		c.reportIfDenied(refused)
 		return fail(no.code, no.detail)
 	}
 	reply := &wire.HelloReply{
@@ -227,8 +227,8 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 		reply.SetUrgentRenewal()
 	}
 	rand.Read(reply.Nonce[:])
-	c.knows = h.Capabilities
-	c.window.open(h.SessionWindow())
+	c.clientCapabilities = h.Capabilities
+	c.window.setCapacity(h.SessionWindow())
 	// Nobody must find and close the connection before the reply is queued, or miss it afterwards.
 	p := newProfile(c.principal, c.remote.String(), &h)
 	return c.out.append(func(dst []byte) []byte {
@@ -254,9 +254,9 @@ func (s *Server) capabilities() wire.Capabilities {
 // errHelloRefused ends a connection whose hello was answered with a failure.
 var errHelloRefused = errors.New("hello refused")
 
-// begin registers a request as in flight. An error that wraps wire.ErrRequestID closes the connection. Any other error
-// is the reply to the request.
-func (c *conn) begin(request uint32, bytes int) error {
+// beginRequest registers a request as in flight. An error that wraps wire.ErrRequestID closes the connection. Any other
+// error is the reply to the request.
+func (c *conn) beginRequest(request uint32, bytes int) error {
 	c.mu.Lock()
 	_, open := c.open[request]
 	if !open {
@@ -280,8 +280,8 @@ func (c *conn) begin(request uint32, bytes int) error {
 
 var errTooMuchOpen = refusal(wire.CodeOverloaded, "this connection has too many requests or bytes in flight")
 
-// weigh adds bytes to the size that a request in flight counts for. An error is the reply to the request.
-func (c *conn) weigh(request uint32, bytes int) error {
+// addRequestBytes adds bytes to the size that a request in flight counts for. An error is the reply to the request.
+func (c *conn) addRequestBytes(request uint32, bytes int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.open[request] += bytes
@@ -291,8 +291,9 @@ func (c *conn) weigh(request uint32, bytes int) error {
 	return nil
 }
 
-// end unregisters a request. It returns false if the request was not in flight, in which case it must not be answered.
-func (c *conn) end(request uint32) bool {
+// endRequest unregisters a request. It returns false if the request was not in flight, in which case it must not be
+// answered.
+func (c *conn) endRequest(request uint32) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	bytes, open := c.open[request]
@@ -322,20 +323,20 @@ func (c *conn) sendIf(still func() bool, request uint32, m wire.Message) (sent b
 
 // answer completes a request with its reply. Any goroutine may call it. Every request must be answered exactly once.
 func (c *conn) answer(request uint32, m wire.Message) {
-	if !c.end(request) {
+	if !c.endRequest(request) {
 		c.server.log.Error("dropped a second reply to the same request", "type", m.Type().String())
 		return
 	}
 	c.send(request, m)
 	if c.inFlight.Add(-1) == 0 && c.leaving.Load() {
-		c.leave()
+		c.stopReading()
 	}
 }
 
 // fail answers a request with the failure for err. g is the group that the request was for, or nil. fail always returns
 // nil, so that a handler can return its result.
 func (c *conn) fail(request uint32, g Group, err error) error {
-	c.answer(request, c.reject(g, err))
+	c.answer(request, c.reportFailure(g, err))
 	return nil
 }
 
@@ -364,22 +365,22 @@ func (w pieceWriter) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-// frameDeadline sets the deadline for reading the rest of a frame. It has no effect before the hello is complete,
+// setFrameDeadline sets the deadline for reading the rest of a frame. It has no effect before the hello is complete,
 // because the hello has its own deadline, or after leave has stopped reading.
-func (c *conn) frameDeadline(t time.Time) {
+func (c *conn) setFrameDeadline(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.greeted && !c.left {
+	if c.greeted && !c.readStopped {
 		c.tls.SetReadDeadline(t)
 	}
 }
 
-// greet notes that the hello is done, and lifts its deadline.
-func (c *conn) greet() {
+// completeHello notes that the hello is done, and lifts its deadline.
+func (c *conn) completeHello() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.greeted = true
-	if !c.left {
+	if !c.readStopped {
 		c.tls.SetReadDeadline(time.Time{})
 	}
 }
@@ -392,26 +393,26 @@ func (c *conn) goAway(code wire.Code, grace time.Duration) {
 	c.send(0, &wire.GoAway{Code: code, GraceMillis: uint32(max(grace, 0).Milliseconds())})
 	c.endReceivers()
 	if c.inFlight.Load() == 0 {
-		c.leave()
+		c.stopReading()
 	}
 }
 
 // dismiss is goAway for a client that may not cooperate. It cuts the connection after a short time.
 func (c *conn) dismiss(code wire.Code) {
 	c.goAway(code, blockedGrace)
-	time.AfterFunc(blockedGrace, c.cut)
+	time.AfterFunc(blockedGrace, c.closeNow)
 }
 
-// leave stops reading. The connection closes when the outbox has been written.
-func (c *conn) leave() {
+// stopReading stops reading. The connection closes when the outbox has been written.
+func (c *conn) stopReading() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.left = true
+	c.readStopped = true
 	c.tls.SetReadDeadline(time.Now())
 }
 
-// cut closes the connection immediately.
-func (c *conn) cut() {
+// closeNow closes the connection immediately.
+func (c *conn) closeNow() {
 	c.cutting.Do(func() {
 		c.cancel()
 		c.tls.NetConn().Close()
@@ -433,7 +434,7 @@ func (c *conn) linger() {
 // serveRenewals serves a connection on which renewed certificates are uploaded or fetched. The client's certificate may
 // have expired. The connection keeps counting as unauthenticated, and each request has the time limit of a handshake.
 func (c *conn) serveRenewals() {
-	defer c.cut()
+	defer c.closeNow()
 	frames := wire.NewFrameReader(c.tls)
 	if c.isOperator() && time.Now().Before(c.certificate.Until) { // A full StatementPut must fit.
 		frames.SetLimit(wire.FrameBytes)
@@ -444,11 +445,11 @@ func (c *conn) serveRenewals() {
 		if err != nil {
 			return
 		}
-		answer, err := c.renewal(t, payload)
+		answer, err := c.handleRenewalRequest(t, payload)
 		if err != nil {
-			c.noteDenied(err)
-			failure := c.server.failure(c.server.control, err)
-			c.server.metrics.failures(failure.Code).Inc()
+			c.reportIfDenied(err)
+			failure := c.server.toFailure(c.server.control, err)
+			c.server.metrics.failureCounter(failure.Code).Inc()
 			answer = failure
 		}
 		if _, err := c.tls.Write(wire.AppendFrame(nil, request, answer)); err != nil {
@@ -457,7 +458,7 @@ func (c *conn) serveRenewals() {
 	}
 }
 
-func (c *conn) renewal(t wire.Type, payload []byte) (wire.Message, error) {
+func (c *conn) handleRenewalRequest(t wire.Type, payload []byte) (wire.Message, error) {
 	h := renewalHandlers.find(t)
 	if h == nil {
 		return nil, refusal(wire.CodeUnsupported, "this connection serves only certificate renewal")

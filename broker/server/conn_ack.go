@@ -13,19 +13,19 @@ import (
 
 // handleAck deletes leased messages.
 func (c *conn) handleAck(request uint32, payload []byte) error {
-	c.server.traffic.note()
+	c.server.traffic.markActive()
 	m := &c.decoded.ack
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	g, mb, err := c.leadingMailbox(m.Mailbox, wire.ActionAck)
+	g, mb, err := c.authorizeAtLeader(m.Mailbox, wire.ActionAck)
 	if err != nil {
 		return c.fail(request, g, err)
 	}
 	command := machine.Ack{
 		Principal: c.principal, Mailbox: m.Mailbox.ID, Lease: m.Lease, Ranges: c.seqRanges(m.Seqs),
 	}
-	return c.proposeLease(request, g, mb, command.Append, leaseAck)
+	return c.proposeSettlement(request, g, mb, command.Append, leaseAck)
 }
 
 // handleNack returns leased messages to their mailbox.
@@ -34,7 +34,7 @@ func (c *conn) handleNack(request uint32, payload []byte) error {
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	g, mb, err := c.leadingMailbox(m.Mailbox, wire.ActionAck)
+	g, mb, err := c.authorizeAtLeader(m.Mailbox, wire.ActionAck)
 	if err != nil {
 		return c.fail(request, g, err)
 	}
@@ -44,7 +44,7 @@ func (c *conn) handleNack(request uint32, payload []byte) error {
 	switch m.Code {
 	case wire.NackNoKey:
 		command.Reason = machine.NackNoKey
-		epochs, err := g.epochsOf(mb, c.principal, m.Lease, command.Ranges)
+		epochs, err := g.readLeasedEpochs(mb, c.principal, m.Lease, command.Ranges)
 		if err != nil {
 			return c.fail(request, g, err)
 		}
@@ -75,9 +75,9 @@ func (c *conn) handleNack(request uint32, payload []byte) error {
 	}
 	if code, sealed := errorOfNack(m); (code != 0 || len(sealed) > 0) && g.Level() >= machine.LevelLastError {
 		withError := machine.NackError{Nack: command, Code: code, Sealed: sealed}
-		return c.proposeLease(request, g, mb, withError.Append, verb)
+		return c.proposeSettlement(request, g, mb, withError.Append, verb)
 	}
-	return c.proposeLease(request, g, mb, command.Append, verb)
+	return c.proposeSettlement(request, g, mb, command.Append, verb)
 }
 
 // errorOfNack returns the parts of a nack that become the last error of its messages. A text is sealed for one message,
@@ -98,7 +98,7 @@ func (c *conn) handleExtend(request uint32, payload []byte) error {
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	g, mb, err := c.leadingMailbox(m.Mailbox, wire.ActionAck)
+	g, mb, err := c.authorizeAtLeader(m.Mailbox, wire.ActionAck)
 	if err != nil {
 		return c.fail(request, g, err)
 	}
@@ -107,20 +107,21 @@ func (c *conn) handleExtend(request uint32, payload []byte) error {
 			Principal: c.principal, Mailbox: mb.ID, Lease: m.Lease, LeaseMillis: m.LeaseMillis,
 			Ranges: c.seqRanges(m.Seqs),
 		}
-		return c.proposeLease(request, g, mb, retake.Append, leaseExtend)
+		return c.proposeSettlement(request, g, mb, retake.Append, leaseExtend)
 	}
 	command := machine.Extend{
 		Principal: c.principal, Mailbox: m.Mailbox.ID, Lease: m.Lease, LeaseMillis: m.LeaseMillis,
 		Ranges: c.seqRanges(m.Seqs), Alone: m.Alone() && g.Level() >= machine.LevelBlame,
 	}
-	return c.proposeLease(request, g, mb, command.Append, leaseExtend)
+	return c.proposeSettlement(request, g, mb, command.Append, leaseExtend)
 }
 
-// proposeLease proposes an ack, nack or extend. These commands reduce the group's load, so they have reserved capacity.
-func (c *conn) proposeLease(request uint32, g *mailGroup, mb *storage.Mailbox, build func([]byte) []byte,
+// proposeSettlement proposes an ack, nack or extend. These commands reduce the group's load, so they have reserved
+// capacity.
+func (c *conn) proposeSettlement(request uint32, g *mailGroup, mb *storage.Mailbox, build func([]byte) []byte,
 	verb leaseVerb) error {
 	command := node.NewCommand(build, &leaseCommandDone{c, g, request, verb})
-	err := c.underRight(func() error { return c.mayUse(mb, wire.ActionAck) },
+	err := c.proposeAuthorized(func() error { return c.mayUse(mb, wire.ActionAck) },
 		func(stands func() bool) error { return g.ProposeRelief(stands, command) })
 	if err != nil {
 		return c.fail(request, g, err)
@@ -152,10 +153,10 @@ func (d *leaseCommandDone) Done(o *machine.Outcome, err error) {
 	}
 	d.conn.settled.Add(1)
 	reply := &wire.LeaseReply{}
-	switch n, m := d.group.settled(o, reply), d.conn.server.metrics; {
+	switch n, m := d.group.recordSettlement(o, reply), d.conn.server.metrics; {
 	case d.verb == leaseAck:
 		m.acks.Add(float64(n))
-		d.group.lastAcks.note(o, d.conn.profile.Load())
+		d.group.lastAcks.recordAck(o, d.conn.profile.Load())
 		d.conn.streaks.noteAck(o.Mailbox)
 	case d.verb == leaseNack:
 		m.nacks.Add(float64(n))
@@ -167,12 +168,12 @@ func (d *leaseCommandDone) Done(o *machine.Outcome, err error) {
 		reply.LeaseMillis = d.group.millisLeft(o.Deadline)
 	}
 	d.conn.answer(d.request, reply)
-	d.group.wake(o)
+	d.group.wakeReceivers(o)
 }
 
-// settled processes the outcome of a command that names messages by sequence number. It adds the results to reply,
-// counts the failures and updates the mailbox's deadline. It returns the number of messages that succeeded.
-func (g *mailGroup) settled(o *machine.Outcome, reply *wire.LeaseReply) (succeeded uint32) {
+// recordSettlement processes the outcome of a command that names messages by sequence number. It adds the results to
+// reply, counts the failures and updates the mailbox's deadline. It returns the number of messages that succeeded.
+func (g *mailGroup) recordSettlement(o *machine.Outcome, reply *wire.LeaseReply) (succeeded uint32) {
 	for _, run := range o.Codes {
 		code := wireCode(run.Code)
 		if run.Code == machine.CodeDied {
@@ -183,10 +184,10 @@ func (g *mailGroup) settled(o *machine.Outcome, reply *wire.LeaseReply) (succeed
 		if code == wire.CodeOK {
 			succeeded += run.Count
 		} else {
-			g.server.metrics.failures(code).Add(float64(run.Count))
+			g.server.metrics.failureCounter(code).Add(float64(run.Count))
 		}
 	}
-	g.deadlines.settled(o)
+	g.deadlines.noteSettlement(o)
 	return succeeded
 }
 
@@ -199,21 +200,21 @@ func (c *conn) seqRanges(seqs []wire.SeqRange) []machine.SeqRange {
 // handleAckMany deletes messages of several leases in one proposal. A deleted mailbox or a missing permission fails
 // only the messages of that mailbox.
 func (c *conn) handleAckMany(request uint32, payload []byte) error {
-	c.server.traffic.note()
+	c.server.traffic.markActive()
 	m := &c.decoded.ackMany
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	g, err := c.server.leading(m.Acks[0].Mailbox.Slot)
+	g, err := c.server.requireSlotLeader(m.Acks[0].Mailbox.Slot)
 	if err != nil {
 		return c.fail(request, g, err)
 	}
 	done := &ackManyDone{
 		conn: c, group: g, request: request,
-		named: make([][16]byte, len(m.Acks)), acks: make([]wire.LeaseRun, len(m.Acks)),
+		mailboxIDs: make([][16]byte, len(m.Acks)), acks: make([]wire.LeaseRun, len(m.Acks)),
 	}
 	for i := range m.Acks {
-		done.named[i] = m.Acks[i].Mailbox.ID
+		done.mailboxIDs[i] = m.Acks[i].Mailbox.ID
 	}
 	next := 0
 	command := node.NewCommand(func(dst []byte) []byte {
@@ -225,9 +226,9 @@ func (c *conn) handleAckMany(request uint32, payload []byte) error {
 		ack := machine.Ack{Principal: c.principal, Mailbox: a.Mailbox.ID, Lease: a.Lease, Ranges: c.seqRanges(a.Seqs)}
 		return ack.Append(dst)
 	}, done)
-	err = c.underRight(func() error { return done.decide(m.Acks) }, func(stands func() bool) error {
+	err = c.proposeAuthorized(func() error { return done.authorizeAcks(m.Acks) }, func(stands func() bool) error {
 		if done.allowed == 0 {
-			done.advance()
+			done.answerIfComplete()
 			return nil
 		}
 		return g.ProposeRelief(stands, slices.Repeat([]node.Command{command}, done.allowed)...)
@@ -240,18 +241,18 @@ func (c *conn) handleAckMany(request uint32, payload []byte) error {
 
 // ackManyDone completes all commands of an ack_many, in their order, and answers after the last.
 type ackManyDone struct {
-	conn    *conn
-	group   *mailGroup
-	request uint32
-	named   [][16]byte      // the mailbox of each ack
-	acks    []wire.LeaseRun // for each ack, its messages and what this node has decided
-	allowed int
-	at      int // the first ack that is not in the reply
-	reply   wire.LeaseReply
-	err     error
+	conn       *conn
+	group      *mailGroup
+	request    uint32
+	mailboxIDs [][16]byte      // the mailbox of each ack
+	acks       []wire.LeaseRun // for each ack, its messages and what this node has decided
+	allowed    int
+	at         int // the first ack that is not in the reply
+	reply      wire.LeaseReply
+	err        error
 }
 
-func (d *ackManyDone) decide(acks []wire.Leased) error {
+func (d *ackManyDone) authorizeAcks(acks []wire.Leased) error {
 	c, g := d.conn, d.group
 	grants := c.server.control.Grants()
 	if !c.server.control.Fresh() {
@@ -260,7 +261,7 @@ func (d *ackManyDone) decide(acks []wire.Leased) error {
 	d.allowed = 0
 	var rows [prefetchAtOnce]*storage.Mailbox
 	for i := range acks {
-		if next := ahead(d.named, i); next != nil {
+		if next := prefetchBatchAt(d.mailboxIDs, i); next != nil {
 			g.LookupKnown(rows[:], next)
 		}
 		ref := acks[i].Mailbox
@@ -268,8 +269,8 @@ func (d *ackManyDone) decide(acks []wire.Leased) error {
 			return refusal(wire.CodeBadRequest, "the mailboxes of one request must be in the same mail group")
 		}
 		var err error
-		if mb := rows[i%len(rows)]; mb == nil || !c.allowed(grants, machine.ActionAck, mb.Name, mb.Owner) {
-			_, err = c.mailbox(g, ref.ID, wire.ActionAck) // as for a single ack
+		if mb := rows[i%len(rows)]; mb == nil || !c.isAllowed(grants, machine.ActionAck, mb.Name, mb.Owner) {
+			_, err = c.authorizeMailbox(g, ref.ID, wire.ActionAck) // as for a single ack
 		}
 		d.acks[i] = wire.LeaseRun{Count: acks[i].Count()}
 		if err == nil {
@@ -280,7 +281,7 @@ func (d *ackManyDone) decide(acks []wire.Leased) error {
 		if !ok {
 			return err
 		}
-		c.noteDenied(err)
+		c.reportIfDenied(err)
 		d.acks[i].Code = refused.code
 	}
 	return nil
@@ -288,8 +289,8 @@ func (d *ackManyDone) decide(acks []wire.Leased) error {
 
 func (d *ackManyDone) Done(o *machine.Outcome, err error) {
 	d.addRefused()
-	d.group.deadlines.prefetch(ahead(d.named, d.at))
-	d.group.lastAcks.prefetch(ahead(d.named, d.at))
+	d.group.deadlines.prefetch(prefetchBatchAt(d.mailboxIDs, d.at))
+	d.group.lastAcks.prefetch(prefetchBatchAt(d.mailboxIDs, d.at))
 	switch {
 	case err != nil && d.at > 0 && d.err == nil:
 		d.err = node.ErrOutcomeLost // the preceding acks may have been in an earlier entry
@@ -301,13 +302,13 @@ func (d *ackManyDone) Done(o *machine.Outcome, err error) {
 		for _, run := range o.Codes {
 			d.reply.Add(wireCode(run.Code), run.Count)
 		}
-		d.group.lastAcks.note(o, d.conn.profile.Load())
+		d.group.lastAcks.recordAck(o, d.conn.profile.Load())
 		d.conn.streaks.noteAck(o.Mailbox)
-		d.group.deadlines.settled(o)
-		d.group.wake(o)
+		d.group.deadlines.noteSettlement(o)
+		d.group.wakeReceivers(o)
 	}
 	d.at++
-	d.advance()
+	d.answerIfComplete()
 }
 
 func (d *ackManyDone) addRefused() {
@@ -316,8 +317,8 @@ func (d *ackManyDone) addRefused() {
 	}
 }
 
-// advance answers the request if no command is left to wait for.
-func (d *ackManyDone) advance() {
+// answerIfComplete answers the request if no command is left to wait for.
+func (d *ackManyDone) answerIfComplete() {
 	if d.addRefused(); d.at < len(d.acks) {
 		return
 	}
@@ -331,7 +332,7 @@ func (d *ackManyDone) advance() {
 		if run.Code == wire.CodeOK {
 			c.server.metrics.acks.Add(float64(run.Count))
 		} else {
-			c.server.metrics.failures(run.Code).Add(float64(run.Count))
+			c.server.metrics.failureCounter(run.Code).Add(float64(run.Count))
 		}
 	}
 	c.answer(d.request, &d.reply)

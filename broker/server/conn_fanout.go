@@ -13,15 +13,15 @@ import (
 
 // handleFanout checks each mailbox like a single send, and proposes one command for all mailboxes that pass.
 func (c *conn) handleFanout(request uint32, payload []byte) error {
-	c.server.traffic.note()
+	c.server.traffic.markActive()
 	var m wire.Fanout
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	g, err := c.server.leading(m.Sends[0].Mailbox.Slot)
+	g, err := c.server.requireSlotLeader(m.Sends[0].Mailbox.Slot)
 	if err == nil {
 		err = cmp.Or(needsLevel(g, machine.LevelFanout), c.server.mayStore(g), c.server.checkFanout(g, &m),
-			c.weigh(request, len(m.Sends)*wire.SendWeight))
+			c.addRequestBytes(request, len(m.Sends)*wire.SendWeight))
 	}
 	if err == nil {
 		f := &fanout{conn: c, group: g, request: request}
@@ -58,7 +58,7 @@ type fanout struct {
 // fanoutSend is the part of a fan-out for one mailbox.
 type fanoutSend struct {
 	place   int // in the request
-	use     use
+	use     mailboxAccess
 	command machine.Send
 	done    sendDone
 }
@@ -68,11 +68,11 @@ func (f *fanout) propose(m *wire.Fanout) error {
 	digest := machine.StoredDigest(m.Shared)
 	for i := range m.Sends {
 		s := &fanoutSend{place: i, done: sendDone{conn: f.conn, group: f.group}}
-		switch err := f.admit(s, &m.Sends[i]); {
+		switch err := f.admitSend(s, &m.Sends[i]); {
 		case err != nil:
-			f.refuse(s, err)
+			f.refuseSend(s, err)
 		case len(s.command.Items) == 0:
-			f.note(s, &machine.Outcome{})
+			f.recordResult(s, &machine.Outcome{})
 		default:
 			item := &s.command.Items[0]
 			item.Header = bytes.Clone(item.Header) // the next send uses its memory
@@ -80,7 +80,7 @@ func (f *fanout) propose(m *wire.Fanout) error {
 			f.sends = append(f.sends, s)
 		}
 	}
-	return f.conn.underRight(f.keepAllowed, func(stands func() bool) error {
+	return f.conn.proposeAuthorized(f.dropUnauthorizedSends, func(stands func() bool) error {
 		if len(f.sends) == 0 {
 			f.conn.answer(f.request, &f.reply)
 			return nil
@@ -93,13 +93,13 @@ func (f *fanout) propose(m *wire.Fanout) error {
 	})
 }
 
-// admit makes the command for one mailbox.
-func (f *fanout) admit(s *fanoutSend, m *wire.Send) (err error) {
+// admitSend makes the command for one mailbox.
+func (f *fanout) admitSend(s *fanoutSend, m *wire.Send) (err error) {
 	c, item := f.conn, &m.Items[0]
-	if s.use, err = c.use(f.group, m.Mailbox.ID); err != nil {
+	if s.use, err = c.lookUpAccess(f.group, m.Mailbox.ID); err != nil {
 		return err
 	}
-	if err := s.use.mayBy(c.server.basis(), wire.ActionSend); err != nil {
+	if err := s.use.mayByID(c.server.readGrantsState(), wire.ActionSend); err != nil {
 		return err
 	}
 	if len(item.Sealed)+item.Header.SharedBytes() > c.server.o.BodyBytes+wire.SealedBytes-wire.BodyBytes {
@@ -108,37 +108,37 @@ func (f *fanout) admit(s *fanoutSend, m *wire.Send) (err error) {
 	if linkOf(&item.Header) != nil {
 		return refusal(wire.CodeBadRequest, "a large message cannot be sent by fan-out")
 	}
-	s.done.stat = s.use.allowed(machine.ActionStat)
-	if err := c.sendCommand(&s.command, m, &s.use, f.group.nowMinutes(), &s.done); err != nil {
+	s.done.stat = s.use.isAllowed(machine.ActionStat)
+	if err := c.buildSendCommand(&s.command, m, &s.use, f.group.nowMinutes(), &s.done); err != nil {
 		return err
 	}
-	return c.server.sessions.mayBegin(f.group, c.principal, m.Mailbox.ID, len(s.command.NewSessions))
+	return c.server.sessions.admitSessions(f.group, c.principal, m.Mailbox.ID, len(s.command.NewSessions))
 }
 
-// keepAllowed rejects the sends whose permission was removed after they were admitted.
-func (f *fanout) keepAllowed() error {
+// dropUnauthorizedSends rejects the sends whose permission was removed after they were admitted.
+func (f *fanout) dropUnauthorizedSends() error {
 	f.sends = slices.DeleteFunc(f.sends, func(s *fanoutSend) bool {
 		err := s.use.may(wire.ActionSend)
 		if err != nil {
-			f.refuse(s, err)
+			f.refuseSend(s, err)
 		}
 		return err != nil
 	})
 	return nil
 }
 
-func (f *fanout) refuse(s *fanoutSend, err error) {
-	why := f.conn.reject(f.group, err)
+func (f *fanout) refuseSend(s *fanoutSend, err error) {
+	why := f.conn.reportFailure(f.group, err)
 	f.reply.Results[s.place] = wire.FanoutResult{Code: why.Code, RetryAfterMillis: why.RetryAfterMillis}
 }
 
-// note gives a send the result that it would have had as a single request.
-func (f *fanout) note(s *fanoutSend, o *machine.Outcome) {
+// recordResult gives a send the result that it would have had as a single request.
+func (f *fanout) recordResult(s *fanoutSend, o *machine.Outcome) {
 	if o.Code != machine.CodeOK {
-		f.refuse(s, codeError(o.Code))
+		f.refuseSend(s, codeError(o.Code))
 		return
 	}
-	alone := s.done.reply(o)
+	alone := s.done.buildReply(o)
 	run := alone.Runs[0]
 	f.reply.Results[s.place] = wire.FanoutResult{
 		Code: run.Code, Duplicate: run.Duplicate, Seq: run.Seq, RetryAfterMillis: alone.RetryAfterMillis,
@@ -153,10 +153,10 @@ func (f *fanout) Done(o *machine.Outcome, err error) {
 	}
 	for i, s := range f.sends {
 		one := &o.Fanout[i]
-		if f.note(s, one); one.Deadline != 0 {
+		if f.recordResult(s, one); one.Deadline != 0 {
 			f.group.deadlines.push(one.Mailbox, one.Deadline)
 		}
-		f.group.wake(one)
+		f.group.wakeReceivers(one)
 	}
 	f.conn.answer(f.request, &f.reply)
 }

@@ -76,7 +76,7 @@ func (l *listedConn) countReceivers(ids [][16]byte, only *located) [][16]byte {
 	c.mu.Unlock()
 	counted := map[[16]byte]bool{} // A wildcard subscription has a receiver in each group.
 	for _, p := range patterns {
-		if !counted[p.id] && (only == nil || p.group == only.group && p.takes(&only.Mailbox)) {
+		if !counted[p.id] && (only == nil || p.group == only.group && p.wantsMailbox(&only.Mailbox)) {
 			counted[p.id] = true
 			ids = append(ids, p.id)
 			l.subscriptions++

@@ -17,7 +17,7 @@ func (c *conn) handlePull(request uint32, payload []byte) error {
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	g, mb, err := c.leadingMailbox(m.Mailbox, wire.ActionReceive)
+	g, mb, err := c.authorizeAtLeader(m.Mailbox, wire.ActionReceive)
 	if err != nil {
 		return c.fail(request, g, err)
 	}
@@ -25,7 +25,7 @@ func (c *conn) handlePull(request uint32, payload []byte) error {
 		conn: c, group: g, row: mb, request: request, mailbox: m.Mailbox, id: m.Receiver, pull: true,
 		attempt: m.Attempt, lease: m.LeaseMillis, messages: m.MaxMessages, bytes: int64(m.MaxBytes),
 		receipts: m.Receipts(), inParts: m.Parts(),
-		epochs: withReceipts(epochsWithout(m.EpochLow, m.EpochHigh, c.excluded(m.Mailbox.ID)), m.Receipts()),
+		epochs: withReceipts(epochsWithout(m.EpochLow, m.EpochHigh, c.excludedEpochs(m.Mailbox.ID)), m.Receipts()),
 		// Without a wait, the first round is answered even if it brings nothing.
 		expired: m.WaitMillis == 0, perKey: uint16(m.PerKey()),
 	}
@@ -43,9 +43,9 @@ func (c *conn) handlePull(request uint32, payload []byte) error {
 		return c.fail(request, g, err)
 	}
 	if m.WaitMillis > 0 {
-		r.wait(time.Duration(m.WaitMillis) * time.Millisecond)
+		r.startWaitTimer(time.Duration(m.WaitMillis) * time.Millisecond)
 	}
-	r.begin()
+	r.start()
 	return nil
 }
 
@@ -55,7 +55,7 @@ func (c *conn) handleSubscribe(request uint32, payload []byte) error {
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	g, mb, err := c.leadingMailbox(m.Mailbox, wire.ActionReceive)
+	g, mb, err := c.authorizeAtLeader(m.Mailbox, wire.ActionReceive)
 	if err != nil {
 		return c.fail(request, g, err)
 	}
@@ -63,31 +63,31 @@ func (c *conn) handleSubscribe(request uint32, payload []byte) error {
 		conn: c, group: g, row: mb, request: request, mailbox: m.Mailbox, id: m.Receiver, lease: m.LeaseMillis,
 		workers: m.Workers(), isolates: m.Isolates(), messages: m.CreditMessages, bytes: int64(m.CreditBytes),
 		receipts: m.Receipts(), perKey: uint16(m.PerKey()),
-		epochs: withReceipts(epochsWithout(m.EpochLow, m.EpochHigh, c.excluded(m.Mailbox.ID)), m.Receipts()),
+		epochs: withReceipts(epochsWithout(m.EpochLow, m.EpochHigh, c.excludedEpochs(m.Mailbox.ID)), m.Receipts()),
 	}
-	if err := c.addReceiver(r, !c.attends(r.mailbox.ID, r.id)); err != nil {
+	if err := c.addReceiver(r, !c.hasSubscription(r.mailbox.ID, r.id)); err != nil {
 		return c.fail(request, g, err)
 	}
-	r.begin()
+	r.start()
 	return nil
 }
 
-// attends reports whether this connection already has a subscription with the same receiver id. In that case the client
-// knows which messages it holds, and must not receive them again.
-func (c *conn) attends(mailbox, receiver [16]byte) bool {
+// hasSubscription reports whether this connection already has a subscription with the same receiver id. In that case
+// the client knows which messages it holds, and must not receive them again.
+func (c *conn) hasSubscription(mailbox, receiver [16]byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.attending[[2][16]byte{mailbox, receiver}] > 0
+	return c.subscriptionCounts[[2][16]byte{mailbox, receiver}] > 0
 }
 
-// attend counts a receiver n times for attends. The caller holds the lock.
-func (c *conn) attend(r *receiver, n int) {
+// countSubscription counts a receiver n times for attends. The caller holds the lock.
+func (c *conn) countSubscription(r *receiver, n int) {
 	if r.pull {
 		return
 	}
 	key := [2][16]byte{r.mailbox.ID, r.id}
-	if c.attending[key] += n; c.attending[key] == 0 {
-		delete(c.attending, key)
+	if c.subscriptionCounts[key] += n; c.subscriptionCounts[key] == 0 {
+		delete(c.subscriptionCounts, key)
 	}
 }
 
@@ -97,8 +97,8 @@ func (c *conn) handleCredit(request uint32, payload []byte) error {
 		return err
 	}
 	// A subscription may have ended while its credit was on the way.
-	if r := c.receiver(request); r != nil && !r.pull {
-		r.credit(&m, c.excluded(r.mailbox.ID))
+	if r := c.findReceiver(request); r != nil && !r.pull {
+		r.addCredit(&m, c.excludedEpochs(r.mailbox.ID))
 	}
 	return nil
 }
@@ -108,9 +108,9 @@ func (c *conn) handleUnsubscribe(request uint32, payload []byte) error {
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	if r := c.receiver(request); r != nil && !r.pull {
+	if r := c.findReceiver(request); r != nil && !r.pull {
 		r.end(&wire.SubscriptionEnd{Code: wire.CodeOK})
-	} else if p := c.patternReceiver(request); p != nil {
+	} else if p := c.findPatternReceiver(request); p != nil {
 		p.end(&wire.SubscriptionEnd{Code: wire.CodeOK})
 	}
 	return nil
@@ -120,12 +120,12 @@ func (c *conn) handleUnsubscribe(request uint32, payload []byte) error {
 // its client's earlier receivers.
 func (c *conn) addReceiver(r *receiver, inherits bool) (err error) {
 	if inherits {
-		err = r.inherit()
+		err = r.inheritLeases()
 	} else {
 		r.group.takeovers.join(r)
 	}
 	if err == nil {
-		err = c.line(r)
+		err = c.registerReceiver(r)
 	}
 	if err != nil {
 		r.group.takeovers.leave(r)
@@ -133,8 +133,8 @@ func (c *conn) addReceiver(r *receiver, inherits bool) (err error) {
 	return err
 }
 
-// line registers a receiver with its connection and with the wait list of its mailbox.
-func (c *conn) line(r *receiver) error {
+// registerReceiver registers a receiver with its connection and with the wait list of its mailbox.
+func (c *conn) registerReceiver(r *receiver) error {
 	if err := c.server.shares.subscribe(c.account); err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (c *conn) line(r *receiver) error {
 	full := len(c.receivers) >= subscriptionsPerConn
 	if !full {
 		c.receivers[r.request] = r
-		c.attend(r, 1)
+		c.countSubscription(r, 1)
 	}
 	c.mu.Unlock()
 	if full {
@@ -159,7 +159,7 @@ func (c *conn) line(r *receiver) error {
 	return node.ErrNotYet
 }
 
-func (c *conn) receiver(request uint32) *receiver {
+func (c *conn) findReceiver(request uint32) *receiver {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.receivers[request]
@@ -170,7 +170,7 @@ func (c *conn) forgetReceiver(r *receiver) {
 	known := c.receivers[r.request] == r
 	if known {
 		delete(c.receivers, r.request)
-		c.attend(r, -1)
+		c.countSubscription(r, -1)
 		c.ended.add(r.id)
 	}
 	c.mu.Unlock()
@@ -207,19 +207,19 @@ func (c *conn) handlePatternSubscribe(request uint32, payload []byte) error {
 		return c.fail(request, nil, err)
 	}
 	if !machine.IsService(c.principal) {
-		return c.fail(request, g, c.denied(wire.ActionReceive, m.Pattern))
+		return c.fail(request, g, c.denialError(wire.ActionReceive, m.Pattern))
 	}
 	p := &patternReceiver{
 		conn: c, group: g, request: request, pattern: m.Pattern, id: m.Receiver, lease: m.LeaseMillis,
-		workers: uint16(m.Workers), resumes: m.Resumes, matches: map[[16]byte]*match{}, leasing: nothing,
+		workers: uint16(m.Workers), resumes: m.Resumes, matches: map[[16]byte]*match{}, leasing: closedChannel,
 		wake: make(chan struct{}, 1), over: make(chan struct{}), blame: storage.BlameShared,
 		perKey: uint16(m.PerKey()), receipts: m.Receipts(),
 	}
 	if m.Isolates() {
 		p.blame = storage.BlameNone
 	}
-	if err := p.charge(patternCost); err != nil {
-		p.charge(0)
+	if err := p.setQuotaCharge(patternCost); err != nil {
+		p.setQuotaCharge(0)
 		return c.fail(request, g, err)
 	}
 	c.mu.Lock()
@@ -244,13 +244,13 @@ func (c *conn) handlePatternCredit(request uint32, payload []byte) error {
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	if p := c.patternReceiver(request); p != nil {
-		p.credit(&m)
+	if p := c.findPatternReceiver(request); p != nil {
+		p.addCredit(&m)
 	}
 	return nil
 }
 
-func (c *conn) patternReceiver(request uint32) *patternReceiver {
+func (c *conn) findPatternReceiver(request uint32) *patternReceiver {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.patterns[request]
@@ -315,23 +315,23 @@ func (c *conn) excludeEpochs(mailbox [16]byte, epochs []uint32) {
 	}
 	c.mu.Unlock()
 	for _, p := range c.patternReceivers() {
-		p.exclude(mailbox, epochs)
+		p.excludeEpochs(mailbox, epochs)
 	}
 	for _, r := range waiting {
 		for _, e := range epochs {
-			r.exclude(e)
+			r.excludeEpoch(e)
 		}
 	}
 }
 
-// excluded returns the key epochs of a mailbox that are not delivered on this connection.
-func (c *conn) excluded(mailbox [16]byte) []uint32 {
+// excludedEpochs returns the key epochs of a mailbox that are not delivered on this connection.
+func (c *conn) excludedEpochs(mailbox [16]byte) []uint32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.noKey[mailbox]
 }
 
-func contains(ranges []epochRange, epoch uint32) bool {
+func containsEpoch(ranges []epochRange, epoch uint32) bool {
 	return slices.ContainsFunc(ranges, func(r epochRange) bool { return r.low <= epoch && epoch <= r.high })
 }
 
@@ -339,7 +339,7 @@ func contains(ranges []epochRange, epoch uint32) bool {
 // the remaining part as a newer format and returns the message. It would treat the complete body as a forgery and
 // dead-letter it.
 func (c *conn) withholdShared(m *wire.Deliver) {
-	if c.knows&wire.ClientShared != 0 {
+	if c.clientCapabilities&wire.ClientShared != 0 {
 		return
 	}
 	for i := range m.Items {

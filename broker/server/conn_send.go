@@ -23,13 +23,13 @@ const timeToLive = schema.DefaultTTLMillis * time.Millisecond
 const clockSkewMinutes = 5
 
 func (c *conn) handleSend(request uint32, payload []byte) error {
-	c.server.traffic.note()
+	c.server.traffic.markActive()
 	m := &c.decoded.send
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
 	done := &sendDone{conn: c, request: request}
-	if err := c.takeSend(m, c.newIntake(), done); err != nil {
+	if err := c.proposeSend(m, c.newIntake(), done); err != nil {
 		done.fail(err)
 	}
 	return nil
@@ -37,7 +37,7 @@ func (c *conn) handleSend(request uint32, payload []byte) error {
 
 // intake is what the sends of one request have in common, so that they share its allocations and readings of clocks.
 type intake struct {
-	on      basis // taken before any decision, so that stands notices every later removal of a permission
+	on      grantsState // taken before any decision, so that stands notices every later removal of a permission
 	stands  func() bool
 	append  func(dst []byte) []byte // appends the connection's command
 	group   *mailGroup
@@ -45,16 +45,18 @@ type intake struct {
 }
 
 func (c *conn) newIntake() *intake {
-	on := c.server.basis()
-	return &intake{on: on, stands: func() bool { return c.server.stands(on) }, append: c.decoded.command.Append}
+	on := c.server.readGrantsState()
+	return &intake{
+		on: on, stands: func() bool { return c.server.grantsUnchanged(on) }, append: c.decoded.command.Append,
+	}
 }
 
 func (g *mailGroup) nowMinutes() uint32 { return uint32(g.NowMillis() / 60_000) }
 
-// takeSend appends a command to the group's open entry directly from the frame. This is the only copy of the bodies.
-// Unless takeSend returns an error, done receives the outcome.
-func (c *conn) takeSend(m *wire.Send, in *intake, done *sendDone) error {
-	g, err := c.server.leading(m.Mailbox.Slot)
+// proposeSend appends a command to the group's open entry directly from the frame. This is the only copy of the bodies.
+// Unless proposeSend returns an error, done receives the outcome.
+func (c *conn) proposeSend(m *wire.Send, in *intake, done *sendDone) error {
+	g, err := c.server.requireSlotLeader(m.Mailbox.Slot)
 	if done.group = g; err != nil {
 		return err
 	}
@@ -64,20 +66,20 @@ func (c *conn) takeSend(m *wire.Send, in *intake, done *sendDone) error {
 	if in.group != g {
 		in.group, in.minutes = g, g.nowMinutes()
 	}
-	u, err := c.use(g, m.Mailbox.ID)
+	u, err := c.lookUpAccess(g, m.Mailbox.ID)
 	if err == nil {
-		err = u.mayBy(in.on, wire.ActionSend)
+		err = u.mayByID(in.on, wire.ActionSend)
 	}
 	if err != nil {
 		return err
 	}
 	mb := u.mailbox
 	command := &c.decoded.command
-	done.stat = u.allowed(machine.ActionStat)
-	if err := c.sendCommand(command, m, &u, in.minutes, done); err != nil {
+	done.stat = u.isAllowed(machine.ActionStat)
+	if err := c.buildSendCommand(command, m, &u, in.minutes, done); err != nil {
 		return err
 	}
-	if err := c.server.sessions.mayBegin(g, c.principal, mb.ID, len(command.NewSessions)); err != nil {
+	if err := c.server.sessions.admitSessions(g, c.principal, mb.ID, len(command.NewSessions)); err != nil {
 		return err
 	}
 	if len(command.Items) == 0 {
@@ -87,7 +89,7 @@ func (c *conn) takeSend(m *wire.Send, in *intake, done *sendDone) error {
 	reserved := g.reserveReplies(command, m, mb, done.refused)
 	add := func(stands func() bool) error { return g.Propose(stands, node.NewCommand(in.append, done)) }
 	if err = add(in.stands); err == node.ErrMoved {
-		err = c.underRight(func() error { return u.may(wire.ActionSend) }, add)
+		err = c.proposeAuthorized(func() error { return u.may(wire.ActionSend) }, add)
 	}
 	if err != nil {
 		return err
@@ -98,10 +100,10 @@ func (c *conn) takeSend(m *wire.Send, in *intake, done *sendDone) error {
 	// Wake receivers that wait already: their lease command then goes into the same entry, and a delivery costs one
 	// commit instead of two.
 	busy := done.many != nil && len(done.many.sends) > fewSends
-	if busy && !g.waits.lists(mb.ID) {
+	if busy && !g.waits.hasTakers(mb.ID) {
 		return nil
 	}
-	if ready := readyAtOnce(command); ready > 0 && !machine.Paused(mb, machine.PauseReceiving) {
+	if ready := countUndelayed(command); ready > 0 && !machine.Paused(mb, machine.PauseReceiving) {
 		if busy {
 			g.waits.wakeListed(mb.ID, ready)
 		} else {
@@ -111,8 +113,8 @@ func (c *conn) takeSend(m *wire.Send, in *intake, done *sendDone) error {
 	return nil
 }
 
-// readyAtOnce counts the messages that have no delay.
-func readyAtOnce(command *machine.Send) (n uint64) {
+// countUndelayed counts the messages that have no delay.
+func countUndelayed(command *machine.Send) (n uint64) {
 	for i := range command.Items {
 		if command.Items[i].DueMillis == 0 && !command.Items[i].Link.IsPiece() {
 			n++
@@ -121,9 +123,10 @@ func readyAtOnce(command *machine.Send) (n uint64) {
 	return n
 }
 
-// sendCommand converts a send into a command. It omits the items that this node rejects without the state machine, and
-// records them in done.
-func (c *conn) sendCommand(command *machine.Send, m *wire.Send, u *use, nowMinutes uint32, done *sendDone) error {
+// buildSendCommand converts a send into a command. It omits the items that this node rejects without the state machine,
+// and records them in done.
+func (c *conn) buildSendCommand(command *machine.Send, m *wire.Send, u *mailboxAccess, nowMinutes uint32,
+	done *sendDone) error {
 	if err := c.checkUpToDate(u, m, nowMinutes); err != nil {
 		return err
 	}
@@ -132,7 +135,7 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, u *use, nowMinut
 	if err != nil {
 		return err
 	}
-	allowed, bill, wait, err := c.withinLimits(m, mb)
+	allowed, bill, wait, err := c.admitUnderRateLimits(m, mb)
 	if err != nil {
 		return err
 	}
@@ -162,7 +165,7 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, u *use, nowMinut
 		if code == wire.CodeOK && len(item.Header.Options) > 0 {
 			if link, code = checkLink(item, mb, due); code == wire.CodeOK {
 				if rules, err = g.rulesOf(&item.Header); err == nil {
-					rules, err = c.askReceipt(rules, &item.Header, mb)
+					rules, err = c.addReceiptRequest(rules, &item.Header, mb)
 				}
 				code = itemCode(err)
 			}
@@ -174,7 +177,7 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, u *use, nowMinut
 			code = wire.CodePredecessorFailed
 		}
 		if code != wire.CodeOK {
-			done.refuse(i, code, nowMinutes)
+			done.refuseItem(i, code, nowMinutes)
 			if key, ordered := item.Header.OrderingKey(); !linkOf(&item.Header).IsPiece() {
 				refused.Add(key, ordered, machine.Strict(mb))
 			}
@@ -230,7 +233,7 @@ func (c *conn) addSessions(command *machine.Send, m *wire.Send, mb *storage.Mail
 		if s.Init == nil {
 			continue
 		}
-		item, err := g.sessionItem(mb, s, wire.Origin{Principal: c.principal, Lineage: m.Lineage()})
+		item, err := g.sealSessionItem(mb, s, wire.Origin{Principal: c.principal, Lineage: m.Lineage()})
 		if err != nil {
 			return err
 		}
@@ -242,7 +245,7 @@ func (c *conn) addSessions(command *machine.Send, m *wire.Send, mb *storage.Mail
 // refuseOverRate refuses the items after those that the rate limits have allowed.
 func (d *sendDone) refuseOverRate(allowed, items int, wait time.Duration, nowMinutes uint32) {
 	for i := allowed; i < items; i++ {
-		d.refuse(i, wire.CodeRateLimited, nowMinutes)
+		d.refuseItem(i, wire.CodeRateLimited, nowMinutes)
 		d.answer.RetryAfterMillis = waitMillis(wait)
 	}
 }
@@ -295,8 +298,9 @@ func (c *conn) checkItem(item *wire.SendItem, most time.Duration, nowMinutes uin
 	return wire.CodeOK
 }
 
-// sessionItem seals the header of a new session, so that it can be stored.
-func (g *mailGroup) sessionItem(mb *storage.Mailbox, s *wire.SessionRef, o wire.Origin) (machine.SessionItem, error) {
+// sealSessionItem seals the header of a new session, so that it can be stored.
+func (g *mailGroup) sealSessionItem(mb *storage.Mailbox, s *wire.SessionRef, o wire.Origin,
+) (machine.SessionItem, error) {
 	if len(o.Lineage) > lineage.MaxBytes {
 		return machine.SessionItem{}, errLongLineage
 	}
@@ -344,7 +348,7 @@ type refusedItem struct {
 	code  wire.Code
 }
 
-func (d *sendDone) refuse(index int, code wire.Code, nowMinutes uint32) {
+func (d *sendDone) refuseItem(index int, code wire.Code, nowMinutes uint32) {
 	d.refused = append(d.refused, refusedItem{index, code})
 	if code == wire.CodeClockSkew {
 		d.minutes = nowMinutes
@@ -353,7 +357,7 @@ func (d *sendDone) refuse(index int, code wire.Code, nowMinutes uint32) {
 
 func (d *sendDone) Done(o *machine.Outcome, err error) {
 	if d.many != nil {
-		d.group.patterns.prefetch(ahead(d.many.named, int(d.request)))
+		d.group.patterns.prefetch(prefetchBatchAt(d.many.mailboxIDs, int(d.request)))
 	}
 	if err = outcomeError(o, err); err != nil {
 		d.fail(err)
@@ -362,22 +366,22 @@ func (d *sendDone) Done(o *machine.Outcome, err error) {
 	if o.Deadline != 0 {
 		d.group.deadlines.push(o.Mailbox, o.Deadline)
 	}
-	d.tell(d.reply(o))
-	d.group.wake(o)
+	d.respond(d.buildReply(o))
+	d.group.wakeReceivers(o)
 }
 
-func (d *sendDone) fail(err error) { d.tell(d.conn.reject(d.group, err)) }
+func (d *sendDone) fail(err error) { d.respond(d.conn.reportFailure(d.group, err)) }
 
-func (d *sendDone) tell(answer wire.Message) {
+func (d *sendDone) respond(answer wire.Message) {
 	if d.many != nil {
-		d.many.answer(d.request, answer)
+		d.many.recordAnswer(d.request, answer)
 	} else {
 		d.conn.answer(d.request, answer)
 	}
 }
 
-// reply merges the machine's answer with the items that this node refused by itself, in the order of the request.
-func (d *sendDone) reply(o *machine.Outcome) *wire.SendReply {
+// buildReply merges the machine's answer with the items that this node refused by itself, in the order of the request.
+func (d *sendDone) buildReply(o *machine.Outcome) *wire.SendReply {
 	d.answer.TimeMinutes, d.answer.Runs = d.minutes, d.first[:0]
 	if o.Uploads {
 		d.answer.SetUploads()
@@ -388,19 +392,19 @@ func (d *sendDone) reply(o *machine.Outcome) *wire.SendReply {
 	m := replyMaker{sendDone: d, rest: d.refused, reply: &d.answer}
 	for _, s := range o.Sends {
 		for s.Count > 0 {
-			m.refusals()
+			m.addRefusedItems()
 			n := s.Count
 			if len(m.rest) > 0 {
 				n = min(n, uint32(m.rest[0].index-m.place))
 			}
-			m.stored(s, n)
+			m.addMachineRun(s, n)
 			s.Count -= n
 			s.Seq += uint64(n)
 		}
 	}
-	m.refusals()
+	m.addRefusedItems()
 	if d.bill != nil {
-		d.conn.account.settle(d.bill, m.reply, d.conn.server.rig.Now())
+		d.conn.account.settleBill(d.bill, m.reply, d.conn.server.rig.Now())
 	}
 	return m.reply
 }
@@ -413,18 +417,18 @@ type replyMaker struct {
 	rest  []refusedItem // not yet in the reply
 }
 
-// refusals adds the refused items that come next in the request.
-func (m *replyMaker) refusals() {
+// addRefusedItems adds the refused items that come next in the request.
+func (m *replyMaker) addRefusedItems() {
 	for len(m.rest) > 0 && m.rest[0].index == m.place {
-		m.add(wire.SendRun{Count: 1, Code: m.rest[0].code})
+		m.addRun(wire.SendRun{Count: 1, Code: m.rest[0].code})
 		m.rest = m.rest[1:]
 	}
 }
 
-// stored adds the first n items of a run from the machine.
-func (m *replyMaker) stored(s machine.SendRun, n uint32) {
+// addMachineRun adds the first n items of a run from the machine.
+func (m *replyMaker) addMachineRun(s machine.SendRun, n uint32) {
 	run := wire.SendRun{Count: n, Code: wireCode(s.Code), Duplicate: s.Duplicate}
-	if run.Code == wire.CodePaused && m.conn.knows&wire.ClientCodePaused == 0 {
+	if run.Code == wire.CodePaused && m.conn.clientCapabilities&wire.ClientCodePaused == 0 {
 		run.Code = wire.CodeFull // the client would not retry after an unknown code
 	}
 	if s.Code == machine.CodeOK {
@@ -434,18 +438,18 @@ func (m *replyMaker) stored(s machine.SendRun, n uint32) {
 		}
 		counter.Add(float64(n))
 		if m.stat {
-			run.Seq = m.conn.server.numbers.out(s.Seq)
+			run.Seq = m.conn.server.numbers.toClient(s.Seq)
 		}
 	}
-	m.add(run)
+	m.addRun(run)
 }
 
-func (m *replyMaker) add(run wire.SendRun) {
+func (m *replyMaker) addRun(run wire.SendRun) {
 	if run.Code != wire.CodeOK {
-		if run.Code == wire.CodePredecessorFailed && m.conn.knows&wire.ClientCodePredecessor == 0 {
+		if run.Code == wire.CodePredecessorFailed && m.conn.clientCapabilities&wire.ClientCodePredecessor == 0 {
 			run.Code = wire.CodeOverloaded // The client would not retry after an unknown code.
 		}
-		m.conn.noteRefused(run.Code, "", int(run.Count))
+		m.conn.reportRefusal(run.Code, "", int(run.Count))
 		if waitHelps(run.Code) {
 			m.reply.RetryAfterMillis = max(m.reply.RetryAfterMillis, retryAfter(run.Code))
 		}
@@ -477,23 +481,24 @@ func checkLink(item *wire.SendItem, mb *storage.Mailbox, dueMillis int64) (*mach
 	return l, wire.CodeOK
 }
 
-// limiting returns the grants that limit what the principal sends to a mailbox. Only the reading goroutine may call it.
-func (c *conn) limiting(mb *storage.Mailbox) []*storage.Grant {
+// limitingGrants returns the grants that limit what the principal sends to a mailbox. Only the reading goroutine may
+// call it.
+func (c *conn) limitingGrants(mb *storage.Mailbox) []*storage.Grant {
 	c.decoded.limiting = c.server.control.Grants().AppendLimiting(c.decoded.limiting[:0], c.principal, mb.Name)
 	return c.decoded.limiting
 }
 
-// withinLimits returns how many messages at the start of a send the rate limits of grants allow. If some are left over,
-// wait is the time until the next one is allowed. If none is allowed, it returns an error.
-func (c *conn) withinLimits(m *wire.Send, mb *storage.Mailbox) (n int, b *bill, wait time.Duration, err error) {
-	grants := c.limiting(mb)
+// admitUnderRateLimits returns how many messages at the start of a send the rate limits of grants allow. If some are
+// left over, wait is the time until the next one is allowed. If none is allowed, it returns an error.
+func (c *conn) admitUnderRateLimits(m *wire.Send, mb *storage.Mailbox) (n int, b *bill, wait time.Duration, err error) {
+	grants := c.limitingGrants(mb)
 	if len(grants) == 0 || len(m.Items) == 0 {
 		return len(m.Items), nil, 0, nil
 	}
 	now, sender := c.server.rig.Now(), senderKey{mb.ID, m.Producer}
 	if first, ok := c.limited[sender]; ok && now.Sub(first.due) < keepsPlace &&
 		!slices.ContainsFunc(m.Items, func(it wire.SendItem) bool { return it.Header.ID == first.id }) {
-		return 0, nil, 0, overLimit(first.due.Sub(now))
+		return 0, nil, 0, grantRateError(first.due.Sub(now))
 	}
 	delete(c.limited, sender)
 	var next []charge // the first message goes together with the session headers
@@ -507,8 +512,8 @@ func (c *conn) withinLimits(m *wire.Send, mb *storage.Mailbox) (n int, b *bill, 
 		item := &m.Items[n]
 		key := paidKey{mb.ID, item.Header.ID, paidMessage}
 		next = append(next, charge{key: key, bytes: len(item.Sealed) + item.Header.SharedBytes()})
-		if wait = c.account.spend(grants, now, next); wait > 0 {
-			if c.limited == nil || len(c.limited) >= limitedMost {
+		if wait = c.account.chargeIfAllowed(grants, now, next); wait > 0 {
+			if c.limited == nil || len(c.limited) >= maxLimitedSenders {
 				c.limited = map[senderKey]firstRefused{}
 			}
 			c.limited[sender] = firstRefused{item.Header.ID, now.Add(min(wait, keepsPlace))}
@@ -517,7 +522,7 @@ func (c *conn) withinLimits(m *wire.Send, mb *storage.Mailbox) (n int, b *bill, 
 		b.messages = append(b.messages, next[len(next)-1])
 	}
 	if n == 0 {
-		return 0, nil, 0, overLimit(wait)
+		return 0, nil, 0, grantRateError(wait)
 	}
 	return n, b, wait, nil
 }
@@ -537,8 +542,8 @@ type senderKey struct {
 const (
 	// keepsPlace is how long the node waits for the retry of a rate-limited message. The sender may have given up.
 	keepsPlace = 2 * time.Second
-	// limitedMost limits the senders of a connection for which the node waits.
-	limitedMost = 1024
+	// maxLimitedSenders limits the senders of a connection for which the node waits.
+	maxLimitedSenders = 1024
 )
 
 // fewSends is the maximum number of sends in a request that wake wildcard subscriptions before the commit. A client
@@ -547,13 +552,13 @@ const fewSends = 8
 
 // handleSendMany takes sends one by one, and answers them together.
 func (c *conn) handleSendMany(request uint32, payload []byte) error {
-	c.server.traffic.note()
+	c.server.traffic.markActive()
 	m := &c.decoded.sendMany
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
 	defer clear(m.Sends)
-	if err := c.weigh(request, len(m.Sends)*wire.SendWeight); err != nil {
+	if err := c.addRequestBytes(request, len(m.Sends)*wire.SendWeight); err != nil {
 		return c.fail(request, nil, err)
 	}
 	if len(m.Sends) == 0 {
@@ -563,7 +568,7 @@ func (c *conn) handleSendMany(request uint32, payload []byte) error {
 	all, in := newSendManyDone(c, request, m), c.newIntake()
 	var busy error // after one send has timed out waiting for capacity, the others do not wait
 	for i, send := range m.Sends {
-		if next := ahead(all.named, i); next != nil {
+		if next := prefetchBatchAt(all.mailboxIDs, i); next != nil {
 			c.rights.prefetch(next)
 		}
 		done := &all.sends[i]
@@ -575,7 +580,7 @@ func (c *conn) handleSendMany(request uint32, payload []byte) error {
 			}
 			err = decodeError(err)
 		} else if err = busy; err == nil {
-			err = c.takeSend(&c.decoded.send, in, done)
+			err = c.proposeSend(&c.decoded.send, in, done)
 		}
 		if errors.Is(err, node.ErrBusy) {
 			busy = err
@@ -589,10 +594,10 @@ func (c *conn) handleSendMany(request uint32, payload []byte) error {
 
 // sendManyDone gathers the answers to the sends of one request.
 type sendManyDone struct {
-	conn    *conn
-	request uint32
-	sends   []sendDone
-	named   [][16]byte // the mailbox of each send
+	conn       *conn
+	request    uint32
+	sends      []sendDone
+	mailboxIDs [][16]byte // the mailbox of each send
 
 	mu       sync.Mutex
 	left     int
@@ -604,18 +609,18 @@ func newSendManyDone(c *conn, request uint32, m *wire.SendMany) *sendManyDone {
 	const usualAnswer = 10 // bytes
 	sends := len(m.Sends)
 	d := &sendManyDone{
-		conn: c, request: request, sends: make([]sendDone, sends), named: make([][16]byte, sends), left: sends,
+		conn: c, request: request, sends: make([]sendDone, sends), mailboxIDs: make([][16]byte, sends), left: sends,
 		reply:    wire.SendManyReply{Answers: make([]wire.SendAnswer, sends)},
 		payloads: make([]byte, 0, sends*usualAnswer),
 	}
-	for i := range d.named {
-		d.named[i] = m.Mailbox(i).ID
+	for i := range d.mailboxIDs {
+		d.mailboxIDs[i] = m.Mailbox(i).ID
 	}
 	return d
 }
 
-// answer notes the answer to one send. The last one answers the request.
-func (d *sendManyDone) answer(send uint32, m wire.Message) {
+// recordAnswer notes the answer to one send. The last one answers the request.
+func (d *sendManyDone) recordAnswer(send uint32, m wire.Message) {
 	d.mu.Lock()
 	start := len(d.payloads)
 	d.payloads = m.Append(d.payloads)

@@ -72,8 +72,8 @@ func (h *deadlines) prefetch(mailboxes [][16]byte) {
 	}
 }
 
-// some returns a channel that is closed once there is a deadline. Only one goroutine may wait for that.
-func (h *deadlines) some() <-chan struct{} {
+// whenNonEmpty returns a channel that is closed once there is a deadline. Only one goroutine may wait for that.
+func (h *deadlines) whenNonEmpty() <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := make(chan struct{})
@@ -85,26 +85,26 @@ func (h *deadlines) some() <-chan struct{} {
 	return c
 }
 
-// settled notes what is left after an ack, nack or extend. Leases are pushed in the order of the log, and settled must
-// be called in that order too. Otherwise it could forget the deadline of a later lease.
-func (h *deadlines) settled(o *machine.Outcome) {
+// noteSettlement notes what is left after an ack, nack or extend. Leases are pushed in the order of the log, and
+// settled must be called in that order too. Otherwise it could forget the deadline of a later lease.
+func (h *deadlines) noteSettlement(o *machine.Outcome) {
 	switch {
 	case o.Held == 0:
-		h.none(o.Mailbox)
+		h.markIdle(o.Mailbox)
 	case o.Deadline != 0:
 		h.push(o.Mailbox, o.Deadline)
 	}
 }
 
-// postponed notes the suspects that a lease command has delayed. Their deadlines are only in the mailbox's rows.
-func (h *deadlines) postponed(o *machine.Outcome) {
+// notePostponed notes the suspects that a lease command has delayed. Their deadlines are only in the mailbox's rows.
+func (h *deadlines) notePostponed(o *machine.Outcome) {
 	if o.More {
 		h.push(o.Mailbox, o.TimeMillis)
 	}
 }
 
-// none notes that the mailbox has nothing leased or put off any more.
-func (h *deadlines) none(mailbox [16]byte) {
+// markIdle notes that the mailbox has nothing leased or put off any more.
+func (h *deadlines) markIdle(mailbox [16]byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if known := h.nearest.At(mailbox); known != nil {
@@ -112,8 +112,8 @@ func (h *deadlines) none(mailbox [16]byte) {
 	}
 }
 
-// due removes and returns at most limit mailboxes whose deadline is at or before nowMillis.
-func (h *deadlines) due(nowMillis int64, limit int) (mailboxes [][16]byte) {
+// popDue removes and returns at most limit mailboxes whose deadline is at or before nowMillis.
+func (h *deadlines) popDue(nowMillis int64, limit int) (mailboxes [][16]byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for len(h.heap) > 0 && h.heap[0].dueMillis <= nowMillis && len(mailboxes) < limit {
@@ -133,8 +133,8 @@ func (h *deadlines) due(nowMillis int64, limit int) (mailboxes [][16]byte) {
 	return mailboxes
 }
 
-// holding returns the mailboxes that may have something leased or put off.
-func (h *deadlines) holding() (mailboxes [][16]byte) {
+// listActiveMailboxes returns the mailboxes that may have something leased or put off.
+func (h *deadlines) listActiveMailboxes() (mailboxes [][16]byte) {
 	h.mu.Lock()
 	for _, x := range h.heap {
 		if h.nearest.Get(x.mailbox).holds {

@@ -15,18 +15,18 @@ func TestHoldsKeepTheEarliestDeadline(t *testing.T) {
 	h.push(b, 150)
 	h.push(b, 50)
 
-	if got := h.due(49, 10); got != nil {
+	if got := h.popDue(49, 10); got != nil {
 		t.Fatalf("due at 49: %v", got)
 	}
-	if got := h.due(99, 10); !slices.Equal(got, [][16]byte{b}) {
+	if got := h.popDue(99, 10); !slices.Equal(got, [][16]byte{b}) {
 		t.Fatalf("due at 99: %v, want b", got)
 	}
-	if got := h.due(1000, 10); !slices.Equal(got, [][16]byte{a}) {
+	if got := h.popDue(1000, 10); !slices.Equal(got, [][16]byte{a}) {
 		t.Fatalf("due at 1000: %v, want a once and b not again", got)
 	}
 	h.push(a, 300)
 	h.clear()
-	if got := h.due(1000, 10); got != nil {
+	if got := h.popDue(1000, 10); got != nil {
 		t.Fatalf("due after clear: %v", got)
 	}
 }
@@ -37,20 +37,20 @@ func TestHoldsOfMailboxesThatHoldNothing(t *testing.T) {
 	h := new(deadlines)
 	for _, mailbox := range [][16]byte{a, b, c} {
 		h.push(mailbox, 100)
-		h.settled(&machine.Outcome{Mailbox: mailbox, Held: 1}) // one of several messages
-		h.settled(&machine.Outcome{Mailbox: mailbox})
+		h.noteSettlement(&machine.Outcome{Mailbox: mailbox, Held: 1}) // one of several messages
+		h.noteSettlement(&machine.Outcome{Mailbox: mailbox})
 	}
 	h.push(b, 200)
-	h.settled(&machine.Outcome{Mailbox: c, Held: 1, Deadline: 50})
-	h.settled(&machine.Outcome{Mailbox: [16]byte{4}}) // had nothing leased before
+	h.noteSettlement(&machine.Outcome{Mailbox: c, Held: 1, Deadline: 50})
+	h.noteSettlement(&machine.Outcome{Mailbox: [16]byte{4}}) // had nothing leased before
 
-	if got := h.due(60, 10); !slices.Equal(got, [][16]byte{c}) {
+	if got := h.popDue(60, 10); !slices.Equal(got, [][16]byte{c}) {
 		t.Fatalf("due at 60: %v, want c", got)
 	}
-	if got := h.due(199, 10); got != nil {
+	if got := h.popDue(199, 10); got != nil {
 		t.Fatalf("due at 199: %v", got)
 	}
-	if got := h.due(200, 10); !slices.Equal(got, [][16]byte{b}) {
+	if got := h.popDue(200, 10); !slices.Equal(got, [][16]byte{b}) {
 		t.Fatalf("due at 200: %v, want b", got)
 	}
 	if len(h.heap) != 0 || h.nearest.Len() != 0 {
@@ -63,10 +63,10 @@ func TestHoldsDueIsBounded(t *testing.T) {
 	for i := range 10 {
 		h.push([16]byte{byte(i)}, int64(i))
 	}
-	if got := h.due(100, 4); len(got) != 4 || got[0] != ([16]byte{0}) {
+	if got := h.popDue(100, 4); len(got) != 4 || got[0] != ([16]byte{0}) {
 		t.Fatalf("first four: %v", got)
 	}
-	if got := h.due(100, 100); len(got) != 6 {
+	if got := h.popDue(100, 100); len(got) != 6 {
 		t.Fatalf("the rest: %v", got)
 	}
 }

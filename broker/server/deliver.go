@@ -17,16 +17,16 @@ const keyedFrom = 1 << 48
 // initRoom is how many bytes a delivery leaves free for each session header that it may have to carry.
 const initRoom = wire.SessionInitBytes + 24 + originRoom
 
-// delivery makes one frame of the messages at the front of rest, which the lease of o holds, and returns how many of
-// them it has dealt with. m is nil if none of those can be sent, because the lease has ended or their bodies cannot be
-// read. They stay leased until the lease ends, and are then delivered again.
-func (g *mailGroup) delivery(c *conn, ref wire.MailboxRef, o *machine.Outcome, rest []machine.Delivery) (
+// buildDelivery makes one frame of the messages at the front of rest, which the lease of o holds, and returns how many
+// of them it has dealt with. m is nil if none of those can be sent, because the lease has ended or their bodies cannot
+// be read. They stay leased until the lease ends, and are then delivered again.
+func (g *mailGroup) buildDelivery(c *conn, ref wire.MailboxRef, o *machine.Outcome, rest []machine.Delivery) (
 	m *wire.Deliver, n int, err error) {
 	left := g.millisLeft(o.Deadline)
 	if left == 0 {
 		return nil, len(rest), nil
 	}
-	if _, err := g.existing(ref.ID); err != nil {
+	if _, err := g.requireMailbox(ref.ID); err != nil {
 		return nil, 0, err
 	}
 	m = &wire.Deliver{Mailbox: ref, Lease: o.Lease, LeaseMillis: left, Items: make([]wire.DeliverItem, 0, len(rest))}
@@ -41,15 +41,15 @@ func (g *mailGroup) fillDelivery(c *conn, m *wire.Deliver, rest []machine.Delive
 	if m.LeaseMillis == 0 {
 		return len(rest), nil
 	}
-	if n = g.fill(m, rest); len(m.Items) > 0 && rest[0].Key == storage.StrictTag {
+	if n = g.addDeliveryItems(m, rest); len(m.Items) > 0 && rest[0].Key == storage.StrictTag {
 		m.SetStrict()
 	}
 	c.withholdShared(m)
 	return n, g.attachHeaders(c, m)
 }
 
-// existing returns a mailbox, or errNoMailbox if it was deleted.
-func (g *mailGroup) existing(id [16]byte) (*storage.Mailbox, error) {
+// requireMailbox returns a mailbox, or errNoMailbox if it was deleted.
+func (g *mailGroup) requireMailbox(id [16]byte) (*storage.Mailbox, error) {
 	mb, err := g.Lookup(id)
 	if errors.Is(err, storage.ErrNotFound) {
 		return nil, errNoMailbox
@@ -58,15 +58,17 @@ func (g *mailGroup) existing(id [16]byte) (*storage.Mailbox, error) {
 }
 
 // millisLeft returns how much longer a lease lasts, 0 if it has ended.
-func (g *mailGroup) millisLeft(deadline int64) uint32 { return leaseLeft(deadline, g.NowMillis()) }
+func (g *mailGroup) millisLeft(deadline int64) uint32 {
+	return leaseMillisLeft(deadline, g.NowMillis())
+}
 
-func leaseLeft(deadline, nowMillis int64) uint32 {
+func leaseMillisLeft(deadline, nowMillis int64) uint32 {
 	return uint32(min(max(deadline-nowMillis, 0), wire.LeaseMaxMillis))
 }
 
-// fill adds messages to m until it is full, and returns how many it has dealt with. That includes those whose bodies
-// cannot be read, which it leaves out together with the later messages of their ordering keys.
-func (g *mailGroup) fill(m *wire.Deliver, messages []machine.Delivery) (n int) {
+// addDeliveryItems adds messages to m until it is full, and returns how many it has dealt with. That includes those
+// whose bodies cannot be read, which it leaves out together with the later messages of their ordering keys.
+func (g *mailGroup) addDeliveryItems(m *wire.Deliver, messages []machine.Delivery) (n int) {
 	size, bodies := m.SizeBound(), 0
 	var short wire.DeliverItem // the last one that ends early; others of its minute share its option
 	var unreadable []storage.KeyTag
@@ -86,7 +88,7 @@ func (g *mailGroup) fill(m *wire.Deliver, messages []machine.Delivery) (n int) {
 		if bodies += int(d.Length); bodies > leaseBytes && len(m.Items) > 0 {
 			return full(i)
 		}
-		item, err := g.item(d)
+		item, err := g.readDeliveryItem(d)
 		if errors.Is(err, storage.ErrAbsent) {
 			return len(messages) // The group has moved. Its new leader delivers them.
 		} else if err != nil {
@@ -121,8 +123,8 @@ func (g *mailGroup) fill(m *wire.Deliver, messages []machine.Delivery) (n int) {
 	return len(messages)
 }
 
-// item reads a message's body and separates its clear header.
-func (g *mailGroup) item(d *machine.Delivery) (wire.DeliverItem, error) {
+// readDeliveryItem reads a message's body and separates its clear header.
+func (g *mailGroup) readDeliveryItem(d *machine.Delivery) (wire.DeliverItem, error) {
 	record, err := g.Body(storage.Address{Index: d.Index, Term: d.Term, Offset: d.Offset, Length: d.Length,
 		Digest: d.Digest, Shared: d.Shared})
 	if err != nil {
@@ -133,7 +135,7 @@ func (g *mailGroup) item(d *machine.Delivery) (wire.DeliverItem, error) {
 		return wire.DeliverItem{}, err
 	}
 	item := wire.DeliverItem{
-		Seq: g.server.numbers.out(d.Seq), Attempts: d.Attempts, StoredMillis: d.StoredMillis,
+		Seq: g.server.numbers.toClient(d.Seq), Attempts: d.Attempts, StoredMillis: d.StoredMillis,
 		Header: header, Sealed: sealed,
 	}
 	history := wire.History{
@@ -153,14 +155,14 @@ func (g *mailGroup) item(d *machine.Delivery) (wire.DeliverItem, error) {
 func (g *mailGroup) attachHeaders(c *conn, m *wire.Deliver) error {
 	var missing [][16]byte
 	for i := range m.Sessions {
-		if id := m.Sessions[i].ID; id != ([16]byte{}) && !c.window.knows(id) { // The cluster's receipts have none.
+		if id := m.Sessions[i].ID; id != ([16]byte{}) && !c.window.hasHeader(id) { // The cluster's receipts have none.
 			missing = append(missing, m.Sessions[i].ID)
 		}
 	}
 	if len(missing) == 0 {
 		return nil
 	}
-	mb, err := g.existing(m.Mailbox.ID)
+	mb, err := g.requireMailbox(m.Mailbox.ID)
 	if err != nil {
 		return err
 	}
@@ -170,15 +172,15 @@ func (g *mailGroup) attachHeaders(c *conn, m *wire.Deliver) error {
 	}
 	for i := range m.Sessions {
 		var origin wire.Origin
-		if origin, m.Sessions[i].Init = cutOrigin(headers[m.Sessions[i].ID]); !isUnknown(origin) {
+		if origin, m.Sessions[i].Init = cutOrigin(headers[m.Sessions[i].ID]); !isEmptyOrigin(origin) {
 			m.SetOrigin(i, origin)
 		}
 	}
 	return nil
 }
 
-// release gives back messages of a lease that were not delivered.
-func (g *mailGroup) release(principal string, mailbox [16]byte, lease [8]byte, messages []machine.Delivery,
+// releaseMessages gives back messages of a lease that were not delivered.
+func (g *mailGroup) releaseMessages(principal string, mailbox [16]byte, lease [8]byte, messages []machine.Delivery,
 	on pending) {
 	command := machine.Nack{Principal: principal, Mailbox: mailbox, Lease: lease, Reason: machine.NackRelease}
 	for i := range messages {
@@ -191,27 +193,27 @@ func (g *mailGroup) release(principal string, mailbox [16]byte, lease [8]byte, m
 	}
 	// An error means that this node no longer leads the group, or is stopping. The messages then come free when the
 	// lease ends.
-	if g.ProposeNow(node.NewCommand(command.Append, released{g, on})) != nil {
+	if g.ProposeNow(node.NewCommand(command.Append, releaseDone{g, on})) != nil {
 		on.done()
 	}
 }
 
-// released is told when a release is complete, and wakes receivers for its messages.
-type released struct {
+// releaseDone is told when a release is complete, and wakes receivers for its messages.
+type releaseDone struct {
 	group *mailGroup
 	on    pending
 }
 
-func (d released) Done(o *machine.Outcome, err error) {
+func (d releaseDone) Done(o *machine.Outcome, err error) {
 	d.on.done()
 	if err == nil && o.Wake {
 		d.group.waits.wake(o.Mailbox, o.Ready)
 	}
 }
 
-// heldBy returns the messages of a mailbox that a receiver holds now under leases of the connection's principal, lease
-// by lease and in the order of the messages. It leaves out those that wanted does not accept.
-func (g *mailGroup) heldBy(c *conn, mb *storage.Mailbox, receiver [16]byte,
+// readHeldMessages returns the messages of a mailbox that a receiver holds now under leases of the connection's
+// principal, lease by lease and in the order of the messages. It leaves out those that wanted does not accept.
+func (g *mailGroup) readHeldMessages(c *conn, mb *storage.Mailbox, receiver [16]byte,
 	wanted func(lease [8]byte, m *storage.Message) bool) ([]*leasedMessages, error) {
 	snapshot, closer, err := g.Messages()
 	if err != nil {
@@ -257,10 +259,10 @@ func (g *mailGroup) describeHeld(mb *storage.Mailbox, leases []storage.Leased,
 	return all
 }
 
-// inherit takes over from the receiver's earlier connections, and notes the messages that they have leased. It waits
-// first until the commands that they have proposed are complete. From then on those connections lease nothing more and
-// give nothing back, so they cannot change what inherit has noted.
-func (r *receiver) inherit() (err error) {
+// inheritLeases takes over from the receiver's earlier connections, and notes the messages that they have leased. It
+// waits first until the commands that they have proposed are complete. From then on those connections lease nothing
+// more and give nothing back, so they cannot change what inherit has noted.
+func (r *receiver) inheritLeases() (err error) {
 	select {
 	case <-r.group.takeovers.takeOver(r):
 	case <-r.conn.ctx.Done():
@@ -269,16 +271,16 @@ func (r *receiver) inherit() (err error) {
 	if r.pull {
 		return nil // the machine answers a repeated attempt with the same messages
 	}
-	r.held, err = r.group.heldBy(r.conn, r.row, r.id, func(_ [8]byte, m *storage.Message) bool {
-		return contains(r.epochs, m.Epoch)
+	r.held, err = r.group.readHeldMessages(r.conn, r.row, r.id, func(_ [8]byte, m *storage.Message) bool {
+		return containsEpoch(r.epochs, m.Epoch)
 	})
 	return err
 }
 
-// stillHeld returns those of the messages that the receiver still holds under the lease, from the first one on, as far
-// as they have the same deadline. It returns nil if there are none: the client has settled them all before they were
-// delivered again.
-func (r *receiver) stillHeld(lease [8]byte, messages []machine.Delivery) (*machine.Outcome, error) {
+// filterStillHeld returns those of the messages that the receiver still holds under the lease, from the first one on,
+// as far as they have the same deadline. It returns nil if there are none: the client has settled them all before they
+// were delivered again.
+func (r *receiver) filterStillHeld(lease [8]byte, messages []machine.Delivery) (*machine.Outcome, error) {
 	seqs := make([]uint64, len(messages))
 	for i := range messages {
 		seqs[i] = messages[i].Seq
@@ -305,8 +307,8 @@ func (g *mailGroup) readLease(mb *storage.Mailbox, principal string, lease [8]by
 	return snapshot.LeasedUnder(mb.Number, lease, principal, seqs)
 }
 
-// epochsOf returns the key epochs of those messages in ranges that a principal holds under a lease.
-func (g *mailGroup) epochsOf(mb *storage.Mailbox, principal string, lease [8]byte, ranges []machine.SeqRange) (
+// readLeasedEpochs returns the key epochs of those messages in ranges that a principal holds under a lease.
+func (g *mailGroup) readLeasedEpochs(mb *storage.Mailbox, principal string, lease [8]byte, ranges []machine.SeqRange) (
 	[]uint32, error) {
 	var seqs []uint64
 	for _, r := range ranges {

@@ -8,25 +8,25 @@ import "sync"
 // goroutine only while there is something to deliver.
 type deliveryQueue struct {
 	mu      sync.Mutex
-	waiting []parcel
+	waiting []queuedDelivery
 	running bool
 	closed  bool
 	work    sync.WaitGroup
 }
 
-type parcel struct {
+type queuedDelivery struct {
 	to   *receiver
 	what *leasedMessages
 }
 
-// carry queues what a lease has brought for a receiver. It never blocks. It returns false once the queue is closed.
-func (k *deliveryQueue) carry(to *receiver, what *leasedMessages) bool {
+// enqueue queues what a lease has brought for a receiver. It never blocks. It returns false once the queue is closed.
+func (k *deliveryQueue) enqueue(to *receiver, what *leasedMessages) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.closed {
 		return false
 	}
-	k.waiting = append(k.waiting, parcel{to, what})
+	k.waiting = append(k.waiting, queuedDelivery{to, what})
 	if !k.running {
 		k.running = true
 		k.work.Go(k.run)
@@ -36,7 +36,7 @@ func (k *deliveryQueue) carry(to *receiver, what *leasedMessages) bool {
 
 func (k *deliveryQueue) run() {
 	for {
-		p, ok := k.next()
+		p, ok := k.dequeue()
 		if !ok {
 			return
 		}
@@ -44,15 +44,15 @@ func (k *deliveryQueue) run() {
 	}
 }
 
-func (k *deliveryQueue) next() (parcel, bool) {
+func (k *deliveryQueue) dequeue() (queuedDelivery, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(k.waiting) == 0 {
 		k.running, k.waiting = false, nil
-		return parcel{}, false
+		return queuedDelivery{}, false
 	}
 	p := k.waiting[0]
-	k.waiting[0] = parcel{}
+	k.waiting[0] = queuedDelivery{}
 	k.waiting = k.waiting[1:]
 	return p, true
 }

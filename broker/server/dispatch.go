@@ -13,17 +13,17 @@ import (
 
 // handlers contains the handler of each request type, and says whether the request is audited.
 var handlers = newTable(
-	bound(wire.TypeSend, (*conn).handleSend, servicesOnly),
-	bound(wire.TypeSendMany, (*conn).handleSendMany, servicesOnly),
-	bound(wire.TypeFanout, (*conn).handleFanout, servicesOnly),
-	bound(wire.TypeAck, (*conn).handleAck, servicesOnly),
-	bound(wire.TypeAckMany, (*conn).handleAckMany, servicesOnly),
-	bound(wire.TypeAckReceipts, (*conn).handleAckReceipts, servicesOnly),
-	bound(wire.TypeNack, (*conn).handleNack, servicesOnly),
-	bound(wire.TypeExtend, (*conn).handleExtend, servicesOnly),
-	bound(wire.TypePull, (*conn).handlePull, servicesOnly),
-	bound(wire.TypeSubscribe, (*conn).handleSubscribe, servicesOnly),
-	bound(wire.TypePatternSubscribe, (*conn).handlePatternSubscribe, servicesOnly),
+	onConnection(wire.TypeSend, (*conn).handleSend, servicesOnly),
+	onConnection(wire.TypeSendMany, (*conn).handleSendMany, servicesOnly),
+	onConnection(wire.TypeFanout, (*conn).handleFanout, servicesOnly),
+	onConnection(wire.TypeAck, (*conn).handleAck, servicesOnly),
+	onConnection(wire.TypeAckMany, (*conn).handleAckMany, servicesOnly),
+	onConnection(wire.TypeAckReceipts, (*conn).handleAckReceipts, servicesOnly),
+	onConnection(wire.TypeNack, (*conn).handleNack, servicesOnly),
+	onConnection(wire.TypeExtend, (*conn).handleExtend, servicesOnly),
+	onConnection(wire.TypePull, (*conn).handlePull, servicesOnly),
+	onConnection(wire.TypeSubscribe, (*conn).handleSubscribe, servicesOnly),
+	onConnection(wire.TypePatternSubscribe, (*conn).handlePatternSubscribe, servicesOnly),
 	oneWay(wire.TypeCredit, (*conn).handleCredit),
 	oneWay(wire.TypePatternCredit, (*conn).handlePatternCredit),
 	oneWay(wire.TypeUnsubscribe, (*conn).handleUnsubscribe),
@@ -149,9 +149,9 @@ func unary[T any, M interface {
 	}
 }
 
-// bound returns the entry for a stream or a request on the hot path. Its handler decodes the payload, which is valid
-// only until the handler returns, and answers on the connection. It returns only decoding errors.
-func bound(t wire.Type, serve func(*conn, uint32, []byte) error, auditing Auditing) *handler {
+// onConnection returns the entry for a stream or a request on the hot path. Its handler decodes the payload, which is
+// valid only until the handler returns, and answers on the connection. It returns only decoding errors.
+func onConnection(t wire.Type, serve func(*conn, uint32, []byte) error, auditing Auditing) *handler {
 	return &handler{of: t, onConn: serve, auditing: auditing}
 }
 
@@ -185,7 +185,7 @@ func (c *conn) dispatch(t wire.Type, id uint32, payload []byte) error {
 	h := handlers.find(t)
 	answered := h == nil || !h.oneWay
 	if answered {
-		if err := c.begin(id, wire.FrameHeaderBytes+len(payload)); errors.Is(err, wire.ErrRequestID) {
+		if err := c.beginRequest(id, wire.FrameHeaderBytes+len(payload)); errors.Is(err, wire.ErrRequestID) {
 			return err
 		} else if err != nil {
 			return c.fail(id, nil, err)

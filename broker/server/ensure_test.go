@@ -34,7 +34,7 @@ func TestEnsureAnswersEachItem(t *testing.T) {
 		1: wire.CodeExists, 2: wire.CodePermissionDenied, 3: wire.CodeBadRequest, 17: wire.CodeBadRequest,
 		18: wire.CodeBadRequest, 19: wire.CodeNotFound,
 	}
-	s.traffic.note()
+	s.traffic.markActive()
 	for range 2 {
 		for i, r := range answer[*wire.MailboxEnsureReply](ada, &m).Items {
 			if r.Code != want[i] {

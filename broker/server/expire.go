@@ -21,10 +21,11 @@ const (
 	expireMailboxes = 1024
 )
 
-// expire proposes to free messages whose lease or delay has ended, whenever this node leads the group, until ctx ends.
-func (g *mailGroup) expire(ctx context.Context) {
+// runExpiry proposes to free messages whose lease or delay has ended, whenever this node leads the group, until ctx
+// ends.
+func (g *mailGroup) runExpiry(ctx context.Context) {
 	for g.awaitDeadline(ctx) {
-		g.outages.noteLook(g.isServing(), g.NowMillis())
+		g.outages.noteDeadlineCheck(g.isServing(), g.NowMillis())
 		select {
 		case <-ctx.Done():
 			return
@@ -34,7 +35,7 @@ func (g *mailGroup) expire(ctx context.Context) {
 			continue
 		}
 		now := g.NowMillis()
-		due := g.deadlines.due(now, expireMailboxes)
+		due := g.deadlines.popDue(now, expireMailboxes)
 		if len(due) == 0 {
 			continue
 		}
@@ -61,7 +62,7 @@ func (g *mailGroup) isServing() bool {
 
 // awaitDeadline waits until the group has a deadline. It returns false if ctx ends first.
 func (g *mailGroup) awaitDeadline(ctx context.Context) bool {
-	some := g.deadlines.some()
+	some := g.deadlines.whenNonEmpty()
 	select {
 	case <-some:
 		return true

@@ -64,8 +64,8 @@ func (r *expiryRig) send(ttl, delay time.Duration) {
 	s := r.node.server()
 	var command machine.Send
 	c := &conn{caller: caller{server: s, principal: "ada"}}
-	u := &use{right: right{mailbox: mb, group: s.mail[0]}}
-	if err = c.sendCommand(&command, m, u, uint32(now/60_000), &sendDone{group: s.mail[0]}); err != nil {
+	u := &mailboxAccess{right: right{mailbox: mb, group: s.mail[0]}}
+	if err = c.buildSendCommand(&command, m, u, uint32(now/60_000), &sendDone{group: s.mail[0]}); err != nil {
 		r.Fatal(err)
 	}
 	if command.NewSessions = stored.NewSessions; delay > 0 {

@@ -31,7 +31,7 @@ func ExtractPages(ctx context.Context, x *node.Extract, fn func(*wire.PeekReply)
 		header := func(session [16]byte) ([]byte, error) { return x.Header(m, session) }
 		for m.Record != nil {
 			if page.hasRoom(&m.Peeked) {
-				added, err := page.add(&m.Peeked, numbers.out(m.Seq), m.Record, header)
+				added, err := page.addMessage(&m.Peeked, numbers.toClient(m.Seq), m.Record, header)
 				if errors.Is(err, errNoHeader) {
 					break
 				} else if added || err != nil {

@@ -45,7 +45,7 @@ const (
 
 // streaks has the streaks of a connection.
 type streaks struct {
-	some atomic.Bool // byMailbox is not empty
+	nonEmpty atomic.Bool // byMailbox is not empty
 
 	mu        sync.Mutex // also guards each streak; no other lock is taken while it is held
 	byMailbox map[[16]byte]*streak
@@ -84,9 +84,9 @@ func (s *streak) mayProbe(lastAck time.Time) bool {
 	return lastAck.After(s.last) && time.Since(s.probed) >= probeEvery
 }
 
-// with calls f under the lock if the mailbox has a streak.
-func (all *streaks) with(mailbox [16]byte, f func(*streak)) {
-	if !all.some.Load() {
+// withStreak calls f under the lock if the mailbox has a streak.
+func (all *streaks) withStreak(mailbox [16]byte, f func(*streak)) {
+	if !all.nonEmpty.Load() {
 		return
 	}
 	all.mu.Lock()
@@ -105,7 +105,7 @@ func (all *streaks) noteFailures(mailbox [16]byte, n uint32) {
 		all.makeRoom()
 		s = &streak{first: now}
 		all.byMailbox[mailbox] = s
-		all.some.Store(true)
+		all.nonEmpty.Store(true)
 	}
 	s.failures += uint64(n)
 	s.last = now
@@ -126,25 +126,25 @@ func (all *streaks) makeRoom() {
 
 // noteReturned records messages that the worker has postponed, released or rejected for good.
 func (all *streaks) noteReturned(mailbox [16]byte, n uint32) {
-	all.with(mailbox, func(s *streak) { s.fresh = max(s.fresh-int(n), 0) })
+	all.withStreak(mailbox, func(s *streak) { s.fresh = max(s.fresh-int(n), 0) })
 }
 
 // noteAck ends a streak.
 func (all *streaks) noteAck(mailbox [16]byte) {
-	all.with(mailbox, func(*streak) {
+	all.withStreak(mailbox, func(*streak) {
 		delete(all.byMailbox, mailbox)
-		all.some.Store(len(all.byMailbox) > 0)
+		all.nonEmpty.Store(len(all.byMailbox) > 0)
 	})
 }
 
 func (all *streaks) grade(mailbox [16]byte) (h health) {
-	all.with(mailbox, func(s *streak) { h = s.grade() })
+	all.withStreak(mailbox, func(s *streak) { h = s.grade() })
 	return h
 }
 
 // countRecent returns the failures of a streak, unless the last one was long ago.
 func (all *streaks) countRecent(mailbox [16]byte) (failures uint64) {
-	all.with(mailbox, func(s *streak) {
+	all.withStreak(mailbox, func(s *streak) {
 		if time.Since(s.last) < streakReported {
 			failures = s.failures
 		}
@@ -156,7 +156,7 @@ func (all *streaks) countRecent(mailbox [16]byte) (failures uint64) {
 // so that it reaches the messages behind the late tries.
 func (all *streaks) limitLease(mailbox [16]byte, wanted uint32) (allowed, extra uint32) {
 	allowed = wanted
-	all.with(mailbox, func(s *streak) {
+	all.withStreak(mailbox, func(s *streak) {
 		if s.paused {
 			allowed = 0
 		} else if s.isPaced() {
@@ -180,12 +180,12 @@ type worker struct {
 func (w worker) screenLease(leased []machine.Delivery, allowed uint32) (deliver, release []machine.Delivery) {
 	n := min(len(leased), int(allowed))
 	deliver, release = leased[:n], leased[n:]
-	if !w.conn.streaks.some.Load() {
+	if !w.conn.streaks.nonEmpty.Load() {
 		return deliver, release
 	}
 	limit, lastAck := w.inspectMailbox()
 	w.compareHealth()
-	w.conn.streaks.with(w.mailbox, func(s *streak) {
+	w.conn.streaks.withStreak(w.mailbox, func(s *streak) {
 		s.handlers = int(w.handlers)
 		paced, before := s.isPaced(), s.withheld
 		if paced {
@@ -234,7 +234,7 @@ func (s *streak) withholdLateTries(leased []machine.Delivery, n int, limit uint6
 	s.withheld = 0
 	deliver = make([]machine.Delivery, 0, n)
 	for _, d := range leased {
-		late := isLateTry(&d, limit) && contains(s.healthier, d.Epoch)
+		late := isLateTry(&d, limit) && containsEpoch(s.healthier, d.Epoch)
 		switch {
 		case late && !d.LastTry && len(deliver) < n && s.mayProbe(lastAck):
 			s.probed = time.Now()
@@ -258,7 +258,7 @@ func (s *streak) withholdLateTries(leased []machine.Delivery, n int, limit uint6
 func (w worker) compareHealth() {
 	var due *streak
 	var own health
-	w.conn.streaks.with(w.mailbox, func(s *streak) {
+	w.conn.streaks.withStreak(w.mailbox, func(s *streak) {
 		if own = s.grade(); own != healthy && time.Since(s.compared) >= compareEvery {
 			due = s
 		}
@@ -285,12 +285,12 @@ func (g *mailGroup) findHealthierEpochs(mailbox [16]byte, than health) (epochs [
 			}
 		}
 	}
-	g.waits.on(mailbox, func(r *receiver) {
+	g.waits.forEachOf(mailbox, func(r *receiver) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		add(r.conn, r.workers, r.epochs)
 	})
-	g.patterns.on(mailbox, func(m *match) { add(m.receiver.conn, m.receiver.workers, m.epochs) })
+	g.patterns.forEachMatch(mailbox, func(m *match) { add(m.receiver.conn, m.receiver.workers, m.epochs) })
 	return epochs
 }
 
@@ -299,7 +299,7 @@ func (w worker) pauseUntil(end time.Time) {
 	time.AfterFunc(compareEvery, func() {
 		w.compareHealth()
 		paused := false
-		w.conn.streaks.with(w.mailbox, func(s *streak) {
+		w.conn.streaks.withStreak(w.mailbox, func(s *streak) {
 			s.paused = s.paused && len(s.healthier) > 0 && time.Now().Before(end)
 			paused = s.paused
 		})
@@ -307,11 +307,11 @@ func (w worker) pauseUntil(end time.Time) {
 			w.pauseUntil(end)
 			return
 		}
-		w.group.waits.on(w.mailbox, func(r *receiver) {
+		w.group.waits.forEachOf(w.mailbox, func(r *receiver) {
 			if r.conn == w.conn {
-				r.askAgain()
+				r.tryStartRound()
 			}
 		})
-		w.group.patterns.on(w.mailbox, (*match).offer)
+		w.group.patterns.forEachMatch(w.mailbox, (*match).schedule)
 	})
 }

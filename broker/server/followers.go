@@ -38,7 +38,7 @@ func (f *followers) watch(mailbox [16]byte) (woken <-chan struct{}, stop func())
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if w.count--; w.count == 0 && f.by[mailbox] == w {
-			f.end(mailbox)
+			f.wakeAndRemove(mailbox)
 		}
 	}
 }
@@ -51,7 +51,7 @@ func (f *followers) wake(mailbox [16]byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.by[mailbox] != nil {
-		f.end(mailbox)
+		f.wakeAndRemove(mailbox)
 	}
 }
 
@@ -60,12 +60,12 @@ func (f *followers) wakeAll() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for mailbox := range f.by {
-		f.end(mailbox)
+		f.wakeAndRemove(mailbox)
 	}
 }
 
-// end wakes and removes an entry. The caller holds the lock.
-func (f *followers) end(mailbox [16]byte) {
+// wakeAndRemove wakes and removes an entry. The caller holds the lock.
+func (f *followers) wakeAndRemove(mailbox [16]byte) {
 	close(f.by[mailbox].woken)
 	delete(f.by, mailbox)
 	f.waiting.Add(-1)

@@ -19,22 +19,22 @@ const (
 	stallBytes = 16 << 10
 )
 
-// source is the connection that a frame reader reads from. It bounds what an unfinished frame costs: the frame has a
-// deadline, and a large one needs a place among the node's large frames. Between frames, a connection may be silent for
-// as long as it likes, and costs next to nothing.
-type source struct {
+// frameSource is the connection that a frame reader reads from. It bounds what an unfinished frame costs: the frame has
+// a deadline, and a large one needs a place among the node's large frames. Between frames, a connection may be silent
+// for as long as it likes, and costs next to nothing.
+type frameSource struct {
 	from     io.Reader
 	deadline func(time.Time) // sets or, with the zero time, lifts the deadline for reading
-	large    turn            // set after the hello: no frame before it can be large
+	large    quotaSemaphore  // set after the hello: no frame before it can be large
 	gone     <-chan struct{} // closed when the connection is cut
 
-	unread int // bytes that the frame reader has read and not yet returned as a frame
-	timed  bool
-	until  time.Time
-	placed bool
+	unread    int // bytes that the frame reader has read and not yet returned as a frame
+	timed     bool
+	until     time.Time
+	holdsSlot bool
 
-	look       time.Time // see lookLater
-	unreadThen int
+	checkAt           time.Time // see scheduleProgressCheck
+	unreadAtLastCheck int
 }
 
 // errNoPlace ends a connection whose large frame did not get a place in time.
@@ -43,9 +43,9 @@ var errNoPlace = refusal(wire.CodeOverloaded, "too many large frames are being r
 // errStalled ends a connection whose large frame does not go on.
 var errStalled = refusal(wire.CodeIdle, "a large frame stalled while other connections were waiting to send one")
 
-// next must be called before each frame is read. took is the size of the payload of the frame before, -1 if there was
-// none.
-func (s *source) next(took int) {
+// beginFrame must be called before each frame is read. took is the size of the payload of the frame before, -1 if there
+// was none.
+func (s *frameSource) beginFrame(took int) {
 	if took >= 0 {
 		s.unread -= wire.FrameHeaderBytes + took
 	}
@@ -53,38 +53,38 @@ func (s *source) next(took int) {
 		s.timed = false
 		s.deadline(time.Time{})
 	}
-	s.leave()
+	s.releaseLargeSlot()
 }
 
-func (s *source) Read(p []byte) (int, error) {
+func (s *frameSource) Read(p []byte) (int, error) {
 	if s.unread > 0 && !s.timed {
 		s.timed, s.until = true, time.Now().Add(frameTimeout)
 		s.deadline(s.until)
 	}
-	if s.unread > largeFrom && !s.placed {
-		if err := s.enter(); err != nil {
+	if s.unread > largeFrom && !s.holdsSlot {
+		if err := s.acquireLargeSlot(); err != nil {
 			return 0, err
 		}
 	}
 	for {
 		n, err := s.from.Read(p)
 		s.unread += n
-		if err == nil || !s.isLook(err) {
+		if err == nil || !s.isProgressCheck(err) {
 			return n, err
 		}
-		if s.unread-s.unreadThen < stallBytes && s.large.wanted() {
+		if s.unread-s.unreadAtLastCheck < stallBytes && s.large.hasWaiters() {
 			return 0, errStalled
 		}
-		if s.lookLater(); n > 0 {
+		if s.scheduleProgressCheck(); n > 0 {
 			return n, nil
 		}
 	}
 }
 
-// enter waits for a place among the large frames, until the frame's deadline at most.
-func (s *source) enter() error {
-	if s.placed = s.large.enter(s.gone, s.until); s.placed {
-		s.lookLater()
+// acquireLargeSlot waits for a place among the large frames, until the frame's deadline at most.
+func (s *frameSource) acquireLargeSlot() error {
+	if s.holdsSlot = s.large.acquire(s.gone, s.until); s.holdsSlot {
+		s.scheduleProgressCheck()
 		return nil
 	}
 	if time.Now().Before(s.until) {
@@ -93,23 +93,24 @@ func (s *source) enter() error {
 	return errNoPlace
 }
 
-// lookLater has reading interrupted after stallTime, to see how far the frame has come.
-func (s *source) lookLater() {
-	if s.look, s.unreadThen = time.Now().Add(stallTime), s.unread; s.look.After(s.until) {
-		s.look = s.until
+// scheduleProgressCheck has reading interrupted after stallTime, to see how far the frame has come.
+func (s *frameSource) scheduleProgressCheck() {
+	if s.checkAt, s.unreadAtLastCheck = time.Now().Add(stallTime), s.unread; s.checkAt.After(s.until) {
+		s.checkAt = s.until
 	}
-	s.deadline(s.look)
+	s.deadline(s.checkAt)
 }
 
-// isLook reports whether an error is that interruption.
-func (s *source) isLook(err error) bool {
-	return s.placed && errors.Is(err, os.ErrDeadlineExceeded) && s.look.Before(s.until) && !time.Now().Before(s.look)
+// isProgressCheck reports whether an error is that interruption.
+func (s *frameSource) isProgressCheck(err error) bool {
+	return s.holdsSlot && errors.Is(err, os.ErrDeadlineExceeded) && s.checkAt.Before(s.until) &&
+		!time.Now().Before(s.checkAt)
 }
 
-// leave gives back the place, if the frame has one.
-func (s *source) leave() {
-	if s.placed {
-		s.placed = false
-		s.large.leave()
+// releaseLargeSlot gives back the place, if the frame has one.
+func (s *frameSource) releaseLargeSlot() {
+	if s.holdsSlot {
+		s.holdsSlot = false
+		s.large.release()
 	}
 }

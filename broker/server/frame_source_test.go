@@ -12,26 +12,26 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// reading is a frame reader that reads from a source, which reads from a pipe.
+// reading is a frame reader that reads from a frameSource, which reads from a pipe.
 type reading struct {
-	*source
+	*frameSource
 	frames *wire.FrameReader
 	peer   net.Conn
 	gone   chan struct{}
 	took   int
 }
 
-func newReading(large turn) *reading {
+func newReading(large quotaSemaphore) *reading {
 	ours, theirs := net.Pipe()
 	gone := make(chan struct{})
-	s := &source{from: ours, deadline: func(at time.Time) { ours.SetReadDeadline(at) }, large: large, gone: gone}
+	s := &frameSource{from: ours, deadline: func(at time.Time) { ours.SetReadDeadline(at) }, large: large, gone: gone}
 	frames := wire.NewFrameReader(s)
 	frames.SetLimit(wire.FrameBytes)
-	return &reading{source: s, frames: frames, peer: theirs, gone: gone, took: -1}
+	return &reading{frameSource: s, frames: frames, peer: theirs, gone: gone, took: -1}
 }
 
 func (r *reading) next() error {
-	r.source.next(r.took)
+	r.frameSource.beginFrame(r.took)
 	_, _, payload, err := r.frames.Next()
 	r.took = len(payload)
 	return err
@@ -46,7 +46,7 @@ func someBytes(n int) []byte {
 
 func TestFrameMustEndInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newReading(newPlaces(1).share(100))
+		r := newReading(newSemaphore(1).newQuota(100))
 		go func() {
 			time.Sleep(time.Hour) // between frames there is no limit
 			r.peer.Write(someBytes(10))
@@ -75,7 +75,7 @@ func TestFrameMustEndInTime(t *testing.T) {
 
 func TestLargeFramesTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		large := newPlaces(1).share(100)
+		large := newSemaphore(1).newQuota(100)
 		first, second, third := newReading(large), newReading(large), newReading(large)
 		send := func(r *reading, b []byte) { go r.peer.Write(b) }
 		whole := someBytes(200_000)
@@ -106,7 +106,7 @@ func TestLargeFramesTakeTurns(t *testing.T) {
 			t.Fatal("the place was free while the first frame was still in use", err)
 		default:
 		}
-		first.source.leave() // as when its connection ends, or asks for the next frame
+		first.frameSource.releaseLargeSlot() // as when its connection ends, or asks for the next frame
 		if err := <-secondDone; err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +125,7 @@ func TestLargeFramesTakeTurns(t *testing.T) {
 		if err := <-thirdDone; err == nil || errors.Is(err, errNoPlace) {
 			t.Errorf("cut: %v", err)
 		}
-		second.source.leave()
+		second.frameSource.releaseLargeSlot()
 		if len(large.all.taken)+len(large.own.taken) != 0 {
 			t.Error("a place is still taken")
 		}

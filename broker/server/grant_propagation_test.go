@@ -52,7 +52,7 @@ func TestPropagation(t *testing.T) {
 			if removeWait <= node.FreshFor {
 				t.Error("a removal is answered before nodes that are cut off know nothing")
 			}
-			if !slices.Equal(late, x.want) || known != x.known || took < x.from || took > x.from+mostPause {
+			if !slices.Equal(late, x.want) || known != x.known || took < x.from || took > x.from+maxPause {
 				t.Errorf("%s: %v, %v after %v", x.name, late, known, took)
 			}
 		})

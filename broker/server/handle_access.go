@@ -21,7 +21,7 @@ import (
 
 // handleGrantAdd adds a grant. The client must have admin on the resource.
 func handleGrantAdd(r *request, m *wire.GrantAdd) (wire.Message, error) {
-	err := cmp.Or(r.server.control.MustLead(), r.mayAll(wire.ActionAdmin, m.Resource), checkSubject(m.Subject))
+	err := cmp.Or(r.server.control.MustLead(), r.mayOnPattern(wire.ActionAdmin, m.Resource), checkSubject(m.Subject))
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +34,7 @@ func handleGrantAdd(r *request, m *wire.GrantAdd) (wire.Message, error) {
 		}
 	}
 	rand.Read(command.ID[:])
-	build, err := withLimits(r, &command, m)
+	build, err := encodeGrantAdd(r, &command, m)
 	if err != nil {
 		return nil, err
 	}
@@ -62,11 +62,12 @@ func checkOwnName(r *request, m *wire.GrantAdd) error {
 			machine.OwnName)
 	}
 	control := r.server.control
-	if err := cmp.Or(needsLevel(control, machine.LevelStatements), r.mayAll(wire.ActionAdmin, m.Subject)); err != nil {
+	if err := cmp.Or(needsLevel(control, machine.LevelStatements),
+		r.mayOnPattern(wire.ActionAdmin, m.Subject)); err != nil {
 		return err
 	}
 	var names []string
-	for _, c := range r.server.certificates.keptAndConnected() {
+	for _, c := range r.server.certificates.listStoredAndConnected() {
 		_, blocked := control.Grants().BlockOf(machine.Caller{Principal: c.principal, IssuedMillis: c.issuedMillis})
 		if !blocked && machine.IsService(c.principal) {
 			names = append(names, c.principal)
@@ -77,11 +78,11 @@ func checkOwnName(r *request, m *wire.GrantAdd) error {
 			continue
 		}
 		if names = append(names, g.Subject); mayLieBelow(m.Subject, g.Subject) {
-			return nestedNames(m.Subject, g.Subject)
+			return nestedNamesError(m.Subject, g.Subject)
 		}
 	}
 	if i := slices.IndexFunc(names, func(name string) bool { return mayLieBelow(name, m.Subject) }); i >= 0 {
-		return nestedNames(names[i], m.Subject)
+		return nestedNamesError(names[i], m.Subject)
 	}
 	return nil
 }
@@ -95,9 +96,9 @@ func mayLieBelow(lower, upper string) bool {
 	})
 }
 
-// nested refuses a service whose name lies below the subject of a grant for [machine.OwnName]. Whoever has issued its
-// certificate may not have known the grant.
-func (c *caller) nested() error {
+// checkNameNotNested refuses a service whose name lies below the subject of a grant for [machine.OwnName]. Whoever has
+// issued its certificate may not have known the grant.
+func (c *caller) checkNameNotNested() error {
 	if !machine.IsService(c.principal) {
 		return nil
 	}
@@ -108,21 +109,21 @@ func (c *caller) nested() error {
 	return nil
 }
 
-func nestedNames(lower, upper string) error {
+func nestedNamesError(lower, upper string) error {
 	return &hinted{refusal(wire.CodePreconditionFailed, "%s lies below %s, so one service could manage the mailboxes "+
 		"of another", lower, upper), "Give the recipients a prefix of their own, such as 'patients.*'"}
 }
 
-// reachOf returns a pattern that covers the resources of a grant, for deciding who may see and remove it.
-func reachOf(g *storage.Grant) string {
+// grantPattern returns a pattern that covers the resources of a grant, for deciding who may see and remove it.
+func grantPattern(g *storage.Grant) string {
 	if g.Resource == machine.OwnName {
 		return g.Subject + ".>"
 	}
 	return g.Resource
 }
 
-// withLimits returns what appends the command, with the limits that the request may have.
-func withLimits(r *request, add *machine.GrantAdd, m *wire.GrantAdd) (func([]byte) []byte, error) {
+// encodeGrantAdd returns what appends the command, with the limits that the request may have.
+func encodeGrantAdd(r *request, add *machine.GrantAdd, m *wire.GrantAdd) (func([]byte) []byte, error) {
 	limits, set, err := m.Limits()
 	switch {
 	case err != nil:
@@ -138,7 +139,7 @@ func withLimits(r *request, add *machine.GrantAdd, m *wire.GrantAdd) (func([]byt
 
 // checkSubject rejects a subject that no service can match. A grant to it would appear to allow something.
 func checkSubject(subject string) error {
-	if withoutPrefix(subject) != subject {
+	if trimRolePrefix(subject) != subject {
 		return refusal(wire.CodeBadRequest,
 			"grants apply only to services and cannot change the permissions of %s", subject)
 	}
@@ -162,16 +163,16 @@ func handleGrantRemove(r *request, m *wire.GrantRemove) (wire.Message, error) {
 	}
 	// A caller that may not remove the grant gets the same reply whether or not the grant exists.
 	grant := r.server.control.Grants().ByID(m.ID)
-	if grant == nil || r.mayAll(wire.ActionAdmin, reachOf(grant)) != nil {
-		if !grantsSomething(r) {
-			return nil, cmp.Or(r.mayAdminister(), r.denied(wire.ActionAdmin, ">")) // the first may be errStale
+	if grant == nil || r.mayOnPattern(wire.ActionAdmin, grantPattern(grant)) != nil {
+		if !hasAnyAdminGrant(r) {
+			return nil, cmp.Or(r.mayAdminister(), r.denialError(wire.ActionAdmin, ">")) // the first may be errStale
 		}
 		// An earlier attempt of this request, whose reply was lost, may have just removed the grant. So this reply must
 		// also wait until no node uses the grant.
-		return r.background(func() (wire.Message, error) { return grantNotFound(r) })
+		return r.respondInBackground(func() (wire.Message, error) { return grantNotFound(r) })
 	}
 	command := machine.GrantRemove{Principal: r.principal, ID: m.ID}
-	return r.proposeControl(reachOf(grant), command.Append, nil, func(o *machine.Outcome) (wire.Message, error) {
+	return r.proposeControl(grantPattern(grant), command.Append, nil, func(o *machine.Outcome) (wire.Message, error) {
 		if o.Code == machine.CodeNotFound {
 			return grantNotFound(r)
 		}
@@ -184,15 +185,15 @@ func handleGrantRemove(r *request, m *wire.GrantRemove) (wire.Message, error) {
 	})
 }
 
-// grantsSomething reports whether the principal has admin on anything.
-func grantsSomething(r *request) bool {
+// hasAnyAdminGrant reports whether the principal has admin on anything.
+func hasAnyAdminGrant(r *request) bool {
 	return slices.ContainsFunc(r.server.control.Grants().Reach(r.principal, machine.ActionAdmin),
-		func(resource string) bool { return r.mayAll(wire.ActionAdmin, resource) == nil })
+		func(resource string) bool { return r.mayOnPattern(wire.ActionAdmin, resource) == nil })
 }
 
 // handleGrantList lists the grants that the principal administers or is the subject of.
 func handleGrantList(r *request, m *wire.GrantList) (wire.Message, error) {
-	return r.listing([]Group{r.server.control}, func(step func() error) (wire.Message, error) {
+	return r.runListing([]Group{r.server.control}, func(step func() error) (wire.Message, error) {
 		return listGrants(r, m, step)
 	})
 }
@@ -207,7 +208,7 @@ func listGrants(r *request, m *wire.GrantList, step func() error) (wire.Message,
 			return nil, err
 		}
 		if g.Subject != r.principal {
-			if err := r.mayInspect(reachOf(g)); errors.Is(err, errStale) {
+			if err := r.mayInspect(grantPattern(g)); errors.Is(err, errStale) {
 				return nil, err // without this grant the list might be incomplete
 			} else if err != nil {
 				continue
@@ -249,7 +250,7 @@ func wireLimits(l storage.GrantLimits) wire.GrantLimits {
 // revoke the old one.
 func handleBlockAdd(r *request, m *wire.BlockAdd) (wire.Message, error) {
 	control := r.server.control
-	if err := cmp.Or(mayAdministerLeader(r, machine.LevelBlocks), checkBlocked(m.Subject)); err != nil {
+	if err := cmp.Or(mayAdministerLeader(r, machine.LevelBlocks), checkPrincipalName(m.Subject)); err != nil {
 		return nil, err
 	}
 	if r.issuance.issuer != "" && m.Subject == r.principal {
@@ -258,7 +259,7 @@ func handleBlockAdd(r *request, m *wire.BlockAdd) (wire.Message, error) {
 	}
 	command := machine.Block{Principal: r.principal, Subject: m.Subject, BeforeMillis: r.issuedMillis}
 	if m.Subject != r.principal {
-		command.BeforeMillis = r.server.blockBefore(m.Subject)
+		command.BeforeMillis = r.server.blockCutoffMillis(m.Subject)
 	}
 	return r.proposeControl(">", command.Append, nil, func(*machine.Outcome) (wire.Message, error) {
 		late, known := propagationFor(r).wait(removeWait, true)
@@ -275,12 +276,12 @@ func handleBlockAdd(r *request, m *wire.BlockAdd) (wire.Message, error) {
 // accepted. Certificates are backdated by at most one day.
 const signerAheadMillis = 24 * 60 * 60 * 1000
 
-// blockBefore returns the issue time before which a new block revokes certificates. That is the next second, or later
-// if the principal is known to have a certificate from a machine whose clock is ahead.
-func (s *Server) blockBefore(principal string) int64 {
+// blockCutoffMillis returns the issue time before which a new block revokes certificates. That is the next second, or
+// later if the principal is known to have a certificate from a machine whose clock is ahead.
+func (s *Server) blockCutoffMillis(principal string) int64 {
 	now := s.control.NowMillis()
 	latest := now
-	for _, c := range s.certificates.keptAndConnected() {
+	for _, c := range s.certificates.listStoredAndConnected() {
 		if c.principal == principal && c.issuedMillis <= now+signerAheadMillis {
 			latest = max(latest, c.issuedMillis)
 		}
@@ -294,17 +295,17 @@ func mayAdministerLeader(r *request, level uint8) error {
 	return cmp.Or(r.server.control.MustLead(), r.mayAdminister(), needsLevel(r.server.control, level))
 }
 
-// checkBlocked rejects a name that cannot be the principal of a certificate. Blocking it would appear to revoke
+// checkPrincipalName rejects a name that cannot be the principal of a certificate. Blocking it would appear to revoke
 // something.
-func checkBlocked(subject string) error {
-	if pki.CheckID(withoutPrefix(subject)) != nil {
+func checkPrincipalName(subject string) error {
+	if pki.CheckID(trimRolePrefix(subject)) != nil {
 		return refusal(wire.CodeBadRequest, "%q is not a valid name for a service or an operator", subject)
 	}
 	return nil
 }
 
-// withoutPrefix removes the prefix from the principal of an operator, a viewer, a monitor, an issuer or a person.
-func withoutPrefix(principal string) string {
+// trimRolePrefix removes the prefix from the principal of an operator, a viewer, a monitor, an issuer or a person.
+func trimRolePrefix(principal string) string {
 	for _, prefix := range []string{
 		machine.OperatorPrefix, machine.ViewerPrefix, monitorPrefix, machine.IssuerPrefix, machine.PersonPrefix,
 	} {
@@ -335,7 +336,7 @@ func handleBlockList(r *request, m *wire.BlockList) (wire.Message, error) {
 	if err := r.mayInspect(">"); err != nil {
 		return nil, err
 	}
-	return r.listing([]Group{r.server.control}, func(func() error) (wire.Message, error) {
+	return r.runListing([]Group{r.server.control}, func(func() error) (wire.Message, error) {
 		return r.server.listBlocks(m), nil
 	})
 }
@@ -367,7 +368,7 @@ const (
 	// time, those nodes treat their grants as stale, even if their clocks are 5 % slow.
 	removeWait = node.FreshFor + node.FreshFor/20
 
-	firstPause, mostPause = 2 * time.Millisecond, 100 * time.Millisecond
+	firstPause, maxPause = 2 * time.Millisecond, 100 * time.Millisecond
 )
 
 // propagation waits until the other nodes have applied what this node has applied.
@@ -392,7 +393,7 @@ func (p propagation) wait(longest time.Duration, forAway bool) (late []string, k
 			return late, false
 		}
 		time.Sleep(pause)
-		pause = min(2*pause, mostPause)
+		pause = min(2*pause, maxPause)
 	}
 }
 
@@ -433,13 +434,15 @@ func handlePrincipalList(r *request, m *wire.PrincipalList) (wire.Message, error
 	if err := r.mayInspect(">"); err != nil {
 		return nil, err
 	}
-	return r.listing(nil, func(func() error) (wire.Message, error) { return r.server.listPrincipals(r.ctx, m, false) })
+	return r.runListing(nil, func(func() error) (wire.Message, error) {
+		return r.server.listPrincipals(r.ctx, m, false)
+	})
 }
 
 // listPrincipals returns a page of principals. If current is set, every mail group catches up first.
 func (s *Server) listPrincipals(ctx context.Context, m *wire.PrincipalList, current bool) (wire.Message, error) {
-	certificates := s.certificates.keptAndConnected()
-	principals, err := s.principals(ctx, certificates, current)
+	certificates := s.certificates.listStoredAndConnected()
+	principals, err := s.summarizePrincipals(ctx, certificates, current)
 	if err != nil {
 		return nil, err
 	}
@@ -481,8 +484,9 @@ func (s *Server) listPrincipals(ctx context.Context, m *wire.PrincipalList, curr
 	return reply, nil
 }
 
-// principals returns a summary of each principal that has one of the certificates, a grant, a block or a mailbox.
-func (s *Server) principals(ctx context.Context, certificates []knownCertificate, current bool,
+// summarizePrincipals returns a summary of each principal that has one of the certificates, a grant, a block or a
+// mailbox.
+func (s *Server) summarizePrincipals(ctx context.Context, certificates []knownCertificate, current bool,
 ) (map[string]*wire.PrincipalItem, error) {
 	all, byHash := map[string]*wire.PrincipalItem{}, map[[16]byte]string{}
 	named := func(name string) *wire.PrincipalItem {
@@ -508,7 +512,7 @@ func (s *Server) principals(ctx context.Context, certificates []knownCertificate
 	for name := range grants.People() {
 		named(machine.PersonPrefix + name)
 	}
-	owners, err := s.owners(ctx, byHash, current)
+	owners, err := s.countMailboxesByOwner(ctx, byHash, current)
 	if err != nil {
 		return nil, err
 	}

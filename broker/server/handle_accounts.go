@@ -88,7 +88,7 @@ func (c *caller) mayIssue() error {
 	case !c.server.control.Fresh():
 		return errStale
 	}
-	return c.blocked()
+	return c.checkNotBlocked()
 }
 
 // handleAccountList lists accounts. Only an issuer gets the credentials, which it has sealed itself.
@@ -101,7 +101,7 @@ func handleAccountList(r *request, m *wire.AccountList) (wire.Message, error) {
 	if err := cmp.Or(err, needsLevel(control, machine.LevelPeople)); err != nil {
 		return nil, err
 	}
-	return r.listing([]Group{control}, func(step func() error) (wire.Message, error) {
+	return r.runListing([]Group{control}, func(step func() error) (wire.Message, error) {
 		reply := &wire.AccountListReply{}
 		err := control.Rows().People(cmp.Or(m.Only, m.After+"\x00"), func(p *storage.Person) error {
 			if m.Only != "" && p.Name != m.Only {
@@ -127,7 +127,7 @@ func handleAccountList(r *request, m *wire.AccountList) (wire.Message, error) {
 // allCertificatesBlocked reports whether a principal has a block, and no known certificate that is newer.
 func (s *Server) allCertificatesBlocked(principal string) bool {
 	block, blocked := s.control.Grants().BlockOf(machine.Caller{Principal: principal})
-	return blocked && !slices.ContainsFunc(s.certificates.keptAndConnected(), func(c knownCertificate) bool {
+	return blocked && !slices.ContainsFunc(s.certificates.listStoredAndConnected(), func(c knownCertificate) bool {
 		return c.principal == principal && c.issuedMillis >= block.BeforeMillis
 	})
 }
@@ -165,10 +165,10 @@ func handleAccountStore(r *request, m *wire.AccountStore) (wire.Message, error) 
 	if p, err := control.Rows().Person(m.Name); err != nil || p.ID != m.ID || p.Version > m.Version {
 		return r.proposeAsIssuer(command.Append)
 	}
-	act := r.routineAct(audit.SignInsClear, "issuer=%s", r.principal)
+	act := r.newRoutineEvent(audit.SignInsClear, "issuer=%s", r.principal)
 	act.Act.Principal = machine.PersonPrefix + m.Name
-	return r.background(func() (wire.Message, error) {
-		return &wire.Done{}, r.audited(act, func() error {
+	return r.respondInBackground(func() (wire.Message, error) {
+		return &wire.Done{}, r.runAudited(act, func() error {
 			done := make(awaited, 1)
 			return done.wait(r.proposeIf(r.mayIssue, control, node.NewCommand(command.Append, done)))
 		})

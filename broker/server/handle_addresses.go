@@ -25,10 +25,10 @@ func handleAddressChange(r *request, m *wire.AddressChange) (wire.Message, error
 	}
 	rules := r.server.control.Grants().Addresses()
 	former := rules.Ranges(m.Subject)
-	ranges, err := changedRanges(former, m)
+	ranges, err := applyRangeChange(former, m)
 	if e, ok := errors.AsType[*requestError](err); ok && e.code == wire.CodeNotFound && len(former) > 0 {
 		// An earlier attempt may have just removed the range, so this reply must also wait until no node allows it.
-		return r.background(func() (wire.Message, error) {
+		return r.respondInBackground(func() (wire.Message, error) {
 			if _, known := propagationFor(r).wait(removeWait, true); !known {
 				return nil, errNotPropagated
 			}
@@ -68,16 +68,16 @@ func handleAddressChange(r *request, m *wire.AddressChange) (wire.Message, error
 // checkAddressSubject rejects a subject that no principal can match. Its rule would appear to restrict something.
 func checkAddressSubject(subject string) error {
 	switch {
-	case withoutPrefix(subject) == subject:
+	case trimRolePrefix(subject) == subject:
 		return checkSubject(subject)
 	case strings.ContainsAny(subject, "*>"):
 		return refusal(wire.CodeBadRequest, "patterns match only services: name everybody else in full")
 	}
-	return checkBlocked(subject)
+	return checkPrincipalName(subject)
 }
 
-// changedRanges returns the ranges that a rule has after a request.
-func changedRanges(former []netip.Prefix, m *wire.AddressChange) ([]netip.Prefix, error) {
+// applyRangeChange returns the ranges that a rule has after a request.
+func applyRangeChange(former []netip.Prefix, m *wire.AddressChange) ([]netip.Prefix, error) {
 	named, err := ingress.ParseRanges(strings.Join(m.Ranges, ","))
 	switch {
 	case err != nil:
@@ -122,7 +122,7 @@ func handleAddressList(r *request, m *wire.AddressList) (wire.Message, error) {
 	if err := r.mayInspect(">"); err != nil {
 		return nil, err
 	}
-	return r.listing([]Group{r.server.control}, func(func() error) (wire.Message, error) {
+	return r.runListing([]Group{r.server.control}, func(func() error) (wire.Message, error) {
 		const rangeBytes = len("/128") + len("ffff:")*8
 		reply, size := &wire.AddressListReply{Source: r.address.String()}, 0
 		for _, rule := range r.server.control.Grants().Addresses().Sorted() {

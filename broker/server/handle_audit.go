@@ -28,7 +28,7 @@ func handleAuditList(r *request, m *wire.AuditList) (wire.Message, error) {
 	if err := cmp.Or(g.MustLead(), r.mayInspect(">"), needsLevel(g, level)); err != nil {
 		return nil, err
 	}
-	return r.listing([]Group{g}, func(func() error) (wire.Message, error) {
+	return r.runListing([]Group{g}, func(func() error) (wire.Message, error) {
 		if !isMail {
 			return readEvents(g.Rows(), r.server.control.Audit().AuditHead, m)
 		}
@@ -72,21 +72,21 @@ func handleAuditNote(r *request, m *wire.AuditNote) (wire.Message, error) {
 	if err := cmp.Or(control.MustLead(), r.mayInspect(">"), needsLevel(control, machine.LevelAudit)); err != nil {
 		return nil, err
 	}
-	act := r.act(audit.Report, "", "sha256=%x", m.Report)
+	act := r.newAuditEvent(audit.Report, "", "sha256=%x", m.Report)
 	switch isDrill := m.Drill != 0 || m.Failed(); {
 	case !r.hasRole(), isDrill && !r.isOperator():
 		return nil, notOperator("only an operator can record a drill, and only an operator or a viewer a report")
 	case isDrill == (m.Report != [32]byte{}):
 		return nil, refusal(wire.CodeBadRequest, "the request must specify either a drill or a report")
 	case m.Failed() && m.Drill == 0:
-		act = r.act(audit.BackupDrillFailed, "", "backup=newest")
+		act = r.newAuditEvent(audit.BackupDrillFailed, "", "backup=newest")
 	case m.Failed():
-		act = r.act(audit.BackupDrillFailed, "", "backup=%d", m.Drill)
+		act = r.newAuditEvent(audit.BackupDrillFailed, "", "backup=%d", m.Drill)
 	case isDrill:
-		act = r.act(audit.BackupDrill, "", "backup=%d", m.Drill)
+		act = r.newAuditEvent(audit.BackupDrill, "", "backup=%d", m.Drill)
 	}
-	return r.background(func() (wire.Message, error) {
-		return &wire.Done{}, r.audited(act, func() error { return nil })
+	return r.respondInBackground(func() (wire.Message, error) {
+		return &wire.Done{}, r.runAudited(act, func() error { return nil })
 	})
 }
 
@@ -98,7 +98,7 @@ func (c *caller) recordReading(g *mailGroup, mb *storage.Mailbox, how machine.Re
 	}
 	command := machine.Access{Principal: c.principal, Mailbox: mb.ID, Reading: how}
 	for _, seq := range seqs {
-		command.Ranges = append(command.Ranges, machine.SeqRange{First: c.server.numbers.after(seq), Count: 1})
+		command.Ranges = append(command.Ranges, machine.SeqRange{First: c.server.numbers.toStored(seq), Count: 1})
 	}
 	done := make(awaited, 1)
 	return done.wait(g.Propose(nil, node.NewCommand(command.Append, done)))

@@ -36,14 +36,14 @@ const (
 	// backupTimeout limits a request, so that the client learns why a destination fails before its own timeout.
 	backupTimeout = 20 * time.Second
 
-	leastEveryMillis = 1000
-	mostEveryMillis  = 30 * 24 * 3600 * 1000
-	mostNotes        = 32 // in a reply
-	leastRateBytes   = 10_000
+	minBackupIntervalMillis = 1000
+	maxBackupIntervalMillis = 30 * 24 * 3600 * 1000
+	maxBackupNotes          = 32 // in a reply
+	minBackupRateBytes      = 10_000
 )
 
 func handleBackupStatus(r *request, m *wire.BackupStatus) (wire.Message, error) {
-	if err := r.mayAll(wire.ActionStat, ">"); err != nil {
+	if err := r.mayOnPattern(wire.ActionStat, ">"); err != nil {
 		return nil, err
 	}
 	current := m.Current()
@@ -57,13 +57,13 @@ func handleBackupStatus(r *request, m *wire.BackupStatus) (wire.Message, error) 
 }
 
 func handleBackupInit(r *request, m *wire.BackupInit) (wire.Message, error) {
-	return changeBackups(r, func(ctx context.Context, b Backups) (notes []string, err error) {
+	return runBackupChange(r, func(ctx context.Context, b Backups) (notes []string, err error) {
 		if len(m.Recipients) == 0 {
 			m.Recipients = b.Status().Recipients
 		}
-		act := r.act(audit.BackupInit, destination.Shown(m.Destination), "recipients=%s",
+		act := r.newAuditEvent(audit.BackupInit, destination.Shown(m.Destination), "recipients=%s",
 			strings.Join(fingerprints(m.Recipients), ","))
-		err = r.audited(act, func() error {
+		err = r.runAudited(act, func() error {
 			notes, err = b.Init(ctx, m.Destination, m.Recipients)
 			return err
 		})
@@ -72,10 +72,11 @@ func handleBackupInit(r *request, m *wire.BackupInit) (wire.Message, error) {
 }
 
 func handleBackupSchedule(r *request, m *wire.BackupSchedule) (wire.Message, error) {
-	return changeBackups(r, func(ctx context.Context, b Backups) ([]string, error) {
-		act := r.act(audit.BackupSchedule, "", "every=%v rate=%d", millis(uint64(m.EveryMillis)), m.RateBytes)
-		return nil, r.audited(act, func() error {
-			if m.EveryMillis != 0 && (m.EveryMillis < leastEveryMillis || m.EveryMillis > mostEveryMillis) {
+	return runBackupChange(r, func(ctx context.Context, b Backups) ([]string, error) {
+		act := r.newAuditEvent(audit.BackupSchedule, "", "every=%v rate=%d", millis(uint64(m.EveryMillis)), m.RateBytes)
+		return nil, r.runAudited(act, func() error {
+			if m.EveryMillis != 0 &&
+				(m.EveryMillis < minBackupIntervalMillis || m.EveryMillis > maxBackupIntervalMillis) {
 				return refusal(wire.CodeBadRequest, "the backup interval must be between one second and 30 days")
 			}
 			if err := checkRate(m.RateBytes); err != nil {
@@ -90,17 +91,17 @@ func handleBackupCreate(r *request, m *wire.BackupCreate) (wire.Message, error) 
 	if found, ok := m.Damage(); ok {
 		return recordDamage(r, storage.BackupDamage(found))
 	}
-	return changeBackups(r, func(ctx context.Context, b Backups) ([]string, error) {
+	return runBackupChange(r, func(ctx context.Context, b Backups) ([]string, error) {
 		if err := checkRate(m.RateBytes); err != nil {
 			return nil, err
 		}
-		act := r.routineAct(audit.BackupCreate, "full=%t", m.Full)
+		act := r.newRoutineEvent(audit.BackupCreate, "full=%t", m.Full)
 		if bits, ok := m.LostGroups(); ok {
 			lost := storage.GroupSet(bits)
 			act.Act.Detail = "lost=" + lost.String()
-			return nil, r.audited(act, func() error { return b.AskPartial(ctx, lost, m.RateBytes) })
+			return nil, r.runAudited(act, func() error { return b.AskPartial(ctx, lost, m.RateBytes) })
 		}
-		return nil, r.audited(act, func() error { return b.Ask(ctx, m.Full, m.RateBytes) })
+		return nil, r.runAudited(act, func() error { return b.Ask(ctx, m.Full, m.RateBytes) })
 	})
 }
 
@@ -115,14 +116,14 @@ func recordDamage(r *request, found storage.BackupDamage) (wire.Message, error) 
 			}
 			found.Backup = min(found.Backup, s.Newest.Number)
 		}
-		act := r.routineAct(audit.BackupDamage, "backup=%d files=%d", found.Backup, found.Objects)
-		return nil, r.audited(act, func() error { return b.Damaged(ctx, found) })
+		act := r.newRoutineEvent(audit.BackupDamage, "backup=%d files=%d", found.Backup, found.Objects)
+		return nil, r.runAudited(act, func() error { return b.Damaged(ctx, found) })
 	})
 }
 
 func handleBackupCancel(r *request, _ *wire.BackupCancel) (wire.Message, error) {
-	return changeBackups(r, func(ctx context.Context, b Backups) ([]string, error) {
-		return nil, r.audited(r.act(audit.BackupCancel, "", ""), func() error { return b.Cancel(ctx) })
+	return runBackupChange(r, func(ctx context.Context, b Backups) ([]string, error) {
+		return nil, r.runAudited(r.newAuditEvent(audit.BackupCancel, "", ""), func() error { return b.Cancel(ctx) })
 	})
 }
 
@@ -131,28 +132,28 @@ func handleBackupCancel(r *request, _ *wire.BackupCancel) (wire.Message, error) 
 func handleBackupVerified(r *request, m *wire.BackupVerified) (wire.Message, error) {
 	if m.Number != 0 || len(m.Options) == 0 {
 		return recordVerification(r, func(ctx context.Context, b Backups) ([]string, error) {
-			act := r.routineAct(audit.BackupVerify, "backup=%d", m.Number)
-			return nil, r.audited(act, func() error { return b.Verified(ctx, m.Number, m.TimeMillis) })
+			act := r.newRoutineEvent(audit.BackupVerify, "backup=%d", m.Number)
+			return nil, r.runAudited(act, func() error { return b.Verified(ctx, m.Number, m.TimeMillis) })
 		})
 	}
-	return changeBackups(r, func(ctx context.Context, b Backups) ([]string, error) {
+	return runBackupChange(r, func(ctx context.Context, b Backups) ([]string, error) {
 		if err := needsLevel(r.server.control, machine.LevelBackupNotes); err != nil {
 			return nil, err
 		}
 		if kit, ok := m.Kit(); ok && kit.MadeMillis > 0 {
-			act := r.routineAct(audit.BackupKit, "made=%s", moment(kit.MadeMillis))
-			return nil, r.audited(act, func() error { return b.NoteKit(ctx, kit.MadeMillis, kit.Digest) })
+			act := r.newRoutineEvent(audit.BackupKit, "made=%s", formatUnixMillis(kit.MadeMillis))
+			return nil, r.runAudited(act, func() error { return b.NoteKit(ctx, kit.MadeMillis, kit.Digest) })
 		}
 		if texts, ok := m.Done(); ok {
-			act := r.routineAct(audit.BackupTask, "done=%d", len(texts))
-			return nil, r.audited(act, func() error { return b.NoteDone(ctx, texts) })
+			act := r.newRoutineEvent(audit.BackupTask, "done=%d", len(texts))
+			return nil, r.runAudited(act, func() error { return b.NoteDone(ctx, texts) })
 		}
 		return nil, refusal(wire.CodeBadRequest, "the request specifies no backup, recovery kit or completed task")
 	})
 }
 
 func handleBackupOpen(r *request, _ *wire.BackupOpen) (wire.Message, error) {
-	return changeBackups(r, func(ctx context.Context, b Backups) (_ []string, err error) {
+	return runBackupChange(r, func(ctx context.Context, b Backups) (_ []string, err error) {
 		if err = b.Open(ctx, r.principal); err == nil {
 			propagationFor(r).wait(addWait, false)
 		}
@@ -163,9 +164,9 @@ func handleBackupOpen(r *request, _ *wire.BackupOpen) (wire.Message, error) {
 // backupAction is the work of a backup request. Its notes are added to the reply.
 type backupAction func(context.Context, Backups) (notes []string, err error)
 
-// changeBackups is withBackupStatus for operators only. No grant allows it, because a client that sets the destination
-// and the recipients can make the nodes write anywhere and obtains all of their data.
-func changeBackups(r *request, do backupAction) (wire.Message, error) {
+// runBackupChange is withBackupStatus for operators only. No grant allows it, because a client that sets the
+// destination and the recipients can make the nodes write anywhere and obtains all of their data.
+func runBackupChange(r *request, do backupAction) (wire.Message, error) {
 	if err := r.server.control.MustLead(); err != nil {
 		return nil, err
 	}
@@ -183,10 +184,10 @@ func changeBackups(r *request, do backupAction) (wire.Message, error) {
 	return withBackupStatus(r, do)
 }
 
-// recordVerification is changeBackups for the result of a verification, which a verifier may record too.
+// recordVerification is runBackupChange for the result of a verification, which a verifier may record too.
 func recordVerification(r *request, do backupAction) (wire.Message, error) {
 	if !r.isVerifier() {
-		return changeBackups(r, do)
+		return runBackupChange(r, do)
 	}
 	control := r.server.control
 	if err := cmp.Or(control.MustLead(), r.mayInspect(">"), needsLevel(control, machine.LevelBackups)); err != nil {
@@ -198,7 +199,7 @@ func recordVerification(r *request, do backupAction) (wire.Message, error) {
 // withBackupStatus runs do and responds with the resulting backup status. It works in the background, because both may
 // wait for the destination, the log or other nodes.
 func withBackupStatus(r *request, do backupAction) (wire.Message, error) {
-	return r.background(func() (wire.Message, error) {
+	return r.respondInBackground(func() (wire.Message, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), backupTimeout)
 		defer cancel()
 		notes, err := do(ctx, r.server.o.Backups)
@@ -217,7 +218,7 @@ func fingerprints(recipients []string) (all []string) {
 }
 
 func checkRate(bytes int64) error {
-	if bytes != 0 && bytes < leastRateBytes {
+	if bytes != 0 && bytes < minBackupRateBytes {
 		return refusal(wire.CodeBadRequest, "the rate must be at least 10 kB per second")
 	}
 	return nil
@@ -236,11 +237,11 @@ func backupStatus(ctx context.Context, r *request, notes []string) *wire.BackupS
 		LedgerEntries: s.Ledger.Entries, LedgerShipped: s.LedgerShipped,
 		Closed: s.Closed, Members: uint64(len(r.server.node.Members())),
 	}
-	reply.Failure = shownFailure(r, s.Failure)
+	reply.Failure = redactFailure(r, s.Failure)
 	if r.hasRole() {
 		reply.Destination = plainText(s.Destination)
 	}
-	for _, note := range notes[:min(len(notes), mostNotes)] {
+	for _, note := range notes[:min(len(notes), maxBackupNotes)] {
 		reply.Notes = append(reply.Notes, plainText(note))
 	}
 	if at := wire.RestoredAt(r.server.node.Incarnation()); !at.IsZero() {
@@ -274,10 +275,10 @@ func addBackupOptions(r *request, reply *wire.BackupStatusReply, s *node.BackupS
 		reply.SetInexact(s.Newest.Exactness.Reason())
 	}
 	if s.Retrying != "" {
-		reply.SetRetrying(shownFailure(r, s.Retrying))
+		reply.SetRetrying(redactFailure(r, s.Retrying))
 	}
 	if s.Replay.Due {
-		reply.SetLedgerUnapplied(cmp.Or(shownFailure(r, s.Replay.Failure), "the first attempt is under way"))
+		reply.SetLedgerUnapplied(cmp.Or(redactFailure(r, s.Replay.Failure), "the first attempt is under way"))
 	}
 	if s.KitMillis != 0 {
 		reply.SetKit(wire.BackupKit{MadeMillis: s.KitMillis, Digest: s.KitDigest})
@@ -287,8 +288,8 @@ func addBackupOptions(r *request, reply *wire.BackupStatusReply, s *node.BackupS
 	}
 }
 
-// shownFailure returns an error of the destination as the caller may see it.
-func shownFailure(r *request, failure string) string {
+// redactFailure returns an error of the destination as the caller may see it.
+func redactFailure(r *request, failure string) string {
 	if failure != "" && !r.hasRole() {
 		return operatorsSee
 	}

@@ -31,7 +31,7 @@ func TestBackupRequestOutlivesItsFrame(t *testing.T) {
 	s, kits := n.server(), kitsNoted{digests: make(chan [32]byte, 1)}
 	s.o.Backups = kits
 	c := connOf(t, s, "operator/admin")
-	c.out.open(io.Discard, c.cut)
+	c.out.open(io.Discard, c.closeNow)
 	defer hangUp(c)
 
 	var m wire.BackupVerified

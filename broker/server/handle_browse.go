@@ -12,9 +12,9 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// followLook is how often a waiting replay checks what no wake-up tells it: whether it still has its permissions, and
-// whether its connection is about to close.
-const followLook = time.Second
+// followCheckEvery is how often a waiting replay checks what no wake-up tells it: whether it still has its permissions,
+// and whether its connection is about to close.
+const followCheckEvery = time.Second
 
 // browse is one request to read messages without a lease.
 type browse struct {
@@ -28,12 +28,12 @@ type browse struct {
 
 // handleBrowse serves a peek or a replay. A request that may wait counts as a subscription, and any other as a job.
 func handleBrowse(r *request, m *wire.Browse) (wire.Message, error) {
-	b := &browse{request: r, Browse: m, needs: wire.ActionStat, from: max(r.server.numbers.after(m.From), 1)}
+	b := &browse{request: r, Browse: m, needs: wire.ActionStat, from: max(r.server.numbers.toStored(m.From), 1)}
 	if m.Bodies {
 		b.needs |= wire.ActionPeek
 	}
 	var err error
-	if b.mail, b.row, err = r.byID(m.Mailbox, b.needs); err != nil {
+	if b.mail, b.row, err = r.mailboxByID(m.Mailbox, b.needs); err != nil {
 		return nil, err
 	}
 	if err := needsLevel(b.mail, machine.LevelBrowse); err != nil {
@@ -64,7 +64,7 @@ func handleBrowse(r *request, m *wire.Browse) (wire.Message, error) {
 
 // serve responds to the request, or returns its error.
 func (b *browse) serve() error {
-	end, err := b.confirmedEnd()
+	end, err := b.confirmNextSeq()
 	if err == nil && b.WaitMillis > 0 && b.from == end {
 		end, err = b.awaitMessage()
 	}
@@ -72,7 +72,7 @@ func (b *browse) serve() error {
 		return err
 	}
 	if b.Continues && b.from >= end && !b.isBeforeRestore() { // an idle follower costs no snapshot
-		b.respond(&wire.BrowseReply{Next: b.From, End: b.server.numbers.out(end)})
+		b.respond(&wire.BrowseReply{Next: b.From, End: b.server.numbers.toClient(end)})
 		return nil
 	}
 	if b.Continues {
@@ -82,32 +82,32 @@ func (b *browse) serve() error {
 	}
 	// A connection reads one page at a time, so a client that does not take its replies gets no more.
 	select {
-	case b.browsing <- struct{}{}:
-		defer func() { <-b.browsing }()
+	case b.browseSlot <- struct{}{}:
+		defer func() { <-b.browseSlot }()
 	case <-b.ctx.Done():
 		return errStopping
 	}
-	if b.writable() != nil {
+	if b.awaitWritable() != nil {
 		return errStopping
 	}
 	pace := b.listingPace()
-	reply, err := b.read()
+	reply, err := b.readSnapshotPage()
 	if err == nil {
-		err = b.release(reply)
+		err = b.authorizeReply(reply)
 	}
 	if err != nil {
 		return err
 	}
 	if b.respond(reply); !b.Bodies || b.States != 0 { // these can examine much more than they transfer
-		pace.rest()
+		pace.chargeAndPause()
 	}
 	return nil
 }
 
-// release returns an error unless a reply may be sent. While it was read, the permission may have been removed, the
-// mailbox deleted, or its access records turned on.
-func (b *browse) release(reply wire.Message) error {
-	mb, err := b.mailbox(b.mail, b.row.ID, b.needs)
+// authorizeReply returns an error unless a reply may be sent. While it was read, the permission may have been removed,
+// the mailbox deleted, or its access records turned on.
+func (b *browse) authorizeReply(reply wire.Message) error {
+	mb, err := b.authorizeMailbox(b.mail, b.row.ID, b.needs)
 	page, ok := reply.(*wire.BrowseReply)
 	if err != nil || !ok || !b.Bodies {
 		return err
@@ -122,12 +122,12 @@ func (b *browse) release(reply wire.Message) error {
 	return b.recordReading(b.mail, mb, machine.ReadPeek, seqs...)
 }
 
-// confirmedEnd returns the number that the mailbox's next message gets. A node that has lost its leadership without
+// confirmNextSeq returns the number that the mailbox's next message gets. A node that has lost its leadership without
 // knowing it would report old states, and would take a position that the new leader has given out for the future. So a
 // first request, and one beyond the end, waits until a majority has confirmed that this node is up to date.
-func (b *browse) confirmedEnd() (uint64, error) {
+func (b *browse) confirmNextSeq() (uint64, error) {
 	if b.Continues {
-		if end, err := b.end(); err != nil || b.from <= end {
+		if end, err := b.readNextSeq(); err != nil || b.from <= end {
 			return end, err
 		}
 	}
@@ -135,39 +135,40 @@ func (b *browse) confirmedEnd() (uint64, error) {
 		return 0, cmp.Or(b.mail.MustLead(),
 			refusal(wire.CodeUnavailable, "this node cannot confirm with a majority that it still leads the group"))
 	}
-	end, err := b.end()
+	end, err := b.readNextSeq()
 	switch {
 	case err != nil, b.CompleteFrom == 0:
 	case b.from > end:
-		err = inTheFuture(refusal(wire.CodePreconditionFailed,
-			"position %d is in the future: the next message gets the number %d", b.From, b.server.numbers.out(end)))
+		err = withFutureHint(refusal(wire.CodePreconditionFailed,
+			"position %d is in the future: the next message gets the number %d", b.From,
+			b.server.numbers.toClient(end)))
 	case b.SinceMillis > b.mail.NowMillis()+clockSkewMinutes*60_000:
-		err = inTheFuture(refusal(wire.CodePreconditionFailed,
-			"the start time is in the future: the cluster's time is %s", moment(b.mail.NowMillis())))
+		err = withFutureHint(refusal(wire.CodePreconditionFailed,
+			"the start time is in the future: the cluster's time is %s", formatUnixMillis(b.mail.NowMillis())))
 	}
 	return end, err
 }
 
-func inTheFuture(err error) error {
+func withFutureHint(err error) error {
 	return &hinted{err, "Start earlier. A position is valid only for the mailbox that it was read from, and not for " +
 		"a new or imported mailbox with the same name"}
 }
 
-// end returns the number that the mailbox's next message gets, if this node still leads the group and the caller still
-// has its permissions.
-func (b *browse) end() (uint64, error) {
+// readNextSeq returns the number that the mailbox's next message gets, if this node still leads the group and the
+// caller still has its permissions.
+func (b *browse) readNextSeq() (uint64, error) {
 	if err := b.mail.MustLead(); err != nil {
 		return 0, err
 	}
-	if _, err := b.mailbox(b.mail, b.row.ID, b.needs); err != nil {
+	if _, err := b.authorizeMailbox(b.mail, b.row.ID, b.needs); err != nil {
 		return 0, err
 	}
 	end, err := b.mail.NextSeq(b.row.Number)
-	return end, orGone(err)
+	return end, notFoundAsGone(err)
 }
 
-// orGone translates the error of reading the rows of a mailbox that was just deleted.
-func orGone(err error) error {
+// notFoundAsGone translates the error of reading the rows of a mailbox that was just deleted.
+func notFoundAsGone(err error) error {
 	if errors.Is(err, storage.ErrNotFound) && !errors.Is(err, storage.ErrDamaged) {
 		return errNoMailbox
 	}
@@ -180,7 +181,7 @@ func (b *browse) awaitMessage() (uint64, error) {
 	until := time.Now().Add(time.Duration(b.WaitMillis) * time.Millisecond)
 	for {
 		woken, stop := b.mail.followers.watch(b.row.ID)
-		end, err := b.end()
+		end, err := b.readNextSeq()
 		left := time.Until(until)
 		if err != nil || end > b.from || left <= 0 {
 			stop()
@@ -188,7 +189,7 @@ func (b *browse) awaitMessage() (uint64, error) {
 		}
 		select {
 		case <-woken:
-		case <-time.After(min(left, followLook)):
+		case <-time.After(min(left, followCheckEvery)):
 		case <-b.ctx.Done():
 		}
 		if stop(); b.ctx.Err() != nil || b.leaving.Load() {
@@ -201,7 +202,7 @@ func (b *browse) awaitMessage() (uint64, error) {
 func (b *browse) awaitRows() error {
 	state, err := b.mail.Rows().MailboxState(b.row.Number)
 	if err != nil || b.from < state.Next {
-		return orGone(err)
+		return notFoundAsGone(err)
 	}
 	return b.mail.writeOuts.await(b.mail.WriteOut)
 }
@@ -212,22 +213,22 @@ func (b *browse) isBeforeRestore() bool {
 	return b.From != 0 && b.From <= base && (b.CompleteFrom != 0 || b.Continues)
 }
 
-// read reads one page from a snapshot.
-func (b *browse) read() (wire.Message, error) {
-	if !b.account.messageLists.enter(b.ctx.Done(), time.Time{}) {
+// readSnapshotPage reads one page from a snapshot.
+func (b *browse) readSnapshotPage() (wire.Message, error) {
+	if !b.account.messageLists.acquire(b.ctx.Done(), time.Time{}) {
 		return nil, errStopping
 	}
-	defer b.account.messageLists.leave()
-	rows, closer, err := b.snapshot()
+	defer b.account.messageLists.release()
+	rows, closer, err := b.openSnapshot()
 	if err != nil {
 		return nil, err
 	}
 	defer closer.Close()
-	reply, err := b.readIn(rows)
-	return reply, orGone(err)
+	reply, err := b.buildPage(rows)
+	return reply, notFoundAsGone(err)
 }
 
-func (b *browse) snapshot() (storage.Reader, io.Closer, error) {
+func (b *browse) openSnapshot() (storage.Reader, io.Closer, error) {
 	if !b.Continues {
 		return b.mail.Messages()
 	}
@@ -235,7 +236,7 @@ func (b *browse) snapshot() (storage.Reader, io.Closer, error) {
 	return rows, closer, nil
 }
 
-func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
+func (b *browse) buildPage(rows storage.Reader) (wire.Message, error) {
 	g, numbers := b.mail, b.server.numbers
 	log, err := newLogView(rows, b.row, confirmedNow(g), g.Level(), b.IsStrict())
 	if err != nil {
@@ -244,9 +245,9 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	q := storage.Query{From: b.from, Limit: int(b.Limit), States: storedStates(b.States), Retention: log.retention}
 	complete := uint64(math.MaxUint64) // messages from this number on must not be missed
 	if b.CompleteFrom != 0 {
-		complete = numbers.after(b.CompleteFrom)
+		complete = numbers.toStored(b.CompleteFrom)
 	}
-	oldest, err := log.oldest(!b.Continues)
+	oldest, err := log.oldestPosition(!b.Continues)
 	if err == nil && b.IsReplay() && b.CompleteFrom == 0 { // The later requests will be complete from oldest on.
 		oldest, err = log.afterExpiredDead(oldest)
 	}
@@ -258,10 +259,10 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 		return nil, err
 	}
 	if missed && b.CompleteFrom != 0 || b.isBeforeRestore() {
-		return b.gone(log, q.From)
+		return b.positionGoneReply(log, q.From)
 	}
 	page := browsePage{group: g, mailbox: b.row, bodies: b.Bodies}
-	page.reply.Oldest = numbers.out(oldest)
+	page.reply.Oldest = numbers.toClient(oldest)
 	if log.strict {
 		oldest = log.state.Next
 	}
@@ -274,7 +275,7 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	}
 	before := uint64(math.MaxUint64)
 	if b.Before != 0 {
-		before = numbers.after(b.Before)
+		before = numbers.toStored(b.Before)
 	}
 	next = min(next, before)
 	// Some messages below oldest may have outlasted their neighbours. The rows do not say why a number is missing
@@ -283,10 +284,10 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	lostBefore := func(seq uint64) bool { return max(at, complete) < min(seq, oldest) }
 	for i := 0; i < len(found) && found[i].Seq < before; i++ {
 		p := &found[i]
-		if missed = lostBefore(p.Seq) || log.lost(p) && p.Seq >= complete; missed {
+		if missed = lostBefore(p.Seq) || log.isLost(p) && p.Seq >= complete; missed {
 			break
 		}
-		if p.State != storage.SpanPiece && !log.expired(p) && !page.add(p) {
+		if p.State != storage.SpanPiece && !log.isExpired(p) && !page.addMessage(p) {
 			next = p.Seq
 			break
 		}
@@ -294,22 +295,22 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	}
 	if missed || lostBefore(next) {
 		if next = at; len(page.reply.Items) == 0 {
-			return b.gone(log, at)
+			return b.positionGoneReply(log, at)
 		}
 	}
 	reply := &page.reply
-	reply.Next, reply.End = numbers.out(max(next, q.From)), numbers.out(log.state.Next)
+	reply.Next, reply.End = numbers.toClient(max(next, q.From)), numbers.toClient(log.state.Next)
 	return reply, page.addSessions()
 }
 
-// gone returns the failure for a replay that would miss messages from a number on.
-func (b *browse) gone(log *logView, from uint64) (wire.Message, error) {
-	oldest, err := log.nextLeft(from)
+// positionGoneReply returns the failure for a replay that would miss messages from a number on.
+func (b *browse) positionGoneReply(log *logView, from uint64) (wire.Message, error) {
+	oldest, err := log.nextUnexpired(from)
 	if err != nil {
 		return nil, err
 	}
-	f := b.reject(b.mail, refusal(wire.CodePositionGone, "messages at or after this position have been removed"))
-	if f.SetOldest(b.server.numbers.out(oldest)); b.isBeforeRestore() {
+	f := b.reportFailure(b.mail, refusal(wire.CodePositionGone, "messages at or after this position have been removed"))
+	if f.SetOldest(b.server.numbers.toClient(oldest)); b.isBeforeRestore() {
 		f.Detail = "the cluster was restored from a backup, which has given the messages new numbers"
 	}
 	return f, nil
@@ -318,7 +319,7 @@ func (b *browse) gone(log *logView, from uint64) (wire.Message, error) {
 // readUnleasedPiece returns a piece of a large message to a caller that may peek at its mailbox.
 func readUnleasedPiece(r *request, m *wire.PieceGet) (wire.Message, error) {
 	const needs = wire.ActionPeek | wire.ActionStat
-	g, mb, err := r.byID(m.Mailbox, needs)
+	g, mb, err := r.mailboxByID(m.Mailbox, needs)
 	if err == nil {
 		err = needsLevel(g, machine.LevelBrowse)
 	}
@@ -336,9 +337,10 @@ func readUnleasedPiece(r *request, m *wire.PieceGet) (wire.Message, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	reply, err := g.peeked(mb, []storage.Peeked{{Message: storage.Message{Seq: piece.Seq, Address: piece.Address}}})
+	reply, err := g.buildPeekReply(mb,
+		[]storage.Peeked{{Message: storage.Message{Seq: piece.Seq, Address: piece.Address}}})
 	if err == nil { // the permission may have been removed during the read
-		mb, err = r.mailbox(g, mb.ID, needs)
+		mb, err = r.authorizeMailbox(g, mb.ID, needs)
 	}
 	if err != nil {
 		return nil, err
@@ -350,7 +352,7 @@ func findPiece(g *mailGroup, mb *storage.Mailbox, m *wire.PieceGet) (storage.Par
 	rows, closer := g.WrittenMessages()
 	defer closer.Close()
 	retention := machine.RetentionOf(mb, confirmedNow(g))
-	p, err := rows.Find(mb.Number, g.server.numbers.after(m.Seq), retention)
+	p, err := rows.Find(mb.Number, g.server.numbers.toStored(m.Seq), retention)
 	switch {
 	case err != nil:
 		return storage.Parked{}, err

@@ -21,7 +21,7 @@ func handlePing(r *request, m *wire.Ping) (wire.Message, error) {
 	if slot, ok := m.Slot(); ok {
 		g := r.server.mail[slotGroup(slot, len(r.server.mail))-1]
 		pong.TimeMillis = g.NowMillis()
-		pong.SetHeldMillis(g.heldMillis())
+		pong.SetHeldMillis(g.clockHoldMillis())
 	}
 	if millis := pingIntervalMillis(r.server.clients.count(), runtime.GOMAXPROCS(0)); millis > 0 {
 		pong.SetIntervalMillis(millis)
@@ -54,7 +54,7 @@ func handleSlotMap(r *request, _ *wire.SlotMap) (wire.Message, error) {
 	reply := &wire.SlotMapReply{Version: 1 + s.node.LayoutVersion(), Groups: uint16(len(s.mail) + 1)}
 	reply.Ranges = slotRanges(len(s.mail))
 	for _, m := range s.node.Members() {
-		reply.Nodes = append(reply.Nodes, wire.NodeAddress{Node: m.Node, Address: s.address(m.Node)})
+		reply.Nodes = append(reply.Nodes, wire.NodeAddress{Node: m.Node, Address: s.clientAddressOf(m.Node)})
 	}
 	for _, g := range s.groups() {
 		if at := g.Status(); at.Leader != "" {
@@ -67,7 +67,7 @@ func handleSlotMap(r *request, _ *wire.SlotMap) (wire.Message, error) {
 // handleClusterStatus returns this node's view of the cluster: its own log indexes, the leader of each group, and the
 // nodes that it can reach. A client must ask the other nodes for their indexes.
 func handleClusterStatus(r *request, _ *wire.ClusterStatus) (wire.Message, error) {
-	if err := r.mayAll(wire.ActionStat, ">"); err != nil {
+	if err := r.mayOnPattern(wire.ActionStat, ">"); err != nil {
 		return nil, err
 	}
 	return r.server.Status(), nil
@@ -82,7 +82,7 @@ func (s *Server) Status() *wire.ClusterStatusReply {
 	members := s.node.MemberStatuses()
 	working := map[string]bool{}
 	for _, m := range members {
-		n := wire.NodeStatus{Node: m.Node, Address: s.address(m.Node), State: wire.NodeUnreachable}
+		n := wire.NodeStatus{Node: m.Node, Address: s.clientAddressOf(m.Node), State: wire.NodeUnreachable}
 		if m.Level > 0 {
 			n.SetLevel(m.Level)
 		}
@@ -120,7 +120,7 @@ func (s *Server) Status() *wire.ClusterStatusReply {
 		}
 		reply.Nodes = append(reply.Nodes, n)
 	}
-	quorums := s.quorums(members, working)
+	quorums := s.describeQuorums(members, working)
 	reply.CanLose = math.MaxUint8
 	for _, g := range s.groups() {
 		at, q := g.Status(), quorums[g.ID()]
@@ -150,11 +150,11 @@ func (s *Server) Status() *wire.ClusterStatusReply {
 }
 
 func handleNodeShow(r *request, _ *wire.NodeShow) (wire.Message, error) {
-	if err := r.mayAll(wire.ActionStat, ">"); err != nil {
+	if err := r.mayOnPattern(wire.ActionStat, ">"); err != nil {
 		return nil, err
 	}
 	info := r.server.o.Describe()
-	r.server.certificates.describe(info)
+	r.server.certificates.addExpiryInfo(info)
 	info.SetSenderNames(r.server.senderNames.count())
 	info.SetActivity(r.server.activity())
 	if posture := r.server.o.Posture; posture != nil && r.hasRole() {
@@ -184,19 +184,19 @@ func handleClockConfirm(r *request, m *wire.ClockConfirm) (wire.Message, error) 
 	if most := confirmTolerance.Milliseconds(); err == nil && (m.TimeMillis < now-most || m.TimeMillis > now+most) {
 		err = refusal(wire.CodePreconditionFailed,
 			"the clocks differ too much: the cluster's time is %s, and this client's time is %s",
-			moment(now), moment(m.TimeMillis))
+			formatUnixMillis(now), formatUnixMillis(m.TimeMillis))
 	}
 	if err != nil {
 		return nil, err
 	}
-	act := r.act(audit.ClockConfirm, "", "group=%d from=%s to=%s", g.ID(), moment(confirmedNow(g)),
-		moment(now))
-	return r.background(func() (wire.Message, error) {
-		err := r.audited(act, g.ConfirmTime)
+	act := r.newAuditEvent(audit.ClockConfirm, "", "group=%d from=%s to=%s", g.ID(), formatUnixMillis(confirmedNow(g)),
+		formatUnixMillis(now))
+	return r.respondInBackground(func() (wire.Message, error) {
+		err := r.runAudited(act, g.ConfirmTime)
 		if mail, ok := g.(*mailGroup); ok && err == nil {
 			ctx, cancel := context.WithTimeout(context.Background(), confirmWait)
 			defer cancel()
-			mail.catchUp(ctx)
+			mail.awaitDueWork(ctx)
 		}
 		return &wire.Done{}, err
 	})
@@ -215,7 +215,7 @@ func handleUpgradeFinish(r *request, m *wire.UpgradeFinish) (wire.Message, error
 		if err := r.mayAdminister(); err != nil {
 			return err
 		}
-		return s.allKnow(m.Level)
+		return s.checkAllNodesSupport(m.Level)
 	}
 	err = g.MustLead()
 	if err == nil && m.Level == 0 {
@@ -227,13 +227,15 @@ func handleUpgradeFinish(r *request, m *wire.UpgradeFinish) (wire.Message, error
 	if err != nil {
 		return nil, err
 	}
-	return r.background(func() (wire.Message, error) { return &wire.Done{}, raiseLevel(r, g, m.Level, decide) })
+	return r.respondInBackground(func() (wire.Message, error) {
+		return &wire.Done{}, raiseLevel(r, g, m.Level, decide)
+	})
 }
 
 // raiseLevel raises the feature level of a group and waits for the result. If the audit log only starts at the new
 // level, the event is written afterwards.
 func raiseLevel(r *request, g Group, level uint8, decide func() error) error {
-	act := r.act(audit.UpgradeFinish, "", "group=%d level=%d", g.ID(), level)
+	act := r.newAuditEvent(audit.UpgradeFinish, "", "group=%d level=%d", g.ID(), level)
 	do := func() error {
 		done := make(awaited, 1)
 		return done.wait(r.proposeIf(decide, g, node.NewCommand((&machine.Raise{Level: level}).Append, done)))
@@ -241,19 +243,19 @@ func raiseLevel(r *request, g Group, level uint8, decide func() error) error {
 	if audits, err := r.server.control.Audits(context.Background()); err != nil {
 		return errNotRecorded
 	} else if audits {
-		return r.audited(act, do)
+		return r.runAudited(act, do)
 	}
 	if err := do(); err != nil {
 		return err
 	}
-	if r.server.record(act) != nil {
+	if r.server.writeAuditEvent(act) != nil {
 		return node.ErrOutcomeLost // so the client asks again
 	}
 	return nil
 }
 
-// allKnow returns an error unless all nodes support a feature level.
-func (s *Server) allKnow(level uint8) error {
+// checkAllNodesSupport returns an error unless all nodes support a feature level.
+func (s *Server) checkAllNodesSupport(level uint8) error {
 	for _, m := range s.node.MemberStatuses() {
 		switch {
 		case m.Level == 0:
@@ -297,7 +299,7 @@ func handleNodeRestart(r *request, m *wire.NodeRestart) (wire.Message, error) {
 	if m.Step == wire.RestartNow && m.Start != s.start {
 		m.Step = wire.RestartLook
 	}
-	return r.background(func() (wire.Message, error) {
+	return r.respondInBackground(func() (wire.Message, error) {
 		installed, err := restartUpTo(r, m.Step)
 		return &wire.NodeRestartReply{Start: s.start, Running: printable(s.o.Version), Installed: installed}, err
 	})
@@ -311,11 +313,11 @@ func restartUpTo(r *request, step wire.RestartStep) (installed string, err error
 	if err := s.o.Copy.Whole(ctx); err != nil || step == wire.RestartLook {
 		return "", restartError(err)
 	}
-	if installed, err = s.rehearse(ctx); err != nil || step == wire.RestartRehearse {
+	if installed, err = s.rehearseRestart(ctx); err != nil || step == wire.RestartRehearse {
 		return installed, restartError(err)
 	}
-	act := r.act(audit.NodeRestart, "node/"+s.o.Node, "from=%s to=%s", s.o.Version, installed)
-	return installed, r.audited(act, func() error {
+	act := r.newAuditEvent(audit.NodeRestart, "node/"+s.o.Node, "from=%s to=%s", s.o.Version, installed)
+	return installed, r.runAudited(act, func() error {
 		if err := r.mayAdminister(); err != nil {
 			return err
 		}
@@ -327,7 +329,7 @@ func restartUpTo(r *request, step wire.RestartStep) (installed string, err error
 	})
 }
 
-func (s *Server) rehearse(ctx context.Context) (version string, err error) {
+func (s *Server) rehearseRestart(ctx context.Context) (version string, err error) {
 	if s.o.Program == nil {
 		// Clients look for the words "cannot restart itself".
 		return "", errors.New(
@@ -375,8 +377,9 @@ func handleKeyRotate(r *request, m *wire.KeyRotate) (wire.Message, error) {
 	if m.Root {
 		rotate, which = r.server.o.Keys.RotateRoot, "root"
 	}
-	return r.background(func() (wire.Message, error) { // a key service may take longer than the client waits for a pong
-		err := r.audited(r.act(audit.KeyRotate, "node/"+r.server.o.Node, "keys=%s", which), func() error {
+	return r.respondInBackground(func() (wire.Message, error) {
+		// This runs in the background, because a key service may take longer than the client waits for a pong.
+		err := r.runAudited(r.newAuditEvent(audit.KeyRotate, "node/"+r.server.o.Node, "keys=%s", which), func() error {
 			err := rotate()
 			if err == nil || errors.Is(err, node.ErrStopping) {
 				return err

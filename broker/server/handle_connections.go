@@ -18,7 +18,7 @@ const connectionPageBytes = 768 << 10
 // maySeeAllConnections is [caller.mayInspect], except that operators keep the permission without a quorum.
 func (c *caller) maySeeAllConnections() error {
 	if c.isOperator() {
-		return c.mayAll(wire.ActionStat, ">")
+		return c.mayOnPattern(wire.ActionStat, ">")
 	}
 	return c.mayInspect(">")
 }
@@ -33,7 +33,7 @@ func (c *caller) mayLocate(p *profile) bool {
 func handleConnectionList(r *request, m *wire.ConnectionList) (wire.Message, error) {
 	list := connectionList{caller: r.caller, principal: m.Only, step: func() error { return nil }}
 	if denied := r.maySeeAllConnections(); denied != nil {
-		if err := r.mayInspectOrIs(cmp.Or(m.Only, r.principal)); err != nil {
+		if err := r.mayInspectOrIsSelf(cmp.Or(m.Only, r.principal)); err != nil {
 			return nil, err
 		}
 		list.ownOnly = true
@@ -42,7 +42,7 @@ func handleConnectionList(r *request, m *wire.ConnectionList) (wire.Message, err
 		if wire.CheckName(m.Mailbox) != nil {
 			return nil, refusal(wire.CodeBadRequest, "the name of the mailbox is not valid")
 		}
-		g, mb, err := r.byName(m.Mailbox, wire.ActionStat)
+		g, mb, err := r.mailboxByName(m.Mailbox, wire.ActionStat)
 		if err != nil {
 			return nil, err
 		}
@@ -50,11 +50,11 @@ func handleConnectionList(r *request, m *wire.ConnectionList) (wire.Message, err
 	} else if list.ownOnly {
 		list.principal = r.principal
 	}
-	return r.job(r.account.messageLists, func() (wire.Message, error) {
+	return r.runJob(r.account.messageLists, func() (wire.Message, error) {
 		if !r.hasRole() {
 			p := r.listingPace()
-			defer p.rest()
-			list.step = p.step
+			defer p.chargeAndPause()
+			list.step = p.pauseIfDue
 		}
 		return list.readPage(m.After)
 	})
@@ -76,7 +76,7 @@ type leaseHolder struct{ principal, receiver [16]byte }
 
 func (list *connectionList) readPage(after uint64) (*wire.ConnectionListReply, error) {
 	s := list.caller.server
-	all := s.clients.listed(list.principal)
+	all := s.clients.listActive(list.principal)
 	list.findHolders(all)
 	for _, g := range s.mail {
 		if err := list.countLeases(g); err != nil && !errors.Is(err, storage.ErrAbsent) {
@@ -139,7 +139,7 @@ func (list *connectionList) countLeases(g *mailGroup) error {
 	switch {
 	case len(list.holders) == 0:
 	case list.mailbox == nil:
-		mailboxes = g.deadlines.holding()
+		mailboxes = g.deadlines.listActiveMailboxes()
 	case list.mailbox.group == g:
 		mailboxes = append(mailboxes, list.mailbox.ID)
 	}
@@ -172,9 +172,9 @@ func (list *connectionList) countLeases(g *mailGroup) error {
 	return nil
 }
 
-// listed returns the connections that take requests, of one principal unless that is empty.
-func (l *listener) listed(principal string) (all []*listedConn) {
-	clients, _ := l.all()
+// listActive returns the connections that take requests, of one principal unless that is empty.
+func (l *listener) listActive(principal string) (all []*listedConn) {
+	clients, _ := l.listConns()
 	for _, c := range clients {
 		if p := c.profile.Load(); p != nil && !c.leaving.Load() && (principal == "" || c.principal == principal) {
 			all = append(all, &listedConn{profile: p, conn: c})
@@ -189,7 +189,7 @@ func handleConnectionClose(r *request, m *wire.ConnectionClose) (wire.Message, e
 	if err := r.mayAdminister(); err != nil {
 		return nil, err
 	}
-	all := r.server.clients.listed("")
+	all := r.server.clients.listActive("")
 	i := slices.IndexFunc(all, func(l *listedConn) bool { return l.id == m.ID })
 	if i < 0 {
 		return nil, &hinted{refusal(wire.CodeNotFound, "the node has no connection with this id"),
@@ -199,9 +199,9 @@ func handleConnectionClose(r *request, m *wire.ConnectionClose) (wire.Message, e
 	if !machine.IsService(c.principal) && !r.isOperator() {
 		return nil, notOperator("a service can close only the connections of services")
 	}
-	act := r.act(audit.ConnectionClose, c.principal, "id=%s/%012x", r.server.o.Node, m.ID)
-	return r.background(func() (wire.Message, error) {
-		return &wire.Done{}, r.audited(act, func() error {
+	act := r.newAuditEvent(audit.ConnectionClose, c.principal, "id=%s/%012x", r.server.o.Node, m.ID)
+	return r.respondInBackground(func() (wire.Message, error) {
+		return &wire.Done{}, r.runAudited(act, func() error {
 			c.dismiss(wire.CodeShuttingDown)
 			return nil
 		})

@@ -60,8 +60,8 @@ func TestFirstLookCountsFromTheLastAck(t *testing.T) {
 				ada.pullOne(box, 1, 2)
 			}
 			if c.failover {
-				s.mail[0].follow(false)
-				s.mail[0].follow(true)
+				s.mail[0].handleLeaderChange(false)
+				s.mail[0].handleLeaderChange(true)
 			}
 			n.millis.Add(c.minutes * minute)
 			answer[*wire.LeaseReply](ada, &wire.Ack{Mailbox: box, Seqs: wire.AddSeq(nil, 3)}) // This one is refused.
@@ -85,7 +85,7 @@ func TestForgottenAckIsNotTakenForSilence(t *testing.T) {
 	}
 	const now = 2*lastAcksKept + 10
 	for i := int64(2); i <= now; i++ {
-		acks.note(&machine.Outcome{Mailbox: box(i).ID, TimeMillis: i, Codes: []machine.CodeRun{{Count: 1}}}, nil)
+		acks.recordAck(&machine.Outcome{Mailbox: box(i).ID, TimeMillis: i, Codes: []machine.CodeRun{{Count: 1}}}, nil)
 	}
 	if got := acks.find(new(box(lastAcksKept)), now); got.Seen || got.Millis < lastAcksKept {
 		t.Errorf("a forgotten mailbox has %+v", got)

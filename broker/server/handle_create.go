@@ -25,7 +25,7 @@ func handleMailboxCreate(r *request, m *wire.MailboxCreate) (wire.Message, error
 	if len(m.Items) == 0 {
 		return reply, nil
 	}
-	g, err := r.leading(wire.SlotOf(m.Items[0].Name))
+	g, err := r.requireLeader(wire.SlotOf(m.Items[0].Name))
 	if err != nil {
 		return nil, err
 	}
@@ -45,11 +45,11 @@ func handleMailboxCreate(r *request, m *wire.MailboxCreate) (wire.Message, error
 	if !r.isOperator() {
 		return serveBatch(r, len(m.Items), reply, piece)
 	}
-	act := r.routineAct(audit.MailboxCreate, "id=%x", m.Items[0].ID)
+	act := r.newRoutineEvent(audit.MailboxCreate, "id=%x", m.Items[0].ID)
 	act.Act.Mailbox = audit.NameHash(m.Items[0].Name)
 	act.Act.Count = uint64(len(m.Items))
-	return r.job(r.account.batches, func() (wire.Message, error) {
-		return reply, r.audited(act, func() error { return createInPieces(r, len(m.Items), piece) })
+	return r.runJob(r.account.batches, func() (wire.Message, error) {
+		return reply, r.runAudited(act, func() error { return createInPieces(r, len(m.Items), piece) })
 	})
 }
 
@@ -59,8 +59,8 @@ type batchPiece func(from, to int, then func(error)) error
 
 // serveBatch serves a request for n mailboxes and responds with reply.
 func serveBatch(r *request, n int, reply wire.Message, piece batchPiece) (wire.Message, error) {
-	if n > createPiece && r.server.traffic.flows() {
-		return r.job(r.account.batches, func() (wire.Message, error) { return reply, createInPieces(r, n, piece) })
+	if n > createPiece && r.server.traffic.isActive() {
+		return r.runJob(r.account.batches, func() (wire.Message, error) { return reply, createInPieces(r, n, piece) })
 	}
 	return nil, piece(0, n, func(err error) { r.finish(reply, err) })
 }
@@ -83,7 +83,7 @@ func createInPieces(r *request, n int, piece batchPiece) error {
 		if err != nil && from == 0 {
 			return err
 		}
-		if err != nil || pace.rest() != nil {
+		if err != nil || pace.chargeAndPause() != nil {
 			return errCreatedSome
 		}
 	}
@@ -104,14 +104,14 @@ func createMailboxes(r *request, g *mailGroup, items []wire.MailboxNew, results 
 	for i := range items {
 		names[i] = items[i].Name
 	}
-	find := g.finder(names)
+	find := g.newNameFinder(names)
 	var fresh []int
 	for i := range items {
 		code, isNew, err := checkCreate(r, g, &items[i], find)
 		if err != nil {
 			return err
 		}
-		if isNew && g.cached.active(items[i].ID) {
+		if isNew && g.cached.isActive(items[i].ID) {
 			return errStillCached
 		}
 		if results[i] = (wire.MailboxCreated{Code: code, Group: g.ID()}); isNew {
@@ -158,8 +158,8 @@ func createMailboxes(r *request, g *mailGroup, items []wire.MailboxNew, results 
 // A finder is [storage.Reader.MailboxByName] for the names that it was made for.
 type finder func(name string) (storage.Mailbox, error)
 
-// finder returns a finder that performs no further reads if all names are unused.
-func (g *mailGroup) finder(names []string) finder {
+// newNameFinder returns a finder that performs no further reads if all names are unused.
+func (g *mailGroup) newNameFinder(names []string) finder {
 	if unused, err := g.Rows().Unused(names, nil); err != nil || !unused {
 		return g.Rows().MailboxByName
 	}
@@ -176,10 +176,10 @@ func checkCreate(r *request, g *mailGroup, item *wire.MailboxNew, find finder) (
 	if err := r.may(wire.ActionManage, item.Name, ""); errors.Is(err, errStale) {
 		return 0, false, err
 	} else if err != nil {
-		r.noteDenied(err)
+		r.reportIfDenied(err)
 		return wire.CodePermissionDenied, false, nil
 	}
-	if erased, err := r.server.erased(g.ID(), item.ID); erased || err != nil {
+	if erased, err := r.server.isErased(g.ID(), item.ID); erased || err != nil {
 		return wire.CodeMailboxGone, false, err // the ledger would delete it again
 	}
 	mb, err := find(item.Name)
@@ -215,7 +215,7 @@ func (d *createDone) Done(o *machine.Outcome, err error) {
 	}
 	for _, r := range d.results {
 		if r.Code != wire.CodeOK {
-			d.caller.noteRefused(r.Code, "", 1)
+			d.caller.reportRefusal(r.Code, "", 1)
 		}
 	}
 	d.then(nil)
@@ -223,11 +223,11 @@ func (d *createDone) Done(o *machine.Outcome, err error) {
 
 // handleMailboxEnsure creates mailboxes of one group with their settings and first keys, or reports which are missing.
 func handleMailboxEnsure(r *request, m *wire.MailboxEnsure) (wire.Message, error) {
-	e := &ensuring{MailboxEnsure: m, request: r}
+	e := &ensureJob{MailboxEnsure: m, request: r}
 	if len(e.Items) == 0 {
 		return &e.reply, nil
 	}
-	g, err := r.leading(wire.SlotOf(e.Items[0].Name))
+	g, err := r.requireLeader(wire.SlotOf(e.Items[0].Name))
 	switch {
 	case err != nil:
 	case g.Level() < machine.LevelSettings:
@@ -240,31 +240,31 @@ func handleMailboxEnsure(r *request, m *wire.MailboxEnsure) (wire.Message, error
 		return nil, err
 	}
 	e.group, e.reply.Items = g, make([]wire.MailboxEnsured, len(e.Items))
-	return serveBatch(r, len(e.Items), &e.reply, e.piece)
+	return serveBatch(r, len(e.Items), &e.reply, e.ensureRange)
 }
 
-// ensuring is a [wire.MailboxEnsure] request in progress.
-type ensuring struct {
+// ensureJob is a [wire.MailboxEnsure] request in progress.
+type ensureJob struct {
 	*wire.MailboxEnsure
 	request *request
 	group   *mailGroup
 	reply   wire.MailboxEnsureReply
 }
 
-// piece is a [batchPiece].
-func (e *ensuring) piece(from, to int, then func(error)) error {
+// ensureRange is a [batchPiece].
+func (e *ensureJob) ensureRange(from, to int, then func(error)) error {
 	var asked []string
 	for _, item := range e.Items[from:to] {
 		if len(item.Record) == 0 {
 			asked = append(asked, item.Name)
 		}
 	}
-	find := e.group.finder(asked)
+	find := e.group.newNameFinder(asked)
 	var boxes []wire.MailboxNew
 	var places []int // of boxes in the request
 	for i := from; i < to; i++ {
 		item := &e.Items[i]
-		result, err := e.check(item, find)
+		result, err := e.checkItem(item, find)
 		if err != nil {
 			return err
 		}
@@ -298,8 +298,8 @@ func (e *ensuring) piece(from, to int, then func(error)) error {
 	})
 }
 
-// check returns the result of an item that is rejected or is only a query, and CodeOK for any other item.
-func (e *ensuring) check(item *wire.MailboxWanted, find finder) (result wire.MailboxEnsured, err error) {
+// checkItem returns the result of an item that is rejected or is only a query, and CodeOK for any other item.
+func (e *ensureJob) checkItem(item *wire.MailboxWanted, find finder) (result wire.MailboxEnsured, err error) {
 	c := e.request
 	if err = c.may(wire.ActionManage, item.Name, ""); err == nil {
 		err = c.may(wire.ActionKeys, item.Name, c.principal)
@@ -307,13 +307,13 @@ func (e *ensuring) check(item *wire.MailboxWanted, find finder) (result wire.Mai
 	if errors.Is(err, errStale) {
 		return result, err
 	} else if err != nil {
-		c.noteDenied(err)
+		c.reportIfDenied(err)
 	} else {
 		err = e.checkForm(item)
 	}
 	if err != nil {
-		f := c.server.failure(e.group, err)
-		c.noteRefused(f.Code, "", 1)
+		f := c.server.toFailure(e.group, err)
+		c.reportRefusal(f.Code, "", 1)
 		return wire.MailboxEnsured{Code: f.Code, Detail: f.Detail}, nil
 	}
 	if len(item.Record) > 0 {
@@ -333,7 +333,7 @@ func (e *ensuring) check(item *wire.MailboxWanted, find finder) (result wire.Mai
 }
 
 // checkForm rejects an item that would make the state machine reject the whole command.
-func (e *ensuring) checkForm(item *wire.MailboxWanted) error {
+func (e *ensureJob) checkForm(item *wire.MailboxWanted) error {
 	for _, v := range item.Settings {
 		if err := checkSetting(v); err != nil {
 			return err

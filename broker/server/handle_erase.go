@@ -21,8 +21,8 @@ type Erasures interface {
 }
 
 const (
-	// eraseLook is how often the leader of a mail group looks for erased mailboxes to delete.
-	eraseLook = 250 * time.Millisecond
+	// eraseCheckEvery is how often the leader of a mail group looks for erased mailboxes to delete.
+	eraseCheckEvery = 250 * time.Millisecond
 )
 
 var errNotErased = refusal(wire.CodeNotFound, "no such mailbox was erased")
@@ -35,11 +35,11 @@ func handleMailboxErase(r *request, m *wire.MailboxErase) (wire.Message, error) 
 	if err := mayAdministerLeader(r, machine.LevelErasure); err != nil {
 		return nil, err
 	}
-	if erased, err := s.erased(g.ID(), m.ID); erased || err != nil {
+	if erased, err := s.isErased(g.ID(), m.ID); erased || err != nil {
 		return &wire.Done{}, err
 	}
 	q := mailboxQuestion{name: m.Name, current: true}
-	switch err := g.consult(r.ctx, slowAnswer, &q); {
+	switch err := g.answerOrAsk(r.ctx, slowAnswer, &q); {
 	case err != nil:
 		return nil, err
 	case q.found == nil:
@@ -59,15 +59,15 @@ func handleMailboxErase(r *request, m *wire.MailboxErase) (wire.Message, error) 
 	})
 }
 
-// erased reports whether the ledger erases a mailbox.
-func (s *Server) erased(group uint16, id [16]byte) (bool, error) {
+// isErased reports whether the ledger erases a mailbox.
+func (s *Server) isErased(group uint16, id [16]byte) (bool, error) {
 	all, err := s.o.Erasures.All()
 	return slices.ContainsFunc(all, func(e node.Erasure) bool { return e.Mailbox == id && e.Group == group }), err
 }
 
 // deleteErased deletes the mailboxes that the ledger erases, while this node leads their group.
 func (g *mailGroup) deleteErased(ctx context.Context) {
-	look := time.NewTicker(eraseLook)
+	look := time.NewTicker(eraseCheckEvery)
 	defer look.Stop()
 	for done := 0; ; {
 		select {
@@ -80,14 +80,14 @@ func (g *mailGroup) deleteErased(ctx context.Context) {
 			continue
 		}
 		all, _ := g.server.o.Erasures.All() // the node logs why it cannot read them
-		for done < len(all) && (all[done].Group != g.ID() || g.deleteOne(ctx, all[done])) {
+		for done < len(all) && (all[done].Group != g.ID() || g.deleteErasedMailbox(ctx, all[done])) {
 			done++
 		}
 	}
 }
 
-// deleteOne reports whether the mailbox is gone.
-func (g *mailGroup) deleteOne(ctx context.Context, e node.Erasure) bool {
+// deleteErasedMailbox reports whether the mailbox is gone.
+func (g *mailGroup) deleteErasedMailbox(ctx context.Context, e node.Erasure) bool {
 	if deleted, err := g.server.o.Erasures.Deleted(e); deleted || err != nil {
 		return deleted
 	}
@@ -105,7 +105,7 @@ func (g *mailGroup) deleteOne(ctx context.Context, e node.Erasure) bool {
 			return false
 		}
 	}
-	g.deleted(e.Mailbox)
+	g.handleMailboxDeleted(e.Mailbox)
 	// Nodes can cut the deletion from their logs only when an entry follows it.
 	g.Propose(nil, node.NewCommand(new(machine.Tick).Append, node.Nobody{}))
 	return true

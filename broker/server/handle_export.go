@@ -20,7 +20,7 @@ const lastErrorRoom = 20
 
 // handlePeek reads messages without a lease.
 func handlePeek(r *request, m *wire.Peek) (wire.Message, error) {
-	g, mb, err := r.byID(m.Mailbox, wire.ActionPeek)
+	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionPeek)
 	if err != nil {
 		return nil, err
 	}
@@ -31,15 +31,15 @@ func handlePeek(r *request, m *wire.Peek) (wire.Message, error) {
 		if m.WantsRetained() {
 			retention = machine.RetentionOf(mb, confirmedNow(g))
 		}
-		found, err := rows.Peek(mb.Number, numbers.after(m.After), wire.BatchItems, retention)
+		found, err := rows.Peek(mb.Number, numbers.toStored(m.After), wire.BatchItems, retention)
 		if err == nil {
-			later := func(p storage.Peeked) bool { return numbers.out(p.Seq) >= m.Before }
-			reply, err = g.peeked(mb, slices.DeleteFunc(found, later))
+			later := func(p storage.Peeked) bool { return numbers.toClient(p.Seq) >= m.Before }
+			reply, err = g.buildPeekReply(mb, slices.DeleteFunc(found, later))
 		}
 		return err
 	})
 	if err == nil { // during the read, the permission may have been removed or the mailbox deleted
-		mb, err = r.mailbox(g, m.Mailbox.ID, wire.ActionPeek)
+		mb, err = r.authorizeMailbox(g, m.Mailbox.ID, wire.ActionPeek)
 	}
 	if err != nil {
 		return nil, err
@@ -51,12 +51,12 @@ func handlePeek(r *request, m *wire.Peek) (wire.Message, error) {
 	return reply, r.recordReading(g, mb, machine.ReadExport, seqs...)
 }
 
-// peeked reads as many messages as fit into a frame, including the frame of an import. It fails rather than skip a
-// message. An unreadable message was most likely just acknowledged, and is gone when the client retries.
-func (g *mailGroup) peeked(mb *storage.Mailbox, found []storage.Peeked) (*wire.PeekReply, error) {
+// buildPeekReply reads as many messages as fit into a frame, including the frame of an import. It fails rather than
+// skip a message. An unreadable message was most likely just acknowledged, and is gone when the client retries.
+func (g *mailGroup) buildPeekReply(mb *storage.Mailbox, found []storage.Peeked) (*wire.PeekReply, error) {
 	page := new(peekPage)
 	for i := range found {
-		p, seq := &found[i], g.server.numbers.out(found[i].Seq)
+		p, seq := &found[i], g.server.numbers.toClient(found[i].Seq)
 		if !page.hasRoom(p) {
 			break
 		}
@@ -64,7 +64,7 @@ func (g *mailGroup) peeked(mb *storage.Mailbox, found []storage.Peeked) (*wire.P
 		if err != nil {
 			return nil, refusal(wire.CodeUnavailable, "the body of message %d cannot be read", seq)
 		}
-		added, err := page.add(p, seq, record, func(session [16]byte) ([]byte, error) {
+		added, err := page.addMessage(p, seq, record, func(session [16]byte) ([]byte, error) {
 			inits, err := g.Headers(mb, [][16]byte{session})
 			if err != nil {
 				return nil, errNoHeader
@@ -105,8 +105,9 @@ func (g *peekPage) hasRoom(p *storage.Peeked) bool {
 	return n == 0 || n < wire.BatchItems && g.size+storedRoom+int(p.Length)+initRoom <= pageRoom
 }
 
-// add adds a message, unless the page has no room for its session. stored returns the header of a session.
-func (g *peekPage) add(p *storage.Peeked, seq uint64, record []byte, stored func(session [16]byte) ([]byte, error),
+// addMessage adds a message, unless the page has no room for its session. stored returns the header of a session.
+func (g *peekPage) addMessage(p *storage.Peeked, seq uint64, record []byte,
+	stored func(session [16]byte) ([]byte, error),
 ) (added bool, err error) {
 	header, _, err := wire.CutClearHeader(record[1:])
 	if err != nil {
@@ -162,14 +163,14 @@ func (g *peekPage) add(p *storage.Peeked, seq uint64, record []byte, stored func
 
 // handleImport stores messages from another cluster. Their sequence numbers are that cluster's, and are not shifted.
 func handleImport(r *request, m *wire.Import) (wire.Message, error) {
-	g, err := r.leading(m.Mailbox.Slot)
+	g, err := r.requireLeader(m.Mailbox.Slot)
 	if err == nil {
 		err = needsLevel(g, machine.LevelImport)
 	}
 	if err != nil {
 		return nil, err
 	}
-	mb, err := r.mailbox(g, m.Mailbox.ID, wire.ActionSend)
+	mb, err := r.authorizeMailbox(g, m.Mailbox.ID, wire.ActionSend)
 	if err != nil {
 		return nil, err
 	}
@@ -186,7 +187,7 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 	for i, origin := range m.Origins() {
 		// A lineage can be verified. A principal name from the importer cannot, so it is dropped.
 		session := &wire.SessionRef{ID: wire.SessionID(mb.ID, m.Inits[i]), Init: m.Inits[i]}
-		item, err := g.sessionItem(mb, session, wire.Origin{Lineage: origin.Lineage})
+		item, err := g.sealSessionItem(mb, session, wire.Origin{Lineage: origin.Lineage})
 		if err != nil {
 			return nil, err
 		}
@@ -229,14 +230,15 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.server.sessions.mayBegin(g, r.principal, mb.ID, len(sessions)-len(stored)); err != nil {
+	if err := r.server.sessions.admitSessions(g, r.principal, mb.ID, len(sessions)-len(stored)); err != nil {
 		return nil, err
 	}
-	if err := r.maySpend(mb, m.Inits, m.Items); err != nil {
+	if err := r.chargeRateLimits(mb, m.Inits, m.Items); err != nil {
 		return nil, err
 	}
-	return r.propose(change{
-		group: g, mailbox: mb, needs: wire.ActionSend, command: command.Append, reply: done.reply, after: g.wake,
+	return r.proposeChange(change{
+		group: g, mailbox: mb, needs: wire.ActionSend, command: command.Append, reply: done.reply,
+		after: g.wakeReceivers,
 	})
 }
 

@@ -23,7 +23,7 @@ func handleHistoryGet(r *request, m *wire.HistoryGet) (wire.Message, error) {
 		return nil, refusal(wire.CodeBadRequest, "the period must have from 0 to %d steps", wire.HistoryPoints)
 	}
 	if m.Mailbox == "" {
-		if err := r.mayAll(wire.ActionStat, ">"); err != nil {
+		if err := r.mayOnPattern(wire.ActionStat, ">"); err != nil {
 			return nil, err
 		}
 		return r.server.o.History.ReadCluster(m), nil
@@ -31,13 +31,13 @@ func handleHistoryGet(r *request, m *wire.HistoryGet) (wire.Message, error) {
 	if wire.CheckName(m.Mailbox) != nil {
 		return nil, refusal(wire.CodeBadRequest, "the name of the mailbox is not valid")
 	}
-	return r.job(r.account.messageLists, func() (wire.Message, error) {
+	return r.runJob(r.account.messageLists, func() (wire.Message, error) {
 		g, q := r.server.groupOf(m.Mailbox), mailboxQuestion{name: m.Mailbox}
-		if err := g.consult(r.ctx, quickAnswer, &q); err != nil {
+		if err := g.answerOrAsk(r.ctx, quickAnswer, &q); err != nil {
 			return nil, err
 		}
 		if q.found == nil {
-			return nil, cmp.Or(r.mayAll(wire.ActionStat, m.Mailbox), errNoName)
+			return nil, cmp.Or(r.mayOnPattern(wire.ActionStat, m.Mailbox), errNoName)
 		}
 		if err := r.may(wire.ActionStat, m.Mailbox, q.found.Owner); err != nil {
 			return nil, err

@@ -21,7 +21,7 @@ var resolveActions = []wire.Actions{
 
 // handleResolve returns everything that a sender or receiver needs to know about a mailbox.
 func handleResolve(r *request, m *wire.Resolve) (wire.Message, error) {
-	g, mb, err := r.byName(m.Name, resolveActions...)
+	g, mb, err := r.mailboxByName(m.Name, resolveActions...)
 	if err != nil {
 		return nil, err
 	}
@@ -31,7 +31,7 @@ func handleResolve(r *request, m *wire.Resolve) (wire.Message, error) {
 // resolveReply describes a mailbox of g as this node's replica has it.
 func resolveReply(c *caller, g *mailGroup, mb *storage.Mailbox) (_ wire.Message, err error) {
 	reply := &wire.ResolveReply{
-		ID: mb.ID, Slot: wire.SlotOf(mb.Name), Group: g.ID(), Leader: c.server.leader(g), Owner: mb.Owner,
+		ID: mb.ID, Slot: wire.SlotOf(mb.Name), Group: g.ID(), Leader: c.server.leaderHint(g), Owner: mb.Owner,
 		Policy:      defaultPolicy,
 		LeaseMillis: uint32(machine.SettingsOf(mb)[machine.SettingLease]),
 		// The nodes enforce a shorter TTL of the mailbox, so messages from senders that are unaware of a change remain
@@ -40,7 +40,7 @@ func resolveReply(c *caller, g *mailGroup, mb *storage.Mailbox) (_ wire.Message,
 		TimeMillis:    g.NowMillis(),
 		RecordVersion: mb.KeyVersion,
 	}
-	reply.SetHeldMillis(g.heldMillis())
+	reply.SetHeldMillis(g.clockHoldMillis())
 	if g.Level() >= machine.LevelSQSRules {
 		reply.SetSQSRules()
 	}
@@ -78,12 +78,12 @@ func resolveReply(c *caller, g *mailGroup, mb *storage.Mailbox) (_ wire.Message,
 // handleKeyRecordPublish stores the next version of a mailbox's key record. Only the owner of the mailbox may publish
 // it, which the machine checks again.
 func handleKeyRecordPublish(r *request, m *wire.KeyRecordPublish) (wire.Message, error) {
-	g, mb, err := r.byID(m.Mailbox, wire.ActionKeys)
+	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionKeys)
 	if err == nil && mb.Name != m.Name {
 		err = refusal(wire.CodeMailboxGone, "the mailbox with this id has a different name")
 	}
 	if err == nil {
-		err = r.mayRenew(g, mb, len(m.Record))
+		err = r.mayStoreKeys(g, mb, len(m.Record))
 	}
 	if err == nil {
 		err = checkRecordDate(m.Record, m.OwnerKey, g.latestRecordDate(mb, m))
@@ -101,14 +101,14 @@ func handleKeyRecordPublish(r *request, m *wire.KeyRecordPublish) (wire.Message,
 	}
 	c := change{group: g, mailbox: mb, needs: wire.ActionKeys, command: build}
 	if mb.KeyVersion > 0 && mb.Identity != m.OwnerKey {
-		c.act = r.mailboxAct(audit.MailboxRekey, mb, nil, fmt.Sprintf("key=%x", m.OwnerKey))
+		c.act = r.newMailboxEvent(audit.MailboxRekey, mb, nil, fmt.Sprintf("key=%x", m.OwnerKey))
 	}
-	return r.propose(c)
+	return r.proposeChange(c)
 }
 
 // handleKeyringGet returns a mailbox's stored keyring to its owner. Only the owner can decrypt the keyring.
 func handleKeyringGet(r *request, m *wire.KeyringGet) (wire.Message, error) {
-	g, mb, err := ownMailbox(r, &m.Mailbox)
+	g, mb, err := authorizeOwner(r, &m.Mailbox)
 	if err != nil {
 		return nil, err
 	}
@@ -127,9 +127,9 @@ func handleKeyringGet(r *request, m *wire.KeyringGet) (wire.Message, error) {
 
 // handleKeyringPut replaces a mailbox's stored keyring.
 func handleKeyringPut(r *request, m *wire.KeyringPut) (wire.Message, error) {
-	g, mb, err := ownMailbox(r, &m.Mailbox)
+	g, mb, err := authorizeOwner(r, &m.Mailbox)
 	if err == nil {
-		err = r.mayRenew(g, mb, len(m.Keyring))
+		err = r.mayStoreKeys(g, mb, len(m.Keyring))
 	}
 	if err != nil {
 		return nil, err
@@ -139,12 +139,12 @@ func handleKeyringPut(r *request, m *wire.KeyringPut) (wire.Message, error) {
 		return nil, err
 	}
 	command := machine.KeyringPut{Principal: r.principal, Mailbox: mb.ID, Version: m.Version, Keyring: stored}
-	return r.propose(change{group: g, mailbox: mb, needs: wire.ActionKeys, command: command.Append})
+	return r.proposeChange(change{group: g, mailbox: mb, needs: wire.ActionKeys, command: command.Append})
 }
 
-// ownMailbox returns a mailbox that the caller owns.
-func ownMailbox(r *request, ref *wire.MailboxRef) (*mailGroup, *storage.Mailbox, error) {
-	g, mb, err := r.byID(*ref, wire.ActionKeys)
+// authorizeOwner returns a mailbox that the caller owns.
+func authorizeOwner(r *request, ref *wire.MailboxRef) (*mailGroup, *storage.Mailbox, error) {
+	g, mb, err := r.mailboxByID(*ref, wire.ActionKeys)
 	if err == nil && mb.Owner != r.principal {
 		err = notOwner("only the owner of the mailbox can read or replace its keyring")
 	}
@@ -152,22 +152,22 @@ func ownMailbox(r *request, ref *wire.MailboxRef) (*mailGroup, *storage.Mailbox,
 }
 
 func handleSessionPut(r *request, m *wire.SessionPut) (wire.Message, error) {
-	g, mb, err := r.byID(m.Mailbox, wire.ActionSend)
+	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionSend)
 	if err == nil {
 		err = r.server.mayStore(g)
 	}
 	if err == nil {
-		err = r.server.sessions.mayBegin(g, r.principal, mb.ID, len(m.Inits))
+		err = r.server.sessions.admitSessions(g, r.principal, mb.ID, len(m.Inits))
 	}
 	if err == nil {
-		err = r.maySpend(mb, m.Inits, nil)
+		err = r.chargeRateLimits(mb, m.Inits, nil)
 	}
 	if err != nil {
 		return nil, err
 	}
 	command := machine.SessionPut{Principal: r.principal, Mailbox: mb.ID}
 	for _, init := range m.Inits {
-		item, err := g.sessionItem(mb, &wire.SessionRef{ID: wire.SessionID(mb.ID, init), Init: init},
+		item, err := g.sealSessionItem(mb, &wire.SessionRef{ID: wire.SessionID(mb.ID, init), Init: init},
 			wire.Origin{Principal: r.principal, Lineage: m.Lineage()})
 		if err != nil {
 			return nil, err
@@ -181,11 +181,13 @@ func handleSessionPut(r *request, m *wire.SessionPut) (wire.Message, error) {
 		}
 		return reply
 	}
-	return r.propose(change{group: g, mailbox: mb, needs: wire.ActionSend, command: command.Append, reply: results})
+	return r.proposeChange(change{
+		group: g, mailbox: mb, needs: wire.ActionSend, command: command.Append, reply: results,
+	})
 }
 
 func handleSessionGet(r *request, m *wire.SessionGet) (wire.Message, error) {
-	g, mb, err := r.byID(m.Mailbox, wire.ActionReceive)
+	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionReceive)
 	if err != nil {
 		return nil, err
 	}
@@ -255,7 +257,7 @@ func lookUpKeys(c *caller, m *wire.KeyLookup, part scope) (wire.Message, error) 
 	if m.By == wire.LookupPrincipal {
 		in = storage.OwnedBy(m.Principal)
 	}
-	found, more, err := c.page(query{
+	found, more, err := c.listVisibleMailboxes(query{
 		groups: part.groups, in: in, after: m.After, limit: int(m.Limit), use: wire.ActionSend, step: part.step,
 	})
 	if err != nil {
@@ -304,13 +306,13 @@ const (
 
 var errLongLineage = refusal(wire.CodeBadRequest, "the identity's lineage exceeds %d bytes", lineage.MaxBytes)
 
-// isUnknown reports whether an origin is empty. The origin of an imported session contains at most a lineage.
-func isUnknown(o wire.Origin) bool { return o.Principal == "" && len(o.Lineage) == 0 }
+// isEmptyOrigin reports whether an origin is empty. The origin of an imported session contains at most a lineage.
+func isEmptyOrigin(o wire.Origin) bool { return o.Principal == "" && len(o.Lineage) == 0 }
 
 // withOrigin returns the stored form of a session header. Nodes of an older version would deliver the origin as part of
 // the header, so the origin is omitted until the upgrade is finished.
 func (g *mailGroup) withOrigin(o wire.Origin, header []byte) []byte {
-	if isUnknown(o) || g.Level() < machine.LevelProvenNames {
+	if isEmptyOrigin(o) || g.Level() < machine.LevelProvenNames {
 		return header
 	}
 	b := codec.AppendBytes8([]byte{originMark}, []byte(o.Principal))

@@ -13,7 +13,7 @@ var _ = [1]struct{}{}[wire.LabelsBytes-machine.MaxLabelsBytes]
 
 // handleLabelsGet returns a mailbox's signed labels to anybody who may read the key record that verifies them.
 func handleLabelsGet(r *request, m *wire.LabelsGet) (wire.Message, error) {
-	g, mb, err := r.byName(m.Name, resolveActions...)
+	g, mb, err := r.mailboxByName(m.Name, resolveActions...)
 	// The level is reported before a missing mailbox, so that a client can ask before it creates one. In a new cluster
 	// that still waits for some of its nodes, an existing mailbox has no labels, and its readers need not wait.
 	refused, _ := errors.AsType[*requestError](err)
@@ -30,7 +30,7 @@ func handleLabelsGet(r *request, m *wire.LabelsGet) (wire.Message, error) {
 // handleLabelsPut replaces a mailbox's signed labels. Like keys, they are accepted at a low rate while a disk is nearly
 // full, because a rekey must be able to sign them again.
 func handleLabelsPut(r *request, m *wire.LabelsPut) (wire.Message, error) {
-	g, mb, err := r.byID(m.Mailbox, wire.ActionKeys)
+	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionKeys)
 	if err == nil && mb.Owner != r.principal {
 		err = notOwner("only the owner of the mailbox can change its labels")
 	}
@@ -38,7 +38,7 @@ func handleLabelsPut(r *request, m *wire.LabelsPut) (wire.Message, error) {
 		err = needsLevel(g, machine.LevelLabels)
 	}
 	if err == nil {
-		err = r.mayRenew(g, mb, len(m.Labels))
+		err = r.mayStoreKeys(g, mb, len(m.Labels))
 	}
 	if err != nil {
 		return nil, err
@@ -46,5 +46,5 @@ func handleLabelsPut(r *request, m *wire.LabelsPut) (wire.Message, error) {
 	command := machine.LabelsPut{
 		Principal: r.principal, Mailbox: mb.ID, Identity: m.OwnerKey, Previous: m.PreviousHash, Labels: m.Labels,
 	}
-	return r.propose(change{group: g, mailbox: mb, needs: wire.ActionKeys, command: command.Append})
+	return r.proposeChange(change{group: g, mailbox: mb, needs: wire.ActionKeys, command: command.Append})
 }

@@ -19,19 +19,19 @@ import (
 const defaultPolicy = wire.PolicySealedOnly
 
 func handleMailboxShow(r *request, m *wire.MailboxShow) (wire.Message, error) {
-	g, mb, err := r.byName(m.Name, wire.ActionStat)
+	g, mb, err := r.mailboxByName(m.Name, wire.ActionStat)
 	if err != nil {
 		return nil, err
 	}
-	sources, asks := r.server.delayedSources(mb)
+	sources, asks := r.server.delayedReceiptSources(mb)
 	show := func() (wire.Message, error) {
 		delayed := findDelayedReceipts(r.ctx, sources, receiptMailbox{mb, g}.target())
 		if asks { // Much may have happened while other nodes answered.
-			if g, mb, err = r.byName(m.Name, wire.ActionStat); err != nil {
+			if g, mb, err = r.mailboxByName(m.Name, wire.ActionStat); err != nil {
 				return nil, err
 			}
 		}
-		info, err := g.info(mb)
+		info, err := g.describeMailbox(mb)
 		if err != nil {
 			return nil, err
 		}
@@ -40,13 +40,13 @@ func handleMailboxShow(r *request, m *wire.MailboxShow) (wire.Message, error) {
 		return &info, nil
 	}
 	if asks {
-		return r.background(show)
+		return r.respondInBackground(show)
 	}
 	return show()
 }
 
-// info returns the description of a mailbox for clients.
-func (g *mailGroup) info(mb *storage.Mailbox) (wire.MailboxInfo, error) {
+// describeMailbox returns the description of a mailbox for clients.
+func (g *mailGroup) describeMailbox(mb *storage.Mailbox) (wire.MailboxInfo, error) {
 	// The state and the rows that it points to must be from the same moment.
 	snapshot, closer, err := g.Messages()
 	if err != nil {
@@ -74,7 +74,7 @@ func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, num
 		Name: mb.Name, ID: mb.ID, Slot: wire.SlotOf(mb.Name), Group: group, Owner: mb.Owner, Policy: defaultPolicy,
 		Ready: state.Ready(), Leased: state.Leased, Parked: state.Delayed, Dead: state.Dead, Bytes: state.Bytes,
 		CreatedMillis: mb.CreatedMillis, OldestMillis: oldest, RecordVersion: mb.KeyVersion,
-		NextSeq: numbers.out(state.Next),
+		NextSeq: numbers.toClient(state.Next),
 	}
 	settings := machine.SettingsOf(mb)
 	info.LeaseMillis, info.TTLMillis = uint32(settings[machine.SettingLease]), settings[machine.SettingLife]
@@ -117,7 +117,7 @@ func listMailboxes(c *caller, m *wire.MailboxList, part scope) (wire.Message, er
 	if m.Topic() != "" {
 		return listSubscribers(c, m, part)
 	}
-	found, more, err := c.page(query{
+	found, more, err := c.listVisibleMailboxes(query{
 		groups: part.groups, in: storage.AllNames(), prefix: m.Prefix, after: m.After, limit: int(m.Limit),
 		use: wire.ActionStat, step: part.step,
 	})
@@ -130,7 +130,7 @@ func listMailboxes(c *caller, m *wire.MailboxList, part scope) (wire.Message, er
 		if err := part.step(); err != nil {
 			return nil, err
 		}
-		info, err := found[i].group.info(&found[i].Mailbox)
+		info, err := found[i].group.describeMailbox(&found[i].Mailbox)
 		if err != nil {
 			return nil, err
 		}
@@ -154,7 +154,7 @@ func infoSize(info *wire.MailboxInfo) int {
 var errOtherID = refusal(wire.CodeMailboxGone, "the mailbox with this name has a different id")
 
 func handleMailboxDelete(r *request, m *wire.MailboxDelete) (wire.Message, error) {
-	g, mb, err := r.byName(m.Name, wire.ActionManage)
+	g, mb, err := r.mailboxByName(m.Name, wire.ActionManage)
 	if err == nil && mb.ID != m.ID {
 		err = errOtherID
 	}
@@ -165,19 +165,19 @@ func handleMailboxDelete(r *request, m *wire.MailboxDelete) (wire.Message, error
 		return nil, err
 	}
 	remove, forget := machine.MailboxDelete{Principal: r.principal, Mailbox: m.ID}, machine.KeyDelete{Mailbox: m.ID}
-	return r.propose(change{
-		group: g, mailbox: mb, needs: wire.ActionManage, act: r.mailboxAct(audit.MailboxDelete, mb, nil),
+	return r.proposeChange(change{
+		group: g, mailbox: mb, needs: wire.ActionManage, act: r.newMailboxEvent(audit.MailboxDelete, mb, nil),
 		command: remove.Append, also: []node.Command{node.NewCommand(forget.Append, node.Nobody{})},
 		after: func(*machine.Outcome) {
 			g.ForgetKey(m.ID)
-			g.deleted(m.ID)
+			g.handleMailboxDeleted(m.ID)
 		},
 	})
 }
 
 // handleMailboxSet changes settings of a mailbox.
 func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
-	g, mb, err := r.byName(m.Name, wire.ActionManage)
+	g, mb, err := r.mailboxByName(m.Name, wire.ActionManage)
 	if err == nil && mb.ID != m.ID {
 		err = errOtherID
 	}
@@ -204,7 +204,7 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 		err = notOwner("only the owner of the mailbox can enable keep, lengthen it or raise its limits")
 	case len(m.Settings) == 0:
 		err = refusal(wire.CodeBadRequest, "the request contains no settings")
-	case needsSignature(m.Settings[0]) != (len(command.SignedTTL) > 0), len(command.SignedTTL) > signedLifeMost:
+	case needsSignature(m.Settings[0]) != (len(command.SignedTTL) > 0), len(command.SignedTTL) > maxSignedTTLBytes:
 		err = errSignedLife
 	default:
 		err = cmp.Or(checkConsent(m.Settings, command.ReceiptConsent), checkExtension(m.Settings, command.Extension))
@@ -212,9 +212,9 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.propose(change{
-		group: g, mailbox: mb, needs: wire.ActionManage, act: settingsAct(r, mb, m.Settings),
-		command: command.Append, after: g.wake,
+	return r.proposeChange(change{
+		group: g, mailbox: mb, needs: wire.ActionManage, act: newSettingsEvent(r, mb, m.Settings),
+		command: command.Append, after: g.wakeReceivers,
 	})
 }
 
@@ -225,10 +225,10 @@ func storedSettings(values []wire.SettingValue) (all []storage.Setting) {
 	return all
 }
 
-// settingsAct returns the audit event for a change of settings. It returns nil if the owner makes the change before it
-// has published a key record, because that is part of creating the mailbox. It also returns nil if the owner only
-// extends a further key record.
-func settingsAct(r *request, mb *storage.Mailbox, settings []wire.SettingValue) *machine.Audit {
+// newSettingsEvent returns the audit event for a change of settings. It returns nil if the owner makes the change
+// before it has published a key record, because that is part of creating the mailbox. It also returns nil if the owner
+// only extends a further key record.
+func newSettingsEvent(r *request, mb *storage.Mailbox, settings []wire.SettingValue) *machine.Audit {
 	if mb.KeyVersion == 0 && r.isOwningService(mb) && !machine.Audited(mb) ||
 		len(settings) == 1 && extendsKeys(settings[0]) && machine.HasSettings(mb, storedSettings(settings)) {
 		return nil
@@ -245,7 +245,7 @@ func settingsAct(r *request, mb *storage.Mailbox, settings []wire.SettingValue) 
 		}
 		details = append(details, fmt.Sprintf("%s=%v", v.Setting, value))
 	}
-	act := r.mailboxAct(audit.MailboxSet, mb, nil, details...)
+	act := r.newMailboxEvent(audit.MailboxSet, mb, nil, details...)
 	if slices.ContainsFunc(settings, func(v wire.SettingValue) bool { return v.Setting == wire.SettingAudit }) {
 		act.Routine = false // It must not be merely counted.
 		on := slices.Contains(settings, wire.SettingValue{Setting: wire.SettingAudit, Value: wire.AuditAccess})
@@ -300,8 +300,8 @@ func checkExtension(settings []wire.SettingValue, extension []byte) error {
 	return nil
 }
 
-// signedLifeMost limits the size of the owner's signed statement of a TTL. Only clients read the statement.
-const signedLifeMost = 255
+// maxSignedTTLBytes limits the size of the owner's signed statement of a TTL. Only clients read the statement.
+const maxSignedTTLBytes = 255
 
 var errSignedLife = refusal(wire.CodeBadRequest,
 	"the owner's signature is required for a TTL above 14d, and is not allowed otherwise")
@@ -330,11 +330,11 @@ func handleMailboxExplain(r *request, m *wire.MailboxExplain) (wire.Message, err
 	if m.ForSender() {
 		return explainToSender(r, m.Name)
 	}
-	g, mb, err := r.byName(m.Name, wire.ActionStat)
+	g, mb, err := r.mailboxByName(m.Name, wire.ActionStat)
 	if err != nil {
 		return nil, err
 	}
-	condition, err := g.explain(mb)
+	condition, err := g.explainMailbox(mb)
 	if last := g.lastAcks.findReceiver(mb.ID); last != nil && r.mayLocate(last) {
 		condition.SetLastReceiver(last.instance, last.address)
 	}
@@ -343,18 +343,18 @@ func handleMailboxExplain(r *request, m *wire.MailboxExplain) (wire.Message, err
 
 // explainToSender reveals only what a sender can also learn by sending.
 func explainToSender(r *request, name string) (wire.Message, error) {
-	g, mb, err := r.byName(name, wire.ActionSend, wire.ActionStat)
+	g, mb, err := r.mailboxByName(name, wire.ActionSend, wire.ActionStat)
 	if err != nil {
 		return nil, err
 	}
-	all, err := g.explain(mb)
+	all, err := g.explainMailbox(mb)
 	if r.server.mayStore(g) != nil {
 		all.Troubles |= wire.TroubleFull
 	}
 	return &wire.MailboxCondition{Name: mb.Name, Troubles: all.Troubles & wire.SendTroubles}, err
 }
 
-func (g *mailGroup) explain(mb *storage.Mailbox) (wire.MailboxCondition, error) {
+func (g *mailGroup) explainMailbox(mb *storage.Mailbox) (wire.MailboxCondition, error) {
 	rows, closer, err := g.Messages()
 	if err != nil {
 		return wire.MailboxCondition{}, err
@@ -364,7 +364,7 @@ func (g *mailGroup) explain(mb *storage.Mailbox) (wire.MailboxCondition, error) 
 	if err != nil {
 		return wire.MailboxCondition{}, err
 	}
-	c, err := g.condition(rows, mb, &state, g.NowMillis(), newNameCheck(g.server))
+	c, err := g.assessMailbox(rows, mb, &state, g.NowMillis(), newNameCheck(g.server))
 	if err == nil {
 		c.SetLastAck(g.lastAcks.find(mb, g.NowMillis()))
 		err = g.addBlockers(&c, rows, mb, &state)
@@ -377,7 +377,7 @@ const surveyPart = 8 << 10
 
 // handleMailboxSurvey requires stat on all mailboxes, so that no other caller can make a node scan all of them.
 func handleMailboxSurvey(r *request, m *wire.MailboxSurvey) (wire.Message, error) {
-	if err := r.mayAll(wire.ActionStat, ">"); err != nil {
+	if err := r.mayOnPattern(wire.ActionStat, ">"); err != nil {
 		return nil, err
 	}
 	g, err := r.server.mailGroup(m.Group)
@@ -387,13 +387,13 @@ func handleMailboxSurvey(r *request, m *wire.MailboxSurvey) (wire.Message, error
 	if err != nil {
 		return nil, err
 	}
-	return r.job(r.account.listings, func() (wire.Message, error) {
-		defer r.batchPace().rest()
-		return g.survey(m)
+	return r.runJob(r.account.listings, func() (wire.Message, error) {
+		defer r.batchPace().chargeAndPause()
+		return g.surveyMailboxes(m)
 	})
 }
 
-func (g *mailGroup) survey(m *wire.MailboxSurvey) (*wire.MailboxSurveyReply, error) {
+func (g *mailGroup) surveyMailboxes(m *wire.MailboxSurvey) (*wire.MailboxSurveyReply, error) {
 	rows, closer, err := g.Messages()
 	if err != nil {
 		return nil, err
@@ -405,7 +405,7 @@ func (g *mailGroup) survey(m *wire.MailboxSurvey) (*wire.MailboxSurveyReply, err
 		if !strings.HasPrefix(mb.Name, m.Prefix) || mb.Name <= m.After || m.Troubles == 0 && s.OnlyRetained() {
 			return nil
 		}
-		c, err := g.surveyed(rows, mb, s, now, names)
+		c, err := g.assessForSurvey(rows, mb, s, now, names)
 		if err != nil || m.Troubles != 0 && c.Troubles&m.Troubles == 0 {
 			return err
 		}

@@ -17,29 +17,30 @@ func handleDeadList(r *request, m *wire.DeadList) (wire.Message, error) {
 	reply := &wire.DeadListReply{}
 	now, numbers := r.server.confirmedMillis(m.Name), r.server.numbers
 	err := r.readMessages(m.Name, func(rows storage.Reader, mb *storage.Mailbox) error {
-		found, err := rows.Dead(mb.Number, numbers.after(m.After), int(m.Limit)+1)
+		found, err := rows.Dead(mb.Number, numbers.toStored(m.After), int(m.Limit)+1)
 		if len(found) > int(m.Limit) {
 			found = found[:m.Limit]
-			reply.Next = numbers.out(found[len(found)-1].Seq)
+			reply.Next = numbers.toClient(found[len(found)-1].Seq)
 		}
 		var ids idReader
 		for i := range found {
 			d := &found[i]
-			if ids.spent() {
-				reply.Next = numbers.out(found[i-1].Seq)
+			if ids.isExhausted() {
+				reply.Next = numbers.toClient(found[i-1].Seq)
 				break
 			}
 			if int64(d.NotAfterMinutes)*60_000 <= now {
 				continue // it is removed within minutes
 			}
 			item := wire.DeadItem{
-				Seq: numbers.out(d.Seq), Reason: wire.DeadReason(d.Reason), Attempts: d.Attempts, Failures: d.Failures,
+				Seq: numbers.toClient(d.Seq), Reason: wire.DeadReason(d.Reason),
+				Attempts: d.Attempts, Failures: d.Failures,
 				StoredMillis: d.StoredMillis, NotAfterMinutes: d.NotAfterMinutes, Bytes: d.Length,
 			}
 			if d.LastFailed != 0 {
 				item.SetFailed(d.FirstFailed, d.LastFailed)
 			}
-			if id, ok := ids.read(r.server.groupOf(m.Name), d.Address); ok {
+			if id, ok := ids.readID(r.server.groupOf(m.Name), d.Address); ok {
 				item.SetID(id)
 			}
 			reply.Items = append(reply.Items, item)
@@ -51,35 +52,38 @@ func handleDeadList(r *request, m *wire.DeadList) (wire.Message, error) {
 
 // handleDeadMove requeues or deletes dead letters.
 func handleDeadMove(r *request, m *wire.DeadMove) (wire.Message, error) {
-	c, ranges, err := messageChange(r, m.Mailbox, wire.ActionManage, machine.LevelDeadLetters, m.Seqs)
+	c, ranges, err := prepareMessageChange(r, m.Mailbox, wire.ActionManage, machine.LevelDeadLetters, m.Seqs)
 	if err != nil {
 		return nil, err
 	}
 	if !m.Remove { // requeuing reads up to 1,024 bodies
 		if !r.isOwningService(c.mailbox) { // For the owner, a requeue is a part of receiving.
-			c.act = r.mailboxAct(audit.DeadRequeue, c.mailbox, m.Seqs)
+			c.act = r.newMailboxEvent(audit.DeadRequeue, c.mailbox, m.Seqs)
 			c.act.Routine = true // It destroys nothing, so no number of requeues is refused.
 		}
-		return r.job(r.account.messageLists, func() (wire.Message, error) { return requeue(r, c, ranges) })
+		return r.runJob(r.account.messageLists, func() (wire.Message, error) { return requeue(r, c, ranges) })
 	}
 	command := machine.Move{Principal: r.principal, Mailbox: c.mailbox.ID, To: machine.MoveRemoved, Ranges: ranges}
-	c.command, c.act = command.Append, r.mailboxAct(audit.DeadDiscard, c.mailbox, m.Seqs)
-	return r.propose(c)
+	c.command, c.act = command.Append, r.newMailboxEvent(audit.DeadDiscard, c.mailbox, m.Seqs)
+	return r.proposeChange(c)
 }
 
-// messageChange checks a request that names parked messages by sequence number. It returns a change without a command,
-// and the numbers as they are stored.
-func messageChange(r *request, ref wire.MailboxRef, needs wire.Actions, level uint8, seqs []wire.SeqRange,
+// prepareMessageChange checks a request that names parked messages by sequence number. It returns a change without a
+// command, and the numbers as they are stored.
+func prepareMessageChange(r *request, ref wire.MailboxRef, needs wire.Actions, level uint8, seqs []wire.SeqRange,
 ) (change, []machine.SeqRange, error) {
-	g, mb, err := r.byID(ref, needs)
+	g, mb, err := r.mailboxByID(ref, needs)
 	if err != nil {
 		return change{}, nil, err
 	}
-	c := change{group: g, mailbox: mb, needs: needs, after: g.wake, reply: func(o *machine.Outcome) wire.Message {
-		reply := &wire.LeaseReply{}
-		g.settled(o, reply)
-		return reply
-	}}
+	c := change{
+		group: g, mailbox: mb, needs: needs, after: g.wakeReceivers,
+		reply: func(o *machine.Outcome) wire.Message {
+			reply := &wire.LeaseReply{}
+			g.recordSettlement(o, reply)
+			return reply
+		},
+	}
 	return c, r.server.numbers.appendRanges(nil, seqs), needsLevel(g, level)
 }
 
@@ -87,7 +91,7 @@ func messageChange(r *request, ref wire.MailboxRef, needs wire.Actions, level ui
 // the messages whose TTL is shorter than it was.
 func requeue(r *request, c change, ranges []machine.SeqRange) (wire.Message, error) {
 	g, id := c.group, c.mailbox.ID
-	messages, err := g.deadExpiries(c.mailbox, ranges)
+	messages, err := g.readDeadExpiries(c.mailbox, ranges)
 	if err != nil {
 		return nil, err
 	}
@@ -116,18 +120,18 @@ func requeue(r *request, c change, ranges []machine.SeqRange) (wire.Message, err
 		}
 		reply := &wire.LeaseReply{}
 		reply.SetRequeued(expired, shortened)
-		g.settled(o, reply)
+		g.recordSettlement(o, reply)
 		return reply
 	}
-	return r.propose(c)
+	return r.proposeChange(c)
 }
 
 // deadExpiry contains two times of a dead letter, in Unix minutes: the expiry time in its clear header, and the end of
 // its dead-keep period. Both are 0 for a sequence number without a dead letter.
 type deadExpiry struct{ sealed, kept uint32 }
 
-// deadExpiries returns the times for each number in ranges.
-func (g *mailGroup) deadExpiries(mb *storage.Mailbox, ranges []machine.SeqRange) (all []deadExpiry, err error) {
+// readDeadExpiries returns the times for each number in ranges.
+func (g *mailGroup) readDeadExpiries(mb *storage.Mailbox, ranges []machine.SeqRange) (all []deadExpiry, err error) {
 	rows, closer, err := g.Messages()
 	if err != nil {
 		return nil, err
@@ -177,20 +181,20 @@ func handleScheduledList(r *request, m *wire.ScheduledList) (wire.Message, error
 	reply := &wire.ScheduledListReply{}
 	err := r.readMessages(m.Name, func(rows storage.Reader, mb *storage.Mailbox) error {
 		after := storage.Scheduled{DueMillis: m.After.DueMillis}
-		after.Seq = r.server.numbers.after(m.After.Seq)
+		after.Seq = r.server.numbers.toStored(m.After.Seq)
 		found, err := rows.Scheduled(mb.Number, after, int(m.Limit)+1)
 		more := len(found) > int(m.Limit)
 		var ids idReader
 		for _, s := range found[:min(len(found), int(m.Limit))] {
-			if ids.spent() {
+			if ids.isExhausted() {
 				more = true
 				break
 			}
 			item := wire.ScheduledItem{
-				Place:        wire.ScheduledPlace{DueMillis: s.DueMillis, Seq: r.server.numbers.out(s.Seq)},
+				Place:        wire.ScheduledPlace{DueMillis: s.DueMillis, Seq: r.server.numbers.toClient(s.Seq)},
 				StoredMillis: s.StoredMillis, NotAfterMinutes: s.NotAfterMinutes, Bytes: s.Length,
 			}
-			if id, ok := ids.read(r.server.groupOf(m.Name), s.Address); ok {
+			if id, ok := ids.readID(r.server.groupOf(m.Name), s.Address); ok {
 				item.SetID(id)
 			}
 			reply.Items = append(reply.Items, item)
@@ -212,25 +216,25 @@ func handleScheduledCancel(r *request, m *wire.ScheduledCancel) (wire.Message, e
 	if len(m.IDs) > 0 {
 		needs |= wire.ActionSend
 	}
-	c, ranges, err := messageChange(r, m.Mailbox, needs, machine.LevelDelays, m.Seqs)
+	c, ranges, err := prepareMessageChange(r, m.Mailbox, needs, machine.LevelDelays, m.Seqs)
 	if err != nil {
 		return nil, err
 	}
 	c.command = (&machine.Cancel{Principal: r.principal, Mailbox: c.mailbox.ID, Ranges: ranges, IDs: m.IDs}).Append
 	if len(m.Seqs) > 0 { // by id, a sender can cancel only its own messages, which is not audited
-		c.act = r.mailboxAct(audit.ScheduledCancel, c.mailbox, m.Seqs)
+		c.act = r.newMailboxEvent(audit.ScheduledCancel, c.mailbox, m.Seqs)
 	}
-	return r.propose(c)
+	return r.proposeChange(c)
 }
 
 // handleUploadShow tells a sender which pieces it need not send again.
 func handleUploadShow(r *request, m *wire.UploadShow) (wire.Message, error) {
-	g, err := r.leading(m.Mailbox.Slot)
+	g, err := r.requireLeader(m.Mailbox.Slot)
 	if err != nil {
 		return nil, err
 	}
 	r.pace = r.listingPace()
-	mb, err := r.mailbox(g, m.Mailbox.ID, wire.ActionSend)
+	mb, err := r.authorizeMailbox(g, m.Mailbox.ID, wire.ActionSend)
 	if err != nil {
 		return nil, err
 	}
@@ -247,7 +251,7 @@ func handleUploadShow(r *request, m *wire.UploadShow) (wire.Message, error) {
 		return &wire.UploadInfo{}, nil
 	}
 	reply, name := &wire.UploadInfo{}, machine.UploadName(r.principal, m.Upload)
-	return reply, r.snapshot(g, func(rows storage.Reader) (err error) {
+	return reply, r.withSnapshot(g, func(rows storage.Reader) (err error) {
 		reply.IDs, err = rows.Uploaded(mb.Number, name, confirmedNow(g), m.From, wire.PageItems)
 		return err
 	})
@@ -260,7 +264,7 @@ func handleUploadList(r *request, m *wire.UploadList) (wire.Message, error) {
 	now := r.server.confirmedMillis(m.Name)
 	err := r.readMessages(m.Name, func(rows storage.Reader, mb *storage.Mailbox) error {
 		return eachUpload(rows, mb.Number, now, func(a *storage.Parked) {
-			if seq := r.server.numbers.out(a.Link.First); seq > m.After {
+			if seq := r.server.numbers.toClient(a.Link.First); seq > m.After {
 				items = append(items, wire.UploadItem{
 					Seq: seq, Pieces: a.Link.Pieces, Bytes: a.Link.Bytes, StoredMillis: a.Address.StoredMillis,
 					NotAfterMinutes: a.Address.NotAfterMinutes,
@@ -297,13 +301,13 @@ func eachUpload(rows storage.Reader, mailbox uint64, nowMillis int64, visit func
 
 // handleUploadDiscard deletes unfinished uploads.
 func handleUploadDiscard(r *request, m *wire.UploadDiscard) (wire.Message, error) {
-	c, ranges, err := messageChange(r, m.Mailbox, wire.ActionManage, machine.LevelUploads, m.Seqs)
+	c, ranges, err := prepareMessageChange(r, m.Mailbox, wire.ActionManage, machine.LevelUploads, m.Seqs)
 	if err != nil {
 		return nil, err
 	}
 	command := machine.UploadDiscard{Principal: r.principal, Mailbox: c.mailbox.ID, Ranges: ranges}
-	c.command, c.act = command.Append, r.mailboxAct(audit.UploadDiscard, c.mailbox, m.Seqs)
-	return r.propose(c)
+	c.command, c.act = command.Append, r.newMailboxEvent(audit.UploadDiscard, c.mailbox, m.Seqs)
+	return r.proposeChange(c)
 }
 
 // handlePieceGet returns a piece to the receiver that has leased its large message.
@@ -311,20 +315,20 @@ func handlePieceGet(r *request, m *wire.PieceGet) (wire.Message, error) {
 	if m.Unleased() {
 		return readUnleasedPiece(r, m)
 	}
-	g, err := r.leading(m.Mailbox.Slot)
+	g, err := r.requireLeader(m.Mailbox.Slot)
 	if err != nil {
 		return nil, err
 	}
-	r.server.traffic.note()
+	r.server.traffic.markActive()
 	reply, err := readPiece(r, g, m)
 	if err == nil { // the permission may have been removed during the read
-		_, err = r.mailbox(g, m.Mailbox.ID, wire.ActionReceive)
+		_, err = r.authorizeMailbox(g, m.Mailbox.ID, wire.ActionReceive)
 	}
 	return reply, err
 }
 
 func readPiece(r *request, g *mailGroup, m *wire.PieceGet) (*wire.PeekReply, error) {
-	mb, err := r.mailbox(g, m.Mailbox.ID, wire.ActionReceive)
+	mb, err := r.authorizeMailbox(g, m.Mailbox.ID, wire.ActionReceive)
 	if err != nil {
 		return nil, err
 	}
@@ -345,7 +349,7 @@ func readPiece(r *request, g *mailGroup, m *wire.PieceGet) (*wire.PeekReply, err
 
 func readPieceIn(r *request, g *mailGroup, rows storage.Reader, mb *storage.Mailbox, m *wire.PieceGet,
 ) (*wire.PeekReply, error) {
-	a, err := rows.Parked(mb.Number, r.server.numbers.after(m.Seq))
+	a, err := rows.Parked(mb.Number, r.server.numbers.toStored(m.Seq))
 	if errors.Is(err, storage.ErrNotFound) || err == nil && !holdsLease(r, g, &a, m.Lease) {
 		return nil, refusal(wire.CodeLeaseLost, "the large message is not held under this lease")
 	}
@@ -358,7 +362,7 @@ func readPieceIn(r *request, g *mailGroup, rows storage.Reader, mb *storage.Mail
 	if err != nil {
 		return nil, err
 	}
-	return g.peeked(mb, []storage.Peeked{{Message: storage.Message{Seq: a.Seq, Address: a.Address}}})
+	return g.buildPeekReply(mb, []storage.Peeked{{Message: storage.Message{Seq: a.Seq, Address: a.Address}}})
 }
 
 // holdsLease reports whether the caller has leased a message under a lease that has not expired.

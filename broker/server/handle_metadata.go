@@ -16,8 +16,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// detailsMost limits the records of one kind that a reply describes, except for mailboxes, which fill a page.
-const detailsMost = 100
+// maxDetails limits the records of one kind that a reply describes, except for mailboxes, which fill a page.
+const maxDetails = 100
 
 // deletedListed is how long a deleted mailbox is listed. By then, daily backups have dropped its secret.
 const deletedListed = 8 * 24 * time.Hour
@@ -29,17 +29,17 @@ func handleMetadataGet(r *request, m *wire.MetadataGet) (wire.Message, error) {
 		return nil, err
 	}
 	r.group = g
-	err = cmp.Or(g.MustLead(), r.mayInspectOrIs(m.Principal), needsLevel(g, machine.LevelForget),
-		checkBlocked(m.Principal))
+	err = cmp.Or(g.MustLead(), r.mayInspectOrIsSelf(m.Principal), needsLevel(g, machine.LevelForget),
+		checkPrincipalName(m.Principal))
 	if err != nil {
 		return nil, err
 	}
-	return r.listing([]Group{g}, func(step func() error) (wire.Message, error) {
+	return r.runListing([]Group{g}, func(step func() error) (wire.Message, error) {
 		s := &metadataSearch{server: r.server, MetadataGet: m, step: step}
 		if mail, ok := g.(*mailGroup); ok {
-			return &s.reply, s.inMail(mail)
+			return &s.reply, s.searchMailGroup(mail)
 		}
-		return &s.reply, s.inControl()
+		return &s.reply, s.searchControlGroup()
 	})
 }
 
@@ -51,7 +51,7 @@ type metadataSearch struct {
 	reply  wire.MetadataReply
 }
 
-func (s *metadataSearch) item(kind string) *wire.MetadataItem {
+func (s *metadataSearch) itemOfKind(kind string) *wire.MetadataItem {
 	i := slices.IndexFunc(s.reply.Items, func(it wire.MetadataItem) bool { return it.Kind == kind })
 	if i < 0 {
 		i, s.reply.Items = len(s.reply.Items), append(s.reply.Items, wire.MetadataItem{Kind: kind})
@@ -59,9 +59,10 @@ func (s *metadataSearch) item(kind string) *wire.MetadataItem {
 	return &s.reply.Items[i]
 }
 
-// add adds a record. Its time may be 0. If there are many records, the reply describes those that were added last.
-func (s *metadataSearch) add(kind string, millis int64, format string, args ...any) {
-	it, most := s.item(kind), detailsMost
+// addRecord adds a record. Its time may be 0. If there are many records, the reply describes those that were added
+// last.
+func (s *metadataSearch) addRecord(kind string, millis int64, format string, args ...any) {
+	it, most := s.itemOfKind(kind), maxDetails
 	if it.Count++; millis != 0 {
 		it.FirstMillis, it.LastMillis = min(cmp.Or(it.FirstMillis, millis), millis), max(it.LastMillis, millis)
 	}
@@ -71,133 +72,136 @@ func (s *metadataSearch) add(kind string, millis int64, format string, args ...a
 	it.Details = append(it.Details[max(len(it.Details)+1-most, 0):], printable(fmt.Sprintf(format, args...)))
 }
 
-func (s *metadataSearch) count(kind string, n uint64) {
+func (s *metadataSearch) addCount(kind string, n uint64) {
 	if n > 0 {
-		s.item(kind).Count += n
+		s.itemOfKind(kind).Count += n
 	}
 }
 
-func (s *metadataSearch) inMail(g *mailGroup) error {
+func (s *metadataSearch) searchMailGroup(g *mailGroup) error {
 	rows, closer, err := g.Messages()
 	if err != nil {
 		return err
 	}
 	defer closer.Close()
-	if err := s.mailboxes(rows); err != nil || s.Brief {
+	if err := s.addMailboxes(rows); err != nil || s.Brief {
 		return err
 	}
 	found, err := rows.Mentions(s.Principal, s.step)
-	s.count(metadata.Sessions, found.Sessions)
-	s.count(metadata.MessageIDs, found.MessageIDs)
-	s.count(metadata.Leases, found.Leases)
-	s.count(metadata.Other, found.Other)
+	s.addCount(metadata.Sessions, found.Sessions)
+	s.addCount(metadata.MessageIDs, found.MessageIDs)
+	s.addCount(metadata.Leases, found.Leases)
+	s.addCount(metadata.Other, found.Other)
 	head, unread := rows.AuditHead()
-	return cmp.Or(err, unread, s.events(metadata.AccessRecords, rows, head))
+	return cmp.Or(err, unread, s.addAuditEvents(metadata.AccessRecords, rows, head))
 }
 
-func (s *metadataSearch) mailboxes(rows storage.Reader) (err error) {
+func (s *metadataSearch) addMailboxes(rows storage.Reader) (err error) {
 	owned, err := rows.Names(storage.OwnedBy(s.Principal))
 	if err != nil {
 		return err
 	}
 	defer func() { err = cmp.Or(err, owned.Close()) }()
 	for name := owned.Seek(""); name != "" && err == nil; name = owned.Next() {
-		s.add(metadata.Mailboxes, 0, "%s", name)
+		s.addRecord(metadata.Mailboxes, 0, "%s", name)
 		err = s.step()
 	}
 	return err
 }
 
-// events adds the events of a chain that the principal has caused, or that are about it.
-func (s *metadataSearch) events(kind string, rows storage.Reader, head storage.AuditHead) error {
+// addAuditEvents adds the events of a chain that the principal has caused, or that are about it.
+func (s *metadataSearch) addAuditEvents(kind string, rows storage.Reader, head storage.AuditHead) error {
 	return rows.AuditEvents(head.Dropped+1, head.Last, func(event []byte) error {
 		e, err := audit.Parse(event)
 		if err == nil && (e.Principal == s.Principal || e.Subject == s.Principal) {
-			words := []string{moment(e.TimeMillis), e.Principal, e.Kind, e.Subject, e.Detail}
-			s.add(kind, e.TimeMillis, "%s", strings.Join(strings.Fields(strings.Join(words, " ")), " "))
+			words := []string{formatUnixMillis(e.TimeMillis), e.Principal, e.Kind, e.Subject, e.Detail}
+			s.addRecord(kind, e.TimeMillis, "%s", strings.Join(strings.Fields(strings.Join(words, " ")), " "))
 			if e.Kind == audit.MailboxDelete && s.server.node.NowMillis()-e.TimeMillis < deletedListed.Milliseconds() {
-				s.add(metadata.DeletedMailboxes, e.TimeMillis, "deleted at %s, %s", moment(e.TimeMillis), e.Detail)
+				s.addRecord(metadata.DeletedMailboxes, e.TimeMillis, "deleted at %s, %s",
+					formatUnixMillis(e.TimeMillis), e.Detail)
 			}
 		}
 		return cmp.Or(err, s.step())
 	})
 }
 
-func (s *metadataSearch) inControl() error {
+func (s *metadataSearch) searchControlGroup() error {
 	control := s.server.control
-	s.permissions(control.Grants())
+	s.addPermissions(control.Grants())
 	for _, c := range s.server.certificatesOf(s.Principal) {
-		s.add(metadata.Certificates, c.issuedMillis, "issued at %s, valid until %s", moment(c.issuedMillis),
-			moment(c.UntilMillis))
+		s.addRecord(metadata.Certificates, c.issuedMillis, "issued at %s, valid until %s",
+			formatUnixMillis(c.issuedMillis),
+			formatUnixMillis(c.UntilMillis))
 	}
-	err := cmp.Or(s.statements(metadata.Statements, s.Principal),
-		s.statements(metadata.PastStatements, erasedShelf(s.Principal)), s.withdrawals(control.Rows()),
-		s.accounts(control.Rows()))
+	err := cmp.Or(s.addStatements(metadata.Statements, s.Principal),
+		s.addStatements(metadata.PastStatements, erasedShelf(s.Principal)), s.addWithdrawals(control.Rows()),
+		s.addAccounts(control.Rows()))
 	if err != nil || s.Brief {
 		return err
 	}
 	allowances, err := control.Rows().AuditAccounts()
 	if _, ok := allowances[s.Principal]; ok {
-		s.count(metadata.Allowance, 1)
+		s.addCount(metadata.Allowance, 1)
 	}
 	head := control.Audit().AuditHead
-	return cmp.Or(err, s.ledger(control.Rows()), s.events(metadata.AuditEvents, control.Rows(), head))
+	return cmp.Or(err, s.addLedgerEntries(control.Rows()), s.addAuditEvents(metadata.AuditEvents, control.Rows(), head))
 }
 
-func (s *metadataSearch) permissions(grants *machine.Grants) {
+func (s *metadataSearch) addPermissions(grants *machine.Grants) {
 	for g := range grants.List("", [8]byte{}) {
 		if g.Subject == s.Principal {
-			s.add(metadata.Grants, 0, "%x: %s on %s", g.ID, wire.Actions(g.Actions), g.Resource)
+			s.addRecord(metadata.Grants, 0, "%x: %s on %s", g.ID, wire.Actions(g.Actions), g.Resource)
 		} else if g.Grantor == s.Principal {
-			s.add(metadata.Changes, 0, "grant %x", g.ID)
+			s.addRecord(metadata.Changes, 0, "grant %x", g.ID)
 		}
 	}
 	for b := range grants.Blocks() {
 		if b.Subject == s.Principal {
-			s.add(metadata.Block, b.CreatedMillis, "by %s, of certificates before %s", b.Blocker,
-				moment(b.BeforeMillis))
+			s.addRecord(metadata.Block, b.CreatedMillis, "by %s, of certificates before %s", b.Blocker,
+				formatUnixMillis(b.BeforeMillis))
 		} else if b.Blocker == s.Principal {
-			s.add(metadata.Changes, b.CreatedMillis, "block of %s", b.Subject)
+			s.addRecord(metadata.Changes, b.CreatedMillis, "block of %s", b.Subject)
 		}
 	}
 	for _, v := range grants.Revoked()[s.Principal] {
-		s.add(metadata.RevokedKeys, v.TimeMillis, "%s key %x", v.Kind, v.Key)
+		s.addRecord(metadata.RevokedKeys, v.TimeMillis, "%s key %x", v.Kind, v.Key)
 	}
 	for _, rule := range grants.Addresses().Sorted() {
 		if rule.Subject == s.Principal {
-			s.add(metadata.AddressRule, rule.ChangedMillis, "%s", strings.Join(rangeTexts(rule.Ranges), ", "))
+			s.addRecord(metadata.AddressRule, rule.ChangedMillis, "%s", strings.Join(rangeTexts(rule.Ranges), ", "))
 		} else if rule.Changer == s.Principal {
-			s.add(metadata.Changes, rule.ChangedMillis, "address rule of %s", rule.Subject)
+			s.addRecord(metadata.Changes, rule.ChangedMillis, "address rule of %s", rule.Subject)
 		}
 	}
 	if quota := grants.Quotas()[s.Principal]; quota > 0 {
-		s.add(metadata.Quota, 0, "%d bytes", quota)
+		s.addRecord(metadata.Quota, 0, "%d bytes", quota)
 	}
 }
 
-func (s *metadataSearch) statements(kind, shelf string) error {
-	all, err := s.server.statementsAbout(shelf)
+func (s *metadataSearch) addStatements(kind, shelf string) error {
+	all, err := s.server.readStatementsAbout(shelf)
 	for _, signed := range all {
 		what := fmt.Sprintf("identity key %x", signed.Key)
 		if signed.Kind == org.Title {
 			what = "title for " + signed.Resource
 		}
-		s.add(kind, signed.Issued.UnixMilli(), "%s, valid until %s", what, moment(signed.CoversUntil().UnixMilli()))
+		s.addRecord(kind, signed.Issued.UnixMilli(), "%s, valid until %s", what,
+			formatUnixMillis(signed.CoversUntil().UnixMilli()))
 	}
 	return err
 }
 
-func (s *metadataSearch) withdrawals(rows storage.Reader) error {
+func (s *metadataSearch) addWithdrawals(rows storage.Reader) error {
 	all, err := rows.Withdrawals(s.Principal, "")
-	s.count(metadata.Withdrawals, uint64(len(all)))
+	s.addCount(metadata.Withdrawals, uint64(len(all)))
 	return err
 }
 
-func (s *metadataSearch) accounts(rows storage.Reader) error {
+func (s *metadataSearch) addAccounts(rows storage.Reader) error {
 	issuers, err := rows.Issuers()
 	for _, i := range issuers {
 		if i.Principal == s.Principal {
-			s.add(metadata.Issuer, 0, "%s", i.URL)
+			s.addRecord(metadata.Issuer, 0, "%s", i.URL)
 		}
 	}
 	if err != nil || machine.IsService(s.Principal) {
@@ -205,13 +209,14 @@ func (s *metadataSearch) accounts(rows storage.Reader) error {
 	}
 	return rows.People("", func(p *storage.Person) error {
 		if machine.PersonPrefix+p.Name == s.Principal {
-			s.add(metadata.Account, p.CreatedMillis, "%s, created by %s; %d bytes of sealed credentials and sign-ins",
+			s.addRecord(metadata.Account, p.CreatedMillis,
+				"%s, created by %s; %d bytes of sealed credentials and sign-ins",
 				machine.Role(p.Role), p.Creator, len(p.Sealed))
-			s.item(metadata.Account).LastMillis = max(p.CreatedMillis, p.SignedInMillis)
+			s.itemOfKind(metadata.Account).LastMillis = max(p.CreatedMillis, p.SignedInMillis)
 		} else if p.Creator == s.Principal {
-			s.add(metadata.Changes, p.CreatedMillis, "account of %s", p.Name)
+			s.addRecord(metadata.Changes, p.CreatedMillis, "account of %s", p.Name)
 		} else if p.Inviter == s.Principal {
-			s.add(metadata.Changes, p.InvitedUntilMillis-machine.InvitationMillis, "invitation of %s", p.Name)
+			s.addRecord(metadata.Changes, p.InvitedUntilMillis-machine.InvitationMillis, "invitation of %s", p.Name)
 		}
 		return s.step()
 	})
@@ -224,14 +229,15 @@ var ledgerTexts = map[storage.LedgerKind]string{
 	storage.LedgerRevocation: "revocation of a key",
 }
 
-func (s *metadataSearch) ledger(rows storage.Reader) error {
+func (s *metadataSearch) addLedgerEntries(rows storage.Reader) error {
 	return rows.Ledger(1, func(e *storage.LedgerEntry) error {
 		subject := e.Subject
 		if e.Kind == storage.LedgerPerson {
 			subject = machine.PersonPrefix + subject
 		}
 		if e.Principal == s.Principal || subject == s.Principal {
-			s.add(metadata.Ledger, e.TimeMillis, "%s %s by %s", moment(e.TimeMillis), ledgerTexts[e.Kind], e.Principal)
+			s.addRecord(metadata.Ledger, e.TimeMillis, "%s %s by %s", formatUnixMillis(e.TimeMillis),
+				ledgerTexts[e.Kind], e.Principal)
 		}
 		return s.step()
 	})
@@ -239,10 +245,10 @@ func (s *metadataSearch) ledger(rows storage.Reader) error {
 
 // certificatesOf returns all stored certificates of a principal by the hash of their key, even expired ones.
 func (s *Server) certificatesOf(principal string) map[[16]byte]knownCertificate {
-	all, name := map[[16]byte]knownCertificate{}, withoutPrefix(principal)
+	all, name := map[[16]byte]knownCertificate{}, trimRolePrefix(principal)
 	for key, row := range s.control.Renewals() {
 		if strings.Contains(string(row.DER), name) { // Parsing costs far more.
-			if c, ok := parseKnown(row.DER); ok && c.principal == principal {
+			if c, ok := parseKnownCertificate(row.DER); ok && c.principal == principal {
 				all[key] = c
 			}
 		}
@@ -258,18 +264,18 @@ func handleMetadataErase(r *request, m *wire.MetadataErase) (wire.Message, error
 	if !r.isOperator() {
 		return nil, notOperator("only an operator can erase metadata")
 	}
-	if err := checkBlocked(m.Principal); err != nil {
+	if err := checkPrincipalName(m.Principal); err != nil {
 		return nil, err
 	}
 	command := machine.Forget{Principal: r.principal, Subject: m.Principal}
 	for key := range r.server.certificatesOf(m.Principal) {
 		command.Certificates = append(command.Certificates, key)
 	}
-	return r.job(r.account.listings, func() (wire.Message, error) {
+	return r.runJob(r.account.listings, func() (wire.Message, error) {
 		if err := r.catchUp([]Group{r.server.control}); err != nil {
 			return nil, err
 		}
-		if err := r.server.keepPastStatements(command.Subject); err != nil {
+		if err := r.server.archiveStatements(command.Subject); err != nil {
 			return nil, err
 		}
 		done := make(awaited, 1)

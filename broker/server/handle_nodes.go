@@ -37,10 +37,10 @@ var stateNames = map[storage.NodeState]string{
 }
 
 func handleNodeList(r *request, _ *wire.NodeList) (wire.Message, error) {
-	if err := r.mayAll(wire.ActionStat, ">"); err != nil {
+	if err := r.mayOnPattern(wire.ActionStat, ">"); err != nil {
 		return nil, err
 	}
-	return r.background(func() (wire.Message, error) {
+	return r.respondInBackground(func() (wire.Message, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), layoutTimeout)
 		defer cancel()
 		reply := listNodes(r.server.o.Layouts.Show(ctx))
@@ -86,7 +86,7 @@ func handleNodeChange(r *request, m *wire.NodeChange) (wire.Message, error) {
 	if err := pki.CheckID(m.Node); err != nil {
 		return nil, refusal(wire.CodeBadRequest, "the node's name %v", err)
 	}
-	act := r.act(audit.NodeRemove, "node/"+m.Node, "")
+	act := r.newAuditEvent(audit.NodeRemove, "node/"+m.Node, "")
 	switch m.Action {
 	case wire.NodeAdd:
 		if !isHostPort(m.Address) || !isHostPort(m.Peer) {
@@ -95,7 +95,7 @@ func handleNodeChange(r *request, m *wire.NodeChange) (wire.Message, error) {
 		if err := checkZone(m.Zone); err != nil {
 			return nil, err
 		}
-		act = r.act(audit.NodeAdd, "node/"+m.Node, "%s", layout.Describe(m.Address, m.Peer, m.Zone))
+		act = r.newAuditEvent(audit.NodeAdd, "node/"+m.Node, "%s", layout.Describe(m.Address, m.Peer, m.Zone))
 	case wire.NodeRemove:
 	case wire.NodeForce:
 		act.Act.Detail = "forced"
@@ -165,7 +165,7 @@ func handleClusterSet(r *request, m *wire.ClusterSet) (wire.Message, error) {
 	if setsZone {
 		details = append(details, "leader-zone="+cmp.Or(zone, "off"))
 	}
-	act := r.act(audit.ClusterSet, "", "%s", strings.Join(details, " "))
+	act := r.newAuditEvent(audit.ClusterSet, "", "%s", strings.Join(details, " "))
 	return changeLayout(r, act, func(l *storage.Layout, v *layout.View) (_ *storage.Layout, err error) {
 		if m.Copies != 0 {
 			l, err = layout.SetCopies(l, v, int(m.Copies))
@@ -197,11 +197,11 @@ func mayChangeNodes(r *request) error {
 
 // changeLayout audits and applies an edit, unless the edit is refused or changes nothing.
 func changeLayout(r *request, act *machine.Audit, edit node.Edit) (wire.Message, error) {
-	return r.background(func() (wire.Message, error) {
+	return r.respondInBackground(func() (wire.Message, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), layoutTimeout)
 		defer cancel()
 		layouts := r.server.o.Layouts
-		starting, judged := r.server.initializing(), false
+		starting, judged := r.server.checkInitialized(), false
 		changes, err := layouts.Try(ctx, func(l *storage.Layout, v *layout.View) (*storage.Layout, error) {
 			judged = true
 			return edit(l, v)
@@ -210,7 +210,7 @@ func changeLayout(r *request, act *machine.Audit, edit node.Edit) (wire.Message,
 			return nil, starting // A new cluster gets its first layout without an operator.
 		}
 		if changes {
-			err = r.audited(act, func() error {
+			err = r.runAudited(act, func() error {
 				if err := r.mayAdminister(); err != nil {
 					return err
 				}
@@ -221,8 +221,8 @@ func changeLayout(r *request, act *machine.Audit, edit node.Edit) (wire.Message,
 	})
 }
 
-// initializing returns a temporary error while one of this node's groups is still at the first feature level.
-func (s *Server) initializing() error {
+// checkInitialized returns a temporary error while one of this node's groups is still at the first feature level.
+func (s *Server) checkInitialized() error {
 	const raised = 2
 	err := needsLevel(s.control, raised)
 	for _, g := range s.mail {

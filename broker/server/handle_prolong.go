@@ -15,28 +15,28 @@ var prolongFor = 3 * time.Second
 
 // handleMailboxProlong counts or prolongs the messages that expire before the mailbox's TTL has passed.
 func handleMailboxProlong(r *request, m *wire.MailboxProlong) (wire.Message, error) {
-	g, mb, err := r.byID(m.Mailbox, wire.ActionManage)
+	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionManage)
 	if err == nil && !m.CountOnly {
 		err = needsLevel(g, machine.LevelProlong)
 	}
 	if err != nil {
 		return nil, err
 	}
-	p := &prolonging{
-		request: r, mail: g, mailbox: mb, countOnly: m.CountOnly, from: max(r.server.numbers.after(m.From), 1),
+	p := &prolongJob{
+		request: r, mail: g, mailbox: mb, countOnly: m.CountOnly, from: max(r.server.numbers.toStored(m.From), 1),
 		ttlMillis: int64(machine.SettingsOf(mb)[machine.SettingLife]),
 	}
-	return r.job(r.account.messageLists, func() (wire.Message, error) {
+	return r.runJob(r.account.messageLists, func() (wire.Message, error) {
 		if p.countOnly {
 			return &p.reply, p.run()
 		}
-		return &p.reply, r.audited(r.mailboxAct(audit.MailboxProlong, mb, nil), p.run)
+		return &p.reply, r.runAudited(r.newMailboxEvent(audit.MailboxProlong, mb, nil), p.run)
 	})
 }
 
-// prolonging is a prolong request in progress. It begins with the oldest messages, which expire first. It proposes one
+// prolongJob is a prolong request in progress. It begins with the oldest messages, which expire first. It proposes one
 // bounded command after the other, so other commands of the group get their turn in between.
-type prolonging struct {
+type prolongJob struct {
 	*request
 	mail      *mailGroup
 	mailbox   *storage.Mailbox
@@ -49,25 +49,25 @@ type prolonging struct {
 }
 
 // run examines messages until none is left, or the request has run for long enough.
-func (p *prolonging) run() error {
+func (p *prolongJob) run() error {
 	p.stopAt = time.Now().Add(prolongFor)
 	for {
-		err := p.takeStep()
+		err := p.prolongNextBatch()
 		switch {
 		case err != nil && p.reply.Prolonged == 0, p.from == 0:
 			return err
 		case err != nil, p.mustStop():
 			// A failure must not claim that nothing happened. If it persists, the next request reports it.
-			p.reply.Next = p.server.numbers.out(p.from)
+			p.reply.Next = p.server.numbers.toClient(p.from)
 			return nil
 		}
 	}
 }
 
-func (p *prolonging) mustStop() bool { return !time.Now().Before(p.stopAt) || p.ctx.Err() != nil }
+func (p *prolongJob) mustStop() bool { return !time.Now().Before(p.stopAt) || p.ctx.Err() != nil }
 
-// takeStep examines the messages of one command. After a failure, the position and the counts are unchanged.
-func (p *prolonging) takeStep() error {
+// prolongNextBatch examines the messages of one command. After a failure, the position and the counts are unchanged.
+func (p *prolongJob) prolongNextBatch() error {
 	found, next, err := p.listWaiting()
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func (p *prolonging) takeStep() error {
 }
 
 // listWaiting returns the next waiting messages, and the number at which the search continues, or 0.
-func (p *prolonging) listWaiting() (found []storage.Peeked, next uint64, err error) {
+func (p *prolongJob) listWaiting() (found []storage.Peeked, next uint64, err error) {
 	rows, closer, err := p.mail.Messages()
 	if err != nil {
 		return nil, 0, err
@@ -125,13 +125,13 @@ func (p *prolonging) listWaiting() (found []storage.Peeked, next uint64, err err
 
 // expiresEarly reports whether a message expires before the mailbox's TTL has passed. A sealed expiry time is rounded
 // down and comes from the sender's clock, so it may fall short by some minutes.
-func (p *prolonging) expiresEarly(a *storage.Address) bool {
+func (p *prolongJob) expiresEarly(a *storage.Address) bool {
 	sealedFor := max(p.ttlMillis, timeToLive.Milliseconds()) - (clockSkewMinutes+1)*60_000
 	return int64(a.NotAfterMinutes)*60_000 < a.StoredMillis+min(p.ttlMillis, sealedFor)
 }
 
 // applyCommand proposes a command, and waits until it has been applied.
-func (p *prolonging) applyCommand(c *machine.Prolong) error {
+func (p *prolongJob) applyCommand(c *machine.Prolong) error {
 	done := make(awaited, 1)
 	command := node.NewCommand(c.Append, completion(func(o *machine.Outcome, err error) {
 		if outcomeError(o, err) == nil && len(o.Codes) > 0 {

@@ -18,28 +18,28 @@ var purgeFor = 3 * time.Second
 
 // handleMailboxPurge counts or deletes the messages in some states.
 func handleMailboxPurge(r *request, m *wire.MailboxPurge) (wire.Message, error) {
-	g, mb, err := r.byID(m.Mailbox, wire.ActionManage)
+	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionManage)
 	if err != nil {
 		return nil, err
 	}
 	if err := needsLevel(g, machine.LevelPurge); err != nil {
 		return nil, err
 	}
-	return r.job(r.account.messageLists, func() (wire.Message, error) {
+	return r.runJob(r.account.messageLists, func() (wire.Message, error) {
 		p := &purge{request: r, mail: g, mailbox: mb, idempotent: m.Idempotent()}
-		if err := p.count(m.States); err != nil {
+		if err := p.countSelected(m.States); err != nil {
 			return nil, err
 		}
 		if m.Before == 0 {
 			return &p.reply, nil
 		}
-		if err := p.position(m); err != nil {
+		if err := p.loadCursor(m); err != nil {
 			return nil, err
 		}
-		act := r.mailboxAct(audit.MailboxPurge, mb, nil, "states="+strings.Join(p.names, ","),
+		act := r.newMailboxEvent(audit.MailboxPurge, mb, nil, "states="+strings.Join(p.names, ","),
 			fmt.Sprint("before=", m.Before))
 		act.Act.Count = p.selected
-		if err := r.audited(act, p.run); err != nil {
+		if err := r.runAudited(act, p.run); err != nil {
 			return nil, err
 		}
 		return &p.reply, nil
@@ -69,8 +69,8 @@ type purge struct {
 	queued, parked uint64
 }
 
-// count reads the selection of states, and counts their messages.
-func (p *purge) count(states uint32) error {
+// countSelected reads the selection of states, and counts their messages.
+func (p *purge) countSelected(states uint32) error {
 	rows, closer, err := p.mail.Messages()
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ func (p *purge) count(states uint32) error {
 		return err
 	}
 	s, reply := &p.state, &p.reply
-	reply.Before = p.server.numbers.out(s.Next)
+	reply.Before = p.server.numbers.toClient(s.Next)
 	for _, of := range []struct {
 		state wire.MessageState
 		count uint64
@@ -105,9 +105,9 @@ func (p *purge) count(states uint32) error {
 	return nil
 }
 
-// position reads where the purge ends and how far it has come.
-func (p *purge) position(m *wire.MailboxPurge) error {
-	switch p.before = p.server.numbers.after(m.Before); {
+// loadCursor reads where the purge ends and how far it has come.
+func (p *purge) loadCursor(m *wire.MailboxPurge) error {
+	switch p.before = p.server.numbers.toStored(m.Before); {
 	case p.before == 0:
 		return refusal(wire.CodePreconditionFailed, "the cluster was restored after the messages were counted")
 	case p.before > p.state.Next:
@@ -130,11 +130,11 @@ func (p *purge) run() error {
 		return err
 	}
 	for began := time.Now(); ; {
-		more, err := p.step()
+		more, err := p.deleteNextBatch()
 		switch {
 		case err != nil && p.reply.Removed == 0, err == nil && !more:
 			return err
-		case err != nil && !p.idempotent && p.server.failure(p.mail, err).Code.Outcome() == wire.Unknown:
+		case err != nil && !p.idempotent && p.server.toFailure(p.mail, err).Code.Outcome() == wire.Unknown:
 			return err
 		case err != nil, time.Since(began) >= purgeFor, p.ctx.Err() != nil:
 			// A failure must not claim that nothing happened. If it persists, the next request reports it.
@@ -152,24 +152,24 @@ func (p *purge) forgetDedupIDs() error {
 		return nil
 	}
 	forget := machine.ForgetDedup{Mailbox: p.mailbox.ID, Before: p.before}
-	_, err := p.apply(forget.Append)
+	_, err := p.applyCommand(forget.Append)
 	return err
 }
 
-// step does the next part of the work, and reports whether there may be more.
-func (p *purge) step() (more bool, err error) {
+// deleteNextBatch does the next part of the work, and reports whether there may be more.
+func (p *purge) deleteNextBatch() (more bool, err error) {
 	c := machine.Purge{Principal: p.principal, Mailbox: p.mailbox.ID, States: p.states}
 	switch {
 	case p.queued < p.before:
 		c.Queued = machine.SeqRange{First: p.queued, Count: uint32(min(p.before-p.queued, machine.MaxPurgeQueued))}
-		if _, err = p.apply(c.Append); err == nil {
+		if _, err = p.applyCommand(c.Append); err == nil {
 			p.queued += uint64(c.Queued.Count)
 		}
 		return true, err
 	case p.parked > 0:
 		var rest uint64
 		if c.Parked, rest, err = p.nextParked(); err == nil && len(c.Parked) > 0 {
-			_, err = p.apply(c.Append)
+			_, err = p.applyCommand(c.Append)
 		}
 		if err == nil {
 			p.parked = rest
@@ -177,7 +177,7 @@ func (p *purge) step() (more bool, err error) {
 		return true, err
 	case p.states.Has(storage.SpanRetained):
 		c.RetainedBefore = p.before
-		return p.apply(c.Append)
+		return p.applyCommand(c.Append)
 	}
 	return false, nil
 }
@@ -207,8 +207,8 @@ func (p *purge) nextParked() (seqs []uint64, rest uint64, err error) {
 	return seqs, rest, err
 }
 
-// apply proposes a command, and waits until it has been applied.
-func (p *purge) apply(build func([]byte) []byte) (more bool, err error) {
+// applyCommand proposes a command, and waits until it has been applied.
+func (p *purge) applyCommand(build func([]byte) []byte) (more bool, err error) {
 	done := make(awaited, 1)
 	command := node.NewCommand(build, completion(func(o *machine.Outcome, err error) {
 		if outcomeError(o, err) == nil {
@@ -216,7 +216,7 @@ func (p *purge) apply(build func([]byte) []byte) (more bool, err error) {
 				p.reply.Removed += uint64(run.Count)
 			}
 			more = o.More
-			p.mail.wake(o)
+			p.mail.wakeReceivers(o)
 		}
 		done.Done(o, err)
 	}))

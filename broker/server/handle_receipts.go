@@ -18,8 +18,9 @@ var (
 	errReceiptGroup = refusal(wire.CodeUnavailable, "this node cannot read the receipt mailbox's mail group at present")
 )
 
-// askReceipt returns the rules of a message that is sent to mb with its request for a receipt, if it has one.
-func (c *conn) askReceipt(rules *storage.Rules, h *wire.ClearHeader, mb *storage.Mailbox) (*storage.Rules, error) {
+// addReceiptRequest returns the rules of a message that is sent to mb with its request for a receipt, if it has one.
+func (c *conn) addReceiptRequest(rules *storage.Rules, h *wire.ClearHeader, mb *storage.Mailbox,
+) (*storage.Rules, error) {
 	ref, asks := h.ReceiptTo()
 	if !asks {
 		return rules, nil
@@ -67,7 +68,7 @@ func (r *request) importReceipt(rules *storage.Rules, h *wire.ClearHeader, tried
 		return rules, nil
 	}
 	to, err := r.findReceiptMailbox(ref, tried, func(to *storage.Mailbox) error {
-		if !r.allowed(r.server.control.Grants(), machine.ActionSend, to.Name, to.Owner) {
+		if !r.isAllowed(r.server.control.Grants(), machine.ActionSend, to.Name, to.Owner) {
 			return errReceiptMailbox
 		}
 		return nil
@@ -95,13 +96,13 @@ func checkImportedReceipt(mb *storage.Mailbox, seq uint64, h *wire.ClearHeader, 
 
 // handleReceiptResolve returns the receipt mailbox of a message to the principal that has leased the message.
 func handleReceiptResolve(r *request, m *wire.ReceiptResolve) (wire.Message, error) {
-	g, mb, err := r.byID(m.Mailbox, wire.ActionAck)
+	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionAck)
 	if err != nil {
 		return nil, err
 	}
 	var target storage.ReceiptTarget
-	err = r.snapshot(g, func(rows storage.Reader) error {
-		seq := r.server.numbers.after(m.Seq)
+	err = r.withSnapshot(g, func(rows storage.Reader) error {
+		seq := r.server.numbers.toStored(m.Seq)
 		a, err := rows.Parked(mb.Number, seq)
 		if errors.Is(err, storage.ErrNotFound) || err == nil && !a.Rules.Receipt.Asked() {
 			return refusal(wire.CodeNotFound, "the mailbox has no such message that asks for a receipt")
@@ -122,9 +123,9 @@ func handleReceiptResolve(r *request, m *wire.ReceiptResolve) (wire.Message, err
 	if err != nil {
 		return nil, err
 	}
-	return r.background(func() (wire.Message, error) {
+	return r.respondInBackground(func() (wire.Message, error) {
 		q := resolveQuestion{target: target}
-		if err := in.consult(r.ctx, quickAnswer, &q); err != nil {
+		if err := in.answerOrAsk(r.ctx, quickAnswer, &q); err != nil {
 			return nil, err
 		} else if !q.found {
 			return nil, refusal(wire.CodeNotFound, "the receipt mailbox was deleted")
@@ -135,12 +136,12 @@ func handleReceiptResolve(r *request, m *wire.ReceiptResolve) (wire.Message, err
 
 // handleAckReceipts acknowledges leased messages, and puts their sealed receipts into the outbox.
 func (c *conn) handleAckReceipts(request uint32, payload []byte) error {
-	c.server.traffic.note()
+	c.server.traffic.markActive()
 	var m wire.AckReceipts
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	g, mb, err := c.leadingMailbox(m.Mailbox, wire.ActionAck)
+	g, mb, err := c.authorizeAtLeader(m.Mailbox, wire.ActionAck)
 	if err != nil {
 		return c.fail(request, g, err)
 	}
@@ -152,9 +153,9 @@ func (c *conn) handleAckReceipts(request uint32, payload []byte) error {
 		Ack: machine.Ack{Principal: c.principal, Mailbox: mb.ID, Lease: m.Lease, Ranges: c.seqRanges(seqs)},
 	}
 	if g.Level() < machine.LevelReceipts || c.server.mayStore(g) != nil || !c.attachReceipts(&command, &m) {
-		return c.proposeLease(request, g, mb, command.Ack.Append, leaseAck)
+		return c.proposeSettlement(request, g, mb, command.Ack.Append, leaseAck)
 	}
-	return c.proposeLease(request, g, mb, command.Append, leaseAck)
+	return c.proposeSettlement(request, g, mb, command.Append, leaseAck)
 }
 
 // attachReceipts adds the usable receipts of a request to its command, and reports whether there are any. Whatever is
@@ -166,7 +167,7 @@ func (c *conn) attachReceipts(command *machine.AckReceipts, m *wire.AckReceipts)
 	}
 	session := wire.SessionRef{ID: wire.SessionID(to.ID, m.Init), Init: m.Init}
 	origin := wire.Origin{Principal: c.principal, Lineage: m.Lineage()}
-	if command.Session, err = to.sessionItem(c.ctx, &session, origin); err != nil {
+	if command.Session, err = to.sealSessionItem(c.ctx, &session, origin); err != nil {
 		return false
 	}
 	command.Target = to.target()
@@ -174,7 +175,7 @@ func (c *conn) attachReceipts(command *machine.AckReceipts, m *wire.AckReceipts)
 	latest := to.group.nowMinutes() + machine.MaxLongTTLMillis/60_000 + clockSkewMinutes
 	for _, it := range m.Items {
 		h, sealed, err := wire.CutClearHeader(it.Body)
-		seq := c.server.numbers.after(it.Seq)
+		seq := c.server.numbers.toStored(it.Seq)
 		if err != nil || seq == 0 || len(sealed) < wire.SealedMinBytes || h.Type != wire.BodySealed ||
 			len(h.Options) > 0 || h.Needs() != 0 || h.Session != session.ID || h.Epoch == wire.ReceiptEpoch ||
 			h.NotAfterMinutes > latest {
@@ -191,7 +192,7 @@ func (c *conn) attachReceipts(command *machine.AckReceipts, m *wire.AckReceipts)
 // withReceipts returns the key epochs of a receiver, to which it adds that of the cluster's receipts if wanted is true.
 func withReceipts(epochs []epochRange, wanted bool) []epochRange {
 	switch {
-	case !wanted || contains(epochs, wire.ReceiptEpoch):
+	case !wanted || containsEpoch(epochs, wire.ReceiptEpoch):
 	case len(epochs) > 0 && epochs[0].low == wire.ReceiptEpoch+1:
 		epochs[0].low = wire.ReceiptEpoch
 	default:

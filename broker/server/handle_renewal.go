@@ -15,7 +15,7 @@ import (
 
 // handleRenewalList lists the principals and their certificates for an operator who renews them.
 func handleRenewalList(r *request, m *wire.PrincipalList) (wire.Message, error) {
-	if err := cmp.Or(mayRenewCertificates(r), r.closedOut()); err != nil {
+	if err := cmp.Or(mayRenewCertificates(r), r.checkClusterOpen()); err != nil {
 		return nil, err
 	}
 	if err := r.catchUp([]Group{r.server.control}); err != nil { // The operator asks only one node.
@@ -47,7 +47,7 @@ func handleCertificateGet(r *request, m *wire.CertificateGet) (wire.Message, err
 	if !r.server.control.Fresh() {
 		return nil, errStale
 	}
-	if err := r.blocked(); err != nil {
+	if err := r.checkNotBlocked(); err != nil {
 		return nil, err
 	}
 	shown := r.certificate
@@ -74,7 +74,7 @@ func mayRenewCertificates(r *request) error {
 	if !r.server.control.Fresh() {
 		return errStale
 	}
-	if err := r.blocked(); err != nil {
+	if err := r.checkNotBlocked(); err != nil {
 		return err
 	}
 	if !r.isOperator() || r.server.node.NowMillis() > r.expires.UnixMilli() {
@@ -106,8 +106,8 @@ func storeRenewal(r *request, m *wire.CertificatePut) error {
 		Principal: r.principal, Key: storage.Hash16(string(renewed.PublicKey())),
 		UntilMillis: renewed.Until.UnixMilli(), Certificate: m.Certificate,
 	}
-	act := r.act(audit.Renew, renewed.Name.Principal(), "until=%s", moment(command.UntilMillis))
-	return awaitAudited(r, act, command.Append)
+	act := r.newAuditEvent(audit.Renew, renewed.Name.Principal(), "until=%s", formatUnixMillis(command.UntilMillis))
+	return commitAuditedCommand(r, act, command.Append)
 }
 
 // retireCertificate records that the stored certificate for a key is not to be renewed.
@@ -123,13 +123,14 @@ func retireCertificate(r *request, der []byte) error {
 	if !bytes.Equal(r.server.control.Renewals()[command.Key].DER, der) {
 		return refusal(wire.CodeNotFound, "this certificate is not stored in the cluster")
 	}
-	act := r.act(audit.Retire, retired.Name.Principal(), "until=%s", moment(retired.Until.UnixMilli()))
-	return awaitAudited(r, act, command.Append)
+	act := r.newAuditEvent(audit.Retire, retired.Name.Principal(), "until=%s",
+		formatUnixMillis(retired.Until.UnixMilli()))
+	return commitAuditedCommand(r, act, command.Append)
 }
 
-// awaitAudited writes an event to the audit log, then proposes a command of the control group and waits for it.
-func awaitAudited(r *request, act *machine.Audit, command func([]byte) []byte) error {
-	return r.audited(act, func() error {
+// commitAuditedCommand writes an event to the audit log, then proposes a command of the control group and waits for it.
+func commitAuditedCommand(r *request, act *machine.Audit, command func([]byte) []byte) error {
+	return r.runAudited(act, func() error {
 		done := make(awaited, 1)
 		return done.wait(r.server.control.ProposeNow(node.NewCommand(command, done)))
 	})

@@ -13,7 +13,7 @@ const discardAtOnce = 4_096
 // handleRetainedDiscard deletes the retained messages of a key epoch among the next ones. A retained message never
 // changes its state, so the numbers that are read here cannot select any other message later.
 func handleRetainedDiscard(r *request, m *wire.RetainedDiscard) (wire.Message, error) {
-	g, mb, err := r.byID(m.Mailbox, wire.ActionManage)
+	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionManage)
 	if err == nil && !r.isOwningService(mb) {
 		err = notOwner("only the owner of the mailbox knows which keys are lost")
 	}
@@ -25,18 +25,18 @@ func handleRetainedDiscard(r *request, m *wire.RetainedDiscard) (wire.Message, e
 	}
 	var seqs []wire.SeqRange
 	reply, numbers := new(wire.RetainedDiscardReply), r.server.numbers
-	err = r.snapshot(g, func(rows storage.Reader) error {
+	err = r.withSnapshot(g, func(rows storage.Reader) error {
 		q := storage.Query{
-			From: min(numbers.after(m.After), noSeq) + 1, Limit: discardAtOnce,
+			From: min(numbers.toStored(m.After), noSeq) + 1, Limit: discardAtOnce,
 			States: storage.StatesOf(storage.SpanRetained), Retention: machine.RetentionOf(mb, 0),
 		}
 		found, next, err := rows.Browse(mb.Number, q)
 		if len(found) == discardAtOnce {
-			reply.Next = numbers.out(next - 1)
+			reply.Next = numbers.toClient(next - 1)
 		}
 		for i := range found {
 			if found[i].Epoch == m.Epoch {
-				seqs = wire.AddSeq(seqs, numbers.out(found[i].Seq))
+				seqs = wire.AddSeq(seqs, numbers.toClient(found[i].Seq))
 				reply.Removed++
 			}
 		}
@@ -46,8 +46,8 @@ func handleRetainedDiscard(r *request, m *wire.RetainedDiscard) (wire.Message, e
 		return reply, err
 	}
 	command := machine.Discard{Mailbox: mb.ID, Ranges: numbers.appendRanges(nil, seqs)}
-	return r.propose(change{
-		group: g, mailbox: mb, needs: wire.ActionManage, act: r.mailboxAct(audit.RetainedDiscard, mb, seqs),
+	return r.proposeChange(change{
+		group: g, mailbox: mb, needs: wire.ActionManage, act: r.newMailboxEvent(audit.RetainedDiscard, mb, seqs),
 		command: command.Append, reply: func(*machine.Outcome) wire.Message { return reply },
 	})
 }

@@ -13,9 +13,9 @@ import (
 // recordMinutes is for how long a key record is valid from its date.
 const recordMinutes = 30 * 24 * 60
 
-// heldMillis returns how far the group's time is ahead of its confirmed time. The time of a restore counts as
+// clockHoldMillis returns how far the group's time is ahead of its confirmed time. The time of a restore counts as
 // confirmed, because senders may know lost key records from up to that time, and accept no earlier ones.
-func (g *mailGroup) heldMillis() int64 {
+func (g *mailGroup) clockHoldMillis() int64 {
 	held := g.TimeState().Held.Milliseconds()
 	if restored := wire.RestoredAt(g.server.node.Incarnation()); held > 0 && !restored.IsZero() {
 		held = min(held, max(g.NowMillis()-restored.UnixMilli(), 0))
@@ -49,5 +49,5 @@ func (g *mailGroup) latestRecordDate(mb *storage.Mailbox, next *wire.KeyRecordPu
 	if !renews || now-dated > recordMinutes/2*60_000 {
 		return now
 	}
-	return min(max(now-g.heldMillis(), dated), now)
+	return min(max(now-g.clockHoldMillis(), dated), now)
 }

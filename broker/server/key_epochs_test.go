@@ -27,7 +27,7 @@ func TestEpochsWithout(t *testing.T) {
 			t.Errorf("%d to %d without %v: %v, not %v", x.low, x.high, x.others, got, x.want)
 		}
 		for _, e := range x.others {
-			if contains(got, e) {
+			if containsEpoch(got, e) {
 				t.Errorf("%v has %d", got, e)
 			}
 		}
@@ -39,7 +39,7 @@ func TestExcludedEpochsAreBounded(t *testing.T) {
 	for i := range uint32(1000) {
 		c.excludeEpochs([16]byte{1}, []uint32{i, i})
 	}
-	if got := c.excluded([16]byte{1}); len(got) != epochsExcluded || got[1] != 1 {
+	if got := c.excludedEpochs([16]byte{1}); len(got) != epochsExcluded || got[1] != 1 {
 		t.Errorf("%d epochs of one mailbox: %v", len(got), got)
 	}
 	for i := range 5000 {

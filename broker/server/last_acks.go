@@ -39,8 +39,8 @@ func (a *lastAcks) reset(sinceMillis int64) {
 	a.older = ackGeneration{sinceMillis: sinceMillis}
 }
 
-// note takes in the outcome of a connection's ack command.
-func (a *lastAcks) note(o *machine.Outcome, by *profile) {
+// recordAck takes in the outcome of a connection's ack command.
+func (a *lastAcks) recordAck(o *machine.Outcome, by *profile) {
 	if !slices.ContainsFunc(o.Codes, func(run machine.CodeRun) bool { return run.Code == machine.CodeOK }) {
 		return
 	}

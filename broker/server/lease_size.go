@@ -34,13 +34,13 @@ func limitLease(readable, readyBytes int64, receivers int) int64 {
 // evenShare divides messages among receivers, and rounds up.
 func evenShare(messages, receivers uint64) uint64 { return (max(messages, 1)-1)/receivers + 1 }
 
-// prefetches reports whether a receiver asks for more messages than it has handlers. Its jobs are then fast or of
+// isPrefetching reports whether a receiver asks for more messages than it has handlers. Its jobs are then fast or of
 // unknown length, and large leases save more than even shares would.
-func prefetches(credit uint32, handlers uint16) bool { return credit > uint32(handlers) }
+func isPrefetching(credit uint32, handlers uint16) bool { return credit > uint32(handlers) }
 
 // estimateReadyBytes estimates the size of the messages that a lease has left, from the size of those that it took.
 func estimateReadyBytes(o *machine.Outcome) int64 {
-	return bytesOf(o.Deliveries) / int64(max(len(o.Deliveries), 1)) * int64(o.Ready)
+	return totalBodyBytes(o.Deliveries) / int64(max(len(o.Deliveries), 1)) * int64(o.Ready)
 }
 
 // readMeter measures how fast a client reads from its connection.

@@ -58,13 +58,13 @@ func (l *listener) serve() {
 			continue
 		}
 		c := newConn(l.server, raw, l.config)
-		if err := l.enter(c); err != nil {
+		if err := l.addStranger(c); err != nil {
 			l.server.metrics.refused.Inc()
-			l.server.refused(raw.RemoteAddr(), err)
+			l.server.logRefusedConn(raw.RemoteAddr(), err)
 			raw.Close()
 			continue
 		}
-		go l.handle(c)
+		go l.serveConn(c)
 	}
 }
 
@@ -73,8 +73,8 @@ var (
 	errStopping = refusal(wire.CodeShuttingDown, "the node is stopping")
 )
 
-// enter gives a new connection a place among the strangers, for which another one may have to go.
-func (l *listener) enter(c *conn) error {
+// addStranger gives a new connection a place among the strangers, for which another one may have to go.
+func (l *listener) addStranger(c *conn) error {
 	s := socketOf(c.tls)
 	if !l.lobby.Enter(s.Conn) {
 		return errCrowded
@@ -93,17 +93,17 @@ func (l *listener) enter(c *conn) error {
 	return nil
 }
 
-func (l *listener) handle(c *conn) {
+func (l *listener) serveConn(c *conn) {
 	release := func() {}
 	done := func() {
 		release()
 		l.remove(c)
 		l.done.Done()
 	}
-	if err := c.shake(); err != nil {
+	if err := c.handshake(); err != nil {
 		answerHTTP(err)
 		c.linger()
-		c.cut()
+		c.closeNow()
 		done()
 		return
 	}
@@ -113,18 +113,18 @@ func (l *listener) handle(c *conn) {
 		return
 	}
 	// A certificate that is blocked must not use up the share of the one that replaces it.
-	if err := c.blocked(); err != nil {
+	if err := c.checkNotBlocked(); err != nil {
 		c.run(err, done)
 		return
 	}
-	l.server.certificates.note(c.certificate)
+	l.server.certificates.enqueueIfNew(c.certificate)
 	account, disconnect, err := l.server.shares.connect(c.principal)
 	if err == nil {
 		c.account, release = account, disconnect
 		err = l.admit(c)
 	}
-	if err == nil && !l.server.keepName(c.ctx, c.certificate) {
-		l.server.certificates.noteName(c.certificate)
+	if err == nil && !l.server.storeSignedName(c.ctx, c.certificate) {
+		l.server.certificates.enqueueSignedName(c.certificate)
 	}
 	c.run(err, done)
 }
@@ -165,8 +165,8 @@ func (l *listener) remove(c *conn) {
 	delete(l.conns, c)
 }
 
-// refused logs that a connection was refused.
-func (s *Server) refused(remote net.Addr, reason error) {
+// logRefusedConn logs that a connection was refused.
+func (s *Server) logRefusedConn(remote net.Addr, reason error) {
 	s.repeated.Info("connection refused", "remote", remote, "reason", pki.Nameless(reason.Error()))
 }
 
@@ -176,8 +176,8 @@ func (l *listener) count() int {
 	return len(l.conns)
 }
 
-// all returns the connections of clients, and those of strangers.
-func (l *listener) all() (clients, others []*conn) {
+// listConns returns the connections of clients, and those of strangers.
+func (l *listener) listConns() (clients, others []*conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for c := range l.conns {
@@ -194,7 +194,7 @@ func (l *listener) trim(most int) (closed int) {
 	if l.count() <= most {
 		return 0
 	}
-	clients, _ := l.all()
+	clients, _ := l.listConns()
 	var services, operators []*conn
 	for _, c := range clients {
 		select {
@@ -209,7 +209,7 @@ func (l *listener) trim(most int) (closed int) {
 	}
 	open := append(operators, services...)
 	for _, c := range open[min(most, len(open)):] {
-		c.cut()
+		c.closeNow()
 		closed++
 	}
 	return closed
@@ -231,12 +231,12 @@ func (l *listener) drain(ctx context.Context, late func()) {
 	if deadline, ok := ctx.Deadline(); ok {
 		grace = time.Until(deadline)
 	}
-	clients, others := l.all()
+	clients, others := l.listConns()
 	for _, c := range clients {
 		c.goAway(wire.CodeShuttingDown, grace)
 	}
 	for _, c := range others {
-		c.cut()
+		c.closeNow()
 	}
 	gone := make(chan struct{})
 	go func() {
@@ -247,17 +247,17 @@ func (l *listener) drain(ctx context.Context, late func()) {
 	case <-gone:
 	case <-ctx.Done():
 		late()
-		clients, others = l.all()
+		clients, others = l.listConns()
 		for _, c := range append(clients, others...) {
-			c.cut()
+			c.closeNow()
 		}
 		<-gone
 	}
 }
 
-// outdated ends the connections of clients whose certificates have expired since the handshake.
-func (l *listener) outdated(now time.Time) {
-	clients, _ := l.all()
+// disconnectExpired ends the connections of clients whose certificates have expired since the handshake.
+func (l *listener) disconnectExpired(now time.Time) {
+	clients, _ := l.listConns()
 	for _, c := range clients {
 		if now.After(c.expires) {
 			c.goAway(wire.CodeUnauthenticated, 0)
@@ -265,11 +265,11 @@ func (l *listener) outdated(now time.Time) {
 	}
 }
 
-// endBlocked ends the connections of clients that are blocked, or are outside their address ranges.
-func (l *listener) endBlocked() {
-	clients, _ := l.all()
+// disconnectBlocked ends the connections of clients that are blocked, or are outside their address ranges.
+func (l *listener) disconnectBlocked() {
+	clients, _ := l.listConns()
 	for _, c := range clients {
-		if shutOut(l.server.control.Grants(), c.credential()) {
+		if isShutOut(l.server.control.Grants(), c.credential()) {
 			c.dismiss(wire.CodeUnauthenticated)
 		}
 	}

@@ -25,7 +25,7 @@ func TestStrangersMakeRoom(t *testing.T) {
 			}
 			c := newConn(s, ours, &tls.Config{})
 			conns = append(conns, c)
-			return l.enter(c)
+			return l.addStranger(c)
 		}
 		for i := range Strangers {
 			if err := come(); err != nil {
@@ -63,7 +63,7 @@ func TestAnsweredHandshakeGetsMoreTime(t *testing.T) {
 		s := &Server{outboxes: &budget{}}
 		ours, theirs := net.Pipe()
 		c := newConn(s, ours, &tls.Config{})
-		if err := newListener(s, nil, nil).enter(c); err != nil {
+		if err := newListener(s, nil, nil).addStranger(c); err != nil {
 			t.Fatal(err)
 		}
 		c.tls.SetDeadline(time.Now().Add(time.Second))

@@ -21,20 +21,20 @@ type scope struct {
 // listGroups responds with a page of a listing of one mail group, or of all of them if group is 0. It reads the local
 // groups itself, and asks other nodes for a page of each remaining group. If any group fails, the request fails.
 func (r *request) listGroups(group uint16, m wire.Message) (wire.Message, error) {
-	local, remote := byLocality(r.server.listed(group))
+	local, remote := splitByLocality(r.server.selectMailGroups(group))
 	catchUp := func() error {
 		if !r.server.control.Fresh() {
 			return errStale
 		}
 		return r.catchUp(r.server.listLagging(r.ctx, m, local))
 	}
-	return r.jobAfter(catchUp, func() (wire.Message, error) {
+	return r.runJobAfter(catchUp, func() (wire.Message, error) {
 		if len(remote) == 0 {
 			if page := r.findTopicPage(m, local, pageRoom); page != nil {
 				return page, nil
 			}
 		}
-		return r.runInPlace(r.account.listings, func() (wire.Message, error) { return r.gatherPage(m, local, remote) })
+		return r.runWithSlot(r.account.listings, func() (wire.Message, error) { return r.gatherPage(m, local, remote) })
 	})
 }
 
@@ -60,12 +60,13 @@ func (r *request) gatherPage(m wire.Message, local, remote []*mailGroup) (wire.M
 		return own, err
 	}
 	pages := make([]wire.Message, len(remote))
-	err = forEach(remote, func(i int, g *mailGroup) error {
+	err = forEachGroupConcurrently(remote, func(i int, g *mailGroup) error {
 		q := pageQuestion{
-			principal: r.principal, issuedMillis: r.issuedMillis, request: partOf(m, len(local)+len(remote)),
+			principal: r.principal, issuedMillis: r.issuedMillis,
+			request: requestForOneGroup(m, len(local)+len(remote)),
 			address: r.address.AsSlice(), issuance: r.issuance,
 		}
-		if err := g.ask(r.ctx, slowAnswer, &q); err != nil {
+		if err := g.askPeer(r.ctx, slowAnswer, &q); err != nil {
 			return err
 		}
 		if pages[i] = q.page; q.page.Type() != own.Type() {
@@ -91,8 +92,8 @@ func (c *caller) readPage(m wire.Message, groups []*mailGroup, room int) (wire.M
 		return page, nil
 	}
 	p := c.listingPace()
-	defer p.rest()
-	in := scope{groups, room, p.step}
+	defer p.chargeAndPause()
+	in := scope{groups, room, p.pauseIfDue}
 	switch m := m.(type) {
 	case *wire.MailboxList:
 		return listMailboxes(c, m, in)
@@ -102,9 +103,9 @@ func (c *caller) readPage(m wire.Message, groups []*mailGroup, room int) (wire.M
 	return nil, errNotListing
 }
 
-// partOf returns the request for one of several groups. Names are spread evenly, so twice a group's share of the limit
-// nearly always fills the page. Otherwise the page is shorter, and its cursor leads to the rest.
-func partOf(m wire.Message, groups int) wire.Message {
+// requestForOneGroup returns the request for one of several groups. Names are spread evenly, so twice a group's share
+// of the limit nearly always fills the page. Otherwise the page is shorter, and its cursor leads to the rest.
+func requestForOneGroup(m wire.Message, groups int) wire.Message {
 	share := func(limit uint32) uint32 { return min(limit, 2*limit/uint32(groups)+16) }
 	switch m := m.(type) {
 	case *wire.MailboxList:
@@ -122,39 +123,39 @@ func partOf(m wire.Message, groups int) wire.Message {
 // mergeReplies merges the replies that different groups gave to a request.
 func mergeReplies(m wire.Message, replies []wire.Message) wire.Message {
 	if m, ok := m.(*wire.MailboxList); ok {
-		var all merging[wire.MailboxInfo]
+		var all pageMerger[wire.MailboxInfo]
 		for _, reply := range replies {
 			page := reply.(*wire.MailboxListReply)
 			all.add(page.Items, page.Next)
 		}
-		items, next := all.page(m.Limit, func(it *wire.MailboxInfo) string { return it.Name }, infoSize)
+		items, next := all.mergedPage(m.Limit, func(it *wire.MailboxInfo) string { return it.Name }, infoSize)
 		return &wire.MailboxListReply{Items: items, Next: next}
 	}
-	var all merging[wire.KeyRecordItem]
+	var all pageMerger[wire.KeyRecordItem]
 	for _, reply := range replies {
 		page := reply.(*wire.KeyLookupReply)
 		all.add(page.Items, page.Next)
 	}
-	items, next := all.page(m.(*wire.KeyLookup).Limit, func(it *wire.KeyRecordItem) string { return it.Name },
+	items, next := all.mergedPage(m.(*wire.KeyLookup).Limit, func(it *wire.KeyRecordItem) string { return it.Name },
 		keyRecordSize)
 	return &wire.KeyLookupReply{Items: items, Next: next}
 }
 
-// merging merges pages that begin at the same name.
-type merging[T any] struct {
+// pageMerger merges pages that begin at the same name.
+type pageMerger[T any] struct {
 	items []T
 	// through is the lowest cursor of the pages, or "" if all are last pages. A group may have further items behind it.
 	through string
 }
 
-func (m *merging[T]) add(items []T, next string) {
+func (m *pageMerger[T]) add(items []T, next string) {
 	if m.items = append(m.items, items...); next != "" {
 		m.through = min(cmp.Or(m.through, next), next)
 	}
 }
 
-// page returns the merged page and its cursor.
-func (m *merging[T]) page(limit uint32, name func(*T) string, size func(*T) int) (items []T, next string) {
+// mergedPage returns the merged page and its cursor.
+func (m *pageMerger[T]) mergedPage(limit uint32, name func(*T) string, size func(*T) int) (items []T, next string) {
 	slices.SortFunc(m.items, func(a, b T) int { return cmp.Compare(name(&a), name(&b)) })
 	bytes := 0
 	for i := range m.items {
@@ -207,11 +208,12 @@ func (q *pageQuestion) answer(ctx context.Context, g *mailGroup) (err error) {
 		return errNotCurrent(g)
 	}
 	c := &caller{
-		server: s, principal: q.principal, issuedMillis: q.issuedMillis, ctx: ctx, account: s.shares.of(q.principal),
+		server: s, principal: q.principal, issuedMillis: q.issuedMillis, ctx: ctx,
+		account:  s.shares.accountOf(q.principal),
 		issuance: q.issuance,
 	}
 	c.address, _ = netip.AddrFromSlice(q.address)
-	if err := c.blocked(); err != nil { // The page would be empty, and look complete.
+	if err := c.checkNotBlocked(); err != nil { // The page would be empty, and look complete.
 		return err
 	}
 	q.page, err = c.readPage(q.request, groups, questionRoom)

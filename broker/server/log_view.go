@@ -41,33 +41,34 @@ func (v *logView) browse(q storage.Query) (found []storage.Peeked, next uint64, 
 
 // checkStall reads what expired must know about the key of a message.
 func (v *logView) checkStall(p *storage.Peeked) error {
-	if v.level < machine.LevelOrderGaps || !v.agedOut(p) {
+	if v.level < machine.LevelOrderGaps || !v.hasAgedOut(p) {
 		return nil
 	}
 	return v.stalls.noteExpired(p)
 }
 
-// expired reports whether a message must not be shown, because it is removed within minutes. A message that has been
+// isExpired reports whether a message must not be shown, because it is removed within minutes. A message that has been
 // delivered, or whose key is stalled, becomes a dead letter instead, unless its sender chose the TTL.
-func (v *logView) expired(p *storage.Peeked) bool {
+func (v *logView) isExpired(p *storage.Peeked) bool {
 	dies := p.Attempts > 0 && !p.SenderTTL && p.State != storage.SpanDead
 	return int64(p.NotAfterMinutes)*60_000 <= v.nowMillis && p.State != storage.SpanLeased && !dies &&
 		!v.stalls.dying[p.Seq]
 }
 
-// agedOut reports whether a message has expired at the mailbox's TTL, so that a reader before it has fallen behind.
-func (v *logView) agedOut(p *storage.Peeked) bool {
-	return v.expired(p) && !p.SenderTTL && p.State != storage.SpanDead && p.State != storage.SpanPiece
+// hasAgedOut reports whether a message has expired at the mailbox's TTL, so that a reader before it has fallen behind.
+func (v *logView) hasAgedOut(p *storage.Peeked) bool {
+	return v.isExpired(p) && !p.SenderTTL && p.State != storage.SpanDead && p.State != storage.SpanPiece
 }
 
-// lost reports whether a replay must report a message that has expired and is not removed yet.
-func (v *logView) lost(p *storage.Peeked) bool {
+// isLost reports whether a replay must report a message that has expired and is not removed yet.
+func (v *logView) isLost(p *storage.Peeked) bool {
 	reported := v.strict || p.State == storage.SpanDead && v.retention.KeepMinutes > 0
-	return v.agedOut(p) || reported && v.expired(p) && p.State != storage.SpanPiece
+	return v.hasAgedOut(p) || reported && v.isExpired(p) && p.State != storage.SpanPiece
 }
 
-// first returns the first message or piece from a number on. If there is none, it has only the mailbox's next number.
-func (v *logView) first(from uint64) (p storage.Peeked, ok bool, err error) {
+// firstMessageFrom returns the first message or piece from a number on. If there is none, it has only the mailbox's
+// next number.
+func (v *logView) firstMessageFrom(from uint64) (p storage.Peeked, ok bool, err error) {
 	found, err := v.rows.Peek(v.number, from-1, 1, v.retention)
 	if len(found) == 0 {
 		p.Seq = v.state.Next
@@ -76,13 +77,13 @@ func (v *logView) first(from uint64) (p storage.Peeked, ok bool, err error) {
 	return found[0], true, v.checkStall(&found[0])
 }
 
-// oldest returns the position from which no message is missing. Unless exact is set, that may be a message that has
-// aged out and is not removed yet, which saves a search.
-func (v *logView) oldest(exact bool) (uint64, error) {
+// oldestPosition returns the position from which no message is missing. Unless exact is set, that may be a message that
+// has aged out and is not removed yet, which saves a search.
+func (v *logView) oldestPosition(exact bool) (uint64, error) {
 	oldest, err := v.rows.Oldest(v.number, v.retention)
 	if err == nil && v.state.Ended != (storage.Ended{}) {
 		var p storage.Peeked
-		p, _, err = v.first(oldest)
+		p, _, err = v.firstMessageFrom(oldest)
 		oldest = p.Seq
 	}
 	if err != nil || !exact {
@@ -95,10 +96,10 @@ func (v *logView) oldest(exact bool) (uint64, error) {
 // first one has not.
 func (v *logView) afterAgedOut(from uint64) (uint64, error) {
 	for high, probe := v.state.Next, from; from < high; probe = from + (high-from)/2 {
-		switch p, ok, err := v.first(probe); {
+		switch p, ok, err := v.firstMessageFrom(probe); {
 		case err != nil:
 			return 0, err
-		case ok && v.agedOut(&p):
+		case ok && v.hasAgedOut(&p):
 			from = p.Seq + 1
 		default:
 			high = probe
@@ -129,12 +130,12 @@ func (v *logView) afterExpiredDead(oldest uint64) (uint64, error) {
 	return oldest, err
 }
 
-// nextLeftPages limits the work of nextLeft.
+// nextLeftPages limits the work of nextUnexpired.
 const nextLeftPages = 256
 
-// nextLeft returns the number of the first message from a number on that has not expired, or the mailbox's next
+// nextUnexpired returns the number of the first message from a number on that has not expired, or the mailbox's next
 // number. If the search is too long, it returns a lower number. It never passes a message that a replay would return.
-func (v *logView) nextLeft(from uint64) (uint64, error) {
+func (v *logView) nextUnexpired(from uint64) (uint64, error) {
 	q := storage.Query{From: from, Limit: storage.PageSeqs, States: storage.AllMessages, Retention: v.retention}
 	for n := 0; n < nextLeftPages && q.From < v.state.Next; n++ {
 		found, next, err := v.browse(q)
@@ -142,7 +143,7 @@ func (v *logView) nextLeft(from uint64) (uint64, error) {
 			return 0, err
 		}
 		for i := range found {
-			if !v.expired(&found[i]) {
+			if !v.isExpired(&found[i]) {
 				return found[i].Seq, nil
 			}
 		}
@@ -162,6 +163,6 @@ func (v *logView) positionAt(millis int64) (seq uint64, missed bool, err error) 
 	if err != nil || !suspect || seq == 1 {
 		return seq, false, err
 	}
-	previous, _, err := v.first(seq - 1)
+	previous, _, err := v.firstMessageFrom(seq - 1)
 	return seq, previous.Seq != seq-1, err
 }

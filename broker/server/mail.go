@@ -41,21 +41,21 @@ type mailGroup struct {
 func newMailGroup(s *Server, g Mail) *mailGroup {
 	m := &mailGroup{Mail: g, server: s, waits: newWaitList[*receiver](), deadlines: new(deadlines),
 		blocked: map[string]int64{}, keyless: make(chan keylessBatch, keylessWaiting)}
-	m.waits.also, m.carrier = m.wakePatterns, newCarrier(m)
+	m.waits.onWake, m.carrier = m.wakePatterns, newCarrier(m)
 	g.OnFreed(m.wakeFreed)
 	return m
 }
 
-// deleted stops the receivers of a deleted mailbox.
-func (g *mailGroup) deleted(id [16]byte) {
-	g.waits.on(id, func(r *receiver) { r.fail(errNoMailbox) })
-	g.patterns.deleted(id)
+// handleMailboxDeleted stops the receivers of a deleted mailbox.
+func (g *mailGroup) handleMailboxDeleted(id [16]byte) {
+	g.waits.forEachOf(id, func(r *receiver) { r.fail(errNoMailbox) })
+	g.patterns.dropMailbox(id)
 	g.lastAcks.forget(id)
 	g.followers.wake(id)
 }
 
-// wake offers receivers the messages that a command has made ready, and tells followers of new ones.
-func (g *mailGroup) wake(o *machine.Outcome) {
+// wakeReceivers offers receivers the messages that a command has made ready, and tells followers of new ones.
+func (g *mailGroup) wakeReceivers(o *machine.Outcome) {
 	if o.Wake {
 		g.waits.wake(o.Mailbox, o.Ready)
 	}
@@ -67,12 +67,12 @@ func (g *mailGroup) wake(o *machine.Outcome) {
 // wakeFreed offers receivers the messages whose ordering keys a tick has freed.
 func (g *mailGroup) wakeFreed(o *machine.Outcome) {
 	for i := range o.Fanout {
-		g.wake(&o.Fanout[i])
+		g.wakeReceivers(&o.Fanout[i])
 	}
 }
 
-// perKey returns the value of [machine.Lease.PerKey] for a receiver that has asked for n messages of each key.
-func (g *mailGroup) perKey(n uint16) uint16 {
+// leasePerKey returns the value of [machine.Lease.PerKey] for a receiver that has asked for n messages of each key.
+func (g *mailGroup) leasePerKey(n uint16) uint16 {
 	if n < 2 || g.Level() < machine.LevelOrder {
 		return 0
 	}
@@ -101,11 +101,11 @@ func confirmedNow(g Group) (unixMillis int64) {
 	return g.NowMillis() - g.TimeState().Held.Milliseconds()
 }
 
-// follow is told whether this node leads the group. When it begins to lead, receivers may wait here, and the deadlines
-// of leases are read from the rows while the node serves already. When it ceases to lead, all receivers are sent to the
-// new leader.
-func (g *mailGroup) follow(leading bool) {
-	g.carrier.follow(leading)
+// handleLeaderChange is told whether this node leads the group. When it begins to lead, receivers may wait here, and
+// the deadlines of leases are read from the rows while the node serves already. When it ceases to lead, all receivers
+// are sent to the new leader.
+func (g *mailGroup) handleLeaderChange(leading bool) {
+	g.carrier.setLeading(leading)
 	g.outages.noteLeading(leading, g.NowMillis())
 	if !leading {
 		g.waits.close(func(r *receiver) { r.fail(node.ErrNotLeader) })
@@ -113,7 +113,7 @@ func (g *mailGroup) follow(leading bool) {
 			p.fail(node.ErrNotLeader)
 		}
 		g.followers.wakeAll()
-		g.takeovers.passAll()
+		g.takeovers.takeOverAll()
 		g.search.end()
 		g.deadlines.clear()
 		g.lastAcks.reset(0)
@@ -121,10 +121,10 @@ func (g *mailGroup) follow(leading bool) {
 	}
 	g.lastAcks.reset(g.NowMillis())
 	g.waits.open()
-	g.server.lookForBlocks()
-	g.server.quotas.look()
+	g.server.signalBlockCheck()
+	g.server.quotas.requestRecount()
 	g.search.begin(func(over func() bool) {
-		if err := g.findDeadlines(over); err != nil && !over() && !errors.Is(err, storage.ErrAbsent) {
+		if err := g.loadDeadlines(over); err != nil && !over() && !errors.Is(err, storage.ErrAbsent) {
 			g.server.log.Error(
 				"cannot read lease deadlines; existing leases will not expire until the next leader change",
 				"group", g.ID(), "err", err)
@@ -132,8 +132,8 @@ func (g *mailGroup) follow(leading bool) {
 	})
 }
 
-// findDeadlines reads the deadlines of all mailboxes from the rows, unless over returns true before.
-func (g *mailGroup) findDeadlines(over func() bool) error {
+// loadDeadlines reads the deadlines of all mailboxes from the rows, unless over returns true before.
+func (g *mailGroup) loadDeadlines(over func() bool) error {
 	if err := g.WriteOut(); err != nil {
 		return err
 	}
@@ -179,16 +179,16 @@ func (s *search) end() {
 	s.work.Wait()
 }
 
-// catchUp returns true once the group has processed everything that is due, and false if this node does not lead the
-// group. A clock confirmation waits for that, and so does a test cluster whose clock was moved.
-func (g *mailGroup) catchUp(ctx context.Context) bool {
+// awaitDueWork returns true once the group has processed everything that is due, and false if this node does not lead
+// the group. A clock confirmation waits for that, and so does a test cluster whose clock was moved.
+func (g *mailGroup) awaitDueWork(ctx context.Context) bool {
 	first := true // The first tick can join an entry that got its time before the clock moved.
 	for now := g.NowMillis(); g.MustLead() == nil && g.WriteOut() == nil && ctx.Err() == nil; {
 		if g.hasDeadlineBy(now) {
 			time.Sleep(expireEvery / 10)
 			continue
 		}
-		done := make(ticked, 1)
+		done := make(tickDone, 1)
 		if g.ProposeNow(node.NewCommand(new(machine.Tick).Append, done)) != nil {
 			return false
 		}
@@ -211,7 +211,7 @@ func (g *mailGroup) hasDeadlineBy(nowMillis int64) (has bool) {
 	return has
 }
 
-// ticked receives whether a tick has removed everything that had expired.
-type ticked chan bool
+// tickDone receives whether a tick has removed everything that had expired.
+type tickDone chan bool
 
-func (t ticked) Done(o *machine.Outcome, err error) { t <- err == nil && !o.More }
+func (t tickDone) Done(o *machine.Outcome, err error) { t <- err == nil && !o.More }

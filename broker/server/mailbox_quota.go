@@ -31,8 +31,8 @@ func (m *newMailboxes) add(owner [16]byte, n int) {
 // so the leaders of several groups together can exceed a limit by the mailboxes in flight.
 func (s *Server) reserveMailboxes(ctx context.Context, principal string, n int) (room int, release func(), err error) {
 	m, owner := &s.creating, storage.Hash16(principal)
-	local, remote := byLocality(s.mail)
-	elsewhere, err := s.usageElsewhere(ctx, local, remote, owner, n)
+	local, remote := splitByLocality(s.mail)
+	elsewhere, err := s.fetchRemoteUsage(ctx, local, remote, owner, n)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -82,9 +82,10 @@ func (s *Server) reserveMailboxes(ctx context.Context, principal string, n int) 
 // reportMargin exceeds the number of mailboxes that a cluster can create between two reports of its nodes.
 const reportMargin = 250_000
 
-// usageElsewhere counts the mailboxes of the remote groups before an owner creates n more. It returns nothing while the
-// nodes' reports show that neither the limit nor the owner's quota is near, even if the owner had all those mailboxes.
-func (s *Server) usageElsewhere(ctx context.Context, local, remote []*mailGroup, owner [16]byte, n int,
+// fetchRemoteUsage counts the mailboxes of the remote groups before an owner creates n more. It returns nothing while
+// the nodes' reports show that neither the limit nor the owner's quota is near, even if the owner had all those
+// mailboxes.
+func (s *Server) fetchRemoteUsage(ctx context.Context, local, remote []*mailGroup, owner [16]byte, n int,
 ) ([]usageQuestion, error) {
 	if len(remote) == 0 || n == 0 {
 		return nil, nil
@@ -100,9 +101,9 @@ func (s *Server) usageElsewhere(ctx context.Context, local, remote []*mailGroup,
 		return nil, nil
 	}
 	all := make([]usageQuestion, len(remote))
-	return all, forEach(remote, func(i int, g *mailGroup) error {
+	return all, forEachGroupConcurrently(remote, func(i int, g *mailGroup) error {
 		all[i] = usageQuestion{owner: owner, others: total > most}
-		return g.ask(ctx, quickAnswer, &all[i])
+		return g.askPeer(ctx, quickAnswer, &all[i])
 	})
 }
 

@@ -11,11 +11,12 @@ const idBytesPerPage = 8 << 20
 // idReader reads the ids of the messages in a listing. The rows do not contain them, so it has to read the bodies.
 type idReader struct{ bytes int }
 
-// spent reports whether the page must end.
-func (r *idReader) spent() bool { return r.bytes >= idBytesPerPage }
+// isExhausted reports whether the page must end.
+func (r *idReader) isExhausted() bool { return r.bytes >= idBytesPerPage }
 
-// read returns the id of a message. An unreadable body ends the page, because each such read may wait for other nodes.
-func (r *idReader) read(g *mailGroup, a storage.Address) (id [16]byte, ok bool) {
+// readID returns the id of a message. An unreadable body ends the page, because each such read may wait for other
+// nodes.
+func (r *idReader) readID(g *mailGroup, a storage.Address) (id [16]byte, ok bool) {
 	if a.Shared.Length > 0 {
 		a, _ = a.Parts() // the header is in the message's own part
 	}

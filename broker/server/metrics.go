@@ -48,7 +48,7 @@ func NewMetrics(to prometheus.Registerer) *Metrics {
 	return m
 }
 
-func (m *Metrics) failures(code wire.Code) prometheus.Counter {
+func (m *Metrics) failureCounter(code wire.Code) prometheus.Counter {
 	if int(code) >= len(m.failedBy) {
 		code = wire.CodeInternal
 	}
@@ -71,8 +71,8 @@ func (s *Server) activity() wire.Activity {
 	}
 }
 
-// observe registers the metrics that are read from a running server.
-func (m *Metrics) observe(s *Server) {
+// registerServerMetrics registers the metrics that are read from a running server.
+func (m *Metrics) registerServerMetrics(s *Server) {
 	m.to.MustRegister(&s.census, &s.certificates, &s.senderNames, voterMetrics{s})
 	for _, g := range []struct {
 		name, help string

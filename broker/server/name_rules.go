@@ -40,7 +40,7 @@ func (c *nameRulesCache) load(s *Server) nameRules {
 	// The control group replaces its map of certificates for each change.
 	if now := s.control.Renewals(); reflect.ValueOf(now).Pointer() != reflect.ValueOf(c.certificates).Pointer() {
 		c.certificates = now
-		c.rules.signers, c.rules.enforced = readMemberships(s.certificates.kept())
+		c.rules.signers, c.rules.enforced = readMemberships(s.certificates.listStored())
 	}
 	if now := s.control.Grants(); now != c.grants {
 		c.grants = now
@@ -59,7 +59,7 @@ func (k *clientCertificates) listWaiting() (all []knownCertificate) {
 	waiting := maps.Clone(k.waiting)
 	k.mu.Unlock()
 	for _, seen := range waiting {
-		if c, ok := parseKnown(seen.Certificate); ok {
+		if c, ok := parseKnownCertificate(seen.Certificate); ok {
 			all = append(all, c)
 		}
 	}

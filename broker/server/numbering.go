@@ -14,16 +14,16 @@ type numbering uint64
 // noSeq is a number in rows that no message reaches.
 const noSeq = 1 << 63
 
-// out returns a number as clients know it. 0 stands for none on both sides.
-func (n numbering) out(seq uint64) uint64 {
+// toClient returns a number as clients know it. 0 stands for none on both sides.
+func (n numbering) toClient(seq uint64) uint64 {
 	if seq == 0 {
 		return 0
 	}
 	return seq + uint64(n)
 }
 
-// after translates the number that a listing goes on after. All messages come after one of an earlier incarnation.
-func (n numbering) after(seq uint64) uint64 { return seq - min(seq, uint64(n)) }
+// toStored translates the number that a listing goes on after. All messages come after one of an earlier incarnation.
+func (n numbering) toStored(seq uint64) uint64 { return seq - min(seq, uint64(n)) }
 
 // appendRanges translates a client's ranges. Numbers of an earlier incarnation become numbers of no message, so that
 // each still gets its answer, in its place.

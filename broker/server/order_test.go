@@ -219,13 +219,13 @@ func TestUnreadableBodyIsNotOvertaken(t *testing.T) {
 	pull := r.pullOf(2, 0)
 	r.mustHave(answer[*wire.Deliver](r.ada, pull), "2 3 4 5")
 	mb, _ := g.Lookup(r.box.ID)
-	held, err := g.heldBy(&conn{caller: caller{principal: "ada"}}, mb, pull.Receiver,
+	held, err := g.readHeldMessages(&conn{caller: caller{principal: "ada"}}, mb, pull.Receiver,
 		func([8]byte, *storage.Message) bool { return true })
 	if err != nil {
 		t.Fatal(err)
 	}
 	var d wire.Deliver
-	g.fill(&d, held[0].Deliveries)
+	g.addDeliveryItems(&d, held[0].Deliveries)
 	r.mustHave(&d, "3 5")
 }
 

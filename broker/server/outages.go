@@ -17,7 +17,7 @@ type outages struct {
 	mu            sync.Mutex
 	leading       bool
 	resumedMillis int64     // in the group's time
-	looked        time.Time // when the leader last looked for deadlines; zero while there are none
+	lastCheck     time.Time // when the leader last looked for deadlines; zero while there are none
 	proposed      int       // Expire commands without an outcome
 	progressed    time.Time // when the first of them was proposed, or the last outcome came
 }
@@ -32,12 +32,12 @@ func (o *outages) noteLeading(leading bool, nowMillis int64) {
 	o.resumedMillis = nowMillis
 }
 
-// noteLook records a look for deadlines, and whether the group was serving clients then.
-func (o *outages) noteLook(serving bool, nowMillis int64) {
+// noteDeadlineCheck records a look for deadlines, and whether the group was serving clients then.
+func (o *outages) noteDeadlineCheck(serving bool, nowMillis int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.detectOutage(nowMillis)
-	o.looked = wallTime()
+	o.lastCheck = wallTime()
 	if !serving {
 		o.resumedMillis = nowMillis
 	}
@@ -48,7 +48,7 @@ func (o *outages) noteIdle(nowMillis int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.detectOutage(nowMillis)
-	o.looked = time.Time{}
+	o.lastCheck = time.Time{}
 }
 
 // noteProposal records an Expire command. noteOutcome must follow.
@@ -79,7 +79,7 @@ func (o *outages) findLastEnd(nowMillis int64) int64 {
 
 // detectOutage records an outage that has lasted until now. The caller holds the lock.
 func (o *outages) detectOutage(nowMillis int64) {
-	suspended := !o.looked.IsZero() && time.Since(o.looked) >= outageFrom
+	suspended := !o.lastCheck.IsZero() && time.Since(o.lastCheck) >= outageFrom
 	stalled := o.proposed > 0 && time.Since(o.progressed) >= outageFrom
 	if !o.leading || suspended || stalled {
 		o.resumedMillis = nowMillis

@@ -18,7 +18,7 @@ func TestNewLeaderGivesLeasesAGrace(t *testing.T) {
 		n.mail.apply(t, &machine.Lease{Principal: "p", Mailbox: box, Lease: [8]byte{4}, MaxMessages: 1})
 		n.millis.Add(60_000)
 		g := n.server().mail[0]
-		g.follow(true)
+		g.handleLeaderChange(true)
 		g.search.work.Wait()
 		for _, want := range []uint64{kept, 0} {
 			if err := g.expireMailbox(box, n.NowMillis()); err != nil || g.WriteOut() != nil {
@@ -48,13 +48,13 @@ func checkLeaseOutlasts(t *testing.T, n *fakeNode, outage *atomic.Bool) {
 	n.mail.apply(t, &machine.Raise{Level: machine.LevelGrace})
 	n.mail.apply(t, &machine.Lease{Principal: "p", Mailbox: box, Lease: [8]byte{4}, MaxMessages: 1})
 	g := n.server().mail[0]
-	g.follow(true)
+	g.handleLeaderChange(true)
 	g.search.work.Wait()
 	outage.Store(true)
 	for range 2 {
 		n.millis.Add(60_000)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*expireEvery)
-		g.expire(ctx)
+		g.runExpiry(ctx)
 		cancel()
 	}
 	outage.Store(false)
@@ -75,13 +75,13 @@ func TestLeaderNoticesThatItStoodStill(t *testing.T) {
 			}
 		}
 		o.noteLeading(true, 1)
-		o.noteLook(true, 2)
+		o.noteDeadlineCheck(true, 2)
 		o.noteIdle(2)
 		time.Sleep(time.Hour)
-		o.noteLook(true, 3)
+		o.noteDeadlineCheck(true, 3)
 		expect("idle", 1)
 		time.Sleep(outageFrom)
-		o.noteLook(true, 4)
+		o.noteDeadlineCheck(true, 4)
 		expect("suspended", 4)
 		o.noteProposal()
 		o.noteIdle(5)

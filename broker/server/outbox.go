@@ -51,11 +51,11 @@ func (o *outbox) open(w io.Writer, failed func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.to, o.failed = w, failed
-	o.start()
+	o.startWriter()
 }
 
-// start starts the goroutine that writes, if one is needed. The caller holds the lock.
-func (o *outbox) start() {
+// startWriter starts the goroutine that writes, if one is needed. The caller holds the lock.
+func (o *outbox) startWriter() {
 	if !o.running && o.to != nil && o.waiting != nil {
 		o.running = true
 		go o.run()
@@ -77,21 +77,21 @@ func (o *outbox) append(build func(dst []byte) []byte) error {
 	before := len(*o.waiting)
 	*o.waiting = build(*o.waiting)
 	o.all.add(len(*o.waiting) - before)
-	o.start()
+	o.startWriter()
 	return nil
 }
 
-// room blocks while too much waits to be written. As long as a client does not read, the node reads nothing more from
-// it and delivers no messages to it.
-func (o *outbox) room() error {
+// awaitRoom blocks while too much waits to be written. As long as a client does not read, the node reads nothing more
+// from it and delivers no messages to it.
+func (o *outbox) awaitRoom() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for !o.closed {
 		most := outboxBytes
-		if o.all.usedUp() {
+		if o.all.isExceeded() {
 			most = outboxShare
 		}
-		if o.bytes() <= most {
+		if o.pendingBytes() <= most {
 			return nil
 		}
 		o.wake.Wait()
@@ -107,16 +107,16 @@ func (o *outbox) close() {
 	o.wake.Broadcast()
 }
 
-// bytes returns how much waits or is being written. The caller holds the lock.
-func (o *outbox) bytes() int {
+// pendingBytes returns how much waits or is being written. The caller holds the lock.
+func (o *outbox) pendingBytes() int {
 	if o.waiting == nil {
 		return o.writing
 	}
 	return o.writing + len(*o.waiting)
 }
 
-// wait returns when nothing is being written. After close, nothing more will be.
-func (o *outbox) wait() {
+// awaitWriter returns when nothing is being written. After close, nothing more will be.
+func (o *outbox) awaitWriter() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for o.running {
@@ -125,16 +125,16 @@ func (o *outbox) wait() {
 }
 
 func (o *outbox) run() {
-	for out := o.take(); out != nil; out = o.take() {
+	for out := o.takeBuffer(); out != nil; out = o.takeBuffer() {
 		_, err := o.to.Write(*out)
-		if o.written(out, err); err != nil {
+		if o.finishWrite(out, err); err != nil {
 			o.failed()
 		}
 	}
 }
 
-// take returns what waits to be written. If that is nil, run must return.
-func (o *outbox) take() *[]byte {
+// takeBuffer returns what waits to be written. If that is nil, run must return.
+func (o *outbox) takeBuffer() *[]byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out := o.waiting
@@ -147,14 +147,14 @@ func (o *outbox) take() *[]byte {
 	return out
 }
 
-func (o *outbox) written(out *[]byte, err error) {
+func (o *outbox) finishWrite(out *[]byte, err error) {
 	o.mu.Lock()
 	o.all.add(-o.writing)
 	o.meter.written.Add(int64(o.writing))
 	o.writing = 0
 	if err != nil {
 		o.closed = true
-		o.all.add(-o.bytes())
+		o.all.add(-o.pendingBytes())
 		o.waiting = nil
 	}
 	o.mu.Unlock()
@@ -172,5 +172,5 @@ type budget struct {
 	used       atomic.Int64
 }
 
-func (b *budget) add(bytes int) { b.used.Add(int64(bytes)) }
-func (b *budget) usedUp() bool  { return b.used.Load() > b.limitBytes }
+func (b *budget) add(bytes int)    { b.used.Add(int64(bytes)) }
+func (b *budget) isExceeded() bool { return b.used.Load() > b.limitBytes }

@@ -33,7 +33,7 @@ func TestOutboxWritesAllInOrder(t *testing.T) {
 	want := bytes.NewBufferString("early")
 	o.append(say("early"))
 	o.open(&got, func() { t.Error("a write failed") })
-	if o.wait(); got.String() != "early" {
+	if o.awaitWriter(); got.String() != "early" {
 		t.Errorf("of what came before open, %q is written", got.String())
 	}
 	var mu sync.Mutex
@@ -50,10 +50,10 @@ func TestOutboxWritesAllInOrder(t *testing.T) {
 	}
 	writers.Wait()
 	o.close()
-	if o.wait(); got.String() != want.String() {
+	if o.awaitWriter(); got.String() != want.String() {
 		t.Errorf("%d of %d bytes in order", got.Len(), want.Len())
 	}
-	if o.append(say("x")) == nil || o.room() == nil {
+	if o.append(say("x")) == nil || o.awaitRoom() == nil {
 		t.Error("a closed outbox takes more")
 	}
 	if used := all.used.Load(); used != 0 {
@@ -73,7 +73,7 @@ func TestOutboxRoom(t *testing.T) {
 		synctest.Wait() // it is being written now
 		o.append(say("x"))
 		room := make(chan error, 1)
-		go func() { room <- o.room() }()
+		go func() { room <- o.awaitRoom() }()
 		synctest.Wait()
 		select {
 		case <-room:
@@ -91,7 +91,7 @@ func TestOutboxRoom(t *testing.T) {
 		synctest.Wait()
 		all.add(20 << 20)
 		o.append(say(string(make([]byte, outboxShare+1))))
-		go func() { room <- o.room() }()
+		go func() { room <- o.awaitRoom() }()
 		synctest.Wait()
 		select {
 		case <-room:
@@ -103,7 +103,7 @@ func TestOutboxRoom(t *testing.T) {
 		if err := <-room; !errors.Is(err, errOutboxClosed) {
 			t.Errorf("room: %v", err)
 		}
-		if o.wait(); failures != 1 {
+		if o.awaitWriter(); failures != 1 {
 			t.Errorf("%d failures were reported", failures)
 		}
 		if used := all.used.Load(); used != 20<<20 {

@@ -16,14 +16,15 @@ import (
 // ownersPerAnswer is the number of owners with the longest names that fit into an answer.
 const ownersPerAnswer = questionRoom / 300
 
-// owners returns the number of mailboxes of each owner in the cluster. known contains names by their hashes, which
-// saves reads. If current is set, every group catches up first.
-func (s *Server) owners(ctx context.Context, known map[[16]byte]string, current bool) (map[string]uint64, error) {
+// countMailboxesByOwner returns the number of mailboxes of each owner in the cluster. known contains names by their
+// hashes, which saves reads. If current is set, every group catches up first.
+func (s *Server) countMailboxesByOwner(ctx context.Context, known map[[16]byte]string, current bool,
+) (map[string]uint64, error) {
 	var mu sync.Mutex
 	all := map[string]uint64{}
-	return all, forEach(s.mail, func(_ int, g *mailGroup) error {
+	return all, forEachGroupConcurrently(s.mail, func(_ int, g *mailGroup) error {
 		for q := (ownersQuestion{current: current, known: known}); ; {
-			if err := g.consult(ctx, slowAnswer, &q); err != nil {
+			if err := g.answerOrAsk(ctx, slowAnswer, &q); err != nil {
 				return err
 			}
 			mu.Lock()
@@ -84,7 +85,7 @@ func (q *ownersQuestion) answer(ctx context.Context, g *mailGroup) (err error) {
 		}
 		name, ok := q.known[hash]
 		if !ok {
-			if name, err = ownerNamed(g.Rows(), hash); errors.Is(err, storage.ErrNotFound) {
+			if name, err = findOwnerName(g.Rows(), hash); errors.Is(err, storage.ErrNotFound) {
 				continue // Its mailboxes were deleted meanwhile.
 			} else if err != nil {
 				return err
@@ -95,8 +96,8 @@ func (q *ownersQuestion) answer(ctx context.Context, g *mailGroup) (err error) {
 	return nil
 }
 
-// ownerNamed returns the name of the owner that has a hash.
-func ownerNamed(rows storage.Reader, hash [16]byte) (_ string, err error) {
+// findOwnerName returns the name of the owner that has a hash.
+func findOwnerName(rows storage.Reader, hash [16]byte) (_ string, err error) {
 	owned, err := rows.Names(storage.OwnedByHash(hash))
 	if err != nil {
 		return "", err

@@ -30,16 +30,16 @@ const (
 // erasedShelf returns the subject under which the past statements about a name are stored. No name has a space.
 func erasedShelf(name string) string { return "erased " + name }
 
-// keepPastStatements copies the statements about a name that is about to be erased. A repeat changes nothing.
-func (s *Server) keepPastStatements(name string) error {
+// archiveStatements copies the statements about a name that is about to be erased. A repeat changes nothing.
+func (s *Server) archiveStatements(name string) error {
 	if s.control.Level() < machine.LevelPastSenders {
 		return nil
 	}
-	all, err := s.statementsAbout(name)
+	all, err := s.readStatementsAbout(name)
 	if err != nil {
 		return err
 	}
-	change, now := s.changeStatements(), time.UnixMilli(s.control.NowMillis())
+	change, now := s.newStatementChange(), time.UnixMilli(s.control.NowMillis())
 	change.erases = true
 	for _, stored := range all {
 		if withdrawn, err := s.isWithdrawn(stored.Statement); err != nil {
@@ -55,8 +55,8 @@ func (s *Server) keepPastStatements(name string) error {
 	return s.commitStatements(&change.command)
 }
 
-// keepPastTitle copies a title that is being withdrawn. No limit may stop a withdrawal, so a full shelf gets no copy.
-func (c *statementChange) keepPastTitle(title org.Statement) error {
+// archiveTitle copies a title that is being withdrawn. No limit may stop a withdrawal, so a full shelf gets no copy.
+func (c *statementChange) archiveTitle(title org.Statement) error {
 	control := c.server.control
 	if control.Level() < machine.LevelPastTitles {
 		return nil
@@ -74,7 +74,7 @@ func (c *statementChange) keepPastTitle(title org.Statement) error {
 func (c *statementChange) addSignedAnew(s org.Statement) error {
 	s.Ended = time.Time{}
 	for _, shelf := range []string{shelfOf(&s), erasedShelf(shelfOf(&s))} {
-		stored, err := c.server.statementsAbout(shelf)
+		stored, err := c.server.readStatementsAbout(shelf)
 		if err != nil {
 			return err
 		}
@@ -96,11 +96,11 @@ func rankInReply(s storedStatement) int {
 
 // statementsWithPast returns the statements under a subject, and its past ones unless they were stored again since.
 func (s *Server) statementsWithPast(shelf string) ([]storedStatement, error) {
-	all, err := s.statementsAbout(shelf)
+	all, err := s.readStatementsAbout(shelf)
 	if err != nil {
 		return nil, err
 	}
-	past, err := s.statementsAbout(erasedShelf(shelf))
+	past, err := s.readStatementsAbout(erasedShelf(shelf))
 	return append(all, slices.DeleteFunc(past, func(p storedStatement) bool {
 		return slices.ContainsFunc(all, func(again storedStatement) bool {
 			return again.SaysSame(p.Statement) && again.Signer.Key == p.Signer.Key
@@ -171,7 +171,7 @@ func (s *Server) sweepPastStatements(ctx context.Context, now time.Time) error {
 	for some := range slices.Chunk(slices.Collect(maps.Keys(bySender)), sendersAsked) {
 		for i := 0; i < len(s.mail) && len(some) > 0; i++ {
 			q := sendersQuestion{senders: some}
-			if err := s.mail[i].consult(ctx, slowAnswer, &q); err != nil {
+			if err := s.mail[i].answerOrAsk(ctx, slowAnswer, &q); err != nil {
 				return err
 			}
 			some = slices.DeleteFunc(q.absent, func(sender [16]byte) bool {

@@ -54,20 +54,20 @@ func TestPastStatementsStayOnlyWhileMessagesCan(t *testing.T) {
 				Kind: org.Name, Subject: "sam", Since: now, Issued: now, Until: now.Add(org.MaxLifetime),
 				Signer: org.Signer{Key: [32]byte(public)},
 			}
-			change := s.changeStatements()
+			change := s.newStatementChange()
 			succeeds(signed.Sign(key), change.add(signed), s.commitStatements(&change.command))
 
 			// A jump of the clocks that nobody has confirmed deletes nothing, here or in a sweep.
 			n.control.held = 1000 * 24 * time.Hour
 			n.millis.Add(n.control.held.Milliseconds())
-			next, during := *signed, s.changeStatements()
+			next, during := *signed, s.newStatementChange()
 			next.Key[0]++
 			if succeeds(next.Sign(key), during.add(&next)); len(during.command.Items) != 1 {
 				t.Error("a new statement deletes a valid one during a clock hold")
 			}
 			n.millis.Add(-n.control.held.Milliseconds())
 			for range 2 {
-				succeeds(s.keepPastStatements("sam"))
+				succeeds(s.archiveStatements("sam"))
 				apply((&machine.Forget{Principal: "operator/root", Subject: "sam"}).Append)
 			}
 			for _, days := range []int{0, 6, 8, 414, 416} {
@@ -77,7 +77,7 @@ func TestPastStatementsStayOnlyWhileMessagesCan(t *testing.T) {
 					t.Fatalf("%d statements on day %d: %v", got, days, err)
 				}
 			}
-			again := s.changeStatements()
+			again := s.newStatementChange()
 			if succeeds(again.addSignedAnew(*signed)); len(again.command.Items) > 0 {
 				t.Error("an upload of the history has brought the name back")
 			}

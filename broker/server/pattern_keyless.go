@@ -24,7 +24,7 @@ type keylessBatch struct {
 
 // noteKeyless notes those of the mailboxes that were created.
 func (g *mailGroup) noteKeyless(items []wire.MailboxNew, results []wire.MailboxCreated) {
-	if !g.patterns.some.Load() {
+	if !g.patterns.nonEmpty.Load() {
 		return
 	}
 	batch := keylessBatch{at: time.Now()}

@@ -69,10 +69,10 @@ func (p *patternReceiver) signal() {
 	}
 }
 
-// takes reports whether the subscription is for a mailbox.
-func (p *patternReceiver) takes(mb *storage.Mailbox) bool {
+// wantsMailbox reports whether the subscription is for a mailbox.
+func (p *patternReceiver) wantsMailbox(mb *storage.Mailbox) bool {
 	return machine.Matches(p.pattern, mb.Name) &&
-		p.conn.allowed(p.conn.server.control.Grants(), machine.ActionReceive, mb.Name, mb.Owner)
+		p.conn.isAllowed(p.conn.server.control.Grants(), machine.ActionReceive, mb.Name, mb.Owner)
 }
 
 // run serves the subscription until it ends. before are the group's earlier ones.
@@ -81,8 +81,8 @@ func (p *patternReceiver) run(before []*patternReceiver) {
 	p.takeOver(before)
 	idle := time.NewTicker(matchIdle)
 	defer idle.Stop()
-	for !p.ended() {
-		if err := p.step(); err != nil {
+	for !p.hasEnded() {
+		if err := p.announceAndDeliver(); err != nil {
 			p.fail(err)
 		}
 		select {
@@ -111,12 +111,12 @@ func (p *patternReceiver) takeOver(before []*patternReceiver) {
 	}
 }
 
-// step tells the client what is new, and makes one round.
-func (p *patternReceiver) step() error {
-	if p.conn.out.room() != nil {
-		return errEnding
+// announceAndDeliver tells the client what is new, and makes one round.
+func (p *patternReceiver) announceAndDeliver() error {
+	if p.conn.out.awaitRoom() != nil {
+		return errConnClosing
 	}
-	if err := p.checkRights(); err != nil {
+	if err := p.applyGrantChanges(); err != nil {
 		return err
 	}
 	w := &p.group.patterns
@@ -127,30 +127,30 @@ func (p *patternReceiver) step() error {
 	found, left, probe, complete := slices.DeleteFunc(p.found, dropped), p.left, p.probe, !p.searching
 	if p.found, p.left = nil, nil; len(left) > 0 {
 		p.queue = slices.DeleteFunc(p.queue, dropped)
-		p.charge(p.cost(0)) // which is less
+		p.setQuotaCharge(p.quotaCost(0)) // which is less
 	}
 	w.mu.Unlock()
 	if search {
 		p.searched = true
 		withLeased := p.resumes
-		p.searches.Go(func() { p.search(withLeased) })
+		p.searches.Go(func() { p.searchMailboxes(withLeased) })
 	}
-	if err := p.announce(left, found); err != nil {
+	if err := p.announceMatches(left, found); err != nil {
 		return err
 	}
 	if p.conn.isSilent() {
 		return nil
 	}
 	if !complete {
-		return p.round(p.answered)
+		return p.runRound(p.answered)
 	}
 	p.resumes = false
-	return p.round(probe)
+	return p.runRound(probe)
 }
 
-// checkRights follows a change of the grants: it drops the mailboxes that the principal has lost, and has a search made
-// if it may have gained some.
-func (p *patternReceiver) checkRights() error {
+// applyGrantChanges follows a change of the grants: it drops the mailboxes that the principal has lost, and has a
+// search made if it may have gained some.
+func (p *patternReceiver) applyGrantChanges() error {
 	c, w := p.conn, &p.group.patterns
 	grants := c.server.control.Grants()
 	if !c.server.control.Fresh() {
@@ -162,41 +162,41 @@ func (p *patternReceiver) checkRights() error {
 	reach := grants.Allowing(c.principal, machine.ActionReceive)
 	same := slices.Equal(reach, p.reach)
 	p.grants, p.reach = grants.Version(), reach
-	if err := c.blocked(); err != nil || same {
+	if err := c.checkNotBlocked(); err != nil || same {
 		return err
 	}
 	p.searched = false
 	w.mu.Lock()
 	all := slices.Collect(maps.Values(p.matches))
-	w.outdate()
+	w.invalidateMatches()
 	w.mu.Unlock()
 	for _, m := range all {
-		p.still(grants, m)
+		p.keepIfAllowed(grants, m)
 	}
 	return nil
 }
 
-// still reports whether the principal may receive from a mailbox, and drops it if not.
-func (p *patternReceiver) still(grants *machine.Grants, m *match) bool {
-	if p.conn.allowed(grants, machine.ActionReceive, m.box.name, m.box.owner) {
+// keepIfAllowed reports whether the principal may receive from a mailbox, and drops it if not.
+func (p *patternReceiver) keepIfAllowed(grants *machine.Grants, m *match) bool {
+	if p.conn.isAllowed(grants, machine.ActionReceive, m.box.name, m.box.owner) {
 		return true
 	}
 	w := &p.group.patterns
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.drop(m)
+	w.dropMatch(m)
 	return false
 }
 
-// cost returns what the subscription counts as with so many more mailboxes. Those that have left take memory until the
-// client is told. The caller holds the lock.
-func (p *patternReceiver) cost(more int) int {
+// quotaCost returns what the subscription counts as with so many more mailboxes. Those that have left take memory until
+// the client is told. The caller holds the lock.
+func (p *patternReceiver) quotaCost(more int) int {
 	return patternCost + (len(p.matches)+len(p.left)+more)/matchesPerCost
 }
 
-// charge makes the subscription count as so many in the principal's share. Once others know of the subscription, the
-// caller must hold the lock.
-func (p *patternReceiver) charge(cost int) error {
+// setQuotaCharge makes the subscription count as so many in the principal's share. Once others know of the
+// subscription, the caller must hold the lock.
+func (p *patternReceiver) setQuotaCharge(cost int) error {
 	for ; p.charged > cost; p.charged-- {
 		p.conn.server.shares.unsubscribe(p.conn.account)
 	}
@@ -208,8 +208,8 @@ func (p *patternReceiver) charge(cost int) error {
 	return nil
 }
 
-// announce tells the client of mailboxes.
-func (p *patternReceiver) announce(left [][16]byte, found []*match) error {
+// announceMatches tells the client of mailboxes.
+func (p *patternReceiver) announceMatches(left [][16]byte, found []*match) error {
 	for part := range slices.Chunk(left, wire.BatchItems) {
 		if err := p.send(&wire.PatternMatches{Left: part}); err != nil {
 			return err
@@ -250,7 +250,7 @@ func (p *patternReceiver) announceHeld(matches []*match) error {
 			for part := range slices.Chunk(l.Messages, wire.BatchItems) {
 				held := wire.Leased{Mailbox: m.box.ref, Lease: l.Lease}
 				for i := range part {
-					held.Seqs = wire.AddSeq(held.Seqs, p.conn.server.numbers.out(part[i].Seq))
+					held.Seqs = wire.AddSeq(held.Seqs, p.conn.server.numbers.toClient(part[i].Seq))
 				}
 				if err := p.send(&wire.PatternMatches{Held: []wire.Leased{held}}); err != nil {
 					return err
@@ -262,21 +262,21 @@ func (p *patternReceiver) announceHeld(matches []*match) error {
 }
 
 func (p *patternReceiver) send(m wire.Message) error {
-	if p.conn.out.room() != nil || p.conn.send(p.request, m) != nil {
-		return errEnding
+	if p.conn.out.awaitRoom() != nil || p.conn.send(p.request, m) != nil {
+		return errConnClosing
 	}
 	return nil
 }
 
-// credit adds to the credit, and lets mailboxes join.
-func (p *patternReceiver) credit(c *wire.PatternCredit) {
+// addCredit adds to the credit, and lets mailboxes join.
+func (p *patternReceiver) addCredit(c *wire.PatternCredit) {
 	w := &p.group.patterns
 	for _, j := range c.Joins {
-		epochs := withReceipts(epochsWithout(j.EpochLow, j.EpochHigh, p.conn.excluded(j.ID)), p.receipts)
+		epochs := withReceipts(epochsWithout(j.EpochLow, j.EpochHigh, p.conn.excludedEpochs(j.ID)), p.receipts)
 		w.mu.Lock()
 		if m := p.matches[j.ID]; m != nil {
 			m.epochs, m.misses, m.asked = epochs, 0, false
-			m.offer()
+			m.schedule()
 		}
 		w.mu.Unlock()
 	}
@@ -288,8 +288,8 @@ func (p *patternReceiver) credit(c *wire.PatternCredit) {
 	p.signal()
 }
 
-// exclude keeps messages of some key epochs of a mailbox away from the receiver.
-func (p *patternReceiver) exclude(mailbox [16]byte, epochs []uint32) {
+// excludeEpochs keeps messages of some key epochs of a mailbox away from the receiver.
+func (p *patternReceiver) excludeEpochs(mailbox [16]byte, epochs []uint32) {
 	p.group.patterns.mu.Lock()
 	defer p.group.patterns.mu.Unlock()
 	if m := p.matches[mailbox]; m != nil {
@@ -308,7 +308,7 @@ func (p *patternReceiver) dropIdle() {
 	defer w.mu.Unlock()
 	for _, m := range p.matches {
 		if !m.used && m.box.ready == 0 {
-			w.drop(m)
+			w.dropMatch(m)
 		}
 		m.used = false
 	}
@@ -325,11 +325,11 @@ func (p *patternReceiver) end(answer wire.Message) {
 }
 
 func (p *patternReceiver) fail(err error) {
-	f := p.conn.server.failure(p.group, err)
+	f := p.conn.server.toFailure(p.group, err)
 	p.end(&wire.SubscriptionEnd{Code: f.Code, RetryAfterMillis: f.RetryAfterMillis, Leader: f.Leader, Detail: f.Detail})
 }
 
-func (p *patternReceiver) ended() bool {
+func (p *patternReceiver) hasEnded() bool {
 	select {
 	case <-p.over:
 		return true

@@ -24,14 +24,14 @@ const (
 // patternRound leases messages of many mailboxes in one proposal, all under one id, and delivers them. It builds and
 // completes all the commands, which it tells apart by their order.
 type patternRound struct {
-	receiver *patternReceiver
-	claims   []claim
-	command  machine.Lease
-	commands []node.Command
-	named    [][16]byte // the mailboxes of the commands, which are all appended before the first is done
-	told     int
-	err      error
-	complete chan struct{}
+	receiver   *patternReceiver
+	claims     []claim
+	command    machine.Lease
+	commands   []node.Command
+	mailboxIDs [][16]byte // the mailboxes of the commands, which are all appended before the first is done
+	completed  int
+	err        error
+	complete   chan struct{}
 
 	grants    *machine.Grants // that the last decisions were made by
 	lookups   uint64          // the LookupVersion before the leases: while it stays, their mailboxes exist
@@ -46,7 +46,7 @@ type patternRound struct {
 // claim is the turn of one mailbox in a round.
 type claim struct {
 	match    *match
-	box      *watched
+	box      *watchedMailbox
 	messages uint32
 	extra    uint32 // see [streaks.limitLease]
 	bytes    int64
@@ -66,25 +66,25 @@ type framed struct {
 
 var patternRounds = sync.Pool{New: func() any { return new(patternRound) }}
 
-// round leases and delivers what the credit allows, and answers a probe.
-func (p *patternReceiver) round(probe uint32) error {
+// runRound leases and delivers what the credit allows, and answers a probe.
+func (p *patternReceiver) runRound(probe uint32) error {
 	r := patternRounds.Get().(*patternRound)
 	r.receiver = p
 	p.conn.out.meter.rounds.Add(1)
 	defer p.conn.out.meter.rounds.Add(-1)
-	if r.plan(); len(r.claims) > 0 {
-		r.propose()
+	if r.planClaims(); len(r.claims) > 0 {
+		r.proposeLeases()
 		select {
 		case <-r.complete:
 		case <-p.conn.ctx.Done(): // the connection does not wait for a group that may have lost its majority
 			go func() {
 				<-r.complete
-				r.finish()
+				r.releaseAndRecycle()
 			}()
-			return errEnding
+			return errConnClosing
 		}
 	}
-	defer r.finish()
+	defer r.releaseAndRecycle()
 	if r.err != nil {
 		return r.err
 	}
@@ -97,19 +97,19 @@ func (r *patternRound) screenLeases() {
 	p := r.receiver
 	for i := range r.claims {
 		c := &r.claims[i]
-		if p.workers == 0 || len(c.leased) == 0 || c.extra == 0 && !p.conn.streaks.some.Load() {
+		if p.workers == 0 || len(c.leased) == 0 || c.extra == 0 && !p.conn.streaks.nonEmpty.Load() {
 			continue
 		}
 		var release []machine.Delivery
 		c.leased, release = worker{p.conn, p.group, c.box.ref.ID, p.workers}.screenLease(c.leased, c.messages)
 		if len(release) > 0 {
-			p.group.release(p.conn.principal, c.box.ref.ID, r.command.Lease, release, pending{})
+			p.group.releaseMessages(p.conn.principal, c.box.ref.ID, r.command.Lease, release, pending{})
 		}
 	}
 }
 
-// plan shares the credit evenly among the mailboxes at the front of the queue.
-func (r *patternRound) plan() {
+// planClaims shares the credit evenly among the mailboxes at the front of the queue.
+func (r *patternRound) planClaims() {
 	p := r.receiver
 	readable := p.conn.out.meter.estimateShare()
 	p.group.patterns.mu.Lock()
@@ -131,7 +131,7 @@ func (r *patternRound) plan() {
 			continue
 		}
 		if len(m.epochs) == 0 {
-			m.offer()
+			m.schedule()
 			continue
 		}
 		ready := min(m.countShare(), leaseMessages)
@@ -173,18 +173,18 @@ func (r *patternRound) plan() {
 	}
 }
 
-// propose proposes the lease commands. Whatever happens, r.complete is closed in the end.
-func (r *patternRound) propose() {
+// proposeLeases proposes the lease commands. Whatever happens, r.complete is closed in the end.
+func (r *patternRound) proposeLeases() {
 	p := r.receiver
 	r.command = machine.Lease{Principal: p.conn.principal, Receiver: p.id, LeaseMillis: p.lease}
-	r.command.PerKey = p.group.perKey(p.perKey)
+	r.command.PerKey = p.group.leasePerKey(p.perKey)
 	r.lookups = p.group.LookupVersion()
 	rand.Read(r.command.Lease[:])
-	command := node.NewCommand(r.appendNext, r)
+	command := node.NewCommand(r.appendNextLease, r)
 	for range r.claims {
 		r.commands = append(r.commands, command)
 	}
-	err := p.conn.underRight(r.decide, func(stands func() bool) error {
+	err := p.conn.proposeAuthorized(r.authorizeClaims, func(stands func() bool) error {
 		return p.group.ProposeRelief(stands, r.commands[:len(r.claims)]...)
 	})
 	if len(r.claims) == 0 {
@@ -196,8 +196,8 @@ func (r *patternRound) propose() {
 	}
 }
 
-// decide takes out the claims on mailboxes that the principal may not receive from any more.
-func (r *patternRound) decide() error {
+// authorizeClaims takes out the claims on mailboxes that the principal may not receive from any more.
+func (r *patternRound) authorizeClaims() error {
 	p := r.receiver
 	grants, level := p.conn.server.control.Grants(), p.group.Level()
 	if !p.conn.server.control.Fresh() {
@@ -206,13 +206,13 @@ func (r *patternRound) decide() error {
 	kept := r.claims[:0]
 	for _, c := range r.claims {
 		switch b := c.box; {
-		case p.conn.allowed(grants, machine.ActionReceive|machine.ActionAck, b.name, b.owner):
+		case p.conn.isAllowed(grants, machine.ActionReceive|machine.ActionAck, b.name, b.owner):
 			c.workers, c.blame = p.workers, p.blame
-		case p.still(grants, c.match):
+		case p.keepIfAllowed(grants, c.match):
 			c.workers = storage.NoneAtWork // or it could kill messages by letting leases end
 			c.blame = storage.BlameUnknown
 		default:
-			p.group.patterns.leased(c.match, c.messages, nil)
+			p.group.patterns.recordLease(c.match, c.messages, nil)
 			continue
 		}
 		if level < machine.LevelWorkers {
@@ -227,18 +227,18 @@ func (r *patternRound) decide() error {
 	return nil
 }
 
-func (r *patternRound) appendNext(dst []byte) []byte {
-	c, l := &r.claims[len(r.named)], &r.command
-	r.named = append(r.named, c.box.ref.ID)
+func (r *patternRound) appendNextLease(dst []byte) []byte {
+	c, l := &r.claims[len(r.mailboxIDs)], &r.command
+	r.mailboxIDs = append(r.mailboxIDs, c.box.ref.ID)
 	l.Mailbox, l.MaxMessages, l.MaxBytes = c.box.ref.ID, c.messages+c.extra, uint64(c.bytes)
 	l.EpochLow, l.EpochHigh, l.Workers, l.Blame = c.epochs.low, c.epochs.high, c.workers, c.blame
 	return l.Append(dst)
 }
 
 func (r *patternRound) Done(o *machine.Outcome, err error) {
-	g, c := r.receiver.group, &r.claims[r.told]
-	if r.warm(r.told); err == nil {
-		g.deadlines.prefetch(ahead(r.named, r.told))
+	g, c := r.receiver.group, &r.claims[r.completed]
+	if r.prefetchClaim(r.completed); err == nil {
+		g.deadlines.prefetch(prefetchBatchAt(r.mailboxIDs, r.completed))
 	}
 	if err == nil && o.Code != machine.CodeOK && o.Code != machine.CodeNoMailbox {
 		o, err = nil, codeError(o.Code)
@@ -249,25 +249,25 @@ func (r *patternRound) Done(o *machine.Outcome, err error) {
 		c.leased, c.deadline = o.Deliveries, o.Deadline
 		g.deadlines.push(o.Mailbox, o.Deadline)
 	}
-	if g.patterns.leased(c.match, c.messages, o); err == nil {
-		g.wake(o)
-		g.deadlines.postponed(o)
+	if g.patterns.recordLease(c.match, c.messages, o); err == nil {
+		g.wakeReceivers(o)
+		g.deadlines.notePostponed(o)
 	}
-	if r.told++; r.told == len(r.claims) {
+	if r.completed++; r.completed == len(r.claims) {
 		close(r.complete)
 	}
 }
 
-// warm prefetches what is needed a few claims after the one at i.
-func (r *patternRound) warm(i int) {
+// prefetchClaim prefetches what is needed a few claims after the one at i.
+func (r *patternRound) prefetchClaim(i int) {
 	if i += 4; i < len(r.claims) {
 		prefetch.Value(r.claims[i].box)
 		prefetch.Slice(r.claims[i].leased[:min(len(r.claims[i].leased), 1)])
 	}
 }
 
-// warmFrame prefetches the memory of a delivery that is soon added to the frame.
-func (r *patternRound) warmFrame() {
+// prefetchFrame prefetches the memory of a delivery that is soon added to the frame.
+func (r *patternRound) prefetchFrame() {
 	const soon = 2
 	all, items := r.frame.Deliveries, r.items
 	if at := len(all) + soon; at+soon < cap(all) {
@@ -287,15 +287,15 @@ func (r *patternRound) deliver(probe uint32) error {
 	p := r.receiver
 	p.conn.delivering.Lock()
 	defer p.conn.delivering.Unlock()
-	if p.conn.out.room() != nil {
-		return errEnding
+	if p.conn.out.awaitRoom() != nil {
+		return errConnClosing
 	}
 	for i := range r.claims {
 		c := &r.claims[i]
-		r.warm(i)
-		r.warmFrame()
+		r.prefetchClaim(i)
+		r.prefetchFrame()
 		for at := 0; at < len(c.leased) && r.bytes > 0; {
-			n, err := r.add(c, at)
+			n, err := r.addDelivery(c, at)
 			if err == errNoMailbox {
 				break
 			} else if err != nil {
@@ -304,11 +304,11 @@ func (r *patternRound) deliver(probe uint32) error {
 			at += n
 		}
 	}
-	return r.flush(true, probe)
+	return r.sendFrame(true, probe)
 }
 
-// add adds a delivery of a claim's messages from an index on, and returns how many it has dealt with.
-func (r *patternRound) add(c *claim, from int) (n int, err error) {
+// addDelivery adds a delivery of a claim's messages from an index on, and returns how many it has dealt with.
+func (r *patternRound) addDelivery(c *claim, from int) (n int, err error) {
 	p, rest := r.receiver, c.leased[from:]
 	last := len(r.frame.Deliveries)
 	all := slices.Grow(r.frame.Deliveries, 1)[:last+1]
@@ -319,10 +319,10 @@ func (r *patternRound) add(c *claim, from int) (n int, err error) {
 	d := &all[last]
 	*d = wire.Deliver{
 		Mailbox: c.box.ref, Sessions: d.Sessions[:0], Producers: d.Producers[:0], Items: r.items[len(r.items):],
-		Lease: r.command.Lease, LeaseMillis: leaseLeft(c.deadline, r.nowMillis),
+		Lease: r.command.Lease, LeaseMillis: leaseMillisLeft(c.deadline, r.nowMillis),
 	}
 	if p.group.LookupVersion() != r.lookups {
-		if _, err := p.group.existing(d.Mailbox.ID); err != nil {
+		if _, err := p.group.requireMailbox(d.Mailbox.ID); err != nil {
 			return 0, err
 		}
 	}
@@ -330,7 +330,7 @@ func (r *patternRound) add(c *claim, from int) (n int, err error) {
 		return 0, err
 	}
 	if len(d.Items) == 0 {
-		c.sent = from + n // they stay leased: see mailGroup.delivery
+		c.sent = from + n // they stay leased: see mailGroup.buildDelivery
 		return n, nil
 	}
 	r.items = r.items[:len(r.items)+len(d.Items)]
@@ -340,7 +340,7 @@ func (r *patternRound) add(c *claim, from int) (n int, err error) {
 		r.bytes -= int64(len(d.Items[i].Sealed))
 	}
 	if last > 0 && r.size+size > manyBytes {
-		if err := r.flush(false, p.answered); err != nil {
+		if err := r.sendFrame(false, p.answered); err != nil {
 			return 0, err
 		}
 		clear(r.items[:len(r.items)-len(d.Items)]) // or they would keep all bodies of the round in memory
@@ -351,10 +351,10 @@ func (r *patternRound) add(c *claim, from int) (n int, err error) {
 	return n, nil
 }
 
-// flush sends the frame, if it has anything to say, and takes its messages from the credit.
-func (r *patternRound) flush(last bool, probe uint32) error {
+// sendFrame sends the frame, if it has anything to say, and takes its messages from the credit.
+func (r *patternRound) sendFrame(last bool, probe uint32) error {
 	p, m := r.receiver, &r.frame
-	if err := r.mayFlush(); err != nil {
+	if err := r.authorizeFrame(); err != nil {
 		return err
 	}
 	messages, bytes := 0, int64(0)
@@ -366,7 +366,7 @@ func (r *patternRound) flush(last bool, probe uint32) error {
 		}
 	}
 	var goesOn bool
-	m.Returned, m.Waiting, goesOn = p.spend(uint32(messages), bytes, last)
+	m.Returned, m.Waiting, goesOn = p.spendCredit(uint32(messages), bytes, last)
 	if messages > 0 {
 		p.size = bytes / int64(messages)
 	} else if m.Returned == 0 && probe == p.answered && (goesOn || (m.Waiting == 0) == (p.waiting == 0)) {
@@ -374,42 +374,44 @@ func (r *patternRound) flush(last bool, probe uint32) error {
 	}
 	m.Probe, p.answered, p.waiting = probe, probe, m.Waiting
 	if p.conn.send(p.request, m) != nil {
-		return errEnding
+		return errConnClosing
 	}
 	for i, f := range r.framed {
 		f.claim.sent = max(f.claim.sent, f.upTo)
-		p.conn.window.broughtWith(&m.Deliveries[i])
+		p.conn.window.recordDelivery(&m.Deliveries[i])
 	}
 	p.conn.server.metrics.deliveries.Add(float64(messages))
 	m.Deliveries, r.framed, r.size = m.Deliveries[:0], r.framed[:0], 0
-	if !last && p.conn.out.room() != nil {
-		return errEnding
+	if !last && p.conn.out.awaitRoom() != nil {
+		return errConnClosing
 	}
 	return nil
 }
 
-// mayFlush takes the deliveries out of the frame to which the principal has lost its right since they were leased.
-func (r *patternRound) mayFlush() error {
+// authorizeFrame takes the deliveries out of the frame to which the principal has lost its right since they were
+// leased.
+func (r *patternRound) authorizeFrame() error {
 	p := r.receiver
 	grants := p.conn.server.control.Grants()
 	switch {
-	case p.ended():
-		return errEnding
+	case p.hasEnded():
+		return errConnClosing
 	case !p.conn.server.control.Fresh():
 		return errStale
 	case grants == r.grants:
 		return nil
 	}
 	for i := len(r.framed) - 1; i >= 0; i-- {
-		if !p.still(grants, r.framed[i].claim.match) {
+		if !p.keepIfAllowed(grants, r.framed[i].claim.match) {
 			r.framed, r.frame.Deliveries = slices.Delete(r.framed, i, i+1), slices.Delete(r.frame.Deliveries, i, i+1)
 		}
 	}
 	return nil
 }
 
-// spend takes deliveries from the credit. At the end of a round, it has the next one begun or returns spare credit.
-func (p *patternReceiver) spend(messages uint32, bytes int64, last bool) (returned, waiting uint32, goesOn bool) {
+// spendCredit takes deliveries from the credit. At the end of a round, it has the next one begun or returns spare
+// credit.
+func (p *patternReceiver) spendCredit(messages uint32, bytes int64, last bool) (returned, waiting uint32, goesOn bool) {
 	p.group.patterns.mu.Lock()
 	defer p.group.patterns.mu.Unlock()
 	p.messages -= messages
@@ -425,19 +427,20 @@ func (p *patternReceiver) spend(messages uint32, bytes int64, last bool) (return
 	return returned, uint32(len(p.queue)), goesOn
 }
 
-// finish gives back what was leased and not delivered, and keeps the round's memory for another one.
-func (r *patternRound) finish() {
+// releaseAndRecycle gives back what was leased and not delivered, and keeps the round's memory for another one.
+func (r *patternRound) releaseAndRecycle() {
 	p := r.receiver
 	for i := range r.claims {
 		if c := &r.claims[i]; c.sent < len(c.leased) {
-			p.group.release(p.conn.principal, c.box.ref.ID, r.command.Lease, c.leased[c.sent:], pending{})
+			p.group.releaseMessages(p.conn.principal, c.box.ref.ID, r.command.Lease, c.leased[c.sent:], pending{})
 		}
 	}
 	clear(r.claims)
 	clear(r.items)
 	*r = patternRound{
-		claims: r.claims[:0], commands: r.commands[:0], named: r.named[:0], items: r.items[:0], framed: r.framed[:0],
-		frame: wire.DeliverMany{Deliveries: r.frame.Deliveries[:0]},
+		claims: r.claims[:0], commands: r.commands[:0], mailboxIDs: r.mailboxIDs[:0], items: r.items[:0],
+		framed: r.framed[:0],
+		frame:  wire.DeliverMany{Deliveries: r.frame.Deliveries[:0]},
 	}
 	patternRounds.Put(r)
 }

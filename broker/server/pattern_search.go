@@ -19,19 +19,19 @@ const (
 	searchPart = 1024
 )
 
-// search finds the subscription's mailboxes that have messages ready, or leased if withLeased is set. It counts as a
-// listing of the principal. Meanwhile the subscription delivers from those that it knows.
+// searchMailboxes finds the subscription's mailboxes that have messages ready, or leased if withLeased is set. It
+// counts as a listing of the principal. Meanwhile the subscription delivers from those that it knows.
 //
 // It begins anywhere. Otherwise programs that take a few messages and end would never get past the first mailboxes.
-func (p *patternReceiver) search(withLeased bool) {
+func (p *patternReceiver) searchMailboxes(withLeased bool) {
 	place := p.conn.account.listings
-	if !place.enter(p.over, time.Time{}) {
+	if !place.acquire(p.over, time.Time{}) {
 		return
 	}
-	defer place.leave()
+	defer place.release()
 	s := patternSearch{p, p.conn.listingPace(), withLeased}
-	defer s.pace.rest()
-	if err := s.all(); err != nil {
+	defer s.pace.chargeAndPause()
+	if err := s.run(); err != nil {
 		p.fail(err)
 		return
 	}
@@ -47,38 +47,38 @@ type patternSearch struct {
 	withLeased bool
 }
 
-func (s *patternSearch) all() error {
+func (s *patternSearch) run() error {
 	rows, closer, err := s.receiver.group.Messages()
 	if err != nil {
 		return err
 	}
 	defer closer.Close()
-	if done, err := s.byNames(rows); done || err != nil {
+	if done, err := s.scanByNames(rows); done || err != nil {
 		return err
 	}
-	return s.byStates(rows)
+	return s.scanByStates(rows)
 }
 
-// byStates passes over all mailboxes of the group, which must have some.
-func (s *patternSearch) byStates(rows storage.Reader) error {
+// scanByStates passes over all mailboxes of the group, which must have some.
+func (s *patternSearch) scanByStates(rows storage.Reader) error {
 	g, err := rows.Group()
 	if err != nil {
 		return err
 	}
 	start := rand.Uint64N(g.NextMailbox)
-	if err := s.between(rows, start, math.MaxUint64); err != nil {
+	if err := s.scanRange(rows, start, math.MaxUint64); err != nil {
 		return err
 	}
-	return s.between(rows, 0, start)
+	return s.scanRange(rows, 0, start)
 }
 
-// between passes over the mailboxes with the numbers in [from, to).
-func (s *patternSearch) between(rows storage.Reader, from, to uint64) (err error) {
+// scanRange passes over the mailboxes with the numbers in [from, to).
+func (s *patternSearch) scanRange(rows storage.Reader, from, to uint64) (err error) {
 	look := func(mb *storage.Mailbox, state *storage.MailboxState) error {
 		if mb.Number >= to {
 			return storage.ErrStop
 		}
-		return s.look(mb, state)
+		return s.visitMailbox(mb, state)
 	}
 	for done := false; !done && err == nil; done = from == 0 || from >= to {
 		from, err = rows.Occupied(from, searchPart, look)
@@ -87,8 +87,8 @@ func (s *patternSearch) between(rows storage.Reader, from, to uint64) (err error
 	return err
 }
 
-// byNames makes the search, if few enough names begin as the pattern does.
-func (s *patternSearch) byNames(rows storage.Reader) (done bool, err error) {
+// scanByNames makes the search, if few enough names begin as the pattern does.
+func (s *patternSearch) scanByNames(rows storage.Reader) (done bool, err error) {
 	names, err := rows.Names(storage.AllNames())
 	if err != nil {
 		return false, err
@@ -112,7 +112,7 @@ func (s *patternSearch) byNames(rows storage.Reader) (done bool, err error) {
 			state, err = rows.MailboxState(mb.Number)
 		}
 		if err == nil {
-			err = s.look(&mb, &state)
+			err = s.visitMailbox(&mb, &state)
 		}
 		if err != nil && !errors.Is(err, storage.ErrNotFound) {
 			return false, err
@@ -121,16 +121,16 @@ func (s *patternSearch) byNames(rows storage.Reader) (done bool, err error) {
 	return true, nil
 }
 
-func (s *patternSearch) look(mb *storage.Mailbox, state *storage.MailboxState) error {
-	if ready := state.Ready(); (ready > 0 || s.withLeased && state.Leased > 0) && s.receiver.takes(mb) {
+func (s *patternSearch) visitMailbox(mb *storage.Mailbox, state *storage.MailboxState) error {
+	if ready := state.Ready(); (ready > 0 || s.withLeased && state.Leased > 0) && s.receiver.wantsMailbox(mb) {
 		s.receiver.group.wakePatterns(mb.ID, ready)
 	}
 	return s.step()
 }
 
 func (s *patternSearch) step() error {
-	if s.receiver.ended() {
-		return errEnding
+	if s.receiver.hasEnded() {
+		return errConnClosing
 	}
-	return s.pace.step()
+	return s.pace.pauseIfDue()
 }

@@ -34,7 +34,7 @@ func (m *match) countShare() uint64 {
 	switch {
 	case ahead >= ready:
 		return 0
-	case prefetches(p.messages, p.workers):
+	case isPrefetching(p.messages, p.workers):
 		return ready
 	}
 	return evenShare(ready, idle+1)
@@ -60,7 +60,7 @@ func (p *patternReceiver) reclaimTurns() {
 				other.receiver.turn.idle = false
 			}
 		}
-		m.offer()
+		m.schedule()
 	}
 	p.turn.yielded = nil
 }

@@ -17,22 +17,22 @@ import (
 // learns that from a search when a subscription begins, and from outcomes afterwards. A mailbox without messages costs
 // nothing here.
 type patterns struct {
-	some atomic.Bool // all is not empty
+	nonEmpty atomic.Bool // all is not empty
 
 	// mu also guards the matches, and the state of the receivers.
 	mu      sync.Mutex
 	all     []*patternReceiver // replaced, never changed
 	version uint64             // grows whenever a mailbox may match more receivers than before
 	turns   uint64             // counts the leases that have brought messages
-	boxes   idmap.Map[[16]byte, *watched]
+	boxes   idmap.Map[[16]byte, *watchedMailbox]
 	others  map[[16]byte]struct{} // mailboxes that match no receiver
 }
 
 // othersKept bounds patterns.others, which is emptied when full.
 const othersKept = 64 << 10
 
-// watched is a mailbox that some receivers match.
-type watched struct {
+// watchedMailbox is a mailbox that some receivers match.
+type watchedMailbox struct {
 	ref         wire.MailboxRef
 	number      uint64
 	name, owner string
@@ -51,7 +51,7 @@ type watched struct {
 
 // match is a mailbox as one receiver has it.
 type match struct {
-	box      *watched
+	box      *watchedMailbox
 	receiver *patternReceiver
 	epochs   []epochRange // whose keys the client has; empty until it joins the mailbox
 	turn     int          // counts up to choose a range of epochs
@@ -62,7 +62,7 @@ type match struct {
 	dropped  bool
 }
 
-func (b *watched) unclaimed() uint64 { return b.ready - min(b.ready, b.claimed) }
+func (b *watchedMailbox) unclaimed() uint64 { return b.ready - min(b.ready, b.claimed) }
 
 func (w *patterns) add(p *patternReceiver) (before []*patternReceiver) {
 	w.mu.Lock()
@@ -71,13 +71,13 @@ func (w *patterns) add(p *patternReceiver) (before []*patternReceiver) {
 		w.others = map[[16]byte]struct{}{}
 	}
 	w.all = append(slices.Clip(before), p)
-	w.some.Store(true)
-	w.outdate()
+	w.nonEmpty.Store(true)
+	w.invalidateMatches()
 	return before
 }
 
-// outdate has every mailbox compared with the patterns again. The caller holds the lock.
-func (w *patterns) outdate() {
+// invalidateMatches has every mailbox compared with the patterns again. The caller holds the lock.
+func (w *patterns) invalidateMatches() {
 	w.version++
 	clear(w.others)
 }
@@ -88,9 +88,9 @@ func (w *patterns) remove(p *patternReceiver) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, m := range p.matches {
-		w.drop(m)
+		w.dropMatch(m)
 	}
-	p.charge(0)
+	p.setQuotaCharge(0)
 	select {
 	case <-p.leasing:
 	default:
@@ -102,8 +102,8 @@ func (w *patterns) remove(p *patternReceiver) {
 	}
 	w.all = slices.DeleteFunc(slices.Clone(w.all), func(other *patternReceiver) bool { return other == p })
 	if len(w.all) == 0 {
-		w.some.Store(false)
-		w.boxes, w.others = idmap.Map[[16]byte, *watched]{}, nil
+		w.nonEmpty.Store(false)
+		w.boxes, w.others = idmap.Map[[16]byte, *watchedMailbox]{}, nil
 	}
 }
 
@@ -115,7 +115,7 @@ func (w *patterns) receivers() []*patternReceiver {
 
 // countMatches returns the number of receivers that compete for a mailbox's messages.
 func (w *patterns) countMatches(id [16]byte) int {
-	if !w.some.Load() {
+	if !w.nonEmpty.Load() {
 		return 0
 	}
 	w.mu.Lock()
@@ -126,8 +126,8 @@ func (w *patterns) countMatches(id [16]byte) int {
 	return 0
 }
 
-// on calls f for each match of a mailbox, under the lock.
-func (w *patterns) on(id [16]byte, f func(*match)) {
+// forEachMatch calls f for each match of a mailbox, under the lock.
+func (w *patterns) forEachMatch(id [16]byte, f func(*match)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if b := w.boxes.Get(id); b != nil {
@@ -137,8 +137,8 @@ func (w *patterns) on(id [16]byte, f func(*match)) {
 	}
 }
 
-// drop forgets a match, and has its client told. The caller holds the lock.
-func (w *patterns) drop(m *match) {
+// dropMatch forgets a match, and has its client told. The caller holds the lock.
+func (w *patterns) dropMatch(m *match) {
 	if m.dropped {
 		return
 	}
@@ -152,18 +152,18 @@ func (w *patterns) drop(m *match) {
 	p.signal()
 }
 
-// deleted drops the matches of a mailbox that is no more.
-func (w *patterns) deleted(id [16]byte) {
+// dropMailbox drops the matches of a mailbox that is no more.
+func (w *patterns) dropMailbox(id [16]byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for w.boxes.Get(id) != nil {
-		w.drop(w.boxes.Get(id).matches[0])
+		w.dropMatch(w.boxes.Get(id).matches[0])
 	}
 }
 
 // prefetch asks for the memory that waking some mailboxes will need.
 func (w *patterns) prefetch(ids [][16]byte) {
-	if len(ids) == 0 || !w.some.Load() {
+	if len(ids) == 0 || !w.nonEmpty.Load() {
 		return
 	}
 	w.mu.Lock()
@@ -179,7 +179,7 @@ func (w *patterns) prefetch(ids [][16]byte) {
 // wakePatterns offers messages that became ready to the subscriptions by pattern.
 func (g *mailGroup) wakePatterns(id [16]byte, ready uint64) {
 	w := &g.patterns
-	if !w.some.Load() {
+	if !w.nonEmpty.Load() {
 		return
 	}
 	w.mu.Lock()
@@ -197,7 +197,7 @@ func (g *mailGroup) wakePatterns(id [16]byte, ready uint64) {
 	mb, err := g.Lookup(id)
 	var takers []*patternReceiver
 	for _, p := range all {
-		if err == nil && p.takes(mb) {
+		if err == nil && p.wantsMailbox(mb) {
 			takers = append(takers, p)
 		} else if err != nil && !errors.Is(err, storage.ErrNotFound) {
 			p.fail(err) // it would never hear of these messages
@@ -205,16 +205,16 @@ func (g *mailGroup) wakePatterns(id [16]byte, ready uint64) {
 	}
 	if err == nil {
 		ref := wire.MailboxRef{Slot: wire.SlotOf(mb.Name), ID: id}
-		b := &watched{ref: ref, number: mb.Number, name: mb.Name, owner: mb.Owner}
-		for p, err := range w.watch(b, takers, version, ready) {
+		b := &watchedMailbox{ref: ref, number: mb.Number, name: mb.Name, owner: mb.Owner}
+		for p, err := range w.addMatches(b, takers, version, ready) {
 			p.fail(err)
 		}
 	}
 }
 
-// watch notes which receivers match a mailbox, as of a version, and wakes them. It returns those whose principals
+// addMatches notes which receivers match a mailbox, as of a version, and wakes them. It returns those whose principals
 // have no room for it.
-func (w *patterns) watch(b *watched, takers []*patternReceiver, version, ready uint64,
+func (w *patterns) addMatches(b *watchedMailbox, takers []*patternReceiver, version, ready uint64,
 ) (refused map[*patternReceiver]error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -224,7 +224,7 @@ func (w *patterns) watch(b *watched, takers []*patternReceiver, version, ready u
 	}
 	for _, p := range takers {
 		if p.final == nil && p.matches[id] == nil {
-			if err := p.charge(p.cost(1)); err != nil {
+			if err := p.setQuotaCharge(p.quotaCost(1)); err != nil {
 				if refused == nil {
 					refused = map[*patternReceiver]error{}
 				}
@@ -255,17 +255,17 @@ func (w *patterns) watch(b *watched, takers []*patternReceiver, version, ready u
 }
 
 // wake notes that at least so many messages are ready. The caller holds the lock.
-func (b *watched) wake(ready uint64) {
+func (b *watchedMailbox) wake(ready uint64) {
 	b.ready = max(b.ready, ready)
 	for _, m := range b.matches {
 		m.misses, m.used = 0, true
-		m.offer()
+		m.schedule()
 	}
 }
 
-// offer puts the mailbox in line for a lease if it has messages, or has the client asked for the keys that they need.
-// The caller holds the lock.
-func (m *match) offer() {
+// schedule puts the mailbox in line for a lease if it has messages, or has the client asked for the keys that they
+// need. The caller holds the lock.
+func (m *match) schedule() {
 	p := m.receiver
 	switch {
 	case m.queued:
@@ -283,9 +283,9 @@ func (m *match) offer() {
 	}
 }
 
-// leased takes in the outcome of a lease command that has claimed so many messages; nil if it has none. It must be
+// recordLease takes in the outcome of a lease command that has claimed so many messages; nil if it has none. It must be
 // called in the order of the log.
-func (w *patterns) leased(m *match, claimed uint32, o *machine.Outcome) {
+func (w *patterns) recordLease(m *match, claimed uint32, o *machine.Outcome) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	b := m.box
@@ -294,7 +294,7 @@ func (w *patterns) leased(m *match, claimed uint32, o *machine.Outcome) {
 	switch {
 	case o == nil:
 	case o.Code == machine.CodeNoMailbox:
-		w.drop(m)
+		w.dropMatch(m)
 	case o.Empty == machine.EmptyNoKey:
 		b.ready = o.Ready
 		m.misses++
@@ -305,25 +305,25 @@ func (w *patterns) leased(m *match, claimed uint32, o *machine.Outcome) {
 		if len(o.Deliveries) > 0 {
 			w.turns++
 			m.receiver.turn.served = w.turns
-			b.size = bytesOf(o.Deliveries) / int64(len(o.Deliveries))
+			b.size = totalBodyBytes(o.Deliveries) / int64(len(o.Deliveries))
 		}
 	}
 	for _, other := range b.matches {
-		other.offer()
+		other.schedule()
 	}
 }
 
-func bytesOf(messages []machine.Delivery) (n int64) {
+func totalBodyBytes(messages []machine.Delivery) (n int64) {
 	for i := range messages {
 		n += int64(messages[i].Length)
 	}
 	return n
 }
 
-// attending returns the subscriptions that match a mailbox, each as if it had named it.
-func (w *patterns) attending(mb *storage.Mailbox) (receivers []*receiver) {
+// matchingReceivers returns the subscriptions that match a mailbox, each as if it had named it.
+func (w *patterns) matchingReceivers(mb *storage.Mailbox) (receivers []*receiver) {
 	for _, p := range w.receivers() {
-		if !p.takes(mb) {
+		if !p.wantsMailbox(mb) {
 			continue
 		}
 		r := &receiver{conn: p.conn}

@@ -76,14 +76,14 @@ func newPatternRig(t *testing.T, mailboxes, sealedBytes int) *patternRig {
 // subscribe subscribes on a new connection, always as the same receiver, and joins what is found.
 func (r *patternRig) subscribe() *patternReceiver {
 	c, m := connOf(r.t, r.server, "owner"), wire.PatternSubscribe{Group: 1, Pattern: "m.*", Resumes: true}
-	c.out.open(io.Discard, c.cut)
+	c.out.open(io.Discard, c.closeNow)
 	r.t.Cleanup(func() { hangUp(c) })
 	if err := c.dispatch(m.Type(), 1, m.Append(nil)); err != nil {
 		r.t.Fatal(err)
 	}
 	synctest.Wait()
-	p := c.patternReceiver(1)
-	p.credit(&wire.PatternCredit{Joins: r.joins})
+	p := c.findPatternReceiver(1)
+	p.addCredit(&wire.PatternCredit{Joins: r.joins})
 	synctest.Wait()
 	return p
 }
@@ -91,7 +91,7 @@ func (r *patternRig) subscribe() *patternReceiver {
 func hangUp(c *conn) {
 	c.endReceivers()
 	c.out.close()
-	c.cut()
+	c.closeNow()
 	c.jobs.all.Wait()
 }
 
@@ -123,7 +123,7 @@ func TestPatternKeepsNoBodiesThatItHasSent(t *testing.T) {
 		r := newPatternRig(t, 20, manyBytes/2)
 		bodies := &countedBodies{Mail: r.node.mail, last: 19}
 		r.server.mail[0].Mail = bodies
-		r.subscribe().credit(&wire.PatternCredit{Messages: 20, Bytes: wire.CreditBytes})
+		r.subscribe().addCredit(&wire.PatternCredit{Messages: 20, Bytes: wire.CreditBytes})
 		if synctest.Wait(); len(bodies.read) != 20 || bodies.kept > 3 {
 			t.Errorf("%d of %d bodies were kept", bodies.kept, len(bodies.read))
 		}
@@ -134,7 +134,7 @@ func TestPatternWithoutCreditForgetsMailboxesThatLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newPatternRig(t, 2, 50)
 		p := r.subscribe()
-		p.group.deleted(r.joins[0].ID)
+		p.group.handleMailboxDeleted(r.joins[0].ID)
 		if synctest.Wait(); len(p.queue) != 1 {
 			t.Errorf("%d mailboxes wait for their turn", len(p.queue))
 		}
@@ -147,7 +147,7 @@ func TestPatternWaitsForTheLeaseOfALostConnection(t *testing.T) {
 		r, commit := newPatternRig(t, 1, 50), make(chan struct{})
 		old := r.subscribe()
 		r.node.mail.outcomes <- func() { <-commit }
-		old.credit(&wire.PatternCredit{Messages: 1, Bytes: 1000})
+		old.addCredit(&wire.PatternCredit{Messages: 1, Bytes: 1000})
 		synctest.Wait()
 		hangUp(old.conn)
 		p := r.subscribe()
@@ -181,12 +181,12 @@ func TestPatternSearchBeginsAnywhere(t *testing.T) {
 		p := r.subscribe()
 		s, rows := patternSearch{receiver: p, pace: p.conn.listingPace()}, r.node.mail.Rows()
 		for by, search := range map[string]func() error{
-			"names":  func() error { _, err := s.byNames(rows); return err },
-			"states": func() error { return s.byStates(rows) },
+			"names":  func() error { _, err := s.scanByNames(rows); return err },
+			"states": func() error { return s.scanByStates(rows) },
 		} {
 			first := map[[16]byte]bool{}
 			for range 20 {
-				p.group.patterns.outdate()
+				p.group.patterns.invalidateMatches()
 				found.ids = nil
 				if err := search(); err != nil || len(found.ids) != 8 {
 					t.Fatalf("by %s, %d are found: %v", by, len(found.ids), err)

@@ -3,8 +3,8 @@ package server
 // prefetchAtOnce is how many mailboxes of a request are looked up together, so that their waits for memory overlap.
 const prefetchAtOnce = 16
 
-// ahead returns the mailboxes to prefetch when it is the turn of the one at i: none for most.
-func ahead(mailboxes [][16]byte, i int) [][16]byte {
+// prefetchBatchAt returns the mailboxes to prefetch when it is the turn of the one at i: none for most.
+func prefetchBatchAt(mailboxes [][16]byte, i int) [][16]byte {
 	if i%prefetchAtOnce != 0 {
 		return nil
 	}

@@ -41,7 +41,7 @@ var questions = peerrpc.NewTable(
 func answerQuestion[Q question](g *mailGroup, q Q) error {
 	ctx, cancel := context.WithTimeout(g.server.answering.ctx, slowAnswer)
 	defer cancel()
-	return g.answerHere(ctx, q)
+	return g.answerLocally(ctx, q)
 }
 
 // messageField visits a message of the client protocol inside a question.
@@ -77,14 +77,14 @@ func (g *mailGroup) isLocal() bool {
 	return g.Held() && (g.MustLead() == nil || slices.Contains(s.node.Placement(g.ID()).Voters, s.o.Node))
 }
 
-// asksPeers reports whether all nodes answer questions. A group reaches that level only when every node supports it.
-func (s *Server) asksPeers() bool {
+// canAskPeers reports whether all nodes answer questions. A group reaches that level only when every node supports it.
+func (s *Server) canAskPeers() bool {
 	reached := func(g *mailGroup) bool { return g.Held() && g.Level() >= machine.LevelReceipts }
 	return s.control.Level() >= machine.LevelReceipts || slices.ContainsFunc(s.mail, reached)
 }
 
-// byLocality separates the groups that this node reads in its own replicas from the others.
-func byLocality(groups []*mailGroup) (local, remote []*mailGroup) {
+// splitByLocality separates the groups that this node reads in its own replicas from the others.
+func splitByLocality(groups []*mailGroup) (local, remote []*mailGroup) {
 	for _, g := range groups {
 		if g.isLocal() {
 			local = append(local, g)
@@ -95,20 +95,20 @@ func byLocality(groups []*mailGroup) (local, remote []*mailGroup) {
 	return local, remote
 }
 
-// consult answers a question from this node's replica if the group is local, and asks another node otherwise.
-func (g *mailGroup) consult(ctx context.Context, within time.Duration, q question) error {
+// answerOrAsk answers a question from this node's replica if the group is local, and asks another node otherwise.
+func (g *mailGroup) answerOrAsk(ctx context.Context, within time.Duration, q question) error {
 	if g.isLocal() {
-		if err := g.answerHere(ctx, q); !errors.Is(err, storage.ErrAbsent) {
+		if err := g.answerLocally(ctx, q); !errors.Is(err, storage.ErrAbsent) {
 			return err
 		}
 	}
-	return g.ask(ctx, within, q)
+	return g.askPeer(ctx, within, q)
 }
 
-// ask gets the answer from the group's leader, or else from another node that holds the group. Every failure has the
-// code unavailable.
-func (g *mailGroup) ask(ctx context.Context, within time.Duration, q question) error {
-	if g.server.asksPeers() {
+// askPeer gets the answer from the group's leader, or else from another node that holds the group. Every failure has
+// the code unavailable.
+func (g *mailGroup) askPeer(ctx context.Context, within time.Duration, q question) error {
+	if g.server.canAskPeers() {
 		ctx, cancel := context.WithTimeout(ctx, within)
 		defer cancel()
 		if encoded, err := g.Ask(ctx, peerrpc.AppendRequest(nil, q)); err == nil {
@@ -121,9 +121,9 @@ func (g *mailGroup) ask(ctx context.Context, within time.Duration, q question) e
 	return refusal(wire.CodeUnavailable, "no node that holds mail group %d can answer for it", g.ID())
 }
 
-// answerHere answers a question from this node's replica. Some reads of an absent group return nothing instead of an
+// answerLocally answers a question from this node's replica. Some reads of an absent group return nothing instead of an
 // error, so the answer counts only if the node held the group throughout.
-func (g *mailGroup) answerHere(ctx context.Context, q question) error {
+func (g *mailGroup) answerLocally(ctx context.Context, q question) error {
 	if !g.Held() {
 		return storage.ErrAbsent
 	}
@@ -146,14 +146,14 @@ func (g *mailGroup) answerPeer(from string, encoded []byte) ([]byte, error) {
 		return nil, err
 	}
 	if err := questions.Dispatch(g, q); err != nil {
-		g.server.failure(g, err) // This logs an unexpected error.
+		g.server.toFailure(g, err) // This logs an unexpected error.
 		return nil, err
 	}
 	return peerrpc.Encode(nil, q.(question).ReplyFields), nil
 }
 
-// forEach calls do for all groups concurrently, and returns the error of the first group that failed.
-func forEach[G Group](groups []G, do func(i int, g G) error) error {
+// forEachGroupConcurrently calls do for all groups concurrently, and returns the error of the first group that failed.
+func forEachGroupConcurrently[G Group](groups []G, do func(i int, g G) error) error {
 	failures := make([]error, len(groups))
 	var all sync.WaitGroup
 	for i, g := range groups {

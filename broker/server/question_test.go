@@ -93,7 +93,7 @@ func TestMergedPagesSkipNothing(t *testing.T) {
 			want, groups[g] = append(want, fmt.Sprintf("%02d", n)), append(groups[g], fmt.Sprintf("%02d", n))
 		}
 		for after, limit := "", 1+random.Uint32N(8); ; {
-			var all merging[string]
+			var all pageMerger[string]
 			for _, names := range groups {
 				rest := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name <= after })
 				if n := 1 + random.IntN(5); n < len(rest) {
@@ -103,7 +103,7 @@ func TestMergedPagesSkipNothing(t *testing.T) {
 				}
 			}
 			size := func(*string) int { return pageRoom / 6 }
-			items, next := all.page(limit, func(name *string) string { return *name }, size)
+			items, next := all.mergedPage(limit, func(name *string) string { return *name }, size)
 			if got = append(got, items...); len(items) > min(int(limit), 6) {
 				t.Fatalf("a page has %d items", len(items))
 			}

@@ -20,8 +20,8 @@ type quorum struct {
 	members, lost int
 }
 
-// quorums describes all groups. During a move it goes by the nodes that really vote, and not by the layout.
-func (s *Server) quorums(members []node.MemberStatus, working map[string]bool) map[uint16]quorum {
+// describeQuorums describes all groups. During a move it goes by the nodes that really vote, and not by the layout.
+func (s *Server) describeQuorums(members []node.MemberStatus, working map[string]bool) map[uint16]quorum {
 	newest := map[uint16]node.Holding{}
 	votes := map[string]map[uint16]bool{}
 	for _, m := range members {
@@ -85,7 +85,7 @@ func (voterMetrics) Describe(to chan<- *prometheus.Desc) {
 }
 
 func (v voterMetrics) Collect(to chan<- prometheus.Metric) {
-	for id, q := range v.server.quorums(v.server.node.MemberStatuses(), nil) {
+	for id, q := range v.server.describeQuorums(v.server.node.MemberStatuses(), nil) {
 		group := strconv.Itoa(int(id))
 		to <- prometheus.MustNewConstMetric(votersMetric, prometheus.GaugeValue, float64(q.members), group)
 		to <- prometheus.MustNewConstMetric(lostVotersMetric, prometheus.GaugeValue, float64(q.lost), group)

@@ -15,11 +15,11 @@ import (
 // to that mailbox, the owner's own sends have a reserve, and idle uploads are deleted.
 
 const (
-	// The reserve is reservePercent of the quota, and at least reserveLeast bytes.
-	reservePercent = 10
-	reserveLeast   = 1 << 20
-	// reservesMost is how many reserves above its quota failovers and restarts can take an owner.
-	reservesMost = 10
+	// The reserve is reservePercent of the quota, and at least minReserveBytes bytes.
+	reservePercent  = 10
+	minReserveBytes = 1 << 20
+	// maxReserves is how many reserves above its quota failovers and restarts can take an owner.
+	maxReserves = 10
 )
 
 // fullOwner is what a node knows about an owner for as long as that owner is at its quota.
@@ -46,15 +46,15 @@ func newFullOwner(used uint64, watched bool) *fullOwner {
 	return o
 }
 
-// share returns the half of the reserve that one mailbox can take. An owner that floods its input mailbox can
+// mailboxShare returns the half of the reserve that one mailbox can take. An owner that floods its input mailbox can
 // therefore still send its results to another one.
 //
-// Beyond reservesMost, an inherited owner gets only the space that it frees. A share is never 0, because a job must
+// Beyond maxReserves, an inherited owner gets only the space that it frees. A share is never 0, because a job must
 // send its result before it frees anything.
-func (o *fullOwner) share() uint64 {
-	reserve := max(o.quota/100*reservePercent, reserveLeast)
+func (o *fullOwner) mailboxShare() uint64 {
+	reserve := max(o.quota/100*reservePercent, minReserveBytes)
 	if o.inherited != 0 {
-		reserve = min(reserve, max(o.quota+reservesMost*reserve, o.inherited)-o.lowest)
+		reserve = min(reserve, max(o.quota+maxReserves*reserve, o.inherited)-o.lowest)
 	}
 	return max(reserve/2, 1)
 }
@@ -73,7 +73,7 @@ func (o *fullOwner) noteUsage(quota, used uint64) {
 	for _, id := range slices.SortedFunc(maps.Keys(o.borrowed), largestFirst) {
 		debt := min(o.borrowed[id], owed)
 		owed -= debt
-		o.charged += min(debt, o.share())
+		o.charged += min(debt, o.mailboxShare())
 		if debt == 0 {
 			delete(o.borrowed, id)
 		} else {
@@ -86,7 +86,7 @@ func (o *fullOwner) noteUsage(quota, used uint64) {
 func (o *fullOwner) borrowBytes(mailbox [16]byte, bytes uint64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	share, debt := o.share(), o.borrowed[mailbox]
+	share, debt := o.mailboxShare(), o.borrowed[mailbox]
 	if debt >= share || o.charged >= 2*share {
 		return false
 	}
@@ -95,9 +95,9 @@ func (o *fullOwner) borrowBytes(mailbox [16]byte, bytes uint64) bool {
 	return true
 }
 
-// fixCeiling returns the size that a mailbox must not exceed until the next sum. Since that does not follow the mailbox
+// pinCeiling returns the size that a mailbox must not exceed until the next sum. Since that does not follow the mailbox
 // down, one large retained message makes room for many small sends.
-func (o *fullOwner) fixCeiling(mailbox [16]byte, size uint64) uint64 {
+func (o *fullOwner) pinCeiling(mailbox [16]byte, size uint64) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.ceilings[mailbox] = cmp.Or(o.ceilings[mailbox], size)
@@ -115,7 +115,7 @@ func (o *fullOwner) excess() uint64 {
 // [machine.QuotaTerms.Ceiling] for its items.
 func (c *conn) admitUnderQuota(g *mailGroup, m *wire.Send, mb *storage.Mailbox) (ceiling uint64, err error) {
 	owner := c.server.quotas.findFull(mb.Owner)
-	if owner == nil || c.onlyRepeats(g, m, mb) {
+	if owner == nil || c.hasOnlyDuplicates(g, m, mb) {
 		return 0, nil
 	}
 	if g.Level() >= machine.LevelAdmission && machine.SettingsOf(mb)[machine.SettingKeep] != 0 {
@@ -123,7 +123,7 @@ func (c *conn) admitUnderQuota(g *mailGroup, m *wire.Send, mb *storage.Mailbox) 
 		if err != nil {
 			return 0, err
 		}
-		if ceiling = owner.fixCeiling(mb.ID, size); size-retained+recordBytes(m.Items[:1]) <= ceiling {
+		if ceiling = owner.pinCeiling(mb.ID, size); size-retained+recordBytes(m.Items[:1]) <= ceiling {
 			return ceiling, nil
 		}
 	}

@@ -35,7 +35,7 @@ func TestReserveIsBoundedAcrossFailovers(t *testing.T) {
 			}
 		}
 	}
-	if used != 2*quota+(failovers-reservesMost)*2*message {
+	if used != 2*quota+(failovers-maxReserves)*2*message {
 		t.Errorf("the owner uses %d bytes", used)
 	}
 }

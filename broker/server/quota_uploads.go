@@ -47,9 +47,9 @@ func (q *quotas) evictUploads(ctx context.Context) {
 
 // requestEviction has the group's leader delete idle uploads, and returns the excess that is left.
 func (g *mailGroup) requestEviction(ctx context.Context, excess []ownerBytes) []ownerBytes {
-	ask, q := g.ask, &evictQuestion{excess: excess}
+	ask, q := g.askPeer, &evictQuestion{excess: excess}
 	if g.MustLead() == nil {
-		ask = g.consult
+		ask = g.answerOrAsk
 	}
 	if ask(ctx, quickAnswer, q) != nil {
 		return excess
@@ -120,7 +120,7 @@ func (g *mailGroup) evictUploads(excess map[string]uint64) error {
 		})
 		if err == nil && len(discard.Ranges) > 0 {
 			err = g.Propose(nil, node.NewCommand(discard.Append, completion(func(*machine.Outcome, error) {
-				g.server.quotas.look()
+				g.server.quotas.requestRecount()
 			})))
 		}
 		if err != nil {

@@ -64,8 +64,8 @@ func (q *quotas) countFull() float64 {
 	return 0
 }
 
-// look makes run add up the sizes now.
-func (q *quotas) look() {
+// requestRecount makes run add up the sizes now.
+func (q *quotas) requestRecount() {
 	select {
 	case q.changed <- struct{}{}:
 	default:
@@ -84,13 +84,13 @@ func (q *quotas) run(ctx context.Context) {
 			next = time.After(beat.Until(quotasEvery))
 		}
 		if next != nil && leads {
-			forEach(s.mail, func(i int, g *mailGroup) error {
-				if asked := new(bytesQuestion); g.consult(ctx, quickAnswer, asked) == nil {
+			forEachGroupConcurrently(s.mail, func(i int, g *mailGroup) error {
+				if asked := new(bytesQuestion); g.answerOrAsk(ctx, quickAnswer, asked) == nil {
 					known[i], answered[i] = *asked, true
 				}
 				return nil
 			})
-			q.judge(sumBytes(known), watching)
+			q.updateFullOwners(sumBytes(known), watching)
 			q.evictUploads(ctx)
 			watching = !slices.Contains(answered, false)
 		} else {
@@ -108,7 +108,7 @@ func (q *quotas) run(ctx context.Context) {
 	}
 }
 
-func (q *quotas) judge(used map[string]uint64, watching bool) {
+func (q *quotas) updateFullOwners(used map[string]uint64, watching bool) {
 	limits, full := q.server.control.Grants().Quotas(), map[string]*fullOwner{}
 	for owner, bytes := range used {
 		if quota := limits.Of(owner); quota > 0 && bytes >= quota {
@@ -190,7 +190,7 @@ func handleQuotaSet(r *request, m *wire.QuotaSet) (wire.Message, error) {
 		return nil, err
 	case !r.isOperator():
 		return nil, notOperator("only an operator can change storage quotas")
-	case m.Owner != machine.EveryOwner && (!machine.IsService(m.Owner) || checkBlocked(m.Owner) != nil):
+	case m.Owner != machine.EveryOwner && (!machine.IsService(m.Owner) || checkPrincipalName(m.Owner) != nil):
 		return nil, refusal(wire.CodeBadRequest, "%q is not the name of a service, and a quota cannot have a pattern",
 			m.Owner)
 	case m.Bytes > machine.MaxLimit:
@@ -209,14 +209,14 @@ func handleQuotaSet(r *request, m *wire.QuotaSet) (wire.Message, error) {
 // handleQuotaList lists quotas with their usage. Every owner may see its own.
 func handleQuotaList(r *request, m *wire.QuotaList) (wire.Message, error) {
 	s := r.server
-	if err := cmp.Or(r.mayInspectOrIs(m.Only), needsLevel(s.control, machine.LevelQuotas)); err != nil {
+	if err := cmp.Or(r.mayInspectOrIsSelf(m.Only), needsLevel(s.control, machine.LevelQuotas)); err != nil {
 		return nil, err
 	}
-	return r.listing([]Group{s.control}, func(func() error) (wire.Message, error) {
+	return r.runListing([]Group{s.control}, func(func() error) (wire.Message, error) {
 		answers := make([]bytesQuestion, len(s.mail))
-		err := forEach(s.mail, func(i int, g *mailGroup) error {
+		err := forEachGroupConcurrently(s.mail, func(i int, g *mailGroup) error {
 			answers[i].only = m.Only
-			return g.consult(r.ctx, slowAnswer, &answers[i])
+			return g.answerOrAsk(r.ctx, slowAnswer, &answers[i])
 		})
 		if err != nil {
 			return nil, err

@@ -17,16 +17,16 @@ type reader struct {
 	refused error // the reply to the hello, if not nil
 	done    func()
 
-	from   source
+	from   frameSource
 	frames *wire.FrameReader
 	phase  wire.Phase
-	took   int // see [source.next]
+	took   int // see [frameSource.beginFrame]
 }
 
 func newReader(c *conn, refused error, done func()) *reader {
 	r := &reader{
 		conn: c, refused: refused, done: done, phase: wire.PhaseNew, took: -1,
-		from: source{from: c.tls, deadline: c.frameDeadline, gone: c.ctx.Done()},
+		from: frameSource{from: c.tls, deadline: c.setFrameDeadline, gone: c.ctx.Done()},
 	}
 	r.frames = wire.NewFrameReader(&r.from)
 	return r
@@ -38,8 +38,8 @@ func (r *reader) run() {
 		go r.run()
 		return
 	}
-	r.from.leave()
-	r.conn.finish(err)
+	r.from.releaseLargeSlot()
+	r.conn.shutDown(err)
 	r.done()
 }
 
@@ -47,10 +47,10 @@ func (r *reader) run() {
 func (r *reader) read() (move bool, _ error) {
 	c := r.conn
 	for worked := false; ; {
-		r.from.next(r.took)
+		r.from.beginFrame(r.took)
 		t, request, payload, err := r.frames.Next()
 		if err != nil {
-			return false, c.broken(err)
+			return false, c.translateReadError(err)
 		}
 		r.took = len(payload)
 		if err := wire.CheckFromClient(r.phase, t, request); err != nil {
@@ -61,17 +61,17 @@ func (r *reader) read() (move bool, _ error) {
 			}
 		}
 		if r.phase == wire.PhaseNew {
-			if err := c.hello(request, payload, r.refused); err != nil {
+			if err := c.handleHello(request, payload, r.refused); err != nil {
 				return false, err
 			}
 			r.phase = wire.PhaseOpen
 			r.from.large = c.account.largeFrames
 			r.frames.SetLimit(wire.FrameBytes)
-			c.greet()
+			c.completeHello()
 			return true, nil
 		}
 		c.noteFrame()
-		if c.out.room() != nil {
+		if c.out.awaitRoom() != nil {
 			return false, nil
 		}
 		if err := c.dispatch(t, request, payload); err != nil {

@@ -20,10 +20,10 @@ const (
 	// receiptsEvery is the least time between two announcements of a group's receipts. Each forces a write-out.
 	receiptsEvery = 20 * time.Millisecond
 	// A carrier offers receipts to a target that has refused them after a pause that doubles within these limits.
-	receiptRetryLeast = 250 * time.Millisecond
-	receiptRetryMost  = 8 * time.Second
-	// shipmentRetryMost limits the pause after a shipment that the targets' group did not accept.
-	shipmentRetryMost = time.Second
+	minReceiptRetry = 250 * time.Millisecond
+	maxReceiptRetry = 8 * time.Second
+	// maxShipmentRetry limits the pause after a shipment that the targets' group did not accept.
+	maxShipmentRetry = time.Second
 	// While nothing changes, a carrier rests for receiptRest times as long as its last look at the queues took.
 	receiptRest = 50
 	// receiptsPerCommand limits one command that stores receipts.
@@ -43,14 +43,14 @@ type carrier struct {
 	// For the metrics: what the group's outbox had in the last round.
 	waiting, oldestMillis atomic.Int64
 
-	commands sync.WaitGroup // of the present round
-	proposed bool           // the present round has commands
-	sending  sync.WaitGroup // the shipments that are under way
-	mu       sync.Mutex
-	refused  map[storage.ReceiptTarget]backOff
-	taken    map[storage.ReceiptTarget]cursor // according to the answers to shipments
-	trips    map[uint16]trip                  // by the targets' group
-	again    bool                             // a command of the present round has left work that can be done at once
+	commands  sync.WaitGroup // of the present round
+	proposed  bool           // the present round has commands
+	sending   sync.WaitGroup // the shipments that are under way
+	mu        sync.Mutex
+	refused   map[storage.ReceiptTarget]backOff
+	taken     map[storage.ReceiptTarget]cursor // according to the answers to shipments
+	shipments map[uint16]shipmentState         // by the targets' group
+	again     bool                             // a command of the present round has left work that can be done at once
 }
 
 // cursor says up to which number a target has taken its receipts, or that the target was deleted.
@@ -69,12 +69,12 @@ type backOff struct {
 func newCarrier(g *mailGroup) *carrier {
 	return &carrier{
 		group: g, wake: make(chan struct{}, 1), refused: map[storage.ReceiptTarget]backOff{},
-		taken: map[storage.ReceiptTarget]cursor{}, trips: map[uint16]trip{},
+		taken: map[storage.ReceiptTarget]cursor{}, shipments: map[uint16]shipmentState{},
 	}
 }
 
-// follow is told whether this node leads the group.
-func (c *carrier) follow(leading bool) {
+// setLeading is told whether this node leads the group.
+func (c *carrier) setLeading(leading bool) {
 	c.leads.Store(leading)
 	c.signal()
 }
@@ -98,7 +98,7 @@ func (g *mailGroup) announceReceipts(ctx context.Context) {
 			return
 		}
 		g.carrier.signal()
-		idle(ctx, receiptsEvery)
+		sleepOrCancel(ctx, receiptsEvery)
 	}
 }
 
@@ -121,30 +121,30 @@ func (c *carrier) run(ctx context.Context) {
 			c.waiting.Store(0)
 			c.oldestMillis.Store(0)
 		case c.group.MustLead() != nil:
-			retry = time.After(receiptRetryLeast)
+			retry = time.After(minReceiptRetry)
 		default:
-			if waiting, worked := c.round(ctx); waiting {
-				retry = time.After(min(max(receiptRetryLeast, receiptRest*worked), receiptRetryMost))
+			if waiting, worked := c.runRound(ctx); waiting {
+				retry = time.After(min(max(minReceiptRetry, receiptRest*worked), maxReceiptRetry))
 			}
 		}
 	}
 }
 
-// round sends shipments, proposes at most one command for each queue, and waits for these commands. It reports whether
-// receipts wait, and how long it took to look at them.
-func (c *carrier) round(ctx context.Context) (waiting bool, worked time.Duration) {
+// runRound sends shipments, proposes at most one command for each queue, and waits for these commands. It reports
+// whether receipts wait, and how long it took to look at them.
+func (c *carrier) runRound(ctx context.Context) (waiting bool, worked time.Duration) {
 	g, seen, began := c.group, map[storage.ReceiptTarget]bool{}, time.Now()
 	queues, err := g.receiptQueues()
 	for _, q := range queues {
 		seen[q.target] = true
 	}
-	err = cmp.Or(err, c.dispatch(ctx, queues))
-	owing, sweepErr := c.sweep()
+	err = cmp.Or(err, c.dispatchShipments(ctx, queues))
+	owing, sweepErr := c.sweepDeletedMailboxes()
 	err = cmp.Or(err, sweepErr)
-	spent := c.spent(queues)
+	spent := c.findSpentReceipts(queues)
 	worked = time.Since(began)
-	c.tidy(ctx, spent)
-	if !c.await(ctx) {
+	c.dropSpentReceipts(ctx, spent)
+	if !c.awaitCommands(ctx) {
 		return false, 0
 	}
 	if err != nil && !errors.Is(err, storage.ErrAbsent) {
@@ -168,9 +168,9 @@ func (c *carrier) forgetAllBut(seen map[storage.ReceiptTarget]bool) {
 	maps.DeleteFunc(c.taken, func(t storage.ReceiptTarget, _ cursor) bool { return !seen[t] })
 }
 
-// await waits for the commands of a round, and makes their effects readable for the next one. It returns false if the
-// node is stopping.
-func (c *carrier) await(ctx context.Context) bool {
+// awaitCommands waits for the commands of a round, and makes their effects readable for the next one. It returns false
+// if the node is stopping.
+func (c *carrier) awaitCommands(ctx context.Context) bool {
 	if !c.proposed {
 		return true
 	}
@@ -207,24 +207,24 @@ func (c *carrier) propose(command func([]byte) []byte, done func(*machine.Outcom
 	}
 }
 
-// queued is the queue of a target in an outbox.
-type queued struct {
+// targetQueue is the queue of a target in an outbox.
+type targetQueue struct {
 	target storage.ReceiptTarget
 	storage.ReceiptQueue
 }
 
 // receiptQueues returns the queues of the group's outbox.
-func (g *mailGroup) receiptQueues() (all []queued, err error) {
+func (g *mailGroup) receiptQueues() (all []targetQueue, err error) {
 	last := uint16(len(g.server.mail))
 	err = g.Rows().ReceiptQueues(1, last, func(t storage.ReceiptTarget, q storage.ReceiptQueue) error {
-		all = append(all, queued{t, q})
+		all = append(all, targetQueue{t, q})
 		return nil
 	})
 	return all, err
 }
 
-// fill adds the receipts below the number end to a command, until their size reaches room.
-func (c *carrier) fill(command *machine.ReceiptsPut, end uint64, room int) (size int, _ error) {
+// addReceipts adds the receipts below the number end to a command, until their size reaches room.
+func (c *carrier) addReceipts(command *machine.ReceiptsPut, end uint64, room int) (size int, _ error) {
 	notAfter := c.group.nowMinutes() + uint32(timeToLive/time.Minute)
 	for n := command.First; n < end && size < room; n++ {
 		row, err := c.group.Rows().Receipt(&command.Target, n)
@@ -271,10 +271,10 @@ func (g *mailGroup) clusterReceipt(row *storage.Receipt, notAfterMinutes uint32)
 	} else if !errors.Is(err, storage.ErrNotFound) {
 		return machine.ReceiptForm{}, err
 	}
-	return clusterForm(&receipt, notAfterMinutes), nil
+	return encodeClusterReceipt(&receipt, notAfterMinutes), nil
 }
 
-func clusterForm(receipt *wire.ClusterReceipt, notAfterMinutes uint32) machine.ReceiptForm {
+func encodeClusterReceipt(receipt *wire.ClusterReceipt, notAfterMinutes uint32) machine.ReceiptForm {
 	header := receipt.Header(notAfterMinutes)
 	record := receipt.Append(wire.AppendClearHeader([]byte{machine.SchemeSealed}, &header))
 	return machine.ReceiptForm{
@@ -282,9 +282,9 @@ func clusterForm(receipt *wire.ClusterReceipt, notAfterMinutes uint32) machine.R
 	}
 }
 
-// offered decides when a target is offered receipts next. more says that the queue had
+// updateBackOff decides when a target is offered receipts next. more says that the queue had
 // further receipts. The caller holds the lock.
-func (c *carrier) offered(t storage.ReceiptTarget, result putResult, more bool) {
+func (c *carrier) updateBackOff(t storage.ReceiptTarget, result putResult, more bool) {
 	passed, waits := int(result.passed), result.waits
 	next, refused := c.refused[t]
 	if next.batch = min(2*passed+1, receiptsPerCommand); passed > 0 {
@@ -292,7 +292,7 @@ func (c *carrier) offered(t storage.ReceiptTarget, result putResult, more bool) 
 	}
 	switch {
 	case waits:
-		next.pause = min(max(2*next.pause, receiptRetryLeast), receiptRetryMost)
+		next.pause = min(max(2*next.pause, minReceiptRetry), maxReceiptRetry)
 		next.retry = time.Now().Add(next.pause)
 		c.refused[t] = next
 	case refused && more:
@@ -302,8 +302,8 @@ func (c *carrier) offered(t storage.ReceiptTarget, result putResult, more bool) 
 	}
 }
 
-// sweep proposes to create the receipts that deleted mailboxes owe, and reports whether there are any.
-func (c *carrier) sweep() (owing bool, err error) {
+// sweepDeletedMailboxes proposes to create the receipts that deleted mailboxes owe, and reports whether there are any.
+func (c *carrier) sweepDeletedMailboxes() (owing bool, err error) {
 	numbers, err := c.group.Rows().MailboxesOwingReceipts()
 	for _, number := range numbers {
 		command := machine.ReceiptsSweep{Number: number}
@@ -318,8 +318,9 @@ type spentReceipts struct {
 	gone bool
 }
 
-// spent returns the receipts in the group's outbox that no target waits for. It notes the others for the metrics.
-func (c *carrier) spent(queues []queued) (all []spentReceipts) {
+// findSpentReceipts returns the receipts in the group's outbox that no target waits for. It notes the others for the
+// metrics.
+func (c *carrier) findSpentReceipts(queues []targetQueue) (all []spentReceipts) {
 	g := c.group
 	var waiting, oldest int64
 	for _, q := range queues {
@@ -341,8 +342,8 @@ func (c *carrier) spent(queues []queued) (all []spentReceipts) {
 	return all
 }
 
-// tidy proposes to delete spent receipts, unless a backup needs them.
-func (c *carrier) tidy(ctx context.Context, spent []spentReceipts) {
+// dropSpentReceipts proposes to delete spent receipts, unless a backup needs them.
+func (c *carrier) dropSpentReceipts(ctx context.Context, spent []spentReceipts) {
 	if len(spent) == 0 || c.backupNeedsOutbox(ctx) {
 		return
 	}

@@ -25,8 +25,9 @@ func TestOutboxWaitsForABackupThatTheNodeHasNotHeardOf(t *testing.T) {
 	c.taken[target] = cursor{through: 1}
 	drops := func(catchUp func() error) bool {
 		s.control = laggingControl{n.control, catchUp}
-		c.tidy(t.Context(), c.spent([]queued{{target, storage.ReceiptQueue{First: 1, Next: 2}}}))
-		defer c.await(t.Context())
+		c.dropSpentReceipts(t.Context(),
+			c.findSpentReceipts([]targetQueue{{target, storage.ReceiptQueue{First: 1, Next: 2}}}))
+		defer c.awaitCommands(t.Context())
 		return c.proposed
 	}
 	if drops(func() error { return context.DeadlineExceeded }) {

@@ -20,10 +20,10 @@ type delayedReceipts struct {
 	unknown bool // some group did not answer
 }
 
-// delayedSources returns the groups whose outboxes count for a mailbox, and whether any of them is remote. A mailbox
-// with a single key record has no old key to protect, so other nodes are not asked about it.
-func (s *Server) delayedSources(mb *storage.Mailbox) (sources []*mailGroup, asks bool) {
-	local, remote := byLocality(s.mail)
+// delayedReceiptSources returns the groups whose outboxes count for a mailbox, and whether any of them is remote. A
+// mailbox with a single key record has no old key to protect, so other nodes are not asked about it.
+func (s *Server) delayedReceiptSources(mb *storage.Mailbox) (sources []*mailGroup, asks bool) {
+	local, remote := splitByLocality(s.mail)
 	if mb.KeyVersion < 2 || len(remote) == 0 {
 		return local, false
 	}
@@ -34,9 +34,9 @@ func (s *Server) delayedSources(mb *storage.Mailbox) (sources []*mailGroup, asks
 // that moves in between is not missed.
 func findDelayedReceipts(ctx context.Context, sources []*mailGroup, target storage.ReceiptTarget) delayedReceipts {
 	groups := make([]delayedQuestion, len(sources))
-	err := forEach(sources, func(i int, g *mailGroup) error {
+	err := forEachGroupConcurrently(sources, func(i int, g *mailGroup) error {
 		groups[i].target = target
-		return g.consult(ctx, quickAnswer, &groups[i])
+		return g.answerOrAsk(ctx, quickAnswer, &groups[i])
 	})
 	return delayedReceipts{groups, err != nil}
 }
@@ -85,7 +85,7 @@ func (q *delayedQuestion) answer(_ context.Context, g *mailGroup) error {
 		return err
 	}
 	first, err := g.Rows().Receipt(&q.target, queue.First)
-	if err != nil || between(first.EndedMillis, g.NowMillis()) >= delayedReceiptMillis {
+	if err != nil || millisBetween(first.EndedMillis, g.NowMillis()) >= delayedReceiptMillis {
 		q.epoch, q.receipts = queue.Epoch, queue.Len()
 	}
 	return nil

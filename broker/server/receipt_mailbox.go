@@ -94,11 +94,11 @@ func (c *caller) findRemoteReceiptMailbox(g *mailGroup, ref wire.MailboxRef, tri
 	mb, known := tried.remote[ref]
 	if !known {
 		_, failed := tried.groups[g] // A remote group is noted only when it does not answer.
-		if mb = g.remote.mailbox(c.ctx, g, ref.ID, !failed); mb != nil && check(mb) == nil {
+		if mb = g.remote.lookUpMailbox(c.ctx, g, ref.ID, !failed); mb != nil && check(mb) == nil {
 			return receiptMailbox{mb, g}, nil
 		}
 		q, asked := mailboxQuestion{id: ref.ID, current: true}, time.Now()
-		if failed || g.ask(c.ctx, quickAnswer, &q) != nil {
+		if failed || g.askPeer(c.ctx, quickAnswer, &q) != nil {
 			tried.note(g, false)
 			return receiptMailbox{}, errReceiptGroup
 		}
@@ -114,9 +114,9 @@ func (c *caller) findRemoteReceiptMailbox(g *mailGroup, ref wire.MailboxRef, tri
 	return receiptMailbox{mb, g}, check(mb)
 }
 
-// sessionItem encrypts the session header of sealed receipts with the mailbox's secret, which only the nodes of its
+// sealSessionItem encrypts the session header of sealed receipts with the mailbox's secret, which only the nodes of its
 // group have.
-func (t receiptMailbox) sessionItem(ctx context.Context, s *wire.SessionRef, o wire.Origin,
+func (t receiptMailbox) sealSessionItem(ctx context.Context, s *wire.SessionRef, o wire.Origin,
 ) (machine.SessionItem, error) {
 	if len(o.Lineage) > lineage.MaxBytes {
 		return machine.SessionItem{}, errLongLineage
@@ -128,9 +128,9 @@ func (t receiptMailbox) sessionItem(ctx context.Context, s *wire.SessionRef, o w
 	g := t.group
 	q := sealQuestion{target: t.target(), session: s.ID, header: g.withOrigin(o, s.Init)}
 	if g.isLocal() {
-		err = g.consult(ctx, quickAnswer, &q)
+		err = g.answerOrAsk(ctx, quickAnswer, &q)
 	} else {
-		err = g.remote.seal(ctx, g, &q)
+		err = g.remote.sealHeader(ctx, g, &q)
 	}
 	if err == nil && len(q.sealed) == 0 {
 		err = errReceiptMailbox
@@ -194,8 +194,8 @@ type cachedMailbox struct {
 	until time.Time
 }
 
-// mailbox returns a recent state of a mailbox, or nil. It asks another node only if mayAsk is set.
-func (c *remoteCache) mailbox(ctx context.Context, g *mailGroup, id [16]byte, mayAsk bool) *storage.Mailbox {
+// lookUpMailbox returns a recent state of a mailbox, or nil. It asks another node only if mayAsk is set.
+func (c *remoteCache) lookUpMailbox(ctx context.Context, g *mailGroup, id [16]byte, mayAsk bool) *storage.Mailbox {
 	c.mu.Lock()
 	cached := c.mailboxes[id]
 	c.mu.Unlock()
@@ -203,7 +203,7 @@ func (c *remoteCache) mailbox(ctx context.Context, g *mailGroup, id [16]byte, ma
 		return cached.Mailbox
 	}
 	q, asked := mailboxQuestion{id: id}, time.Now()
-	if g.ask(ctx, quickAnswer, &q) != nil {
+	if g.askPeer(ctx, quickAnswer, &q) != nil {
 		c.remember(id, cached.Mailbox, time.Now().Add(remoteRetry))
 		return cached.Mailbox
 	}
@@ -250,15 +250,15 @@ func (l *cacheLeases) grant(id [16]byte) {
 	l.until[id] = now.Add(remoteFresh)
 }
 
-func (l *cacheLeases) active(id [16]byte) bool {
+func (l *cacheLeases) isActive(id [16]byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	until, ok := l.until[id]
 	return ok && time.Now().Before(until)
 }
 
-// seal answers a question from the cache, or asks another node.
-func (c *remoteCache) seal(ctx context.Context, g *mailGroup, q *sealQuestion) error {
+// sealHeader answers a question from the cache, or asks another node.
+func (c *remoteCache) sealHeader(ctx context.Context, g *mailGroup, q *sealQuestion) error {
 	key := sha256.Sum256(codec.PAE("sealmq/cached-header/v1", q.target.Append(nil), q.session[:], q.header))
 	c.mu.Lock()
 	q.sealed = c.headers[key]
@@ -266,7 +266,7 @@ func (c *remoteCache) seal(ctx context.Context, g *mailGroup, q *sealQuestion) e
 	if q.sealed != nil {
 		return nil
 	}
-	if err := g.ask(ctx, quickAnswer, q); err != nil || len(q.sealed) == 0 {
+	if err := g.askPeer(ctx, quickAnswer, q); err != nil || len(q.sealed) == 0 {
 		return err
 	}
 	c.mu.Lock()

@@ -35,7 +35,7 @@ func (s *Server) receiptWaitSeconds() float64 {
 	var longest uint64
 	for _, g := range s.mail {
 		if ended := g.carrier.oldestMillis.Load(); ended != 0 {
-			longest = max(longest, between(ended, g.NowMillis()))
+			longest = max(longest, millisBetween(ended, g.NowMillis()))
 		}
 	}
 	return float64(longest) / 1000

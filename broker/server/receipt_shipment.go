@@ -31,42 +31,42 @@ type putResult struct {
 	gone   bool   // the target was deleted
 }
 
-// trip is the state of the shipments for one group.
-type trip struct {
+// shipmentState is the state of the shipments for one group.
+type shipmentState struct {
 	underWay bool
 	retry    time.Time // after a failure
 	pause    time.Duration
 }
 
-// dispatch sends a shipment to each group that receipts wait for, unless one is under way. It does not wait for the
-// answers, so a group that is down delays no other.
-func (c *carrier) dispatch(ctx context.Context, queues []queued) (err error) {
-	g, byGroup := c.group, map[uint16][]queued{}
+// dispatchShipments sends a shipment to each group that receipts wait for, unless one is under way. It does not wait
+// for the answers, so a group that is down delays no other.
+func (c *carrier) dispatchShipments(ctx context.Context, queues []targetQueue) (err error) {
+	g, byGroup := c.group, map[uint16][]targetQueue{}
 	for _, q := range queues {
 		byGroup[q.target.Group] = append(byGroup[q.target.Group], q)
 	}
 	for id, queues := range byGroup {
 		c.mu.Lock()
-		t := c.trips[id]
+		t := c.shipments[id]
 		c.mu.Unlock()
 		if t.underWay || time.Now().Before(t.retry) {
 			continue
 		}
-		p, more, failed := c.pack(queues)
+		p, more, failed := c.packShipment(queues)
 		if err = cmp.Or(err, failed); len(p.puts) == 0 {
 			continue
 		}
 		c.mu.Lock()
-		c.trips[id] = trip{underWay: true, pause: t.pause}
+		c.shipments[id] = shipmentState{underWay: true, pause: t.pause}
 		c.mu.Unlock()
-		c.sending.Go(func() { c.send(ctx, g.server.mail[id-1], p, more) })
+		c.sending.Go(func() { c.sendShipment(ctx, g.server.mail[id-1], p, more) })
 	}
 	return err
 }
 
-// pack returns a shipment with the next receipts of some queues, and for each command whether its queue has more.
-// Packing begins at a random queue, so that busy targets do not starve the others.
-func (c *carrier) pack(queues []queued) (p *shipment, more []bool, err error) {
+// packShipment returns a shipment with the next receipts of some queues, and for each command whether its queue has
+// more. Packing begins at a random queue, so that busy targets do not starve the others.
+func (c *carrier) packShipment(queues []targetQueue) (p *shipment, more []bool, err error) {
 	g, room, start := c.group, questionRoom, rand.N(len(queues))
 	p = new(shipment)
 	for i := 0; i < len(queues) && room > 0 && len(p.puts) < shipmentPuts; i++ {
@@ -78,7 +78,7 @@ func (c *carrier) pack(queues []queued) (p *shipment, more []bool, err error) {
 			continue
 		}
 		put := machine.ReceiptsPut{Target: q.target, Source: g.ID(), First: max(q.First, taken.through+1)}
-		size, failed := c.fill(&put, min(q.Next, put.First+uint64(cmp.Or(last.batch, receiptsPerCommand))), room)
+		size, failed := c.addReceipts(&put, min(q.Next, put.First+uint64(cmp.Or(last.batch, receiptsPerCommand))), room)
 		if err = cmp.Or(err, failed); failed == nil && len(put.Items) > 0 {
 			p.puts, more = append(p.puts, put), append(more, put.First+uint64(len(put.Items)) < q.Next)
 			room -= size
@@ -87,27 +87,27 @@ func (c *carrier) pack(queues []queued) (p *shipment, more []bool, err error) {
 	return p, more, err
 }
 
-// send takes a shipment to the leader of a group, and notes the results for the next round.
-func (c *carrier) send(ctx context.Context, to *mailGroup, p *shipment, more []bool) {
+// sendShipment takes a shipment to the leader of a group, and notes the results for the next round.
+func (c *carrier) sendShipment(ctx context.Context, to *mailGroup, p *shipment, more []bool) {
 	var err error
 	if to.MustLead() == nil {
-		err = to.answerHere(ctx, p)
+		err = to.answerLocally(ctx, p)
 	} else {
-		err = to.ask(ctx, slowAnswer, p)
+		err = to.askPeer(ctx, slowAnswer, p)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil || len(p.results) != len(p.puts) {
-		pause := min(max(2*c.trips[to.ID()].pause, receiptRetryLeast), shipmentRetryMost)
-		c.trips[to.ID()] = trip{retry: time.Now().Add(pause), pause: pause}
+		pause := min(max(2*c.shipments[to.ID()].pause, minReceiptRetry), maxShipmentRetry)
+		c.shipments[to.ID()] = shipmentState{retry: time.Now().Add(pause), pause: pause}
 		return
 	}
-	delete(c.trips, to.ID())
+	delete(c.shipments, to.ID())
 	for i, result := range p.results {
 		put := &p.puts[i]
 		passed := min(uint64(result.passed), uint64(len(put.Items)))
 		c.taken[put.Target] = cursor{through: put.First - 1 + passed, gone: result.gone}
-		c.offered(put.Target, result, more[i])
+		c.updateBackOff(put.Target, result, more[i])
 	}
 	c.signal()
 }
@@ -163,7 +163,7 @@ func (p *shipment) answer(ctx context.Context, g *mailGroup) error {
 		}
 		commands[i] = node.NewCommand(p.puts[i].Append, completion(func(o *machine.Outcome, err error) {
 			if err == nil {
-				results[i] = g.receiptsStored(o)
+				results[i] = g.handleStoredReceipts(o)
 			}
 			done <- err
 		}))
@@ -202,17 +202,17 @@ func (g *mailGroup) dateReceipts(put *machine.ReceiptsPut) error {
 		if err != nil {
 			return err
 		}
-		*form = clusterForm(&receipt, notAfter)
+		*form = encodeClusterReceipt(&receipt, notAfter)
 	}
 	return nil
 }
 
-// receiptsStored wakes the receivers of the receipts that a command has stored, and counts the command's results.
-func (g *mailGroup) receiptsStored(o *machine.Outcome) (result putResult) {
+// handleStoredReceipts wakes the receivers of the receipts that a command has stored, and counts the command's results.
+func (g *mailGroup) handleStoredReceipts(o *machine.Outcome) (result putResult) {
 	if o.Code != machine.CodeOK {
 		return putResult{gone: o.Code == machine.CodeNoMailbox, waits: o.Code != machine.CodeNoMailbox}
 	}
-	g.wake(o)
+	g.wakeReceivers(o)
 	metrics := &g.server.metrics.receipts
 	for _, run := range o.Codes {
 		if result.waits = machine.ReceiptWaits(run.Code); result.waits {

@@ -35,62 +35,63 @@ type receiver struct {
 	rules    machine.LeaseRules
 	route    wire.ReplyRoute // of a pull that waits for replies
 
-	mu       sync.Mutex
-	messages uint32 // credit left, in messages
-	bytes    int64  // credit left, in bytes; below zero after a delivery that was larger
-	epochs   []epochRange
-	turn     int               // counts up to choose which range of epochs is asked for next
-	misses   int               // ranges of epochs asked for in vain since something became ready
-	why      wire.Empty        // the last round brought no messages
-	round    uint64            // the wait list's round in which it was last offered messages
-	held     []*leasedMessages // what earlier connections had leased when it took over; delivered first
-	busy     bool              // a round is on its way
-	again    bool              // messages became ready during the round
-	behind   bool              // at its last lease, ordered messages waited for others; a share does not count those
-	expired  bool              // a pull's wait is over
-	final    wire.Message      // the answer that ends it, once that is known
-	ended    bool              // final was sent
-	timer    *time.Timer       // ends the wait of a pull
+	mu          sync.Mutex
+	messages    uint32 // credit left, in messages
+	bytes       int64  // credit left, in bytes; below zero after a delivery that was larger
+	epochs      []epochRange
+	turn        int               // counts up to choose which range of epochs is asked for next
+	misses      int               // ranges of epochs asked for in vain since something became ready
+	emptyReason wire.Empty        // the last round brought no messages
+	round       uint64            // the wait list's round in which it was last offered messages
+	held        []*leasedMessages // what earlier connections had leased when it took over; delivered first
+	busy        bool              // a round is on its way
+	again       bool              // messages became ready during the round
+	behind      bool              // at its last lease, ordered messages waited for others; a share does not count those
+	expired     bool              // a pull's wait is over
+	final       wire.Message      // the answer that ends it, once that is known
+	ended       bool              // final was sent
+	timer       *time.Timer       // ends the wait of a pull
 }
 
 // leasedMessages are messages to deliver to a receiver, with the lease that holds them.
 type leasedMessages struct {
 	*machine.Outcome
-	// own says that the client may have these messages already, from an earlier connection. They are never given back,
-	// because the client may be working on them. Those that it has settled by the time of their delivery are left out.
-	own bool
+	// inherited says that the client may have these messages already, from an earlier connection. They are never given
+	// back, because the client may be working on them. Those that it has settled by the time of their delivery are left
+	// out.
+	inherited bool
 }
 
-// begin starts the first round of a new receiver. If no round can start, a pull without a wait is answered at once.
-func (r *receiver) begin() {
-	r.askAgain()
+// start starts the first round of a new receiver. If no round can start, a pull without a wait is answered at once.
+func (r *receiver) start() {
+	r.tryStartRound()
 	if r.conn.leaving.Load() {
 		r.fail(errStopping) // it was added while the connection was ending all others
 	}
 	r.mu.Lock()
-	r.answerEmpty()
+	r.setEmptyAnswerIfDue()
 	r.mu.Unlock()
-	r.close()
+	r.closeIfDone()
 }
 
-// wait makes a pull end after some time.
-func (r *receiver) wait(d time.Duration) {
+// startWaitTimer makes a pull end after some time.
+func (r *receiver) startWaitTimer(d time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.ended {
-		r.timer = time.AfterFunc(d, r.timeout)
+		r.timer = time.AfterFunc(d, r.handleWaitTimeout)
 	}
 }
 
-// askAgain starts a round without an offer of the wait list.
-func (r *receiver) askAgain() { r.offer(0, leaseMessages) }
+// tryStartRound starts a round without an offer of the wait list.
+func (r *receiver) tryStartRound() { r.startRound(0, leaseMessages) }
 
-// offer starts a round if the receiver can take messages. round is the round of the wait list that offers them, or 0 if
-// the receiver starts by itself. offer returns how many messages the receiver has asked for.
-func (r *receiver) offer(round, share uint64) uint64 {
-	command, held := r.ask(round, share)
+// startRound starts a round if the receiver can take messages. round is the round of the wait list that offers them, or
+// 0 if the receiver starts by itself. offer returns how many messages the receiver has asked for.
+func (r *receiver) startRound(round, share uint64) uint64 {
+	command, held := r.prepareRound(round, share)
 	if held != nil {
-		r.bring(held)
+		r.enqueueDelivery(held)
 		return 0
 	}
 	if command == nil {
@@ -104,7 +105,7 @@ func (r *receiver) offer(round, share uint64) uint64 {
 	}
 	if err := r.conn.mayReceive(r.row); err != nil {
 		r.fail(err)
-		r.rest(false)
+		r.endRound(false)
 		return 0
 	}
 	if r.group.Level() >= machine.LevelWorkers && !r.conn.mayAck(r.row) {
@@ -117,13 +118,13 @@ func (r *receiver) offer(round, share uint64) uint64 {
 	var ok bool
 	if r.leasing, ok = r.group.takeovers.beginLease(r); !ok {
 		r.fail(errTakenOver)
-		r.rest(false)
+		r.endRound(false)
 		return 0
 	}
 	if err := r.group.ProposeNow(node.NewCommand(r.encodeLease(command), (*leaseDone)(r))); err != nil {
 		r.leasing.done()
 		r.fail(err)
-		r.rest(false)
+		r.endRound(false)
 		return 0
 	}
 	return asked
@@ -139,9 +140,9 @@ func (r *receiver) limitLease() int64 {
 	return limitLease(readable, readyBytes, listed+r.group.patterns.countMatches(r.mailbox.ID))
 }
 
-// ask returns what the next round begins with: messages that the client held before it came back, or a command for a
-// new lease. Both are nil if no round can begin.
-func (r *receiver) ask(round, share uint64) (command *machine.Lease, held *leasedMessages) {
+// prepareRound returns what the next round begins with: messages that the client held before it came back, or a command
+// for a new lease. Both are nil if no round can begin.
+func (r *receiver) prepareRound(round, share uint64) (command *machine.Lease, held *leasedMessages) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if round != 0 {
@@ -158,7 +159,7 @@ func (r *receiver) ask(round, share uint64) (command *machine.Lease, held *lease
 		return nil, nil
 	}
 	allowed, extra := min(r.messages, leaseMessages), uint32(0)
-	if !prefetches(r.messages, r.workers) && !r.behind {
+	if !isPrefetching(r.messages, r.workers) && !r.behind {
 		allowed = uint32(min(uint64(allowed), share))
 	}
 	if r.workers > 0 {
@@ -171,7 +172,7 @@ func (r *receiver) ask(round, share uint64) (command *machine.Lease, held *lease
 	r.busy, r.again = true, false
 	r.conn.out.meter.rounds.Add(1)
 	if len(r.held) > 0 {
-		return nil, r.nextHeld()
+		return nil, r.takeHeldBatch()
 	}
 	epochs, workers := r.epochs[r.turn%len(r.epochs)], r.workers
 	if r.group.Level() < machine.LevelWorkers {
@@ -181,12 +182,12 @@ func (r *receiver) ask(round, share uint64) (command *machine.Lease, held *lease
 		Mailbox: r.mailbox.ID, Principal: r.conn.principal, Receiver: r.id, Attempt: r.attempt,
 		MaxMessages: allowed + extra, MaxBytes: uint64(r.bytes),
 		EpochLow: epochs.low, EpochHigh: epochs.high, LeaseMillis: r.lease, Workers: workers,
-		PerKey: r.group.perKey(r.perKey), Rules: r.rules,
+		PerKey: r.group.leasePerKey(r.perKey), Rules: r.rules,
 	}, nil
 }
 
-// nextHeld takes the next held messages, as many as the credit allows. The caller holds the lock.
-func (r *receiver) nextHeld() *leasedMessages {
+// takeHeldBatch takes the next held messages, as many as the credit allows. The caller holds the lock.
+func (r *receiver) takeHeldBatch() *leasedMessages {
 	first := r.held[0]
 	most, mostBytes := min(len(first.Deliveries), int(min(r.messages, leaseMessages))), min(r.bytes, leaseBytes)
 	n, size := 0, int64(0)
@@ -212,7 +213,7 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	r.leasing.done()
 	if err = outcomeError(o, err); err != nil {
 		r.fail(err)
-		r.rest(false)
+		r.endRound(false)
 		return
 	}
 	// The outcome tells how much was ready at its place in the log. Whatever woke the receiver before is included in
@@ -224,10 +225,10 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	// A receiver that cannot take the ready messages has had its turn too. A pull with messages leaves the line anyway.
 	hadTurn := len(o.Deliveries) > 0 && !r.pull || len(o.Deliveries) == 0 && o.Ready > 0
 	r.group.waits.noteLease(r.mailbox.ID, r, estimateReadyBytes(o), hadTurn)
-	r.group.wake(o) // The command may have removed expired messages that held up others.
-	r.group.deadlines.postponed(o)
+	r.group.wakeReceivers(o) // The command may have removed expired messages that held up others.
+	r.group.deadlines.notePostponed(o)
 	if len(o.Deliveries) == 0 {
-		r.miss(o)
+		r.handleEmptyLease(o)
 		return
 	}
 	r.group.deadlines.push(o.Mailbox, o.Deadline)
@@ -236,27 +237,27 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 		var release []machine.Delivery
 		w := worker{r.conn, r.group, r.mailbox.ID, r.workers}
 		leased.Deliveries, release = w.screenLease(o.Deliveries, r.allowed)
-		r.giveBack(leased, release)
+		r.releaseUndelivered(leased, release)
 	}
 	// Bodies may have to be read from the disk, and other commands must not wait for that.
-	r.bring(leased)
+	r.enqueueDelivery(leased)
 }
 
-// bring hands messages to the connection's delivery queue.
-func (r *receiver) bring(c *leasedMessages) {
-	if !r.conn.deliveries.carry(r, c) {
-		r.giveBack(c, c.Deliveries)
-		r.rest(false)
+// enqueueDelivery hands messages to the connection's delivery queue.
+func (r *receiver) enqueueDelivery(c *leasedMessages) {
+	if !r.conn.deliveries.enqueue(r, c) {
+		r.releaseUndelivered(c, c.Deliveries)
+		r.endRound(false)
 	}
 }
 
-// miss ends a round that brought no messages. If some are ready all the same, they are of other key epochs, or the
-// mailbox has as many under lease as it may. The receiver first tries its other ranges of epochs, and then lets other
-// receivers have a turn.
-func (r *receiver) miss(o *machine.Outcome) {
+// handleEmptyLease ends a round that brought no messages. If some are ready all the same, they are of other key epochs,
+// or the mailbox has as many under lease as it may. The receiver first tries its other ranges of epochs, and then lets
+// other receivers have a turn.
+func (r *receiver) handleEmptyLease(o *machine.Outcome) {
 	ready := o.Ready
 	r.mu.Lock()
-	r.why = wire.Empty(o.Empty)
+	r.emptyReason = wire.Empty(o.Empty)
 	r.misses++
 	more := ready > 0 && r.misses < len(r.epochs)
 	if more {
@@ -265,44 +266,44 @@ func (r *receiver) miss(o *machine.Outcome) {
 		r.misses = 0
 	}
 	r.mu.Unlock()
-	r.rest(more)
+	r.endRound(more)
 	if ready > 0 && !more {
-		r.group.waits.pass(r.mailbox.ID, ready)
+		r.group.waits.passOn(r.mailbox.ID, ready)
 	}
 }
 
-// rest ends a round, and begins another one if more is true, if messages became ready meanwhile, or if there are held
-// or reserved messages left. If the receiver has ended meanwhile, rest closes it.
-func (r *receiver) rest(more bool) {
+// endRound ends a round, and begins another one if more is true, if messages became ready meanwhile, or if there are
+// held or reserved messages left. If the receiver has ended meanwhile, rest closes it.
+func (r *receiver) endRound(more bool) {
 	r.conn.out.meter.rounds.Add(-1)
 	r.mu.Lock()
 	r.busy = false
 	if !more {
-		r.answerEmpty()
+		r.setEmptyAnswerIfDue()
 	}
 	again := r.final == nil && (more || r.again || len(r.held) > 0 || r.hasReserved())
 	r.mu.Unlock()
 	if again {
-		if r.offer(0, leaseMessages) > 0 || !r.pull {
+		if r.startRound(0, leaseMessages) > 0 || !r.pull {
 			return
 		}
 		r.mu.Lock()
-		r.answerEmpty() // The connection may have fallen silent after the pull's wait had ended.
+		r.setEmptyAnswerIfDue() // The connection may have fallen silent after the pull's wait had ended.
 		r.mu.Unlock()
 	}
-	r.close()
+	r.closeIfDone()
 }
 
 // deliverPull answers a pull with what its lease has brought. A client discards the parts of a reply that fails.
 func (r *receiver) deliverPull(c *leasedMessages) {
-	defer r.rest(false)
+	defer r.endRound(false)
 	// Even without messages the pull must end, because its attempt id would bring the same lease again.
 	last := &wire.Deliver{Mailbox: r.mailbox}
 	rest, taken := c.Deliveries, 0
 	for parts := 0; len(rest) > 0; {
-		m, left, err := r.next(c, rest)
+		m, left, err := r.deliverNextFrame(c, rest)
 		if err != nil {
-			r.giveBack(c, c.Deliveries)
+			r.releaseUndelivered(c, c.Deliveries)
 			r.fail(err)
 			return
 		}
@@ -322,8 +323,8 @@ func (r *receiver) deliverPull(c *leasedMessages) {
 		r.end(last)
 		return
 	}
-	r.answerWith(last)
-	r.giveBack(c, rest)
+	r.setAnswer(last)
+	r.releaseUndelivered(c, rest)
 	r.conn.server.metrics.deliveries.Add(float64(taken))
 }
 
@@ -335,9 +336,9 @@ func (r *receiver) deliver(c *leasedMessages) {
 	}
 	taken, bytes := 0, int64(0)
 	for rest := c.Deliveries; len(rest) > 0; {
-		m, left, err := r.next(c, rest)
+		m, left, err := r.deliverNextFrame(c, rest)
 		if err != nil {
-			r.giveBack(c, rest)
+			r.releaseUndelivered(c, rest)
 			r.fail(err)
 			break
 		}
@@ -355,63 +356,65 @@ func (r *receiver) deliver(c *leasedMessages) {
 	r.bytes -= bytes
 	r.turn++
 	r.misses = 0
-	r.again = r.again || c.own || c.Ready > 0
+	r.again = r.again || c.inherited || c.Ready > 0
 	r.mu.Unlock()
-	r.rest(false)
+	r.endRound(false)
 }
 
 var (
-	errTakenOver = refusal(wire.CodeUnavailable, "the receiver has reconnected on another connection")
-	errEnding    = refusal(wire.CodeShuttingDown, "the connection is closing")
+	errTakenOver   = refusal(wire.CodeUnavailable, "the receiver has reconnected on another connection")
+	errConnClosing = refusal(wire.CodeShuttingDown, "the connection is closing")
 )
 
-// next makes a delivery of the messages at the front of rest, after the client has taken most of what was sent before,
-// and returns what is left of rest. It sends the delivery, unless that is the answer to a pull. m is nil if there is
-// nothing to deliver, or if the client has just settled some of it; then the caller goes on with what is left.
-func (r *receiver) next(c *leasedMessages, rest []machine.Delivery) (
+// deliverNextFrame makes a delivery of the messages at the front of rest, after the client has taken most of what was
+// sent before, and returns what is left of rest. It sends the delivery, unless that is the answer to a pull. m is nil
+// if there is nothing to deliver, or if the client has just settled some of it; then the caller goes on with what is
+// left.
+func (r *receiver) deliverNextFrame(c *leasedMessages, rest []machine.Delivery) (
 	m *wire.Deliver, left []machine.Delivery, err error) {
-	if r.conn.out.room() != nil {
-		return nil, nil, errEnding
+	if r.conn.out.awaitRoom() != nil {
+		return nil, nil, errConnClosing
 	}
-	if err := r.mayGoOn(); err != nil {
+	if err := r.mayDeliver(); err != nil {
 		return nil, nil, err
 	}
 	o, front := c.Outcome, rest
-	if c.own {
-		if o, err = r.stillHeld(c.Lease, rest); o == nil || err != nil {
+	if c.inherited {
+		if o, err = r.filterStillHeld(c.Lease, rest); o == nil || err != nil {
 			return nil, nil, err
 		}
 		front = o.Deliveries
 	}
-	m, n, err := r.group.delivery(r.conn, r.mailbox, o, front)
+	m, n, err := r.group.buildDelivery(r.conn, r.mailbox, o, front)
 	if err != nil {
 		return nil, nil, err
 	}
-	if front, left = front[:n], rest[n:]; c.own { // The rows list held messages by number, and may lack some of rest.
-		left = after(rest, front)
+	if front, left = front[:n], rest[n:]; c.inherited {
+		// The rows list held messages by number, and may lack some of rest.
+		left = deliveriesAfter(rest, front)
 	}
 	if m == nil {
 		return nil, left, nil
 	}
 	// Reading the bodies may have taken long, so check again.
-	if err := r.mayGoOn(); err != nil {
+	if err := r.mayDeliver(); err != nil {
 		return nil, nil, err
 	}
 	switch {
 	case r.pull: // deliverPull sends it.
-	case c.own:
+	case c.inherited:
 		if sent, err := r.sendHeld(m, front); !sent {
 			return nil, rest, err
 		}
 	case r.conn.send(r.request, m) != nil:
-		return nil, nil, errEnding
+		return nil, nil, errConnClosing
 	}
-	r.conn.window.broughtWith(m)
+	r.conn.window.recordDelivery(m)
 	return m, left, nil
 }
 
-// after returns the messages in all that come after the last one of front.
-func after(all, front []machine.Delivery) []machine.Delivery {
+// deliveriesAfter returns the messages in all that come after the last one of front.
+func deliveriesAfter(all, front []machine.Delivery) []machine.Delivery {
 	last := front[len(front)-1].Seq
 	for len(all) > 0 && all[0].Seq <= last {
 		all = all[1:]
@@ -419,10 +422,10 @@ func after(all, front []machine.Delivery) []machine.Delivery {
 	return all
 }
 
-// mayGoOn returns an error if the receiver must not get the messages that were leased for it: another receiver has
+// mayDeliver returns an error if the receiver must not get the messages that were leased for it: another receiver has
 // taken over, or the client may not receive any more.
-func (r *receiver) mayGoOn() error {
-	if r.group.takeovers.passed(r) {
+func (r *receiver) mayDeliver() error {
+	if r.group.takeovers.isTakenOver(r) {
 		return errTakenOver
 	}
 	return r.conn.mayReceive(r.row)
@@ -433,13 +436,13 @@ func (r *receiver) mayGoOn() error {
 func (r *receiver) sendHeld(m *wire.Deliver, messages []machine.Delivery) (sent bool, err error) {
 	for {
 		before := r.conn.settled.Load()
-		o, err := r.stillHeld(m.Lease, messages)
+		o, err := r.filterStillHeld(m.Lease, messages)
 		if o == nil || err != nil || len(o.Deliveries) < len(messages) {
 			return false, err
 		}
 		sent, err = r.conn.sendIf(func() bool { return r.conn.settled.Load() == before }, r.request, m)
 		if err != nil {
-			return false, errEnding
+			return false, errConnClosing
 		}
 		if sent {
 			return true, nil
@@ -447,29 +450,29 @@ func (r *receiver) sendHeld(m *wire.Deliver, messages []machine.Delivery) (sent 
 	}
 }
 
-// giveBack releases messages that were leased and not delivered, so that another receiver gets them at once. If another
-// connection of the client has taken over, it releases nothing: the messages may have been delivered there.
-func (r *receiver) giveBack(c *leasedMessages, messages []machine.Delivery) {
-	if c.own || len(messages) == 0 {
+// releaseUndelivered releases messages that were leased and not delivered, so that another receiver gets them at once.
+// If another connection of the client has taken over, it releases nothing: the messages may have been delivered there.
+func (r *receiver) releaseUndelivered(c *leasedMessages, messages []machine.Delivery) {
+	if c.inherited || len(messages) == 0 {
 		return
 	}
-	if on, ok := r.group.takeovers.begin(r); ok {
-		r.group.release(r.conn.principal, r.mailbox.ID, c.Lease, messages, on)
+	if on, ok := r.group.takeovers.beginRelease(r); ok {
+		r.group.releaseMessages(r.conn.principal, r.mailbox.ID, c.Lease, messages, on)
 	}
 }
 
-// credit adds to the credit of a subscription. Its key epochs become those of m, except the ones in without.
-func (r *receiver) credit(m *wire.Credit, without []uint32) {
+// addCredit adds to the credit of a subscription. Its key epochs become those of m, except the ones in without.
+func (r *receiver) addCredit(m *wire.Credit, without []uint32) {
 	r.mu.Lock()
 	r.messages = min(r.messages+min(m.Messages, wire.CreditMessages), wire.CreditMessages)
 	r.bytes = min(r.bytes+int64(m.Bytes), wire.CreditBytes)
 	r.epochs, r.misses = withReceipts(epochsWithout(m.EpochLow, m.EpochHigh, without), r.receipts), 0
 	r.mu.Unlock()
-	r.askAgain()
+	r.tryStartRound()
 }
 
-// exclude keeps messages of a key epoch away from the receiver.
-func (r *receiver) exclude(epoch uint32) {
+// excludeEpoch keeps messages of a key epoch away from the receiver.
+func (r *receiver) excludeEpoch(epoch uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var left []epochRange
@@ -479,28 +482,28 @@ func (r *receiver) exclude(epoch uint32) {
 	r.epochs = left
 }
 
-// timeout ends the wait of a pull, which is answered without messages. If a round is on its way, the pull is answered
-// with what that brings.
-func (r *receiver) timeout() {
+// handleWaitTimeout ends the wait of a pull, which is answered without messages. If a round is on its way, the pull is
+// answered with what that brings.
+func (r *receiver) handleWaitTimeout() {
 	r.mu.Lock()
 	r.expired = true
-	r.answerEmpty()
+	r.setEmptyAnswerIfDue()
 	r.mu.Unlock()
-	r.close()
+	r.closeIfDone()
 }
 
-// answerEmpty makes an empty delivery the answer to a pull whose wait is over, unless a round is on its way. The caller
-// holds the lock.
-func (r *receiver) answerEmpty() {
+// setEmptyAnswerIfDue makes an empty delivery the answer to a pull whose wait is over, unless a round is on its way.
+// The caller holds the lock.
+func (r *receiver) setEmptyAnswerIfDue() {
 	if r.expired && !r.busy && r.final == nil {
 		d := &wire.Deliver{Mailbox: r.mailbox}
-		d.SetEmpty(r.why)
+		d.SetEmpty(r.emptyReason)
 		r.final = d
 	}
 }
 
-// answerWith makes a delivery the answer to a pull, in place of whatever else was to end it.
-func (r *receiver) answerWith(m *wire.Deliver) {
+// setAnswer makes a delivery the answer to a pull, in place of whatever else was to end it.
+func (r *receiver) setAnswer(m *wire.Deliver) {
 	r.mu.Lock()
 	r.final = m
 	r.mu.Unlock()
@@ -514,12 +517,12 @@ func (r *receiver) end(answer wire.Message) {
 	}
 	r.mu.Unlock()
 	r.group.waits.leave(r.mailbox.ID, r)
-	r.close()
+	r.closeIfDone()
 }
 
 // fail ends the receiver with an error.
 func (r *receiver) fail(err error) {
-	f := r.conn.server.failure(r.group, err)
+	f := r.conn.server.toFailure(r.group, err)
 	if r.pull {
 		r.end(f)
 		return
@@ -527,9 +530,9 @@ func (r *receiver) fail(err error) {
 	r.end(&wire.SubscriptionEnd{Code: f.Code, RetryAfterMillis: f.RetryAfterMillis, Leader: f.Leader, Detail: f.Detail})
 }
 
-// close sends the answer that ends the receiver and forgets the receiver, if there is such an answer and no round is on
-// its way.
-func (r *receiver) close() {
+// closeIfDone sends the answer that ends the receiver and forgets the receiver, if there is such an answer and no round
+// is on its way.
+func (r *receiver) closeIfDone() {
 	r.mu.Lock()
 	if r.final == nil || r.busy || r.ended {
 		r.mu.Unlock()

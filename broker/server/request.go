@@ -13,8 +13,9 @@ import (
 //
 // A handler returns a reply or an error. It runs on the goroutine that reads the caller's requests, so the commands
 // that it proposes keep the order of the requests. A handler that has to wait returns the result of
-// [request.background], [request.job], [request.propose] or [request.proposeControl]. These methods take a function
-// that produces the reply later, and return a nil reply and a nil error once they have taken over the request.
+// [request.respondInBackground], [request.runJob], [request.proposeChange] or [request.proposeControl]. These methods
+// take a function that produces the reply later, and return a nil reply and a nil error once they have taken over the
+// request.
 type request struct {
 	*caller
 	group   Group              // the group whose leader a failure names; the control group by default
@@ -26,57 +27,57 @@ type request struct {
 func (r *request) serve(h *handler, m wire.Message) {
 	r.finish(h.serve(r, m))
 	if r.pace != nil {
-		r.pace.rest()
+		r.pace.chargeAndPause()
 	}
 }
 
 // finish responds with the failure for err, or else with the reply. It does nothing if both are nil.
 func (r *request) finish(reply wire.Message, err error) {
 	if err != nil {
-		r.respond(r.reject(r.group, err))
+		r.respond(r.reportFailure(r.group, err))
 	} else if reply != nil {
 		r.respond(reply)
 	}
 }
 
-// leading is [Server.leading], and directs the request to the group.
-func (r *request) leading(slot uint16) (*mailGroup, error) {
-	g, err := r.server.leading(slot)
+// requireLeader is [Server.requireSlotLeader], and directs the request to the group.
+func (r *request) requireLeader(slot uint16) (*mailGroup, error) {
+	g, err := r.server.requireSlotLeader(slot)
 	r.group = g
 	return g, err
 }
 
-// byID is [caller.leadingMailbox], and directs the request to the group.
-func (r *request) byID(ref wire.MailboxRef, actions wire.Actions) (*mailGroup, *storage.Mailbox, error) {
-	g, mb, err := r.leadingMailbox(ref, actions)
+// mailboxByID is [caller.authorizeAtLeader], and directs the request to the group.
+func (r *request) mailboxByID(ref wire.MailboxRef, actions wire.Actions) (*mailGroup, *storage.Mailbox, error) {
+	g, mb, err := r.authorizeAtLeader(ref, actions)
 	r.group = g
 	return g, mb, err
 }
 
-// byName is byID for a mailbox name. Any one of actions is sufficient.
-func (r *request) byName(name string, actions ...wire.Actions) (*mailGroup, *storage.Mailbox, error) {
-	g, err := r.leading(wire.SlotOf(name))
+// mailboxByName is mailboxByID for a mailbox name. Any one of actions is sufficient.
+func (r *request) mailboxByName(name string, actions ...wire.Actions) (*mailGroup, *storage.Mailbox, error) {
+	g, err := r.requireLeader(wire.SlotOf(name))
 	if err != nil {
 		return nil, nil, err
 	}
-	mb, err := r.named(g, name, actions...)
+	mb, err := r.authorizeByName(g, name, actions...)
 	return g, &mb, err
 }
 
-// background responds with the result of do, which runs on its own goroutine.
-func (r *request) background(do func() (wire.Message, error)) (wire.Message, error) {
+// respondInBackground responds with the result of do, which runs on its own goroutine.
+func (r *request) respondInBackground(do func() (wire.Message, error)) (wire.Message, error) {
 	go func() { r.finish(do()) }()
 	return nil, nil
 }
 
-// job is background for expensive work. It counts against the principal's quota of jobs, and waits for the caller's
+// runJob is background for expensive work. It counts against the principal's quota of jobs, and waits for the caller's
 // other jobs and for a place.
-func (r *request) job(place turn, do func() (wire.Message, error)) (wire.Message, error) {
-	return r.jobAfter(func() error { return nil }, func() (wire.Message, error) { return r.runInPlace(place, do) })
+func (r *request) runJob(place quotaSemaphore, do func() (wire.Message, error)) (wire.Message, error) {
+	return r.runJobAfter(func() error { return nil }, func() (wire.Message, error) { return r.runWithSlot(place, do) })
 }
 
-// jobAfter is job without a place, and with a first step that does not wait for the caller's other jobs.
-func (r *request) jobAfter(prepare func() error, do func() (wire.Message, error)) (wire.Message, error) {
+// runJobAfter is job without a place, and with a first step that does not wait for the caller's other jobs.
+func (r *request) runJobAfter(prepare func() error, do func() (wire.Message, error)) (wire.Message, error) {
 	if r.account.jobs.Add(1) > jobsPerPrincipal {
 		r.account.jobs.Add(-1)
 		return nil, errTooManyJobs
@@ -89,7 +90,7 @@ func (r *request) jobAfter(prepare func() error, do func() (wire.Message, error)
 		}
 		r.jobs.one <- struct{}{}
 		defer func() { <-r.jobs.one }()
-		if r.writable() != nil {
+		if r.awaitWritable() != nil {
 			r.finish(nil, errStopping)
 			return
 		}
@@ -98,34 +99,34 @@ func (r *request) jobAfter(prepare func() error, do func() (wire.Message, error)
 	return nil, nil
 }
 
-// runInPlace waits for a place, and holds it while do runs.
-func (r *request) runInPlace(place turn, do func() (wire.Message, error)) (wire.Message, error) {
-	if !place.enter(r.ctx.Done(), time.Time{}) {
+// runWithSlot waits for a place, and holds it while do runs.
+func (r *request) runWithSlot(place quotaSemaphore, do func() (wire.Message, error)) (wire.Message, error) {
+	if !place.acquire(r.ctx.Done(), time.Time{}) {
 		return nil, errStopping
 	}
-	defer place.leave()
+	defer place.release()
 	return do()
 }
 
 var errTooManyJobs = refusal(wire.CodeOverloaded, "this principal has too many long-running requests in progress")
 
-// listing is job for a listing. It first catches up with the given groups, because clients act on what a listing
+// runListing is job for a listing. It first catches up with the given groups, because clients act on what a listing
 // contains and on what it lacks. read must call step for each item that it examines.
-func (r *request) listing(groups []Group, read func(step func() error) (wire.Message, error)) (wire.Message, error) {
+func (r *request) runListing(groups []Group, read func(step func() error) (wire.Message, error)) (wire.Message, error) {
 	catchUp := func() error {
 		if !r.server.control.Fresh() {
 			return errStale
 		}
 		return r.catchUp(groups)
 	}
-	return r.jobAfter(catchUp, func() (wire.Message, error) {
-		return r.runInPlace(r.account.listings, func() (wire.Message, error) {
+	return r.runJobAfter(catchUp, func() (wire.Message, error) {
+		return r.runWithSlot(r.account.listings, func() (wire.Message, error) {
 			if !r.server.control.Fresh() {
 				return nil, errStale
 			}
 			p := r.listingPace()
-			defer p.rest()
-			return read(p.step)
+			defer p.chargeAndPause()
+			return read(p.pauseIfDue)
 		})
 	})
 }
@@ -133,7 +134,7 @@ func (r *request) listing(groups []Group, read func(step func() error) (wire.Mes
 // catchUp makes this node's replicas of the groups current. A replica can lack any number of committed entries: after a
 // restart, for example, it applies its log only when the group has a leader again.
 func (r *request) catchUp(groups []Group) error {
-	err := forEach(groups, func(_ int, g Group) error {
+	err := forEachGroupConcurrently(groups, func(_ int, g Group) error {
 		if g.CatchUp(r.ctx) != nil {
 			return errNotCurrent(g)
 		}
@@ -148,19 +149,20 @@ func (r *request) catchUp(groups []Group) error {
 
 // readMessages calls read with a snapshot of a mailbox's messages. The caller needs the stat permission.
 func (r *request) readMessages(name string, read func(rows storage.Reader, mb *storage.Mailbox) error) error {
-	g, mb, err := r.byName(name, wire.ActionStat)
+	g, mb, err := r.mailboxByName(name, wire.ActionStat)
 	if err != nil {
 		return err
 	}
-	return r.snapshot(g, func(rows storage.Reader) error { return read(rows, mb) })
+	return r.withSnapshot(g, func(rows storage.Reader) error { return read(rows, mb) })
 }
 
-// snapshot calls read with a snapshot of a group. It waits for a place first, because read may scan a whole mailbox.
-func (r *request) snapshot(g *mailGroup, read func(rows storage.Reader) error) error {
-	if !r.account.messageLists.enter(r.ctx.Done(), time.Time{}) {
+// withSnapshot calls read with a snapshot of a group. It waits for a place first, because read may scan a whole
+// mailbox.
+func (r *request) withSnapshot(g *mailGroup, read func(rows storage.Reader) error) error {
+	if !r.account.messageLists.acquire(r.ctx.Done(), time.Time{}) {
 		return errStopping
 	}
-	defer r.account.messageLists.leave()
+	defer r.account.messageLists.release()
 	rows, closer, err := g.Messages()
 	if err != nil {
 		return err
@@ -183,8 +185,8 @@ type change struct {
 	after func(*machine.Outcome)              // called after the reply is queued
 }
 
-// propose proposes a change, and responds when the change has been applied.
-func (r *request) propose(c change) (wire.Message, error) {
+// proposeChange proposes a change, and responds when the change has been applied.
+func (r *request) proposeChange(c change) (wire.Message, error) {
 	reply, after := c.reply, c.after // the completion must not keep the command in memory
 	submit := func(done func(error)) error {
 		command := node.NewCommand(c.command, completion(func(o *machine.Outcome, err error) {
@@ -205,8 +207,8 @@ func (r *request) propose(c change) (wire.Message, error) {
 	if c.act == nil {
 		return nil, submit(func(err error) { r.finish(nil, err) })
 	}
-	return r.background(func() (wire.Message, error) {
-		return nil, r.audited(c.act, func() error {
+	return r.respondInBackground(func() (wire.Message, error) {
+		return nil, r.runAudited(c.act, func() error {
 			done := make(awaited, 1)
 			return done.wait(submit(func(err error) { done <- err }))
 		})
@@ -227,9 +229,9 @@ func (r *request) proposeControl(resource string, command func([]byte) []byte, r
 			return
 		}
 		kept := *o
-		r.background(func() (wire.Message, error) { return reply(&kept) })
+		r.respondInBackground(func() (wire.Message, error) { return reply(&kept) })
 	})
-	decide := func() error { return r.mayAll(wire.ActionAdmin, resource) }
+	decide := func() error { return r.mayOnPattern(wire.ActionAdmin, resource) }
 	if err := r.proposeIf(decide, r.server.control, node.NewCommand(command, done)); err != nil {
 		done(nil, err)
 	}

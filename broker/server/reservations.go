@@ -141,9 +141,9 @@ func (g *mailGroup) offerReserved(reserved []reservation) {
 		g.reservations.add(r)
 		routes[r.to.route] = true
 	}
-	g.waits.on(reserved[0].to.mailbox, func(r *receiver) {
+	g.waits.forEachOf(reserved[0].to.mailbox, func(r *receiver) {
 		if routes[r.route] {
-			r.askAgain()
+			r.tryStartRound()
 		}
 	})
 }

@@ -28,7 +28,7 @@ func (k *clientCertificates) findNewest(name string) (issuedMillis int64, known 
 	defer index.mu.Unlock()
 	if rows := k.server.control.Renewals(); reflect.ValueOf(rows).Pointer() != reflect.ValueOf(index.of).Pointer() {
 		index.of, index.issued = rows, map[string]int64{}
-		for _, c := range k.kept() {
+		for _, c := range k.listStored() {
 			if c.kept == wire.KeptRetired {
 				c.issuedMillis = 0
 			}

@@ -23,24 +23,24 @@ var errRevokedOwner = &hinted{
 }
 
 func handleKeyRevoke(r *request, m *wire.KeyRevoke) (wire.Message, error) {
-	commands, err := readRevocations(r, m)
+	commands, err := buildRevocations(r, m)
 	if err != nil {
 		return nil, err
 	}
-	return r.background(func() (wire.Message, error) { return commitRevocations(r, commands) })
+	return r.respondInBackground(func() (wire.Message, error) { return commitRevocations(r, commands) })
 }
 
 // handleRenewalKeyRevoke is handleKeyRevoke for an operator who renews certificates.
 func handleRenewalKeyRevoke(r *request, m *wire.KeyRevoke) (wire.Message, error) {
-	commands, err := readRevocations(r, m)
+	commands, err := buildRevocations(r, m)
 	if err != nil {
 		return nil, err
 	}
 	return commitRevocations(r, commands)
 }
 
-// readRevocations returns a command for each key of a request that is not revoked yet.
-func readRevocations(r *request, m *wire.KeyRevoke) (commands []machine.KeyRevoke, err error) {
+// buildRevocations returns a command for each key of a request that is not revoked yet.
+func buildRevocations(r *request, m *wire.KeyRevoke) (commands []machine.KeyRevoke, err error) {
 	if err := checkRevocation(r, m); err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func readRevocations(r *request, m *wire.KeyRevoke) (commands []machine.KeyRevok
 }
 
 func checkRevocation(r *request, m *wire.KeyRevoke) error {
-	if err := cmp.Or(mayAdministerLeader(r, machine.LevelRevocations), checkBlocked(m.Subject)); err != nil {
+	if err := cmp.Or(mayAdministerLeader(r, machine.LevelRevocations), checkPrincipalName(m.Subject)); err != nil {
 		return err
 	}
 	switch {

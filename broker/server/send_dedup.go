@@ -6,9 +6,9 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// onlyRepeats reports whether all messages of a send have an idempotency key or a deduplication ID that the mailbox
-// remembers.
-func (c *conn) onlyRepeats(g *mailGroup, m *wire.Send, mb *storage.Mailbox) bool {
+// hasOnlyDuplicates reports whether all messages of a send have an idempotency key or a deduplication ID that the
+// mailbox remembers.
+func (c *conn) hasOnlyDuplicates(g *mailGroup, m *wire.Send, mb *storage.Mailbox) bool {
 	for i := range m.Items {
 		item := &m.Items[i]
 		id, _ := item.DedupID()

@@ -20,24 +20,24 @@ type limitKey struct {
 // sentUnder is what a principal has sent under a grant with limits.
 type sentUnder struct{ messages, bytes bucket }
 
-// costMost keeps the wait after a huge message under a tiny rate within the range that the protocol can express.
-const costMost = 30 * 24 * time.Hour
+// maxBucketCost keeps the wait after a huge message under a tiny rate within the range that the protocol can express.
+const maxBucketCost = 30 * 24 * time.Hour
 
-// costOf returns the cost of n units in a bucket with a rate, and the burst, which is one whole period.
-func costOf(n int, r storage.Rate) (cost, burst time.Duration) {
+// bucketCost returns the cost of n units in a bucket with a rate, and the burst, which is one whole period.
+func bucketCost(n int, r storage.Rate) (cost, burst time.Duration) {
 	if r.Count == 0 {
 		return 0, 0
 	}
 	burst = time.Duration(r.PerSeconds) * time.Second
-	return time.Duration(min(float64(n)*float64(burst)/float64(r.Count), float64(costMost))), burst
+	return time.Duration(min(float64(n)*float64(burst)/float64(r.Count), float64(maxBucketCost))), burst
 }
 
-// spend charges all items to all grants, except items that were charged before. If a grant does not allow that yet,
-// spend charges nothing and returns the time to wait.
-func (a *account) spend(grants []*storage.Grant, now time.Time, all []charge) (wait time.Duration) {
+// chargeIfAllowed charges all items to all grants, except items that were charged before. If a grant does not allow
+// that yet, spend charges nothing and returns the time to wait.
+func (a *account) chargeIfAllowed(grants []*storage.Grant, now time.Time, all []charge) (wait time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.paid.age(now)
+	a.paid.rotateGenerations(now)
 	messages, bytes := 0, 0
 	for i := range all {
 		c := &all[i]
@@ -48,21 +48,21 @@ func (a *account) spend(grants []*storage.Grant, now time.Time, all []charge) (w
 		bytes += max(c.bytes-before.bytes, 0)
 	}
 	a.eachBucket(grants, messages, bytes, func(b *bucket, cost, burst time.Duration) {
-		wait = max(wait, b.wait(now, cost, burst))
+		wait = max(wait, b.waitTime(now, cost, burst))
 	})
 	if wait > 0 {
 		return wait
 	}
-	a.use(grants, now, messages, bytes)
+	a.chargeBuckets(grants, now, messages, bytes)
 	for _, c := range all {
-		a.paid.note(c, now)
+		a.paid.recordPayment(c, now)
 	}
 	return 0
 }
 
-// use counts messages and bytes, whether the grants allow them or not. The caller holds the lock.
-func (a *account) use(grants []*storage.Grant, now time.Time, messages, bytes int) {
-	a.eachBucket(grants, messages, bytes, func(b *bucket, cost, _ time.Duration) { b.use(now, cost) })
+// chargeBuckets counts messages and bytes, whether the grants allow them or not. The caller holds the lock.
+func (a *account) chargeBuckets(grants []*storage.Grant, now time.Time, messages, bytes int) {
+	a.eachBucket(grants, messages, bytes, func(b *bucket, cost, _ time.Duration) { b.consume(now, cost) })
 }
 
 // eachBucket calls do with every bucket in which messages and bytes cost something. The caller holds the lock.
@@ -75,10 +75,10 @@ func (a *account) eachBucket(grants []*storage.Grant, messages, bytes int,
 			sent = &sentUnder{}
 			a.sent[key] = sent
 		}
-		if cost, burst := costOf(messages, g.Limits.Messages); cost > 0 {
+		if cost, burst := bucketCost(messages, g.Limits.Messages); cost > 0 {
 			do(&sent.messages, cost, burst)
 		}
-		if cost, burst := costOf(bytes, g.Limits.Bytes); cost > 0 {
+		if cost, burst := bucketCost(bytes, g.Limits.Bytes); cost > 0 {
 			do(&sent.bytes, cost, burst)
 		}
 	}
@@ -91,9 +91,9 @@ type bill struct {
 	messages []charge // in the order of the request
 }
 
-// settle charges the messages of a send that were stored without a valid payment. A payment covers storing its message
-// once, so a sender gains nothing by reusing an id. The sender's next messages wait correspondingly longer.
-func (a *account) settle(b *bill, answer *wire.SendReply, now time.Time) {
+// settleBill charges the messages of a send that were stored without a valid payment. A payment covers storing its
+// message once, so a sender gains nothing by reusing an id. The sender's next messages wait correspondingly longer.
+func (a *account) settleBill(b *bill, answer *wire.SendReply, now time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	rest := b.messages
@@ -101,14 +101,14 @@ func (a *account) settle(b *bill, answer *wire.SendReply, now time.Time) {
 		n := min(int(run.Count), len(rest))
 		for _, c := range rest[:n] {
 			if run.Code == wire.CodeOK && !a.paid.redeem(c, run.Duplicate) {
-				a.use(b.grants, now, 1, c.bytes)
+				a.chargeBuckets(b.grants, now, 1, c.bytes)
 			}
 		}
 		rest = rest[n:]
 	}
 }
 
-func overLimit(wait time.Duration) error {
+func grantRateError(wait time.Duration) error {
 	return rateLimited(wait, "this principal has exceeded the rate limit of a grant")
 }
 
@@ -120,10 +120,10 @@ type payments struct {
 }
 
 const (
-	// A generation ends after paidFor or at paidMost payments. Two generations last no longer than a mailbox's
+	// A generation ends after paidFor or at maxPayments payments. Two generations last no longer than a mailbox's
 	// deduplication window, so the retry of a stored message is a duplicate.
-	paidFor  = 5 * time.Minute
-	paidMost = 16 << 10
+	paidFor     = 5 * time.Minute
+	maxPayments = 16 << 10
 )
 
 type paidKey struct {
@@ -150,8 +150,8 @@ type charge struct {
 	repeated bool // it was let in on an earlier payment
 }
 
-// age ends the generations whose time is over.
-func (p *payments) age(now time.Time) {
+// rotateGenerations ends the generations whose time is over.
+func (p *payments) rotateGenerations(now time.Time) {
 	switch age := now.Sub(p.since); {
 	case p.young == nil || age >= 2*paidFor || age < 0:
 		*p = payments{young: map[paidKey]payment{}, since: now}
@@ -167,13 +167,13 @@ func (p *payments) get(key paidKey) (paid payment, ok bool) {
 	return paid, ok
 }
 
-// note remembers a payment, and keeps it while its message is retried without being stored.
-func (p *payments) note(c charge, now time.Time) {
+// recordPayment remembers a payment, and keeps it while its message is retried without being stored.
+func (p *payments) recordPayment(c charge, now time.Time) {
 	paid, _ := p.get(c.key)
 	if paid.stored {
 		return
 	}
-	if _, have := p.young[c.key]; !have && len(p.young) >= paidMost {
+	if _, have := p.young[c.key]; !have && len(p.young) >= maxPayments {
 		*p = payments{map[paidKey]payment{}, p.young, now}
 	}
 	p.young[c.key] = payment{bytes: max(paid.bytes, c.bytes)}
@@ -202,9 +202,9 @@ func (p *payments) redeem(c charge, duplicate bool) bool {
 // agreement, which takes longer than opening a hundred messages. So the rate at which a principal starts sessions is
 // limited.
 const (
-	sessionBurst     = 10_000 // at once, such as the replicas of a service that starts
-	sessionsPerSec   = 50     // after that
-	sessionRatesMost = 1 << 16
+	sessionBurst       = 10_000 // at once, such as the replicas of a service that starts
+	sessionsPerSec     = 50     // after that
+	maxSessionLimiters = 1 << 16
 )
 
 // sessionRates contains the rate limiters of the principals that have recently started sessions. A new leader starts
@@ -219,8 +219,8 @@ type sessionsOf struct {
 	mailbox   [16]byte
 }
 
-// mayBegin returns an error if a principal begins too many sessions in a mailbox.
-func (r *sessionRates) mayBegin(g Group, principal string, mailbox [16]byte, sessions int) error {
+// admitSessions returns an error if a principal begins too many sessions in a mailbox.
+func (r *sessionRates) admitSessions(g Group, principal string, mailbox [16]byte, sessions int) error {
 	if sessions == 0 || g.Level() < machine.LevelHeadersByNeed {
 		return nil // the machine has a limit of its own
 	}
@@ -229,8 +229,8 @@ func (r *sessionRates) mayBegin(g Group, principal string, mailbox [16]byte, ses
 	key := sessionsOf{principal, mailbox}
 	limit := r.of[key]
 	if limit == nil {
-		if len(r.of) >= sessionRatesMost {
-			r.forget()
+		if len(r.of) >= maxSessionLimiters {
+			r.pruneLimiters()
 		}
 		if r.of == nil {
 			r.of = map[sessionsOf]*rate.Limiter{}
@@ -245,14 +245,14 @@ func (r *sessionRates) mayBegin(g Group, principal string, mailbox [16]byte, ses
 	return nil
 }
 
-// forget removes the limiters that are full again. If most limiters remain, it removes all.
-func (r *sessionRates) forget() {
+// pruneLimiters removes the limiters that are full again. If most limiters remain, it removes all.
+func (r *sessionRates) pruneLimiters() {
 	for key, limit := range r.of {
 		if limit.Tokens() >= sessionBurst {
 			delete(r.of, key)
 		}
 	}
-	if len(r.of) > sessionRatesMost/2 {
+	if len(r.of) > maxSessionLimiters/2 {
 		clear(r.of)
 	}
 }

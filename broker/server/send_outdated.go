@@ -31,7 +31,7 @@ type sealingTerms struct {
 }
 
 // checkUpToDate refuses a whole send if one of its messages is outdated, so that no other one overtakes that message.
-func (c *conn) checkUpToDate(u *use, m *wire.Send, nowMinutes uint32) error {
+func (c *conn) checkUpToDate(u *mailboxAccess, m *wire.Send, nowMinutes uint32) error {
 	if c.server.findRevocation(u.mailbox.Owner, u.mailbox.Identity) != nil {
 		return errRevokedOwner
 	}
@@ -42,7 +42,7 @@ func (c *conn) checkUpToDate(u *use, m *wire.Send, nowMinutes uint32) error {
 		}
 		longTTL := lineage.SignedTTL(mb.Identity, mb.ID, mb.SignedTTL)
 		u.terms = sealingTerms{firstEpoch: first, longTTL: longTTL, loaded: true}
-		c.rights.remember(u)
+		c.rights.store(u)
 	}
 	ttl := sealedTTL(u.mailbox)
 	for i := range m.Items {
@@ -69,7 +69,7 @@ func (c *conn) hasOutdatedTTL(item *wire.SendItem, ttl time.Duration, terms seal
 		return off > otherTTLFrom
 	}
 	// Other senders may be unable to use more than 14 days.
-	supportsLong := c.knows&wire.ClientLongTTL != 0 || item.Life() != 0
+	supportsLong := c.clientCapabilities&wire.ClientLongTTL != 0 || item.Life() != 0
 	return supportsLong && sealedFor >= timeToLive-tolerance && off > tolerance
 }
 
@@ -95,7 +95,7 @@ func (c *conn) findFirstEpoch(g *mailGroup, mb *storage.Mailbox) (uint32, error)
 	// A clock that is behind cannot use the record of a weekly rotation at once.
 	rotated := first < before+count
 	// After a rekey, the owner's own hosts wait for the new key, and the oldest clients for a person to accept it.
-	waits := c.principal == mb.Owner || c.knows&wire.ClientCodePredecessor == 0
+	waits := c.principal == mb.Owner || c.clientCapabilities&wire.ClientCodePredecessor == 0
 	if rotated || waits && count > 0 && len(mb.Lineage) > 0 && !lineage.SignedRecord(mb.Identity, records[1]) {
 		return min(first, before), nil
 	}

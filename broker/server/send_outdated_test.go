@@ -32,7 +32,7 @@ func TestOutdatedTTL(t *testing.T) {
 			item.SetLife(r.own)
 		}
 		c := new(conn)
-		c.knows = r.knows
+		c.clientCapabilities = r.knows
 		if got := c.hasOutdatedTTL(&item, r.mailbox, sealingTerms{longTTL: !r.unsigned}, 0); got != r.want {
 			t.Errorf("%s: outdated is %v", name, got)
 		}

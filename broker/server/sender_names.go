@@ -67,11 +67,11 @@ func (n *senderNames) scan() (found wire.SenderNames, err error) {
 // listServices returns the services that can connect, and whether each has a certificate that is not temporary.
 func (n *senderNames) listServices(now time.Time) (lasting map[string]bool) {
 	lasting, grants := map[string]bool{}, n.server.control.Grants()
-	for _, c := range n.server.certificates.kept() {
+	for _, c := range n.server.certificates.listStored() {
 		_, blocked := grants.BlockOf(machine.Caller{Principal: c.principal, IssuedMillis: c.issuedMillis})
 		usable := !blocked && c.kept != wire.KeptRetired && c.UntilMillis > now.UnixMilli()
 		if usable && !c.node && machine.IsService(c.principal) {
-			lasting[c.principal] = lasting[c.principal] || !c.temporary()
+			lasting[c.principal] = lasting[c.principal] || !c.isTemporary()
 		}
 	}
 	return lasting

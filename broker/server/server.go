@@ -208,12 +208,12 @@ type Server struct {
 	sessions sessionRates
 	blocks   chan struct{} // signals that a principal may have been blocked
 
-	recording chan struct{} // holds a value for each audit event that is being written
-	refusals  refusals
-	census    census
-	quotas    quotas
-	sightings sightings
-	answering answering
+	auditSlots chan struct{} // holds a value for each audit event that is being written
+	refusals   refusals
+	census     census
+	quotas     quotas
+	sightings  sightings
+	answering  answering
 
 	certificates clientCertificates
 
@@ -245,7 +245,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 	s.numbers = numbering(wire.SeqBase(n.Incarnation()))
 	s.rig = rig.OfCluster(o.Cluster)
 	s.clients = newListener(s, o.Listener, o.TLS)
-	s.recording = make(chan struct{}, recordsOfNode)
+	s.auditSlots = make(chan struct{}, maxAuditWritesPerNode)
 	rand.Read(s.start[:])
 	s.answering.ctx, s.answering.cancel = context.WithCancel(context.Background())
 	s.census.server, s.census.asked = s, make(chan chan struct{})
@@ -255,7 +255,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 	for _, g := range mail {
 		s.mail = append(s.mail, newMailGroup(s, g))
 	}
-	s.metrics.observe(s)
+	s.metrics.registerServerMetrics(s)
 	return s
 }
 
@@ -276,8 +276,8 @@ func (s *Server) Serve() {
 	s.upkeep.Go(func() { s.certificates.run(ctx) })
 	for _, g := range s.mail {
 		g.OnAsk(g.answerPeer)
-		s.unfollow = append(s.unfollow, g.Follow(g.follow), s.rig.Watch(rig.Nodes, g.catchUp))
-		s.upkeep.Go(func() { g.expire(ctx) })
+		s.unfollow = append(s.unfollow, g.Follow(g.handleLeaderChange), s.rig.Watch(rig.Nodes, g.awaitDueWork))
+		s.upkeep.Go(func() { g.runExpiry(ctx) })
 		s.upkeep.Go(func() { g.announceKeyless(ctx) })
 		s.upkeep.Go(func() { g.deleteErased(ctx) })
 		s.upkeep.Go(func() { g.announceReceipts(ctx) })
@@ -318,14 +318,14 @@ func (s *Server) watchGrants(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-s.control.Changed():
-			s.clients.endBlocked()
-			s.lookForBlocks()
-			s.quotas.look()
+			s.clients.disconnectBlocked()
+			s.signalBlockCheck()
+			s.quotas.requestRecount()
 			for _, g := range s.mail {
 				for _, p := range g.patterns.receivers() {
 					p.signal()
 				}
-				g.waits.each(func(r *receiver) {
+				g.waits.forEach(func(r *receiver) {
 					if err := r.conn.mayReceive(r.row); err != nil {
 						r.fail(err)
 					}
@@ -335,31 +335,31 @@ func (s *Server) watchGrants(ctx context.Context) {
 	}
 }
 
-// certificatesLook is how often connections are checked for expired certificates.
-const certificatesLook = time.Minute
+// certificateCheckEvery is how often connections are checked for expired certificates.
+const certificateCheckEvery = time.Minute
 
 // watchCertificates disconnects clients whose certificates expire while they are connected. It also drops unused
 // accounts, and queues the certificates that did not fit into the queue when their clients connected.
 func (s *Server) watchCertificates(ctx context.Context) {
-	look := time.NewTicker(certificatesLook)
+	look := time.NewTicker(certificateCheckEvery)
 	defer look.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-look.C:
-			s.clients.outdated(time.UnixMilli(s.node.NowMillis()))
-			s.shares.tidy(s.rig.Now())
-			clients, _ := s.clients.all()
+			s.clients.disconnectExpired(time.UnixMilli(s.node.NowMillis()))
+			s.shares.pruneAccounts(s.rig.Now())
+			clients, _ := s.clients.listConns()
 			for _, c := range clients {
-				s.certificates.note(c.certificate)
+				s.certificates.enqueueIfNew(c.certificate)
 			}
 		}
 	}
 }
 
-// address returns the address at which clients dial a node, "" if it is not a member.
-func (s *Server) address(of string) string {
+// clientAddressOf returns the address at which clients dial a node, "" if it is not a member.
+func (s *Server) clientAddressOf(of string) string {
 	if of == s.o.Node && s.o.Advertise != "" {
 		return s.o.Advertise
 	}
@@ -371,8 +371,8 @@ func (s *Server) address(of string) string {
 	return ""
 }
 
-// leading returns the mail group of a slot, and an error unless this node leads the group.
-func (s *Server) leading(slot uint16) (*mailGroup, error) {
+// requireSlotLeader returns the mail group of a slot, and an error unless this node leads the group.
+func (s *Server) requireSlotLeader(slot uint16) (*mailGroup, error) {
 	if slot >= wire.Slots {
 		return nil, refusal(wire.CodeBadRequest, "the slot number is out of range")
 	}
@@ -391,8 +391,8 @@ func (s *Server) mailGroup(id uint16) (*mailGroup, error) {
 	return s.mail[id-1], nil
 }
 
-// listed returns the mail groups that a listing reads: the one with an id, or all of them if the id is 0.
-func (s *Server) listed(id uint16) (groups []*mailGroup) {
+// selectMailGroups returns the mail groups that a listing reads: the one with an id, or all of them if the id is 0.
+func (s *Server) selectMailGroups(id uint16) (groups []*mailGroup) {
 	for _, g := range s.mail {
 		if id == 0 || id == g.ID() {
 			groups = append(groups, g)

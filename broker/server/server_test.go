@@ -93,9 +93,9 @@ func TestExpiredLeaseGoesToTheNextReceiver(t *testing.T) {
 func TestConnectionsEndWithTheirCertificates(t *testing.T) {
 	s, dial := serve(t, newFakeNode(t))
 	c := dial("ada")
-	s.clients.outdated(time.Now().Add(30 * time.Minute))
+	s.clients.disconnectExpired(time.Now().Add(30 * time.Minute))
 	answer[*wire.Pong](c, &wire.Ping{})
-	s.clients.outdated(time.Now().Add(2 * time.Hour))
+	s.clients.disconnectExpired(time.Now().Add(2 * time.Hour))
 	m, _, err := c.read()
 	if away, ok := m.(*wire.GoAway); !ok || away.Code != wire.CodeUnauthenticated {
 		t.Errorf("then came %+v, %v", m, err)
@@ -129,11 +129,11 @@ func TestListingEndsWhenRightsGoStale(t *testing.T) {
 	n.mail.apply(t, boxesOf("owner", "a", "b"))
 	goStale := func() error { n.stale.Store(true); return nil }
 	q := query{groups: c.server.mail, in: storage.AllNames(), limit: 3, step: goStale}
-	if got, _, err := c.page(q); !errors.Is(err, errStale) {
+	if got, _, err := c.listVisibleMailboxes(q); !errors.Is(err, errStale) {
 		t.Errorf("listed %d mailboxes, %v", len(got), err)
 	}
 
-	if _, err := c.named(g, "none", wire.ActionStat); !errors.Is(err, errStale) {
+	if _, err := c.authorizeByName(g, "none", wire.ActionStat); !errors.Is(err, errStale) {
 		t.Errorf("a mailbox that is not there: %v", err)
 	}
 	item := &wire.MailboxNew{Name: "new.box", ID: [16]byte{1}}
@@ -161,9 +161,9 @@ func TestDeadlinesAreFoundBesideServing(t *testing.T) {
 	g.deadlines.mu.Lock()
 	led, lost := make(chan struct{}), make(chan struct{})
 	go func() {
-		g.follow(true)
+		g.handleLeaderChange(true)
 		close(led)
-		g.follow(false)
+		g.handleLeaderChange(false)
 		close(lost)
 	}()
 	await(t, "the beginning of a term", led)
@@ -174,19 +174,19 @@ func TestDeadlinesAreFoundBesideServing(t *testing.T) {
 	}
 	g.deadlines.mu.Unlock()
 	await(t, "the end of a term", lost)
-	if due := g.deadlines.due(now+10_000, 10); len(due) != 0 {
+	if due := g.deadlines.popDue(now+10_000, 10); len(due) != 0 {
 		t.Errorf("%d deadlines are kept of a term that is over", len(due))
 	}
 
-	g.follow(true)
+	g.handleLeaderChange(true)
 	g.search.work.Wait()
-	if due := g.deadlines.due(now+4999, 10); len(due) != 0 {
+	if due := g.deadlines.popDue(now+4999, 10); len(due) != 0 {
 		t.Error("a deadline comes too early")
 	}
-	if due := g.deadlines.due(now+5000, 10); len(due) != 1 || due[0] != box {
+	if due := g.deadlines.popDue(now+5000, 10); len(due) != 1 || due[0] != box {
 		t.Errorf("due are %x", due)
 	}
-	if g.findDeadlines(func() bool { return true }); g.deadlines.nearest.Len() != 0 {
+	if g.loadDeadlines(func() bool { return true }); g.deadlines.nearest.Len() != 0 {
 		t.Error("a search that is over goes on")
 	}
 }
@@ -216,7 +216,7 @@ func TestLeaseTimeLeft(t *testing.T) {
 	}
 	// The lease has ended, so another receiver may have its messages by now.
 	late := &machine.Outcome{Deadline: now - 1}
-	m, passed, err := g.delivery(nil, wire.MailboxRef{}, late, make([]machine.Delivery, 7))
+	m, passed, err := g.buildDelivery(nil, wire.MailboxRef{}, late, make([]machine.Delivery, 7))
 	if m != nil || passed != 7 || err != nil {
 		t.Errorf("of a lease that is over comes %v, %d, %v", m, passed, err)
 	}

@@ -13,14 +13,14 @@ import (
 func TestSessionRates(t *testing.T) {
 	n := newFakeNode(t)
 	var rates sessionRates
-	if err := rates.mayBegin(n.mail, "ada", [16]byte{1}, 20_000); err != nil {
+	if err := rates.admitSessions(n.mail, "ada", [16]byte{1}, 20_000); err != nil {
 		t.Errorf("before the upgrade is finished: %v", err)
 	}
 	n.mail.apply(t, &machine.Raise{Level: machine.Level})
 	synctest.Test(t, func(t *testing.T) {
 		may := func(principal string, mailbox byte) int {
 			for i := range 20_000 {
-				if rates.mayBegin(n.mail, principal, [16]byte{mailbox}, 1) != nil {
+				if rates.admitSessions(n.mail, principal, [16]byte{mailbox}, 1) != nil {
 					return i
 				}
 			}
@@ -37,10 +37,10 @@ func TestSessionRates(t *testing.T) {
 			t.Errorf("%d sessions in ten seconds", got)
 		}
 		busy := rates.of[sessionsOf{"ada", [16]byte{1}}]
-		for i := range sessionRatesMost + 10 {
+		for i := range maxSessionLimiters + 10 {
 			rates.of[sessionsOf{mailbox: [16]byte{byte(i), byte(i >> 8), byte(i >> 16), 9}}] = busy
 		}
-		if may("cyd", 1); len(rates.of) > sessionRatesMost {
+		if may("cyd", 1); len(rates.of) > maxSessionLimiters {
 			t.Errorf("%d rates are remembered", len(rates.of))
 		}
 	})

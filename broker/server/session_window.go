@@ -22,31 +22,31 @@ type sessionWindow struct {
 
 func sessionHalf(session [16]byte) [8]byte { return [8]byte(session[:]) }
 
-// open sets how many sessions the client remembers. Before that, every header is sent.
-func (w *sessionWindow) open(most int) {
+// setCapacity sets how many sessions the client remembers. Before that, every header is sent.
+func (w *sessionWindow) setCapacity(most int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.most = most
 }
 
-// knows reports whether the client has the header of a session.
-func (w *sessionWindow) knows(session [16]byte) bool {
+// hasHeader reports whether the client has the header of a session.
+func (w *sessionWindow) hasHeader(session [16]byte) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.known.At(sessionHalf(session)) != nil
 }
 
-// broughtWith notes the session headers in a delivery that is about to be sent, or was sent.
-func (w *sessionWindow) broughtWith(m *wire.Deliver) {
+// recordDelivery notes the session headers in a delivery that is about to be sent, or was sent.
+func (w *sessionWindow) recordDelivery(m *wire.Deliver) {
 	for i := range m.Sessions {
 		if len(m.Sessions[i].Init) > 0 {
-			w.brought(m.Sessions[i].ID)
+			w.recordHeader(m.Sessions[i].ID)
 		}
 	}
 }
 
-// brought notes that the client gets the header of a session.
-func (w *sessionWindow) brought(session [16]byte) {
+// recordHeader notes that the client gets the header of a session.
+func (w *sessionWindow) recordHeader(session [16]byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	id := sessionHalf(session)

@@ -13,29 +13,29 @@ func TestSessionWindowForgetsTheOldest(t *testing.T) {
 		return s
 	}
 	var w sessionWindow
-	if w.brought(id(0)); w.knows(id(0)) {
+	if w.recordHeader(id(0)); w.hasHeader(id(0)) {
 		t.Fatal("a client that remembers none is taken to know a header")
 	}
-	w.open(wire.SessionWindow)
+	w.setCapacity(wire.SessionWindow)
 	for i := range wire.SessionWindow {
-		w.brought(id(i))
+		w.recordHeader(id(i))
 	}
-	w.brought(id(0)) // it is known, and keeps its place
-	if !w.knows(id(0)) || w.knows(id(wire.SessionWindow)) {
+	w.recordHeader(id(0)) // it is known, and keeps its place
+	if !w.hasHeader(id(0)) || w.hasHeader(id(wire.SessionWindow)) {
 		t.Fatal("the window does not hold what was brought")
 	}
-	w.brought(id(wire.SessionWindow))
-	if w.knows(id(0)) || !w.knows(id(1)) || !w.knows(id(wire.SessionWindow)) {
+	w.recordHeader(id(wire.SessionWindow))
+	if w.hasHeader(id(0)) || !w.hasHeader(id(1)) || !w.hasHeader(id(wire.SessionWindow)) {
 		t.Error("not the oldest was forgotten")
 	}
 	for i := range 10 * wire.SessionWindow {
-		w.brought(id(i))
+		w.recordHeader(id(i))
 	}
 	if w.known.Len() != wire.SessionWindow || len(w.order) != wire.SessionWindow {
 		t.Errorf("%d are known, %d in order", w.known.Len(), len(w.order))
 	}
 	w.clear()
-	if w.knows(id(10*wire.SessionWindow - 1)) {
+	if w.hasHeader(id(10*wire.SessionWindow - 1)) {
 		t.Error("it is known after clear")
 	}
 }

@@ -107,10 +107,10 @@ func TestPausedMailbox(t *testing.T) {
 		waiting <- answer[*wire.Deliver](known, &later)
 	}()
 	for waits := false; !waits; {
-		s.mail[0].waits.on(box.ID, func(r *receiver) {
+		s.mail[0].waits.forEachOf(box.ID, func(r *receiver) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			waits = !r.busy && r.why == wire.EmptyPaused // it has asked, and got nothing
+			waits = !r.busy && r.emptyReason == wire.EmptyPaused // it has asked, and got nothing
 		})
 	}
 	answer[*wire.Done](old, &wire.MailboxSet{Name: "a.box", ID: box.ID,

@@ -25,7 +25,7 @@ const (
 // Resources that it needs briefly have places, for which it waits.
 type shares struct {
 	percent             share.Percent
-	services, operators workplaces
+	services, operators workSemaphores
 	configured          int // Options.Connections
 	places              func() (services, operators int)
 
@@ -36,30 +36,34 @@ type shares struct {
 	subscriptions *share.Tally[*account]
 }
 
-type workplaces struct{ largeFrames, listings, messageLists, batches *places }
+type workSemaphores struct{ largeFrames, listings, messageLists, batches *semaphore }
 
 // account is a principal's usage of this node, summed over its connections.
 type account struct {
 	conns int // under the lock of shares
 
-	largeFrames, listings, messageLists, batches turn
+	largeFrames, listings, messageLists, batches quotaSemaphore
 
 	jobs   atomic.Int32 // requests that are served in the background, or wait for that
 	grants atomic.Int32 // new grants that are proposed but not yet applied
 
 	mu      sync.Mutex
 	work    bucket // see pace
-	renewed bucket // see mayRenew
+	renewed bucket // see mayStoreKeys
 	sent    map[limitKey]*sentUnder
 	paid    payments
 }
 
 func newShares(o *Options) *shares {
 	return &shares{
-		percent:   o.Share,
-		services:  workplaces{newPlaces(o.LargeFrames), newPlaces(listings), newPlaces(listings), newPlaces(batches)},
-		operators: workplaces{newPlaces(2), newPlaces(listings), newPlaces(listings), newPlaces(batches)},
-		accounts:  map[string]*account{},
+		percent: o.Share,
+		services: workSemaphores{
+			newSemaphore(o.LargeFrames), newSemaphore(listings), newSemaphore(listings), newSemaphore(batches),
+		},
+		operators: workSemaphores{
+			newSemaphore(2), newSemaphore(listings), newSemaphore(listings), newSemaphore(batches),
+		},
+		accounts: map[string]*account{},
 
 		configured: o.Connections, places: o.Places,
 
@@ -71,8 +75,8 @@ func newShares(o *Options) *shares {
 
 func isOperator(principal string) bool { return strings.HasPrefix(principal, machine.OperatorPrefix) }
 
-// noRoom returns the error for an exhausted limit or quota. The error names the settings that raise it.
-func noRoom(ownShare bool, what, setting string) error {
+// limitError returns the error for an exhausted limit or quota. The error names the settings that raise it.
+func limitError(ownShare bool, what, setting string) error {
 	if ownShare {
 		return refusal(wire.CodeOverloaded,
 			"this principal has reached its quota of %s on this node: see limits.share and %s",
@@ -100,9 +104,9 @@ func (s *shares) connect(principal string) (a *account, disconnect func(), err e
 		if services < s.configured {
 			setting = "the node's limit of open files, which is too low for limits.connections"
 		}
-		return nil, nil, noRoom(among.HasShare(principal), "connections", setting)
+		return nil, nil, limitError(among.HasShare(principal), "connections", setting)
 	}
-	a = s.account(principal)
+	a = s.accountLocked(principal)
 	a.conns++
 	return a, func() {
 		s.mu.Lock()
@@ -112,15 +116,15 @@ func (s *shares) connect(principal string) (a *account, disconnect func(), err e
 	}, nil
 }
 
-// of returns the account of a principal that is connected to another node.
-func (s *shares) of(principal string) *account {
+// accountOf returns the account of a principal that is connected to another node.
+func (s *shares) accountOf(principal string) *account {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.account(principal)
+	return s.accountLocked(principal)
 }
 
-// account returns the account of a principal, and creates it if necessary. The caller holds the lock.
-func (s *shares) account(principal string) *account {
+// accountLocked returns the account of a principal, and creates it if necessary. The caller holds the lock.
+func (s *shares) accountLocked(principal string) *account {
 	if s.accounts[principal] == nil {
 		s.accounts[principal] = s.newAccount(principal)
 	}
@@ -133,8 +137,8 @@ func (s *shares) newAccount(principal string) *account {
 		w = &s.operators
 	}
 	return &account{
-		largeFrames: w.largeFrames.share(s.percent), listings: w.listings.share(s.percent),
-		messageLists: w.messageLists.share(s.percent), batches: w.batches.share(s.percent),
+		largeFrames: w.largeFrames.newQuota(s.percent), listings: w.listings.newQuota(s.percent),
+		messageLists: w.messageLists.newQuota(s.percent), batches: w.batches.newQuota(s.percent),
 		sent: map[limitKey]*sentUnder{},
 	}
 }
@@ -144,7 +148,7 @@ func (s *shares) subscribe(a *account) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.subscriptions.Take(a) {
-		return noRoom(s.subscriptions.HasShare(a), "subscriptions", "limits.memory")
+		return limitError(s.subscriptions.HasShare(a), "subscriptions", "limits.memory")
 	}
 	return nil
 }
@@ -155,41 +159,41 @@ func (s *shares) unsubscribe(a *account) {
 	s.subscriptions.Add(a, -1)
 }
 
-// tidy drops the accounts that are equal to a new account. Other accounts outlive their connections, so that
+// pruneAccounts drops the accounts that are equal to a new account. Other accounts outlive their connections, so that
 // reconnecting does not reset a quota.
-func (s *shares) tidy(now time.Time) {
+func (s *shares) pruneAccounts(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for principal, a := range s.accounts {
-		if a.tidy(now) && a.conns == 0 {
+		if a.pruneBuckets(now) && a.conns == 0 {
 			delete(s.accounts, principal)
 		}
 	}
 }
 
-func (a *account) tidy(now time.Time) (empty bool) {
+func (a *account) pruneBuckets(now time.Time) (empty bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for key, s := range a.sent {
-		if s.messages.rested(now) && s.bytes.rested(now) {
+		if s.messages.isFull(now) && s.bytes.isFull(now) {
 			delete(a.sent, key)
 		}
 	}
 	if len(a.sent) == 0 {
 		a.paid = payments{} // every allowance is whole again
 	}
-	return len(a.sent) == 0 && a.work.rested(now) && a.renewed.rested(now) && a.grants.Load() == 0
+	return len(a.sent) == 0 && a.work.isFull(now) && a.renewed.isFull(now) && a.grants.Load() == 0
 }
 
-// places is a semaphore that admits waiting goroutines in order.
-type places struct {
+// semaphore is a semaphore that admits waiting goroutines in order.
+type semaphore struct {
 	taken   chan struct{}
 	waiting atomic.Int32
 }
 
-func newPlaces(n int) *places { return &places{taken: make(chan struct{}, n)} }
+func newSemaphore(n int) *semaphore { return &semaphore{taken: make(chan struct{}, n)} }
 
-func (p *places) enter(gone <-chan struct{}, until time.Time) bool {
+func (p *semaphore) acquire(gone <-chan struct{}, until time.Time) bool {
 	select {
 	case p.taken <- struct{}{}:
 		return true
@@ -210,33 +214,35 @@ func (p *places) enter(gone <-chan struct{}, until time.Time) bool {
 	return false
 }
 
-// turn is one principal's access to places. The principal takes one of its own places first, so it never holds or waits
-// for more of the node's places than its quota.
-type turn struct{ own, all *places }
+// quotaSemaphore is one principal's access to places. The principal takes one of its own places first, so it never
+// holds or waits for more of the node's places than its quota.
+type quotaSemaphore struct{ own, all *semaphore }
 
-func (p *places) share(percent share.Percent) turn {
-	return turn{newPlaces(percent.Of(cap(p.taken))), p}
+func (p *semaphore) newQuota(percent share.Percent) quotaSemaphore {
+	return quotaSemaphore{newSemaphore(percent.Of(cap(p.taken))), p}
 }
 
-// enter waits for a place. It returns false when gone is closed, and at until unless that is zero.
-func (t turn) enter(gone <-chan struct{}, until time.Time) bool {
-	if !t.own.enter(gone, until) {
+// acquire waits for a place. It returns false when gone is closed, and at until unless that is zero.
+func (t quotaSemaphore) acquire(gone <-chan struct{}, until time.Time) bool {
+	if !t.own.acquire(gone, until) {
 		return false
 	}
-	if !t.all.enter(gone, until) {
+	if !t.all.acquire(gone, until) {
 		<-t.own.taken
 		return false
 	}
 	return true
 }
 
-func (t turn) leave() {
+func (t quotaSemaphore) release() {
 	<-t.all.taken
 	<-t.own.taken
 }
 
-// wanted reports whether a goroutine is waiting for a place that leave would free.
-func (t turn) wanted() bool { return t.own.waiting.Load() > 0 || t.all.waiting.Load() > 0 }
+// hasWaiters reports whether a goroutine is waiting for a place that leave would free.
+func (t quotaSemaphore) hasWaiters() bool {
+	return t.own.waiting.Load() > 0 || t.all.waiting.Load() > 0
+}
 
 // jobsPerPrincipal bounds the requests of a principal that are served in the background or wait for that.
 const jobsPerPrincipal = 128
@@ -257,13 +263,13 @@ type traffic struct {
 	last atomic.Pointer[time.Time]
 }
 
-func (t *traffic) note() {
+func (t *traffic) markActive() {
 	if !t.seen.Load() {
 		t.seen.Store(true)
 	}
 }
 
-func (t *traffic) flows() bool {
+func (t *traffic) isActive() bool {
 	if t.seen.Swap(false) {
 		t.last.Store(new(time.Now()))
 	}
@@ -281,10 +287,10 @@ const (
 	stretch = 250 * time.Microsecond
 	// paceBurst lets an occasional short listing run without a pause.
 	paceBurst = 20 * time.Millisecond
-	// stretchMost and pieceMost limit the time that is charged for one stretch and for one piece of a batch. Any
-	// further time went to other programs or to a stalled disk.
-	stretchMost = 4 * stretch
-	pieceMost   = 50 * time.Millisecond
+	// maxStretchCharge and maxPieceCharge limit the time that is charged for one stretch and for one piece of a batch.
+	// Any further time went to other programs or to a stalled disk.
+	maxStretchCharge = 4 * stretch
+	maxPieceCharge   = 50 * time.Millisecond
 )
 
 // pace limits the jobs of a principal to a fraction of the time while there is message traffic. On an idle node, jobs
@@ -296,22 +302,22 @@ type pace struct {
 	begun  time.Time
 }
 
-// step pauses at the end of a stretch. It returns an error if the work must be abandoned.
-func (p *pace) step() error {
+// pauseIfDue pauses at the end of a stretch. It returns an error if the work must be abandoned.
+func (p *pace) pauseIfDue() error {
 	if time.Since(p.begun) < stretch {
 		return nil
 	}
-	return p.rest()
+	return p.chargeAndPause()
 }
 
-// rest charges the work since the last pause, and pauses as long as necessary.
-func (p *pace) rest() error {
+// chargeAndPause charges the work since the last pause, and pauses as long as necessary.
+func (p *pace) chargeAndPause() error {
 	c, wait := p.caller, time.Duration(0)
-	if c.server.traffic.flows() {
+	if c.server.traffic.isActive() {
 		now := time.Now()
 		c.account.mu.Lock()
-		c.account.work.use(p.begun, p.part*min(max(now.Sub(p.begun), stretch), p.most))
-		wait = c.account.work.wait(now, 0, paceBurst)
+		c.account.work.consume(p.begun, p.part*min(max(now.Sub(p.begun), stretch), p.most))
+		wait = c.account.work.waitTime(now, 0, paceBurst)
 		c.account.mu.Unlock()
 	}
 	time.Sleep(wait)
@@ -329,18 +335,18 @@ func (p *pace) rest() error {
 // taking anything. The zero value is a full bucket.
 type bucket struct{ paidAt time.Time }
 
-func (b *bucket) rested(now time.Time) bool { return !b.paidAt.After(now) }
+func (b *bucket) isFull(now time.Time) bool { return !b.paidAt.After(now) }
 
-// wait returns the time until a use is allowed. A use that is larger than the burst needs a full bucket.
-func (b *bucket) wait(now time.Time, cost, burst time.Duration) time.Duration {
-	if b.rested(now) {
+// waitTime returns the time until a use is allowed. A use that is larger than the burst needs a full bucket.
+func (b *bucket) waitTime(now time.Time, cost, burst time.Duration) time.Duration {
+	if b.isFull(now) {
 		return 0
 	}
 	return max(b.paidAt.Sub(now)+min(cost, burst)-burst, 0)
 }
 
-func (b *bucket) use(now time.Time, cost time.Duration) {
-	if b.rested(now) {
+func (b *bucket) consume(now time.Time, cost time.Duration) {
+	if b.isFull(now) {
 		b.paidAt = now
 	}
 	b.paidAt = b.paidAt.Add(cost)

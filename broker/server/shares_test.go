@@ -80,7 +80,7 @@ func TestListingsLookOnlyWhereTheyMaySee(t *testing.T) {
 		var got []string
 		for {
 			q.groups = c.server.mail
-			page, more, err := c.page(q)
+			page, more, err := c.listVisibleMailboxes(q)
 			if err != nil || more && len(page) != q.limit {
 				t.Fatalf("a page of %d, %v", len(page), err)
 			}
@@ -101,7 +101,7 @@ func TestListingsLookOnlyWhereTheyMaySee(t *testing.T) {
 func TestListingsHoldNobodyUp(t *testing.T) {
 	s, dial := serve(t, newFakeNode(t))
 	place, held := connOf(t, s, "busy").account.listings, 0
-	for place.enter(nothing, time.Time{}) {
+	for place.acquire(closedChannel, time.Time{}) {
 		held++
 	}
 	if held != listings/4 {
@@ -117,7 +117,7 @@ func TestListingsHoldNobodyUp(t *testing.T) {
 		t.Errorf("one too many: %+v", f)
 	}
 	answer[*wire.MailboxListReply](dial("other"), list)
-	place.leave()
+	place.release()
 	for range jobsPerPrincipal {
 		if m, _, err := busy.read(); err != nil || m.Type() != wire.TypeMailboxListReply {
 			t.Fatalf("then came %+v, %v", m, err)
@@ -133,11 +133,11 @@ func TestListingsRestBesideMessages(t *testing.T) {
 			began, p := time.Now(), connOf(t, s, "ada").listingPace()
 			for range work / stretch {
 				time.Sleep(stretch)
-				p.step()
+				p.pauseIfDue()
 			}
 			return time.Since(began)
 		}
-		s.traffic.note()
+		s.traffic.markActive()
 		if took := list(); took != listingPart*work-paceBurst {
 			t.Errorf("beside messages, %v of work take %v", work, took)
 		}
@@ -178,7 +178,7 @@ func TestHalfFramesKeepNobodyWaiting(t *testing.T) {
 		send := func(a *account, b []byte) error {
 			r := newReading(a.largeFrames)
 			defer r.peer.Close()
-			defer r.leave()
+			defer r.releaseLargeSlot()
 			go r.peer.Write(b)
 			return r.next()
 		}
@@ -264,7 +264,7 @@ func TestKeyRecordsFillNoDisk(t *testing.T) {
 	}
 	n.full.Store(true)
 	c, renewed := connOf(t, n.server(), "ada"), 0
-	for renewed < 100 && c.mayRenew(c.server.mail[0], &storage.Mailbox{KeyVersion: 1}, wire.KeyRecordBytes) == nil {
+	for renewed < 100 && c.mayStoreKeys(c.server.mail[0], &storage.Mailbox{KeyVersion: 1}, wire.KeyRecordBytes) == nil {
 		renewed++
 	}
 	if renewed != 16 {
@@ -289,7 +289,7 @@ func TestGrantLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		check := func(what string, c *conn, m *wire.Send, want int, wantWait time.Duration) {
 			t.Helper()
-			got, _, wait, err := c.withinLimits(m, slow)
+			got, _, wait, err := c.admitUnderRateLimits(m, slow)
 			if no, ok := errors.AsType[*requestError](err); ok {
 				wait = no.wait
 			}
@@ -299,25 +299,26 @@ func TestGrantLimits(t *testing.T) {
 		}
 		ada, bob := connOf(t, s, "ada"), connOf(t, s, "bob")
 		check("at once", ada, batch(0, 15, 1), 10, 100*time.Millisecond)
-		s.shares.tidy(time.Now())
+		s.shares.pruneAccounts(time.Now())
 		check("another connection", connOf(t, s, "ada"), batch(20, 1, 1), 0, 100*time.Millisecond)
 		time.Sleep(300 * time.Millisecond)
 		check("a batch that would overtake", ada, batch(15, 1, 1), 0, 0)
 		check("the refused ones", ada, batch(10, 5, 1), 3, 100*time.Millisecond)
 		check("another principal, by bytes", bob, batch(0, 5, 2000), 3, 20*time.Second)
-		if bob.maySpend(slow, [][]byte{make([]byte, 100)}, nil) == nil {
+		if bob.chargeRateLimits(slow, [][]byte{make([]byte, 100)}, nil) == nil {
 			t.Error("session headers do not count")
 		}
 		time.Sleep(time.Minute)
 		check("after one was given up", ada, batch(15, 1, 1), 1, 0)
 		check("larger than all of a period", bob, batch(3, 2, 12_000), 1, 2*time.Minute)
 		time.Sleep(2 * time.Minute)
-		if !bob.account.tidy(time.Now()) {
+		if !bob.account.pruneBuckets(time.Now()) {
 			t.Error("what is paid for is remembered")
 		}
 	})
 	c, m, free := connOf(t, s, "cyd"), batch(0, 50, 1), &storage.Mailbox{Name: "free"}
-	if got := testing.AllocsPerRun(10, func() { c.withinLimits(m, free) }); got != 0 || len(c.account.sent) > 0 {
+	if got := testing.AllocsPerRun(10, func() { c.admitUnderRateLimits(m, free) }); got != 0 ||
+		len(c.account.sent) > 0 {
 		t.Errorf("where no limit holds: %v allocations, and %d counts", got, len(c.account.sent))
 	}
 }
@@ -338,8 +339,8 @@ func TestRatesCountRepetitionsOnce(t *testing.T) {
 			m := &wire.Send{Items: make([]wire.SendItem, 1), Sessions: []wire.SessionRef{{Init: make([]byte, 300)}}}
 			m.Producer[0], m.Items[0].Header.ID[0], m.Items[0].Sealed = id, id, make([]byte, bytes)
 			for range times {
-				if _, bill, _, err := c.withinLimits(m, mb); err == nil {
-					c.account.settle(bill, &wire.SendReply{Runs: []wire.SendRun{result}}, time.Now())
+				if _, bill, _, err := c.admitUnderRateLimits(m, mb); err == nil {
+					c.account.settleBill(bill, &wire.SendReply{Runs: []wire.SendRun{result}}, time.Now())
 					n++
 				}
 			}
@@ -371,11 +372,11 @@ func TestRatesCountRepetitionsOnce(t *testing.T) {
 
 		cyd, imported := connOf(t, s, "cyd"), []wire.StoredItem{{Seq: 1}, {Seq: 2}, {Seq: 3}, {Seq: 4}}
 		for range 10 {
-			if err := cyd.maySpend(box, [][]byte{make([]byte, 600)}, imported[:3]); err != nil {
+			if err := cyd.chargeRateLimits(box, [][]byte{make([]byte, 600)}, imported[:3]); err != nil {
 				t.Fatalf("a repeated import: %v", err)
 			}
 		}
-		if cyd.maySpend(box, nil, imported) == nil {
+		if cyd.chargeRateLimits(box, nil, imported) == nil {
 			t.Error("an import gets past the rate")
 		}
 	})

@@ -39,7 +39,7 @@ func (s *Server) watchSilence(ctx context.Context) {
 }
 
 func (s *Server) checkSilence() {
-	clients, _ := s.clients.all()
+	clients, _ := s.clients.listConns()
 	longest := time.Duration(meanPingMillis(len(clients), runtime.GOMAXPROCS(0))) * time.Millisecond * 5 / 4
 	for _, c := range clients {
 		c.checkSilence(int32(longest/silenceCheck) + checksBeforePing)
@@ -76,7 +76,7 @@ func (c *conn) noteFrame() {
 	receivers := slices.Collect(maps.Values(c.receivers))
 	c.mu.Unlock()
 	for _, r := range receivers {
-		r.askAgain()
+		r.tryStartRound()
 	}
 	for _, p := range c.patternReceivers() {
 		p.signal()

@@ -48,8 +48,8 @@ type storedStatement struct {
 	*org.Statement
 }
 
-// statementsAbout returns the statements that are stored under a subject.
-func (s *Server) statementsAbout(shelf string) (all []storedStatement, err error) {
+// readStatementsAbout returns the statements that are stored under a subject.
+func (s *Server) readStatementsAbout(shelf string) (all []storedStatement, err error) {
 	err = s.control.Rows().StatementsAbout(shelf, func(id storage.StatementID, b []byte) error {
 		if statement, err := org.ParseAny(b); err == nil { // A later version may have stored other kinds.
 			all = append(all, storedStatement{id, statement})
@@ -77,7 +77,7 @@ type statementChange struct {
 func (c *statementChange) load(s *org.Statement) (stored []storedStatement, recorded []storage.Withdrawal, err error) {
 	stored, read := c.shelves[shelfOf(s)]
 	if !read {
-		if stored, err = c.server.statementsAbout(shelfOf(s)); err != nil {
+		if stored, err = c.server.readStatementsAbout(shelfOf(s)); err != nil {
 			return nil, nil, err
 		}
 		c.shelves[shelfOf(s)] = stored
@@ -114,7 +114,7 @@ func (c *statementChange) withdraw(title *org.Statement) error {
 			continue
 		}
 		c.recordWithdrawal(old.Statement, recorded)
-		if err := c.keepPastTitle(*old.Statement); err != nil {
+		if err := c.archiveTitle(*old.Statement); err != nil {
 			return err
 		}
 	}
@@ -161,7 +161,7 @@ func (c *statementChange) add(s *org.Statement) error {
 	if !s.Ended.IsZero() {
 		b = s.MarshalPast(s.Ended)
 	} else if !renews {
-		c.audit(audit.StatementPut, s)
+		c.addAuditEvent(audit.StatementPut, s)
 	}
 	id := storage.NewStatementID(shelf, b)
 	c.shelves[shelf] = append(c.shelves[shelf], storedStatement{id, s})
@@ -169,7 +169,7 @@ func (c *statementChange) add(s *org.Statement) error {
 	return nil
 }
 
-func (s *Server) changeStatements() *statementChange {
+func (s *Server) newStatementChange() *statementChange {
 	return &statementChange{
 		server: s, lasting: s.control.Level() >= machine.LevelWithdrawals,
 		shelves: map[string][]storedStatement{}, refused: map[*org.Statement]int64{},
@@ -183,12 +183,12 @@ type statementRequest struct {
 }
 
 func handleStatementPut(r *request, m *wire.StatementPut) (wire.Message, error) {
-	statements, err := readStatements(r, m)
+	statements, err := authorizeStatements(r, m)
 	if err != nil {
 		return nil, err
 	}
 	put := &statementRequest{statements, m.Withdraw, m.ListsWithdrawn()}
-	return r.job(r.account.listings, func() (wire.Message, error) { return putStatements(r, put) })
+	return r.runJob(r.account.listings, func() (wire.Message, error) { return putStatements(r, put) })
 }
 
 // handleRenewalStatementPut is handleStatementPut for an operator who renews certificates.
@@ -196,16 +196,16 @@ func handleRenewalStatementPut(r *request, m *wire.StatementPut) (wire.Message, 
 	if err := mayRenewCertificates(r); err != nil {
 		return nil, err
 	}
-	statements, err := readStatements(r, m)
+	statements, err := authorizeStatements(r, m)
 	if err != nil {
 		return nil, err
 	}
 	return putStatements(r, &statementRequest{statements, m.Withdraw, m.ListsWithdrawn()})
 }
 
-// readStatements parses the statements of a request. A service needs no permission for those about itself, so that a
-// partner can bring the statements of its own organisation.
-func readStatements(r *request, m *wire.StatementPut) (all []*org.Statement, err error) {
+// authorizeStatements parses the statements of a request. A service needs no permission for those about itself, so that
+// a partner can bring the statements of its own organisation.
+func authorizeStatements(r *request, m *wire.StatementPut) (all []*org.Statement, err error) {
 	control := r.server.control
 	if err := cmp.Or(control.MustLead(), needsLevel(control, machine.LevelStatements)); err != nil {
 		return nil, err
@@ -218,7 +218,7 @@ func readStatements(r *request, m *wire.StatementPut) (all []*org.Statement, err
 		case m.Withdraw && (s.Kind != org.Title && control.Level() < machine.LevelWithdrawals || org.IsPast(b)):
 			return nil, refusal(wire.CodeBadRequest, "only a title can be withdrawn: block a name to end its access")
 		case s.Subject == r.principal:
-			err = r.mayInspectOrIs(s.Subject)
+			err = r.mayInspectOrIsSelf(s.Subject)
 		default:
 			err = r.mayAdminister()
 		}
@@ -235,7 +235,7 @@ func putStatements(r *request, put *statementRequest) (wire.Message, error) {
 	if err := r.catchUp([]Group{control}); err != nil {
 		return nil, err
 	}
-	change := r.server.changeStatements()
+	change := r.server.newStatementChange()
 	change.author = r.principal
 	for _, s := range all {
 		if !s.Genuine() {
@@ -260,7 +260,7 @@ func putStatements(r *request, put *statementRequest) (wire.Message, error) {
 	switch {
 	case len(change.command.Items) == 0:
 	case put.withdraw && !change.lasting:
-		act := r.act(audit.TitleWithdraw, all[0].Subject, earlyWithdrawalDetail, all[0].Resource, len(all))
+		act := r.newAuditEvent(audit.TitleWithdraw, all[0].Subject, earlyWithdrawalDetail, all[0].Resource, len(all))
 		change.events = append(change.events, *act)
 	case !put.withdraw && !r.isOperator():
 		if err := r.server.mayStore(control); err != nil {
@@ -276,14 +276,14 @@ func putStatements(r *request, put *statementRequest) (wire.Message, error) {
 // handleStatementList lets every client look up a name. Listing all statements needs the admin permission.
 func handleStatementList(r *request, m *wire.StatementList) (wire.Message, error) {
 	s, asked := r.server, wire.StatementList{Name: m.Name, Mailbox: m.Mailbox, After: bytes.Clone(m.After)}
-	may := r.mayInspectOrIs(r.principal)
+	may := r.mayInspectOrIsSelf(r.principal)
 	if m.Name == "" {
 		may = r.mayInspect(">")
 	}
 	if err := cmp.Or(may, needsLevel(s.control, machine.LevelStatements)); err != nil {
 		return nil, err
 	}
-	return r.listing([]Group{s.control}, func(func() error) (wire.Message, error) {
+	return r.runListing([]Group{s.control}, func(func() error) (wire.Message, error) {
 		if asked.Name == "" {
 			return s.listStatements(asked.After)
 		}
@@ -353,8 +353,9 @@ func (s *Server) lookUpStatements(name, mailbox, asker string) (*wire.StatementL
 	return reply, err
 }
 
-// keepName stores the signed name in a client's certificate, unless the cluster has it. It reports whether it is done.
-func (s *Server) keepName(ctx context.Context, shown *pki.Certificate) (done bool) {
+// storeSignedName stores the signed name in a client's certificate, unless the cluster has it. It reports whether it is
+// done.
+func (s *Server) storeSignedName(ctx context.Context, shown *pki.Certificate) (done bool) {
 	m, _ := org.MembershipOf(shown.X509())
 	if m == nil || m.Name == nil || shown.Name.Role != pki.Service {
 		return true
@@ -362,7 +363,7 @@ func (s *Server) keepName(ctx context.Context, shown *pki.Certificate) (done boo
 	if s.control.Level() < machine.LevelStatements || s.control.Leader() == "" {
 		return false
 	}
-	change := s.changeStatements()
+	change := s.newStatementChange()
 	change.author = "node/" + s.o.Node
 	if err := change.add(m.Name); err != nil || len(change.command.Items) == 0 {
 		return true

@@ -12,8 +12,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// audit adds an event about a statement to the change.
-func (c *statementChange) audit(kind string, s *org.Statement) {
+// addAuditEvent adds an event about a statement to the change.
+func (c *statementChange) addAuditEvent(kind string, s *org.Statement) {
 	if !c.lasting {
 		return
 	}
@@ -28,7 +28,8 @@ func (c *statementChange) audit(kind string, s *org.Statement) {
 	default:
 		event.Act.Mailbox = audit.NameHash(s.Resource)
 	}
-	event.Act.Detail = fmt.Sprintf("%s signer=%x issued=%s", what, s.Signer.Key[:8], moment(s.Issued.UnixMilli()))
+	event.Act.Detail = fmt.Sprintf("%s signer=%x issued=%s", what, s.Signer.Key[:8],
+		formatUnixMillis(s.Issued.UnixMilli()))
 	c.events = append(c.events, event)
 }
 
@@ -47,7 +48,7 @@ func (c *statementChange) commitAudited(r *request) error {
 	if err := commitAll(c.server.control, c.events[:last], (*machine.Audit).Append); err != nil {
 		return err
 	}
-	return r.audited(&c.events[last], commit)
+	return r.runAudited(&c.events[last], commit)
 }
 
 // commitAll proposes all commands before it waits for them, so that they can share a write to the log.

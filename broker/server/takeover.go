@@ -33,11 +33,11 @@ type place struct {
 	turn       uint64
 }
 
-// nothing is a closed channel, for a caller that has nothing to wait for.
-var nothing = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
+// closedChannel is a closed channel, for a caller that has nothing to wait for.
+var closedChannel = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// keyOf returns the key of a receiver id alone.
-func keyOf(r *receiver) receiverKey {
+// receiverKeyOf returns the key of a receiver id alone.
+func receiverKeyOf(r *receiver) receiverKey {
 	return receiverKey{r.conn.principal, r.mailbox.ID, r.id, [16]byte{}}
 }
 
@@ -45,7 +45,7 @@ func keyOf(r *receiver) receiverKey {
 func (h *takeovers) join(r *receiver) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.enter(r, keyOf(r))
+	h.joinSuccession(r, receiverKeyOf(r))
 }
 
 // takeOver notes a subscription, which takes over from all earlier receivers with its id, or a pull, which takes over
@@ -53,19 +53,19 @@ func (h *takeovers) join(r *receiver) {
 func (h *takeovers) takeOver(r *receiver) <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	key := keyOf(r)
+	key := receiverKeyOf(r)
 	if r.pull {
-		h.enter(r, key)
+		h.joinSuccession(r, key)
 		if r.attempt == ([16]byte{}) {
-			return nothing
+			return closedChannel
 		}
 		key.attempt = r.attempt
 	}
-	p := h.enter(r, key)
+	p := h.joinSuccession(r, key)
 	p.succession.turn++
 	p.turn = p.succession.turn
 	if p.succession.pending == 0 {
-		return nothing
+		return closedChannel
 	}
 	if p.succession.settled == nil {
 		p.succession.settled = make(chan struct{})
@@ -73,8 +73,8 @@ func (h *takeovers) takeOver(r *receiver) <-chan struct{} {
 	return p.succession.settled
 }
 
-// enter gives a receiver a place in the succession of a key. The caller holds the lock.
-func (h *takeovers) enter(r *receiver, key receiverKey) *place {
+// joinSuccession gives a receiver a place in the succession of a key. The caller holds the lock.
+func (h *takeovers) joinSuccession(r *receiver, key receiverKey) *place {
 	x := h.by[key]
 	if x == nil {
 		x = &succession{}
@@ -95,27 +95,27 @@ func (h *takeovers) leave(r *receiver) {
 	for i := range r.places {
 		p := &r.places[i]
 		p.succession.known--
-		h.tidy(p)
+		h.forgetIfUnused(p)
 	}
 	r.places = nil
 }
 
-// tidy forgets a key when it has neither receivers nor commands on the way. The caller holds the lock.
-func (h *takeovers) tidy(p *place) {
+// forgetIfUnused forgets a key when it has neither receivers nor commands on the way. The caller holds the lock.
+func (h *takeovers) forgetIfUnused(p *place) {
 	if p.succession.known == 0 && p.succession.pending == 0 && h.by[p.key] == p.succession {
 		delete(h.by, p.key)
 	}
 }
 
-// passed reports whether another receiver has taken over from r.
-func (h *takeovers) passed(r *receiver) bool {
+// isTakenOver reports whether another receiver has taken over from r.
+func (h *takeovers) isTakenOver(r *receiver) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return r.overtaken()
+	return r.isTakenOverLocked()
 }
 
-// overtaken is passed for a caller that holds the lock.
-func (r *receiver) overtaken() bool {
+// isTakenOverLocked is passed for a caller that holds the lock.
+func (r *receiver) isTakenOverLocked() bool {
 	for i := range r.places {
 		if p := &r.places[i]; p.turn != p.succession.turn {
 			return true
@@ -124,15 +124,15 @@ func (r *receiver) overtaken() bool {
 	return false
 }
 
-// begin notes a command with which a receiver gives messages back. If ok is false, another receiver has taken over, and
-// the command must not be proposed.
-func (h *takeovers) begin(r *receiver) (on pending, ok bool) {
+// beginRelease notes a command with which a receiver gives messages back. If ok is false, another receiver has taken
+// over, and the command must not be proposed.
+func (h *takeovers) beginRelease(r *receiver) (on pending, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if r.overtaken() {
+	if r.isTakenOverLocked() {
 		return pending{}, false
 	}
-	return h.count(r), true
+	return h.addPending(r), true
 }
 
 // beginLease is begin for a command that leases messages. A pull may lease even after a subscription has taken over its
@@ -146,10 +146,10 @@ func (h *takeovers) beginLease(r *receiver) (on pending, ok bool) {
 			p.turn = p.succession.turn
 		}
 	}
-	if r.overtaken() {
+	if r.isTakenOverLocked() {
 		return pending{}, false
 	}
-	return h.count(r), true
+	return h.addPending(r), true
 }
 
 // pending is a command that is on its way.
@@ -158,8 +158,8 @@ type pending struct {
 	places    []place
 }
 
-// count counts a command of a receiver. The caller holds the lock.
-func (h *takeovers) count(r *receiver) pending {
+// addPending counts a command of a receiver. The caller holds the lock.
+func (h *takeovers) addPending(r *receiver) pending {
 	for i := range r.places {
 		r.places[i].succession.pending++
 	}
@@ -182,13 +182,13 @@ func (p pending) done() {
 			close(at.succession.settled)
 			at.succession.settled = nil
 		}
-		p.takeovers.tidy(at)
+		p.takeovers.forgetIfUnused(at)
 	}
 }
 
-// passAll takes over from all receivers, because this node no longer leads the group. Clients that come back to the new
-// leader get there what was leased here.
-func (h *takeovers) passAll() {
+// takeOverAll takes over from all receivers, because this node no longer leads the group. Clients that come back to the
+// new leader get there what was leased here.
+func (h *takeovers) takeOverAll() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, x := range h.by {

@@ -41,10 +41,10 @@ func TestTakingOver(t *testing.T) {
 	}
 	h.join(beside)
 	leasing, ok := h.beginLease(first)
-	if !ok || h.passed(first) || h.passed(beside) {
+	if !ok || h.isTakenOver(first) || h.isTakenOver(beside) {
 		t.Error("one that takes over from nobody is in the way of another")
 	}
-	givingBack, ok := h.begin(beside)
+	givingBack, ok := h.beginRelease(beside)
 	if !ok {
 		t.Error("it may not give back")
 	}
@@ -61,18 +61,18 @@ func TestTakingOver(t *testing.T) {
 	}
 	for _, r := range []*receiver{first, beside} {
 		_, leases := h.beginLease(r)
-		_, givesBack := h.begin(r)
-		if !h.passed(r) || leases || givesBack {
+		_, givesBack := h.beginRelease(r)
+		if !h.isTakenOver(r) || leases || givesBack {
 			t.Errorf("one that was taken over from goes on: leases %v, gives back %v", leases, givesBack)
 		}
 	}
 	leasing, ok = h.beginLease(second)
-	if !ok || h.passed(second) {
+	if !ok || h.isTakenOver(second) {
 		t.Error("the second may not go on")
 	}
 	other := subscription()
 	other.id = [16]byte{2}
-	if !isClosed(h.takeOver(other)) || h.passed(second) {
+	if !isClosed(h.takeOver(other)) || h.isTakenOver(second) {
 		t.Error("another receiver has to do with it")
 	}
 
@@ -87,8 +87,8 @@ func TestTakingOver(t *testing.T) {
 	if !isClosed(settled) {
 		t.Error("it is waited for too long")
 	}
-	h.passAll()
-	if _, ok := h.begin(third); ok || !h.passed(third) {
+	h.takeOverAll()
+	if _, ok := h.beginRelease(third); ok || !h.isTakenOver(third) {
 		t.Error("one gives back after the end of the leadership")
 	}
 	for _, r := range []*receiver{first, beside, second, third, other} {
@@ -109,30 +109,30 @@ func TestTakingOverAPull(t *testing.T) {
 	h.takeOver(two)
 	h.takeOver(none)
 	h.takeOver(pull(0)) // a pull without an attempt id repeats no other
-	givingBack, _ := h.begin(one)
+	givingBack, _ := h.beginRelease(one)
 	settled := h.takeOver(again)
 	if isClosed(settled) {
 		t.Error("a repeat does not wait for what is being given back")
 	}
 	givingBack.done()
-	if _, ok := h.beginLease(one); ok || !isClosed(settled) || !h.passed(one) {
+	if _, ok := h.beginLease(one); ok || !isClosed(settled) || !h.isTakenOver(one) {
 		t.Error("a pull goes on though it was repeated")
 	}
 	for _, r := range []*receiver{two, again, none} {
-		if h.passed(r) {
+		if h.isTakenOver(r) {
 			t.Errorf("attempt %d is passed", r.attempt[0])
 		}
 	}
 	// A subscription with the same receiver id takes over what the pulls hold by then, and not what they lease later.
 	h.takeOver(subscription())
 	for _, r := range []*receiver{two, again, none} {
-		if _, ok := h.begin(r); ok {
+		if _, ok := h.beginRelease(r); ok {
 			t.Errorf("attempt %d gives back what a subscription has taken over", r.attempt[0])
 		}
 		if _, ok := h.beginLease(r); !ok {
 			t.Errorf("attempt %d waits in vain", r.attempt[0])
 		}
-		if _, ok := h.begin(r); !ok {
+		if _, ok := h.beginRelease(r); !ok {
 			t.Errorf("attempt %d keeps what it was given since", r.attempt[0])
 		}
 	}
@@ -147,7 +147,7 @@ func TestInheritingEndsWithTheConnection(t *testing.T) {
 	g.takeovers.takeOver(first)
 	g.takeovers.beginLease(first)
 	second.conn.cancel()
-	if err := second.inherit(); !errors.Is(err, errStopping) {
+	if err := second.inheritLeases(); !errors.Is(err, errStopping) {
 		t.Errorf("it ended with %v", err)
 	}
 }

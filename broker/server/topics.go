@@ -22,11 +22,11 @@ func listSubscribers(c *caller, m *wire.MailboxList, part scope) (wire.Message, 
 	}
 	grants := c.server.control.Grants()
 	indexes := encodeMailboxesIndexes(part.groups) // A change during the scan then makes the page outdated.
-	found, more, err := c.page(query{
+	found, more, err := c.listVisibleMailboxes(query{
 		groups: part.groups, in: storage.AllNames(), prefix: m.Prefix, after: m.After, use: wire.ActionSend,
 		limit: max(min(int(m.Limit), part.room/(450+2*wire.NameBytes)), 1), step: part.step,
 		only: func(mb *storage.Mailbox) bool {
-			return wire.Matches(topic, mb.Name) && c.allowed(grants, machine.ActionSend, mb.Name, mb.Owner)
+			return wire.Matches(topic, mb.Name) && c.isAllowed(grants, machine.ActionSend, mb.Name, mb.Owner)
 		},
 	})
 	if err != nil {

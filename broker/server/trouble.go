@@ -18,8 +18,8 @@ import (
 // deadGrowsMillis is how long a mailbox is in trouble after a message has died.
 const deadGrowsMillis = 3_600_000
 
-// condition returns how a mailbox stands. rows must be the snapshot that its state is from.
-func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
+// assessMailbox returns how a mailbox stands. rows must be the snapshot that its state is from.
+func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
 	names *nameCheck,
 ) (wire.MailboxCondition, error) {
 	c := wire.MailboxCondition{
@@ -29,11 +29,11 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 	if err != nil {
 		return c, err
 	}
-	receivers := g.patterns.attending(mb)
-	g.waits.on(mb.ID, func(r *receiver) { receivers = append(receivers, r) })
-	c.Receivers, c.Keyless = uint64(len(receivers)), keyless(mb, s, receivers)
+	receivers := g.patterns.matchingReceivers(mb)
+	g.waits.forEachOf(mb.ID, func(r *receiver) { receivers = append(receivers, r) })
+	c.Receivers, c.Keyless = uint64(len(receivers)), countKeyless(mb, s, receivers)
 	attended := c.Receivers > 0 || c.Leased > 0 || c.Ready == 0
-	order, err := g.ordering(rows, mb, s, &front)
+	order, err := g.describeOrdering(rows, mb, s, &front)
 	if err != nil {
 		return c, err
 	}
@@ -46,18 +46,18 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 	blocked := s.Features.Order.StrictDead+s.Features.Order.StrictDelayed != 0 ||
 		order.HeldKeys > 0 && c.Ready+c.Leased == 0
 
-	seen := g.server.sightings.note(mb.ID, s, front.Undated.Seq, now, attended || s.Parked.Any())
+	seen := g.server.sightings.observe(mb.ID, s, front.Undated.Seq, now, attended || s.Parked.Any())
 	seen.addLastAck(g.lastAcks.find(mb, now), now)
 	oldest := front.Oldest
 	if front.Undated.Seq != 0 && (oldest.Seq == 0 || seen.undatedSince < oldest.SinceMillis) {
 		oldest = front.Undated
 		oldest.SinceMillis = seen.undatedSince
 	}
-	c.QuietMillis, c.DueMillis = between(seen.quietSince, now), between(now, front.DueMillis)
+	c.QuietMillis, c.DueMillis = millisBetween(seen.quietSince, now), millisBetween(now, front.DueMillis)
 	if oldest.Seq != 0 {
-		c.Seq, c.WaitedMillis = g.server.numbers.out(oldest.Seq), between(oldest.SinceMillis, now)
+		c.Seq, c.WaitedMillis = g.server.numbers.toClient(oldest.Seq), millisBetween(oldest.SinceMillis, now)
 		c.Attempts, c.Failures = uint64(oldest.Attempts), uint64(oldest.Failures)
-		if c.HeldMillis = between(now, oldest.Lease.DeadlineMillis); c.HeldMillis > 0 {
+		if c.HeldMillis = millisBetween(now, oldest.Lease.DeadlineMillis); c.HeldMillis > 0 {
 			c.Holder = holderName(oldest.Lease.Principal, mb.Owner, receivers)
 		}
 	}
@@ -65,8 +65,8 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 	settings, paused := machine.SettingsOf(mb), machine.Paused(mb, machine.PauseReceiving)
 	target, handedBack := settings[machine.SettingTargetAge], false
 	if back := front.HandedBack; back.Seq != 0 {
-		waited := between(back.SinceMillis, now)
-		c.SetHandedBack(g.server.numbers.out(back.Seq), waited, uint64(back.Attempts))
+		waited := millisBetween(back.SinceMillis, now)
+		c.SetHandedBack(g.server.numbers.toClient(back.Seq), waited, uint64(back.Attempts))
 		handedBack = waited > target && !paused
 	}
 	if c.WaitedMillis > target {
@@ -76,7 +76,7 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 			c.Troubles = wire.TroubleNoKey
 		case attended && c.QuietMillis > target:
 			c.Troubles = wire.TroubleNoProgress
-		case !attended && between(seen.ackedAfter, now) > target: // else one comes and goes
+		case !attended && millisBetween(seen.ackedAfter, now) > target: // else one comes and goes
 			c.Troubles = wire.TroubleNoReceiver
 		}
 		if c.Troubles |= wire.TroubleTooOld; handedBack {
@@ -87,11 +87,11 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 	if order.HeldKeys > 0 || refused {
 		c.Troubles |= wire.TroubleHeldKey
 	}
-	if refuses(settings[:], s) {
+	if isMailboxFull(settings[:], s) {
 		c.Troubles |= wire.TroubleFull
 	}
 	g.server.quotas.flagReached(&c, mb)
-	if s.Dead > 0 && between(max(front.DiedMillis, seen.diedAfter), now) < deadGrowsMillis {
+	if s.Dead > 0 && millisBetween(max(front.DiedMillis, seen.diedAfter), now) < deadGrowsMillis {
 		c.Troubles |= wire.TroubleDeadGrowing
 	}
 	sending, err := setupTroubles(rows, mb, s, now, names)
@@ -99,13 +99,13 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 	return c, err
 }
 
-// surveyed is condition for a scan of many mailboxes. Of a mailbox without live messages, it looks only at its setup,
-// at its gaps, and at the quota if the mailbox uses some of it.
-func (g *mailGroup) surveyed(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
+// assessForSurvey is condition for a scan of many mailboxes. Of a mailbox without live messages, it looks only at its
+// setup, at its gaps, and at the quota if the mailbox uses some of it.
+func (g *mailGroup) assessForSurvey(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
 	names *nameCheck,
 ) (c wire.MailboxCondition, err error) {
 	if !s.OnlyRetained() {
-		return g.condition(rows, mb, s, now, names)
+		return g.assessMailbox(rows, mb, s, now, names)
 	}
 	c.Name = mb.Name
 	c.Troubles, err = setupTroubles(rows, mb, s, now, names)
@@ -169,10 +169,10 @@ func keysUntil(rows storage.Reader, mb *storage.Mailbox) (uint32, error) {
 	return until, nil
 }
 
-func between(fromMillis, toMillis int64) uint64 { return uint64(max(toMillis-fromMillis, 0)) }
+func millisBetween(fromMillis, toMillis int64) uint64 { return uint64(max(toMillis-fromMillis, 0)) }
 
-// refuses reports whether a mailbox would refuse another message as large as those that it has.
-func refuses(settings []uint64, s *storage.MailboxState) bool {
+// isMailboxFull reports whether a mailbox would refuse another message as large as those that it has.
+func isMailboxFull(settings []uint64, s *storage.MailboxState) bool {
 	has, messages, bytes := s.Waiting(), settings[machine.SettingMaxMessages], settings[machine.SettingMaxBytes]
 	retained := &s.Features.Retained // These give way to new messages.
 	has, size := has-retained.Messages, s.Bytes-min(s.Bytes, retained.Bytes)
@@ -180,8 +180,8 @@ func refuses(settings []uint64, s *storage.MailboxState) bool {
 		(messages != 0 && has-s.Parked.Pieces >= messages || bytes != 0 && size+size/has > bytes)
 }
 
-// keyless counts the ready messages whose key none of the receivers has, if there are any receivers.
-func keyless(mb *storage.Mailbox, s *storage.MailboxState, receivers []*receiver) (n uint64) {
+// countKeyless counts the ready messages whose key none of the receivers has, if there are any receivers.
+func countKeyless(mb *storage.Mailbox, s *storage.MailboxState, receivers []*receiver) (n uint64) {
 	for _, e := range s.Epochs {
 		if e.Epoch == wire.ReceiptEpoch && machine.AcceptsReceipts(mb) {
 			continue // The cluster's receipts need no key.
@@ -189,7 +189,7 @@ func keyless(mb *storage.Mailbox, s *storage.MailboxState, receivers []*receiver
 		opens := func(r *receiver) bool {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			return contains(r.epochs, e.Epoch)
+			return containsEpoch(r.epochs, e.Epoch)
 		}
 		if len(receivers) > 0 && !slices.ContainsFunc(receivers, opens) {
 			n += e.Ready
@@ -243,9 +243,9 @@ type sightings struct {
 	tidied int64
 }
 
-// note takes in the state of a mailbox, and returns what follows from it and the earlier ones. Half of all places are
-// kept for mailboxes that are active: most troubles of the others show at first sight.
-func (all *sightings) note(id [16]byte, s *storage.MailboxState, undated uint64, now int64, active bool) sighting {
+// observe takes in the state of a mailbox, and returns what follows from it and the earlier ones. Half of all places
+// are kept for mailboxes that are active: most troubles of the others show at first sight.
+func (all *sightings) observe(id [16]byte, s *storage.MailboxState, undated uint64, now int64, active bool) sighting {
 	acked := s.Next - s.Waiting() + s.Features.Retained.Messages - s.Ended.Expired - s.Ended.Dropped
 	all.mu.Lock()
 	defer all.mu.Unlock()

@@ -98,7 +98,7 @@ func (c *nameCheck) readShelf(shelf string) ([]*org.Statement, error) {
 	if known {
 		return all, nil
 	}
-	stored, err := c.server.statementsAbout(shelf)
+	stored, err := c.server.readStatementsAbout(shelf)
 	if err != nil {
 		return nil, err
 	}

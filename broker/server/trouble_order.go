@@ -9,18 +9,21 @@ import (
 // orderCounts returns how many messages of a mailbox wait for earlier ones. A strict mailbox counts as one key.
 func orderCounts(s *storage.MailboxState) wire.Ordering {
 	order := wire.Ordering{Behind: s.Parked.Behind, HeldKeys: s.Features.Order.HeldKeys}
-	if s.Features.Order.StrictDead != 0 && heldStrictly(s) > 0 {
+	if s.Features.Order.StrictDead != 0 && countHeldInStrict(s) > 0 {
 		order.HeldKeys = 1
 	}
 	return order
 }
 
-// heldStrictly returns how many messages wait if a dead letter holds a strict mailbox.
-func heldStrictly(s *storage.MailboxState) uint64 { return s.Ready() + s.Delayed + s.Parked.Behind }
+// countHeldInStrict returns how many messages wait if a dead letter holds a strict mailbox.
+func countHeldInStrict(s *storage.MailboxState) uint64 {
+	return s.Ready() + s.Delayed + s.Parked.Behind
+}
 
-// ordering describes the held keys of a mailbox. It adds their messages to front, because those are the only waiting
-// messages that have no older one ahead of them that waits too.
-func (g *mailGroup) ordering(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, front *storage.Front,
+// describeOrdering describes the held keys of a mailbox. It adds their messages to front, because those are the only
+// waiting messages that have no older one ahead of them that waits too.
+func (g *mailGroup) describeOrdering(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState,
+	front *storage.Front,
 ) (wire.Ordering, error) {
 	order, numbers := orderCounts(s), g.server.numbers
 	if s.Features.Order.StrictDelayed != 0 && front.Oldest.Seq > s.Features.Order.StrictDelayed {
@@ -32,12 +35,12 @@ func (g *mailGroup) ordering(rows storage.Reader, mb *storage.Mailbox, s *storag
 			return order, err
 		}
 		for _, k := range keys {
-			order.Held = append(order.Held, wire.HeldKey{Key: k.Key, Seq: numbers.out(k.Seq), Waiting: k.Waiting})
+			order.Held = append(order.Held, wire.HeldKey{Key: k.Key, Seq: numbers.toClient(k.Seq), Waiting: k.Waiting})
 			front.Oldest.KeepOlder(k.Next)
 		}
 	}
 	if dead := s.Features.Order.StrictDead; dead != 0 && order.HeldKeys > 0 {
-		order.Held = []wire.HeldKey{{Strict: true, Seq: numbers.out(dead), Waiting: heldStrictly(s)}}
+		order.Held = []wire.HeldKey{{Strict: true, Seq: numbers.toClient(dead), Waiting: countHeldInStrict(s)}}
 	}
 	return order, nil
 }
@@ -52,7 +55,7 @@ func (g *mailGroup) addGaps(c *wire.MailboxCondition, s *storage.MailboxState, n
 		return
 	}
 	at := int64(gaps.LastMillis)
-	c.SetGaps(wire.Gaps{Removed: gaps.Removed, LastSeq: g.server.numbers.out(gaps.LastSeq), LastMillis: at})
+	c.SetGaps(wire.Gaps{Removed: gaps.Removed, LastSeq: g.server.numbers.toClient(gaps.LastSeq), LastMillis: at})
 	if max(now-at, at-now) < orderGapMillis { // The time may have been set back since.
 		c.Troubles |= wire.TroubleOrderGap
 	}
@@ -112,7 +115,7 @@ func (g *mailGroup) addBlockers(
 func (g *mailGroup) describeBlocker(b *storage.Blocker, next *storage.Message, strict bool) wire.Blocker {
 	numbers := g.server.numbers
 	out := wire.Blocker{
-		HeldKey: wire.HeldKey{Strict: strict, Seq: numbers.out(b.Seq), Waiting: b.Waiting},
+		HeldKey: wire.HeldKey{Strict: strict, Seq: numbers.toClient(b.Seq), Waiting: b.Waiting},
 		Cause:   wire.BlockerReturned, EndMinutes: b.NotAfterMinutes,
 	}
 	if !strict {
@@ -127,7 +130,7 @@ func (g *mailGroup) describeBlocker(b *storage.Blocker, next *storage.Message, s
 		out.Cause, out.EndMinutes = wire.BlockerDelayed, uint32((b.DueMillis+59_999)/60_000)
 	}
 	if next.Seq != 0 {
-		out.NextSeq, out.NextMinutes = numbers.out(next.Seq), next.NotAfterMinutes
+		out.NextSeq, out.NextMinutes = numbers.toClient(next.Seq), next.NotAfterMinutes
 		out.NextKept = !next.SenderTTL && (next.Attempts > 0 || b.Stalls() && g.Level() >= machine.LevelOrderGaps)
 	}
 	return out

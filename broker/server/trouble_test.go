@@ -113,14 +113,14 @@ func TestCensusOfManyMailboxes(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := n.server()
-	worked := s.census.take(t.Context())
+	worked := s.census.countLedGroups(t.Context())
 	t.Logf("%d mailboxes with messages: %v of work, every %v", count, worked, (censusRest * worked).Round(time.Second))
 	if c := (*s.census.last.Load())[0]; int(c.ready) != count || int(c.troubles[0]) != count/2 {
 		t.Errorf("counted %+v", c)
 	}
 	m, found := &wire.MailboxSurvey{Troubles: wire.TroubleTooOld, By: wire.OrderBytes, Limit: 2}, 0
 	for {
-		part, err := s.mail[0].survey(m)
+		part, err := s.mail[0].surveyMailboxes(m)
 		if err != nil || part.Found > surveyPart/2 || len(part.Items) != 2 {
 			t.Fatalf("%+v, %v", part, err)
 		}
@@ -146,7 +146,7 @@ func TestSightingsAreBounded(t *testing.T) {
 	}{{1, false, sightingsKept / 2}, {2, true, sightingsKept}, {2 * sightingMillis, false, sightingsKept / 2}} {
 		for i := range sightingsKept {
 			binary.BigEndian.PutUint32(id[:], uint32(round<<20|i))
-			all.note(id, &storage.MailboxState{}, 0, step.now, step.active)
+			all.observe(id, &storage.MailboxState{}, 0, step.now, step.active)
 		}
 		if len(all.by) != step.want {
 			t.Errorf("round %d leaves %d, not %d", round, len(all.by), step.want)

@@ -7,10 +7,10 @@ import (
 
 // taker waits for messages of a mailbox.
 type taker interface {
-	// offer tells the taker that messages are ready, so that it can ask for some. It returns how many it has asked for:
-	// 0 if it has no credit, is busy, or was asked in this round already. If it asks for more than share, others
+	// startRound tells the taker that messages are ready, so that it can ask for some. It returns how many it has asked
+	// for: 0 if it has no credit, is busy, or was asked in this round already. If it asks for more than share, others
 	// may get too few.
-	offer(round, share uint64) uint64
+	startRound(round, share uint64) uint64
 }
 
 // waitList has the pulls and subscriptions of one group, by mailbox. A mailbox that has none costs nothing.
@@ -18,7 +18,7 @@ type waitList[T interface {
 	comparable
 	taker
 }] struct {
-	also func(mailbox [16]byte, ready uint64) // is told of every wake, if it is set
+	onWake func(mailbox [16]byte, ready uint64) // is told of every wake, if it is set
 
 	mu     sync.Mutex
 	by     map[[16]byte]*line[T]
@@ -104,14 +104,14 @@ func (w *waitList[T]) leave(mailbox [16]byte, t T) {
 
 // wake begins a round for messages that became ready.
 func (w *waitList[T]) wake(mailbox [16]byte, ready uint64) {
-	if w.also != nil {
-		w.also(mailbox, ready)
+	if w.onWake != nil {
+		w.onWake(mailbox, ready)
 	}
 	w.wakeListed(mailbox, ready)
 }
 
-// lists reports whether a mailbox has receivers in the list.
-func (w *waitList[T]) lists(mailbox [16]byte) bool {
+// hasTakers reports whether a mailbox has receivers in the list.
+func (w *waitList[T]) hasTakers(mailbox [16]byte) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.by[mailbox] != nil
@@ -157,11 +157,11 @@ func (w *waitList[T]) wakeListed(mailbox [16]byte, ready uint64) {
 	l.round++
 	all, round := l.takers(), l.round
 	w.mu.Unlock()
-	offer(all, round, ready)
+	offerToTakers(all, round, ready)
 }
 
-// pass offers messages that one receiver could not take to those that were not asked yet in this round.
-func (w *waitList[T]) pass(mailbox [16]byte, ready uint64) {
+// passOn offers messages that one receiver could not take to those that were not asked yet in this round.
+func (w *waitList[T]) passOn(mailbox [16]byte, ready uint64) {
 	w.mu.Lock()
 	l := w.by[mailbox]
 	if l == nil {
@@ -170,17 +170,17 @@ func (w *waitList[T]) pass(mailbox [16]byte, ready uint64) {
 	}
 	all, round := l.takers(), l.round
 	w.mu.Unlock()
-	offer(all, round, ready)
+	offerToTakers(all, round, ready)
 }
 
-// offer asks one receiver after the other, until they have asked for all that is ready.
-func offer[T taker](all []T, round, ready uint64) {
+// offerToTakers asks one receiver after the other, until they have asked for all that is ready.
+func offerToTakers[T taker](all []T, round, ready uint64) {
 	for i, t := range all {
 		share := evenShare(ready, uint64(len(all)-i))
 		if share >= ready {
 			share = leaseMessages // There is nothing to divide, and the lease may find more.
 		}
-		asked := t.offer(round, share)
+		asked := t.startRound(round, share)
 		if asked >= ready {
 			return
 		}
@@ -209,8 +209,8 @@ func (w *waitList[T]) open() {
 	w.closed = false
 }
 
-// on calls f for each receiver of a mailbox, outside the lock.
-func (w *waitList[T]) on(mailbox [16]byte, f func(T)) {
+// forEachOf calls f for each receiver of a mailbox, outside the lock.
+func (w *waitList[T]) forEachOf(mailbox [16]byte, f func(T)) {
 	w.mu.Lock()
 	var all []T
 	if l := w.by[mailbox]; l != nil {
@@ -222,8 +222,8 @@ func (w *waitList[T]) on(mailbox [16]byte, f func(T)) {
 	}
 }
 
-// each calls f for each receiver, outside the lock.
-func (w *waitList[T]) each(f func(T)) {
+// forEach calls f for each receiver, outside the lock.
+func (w *waitList[T]) forEach(f func(T)) {
 	w.mu.Lock()
 	var all []T
 	for _, l := range w.by {

@@ -14,7 +14,7 @@ type fakeTaker struct {
 	asked *[]string
 }
 
-func (f *fakeTaker) offer(round, _ uint64) uint64 {
+func (f *fakeTaker) startRound(round, _ uint64) uint64 {
 	if f.round == round {
 		return 0
 	}
@@ -57,9 +57,9 @@ func TestWakeTakesTurns(t *testing.T) {
 	w.wake(box, 1)
 	expect("the first has no credit", "a", "b")
 	// A message that b could not take is offered to the takers that were not asked yet, once to each.
-	w.pass(box, 1)
+	w.passOn(box, 1)
 	expect("b could not take it", "c")
-	w.pass(box, 1)
+	w.passOn(box, 1)
 	expect("nobody is left")
 	w.wake([16]byte{2}, 5)
 	expect("another mailbox")
@@ -67,7 +67,7 @@ func TestWakeTakesTurns(t *testing.T) {
 	w.leave(box, takers["b"])
 	w.wake(box, 10)
 	expect("without b", "a", "c")
-	w.on(box, func(f *fakeTaker) { asked = append(asked, f.name) })
+	w.forEachOf(box, func(f *fakeTaker) { asked = append(asked, f.name) })
 	expect("all on the mailbox", "a", "c")
 }
 
@@ -110,13 +110,13 @@ func TestManyLeaveWithFewCopies(t *testing.T) {
 			w.join(box, &takers[i])
 		}
 		for i := range takers {
-			if !w.lists(box) {
+			if !w.hasTakers(box) {
 				t.Fatalf("the mailbox is not listed after %d of %d takers have left", i, len(takers))
 			}
 			w.leave(box, &takers[i])
 			w.leave(box, &takers[i]) // A receiver leaves when it ends, and again when it closes.
 		}
-		if w.lists(box) {
+		if w.hasTakers(box) {
 			t.Fatal("the mailbox is still listed after all takers have left")
 		}
 	})
@@ -132,9 +132,9 @@ func TestLongLineOmitsTakersThatLeft(t *testing.T) {
 	ask := func(f *fakeTaker) { asked = append(asked, f.name) }
 	for reader, read := range map[string]func(*waitList[*fakeTaker]){
 		"wake":  func(w *waitList[*fakeTaker]) { w.wake(box, 1) },
-		"pass":  func(w *waitList[*fakeTaker]) { w.pass(box, 1) },
-		"on":    func(w *waitList[*fakeTaker]) { w.on(box, ask) },
-		"each":  func(w *waitList[*fakeTaker]) { w.each(ask) },
+		"pass":  func(w *waitList[*fakeTaker]) { w.passOn(box, 1) },
+		"on":    func(w *waitList[*fakeTaker]) { w.forEachOf(box, ask) },
+		"each":  func(w *waitList[*fakeTaker]) { w.forEach(ask) },
 		"close": func(w *waitList[*fakeTaker]) { w.close(ask) },
 	} {
 		for _, leaving := range []int{1, 30} {

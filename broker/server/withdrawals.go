@@ -64,7 +64,7 @@ func (c *statementChange) recordWithdrawal(title *org.Statement, recorded []stor
 	command := machine.TitleWithdraw{Principal: c.author, Subject: title.Subject, Withdrawal: withdrawalOf(title)}
 	if c.lasting && !slices.Contains(recorded, command.Withdrawal) && !slices.Contains(c.withdrawals, command) {
 		c.withdrawals = append(c.withdrawals, command)
-		c.audit(audit.TitleWithdraw, title)
+		c.addAuditEvent(audit.TitleWithdraw, title)
 	}
 }
 
