@@ -36,7 +36,8 @@ var (
 	}
 )
 
-// writeAuditEvent writes to the audit log, if the cluster has one yet.
+// writeAuditEvent commits an event to the audit log and waits for the result. It does nothing if the cluster has no
+// audit log yet.
 func (s *Server) writeAuditEvent(command *machine.Audit) error {
 	s.auditSlots <- struct{}{}
 	defer func() { <-s.auditSlots }()
@@ -61,7 +62,8 @@ func (c *caller) newAuditEvent(kind, subject, format string, args ...any) *machi
 	}}
 }
 
-// newRoutineEvent is act for an action that must not be refused when the caller has used its allowance of events.
+// newRoutineEvent is like newAuditEvent, for an action that must not be refused when the caller has used up its
+// allowance of events.
 func (c *caller) newRoutineEvent(kind, format string, args ...any) *machine.Audit {
 	command := c.newAuditEvent(kind, "", format, args...)
 	command.Routine = true
@@ -114,6 +116,7 @@ type refusals struct {
 	by map[string]audit.Act // the first of each principal, with the count of all
 }
 
+// add counts a denied request under its principal, or anonymously if too many principals are counted already.
 func (r *refusals) add(act audit.Act) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -130,6 +133,7 @@ func (r *refusals) add(act audit.Act) {
 	r.by[act.Principal] = act
 }
 
+// takeAll returns the counted refusals by principal, and resets the counts.
 func (r *refusals) takeAll() (all map[string]audit.Act) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

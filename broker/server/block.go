@@ -35,6 +35,8 @@ func Blocked(g *machine.Grants, s tls.ConnectionState, remote string) bool {
 	})
 }
 
+// isShutOut reports whether a caller must be disconnected: it is blocked, its address is outside its address rule, or
+// it is a person whose account no longer has a role.
 func isShutOut(g *machine.Grants, who machine.Caller) bool {
 	_, blocked := g.BlockOf(who)
 	return blocked || g.Addresses().Against(who) != nil || who.Issuer != "" && g.RoleOf(who) == machine.RoleNone
@@ -65,7 +67,7 @@ func (s *Server) watchBlocks(ctx context.Context) {
 	}
 }
 
-// signalBlockCheck makes watchBlocks look again.
+// signalBlockCheck asks watchBlocks to check for newly blocked principals. It never blocks.
 func (s *Server) signalBlockCheck() {
 	select {
 	case s.blocks <- struct{}{}:
@@ -73,8 +75,8 @@ func (s *Server) signalBlockCheck() {
 	}
 }
 
-// releaseBlockedLeases gives back what principals have leased that were blocked since the last call, if this node leads
-// the group.
+// releaseBlockedLeases releases the leased messages of the principals that were blocked since the last call. It does
+// nothing unless this node leads the group.
 func (g *mailGroup) releaseBlockedLeases() error {
 	if g.MustLead() != nil {
 		return nil
@@ -116,7 +118,7 @@ func (g *mailGroup) releaseBlockedLeases() error {
 	})
 }
 
-// releaseLeasesOf gives back what a principal has leased of a mailbox.
+// releaseLeasesOf proposes to release all messages that a principal has leased from a mailbox.
 func (g *mailGroup) releaseLeasesOf(rows storage.Reader, mb *storage.Mailbox, principal string) error {
 	releases, err := machine.PlanReleases(rows, mb, principal)
 	for _, command := range releases {

@@ -14,7 +14,7 @@ var messageStates = map[storage.SpanState]wire.MessageState{
 	storage.SpanRetained: wire.StateRetained,
 }
 
-// storedStates translates [wire.Browse.States].
+// storedStates converts the bit set of [wire.Browse.States] into storage states. 0 selects all states.
 func storedStates(states uint32) (stored storage.States) {
 	for span, state := range messageStates {
 		if states == 0 || states&(1<<state) != 0 {
@@ -66,7 +66,8 @@ func (b *browsePage) addMessage(p *storage.Peeked) bool {
 	return true
 }
 
-// addBody completes an item, unless the page has no room for it.
+// addBody adds a message's body and last error to its item. It returns false if the page has no room for them. If the
+// body is unreadable, it leaves the item without one and marks the page as full.
 func (b *browsePage) addBody(it *wire.BrowseItem, p *storage.Peeked) bool {
 	size := b.size + browseItemRoom + int(p.Length)
 	if e := lastErrorOf(p); e != nil {

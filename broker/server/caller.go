@@ -83,8 +83,8 @@ func (c *caller) isVerifier() bool {
 // hasRole reports whether the caller may see what only operators and viewers may see.
 func (c *caller) hasRole() bool { return c.role() != machine.RoleNone }
 
-// checkNotBlocked returns an error if a block revokes the caller's certificate, an address rule lacks its address, or
-// its account is gone.
+// checkNotBlocked returns an error if a block revokes the caller's certificate, its address is outside its address
+// rule, or its account was removed.
 func (c *caller) checkNotBlocked() error {
 	grants := c.server.control.Grants()
 	block, blocked := grants.BlockOf(c.credential())
@@ -209,8 +209,11 @@ func (c *caller) reportRefusal(code wire.Code, detail string, count int) {
 	s.repeated.Write(slog.LevelInfo, code.String(), "request refused", line...)
 }
 
+// listingPace returns a new throttle for a listing of the caller.
 func (c *caller) listingPace() *pace { return &pace{c, listingPart, maxStretchCharge, time.Now()} }
-func (c *caller) batchPace() *pace   { return &pace{c, batchPart, maxPieceCharge, time.Now()} }
+
+// batchPace returns a new throttle for the caller's work on a large batch of mailboxes.
+func (c *caller) batchPace() *pace { return &pace{c, batchPart, maxPieceCharge, time.Now()} }
 
 // renewRate is how many bytes of keys a principal may store while a disk is nearly full.
 var renewRate = storage.Rate{Count: 1 << 20, PerSeconds: 3600}
@@ -251,8 +254,8 @@ func (c *caller) reserveGrant(add *machine.GrantAdd) (release func(), err error)
 	return func() { underWay.Add(-1) }, nil
 }
 
-// chargeRateLimits returns an error unless the rate limits of grants allow all session headers and imported messages of
-// a request.
+// chargeRateLimits charges the session headers and imported messages of a request to the rate limits of the caller's
+// grants. If the limits do not allow all of them, it charges nothing and returns an error.
 func (c *caller) chargeRateLimits(mb *storage.Mailbox, inits [][]byte, imported []wire.StoredItem) error {
 	grants := c.server.control.Grants().AppendLimiting(nil, c.principal, mb.Name)
 	if len(grants) == 0 {

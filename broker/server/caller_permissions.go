@@ -85,7 +85,8 @@ type mailboxAccess struct {
 	version uint64 // the version of the grants that the decisions are based on
 }
 
-// lookUpAccess looks up a mailbox by its id.
+// lookUpAccess returns the mailbox with an id, together with the caller's cached permissions on it. It checks no
+// permission.
 func (c *caller) lookUpAccess(g *mailGroup, id [16]byte) (mailboxAccess, error) {
 	lookups := g.LookupVersion()
 	c.rights.mu.Lock()
@@ -131,8 +132,9 @@ func (u *mailboxAccess) may(actions wire.Actions) error {
 	return nil
 }
 
-// mayByID is the first check of a request that names a mailbox by id. Anyone who once had a key record knows the id, so
-// a principal without any permission on the mailbox must not learn whether the mailbox still exists.
+// mayByID returns an error unless the caller has all of actions on the mailbox. It is the first check of a request that
+// names a mailbox by id. Anyone who once had a key record knows the id, so a principal without any permission on the
+// mailbox must not learn whether the mailbox still exists.
 func (u *mailboxAccess) mayByID(on grantsState, actions wire.Actions) error {
 	switch {
 	case !on.fresh:
@@ -186,7 +188,7 @@ func (r *rightsCache) prefetch(ids [][16]byte) {
 	}
 }
 
-// store keeps a decision for later requests.
+// store caches the decisions about a mailbox, unless the cache already has a newer version of the grants.
 func (r *rightsCache) store(u *mailboxAccess) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -201,7 +203,7 @@ func (r *rightsCache) store(u *mailboxAccess) {
 	}
 }
 
-// cachedAccess is [caller.lookUpAccess] for a mailbox that was looked up before.
+// cachedAccess returns the caller's cached permissions on a mailbox that was looked up before.
 func (c *caller) cachedAccess(mb *storage.Mailbox) mailboxAccess {
 	c.rights.mu.Lock()
 	u := mailboxAccess{c, c.rights.by.Get(mb.ID), c.rights.version}
@@ -212,12 +214,13 @@ func (c *caller) cachedAccess(mb *storage.Mailbox) mailboxAccess {
 	return u
 }
 
-// mayUse is [mailboxAccess.may] for a mailbox that was looked up before.
+// mayUse returns an error unless the caller still has all of actions on a mailbox that was looked up before.
 func (c *caller) mayUse(mb *storage.Mailbox, actions wire.Actions) error {
 	u := c.cachedAccess(mb)
 	return u.may(actions)
 }
 
+// mayAck reports whether the caller has the ack permission on a mailbox that was looked up before.
 func (c *caller) mayAck(mb *storage.Mailbox) bool {
 	u := c.cachedAccess(mb)
 	return u.isAllowed(machine.ActionAck)
@@ -233,11 +236,13 @@ type grantsState struct {
 	fresh   bool
 }
 
+// readGrantsState returns the version of the grants on this node, and whether they are fresh.
 func (s *Server) readGrantsState() grantsState {
 	return grantsState{s.control.Grants().Version(), s.control.Fresh()}
 }
 
-// grantsUnchanged reports whether a decision made on that basis is still valid.
+// grantsUnchanged reports whether a decision that was made in a state of the grants is still valid: their version is
+// the same, and they have not become stale since.
 func (s *Server) grantsUnchanged(on grantsState) bool {
 	return s.control.Grants().Version() == on.version && (!on.fresh || s.control.Fresh())
 }
@@ -278,7 +283,7 @@ func (c *caller) may(actions wire.Actions, name, owner string) error {
 	return nil
 }
 
-// mayOnPattern is may for every name that a pattern matches.
+// mayOnPattern returns an error unless the caller has all of actions on every name that a pattern matches.
 func (c *caller) mayOnPattern(actions wire.Actions, pattern string) error {
 	return c.may(actions, pattern, "")
 }
@@ -305,8 +310,8 @@ func (c *caller) mayInspectOrIsSelf(principal string) error {
 	return c.checkNotBlocked()
 }
 
-// isAllowed checks a permission without the cache, which a request for many mailboxes would overrun. The grants must be
-// fresh.
+// isAllowed reports whether the caller has all of actions on a mailbox. It bypasses the cache, which a request for many
+// mailboxes would overrun. The grants must be fresh.
 func (c *caller) isAllowed(grants *machine.Grants, actions machine.Actions, name, owner string) bool {
 	return machine.Decide(grants, c.credential(), owner, actions, name).Allowed
 }
@@ -414,8 +419,8 @@ func (c *caller) listVisibleMailboxes(q query) (page []located, more bool, err e
 	return page[:min(len(page), q.limit)], len(page) > q.limit, nil
 }
 
-// listVisibleInGroup returns a page of one group, plus one mailbox. It skips the names that the principal does not own
-// and that are outside reach.
+// listVisibleInGroup returns the mailboxes of one group that match a query and that the caller may see, up to one more
+// than the query's limit. It skips the names that the principal does not own and that are outside reach.
 func (c *caller) listVisibleInGroup(g *mailGroup, q *query, reach []span) (found []located, err error) {
 	names, err := g.Rows().Names(q.in)
 	if err != nil {
@@ -457,6 +462,7 @@ func (c *caller) listVisibleInGroup(g *mailGroup, q *query, reach []span) (found
 	return found, nil
 }
 
+// canSeeMailbox reports whether the caller has the stat permission or the permission in use on a mailbox.
 func (c *caller) canSeeMailbox(use wire.Actions, name, owner string) bool {
 	grants := c.server.control.Grants()
 	return machine.Decide(grants, c.credential(), owner, machine.ActionStat, name).Allowed ||

@@ -25,7 +25,7 @@ const (
 // census counts the mailboxes and messages of the groups that this node leads, when somebody reads the metrics.
 type census struct {
 	server *Server
-	asked  chan chan struct{} // has a reader while a census is due; it closes what it gets when that is taken
+	asked  chan chan struct{} // run receives from it when a census is due, and closes the channel afterwards
 	last   atomic.Pointer[[]groupCount]
 }
 
@@ -39,6 +39,7 @@ type groupCount struct {
 	waitedMillis                 uint64
 }
 
+// run takes a census whenever a reader of metrics asks for one, and rests after each, until ctx ends.
 func (c *census) run(ctx context.Context) {
 	for {
 		select {
@@ -52,6 +53,7 @@ func (c *census) run(ctx context.Context) {
 	}
 }
 
+// sleepOrCancel returns after d, or earlier if ctx ends.
 func sleepOrCancel(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
@@ -59,7 +61,8 @@ func sleepOrCancel(ctx context.Context, d time.Duration) {
 	}
 }
 
-// countLedGroups takes a census, and returns for how long it was at work.
+// countLedGroups counts the mailboxes and messages of the groups that this node leads, and stores the result for the
+// metrics. It returns the time that it worked, without its pauses.
 func (c *census) countLedGroups(ctx context.Context) (worked time.Duration) {
 	var all []groupCount
 	for _, g := range c.server.mail {
@@ -78,6 +81,8 @@ func (c *census) countLedGroups(ctx context.Context) (worked time.Duration) {
 	return worked
 }
 
+// scanMailboxes adds the group's mailboxes to the counts. It pauses between batches, and returns the time that it
+// worked.
 func (n *groupCount) scanMailboxes(ctx context.Context) (worked time.Duration, err error) {
 	rows, closer, err := n.group.Messages()
 	if err != nil {
@@ -103,6 +108,7 @@ func (n *groupCount) scanMailboxes(ctx context.Context) (worked time.Duration, e
 	return worked, ctx.Err()
 }
 
+// addMailbox adds the messages and troubles of one mailbox to the counts.
 func (n *groupCount) addMailbox(c *wire.MailboxCondition) {
 	n.ready, n.leased, n.delayed, n.dead = n.ready+c.Ready, n.leased+c.Leased, n.delayed+c.Delayed, n.dead+c.Dead
 	order := c.Ordering()
@@ -113,6 +119,7 @@ func (n *groupCount) addMailbox(c *wire.MailboxCondition) {
 	}
 }
 
+// censusMetric returns the description of a metric that the census reports for each group.
 func censusMetric(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("sealmq_"+name, help+" Reported only by the "+
 		"group's leader.", append(labels, "group"), nil)

@@ -70,8 +70,8 @@ func (c *knownCertificate) isTemporary() bool {
 	return c.UntilMillis-c.issuedMillis < (pki.LeafLifetime - time.Hour).Milliseconds()
 }
 
-// enqueueIfNew makes sure that the cluster will keep a certificate, unless it is the short-lived one of a person. It
-// never waits.
+// enqueueIfNew queues a client's certificate for storage in the control group, unless the cluster has it already or it
+// is the short-lived one of a person. It never waits.
 func (k *clientCertificates) enqueueIfNew(shown *pki.Certificate) {
 	command := machine.CertificateSeen{
 		Key: storage.Hash16(string(shown.PublicKey())), UntilMillis: shown.Until.UnixMilli(),
@@ -82,6 +82,8 @@ func (k *clientCertificates) enqueueIfNew(shown *pki.Certificate) {
 	}
 }
 
+// enqueue queues a certificate for storage and wakes run. It drops the certificate if that is too large, the queue is
+// full, or the queue has one for the same key that lasts at least as long.
 func (k *clientCertificates) enqueue(command machine.CertificateSeen) {
 	if len(command.Certificate) > maxSeenCertificateBytes {
 		return
@@ -97,6 +99,7 @@ func (k *clientCertificates) enqueue(command machine.CertificateSeen) {
 	k.wake()
 }
 
+// wake tells run that there is work. It never blocks.
 func (k *clientCertificates) wake() {
 	select {
 	case k.noted <- struct{}{}:
@@ -104,7 +107,7 @@ func (k *clientCertificates) wake() {
 	}
 }
 
-// enqueueSignedName makes sure that the cluster will store the signed name in a certificate. It never waits.
+// enqueueSignedName queues the signed name in a certificate for storage in the control group. It never waits.
 func (k *clientCertificates) enqueueSignedName(shown *pki.Certificate) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -135,7 +138,7 @@ func (k *clientCertificates) storeQueuedNames(ctx context.Context) bool {
 	return true
 }
 
-// run gives the waiting certificates to the control group until ctx ends.
+// run stores the queued certificates and names in the control group, with retries, until ctx ends.
 func (k *clientCertificates) run(ctx context.Context) {
 	for {
 		select {
@@ -149,8 +152,8 @@ func (k *clientCertificates) run(ctx context.Context) {
 	}
 }
 
-// storeQueued gives the waiting certificates to the control group. If some have to wait longer, it returns for how
-// long.
+// storeQueued stores the queued signed names and certificates in the control group. It returns how long to wait before
+// the next attempt, or 0 if none is needed.
 func (k *clientCertificates) storeQueued(ctx context.Context) (retry time.Duration) {
 	control := k.server.control
 	if control.Level() < machine.LevelClientCerts || !k.storeQueuedNames(ctx) {
@@ -178,7 +181,8 @@ func (k *clientCertificates) storeQueued(ctx context.Context) (retry time.Durati
 	return retry
 }
 
-// storeCertificate is keep for one certificate.
+// storeCertificate stores one certificate in the control group if necessary, and removes it from the queue. After a
+// failure, it returns how long to wait before the next attempt.
 func (k *clientCertificates) storeCertificate(ctx context.Context, command *machine.CertificateSeen,
 ) (retry time.Duration) {
 	control := k.server.control
@@ -198,6 +202,7 @@ func (k *clientCertificates) storeCertificate(ctx context.Context, command *mach
 	return 0
 }
 
+// parseKnownCertificate parses a certificate in DER form. It returns false if the certificate is malformed.
 func parseKnownCertificate(der []byte) (knownCertificate, bool) {
 	c, err := pki.ParseCertificateDER(der)
 	if err != nil {
@@ -244,7 +249,8 @@ func (k *clientCertificates) listStored() (all []knownCertificate) {
 	return all
 }
 
-// listStoredAndConnected is kept with the connections of this node, and with the other certificates that these have.
+// listStoredAndConnected returns the result of listStored, plus the other certificates with which clients are connected
+// to this node. Each has the number of its connections to this node.
 func (k *clientCertificates) listStoredAndConnected() []knownCertificate {
 	all := k.listStored()
 	clients, _ := k.server.clients.listConns()
@@ -265,8 +271,8 @@ func (k *clientCertificates) listStoredAndConnected() []knownCertificate {
 	return all
 }
 
-// findFirstExpiring returns the first certificate of a client to expire without a renewal, by whether it is temporary.
-// Blocked and retired ones are meant to expire.
+// findFirstExpiring returns the client certificate that expires first without a renewal, once for temporary
+// certificates (true) and once for the others (false). It skips blocked and retired ones, which are meant to expire.
 func (k *clientCertificates) findFirstExpiring() map[bool]wire.ExpiringCertificate {
 	all := map[bool]wire.ExpiringCertificate{}
 	grants, now := k.server.control.Grants(), k.server.node.NowMillis()
@@ -294,7 +300,7 @@ func (k *clientCertificates) findFirstExpiring() map[bool]wire.ExpiringCertifica
 	return all
 }
 
-// addExpiryInfo adds the first certificates to expire to what a node says of itself.
+// addExpiryInfo adds the client certificates that expire first to a node's description.
 func (k *clientCertificates) addExpiryInfo(info *wire.NodeInfo) {
 	for temporary, first := range k.findFirstExpiring() {
 		info.SetExpiring(temporary, first)

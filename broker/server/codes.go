@@ -43,6 +43,7 @@ var wireCodes = [...]wire.Code{
 	machine.CodePredecessor:    wire.CodePredecessorFailed,
 }
 
+// wireCode returns the code that a client receives for a code of the state machine.
 func wireCode(c machine.Code) wire.Code {
 	if int(c) < len(wireCodes) {
 		return wireCodes[c]
@@ -59,6 +60,7 @@ type requestError struct {
 
 func (e *requestError) Error() string { return e.code.String() + ": " + e.detail }
 
+// refusal returns an error that rejects a request with a code and a formatted detail for the client.
 func refusal(code wire.Code, format string, args ...any) error {
 	return &requestError{code: code, detail: fmt.Sprintf(format, args...)}
 }
@@ -181,6 +183,7 @@ func (s *Server) leaderHint(g Group) wire.Leader {
 	return wire.Leader{Node: leader, Address: s.clientAddressOf(leader)}
 }
 
+// decodeError converts an error from decoding a request into a refusal for the client.
 func decodeError(err error) error {
 	code, _ := wire.CodeOf(err)
 	return refusal(code, "%s", err)
@@ -224,6 +227,8 @@ func plainText(s string) string {
 	}, s))
 }
 
+// formatUnixMillis formats a time in Unix milliseconds as RFC 3339 in UTC.
 func formatUnixMillis(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
 
+// millis converts milliseconds into a duration.
 func millis(n uint64) time.Duration { return time.Duration(n) * time.Millisecond }

@@ -126,7 +126,8 @@ func (c *conn) run(refused error, done func()) {
 	newReader(c, refused, done).run()
 }
 
-// shutDown closes the connection once reading has stopped. If err is not nil, the client is told.
+// shutDown ends the receivers, writes the rest of the outbox and closes the connection. It is called once reading has
+// stopped. If err is not nil, the client is told the reason first.
 func (c *conn) shutDown(err error) {
 	told := c.sendCloseReason(err)
 	c.endReceivers()
@@ -178,6 +179,8 @@ func (c *conn) sendCloseReason(err error) bool {
 	return true
 }
 
+// handleHello checks a client's hello and replies with the node's capabilities and limits. If refused is not nil, or
+// the client is not admitted, it replies with a failure and returns errHelloRefused.
 func (c *conn) handleHello(request uint32, payload []byte, refused error) error {
 	var h wire.Hello
 	if err := h.Decode(payload); err != nil {
@@ -229,7 +232,8 @@ func (c *conn) handleHello(request uint32, payload []byte, refused error) error 
 	rand.Read(reply.Nonce[:])
 	c.clientCapabilities = h.Capabilities
 	c.window.setCapacity(h.SessionWindow())
-	// Nobody must find and close the connection before the reply is queued, or miss it afterwards.
+	// The profile makes the connection visible to listings. It is stored while the reply is queued, so that nobody
+	// finds and closes the connection before that, or misses it afterwards.
 	p := newProfile(c.principal, c.remote.String(), &h)
 	return c.out.append(func(dst []byte) []byte {
 		c.profile.Store(p)
@@ -309,8 +313,8 @@ func (c *conn) send(request uint32, m wire.Message) error {
 	return c.out.append(func(dst []byte) []byte { return wire.AppendFrame(dst, request, m) })
 }
 
-// sendIf is send for a message that can become outdated. It calls still while the outbox is locked, and sends the
-// message only if still returns true. still must neither block nor lock.
+// sendIf sends a message that can become outdated. It calls still while the outbox is locked, and sends the message
+// only if still returns true. still must neither block nor lock.
 func (c *conn) sendIf(still func() bool, request uint32, m wire.Message) (sent bool, err error) {
 	err = c.out.append(func(dst []byte) []byte {
 		if sent = still(); sent {
@@ -366,7 +370,7 @@ func (w pieceWriter) Write(b []byte) (n int, err error) {
 }
 
 // setFrameDeadline sets the deadline for reading the rest of a frame. It has no effect before the hello is complete,
-// because the hello has its own deadline, or after leave has stopped reading.
+// because the hello has its own deadline, or after stopReading has stopped reading.
 func (c *conn) setFrameDeadline(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -385,7 +389,8 @@ func (c *conn) completeHello() {
 	}
 }
 
-// goAway asks the client to disconnect. Requests in flight are answered, and new requests are rejected.
+// goAway asks the client to disconnect and ends its receivers. Requests in flight are answered, and new requests are
+// rejected.
 func (c *conn) goAway(code wire.Code, grace time.Duration) {
 	if c.leaving.Swap(true) {
 		return
@@ -397,7 +402,8 @@ func (c *conn) goAway(code wire.Code, grace time.Duration) {
 	}
 }
 
-// dismiss is goAway for a client that may not cooperate. It cuts the connection after a short time.
+// dismiss asks the client to disconnect, and closes the connection after blockedGrace even if the client does not
+// cooperate.
 func (c *conn) dismiss(code wire.Code) {
 	c.goAway(code, blockedGrace)
 	time.AfterFunc(blockedGrace, c.closeNow)
@@ -458,6 +464,7 @@ func (c *conn) serveRenewals() {
 	}
 }
 
+// handleRenewalRequest decodes a request on a connection for certificate renewal, and returns its handler's reply.
 func (c *conn) handleRenewalRequest(t wire.Type, payload []byte) (wire.Message, error) {
 	h := renewalHandlers.find(t)
 	if h == nil {

@@ -191,7 +191,7 @@ func (g *mailGroup) recordSettlement(o *machine.Outcome, reply *wire.LeaseReply)
 	return succeeded
 }
 
-// seqRanges translates the ranges of a request. The result is valid until the next call.
+// seqRanges converts a client's ranges of sequence numbers into stored ones. The result is valid until the next call.
 func (c *conn) seqRanges(seqs []wire.SeqRange) []machine.SeqRange {
 	c.decoded.ranges = c.server.numbers.appendRanges(c.decoded.ranges[:0], seqs)
 	return c.decoded.ranges
@@ -252,6 +252,8 @@ type ackManyDone struct {
 	err        error
 }
 
+// authorizeAcks checks the permission for each ack, and records which are allowed and the codes of the others. It
+// returns an error only if the whole request must fail.
 func (d *ackManyDone) authorizeAcks(acks []wire.Leased) error {
 	c, g := d.conn, d.group
 	grants := c.server.control.Grants()
@@ -311,6 +313,7 @@ func (d *ackManyDone) Done(o *machine.Outcome, err error) {
 	d.answerIfComplete()
 }
 
+// addRefused adds to the reply the acks that come next in the request and that this node has refused.
 func (d *ackManyDone) addRefused() {
 	for ; d.at < len(d.acks) && d.acks[d.at].Code != wire.CodeOK; d.at++ {
 		d.reply.Add(d.acks[d.at].Code, d.acks[d.at].Count)

@@ -33,6 +33,7 @@ func (c *conn) handleFanout(request uint32, payload []byte) error {
 	return nil
 }
 
+// checkFanout returns an error unless the mailboxes of a fan-out are distinct and all belong to g.
 func (s *Server) checkFanout(g *mailGroup, m *wire.Fanout) error {
 	seen := make(map[[16]byte]bool, len(m.Sends))
 	for i := range m.Sends {
@@ -63,6 +64,8 @@ type fanoutSend struct {
 	done    sendDone
 }
 
+// propose checks each send of the request, and proposes one command for those that pass. If none passes, it answers the
+// request at once.
 func (f *fanout) propose(m *wire.Fanout) error {
 	f.reply.Results = make([]wire.FanoutResult, len(m.Sends))
 	digest := machine.StoredDigest(m.Shared)
@@ -93,7 +96,7 @@ func (f *fanout) propose(m *wire.Fanout) error {
 	})
 }
 
-// admitSend makes the command for one mailbox.
+// admitSend checks the permission and limits of the send to one mailbox, and builds its command in s.
 func (f *fanout) admitSend(s *fanoutSend, m *wire.Send) (err error) {
 	c, item := f.conn, &m.Items[0]
 	if s.use, err = c.lookUpAccess(f.group, m.Mailbox.ID); err != nil {
@@ -127,6 +130,7 @@ func (f *fanout) dropUnauthorizedSends() error {
 	return nil
 }
 
+// refuseSend records an error as the result of one send.
 func (f *fanout) refuseSend(s *fanoutSend, err error) {
 	why := f.conn.reportFailure(f.group, err)
 	f.reply.Results[s.place] = wire.FanoutResult{Code: why.Code, RetryAfterMillis: why.RetryAfterMillis}

@@ -31,6 +31,7 @@ const endedReceiversKept = 16
 // endedReceivers has the ids of a connection's last pulls and subscriptions, whose leases can outlast them.
 type endedReceivers [][16]byte
 
+// add remembers an id as the newest, and forgets the oldest if the list is full.
 func (e *endedReceivers) add(id [16]byte) {
 	if i := slices.Index(*e, id); i >= 0 {
 		*e = slices.Delete(*e, i, i+1)

@@ -80,7 +80,8 @@ func (c *conn) hasSubscription(mailbox, receiver [16]byte) bool {
 	return c.subscriptionCounts[[2][16]byte{mailbox, receiver}] > 0
 }
 
-// countSubscription counts a receiver n times for attends. The caller holds the lock.
+// countSubscription adds n to the number of subscriptions with the receiver's mailbox and id. It ignores pulls. The
+// caller holds the lock.
 func (c *conn) countSubscription(r *receiver, n int) {
 	if r.pull {
 		return
@@ -91,6 +92,7 @@ func (c *conn) countSubscription(r *receiver, n int) {
 	}
 }
 
+// handleCredit adds credit to the subscription with the request id, if that still exists.
 func (c *conn) handleCredit(request uint32, payload []byte) error {
 	var m wire.Credit
 	if err := m.Decode(payload); err != nil {
@@ -103,6 +105,7 @@ func (c *conn) handleCredit(request uint32, payload []byte) error {
 	return nil
 }
 
+// handleUnsubscribe ends the subscription or wildcard subscription with the request id, if that still exists.
 func (c *conn) handleUnsubscribe(request uint32, payload []byte) error {
 	var m wire.Unsubscribe
 	if err := m.Decode(payload); err != nil {
@@ -159,12 +162,14 @@ func (c *conn) registerReceiver(r *receiver) error {
 	return node.ErrNotYet
 }
 
+// findReceiver returns the pull or subscription with a request id, or nil.
 func (c *conn) findReceiver(request uint32) *receiver {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.receivers[request]
 }
 
+// forgetReceiver removes a receiver from the connection and frees its place in the principal's quota.
 func (c *conn) forgetReceiver(r *receiver) {
 	c.mu.Lock()
 	known := c.receivers[r.request] == r
@@ -239,6 +244,7 @@ func (c *conn) handlePatternSubscribe(request uint32, payload []byte) error {
 	return nil
 }
 
+// handlePatternCredit adds credit to the wildcard subscription with the request id, if that still exists.
 func (c *conn) handlePatternCredit(request uint32, payload []byte) error {
 	var m wire.PatternCredit
 	if err := m.Decode(payload); err != nil {
@@ -250,6 +256,7 @@ func (c *conn) handlePatternCredit(request uint32, payload []byte) error {
 	return nil
 }
 
+// findPatternReceiver returns the wildcard subscription with a request id, or nil.
 func (c *conn) findPatternReceiver(request uint32) *patternReceiver {
 	c.mu.Lock()
 	defer c.mu.Unlock()

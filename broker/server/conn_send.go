@@ -22,6 +22,7 @@ const timeToLive = schema.DefaultTTLMillis * time.Millisecond
 // correct the expiry time, because the seal authenticates it.
 const clockSkewMinutes = 5
 
+// handleSend decodes a send request and proposes its messages. The reply follows when the command has been applied.
 func (c *conn) handleSend(request uint32, payload []byte) error {
 	c.server.traffic.markActive()
 	m := &c.decoded.send
@@ -44,6 +45,7 @@ type intake struct {
 	minutes uint32 // the time of group
 }
 
+// newIntake records the current state of the grants for the sends of one request.
 func (c *conn) newIntake() *intake {
 	on := c.server.readGrantsState()
 	return &intake{
@@ -51,10 +53,12 @@ func (c *conn) newIntake() *intake {
 	}
 }
 
+// nowMinutes returns the group's time in Unix minutes.
 func (g *mailGroup) nowMinutes() uint32 { return uint32(g.NowMillis() / 60_000) }
 
-// proposeSend appends a command to the group's open entry directly from the frame. This is the only copy of the bodies.
-// Unless proposeSend returns an error, done receives the outcome.
+// proposeSend checks a send, proposes its command and wakes waiting receivers. The command is appended to the group's
+// open entry directly from the frame, which is the only copy of the bodies. Unless proposeSend returns an error, done
+// receives the outcome.
 func (c *conn) proposeSend(m *wire.Send, in *intake, done *sendDone) error {
 	g, err := c.server.requireSlotLeader(m.Mailbox.Slot)
 	if done.group = g; err != nil {
@@ -206,7 +210,7 @@ func (c *conn) buildSendCommand(command *machine.Send, m *wire.Send, u *mailboxA
 	return nil
 }
 
-// addItemOptions gives an item of a command its options, in the order of their tags.
+// addItemOptions sets the TTL, quota and deduplication options of a command's item, in the order of their tags.
 func (c *conn) addItemOptions(out *machine.SendItem, item *wire.SendItem, mb *storage.Mailbox, ceiling uint64,
 	nowMinutes uint32,
 ) {
@@ -348,6 +352,7 @@ type refusedItem struct {
 	code  wire.Code
 }
 
+// refuseItem records that this node has rejected the item at an index of the request.
 func (d *sendDone) refuseItem(index int, code wire.Code, nowMinutes uint32) {
 	d.refused = append(d.refused, refusedItem{index, code})
 	if code == wire.CodeClockSkew {
@@ -370,8 +375,10 @@ func (d *sendDone) Done(o *machine.Outcome, err error) {
 	d.group.wakeReceivers(o)
 }
 
+// fail answers the send with the failure for err.
 func (d *sendDone) fail(err error) { d.respond(d.conn.reportFailure(d.group, err)) }
 
+// respond sends the answer to the client, or adds it to the reply of the send_many that the send belongs to.
 func (d *sendDone) respond(answer wire.Message) {
 	if d.many != nil {
 		d.many.recordAnswer(d.request, answer)
@@ -444,6 +451,7 @@ func (m *replyMaker) addMachineRun(s machine.SendRun, n uint32) {
 	m.addRun(run)
 }
 
+// addRun appends a run to the reply. If the run has failed, it also reports the refusal and sets the time to wait.
 func (m *replyMaker) addRun(run wire.SendRun) {
 	if run.Code != wire.CodeOK {
 		if run.Code == wire.CodePredecessorFailed && m.conn.clientCapabilities&wire.ClientCodePredecessor == 0 {
@@ -488,8 +496,9 @@ func (c *conn) limitingGrants(mb *storage.Mailbox) []*storage.Grant {
 	return c.decoded.limiting
 }
 
-// admitUnderRateLimits returns how many messages at the start of a send the rate limits of grants allow. If some are
-// left over, wait is the time until the next one is allowed. If none is allowed, it returns an error.
+// admitUnderRateLimits charges the messages of a send to the rate limits of the caller's grants, and returns how many
+// at the start of the send are allowed. If some are left over, wait is the time until the next one is allowed. If none
+// is allowed, it returns an error.
 func (c *conn) admitUnderRateLimits(m *wire.Send, mb *storage.Mailbox) (n int, b *bill, wait time.Duration, err error) {
 	grants := c.limitingGrants(mb)
 	if len(grants) == 0 || len(m.Items) == 0 {
@@ -550,7 +559,7 @@ const (
 // with more sends is busy, and fuller rounds then gain more than the extra commit costs.
 const fewSends = 8
 
-// handleSendMany takes sends one by one, and answers them together.
+// handleSendMany proposes the sends of one request one by one, and answers them together.
 func (c *conn) handleSendMany(request uint32, payload []byte) error {
 	c.server.traffic.markActive()
 	m := &c.decoded.sendMany

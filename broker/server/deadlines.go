@@ -37,7 +37,7 @@ type deadline struct {
 	mailbox   [16]byte
 }
 
-// push notes that a message of the mailbox may come free at dueMillis.
+// push records that a lease or a delay in a mailbox may end at dueMillis. Only the earliest time is kept.
 func (h *deadlines) push(mailbox [16]byte, dueMillis int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -60,7 +60,7 @@ func (h *deadlines) push(mailbox [16]byte, dueMillis int64) {
 	}
 }
 
-// prefetch asks for the memory that the deadlines of some mailboxes will need.
+// prefetch loads the entries of some mailboxes into the CPU cache.
 func (h *deadlines) prefetch(mailboxes [][16]byte) {
 	if len(mailboxes) == 0 {
 		return
@@ -85,8 +85,8 @@ func (h *deadlines) whenNonEmpty() <-chan struct{} {
 	return c
 }
 
-// noteSettlement notes what is left after an ack, nack or extend. Leases are pushed in the order of the log, and
-// settled must be called in that order too. Otherwise it could forget the deadline of a later lease.
+// noteSettlement updates a mailbox's deadline after an ack, nack or extend. Leases are pushed in the order of the log,
+// and noteSettlement must be called in that order too. Otherwise it could forget the deadline of a later lease.
 func (h *deadlines) noteSettlement(o *machine.Outcome) {
 	switch {
 	case o.Held == 0:
@@ -96,14 +96,15 @@ func (h *deadlines) noteSettlement(o *machine.Outcome) {
 	}
 }
 
-// notePostponed notes the suspects that a lease command has delayed. Their deadlines are only in the mailbox's rows.
+// notePostponed schedules a check of the mailbox if a lease command has delayed suspect messages. Their deadlines are
+// only in the mailbox's rows.
 func (h *deadlines) notePostponed(o *machine.Outcome) {
 	if o.More {
 		h.push(o.Mailbox, o.TimeMillis)
 	}
 }
 
-// markIdle notes that the mailbox has nothing leased or put off any more.
+// markIdle records that a mailbox has no leased or delayed messages any more.
 func (h *deadlines) markIdle(mailbox [16]byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -133,7 +134,7 @@ func (h *deadlines) popDue(nowMillis int64, limit int) (mailboxes [][16]byte) {
 	return mailboxes
 }
 
-// listActiveMailboxes returns the mailboxes that may have something leased or put off.
+// listActiveMailboxes returns the sorted ids of the mailboxes that may have leased or delayed messages.
 func (h *deadlines) listActiveMailboxes() (mailboxes [][16]byte) {
 	h.mu.Lock()
 	for _, x := range h.heap {

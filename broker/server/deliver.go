@@ -17,9 +17,9 @@ const keyedFrom = 1 << 48
 // initRoom is how many bytes a delivery leaves free for each session header that it may have to carry.
 const initRoom = wire.SessionInitBytes + 24 + originRoom
 
-// buildDelivery makes one frame of the messages at the front of rest, which the lease of o holds, and returns how many
-// of them it has dealt with. m is nil if none of those can be sent, because the lease has ended or their bodies cannot
-// be read. They stay leased until the lease ends, and are then delivered again.
+// buildDelivery builds one frame from the messages at the front of rest, which the lease of o holds, and returns how
+// many of them it has consumed. m is nil if none of those can be sent, because the lease has ended or their bodies
+// cannot be read. They stay leased until the lease ends, and are then delivered again.
 func (g *mailGroup) buildDelivery(c *conn, ref wire.MailboxRef, o *machine.Outcome, rest []machine.Delivery) (
 	m *wire.Deliver, n int, err error) {
 	left := g.millisLeft(o.Deadline)
@@ -36,7 +36,8 @@ func (g *mailGroup) buildDelivery(c *conn, ref wire.MailboxRef, o *machine.Outco
 	return m, n, err
 }
 
-// fillDelivery is delivery into a message that has only its mailbox and its lease yet.
+// fillDelivery adds messages from the front of rest and their session headers to m, which has only its mailbox and
+// lease yet. It returns how many messages it has consumed, including those that cannot be sent.
 func (g *mailGroup) fillDelivery(c *conn, m *wire.Deliver, rest []machine.Delivery) (n int, err error) {
 	if m.LeaseMillis == 0 {
 		return len(rest), nil
@@ -62,6 +63,7 @@ func (g *mailGroup) millisLeft(deadline int64) uint32 {
 	return leaseMillisLeft(deadline, g.NowMillis())
 }
 
+// leaseMillisLeft returns the time from nowMillis until a lease's deadline, or 0 if that has passed.
 func leaseMillisLeft(deadline, nowMillis int64) uint32 {
 	return uint32(min(max(deadline-nowMillis, 0), wire.LeaseMaxMillis))
 }
@@ -179,7 +181,8 @@ func (g *mailGroup) attachHeaders(c *conn, m *wire.Deliver) error {
 	return nil
 }
 
-// releaseMessages gives back messages of a lease that were not delivered.
+// releaseMessages proposes to return leased messages that were not delivered to their mailbox. It calls on.done when
+// the command has completed or could not be proposed.
 func (g *mailGroup) releaseMessages(principal string, mailbox [16]byte, lease [8]byte, messages []machine.Delivery,
 	on pending) {
 	command := machine.Nack{Principal: principal, Mailbox: mailbox, Lease: lease, Reason: machine.NackRelease}
@@ -259,9 +262,9 @@ func (g *mailGroup) describeHeld(mb *storage.Mailbox, leases []storage.Leased,
 	return all
 }
 
-// inheritLeases takes over from the receiver's earlier connections, and notes the messages that they have leased. It
-// waits first until the commands that they have proposed are complete. From then on those connections lease nothing
-// more and give nothing back, so they cannot change what inherit has noted.
+// inheritLeases takes over from the receiver's earlier connections, and records the messages that they have leased. It
+// first waits until the commands that they have proposed are complete. From then on those connections lease and release
+// nothing, so the record stays valid.
 func (r *receiver) inheritLeases() (err error) {
 	select {
 	case <-r.group.takeovers.takeOver(r):

@@ -19,7 +19,8 @@ type queuedDelivery struct {
 	what *leasedMessages
 }
 
-// enqueue queues what a lease has brought for a receiver. It never blocks. It returns false once the queue is closed.
+// enqueue queues leased messages for delivery to a receiver, and starts the queue's goroutine if necessary. It never
+// blocks. It returns false once the queue is closed.
 func (k *deliveryQueue) enqueue(to *receiver, what *leasedMessages) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -34,6 +35,7 @@ func (k *deliveryQueue) enqueue(to *receiver, what *leasedMessages) bool {
 	return true
 }
 
+// run delivers the queued messages in order, and returns when the queue is empty.
 func (k *deliveryQueue) run() {
 	for {
 		p, ok := k.dequeue()
@@ -44,6 +46,8 @@ func (k *deliveryQueue) run() {
 	}
 }
 
+// dequeue removes and returns the oldest entry. If there is none, it marks the queue's goroutine as stopped and returns
+// false.
 func (k *deliveryQueue) dequeue() (queuedDelivery, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

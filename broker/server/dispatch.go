@@ -155,7 +155,7 @@ func onConnection(t wire.Type, serve func(*conn, uint32, []byte) error, auditing
 	return &handler{of: t, onConn: serve, auditing: auditing}
 }
 
-// oneWay is bound for a message that has no reply, and only steers its own connection.
+// oneWay is like onConnection, for a message that has no reply and only controls its own connection.
 func oneWay(t wire.Type, serve func(*conn, uint32, []byte) error) *handler {
 	return &handler{of: t, onConn: serve, oneWay: true, auditing: readsOnly}
 }
@@ -171,7 +171,7 @@ func newTable(all ...*handler) table {
 	return t
 }
 
-// find returns nil if the type has no handler.
+// find returns the handler of a request type, or nil if there is none.
 func (t table) find(of wire.Type) *handler {
 	if int(of) >= len(t) {
 		return nil

@@ -14,6 +14,7 @@ import (
 // GroupOf returns the mail group of a mailbox name in a cluster with the given number of mail groups.
 func GroupOf(name string, groups int) uint16 { return slotGroup(wire.SlotOf(name), groups) }
 
+// extractNumbering returns the numbering that clients saw when a backup was taken.
 func extractNumbering(x *node.Extract) numbering {
 	return numbering(wire.SeqBase(x.Backup.Summary.Incarnation))
 }

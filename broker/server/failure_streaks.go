@@ -65,6 +65,7 @@ type streak struct {
 	pause     time.Duration // the last one after a delivery
 }
 
+// grade returns the health that follows from a streak of failures. A nil streak is healthy.
 func (s *streak) grade() health {
 	switch {
 	case s == nil || s.failures < failingFrom || time.Since(s.first) < failingAfter:
@@ -75,6 +76,7 @@ func (s *streak) grade() health {
 	return broken
 }
 
+// isPaced reports whether the worker must pause between deliveries, because it is broken and a healthier worker exists.
 func (s *streak) isPaced() bool { return len(s.healthier) > 0 && s.grade() == broken }
 
 // mayProbe reports whether the worker gets one late try. A whole fleet may have failed for a cause that has passed, and
@@ -96,7 +98,7 @@ func (all *streaks) withStreak(mailbox [16]byte, f func(*streak)) {
 	}
 }
 
-// noteFailures begins or continues a streak.
+// noteFailures adds n failed messages to the streak of a mailbox, and begins a streak if there is none.
 func (all *streaks) noteFailures(mailbox [16]byte, n uint32) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -129,7 +131,7 @@ func (all *streaks) noteReturned(mailbox [16]byte, n uint32) {
 	all.withStreak(mailbox, func(s *streak) { s.fresh = max(s.fresh-int(n), 0) })
 }
 
-// noteAck ends a streak.
+// noteAck ends the failure streak of a mailbox, because the worker has acknowledged a message.
 func (all *streaks) noteAck(mailbox [16]byte) {
 	all.withStreak(mailbox, func(*streak) {
 		delete(all.byMailbox, mailbox)
@@ -137,6 +139,7 @@ func (all *streaks) noteAck(mailbox [16]byte) {
 	})
 }
 
+// grade returns the health of the connection as a worker of a mailbox.
 func (all *streaks) grade(mailbox [16]byte) (h health) {
 	all.withStreak(mailbox, func(s *streak) { h = s.grade() })
 	return h

@@ -64,7 +64,7 @@ func (f *followers) wakeAll() {
 	}
 }
 
-// wakeAndRemove wakes and removes an entry. The caller holds the lock.
+// wakeAndRemove wakes the followers of a mailbox and removes their entry. The caller holds the lock.
 func (f *followers) wakeAndRemove(mailbox [16]byte) {
 	close(f.by[mailbox].woken)
 	delete(f.by, mailbox)

@@ -43,8 +43,8 @@ var errNoPlace = refusal(wire.CodeOverloaded, "too many large frames are being r
 // errStalled ends a connection whose large frame does not go on.
 var errStalled = refusal(wire.CodeIdle, "a large frame stalled while other connections were waiting to send one")
 
-// beginFrame must be called before each frame is read. took is the size of the payload of the frame before, -1 if there
-// was none.
+// beginFrame lifts the previous frame's deadline and frees its slot. It must be called before each frame is read. took
+// is the size of the previous frame's payload, or -1 if there was none.
 func (s *frameSource) beginFrame(took int) {
 	if took >= 0 {
 		s.unread -= wire.FrameHeaderBytes + took
@@ -81,7 +81,7 @@ func (s *frameSource) Read(p []byte) (int, error) {
 	}
 }
 
-// acquireLargeSlot waits for a place among the large frames, until the frame's deadline at most.
+// acquireLargeSlot waits for one of the node's slots for large frames, until the frame's deadline at most.
 func (s *frameSource) acquireLargeSlot() error {
 	if s.holdsSlot = s.large.acquire(s.gone, s.until); s.holdsSlot {
 		s.scheduleProgressCheck()
@@ -93,7 +93,8 @@ func (s *frameSource) acquireLargeSlot() error {
 	return errNoPlace
 }
 
-// scheduleProgressCheck has reading interrupted after stallTime, to see how far the frame has come.
+// scheduleProgressCheck sets a read deadline that interrupts reading after stallTime, so that Read can check how much
+// of the frame has arrived.
 func (s *frameSource) scheduleProgressCheck() {
 	if s.checkAt, s.unreadAtLastCheck = time.Now().Add(stallTime), s.unread; s.checkAt.After(s.until) {
 		s.checkAt = s.until
@@ -101,13 +102,14 @@ func (s *frameSource) scheduleProgressCheck() {
 	s.deadline(s.checkAt)
 }
 
-// isProgressCheck reports whether an error is that interruption.
+// isProgressCheck reports whether a read error is the interruption for a progress check, and not the frame's own
+// deadline.
 func (s *frameSource) isProgressCheck(err error) bool {
 	return s.holdsSlot && errors.Is(err, os.ErrDeadlineExceeded) && s.checkAt.Before(s.until) &&
 		!time.Now().Before(s.checkAt)
 }
 
-// releaseLargeSlot gives back the place, if the frame has one.
+// releaseLargeSlot frees the slot for a large frame, if the frame holds one.
 func (s *frameSource) releaseLargeSlot() {
 	if s.holdsSlot {
 		s.holdsSlot = false

@@ -109,6 +109,7 @@ func (c *caller) checkNameNotNested() error {
 	return nil
 }
 
+// nestedNamesError returns the error for a grant under which the name of one service would lie below that of another.
 func nestedNamesError(lower, upper string) error {
 	return &hinted{refusal(wire.CodePreconditionFailed, "%s lies below %s, so one service could manage the mailboxes "+
 		"of another", lower, upper), "Give the recipients a prefix of their own, such as 'patients.*'"}
@@ -122,7 +123,8 @@ func grantPattern(g *storage.Grant) string {
 	return g.Resource
 }
 
-// encodeGrantAdd returns what appends the command, with the limits that the request may have.
+// encodeGrantAdd returns the function that appends the command for a new grant, including the rate limits of the
+// request if it has any.
 func encodeGrantAdd(r *request, add *machine.GrantAdd, m *wire.GrantAdd) (func([]byte) []byte, error) {
 	limits, set, err := m.Limits()
 	switch {
@@ -198,6 +200,7 @@ func handleGrantList(r *request, m *wire.GrantList) (wire.Message, error) {
 	})
 }
 
+// listGrants returns a page of the grants that the caller is the subject of or may inspect.
 func listGrants(r *request, m *wire.GrantList, step func() error) (wire.Message, error) {
 	grants, reply := r.server.control.Grants(), &wire.GrantListReply{}
 	if len(grants.Reach(r.principal, machine.ActionAdmin)) == 0 {
@@ -341,6 +344,7 @@ func handleBlockList(r *request, m *wire.BlockList) (wire.Message, error) {
 	})
 }
 
+// listBlocks returns a page of the blocks, ordered by subject.
 func (s *Server) listBlocks(m *wire.BlockList) *wire.BlockListReply {
 	all := slices.SortedFunc(s.control.Grants().Blocks(), func(a, b storage.Block) int {
 		return cmp.Compare(a.Subject, b.Subject)

@@ -24,7 +24,8 @@ var _ = [...]struct{}{
 var errNoAccount = &hinted{refusal(wire.CodeNotFound, "there is no account with this name"),
 	"List the accounts with: sealmq account ls"}
 
-// handleAccountChange admits only operators, because an account can have the permissions of one.
+// handleAccountChange adds, changes, resets or removes a person's account. It admits only operators, because an account
+// can have the permissions of one.
 func handleAccountChange(r *request, m *wire.AccountChange) (wire.Message, error) {
 	if err := mayAdministerLeader(r, machine.LevelPeople); err != nil {
 		return nil, err
@@ -61,6 +62,8 @@ func handleAccountChange(r *request, m *wire.AccountChange) (wire.Message, error
 	})
 }
 
+// checkAccountChange returns an error unless the request has a valid name, a known action, and exactly the fields that
+// the action needs.
 func checkAccountChange(m *wire.AccountChange) error {
 	invites := m.Action == wire.AccountAdd || m.Action == wire.AccountReset
 	hasRole := m.Action == wire.AccountAdd || m.Action == wire.AccountSet
@@ -132,6 +135,8 @@ func (s *Server) allCertificatesBlocked(principal string) bool {
 	})
 }
 
+// describeAccount converts a stored account for a reply. It includes the invitation and the sealed credentials only if
+// withSecrets is set.
 func (c *caller) describeAccount(p *storage.Person, withSecrets bool) wire.Account {
 	a := wire.Account{
 		Name: p.Name, ID: p.ID, Version: p.Version, Role: wire.Role(p.Role), Methods: wire.SignInMethods(p.Methods),
@@ -175,6 +180,8 @@ func handleAccountStore(r *request, m *wire.AccountStore) (wire.Message, error) 
 	})
 }
 
+// proposeAsIssuer proposes a command of the control group if the caller is still an issuer that is not blocked, and
+// responds when it has been applied.
 func (r *request) proposeAsIssuer(command func([]byte) []byte) (wire.Message, error) {
 	done := completion(func(o *machine.Outcome, err error) { r.finish(&wire.Done{}, outcomeError(o, err)) })
 	return nil, r.proposeIf(r.mayIssue, r.server.control, node.NewCommand(command, done))

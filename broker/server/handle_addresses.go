@@ -76,7 +76,8 @@ func checkAddressSubject(subject string) error {
 	return checkPrincipalName(subject)
 }
 
-// applyRangeChange returns the ranges that a rule has after a request.
+// applyRangeChange returns the ranges of an address rule after adding or removing those of a request. It returns nil if
+// the request removes the whole rule.
 func applyRangeChange(former []netip.Prefix, m *wire.AddressChange) ([]netip.Prefix, error) {
 	named, err := ingress.ParseRanges(strings.Join(m.Ranges, ","))
 	switch {

@@ -45,6 +45,8 @@ func handleAuditList(r *request, m *wire.AuditList) (wire.Message, error) {
 	})
 }
 
+// readEvents returns a page of the audit events or access records in rows, starting after the request's number and at
+// its time.
 func readEvents(rows storage.Reader, log storage.AuditHead, m *wire.AuditList) (_ wire.Message, err error) {
 	after := min(max(m.After, log.Dropped), log.Last)
 	if m.SinceMillis > 0 {

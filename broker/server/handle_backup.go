@@ -42,6 +42,8 @@ const (
 	minBackupRateBytes      = 10_000
 )
 
+// handleBackupStatus returns the status of the cluster's backups. If the client asks for it, the node first catches up
+// with the control group.
 func handleBackupStatus(r *request, m *wire.BackupStatus) (wire.Message, error) {
 	if err := r.mayOnPattern(wire.ActionStat, ">"); err != nil {
 		return nil, err
@@ -56,6 +58,7 @@ func handleBackupStatus(r *request, m *wire.BackupStatus) (wire.Message, error) 
 	})
 }
 
+// handleBackupInit sets the destination and the recipients of backups. Without recipients, it keeps the current ones.
 func handleBackupInit(r *request, m *wire.BackupInit) (wire.Message, error) {
 	return runBackupChange(r, func(ctx context.Context, b Backups) (notes []string, err error) {
 		if len(m.Recipients) == 0 {
@@ -71,6 +74,7 @@ func handleBackupInit(r *request, m *wire.BackupInit) (wire.Message, error) {
 	})
 }
 
+// handleBackupSchedule sets the interval and the transfer rate of automatic backups.
 func handleBackupSchedule(r *request, m *wire.BackupSchedule) (wire.Message, error) {
 	return runBackupChange(r, func(ctx context.Context, b Backups) ([]string, error) {
 		act := r.newAuditEvent(audit.BackupSchedule, "", "every=%v rate=%d", millis(uint64(m.EveryMillis)), m.RateBytes)
@@ -87,6 +91,7 @@ func handleBackupSchedule(r *request, m *wire.BackupSchedule) (wire.Message, err
 	})
 }
 
+// handleBackupCreate asks for a backup, or records the damage that a verification has found.
 func handleBackupCreate(r *request, m *wire.BackupCreate) (wire.Message, error) {
 	if found, ok := m.Damage(); ok {
 		return recordDamage(r, storage.BackupDamage(found))
@@ -152,6 +157,7 @@ func handleBackupVerified(r *request, m *wire.BackupVerified) (wire.Message, err
 	})
 }
 
+// handleBackupOpen opens a restored cluster to clients.
 func handleBackupOpen(r *request, _ *wire.BackupOpen) (wire.Message, error) {
 	return runBackupChange(r, func(ctx context.Context, b Backups) (_ []string, err error) {
 		if err = b.Open(ctx, r.principal); err == nil {
@@ -164,8 +170,9 @@ func handleBackupOpen(r *request, _ *wire.BackupOpen) (wire.Message, error) {
 // backupAction is the work of a backup request. Its notes are added to the reply.
 type backupAction func(context.Context, Backups) (notes []string, err error)
 
-// runBackupChange is withBackupStatus for operators only. No grant allows it, because a client that sets the
-// destination and the recipients can make the nodes write anywhere and obtains all of their data.
+// runBackupChange runs do and responds with the backup status, if the caller is an operator and this node leads the
+// control group. No grant allows it, because a client that sets the destination and the recipients can make the nodes
+// write anywhere and obtains all of their data.
 func runBackupChange(r *request, do backupAction) (wire.Message, error) {
 	if err := r.server.control.MustLead(); err != nil {
 		return nil, err
@@ -210,6 +217,7 @@ func withBackupStatus(r *request, do backupAction) (wire.Message, error) {
 	})
 }
 
+// fingerprints returns the fingerprint of each backup recipient.
 func fingerprints(recipients []string) (all []string) {
 	for _, recipient := range recipients {
 		all = append(all, backup.FingerprintOf(recipient).String())
@@ -217,6 +225,7 @@ func fingerprints(recipients []string) (all []string) {
 	return all
 }
 
+// checkRate rejects a backup rate in bytes per second that is too low. It accepts 0.
 func checkRate(bytes int64) error {
 	if bytes != 0 && bytes < minBackupRateBytes {
 		return refusal(wire.CodeBadRequest, "the rate must be at least 10 kB per second")
@@ -224,6 +233,7 @@ func checkRate(bytes int64) error {
 	return nil
 }
 
+// backupStatus builds the reply with the backup status and the notes, as far as the caller may see them.
 func backupStatus(ctx context.Context, r *request, notes []string) *wire.BackupStatusReply {
 	s := r.server.o.Backups.Status()
 	reply := &wire.BackupStatusReply{
@@ -254,6 +264,7 @@ func backupStatus(ctx context.Context, r *request, notes []string) *wire.BackupS
 	return reply
 }
 
+// addBackupOptions adds the optional parts of the backup status to a reply, such as the nodes, damage and open tasks.
 func addBackupOptions(r *request, reply *wire.BackupStatusReply, s *node.BackupStatus) {
 	var nodes []wire.BackupNode
 	for _, n := range s.Nodes {

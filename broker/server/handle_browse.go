@@ -62,7 +62,8 @@ func handleBrowse(r *request, m *wire.Browse) (wire.Message, error) {
 	return nil, nil
 }
 
-// serve responds to the request, or returns its error.
+// serve waits for a message if the request asks for that, reads one page and responds with it. If it returns an error,
+// it has not responded.
 func (b *browse) serve() error {
 	end, err := b.confirmNextSeq()
 	if err == nil && b.WaitMillis > 0 && b.from == end {
@@ -104,8 +105,8 @@ func (b *browse) serve() error {
 	return nil
 }
 
-// authorizeReply returns an error unless a reply may be sent. While it was read, the permission may have been removed,
-// the mailbox deleted, or its access records turned on.
+// authorizeReply returns an error unless a reply may be sent, and commits an access record if the mailbox is audited.
+// While the reply was read, the permission may have been removed, the mailbox deleted, or its access records turned on.
 func (b *browse) authorizeReply(reply wire.Message) error {
 	mb, err := b.authorizeMailbox(b.mail, b.row.ID, b.needs)
 	page, ok := reply.(*wire.BrowseReply)
@@ -149,6 +150,7 @@ func (b *browse) confirmNextSeq() (uint64, error) {
 	return end, err
 }
 
+// withFutureHint adds advice to the error for a start position or time that lies in the future.
 func withFutureHint(err error) error {
 	return &hinted{err, "Start earlier. A position is valid only for the mailbox that it was read from, and not for " +
 		"a new or imported mailbox with the same name"}
@@ -167,7 +169,8 @@ func (b *browse) readNextSeq() (uint64, error) {
 	return end, notFoundAsGone(err)
 }
 
-// notFoundAsGone translates the error of reading the rows of a mailbox that was just deleted.
+// notFoundAsGone converts the error for missing rows into errNoMailbox, because the mailbox was just deleted. It
+// returns other errors unchanged.
 func notFoundAsGone(err error) error {
 	if errors.Is(err, storage.ErrNotFound) && !errors.Is(err, storage.ErrDamaged) {
 		return errNoMailbox
@@ -213,7 +216,7 @@ func (b *browse) isBeforeRestore() bool {
 	return b.From != 0 && b.From <= base && (b.CompleteFrom != 0 || b.Continues)
 }
 
-// readSnapshotPage reads one page from a snapshot.
+// readSnapshotPage waits for one of the principal's slots for listings of messages, and reads one page from a snapshot.
 func (b *browse) readSnapshotPage() (wire.Message, error) {
 	if !b.account.messageLists.acquire(b.ctx.Done(), time.Time{}) {
 		return nil, errStopping
@@ -228,6 +231,8 @@ func (b *browse) readSnapshotPage() (wire.Message, error) {
 	return reply, notFoundAsGone(err)
 }
 
+// openSnapshot returns a snapshot of the group's messages. Only a first request makes the group write its pending
+// changes before.
 func (b *browse) openSnapshot() (storage.Reader, io.Closer, error) {
 	if !b.Continues {
 		return b.mail.Messages()
@@ -236,6 +241,8 @@ func (b *browse) openSnapshot() (storage.Reader, io.Closer, error) {
 	return rows, closer, nil
 }
 
+// buildPage reads the request's page from rows. The page ends before the first message that a replay has lost. If that
+// leaves it empty, the result is a position_gone failure.
 func (b *browse) buildPage(rows storage.Reader) (wire.Message, error) {
 	g, numbers := b.mail, b.server.numbers
 	log, err := newLogView(rows, b.row, confirmedNow(g), g.Level(), b.IsStrict())
@@ -348,6 +355,7 @@ func readUnleasedPiece(r *request, m *wire.PieceGet) (wire.Message, error) {
 	return reply, r.recordReading(g, mb, machine.ReadPeek, m.Seq)
 }
 
+// findPiece returns the row of the requested piece of a large message, without regard to leases.
 func findPiece(g *mailGroup, mb *storage.Mailbox, m *wire.PieceGet) (storage.Parked, error) {
 	rows, closer := g.WrittenMessages()
 	defer closer.Close()

@@ -16,6 +16,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
+// handlePing replies with the time of the node or of the slot's group, and with a longer ping interval if the node has
+// many connections.
 func handlePing(r *request, m *wire.Ping) (wire.Message, error) {
 	pong := &wire.Pong{TimeMillis: r.server.node.NowMillis()}
 	if slot, ok := m.Slot(); ok {
@@ -43,11 +45,14 @@ func pingIntervalMillis(connections, cpus int) uint32 {
 
 const usualPingMillis = 2000
 
+// meanPingMillis returns the average time between the pings of an idle client. It grows with the connections per CPU,
+// within fixed bounds.
 func meanPingMillis(connections, cpus int) int {
 	const pingsPerCPU, mostMillis = 500, 20_000
 	return min(max(1000*connections/(pingsPerCPU*cpus), usualPingMillis), mostMillis)
 }
 
+// handleSlotMap returns the slots of each mail group, the addresses of the nodes and the known leaders.
 func handleSlotMap(r *request, _ *wire.SlotMap) (wire.Message, error) {
 	s := r.server
 	// Slots are assigned to groups when a cluster is made, so only the nodes can change.
@@ -149,6 +154,7 @@ func (s *Server) Status() *wire.ClusterStatusReply {
 	return reply
 }
 
+// handleNodeShow describes this node. Only operators and viewers also get its security checks.
 func handleNodeShow(r *request, _ *wire.NodeShow) (wire.Message, error) {
 	if err := r.mayOnPattern(wire.ActionStat, ">"); err != nil {
 		return nil, err
@@ -287,7 +293,8 @@ type Program interface {
 // restartTimeout limits a restart request, so that the client learns the reason for a delay before its own timeout.
 const restartTimeout = 25 * time.Second
 
-// handleNodeRestart is for operators only. The client cannot choose the program or its arguments.
+// handleNodeRestart checks, rehearses or performs a restart of this node. It admits only operators. The client cannot
+// choose the program or its arguments.
 func handleNodeRestart(r *request, m *wire.NodeRestart) (wire.Message, error) {
 	if !r.isOperator() {
 		return nil, notOperator("only operators can restart nodes")
@@ -329,6 +336,8 @@ func restartUpTo(r *request, step wire.RestartStep) (installed string, err error
 	})
 }
 
+// rehearseRestart checks that the installed program would start and supports the feature levels of all groups, and
+// returns its version. It restarts nothing.
 func (s *Server) rehearseRestart(ctx context.Context) (version string, err error) {
 	if s.o.Program == nil {
 		// Clients look for the words "cannot restart itself".
@@ -360,6 +369,7 @@ type Keys interface {
 	RotateRoot() error
 }
 
+// handleKeyStatus describes this node's keys for encryption at rest.
 func handleKeyStatus(r *request, _ *wire.KeyStatus) (wire.Message, error) {
 	if err := r.mayInspect(">"); err != nil {
 		return nil, err
@@ -394,6 +404,7 @@ func handleKeyRotate(r *request, m *wire.KeyRotate) (wire.Message, error) {
 	})
 }
 
+// keyStatus describes this node's keys for encryption at rest.
 func (s *Server) keyStatus() *wire.KeyStatusReply {
 	k := s.o.Keys.Status()
 	return &wire.KeyStatusReply{

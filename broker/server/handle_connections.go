@@ -15,7 +15,8 @@ import (
 // anew for each.
 const connectionPageBytes = 768 << 10
 
-// maySeeAllConnections is [caller.mayInspect], except that operators keep the permission without a quorum.
+// maySeeAllConnections returns an error unless the caller may list the connections of all principals. It is like
+// [caller.mayInspect], except that operators keep the permission without a quorum.
 func (c *caller) maySeeAllConnections() error {
 	if c.isOperator() {
 		return c.mayOnPattern(wire.ActionStat, ">")
@@ -74,6 +75,7 @@ type connectionList struct {
 // leaseHolder is what a lease knows of its receiver. Leases outlast connections, so they name none.
 type leaseHolder struct{ principal, receiver [16]byte }
 
+// readPage returns the page of connections whose ids follow after, with their subscriptions and leases.
 func (list *connectionList) readPage(after uint64) (*wire.ConnectionListReply, error) {
 	s := list.caller.server
 	all := s.clients.listActive(list.principal)

@@ -158,7 +158,8 @@ func createMailboxes(r *request, g *mailGroup, items []wire.MailboxNew, results 
 // A finder is [storage.Reader.MailboxByName] for the names that it was made for.
 type finder func(name string) (storage.Mailbox, error)
 
-// newNameFinder returns a finder that performs no further reads if all names are unused.
+// newNameFinder returns a function that looks up these mailbox names. It performs no further reads if all of them are
+// unused.
 func (g *mailGroup) newNameFinder(names []string) finder {
 	if unused, err := g.Rows().Unused(names, nil); err != nil || !unused {
 		return g.Rows().MailboxByName
@@ -251,7 +252,8 @@ type ensureJob struct {
 	reply   wire.MailboxEnsureReply
 }
 
-// ensureRange is a [batchPiece].
+// ensureRange checks the items in [from, to), and proposes to create those that have a key record. It calls then as a
+// [batchPiece] does.
 func (e *ensureJob) ensureRange(from, to int, then func(error)) error {
 	var asked []string
 	for _, item := range e.Items[from:to] {

@@ -86,7 +86,8 @@ func (g *mailGroup) deleteErased(ctx context.Context) {
 	}
 }
 
-// deleteErasedMailbox reports whether the mailbox is gone.
+// deleteErasedMailbox deletes an erased mailbox and its secret, unless that is done already, and waits for the result.
+// It reports whether the mailbox is gone.
 func (g *mailGroup) deleteErasedMailbox(ctx context.Context, e node.Erasure) bool {
 	if deleted, err := g.server.o.Erasures.Deleted(e); deleted || err != nil {
 		return deleted

@@ -51,8 +51,9 @@ func handlePeek(r *request, m *wire.Peek) (wire.Message, error) {
 	return reply, r.recordReading(g, mb, machine.ReadExport, seqs...)
 }
 
-// buildPeekReply reads as many messages as fit into a frame, including the frame of an import. It fails rather than
-// skip a message. An unreadable message was most likely just acknowledged, and is gone when the client retries.
+// buildPeekReply reads the bodies and session headers of as many messages as fit into a frame, including the frame of
+// an import. It fails rather than skip a message. An unreadable message was most likely just acknowledged, and is gone
+// when the client retries.
 func (g *mailGroup) buildPeekReply(mb *storage.Mailbox, found []storage.Peeked) (*wire.PeekReply, error) {
 	page := new(peekPage)
 	for i := range found {
@@ -351,6 +352,7 @@ type importDone struct {
 	unanswered []bool // marks the messages that lose their request for a receipt
 }
 
+// reply builds the reply from the outcome of the import command, and records the mailbox's new deadline.
 func (d *importDone) reply(o *machine.Outcome) wire.Message {
 	reply := &wire.ImportReply{Through: d.through}
 	if d.group.Level() >= machine.LevelWholeImport {

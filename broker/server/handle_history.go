@@ -16,7 +16,8 @@ type History interface {
 // Deliveries returns how many messages the server has delivered.
 func (s *Server) Deliveries() uint64 { return s.activity().Delivered }
 
-// handleHistoryGet needs no leader, because any node may have led a group during the day.
+// handleHistoryGet returns the history that this node has recorded of the cluster or of one mailbox. It needs no
+// leader, because any node may have led a group during the day.
 func handleHistoryGet(r *request, m *wire.HistoryGet) (wire.Message, error) {
 	if m.FromMillis < 0 || m.UntilMillis < m.FromMillis ||
 		m.UntilMillis-m.FromMillis > wire.HistoryPoints*int64(m.StepMillis) {

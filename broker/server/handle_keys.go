@@ -142,7 +142,8 @@ func handleKeyringPut(r *request, m *wire.KeyringPut) (wire.Message, error) {
 	return r.proposeChange(change{group: g, mailbox: mb, needs: wire.ActionKeys, command: command.Append})
 }
 
-// authorizeOwner returns a mailbox that the caller owns.
+// authorizeOwner returns a mailbox and its group if this node leads the group, and the caller owns the mailbox and has
+// the keys permission on it.
 func authorizeOwner(r *request, ref *wire.MailboxRef) (*mailGroup, *storage.Mailbox, error) {
 	g, mb, err := r.mailboxByID(*ref, wire.ActionKeys)
 	if err == nil && mb.Owner != r.principal {
@@ -151,6 +152,7 @@ func authorizeOwner(r *request, ref *wire.MailboxRef) (*mailGroup, *storage.Mail
 	return g, mb, err
 }
 
+// handleSessionPut stores session headers in a mailbox, and replies with a code for each.
 func handleSessionPut(r *request, m *wire.SessionPut) (wire.Message, error) {
 	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionSend)
 	if err == nil {
@@ -186,6 +188,7 @@ func handleSessionPut(r *request, m *wire.SessionPut) (wire.Message, error) {
 	})
 }
 
+// handleSessionGet returns the requested session headers of a mailbox to a receiver.
 func handleSessionGet(r *request, m *wire.SessionGet) (wire.Message, error) {
 	g, mb, err := r.mailboxByID(m.Mailbox, wire.ActionReceive)
 	if err != nil {
@@ -252,6 +255,7 @@ func handleKeyLookup(r *request, m *wire.KeyLookup) (wire.Message, error) {
 	return r.listGroups(m.Group, m)
 }
 
+// lookUpKeys returns a page of the key records that match a lookup, from the groups in part.
 func lookUpKeys(c *caller, m *wire.KeyLookup, part scope) (wire.Message, error) {
 	in := storage.SignedBy(m.IdentityKey)
 	if m.By == wire.LookupPrincipal {
@@ -319,7 +323,8 @@ func (g *mailGroup) withOrigin(o wire.Origin, header []byte) []byte {
 	return append(codec.AppendBytes(b, o.Lineage), header...)
 }
 
-// cutOrigin is the reverse of withOrigin.
+// cutOrigin splits a stored session header into its origin, which may be empty, and the header itself. It is the
+// reverse of withOrigin.
 func cutOrigin(stored []byte) (o wire.Origin, header []byte) {
 	if len(stored) == 0 || stored[0] != originMark {
 		return o, stored

@@ -18,6 +18,7 @@ import (
 // defaultPolicy is the policy of every mailbox: no other can be set.
 const defaultPolicy = wire.PolicySealedOnly
 
+// handleMailboxShow describes a mailbox, including the receipts that have long waited for it in outboxes.
 func handleMailboxShow(r *request, m *wire.MailboxShow) (wire.Message, error) {
 	g, mb, err := r.mailboxByName(m.Name, wire.ActionStat)
 	if err != nil {
@@ -60,6 +61,7 @@ func (g *mailGroup) describeMailbox(mb *storage.Mailbox) (wire.MailboxInfo, erro
 	return info, err
 }
 
+// mailboxInfo builds the description of a mailbox for clients from a snapshot: its counts, settings and key epochs.
 func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, numbers numbering,
 ) (wire.MailboxInfo, error) {
 	state, err := snapshot.MailboxState(mb.Number)
@@ -113,6 +115,8 @@ func handleMailboxList(r *request, m *wire.MailboxList) (wire.Message, error) {
 	return r.listGroups(m.Group, m)
 }
 
+// listMailboxes returns a page of the mailboxes in part that the caller may see, or of the subscribers of a topic if
+// the request has one.
 func listMailboxes(c *caller, m *wire.MailboxList, part scope) (wire.Message, error) {
 	if m.Topic() != "" {
 		return listSubscribers(c, m, part)
@@ -153,6 +157,7 @@ func infoSize(info *wire.MailboxInfo) int {
 
 var errOtherID = refusal(wire.CodeMailboxGone, "the mailbox with this name has a different id")
 
+// handleMailboxDelete deletes a mailbox and its secret, and ends its receivers.
 func handleMailboxDelete(r *request, m *wire.MailboxDelete) (wire.Message, error) {
 	g, mb, err := r.mailboxByName(m.Name, wire.ActionManage)
 	if err == nil && mb.ID != m.ID {
@@ -218,6 +223,7 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 	})
 }
 
+// storedSettings converts the settings of a request into their stored form.
 func storedSettings(values []wire.SettingValue) (all []storage.Setting) {
 	for _, v := range values {
 		all = append(all, storage.Setting{Number: uint8(v.Setting), Value: v.Value})
@@ -287,6 +293,7 @@ func checkConsent(settings []wire.SettingValue, consent []byte) error {
 	return nil
 }
 
+// extendsKeys reports whether a setting makes a mailbox's keys last longer than the default.
 func extendsKeys(v wire.SettingValue) bool {
 	return v.Setting == wire.SettingKeysLast && v.Value != wire.KeysLastDefault
 }
@@ -306,6 +313,7 @@ const maxSignedTTLBytes = 255
 var errSignedLife = refusal(wire.CodeBadRequest,
 	"the owner's signature is required for a TTL above 14d, and is not allowed otherwise")
 
+// needsSignature reports whether a setting is a TTL above the default, which the owner must sign.
 func needsSignature(v wire.SettingValue) bool {
 	return v.Setting == wire.SettingLife && v.Value > uint64(timeToLive.Milliseconds())
 }
@@ -326,6 +334,7 @@ func checkSetting(v wire.SettingValue) error {
 	return refusal(wire.CodeBadRequest, "%s must be from %d to %d", s.Label(), least, most)
 }
 
+// handleMailboxExplain returns the condition of a mailbox: its counts, its troubles and its last receiver.
 func handleMailboxExplain(r *request, m *wire.MailboxExplain) (wire.Message, error) {
 	if m.ForSender() {
 		return explainToSender(r, m.Name)
@@ -341,7 +350,7 @@ func handleMailboxExplain(r *request, m *wire.MailboxExplain) (wire.Message, err
 	return &condition, err
 }
 
-// explainToSender reveals only what a sender can also learn by sending.
+// explainToSender returns only those troubles of a mailbox that a sender can also learn by sending.
 func explainToSender(r *request, name string) (wire.Message, error) {
 	g, mb, err := r.mailboxByName(name, wire.ActionSend, wire.ActionStat)
 	if err != nil {
@@ -354,6 +363,8 @@ func explainToSender(r *request, name string) (wire.Message, error) {
 	return &wire.MailboxCondition{Name: mb.Name, Troubles: all.Troubles & wire.SendTroubles}, err
 }
 
+// explainMailbox returns the condition of a mailbox from a new snapshot, with its last ack and the messages that hold
+// up their ordering keys.
 func (g *mailGroup) explainMailbox(mb *storage.Mailbox) (wire.MailboxCondition, error) {
 	rows, closer, err := g.Messages()
 	if err != nil {
@@ -375,7 +386,8 @@ func (g *mailGroup) explainMailbox(mb *storage.Mailbox) (wire.MailboxCondition, 
 // surveyPart is the number of mailboxes that one survey request scans.
 const surveyPart = 8 << 10
 
-// handleMailboxSurvey requires stat on all mailboxes, so that no other caller can make a node scan all of them.
+// handleMailboxSurvey scans a part of one group's mailboxes for their conditions. It requires stat on all mailboxes, so
+// that no other caller can make a node scan all of them.
 func handleMailboxSurvey(r *request, m *wire.MailboxSurvey) (wire.Message, error) {
 	if err := r.mayOnPattern(wire.ActionStat, ">"); err != nil {
 		return nil, err
@@ -393,6 +405,8 @@ func handleMailboxSurvey(r *request, m *wire.MailboxSurvey) (wire.Message, error
 	})
 }
 
+// surveyMailboxes scans up to surveyPart mailboxes. It returns the first ones that match the request, in the requested
+// order, and where the scan continues.
 func (g *mailGroup) surveyMailboxes(m *wire.MailboxSurvey) (*wire.MailboxSurveyReply, error) {
 	rows, closer, err := g.Messages()
 	if err != nil {

@@ -130,7 +130,8 @@ func requeue(r *request, c change, ranges []machine.SeqRange) (wire.Message, err
 // its dead-keep period. Both are 0 for a sequence number without a dead letter.
 type deadExpiry struct{ sealed, kept uint32 }
 
-// readDeadExpiries returns the times for each number in ranges.
+// readDeadExpiries returns the sealed expiry time and the end of the dead-keep period for each sequence number in
+// ranges.
 func (g *mailGroup) readDeadExpiries(mb *storage.Mailbox, ranges []machine.SeqRange) (all []deadExpiry, err error) {
 	rows, closer, err := g.Messages()
 	if err != nil {
@@ -327,6 +328,8 @@ func handlePieceGet(r *request, m *wire.PieceGet) (wire.Message, error) {
 	return reply, err
 }
 
+// readPiece reads the requested piece of a large message, if the caller may receive from the mailbox and holds the
+// message's lease.
 func readPiece(r *request, g *mailGroup, m *wire.PieceGet) (*wire.PeekReply, error) {
 	mb, err := r.authorizeMailbox(g, m.Mailbox.ID, wire.ActionReceive)
 	if err != nil {
@@ -347,6 +350,7 @@ func readPiece(r *request, g *mailGroup, m *wire.PieceGet) (*wire.PeekReply, err
 	return readPieceIn(r, g, rows, mb, m)
 }
 
+// readPieceIn is readPiece on the given rows, without the check of the permission.
 func readPieceIn(r *request, g *mailGroup, rows storage.Reader, mb *storage.Mailbox, m *wire.PieceGet,
 ) (*wire.PeekReply, error) {
 	a, err := rows.Parked(mb.Number, r.server.numbers.toStored(m.Seq))

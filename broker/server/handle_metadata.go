@@ -51,6 +51,7 @@ type metadataSearch struct {
 	reply  wire.MetadataReply
 }
 
+// itemOfKind returns the reply's item for a kind of record, and adds the item if it is missing.
 func (s *metadataSearch) itemOfKind(kind string) *wire.MetadataItem {
 	i := slices.IndexFunc(s.reply.Items, func(it wire.MetadataItem) bool { return it.Kind == kind })
 	if i < 0 {
@@ -72,12 +73,15 @@ func (s *metadataSearch) addRecord(kind string, millis int64, format string, arg
 	it.Details = append(it.Details[max(len(it.Details)+1-most, 0):], printable(fmt.Sprintf(format, args...)))
 }
 
+// addCount adds n records of a kind to the reply, without details.
 func (s *metadataSearch) addCount(kind string, n uint64) {
 	if n > 0 {
 		s.itemOfKind(kind).Count += n
 	}
 }
 
+// searchMailGroup adds the principal's mailboxes in a group to the reply. Unless the request is brief, it also adds its
+// sessions, message ids, leases and access records.
 func (s *metadataSearch) searchMailGroup(g *mailGroup) error {
 	rows, closer, err := g.Messages()
 	if err != nil {
@@ -96,6 +100,7 @@ func (s *metadataSearch) searchMailGroup(g *mailGroup) error {
 	return cmp.Or(err, unread, s.addAuditEvents(metadata.AccessRecords, rows, head))
 }
 
+// addMailboxes adds the mailboxes that the principal owns to the reply.
 func (s *metadataSearch) addMailboxes(rows storage.Reader) (err error) {
 	owned, err := rows.Names(storage.OwnedBy(s.Principal))
 	if err != nil {
@@ -125,6 +130,8 @@ func (s *metadataSearch) addAuditEvents(kind string, rows storage.Reader, head s
 	})
 }
 
+// searchControlGroup adds the principal's permissions, certificates, statements and accounts to the reply. Unless the
+// request is brief, it also adds its ledger entries and audit events.
 func (s *metadataSearch) searchControlGroup() error {
 	control := s.server.control
 	s.addPermissions(control.Grants())
@@ -147,6 +154,8 @@ func (s *metadataSearch) searchControlGroup() error {
 	return cmp.Or(err, s.addLedgerEntries(control.Rows()), s.addAuditEvents(metadata.AuditEvents, control.Rows(), head))
 }
 
+// addPermissions adds the grants, blocks, revoked keys, address rules and quota that concern the principal, or that it
+// has made, to the reply.
 func (s *metadataSearch) addPermissions(grants *machine.Grants) {
 	for g := range grants.List("", [8]byte{}) {
 		if g.Subject == s.Principal {
@@ -178,6 +187,7 @@ func (s *metadataSearch) addPermissions(grants *machine.Grants) {
 	}
 }
 
+// addStatements adds the signed statements that are stored under a subject to the reply, as records of a kind.
 func (s *metadataSearch) addStatements(kind, shelf string) error {
 	all, err := s.server.readStatementsAbout(shelf)
 	for _, signed := range all {
@@ -191,12 +201,15 @@ func (s *metadataSearch) addStatements(kind, shelf string) error {
 	return err
 }
 
+// addWithdrawals adds the number of withdrawals about the principal to the reply.
 func (s *metadataSearch) addWithdrawals(rows storage.Reader) error {
 	all, err := rows.Withdrawals(s.Principal, "")
 	s.addCount(metadata.Withdrawals, uint64(len(all)))
 	return err
 }
 
+// addAccounts adds the principal's own account or issuer record to the reply, and the accounts that it has created or
+// invited.
 func (s *metadataSearch) addAccounts(rows storage.Reader) error {
 	issuers, err := rows.Issuers()
 	for _, i := range issuers {
@@ -229,6 +242,7 @@ var ledgerTexts = map[storage.LedgerKind]string{
 	storage.LedgerRevocation: "revocation of a key",
 }
 
+// addLedgerEntries adds the ledger entries that the principal has caused, or that are about it, to the reply.
 func (s *metadataSearch) addLedgerEntries(rows storage.Reader) error {
 	return rows.Ledger(1, func(e *storage.LedgerEntry) error {
 		subject := e.Subject
@@ -256,7 +270,8 @@ func (s *Server) certificatesOf(principal string) map[[16]byte]knownCertificate 
 	return all
 }
 
-// handleMetadataErase admits only operators. A certificate that is forgotten gets no warning and no renewal.
+// handleMetadataErase makes the control group forget a principal, and keeps its statements as past statements. It
+// admits only operators. A certificate that is forgotten gets no warning and no renewal.
 func handleMetadataErase(r *request, m *wire.MetadataErase) (wire.Message, error) {
 	if err := mayAdministerLeader(r, machine.LevelForget); err != nil {
 		return nil, err

@@ -36,6 +36,7 @@ var stateNames = map[storage.NodeState]string{
 	storage.NodeRemoved: "removed",
 }
 
+// handleNodeList lists the nodes and groups of the cluster's layout, with the progress of moves.
 func handleNodeList(r *request, _ *wire.NodeList) (wire.Message, error) {
 	if err := r.mayOnPattern(wire.ActionStat, ">"); err != nil {
 		return nil, err
@@ -49,6 +50,7 @@ func handleNodeList(r *request, _ *wire.NodeList) (wire.Message, error) {
 	})
 }
 
+// listNodes converts an overview of the layout into the reply for a client.
 func listNodes(o node.Overview) *wire.NodeListReply {
 	transfer := func(t node.Transfer) wire.Transfer {
 		return wire.Transfer{DoneBytes: t.Done, TotalBytes: t.Total, LeftMillis: uint64(t.Left.Milliseconds())}
@@ -79,6 +81,7 @@ func listNodes(o node.Overview) *wire.NodeListReply {
 	return reply
 }
 
+// handleNodeChange adds or removes a node, forces it out, records it as destroyed, or cancels its pending change.
 func handleNodeChange(r *request, m *wire.NodeChange) (wire.Message, error) {
 	if err := mayChangeNodes(r); err != nil {
 		return nil, err
@@ -121,6 +124,7 @@ func handleNodeChange(r *request, m *wire.NodeChange) (wire.Message, error) {
 	})
 }
 
+// checkZone rejects a zone name that is neither empty nor valid.
 func checkZone(zone string) error {
 	if zone != "" && wire.CheckPrincipal(zone) != nil {
 		return refusal(wire.CodeBadRequest, "a zone must be an ASCII name without spaces, such as eu-west-1a")
@@ -133,6 +137,8 @@ func isHostPort(address string) bool {
 	return err == nil && host != "" && port != "" && wire.CheckPrincipal(address) == nil
 }
 
+// handleClusterSet changes the settings of the layout that the request has, such as the number of copies and the move
+// rate.
 func handleClusterSet(r *request, m *wire.ClusterSet) (wire.Message, error) {
 	if err := mayChangeNodes(r); err != nil {
 		return nil, err
@@ -186,7 +192,8 @@ func handleClusterSet(r *request, m *wire.ClusterSet) (wire.Message, error) {
 	})
 }
 
-// mayChangeNodes admits only operators, because a new node gets all metadata and a removal destroys a copy.
+// mayChangeNodes returns an error unless the caller is an operator and this node leads the control group. Only
+// operators are admitted, because a new node gets all metadata and a removal destroys a copy.
 func mayChangeNodes(r *request) error {
 	if !r.isOperator() {
 		return notOperator("only operators can change the nodes of a cluster")

@@ -64,9 +64,11 @@ func (p *prolongJob) run() error {
 	}
 }
 
+// mustStop reports whether the request has used up its time or the client has disconnected.
 func (p *prolongJob) mustStop() bool { return !time.Now().Before(p.stopAt) || p.ctx.Err() != nil }
 
-// prolongNextBatch examines the messages of one command. After a failure, the position and the counts are unchanged.
+// prolongNextBatch examines the next batch of waiting messages. Unless the request only counts, it prolongs those that
+// expire early. After a failure, the position and the counts are unchanged.
 func (p *prolongJob) prolongNextBatch() error {
 	found, next, err := p.listWaiting()
 	if err != nil {

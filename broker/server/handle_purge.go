@@ -69,7 +69,8 @@ type purge struct {
 	queued, parked uint64
 }
 
-// countSelected reads the selection of states, and counts their messages.
+// countSelected records which message states the request selects, and puts the number of messages in each into the
+// reply.
 func (p *purge) countSelected(states uint32) error {
 	rows, closer, err := p.mail.Messages()
 	if err != nil {
@@ -105,7 +106,7 @@ func (p *purge) countSelected(states uint32) error {
 	return nil
 }
 
-// loadCursor reads where the purge ends and how far it has come.
+// loadCursor validates the request's upper bound and cursor, and sets the positions at which the purge continues.
 func (p *purge) loadCursor(m *wire.MailboxPurge) error {
 	switch p.before = p.server.numbers.toStored(m.Before); {
 	case p.before == 0:
@@ -156,7 +157,7 @@ func (p *purge) forgetDedupIDs() error {
 	return err
 }
 
-// deleteNextBatch does the next part of the work, and reports whether there may be more.
+// deleteNextBatch deletes the next batch of queued, parked or retained messages, and reports whether there may be more.
 func (p *purge) deleteNextBatch() (more bool, err error) {
 	c := machine.Purge{Principal: p.principal, Mailbox: p.mailbox.ID, States: p.states}
 	switch {

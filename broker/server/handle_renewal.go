@@ -32,6 +32,7 @@ func handleRenewalSlotMap(r *request, m *wire.SlotMap) (wire.Message, error) {
 	return handleSlotMap(r, m)
 }
 
+// handleCertificatePut stores a renewed certificate, or retires a stored one.
 func handleCertificatePut(r *request, m *wire.CertificatePut) (wire.Message, error) {
 	if err := cmp.Or(r.server.control.MustLead(), mayRenewCertificates(r)); err != nil {
 		return nil, err

@@ -40,6 +40,8 @@ type keptKeyring struct {
 // CurrentKeyring returns the owner's sealed keyring from the content of a keyring row.
 func CurrentKeyring(stored []byte) []byte { return parseKeyrings(stored).current }
 
+// parseKeyrings splits the content of a keyring row into the current keyring and the kept ones. Content without the
+// mark, or that is malformed, counts as one current keyring.
 func parseKeyrings(stored []byte) keyrings {
 	if len(stored) == 0 || stored[0] != keyringsMark {
 		return keyrings{current: stored}
@@ -55,8 +57,8 @@ func parseKeyrings(stored []byte) keyrings {
 	return k
 }
 
-// marshal leaves out a kept keyring for which the row has no room. Otherwise a thief could prevent the replacement of
-// an identity by filling the row.
+// marshal encodes the keyrings as the content of their row. It leaves out a kept keyring for which the row has no room.
+// Otherwise a thief could prevent the replacement of an identity by filling the row.
 func (k keyrings) marshal() []byte {
 	stored := k.current
 	b := codec.AppendBytes([]byte{keyringsMark}, k.current)
@@ -131,6 +133,7 @@ func (g *mailGroup) findEndEpoch(mb *storage.Mailbox) (uint32, error) {
 	return end, err
 }
 
+// selectNeededKeyrings returns those kept keyrings that a message of the mailbox may still need.
 func (g *mailGroup) selectNeededKeyrings(mb *storage.Mailbox, kept []keptKeyring) ([]keptKeyring, error) {
 	if len(kept) == 0 {
 		return nil, nil

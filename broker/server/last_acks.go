@@ -39,7 +39,7 @@ func (a *lastAcks) reset(sinceMillis int64) {
 	a.older = ackGeneration{sinceMillis: sinceMillis}
 }
 
-// recordAck takes in the outcome of a connection's ack command.
+// recordAck records the time and the connection of an ack command, if it has acknowledged any message.
 func (a *lastAcks) recordAck(o *machine.Outcome, by *profile) {
 	if !slices.ContainsFunc(o.Codes, func(run machine.CodeRun) bool { return run.Code == machine.CodeOK }) {
 		return
@@ -53,7 +53,7 @@ func (a *lastAcks) recordAck(o *machine.Outcome, by *profile) {
 	a.newer.byMailbox.Put(o.Mailbox, lastAck{o.TimeMillis, by})
 }
 
-// prefetch asks for the memory that the acks of some mailboxes will need.
+// prefetch loads the entries of some mailboxes into the CPU cache.
 func (a *lastAcks) prefetch(mailboxes [][16]byte) {
 	if len(mailboxes) == 0 {
 		return
@@ -72,6 +72,7 @@ func (a *lastAcks) forget(mailbox [16]byte) {
 	a.older.byMailbox.Delete(mailbox)
 }
 
+// getLocked returns the last ack of a mailbox, or the zero value. The caller holds the lock.
 func (a *lastAcks) getLocked(mailbox [16]byte) lastAck {
 	return cmp.Or(a.newer.byMailbox.Get(mailbox), a.older.byMailbox.Get(mailbox))
 }
@@ -83,6 +84,8 @@ func (a *lastAcks) findReceiver(mailbox [16]byte) *profile {
 	return a.getLocked(mailbox).by
 }
 
+// find returns the time of a mailbox's last ack. If none is remembered, it returns the time since which there has been
+// none.
 func (a *lastAcks) find(mb *storage.Mailbox, nowMillis int64) wire.LastAck {
 	a.mu.Lock()
 	defer a.mu.Unlock()

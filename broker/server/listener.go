@@ -45,6 +45,7 @@ func newListener(s *Server, inner net.Listener, config *tls.Config) *listener {
 	}
 }
 
+// serve accepts connections and serves each on its own goroutine, until the listener is closed.
 func (l *listener) serve() {
 	defer l.done.Done()
 	for {
@@ -73,7 +74,7 @@ var (
 	errStopping = refusal(wire.CodeShuttingDown, "the node is stopping")
 )
 
-// addStranger gives a new connection a place among the strangers, for which another one may have to go.
+// addStranger registers a new connection that has not authenticated yet. To make room, the lobby may close another one.
 func (l *listener) addStranger(c *conn) error {
 	s := socketOf(c.tls)
 	if !l.lobby.Enter(s.Conn) {
@@ -93,6 +94,7 @@ func (l *listener) addStranger(c *conn) error {
 	return nil
 }
 
+// serveConn performs the TLS handshake, admits or refuses the client, and starts to serve its requests.
 func (l *listener) serveConn(c *conn) {
 	release := func() {}
 	done := func() {
@@ -144,7 +146,8 @@ func answerHTTP(err error) {
 	}
 }
 
-// admit turns a stranger into a client. A connection that is refused stays among the strangers until it ends.
+// admit moves an authenticated connection from the strangers to the clients. A connection that is refused stays among
+// the strangers until it ends.
 func (l *listener) admit(c *conn) error {
 	l.lobby.Leave(socketOf(c.tls).Conn)
 	l.mu.Lock()
@@ -157,6 +160,7 @@ func (l *listener) admit(c *conn) error {
 	return nil
 }
 
+// remove forgets a connection that has ended.
 func (l *listener) remove(c *conn) {
 	l.lobby.Leave(socketOf(c.tls).Conn)
 	l.mu.Lock()
@@ -170,6 +174,7 @@ func (s *Server) logRefusedConn(remote net.Addr, reason error) {
 	s.repeated.Info("connection refused", "remote", remote, "reason", pki.Nameless(reason.Error()))
 }
 
+// count returns the number of admitted connections.
 func (l *listener) count() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -189,7 +194,8 @@ func (l *listener) listConns() (clients, others []*conn) {
 	return clients, others
 }
 
-// trim is [Server.Trim].
+// trim closes client connections until no more than most remain, and returns how many it closed. It closes those of
+// operators last.
 func (l *listener) trim(most int) (closed int) {
 	if l.count() <= most {
 		return 0

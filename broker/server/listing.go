@@ -148,6 +148,7 @@ type pageMerger[T any] struct {
 	through string
 }
 
+// add adds the items and the cursor of one group's page.
 func (m *pageMerger[T]) add(items []T, next string) {
 	if m.items = append(m.items, items...); next != "" {
 		m.through = min(cmp.Or(m.through, next), next)
@@ -198,6 +199,7 @@ func (q *pageQuestion) RequestFields(f *peerrpc.Fields) {
 
 func (q *pageQuestion) ReplyFields(f *peerrpc.Fields) { messageField(f, &q.page) }
 
+// answer reads the requested page from this node's replica, with the permissions of the asking client.
 func (q *pageQuestion) answer(ctx context.Context, g *mailGroup) (err error) {
 	s := g.server
 	if !s.control.Fresh() {

@@ -30,7 +30,7 @@ func newLogView(rows storage.Reader, mb *storage.Mailbox, nowMillis int64, level
 	return v, err
 }
 
-// browse is [storage.Reader.Browse] for messages that the view will judge.
+// browse reads messages with [storage.Reader.Browse], and calls checkStall for each, so that the view can judge them.
 func (v *logView) browse(q storage.Query) (found []storage.Peeked, next uint64, err error) {
 	found, next, err = v.rows.Browse(v.number, q)
 	for i := 0; i < len(found) && err == nil; i++ {
@@ -39,7 +39,7 @@ func (v *logView) browse(q storage.Query) (found []storage.Peeked, next uint64, 
 	return found, next, err
 }
 
-// checkStall reads what expired must know about the key of a message.
+// checkStall records whether a message has aged out while its ordering key was stalled. isExpired depends on that.
 func (v *logView) checkStall(p *storage.Peeked) error {
 	if v.level < machine.LevelOrderGaps || !v.hasAgedOut(p) {
 		return nil

@@ -92,18 +92,18 @@ func slotRanges(groups int) []wire.SlotRange {
 	return ranges
 }
 
-// confirmedMillis returns the time by which the messages of a mailbox expire.
+// confirmedMillis returns the confirmed time of a mailbox's group, against which its messages expire.
 func (s *Server) confirmedMillis(mailbox string) int64 { return confirmedNow(s.groupOf(mailbox)) }
 
-// confirmedNow returns the time by which a group's messages expire. It also leaves out a jump of the clock that the
-// group will hold with its next entry, as after a long outage.
+// confirmedNow returns the group's time without any unconfirmed jump of the clock. Messages expire against this time.
+// It also leaves out a jump that the group will hold with its next entry, as after a long outage.
 func confirmedNow(g Group) (unixMillis int64) {
 	return g.NowMillis() - g.TimeState().Held.Milliseconds()
 }
 
-// handleLeaderChange is told whether this node leads the group. When it begins to lead, receivers may wait here, and
-// the deadlines of leases are read from the rows while the node serves already. When it ceases to lead, all receivers
-// are sent to the new leader.
+// handleLeaderChange is called when this node begins or ceases to lead the group. A new leader lets receivers wait
+// here, and loads the deadlines of leases from the rows while it serves already. A former leader ends all receivers,
+// which sends their clients to the new one.
 func (g *mailGroup) handleLeaderChange(leading bool) {
 	g.carrier.setLeading(leading)
 	g.outages.noteLeading(leading, g.NowMillis())
@@ -164,6 +164,7 @@ type search struct {
 	work    sync.WaitGroup
 }
 
+// begin ends the previous search and runs look in the background. look must return soon after over returns true.
 func (s *search) begin(look func(over func() bool)) {
 	s.end()
 	s.stopped = new(atomic.Bool)
@@ -180,7 +181,7 @@ func (s *search) end() {
 }
 
 // awaitDueWork returns true once the group has processed everything that is due, and false if this node does not lead
-// the group. A clock confirmation waits for that, and so does a test cluster whose clock was moved.
+// the group or ctx ends. A clock confirmation waits for that, and so does a test cluster whose clock was moved.
 func (g *mailGroup) awaitDueWork(ctx context.Context) bool {
 	first := true // The first tick can join an entry that got its time before the clock moved.
 	for now := g.NowMillis(); g.MustLead() == nil && g.WriteOut() == nil && ctx.Err() == nil; {
@@ -200,6 +201,7 @@ func (g *mailGroup) awaitDueWork(ctx context.Context) bool {
 	return false
 }
 
+// hasDeadlineBy reports whether the rows have a lease or delay of an existing mailbox that ends by nowMillis.
 func (g *mailGroup) hasDeadlineBy(nowMillis int64) (has bool) {
 	g.Rows().Deadlines(func(h storage.Deadline) error {
 		if g.Clock().Reached(h) <= nowMillis && !has {

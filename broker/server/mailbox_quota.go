@@ -19,6 +19,7 @@ type newMailboxes struct {
 	total int
 }
 
+// add adds n, which may be negative, to the count of an owner. The caller holds the lock.
 func (m *newMailboxes) add(owner [16]byte, n int) {
 	m.total += n
 	if m.of[owner] += n; m.of[owner] == 0 {
@@ -140,6 +141,7 @@ func (q *usageQuestion) ReplyFields(f *peerrpc.Fields) {
 	})
 }
 
+// answer counts the mailboxes of the group and of the owner, and lists the largest owners if they were asked for.
 func (q *usageQuestion) answer(_ context.Context, g *mailGroup) error {
 	if q.mailboxes, q.owned = uint32(g.Mailboxes()), uint32(g.Owned(q.owner)); !q.others {
 		return nil

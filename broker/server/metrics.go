@@ -48,6 +48,7 @@ func NewMetrics(to prometheus.Registerer) *Metrics {
 	return m
 }
 
+// failureCounter returns the counter of failures with a code. An unknown code counts as internal.
 func (m *Metrics) failureCounter(code wire.Code) prometheus.Counter {
 	if int(code) >= len(m.failedBy) {
 		code = wire.CodeInternal

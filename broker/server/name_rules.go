@@ -30,6 +30,7 @@ type nameRulesCache struct {
 	grants       *machine.Grants
 }
 
+// load returns the current rules, and rebuilds the parts whose certificates or grants have changed.
 func (c *nameRulesCache) load(s *Server) nameRules {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -66,6 +67,8 @@ func (k *clientCertificates) listWaiting() (all []knownCertificate) {
 	return all
 }
 
+// readMemberships returns the distinct signers of organisations that the certificates name, and whether any certificate
+// enforces signed names.
 func readMemberships(certificates []knownCertificate) (signers []org.Signer, enforced bool) {
 	for _, c := range certificates {
 		m := c.membership
@@ -80,6 +83,7 @@ func readMemberships(certificates []knownCertificate) (signers []org.Signer, enf
 	return signers, enforced
 }
 
+// indexTopics returns the grants to send to a pattern, by the part of the pattern before its first wildcard.
 func indexTopics(grants *machine.Grants) map[string][]*storage.Grant {
 	topics := map[string][]*storage.Grant{}
 	for g := range grants.List("", [8]byte{}) {

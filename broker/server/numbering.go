@@ -14,7 +14,7 @@ type numbering uint64
 // noSeq is a number in rows that no message reaches.
 const noSeq = 1 << 63
 
-// toClient returns a number as clients know it. 0 stands for none on both sides.
+// toClient converts a stored sequence number into the one that clients see. 0 stands for none on both sides.
 func (n numbering) toClient(seq uint64) uint64 {
 	if seq == 0 {
 		return 0
@@ -22,7 +22,8 @@ func (n numbering) toClient(seq uint64) uint64 {
 	return seq + uint64(n)
 }
 
-// toStored translates the number that a listing goes on after. All messages come after one of an earlier incarnation.
+// toStored converts a client's sequence number into the stored one. A number of an earlier incarnation becomes 0, so
+// that all messages come after it.
 func (n numbering) toStored(seq uint64) uint64 { return seq - min(seq, uint64(n)) }
 
 // appendRanges translates a client's ranges. Numbers of an earlier incarnation become numbers of no message, so that

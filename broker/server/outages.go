@@ -22,6 +22,7 @@ type outages struct {
 	progressed    time.Time // when the first of them was proposed, or the last outcome came
 }
 
+// wallTime returns the current time without its monotonic reading.
 func wallTime() time.Time { return time.Now().Round(0) }
 
 // noteLeading records that this node has begun or ceased to lead, or that the group's time has jumped.
@@ -61,6 +62,7 @@ func (o *outages) noteProposal() {
 	o.proposed++
 }
 
+// noteOutcome records that an Expire command has completed or failed.
 func (o *outages) noteOutcome(nowMillis int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -37,7 +37,7 @@ type outbox struct {
 	waiting *[]byte // nil if nothing waits
 	writing int     // bytes that are being written
 	closed  bool
-	wake    *sync.Cond // wakes the callers of room and wait
+	wake    *sync.Cond // wakes the callers of awaitRoom and awaitWriter
 }
 
 func newOutbox(all *budget) *outbox {
@@ -64,7 +64,7 @@ func (o *outbox) startWriter() {
 
 // append calls build, which appends frames to the buffer. It never blocks, so that a slow client cannot hold up the
 // goroutine that completes commands for everybody. A caller that causes frames, by reading requests for example, must
-// call room first, or the buffer would grow without bound.
+// call awaitRoom first, or the buffer would grow without bound.
 func (o *outbox) append(build func(dst []byte) []byte) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -99,7 +99,7 @@ func (o *outbox) awaitRoom() error {
 	return errOutboxClosed
 }
 
-// close makes append and room fail. What has gathered by then is still written.
+// close makes append and awaitRoom fail. What has gathered by then is still written.
 func (o *outbox) close() {
 	o.mu.Lock()
 	o.closed = true
@@ -124,6 +124,7 @@ func (o *outbox) awaitWriter() {
 	}
 }
 
+// run writes what has gathered to the connection, until nothing is left.
 func (o *outbox) run() {
 	for out := o.takeBuffer(); out != nil; out = o.takeBuffer() {
 		_, err := o.to.Write(*out)
@@ -133,7 +134,8 @@ func (o *outbox) run() {
 	}
 }
 
-// takeBuffer returns what waits to be written. If that is nil, run must return.
+// takeBuffer removes and returns the bytes that wait to be written. If there are none, it marks the writer as stopped
+// and returns nil, and run must return.
 func (o *outbox) takeBuffer() *[]byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -147,6 +149,8 @@ func (o *outbox) takeBuffer() *[]byte {
 	return out
 }
 
+// finishWrite accounts for a completed write, wakes the waiters and recycles the buffer. After an error, it closes the
+// outbox and discards what still waits.
 func (o *outbox) finishWrite(out *[]byte, err error) {
 	o.mu.Lock()
 	o.all.add(-o.writing)

@@ -70,6 +70,7 @@ func (q *ownersQuestion) ReplyFields(f *peerrpc.Fields) {
 	f.Bool(&q.more)
 }
 
+// answer lists the next page of the group's owners, with the number of mailboxes of each.
 func (q *ownersQuestion) answer(ctx context.Context, g *mailGroup) (err error) {
 	if q.current && g.CatchUp(ctx) != nil {
 		return errNotCurrent(g)

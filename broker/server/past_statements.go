@@ -86,7 +86,8 @@ func (c *statementChange) addSignedAnew(s org.Statement) error {
 	return nil
 }
 
-// rankInReply sorts past titles last, so that they never take the room of a statement that a send needs.
+// rankInReply returns 1 for a past title and 0 for any other statement. Past titles thus sort last, and never take the
+// room of a statement that a send needs.
 func rankInReply(s storedStatement) int {
 	if s.Kind == org.Title && !s.Ended.IsZero() {
 		return 1
@@ -108,6 +109,7 @@ func (s *Server) statementsWithPast(shelf string) ([]storedStatement, error) {
 	})...), err
 }
 
+// commitStatements proposes a command that stores or deletes statements, unless it is empty, and waits for the result.
 func (s *Server) commitStatements(command *machine.StatementPut) error {
 	if len(command.Items) == 0 {
 		return nil
@@ -116,6 +118,8 @@ func (s *Server) commitStatements(command *machine.StatementPut) error {
 	return done.wait(s.control.ProposeNow(node.NewCommand(command.Append, done)))
 }
 
+// watchPastStatements deletes unneeded past statements once a day while this node leads the control group, until ctx
+// ends.
 func (s *Server) watchPastStatements(ctx context.Context) {
 	look := time.NewTicker(pastLook)
 	defer look.Stop()
@@ -189,7 +193,8 @@ func (s *Server) sweepPastStatements(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// deleteStatements does not wait for the outcome, because the next sweep finds what is left.
+// deleteStatements proposes to delete statements. It does not wait for the outcome, because the next sweep finds what
+// is left.
 func (s *Server) deleteStatements(items []machine.StatementItem) error {
 	for some := range slices.Chunk(items, machine.MaxStatementItems) {
 		command := machine.StatementPut{Items: some}
@@ -221,6 +226,7 @@ func (q *sendersQuestion) ReplyFields(f *peerrpc.Fields) {
 	peerrpc.Uvarint(f, &q.oldestImport)
 }
 
+// answer scans the group's sessions for the senders that have none, and for the oldest imported session.
 func (q *sendersQuestion) answer(ctx context.Context, g *mailGroup) error {
 	if err := g.CatchUp(ctx); err != nil {
 		return errNotCurrent(g)

@@ -22,7 +22,8 @@ type keylessBatch struct {
 	at  time.Time
 }
 
-// noteKeyless notes those of the mailboxes that were created.
+// noteKeyless queues the mailboxes that were just created without keys for announceKeyless. It does nothing if the
+// group has no wildcard subscription or the queue is full.
 func (g *mailGroup) noteKeyless(items []wire.MailboxNew, results []wire.MailboxCreated) {
 	if !g.patterns.nonEmpty.Load() {
 		return
@@ -42,7 +43,8 @@ func (g *mailGroup) noteKeyless(items []wire.MailboxNew, results []wire.MailboxC
 	}
 }
 
-// announceKeyless has the noted mailboxes found that still have no keys, until ctx ends.
+// announceKeyless tells wildcard subscriptions of the queued mailboxes that still have no keys after keylessGrace,
+// until ctx ends.
 func (g *mailGroup) announceKeyless(ctx context.Context) {
 	for {
 		var batch keylessBatch

@@ -62,6 +62,7 @@ type patternReceiver struct {
 	waiting  uint32 // what the client was told last
 }
 
+// signal wakes the subscription's goroutine. It never blocks.
 func (p *patternReceiver) signal() {
 	select {
 	case p.wake <- struct{}{}:
@@ -69,7 +70,7 @@ func (p *patternReceiver) signal() {
 	}
 }
 
-// wantsMailbox reports whether the subscription is for a mailbox.
+// wantsMailbox reports whether a mailbox matches the subscription's pattern, and the principal may receive from it.
 func (p *patternReceiver) wantsMailbox(mb *storage.Mailbox) bool {
 	return machine.Matches(p.pattern, mb.Name) &&
 		p.conn.isAllowed(p.conn.server.control.Grants(), machine.ActionReceive, mb.Name, mb.Owner)
@@ -94,7 +95,8 @@ func (p *patternReceiver) run(before []*patternReceiver) {
 	}
 }
 
-// takeOver ends what the same receiver has left on another connection, and waits until that leases nothing more.
+// takeOver ends the earlier subscriptions with the same principal, receiver id and pattern, and waits until their lease
+// commands are complete.
 func (p *patternReceiver) takeOver(before []*patternReceiver) {
 	for _, old := range before {
 		if old.id != p.id || old.pattern != p.pattern || old.conn.principal != p.conn.principal {
@@ -111,7 +113,8 @@ func (p *patternReceiver) takeOver(before []*patternReceiver) {
 	}
 }
 
-// announceAndDeliver tells the client what is new, and makes one round.
+// announceAndDeliver starts a search if one is needed, tells the client which mailboxes were found or dropped, and runs
+// one round of leases unless the connection is silent.
 func (p *patternReceiver) announceAndDeliver() error {
 	if p.conn.out.awaitRoom() != nil {
 		return errConnClosing
@@ -148,8 +151,8 @@ func (p *patternReceiver) announceAndDeliver() error {
 	return p.runRound(probe)
 }
 
-// applyGrantChanges follows a change of the grants: it drops the mailboxes that the principal has lost, and has a
-// search made if it may have gained some.
+// applyGrantChanges drops the mailboxes from which the principal may no longer receive, and schedules a search if it
+// may have gained some. It returns an error if the grants are stale or the principal is blocked.
 func (p *patternReceiver) applyGrantChanges() error {
 	c, w := p.conn, &p.group.patterns
 	grants := c.server.control.Grants()
@@ -188,14 +191,14 @@ func (p *patternReceiver) keepIfAllowed(grants *machine.Grants, m *match) bool {
 	return false
 }
 
-// quotaCost returns what the subscription counts as with so many more mailboxes. Those that have left take memory until
-// the client is told. The caller holds the lock.
+// quotaCost returns how many subscriptions this one counts as if it matches more further mailboxes. Dropped mailboxes
+// count too, because they take memory until the client is told. The caller holds the lock.
 func (p *patternReceiver) quotaCost(more int) int {
 	return patternCost + (len(p.matches)+len(p.left)+more)/matchesPerCost
 }
 
-// setQuotaCharge makes the subscription count as so many in the principal's share. Once others know of the
-// subscription, the caller must hold the lock.
+// setQuotaCharge makes the subscription count as cost subscriptions in the principal's quota. It returns an error if
+// the quota has no room. Once others know of the subscription, the caller must hold the lock.
 func (p *patternReceiver) setQuotaCharge(cost int) error {
 	for ; p.charged > cost; p.charged-- {
 		p.conn.server.shares.unsubscribe(p.conn.account)
@@ -208,7 +211,7 @@ func (p *patternReceiver) setQuotaCharge(cost int) error {
 	return nil
 }
 
-// announceMatches tells the client of mailboxes.
+// announceMatches tells the client which mailboxes have left the subscription, and which were found.
 func (p *patternReceiver) announceMatches(left [][16]byte, found []*match) error {
 	for part := range slices.Chunk(left, wire.BatchItems) {
 		if err := p.send(&wire.PatternMatches{Left: part}); err != nil {
@@ -234,7 +237,8 @@ func (p *patternReceiver) announceMatches(left [][16]byte, found []*match) error
 	return nil
 }
 
-// announceHeld tells the client what it holds of mailboxes. It gives back what has never reached it.
+// announceHeld tells the client which messages of these mailboxes are leased under its receiver id. The client releases
+// those that have never reached it.
 func (p *patternReceiver) announceHeld(matches []*match) error {
 	rows, closer, err := p.group.Messages()
 	if err != nil {
@@ -261,6 +265,7 @@ func (p *patternReceiver) announceHeld(matches []*match) error {
 	return nil
 }
 
+// send waits for room in the outbox, and sends a frame of the subscription.
 func (p *patternReceiver) send(m wire.Message) error {
 	if p.conn.out.awaitRoom() != nil || p.conn.send(p.request, m) != nil {
 		return errConnClosing
@@ -268,7 +273,8 @@ func (p *patternReceiver) send(m wire.Message) error {
 	return nil
 }
 
-// addCredit adds to the credit, and lets mailboxes join.
+// addCredit adds to the subscription's credit, sets the key epochs of the mailboxes that the client has joined, and
+// wakes the subscription.
 func (p *patternReceiver) addCredit(c *wire.PatternCredit) {
 	w := &p.group.patterns
 	for _, j := range c.Joins {
@@ -324,6 +330,7 @@ func (p *patternReceiver) end(answer wire.Message) {
 	}
 }
 
+// fail ends the subscription with the code of an error.
 func (p *patternReceiver) fail(err error) {
 	f := p.conn.server.toFailure(p.group, err)
 	p.end(&wire.SubscriptionEnd{Code: f.Code, RetryAfterMillis: f.RetryAfterMillis, Leader: f.Leader, Detail: f.Detail})

@@ -108,7 +108,8 @@ func (r *patternRound) screenLeases() {
 	}
 }
 
-// planClaims shares the credit evenly among the mailboxes at the front of the queue.
+// planClaims divides the credit evenly among the mailboxes at the front of the queue, and makes a claim for each that
+// gets a lease in this round.
 func (r *patternRound) planClaims() {
 	p := r.receiver
 	readable := p.conn.out.meter.estimateShare()
@@ -196,7 +197,8 @@ func (r *patternRound) proposeLeases() {
 	}
 }
 
-// authorizeClaims takes out the claims on mailboxes that the principal may not receive from any more.
+// authorizeClaims removes the claims on mailboxes that the principal may not receive from any more. For the others, it
+// sets how the expiry of their lease counts.
 func (r *patternRound) authorizeClaims() error {
 	p := r.receiver
 	grants, level := p.conn.server.control.Grants(), p.group.Level()
@@ -227,6 +229,7 @@ func (r *patternRound) authorizeClaims() error {
 	return nil
 }
 
+// appendNextLease appends the lease command of the next claim to a log entry.
 func (r *patternRound) appendNextLease(dst []byte) []byte {
 	c, l := &r.claims[len(r.mailboxIDs)], &r.command
 	r.mailboxIDs = append(r.mailboxIDs, c.box.ref.ID)
@@ -258,7 +261,7 @@ func (r *patternRound) Done(o *machine.Outcome, err error) {
 	}
 }
 
-// prefetchClaim prefetches what is needed a few claims after the one at i.
+// prefetchClaim loads the memory of the claim that comes a few places after index i into the CPU cache.
 func (r *patternRound) prefetchClaim(i int) {
 	if i += 4; i < len(r.claims) {
 		prefetch.Value(r.claims[i].box)
@@ -281,8 +284,8 @@ func (r *patternRound) prefetchFrame() {
 	}
 }
 
-// deliver sends what the leases have brought. Each brings a message however large that is, so the credit for bytes may
-// not be enough for all of them.
+// deliver sends the leased messages to the client, as far as the credit for bytes allows. Each lease has at least one
+// message of any size, so the credit may not be enough for all of them.
 func (r *patternRound) deliver(probe uint32) error {
 	p := r.receiver
 	p.conn.delivering.Lock()
@@ -307,7 +310,8 @@ func (r *patternRound) deliver(probe uint32) error {
 	return r.sendFrame(true, probe)
 }
 
-// addDelivery adds a delivery of a claim's messages from an index on, and returns how many it has dealt with.
+// addDelivery adds a claim's messages from an index on to the frame, and returns how many it has consumed. If the frame
+// would grow too large, it first sends the earlier deliveries.
 func (r *patternRound) addDelivery(c *claim, from int) (n int, err error) {
 	p, rest := r.receiver, c.leased[from:]
 	last := len(r.frame.Deliveries)
@@ -388,8 +392,8 @@ func (r *patternRound) sendFrame(last bool, probe uint32) error {
 	return nil
 }
 
-// authorizeFrame takes the deliveries out of the frame to which the principal has lost its right since they were
-// leased.
+// authorizeFrame removes from the frame the deliveries of mailboxes that the principal may not receive from any more.
+// It returns an error if the subscription has ended or the grants are stale.
 func (r *patternRound) authorizeFrame() error {
 	p := r.receiver
 	grants := p.conn.server.control.Grants()
@@ -409,8 +413,9 @@ func (r *patternRound) authorizeFrame() error {
 	return nil
 }
 
-// spendCredit takes deliveries from the credit. At the end of a round, it has the next one begun or returns spare
-// credit.
+// spendCredit subtracts delivered messages and bytes from the credit. If mailboxes are queued and credit is left, it
+// schedules another round and goesOn is true. Otherwise, after a round's last frame, it removes the spare credit, which
+// goes back to the client. waiting is the number of queued mailboxes.
 func (p *patternReceiver) spendCredit(messages uint32, bytes int64, last bool) (returned, waiting uint32, goesOn bool) {
 	p.group.patterns.mu.Lock()
 	defer p.group.patterns.mu.Unlock()

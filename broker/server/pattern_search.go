@@ -47,6 +47,8 @@ type patternSearch struct {
 	withLeased bool
 }
 
+// run searches a snapshot of the group by names, or by scanning all mailboxes if too many names have the pattern's
+// prefix.
 func (s *patternSearch) run() error {
 	rows, closer, err := s.receiver.group.Messages()
 	if err != nil {
@@ -59,7 +61,8 @@ func (s *patternSearch) run() error {
 	return s.scanByStates(rows)
 }
 
-// scanByStates passes over all mailboxes of the group, which must have some.
+// scanByStates visits the mailboxes of the whole group that have messages, starting at a random one. The group must
+// have mailboxes.
 func (s *patternSearch) scanByStates(rows storage.Reader) error {
 	g, err := rows.Group()
 	if err != nil {
@@ -72,7 +75,7 @@ func (s *patternSearch) scanByStates(rows storage.Reader) error {
 	return s.scanRange(rows, 0, start)
 }
 
-// scanRange passes over the mailboxes with the numbers in [from, to).
+// scanRange visits the mailboxes that have messages and whose numbers are in [from, to).
 func (s *patternSearch) scanRange(rows storage.Reader, from, to uint64) (err error) {
 	look := func(mb *storage.Mailbox, state *storage.MailboxState) error {
 		if mb.Number >= to {
@@ -87,7 +90,8 @@ func (s *patternSearch) scanRange(rows storage.Reader, from, to uint64) (err err
 	return err
 }
 
-// scanByNames makes the search, if few enough names begin as the pattern does.
+// scanByNames visits the mailboxes whose names match the pattern, in random order. It visits none and returns false if
+// more than searchNames names have the pattern's prefix.
 func (s *patternSearch) scanByNames(rows storage.Reader) (done bool, err error) {
 	names, err := rows.Names(storage.AllNames())
 	if err != nil {
@@ -121,6 +125,8 @@ func (s *patternSearch) scanByNames(rows storage.Reader) (done bool, err error) 
 	return true, nil
 }
 
+// visitMailbox announces a mailbox to the group's wildcard subscriptions if this one wants it and it has ready
+// messages, or leased ones if the search includes those.
 func (s *patternSearch) visitMailbox(mb *storage.Mailbox, state *storage.MailboxState) error {
 	if ready := state.Ready(); (ready > 0 || s.withLeased && state.Leased > 0) && s.receiver.wantsMailbox(mb) {
 		s.receiver.group.wakePatterns(mb.ID, ready)
@@ -128,6 +134,7 @@ func (s *patternSearch) visitMailbox(mb *storage.Mailbox, state *storage.Mailbox
 	return s.step()
 }
 
+// step throttles the search. It returns an error if the subscription or its connection has ended.
 func (s *patternSearch) step() error {
 	if s.receiver.hasEnded() {
 		return errConnClosing

@@ -40,7 +40,8 @@ func (m *match) countShare() uint64 {
 	return evenShare(ready, idle+1)
 }
 
-// yieldTurn makes the receiver return to a mailbox if the others do not take its messages in time.
+// yieldTurn leaves a mailbox's messages to other workers, and schedules reclaimTurns in case they do not take them in
+// time.
 func (p *patternReceiver) yieldTurn(m *match) {
 	p.turn.yielded = append(p.turn.yielded, m)
 	if len(p.turn.yielded) == 1 {
@@ -48,6 +49,8 @@ func (p *patternReceiver) yieldTurn(m *match) {
 	}
 }
 
+// reclaimTurns queues the yielded mailboxes again whose messages no other worker has claimed. The workers that have
+// missed their turn no longer count as idle.
 func (p *patternReceiver) reclaimTurns() {
 	p.group.patterns.mu.Lock()
 	defer p.group.patterns.mu.Unlock()

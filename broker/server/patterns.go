@@ -62,8 +62,10 @@ type match struct {
 	dropped  bool
 }
 
+// unclaimed returns how many ready messages no lease command in flight has asked for.
 func (b *watchedMailbox) unclaimed() uint64 { return b.ready - min(b.ready, b.claimed) }
 
+// add registers a wildcard subscription, and returns those that were registered before it.
 func (w *patterns) add(p *patternReceiver) (before []*patternReceiver) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -76,7 +78,8 @@ func (w *patterns) add(p *patternReceiver) (before []*patternReceiver) {
 	return before
 }
 
-// invalidateMatches has every mailbox compared with the patterns again. The caller holds the lock.
+// invalidateMatches makes the next wake-up of each mailbox compare it with all patterns again. The caller holds the
+// lock.
 func (w *patterns) invalidateMatches() {
 	w.version++
 	clear(w.others)
@@ -137,7 +140,7 @@ func (w *patterns) forEachMatch(id [16]byte, f func(*match)) {
 	}
 }
 
-// dropMatch forgets a match, and has its client told. The caller holds the lock.
+// dropMatch removes a mailbox from one subscription, and queues a notice for its client. The caller holds the lock.
 func (w *patterns) dropMatch(m *match) {
 	if m.dropped {
 		return
@@ -152,7 +155,7 @@ func (w *patterns) dropMatch(m *match) {
 	p.signal()
 }
 
-// dropMailbox drops the matches of a mailbox that is no more.
+// dropMailbox removes a deleted mailbox from all subscriptions.
 func (w *patterns) dropMailbox(id [16]byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -161,7 +164,7 @@ func (w *patterns) dropMailbox(id [16]byte) {
 	}
 }
 
-// prefetch asks for the memory that waking some mailboxes will need.
+// prefetch loads the entries of some mailboxes into the CPU cache.
 func (w *patterns) prefetch(ids [][16]byte) {
 	if len(ids) == 0 || !w.nonEmpty.Load() {
 		return
@@ -212,8 +215,8 @@ func (g *mailGroup) wakePatterns(id [16]byte, ready uint64) {
 	}
 }
 
-// addMatches notes which receivers match a mailbox, as of a version, and wakes them. It returns those whose principals
-// have no room for it.
+// addMatches records that takers match a mailbox, as of a version of the patterns, and wakes them. It returns the
+// subscriptions whose principals have no quota left for it, with their errors.
 func (w *patterns) addMatches(b *watchedMailbox, takers []*patternReceiver, version, ready uint64,
 ) (refused map[*patternReceiver]error) {
 	w.mu.Lock()
@@ -254,7 +257,8 @@ func (w *patterns) addMatches(b *watchedMailbox, takers []*patternReceiver, vers
 	return refused
 }
 
-// wake notes that at least so many messages are ready. The caller holds the lock.
+// wake records that at least ready messages are ready, and schedules the mailbox in each matching subscription. The
+// caller holds the lock.
 func (b *watchedMailbox) wake(ready uint64) {
 	b.ready = max(b.ready, ready)
 	for _, m := range b.matches {
@@ -263,8 +267,9 @@ func (b *watchedMailbox) wake(ready uint64) {
 	}
 }
 
-// schedule puts the mailbox in line for a lease if it has messages, or has the client asked for the keys that they
-// need. The caller holds the lock.
+// schedule queues the mailbox for the subscription's next round if it has unclaimed messages. If the client's key
+// epochs are unknown or have all been tried in vain, it announces the mailbox to the client instead, once. The caller
+// holds the lock.
 func (m *match) schedule() {
 	p := m.receiver
 	switch {
@@ -283,8 +288,8 @@ func (m *match) schedule() {
 	}
 }
 
-// recordLease takes in the outcome of a lease command that has claimed so many messages; nil if it has none. It must be
-// called in the order of the log.
+// recordLease updates a mailbox's estimates after a lease command that asked for claimed messages, and schedules its
+// matches again. o is nil if the command failed or was not proposed. It must be called in the order of the log.
 func (w *patterns) recordLease(m *match, claimed uint32, o *machine.Outcome) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -320,7 +325,8 @@ func totalBodyBytes(messages []machine.Delivery) (n int64) {
 	return n
 }
 
-// matchingReceivers returns the subscriptions that match a mailbox, each as if it had named it.
+// matchingReceivers returns a stand-in receiver for each wildcard subscription that matches a mailbox. A stand-in has
+// only the connection and the key epochs.
 func (w *patterns) matchingReceivers(mb *storage.Mailbox) (receivers []*receiver) {
 	for _, p := range w.receivers() {
 		if !p.wantsMailbox(mb) {

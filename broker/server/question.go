@@ -44,7 +44,7 @@ func answerQuestion[Q question](g *mailGroup, q Q) error {
 	return g.answerLocally(ctx, q)
 }
 
-// messageField visits a message of the client protocol inside a question.
+// messageField encodes or decodes a message of the client protocol as a field of a question.
 func messageField(f *peerrpc.Fields, m *wire.Message) {
 	var of wire.Type
 	var payload []byte
@@ -176,7 +176,7 @@ type answering struct {
 	active sync.WaitGroup
 }
 
-// enter returns false after stop. Otherwise the caller must call leave.
+// enter registers an answer in progress, and the caller must then call leave. It returns false after stop.
 func (a *answering) enter() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

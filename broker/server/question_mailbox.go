@@ -45,6 +45,7 @@ func (q *mailboxQuestion) ReplyFields(f *peerrpc.Fields) {
 	})
 }
 
+// answer looks up the mailbox by name or id. After a lookup by id, it notes that the asking node may cache the result.
 func (q *mailboxQuestion) answer(ctx context.Context, g *mailGroup) (err error) {
 	if q.current && g.CatchUp(ctx) != nil {
 		return errNotCurrent(g)

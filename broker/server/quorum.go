@@ -20,7 +20,8 @@ type quorum struct {
 	members, lost int
 }
 
-// describeQuorums describes all groups. During a move it goes by the nodes that really vote, and not by the layout.
+// describeQuorums returns the voters and the margin of each group, given which nodes are working. During a move it goes
+// by the nodes that really vote, and not by the layout.
 func (s *Server) describeQuorums(members []node.MemberStatus, working map[string]bool) map[uint16]quorum {
 	newest := map[uint16]node.Holding{}
 	votes := map[string]map[uint16]bool{}

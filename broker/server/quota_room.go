@@ -59,7 +59,8 @@ func (o *fullOwner) mailboxShare() uint64 {
 	return max(reserve/2, 1)
 }
 
-// noteUsage takes in a new sum. Space that was freed repays the reserve, beginning with the smallest debt.
+// noteUsage records the owner's quota and its newly summed usage. Space that was freed repays the reserve, beginning
+// with the smallest debt.
 func (o *fullOwner) noteUsage(quota, used uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -95,8 +96,9 @@ func (o *fullOwner) borrowBytes(mailbox [16]byte, bytes uint64) bool {
 	return true
 }
 
-// pinCeiling returns the size that a mailbox must not exceed until the next sum. Since that does not follow the mailbox
-// down, one large retained message makes room for many small sends.
+// pinCeiling returns the size that a mailbox must not exceed until the next sum, which is the size at the first call
+// since the last sum. The ceiling does not fall with the mailbox's size, so one large retained message makes room for
+// many small sends.
 func (o *fullOwner) pinCeiling(mailbox [16]byte, size uint64) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -70,6 +70,7 @@ func (q *evictQuestion) RequestFields(f *peerrpc.Fields) { ownerBytesField(f, &q
 
 func (q *evictQuestion) ReplyFields(f *peerrpc.Fields) { ownerBytesField(f, &q.left, evictOwners) }
 
+// answer proposes to delete idle uploads of the owners, and lists the excess that remains. Only the leader can answer.
 func (q *evictQuestion) answer(_ context.Context, g *mailGroup) error {
 	if err := cmp.Or(g.MustLead(), needsLevel(g, machine.LevelAdmission)); err != nil {
 		return err

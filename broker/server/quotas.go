@@ -33,7 +33,7 @@ var errQuota = &hinted{
 		"quota: sealmq quota ls",
 }
 
-// findFull returns nil unless an owner has reached its quota.
+// findFull returns the state of an owner that has reached its storage quota, or nil for any other owner.
 func (q *quotas) findFull(owner string) *fullOwner {
 	if full := q.full.Load(); full != nil {
 		return (*full)[owner]
@@ -57,6 +57,7 @@ func (q *quotas) mayAdd(mb *storage.Mailbox) error {
 	return nil
 }
 
+// countFull returns the number of owners that have reached their storage quota.
 func (q *quotas) countFull() float64 {
 	if full := q.full.Load(); full != nil {
 		return float64(len(*full))
@@ -64,7 +65,7 @@ func (q *quotas) countFull() float64 {
 	return 0
 }
 
-// requestRecount makes run add up the sizes now.
+// requestRecount asks run to add up the owners' usage now. It never blocks.
 func (q *quotas) requestRecount() {
 	select {
 	case q.changed <- struct{}{}:
@@ -72,6 +73,8 @@ func (q *quotas) requestRecount() {
 	}
 }
 
+// run adds up the owners' usage in all groups every quotasEvery, updates which owners are full and evicts their idle
+// uploads, until ctx ends. It does so only while the cluster has quotas and this node leads a mail group.
 func (q *quotas) run(ctx context.Context) {
 	s := q.server
 	known := make([]bytesQuestion, len(s.mail)) // A group that does not answer counts with its last answer.
@@ -108,6 +111,8 @@ func (q *quotas) run(ctx context.Context) {
 	}
 }
 
+// updateFullOwners replaces the set of owners that have reached their quota, given each owner's usage. watching says
+// that the previous sum would have found every such owner.
 func (q *quotas) updateFullOwners(used map[string]uint64, watching bool) {
 	limits, full := q.server.control.Grants().Quotas(), map[string]*fullOwner{}
 	for owner, bytes := range used {
@@ -123,6 +128,7 @@ func (q *quotas) updateFullOwners(used map[string]uint64, watching bool) {
 	}
 }
 
+// sumBytes adds up the bytes of each owner over the answers of all groups.
 func sumBytes(answers []bytesQuestion) map[string]uint64 {
 	used := map[string]uint64{}
 	for i := range answers {
@@ -158,6 +164,7 @@ func (q *bytesQuestion) ReplyFields(f *peerrpc.Fields) {
 	ownerBytesField(f, &q.owners, machine.MaxQuotas+largestByBytes)
 }
 
+// ownerBytesField encodes or decodes a list of owners with their bytes as a field of a question.
 func ownerBytesField(f *peerrpc.Fields, list *[]ownerBytes, limit int) {
 	peerrpc.List(f, list, limit, func(o *ownerBytes) {
 		f.Text(&o.name)
@@ -165,6 +172,8 @@ func ownerBytesField(f *peerrpc.Fields, list *[]ownerBytes, limit int) {
 	})
 }
 
+// answer lists the bytes that owners have stored in the group: all owners with a quota of their own, and the largest
+// others.
 func (q *bytesQuestion) answer(_ context.Context, g *mailGroup) error {
 	sizes, err := g.OwnerBytes()
 	limits, others := g.server.control.Grants().Quotas(), []ownerBytes(nil)
@@ -183,7 +192,8 @@ func (q *bytesQuestion) answer(_ context.Context, g *mailGroup) error {
 	return err
 }
 
-// handleQuotaSet admits only operators, because a service with the admin permission could lift its own quota.
+// handleQuotaSet sets or removes a storage quota. It admits only operators, because a service with the admin permission
+// could lift its own quota.
 func handleQuotaSet(r *request, m *wire.QuotaSet) (wire.Message, error) {
 	switch err := mayAdministerLeader(r, machine.LevelQuotas); {
 	case err != nil:
@@ -225,6 +235,8 @@ func handleQuotaList(r *request, m *wire.QuotaList) (wire.Message, error) {
 	})
 }
 
+// listUsage builds the list of owners with their usage and quotas, the largest first. It includes owners with a quota
+// but no messages, and at most largestByBytes owners without a quota of their own.
 func listUsage(limits machine.Quotas, used map[string]uint64, only string) *wire.QuotaListReply {
 	named := []string{only}
 	if only == "" {

@@ -32,6 +32,8 @@ func newReader(c *conn, refused error, done func()) *reader {
 	return r
 }
 
+// run reads and dispatches frames. It then either continues on a new goroutine, or shuts the connection down and calls
+// done.
 func (r *reader) run() {
 	move, err := r.read()
 	if move {
@@ -43,7 +45,8 @@ func (r *reader) run() {
 	r.done()
 }
 
-// read returns when the reader should move or the connection must close. An error must be sent to the client.
+// read reads and dispatches frames until the reader should move to a new goroutine or the connection must close. An
+// error must be sent to the client.
 func (r *reader) read() (move bool, _ error) {
 	c := r.conn
 	for worked := false; ; {

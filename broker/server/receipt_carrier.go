@@ -73,12 +73,13 @@ func newCarrier(g *mailGroup) *carrier {
 	}
 }
 
-// setLeading is told whether this node leads the group.
+// setLeading records whether this node leads the group, and wakes the carrier.
 func (c *carrier) setLeading(leading bool) {
 	c.leads.Store(leading)
 	c.signal()
 }
 
+// signal asks the carrier for another round. It never blocks.
 func (c *carrier) signal() {
 	select {
 	case c.wake <- struct{}{}:
@@ -274,6 +275,7 @@ func (g *mailGroup) clusterReceipt(row *storage.Receipt, notAfterMinutes uint32)
 	return encodeClusterReceipt(&receipt, notAfterMinutes), nil
 }
 
+// encodeClusterReceipt encodes one of the cluster's own receipts as a stored record with an expiry time.
 func encodeClusterReceipt(receipt *wire.ClusterReceipt, notAfterMinutes uint32) machine.ReceiptForm {
 	header := receipt.Header(notAfterMinutes)
 	record := receipt.Append(wire.AppendClearHeader([]byte{machine.SchemeSealed}, &header))
@@ -282,8 +284,8 @@ func encodeClusterReceipt(receipt *wire.ClusterReceipt, notAfterMinutes uint32) 
 	}
 }
 
-// updateBackOff decides when a target is offered receipts next. more says that the queue had
-// further receipts. The caller holds the lock.
+// updateBackOff sets when a target is next offered receipts, and how many, from the result of the last offer. more says
+// that the queue had further receipts. The caller holds the lock.
 func (c *carrier) updateBackOff(t storage.ReceiptTarget, result putResult, more bool) {
 	passed, waits := int(result.passed), result.waits
 	next, refused := c.refused[t]

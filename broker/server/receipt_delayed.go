@@ -79,6 +79,7 @@ func (q *delayedQuestion) ReplyFields(f *peerrpc.Fields) {
 	peerrpc.Uvarint(f, &q.receipts)
 }
 
+// answer counts the receipts in the target's queue, if the queue has sealed ones and its oldest has waited for long.
 func (q *delayedQuestion) answer(_ context.Context, g *mailGroup) error {
 	queue, err := g.Rows().ReceiptQueue(&q.target)
 	if err != nil || queue.Epoch == 0 {

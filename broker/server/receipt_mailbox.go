@@ -22,6 +22,7 @@ type receiptMailbox struct {
 	group *mailGroup
 }
 
+// target returns the reference to the mailbox that a request for a receipt stores.
 func (t receiptMailbox) target() storage.ReceiptTarget {
 	return storage.ReceiptTarget{Group: t.group.ID(), Number: t.Number, ID: t.ID}
 }
@@ -82,6 +83,7 @@ func (c *caller) findReceiptMailbox(ref wire.MailboxRef, tried *receiptLookups, 
 	}
 }
 
+// note records whether catching up with a group has succeeded.
 func (l *receiptLookups) note(g *mailGroup, current bool) {
 	if l.groups == nil {
 		l.groups = map[*mailGroup]bool{}
@@ -89,6 +91,8 @@ func (l *receiptLookups) note(g *mailGroup, current bool) {
 	l.groups[g] = current
 }
 
+// findRemoteReceiptMailbox is findReceiptMailbox for a group that is not local. It uses the cached mailbox if that
+// passes check, and otherwise asks another node for the current one, once for each request.
 func (c *caller) findRemoteReceiptMailbox(g *mailGroup, ref wire.MailboxRef, tried *receiptLookups,
 	check func(*storage.Mailbox) error) (receiptMailbox, error) {
 	mb, known := tried.remote[ref]
@@ -157,6 +161,8 @@ func (q *sealQuestion) RequestFields(f *peerrpc.Fields) {
 
 func (q *sealQuestion) ReplyFields(f *peerrpc.Fields) { f.Bytes(&q.sealed) }
 
+// answer encrypts the session header with the target mailbox's secret. It leaves the result empty if the mailbox is
+// gone.
 func (q *sealQuestion) answer(_ context.Context, g *mailGroup) error {
 	mb, err := g.targetMailbox(&q.target)
 	if mb == nil {
@@ -236,6 +242,7 @@ type cacheLeases struct {
 
 var errStillCached = refusal(wire.CodeUnavailable, "other nodes may not know yet that this mailbox was deleted")
 
+// grant records that another node may cache a mailbox for remoteFresh from now.
 func (l *cacheLeases) grant(id [16]byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -250,6 +257,7 @@ func (l *cacheLeases) grant(id [16]byte) {
 	l.until[id] = now.Add(remoteFresh)
 }
 
+// isActive reports whether another node may still have a mailbox in its cache.
 func (l *cacheLeases) isActive(id [16]byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -257,7 +265,7 @@ func (l *cacheLeases) isActive(id [16]byte) bool {
 	return ok && time.Now().Before(until)
 }
 
-// sealHeader answers a question from the cache, or asks another node.
+// sealHeader fills in the encrypted session header of q, from the cache or by asking another node.
 func (c *remoteCache) sealHeader(ctx context.Context, g *mailGroup, q *sealQuestion) error {
 	key := sha256.Sum256(codec.PAE("sealmq/cached-header/v1", q.target.Append(nil), q.session[:], q.header))
 	c.mu.Lock()
@@ -297,8 +305,8 @@ func (q *resolveQuestion) ReplyFields(f *peerrpc.Fields) {
 	}
 }
 
-// answer does not catch up if the replica has a key record. A receiver should not lose a signed receipt just because
-// the group has no leader.
+// answer describes the receipt mailbox from this node's replica. It does not catch up if the replica has a key record,
+// because a receiver should not lose a signed receipt just because the group has no leader.
 func (q *resolveQuestion) answer(ctx context.Context, g *mailGroup) error {
 	to, err := g.targetMailbox(&q.target)
 	if err == nil && (to == nil || to.KeyVersion == 0) {

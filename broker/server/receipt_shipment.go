@@ -147,7 +147,8 @@ func (p *shipment) ReplyFields(f *peerrpc.Fields) {
 	})
 }
 
-// answer proposes the commands and waits for them. The targets' cursors make it safe to repeat a shipment.
+// answer proposes the commands that store the receipts, and waits for them. The targets' cursors make it safe to repeat
+// a shipment.
 func (p *shipment) answer(ctx context.Context, g *mailGroup) error {
 	if err := cmp.Or(g.MustLead(), g.server.mayStore(g)); err != nil {
 		return err

@@ -74,7 +74,7 @@ func (r *receiver) start() {
 	r.closeIfDone()
 }
 
-// startWaitTimer makes a pull end after some time.
+// startWaitTimer starts the timer that ends a pull's wait after d, unless the pull has ended already.
 func (r *receiver) startWaitTimer(d time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -83,11 +83,12 @@ func (r *receiver) startWaitTimer(d time.Duration) {
 	}
 }
 
-// tryStartRound starts a round without an offer of the wait list.
+// tryStartRound starts a round if the receiver can take messages, without an offer from the wait list.
 func (r *receiver) tryStartRound() { r.startRound(0, leaseMessages) }
 
-// startRound starts a round if the receiver can take messages. round is the round of the wait list that offers them, or
-// 0 if the receiver starts by itself. offer returns how many messages the receiver has asked for.
+// startRound proposes a lease command, or queues inherited messages for delivery, if the receiver can take messages.
+// round is the round of the wait list that offers them, or 0 if the receiver starts by itself. It returns how many new
+// messages the receiver has asked for.
 func (r *receiver) startRound(round, share uint64) uint64 {
 	command, held := r.prepareRound(round, share)
 	if held != nil {
@@ -140,8 +141,8 @@ func (r *receiver) limitLease() int64 {
 	return limitLease(readable, readyBytes, listed+r.group.patterns.countMatches(r.mailbox.ID))
 }
 
-// prepareRound returns what the next round begins with: messages that the client held before it came back, or a command
-// for a new lease. Both are nil if no round can begin.
+// prepareRound marks the receiver as busy and returns what the round begins with: messages that the client held before
+// it reconnected, or a command for a new lease. Both are nil if no round can begin.
 func (r *receiver) prepareRound(round, share uint64) (command *machine.Lease, held *leasedMessages) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -243,7 +244,8 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	r.enqueueDelivery(leased)
 }
 
-// enqueueDelivery hands messages to the connection's delivery queue.
+// enqueueDelivery hands leased messages to the connection's delivery queue. If that is closed, it releases them and
+// ends the round.
 func (r *receiver) enqueueDelivery(c *leasedMessages) {
 	if !r.conn.deliveries.enqueue(r, c) {
 		r.releaseUndelivered(c, c.Deliveries)
@@ -273,7 +275,7 @@ func (r *receiver) handleEmptyLease(o *machine.Outcome) {
 }
 
 // endRound ends a round, and begins another one if more is true, if messages became ready meanwhile, or if there are
-// held or reserved messages left. If the receiver has ended meanwhile, rest closes it.
+// held or reserved messages left. If the receiver has ended meanwhile, endRound closes it.
 func (r *receiver) endRound(more bool) {
 	r.conn.out.meter.rounds.Add(-1)
 	r.mu.Lock()
@@ -366,10 +368,9 @@ var (
 	errConnClosing = refusal(wire.CodeShuttingDown, "the connection is closing")
 )
 
-// deliverNextFrame makes a delivery of the messages at the front of rest, after the client has taken most of what was
-// sent before, and returns what is left of rest. It sends the delivery, unless that is the answer to a pull. m is nil
-// if there is nothing to deliver, or if the client has just settled some of it; then the caller goes on with what is
-// left.
+// deliverNextFrame waits for room in the outbox, builds one frame from the messages at the front of rest, and returns
+// the frame and the remaining messages. It sends the frame, unless the receiver is a pull. m is nil if there is nothing
+// to deliver, or if the client has just settled some of the messages. The caller then continues with left.
 func (r *receiver) deliverNextFrame(c *leasedMessages, rest []machine.Delivery) (
 	m *wire.Deliver, left []machine.Delivery, err error) {
 	if r.conn.out.awaitRoom() != nil {
@@ -502,7 +503,7 @@ func (r *receiver) setEmptyAnswerIfDue() {
 	}
 }
 
-// setAnswer makes a delivery the answer to a pull, in place of whatever else was to end it.
+// setAnswer makes a delivery the answer to a pull, and replaces any answer that was set before.
 func (r *receiver) setAnswer(m *wire.Deliver) {
 	r.mu.Lock()
 	r.final = m

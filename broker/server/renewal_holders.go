@@ -22,6 +22,7 @@ func canRestartWith(shown, renewal *pki.Certificate) bool {
 		(!needsUnexpired(renewal) || !shown.Until.Before(renewal.Until))
 }
 
+// haveSameRules reports whether two certificates state the same rules for signed names.
 func haveSameRules(shown, renewal *pki.Certificate) bool {
 	before, _ := org.MembershipOf(shown.X509())
 	after, _ := org.MembershipOf(renewal.X509())

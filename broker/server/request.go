@@ -40,21 +40,23 @@ func (r *request) finish(reply wire.Message, err error) {
 	}
 }
 
-// requireLeader is [Server.requireSlotLeader], and directs the request to the group.
+// requireLeader returns the mail group of a slot, and an error unless this node leads it. A failure of the request then
+// names that group's leader.
 func (r *request) requireLeader(slot uint16) (*mailGroup, error) {
 	g, err := r.server.requireSlotLeader(slot)
 	r.group = g
 	return g, err
 }
 
-// mailboxByID is [caller.authorizeAtLeader], and directs the request to the group.
+// mailboxByID returns a mailbox and its group if this node leads the group and the caller has all of actions. A failure
+// of the request then names that group's leader.
 func (r *request) mailboxByID(ref wire.MailboxRef, actions wire.Actions) (*mailGroup, *storage.Mailbox, error) {
 	g, mb, err := r.authorizeAtLeader(ref, actions)
 	r.group = g
 	return g, mb, err
 }
 
-// mailboxByName is mailboxByID for a mailbox name. Any one of actions is sufficient.
+// mailboxByName is like mailboxByID for a mailbox name. Any one of actions is sufficient.
 func (r *request) mailboxByName(name string, actions ...wire.Actions) (*mailGroup, *storage.Mailbox, error) {
 	g, err := r.requireLeader(wire.SlotOf(name))
 	if err != nil {
@@ -70,13 +72,14 @@ func (r *request) respondInBackground(do func() (wire.Message, error)) (wire.Mes
 	return nil, nil
 }
 
-// runJob is background for expensive work. It counts against the principal's quota of jobs, and waits for the caller's
-// other jobs and for a place.
+// runJob responds with the result of expensive work, which runs in the background. The work counts against the
+// principal's quota of jobs, and waits for the caller's other jobs and for a slot of place.
 func (r *request) runJob(place quotaSemaphore, do func() (wire.Message, error)) (wire.Message, error) {
 	return r.runJobAfter(func() error { return nil }, func() (wire.Message, error) { return r.runWithSlot(place, do) })
 }
 
-// runJobAfter is job without a place, and with a first step that does not wait for the caller's other jobs.
+// runJobAfter runs prepare and then do in the background, and responds with the result. It counts against the
+// principal's quota of jobs. Only do waits for the caller's other jobs, and neither takes a slot.
 func (r *request) runJobAfter(prepare func() error, do func() (wire.Message, error)) (wire.Message, error) {
 	if r.account.jobs.Add(1) > jobsPerPrincipal {
 		r.account.jobs.Add(-1)
@@ -99,7 +102,7 @@ func (r *request) runJobAfter(prepare func() error, do func() (wire.Message, err
 	return nil, nil
 }
 
-// runWithSlot waits for a place, and holds it while do runs.
+// runWithSlot waits for a slot of place, and holds it while do runs.
 func (r *request) runWithSlot(place quotaSemaphore, do func() (wire.Message, error)) (wire.Message, error) {
 	if !place.acquire(r.ctx.Done(), time.Time{}) {
 		return nil, errStopping
@@ -110,8 +113,9 @@ func (r *request) runWithSlot(place quotaSemaphore, do func() (wire.Message, err
 
 var errTooManyJobs = refusal(wire.CodeOverloaded, "this principal has too many long-running requests in progress")
 
-// runListing is job for a listing. It first catches up with the given groups, because clients act on what a listing
-// contains and on what it lacks. read must call step for each item that it examines.
+// runListing runs read as a throttled job, and responds with its result. It first catches up with the given groups,
+// because clients act on what a listing contains and on what it lacks. read must call step for each item that it
+// examines.
 func (r *request) runListing(groups []Group, read func(step func() error) (wire.Message, error)) (wire.Message, error) {
 	catchUp := func() error {
 		if !r.server.control.Fresh() {
@@ -156,8 +160,8 @@ func (r *request) readMessages(name string, read func(rows storage.Reader, mb *s
 	return r.withSnapshot(g, func(rows storage.Reader) error { return read(rows, mb) })
 }
 
-// withSnapshot calls read with a snapshot of a group. It waits for a place first, because read may scan a whole
-// mailbox.
+// withSnapshot calls read with a snapshot of a group's messages. It first waits for one of the principal's slots,
+// because read may scan a whole mailbox.
 func (r *request) withSnapshot(g *mailGroup, read func(rows storage.Reader) error) error {
 	if !r.account.messageLists.acquire(r.ctx.Done(), time.Time{}) {
 		return errStopping

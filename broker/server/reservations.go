@@ -49,6 +49,7 @@ func (all *reservations) admit(nowMillis int64) bool {
 	return all.made <= reservationsPerTurn
 }
 
+// add records a reply that is reserved for its route.
 func (all *reservations) add(r reservation) {
 	all.mu.Lock()
 	defer all.mu.Unlock()

@@ -22,6 +22,8 @@ func (k *clientCertificates) isRetired(name string) bool {
 	return known && (issued == 0 || blocked)
 }
 
+// findNewest returns the issue time of a principal's newest certificate that is not retired, or 0 if all are. known is
+// false if the cluster stores none.
 func (k *clientCertificates) findNewest(name string) (issuedMillis int64, known bool) {
 	index := &k.index
 	index.mu.Lock()

@@ -22,6 +22,7 @@ var errRevokedOwner = &hinted{
 	"The owner must take the mailbox back, with its newest credentials: sealmq mailbox reclaim --yes",
 }
 
+// handleKeyRevoke revokes TLS keys and identity keys of a principal.
 func handleKeyRevoke(r *request, m *wire.KeyRevoke) (wire.Message, error) {
 	commands, err := buildRevocations(r, m)
 	if err != nil {
@@ -66,6 +67,8 @@ func buildRevocations(r *request, m *wire.KeyRevoke) (commands []machine.KeyRevo
 	return commands, nil
 }
 
+// checkRevocation returns an error unless the caller is an operator that may revoke the keys, and the successor, if
+// there is one, is a signed name of the subject for a key that stays valid.
 func checkRevocation(r *request, m *wire.KeyRevoke) error {
 	if err := cmp.Or(mayAdministerLeader(r, machine.LevelRevocations), checkPrincipalName(m.Subject)); err != nil {
 		return err
@@ -86,6 +89,7 @@ func checkRevocation(r *request, m *wire.KeyRevoke) error {
 	return r.server.checkNotRevoked(s)
 }
 
+// commitRevocations commits the revocations, and waits briefly until the reachable nodes have applied them.
 func commitRevocations(r *request, commands []machine.KeyRevoke) (wire.Message, error) {
 	if err := commitAll(r.server.control, commands, (*machine.KeyRevoke).Append); err != nil {
 		return nil, err

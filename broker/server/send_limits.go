@@ -33,7 +33,7 @@ func bucketCost(n int, r storage.Rate) (cost, burst time.Duration) {
 }
 
 // chargeIfAllowed charges all items to all grants, except items that were charged before. If a grant does not allow
-// that yet, spend charges nothing and returns the time to wait.
+// that yet, it charges nothing and returns the time to wait.
 func (a *account) chargeIfAllowed(grants []*storage.Grant, now time.Time, all []charge) (wait time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -108,6 +108,7 @@ func (a *account) settleBill(b *bill, answer *wire.SendReply, now time.Time) {
 	}
 }
 
+// grantRateError returns the error for a send that exceeds the rate limit of a grant, with the time to wait.
 func grantRateError(wait time.Duration) error {
 	return rateLimited(wait, "this principal has exceeded the rate limit of a grant")
 }
@@ -160,6 +161,7 @@ func (p *payments) rotateGenerations(now time.Time) {
 	}
 }
 
+// get returns the payment for a key from either generation.
 func (p *payments) get(key paidKey) (paid payment, ok bool) {
 	if paid, ok = p.young[key]; !ok {
 		paid, ok = p.old[key]
@@ -219,7 +221,8 @@ type sessionsOf struct {
 	mailbox   [16]byte
 }
 
-// admitSessions returns an error if a principal begins too many sessions in a mailbox.
+// admitSessions counts a principal's new sessions in a mailbox against their rate limit, and returns an error if they
+// exceed it.
 func (r *sessionRates) admitSessions(g Group, principal string, mailbox [16]byte, sessions int) error {
 	if sessions == 0 || g.Level() < machine.LevelHeadersByNeed {
 		return nil // the machine has a limit of its own

@@ -23,6 +23,8 @@ type senderNames struct {
 	next time.Time // As after a census, the node rests until then.
 }
 
+// count returns the services whose signed names are missing or expire soon. It scans again only after a rest, and
+// otherwise returns the last result.
 func (n *senderNames) count() wire.SenderNames {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -39,6 +41,8 @@ func (n *senderNames) count() wire.SenderNames {
 	return n.last
 }
 
+// scan checks the signed name of each service that can connect, and counts those that are missing or expire soon. It
+// counts nothing unless signed names are enforced.
 func (n *senderNames) scan() (found wire.SenderNames, err error) {
 	check := newNameCheck(n.server)
 	if !check.enforced {

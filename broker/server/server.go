@@ -5,6 +5,20 @@
 // reads rows and builds commands, but has no access to the Raft log, files or other nodes. Those are behind [Node],
 // [Control] and [Mail], which tests replace.
 //
+// # Flow
+//
+// The listener accepts a connection and performs the TLS handshake, from which the caller gets its principal. The
+// connection's reader then reads frames and dispatches each to its handler. A handler checks the caller's permissions
+// against this node's replica of the grants, and proposes a command to the Raft group. The command's completion runs
+// when the command has been applied, in the order of the log. It appends the reply to the connection's outbox, whose
+// goroutine writes to the socket.
+//
+// A pull or a subscription is a receiver, which joins the wait list of its mailbox on the group's leader. When messages
+// become ready, the receiver starts a round: it proposes a lease, and hands the leased messages to the connection's
+// delivery queue, which reads the bodies and sends them. A wildcard subscription is a patternReceiver. It has its own
+// goroutine, and leases from many mailboxes in one round. The leader also remembers when leases end, and proposes their
+// expiry.
+//
 // # Handlers
 //
 // One table maps each request type to its handler. Most handlers receive a request, which contains the authenticated
@@ -16,10 +30,25 @@
 // A node may hold only some of the mail groups. Most requests go to a group's leader and never notice that. The rest,
 // such as listings and receipts, send a question to a node that holds the group: see question.go.
 //
+// # Locks
+//
+// There is no lock for the whole server. On the path of messages, locks nest in these orders:
+//
+//   - conn.delivering comes first. It is held while a wildcard subscription reads bodies and waits for the outbox.
+//   - patterns.mu guards all wildcard subscriptions of a group. It comes before waitList.mu, streaks.mu and shares.mu.
+//   - receiver.mu comes before streaks.mu and reservations.mu. It is never held together with patterns.mu.
+//   - shares.mu comes before account.mu.
+//
+// No other lock of this package is taken while conn.mu, outbox.mu, waitList.mu, takeovers.mu, deadlines.mu or
+// streaks.mu is held. In particular, the wait list calls its receivers only after it has released its lock.
+//
 // # Invariants
 //
 //   - Every request is answered exactly once. The goroutine that learns the outcome appends the reply to the
 //     connection's outbox, which never blocks.
+//   - A completion must not block, because the completions of other clients' commands wait behind it.
+//   - A permission is checked again if the grants change while a command waits for room in the log, and before each
+//     delivery.
 //   - A client's principal comes from its certificate. No decision depends on what a client claims about itself.
 //   - The state machine's checks are authoritative. When this package makes the same check earlier, it only saves a
 //     commit.

@@ -20,6 +20,7 @@ type sessionWindow struct {
 	next  int
 }
 
+// sessionHalf returns the first half of a session id.
 func sessionHalf(session [16]byte) [8]byte { return [8]byte(session[:]) }
 
 // setCapacity sets how many sessions the client remembers. Before that, every header is sent.

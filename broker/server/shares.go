@@ -22,7 +22,7 @@ const (
 )
 
 // shares enforces the quotas of principals. Resources that a principal keeps are counted, and refused beyond the quota.
-// Resources that it needs briefly have places, for which it waits.
+// Resources that it needs briefly have semaphores, for whose slots it waits.
 type shares struct {
 	percent             share.Percent
 	services, operators workSemaphores
@@ -73,6 +73,7 @@ func newShares(o *Options) *shares {
 	}
 }
 
+// isOperator reports whether a principal has an operator's certificate. People with that role do not count.
 func isOperator(principal string) bool { return strings.HasPrefix(principal, machine.OperatorPrefix) }
 
 // limitError returns the error for an exhausted limit or quota. The error names the settings that raise it.
@@ -131,6 +132,7 @@ func (s *shares) accountLocked(principal string) *account {
 	return s.accounts[principal]
 }
 
+// newAccount returns an empty account with the principal's quota of each semaphore. Operators have separate semaphores.
 func (s *shares) newAccount(principal string) *account {
 	w := &s.services
 	if isOperator(principal) {
@@ -153,6 +155,7 @@ func (s *shares) subscribe(a *account) error {
 	return nil
 }
 
+// unsubscribe removes a subscription or a waiting pull from the count.
 func (s *shares) unsubscribe(a *account) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -171,6 +174,7 @@ func (s *shares) pruneAccounts(now time.Time) {
 	}
 }
 
+// pruneBuckets drops the rate limit buckets that are full again, and reports whether the account now equals a new one.
 func (a *account) pruneBuckets(now time.Time) (empty bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -185,7 +189,7 @@ func (a *account) pruneBuckets(now time.Time) (empty bool) {
 	return len(a.sent) == 0 && a.work.isFull(now) && a.renewed.isFull(now) && a.grants.Load() == 0
 }
 
-// semaphore is a semaphore that admits waiting goroutines in order.
+// semaphore limits concurrent work, and admits waiting goroutines in order.
 type semaphore struct {
 	taken   chan struct{}
 	waiting atomic.Int32
@@ -193,6 +197,7 @@ type semaphore struct {
 
 func newSemaphore(n int) *semaphore { return &semaphore{taken: make(chan struct{}, n)} }
 
+// acquire waits for a slot. It returns false when gone is closed, and at until unless that is zero.
 func (p *semaphore) acquire(gone <-chan struct{}, until time.Time) bool {
 	select {
 	case p.taken <- struct{}{}:
@@ -214,15 +219,17 @@ func (p *semaphore) acquire(gone <-chan struct{}, until time.Time) bool {
 	return false
 }
 
-// quotaSemaphore is one principal's access to places. The principal takes one of its own places first, so it never
-// holds or waits for more of the node's places than its quota.
+// quotaSemaphore is one principal's access to a semaphore of the node. The principal takes one of its own slots first,
+// so it never holds or waits for more of the node's slots than its quota.
 type quotaSemaphore struct{ own, all *semaphore }
 
+// newQuota returns one principal's access to the semaphore, limited to a percentage of its slots.
 func (p *semaphore) newQuota(percent share.Percent) quotaSemaphore {
 	return quotaSemaphore{newSemaphore(percent.Of(cap(p.taken))), p}
 }
 
-// acquire waits for a place. It returns false when gone is closed, and at until unless that is zero.
+// acquire waits for one of the principal's slots and then for one of the node's. It returns false when gone is closed,
+// and at until unless that is zero.
 func (t quotaSemaphore) acquire(gone <-chan struct{}, until time.Time) bool {
 	if !t.own.acquire(gone, until) {
 		return false
@@ -234,12 +241,13 @@ func (t quotaSemaphore) acquire(gone <-chan struct{}, until time.Time) bool {
 	return true
 }
 
+// release frees the slots that acquire has taken.
 func (t quotaSemaphore) release() {
 	<-t.all.taken
 	<-t.own.taken
 }
 
-// hasWaiters reports whether a goroutine is waiting for a place that leave would free.
+// hasWaiters reports whether a goroutine is waiting for a slot that release would free.
 func (t quotaSemaphore) hasWaiters() bool {
 	return t.own.waiting.Load() > 0 || t.all.waiting.Load() > 0
 }
@@ -263,12 +271,14 @@ type traffic struct {
 	last atomic.Pointer[time.Time]
 }
 
+// markActive records that a message was sent or acknowledged.
 func (t *traffic) markActive() {
 	if !t.seen.Load() {
 		t.seen.Store(true)
 	}
 }
 
+// isActive reports whether message traffic was noticed within the last quietAfter.
 func (t *traffic) isActive() bool {
 	if t.seen.Swap(false) {
 		t.last.Store(new(time.Now()))
@@ -302,7 +312,8 @@ type pace struct {
 	begun  time.Time
 }
 
-// pauseIfDue pauses at the end of a stretch. It returns an error if the work must be abandoned.
+// pauseIfDue calls chargeAndPause if the job has worked for a whole stretch. It returns an error if the client has
+// disconnected.
 func (p *pace) pauseIfDue() error {
 	if time.Since(p.begun) < stretch {
 		return nil
@@ -310,7 +321,8 @@ func (p *pace) pauseIfDue() error {
 	return p.chargeAndPause()
 }
 
-// chargeAndPause charges the work since the last pause, and pauses as long as necessary.
+// chargeAndPause charges the work since the last pause to the principal, and sleeps until its budget allows more. It
+// does neither on an idle node. It returns an error if the client has disconnected.
 func (p *pace) chargeAndPause() error {
 	c, wait := p.caller, time.Duration(0)
 	if c.server.traffic.isActive() {
@@ -335,6 +347,7 @@ func (p *pace) chargeAndPause() error {
 // taking anything. The zero value is a full bucket.
 type bucket struct{ paidAt time.Time }
 
+// isFull reports whether the bucket has refilled completely.
 func (b *bucket) isFull(now time.Time) bool { return !b.paidAt.After(now) }
 
 // waitTime returns the time until a use is allowed. A use that is larger than the burst needs a full bucket.
@@ -345,6 +358,7 @@ func (b *bucket) waitTime(now time.Time, cost, burst time.Duration) time.Duratio
 	return max(b.paidAt.Sub(now)+min(cost, burst)-burst, 0)
 }
 
+// consume takes a cost from the bucket, even if that leaves it in debt.
 func (b *bucket) consume(now time.Time, cost time.Duration) {
 	if b.isFull(now) {
 		b.paidAt = now

@@ -38,6 +38,7 @@ func (s *Server) watchSilence(ctx context.Context) {
 	}
 }
 
+// checkSilence runs the check for silence on every client connection, and allows for the current ping interval.
 func (s *Server) checkSilence() {
 	clients, _ := s.clients.listConns()
 	longest := time.Duration(meanPingMillis(len(clients), runtime.GOMAXPROCS(0))) * time.Millisecond * 5 / 4
@@ -59,8 +60,10 @@ func (c *conn) checkSilence(pingAfter int32) {
 	}
 }
 
+// isSilent reports whether the client has left the node's ping unanswered, and so gets no new leases.
 func (c *conn) isSilent() bool { return c.quiet.Load() < -checksForPong }
 
+// hasReceivers reports whether the connection has a pull or a subscription of any kind.
 func (c *conn) hasReceivers() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

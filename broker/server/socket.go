@@ -48,4 +48,5 @@ func (s *socket) writeThrough(above *tls.Conn, b []byte) (int, error) {
 	return n, cmp.Or(err, unsent)
 }
 
+// socketOf returns the socket below a client's TLS connection.
 func socketOf(c *tls.Conn) *socket { return c.NetConn().(*socket) }

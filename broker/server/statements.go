@@ -32,6 +32,8 @@ const (
 	patternShelf = ""
 )
 
+// shelfOf returns the subject under which a statement is stored. Statements about patterns share one, and past
+// statements have their own.
 func shelfOf(s *org.Statement) string {
 	shelf := s.Subject
 	if s.ForMany() {
@@ -182,6 +184,7 @@ type statementRequest struct {
 	withdraw, listsWithdrawn bool
 }
 
+// handleStatementPut stores or withdraws signed statements.
 func handleStatementPut(r *request, m *wire.StatementPut) (wire.Message, error) {
 	statements, err := authorizeStatements(r, m)
 	if err != nil {
@@ -203,8 +206,9 @@ func handleRenewalStatementPut(r *request, m *wire.StatementPut) (wire.Message, 
 	return putStatements(r, &statementRequest{statements, m.Withdraw, m.ListsWithdrawn()})
 }
 
-// authorizeStatements parses the statements of a request. A service needs no permission for those about itself, so that
-// a partner can bring the statements of its own organisation.
+// authorizeStatements parses the statements of a request, and checks that the caller may store or withdraw each. A
+// service needs no permission for those about itself, so that a partner can bring the statements of its own
+// organisation.
 func authorizeStatements(r *request, m *wire.StatementPut) (all []*org.Statement, err error) {
 	control := r.server.control
 	if err := cmp.Or(control.MustLead(), needsLevel(control, machine.LevelStatements)); err != nil {
@@ -230,6 +234,8 @@ func authorizeStatements(r *request, m *wire.StatementPut) (all []*org.Statement
 	return all, nil
 }
 
+// putStatements verifies the signatures of a request's statements, stores or withdraws them with their audit events,
+// and waits for the result.
 func putStatements(r *request, put *statementRequest) (wire.Message, error) {
 	control, all := r.server.control, put.statements
 	if err := r.catchUp([]Group{control}); err != nil {
@@ -291,6 +297,7 @@ func handleStatementList(r *request, m *wire.StatementList) (wire.Message, error
 	})
 }
 
+// listStatements returns a page of all stored statements, without past and withdrawn ones.
 func (s *Server) listStatements(after []byte) (*wire.StatementListReply, error) {
 	reply := new(wire.StatementListReply)
 	return reply, s.control.Rows().Statements(after, func(id storage.StatementID, b []byte) error {

@@ -41,7 +41,7 @@ func receiverKeyOf(r *receiver) receiverKey {
 	return receiverKey{r.conn.principal, r.mailbox.ID, r.id, [16]byte{}}
 }
 
-// join notes a receiver that takes over from nobody.
+// join registers a receiver under its receiver id, without taking over from earlier receivers.
 func (h *takeovers) join(r *receiver) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -114,7 +114,7 @@ func (h *takeovers) isTakenOver(r *receiver) bool {
 	return r.isTakenOverLocked()
 }
 
-// isTakenOverLocked is passed for a caller that holds the lock.
+// isTakenOverLocked reports whether another receiver has taken over from r. The caller holds the lock of the takeovers.
 func (r *receiver) isTakenOverLocked() bool {
 	for i := range r.places {
 		if p := &r.places[i]; p.turn != p.succession.turn {
@@ -135,9 +135,10 @@ func (h *takeovers) beginRelease(r *receiver) (on pending, ok bool) {
 	return h.addPending(r), true
 }
 
-// beginLease is begin for a command that leases messages. A pull may lease even after a subscription has taken over its
-// receiver id. The subscription took over only what was leased before, and does not know the messages that the pull
-// gets from here on.
+// beginLease registers a command with which a receiver leases messages. If ok is false, another receiver has taken
+// over, and the command must not be proposed. A pull may lease even after a subscription has taken over its receiver
+// id. The subscription took over only what was leased before, and does not know the messages that the pull gets from
+// here on.
 func (h *takeovers) beginLease(r *receiver) (on pending, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -158,7 +159,8 @@ type pending struct {
 	places    []place
 }
 
-// addPending counts a command of a receiver. The caller holds the lock.
+// addPending counts a command of a receiver as in flight, until done is called on the result. The caller holds the
+// lock.
 func (h *takeovers) addPending(r *receiver) pending {
 	for i := range r.places {
 		r.places[i].succession.pending++

@@ -78,6 +78,7 @@ type topicRequest struct {
 	groups               uint64 // has bit N for group N
 }
 
+// describeTopicRequest returns the key under which the caller's page of a topic is cached.
 func (c *caller) describeTopicRequest(m *wire.MailboxList, groups []*mailGroup, room int) topicRequest {
 	r := topicRequest{
 		caller: c.credential(), topic: m.Topic(), prefix: m.Prefix, after: m.After, limit: m.Limit, room: room,
@@ -117,7 +118,7 @@ type topicCache struct {
 	expiry *time.Timer // nil while there are no pages
 }
 
-// findPage returns the zero value if it has no page for the request under these grants.
+// findPage returns the cached page for a request under these grants, or the zero value.
 func (t *topicCache) findPage(grants *machine.Grants, request topicRequest) topicPage {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -127,6 +128,7 @@ func (t *topicCache) findPage(grants *machine.Grants, request topicRequest) topi
 	return t.pages[request]
 }
 
+// putPage caches a page. It first empties the cache if the grants have changed or the page does not fit.
 func (t *topicCache) putPage(grants *machine.Grants, request topicRequest, page topicPage) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -142,6 +144,7 @@ func (t *topicCache) putPage(grants *machine.Grants, request topicRequest, page 
 	t.pages[request] = page
 }
 
+// dropPages empties the cache when its timer expires.
 func (t *topicCache) dropPages() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -18,7 +18,8 @@ import (
 // deadGrowsMillis is how long a mailbox is in trouble after a message has died.
 const deadGrowsMillis = 3_600_000
 
-// assessMailbox returns how a mailbox stands. rows must be the snapshot that its state is from.
+// assessMailbox returns the condition of a mailbox: its counts, its oldest waiting message and its troubles. rows must
+// be the snapshot that its state is from.
 func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
 	names *nameCheck,
 ) (wire.MailboxCondition, error) {
@@ -99,8 +100,8 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 	return c, err
 }
 
-// assessForSurvey is condition for a scan of many mailboxes. Of a mailbox without live messages, it looks only at its
-// setup, at its gaps, and at the quota if the mailbox uses some of it.
+// assessForSurvey returns the condition of a mailbox during a scan of many. If the mailbox has no live messages, it
+// checks only its setup, its gaps, and the quota if the mailbox uses some of it.
 func (g *mailGroup) assessForSurvey(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
 	names *nameCheck,
 ) (c wire.MailboxCondition, err error) {
@@ -120,7 +121,8 @@ func (g *mailGroup) assessForSurvey(rows storage.Reader, mb *storage.Mailbox, s 
 // firstKeysMillis is how long an owner may take to publish the first keys of a mailbox.
 const firstKeysMillis = 3_600_000
 
-// setupTroubles returns what stops sends however much room there is, or will soon.
+// setupTroubles returns the troubles that stop sends to a mailbox regardless of space, or soon will: missing or
+// expiring keys, a pause, and missing or expiring signatures.
 func setupTroubles(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64, names *nameCheck,
 ) (wire.Troubles, error) {
 	troubles, err := keysTrouble(rows, mb, now)
@@ -169,6 +171,7 @@ func keysUntil(rows storage.Reader, mb *storage.Mailbox) (uint32, error) {
 	return until, nil
 }
 
+// millisBetween returns the milliseconds from one time to another, or 0 if the second is earlier.
 func millisBetween(fromMillis, toMillis int64) uint64 { return uint64(max(toMillis-fromMillis, 0)) }
 
 // isMailboxFull reports whether a mailbox would refuse another message as large as those that it has.
@@ -198,7 +201,8 @@ func countKeyless(mb *storage.Mailbox, s *storage.MailboxState, receivers []*rec
 	return n
 }
 
-// holderName finds the principal that a lease has only the hash of.
+// holderName returns the principal with a hash, if it is the mailbox's owner or one of its receivers, and otherwise "".
+// A lease stores only the hash.
 func holderName(hash [16]byte, owner string, receivers []*receiver) string {
 	if storage.Hash16(owner) == hash {
 		return owner
@@ -243,8 +247,9 @@ type sightings struct {
 	tidied int64
 }
 
-// observe takes in the state of a mailbox, and returns what follows from it and the earlier ones. Half of all places
-// are kept for mailboxes that are active: most troubles of the others show at first sight.
+// observe records the state of a mailbox, and returns the times of its last changes that follow from this and earlier
+// observations. Half of all places are kept for mailboxes that are active, because most troubles of the others show at
+// first sight.
 func (all *sightings) observe(id [16]byte, s *storage.MailboxState, undated uint64, now int64, active bool) sighting {
 	acked := s.Next - s.Waiting() + s.Features.Retained.Messages - s.Ended.Expired - s.Ended.Dropped
 	all.mu.Lock()

@@ -42,7 +42,8 @@ func newNameCheck(s *Server) *nameCheck {
 	}
 }
 
-// findTroubles returns [wire.TroubleUnsigned], [wire.TroubleSignatureEnding] or 0.
+// findTroubles returns [wire.TroubleUnsigned] if a mailbox's owner lacks a valid signed name or title that senders
+// need, [wire.TroubleSignatureEnding] if one expires soon, and otherwise 0.
 func (c *nameCheck) findTroubles(mb *storage.Mailbox) (wire.Troubles, error) {
 	if c.server.findRevocation(mb.Owner, mb.Identity) != nil {
 		return wire.TroubleUnsigned, nil
@@ -63,6 +64,8 @@ func (c *nameCheck) findTroubles(mb *storage.Mailbox) (wire.Troubles, error) {
 	return 0, nil
 }
 
+// judgeOwner returns the verdict on the signed name of a mailbox's owner, and the statements that may be its titles. It
+// caches the result.
 func (c *nameCheck) judgeOwner(mb *storage.Mailbox) (judgedOwner, error) {
 	owner, known := c.owners[ownerKey{mb.Owner, mb.Identity}]
 	if known {

@@ -66,6 +66,8 @@ func refusedAsExpired(a *storage.Parked, now int64) bool {
 	return a != nil && a.SealedMinutes != 0 && int64(a.SealedMinutes)*60_000 <= now
 }
 
+// passesDead reports whether a mailbox continues to deliver an ordering key after one of its messages has become a dead
+// letter.
 func passesDead(mb *storage.Mailbox) bool {
 	return machine.SettingsOf(mb)[machine.SettingOnDead] == machine.OnDeadContinue
 }
@@ -112,6 +114,8 @@ func (g *mailGroup) addBlockers(
 	return nil
 }
 
+// describeBlocker converts a message that holds up its ordering key for a reply. next is the message behind it that
+// expires first.
 func (g *mailGroup) describeBlocker(b *storage.Blocker, next *storage.Message, strict bool) wire.Blocker {
 	numbers := g.server.numbers
 	out := wire.Blocker{

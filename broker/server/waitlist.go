@@ -102,7 +102,7 @@ func (w *waitList[T]) leave(mailbox [16]byte, t T) {
 	}
 }
 
-// wake begins a round for messages that became ready.
+// wake offers ready messages to the takers of a mailbox in a new round, and also calls onWake.
 func (w *waitList[T]) wake(mailbox [16]byte, ready uint64) {
 	if w.onWake != nil {
 		w.onWake(mailbox, ready)
@@ -146,7 +146,7 @@ func (w *waitList[T]) countTakers(mailbox [16]byte) (takers int, readyBytes int6
 	return 0, 0
 }
 
-// wakeListed is wake for the receivers in the list alone.
+// wakeListed offers ready messages to the takers of a mailbox in a new round, without calling onWake.
 func (w *waitList[T]) wakeListed(mailbox [16]byte, ready uint64) {
 	w.mu.Lock()
 	l := w.by[mailbox]

@@ -19,6 +19,7 @@ import (
 // withdrawalsOfSelf limits what a service records about itself. It can sign titles with any key, and withdrawals stay.
 const withdrawalsOfSelf = 1024
 
+// withdrawalOf returns the row that records the withdrawal of a title.
 func withdrawalOf(title *org.Statement) storage.Withdrawal {
 	return storage.Withdrawal{
 		Title:  storage.TitleHash(title.Subject, title.Resource),
@@ -132,6 +133,7 @@ func (w *earlyWithdrawals) coveredThrough(control Control, title *org.Statement)
 	return millis, nil
 }
 
+// noteEvent parses an audit event, and records its time if it is an early withdrawal. The caller holds the lock.
 func (w *earlyWithdrawals) noteEvent(event []byte) error {
 	e, err := audit.Parse(event)
 	if err != nil {
@@ -168,7 +170,8 @@ func (c *statementChange) withdrawnThrough(s *org.Statement, recorded []storage.
 	return max(millis, coveredThrough(recorded, s)), err
 }
 
-// reportWithdrawn returns the answer to a request whose other statements are stored.
+// reportWithdrawn returns the reply to an upload, with the titles that were refused because they are withdrawn. A
+// client that cannot read that list gets an error instead.
 func (c *statementChange) reportWithdrawn(put *statementRequest) (wire.Message, error) {
 	var all []wire.WithdrawnTitle
 	for i, s := range put.statements {
