@@ -96,7 +96,8 @@ func (c *caller) runAudited(command *machine.Audit, do func() error) error {
 		return errStopping
 	}
 	err := s.writeAuditEvent(command)
-	if <-c.auditSlots; err != nil {
+	<-c.auditSlots
+	if err != nil {
 		return err
 	}
 	if err = do(); err == nil {

@@ -87,7 +87,8 @@ func (b *browsePage) addBody(it *wire.BrowseItem, p *storage.Peeked) bool {
 		if len(b.sessions) == wire.BatchSessions {
 			return false
 		}
-		b.sessions, size = append(b.sessions, header.Session), size+initRoom
+		b.sessions = append(b.sessions, header.Session)
+		size += initRoom
 	}
 	it.Body, b.size = record[1:], size
 	return true

@@ -71,7 +71,8 @@ func (c *census) countLedGroups(ctx context.Context) (worked time.Duration) {
 		}
 		count := groupCount{group: g, at: time.Now()}
 		took, err := count.scanMailboxes(ctx)
-		if worked += took; err == nil {
+		worked += took
+		if err == nil {
 			all = append(all, count)
 		} else if ctx.Err() == nil && !errors.Is(err, storage.ErrAbsent) {
 			c.server.repeated.Error("cannot scan mailboxes for metrics", "group", g.ID(), "err", err)
@@ -100,7 +101,8 @@ func (n *groupCount) scanMailboxes(ctx context.Context) (worked time.Duration, e
 		}
 		from, err = rows.Surveyed(from, surveyPart/8, count)
 		took := min(time.Since(began), maxPieceCharge) // a disk that hung once must not silence alerts for hours
-		if worked += took; err != nil || from == 0 {
+		worked += took
+		if err != nil || from == 0 {
 			return worked, err
 		}
 		sleepOrCancel(ctx, 3*took) // messages come first
@@ -110,9 +112,13 @@ func (n *groupCount) scanMailboxes(ctx context.Context) (worked time.Duration, e
 
 // addMailbox adds the messages and troubles of one mailbox to the counts.
 func (n *groupCount) addMailbox(c *wire.MailboxCondition) {
-	n.ready, n.leased, n.delayed, n.dead = n.ready+c.Ready, n.leased+c.Leased, n.delayed+c.Delayed, n.dead+c.Dead
+	n.ready += c.Ready
+	n.leased += c.Leased
+	n.delayed += c.Delayed
+	n.dead += c.Dead
 	order := c.Ordering()
-	n.behind, n.heldKeys = n.behind+order.Behind, n.heldKeys+order.HeldKeys
+	n.behind += order.Behind
+	n.heldKeys += order.HeldKeys
 	n.waitedMillis = max(n.waitedMillis, c.WaitedMillis)
 	for bit := range n.troubles {
 		n.troubles[bit] += uint64(c.Troubles >> bit & 1)

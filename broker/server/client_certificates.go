@@ -169,7 +169,8 @@ func (k *clientCertificates) storeQueued(ctx context.Context) (retry time.Durati
 			all.Go(func() { retries[i] = k.storeCertificate(ctx, &some[i]) })
 		}
 		all.Wait()
-		if retry = max(retry, slices.Max(retries)); retry == fullRetry {
+		retry = max(retry, slices.Max(retries))
+		if retry == fullRetry {
 			k.server.log.Warn("the cluster cannot store more client certificates; backups will not contain new " +
 				"certificates, so keep a current copy of ca/issued")
 			break
@@ -241,7 +242,8 @@ func (k *clientCertificates) listStored() (all []knownCertificate) {
 		}
 		c.kept = keptAs[row.State]
 		c.held, c.shownUntilMillis = row.State == storage.CertificateHeld, row.ShownUntilMillis
-		if parsed[key] = c; c.UntilMillis > ended && (c.node || trusted[c.Signer]) {
+		parsed[key] = c
+		if c.UntilMillis > ended && (c.node || trusted[c.Signer]) {
 			all = append(all, c)
 		}
 	}

@@ -89,7 +89,8 @@ func (c *conn) handshake() error {
 		c.issuedMillis, c.expires = pki.IssuedAt(certificate).UnixMilli(), certificate.NotAfter
 		c.tlsKey = sha256.Sum256(certificate.RawSubjectPublicKeyInfo)
 		c.replacement = pki.ReplacementOf(certificate)
-		if c.certificate, err = pki.PeerCertificate(state); err == nil {
+		c.certificate, err = pki.PeerCertificate(state)
+		if err == nil {
 			c.principal = c.certificate.Name.Principal()
 		}
 		if err == nil && c.certificate.Name.Role == pki.Person {
@@ -289,7 +290,8 @@ func (c *conn) addRequestBytes(request uint32, bytes int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.open[request] += bytes
-	if c.openBytes += bytes; c.openBytes > requestBytesInFlight {
+	c.openBytes += bytes
+	if c.openBytes > requestBytesInFlight {
 		return errTooMuchOpen
 	}
 	return nil
@@ -317,7 +319,8 @@ func (c *conn) send(request uint32, m wire.Message) error {
 // only if still returns true. still must neither block nor lock.
 func (c *conn) sendIf(still func() bool, request uint32, m wire.Message) (sent bool, err error) {
 	err = c.out.append(func(dst []byte) []byte {
-		if sent = still(); sent {
+		sent = still()
+		if sent {
 			dst = wire.AppendFrame(dst, request, m)
 		}
 		return dst

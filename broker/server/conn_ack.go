@@ -322,7 +322,8 @@ func (d *ackManyDone) addRefused() {
 
 // answerIfComplete answers the request if no command is left to wait for.
 func (d *ackManyDone) answerIfComplete() {
-	if d.addRefused(); d.at < len(d.acks) {
+	d.addRefused()
+	if d.at < len(d.acks) {
 		return
 	}
 	c := d.conn

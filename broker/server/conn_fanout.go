@@ -99,7 +99,8 @@ func (f *fanout) propose(m *wire.Fanout) error {
 // admitSend checks the permission and limits of the send to one mailbox, and builds its command in s.
 func (f *fanout) admitSend(s *fanoutSend, m *wire.Send) (err error) {
 	c, item := f.conn, &m.Items[0]
-	if s.use, err = c.lookUpAccess(f.group, m.Mailbox.ID); err != nil {
+	s.use, err = c.lookUpAccess(f.group, m.Mailbox.ID)
+	if err != nil {
 		return err
 	}
 	if err := s.use.mayByID(c.server.readGrantsState(), wire.ActionSend); err != nil {
@@ -157,7 +158,8 @@ func (f *fanout) Done(o *machine.Outcome, err error) {
 	}
 	for i, s := range f.sends {
 		one := &o.Fanout[i]
-		if f.recordResult(s, one); one.Deadline != 0 {
+		f.recordResult(s, one)
+		if one.Deadline != 0 {
 			f.group.deadlines.push(one.Mailbox, one.Deadline)
 		}
 		f.group.wakeReceivers(one)

@@ -87,7 +87,8 @@ func (c *conn) countSubscription(r *receiver, n int) {
 		return
 	}
 	key := [2][16]byte{r.mailbox.ID, r.id}
-	if c.subscriptionCounts[key] += n; c.subscriptionCounts[key] == 0 {
+	c.subscriptionCounts[key] += n
+	if c.subscriptionCounts[key] == 0 {
 		delete(c.subscriptionCounts, key)
 	}
 }

@@ -61,7 +61,8 @@ func (g *mailGroup) nowMinutes() uint32 { return uint32(g.NowMillis() / 60_000) 
 // receives the outcome.
 func (c *conn) proposeSend(m *wire.Send, in *intake, done *sendDone) error {
 	g, err := c.server.requireSlotLeader(m.Mailbox.Slot)
-	if done.group = g; err != nil {
+	done.group = g
+	if err != nil {
 		return err
 	}
 	if err := c.server.mayStore(g); err != nil {
@@ -143,7 +144,8 @@ func (c *conn) buildSendCommand(command *machine.Send, m *wire.Send, u *mailboxA
 	if err != nil {
 		return err
 	}
-	if done.bill = bill; machine.Strict(mb) {
+	done.bill = bill
+	if machine.Strict(mb) {
 		done.answer.SetStrict()
 	}
 	*command = machine.Send{
@@ -167,7 +169,8 @@ func (c *conn) buildSendCommand(command *machine.Send, m *wire.Send, u *mailboxA
 		var link *machine.Link
 		var rules *storage.Rules
 		if code == wire.CodeOK && len(item.Header.Options) > 0 {
-			if link, code = checkLink(item, mb, due); code == wire.CodeOK {
+			link, code = checkLink(item, mb, due)
+			if code == wire.CodeOK {
 				if rules, err = g.rulesOf(&item.Header); err == nil {
 					rules, err = c.addReceiptRequest(rules, &item.Header, mb)
 				}
@@ -521,7 +524,8 @@ func (c *conn) admitUnderRateLimits(m *wire.Send, mb *storage.Mailbox) (n int, b
 		item := &m.Items[n]
 		key := paidKey{mb.ID, item.Header.ID, paidMessage}
 		next = append(next, charge{key: key, bytes: len(item.Sealed) + item.Header.SharedBytes()})
-		if wait = c.account.chargeIfAllowed(grants, now, next); wait > 0 {
+		wait = c.account.chargeIfAllowed(grants, now, next)
+		if wait > 0 {
 			if c.limited == nil || len(c.limited) >= maxLimitedSenders {
 				c.limited = map[senderKey]firstRefused{}
 			}

@@ -30,7 +30,8 @@ func (g *mailGroup) buildDelivery(c *conn, ref wire.MailboxRef, o *machine.Outco
 		return nil, 0, err
 	}
 	m = &wire.Deliver{Mailbox: ref, Lease: o.Lease, LeaseMillis: left, Items: make([]wire.DeliverItem, 0, len(rest))}
-	if n, err = g.fillDelivery(c, m, rest); len(m.Items) == 0 {
+	n, err = g.fillDelivery(c, m, rest)
+	if len(m.Items) == 0 {
 		return nil, n, err
 	}
 	return m, n, err
@@ -42,7 +43,8 @@ func (g *mailGroup) fillDelivery(c *conn, m *wire.Deliver, rest []machine.Delive
 	if m.LeaseMillis == 0 {
 		return len(rest), nil
 	}
-	if n = g.addDeliveryItems(m, rest); len(m.Items) > 0 && rest[0].Key == storage.StrictTag {
+	n = g.addDeliveryItems(m, rest)
+	if len(m.Items) > 0 && rest[0].Key == storage.StrictTag {
 		m.SetStrict()
 	}
 	c.withholdShared(m)
@@ -87,7 +89,8 @@ func (g *mailGroup) addDeliveryItems(m *wire.Deliver, messages []machine.Deliver
 		if len(unreadable) > 0 && slices.Contains(unreadable, d.Key) {
 			continue
 		}
-		if bodies += int(d.Length); bodies > leaseBytes && len(m.Items) > 0 {
+		bodies += int(d.Length)
+		if bodies > leaseBytes && len(m.Items) > 0 {
 			return full(i)
 		}
 		item, err := g.readDeliveryItem(d)
@@ -174,7 +177,8 @@ func (g *mailGroup) attachHeaders(c *conn, m *wire.Deliver) error {
 	}
 	for i := range m.Sessions {
 		var origin wire.Origin
-		if origin, m.Sessions[i].Init = cutOrigin(headers[m.Sessions[i].ID]); !isEmptyOrigin(origin) {
+		origin, m.Sessions[i].Init = cutOrigin(headers[m.Sessions[i].ID])
+		if !isEmptyOrigin(origin) {
 			m.SetOrigin(i, origin)
 		}
 	}

@@ -96,7 +96,8 @@ func (g *mailGroup) expireMailbox(id [16]byte, now int64) error {
 	messages, leased, clock := 0, 0, g.Clock()
 	err = g.Rows().DeadlinesOf(mb.Number, now, func(h storage.Deadline) error {
 		if at := clock.Reached(h); at > now {
-			if g.deadlines.push(id, at); !h.Leased && h.AtMillis <= now {
+			g.deadlines.push(id, at)
+			if !h.Leased && h.AtMillis <= now {
 				return storage.ErrStop // the delays that a step has skipped come last, and may be many
 			}
 			return nil

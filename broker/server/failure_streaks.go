@@ -262,7 +262,8 @@ func (w worker) compareHealth() {
 	var due *streak
 	var own health
 	w.conn.streaks.withStreak(w.mailbox, func(s *streak) {
-		if own = s.grade(); own != healthy && time.Since(s.compared) >= compareEvery {
+		own = s.grade()
+		if own != healthy && time.Since(s.compared) >= compareEvery {
 			due = s
 		}
 	})

@@ -37,7 +37,8 @@ func (f *followers) watch(mailbox [16]byte) (woken <-chan struct{}, stop func())
 	return w.woken, func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if w.count--; w.count == 0 && f.by[mailbox] == w {
+		w.count--
+		if w.count == 0 && f.by[mailbox] == w {
 			f.wakeAndRemove(mailbox)
 		}
 	}

@@ -75,7 +75,8 @@ func (s *frameSource) Read(p []byte) (int, error) {
 		if s.unread-s.unreadAtLastCheck < stallBytes && s.large.hasWaiters() {
 			return 0, errStalled
 		}
-		if s.scheduleProgressCheck(); n > 0 {
+		s.scheduleProgressCheck()
+		if n > 0 {
 			return n, nil
 		}
 	}
@@ -83,7 +84,8 @@ func (s *frameSource) Read(p []byte) (int, error) {
 
 // acquireLargeSlot waits for one of the node's slots for large frames, until the frame's deadline at most.
 func (s *frameSource) acquireLargeSlot() error {
-	if s.holdsSlot = s.large.acquire(s.gone, s.until); s.holdsSlot {
+	s.holdsSlot = s.large.acquire(s.gone, s.until)
+	if s.holdsSlot {
 		s.scheduleProgressCheck()
 		return nil
 	}
@@ -96,7 +98,8 @@ func (s *frameSource) acquireLargeSlot() error {
 // scheduleProgressCheck sets a read deadline that interrupts reading after stallTime, so that Read can check how much
 // of the frame has arrived.
 func (s *frameSource) scheduleProgressCheck() {
-	if s.checkAt, s.unreadAtLastCheck = time.Now().Add(stallTime), s.unread; s.checkAt.After(s.until) {
+	s.checkAt, s.unreadAtLastCheck = time.Now().Add(stallTime), s.unread
+	if s.checkAt.After(s.until) {
 		s.checkAt = s.until
 	}
 	s.deadline(s.checkAt)

@@ -77,7 +77,8 @@ func checkOwnName(r *request, m *wire.GrantAdd) error {
 		if g.Resource != machine.OwnName {
 			continue
 		}
-		if names = append(names, g.Subject); mayLieBelow(m.Subject, g.Subject) {
+		names = append(names, g.Subject)
+		if mayLieBelow(m.Subject, g.Subject) {
 			return nestedNamesError(m.Subject, g.Subject)
 		}
 	}
@@ -479,7 +480,8 @@ func (s *Server) listPrincipals(ctx context.Context, m *wire.PrincipalList, curr
 	places, size := slices.Sorted(maps.Keys(items)), 0
 	for i, place := range places {
 		item := items[place]
-		if size += 100 + len(item.Principal) + len(item.Certificate); i == int(m.Limit) || size > pageRoom {
+		size += 100 + len(item.Principal) + len(item.Certificate)
+		if i == int(m.Limit) || size > pageRoom {
 			reply.Next = places[i-1]
 			break
 		}

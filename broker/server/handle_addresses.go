@@ -55,7 +55,8 @@ func handleAddressChange(r *request, m *wire.AddressChange) (wire.Message, error
 		case shutsOut: // The connection is about to be closed.
 		case !widens: // also if nothing has changed, because the reply to an earlier attempt may have been lost
 			known := false
-			if reply.Late, known = propagationFor(r).wait(removeWait, true); !known {
+			reply.Late, known = propagationFor(r).wait(removeWait, true)
+			if !known {
 				return nil, errNotPropagated
 			}
 		default:
@@ -88,7 +89,8 @@ func applyRangeChange(former []netip.Prefix, m *wire.AddressChange) ([]netip.Pre
 	case !m.Remove:
 		all := slices.Concat(former, named)
 		slices.SortFunc(all, netip.Prefix.Compare)
-		if all = slices.Compact(all); len(all) > storage.MaxRuleRanges {
+		all = slices.Compact(all)
+		if len(all) > storage.MaxRuleRanges {
 			return nil, refusal(wire.CodePreconditionFailed, "a rule can have at most %d ranges: combine some into "+
 				"larger ones", storage.MaxRuleRanges)
 		}

@@ -22,7 +22,8 @@ func handleAuditList(r *request, m *wire.AuditList) (wire.Message, error) {
 	}
 	mail, isMail := g.(*mailGroup)
 	level := uint8(machine.LevelAudit)
-	if r.group = g; isMail {
+	r.group = g
+	if isMail {
 		level = machine.LevelAccess
 	}
 	if err := cmp.Or(g.MustLead(), r.mayInspect(">"), needsLevel(g, level)); err != nil {

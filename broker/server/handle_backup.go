@@ -268,7 +268,8 @@ func backupStatus(ctx context.Context, r *request, notes []string) *wire.BackupS
 func addBackupOptions(r *request, reply *wire.BackupStatusReply, s *node.BackupStatus) {
 	var nodes []wire.BackupNode
 	for _, n := range s.Nodes {
-		if n.Reason = plainText(n.Reason); n.Tested && n.Reason != "" && !r.hasRole() {
+		n.Reason = plainText(n.Reason)
+		if n.Tested && n.Reason != "" && !r.hasRole() {
 			n.Reason = operatorsSee
 		}
 		nodes = append(nodes, wire.BackupNode(n))

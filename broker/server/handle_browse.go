@@ -33,7 +33,8 @@ func handleBrowse(r *request, m *wire.Browse) (wire.Message, error) {
 		b.needs |= wire.ActionPeek
 	}
 	var err error
-	if b.mail, b.row, err = r.mailboxByID(m.Mailbox, b.needs); err != nil {
+	b.mail, b.row, err = r.mailboxByID(m.Mailbox, b.needs)
+	if err != nil {
 		return nil, err
 	}
 	if err := needsLevel(b.mail, machine.LevelBrowse); err != nil {
@@ -99,7 +100,8 @@ func (b *browse) serve() error {
 	if err != nil {
 		return err
 	}
-	if b.respond(reply); !b.Bodies || b.States != 0 { // these can examine much more than they transfer
+	b.respond(reply)
+	if !b.Bodies || b.States != 0 { // these can examine much more than they transfer
 		pace.chargeAndPause()
 	}
 	return nil
@@ -195,7 +197,8 @@ func (b *browse) awaitMessage() (uint64, error) {
 		case <-time.After(min(left, followCheckEvery)):
 		case <-b.ctx.Done():
 		}
-		if stop(); b.ctx.Err() != nil || b.leaving.Load() {
+		stop()
+		if b.ctx.Err() != nil || b.leaving.Load() {
 			return 0, errStopping
 		}
 	}
@@ -291,7 +294,8 @@ func (b *browse) buildPage(rows storage.Reader) (wire.Message, error) {
 	lostBefore := func(seq uint64) bool { return max(at, complete) < min(seq, oldest) }
 	for i := 0; i < len(found) && found[i].Seq < before; i++ {
 		p := &found[i]
-		if missed = lostBefore(p.Seq) || log.isLost(p) && p.Seq >= complete; missed {
+		missed = lostBefore(p.Seq) || log.isLost(p) && p.Seq >= complete
+		if missed {
 			break
 		}
 		if p.State != storage.SpanPiece && !log.isExpired(p) && !page.addMessage(p) {
@@ -301,7 +305,8 @@ func (b *browse) buildPage(rows storage.Reader) (wire.Message, error) {
 		at = p.Seq + 1
 	}
 	if missed || lostBefore(next) {
-		if next = at; len(page.reply.Items) == 0 {
+		next = at
+		if len(page.reply.Items) == 0 {
 			return b.positionGoneReply(log, at)
 		}
 	}
@@ -317,7 +322,8 @@ func (b *browse) positionGoneReply(log *logView, from uint64) (wire.Message, err
 		return nil, err
 	}
 	f := b.reportFailure(b.mail, refusal(wire.CodePositionGone, "messages at or after this position have been removed"))
-	if f.SetOldest(b.server.numbers.toClient(oldest)); b.isBeforeRestore() {
+	f.SetOldest(b.server.numbers.toClient(oldest))
+	if b.isBeforeRestore() {
 		f.Detail = "the cluster was restored from a backup, which has given the messages new numbers"
 	}
 	return f, nil

@@ -114,7 +114,8 @@ func createMailboxes(r *request, g *mailGroup, items []wire.MailboxNew, results 
 		if isNew && g.cached.isActive(items[i].ID) {
 			return errStillCached
 		}
-		if results[i] = (wire.MailboxCreated{Code: code, Group: g.ID()}); isNew {
+		results[i] = wire.MailboxCreated{Code: code, Group: g.ID()}
+		if isNew {
 			fresh = append(fresh, i)
 		}
 	}
@@ -270,8 +271,10 @@ func (e *ensureJob) ensureRange(from, to int, then func(error)) error {
 		if err != nil {
 			return err
 		}
-		if e.reply.Items[i] = result; result.Code == wire.CodeOK && len(item.Record) > 0 {
-			boxes, places = append(boxes, wire.MailboxNew{Name: item.Name, ID: item.ID}), append(places, i)
+		e.reply.Items[i] = result
+		if result.Code == wire.CodeOK && len(item.Record) > 0 {
+			boxes = append(boxes, wire.MailboxNew{Name: item.Name, ID: item.ID})
+			places = append(places, i)
 		}
 	}
 	if len(boxes) == 0 {

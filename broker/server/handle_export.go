@@ -127,8 +127,10 @@ func (g *peekPage) addMessage(p *storage.Peeked, seq uint64, record []byte,
 		if !g.reply.SetOrigins(origins) {
 			return false, nil
 		}
-		g.origins, g.sessions = origins, append(g.sessions, header.Session)
-		g.reply.Inits, g.size = append(g.reply.Inits, init), g.size+2+len(init)
+		g.origins = origins
+		g.sessions = append(g.sessions, header.Session)
+		g.reply.Inits = append(g.reply.Inits, init)
+		g.size += 2 + len(init)
 	}
 	if p.Parked != nil && p.Parked.Turn == storage.DeadPassed {
 		if !g.reply.AddPassed(seq) {
@@ -192,7 +194,8 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 		if err != nil {
 			return nil, err
 		}
-		sessions, command.Sessions = append(sessions, item.ID), append(command.Sessions, item)
+		sessions = append(sessions, item.ID)
+		command.Sessions = append(command.Sessions, item)
 	}
 	done := &importDone{group: g, through: mb.Imported.Through}
 	acked, lastErrors, afterGaps, passed := m.Acked(), m.LastErrors(), m.AfterGaps(), m.Passed()
@@ -223,7 +226,8 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 			!item.Link.IsPiece() {
 			item.LastError = &storage.LastError{Code: e.Code, AtSeconds: e.AtSeconds, Sealed: string(e.Sealed)}
 		}
-		command.Items, done.seqs = append(command.Items, item), append(done.seqs, item.Seq)
+		command.Items = append(command.Items, item)
+		done.seqs = append(done.seqs, item.Seq)
 		done.pieces = append(done.pieces, item.Link.IsPiece())
 		done.unanswered = append(done.unanswered, losesReceipt(&item, &m.Items[i]))
 	}

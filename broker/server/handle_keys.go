@@ -241,7 +241,8 @@ func publishCommand(r *request, g *mailGroup, mb *storage.Mailbox, publish *mach
 		}
 	}
 	command := &machine.KeyRecordProven{KeyRecordPublish: *publish}
-	if command.Lineage = steps; r.replacement.Key == publish.Identity {
+	command.Lineage = steps
+	if r.replacement.Key == publish.Identity {
 		command.ReplacesMillis = r.replacement.Millis
 	}
 	if len(steps) == 0 && command.ReplacesMillis == 0 || g.Level() < machine.LevelProvenNames {
@@ -285,7 +286,8 @@ func lookUpKeys(c *caller, m *wire.KeyLookup, part scope) (wire.Message, error) 
 				return nil, err
 			}
 		}
-		if size += keyRecordSize(&item); size > part.room {
+		size += keyRecordSize(&item)
+		if size > part.room {
 			found, more = found[:i], true
 			break
 		}

@@ -138,7 +138,8 @@ func listMailboxes(c *caller, m *wire.MailboxList, part scope) (wire.Message, er
 		if err != nil {
 			return nil, err
 		}
-		if size += infoSize(&info); size > part.room {
+		size += infoSize(&info)
+		if size > part.room {
 			found, more = found[:i], true
 			break
 		}
@@ -424,7 +425,8 @@ func (g *mailGroup) surveyMailboxes(m *wire.MailboxSurvey) (*wire.MailboxSurveyR
 			return err
 		}
 		reply.Count(c.Troubles)
-		if reply.Items = append(reply.Items, c); len(reply.Items) > 2*limit {
+		reply.Items = append(reply.Items, c)
+		if len(reply.Items) > 2*limit {
 			reply.Items = m.By.First(reply.Items, limit)
 		}
 		return nil

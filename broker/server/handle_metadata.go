@@ -55,7 +55,8 @@ type metadataSearch struct {
 func (s *metadataSearch) itemOfKind(kind string) *wire.MetadataItem {
 	i := slices.IndexFunc(s.reply.Items, func(it wire.MetadataItem) bool { return it.Kind == kind })
 	if i < 0 {
-		i, s.reply.Items = len(s.reply.Items), append(s.reply.Items, wire.MetadataItem{Kind: kind})
+		i = len(s.reply.Items)
+		s.reply.Items = append(s.reply.Items, wire.MetadataItem{Kind: kind})
 	}
 	return &s.reply.Items[i]
 }
@@ -64,7 +65,8 @@ func (s *metadataSearch) itemOfKind(kind string) *wire.MetadataItem {
 // last.
 func (s *metadataSearch) addRecord(kind string, millis int64, format string, args ...any) {
 	it, most := s.itemOfKind(kind), maxDetails
-	if it.Count++; millis != 0 {
+	it.Count++
+	if millis != 0 {
 		it.FirstMillis, it.LastMillis = min(cmp.Or(it.FirstMillis, millis), millis), max(it.LastMillis, millis)
 	}
 	if kind == metadata.Mailboxes {

@@ -77,7 +77,8 @@ func (p *purge) countSelected(states uint32) error {
 		return err
 	}
 	defer closer.Close()
-	if p.state, err = rows.MailboxState(p.mailbox.Number); err != nil {
+	p.state, err = rows.MailboxState(p.mailbox.Number)
+	if err != nil {
 		return err
 	}
 	s, reply := &p.state, &p.reply
@@ -96,8 +97,10 @@ func (p *purge) countSelected(states uint32) error {
 	} {
 		if states&(1<<of.state) != 0 {
 			states &^= 1 << of.state
-			p.states, p.names = p.states|storedStates(1<<of.state), append(p.names, of.state.String())
-			p.selected, *of.field = p.selected+of.count, of.count
+			p.states |= storedStates(1 << of.state)
+			p.names = append(p.names, of.state.String())
+			p.selected += of.count
+			*of.field = of.count
 		}
 	}
 	if states != 0 {
@@ -108,7 +111,8 @@ func (p *purge) countSelected(states uint32) error {
 
 // loadCursor validates the request's upper bound and cursor, and sets the positions at which the purge continues.
 func (p *purge) loadCursor(m *wire.MailboxPurge) error {
-	switch p.before = p.server.numbers.toStored(m.Before); {
+	p.before = p.server.numbers.toStored(m.Before)
+	switch {
 	case p.before == 0:
 		return refusal(wire.CodePreconditionFailed, "the cluster was restored after the messages were counted")
 	case p.before > p.state.Next:
@@ -169,7 +173,8 @@ func (p *purge) deleteNextBatch() (more bool, err error) {
 		return true, err
 	case p.parked > 0:
 		var rest uint64
-		if c.Parked, rest, err = p.nextParked(); err == nil && len(c.Parked) > 0 {
+		c.Parked, rest, err = p.nextParked()
+		if err == nil && len(c.Parked) > 0 {
 			_, err = p.applyCommand(c.Append)
 		}
 		if err == nil {
@@ -196,7 +201,8 @@ func (p *purge) nextParked() (seqs []uint64, rest uint64, err error) {
 	work, skipped := 0, 0
 	err = rows.ParkedBelow(p.mailbox.Number, p.parked, func(a *storage.Parked) bool {
 		if p.states.Has(a.Page.Spans[0].State) {
-			seqs, work = append(seqs, a.Seq), work+1+int(min(a.Link.Pieces, machine.MaxPurgeParked))
+			seqs = append(seqs, a.Seq)
+			work += 1 + int(min(a.Link.Pieces, machine.MaxPurgeParked))
 		} else {
 			skipped++
 		}

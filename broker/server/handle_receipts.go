@@ -167,7 +167,8 @@ func (c *conn) attachReceipts(command *machine.AckReceipts, m *wire.AckReceipts)
 	}
 	session := wire.SessionRef{ID: wire.SessionID(to.ID, m.Init), Init: m.Init}
 	origin := wire.Origin{Principal: c.principal, Lineage: m.Lineage()}
-	if command.Session, err = to.sealSessionItem(c.ctx, &session, origin); err != nil {
+	command.Session, err = to.sealSessionItem(c.ctx, &session, origin)
+	if err != nil {
 		return false
 	}
 	command.Target = to.target()

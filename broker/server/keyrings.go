@@ -97,7 +97,8 @@ func (c *caller) composeKeyrings(g *mailGroup, mb *storage.Mailbox, m *wire.Keyr
 	case m.Version != row.Version+1:
 		return nil, refusal(wire.CodePreconditionFailed, "another client has replaced the keyring")
 	}
-	if k.kept, err = g.selectNeededKeyrings(mb, k.kept); err != nil {
+	k.kept, err = g.selectNeededKeyrings(mb, k.kept)
+	if err != nil {
 		return nil, err
 	}
 	isKept := slices.ContainsFunc(k.kept, func(kept keptKeyring) bool { return kept.identity == mb.Identity })

@@ -69,7 +69,8 @@ func (r *request) gatherPage(m wire.Message, local, remote []*mailGroup) (wire.M
 		if err := g.askPeer(r.ctx, slowAnswer, &q); err != nil {
 			return err
 		}
-		if pages[i] = q.page; q.page.Type() != own.Type() {
+		pages[i] = q.page
+		if q.page.Type() != own.Type() {
 			return errNotListing
 		}
 		return nil
@@ -150,7 +151,8 @@ type pageMerger[T any] struct {
 
 // add adds the items and the cursor of one group's page.
 func (m *pageMerger[T]) add(items []T, next string) {
-	if m.items = append(m.items, items...); next != "" {
+	m.items = append(m.items, items...)
+	if next != "" {
 		m.through = min(cmp.Or(m.through, next), next)
 	}
 }
@@ -163,7 +165,8 @@ func (m *pageMerger[T]) mergedPage(limit uint32, name func(*T) string, size func
 		if m.through != "" && name(&m.items[i]) > m.through {
 			return m.items[:i], m.through
 		}
-		if bytes += size(&m.items[i]); i > 0 && (i == int(limit) || bytes > pageRoom) {
+		bytes += size(&m.items[i])
+		if i > 0 && (i == int(limit) || bytes > pageRoom) {
 			return m.items[:i], name(&m.items[i-1])
 		}
 	}

@@ -22,7 +22,8 @@ type newMailboxes struct {
 // add adds n, which may be negative, to the count of an owner. The caller holds the lock.
 func (m *newMailboxes) add(owner [16]byte, n int) {
 	m.total += n
-	if m.of[owner] += n; m.of[owner] == 0 {
+	m.of[owner] += n
+	if m.of[owner] == 0 {
 		delete(m.of, owner)
 	}
 }
@@ -41,13 +42,16 @@ func (s *Server) reserveMailboxes(ctx context.Context, principal string, n int) 
 	defer m.mu.Unlock()
 	total, own := m.total, m.of[owner]
 	for _, g := range local {
-		total, own = total+g.Mailboxes(), own+g.Owned(owner)
+		total += g.Mailboxes()
+		own += g.Owned(owner)
 	}
 	for _, u := range elsewhere {
-		total, own = total+int(u.mailboxes), own+int(u.owned)
+		total += int(u.mailboxes)
+		own += int(u.owned)
 	}
 	tally := share.NewTally[[16]byte](s.o.Mailboxes, s.o.Share)
-	if tally.Add(owner, own); total+n > s.o.Mailboxes { // Otherwise it does not matter what the others have.
+	tally.Add(owner, own)
+	if total+n > s.o.Mailboxes { // Otherwise it does not matter what the others have.
 		others := maps.Clone(m.of)
 		for _, g := range local {
 			for who, has := range g.Owners() {
@@ -93,10 +97,12 @@ func (s *Server) fetchRemoteUsage(ctx context.Context, local, remote []*mailGrou
 	}
 	total, own, most := n+reportMargin, n+reportMargin, s.o.Mailboxes
 	for _, g := range local {
-		total, own = total+g.Mailboxes(), own+g.Owned(owner)
+		total += g.Mailboxes()
+		own += g.Owned(owner)
 	}
 	for _, g := range remote {
-		total, own = total+g.Mailboxes(), own+g.Mailboxes()
+		total += g.Mailboxes()
+		own += g.Mailboxes()
 	}
 	if total <= most && (s.o.Share == share.Auto || own <= s.o.Share.Of(most)) {
 		return nil, nil
@@ -143,7 +149,8 @@ func (q *usageQuestion) ReplyFields(f *peerrpc.Fields) {
 
 // answer counts the mailboxes of the group and of the owner, and lists the largest owners if they were asked for.
 func (q *usageQuestion) answer(_ context.Context, g *mailGroup) error {
-	if q.mailboxes, q.owned = uint32(g.Mailboxes()), uint32(g.Owned(q.owner)); !q.others {
+	q.mailboxes, q.owned = uint32(g.Mailboxes()), uint32(g.Owned(q.owner))
+	if !q.others {
 		return nil
 	}
 	for hash, n := range g.Owners() {

@@ -21,7 +21,8 @@ func (r *idReader) readID(g *mailGroup, a storage.Address) (id [16]byte, ok bool
 		a, _ = a.Parts() // the header is in the message's own part
 	}
 	record, err := g.Body(a)
-	if r.bytes += len(record); err != nil {
+	r.bytes += len(record)
+	if err != nil {
 		r.bytes = idBytesPerPage
 		return id, false
 	}

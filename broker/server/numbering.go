@@ -33,7 +33,8 @@ func (n numbering) appendRanges(dst []machine.SeqRange, seqs []wire.SeqRange) []
 		if s.First <= uint64(n) {
 			earlier := min(uint64(s.Count), uint64(n)-s.First+1)
 			dst = append(dst, machine.SeqRange{First: noSeq, Count: uint32(earlier)})
-			s.First, s.Count = s.First+earlier, s.Count-uint32(earlier)
+			s.First += earlier
+			s.Count -= uint32(earlier)
 		}
 		if s.Count > 0 {
 			dst = append(dst, machine.SeqRange{First: s.First - uint64(n), Count: s.Count})

@@ -128,7 +128,8 @@ func (o *outbox) awaitWriter() {
 func (o *outbox) run() {
 	for out := o.takeBuffer(); out != nil; out = o.takeBuffer() {
 		_, err := o.to.Write(*out)
-		if o.finishWrite(out, err); err != nil {
+		o.finishWrite(out, err)
+		if err != nil {
 			o.failed()
 		}
 	}

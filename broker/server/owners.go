@@ -81,7 +81,8 @@ func (q *ownersQuestion) answer(ctx context.Context, g *mailGroup) (err error) {
 		if order(hash, q.after) <= 0 {
 			continue
 		}
-		if q.more = len(q.owners) == ownersPerAnswer; q.more {
+		q.more = len(q.owners) == ownersPerAnswer
+		if q.more {
 			break
 		}
 		name, ok := q.known[hash]

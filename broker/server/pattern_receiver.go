@@ -128,7 +128,8 @@ func (p *patternReceiver) announceAndDeliver() error {
 	p.searching = p.searching || search
 	dropped := func(m *match) bool { return m.dropped }
 	found, left, probe, complete := slices.DeleteFunc(p.found, dropped), p.left, p.probe, !p.searching
-	if p.found, p.left = nil, nil; len(left) > 0 {
+	p.found, p.left = nil, nil
+	if len(left) > 0 {
 		p.queue = slices.DeleteFunc(p.queue, dropped)
 		p.setQuotaCharge(p.quotaCost(0)) // which is less
 	}

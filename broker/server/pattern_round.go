@@ -72,7 +72,8 @@ func (p *patternReceiver) runRound(probe uint32) error {
 	r.receiver = p
 	p.conn.out.meter.rounds.Add(1)
 	defer p.conn.out.meter.rounds.Add(-1)
-	if r.planClaims(); len(r.claims) > 0 {
+	r.planClaims()
+	if len(r.claims) > 0 {
 		r.proposeLeases()
 		select {
 		case <-r.complete:
@@ -162,7 +163,8 @@ func (r *patternRound) planClaims() {
 			extra: extra,
 		})
 	}
-	if clear(p.queue[:n]); n == len(p.queue) {
+	clear(p.queue[:n])
+	if n == len(p.queue) {
 		p.queue = p.queue[:0]
 	} else {
 		p.queue = p.queue[n:]
@@ -233,14 +235,17 @@ func (r *patternRound) authorizeClaims() error {
 func (r *patternRound) appendNextLease(dst []byte) []byte {
 	c, l := &r.claims[len(r.mailboxIDs)], &r.command
 	r.mailboxIDs = append(r.mailboxIDs, c.box.ref.ID)
-	l.Mailbox, l.MaxMessages, l.MaxBytes = c.box.ref.ID, c.messages+c.extra, uint64(c.bytes)
+	l.Mailbox = c.box.ref.ID
+	l.MaxMessages = c.messages + c.extra
+	l.MaxBytes = uint64(c.bytes)
 	l.EpochLow, l.EpochHigh, l.Workers, l.Blame = c.epochs.low, c.epochs.high, c.workers, c.blame
 	return l.Append(dst)
 }
 
 func (r *patternRound) Done(o *machine.Outcome, err error) {
 	g, c := r.receiver.group, &r.claims[r.completed]
-	if r.prefetchClaim(r.completed); err == nil {
+	r.prefetchClaim(r.completed)
+	if err == nil {
 		g.deadlines.prefetch(prefetchBatchAt(r.mailboxIDs, r.completed))
 	}
 	if err == nil && o.Code != machine.CodeOK && o.Code != machine.CodeNoMailbox {
@@ -252,18 +257,21 @@ func (r *patternRound) Done(o *machine.Outcome, err error) {
 		c.leased, c.deadline = o.Deliveries, o.Deadline
 		g.deadlines.push(o.Mailbox, o.Deadline)
 	}
-	if g.patterns.recordLease(c.match, c.messages, o); err == nil {
+	g.patterns.recordLease(c.match, c.messages, o)
+	if err == nil {
 		g.wakeReceivers(o)
 		g.deadlines.notePostponed(o)
 	}
-	if r.completed++; r.completed == len(r.claims) {
+	r.completed++
+	if r.completed == len(r.claims) {
 		close(r.complete)
 	}
 }
 
 // prefetchClaim loads the memory of the claim that comes a few places after index i into the CPU cache.
 func (r *patternRound) prefetchClaim(i int) {
-	if i += 4; i < len(r.claims) {
+	i += 4
+	if i < len(r.claims) {
 		prefetch.Value(r.claims[i].box)
 		prefetch.Slice(r.claims[i].leased[:min(len(r.claims[i].leased), 1)])
 	}
@@ -351,7 +359,9 @@ func (r *patternRound) addDelivery(c *claim, from int) (n int, err error) {
 		all[0], all[last] = all[last], all[0]
 		all, r.nowMillis = all[:1], p.group.NowMillis()
 	}
-	r.frame.Deliveries, r.framed, r.size = all, append(r.framed, framed{c, from + n}), r.size+size
+	r.frame.Deliveries = all
+	r.framed = append(r.framed, framed{c, from + n})
+	r.size += size
 	return n, nil
 }
 
@@ -407,7 +417,8 @@ func (r *patternRound) authorizeFrame() error {
 	}
 	for i := len(r.framed) - 1; i >= 0; i-- {
 		if !p.keepIfAllowed(grants, r.framed[i].claim.match) {
-			r.framed, r.frame.Deliveries = slices.Delete(r.framed, i, i+1), slices.Delete(r.frame.Deliveries, i, i+1)
+			r.framed = slices.Delete(r.framed, i, i+1)
+			r.frame.Deliveries = slices.Delete(r.frame.Deliveries, i, i+1)
 		}
 	}
 	return nil
@@ -424,7 +435,8 @@ func (p *patternReceiver) spendCredit(messages uint32, bytes int64, last bool) (
 	if last && p.messages > 0 && p.workers > 0 {
 		p.turn.idle = true
 	}
-	if goesOn = len(p.queue) > 0 && p.messages > 0 && p.bytes > 0; goesOn {
+	goesOn = len(p.queue) > 0 && p.messages > 0 && p.bytes > 0
+	if goesOn {
 		p.signal()
 	} else if last && p.messages > p.keep {
 		returned, p.messages = p.messages-p.keep, p.keep

@@ -101,7 +101,8 @@ func (s *patternSearch) scanByNames(rows storage.Reader) (done bool, err error) 
 	within, n := spansOf([]string{s.receiver.pattern})[0], 0
 	var matching []string
 	for name := names.Seek(within.from); name != "" && name < within.to; name = names.Next() {
-		if n++; n > searchNames {
+		n++
+		if n > searchNames {
 			return false, nil
 		}
 		if machine.Matches(s.receiver.pattern, name) {

@@ -69,7 +69,8 @@ func (b *watchedMailbox) unclaimed() uint64 { return b.ready - min(b.ready, b.cl
 func (w *patterns) add(p *patternReceiver) (before []*patternReceiver) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if before = w.all; len(before) == 0 {
+	before = w.all
+	if len(before) == 0 {
 		w.others = map[[16]byte]struct{}{}
 	}
 	w.all = append(slices.Clip(before), p)
@@ -147,7 +148,8 @@ func (w *patterns) dropMatch(m *match) {
 	}
 	b, p := m.box, m.receiver
 	m.dropped, b.version = true, 0
-	if b.matches = slices.DeleteFunc(b.matches, func(other *match) bool { return other == m }); len(b.matches) == 0 {
+	b.matches = slices.DeleteFunc(b.matches, func(other *match) bool { return other == m })
+	if len(b.matches) == 0 {
 		w.boxes.Delete(b.ref.ID)
 	}
 	delete(p.matches, b.ref.ID)
@@ -241,7 +243,8 @@ func (w *patterns) addMatches(b *watchedMailbox, takers []*patternReceiver, vers
 				m = new(match)
 			}
 			m.box, m.receiver = b, p
-			p.matches[id], b.matches = m, append(b.matches, m)
+			p.matches[id] = m
+			b.matches = append(b.matches, m)
 		}
 	}
 	if len(b.matches) > 0 {
@@ -277,7 +280,8 @@ func (m *match) schedule() {
 	case m.misses < len(m.epochs):
 		if m.box.unclaimed() > 0 {
 			m.queued = true
-			if p.queue = append(p.queue, m); len(p.queue) == 1 {
+			p.queue = append(p.queue, m)
+			if len(p.queue) == 1 {
 				p.signal()
 			}
 		}

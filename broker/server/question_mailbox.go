@@ -51,7 +51,8 @@ func (q *mailboxQuestion) answer(ctx context.Context, g *mailGroup) (err error) 
 		return errNotCurrent(g)
 	}
 	if q.name == "" {
-		if q.found, err = g.Lookup(q.id); err == nil {
+		q.found, err = g.Lookup(q.id)
+		if err == nil {
 			g.cached.grant(q.id)
 		}
 	} else {

@@ -33,7 +33,8 @@ func (s *Server) describeQuorums(members []node.MemberStatus, working map[string
 			if votes[m.Node] == nil {
 				votes[m.Node] = map[uint16]bool{}
 			}
-			if votes[m.Node][h.Group] = h.Vote; h.Applied >= newest[h.Group].Applied {
+			votes[m.Node][h.Group] = h.Vote
+			if h.Applied >= newest[h.Group].Applied {
 				newest[h.Group] = h
 			}
 		}

@@ -125,7 +125,8 @@ func (c *conn) admitUnderQuota(g *mailGroup, m *wire.Send, mb *storage.Mailbox) 
 		if err != nil {
 			return 0, err
 		}
-		if ceiling = owner.pinCeiling(mb.ID, size); size-retained+recordBytes(m.Items[:1]) <= ceiling {
+		ceiling = owner.pinCeiling(mb.ID, size)
+		if size-retained+recordBytes(m.Items[:1]) <= ceiling {
 			return ceiling, nil
 		}
 	}

@@ -114,7 +114,8 @@ func (c *carrier) run(ctx context.Context) {
 		case <-c.wake:
 		case <-retry:
 		}
-		switch retry = nil; {
+		retry = nil
+		switch {
 		case ctx.Err() != nil: // Commands of the last round may still be running.
 			return
 		case !c.leads.Load():
@@ -235,13 +236,15 @@ func (c *carrier) addReceipts(command *machine.ReceiptsPut, end uint64, room int
 			return 0, err
 		}
 		item := machine.ReceiptItem{EndedMillis: row.EndedMillis}
-		if item.Cluster, err = c.group.clusterReceipt(&row, notAfter); err != nil {
+		item.Cluster, err = c.group.clusterReceipt(&row, notAfter)
+		if err != nil {
 			return 0, err
 		}
 		if s := row.Sealed; s != nil {
 			i := slices.IndexFunc(command.Sessions, func(have machine.SessionItem) bool { return have.ID == s.Session })
 			if i < 0 {
-				if i = len(command.Sessions); i == wire.BatchSessions {
+				i = len(command.Sessions)
+				if i == wire.BatchSessions {
 					return size, nil
 				}
 				command.Sessions = append(command.Sessions, machine.SessionItem{
@@ -255,7 +258,8 @@ func (c *carrier) addReceipts(command *machine.ReceiptsPut, end uint64, room int
 			}
 			size += len(s.Record)
 		}
-		command.Items, size = append(command.Items, item), size+len(item.Cluster.Record)+receiptOverhead
+		command.Items = append(command.Items, item)
+		size += len(item.Cluster.Record) + receiptOverhead
 	}
 	return size, nil
 }
@@ -289,7 +293,8 @@ func encodeClusterReceipt(receipt *wire.ClusterReceipt, notAfterMinutes uint32) 
 func (c *carrier) updateBackOff(t storage.ReceiptTarget, result putResult, more bool) {
 	passed, waits := int(result.passed), result.waits
 	next, refused := c.refused[t]
-	if next.batch = min(2*passed+1, receiptsPerCommand); passed > 0 {
+	next.batch = min(2*passed+1, receiptsPerCommand)
+	if passed > 0 {
 		next.pause = 0
 	}
 	switch {
@@ -329,7 +334,8 @@ func (c *carrier) findSpentReceipts(queues []targetQueue) (all []spentReceipts) 
 		c.mu.Lock()
 		through, gone := c.taken[q.target].through, c.taken[q.target].gone
 		c.mu.Unlock()
-		if waiting += int64(q.Len()); gone {
+		waiting += int64(q.Len())
+		if gone {
 			through = q.Next - 1
 		}
 		if row, err := g.Rows().Receipt(&q.target, max(q.First, through+1)); err == nil {
@@ -351,7 +357,8 @@ func (c *carrier) dropSpentReceipts(ctx context.Context, spent []spentReceipts) 
 	}
 	for _, s := range spent {
 		c.propose(s.Append, func(o *machine.Outcome) {
-			if c.again = c.again || o.More; s.gone {
+			c.again = c.again || o.More
+			if s.gone {
 				c.group.server.metrics.receipts.gone.Add(float64(o.Held))
 			}
 		})

@@ -98,7 +98,8 @@ func (c *caller) findRemoteReceiptMailbox(g *mailGroup, ref wire.MailboxRef, tri
 	mb, known := tried.remote[ref]
 	if !known {
 		_, failed := tried.groups[g] // A remote group is noted only when it does not answer.
-		if mb = g.remote.lookUpMailbox(c.ctx, g, ref.ID, !failed); mb != nil && check(mb) == nil {
+		mb = g.remote.lookUpMailbox(c.ctx, g, ref.ID, !failed)
+		if mb != nil && check(mb) == nil {
 			return receiptMailbox{mb, g}, nil
 		}
 		q, asked := mailboxQuestion{id: ref.ID, current: true}, time.Now()
@@ -106,7 +107,8 @@ func (c *caller) findRemoteReceiptMailbox(g *mailGroup, ref wire.MailboxRef, tri
 			tried.note(g, false)
 			return receiptMailbox{}, errReceiptGroup
 		}
-		if mb = q.found; tried.remote == nil {
+		mb = q.found
+		if tried.remote == nil {
 			tried.remote = map[wire.MailboxRef]*storage.Mailbox{}
 		}
 		tried.remote[ref] = mb
@@ -172,7 +174,8 @@ func (q *sealQuestion) answer(_ context.Context, g *mailGroup) error {
 		g.ForgetKey(mb.ID)
 		defer g.ForgetKey(mb.ID)
 	}
-	if q.sealed, err = g.SealHeader(mb.ID, q.session, q.header); errors.Is(err, storage.ErrNotFound) {
+	q.sealed, err = g.SealHeader(mb.ID, q.session, q.header)
+	if errors.Is(err, storage.ErrNotFound) {
 		return nil
 	}
 	return err
@@ -315,7 +318,8 @@ func (q *resolveQuestion) answer(ctx context.Context, g *mailGroup) error {
 		}
 		to, err = g.targetMailbox(&q.target)
 	}
-	if q.found = to != nil; err != nil || !q.found {
+	q.found = to != nil
+	if err != nil || !q.found {
 		return err
 	}
 	q.reply, err = resolveReply(&caller{server: g.server}, g, to)

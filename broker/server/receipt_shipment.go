@@ -53,7 +53,8 @@ func (c *carrier) dispatchShipments(ctx context.Context, queues []targetQueue) (
 			continue
 		}
 		p, more, failed := c.packShipment(queues)
-		if err = cmp.Or(err, failed); len(p.puts) == 0 {
+		err = cmp.Or(err, failed)
+		if len(p.puts) == 0 {
 			continue
 		}
 		c.mu.Lock()
@@ -79,8 +80,10 @@ func (c *carrier) packShipment(queues []targetQueue) (p *shipment, more []bool, 
 		}
 		put := machine.ReceiptsPut{Target: q.target, Source: g.ID(), First: max(q.First, taken.through+1)}
 		size, failed := c.addReceipts(&put, min(q.Next, put.First+uint64(cmp.Or(last.batch, receiptsPerCommand))), room)
-		if err = cmp.Or(err, failed); failed == nil && len(put.Items) > 0 {
-			p.puts, more = append(p.puts, put), append(more, put.First+uint64(len(put.Items)) < q.Next)
+		err = cmp.Or(err, failed)
+		if failed == nil && len(put.Items) > 0 {
+			p.puts = append(p.puts, put)
+			more = append(more, put.First+uint64(len(put.Items)) < q.Next)
 			room -= size
 		}
 	}
@@ -216,7 +219,8 @@ func (g *mailGroup) handleStoredReceipts(o *machine.Outcome) (result putResult) 
 	g.wakeReceivers(o)
 	metrics := &g.server.metrics.receipts
 	for _, run := range o.Codes {
-		if result.waits = machine.ReceiptWaits(run.Code); result.waits {
+		result.waits = machine.ReceiptWaits(run.Code)
+		if result.waits {
 			break
 		}
 		result.passed += uint32(run.Count)

@@ -112,12 +112,14 @@ func (r *receiver) startRound(round, share uint64) uint64 {
 	if r.group.Level() >= machine.LevelWorkers && !r.conn.mayAck(r.row) {
 		command.Workers = storage.NoneAtWork // or it could kill messages by letting leases end
 	} else if r.group.Level() >= machine.LevelBlame {
-		if command.Blame = storage.BlameShared; r.isolates {
+		command.Blame = storage.BlameShared
+		if r.isolates {
 			command.Blame = storage.BlameNone
 		}
 	}
 	var ok bool
-	if r.leasing, ok = r.group.takeovers.beginLease(r); !ok {
+	r.leasing, ok = r.group.takeovers.beginLease(r)
+	if !ok {
 		r.fail(errTakenOver)
 		r.endRound(false)
 		return 0
@@ -309,7 +311,8 @@ func (r *receiver) deliverPull(c *leasedMessages) {
 			r.fail(err)
 			return
 		}
-		if rest = left; m == nil {
+		rest = left
+		if m == nil {
 			continue
 		}
 		taken += len(m.Items)
@@ -344,7 +347,8 @@ func (r *receiver) deliver(c *leasedMessages) {
 			r.fail(err)
 			break
 		}
-		if rest = left; m == nil {
+		rest = left
+		if m == nil {
 			continue
 		}
 		taken += len(m.Items)
@@ -390,7 +394,8 @@ func (r *receiver) deliverNextFrame(c *leasedMessages, rest []machine.Delivery) 
 	if err != nil {
 		return nil, nil, err
 	}
-	if front, left = front[:n], rest[n:]; c.inherited {
+	front, left = front[:n], rest[n:]
+	if c.inherited {
 		// The rows list held messages by number, and may lack some of rest.
 		left = deliveriesAfter(rest, front)
 	}

@@ -199,7 +199,8 @@ func (r *request) proposeChange(c change) (wire.Message, error) {
 				if reply != nil {
 					m = reply(o)
 				}
-				if r.respond(m); after != nil {
+				r.respond(m)
+				if after != nil {
 					after(o)
 				}
 			}

@@ -42,7 +42,8 @@ func (a *account) chargeIfAllowed(grants []*storage.Grant, now time.Time, all []
 	for i := range all {
 		c := &all[i]
 		before, known := a.paid.get(c.key)
-		if c.repeated = known; !known && c.key.of != paidSession {
+		c.repeated = known
+		if !known && c.key.of != paidSession {
 			messages++
 		}
 		bytes += max(c.bytes-before.bytes, 0)

@@ -309,7 +309,8 @@ func (s *Server) listStatements(after []byte) (*wire.StatementListReply, error) 
 				return err
 			}
 		}
-		if reply.Statements = append(reply.Statements, bytes.Clone(b)); len(reply.Statements) < wire.StatementItems {
+		reply.Statements = append(reply.Statements, bytes.Clone(b))
+		if len(reply.Statements) < wire.StatementItems {
 			return nil
 		}
 		reply.Next = id[:]

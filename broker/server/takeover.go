@@ -177,7 +177,8 @@ func (p pending) done() {
 	defer p.takeovers.mu.Unlock()
 	for i := range p.places {
 		at := &p.places[i]
-		if at.succession.pending--; at.succession.pending > 0 {
+		at.succession.pending--
+		if at.succession.pending > 0 {
 			continue
 		}
 		if at.succession.settled != nil {

@@ -58,7 +58,8 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 	if oldest.Seq != 0 {
 		c.Seq, c.WaitedMillis = g.server.numbers.toClient(oldest.Seq), millisBetween(oldest.SinceMillis, now)
 		c.Attempts, c.Failures = uint64(oldest.Attempts), uint64(oldest.Failures)
-		if c.HeldMillis = millisBetween(now, oldest.Lease.DeadlineMillis); c.HeldMillis > 0 {
+		c.HeldMillis = millisBetween(now, oldest.Lease.DeadlineMillis)
+		if c.HeldMillis > 0 {
 			c.Holder = holderName(oldest.Lease.Principal, mb.Owner, receivers)
 		}
 	}
@@ -80,7 +81,8 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 		case !attended && millisBetween(seen.ackedAfter, now) > target: // else one comes and goes
 			c.Troubles = wire.TroubleNoReceiver
 		}
-		if c.Troubles |= wire.TroubleTooOld; handedBack {
+		c.Troubles |= wire.TroubleTooOld
+		if handedBack {
 			c.Troubles |= wire.TroubleHandedBack
 		}
 	}

@@ -131,7 +131,8 @@ func (g *mailGroup) describeBlocker(b *storage.Blocker, next *storage.Message, s
 	case refusedAsExpired(b.Parked, g.NowMillis()):
 		out.Cause = wire.BlockerExpired
 	case !b.Stalls() && b.Parked != nil && b.Parked.Wait.SinceMillis == 0:
-		out.Cause, out.EndMinutes = wire.BlockerDelayed, uint32((b.DueMillis+59_999)/60_000)
+		out.Cause = wire.BlockerDelayed
+		out.EndMinutes = uint32((b.DueMillis + 59_999) / 60_000)
 	}
 	if next.Seq != 0 {
 		out.NextSeq, out.NextMinutes = numbers.toClient(next.Seq), next.NotAfterMinutes

@@ -97,7 +97,8 @@ func (w *waitList[T]) leave(mailbox [16]byte, t T) {
 		delete(w.by, mailbox)
 		return
 	}
-	if l.left = append(l.left, t); 2*len(l.left) >= len(l.all) && len(l.takers()) == 0 {
+	l.left = append(l.left, t)
+	if 2*len(l.left) >= len(l.all) && len(l.takers()) == 0 {
 		delete(w.by, mailbox)
 	}
 }
