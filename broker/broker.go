@@ -35,14 +35,14 @@ type Broker struct {
 
 	descriptors *descriptors
 
-	node     *node.Node
-	server   *server.Server
-	history  *history.Service
-	operator *http.Server
-	probes   sync.WaitGroup // goroutines that serve operators
-	serving  atomic.Bool    // clients are admitted
-	scraped  atomic.Int64   // when an operator that may change things last read the metrics, in unix ms
-	closing  sync.Once
+	node          *node.Node
+	server        *server.Server
+	history       *history.Service
+	operator      *http.Server
+	operatorTasks sync.WaitGroup // goroutines that serve operators
+	serving       atomic.Bool    // clients are admitted
+	scrapedMillis atomic.Int64   // when an operator that may change things last read the metrics, in unix ms
+	closing       sync.Once
 
 	stopWatching func() // ends watchCertificates, watchDescriptors and the history
 	watching     sync.WaitGroup
@@ -54,13 +54,13 @@ type Broker struct {
 //
 // Open takes ownership of the listeners in o. It closes them when the node closes or fails to start.
 func Open(ctx context.Context, o Options) (_ *Broker, err error) {
-	b := &Broker{listening: map[string]net.Addr{}, unused: given(&o)}
+	b := &Broker{listening: map[string]net.Addr{}, unused: givenListeners(&o)}
 	defer func() {
 		if err != nil {
 			b.Close()
 		}
 	}()
-	if err := o.fill(); err != nil {
+	if err := o.fillAndValidate(); err != nil {
 		return nil, err
 	}
 	b.o, b.log, b.metrics = o, o.Logger, newMetrics(o.Node)
@@ -69,15 +69,15 @@ func Open(ctx context.Context, o Options) (_ *Broker, err error) {
 		return nil, err
 	}
 	// Bind the ports before anything on disk is touched, so that a port in use changes nothing.
-	if err := b.listen(); err != nil {
+	if err := b.openListeners(); err != nil {
 		return nil, err
 	}
 	if err := b.startNode(ctx); err != nil {
-		node.CorrectCure(err, o.node())
+		node.CorrectCure(err, o.nodeOptions())
 		return nil, err
 	}
 	b.server = b.newServer()
-	limit := b.fitDescriptors(0)
+	limit := b.enforceFileLimit(0)
 	b.server.Serve()
 	b.serving.Store(true)
 	watch, stop := context.WithCancel(context.Background())
@@ -94,8 +94,8 @@ func Open(ctx context.Context, o Options) (_ *Broker, err error) {
 // startNode opens the node and starts its groups. It serves operators before the groups start: a node may first have to
 // take a seed, and for that long it can do nothing else.
 func (b *Broker) startNode(ctx context.Context) (err error) {
-	o := b.o.node()
-	o.Metrics, o.Setup = b.metrics.labelled, b.setup
+	o := b.o.nodeOptions()
+	o.Metrics, o.Setup = b.metrics.labelled, b.backupSetup
 	o.Listener = peerListener{b.unused["peer"], b.identities.peer, b.admitPeer("")}
 	o.Dial, o.Lobby, o.OpenTables = b.dialPeer, b.descriptors.peerLobby, b.descriptors.tables
 	if b.node, err = node.Open(o); err != nil {
@@ -105,24 +105,24 @@ func (b *Broker) startNode(ctx context.Context) (err error) {
 		inspect(b.node, b.metrics.registry.Registry)
 	}
 	b.descriptors.members = b.node.Members
-	b.identities.client.GoBy(b.now)
-	b.observe()
+	b.identities.client.GoBy(b.clusterTime)
+	b.registerMetrics()
 	b.openHistory()
 	b.takeListener("peer")
 	if b.identities.operator != nil {
-		b.operator = b.operatorServer()
+		b.operator = b.newOperatorServer()
 		inner := b.takeListener("operator")
-		b.probes.Go(func() { b.operator.ServeTLS(inner, "", "") })
+		b.operatorTasks.Go(func() { b.operator.ServeTLS(inner, "", "") })
 	}
 	if b.node.Seeding() {
-		defer turnAway(b.unused["client"])()
+		defer rejectConnections(b.unused["client"])()
 	}
 	return b.node.Start(ctx)
 }
 
-// now returns the cluster's time. A node whose own clock is wrong judges clients' certificates by that of the others,
-// once it has reached them.
-func (b *Broker) now() time.Time { return time.UnixMilli(b.node.NowMillis()) }
+// clusterTime returns the cluster's time. A node whose own clock is wrong judges clients' certificates by that of the
+// others, once it has reached them.
+func (b *Broker) clusterTime() time.Time { return time.UnixMilli(b.node.NowMillis()) }
 
 func (b *Broker) newServer() *server.Server {
 	o := &b.o
@@ -137,9 +137,9 @@ func (b *Broker) newServer() *server.Server {
 	return server.New(server.Options{
 		Node: o.Node, Advertise: o.Client.Advertise, Cluster: o.Cluster, Version: o.Version,
 		Listener: b.takeListener("client"), TLS: b.identities.clientTLS(o),
-		CertificateEnds: b.identities.endsSoon, CheckRenewal: b.identities.checkRenewal,
+		CertificateEnds: b.identities.earliestExpiryToRenew, CheckRenewal: b.identities.checkRenewal,
 		Trusted: b.identities.client.Lives,
-		Copy:    b.node, Program: o.Program, Describe: b.describe, Posture: o.Posture,
+		Copy:    b.node, Program: o.Program, Describe: b.describeNode, Posture: o.Posture,
 		Keys: b.node.Keys(), Erasures: b.node.Erasures(), Sign: b.identities.client.Sign,
 		BodyBytes: o.BodyBytes, Connections: o.Connections, OutboxBytes: o.outboxBytes(), LargeFrames: o.largeFrames(),
 		Subscriptions: o.subscriptions(), Mailboxes: o.Mailboxes, Share: share.Percent(o.SharePercent),
@@ -150,8 +150,8 @@ func (b *Broker) newServer() *server.Server {
 	}, b.node, node.ServedControl{Control: b.node.Control()}, mail)
 }
 
-// given returns the listeners that the caller passed in the options, by section of the configuration.
-func given(o *Options) map[string]net.Listener {
+// givenListeners returns the listeners that the caller passed in the options, by section of the configuration.
+func givenListeners(o *Options) map[string]net.Listener {
 	all := map[string]net.Listener{}
 	for section, l := range map[string]net.Listener{
 		"client": o.ClientListener, "peer": o.PeerListener, "operator": o.OperatorListener,
@@ -163,12 +163,12 @@ func given(o *Options) map[string]net.Listener {
 	return all
 }
 
-// listen binds the listeners that the caller did not pass, and applies the allow-lists to all.
-func (b *Broker) listen() error {
+// openListeners binds the listeners that the caller did not pass, and applies the allow-lists to all.
+func (b *Broker) openListeners() error {
 	lobbies := map[string]*share.Lobby{
 		"client": b.descriptors.clientLobby, "peer": b.descriptors.peerLobby, "operator": b.descriptors.operatorLobby,
 	}
-	for section, l := range b.o.listens() {
+	for section, l := range b.o.listensBySection() {
 		if section == "operator" && b.identities.operator == nil {
 			continue
 		}
@@ -196,9 +196,9 @@ func (b *Broker) takeListener(section string) net.Listener {
 	return l
 }
 
-// turnAway closes every connection that comes to a listener until stop is called, so that clients try another node at
-// once.
-func turnAway(l net.Listener) (stop func()) {
+// rejectConnections closes every connection that comes to a listener until stop is called, so that clients try another
+// node at once.
+func rejectConnections(l net.Listener) (stop func()) {
 	lent, returned := node.Lend(l)
 	done := make(chan struct{})
 	go func() {
@@ -220,7 +220,7 @@ func turnAway(l net.Listener) (stop func()) {
 
 // Ready reports whether the node can serve requests. A node is ready when it knows the leader of every group, its
 // grants are up to date, it has compared its clock with the other nodes, and its certificates are valid.
-func (b *Broker) Ready() bool { return b.obstacle(false) == "" }
+func (b *Broker) Ready() bool { return b.notReadyReason(false) == "" }
 
 // Connections returns the number of client connections.
 func (b *Broker) Connections() int { return b.server.Connections() }
@@ -288,7 +288,7 @@ func (b *Broker) close(ctx context.Context, flush bool) (err error) {
 			b.operator.Shutdown(ctx)
 			cancel()
 			b.operator.Close()
-			b.probes.Wait()
+			b.operatorTasks.Wait()
 		}
 		if b.node != nil {
 			b.metrics.registry.close()

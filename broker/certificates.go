@@ -10,14 +10,14 @@ import (
 )
 
 const (
-	// certificatesLook is how often the node looks for new files of certificates, and whether one ends soon.
-	certificatesLook = time.Minute
+	// certificatesInterval is how often the node looks for new files of certificates, and whether one ends soon.
+	certificatesInterval = time.Minute
 	// warnEvery is how often the log warns of a certificate that should be renewed.
 	warnEvery = 24 * time.Hour
 )
 
-// warning is the last warning about a certificate.
-type warning struct {
+// expiryWarning is the last warning about a certificate.
+type expiryWarning struct {
 	at    time.Time
 	ended bool // it said that the certificate has ended
 }
@@ -32,13 +32,14 @@ func (ids *identities) all() (all []*identity) {
 	return all
 }
 
-// good reports whether clients and other nodes accept this node's certificates at a time.
-func (ids *identities) good(now time.Time) bool {
+// areValidAt reports whether clients and other nodes accept this node's certificates at a time.
+func (ids *identities) areValidAt(now time.Time) bool {
 	return now.Before(ids.client.NotAfter()) && now.Before(ids.peer.NotAfter())
 }
 
-// endsSoon returns when the first certificate ends that should be renewed now, or the zero time if there is none.
-func (ids *identities) endsSoon() (first time.Time) {
+// earliestExpiryToRenew returns when the first certificate ends that should be renewed now, or the zero time if there
+// is none.
+func (ids *identities) earliestExpiryToRenew() (first time.Time) {
 	for _, id := range ids.all() {
 		if at := id.NotAfter(); !time.Now().Before(id.RenewFrom()) && (first.IsZero() || at.Before(first)) {
 			first = at
@@ -51,15 +52,15 @@ func (ids *identities) endsSoon() (first time.Time) {
 func (b *Broker) watchCertificates(ctx context.Context) {
 	versions := map[*identity]string{}
 	for _, id := range b.identities.all() {
-		versions[id] = id.version()
+		versions[id] = id.filesVersion()
 	}
-	warned := map[*identity]warning{}
+	warned := map[*identity]expiryWarning{}
 	for {
-		next := cmp.Or(b.o.Testing.CertificatesLook, certificatesLook)
+		next := cmp.Or(b.o.Testing.CertificatesLook, certificatesInterval)
 		for _, id := range b.identities.all() {
-			if now := id.version(); now != versions[id] {
+			if now := id.filesVersion(); now != versions[id] {
 				versions[id] = now
-				b.take(id)
+				b.reloadIdentity(id)
 			}
 			b.fetchRenewal(id)
 			left := time.Until(id.NotAfter())
@@ -72,7 +73,7 @@ func (b *Broker) watchCertificates(ctx context.Context) {
 			if time.Now().Before(id.RenewFrom()) || last.ended == ended && time.Since(last.at) < warnEvery {
 				continue
 			}
-			warned[id] = warning{time.Now(), ended}
+			warned[id] = expiryWarning{time.Now(), ended}
 			if !ended {
 				b.log.Warn("certificate expires soon; on the host that has the CA keys, run: sealmq renew",
 					"listener", id.section, "until", id.NotAfter())
@@ -107,8 +108,8 @@ func (b *Broker) fetchRenewal(id *identity) {
 	}
 }
 
-// take loads the files of an identity again.
-func (b *Broker) take(id *identity) {
+// reloadIdentity loads the files of an identity again.
+func (b *Broker) reloadIdentity(id *identity) {
 	before := id.NotAfter()
 	if err := id.reload(); err != nil {
 		b.log.Warn("cannot load the changed certificate files; keeping the previous certificate",
@@ -118,8 +119,8 @@ func (b *Broker) take(id *identity) {
 	}
 }
 
-// version returns a text that changes when one of the identity's files does.
-func (id *identity) version() string {
+// filesVersion returns a text that changes when one of the identity's files does.
+func (id *identity) filesVersion() string {
 	var all strings.Builder
 	for _, path := range append([]string{id.files.Cert, id.files.Key}, id.files.CAs...) {
 		if info, err := files.Stat(path); err == nil {

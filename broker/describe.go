@@ -14,9 +14,9 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// alike returns the settings that all nodes must have alike, and that a node can start with all the same. Nodes compare
-// them by their places in this list: add only at its end.
-func (o *Options) alike() []node.Setting {
+// alikeSettings returns the settings that all nodes must have alike, and that a node can start with all the same. Nodes
+// compare them by their places in this list: add only at its end.
+func (o *Options) alikeSettings() []node.Setting {
 	var members []string
 	for _, m := range o.Members {
 		members = append(members, fmt.Sprintf("%s=%s/%s", m.Node, m.Peer, m.Client))
@@ -37,7 +37,7 @@ func (o *Options) alike() []node.Setting {
 
 // Alike returns the settings that must be identical on all nodes, in the form in which a running node reports them.
 func (o *Options) Alike() (all []wire.NodeSetting) {
-	for _, s := range o.alike() {
+	for _, s := range o.alikeSettings() {
 		all = append(all, wire.NodeSetting(s))
 	}
 	return all
@@ -64,13 +64,13 @@ func (o *Options) Inherited() []wire.NodeSetting {
 	)
 }
 
-// describe returns what this node knows of itself.
-func (b *Broker) describe() *wire.NodeInfo {
+// describeNode returns what this node knows of itself.
+func (b *Broker) describeNode() *wire.NodeInfo {
 	info := &wire.NodeInfo{
 		Zone: b.o.Zone, StartedMillis: b.node.Opened().UnixMilli(), AheadMillis: b.node.ClockAhead().Milliseconds(),
 		FsyncMicros: b.node.SlowFsync().Microseconds(), Disk: wire.DiskInfo(b.node.Disk()),
-		MemoryBytes: memoryHeld(), MemoryMost: b.o.MemoryBytes + b.o.keyedBytes() + memoryBeside,
-		ScrapedMillis: b.scraped.Load(), Settings: b.o.Alike(),
+		MemoryBytes: memoryHeld(), MemoryMost: b.o.MemoryBytes + b.o.keyedBytes() + memoryOverhead,
+		ScrapedMillis: b.scrapedMillis.Load(), Settings: b.o.Alike(),
 	}
 	if b.node.LayoutVersion() > 0 {
 		info.Settings = info.Settings[1:] // cluster.members
@@ -112,8 +112,8 @@ func (b *Broker) uncertifiedHost() string {
 	return host
 }
 
-// memoryBeside is what a node may take beside limits.memory and keyed ids.
-const memoryBeside = 160 << 20
+// memoryOverhead is what a node may take beside limits.memory and keyed ids.
+const memoryOverhead = 160 << 20
 
 // memoryHeld returns how much memory Go has from the system, and has not given back.
 func memoryHeld() int64 {

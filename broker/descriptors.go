@@ -29,17 +29,17 @@ const (
 	peerDescriptors = 8
 	// allLobbies is how many connections the lobbies of all listeners hold if descriptors are plentiful.
 	allLobbies = server.Strangers + raftlog.GreetingConns + 2*operatorPlaces
-	// descriptorsLook is how often the node checks whether it has more connections than the limit allows.
-	descriptorsLook = time.Second
+	// descriptorsInterval is how often the node checks whether it has more connections than the limit allows.
+	descriptorsInterval = time.Second
 )
 
 // descriptors divides the file descriptors of the process between the node's files and its connections.
 type descriptors struct {
-	limit       func() int
-	tables      int             // how many tables the stores keep open; fixed when the node starts
-	members     func() []Member // those of the options, until the node is open
-	connections int             // limits.connections
-	lends       bool            // principals may borrow, and so pass connections by three quarters
+	limit           func() int
+	tables          int             // how many tables the stores keep open; fixed when the node starts
+	members         func() []Member // those of the options, until the node is open
+	connections     int             // limits.connections
+	allowsBorrowing bool            // principals may borrow, and so pass connections by three quarters
 	// files is how many tables and segments the node can have open with the files that it has. It is counted only while
 	// the limit is scarce; otherwise it is the most that the caches hold.
 	files atomic.Int64
@@ -59,50 +59,50 @@ type allotment struct {
 func newDescriptors(o *Options) *descriptors {
 	d := &descriptors{
 		limit: process.FileLimit, members: func() []Member { return o.Members }, connections: o.Connections,
-		lends: share.Percent(o.SharePercent) == share.Auto,
+		allowsBorrowing: share.Percent(o.SharePercent) == share.Auto,
 	}
 	if o.Testing.FileLimit != nil {
 		d.limit = o.Testing.FileLimit
 	}
 	d.tables = max(min(d.limit()/4, storage.OpenTables), 1)
-	d.files.Store(int64(d.mostFiles()))
-	d.clientLobby = share.NewLobbyOf(func() int { return d.allot(d.limit()).clientLobby })
-	d.peerLobby = share.NewLobbyOf(func() int { return d.allot(d.limit()).peerLobby })
-	operators := func() int { return d.allot(d.limit()).operatorLobby }
+	d.files.Store(int64(d.maxCachedFiles()))
+	d.clientLobby = share.NewLobbyOf(func() int { return d.allotConnections(d.limit()).clientLobby })
+	d.peerLobby = share.NewLobbyOf(func() int { return d.allotConnections(d.limit()).peerLobby })
+	operators := func() int { return d.allotConnections(d.limit()).operatorLobby }
 	d.operatorLobby, d.operatorsKnown = share.NewLobbyOf(operators), share.NewLobbyOf(operators)
 	return d
 }
 
-func (d *descriptors) mostFiles() int { return d.tables + journal.OpenSegments }
+func (d *descriptors) maxCachedFiles() int { return d.tables + journal.OpenSegments }
 
 func (d *descriptors) peerReserve() int { return (len(d.members()) - 1) * peerDescriptors }
 
 // fullReserve is what the node needs for itself however much it stores.
 func (d *descriptors) fullReserve() int {
-	return ownDescriptors + busyDescriptors + d.peerReserve() + d.mostFiles()
+	return ownDescriptors + busyDescriptors + d.peerReserve() + d.maxCachedFiles()
 }
 
-// scarce reports whether the full reserve would leave connections less than a quarter of the limit. They then get up to
-// that quarter for as long as the node has too few files to need it.
-func (d *descriptors) scarce(limit int) bool { return d.fullReserve() > limit-limit/4 }
+// isScarce reports whether the full reserve would leave connections less than a quarter of the limit. They then get up
+// to that quarter for as long as the node has too few files to need it.
+func (d *descriptors) isScarce(limit int) bool { return d.fullReserve() > limit-limit/4 }
 
-// mostOf returns how many connections of services there can be under a limit of connections.
-func (d *descriptors) mostOf(connections int) int {
-	if d.lends {
+// maxWithBorrowing returns how many connections of services there can be under a limit of connections.
+func (d *descriptors) maxWithBorrowing(connections int) int {
+	if d.allowsBorrowing {
 		return connections + connections - connections/4
 	}
 	return connections
 }
 
-// allot divides what a limit leaves for connections. If that is too little for all, the lobbies shrink first, down to
-// a third of it.
-func (d *descriptors) allot(limit int) (a allotment) {
+// allotConnections divides what a limit leaves for connections. If that is too little for all, the lobbies shrink
+// first, down to a third of it.
+func (d *descriptors) allotConnections(limit int) (a allotment) {
 	room := limit - d.fullReserve()
-	if d.scarce(limit) {
+	if d.isScarce(limit) {
 		room = max(min(limit/4, limit-ownDescriptors-d.peerReserve()-int(d.files.Load())), 0)
 	}
 	a.services = min(d.connections, room)
-	lobbies := min(allLobbies, max(room/3, room-d.mostOf(a.services)-server.OperatorConnections))
+	lobbies := min(allLobbies, max(room/3, room-d.maxWithBorrowing(a.services)-server.OperatorConnections))
 	a.peerLobby = min(raftlog.GreetingConns, lobbies/20)
 	a.operatorLobby = min(operatorPlaces, (lobbies+6)/10)
 	a.clientLobby = min(server.Strangers, lobbies-a.peerLobby-2*a.operatorLobby)
@@ -110,35 +110,35 @@ func (d *descriptors) allot(limit int) (a allotment) {
 
 	room -= lobbies
 	a.operators = min(server.OperatorConnections, (room+4)/8)
-	if room -= a.operators; d.mostOf(a.services) > room {
-		if a.services = room; d.lends {
+	if room -= a.operators; d.maxWithBorrowing(a.services) > room {
+		if a.services = room; d.allowsBorrowing {
 			a.services = room / 7 * 4
 		}
 	}
-	a.admitted = d.mostOf(a.services) + a.operators
+	a.admitted = d.maxWithBorrowing(a.services) + a.operators
 	return a
 }
 
 // clientPlaces is [server.Options.Places].
 func (d *descriptors) clientPlaces() (services, operators int) {
-	a := d.allot(d.limit())
+	a := d.allotConnections(d.limit())
 	return a.services, a.operators
 }
 
-// fitDescriptors closes the connections that the present limit has no room for. It warns if the limit is not the one
+// enforceFileLimit closes the connections that the present limit has no room for. It warns if the limit is not the one
 // that it returned last, and allows fewer clients than the configuration.
-func (b *Broker) fitDescriptors(last int) (limit int) {
+func (b *Broker) enforceFileLimit(last int) (limit int) {
 	d := b.descriptors
-	limit, files := d.limit(), d.mostFiles()
-	if d.scarce(limit) {
+	limit, files := d.limit(), d.maxCachedFiles()
+	if d.isScarce(limit) {
 		tables, segments := b.node.Files()
 		files = min(tables, d.tables) + min(segments, journal.OpenSegments)
 	}
 	d.files.Store(int64(files))
-	a := d.allot(limit)
+	a := d.allotConnections(limit)
 	b.node.SetAdmitsClients(a.services > 0)
 	if limit != last && a.services < d.connections {
-		plenty := d.fullReserve() - d.tables + storage.OpenTables + allLobbies + d.mostOf(d.connections) +
+		plenty := d.fullReserve() - d.tables + storage.OpenTables + allLobbies + d.maxWithBorrowing(d.connections) +
 			server.OperatorConnections
 		b.log.Warn("the open file limit allows fewer clients than limits.connections; raise it with ulimit -n, or "+
 			"LimitNOFILE= in the systemd unit",
@@ -160,8 +160,8 @@ func (b *Broker) watchDescriptors(ctx context.Context, limit int) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(beat.Until(descriptorsLook)):
-			limit = b.fitDescriptors(limit)
+		case <-time.After(beat.Until(descriptorsInterval)):
+			limit = b.enforceFileLimit(limit)
 		}
 	}
 }

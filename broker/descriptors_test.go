@@ -13,10 +13,10 @@ func TestConnectionsLeaveRoomForFiles(t *testing.T) {
 		for _, o := range []Options{{Connections: 1}, {Connections: 4000}, {Connections: 1000, SharePercent: 100}} {
 			o.Members, o.Testing.FileLimit = make([]Member, 3), func() int { return start }
 			d := newDescriptors(&o)
-			for _, files := range []int{5, d.mostFiles()} {
+			for _, files := range []int{5, d.maxCachedFiles()} {
 				d.files.Store(int64(files))
 				for limit := range 12_000 {
-					a := d.allot(limit)
+					a := d.allotConnections(limit)
 					// One place in the peers' lobby is part of their reserve.
 					taken := a.admitted + a.clientLobby + a.peerLobby - 1 + 2*a.operatorLobby
 					left := max(limit-ownDescriptors-2*peerDescriptors-files, 0)
@@ -35,7 +35,7 @@ func TestDocumentedFileLimits(t *testing.T) {
 	for limit, connections := range map[int]int{4096: 1000, 10_000: 4000, 65_536: 4000} {
 		o := Options{Connections: connections, Members: make([]Member, 5)}
 		o.Testing.FileLimit = func() int { return limit }
-		a := newDescriptors(&o).allot(limit)
+		a := newDescriptors(&o).allotConnections(limit)
 		whole := a.clientLobby == server.Strangers && a.peerLobby == raftlog.GreetingConns &&
 			a.operatorLobby == operatorPlaces
 		if a.services != connections || a.operators != server.OperatorConnections || limit == 65_536 && !whole {

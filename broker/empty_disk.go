@@ -63,11 +63,13 @@ func CheckNewHost(ctx context.Context, o Options) error {
 }
 
 func runsElsewhere(ctx context.Context, o *Options, ids *identities) bool {
-	return slices.ContainsFunc(o.Members, func(m Member) bool { return m.Node == o.Node && answers(ctx, o, ids, m) })
+	return slices.ContainsFunc(o.Members, func(m Member) bool {
+		return m.Node == o.Node && isPeerRunning(ctx, o, ids, m)
+	})
 }
 
-// answers reports whether a node serves its peer port, which a waiting node does not.
-func answers(ctx context.Context, o *Options, ids *identities, m Member) bool {
+// isPeerRunning reports whether a node serves its peer port, which a waiting node does not.
+func isPeerRunning(ctx context.Context, o *Options, ids *identities, m Member) bool {
 	c, err := visitPeer(ctx, o, ids.peer, m.Node, m.Peer)
 	if err == nil {
 		c.Close()

@@ -39,8 +39,8 @@ type StartReply struct {
 }
 
 const (
-	// peersLook is how often a waiting node looks for a running one.
-	peersLook = time.Second
+	// peersInterval is how often a waiting node looks for a running one.
+	peersInterval = time.Second
 	// startHandshakes is how many connections a waiting node serves at a time.
 	startHandshakes = 64
 )
@@ -53,7 +53,7 @@ func AwaitData(ctx context.Context, o Options) error {
 	if !IsWaiting(o.DataDir) {
 		return w.disk.removeMark()
 	}
-	err := w.o.fill()
+	err := w.o.fillAndValidate()
 	if err == nil {
 		w.ids, err = loadIdentities(&w.o)
 	}
@@ -107,7 +107,7 @@ type waitingNode struct {
 
 // watchPeers reseeds the node when another one is running. It also returns nil when ctx is done.
 func (w *waitingNode) watchPeers(ctx context.Context) error {
-	isRunning := func(m Member) bool { return m.Node != w.o.Node && answers(ctx, &w.o, w.ids, m) }
+	isRunning := func(m Member) bool { return m.Node != w.o.Node && isPeerRunning(ctx, &w.o, w.ids, m) }
 	for {
 		if slices.ContainsFunc(w.o.Members, isRunning) && !runsElsewhere(ctx, &w.o, w.ids) && ctx.Err() == nil {
 			if done, err := w.reseed(); done {
@@ -117,7 +117,7 @@ func (w *waitingNode) watchPeers(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(peersLook):
+		case <-time.After(peersInterval):
 		}
 		if err := w.ids.reload(); err != nil {
 			w.o.Logger.Debug("cannot load the changed certificate files", "err", err)
@@ -161,10 +161,10 @@ func (w *waitingNode) acceptPeers(ctx context.Context, l net.Listener) {
 	isWanted := func(protocols []string) bool {
 		return !slices.Contains(protocols, visitorMark) && !w.disk.hasSeenCluster()
 	}
-	w.acceptCalls(ctx, l, peers, isWanted, w.notePeer)
+	w.acceptCalls(ctx, l, peers, isWanted, w.recordPeerCall)
 }
 
-func (w *waitingNode) notePeer(c *tls.Conn) {
+func (w *waitingNode) recordPeerCall(c *tls.Conn) {
 	if c.Handshake() != nil {
 		return
 	}
@@ -206,7 +206,7 @@ func (w *waitingNode) acceptCalls(ctx context.Context, l net.Listener, server *t
 			defer func() { <-places }()
 			defer raw.Close()
 			defer context.AfterFunc(ctx, func() { raw.Close() })()
-			raw.SetDeadline(time.Now().Add(askWithin))
+			raw.SetDeadline(time.Now().Add(visitTimeout))
 			serve(tls.Server(raw, config))
 		})
 	}
@@ -231,7 +231,7 @@ func (w *waitingNode) serveOperator(c *tls.Conn) {
 	}
 	reply.Prepared = w.disk.hasDraft(firstDraft)
 	reply.HasRun = w.disk.hasSeenCluster()
-	c.SetDeadline(time.Now().Add(askWithin))
+	c.SetDeadline(time.Now().Add(visitTimeout))
 	json.NewEncoder(c).Encode(reply) // An operator who gets no reply asks again.
 	if !IsWaiting(w.o.DataDir) {
 		w.o.Logger.Info("an operator has started the cluster")

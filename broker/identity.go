@@ -35,7 +35,7 @@ func loadIdentities(o *Options) (*identities, error) {
 			id.files.CAs, id.trusts = append(id.files.CAs, t.OperatorCA), append(id.trusts, pki.Operator)
 		}
 		var err error
-		id.Credentials, err = id.load()
+		id.Credentials, err = id.loadCredentials()
 		return id, err
 	}
 	// Report all errors together, so that an operator can fix all certificates in one go.
@@ -58,11 +58,12 @@ func loadIdentities(o *Options) (*identities, error) {
 	return &ids, nil
 }
 
-// load reads the files, and checks that the certificate names this node and that the authorities belong to its cluster.
-func (id *identity) load() (*pki.Credentials, error) {
+// loadCredentials reads the files, and checks that the certificate names this node and that the authorities belong to
+// its cluster.
+func (id *identity) loadCredentials() (*pki.Credentials, error) {
 	c, err := pki.LoadCredentials(id.files)
 	if err != nil {
-		return nil, &ConfigError{Option: id.option(err), Reason: err.Error()}
+		return nil, &ConfigError{Option: id.optionForError(err), Reason: err.Error()}
 	}
 	if c.Name() != id.want {
 		return nil, &ConfigError{Option: id.section + ".cert", Reason: fmt.Sprintf("the certificate is for %s, but "+
@@ -91,8 +92,8 @@ func (id *identity) checkAuthorities() error {
 	return nil
 }
 
-// option returns the setting that names the file that an error is about.
-func (id *identity) option(err error) string {
+// optionForError returns the setting that names the file that an error is about.
+func (id *identity) optionForError(err error) string {
 	var file *pki.FileError
 	var system *fs.PathError
 	path := ""
@@ -112,8 +113,8 @@ func (id *identity) option(err error) string {
 
 func (id *identity) authorityOption(i int) string { return string(id.trusts[i]) + ".ca" }
 
-// outOfDate returns an error for each certificate that has expired or is not valid yet.
-func (ids *identities) outOfDate() error {
+// checkValidity returns an error for each certificate that has expired or is not valid yet.
+func (ids *identities) checkValidity() error {
 	var errs []error
 	for _, id := range ids.all() {
 		if err := id.OutOfDate(); err != nil {
@@ -170,7 +171,7 @@ func (ids *identities) reload() error {
 }
 
 func (id *identity) reload() error {
-	if _, err := id.load(); err != nil {
+	if _, err := id.loadCredentials(); err != nil {
 		return err
 	}
 	return id.Reload()

@@ -31,8 +31,8 @@ func newMetrics(node string) *metrics {
 	return &metrics{registry, labelled, server.NewMetrics(labelled), refusals}
 }
 
-// observe registers the metrics of the node as a program.
-func (b *Broker) observe() {
+// registerMetrics registers the metrics of the node as a program.
+func (b *Broker) registerMetrics() {
 	gauge := func(labels prometheus.Labels, name, help string, value func() float64) {
 		o := prometheus.GaugeOpts{Name: "sealmq_" + name, Help: help, ConstLabels: labels}
 		b.metrics.labelled.MustRegister(prometheus.NewGaugeFunc(o, value))
@@ -46,7 +46,7 @@ func (b *Broker) observe() {
 		func() float64 { return float64(b.node.NowMillis()) / 1000 })
 	gauge(nil, "ready", "1 if this node considers the cluster able to store messages, otherwise 0. Same as /readyz.",
 		func() float64 {
-			if b.obstacle(true) != "" {
+			if b.notReadyReason(true) != "" {
 				return 0
 			}
 			return 1
@@ -76,7 +76,7 @@ func (b *Broker) metricsHandler() http.Handler {
 	serve := promhttp.HandlerFor(b.metrics.registry, promhttp.HandlerOpts{})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if name, _ := pki.PeerName(*r.TLS); name.Role == pki.Human {
-			b.scraped.Store(b.node.NowMillis())
+			b.scrapedMillis.Store(b.node.NowMillis())
 		}
 		serve.ServeHTTP(w, r)
 	})

@@ -10,8 +10,8 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/background"
 )
 
-// collectWithin is half of the time after which Prometheus gives up a scrape by default.
-const collectWithin = 5 * time.Second
+// collectTimeout is half of the time after which Prometheus gives up a scrape by default.
+const collectTimeout = 5 * time.Second
 
 // timelyRegistry leaves the metrics of a late collector out of a scrape. Some collectors read the disk, and the other
 // metrics matter most while that disk hangs.
@@ -24,7 +24,7 @@ type timelyRegistry struct {
 
 func (r *timelyRegistry) Register(c prometheus.Collector) error {
 	read := func() []prometheus.Metric { return collectAll(c) }
-	timely := timelyCollector{c, background.NewReading(collectWithin, read)}
+	timely := timelyCollector{c, background.NewReading(collectTimeout, read)}
 	r.mu.Lock()
 	r.collectors = append(r.collectors, timely)
 	r.mu.Unlock()

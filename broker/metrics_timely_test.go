@@ -24,7 +24,7 @@ func TestScrapeLeavesOutAMetricThatHangs(t *testing.T) {
 				t.Errorf("after %v, the scrape has %v, %v", took, all, err)
 			}
 		}
-		scrape(1, collectWithin)
+		scrape(1, collectTimeout)
 		scrape(1, 0)
 		close(disk)
 		synctest.Wait()

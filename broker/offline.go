@@ -20,10 +20,10 @@ type RecoveryError = node.RecoveryError
 // Format creates a node's data directory with key rings, an empty journal and empty stores. It writes the NODE file
 // last. The directory must be empty or not exist. If Format fails, it removes the files that it created.
 func Format(o Options) error {
-	if err := o.fill(); err != nil {
+	if err := o.fillAndValidate(); err != nil {
 		return err
 	}
-	n := o.node()
+	n := o.nodeOptions()
 	return node.Format(&n, o.Node)
 }
 
@@ -33,7 +33,7 @@ func InUse(dataDir string) bool { return node.InUse(dataDir) }
 
 // ReadRings returns the data keys of a node, for tools that inspect its files.
 func ReadRings(o Options) (*atrest.Rings, error) {
-	n := o.node()
+	n := o.nodeOptions()
 	return node.ReadRings(&n)
 }
 
@@ -41,49 +41,49 @@ func ReadRings(o Options) (*atrest.Rings, error) {
 // stores. The journal must be intact. If the data directory is missing or empty, Reseed creates it and returns the name
 // of a new replica, because the Raft votes of the old replica are lost.
 func Reseed(o Options) (replica string, err error) {
-	if err := o.fill(); err != nil {
+	if err := o.fillAndValidate(); err != nil {
 		return "", err
 	}
-	n := o.node()
+	n := o.nodeOptions()
 	return node.Reseed(&n)
 }
 
 // Inspect returns the end of each group's log on a stopped node.
 func Inspect(o Options) ([]GroupEnd, error) {
-	if err := o.fill(); err != nil {
+	if err := o.fillAndValidate(); err != nil {
 		return nil, err
 	}
-	return node.Inspect(o.node())
+	return node.Inspect(o.nodeOptions())
 }
 
 // InspectLedger compares the ledger of a stopped node with that at the backup destination.
 func InspectLedger(ctx context.Context, o Options) (node.MissedLedger, error) {
-	if err := o.fill(); err != nil {
+	if err := o.fillAndValidate(); err != nil {
 		return node.MissedLedger{}, err
 	}
-	return node.InspectLedger(ctx, o.node())
+	return node.InspectLedger(ctx, o.nodeOptions())
 }
 
 // Recover reconfigures a stopped node so that it runs without the other nodes after its next [Open]. Use it when the
 // quorum is permanently lost. It returns the end of each group's log.
 func Recover(o Options) ([]GroupEnd, error) {
-	if err := o.fill(); err != nil {
+	if err := o.fillAndValidate(); err != nil {
 		return nil, err
 	}
-	return node.Recover(o.node())
+	return node.Recover(o.nodeOptions())
 }
 
 // RecoverGroups finds the groups that have no quorum without the lost nodes, and if write is true recovers those that
 // this stopped node should continue. See [node.RecoverGroups].
 func RecoverGroups(ctx context.Context, o Options, lost []string, write bool, lostGroups ...int) ([]GroupEnd, error) {
-	if err := o.fill(); err != nil {
+	if err := o.fillAndValidate(); err != nil {
 		return nil, err
 	}
 	ids, err := loadIdentities(&o)
 	if err != nil {
 		return nil, err
 	}
-	n := o.node()
+	n := o.nodeOptions()
 	n.Dial = func(ctx context.Context, name, address string) (net.Conn, error) {
 		return visitPeer(ctx, &o, ids.peer, name, address)
 	}
@@ -93,9 +93,9 @@ func RecoverGroups(ctx context.Context, o Options, lost []string, write bool, lo
 // Restore creates a node's data directory from a backup. See [node.Restore].
 func Restore(ctx context.Context, o Options, from node.Restoration) (*node.Restored, error) {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	if err := o.fill(); err != nil {
+	if err := o.fillAndValidate(); err != nil {
 		return nil, err
 	}
-	n := o.node()
+	n := o.nodeOptions()
 	return node.Restore(ctx, &n, from, server.GroupOf)
 }

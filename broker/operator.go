@@ -27,24 +27,24 @@ func (b *Broker) operatorHandler() http.Handler {
 	mux.HandleFunc("GET /readyz", b.serveReady)
 	mux.HandleFunc("GET /bodies", b.serveBodyCheck)
 	mux.Handle("GET /metrics", b.metricsHandler())
-	return b.byRole(http.MaxBytesHandler(mux, 0))
+	return b.authorizeByRole(http.MaxBytesHandler(mux, 0))
 }
 
-func (b *Broker) operatorServer() *http.Server {
+func (b *Broker) newOperatorServer() *http.Server {
 	return &http.Server{
 		Handler: b.operatorHandler(), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second,
 		WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
-		TLSConfig:    b.identities.operator.ServerOrAnonymous(admitOperator(&b.o), fromThisHost),
+		TLSConfig:    b.identities.operator.ServerOrAnonymous(admitOperator(&b.o), isFromThisHost),
 		TLSNextProto: map[string]func(*http.Server, *tls.Conn, http.Handler){}, // HTTP/1.1 only
-		ConnState:    boundConnections(b.descriptors.operatorLobby, b.descriptors.operatorsKnown),
-		ErrorLog:     log.New(operatorLines{throttle.New(b.log, repeatedEvery)}, "", 0),
+		ConnState:    limitConnections(b.descriptors.operatorLobby, b.descriptors.operatorsKnown),
+		ErrorLog:     log.New(operatorLogWriter{throttle.New(b.log, repeatedEvery)}, "", 0),
 	}
 }
 
-// operatorLines writes what the HTTP server of the operator listener logs into the node's own log.
-type operatorLines struct{ to *throttle.Log }
+// operatorLogWriter writes what the HTTP server of the operator listener logs into the node's own log.
+type operatorLogWriter struct{ to *throttle.Log }
 
-func (l operatorLines) Write(line []byte) (int, error) {
+func (l operatorLogWriter) Write(line []byte) (int, error) {
 	l.to.Warn("operator listener", "said", pki.Nameless(string(bytes.TrimSpace(line))))
 	return len(line), nil
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
-// fromThisHost reports whether a connection has come through the loopback interface.
-func fromThisHost(c net.Conn) bool {
+// isFromThisHost reports whether a connection has come through the loopback interface.
+func isFromThisHost(c net.Conn) bool {
 	local, _ := c.LocalAddr().(*net.TCPAddr)
 	remote, _ := c.RemoteAddr().(*net.TCPAddr)
 	return local != nil && remote != nil && (remote.IP.IsLoopback() || remote.IP.Equal(local.IP))
 }
 
-// byRole serves the probes to whoever passed the handshake, metrics to monitors, and everything to operators.
-func (b *Broker) byRole(next http.Handler) http.Handler {
+// authorizeByRole serves the probes to whoever passed the handshake, metrics to monitors, and everything to operators.
+func (b *Broker) authorizeByRole(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		probe, metrics := r.URL.Path == "/livez" || r.URL.Path == "/readyz", r.URL.Path == "/metrics"
 		name, err := pki.PeerName(*r.TLS)

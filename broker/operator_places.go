@@ -11,8 +11,8 @@ import (
 // not. The two do not compete, so a stranger cannot end an operator's connection.
 const operatorPlaces = 128
 
-// boundConnections returns the ConnState of the operator listener.
-func boundConnections(strangers, known *share.Lobby) func(net.Conn, http.ConnState) {
+// limitConnections returns the ConnState of the operator listener.
+func limitConnections(strangers, known *share.Lobby) func(net.Conn, http.ConnState) {
 	return func(c net.Conn, state http.ConnState) {
 		if secure, ok := c.(interface{ NetConn() net.Conn }); ok {
 			c = secure.NetConn() // closing TLS writes, which may block

@@ -12,7 +12,7 @@ import (
 
 func TestOperatorPortIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		note := boundConnections(share.NewLobby(operatorPlaces), share.NewLobby(operatorPlaces))
+		note := limitConnections(share.NewLobby(operatorPlaces), share.NewLobby(operatorPlaces))
 		open := func(c net.Conn) bool { return c.SetDeadline(time.Time{}) == nil }
 		come := func(n int, states ...http.ConnState) (stay []net.Conn) {
 			for range n {

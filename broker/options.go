@@ -132,12 +132,12 @@ const (
 	defaultSegmentBytes = 32 << 20
 	defaultPercent      = 10
 	defaultGrace        = 10 * time.Minute
-	leastGrace          = time.Second
-	leastSegmentBytes   = 64 << 10
-	mostSegmentBytes    = 1 << 30
-	// leastMemoryBytes is what a node needs for one entry of each group, a few large frames and its caches.
-	leastMemoryBytes = 32 << 20
-	leastRaftTimeout = 20 * time.Millisecond
+	minGrace            = time.Second
+	minSegmentBytes     = 64 << 10
+	maxSegmentBytes     = 1 << 30
+	// minMemoryBytes is what a node needs for one entry of each group, a few large frames and its caches.
+	minMemoryBytes = 32 << 20
+	minRaftTimeout = 20 * time.Millisecond
 )
 
 // Check reports problems that would prevent a node from serving with these options: an invalid option, a certificate
@@ -150,12 +150,12 @@ func (o Options) Check() error {
 
 // checkFiles is Check with a separate error for certificates that are out of date, with which a node still starts.
 func (o Options) checkFiles() (outOfDate, err error) {
-	if err := o.fill(); err != nil {
+	if err := o.fillAndValidate(); err != nil {
 		return nil, err
 	}
 	ids, err := loadIdentities(&o)
 	if err == nil {
-		outOfDate = ids.outOfDate()
+		outOfDate = ids.checkValidity()
 	}
 	if _, keyErr := atrest.OpenRoot(o.RootKey); keyErr != nil {
 		err = errors.Join(err, &KeyError{Path: o.RootKey, Err: keyErr})
@@ -163,8 +163,8 @@ func (o Options) checkFiles() (outOfDate, err error) {
 	return outOfDate, err
 }
 
-// fill sets defaults and refuses options that cannot work.
-func (o *Options) fill() error {
+// fillAndValidate sets defaults and refuses options that cannot work.
+func (o *Options) fillAndValidate() error {
 	o.RaftTimeout = cmp.Or(o.RaftTimeout, defaultRaftTimeout)
 	o.Connections = cmp.Or(o.Connections, defaultConnections)
 	o.Mailboxes = cmp.Or(o.Mailboxes, defaultMailboxes)
@@ -208,41 +208,41 @@ func (o *Options) fill() error {
 		return &ConfigError{Option: "limits.mailboxes", Reason: "must be at least 1"}
 	case o.SharePercent < 0 || o.SharePercent > 100:
 		return &ConfigError{Option: "limits.share", Reason: "must be auto, or from 1% to 100%"}
-	case o.MemoryBytes < leastMemoryBytes:
+	case o.MemoryBytes < minMemoryBytes:
 		return &ConfigError{Option: "limits.memory", Reason: "must be at least 32MiB"}
-	case o.RaftTimeout < leastRaftTimeout:
-		return &ConfigError{Option: "raft.timeout", Reason: "must be at least " + leastRaftTimeout.String()}
-	case o.JournalSegmentBytes < leastSegmentBytes || o.JournalSegmentBytes > mostSegmentBytes:
+	case o.RaftTimeout < minRaftTimeout:
+		return &ConfigError{Option: "raft.timeout", Reason: "must be at least " + minRaftTimeout.String()}
+	case o.JournalSegmentBytes < minSegmentBytes || o.JournalSegmentBytes > maxSegmentBytes:
 		return &ConfigError{Option: "journal.segment", Reason: "must be from 64KiB to 1GiB"}
 	case o.JournalBytes != 0 && o.JournalBytes < node.LeastSegments*o.JournalSegmentBytes:
 		return &ConfigError{Option: "journal.max", Reason: fmt.Sprintf("must be at least %d times journal.segment",
 			node.LeastSegments)}
 	case o.JournalPercent < 1 || o.JournalPercent > 100:
 		return &ConfigError{Option: "journal.max", Reason: "must be from 1% to 100%"}
-	case o.JournalGrace < leastGrace:
-		return &ConfigError{Option: "journal.grace", Reason: "must be at least " + leastGrace.String()}
+	case o.JournalGrace < minGrace:
+		return &ConfigError{Option: "journal.grace", Reason: "must be at least " + minGrace.String()}
 	case o.Client.Advertise != "" && wire.CheckPrincipal(o.Client.Advertise) != nil:
 		return &ConfigError{Option: "client.advertise", Reason: "is not a valid address"}
 	}
 	if err := cmp.Or(o.checkMembers(), o.checkMetrics()); err != nil {
 		return err
 	}
-	if _, path := atrest.SplitSource(o.RootKey); within(path, o.DataDir) {
+	if _, path := atrest.SplitSource(o.RootKey); isInsideDir(path, o.DataDir) {
 		return &ConfigError{Option: "root_key",
 			Reason: "must be outside the data directory, or every copy of the data would include its key"}
 	}
 	return nil
 }
 
-// listens returns the configuration of each listener by its section.
-func (o *Options) listens() map[string]Listen {
+// listensBySection returns the configuration of each listener by its section.
+func (o *Options) listensBySection() map[string]Listen {
 	return map[string]Listen{"client": o.Client, "peer": o.Peer, "operator": o.Operator}
 }
 
 // addressLists returns the allow-lists and the lists of proxies that are set.
 func (o *Options) addressLists() (set []wire.NodeSetting) {
 	for _, section := range []string{"client", "peer", "operator"} {
-		policy := o.listens()[section].Ingress
+		policy := o.listensBySection()[section].Ingress
 		if len(policy.Allow) > 0 {
 			set = append(set, wire.NodeSetting{Key: section + ".allow", Value: policy.Allow.String()})
 		}
@@ -273,8 +273,8 @@ func (o *Options) checkMembers() error {
 	return nil
 }
 
-// within reports whether a file lies in a directory, however the two paths are written.
-func within(file, dir string) bool {
+// isInsideDir reports whether a file lies in a directory, however the two paths are written.
+func isInsideDir(file, dir string) bool {
 	inside, err := filepath.Rel(realPath(dir), realPath(file))
 	return err == nil && filepath.IsLocal(inside)
 }
@@ -296,14 +296,14 @@ func realPath(path string) string {
 	return path
 }
 
-// node returns the options for package node.
-func (o *Options) node() node.Options {
+// nodeOptions returns the options for package node.
+func (o *Options) nodeOptions() node.Options {
 	return node.Options{
 		Node: o.Node, DataDir: o.DataDir, RootKey: o.RootKey, Cluster: o.Cluster, Members: o.Members, Groups: o.Groups,
 		RaftTimeout: o.RaftTimeout, JournalSegmentBytes: o.JournalSegmentBytes, JournalBytes: o.JournalBytes,
 		JournalPercent: o.JournalPercent, JournalGrace: o.JournalGrace, Memory: o.nodeMemory(),
 		Logger: o.Logger, Fatal: o.Fatal, JournalFS: o.JournalFS, Testing: o.Testing.Testing,
-		Incarnation: o.Incarnation, OldRootKey: o.OldRootKey, NextRootKey: o.NextRootKey, Alike: o.alike(),
+		Incarnation: o.Incarnation, OldRootKey: o.OldRootKey, NextRootKey: o.NextRootKey, Alike: o.alikeSettings(),
 		Zone: o.Zone,
 	}
 }

@@ -109,7 +109,7 @@ type peerConn struct {
 func (c *peerConn) handshake(ctx context.Context) error {
 	err := c.HandshakeContext(ctx)
 	if err == nil {
-		c.records.gather()
+		c.records.startBuffering()
 	}
 	return err
 }
@@ -130,35 +130,35 @@ func (c *peerConn) Close() error { return c.records.Close() }
 // recordsBytes is how much is read from the network at once, at most.
 const recordsBytes = 128 << 10
 
-// recordConn is the network connection below TLS. After gather, it keeps what is written until flush. What TLS writes
-// by itself, such as the answer to a key update, leaves with the next flush. Package client has a type like this of its
-// own: it may not import anything of the server, and package wire knows no TLS.
+// recordConn is the network connection below TLS. After startBuffering, it keeps what is written until flush. What TLS
+// writes by itself, such as the answer to a key update, leaves with the next flush. Package client has a type like this
+// of its own: it may not import anything of the server, and package wire knows no TLS.
 type recordConn struct {
 	net.Conn
-	gathering atomic.Bool
-	in        *bufio.Reader // set by gather
+	buffering atomic.Bool
+	in        *bufio.Reader // set by startBuffering
 
 	mu      sync.Mutex
 	out     []byte
 	written []byte // the buffer that out gets next; only flush uses it
 }
 
-// gather makes the connection buffer what it reads and writes. Call it between two reads, and only when the other end
-// has proved which node it is: nobody else may take that much memory.
-func (c *recordConn) gather() {
+// startBuffering makes the connection buffer what it reads and writes. Call it between two reads, and only when the
+// other end has proved which node it is: nobody else may take that much memory.
+func (c *recordConn) startBuffering() {
 	c.in = bufio.NewReaderSize(c.Conn, recordsBytes)
-	c.gathering.Store(true)
+	c.buffering.Store(true)
 }
 
 func (c *recordConn) Read(b []byte) (int, error) {
-	if !c.gathering.Load() {
+	if !c.buffering.Load() {
 		return c.Conn.Read(b)
 	}
 	return c.in.Read(b)
 }
 
 func (c *recordConn) Write(b []byte) (int, error) {
-	if !c.gathering.Load() {
+	if !c.buffering.Load() {
 		return c.Conn.Write(b)
 	}
 	c.mu.Lock()

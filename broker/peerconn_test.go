@@ -144,7 +144,7 @@ func TestPeerConnBeforeTheHandshake(t *testing.T) {
 	if _, err := c.PeerNode(); err == nil {
 		t.Fatal("a stranger is let in")
 	}
-	if records.in != nil || records.gathering.Load() {
+	if records.in != nil || records.buffering.Load() {
 		t.Error("a stranger's records are gathered")
 	}
 }

@@ -10,17 +10,17 @@ import (
 // maxTimeAhead is how far the cluster's time can be ahead of the clocks before clients refuse to date messages by it.
 const maxTimeAhead = 24 * time.Hour
 
-// peersWithin is how long a probe waits for other nodes. The probes of the chart time out after five seconds.
-const peersWithin = 2 * time.Second
+// probePeersTimeout is how long a probe waits for other nodes. The probes of the chart time out after five seconds.
+const probePeersTimeout = 2 * time.Second
 
-// obstacle says why clients that come to this node cannot receive or, with storing, send. It is "" if they can.
-func (b *Broker) obstacle(storing bool) string {
+// notReadyReason says why clients that come to this node cannot receive or, with storing, send. It is "" if they can.
+func (b *Broker) notReadyReason(storing bool) string {
 	switch {
 	case !b.serving.Load():
 		return "the node is starting or copying a snapshot from another node"
 	case b.node.Stopping():
 		return "the node is stopping"
-	case !b.identities.good(b.now()):
+	case !b.identities.areValidAt(b.clusterTime()):
 		return "a certificate of this node has expired"
 	case b.node.Stalled():
 		return "a write to the node's disk is stalled"
@@ -48,11 +48,11 @@ func (b *Broker) serveReady(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "/readyz takes only for=connections and copies=complete", http.StatusBadRequest)
 		return
 	}
-	if why := b.obstacle(purpose == ""); why != "" {
+	if why := b.notReadyReason(purpose == ""); why != "" {
 		http.Error(w, "cannot store messages: "+why+"; see: sealmq doctor", http.StatusServiceUnavailable)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), peersWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), probePeersTimeout)
 	defer cancel()
 	if copies != "" && b.node.HoldsUpDrain(ctx) {
 		http.Error(w, "the node is still copying data, so stop no other node; see: sealmq status",
@@ -60,7 +60,7 @@ func (b *Broker) serveReady(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Write([]byte("ok\n"))
-	if at := b.identities.endsSoon(); !at.IsZero() {
+	if at := b.identities.earliestExpiryToRenew(); !at.IsZero() {
 		fmt.Fprintf(w, "a certificate of this node expires on %s: renew it\n", at.UTC().Format(time.DateOnly))
 	}
 }

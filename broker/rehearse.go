@@ -34,7 +34,7 @@ var ErrBusy = nodeerr.ErrBusy
 // passed.
 func Rehearse(o Options) (r Rehearsal, err error) {
 	o.Logger = slog.New(slog.DiscardHandler)
-	if err := o.fill(); err != nil {
+	if err := o.fillAndValidate(); err != nil {
 		return r, err
 	}
 	if r.OutOfDate, err = o.checkFiles(); err != nil {
@@ -43,9 +43,9 @@ func Rehearse(o Options) (r Rehearsal, err error) {
 	if r.Waiting = IsWaiting(o.DataDir); r.Waiting {
 		return r, nil
 	}
-	err = node.Rehearse(o.node())
+	err = node.Rehearse(o.nodeOptions())
 	if r.Running = errors.Is(err, ErrInUse); err != nil && !r.Running {
-		node.CorrectCure(err, o.node())
+		node.CorrectCure(err, o.nodeOptions())
 		return r, err
 	}
 	listens := false
@@ -73,8 +73,8 @@ func Rehearse(o Options) (r Rehearsal, err error) {
 	return r, nil
 }
 
-// askWithin is how long a command on a stopped node waits for another node.
-const askWithin = 5 * time.Second
+// visitTimeout is how long a command on a stopped node waits for another node.
+const visitTimeout = 5 * time.Second
 
 // CheckMember asks the other nodes whether this node is a member of their cluster, and returns a *ConfigError if one of
 // them denies it. Nodes that do not respond are ignored.
@@ -94,7 +94,7 @@ func CheckMember(ctx context.Context, o Options) error {
 				return nil
 			}
 			defer c.Close()
-			if !node.Disowned(o.node(), m.Node, c) {
+			if !node.Disowned(o.nodeOptions(), m.Node, c) {
 				return nil
 			}
 			return &ConfigError{Option: "node", Reason: fmt.Sprintf("%s reports that %s is not a member of its "+
@@ -107,13 +107,13 @@ func CheckMember(ctx context.Context, o Options) error {
 // visitorMark is offered beside peerProtocol, and never chosen. It tells a waiting node that the caller is not running.
 const visitorMark = "sealmq-visit/1"
 
-// visitPeer connects a stopped node to another node. The connection expires after askWithin.
+// visitPeer connects a stopped node to another node. The connection expires after visitTimeout.
 func visitPeer(ctx context.Context, o *Options, own *identity, name, address string) (net.Conn, error) {
 	raw, err := network.DialFrom(ctx, o.Peer.Address, address)
 	if err != nil {
 		return nil, err
 	}
-	deadline := time.Now().Add(askWithin)
+	deadline := time.Now().Add(visitTimeout)
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	c := tls.Client(raw, own.Client(func(n pki.Name) error {

@@ -50,7 +50,7 @@ func (d emptyDisk) checkNeverRan(ctx context.Context) error {
 		return err
 	}
 	for _, m := range d.o.Members {
-		if answers(ctx, &d.o, ids, m) {
+		if isPeerRunning(ctx, &d.o, ids, m) {
 			return fmt.Errorf("%w, but %s is running", ErrHasRun, m.Node)
 		}
 	}

@@ -16,9 +16,9 @@ import (
 // Backups carry the values that a node runs with, whether they come from its file, its environment, a flag or a
 // default. The configuration that a restore writes therefore does not depend on the defaults of any version.
 
-// carried is the allow-list: the settings whose values backups carry. None is a path, a program, an address or a
-// secret.
-var carried = []struct {
+// backedUpSettings is the allow-list: the settings whose values backups carry. None is a path, a program, an address or
+// a secret.
+var backedUpSettings = []struct {
 	key   string
 	value func(*Options) string
 }{
@@ -48,7 +48,7 @@ func Carries(key, value string) bool {
 		timeout, err := time.ParseDuration(value)
 		return err == nil && timeout >= defaultRaftTimeout
 	}
-	for _, c := range carried {
+	for _, c := range backedUpSettings {
 		if c.key == key {
 			return true
 		}
@@ -78,7 +78,7 @@ func (o *Options) Setup(root string) (s backup.NodeSetup) {
 	for _, list := range o.addressLists() {
 		omit(list.Key, true)
 	}
-	for _, c := range carried {
+	for _, c := range backedUpSettings {
 		if value := c.value(o); Carries(c.key, value) {
 			s.Settings = append(s.Settings, backup.Setting{Key: c.key, Value: value})
 		} else {
@@ -88,8 +88,8 @@ func (o *Options) Setup(root string) (s backup.NodeSetup) {
 	return s
 }
 
-// setup adds the authorities that the node trusts at this moment.
-func (b *Broker) setup(root string) backup.NodeSetup {
+// backupSetup adds the authorities that the node trusts at this moment.
+func (b *Broker) backupSetup(root string) backup.NodeSetup {
 	s := b.o.Setup(root)
 	for _, id := range b.identities.all() {
 		for _, life := range id.Lives() {

@@ -18,7 +18,7 @@ func TestWithin(t *testing.T) {
 		{"root.key", "data", false}, {"data2/root.key", "data", false}, {"data/../root.key", "data", false},
 		{"/root.key", "data", false},
 	} {
-		if got := within(x.file, x.dir); got != x.want {
+		if got := isInsideDir(x.file, x.dir); got != x.want {
 			t.Errorf("%s in %s: %v", x.file, x.dir, got)
 		}
 	}

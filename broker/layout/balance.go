@@ -23,7 +23,7 @@ func (p *planner) balanceCopies() {
 	slices.SortStableFunc(members, func(a, b string) int { return p.load[a].groups - p.load[b].groups })
 	for _, to := range members {
 		for _, from := range slices.Backward(members) {
-			if p.load[to].receiving || !p.usable(to) {
+			if p.load[to].receiving || !p.canTakeGroups(to) {
 				break
 			}
 			if p.load[from].giving {
@@ -32,23 +32,24 @@ func (p *planner) balanceCopies() {
 			if p.load[from].groups-p.load[to].groups < 2 {
 				break
 			}
-			if id := p.movable(from, to); id > 0 {
-				p.begin(id, from, to)
+			if id := p.findMovableGroup(from, to); id > 0 {
+				p.beginMove(id, from, to)
 			}
 		}
 	}
 }
 
-// movable returns a group that can move between two nodes for balance, or 0. Groups with a single copy stay together,
-// because otherwise the failure of either node would stop a part of the cluster.
-func (p *planner) movable(from, to string) int {
+// findMovableGroup returns a group that can move between two nodes for balance, or 0. Groups with a single copy stay
+// together, because otherwise the failure of either node would stop a part of the cluster.
+func (p *planner) findMovableGroup(from, to string) int {
 	for id := 1; id < len(p.Groups); id++ {
 		g := p.Groups[id]
-		if len(g.Voters) < leastCopies {
+		if len(g.Voters) < minCopies {
 			continue
 		}
 		if len(g.Learners) == 0 && slices.Contains(g.Voters, from) && !g.Has(to) && p.view.Groups[id].Confirmed &&
-			p.needy(id) == "" && len(p.unready(id, "")) == 0 && p.zoneGain(id, from, to) >= 0 && p.hasRoom(id, to) {
+			p.voterToReplace(id) == "" && len(p.unreadyVoters(id, "")) == 0 && p.zoneGain(id, from, to) >= 0 &&
+			p.hasRoom(id, to) {
 			return id
 		}
 	}
@@ -68,23 +69,23 @@ func (p *planner) balanceLeaders() {
 		}
 		changed = slices.ContainsFunc(p.Nodes, func(n Node) bool {
 			most := len(leads[n.Name]) - 2
-			return most >= 0 && p.passLead(n.Name, most, leads, map[string]bool{n.Name: true})
+			return most >= 0 && p.passLeadership(n.Name, most, leads, map[string]bool{n.Name: true})
 		})
 	}
 }
 
-// passLead passes one of a node's groups to a voter that leads at most a given number. If no voter of its groups does,
-// it passes one to a voter that can in turn pass one on. It reports whether it has found a way.
-func (p *planner) passLead(from string, most int, leads map[string][]int, tried map[string]bool) bool {
+// passLeadership passes one of a node's groups to a voter that leads at most a given number. If no voter of its groups
+// does, it passes one to a voter that can in turn pass one on. It reports whether it has found a way.
+func (p *planner) passLeadership(from string, most int, leads map[string][]int, tried map[string]bool) bool {
 	for _, directly := range []bool{true, false} {
 		for _, id := range leads[from] {
 			g := &p.Groups[id]
 			for _, to := range g.Voters {
 				leavesZone := p.inLeaderZone(from) && !p.inLeaderZone(to)
-				if tried[to] || leavesZone || !p.usable(to) || directly && len(leads[to]) > most {
+				if tried[to] || leavesZone || !p.canTakeGroups(to) || directly && len(leads[to]) > most {
 					continue
 				}
-				if tried[to] = true; directly || p.passLead(to, most, leads, tried) {
+				if tried[to] = true; directly || p.passLeadership(to, most, leads, tried) {
 					preferLeader(g, to)
 					return true
 				}

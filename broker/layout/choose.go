@@ -16,11 +16,11 @@ func (p *planner) hasRoom(id int, name string) bool {
 		return true
 	}
 	return p.view.Groups[id].Bytes+p.load[name].incomingBytes <= s.FreeBytes/smallShare ||
-		p.usedWith(id, name) <= s.DiskBytes/100*fillPercent
+		p.usedBytesWith(id, name) <= s.DiskBytes/100*fillPercent
 }
 
-// usedWith returns how many bytes of a node's disk would be used if it got a group.
-func (p *planner) usedWith(id int, name string) int64 {
+// usedBytesWith returns how many bytes of a node's disk would be used if it got a group.
+func (p *planner) usedBytesWith(id int, name string) int64 {
 	s := p.view.Nodes[name]
 	return s.DiskBytes - s.FreeBytes + p.load[name].incomingBytes + p.view.Groups[id].Bytes
 }
@@ -28,20 +28,21 @@ func (p *planner) usedWith(id int, name string) int64 {
 // candidates returns the nodes that could become voters of a group.
 func (p *planner) candidates(id int) (names []string) {
 	for _, n := range p.Nodes {
-		if p.usable(n.Name) && !slices.Contains(p.Groups[id].Voters, n.Name) && p.hasRoom(id, n.Name) &&
-			(id > 0 || p.complete(0, n.Name)) {
+		if p.canTakeGroups(n.Name) && !slices.Contains(p.Groups[id].Voters, n.Name) && p.hasRoom(id, n.Name) &&
+			(id > 0 || p.isComplete(0, n.Name)) {
 			names = append(names, n.Name)
 		}
 	}
 	return names
 }
 
-// best returns the candidate that should join some voters of a group that will have size voters. The zones count most.
-// After them, an urgent move prefers a node that can begin at once, and another move the node with the fewest groups.
-func (p *planner) best(id int, voters, candidates []string, size int, urgent bool) string {
+// bestCandidate returns the candidate that should join some voters of a group that will have size voters. The zones
+// count most. After them, an urgent move prefers a node that can begin at once, and another move the node with the
+// fewest groups.
+func (p *planner) bestCandidate(id int, voters, candidates []string, size int, urgent bool) string {
 	rank := func(name string) []int {
 		l, busy := p.load[name], bit(p.load[name].receiving || !p.view.Nodes[name].Answers)
-		crowding := p.crowding(append(slices.Clip(voters), name), size)
+		crowding := p.zoneExcess(append(slices.Clip(voters), name), size)
 		return []int{crowding, bit(!p.Groups[id].Has(name)), busy * bit(urgent), l.groups, busy}
 	}
 	best, least := "", []int(nil)
@@ -60,39 +61,39 @@ func bit(set bool) int {
 	return 0
 }
 
-// successor returns the node that should replace a voter of a group, or "" if there is none.
-func (p *planner) successor(id int, voter string) string {
+// chooseSuccessor returns the node that should replace a voter of a group, or "" if there is none.
+func (p *planner) chooseSuccessor(id int, voter string) string {
 	voters := p.Groups[id].Voters
 	candidates := slices.DeleteFunc(p.candidates(id), func(name string) bool { return !p.view.Nodes[name].Answers })
-	name := p.best(id, without(voters, voter), candidates, len(voters), !p.view.Nodes[voter].Answers)
-	if name == "" || !p.mayReplace(id, voter, name) {
+	name := p.bestCandidate(id, without(voters, voter), candidates, len(voters), !p.view.Nodes[voter].Answers)
+	if name == "" || !p.zonesAllow(id, voter, name) {
 		return ""
 	}
 	return name
 }
 
-// additions returns the nodes that should be added to the voters of a group, which should have copies of them.
-func (p *planner) additions(id, copies int) (names []string) {
+// chooseNewVoters returns the nodes that should be added to the voters of a group, which should have copies of them.
+func (p *planner) chooseNewVoters(id, copies int) (names []string) {
 	voters := p.Groups[id].Voters
-	if len(voters) >= copies || p.needy(id) != "" {
+	if len(voters) >= copies || p.voterToReplace(id) != "" {
 		return nil
 	}
 	candidates := p.candidates(id)
-	size := reachable(len(voters), len(candidates), copies)
+	size := targetVoterCount(len(voters), len(candidates), copies)
 	for len(voters)+len(names) < size {
 		chosen := slices.Concat(voters, names)
-		name := p.best(id, chosen, candidates, size, false)
-		if p.survivesZone(voters) && p.crowding(append(chosen, name), size) > 0 {
+		name := p.bestCandidate(id, chosen, candidates, size, false)
+		if p.survivesZoneLoss(voters) && p.zoneExcess(append(chosen, name), size) > 0 {
 			break
 		}
 		names, candidates = append(names, name), without(candidates, name)
 	}
-	return names[:reachable(len(voters), len(names), copies)-len(voters)]
+	return names[:targetVoterCount(len(voters), len(names), copies)-len(voters)]
 }
 
-// reachable returns how many voters a group should have if there are more nodes that could vote. Voters are added only
-// up to an odd number, because an even number tolerates no more failures and has more voters that can fail.
-func reachable(voters, more, copies int) int {
+// targetVoterCount returns how many voters a group should have if there are more nodes that could vote. Voters are
+// added only up to an odd number, because an even number tolerates no more failures and has more voters that can fail.
+func targetVoterCount(voters, more, copies int) int {
 	size := min(voters+more, copies)
 	if size > voters && size%2 == 0 && size < copies {
 		size--
@@ -100,8 +101,8 @@ func reachable(voters, more, copies int) int {
 	return size
 }
 
-// dispensable returns the voter that a group should give up on its way down to size voters.
-func (p *planner) dispensable(id, size int) string {
+// chooseVoterToDrop returns the voter that a group should give up on its way down to size voters.
+func (p *planner) chooseVoterToDrop(id, size int) string {
 	voters := p.Groups[id].Voters
 	inZone := map[string]int{}
 	for _, name := range voters {
@@ -111,8 +112,10 @@ func (p *planner) dispensable(id, size int) string {
 	var most [4]int
 	for _, name := range voters {
 		zone := p.nodes[name].Zone
-		crowds := zone != "" && inZone[zone] > perZone(size)
-		rank := [...]int{p.urgency(name), bit(crowds), bit(!p.complete(id, name)), bit(id > 0) * p.load[name].groups}
+		crowds := zone != "" && inZone[zone] > maxPerZone(size)
+		rank := [...]int{
+			p.removalUrgency(name), bit(crowds), bit(!p.isComplete(id, name)), bit(id > 0) * p.load[name].groups,
+		}
 		if slices.Compare(rank[:], most[:]) >= 0 {
 			chosen, most = name, rank
 		}

@@ -23,19 +23,19 @@ func Add(l *Layout, name, peer, client, zone string) (*Layout, error) {
 	l = clone(l)
 	n := Find(l, name)
 	switch {
-	case n != nil && stays(n) && n.Peer == peer && n.Client == client:
+	case n != nil && isStaying(n) && n.Peer == peer && n.Client == client:
 		return l, nil
 	case n != nil && n.State == storage.NodeAdded:
 		return refuse("%s was added with the address %s. To correct that, first remove it: sealmq node rm %[1]s",
 			name, n.Client)
-	case n != nil && stays(n):
+	case n != nil && isStaying(n):
 		return refuse("the node at %s already has the name %s: choose another name", n.Client, name)
-	case n != nil && present(n):
+	case n != nil && isPresent(n):
 		return refuse("%s is being removed. To keep it, run: sealmq node cancel %[1]s", name)
 	case n != nil && !n.Destroyed:
 		return refuse("the disk of the former node %s may still be readable. Choose another name, or destroy the "+
 			"disk and run: sealmq node rm %[1]s --destroyed", name)
-	case count(l, present) >= MaxNodes:
+	case countNodes(l, isPresent) >= MaxNodes:
 		return refuse("the cluster has the maximum of %d nodes: remove one first", MaxNodes)
 	case n == nil && len(l.Nodes) >= storage.MaxLayoutNodes:
 		return refuse("the cluster has had %d node names: use the name of a removed node", len(l.Nodes))
@@ -61,7 +61,7 @@ func checkAddresses(l *Layout, name, peer, client string) error {
 	}
 	for _, other := range l.Nodes {
 		for _, address := range []string{peer, client} {
-			if other.Name != name && present(&other) && (other.Peer == address || other.Client == address) {
+			if other.Name != name && isPresent(&other) && (other.Peer == address || other.Client == address) {
 				return Refusal(fmt.Sprintf("%s already uses the address %s: choose another one", other.Name, address))
 			}
 		}
@@ -69,7 +69,7 @@ func checkAddresses(l *Layout, name, peer, client string) error {
 	return nil
 }
 
-func unknown(name string) (*Layout, error) {
+func refuseUnknownNode(name string) (*Layout, error) {
 	return refuse("the cluster has no node %s. To list its nodes, run: sealmq node ls", name)
 }
 
@@ -78,8 +78,8 @@ func unknown(name string) (*Layout, error) {
 func Move(l *Layout, name, peer, client, zone string) (*Layout, error) {
 	l = clone(l)
 	n := Find(l, name)
-	if n == nil || !present(n) {
-		return unknown(name)
+	if n == nil || !isPresent(n) {
+		return refuseUnknownNode(name)
 	}
 	n.Peer, n.Client, n.Zone = peer, client, zone
 	return l, nil
@@ -91,16 +91,16 @@ func Remove(l *Layout, v *View, name string) (*Layout, error) {
 	n := Find(l, name)
 	switch {
 	case n == nil:
-		return unknown(name)
-	case !stays(n):
+		return refuseUnknownNode(name)
+	case !isStaying(n):
 		return l, nil
 	case n.State == storage.NodeAdded: // nobody has given it any data
 		n.State, n.Destroyed = storage.NodeRemoved, true
 		return l, nil
 	}
-	noteVoters(l, name)
+	recordWantedVoters(l, name)
 	n.State = storage.NodeLeaving
-	needed, left := 0, count(l, stays)
+	needed, left := 0, countNodes(l, isStaying)
 	for id, g := range l.Groups {
 		if !slices.Contains(g.Voters, name) {
 			continue
@@ -110,17 +110,17 @@ func Remove(l *Layout, v *View, name string) (*Layout, error) {
 		}
 	}
 	if left < needed {
-		cure := "Add a node first: " + addNode
-		if needed > leastCopies && left >= leastCopies {
-			cure += fmt.Sprintf(". Or keep fewer copies: sealmq cluster set copies=%d", leastCopies)
+		cure := "Add a node first: " + addNodeCommand
+		if needed > minCopies && left >= minCopies {
+			cure += fmt.Sprintf(". Or keep fewer copies: sealmq cluster set copies=%d", minCopies)
 		}
 		return refuse("each group has %d voters, but only %d nodes would remain without %s. %s", needed, left, name,
 			cure)
 	}
-	end := forecast(l, v.expecting(l))
+	end := forecast(l, v.assumeRestarts(l))
 	for id, g := range end.Groups {
 		if slices.Contains(g.Voters, name) {
-			return refuse("%s cannot pass on group %d: %s", name, id, end.obstacle(id, name))
+			return refuse("%s cannot pass on group %d: %s", name, id, end.explainObstacle(id, name))
 		}
 	}
 	return l, nil
@@ -132,7 +132,7 @@ func Force(l *Layout, name string, answers bool) (*Layout, error) {
 	n := Find(l, name)
 	switch {
 	case n == nil:
-		return unknown(name)
+		return refuseUnknownNode(name)
 	case n.State == storage.NodeAdded:
 		return Remove(l, nil, name)
 	case !Serves(n):
@@ -140,7 +140,7 @@ func Force(l *Layout, name string, answers bool) (*Layout, error) {
 	case answers:
 		return refuse("%s is responding, and --force is for dead nodes. Omit --force, or stop the node first", name)
 	}
-	noteVoters(l, name)
+	recordWantedVoters(l, name)
 	n.State = storage.NodeForced
 	return l, nil
 }
@@ -151,7 +151,7 @@ func RaiseFloors(l *Layout, nodes []Node) *Layout {
 	l = clone(l)
 	for _, from := range nodes {
 		if n := Find(l, from.Name); n != nil && from.Floor > n.Floor {
-			n.Floor, n.Lost = from.Floor, from.Lost && present(n)
+			n.Floor, n.Lost = from.Floor, from.Lost && isPresent(n)
 		}
 	}
 	return l
@@ -163,8 +163,8 @@ func Destroy(l *Layout, name string) (*Layout, error) {
 	n := Find(l, name)
 	switch {
 	case n == nil:
-		return unknown(name)
-	case present(n) && n.State != storage.NodeForced:
+		return refuseUnknownNode(name)
+	case isPresent(n) && n.State != storage.NodeForced:
 		return refuse("%s is still a node of the cluster. If it is dead, add --force", name)
 	}
 	n.Destroyed = true
@@ -177,12 +177,12 @@ func Cancel(l *Layout, name string) (*Layout, error) {
 	n := Find(l, name)
 	switch {
 	case n == nil:
-		return unknown(name)
+		return refuseUnknownNode(name)
 	case n.State == storage.NodeAdded:
 		return refuse("%s is not being removed. To take back its addition, remove it: sealmq node rm %[1]s", name)
-	case stays(n):
+	case isStaying(n):
 		return l, nil
-	case !present(n):
+	case !isPresent(n):
 		return refuse("it is too late: %s is already removed. To add it again, run: sealmq node add %[1]s=%s",
 			name, n.Client)
 	case n.State == storage.NodeWiping || n.Destroyed:
@@ -197,28 +197,29 @@ func Cancel(l *Layout, name string) (*Layout, error) {
 // copies if a group would give up a voter that responds and keep one that does not.
 func SetCopies(l *Layout, v *View, copies int) (*Layout, error) {
 	more := copies > int(l.Copies)
-	switch nodes := count(l, stays); {
-	case copies != leastCopies && copies != mostCopies:
-		return refuse("copies must be %d or %d", leastCopies, mostCopies)
+	switch nodes := countNodes(l, isStaying); {
+	case copies != minCopies && copies != maxCopies:
+		return refuse("copies must be %d or %d", minCopies, maxCopies)
 	case more && nodes < copies:
-		return refuse("%d copies need %[1]d nodes, but the cluster has %d. Add nodes first: %s", copies, nodes, addNode)
+		return refuse("%d copies need %[1]d nodes, but the cluster has %d. Add nodes first: %s", copies, nodes,
+			addNodeCommand)
 	}
 	l = clone(l)
 	l.WantedVoters = uint8(min(WantedVoters(l), copies))
 	l.Copies = uint8(copies)
 	if more {
-		end := forecast(l, v.expecting(l))
+		end := forecast(l, v.assumeRestarts(l))
 		for id, g := range end.Groups {
 			if id > 0 && len(g.Voters) < copies && end.view.Groups[id].Confirmed {
-				return refuse("group %d cannot get %d copies: %s", id, copies, end.obstacle(id, ""))
+				return refuse("group %d cannot get %d copies: %s", id, copies, end.explainObstacle(id, ""))
 			}
 		}
 		return l, nil
 	}
 	for id, g := range Plan(l, v).Groups {
 		former := l.Groups[id].Voters
-		dismissed, silent := except(former, g.Voters), v.silent(g.Voters)
-		if len(g.Voters) < len(former) && len(silent) > 0 && len(v.silent(dismissed)) < len(dismissed) {
+		dismissed, silent := except(former, g.Voters), v.silentAmong(g.Voters)
+		if len(g.Voters) < len(former) && len(silent) > 0 && len(v.silentAmong(dismissed)) < len(dismissed) {
 			return refuse("group %d would keep %s, so only %d of its %d voters would respond, and it needs %d. Start "+
 				"these nodes first, or remove the dead ones: sealmq node rm NAME --force", id,
 				strings.Join(silent, " and "), len(g.Voters)-len(silent), len(g.Voters), len(g.Voters)/2+1)
@@ -229,9 +230,9 @@ func SetCopies(l *Layout, v *View, copies int) (*Layout, error) {
 
 // SetRepairAfter sets how long a node may be silent before other nodes get its groups. With 0, they never do.
 func SetRepairAfter(l *Layout, after time.Duration) (*Layout, error) {
-	if after != 0 && after < leastRepairAfter {
+	if after != 0 && after < minRepairAfter {
 		return refuse("repair-after must be off or at least %v. It should be longer than a restart of a machine takes",
-			leastRepairAfter)
+			minRepairAfter)
 	}
 	l = clone(l)
 	l.RepairAfter = after
@@ -240,8 +241,8 @@ func SetRepairAfter(l *Layout, after time.Duration) (*Layout, error) {
 
 // SetMoveRate sets the bytes per second at which a node copies a group. With 0, there is no limit.
 func SetMoveRate(l *Layout, rate int64) (*Layout, error) {
-	if rate != 0 && rate < leastMoveRate {
-		return refuse("move-rate must be off or at least %d KiB per second", leastMoveRate>>10)
+	if rate != 0 && rate < minMoveRate {
+		return refuse("move-rate must be off or at least %d KiB per second", minMoveRate>>10)
 	}
 	l = clone(l)
 	l.MoveRate = rate

@@ -27,21 +27,21 @@ type (
 const (
 	// MaxNodes limits the nodes that are not removed. Each of them is connected to all others.
 	MaxNodes = 100
-	// leastCopies and mostCopies are the numbers of voters that an operator can ask for.
-	leastCopies, mostCopies = 3, 5
+	// minCopies and maxCopies are the numbers of voters that an operator can ask for.
+	minCopies, maxCopies = 3, 5
 
 	// DefaultRepairAfter and DefaultMoveRate are the settings of the first layout.
 	DefaultRepairAfter = 30 * time.Minute
 	DefaultMoveRate    = 50 << 20
-	leastRepairAfter   = 10 * time.Second
-	leastMoveRate      = 64 << 10
+	minRepairAfter     = 10 * time.Second
+	minMoveRate        = 64 << 10
 )
 
 // First returns the layout that describes a cluster with these nodes and this many mail groups. All nodes vote in all
 // groups, and take turns as preferred leaders.
 func First(nodes []Node, groups int) *Layout {
 	l := &Layout{
-		Copies: uint8(max(len(nodes), leastCopies)), RepairAfter: DefaultRepairAfter, MoveRate: DefaultMoveRate,
+		Copies: uint8(max(len(nodes), minCopies)), RepairAfter: DefaultRepairAfter, MoveRate: DefaultMoveRate,
 		Nodes: slices.Clone(nodes), Groups: make([]Placement, groups+1),
 	}
 	sortNodes(l)
@@ -61,15 +61,15 @@ func Spread(nodes []Node, groups int) *Layout {
 	l := First(nodes, groups)
 	l.Copies = NewCopies(len(nodes))
 	v := &View{map[string]Seen{}, make([]GroupSeen, len(l.Groups))}
-	return forecast(l, v.hopeful(l, stays)).Layout
+	return forecast(l, v.assumeResponding(l, isStaying)).Layout
 }
 
 // NewCopies returns the number of copies that a new cluster with this many nodes keeps.
 func NewCopies(nodes int) uint8 {
-	if nodes > mostCopies {
-		return leastCopies
+	if nodes > maxCopies {
+		return minCopies
 	}
-	return uint8(max(nodes, leastCopies))
+	return uint8(max(nodes, minCopies))
 }
 
 // CopySettings gives a layout those values of "sealmq cluster set" that a new or restored cluster starts with.
@@ -84,9 +84,9 @@ func CopySettings(to, from *Layout) {
 func Restore(first, former *Layout, formerNodes int) *Layout {
 	l := clone(first)
 	l.Copies = NewCopies(len(l.Nodes))
-	chosen := former.Copies != NewCopies(formerNodes) && int(former.Copies) <= min(len(l.Nodes), mostCopies)
-	sameSize := formerNodes == len(l.Nodes) && int(former.Copies) <= max(formerNodes, mostCopies)
-	if former.Copies >= leastCopies && (chosen || sameSize) {
+	chosen := former.Copies != NewCopies(formerNodes) && int(former.Copies) <= min(len(l.Nodes), maxCopies)
+	sameSize := formerNodes == len(l.Nodes) && int(former.Copies) <= max(formerNodes, maxCopies)
+	if former.Copies >= minCopies && (chosen || sameSize) {
 		l.Copies = former.Copies
 	}
 	if next, err := SetRepairAfter(l, former.RepairAfter); err == nil {
@@ -140,11 +140,11 @@ func Serves(n *Node) bool { return n.State >= storage.NodeJoining && n.State <= 
 // Outstanding reports whether a node's disk may have data that can be read.
 func Outstanding(n *Node) bool { return n.State != storage.NodeAdded && !n.Destroyed }
 
-func present(n *Node) bool { return n.State != storage.NodeRemoved }
+func isPresent(n *Node) bool { return n.State != storage.NodeRemoved }
 
-func stays(n *Node) bool { return n.State <= storage.NodeMember }
+func isStaying(n *Node) bool { return n.State <= storage.NodeMember }
 
-func count(l *Layout, which func(*Node) bool) (n int) {
+func countNodes(l *Layout, which func(*Node) bool) (n int) {
 	for i := range l.Nodes {
 		if which(&l.Nodes[i]) {
 			n++

@@ -48,7 +48,7 @@ func parse(text string) *Layout {
 		})
 	}
 	for _, n := range l.Nodes {
-		if control := &l.Groups[0]; present(&n) && n.State != storage.NodeAdded && !control.Has(n.Name) {
+		if control := &l.Groups[0]; isPresent(&n) && n.State != storage.NodeAdded && !control.Has(n.Name) {
 			control.Learners = append(control.Learners, n.Name)
 		}
 	}
@@ -82,7 +82,7 @@ func format(l *Layout) string {
 // viewOf returns the view of a cluster whose groups have followed a layout. Each disk has 1,000 bytes, of which 900 are
 // free, and each group has 100. Facts such as "dead:a copying:1d" change that; a digit is a group.
 func viewOf(l *Layout, facts string) *View {
-	v := (&View{map[string]Seen{}, make([]GroupSeen, len(l.Groups))}).hopeful(l, present).after(l, l)
+	v := (&View{map[string]Seen{}, make([]GroupSeen, len(l.Groups))}).assumeResponding(l, isPresent).predictAfter(l, l)
 	for name, s := range v.Nodes {
 		s.DiskBytes, s.FreeBytes = 1000, 900
 		v.Nodes[name] = s
@@ -90,7 +90,7 @@ func viewOf(l *Layout, facts string) *View {
 	for id := range v.Groups[1:] {
 		v.Groups[id+1].Bytes = 100
 	}
-	silences := map[string]time.Duration{"silent": time.Second, "absent": patience, "dead": DefaultRepairAfter}
+	silences := map[string]time.Duration{"silent": time.Second, "absent": moveSilenceLimit, "dead": DefaultRepairAfter}
 	for fact := range strings.FieldsSeq(facts) {
 		what, names, _ := strings.Cut(fact, ":")
 		var g *GroupSeen
@@ -434,7 +434,7 @@ func TestNewClusterIsBalanced(t *testing.T) {
 			held, led = append(held, p.load[n.Name].groups), append(led, 0)
 			for _, g := range l.Groups[1:] {
 				led[len(led)-1] += bit(g.Voters[0] == n.Name)
-				if len(g.Voters) != c.copies || p.crowding(g.Voters, c.copies) > 0 {
+				if len(g.Voters) != c.copies || p.zoneExcess(g.Voters, c.copies) > 0 {
 					t.Fatalf("%+v has the placement %+v", c, g)
 				}
 			}

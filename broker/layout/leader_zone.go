@@ -12,7 +12,7 @@ import (
 func SetLeaderZone(l *Layout, zone string) (*Layout, error) {
 	var zones []string
 	for _, n := range l.Nodes {
-		if stays(&n) && n.Zone != "" && !slices.Contains(zones, n.Zone) {
+		if isStaying(&n) && n.Zone != "" && !slices.Contains(zones, n.Zone) {
 			zones = append(zones, n.Zone)
 		}
 	}
@@ -33,9 +33,10 @@ func (p *planner) inLeaderZone(name string) bool {
 }
 
 // preferLeaderZone gives each group a preferred leader in the leader zone, if a voter there can lead. A node that only
-// restarts keeps its groups. It does not wait for calm, because an operator may choose a zone while another is down.
+// restarts keeps its groups. It does not wait for canOptimize, because an operator may choose a zone while another is
+// down.
 func (p *planner) preferLeaderZone() {
-	suits := func(name string) bool { return p.inLeaderZone(name) && p.usable(name) }
+	suits := func(name string) bool { return p.inLeaderZone(name) && p.canTakeGroups(name) }
 	for id := range p.Groups {
 		g := &p.Groups[id]
 		i := slices.IndexFunc(g.Voters, func(name string) bool { return suits(name) && p.view.Nodes[name].Answers })

@@ -13,8 +13,8 @@ func WantedVoters(l *Layout) int {
 		return int(l.WantedVoters)
 	}
 	// A removal below feature level 5 has left no number, but the names of all nodes.
-	departed := count(l, hasDeparted)
-	if departed == 0 || departed+count(l, hasJoined) < leastCopies || wasAlwaysSingle(l) {
+	departed := countNodes(l, hasDeparted)
+	if departed == 0 || departed+countNodes(l, hasJoined) < minCopies || wasAlwaysSingle(l) {
 		return 0
 	}
 	return int(l.Copies)
@@ -24,7 +24,7 @@ func hasJoined(n *Node) bool { return Serves(n) && n.State != storage.NodeJoinin
 
 // hasDeparted is false for a node that was removed before it ever connected.
 func hasDeparted(n *Node) bool {
-	return n.State == storage.NodeForced || !present(n) && (!n.Destroyed || n.FormerKey != [32]byte{})
+	return n.State == storage.NodeForced || !isPresent(n) && (!n.Destroyed || n.FormerKey != [32]byte{})
 }
 
 // wasAlwaysSingle reports whether one voter has only ever been replaced by another. Such a cluster had one founder,
@@ -33,11 +33,11 @@ func hasDeparted(n *Node) bool {
 func wasAlwaysSingle(l *Layout) bool {
 	isFormerFounder := func(n *Node) bool { return hasDeparted(n) && n.Floor == 1 }
 	showsLoss := func(n *Node) bool { return hasDeparted(n) && !n.Destroyed || hasJoined(n) && n.Floor != 1 }
-	return count(l, isFormerFounder) == 1 && count(l, showsLoss) == 0 && len(l.Groups[0].Voters) == 1
+	return countNodes(l, isFormerFounder) == 1 && countNodes(l, showsLoss) == 0 && len(l.Groups[0].Voters) == 1
 }
 
-// noteVoters records the size of a node's groups before the node leaves them.
-func noteVoters(l *Layout, name string) {
+// recordWantedVoters records the size of a node's groups before the node leaves them.
+func recordWantedVoters(l *Layout, name string) {
 	wanted := max(WantedVoters(l), 1)
 	for _, g := range l.Groups {
 		if slices.Contains(g.Voters, name) {

@@ -59,7 +59,7 @@ func TestWantedVotersAreInferred(t *testing.T) {
 		l := parse(test.layout)
 		for i := range l.Nodes {
 			n := &l.Nodes[i]
-			if n.Floor, n.Destroyed = test.floors[i], !present(n); n.Destroyed && test.seen {
+			if n.Floor, n.Destroyed = test.floors[i], !isPresent(n); n.Destroyed && test.seen {
 				n.FormerKey[0] = 1
 			}
 		}

@@ -7,8 +7,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// patience is how long a move waits for a silent node before it is taken back. A node can restart in that time.
-const patience = time.Minute
+// moveSilenceLimit is how long a move waits for a silent node before it is taken back. A node can restart in that time.
+const moveSilenceLimit = time.Minute
 
 // planner builds the next layout.
 type planner struct {
@@ -33,7 +33,7 @@ func newPlanner(l *Layout, v *View) *planner {
 	for i := range p.Nodes {
 		p.nodes[p.Nodes[i].Name] = &p.Nodes[i]
 	}
-	p.recount()
+	p.recountLoad()
 	return p
 }
 
@@ -41,15 +41,15 @@ func newPlanner(l *Layout, v *View) *planner {
 func Plan(l *Layout, v *View) *Layout {
 	p := newPlanner(l, v)
 	for i := range p.Nodes {
-		p.advance(&p.Nodes[i])
+		p.advanceNodeState(&p.Nodes[i])
 	}
 	p.planControl()
 	p.eachGroup(p.continueMoves)
-	p.eachGroup(func(id int) { p.relieve(id, true) })
-	p.eachGroup(p.grow)
-	p.eachGroup(func(id int) { p.relieve(id, false) })
+	p.eachGroup(func(id int) { p.beginReplacement(id, true) })
+	p.eachGroup(p.beginGrowth)
+	p.eachGroup(func(id int) { p.beginReplacement(id, false) })
 	p.preferLeaderZone()
-	if p.calm() {
+	if p.canOptimize() {
 		p.eachGroup(p.spreadOverZones)
 		p.balanceCopies()
 		p.balanceLeaders()
@@ -66,8 +66,8 @@ func Idle(l *Layout, v *View) bool {
 			return false
 		}
 	}
-	settling := func(n *Node) bool { return !stays(n) && present(n) }
-	return count(l, settling) == 0 && Equal(l, Plan(l, v.after(l, l)))
+	settling := func(n *Node) bool { return !isStaying(n) && isPresent(n) }
+	return countNodes(l, settling) == 0 && Equal(l, Plan(l, v.predictAfter(l, l)))
 }
 
 // eachGroup plans for the mail groups whose configuration is known. The others cannot change anyway.
@@ -79,7 +79,7 @@ func (p *planner) eachGroup(plan func(id int)) {
 	}
 }
 
-func (p *planner) recount() {
+func (p *planner) recountLoad() {
 	clear(p.load)
 	for id := 1; id < len(p.Groups); id++ {
 		g, copying := p.Groups[id], false
@@ -87,7 +87,7 @@ func (p *planner) recount() {
 			l := p.load[name]
 			if slices.Contains(g.Leaving, name) {
 				l.giving = l.giving || copying && i >= len(g.Learners)
-			} else if l.groups++; i < len(g.Learners) && !p.complete(id, name) {
+			} else if l.groups++; i < len(g.Learners) && !p.isComplete(id, name) {
 				l.incomingBytes += p.view.Groups[id].Bytes
 				// A group without a quorum must not keep its nodes from taking other groups.
 				if !p.view.lacksQuorum(p.Layout, id) {
@@ -99,27 +99,27 @@ func (p *planner) recount() {
 	}
 }
 
-// advance moves a node to its next state, if it is ready for that.
-func (p *planner) advance(n *Node) {
+// advanceNodeState moves a node to its next state, if it is ready for that.
+func (p *planner) advanceNodeState(n *Node) {
 	n.Lost = n.Lost && !p.view.Nodes[n.Name].Answers // only a new replica can respond
 	switch s := p.view.Nodes[n.Name]; {
 	case n.State == storage.NodeAdded && s.Answers && !s.Outdated:
 		n.State = storage.NodeJoining
-	case n.State == storage.NodeJoining && p.complete(0, n.Name) && !s.Full:
+	case n.State == storage.NodeJoining && p.isComplete(0, n.Name) && !s.Full:
 		n.State = storage.NodeMember
-	case n.State == storage.NodeLeaving && s.Answers && !s.Seeding && p.neededBy(n.Name) < 0:
+	case n.State == storage.NodeLeaving && s.Answers && !s.Seeding && p.findGroupNeeding(n.Name) < 0:
 		n.State = storage.NodeWiping
 	case n.State == storage.NodeWiping && !s.Wiped && p.votesAnywhere(n.Name): // a group was recovered from this node
 		n.State = storage.NodeLeaving
-	case (n.State == storage.NodeWiping && s.Wiped || n.State == storage.NodeForced) && p.neededBy(n.Name) < 0:
+	case (n.State == storage.NodeWiping && s.Wiped || n.State == storage.NodeForced) && p.findGroupNeeding(n.Name) < 0:
 		n.State, n.Destroyed = storage.NodeRemoved, n.Destroyed || s.Wiped
 		n.Floor, n.FormerKey, n.Lost = max(n.Floor, s.Replica+1), s.Key, false
 	}
 }
 
-// neededBy returns a group that may still need a node, or -1 if all groups have committed configurations without it.
-// The node may remain a learner of the control group, through which it hears of its removal.
-func (p *planner) neededBy(name string) int {
+// findGroupNeeding returns a group that may still need a node, or -1 if all groups have committed configurations
+// without it. The node may remain a learner of the control group, through which it hears of its removal.
+func (p *planner) findGroupNeeding(name string) int {
 	for id, g := range p.Groups {
 		seen := p.view.Groups[id]
 		if slices.Contains(g.Voters, name) || slices.Contains(seen.Voters, name) ||
@@ -136,12 +136,12 @@ func (p *planner) votesAnywhere(name string) bool {
 	})
 }
 
-func (p *planner) complete(id int, name string) bool {
+func (p *planner) isComplete(id int, name string) bool {
 	return p.view.Groups[id].Replicas[name].Complete
 }
 
-// unready returns the voters of a group, other than one, that lack data or their vote.
-func (p *planner) unready(id int, ignored string) (names []string) {
+// unreadyVoters returns the voters of a group, other than one, that lack data or their vote.
+func (p *planner) unreadyVoters(id int, ignored string) (names []string) {
 	for _, name := range p.Groups[id].Voters {
 		if r := p.view.Groups[id].Replicas[name]; name != ignored && !(r.Complete && r.Votes) {
 			names = append(names, name)
@@ -150,29 +150,29 @@ func (p *planner) unready(id int, ignored string) (names []string) {
 	return names
 }
 
-func (p *planner) forced(name string) bool { return p.nodes[name].State == storage.NodeForced }
+func (p *planner) isForced(name string) bool { return p.nodes[name].State == storage.NodeForced }
 
-// lost reports whether a node counts as dead, so that its copies are to be rebuilt.
-func (p *planner) lost(name string) bool {
-	return p.forced(name) || p.nodes[name].Lost || p.RepairAfter > 0 && p.view.Nodes[name].SilentFor >= p.RepairAfter
+// isLost reports whether a node counts as dead, so that its copies are to be rebuilt.
+func (p *planner) isLost(name string) bool {
+	return p.isForced(name) || p.nodes[name].Lost || p.RepairAfter > 0 && p.view.Nodes[name].SilentFor >= p.RepairAfter
 }
 
-// absent reports whether a node has been silent for longer than a move waits.
-func (p *planner) absent(name string) bool {
-	return p.lost(name) || p.view.Nodes[name].SilentFor >= patience
+// isAbsent reports whether a node has been silent for longer than a move waits.
+func (p *planner) isAbsent(name string) bool {
+	return p.isLost(name) || p.view.Nodes[name].SilentFor >= moveSilenceLimit
 }
 
-// usable reports whether a node may get more groups.
-func (p *planner) usable(name string) bool {
-	return p.nodes[name].State == storage.NodeMember && !p.absent(name) && !p.view.Nodes[name].Full
+// canTakeGroups reports whether a node may get more groups.
+func (p *planner) canTakeGroups(name string) bool {
+	return p.nodes[name].State == storage.NodeMember && !p.isAbsent(name) && !p.view.Nodes[name].Full
 }
 
-// urgency says how soon a node should lose its groups. It is 0 if the node may keep them.
-func (p *planner) urgency(name string) int {
+// removalUrgency says how soon a node should lose its groups. It is 0 if the node may keep them.
+func (p *planner) removalUrgency(name string) int {
 	switch {
-	case p.lost(name):
+	case p.isLost(name):
 		return 3
-	case stays(p.nodes[name]):
+	case isStaying(p.nodes[name]):
 		return 0
 	case !p.view.Nodes[name].Answers:
 		return 2
@@ -180,31 +180,32 @@ func (p *planner) urgency(name string) int {
 	return 1
 }
 
-// needy returns the voter of a group that should be replaced first, or "" if all may stay.
-func (p *planner) needy(id int) (name string) {
+// voterToReplace returns the voter of a group that should be replaced first, or "" if all may stay.
+func (p *planner) voterToReplace(id int) (name string) {
 	most := 0
 	for _, voter := range p.Groups[id].Voters {
-		if u := p.urgency(voter); u > most {
+		if u := p.removalUrgency(voter); u > most {
 			name, most = voter, u
 		}
 	}
 	return name
 }
 
-// mayGo reports whether a voter can be replaced now. A voter that responds keeps its vote until the others are ready.
-func (p *planner) mayGo(id int, voter string) bool {
-	return !p.view.Nodes[voter].Answers || len(p.unready(id, voter)) == 0
+// canReplaceNow reports whether a voter can be replaced now. A voter that responds keeps its vote until the others are
+// ready.
+func (p *planner) canReplaceNow(id int, voter string) bool {
+	return !p.view.Nodes[voter].Answers || len(p.unreadyVoters(id, voter)) == 0
 }
 
-// pausing returns the members that are silent but not yet lost, as during a rolling restart.
-func (p *planner) pausing() (names []string) {
+// silentMembers returns the members that are silent but not yet lost, as during a rolling restart.
+func (p *planner) silentMembers() (names []string) {
 	for _, n := range p.Nodes {
-		if n.State == storage.NodeMember && !p.view.Nodes[n.Name].Answers && !p.lost(n.Name) {
+		if n.State == storage.NodeMember && !p.view.Nodes[n.Name].Answers && !p.isLost(n.Name) {
 			names = append(names, n.Name)
 		}
 	}
 	return names
 }
 
-// calm reports whether moves may begin that only improve the layout.
-func (p *planner) calm() bool { return !p.queued && len(p.pausing()) == 0 }
+// canOptimize reports whether moves may begin that only improve the layout.
+func (p *planner) canOptimize() bool { return !p.queued && len(p.silentMembers()) == 0 }

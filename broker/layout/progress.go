@@ -11,29 +11,29 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// installWithin is how long a new node may be silent while it installs its snapshot, before it seems to have failed.
-const installWithin = 15 * time.Second
+// installTimeout is how long a new node may be silent while it installs its snapshot, before it seems to have failed.
+const installTimeout = 15 * time.Second
 
-const addNode = "sealmq node add NAME=HOST:PORT"
+const addNodeCommand = "sealmq node add NAME=HOST:PORT"
 
 // forecastSteps bounds a forecast. Moving every copy of every group, one after the other, takes fewer steps.
 const forecastSteps = 2000
 
 // forecast runs the planner until it rests, assuming that every move between nodes that respond succeeds.
 func forecast(from *Layout, v *View) *planner {
-	l, assumed := from, v.after(from, from)
+	l, assumed := from, v.predictAfter(from, from)
 	for range forecastSteps {
 		next := Plan(l, assumed)
 		if Equal(l, next) {
 			break
 		}
-		l, assumed = next, v.after(from, next)
+		l, assumed = next, v.predictAfter(from, next)
 	}
 	return newPlanner(l, assumed)
 }
 
-// obstacle explains why a group has no successor for a voter, or no further voter if voter is "".
-func (p *planner) obstacle(id int, voter string) string {
+// explainObstacle explains why a group has no successor for a voter, or no further voter if voter is "".
+func (p *planner) explainObstacle(id int, voter string) string {
 	g := p.Groups[id]
 	size, staying := len(g.Voters), without(g.Voters, voter)
 	if voter == "" {
@@ -42,14 +42,14 @@ func (p *planner) obstacle(id int, voter string) string {
 	var disk, zone, other string
 	for _, n := range p.Nodes {
 		switch s := p.view.Nodes[n.Name]; {
-		case !stays(&n) || n.Lost || slices.Contains(g.Voters, n.Name):
-		case p.survivesZone(g.Voters) && p.crowding(with(staying, n.Name), size) > 0:
+		case !isStaying(&n) || n.Lost || slices.Contains(g.Voters, n.Name):
+		case p.survivesZoneLoss(g.Voters) && p.zoneExcess(with(staying, n.Name), size) > 0:
 			zone = n.Zone
 		case s.Full:
 			disk = fmt.Sprintf("the disk of %s is nearly full", n.Name)
 		case !p.hasRoom(id, n.Name):
 			disk = fmt.Sprintf("with its %s, the disk of %s would have %s of %s in use, which is more than %d %%",
-				human.Bytes(p.view.Groups[id].Bytes), n.Name, human.Bytes(p.usedWith(id, n.Name)),
+				human.Bytes(p.view.Groups[id].Bytes), n.Name, human.Bytes(p.usedBytesWith(id, n.Name)),
 				human.Bytes(s.DiskBytes), fillPercent)
 		case n.State != storage.NodeMember || !s.Answers:
 			other = n.Name
@@ -63,12 +63,12 @@ func (p *planner) obstacle(id int, voter string) string {
 	case other != "":
 		return fmt.Sprintf("it waits for %s to respond and to become a member", other)
 	case disk != "":
-		return disk + ". Free some space, or add a node: " + addNode
+		return disk + ". Free some space, or add a node: " + addNodeCommand
 	case zone != "":
 		return fmt.Sprintf("zone %s would have more than %d of its %d voters, so the group would not survive the loss "+
-			"of that zone. Add a node in another zone: %s --zone ZONE", zone, perZone(size), size, addNode)
+			"of that zone. Add a node in another zone: %s --zone ZONE", zone, maxPerZone(size), size, addNodeCommand)
 	}
-	return "no other node is left to take it. Add a node: " + addNode
+	return "no other node is left to take it. Add a node: " + addNodeCommand
 }
 
 // Progress explains what the nodes and the groups are waiting for. An empty text means that nothing is to come.
@@ -84,7 +84,9 @@ type Progress struct {
 func Explain(l *Layout, v *View) Progress {
 	p := newPlanner(l, v)
 	// A node that is restarting delays the moves, but does not change their outcome.
-	end := forecast(l, v.hopeful(l, func(n *Node) bool { return Serves(n) && stays(n) && !p.lost(n.Name) }))
+	end := forecast(l, v.assumeResponding(l, func(n *Node) bool {
+		return Serves(n) && isStaying(n) && !p.isLost(n.Name)
+	}))
 	progress := Progress{Nodes: map[string]string{}}
 	coming := map[string][]int{}
 	for id, g := range l.Groups {
@@ -92,34 +94,34 @@ func Explain(l *Layout, v *View) Progress {
 		for _, name := range end.Groups[id].Voters {
 			if !slices.Contains(g.Voters, name) {
 				newcomers, coming[name] = append(newcomers, name), append(coming[name], id)
-				if !p.complete(id, name) && id > 0 {
+				if !p.isComplete(id, name) && id > 0 {
 					progress.MovesLeft, progress.BytesLeft = progress.MovesLeft+1, progress.BytesLeft+v.Groups[id].Bytes
 				}
 			}
 		}
 		changes := len(newcomers) > 0 || len(end.Groups[id].Voters) != len(g.Voters)
-		progress.Groups = append(progress.Groups, p.groupWaitsFor(id, newcomers, changes))
+		progress.Groups = append(progress.Groups, p.explainGroup(id, newcomers, changes))
 	}
 	for _, n := range l.Nodes {
-		progress.Nodes[n.Name] = p.nodeWaitsFor(&n, coming[n.Name], progress.Groups)
+		progress.Nodes[n.Name] = p.explainNode(&n, coming[n.Name], progress.Groups)
 	}
 	return progress
 }
 
-// groupWaitsFor explains the state of a group. changes says whether its voters will change, and newcomers are the nodes
+// explainGroup explains the state of a group. changes says whether its voters will change, and newcomers are the nodes
 // that will then be new among them.
-func (p *planner) groupWaitsFor(id int, newcomers []string, changes bool) string {
-	g, seen, needy := p.Groups[id], p.view.Groups[id], p.needy(id)
+func (p *planner) explainGroup(id int, newcomers []string, changes bool) string {
+	g, seen, needy := p.Groups[id], p.view.Groups[id], p.voterToReplace(id)
 	var targets []string
 	if id > 0 {
 		targets = Targets(g)
 	}
-	copying := slices.IndexFunc(targets, func(name string) bool { return !p.complete(id, name) })
-	from := cmp.Or(source(g), needy)
-	unready := p.unready(id, from)
+	copying := slices.IndexFunc(targets, func(name string) bool { return !p.isComplete(id, name) })
+	from := cmp.Or(moveSource(g), needy)
+	unready := p.unreadyVoters(id, from)
 	extra := except(seen.Voters, g.Voters)
 	shrinks := changes && len(newcomers) == 0
-	ending := len(extra) > 0 || len(g.Leaving) > bit(source(g) != "")
+	ending := len(extra) > 0 || len(g.Leaving) > bit(moveSource(g) != "")
 	switch {
 	case p.view.lacksQuorum(p.Layout, id):
 		return "it has no leader: " + p.view.whyNoQuorum(p.Layout, id)
@@ -133,22 +135,22 @@ func (p *planner) groupWaitsFor(id int, newcomers []string, changes bool) string
 		return fmt.Sprintf("%s is copying it, to replace %s", targets[copying], from)
 	case copying >= 0:
 		return fmt.Sprintf("%s is copying it", targets[copying])
-	case needy != "" && !shrinks && len(targets) == 0 && p.successor(id, needy) == "":
-		return fmt.Sprintf("no node can replace %s: %s", needy, p.obstacle(id, needy))
-	case len(unready) > 0 && (ending || from != "" && !p.mayGo(id, from)):
+	case needy != "" && !shrinks && len(targets) == 0 && p.chooseSuccessor(id, needy) == "":
+		return fmt.Sprintf("no node can replace %s: %s", needy, p.explainObstacle(id, needy))
+	case len(unready) > 0 && (ending || from != "" && !p.canReplaceNow(id, from)):
 		return "all voters must respond and have their data and votes, and these do not: " + strings.Join(unready, ", ")
 	case ending || !changes:
 		return "its votes are being passed on"
-	case from == "" && len(p.pausing()) > 0:
-		return "it does not move while these nodes do not respond: " + strings.Join(p.pausing(), ", ")
+	case from == "" && len(p.silentMembers()) > 0:
+		return "it does not move while these nodes do not respond: " + strings.Join(p.silentMembers(), ", ")
 	case len(newcomers) > 0:
 		return "it waits for its turn to move to " + strings.Join(newcomers, ", ")
 	}
 	return "it is giving up voters"
 }
 
-// nodeWaitsFor explains why a node has not reached its final state, or lacks the groups that are coming to it.
-func (p *planner) nodeWaitsFor(n *Node, coming []int, groups []string) string {
+// explainNode explains why a node has not reached its final state, or lacks the groups that are coming to it.
+func (p *planner) explainNode(n *Node, coming []int, groups []string) string {
 	s := p.view.Nodes[n.Name]
 	about := func(id int) string {
 		return fmt.Sprintf("group %d: %s", id, cmp.Or(groups[id], "it has not confirmed its configuration yet"))
@@ -160,12 +162,12 @@ func (p *planner) nodeWaitsFor(n *Node, coming []int, groups []string) string {
 		} else if id > 0 && g.Has(n.Name) {
 			held = append(held, id)
 		}
-		if slices.Contains(p.unready(id, ""), n.Name) && p.view.Groups[id].Confirmed {
+		if slices.Contains(p.unreadyVoters(id, ""), n.Name) && p.view.Groups[id].Confirmed {
 			unready = append(unready, id)
 		}
 	}
 	switch {
-	case !present(n):
+	case !isPresent(n):
 		return ""
 	case n.State == storage.NodeAdded && s.Outdated:
 		return "it runs an older version: upgrade it"
@@ -177,29 +179,29 @@ func (p *planner) nodeWaitsFor(n *Node, coming []int, groups []string) string {
 			"--force", n.Name)
 	case !s.Answers && n.State == storage.NodeMember && len(coming) == 0:
 		return ""
-	case !s.Answers && n.State == storage.NodeJoining && s.Seeding && s.SilentFor < installWithin:
+	case !s.Answers && n.State == storage.NodeJoining && s.Seeding && s.SilentFor < installTimeout:
 		return "it is copying the control group"
-	case !s.Answers && n.State != storage.NodeForced && (stays(n) || len(held) == 0):
+	case !s.Answers && n.State != storage.NodeForced && (isStaying(n) || len(held) == 0):
 		return fmt.Sprintf("it does not respond: start it, or if it is dead, remove it: sealmq node rm %s "+
 			"--force", n.Name)
 	case n.State == storage.NodeJoining && s.Full:
 		return "its disk is too small or nearly full: free some space, or remove the node"
 	case n.State == storage.NodeJoining:
 		return "it is copying the control group"
-	case !stays(n) && len(held) > 0:
+	case !isStaying(n) && len(held) > 0:
 		return fmt.Sprintf("it has %s to pass on; %s", groupCount(len(held)), about(held[0]))
-	case !stays(n) && p.neededBy(n.Name) >= 0:
-		return "all groups must confirm that they do not need it; " + about(p.neededBy(n.Name))
+	case !isStaying(n) && p.findGroupNeeding(n.Name) >= 0:
+		return "all groups must confirm that they do not need it; " + about(p.findGroupNeeding(n.Name))
 	case n.State == storage.NodeLeaving && s.Seeding:
 		return fmt.Sprintf("it cannot destroy its keys before it has copied the control group. If that does not "+
 			"finish, stop it and remove it: sealmq node rm %s --force", n.Name)
 	case n.State == storage.NodeForced:
 		return "its removal is being recorded"
-	case !stays(n):
+	case !isStaying(n):
 		return "it is destroying its keys"
 	case len(coming) > 0:
 		running := slices.IndexFunc(coming, func(id int) bool {
-			return id > 0 && p.Groups[id].Has(n.Name) && !p.complete(id, n.Name)
+			return id > 0 && p.Groups[id].Has(n.Name) && !p.isComplete(id, n.Name)
 		})
 		return fmt.Sprintf("it has %s to take; %s", groupCount(len(coming)), about(coming[max(running, 0)]))
 	case len(unready) > 0:

@@ -136,25 +136,26 @@ func (w *world) check(old, now *planner) {
 		all := slices.Concat(g.Voters, g.Learners)
 		must(len(slices.Compact(slices.Sorted(slices.Values(all)))) == len(all), "no node is listed twice")
 		for _, name := range slices.Concat(all, g.Leaving) {
-			must((Serves(now.nodes[name]) || now.forced(name)) && g.Has(name), "only serving nodes hold a group")
+			must((Serves(now.nodes[name]) || now.isForced(name)) && g.Has(name), "only serving nodes hold a group")
 		}
 		for _, name := range g.Voters {
-			must(slices.Contains(was.Voters, name) || old.complete(id, name), "only a complete node gets a vote")
+			must(slices.Contains(was.Voters, name) || old.isComplete(id, name), "only a complete node gets a vote")
 		}
-		forced := slices.ContainsFunc(was.Voters, old.forced)
+		forced := slices.ContainsFunc(was.Voters, old.isForced)
 		must(len(g.Voters) >= min(len(was.Voters), int(now.Copies)) || forced, "only copies and force take voters away")
 		must(len(g.Voters) <= len(was.Voters) || len(g.Voters)%2 == 1 || len(g.Voters) == int(now.Copies),
 			"voters grow to odd numbers")
-		must(!old.survivesZone(was.Voters) || now.survivesZone(g.Voters) || forced || len(g.Voters) < len(was.Voters),
+		must(!old.survivesZoneLoss(was.Voters) || now.survivesZoneLoss(g.Voters) || forced ||
+			len(g.Voters) < len(was.Voters),
 			"no zone gains a majority")
 		if id == 0 {
-			must(count(now.Layout, func(n *Node) bool { return Serves(n) && !g.Has(n.Name) }) == 0,
+			must(countNodes(now.Layout, func(n *Node) bool { return Serves(n) && !g.Has(n.Name) }) == 0,
 				"all serving nodes hold the control group")
 			continue
 		}
 		for _, name := range slices.Concat(was.Voters, was.Learners) {
-			must(g.Has(name) || old.forced(name) || !slices.Contains(w.groups[id].voters, name) &&
-				slices.ContainsFunc(g.Voters, func(voter string) bool { return old.complete(id, voter) }),
+			must(g.Has(name) || old.isForced(name) || !slices.Contains(w.groups[id].voters, name) &&
+				slices.ContainsFunc(g.Voters, func(voter string) bool { return old.isComplete(id, voter) }),
 				"a copy is given up only if it has no vote and a voter has everything")
 		}
 		for _, name := range Targets(g) {
@@ -168,7 +169,7 @@ func (w *world) check(old, now *planner) {
 	}
 	for _, n := range now.Nodes {
 		for id, g := range w.groups {
-			if !present(&n) && (slices.Contains(g.voters, n.Name) || id > 0 && slices.Contains(g.learners, n.Name)) {
+			if !isPresent(&n) && (slices.Contains(g.voters, n.Name) || id > 0 && slices.Contains(g.learners, n.Name)) {
 				w.t.Fatalf("%s is removed, but group %d is %+v", n.Name, id, g)
 			}
 		}
@@ -185,7 +186,7 @@ func (w *world) disturb(most int) {
 	}
 	switch w.rng.IntN(13) {
 	case 0, 1, 2:
-		if w.named++; count(w.l, present) < most {
+		if w.named++; countNodes(w.l, isPresent) < most {
 			name := fmt.Sprintf("n%03d", w.named)
 			next, _ = Add(w.l, name, name+":2", name+":1", zone)
 		}
@@ -237,7 +238,7 @@ func (w *world) checkRest() {
 	}
 	for _, n := range p.Nodes {
 		// Only the lack of a successor, which an operator can cause after the removal has begun, may keep a node.
-		if waits := progress.Nodes[n.Name]; n.State != storage.NodeMember && present(&n) {
+		if waits := progress.Nodes[n.Name]; n.State != storage.NodeMember && isPresent(&n) {
 			if !strings.Contains(waits, "no node can replace") {
 				w.t.Fatalf("%+v stays, and waits for: %s", n, waits)
 			}
@@ -254,16 +255,16 @@ func (w *world) checkRest() {
 			w.t.Fatalf("%+v has its leader outside zone %s", g, p.LeaderZone)
 		}
 		size := len(g.Voters)
-		tooFew := size < reachable(size, len(members)-size, int(p.Copies)) &&
-			(!p.survivesZone(g.Voters) || p.zonesCanTake(names, int(p.Copies)))
+		tooFew := size < targetVoterCount(size, len(members)-size, int(p.Copies)) &&
+			(!p.survivesZoneLoss(g.Voters) || p.zonesCanTake(names, int(p.Copies)))
 		if tooFew || id > 0 && (size > int(p.Copies) || len(g.Learners) > 0) ||
-			p.crowding(g.Voters, size) > 0 && p.zonesCanTake(names, size) {
+			p.zoneExcess(g.Voters, size) > 0 && p.zonesCanTake(names, size) {
 			w.t.Fatalf("with %d copies on %+v, group %d rests at %+v", p.Copies, members, id, g)
 		}
 	}
 	for _, a := range members {
 		for _, b := range members {
-			if len(members) >= leastCopies && a.Zone == b.Zone && p.load[a.Name].groups-p.load[b.Name].groups > 1 {
+			if len(members) >= minCopies && a.Zone == b.Zone && p.load[a.Name].groups-p.load[b.Name].groups > 1 {
 				w.t.Fatalf("%s holds %+v, but %s holds %+v", a.Name, p.load[a.Name], b.Name, p.load[b.Name])
 			}
 		}

@@ -49,23 +49,23 @@ type Replica struct {
 // lacksQuorum reports whether a group cannot have a leader, as opposed to being in an election.
 func (v *View) lacksQuorum(l *Layout, id int) bool {
 	voters := l.Groups[id].Voters
-	return !v.Groups[id].Confirmed && len(voters)-len(v.silent(voters)) <= len(voters)/2
+	return !v.Groups[id].Confirmed && len(voters)-len(v.silentAmong(voters)) <= len(voters)/2
 }
 
-func (v *View) silent(names []string) []string {
+func (v *View) silentAmong(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return v.Nodes[name].Answers })
 }
 
 func (v *View) whyNoQuorum(l *Layout, id int) string {
 	voters := l.Groups[id].Voters
-	silent := v.silent(voters)
+	silent := v.silentAmong(voters)
 	return fmt.Sprintf("it needs %d of its %d voters, but only %d respond. Start %s. If their data is lost, see "+
 		"--lost in: sealmq recover --help",
 		len(voters)/2+1, len(voters), len(voters)-len(silent), strings.Join(silent, " or "))
 }
 
-// hopeful returns a view in which the chosen nodes respond.
-func (v *View) hopeful(l *Layout, which func(*Node) bool) *View {
+// assumeResponding returns a view in which the chosen nodes respond.
+func (v *View) assumeResponding(l *Layout, which func(*Node) bool) *View {
 	hoped := &View{maps.Clone(v.Nodes), v.Groups}
 	for _, n := range l.Nodes {
 		if s := v.Nodes[n.Name]; which(&n) {
@@ -76,17 +76,17 @@ func (v *View) hopeful(l *Layout, which func(*Node) bool) *View {
 	return hoped
 }
 
-// expecting returns the view by which an operator's change is judged. It counts on the nodes that have not started yet
-// or are restarting, but not on those that have been silent for repair-after.
-func (v *View) expecting(l *Layout) *View {
+// assumeRestarts returns the view by which an operator's change is judged. It counts on the nodes that have not started
+// yet or are restarting, but not on those that have been silent for repair-after.
+func (v *View) assumeRestarts(l *Layout) *View {
 	p := newPlanner(l, v)
-	return v.hopeful(l, func(n *Node) bool {
-		return n.State == storage.NodeAdded || n.State == storage.NodeLeaving || stays(n) && !p.lost(n.Name)
+	return v.assumeResponding(l, func(n *Node) bool {
+		return n.State == storage.NodeAdded || n.State == storage.NodeLeaving || isStaying(n) && !p.isLost(n.Name)
 	})
 }
 
-// after returns the view that will follow once the nodes that respond have gone from one layout to another.
-func (v *View) after(from, to *Layout) *View {
+// predictAfter returns the view that will follow once the nodes that respond have gone from one layout to another.
+func (v *View) predictAfter(from, to *Layout) *View {
 	next := &View{maps.Clone(v.Nodes), make([]GroupSeen, len(to.Groups))}
 	free := func(name string, bytes int64) {
 		s := next.Nodes[name]

@@ -9,55 +9,56 @@ import (
 // A group survives the loss of a zone if the zone has less than half of its voters. For the planner, a node without a
 // zone is alone in one.
 
-// perZone returns how many of size voters may be in one zone.
-func perZone(size int) int { return max((size-1)/2, 1) }
+// maxPerZone returns how many of size voters may be in one zone.
+func maxPerZone(size int) int { return max((size-1)/2, 1) }
 
-// crowding returns how many of some voters are too many in their zones, for a group that will have size voters.
-func (p *planner) crowding(voters []string, size int) (excess int) {
-	zones := make([]string, 0, 2*mostCopies)
+// zoneExcess returns how many of some voters are too many in their zones, for a group that will have size voters.
+func (p *planner) zoneExcess(voters []string, size int) (excess int) {
+	zones := make([]string, 0, 2*maxCopies)
 	for _, name := range voters {
 		if zone := p.nodes[name].Zone; zone != "" {
 			zones = append(zones, zone)
 		}
 	}
 	slices.Sort(zones)
-	for i := perZone(size); i < len(zones); i++ {
-		excess += bit(zones[i] == zones[i-perZone(size)])
+	for i := maxPerZone(size); i < len(zones); i++ {
+		excess += bit(zones[i] == zones[i-maxPerZone(size)])
 	}
 	return excess
 }
 
-func (p *planner) survivesZone(voters []string) bool {
-	return len(voters) >= leastCopies && p.crowding(voters, len(voters)) == 0
+func (p *planner) survivesZoneLoss(voters []string) bool {
+	return len(voters) >= minCopies && p.zoneExcess(voters, len(voters)) == 0
 }
 
 // zoneGain returns by how much the crowding of a group falls if one voter replaces another.
 func (p *planner) zoneGain(id int, from, to string) int {
 	voters := p.Groups[id].Voters
-	return p.crowding(voters, len(voters)) - p.crowding(append(without(voters, from), to), len(voters))
+	return p.zoneExcess(voters, len(voters)) - p.zoneExcess(append(without(voters, from), to), len(voters))
 }
 
-// mayReplace reports whether the zones allow one voter to replace another. A group that survives the loss of any zone
+// zonesAllow reports whether the zones allow one voter to replace another. A group that survives the loss of any zone
 // must keep doing so, even if that leaves it without a repair.
-func (p *planner) mayReplace(id int, from, to string) bool {
-	return !p.survivesZone(p.Groups[id].Voters) || p.zoneGain(id, from, to) >= 0
+func (p *planner) zonesAllow(id int, from, to string) bool {
+	return !p.survivesZoneLoss(p.Groups[id].Voters) || p.zoneGain(id, from, to) >= 0
 }
 
 // zonesCanTake reports whether size voters can be chosen among some nodes without crowding a zone.
 func (p *planner) zonesCanTake(names []string, size int) bool {
-	return len(names)-p.crowding(names, size) >= size
+	return len(names)-p.zoneExcess(names, size) >= size
 }
 
-// zoneMove returns a replacement that spreads a group better over the zones. from is "" if there is none. Nothing moves
-// while only some members have a zone, because an operator is then still setting them.
-func (p *planner) zoneMove(id int) (from, to string) {
+// findZoneMove returns a replacement that spreads a group better over the zones. from is "" if there is none. Nothing
+// moves while only some members have a zone, because an operator is then still setting them.
+func (p *planner) findZoneMove(id int) (from, to string) {
 	voters := p.Groups[id].Voters
 	unknown := func(n Node) bool { return n.State == storage.NodeMember && n.Zone == "" }
-	if p.crowding(voters, len(voters)) == 0 || len(p.unready(id, "")) > 0 || slices.ContainsFunc(p.Nodes, unknown) {
+	if p.zoneExcess(voters, len(voters)) == 0 || len(p.unreadyVoters(id, "")) > 0 ||
+		slices.ContainsFunc(p.Nodes, unknown) {
 		return "", ""
 	}
-	from = p.dispensable(id, len(voters))
-	if to = p.successor(id, from); to == "" || p.zoneGain(id, from, to) <= 0 {
+	from = p.chooseVoterToDrop(id, len(voters))
+	if to = p.chooseSuccessor(id, from); to == "" || p.zoneGain(id, from, to) <= 0 {
 		return "", ""
 	}
 	return from, to
@@ -65,8 +66,8 @@ func (p *planner) zoneMove(id int) (from, to string) {
 
 func (p *planner) spreadOverZones(id int) {
 	if len(p.Groups[id].Learners) == 0 {
-		if from, to := p.zoneMove(id); from != "" {
-			p.begin(id, from, to)
+		if from, to := p.findZoneMove(id); from != "" {
+			p.beginMove(id, from, to)
 		}
 	}
 }

@@ -14,11 +14,11 @@ type Setting struct{ Key, Value string }
 // MaxAlike is the number of settings that a report has room for. More need a new version of the report.
 const MaxAlike = 8
 
-// digests stand for the settings that all nodes must have alike, in the order of [Options.Alike]. 0 stands for one that
-// a node's version does not compare.
-type digests [MaxAlike]uint32
+// settingDigests stand for the settings that all nodes must have alike, in the order of [Options.Alike]. 0 stands for
+// one that a node's version does not compare.
+type settingDigests [MaxAlike]uint32
 
-func digestsOf(settings []Setting) (d digests) {
+func digestsOf(settings []Setting) (d settingDigests) {
 	for i, s := range settings {
 		sum := sha256.Sum256([]byte(s.Value))
 		d[i] = binary.BigEndian.Uint32(sum[:]) | 1
@@ -26,16 +26,17 @@ func digestsOf(settings []Setting) (d digests) {
 	return d
 }
 
-// alike compares the settings of this node with those of the others. A difference stops nothing, because a setting is
-// changed on one node after the other.
-type alike struct {
-	own       digests
+// settingsComparison compares the settings of this node with those of the others. A difference stops nothing, because a
+// setting is changed on one node after the other.
+type settingsComparison struct {
+	own       settingDigests
 	differing map[string][]string // keys, by node; watchNodes' own
 	count     atomic.Int64        // of the nodes that differ
 }
 
-// ownSettings returns the digests of this node. The first setting is the list of members, which the layout replaces.
-func (n *Node) ownSettings() digests {
+// ownSettingDigests returns the digests of this node. The first setting is the list of members, which the layout
+// replaces.
+func (n *Node) ownSettingDigests() settingDigests {
 	own := n.alike.own
 	if n.LayoutVersion() > 0 {
 		own[0] = 0
@@ -45,7 +46,7 @@ func (n *Node) ownSettings() digests {
 
 // compareSettings logs when another node begins or ceases to differ from this one.
 func (n *Node) compareSettings(reports map[string]report) {
-	a, own, count := &n.alike, n.ownSettings(), int64(0)
+	a, own, count := &n.alike, n.ownSettingDigests(), int64(0)
 	for node, r := range reports {
 		var keys []string
 		for i, s := range n.o.Alike {

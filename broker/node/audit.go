@@ -58,30 +58,31 @@ func (n *Node) recordAdmission(group uint16, node, replica string) error {
 // it may be the next to lead. A machine cannot write these events: configurations are opaque to it.
 type memberships struct {
 	mu      sync.Mutex
-	waiting []machine.Applied
+	pending []machine.Applied
 }
 
-func (m *memberships) note(at machine.Applied) {
+func (m *memberships) add(at machine.Applied) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if n := len(m.waiting); n == 0 || m.waiting[n-1].ConfigIndex < at.ConfigIndex {
-		m.waiting = append(m.waiting, at)
+	if n := len(m.pending); n == 0 || m.pending[n-1].ConfigIndex < at.ConfigIndex {
+		m.pending = append(m.pending, at)
 	}
 }
 
-// after forgets the configurations up to an index, and returns the others.
-func (m *memberships) after(index uint64) []machine.Applied {
+// pendingAfter forgets the configurations up to an index, and returns the others.
+func (m *memberships) pendingAfter(index uint64) []machine.Applied {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.waiting = slices.DeleteFunc(m.waiting, func(at machine.Applied) bool { return at.ConfigIndex <= index })
-	return slices.Clone(m.waiting)
+	m.pending = slices.DeleteFunc(m.pending, func(at machine.Applied) bool { return at.ConfigIndex <= index })
+	return slices.Clone(m.pending)
 }
 
-// keepAudit writes what no request brings about, while this node leads: changes of members, and an hour's counts.
-func (c *Control) keepAudit(ctx context.Context) {
-	for background.NextBeat(ctx, reportLook) == nil {
+// recordAuditEvents writes what no request brings about, while this node leads: changes of members, and an hour's
+// counts.
+func (c *Control) recordAuditEvents(ctx context.Context) {
+	for background.NextBeat(ctx, reportInterval) == nil {
 		log := c.Audit()
-		changes := c.memberships.after(log.Members)
+		changes := c.memberships.pendingAfter(log.Members)
 		if c.MustLead() != nil || c.Level() < machine.LevelAudit {
 			continue
 		}

@@ -10,10 +10,10 @@ import (
 
 // bodyExport reads bodies for a backup, wherever they are.
 type bodyExport struct {
-	group *Mail
-	point *storage.Hold
-	add   func(backup.Body) error
-	gaps  bool // a body that was live at the point may have been left out
+	group   *Mail
+	point   *storage.Hold
+	add     func(backup.Body) error
+	hasGaps bool // a body that was live at the point may have been left out
 }
 
 // addEntries adds the bodies of the entries in [from, to) that were live at the point. A body that no node can read
@@ -23,8 +23,8 @@ func (e *bodyExport) addEntries(ctx context.Context, from, to uint64) error {
 	for walk.From < to {
 		live, err := e.nextLive(&walk)
 		for len(live) > 0 && err == nil {
-			n := together(live)
-			err = cmp.Or(e.addTogether(ctx, live[:n]), context.Cause(ctx))
+			n := stretchLength(live)
+			err = cmp.Or(e.addStretch(ctx, live[:n]), context.Cause(ctx))
 			live = live[n:]
 		}
 		if err != nil {
@@ -38,18 +38,18 @@ func (e *bodyExport) addEntries(ctx context.Context, from, to uint64) error {
 func (e *bodyExport) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) {
 	rows, done, ok := e.point.Use()
 	if !ok {
-		e.gaps = true
+		e.hasGaps = true
 		return e.group.nextLive(walk)
 	}
 	defer done()
 	return walk.Next(rows)
 }
 
-// addTogether adds the bodies of messages that are together. It looks into the log first: a body moves from there to
+// addStretch adds the bodies of messages that are together. It looks into the log first: a body moves from there to
 // bodies/, never back.
-func (e *bodyExport) addTogether(ctx context.Context, live []storage.Placed) error {
+func (e *bodyExport) addStretch(ctx context.Context, live []storage.Placed) error {
 	g := e.group
-	first, size := extent(live)
+	first, size := stretchExtent(live)
 	part, err := g.log.Body(first.Index, first.Term, int(first.Offset), size)
 	if err != nil {
 		part, _ = g.node.stores.RelocatedPart(g.id, first.Index, first.Term, int(first.Offset), size)
@@ -58,14 +58,14 @@ func (e *bodyExport) addTogether(ctx context.Context, live []storage.Placed) err
 	}
 	for i := range live {
 		m := &live[i]
-		record, wanted := bodyIn(part, first, &m.Address), true
+		record, wanted := sliceBody(part, first, &m.Address), true
 		if checkBody(record, &m.Address) != nil {
 			if record, wanted, err = e.searchBody(m); err != nil || ctx.Err() != nil {
 				return cmp.Or(err, context.Cause(ctx))
 			}
 		}
 		if record == nil {
-			e.gaps = true
+			e.hasGaps = true
 		}
 		if wanted {
 			if err := e.add(backup.Body{Index: m.Index, Offset: m.Offset, Record: record}); err != nil {
@@ -80,7 +80,7 @@ func (e *bodyExport) addTogether(ctx context.Context, live []storage.Placed) err
 // nodes the search for messages that are done with.
 func (e *bodyExport) searchBody(m *storage.Placed) (record []byte, wanted bool, err error) {
 	g := e.group
-	if e.gaps {
+	if e.hasGaps {
 		if live, err := g.isLive(m); !live {
 			return nil, false, err
 		}

@@ -25,7 +25,7 @@ func (n *Node) Backups() *Backups { return n.backups }
 func newBackups(n *Node) *Backups {
 	return backups.New(backupNode{n}, backups.Options{
 		Self: n.o.Node, Cluster: n.o.Cluster, Incarnation: n.Incarnation(), Groups: n.o.Groups,
-		RaftTimeout: n.o.RaftTimeout, DigestTimeout: checksumPatience, PointTimeout: n.o.Testing.PointPatience,
+		RaftTimeout: n.o.RaftTimeout, DigestTimeout: checksumTimeout, PointTimeout: n.o.Testing.PointPatience,
 		Peers: n.rpc, Log: n.log, WrapDestination: n.o.Testing.Destination,
 		ErasureDelay: n.o.Testing.ErasureDelay, BeforeCutStep: n.o.Testing.BeforeCutStep,
 	})
@@ -65,13 +65,13 @@ func (n backupNode) Control() backups.Control   { return n.control }
 func (n backupNode) Layout() *storage.Layout    { return n.membership.Roster.Layout() }
 func (n backupNode) Leader(group uint16) string { return membershipNode(n).Leader(group) }
 func (n backupNode) StateBytes() uint64         { return n.stores.Metrics()[storage.State].DiskBytes }
-func (n backupNode) FreeBytes() int64           { return n.space.disk().free }
+func (n backupNode) FreeBytes() int64           { return n.space.ownDisk().free }
 
 func (n backupNode) PinReplica(group uint16) (backups.Replica, func()) {
 	if group == controlGroup {
 		return backupReplica{Group: &n.control.Group}, func() {}
 	}
-	mail, unpin := n.pin(group)
+	mail, unpin := n.pinMail(group)
 	if mail == nil {
 		return nil, unpin
 	}
@@ -88,7 +88,7 @@ func (g backupReplica) Machine() backups.Machine  { return g.rules }
 func (g backupReplica) Lifetime() context.Context { return g.life }
 
 func (g backupReplica) CommitPoint(ctx context.Context, point [16]byte) error {
-	ctx, release := g.within(ctx)
+	ctx, release := g.withLifetime(ctx)
 	defer release()
 	_, err := g.Commit(ctx, g.pointCommand(point))
 	return err
@@ -131,7 +131,7 @@ func (g backupReplica) EachBody(ctx context.Context, at *storage.Hold, from, to 
 ) (whole bool, err error) {
 	export := bodyExport{group: g.mail, point: at, add: fn}
 	err = export.addEntries(ctx, from, to)
-	return !export.gaps, err
+	return !export.hasGaps, err
 }
 
 func (g backupReplica) EachSecret(rows storage.Reader, fn func(backup.Secret) error) error {
@@ -140,7 +140,7 @@ func (g backupReplica) EachSecret(rows storage.Reader, fn func(backup.Secret) er
 		return err
 	}
 	erased := map[[16]byte]bool{}
-	for _, e := range ofGroup(erasures, g.id) {
+	for _, e := range erasuresOfGroup(erasures, g.id) {
 		erased[e.Mailbox] = true
 	}
 	return rows.Mailboxes(func(mb *storage.Mailbox) error {
@@ -166,7 +166,7 @@ func (g backupReplica) EachSecret(rows storage.Reader, fn func(backup.Secret) er
 
 func (g backupReplica) AwaitErasures(ctx context.Context) error {
 	pending, err := g.node.erasures.pending()
-	if own := ofGroup(pending, g.id); err == nil && len(own) > 0 {
+	if own := erasuresOfGroup(pending, g.id); err == nil && len(own) > 0 {
 		err = g.node.erasures.awaitDeletion(ctx, g.mail, own)
 	}
 	return err

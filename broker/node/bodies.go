@@ -19,22 +19,22 @@ import (
 // modify it.
 func (g *Mail) Body(a storage.Address) ([]byte, error) {
 	if a.Shared.Length > 0 {
-		return g.joinedBody(&a)
+		return g.readJoinedBody(&a)
 	}
-	record, err := g.bodyHere(&a)
+	record, err := g.readLocalBody(&a)
 	if err != nil {
-		return g.bodyElsewhere(a, err)
+		return g.fetchUnreadableBody(a, err)
 	}
 	return record, nil
 }
 
-// bodyElsewhere takes a body from another node, because of the error with which it could not be read here.
-func (g *Mail) bodyElsewhere(a storage.Address, err error) ([]byte, error) {
-	fetched, elsewhere := g.fetch(&a)
+// fetchUnreadableBody takes a body from another node, because of the error with which it could not be read here.
+func (g *Mail) fetchUnreadableBody(a storage.Address, err error) ([]byte, error) {
+	fetched, elsewhere := g.fetchBody(&a)
 	if elsewhere != nil {
 		return nil, errors.Join(err, elsewhere)
 	}
-	if a.Index < g.lacksBelow.Load() {
+	if a.Index < g.missingBelow.Load() {
 		return fetched, nil // known to be missing since a snapshot, so this is no damage
 	}
 	g.node.repeated.Warn("message body is missing or damaged on this node and was fetched from another node",
@@ -43,21 +43,21 @@ func (g *Mail) bodyElsewhere(a storage.Address, err error) ([]byte, error) {
 	return fetched, nil
 }
 
-// bodyHere returns a body from the log or, if it was relocated, from bodies/.
-func (g *Mail) bodyHere(a *storage.Address) ([]byte, error) {
-	record, err := g.fromLog(a)
+// readLocalBody returns a body from the log or, if it was relocated, from bodies/.
+func (g *Mail) readLocalBody(a *storage.Address) ([]byte, error) {
+	record, err := g.readBodyFromLog(a)
 	if err == nil {
 		return record, nil
 	}
-	relocated, missing := g.relocated(a)
+	relocated, missing := g.readRelocatedBody(a)
 	if missing != nil {
 		return nil, errors.Join(err, missing)
 	}
 	return relocated, nil
 }
 
-// relocated returns a body from bodies/.
-func (g *Mail) relocated(a *storage.Address) ([]byte, error) {
+// readRelocatedBody returns a body from bodies/.
+func (g *Mail) readRelocatedBody(a *storage.Address) ([]byte, error) {
 	record, err := g.node.stores.Body(g.id, a)
 	if err == nil {
 		err = checkBody(record, a)
@@ -66,12 +66,12 @@ func (g *Mail) relocated(a *storage.Address) ([]byte, error) {
 }
 
 func (g *Mail) isRelocated(a *storage.Address) bool {
-	_, err := g.relocated(a)
+	_, err := g.readRelocatedBody(a)
 	return err == nil
 }
 
-// fromLog returns a body from the entry cache or the journal.
-func (g *Mail) fromLog(a *storage.Address) ([]byte, error) {
+// readBodyFromLog returns a body from the entry cache or the journal.
+func (g *Mail) readBodyFromLog(a *storage.Address) ([]byte, error) {
 	record, err := g.log.Body(a.Index, a.Term, int(a.Offset), int(a.Length))
 	prefetch.Start(record)
 	if err != nil {
@@ -88,8 +88,8 @@ func checkBody(record []byte, a *storage.Address) error {
 	return nil
 }
 
-// fetch asks the other nodes for the body record of a message.
-func (g *Mail) fetch(a *storage.Address) ([]byte, error) {
+// fetchBody asks the other nodes for the body record of a message.
+func (g *Mail) fetchBody(a *storage.Address) ([]byte, error) {
 	return g.fetchPart(a, int(a.Length), func(record []byte) bool { return checkBody(record, a) == nil })
 }
 
@@ -107,10 +107,11 @@ func (g *Mail) losesBody(index uint64) bool {
 	return loses != nil && loses(index)
 }
 
-// bodyFor returns a part of an entry that another node asks for. If the entry is no longer in the journal, the part has
-// the relocated bodies in their places and zeros between them. Other nodes may ask before this one has started.
-func (n *Node) bodyFor(group uint16, index, term uint64, off, size int) ([]byte, error) {
-	g, unpin := n.pin(group)
+// readEntryPart returns a part of an entry that another node asks for. If the entry is no longer in the journal, the
+// part has the relocated bodies in their places and zeros between them. Other nodes may ask before this one has
+// started.
+func (n *Node) readEntryPart(group uint16, index, term uint64, off, size int) ([]byte, error) {
+	g, unpin := n.pinMail(group)
 	defer unpin()
 	if g == nil {
 		return nil, raftlog.ErrNotFound
@@ -122,15 +123,15 @@ func (n *Node) bodyFor(group uint16, index, term uint64, off, size int) ([]byte,
 	return part, nil
 }
 
-// extent returns where the bodies of a stretch begin, and how many bytes they span.
-func extent(stretch []storage.Placed) (first *storage.Address, size int) {
+// stretchExtent returns where the bodies of a stretch begin, and how many bytes they span.
+func stretchExtent(stretch []storage.Placed) (first *storage.Address, size int) {
 	first, last := &stretch[0].Address, &stretch[len(stretch)-1].Address
 	return first, int(last.Offset + last.Length - first.Offset)
 }
 
-// bodyIn returns the body record at address a from a part of its entry that begins at first, nil if the part does not
-// reach that far.
-func bodyIn(part []byte, first, a *storage.Address) []byte {
+// sliceBody returns the body record at address a from a part of its entry that begins at first, nil if the part does
+// not reach that far.
+func sliceBody(part []byte, first, a *storage.Address) []byte {
 	if from := a.Offset - first.Offset; int(from+a.Length) <= len(part) {
 		return part[from:][:a.Length]
 	}

@@ -11,12 +11,13 @@ import (
 // Under a moderate load each message has its own log entry, and a request for one body costs far more than its bytes.
 // A move therefore asks for the parts of many entries at once.
 
-// batches divides gaps into runs of at most n gaps and peerrpc.MaxPartsBytes. A larger gap is a run of its own.
-func batches(gaps []gap, n int) (all [][]gap) {
+// splitIntoBatches divides gaps into runs of at most n gaps and peerrpc.MaxPartsBytes. A larger gap is a run of its
+// own.
+func splitIntoBatches(gaps []gap, n int) (all [][]gap) {
 	for len(gaps) > 0 {
 		taken := 0
 		for bytes := 0; taken < min(n, len(gaps)); taken++ {
-			_, size := extent(gaps[taken].absent)
+			_, size := stretchExtent(gaps[taken].absent)
 			if bytes += size; bytes > peerrpc.MaxPartsBytes && taken > 0 {
 				break
 			}
@@ -30,10 +31,10 @@ func batches(gaps []gap, n int) (all [][]gap) {
 func (g *Mail) fetchBatch(ctx context.Context, batch []gap) {
 	var parts []byte
 	if len(batch) > 1 {
-		parts = g.askParts(ctx, batch)
+		parts = g.requestParts(ctx, batch)
 	}
 	for _, gap := range batch {
-		if first, size := extent(gap.absent); size <= len(parts) && !g.losesBody(first.Index) {
+		if first, size := stretchExtent(gap.absent); size <= len(parts) && !g.losesBody(first.Index) {
 			gap.part <- parts[:size]
 			parts = parts[size:]
 		} else if parts = nil; ctx.Err() == nil {
@@ -44,15 +45,15 @@ func (g *Mail) fetchBatch(ctx context.Context, batch []gap) {
 	}
 }
 
-// askParts returns the unchecked parts that one voter gives. The leader has the most to do, so it is asked last.
-func (g *Mail) askParts(ctx context.Context, batch []gap) []byte {
+// requestParts returns the unchecked parts that one voter gives. The leader has the most to do, so it is asked last.
+func (g *Mail) requestParts(ctx context.Context, batch []gap) []byte {
 	call := &peerrpc.EntryParts{Group: g.id}
 	for _, gap := range batch {
-		first, size := extent(gap.absent)
+		first, size := stretchExtent(gap.absent)
 		part := peerrpc.EntryPart{Index: first.Index, Term: first.Term, Offset: first.Offset, Size: uint32(size)}
 		call.Parts = append(call.Parts, part)
 	}
-	voters, _ := g.replicas()
+	voters, _ := g.configuredNodes()
 	if i := slices.Index(voters, g.Leader()); i >= 0 {
 		voters[i], voters[len(voters)-1] = voters[len(voters)-1], voters[i]
 	}
@@ -68,7 +69,7 @@ func (g *Mail) askParts(ctx context.Context, batch []gap) []byte {
 }
 
 func (n *Node) handleEntryParts(_ string, call *peerrpc.EntryParts) error {
-	return answerParts(call, n.o.RaftTimeout/2, n.bodyFor)
+	return answerParts(call, n.o.RaftTimeout/2, n.readEntryPart)
 }
 
 // answerParts fills in the reply. It stops at the first part that read lacks, or after the time limit, so that a slow

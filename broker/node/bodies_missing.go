@@ -16,8 +16,8 @@ import (
 // After a snapshot, or when a check has found damage, a node takes the bodies that it lacks from the others.
 
 const (
-	// restoreAtOnce is how many bytes are fetched between two looks at the time.
-	restoreAtOnce = 64 << 20
+	// fetchAtOnce is how many bytes are fetched between two looks at the time.
+	fetchAtOnce = 64 << 20
 	// fetchAhead is how many questions for bodies are on their way at once while a restored cluster waits for them,
 	// and in a move without a rate limit. Otherwise it is one, which leaves the other nodes' disks to the messages.
 	fetchAhead = 16
@@ -27,72 +27,73 @@ const (
 	// longRound is how long a round of fetching is while a restored cluster waits for it. It is also how often a move
 	// saves its progress, because each flush delays the messages.
 	longRound = 10 * time.Second
-	// standBack is how long a node rests between two rounds of fetching while others go first.
-	standBack = time.Minute
+	// yieldDelay is how long a node rests between two rounds of fetching while others go first.
+	yieldDelay = time.Minute
 	// firstRetry is how soon lost bodies are first tried again. Their holder may only have been restarting.
 	firstRetry = 5 * time.Second
 )
 
-// missing says which bodies a group may lack since a snapshot, or since a check has found them missing.
-type missing struct {
+// missingBodies says which bodies a group may lack since a snapshot, or since a check has found them missing.
+type missingBodies struct {
 	storage.Missing               // entries that are not gone through yet
 	fetched         int           // number of bodies, since the node started
-	lost            uint64        // the first entry with a body that no node gave, 0 if there is none
-	notUntil        time.Time     // when lost bodies are tried again
-	pause           time.Duration // before notUntil
-	worked          time.Time     // when the last round of fetching ended
-	saved           time.Time     // when the progress was last made durable
+	firstLost       uint64        // the first entry with a body that no node gave, 0 if there is none
+	retryAt         time.Time     // when lost bodies are tried again
+	retryDelay      time.Duration // before retryAt
+	lastRoundAt     time.Time     // when the last round of fetching ended
+	savedAt         time.Time     // when the progress was last made durable
 	walk            storage.LiveWalk
 	unsure          atomic.Bool // in this pass, some holder has not responded about a lost body
 	// denials counts the consecutive passes in which all holders have denied having the lost bodies.
 	denials atomic.Int32
 }
 
-// suspects are entries with bodies that a check has found missing or damaged. restore goes through them.
-type suspects struct {
+// suspectEntries are entries with bodies that a check has found missing or damaged. fetchMissingRound goes through
+// them.
+type suspectEntries struct {
 	mu sync.Mutex
 	storage.Missing
 }
 
-func (s *suspects) add(more storage.Missing) {
+func (s *suspectEntries) add(more storage.Missing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.Missing = s.Around(more)
 }
 
-func (s *suspects) take() (all storage.Missing) {
+func (s *suspectEntries) take() (all storage.Missing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all, s.Missing = s.Missing, storage.Missing{}
 	return all
 }
 
-// restore fetches missing bodies from other nodes, for one round each time that it is called. It goes once
+// fetchMissingRound fetches missing bodies from other nodes, for one round each time that it is called. It goes once
 // through all live messages whose bodies may be missing.
-func (g *Mail) restore(ctx context.Context) error {
+func (g *Mail) fetchMissingRound(ctx context.Context) error {
 	m := &g.missing
 	if found := g.suspects.take(); found.From < found.To {
-		m.Missing, m.notUntil = m.Around(found), time.Time{}
+		m.Missing, m.retryAt = m.Around(found), time.Time{}
 		m.denials.Store(0)
-		g.lacksBelow.Store(m.To)
+		g.missingBelow.Store(m.To)
 		if err := g.saveMissing(); err != nil {
 			return err
 		}
 	}
-	if !m.due() || g.node.space.isFull(g.node.o.Node) || !g.caughtUp(ctx) {
+	if !m.isDue() || g.node.space.isFull(g.node.o.Node) || !g.hasCaughtUp(ctx) {
 		return nil
 	}
-	round := relocateLook
+	round := relocateInterval
 	switch {
 	case !g.node.Backups().Closed():
 	case !othersGoFirst(g.node.o.Node, g.node.MemberStatuses()):
 		round = longRound
-	case time.Since(m.worked) < standBack:
+	case time.Since(m.lastRoundAt) < yieldDelay:
 		return nil
 	}
 	relocation := g.node.stores.NewRelocation(g.id)
 	defer relocation.Close()
-	for start := time.Now(); m.due() && time.Since(start) < round; {
+	for start := time.Now(); m.isDue() && time.Since(start) < round; {
 		m.walk.From, m.walk.To, m.walk.Limit = m.From, m.To, relocateMessages*3/4
 		live, err := g.nextLive(&m.walk)
 		next := m.walk.From
@@ -102,17 +103,17 @@ func (g *Mail) restore(ctx context.Context) error {
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
-		m.through(next)
+		m.advanceTo(next)
 	}
-	if m.worked = time.Now(); m.due() && g.arriving() && time.Since(m.saved) < longRound {
+	if m.lastRoundAt = time.Now(); m.isDue() && g.isMovingHere() && time.Since(m.savedAt) < longRound {
 		return nil
 	}
 	if err := g.saveMissing(); err != nil {
 		return err
 	}
 	if m.From >= m.To {
-		m.walk, m.pause = storage.LiveWalk{}, 0
-		g.lacksBelow.Store(0)
+		m.walk, m.retryDelay = storage.LiveWalk{}, 0
+		g.missingBelow.Store(0)
 		g.node.log.Info("fetched all missing message bodies", "group", g.id, "fetched", m.fetched)
 	}
 	return nil
@@ -123,14 +124,14 @@ func (g *Mail) saveMissing() error {
 	if err := g.node.stores.FlushOne(storage.Bodies); err != nil {
 		return err
 	}
-	g.missing.saved = time.Now()
-	return g.node.stores.SetMissing(g.id, g.missing.written())
+	g.missing.savedAt = time.Now()
+	return g.node.stores.SetMissing(g.id, g.missing.rangeToSave())
 }
 
 // hasObtainableBodies reports whether this replica has all bodies that any holder of the group has. A body that is lost
 // for good must not hold up a move. Two passes must agree on that, because a node that is starting denies everything.
 func (g *Mail) hasObtainableBodies() bool {
-	return g.lacksBelow.Load() == 0 || g.missing.denials.Load() >= 2
+	return g.missingBelow.Load() == 0 || g.missing.denials.Load() >= 2
 }
 
 // othersGoFirst reports whether the members before this node make a majority, and still take what they lack. A restored
@@ -151,38 +152,38 @@ func othersGoFirst(node string, members []MemberStatus) bool {
 	return before > len(members)/2 && complete <= len(members)/2
 }
 
-// due reports whether there are entries to go through now.
-func (m *missing) due() bool { return m.From < m.To && !time.Now().Before(m.notUntil) }
+// isDue reports whether there are entries to go through now.
+func (m *missingBodies) isDue() bool { return m.From < m.To && !time.Now().Before(m.retryAt) }
 
-// note records the result of a request for bodies.
-func (m *missing) note(err error) {
+// recordFetchResult records the result of a request for bodies.
+func (m *missingBodies) recordFetchResult(err error) {
 	if err != nil && !errors.Is(err, raftlog.ErrDenied) {
 		m.unsure.Store(true)
 	}
 }
 
-// written returns what has to be stored for a restart: the entries that are not gone through yet, and those with lost
-// bodies.
-func (m *missing) written() storage.Missing {
-	if m.lost == 0 {
+// rangeToSave returns what has to be stored for a restart: the entries that are not gone through yet, and those with
+// lost bodies.
+func (m *missingBodies) rangeToSave() storage.Missing {
+	if m.firstLost == 0 {
 		return m.Missing
 	}
-	return storage.Missing{From: min(m.lost, m.From), To: m.To}
+	return storage.Missing{From: min(m.firstLost, m.From), To: m.To}
 }
 
-// through notes that all entries before next were gone through. When the last entry is reached, it arranges for lost
+// advanceTo notes that all entries before next were gone through. When the last entry is reached, it arranges for lost
 // bodies to be tried again later.
-func (m *missing) through(next uint64) {
-	if m.From = next; m.lost > 0 && next >= m.To {
+func (m *missingBodies) advanceTo(next uint64) {
+	if m.From = next; m.firstLost > 0 && next >= m.To {
 		if m.denials.Add(1); m.unsure.Swap(false) {
 			m.denials.Store(0)
 		}
-		m.pause = min(max(2*m.pause, firstRetry), retryEvery)
-		m.Missing, m.lost, m.notUntil = m.written(), 0, time.Now().Add(m.pause)
+		m.retryDelay = min(max(2*m.retryDelay, firstRetry), retryEvery)
+		m.Missing, m.firstLost, m.retryAt = m.rangeToSave(), 0, time.Now().Add(m.retryDelay)
 	}
 }
 
-// gap is what this node lacks of a stretch. For stretches, see together.
+// gap is what this node lacks of a stretch. For stretches, see stretchLength.
 type gap struct {
 	absent []storage.Placed
 	// apart is set if bodies that are here lie among the absent ones, or between them and the gap before.
@@ -190,15 +191,15 @@ type gap struct {
 	part  chan []byte // what another node has given, nil if none has
 }
 
-// gaps returns the first gaps in live, of about most bytes, and the messages that it has not looked at.
-func (g *Mail) gaps(ctx context.Context, live []storage.Placed, most int) (gaps []gap, rest []storage.Placed) {
+// findGaps returns the first gaps in live, of about most bytes, and the messages that it has not looked at.
+func (g *Mail) findGaps(ctx context.Context, live []storage.Placed, most int) (gaps []gap, rest []storage.Placed) {
 	apart := false
 	for bytes := 0; len(live) > 0 && bytes < most && ctx.Err() == nil; {
-		n := together(live)
-		absent := g.absent(live[:n])
+		n := stretchLength(live)
+		absent := g.findAbsentBodies(live[:n])
 		live, apart = live[n:], apart || len(absent) < n
 		if len(absent) > 0 {
-			_, size := extent(absent)
+			_, size := stretchExtent(absent)
 			gaps, bytes, apart = append(gaps, gap{absent, apart, make(chan []byte, 1)}), bytes+size, false
 		}
 	}
@@ -207,29 +208,29 @@ func (g *Mail) gaps(ctx context.Context, live []storage.Placed, most int) (gaps 
 
 // fetchMissing fetches the bodies of live that are missing here, and relocates them. live must be in the order of the
 // bodies, and have all live messages of its entries, which end before upTo. It returns the entry to go on with: an
-// earlier one than upTo if more than restoreAtOnce bytes are missing.
+// earlier one than upTo if more than fetchAtOnce bytes are missing.
 func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uint64, to *storage.Relocation) (
 	uint64, error) {
-	rate, atOnce := g.moveRate(), int64(restoreAtOnce)
+	rate, atOnce := g.moveRate(), int64(fetchAtOnce)
 	if rate.BytesPerSecond > 0 {
 		atOnce = min(atOnce, rate.BytesPerSecond) // the relocator has other work too
 	}
-	gaps, rest := g.gaps(ctx, live, int(atOnce))
+	gaps, rest := g.findGaps(ctx, live, int(atOnce))
 	if len(rest) > 0 {
 		upTo = rest[0].Index
 	}
 	ahead, perBatch, work := 1, 1, background.NewPace(1)
-	if g.arriving() {
+	if g.isMovingHere() {
 		perBatch = peerrpc.MaxParts
 	}
-	if g.node.Backups().Closed() || g.arriving() && rate.BytesPerSecond == 0 {
+	if g.node.Backups().Closed() || g.isMovingHere() && rate.BytesPerSecond == 0 {
 		ahead = fetchAhead
-	} else if g.arriving() {
+	} else if g.isMovingHere() {
 		work = background.NewPace(movePart)
 	}
 	var fetching sync.WaitGroup
 	defer fetching.Wait()
-	all, asked := batches(gaps, perBatch), 0
+	all, asked := splitIntoBatches(gaps, perBatch), 0
 	for i, batch := range all {
 		work.Begin()
 		for ; asked < min(i+ahead, len(all)); asked++ {
@@ -264,7 +265,7 @@ func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uin
 
 // moveRate returns the limit for fetching bodies. Only a move has one, because a voter's bodies count as a copy.
 func (g *Mail) moveRate() *background.Rate {
-	if !g.arriving() {
+	if !g.isMovingHere() {
 		return background.NewRate(0)
 	}
 	return background.NewRate(g.node.membership.Roster.Layout().MoveRate)
@@ -272,9 +273,9 @@ func (g *Mail) moveRate() *background.Rate {
 
 // fetchStretch returns the part of an entry that a stretch spans, unchecked, or nil if no other node gives it.
 func (g *Mail) fetchStretch(stretch []storage.Placed) []byte {
-	first, size := extent(stretch)
+	first, size := stretchExtent(stretch)
 	part, err := g.fetchPart(first, size, func([]byte) bool { return true })
-	g.missing.note(err)
+	g.missing.recordFetchResult(err)
 	return part
 }
 
@@ -283,15 +284,15 @@ func (g *Mail) putFetched(absent []storage.Placed, part []byte, to *storage.Relo
 	first := &absent[0].Address
 	for i := range absent {
 		m := &absent[i]
-		record := bodyIn(part, first, &m.Address)
+		record := sliceBody(part, first, &m.Address)
 		err := checkBody(record, &m.Address)
 		if err != nil && part != nil {
-			record, err = g.fetch(&m.Address) // another node may have the right one
-			g.missing.note(err)
+			record, err = g.fetchBody(&m.Address) // another node may have the right one
+			g.missing.recordFetchResult(err)
 		}
 		if err != nil {
-			if g.missing.lost == 0 || m.Index < g.missing.lost {
-				g.missing.lost = m.Index
+			if g.missing.firstLost == 0 || m.Index < g.missing.firstLost {
+				g.missing.firstLost = m.Index
 			}
 			g.node.repeated.Error("message body is missing on this node and on all reachable nodes", "group", g.id,
 				"index", m.Index, "term", m.Term, "offset", m.Offset, "length", m.Length)
@@ -304,9 +305,9 @@ func (g *Mail) putFetched(absent []storage.Placed, part []byte, to *storage.Relo
 	}
 }
 
-// absent returns the messages of a stretch whose bodies are not on this node's disk.
-func (g *Mail) absent(stretch []storage.Placed) (absent []storage.Placed) {
-	first, size := extent(stretch)
+// findAbsentBodies returns the messages of a stretch whose bodies are not on this node's disk.
+func (g *Mail) findAbsentBodies(stretch []storage.Placed) (absent []storage.Placed) {
+	first, size := stretchExtent(stretch)
 	part, damaged := g.log.DurableBody(first.Index, first.Term, int(first.Offset), size)
 	if errors.Is(damaged, raftlog.ErrNotFound) { // as after a snapshot
 		if some, err := g.node.stores.HasRelocated(g.id, first.Index, first.Index+1); err == nil && !some {
@@ -315,7 +316,7 @@ func (g *Mail) absent(stretch []storage.Placed) (absent []storage.Placed) {
 	}
 	for i := range stretch {
 		a := &stretch[i].Address
-		record := bodyIn(part, first, a)
+		record := sliceBody(part, first, a)
 		if damaged != nil { // some part of the stretch cannot be read, so read each body by itself
 			record, _ = g.log.DurableBody(a.Index, a.Term, int(a.Offset), int(a.Length))
 		}

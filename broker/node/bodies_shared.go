@@ -8,8 +8,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// joinedBody returns the body record of a message with a shared body: its own part, and the shared one behind it.
-func (g *Mail) joinedBody(a *storage.Address) ([]byte, error) {
+// readJoinedBody returns the body record of a message with a shared body: its own part, and the shared one behind it.
+func (g *Mail) readJoinedBody(a *storage.Address) ([]byte, error) {
 	ownAt, sharedAt := a.Parts()
 	own, err := g.Body(ownAt)
 	if err != nil {
@@ -47,8 +47,8 @@ func (g *Mail) liveBytes() uint64 {
 	return g.machine.LiveBytes() + shared
 }
 
-// weighShared finds out how much the live shared bodies take, if that may have changed and it is time.
-func (g *Mail) weighShared() error {
+// measureSharedBodies finds out how much the live shared bodies take, if that may have changed and it is time.
+func (g *Mail) measureSharedBodies() error {
 	began, weight := time.Now(), sharedWeight{before: g.machine.SharedBytes()}
 	if last := g.shared.Load(); last != nil && (last.before == weight.before || began.Before(last.next)) {
 		return nil

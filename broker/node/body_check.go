@@ -17,8 +17,8 @@ const (
 	// A check works for at most 1/bodyCheckPart of the time. bodyCheckPiece is how long it works before it rests.
 	bodyCheckPart  = 2
 	bodyCheckPiece = 10 * time.Millisecond
-	// placesMost is how many missing bodies are listed at most.
-	placesMost = 1000
+	// maxPlaces is how many missing bodies are listed at most.
+	maxPlaces = 1000
 )
 
 // BodyCheck is the result of verifying the message bodies on a node's disk.
@@ -54,21 +54,22 @@ func (n *Node) CheckBodies(ctx context.Context) (*BodyCheck, error) {
 	if n.joined.Load() == nil {
 		return nil, ErrStarting
 	}
-	if !n.checking.TryLock() {
+	if !n.bodyCheckMu.TryLock() {
 		return nil, ErrChecking
 	}
-	defer n.checking.Unlock()
+	defer n.bodyCheckMu.Unlock()
 	if err := n.stores.FlushOne(storage.Bodies); err != nil {
 		return nil, err
 	}
 	n.stores.ForgetBlocks()
 	found := &BodyCheck{Kind: "BodyCheck", Node: n.o.Node, Places: []BodyPlace{}}
-	for g := range n.held() {
-		found.Seeding = found.Seeding || g.lacksBelow.Load() > 0
-		held, release := g.within(ctx)
+	for g := range n.heldReplicas() {
+		found.Seeding = found.Seeding || g.missingBelow.Load() > 0
+		held, release := g.withLifetime(ctx)
 		err := g.checkBodies(held, found)
 		release()
-		if err != nil && g.life.Err() != nil && n.mayCheck(ctx) == nil { // the group is leaving, or is copied anew
+		if err != nil && g.life.Err() != nil && n.checkNotStopping(ctx) == nil {
+			// The group is leaving this node, or is being copied again.
 			found.Seeding = found.Seeding || n.Placement(g.id).Has(n.o.Node)
 		} else if err != nil {
 			return nil, err
@@ -81,7 +82,7 @@ func (n *Node) CheckBodies(ctx context.Context) (*BodyCheck, error) {
 	return found, nil
 }
 
-func (n *Node) mayCheck(ctx context.Context) error {
+func (n *Node) checkNotStopping(ctx context.Context) error {
 	if n.stopping.Load() {
 		return ErrStopping
 	}
@@ -89,22 +90,22 @@ func (n *Node) mayCheck(ctx context.Context) error {
 }
 
 func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
-	for !g.caughtUp(ctx) {
-		if err := g.node.mayCheck(ctx); err != nil {
+	for !g.hasCaughtUp(ctx) {
+		if err := g.node.checkNotStopping(ctx); err != nil {
 			return err
 		}
-		background.Sleep(ctx, firstLooks)
+		background.Sleep(ctx, fastPoll)
 	}
 	pace := background.NewPace(bodyCheckPart)
 	for from := uint64(0); from < math.MaxUint64; {
-		live, next, err := g.live(from, math.MaxUint64)
+		live, next, err := g.listLive(from, math.MaxUint64)
 		if err != nil {
 			return err
 		}
 		var absent []storage.Placed
 		for len(live) > 0 {
-			n := together(live)
-			absent = append(absent, g.absent(live[:n])...)
+			n := stretchLength(live)
+			absent = append(absent, g.findAbsentBodies(live[:n])...)
 			for i := range live[:n] {
 				if !live[i].IsShared() {
 					found.Messages++
@@ -114,11 +115,11 @@ func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
 			if live = live[n:]; pace.Elapsed() > bodyCheckPiece {
 				pace.Rest(ctx)
 			}
-			if err := g.node.mayCheck(ctx); err != nil {
+			if err := g.node.checkNotStopping(ctx); err != nil {
 				return err
 			}
 		}
-		if err := g.noteAbsent(absent, found); err != nil {
+		if err := g.recordAbsentBodies(absent, found); err != nil {
 			return err
 		}
 		from = next
@@ -126,9 +127,9 @@ func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
 	return nil
 }
 
-// noteAbsent adds missing bodies to the result of a check, except those whose messages are done with by now. It has the
-// relocator fetch them.
-func (g *Mail) noteAbsent(absent []storage.Placed, found *BodyCheck) error {
+// recordAbsentBodies adds missing bodies to the result of a check, except those whose messages are done with by now. It
+// has the relocator fetch them.
+func (g *Mail) recordAbsentBodies(absent []storage.Placed, found *BodyCheck) error {
 	if len(absent) == 0 {
 		return nil
 	}
@@ -149,7 +150,7 @@ func (g *Mail) noteAbsent(absent []storage.Placed, found *BodyCheck) error {
 		if !left[place(m)] {
 			continue
 		}
-		if found.Missing++; len(found.Places) < placesMost {
+		if found.Missing++; len(found.Places) < maxPlaces {
 			found.Places = append(found.Places, place(m))
 		}
 	}

@@ -26,8 +26,8 @@ const (
 	// asks for that if it has not seen a comparison yet.
 	checksumEvery = time.Hour
 	firstChecksum = time.Minute
-	// checksumPatience is how long a node waits for the digests of nodes that are away or behind.
-	checksumPatience = 10 * time.Minute
+	// checksumTimeout is how long a node waits for the digests of nodes that are away or behind.
+	checksumTimeout = 10 * time.Minute
 	// checksumPart bounds the time for reading rows: at most 1/checksumPart of it.
 	checksumPart = 5
 	// checksumsKept is how many digests of a group may wait, and are remembered. Backups ask for some, too.
@@ -37,11 +37,11 @@ const (
 // checksums works out this node's digests and compares them with those of the other nodes.
 type checksums struct {
 	node  *Node
-	asked chan rowsAt
+	queue chan rowsAt
 
-	mu     sync.Mutex
-	latest map[uint16][]checksum // at most checksumsKept
-	seen   map[uint16]time.Time  // when a digest was last asked for
+	mu          sync.Mutex
+	latest      map[uint16][]checksum // at most checksumsKept
+	requestedAt map[uint16]time.Time  // when a digest was last asked for
 }
 
 // rowsAt are the rows of a group as they were after an entry.
@@ -57,39 +57,39 @@ type checksum struct {
 	digest [32]byte
 }
 
-func (c *checksums) prepare(n *Node) {
-	c.node, c.asked = n, make(chan rowsAt, checksumsKept*(n.o.Groups+1))
-	c.latest, c.seen = map[uint16][]checksum{}, map[uint16]time.Time{}
+func (c *checksums) init(n *Node) {
+	c.node, c.queue = n, make(chan rowsAt, checksumsKept*(n.o.Groups+1))
+	c.latest, c.requestedAt = map[uint16][]checksum{}, map[uint16]time.Time{}
 }
 
-// note takes in the rows of a group after an entry that asks for a digest. It is called while the entry is applied, and
-// must not block.
-func (c *checksums) note(group uint16, index uint64, rows storage.Reader, done io.Closer) {
+// enqueueRows takes in the rows of a group after an entry that asks for a digest. It is called while the entry is
+// applied, and must not block.
+func (c *checksums) enqueueRows(group uint16, index uint64, rows storage.Reader, done io.Closer) {
 	c.mu.Lock()
-	c.seen[group] = time.Now()
+	c.requestedAt[group] = time.Now()
 	c.mu.Unlock()
 	select {
-	case c.asked <- rowsAt{group, index, rows, done}:
+	case c.queue <- rowsAt{group, index, rows, done}:
 	default: // this node is catching up, and has several such entries to apply
 		done.Close()
 	}
 }
 
-// propose asks for digests of the groups that this node leads, whenever it is time.
-func (c *checksums) propose() {
-	for g := range c.node.groups() {
+// proposeIfDue asks for digests of the groups that this node leads, whenever it is time.
+func (c *checksums) proposeIfDue() {
+	for g := range c.node.heldGroups() {
 		if g.MustLead() != nil || g.rules.Level() < machine.LevelChecksums {
 			continue
 		}
 		now, every := time.Now(), cmp.Or(c.node.o.Testing.ChecksumEvery, checksumEvery)
 		c.mu.Lock()
-		last, ok := c.seen[g.id]
+		last, ok := c.requestedAt[g.id]
 		if !ok {
 			last = c.node.opened.Add(min(firstChecksum, every) - every)
 		}
 		due := now.Sub(last) >= every
 		if due {
-			c.seen[g.id] = now
+			c.requestedAt[g.id] = now
 		}
 		c.mu.Unlock()
 		if due {
@@ -104,13 +104,13 @@ func (c *checksums) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case at := <-c.asked:
+		case at := <-c.queue:
 			pace := background.NewPace(checksumPart)
 			digest, err := at.rows.DigestSlowly(func() error {
 				pace.Rest(ctx)
 				return ctx.Err()
 			})
-			g, unpin := c.node.pin(at.group)
+			g, unpin := c.node.pinMail(at.group)
 			if err == nil && g != nil {
 				err = g.countDead(at.rows)
 			}
@@ -126,7 +126,7 @@ func (c *checksums) run(ctx context.Context) {
 			all := append(c.latest[at.group], own)
 			c.latest[at.group] = all[max(len(all)-checksumsKept, 0):]
 			c.mu.Unlock()
-			c.node.tasks.Go(func(ctx context.Context) { c.compare(ctx, at.group, own) })
+			c.node.tasks.Go(func(ctx context.Context) { c.compareWithVoters(ctx, at.group, own) })
 		}
 	}
 }
@@ -136,7 +136,7 @@ func (c *checksums) run(ctx context.Context) {
 func (c *checksums) close() {
 	for {
 		select {
-		case at := <-c.asked:
+		case at := <-c.queue:
 			at.done.Close()
 		default:
 			return
@@ -164,11 +164,12 @@ func (c *checksums) holders(group uint16) (voters, learners []string) {
 	if g == nil {
 		return nil, nil
 	}
-	return g.replicas()
+	return g.configuredNodes()
 }
 
-// ask asks those of the nodes that are not in said for their digests, and adds those that have one.
-func (c *checksums) ask(ctx context.Context, nodes []string, group uint16, index uint64, said map[string][32]byte) {
+// collectDigests asks those of the nodes that are not in said for their digests, and adds those that have one.
+func (c *checksums) collectDigests(ctx context.Context, nodes []string, group uint16, index uint64,
+	said map[string][32]byte) {
 	for _, node := range nodes {
 		if _, ok := said[node]; ok {
 			continue
@@ -180,9 +181,9 @@ func (c *checksums) ask(ctx context.Context, nodes []string, group uint16, index
 	}
 }
 
-// compare asks the voters for their digests until it is clear which node differs, or until checksumPatience is
+// compareWithVoters asks the voters for their digests until it is clear which node differs, or until checksumTimeout is
 // over.
-func (c *checksums) compare(ctx context.Context, group uint16, own checksum) {
+func (c *checksums) compareWithVoters(ctx context.Context, group uint16, own checksum) {
 	n := c.node
 	said := map[string][32]byte{}
 	voters, _ := c.holders(group)
@@ -190,9 +191,9 @@ func (c *checksums) compare(ctx context.Context, group uint16, own checksum) {
 		said[n.o.Node] = own.digest
 	}
 	found := differsUnknown
-	for until := time.Now().Add(checksumPatience); time.Now().Before(until); background.Sleep(ctx, time.Second) {
-		c.ask(ctx, voters, group, own.index, said)
-		found = whoDiffers(own.digest, said, len(voters))
+	for until := time.Now().Add(checksumTimeout); time.Now().Before(until); background.Sleep(ctx, time.Second) {
+		c.collectDigests(ctx, voters, group, own.index, said)
+		found = compareDigests(own.digest, said, len(voters))
 		if found == differsHere || len(said) == len(voters) {
 			break
 		}
@@ -216,23 +217,23 @@ func (c *checksums) compare(ctx context.Context, group uint16, own checksum) {
 	}
 }
 
-// differing says whose rows differ.
-type differing int
+// comparisonResult says whose rows differ.
+type comparisonResult int
 
 const (
-	differsUnknown differing = iota // too few nodes have answered, and those agree
+	differsUnknown comparisonResult = iota // too few nodes have answered, and those agree
 	differsNobody
 	differsHere
 	differsThere
 	differsDisputed // digests differ, and none is known to be that of a majority
 )
 
-func (d differing) String() string {
+func (d comparisonResult) String() string {
 	return [...]string{"unknown", "same", "differs", "other_differs", "disputed"}[d]
 }
 
-// whoDiffers compares the digests that the voters of a group have given. The right one is that of a majority.
-func whoDiffers(own [32]byte, said map[string][32]byte, voters int) differing {
+// compareDigests compares the digests that the voters of a group have given. The right one is that of a majority.
+func compareDigests(own [32]byte, said map[string][32]byte, voters int) comparisonResult {
 	count := map[[32]byte]int{}
 	for _, digest := range said {
 		count[digest]++

@@ -40,7 +40,7 @@ type clock struct {
 	agreedAt time.Duration
 
 	confirmAfter time.Duration
-	backed       bool        // the clocks of a majority agree with the time that this one goes by; watchNodes' own
+	hasMajority  bool        // the clocks of a majority agree with the time that this one goes by; watchNodes' own
 	outvoted     bool        // off comes from the median of three or more clocks; watchNodes' own
 	compared     atomic.Bool // compared with the clocks of other nodes, if there are any
 }
@@ -73,10 +73,10 @@ func (c *clock) now() int64 {
 	return (c.time + int64(c.rig.Ahead())) / int64(time.Millisecond)
 }
 
-// correct makes the clock go by a time that the wall clock is behind by off. If that is a correction, or ends one, and
-// the clock is further than clockTolerance from that time, the clock is set at once. Only in this way does it ever go
-// back, and replicated time does not go back with it.
-func (c *clock) correct(off time.Duration) {
+// setOffset makes the clock go by a time that the wall clock is behind by off. If that is a correction, or ends one,
+// and the clock is further than clockTolerance from that time, the clock is set at once. Only in this way does it ever
+// go back, and replicated time does not go back with it.
+func (c *clock) setOffset(off time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	corrects := off != 0 || c.off != 0
@@ -86,8 +86,9 @@ func (c *clock) correct(off time.Duration) {
 	}
 }
 
-// step sets the clock at once if the time that it goes by is so far away that slewing would take most of an hour.
-func (c *clock) step() {
+// stepIfFarOff sets the clock at once if the time that it goes by is so far away that slewing would take most of an
+// hour.
+func (c *clock) stepIfFarOff() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	right := c.wall().UnixNano() + int64(c.off)
@@ -106,16 +107,16 @@ func (c *clock) noteAgreement(agreed bool) {
 	c.agreed = agreed
 }
 
-// trusted reports whether the clocks have agreed for long enough to confirm a step.
-func (c *clock) trusted() bool {
+// isTrusted reports whether the clocks have agreed for long enough to confirm a step.
+func (c *clock) isTrusted() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.agreed && c.monotonic()-c.agreedAt >= c.confirmAfter
 }
 
-// beyond returns the time for a group whose replicated time is ahead of the clock, because the clock of an earlier
+// extrapolate returns the time for a group whose replicated time is ahead of the clock, because the clock of an earlier
 // leader was wrong. Replicated time goes on from there, a little slower than it should, until the clock has caught up.
-func (c *clock) beyond(a *ahead, applied int64) int64 {
+func (c *clock) extrapolate(a *appliedTimeMark, applied int64) int64 {
 	now := c.monotonic()
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -126,8 +127,8 @@ func (c *clock) beyond(a *ahead, applied int64) int64 {
 	return applied + (passed - passed/slewPart).Milliseconds()
 }
 
-// ahead says since when a group's replicated time has been what it is.
-type ahead struct {
+// appliedTimeMark says since when a group's replicated time has been what it is.
+type appliedTimeMark struct {
 	mu      sync.Mutex
 	applied int64
 	since   time.Duration
@@ -158,7 +159,7 @@ func (n *Node) compareClocks(reports map[string]report) {
 		if off = time.Duration(right-own) * time.Millisecond; off.Abs() <= clockTolerance {
 			off = 0
 		}
-		n.clock.correct(off)
+		n.clock.setOffset(off)
 		n.clock.outvoted = off != 0 && len(all) > 2
 		if off != 0 {
 			n.repeated.Warn("this node's clock is wrong; using the time of the other nodes", "ahead_by", -off)
@@ -170,9 +171,9 @@ func (n *Node) compareClocks(reports map[string]report) {
 			agreeing++
 		}
 	}
-	n.clock.backed = agreeing > voters/2
-	n.clock.noteAgreement(n.clock.backed && agreeing == len(all))
-	if len(all) >= len(n.Members()) || n.clock.backed ||
+	n.clock.hasMajority = agreeing > voters/2
+	n.clock.noteAgreement(n.clock.hasMajority && agreeing == len(all))
+	if len(all) >= len(n.Members()) || n.clock.hasMajority ||
 		len(all) > voters/2 && n.clock.monotonic() > disputedFor*n.o.RaftTimeout {
 		n.clock.compared.Store(true)
 	}
@@ -181,10 +182,10 @@ func (n *Node) compareClocks(reports map[string]report) {
 // followClocks makes this node, and the groups that it leads, follow clocks that were set. Until every group can hold a
 // step, the node only slews its clock: that is all that protects messages from a wall clock that leaps.
 func (n *Node) followClocks() {
-	if n.clock.backed && !n.anyGroup(func(g *Group) bool { return g.Level() < machine.LevelSetTime }) {
-		n.clock.step()
+	if n.clock.hasMajority && !n.anyGroup(func(g *Group) bool { return g.Level() < machine.LevelSetTime }) {
+		n.clock.stepIfFarOff()
 	}
-	for g := range n.groups() {
-		g.followClock()
+	for g := range n.heldGroups() {
+		g.tickIfTimeNeedsSetting()
 	}
 }

@@ -69,12 +69,12 @@ func TestClockIsCorrected(t *testing.T) {
 		right := time.UnixMilli(1_800_000_000_000)
 		f := &fakeTime{wall: right.Add(wrong)}
 		c := f.clock()
-		c.correct(-wrong)
+		c.setOffset(-wrong)
 		if got := c.now(); got != right.UnixMilli() {
 			t.Errorf("ahead by %v: %d ms off", wrong, got-right.UnixMilli())
 		}
 		f.wall = right // somebody sets it right
-		c.correct(0)
+		c.setOffset(0)
 		f.pass(time.Second)
 		if got := c.now(); got != right.UnixMilli()+1000 {
 			t.Errorf("ahead by %v, then set: %d ms off", wrong, got-right.UnixMilli()-1000)
@@ -89,9 +89,9 @@ func TestClockWakesFirst(t *testing.T) {
 	c := f.clock()
 	f.pass(24 * time.Hour)
 	c.now()
-	c.correct(-24 * time.Hour)
+	c.setOffset(-24 * time.Hour)
 	f.pass(time.Second)
-	c.correct(0)
+	c.setOffset(0)
 	if got, want := c.now(), f.wall.UnixMilli(); got != want {
 		t.Errorf("%v off when all are awake", time.Duration(got-want)*time.Millisecond)
 	}
@@ -102,15 +102,15 @@ func TestClockWakesFirst(t *testing.T) {
 func TestTimeBeyondTheClock(t *testing.T) {
 	f := &fakeTime{wall: time.UnixMilli(1_800_000_000_000)}
 	c, applied := f.clock(), int64(1_800_000_000_000+86_400_000)
-	var a ahead
-	if got := c.beyond(&a, applied); got != applied {
+	var a appliedTimeMark
+	if got := c.extrapolate(&a, applied); got != applied {
 		t.Errorf("begins at %d", got-applied)
 	}
 	f.pass(8 * time.Second)
-	if got := c.beyond(&a, applied); got != applied+7000 {
+	if got := c.extrapolate(&a, applied); got != applied+7000 {
 		t.Errorf("8 s later it is %d ms on, want 7000", got-applied)
 	}
-	if got := c.beyond(&a, applied+7000); got != applied+7000 {
+	if got := c.extrapolate(&a, applied+7000); got != applied+7000 {
 		t.Errorf("once that is applied it goes on from %d", got-applied)
 	}
 }

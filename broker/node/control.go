@@ -17,38 +17,38 @@ const controlGroup = 0
 // Control is this node's replica of the control group, which stores the grants that authorize requests.
 type Control struct {
 	Group
-	machine   *machine.Control
-	freshness freshness
-	led       chan struct{} // has room for one signal, that the leader has changed
-	moved     chan struct{} // has room for one signal, that the grants have changed
-	version   uint64        // of the grants after the last run of entries; only the applying goroutine uses it
+	machine       *machine.Control
+	freshness     freshness
+	leaderChanged chan struct{} // has room for one signal, that the leader has changed
+	grantsChanged chan struct{} // has room for one signal, that the grants have changed
+	grantsVersion uint64        // of the grants after the last run of entries; only the applying goroutine uses it
 
 	memberships memberships
 }
 
 func (n *Node) newControl(rules *machine.Control) *Control {
 	return &Control{
-		machine: rules, Group: n.newGroup(controlGroup, rules), led: make(chan struct{}, 1),
-		moved: make(chan struct{}, 1), version: rules.Grants().Version(),
+		machine: rules, Group: n.newGroup(controlGroup, rules), leaderChanged: make(chan struct{}, 1),
+		grantsChanged: make(chan struct{}, 1), grantsVersion: rules.Grants().Version(),
 	}
 }
 
-// follow makes keepFresh ask as soon as the leader changes, so that a node that has just started can soon decide
-// rights.
-func (c *Control) follow(raftlog.LeaderState) { background.Signal(c.led) }
+// onLeaderChange makes keepGrantsFresh ask as soon as the leader changes, so that a node that has just started can soon
+// decide rights.
+func (c *Control) onLeaderChange(raftlog.LeaderState) { background.Signal(c.leaderChanged) }
 
-// applied notes the members, and sends a signal if the last run of entries has changed the grants.
-func (c *Control) applied() {
-	c.memberships.note(c.machine.Applied())
-	c.followLayout()
-	if v := c.machine.Grants().Version(); v != c.version {
-		c.version = v
-		background.Signal(c.moved)
+// onApplied notes the members, and sends a signal if the last run of entries has changed the grants.
+func (c *Control) onApplied() {
+	c.memberships.add(c.machine.Applied())
+	c.publishLayout()
+	if v := c.machine.Grants().Version(); v != c.grantsVersion {
+		c.grantsVersion = v
+		background.Signal(c.grantsChanged)
 	}
 }
 
-// followLayout passes a new layout on to the roster, and to what depends on that.
-func (c *Control) followLayout() {
+// publishLayout passes a new layout on to the roster, and to what depends on that.
+func (c *Control) publishLayout() {
 	if n := c.node; n.membership.Roster.AdoptLayout(c.machine.Layout()) {
 		n.host.RosterChanged()
 		n.membership.LayoutChanged()
@@ -98,7 +98,7 @@ func (c *Control) Configuration() (voters, learners []string) {
 func (c *Control) Backups() *machine.Backups { return c.machine.Backups() }
 
 // Changed returns a channel that becomes ready when the grants may have changed since the last receive from it.
-func (c *Control) Changed() <-chan struct{} { return c.moved }
+func (c *Control) Changed() <-chan struct{} { return c.grantsChanged }
 
 // Behind returns the nodes that may not have applied the control group's log up to index, divided into reachable and
 // unreachable nodes. It queries all other nodes concurrently, skips the nodes in served, and adds to served every node

@@ -49,7 +49,7 @@ func loneOptions(t *testing.T) Options {
 	}
 	d, err := createDataDir(&o, o.Node)
 	if err == nil {
-		err = d.commit()
+		err = d.writeNodeFile()
 		d.close()
 	}
 	if err != nil {
@@ -66,7 +66,7 @@ func newLoneNode(t *testing.T) *Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.journalBytes = o.JournalBytes
+	n.journalLimit = o.JournalBytes
 	n.space.own = disk{1 << 40, 1 << 40}
 	t.Cleanup(func() {
 		if err := n.Close(context.Background(), false); err != nil {
@@ -105,7 +105,7 @@ func startOn(t *testing.T, n *Node, files *testkit.CrashFS) *loneNode {
 		n.stores, err = storage.Open(stores)
 	}
 	if err == nil {
-		err = n.join()
+		err = n.joinGroups()
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -248,7 +248,8 @@ func TestCrashesWhileRelocating(t *testing.T) {
 	for cut := range cuts {
 		var boxes [][16]byte
 		left := files.PowerCutDuring(func() {
-			err := errors.Join(n.fill(t.Context(), rng), n.fill(t.Context(), rng), n.relocator.look(t.Context()))
+			err := errors.Join(n.fill(t.Context(), rng), n.fill(t.Context(), rng),
+				n.relocator.enforceJournalLimit(t.Context()))
 			if err == nil && rng.IntN(5) == 0 {
 				err = n.flushStores(t.Context())
 			}

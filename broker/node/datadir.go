@@ -104,13 +104,13 @@ var nodeStore = atrest.StoreID{5}
 
 // dataDir is an open, locked data directory.
 type dataDir struct {
-	path      string
-	lock      files.File
-	runs      files.File // the directory itself: see markRunning
-	rings     *atrest.Rings
-	node      *nodeRecord
-	layout    *storage.Layout // when the directory was opened
-	recovered atomic.Int64    // when [Recover] last gave up the other nodes, in Unix seconds; 0 if it never has
+	path        string
+	lock        files.File
+	runningLock files.File // the directory itself: see markRunning
+	rings       *atrest.Rings
+	node        *nodeRecord
+	layout      *storage.Layout // when the directory was opened
+	recovered   atomic.Int64    // when [Recover] last gave up the other nodes, in Unix seconds; 0 if it never has
 
 	ringsRead []byte // the file that rings came from
 	oldRoot   bool   // Options.OldRootKey opened it
@@ -122,7 +122,7 @@ func createDataDir(o *Options, replica string) (d *dataDir, err error) {
 		return nil, &DataError{Path: o.DataDir,
 			Reason: "is not empty; a node can only be created in an empty directory"}
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, unusable(o.DataDir, err, false)
+		return nil, unusableError(o.DataDir, err, false)
 	}
 	root, err := atrest.OpenRoot(o.RootKey)
 	if err != nil {
@@ -161,8 +161,8 @@ func createDataDir(o *Options, replica string) (d *dataDir, err error) {
 	return d, nil
 }
 
-// commit writes NODE, which makes the directory complete.
-func (d *dataDir) commit() error {
+// writeNodeFile writes NODE, which makes the directory complete.
+func (d *dataDir) writeNodeFile() error {
 	record, err := d.rings.Ring(atrest.RingMessages).SealRecord(nodeStore, nodeFile, d.node.marshal())
 	if err != nil {
 		return err
@@ -185,15 +185,15 @@ func readDataDir(o *Options) (*dataDir, error) {
 	sealed, err := files.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, noNode(o.DataDir)
+		return nil, missingNodeError(o.DataDir)
 	case err != nil:
-		return nil, unusable(path, err, false)
+		return nil, unusableError(path, err, false)
 	}
 	d := &dataDir{path: o.DataDir}
 	if _, err := files.Lstat(filepath.Join(d.path, removedFile)); err == nil {
-		return nil, explain(d.path, raftlog.ErrRemoved)
+		return nil, explainFatal(d.path, raftlog.ErrRemoved)
 	}
-	return d, d.unseal(o, path, sealed)
+	return d, d.loadAndVerify(o, path, sealed)
 }
 
 // openDataDir checks that a directory is this node's, and locks it. It changes nothing, except that it makes a lock
@@ -217,18 +217,18 @@ func openDataDir(o *Options) (*dataDir, error) {
 	// Or it was killed before the new ring file's name was durable. Nothing may be sealed under its keys until then.
 	if err := durable.SyncDir(d.path); err != nil {
 		d.close()
-		return nil, unusable(d.path, err, false)
+		return nil, unusableError(d.path, err, false)
 	}
 	return d, nil
 }
 
-// noNode returns the error for a directory without NODE. If the directory has other files, it has lost the one that
-// says whose it is. Otherwise it never was a node's.
-func noNode(dir string) error {
+// missingNodeError returns the error for a directory without NODE. If the directory has other files, it has lost the
+// one that says whose it is. Otherwise it never was a node's.
+func missingNodeError(dir string) error {
 	entries, err := durable.ReadDir(dir)
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return unusable(dir, err, false)
+		return unusableError(dir, err, false)
 	case Restoring(dir):
 		return &DataError{Path: dir, Reason: "contains an unfinished restore; run the same sealmq backup restore again"}
 	case len(entries) > 0:
@@ -244,20 +244,20 @@ func noNode(dir string) error {
 func (d *dataDir) takeLock(flags int) error {
 	lock, err := files.OpenFile(filepath.Join(d.path, lockName), os.O_RDWR|os.O_CREATE|flags, 0o600)
 	if err != nil {
-		return unusable(d.path, err, false)
+		return unusableError(d.path, err, false)
 	}
 	if err := filelock.TryLock(lock); err != nil {
 		lock.Close()
 		if errors.Is(err, filelock.ErrLocked) {
 			return fmt.Errorf("%s: %w", d.path, ErrInUse)
 		}
-		return unusable(d.path, err, false)
+		return unusableError(d.path, err, false)
 	}
 	d.lock = lock
 	return nil
 }
 
-func (d *dataDir) unseal(o *Options, path string, sealed []byte) error {
+func (d *dataDir) loadAndVerify(o *Options, path string, sealed []byte) error {
 	if err := d.openRings(o); err != nil {
 		return err
 	}
@@ -303,8 +303,8 @@ func newStoreID(kind byte) (id atrest.StoreID) {
 // markRunning locks the directory itself, which tells a running node from a command that only has LOCK. Not every
 // system can do that, and nothing but [MarkedRunning] depends on it.
 func (d *dataDir) markRunning() {
-	if d.runs, _ = files.Open(d.path); d.runs != nil {
-		filelock.TryLock(d.runs)
+	if d.runningLock, _ = files.Open(d.path); d.runningLock != nil {
+		filelock.TryLock(d.runningLock)
 	}
 }
 
@@ -320,8 +320,8 @@ func MarkedRunning(dataDir string) bool {
 }
 
 func (d *dataDir) close() {
-	if d.runs != nil {
-		filelock.Release(d.runs)
+	if d.runningLock != nil {
+		filelock.Release(d.runningLock)
 	}
 	if d.lock != nil {
 		filelock.Release(d.lock)

@@ -7,15 +7,15 @@ import "github.com/sealmq/sealmq/storage"
 // its maximum for a large backlog, because an idle journal has a base size that belongs to no message.
 func (n *Node) OnDisk(live uint64) uint64 {
 	all := uint64(0)
-	for g := range n.held() {
+	for g := range n.heldReplicas() {
 		all += g.liveBytes()
 	}
 	if all == 0 {
 		return live
 	}
 	files := uint64(n.journal.Stats().Bytes) + n.storeBytes(storage.Bodies)
-	return uint64(float64(live) * min(max(float64(files)/float64(all), 1), diskMost))
+	return uint64(float64(live) * min(max(float64(files)/float64(all), 1), maxDiskPerLiveByte))
 }
 
-// diskMost is how many bytes journal and bodies take at most for a live one, beside the journal's own limit.
-const diskMost = 2.3
+// maxDiskPerLiveByte is how many bytes journal and bodies take at most for a live one, beside the journal's own limit.
+const maxDiskPerLiveByte = 2.3

@@ -23,8 +23,8 @@ import (
 // another node can.
 
 const (
-	// A disk is nearly full when less than 1/lowShare of it is free, and less than lowMost bytes.
-	lowShare, lowMost = 10, 4 << 30
+	// A disk is nearly full when less than 1/lowShare of it is free, and less than maxLowBytes bytes.
+	lowShare, maxLowBytes = 10, 4 << 30
 	// The reserve is as large as reserveSegments segments of the journal, but at most 1/reserveShare of the disk.
 	reserveSegments, reserveShare = 8, 50
 
@@ -34,11 +34,11 @@ const (
 // disk is the size and the free space of the disk that a node's data directory is on. The reserve counts as free.
 type disk struct{ total, free int64 }
 
-func (d disk) lowBytes() int64 { return min(d.total/lowShare, lowMost) }
+func (d disk) minFreeBytes() int64 { return min(d.total/lowShare, maxLowBytes) }
 
-// low reports whether a disk is nearly full. One that was nearly full stays so until clearly more is free.
-func (d disk) low(was bool) bool {
-	enough := d.lowBytes()
+// isNearlyFull reports whether a disk is nearly full. One that was nearly full stays so until clearly more is free.
+func (d disk) isNearlyFull(was bool) bool {
+	enough := d.minFreeBytes()
 	if was {
 		enough += enough / 8
 	}
@@ -51,12 +51,12 @@ type diskSpace struct {
 
 	refusing atomic.Pointer[map[string]bool] // full, for readers that take no lock; nil if that is empty
 
-	mu    sync.Mutex
-	own   disk
-	held  int64           // bytes that the reserve takes
-	full  map[string]bool // all nodes whose disks are nearly full
-	spent bool            // the reserve was set free
-	left  time.Time       // when leaderships were last given away because of that
+	mu            sync.Mutex
+	own           disk
+	reservedBytes int64           // bytes that the reserve takes
+	full          map[string]bool // all nodes whose disks are nearly full
+	released      bool            // the reserve was set free
+	handedOverAt  time.Time       // when leaderships were last given away because of that
 }
 
 func (s *diskSpace) isFull(node string) bool {
@@ -65,14 +65,14 @@ func (s *diskSpace) isFull(node string) bool {
 	return s.full[node]
 }
 
-func (s *diskSpace) disk() disk {
+func (s *diskSpace) ownDisk() disk {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.own
 }
 
-// measure finds out how full this node's disk is.
-func (s *diskSpace) measure() error {
+// measureOwnDisk finds out how full this node's disk is.
+func (s *diskSpace) measureOwnDisk() error {
 	ask := storage.DiskBytes
 	if s.node.o.Testing.DiskBytes != nil {
 		ask = s.node.o.Testing.DiskBytes
@@ -87,7 +87,7 @@ func (s *diskSpace) measure() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.own, s.held = disk{total, free + held}, held
+	s.own, s.reservedBytes = disk{total, free + held}, held
 	return nil
 }
 
@@ -98,18 +98,18 @@ func (s *diskSpace) reserveBytes(own disk) int64 {
 
 func (s *diskSpace) reservePath() string { return filepath.Join(s.node.dir.path, reserveFile) }
 
-// watch looks at all disks and takes care of the reserve. It is called every second.
-func (s *diskSpace) watch(ctx context.Context, reports map[string]report) {
-	if err := s.measure(); err != nil {
+// checkDisks looks at all disks and takes care of the reserve. It is called every second.
+func (s *diskSpace) checkDisks(ctx context.Context, reports map[string]report) {
+	if err := s.measureOwnDisk(); err != nil {
 		s.node.repeated.Error("cannot monitor the free disk space", "err", err)
 		return
 	}
-	s.look(reports)
-	s.keepReserve(ctx)
+	s.updateFullNodes(reports)
+	s.maintainReserve(ctx)
 }
 
-// look finds out which disks are nearly full, and logs when that changes.
-func (s *diskSpace) look(reports map[string]report) {
+// updateFullNodes finds out which disks are nearly full, and logs when that changes.
+func (s *diskSpace) updateFullNodes(reports map[string]report) {
 	s.mu.Lock()
 	before, own := s.full, s.own
 	s.mu.Unlock()
@@ -122,10 +122,10 @@ func (s *diskSpace) look(reports map[string]report) {
 			d = r.disk
 		}
 		switch {
-		case known && d.low(before[m.Node]):
+		case known && d.isNearlyFull(before[m.Node]):
 			if full[m.Node] = true; !before[m.Node] {
 				s.node.log.Warn("disk is nearly full; sends are refused until space is freed",
-					"node", m.Node, "free_bytes", d.free, "needed_bytes", d.lowBytes())
+					"node", m.Node, "free_bytes", d.free, "needed_bytes", d.minFreeBytes())
 			}
 		case before[m.Node] && known:
 			s.node.log.Info("disk has enough free space again", "node", m.Node, "free_bytes", d.free)
@@ -141,29 +141,29 @@ func (s *diskSpace) look(reports map[string]report) {
 	s.full = full
 }
 
-// keepReserve makes the reserve when there is room for it, and sets it free when it is needed. After that, the node
+// maintainReserve makes the reserve when there is room for it, and sets it free when it is needed. After that, the node
 // gives its leaderships away as long as no other node's disk is nearly full.
-func (s *diskSpace) keepReserve(ctx context.Context) {
+func (s *diskSpace) maintainReserve(ctx context.Context) {
 	s.mu.Lock()
-	own, held := s.own, s.held
+	own, held := s.own, s.reservedBytes
 	s.mu.Unlock()
 	switch {
 	case s.needsReserve():
-		s.spend()
+		s.releaseReserve()
 		s.node.log.Warn("disk is full; released the reserved space", "free_bytes", own.free)
-	case held == 0 && !own.low(true):
+	case held == 0 && !own.isNearlyFull(true):
 		if err := makeReserve(s.reservePath(), s.reserveBytes(own)); err != nil {
 			s.node.repeated.Error("cannot reserve disk space", "err", err)
 			return
 		}
 		s.mu.Lock()
-		s.spent = false
+		s.released = false
 		s.mu.Unlock()
 	}
 	s.mu.Lock()
-	leave := s.spent && len(s.full) <= 1 && len(s.node.Members()) > 1 && time.Since(s.left) > tellEvery
+	leave := s.released && len(s.full) <= 1 && len(s.node.Members()) > 1 && time.Since(s.handedOverAt) > warnEvery
 	if leave {
-		s.left = time.Now()
+		s.handedOverAt = time.Now()
 	}
 	s.mu.Unlock()
 	if leave {
@@ -175,17 +175,17 @@ func (s *diskSpace) keepReserve(ctx context.Context) {
 func (s *diskSpace) needsReserve() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.held > 0 && s.own.free-s.held < s.held/2
+	return s.reservedBytes > 0 && s.own.free-s.reservedBytes < s.reservedBytes/2
 }
 
-// spend deletes the reserve, which sets its space free.
-func (s *diskSpace) spend() {
+// releaseReserve deletes the reserve, which sets its space free.
+func (s *diskSpace) releaseReserve() {
 	if err := files.Remove(s.reservePath()); err != nil && !os.IsNotExist(err) {
 		s.node.repeated.Error("cannot release the reserved disk space", "err", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.spent = true
+	s.released = true
 }
 
 // makeReserve reserves disk space, without writing to it if the system can do that.
@@ -200,14 +200,14 @@ func makeReserve(path string, sizeBytes int64) error {
 	return f.Close()
 }
 
-// prepare must be called before the stores are opened. Opening them writes to the disk, and if that is full, the space
-// has to come from the reserve.
-func (s *diskSpace) prepare() error {
-	if err := s.measure(); err != nil {
+// releaseReserveIfNeeded must be called before the stores are opened. Opening them writes to the disk, and if that is
+// full, the space has to come from the reserve.
+func (s *diskSpace) releaseReserveIfNeeded() error {
+	if err := s.measureOwnDisk(); err != nil {
 		return err
 	}
 	if s.needsReserve() {
-		s.spend()
+		s.releaseReserve()
 	}
 	return nil
 }

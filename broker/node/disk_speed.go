@@ -16,8 +16,8 @@ import (
 // Only the difference counts: if all disks are slow, another leader would be no better.
 
 const (
-	// A write is far slower than another if it takes slowFactor times as long, and at least slowLeast.
-	slowFactor, slowLeast = 8, 50 * time.Millisecond
+	// A write is far slower than another if it takes slowFactor times as long, and at least minSlowWrite.
+	slowFactor, minSlowWrite = 8, 50 * time.Millisecond
 	// A disk is slow when it has been far slower for slowScore more seconds than it has not. It recovers likewise.
 	slowScore = 15
 	// A wait for a processor explains a write that takes less than waitsPerWrite times as long.
@@ -37,9 +37,9 @@ type diskSpeed struct {
 // watchDiskSpeed compares this node's disk with the others, as long as the node runs.
 func (n *Node) watchDiskSpeed(ctx context.Context) {
 	s := &n.speed
-	for background.NextBeat(ctx, reportLook) == nil {
+	for background.NextBeat(ctx, reportInterval) == nil {
 		wrote, wasSlow := s.measureWrites(n.journal.Stats().Writes), s.slow.Load()
-		if inDoubt := s.compareWith(n.reports(), measureProcessorWait); inDoubt && !wrote {
+		if inDoubt := s.updateScore(n.recentReports(), measureProcessorWait); inDoubt && !wrote {
 			n.journal.Probe()
 		}
 		switch slow := s.slow.Load(); {
@@ -68,9 +68,9 @@ func (s *diskSpeed) measureWrites(now journal.Writes) bool {
 	return true
 }
 
-// compareWith scores one second. The disk loses if it is far slower than most of the disks whose speed is known.
+// updateScore scores one second. The disk loses if it is far slower than most of the disks whose speed is known.
 // inDoubt is true while any disk stands out. An idle node must then keep writing, so that no old figure decides.
-func (s *diskSpeed) compareWith(reports map[string]report, processorWait func() time.Duration) (inDoubt bool) {
+func (s *diskSpeed) updateScore(reports map[string]report, processorWait func() time.Duration) (inDoubt bool) {
 	own, known, faster := s.writeTime(), 0, 0
 	for _, r := range reports {
 		if r.writeTime > 0 {
@@ -92,7 +92,7 @@ func (s *diskSpeed) compareWith(reports map[string]report, processorWait func() 
 	return inDoubt || faster > 0 || s.score > 0
 }
 
-func isFarSlower(write, than time.Duration) bool { return write >= max(slowLeast, slowFactor*than) }
+func isFarSlower(write, than time.Duration) bool { return write >= max(minSlowWrite, slowFactor*than) }
 
 // isFarFasterThan reports whether a node is known to need far less time for a write.
 func (r *report) isFarFasterThan(write time.Duration) bool {

@@ -32,7 +32,7 @@ func TestOnlyADiskThatStaysFarSlowerIsSlow(t *testing.T) {
 		var s diskSpeed
 		for second := range 120 {
 			s.writeMillis.Store(test.own[second%len(test.own)])
-			s.compareWith(reports, func() time.Duration { return test.wait * time.Millisecond })
+			s.updateScore(reports, func() time.Duration { return test.wait * time.Millisecond })
 			if slow := s.slow.Load(); slow != test.slow && (slow || second > 45) {
 				t.Fatalf("%s: after %d seconds, slow is %v", name, second, slow)
 			}

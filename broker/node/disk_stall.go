@@ -34,8 +34,8 @@ func (n *Node) SteppedAside() <-chan struct{} { return n.stalls.steppedAside }
 // watchStalls makes this node stand aside while its disk hangs. It must not use that disk. The log may be there too,
 // so it is written last.
 func (n *Node) watchStalls(ctx context.Context) {
-	for background.NextBeat(ctx, reportLook) == nil {
-		reports := n.reports()
+	for background.NextBeat(ctx, reportInterval) == nil {
+		reports := n.recentReports()
 		n.stalls.noteReports(reports)
 		aside := n.Stalled() && n.host.Stalled() && n.isDispensable(reports)
 		if aside == n.StandsAside() {
@@ -86,8 +86,8 @@ func (s *stalls) stalledSince(node string) time.Time {
 	return time.Time{}
 }
 
-// lastAtWork returns when another node was last known to run with a disk that responds.
-func (n *Node) lastAtWork(node string) time.Time {
+// lastHealthyAt returns when another node was last known to run with a disk that responds.
+func (n *Node) lastHealthyAt(node string) time.Time {
 	_, heard := n.host.Report(node)
 	return cmp.Or(n.stalls.stalledSince(node), heard)
 }

@@ -25,9 +25,9 @@ type DiskStatus struct {
 	Growth, TrendMillis int64
 }
 
-// storeSizesWithin is how long a node waits for the sizes of its stores. Pebble tells them only between two writes of
+// storeSizesTimeout is how long a node waits for the sizes of its stores. Pebble tells them only between two writes of
 // a manifest.
-const storeSizesWithin = 500 * time.Millisecond
+const storeSizesTimeout = 500 * time.Millisecond
 
 // storeBytes returns the disk space that a store uses. While the disk is slow or hangs, the figure can be old.
 func (n *Node) storeBytes(kind storage.Kind) uint64 {
@@ -40,13 +40,13 @@ func (n *Node) storeBytes(kind storage.Kind) uint64 {
 // Disk returns the usage of this node's disk.
 func (n *Node) Disk() DiskStatus {
 	n.space.mu.Lock()
-	own, held := n.space.own, n.space.held
+	own, held := n.space.own, n.space.reservedBytes
 	n.space.mu.Unlock()
 	d := DiskStatus{
-		Total: own.total, Free: own.free, Least: own.lowBytes(), Reserve: held,
-		Journal: int64(n.journal.Stats().Bytes), JournalMost: n.journalBytes,
+		Total: own.total, Free: own.free, Least: own.minFreeBytes(), Reserve: held,
+		Journal: int64(n.journal.Stats().Bytes), JournalMost: n.journalLimit,
 	}
-	for g := range n.held() {
+	for g := range n.heldReplicas() {
 		d.Live += int64(g.liveBytes())
 	}
 	needed := max(d.Live-int64(n.storeBytes(storage.Bodies)), LeastSegments*n.o.JournalSegmentBytes)
@@ -58,10 +58,11 @@ func (n *Node) Disk() DiskStatus {
 }
 
 const (
-	// A node notes its room every trendEvery, and keeps the notes of a day. It takes trendLeast of them for a trend.
-	trendEvery = 5 * time.Minute
-	trendDay   = int(24 * time.Hour / trendEvery)
-	trendLeast = 4
+	// A node notes its room every trendEvery, and keeps the notes of a day. It takes minTrendSamples of them for a
+	// trend.
+	trendEvery      = 5 * time.Minute
+	trendDay        = int(24 * time.Hour / trendEvery)
+	minTrendSamples = 4
 )
 
 type trend struct {
@@ -69,20 +70,20 @@ type trend struct {
 	over   time.Duration
 }
 
-// followDisk keeps the trend of the disk, as long as the node runs.
-func (n *Node) followDisk(ctx context.Context) {
+// trackDiskTrend keeps the trend of the disk, as long as the node runs.
+func (n *Node) trackDiskTrend(ctx context.Context) {
 	var rooms []int64
 	for background.Sleep(ctx, cmp.Or(n.o.Testing.TrendEvery, trendEvery)) == nil {
 		rooms = append(rooms[max(len(rooms)-trendDay, 0):], n.Disk().Room)
-		if len(rooms) >= trendLeast {
-			n.trend.Store(&trend{growthOf(rooms), time.Duration(len(rooms)-1) * trendEvery})
+		if len(rooms) >= minTrendSamples {
+			n.trend.Store(&trend{dailyGrowth(rooms), time.Duration(len(rooms)-1) * trendEvery})
 		}
 	}
 }
 
-// growthOf returns how much room goes in a day. It is the median over all stretches of a quarter of the time, so that
-// one large file, or a disk that was enlarged, makes no trend.
-func growthOf(rooms []int64) int64 {
+// dailyGrowth returns how much room goes in a day. It is the median over all stretches of a quarter of the time, so
+// that one large file, or a disk that was enlarged, makes no trend.
+func dailyGrowth(rooms []int64) int64 {
 	stretch := len(rooms) / 4
 	var gone []int64
 	for i, later := range rooms[stretch:] {

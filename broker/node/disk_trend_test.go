@@ -8,7 +8,7 @@ func TestGrowthIgnoresSteps(t *testing.T) {
 		for i := range int64(40) {
 			rooms = append(rooms, 2e12-1000*i+i/20*step)
 		}
-		if got := growthOf(rooms); got != 288_000 {
+		if got := dailyGrowth(rooms); got != 288_000 {
 			t.Errorf("with a step of %d: %d a day", step, got)
 		}
 	}

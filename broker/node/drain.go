@@ -26,12 +26,12 @@ func (n *Node) HoldsUpDrain(ctx context.Context) bool {
 // isIncomplete reports whether this node lacks a vote, or bodies that another node may have. A group that is still
 // moving here does not count, because its voters have all copies.
 func (n *Node) isIncomplete() bool {
-	for g := range n.held() {
-		if !g.arriving() && !g.hasObtainableBodies() {
+	for g := range n.heldReplicas() {
+		if !g.isMovingHere() && !g.hasObtainableBodies() {
 			return true
 		}
 	}
-	return n.noVote()
+	return n.lacksVote()
 }
 
 // isPeerComplete asks a member that reports missing bodies, because those may be lost for good.

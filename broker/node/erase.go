@@ -10,15 +10,16 @@ import (
 const (
 	// eraseEvery is how long a key may still lie on the disk after it was destroyed.
 	eraseEvery = 24 * time.Hour
-	eraseLook  = time.Minute
+	erasePoll  = time.Minute
 )
 
-// erase removes destroyed keys from the disk, once a day. What was destroyed before this process began counts, too.
-func (n *Node) erase(ctx context.Context) {
+// purgeDestroyedKeys removes destroyed keys from the disk, once a day. What was destroyed before this process began
+// counts, too.
+func (n *Node) purgeDestroyedKeys(ctx context.Context) {
 	last, erased := time.Time{}, uint64(0)
-	for background.Sleep(ctx, eraseLook) == nil {
+	for background.Sleep(ctx, erasePoll) == nil {
 		destroyed := n.membership.Placer.Changes() // a dropped group takes its secrets and its count along
-		for g := range n.held() {
+		for g := range n.heldReplicas() {
 			destroyed += g.machine.KeysDestroyed()
 		}
 		if time.Since(last) < eraseEvery || destroyed == erased && !last.IsZero() {
@@ -27,7 +28,7 @@ func (n *Node) erase(ctx context.Context) {
 		began := time.Now()
 		wait := func() error {
 			n.backups.YieldToErasure(began)
-			return background.Sleep(ctx, eraseLook)
+			return background.Sleep(ctx, erasePoll)
 		}
 		if err := n.stores.Erase(ctx, n.o.Groups, wait); err != nil {
 			if ctx.Err() == nil {

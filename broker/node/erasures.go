@@ -22,11 +22,11 @@ type Erasure struct {
 // Erasures tracks the cluster's erasures and this node's progress in removing the erased data from its disk. It is safe
 // for concurrent use.
 type Erasures struct {
-	node    *Node
-	known   atomic.Pointer[erasureList]
-	through atomic.Uint64 // the erasures up to this entry of the ledger are off the disk
-	doing   atomic.Pointer[string]
-	onErase func(mailboxes [][16]byte) error
+	node          *Node
+	known         atomic.Pointer[erasureList]
+	erasedThrough atomic.Uint64 // the erasures up to this entry of the ledger are off the disk
+	step          atomic.Pointer[string]
+	onErase       func(mailboxes [][16]byte) error
 }
 
 // erasureList has the erasures among the first entries of the ledger. It is never changed, only replaced.
@@ -71,7 +71,7 @@ func (e *Erasures) All() ([]Erasure, error) {
 func (e *Erasures) pending() ([]Erasure, error) {
 	all, err := e.All()
 	n := len(all)
-	for n > 0 && all[n-1].Number > e.through.Load() {
+	for n > 0 && all[n-1].Number > e.erasedThrough.Load() {
 		n--
 	}
 	return all[n:], err
@@ -109,14 +109,14 @@ const erasedFromBackups = 7 * 24 * time.Hour
 
 // Status returns the progress of an erasure.
 func (e *Erasures) Status(of Erasure) ErasureStatus {
-	s := backupsOf(of, &e.node.control.Backups().Backups, e.node.Incarnation() != 1)
-	if s.Erased = of.Number <= e.through.Load(); !s.Erased {
-		s.Doing = *e.doing.Load()
+	s := backupStatusOf(of, &e.node.control.Backups().Backups, e.node.Incarnation() != 1)
+	if s.Erased = of.Number <= e.erasedThrough.Load(); !s.Erased {
+		s.Doing = *e.step.Load()
 	}
 	return s
 }
 
-func backupsOf(of Erasure, b *storage.Backups, restored bool) ErasureStatus {
+func backupStatusOf(of Erasure, b *storage.Backups, restored bool) ErasureStatus {
 	s := ErasureStatus{Backups: b.Destination != "", Shipped: b.LedgerShipped >= of.Number}
 	// Only a backup looks at what a destination has. Before the first one there, it may have the secrets of the signer
 	// before a restore, or those of an earlier time as the destination.

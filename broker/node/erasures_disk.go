@@ -31,21 +31,21 @@ import (
 const (
 	erasedFile    = "ERASED"
 	erasedVersion = 1
-	// erasureLook is how often a node looks at what a round waits for.
-	erasureLook = 500 * time.Millisecond
-	// scrubMost bounds the pause between two attempts to scrub, which doubles: each one costs a compaction.
-	scrubMost = 30 * time.Second
+	// erasurePoll is how often a node looks at what a round waits for.
+	erasurePoll = 500 * time.Millisecond
+	// maxScrubDelay bounds the pause between two attempts to scrub, which doubles: each one costs a compaction.
+	maxScrubDelay = 30 * time.Second
 )
 
 // erasedStore is the store id that ERASED is sealed under.
 var erasedStore = atrest.StoreID{5, 1}
 
-// prepare reads ERASED. Without a good one the node only does its work again, and so it does after a snapshot, whose
-// source may have been behind.
-func (e *Erasures) prepare(n *Node) error {
+// loadProgress reads ERASED. Without a good one the node only does its work again, and so it does after a snapshot,
+// whose source may have been behind.
+func (e *Erasures) loadProgress(n *Node) error {
 	e.node = n
 	e.known.Store(&erasureList{})
-	e.say("about to start")
+	e.setStep("about to start")
 	path := filepath.Join(n.dir.path, erasedFile)
 	record, err := files.ReadFile(path)
 	if err != nil {
@@ -57,46 +57,46 @@ func (e *Erasures) prepare(n *Node) error {
 	}
 	r := codec.NewReader(record)
 	if version, through := r.U8(), r.U64(); version == erasedVersion && r.Done() == nil {
-		e.through.Store(through)
+		e.erasedThrough.Store(through)
 	}
 	return nil
 }
 
-func (e *Erasures) say(doing string) { e.doing.Store(&doing) }
+func (e *Erasures) setStep(doing string) { e.step.Store(&doing) }
 
 // run does rounds as long as the node runs.
 func (e *Erasures) run(ctx context.Context) {
-	for background.NextBeat(ctx, erasureLook) == nil {
+	for background.NextBeat(ctx, erasurePoll) == nil {
 		pending, err := e.pending()
 		if len(pending) > 0 {
-			err = e.round(ctx, pending)
-			e.say("about to start")
+			err = e.runRound(ctx, pending)
+			e.setStep("about to start")
 		}
 		if err != nil && ctx.Err() == nil {
 			e.node.log.Warn("cannot remove erased mailboxes from the disk", "err", err)
-			e.say(err.Error())
+			e.setStep(err.Error())
 			background.Sleep(ctx, retireRetry)
 		}
 	}
 }
 
-func (e *Erasures) round(ctx context.Context, pending []Erasure) error {
+func (e *Erasures) runRound(ctx context.Context, pending []Erasure) error {
 	n := e.node
 	for _, g := range n.mail {
-		for own := ofGroup(pending, g.id); len(own) > 0; {
-			if done, err := e.leaveBehind(ctx, g.id, own); done {
+		for own := erasuresOfGroup(pending, g.id); len(own) > 0; {
+			if done, err := e.eraseFromGroup(ctx, g.id, own); done {
 				break
-			} else if err = cmp.Or(err, background.Sleep(ctx, erasureLook)); err != nil {
+			} else if err = cmp.Or(err, background.Sleep(ctx, erasurePoll)); err != nil {
 				return err
 			}
 		}
 	}
-	e.say("scrubbing the stores, after any backup or snapshot transfer that is reading them")
+	e.setStep("scrubbing the stores, after any backup or snapshot transfer that is reading them")
 	began := time.Now()
-	patience := firstLooks
+	patience := fastPoll
 	err := n.stores.Scrub(ctx, n.o.Groups, func() error {
 		n.backups.YieldToErasure(began)
-		patience = min(2*patience, scrubMost)
+		patience = min(2*patience, maxScrubDelay)
 		return background.Sleep(ctx, patience)
 	})
 	if err == nil && e.onErase != nil {
@@ -106,36 +106,37 @@ func (e *Erasures) round(ctx context.Context, pending []Erasure) error {
 		err = n.keys.Rotate()
 	}
 	for s := n.keys.Status(); err == nil && s.OldKeys > 0; s = n.keys.Status() {
-		e.say(cmp.Or(s.Obstacle, "re-encrypting files with new data keys"))
-		err = background.Sleep(ctx, erasureLook)
+		e.setStep(cmp.Or(s.Obstacle, "re-encrypting files with new data keys"))
+		err = background.Sleep(ctx, erasurePoll)
 	}
 	if err != nil {
 		return err
 	}
-	return e.finish(pending[len(pending)-1].Number)
+	return e.saveProgress(pending[len(pending)-1].Number)
 }
 
-// leaveBehind gets erased mailboxes out of the rows and the log of one group. done is false if it must be called again.
-func (e *Erasures) leaveBehind(ctx context.Context, group uint16, own []Erasure) (done bool, err error) {
+// eraseFromGroup gets erased mailboxes out of the rows and the log of one group. done is false if it must be called
+// again.
+func (e *Erasures) eraseFromGroup(ctx context.Context, group uint16, own []Erasure) (done bool, err error) {
 	n := e.node
-	g, unpin := n.pin(group)
+	g, unpin := n.pinMail(group)
 	defer unpin()
 	if g == nil {
 		// The order matters: a transfer that begins after the first answer cannot bring the mailboxes here.
-		e.say(fmt.Sprintf("waiting for the leader of group %d to confirm the deletion", group))
+		e.setStep(fmt.Sprintf("waiting for the leader of group %d to confirm the deletion", group))
 		for some := range slices.Chunk(mailboxesOf(own), peerrpc.MaxErased) {
 			if _, err := n.membership.Placer.AskLeader(ctx, group, some); err != nil {
 				return false, nil
 			}
 		}
-		e.say(fmt.Sprintf("waiting until group %d has moved to or from this node", group))
+		e.setStep(fmt.Sprintf("waiting until group %d has moved to or from this node", group))
 		return n.membership.Placer.IsClear(group), nil
 	}
-	held, release := g.within(ctx)
+	held, release := g.withLifetime(ctx)
 	defer release()
-	e.say("waiting to apply the deletion")
+	e.setStep("waiting to apply the deletion")
 	if err = e.awaitDeletion(held, g, own); err == nil {
-		err = e.cutBehind(held, g, own)
+		err = e.compactLogPast(held, g, own)
 	}
 	if err != nil && g.life.Err() != nil {
 		return false, nil
@@ -145,7 +146,7 @@ func (e *Erasures) leaveBehind(ctx context.Context, group uint16, own []Erasure)
 
 func (e *Erasures) awaitCommitted(ctx context.Context, g *Mail) (err error) {
 	for err == nil && g.CatchUp(ctx) != nil {
-		err = background.Sleep(ctx, erasureLook)
+		err = background.Sleep(ctx, erasurePoll)
 	}
 	return err
 }
@@ -157,7 +158,7 @@ func mailboxesOf(all []Erasure) (ids [][16]byte) {
 	return ids
 }
 
-func ofGroup(all []Erasure, group uint16) []Erasure {
+func erasuresOfGroup(all []Erasure, group uint16) []Erasure {
 	return slices.DeleteFunc(slices.Clone(all), func(of Erasure) bool { return of.Group != group })
 }
 
@@ -171,15 +172,15 @@ func (e *Erasures) awaitDeletion(ctx context.Context, g *Mail, own []Erasure) er
 		if deleted {
 			g.ForgetKey(own[0].Mailbox)
 			own = own[1:]
-		} else if err = cmp.Or(err, background.Sleep(ctx, erasureLook)); err != nil {
+		} else if err = cmp.Or(err, background.Sleep(ctx, erasurePoll)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// cutBehind cuts a group's log behind the entries of mailboxes that are deleted.
-func (e *Erasures) cutBehind(ctx context.Context, g *Mail, own []Erasure) error {
+// compactLogPast cuts a group's log behind the entries of mailboxes that are deleted.
+func (e *Erasures) compactLogPast(ctx context.Context, g *Mail, own []Erasure) error {
 	n, log := e.node, e.node.journal.Group(g.id)
 	if err := e.awaitCommitted(ctx, g); err != nil { // rows show a deletion a moment before the index does
 		return err
@@ -195,20 +196,20 @@ func (e *Erasures) cutBehind(ctx context.Context, g *Mail, own []Erasure) error 
 		if base, _ := log.Base(); base >= first {
 			return nil
 		}
-		if err := s.flushFor(ctx, map[uint16]uint64{g.id: first}); err != nil {
+		if err := s.flushThrough(ctx, map[uint16]uint64{g.id: first}); err != nil {
 			return err
 		}
-		if needed, _ := g.log.Needed(ctx, s.waitFor(nil)); needed >= first {
-			return g.cut(first)
+		if needed, _ := g.log.Needed(ctx, s.retentionRule(nil)); needed >= first {
+			return g.compactLog(first)
 		}
-		e.say(cmp.Or(n.awaited(), "waiting for all nodes to apply the deletion"))
-		if err := background.Sleep(ctx, erasureLook); err != nil {
+		e.setStep(cmp.Or(n.explainRetention(), "waiting for all nodes to apply the deletion"))
+		if err := background.Sleep(ctx, erasurePoll); err != nil {
 			return err
 		}
 	}
 }
 
-func (e *Erasures) finish(through uint64) error {
+func (e *Erasures) saveProgress(through uint64) error {
 	n := e.node
 	n.keys.writing.Lock()
 	defer n.keys.writing.Unlock()
@@ -218,7 +219,7 @@ func (e *Erasures) finish(through uint64) error {
 		err = durable.ReplaceAlone(filepath.Join(n.dir.path, erasedFile), sealed)
 	}
 	if err == nil {
-		e.through.Store(through)
+		e.erasedThrough.Store(through)
 		n.log.Info("removed erased mailboxes from the disk", "ledger", through)
 	}
 	return err

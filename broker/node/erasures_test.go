@@ -22,11 +22,11 @@ func TestWhatBackupsHaveOfAnErasure(t *testing.T) {
 			ErasureStatus{Backups: true, SecretsUnknown: true},
 		},
 	} {
-		if got := backupsOf(Erasure{Number: 5, TimeMillis: 100}, &c.row, false); got != c.want {
+		if got := backupStatusOf(Erasure{Number: 5, TimeMillis: 100}, &c.row, false); got != c.want {
 			t.Errorf("%d: %+v", i, got)
 		}
 	}
-	if !backupsOf(Erasure{}, &storage.Backups{Destination: "d"}, true).SecretsUnknown {
+	if !backupStatusOf(Erasure{}, &storage.Backups{Destination: "d"}, true).SecretsUnknown {
 		t.Error("a restored cluster speaks for a destination that no backup has looked at")
 	}
 }

@@ -69,9 +69,9 @@ var advice = []struct {
 	{fs.ErrPermission, "make the user that runs the node the owner of the directory and its contents: chown -R"},
 }
 
-// unusable returns an error that says why a node's files cannot be used, and what to do about it. begun says whether
-// the node has begun to write to them.
-func unusable(path string, err error, begun bool) error {
+// unusableError returns an error that says why a node's files cannot be used, and what to do about it. begun says
+// whether the node has begun to write to them.
+func unusableError(path string, err error, begun bool) error {
 	for _, a := range advice {
 		if errors.Is(err, a.err) {
 			return &SystemError{Path: path, Advice: a.does, Err: err}
@@ -88,9 +88,9 @@ func unusable(path string, err error, begun bool) error {
 	return &DataError{Path: path, Err: err, Begun: begun, Reason: "cannot be used", Cure: CureReplace}
 }
 
-// badStores is unusable for errors of the stores alone, whose rows the node can get from other nodes.
-func badStores(path string, err error, begun bool) error {
-	err = unusable(path, err, begun)
+// storesError is unusableError for errors of the stores alone, whose rows the node can get from other nodes.
+func storesError(path string, err error, begun bool) error {
+	err = unusableError(path, err, begun)
 	var data *DataError
 	if errors.As(err, &data) && !errors.Is(err, storage.ErrFormat) && !errors.Is(err, machine.ErrLevel) {
 		data.Reason, data.Cure = "has damaged stores", CureReseed
@@ -98,15 +98,15 @@ func badStores(path string, err error, begun bool) error {
 	return err
 }
 
-// explain adds to an error that ended a node what is wrong with the data directory or the system, if it can tell.
-func explain(path string, err error) error {
+// explainFatal adds to an error that ended a node what is wrong with the data directory or the system, if it can tell.
+func explainFatal(path string, err error) error {
 	switch {
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
-		return unusable(path, err, true)
+		return unusableError(path, err, true)
 	case storage.IsDamage(err), errors.Is(err, machine.ErrLevel):
-		return badStores(path, err, true)
+		return storesError(path, err, true)
 	case errors.As(err, new(*journal.DamagedError)):
-		return unusable(path, err, true)
+		return unusableError(path, err, true)
 	case errors.Is(err, raftlog.ErrForgotten):
 		return &DataError{Path: path, Err: err, Cure: CureReplace, Reason: "is an outdated copy of this node's data"}
 	case errors.Is(err, raftlog.ErrRemoved):

@@ -23,7 +23,7 @@ func TestSystemErrorsAreNoDamage(t *testing.T) {
 	for _, system := range []error{
 		syscall.ENOSPC, syscall.EMFILE, syscall.EACCES, syscall.EPERM, syscall.EROFS, syscall.EIO, fs.ErrPermission,
 	} {
-		err := unusable("data", fmt.Errorf("opening: %w", &os.PathError{Op: "open", Path: "data/x", Err: system}),
+		err := unusableError("data", fmt.Errorf("opening: %w", &os.PathError{Op: "open", Path: "data/x", Err: system}),
 			false)
 		var e *SystemError
 		if !errors.As(err, &e) || e.Advice == "" || !errors.Is(err, system) || errors.As(err, new(*DataError)) {
@@ -31,10 +31,10 @@ func TestSystemErrorsAreNoDamage(t *testing.T) {
 		}
 	}
 	var d *DataError
-	if err := unusable("data", errors.New("a tag is wrong"), true); !errors.As(err, &d) || !d.Begun {
+	if err := unusableError("data", errors.New("a tag is wrong"), true); !errors.As(err, &d) || !d.Begun {
 		t.Errorf("damage is %T %v", err, err)
 	}
-	if err := unusable("data", fs.ErrNotExist, false); !errors.As(err, &d) || d.Begun {
+	if err := unusableError("data", fs.ErrNotExist, false); !errors.As(err, &d) || d.Begun {
 		t.Errorf("a file that is missing is %T %v", err, err)
 	}
 }
@@ -59,9 +59,9 @@ func TestWhatHelpsAgainstDamage(t *testing.T) {
 		n.haveMembers(test.members)
 		switch {
 		case errors.Is(test.err, journal.ErrVersion): // such an error comes when the node is opened
-			told = unusable(n.dir.path, test.err, false)
+			told = unusableError(n.dir.path, test.err, false)
 		case errors.Is(test.err, storage.ErrFormat):
-			told = badStores(n.dir.path, test.err, false)
+			told = storesError(n.dir.path, test.err, false)
 		default:
 			n.fatal(test.err)
 		}
@@ -108,7 +108,7 @@ func TestFlushDue(t *testing.T) {
 		{0, time.Hour, false}, {1, flushEvery - 1, false}, {1, flushEvery, true}, {flushBytes - 1, 0, false},
 		{flushBytes, 0, true},
 	} {
-		if due := flushDue(test.bytes, test.after); due != test.due {
+		if due := isFlushDue(test.bytes, test.after); due != test.due {
 			t.Errorf("%d bytes after %v: %t", test.bytes, test.after, due)
 		}
 	}
@@ -117,7 +117,8 @@ func TestFlushDue(t *testing.T) {
 // A running node that cannot open a file for lack of descriptors says so, and does not blame the disk.
 func TestRunningOutOfDescriptorsIsExplained(t *testing.T) {
 	for _, system := range []error{syscall.EMFILE, syscall.ENFILE} {
-		err := explain("data", fmt.Errorf("store state: %w", &os.PathError{Op: "open", Path: "data/x", Err: system}))
+		err := explainFatal("data",
+			fmt.Errorf("store state: %w", &os.PathError{Op: "open", Path: "data/x", Err: system}))
 		var e *SystemError
 		if !errors.As(err, &e) || !strings.Contains(e.Advice, "open file limit") {
 			t.Errorf("%v is %T %v", system, err, err)

@@ -42,13 +42,13 @@ func (x *Extract) Use(ctx context.Context, dir string, root atrest.Root, fn func
 	d := &dataDir{path: dir, rings: rings, node: &nodeRecord{
 		state: newStoreID(2), bodies: newStoreID(3), keys: newStoreID(4),
 	}}
-	return untilFatal(ctx, func(ctx context.Context, fatal func(error)) error {
-		return x.use(ctx, d.storeOptions(&Options{}, fatal), fn)
+	return runUntilFatal(ctx, func(ctx context.Context, fatal func(error)) error {
+		return x.withStores(ctx, d.storeOptions(&Options{}, fatal), fn)
 	})
 }
 
-func (x *Extract) use(ctx context.Context, o storage.Options, fn func() error) error {
-	if err := x.plant(ctx, o); err != nil {
+func (x *Extract) withStores(ctx context.Context, o storage.Options, fn func() error) error {
+	if err := x.writeMailboxRows(ctx, o); err != nil {
 		return err
 	}
 	stores, err := storage.Open(o)
@@ -59,7 +59,7 @@ func (x *Extract) use(ctx context.Context, o storage.Options, fn func() error) e
 	return cmp.Or(fn(), stores.Close())
 }
 
-func (x *Extract) plant(ctx context.Context, o storage.Options) error {
+func (x *Extract) writeMailboxRows(ctx context.Context, o storage.Options) error {
 	staged, err := storage.Stage(o, true)
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func (x *Extract) plant(ctx context.Context, o storage.Options) error {
 // Each calls fn for every message and piece of the mailbox, in stored order.
 func (x *Extract) Each(ctx context.Context, fn func(*ExtractedMessage) error) error {
 	bodies := entryBodies{records: map[uint32][]byte{}}
-	next, stop := iter.Pull(x.bodies(ctx, &bodies.err))
+	next, stop := iter.Pull(x.streamBodies(ctx, &bodies.err))
 	defer stop()
 	bodies.next = next
 	retention := machine.RetentionOf(&x.Mailbox, 0) // The import decides which retained messages have ended.
@@ -98,7 +98,7 @@ func (x *Extract) Each(ctx context.Context, fn func(*ExtractedMessage) error) er
 		}
 		for i := range found {
 			m := ExtractedMessage{Peeked: found[i]}
-			if m.Record, err = bodies.record(&m.Address); err != nil {
+			if m.Record, err = bodies.readRecord(&m.Address); err != nil {
 				return err
 			}
 			if err := fn(&m); err != nil {
@@ -109,8 +109,8 @@ func (x *Extract) Each(ctx context.Context, fn func(*ExtractedMessage) error) er
 	}
 }
 
-// bodies returns the bodies in those objects that have any of the mailbox. failed says why they have ended early.
-func (x *Extract) bodies(ctx context.Context, failed *error) iter.Seq[backup.Body] {
+// streamBodies returns the bodies in those objects that have any of the mailbox. failed says why they have ended early.
+func (x *Extract) streamBodies(ctx context.Context, failed *error) iter.Seq[backup.Body] {
 	needed := func(from, to uint64) (some bool, err error) {
 		err = x.Rows.EachLive(from, to, func(*storage.Placed) { some = true })
 		return some, err
@@ -128,7 +128,7 @@ func (x *Extract) bodies(ctx context.Context, failed *error) iter.Seq[backup.Bod
 // Header returns the header of a message's session as the sender supplied it, or nil if the backup does not contain it.
 func (x *Extract) Header(m *ExtractedMessage, session [16]byte) ([]byte, error) {
 	sealer := newHeaderSealer(extractedSecret{x.Rows, x.Secret.Key})
-	found, err := sealer.fetch(&x.Mailbox, [][16]byte{session}, m.StoredMillis)
+	found, err := sealer.readHeaders(&x.Mailbox, [][16]byte{session}, m.StoredMillis)
 	return found[session], err
 }
 
@@ -150,21 +150,21 @@ type entryBodies struct {
 	ahead   backup.Body       // the first that is not in records
 }
 
-// record returns the body record at an address, nil if the backup does not have it.
-func (e *entryBodies) record(a *storage.Address) ([]byte, error) {
+// readRecord returns the body record at an address, nil if the backup does not have it.
+func (e *entryBodies) readRecord(a *storage.Address) ([]byte, error) {
 	if a.Shared.Length > 0 {
 		ownAt, sharedAt := a.Parts()
-		own, err := e.record(&ownAt)
+		own, err := e.readRecord(&ownAt)
 		if own == nil {
 			return nil, err
 		}
-		shared, err := e.record(&sharedAt)
+		shared, err := e.readRecord(&sharedAt)
 		if shared == nil {
 			return nil, err
 		}
 		return slices.Concat(own, shared), nil
 	}
-	if err := e.reach(a.Index); err != nil {
+	if err := e.advanceTo(a.Index); err != nil {
 		return nil, err
 	}
 	record, found := e.records[a.Offset]
@@ -174,7 +174,7 @@ func (e *entryBodies) record(a *storage.Address) ([]byte, error) {
 	return record, nil
 }
 
-func (e *entryBodies) reach(index uint64) error {
+func (e *entryBodies) advanceTo(index uint64) error {
 	if index < e.index {
 		return fmt.Errorf("the rows of the mailbox are %w: its messages are out of order", backup.ErrDamaged)
 	}

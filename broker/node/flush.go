@@ -12,17 +12,17 @@ const (
 	// flushEvery and flushBytes bound what a restart replays from the journal.
 	flushEvery = 30 * time.Second
 	flushBytes = 256 << 20
-	// flushLook is how often the node looks whether a flush is due.
-	flushLook = time.Second
+	// flushPoll is how often the node looks whether a flush is due.
+	flushPoll = time.Second
 )
 
-// flush flushes the stores every flushEvery, or earlier if the journal has grown by flushBytes. So a restart has little
-// to replay, and an idle node gives its memory back.
-func (n *Node) flush(ctx context.Context) {
+// flushPeriodically flushes the stores every flushEvery, or earlier if the journal has grown by flushBytes. So a
+// restart has little to replay, and an idle node gives its memory back.
+func (n *Node) flushPeriodically(ctx context.Context) {
 	last, lastBytes := time.Now(), n.journal.Stats().FlushedBytes
-	for background.NextBeat(ctx, flushLook) == nil {
+	for background.NextBeat(ctx, flushPoll) == nil {
 		written := n.journal.Stats().FlushedBytes
-		if !flushDue(written-lastBytes, time.Since(last)) {
+		if !isFlushDue(written-lastBytes, time.Since(last)) {
 			continue
 		}
 		last, lastBytes = time.Now(), written
@@ -32,15 +32,15 @@ func (n *Node) flush(ctx context.Context) {
 	}
 }
 
-// flushDue reports whether the stores have to be flushed, when the journal has grown by so many bytes since the last
+// isFlushDue reports whether the stores have to be flushed, when the journal has grown by so many bytes since the last
 // flush and so much time has passed.
-func flushDue(bytes uint64, after time.Duration) bool {
+func isFlushDue(bytes uint64, after time.Duration) bool {
 	return bytes > 0 && (bytes >= flushBytes || after >= flushEvery)
 }
 
 // flushStores makes everything that was applied durable in the stores.
 func (n *Node) flushStores(ctx context.Context) error {
-	for g := range n.held() {
+	for g := range n.heldReplicas() {
 		if err := g.machine.WriteOut(); err != nil {
 			return err
 		}
@@ -49,9 +49,9 @@ func (n *Node) flushStores(ctx context.Context) error {
 }
 
 // drainL0 tidies up after flushes while the journal grows: see [storage.Stores.DrainL0]. It may have to wait for other
-// compactions, so it does not run in flush.
+// compactions, so it does not run in flushPeriodically.
 func (n *Node) drainL0(ctx context.Context) {
-	for last := uint64(0); background.NextBeat(ctx, flushLook) == nil; {
+	for last := uint64(0); background.NextBeat(ctx, flushPoll) == nil; {
 		written := n.journal.Stats().FlushedBytes
 		if written == last || n.space.isFull(n.o.Node) {
 			continue

@@ -24,37 +24,37 @@ type freshness struct {
 	since atomic.Pointer[time.Time]
 }
 
-func (f *freshness) holds() bool {
+func (f *freshness) isFresh() bool {
 	at := f.since.Load()
-	return at != nil && passed(*at) < FreshFor
+	return at != nil && elapsedSince(*at) < FreshFor
 }
 
-// passed returns how much time has passed by the monotonic clock, or by the wall clock if that says more. While a
+// elapsedSince returns how much time has passed by the monotonic clock, or by the wall clock if that says more. While a
 // computer is suspended, only one of them goes on.
-func passed(since time.Time) time.Duration {
+func elapsedSince(since time.Time) time.Duration {
 	now := time.Now()
 	return max(now.Sub(since), now.Round(0).Sub(since.Round(0)))
 }
 
-// keepFresh keeps this node's grants fresh. Again and again, it asks which index the leader of the control group has
-// committed, and waits until that is applied here.
-func (c *Control) keepFresh(ctx context.Context) {
+// keepGrantsFresh keeps this node's grants fresh. Again and again, it asks which index the leader of the control group
+// has committed, and waits until that is applied here.
+func (c *Control) keepGrantsFresh(ctx context.Context) {
 	pause := freshRetry
 	for ctx.Err() == nil {
-		if c.freshen(ctx) {
+		if c.refreshGrants(ctx) {
 			pause = freshEvery
 		} else {
 			pause = min(2*pause, freshEvery/4)
 		}
 		select {
 		case <-ctx.Done():
-		case <-c.led: // the new leader may answer where the old one did not
+		case <-c.leaderChanged: // the new leader may answer where the old one did not
 		case <-time.After(beat.Until(pause)):
 		}
 	}
 }
 
-func (c *Control) freshen(ctx context.Context) bool {
+func (c *Control) refreshGrants(ctx context.Context) bool {
 	asked := time.Now()
 	index, err := c.log.ReadIndex(ctx)
 	if err != nil {
@@ -66,7 +66,7 @@ func (c *Control) freshen(ctx context.Context) bool {
 			return false
 		case <-time.After(freshRetry):
 		}
-		if passed(asked) >= FreshFor {
+		if elapsedSince(asked) >= FreshFor {
 			return false
 		}
 	}
@@ -76,7 +76,7 @@ func (c *Control) freshen(ctx context.Context) bool {
 
 // Fresh reports whether this node's grants are recent enough to authorize requests. A partitioned node may have missed
 // the removal of a grant.
-func (c *Control) Fresh() bool { return c.freshness.holds() }
+func (c *Control) Fresh() bool { return c.freshness.isFresh() }
 
 // ServedControl is the control group as it decides the requests of clients.
 type ServedControl struct{ *Control }

@@ -11,26 +11,26 @@ import (
 func TestFreshness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f freshness
-		if f.holds() {
+		if f.isFresh() {
 			t.Error("a node that has never asked is fresh")
 		}
 		asked := time.Now()
 		time.Sleep(FreshFor / 2)
 		f.since.Store(&asked)
-		if !f.holds() {
+		if !f.isFresh() {
 			t.Error("not fresh after half the time")
 		}
 		time.Sleep(FreshFor/2 - 1)
-		if !f.holds() {
+		if !f.isFresh() {
 			t.Error("not fresh at the end")
 		}
-		if time.Sleep(time.Nanosecond); f.holds() {
+		if time.Sleep(time.Nanosecond); f.isFresh() {
 			t.Error("still fresh")
 		}
 		// While a computer sleeps, its monotonic clock may stand still. A time without a monotonic reading stands for
 		// that: only the wall clock says how long ago it was.
 		slept := time.Now().Add(-FreshFor).Round(0)
-		if f.since.Store(&slept); f.holds() {
+		if f.since.Store(&slept); f.isFresh() {
 			t.Error("fresh after a sleep")
 		}
 	})

@@ -24,18 +24,18 @@ type rules interface {
 
 // Group connects a Raft group to its state machine and its proposer.
 type Group struct {
-	node     *Node
-	id       uint16
-	rules    rules
-	rows     storage.Reader
-	log      *raftlog.Group
-	proposer *proposer
-	time     *groupTime
-	cutting  chan struct{} // holds a token during a cut; unlike a mutex, it lets virtual time pass while the cut syncs
-	raised   time.Time     // when this node last proposed to raise the new group; watchNodes' own
-	asked    atomic.Int64  // entries proposed here whose outcomes somebody waits for
-	freed    func(*machine.Outcome)
-	ready    chan struct{} // closed when log and proposer are set, because events may come before
+	node           *Node
+	id             uint16
+	rules          rules
+	rows           storage.Reader
+	log            *raftlog.Group
+	proposer       *proposer
+	time           *groupTime
+	compacting     chan struct{} // held during compactLog; unlike a mutex, it lets virtual time pass during the sync
+	raisedAt       time.Time     // when this node last proposed to raise the new group; watchNodes' own
+	awaitedEntries atomic.Int64  // entries proposed here whose outcomes somebody waits for
+	onFreed        func(*machine.Outcome)
+	ready          chan struct{} // closed when log and proposer are set, because events may come before
 
 	life context.Context // ends when the node begins to stop this replica in order to drop or replace it
 	end  context.CancelFunc
@@ -53,8 +53,8 @@ func (g *Group) pin() bool {
 
 func (g *Group) unpin() { g.pins.Add(-1) }
 
-// within returns a context that ends with ctx or with the replica's life.
-func (g *Group) within(ctx context.Context) (_ context.Context, release func()) {
+// withLifetime returns a context that ends with ctx or with the replica's life.
+func (g *Group) withLifetime(ctx context.Context) (_ context.Context, release func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(g.life, cancel)
 	return ctx, func() {
@@ -66,15 +66,15 @@ func (g *Group) within(ctx context.Context) (_ context.Context, release func()) 
 // stop ends this node's part in the group, after all who have pinned the replica are done.
 func (g *Group) stop() {
 	for g.end(); g.pins.Load() > 0; {
-		time.Sleep(firstLooks)
+		time.Sleep(fastPoll)
 	}
-	g.proposer.refuse()
+	g.proposer.refuseCommands()
 	g.node.host.Stop(g.log)
 	g.proposer.close()
 }
 
-// replicas returns the nodes in the configuration that this node has applied.
-func (g *Group) replicas() (voters, learners []string) {
+// configuredNodes returns the nodes in the configuration that this node has applied.
+func (g *Group) configuredNodes() (voters, learners []string) {
 	voters, learners = raftlog.Replicas(g.rules.Applied().Config)
 	for _, replicas := range [][]string{voters, learners} {
 		for i, replica := range replicas {
@@ -103,21 +103,22 @@ func (g *Group) start(follow func(raftlog.LeaderState), applied func()) error {
 	}
 	g.log = log
 	g.proposer = newProposer(proposerOptions{
-		propose: func(data []byte) proposal { return log.Propose(data) }, asked: &g.asked,
-		control: g.node.controlIndex, stamp: g.time.stamp, commit: g.node.metrics.commit, freed: g.freed,
-		limitBytes: max(int(g.node.o.Memory.Proposals), entryClosesAt), // never less than one full entry
+		propose: func(data []byte) proposal { return log.Propose(data) }, awaitedEntries: &g.awaitedEntries,
+		controlIndex: g.node.controlAppliedIndex, stamp: g.time.stampEntry, commitLatency: g.node.metrics.commit,
+		onFreed:    g.onFreed,
+		limitBytes: max(int(g.node.o.Memory.Proposals), maxEntryBytes), // never less than one full entry
 	})
 	close(g.ready)
 	return nil
 }
 
-// controlIndex returns how far this node has applied the control group, and so which grants it decides by.
-func (n *Node) controlIndex() uint64 { return n.control.machine.Applied().Index }
+// controlAppliedIndex returns how far this node has applied the control group, and so which grants it decides by.
+func (n *Node) controlAppliedIndex() uint64 { return n.control.machine.Applied().Index }
 
-// cut removes the entries below first from the log. The relocator and erasures both do that.
-func (g *Group) cut(first uint64) error {
-	g.cutting <- struct{}{}
-	defer func() { <-g.cutting }()
+// compactLog removes the entries below first from the log. The relocator and erasures both do that.
+func (g *Group) compactLog(first uint64) error {
+	g.compacting <- struct{}{}
+	defer func() { <-g.compacting }()
 	return g.log.Cut(first)
 }
 
@@ -188,7 +189,7 @@ func (g *Group) HasVote() bool { return g.log.HasVote() }
 // stands, if not nil, rechecks the caller's precondition after the wait. If it returns false, nothing is proposed and
 // Propose returns [ErrMoved]. stands must not block or take locks.
 func (g *Group) Propose(stands func() bool, commands ...Command) error {
-	return g.proposer.addAll(stands, commands...)
+	return g.proposer.add(stands, commands...)
 }
 
 // ProposeRelief is like [Group.Propose], for commands that reduce the group's load, such as acks. These commands may
@@ -203,7 +204,7 @@ func (g *Group) ProposeNow(c Command) error { return g.proposer.addNow(c) }
 
 // Commit proposes a command, and returns its code when it is applied.
 func (g *Group) Commit(ctx context.Context, command interface{ Append([]byte) []byte }) (machine.Code, error) {
-	done := make(awaited, 1)
+	done := make(resultChannel, 1)
 	if err := g.Propose(nil, Command{command.Append, done}); err != nil {
 		return 0, err
 	}
@@ -215,15 +216,15 @@ func (g *Group) Commit(ctx context.Context, command interface{ Append([]byte) []
 	}
 }
 
-type awaited chan awaitedResult
+type resultChannel chan commandResult
 
-type awaitedResult struct {
+type commandResult struct {
 	code machine.Code
 	err  error
 }
 
-func (a awaited) Done(o *machine.Outcome, err error) {
-	result := awaitedResult{err: err}
+func (a resultChannel) Done(o *machine.Outcome, err error) {
+	result := commandResult{err: err}
 	if err == nil {
 		result.code = o.Code
 	}

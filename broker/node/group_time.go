@@ -21,39 +21,40 @@ const (
 type groupTime struct {
 	clock *clock
 	rules rules
-	ahead ahead
+	ahead appliedTimeMark
 
 	last       atomic.Int64 // the time of the last entry that was begun here, 0 before the first
 	confirming atomic.Int32 // operators who wait for their confirmation
-	ticking    atomic.Bool  // a tick of followClock is on its way
+	ticking    atomic.Bool  // a tick of tickIfTimeNeedsSetting is on its way
 
-	mu      sync.Mutex
-	seen    *storage.Clock // the last one that was announced
-	changed func()         // is told when the time was stepped or confirmed; nil in the control group
+	mu       sync.Mutex
+	seen     *storage.Clock // the last one that was announced
+	onChange func()         // is told when the time was stepped or confirmed; nil in the control group
 }
 
 // now returns this node's time, but never an earlier one than that of the last entry that was applied.
-func (t *groupTime) now() int64 { return t.after(t.clock.now(), t.rules.TimeMillis()) }
+func (t *groupTime) now() int64 { return t.notBefore(t.clock.now(), t.rules.TimeMillis()) }
 
-func (t *groupTime) after(now, applied int64) int64 {
+func (t *groupTime) notBefore(now, applied int64) int64 {
 	if now >= applied {
 		return now
 	}
-	return t.clock.beyond(&t.ahead, applied)
+	return t.clock.extrapolate(&t.ahead, applied)
 }
 
-// stamp returns the time for the header of a new entry, and the command that the entry must begin with, if any.
-func (t *groupTime) stamp() (int64, *machine.SetTime) {
-	now, set := t.decide()
+// stampEntry returns the time for the header of a new entry, and the command that the entry must begin with, if any.
+func (t *groupTime) stampEntry() (int64, *machine.SetTime) {
+	now, set := t.chooseTime()
 	if t.last.Store(now); set != nil {
 		return 0, set
 	}
 	return now, nil
 }
 
-// decide returns the time for a new entry, and the command that it takes to get there. Until such a command is applied,
-// every entry gets one, so that none with an ordinary stamp undoes it. That is why the applied time is read last.
-func (t *groupTime) decide() (int64, *machine.SetTime) {
+// chooseTime returns the time for a new entry, and the command that it takes to get there. Until such a command is
+// applied, every entry gets one, so that none with an ordinary stamp undoes it. That is why the applied time is read
+// last.
+func (t *groupTime) chooseTime() (int64, *machine.SetTime) {
 	confirming, steps := t.confirming.Load() > 0, t.rules.Clock()
 	now, applied := t.clock.now(), t.rules.TimeMillis()
 	from := applied
@@ -68,11 +69,11 @@ func (t *groupTime) decide() (int64, *machine.SetTime) {
 	case t.clock.rig != nil: // a test moves the clock, and means it
 	case held && applied-now > clockTolerance.Milliseconds():
 		return now, &machine.SetTime{ToMillis: now}
-	case now-from > machine.MaxStepMillis, held && t.clock.trusted():
-		now = t.after(now, applied)
-		return now, &machine.SetTime{ToMillis: now, Confirmed: t.clock.trusted()}
+	case now-from > machine.MaxStepMillis, held && t.clock.isTrusted():
+		now = t.notBefore(now, applied)
+		return now, &machine.SetTime{ToMillis: now, Confirmed: t.clock.isTrusted()}
 	}
-	return t.after(now, applied), nil
+	return t.notBefore(now, applied), nil
 }
 
 // TimeState describes anomalies in the replicated time of a group.
@@ -85,7 +86,7 @@ func (g *Group) TimeState() TimeState {
 	case ahead > machine.MaxStepMillis:
 		s.Ahead = time.Duration(ahead) * time.Millisecond
 	case -ahead > machine.MaxStepMillis && g.Leader() == g.node.o.Node: // the next entry takes the step
-		if _, set := g.time.decide(); set != nil && !set.Confirmed {
+		if _, set := g.time.chooseTime(); set != nil && !set.Confirmed {
 			s.Held += time.Duration(-ahead) * time.Millisecond
 		}
 	}
@@ -94,7 +95,7 @@ func (g *Group) TimeState() TimeState {
 
 // TimeState returns the largest anomalies in the replicated time of any group.
 func (n *Node) TimeState() (worst TimeState) {
-	for g := range n.groups() {
+	for g := range n.heldGroups() {
 		s := g.TimeState()
 		worst = TimeState{Held: max(worst.Held, s.Held), Ahead: max(worst.Ahead, s.Ahead)}
 	}
@@ -112,7 +113,7 @@ func (g *Group) ConfirmTime() error {
 	for range 2 { // the first tick may join an entry that was begun before
 		// Nothing may end the wait early: once no operator confirms, an entry gets an ordinary stamp, which would undo
 		// a command that is not applied yet.
-		done := make(awaited, 1)
+		done := make(resultChannel, 1)
 		if err := g.ProposeNow(Command{new(machine.Tick).Append, done}); err != nil {
 			return err
 		}
@@ -120,17 +121,18 @@ func (g *Group) ConfirmTime() error {
 			return err
 		}
 	}
-	g.announceTime()
+	g.announceTimeChange()
 	return nil
 }
 
-// followClock is called every second. If the group's time has to be set and no other entry does that, it proposes one.
-func (g *Group) followClock() {
-	g.announceTime()
+// tickIfTimeNeedsSetting is called every second. If the group's time has to be set and no other entry does that, it
+// proposes one.
+func (g *Group) tickIfTimeNeedsSetting() {
+	g.announceTimeChange()
 	if g.MustLead() != nil || g.Level() < machine.LevelSetTime {
 		return
 	}
-	now, set := g.time.decide()
+	now, set := g.time.chooseTime()
 	stale := g.id == controlGroup && now-g.TimeMillis() > controlTickMillis
 	if (set != nil || stale) && g.time.ticking.CompareAndSwap(false, true) {
 		if g.ProposeNow(Command{new(machine.Tick).Append, g.time}) != nil {
@@ -139,11 +141,11 @@ func (g *Group) followClock() {
 	}
 }
 
-// Done is the completion of the tick of followClock.
+// Done is the completion of the tick of tickIfTimeNeedsSetting.
 func (t *groupTime) Done(*machine.Outcome, error) { t.ticking.Store(false) }
 
-// announceTime tells the log and the server if the group's time was stepped or confirmed since the last call.
-func (g *Group) announceTime() {
+// announceTimeChange tells the log and the server if the group's time was stepped or confirmed since the last call.
+func (g *Group) announceTimeChange() {
 	t := g.time
 	t.mu.Lock()
 	before, now := t.seen, t.rules.Clock()
@@ -164,7 +166,7 @@ func (g *Group) announceTime() {
 	default:
 		log.Info("cluster time is confirmed")
 	}
-	if t.changed != nil {
-		t.changed()
+	if t.onChange != nil {
+		t.onChange()
 	}
 }

@@ -16,9 +16,9 @@ import (
 // Disk space and memory make a busy node fast: a long journal, spare segments, caches. An idle node gives them back.
 
 const (
-	// A node is idle when its journal has not grown by busyBytes in any idleLook for idleAfter.
+	// A node is idle when its journal has not grown by busyBytes in any idlePoll for idleAfter.
 	busyBytes = 16 << 10
-	idleLook  = time.Second
+	idlePoll  = time.Second
 	idleAfter = 20 * time.Second
 	// tidyBytes is how much must have been written, or have died, before an idle node tidies up again.
 	tidyBytes = 4 << 20
@@ -31,7 +31,7 @@ func (n *Node) watchIdle(ctx context.Context) {
 	after, busy := cmp.Or(n.o.Testing.IdleAfter, idleAfter), time.Now()
 	written, live, untidy := uint64(0), int64(0), int64(tidyBytes) // a start leaves garbage too
 	swept := int64(0)
-	for background.NextBeat(ctx, idleLook) == nil {
+	for background.NextBeat(ctx, idlePoll) == nil {
 		writtenNow, liveNow := n.journal.Stats().FlushedBytes, n.liveBytes()
 		if writtenNow-written >= busyBytes {
 			busy = time.Now()
@@ -51,7 +51,7 @@ func (n *Node) watchIdle(ctx context.Context) {
 		// The relocator sweeps an idle node only after it has given up segments, which may be after the last tidy.
 		if sweptNow := n.stores.SweptBytes(); untidy >= tidyBytes || sweptNow != swept {
 			untidy, swept = 0, sweptNow
-			if err := n.tidy(ctx); err != nil && ctx.Err() == nil {
+			if err := n.releaseUnusedResources(ctx); err != nil && ctx.Err() == nil {
 				n.fatal(fmt.Errorf("compacting the stores: %w", err))
 			}
 		}
@@ -59,19 +59,20 @@ func (n *Node) watchIdle(ctx context.Context) {
 }
 
 func (n *Node) liveBytes() (sum int64) {
-	for g := range n.held() {
+	for g := range n.heldReplicas() {
 		sum += int64(g.liveBytes())
 	}
 	return sum
 }
 
-// tidy removes deleted rows and bodies from the disk, empties the caches, and gives their memory to the system.
-func (n *Node) tidy(ctx context.Context) error {
+// releaseUnusedResources removes deleted rows and bodies from the disk, empties the caches, and gives their memory to
+// the system.
+func (n *Node) releaseUnusedResources(ctx context.Context) error {
 	if !n.space.isFull(n.o.Node) { // both take space before they give any
 		if err := n.flushStores(ctx); err != nil {
 			return err
 		}
-		if err := n.stores.Shrink(ctx, n.space.disk().free/4); err != nil {
+		if err := n.stores.Shrink(ctx, n.space.ownDisk().free/4); err != nil {
 			return err
 		}
 	}
@@ -82,41 +83,41 @@ func (n *Node) tidy(ctx context.Context) error {
 	return nil
 }
 
-// shrink treats all closed segments of an idle node as old. It cuts nothing that any member lacks, however long that
-// has been away: space that nobody needs is not worth a snapshot.
-func (s *relocator) shrink(ctx context.Context) error {
-	waste := s.waste()
+// shrinkIdleJournal treats all closed segments of an idle node as old. It cuts nothing that any member lacks, however
+// long that has been away: space that nobody needs is not worth a snapshot.
+func (s *relocator) shrinkIdleJournal(ctx context.Context) error {
+	waste := s.excessWhenIdle()
 	s.wasteBytes = min(s.wasteBytes, waste)
-	if waste < s.wasteBytes+s.node.o.JournalSegmentBytes/shrinkShare || !s.node.allWell() {
+	if waste < s.wasteBytes+s.node.o.JournalSegmentBytes/shrinkShare || !s.node.allMembersComplete() {
 		return nil
 	}
 	closed := s.node.journal.Closed()
-	if _, err := s.cutFor(ctx, closed, func(string) bool { return true }); err != nil || ctx.Err() != nil {
+	if _, err := s.compactLogsFor(ctx, closed, func(string) bool { return true }); err != nil || ctx.Err() != nil {
 		return err
 	}
 	if live := s.node.liveBytes(); live != s.weighedLive {
 		s.weighedLive = live
-		maps.DeleteFunc(s.kept, func(_ uint64, why staying) bool { return why == halfLive })
+		maps.DeleteFunc(s.kept, func(_ uint64, why keepReason) bool { return why == halfLive })
 	}
-	if err := s.giveUp(ctx, s.free(s.node.journal.Closed())); err != nil {
+	if err := s.relocateAndDrop(ctx, s.unreferencedSegments(s.node.journal.Closed())); err != nil {
 		return err
 	}
 	if s.closedBytes()-s.keptBytes >= s.node.o.JournalSegmentBytes/shrinkShare {
 		return nil // the last entries of a log hold a segment, until the journal has written them again
 	}
-	for g := range s.node.held() {
-		if err := g.sweep(ctx); err != nil {
+	for g := range s.node.heldReplicas() {
+		if err := g.sweepRelocated(ctx); err != nil {
 			return err
 		}
 	}
-	s.wasteBytes = s.waste()
+	s.wasteBytes = s.excessWhenIdle()
 	return nil
 }
 
-// waste returns by how much closed segments and relocated bodies exceed twice the live bytes.
-func (s *relocator) waste() int64 {
+// excessWhenIdle returns by how much closed segments and relocated bodies exceed twice the live bytes.
+func (s *relocator) excessWhenIdle() int64 {
 	stored := s.closedBytes()
-	for g := range s.node.held() {
+	for g := range s.node.heldReplicas() {
 		stored += g.relocatedBytes
 	}
 	return max(stored-2*s.node.liveBytes(), 0)
@@ -124,8 +125,8 @@ func (s *relocator) waste() int64 {
 
 func (s *relocator) closedBytes() int64 { return s.node.journal.Stats().ClosedBytes }
 
-// allWell reports whether every member can be reached and lacks nothing.
-func (n *Node) allWell() bool {
+// allMembersComplete reports whether every member can be reached and lacks nothing.
+func (n *Node) allMembersComplete() bool {
 	for _, m := range n.MemberStatuses() {
 		if !m.Reachable || m.Lacks != LacksNothing {
 			return false

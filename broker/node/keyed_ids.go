@@ -11,17 +11,17 @@ const keyedIDBytes = 8
 // keyedTally counts the keyed ids that a node remembers, by the hash of their sender.
 type keyedTally = share.Tally[[16]byte]
 
-// boundKeyed finds out of which senders this node remembers as many keyed ids as it may. Their messages with new keyed
-// ids are refused until some ids are forgotten. A message that is sent again still gets its first answer.
-func (n *Node) boundKeyed() {
+// enforceKeyedIDQuota finds out of which senders this node remembers as many keyed ids as it may. Their messages with
+// new keyed ids are refused until some ids are forgotten. A message that is sent again still gets its first answer.
+func (n *Node) enforceKeyedIDQuota() {
 	ids, most := 0, int(n.o.Memory.KeyedIDs/keyedIDBytes)
-	for g := range n.held() {
+	for g := range n.heldReplicas() {
 		ids += int(g.machine.KeyedIDs())
 	}
 	var full *keyedTally
 	if ids >= n.o.Memory.KeyedShare.Of(most) {
 		tally := share.NewTally[[16]byte](most, n.o.Memory.KeyedShare)
-		for g := range n.held() {
+		for g := range n.heldReplicas() {
 			for sender, has := range g.machine.KeyedSenders() {
 				tally.Add(sender, has)
 			}
@@ -30,7 +30,7 @@ func (n *Node) boundKeyed() {
 			full = tally
 		}
 	}
-	switch before := n.keyedFull.Swap(full); {
+	switch before := n.keyedQuota.Swap(full); {
 	case full != nil && before == nil:
 		n.log.Warn("refusing messages with idempotency keys from senders that have reached the quota set by "+
 			"limits.memory and limits.share", "ids", ids)
@@ -42,13 +42,13 @@ func (n *Node) boundKeyed() {
 // MayRemember reports whether a message with an idempotency key can be accepted. It can if there is capacity to
 // remember the key, or if the key is already known.
 func (g *Mail) MayRemember(mb *storage.Mailbox, principal string, id [16]byte) bool {
-	full := g.node.keyedFull.Load()
+	full := g.node.keyedQuota.Load()
 	return full == nil || full.Room(storage.Hash16(principal)) > 0 || g.Remembers(mb, principal, id)
 }
 
 // MayRememberDedupID is like [Mail.MayRemember] for a deduplication ID.
 func (g *Mail) MayRememberDedupID(mb *storage.Mailbox, principal string, id [16]byte) bool {
-	full := g.node.keyedFull.Load()
+	full := g.node.keyedQuota.Load()
 	return full == nil || full.Room(storage.Hash16(principal)) > 0 || g.RemembersDedupID(mb, principal, id)
 }
 

@@ -13,13 +13,15 @@ import (
 // Keys manages the encryption-at-rest keys of a running node. It is safe for concurrent use.
 type Keys struct {
 	node    *Node
-	turn    sync.Mutex    // held while the rings change
+	ringsMu sync.Mutex    // held while the rings change
 	rotated chan struct{} // has room for one signal, that there are new data keys
-	// left is what old_root_key named at the last rotation of the root key, at leftAt. turn guards both.
-	left   string
-	leftAt time.Time
-	// outdated is the newest segment that has an old data key, 0 if none has. The relocator gives such segments up.
-	outdated atomic.Uint64
+	// lastOldRoot is what old_root_key named at the last rotation of the root key, at rootRotatedAt. ringsMu guards
+	// both.
+	lastOldRoot   string
+	rootRotatedAt time.Time
+	// outdatedSegment is the newest segment that has an old data key, 0 if none has. The relocator gives such segments
+	// up.
+	outdatedSegment atomic.Uint64
 
 	writing sync.Mutex // held while a small file of the data directory is replaced
 	closed  bool
@@ -45,7 +47,7 @@ type KeyStatus struct {
 // Keys returns the node's encryption-at-rest keys.
 func (n *Node) Keys() *Keys { return &n.keys }
 
-func (k *Keys) prepare(n *Node) {
+func (k *Keys) init(n *Node) {
 	k.node, k.rotated = n, make(chan struct{}, 1)
 	k.status = KeyStatus{Root: n.dir.rings.RootIDs()[0], OldRoot: n.dir.oldRoot}
 	if n.dir.oldRoot {
@@ -72,7 +74,7 @@ func (k *Keys) Status() KeyStatus {
 	return s
 }
 
-func (k *Keys) note(change func(*KeyStatus)) {
+func (k *Keys) updateStatus(change func(*KeyStatus)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	change(&k.status)
@@ -81,8 +83,8 @@ func (k *Keys) note(change func(*KeyStatus)) {
 // Rotate adds a new data key to every key ring. The old keys are retired in the background, and that work resumes after
 // a restart.
 func (k *Keys) Rotate() error {
-	k.turn.Lock()
-	defer k.turn.Unlock()
+	k.ringsMu.Lock()
+	defer k.ringsMu.Unlock()
 	if err := k.node.dir.rings.RotateAll(k.writeRings); err != nil {
 		return err
 	}

@@ -21,38 +21,38 @@ import (
 // retired when the headers of all files say that none needs them.
 
 const (
-	// retireLook is how often the node looks what is left, and retireRetry how soon it does after a failure.
-	retireLook  = 500 * time.Millisecond
+	// retirePoll is how often the node looks what is left, and retireRetry how soon it does after a failure.
+	retirePoll  = 500 * time.Millisecond
 	retireRetry = 30 * time.Second
 	// resealPart bounds the time for sealing files again: 1/resealPart of it.
 	resealPart = 3
-	// rollFirst doubles with each roll of the journal, up to rollMost, and is the time until the next one.
-	rollFirst = 2 * time.Second
-	rollMost  = 10 * time.Minute
+	// firstRollDelay doubles with each roll of the journal, up to maxRollDelay, and is the time until the next one.
+	firstRollDelay = 2 * time.Second
+	maxRollDelay   = 10 * time.Minute
 )
 
 var errNoRoom = errors.New("the disk is nearly full; free some space")
 
-// retireAll finishes rotations as long as the node runs.
-func (k *Keys) retireAll(ctx context.Context) {
+// finishRotations finishes rotations as long as the node runs.
+func (k *Keys) finishRotations(ctx context.Context) {
 	var rolled time.Time
-	for patience := rollFirst; ; {
+	for patience := firstRollDelay; ; {
 		var again <-chan time.Time
 		if k.Status().OldKeys > 0 {
 			// One roll is not always enough: the last entries of a quiet group move to a new segment only if the group
 			// has written nothing to the open one.
 			if rolled.IsZero() || time.Since(rolled) > patience {
 				k.node.journal.Roll()
-				rolled, patience = time.Now(), min(2*patience, rollMost)
+				rolled, patience = time.Now(), min(2*patience, maxRollDelay)
 			}
-			wait, obstacle := retireLook, ""
-			if err := k.retire(ctx); err != nil && ctx.Err() == nil {
+			wait, obstacle := retirePoll, ""
+			if err := k.resealOrRetire(ctx); err != nil && ctx.Err() == nil {
 				k.node.log.Warn("cannot retire the old data keys yet", "err", err)
 				wait, obstacle = retireRetry, err.Error()
-			} else if k.outdated.Load() > 0 {
-				obstacle = k.node.awaited()
+			} else if k.outdatedSegment.Load() > 0 {
+				obstacle = k.node.explainRetention()
 			}
-			k.note(func(s *KeyStatus) { s.Obstacle = obstacle })
+			k.updateStatus(func(s *KeyStatus) { s.Obstacle = obstacle })
 			again = time.After(wait)
 		}
 		select {
@@ -60,13 +60,13 @@ func (k *Keys) retireAll(ctx context.Context) {
 			return
 		case <-again:
 		case <-k.rotated:
-			rolled, patience = time.Time{}, rollFirst
+			rolled, patience = time.Time{}, firstRollDelay
 		}
 	}
 }
 
-// awaited says for which node the journal may be keeping entries, "" if all are there.
-func (n *Node) awaited() string {
+// explainRetention says for which node the journal may be keeping entries, "" if all are there.
+func (n *Node) explainRetention() string {
 	for _, m := range n.MemberStatuses() {
 		if !m.Reachable {
 			return "the journal retains entries for " + m.Node + " until that node is back or journal.grace has passed"
@@ -75,8 +75,8 @@ func (n *Node) awaited() string {
 	return ""
 }
 
-// retire seals again what has an old data key. If it finds nothing, it retires the old keys.
-func (k *Keys) retire(ctx context.Context) error {
+// resealOrRetire seals again what has an old data key. If it finds nothing, it retires the old keys.
+func (k *Keys) resealOrRetire(ctx context.Context) error {
 	n := k.node
 	var keep []atrest.KeyID // from before the look: there may be another rotation meanwhile
 	for _, ring := range n.dir.rings.All() {
@@ -87,7 +87,7 @@ func (k *Keys) retire(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	k.outdated.Store(old.Through)
+	k.outdatedSegment.Store(old.Through)
 	outdated := map[storage.Kind]map[string]int64{}
 	for _, kind := range storage.Kinds() {
 		if outdated[kind], err = n.stores.Outdated(kind); err != nil {
@@ -97,15 +97,15 @@ func (k *Keys) retire(ctx context.Context) error {
 			old.Files, old.Bytes = old.Files+1, old.Bytes+size
 		}
 	}
-	k.note(func(s *KeyStatus) { s.OldFiles, s.OldBytes = old.Files, old.Bytes })
+	k.updateStatus(func(s *KeyStatus) { s.OldFiles, s.OldBytes = old.Files, old.Bytes })
 	if old.Files > 0 {
 		return k.resealStores(ctx, outdated)
 	}
 	if err := k.resealRecords(); err != nil {
 		return err
 	}
-	k.turn.Lock()
-	defer k.turn.Unlock()
+	k.ringsMu.Lock()
+	defer k.ringsMu.Unlock()
 	for _, id := range keep {
 		if err := n.dir.rings.Retire(id, k.writeRings); err != nil {
 			return err
@@ -120,12 +120,12 @@ func (k *Keys) resealStores(ctx context.Context, outdated map[storage.Kind]map[s
 	n, pace := k.node, background.NewPace(resealPart)
 	for kind, sizes := range outdated {
 		for path, size := range sizes {
-			if ctx.Err() != nil || n.space.isFull(n.o.Node) || size > n.space.disk().free/2 {
+			if ctx.Err() != nil || n.space.isFull(n.o.Node) || size > n.space.ownDisk().free/2 {
 				return cmp.Or(ctx.Err(), errNoRoom)
 			}
 			err := n.stores.Reseal(ctx, kind, path)
 			if first = cmp.Or(first, err); err == nil {
-				k.note(func(s *KeyStatus) { s.OldFiles, s.OldBytes = s.OldFiles-1, s.OldBytes-size })
+				k.updateStatus(func(s *KeyStatus) { s.OldFiles, s.OldBytes = s.OldFiles-1, s.OldBytes-size })
 			}
 			pace.Rest(ctx)
 		}

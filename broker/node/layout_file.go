@@ -29,7 +29,7 @@ func (d *dataDir) readLayout(o *Options) error {
 		d.layout = membership.ConfiguredLayout(o.Members, o.Groups)
 		return nil
 	} else if err != nil {
-		return unusable(path, err, false)
+		return unusableError(path, err, false)
 	}
 	d.layout = new(storage.Layout)
 	if record, err = d.rings.Ring(atrest.RingMessages).OpenRecord(layoutStore, layoutFile, record); err == nil {
@@ -57,9 +57,9 @@ func (d *dataDir) writeLayout(l *storage.Layout) error {
 	return durable.ReplaceAlone(filepath.Join(d.path, layoutFile), sealed)
 }
 
-// noteCopies records that a new cluster should keep fewer copies than it has nodes. A cluster that was created by an
-// older version has no such note, and keeps its copies.
-func (d *dataDir) noteCopies(o *Options) error {
+// saveInitialCopies records that a new cluster should keep fewer copies than it has nodes. A cluster that was created
+// by an older version has no such note, and keeps its copies.
+func (d *dataDir) saveInitialCopies(o *Options) error {
 	l := membership.ConfiguredLayout(o.Members, o.Groups)
 	if d.node.replica != o.Node || l.Copies == layout.NewCopies(len(o.Members)) {
 		return nil

@@ -27,29 +27,29 @@ const slowProbation = 10
 // preferredLeader returns the preferred leader of a group, given the names of the voters in ascending order.
 func preferredLeader(group uint16, voters []string) string { return voters[int(group)%len(voters)] }
 
-// leadWherePreferred gives leaderships back to preferred leaders, as long as the node runs.
-func (n *Node) leadWherePreferred(ctx context.Context) {
+// rebalanceLeaders gives leaderships back to preferred leaders, as long as the node runs.
+func (n *Node) rebalanceLeaders(ctx context.Context) {
 	after := cmp.Or(n.o.Testing.LeadAfter, leadAfter)
 	wellSince := map[uint16]time.Time{} // of the preferred leaders in whose place this node leads
 	commits := map[uint16]uint64{}      // at the last look
 	probationEnds := map[string]time.Time{}
-	for background.NextBeat(ctx, reportLook) == nil {
-		reports := n.reports()
+	for background.NextBeat(ctx, reportInterval) == nil {
+		reports := n.recentReports()
 		for node, r := range reports {
 			if r.slowDisk {
 				probationEnds[node] = time.Now().Add(slowProbation * after)
 			}
 		}
-		n.leaveIfUnfit(ctx, reports, commits)
-		for g := range n.groups() {
+		n.handOverIfUnfit(ctx, reports, commits)
+		for g := range n.heldGroups() {
 			preferred := n.Placement(g.id).Voters[0]
 			switch since, seen := wellSince[g.id]; {
-			case preferred == n.o.Node || g.MustLead() != nil || !n.well(preferred, reports):
+			case preferred == n.o.Node || g.MustLead() != nil || !n.canLead(preferred, reports):
 				delete(wellSince, g.id)
 			case !seen:
 				wellSince[g.id] = time.Now()
 			case time.Since(since) < after || time.Now().Before(probationEnds[preferred]):
-			case g.giveTo(ctx, preferred, commits[g.id]):
+			case g.transferIfCaughtUp(ctx, preferred, commits[g.id]):
 				delete(wellSince, g.id)
 			}
 			commits[g.id] = g.log.Status().Commit
@@ -61,9 +61,9 @@ func (n *Node) leadWherePreferred(ctx context.Context) {
 // that it leads, and other nodes give it none back.
 func (n *Node) SetAdmitsClients(admits bool) { n.noClients.Store(!admits) }
 
-// leaveIfUnfit hands over the groups of a node that admits no clients or has a slow disk. Each transfer waits for that
-// disk, so they run concurrently.
-func (n *Node) leaveIfUnfit(ctx context.Context, reports map[string]report, commits map[uint16]uint64) {
+// handOverIfUnfit hands over the groups of a node that admits no clients or has a slow disk. Each transfer waits for
+// that disk, so they run concurrently.
+func (n *Node) handOverIfUnfit(ctx context.Context, reports map[string]report, commits map[uint16]uint64) {
 	switch {
 	case n.noClients.Load():
 	case n.speed.slow.Load():
@@ -73,7 +73,7 @@ func (n *Node) leaveIfUnfit(ctx context.Context, reports map[string]report, comm
 		return
 	}
 	var all sync.WaitGroup
-	for g := range n.groups() {
+	for g := range n.heldGroups() {
 		if g.MustLead() == nil {
 			all.Go(func() { g.transferToHealthyVoter(ctx, reports, commits[g.id]) })
 		}
@@ -86,7 +86,7 @@ func (n *Node) leaveIfUnfit(ctx context.Context, reports map[string]report, comm
 func (g *Group) transferToHealthyVoter(ctx context.Context, reports map[string]report, index uint64) {
 	n := g.node
 	for _, voter := range n.Placement(g.id).Voters {
-		if voter != n.o.Node && n.well(voter, reports) && g.giveTo(ctx, voter, index) {
+		if voter != n.o.Node && n.canLead(voter, reports) && g.transferIfCaughtUp(ctx, voter, index) {
 			return
 		}
 	}
@@ -99,7 +99,7 @@ func (n *Node) HandOver(ctx context.Context) {
 	defer cancel()
 	done := make(chan struct{})
 	var all sync.WaitGroup
-	for g := range n.groups() {
+	for g := range n.heldGroups() {
 		if !g.log.State().Leading {
 			continue
 		}
@@ -119,17 +119,18 @@ func (n *Node) HandOver(ctx context.Context) {
 	}
 }
 
-// well reports whether a node could lead. Its last report counts for some time, even if the node is restarted
+// canLead reports whether a node could lead. Its last report counts for some time, even if the node is restarted
 // meanwhile.
-func (n *Node) well(node string, reports map[string]report) bool {
+func (n *Node) canLead(node string, reports map[string]report) bool {
 	r, heard := reports[node]
 	return heard && r.lacks == LacksNothing && !r.noVote && !r.declinesToLead && !r.stalled &&
 		!n.space.isFull(node) && n.host.Reachable(node)
 }
 
-// giveTo hands leadership to a node if that node has applied the log up to index. It reports whether it has tried to.
-func (g *Group) giveTo(ctx context.Context, node string, index uint64) bool {
-	asking, cancel := context.WithTimeout(ctx, reportLook)
+// transferIfCaughtUp hands leadership to a node if that node has applied the log up to index. It reports whether it has
+// tried to.
+func (g *Group) transferIfCaughtUp(ctx context.Context, node string, index uint64) bool {
+	asking, cancel := context.WithTimeout(ctx, reportInterval)
 	defer cancel()
 	if applied, err := g.log.AppliedBy(asking, node); err != nil || applied < index {
 		return false

@@ -15,31 +15,31 @@ import (
 // repeatable are the kinds of ledger entries whose deeds can be undone, and then done again in the same words.
 var repeatable = []storage.LedgerKind{storage.LedgerBlock, storage.LedgerAddresses, storage.LedgerRecording}
 
-// deeds says what a ledger has. Numbers do not identify deeds: they come again after a restore.
-type deeds struct {
-	latest    map[storage.LedgerEntry]int64               // the time of each deed
-	inRows    map[storage.LedgerEntry]storage.LedgerEntry // the rows' last entry about each setting or block
-	nowMillis int64                                       // A later entry comes from a clock that was ahead.
+// ledgerActions says what a ledger has. Numbers do not identify deeds: they come again after a restore.
+type ledgerActions struct {
+	latestMillis map[storage.LedgerEntry]int64               // the time of each deed
+	inRows       map[storage.LedgerEntry]storage.LedgerEntry // the rows' last entry about each setting or block
+	nowMillis    int64                                       // A later entry comes from a clock that was ahead.
 }
 
-func newDeeds(rowsMillis int64) deeds {
-	return deeds{
-		latest: map[storage.LedgerEntry]int64{}, inRows: map[storage.LedgerEntry]storage.LedgerEntry{},
+func newLedgerActions(rowsMillis int64) ledgerActions {
+	return ledgerActions{
+		latestMillis: map[storage.LedgerEntry]int64{}, inRows: map[storage.LedgerEntry]storage.LedgerEntry{},
 		nowMillis: min(rowsMillis, time.Now().Add(time.Minute).UnixMilli()),
 	}
 }
 
-func deedOf(e storage.LedgerEntry) storage.LedgerEntry {
+func actionOf(e storage.LedgerEntry) storage.LedgerEntry {
 	e.Number, e.TimeMillis = 0, 0
 	return e
 }
 
-func (d deeds) addEntry(e storage.LedgerEntry) {
-	d.latest[deedOf(e)] = max(d.latest[deedOf(e)], e.TimeMillis)
+func (d ledgerActions) addEntry(e storage.LedgerEntry) {
+	d.latestMillis[actionOf(e)] = max(d.latestMillis[actionOf(e)], e.TimeMillis)
 }
 
 // addRow is addEntry for an entry of the rows, which has had its effect.
-func (d deeds) addRow(e storage.LedgerEntry) {
+func (d ledgerActions) addRow(e storage.LedgerEntry) {
 	d.addEntry(e)
 	if setting, _ := settingOf(&e); slices.Contains(repeatable, e.Kind) && e.TimeMillis <= d.nowMillis {
 		d.inRows[setting] = e
@@ -48,12 +48,12 @@ func (d deeds) addRow(e storage.LedgerEntry) {
 
 // lacksEntry reports whether an entry is new. It is not if an operator has since set the same setting or block, as
 // happens after a recovery has lost the entry.
-func (d deeds) lacksEntry(e storage.LedgerEntry) bool {
+func (d ledgerActions) lacksEntry(e storage.LedgerEntry) bool {
 	setting, _ := settingOf(&e)
 	if since := d.inRows[setting]; since.TimeMillis > e.TimeMillis && since.BeforeMillis >= e.BeforeMillis {
 		return false
 	}
-	last, seen := d.latest[deedOf(e)]
+	last, seen := d.latestMillis[actionOf(e)]
 	return !seen || slices.Contains(repeatable, e.Kind) && e.TimeMillis > last
 }
 
@@ -67,7 +67,7 @@ func laterEntries(rows storage.Reader, ledger [][]byte) (later []storage.LedgerE
 	if err != nil {
 		return nil, err
 	}
-	known := newDeeds(nowMillis)
+	known := newLedgerActions(nowMillis)
 	err = rows.Ledger(1, func(e *storage.LedgerEntry) error {
 		known.addRow(*e)
 		return nil
@@ -102,8 +102,8 @@ func settingOf(e *storage.LedgerEntry) (setting storage.LedgerEntry, sets bool) 
 // appender is any command of a state machine.
 type appender = interface{ Append([]byte) []byte }
 
-// repeatEntry returns the command that repeats an entry other than an erasure.
-func repeatEntry(e *storage.LedgerEntry, present *machine.Grants) appender {
+// repeatCommand returns the command that repeats an entry other than an erasure.
+func repeatCommand(e *storage.LedgerEntry, present *machine.Grants) appender {
 	switch e.Kind {
 	case storage.LedgerGrant:
 		return &machine.GrantRemove{Principal: e.Principal, ID: e.Grant}

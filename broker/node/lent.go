@@ -9,14 +9,14 @@ import (
 // Lend returns a temporary listener that accepts connections from l. Closing lent interrupts its Accept but leaves l
 // open. After closing lent, call returned to make l usable again.
 func Lend(l net.Listener) (lent net.Listener, returned func()) {
-	return lentListener{l}, func() { lentListener{l}.until(time.Time{}) }
+	return lentListener{l}, func() { lentListener{l}.setAcceptDeadline(time.Time{}) }
 }
 
 type lentListener struct{ net.Listener }
 
-func (l lentListener) Close() error { return l.until(time.Unix(1, 0)) }
+func (l lentListener) Close() error { return l.setAcceptDeadline(time.Unix(1, 0)) }
 
-func (l lentListener) until(t time.Time) error {
+func (l lentListener) setAcceptDeadline(t time.Time) error {
 	if d, ok := l.Listener.(interface{ SetDeadline(time.Time) error }); ok {
 		return d.SetDeadline(t)
 	}

@@ -22,12 +22,12 @@ type Mail struct {
 
 	// Only the relocator uses these:
 	relocatedBytes int64 // size of the group's bodies in bodies/
-	missing        missing
-	spared         *storage.Hold // the first point for which it may have kept bodies that are not live
+	missing        missingBodies
+	retainedPoint  *storage.Hold // the first point for which it may have kept bodies that are not live
 
-	committed  atomic.Uint64 // index that was committed when this node started; 0 until it has asked for it
-	suspects   suspects
-	lacksBelow atomic.Uint64 // bodies of entries below this one may be missing since a snapshot; 0 when none is
+	commitAtStart atomic.Uint64 // index that was committed when this node started; 0 until it has asked for it
+	suspects      suspectEntries
+	missingBelow  atomic.Uint64 // bodies of entries below this one may be missing since a snapshot; 0 when none is
 
 	shared atomic.Pointer[sharedWeight] // nil until shared bodies were weighed
 
@@ -45,7 +45,7 @@ func (n *Node) newMail(id uint16) (*Mail, error) {
 	if g.relocatedBytes, err = n.stores.RelocatedBytes(id); err == nil {
 		g.missing.Missing, err = n.stores.Missing(id)
 	}
-	g.lacksBelow.Store(g.missing.To)
+	g.missingBelow.Store(g.missing.To)
 	return g, err
 }
 
@@ -79,33 +79,33 @@ const (
 	// tickEvery is how often the leader proposes a tick, which moves the group's time if nothing else does, and removes
 	// expired messages.
 	tickEvery = 30 * time.Second
-	// tickLook is how soon a node that takes over as the leader proposes its first tick. After its own start it waits
+	// tickPoll is how soon a node that takes over as the leader proposes its first tick. After its own start it waits
 	// for tickEvery, in which a clock that is not set yet may become right.
-	tickLook = time.Second
+	tickPoll = time.Second
 )
 
-// keepTime proposes ticks while this node leads the group, so that replicated time moves.
-func (g *Mail) keepTime(ctx context.Context) {
-	ctx, release := g.within(ctx)
+// proposeTicks proposes ticks while this node leads the group, so that replicated time moves.
+func (g *Mail) proposeTicks(ctx context.Context) {
+	ctx, release := g.withLifetime(ctx)
 	defer release()
 	every := cmp.Or(g.node.o.Testing.TickEvery, tickEvery)
 	said := g.machine.Ended()
-	for last := time.Now(); background.NextBeat(ctx, min(every, tickLook)) == nil; {
+	for last := time.Now(); background.NextBeat(ctx, min(every, tickPoll)) == nil; {
 		if time.Since(last) < every {
 			continue
 		}
 		if g.MustLead() == nil {
 			last = time.Now()
-			g.tick()
-			said = g.sayEnded(said)
+			g.proposeTick()
+			said = g.logRemovedMessages(said)
 		} else {
 			said = g.machine.Ended()
 		}
 	}
 }
 
-// sayEnded writes a line if messages were removed unread since the last look, and returns how many there are.
-func (g *Mail) sayEnded(before storage.Ended) (now storage.Ended) {
+// logRemovedMessages writes a line if messages were removed unread since the last look, and returns how many there are.
+func (g *Mail) logRemovedMessages(before storage.Ended) (now storage.Ended) {
 	if now = g.machine.Ended(); now != before {
 		g.node.log.Info("removed unacknowledged messages", "group", g.id,
 			"expired", now.Expired-before.Expired, "dropped", now.Dropped-before.Dropped)
@@ -131,8 +131,8 @@ func (g *Mail) countDead(rows storage.Reader) error {
 	return nil
 }
 
-// tick proposes a tick, and another one as long as the machine has not removed everything that has expired.
-func (g *Mail) tick() {
+// proposeTick proposes a tick, and another one as long as the machine has not removed everything that has expired.
+func (g *Mail) proposeTick() {
 	command := machine.Tick{}
 	g.proposer.addNow(Command{command.Append, tickDone{g}})
 }
@@ -141,7 +141,7 @@ type tickDone struct{ group *Mail }
 
 func (d tickDone) Done(o *machine.Outcome, err error) {
 	if err == nil && o.More {
-		d.group.tick()
+		d.group.proposeTick()
 	}
 }
 
@@ -153,25 +153,25 @@ func (g *Mail) SealHeader(mailbox, session [16]byte, header []byte) ([]byte, err
 
 // Headers returns the headers of a mailbox's sessions by session ID. It omits sessions that no longer exist.
 func (g *Mail) Headers(mb *storage.Mailbox, sessions [][16]byte) (map[[16]byte][]byte, error) {
-	return g.headers.fetch(mb, sessions, g.Clock().Confirmed(g.TimeMillis()))
+	return g.headers.readHeaders(mb, sessions, g.Clock().Confirmed(g.TimeMillis()))
 }
 
 // ForgetKey removes the key of a deleted mailbox from memory.
-func (g *Mail) ForgetKey(mailbox [16]byte) { g.headers.forget(mailbox) }
+func (g *Mail) ForgetKey(mailbox [16]byte) { g.headers.forgetKey(mailbox) }
 
-// arriving reports whether the group is still moving to this node, so that nobody relies on this replica yet.
-func (g *Mail) arriving() bool { return !g.HasVote() && !g.node.votesIn(g.id) }
+// isMovingHere reports whether the group is still moving to this node, so that nobody relies on this replica yet.
+func (g *Mail) isMovingHere() bool { return !g.HasVote() && !g.node.votesIn(g.id) }
 
-// superseded reports whether another node knows better who leads. No leader calls on a replica that is out of the
+// hasStaleLeader reports whether another node knows better who leads. No leader calls on a replica that is out of the
 // configuration.
-func (g *Mail) superseded(by *Holding) bool {
+func (g *Mail) hasStaleLeader(by *Holding) bool {
 	s := g.log.State()
 	return by.Leader != "" && by.Leader != g.node.o.Node && !g.node.votesIn(g.id) &&
 		(s.Leader == "" || by.Term > s.Term)
 }
 
-// endedSince adds to sum the messages that this replica has removed unread since it started.
-func (g *Mail) endedSince(sum storage.Ended) storage.Ended {
+// addEndedSinceStart adds to sum the messages that this replica has removed unread since it started.
+func (g *Mail) addEndedSinceStart(sum storage.Ended) storage.Ended {
 	now := g.machine.Ended()
 	sum.Expired += now.Expired - g.endedBefore.Expired
 	sum.Dropped += now.Dropped - g.endedBefore.Dropped

@@ -27,7 +27,7 @@ type MailGroup struct {
 	replica atomic.Pointer[Mail] // nil while the group is not held
 	onFreed atomic.Pointer[func(*machine.Outcome)]
 	onAsk   atomic.Pointer[func(from string, question []byte) ([]byte, error)]
-	starts  uint64 // of replicas; only start uses it
+	starts  uint64 // of replicas; only startReplica uses it
 
 	onTraffic func(*storage.Mailbox, machine.Traffic)
 
@@ -39,40 +39,40 @@ type MailGroup struct {
 	ended   storage.Ended // what former replicas have counted
 }
 
-// start opens the group's rows and starts a replica on them.
-func (g *MailGroup) start() (*Mail, error) {
+// startReplica opens the group's rows and starts a replica on them.
+func (g *MailGroup) startReplica() (*Mail, error) {
 	n := g.node
 	r, err := n.newMail(g.id)
 	if err != nil {
-		return nil, badStores(n.dir.path, err, true)
+		return nil, storesError(n.dir.path, err, true)
 	}
 	r.machine.AnnounceReceiptsOn(g.receipts)
 	r.machine.OnTraffic(g.onTraffic)
-	r.generation, r.freed, r.time.changed = g.starts, g.freed, g.timeChanged
+	r.generation, r.onFreed, r.time.onChange = g.starts, g.forwardFreed, g.onTimeChanged
 	g.starts++
 	published := make(chan struct{})
 	defer close(published)
 	follow := func(s raftlog.LeaderState) {
 		if <-published; s.Leading {
-			r.headers.renew()
+			r.headers.resetSalt()
 		}
-		g.follow(s.Leading)
+		g.setLeading(s.Leading)
 	}
 	if err := r.Group.start(follow, func() {}); err != nil {
-		return nil, unusable(n.dir.path, err, true)
+		return nil, unusableError(n.dir.path, err, true)
 	}
 	g.replica.Store(r)
 	background.Signal(g.receipts)
 	return r, nil
 }
 
-// stop stops the replica, and leaves its log and rows durable, so that it can be started again.
-func (g *MailGroup) stop(ctx context.Context) error {
+// stopReplica stops the replica, and leaves its log and rows durable, so that it can be started again.
+func (g *MailGroup) stopReplica(ctx context.Context) error {
 	r := g.replica.Load()
 	r.stop()
 	err := r.machine.WriteOut()
 	g.endedMu.Lock()
-	g.ended = r.endedSince(g.ended)
+	g.ended = r.addEndedSinceStart(g.ended)
 	g.replica.Store(nil)
 	g.endedMu.Unlock()
 	if err != nil {
@@ -81,18 +81,18 @@ func (g *MailGroup) stop(ctx context.Context) error {
 	return g.node.stores.Flush(ctx)
 }
 
-// endedHere returns how many messages the group has removed unread while this node has held it.
-func (g *MailGroup) endedHere() storage.Ended {
+// totalEnded returns how many messages the group has removed unread while this node has held it.
+func (g *MailGroup) totalEnded() storage.Ended {
 	g.endedMu.Lock()
 	defer g.endedMu.Unlock()
 	if r := g.replica.Load(); r != nil {
-		return r.endedSince(g.ended)
+		return r.addEndedSinceStart(g.ended)
 	}
 	return g.ended
 }
 
-// follow notes whether this node leads the group. The last event of a replica says that it does not.
-func (g *MailGroup) follow(leading bool) {
+// setLeading notes whether this node leads the group. The last event of a replica says that it does not.
+func (g *MailGroup) setLeading(leading bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.leading = leading; g.follower != nil {
@@ -100,8 +100,8 @@ func (g *MailGroup) follow(leading bool) {
 	}
 }
 
-// timeChanged has a leader begin anew, because the deadlines that it knows may have moved.
-func (g *MailGroup) timeChanged() {
+// onTimeChanged has a leader begin anew, because the deadlines that it knows may have moved.
+func (g *MailGroup) onTimeChanged() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.follower != nil && g.leading {
@@ -129,7 +129,7 @@ func (g *MailGroup) Follow(f func(leading bool)) (stop func()) {
 // proposed the command. f runs like a [Completion], in the order of the log.
 func (g *MailGroup) OnFreed(f func(*machine.Outcome)) { g.onFreed.Store(&f) }
 
-func (g *MailGroup) freed(o *machine.Outcome) {
+func (g *MailGroup) forwardFreed(o *machine.Outcome) {
 	if f := g.onFreed.Load(); f != nil {
 		(*f)(o)
 	}
@@ -147,7 +147,7 @@ func (g *MailGroup) Ask(ctx context.Context, question []byte) ([]byte, error) {
 	n := g.node
 	call := &peerrpc.GroupQuestion{Group: g.id, Question: question}
 	asked := []string{"", n.o.Node}
-	for _, node := range slices.Concat([]string{g.Leader()}, g.report().Voters, n.Placement(g.id).Voters) {
+	for _, node := range slices.Concat([]string{g.Leader()}, g.bestReport().Voters, n.Placement(g.id).Voters) {
 		if slices.Contains(asked, node) || !n.host.Reachable(node) || ctx.Err() != nil {
 			continue
 		}
@@ -177,8 +177,8 @@ func (n *Node) handleGroupQuestion(from string, call *peerrpc.GroupQuestion) (er
 	return err
 }
 
-// report returns what other nodes have said about the group.
-func (g *MailGroup) report() *Holding { return g.node.membership.Holdings.BestReport(g.id) }
+// bestReport returns what other nodes have said about the group.
+func (g *MailGroup) bestReport() *Holding { return g.node.membership.Holdings.BestReport(g.id) }
 
 // ID returns the number of the group.
 func (g *MailGroup) ID() uint16 { return g.id }
@@ -188,25 +188,25 @@ func (g *MailGroup) Held() bool { return g.replica.Load() != nil }
 
 func (g *MailGroup) lacksBodies() bool {
 	r := g.replica.Load()
-	return r != nil && r.lacksBelow.Load() > 0
+	return r != nil && r.missingBelow.Load() > 0
 }
 
 // Leader returns the name of the group's leader, or "" if no leader is known.
 func (g *MailGroup) Leader() string {
-	if r := g.replica.Load(); r != nil && !r.superseded(g.report()) {
+	if r := g.replica.Load(); r != nil && !r.hasStaleLeader(g.bestReport()) {
 		return r.Leader()
 	}
-	return g.report().Leader
+	return g.bestReport().Leader
 }
 
 // Status returns the leader and the progress of the group. Applied is 0 if the group is not held.
 func (g *MailGroup) Status() Status {
-	h, s := g.report(), Status{}
+	h, s := g.bestReport(), Status{}
 	r := g.replica.Load()
 	if r != nil {
 		s = r.Status()
 	}
-	if r == nil || r.superseded(h) {
+	if r == nil || r.hasStaleLeader(h) {
 		s.Leader, s.Term, s.Commit = h.Leader, h.Term, h.Commit
 	}
 	return s
@@ -217,7 +217,7 @@ func (g *MailGroup) Level() uint8 {
 	if r := g.replica.Load(); r != nil {
 		return r.Level()
 	}
-	return max(g.report().Level, machine.LevelLayout)
+	return max(g.bestReport().Level, machine.LevelLayout)
 }
 
 // TimeState is [Group.TimeState].
@@ -225,7 +225,7 @@ func (g *MailGroup) TimeState() TimeState {
 	if r := g.replica.Load(); r != nil {
 		return r.TimeState()
 	}
-	return g.report().Time
+	return g.bestReport().Time
 }
 
 // Mailboxes returns the number of mailboxes in the group.
@@ -233,7 +233,7 @@ func (g *MailGroup) Mailboxes() int {
 	if r := g.replica.Load(); r != nil {
 		return r.Mailboxes()
 	}
-	return g.report().Mailboxes
+	return g.bestReport().Mailboxes
 }
 
 // NowMillis is [Group.NowMillis], or this node's time if the group is not held.

@@ -59,14 +59,14 @@ func (n membershipNode) SaveLayout(l *storage.Layout) error {
 
 func (n membershipNode) LowestLevel() uint8 {
 	level := n.control.Level()
-	for g := range n.held() {
+	for g := range n.heldReplicas() {
 		level = min(level, g.Level())
 	}
 	return level
 }
 
 func (n membershipNode) CatchUpGroups(ctx context.Context) {
-	for g := range n.groups() {
+	for g := range n.heldGroups() {
 		if g.CatchUp(ctx) != nil {
 			return
 		}
@@ -78,7 +78,7 @@ func (n membershipNode) LastReport(node string) (layout.Seen, time.Time) {
 	encoded, heard := n.host.Report(node)
 	r, reported := parseReport(encoded)
 	if node == n.o.Node {
-		r.disk = n.space.disk()
+		r.disk = n.space.ownDisk()
 	}
 	return layout.Seen{
 		Answers:   node == n.o.Node || n.host.Reachable(node) && time.Since(heard) < silentAfter,
@@ -111,16 +111,16 @@ func (n membershipNode) OwnHoldings() (all []Holding) {
 	}
 	describe := func(g *Group) Holding {
 		at := g.Status()
-		voters, _ := g.replicas()
+		voters, _ := g.configuredNodes()
 		return Holding{
 			Group: g.id, Term: at.Term, Commit: at.Commit, Applied: at.Applied, Leader: at.Leader, Level: g.Level(),
 			Vote: g.HasVote(), Voters: voters, Time: g.TimeState(),
 		}
 	}
 	all = append(all, describe(&n.control.Group))
-	for g := range n.held() {
+	for g := range n.heldReplicas() {
 		one := describe(&g.Group)
-		one.LacksBodies = g.lacksBelow.Load() > 0
+		one.LacksBodies = g.missingBelow.Load() > 0
 		one.Mailboxes = g.Mailboxes()
 		one.LiveBytes = g.liveBytes()
 		all = append(all, one)
@@ -132,7 +132,7 @@ func (n membershipNode) OwnHoldings() (all []Holding) {
 type placedGroup struct{ *MailGroup }
 
 func (g placedGroup) HasLog() bool                          { return g.node.journal.Group(g.id).LastIndex() > 0 }
-func (g placedGroup) StopReplica(ctx context.Context) error { return g.stop(ctx) }
+func (g placedGroup) StopReplica(ctx context.Context) error { return g.stopReplica(ctx) }
 func (g placedGroup) EndCopy()                              { g.node.host.Stand(nil) }
 func (g placedGroup) MarkAbsent() error                     { return g.node.stores.MarkAbsent(g.id) }
 func (g placedGroup) DeleteData(ctx context.Context) error  { return g.node.stores.Clear(ctx, g.id) }
@@ -144,11 +144,11 @@ func (g placedGroup) DeleteLog() error {
 }
 
 func (g placedGroup) StartReplica() error {
-	replica, err := g.start()
+	replica, err := g.startReplica()
 	if err != nil {
 		return err
 	}
-	g.node.tasks.Go(replica.keepTime)
+	g.node.tasks.Go(replica.proposeTicks)
 	return nil
 }
 

@@ -13,9 +13,9 @@ import (
 
 // metrics are the metrics about what a node holds.
 type metrics struct {
-	to        prometheus.Registerer
-	checksums *prometheus.CounterVec
-	commit    prometheus.Histogram
+	registerer prometheus.Registerer
+	checksums  *prometheus.CounterVec
+	commit     prometheus.Histogram
 }
 
 // checksumCounts has the counters of comparisons by data directory, for as long as the process runs. A node whose state
@@ -27,7 +27,7 @@ func newMetrics(to prometheus.Registerer, dataDir string) *metrics {
 		Name: "sealmq_checksums_total",
 		Help: "Number of comparisons of this node's state with the other nodes, by result.",
 	}, []string{"result"}))
-	m := &metrics{to: to, checksums: counts.(*prometheus.CounterVec)}
+	m := &metrics{registerer: to, checksums: counts.(*prometheus.CounterVec)}
 	for result := differsUnknown; result <= differsDisputed; result++ {
 		m.checksums.WithLabelValues(result.String())
 	}
@@ -39,15 +39,15 @@ func newMetrics(to prometheus.Registerer, dataDir string) *metrics {
 	return m
 }
 
-// gauge registers a metric whose value is read when somebody asks for it.
-func (m *metrics) gauge(labels prometheus.Labels, name, help string, value func() float64) {
+// registerGauge registers a metric whose value is read when somebody asks for it.
+func (m *metrics) registerGauge(labels prometheus.Labels, name, help string, value func() float64) {
 	o := prometheus.GaugeOpts{Name: "sealmq_" + name, Help: help, ConstLabels: labels}
-	m.to.MustRegister(prometheus.NewGaugeFunc(o, value))
+	m.registerer.MustRegister(prometheus.NewGaugeFunc(o, value))
 }
 
-// flag registers a gauge that is 1 while a condition holds.
-func (m *metrics) flag(name, help string, holds func() bool) {
-	m.gauge(nil, name, help, func() float64 {
+// registerFlag registers a gauge that is 1 while a condition holds.
+func (m *metrics) registerFlag(name, help string, holds func() bool) {
+	m.registerGauge(nil, name, help, func() float64 {
 		if holds() {
 			return 1
 		}
@@ -55,27 +55,28 @@ func (m *metrics) flag(name, help string, holds func() bool) {
 	})
 }
 
-// observe registers the metrics that can be read once the node has started.
-func (n *Node) observe() {
+// registerMetrics registers the metrics that can be read once the node has started.
+func (n *Node) registerMetrics() {
 	m := n.metrics
-	m.gauge(nil, "journal_bytes", "Total size of the journal segments.",
+	m.registerGauge(nil, "journal_bytes", "Total size of the journal segments.",
 		func() float64 { return float64(n.journal.Stats().Bytes) })
-	m.gauge(nil, "disk_free_bytes", "Free space on the disk of the data directory.",
-		func() float64 { return float64(n.space.disk().free) })
-	m.gauge(nil, "disk_size_bytes", "Size of the disk of the data directory.",
-		func() float64 { return float64(n.space.disk().total) })
-	m.gauge(nil, "disk_room_bytes", "Disk space available for new messages before the cluster refuses sends.",
+	m.registerGauge(nil, "disk_free_bytes", "Free space on the disk of the data directory.",
+		func() float64 { return float64(n.space.ownDisk().free) })
+	m.registerGauge(nil, "disk_size_bytes", "Size of the disk of the data directory.",
+		func() float64 { return float64(n.space.ownDisk().total) })
+	m.registerGauge(nil, "disk_room_bytes", "Disk space available for new messages before the cluster refuses sends.",
 		func() float64 { return float64(n.Disk().Room) })
-	m.gauge(nil, "disk_reserve_bytes",
+	m.registerGauge(nil, "disk_reserve_bytes",
 		"Disk space that the node reserves for use when the disk is full. 0 after the reserve is released.",
 		func() float64 { return float64(n.Disk().Reserve) })
-	m.flag("disk_stalled", "1 while a write to the journal has been pending for 5 seconds, otherwise 0.", n.Stalled)
-	m.flag("disk_slow", "1 while this node's disk is far slower than those of the other nodes, otherwise 0.",
+	m.registerFlag("disk_stalled", "1 while a write to the journal has been pending for 5 seconds, otherwise 0.",
+		n.Stalled)
+	m.registerFlag("disk_slow", "1 while this node's disk is far slower than those of the other nodes, otherwise 0.",
 		n.speed.slow.Load)
-	m.gauge(nil, "peers_differing",
+	m.registerGauge(nil, "peers_differing",
 		"Number of other nodes that differ from this node in a setting that must be identical.",
 		func() float64 { return float64(n.alike.count.Load()) })
-	m.gauge(nil, "peers_missing",
+	m.registerGauge(nil, "peers_missing",
 		"Number of other nodes that are disconnected from this node, are missing data, or are not voters.",
 		func() (missing float64) {
 			for _, p := range n.MemberStatuses() {
@@ -85,31 +86,32 @@ func (n *Node) observe() {
 			}
 			return missing
 		})
-	m.gauge(nil, "clock_offset_seconds",
+	m.registerGauge(nil, "clock_offset_seconds",
 		"How far this node's clock is ahead of the median of all nodes. 0 while within the tolerance.",
 		func() float64 { return -n.clock.offset().Seconds() })
-	m.gauge(nil, "time_held_seconds", "Size of an unconfirmed forward jump of the cluster's time.",
+	m.registerGauge(nil, "time_held_seconds", "Size of an unconfirmed forward jump of the cluster's time.",
 		func() float64 { return n.TimeState().Held.Seconds() })
-	m.gauge(nil, "time_ahead_seconds",
+	m.registerGauge(nil, "time_ahead_seconds",
 		"How far the cluster's time is ahead of the nodes' clocks. 0 if the difference is small.",
 		func() float64 { return n.TimeState().Ahead.Seconds() })
-	m.flag("cluster_closed", "1 while a restored cluster is waiting for sealmq backup open, otherwise 0.",
+	m.registerFlag("cluster_closed", "1 while a restored cluster is waiting for sealmq backup open, otherwise 0.",
 		n.backups.Closed)
-	m.gauge(nil, "data_key_age_seconds", "Age of the oldest data key that is not retired.",
+	m.registerGauge(nil, "data_key_age_seconds", "Age of the oldest data key that is not retired.",
 		func() float64 { return time.Since(n.keys.Status().Oldest).Seconds() })
-	m.gauge(nil, "erasures_pending", "Number of erased mailboxes whose keys are still on this node's disk.",
+	m.registerGauge(nil, "erasures_pending", "Number of erased mailboxes whose keys are still on this node's disk.",
 		func() float64 {
 			pending, _ := n.erasures.pending()
 			return float64(len(pending))
 		})
-	m.gauge(nil, "backup_oldest_secrets_age_seconds",
+	m.registerGauge(nil, "backup_oldest_secrets_age_seconds",
 		"Age of the oldest mailbox secrets that the last backup found at the destination. 0 if there are none, "+
 			"several decades if unknown.",
 		n.erasures.oldestSecretsAge)
-	m.gauge(nil, "live_bytes", "Total size of the messages that have not been acknowledged, expired or deleted.",
+	m.registerGauge(nil, "live_bytes",
+		"Total size of the messages that have not been acknowledged, expired or deleted.",
 		func() float64 {
 			sum := uint64(0)
-			for g := range n.held() {
+			for g := range n.heldReplicas() {
 				sum += g.liveBytes()
 			}
 			return float64(sum)
@@ -117,7 +119,7 @@ func (n *Node) observe() {
 	dead := func(count func(storage.DeadCounts) uint64) func() float64 {
 		return func() float64 {
 			sum := uint64(0)
-			for g := range n.held() {
+			for g := range n.heldReplicas() {
 				if counts := g.dead.Load(); counts != nil {
 					sum += count(*counts)
 				}
@@ -125,42 +127,43 @@ func (n *Node) observe() {
 			return float64(sum)
 		}
 	}
-	m.gauge(nil, "dead_messages",
+	m.registerGauge(nil, "dead_messages",
 		"Number of dead letters, counted hourly, in the groups that this node holds.",
 		dead(func(c storage.DeadCounts) uint64 { return c.All }))
-	m.gauge(nil, "dead_messages_ending", "Number of dead letters that will expire within a day.",
+	m.registerGauge(nil, "dead_messages_ending", "Number of dead letters that will expire within a day.",
 		dead(func(c storage.DeadCounts) uint64 { return c.Soon }))
-	m.ended("expired", "because their TTL expired", func(e storage.Ended) uint64 { return e.Expired }, n)
-	m.ended("dropped", "to make space for newer messages", func(e storage.Ended) uint64 { return e.Dropped }, n)
+	m.registerEndedCounter("expired", "because their TTL expired", func(e storage.Ended) uint64 { return e.Expired }, n)
+	m.registerEndedCounter("dropped", "to make space for newer messages",
+		func(e storage.Ended) uint64 { return e.Dropped }, n)
 	for _, kind := range storage.Kinds() {
-		m.gauge(nil, kind.String()+"_bytes", "Disk space used by the store "+kind.String()+".",
+		m.registerGauge(nil, kind.String()+"_bytes", "Disk space used by the store "+kind.String()+".",
 			func() float64 { return float64(n.storeBytes(kind)) })
 	}
-	m.gauge(nil, "memory_entries_bytes", "Memory used by cached log entries.",
+	m.registerGauge(nil, "memory_entries_bytes", "Memory used by cached log entries.",
 		func() float64 { return float64(n.host.CachedBytes()) })
-	m.gauge(nil, "memory_proposals_bytes", "Memory used by commands that are proposed but not yet applied.",
+	m.registerGauge(nil, "memory_proposals_bytes", "Memory used by commands that are proposed but not yet applied.",
 		func() float64 {
 			sum := 0
-			for g := range n.groups() {
-				sum += g.proposer.held()
+			for g := range n.heldGroups() {
+				sum += g.proposer.pendingBytes()
 			}
 			return float64(sum)
 		})
-	m.to.MustRegister(&fsyncs{n.journal,
+	m.registerer.MustRegister(&fsyncCollector{n.journal,
 		prometheus.NewDesc("sealmq_fsync_seconds", "Duration of the journal's fdatasync calls.", nil, nil)})
-	m.to.MustRegister(newGroupMetrics(n))
+	m.registerer.MustRegister(newGroupMetrics(n))
 }
 
-// ended registers a count of messages that were removed unread since the node started, in the groups that it has held.
-// The sums that the groups keep would not do: after a crash they are a little lower for a moment, which looks as if the
-// count had begun anew.
-func (m *metrics) ended(name, why string, count func(storage.Ended) uint64, n *Node) {
-	m.to.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+// registerEndedCounter registers a count of messages that were removed unread since the node started, in the groups
+// that it has held. The sums that the groups keep would not do: after a crash they are a little lower for a moment,
+// which looks as if the count had begun anew.
+func (m *metrics) registerEndedCounter(name, why string, count func(storage.Ended) uint64, n *Node) {
+	m.registerer.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "sealmq_messages_" + name + "_total",
 		Help: "Number of unacknowledged messages that were removed " + why + ", in the groups that this node holds.",
 	}, func() (sum float64) {
 		for _, g := range n.mail {
-			sum += float64(count(g.endedHere()))
+			sum += float64(count(g.totalEnded()))
 		}
 		return sum
 	}))
@@ -186,7 +189,7 @@ func newGroupMetrics(n *Node) *groupMetrics {
 func (m *groupMetrics) Describe(to chan<- *prometheus.Desc) { prometheus.DescribeByCollect(m, to) }
 
 func (m *groupMetrics) Collect(to chan<- prometheus.Metric) {
-	for g := range m.node.groups() {
+	for g := range m.node.heldGroups() {
 		gauge := func(desc *prometheus.Desc, value uint64) {
 			to <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(value), fmt.Sprint(g.id))
 		}
@@ -201,15 +204,15 @@ func (m *groupMetrics) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
-// fsyncs is the journal's histogram of fsyncs, in the form that the registry needs.
-type fsyncs struct {
+// fsyncCollector is the journal's histogram of fsyncs, in the form that the registry needs.
+type fsyncCollector struct {
 	journal *journal.Journal
 	desc    *prometheus.Desc
 }
 
-func (f *fsyncs) Describe(to chan<- *prometheus.Desc) { to <- f.desc }
+func (f *fsyncCollector) Describe(to chan<- *prometheus.Desc) { to <- f.desc }
 
-func (f *fsyncs) Collect(to chan<- prometheus.Metric) {
+func (f *fsyncCollector) Collect(to chan<- prometheus.Metric) {
 	stats := f.journal.Stats().Fsync
 	bounds := journal.FsyncBounds()
 	buckets := make(map[float64]uint64, len(bounds))

@@ -59,16 +59,16 @@ type Node struct {
 	erasures Erasures
 	journal  *journal.Journal
 	stores   *storage.Stores
-	// journalBytes is how large the journal may be before its oldest segments are given up.
-	journalBytes int64
+	// journalLimit is how large the journal may be before its oldest segments are given up.
+	journalLimit int64
 	storeSizes   *background.Reading[[]storage.Metrics]
 	space        diskSpace
 	speed        diskSpeed
 	stalls       stalls
-	keyedFull    atomic.Pointer[keyedTally] // nil while every sender has room
+	keyedQuota   atomic.Pointer[keyedTally] // nil while every sender has room
 	idle         atomic.Bool                // hardly anything has been written for a while
 	checksums    checksums
-	alike        alike
+	alike        settingsComparison
 	trend        atomic.Pointer[trend] // of the disk; nil until there is one
 
 	snapshots  *snapshot.Service
@@ -86,15 +86,15 @@ type Node struct {
 	joined     atomic.Pointer[[]*MailGroup] // the same, set when the groups that this node holds have started
 
 	tasks        *background.Group // all background work
-	checking     sync.Mutex        // held while bodies are checked
+	bodyCheckMu  sync.Mutex        // held while bodies are checked
 	fromSnapshot atomic.Bool       // it has started with a snapshot
 	noClients    atomic.Bool       // see SetAdmitsClients
 	stopping     atomic.Bool
 	leaving      atomic.Bool // for a restart
 	wiped        atomic.Bool // its keys are destroyed
-	failed       sync.Once
-	lacking      sync.Once
-	closing      sync.Once
+	fatalOnce    sync.Once
+	snapshotOnce sync.Once
+	closeOnce    sync.Once
 }
 
 // Control returns the control group.
@@ -104,11 +104,11 @@ func (n *Node) Control() *Control { return n.control }
 func (n *Node) MailGroups() []*MailGroup { return n.mail }
 
 // Mail returns this node's replicas of mail groups. The node may drop any of them at any time.
-func (n *Node) Mail() []*Mail { return slices.Collect(n.held()) }
+func (n *Node) Mail() []*Mail { return slices.Collect(n.heldReplicas()) }
 
-// pin returns this node's replica of a mail group, or nil if it has none. The replica runs until unpin is called. A
+// pinMail returns this node's replica of a mail group, or nil if it has none. The replica runs until unpin is called. A
 // caller that needs it for long must give up when [Group.life] ends.
-func (n *Node) pin(group uint16) (g *Mail, unpin func()) {
+func (n *Node) pinMail(group uint16) (g *Mail, unpin func()) {
 	if group == controlGroup || int(group) > len(n.mail) {
 		return nil, func() {}
 	}
@@ -118,20 +118,20 @@ func (n *Node) pin(group uint16) (g *Mail, unpin func()) {
 	return g, g.unpin
 }
 
-// pinGroup is like pin, but also accepts the control group.
+// pinGroup is like pinMail, but also accepts the control group.
 func (n *Node) pinGroup(group uint16) (*Group, func()) {
 	if group == controlGroup {
 		return &n.control.Group, func() {}
 	}
-	g, unpin := n.pin(group)
+	g, unpin := n.pinMail(group)
 	if g == nil {
 		return nil, unpin
 	}
 	return &g.Group, unpin
 }
 
-// held visits this node's replicas of mail groups. Each is pinned while the body of the loop runs.
-func (n *Node) held() iter.Seq[*Mail] {
+// heldReplicas visits this node's replicas of mail groups. Each is pinned while the body of the loop runs.
+func (n *Node) heldReplicas() iter.Seq[*Mail] {
 	return func(yield func(*Mail) bool) {
 		for _, group := range n.mail {
 			g := group.replica.Load()
@@ -146,13 +146,13 @@ func (n *Node) held() iter.Seq[*Mail] {
 	}
 }
 
-// groups is like held, but visits the control group first.
-func (n *Node) groups() iter.Seq[*Group] {
+// heldGroups is like heldReplicas, but visits the control group first.
+func (n *Node) heldGroups() iter.Seq[*Group] {
 	return func(yield func(*Group) bool) {
 		if !yield(&n.control.Group) {
 			return
 		}
-		for g := range n.held() {
+		for g := range n.heldReplicas() {
 			if !yield(&g.Group) {
 				return
 			}
@@ -162,7 +162,7 @@ func (n *Node) groups() iter.Seq[*Group] {
 
 // anyGroup reports whether a condition is true for any group that this node holds.
 func (n *Node) anyGroup(is func(*Group) bool) bool {
-	for g := range n.groups() {
+	for g := range n.heldGroups() {
 		if is(g) {
 			return true
 		}
@@ -170,12 +170,12 @@ func (n *Node) anyGroup(is func(*Group) bool) bool {
 	return false
 }
 
-// started returns the groups that have started: fewer than all if the node failed to start.
-func (n *Node) started() []*Group {
+// startedGroups returns the groups that have started: fewer than all if the node failed to start.
+func (n *Node) startedGroups() []*Group {
 	if n.control == nil || n.control.proposer == nil {
 		return nil
 	}
-	return slices.Collect(n.groups())
+	return slices.Collect(n.heldGroups())
 }
 
 // Ready reports whether the node can serve requests. A node is ready when it knows the leader of every group in
@@ -216,8 +216,8 @@ func (n *Node) Files() (tables, segments int) { return n.stores.Tables(), n.jour
 
 // fatal tells Options.Fatal which error ends the node. Only the first error counts.
 func (n *Node) fatal(err error) {
-	n.failed.Do(func() {
-		err = explain(n.dir.path, err)
+	n.fatalOnce.Do(func() {
+		err = explainFatal(n.dir.path, err)
 		correctCure(err, len(n.Members()))
 		n.o.Fatal(err)
 	})

@@ -49,10 +49,10 @@ func Format(o *Options, replica string) (err error) {
 			return fmt.Errorf("marking the node for a snapshot transfer: %w", err)
 		}
 	}
-	if err := d.noteCopies(o); err != nil {
+	if err := d.saveInitialCopies(o); err != nil {
 		return err
 	}
-	return d.commit()
+	return d.writeNodeFile()
 }
 
 // repeatedEvery is how often a repeating log line is written at most.
@@ -64,7 +64,7 @@ func Open(o Options) (*Node, error) {
 	n := &Node{
 		o: o, log: o.Logger, repeated: throttle.New(o.Logger, repeatedEvery), opened: time.Now(),
 		clock: newClock(o.Testing.Wall, rig.OfCluster(o.Cluster)), metrics: newMetrics(o.Metrics, o.DataDir),
-		alike: alike{own: digestsOf(o.Alike), differing: map[string][]string{}},
+		alike: settingsComparison{own: digestsOf(o.Alike), differing: map[string][]string{}},
 	}
 	n.clock.confirmAfter = cmp.Or(o.Testing.ConfirmAfter, confirmAfter)
 	var err error
@@ -87,16 +87,16 @@ func Open(o Options) (*Node, error) {
 	}
 	n.space.node = n
 	n.stalls.steppedAside = make(chan struct{}, 1)
-	n.storeSizes = background.NewReading(storeSizesWithin, func() []storage.Metrics { return n.stores.Metrics() })
+	n.storeSizes = background.NewReading(storeSizesTimeout, func() []storage.Metrics { return n.stores.Metrics() })
 	n.snapshots = newSnapshots(n)
-	n.checksums.prepare(n)
+	n.checksums.init(n)
 	n.quorumReads.node = n
 	n.backups = newBackups(n)
-	n.keys.prepare(n)
+	n.keys.init(n)
 	n.rpc.Local = n.peerHandlers()
-	if err := errors.Join(n.space.prepare(), n.erasures.prepare(n)); err != nil {
+	if err := errors.Join(n.space.releaseReserveIfNeeded(), n.erasures.loadProgress(n)); err != nil {
 		n.dir.close()
-		return nil, unusable(n.dir.path, err, false)
+		return nil, unusableError(n.dir.path, err, false)
 	}
 	return n, nil
 }
@@ -110,32 +110,34 @@ func (n *Node) Start(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := n.openLog(); err != nil {
+	if err := n.openJournalAndStores(); err != nil {
 		return err
 	}
-	if err := n.join(); err != nil {
+	if err := n.joinGroups(); err != nil {
 		return err
 	}
 	n.storeSizes.Get() // so that there are figures if the disk hangs later
 	n.startTasks()
-	n.observe()
-	n.backups.RegisterMetrics(func(name, help string, value func() float64) { n.metrics.gauge(nil, name, help, value) })
+	n.registerMetrics()
+	n.backups.RegisterMetrics(func(name, help string, value func() float64) {
+		n.metrics.registerGauge(nil, name, help, value)
+	})
 	return nil
 }
 
-// openLog opens the journal and the stores.
-func (n *Node) openLog() (err error) {
+// openJournalAndStores opens the journal and the stores.
+func (n *Node) openJournalAndStores() (err error) {
 	if n.journal, err = openJournal(n.dir, &n.o, n.fatal); err != nil {
 		return err
 	}
 	if n.stores, err = storage.Open(n.dir.storeOptions(&n.o, n.fatal)); err != nil {
-		return badStores(n.dir.path, err, true)
+		return storesError(n.dir.path, err, true)
 	}
 	if n.o.Testing.Opened != nil {
 		*n.o.Testing.Opened = Opened{n.journal, n.stores}
 	}
-	if n.journalBytes = n.o.JournalBytes; n.journalBytes == 0 {
-		n.journalBytes = max(n.space.own.total/100*int64(n.o.JournalPercent), LeastSegments*n.o.JournalSegmentBytes)
+	if n.journalLimit = n.o.JournalBytes; n.journalLimit == 0 {
+		n.journalLimit = max(n.space.own.total/100*int64(n.o.JournalPercent), LeastSegments*n.o.JournalSegmentBytes)
 	}
 	return nil
 }
@@ -149,7 +151,7 @@ func openJournal(d *dataDir, o *Options, fatal func(error)) (*journal.Journal, e
 		return machine.CheckLevel(rows)
 	})
 	if err != nil {
-		return nil, badStores(d.path, err, false)
+		return nil, storesError(d.path, err, false)
 	}
 	log := d.journalOptions(o, fatal)
 	log.Applied = map[uint16]uint64{}
@@ -158,7 +160,7 @@ func openJournal(d *dataDir, o *Options, fatal func(error)) (*journal.Journal, e
 	}
 	j, err := journal.Open(log)
 	if err != nil {
-		return nil, unusable(log.Dir, err, false)
+		return nil, unusableError(log.Dir, err, false)
 	}
 	return j, nil
 }
@@ -175,7 +177,7 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 		Members: logMembers(n.o.Members), Roster: n.membership.Roster, Preferred: preferred,
 		Log:      func(id uint16) raftlog.Log { return n.journal.Group(id) },
 		Listener: peers, Dial: n.o.Dial, CacheBytes: n.o.Memory.Entries, Timeout: n.o.RaftTimeout,
-		Report: n.report, Reach: n.journal.Reach, Body: n.bodyFor, ServePeer: n.rpc.Local.Serve,
+		Report: n.encodeOwnReport, Reach: n.journal.Reach, Body: n.readEntryPart, ServePeer: n.rpc.Local.Serve,
 		Lacking: n.replaceLaggingGroup, Admitting: n.recordAdmission,
 		Lobby: n.o.Lobby, Logger: n.log, Fatal: n.fatal,
 	})
@@ -183,8 +185,8 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 	return host, err
 }
 
-// join makes this node take part in the groups that it holds.
-func (n *Node) join() (err error) {
+// joinGroups makes this node take part in the groups that it holds.
+func (n *Node) joinGroups() (err error) {
 	if n.host, err = n.newHost(n.o.Listener); err != nil {
 		return err
 	}
@@ -193,18 +195,18 @@ func (n *Node) join() (err error) {
 	}
 	rights, err := machine.OpenControl(n.stores)
 	if err != nil {
-		return badStores(n.dir.path, err, true)
+		return storesError(n.dir.path, err, true)
 	}
 	n.control = n.newControl(rights)
-	n.control.followLayout()
-	if err := n.control.start(n.control.follow, n.control.applied); err != nil {
-		return unusable(n.dir.path, err, true)
+	n.control.publishLayout()
+	if err := n.control.start(n.control.onLeaderChange, n.control.onApplied); err != nil {
+		return unusableError(n.dir.path, err, true)
 	}
 	for _, g := range n.mail {
 		if g.rows = n.stores.Reader(g.id); n.stores.Absent(g.id) {
 			continue
 		}
-		if _, err := g.start(); err != nil {
+		if _, err := g.startReplica(); err != nil {
 			return err
 		}
 	}
@@ -214,7 +216,7 @@ func (n *Node) join() (err error) {
 
 func (n *Node) newGroup(id uint16, rules rules) Group {
 	rules.OnChecksum(func(index uint64, rows storage.Reader, done io.Closer) {
-		n.checksums.note(id, index, rows, done)
+		n.checksums.enqueueRows(id, index, rows, done)
 	})
 	rules.OnPoint(func(point [16]byte, rows storage.Reader, done io.Closer) {
 		if hold := n.o.Testing.AtPoint; hold != nil {
@@ -223,30 +225,30 @@ func (n *Node) newGroup(id uint16, rules rules) Group {
 		n.backups.KeepPoint(id, rules, point, rows, done)
 	})
 	life, end := context.WithCancel(context.Background())
-	return Group{node: n, id: id, rules: rules, rows: n.stores.Reader(id), cutting: make(chan struct{}, 1),
-		life: life, end: end, freed: func(*machine.Outcome) {},
+	return Group{node: n, id: id, rules: rules, rows: n.stores.Reader(id), compacting: make(chan struct{}, 1),
+		life: life, end: end, onFreed: func(*machine.Outcome) {},
 		time: &groupTime{clock: n.clock, rules: rules, seen: rules.Clock()}}
 }
 
 // startTasks starts the background work, which Close stops.
 func (n *Node) startTasks() {
-	for g := range n.held() {
-		n.tasks.Go(g.keepTime)
+	for g := range n.heldReplicas() {
+		n.tasks.Go(g.proposeTicks)
 	}
 	relocator := newRelocator(n)
 	n.tasks.Go(
 		n.snapshots.Run, n.membership.Run, n.backups.Run,
-		n.watchNodes, n.leadWherePreferred, n.control.keepFresh, n.control.keepAudit, n.checksums.run,
-		n.flush, n.drainL0, relocator.run, n.followDisk, n.watchIdle, n.watchStalls, n.watchDiskSpeed,
-		n.erase, n.erasures.run, n.keys.retireAll,
+		n.watchNodes, n.rebalanceLeaders, n.control.keepGrantsFresh, n.control.recordAuditEvents, n.checksums.run,
+		n.flushPeriodically, n.drainL0, relocator.run, n.trackDiskTrend, n.watchIdle, n.watchStalls, n.watchDiskSpeed,
+		n.purgeDestroyedKeys, n.erasures.run, n.keys.finishRotations,
 	)
 }
 
 // Refuse makes all groups reject new commands.
 func (n *Node) Refuse() {
 	n.stopping.Store(true)
-	for _, g := range n.started() {
-		g.proposer.refuse()
+	for _, g := range n.startedGroups() {
+		g.proposer.refuseCommands()
 	}
 }
 
@@ -254,17 +256,17 @@ func (n *Node) Refuse() {
 // the stores until ctx is done, so that the next start has less of the log to replay. No acknowledged write is lost in
 // either case.
 func (n *Node) Close(ctx context.Context, flush bool) (err error) {
-	n.closing.Do(func() {
+	n.closeOnce.Do(func() {
 		n.stopping.Store(true)
 		n.tasks.Stop()
 		n.keys.close()
-		n.checking.Lock() // never unlocked, so that no other check begins
+		n.bodyCheckMu.Lock() // never unlocked, so that no other check begins
 		if n.host != nil {
 			err = errors.Join(err, n.host.Close())
 		} else {
 			n.o.Listener.Close()
 		}
-		for _, g := range n.started() {
+		for _, g := range n.startedGroups() {
 			g.proposer.close()
 		}
 		n.snapshots.Close()

@@ -39,7 +39,7 @@ func openPeerKeys(d *dataDir) (*PeerKeys, error) {
 		return p, nil
 	}
 	if err != nil {
-		return nil, unusable(path, err, false)
+		return nil, unusableError(path, err, false)
 	}
 	record, err := d.rings.Ring(atrest.RingMessages).OpenRecord(peersStore, peersFile, sealed)
 	if err != nil {

@@ -15,21 +15,21 @@ import (
 )
 
 const (
-	// entryClosesAt is the size at which an open entry is closed, however many entries are on their way. Half of it is
+	// maxEntryBytes is the size at which an open entry is closed, however many entries are on their way. Half of it is
 	// a little slower.
-	entryClosesAt = 1 << 20
-	// entriesUnderWay is how many entries of a group may be on their way. If there is none, the next entry leaves as
-	// soon as it has stopped gathering. Otherwise it leaves when it has grown to entryGoesAt. So small commands gather
-	// while a disk is writing, and large ones do not wait for the disk. With only one entry on its way, processors
-	// would be idle while a disk writes; two and eight are no faster than four.
-	entriesUnderWay = 4
-	entryGoesAt     = 128 << 10
-	// gatherTime is how long after an entry has left the next one may still wait for more commands. Without the wait,
+	maxEntryBytes = 1 << 20
+	// maxInFlight is how many entries of a group may be on their way. If there is none, the next entry leaves as
+	// soon as it has stopped gathering. Otherwise it leaves when it has grown to eagerEntryBytes. So small commands
+	// gather while a disk is writing, and large ones do not wait for the disk. With only one entry on its way,
+	// processors would be idle while a disk writes; two and eight are no faster than four.
+	maxInFlight     = 4
+	eagerEntryBytes = 128 << 10
+	// lingerTime is how long after an entry has left the next one may still wait for more commands. Without the wait,
 	// a moderate load takes 1.5 times the CPU time. A longer one saves little, and slows senders with few in flight.
-	gatherTime = 2 * time.Millisecond
-	// admitTime is how long a command waits for room before it is refused. Meanwhile the node reads nothing more from
-	// the connection that the command came from, and so slows its client down.
-	admitTime = 2 * time.Second
+	lingerTime = 2 * time.Millisecond
+	// admitTimeout is how long a command waits for room before it is refused. Meanwhile the node reads nothing more
+	// from the connection that the command came from, and so slows its client down.
+	admitTimeout = 2 * time.Second
 )
 
 // Completion receives the outcome of one command. Done is called once, in log order. It must not block, and it must
@@ -59,14 +59,14 @@ type proposal interface {
 }
 
 type proposerOptions struct {
-	propose func(data []byte) proposal
-	control func() uint64 // applied index of the control group, stamped into every entry
+	propose      func(data []byte) proposal
+	controlIndex func() uint64 // applied index of the control group, stamped into every entry
 	// stamp returns the time for an entry, in unix ms, and a command that the entry must begin with, or nil.
-	stamp      func() (int64, *machine.SetTime)
-	asked      *atomic.Int64 // entries on their way: while there are any, the replica works out outcomes
-	commit     prometheus.Observer
-	freed      func(*machine.Outcome) // gets each outcome that has Freed set, before its command does
-	limitBytes int                    // bytes of the group that may be on their way; twice as many with relief
+	stamp          func() (int64, *machine.SetTime)
+	awaitedEntries *atomic.Int64 // entries on their way: while there are any, the replica works out outcomes
+	commitLatency  prometheus.Observer
+	onFreed        func(*machine.Outcome) // gets each outcome that has Freed set, before its command does
+	limitBytes     int                    // bytes of the group that may be on their way; twice as many with relief
 }
 
 // proposer fills a group's open entry and hands entries to the log, a few at a time. A single command leaves at once,
@@ -77,14 +77,14 @@ type proposer struct {
 	mu       sync.Mutex
 	changed  *sync.Cond
 	queue    []*openEntry // the last one is open
-	underWay int          // entries on their way
+	inFlight int          // entries on their way
 	bytes    int          // of all entries that are not complete
 	closed   bool
 
 	// recent says how much work the group had when each of the last entries landed, including that entry's.
-	recent   [3]workload
-	left     time.Time   // when the last entry left
-	gathered *time.Timer // wakes take when the open entry must not wait any longer
+	recent      [3]workload
+	proposedAt  time.Time   // when the last entry left
+	lingerTimer *time.Timer // wakes takeNextEntry when the open entry must not wait any longer
 
 	finished chan struct{} // closed when all entries are complete and no more can come
 }
@@ -99,17 +99,17 @@ func (w workload) reaches(other workload) bool {
 }
 
 type openEntry struct {
-	data    []byte
-	memory  *[]byte // where data grows, nil once the entry has left
-	waiting []Completion
-	pause   *pause // set if the entry is reserved, and so takes no other commands
+	data        []byte
+	buffer      *[]byte // where data grows, nil once the entry has left
+	completions []Completion
+	pause       *pause // set if the entry is reserved, and so takes no other commands
 }
 
-func (e *openEntry) measure() workload { return workload{len(e.waiting), len(e.data)} }
+func (e *openEntry) workload() workload { return workload{len(e.completions), len(e.data)} }
 
-// entryMemory is where entries grow. An entry that leaves is copied, because the log keeps it in memory for a while:
+// entryBuffers is where entries grow. An entry that leaves is copied, because the log keeps it in memory for a while:
 // the copy has no unused capacity, and costs less than new memory that is cleared first and moved as it grows.
-var entryMemory = sync.Pool{New: func() any { return new([]byte) }}
+var entryBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // spareEntries are complete, and keep their room for completions.
 var spareEntries = sync.Pool{New: func() any { return new(openEntry) }}
@@ -117,25 +117,25 @@ var spareEntries = sync.Pool{New: func() any { return new(openEntry) }}
 func (p *proposer) newEntry() *openEntry {
 	now, set := p.stamp()
 	e := spareEntries.Get().(*openEntry)
-	e.memory = entryMemory.Get().(*[]byte)
-	e.data = machine.AppendEntryHeader((*e.memory)[:0], now, p.control())
+	e.buffer = entryBuffers.Get().(*[]byte)
+	e.data = machine.AppendEntryHeader((*e.buffer)[:0], now, p.controlIndex())
 	if set != nil {
-		e.data, e.waiting = set.Append(e.data), append(e.waiting, Nobody{})
+		e.data, e.completions = set.Append(e.data), append(e.completions, Nobody{})
 	}
 	return e
 }
 
-// leave gives the entry memory of its own.
-func (e *openEntry) leave() {
+// detachBuffer gives the entry memory of its own.
+func (e *openEntry) detachBuffer() {
 	grown := e.data
 	e.data = bytes.Clone(grown)
-	*e.memory = grown
-	entryMemory.Put(e.memory)
-	e.memory = nil
+	*e.buffer = grown
+	entryBuffers.Put(e.buffer)
+	e.buffer = nil
 }
 
-// goingEntry is an entry on its way through the log.
-type goingEntry struct {
+// inFlightEntry is an entry on its way through the log.
+type inFlightEntry struct {
 	*openEntry
 	proposal
 	begun time.Time
@@ -144,7 +144,7 @@ type goingEntry struct {
 func newProposer(o proposerOptions) *proposer {
 	p := &proposer{proposerOptions: o, finished: make(chan struct{})}
 	p.changed = sync.NewCond(&p.mu)
-	p.gathered = time.AfterFunc(gatherTime, func() {
+	p.lingerTimer = time.AfterFunc(lingerTime, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.changed.Broadcast()
@@ -153,20 +153,20 @@ func newProposer(o proposerOptions) *proposer {
 	return p
 }
 
-// addAll appends commands to the open entry: see [Group.Propose].
-func (p *proposer) addAll(stands func() bool, commands ...Command) error {
-	return p.addWithin(p.limitBytes, stands, commands...)
+// add appends commands to the open entry: see [Group.Propose].
+func (p *proposer) add(stands func() bool, commands ...Command) error {
+	return p.addWithLimit(p.limitBytes, stands, commands...)
 }
 
-// addRelief is addAll with twice the room: see [Group.ProposeRelief].
+// addRelief is add with twice the room: see [Group.ProposeRelief].
 func (p *proposer) addRelief(stands func() bool, commands ...Command) error {
-	return p.addWithin(2*p.limitBytes, stands, commands...)
+	return p.addWithLimit(2*p.limitBytes, stands, commands...)
 }
 
-func (p *proposer) addWithin(limit int, stands func() bool, commands ...Command) error {
+func (p *proposer) addWithLimit(limit int, stands func() bool, commands ...Command) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err := p.awaitRoom(limit); err != nil {
+	if err := p.awaitCapacity(limit); err != nil {
 		return err
 	}
 	if stands != nil && !stands() {
@@ -175,20 +175,20 @@ func (p *proposer) addWithin(limit int, stands func() bool, commands ...Command)
 	return p.addLocked(commands...)
 }
 
-// addNow is addAll without a wait: see [Group.ProposeNow].
+// addNow is add without a wait: see [Group.ProposeNow].
 func (p *proposer) addNow(c Command) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.addLocked(c)
 }
 
-// awaitRoom waits until the group has less than limit bytes on their way. The caller holds the lock.
-func (p *proposer) awaitRoom(limit int) error {
+// awaitCapacity waits until the group has less than limit bytes on their way. The caller holds the lock.
+func (p *proposer) awaitCapacity(limit int) error {
 	if p.bytes < limit || p.closed {
 		return nil
 	}
 	late := false
-	timer := time.AfterFunc(admitTime, func() {
+	timer := time.AfterFunc(admitTimeout, func() {
 		p.mu.Lock()
 		late = true
 		p.mu.Unlock()
@@ -208,14 +208,14 @@ func (p *proposer) addLocked(commands ...Command) error {
 	if p.closed {
 		return ErrStopping
 	}
-	could, gathered := p.canGo(), p.gathering()
+	could, gathered := p.canPropose(), p.shouldLinger()
 	for _, c := range commands {
-		if n := len(p.queue); n == 0 || len(p.queue[n-1].data) >= entryClosesAt || p.queue[n-1].pause != nil {
+		if n := len(p.queue); n == 0 || len(p.queue[n-1].data) >= maxEntryBytes || p.queue[n-1].pause != nil {
 			p.queueEntry()
 		}
 		p.appendCommand(p.queue[len(p.queue)-1], c)
 	}
-	if p.canGo() && (!could || gathered && !p.gathering()) {
+	if p.canPropose() && (!could || gathered && !p.shouldLinger()) {
 		p.changed.Broadcast()
 	}
 	return nil
@@ -233,103 +233,104 @@ func (p *proposer) queueEntry() *openEntry {
 func (p *proposer) appendCommand(e *openEntry, c Command) {
 	before := len(e.data)
 	e.data = c.Append(e.data)
-	e.waiting = append(e.waiting, c.Completion)
+	e.completions = append(e.completions, c.Completion)
 	p.bytes += len(e.data) - before
 }
 
 // run hands one entry after the other to the log, until the proposer is closed and its queue is empty.
 func (p *proposer) run() {
-	going := make(chan goingEntry, entriesUnderWay)
-	go p.complete(going)
-	for e := p.take(); e != nil; e = p.take() {
-		e.leave()
-		p.asked.Add(1)
+	going := make(chan inFlightEntry, maxInFlight)
+	go p.completeEntries(going)
+	for e := p.takeNextEntry(); e != nil; e = p.takeNextEntry() {
+		e.detachBuffer()
+		p.awaitedEntries.Add(1)
 		begun := time.Now()
-		going <- goingEntry{e, p.propose(e.data), begun}
+		going <- inFlightEntry{e, p.propose(e.data), begun}
 	}
 	close(going)
 }
 
-// complete waits for the outcomes of entries, in the order of the log, and tells each command its own. Meanwhile the
-// next entries are on their way.
-func (p *proposer) complete(going <-chan goingEntry) {
+// completeEntries waits for the outcomes of entries, in the order of the log, and tells each command its own. Meanwhile
+// the next entries are on their way.
+func (p *proposer) completeEntries(going <-chan inFlightEntry) {
 	defer close(p.finished)
 	for e := range going {
 		result, index, term, err := e.Wait(context.Background())
 		if e.pause != nil {
-			e.pause.landed <- landing{index, term, err}
+			e.pause.result <- entryPosition{index, term, err}
 		}
-		p.asked.Add(-1)
-		p.commit.Observe(time.Since(e.begun).Seconds())
-		p.landed(e.openEntry)
-		e.tell(result, err, p.freed)
+		p.awaitedEntries.Add(-1)
+		p.commitLatency.Observe(time.Since(e.begun).Seconds())
+		p.releaseCapacity(e.openEntry)
+		e.deliverOutcomes(result, err, p.onFreed)
 	}
 }
 
-// canGo reports whether the oldest entry may leave now. The caller holds the lock.
-func (p *proposer) canGo() bool {
+// canPropose reports whether the oldest entry may leave now. The caller holds the lock.
+func (p *proposer) canPropose() bool {
 	if len(p.queue) > 0 && p.queue[0].pause != nil {
-		return p.queue[0].pause.entry == nil && p.underWay < entriesUnderWay
+		return p.queue[0].pause.entry == nil && p.inFlight < maxInFlight
 	}
 	return len(p.queue) > 0 &&
-		(p.underWay == 0 || p.underWay < entriesUnderWay && len(p.queue[0].data) >= entryGoesAt)
+		(p.inFlight == 0 || p.inFlight < maxInFlight && len(p.queue[0].data) >= eagerEntryBytes)
 }
 
-// gathering reports whether the open entry should wait for more commands. An entry costs every node a write, an fsync
-// and several wake-ups, whatever its size, and at moderate load that is most of a node's work. So a small entry waits
-// until it has as much work as the group has recently had at the least. Clients that wait for their answers reach
+// shouldLinger reports whether the open entry should wait for more commands. An entry costs every node a write, an
+// fsync and several wake-ups, whatever its size, and at moderate load that is most of a node's work. So a small entry
+// waits until it has as much work as the group has recently had at the least. Clients that wait for their answers reach
 // that amount as soon as all of them have sent again. Under a steady stream the amount keeps growing, until entries
-// leave gatherTime apart. The caller holds the lock.
-func (p *proposer) gathering() bool {
-	return len(p.queue) == 1 && !p.closed && p.queue[0].pause == nil && len(p.queue[0].data) < entryGoesAt &&
-		!slices.ContainsFunc(p.recent[:], p.queue[0].measure().reaches)
+// leave lingerTime apart. The caller holds the lock.
+func (p *proposer) shouldLinger() bool {
+	return len(p.queue) == 1 && !p.closed && p.queue[0].pause == nil && len(p.queue[0].data) < eagerEntryBytes &&
+		!slices.ContainsFunc(p.recent[:], p.queue[0].workload().reaches)
 }
 
-// gather waits until the oldest entry has stopped gathering, or its time is over. The caller holds the lock.
-func (p *proposer) gather() {
-	for p.gathering() {
-		rest := gatherTime - time.Since(p.left)
+// linger waits until the oldest entry has stopped gathering, or its time is over. The caller holds the lock.
+func (p *proposer) linger() {
+	for p.shouldLinger() {
+		rest := lingerTime - time.Since(p.proposedAt)
 		if rest <= 0 {
 			break
 		}
-		p.gathered.Reset(rest)
+		p.lingerTimer.Reset(rest)
 		p.changed.Wait()
 	}
-	p.gathered.Stop()
+	p.lingerTimer.Stop()
 	// Go runs a woken goroutine first, ahead of the readers of other requests that have already arrived.
 	p.mu.Unlock()
 	runtime.Gosched()
 	p.mu.Lock()
 }
 
-// take waits until an entry may leave, and returns it. It returns nil when the proposer is closed and its queue is
-// empty.
-func (p *proposer) take() *openEntry {
+// takeNextEntry waits until an entry may leave, and returns it. It returns nil when the proposer is closed and its
+// queue is empty.
+func (p *proposer) takeNextEntry() *openEntry {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for !p.canGo() {
+	for !p.canPropose() {
 		if len(p.queue) == 0 && p.closed {
 			return nil
 		}
 		p.changed.Wait()
 	}
-	p.gather()
-	p.left = time.Now()
+	p.linger()
+	p.proposedAt = time.Now()
 	e := p.queue[0]
 	p.queue[0] = nil
 	p.queue = p.queue[1:]
-	p.underWay++
+	p.inFlight++
 	return e
 }
 
-// tell tells every command of an entry its outcome, in the order of the log. The entry must not be used afterwards.
-func (e *openEntry) tell(result any, err error, freed func(*machine.Outcome)) {
+// deliverOutcomes tells every command of an entry its outcome, in the order of the log. The entry must not be used
+// afterwards.
+func (e *openEntry) deliverOutcomes(result any, err error, freed func(*machine.Outcome)) {
 	outcomes, _ := result.([]machine.Outcome)
-	if err == nil && len(outcomes) != len(e.waiting) {
+	if err == nil && len(outcomes) != len(e.completions) {
 		// The entry was applied without working out its outcomes.
 		err = ErrOutcomeLost
 	}
-	for i, c := range e.waiting {
+	for i, c := range e.completions {
 		if err != nil {
 			c.Done(nil, err)
 			continue
@@ -340,36 +341,36 @@ func (e *openEntry) tell(result any, err error, freed func(*machine.Outcome)) {
 		c.Done(&outcomes[i], nil)
 	}
 	machine.Recycle(outcomes)
-	clear(e.waiting)
-	e.data, e.waiting = nil, e.waiting[:0]
+	clear(e.completions)
+	e.data, e.completions = nil, e.completions[:0]
 	e.pause = nil
 	spareEntries.Put(e)
 }
 
-// landed gives back the room that an entry took.
-func (p *proposer) landed(e *openEntry) {
+// releaseCapacity gives back the room that an entry took.
+func (p *proposer) releaseCapacity(e *openEntry) {
 	p.mu.Lock()
-	p.underWay--
+	p.inFlight--
 	p.bytes -= len(e.data)
 	copy(p.recent[1:], p.recent[:])
-	p.recent[0] = e.measure()
+	p.recent[0] = e.workload()
 	if len(p.queue) > 0 {
-		p.recent[0].commands += len(p.queue[0].waiting)
+		p.recent[0].commands += len(p.queue[0].completions)
 		p.recent[0].bytes += len(p.queue[0].data)
 	}
 	p.mu.Unlock()
 	p.changed.Broadcast()
 }
 
-// held returns how many bytes of commands are not complete.
-func (p *proposer) held() int {
+// pendingBytes returns how many bytes of commands are not complete.
+func (p *proposer) pendingBytes() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.bytes
 }
 
-// refuse makes the proposer refuse new commands. Those that are queued still go through the log.
-func (p *proposer) refuse() {
+// refuseCommands makes the proposer refuse new commands. Those that are queued still go through the log.
+func (p *proposer) refuseCommands() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
@@ -378,6 +379,6 @@ func (p *proposer) refuse() {
 
 // close makes the proposer refuse new commands, and waits until all others are complete.
 func (p *proposer) close() {
-	p.refuse()
+	p.refuseCommands()
 	<-p.finished
 }

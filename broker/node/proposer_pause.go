@@ -13,11 +13,11 @@ var errPauseOver = errors.New("the pause has ended")
 type pause struct {
 	proposer *proposer
 	entry    *openEntry // nil once the pause has ended; the proposer's lock guards it
-	landed   chan landing
+	result   chan entryPosition
 }
 
-// landing is the place of an entry in the log, or the reason why that is unknown.
-type landing struct {
+// entryPosition is the place of an entry in the log, or the reason why that is unknown.
+type entryPosition struct {
 	index, term uint64
 	err         error
 }
@@ -29,7 +29,7 @@ func (p *proposer) beginPause(limit time.Duration) (*pause, error) {
 	if p.closed {
 		return nil, ErrStopping
 	}
-	s := &pause{proposer: p, entry: p.queueEntry(), landed: make(chan landing, 1)}
+	s := &pause{proposer: p, entry: p.queueEntry(), result: make(chan entryPosition, 1)}
 	s.entry.pause = s
 	time.AfterFunc(limit, s.Resume)
 	p.changed.Broadcast()
@@ -40,15 +40,15 @@ func (p *proposer) beginPause(limit time.Duration) (*pause, error) {
 func (s *pause) Resume() { s.endWith() }
 
 // commitFirst ends the pause with a command, which precedes all that have waited, and waits until it is applied.
-func (s *pause) commitFirst(ctx context.Context, command func([]byte) []byte) landing {
+func (s *pause) commitFirst(ctx context.Context, command func([]byte) []byte) entryPosition {
 	if !s.endWith(Command{command, Nobody{}}) {
-		return landing{err: errPauseOver}
+		return entryPosition{err: errPauseOver}
 	}
 	select {
-	case at := <-s.landed:
+	case at := <-s.result:
 		return at
 	case <-ctx.Done():
-		return landing{err: context.Cause(ctx)}
+		return entryPosition{err: context.Cause(ctx)}
 	}
 }
 

@@ -70,9 +70,9 @@ func (l *fakeLog) len() int {
 
 func (l *fakeLog) proposer(limit int) *proposer {
 	return newProposer(proposerOptions{
-		propose: l.propose, control: func() uint64 { return 7 }, stamp: stampOne,
-		asked:  new(atomic.Int64),
-		commit: prometheus.NewHistogram(prometheus.HistogramOpts{}), limitBytes: limit,
+		propose: l.propose, controlIndex: func() uint64 { return 7 }, stamp: stampOne,
+		awaitedEntries: new(atomic.Int64),
+		commitLatency:  prometheus.NewHistogram(prometheus.HistogramOpts{}), limitBytes: limit,
 	})
 }
 
@@ -112,7 +112,7 @@ func TestProposerBatchesWhileTheLogIsBusy(t *testing.T) {
 		log, l := &fakeLog{}, &told{}
 		p := log.proposer(1 << 20)
 		add := func(name string) {
-			if err := p.addAll(nil, Command{say(name), l.as(name)}); err != nil {
+			if err := p.add(nil, Command{say(name), l.as(name)}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -144,7 +144,7 @@ func TestProposerBatchesWhileTheLogIsBusy(t *testing.T) {
 		if got := l.take(); !slices.Equal(got, []string{"after ok"}) {
 			t.Errorf("told: %v", got)
 		}
-		if held := p.held(); held != 0 {
+		if held := p.pendingBytes(); held != 0 {
 			t.Errorf("%d bytes are still held", held)
 		}
 		p.close()
@@ -158,7 +158,7 @@ func TestProposerSendsLargeEntriesBesideOthers(t *testing.T) {
 		p := log.proposer(64 << 20)
 		add := func(name string, bytes, entries int) {
 			t.Helper()
-			if err := p.addAll(nil, Command{say(string(make([]byte, bytes))), l.as(name)}); err != nil {
+			if err := p.add(nil, Command{say(string(make([]byte, bytes))), l.as(name)}); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
@@ -168,21 +168,21 @@ func TestProposerSendsLargeEntriesBesideOthers(t *testing.T) {
 		}
 		add("alone", 1, 1)
 		add("small", 1, 1)
-		for i := 2; i <= entriesUnderWay; i++ {
-			add("large", entryGoesAt, i)
+		for i := 2; i <= maxInFlight; i++ {
+			add("large", eagerEntryBytes, i)
 		}
-		add("more", entryGoesAt, entriesUnderWay)
+		add("more", eagerEntryBytes, maxInFlight)
 		log.answer(0, 1, machine.CodeOK, nil)
 		synctest.Wait()
-		if log.len() != entriesUnderWay+1 {
+		if log.len() != maxInFlight+1 {
 			t.Errorf("when there is room again there are %d entries", log.len())
 		}
 		log.answer(1, 2, machine.CodeOK, nil) // the small command left with the first large one
-		for i := 2; i <= entriesUnderWay; i++ {
+		for i := 2; i <= maxInFlight; i++ {
 			log.answer(i, 1, machine.CodeOK, nil)
 		}
 		p.close()
-		if got := l.take(); len(got) != entriesUnderWay+2 || got[0] != "alone ok" || got[1] != "small ok" {
+		if got := l.take(); len(got) != maxInFlight+2 || got[0] != "alone ok" || got[1] != "small ok" {
 			t.Errorf("told: %v", got)
 		}
 	})
@@ -192,9 +192,9 @@ func TestProposerSendsLargeEntriesBesideOthers(t *testing.T) {
 func TestProposerGivesRoomBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, l := &fakeLog{}, &told{}
-		p := log.proposer(4 * entryClosesAt)
-		for i, text := range []string{string(make([]byte, entryClosesAt)), "small"} {
-			if err := p.addAll(nil, Command{say(text), l.as(text)}); err != nil {
+		p := log.proposer(4 * maxEntryBytes)
+		for i, text := range []string{string(make([]byte, maxEntryBytes)), "small"} {
+			if err := p.add(nil, Command{say(text), l.as(text)}); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
@@ -212,12 +212,12 @@ func TestProposerTellsEverybodyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, l := &fakeLog{}, &told{}
 		p := log.proposer(1 << 20)
-		p.addAll(nil, Command{say("a"), l.as("a")})
+		p.add(nil, Command{say("a"), l.as("a")})
 		synctest.Wait()
-		p.addAll(nil, Command{say("b"), l.as("b")})
+		p.add(nil, Command{say("b"), l.as("b")})
 		log.answer(0, 1, machine.CodeOK, raftlog.ErrLeadershipLost)
 		synctest.Wait()
-		p.addAll(nil, Command{say("c"), l.as("c")})
+		p.add(nil, Command{say("c"), l.as("c")})
 		p.addNow(Command{say("d"), l.as("d")})
 		log.answer(1, 3, machine.CodeOK, nil) // the entry has one command, not three
 		synctest.Wait()
@@ -231,7 +231,7 @@ func TestProposerTellsEverybodyOnce(t *testing.T) {
 		if got := l.take(); !slices.Equal(got, want) {
 			t.Errorf("told: %v", got)
 		}
-		if err := p.addAll(nil, Command{say("e"), l.as("e")}); !errors.Is(err, raftlog.ErrShutdown) {
+		if err := p.add(nil, Command{say("e"), l.as("e")}); !errors.Is(err, raftlog.ErrShutdown) {
 			t.Errorf("after close: %v", err)
 		}
 		if got := l.take(); got != nil {
@@ -243,9 +243,9 @@ func TestProposerTellsEverybodyOnce(t *testing.T) {
 func TestProposerMakesWaitAndRefuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, l := &fakeLog{}, &told{}
-		p := log.proposer(entryClosesAt)
-		big := string(make([]byte, entryClosesAt))
-		if err := p.addAll(nil, Command{say(big), l.as("big")}); err != nil {
+		p := log.proposer(maxEntryBytes)
+		big := string(make([]byte, maxEntryBytes))
+		if err := p.add(nil, Command{say(big), l.as("big")}); err != nil {
 			t.Fatal(err)
 		}
 		// Commands that free memory still get in.
@@ -253,28 +253,28 @@ func TestProposerMakesWaitAndRefuses(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if err := p.addAll(nil, Command{say("x"), l.as("x")}); !errors.Is(err, raftlog.ErrUnavailable) {
+		if err := p.add(nil, Command{say("x"), l.as("x")}); !errors.Is(err, raftlog.ErrUnavailable) {
 			t.Fatalf("above the limit: %v", err)
 		}
-		if took := time.Since(began); took != admitTime {
+		if took := time.Since(began); took != admitTimeout {
 			t.Errorf("refused after %v", took)
 		}
 		go func() {
 			time.Sleep(time.Second)
 			log.answer(0, 1, machine.CodeOK, nil)
 		}()
-		if err := p.addAll(nil, Command{say("y"), l.as("y")}); err != nil {
+		if err := p.add(nil, Command{say("y"), l.as("y")}); err != nil {
 			t.Errorf("when there is room again: %v", err)
 		}
 		// refuse ends the wait of callers that wait for room.
-		if err := p.addAll(nil, Command{say(big), l.as("big2")}); err != nil {
+		if err := p.add(nil, Command{say(big), l.as("big2")}); err != nil {
 			t.Fatal(err)
 		}
 		go func() {
 			time.Sleep(time.Second)
-			p.refuse()
+			p.refuseCommands()
 		}()
-		if err := p.addAll(nil, Command{say("z"), l.as("z")}); !errors.Is(err, raftlog.ErrShutdown) {
+		if err := p.add(nil, Command{say("z"), l.as("z")}); !errors.Is(err, raftlog.ErrShutdown) {
 			t.Errorf("when it takes no more: %v", err)
 		}
 		synctest.Wait()
@@ -304,15 +304,15 @@ func TestProposerKeepsTogether(t *testing.T) {
 			close(answered.done)
 			return answered
 		},
-		control: func() uint64 { return 7 }, stamp: stampOne, asked: new(atomic.Int64),
-		commit: prometheus.NewHistogram(prometheus.HistogramOpts{}), limitBytes: 1 << 20,
+		controlIndex: func() uint64 { return 7 }, stamp: stampOne, awaitedEntries: new(atomic.Int64),
+		commitLatency: prometheus.NewHistogram(prometheus.HistogramOpts{}), limitBytes: 1 << 20,
 	})
 	var adding sync.WaitGroup
 	for i := range 8 {
 		adding.Go(func() {
 			name := string(rune('a' + i))
 			for range 100 {
-				p.addAll(nil, Command{say(name), l.as(name)}, Command{say(name), l.as(name)})
+				p.add(nil, Command{say(name), l.as(name)}, Command{say(name), l.as(name)})
 			}
 		})
 	}
@@ -337,8 +337,8 @@ const commitTime = 700 * time.Microsecond
 
 func (l *timedLog) proposer() *proposer {
 	return newProposer(proposerOptions{
-		control: func() uint64 { return 7 }, stamp: stampOne, asked: new(atomic.Int64),
-		commit: prometheus.NewHistogram(prometheus.HistogramOpts{}), limitBytes: 1 << 20,
+		controlIndex: func() uint64 { return 7 }, stamp: stampOne, awaitedEntries: new(atomic.Int64),
+		commitLatency: prometheus.NewHistogram(prometheus.HistogramOpts{}), limitBytes: 1 << 20,
 		propose: func([]byte) proposal {
 			l.entries.Add(1)
 			p := &fakeProposal{done: make(chan struct{})}
@@ -355,7 +355,7 @@ func (s answered) Done(*machine.Outcome, error) { close(s) }
 // timed proposes a command, and returns how long its answer took.
 func timed(t *testing.T, p *proposer) time.Duration {
 	begun, done := time.Now(), make(answered)
-	if err := p.addAll(nil, Command{say("command"), done}); err != nil {
+	if err := p.add(nil, Command{say("command"), done}); err != nil {
 		t.Error(err)
 		return 0
 	}
@@ -372,17 +372,17 @@ func TestProposerGathersASteadyStream(t *testing.T) {
 		var all sync.WaitGroup
 		for range 2000 {
 			all.Go(func() {
-				if took := timed(t, p); took > gatherTime+commitTime {
+				if took := timed(t, p); took > lingerTime+commitTime {
 					t.Errorf("a command took %v", took)
 				}
 			})
 			time.Sleep(499 * time.Microsecond)
 		}
 		all.Wait()
-		if n, most := log.entries.Load(), int64(time.Second/gatherTime)+20; n > most {
+		if n, most := log.entries.Load(), int64(time.Second/lingerTime)+20; n > most {
 			t.Errorf("2,000 commands in a second made %d entries, want at most %d", n, most)
 		}
-		time.Sleep(gatherTime)
+		time.Sleep(lingerTime)
 		if took := timed(t, p); took != commitTime {
 			t.Errorf("a single command took %v, want %v", took, commitTime)
 		}
@@ -398,7 +398,7 @@ func TestProposerLetsRunnableCommandsJoin(t *testing.T) {
 		defer p.close()
 		const rounds = 200
 		for range rounds {
-			time.Sleep(2 * gatherTime)
+			time.Sleep(2 * lingerTime)
 			var all sync.WaitGroup
 			for range 4 {
 				all.Go(func() { timed(t, p) })
@@ -449,7 +449,7 @@ func TestProposerDoesNotDelayAFullBatch(t *testing.T) {
 			for i := range batch {
 				batch[i] = Command{say(strings.Repeat("m", 240/commands)), make(answered)}
 			}
-			if err := p.addAll(nil, batch...); err != nil {
+			if err := p.add(nil, batch...); err != nil {
 				t.Fatal(err)
 			}
 			<-batch[commands-1].Completion.(answered)

@@ -53,7 +53,7 @@ func (q *QuorumReads) runRound() (current []uint16) {
 	for left := len(peers); left > 0 && !heard.confirmsAll(own); left-- {
 		heard = append(heard, <-replies...)
 	}
-	for g := range n.held() {
+	for g := range n.heldReplicas() {
 		if index, ok := heard.findConfirmedIndex(g.id); ok && g.rules.Applied().Index >= index {
 			current = append(current, g.id)
 		}
@@ -77,7 +77,7 @@ func (q *QuorumReads) listPeers(own []peerrpc.Witness) (peers []string) {
 // listWitnesses describes this node's replicas. A leader's index is read after its leadership, so that the index covers
 // the entries of earlier leaders.
 func (q *QuorumReads) listWitnesses() (all []peerrpc.Witness) {
-	for g := range q.node.held() {
+	for g := range q.node.heldReplicas() {
 		w := peerrpc.Witness{Group: g.id, Witness: g.log.Witness()}
 		w.MailboxesIndex = g.machine.MailboxesIndex()
 		all = append(all, w)

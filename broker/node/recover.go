@@ -60,16 +60,16 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 			Reason: "lists only this node, so there is no quorum to recover"}
 	}
 	if d.staging().Pending() {
-		return nil, awaitsSnapshot(d)
+		return nil, snapshotPendingError(d)
 	}
 	absent, err := absentGroups(d, o)
 	if err != nil {
-		return nil, badStores(d.path, err, false)
+		return nil, storesError(d.path, err, false)
 	} else if alone && len(absent) > 0 {
-		return nil, cannotRecover(d, absent)
+		return nil, absentGroupsError(d, absent)
 	}
 	var failed error
-	logs, err := openJournal(d, o, func(err error) { failed = cmp.Or(failed, explain(d.path, err)) })
+	logs, err := openJournal(d, o, func(err error) { failed = cmp.Or(failed, explainFatal(d.path, err)) })
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 	if alone && d.layout.Version > 0 {
 		d.recovered.Store(time.Now().Unix())
 		if err := d.writeLayout(d.layout); err != nil {
-			return nil, unusable(d.path, err, true)
+			return nil, unusableError(d.path, err, true)
 		}
 	}
 	for id := range uint16(o.Groups + 1) {
@@ -86,19 +86,19 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 			continue
 		}
 		log := logs.Group(id)
-		end, err := endOf(log, id)
+		end, err := readGroupEnd(log, id)
 		if err == nil && alone {
-			err = raftlog.Recover(log, d.node.replica, members, recoverEntries(o, end)...)
+			err = raftlog.Recover(log, d.node.replica, members, recoveryEntries(o, end)...)
 		}
 		if err != nil {
-			return nil, unusable(d.path, fmt.Errorf("the log of group %d: %w", id, err), alone)
+			return nil, unusableError(d.path, fmt.Errorf("the log of group %d: %w", id, err), alone)
 		}
 		ends = append(ends, end)
 	}
 	return ends, nil
 }
 
-func awaitsSnapshot(d *dataDir) error {
+func snapshotPendingError(d *dataDir) error {
 	return &DataError{Path: d.path,
 		Reason: "has incomplete state: the node was waiting for a snapshot from another node"}
 }
@@ -122,8 +122,8 @@ func absentGroups(d *dataDir, o *Options) (absent []uint16, err error) {
 	return absent, err
 }
 
-// cannotRecover returns the refusal for a node that lacks groups. It names the nodes that should have them.
-func cannotRecover(d *dataDir, absent []uint16) error {
+// absentGroupsError returns the refusal for a node that lacks groups. It names the nodes that should have them.
+func absentGroupsError(d *dataDir, absent []uint16) error {
 	var groups []string
 	for _, id := range absent {
 		voters := strings.Join(d.layout.Groups[id].Voters, ", ")
@@ -134,9 +134,9 @@ func cannotRecover(d *dataDir, absent []uint16) error {
 		"nodes and add: --lost NODES"}
 }
 
-// recoverEntries returns what a group applies first after a recover: the control group notes it in the audit log. No
+// recoveryEntries returns what a group applies first after a recover: the control group notes it in the audit log. No
 // other clock has vouched for this one, so replicated time stays what it was.
-func recoverEntries(o *Options, end GroupEnd) [][]byte {
+func recoveryEntries(o *Options, end GroupEnd) [][]byte {
 	if end.Group != controlGroup {
 		return nil
 	}
@@ -144,7 +144,7 @@ func recoverEntries(o *Options, end GroupEnd) [][]byte {
 	return [][]byte{command.Append(machine.AppendEntryHeader(nil, 0, 0))}
 }
 
-func endOf(log raftlog.Log, id uint16) (end GroupEnd, err error) {
+func readGroupEnd(log raftlog.Log, id uint16) (end GroupEnd, err error) {
 	end = GroupEnd{Group: id, Index: log.LastIndex()}
 	if end.Term, err = log.TermOf(end.Index); err != nil {
 		return end, err

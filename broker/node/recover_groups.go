@@ -43,32 +43,33 @@ func RecoverGroups(ctx context.Context, o *Options, lost []string, write bool, l
 	}
 	defer d.close()
 	if d.staging().Pending() {
-		return nil, awaitsSnapshot(d)
+		return nil, snapshotPendingError(d)
 	}
 	r := recovery{o: o, dir: d, lost: lost, lostGroups: lostGroups, layout: d.layout}
 	var failed error
-	if r.logs, err = openJournal(d, o, func(err error) { failed = cmp.Or(failed, explain(d.path, err)) }); err != nil {
+	fatal := func(err error) { failed = cmp.Or(failed, explainFatal(d.path, err)) }
+	if r.logs, err = openJournal(d, o, fatal); err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.logs.Close(), failed) }()
-	if err := r.readOwn(); err != nil {
-		return nil, unusable(d.path, err, false)
+	if err := r.surveySelf(); err != nil {
+		return nil, unusableError(d.path, err, false)
 	}
-	if err := r.decide(ctx, nil); err != nil {
+	if err := r.planRecovery(ctx, nil); err != nil {
 		return nil, err
 	}
-	if !write || !slices.ContainsFunc(r.ends, r.isOwn) {
+	if !write || !slices.ContainsFunc(r.ends, r.recoversHere) {
 		return r.ends, nil
 	}
-	if err := r.shutOut(ctx); err != nil {
+	if err := r.fenceLostReplicas(ctx); err != nil {
 		return nil, err
 	}
 	for _, end := range r.ends {
-		if !r.isOwn(end) {
+		if !r.recoversHere(end) {
 			continue
 		}
-		if err := r.takeOver(end); err != nil {
-			return nil, unusable(d.path, fmt.Errorf("the log of group %d: %w", end.Group, err), true)
+		if err := r.becomeSoleVoter(end); err != nil {
+			return nil, unusableError(d.path, fmt.Errorf("the log of group %d: %w", end.Group, err), true)
 		}
 	}
 	return r.ends, nil
@@ -86,10 +87,10 @@ type recovery struct {
 	ends      []GroupEnd
 }
 
-func (r *recovery) isOwn(end GroupEnd) bool { return end.RecoverOn == r.o.Node }
+func (r *recovery) recoversHere(end GroupEnd) bool { return end.RecoverOn == r.o.Node }
 
-// readOwn surveys this node.
-func (r *recovery) readOwn() error {
+// surveySelf surveys this node.
+func (r *recovery) surveySelf() error {
 	own := &peerrpc.NodeSurvey{
 		Replica: r.dir.node.replica, Logs: make([]peerrpc.LogSurvey, r.o.Groups+1), Layout: r.layout,
 	}
@@ -108,7 +109,7 @@ func (r *recovery) readOwn() error {
 			r.ends = append(r.ends, GroupEnd{Group: id, Absent: true})
 			continue
 		}
-		end, err := endOf(log, id)
+		end, err := readGroupEnd(log, id)
 		if err != nil {
 			return err
 		}
@@ -123,9 +124,9 @@ func (r *recovery) readOwn() error {
 	return nil
 }
 
-// decide surveys the other nodes, and sets RecoverOn for each group. If floors is not nil, they adopt it first.
-func (r *recovery) decide(ctx context.Context, floors *storage.Layout) error {
-	unanswered := r.askAll(ctx, floors)
+// planRecovery surveys the other nodes, and sets RecoverOn for each group. If floors is not nil, they adopt it first.
+func (r *recovery) planRecovery(ctx context.Context, floors *storage.Layout) error {
+	unanswered := r.surveyOthers(ctx, floors)
 	// A mistyped name is reported first, because it explains why some other node is silent.
 	if err := cmp.Or(context.Cause(ctx), r.checkNames(), unanswered); err != nil {
 		return err
@@ -143,7 +144,7 @@ func (r *recovery) decide(ctx context.Context, floors *storage.Layout) error {
 				"bring back one of its nodes with its data, or restore a backup: sealmq backup restore\n" +
 					"to save the other groups first, see \"A lost group\" in docs/operating/disaster-recovery.md"}
 		}
-		if end.RecoverOn = best.Node(); r.isOwn(*end) {
+		if end.RecoverOn = best.Node(); r.recoversHere(*end) {
 			if err := r.checkApplied(end.Group); err != nil {
 				return err
 			}
@@ -168,14 +169,14 @@ func (r *recovery) checkNames() error {
 	return nil
 }
 
-// askAll surveys all other nodes. It fails unless exactly the lost ones are down.
-func (r *recovery) askAll(ctx context.Context, floors *storage.Layout) error {
+// surveyOthers surveys all other nodes. It fails unless exactly the lost ones are down.
+func (r *recovery) surveyOthers(ctx context.Context, floors *storage.Layout) error {
 	asked := r.layout
 	answers, errs := make([]*peerrpc.NodeSurvey, len(asked.Nodes)), make([]error, len(asked.Nodes))
 	var asking sync.WaitGroup
 	for i, n := range asked.Nodes {
 		if n.Name != r.o.Node && membership.MayHoldGroups(&n) && asked.Version > 0 {
-			asking.Go(func() { answers[i], errs[i] = r.ask(ctx, n.Name, floors) })
+			asking.Go(func() { answers[i], errs[i] = r.surveyNode(ctx, n.Name, floors) })
 		}
 	}
 	asking.Wait()
@@ -188,23 +189,23 @@ func (r *recovery) askAll(ctx context.Context, floors *storage.Layout) error {
 		r.layout = layout.RaiseFloors(r.layout, s.Layout.Nodes)
 		for _, name := range r.lost {
 			if slices.Contains(s.Connected, name) {
-				errs = append(errs, notLost(name))
+				errs = append(errs, notLostError(name))
 			}
 		}
 	}
 	if r.layout.Version > asked.Version { // it may have other nodes
-		return r.askAll(ctx, floors)
+		return r.surveyOthers(ctx, floors)
 	}
 	return cmp.Or(errs...)
 }
 
-func notLost(name string) error {
+func notLostError(name string) error {
 	return &RecoveryError{name + " is named as lost, but is running",
 		"if it has its data, leave it out of --lost; otherwise stop it"}
 }
 
-// ask surveys one node. It returns neither a survey nor an error for a lost node that is down.
-func (r *recovery) ask(ctx context.Context, name string, floors *storage.Layout) (*peerrpc.NodeSurvey, error) {
+// surveyNode surveys one node. It returns neither a survey nor an error for a lost node that is down.
+func (r *recovery) surveyNode(ctx context.Context, name string, floors *storage.Layout) (*peerrpc.NodeSurvey, error) {
 	lost := slices.Contains(r.lost, name)
 	var why error
 	for _, address := range membership.PeerAddresses(r.o.Members, r.layout, name) {
@@ -213,7 +214,7 @@ func (r *recovery) ask(ctx context.Context, name string, floors *storage.Layout)
 			continue
 		} else if lost {
 			c.Close()
-			return nil, notLost(name)
+			return nil, notLostError(name)
 		}
 		call := &peerrpc.Survey{Floors: floors}
 		request := peerrpc.EncodeRequest(call)
@@ -226,7 +227,7 @@ func (r *recovery) ask(ctx context.Context, name string, floors *storage.Layout)
 			}
 			return &call.Reply, nil
 		case errors.Is(err, raftlog.ErrReplaced), errors.Is(err, raftlog.ErrRemoved):
-			return nil, explain(r.dir.path, err)
+			return nil, explainFatal(r.dir.path, err)
 		case errors.Is(err, raftlog.ErrNotFound):
 			return nil, &RecoveryError{name + " is starting, waiting for a snapshot, or cannot write to its disk",
 				"check its log and try again. If it has lost its data, stop it and add it to --lost"}
@@ -290,8 +291,8 @@ func (r *recovery) checkApplied(group uint16) error {
 	return nil
 }
 
-// shutOut makes all survivors refuse the lost replicas, and then decides again.
-func (r *recovery) shutOut(ctx context.Context) error {
+// fenceLostReplicas makes all survivors refuse the lost replicas, and then decides again.
+func (r *recovery) fenceLostReplicas(ctx context.Context) error {
 	var floors []layout.Node
 	for _, s := range r.survivors { // a group without a quorum may still count on the replica before a reseed
 		name, number := raftlog.SplitReplica(s.Replica)
@@ -307,9 +308,9 @@ func (r *recovery) shutOut(ctx context.Context) error {
 	r.layout = layout.RaiseFloors(r.layout, floors)
 	r.dir.recovered.Store(time.Now().Unix())
 	if err := r.dir.writeLayout(r.layout); err != nil {
-		return unusable(r.dir.path, err, true)
+		return unusableError(r.dir.path, err, true)
 	}
-	return r.decide(ctx, r.layout)
+	return r.planRecovery(ctx, r.layout)
 }
 
 // highestVoter returns the highest number among a node's replicas that vote in any known configuration.
@@ -326,8 +327,8 @@ func (r *recovery) highestVoter(node string) (highest uint64) {
 	return highest
 }
 
-// takeOver makes this replica the only voter of a group.
-func (r *recovery) takeOver(end GroupEnd) error {
+// becomeSoleVoter makes this replica the only voter of a group.
+func (r *recovery) becomeSoleVoter(end GroupEnd) error {
 	var learners []string
 	var term uint64
 	for i, s := range r.survivors {
@@ -337,5 +338,5 @@ func (r *recovery) takeOver(end GroupEnd) error {
 		}
 	}
 	return raftlog.RecoverWith(r.logs.Group(end.Group), r.dir.node.replica, learners, term+1,
-		recoverEntries(r.o, end)...)
+		recoveryEntries(r.o, end)...)
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// ledgerPreview limits how long a recovery waits for the destination.
-const ledgerPreview = 10 * time.Second
+// ledgerPreviewTimeout limits how long a recovery waits for the destination.
+const ledgerPreviewTimeout = 10 * time.Second
 
 // MissedLedger describes what a stopped node lacks of the ledger at the backup destination.
 type MissedLedger struct {
@@ -34,7 +34,7 @@ func InspectLedger(ctx context.Context, o Options) (missed MissedLedger, err err
 		return missed, err
 	}
 	defer d.close()
-	ctx, cancel := context.WithTimeoutCause(ctx, ledgerPreview, errors.New("the destination does not respond"))
+	ctx, cancel := context.WithTimeoutCause(ctx, ledgerPreviewTimeout, errors.New("the destination does not respond"))
 	defer cancel()
 	_, err = storage.InspectRows(d.storeOptions(&o, nil), 1, func(rows storage.Reader) error {
 		if row, err := rows.Backups(); err != nil || row.Destination == "" {
@@ -86,7 +86,7 @@ func (n backupNode) RepeatEntries(ctx context.Context, ledger [][]byte) error {
 	}
 	for group := uint16(1); int(group) <= n.o.Groups; group++ {
 		for n.rpc.Call(ctx, n.Leader(group), &peerrpc.FollowLedger{Group: group}) != nil {
-			if background.Sleep(ctx, erasureLook) != nil {
+			if background.Sleep(ctx, erasurePoll) != nil {
 				return fmt.Errorf("no leader of group %d has confirmed the entries", group)
 			}
 		}
@@ -97,7 +97,7 @@ func (n backupNode) RepeatEntries(ctx context.Context, ledger [][]byte) error {
 // commandToRepeat gives an erasure the name of its mailbox, if this node has that.
 func (n *Node) commandToRepeat(e *storage.LedgerEntry) appender {
 	if e.Kind != storage.LedgerErasure {
-		return repeatEntry(e, n.control.Grants())
+		return repeatCommand(e, n.control.Grants())
 	}
 	erase := machine.Erase{Principal: e.Principal, Group: e.Group, Mailbox: e.Mailbox}
 	mb, err := n.stores.Reader(e.Group).MailboxByID(e.Mailbox)
@@ -114,7 +114,7 @@ func (n *Node) handleFollowLedger(_ string, call *peerrpc.FollowLedger) error {
 	if n.joined.Load() == nil {
 		return peerrpc.ErrRefused
 	}
-	g, unpin := n.pin(call.Group)
+	g, unpin := n.pinMail(call.Group)
 	defer unpin()
 	if g == nil || g.MustLead() != nil {
 		return peerrpc.ErrRefused
@@ -138,7 +138,7 @@ func (g *Mail) resumeRecordings(ctx context.Context) error {
 	}
 	for of := range recorded {
 		mb, err := g.rows.MailboxByID(of.Mailbox)
-		if err == nil && recorded.misses(&mb) {
+		if err == nil && recorded.needsTurningOn(&mb) {
 			_, err = g.Commit(ctx, startRecording(&mb))
 		}
 		if err != nil && !errors.Is(err, storage.ErrNotFound) {

@@ -35,7 +35,7 @@ func (n *Node) handleSurvey(_ string, call *peerrpc.Survey) error {
 		log := n.journal.Group(id)
 		s.Logs = append(s.Logs, peerrpc.LogSurvey{Term: log.Term(), Last: peerrpc.EntryID{Index: log.LastIndex()}})
 	}
-	for g := range n.groups() {
+	for g := range n.heldGroups() {
 		index, term, config, ok := g.log.End()
 		if !ok {
 			return peerrpc.ErrRefused

@@ -26,17 +26,17 @@ func Rehearse(o Options) error {
 		return err
 	}
 	if err := d.checkAccess(); err != nil {
-		return unusable(d.path, err, false)
+		return unusableError(d.path, err, false)
 	}
 	if err := d.takeLock(0); err != nil {
 		return err
 	}
 	defer d.close()
-	o.JournalFS = func(disk journal.FS) journal.FS { return untouched{disk} }
+	o.JournalFS = func(disk journal.FS) journal.FS { return readOnlyFS{disk} }
 	var j *journal.Journal
 	if d.staging().Pending() { // the stores are about to be replaced
 		if j, err = journal.Open(d.journalOptions(&o, nil)); err != nil {
-			err = unusable(filepath.Join(d.path, journalDir), err, false)
+			err = unusableError(filepath.Join(d.path, journalDir), err, false)
 		}
 	} else {
 		j, err = openJournal(d, &o, nil)
@@ -75,27 +75,27 @@ func (d *dataDir) checkAccess() error {
 // errFirstWrite stops a journal that is only tried. A journal has checked everything before it writes.
 var errFirstWrite = errors.New("the dry run reached the journal's first write")
 
-// untouched is a disk on which nothing can be changed.
-type untouched struct{ journal.FS }
+// readOnlyFS is a disk on which nothing can be changed.
+type readOnlyFS struct{ journal.FS }
 
-func (untouched) Create(string, int64) (journal.File, error) { return nil, errFirstWrite }
-func (untouched) Rename(string, string) error                { return errFirstWrite }
-func (untouched) Remove(string) error                        { return errFirstWrite }
-func (untouched) MkdirAll(string) error                      { return errFirstWrite }
+func (readOnlyFS) Create(string, int64) (journal.File, error) { return nil, errFirstWrite }
+func (readOnlyFS) Rename(string, string) error                { return errFirstWrite }
+func (readOnlyFS) Remove(string) error                        { return errFirstWrite }
+func (readOnlyFS) MkdirAll(string) error                      { return errFirstWrite }
 
-func (u untouched) OpenWrite(name string) (journal.File, error) {
+func (u readOnlyFS) OpenWrite(name string) (journal.File, error) {
 	f, err := u.Open(name)
 	if err != nil {
 		return nil, err
 	}
-	return untouchedFile{f}, nil
+	return readOnlyFile{f}, nil
 }
 
-type untouchedFile struct{ journal.File }
+type readOnlyFile struct{ journal.File }
 
-func (untouchedFile) WriteAt([]byte, int64) (int, error) { return 0, errFirstWrite }
-func (untouchedFile) Truncate(int64) error               { return errFirstWrite }
-func (untouchedFile) SyncData() error                    { return errFirstWrite }
+func (readOnlyFile) WriteAt([]byte, int64) (int, error) { return 0, errFirstWrite }
+func (readOnlyFile) Truncate(int64) error               { return errFirstWrite }
+func (readOnlyFile) SyncData() error                    { return errFirstWrite }
 
 // Disowned reports whether the node named by, at the other end of the new connection c, denies that this node is a
 // member of its cluster.

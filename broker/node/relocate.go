@@ -27,8 +27,8 @@ import (
 // more.
 
 const (
-	// relocateLook is how often the relocator looks whether there is something to do.
-	relocateLook = time.Second
+	// relocateInterval is how often the relocator looks whether there is something to do.
+	relocateInterval = time.Second
 	// relocateShare keeps the relocator from working for little: 1/relocateShare of the journal's size must have become
 	// old or died first. Each time costs a look at every mailbox.
 	relocateShare = 16
@@ -46,8 +46,8 @@ const (
 	agedShare = 1000
 	// relocateAtOnce bounds how many bytes are written to bodies/ before the segments that they came from are dropped.
 	relocateAtOnce = 256 << 20
-	// tellEvery is how often the log says, at most, that the journal keeps what another node lacks.
-	tellEvery = time.Minute
+	// warnEvery is how often the log says, at most, that the journal keeps what another node lacks.
+	warnEvery = time.Minute
 	// missedAfter is how long a node may be silent before it counts as away. That is the time of a few reports.
 	missedAfter = 4 * time.Second
 	// retryEvery is how often the node tries again to read bodies that no node could give. Other nodes may be back by
@@ -57,31 +57,32 @@ const (
 
 // relocator keeps the journal and the relocated bodies within their sizes.
 type relocator struct {
-	node       *Node
-	segmentAge time.Duration
-	changes    uint64 // of the placer, when the kept segments were weighed
-	outdated   uint64 // segments up to this one have a data key that is to be retired
-	// journalBytes is how much of the journal does not count as old. It is less than usual while the disk is nearly
+	node          *Node
+	segmentAge    time.Duration
+	placerChanges uint64 // of the placer, when the kept segments were weighed
+	outdated      uint64 // segments up to this one have a data key that is to be retired
+	// journalLimit is how much of the journal does not count as old. It is less than usual while the disk is nearly
 	// full.
-	journalBytes int64
+	journalLimit int64
 	// kept are old segments that were weighed and stay, and keptBytes is their size.
-	kept      map[uint64]staying
+	kept      map[uint64]keepReason
 	keptBytes int64
-	deadBytes int64 // what dead returned after the last sweep, or less if it has returned less since
-	// wasteBytes is the same for waste and shrink, and weighedLive is how much was live when shrink last weighed.
+	deadBytes int64 // the lowest result of excessBytes since the last sweep
+	// wasteBytes is the same for excessWhenIdle, and weighedLive is how much was live when shrinkIdleJournal last
+	// weighed.
 	wasteBytes, weighedLive int64
 	// When the relocator last looked at segments that are too old, when it last tried unreadable ones again, and when
 	// it last logged that the journal keeps what another node lacks.
-	aged, retried, told time.Time
+	agedAt, retriedAt, warnedAt time.Time
 }
 
-// staying says why an old segment stays.
-type staying int
+// keepReason says why an old segment stays.
+type keepReason int
 
 const (
-	halfLive   staying = iota + 1
-	unreadable         // it has a live body that no reachable node can read
-	unneeded           // nothing needs it, but there was no disk space to record that it goes
+	halfLive   keepReason = iota + 1
+	unreadable            // it has a live body that no reachable node can read
+	unneeded              // nothing needs it, but there was no disk space to record that it goes
 )
 
 func newRelocator(n *Node) relocator {
@@ -91,14 +92,15 @@ func newRelocator(n *Node) relocator {
 // run relocates and restores bodies as long as the node runs.
 func (s *relocator) run(ctx context.Context) {
 	for began := time.Now(); ctx.Err() == nil; {
-		if time.Since(began) < relocateLook && background.NextBeat(ctx, relocateLook) != nil { // else a look is overdue
+		// After a long round, the next one is overdue and begins at once.
+		if time.Since(began) < relocateInterval && background.NextBeat(ctx, relocateInterval) != nil {
 			return
 		}
 		began = time.Now()
-		err := s.tend(ctx)
-		for g := range s.node.held() {
+		err := s.reclaimSpace(ctx)
+		for g := range s.node.heldReplicas() {
 			if err == nil && ctx.Err() == nil {
-				err = g.restore(ctx)
+				err = g.fetchMissingRound(ctx)
 			}
 		}
 		if err != nil && ctx.Err() == nil {
@@ -108,103 +110,104 @@ func (s *relocator) run(ctx context.Context) {
 	}
 }
 
-// tend gives up what is not needed. No replica stops meanwhile, because its bodies would count as dead, and it may be
-// started again.
-func (s *relocator) tend(ctx context.Context) error {
+// reclaimSpace gives up what is not needed. No replica stops meanwhile, because its bodies would count as dead, and it
+// may be started again.
+func (s *relocator) reclaimSpace(ctx context.Context) error {
 	release, err := s.node.membership.Placer.LockReplicas(ctx)
 	if err != nil {
 		return nil
 	}
 	defer release()
-	if changes := s.node.membership.Placer.Changes(); changes != s.changes {
-		s.changes, s.kept, s.keptBytes, s.wasteBytes = changes, nil, 0, 0
+	if changes := s.node.membership.Placer.Changes(); changes != s.placerChanges {
+		s.placerChanges, s.kept, s.keptBytes, s.wasteBytes = changes, nil, 0, 0
 	}
-	s.forgetSpared()
-	if err := s.look(ctx); err != nil || !s.node.idle.Load() {
+	s.forgetReleasedPoints()
+	if err := s.enforceJournalLimit(ctx); err != nil || !s.node.idle.Load() {
 		return err
 	}
-	return s.shrink(ctx)
+	return s.shrinkIdleJournal(ctx)
 }
 
-// look relocates bodies, drops segments and sweeps, if there is enough to do.
-func (s *relocator) look(ctx context.Context) error {
-	for g := range s.node.held() {
-		if err := g.weighShared(); err != nil {
+// enforceJournalLimit relocates bodies, drops segments and sweeps, if there is enough to do.
+func (s *relocator) enforceJournalLimit(ctx context.Context) error {
+	for g := range s.node.heldReplicas() {
+		if err := g.measureSharedBodies(); err != nil {
 			return err
 		}
 	}
-	s.journalBytes = s.node.journalBytes
+	s.journalLimit = s.node.journalLimit
 	if s.node.space.isFull(s.node.o.Node) {
-		s.journalBytes = LeastSegments * s.node.o.JournalSegmentBytes // so that dead segments are dropped soon
+		s.journalLimit = LeastSegments * s.node.o.JournalSegmentBytes // so that dead segments are dropped soon
 	}
-	s.outdated = s.node.keys.outdated.Load()
+	s.outdated = s.node.keys.outdatedSegment.Load()
 	stats := s.node.journal.Stats()
-	fresh := stats.Bytes - s.keptBytes - s.journalBytes // in old segments that were not weighed yet
-	dead := s.dead()
+	fresh := stats.Bytes - s.keptBytes - s.journalLimit // in old segments that were not weighed yet
+	dead := s.excessBytes()
 	s.deadBytes = min(s.deadBytes, dead)
-	step := s.journalBytes / relocateShare
+	step := s.journalLimit / relocateShare
 	stale := dead > s.deadBytes+step
 	aged := !stats.Oldest.IsZero() && time.Since(stats.Oldest) > s.segmentAge &&
-		time.Since(s.aged) > s.segmentAge/agedShare
+		time.Since(s.agedAt) > s.segmentAge/agedShare
 	if aged {
-		s.aged = time.Now()
+		s.agedAt = time.Now()
 	}
 	if fresh < step && !stale && !aged && s.outdated == 0 {
 		return nil
 	}
-	retry := time.Since(s.retried) > retryEvery
+	retry := time.Since(s.retriedAt) > retryEvery
 	if retry {
-		s.retried = time.Now()
+		s.retriedAt = time.Now()
 	}
-	maps.DeleteFunc(s.kept, func(_ uint64, v staying) bool {
+	maps.DeleteFunc(s.kept, func(_ uint64, v keepReason) bool {
 		return v == halfLive && stale || v == unreadable && retry
 	})
-	if err := s.cut(ctx, s.old(s.node.journal.Closed())); err != nil || ctx.Err() != nil {
+	if err := s.compactLogs(ctx, s.oldSegments(s.node.journal.Closed())); err != nil || ctx.Err() != nil {
 		return err
 	}
-	if err := s.giveUp(ctx, s.free(s.old(s.node.journal.Closed()))); err != nil || !stale {
+	free := s.unreferencedSegments(s.oldSegments(s.node.journal.Closed()))
+	if err := s.relocateAndDrop(ctx, free); err != nil || !stale {
 		return err
 	}
-	for g := range s.node.held() {
-		if err := g.sweep(ctx); err != nil {
+	for g := range s.node.heldReplicas() {
+		if err := g.sweepRelocated(ctx); err != nil {
 			return err
 		}
 	}
-	s.deadBytes = s.dead()
+	s.deadBytes = s.excessBytes()
 	return nil
 }
 
-// dead returns by how much old segments and relocated bodies exceed twice the live bytes. An eighth of their size is
-// allowed on top.
-func (s *relocator) dead() int64 {
+// excessBytes returns by how much old segments and relocated bodies exceed twice the live bytes. An eighth of their
+// size is allowed on top.
+func (s *relocator) excessBytes() int64 {
 	kept, live := s.keptBytes, int64(0)
-	for g := range s.node.held() {
+	for g := range s.node.heldReplicas() {
 		kept, live = kept+g.relocatedBytes, live+int64(g.liveBytes())
 	}
 	return max(kept-kept/8-2*live, 0)
 }
 
-// old returns the segments that are not among the newest ones, or are too old.
-func (s *relocator) old(closed []journal.Segment) []journal.Segment {
+// oldSegments returns the segments that are not among the newest ones, or are too old.
+func (s *relocator) oldSegments(closed []journal.Segment) []journal.Segment {
 	n, newer := len(closed), int64(0)
-	for n > 0 && newer+closed[n-1].Bytes <= s.journalBytes && !s.tooOld(&closed[n-1]) {
+	for n > 0 && newer+closed[n-1].Bytes <= s.journalLimit && !s.isTooOld(&closed[n-1]) {
 		n--
 		newer += closed[n].Bytes
 	}
 	return closed[:n]
 }
 
-// tooOld reports whether a segment has to go however much of it is live.
-func (s *relocator) tooOld(segment *journal.Segment) bool {
+// isTooOld reports whether a segment has to go however much of it is live.
+func (s *relocator) isTooOld(segment *journal.Segment) bool {
 	return s.outdated > 0 && segment.Number <= s.outdated || time.Since(segment.Made) > s.segmentAge
 }
 
-// giveUp drops those segments of which less than half is live, or that are too old, after relocating their live bodies.
-// No log may need any of the segments.
-func (s *relocator) giveUp(ctx context.Context, free []journal.Segment) error {
+// relocateAndDrop drops those segments of which less than half is live, or that are too old, after relocating their
+// live bodies. No log may need any of the segments.
+func (s *relocator) relocateAndDrop(ctx context.Context, free []journal.Segment) error {
 	before := s.kept
-	s.kept, s.keptBytes = map[uint64]staying{}, 0
-	keep := func(segment *journal.Segment, why staying) {
+	s.kept, s.keptBytes = map[uint64]keepReason{}, 0
+	keep := func(segment *journal.Segment, why keepReason) {
 		s.kept[segment.Number] = why
 		s.keptBytes += segment.Bytes
 	}
@@ -213,33 +216,33 @@ func (s *relocator) giveUp(ctx context.Context, free []journal.Segment) error {
 		switch why := before[segment.Number]; {
 		case why == unneeded:
 			dead = append(dead, segment)
-		case why == unreadable || why == halfLive && !s.tooOld(&segment):
+		case why == unreadable || why == halfLive && !s.isTooOld(&segment):
 			keep(&segment, why)
 		default:
 			fresh = append(fresh, segment)
 		}
 	}
-	live, err := s.weigh(fresh)
+	live, err := s.measureLiveBytes(fresh)
 	if err != nil {
 		return err
 	}
-	var sparse []weighed
+	var sparse []weighedSegment
 	for i, segment := range fresh {
 		switch {
 		case live[i] == 0:
 			dead = append(dead, segment)
-		case 2*live[i] < segment.Bytes || s.tooOld(&segment):
-			sparse = append(sparse, weighed{segment, live[i]})
+		case 2*live[i] < segment.Bytes || s.isTooOld(&segment):
+			sparse = append(sparse, weighedSegment{segment, live[i]})
 		default:
 			keep(&segment, halfLive)
 		}
 	}
 	// Drop the dead ones first, because relocating takes disk space.
-	if err := s.drop(dead, keep); err != nil {
+	if err := s.dropSegments(dead, keep); err != nil {
 		return err
 	}
 	for len(sparse) > 0 && ctx.Err() == nil {
-		n := portion(sparse, s.node.space.disk().free/4)
+		n := countFitting(sparse, s.node.space.ownDisk().free/4)
 		if n == 0 {
 			return nil // there is no space to relocate them; the next look finds them again
 		}
@@ -248,7 +251,7 @@ func (s *relocator) giveUp(ctx context.Context, free []journal.Segment) error {
 			segments[i] = sparse[i].Segment
 		}
 		sparse = sparse[n:]
-		unread, err := s.relocate(ctx, segments)
+		unread, err := s.relocateSegments(ctx, segments)
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
@@ -258,22 +261,22 @@ func (s *relocator) giveUp(ctx context.Context, free []journal.Segment) error {
 			}
 			return unread[segment.Number]
 		})
-		if err := s.drop(gone, keep); err != nil {
+		if err := s.dropSegments(gone, keep); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// weighed is a segment with its live bytes.
-type weighed struct {
+// weighedSegment is a segment with its live bytes.
+type weighedSegment struct {
 	journal.Segment
 	live int64
 }
 
-// portion returns how many segments are relocated before they are dropped. Relocating a segment takes disk space, and
-// dropping it then gives more back.
-func portion(sparse []weighed, roomBytes int64) (n int) {
+// countFitting returns how many segments are relocated before they are dropped. Relocating a segment takes disk space,
+// and dropping it then gives more back.
+func countFitting(sparse []weighedSegment, roomBytes int64) (n int) {
 	left := min(roomBytes, relocateAtOnce)
 	for n < len(sparse) && sparse[n].live <= left {
 		left -= sparse[n].live
@@ -282,8 +285,8 @@ func portion(sparse []weighed, roomBytes int64) (n int) {
 	return n
 }
 
-// drop drops segments. If there is no disk space to record that, they are dropped at the next look.
-func (s *relocator) drop(segments []journal.Segment, keep func(*journal.Segment, staying)) error {
+// dropSegments drops segments. If there is no disk space to record that, they are dropped at the next look.
+func (s *relocator) dropSegments(segments []journal.Segment, keep func(*journal.Segment, keepReason)) error {
 	numbers := make([]uint64, len(segments))
 	for i := range segments {
 		numbers[i] = segments[i].Number
@@ -298,18 +301,19 @@ func (s *relocator) drop(segments []journal.Segment, keep func(*journal.Segment,
 	return nil
 }
 
-// cut cuts the logs of all groups behind old segments, as far as nobody needs their entries.
-func (s *relocator) cut(ctx context.Context, old []journal.Segment) error {
-	lacking, err := s.cutFor(ctx, old, s.waitFor(old))
-	if lacking != "" && ctx.Err() == nil && time.Since(s.told) > tellEvery {
-		s.told = time.Now()
+// compactLogs cuts the logs of all groups behind old segments, as far as nobody needs their entries.
+func (s *relocator) compactLogs(ctx context.Context, old []journal.Segment) error {
+	lacking, err := s.compactLogsFor(ctx, old, s.retentionRule(old))
+	if lacking != "" && ctx.Err() == nil && time.Since(s.warnedAt) > warnEvery {
+		s.warnedAt = time.Now()
 		s.node.log.Warn("journal exceeds its size limit because it retains entries for a lagging node", "node", lacking)
 	}
 	return err
 }
 
-// cutFor is cut for the nodes that waitFor names. It returns one that lacks entries of the segments, if there is any.
-func (s *relocator) cutFor(
+// compactLogsFor is compactLogs for the nodes that waitFor names. It returns one that lacks entries of the segments, if
+// there is any.
+func (s *relocator) compactLogsFor(
 	ctx context.Context, old []journal.Segment, waitFor func(node string) bool,
 ) (lacking string, err error) {
 	last := map[uint16]uint64{}
@@ -318,12 +322,12 @@ func (s *relocator) cutFor(
 			last[r.Group] = r.Last
 		}
 	}
-	if err := s.flushFor(ctx, last); err != nil {
+	if err := s.flushThrough(ctx, last); err != nil {
 		return "", err
 	}
 	var all sync.WaitGroup
 	var mu sync.Mutex
-	for g := range s.node.groups() {
+	for g := range s.node.heldGroups() {
 		if last[g.id] == 0 || last[g.id] < s.node.journal.Group(g.id).FirstIndex() {
 			continue
 		}
@@ -334,7 +338,7 @@ func (s *relocator) cutFor(
 				lacking = node
 				mu.Unlock()
 			}
-			if err := g.cut(min(needed, last[g.id]+1)); err != nil {
+			if err := g.compactLog(min(needed, last[g.id]+1)); err != nil {
 				s.node.repeated.Error("log compaction failed", "group", g.id, "err", err)
 			}
 		})
@@ -343,20 +347,20 @@ func (s *relocator) cutFor(
 	return lacking, nil
 }
 
-// waitFor returns a function that says for which nodes entries are kept. For a node that is away, they are kept for
-// journal.grace, unless the disk is nearly full, or the old segments that logs still need are larger than the journal's
-// size. For a node that is not away, they are kept unless both are true. A node that lacks entries that were cut needs
-// a snapshot. A node whose disk hangs counts as away.
-func (s *relocator) waitFor(old []journal.Segment) func(node string) bool {
+// retentionRule returns a function that says for which nodes entries are kept. For a node that is away, they are kept
+// for journal.grace, unless the disk is nearly full, or the old segments that logs still need are larger than the
+// journal's size. For a node that is not away, they are kept unless both are true. A node that lacks entries that were
+// cut needs a snapshot. A node whose disk hangs counts as away.
+func (s *relocator) retentionRule(old []journal.Segment) func(node string) bool {
 	held, first := int64(0), s.firstIndexes()
 	for i := range old {
-		if needed(&old[i], first) {
+		if isReferenced(&old[i], first) {
 			held += old[i].Bytes
 		}
 	}
-	much, full := held > s.node.journalBytes, s.node.space.isFull(s.node.o.Node)
+	much, full := held > s.node.journalLimit, s.node.space.isFull(s.node.o.Node)
 	return func(node string) bool {
-		heard := s.node.lastAtWork(node)
+		heard := s.node.lastHealthyAt(node)
 		if heard.Before(s.node.opened) {
 			heard = s.node.opened
 		}
@@ -365,10 +369,10 @@ func (s *relocator) waitFor(old []journal.Segment) func(node string) bool {
 	}
 }
 
-// flushFor flushes the stores if they do not durably have everything from the entries up to last. Otherwise a restart
-// would have to replay some of these entries, and they could not be cut.
-func (s *relocator) flushFor(ctx context.Context, last map[uint16]uint64) error {
-	for g := range s.node.groups() {
+// flushThrough flushes the stores if they do not durably have everything from the entries up to last. Otherwise a
+// restart would have to replay some of these entries, and they could not be cut.
+func (s *relocator) flushThrough(ctx context.Context, last map[uint16]uint64) error {
+	for g := range s.node.heldGroups() {
 		durable, err := s.node.stores.DurableApplied(g.id)
 		if err != nil {
 			return err
@@ -380,12 +384,12 @@ func (s *relocator) flushFor(ctx context.Context, last map[uint16]uint64) error 
 	return nil
 }
 
-// free returns the segments that no log has entries in. If there are others, the journal writes the last entries of
-// idle groups again into a newer segment, so that these groups soon need no old one.
-func (s *relocator) free(old []journal.Segment) (free []journal.Segment) {
+// unreferencedSegments returns the segments that no log has entries in. If there are others, the journal writes the
+// last entries of idle groups again into a newer segment, so that these groups soon need no old one.
+func (s *relocator) unreferencedSegments(old []journal.Segment) (free []journal.Segment) {
 	first := s.firstIndexes()
 	for i := range old {
-		if !needed(&old[i], first) {
+		if !isReferenced(&old[i], first) {
 			free = append(free, old[i])
 		}
 	}
@@ -407,13 +411,13 @@ func (s *relocator) firstIndexes() map[uint16]uint64 {
 	return first
 }
 
-// needed reports whether a log has entries in a segment.
-func needed(segment *journal.Segment, first map[uint16]uint64) bool {
+// isReferenced reports whether a log has entries in a segment.
+func isReferenced(segment *journal.Segment, first map[uint16]uint64) bool {
 	return slices.ContainsFunc(segment.Runs, func(r journal.Run) bool { return r.Last >= first[r.Group] })
 }
 
-// weigh returns how many live bytes are in each segment.
-func (s *relocator) weigh(segments []journal.Segment) (live []int64, err error) {
+// measureLiveBytes returns how many live bytes are in each segment.
+func (s *relocator) measureLiveBytes(segments []journal.Segment) (live []int64, err error) {
 	live = make([]int64, len(segments))
 	type part struct {
 		journal.Run
@@ -425,7 +429,7 @@ func (s *relocator) weigh(segments []journal.Segment) (live []int64, err error) 
 			parts[r.Group] = append(parts[r.Group], part{r, i})
 		}
 	}
-	for g := range s.node.held() {
+	for g := range s.node.heldReplicas() {
 		of := parts[g.id]
 		if len(of) == 0 || g.machine.LiveBytes() == 0 && g.heldPoint() == nil {
 			continue
@@ -443,11 +447,12 @@ func (s *relocator) weigh(segments []journal.Segment) (live []int64, err error) 
 	return live, nil
 }
 
-// relocate writes the live bodies of segments to bodies/ and makes them durable. It returns the segments with a body
-// that cannot be read.
-func (s *relocator) relocate(ctx context.Context, segments []journal.Segment) (unread map[uint64]bool, err error) {
+// relocateSegments writes the live bodies of segments to bodies/ and makes them durable. It returns the segments with a
+// body that cannot be read.
+func (s *relocator) relocateSegments(ctx context.Context, segments []journal.Segment) (
+	unread map[uint64]bool, err error) {
 	unread = map[uint64]bool{}
-	for g := range s.node.held() {
+	for g := range s.node.heldReplicas() {
 		var runs []segmentRun
 		for _, segment := range segments {
 			for _, r := range segment.Runs {
@@ -457,8 +462,8 @@ func (s *relocator) relocate(ctx context.Context, segments []journal.Segment) (u
 			}
 		}
 		for len(runs) > 0 {
-			n := adjacent(runs)
-			if err := g.relocate(ctx, runs[:n], unread); err != nil || ctx.Err() != nil {
+			n := countAdjacentRuns(runs)
+			if err := g.relocateRuns(ctx, runs[:n], unread); err != nil || ctx.Err() != nil {
 				return nil, err
 			}
 			runs = runs[n:]

@@ -16,9 +16,9 @@ type segmentRun struct {
 	segment uint64
 }
 
-// adjacent returns how many runs, from the first on, follow each other without a gap. Their messages are looked up
-// together.
-func adjacent(runs []segmentRun) int {
+// countAdjacentRuns returns how many runs, from the first on, follow each other without a gap. Their messages are
+// looked up together.
+func countAdjacentRuns(runs []segmentRun) int {
 	for n := 1; n < len(runs); n++ {
 		if runs[n].First != runs[n-1].Last+1 {
 			return n
@@ -27,24 +27,24 @@ func adjacent(runs []segmentRun) int {
 	return len(runs)
 }
 
-// caughtUp reports whether the group has applied here what was committed before this node started. Until then, its rows
-// may show messages as live that are done with, and whose bodies were swept.
-func (g *Mail) caughtUp(ctx context.Context) bool {
-	if g.committed.Load() == 0 {
+// hasCaughtUp reports whether the group has applied here what was committed before this node started. Until then, its
+// rows may show messages as live that are done with, and whose bodies were swept.
+func (g *Mail) hasCaughtUp(ctx context.Context) bool {
+	if g.commitAtStart.Load() == 0 {
 		ctx, cancel := context.WithTimeout(ctx, g.node.o.RaftTimeout)
 		defer cancel()
 		index, err := g.log.ReadIndex(ctx)
 		if err != nil {
 			return false // there is no leader yet; the caller tries again
 		}
-		g.committed.Store(index)
+		g.commitAtStart.Store(index)
 	}
-	return g.log.Status().Applied >= g.committed.Load()
+	return g.log.Status().Applied >= g.commitAtStart.Load()
 }
 
-// relocate writes the bodies of live messages in adjacent runs to bodies/, unless they are there already. In unread, it
-// marks the segments with a body that cannot be read.
-func (g *Mail) relocate(ctx context.Context, runs []segmentRun, unread map[uint64]bool) error {
+// relocateRuns writes the bodies of live messages in adjacent runs to bodies/, unless they are there already. In
+// unread, it marks the segments with a body that cannot be read.
+func (g *Mail) relocateRuns(ctx context.Context, runs []segmentRun, unread map[uint64]bool) error {
 	relocation := g.node.stores.NewRelocation(g.id)
 	defer relocation.Close()
 	for from, to := runs[0].First, runs[len(runs)-1].Last+1; from < to && ctx.Err() == nil; {
@@ -65,7 +65,7 @@ func (g *Mail) relocate(ctx context.Context, runs []segmentRun, unread map[uint6
 	return relocation.Commit()
 }
 
-func (g *Mail) live(from, to uint64) (live []storage.Placed, upTo uint64, err error) {
+func (g *Mail) listLive(from, to uint64) (live []storage.Placed, upTo uint64, err error) {
 	walk := storage.LiveWalk{From: from, To: to, Limit: relocateMessages}
 	live, err = g.nextLive(&walk)
 	return live, walk.From, err
@@ -86,10 +86,10 @@ func (g *Mail) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) {
 // its segment was dropped. It then stays as it is, because it may be the only copy on this node.
 func (g *Mail) copyBodies(ctx context.Context, live []storage.Placed, to *storage.Relocation) (
 	unreadable []uint64, err error) {
-	some := g.someRelocated(live)
+	some := g.hasAnyRelocated(live)
 	for len(live) > 0 && ctx.Err() == nil {
-		n := together(live)
-		first, size := extent(live[:n])
+		n := stretchLength(live)
+		first, size := stretchExtent(live[:n])
 		part, _ := g.log.Body(first.Index, first.Term, int(first.Offset), size)
 		for i := range live[:n] {
 			m := &live[i]
@@ -100,14 +100,14 @@ func (g *Mail) copyBodies(ctx context.Context, live []storage.Placed, to *storag
 				}
 				continue
 			}
-			record := bodyIn(part, first, &m.Address)
+			record := sliceBody(part, first, &m.Address)
 			if checkBody(record, &m.Address) != nil {
 				if record, err = g.Body(m.Address); err != nil {
 					if live, err := g.isLive(m); !live && err == nil {
 						continue // At most a backup needs the body, and it will notice the loss.
 					}
 					unreadable = append(unreadable, m.Index)
-					if g.caughtUp(ctx) {
+					if g.hasCaughtUp(ctx) {
 						g.node.repeated.Error("cannot delete a journal segment because a message body in it is "+
 							"unreadable",
 							"group", g.id,
@@ -129,9 +129,9 @@ func (g *Mail) copyBodies(ctx context.Context, live []storage.Placed, to *storag
 	return unreadable, nil
 }
 
-// someRelocated reports whether any bodies of the entries that messages came in are in bodies/. The journal's copies of
-// these will be dropped, so the copies in bodies/ must then be read from the disk again and not from memory.
-func (g *Mail) someRelocated(live []storage.Placed) bool {
+// hasAnyRelocated reports whether any bodies of the entries that messages came in are in bodies/. The journal's copies
+// of these will be dropped, so the copies in bodies/ must then be read from the disk again and not from memory.
+func (g *Mail) hasAnyRelocated(live []storage.Placed) bool {
 	if len(live) == 0 {
 		return false
 	}
@@ -143,9 +143,9 @@ func (g *Mail) someRelocated(live []storage.Placed) bool {
 	return some
 }
 
-// together returns the length of the first stretch of messages: their bodies are in one entry, and so close to each
-// other that they are read at once.
-func together(live []storage.Placed) int {
+// stretchLength returns the length of the first stretch of messages: their bodies are in one entry, and so close to
+// each other that they are read at once.
+func stretchLength(live []storage.Placed) int {
 	first := &live[0]
 	for n := 1; n < len(live); n++ {
 		m, before := &live[n], &live[n-1]
@@ -157,15 +157,15 @@ func together(live []storage.Placed) int {
 	return len(live)
 }
 
-// sweep deletes relocated bodies whose messages are done with.
-func (g *Mail) sweep(ctx context.Context) error {
+// sweepRelocated deletes relocated bodies whose messages are done with.
+func (g *Mail) sweepRelocated(ctx context.Context) error {
 	if g.relocatedBytes == 0 {
 		return nil
 	}
 	if err := g.WriteOut(); err != nil {
 		return err
 	}
-	left, err := g.node.stores.SweepExcept(ctx, g.id, g.sparePoint)
+	left, err := g.node.stores.SweepExcept(ctx, g.id, g.retainPoint)
 	if err == nil && ctx.Err() == nil {
 		g.relocatedBytes = left
 	}

@@ -16,12 +16,12 @@ func (g *Mail) heldPoint() *storage.Hold {
 	return g.node.backups.HeldPoint(g.id, g.rules)
 }
 
-// sparePoint is heldPoint for a caller that keeps bodies because of the result. The caller must already have its
+// retainPoint is heldPoint for a caller that keeps bodies because of the result. The caller must already have its
 // snapshot of the present rows: a point that comes later then has no older live body that the snapshot lacks.
-func (g *Mail) sparePoint() *storage.Hold {
+func (g *Mail) retainPoint() *storage.Hold {
 	held := g.heldPoint()
-	if g.spared == nil {
-		g.spared = held
+	if g.retainedPoint == nil {
+		g.retainedPoint = held
 	}
 	return held
 }
@@ -34,7 +34,7 @@ func (g *Mail) withNeededRows(from, to uint64, read func(rows storage.Reader, en
 		return err
 	}
 	defer closer.Close()
-	if held := g.sparePoint(); held != nil && from <= held.Index {
+	if held := g.retainPoint(); held != nil && from <= held.Index {
 		if rows, done, ok := held.Use(); ok {
 			defer done()
 			return read(rows, min(to, held.Index+1))
@@ -64,11 +64,12 @@ func (g *Mail) listNeeded(from, to uint64) (needed []storage.Placed, upTo uint64
 	return needed, upTo, err
 }
 
-// forgetSpared makes the relocator look again at the bodies that it has kept for a backup that no longer holds them.
-func (s *relocator) forgetSpared() {
-	for g := range s.node.held() {
-		if g.spared != nil && g.spared != g.heldPoint() {
-			g.spared = nil
+// forgetReleasedPoints makes the relocator look again at the bodies that it has kept for a backup that no longer holds
+// them.
+func (s *relocator) forgetReleasedPoints() {
+	for g := range s.node.heldReplicas() {
+		if g.retainedPoint != nil && g.retainedPoint != g.heldPoint() {
+			g.retainedPoint = nil
 			s.deadBytes = 0
 			s.wasteBytes = 0
 			s.weighedLive = -1

@@ -9,7 +9,7 @@ import (
 
 // Segments beyond the journal's size are old. So are those that were begun too long ago, however small the journal is.
 func TestWhichSegmentsAreOld(t *testing.T) {
-	s := &relocator{journalBytes: 25, segmentAge: segmentAge}
+	s := &relocator{journalLimit: 25, segmentAge: segmentAge}
 	for _, test := range []struct {
 		ages []time.Duration // ages of segments that have 10 bytes each
 		old  int
@@ -21,7 +21,7 @@ func TestWhichSegmentsAreOld(t *testing.T) {
 		for i, age := range test.ages {
 			closed = append(closed, journal.Segment{Number: uint64(i + 1), Bytes: 10, Made: time.Now().Add(-age)})
 		}
-		if old := s.old(closed); len(old) != test.old {
+		if old := s.oldSegments(closed); len(old) != test.old {
 			t.Errorf("of ages %v: %d are old, want %d", test.ages, len(old), test.old)
 		}
 	}

@@ -20,7 +20,7 @@ func (r *replica) Apply(entries []raftlog.Entry, config *raftlog.Applied) []any 
 	for i := range entries {
 		r.entries = append(r.entries, machine.Entry(entries[i]))
 	}
-	outcomes, err := r.group.rules.Apply(r.entries, (*machine.Applied)(config), r.group.asked.Load() > 0)
+	outcomes, err := r.group.rules.Apply(r.entries, (*machine.Applied)(config), r.group.awaitedEntries.Load() > 0)
 	clear(r.entries)
 	if err != nil {
 		r.group.node.fatal(fmt.Errorf("applying entries to group %d: %w", r.group.id, err))

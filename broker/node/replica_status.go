@@ -18,8 +18,8 @@ func (n *Node) handleReplicaStatus(_ string, call *peerrpc.ReplicaStatus) error 
 		for _, g := range n.mail {
 			awaitsRows = awaitsRows || !g.Held() && n.Placement(g.id).Has(n.o.Node)
 		}
-		for g := range n.held() {
-			if g.lacksBelow.Load() > 0 {
+		for g := range n.heldReplicas() {
+			if g.missingBelow.Load() > 0 {
 				s.TotalBytes += g.liveBytes()
 			}
 		}
@@ -55,7 +55,7 @@ func (n *Node) groupStatus(id uint16) (s peerrpc.GroupStatus, current bool) {
 	}
 	ctx := context.Background()
 	hasBodies := func() bool { return true }
-	mail, unpinMail := n.pin(id)
+	mail, unpinMail := n.pinMail(id)
 	defer unpinMail()
 	if mail != nil {
 		ctx = mail.life
@@ -77,7 +77,7 @@ func (n *Node) groupStatus(id uint16) (s peerrpc.GroupStatus, current bool) {
 
 // handleConfirmReplica tells a node whether it is in the configuration of a mail group that this node leads.
 func (n *Node) handleConfirmReplica(from string, call *peerrpc.ConfirmReplica) error {
-	g, unpin := n.pin(call.Group)
+	g, unpin := n.pinMail(call.Group)
 	defer unpin()
 	if g == nil || g.MustLead() != nil {
 		return peerrpc.ErrRefused
@@ -92,7 +92,7 @@ func (n *Node) handleConfirmReplica(from string, call *peerrpc.ConfirmReplica) e
 			return peerrpc.ErrRefused
 		}
 	}
-	voters, learners := g.replicas()
+	voters, learners := g.configuredNodes()
 	call.Reply.Added = slices.Contains(voters, from) || slices.Contains(learners, from)
 	call.Reply.Listed = call.Reply.Added || listedBefore || g.log.Lists(from)
 	if g.MustLead() != nil || g.Status().Term != term {

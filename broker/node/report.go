@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// reportLook is how often a node looks at its disk and at the reports of the others. firstLooks is how often it
+	// reportInterval is how often a node looks at its disk and at the reports of the others. fastPoll is how often it
 	// looks at reports until it has compared clocks.
-	reportLook = time.Second
-	firstLooks = 20 * time.Millisecond
+	reportInterval = time.Second
+	fastPoll       = 20 * time.Millisecond
 	// silentAfter is how old the last report of a node may be before it no longer counts.
 	silentAfter = membership.SilentAfter
 
@@ -35,7 +35,7 @@ type report struct {
 	level      uint8 // highest level that it knows
 	noVote     bool
 	stalled    bool
-	settings   digests
+	settings   settingDigests
 	// declinesToLead is set if the node admits no clients. A stalled or slow disk implies it.
 	declinesToLead bool
 	slowDisk       bool
@@ -87,17 +87,18 @@ func parseReport(b []byte) (report, bool) {
 	return said, version >= reportOldest && r.Err() == nil
 }
 
-// report returns this node's report.
-func (n *Node) report() []byte {
+// encodeOwnReport returns this node's report.
+func (n *Node) encodeOwnReport() []byte {
 	r := report{
-		n.clock.wall().UnixMilli(), n.space.disk(), n.Lacks(), machine.Level, n.noVote(), n.Stalled(), n.ownSettings(),
+		n.clock.wall().UnixMilli(), n.space.ownDisk(), n.Lacks(), machine.Level, n.lacksVote(), n.Stalled(),
+		n.ownSettingDigests(),
 		n.noClients.Load(), n.speed.slow.Load(), n.speed.writeTime(),
 	}
 	return r.append(nil)
 }
 
-// noVote reports whether this node should vote, but a group has not given it a vote yet.
-func (n *Node) noVote() bool {
+// lacksVote reports whether this node should vote, but a group has not given it a vote yet.
+func (n *Node) lacksVote() bool {
 	if n.joined.Load() == nil {
 		return false
 	}
@@ -126,17 +127,17 @@ func (n *Node) Lacks() Lack {
 		}
 		return LacksNothing
 	}
-	for g := range n.held() {
-		if g.lacksBelow.Load() > 0 && !g.arriving() {
+	for g := range n.heldReplicas() {
+		if g.missingBelow.Load() > 0 && !g.isMovingHere() {
 			return LacksBodies
 		}
 	}
 	return LacksNothing
 }
 
-// reports returns the recent reports of the other nodes. It moves the clock in each report on by the time since the
-// report came.
-func (n *Node) reports() map[string]report {
+// recentReports returns the recent reports of the other nodes. It moves the clock in each report on by the time since
+// the report came.
+func (n *Node) recentReports() map[string]report {
 	reports := map[string]report{}
 	for _, m := range n.Members() {
 		said, at := n.host.Report(m.Node)
@@ -150,9 +151,10 @@ func (n *Node) reports() map[string]report {
 
 // MemberStatuses returns the state of all members, including this node.
 func (n *Node) MemberStatuses() []MemberStatus {
-	reports := n.reports()
+	reports := n.recentReports()
 	reports[n.o.Node] = report{
-		lacks: n.Lacks(), level: machine.Level, noVote: n.noVote(), stalled: n.Stalled(), slowDisk: n.speed.slow.Load(),
+		lacks: n.Lacks(), level: machine.Level, noVote: n.lacksVote(), stalled: n.Stalled(),
+		slowDisk: n.speed.slow.Load(),
 	}
 	all := make([]MemberStatus, 0, len(n.Members()))
 	for _, m := range n.Members() {
@@ -173,20 +175,21 @@ func (n *Node) MemberStatuses() []MemberStatus {
 // watchNodes does everything that depends on the nodes' reports, or has to be done every second, as long as the node
 // runs.
 func (n *Node) watchNodes(ctx context.Context) {
-	began, eachSecond := time.Now(), beat.Once{Period: reportLook}
+	began, eachSecond := time.Now(), beat.Once{Period: reportInterval}
 	for {
-		reports := n.reports()
+		reports := n.recentReports()
 		n.compareClocks(reports)
 		n.followClocks()
-		every := reportLook
-		if raising := n.raise(reports); !n.clock.compared.Load() || raising && time.Since(began) < silentAfter {
-			every = firstLooks
+		every := reportInterval
+		if raising := n.raiseNewGroups(reports); !n.clock.compared.Load() ||
+			raising && time.Since(began) < silentAfter {
+			every = fastPoll
 		}
 		if eachSecond.Due() {
-			n.space.watch(ctx, reports)
+			n.space.checkDisks(ctx, reports)
 			n.compareSettings(reports)
-			n.boundKeyed()
-			n.checksums.propose()
+			n.enforceKeyedIDQuota()
+			n.checksums.proposeIfDue()
 		}
 		if background.NextBeat(ctx, every) != nil {
 			return
@@ -194,21 +197,21 @@ func (n *Node) watchNodes(ctx context.Context) {
 	}
 }
 
-// raise gives each new group that this node leads the level that all members know. It reports whether a new group is
-// still waiting, which should not take long. A group that was raised before keeps its level until an operator finishes
-// the upgrade. Until then, every node can go back to the version that it ran.
-func (n *Node) raise(reports map[string]report) (waiting bool) {
+// raiseNewGroups gives each new group that this node leads the level that all members know. It reports whether a new
+// group is still waiting, which should not take long. A group that was raised before keeps its level until an operator
+// finishes the upgrade. Until then, every node can go back to the version that it ran.
+func (n *Node) raiseNewGroups(reports map[string]report) (waiting bool) {
 	level := commonLevel(reports, len(n.Members()))
 	if most := n.o.Testing.Level; most > 0 {
 		level = min(level, most)
 	}
-	for g := range n.groups() {
+	for g := range n.heldGroups() {
 		if g.rules.Level() > 1 {
 			continue
 		}
 		waiting = true
-		if level > 1 && g.MustLead() == nil && time.Since(g.raised) > reportLook {
-			g.raised = time.Now()
+		if level > 1 && g.MustLead() == nil && time.Since(g.raisedAt) > reportInterval {
+			g.raisedAt = time.Now()
 			g.ProposeNow(Command{(&machine.Raise{Level: level}).Append, Nobody{}})
 		}
 	}

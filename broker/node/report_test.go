@@ -69,7 +69,7 @@ func TestWhoDiffers(t *testing.T) {
 	for _, test := range []struct {
 		others  [][32]byte
 		members int
-		want    differing
+		want    comparisonResult
 	}{
 		{[][32]byte{own, own}, 3, differsNobody}, {[][32]byte{own}, 3, differsNobody},
 		{[][32]byte{own, other}, 3, differsThere},
@@ -81,7 +81,7 @@ func TestWhoDiffers(t *testing.T) {
 		for i, digest := range test.others {
 			said[string(rune('a'+i))] = digest
 		}
-		if got := whoDiffers(own, said, test.members); got != test.want {
+		if got := compareDigests(own, said, test.members); got != test.want {
 			t.Errorf("others have %x of %d: %v, want %v", test.others, test.members, got, test.want)
 		}
 	}
@@ -100,7 +100,7 @@ func TestDiskIsLow(t *testing.T) {
 		{10 * gib, gib + 1, false, false},
 		{10 * gib, gib - 1, false, true},
 	} {
-		if low := (disk{test.total, test.free}).low(test.was); low != test.low {
+		if low := (disk{test.total, test.free}).isNearlyFull(test.was); low != test.low {
 			t.Errorf("%d of %d bytes free, low before %v: low %v", test.free, test.total, test.was, low)
 		}
 	}

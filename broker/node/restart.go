@@ -34,15 +34,15 @@ func (n *Node) Whole(ctx context.Context) error {
 		}
 	}
 	for id := range uint16(n.o.Groups + 1) {
-		if err := n.wholeIn(ctx, id); err != nil {
+		if err := n.checkGroupComplete(ctx, id); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// wholeIn is the part of [Node.Whole] that concerns one group.
-func (n *Node) wholeIn(ctx context.Context, group uint16) error {
+// checkGroupComplete is the part of [Node.Whole] that concerns one group.
+func (n *Node) checkGroupComplete(ctx context.Context, group uint16) error {
 	g, unpin := n.pinGroup(group)
 	defer unpin()
 	switch {
@@ -57,8 +57,8 @@ func (n *Node) wholeIn(ctx context.Context, group uint16) error {
 	return nil
 }
 
-// lacksAny reports whether this node lacks the rows or bodies of a group that the layout wants it to hold.
-func (n *Node) lacksAny() bool {
+// lacksAnyGroup reports whether this node lacks the rows or bodies of a group that the layout wants it to hold.
+func (n *Node) lacksAnyGroup() bool {
 	return slices.ContainsFunc(n.mail, func(g *MailGroup) bool {
 		return n.Placement(g.id).Has(n.o.Node) && (!g.Held() || g.lacksBodies())
 	})
@@ -84,7 +84,8 @@ func (n *Node) Leave(ctx context.Context) error {
 
 // handleComplete confirms that this node has all its data and votes, and will keep running.
 func (n *Node) handleComplete(string, *peerrpc.Complete) error {
-	if n.joined.Load() == nil || n.lacksAny() || n.leaving.Load() || n.Stopping() || n.wiped.Load() || n.noVote() {
+	if n.joined.Load() == nil || n.lacksAnyGroup() || n.leaving.Load() || n.Stopping() || n.wiped.Load() ||
+		n.lacksVote() {
 		return peerrpc.ErrRefused
 	}
 	return nil

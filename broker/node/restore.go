@@ -92,7 +92,7 @@ func CheckRestore(b *backup.Opened, dir string, bytes int64) error {
 		dir = filepath.Dir(dir)
 		total, free, err = storage.DiskBytes(dir)
 	}
-	if need := bytes + bytes/8 + (disk{total, free}).lowBytes(); err == nil && free < need {
+	if need := bytes + bytes/8 + (disk{total, free}).minFreeBytes(); err == nil && free < need {
 		err = fmt.Errorf("%w: %s has %d MiB free, and %d MiB are needed", ErrNoRoom, dir, free>>20, need>>20)
 	}
 	return err
@@ -117,12 +117,12 @@ func Restore(ctx context.Context, o *Options, from Restoration, groupOf func(nam
 			Reason: fmt.Sprintf("must be a multiple of the backup's %d groups",
 				from.BackupGroups())}
 	}
-	d, err := restoringDir(o)
+	d, err := openRestoringDir(o)
 	if err != nil {
 		return nil, err
 	}
 	r := &restoring{Restoration: from, o: o, dir: d, now: time.Now(), heirs: heirs, groupOf: groupOf}
-	err = untilFatal(ctx, func(ctx context.Context, fatal func(error)) error {
+	err = runUntilFatal(ctx, func(ctx context.Context, fatal func(error)) error {
 		defer d.close()
 		return r.run(ctx, fatal)
 	})
@@ -132,9 +132,9 @@ func Restore(ctx context.Context, o *Options, from Restoration, groupOf func(nam
 	return &r.result, nil
 }
 
-// untilFatal calls run and returns its result, or the first error that is passed to fatal. run has its own goroutine
+// runUntilFatal calls run and returns its result, or the first error that is passed to fatal. run has its own goroutine
 // because Pebble reports a full disk through fatal and then never returns.
-func untilFatal(ctx context.Context, run func(ctx context.Context, fatal func(error)) error) error {
+func runUntilFatal(ctx context.Context, run func(ctx context.Context, fatal func(error)) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ended := make(chan error, 1)
@@ -148,12 +148,12 @@ func untilFatal(ctx context.Context, run func(ctx context.Context, fatal func(er
 	return <-ended
 }
 
-// restoringDir makes the directory for a restore, or opens the one that it has made before.
-func restoringDir(o *Options) (*dataDir, error) {
+// openRestoringDir makes the directory for a restore, or opens the one that it has made before.
+func openRestoringDir(o *Options) (*dataDir, error) {
 	path := filepath.Join(o.DataDir, restoringFile)
 	if sealed, err := files.ReadFile(path); err == nil {
 		d := &dataDir{path: o.DataDir}
-		if err := d.unseal(o, path, sealed); err != nil {
+		if err := d.loadAndVerify(o, path, sealed); err != nil {
 			return nil, err
 		}
 		return d, d.takeLock(0)
@@ -178,8 +178,8 @@ func Restoring(dataDir string) bool {
 	return err == nil
 }
 
-// mailboxOf identifies a mailbox. Clients choose ids, so two groups may have the same one.
-type mailboxOf struct {
+// mailboxKey identifies a mailbox. Clients choose ids, so two groups may have the same one.
+type mailboxKey struct {
 	group uint16
 	id    [16]byte
 }
@@ -201,38 +201,38 @@ type restoring struct {
 
 func (r *restoring) run(ctx context.Context, fatal func(error)) (err error) {
 	stores := r.dir.storeOptions(r.o, fatal)
-	if err := r.emptyStores(stores); err != nil {
+	if err := r.resetStores(stores); err != nil {
 		return err
 	}
 	if r.stores, err = storage.Open(stores); err != nil {
 		return err
 	}
-	ends, err := r.fill(ctx)
+	ends, err := r.fillStores(ctx)
 	if err := cmp.Or(err, r.stores.Flush(context.WithoutCancel(ctx)), r.stores.Close()); err != nil || r.Dry {
 		return err
 	}
-	if err := r.beginLogs(ends, fatal); err != nil {
+	if err := r.createLogs(ends, fatal); err != nil {
 		return fmt.Errorf("creating the journal: %w", err)
 	}
-	if err := r.noteLayout(); err != nil {
+	if err := r.saveLayout(); err != nil {
 		return err
 	}
 	return durable.Rename(filepath.Join(r.dir.path, restoringFile), filepath.Join(r.dir.path, nodeFile))
 }
 
-// noteLayout leaves the former cluster's settings for the first layout, which this node stores when it starts.
-func (r *restoring) noteLayout() error {
+// saveLayout leaves the former cluster's settings for the first layout, which this node stores when it starts.
+func (r *restoring) saveLayout() error {
 	shape := r.Backup.Summary.Shape()
 	if shape == nil {
-		return r.dir.noteCopies(r.o)
+		return r.dir.saveInitialCopies(r.o)
 	}
 	former := &storage.Layout{Copies: shape.Copies, RepairAfter: shape.RepairAfter, MoveRate: shape.MoveRate}
 	r.result.Layout = layout.Restore(membership.ConfiguredLayout(r.o.Members, r.o.Groups), former, len(shape.Members))
 	return r.dir.writeLayout(r.result.Layout)
 }
 
-// emptyStores replaces state/ and keys/ with empty stores. It keeps the bodies of an earlier try.
-func (r *restoring) emptyStores(stores storage.Options) error {
+// resetStores replaces state/ and keys/ with empty stores. It keeps the bodies of an earlier try.
+func (r *restoring) resetStores(stores storage.Options) error {
 	_, noBodies := files.Stat(filepath.Join(r.dir.path, storage.Bodies.String()))
 	beside := stores
 	beside.Dir = r.dir.staging().Path()
@@ -250,8 +250,8 @@ func (r *restoring) emptyStores(stores storage.Options) error {
 	return r.dir.staging().Remove()
 }
 
-// plantRows writes the rows of a group of the backup to its heirs, and checks their digest.
-func (r *restoring) plantRows(ctx context.Context, group uint16) error {
+// restoreRows writes the rows of a group of the backup to its heirs, and checks their digest.
+func (r *restoring) restoreRows(ctx context.Context, group uint16) error {
 	split := r.stores.Split(group, r.heirs, func(name string) uint16 { return r.groupOf(name, r.o.Groups) })
 	defer split.Close()
 	digest := sha256.New()
@@ -265,14 +265,15 @@ func (r *restoring) plantRows(ctx context.Context, group uint16) error {
 	return cmp.Or(err, split.Finish())
 }
 
-// fill plants the rows, and adds and changes all else. It returns where each group's log has to begin.
-func (r *restoring) fill(ctx context.Context) (ends []storage.Applied, err error) {
+// fillStores plants the rows, and adds and changes all else. It returns where each group's log has to begin.
+func (r *restoring) fillStores(ctx context.Context) (ends []storage.Applied, err error) {
 	for group := range uint16(r.BackupGroups() + 1) {
-		if err := r.plantRows(ctx, group); err != nil {
+		if err := r.restoreRows(ctx, group); err != nil {
 			return nil, err
 		}
 	}
-	if err := cmp.Or(r.stores.SplitReceipts(r.BackupGroups(), r.heirs), r.plantSetup(), r.plantGroups()); err != nil {
+	err = cmp.Or(r.stores.SplitReceipts(r.BackupGroups(), r.heirs), r.restoreSetup(), r.recordGroupCount())
+	if err != nil {
 		return nil, err
 	}
 	end, erased, err := r.restoreControl()
@@ -280,7 +281,7 @@ func (r *restoring) fill(ctx context.Context) (ends []storage.Applied, err error
 		return nil, err
 	}
 	ends = append(ends, end)
-	if err := r.plantSecrets(ctx, erased); err != nil {
+	if err := r.restoreSecrets(ctx, erased); err != nil {
 		return nil, err
 	}
 	for group := range uint16(r.BackupGroups()) {
@@ -293,8 +294,8 @@ func (r *restoring) fill(ctx context.Context) (ends []storage.Applied, err error
 	return ends, nil
 }
 
-// plantGroups records a new number of groups in the ledger, whose entries name groups by their numbers.
-func (r *restoring) plantGroups() error {
+// recordGroupCount records a new number of groups in the ledger, whose entries name groups by their numbers.
+func (r *restoring) recordGroupCount() error {
 	head, err := r.stores.Reader(controlGroup).LedgerHead()
 	if err != nil || r.heirs == 1 {
 		return err
@@ -303,12 +304,12 @@ func (r *restoring) plantGroups() error {
 	return r.stores.PlantRows(controlGroup, func(b *storage.Batch) { b.PutLedger(&head) })
 }
 
-// plantSecrets writes the secrets of the mailboxes that have rows and were not erased.
-func (r *restoring) plantSecrets(ctx context.Context, erased map[mailboxOf]bool) error {
+// restoreSecrets writes the secrets of the mailboxes that have rows and were not erased.
+func (r *restoring) restoreSecrets(ctx context.Context, erased map[mailboxKey]bool) error {
 	return r.Backup.ReadSecrets(ctx, func(s backup.Secret) error {
 		group, mb, err := r.stores.HeirWith(s.Group, r.heirs, s.Mailbox)
 		if errors.Is(err, storage.ErrNotFound) || err == nil && mb.Number != s.Number ||
-			erased[mailboxOf{group, s.Mailbox}] {
+			erased[mailboxKey{group, s.Mailbox}] {
 			return nil
 		} else if err != nil {
 			return err
@@ -322,7 +323,7 @@ func (r *restoring) plantSecrets(ctx context.Context, erased map[mailboxOf]bool)
 	})
 }
 
-func (r *restoring) beginLogs(ends []storage.Applied, fatal func(error)) error {
+func (r *restoring) createLogs(ends []storage.Applied, fatal func(error)) error {
 	o := r.dir.journalOptions(r.o, fatal)
 	if err := files.RemoveAll(o.Dir); err != nil {
 		return err
@@ -341,9 +342,9 @@ func (r *restoring) beginLogs(ends []storage.Applied, fatal func(error)) error {
 	return errors.Join(err, logs.Close())
 }
 
-// plantSetup writes the row about backups, with what is left to set up. The row has no destination and no secret, so
+// restoreSetup writes the row about backups, with what is left to set up. The row has no destination and no secret, so
 // its recipients and its schedule have no effect until an operator names a destination.
-func (r *restoring) plantSetup() error {
+func (r *restoring) restoreSetup() error {
 	s := r.Backup.Summary.Setup
 	if s == nil {
 		return nil

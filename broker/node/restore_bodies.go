@@ -23,7 +23,8 @@ func (r *restoring) restoreBodies(ctx context.Context, group uint16, heirs []*am
 		rows, closer := r.stores.Snapshot(a.group)
 		defer closer.Close()
 		if r.Dry {
-			if err := rows.EachLive(0, math.MaxUint64, func(m *storage.Placed) { r.count(rows, m) }); err != nil {
+			count := func(m *storage.Placed) { r.countIfExpired(rows, m) }
+			if err := rows.EachLive(0, math.MaxUint64, count); err != nil {
 				return err
 			}
 			continue
@@ -46,7 +47,7 @@ func (r *restoring) restoreBodies(ctx context.Context, group uint16, heirs []*am
 	}
 	err := r.Backup.ReadBodies(ctx, group, from, func(b backup.Body) error {
 		for _, w := range walks { // A shared body may belong to several heirs.
-			if err := w.offer(&b); err != nil {
+			if err := w.relocateIfNeeded(&b); err != nil {
 				return err
 			}
 		}
@@ -54,15 +55,15 @@ func (r *restoring) restoreBodies(ctx context.Context, group uint16, heirs []*am
 	})
 	for _, w := range walks {
 		if err == nil {
-			_, err = w.upTo(storage.Address{Index: math.MaxUint64})
+			_, err = w.advanceTo(storage.Address{Index: math.MaxUint64})
 		}
 		err = cmp.Or(err, w.relocation.Commit())
 	}
 	return err
 }
 
-// count counts a message that comes back, if it was to be delivered and has expired.
-func (r *restoring) count(rows storage.Reader, m *storage.Placed) {
+// countIfExpired counts a message that comes back, if it was to be delivered and has expired.
+func (r *restoring) countIfExpired(rows storage.Reader, m *storage.Placed) {
 	if m.IsShared() || int64(m.NotAfterMinutes)*60 > r.now.Unix() {
 		return
 	}
@@ -87,9 +88,9 @@ func compareAddresses(a, b *storage.Address) int {
 	return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.Offset, b.Offset))
 }
 
-// offer relocates a body if a message of the group needs it.
-func (w *bodyWalk) offer(b *backup.Body) error {
-	m, err := w.upTo(storage.Address{Index: b.Index, Offset: b.Offset})
+// relocateIfNeeded relocates a body if a message of the group needs it.
+func (w *bodyWalk) relocateIfNeeded(b *backup.Body) error {
+	m, err := w.advanceTo(storage.Address{Index: b.Index, Offset: b.Offset})
 	if m == nil {
 		return err
 	}
@@ -103,9 +104,9 @@ func (w *bodyWalk) offer(b *backup.Body) error {
 	return nil
 }
 
-// upTo returns the message that needs the body at an address, nil if none does. It discards the messages before that
-// have no body.
-func (w *bodyWalk) upTo(address storage.Address) (_ *storage.Placed, err error) {
+// advanceTo returns the message that needs the body at an address, nil if none does. It discards the messages before
+// that have no body.
+func (w *bodyWalk) advanceTo(address storage.Address) (_ *storage.Placed, err error) {
 	for {
 		for len(w.live) == 0 {
 			from := w.walk.From
@@ -130,9 +131,9 @@ func (w *bodyWalk) upTo(address storage.Address) (_ *storage.Placed, err error) 
 		}
 		switch whole := !m.Needs(&w.lacking); {
 		case whole && len(w.have) > 0 && compareAddresses(&w.have[0].Address, &m.Address) == 0:
-			w.count(w.rows, m)
+			w.countIfExpired(w.rows, m)
 		case whole && order == 0:
-			w.count(w.rows, m)
+			w.countIfExpired(w.rows, m)
 			return m, nil
 		case m.IsShared():
 			w.lacking = m.Address
@@ -143,7 +144,7 @@ func (w *bodyWalk) upTo(address storage.Address) (_ *storage.Placed, err error) 
 			}
 			w.result.Done++
 			discard := machine.Discard{Mailbox: mb.ID, Ranges: []machine.SeqRange{{First: m.Seq, Count: 1}}}
-			w.amending.add(discard.Append)
+			w.amending.addCommand(discard.Append)
 		}
 	}
 }

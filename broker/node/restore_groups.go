@@ -24,7 +24,7 @@ type amending struct {
 	err   error
 }
 
-func (r *restoring) amend(group uint16, rules rules) *amending {
+func (r *restoring) beginAmendment(group uint16, rules rules) *amending {
 	a := &amending{group: group, rules: rules, rows: r.stores.Reader(group)}
 	a.at, _, a.err = a.rows.Applied()
 	a.at.Term++
@@ -36,24 +36,24 @@ func (r *restoring) amend(group uint16, rules rules) *amending {
 		level = max(level, machine.LevelOmissions)
 	}
 	if level > 0 {
-		a.add((&machine.Raise{Level: level}).Append)
-		a.apply()
+		a.addCommand((&machine.Raise{Level: level}).Append)
+		a.applyEntry()
 	}
-	a.add((&machine.Restored{}).Append)
+	a.addCommand((&machine.Restored{}).Append)
 	return a
 }
 
-// add applies a command, perhaps later. Replicated time stays that of the backup.
-func (a *amending) add(command func([]byte) []byte) {
+// addCommand applies a command, perhaps later. Replicated time stays that of the backup.
+func (a *amending) addCommand(command func([]byte) []byte) {
 	if len(a.entry) == 0 {
 		a.entry = machine.AppendEntryHeader(nil, 0, 0)
 	}
-	if a.entry = command(a.entry); len(a.entry) > entryClosesAt {
-		a.apply()
+	if a.entry = command(a.entry); len(a.entry) > maxEntryBytes {
+		a.applyEntry()
 	}
 }
 
-func (a *amending) apply() error {
+func (a *amending) applyEntry() error {
 	if a.err == nil {
 		a.at.Index++
 		_, a.err = a.rules.Apply([]machine.Entry{{Index: a.at.Index, Term: a.at.Term, Data: a.entry}}, nil, false)
@@ -64,7 +64,7 @@ func (a *amending) apply() error {
 
 // finish writes everything, with a configuration of this node alone. The others are admitted when they have a snapshot.
 func (a *amending) finish(o *Options) (storage.Applied, error) {
-	if a.apply() != nil {
+	if a.applyEntry() != nil {
 		return a.at, a.err
 	}
 	a.at.Index++
@@ -75,13 +75,13 @@ func (a *amending) finish(o *Options) (storage.Applied, error) {
 }
 
 // restoreControl applies what the ledger has beyond the backup. It returns the mailboxes that were ever erased.
-func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]bool, err error) {
+func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxKey]bool, err error) {
 	control, err := machine.OpenControl(r.stores)
 	if err != nil {
 		return end, nil, err
 	}
-	a := r.amend(controlGroup, control)
-	a.add(offlineCommand(r.o, audit.BackupRestore,
+	a := r.beginAmendment(controlGroup, control)
+	a.addCommand(offlineCommand(r.o, audit.BackupRestore,
 		fmt.Sprintf("backup=%d at=%s", r.Backup.List.Number, r.now.UTC().Format(time.RFC3339))).Append)
 	if err := r.recordOmissions(a); err != nil {
 		return end, nil, err
@@ -98,10 +98,10 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]
 	if err != nil {
 		return end, nil, err
 	}
-	erased = map[mailboxOf]bool{}
+	erased = map[mailboxKey]bool{}
 	err = a.rows.Ledger(1, func(e *storage.LedgerEntry) error {
 		for group, last := head.Concerned(e, r.o.Groups); group <= last; group++ {
-			erased[mailboxOf{group, e.Mailbox}] = true
+			erased[mailboxKey{group, e.Mailbox}] = true
 		}
 		return nil
 	})
@@ -109,11 +109,11 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]
 		return end, nil, err
 	}
 	for _, e := range later {
-		a.apply()
+		a.applyEntry()
 		a.entry = machine.AppendEntryHeader(nil, min(e.TimeMillis, r.now.UnixMilli()), 0)
 		if e.Kind != storage.LedgerErasure {
-			a.add(repeatEntry(&e, control.Grants()).Append)
-		} else if err := r.eraseAgain(a, &head, &e, erased); err != nil {
+			a.addCommand(repeatCommand(&e, control.Grants()).Append)
+		} else if err := r.repeatErasure(a, &head, &e, erased); err != nil {
 			return end, nil, err
 		}
 	}
@@ -192,30 +192,30 @@ type RestoredErasure struct {
 	ID   [16]byte
 }
 
-// eraseAgain applies an erasure of the ledger to each group that it concerns, and adds it to erased. The erasure may
+// repeatErasure applies an erasure of the ledger to each group that it concerns, and adds it to erased. The erasure may
 // come from an incarnation with more or fewer groups. It has only the mailbox's id, so the name comes from the backup.
-func (r *restoring) eraseAgain(a *amending, head *storage.Ledger, e *storage.LedgerEntry, erased map[mailboxOf]bool,
+func (r *restoring) repeatErasure(a *amending, head *storage.Ledger, e *storage.LedgerEntry, erased map[mailboxKey]bool,
 ) error {
 	applied, name := false, ""
 	for group, last := head.Concerned(e, r.o.Groups); group <= last; group++ {
 		erase := machine.Erase{Principal: e.Principal, Group: group, Mailbox: e.Mailbox}
 		mb, err := r.stores.Reader(group).MailboxByID(e.Mailbox)
 		switch {
-		case erased[mailboxOf{group, e.Mailbox}]:
+		case erased[mailboxKey{group, e.Mailbox}]:
 			continue
 		case errors.Is(err, storage.ErrNotFound):
-			a.add(erase.Append)
+			a.addCommand(erase.Append)
 		case err != nil:
 			return err
 		case r.groupOf(mb.Name, head.GroupsOf(e, r.o.Groups)) != e.Group: // another mailbox with the same id
 			continue
 		default:
 			name = mb.Name
-			a.add((&machine.EraseNamed{
+			a.addCommand((&machine.EraseNamed{
 				Erase: erase, NameHash: storage.ErasedNameOf(mb.ID, name), Audited: audit.NameHash(name),
 			}).Append)
 		}
-		applied, erased[mailboxOf{group, e.Mailbox}] = true, true
+		applied, erased[mailboxKey{group, e.Mailbox}] = true, true
 	}
 	if applied {
 		r.result.Erasures = append(r.result.Erasures, RestoredErasure{name, e.Mailbox})
@@ -225,7 +225,7 @@ func (r *restoring) eraseAgain(a *amending, head *storage.Ledger, e *storage.Led
 
 // restoreMail restores the heirs of a group of the backup, and returns where their logs begin. It restores them
 // together, so that it reads the bodies only once.
-func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[mailboxOf]bool,
+func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[mailboxKey]bool,
 ) (ends []storage.Applied, err error) {
 	var heirs []*amending
 	for id, last := r.heirs.Of(group); id <= last; id++ {
@@ -249,19 +249,19 @@ func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[ma
 }
 
 // restoreMailboxes removes the mailboxes of a group that have no secret, and ends its leases without a failure.
-func (r *restoring) restoreMailboxes(group uint16, erased map[mailboxOf]bool) (*amending, error) {
+func (r *restoring) restoreMailboxes(group uint16, erased map[mailboxKey]bool) (*amending, error) {
 	mail, err := machine.OpenMail(r.stores, group, r.o.Memory.Mailboxes)
 	if err != nil {
 		return nil, err
 	}
-	a := r.amend(group, mail)
+	a := r.beginAmendment(group, mail)
 	if err := r.resumeReceipts(a, group); err != nil {
 		return nil, err
 	}
 	err = a.rows.Mailboxes(func(mb *storage.Mailbox) error {
-		return r.restoreMailbox(a, mb, erased[mailboxOf{group, mb.ID}])
+		return r.restoreMailbox(a, mb, erased[mailboxKey{group, mb.ID}])
 	})
-	return a, cmp.Or(err, a.apply(), mail.WriteOut())
+	return a, cmp.Or(err, a.applyEntry(), mail.WriteOut())
 }
 
 func (r *restoring) listMailboxes(rows storage.Reader) error {
@@ -277,7 +277,7 @@ func (r *restoring) listMailboxes(rows storage.Reader) error {
 
 func (r *restoring) restoreMailbox(a *amending, mb *storage.Mailbox, erased bool) error {
 	if _, err := a.rows.Secret(mb.ID, FirstGeneration); errors.Is(err, storage.ErrNotFound) {
-		if a.add((&machine.MailboxDelete{Mailbox: mb.ID}).Append); erased {
+		if a.addCommand((&machine.MailboxDelete{Mailbox: mb.ID}).Append); erased {
 			r.result.Erased = append(r.result.Erased, mb.Name)
 		} else {
 			r.result.Deleted = append(r.result.Deleted, mb.Name)
@@ -294,7 +294,7 @@ func (r *restoring) restoreMailbox(a *amending, mb *storage.Mailbox, erased bool
 	r.result.Released += int64(state.Leased)
 	releases, err := machine.PlanReleases(a.rows, mb, "")
 	for _, command := range releases {
-		a.add(command.Append)
+		a.addCommand(command.Append)
 	}
 	return err
 }

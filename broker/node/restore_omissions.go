@@ -58,7 +58,7 @@ func (i *LedgerItem) Describe() (kind, object string) {
 }
 
 // Deed returns what the item has in common with those that repeat it, as a recovery does.
-func (i *LedgerItem) Deed() storage.LedgerEntry { return deedOf(i.Entry) }
+func (i *LedgerItem) Deed() storage.LedgerEntry { return actionOf(i.Entry) }
 
 // ListLedger compares the entries at the destination with a backup. It returns each once, the oldest first.
 func ListLedger(ctx context.Context, b *backup.Opened, entries [][]byte) (items []LedgerItem, err error) {
@@ -66,7 +66,7 @@ func ListLedger(ctx context.Context, b *backup.Opened, entries [][]byte) (items 
 	if err := b.ReadRows(ctx, controlGroup, rows.Add); err != nil && !errors.Is(err, storage.ErrStop) {
 		return nil, err
 	}
-	known := newDeeds(b.List.Time().UnixMilli())
+	known := newLedgerActions(b.List.Time().UnixMilli())
 	for _, e := range slices.Concat(rows.Entries, rows.Others) {
 		known.addRow(e)
 	}
@@ -132,7 +132,7 @@ func (r *restoring) recordOmissions(a *amending) error {
 		if item.Mailbox != "" {
 			event.Act.Mailbox = audit.NameHash(item.Mailbox)
 		}
-		a.add(event.Append)
+		a.addCommand(event.Append)
 	}
 	return r.stores.PlantRows(controlGroup, func(b *storage.Batch) {
 		for _, item := range r.Omit {

@@ -25,7 +25,7 @@ func (r *restoring) resumeReceipts(a *amending, group uint16) error {
 			}
 			q, err := a.rows.ReceiptQueue(&drop.Target)
 			for range q.Len()/machine.ReceiptsAtOnce + 1 {
-				a.add(drop.Append)
+				a.addCommand(drop.Append)
 			}
 			return err
 		})

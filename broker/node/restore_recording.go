@@ -37,8 +37,8 @@ func readRecordings(control storage.Reader) (recordings, error) {
 	return recorded, err
 }
 
-// misses reports whether a mailbox should record accesses, and does not.
-func (r recordings) misses(mb *storage.Mailbox) bool {
+// needsTurningOn reports whether a mailbox should record accesses, and does not.
+func (r recordings) needsTurningOn(mb *storage.Mailbox) bool {
 	return r[storage.Recording{Mailbox: mb.ID, CreatedMillis: mb.CreatedMillis}] && !machine.Audited(mb)
 }
 
@@ -48,8 +48,8 @@ func startRecording(mb *storage.Mailbox) *machine.MailboxSet {
 }
 
 func (r *restoring) resumeRecording(a *amending, mb *storage.Mailbox) {
-	if r.recorded.misses(mb) {
-		a.add(startRecording(mb).Append)
+	if r.recorded.needsTurningOn(mb) {
+		a.addCommand(startRecording(mb).Append)
 		r.result.Recorded = append(r.result.Recorded, mb.Name)
 	}
 }

@@ -36,7 +36,7 @@ func (d *dataDir) openRingsWith(source string) error {
 	if d.ringsRead, err = files.ReadFile(path); errors.Is(err, fs.ErrNotExist) {
 		return &DataError{Path: path, Reason: "is missing", Err: err, Cure: CureReplace}
 	} else if err != nil {
-		return unusable(path, err, false)
+		return unusableError(path, err, false)
 	}
 	switch d.rings, err = atrest.OpenRings(d.ringsRead, root); {
 	case errors.Is(err, atrest.ErrWrongKey), errors.Is(err, atrest.ErrProvider):
@@ -65,11 +65,11 @@ func (k *Keys) RotateRoot() (err error) {
 	if err != nil {
 		return err
 	}
-	k.turn.Lock()
-	defer k.turn.Unlock()
+	k.ringsMu.Lock()
+	defer k.ringsMu.Unlock()
 	// Success would tell the operator to destroy this very key. A key service may have a new key behind the same name.
 	if prefix, _ := atrest.SplitSource(source); prefix != atrest.FromProgram && n.dir.rings.SealedFor(root) {
-		if old != "" && old != source && old == k.left && passed(k.leftAt) < repeatedWithin {
+		if old != "" && old != source && old == k.lastOldRoot && elapsedSince(k.rootRotatedAt) < repeatedWithin {
 			return nil
 		}
 		return errors.New("the node already uses the key in root_key; see: sealmq help key rotate")
@@ -77,8 +77,8 @@ func (k *Keys) RotateRoot() (err error) {
 	if err := n.dir.rings.RotateRoot(root, k.writeRings); err != nil {
 		return err
 	}
-	k.left, k.leftAt = old, time.Now()
-	k.note(func(s *KeyStatus) { s.Root, s.OldRoot = root.ID(), false })
+	k.lastOldRoot, k.rootRotatedAt = old, time.Now()
+	k.updateStatus(func(s *KeyStatus) { s.Root, s.OldRoot = root.ID(), false })
 	n.log.Info("rotated the root key; only the new key decrypts the data keys", "root", root.ID())
 	return nil
 }

@@ -19,11 +19,11 @@ import (
 type headerSealer struct {
 	reader secrets
 
-	mu   sync.Mutex
-	salt [16]byte // drawn for every term that this node leads, and again after saltSeals seals
-	used int
-	keys map[[16]byte]*atrest.SubKey // by mailbox, for the current salt; nil if there is no salt
-	gone int                         // deleted mailboxes: a key that was read before may belong to one of them
+	mu        sync.Mutex
+	salt      [16]byte // drawn for every term that this node leads, and again after saltSeals seals
+	used      int
+	keys      map[[16]byte]*atrest.SubKey // by mailbox, for the current salt; nil if there is no salt
+	deletions int                         // deleted mailboxes: a key that was read before may belong to one of them
 }
 
 // secrets is what the sealer reads of the stores.
@@ -44,20 +44,20 @@ const (
 
 func newHeaderSealer(reader secrets) *headerSealer { return &headerSealer{reader: reader} }
 
-// renew makes the next seal draw a new salt, at the beginning of a term. It also forgets the keys of mailboxes that may
-// have been deleted and made anew since the last term.
-func (s *headerSealer) renew() {
+// resetSalt makes the next seal draw a new salt, at the beginning of a term. It also forgets the keys of mailboxes that
+// may have been deleted and made anew since the last term.
+func (s *headerSealer) resetSalt() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.keys = nil
 }
 
-// forget drops the key of a mailbox that is being deleted.
-func (s *headerSealer) forget(mailbox [16]byte) {
+// forgetKey drops the key of a mailbox that is being deleted.
+func (s *headerSealer) forgetKey(mailbox [16]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.keys, mailbox)
-	s.gone++
+	s.deletions++
 }
 
 func headerAAD(mailbox, session [16]byte, generation uint32) []byte {
@@ -66,7 +66,7 @@ func headerAAD(mailbox, session [16]byte, generation uint32) []byte {
 
 // seal seals a session's header for storing.
 func (s *headerSealer) seal(mailbox, session [16]byte, header []byte) ([]byte, error) {
-	key, salt, err := s.key(mailbox)
+	key, salt, err := s.subKeyFor(mailbox)
 	if err != nil {
 		return nil, err
 	}
@@ -75,10 +75,10 @@ func (s *headerSealer) seal(mailbox, session [16]byte, header []byte) ([]byte, e
 	return key.Seal(out, header, headerAAD(mailbox, session, FirstGeneration)), nil
 }
 
-// key returns the current sub-key of a mailbox and its salt.
-func (s *headerSealer) key(mailbox [16]byte) (*atrest.SubKey, [16]byte, error) {
+// subKeyFor returns the current sub-key of a mailbox and its salt.
+func (s *headerSealer) subKeyFor(mailbox [16]byte) (*atrest.SubKey, [16]byte, error) {
 	for {
-		key, salt, gone := s.known(mailbox)
+		key, salt, gone := s.cachedKey(mailbox)
 		if key != nil {
 			return key, salt, nil
 		}
@@ -89,14 +89,14 @@ func (s *headerSealer) key(mailbox [16]byte) (*atrest.SubKey, [16]byte, error) {
 		if key, err = atrest.NewSubKey(from, salt, headerPurpose); err != nil {
 			return nil, salt, err
 		}
-		if s.learn(mailbox, key, salt, gone) {
+		if s.cacheKey(mailbox, key, salt, gone) {
 			return key, salt, nil
 		}
 	}
 }
 
-// known counts a seal and returns the key for it, nil if the key has to be derived first.
-func (s *headerSealer) known(mailbox [16]byte) (key *atrest.SubKey, salt [16]byte, gone int) {
+// cachedKey counts a seal and returns the key for it, nil if the key has to be derived first.
+func (s *headerSealer) cachedKey(mailbox [16]byte) (key *atrest.SubKey, salt [16]byte, gone int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.keys == nil || s.used >= saltSeals {
@@ -104,14 +104,15 @@ func (s *headerSealer) known(mailbox [16]byte) (key *atrest.SubKey, salt [16]byt
 		s.used, s.keys = 0, map[[16]byte]*atrest.SubKey{}
 	}
 	s.used++
-	return s.keys[mailbox], s.salt, s.gone
+	return s.keys[mailbox], s.salt, s.deletions
 }
 
-// learn keeps a derived key. It returns false if the salt has changed or a mailbox was deleted since the call of known.
-func (s *headerSealer) learn(mailbox [16]byte, key *atrest.SubKey, salt [16]byte, gone int) bool {
+// cacheKey keeps a derived key. It returns false if the salt has changed or a mailbox was deleted since the call of
+// cachedKey.
+func (s *headerSealer) cacheKey(mailbox [16]byte, key *atrest.SubKey, salt [16]byte, gone int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.keys == nil || s.salt != salt || s.gone != gone {
+	if s.keys == nil || s.salt != salt || s.deletions != gone {
 		return false
 	}
 	if len(s.keys) >= headerKeys {
@@ -139,9 +140,10 @@ func (s *headerSealer) open(mailbox, session [16]byte, stored []byte) ([]byte, e
 	return key.Open(nil, sealed, headerAAD(mailbox, session, generation))
 }
 
-// fetch returns the headers of sessions of a mailbox, by id, as of replicated time. It leaves out those that do not
-// exist, and those that can no longer be opened because their mailbox was deleted.
-func (s *headerSealer) fetch(mailbox *storage.Mailbox, ids [][16]byte, timeMillis int64) (map[[16]byte][]byte, error) {
+// readHeaders returns the headers of sessions of a mailbox, by id, as of replicated time. It leaves out those that do
+// not exist, and those that can no longer be opened because their mailbox was deleted.
+func (s *headerSealer) readHeaders(mailbox *storage.Mailbox, ids [][16]byte, timeMillis int64) (
+	map[[16]byte][]byte, error) {
 	found := make(map[[16]byte][]byte, len(ids))
 	var failed error
 	err := s.reader.Sessions(mailbox.Number, ids, timeMillis, func(i int, stored storage.Session) {

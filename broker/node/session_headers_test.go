@@ -87,7 +87,7 @@ func TestHeadersAreSealedForTheirMailboxAndSession(t *testing.T) {
 // id, which has another secret.
 func TestHeadersForgetDeletedMailboxes(t *testing.T) {
 	for name, forget := range map[string]func(*headerSealer, [16]byte){
-		"deleted": (*headerSealer).forget, "a new term": func(s *headerSealer, _ [16]byte) { s.renew() },
+		"deleted": (*headerSealer).forgetKey, "a new term": func(s *headerSealer, _ [16]byte) { s.resetSalt() },
 	} {
 		box, session := [16]byte{1}, [16]byte{3}
 		f := &fakeSecrets{keys: map[[16]byte][32]byte{box: {1}}}
@@ -112,7 +112,7 @@ func TestHeadersForgetAKeyThatIsBeingRead(t *testing.T) {
 	s := newHeaderSealer(f)
 	f.reading = func() {
 		f.keys[box] = [32]byte{9}
-		s.forget(box)
+		s.forgetKey(box)
 	}
 	s.seal(box, session, []byte("old"))
 	stored, err := s.seal(box, session, []byte("new"))
@@ -157,15 +157,15 @@ func TestFetchLeavesOutWhatIsGone(t *testing.T) {
 		f.sessions[id] = stored
 	}
 	delete(f.keys, gone.ID)
-	got, err := s.fetch(box, [][16]byte{{1, 7}, {1, 8}}, 0)
+	got, err := s.readHeaders(box, [][16]byte{{1, 7}, {1, 8}}, 0)
 	if err != nil || len(got) != 1 || string(got[[16]byte{1, 7}]) != "header 1" {
 		t.Errorf("%q, %v", got, err)
 	}
-	if got, err := s.fetch(gone, [][16]byte{{2, 7}}, 0); err != nil || len(got) != 0 {
+	if got, err := s.readHeaders(gone, [][16]byte{{2, 7}}, 0); err != nil || len(got) != 0 {
 		t.Errorf("of an erased mailbox: %q, %v", got, err)
 	}
 	f.sessions[[16]byte{1, 7}][30] ^= 1
-	if got, err := s.fetch(box, [][16]byte{{1, 7}}, 0); !errors.Is(err, atrest.ErrDamaged) {
+	if got, err := s.readHeaders(box, [][16]byte{{1, 7}}, 0); !errors.Is(err, atrest.ErrDamaged) {
 		t.Errorf("a damaged one: %q, %v", got, err)
 	}
 }

@@ -60,7 +60,7 @@ func Reseed(o *Options) (replica string, err error) {
 		err = d.staging().Request(true)
 	}
 	if err != nil {
-		return "", unusable(d.path, err, false)
+		return "", unusableError(d.path, err, false)
 	}
 	return "", nil
 }
@@ -77,7 +77,7 @@ func (n *Node) replaceLaggingGroup(group uint16) {
 
 // stopForSnapshot ends the node, which copies a snapshot when it is opened again.
 func (n *Node) stopForSnapshot(why error) {
-	n.lacking.Do(func() {
+	n.snapshotOnce.Do(func() {
 		if err := n.dir.staging().Request(false); err != nil {
 			n.fatal(fmt.Errorf("marking the node for a snapshot transfer: %w", err))
 			return
@@ -93,7 +93,7 @@ func (n *Node) Seeding() bool { return n.dir.staging().Pending() }
 func (n *Node) installSnapshot(ctx context.Context) (err error) {
 	o := n.dir.journalOptions(&n.o, n.fatal)
 	if n.journal, err = journal.Open(o); err != nil {
-		return unusable(o.Dir, err, false)
+		return unusableError(o.Dir, err, false)
 	}
 	defer func() {
 		err = errors.Join(err, n.journal.Close())
@@ -101,12 +101,12 @@ func (n *Node) installSnapshot(ctx context.Context) (err error) {
 	}()
 	if !n.dir.staging().Complete() {
 		if err := n.stageSnapshot(ctx); errors.Is(err, snapshot.ErrLocal) {
-			return unusable(n.dir.staging().Path(), err, false)
+			return unusableError(n.dir.staging().Path(), err, false)
 		} else if err != nil {
 			return fmt.Errorf("copying a snapshot from another node: %w", err)
 		}
 		if err := n.dir.staging().MarkComplete(); err != nil {
-			return unusable(n.dir.staging().Path(), err, false)
+			return unusableError(n.dir.staging().Path(), err, false)
 		}
 	}
 	if n.dir.staging().NeedsSalvage() {
@@ -119,7 +119,7 @@ func (n *Node) installSnapshot(ctx context.Context) (err error) {
 		err = n.dir.staging().Remove()
 	}
 	if err != nil {
-		return badStores(n.dir.path, err, true)
+		return storesError(n.dir.path, err, true)
 	}
 	n.snapshots.Progress.DoneBytes.Store(0)
 	n.log.Info("snapshot installed")
@@ -129,15 +129,15 @@ func (n *Node) installSnapshot(ctx context.Context) (err error) {
 // salvageBodies saves the relocated bodies that are not damaged, because the other nodes may be lost before they have
 // given them again.
 func (n *Node) salvageBodies(ctx context.Context) error {
-	if err := n.space.measure(); err != nil {
+	if err := n.space.measureOwnDisk(); err != nil {
 		return err
 	}
 	stores := n.dir.storeOptions(&n.o, n.fatal)
 	stores.Dir = n.dir.staging().Path()
-	room := n.space.disk()
+	room := n.space.ownDisk()
 	copied, err := 0, error(nil)
 	if n.dir.staging().HasState() { // otherwise an earlier version has begun to put the snapshot in place
-		copied, err = storage.Salvage(ctx, stores, n.dir.path, n.o.Groups+1, room.free-room.lowBytes())
+		copied, err = storage.Salvage(ctx, stores, n.dir.path, n.o.Groups+1, room.free-room.minFreeBytes())
 	}
 	if errors.Is(err, storage.ErrNoRoom) {
 		return errors.Join(n.dir.staging().Request(true), &DataError{Path: n.dir.path, Err: err,
@@ -148,7 +148,7 @@ func (n *Node) salvageBodies(ctx context.Context) error {
 		err = n.dir.staging().MarkSalvaged()
 	}
 	if err != nil {
-		return unusable(n.dir.staging().Path(), err, false)
+		return unusableError(n.dir.staging().Path(), err, false)
 	}
 	if copied > 0 {
 		n.log.Info("kept the intact relocated message bodies", "copied", copied)

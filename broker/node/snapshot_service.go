@@ -19,8 +19,8 @@ func newSnapshots(n *Node) *snapshot.Service {
 type snapshotNode struct{ *Node }
 
 func (n snapshotNode) Log(group uint16) raftlog.Log { return n.journal.Group(group) }
-func (n snapshotNode) MeasureDisk() error           { return n.space.measure() }
-func (n snapshotNode) FreeBytes() int64             { return n.space.disk().free }
+func (n snapshotNode) MeasureDisk() error           { return n.space.measureOwnDisk() }
+func (n snapshotNode) FreeBytes() int64             { return n.space.ownDisk().free }
 
 func (n snapshotNode) TakeSnapshot(ctx context.Context) (*storage.NodeSnapshot, error) {
 	if n.joined.Load() == nil {

@@ -89,7 +89,7 @@ func Open(o Options) *Service {
 		s.sampler.groups = append(s.sampler.groups, sampled)
 		g.OnTraffic(func(mb *storage.Mailbox, t machine.Traffic) {
 			sampled.tally.add(mb.Number, t)
-			s.Metrics.count(mb, t)
+			s.Metrics.addTraffic(mb, t)
 		})
 	}
 	return s
@@ -132,7 +132,7 @@ func (s *Service) saveWhenDue(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-s.unsaved:
-			s.store.expire(s.o.Node.ConfirmedMillis())
+			s.store.dropOldHours(s.o.Node.ConfirmedMillis())
 			s.store.save()
 		}
 	}

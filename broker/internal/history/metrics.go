@@ -70,8 +70,8 @@ func (m *Metrics) findPattern(name string) int {
 	return slices.IndexFunc(m.o.Patterns, func(pattern string) bool { return wire.Matches(pattern, name) })
 }
 
-// count adds traffic. It has spare room for mailboxes that no search has found yet.
-func (m *Metrics) count(mb *storage.Mailbox, t machine.Traffic) {
+// addTraffic adds traffic. It has spare room for mailboxes that no search has found yet.
+func (m *Metrics) addTraffic(mb *storage.Mailbox, t machine.Traffic) {
 	if len(m.o.Patterns) == 0 {
 		return
 	}

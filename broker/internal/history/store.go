@@ -38,7 +38,7 @@ type hour struct {
 	tainted bool // its file may still have an erased mailbox
 }
 
-func fileOf(hour int64) string { return strconv.FormatInt(hour, 10) }
+func hourFileName(hour int64) string { return strconv.FormatInt(hour, 10) }
 
 func openStore(files Files, log *slog.Logger) *store {
 	s := &store{files: files, log: log, hours: map[int64]*hour{}}
@@ -85,8 +85,8 @@ func (s *store) hourAt(millis int64) *hour {
 // listHours returns the numbers of all hours in ascending order. The caller holds mu.
 func (s *store) listHours() []int64 { return slices.Sorted(maps.Keys(s.hours)) }
 
-// find returns how many records of a kind the hour has, and the index of the last one.
-func (h *hour) find(kind uint8) (count, last int) {
+// countKind returns how many records of a kind the hour has, and the index of the last one.
+func (h *hour) countKind(kind uint8) (count, last int) {
 	for i := range h.records {
 		if h.records[i].kind == kind {
 			count++
@@ -114,7 +114,7 @@ func (s *store) addEvent(e wire.HistoryEvent) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.hourAt(e.TimeMillis)
-	count, _ := h.find(kindEvent)
+	count, _ := h.countKind(kindEvent)
 	if count == maxPerHour-1 {
 		e = wire.HistoryEvent{TimeMillis: e.TimeMillis, Kind: wire.HistoryOmitted}
 	}
@@ -129,7 +129,7 @@ func (s *store) addPeriod(p wire.HealthPeriod) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.hourAt(p.FromMillis)
-	if count, i := h.find(kindPeriod); count > 0 {
+	if count, i := h.countKind(kindPeriod); count > 0 {
 		last := decodePeriod(h.records[i])
 		if last.UntilMillis == p.FromMillis && last.Health == p.Health || count >= maxPerHour {
 			last.UntilMillis = max(last.UntilMillis, p.UntilMillis)
@@ -155,8 +155,8 @@ func (s *store) selectRecords(wanted func(recordKey) bool) (found []record) {
 	return found
 }
 
-// expire drops the hours that have ended more than a day ago. The next save deletes their files.
-func (s *store) expire(nowMillis int64) {
+// dropOldHours drops the hours that have ended more than a day ago. The next save deletes their files.
+func (s *store) dropOldHours(nowMillis int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	oldest := (nowMillis - wire.HistoryMillis) / hourMillis
@@ -185,7 +185,7 @@ func (s *store) writeHours() error {
 		file := encodeHour(h.records)
 		h.unsaved = false
 		s.mu.Unlock()
-		err := s.files.Write(fileOf(number), file)
+		err := s.files.Write(hourFileName(number), file)
 		s.mu.Lock()
 		if err != nil {
 			h.unsaved = true
@@ -201,7 +201,7 @@ func (s *store) removeStaleFiles() (err error) {
 	good := map[string]bool{}
 	s.mu.Lock()
 	for number, h := range s.hours {
-		good[fileOf(number)] = !h.tainted
+		good[hourFileName(number)] = !h.tainted
 	}
 	s.mu.Unlock()
 	for _, name := range s.files.List() {
