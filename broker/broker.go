@@ -5,6 +5,11 @@
 // The package connects two others. Package node owns the replicated state: the Raft logs, the stores, message bodies
 // and time. Package server handles client connections, authorization and message delivery. The deterministic rules that
 // every replica applies are in package machine.
+//
+// [Open] validates the options, loads the certificates and binds all ports before it touches the disk. It then opens
+// the node, serves the operator listener, starts the groups, and admits clients last. [Broker.Shutdown] hands the
+// leaderships over and completes the requests in flight before it closes the node. A node whose disk is empty first
+// waits in [AwaitData], because it cannot know whether it has voted before.
 package broker
 
 import (
@@ -91,8 +96,8 @@ func Open(ctx context.Context, o Options) (_ *Broker, err error) {
 	return b, nil
 }
 
-// startNode opens the node and starts its groups. It serves operators before the groups start: a node may first have to
-// take a seed, and for that long it can do nothing else.
+// startNode opens the node and starts its groups. It starts the operator listener first, because the node may have to
+// copy a snapshot before its groups start, and the probes must answer meanwhile.
 func (b *Broker) startNode(ctx context.Context) (err error) {
 	o := b.o.nodeOptions()
 	o.Metrics, o.Setup = b.metrics.labelled, b.backupSetup
@@ -120,10 +125,11 @@ func (b *Broker) startNode(ctx context.Context) (err error) {
 	return b.node.Start(ctx)
 }
 
-// clusterTime returns the cluster's time. A node whose own clock is wrong judges clients' certificates by that of the
-// others, once it has reached them.
+// clusterTime returns this node's time, corrected by the clocks of the other nodes once it has reached them. Clients'
+// certificates are checked against it, so that one wrong clock does not lock them out.
 func (b *Broker) clusterTime() time.Time { return time.UnixMilli(b.node.NowMillis()) }
 
+// newServer creates the server for client connections on top of the started node, and gives it the client listener.
 func (b *Broker) newServer() *server.Server {
 	o := &b.o
 	var mail []server.Mail
@@ -189,7 +195,7 @@ func (b *Broker) openListeners() error {
 	return nil
 }
 
-// takeListener hands a listener over to the part of the node that closes it from then on.
+// takeListener returns the bound listener of a section of the configuration. From then on, the caller must close it.
 func (b *Broker) takeListener(section string) net.Listener {
 	l := b.unused[section]
 	delete(b.unused, section)
@@ -273,7 +279,9 @@ func (b *Broker) Close() error {
 // operatorGrace is how long a node that stops waits for answers to operators to finish.
 const operatorGrace = time.Second
 
-// close takes apart what Open has built, in reverse order, as far as Open came. Clients must not be served any more.
+// close stops the background tasks, the operator listener and the node, and closes the remaining listeners. It also
+// works after an Open that failed halfway. If flush is true, it saves the history and flushes the stores. The server
+// for clients must already be closed.
 func (b *Broker) close(ctx context.Context, flush bool) (err error) {
 	b.closing.Do(func() {
 		if b.stopWatching != nil {

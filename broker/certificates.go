@@ -10,19 +10,19 @@ import (
 )
 
 const (
-	// certificatesInterval is how often the node looks for new files of certificates, and whether one ends soon.
+	// certificatesInterval is how often the node checks its certificates for changed files and for expiry.
 	certificatesInterval = time.Minute
 	// warnEvery is how often the log warns of a certificate that should be renewed.
 	warnEvery = 24 * time.Hour
 )
 
-// expiryWarning is the last warning about a certificate.
+// expiryWarning records when the log last warned about the expiry of a certificate.
 type expiryWarning struct {
 	at    time.Time
 	ended bool // it said that the certificate has ended
 }
 
-// all returns the identities that the node has, by the section of their configuration.
+// all returns the identities of the listeners that are enabled.
 func (ids *identities) all() (all []*identity) {
 	for _, id := range []*identity{ids.client, ids.peer, ids.operator} {
 		if id != nil {
@@ -32,13 +32,13 @@ func (ids *identities) all() (all []*identity) {
 	return all
 }
 
-// areValidAt reports whether clients and other nodes accept this node's certificates at a time.
+// areValidAt reports whether neither the client certificate nor the peer certificate has expired at a time.
 func (ids *identities) areValidAt(now time.Time) bool {
 	return now.Before(ids.client.NotAfter()) && now.Before(ids.peer.NotAfter())
 }
 
-// earliestExpiryToRenew returns when the first certificate ends that should be renewed now, or the zero time if there
-// is none.
+// earliestExpiryToRenew returns the earliest expiry among the certificates that are due for renewal, or the zero time
+// if none is due.
 func (ids *identities) earliestExpiryToRenew() (first time.Time) {
 	for _, id := range ids.all() {
 		if at := id.NotAfter(); !time.Now().Before(id.RenewFrom()) && (first.IsZero() || at.Before(first)) {
@@ -48,7 +48,8 @@ func (ids *identities) earliestExpiryToRenew() (first time.Time) {
 	return first
 }
 
-// watchCertificates takes new certificates when their files change or the cluster has them, and warns before one ends.
+// watchCertificates loads certificates whose files have changed, fetches renewals that the cluster stores, and warns of
+// certificates that expire soon or have expired. It runs until ctx ends.
 func (b *Broker) watchCertificates(ctx context.Context) {
 	versions := map[*identity]string{}
 	for _, id := range b.identities.all() {
@@ -90,7 +91,8 @@ func (b *Broker) watchCertificates(ctx context.Context) {
 	}
 }
 
-// fetchRenewal takes the renewed certificate that the cluster keeps for an identity, if there is one.
+// fetchRenewal installs the renewed certificate that the cluster stores for an identity, if there is one. It logs
+// failures.
 func (b *Broker) fetchRenewal(id *identity) {
 	renewal := b.node.Control().Renewals().Waiting(id.PublicKey(), id.NotAfter().UnixMilli())
 	if renewal == nil {
@@ -108,7 +110,8 @@ func (b *Broker) fetchRenewal(id *identity) {
 	}
 }
 
-// reloadIdentity loads the files of an identity again.
+// reloadIdentity loads the certificate files of one listener again. If that fails, it logs a warning, and the listener
+// keeps its certificate.
 func (b *Broker) reloadIdentity(id *identity) {
 	before := id.NotAfter()
 	if err := id.reload(); err != nil {

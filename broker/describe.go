@@ -14,8 +14,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// alikeSettings returns the settings that all nodes must have alike, and that a node can start with all the same. Nodes
-// compare them by their places in this list: add only at its end.
+// alikeSettings returns the settings that must be identical on all nodes, although a difference does not prevent a
+// start. Nodes compare them by their positions in this list, so add only at its end.
 func (o *Options) alikeSettings() []node.Setting {
 	var members []string
 	for _, m := range o.Members {
@@ -64,7 +64,8 @@ func (o *Options) Inherited() []wire.NodeSetting {
 	)
 }
 
-// describeNode returns what this node knows of itself.
+// describeNode returns this node's resources, settings, certificates and peer connections, for an operator's status
+// request.
 func (b *Broker) describeNode() *wire.NodeInfo {
 	info := &wire.NodeInfo{
 		Zone: b.o.Zone, StartedMillis: b.node.Opened().UnixMilli(), AheadMillis: b.node.ClockAhead().Milliseconds(),
@@ -112,7 +113,7 @@ func (b *Broker) uncertifiedHost() string {
 	return host
 }
 
-// memoryOverhead is what a node may take beside limits.memory and keyed ids.
+// memoryOverhead is the memory that a node may use in addition to limits.memory and the idempotency keys.
 const memoryOverhead = 160 << 20
 
 // memoryHeld returns how much memory Go has from the system, and has not given back.

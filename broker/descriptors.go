@@ -56,6 +56,8 @@ type allotment struct {
 	clientLobby, peerLobby, operatorLobby int
 }
 
+// newDescriptors sizes the cache of open tables by the current open file limit, and creates the listeners' lobbies. A
+// lobby bounds the connections that have not authenticated yet.
 func newDescriptors(o *Options) *descriptors {
 	d := &descriptors{
 		limit: process.FileLimit, members: func() []Member { return o.Members }, connections: o.Connections,
@@ -73,11 +75,13 @@ func newDescriptors(o *Options) *descriptors {
 	return d
 }
 
+// maxCachedFiles returns how many tables and journal segments the node's caches keep open at most.
 func (d *descriptors) maxCachedFiles() int { return d.tables + journal.OpenSegments }
 
+// peerReserve returns the number of file descriptors that are set aside for connections to other nodes.
 func (d *descriptors) peerReserve() int { return (len(d.members()) - 1) * peerDescriptors }
 
-// fullReserve is what the node needs for itself however much it stores.
+// fullReserve returns the number of file descriptors that the node needs for itself when its file caches are full.
 func (d *descriptors) fullReserve() int {
 	return ownDescriptors + busyDescriptors + d.peerReserve() + d.maxCachedFiles()
 }
@@ -86,7 +90,8 @@ func (d *descriptors) fullReserve() int {
 // to that quarter for as long as the node has too few files to need it.
 func (d *descriptors) isScarce(limit int) bool { return d.fullReserve() > limit-limit/4 }
 
-// maxWithBorrowing returns how many connections of services there can be under a limit of connections.
+// maxWithBorrowing returns how many connections of services a connection limit admits, including those that principals
+// borrow beyond it.
 func (d *descriptors) maxWithBorrowing(connections int) int {
 	if d.allowsBorrowing {
 		return connections + connections - connections/4
@@ -94,8 +99,8 @@ func (d *descriptors) maxWithBorrowing(connections int) int {
 	return connections
 }
 
-// allotConnections divides what a limit leaves for connections. If that is too little for all, the lobbies shrink
-// first, down to a third of it.
+// allotConnections divides the file descriptors that an open file limit leaves among clients, operators and the
+// lobbies. If they do not suffice for all, the lobbies shrink first, down to a third of them.
 func (d *descriptors) allotConnections(limit int) (a allotment) {
 	room := limit - d.fullReserve()
 	if d.isScarce(limit) {
@@ -119,14 +124,15 @@ func (d *descriptors) allotConnections(limit int) (a allotment) {
 	return a
 }
 
-// clientPlaces is [server.Options.Places].
+// clientPlaces returns how many connections of services and of operators the current open file limit allows. It
+// implements [server.Options.Places].
 func (d *descriptors) clientPlaces() (services, operators int) {
 	a := d.allotConnections(d.limit())
 	return a.services, a.operators
 }
 
-// enforceFileLimit closes the connections that the present limit has no room for. It warns if the limit is not the one
-// that it returned last, and allows fewer clients than the configuration.
+// enforceFileLimit closes the connections that the current open file limit has no room for, and returns that limit. It
+// warns if the limit differs from last and allows fewer clients than limits.connections.
 func (b *Broker) enforceFileLimit(last int) (limit int) {
 	d := b.descriptors
 	limit, files := d.limit(), d.maxCachedFiles()

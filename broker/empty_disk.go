@@ -62,6 +62,7 @@ func CheckNewHost(ctx context.Context, o Options) error {
 	return l.Close()
 }
 
+// runsElsewhere reports whether another process already answers at this node's own peer address.
 func runsElsewhere(ctx context.Context, o *Options, ids *identities) bool {
 	return slices.ContainsFunc(o.Members, func(m Member) bool {
 		return m.Node == o.Node && isPeerRunning(ctx, o, ids, m)
@@ -80,8 +81,10 @@ func isPeerRunning(ctx context.Context, o *Options, ids *identities, m Member) b
 // emptyDisk is the data directory of a waiting node. Each of its steps can be repeated after a crash.
 type emptyDisk struct{ o Options }
 
+// path returns the path of a draft, which is a data directory in preparation below WAITING.
 func (d emptyDisk) path(draft string) string { return filepath.Join(d.o.DataDir, waitingDir, draft) }
 
+// hasDraft reports whether a draft has been formatted completely.
 func (d emptyDisk) hasDraft(draft string) bool { return node.Formatted(d.path(draft)) }
 
 // hasSeenCluster reports whether the node has met a running one while it waited.
@@ -90,6 +93,7 @@ func (d emptyDisk) hasSeenCluster() bool {
 	return err == nil || d.hasDraft(laterDraft)
 }
 
+// formatDraft creates a draft as the node's first replica or as a later one, unless the draft is already complete.
 func (d emptyDisk) formatDraft(draft string) error {
 	if d.hasDraft(draft) {
 		return nil
@@ -127,6 +131,7 @@ func (d emptyDisk) adoptDraft(draft string) error {
 	return d.removeMark()
 }
 
+// removeMark durably deletes the directory WAITING with all drafts, if it exists.
 func (d emptyDisk) removeMark() error {
 	if _, err := files.Stat(d.path("")); err != nil {
 		return nil

@@ -86,6 +86,7 @@ func AwaitData(ctx context.Context, o Options) error {
 	return ctx.Err()
 }
 
+// listenWhileWaiting binds a listener, with its allow-list, for a node that waits with an empty disk.
 func listenWhileWaiting(section string, at Listen) (net.Listener, error) {
 	bound, err := bind(section, at.Address)
 	if err != nil {
@@ -105,7 +106,8 @@ type waitingNode struct {
 	disk emptyDisk
 }
 
-// watchPeers reseeds the node when another one is running. It also returns nil when ctx is done.
+// watchPeers polls the other nodes until one is running, and then formats this node as a new replica that will copy a
+// snapshot. It returns nil if ctx ends first.
 func (w *waitingNode) watchPeers(ctx context.Context) error {
 	isRunning := func(m Member) bool { return m.Node != w.o.Node && isPeerRunning(ctx, &w.o, w.ids, m) }
 	for {
@@ -125,7 +127,8 @@ func (w *waitingNode) watchPeers(ctx context.Context) error {
 	}
 }
 
-// reseed gives the node a later replica, unless it takes part in a first start.
+// reseed formats the data directory as a new replica that will copy a snapshot. It does nothing and returns false if an
+// operator has prepared or released the node for the cluster's first start.
 func (w *waitingNode) reseed() (done bool, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -139,6 +142,7 @@ func (w *waitingNode) reseed() (done bool, err error) {
 	return true, w.disk.adoptDraft(laterDraft)
 }
 
+// acceptOperators serves the operators who start a new cluster on the client port, until ctx ends.
 func (w *waitingNode) acceptOperators(ctx context.Context, l net.Listener) {
 	operators := w.ids.client.Server(func(n pki.Name) error {
 		if n.Cluster != w.o.Cluster || n.Kind != pki.Operator || n.Role != pki.Human {
@@ -150,7 +154,8 @@ func (w *waitingNode) acceptOperators(ctx context.Context, l net.Listener) {
 	w.acceptCalls(ctx, l, operators, isWanted, w.serveOperator)
 }
 
-// acceptPeers notes the call of a running node, which cluster.members need not list.
+// acceptPeers accepts connections from running nodes until ctx ends, only to learn that the cluster has run.
+// cluster.members need not list those nodes.
 func (w *waitingNode) acceptPeers(ctx context.Context, l net.Listener) {
 	peers := w.ids.peer.ServerAnyDate(func(h pki.Holder) error {
 		if h.Cluster != w.o.Cluster || h.Kind != pki.Peer || h.Role != pki.Node {
@@ -164,6 +169,8 @@ func (w *waitingNode) acceptPeers(ctx context.Context, l net.Listener) {
 	w.acceptCalls(ctx, l, peers, isWanted, w.recordPeerCall)
 }
 
+// recordPeerCall authenticates a calling node, and records on disk that the cluster is running. After that, this node
+// refuses to be prepared for a first start.
 func (w *waitingNode) recordPeerCall(c *tls.Conn) {
 	if c.Handshake() != nil {
 		return
@@ -212,6 +219,8 @@ func (w *waitingNode) acceptCalls(ctx context.Context, l net.Listener, server *t
 	}
 }
 
+// serveOperator reads one step of the first start from an operator's connection, takes it, and replies with the node's
+// state. It ends the wait once the node is released.
 func (w *waitingNode) serveOperator(c *tls.Conn) {
 	var step [1]byte
 	if _, err := io.ReadFull(c, step[:]); err != nil {
@@ -239,6 +248,7 @@ func (w *waitingNode) serveOperator(c *tls.Conn) {
 	}
 }
 
+// takeStep takes one step of the cluster's first start, or returns an error if the node's state does not allow it.
 func (w *waitingNode) takeStep(step StartStep) error {
 	switch {
 	case step == StartAsk:

@@ -30,6 +30,7 @@ func CheckMetricsPatterns(patterns []string) error {
 	return nil
 }
 
+// checkMetrics validates the options that select the mailboxes with metrics of their own.
 func (o *Options) checkMetrics() error {
 	if err := CheckMetricsPatterns(o.MetricsMailboxes); err != nil {
 		return &ConfigError{Option: "metrics.mailboxes", Reason: err.Error()}

@@ -25,6 +25,8 @@ type identity struct {
 	want    pki.Name
 }
 
+// loadIdentities loads and checks the certificates of all enabled listeners. Its error covers every listener that
+// fails.
 func loadIdentities(o *Options) (*identities, error) {
 	load := func(section string, t TLSFiles, kind pki.Kind) (*identity, error) {
 		id := &identity{
@@ -111,6 +113,7 @@ func (id *identity) optionForError(err error) string {
 	return id.section + ".cert"
 }
 
+// authorityOption returns the name of the setting for the identity's CA file with index i, such as "client.ca".
 func (id *identity) authorityOption(i int) string { return string(id.trusts[i]) + ".ca" }
 
 // checkValidity returns an error for each certificate that has expired or is not valid yet.
@@ -150,7 +153,8 @@ func (ids *identities) clientTLS(o *Options) *tls.Config {
 	}
 }
 
-// checkRenewal parses a certificate that an authority of this cluster has signed, and refuses any other.
+// checkRenewal parses a renewed certificate. It fails unless the certificate is valid now, and a CA that this node
+// trusts has signed it.
 func (ids *identities) checkRenewal(der []byte) (renewed *pki.Certificate, err error) {
 	for _, id := range ids.all() {
 		if renewed, err = id.CheckRenewal(der); err == nil {
@@ -170,6 +174,7 @@ func (ids *identities) reload() error {
 	return errors.Join(errs...)
 }
 
+// reload checks the identity's files and then switches to them. After an error, the previous certificate stays in use.
 func (id *identity) reload() error {
 	if _, err := id.loadCredentials(); err != nil {
 		return err
@@ -192,7 +197,8 @@ func (e *strangerError) Error() string {
 	return fmt.Sprintf("%s may not use the %s listener of this cluster", who, e.listener)
 }
 
-// admitClient admits services, operators, viewers and issuers of this cluster.
+// admitClient returns the check for the client listener, which admits services, operators, viewers and issuers of this
+// cluster.
 func admitClient(o *Options) func(pki.Name) error {
 	return func(n pki.Name) error {
 		service := n.Kind == pki.Client && n.Role == pki.Service
@@ -204,7 +210,7 @@ func admitClient(o *Options) func(pki.Name) error {
 	}
 }
 
-// admitOperator admits operators and monitors of this cluster.
+// admitOperator returns the check for the operator listener, which admits operators and monitors of this cluster.
 func admitOperator(o *Options) func(pki.Name) error {
 	return func(n pki.Name) error {
 		if n.Cluster != o.Cluster || n.Kind != pki.Operator || n.Role != pki.Human && n.Role != pki.Monitor {

@@ -8,10 +8,11 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// MemoryBytes is dealt out in eighths. The functions below hand out seven of them; the last one is for the mailboxes
+// MemoryBytes is divided into eighths. The functions below assign seven of them; the last one is for the mailboxes
 // that machines have packed. Rows and outcomes on their way, and the keyed ids that a node remembers, come on top of
 // MemoryBytes.
 
+// nodeMemory returns the limits of the node's caches and proposals.
 func (o *Options) nodeMemory() node.Memory {
 	eighth := o.MemoryBytes / 8 // the log gets two eighths: with one or three, a node is slower
 	return node.Memory{
@@ -20,6 +21,7 @@ func (o *Options) nodeMemory() node.Memory {
 	}
 }
 
+// outboxBytes returns the share of the memory for data that waits to be written to clients.
 func (o *Options) outboxBytes() int64 { return o.MemoryBytes / 8 }
 
 // largeFrames is how many connections may read a large frame at the same time.

@@ -20,6 +20,7 @@ type metrics struct {
 	addressRefusals *prometheus.CounterVec // by listener
 }
 
+// newMetrics creates a node's registry, in which every metric has the node's name as a label.
 func newMetrics(node string) *metrics {
 	registry := &timelyRegistry{Registry: prometheus.NewRegistry()}
 	labelled := prometheus.WrapRegistererWith(prometheus.Labels{"node": node}, registry)
@@ -31,7 +32,7 @@ func newMetrics(node string) *metrics {
 	return &metrics{registry, labelled, server.NewMetrics(labelled), refusals}
 }
 
-// registerMetrics registers the metrics of the node as a program.
+// registerMetrics registers the metrics about the process, the node's readiness and its certificates.
 func (b *Broker) registerMetrics() {
 	gauge := func(labels prometheus.Labels, name, help string, value func() float64) {
 		o := prometheus.GaugeOpts{Name: "sealmq_" + name, Help: help, ConstLabels: labels}
@@ -71,7 +72,8 @@ func (b *Broker) registerMetrics() {
 	}
 }
 
-// metricsHandler serves the metrics, and notes a reader that has more rights than it needs.
+// metricsHandler returns the handler of /metrics. It records when the metrics were last read with an operator's
+// certificate, which has more rights than a scraper needs.
 func (b *Broker) metricsHandler() http.Handler {
 	serve := promhttp.HandlerFor(b.metrics.registry, promhttp.HandlerOpts{})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -30,6 +30,7 @@ func (b *Broker) operatorHandler() http.Handler {
 	return b.authorizeByRole(http.MaxBytesHandler(mux, 0))
 }
 
+// newOperatorServer creates the HTTPS server of the operator listener, without starting it.
 func (b *Broker) newOperatorServer() *http.Server {
 	return &http.Server{
 		Handler: b.operatorHandler(), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second,

@@ -15,13 +15,15 @@ func isFromThisHost(c net.Conn) bool {
 	return local != nil && remote != nil && (remote.IP.IsLoopback() || remote.IP.Equal(local.IP))
 }
 
-// authorizeByRole serves the probes to whoever passed the handshake, metrics to monitors, and everything to operators.
+// authorizeByRole wraps a handler with the access rules of the operator listener. Anybody who has passed the handshake
+// may read the probes, monitors may also read the metrics, and operators may read everything. Blocked certificates are
+// refused.
 func (b *Broker) authorizeByRole(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		probe, metrics := r.URL.Path == "/livez" || r.URL.Path == "/readyz", r.URL.Path == "/metrics"
 		name, err := pki.PeerName(*r.TLS)
 		anonymous := err != nil
-		knowsBlocks := b.serving.Load() // a node that takes a seed has no rows yet
+		knowsBlocks := b.serving.Load() // A node that is copying a snapshot has no rows yet.
 		switch {
 		case anonymous && !probe:
 			http.Error(w, "a client certificate is required except for /livez and /readyz; create one for metrics "+

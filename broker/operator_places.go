@@ -11,7 +11,8 @@ import (
 // not. The two do not compete, so a stranger cannot end an operator's connection.
 const operatorPlaces = 128
 
-// limitConnections returns the ConnState of the operator listener.
+// limitConnections returns the [http.Server.ConnState] hook that bounds the connections of the operator listener. A
+// connection counts in strangers until its first request, and in known afterwards.
 func limitConnections(strangers, known *share.Lobby) func(net.Conn, http.ConnState) {
 	return func(c net.Conn, state http.ConnState) {
 		if secure, ok := c.(interface{ NetConn() net.Conn }); ok {

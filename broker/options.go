@@ -253,6 +253,8 @@ func (o *Options) addressLists() (set []wire.NodeSetting) {
 	return set
 }
 
+// checkMembers validates cluster.members: the names must be valid and unique, each needs both addresses, and this node
+// must be listed.
 func (o *Options) checkMembers() error {
 	nodes := map[string]bool{}
 	for _, m := range o.Members {

@@ -9,11 +9,10 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
-// admitPeer returns a function that admits a node of this cluster, or any of them if name is "". Its certificate must
-// be good, or for the key that the node has proved its name with before: then it may have ended. Otherwise all nodes
-// would part in the same minute, a year after their cluster was made, and could not even fetch what ends that.
-//
-// A node that has a new key cannot go back to an older one, which may have been stolen.
+// admitPeer returns the check for the certificate of the named node, or of any node of this cluster if name is "". An
+// expired certificate is accepted if the node has authenticated with the same key before. Otherwise all nodes would
+// lose their connections in the same minute, a year after the cluster was created, and could not fetch their renewals.
+// A node that has presented a new key cannot go back to an older one, which may have been stolen.
 func (b *Broker) admitPeer(name string) func(pki.Holder) error {
 	return func(h pki.Holder) error {
 		if h.Cluster != b.o.Cluster || h.Kind != pki.Peer || h.Role != pki.Node || name != "" && h.ID != name {

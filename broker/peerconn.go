@@ -106,6 +106,7 @@ type peerConn struct {
 	records *recordConn
 }
 
+// handshake performs the TLS handshake, and turns buffering on if it succeeds.
 func (c *peerConn) handshake(ctx context.Context) error {
 	err := c.HandshakeContext(ctx)
 	if err == nil {
@@ -167,6 +168,7 @@ func (c *recordConn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// flush sends everything that has been buffered in one write to the network.
 func (c *recordConn) flush() error {
 	c.mu.Lock()
 	out := c.out

@@ -13,7 +13,8 @@ const maxTimeAhead = 24 * time.Hour
 // probePeersTimeout is how long a probe waits for other nodes. The probes of the chart time out after five seconds.
 const probePeersTimeout = 2 * time.Second
 
-// notReadyReason says why clients that come to this node cannot receive or, with storing, send. It is "" if they can.
+// notReadyReason explains why the node cannot serve receives. If storing is set, it also checks sends. It returns "" if
+// the node is ready.
 func (b *Broker) notReadyReason(storing bool) string {
 	switch {
 	case !b.serving.Load():

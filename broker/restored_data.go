@@ -41,6 +41,7 @@ func TakeRestoredData(ctx context.Context, o Options, key atrest.Root, unpack fu
 	return disk.adoptDraft(restoredDraft)
 }
 
+// checkNeverRan returns [ErrHasRun] if this node has data, has met a running node, or can reach one now.
 func (d emptyDisk) checkNeverRan(ctx context.Context) error {
 	if !IsWaiting(d.o.DataDir) || d.hasSeenCluster() {
 		return fmt.Errorf("%w, but %s has met a running node", ErrHasRun, d.o.Node)
@@ -57,6 +58,8 @@ func (d emptyDisk) checkNeverRan(ctx context.Context) error {
 	return nil
 }
 
+// receiveDraft unpacks a restored data directory as a draft, and re-encrypts its key rings from key to this node's root
+// key.
 func (d emptyDisk) receiveDraft(key atrest.Root, unpack func(dir string) error) error {
 	own, err := atrest.OpenRoot(d.o.RootKey)
 	if err == nil {

@@ -88,7 +88,8 @@ func (o *Options) Setup(root string) (s backup.NodeSetup) {
 	return s
 }
 
-// backupSetup adds the authorities that the node trusts at this moment.
+// backupSetup returns the part of this node's configuration that backups include, with the CAs that the node trusts
+// now.
 func (b *Broker) backupSetup(root string) backup.NodeSetup {
 	s := b.o.Setup(root)
 	for _, id := range b.identities.all() {
@@ -102,6 +103,7 @@ func (b *Broker) backupSetup(root string) backup.NodeSetup {
 	return s
 }
 
+// journalText returns the value of journal.max as it is written in the configuration: a size or a percentage.
 func (o *Options) journalText() string {
 	if o.JournalBytes != 0 {
 		return sizeText(o.JournalBytes)
@@ -109,6 +111,7 @@ func (o *Options) journalText() string {
 	return strconv.Itoa(o.JournalPercent) + "%"
 }
 
+// shareText returns the value of limits.share as it is written in the configuration: "auto" or a percentage.
 func (o *Options) shareText() string {
 	if o.SharePercent == 0 {
 		return "auto"
@@ -116,7 +119,8 @@ func (o *Options) shareText() string {
 	return strconv.Itoa(o.SharePercent) + "%"
 }
 
-// logLevelText asks the logger, because its level may have changed since the node started.
+// logLevelText returns the value of log.level. It asks the logger, because the level may have changed since the node
+// started.
 func (o *Options) logLevelText() string {
 	for _, level := range []slog.Level{slog.LevelDebug, slog.LevelInfo, slog.LevelWarn} {
 		if o.Logger.Enabled(context.Background(), level) {
@@ -135,7 +139,8 @@ func sizeText(n int64) string {
 	return strconv.FormatInt(n, 10) + units[0]
 }
 
-// durationText returns 10m for 10m0s. It is in ASCII, because no setting is shorter than a millisecond.
+// durationText formats a duration for the configuration, with "10m" in place of "10m0s". The result is ASCII, because
+// no setting is shorter than a millisecond.
 func durationText(d time.Duration) string {
 	if d%time.Minute == 0 {
 		return strconv.FormatInt(int64(d/time.Minute), 10) + "m"

@@ -39,8 +39,8 @@ func (p *planner) balanceCopies() {
 	}
 }
 
-// findMovableGroup returns a group that can move between two nodes for balance, or 0. Groups with a single copy stay
-// together, because otherwise the failure of either node would stop a part of the cluster.
+// findMovableGroup returns a group that can move between two nodes for balance, or 0. Groups with fewer than minCopies
+// voters stay together, because otherwise the failure of either node would stop a part of the cluster.
 func (p *planner) findMovableGroup(from, to string) int {
 	for id := 1; id < len(p.Groups); id++ {
 		g := p.Groups[id]

@@ -54,6 +54,7 @@ func (p *planner) bestCandidate(id int, voters, candidates []string, size int, u
 	return best
 }
 
+// bit returns 1 for true and 0 for false.
 func bit(set bool) int {
 	if set {
 		return 1
@@ -72,7 +73,8 @@ func (p *planner) chooseSuccessor(id int, voter string) string {
 	return name
 }
 
-// chooseNewVoters returns the nodes that should be added to the voters of a group, which should have copies of them.
+// chooseNewVoters returns the nodes that should become voters of a group so that it approaches the given number of
+// copies. It returns none while a voter must be replaced.
 func (p *planner) chooseNewVoters(id, copies int) (names []string) {
 	voters := p.Groups[id].Voters
 	if len(voters) >= copies || p.voterToReplace(id) != "" {

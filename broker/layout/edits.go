@@ -14,6 +14,7 @@ type Refusal string
 
 func (r Refusal) Error() string { return string(r) }
 
+// refuse returns a formatted [Refusal] as the result of an edit.
 func refuse(format string, args ...any) (*Layout, error) {
 	return nil, Refusal(fmt.Sprintf(format, args...))
 }
@@ -55,6 +56,7 @@ func Add(l *Layout, name, peer, client, zone string) (*Layout, error) {
 	return l, nil
 }
 
+// checkAddresses returns a refusal if a node's two addresses are equal, or if another node uses one of them.
 func checkAddresses(l *Layout, name, peer, client string) error {
 	if peer == client {
 		return Refusal("a node needs different addresses for clients and for other nodes")
@@ -69,6 +71,7 @@ func checkAddresses(l *Layout, name, peer, client string) error {
 	return nil
 }
 
+// refuseUnknownNode returns the refusal for a name that is not a node of the cluster.
 func refuseUnknownNode(name string) (*Layout, error) {
 	return refuse("the cluster has no node %s. To list its nodes, run: sealmq node ls", name)
 }

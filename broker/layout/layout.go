@@ -98,6 +98,7 @@ func Restore(first, former *Layout, formerNodes int) *Layout {
 	return l
 }
 
+// sortNodes sorts a layout's nodes by name, which [Find] relies on.
 func sortNodes(l *Layout) {
 	slices.SortFunc(l.Nodes, func(a, b Node) int { return strings.Compare(a.Name, b.Name) })
 }
@@ -109,13 +110,15 @@ func clone(l *Layout) *Layout {
 	return &c
 }
 
-// with, without and except return a new list of names.
+// with returns a copy of names that has name once, at its end.
 func with(names []string, name string) []string { return append(without(names, name), name) }
 
+// without returns a copy of names that lacks name.
 func without(names []string, name string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(other string) bool { return other == name })
 }
 
+// except returns a copy of names that lacks all of others.
 func except(names, others []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(others, name) })
 }
@@ -140,10 +143,13 @@ func Serves(n *Node) bool { return n.State >= storage.NodeJoining && n.State <= 
 // Outstanding reports whether a node's disk may have data that can be read.
 func Outstanding(n *Node) bool { return n.State != storage.NodeAdded && !n.Destroyed }
 
+// isPresent reports whether a node has not been removed yet.
 func isPresent(n *Node) bool { return n.State != storage.NodeRemoved }
 
+// isStaying reports whether a node is added, joining or a member, and so is not on its way out.
 func isStaying(n *Node) bool { return n.State <= storage.NodeMember }
 
+// countNodes returns the number of nodes for which a condition holds.
 func countNodes(l *Layout, which func(*Node) bool) (n int) {
 	for i := range l.Nodes {
 		if which(&l.Nodes[i]) {

@@ -28,6 +28,7 @@ func SetLeaderZone(l *Layout, zone string) (*Layout, error) {
 	return l, nil
 }
 
+// inLeaderZone reports whether the layout has a leader zone, and a node is in it.
 func (p *planner) inLeaderZone(name string) bool {
 	return p.LeaderZone != "" && p.nodes[name].Zone == p.LeaderZone
 }

@@ -20,9 +20,11 @@ func WantedVoters(l *Layout) int {
 	return int(l.Copies)
 }
 
+// hasJoined reports whether a node has finished joining, and may still have data and clients.
 func hasJoined(n *Node) bool { return Serves(n) && n.State != storage.NodeJoining }
 
-// hasDeparted is false for a node that was removed before it ever connected.
+// hasDeparted reports whether a node was removed or forced out. It is false for one that was removed before it ever
+// connected.
 func hasDeparted(n *Node) bool {
 	return n.State == storage.NodeForced || !isPresent(n) && (!n.Destroyed || n.FormerKey != [32]byte{})
 }

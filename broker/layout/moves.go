@@ -39,6 +39,7 @@ func demoteToLeaving(g *Placement, name string) {
 	g.Voters, g.Learners, g.Leaving = without(g.Voters, name), with(g.Learners, name), with(g.Leaving, name)
 }
 
+// removeFromGroup removes a node from all lists of a placement.
 func removeFromGroup(g *Placement, name string) {
 	g.Voters, g.Learners, g.Leaving = without(g.Voters, name), without(g.Learners, name), without(g.Leaving, name)
 }

@@ -28,6 +28,7 @@ type load struct {
 	receiving, giving bool  // a group is being copied to it, or for its relief
 }
 
+// newPlanner returns a planner that works on a copy of a layout.
 func newPlanner(l *Layout, v *View) *planner {
 	p := &planner{Layout: clone(l), view: v, nodes: make(map[string]*Node, len(l.Nodes)), load: map[string]load{}}
 	for i := range p.Nodes {
@@ -79,6 +80,7 @@ func (p *planner) eachGroup(plan func(id int)) {
 	}
 }
 
+// recountLoad computes each node's load from the planned placements of the mail groups.
 func (p *planner) recountLoad() {
 	clear(p.load)
 	for id := 1; id < len(p.Groups); id++ {
@@ -130,12 +132,14 @@ func (p *planner) findGroupNeeding(name string) int {
 	return slices.IndexFunc(p.view.Groups, func(g GroupSeen) bool { return !g.Confirmed })
 }
 
+// votesAnywhere reports whether a node is a voter in the confirmed configuration of any group.
 func (p *planner) votesAnywhere(name string) bool {
 	return slices.ContainsFunc(p.view.Groups, func(g GroupSeen) bool {
 		return g.Confirmed && slices.Contains(g.Voters, name)
 	})
 }
 
+// isComplete reports whether a node has all committed entries and all obtainable bodies of a group.
 func (p *planner) isComplete(id int, name string) bool {
 	return p.view.Groups[id].Replicas[name].Complete
 }
@@ -150,6 +154,7 @@ func (p *planner) unreadyVoters(id int, ignored string) (names []string) {
 	return names
 }
 
+// isForced reports whether an operator has removed a node by force.
 func (p *planner) isForced(name string) bool { return p.nodes[name].State == storage.NodeForced }
 
 // isLost reports whether a node counts as dead, so that its copies are to be rebuilt.

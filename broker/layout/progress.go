@@ -210,6 +210,7 @@ func (p *planner) explainNode(n *Node, coming []int, groups []string) string {
 	return ""
 }
 
+// groupCount returns a number of groups as text, such as "1 group" or "3 groups".
 func groupCount(n int) string {
 	if n == 1 {
 		return "1 group"

@@ -52,10 +52,12 @@ func (v *View) lacksQuorum(l *Layout, id int) bool {
 	return !v.Groups[id].Confirmed && len(voters)-len(v.silentAmong(voters)) <= len(voters)/2
 }
 
+// silentAmong returns those of the named nodes that do not respond.
 func (v *View) silentAmong(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return v.Nodes[name].Answers })
 }
 
+// whyNoQuorum explains to an operator which voters of a group are missing for a quorum, and what to do.
 func (v *View) whyNoQuorum(l *Layout, id int) string {
 	voters := l.Groups[id].Voters
 	silent := v.silentAmong(voters)

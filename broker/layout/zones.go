@@ -27,6 +27,7 @@ func (p *planner) zoneExcess(voters []string, size int) (excess int) {
 	return excess
 }
 
+// survivesZoneLoss reports whether a group with these voters keeps its quorum when any one zone fails.
 func (p *planner) survivesZoneLoss(voters []string) bool {
 	return len(voters) >= minCopies && p.zoneExcess(voters, len(voters)) == 0
 }
@@ -64,6 +65,8 @@ func (p *planner) findZoneMove(id int) (from, to string) {
 	return from, to
 }
 
+// spreadOverZones begins a move that spreads a group's voters better over the zones, unless the group is already
+// moving.
 func (p *planner) spreadOverZones(id int) {
 	if len(p.Groups[id].Learners) == 0 {
 		if from, to := p.findZoneMove(id); from != "" {

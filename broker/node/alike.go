@@ -18,6 +18,7 @@ const MaxAlike = 8
 // one that a node's version does not compare.
 type settingDigests [MaxAlike]uint32
 
+// digestsOf hashes the value of each setting. No digest of a setting is 0.
 func digestsOf(settings []Setting) (d settingDigests) {
 	for i, s := range settings {
 		sum := sha256.Sum256([]byte(s.Value))
@@ -44,7 +45,8 @@ func (n *Node) ownSettingDigests() settingDigests {
 	return own
 }
 
-// compareSettings logs when another node begins or ceases to differ from this one.
+// compareSettings compares the settings in the other nodes' reports with this node's. It logs each change, and counts
+// the nodes that differ.
 func (n *Node) compareSettings(reports map[string]report) {
 	a, own, count := &n.alike, n.ownSettingDigests(), int64(0)
 	for node, r := range reports {

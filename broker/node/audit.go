@@ -36,8 +36,8 @@ func (c *Control) Record(ctx context.Context, command *machine.Audit) (machine.C
 	return call.Code, err
 }
 
-// recordAdmission writes to the audit log that a node has asked for a place in a group. A node that has used up its
-// allowance still gets it: the cluster needs its copy.
+// recordAdmission writes to the audit log that a replica has asked to join a group. The replica is admitted even if its
+// node has used up its allowance of audit events, because the cluster needs its copy.
 func (n *Node) recordAdmission(group uint16, node, replica string) error {
 	if n.joined.Load() == nil {
 		return raftlog.ErrNotFound
@@ -61,6 +61,7 @@ type memberships struct {
 	pending []machine.Applied
 }
 
+// add queues a configuration for the audit log, unless it is not newer than the last one in the queue.
 func (m *memberships) add(at machine.Applied) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -77,8 +78,8 @@ func (m *memberships) pendingAfter(index uint64) []machine.Applied {
 	return slices.Clone(m.pending)
 }
 
-// recordAuditEvents writes what no request brings about, while this node leads: changes of members, and an hour's
-// counts.
+// recordAuditEvents runs until ctx ends. While this node leads the control group, it proposes the audit events that no
+// request causes: changes of the members, and the counts of each hour.
 func (c *Control) recordAuditEvents(ctx context.Context) {
 	for background.NextBeat(ctx, reportInterval) == nil {
 		log := c.Audit()
@@ -97,6 +98,7 @@ func (c *Control) recordAuditEvents(ctx context.Context) {
 	}
 }
 
+// membersCommand returns the audit command that records the voters and the other replicas of a Raft configuration.
 func membersCommand(at machine.Applied) *machine.Audit {
 	voters, others := raftlog.Replicas(at.Config)
 	detail := "voters=" + strings.Join(voters, ",")
@@ -106,7 +108,8 @@ func membersCommand(at machine.Applied) *machine.Audit {
 	return &machine.Audit{Act: audit.Act{Kind: audit.Members, Detail: detail}, Members: at.ConfigIndex}
 }
 
-// offlineCommand describes what was done to a node that is not running. No certificate says who did that.
+// offlineCommand returns the audit command for an operation on a stopped node. It has no principal, because no
+// certificate shows who ran the operation.
 func offlineCommand(o *Options, kind, detail string) *machine.Audit {
 	return &machine.Audit{Act: audit.Act{Kind: kind, Subject: "node/" + o.Node, Detail: detail}}
 }

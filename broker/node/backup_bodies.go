@@ -34,7 +34,8 @@ func (e *bodyExport) addEntries(ctx context.Context, from, to uint64) error {
 	return nil
 }
 
-// nextLive takes a step of a walk through the point's rows or, once those are released, through the present ones.
+// nextLive returns the next batch of live messages from the rows at the backup's point. If those rows have been
+// released, it reads the current rows, and records that the export may have gaps.
 func (e *bodyExport) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) {
 	rows, done, ok := e.point.Use()
 	if !ok {
@@ -45,8 +46,8 @@ func (e *bodyExport) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) 
 	return walk.Next(rows)
 }
 
-// addStretch adds the bodies of messages that are together. It looks into the log first: a body moves from there to
-// bodies/, never back.
+// addStretch adds the bodies of one stretch of messages to the backup. It reads the log before bodies/, because a body
+// moves only in that direction.
 func (e *bodyExport) addStretch(ctx context.Context, live []storage.Placed) error {
 	g := e.group
 	first, size := stretchExtent(live)
@@ -76,8 +77,9 @@ func (e *bodyExport) addStretch(ctx context.Context, live []storage.Placed) erro
 	return nil
 }
 
-// searchBody looks everywhere for a body that is not where it was expected. After the first gap, it spares the other
-// nodes the search for messages that are done with.
+// searchBody looks on this node and on the others for a body that was not where it was expected. If none can read it,
+// wanted says whether its message is still live. Once the export has a gap, it no longer searches for messages that are
+// not live.
 func (e *bodyExport) searchBody(m *storage.Placed) (record []byte, wanted bool, err error) {
 	g := e.group
 	if e.hasGaps {
@@ -97,6 +99,7 @@ func (e *bodyExport) searchBody(m *storage.Placed) (record []byte, wanted bool, 
 	return nil, live, err
 }
 
+// isLive reports whether the group's current rows still have a message.
 func (g *Mail) isLive(m *storage.Placed) (bool, error) {
 	rows, closer, err := g.Messages()
 	if err != nil {

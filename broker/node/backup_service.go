@@ -22,6 +22,7 @@ type (
 // Backups returns the node's backup service.
 func (n *Node) Backups() *Backups { return n.backups }
 
+// newBackups creates the backup service of a node.
 func newBackups(n *Node) *Backups {
 	return backups.New(backupNode{n}, backups.Options{
 		Self: n.o.Node, Cluster: n.o.Cluster, Incarnation: n.Incarnation(), Groups: n.o.Groups,
@@ -43,6 +44,7 @@ func (n *Node) Setup() (s backup.NodeSetup) {
 	return s
 }
 
+// handleSetup answers another node's request for the part of this node's configuration that backups include.
 func (n *Node) handleSetup(_ string, call *peerrpc.NodeSetup) error {
 	if n.joined.Load() == nil {
 		return peerrpc.ErrRefused
@@ -51,6 +53,7 @@ func (n *Node) handleSetup(_ string, call *peerrpc.NodeSetup) error {
 	return nil
 }
 
+// handleCut passes a step of a backup's cut to the backup service. It refuses until the groups have started.
 func (n *Node) handleCut(from string, call *peerrpc.BackupCut) error {
 	if n.joined.Load() == nil {
 		return peerrpc.ErrRefused
@@ -94,7 +97,8 @@ func (g backupReplica) CommitPoint(ctx context.Context, point [16]byte) error {
 	return err
 }
 
-// pointCommand returns the command that records a point. A control group that lags here only makes it keep more.
+// pointCommand returns the command that records a backup's point in the group. It names the time of the newest backup,
+// so that the group can forget older points. If the control group lags on this node, the group only keeps more of them.
 func (g *Group) pointCommand(point [16]byte) appender {
 	if g.rules.Level() < machine.LevelFewPoints {
 		return &machine.Point{ID: point}

@@ -28,7 +28,8 @@ func (g *Mail) Body(a storage.Address) ([]byte, error) {
 	return record, nil
 }
 
-// fetchUnreadableBody takes a body from another node, because of the error with which it could not be read here.
+// fetchUnreadableBody fetches a body from another node after the local read has failed with err. It logs a warning,
+// unless the body is known to be missing since a snapshot.
 func (g *Mail) fetchUnreadableBody(a storage.Address, err error) ([]byte, error) {
 	fetched, elsewhere := g.fetchBody(&a)
 	if elsewhere != nil {
@@ -56,7 +57,7 @@ func (g *Mail) readLocalBody(a *storage.Address) ([]byte, error) {
 	return relocated, nil
 }
 
-// readRelocatedBody returns a body from bodies/.
+// readRelocatedBody reads a body from bodies/, and verifies its digest.
 func (g *Mail) readRelocatedBody(a *storage.Address) ([]byte, error) {
 	record, err := g.node.stores.Body(g.id, a)
 	if err == nil {
@@ -65,6 +66,7 @@ func (g *Mail) readRelocatedBody(a *storage.Address) ([]byte, error) {
 	return record, err
 }
 
+// isRelocated reports whether bodies/ has an intact copy of a body.
 func (g *Mail) isRelocated(a *storage.Address) bool {
 	_, err := g.readRelocatedBody(a)
 	return err == nil
@@ -93,6 +95,8 @@ func (g *Mail) fetchBody(a *storage.Address) ([]byte, error) {
 	return g.fetchPart(a, int(a.Length), func(record []byte) bool { return checkBody(record, a) == nil })
 }
 
+// fetchPart asks the other nodes for size bytes of a log entry, beginning at an address, and returns a reply that good
+// accepts. It waits for at most one Raft timeout.
 func (g *Mail) fetchPart(from *storage.Address, size int, good func([]byte) bool) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), g.node.o.RaftTimeout)
 	defer cancel()
@@ -102,6 +106,7 @@ func (g *Mail) fetchPart(from *storage.Address, size int, good func([]byte) bool
 	return g.log.Fetch(ctx, from.Index, from.Term, int(from.Offset), size, good)
 }
 
+// losesBody reports whether a test simulates that no other node has the bodies of an entry.
 func (g *Mail) losesBody(index uint64) bool {
 	loses := g.node.o.Testing.LosesBody
 	return loses != nil && loses(index)
@@ -123,7 +128,8 @@ func (n *Node) readEntryPart(group uint16, index, term uint64, off, size int) ([
 	return part, nil
 }
 
-// stretchExtent returns where the bodies of a stretch begin, and how many bytes they span.
+// stretchExtent returns the address of the first body of a stretch, and the number of bytes from there to the end of
+// the last one.
 func stretchExtent(stretch []storage.Placed) (first *storage.Address, size int) {
 	first, last := &stretch[0].Address, &stretch[len(stretch)-1].Address
 	return first, int(last.Offset + last.Length - first.Offset)

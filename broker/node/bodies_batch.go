@@ -27,7 +27,8 @@ func splitIntoBatches(gaps []gap, n int) (all [][]gap) {
 	return all
 }
 
-// fetchBatch gives each gap its part. It asks all holders for the parts that the batch has not brought.
+// fetchBatch fetches the bytes of each gap from other nodes and sends them to the gap's channel, or nil if that fails.
+// It first asks one voter for the whole batch, and then all holders for each gap that remains.
 func (g *Mail) fetchBatch(ctx context.Context, batch []gap) {
 	var parts []byte
 	if len(batch) > 1 {
@@ -68,6 +69,7 @@ func (g *Mail) requestParts(ctx context.Context, batch []gap) []byte {
 	return nil
 }
 
+// handleEntryParts answers another node's request for the bodies in several log entries.
 func (n *Node) handleEntryParts(_ string, call *peerrpc.EntryParts) error {
 	return answerParts(call, n.o.RaftTimeout/2, n.readEntryPart)
 }

@@ -55,12 +55,14 @@ type suspectEntries struct {
 	storage.Missing
 }
 
+// add widens the range of suspect entries so that it includes more.
 func (s *suspectEntries) add(more storage.Missing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.Missing = s.Around(more)
 }
 
+// take returns the range of suspect entries, and resets it.
 func (s *suspectEntries) take() (all storage.Missing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -68,8 +70,8 @@ func (s *suspectEntries) take() (all storage.Missing) {
 	return all
 }
 
-// fetchMissingRound fetches missing bodies from other nodes, for one round each time that it is called. It goes once
-// through all live messages whose bodies may be missing.
+// fetchMissingRound fetches missing bodies from other nodes for a limited time, and saves the progress. Successive
+// calls make one pass through all live messages whose bodies may be missing.
 func (g *Mail) fetchMissingRound(ctx context.Context) error {
 	m := &g.missing
 	if found := g.suspects.take(); found.From < found.To {
@@ -134,9 +136,9 @@ func (g *Mail) hasObtainableBodies() bool {
 	return g.missingBelow.Load() == 0 || g.missing.denials.Load() >= 2
 }
 
-// othersGoFirst reports whether the members before this node make a majority, and still take what they lack. A restored
-// cluster opens once a majority has everything, and all take it from one node: that comes soonest if the rest stand
-// back.
+// othersGoFirst reports whether a node should hold back its fetching of bodies after a restore: the members before it
+// in the list form a majority, and are still fetching. The cluster can open once a majority has everything, and all
+// fetch from one node, so that comes soonest if the rest wait.
 func othersGoFirst(node string, members []MemberStatus) bool {
 	before, complete := 0, 0
 	for _, m := range members {
@@ -152,18 +154,18 @@ func othersGoFirst(node string, members []MemberStatus) bool {
 	return before > len(members)/2 && complete <= len(members)/2
 }
 
-// isDue reports whether there are entries to go through now.
+// isDue reports whether entries remain to be checked, and no retry delay is running.
 func (m *missingBodies) isDue() bool { return m.From < m.To && !time.Now().Before(m.retryAt) }
 
-// recordFetchResult records the result of a request for bodies.
+// recordFetchResult marks the current pass as unsure if a request for bodies has failed for any reason but a denial.
 func (m *missingBodies) recordFetchResult(err error) {
 	if err != nil && !errors.Is(err, raftlog.ErrDenied) {
 		m.unsure.Store(true)
 	}
 }
 
-// rangeToSave returns what has to be stored for a restart: the entries that are not gone through yet, and those with
-// lost bodies.
+// rangeToSave returns the range of entries that must be checked after a restart: those that are unchecked, and those
+// with lost bodies.
 func (m *missingBodies) rangeToSave() storage.Missing {
 	if m.firstLost == 0 {
 		return m.Missing
@@ -171,8 +173,8 @@ func (m *missingBodies) rangeToSave() storage.Missing {
 	return storage.Missing{From: min(m.firstLost, m.From), To: m.To}
 }
 
-// advanceTo notes that all entries before next were gone through. When the last entry is reached, it arranges for lost
-// bodies to be tried again later.
+// advanceTo records that all entries before next have been checked. At the end of a pass with lost bodies, it schedules
+// another pass after a growing delay.
 func (m *missingBodies) advanceTo(next uint64) {
 	if m.From = next; m.firstLost > 0 && next >= m.To {
 		if m.denials.Add(1); m.unsure.Swap(false) {
@@ -191,7 +193,8 @@ type gap struct {
 	part  chan []byte // what another node has given, nil if none has
 }
 
-// findGaps returns the first gaps in live, of about most bytes, and the messages that it has not looked at.
+// findGaps returns the first stretches of live whose bodies are not on this node's disk, up to about most bytes, and
+// the messages that it has not checked.
 func (g *Mail) findGaps(ctx context.Context, live []storage.Placed, most int) (gaps []gap, rest []storage.Placed) {
 	apart := false
 	for bytes := 0; len(live) > 0 && bytes < most && ctx.Err() == nil; {

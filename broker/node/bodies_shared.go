@@ -35,8 +35,8 @@ type sharedWeight struct {
 	next   time.Time
 }
 
-// liveBytes returns the size of the group's live bodies. A shared one counts once, and may go on counting until the
-// next weighing: the relocator looks for space when this figure falls, so it must not fall early.
+// liveBytes returns the size of the group's live bodies. A shared body counts once, and may still count until the next
+// measurement. The relocator looks for space when this figure falls, so it must not fall early.
 func (g *Mail) liveBytes() uint64 {
 	weight := g.shared.Load()
 	now := g.machine.SharedBytes()
@@ -47,7 +47,8 @@ func (g *Mail) liveBytes() uint64 {
 	return g.machine.LiveBytes() + shared
 }
 
-// measureSharedBodies finds out how much the live shared bodies take, if that may have changed and it is time.
+// measureSharedBodies updates the size of the live shared bodies, if it may have changed and the last measurement is
+// old enough.
 func (g *Mail) measureSharedBodies() error {
 	began, weight := time.Now(), sharedWeight{before: g.machine.SharedBytes()}
 	if last := g.shared.Load(); last != nil && (last.before == weight.before || began.Before(last.next)) {

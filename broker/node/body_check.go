@@ -82,6 +82,7 @@ func (n *Node) CheckBodies(ctx context.Context) (*BodyCheck, error) {
 	return found, nil
 }
 
+// checkNotStopping returns an error if the node is shutting down or ctx has ended.
 func (n *Node) checkNotStopping(ctx context.Context) error {
 	if n.stopping.Load() {
 		return ErrStopping
@@ -89,6 +90,8 @@ func (n *Node) checkNotStopping(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
+// checkBodies verifies the body of every live message of the group on this node's disk, and adds the counts to found.
+// It first waits until the replica has caught up.
 func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
 	for !g.hasCaughtUp(ctx) {
 		if err := g.node.checkNotStopping(ctx); err != nil {
@@ -127,8 +130,8 @@ func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
 	return nil
 }
 
-// recordAbsentBodies adds missing bodies to the result of a check, except those whose messages are done with by now. It
-// has the relocator fetch them.
+// recordAbsentBodies adds missing bodies to the result of a check, except those whose messages are no longer live. It
+// also queues them to be fetched from other nodes.
 func (g *Mail) recordAbsentBodies(absent []storage.Placed, found *BodyCheck) error {
 	if len(absent) == 0 {
 		return nil

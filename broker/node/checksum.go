@@ -57,13 +57,14 @@ type checksum struct {
 	digest [32]byte
 }
 
+// init connects the checksums to their node, and allocates the queue.
 func (c *checksums) init(n *Node) {
 	c.node, c.queue = n, make(chan rowsAt, checksumsKept*(n.o.Groups+1))
 	c.latest, c.requestedAt = map[uint16][]checksum{}, map[uint16]time.Time{}
 }
 
-// enqueueRows takes in the rows of a group after an entry that asks for a digest. It is called while the entry is
-// applied, and must not block.
+// enqueueRows queues a snapshot of a group's rows for hashing, or releases it if the queue is full. It is called while
+// the entry that asks for the digest is applied, and must not block.
 func (c *checksums) enqueueRows(group uint16, index uint64, rows storage.Reader, done io.Closer) {
 	c.mu.Lock()
 	c.requestedAt[group] = time.Now()
@@ -75,7 +76,7 @@ func (c *checksums) enqueueRows(group uint16, index uint64, rows storage.Reader,
 	}
 }
 
-// proposeIfDue asks for digests of the groups that this node leads, whenever it is time.
+// proposeIfDue proposes a checksum command in each group that this node leads and whose last comparison is old enough.
 func (c *checksums) proposeIfDue() {
 	for g := range c.node.heldGroups() {
 		if g.MustLead() != nil || g.rules.Level() < machine.LevelChecksums {
@@ -98,7 +99,8 @@ func (c *checksums) proposeIfDue() {
 	}
 }
 
-// run works out digests, one after the other, and has them compared.
+// run hashes the queued snapshots one at a time, and starts a comparison with the other nodes for each. It runs until
+// ctx ends.
 func (c *checksums) run(ctx context.Context) {
 	for {
 		select {
@@ -167,7 +169,8 @@ func (c *checksums) holders(group uint16) (voters, learners []string) {
 	return g.configuredNodes()
 }
 
-// collectDigests asks those of the nodes that are not in said for their digests, and adds those that have one.
+// collectDigests asks each node that is not in said yet for its digest of a group at an index, and adds the replies to
+// said.
 func (c *checksums) collectDigests(ctx context.Context, nodes []string, group uint16, index uint64,
 	said map[string][32]byte) {
 	for _, node := range nodes {
@@ -181,8 +184,8 @@ func (c *checksums) collectDigests(ctx context.Context, nodes []string, group ui
 	}
 }
 
-// compareWithVoters asks the voters for their digests until it is clear which node differs, or until checksumTimeout is
-// over.
+// compareWithVoters compares this node's digest with those of the group's voters, waiting up to checksumTimeout for
+// them. It logs and counts the result. If this node differs from a majority, it stops so that it copies a snapshot.
 func (c *checksums) compareWithVoters(ctx context.Context, group uint16, own checksum) {
 	n := c.node
 	said := map[string][32]byte{}
@@ -232,7 +235,8 @@ func (d comparisonResult) String() string {
 	return [...]string{"unknown", "same", "differs", "other_differs", "disputed"}[d]
 }
 
-// compareDigests compares the digests that the voters of a group have given. The right one is that of a majority.
+// compareDigests judges this node's digest against those that the voters of a group have given. The correct digest is
+// that of a majority.
 func compareDigests(own [32]byte, said map[string][32]byte, voters int) comparisonResult {
 	count := map[[32]byte]int{}
 	for _, digest := range said {

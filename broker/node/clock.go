@@ -45,6 +45,7 @@ type clock struct {
 	compared     atomic.Bool // compared with the clocks of other nodes, if there are any
 }
 
+// newClock returns a clock that follows wall, or the system's wall clock if wall is nil.
 func newClock(wall func() time.Time, r *rig.Rig) *clock {
 	start := time.Now()
 	if wall == nil {
@@ -55,6 +56,7 @@ func newClock(wall func() time.Time, r *rig.Rig) *clock {
 	return c
 }
 
+// clockOf returns a clock with the given sources of time, which starts at the wall clock's time.
 func clockOf(monotonic func() time.Duration, wall func() time.Time) *clock {
 	return &clock{monotonic: monotonic, wall: wall, at: monotonic(), time: wall().UnixNano()}
 }
@@ -73,9 +75,9 @@ func (c *clock) now() int64 {
 	return (c.time + int64(c.rig.Ahead())) / int64(time.Millisecond)
 }
 
-// setOffset makes the clock go by a time that the wall clock is behind by off. If that is a correction, or ends one,
-// and the clock is further than clockTolerance from that time, the clock is set at once. Only in this way does it ever
-// go back, and replicated time does not go back with it.
+// setOffset sets the correction that is added to the wall clock. If a correction begins, continues or ends, and the
+// clock is more than clockTolerance from the corrected time, the clock jumps there. Replicated time does not go back
+// with it.
 func (c *clock) setOffset(off time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,8 +88,8 @@ func (c *clock) setOffset(off time.Duration) {
 	}
 }
 
-// stepIfFarOff sets the clock at once if the time that it goes by is so far away that slewing would take most of an
-// hour.
+// stepIfFarOff makes the clock jump to the corrected wall clock if that is so far away that slewing would take most of
+// an hour.
 func (c *clock) stepIfFarOff() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,7 +99,7 @@ func (c *clock) stepIfFarOff() {
 	}
 }
 
-// noteAgreement notes whether all clocks that this node hears agree.
+// noteAgreement records whether the clocks of all reporting nodes agree, and since when they have.
 func (c *clock) noteAgreement(agreed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -141,12 +143,11 @@ func (c *clock) offset() time.Duration {
 	return c.off
 }
 
-// compareClocks makes this node go by the median of all clocks if its own is far from it. Of two clocks, nobody can
-// tell which one is wrong. Then a correction by the median stays in force, and without one the earlier clock counts,
-// because a time that is too late destroys messages.
-//
-// A node leads nothing until it knows the clocks of all nodes, or until those of a majority agree with the time that it
-// goes by. If it knows a majority's clocks and they do not agree, it may lead after disputedFor.
+// compareClocks corrects this node's clock to the median of all clocks if it is far from that. With only two clocks,
+// nobody can tell which is wrong. An earlier correction by the median then stays in force. Without one, the earlier
+// clock counts, because a time that is too late destroys messages. It also decides when the node may begin to lead:
+// once it knows the clocks of all nodes, or those of a majority agree with its own. If it knows a majority's clocks and
+// they disagree, it may lead after disputedFor Raft timeouts.
 func (n *Node) compareClocks(reports map[string]report) {
 	own := n.clock.wall().UnixMilli()
 	all := []int64{own}

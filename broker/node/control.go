@@ -26,6 +26,7 @@ type Control struct {
 	memberships memberships
 }
 
+// newControl creates this node's replica of the control group, without starting it.
 func (n *Node) newControl(rules *machine.Control) *Control {
 	return &Control{
 		machine: rules, Group: n.newGroup(controlGroup, rules), leaderChanged: make(chan struct{}, 1),
@@ -33,11 +34,11 @@ func (n *Node) newControl(rules *machine.Control) *Control {
 	}
 }
 
-// onLeaderChange makes keepGrantsFresh ask as soon as the leader changes, so that a node that has just started can soon
-// decide rights.
+// onLeaderChange wakes keepGrantsFresh, so that a node that has just started can authorize requests soon.
 func (c *Control) onLeaderChange(raftlog.LeaderState) { background.Signal(c.leaderChanged) }
 
-// onApplied notes the members, and sends a signal if the last run of entries has changed the grants.
+// onApplied runs after each batch of applied entries. It queues a new configuration for the audit log, publishes a new
+// layout, and signals if the grants have changed.
 func (c *Control) onApplied() {
 	c.memberships.add(c.machine.Applied())
 	c.publishLayout()
@@ -47,7 +48,8 @@ func (c *Control) onApplied() {
 	}
 }
 
-// publishLayout passes a new layout on to the roster, and to what depends on that.
+// publishLayout gives the applied layout to the roster. If the layout is newer, it notifies the Raft host and the
+// membership service.
 func (c *Control) publishLayout() {
 	if n := c.node; n.membership.Roster.AdoptLayout(c.machine.Layout()) {
 		n.host.RosterChanged()

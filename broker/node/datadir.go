@@ -54,6 +54,7 @@ type nodeRecord struct {
 
 var errNodeVersion = errors.New("unsupported version")
 
+// marshal returns the plaintext of the NODE file.
 func (n *nodeRecord) marshal() []byte {
 	b := append([]byte{nodeVersion}, n.cluster[:]...)
 	b = codec.AppendBytes8(b, []byte(n.node))
@@ -69,6 +70,7 @@ func (n *nodeRecord) marshal() []byte {
 	return codec.AppendBytes8(b, []byte(n.replica))
 }
 
+// parseNodeRecord decodes the plaintext of the NODE file.
 func parseNodeRecord(b []byte) (*nodeRecord, error) {
 	r := codec.NewReader(b)
 	version := r.U8()
@@ -257,6 +259,8 @@ func (d *dataDir) takeLock(flags int) error {
 	return nil
 }
 
+// loadAndVerify decrypts the key rings, the node record in sealed and the layout. It returns an error if they belong to
+// another cluster, incarnation or node, or contradict the configuration.
 func (d *dataDir) loadAndVerify(o *Options, path string, sealed []byte) error {
 	if err := d.openRings(o); err != nil {
 		return err
@@ -291,6 +295,7 @@ func (d *dataDir) loadAndVerify(o *Options, path string, sealed []byte) error {
 	return nil
 }
 
+// removeRings durably deletes the file with the data keys.
 func (d *dataDir) removeRings() error { return durable.RemoveAlone(filepath.Join(d.path, ringsFile)) }
 
 // newStoreID draws the id that the files of a store are bound to. Its first byte says which kind of store it is.
@@ -319,6 +324,7 @@ func MarkedRunning(dataDir string) bool {
 	return errors.Is(filelock.TryLock(dir), filelock.ErrLocked)
 }
 
+// close releases the locks on the data directory.
 func (d *dataDir) close() {
 	if d.runningLock != nil {
 		filelock.Release(d.runningLock)

@@ -34,9 +34,11 @@ const (
 // disk is the size and the free space of the disk that a node's data directory is on. The reserve counts as free.
 type disk struct{ total, free int64 }
 
+// minFreeBytes returns the free space below which the disk counts as nearly full.
 func (d disk) minFreeBytes() int64 { return min(d.total/lowShare, maxLowBytes) }
 
-// isNearlyFull reports whether a disk is nearly full. One that was nearly full stays so until clearly more is free.
+// isNearlyFull reports whether too little space is free. was is the previous result: a disk that was nearly full stays
+// so until clearly more is free.
 func (d disk) isNearlyFull(was bool) bool {
 	enough := d.minFreeBytes()
 	if was {
@@ -59,12 +61,14 @@ type diskSpace struct {
 	handedOverAt  time.Time       // when leaderships were last given away because of that
 }
 
+// isFull reports whether a node's disk was nearly full at the last check.
 func (s *diskSpace) isFull(node string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.full[node]
 }
 
+// ownDisk returns the last measurement of this node's disk.
 func (s *diskSpace) ownDisk() disk {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,7 +102,8 @@ func (s *diskSpace) reserveBytes(own disk) int64 {
 
 func (s *diskSpace) reservePath() string { return filepath.Join(s.node.dir.path, reserveFile) }
 
-// checkDisks looks at all disks and takes care of the reserve. It is called every second.
+// checkDisks measures this node's disk, updates the set of nodes whose disks are nearly full, and maintains the
+// reserve. It is called every second.
 func (s *diskSpace) checkDisks(ctx context.Context, reports map[string]report) {
 	if err := s.measureOwnDisk(); err != nil {
 		s.node.repeated.Error("cannot monitor the free disk space", "err", err)
@@ -141,8 +146,8 @@ func (s *diskSpace) updateFullNodes(reports map[string]report) {
 	s.full = full
 }
 
-// maintainReserve makes the reserve when there is room for it, and sets it free when it is needed. After that, the node
-// gives its leaderships away as long as no other node's disk is nearly full.
+// maintainReserve creates the reserve file when there is room for it, and deletes it when the disk is full. After
+// deleting it, the node hands its leaderships over, unless several disks are nearly full.
 func (s *diskSpace) maintainReserve(ctx context.Context) {
 	s.mu.Lock()
 	own, held := s.own, s.reservedBytes
@@ -200,8 +205,8 @@ func makeReserve(path string, sizeBytes int64) error {
 	return f.Close()
 }
 
-// releaseReserveIfNeeded must be called before the stores are opened. Opening them writes to the disk, and if that is
-// full, the space has to come from the reserve.
+// releaseReserveIfNeeded measures the disk, and deletes the reserve file if hardly any other space is free. It must be
+// called before the stores are opened, because opening them writes to the disk.
 func (s *diskSpace) releaseReserveIfNeeded() error {
 	if err := s.measureOwnDisk(); err != nil {
 		return err

@@ -52,6 +52,7 @@ func (n *Node) watchDiskSpeed(ctx context.Context) {
 	}
 }
 
+// writeTime returns the mean duration of the latest journal writes, or 0 before the first.
 func (s *diskSpeed) writeTime() time.Duration {
 	return time.Duration(s.writeMillis.Load()) * time.Millisecond
 }
@@ -68,8 +69,9 @@ func (s *diskSpeed) measureWrites(now journal.Writes) bool {
 	return true
 }
 
-// updateScore scores one second. The disk loses if it is far slower than most of the disks whose speed is known.
-// inDoubt is true while any disk stands out. An idle node must then keep writing, so that no old figure decides.
+// updateScore compares this node's disk with the others for one second. The score rises if the disk is far slower than
+// most of those whose speed is known, and falls otherwise; at its limits, the disk becomes slow or recovers. inDoubt is
+// true while any disk stands out. An idle node must then keep writing, so that no old figure decides.
 func (s *diskSpeed) updateScore(reports map[string]report, processorWait func() time.Duration) (inDoubt bool) {
 	own, known, faster := s.writeTime(), 0, 0
 	for _, r := range reports {
@@ -92,6 +94,7 @@ func (s *diskSpeed) updateScore(reports map[string]report, processorWait func() 
 	return inDoubt || faster > 0 || s.score > 0
 }
 
+// isFarSlower reports whether a write takes at least slowFactor times as long as another, and at least minSlowWrite.
 func isFarSlower(write, than time.Duration) bool { return write >= max(minSlowWrite, slowFactor*than) }
 
 // isFarFasterThan reports whether a node is known to need far less time for a write.

@@ -68,6 +68,7 @@ func (n *Node) isDispensable(reports map[string]report) bool {
 	return false
 }
 
+// noteReports records which other nodes report a hanging disk, and since when they have.
 func (s *stalls) noteReports(reports map[string]report) {
 	since := map[string]time.Time{}
 	for node, r := range reports {

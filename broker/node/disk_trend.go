@@ -70,7 +70,8 @@ type trend struct {
 	over   time.Duration
 }
 
-// trackDiskTrend keeps the trend of the disk, as long as the node runs.
+// trackDiskTrend samples the disk space for new messages, and updates the estimate of its daily decrease, until ctx
+// ends.
 func (n *Node) trackDiskTrend(ctx context.Context) {
 	var rooms []int64
 	for background.Sleep(ctx, cmp.Or(n.o.Testing.TrendEvery, trendEvery)) == nil {
@@ -81,8 +82,9 @@ func (n *Node) trackDiskTrend(ctx context.Context) {
 	}
 }
 
-// dailyGrowth returns how much room goes in a day. It is the median over all stretches of a quarter of the time, so
-// that one large file, or a disk that was enlarged, makes no trend.
+// dailyGrowth estimates from a series of samples by how many bytes the available space shrinks per day. It takes the
+// median over all windows of a quarter of the series, so that one large file, or a disk that was enlarged, makes no
+// trend.
 func dailyGrowth(rooms []int64) int64 {
 	stretch := len(rooms) / 4
 	var gone []int64

@@ -34,7 +34,8 @@ func (n *Node) isIncomplete() bool {
 	return n.lacksVote()
 }
 
-// isPeerComplete asks a member that reports missing bodies, because those may be lost for good.
+// isPeerComplete reports whether another node has its votes and all bodies that can be obtained. If the node reports
+// missing bodies, it is asked, because those may be lost for good.
 func (n *Node) isPeerComplete(ctx context.Context, m MemberStatus) bool {
 	if m.NoVote || m.Lacks == LacksNothing {
 		return !m.NoVote

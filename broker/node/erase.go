@@ -13,8 +13,8 @@ const (
 	erasePoll  = time.Minute
 )
 
-// purgeDestroyedKeys removes destroyed keys from the disk, once a day. What was destroyed before this process began
-// counts, too.
+// purgeDestroyedKeys compacts destroyed keys out of the stores' files, at most once a day, until ctx ends. That
+// includes keys that were destroyed before this process started.
 func (n *Node) purgeDestroyedKeys(ctx context.Context) {
 	last, erased := time.Time{}, uint64(0)
 	for background.Sleep(ctx, erasePoll) == nil {

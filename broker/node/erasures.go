@@ -116,6 +116,7 @@ func (e *Erasures) Status(of Erasure) ErasureStatus {
 	return s
 }
 
+// backupStatusOf returns the part of an erasure's status that concerns the backup destination.
 func backupStatusOf(of Erasure, b *storage.Backups, restored bool) ErasureStatus {
 	s := ErasureStatus{Backups: b.Destination != "", Shipped: b.LedgerShipped >= of.Number}
 	// Only a backup looks at what a destination has. Before the first one there, it may have the secrets of the signer

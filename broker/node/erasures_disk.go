@@ -40,8 +40,8 @@ const (
 // erasedStore is the store id that ERASED is sealed under.
 var erasedStore = atrest.StoreID{5, 1}
 
-// loadProgress reads ERASED. Without a good one the node only does its work again, and so it does after a snapshot,
-// whose source may have been behind.
+// loadProgress reads from ERASED how far the ledger's erasures are off this disk. If the file is missing or invalid,
+// the node repeats the work. It also does so after a snapshot, whose source may have been behind.
 func (e *Erasures) loadProgress(n *Node) error {
 	e.node = n
 	e.known.Store(&erasureList{})
@@ -62,9 +62,10 @@ func (e *Erasures) loadProgress(n *Node) error {
 	return nil
 }
 
+// setStep sets the description of the current step that [Erasures.Status] reports.
 func (e *Erasures) setStep(doing string) { e.step.Store(&doing) }
 
-// run does rounds as long as the node runs.
+// run removes erased mailboxes from this node's disk whenever there are new ones, until ctx ends.
 func (e *Erasures) run(ctx context.Context) {
 	for background.NextBeat(ctx, erasurePoll) == nil {
 		pending, err := e.pending()
@@ -80,6 +81,8 @@ func (e *Erasures) run(ctx context.Context) {
 	}
 }
 
+// runRound removes the mailboxes of the pending erasures from the logs, the stores and the history, retires the data
+// keys that covered them, and saves the progress. It blocks until all that is done.
 func (e *Erasures) runRound(ctx context.Context, pending []Erasure) error {
 	n := e.node
 	for _, g := range n.mail {
@@ -144,6 +147,7 @@ func (e *Erasures) eraseFromGroup(ctx context.Context, group uint16, own []Erasu
 	return err == nil, err
 }
 
+// awaitCommitted waits until this node has applied all that a group has committed. It retries until ctx ends.
 func (e *Erasures) awaitCommitted(ctx context.Context, g *Mail) (err error) {
 	for err == nil && g.CatchUp(ctx) != nil {
 		err = background.Sleep(ctx, erasurePoll)
@@ -151,6 +155,7 @@ func (e *Erasures) awaitCommitted(ctx context.Context, g *Mail) (err error) {
 	return err
 }
 
+// mailboxesOf returns the IDs of the erased mailboxes.
 func mailboxesOf(all []Erasure) (ids [][16]byte) {
 	for _, erasure := range all {
 		ids = append(ids, erasure.Mailbox)
@@ -158,10 +163,12 @@ func mailboxesOf(all []Erasure) (ids [][16]byte) {
 	return ids
 }
 
+// erasuresOfGroup returns a new list of the erasures that concern one group.
 func erasuresOfGroup(all []Erasure, group uint16) []Erasure {
 	return slices.DeleteFunc(slices.Clone(all), func(of Erasure) bool { return of.Group != group })
 }
 
+// awaitDeletion waits until this node's replica has deleted the erased mailboxes, and drops their cached keys.
 func (e *Erasures) awaitDeletion(ctx context.Context, g *Mail, own []Erasure) error {
 	// A node that is behind may lack a mailbox only because it has not heard of it yet.
 	if err := e.awaitCommitted(ctx, g); err != nil {
@@ -179,7 +186,8 @@ func (e *Erasures) awaitDeletion(ctx context.Context, g *Mail, own []Erasure) er
 	return nil
 }
 
-// compactLogPast cuts a group's log behind the entries of mailboxes that are deleted.
+// compactLogPast compacts a group's log past all entries that may concern the deleted mailboxes. It waits until no node
+// needs those entries.
 func (e *Erasures) compactLogPast(ctx context.Context, g *Mail, own []Erasure) error {
 	n, log := e.node, e.node.journal.Group(g.id)
 	if err := e.awaitCommitted(ctx, g); err != nil { // rows show a deletion a moment before the index does
@@ -209,6 +217,7 @@ func (e *Erasures) compactLogPast(ctx context.Context, g *Mail, own []Erasure) e
 	}
 }
 
+// saveProgress durably records in ERASED that the erasures up to a ledger entry are off this disk.
 func (e *Erasures) saveProgress(through uint64) error {
 	n := e.node
 	n.keys.writing.Lock()

@@ -69,8 +69,8 @@ var advice = []struct {
 	{fs.ErrPermission, "make the user that runs the node the owner of the directory and its contents: chown -R"},
 }
 
-// unusableError returns an error that says why a node's files cannot be used, and what to do about it. begun says
-// whether the node has begun to write to them.
+// unusableError wraps an error from a node's files in one that says what is wrong and what to do. begun says whether
+// the node has begun to write to them.
 func unusableError(path string, err error, begun bool) error {
 	for _, a := range advice {
 		if errors.Is(err, a.err) {
@@ -98,7 +98,8 @@ func storesError(path string, err error, begun bool) error {
 	return err
 }
 
-// explainFatal adds to an error that ended a node what is wrong with the data directory or the system, if it can tell.
+// explainFatal wraps an error that stops a node in a diagnosis of the data directory or the system. It returns other
+// errors unchanged.
 func explainFatal(path string, err error) error {
 	switch {
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):

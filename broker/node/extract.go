@@ -47,6 +47,7 @@ func (x *Extract) Use(ctx context.Context, dir string, root atrest.Root, fn func
 	})
 }
 
+// withStores writes the mailbox's rows to temporary stores, opens them as x.Rows, and calls fn.
 func (x *Extract) withStores(ctx context.Context, o storage.Options, fn func() error) error {
 	if err := x.writeMailboxRows(ctx, o); err != nil {
 		return err
@@ -59,6 +60,7 @@ func (x *Extract) withStores(ctx context.Context, o storage.Options, fn func() e
 	return cmp.Or(fn(), stores.Close())
 }
 
+// writeMailboxRows creates stores that have only the backup's rows of the extracted mailbox.
 func (x *Extract) writeMailboxRows(ctx context.Context, o storage.Options) error {
 	staged, err := storage.Stage(o, true)
 	if err != nil {
@@ -109,7 +111,8 @@ func (x *Extract) Each(ctx context.Context, fn func(*ExtractedMessage) error) er
 	}
 }
 
-// streamBodies returns the bodies in those objects that have any of the mailbox. failed says why they have ended early.
+// streamBodies iterates over the bodies in those objects of the backup that have any of the mailbox. It stores the
+// error that ends the iteration in failed.
 func (x *Extract) streamBodies(ctx context.Context, failed *error) iter.Seq[backup.Body] {
 	needed := func(from, to uint64) (some bool, err error) {
 		err = x.Rows.EachLive(from, to, func(*storage.Placed) { some = true })
@@ -174,6 +177,8 @@ func (e *entryBodies) readRecord(a *storage.Address) ([]byte, error) {
 	return record, nil
 }
 
+// advanceTo reads ahead until it has the bodies of the entry with an index, and forgets those of earlier entries. The
+// index must not decrease.
 func (e *entryBodies) advanceTo(index uint64) error {
 	if index < e.index {
 		return fmt.Errorf("the rows of the mailbox are %w: its messages are out of order", backup.ErrDamaged)

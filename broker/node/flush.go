@@ -32,8 +32,7 @@ func (n *Node) flushPeriodically(ctx context.Context) {
 	}
 }
 
-// isFlushDue reports whether the stores have to be flushed, when the journal has grown by so many bytes since the last
-// flush and so much time has passed.
+// isFlushDue reports whether the stores must be flushed, given the journal's growth and the time since the last flush.
 func isFlushDue(bytes uint64, after time.Duration) bool {
 	return bytes > 0 && (bytes >= flushBytes || after >= flushEvery)
 }
@@ -48,8 +47,8 @@ func (n *Node) flushStores(ctx context.Context) error {
 	return n.stores.Flush(ctx)
 }
 
-// drainL0 tidies up after flushes while the journal grows: see [storage.Stores.DrainL0]. It may have to wait for other
-// compactions, so it does not run in flushPeriodically.
+// drainL0 moves the stores' files out of level 0 while the journal grows, until ctx ends: see [storage.Stores.DrainL0].
+// It may have to wait for other compactions, so it is not part of flushPeriodically.
 func (n *Node) drainL0(ctx context.Context) {
 	for last := uint64(0); background.NextBeat(ctx, flushPoll) == nil; {
 		written := n.journal.Stats().FlushedBytes

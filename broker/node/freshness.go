@@ -24,6 +24,7 @@ type freshness struct {
 	since atomic.Pointer[time.Time]
 }
 
+// isFresh reports whether the grants were confirmed as current less than [FreshFor] ago.
 func (f *freshness) isFresh() bool {
 	at := f.since.Load()
 	return at != nil && elapsedSince(*at) < FreshFor
@@ -54,6 +55,8 @@ func (c *Control) keepGrantsFresh(ctx context.Context) {
 	}
 }
 
+// refreshGrants asks the leader for the control group's commit index, waits until that is applied here, and marks the
+// grants as fresh. It reports whether it has succeeded.
 func (c *Control) refreshGrants(ctx context.Context) bool {
 	asked := time.Now()
 	index, err := c.log.ReadIndex(ctx)

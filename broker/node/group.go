@@ -51,6 +51,7 @@ func (g *Group) pin() bool {
 	return true
 }
 
+// unpin releases a successful pin, so that the replica can stop.
 func (g *Group) unpin() { g.pins.Add(-1) }
 
 // withLifetime returns a context that ends with ctx or with the replica's life.
@@ -63,7 +64,7 @@ func (g *Group) withLifetime(ctx context.Context) (_ context.Context, release fu
 	}
 }
 
-// stop ends this node's part in the group, after all who have pinned the replica are done.
+// stop stops the replica and its proposer. It first waits until every pin is released.
 func (g *Group) stop() {
 	for g.end(); g.pins.Load() > 0; {
 		time.Sleep(fastPoll)
@@ -84,8 +85,8 @@ func (g *Group) configuredNodes() (voters, learners []string) {
 	return voters, learners
 }
 
-// start makes this node take part in the group. follow is called for every change of leadership, and applied after
-// every run of entries.
+// start starts the Raft replica and the proposer. follow is called for every change of leadership, and applied after
+// every batch of applied entries.
 func (g *Group) start(follow func(raftlog.LeaderState), applied func()) error {
 	g.ready = make(chan struct{})
 	var said raftlog.LeaderState // the last leader that was logged

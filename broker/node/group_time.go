@@ -35,6 +35,8 @@ type groupTime struct {
 // now returns this node's time, but never an earlier one than that of the last entry that was applied.
 func (t *groupTime) now() int64 { return t.notBefore(t.clock.now(), t.rules.TimeMillis()) }
 
+// notBefore returns now, unless the group's applied time is later. In that case it returns a time that advances slowly
+// from the applied one.
 func (t *groupTime) notBefore(now, applied int64) int64 {
 	if now >= applied {
 		return now
@@ -125,8 +127,8 @@ func (g *Group) ConfirmTime() error {
 	return nil
 }
 
-// tickIfTimeNeedsSetting is called every second. If the group's time has to be set and no other entry does that, it
-// proposes one.
+// tickIfTimeNeedsSetting proposes a tick if this node leads the group and the replicated time must be set, or if the
+// control group's time is old. It also announces changes of the time. It is called every second.
 func (g *Group) tickIfTimeNeedsSetting() {
 	g.announceTimeChange()
 	if g.MustLead() != nil || g.Level() < machine.LevelSetTime {

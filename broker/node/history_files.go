@@ -28,10 +28,12 @@ type HistoryFiles struct{ keys *Keys }
 // HistoryFiles returns the files of the history, which are encrypted with these keys.
 func (k *Keys) HistoryFiles() HistoryFiles { return HistoryFiles{k} }
 
+// path returns the path of a file in the history's directory.
 func (h HistoryFiles) path(name string) string {
 	return filepath.Join(h.keys.node.dir.path, historyDir, name)
 }
 
+// ring returns the key ring that encrypts the history.
 func (h HistoryFiles) ring() *atrest.Ring { return h.keys.node.dir.rings.Ring(atrest.RingMessages) }
 
 // List returns the names of all files that it can find.
@@ -60,6 +62,7 @@ func (h HistoryFiles) Read(name string) ([]byte, error) {
 	return h.ring().OpenRecord(historyStore, name, sealed)
 }
 
+// isErased reports whether a file is encrypted with a data key that has been retired.
 func (h HistoryFiles) isErased(sealed []byte) bool {
 	header, err := atrest.ParseHeader(sealed)
 	opens := func(k atrest.KeyInfo) bool { return k.ID == header.Key }
@@ -79,6 +82,7 @@ func (h HistoryFiles) Write(name string, plaintext []byte) error {
 	return h.writeLocked(name, plaintext)
 }
 
+// writeLocked encrypts a file and replaces it durably. The caller holds [Keys.writing].
 func (h HistoryFiles) writeLocked(name string, plaintext []byte) error {
 	sealed, err := h.ring().SealRecord(historyStore, name, plaintext)
 	if err != nil {

@@ -26,7 +26,8 @@ const (
 	shrinkShare = 8
 )
 
-// watchIdle finds out whether the node is idle, and then gives back what it does not need, as long as the node runs.
+// watchIdle detects when the journal has hardly grown for a while, and then releases spare disk space and memory. It
+// runs until ctx ends.
 func (n *Node) watchIdle(ctx context.Context) {
 	after, busy := cmp.Or(n.o.Testing.IdleAfter, idleAfter), time.Now()
 	written, live, untidy := uint64(0), int64(0), int64(tidyBytes) // a start leaves garbage too
@@ -58,6 +59,7 @@ func (n *Node) watchIdle(ctx context.Context) {
 	}
 }
 
+// liveBytes returns the size of the live bodies in all groups that this node holds.
 func (n *Node) liveBytes() (sum int64) {
 	for g := range n.heldReplicas() {
 		sum += int64(g.liveBytes())
@@ -83,8 +85,8 @@ func (n *Node) releaseUnusedResources(ctx context.Context) error {
 	return nil
 }
 
-// shrinkIdleJournal treats all closed segments of an idle node as old. It cuts nothing that any member lacks, however
-// long that has been away: space that nobody needs is not worth a snapshot.
+// shrinkIdleJournal frees disk space on an idle node, by treating all closed segments as old. It keeps every entry that
+// a member lacks, however long that member has been away, because space that nobody needs is not worth a snapshot.
 func (s *relocator) shrinkIdleJournal(ctx context.Context) error {
 	waste := s.excessWhenIdle()
 	s.wasteBytes = min(s.wasteBytes, waste)
@@ -123,6 +125,7 @@ func (s *relocator) excessWhenIdle() int64 {
 	return max(stored-2*s.node.liveBytes(), 0)
 }
 
+// closedBytes returns the total size of the journal's closed segments.
 func (s *relocator) closedBytes() int64 { return s.node.journal.Stats().ClosedBytes }
 
 // allMembersComplete reports whether every member can be reached and lacks nothing.

@@ -11,8 +11,8 @@ const keyedIDBytes = 8
 // keyedTally counts the keyed ids that a node remembers, by the hash of their sender.
 type keyedTally = share.Tally[[16]byte]
 
-// enforceKeyedIDQuota finds out of which senders this node remembers as many keyed ids as it may. Their messages with
-// new keyed ids are refused until some ids are forgotten. A message that is sent again still gets its first answer.
+// enforceKeyedIDQuota determines which senders have used up their quota of remembered idempotency keys. Their messages
+// with new keys are refused until some keys are forgotten. A message that is sent again still gets its first answer.
 func (n *Node) enforceKeyedIDQuota() {
 	ids, most := 0, int(n.o.Memory.KeyedIDs/keyedIDBytes)
 	for g := range n.heldReplicas() {

@@ -47,6 +47,7 @@ type KeyStatus struct {
 // Keys returns the node's encryption-at-rest keys.
 func (n *Node) Keys() *Keys { return &n.keys }
 
+// init connects the keys to their node, and warns if only the old root key has opened the data directory.
 func (k *Keys) init(n *Node) {
 	k.node, k.rotated = n, make(chan struct{}, 1)
 	k.status = KeyStatus{Root: n.dir.rings.RootIDs()[0], OldRoot: n.dir.oldRoot}
@@ -74,6 +75,7 @@ func (k *Keys) Status() KeyStatus {
 	return s
 }
 
+// updateStatus applies a change to the status under its lock.
 func (k *Keys) updateStatus(change func(*KeyStatus)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -114,7 +116,8 @@ func (k *Keys) destroy() error {
 	return d.removeRings()
 }
 
-// close keeps a late answer of a key service from changing a directory that is no longer this node's.
+// close makes later writes of the key rings and the history fail. Otherwise a late answer of a key service could change
+// a directory that this node no longer owns.
 func (k *Keys) close() {
 	k.writing.Lock()
 	defer k.writing.Unlock()

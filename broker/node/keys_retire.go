@@ -33,7 +33,8 @@ const (
 
 var errNoRoom = errors.New("the disk is nearly full; free some space")
 
-// finishRotations finishes rotations as long as the node runs.
+// finishRotations re-encrypts the files that use old data keys and then retires those keys, after every rotation, until
+// ctx ends.
 func (k *Keys) finishRotations(ctx context.Context) {
 	var rolled time.Time
 	for patience := firstRollDelay; ; {
@@ -65,7 +66,8 @@ func (k *Keys) finishRotations(ctx context.Context) {
 	}
 }
 
-// explainRetention says for which node the journal may be keeping entries, "" if all are there.
+// explainRetention returns a sentence that names an unreachable node for which the journal may retain entries, or "" if
+// all nodes are reachable.
 func (n *Node) explainRetention() string {
 	for _, m := range n.MemberStatuses() {
 		if !m.Reachable {
@@ -75,7 +77,8 @@ func (n *Node) explainRetention() string {
 	return ""
 }
 
-// resealOrRetire seals again what has an old data key. If it finds nothing, it retires the old keys.
+// resealOrRetire takes one step of a rotation. It re-encrypts the stores' files that use an old data key. Once no file
+// of the journal or the stores uses one, it retires the old keys.
 func (k *Keys) resealOrRetire(ctx context.Context) error {
 	n := k.node
 	var keep []atrest.KeyID // from before the look: there may be another rotation meanwhile
@@ -115,7 +118,8 @@ func (k *Keys) resealOrRetire(ctx context.Context) error {
 	return nil
 }
 
-// resealStores goes on after a file that is damaged, and returns the first error.
+// resealStores re-encrypts the given files of the stores with the active data keys. It continues after a damaged file
+// and returns the first error. It stops if the disk has too little room.
 func (k *Keys) resealStores(ctx context.Context, outdated map[storage.Kind]map[string]int64) (first error) {
 	n, pace := k.node, background.NewPace(resealPart)
 	for kind, sizes := range outdated {
@@ -151,6 +155,7 @@ func (k *Keys) resealRecords() error {
 	return err
 }
 
+// resealRecord re-encrypts one small file of the data directory, if it exists and uses an old data key.
 func (d *dataDir) resealRecord(name string) error {
 	ring, path := d.rings.Ring(atrest.RingMessages), filepath.Join(d.path, name)
 	f, err := files.Open(path)

@@ -48,6 +48,7 @@ func (d *dataDir) readLayout(o *Options) error {
 	return nil
 }
 
+// writeLayout durably replaces LAYOUT with a layout and the time of the last recovery.
 func (d *dataDir) writeLayout(l *storage.Layout) error {
 	record := l.Append(codec.AppendU64(nil, uint64(d.recovered.Load())))
 	sealed, err := d.rings.Ring(atrest.RingMessages).SealRecord(layoutStore, layoutFile, record)

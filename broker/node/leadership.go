@@ -119,8 +119,8 @@ func (n *Node) HandOver(ctx context.Context) {
 	}
 }
 
-// canLead reports whether a node could lead. Its last report counts for some time, even if the node is restarted
-// meanwhile.
+// canLead reports whether another node is fit to lead: it is reachable, complete, willing, and has a working disk with
+// free space. Its last report counts for some time, even if the node is restarted meanwhile.
 func (n *Node) canLead(node string, reports map[string]report) bool {
 	r, heard := reports[node]
 	return heard && r.lacks == LacksNothing && !r.noVote && !r.declinesToLead && !r.stalled &&

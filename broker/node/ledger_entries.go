@@ -12,16 +12,18 @@ import (
 
 // A restore and a recovery both repeat the entries that the ledger at the destination has beyond their rows.
 
-// repeatable are the kinds of ledger entries whose deeds can be undone, and then done again in the same words.
+// repeatable are the kinds of ledger entries whose actions can be undone, and then done again in the same words.
 var repeatable = []storage.LedgerKind{storage.LedgerBlock, storage.LedgerAddresses, storage.LedgerRecording}
 
-// ledgerActions says what a ledger has. Numbers do not identify deeds: they come again after a restore.
+// ledgerActions records which actions a ledger contains. Entry numbers do not identify actions, because they repeat
+// after a restore.
 type ledgerActions struct {
-	latestMillis map[storage.LedgerEntry]int64               // the time of each deed
+	latestMillis map[storage.LedgerEntry]int64               // the time of each action
 	inRows       map[storage.LedgerEntry]storage.LedgerEntry // the rows' last entry about each setting or block
 	nowMillis    int64                                       // A later entry comes from a clock that was ahead.
 }
 
+// newLedgerActions returns an empty set for rows whose replicated time is rowsMillis.
 func newLedgerActions(rowsMillis int64) ledgerActions {
 	return ledgerActions{
 		latestMillis: map[storage.LedgerEntry]int64{}, inRows: map[storage.LedgerEntry]storage.LedgerEntry{},
@@ -29,11 +31,13 @@ func newLedgerActions(rowsMillis int64) ledgerActions {
 	}
 }
 
+// actionOf returns a ledger entry without its number and time, so that repetitions of one action compare as equal.
 func actionOf(e storage.LedgerEntry) storage.LedgerEntry {
 	e.Number, e.TimeMillis = 0, 0
 	return e
 }
 
+// addEntry records an entry's action with its latest time.
 func (d ledgerActions) addEntry(e storage.LedgerEntry) {
 	d.latestMillis[actionOf(e)] = max(d.latestMillis[actionOf(e)], e.TimeMillis)
 }

@@ -16,6 +16,7 @@ type lentListener struct{ net.Listener }
 
 func (l lentListener) Close() error { return l.setAcceptDeadline(time.Unix(1, 0)) }
 
+// setAcceptDeadline sets the deadline of the underlying listener. It fails if that has no deadlines.
 func (l lentListener) setAcceptDeadline(t time.Time) error {
 	if d, ok := l.Listener.(interface{ SetDeadline(time.Time) error }); ok {
 		return d.SetDeadline(t)

@@ -35,6 +35,7 @@ type Mail struct {
 	generation  uint64        // how many replicas of the group this node has started before
 }
 
+// newMail opens the state machine of a mail group, and returns a replica that has not started yet.
 func (n *Node) newMail(id uint16) (*Mail, error) {
 	rules, err := machine.OpenMail(n.stores, id, n.o.Memory.Mailboxes)
 	if err != nil {
@@ -104,7 +105,8 @@ func (g *Mail) proposeTicks(ctx context.Context) {
 	}
 }
 
-// logRemovedMessages writes a line if messages were removed unread since the last look, and returns how many there are.
+// logRemovedMessages logs how many messages have expired or were dropped since the totals in before, if any. It returns
+// the current totals.
 func (g *Mail) logRemovedMessages(before storage.Ended) (now storage.Ended) {
 	if now = g.machine.Ended(); now != before {
 		g.node.log.Info("removed unacknowledged messages", "group", g.id,
@@ -162,8 +164,8 @@ func (g *Mail) ForgetKey(mailbox [16]byte) { g.headers.forgetKey(mailbox) }
 // isMovingHere reports whether the group is still moving to this node, so that nobody relies on this replica yet.
 func (g *Mail) isMovingHere() bool { return !g.HasVote() && !g.node.votesIn(g.id) }
 
-// hasStaleLeader reports whether another node knows better who leads. No leader calls on a replica that is out of the
-// configuration.
+// hasStaleLeader reports whether another node's report about the group's leader is better than this replica's own
+// knowledge. That happens because no leader contacts a replica that is out of the configuration.
 func (g *Mail) hasStaleLeader(by *Holding) bool {
 	s := g.log.State()
 	return by.Leader != "" && by.Leader != g.node.o.Node && !g.node.votesIn(g.id) &&

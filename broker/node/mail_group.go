@@ -91,7 +91,8 @@ func (g *MailGroup) totalEnded() storage.Ended {
 	return g.ended
 }
 
-// setLeading notes whether this node leads the group. The last event of a replica says that it does not.
+// setLeading records whether this node leads the group, and tells the function that [MailGroup.Follow] has set. The
+// last event of a replica says that it does not lead.
 func (g *MailGroup) setLeading(leading bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -100,7 +101,8 @@ func (g *MailGroup) setLeading(leading bool) {
 	}
 }
 
-// onTimeChanged has a leader begin anew, because the deadlines that it knows may have moved.
+// onTimeChanged calls the function of [MailGroup.Follow] again if this node leads, because a jump of the time may have
+// moved the deadlines that it knows.
 func (g *MailGroup) onTimeChanged() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -129,6 +131,7 @@ func (g *MailGroup) Follow(f func(leading bool)) (stop func()) {
 // proposed the command. f runs like a [Completion], in the order of the log.
 func (g *MailGroup) OnFreed(f func(*machine.Outcome)) { g.onFreed.Store(&f) }
 
+// forwardFreed passes an outcome to the function that [MailGroup.OnFreed] has set, if there is one.
 func (g *MailGroup) forwardFreed(o *machine.Outcome) {
 	if f := g.onFreed.Load(); f != nil {
 		(*f)(o)
@@ -186,6 +189,7 @@ func (g *MailGroup) ID() uint16 { return g.id }
 // Held reports whether this node runs a replica of the group.
 func (g *MailGroup) Held() bool { return g.replica.Load() != nil }
 
+// lacksBodies reports whether this node holds the group and may still lack some of its bodies.
 func (g *MailGroup) lacksBodies() bool {
 	r := g.replica.Load()
 	return r != nil && r.missingBelow.Load() > 0

@@ -73,6 +73,7 @@ func (n *Node) IsFormerKey(node string, hash [32]byte) bool {
 	return added != nil && added.State != storage.NodeRemoved && added.FormerKey == hash
 }
 
+// zoneOf returns a node's zone in the layout, or "" if it has none.
 func (n *Node) zoneOf(node string) string {
 	if listed := layout.Find(n.membership.Roster.Layout(), node); listed != nil {
 		return listed.Zone

@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
+// newMembership creates the membership service of a node.
 func newMembership(n *Node) *membership.Service {
 	return membership.New(membershipNode{n}, membership.Options{
 		Self: n.o.Node, Replica: n.dir.node.replica, Zone: n.o.Zone, Members: n.o.Members, Groups: n.o.Groups,

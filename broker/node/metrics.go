@@ -22,6 +22,7 @@ type metrics struct {
 // differs is opened anew at once, and a new counter would forget that before anybody has read it.
 var checksumCounts sync.Map
 
+// newMetrics registers the metrics that exist before the node has started: checksum results and commit latency.
 func newMetrics(to prometheus.Registerer, dataDir string) *metrics {
 	counts, _ := checksumCounts.LoadOrStore(dataDir, prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "sealmq_checksums_total",
@@ -175,6 +176,7 @@ type groupMetrics struct {
 	leading, term, commit, applied *prometheus.Desc
 }
 
+// newGroupMetrics returns the collector of each held group's leadership, term and indexes.
 func newGroupMetrics(n *Node) *groupMetrics {
 	describe := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc("sealmq_"+name, help, []string{"group"}, nil)

@@ -8,6 +8,39 @@
 // The package must not depend on client connections, requests or authorization. Those belong to package server, which
 // is built on this package.
 //
+// # Flow
+//
+// [Open] locks the data directory and decrypts its keys. [Node.Start] installs a snapshot if one is needed, opens the
+// journal and the stores, starts the groups, and then starts the background tasks, which startTasks lists.
+//
+// A command goes from [Group.Propose] to the group's proposer, which batches commands into entries and stamps each
+// entry with the time. Raft commits the entry, every replica applies it to its state machine, and the proposer passes
+// each outcome to its [Completion]. A message's body stays in the journal, inside its entry. The relocator copies it to
+// bodies/ only if its segment is to be dropped. A body that cannot be read here is fetched from another node.
+//
+// A [MailGroup] exists for every mail group. It has a replica, a [Mail], only while this node holds the group.
+//
+// # Locks
+//
+// There is no lock for the whole node. Most mutexes guard only the fields beside them. These have further rules:
+//
+//   - Keys.ringsMu and PeerKeys.mu are each taken before Keys.writing.
+//   - proposer.mu is held while a command is encoded and its precondition is checked, and is taken before clock.mu.
+//     Completions run without it.
+//   - MailGroup.mu is held while the function of [MailGroup.Follow] runs.
+//   - A pin (see Node.pinMail) keeps a replica from stopping. Whoever keeps one for long must watch Group.life.
+//
+// # Invariants
+//
+//   - The stores may lag behind the journal, whose entries a start replays. A log is therefore compacted only up to
+//     what the stores have durably applied.
+//   - A segment is dropped only after no log has entries in it, and its live bodies are durable in bodies/.
+//   - A body is checked against the digest in its message's row before it is delivered or relocated.
+//   - [Group.MustLead] fails until the node has compared its clock with the other nodes.
+//   - A data key is retired only when no file of the journal or the stores needs it.
+//
+// # The data directory
+//
 // The data directory contains:
 //
 //	NODE      encrypted identity of the node; written last when the directory is created
@@ -130,7 +163,7 @@ func (n *Node) pinGroup(group uint16) (*Group, func()) {
 	return &g.Group, unpin
 }
 
-// heldReplicas visits this node's replicas of mail groups. Each is pinned while the body of the loop runs.
+// heldReplicas iterates over this node's replicas of mail groups. Each is pinned while the body of the loop runs.
 func (n *Node) heldReplicas() iter.Seq[*Mail] {
 	return func(yield func(*Mail) bool) {
 		for _, group := range n.mail {
@@ -146,7 +179,8 @@ func (n *Node) heldReplicas() iter.Seq[*Mail] {
 	}
 }
 
-// heldGroups is like heldReplicas, but visits the control group first.
+// heldGroups iterates over the control group and then over this node's replicas of mail groups, which it pins as
+// heldReplicas does.
 func (n *Node) heldGroups() iter.Seq[*Group] {
 	return func(yield func(*Group) bool) {
 		if !yield(&n.control.Group) {

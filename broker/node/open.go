@@ -165,8 +165,8 @@ func openJournal(d *dataDir, o *Options, fatal func(error)) (*journal.Journal, e
 	return j, nil
 }
 
-// newHost connects this node to the others. The host accepts their connections from peers, and closes that listener in
-// the end.
+// newHost creates the Raft host, which connects this node to the others. The host accepts their connections from peers,
+// and closes that listener when it is closed.
 func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 	preferred, first := map[uint16]string{}, memberNames(n.o.Members)
 	for id := range uint16(n.o.Groups + 1) {
@@ -185,7 +185,7 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 	return host, err
 }
 
-// joinGroups makes this node take part in the groups that it holds.
+// joinGroups creates the Raft host, and starts the control group and every mail group whose rows are in the stores.
 func (n *Node) joinGroups() (err error) {
 	if n.host, err = n.newHost(n.o.Listener); err != nil {
 		return err
@@ -214,6 +214,8 @@ func (n *Node) joinGroups() (err error) {
 	return nil
 }
 
+// newGroup returns a group for a state machine, and connects the machine to the node's checksums and backups. It does
+// not start the group.
 func (n *Node) newGroup(id uint16, rules rules) Group {
 	rules.OnChecksum(func(index uint64, rows storage.Reader, done io.Closer) {
 		n.checksums.enqueueRows(id, index, rows, done)
@@ -290,6 +292,7 @@ func (n *Node) Close(ctx context.Context, flush bool) (err error) {
 	return err
 }
 
+// journalOptions returns the options for opening or creating the journal of this directory.
 func (d *dataDir) journalOptions(o *Options, fatal func(error)) journal.Options {
 	disk := journal.OSFS()
 	if o.JournalFS != nil {
@@ -301,6 +304,7 @@ func (d *dataDir) journalOptions(o *Options, fatal func(error)) journal.Options 
 	}
 }
 
+// storeOptions returns the options for opening or creating the stores of this directory, each with its key ring.
 func (d *dataDir) storeOptions(o *Options, fatal func(error)) storage.Options {
 	return storage.Options{
 		Dir: d.path, CacheBytes: o.Memory.Rows, OpenTables: o.OpenTables, Logger: o.Logger, Fatal: fatal,

@@ -18,10 +18,10 @@ const (
 	// maxEntryBytes is the size at which an open entry is closed, however many entries are on their way. Half of it is
 	// a little slower.
 	maxEntryBytes = 1 << 20
-	// maxInFlight is how many entries of a group may be on their way. If there is none, the next entry leaves as
-	// soon as it has stopped gathering. Otherwise it leaves when it has grown to eagerEntryBytes. So small commands
-	// gather while a disk is writing, and large ones do not wait for the disk. With only one entry on its way,
-	// processors would be idle while a disk writes; two and eight are no faster than four.
+	// maxInFlight is how many entries of a group may be on their way. If there is none, the next entry leaves as soon
+	// as it has stopped lingering. Otherwise it leaves when it has grown to eagerEntryBytes. So small commands gather
+	// while a disk is writing, and large ones do not wait for the disk. With only one entry on its way, processors
+	// would be idle while a disk writes; two and eight are no faster than four.
 	maxInFlight     = 4
 	eagerEntryBytes = 128 << 10
 	// lingerTime is how long after an entry has left the next one may still wait for more commands. Without the wait,
@@ -105,6 +105,7 @@ type openEntry struct {
 	pause       *pause // set if the entry is reserved, and so takes no other commands
 }
 
+// workload returns the number of commands and bytes in the entry.
 func (e *openEntry) workload() workload { return workload{len(e.completions), len(e.data)} }
 
 // entryBuffers is where entries grow. An entry that leaves is copied, because the log keeps it in memory for a while:
@@ -114,6 +115,8 @@ var entryBuffers = sync.Pool{New: func() any { return new([]byte) }}
 // spareEntries are complete, and keep their room for completions.
 var spareEntries = sync.Pool{New: func() any { return new(openEntry) }}
 
+// newEntry returns an entry whose header has the current time and the control group's index. If the group's time must
+// be set, the entry begins with that command.
 func (p *proposer) newEntry() *openEntry {
 	now, set := p.stamp()
 	e := spareEntries.Get().(*openEntry)
@@ -125,7 +128,7 @@ func (p *proposer) newEntry() *openEntry {
 	return e
 }
 
-// detachBuffer gives the entry memory of its own.
+// detachBuffer copies the entry's data into memory of its own, and returns the buffer to the pool.
 func (e *openEntry) detachBuffer() {
 	grown := e.data
 	e.data = bytes.Clone(grown)
@@ -141,6 +144,7 @@ type inFlightEntry struct {
 	begun time.Time
 }
 
+// newProposer creates a proposer and starts its goroutines. The caller must close it.
 func newProposer(o proposerOptions) *proposer {
 	p := &proposer{proposerOptions: o, finished: make(chan struct{})}
 	p.changed = sync.NewCond(&p.mu)
@@ -153,7 +157,7 @@ func newProposer(o proposerOptions) *proposer {
 	return p
 }
 
-// add appends commands to the open entry: see [Group.Propose].
+// add queues commands, after waiting for capacity if necessary: see [Group.Propose].
 func (p *proposer) add(stands func() bool, commands ...Command) error {
 	return p.addWithLimit(p.limitBytes, stands, commands...)
 }
@@ -163,6 +167,8 @@ func (p *proposer) addRelief(stands func() bool, commands ...Command) error {
 	return p.addWithLimit(2*p.limitBytes, stands, commands...)
 }
 
+// addWithLimit waits until fewer than limit bytes are pending, and then queues commands. It returns [ErrMoved] if
+// stands is set and reports that the caller's precondition no longer holds.
 func (p *proposer) addWithLimit(limit int, stands func() bool, commands ...Command) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -182,7 +188,8 @@ func (p *proposer) addNow(c Command) error {
 	return p.addLocked(c)
 }
 
-// awaitCapacity waits until the group has less than limit bytes on their way. The caller holds the lock.
+// awaitCapacity waits until fewer than limit bytes are pending or the proposer is closed. It returns [ErrBusy] after
+// admitTimeout. The caller holds the lock.
 func (p *proposer) awaitCapacity(limit int) error {
 	if p.bytes < limit || p.closed {
 		return nil
@@ -204,6 +211,8 @@ func (p *proposer) awaitCapacity(limit int) error {
 	return nil
 }
 
+// addLocked appends commands to the open entry, begins new entries as needed, and wakes run if an entry can be
+// proposed. The caller holds the lock.
 func (p *proposer) addLocked(commands ...Command) error {
 	if p.closed {
 		return ErrStopping
@@ -266,7 +275,7 @@ func (p *proposer) completeEntries(going <-chan inFlightEntry) {
 	}
 }
 
-// canPropose reports whether the oldest entry may leave now. The caller holds the lock.
+// canPropose reports whether the oldest queued entry may be handed to Raft now. The caller holds the lock.
 func (p *proposer) canPropose() bool {
 	if len(p.queue) > 0 && p.queue[0].pause != nil {
 		return p.queue[0].pause.entry == nil && p.inFlight < maxInFlight
@@ -285,7 +294,8 @@ func (p *proposer) shouldLinger() bool {
 		!slices.ContainsFunc(p.recent[:], p.queue[0].workload().reaches)
 }
 
-// linger waits until the oldest entry has stopped gathering, or its time is over. The caller holds the lock.
+// linger waits until the oldest entry has enough commands, or until lingerTime has passed since the previous proposal.
+// The caller holds the lock, which is released meanwhile.
 func (p *proposer) linger() {
 	for p.shouldLinger() {
 		rest := lingerTime - time.Since(p.proposedAt)
@@ -302,8 +312,8 @@ func (p *proposer) linger() {
 	p.mu.Lock()
 }
 
-// takeNextEntry waits until an entry may leave, and returns it. It returns nil when the proposer is closed and its
-// queue is empty.
+// takeNextEntry waits until the oldest entry may be proposed, and removes it from the queue. It returns nil when the
+// proposer is closed and its queue is empty.
 func (p *proposer) takeNextEntry() *openEntry {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -347,7 +357,8 @@ func (e *openEntry) deliverOutcomes(result any, err error, freed func(*machine.O
 	spareEntries.Put(e)
 }
 
-// releaseCapacity gives back the room that an entry took.
+// releaseCapacity subtracts a completed entry from the pending ones, records the recent workload, and wakes those who
+// wait.
 func (p *proposer) releaseCapacity(e *openEntry) {
 	p.mu.Lock()
 	p.inFlight--
@@ -362,7 +373,7 @@ func (p *proposer) releaseCapacity(e *openEntry) {
 	p.changed.Broadcast()
 }
 
-// pendingBytes returns how many bytes of commands are not complete.
+// pendingBytes returns the size of all entries that are queued or in flight.
 func (p *proposer) pendingBytes() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

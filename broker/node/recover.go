@@ -39,6 +39,8 @@ func Inspect(o Options) ([]GroupEnd, error) { return recoverLogs(&o, false) }
 // of each group's log. If the node does not hold every group, Recover changes nothing and returns a [DataError].
 func Recover(o Options) ([]GroupEnd, error) { return recoverLogs(&o, true) }
 
+// recoverLogs returns the end of each group's log on a stopped node. If alone is true, it also reconfigures every group
+// to run without the other nodes.
 func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 	d, err := openDataDir(o)
 	if err != nil {
@@ -98,6 +100,7 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 	return ends, nil
 }
 
+// snapshotPendingError returns the error for an offline operation on a node that is waiting for a snapshot.
 func snapshotPendingError(d *dataDir) error {
 	return &DataError{Path: d.path,
 		Reason: "has incomplete state: the node was waiting for a snapshot from another node"}
@@ -144,6 +147,7 @@ func recoveryEntries(o *Options, end GroupEnd) [][]byte {
 	return [][]byte{command.Append(machine.AppendEntryHeader(nil, 0, 0))}
 }
 
+// readGroupEnd returns the index and term of a log's last entry, and the time of its last entry that has one.
 func readGroupEnd(log raftlog.Log, id uint16) (end GroupEnd, err error) {
 	end = GroupEnd{Group: id, Index: log.LastIndex()}
 	if end.Term, err = log.TermOf(end.Index); err != nil {

@@ -87,9 +87,10 @@ type recovery struct {
 	ends      []GroupEnd
 }
 
+// recoversHere reports whether this node was chosen to continue a group.
 func (r *recovery) recoversHere(end GroupEnd) bool { return end.RecoverOn == r.o.Node }
 
-// surveySelf surveys this node.
+// surveySelf reads the end and the configuration of each of this node's logs, and makes this node the first survivor.
 func (r *recovery) surveySelf() error {
 	own := &peerrpc.NodeSurvey{
 		Replica: r.dir.node.replica, Logs: make([]peerrpc.LogSurvey, r.o.Groups+1), Layout: r.layout,
@@ -124,7 +125,8 @@ func (r *recovery) surveySelf() error {
 	return nil
 }
 
-// planRecovery surveys the other nodes, and sets RecoverOn for each group. If floors is not nil, they adopt it first.
+// planRecovery surveys the other nodes, and sets RecoverOn for each group that cannot elect a leader. If floors is not
+// nil, those nodes first adopt its lowest admitted replica numbers.
 func (r *recovery) planRecovery(ctx context.Context, floors *storage.Layout) error {
 	unanswered := r.surveyOthers(ctx, floors)
 	// A mistyped name is reported first, because it explains why some other node is silent.
@@ -153,6 +155,8 @@ func (r *recovery) planRecovery(ctx context.Context, floors *storage.Layout) err
 	return nil
 }
 
+// checkNames returns an error if the cluster has no layout yet, or if the lost nodes include this one or an unknown
+// name.
 func (r *recovery) checkNames() error {
 	if r.layout.Version == 0 {
 		return &RecoveryError{"--lost needs a cluster whose upgrade is finished",
@@ -199,6 +203,7 @@ func (r *recovery) surveyOthers(ctx context.Context, floors *storage.Layout) err
 	return cmp.Or(errs...)
 }
 
+// notLostError returns the error for a node that was named as lost, but is running.
 func notLostError(name string) error {
 	return &RecoveryError{name + " is named as lost, but is running",
 		"if it has its data, leave it out of --lost; otherwise stop it"}

@@ -85,11 +85,12 @@ const (
 	unneeded              // nothing needs it, but there was no disk space to record that it goes
 )
 
+// newRelocator returns the relocator of a node, without starting it.
 func newRelocator(n *Node) relocator {
 	return relocator{node: n, segmentAge: cmp.Or(n.o.Testing.SegmentAge, segmentAge)}
 }
 
-// run relocates and restores bodies as long as the node runs.
+// run reclaims the journal's space and fetches missing bodies, about once a second, until ctx ends.
 func (s *relocator) run(ctx context.Context) {
 	for began := time.Now(); ctx.Err() == nil; {
 		// After a long round, the next one is overdue and begins at once.
@@ -110,8 +111,8 @@ func (s *relocator) run(ctx context.Context) {
 	}
 }
 
-// reclaimSpace gives up what is not needed. No replica stops meanwhile, because its bodies would count as dead, and it
-// may be started again.
+// reclaimSpace keeps the journal within its limit, and shrinks it further on an idle node. No replica can stop
+// meanwhile, because its bodies would count as dead although it may be started again.
 func (s *relocator) reclaimSpace(ctx context.Context) error {
 	release, err := s.node.membership.Placer.LockReplicas(ctx)
 	if err != nil {
@@ -128,7 +129,8 @@ func (s *relocator) reclaimSpace(ctx context.Context) error {
 	return s.shrinkIdleJournal(ctx)
 }
 
-// enforceJournalLimit relocates bodies, drops segments and sweeps, if there is enough to do.
+// enforceJournalLimit compacts the logs past the old segments, relocates the live bodies of sparse segments, drops
+// those segments, and deletes dead relocated bodies. It does nothing until enough has accumulated.
 func (s *relocator) enforceJournalLimit(ctx context.Context) error {
 	for g := range s.node.heldReplicas() {
 		if err := g.measureSharedBodies(); err != nil {
@@ -187,7 +189,7 @@ func (s *relocator) excessBytes() int64 {
 	return max(kept-kept/8-2*live, 0)
 }
 
-// oldSegments returns the segments that are not among the newest ones, or are too old.
+// oldSegments returns the oldest closed segments: those beyond the journal's size limit, and those that are too old.
 func (s *relocator) oldSegments(closed []journal.Segment) []journal.Segment {
 	n, newer := len(closed), int64(0)
 	for n > 0 && newer+closed[n-1].Bytes <= s.journalLimit && !s.isTooOld(&closed[n-1]) {
@@ -197,7 +199,8 @@ func (s *relocator) oldSegments(closed []journal.Segment) []journal.Segment {
 	return closed[:n]
 }
 
-// isTooOld reports whether a segment has to go however much of it is live.
+// isTooOld reports whether a segment must be dropped however much of it is live, because of its age or because its data
+// key is to be retired.
 func (s *relocator) isTooOld(segment *journal.Segment) bool {
 	return s.outdated > 0 && segment.Number <= s.outdated || time.Since(segment.Made) > s.segmentAge
 }
@@ -274,8 +277,8 @@ type weighedSegment struct {
 	live int64
 }
 
-// countFitting returns how many segments are relocated before they are dropped. Relocating a segment takes disk space,
-// and dropping it then gives more back.
+// countFitting returns how many of the first segments have live bytes that fit into roomBytes together, within
+// relocateAtOnce. Relocating a segment takes disk space, and only dropping it gives more back.
 func countFitting(sparse []weighedSegment, roomBytes int64) (n int) {
 	left := min(roomBytes, relocateAtOnce)
 	for n < len(sparse) && sparse[n].live <= left {
@@ -301,7 +304,8 @@ func (s *relocator) dropSegments(segments []journal.Segment, keep func(*journal.
 	return nil
 }
 
-// compactLogs cuts the logs of all groups behind old segments, as far as nobody needs their entries.
+// compactLogs removes the entries in old segments from the logs of all groups, as far as no node needs them. It warns
+// if a lagging node prevents that.
 func (s *relocator) compactLogs(ctx context.Context, old []journal.Segment) error {
 	lacking, err := s.compactLogsFor(ctx, old, s.retentionRule(old))
 	if lacking != "" && ctx.Err() == nil && time.Since(s.warnedAt) > warnEvery {
@@ -411,7 +415,7 @@ func (s *relocator) firstIndexes() map[uint16]uint64 {
 	return first
 }
 
-// isReferenced reports whether a log has entries in a segment.
+// isReferenced reports whether any log still has entries in a segment, given the index at which each log begins.
 func isReferenced(segment *journal.Segment, first map[uint16]uint64) bool {
 	return slices.ContainsFunc(segment.Runs, func(r journal.Run) bool { return r.Last >= first[r.Group] })
 }

@@ -65,13 +65,15 @@ func (g *Mail) relocateRuns(ctx context.Context, runs []segmentRun, unread map[u
 	return relocation.Commit()
 }
 
+// listLive returns the first batch of live messages whose bodies are in the entries [from, to), and the index at which
+// the next batch begins.
 func (g *Mail) listLive(from, to uint64) (live []storage.Placed, upTo uint64, err error) {
 	walk := storage.LiveWalk{From: from, To: to, Limit: relocateMessages}
 	live, err = g.nextLive(&walk)
 	return live, walk.From, err
 }
 
-// nextLive takes a step of a walk through the rows as they are now.
+// nextLive returns the next batch of live messages of a walk, from the group's current rows.
 func (g *Mail) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) {
 	reader, closer, err := g.Messages()
 	if err != nil {
@@ -143,8 +145,8 @@ func (g *Mail) hasAnyRelocated(live []storage.Placed) bool {
 	return some
 }
 
-// stretchLength returns the length of the first stretch of messages: their bodies are in one entry, and so close to
-// each other that they are read at once.
+// stretchLength returns how many messages, from the first on, form a stretch: their bodies are in one entry, and so
+// close to each other that they are read at once.
 func stretchLength(live []storage.Placed) int {
 	first := &live[0]
 	for n := 1; n < len(live); n++ {
@@ -157,7 +159,7 @@ func stretchLength(live []storage.Placed) int {
 	return len(live)
 }
 
-// sweepRelocated deletes relocated bodies whose messages are done with.
+// sweepRelocated deletes the bodies in bodies/ that neither a live message nor a running backup needs.
 func (g *Mail) sweepRelocated(ctx context.Context) error {
 	if g.relocatedBytes == 0 {
 		return nil

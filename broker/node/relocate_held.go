@@ -26,8 +26,8 @@ func (g *Mail) retainPoint() *storage.Hold {
 	return held
 }
 
-// withNeededRows calls read with the rows that say which bodies must stay, for the entries from the first of [from, to)
-// up to an end that it chooses.
+// withNeededRows calls read with the rows that decide which bodies of the entries in [from, end) must stay. These are
+// the rows at a running backup's point for the entries up to it, and the current rows otherwise. end is at most to.
 func (g *Mail) withNeededRows(from, to uint64, read func(rows storage.Reader, end uint64) error) error {
 	present, closer, err := g.Messages()
 	if err != nil {

@@ -33,7 +33,8 @@ func (n *Node) handleReplicaStatus(_ string, call *peerrpc.ReplicaStatus) error 
 	return nil
 }
 
-// groupStatuses asks all groups at once, so that one without a leader does not use up the time of the others.
+// groupStatuses returns the status of each replica on this node that a quorum confirms as current. It asks all groups
+// at once, so that one without a leader does not use up the time of the others.
 func (n *Node) groupStatuses() []peerrpc.GroupStatus {
 	all := make([]peerrpc.GroupStatus, n.o.Groups+1)
 	current := make([]bool, len(all))
@@ -45,6 +46,8 @@ func (n *Node) groupStatuses() []peerrpc.GroupStatus {
 	return slices.DeleteFunc(all, func(g peerrpc.GroupStatus) bool { return !current[g.Group] })
 }
 
+// groupStatus catches up with a group, and then describes this node's replica. current is false if the node has no
+// replica, is about to drop it, or cannot catch up.
 func (n *Node) groupStatus(id uint16) (s peerrpc.GroupStatus, current bool) {
 	s.Group = id
 	g, unpin := n.pinGroup(id)

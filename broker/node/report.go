@@ -42,6 +42,7 @@ type report struct {
 	writeTime      time.Duration // see diskSpeed; 0 if unknown
 }
 
+// append appends the report in the encoding that [parseReport] reads.
 func (r *report) append(dst []byte) []byte {
 	dst = codec.AppendU64(append(dst, reportVersion), uint64(r.wallMillis))
 	dst = codec.AppendU64(codec.AppendU64(dst, uint64(r.disk.total)), uint64(r.disk.free))
@@ -87,7 +88,7 @@ func parseReport(b []byte) (report, bool) {
 	return said, version >= reportOldest && r.Err() == nil
 }
 
-// encodeOwnReport returns this node's report.
+// encodeOwnReport returns the encoded report that this node sends to the others every second.
 func (n *Node) encodeOwnReport() []byte {
 	r := report{
 		n.clock.wall().UnixMilli(), n.space.ownDisk(), n.Lacks(), machine.Level, n.lacksVote(), n.Stalled(),
@@ -172,8 +173,8 @@ func (n *Node) MemberStatuses() []MemberStatus {
 	return all
 }
 
-// watchNodes does everything that depends on the nodes' reports, or has to be done every second, as long as the node
-// runs.
+// watchNodes runs the periodic checks until ctx ends. It compares clocks and settings with the other nodes, raises the
+// level of new groups, watches disk space and the quota of idempotency keys, and proposes checksums.
 func (n *Node) watchNodes(ctx context.Context) {
 	began, eachSecond := time.Now(), beat.Once{Period: reportInterval}
 	for {

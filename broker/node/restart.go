@@ -41,7 +41,8 @@ func (n *Node) Whole(ctx context.Context) error {
 	return nil
 }
 
-// checkGroupComplete is the part of [Node.Whole] that concerns one group.
+// checkGroupComplete returns an error if this node should hold a group, but is still copying it, lacks its vote, or
+// cannot catch up.
 func (n *Node) checkGroupComplete(ctx context.Context, group uint16) error {
 	g, unpin := n.pinGroup(group)
 	defer unpin()

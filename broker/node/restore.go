@@ -199,6 +199,8 @@ type restoring struct {
 	groupOf func(name string, groups int) uint16
 }
 
+// run carries out the restore: it fills new stores from the backup, creates the logs, and then renames RESTORING to
+// NODE. A dry run stops after the stores.
 func (r *restoring) run(ctx context.Context, fatal func(error)) (err error) {
 	stores := r.dir.storeOptions(r.o, fatal)
 	if err := r.resetStores(stores); err != nil {
@@ -250,7 +252,8 @@ func (r *restoring) resetStores(stores storage.Options) error {
 	return r.dir.staging().Remove()
 }
 
-// restoreRows writes the rows of a group of the backup to its heirs, and checks their digest.
+// restoreRows writes the rows of a group of the backup to its heirs, which are the groups that replace it, and checks
+// their digest.
 func (r *restoring) restoreRows(ctx context.Context, group uint16) error {
 	split := r.stores.Split(group, r.heirs, func(name string) uint16 { return r.groupOf(name, r.o.Groups) })
 	defer split.Close()
@@ -265,7 +268,8 @@ func (r *restoring) restoreRows(ctx context.Context, group uint16) error {
 	return cmp.Or(err, split.Finish())
 }
 
-// fillStores plants the rows, and adds and changes all else. It returns where each group's log has to begin.
+// fillStores writes the backup's rows, secrets and bodies to the stores, and applies the later entries of the ledger.
+// It returns the entry after which each group's log must begin.
 func (r *restoring) fillStores(ctx context.Context) (ends []storage.Applied, err error) {
 	for group := range uint16(r.BackupGroups() + 1) {
 		if err := r.restoreRows(ctx, group); err != nil {
@@ -323,6 +327,7 @@ func (r *restoring) restoreSecrets(ctx context.Context, erased map[mailboxKey]bo
 	})
 }
 
+// createLogs creates a new journal, in which each group's log begins after its entry in ends.
 func (r *restoring) createLogs(ends []storage.Applied, fatal func(error)) error {
 	o := r.dir.journalOptions(r.o, fatal)
 	if err := files.RemoveAll(o.Dir); err != nil {

@@ -62,7 +62,7 @@ func (r *restoring) restoreBodies(ctx context.Context, group uint16, heirs []*am
 	return err
 }
 
-// countIfExpired counts a message that comes back, if it was to be delivered and has expired.
+// countIfExpired counts a restored message in the result if it was still to be delivered and its TTL has passed.
 func (r *restoring) countIfExpired(rows storage.Reader, m *storage.Placed) {
 	if m.IsShared() || int64(m.NotAfterMinutes)*60 > r.now.Unix() {
 		return
@@ -84,6 +84,7 @@ type bodyWalk struct {
 	lacking    storage.Address // the last shared body that the backup does not have; its messages come right behind it
 }
 
+// compareAddresses orders bodies by their entry, and then by their offset in it.
 func compareAddresses(a, b *storage.Address) int {
 	return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.Offset, b.Offset))
 }
@@ -104,8 +105,8 @@ func (w *bodyWalk) relocateIfNeeded(b *backup.Body) error {
 	return nil
 }
 
-// advanceTo returns the message that needs the body at an address, nil if none does. It discards the messages before
-// that have no body.
+// advanceTo moves the walk to an address, and returns the message that needs the body there, or nil if none does. It
+// discards the messages on the way whose bodies the backup lacks.
 func (w *bodyWalk) advanceTo(address storage.Address) (_ *storage.Placed, err error) {
 	for {
 		for len(w.live) == 0 {

@@ -24,6 +24,8 @@ type amending struct {
 	err   error
 }
 
+// beginAmendment starts to change a restored group in a new term. It raises the feature level if the restore needs
+// that, and adds the command that marks the group as restored.
 func (r *restoring) beginAmendment(group uint16, rules rules) *amending {
 	a := &amending{group: group, rules: rules, rows: r.stores.Reader(group)}
 	a.at, _, a.err = a.rows.Applied()
@@ -43,7 +45,8 @@ func (r *restoring) beginAmendment(group uint16, rules rules) *amending {
 	return a
 }
 
-// addCommand applies a command, perhaps later. Replicated time stays that of the backup.
+// addCommand appends a command to the pending entry, and applies the entry once it is full. Replicated time stays that
+// of the backup.
 func (a *amending) addCommand(command func([]byte) []byte) {
 	if len(a.entry) == 0 {
 		a.entry = machine.AppendEntryHeader(nil, 0, 0)
@@ -53,6 +56,8 @@ func (a *amending) addCommand(command func([]byte) []byte) {
 	}
 }
 
+// applyEntry applies the pending entry to the state machine. It returns the first error of the amendment, after which
+// nothing more is applied.
 func (a *amending) applyEntry() error {
 	if a.err == nil {
 		a.at.Index++
@@ -62,7 +67,8 @@ func (a *amending) applyEntry() error {
 	return a.err
 }
 
-// finish writes everything, with a configuration of this node alone. The others are admitted when they have a snapshot.
+// finish applies the pending entry, and then a configuration with this node as the only member. It returns the last
+// applied position. The other nodes are admitted when they have a snapshot.
 func (a *amending) finish(o *Options) (storage.Applied, error) {
 	if a.applyEntry() != nil {
 		return a.at, a.err
@@ -264,6 +270,7 @@ func (r *restoring) restoreMailboxes(group uint16, erased map[mailboxKey]bool) (
 	return a, cmp.Or(err, a.applyEntry(), mail.WriteOut())
 }
 
+// listMailboxes adds each mailbox in a group's rows to the result, with its message counts.
 func (r *restoring) listMailboxes(rows storage.Reader) error {
 	return rows.Mailboxes(func(mb *storage.Mailbox) error {
 		s, err := rows.MailboxState(mb.Number)
@@ -275,6 +282,8 @@ func (r *restoring) listMailboxes(rows storage.Reader) error {
 	})
 }
 
+// restoreMailbox deletes a restored mailbox if it has no secret. Otherwise it releases its leases, and turns its access
+// records on if the ledger says so.
 func (r *restoring) restoreMailbox(a *amending, mb *storage.Mailbox, erased bool) error {
 	if _, err := a.rows.Secret(mb.ID, FirstGeneration); errors.Is(err, storage.ErrNotFound) {
 		if a.addCommand((&machine.MailboxDelete{Mailbox: mb.ID}).Append); erased {

@@ -42,11 +42,14 @@ func (r recordings) needsTurningOn(mb *storage.Mailbox) bool {
 	return r[storage.Recording{Mailbox: mb.ID, CreatedMillis: mb.CreatedMillis}] && !machine.Audited(mb)
 }
 
+// startRecording returns the command that turns a mailbox's access records on.
 func startRecording(mb *storage.Mailbox) *machine.MailboxSet {
 	on := []storage.Setting{{Number: machine.SettingAudit, Value: machine.AuditAccess}}
 	return &machine.MailboxSet{Principal: mb.Owner, Mailbox: mb.ID, Settings: on}
 }
 
+// resumeRecording turns a restored mailbox's access records on if the ledger has them as on, and lists the mailbox in
+// the result.
 func (r *restoring) resumeRecording(a *amending, mb *storage.Mailbox) {
 	if r.recorded.needsTurningOn(mb) {
 		a.addCommand(startRecording(mb).Append)

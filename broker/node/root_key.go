@@ -19,6 +19,7 @@ func ReadRings(o *Options) (*atrest.Rings, error) {
 	return d.rings, err
 }
 
+// openRings decrypts the key rings with the root key, or else with the old root key.
 func (d *dataDir) openRings(o *Options) error {
 	err := d.openRingsWith(o.RootKey)
 	if errors.As(err, new(*KeyError)) && o.OldRootKey != "" && d.openRingsWith(o.OldRootKey) == nil {
@@ -27,6 +28,7 @@ func (d *dataDir) openRings(o *Options) error {
 	return err
 }
 
+// openRingsWith reads RINGS, and decrypts it with the root key that source names.
 func (d *dataDir) openRingsWith(source string) error {
 	root, err := atrest.OpenRoot(source)
 	if err != nil {

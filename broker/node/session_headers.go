@@ -42,6 +42,7 @@ const (
 	headerPurpose   = "session-header"
 )
 
+// newHeaderSealer returns a sealer that reads the mailboxes' keys and sessions from reader.
 func newHeaderSealer(reader secrets) *headerSealer { return &headerSealer{reader: reader} }
 
 // resetSalt makes the next seal draw a new salt, at the beginning of a term. It also forgets the keys of mailboxes that
@@ -60,6 +61,7 @@ func (s *headerSealer) forgetKey(mailbox [16]byte) {
 	s.deletions++
 }
 
+// headerAAD returns the additional data that binds a stored header to its mailbox, session and key generation.
 func headerAAD(mailbox, session [16]byte, generation uint32) []byte {
 	return codec.PAE("sealmq/stored-header/v1", mailbox[:], session[:], codec.AppendU32(nil, generation))
 }
@@ -95,7 +97,8 @@ func (s *headerSealer) subKeyFor(mailbox [16]byte) (*atrest.SubKey, [16]byte, er
 	}
 }
 
-// cachedKey counts a seal and returns the key for it, nil if the key has to be derived first.
+// cachedKey counts one use of the salt, and draws a new salt if necessary. It returns the mailbox's cached sub-key or
+// nil, the salt, and the number of deleted mailboxes, which cacheKey needs.
 func (s *headerSealer) cachedKey(mailbox [16]byte) (key *atrest.SubKey, salt [16]byte, gone int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -26,6 +26,7 @@ import (
 // node copies a snapshot from another node.
 var ErrNeedsSeed = errors.New("this node will copy a snapshot from another node when it restarts")
 
+// staging returns the directory in which the node collects a snapshot.
 func (d *dataDir) staging() snapshot.Staging { return snapshot.Staging{DataDir: d.path} }
 
 // Reseed marks a stopped node so that it copies a snapshot from another node at its next start. The snapshot replaces

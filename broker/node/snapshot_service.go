@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
+// newSnapshots creates the snapshot service of a node.
 func newSnapshots(n *Node) *snapshot.Service {
 	return snapshot.New(snapshotNode{n}, snapshot.Options{
 		Self: n.o.Node, Groups: n.o.Groups, Log: n.log, Repeated: n.repeated, LosesPage: n.o.Testing.LosesPage,

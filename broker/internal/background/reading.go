@@ -37,6 +37,8 @@ func (r *Reading[T]) Get() (value T, fresh bool) {
 	return r.last, fresh
 }
 
+// beginRead starts a read unless one is running. It returns the channel and the deadline of the current read. The
+// channel is nil if there is none because the reading is closed.
 func (r *Reading[T]) beginRead() (done <-chan struct{}, deadline time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -48,6 +50,7 @@ func (r *Reading[T]) beginRead() (done <-chan struct{}, deadline time.Time) {
 	return r.done, r.deadline
 }
 
+// endRead stores the result of the current read, and wakes the callers who wait for it.
 func (r *Reading[T]) endRead(value T) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

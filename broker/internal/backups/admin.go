@@ -60,6 +60,7 @@ func (b *Service) Status() Status {
 	return s
 }
 
+// newSecret returns 32 random bytes.
 func newSecret() (secret [32]byte) {
 	rand.Read(secret[:])
 	return secret
@@ -177,6 +178,7 @@ func (b *Service) NoteDone(ctx context.Context, texts []string) error {
 // Copies returns the number of nodes that have the votes and the message bodies of all groups that they should hold.
 func (b *Service) Copies(ctx context.Context) int { return len(b.completeNodes(ctx)) }
 
+// completeNodes returns the reachable nodes that confirm that they have all their votes and bodies.
 func (b *Service) completeNodes(ctx context.Context) (nodes []string) {
 	for _, m := range b.node.MemberStatuses() {
 		if !m.Reachable {

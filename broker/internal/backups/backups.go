@@ -12,6 +12,9 @@
 //  4. The leader polls that node, and records the backup in the row or assigns the run to the next node.
 //
 // Independently of runs, the leader ships the ledger (ledger.go), and every node tests the destination.
+//
+// Only the leader of the control group changes the row, in updateRow, and a change fails if the row's version has moved
+// on. Work that was begun for an earlier state of the row ends with errOvertaken.
 package backups
 
 import (
@@ -103,6 +106,7 @@ func (e *env) pollInterval() time.Duration {
 	return activePoll
 }
 
+// openDestination opens the store at a destination's address. The caller must close it.
 func (e *env) openDestination(address string) (destination.Store, error) {
 	store, err := destination.Open(address)
 	if err == nil && e.o.WrapDestination != nil {

@@ -149,6 +149,8 @@ func (r *cutRound) askLeaders(ctx context.Context, step peerrpc.CutStep) (first 
 	return first
 }
 
+// askLeader has one node take a step of the cut in the groups that it leads. For the step that commits the points, it
+// records their indexes.
 func (r *cutRound) askLeader(ctx context.Context, node string, step peerrpc.CutStep) (err error) {
 	call := &peerrpc.BackupCut{Point: r.row.Run.Point, Round: r.number, Step: step, Groups: r.leaders[node]}
 	if node == r.o.Self {

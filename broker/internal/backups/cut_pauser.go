@@ -25,6 +25,8 @@ func (b *Service) HandleCut(from string, call *peerrpc.BackupCut) error {
 	return b.runner.pauser.takeStep(ctx, from, call)
 }
 
+// takeStep checks, pauses, commits the point or resumes in the groups of a call. It refuses unless the caller is the
+// node that writes the current backup.
 func (p *pauser) takeStep(ctx context.Context, from string, call *peerrpc.BackupCut) error {
 	if run := p.node.Control().Backups().Run; run.Point != call.Point || run.Node != from {
 		return peerrpc.ErrRefused
@@ -46,6 +48,8 @@ func (p *pauser) takeStep(ctx context.Context, from string, call *peerrpc.Backup
 	return nil
 }
 
+// eachReplica calls fn with this node's pinned replica of each group of a call. It stops at the first error, or at a
+// group that the node does not hold.
 func (p *pauser) eachReplica(call *peerrpc.BackupCut, fn func(Replica) error) error {
 	for _, group := range call.Groups.List() {
 		if int(group) > p.o.Groups {
@@ -64,7 +68,8 @@ func (p *pauser) eachReplica(call *peerrpc.BackupCut, fn func(Replica) error) er
 	return nil
 }
 
-// pauseGroups pauses once for each round, so the pauses that get a point are those that the writer has heard of.
+// pauseGroups makes the groups of a call hold new commands back. It does so only once for each round, so the pauses
+// that get a point are those that the writer has heard of.
 func (p *pauser) pauseGroups(call *peerrpc.BackupCut) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,6 +99,7 @@ func (p *pauser) takePauses(call *peerrpc.BackupCut) (pauses []Pause) {
 	return pauses
 }
 
+// markGroups commits the point in all groups that the call's round has paused, and puts the indexes into the reply.
 func (p *pauser) markGroups(ctx context.Context, call *peerrpc.BackupCut) error {
 	pauses := p.takePauses(call)
 	if len(pauses) != len(call.Groups.List()) {

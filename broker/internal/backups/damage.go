@@ -149,6 +149,8 @@ func (b *Service) recheckLedger(ctx context.Context) {
 	}
 }
 
+// readLedgerBack checks the ledger's files at the destination, and records in the backup row which are still damaged.
+// Those are then written again.
 func (b *Service) readLedgerBack(ctx context.Context, seen *machine.Backups) error {
 	ctx, stop := b.whileDestination(ctx, seen.Destination)
 	defer stop()

@@ -33,8 +33,10 @@ type NodeResult struct {
 	Reason string // why the test failed or was not run; empty if it passed
 }
 
+// fails reports whether the node has tested the destination and cannot use it.
 func (v NodeResult) fails() bool { return v.Tested && v.Reason != "" }
 
+// verdict returns the result in the form that nodes send each other.
 func (v NodeResult) verdict() peerrpc.Verdict {
 	return peerrpc.Verdict{Tested: v.Tested, Reason: v.Reason}
 }
@@ -54,6 +56,7 @@ type checker struct {
 	others        []NodeResult
 }
 
+// resultOf returns this node's result for a test that has ended with err.
 func (c *checker) resultOf(err error) NodeResult {
 	if err != nil {
 		return NodeResult{c.o.Self, true, err.Error()}
@@ -61,6 +64,7 @@ func (c *checker) resultOf(err error) NodeResult {
 	return NodeResult{c.o.Self, true, ""}
 }
 
+// untestedResult returns this node's result for a destination that it has not tested yet.
 func (c *checker) untestedResult() NodeResult {
 	return NodeResult{c.o.Self, false, "the node has not run the test yet"}
 }
@@ -167,6 +171,7 @@ func newestAtDestination(row *machine.Backups) uint64 {
 	return row.Newest.Number
 }
 
+// recordResult stores this node's result for a destination, and logs when the destination begins or ceases to fail.
 func (c *checker) recordResult(address string, found NodeResult) {
 	c.mu.Lock()
 	failed := c.address == address && c.found.fails()
@@ -218,6 +223,7 @@ func (c *checker) collectResults(ctx context.Context) {
 	}
 }
 
+// recordOthers stores the results of the other nodes for a destination.
 func (c *checker) recordOthers(address string, others []NodeResult) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

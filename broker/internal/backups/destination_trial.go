@@ -34,6 +34,7 @@ type destinationSetup struct {
 	trial   *trial
 }
 
+// setupOf returns a value that identifies a destination together with this node's latest trial.
 func (c *checker) setupOf(address string) destinationSetup {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,6 +47,7 @@ func (b *Service) HandleTrial(_ string, call *peerrpc.DestinationTrial) error {
 	return nil
 }
 
+// enterTrial queues this node's part in a trial, unless it has done so before, and returns the result so far.
 func (c *checker) enterTrial(call *peerrpc.DestinationTrial) NodeResult {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,6 +77,7 @@ func (c *checker) joinTrials(ctx context.Context) {
 	}
 }
 
+// joinTrial carries out this node's test of a trial's destination, and stores the result in the trial.
 func (c *checker) joinTrial(ctx context.Context, t *trial) {
 	ctx, cancel := context.WithTimeoutCause(ctx, trialTimeout, errors.New("the destination does not respond"))
 	defer cancel()

@@ -26,6 +26,8 @@ func (b *Service) keepLedger(ctx context.Context) {
 	}
 }
 
+// shipLedger writes the ledger's new entries to the destination. It records that in the backup row, unless the row has
+// changed meanwhile.
 func (b *Service) shipLedger(ctx context.Context, seen *storage.Backups) error {
 	ledger, err := readLedger(b.node.Control().Rows(), seen.LedgerShipped)
 	if err != nil {
@@ -50,6 +52,8 @@ func (b *Service) shipLedger(ctx context.Context, seen *storage.Backups) error {
 	return nil
 }
 
+// readLedger returns the ledger's key and all its encoded entries. shipped is the number of them that the destination
+// already has.
 func readLedger(rows storage.Reader, shipped uint64) (backup.Ledger, error) {
 	head, err := rows.LedgerHead()
 	l := backup.Ledger{Key: head.Key, Shipped: shipped}

@@ -35,6 +35,8 @@ func (b *Service) replayLedger(ctx context.Context) {
 	}
 }
 
+// attemptReplay reads the ledger entries that only the destination has, and applies them to the cluster, within a time
+// limit.
 func (b *Service) attemptReplay(ctx context.Context, seen *storage.Backups) error {
 	limit := checkTimeout
 	if seen.Replay.HoldsClients() {

@@ -86,6 +86,7 @@ func (b *Service) HandleLoan(from string, call *peerrpc.Loan) error {
 	return nil
 }
 
+// loanFailure returns the page that ends a loan with a reason.
 func loanFailure(reason string) peerrpc.LoanPage {
 	return peerrpc.LoanPage{State: peerrpc.LoanFailed, Data: []byte(reason)}
 }
@@ -115,6 +116,7 @@ func (d *lender) findLoan(from string, call *peerrpc.Loan) *loan {
 	return l
 }
 
+// newLoan returns a loan for a run, which ends with ctx at the latest.
 func newLoan(ctx context.Context, run storage.BackupRun) *loan {
 	l := &loan{
 		run: run, requests: make(chan peerrpc.Request, 1), pages: make(chan peerrpc.LoanPage, 1),

@@ -33,6 +33,7 @@ func beforeRelease[P any](handler func(*loan, P) error) func(*loan, P) error {
 	}
 }
 
+// addRows writes all rows at the point to the loan's pages.
 func (l *loan) addRows(*peerrpc.LoanRows) error {
 	return l.reader.eachRow(func(key, row []byte) error {
 		err := l.makeRoom(len(key) + len(row))
@@ -41,12 +42,14 @@ func (l *loan) addRows(*peerrpc.LoanRows) error {
 	})
 }
 
+// addHasPoint writes to the page whether the rows contain the point of an earlier backup.
 func (l *loan) addHasPoint(part *peerrpc.LoanHasPoint) error {
 	has, err := l.reader.hasPoint(part.Point)
 	l.page = peerrpc.Encode(l.page, func(f *peerrpc.Fields) { f.Bool(&has) })
 	return err
 }
 
+// addWeights writes the number of live messages to the pages, and then the live bytes between each two bounds.
 func (l *loan) addWeights(part *peerrpc.LoanWeigh) error {
 	liveBytes, messages, err := l.reader.weighEntries(part.Bounds)
 	if err != nil {
@@ -60,11 +63,13 @@ func (l *loan) addWeights(part *peerrpc.LoanWeigh) error {
 	return nil
 }
 
+// releaseRows ends the scan of the rows at the point. Later requests for those rows fail.
 func (l *loan) releaseRows(*peerrpc.LoanRelease) error {
 	l.released = true
 	return l.reader.releaseRows()
 }
 
+// addBodies writes the live bodies of a range of entries to the pages.
 func (l *loan) addBodies(part *peerrpc.LoanBodies) error {
 	return l.reader.eachBody(part.From, part.To, func(b backup.Body) error {
 		err := l.makeRoom(len(b.Record))
@@ -73,6 +78,7 @@ func (l *loan) addBodies(part *peerrpc.LoanBodies) error {
 	})
 }
 
+// addSecrets writes the mailboxes' secrets to the pages. It fails unless the scan of the rows has ended.
 func (l *loan) addSecrets(part *peerrpc.LoanSecrets) error {
 	if !l.released {
 		return peerrpc.ErrMalformed
@@ -84,12 +90,14 @@ func (l *loan) addSecrets(part *peerrpc.LoanSecrets) error {
 	})
 }
 
+// addExactness writes to the page whether the bodies and secrets were those of the point.
 func (l *loan) addExactness(*peerrpc.LoanExactness) error {
 	code, err := l.reader.reportExactness()
 	l.page = append(l.page, byte(code))
 	return err
 }
 
+// addNumber writes a uvarint to the page.
 func (l *loan) addNumber(number uint64) error {
 	err := l.makeRoom(0)
 	l.page = codec.AppendUvarint(l.page, number)
@@ -114,6 +122,7 @@ func (l *loan) makeRoom(bytes int) error {
 	return err
 }
 
+// sendPage hands the current page to the request that asks for it. It blocks until there is room, or the loan ends.
 func (l *loan) sendPage(state peerrpc.LoanState) error {
 	select {
 	case l.pages <- peerrpc.LoanPage{State: state, Data: l.page}:

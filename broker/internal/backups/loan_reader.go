@@ -66,6 +66,7 @@ func (l *loanReader) readPart(part peerrpc.Request, readRecord func(*codec.Reade
 	}
 }
 
+// wrapError adds the group and the lending node to an error.
 func (l *loanReader) wrapError(err error) error {
 	return fmt.Errorf("reading group %d from node %s: %w", l.group, l.holder, err)
 }

@@ -97,6 +97,8 @@ func (r *runner) awaitPoint(ctx context.Context, g Replica, point backup.ID) (*p
 	}
 }
 
+// takePoint claims the kept rows of a replica at a point. It returns nil if there are none, or if a reader already has
+// them.
 func (r *runner) takePoint(g Replica, point backup.ID) *pointRows {
 	r.mu.Lock()
 	defer r.mu.Unlock()

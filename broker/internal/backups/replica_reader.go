@@ -79,6 +79,7 @@ func (r *runner) openReplica(ctx context.Context, abort context.CancelCauseFunc,
 	return s, s.at.Index, nil
 }
 
+// close releases the point's rows and unpins the replica.
 func (s *replicaReader) close() {
 	r := s.runner
 	r.mu.Lock()
@@ -109,6 +110,7 @@ func (s *replicaReader) beginScan() (atPoint bool) {
 	return atPoint
 }
 
+// endScan releases the rows of the current scan, if there is one.
 func (s *replicaReader) endScan() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -34,6 +34,8 @@ type runner struct {
 	readers map[*replicaReader]struct{} // for this node's run, and for loans
 }
 
+// run polls the backup row until ctx ends. It starts and cancels this node's writer, proposes the points that no cut
+// has provided, and releases the rows that no run needs.
 func (r *runner) run(ctx context.Context) {
 	writers := background.NewGroup(ctx)
 	defer writers.Stop()
@@ -66,6 +68,7 @@ func (r *runner) run(ctx context.Context) {
 	}
 }
 
+// listReaders returns the open readers of this node's replicas.
 func (r *runner) listReaders() []*replicaReader {
 	r.mu.Lock()
 	defer r.mu.Unlock()

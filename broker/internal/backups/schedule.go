@@ -188,12 +188,14 @@ type runReport struct {
 	peerrpc.BackupReport
 }
 
+// endRun clears the running backup in the row, and records its failure, which is "" after a success.
 func endRun(row *storage.Backups, failure string) {
 	row.Run = storage.BackupRun{}
 	row.EndedMillis = row.StartedMillis
 	row.Failure = failure
 }
 
+// storeReport remembers the latest progress of the running backup, and when it arrived.
 func (b *Service) storeReport(report runReport) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -201,6 +203,7 @@ func (b *Service) storeReport(report runReport) {
 	b.reportedAt = time.Now()
 }
 
+// lastReport returns the latest progress of the running backup, and when it arrived.
 func (b *Service) lastReport() (runReport, time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -71,6 +71,7 @@ func (w *writer) openSources(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
+// closeSources closes the readers of all groups. It can be called again.
 func (w *writer) closeSources() {
 	for _, s := range w.sources {
 		if s.groupReader != nil {
@@ -80,6 +81,7 @@ func (w *writer) closeSources() {
 	w.sources = nil
 }
 
+// openSource opens a reader for a group on the best holder that works, and stores it in w.sources.
 func (w *writer) openSource(ctx context.Context, group uint16) error {
 	var first error
 	for _, node := range w.rankHolders(group) {
@@ -102,6 +104,8 @@ func (w *writer) openSource(ctx context.Context, group uint16) error {
 	return cmp.Or(first, fmt.Errorf("no node holds group %d", group))
 }
 
+// openLocalReplica waits until this node's replica of a group has reached the run's point, and returns a reader and the
+// point's index.
 func (w *writer) openLocalReplica(ctx context.Context, group uint16) (groupReader, uint64, error) {
 	return w.runner.openReplica(ctx, w.cancel, group, w.row.Run.Point, w.o.PointTimeout)
 }

@@ -16,6 +16,7 @@ type stretch struct {
 	kept      *backup.Object // an object of an earlier backup that has these bodies, or nil
 }
 
+// isSmallObject reports whether the stretch reuses an earlier object whose live bytes are few enough for merging.
 func (s stretch) isSmallObject() bool { return s.kept != nil && s.liveBytes < smallStretch }
 
 // planBodies divides the entries up to the point into stretches whose objects are kept, because at least half of them

@@ -34,6 +34,8 @@ func countBacklog(s *storage.MailboxState) uint64 {
 	return s.Ready() + s.Leased + s.Delayed + s.Parked.Behind
 }
 
+// scanBacklog reads all occupied mailboxes of a group, with rests in between. It returns the totals, and the mailboxes
+// with the largest backlogs.
 func scanBacklog(ctx context.Context, rows storage.Reader) (_ *backlogScan, err error) {
 	scan := &backlogScan{at: time.Now()}
 	add := func(mb *storage.Mailbox, s *storage.MailboxState) error {
@@ -70,10 +72,12 @@ type ranking []ranked
 
 type ranked struct{ mailbox, score uint64 }
 
+// compareRanks orders by descending score, and then by mailbox number.
 func compareRanks(a, b ranked) int {
 	return cmp.Or(cmp.Compare(b.score, a.score), cmp.Compare(a.mailbox, b.mailbox))
 }
 
+// add inserts a mailbox in order. It ignores a score of 0, and drops the lowest entry if the ranking is full.
 func (r *ranking) add(mailbox, score uint64) {
 	item := ranked{mailbox, score}
 	if score == 0 || len(*r) > maxRecorded && compareRanks(item, (*r)[maxRecorded]) > 0 {

@@ -126,6 +126,7 @@ func (s *Service) takeSamples(ctx context.Context) {
 	}
 }
 
+// saveWhenDue drops the expired hours and saves the history at each signal, until ctx ends.
 func (s *Service) saveWhenDue(ctx context.Context) {
 	for {
 		select {

@@ -26,6 +26,7 @@ const (
 	maxSearchRest = 5 * time.Minute
 )
 
+// describeMailbox returns the description of a metric that has the mailbox's name as a label.
 func describeMailbox(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("sealmq_mailbox_"+name, help, append([]string{"mailbox"}, labels...), nil)
 }
@@ -66,11 +67,13 @@ func newMetrics(o *Options) *Metrics {
 	return &Metrics{o: o, scrapes: make(chan chan []prometheus.Metric), counts: map[[16]byte]machine.Traffic{}}
 }
 
+// findPattern returns the index of the first pattern that matches a mailbox name, or -1.
 func (m *Metrics) findPattern(name string) int {
 	return slices.IndexFunc(m.o.Patterns, func(pattern string) bool { return wire.Matches(pattern, name) })
 }
 
-// addTraffic adds traffic. It has spare room for mailboxes that no search has found yet.
+// addTraffic adds traffic to the counters of a mailbox that matches a pattern. There is spare room for mailboxes that
+// no search has found yet.
 func (m *Metrics) addTraffic(mb *storage.Mailbox, t machine.Traffic) {
 	if len(m.o.Patterns) == 0 {
 		return
@@ -112,6 +115,7 @@ func (m *Metrics) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
+// run reads the metrics for one scrape after the other, until ctx ends.
 func (m *Metrics) run(ctx context.Context) {
 	for {
 		select {
@@ -127,6 +131,8 @@ func (m *Metrics) run(ctx context.Context) {
 	}
 }
 
+// readAll returns the metrics of all selected mailboxes. It repeats the selection if that is due, and forgets the
+// counters of other mailboxes.
 func (m *Metrics) readAll() (all []prometheus.Metric, err error) {
 	m.mu.Lock()
 	unreported := maps.Clone(m.counts)
@@ -166,6 +172,8 @@ func (m *Metrics) readAll() (all []prometheus.Metric, err error) {
 	return append(all, prometheus.MustNewConstMetric(truncatedMetric, prometheus.GaugeValue, truncated)), nil
 }
 
+// appendMailbox appends a mailbox's counters. If this node leads the group, it also appends the backlog and the age of
+// the oldest message.
 func (m *Metrics) appendMailbox(all []prometheus.Metric, g Group, rows storage.Reader, mb *storage.Mailbox,
 ) ([]prometheus.Metric, error) {
 	m.mu.Lock()

@@ -61,6 +61,7 @@ func (s *Service) ReadMailbox(m *wire.HistoryGet, group uint16, mb *storage.Mail
 // points has the points of a reply by their steps.
 type points map[uint32]*wire.HistoryPoint
 
+// merge adds a sample of a time to the point of the requested step that contains that time.
 func (all points) merge(m *wire.HistoryGet, millis int64, p *wire.HistoryPoint) {
 	step := uint32((millis - m.FromMillis) / int64(m.StepMillis))
 	if all[step] == nil {
@@ -69,6 +70,7 @@ func (all points) merge(m *wire.HistoryGet, millis int64, p *wire.HistoryPoint) 
 	all[step].Merge(p)
 }
 
+// sorted returns the points in the order of their steps.
 func (all points) sorted() (list []wire.HistoryPoint) {
 	for _, step := range slices.Sorted(maps.Keys(all)) {
 		list = append(list, *all[step])

@@ -40,6 +40,7 @@ type recordKey struct {
 	millis int64  // when it begins
 }
 
+// appendNumbers appends numbers as uvarints.
 func appendNumbers(dst []byte, numbers ...uint64) []byte {
 	for _, n := range numbers {
 		dst = codec.AppendUvarint(dst, n)
@@ -47,6 +48,7 @@ func appendNumbers(dst []byte, numbers ...uint64) []byte {
 	return dst
 }
 
+// flagOf returns 1 for true and 0 for false.
 func flagOf(set bool) uint64 {
 	if set {
 		return 1
@@ -54,6 +56,7 @@ func flagOf(set bool) uint64 {
 	return 0
 }
 
+// encodeHour returns the contents of the file for the records of one hour.
 func encodeHour(records []record) []byte {
 	file := []byte{fileVersion}
 	for _, r := range records {
@@ -63,6 +66,7 @@ func encodeHour(records []record) []byte {
 	return file
 }
 
+// decodeHour parses the file of a Unix hour.
 func decodeHour(hour int64, file []byte) (records []record, err error) {
 	r := codec.NewReader(file)
 	if r.U8() != fileVersion {
@@ -84,7 +88,7 @@ func encodeStep(p *wire.HistoryPoint) []byte {
 	return data
 }
 
-// decodeStep reuses the memory of p.
+// decodeStep decodes the data of a step's record into p, whose memory it reuses.
 func decodeStep(data []byte, p *wire.HistoryPoint) {
 	r := codec.NewReader(data)
 	*p = wire.HistoryPoint{
@@ -124,12 +128,14 @@ func decodeMinute(data []byte) minute {
 	return minute{r.Uvarint(), r.Uvarint() != 0, r.Rest()}
 }
 
+// add appends the sample of a mailbox.
 func (m *minute) add(id [16]byte, s mailboxSample) {
 	m.entries = append(m.entries, id[:]...)
 	m.entries = appendNumbers(m.entries, s.Sent, s.Acked, s.Failed)
 	m.entries = appendNumbers(m.entries, s.messages, s.dead, s.bytes, s.oldestSeconds, s.number)
 }
 
+// all iterates over the IDs and samples of the recorded mailboxes.
 func (m *minute) all() iter.Seq2[[16]byte, mailboxSample] {
 	return func(yield func([16]byte, mailboxSample) bool) {
 		for r := codec.NewReader(m.entries); r.Len() > 0; {
@@ -153,6 +159,7 @@ func (m *minute) find(mailbox [16]byte, number uint64) (mailboxSample, bool) {
 	return mailboxSample{}, m.complete
 }
 
+// without returns a copy of the minute that lacks the erased mailboxes.
 func (m minute) without(erased map[[16]byte]bool) *minute {
 	kept := &minute{ledSteps: m.ledSteps, complete: m.complete}
 	for id, s := range m.all() {

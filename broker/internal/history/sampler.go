@@ -92,6 +92,7 @@ func (s *sampler) takeCounts() *wire.HistoryPoint {
 	}
 }
 
+// discardCounts drops the traffic that was counted since the last sample, without recording it.
 func (s *sampler) discardCounts() {
 	s.takeCounts()
 	for _, g := range s.groups {

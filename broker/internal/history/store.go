@@ -38,8 +38,10 @@ type hour struct {
 	tainted bool // its file may still have an erased mailbox
 }
 
+// hourFileName returns the name of the file for a Unix hour.
 func hourFileName(hour int64) string { return strconv.FormatInt(hour, 10) }
 
+// openStore reads all saved hours into memory. An unreadable file is logged, and its hour stays empty.
 func openStore(files Files, log *slog.Logger) *store {
 	s := &store{files: files, log: log, hours: map[int64]*hour{}}
 	for _, name := range files.List() {
@@ -110,6 +112,7 @@ func (s *store) putSample(r record) {
 	h.records = append(h.records, r)
 }
 
+// addEvent records an event. In an hour with too many events, the last one says that others were omitted.
 func (s *store) addEvent(e wire.HistoryEvent) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -174,6 +177,7 @@ func (s *store) save() {
 	s.failing = err != nil
 }
 
+// writeHours writes the file of each hour that has changed, and stops at the first error. The caller holds saving.
 func (s *store) writeHours() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

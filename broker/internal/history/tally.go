@@ -17,6 +17,7 @@ type tally struct {
 	mailboxes map[uint64]machine.Traffic // by number; a count is either exact or absent
 }
 
+// add adds traffic to the group's total, and to the mailbox's count unless too many mailboxes are counted already.
 func (t *tally) add(mailbox uint64, traffic machine.Traffic) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

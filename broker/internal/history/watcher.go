@@ -30,6 +30,8 @@ type watcher struct {
 	terms  map[uint16]uint64 // the last term in which this node has led each group
 }
 
+// run records the cluster's health, clock steps, and changes of node states and leadership, every second until ctx
+// ends.
 func (w *watcher) run(ctx context.Context) {
 	w.terms = map[uint16]uint64{}
 	began := time.Now()
@@ -55,11 +57,13 @@ func (w *watcher) run(ctx context.Context) {
 	}
 }
 
+// addEvent records an event, and marks the history to be saved soon.
 func (w *watcher) addEvent(millis int64, node, kind string, groups ...uint16) {
 	w.store.addEvent(wire.HistoryEvent{TimeMillis: millis, Node: node, Kind: kind, Groups: groups})
 	w.changed.Store(true)
 }
 
+// recordStates records an event for each node whose state has changed since the last call.
 func (w *watcher) recordStates(millis int64, nodes []wire.NodeStatus) {
 	states := map[string]wire.NodeState{}
 	for _, n := range nodes {
@@ -75,6 +79,7 @@ func (w *watcher) recordStates(millis int64, nodes []wire.NodeStatus) {
 	w.states = states
 }
 
+// recordLeadership records one event for the groups that this node has begun to lead in a new term.
 func (w *watcher) recordLeadership(millis int64, groups []wire.GroupStatus) {
 	var gained []uint16
 	for _, g := range groups {

@@ -82,6 +82,7 @@ func (h *Holdings) HandleExchange(from string, call *peerrpc.ExchangeHoldings) e
 	return nil
 }
 
+// storeReport stores which groups a node holds, and updates the best report of each of them.
 func (h *Holdings) storeReport(node string, groups []peerrpc.Holding) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -93,6 +94,8 @@ func (h *Holdings) storeReport(node string, groups []peerrpc.Holding) {
 	}
 }
 
+// chooseBestLocked picks the best report about a group: that of the latest term, preferably from the leader, or else
+// from a node that knows the leader. The caller holds h.mu.
 func (h *Holdings) chooseBestLocked(group uint16) {
 	var best *peerrpc.Holding
 	bestRank := 0

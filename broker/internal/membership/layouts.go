@@ -86,6 +86,8 @@ func (l *Layouts) Try(ctx context.Context, edit Edit) (changes bool, err error) 
 	return err == nil && !layout.Equal(now, next), err
 }
 
+// applyEdit returns the current layout and the result of an edit, without committing that result. It fails unless this
+// node leads the control group. If the cluster has no layout yet, it commits the first one.
 func (l *Layouts) applyEdit(ctx context.Context, edit Edit) (now, next *storage.Layout, err error) {
 	control := l.node.Control()
 	if err := control.MustLead(); err != nil {
@@ -210,6 +212,7 @@ func (l *Layouts) commitRecovery(ctx context.Context, now, next *storage.Layout)
 	}
 }
 
+// logChanges logs each group whose voters or learners differ between two layouts.
 func (l *Layouts) logChanges(from, to *storage.Layout) {
 	for id, g := range to.Groups {
 		if was := from.Groups[id]; !slices.Equal(was.Voters, g.Voters) || !slices.Equal(was.Learners, g.Learners) {

@@ -95,6 +95,8 @@ func (p *Placer) ReplaceRows(group uint16) {
 	background.Signal(p.wake)
 }
 
+// run takes the next step for every mail group, periodically and whenever it is woken, until ctx ends. An error stops
+// the node.
 func (p *Placer) run(ctx context.Context) {
 	for {
 		wait := beat.Until(pollInterval)
@@ -151,6 +153,7 @@ func (p *Placer) abandonRows(ctx context.Context, g MailGroup) error {
 	return errors.Join(err, g.MarkAbsent())
 }
 
+// stopReplica stops the replica of a group, and tells the other nodes. The caller holds the lock of LockReplicas.
 func (p *Placer) stopReplica(ctx context.Context, g MailGroup) error {
 	err := g.StopReplica(ctx)
 	p.changes.Add(1)
@@ -158,6 +161,7 @@ func (p *Placer) stopReplica(ctx context.Context, g MailGroup) error {
 	return err
 }
 
+// startReplica starts a replica on the rows of a group, and tells the other nodes.
 func (p *Placer) startReplica(g MailGroup) error {
 	p.lagging[g.ID()].Store(false)
 	if err := g.StartReplica(); err != nil {

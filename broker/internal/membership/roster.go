@@ -51,6 +51,7 @@ func newRoster(node RosterNode, o *Options) *Roster {
 	return r
 }
 
+// setLayout makes a layout the current one, with the lists of members, contacts and voters that follow from it.
 func (r *Roster) setLayout(l *storage.Layout) {
 	v := &rosterView{Layout: l, members: MembersOf(l), voters: slices.Sorted(slices.Values(l.Groups[0].Voters))}
 	v.voters = slices.DeleteFunc(v.voters, func(name string) bool { return layout.Find(l, name).Lost })

@@ -141,6 +141,7 @@ type timedTransfer struct {
 	from  uint64 // the bytes that were done at that time
 }
 
+// updateProgress records how much each node has copied, and estimates the remaining time from its rate so far.
 func (t *transfers) updateProgress(statuses map[string]peerrpc.NodeStatus) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -163,6 +164,7 @@ func (t *transfers) updateProgress(statuses map[string]peerrpc.NodeStatus) {
 	}
 }
 
+// progressOf returns the last known progress of a node, which is zero if it copies nothing.
 func (t *transfers) progressOf(node string) Transfer {
 	t.mu.Lock()
 	defer t.mu.Unlock()

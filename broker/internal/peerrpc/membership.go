@@ -111,6 +111,7 @@ func (c *ExchangeHoldings) RequestFields(f *Fields) {
 
 func (c *ExchangeHoldings) ReplyFields(f *Fields) { f.holdings(&c.Reply) }
 
+// holdings visits a version byte and a list of the groups that a node holds.
 func (f *Fields) holdings(all *[]Holding) {
 	f.Version()
 	countedList(f, U8[int], all, journal.MaxGroups, func(h *Holding) {

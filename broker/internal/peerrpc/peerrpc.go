@@ -83,6 +83,7 @@ func (c *Client) Call(ctx context.Context, node string, call Call) error {
 	return Transport(c.sendRequest).Call(ctx, node, call)
 }
 
+// sendRequest serves a request for this node directly, and sends any other one with the client's timeout.
 func (c *Client) sendRequest(ctx context.Context, node string, request []byte) ([]byte, error) {
 	if node == c.Self {
 		return c.Local.Serve(node, request)

@@ -75,11 +75,13 @@ func (c *SnapshotPage) ReplyFields(f *Fields) {
 	}
 }
 
+// headerFields visits the fields of the reply that precede the checksum.
 func (c *SnapshotPage) headerFields(f *Fields) {
 	f.Version()
 	f.Bool(&c.Reply.Last)
 }
 
+// checksum returns the SHA-256 of the request, the reply's header and its rows.
 func (c *SnapshotPage) checksum() [sha256.Size]byte {
 	h := sha256.New()
 	h.Write(Encode(EncodeRequest(c), c.headerFields))

@@ -138,6 +138,7 @@ func (t *Transfer) copyFrom(ctx context.Context, source string) error {
 	return lacked
 }
 
+// callSource sends a request to the node whose snapshot is being read, and fills in the reply.
 func (t *Transfer) callSource(ctx context.Context, call peerrpc.Call) error {
 	return peerrpc.Transport(t.host.CallPeer).Call(ctx, t.source, call)
 }
@@ -188,6 +189,7 @@ func (t *Transfer) requestLogRetention() {
 	t.host.Stand(maps.Clone(t.retained))
 }
 
+// copyGroup copies the rows of one group from the source, checks them, and makes the group present in the stores.
 func (t *Transfer) copyGroup(ctx context.Context, group uint16) error {
 	writer, err := t.stores.Graft(group)
 	if err != nil {

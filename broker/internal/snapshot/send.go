@@ -27,6 +27,7 @@ type outgoingSnapshot struct {
 	rows *storage.NodeSnapshot // nil once the snapshot is closed
 }
 
+// close releases the snapshot's rows. It can be called again.
 func (o *outgoingSnapshot) close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -36,6 +37,7 @@ func (o *outgoingSnapshot) close() {
 	}
 }
 
+// readPage fills in the reply with the next rows. It refuses once the snapshot is closed.
 func (o *outgoingSnapshot) readPage(call *peerrpc.SnapshotPage) (err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -117,6 +119,7 @@ func (s *Service) replaceSnapshot(node string, next *outgoingSnapshot) {
 	}
 }
 
+// closeUnusedSince releases the snapshots whose last request came before a time.
 func (s *Service) closeUnusedSince(unixSeconds int64) {
 	s.mu.Lock()
 	var idle []string

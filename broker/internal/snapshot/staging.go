@@ -30,8 +30,10 @@ const (
 // Path returns the path of the directory.
 func (s Staging) Path() string { return filepath.Join(s.DataDir, "seed") }
 
+// remainsPath returns the path that the directory has while it is being removed.
 func (s Staging) remainsPath() string { return s.Path() + ".done" }
 
+// hasFile reports whether a file exists in the directory. With "", it reports whether the directory exists.
 func (s Staging) hasFile(name string) bool {
 	_, err := files.Lstat(filepath.Join(s.Path(), name))
 	return err == nil
