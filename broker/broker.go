@@ -70,7 +70,8 @@ func Open(ctx context.Context, o Options) (_ *Broker, err error) {
 	}
 	b.o, b.log, b.metrics = o, o.Logger, newMetrics(o.Node)
 	b.descriptors = newDescriptors(&b.o)
-	if b.identities, err = loadIdentities(&b.o); err != nil {
+	b.identities, err = loadIdentities(&b.o)
+	if err != nil {
 		return nil, err
 	}
 	// Bind the ports before anything on disk is touched, so that a port in use changes nothing.
@@ -103,7 +104,8 @@ func (b *Broker) startNode(ctx context.Context) (err error) {
 	o.Metrics, o.Setup = b.metrics.labelled, b.backupSetup
 	o.Listener = peerListener{b.unused["peer"], b.identities.peer, b.admitPeer("")}
 	o.Dial, o.Lobby, o.OpenTables = b.dialPeer, b.descriptors.peerLobby, b.descriptors.tables
-	if b.node, err = node.Open(o); err != nil {
+	b.node, err = node.Open(o)
+	if err != nil {
 		return err
 	}
 	if inspect := b.o.Testing.Inspect; inspect != nil {

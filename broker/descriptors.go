@@ -115,8 +115,10 @@ func (d *descriptors) allotConnections(limit int) (a allotment) {
 
 	room -= lobbies
 	a.operators = min(server.OperatorConnections, (room+4)/8)
-	if room -= a.operators; d.maxWithBorrowing(a.services) > room {
-		if a.services = room; d.allowsBorrowing {
+	room -= a.operators
+	if d.maxWithBorrowing(a.services) > room {
+		a.services = room
+		if d.allowsBorrowing {
 			a.services = room / 7 * 4
 		}
 	}

@@ -47,7 +47,8 @@ func (l peerListener) Accept() (net.Conn, error) {
 	records := &recordConn{Conn: raw}
 	c := new(acceptedPeer)
 	config := l.own.ServerAnyDate(func(h pki.Holder) error {
-		if c.refusal = l.admit(h); errors.Is(c.refusal, node.ErrOldKey) {
+		c.refusal = l.admit(h)
+		if errors.Is(c.refusal, node.ErrOldKey) {
 			return nil // a failed handshake could not tell a removed node why it is refused
 		}
 		return c.refusal
@@ -71,7 +72,8 @@ func (c *acceptedPeer) PeerNode() (string, error) {
 	c.once.Do(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), wire.PreAuthMillis*time.Millisecond)
 		defer cancel()
-		if c.err = c.handshake(ctx); c.err != nil {
+		c.err = c.handshake(ctx)
+		if c.err != nil {
 			return
 		}
 		var name pki.Name

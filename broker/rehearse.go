@@ -37,14 +37,17 @@ func Rehearse(o Options) (r Rehearsal, err error) {
 	if err := o.fillAndValidate(); err != nil {
 		return r, err
 	}
-	if r.OutOfDate, err = o.checkFiles(); err != nil {
+	r.OutOfDate, err = o.checkFiles()
+	if err != nil {
 		return r, err
 	}
-	if r.Waiting = IsWaiting(o.DataDir); r.Waiting {
+	r.Waiting = IsWaiting(o.DataDir)
+	if r.Waiting {
 		return r, nil
 	}
 	err = node.Rehearse(o.nodeOptions())
-	if r.Running = errors.Is(err, ErrInUse); err != nil && !r.Running {
+	r.Running = errors.Is(err, ErrInUse)
+	if err != nil && !r.Running {
 		node.CorrectCure(err, o.nodeOptions())
 		return r, err
 	}

@@ -85,7 +85,8 @@ func (p *planner) passLeadership(from string, most int, leads map[string][]int, 
 				if tried[to] || leavesZone || !p.canTakeGroups(to) || directly && len(leads[to]) > most {
 					continue
 				}
-				if tried[to] = true; directly || p.passLeadership(to, most, leads, tried) {
+				tried[to] = true
+				if directly || p.passLeadership(to, most, leads, tried) {
 					preferLeader(g, to)
 					return true
 				}

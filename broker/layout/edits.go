@@ -108,7 +108,8 @@ func Remove(l *Layout, v *View, name string) (*Layout, error) {
 		if !slices.Contains(g.Voters, name) {
 			continue
 		}
-		if needed = max(needed, min(len(g.Voters), int(l.Copies))); v.lacksQuorum(l, id) {
+		needed = max(needed, min(len(g.Voters), int(l.Copies)))
+		if v.lacksQuorum(l, id) {
 			return refuse("%s cannot leave while group %d has no leader: %s", name, id, v.whyNoQuorum(l, id))
 		}
 	}

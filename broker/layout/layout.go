@@ -47,7 +47,8 @@ func First(nodes []Node, groups int) *Layout {
 	sortNodes(l)
 	var names []string
 	for i := range l.Nodes {
-		l.Nodes[i].State, names = storage.NodeMember, append(names, l.Nodes[i].Name)
+		l.Nodes[i].State = storage.NodeMember
+		names = append(names, l.Nodes[i].Name)
 	}
 	for id := range l.Groups {
 		first := id % max(len(names), 1)

@@ -52,7 +52,8 @@ func (p *planner) beginMove(id int, from, to string) {
 		return
 	}
 	g := &p.Groups[id]
-	if g.Learners, g.Leaving = with(g.Learners, to), without(g.Leaving, to); from != "" {
+	g.Learners, g.Leaving = with(g.Learners, to), without(g.Leaving, to)
+	if from != "" {
 		g.Leaving = with(g.Leaving, from)
 	}
 	p.recountLoad()
@@ -174,7 +175,8 @@ func (p *planner) cancelMove(id int, target string) {
 func (p *planner) continueReplacement(id int, from string) {
 	g := &p.Groups[id]
 	if needy := p.voterToReplace(id); needy != "" && (from == "" || p.removalUrgency(needy) > p.removalUrgency(from)) {
-		g.Leaving, from = with(without(g.Leaving, from), needy), needy
+		g.Leaving = with(without(g.Leaving, from), needy)
+		from = needy
 	}
 	to := ""
 	for _, name := range Targets(*g) { // the older targets come first, and they have copied more

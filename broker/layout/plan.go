@@ -89,11 +89,14 @@ func (p *planner) recountLoad() {
 			l := p.load[name]
 			if slices.Contains(g.Leaving, name) {
 				l.giving = l.giving || copying && i >= len(g.Learners)
-			} else if l.groups++; i < len(g.Learners) && !p.isComplete(id, name) {
-				l.incomingBytes += p.view.Groups[id].Bytes
-				// A group without a quorum must not keep its nodes from taking other groups.
-				if !p.view.lacksQuorum(p.Layout, id) {
-					l.receiving, copying = true, true
+			} else {
+				l.groups++
+				if i < len(g.Learners) && !p.isComplete(id, name) {
+					l.incomingBytes += p.view.Groups[id].Bytes
+					// A group without a quorum must not keep its nodes from taking other groups.
+					if !p.view.lacksQuorum(p.Layout, id) {
+						l.receiving, copying = true, true
+					}
 				}
 			}
 			p.load[name] = l

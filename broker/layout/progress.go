@@ -93,9 +93,11 @@ func Explain(l *Layout, v *View) Progress {
 		var newcomers []string
 		for _, name := range end.Groups[id].Voters {
 			if !slices.Contains(g.Voters, name) {
-				newcomers, coming[name] = append(newcomers, name), append(coming[name], id)
+				newcomers = append(newcomers, name)
+				coming[name] = append(coming[name], id)
 				if !p.isComplete(id, name) && id > 0 {
-					progress.MovesLeft, progress.BytesLeft = progress.MovesLeft+1, progress.BytesLeft+v.Groups[id].Bytes
+					progress.MovesLeft++
+					progress.BytesLeft += v.Groups[id].Bytes
 				}
 			}
 		}

@@ -59,7 +59,8 @@ func (p *planner) findZoneMove(id int) (from, to string) {
 		return "", ""
 	}
 	from = p.chooseVoterToDrop(id, len(voters))
-	if to = p.chooseSuccessor(id, from); to == "" || p.zoneGain(id, from, to) <= 0 {
+	to = p.chooseSuccessor(id, from)
+	if to == "" || p.zoneGain(id, from, to) <= 0 {
 		return "", ""
 	}
 	return from, to

@@ -64,7 +64,8 @@ func (n *Node) compareSettings(reports map[string]report) {
 			n.log.Warn("peer configuration differs from this node; to see the values, run: sealmq doctor",
 				"node", node, "keys", strings.Join(keys, ","))
 		}
-		if a.differing[node] = keys; keys != nil {
+		a.differing[node] = keys
+		if keys != nil {
 			count++
 		}
 	}

@@ -61,7 +61,8 @@ func (e *bodyExport) addStretch(ctx context.Context, live []storage.Placed) erro
 		m := &live[i]
 		record, wanted := sliceBody(part, first, &m.Address), true
 		if checkBody(record, &m.Address) != nil {
-			if record, wanted, err = e.searchBody(m); err != nil || ctx.Err() != nil {
+			record, wanted, err = e.searchBody(m)
+			if err != nil || ctx.Err() != nil {
 				return cmp.Or(err, context.Cause(ctx))
 			}
 		}

@@ -18,11 +18,13 @@ func splitIntoBatches(gaps []gap, n int) (all [][]gap) {
 		taken := 0
 		for bytes := 0; taken < min(n, len(gaps)); taken++ {
 			_, size := stretchExtent(gaps[taken].absent)
-			if bytes += size; bytes > peerrpc.MaxPartsBytes && taken > 0 {
+			bytes += size
+			if bytes > peerrpc.MaxPartsBytes && taken > 0 {
 				break
 			}
 		}
-		all, gaps = append(all, gaps[:taken]), gaps[taken:]
+		all = append(all, gaps[:taken])
+		gaps = gaps[taken:]
 	}
 	return all
 }
@@ -38,7 +40,10 @@ func (g *Mail) fetchBatch(ctx context.Context, batch []gap) {
 		if first, size := stretchExtent(gap.absent); size <= len(parts) && !g.losesBody(first.Index) {
 			gap.part <- parts[:size]
 			parts = parts[size:]
-		} else if parts = nil; ctx.Err() == nil {
+			continue
+		}
+		parts = nil
+		if ctx.Err() == nil {
 			gap.part <- g.fetchStretch(gap.absent)
 		} else {
 			gap.part <- nil

@@ -107,7 +107,8 @@ func (g *Mail) fetchMissingRound(ctx context.Context) error {
 		}
 		m.advanceTo(next)
 	}
-	if m.lastRoundAt = time.Now(); m.isDue() && g.isMovingHere() && time.Since(m.savedAt) < longRound {
+	m.lastRoundAt = time.Now()
+	if m.isDue() && g.isMovingHere() && time.Since(m.savedAt) < longRound {
 		return nil
 	}
 	if err := g.saveMissing(); err != nil {
@@ -146,7 +147,8 @@ func othersGoFirst(node string, members []MemberStatus) bool {
 			break
 		}
 		if m.Reachable && !m.Full {
-			if before++; m.Lacks == LacksNothing {
+			before++
+			if m.Lacks == LacksNothing {
 				complete++
 			}
 		}
@@ -176,12 +178,16 @@ func (m *missingBodies) rangeToSave() storage.Missing {
 // advanceTo records that all entries before next have been checked. At the end of a pass with lost bodies, it schedules
 // another pass after a growing delay.
 func (m *missingBodies) advanceTo(next uint64) {
-	if m.From = next; m.firstLost > 0 && next >= m.To {
-		if m.denials.Add(1); m.unsure.Swap(false) {
+	m.From = next
+	if m.firstLost > 0 && next >= m.To {
+		m.denials.Add(1)
+		if m.unsure.Swap(false) {
 			m.denials.Store(0)
 		}
 		m.retryDelay = min(max(2*m.retryDelay, firstRetry), retryEvery)
-		m.Missing, m.firstLost, m.retryAt = m.rangeToSave(), 0, time.Now().Add(m.retryDelay)
+		m.Missing = m.rangeToSave()
+		m.firstLost = 0
+		m.retryAt = time.Now().Add(m.retryDelay)
 	}
 }
 
@@ -200,10 +206,13 @@ func (g *Mail) findGaps(ctx context.Context, live []storage.Placed, most int) (g
 	for bytes := 0; len(live) > 0 && bytes < most && ctx.Err() == nil; {
 		n := stretchLength(live)
 		absent := g.findAbsentBodies(live[:n])
-		live, apart = live[n:], apart || len(absent) < n
+		live = live[n:]
+		apart = apart || len(absent) < n
 		if len(absent) > 0 {
 			_, size := stretchExtent(absent)
-			gaps, bytes, apart = append(gaps, gap{absent, apart, make(chan []byte, 1)}), bytes+size, false
+			gaps = append(gaps, gap{absent, apart, make(chan []byte, 1)})
+			bytes += size
+			apart = false
 		}
 	}
 	return gaps, live

@@ -60,7 +60,8 @@ func (g *Mail) measureSharedBodies() error {
 			return err
 		}
 		defer closer.Close()
-		if weight.bytes, err = rows.SharedBytes(); err != nil {
+		weight.bytes, err = rows.SharedBytes()
+		if err != nil {
 			return err
 		}
 		weight.next = began.Add(max(sharedEvery, sharedPart*time.Since(began)))

@@ -115,7 +115,8 @@ func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
 				}
 				found.Bytes += int64(live[i].Length)
 			}
-			if live = live[n:]; pace.Elapsed() > bodyCheckPiece {
+			live = live[n:]
+			if pace.Elapsed() > bodyCheckPiece {
 				pace.Rest(ctx)
 			}
 			if err := g.node.checkNotStopping(ctx); err != nil {
@@ -153,7 +154,8 @@ func (g *Mail) recordAbsentBodies(absent []storage.Placed, found *BodyCheck) err
 		if !left[place(m)] {
 			continue
 		}
-		if found.Missing++; len(found.Places) < maxPlaces {
+		found.Missing++
+		if len(found.Places) < maxPlaces {
 			found.Places = append(found.Places, place(m))
 		}
 	}

@@ -157,7 +157,8 @@ func (n *Node) compareClocks(reports map[string]report) {
 	slices.Sort(all)
 	if off := n.clock.offset(); len(all) > 2 || off == 0 || len(all) == 2 && !n.clock.outvoted {
 		right := all[(len(all)-1)/2]
-		if off = time.Duration(right-own) * time.Millisecond; off.Abs() <= clockTolerance {
+		off = time.Duration(right-own) * time.Millisecond
+		if off.Abs() <= clockTolerance {
 			off = 0
 		}
 		n.clock.setOffset(off)

@@ -113,7 +113,8 @@ func (c *Control) Behind(index uint64, served map[string]bool) (reached, away []
 	asked, applied := make([]bool, len(members)), make([]uint64, len(members))
 	var all sync.WaitGroup
 	for i, m := range members {
-		if asked[i] = m.Node != n.o.Node && !served[m.Node] && n.host.Reachable(m.Node); asked[i] {
+		asked[i] = m.Node != n.o.Node && !served[m.Node] && n.host.Reachable(m.Node)
+		if asked[i] {
 			all.Go(func() { applied[i], _ = c.log.AppliedBy(ctx, m.Node) })
 		}
 	}

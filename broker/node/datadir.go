@@ -135,7 +135,8 @@ func createDataDir(o *Options, replica string) (d *dataDir, err error) {
 		journal: newStoreID(1), state: newStoreID(2), bodies: newStoreID(3), keys: newStoreID(4),
 		members: memberNames(o.Members), replica: replica,
 	}}
-	if d.rings, err = atrest.NewRings(root); err != nil {
+	d.rings, err = atrest.NewRings(root)
+	if err != nil {
 		return nil, &KeyError{Path: o.RootKey, Err: err}
 	}
 	sealed, err := d.rings.Marshal()
@@ -269,7 +270,8 @@ func (d *dataDir) loadAndVerify(o *Options, path string, sealed []byte) error {
 	if err != nil {
 		return &DataError{Path: path, Reason: "is damaged", Err: err, Cure: CureReplace}
 	}
-	if d.node, err = parseNodeRecord(record); err != nil {
+	d.node, err = parseNodeRecord(record)
+	if err != nil {
 		return &DataError{Path: path, Reason: "has an unknown format", Err: err}
 	}
 	if err := d.readLayout(o); err != nil {
@@ -308,7 +310,8 @@ func newStoreID(kind byte) (id atrest.StoreID) {
 // markRunning locks the directory itself, which tells a running node from a command that only has LOCK. Not every
 // system can do that, and nothing but [MarkedRunning] depends on it.
 func (d *dataDir) markRunning() {
-	if d.runningLock, _ = files.Open(d.path); d.runningLock != nil {
+	d.runningLock, _ = files.Open(d.path)
+	if d.runningLock != nil {
 		filelock.TryLock(d.runningLock)
 	}
 }

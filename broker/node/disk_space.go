@@ -128,7 +128,8 @@ func (s *diskSpace) updateFullNodes(reports map[string]report) {
 		}
 		switch {
 		case known && d.isNearlyFull(before[m.Node]):
-			if full[m.Node] = true; !before[m.Node] {
+			full[m.Node] = true
+			if !before[m.Node] {
 				s.node.log.Warn("disk is nearly full; sends are refused until space is freed",
 					"node", m.Node, "free_bytes", d.free, "needed_bytes", d.minFreeBytes())
 			}

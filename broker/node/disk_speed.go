@@ -38,8 +38,10 @@ type diskSpeed struct {
 func (n *Node) watchDiskSpeed(ctx context.Context) {
 	s := &n.speed
 	for background.NextBeat(ctx, reportInterval) == nil {
-		wrote, wasSlow := s.measureWrites(n.journal.Stats().Writes), s.slow.Load()
-		if inDoubt := s.updateScore(n.recentReports(), measureProcessorWait); inDoubt && !wrote {
+		wrote := s.measureWrites(n.journal.Stats().Writes)
+		wasSlow := s.slow.Load()
+		inDoubt := s.updateScore(n.recentReports(), measureProcessorWait)
+		if inDoubt && !wrote {
 			n.journal.Probe()
 		}
 		switch slow := s.slow.Load(); {

@@ -99,7 +99,8 @@ func dailyGrowth(rooms []int64) int64 {
 func (n *Node) SlowFsync() time.Duration {
 	stats, slower := n.journal.Stats(), uint64(0)
 	for i, bound := range slices.Backward(journal.FsyncBounds()) {
-		if slower += stats.Fsync.Counts[i+1]; stats.Flushes >= 100 && slower*100 > stats.Flushes {
+		slower += stats.Fsync.Counts[i+1]
+		if stats.Flushes >= 100 && slower*100 > stats.Flushes {
 			return bound
 		}
 	}

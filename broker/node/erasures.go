@@ -110,7 +110,8 @@ const erasedFromBackups = 7 * 24 * time.Hour
 // Status returns the progress of an erasure.
 func (e *Erasures) Status(of Erasure) ErasureStatus {
 	s := backupStatusOf(of, &e.node.control.Backups().Backups, e.node.Incarnation() != 1)
-	if s.Erased = of.Number <= e.erasedThrough.Load(); !s.Erased {
+	s.Erased = of.Number <= e.erasedThrough.Load()
+	if !s.Erased {
 		s.Doing = *e.step.Load()
 	}
 	return s
@@ -122,7 +123,8 @@ func backupStatusOf(of Erasure, b *storage.Backups, restored bool) ErasureStatus
 	// Only a backup looks at what a destination has. Before the first one there, it may have the secrets of the signer
 	// before a restore, or those of an earlier time as the destination.
 	unseen := s.Backups && b.Newest.TimeMillis == 0 && (restored || b.Newest.Number > 0)
-	if s.SecretsUnknown = unseen || b.OldestSecretsMillis == backup.SecretsUnknownMillis; s.SecretsUnknown {
+	s.SecretsUnknown = unseen || b.OldestSecretsMillis == backup.SecretsUnknownMillis
+	if s.SecretsUnknown {
 		return s
 	}
 	if b.OldestSecretsMillis != 0 && b.OldestSecretsMillis <= of.TimeMillis {

@@ -95,12 +95,14 @@ func (x *Extract) Each(ctx context.Context, fn func(*ExtractedMessage) error) er
 	retention := machine.RetentionOf(&x.Mailbox, 0) // The import decides which retained messages have ended.
 	for after := uint64(0); ; {
 		found, err := x.Rows.Peek(x.Mailbox.Number, after, storage.PageSeqs, retention)
-		if err = cmp.Or(err, context.Cause(ctx)); err != nil || len(found) == 0 {
+		err = cmp.Or(err, context.Cause(ctx))
+		if err != nil || len(found) == 0 {
 			return err
 		}
 		for i := range found {
 			m := ExtractedMessage{Peeked: found[i]}
-			if m.Record, err = bodies.readRecord(&m.Address); err != nil {
+			m.Record, err = bodies.readRecord(&m.Address)
+			if err != nil {
 				return err
 			}
 			if err := fn(&m); err != nil {

@@ -44,7 +44,8 @@ type Group struct {
 
 // pin keeps the replica running until unpin is called. It returns false if the replica is being stopped.
 func (g *Group) pin() bool {
-	if g.pins.Add(1); g.life.Err() != nil {
+	g.pins.Add(1)
+	if g.life.Err() != nil {
 		g.unpin()
 		return false
 	}
@@ -66,7 +67,8 @@ func (g *Group) withLifetime(ctx context.Context) (_ context.Context, release fu
 
 // stop stops the replica and its proposer. It first waits until every pin is released.
 func (g *Group) stop() {
-	for g.end(); g.pins.Load() > 0; {
+	g.end()
+	for g.pins.Load() > 0 {
 		time.Sleep(fastPoll)
 	}
 	g.proposer.refuseCommands()

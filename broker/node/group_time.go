@@ -47,7 +47,8 @@ func (t *groupTime) notBefore(now, applied int64) int64 {
 // stampEntry returns the time for the header of a new entry, and the command that the entry must begin with, if any.
 func (t *groupTime) stampEntry() (int64, *machine.SetTime) {
 	now, set := t.chooseTime()
-	if t.last.Store(now); set != nil {
+	t.last.Store(now)
+	if set != nil {
 		return 0, set
 	}
 	return now, nil

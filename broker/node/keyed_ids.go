@@ -30,7 +30,8 @@ func (n *Node) enforceKeyedIDQuota() {
 			full = tally
 		}
 	}
-	switch before := n.keyedQuota.Swap(full); {
+	before := n.keyedQuota.Swap(full)
+	switch {
 	case full != nil && before == nil:
 		n.log.Warn("refusing messages with idempotency keys from senders that have reached the quota set by "+
 			"limits.memory and limits.share", "ids", ids)

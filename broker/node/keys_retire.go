@@ -93,7 +93,8 @@ func (k *Keys) resealOrRetire(ctx context.Context) error {
 	k.outdatedSegment.Store(old.Through)
 	outdated := map[storage.Kind]map[string]int64{}
 	for _, kind := range storage.Kinds() {
-		if outdated[kind], err = n.stores.Outdated(kind); err != nil {
+		outdated[kind], err = n.stores.Outdated(kind)
+		if err != nil {
 			return err
 		}
 		for _, size := range outdated[kind] {
@@ -128,7 +129,8 @@ func (k *Keys) resealStores(ctx context.Context, outdated map[storage.Kind]map[s
 				return cmp.Or(ctx.Err(), errNoRoom)
 			}
 			err := n.stores.Reseal(ctx, kind, path)
-			if first = cmp.Or(first, err); err == nil {
+			first = cmp.Or(first, err)
+			if err == nil {
 				k.updateStatus(func(s *KeyStatus) { s.OldFiles, s.OldBytes = s.OldFiles-1, s.OldBytes-size })
 			}
 			pace.Rest(ctx)
@@ -165,7 +167,8 @@ func (d *dataDir) resealRecord(name string) error {
 		return err
 	}
 	front, err := io.ReadAll(io.LimitReader(f, atrest.HeaderSize))
-	if f.Close(); err != nil || !ring.Outdated(front) {
+	f.Close()
+	if err != nil || !ring.Outdated(front) {
 		return err
 	}
 	header, _ := atrest.ParseHeader(front)

@@ -43,7 +43,8 @@ func (n *Node) newMail(id uint16) (*Mail, error) {
 	}
 	g := &Mail{machine: rules, Group: n.newGroup(id, rules)}
 	g.headers, g.endedBefore = newHeaderSealer(g.rows), rules.Ended()
-	if g.relocatedBytes, err = n.stores.RelocatedBytes(id); err == nil {
+	g.relocatedBytes, err = n.stores.RelocatedBytes(id)
+	if err == nil {
 		g.missing.Missing, err = n.stores.Missing(id)
 	}
 	g.missingBelow.Store(g.missing.To)
@@ -108,7 +109,8 @@ func (g *Mail) proposeTicks(ctx context.Context) {
 // logRemovedMessages logs how many messages have expired or were dropped since the totals in before, if any. It returns
 // the current totals.
 func (g *Mail) logRemovedMessages(before storage.Ended) (now storage.Ended) {
-	if now = g.machine.Ended(); now != before {
+	now = g.machine.Ended()
+	if now != before {
 		g.node.log.Info("removed unacknowledged messages", "group", g.id,
 			"expired", now.Expired-before.Expired, "dropped", now.Dropped-before.Dropped)
 	}

@@ -53,7 +53,8 @@ func (g *MailGroup) startReplica() (*Mail, error) {
 	published := make(chan struct{})
 	defer close(published)
 	follow := func(s raftlog.LeaderState) {
-		if <-published; s.Leading {
+		<-published
+		if s.Leading {
 			r.headers.resetSalt()
 		}
 		g.setLeading(s.Leading)
@@ -96,7 +97,8 @@ func (g *MailGroup) totalEnded() storage.Ended {
 func (g *MailGroup) setLeading(leading bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.leading = leading; g.follower != nil {
+	g.leading = leading
+	if g.follower != nil {
 		g.follower(leading)
 	}
 }

@@ -145,7 +145,8 @@ func (n *Node) pinMail(group uint16) (g *Mail, unpin func()) {
 	if group == controlGroup || int(group) > len(n.mail) {
 		return nil, func() {}
 	}
-	if g = n.mail[group-1].replica.Load(); g == nil || !g.pin() {
+	g = n.mail[group-1].replica.Load()
+	if g == nil || !g.pin() {
 		return nil, func() {}
 	}
 	return g, g.unpin
@@ -172,7 +173,8 @@ func (n *Node) heldReplicas() iter.Seq[*Mail] {
 				continue
 			}
 			more := yield(g)
-			if g.unpin(); !more {
+			g.unpin()
+			if !more {
 				return
 			}
 		}

@@ -68,14 +68,16 @@ func Open(o Options) (*Node, error) {
 	}
 	n.clock.confirmAfter = cmp.Or(o.Testing.ConfirmAfter, confirmAfter)
 	var err error
-	if n.dir, err = openDataDir(&n.o); err != nil {
+	n.dir, err = openDataDir(&n.o)
+	if err != nil {
 		return nil, err
 	}
 	n.dir.markRunning()
 	if err := n.dir.staging().RemoveRemains(); err != nil {
 		n.log.Warn("cannot remove the remains of a snapshot transfer", "err", err)
 	}
-	if n.peers, err = openPeerKeys(n.dir); err != nil {
+	n.peers, err = openPeerKeys(n.dir)
+	if err != nil {
 		n.dir.close()
 		return nil, err
 	}
@@ -127,16 +129,19 @@ func (n *Node) Start(ctx context.Context) error {
 
 // openJournalAndStores opens the journal and the stores.
 func (n *Node) openJournalAndStores() (err error) {
-	if n.journal, err = openJournal(n.dir, &n.o, n.fatal); err != nil {
+	n.journal, err = openJournal(n.dir, &n.o, n.fatal)
+	if err != nil {
 		return err
 	}
-	if n.stores, err = storage.Open(n.dir.storeOptions(&n.o, n.fatal)); err != nil {
+	n.stores, err = storage.Open(n.dir.storeOptions(&n.o, n.fatal))
+	if err != nil {
 		return storesError(n.dir.path, err, true)
 	}
 	if n.o.Testing.Opened != nil {
 		*n.o.Testing.Opened = Opened{n.journal, n.stores}
 	}
-	if n.journalLimit = n.o.JournalBytes; n.journalLimit == 0 {
+	n.journalLimit = n.o.JournalBytes
+	if n.journalLimit == 0 {
 		n.journalLimit = max(n.space.own.total/100*int64(n.o.JournalPercent), LeastSegments*n.o.JournalSegmentBytes)
 	}
 	return nil
@@ -187,7 +192,8 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 
 // joinGroups creates the Raft host, and starts the control group and every mail group whose rows are in the stores.
 func (n *Node) joinGroups() (err error) {
-	if n.host, err = n.newHost(n.o.Listener); err != nil {
+	n.host, err = n.newHost(n.o.Listener)
+	if err != nil {
 		return err
 	}
 	if hold := n.o.Testing.Joining; hold != nil {
@@ -203,7 +209,8 @@ func (n *Node) joinGroups() (err error) {
 		return unusableError(n.dir.path, err, true)
 	}
 	for _, g := range n.mail {
-		if g.rows = n.stores.Reader(g.id); n.stores.Absent(g.id) {
+		g.rows = n.stores.Reader(g.id)
+		if n.stores.Absent(g.id) {
 			continue
 		}
 		if _, err := g.startReplica(); err != nil {

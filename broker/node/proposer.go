@@ -123,7 +123,8 @@ func (p *proposer) newEntry() *openEntry {
 	e.buffer = entryBuffers.Get().(*[]byte)
 	e.data = machine.AppendEntryHeader((*e.buffer)[:0], now, p.controlIndex())
 	if set != nil {
-		e.data, e.completions = set.Append(e.data), append(e.completions, Nobody{})
+		e.data = set.Append(e.data)
+		e.completions = append(e.completions, Nobody{})
 	}
 	return e
 }

@@ -150,7 +150,8 @@ func recoveryEntries(o *Options, end GroupEnd) [][]byte {
 // readGroupEnd returns the index and term of a log's last entry, and the time of its last entry that has one.
 func readGroupEnd(log raftlog.Log, id uint16) (end GroupEnd, err error) {
 	end = GroupEnd{Group: id, Index: log.LastIndex()}
-	if end.Term, err = log.TermOf(end.Index); err != nil {
+	end.Term, err = log.TermOf(end.Index)
+	if err != nil {
 		return end, err
 	}
 	for index := end.Index; index >= log.FirstIndex(); index-- {

@@ -48,7 +48,8 @@ func RecoverGroups(ctx context.Context, o *Options, lost []string, write bool, l
 	r := recovery{o: o, dir: d, lost: lost, lostGroups: lostGroups, layout: d.layout}
 	var failed error
 	fatal := func(err error) { failed = cmp.Or(failed, explainFatal(d.path, err)) }
-	if r.logs, err = openJournal(d, o, fatal); err != nil {
+	r.logs, err = openJournal(d, o, fatal)
+	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.logs.Close(), failed) }()
@@ -106,7 +107,8 @@ func (r *recovery) surveySelf() error {
 	}
 	for id := range uint16(len(own.Logs)) {
 		l, log := &own.Logs[id], r.logs.Group(id)
-		if l.Term, l.Last.Index = log.Term(), log.LastIndex(); !l.Held {
+		l.Term, l.Last.Index = log.Term(), log.LastIndex()
+		if !l.Held {
 			r.ends = append(r.ends, GroupEnd{Group: id, Absent: true})
 			continue
 		}
@@ -119,7 +121,8 @@ func (r *recovery) surveySelf() error {
 			return err
 		}
 		l.Voters, _ = raftlog.Replicas(config)
-		l.Last.Term, r.ends = end.Term, append(r.ends, end)
+		l.Last.Term = end.Term
+		r.ends = append(r.ends, end)
 	}
 	r.survivors = []*peerrpc.NodeSurvey{own}
 	return nil
@@ -135,7 +138,8 @@ func (r *recovery) planRecovery(ctx context.Context, floors *storage.Layout) err
 	}
 	for id := range r.ends {
 		end := &r.ends[id]
-		if end.RecoverOn = ""; canElect(r.survivors, id) {
+		end.RecoverOn = ""
+		if canElect(r.survivors, id) {
 			continue
 		}
 		best := mostRecent(r.survivors, id, r.layout.Groups[id].Voters)
@@ -146,7 +150,8 @@ func (r *recovery) planRecovery(ctx context.Context, floors *storage.Layout) err
 				"bring back one of its nodes with its data, or restore a backup: sealmq backup restore\n" +
 					"to save the other groups first, see \"A lost group\" in docs/operating/disaster-recovery.md"}
 		}
-		if end.RecoverOn = best.Node(); r.recoversHere(*end) {
+		end.RecoverOn = best.Node()
+		if r.recoversHere(*end) {
 			if err := r.checkApplied(end.Group); err != nil {
 				return err
 			}
@@ -215,7 +220,8 @@ func (r *recovery) surveyNode(ctx context.Context, name string, floors *storage.
 	var why error
 	for _, address := range membership.PeerAddresses(r.o.Members, r.layout, name) {
 		c, err := r.o.Dial(ctx, name, address)
-		if why = err; err != nil {
+		why = err
+		if err != nil {
 			continue
 		} else if lost {
 			c.Close()
@@ -225,7 +231,8 @@ func (r *recovery) surveyNode(ctx context.Context, name string, floors *storage.
 		request := peerrpc.EncodeRequest(call)
 		answer, err := raftlog.AskOnce(c, r.dir.node.peerCluster(), r.dir.node.replica, name, request)
 		c.Close()
-		switch why = err; {
+		why = err
+		switch {
 		case err == nil:
 			if peerrpc.Decode(answer, call.ReplyFields) != nil || len(call.Reply.Logs) != r.o.Groups+1 {
 				return nil, peerrpc.ErrMalformed
@@ -338,7 +345,8 @@ func (r *recovery) becomeSoleVoter(end GroupEnd) error {
 	var term uint64
 	for i, s := range r.survivors {
 		l := s.Logs[end.Group]
-		if term = max(term, l.Term, l.Last.Term); i > 0 && l.Held {
+		term = max(term, l.Term, l.Last.Term)
+		if i > 0 && l.Held {
 			learners = append(learners, s.Replica)
 		}
 	}

@@ -408,7 +408,8 @@ func (s *relocator) firstIndexes() map[uint16]uint64 {
 	first := map[uint16]uint64{}
 	for id := range uint16(s.node.o.Groups + 1) {
 		log := s.node.journal.Group(id)
-		if first[id], _ = log.Base(); s.node.stores.Absent(id) && log.LastIndex() == 0 {
+		first[id], _ = log.Base()
+		if s.node.stores.Absent(id) && log.LastIndex() == 0 {
 			first[id] = math.MaxUint64
 		}
 	}

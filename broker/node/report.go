@@ -106,7 +106,8 @@ func (n *Node) lacksVote() bool {
 	for id := range uint16(n.o.Groups + 1) {
 		g, unpin := n.pinGroup(id)
 		lacks := n.votesIn(id) && (g == nil || !g.HasVote())
-		if unpin(); lacks {
+		unpin()
+		if lacks {
 			return true
 		}
 	}
@@ -182,8 +183,8 @@ func (n *Node) watchNodes(ctx context.Context) {
 		n.compareClocks(reports)
 		n.followClocks()
 		every := reportInterval
-		if raising := n.raiseNewGroups(reports); !n.clock.compared.Load() ||
-			raising && time.Since(began) < silentAfter {
+		raising := n.raiseNewGroups(reports)
+		if !n.clock.compared.Load() || raising && time.Since(began) < silentAfter {
 			every = fastPoll
 		}
 		if eachSecond.Due() {

@@ -206,7 +206,8 @@ func (r *restoring) run(ctx context.Context, fatal func(error)) (err error) {
 	if err := r.resetStores(stores); err != nil {
 		return err
 	}
-	if r.stores, err = storage.Open(stores); err != nil {
+	r.stores, err = storage.Open(stores)
+	if err != nil {
 		return err
 	}
 	ends, err := r.fillStores(ctx)

@@ -40,7 +40,8 @@ func (r *restoring) restoreBodies(ctx context.Context, group uint16, heirs []*am
 		if len(last) > 0 {
 			reached = last[len(last)-1].Index
 		}
-		from, walks = min(from, reached), append(walks, w)
+		from = min(from, reached)
+		walks = append(walks, w)
 	}
 	if r.Dry {
 		return nil
@@ -99,7 +100,8 @@ func (w *bodyWalk) relocateIfNeeded(b *backup.Body) error {
 		return fmt.Errorf("a message body of group %d is %w: it does not match its stored digest", w.amending.group,
 			backup.ErrDamaged)
 	}
-	if w.relocation.Put(m, b.Record); w.relocation.Bytes() >= relocateBytes {
+	w.relocation.Put(m, b.Record)
+	if w.relocation.Bytes() >= relocateBytes {
 		return w.relocation.Commit()
 	}
 	return nil
@@ -114,10 +116,12 @@ func (w *bodyWalk) advanceTo(address storage.Address) (_ *storage.Placed, err er
 			if from == math.MaxUint64 {
 				return nil, nil
 			}
-			if w.live, err = w.walk.Next(w.rows); err != nil {
+			w.live, err = w.walk.Next(w.rows)
+			if err != nil {
 				return nil, err
 			}
-			if w.have, err = w.stores.Relocated(w.amending.group, from, w.walk.From); err != nil {
+			w.have, err = w.stores.Relocated(w.amending.group, from, w.walk.From)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -51,7 +51,8 @@ func (a *amending) addCommand(command func([]byte) []byte) {
 	if len(a.entry) == 0 {
 		a.entry = machine.AppendEntryHeader(nil, 0, 0)
 	}
-	if a.entry = command(a.entry); len(a.entry) > maxEntryBytes {
+	a.entry = command(a.entry)
+	if len(a.entry) > maxEntryBytes {
 		a.applyEntry()
 	}
 }
@@ -151,7 +152,8 @@ func (r *Restored) listRights(rows storage.Reader, grants []storage.Grant) error
 			r.Grants = append(r.Grants, g)
 		}
 	}
-	if r.Blocks, err = rows.Blocks(); err != nil {
+	r.Blocks, err = rows.Blocks()
+	if err != nil {
 		return err
 	}
 	return rows.People("", func(p *storage.Person) error {
@@ -173,7 +175,8 @@ func (r *Restored) listSigned(rows storage.Reader) error {
 	for _, c := range certificates {
 		r.Certificates = append(r.Certificates, c.DER)
 	}
-	if r.Withdrawals, err = rows.AllWithdrawals(); err != nil {
+	r.Withdrawals, err = rows.AllWithdrawals()
+	if err != nil {
 		return err
 	}
 	return rows.Statements(nil, func(_ storage.StatementID, statement []byte) error {
@@ -221,7 +224,8 @@ func (r *restoring) repeatErasure(a *amending, head *storage.Ledger, e *storage.
 				Erase: erase, NameHash: storage.ErasedNameOf(mb.ID, name), Audited: audit.NameHash(name),
 			}).Append)
 		}
-		applied, erased[mailboxKey{group, e.Mailbox}] = true, true
+		applied = true
+		erased[mailboxKey{group, e.Mailbox}] = true
 	}
 	if applied {
 		r.result.Erasures = append(r.result.Erasures, RestoredErasure{name, e.Mailbox})
@@ -286,7 +290,8 @@ func (r *restoring) listMailboxes(rows storage.Reader) error {
 // records on if the ledger says so.
 func (r *restoring) restoreMailbox(a *amending, mb *storage.Mailbox, erased bool) error {
 	if _, err := a.rows.Secret(mb.ID, FirstGeneration); errors.Is(err, storage.ErrNotFound) {
-		if a.addCommand((&machine.MailboxDelete{Mailbox: mb.ID}).Append); erased {
+		a.addCommand((&machine.MailboxDelete{Mailbox: mb.ID}).Append)
+		if erased {
 			r.result.Erased = append(r.result.Erased, mb.Name)
 		} else {
 			r.result.Deleted = append(r.result.Deleted, mb.Name)

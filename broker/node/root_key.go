@@ -35,12 +35,14 @@ func (d *dataDir) openRingsWith(source string) error {
 		return &KeyError{Path: source, Err: err}
 	}
 	path := filepath.Join(d.path, ringsFile)
-	if d.ringsRead, err = files.ReadFile(path); errors.Is(err, fs.ErrNotExist) {
+	d.ringsRead, err = files.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
 		return &DataError{Path: path, Reason: "is missing", Err: err, Cure: CureReplace}
 	} else if err != nil {
 		return unusableError(path, err, false)
 	}
-	switch d.rings, err = atrest.OpenRings(d.ringsRead, root); {
+	d.rings, err = atrest.OpenRings(d.ringsRead, root)
+	switch {
 	case errors.Is(err, atrest.ErrWrongKey), errors.Is(err, atrest.ErrProvider):
 		return &KeyError{Path: source, Err: fmt.Errorf("does not decrypt %s: %w", d.path, err)}
 	case err != nil:

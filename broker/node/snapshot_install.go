@@ -93,7 +93,8 @@ func (n *Node) Seeding() bool { return n.dir.staging().Pending() }
 // installSnapshot copies a snapshot and puts it in place, before the node opens its stores.
 func (n *Node) installSnapshot(ctx context.Context) (err error) {
 	o := n.dir.journalOptions(&n.o, n.fatal)
-	if n.journal, err = journal.Open(o); err != nil {
+	n.journal, err = journal.Open(o)
+	if err != nil {
 		return unusableError(o.Dir, err, false)
 	}
 	defer func() {

@@ -103,7 +103,8 @@ func (s *replicaReader) beginScan() (atPoint bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.maxStateBytes = limit
-	if s.rows, s.scanned, atPoint = s.at.Use(); !atPoint {
+	s.rows, s.scanned, atPoint = s.at.Use()
+	if !atPoint {
 		s.rows = s.replica.Rows()
 		s.scanned = func() {}
 	}

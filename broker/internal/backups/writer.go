@@ -204,7 +204,8 @@ func (w *writer) stateExactness(context.Context) (err error) {
 		if from.groupReader == nil || w.exactness != exactness.Exact {
 			continue
 		}
-		if w.exactness, err = from.reportExactness(); err != nil {
+		w.exactness, err = from.reportExactness()
+		if err != nil {
 			return err
 		}
 	}

@@ -26,7 +26,8 @@ func (w *writer) makeRoom(ctx context.Context, failure error) error {
 		o := backup.Options{Cluster: w.o.Cluster, Secret: w.row.Secret, Point: w.row.Run.Point}
 		left, err = backup.MakeRoom(ctx, store, o, newest)
 	}
-	if err = errors.Join(err, left.Failure); err != nil || left.Refused > 0 || left.Spared > 0 {
+	err = errors.Join(err, left.Failure)
+	if err != nil || left.Refused > 0 || left.Spared > 0 {
 		w.o.Log.Info("files from failed backups remain at the backup destination", "files", left.Refused, "err", err)
 		return fmt.Errorf("%w; to delete the files of failed backups, run sealmq backup prune", failure)
 	}
