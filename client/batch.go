@@ -26,20 +26,20 @@ const (
 // batch holds messages of one sender that are sent in one frame, and sent together again if that fails. A batch is
 // flying from when its frame is made until its answer is handled.
 type batch struct {
-	sender  *Sender
-	mailbox wire.MailboxRef
-	items   []*Pending
-	bytes   int    // upper bound for the length of the frame
-	sealed  int64  // when its first item was sealed, in unix seconds
-	group   uint16 // of the mailbox
-	closed  bool
-	flying  bool       // its frame is under way: nothing of its items may change
-	waits   int32      // items whose predecessor with the same ordering key is in another batch
-	tookOff time.Time  // when it was last sent, zero if never
-	held    bool       // its items are being sealed again
-	barrier bool       // it is not sent while there are earlier batches
-	left    int        // items without a result
-	carried []*Pending // the items of the frame that is under way
+	sender    *Sender
+	mailbox   wire.MailboxRef
+	items     []*Pending
+	bytes     int    // upper bound for the length of the frame
+	sealed    int64  // when its first item was sealed, in unix seconds
+	group     uint16 // of the mailbox
+	closed    bool
+	inFlight  bool       // its frame is under way: nothing of its items may change
+	waits     int32      // items whose predecessor with the same ordering key is in another batch
+	sentAt    time.Time  // when it was last sent, zero if never
+	resealing bool       // its items are being sealed again
+	barrier   bool       // it is not sent while there are earlier batches
+	left      int        // items without a result
+	carried   []*Pending // the items of the frame that is under way
 
 	known *sendSession // the sender's known session when the frame was made
 	few   [batchFew]*Pending
@@ -71,8 +71,8 @@ func (b *batch) add(p *Pending, bytes int) {
 	b.left++
 }
 
-// whenDone returns a channel that is closed when every item has its result.
-func (b *batch) whenDone() <-chan struct{} {
+// doneChannel returns a channel that is closed when every item has its result.
+func (b *batch) doneChannel() <-chan struct{} {
 	b.sender.mu.Lock()
 	defer b.sender.mu.Unlock()
 	if b.done == nil {
@@ -93,9 +93,9 @@ func (b *batch) finish() {
 	}
 }
 
-// room reports whether another item of that size fits. A batch that waits for predecessors may grow larger than others,
-// because it is not pipelined.
-func (b *batch) room(bytes int, mailbox wire.MailboxRef, limits *wire.Limits) bool {
+// hasRoom reports whether another item of that size fits. A batch that waits for predecessors may grow larger than
+// others, because it is not pipelined.
+func (b *batch) hasRoom(bytes int, mailbox wire.MailboxRef, limits *wire.Limits) bool {
 	if b.closed || b.mailbox != mailbox || len(b.items) >= int(limits.BatchItems) {
 		return false
 	}
@@ -103,8 +103,8 @@ func (b *batch) room(bytes int, mailbox wire.MailboxRef, limits *wire.Limits) bo
 		b.waits > 0 && b.bytes+bytes <= int(limits.FrameBytes/4)
 }
 
-// sealedFor reports whether all items that are still to be sent were sealed for an incarnation of the cluster.
-func (b *batch) sealedFor(incarnation uint64) bool {
+// isSealedFor reports whether all items that are still to be sent were sealed for an incarnation of the cluster.
+func (b *batch) isSealedFor(incarnation uint64) bool {
 	for _, p := range b.items {
 		if !p.ended && p.session.incarnation != incarnation {
 			return false
@@ -113,14 +113,14 @@ func (b *batch) sealedFor(incarnation uint64) bool {
 	return true
 }
 
-// takeOff notes that the batch is about to be sent.
-func (b *batch) takeOff() {
-	b.closed, b.flying = true, true
-	b.takeCarried()
+// markInFlight notes that the batch is about to be sent.
+func (b *batch) markInFlight() {
+	b.closed, b.inFlight = true, true
+	b.selectCarried()
 }
 
-// takeCarried sets carried to the items that have no result yet.
-func (b *batch) takeCarried() {
+// selectCarried sets carried to the items that have no result yet.
+func (b *batch) selectCarried() {
 	b.carried = b.items
 	if b.left == len(b.items) {
 		return
@@ -133,9 +133,9 @@ func (b *batch) takeCarried() {
 	}
 }
 
-// append appends the batch as one frame to dst. It is called by the connection's writer while the batch is flying, so
-// no byte of its items changes meanwhile.
-func (b *batch) append(dst []byte, c *transport.Conn, request uint32, lowest uint64) []byte {
+// appendFrame appends the batch as one frame to dst. It is called by the connection's writer while the batch is flying,
+// so no byte of its items changes meanwhile.
+func (b *batch) appendFrame(dst []byte, c *transport.Conn, request uint32, lowest uint64) []byte {
 	m := &c.Send
 	m.Mailbox, m.Producer, m.LowestUnanswered = b.mailbox, b.sender.sealer.producer, lowest
 	m.Sessions, m.Items, m.Options = m.Sessions[:0], m.Items[:0], m.Options[:0]
@@ -161,7 +161,7 @@ func (b *batch) Answer(c *transport.Conn, t wire.Type, payload []byte, err error
 	case err == nil && t == wire.TypeSendReply:
 		reply := &c.Reply
 		if err = reply.Decode(payload); err == nil {
-			b.sender.answered(c, b, reply)
+			b.sender.handleReply(c, b, reply)
 			return
 		}
 	case err == nil && t == wire.TypeFailure:
@@ -169,7 +169,7 @@ func (b *batch) Answer(c *transport.Conn, t wire.Type, payload []byte, err error
 		if err = f.Decode(payload); err == nil {
 			e := errs.FromFailure(&f)
 			errs.SetFailure(e, &f)
-			b.sender.refused(c, b, e)
+			b.sender.handleBatchError(c, b, e)
 			return
 		}
 	case err == nil:
@@ -179,7 +179,7 @@ func (b *batch) Answer(c *transport.Conn, t wire.Type, payload []byte, err error
 	if !errors.Is(err, errs.ErrNotSent) {
 		e.Outcome = Unknown
 	}
-	b.sender.refused(c, b, e)
+	b.sender.handleBatchError(c, b, e)
 }
 
 const (
@@ -221,13 +221,13 @@ func (ps *parcels) Pack(buf []byte, start int, w transport.Waiter) ([]byte, bool
 	at := len(p.memory)
 	p.memory = append(p.memory, frame[wire.FrameHeaderBytes:]...)
 	p.batches, p.sends = append(p.batches, b), append(p.sends, p.memory[at:])
-	if p.full() {
-		return p.ship(buf[:start], ps.conn), true
+	if p.isFull() {
+		return p.appendFrame(buf[:start], ps.conn), true
 	}
 	return buf[:start], true
 }
 
-func (p *parcel) full() bool {
+func (p *parcel) isFull() bool {
 	return len(p.batches) == wire.SendsMost || len(p.memory)+smallFrame > parcelBytes
 }
 
@@ -235,16 +235,16 @@ func (p *parcel) full() bool {
 func (ps *parcels) Flush(dst []byte) []byte {
 	for _, p := range ps.all {
 		if len(p.batches) > 0 {
-			dst = p.ship(dst, ps.conn)
+			dst = p.appendFrame(dst, ps.conn)
 		}
 	}
 	return dst
 }
 
-// ship appends the frame of a parcel, and empties the parcel.
-func (p *parcel) ship(dst []byte, c *transport.Conn) []byte {
+// appendFrame appends the frame of a parcel, and empties the parcel.
+func (p *parcel) appendFrame(dst []byte, c *transport.Conn) []byte {
 	request := c.NextRequest()
-	w := shipped(slices.Clone(p.batches))
+	w := sentParcel(slices.Clone(p.batches))
 	out := wire.AppendFrame(dst, request, &wire.SendMany{Sends: p.sends})
 	clear(p.batches)
 	p.batches, p.sends, p.memory = p.batches[:0], p.sends[:0], p.memory[:0]
@@ -256,16 +256,16 @@ func (p *parcel) ship(dst []byte, c *transport.Conn) []byte {
 }
 
 // shipped is the batches of a parcel that is under way.
-type shipped []*batch
+type sentParcel []*batch
 
-func (shipped) Subscribed() bool { return false }
+func (sentParcel) Subscribed() bool { return false }
 
 // Answer gives each batch its own answer, or the failure of the whole request.
-func (s shipped) Answer(c *transport.Conn, t wire.Type, payload []byte, err error) {
+func (s sentParcel) Answer(c *transport.Conn, t wire.Type, payload []byte, err error) {
 	if err == nil && t != wire.TypeFailure {
 		m := &c.Replies
 		if t == wire.TypeSendManyReply && m.Decode(payload) == nil && len(m.Answers) == len(s) {
-			s.warm()
+			s.prefetchBatches()
 			for i, b := range s {
 				b.Answer(c, m.Answers[i].Type, m.Answers[i].Payload, nil)
 			}
@@ -278,8 +278,8 @@ func (s shipped) Answer(c *transport.Conn, t wire.Type, payload []byte, err erro
 	}
 }
 
-// warm prefetches what the answers need.
-func (s shipped) warm() {
+// prefetchBatches prefetches what the answers need.
+func (s sentParcel) prefetchBatches() {
 	for _, b := range s {
 		prefetch.Value(b)
 	}
@@ -334,15 +334,15 @@ func (b *sendBuffer) reserve(ctx context.Context, deadline time.Time, closed <-c
 	case <-closed:
 		err = errs.ErrClosed
 	}
-	b.leave(w)
+	b.cancelWait(w)
 	return true, err
 }
 
 // fits reports whether there is room. A message always fits into an empty buffer, however large it is.
 func (b *sendBuffer) fits(bytes int) bool { return b.bytes == 0 || b.bytes+bytes <= b.maxBytes }
 
-// leave takes a caller out of the line, or gives back the room that it was given in the same moment.
-func (b *sendBuffer) leave(w *roomWaiter) {
+// cancelWait takes a caller out of the line, or gives back the room that it was given in the same moment.
+func (b *sendBuffer) cancelWait(w *roomWaiter) {
 	b.filling.Lock()
 	defer b.filling.Unlock()
 	if i := slices.Index(b.room, w); i >= 0 {
@@ -350,19 +350,19 @@ func (b *sendBuffer) leave(w *roomWaiter) {
 	} else {
 		b.bytes -= w.bytes
 	}
-	b.admit()
+	b.admitWaiters()
 }
 
 // free gives back the room of a message that has its result.
 func (b *sendBuffer) free(bytes int) {
 	b.filling.Lock()
 	b.bytes -= bytes
-	b.admit()
+	b.admitWaiters()
 	b.filling.Unlock()
 }
 
-// admit gives room to the callers at the head of the line, as far as it goes.
-func (b *sendBuffer) admit() {
+// admitWaiters gives room to the callers at the head of the line, as far as it goes.
+func (b *sendBuffer) admitWaiters() {
 	for len(b.room) > 0 && b.fits(b.room[0].bytes) {
 		b.bytes += b.room[0].bytes
 		close(b.room[0].given)
@@ -396,8 +396,8 @@ func takeBuffer(n int) *buffer {
 	return &buffer{make([]byte, 0, n), class}
 }
 
-// giveBack returns the buffer to the pool. The caller must not use it afterwards.
-func (b *buffer) giveBack() {
+// recycle returns the buffer to the pool. The caller must not use it afterwards.
+func (b *buffer) recycle() {
 	if b.class < bufferClasses {
 		b.b = b.b[:0]
 		buffers[b.class].Put(b)

@@ -31,25 +31,25 @@ type browsePage struct {
 	reader  *reader // nil if the reply has no bodies
 	reply   wire.BrowseReply
 
-	messages []browsed
+	messages []browsedMessage
 	opening  sync.WaitGroup
 }
 
 // browsed is one message of a page.
-type browsed struct {
+type browsedMessage struct {
 	*StoredMessage
 	session *acceptedSession
 	opened  bool   // an attempt was made
 	failed  *Error // a temporary failure that is not the message's fault, and ends the iteration
 }
 
-// prepare takes in the reply. closed is the error of every message if the reply has no bodies, and may be nil.
-func (p *browsePage) prepare(closed error) {
-	p.messages = make([]browsed, len(p.reply.Items))
+// initMessages takes in the reply. closed is the error of every message if the reply has no bodies, and may be nil.
+func (p *browsePage) initMessages(closed error) {
+	p.messages = make([]browsedMessage, len(p.reply.Items))
 	for i := range p.messages {
 		m := storedMessage(p.mailbox, &p.reply.Items[i])
 		m.Err = closed
-		p.messages[i] = browsed{StoredMessage: &m, opened: p.reader == nil}
+		p.messages[i] = browsedMessage{StoredMessage: &m, opened: p.reader == nil}
 	}
 }
 
@@ -58,7 +58,7 @@ func (p *browsePage) acceptSessions() bool {
 	r, all := p.reader, true
 	for _, s := range p.reply.Sessions {
 		key := sessionKey{r.known.Ref.ID, envelope.SessionID(r.known.Ref.ID, s.Init)}
-		r.c.accepted.learn(key, s.Init, wire.OriginOf(s.Options))
+		r.c.accepted.addHeader(key, s.Init, wire.OriginOf(s.Options))
 		if session := r.c.accepted.get(key); session != nil {
 			_, err := session.open(key.mailbox, &r.addressee, r.keys)
 			all = all && (err == nil || errors.Is(err, envelope.ErrUnsupported))
@@ -87,7 +87,7 @@ func (p *browsePage) openAhead(ctx context.Context) {
 	for k := range openers {
 		p.opening.Go(func() {
 			for i, room := k*n/openers, openerBytes; i < (k+1)*n/openers && room > 0 && ctx.Err() == nil; i++ {
-				if p.open(ctx, i); p.messages[i].Message != nil {
+				if p.openMessage(ctx, i); p.messages[i].Message != nil {
 					room -= len(p.messages[i].Message.Body)
 				}
 			}
@@ -95,14 +95,14 @@ func (p *browsePage) openAhead(ctx context.Context) {
 	}
 }
 
-// message returns a message for the program. The sender is judged only now, because handling the preceding message may
-// have pinned its name.
-func (p *browsePage) message(ctx context.Context, i int) (*StoredMessage, error) {
+// takeMessage returns a message for the program. The sender is judged only now, because handling the preceding message
+// may have pinned its name.
+func (p *browsePage) takeMessage(ctx context.Context, i int) (*StoredMessage, error) {
 	if !p.messages[i].opened {
-		p.open(ctx, i)
+		p.openMessage(ctx, i)
 	}
 	b := p.messages[i]
-	if p.messages[i] = (browsed{}); b.failed != nil {
+	if p.messages[i] = (browsedMessage{}); b.failed != nil {
 		return nil, b.failed
 	}
 	if b.Message != nil {
@@ -131,11 +131,11 @@ func (p *browsePage) readerOf(state MessageState) reader {
 	return r
 }
 
-// open opens a message and its last error.
-func (p *browsePage) open(ctx context.Context, i int) {
+// openMessage opens a message and its last error.
+func (p *browsePage) openMessage(ctx context.Context, i int) {
 	b, it := &p.messages[i], &p.reply.Items[i]
 	b.opened = true
-	if no := p.unseal(ctx, b, it); no != nil && no.says == released {
+	if no := p.unseal(ctx, b, it); no != nil && no.verdict == released {
 		b.failed = no.err
 	} else if no != nil {
 		b.Err = no.err
@@ -149,7 +149,7 @@ func (p *browsePage) open(ctx context.Context, i int) {
 	}
 }
 
-func (p *browsePage) unseal(ctx context.Context, b *browsed, it *wire.BrowseItem) (no *refusal) {
+func (p *browsePage) unseal(ctx context.Context, b *browsedMessage, it *wire.BrowseItem) (no *refusal) {
 	if len(it.Body) == 0 {
 		e := errs.New(CodeUnavailable, nil, "no node can read the body of the message")
 		e.Hint = "Check that all nodes are running: sealmq status"
@@ -158,7 +158,7 @@ func (p *browsePage) unseal(ctx context.Context, b *browsed, it *wire.BrowseItem
 	var item wire.DeliverItem
 	var err error
 	if item.Header, item.Sealed, err = wire.CutClearHeader(it.Body); err != nil {
-		return &refusal{err: tooNew(err)}
+		return &refusal{err: unsupportedFormat(err)}
 	}
 	switch b.ID = item.Header.ID; {
 	case item.Header.Type != wire.BodySealed:
@@ -168,9 +168,9 @@ func (p *browsePage) unseal(ctx context.Context, b *browsed, it *wire.BrowseItem
 		return &refusal{err: badSeal(errors.New("it is truncated"))}
 	}
 	r := p.readerOf(b.State)
-	if b.session, no = r.session(ctx, r.known.Ref, &item); no != nil {
+	if b.session, no = r.findSession(ctx, r.known.Ref, &item); no != nil {
 		if p.replay && no.err.Code == CodeNoKey && p.awaitsKey(item.Header.Epoch) {
-			no.says = released // the reader must not move past the message
+			no.verdict = released // the reader must not move past the message
 		}
 		return no
 	}

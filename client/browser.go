@@ -42,7 +42,7 @@ type browser struct {
 func (c *Client) browse(ctx context.Context, name string, prepare func(*browser) error,
 ) iter.Seq2[*StoredMessage, error] {
 	return func(yield func(*StoredMessage, error) bool) {
-		b, err := new(browser), c.usable(ctx)
+		b, err := new(browser), c.checkUsable(ctx)
 		if err == nil {
 			b.box, err = c.mailbox(name)
 		}
@@ -50,7 +50,7 @@ func (c *Client) browse(ctx context.Context, name string, prepare func(*browser)
 			err = prepare(b)
 		}
 		if err == nil {
-			err = b.each(ctx, func(m *StoredMessage) bool { return yield(m, nil) })
+			err = b.visitMessages(ctx, func(m *StoredMessage) bool { return yield(m, nil) })
 		}
 		if err != nil && !(b.follow && ctx.Err() != nil) {
 			yield(nil, err)
@@ -58,8 +58,8 @@ func (c *Client) browse(ctx context.Context, name string, prepare func(*browser)
 	}
 }
 
-// each calls visit for every message. It returns nil as soon as visit returns false.
-func (b *browser) each(ctx context.Context, visit func(*StoredMessage) bool) error {
+// visitMessages calls visit for every message. It returns nil as soon as visit returns false.
+func (b *browser) visitMessages(ctx context.Context, visit func(*StoredMessage) bool) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	pages := make(chan *browsePage, 1)
@@ -72,16 +72,16 @@ func (b *browser) each(ctx context.Context, visit func(*StoredMessage) bool) err
 	}
 	for page := range pages {
 		page.opening.Wait()
-		b.reached(page, 0)
+		b.storePosition(page, 0)
 		for i := range page.messages {
 			if ctx.Err() != nil {
 				return errs.Ended(context.Cause(ctx), nil, false)
 			}
-			m, err := page.message(ctx, i)
+			m, err := page.takeMessage(ctx, i)
 			if err != nil {
 				return err
 			}
-			if b.reached(page, i+1); !visit(m) {
+			if b.storePosition(page, i+1); !visit(m) {
 				return nil
 			}
 			if b.replay && m.Message != nil {
@@ -94,8 +94,8 @@ func (b *browser) each(ctx context.Context, visit func(*StoredMessage) bool) err
 	return failed
 }
 
-// reached tells the program the position that follows the first n messages of a page.
-func (b *browser) reached(page *browsePage, n int) {
+// storePosition tells the program the position that follows the first n messages of a page.
+func (b *browser) storePosition(page *browsePage, n int) {
 	next := page.reply.Next
 	if n < len(page.reply.Items) {
 		next = page.reply.Items[n].Seq
@@ -112,7 +112,7 @@ func (b *browser) reached(page *browsePage, n int) {
 func (b *browser) fetchAll(ctx context.Context, pages chan<- *browsePage) error {
 	c := b.box.c
 	for !b.done {
-		page, err := b.fetch(ctx)
+		page, err := b.fetchPage(ctx)
 		if err != nil {
 			if b.follow && b.request.Continues && errs.As(err).Retryable && pace.Sleep(ctx, pace.BackoffMost) {
 				continue // the client reports the outage as an event
@@ -134,8 +134,8 @@ func (b *browser) fetchAll(ctx context.Context, pages chan<- *browsePage) error 
 	return nil
 }
 
-// fetch makes the next request.
-func (b *browser) fetch(ctx context.Context) (*browsePage, error) {
+// fetchPage makes the next request.
+func (b *browser) fetchPage(ctx context.Context) (*browsePage, error) {
 	c, m := b.box.c, &b.request
 	if b.unreadable > 0 {
 		pace.Sleep(ctx, time.Second)
@@ -149,7 +149,7 @@ func (b *browser) fetch(ctx context.Context) (*browsePage, error) {
 	defer stop()
 	page := &browsePage{mailbox: b.box.name, replay: b.replay, follow: b.follow}
 	var err error
-	if page.reader, err = b.locate(ctx); err != nil {
+	if page.reader, err = b.resolveMailbox(ctx); err != nil {
 		return nil, err
 	}
 	if b.replay && !m.Continues {
@@ -160,41 +160,42 @@ func (b *browser) fetch(ctx context.Context) (*browsePage, error) {
 	if m.Limit = wire.BatchItems; b.left > 0 {
 		m.Limit = uint32(min(b.left, wire.BatchItems))
 	}
-	err = c.toSlot(ctx, m.Mailbox.Slot, m, &page.reply)
+	err = c.callSlot(ctx, m.Mailbox.Slot, m, &page.reply)
 	switch {
 	case errs.Is(err, CodePermissionDenied) && m.Bodies && !b.replay:
-		b.closed, m.Bodies = c.lacksOn(b.box.name, wire.ActionPeek, err), false
-		return b.fetch(ctx)
-	case errs.Is(err, CodeMailboxGone) && !m.Continues && m.Bodies && b.box.current().Ref == m.Mailbox && !b.stale:
-		b.box.outdated(m.Mailbox) // the mailbox may have been created again since this client looked it up
+		b.closed, m.Bodies = c.explainDenial(b.box.name, wire.ActionPeek, err), false
+		return b.fetchPage(ctx)
+	case errs.Is(err, CodeMailboxGone) && !m.Continues && m.Bodies && b.box.cachedView().Ref == m.Mailbox && !b.stale:
+		b.box.markOutdated(m.Mailbox) // the mailbox may have been created again since this client looked it up
 		b.stale = true
-		return b.fetch(ctx)
+		return b.fetchPage(ctx)
 	case err != nil && m.Bodies:
-		return nil, withOldest(errs.NotYet(c.lacksOn(b.box.name, wire.ActionPeek|wire.ActionStat, err)))
+		return nil, withOldest(errs.NotYet(c.explainDenial(b.box.name, wire.ActionPeek|wire.ActionStat, err)))
 	case err != nil:
-		return nil, errs.NotYet(c.lacksOn(b.box.name, wire.ActionStat, err))
+		return nil, errs.NotYet(c.explainDenial(b.box.name, wire.ActionStat, err))
 	}
 	if page.reader != nil && !page.acceptSessions() {
 		if page.reader, err = b.freshReader(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if err := b.advance(&page.reply); err != nil {
+	if err := b.advanceRequest(&page.reply); err != nil {
 		return nil, errs.New(CodeInternal, err, "invalid reply from the node")
 	}
-	page.prepare(b.closed)
+	page.initMessages(b.closed)
 	return page, nil
 }
 
-// locate sets the mailbox of the request, and returns the reader for its reply if it has bodies. The reader is taken
-// anew for each page, because a long replay outlasts key epochs and must renew the mailbox's keys as a receiver does.
-func (b *browser) locate(ctx context.Context) (*reader, error) {
+// resolveMailbox sets the mailbox of the request, and returns the reader for its reply if it has bodies. The reader is
+// taken anew for each page, because a long replay outlasts key epochs and must renew the mailbox's keys as a receiver
+// does.
+func (b *browser) resolveMailbox(ctx context.Context) (*reader, error) {
 	c, m := b.box.c, &b.request
 	if m.Bodies {
 		r, err := b.box.reader(ctx)
-		if known := b.box.current(); c.canReceive() != nil ||
+		if known := b.box.cachedView(); c.checkCanReceive() != nil ||
 			errs.Is(err, CodeNoKey) && known != nil && known.Owner != c.Principal() && !b.box.keys.Owns(known) {
-			err = b.notOwner()
+			err = b.notOwnerError()
 		}
 		switch {
 		case err == nil && m.Continues && r.known.Ref != m.Mailbox:
@@ -209,8 +210,8 @@ func (b *browser) locate(ctx context.Context) (*reader, error) {
 	}
 	if !m.Continues {
 		var info wire.MailboxInfo
-		if err := c.toSlot(ctx, b.box.slot, &wire.MailboxShow{Name: b.box.name}, &info); err != nil {
-			return nil, c.lacksOn(b.box.name, wire.ActionStat, err)
+		if err := c.callSlot(ctx, b.box.slot, &wire.MailboxShow{Name: b.box.name}, &info); err != nil {
+			return nil, c.explainDenial(b.box.name, wire.ActionStat, err)
 		}
 		m.Mailbox = wire.MailboxRef{Slot: b.box.slot, ID: info.ID}
 	}
@@ -221,26 +222,26 @@ func (b *browser) locate(ctx context.Context) (*reader, error) {
 func (b *browser) identifyMailbox(ctx context.Context) error {
 	c := b.box.c
 	var info wire.MailboxInfo
-	if err := c.toSlot(ctx, b.box.slot, &wire.MailboxShow{Name: b.box.name}, &info); err != nil {
-		return c.lacksOn(b.box.name, wire.ActionPeek|wire.ActionStat, err)
+	if err := c.callSlot(ctx, b.box.slot, &wire.MailboxShow{Name: b.box.name}, &info); err != nil {
+		return c.explainDenial(b.box.name, wire.ActionPeek|wire.ActionStat, err)
 	}
 	b.tag = cursorTagOf(&info)
 	if b.wantedTag != "" && b.wantedTag != b.tag {
-		return foreignCursor()
+		return foreignCursorError()
 	}
 	b.request.SetCreated(info.CreatedMillis)
 	return nil
 }
 
-// notOwner returns the error for a client that does not have the identity of the mailbox's owner.
-func (b *browser) notOwner() *Error {
+// notOwnerError returns the error for a client that does not have the identity of the mailbox's owner.
+func (b *browser) notOwnerError() *Error {
 	e := errs.New(CodePermissionDenied, nil, "only the mailbox's owner can open its messages")
 	if b.replay {
 		e.Code = CodeNoKey // as for a receiver
 	}
 	e.Hint = "Connect with the owner's identity and key store"
-	if known := b.box.current(); known != nil && known.Owner != b.box.c.Principal() {
-		e.Hint = onlyOwnerOpens(known.Owner)
+	if known := b.box.cachedView(); known != nil && known.Owner != b.box.c.Principal() {
+		e.Hint = onlyOwnerHint(known.Owner)
 	}
 	return e
 }
@@ -265,8 +266,8 @@ func (b *browser) freshReader(ctx context.Context) (*reader, error) {
 	return r, nil
 }
 
-// advance checks a reply and prepares the request that follows it.
-func (b *browser) advance(reply *wire.BrowseReply) error {
+// advanceRequest checks a reply and prepares the request that follows it.
+func (b *browser) advanceRequest(reply *wire.BrowseReply) error {
 	m := &b.request
 	next := m.From
 	for i := range reply.Items {

@@ -35,7 +35,7 @@ type Client struct {
 	ctx            context.Context // ends with Close
 	receiver       [16]byte        // the id under which Receive leases messages
 	accepted       *acceptedSessions
-	events         events
+	events         eventQueue
 	warnings       warnings
 	patterns       patternState
 	topics         transport.Flights[string, subscriberList]
@@ -106,14 +106,14 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 	known := &knownNodes{context: opts.nodesFrom, learned: opts.nodesLearned, cluster: opts.Cluster, log: c.log}
 	c.transport = transport.New(transport.Config{
 		Cluster: opts.Cluster, Addresses: addressesOf(opts.Nodes, opts.Address),
-		MoreAddresses: known.changed, FormerAddresses: known.saved(), OnNodes: known.learn,
+		MoreAddresses: known.reloadAddresses, FormerAddresses: known.loadSaved(), OnNodes: known.saveNodes,
 		Roots: opts.roots, Certificate: opts.certificate, Dial: opts.Dial,
 		Software: opts.describeSoftware(), Instance: opts.describeInstance(),
 		SessionWindow: sessionWindow, Lazy: opts.Lazy, GiveUpRefused: c.opts.GiveUpRefused, LookEvery: opts.lookEvery,
 		NewPacker: newParcels, OnEvent: c.emitTransport, Log: c.log, Rig: c.rig,
 		BeforeJoining: opts.Pins.store.NoteArrival,
 	})
-	c.ctx, c.link = c.transport.Context(), transport.NewLink(c.transport, c.erased)
+	c.ctx, c.link = c.transport.Context(), transport.NewLink(c.transport, c.forgetErased)
 	c.initKeys()
 	if err := c.transport.Start(ctx, opts.OnEvent != nil); err != nil {
 		c.Close()
@@ -123,43 +123,43 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 	return c, nil
 }
 
-// unmade reports whether c, which may be nil, is not from Connect.
-func (c *Client) unmade() bool { return c.via() == nil }
+// isZero reports whether c, which may be nil, is not from Connect.
+func (c *Client) isZero() bool { return c.transportOrNil() == nil }
 
-// via returns the client's transport, or nil if c is not from Connect. The methods below use it, so that a call that
-// begins with one of them returns an error for such a client.
-func (c *Client) via() *transport.Transport {
+// transportOrNil returns the client's transport, or nil if c is not from Connect. The methods below use it, so that a
+// call that begins with one of them returns an error for such a client.
+func (c *Client) transportOrNil() *transport.Transport {
 	if c == nil {
 		return nil
 	}
 	return c.transport
 }
 
-func (c *Client) usable(ctx context.Context) error { return c.via().Usable(ctx) }
+func (c *Client) checkUsable(ctx context.Context) error { return c.transportOrNil().Usable(ctx) }
 
-func (c *Client) reached(ctx context.Context) error { return c.via().Reached(ctx) }
+func (c *Client) awaitFirstNode(ctx context.Context) error { return c.transportOrNil().Reached(ctx) }
 
 func (c *Client) retry(ctx context.Context, attempt func(context.Context) error) error {
-	return c.via().Retry(ctx, attempt)
+	return c.transportOrNil().Retry(ctx, attempt)
 }
 
-func (c *Client) toGroup(ctx context.Context, group uint16, m, reply wire.Message) error {
-	return c.via().ToGroup(ctx, group, m, reply)
+func (c *Client) callGroup(ctx context.Context, group uint16, m, reply wire.Message) error {
+	return c.transportOrNil().ToGroup(ctx, group, m, reply)
 }
 
-func (c *Client) toSlot(ctx context.Context, slot uint16, m, reply wire.Message) error {
-	return c.via().ToSlot(ctx, slot, m, reply)
+func (c *Client) callSlot(ctx context.Context, slot uint16, m, reply wire.Message) error {
+	return c.transportOrNil().ToSlot(ctx, slot, m, reply)
 }
 
-func (c *Client) lacksOn(mailbox string, action wire.Actions, err error) error {
-	return c.via().LacksOn(mailbox, action, err)
+func (c *Client) explainDenial(mailbox string, action wire.Actions, err error) error {
+	return c.transportOrNil().LacksOn(mailbox, action, err)
 }
 
 // Close closes the client and cancels all calls in progress. A message whose send has not completed may or may not be
 // stored, so call [Sender.Flush] first. After a cancelled [Client.Receive], Close takes up to a second to return the
 // messages that were on their way.
 func (c *Client) Close() error {
-	if c.unmade() {
+	if c.isZero() {
 		return nil
 	}
 	c.abandoned.awaitReleases()
@@ -173,7 +173,7 @@ func (c *Client) Close() error {
 
 // Principal returns the name in the client's TLS certificate. Nodes authenticate and authorize the client by this name.
 func (c *Client) Principal() string {
-	if c.unmade() {
+	if c.isZero() {
 		return ""
 	}
 	return c.transport.Hello().Principal
@@ -181,7 +181,7 @@ func (c *Client) Principal() string {
 
 // Cluster returns the cluster ID as 32 hexadecimal digits. Until a node has responded, it returns [Options.Cluster].
 func (c *Client) Cluster() string {
-	if c.unmade() {
+	if c.isZero() {
 		return ""
 	}
 	id := c.transport.Hello().Cluster
@@ -200,7 +200,7 @@ func (c *Client) limits() *wire.Limits { return &c.transport.Hello().Limits }
 // To renew it, run "sealmq renew" on the host with the CA keys. The client then fetches the new certificate
 // automatically. It also reloads a replaced certificate file without a restart.
 func (c *Client) CertificateEnds() (at time.Time, soon bool) {
-	if c.unmade() {
+	if c.isZero() {
 		return time.Time{}, false
 	}
 	return c.transport.CertificateEnds()
@@ -222,7 +222,7 @@ type Health struct {
 // first call, or if [Options.OnEvent] is set, the client checks the cluster in the background every 10 s and whenever
 // it loses a connection or a leader.
 func (c *Client) Health() (h Health) {
-	if c.unmade() || c.ctx.Err() != nil {
+	if c.isZero() || c.ctx.Err() != nil {
 		return Health{Err: errs.New(CodeClosed, errs.ErrClosed, "")}
 	}
 	h.Nodes, h.Since, h.Err = c.transport.Health()
@@ -245,16 +245,16 @@ type Restore struct {
 // Incarnation returns a number that increases each time the cluster is restored from a backup. A program can store it
 // to detect a restore that happened while the program was not running.
 func (c *Client) Incarnation() uint64 {
-	if c.unmade() {
+	if c.isZero() {
 		return 0
 	}
 	return c.transport.Incarnation()
 }
 
-// erased drops what the client has cached about a mailbox that it has erased.
-func (c *Client) erased(name string, id [16]byte) {
+// forgetErased drops what the client has cached about a mailbox that it has erased.
+func (c *Client) forgetErased(name string, id [16]byte) {
 	if box, err := c.mailbox(name); err == nil {
-		box.outdated(wire.MailboxRef{Slot: box.slot, ID: id})
+		box.markOutdated(wire.MailboxRef{Slot: box.slot, ID: id})
 	}
 }
 
@@ -269,7 +269,7 @@ func (c *Client) now() time.Time { return c.rig.Now() }
 
 // mailbox returns the mailbox with a name.
 func (c *Client) mailbox(name string) (*mailbox, error) {
-	if c.unmade() {
+	if c.isZero() {
 		return nil, errs.NotConnected()
 	}
 	c.mu.Lock()
@@ -281,22 +281,22 @@ func (c *Client) mailbox(name string) (*mailbox, error) {
 		return nil, errs.BadName(name)
 	}
 	if len(c.boxes) >= maxMailboxes {
-		c.dropIdleMailboxLocked()
+		c.evictMailboxLocked()
 	}
 	b := newMailbox(c, name)
 	c.boxes[name] = b
 	return b, nil
 }
 
-// dropIdleMailboxLocked forgets some mailbox to make room. Senders and receivers that use the mailbox keep it.
-func (c *Client) dropIdleMailboxLocked() {
+// evictMailboxLocked forgets some mailbox to make room. Senders and receivers that use the mailbox keep it.
+func (c *Client) evictMailboxLocked() {
 	for name := range c.boxes {
 		delete(c.boxes, name)
 		return
 	}
 }
 
-func (c *Client) sayMoved(to *pinstore.Claim) {
+func (c *Client) reportNewKey(to *pinstore.Claim) {
 	fingerprint := envelope.Fingerprint(to.Key)
 	c.log.Warn("an identity has a new key, signed by its previous key or its organisation", "fingerprint", fingerprint)
 	c.emit(Event{Kind: EventNewKey, Name: to.Name, Fingerprint: fingerprint})
@@ -310,26 +310,26 @@ func (c *Client) name() string {
 	return c.identity().Name()
 }
 
-// self returns the claim of a client that has an identity.
-func (c *Client) self() pinstore.Claim {
+// ownClaim returns the claim of a client that has an identity.
+func (c *Client) ownClaim() pinstore.Claim {
 	id := c.identity()
 	return pinstore.NewClaim(id.Name(), id.PublicKey(), "", id.Lineage())
 }
 
-// is reports whether this is the client's own identity.
-func (c *Client) is(name string, key [32]byte) bool {
+// isOwnIdentity reports whether this is the client's own identity.
+func (c *Client) isOwnIdentity(name string, key [32]byte) bool {
 	return c.identity() != nil && name == c.name() && key == c.identity().PublicKey()
 }
 
-// follows reports whether a key is a former one of the client's identity, by its own lineage.
-func (c *Client) follows(key [32]byte) bool { return c.self().Lineage.Since(key) != nil }
+// isFormerKey reports whether a key is a former one of the client's identity, by its own lineage.
+func (c *Client) isFormerKey(key [32]byte) bool { return c.ownClaim().Lineage.Since(key) != nil }
 
 // isSelf reports whether a statement is about this client's own identity.
-func (c *Client) isSelf(s *envelope.Statement) bool { return c.is(s.Subject, s.Key) }
+func (c *Client) isSelf(s *envelope.Statement) bool { return c.isOwnIdentity(s.Subject, s.Key) }
 
 // isNamesake reports whether another key claims the name of the client's identity.
 func (c *Client) isNamesake(other *pinstore.Claim) bool {
-	return other != nil && other.Name == c.name() && !c.is(other.Name, other.Key)
+	return other != nil && other.Name == c.name() && !c.isOwnIdentity(other.Name, other.Key)
 }
 
 func (c *Client) emitTransport(from transport.Event) {
@@ -361,11 +361,11 @@ func (c *Client) emit(e Event) {
 		q.waiting[len(q.waiting)-1].Missed++
 		return
 	}
-	q.waiting, q.bytes = append(q.waiting, e), q.bytes+e.bytes()
-	if !q.telling {
-		q.telling = true
-		q.told.Go(func() {
-			for e, ok := q.next(); ok; e, ok = q.next() {
+	q.waiting, q.bytes = append(q.waiting, e), q.bytes+e.memoryBytes()
+	if !q.delivering {
+		q.delivering = true
+		q.deliverer.Go(func() {
+			for e, ok := q.pop(); ok; e, ok = q.pop() {
 				c.opts.OnEvent(e)
 			}
 		})
@@ -374,7 +374,7 @@ func (c *Client) emit(e Event) {
 
 // warn emits an [EventWarning] and logs it, without the name of the mailbox. It may be called under a sender's lock.
 func (c *Client) warn(mailbox, format string, args ...any) {
-	if c.warnings.isNew(warning{format, mailbox}, c.now()) {
+	if c.warnings.markGiven(warning{format, mailbox}, c.now()) {
 		err := fmt.Errorf(format, args...)
 		c.emit(Event{Kind: EventWarning, Mailbox: mailbox, Err: err})
 		c.transport.Go(func() { c.log.Warn(err.Error()) })

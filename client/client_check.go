@@ -49,7 +49,7 @@ type MailboxCheck struct {
 // An operator's certificate names no organisation, so an operator passes the key whose signatures count. A service
 // passes zero.
 func (c *Client) CheckMailboxes(ctx context.Context, organisation [32]byte, names ...string) ([]MailboxCheck, error) {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	ctx, stop := pace.WithDeadline(ctx)
@@ -72,7 +72,7 @@ func (c *Client) CheckMailboxes(ctx context.Context, organisation [32]byte, name
 // CheckName returns the error with which receivers refuse this client's messages, if they enforce signed names as it
 // does. Otherwise it returns when the client's signed name expires, if that is soon.
 func (c *Client) CheckName(ctx context.Context) (ends time.Time, err error) {
-	if err := c.usable(ctx); err != nil || c.identity() == nil {
+	if err := c.checkUsable(ctx); err != nil || c.identity() == nil {
 		return ends, err
 	}
 	ends, refused := newDirectory(c).CheckOwnName(ctx)
@@ -85,7 +85,7 @@ func (c *Client) CheckName(ctx context.Context) (ends time.Time, err error) {
 // Destinations returns up to 1,024 of the mailboxes to which the client may send. Those that it owns or has pinned come
 // first. more reports whether there are others.
 func (c *Client) Destinations(ctx context.Context) (names []string, more bool, err error) {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return nil, false, err
 	}
 	ctx, stop := pace.WithDeadline(ctx)
@@ -138,12 +138,12 @@ func (d dryRun) checkMailbox(ctx context.Context, m *MailboxCheck) error {
 	if err != nil {
 		return err
 	}
-	reply, record, err := d.unpinnedRecord(ctx, m.Name)
+	reply, record, err := d.fetchUnpinnedRecord(ctx, m.Name)
 	if err != nil && !errs.Is(err, CodeBadSeal) {
 		return err
 	}
-	if _, m.Send = box.open(ctx); m.Send != nil && errs.As(m.Send).Retryable {
-		_, m.Send = box.open(ctx) // The leader may have changed.
+	if _, m.Send = box.openSession(ctx); m.Send != nil && errs.As(m.Send).Retryable {
+		_, m.Send = box.openSession(ctx) // The leader may have changed.
 	}
 	if ctx.Err() != nil {
 		m.Send = nil
@@ -156,7 +156,7 @@ func (d dryRun) checkMailbox(ctx context.Context, m *MailboxCheck) error {
 	if record == nil {
 		return err
 	}
-	if known := box.current(); known.HasKeys() && box.keys.Owns(known) {
+	if known := box.cachedView(); known.HasKeys() && box.keys.Owns(known) {
 		m.Undone, m.Receive = box.keys.CheckKeyring(ctx, known)
 	}
 	owner := pinstore.NewClaim(record.Owner().Subject, record.Owner().Key, reply.Owner, reply.Lineage())
@@ -167,7 +167,7 @@ func (d dryRun) checkMailbox(ctx context.Context, m *MailboxCheck) error {
 func (c *Client) askSendTroubles(ctx context.Context, name string) (wire.Troubles, error) {
 	m, reply := &wire.MailboxExplain{Name: name}, new(Condition)
 	m.SetForSender()
-	err := c.toSlot(ctx, wire.SlotOf(name), m, reply)
+	err := c.callSlot(ctx, wire.SlotOf(name), m, reply)
 	return reply.Troubles & wire.SendTroubles, err
 }
 

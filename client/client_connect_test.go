@@ -273,12 +273,12 @@ func TestInFlightLimits(t *testing.T) {
 		for round := range 20 {
 			for _, name := range names {
 				box, _ := alice.mailbox(name)
-				box.ownSender().Send(t.Context(), []byte{byte(round)})
+				box.sharedSender().Send(t.Context(), []byte{byte(round)})
 			}
 		}
 		for _, name := range names {
 			box, _ := alice.mailbox(name)
-			if err := box.ownSender().Flush(t.Context()); err != nil {
+			if err := box.sharedSender().Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}

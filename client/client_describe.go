@@ -49,10 +49,10 @@ func (c *Client) describeMailbox(ctx context.Context, name string, owner *pinsto
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	defer box.require(owner)()
+	defer box.requireOwner(owner)()
 	known, err := box.resolve(ctx, 0)
 	if err != nil {
-		return MailboxDescription{}, c.lacksOn(name, wire.ActionSend, err)
+		return MailboxDescription{}, c.explainDenial(name, wire.ActionSend, err)
 	}
 	if known.Signer != nil {
 		if err := owner.Check(known.Signer); err != nil {

@@ -68,12 +68,12 @@ func (c *Client) EnsureMailboxes(ctx context.Context, specs ...MailboxSpec) ([]E
 			return err
 		}
 		c.lookForSwitch(ctx, 0)
-		return c.mayOwn()
+		return c.checkMayOwn()
 	})
 	results := make([]Ensured, len(specs))
-	byGroup := map[uint16][]wanted{}
+	byGroup := map[uint16][]wantedMailbox{}
 	for i := range specs {
-		w := wanted{&specs[i], &results[i]}
+		w := wantedMailbox{&specs[i], &results[i]}
 		if w.Name, w.Err = w.spec.Name, err; err != nil {
 			continue
 		}
@@ -82,13 +82,13 @@ func (c *Client) EnsureMailboxes(ctx context.Context, specs ...MailboxSpec) ([]E
 			byGroup[w.Group] = append(byGroup[w.Group], w)
 		}
 	}
-	var batches [][]wanted
+	var batches [][]wantedMailbox
 	for _, all := range byGroup {
 		batches = slices.AppendSeq(batches, slices.Chunk(all, wire.EnsureItems))
 	}
-	e := &ensuring{c, answered}
-	pace.SeveralAtOnce(batches, func(batch []wanted) {
-		e.batch(ctx, batch)
+	e := &ensureCall{c, answered}
+	pace.SeveralAtOnce(batches, func(batch []wantedMailbox) {
+		e.ensureBatch(ctx, batch)
 		for _, w := range batch {
 			w.Group = c.transport.KnownGroup(wire.SlotOf(w.Name)) // A restore may have changed it.
 		}
@@ -127,45 +127,45 @@ func (s *MailboxSpec) settings() []Setting {
 }
 
 // wanted is a spec with its result.
-type wanted struct {
+type wantedMailbox struct {
 	spec *MailboxSpec
 	*Ensured
 }
 
 // ensuring is one call of EnsureMailboxes.
-type ensuring struct {
+type ensureCall struct {
 	c        *Client
 	answered func()
 }
 
-// batch sees to mailboxes of one group.
-func (e *ensuring) batch(ctx context.Context, all []wanted) {
-	left, err := e.together(ctx, all)
+// ensureBatch sees to mailboxes of one group.
+func (e *ensureCall) ensureBatch(ctx context.Context, all []wantedMailbox) {
+	left, err := e.ensureTogether(ctx, all)
 	if errs.Is(err, CodeUnsupported) {
-		e.stepByStep(ctx, left[0]) // which waits for a cluster that is only too new
-		left, err = e.together(ctx, left[1:])
+		e.ensureStepByStep(ctx, left[0]) // which waits for a cluster that is only too new
+		left, err = e.ensureTogether(ctx, left[1:])
 	}
 	if errs.Is(err, CodeUnsupported) {
-		pace.SeveralAtOnce(left, func(w wanted) { e.stepByStep(ctx, w) })
+		pace.SeveralAtOnce(left, func(w wantedMailbox) { e.ensureStepByStep(ctx, w) })
 		return
 	}
 	for _, w := range left {
-		w.Err = e.c.lacksOn(w.Name, wire.ActionManage, err)
+		w.Err = e.c.explainDenial(w.Name, wire.ActionManage, err)
 	}
 }
 
-// together needs one request to ask and one to create. It returns the mailboxes that its error is about.
-func (e *ensuring) together(ctx context.Context, all []wanted) (left []wanted, err error) {
+// ensureTogether needs one request to ask and one to create. It returns the mailboxes that its error is about.
+func (e *ensureCall) ensureTogether(ctx context.Context, all []wantedMailbox) (left []wantedMailbox, err error) {
 	if e.c.transport.Hello().Capabilities&wire.CapEnsure == 0 {
 		return all, errs.New(CodeUnsupported, nil, "")
 	}
-	if slices.ContainsFunc(all, func(w wanted) bool { return !w.spec.MustBeNew }) {
-		if all, err = e.missing(ctx, all); err != nil {
+	if slices.ContainsFunc(all, func(w wantedMailbox) bool { return !w.spec.MustBeNew }) {
+		if all, err = e.completeExisting(ctx, all); err != nil {
 			return all, err
 		}
 	}
-	if all, err = e.create(ctx, all); err == nil {
-		all, err = e.missing(ctx, all)
+	if all, err = e.createMailboxes(ctx, all); err == nil {
+		all, err = e.completeExisting(ctx, all)
 	}
 	if err == nil && len(all) > 0 {
 		err = errs.Unreachable(nil, "another client created and deleted the mailbox concurrently")
@@ -173,13 +173,13 @@ func (e *ensuring) together(ctx context.Context, all []wanted) (left []wanted, e
 	return all, err
 }
 
-// missing completes the mailboxes that exist, and returns the others: after an error, all.
-func (e *ensuring) missing(ctx context.Context, all []wanted) (missing []wanted, err error) {
+// completeExisting completes the mailboxes that exist, and returns the others: after an error, all.
+func (e *ensureCall) completeExisting(ctx context.Context, all []wantedMailbox) (missing []wantedMailbox, err error) {
 	var m wire.MailboxEnsure
 	for _, w := range all {
 		m.Items = append(m.Items, wire.MailboxWanted{Name: w.Name, Settings: w.spec.settings()})
 	}
-	results, err := e.request(ctx, &m)
+	results, err := e.sendRequest(ctx, &m)
 	if err != nil {
 		return all, err
 	}
@@ -189,19 +189,20 @@ func (e *ensuring) missing(ctx context.Context, all []wanted) (missing []wanted,
 		case code == wire.CodeNotFound:
 			missing = append(missing, w)
 		case code != wire.CodeOK && code != wire.CodePreconditionFailed:
-			w.Err = e.refused(w, results[i])
+			w.Err = e.refusalError(w, results[i])
 		case w.spec.MustBeNew:
-			w.Err = e.c.notMade(w.Name, wire.CodeExists)
+			w.Err = e.c.notCreatedError(w.Name, wire.CodeExists)
 		default:
 			own = append(own, i)
 		}
 	}
-	pace.SeveralAtOnce(own, func(i int) { all[i].Err = e.complete(ctx, all[i], results[i].Code != wire.CodeOK) })
+	pace.SeveralAtOnce(own, func(i int) { all[i].Err = e.completeMailbox(ctx, all[i], results[i].Code != wire.CodeOK) })
 	return missing, nil
 }
 
-// create creates mailboxes. It returns those that somebody else has created meanwhile, or that its error is about.
-func (e *ensuring) create(ctx context.Context, all []wanted) (left []wanted, err error) {
+// createMailboxes creates mailboxes. It returns those that somebody else has created meanwhile, or that its error is
+// about.
+func (e *ensureCall) createMailboxes(ctx context.Context, all []wantedMailbox) (left []wantedMailbox, err error) {
 	if ctx.Err() != nil {
 		return all, errs.Ended(context.Cause(ctx), nil, false)
 	}
@@ -219,25 +220,25 @@ func (e *ensuring) create(ctx context.Context, all []wanted) (left []wanted, err
 	for _, k := range keys {
 		m.Items = append(m.Items, k.Item)
 	}
-	results, err := e.request(ctx, &m)
+	results, err := e.sendRequest(ctx, &m)
 	var made, unused []*creation
-	var again []wanted
+	var again []wantedMailbox
 	for i, k := range keys {
 		switch {
 		case err != nil:
-			left = append(left, k.wanted)
+			left = append(left, k.wantedMailbox)
 		case results[i].Code == wire.CodeOK:
 			k.ID, k.Created = k.Item.ID, true
 			made = append(made, k)
 			continue
 		case results[i].Code == wire.CodeExists && !k.spec.MustBeNew:
-			left = append(left, k.wanted)
-		case k.defaultYear && errs.Is(e.refused(k.wanted, results[i]), CodeUnsupported):
+			left = append(left, k.wantedMailbox)
+		case k.defaultYear && errs.Is(e.refusalError(k.wantedMailbox, results[i]), CodeUnsupported):
 			short := *k.spec // The cluster may be below feature level 5.
 			short.ShortKeysByDefault = true
-			again = append(again, wanted{&short, k.Ensured})
+			again = append(again, wantedMailbox{&short, k.Ensured})
 		default:
-			k.Err = e.refused(k.wanted, results[i])
+			k.Err = e.refusalError(k.wantedMailbox, results[i])
 		}
 		// An attempt whose answer was lost may have created what a later one is refused. The only copy of keys stays.
 		if err != nil && errs.As(err).Outcome == Definite ||
@@ -248,21 +249,21 @@ func (e *ensuring) create(ctx context.Context, all []wanted) (left []wanted, err
 	c.noteCreated(made)
 	c.dropFirstKeys(unused)
 	if len(again) > 0 {
-		again, err = e.create(ctx, again)
+		again, err = e.createMailboxes(ctx, again)
 	}
 	return append(left, again...), err
 }
 
-func (e *ensuring) request(ctx context.Context, m *wire.MailboxEnsure) ([]wire.MailboxEnsured, error) {
+func (e *ensureCall) sendRequest(ctx context.Context, m *wire.MailboxEnsure) ([]wire.MailboxEnsured, error) {
 	if len(m.Items) == 0 {
 		return nil, nil
 	}
-	return inTheirGroups(ctx, e.c, m.Items,
+	return requestInGroups(ctx, e.c, m.Items,
 		func(w wire.MailboxWanted) string { return w.Name }, func(r wire.MailboxEnsured) wire.Code { return r.Code },
 		func(slot uint16, items []wire.MailboxWanted) ([]wire.MailboxEnsured, error) {
 			part, reply := *m, wire.MailboxEnsureReply{}
 			part.Items = items
-			err := e.c.toSlot(ctx, slot, &part, &reply)
+			err := e.c.callSlot(ctx, slot, &part, &reply)
 			if err == nil {
 				e.answered()
 			}
@@ -270,18 +271,19 @@ func (e *ensuring) request(ctx context.Context, m *wire.MailboxEnsure) ([]wire.M
 		})
 }
 
-func (e *ensuring) refused(w wanted, r wire.MailboxEnsured) error {
+func (e *ensureCall) refusalError(w wantedMailbox, r wire.MailboxEnsured) error {
 	switch {
 	case r.Code == wire.CodeExists && !w.spec.MustBeNew:
 		return errs.FromCode(r.Code, 0, "a mailbox with this name belongs to another principal")
 	case r.Detail != "" && r.Code != wire.CodePermissionDenied:
 		return errs.FromCode(r.Code, 0, r.Detail)
 	}
-	return e.c.notMade(w.Name, r.Code)
+	return e.c.notCreatedError(w.Name, r.Code)
 }
 
-// complete gives a mailbox of this principal what it lacks. differs says that it has other settings than its spec.
-func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
+// completeMailbox gives a mailbox of this principal what it lacks. differs says that it has other settings than its
+// spec.
+func (e *ensureCall) completeMailbox(ctx context.Context, w wantedMailbox, differs bool) error {
 	box, err := e.c.mailbox(w.Name)
 	if err != nil {
 		return err
@@ -291,7 +293,7 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 		known, err = box.keys.ResumeOwnership(ctx, known)
 	}
 	if err == nil {
-		err = w.spec.fits(box, known)
+		err = w.spec.checkCompatible(box, known)
 	}
 	if err == nil {
 		known, differs, err = box.keys.EnsureSettings(ctx, known, w.spec.settings(), differs)
@@ -304,11 +306,11 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 	if known, err = box.keys.RenewForEnsure(ctx, known, w.spec.policy(), w.Changed); err != nil {
 		return err
 	}
-	return w.spec.fits(box, known) // another host may have published the first keys
+	return w.spec.checkCompatible(box, known) // another host may have published the first keys
 }
 
-// fits returns an error if a mailbox can never be what the spec says.
-func (s *MailboxSpec) fits(box *mailbox, known *resolved) error {
+// checkCompatible returns an error if a mailbox can never be what the spec says.
+func (s *MailboxSpec) checkCompatible(box *mailbox, known *resolved) error {
 	switch {
 	case !box.keys.Owns(known):
 		e := errs.FromCode(wire.CodeExists, 0, "the mailbox exists, and its keys were created by another identity")
@@ -322,8 +324,8 @@ func (s *MailboxSpec) fits(box *mailbox, known *resolved) error {
 	return nil
 }
 
-// stepByStep sees to a mailbox in a cluster that cannot create it in one request.
-func (e *ensuring) stepByStep(ctx context.Context, w wanted) {
+// ensureStepByStep sees to a mailbox in a cluster that cannot create it in one request.
+func (e *ensureCall) ensureStepByStep(ctx context.Context, w wantedMailbox) {
 	defer e.answered()
 	settings := w.spec.settings()
 	w.ID, w.Err = e.c.createStepByStep(ctx, w.Name,
@@ -332,18 +334,18 @@ func (e *ensuring) stepByStep(ctx context.Context, w wanted) {
 		return
 	}
 	var there wire.ResolveReply // as the node says it: a stranger who has the name is not pinned
-	switch w.Err = e.c.toSlot(ctx, wire.SlotOf(w.Name), &wire.Resolve{Name: w.Name}, &there); {
+	switch w.Err = e.c.callSlot(ctx, wire.SlotOf(w.Name), &wire.Resolve{Name: w.Name}, &there); {
 	case w.Err != nil:
 	case there.Owner != e.c.Principal():
-		w.Err = e.refused(w, wire.MailboxEnsured{Code: wire.CodeExists})
+		w.Err = e.refusalError(w, wire.MailboxEnsured{Code: wire.CodeExists})
 	default:
-		w.Err = e.complete(ctx, w, len(settings) > 0)
+		w.Err = e.completeMailbox(ctx, w, len(settings) > 0)
 	}
 }
 
 // creation is a mailbox that is about to be created.
 type creation struct {
-	wanted
+	wantedMailbox
 	mailboxkeys.FirstKeys
 	policy   envelope.Policy // with the choices that the mailbox inherits
 	settings []Setting       // likewise
@@ -352,14 +354,14 @@ type creation struct {
 }
 
 // storeFirstKeys makes keys for mailboxes and puts them into the key store. It leaves out those that get an error.
-func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now mailboxkeys.Clocks) (keys []*creation) {
+func (c *Client) storeFirstKeys(ctx context.Context, all []wantedMailbox, now mailboxkeys.Clocks) (keys []*creation) {
 	var copies []*keystore.Ring
 	var alone []*creation
 	for _, w := range all {
-		keys = append(keys, &creation{wanted: w, policy: w.spec.policy(), settings: w.spec.settings()})
+		keys = append(keys, &creation{wantedMailbox: w, policy: w.spec.policy(), settings: w.spec.settings()})
 	}
 	pace.SeveralAtOnce(keys, func(k *creation) {
-		if k.spec.inherits() {
+		if k.spec.inheritsChoices() {
 			k.policy, k.settings = c.keys.AddInheritedChoices(k.Name, k.policy, k.settings)
 		}
 		if c.allowsDefaultYear(k.spec, k.settings) {
@@ -397,10 +399,10 @@ func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now mailboxke
 
 // allowsDefaultYear reports whether neither the spec nor the mailbox's predecessor declines the default keys-last=1y.
 func (c *Client) allowsDefaultYear(spec *MailboxSpec, settings []Setting) bool {
-	if spec.ShortKeysByDefault || !spec.inherits() {
+	if spec.ShortKeysByDefault || !spec.inheritsChoices() {
 		return !spec.ShortKeysByDefault
 	}
-	before, _ := c.opts.Pins.store.Recall(c.opts.Cluster, spec.Name, c.is) // No node can cause an error.
+	before, _ := c.opts.Pins.store.Recall(c.opts.Cluster, spec.Name, c.isOwnIdentity) // No node can cause an error.
 	return before == nil || !c.keys.InheritsShortKeys(spec.Name, before.Mailbox, settings)
 }
 
@@ -415,7 +417,7 @@ func (c *Client) noteCreated(made []*creation) {
 	if len(made) == 0 {
 		return
 	}
-	self, names, records := c.self(), make([]string, len(made)), make([]*pinstore.Record, len(made))
+	self, names, records := c.ownClaim(), make([]string, len(made)), make([]*pinstore.Record, len(made))
 	notes := map[string]keystore.NameNote{}
 	for i, k := range made {
 		notes[k.Name] = mailboxkeys.NameNoteOf(k.Choices)
@@ -438,8 +440,8 @@ func (b *mailbox) rememberFirstRecord(k *creation, self *pinstore.Claim) *pinsto
 	}
 	first.Newest = first.AsNewest(b.c.opts.Cluster)
 	b.keys.RememberChoices(k.ID, k.Choices)
-	if before := b.current(); before != nil {
-		b.outdated(before.Ref)
+	if before := b.cachedView(); before != nil {
+		b.markOutdated(before.Ref)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -449,4 +451,4 @@ func (b *mailbox) rememberFirstRecord(k *creation, self *pinstore.Claim) *pinsto
 	return first.Newest
 }
 
-func (s *MailboxSpec) inherits() bool { return !s.MustBeNew || s.InheritChoices }
+func (s *MailboxSpec) inheritsChoices() bool { return !s.MustBeNew || s.InheritChoices }

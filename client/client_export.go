@@ -57,11 +57,11 @@ type Transfer struct {
 	ReceiptsDropped uint64
 }
 
-func (o *TransferOptions) request(ctx context.Context) (context.Context, context.CancelFunc) {
+func (o *TransferOptions) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, cmp.Or(o.Timeout, pace.DefaultTimeout))
 }
 
-func (o *TransferOptions) report(t Transfer) {
+func (o *TransferOptions) reportProgress(t Transfer) {
 	if o.Progress != nil {
 		o.Progress(t)
 	}
@@ -75,16 +75,16 @@ func (o *TransferOptions) report(t Transfer) {
 // were deleted before Export read them. After an error, the output is incomplete, and [Client.Import] and [Unpack]
 // reject it.
 func (c *Client) Export(ctx context.Context, w io.Writer, o TransferOptions) ([]Transfer, error) {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	if c.identity() == nil {
 		return nil, errs.New(CodeConfig, nil, "exporting needs an identity")
 	}
-	if err := c.reached(ctx); err != nil {
+	if err := c.awaitFirstNode(ctx); err != nil {
 		return nil, err
 	}
-	names, err := c.exportNames(ctx, &o)
+	names, err := c.listExportNames(ctx, &o)
 	if err != nil {
 		return nil, err
 	}
@@ -95,12 +95,12 @@ func (c *Client) Export(ctx context.Context, w io.Writer, o TransferOptions) ([]
 	}
 	var all []Transfer
 	for _, name := range names {
-		o.report(Transfer{Mailbox: name})
+		o.reportProgress(Transfer{Mailbox: name})
 		m, err := c.describeForExport(ctx, &o, name)
 		if len(o.Mailboxes) == 0 && (errs.Is(err, CodePermissionDenied) || errs.Is(err, CodeNotFound)) {
 			continue
 		} else if err != nil {
-			return nil, c.lacksOn(name, wire.ActionPeek|wire.ActionStat, err)
+			return nil, c.explainDenial(name, wire.ActionPeek|wire.ActionStat, err)
 		}
 		t, err := c.exportMailbox(ctx, &o, out, m)
 		if err != nil {
@@ -114,13 +114,13 @@ func (c *Client) Export(ctx context.Context, w io.Writer, o TransferOptions) ([]
 	return all, writeError(cmp.Or(out.Block(export.BlockEnd, nil), out.Close()))
 }
 
-func (c *Client) exportNames(ctx context.Context, o *TransferOptions) (names []string, err error) {
+func (c *Client) listExportNames(ctx context.Context, o *TransferOptions) (names []string, err error) {
 	if len(o.Mailboxes) > 0 {
 		return slices.Compact(slices.Sorted(slices.Values(o.Mailboxes))), nil
 	}
 	for after := ""; ; {
-		ctx, stop := o.request(ctx)
-		page, next, err := c.mailboxPage(ctx, "", after, wire.PageItems)
+		ctx, stop := o.requestContext(ctx)
+		page, next, err := c.fetchMailboxPage(ctx, "", after, wire.PageItems)
 		stop()
 		for i := range page {
 			names = append(names, page[i].Name)
@@ -137,21 +137,22 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	if err != nil {
 		return nil, err
 	}
-	ctx, stop := o.request(ctx)
+	ctx, stop := o.requestContext(ctx)
 	defer stop()
 	m := new(exportedMailbox)
-	if err := c.toSlot(ctx, box.slot, &wire.MailboxShow{Name: name}, &m.info); err != nil {
+	if err := c.callSlot(ctx, box.slot, &wire.MailboxShow{Name: name}, &m.info); err != nil {
 		return nil, err
 	}
-	if err := c.toSlot(ctx, box.slot, &wire.Peek{Mailbox: m.ref()}, &wire.PeekReply{}); err != nil { // tries the right
+	// This request only checks that the client may peek.
+	if err := c.callSlot(ctx, box.slot, &wire.Peek{Mailbox: m.ref()}, &wire.PeekReply{}); err != nil {
 		return nil, errs.NotYet(err)
 	}
-	before, err := box.newest()
+	before, err := box.newestRecord()
 	if err != nil {
 		return nil, err
 	}
 	var reply wire.ResolveReply
-	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: name}, &reply); err != nil {
+	if err := c.callSlot(ctx, box.slot, &wire.Resolve{Name: name}, &reply); err != nil {
 		return nil, err
 	}
 	if m.rawRecord, m.signedLife = reply.Record, reply.SignedLife(); reply.RecordVersion == 0 {
@@ -194,9 +195,9 @@ func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *exp
 	var page wire.PeekReply
 	var payload []byte
 	peek := wire.Peek{Mailbox: m.ref(), Before: m.info.NextSeq}
-	for peek.WantRetained(); ; o.report(t) {
-		ctx, stop := o.request(ctx)
-		err := c.toSlot(ctx, peek.Mailbox.Slot, &peek, &page)
+	for peek.WantRetained(); ; o.reportProgress(t) {
+		ctx, stop := o.requestContext(ctx)
+		err := c.callSlot(ctx, peek.Mailbox.Slot, &peek, &page)
 		if stop(); err != nil || len(page.Items) == 0 {
 			return t, err
 		}
@@ -224,14 +225,14 @@ func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *exp
 // setting. If the export lacks pieces of a large message, Import skips that message, imports all others, and then
 // reports it with [CodeBadSeal].
 func (c *Client) Import(ctx context.Context, export io.ReadSeeker, o TransferOptions) (all []Transfer, err error) {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	contents := map[[16]byte]*exportContents{}
 	check := func(m *exportedMailbox) (pageVisitor, error) {
-		_, err := c.ownKeys(m)
+		_, err := c.loadExportedKeys(m)
 		if err != nil {
-			o.report(Transfer{Mailbox: m.info.Name}) // errors name no mailbox
+			o.reportProgress(Transfer{Mailbox: m.info.Name}) // errors name no mailbox
 		}
 		contents[m.info.ID] = newExportContents(o.Unmatched != nil)
 		return contents[m.info.ID].add, err
@@ -244,27 +245,27 @@ func (c *Client) Import(ctx context.Context, export io.ReadSeeker, o TransferOpt
 			return nil, errs.New(CodeConfig, nil, "the export changed while it was being read")
 		}
 		importers = append(importers, in)
-		o.report(*in.counts)
-		return func(page *wire.PeekReply) error { return in.store(ctx, page) }, in.prepare(ctx)
+		o.reportProgress(*in.counts)
+		return func(page *wire.PeekReply) error { return in.importPage(ctx, page) }, in.prepare(ctx)
 	})
 	if err != nil {
 		return all, err
 	}
 	for n, in := range importers {
 		if failed := in.finish(ctx); failed != nil && err == nil {
-			o.report(all[n])
+			o.reportProgress(all[n])
 			err = failed
 		}
 	}
 	return all, err
 }
 
-// ownKeys returns the private keys of a mailbox, or an error if this client could not receive from it.
-func (c *Client) ownKeys(m *exportedMailbox) (*keystore.Ring, error) {
+// loadExportedKeys returns the private keys of a mailbox, or an error if this client could not receive from it.
+func (c *Client) loadExportedKeys(m *exportedMailbox) (*keystore.Ring, error) {
 	own := m.record == nil && m.info.Owner == c.Principal() || m.record != nil && c.isSelf(m.record.Owner())
-	if m.ofOtherKey(c.identity()) {
-		if own = c.follows(m.record.Owner().Key); !own {
-			former, err := c.opts.formerKey(m.record.Owner().Key)
+	if m.belongedToOtherKey(c.identity()) {
+		if own = c.isFormerKey(m.record.Owner().Key); !own {
+			former, err := c.opts.loadFormerKey(m.record.Owner().Key)
 			if err != nil {
 				return nil, err
 			}
@@ -277,7 +278,7 @@ func (c *Client) ownKeys(m *exportedMailbox) (*keystore.Ring, error) {
 			"your own mailboxes"
 		return nil, e
 	}
-	ring, err := m.ring(c.presentOptions())
+	ring, err := m.loadRing(c.presentOptions())
 	if err == nil && m.closed && ring.LacksAny(m.info.Waiting) {
 		return nil, mailboxkeys.NeedsFormerKey(m.record.Owner().Key)
 	}
@@ -357,7 +358,7 @@ type Unpacked struct {
 // export before it calls fn. If fn returns an error, Unpack stops and returns that error.
 func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferOptions, fn func(*Unpacked) error,
 ) error {
-	opts, err := opts.fill()
+	opts, err := opts.fillDefaults()
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	} else if err != nil {
@@ -374,7 +375,7 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 // Unpack is like the function [Unpack], but looks up the signed names of the senders in the cluster. So a client that
 // enforces names needs no pins. The cluster can be any that has those names, and need not have the mailboxes.
 func (c *Client) Unpack(ctx context.Context, export io.ReadSeeker, o TransferOptions, fn func(*Unpacked) error) error {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return err
 	}
 	if o.Unverified {
@@ -392,11 +393,11 @@ func (c *Client) unpackExport(ctx context.Context, export io.ReadSeeker, o Trans
 	var pieces spool
 	defer pieces.close()
 	check := func(m *exportedMailbox) (pageVisitor, error) {
-		_, err := m.ring(&opts)
+		_, err := m.loadRing(&opts)
 		return skipPages, err
 	}
 	return readExport(ctx, export, &opts, &o, check, func(m *exportedMailbox) (pageVisitor, error) {
-		keys, err := m.ring(&opts)
+		keys, err := m.loadRing(&opts)
 		r := newReader(newMailbox(c, m.info.Name), &resolved{Ref: m.ref(), Record: m.record}, keys)
 		r.expired, r.large = true, true
 		clear(pieces.uploads)
@@ -406,7 +407,7 @@ func (c *Client) unpackExport(ctx context.Context, export io.ReadSeeker, o Trans
 				return err
 			}
 			for i, init := range page.Inits {
-				c.accepted.learn(sessionKey{m.info.ID, envelope.SessionID(m.info.ID, init)}, init, origins[i])
+				c.accepted.addHeader(sessionKey{m.info.ID, envelope.SessionID(m.info.ID, init)}, init, origins[i])
 			}
 			acked := page.Acked()
 			for _, it := range page.Items {

@@ -40,15 +40,15 @@ type DeadFilter struct {
 // [Client.Mailboxes] returns, one mailbox at a time.
 func (c *Client) DeadMessages(ctx context.Context, f DeadFilter) iter.Seq2[DeadMessage, error] {
 	if IsPattern(f.Mailbox) {
-		return c.deadByPattern(ctx, f)
+		return c.listDeadByPattern(ctx, f)
 	}
 	page := func(ctx context.Context, after uint64, limit int) ([]DeadMessage, uint64, error) {
-		return c.deadPage(ctx, f.Mailbox, after, limit)
+		return c.fetchDeadPage(ctx, f.Mailbox, after, limit)
 	}
 	return transport.Paged(ctx, f.After, page)
 }
 
-func (c *Client) deadByPattern(ctx context.Context, f DeadFilter) iter.Seq2[DeadMessage, error] {
+func (c *Client) listDeadByPattern(ctx context.Context, f DeadFilter) iter.Seq2[DeadMessage, error] {
 	return func(yield func(DeadMessage, error) bool) {
 		if f.After != 0 {
 			yield(DeadMessage{}, errs.New(CodeBadRequest, nil,
@@ -75,7 +75,7 @@ func (c *Client) deadByPattern(ctx context.Context, f DeadFilter) iter.Seq2[Dead
 	}
 }
 
-func (c *Client) deadPage(ctx context.Context, mailbox string, after uint64, limit int,
+func (c *Client) fetchDeadPage(ctx context.Context, mailbox string, after uint64, limit int,
 ) (all []DeadMessage, next uint64, err error) {
 	box, err := c.mailbox(mailbox)
 	if err != nil {
@@ -83,8 +83,8 @@ func (c *Client) deadPage(ctx context.Context, mailbox string, after uint64, lim
 	}
 	m := &wire.DeadList{Name: mailbox, After: after, Limit: uint32(limit)}
 	var reply wire.DeadListReply
-	if err := c.toSlot(ctx, box.slot, m, &reply); err != nil {
-		return nil, 0, errs.NotYet(c.lacksOn(mailbox, wire.ActionStat, err))
+	if err := c.callSlot(ctx, box.slot, m, &reply); err != nil {
+		return nil, 0, errs.NotYet(c.explainDenial(mailbox, wire.ActionStat, err))
 	}
 	for i := range reply.Items {
 		it := &reply.Items[i]
@@ -125,7 +125,7 @@ func (c *Client) Requeue(ctx context.Context, mailbox string, seqs ...uint64) (r
 	r.Messages, err = c.moveDead(ctx, mailbox, false, seqs, func(reply *wire.LeaseReply) {
 		expired, shortened, ok := reply.Requeued()
 		r.Expired, r.Shortened = r.Expired+int(expired), r.Shortened+int(shortened)
-		r.Uncounted = r.Uncounted || !ok && accepted(reply) > 0
+		r.Uncounted = r.Uncounted || !ok && countAccepted(reply) > 0
 	})
 	return r, err
 }
@@ -148,13 +148,13 @@ func (c *Client) moveDead(ctx context.Context, mailbox string, remove bool, seqs
 	if err != nil {
 		return 0, err
 	}
-	return box.eachSeq(ctx, seqs, func(ref wire.MailboxRef, seqs []wire.SeqRange) wire.Message {
+	return box.requestForSeqs(ctx, seqs, func(ref wire.MailboxRef, seqs []wire.SeqRange) wire.Message {
 		return &wire.DeadMove{Mailbox: ref, Remove: remove, Seqs: seqs}
 	}, seen)
 }
 
-// accepted counts the messages that a request was granted for.
-func accepted(reply *wire.LeaseReply) (n int) {
+// countAccepted counts the messages that a request was granted for.
+func countAccepted(reply *wire.LeaseReply) (n int) {
 	for _, run := range reply.Runs {
 		if run.Code == wire.CodeOK {
 			n += int(run.Count)
@@ -188,20 +188,20 @@ func (c *Client) ScheduledMessages(ctx context.Context, f ScheduledFilter) iter.
 		from = place{DueMillis: f.After.Due.UnixMilli(), Seq: f.After.Seq}
 	}
 	page := func(ctx context.Context, after place, limit int) ([]ScheduledMessage, place, error) {
-		return c.scheduledPage(ctx, &wire.ScheduledList{Name: f.Mailbox, After: after, Limit: uint32(limit)})
+		return c.fetchScheduledPage(ctx, &wire.ScheduledList{Name: f.Mailbox, After: after, Limit: uint32(limit)})
 	}
 	return transport.Paged(ctx, from, page)
 }
 
-func (c *Client) scheduledPage(ctx context.Context, m *wire.ScheduledList,
+func (c *Client) fetchScheduledPage(ctx context.Context, m *wire.ScheduledList,
 ) (all []ScheduledMessage, next wire.ScheduledPlace, err error) {
 	box, err := c.mailbox(m.Name)
 	if err != nil {
 		return nil, next, err
 	}
 	var reply wire.ScheduledListReply
-	if err := c.toSlot(ctx, box.slot, m, &reply); err != nil {
-		return nil, next, errs.NotYet(c.lacksOn(m.Name, wire.ActionStat, err))
+	if err := c.callSlot(ctx, box.slot, m, &reply); err != nil {
+		return nil, next, errs.NotYet(c.explainDenial(m.Name, wire.ActionStat, err))
 	}
 	for i := range reply.Items {
 		it := &reply.Items[i]
@@ -221,7 +221,7 @@ func (c *Client) CancelScheduled(ctx context.Context, mailbox string, seqs ...ui
 	if err != nil {
 		return 0, err
 	}
-	return box.eachSeq(ctx, seqs, func(ref wire.MailboxRef, seqs []wire.SeqRange) wire.Message {
+	return box.requestForSeqs(ctx, seqs, func(ref wire.MailboxRef, seqs []wire.SeqRange) wire.Message {
 		return &wire.ScheduledCancel{Mailbox: ref, Seqs: seqs}
 	}, nil)
 }
@@ -236,8 +236,8 @@ func (c *Client) CancelSent(ctx context.Context, mailbox string, ids ...MessageI
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	var known wire.ResolveReply
-	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: mailbox}, &known); err != nil {
-		return 0, c.lacksOn(mailbox, wire.ActionSend, err)
+	if err := c.callSlot(ctx, box.slot, &wire.Resolve{Name: mailbox}, &known); err != nil {
+		return 0, c.explainDenial(mailbox, wire.ActionSend, err)
 	}
 	for chunk := range slices.Chunk(ids, wire.BatchItems) {
 		m := &wire.ScheduledCancel{Mailbox: wire.MailboxRef{Slot: box.slot, ID: known.ID}}
@@ -245,10 +245,10 @@ func (c *Client) CancelSent(ctx context.Context, mailbox string, ids ...MessageI
 			m.IDs = append(m.IDs, id)
 		}
 		var reply wire.LeaseReply
-		if err := c.toSlot(ctx, box.slot, m, &reply); err != nil {
-			return n, errs.NotYet(c.lacksOn(mailbox, wire.ActionSend, err))
+		if err := c.callSlot(ctx, box.slot, m, &reply); err != nil {
+			return n, errs.NotYet(c.explainDenial(mailbox, wire.ActionSend, err))
 		}
-		n += accepted(&reply)
+		n += countAccepted(&reply)
 	}
 	return n, nil
 }
@@ -273,19 +273,20 @@ type UploadFilter struct {
 // the stat permission.
 func (c *Client) UnfinishedUploads(ctx context.Context, f UploadFilter) iter.Seq2[UnfinishedUpload, error] {
 	page := func(ctx context.Context, after uint64, limit int) ([]UnfinishedUpload, uint64, error) {
-		return c.uploadPage(ctx, &wire.UploadList{Name: f.Mailbox, After: after, Limit: uint32(limit)})
+		return c.fetchUploadPage(ctx, &wire.UploadList{Name: f.Mailbox, After: after, Limit: uint32(limit)})
 	}
 	return transport.Paged(ctx, f.After, page)
 }
 
-func (c *Client) uploadPage(ctx context.Context, m *wire.UploadList) (all []UnfinishedUpload, next uint64, err error) {
+func (c *Client) fetchUploadPage(ctx context.Context, m *wire.UploadList,
+) (all []UnfinishedUpload, next uint64, err error) {
 	box, err := c.mailbox(m.Name)
 	if err != nil {
 		return nil, 0, err
 	}
 	var reply wire.UploadListReply
-	if err := c.toSlot(ctx, box.slot, m, &reply); err != nil {
-		return nil, 0, errs.NotYet(c.lacksOn(m.Name, wire.ActionStat, err))
+	if err := c.callSlot(ctx, box.slot, m, &reply); err != nil {
+		return nil, 0, errs.NotYet(c.explainDenial(m.Name, wire.ActionStat, err))
 	}
 	for _, it := range reply.Items {
 		all = append(all, UnfinishedUpload{
@@ -304,7 +305,7 @@ func (c *Client) DiscardUploads(ctx context.Context, mailbox string, seqs ...uin
 	if err != nil {
 		return 0, err
 	}
-	return box.eachSeq(ctx, seqs, func(ref wire.MailboxRef, seqs []wire.SeqRange) wire.Message {
+	return box.requestForSeqs(ctx, seqs, func(ref wire.MailboxRef, seqs []wire.SeqRange) wire.Message {
 		return &wire.UploadDiscard{Mailbox: ref, Seqs: seqs}
 	}, nil)
 }
@@ -337,7 +338,7 @@ func (c *Client) ExplainMailbox(ctx context.Context, name string) (Condition, er
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	var reply Condition
-	err := c.toSlot(ctx, wire.SlotOf(name), &wire.MailboxExplain{Name: name}, &reply)
+	err := c.callSlot(ctx, wire.SlotOf(name), &wire.MailboxExplain{Name: name}, &reply)
 	return reply, err
 }
 
@@ -381,13 +382,13 @@ func (s *Survey) add(part *wire.MailboxSurveyReply, o SurveyOptions) {
 
 func (c *Client) surveyAll(ctx context.Context, o SurveyOptions) (*Survey, error) {
 	s := &Survey{Counts: map[wire.Troubles]uint64{}}
-	err := c.eachGroup(ctx, func(group uint16) error {
+	err := c.forEachGroup(ctx, func(group uint16) error {
 		m := wire.MailboxSurvey{
 			Group: group, Prefix: o.Prefix, After: o.After, Troubles: o.Troubles, By: o.By, Limit: uint32(o.Limit),
 		}
 		for {
 			var part wire.MailboxSurveyReply
-			if err := c.toGroup(ctx, group, &m, &part); err != nil {
+			if err := c.callGroup(ctx, group, &m, &part); err != nil {
 				return err
 			}
 			if s.add(&part, o); part.Rest <= m.From {
@@ -409,7 +410,7 @@ func (c *Client) surveyListed(ctx context.Context, o SurveyOptions) (*Survey, er
 	s := &Survey{Counts: map[wire.Troubles]uint64{}}
 	emptyLeft := surveyedEmpty
 	for after := o.After; ; {
-		boxes, next, err := c.mailboxPage(ctx, o.Prefix, after, wire.PageItems)
+		boxes, next, err := c.fetchMailboxPage(ctx, o.Prefix, after, wire.PageItems)
 		if err != nil {
 			return nil, err
 		}

@@ -25,7 +25,7 @@ import (
 // The cluster keeps the keyring of a lost identity while messages need it. If the lost key is found, call
 // ReclaimMailboxes again with it. The result then includes the mailboxes whose keys it has recovered.
 func (c *Client) ReclaimMailboxes(ctx context.Context) (names []string, err error) {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	if c.identity() == nil {
@@ -35,7 +35,9 @@ func (c *Client) ReclaimMailboxes(ctx context.Context) (names []string, err erro
 	defer stop()
 	var owned []string
 	by := wire.KeyLookup{By: wire.LookupPrincipal, Principal: c.Principal()}
-	if err := c.lookUp(ctx, by, func(item *wire.KeyRecordItem) { owned = append(owned, item.Name) }); err != nil {
+	if err := c.lookUpKeyRecords(ctx, by, func(item *wire.KeyRecordItem) {
+		owned = append(owned, item.Name)
+	}); err != nil {
 		return nil, err
 	}
 	slices.Sort(owned)
@@ -86,7 +88,7 @@ func (c *Client) warnOfInvalidLabels(ctx context.Context, name string) {
 // All the mailboxes must store their keys in the cluster (see [KeysSetting]). Otherwise HandOver fails without changing
 // anything.
 func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, err error) {
-	if err := cmp.Or(c.usable(ctx), next.usable(ctx)); err != nil {
+	if err := cmp.Or(c.checkUsable(ctx), next.checkUsable(ctx)); err != nil {
 		return nil, err
 	}
 	if c.Principal() != next.Principal() || c.identity() == nil || next.identity() == nil {
@@ -103,14 +105,16 @@ func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, er
 	if err != nil {
 		return nil, err
 	}
-	if !next.follows(c.identity().PublicKey()) {
+	if !next.isFormerKey(c.identity().PublicKey()) {
 		if err := c.signSuccessor(ctx, next.identity()); err != nil {
 			return nil, err
 		}
 	}
 	for range handOverRounds {
 		for i, name := range slices.Concat(own, done) {
-			if err := c.retry(ctx, func(ctx context.Context) error { return c.handOver(ctx, next, name) }); err != nil {
+			if err := c.retry(ctx, func(ctx context.Context) error {
+				return c.handOverMailbox(ctx, next, name)
+			}); err != nil {
 				return names, err
 			}
 			if at, known := slices.BinarySearch(names, name); i < len(own) && !known {
@@ -156,7 +160,7 @@ const handOverRounds = 3
 func (c *Client) mailboxesByKey(ctx context.Context, next *Client) (own, done []string, err error) {
 	var other *Error
 	by := wire.KeyLookup{By: wire.LookupPrincipal, Principal: c.Principal()}
-	err = c.lookUp(ctx, by, func(item *wire.KeyRecordItem) {
+	err = c.lookUpKeyRecords(ctx, by, func(item *wire.KeyRecordItem) {
 		switch signer := signerOf(item); {
 		case item.RecordVersion == 0:
 		case signer != nil && next.isSelf(signer):
@@ -166,7 +170,7 @@ func (c *Client) mailboxesByKey(ctx context.Context, next *Client) (own, done []
 		default:
 			other = errs.New(CodeKeyChanged, nil, "%s belongs to a different key of this identity", item.Name)
 			other.Hint = "Copy identity.key or the credentials file from the host on which the identity was rekeyed"
-			if signer != nil && c.follows(signer.Key) {
+			if signer != nil && c.isFormerKey(signer.Key) {
 				other.Hint = reclaimHint
 			}
 		}
@@ -206,8 +210,8 @@ func localKeysError(name string) error {
 	return e
 }
 
-// handOver gives one mailbox to the next identity, or finishes what an earlier attempt has begun.
-func (c *Client) handOver(ctx context.Context, next *Client, name string) error {
+// handOverMailbox gives one mailbox to the next identity, or finishes what an earlier attempt has begun.
+func (c *Client) handOverMailbox(ctx context.Context, next *Client, name string) error {
 	err := c.transferMailbox(ctx, next, name)
 	if errs.Is(err, CodeKeyChanged) { // A host with the prepared key may just have transferred it.
 		return c.transferMailbox(ctx, next, name)
@@ -255,15 +259,15 @@ func (c *Client) transferMailbox(ctx context.Context, next *Client, name string)
 func (c *Client) Unreadable(ctx context.Context, mailbox string) (messages uint64, err error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	_, lost, err := c.lostEpochs(ctx, mailbox)
+	_, lost, err := c.findLostEpochs(ctx, mailbox)
 	for _, e := range lost {
 		messages += e.Messages
 	}
 	return messages, err
 }
 
-// lostEpochs returns the key epochs that messages of a mailbox wait for in vain, if the client is its owner.
-func (c *Client) lostEpochs(ctx context.Context, name string) (box *mailbox, lost []EpochCount, err error) {
+// findLostEpochs returns the key epochs that messages of a mailbox wait for in vain, if the client is its owner.
+func (c *Client) findLostEpochs(ctx context.Context, name string) (box *mailbox, lost []EpochCount, err error) {
 	if box, err = c.mailbox(name); err != nil {
 		return nil, nil, err
 	}
@@ -304,7 +308,7 @@ func (c *Client) lostEpochs(ctx context.Context, name string) (box *mailbox, los
 func (c *Client) DiscardUnreadable(ctx context.Context, mailbox string) (removed int, err error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	box, lost, err := c.lostEpochs(ctx, mailbox)
+	box, lost, err := c.findLostEpochs(ctx, mailbox)
 	if err != nil {
 		return 0, err
 	}

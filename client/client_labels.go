@@ -24,7 +24,7 @@ const (
 // client has already seen, but a node can withhold labels or serve older ones to a client that has just started.
 // Labels fails with [CodeUnsupported] until the cluster has feature level 4.
 func (c *Client) Labels(ctx context.Context, name string) (labels map[string]string, err error) {
-	err = c.onLabels(ctx, name, func(ctx context.Context, b *mailbox) (err error) {
+	err = c.retryOnLabels(ctx, name, func(ctx context.Context, b *mailbox) (err error) {
 		labels, err = b.readLabels(ctx)
 		return err
 	})
@@ -41,7 +41,7 @@ func (c *Client) Labels(ctx context.Context, name string) (labels map[string]str
 func (c *Client) UpdateLabels(ctx context.Context, name string, edit func(labels map[string]string) error,
 ) (labels map[string]string, err error) {
 	var refused error
-	err = c.onLabels(ctx, name, func(ctx context.Context, b *mailbox) error {
+	err = c.retryOnLabels(ctx, name, func(ctx context.Context, b *mailbox) error {
 		stored, err := b.fetchOwnLabels(ctx)
 		if err != nil {
 			return err
@@ -67,7 +67,7 @@ func (c *Client) UpdateLabels(ctx context.Context, name string, edit func(labels
 // ReplaceLabels replaces all labels of a mailbox that the client owns, even if the stored ones do not verify. Use it to
 // repair labels, for example after a lost identity was replaced. It overwrites concurrent changes.
 func (c *Client) ReplaceLabels(ctx context.Context, name string, labels map[string]string) error {
-	return c.onLabels(ctx, name, func(ctx context.Context, b *mailbox) error {
+	return c.retryOnLabels(ctx, name, func(ctx context.Context, b *mailbox) error {
 		stored, err := b.fetchOwnLabels(ctx)
 		if err != nil {
 			return err
@@ -81,7 +81,7 @@ func (c *Client) ReplaceLabels(ctx context.Context, name string, labels map[stri
 // Use it only to show labels that do not verify to a person, who can correct them with [Client.ReplaceLabels].
 func (c *Client) UnverifiedLabels(ctx context.Context, name string) (map[string]string, error) {
 	var signed []byte
-	err := c.onLabels(ctx, name, func(ctx context.Context, b *mailbox) error {
+	err := c.retryOnLabels(ctx, name, func(ctx context.Context, b *mailbox) error {
 		stored, err := b.fetchLabels(ctx)
 		signed = stored.Labels
 		return err
@@ -100,9 +100,9 @@ func (c *Client) UnverifiedLabels(ctx context.Context, name string) (map[string]
 	return labels.Values, nil
 }
 
-// onLabels runs attempt on the labels of a mailbox until it succeeds, fails permanently, or runs out of time.
-func (c *Client) onLabels(ctx context.Context, name string, attempt func(context.Context, *mailbox) error) error {
-	if err := c.usable(ctx); err != nil {
+// retryOnLabels runs attempt on the labels of a mailbox until it succeeds, fails permanently, or runs out of time.
+func (c *Client) retryOnLabels(ctx context.Context, name string, attempt func(context.Context, *mailbox) error) error {
+	if err := c.checkUsable(ctx); err != nil {
 		return err
 	}
 	box, err := c.mailbox(name)

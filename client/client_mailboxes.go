@@ -134,8 +134,8 @@ func (c *Client) CreateMailbox(ctx context.Context, name string, opts ...CreateO
 	return c.ShowMailbox(ctx, name)
 }
 
-// mayOwn returns an error if the client cannot have mailboxes with keys.
-func (c *Client) mayOwn() error {
+// checkMayOwn returns an error if the client cannot have mailboxes with keys.
+func (c *Client) checkMayOwn() error {
 	switch {
 	case c.identity() == nil:
 		return errs.New(CodeConfig, nil, "creating a mailbox with keys requires an identity")
@@ -158,7 +158,7 @@ func (c *Client) createStepByStep(ctx context.Context, name string, o createOpti
 	if err != nil {
 		return id, err
 	}
-	results, err := c.createIn(ctx, []string{name})
+	results, err := c.createKeyless(ctx, []string{name})
 	if err == nil {
 		id, err = results[0].ID, results[0].Err
 	}
@@ -166,12 +166,12 @@ func (c *Client) createStepByStep(ctx context.Context, name string, o createOpti
 		return id, err
 	}
 	defaultYear := !o.noKeys && c.allowsDefaultYear(o.spec, o.settings)
-	if o.noKeys || !o.spec.inherits() {
+	if o.noKeys || !o.spec.inheritsChoices() {
 		c.keys.ForgetNames(name)
 	}
 	if len(o.settings) > 0 { // before there are keys, and so before anybody can send
 		if err := box.keys.ChooseSettings(ctx, id, o.settings); err != nil {
-			return id, box.incomplete(ctx, id, err)
+			return id, box.deleteIncomplete(ctx, id, err)
 		}
 	}
 	if !o.noKeys {
@@ -180,7 +180,7 @@ func (c *Client) createStepByStep(ctx context.Context, name string, o createOpti
 			_, err = box.keys.RotateIfDue(ctx, known, o.policy)
 		}
 		if err != nil {
-			return id, box.withoutKeys(ctx, id, err)
+			return id, box.failWithoutKeys(ctx, id, err)
 		}
 	}
 	if defaultYear {
@@ -209,7 +209,7 @@ type Result struct {
 // order. Creation is slower while the nodes are busy with messages, so if ctx has no deadline, the call continues for
 // as long as the nodes respond.
 func (c *Client) CreateMailboxes(ctx context.Context, names []string) ([]Result, error) {
-	results, err := c.createIn(ctx, names)
+	results, err := c.createKeyless(ctx, names)
 	if err != nil {
 		return nil, err
 	}
@@ -226,11 +226,11 @@ func (c *Client) CreateMailboxes(ctx context.Context, names []string) ([]Result,
 // createParallel is how many requests for new mailboxes are sent to one group at once.
 const createParallel = 2
 
-// createIn creates mailboxes, with a few requests at a time for each group.
-func (c *Client) createIn(ctx context.Context, names []string) ([]Result, error) {
+// createKeyless creates mailboxes, with a few requests at a time for each group.
+func (c *Client) createKeyless(ctx context.Context, names []string) ([]Result, error) {
 	ctx, answered, stop := pace.WhileAnswered(ctx)
 	defer stop()
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	if _, err := c.transport.Groups(ctx); err != nil {
@@ -279,28 +279,28 @@ func (c *Client) createChunk(ctx context.Context, items []int, results []Result)
 		rand.Read(item.ID[:])
 		m.Items = append(m.Items, item)
 	}
-	created, err := inTheirGroups(ctx, c, m.Items,
+	created, err := requestInGroups(ctx, c, m.Items,
 		func(item wire.MailboxNew) string { return item.Name }, func(r wire.MailboxCreated) wire.Code { return r.Code },
 		func(slot uint16, items []wire.MailboxNew) ([]wire.MailboxCreated, error) {
 			var reply wire.MailboxCreateReply
-			err := c.toSlot(ctx, slot, &wire.MailboxCreate{Items: items}, &reply)
+			err := c.callSlot(ctx, slot, &wire.MailboxCreate{Items: items}, &reply)
 			return reply.Items, err
 		})
 	for n, i := range items {
 		switch {
 		case err != nil:
-			results[i].Err = c.lacksOn(results[i].Name, wire.ActionManage, err)
+			results[i].Err = c.explainDenial(results[i].Name, wire.ActionManage, err)
 		case created[n].Code != wire.CodeOK:
-			results[i].Err = c.notMade(results[i].Name, created[n].Code)
+			results[i].Err = c.notCreatedError(results[i].Name, created[n].Code)
 		default:
 			results[i].ID, results[i].Group = m.Items[n].ID, c.transport.KnownGroup(wire.SlotOf(results[i].Name))
 		}
 	}
 }
 
-// inTheirGroups makes a request for mailboxes of one group, and returns a result for each. If the cluster is restored
+// requestInGroups makes a request for mailboxes of one group, and returns a result for each. If the cluster is restored
 // with more groups meanwhile, the node refuses those outside the first one's group, and they get further requests.
-func inTheirGroups[Item, Reply any](ctx context.Context, c *Client, items []Item, name func(Item) string,
+func requestInGroups[Item, Reply any](ctx context.Context, c *Client, items []Item, name func(Item) string,
 	code func(Reply) wire.Code, request func(slot uint16, items []Item) ([]Reply, error)) ([]Reply, error) {
 	first := wire.SlotOf(name(items[0]))
 	results, err := request(first, items)
@@ -323,7 +323,7 @@ func inTheirGroups[Item, Reply any](ctx context.Context, c *Client, items []Item
 	}
 	var later []Reply
 	if len(others) > 0 && err == nil {
-		later, err = inTheirGroups(ctx, c, others, name, code, request)
+		later, err = requestInGroups(ctx, c, others, name, code, request)
 	}
 	if err != nil {
 		return nil, errs.WithOutcome(errs.As(err), true) // The first request has had its effect.
@@ -334,8 +334,8 @@ func inTheirGroups[Item, Reply any](ctx context.Context, c *Client, items []Item
 	return results, nil
 }
 
-// notMade returns the error for a mailbox that was not created.
-func (c *Client) notMade(name string, code wire.Code) error {
+// notCreatedError returns the error for a mailbox that was not created.
+func (c *Client) notCreatedError(name string, code wire.Code) error {
 	if code == wire.CodeExists {
 		return errs.FromCode(code, 0, "a mailbox with this name already exists")
 	}
@@ -345,7 +345,7 @@ func (c *Client) notMade(name string, code wire.Code) error {
 		e.Hint = "Delete unused mailboxes, or ask an operator to raise limits.mailboxes or limits.share on every node"
 		return e
 	}
-	return c.lacksOn(name, wire.ActionManage, errs.FromCode(code, 0, ""))
+	return c.explainDenial(name, wire.ActionManage, errs.FromCode(code, 0, ""))
 }
 
 // ShowMailbox returns a mailbox's settings and message counts.
@@ -357,29 +357,29 @@ func (c *Client) ShowMailbox(ctx context.Context, name string) (Mailbox, error) 
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	var info wire.MailboxInfo
-	if err := c.toSlot(ctx, box.slot, &wire.MailboxShow{Name: name}, &info); err != nil {
-		return Mailbox{}, c.lacksOn(name, wire.ActionStat, err)
+	if err := c.callSlot(ctx, box.slot, &wire.MailboxShow{Name: name}, &info); err != nil {
+		return Mailbox{}, c.explainDenial(name, wire.ActionStat, err)
 	}
 	return mailboxFrom(&info), nil
 }
 
-// mailboxPage returns up to limit mailboxes, and the name that the next page comes after, if there is one.
-func (c *Client) mailboxPage(ctx context.Context, prefix, after string, limit int,
+// fetchMailboxPage returns up to limit mailboxes, and the name that the next page comes after, if there is one.
+func (c *Client) fetchMailboxPage(ctx context.Context, prefix, after string, limit int,
 ) (all []Mailbox, next string, err error) {
 	limit = min(max(limit, 1), wire.PageItems)
-	return c.mergedPage(ctx, prefix, after, limit, limit)
+	return c.fetchMergedPage(ctx, prefix, after, limit, limit)
 }
 
-// mergedPage asks each group for limit mailboxes, and returns up to keep of them.
-func (c *Client) mergedPage(ctx context.Context, prefix, after string, limit, keep int,
+// fetchMergedPage asks each group for limit mailboxes, and returns up to keep of them.
+func (c *Client) fetchMergedPage(ctx context.Context, prefix, after string, limit, keep int,
 ) (all []Mailbox, next string, err error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	var pages []wire.MailboxListReply
-	err = c.eachGroup(ctx, func(group uint16) error {
+	err = c.forEachGroup(ctx, func(group uint16) error {
 		var reply wire.MailboxListReply
 		m := &wire.MailboxList{Prefix: prefix, After: after, Limit: uint32(limit), Group: group}
-		if err := c.toGroup(ctx, group, m, &reply); err != nil {
+		if err := c.callGroup(ctx, group, m, &reply); err != nil {
 			return err
 		}
 		pages = append(pages, reply)
@@ -414,9 +414,9 @@ func mergePages(pages []wire.MailboxListReply, limit int) (all []Mailbox, next s
 	return all, next
 }
 
-// eachGroup calls do for every mail group, one after the other.
-func (c *Client) eachGroup(ctx context.Context, do func(group uint16) error) error {
-	if err := c.usable(ctx); err != nil {
+// forEachGroup calls do for every mail group, one after the other.
+func (c *Client) forEachGroup(ctx context.Context, do func(group uint16) error) error {
+	if err := c.checkUsable(ctx); err != nil {
 		return err
 	}
 	groups, err := c.transport.Groups(ctx)
@@ -445,11 +445,11 @@ func (c *Client) DeleteMailbox(ctx context.Context, name string) error {
 	// Any right on the mailbox is enough to learn its id. Its key record is not checked, because nothing is sealed to
 	// it here.
 	var known wire.ResolveReply
-	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: name}, &known); err != nil {
-		return c.lacksOn(name, wire.ActionManage, err)
+	if err := c.callSlot(ctx, box.slot, &wire.Resolve{Name: name}, &known); err != nil {
+		return c.explainDenial(name, wire.ActionManage, err)
 	}
-	err = c.toSlot(ctx, box.slot, &wire.MailboxDelete{Name: name, ID: known.ID}, &wire.Done{})
-	box.outdated(wire.MailboxRef{Slot: box.slot, ID: known.ID})
+	err = c.callSlot(ctx, box.slot, &wire.MailboxDelete{Name: name, ID: known.ID}, &wire.Done{})
+	box.markOutdated(wire.MailboxRef{Slot: box.slot, ID: known.ID})
 	if err == nil || errs.WasDone(err, CodeNotFound) || errs.WasDone(err, CodeMailboxGone) {
 		box.repin(false)
 		c.renewer.Forget(name)
@@ -461,7 +461,7 @@ func (c *Client) DeleteMailbox(ctx context.Context, name string) error {
 
 // OwnMailboxes returns the names of the mailboxes whose keys this client's identity has signed.
 func (c *Client) OwnMailboxes(ctx context.Context) ([]string, error) {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	if c.identity() == nil {
@@ -471,7 +471,7 @@ func (c *Client) OwnMailboxes(ctx context.Context) ([]string, error) {
 	defer stop()
 	var names []string
 	by := wire.KeyLookup{By: wire.LookupIdentityKey, IdentityKey: c.identity().PublicKey()}
-	err := c.lookUp(ctx, by, func(item *wire.KeyRecordItem) {
+	err := c.lookUpKeyRecords(ctx, by, func(item *wire.KeyRecordItem) {
 		// The key that nodes search by is only what the publisher has named.
 		if signer := signerOf(item); signer != nil && c.isSelf(signer) {
 			names = append(names, item.Name)
@@ -490,13 +490,13 @@ func signerOf(item *wire.KeyRecordItem) *envelope.Statement {
 	return r.Owner()
 }
 
-// lookUp calls found for every mailbox that m finds, group by group.
-func (c *Client) lookUp(ctx context.Context, m wire.KeyLookup, found func(*wire.KeyRecordItem)) error {
-	return c.eachGroup(ctx, func(group uint16) error {
+// lookUpKeyRecords calls found for every mailbox that m finds, group by group.
+func (c *Client) lookUpKeyRecords(ctx context.Context, m wire.KeyLookup, found func(*wire.KeyRecordItem)) error {
+	return c.forEachGroup(ctx, func(group uint16) error {
 		m.Group, m.After, m.Limit = group, "", wire.PageItems
 		for {
 			var reply wire.KeyLookupReply
-			if err := c.toGroup(ctx, group, &m, &reply); err != nil {
+			if err := c.callGroup(ctx, group, &m, &reply); err != nil {
 				return err
 			}
 			for i := range reply.Items {
@@ -534,13 +534,14 @@ type MailboxFilter struct {
 func (c *Client) Mailboxes(ctx context.Context, f MailboxFilter) iter.Seq2[Mailbox, error] {
 	return transport.Paged(ctx, f.After, func(ctx context.Context, after string, limit int) ([]Mailbox, string, error) {
 		if f.Pattern == "" {
-			return c.mergedPage(ctx, f.Prefix, after, limit, math.MaxInt) // What is dropped would be read again.
+			return c.fetchMergedPage(ctx, f.Prefix, after, limit, math.MaxInt) // What is dropped would be read again.
 		}
 		if wire.CheckPattern(f.Pattern) != nil {
 			return nil, "", badPattern()
 		}
 		fixed := f.Pattern[:strings.IndexAny(f.Pattern+"*", "*>")]
-		page, next, err := c.mailboxPage(ctx, max(f.Prefix, fixed), after, limit) // the longer, if any name has both
+		// If any name has both prefixes, the longer one sorts last.
+		page, next, err := c.fetchMailboxPage(ctx, max(f.Prefix, fixed), after, limit)
 		return slices.DeleteFunc(page, func(m Mailbox) bool {
 			return !wire.Matches(f.Pattern, m.Name) || !strings.HasPrefix(m.Name, f.Prefix)
 		}), next, err
@@ -554,5 +555,5 @@ func (c *Client) Mailboxes(ctx context.Context, f MailboxFilter) iter.Seq2[Mailb
 // Deprecated: Use [Client.Mailboxes].
 func (c *Client) ListMailboxes(ctx context.Context, prefix, after string, limit int,
 ) (all []Mailbox, next string, err error) {
-	return c.mailboxPage(ctx, prefix, after, limit)
+	return c.fetchMailboxPage(ctx, prefix, after, limit)
 }

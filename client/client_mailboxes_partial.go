@@ -18,7 +18,7 @@ type PartialPage struct {
 // ReachableMailboxes returns one page of [Client.Mailboxes], without the mail groups that do not answer before ctx
 // ends. It fails only if no group answers. Use it to see what is left during an outage.
 func (c *Client) ReachableMailboxes(ctx context.Context, prefix, after string, limit int) (p PartialPage, err error) {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return p, err
 	}
 	ctx, stop := pace.WithDeadline(ctx)
@@ -32,7 +32,7 @@ func (c *Client) ReachableMailboxes(ctx context.Context, prefix, after string, l
 	var asked sync.WaitGroup
 	for group := 1; group < groups; group++ {
 		m := &wire.MailboxList{Prefix: prefix, After: after, Limit: uint32(limit), Group: uint16(group)}
-		asked.Go(func() { failures[group] = c.toGroup(ctx, m.Group, m, &replies[group]) })
+		asked.Go(func() { failures[group] = c.callGroup(ctx, m.Group, m, &replies[group]) })
 	}
 	asked.Wait()
 	var pages []wire.MailboxListReply

@@ -277,7 +277,7 @@ func TestManyMailboxesTakeFewRequests(t *testing.T) {
 	box, _ := bob.mailbox("box.0")
 	store := bob.opts.KeyStore
 	local, _ := store.store.Look(results[0].ID)
-	if local.Keys[0] != surely(box.keys.CachedRing(box.current())).Keys[0] {
+	if local.Keys[0] != surely(box.keys.CachedRing(box.cachedView())).Keys[0] {
 		t.Error("a key is in memory twice")
 	}
 	if err := files.WriteFile(store.store.File(newID()), nil, 0o600); err != nil {

@@ -36,7 +36,7 @@ type ProlongResult struct {
 // or the longer TTL that the mailbox had then. Expired, dead and retained messages do not change, and no life gets
 // shorter. The call is not atomic, and is safe to repeat.
 func (c *Client) ProlongMessages(ctx context.Context, mailbox string, o ProlongOptions) (r ProlongResult, err error) {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return r, err
 	}
 	box, err := c.mailbox(mailbox)
@@ -67,5 +67,5 @@ func (c *Client) ProlongMessages(ctx context.Context, mailbox string, o ProlongO
 func (c *Client) askAsManager(ctx context.Context, box *mailbox, timeout time.Duration, m, reply wire.Message) error {
 	ctx, stop := context.WithTimeout(ctx, cmp.Or(timeout, pace.DefaultTimeout))
 	defer stop()
-	return errs.NotYet(c.lacksOn(box.name, wire.ActionManage, c.toSlot(ctx, box.slot, m, reply)))
+	return errs.NotYet(c.explainDenial(box.name, wire.ActionManage, c.callSlot(ctx, box.slot, m, reply)))
 }

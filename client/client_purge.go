@@ -44,7 +44,7 @@ type Purged struct {
 // known. A new call deletes the rest, but also the messages that were stored in between. A purge continues through a
 // failover, unless it selects [StateReady] without [StateWaiting] and the outcome of a request is unknown.
 func (c *Client) PurgeMailbox(ctx context.Context, mailbox string, o PurgeOptions) (p Purged, err error) {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return p, err
 	}
 	box, err := c.mailbox(mailbox)

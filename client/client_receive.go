@@ -35,7 +35,7 @@ const defaultReceiveBytes = 8 << 20
 // mailbox may be a wildcard pattern; see [IsPattern]. With a pattern, refused messages are reported as [EventError]
 // events instead of as an error.
 func (c *Client) Receive(ctx context.Context, mailbox string, opts ...ReceiveOption) ([]*Message, error) {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	return c.traceReceive(ctx, mailbox, func() ([]*Message, error) { return c.receive(ctx, mailbox, opts...) })
@@ -104,11 +104,11 @@ func (c *Client) receiveByPattern(ctx context.Context, pattern string, o *receiv
 	})
 	defer c.putPull(p)
 	for until := time.Now().Add(o.wait); ; {
-		got, err := p.gather(ctx, min(max(o.max, 1), wire.BatchItems), until)
+		got, err := p.leaseMessages(ctx, min(max(o.max, 1), wire.BatchItems), until)
 		if len(got) == 0 {
 			return nil, err
 		}
-		messages, again := p.open(ctx, got)
+		messages, again := p.openMessages(ctx, got)
 		if len(messages) > 0 || again && (!time.Now().Before(until) || !pace.Sleep(ctx, releasePause)) {
 			return messages, nil
 		}
@@ -117,7 +117,7 @@ func (c *Client) receiveByPattern(ctx context.Context, pattern string, o *receiv
 
 func (c *Client) takePull(kind pullKind) *patternPull {
 	fits := func(p *patternPull) bool { return p.pullKind == kind && p.feed.ctx.Err() == nil }
-	if p := c.patterns.take(fits); p != nil {
+	if p := c.patterns.takeIdle(fits); p != nil {
 		return p
 	}
 	p := &patternPull{pullKind: kind, signal: make(chan struct{}, 1)}
@@ -143,7 +143,7 @@ func (c *Client) putPull(p *patternPull) {
 	defer s.mu.Unlock()
 	s.idle = append(s.idle, p)
 	p.idle = time.AfterFunc(pullIdle, func() {
-		if s.take(func(other *patternPull) bool { return other == p }) != nil {
+		if s.takeIdle(func(other *patternPull) bool { return other == p }) != nil {
 			p.feed.stop(nil)
 		}
 	})
@@ -154,19 +154,19 @@ func (c *Client) checkPattern(pattern string) error {
 	if wire.CheckPattern(pattern) != nil {
 		return badPattern()
 	}
-	return c.canReceive()
+	return c.checkCanReceive()
 }
 
 // learnSessions stores the session headers that came with a delivery.
 func (c *Client) learnSessions(d *delivery) {
 	for i := range d.Sessions {
 		if s := &d.Sessions[i]; len(s.Init) > 0 {
-			c.accepted.learn(sessionKey{d.Mailbox.ID, s.ID}, s.Init, d.Origin(i))
+			c.accepted.addHeader(sessionKey{d.Mailbox.ID, s.ID}, s.Init, d.Origin(i))
 		}
 	}
 }
 
-func (c *Client) canReceive() error {
+func (c *Client) checkCanReceive() error {
 	if c.identity() == nil {
 		return errs.New(CodeConfig, nil, "receiving requires an identity")
 	}
@@ -176,27 +176,27 @@ func (c *Client) canReceive() error {
 // fetchSession asks a node for a session header that did not come with its message.
 func (c *Client) fetchSession(ctx context.Context, mailbox wire.MailboxRef, key sessionKey) *Error {
 	var reply wire.SessionGetReply
-	err := c.toSlot(ctx, mailbox.Slot, &wire.SessionGet{Mailbox: mailbox, IDs: [][16]byte{key.id}}, &reply)
+	err := c.callSlot(ctx, mailbox.Slot, &wire.SessionGet{Mailbox: mailbox, IDs: [][16]byte{key.id}}, &reply)
 	if err != nil {
 		return errs.As(err)
 	}
 	for i := range reply.Items {
 		if s := &reply.Items[i]; s.ID == key.id && len(s.Init) > 0 {
-			c.accepted.learn(key, s.Init, wire.OriginOf(reply.Options))
+			c.accepted.addHeader(key, s.Init, wire.OriginOf(reply.Options))
 		}
 	}
 	return nil
 }
 
-// refuseOne gives back a message that is not shown, and logs why, without names.
-func (c *Client) refuseOne(l *lease, seq uint64, no *refusal, then func(error)) {
+// nackRefused gives back a message that is not shown, and logs why, without names.
+func (c *Client) nackRefused(l *lease, seq uint64, no *refusal, then func(error)) {
 	log := c.log.Warn
 	if no.err.Code == CodeBadSeal {
 		log = c.log.Error
 	}
 	log("refused a message and returned it to the mailbox", "code", no.err.Code, "seq", seq,
-		"nack", no.says.nack.String(), "error", pinstore.Nameless(no.err))
-	c.settle(settleKey{l.mailbox, l.id, no.says}, settleOp{seq: seq, then: then})
+		"nack", no.verdict.nack.String(), "error", pinstore.Nameless(no.err))
+	c.queueVerdict(settleKey{l.mailbox, l.id, no.verdict}, settleOp{seq: seq, then: then})
 }
 
 // releaseStrays gives messages back. If that fails, their leases end by themselves.
@@ -204,16 +204,16 @@ func (c *Client) releaseStrays(ctx context.Context, strays []stray) {
 	c.startReleasing(strays).wait(ctx)
 }
 
-func (c *Client) startReleasing(strays []stray) *verdicts {
-	v := newVerdicts(len(strays))
+func (c *Client) startReleasing(strays []stray) *verdictResults {
+	v := newVerdictResults(len(strays))
 	for i, s := range strays {
-		c.settle(s.key, settleOp{seq: s.seq, then: func(err error) { v.came(i, err) }})
+		c.queueVerdict(s.key, settleOp{seq: s.seq, then: func(err error) { v.setResult(i, err) }})
 	}
 	return v
 }
 
-// warm prefetches what it takes to open the first messages, one link of each chain at a time.
-func (c *Client) warm(next []*incoming) {
+// prefetchIncoming prefetches what it takes to open the first messages, one link of each chain at a time.
+func (c *Client) prefetchIncoming(next []*incoming) {
 	next = next[:min(len(next), warmAtOnce)]
 	for _, in := range next {
 		prefetch.Value(in.from)
@@ -258,42 +258,42 @@ func (c *Client) ackAll(ctx context.Context, messages []*Message) []error {
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	v := newVerdicts(len(messages))
+	v := newVerdictResults(len(messages))
 	var locked error // Each further attempt to pin would wait again.
 	for i, m := range messages {
-		if err := m.usable(ctx); err != nil {
-			v.came(i, err)
+		if err := m.checkUsable(ctx); err != nil {
+			v.setResult(i, err)
 			continue
 		}
 		if m.c.recorder != nil { // the test of a handler needs no client
-			v.came(i, m.Ack(ctx))
+			v.setResult(i, m.Ack(ctx))
 			continue
 		}
-		if err := c.usable(ctx); err != nil {
-			v.came(i, err)
+		if err := c.checkUsable(ctx); err != nil {
+			v.setResult(i, err)
 			continue
 		}
 		if locked == nil {
 			locked = m.pinSender(ctx)
 		}
 		if locked != nil && m.stranger {
-			v.came(i, locked)
+			v.setResult(i, locked)
 			continue
 		}
 		m.signReceipt(ctx)
 		m.decided.Store(true)
 		l := m.lease.Load()
-		c.settle(settleKey{l.mailbox, l.id, verdict{kind: verdictAck}},
+		c.queueVerdict(settleKey{l.mailbox, l.id, verdict{kind: verdictAck}},
 			settleOp{seq: m.Seq, lease: l, receipt: m.signedReceipt(), then: func(err error) {
-				m.ackAnswered(err)
-				v.came(i, err)
+				m.noteAckResult(err)
+				v.setResult(i, err)
 			}})
 	}
 	return v.wait(ctx)
 }
 
-func newVerdicts(n int) *verdicts {
-	v := &verdicts{errs: make([]error, n), here: make([]bool, n), left: n, done: make(chan struct{})}
+func newVerdictResults(n int) *verdictResults {
+	v := &verdictResults{errs: make([]error, n), here: make([]bool, n), left: n, done: make(chan struct{})}
 	if n == 0 {
 		close(v.done)
 	}
@@ -301,7 +301,7 @@ func newVerdicts(n int) *verdicts {
 }
 
 // verdicts collects the results of verdicts on several messages, for one caller that waits for all of them.
-type verdicts struct {
+type verdictResults struct {
 	mu   sync.Mutex
 	errs []error
 	here []bool
@@ -309,7 +309,7 @@ type verdicts struct {
 	done chan struct{} // closed when all results have arrived
 }
 
-func (v *verdicts) came(i int, err error) {
+func (v *verdictResults) setResult(i int, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.errs[i], v.here[i] = err, true
@@ -319,7 +319,7 @@ func (v *verdicts) came(i int, err error) {
 }
 
 // wait returns all results. A verdict without a result when ctx ends has an unknown outcome.
-func (v *verdicts) wait(ctx context.Context) []error {
+func (v *verdictResults) wait(ctx context.Context) []error {
 	select {
 	case <-v.done:
 		return v.errs
@@ -394,7 +394,7 @@ func (h Handles) Extend(ctx context.Context, d time.Duration) []error {
 }
 
 func (c *Client) settleHandles(ctx context.Context, what verdict, handles []string) []error {
-	if err := c.reached(ctx); err != nil {
+	if err := c.awaitFirstNode(ctx); err != nil {
 		return slices.Repeat([]error{err}, len(handles))
 	}
 	if what.kind == verdictAck {
@@ -404,7 +404,7 @@ func (c *Client) settleHandles(ctx context.Context, what verdict, handles []stri
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	v := newVerdicts(len(handles))
+	v := newVerdictResults(len(handles))
 	// Another process may have heard of a restore before this one.
 	catchUp := sync.OnceValue(func() error { return c.retry(ctx, c.transport.Refresh) })
 	for i, text := range handles {
@@ -414,13 +414,13 @@ func (c *Client) settleHandles(ctx context.Context, what verdict, handles []stri
 		}
 		switch {
 		case err != nil:
-			v.came(i, err)
+			v.setResult(i, err)
 		case h.Incarnation != c.Incarnation():
-			v.came(i, errs.New(CodeLeaseLost, nil,
+			v.setResult(i, errs.New(CodeLeaseLost, nil,
 				"the cluster was restored from a backup after the message was leased"))
 		default:
-			c.settle(settleKey{h.Mailbox, h.Lease, what},
-				settleOp{seq: h.Seq, then: func(err error) { v.came(i, err) }})
+			c.queueVerdict(settleKey{h.Mailbox, h.Lease, what},
+				settleOp{seq: h.Seq, then: func(err error) { v.setResult(i, err) }})
 		}
 	}
 	return v.wait(ctx)
@@ -455,14 +455,14 @@ func handleResults(handles []string, errs []error) []Result {
 	return results
 }
 
-// settle queues a verdict for sending. It does not block.
-func (c *Client) settle(key settleKey, op settleOp) {
+// queueVerdict queues a verdict for sending. It does not block.
+func (c *Client) queueVerdict(key settleKey, op settleOp) {
 	if key.verdict.shortened {
 		c.warn("", "the redelivery delay was reduced to %s, the maximum for a nack. To wait longer, delay the "+
-			"message again when it is redelivered, or send a new delayed message", spanText(MaxDelay))
+			"message again when it is redelivered, or send a new delayed message", formatDuration(MaxDelay))
 	}
 	if c.suspects.some.Load() {
-		op = c.suspects.follow(key, op)
+		op = c.suspects.trackVerdict(key, op)
 	}
 	lane := laneOf(c.transport.KnownGroup(key.mailbox.Slot), key.mailbox)
 	c.mu.Lock()
@@ -487,12 +487,12 @@ func (c *Client) settle(key settleKey, op settleOp) {
 	s.running = true
 	s.mu.Unlock()
 	if begin && !c.transport.Go(s.run) {
-		s.refuse()
+		s.failWaiting()
 	}
 }
 
-// died reports the death of a message, and returns it as an error. m and cause may be nil.
-func (c *Client) died(mailbox string, seq uint64, m *Message, cause error) error {
+// reportDeadLetter reports the death of a message, and returns it as an error. m and cause may be nil.
+func (c *Client) reportDeadLetter(mailbox string, seq uint64, m *Message, cause error) error {
 	e := errs.New(CodeDead, cause, "message %d was moved to the dead-letter queue", seq)
 	e.Hint = "To redeliver it, run: sealmq dead requeue MAILBOX NUMBER"
 	c.log.Error("a message was moved to the dead-letter queue", "seq", seq)

@@ -514,7 +514,7 @@ func TestSignedMailbox(t *testing.T) {
 	}
 	// Somebody who has the mailbox's private key makes a message without a signature.
 	box, _ := bob.mailbox("signed")
-	known := box.current()
+	known := box.cachedView()
 	loose := *known.Record
 	loose.Policy = envelope.PolicySealed
 	raw, err := loose.Sign(bob.opts.Identity)
@@ -531,7 +531,7 @@ func TestSignedMailbox(t *testing.T) {
 		t.Fatal(err)
 	}
 	abox, _ := alice.mailbox("signed")
-	abox.use(forger)
+	abox.setSession(forger)
 	mustSend(t, alice, "signed", "forged")
 	if _, err := bob.Receive(ctx, "signed"); !errs.Is(err, CodeBadSeal) {
 		t.Errorf("a message without a signature: %v", err)

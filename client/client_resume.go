@@ -43,7 +43,7 @@ func (c *Client) FindByHandle(ctx context.Context, mailbox, handle string) (*Mes
 
 // findByHandle returns no message and no error unless the message is in one of the states.
 func (c *Client) findByHandle(ctx context.Context, mailbox, handle string, states ...MessageState) (*Message, error) {
-	if err := c.reached(ctx); err != nil {
+	if err := c.awaitFirstNode(ctx); err != nil {
 		return nil, err
 	}
 	h, err := ParseHandle(handle)
@@ -54,7 +54,7 @@ func (c *Client) findByHandle(ctx context.Context, mailbox, handle string, state
 	if b.box, err = c.mailbox(mailbox); err != nil {
 		return nil, err
 	}
-	page, err := b.fetch(ctx)
+	page, err := b.fetchPage(ctx)
 	switch {
 	case err != nil:
 		return nil, err
@@ -65,7 +65,7 @@ func (c *Client) findByHandle(ctx context.Context, mailbox, handle string, state
 	case len(page.messages) == 0 || page.messages[0].Seq != h.Seq || !slices.Contains(states, page.messages[0].State):
 		return nil, nil
 	}
-	stored, err := page.message(ctx, 0)
+	stored, err := page.takeMessage(ctx, 0)
 	if err != nil {
 		return nil, err
 	} else if stored.Err != nil {

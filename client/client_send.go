@@ -38,13 +38,13 @@ func (c *Client) send(ctx context.Context, mailbox string, body []byte, opts []S
 func (b *mailbox) sendAndWait(ctx context.Context, body []byte, opts []SendOption) (Sent, error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	s := b.ownSender()
+	s := b.sharedSender()
 	p := s.Send(ctx, body, opts...)
 	if p.batch == nil {
 		return p.sent, p.err
 	}
 	select {
-	case <-p.batch.whenDone():
+	case <-p.batch.doneChannel():
 		return p.sent, p.err
 	case <-ctx.Done():
 		return s.abandon(ctx, p)
@@ -163,7 +163,7 @@ func firstFailure(results []FanoutResult) error {
 //
 // [Key] and [Correlation] are not allowed. A reply is limited to 1 MiB.
 func (c *Client) Request(ctx context.Context, mailbox string, body []byte, opts ...SendOption) (*Message, error) {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	var p Pending
@@ -192,8 +192,8 @@ func (c *Client) Request(ctx context.Context, mailbox string, body []byte, opts 
 	}
 	deadline, _ := ctx.Deadline()
 	correlation := c.newCorrelation(deadline, box.name)
-	answer := box.expect(correlation)
-	defer box.answers.take(correlation)
+	answer := box.expectReply(correlation)
+	defer box.answers.removeWaiter(correlation)
 	if _, err := c.Send(ctx, mailbox, body, append(slices.Clip(opts), Correlation(correlation))...); err != nil {
 		return nil, err
 	}
@@ -204,7 +204,7 @@ func (c *Client) Request(ctx context.Context, mailbox string, body []byte, opts 
 		case <-c.ctx.Done():
 			return nil, errs.WithOutcome(errs.New(CodeClosed, errs.ErrClosed, ""), true)
 		case <-ctx.Done():
-			return nil, box.answers.none(context.Cause(ctx))
+			return nil, box.answers.timeoutError(context.Cause(ctx))
 		}
 	})
 	if err != nil {
@@ -214,8 +214,8 @@ func (c *Client) Request(ctx context.Context, mailbox string, body []byte, opts 
 	return replies[0], nil
 }
 
-// sessionFor returns how long a session is to last.
-func (c *Client) sessionFor(stage sessionStage) time.Duration {
+// wantedSessionTime returns how long a session is to last.
+func (c *Client) wantedSessionTime(stage sessionStage) time.Duration {
 	switch stage {
 	case sessionRefused:
 		return minSessionFor
@@ -225,11 +225,11 @@ func (c *Client) sessionFor(stage sessionStage) time.Duration {
 	return c.opts.SessionFor
 }
 
-// sessionLasts returns how long a session that is wanted for some time must last by this machine's clock. Nodes go by
-// their own clock: for a node that is ahead, a short session would be over before it begins, and for one that is
+// adjustSessionTime returns how long a session that is wanted for some time must last by this machine's clock. Nodes go
+// by their own clock: for a node that is ahead, a short session would be over before it begins, and for one that is
 // behind, a long session would be too long. ahead is the time that was added for nodes that are ahead; the session must
 // not be used for that much longer.
-func (c *Client) sessionLasts(wanted time.Duration) (lasts, ahead time.Duration) {
+func (c *Client) adjustSessionTime(wanted time.Duration) (lasts, ahead time.Duration) {
 	skew := c.transport.Skew()
 	ahead = max(skew, 0)
 	most := envelope.MaxSessionLifetime + min(skew, 0)

@@ -298,7 +298,7 @@ func TestSessionLetGo(t *testing.T) {
 	if sealedIn(one) != before || sealedIn(other) != before {
 		t.Error("a second session was opened without need")
 	}
-	box.letGo(before)
+	box.dropSession(before)
 	after := sealedIn(one)
 	if after == before || sealedIn(other) != after {
 		t.Error("a message was sealed in a session that the mailbox has let go of")
@@ -312,13 +312,13 @@ func TestKeysAreLetGo(t *testing.T) {
 	alice, bob := pair(t, f)
 	mustSend(t, alice, "box", "1")
 	box, _ := alice.mailbox("box")
-	if n := len(box.current().Record.Epochs); n != 0 {
+	if n := len(box.cachedView().Record.Epochs); n != 0 {
 		t.Errorf("a sender holds the keys of %d epochs", n)
 	}
-	box.letGo(box.session.Load())
+	box.dropSession(box.session.Load())
 	mustSend(t, alice, "box", "2")
 	mustSend(t, bob, "box", "3")
-	if own, _ := bob.mailbox("box"); len(own.current().Record.Epochs) == 0 {
+	if own, _ := bob.mailbox("box"); len(own.cachedView().Record.Epochs) == 0 {
 		t.Error("the owner has let go of the keys")
 	}
 }

@@ -202,13 +202,13 @@ func (c *Client) SetMailbox(ctx context.Context, name string, settings ...Settin
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	var known wire.ResolveReply
-	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: name}, &known); err != nil {
-		return Mailbox{}, c.lacksOn(name, wire.ActionManage, err)
+	if err := c.callSlot(ctx, box.slot, &wire.Resolve{Name: name}, &known); err != nil {
+		return Mailbox{}, c.explainDenial(name, wire.ActionManage, err)
 	}
 	if err := box.keys.ChooseSettings(ctx, known.ID, settings); err != nil {
 		return Mailbox{}, err
 	}
-	box.outdated(wire.MailboxRef{Slot: box.slot, ID: known.ID})
+	box.markOutdated(wire.MailboxRef{Slot: box.slot, ID: known.ID})
 	if settinglist.ValueOf(settings, wire.SettingKeys) == wire.KeysCluster {
 		known, err := box.keys.RenewIfDue(ctx)
 		if err == nil && box.keys.KeepsInCluster(known) {
@@ -251,7 +251,7 @@ func OpensSetting(forms Opens) Setting {
 // case, senders use a TTL of 14 days. The owner signs the TTL by applying [TTLSetting] again. It also signs the TTL
 // automatically when it receives, if its keyring confirms the value.
 func (c *Client) LifeUnsigned(ctx context.Context, mailbox string) (bool, error) {
-	reply, record, err := c.unpinnedRecord(ctx, mailbox)
+	reply, record, err := c.fetchUnpinnedRecord(ctx, mailbox)
 	if record == nil || reply.SignedLife() == nil {
 		return false, err
 	}
@@ -259,9 +259,10 @@ func (c *Client) LifeUnsigned(ctx context.Context, mailbox string) (bool, error)
 	return err != nil, nil
 }
 
-// unpinnedRecord returns what the nodes say of a mailbox, with its key record if it has one. Nothing may be sealed to
-// that record, because it is not compared with the pins.
-func (c *Client) unpinnedRecord(ctx context.Context, mailbox string) (*wire.ResolveReply, *envelope.KeyRecord, error) {
+// fetchUnpinnedRecord returns what the nodes say of a mailbox, with its key record if it has one. Nothing may be sealed
+// to that record, because it is not compared with the pins.
+func (c *Client) fetchUnpinnedRecord(ctx context.Context, mailbox string,
+) (*wire.ResolveReply, *envelope.KeyRecord, error) {
 	box, err := c.mailbox(mailbox)
 	if err != nil {
 		return nil, nil, err
@@ -269,7 +270,7 @@ func (c *Client) unpinnedRecord(ctx context.Context, mailbox string) (*wire.Reso
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	reply := new(wire.ResolveReply)
-	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: mailbox}, reply); err != nil || reply.RecordVersion == 0 {
+	if err := c.callSlot(ctx, box.slot, &wire.Resolve{Name: mailbox}, reply); err != nil || reply.RecordVersion == 0 {
 		return reply, nil, err
 	}
 	record, err := envelope.ParseKeyRecord(reply.Record)

@@ -107,8 +107,8 @@ func (e BatchError) Error() string {
 	return fmt.Sprintf("separate results for %d messages of a batch", len(e))
 }
 
-// of returns the error of each message. If e has one for any other, all fail: nobody knows which one was meant.
-func (e BatchError) of(messages []*Message) []error {
+// errorsFor returns the error of each message. If e has one for any other, all fail: nobody knows which one was meant.
+func (e BatchError) errorsFor(messages []*Message) []error {
 	each, others := make([]error, len(messages)), maps.Clone(e)
 	for i, m := range messages {
 		each[i] = e[m]
@@ -130,7 +130,7 @@ func errorsOf(messages []*Message, result error) []error {
 	if _, separate := errors.AsType[BatchError](result); separate {
 		switch e := result.(type) {
 		case BatchError:
-			return e.of(messages)
+			return e.errorsFor(messages)
 		case *NackError:
 			each := errorsOf(messages, e.Err)
 			for i, err := range each {
@@ -172,7 +172,7 @@ func (c *Client) subscribe(
 	ctx context.Context, name string, one Handler, batch BatchHandler, o subscribeOptions, opts []SubscribeOption,
 ) error {
 	var box *mailbox
-	err := c.usable(ctx)
+	err := c.checkUsable(ctx)
 	if err == nil && IsPattern(name) {
 		err = c.checkPattern(name)
 	} else if err == nil {
@@ -207,8 +207,9 @@ func (c *Client) subscribe(
 	return s.run(ctx)
 }
 
-// stay calls follow until it returns nil, fails for good, or ctx ends. lasted says that it worked for a while.
-func (c *Client) stay(ctx context.Context, follow func() (lasted bool, err error)) error {
+// keepSubscribed calls follow until it returns nil, fails for good, or ctx ends. lasted says that it worked for a
+// while.
+func (c *Client) keepSubscribed(ctx context.Context, follow func() (lasted bool, err error)) error {
 	var wait pace.Backoff
 	for {
 		c.rig.AwaitResume()

@@ -215,12 +215,12 @@ func TestPeriodFollowsTheRoundTrip(t *testing.T) {
 		for range 30 {
 			s.mu.Lock()
 			all := slices.Repeat([]*incoming{{}}, s.window.size.messages)
-			s.window.sent(all[0])
+			s.window.startTiming(all[0])
 			s.mu.Unlock()
-			s.free(all...)
+			s.finishHandling(all...)
 			time.Sleep(150 * time.Millisecond)
 			s.mu.Lock()
-			s.window.answered(all[0])
+			s.window.stopTiming(all[0])
 			s.mu.Unlock()
 		}
 		s.mu.Lock()

@@ -247,7 +247,7 @@ func (c *Context) Path() string { return c.path }
 // that file is missing, for example because ca/ was moved offline, CAFile returns the copy client-ca.crt in the
 // context's directory.
 func (c *Context) CAFile() string {
-	named, beside := c.resolve(c.CA), c.resolve("client-ca.crt")
+	named, beside := c.resolvePath(c.CA), c.resolvePath("client-ca.crt")
 	if _, err := files.Stat(named); filepath.ToSlash(c.CA) == "ca/client.crt" && errors.Is(err, os.ErrNotExist) {
 		if _, err := files.Stat(beside); err == nil {
 			return beside
@@ -259,14 +259,14 @@ func (c *Context) CAFile() string {
 // IdentityDir returns the directory of the context's identity. If as is not empty, it returns the sibling directory of
 // the identity with that name.
 func (c *Context) IdentityDir(as string) string {
-	dir := c.resolve(c.Identity)
+	dir := c.resolvePath(c.Identity)
 	if as != "" && !c.HasCredentials() {
 		dir = filepath.Join(filepath.Dir(dir), as)
 	}
 	return dir
 }
 
-func (c *Context) resolve(path string) string {
+func (c *Context) resolvePath(path string) string {
 	if c.HasCredentials() {
 		return filepath.Join(credentials.StateDir(c.path), filepath.Clean("/"+path))
 	}

@@ -40,9 +40,9 @@ func addressesOf(nodes map[string]string, cluster string) map[string]string {
 	return all
 }
 
-// changed returns the addresses in the context if that file has changed. That is how a client finds a cluster that was
-// restored at other addresses. It ignores a file that it cannot read.
-func (k *knownNodes) changed() map[string]string {
+// reloadAddresses returns the addresses in the context if that file has changed. That is how a client finds a cluster
+// that was restored at other addresses. It ignores a file that it cannot read.
+func (k *knownNodes) reloadAddresses() map[string]string {
 	if k.context == "" {
 		return nil
 	}
@@ -60,8 +60,8 @@ func (k *knownNodes) changed() map[string]string {
 	return addressesOf(file.Nodes, file.Address)
 }
 
-// saved returns the nodes that an earlier run has learned. Call it once, before the other methods.
-func (k *knownNodes) saved() map[string]string {
+// loadSaved returns the nodes that an earlier run has learned. Call it once, before the other methods.
+func (k *knownNodes) loadSaved() map[string]string {
 	if k.learned != "" {
 		k.written = k.readLearned()
 	}
@@ -89,8 +89,8 @@ func (k *knownNodes) readLearned() map[string]string {
 	return nodes
 }
 
-// learn saves the nodes that the cluster has named. A directory that is read-only is no error.
-func (k *knownNodes) learn(nodes map[string]string) {
+// saveNodes saves the nodes that the cluster has named. A directory that is read-only is no error.
+func (k *knownNodes) saveNodes(nodes map[string]string) {
 	if k.learned == "" {
 		return
 	}

@@ -78,7 +78,7 @@ func (c *Client) reloadFiles() {
 
 func (c *Client) adoptIdentityFileLocked() error {
 	name, key, _, err := PublicIdentity(c.followed.path)
-	if err != nil || c.is(name, key) {
+	if err != nil || c.isOwnIdentity(name, key) {
 		return err
 	}
 	id, err := readIdentity(c.followed.path, c.opts.Passphrase)
@@ -151,7 +151,7 @@ func (c *Client) checkNextIdentity(id *envelope.Identity) error {
 	switch {
 	case id.Name() != c.name():
 		return errors.New("it is for another identity")
-	case c.follows(id.PublicKey()):
+	case c.isFormerKey(id.PublicKey()):
 		return errors.New("its identity key was replaced; deploy the current file before the program restarts")
 	case c.opts.FollowIdentityFiles, slices.Contains(former, c.identity().PublicKey()):
 		return nil

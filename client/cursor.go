@@ -53,8 +53,8 @@ func cursorTagOf(info *wire.MailboxInfo) string {
 	return hex.EncodeToString(sum[:cursorTagBytes])
 }
 
-// foreignCursor returns the error for a cursor of another mailbox.
-func foreignCursor() *Error {
+// foreignCursorError returns the error for a cursor of another mailbox.
+func foreignCursorError() *Error {
 	e := errs.New(CodePreconditionFailed, nil, "the cursor belongs to another mailbox")
 	e.Hint = "If this mailbox was created again or imported, its messages have new numbers. Replay it from the " +
 		"start, and skip the message ids that you have seen"

@@ -40,16 +40,16 @@ func (d *download) Read(b []byte) (int, error) {
 			d.hash = nil
 		}
 	}
-	if v, refused := d.refusal(err); refused && d.m.received() && !d.m.decided.Swap(true) {
+	if v, refused := d.verdictForError(err); refused && d.m.hasLease() && !d.m.decided.Swap(true) {
 		// If this is lost, the next receiver finds the same.
 		_ = d.m.nack(d.ctx, v, err)
 	}
 	return n, err
 }
 
-// refusal returns the verdict on a message with a piece that does not open. If the program released such a message, it
-// would stay first in the mailbox.
-func (d *download) refusal(err error) (v verdict, refused bool) {
+// verdictForError returns the verdict on a message with a piece that does not open. If the program released such a
+// message, it would stay first in the mailbox.
+func (d *download) verdictForError(err error) (v verdict, refused bool) {
 	switch r := &d.m.large.reader; {
 	case err == nil, err == io.EOF:
 		return v, false
@@ -58,9 +58,9 @@ func (d *download) refusal(err error) (v verdict, refused bool) {
 	case errs.Is(err, CodeNoKey) && r.box.keys.KeepsInCluster(r.known): // no other receiver has more keys
 		return verdict{kind: verdictNack, nack: wire.NackReject, final: true}, true
 	case errs.Is(err, CodeNoKey):
-		return refuse(nil, wire.NackReject, doublingDelay(d.m.Attempt)).says, true
+		return newRefusal(nil, wire.NackReject, doublingDelay(d.m.Attempt)).verdict, true
 	}
-	return refuse(nil, wire.NackRetryAfter, refusedDelay).says, errors.Is(err, envelope.ErrUnsupported)
+	return newRefusal(nil, wire.NackRetryAfter, refusedDelay).verdict, errors.Is(err, envelope.ErrUnsupported)
 }
 
 func (d *download) Close() error {
@@ -68,8 +68,8 @@ func (d *download) Close() error {
 	return nil
 }
 
-// fetch returns a piece. It is called for one after the other.
-func (d *download) fetch(index uint32) (init, body []byte, err error) {
+// nextPiece returns a piece. It is called for one after the other.
+func (d *download) nextPiece(index uint32) (init, body []byte, err error) {
 	for len(d.ahead) < int(min(piecesAhead, d.m.large.link.Index-index)) {
 		next, answer := index+uint32(len(d.ahead)), make(chan fetchedPiece, 1)
 		if !d.m.c.transport.Go(func() { answer <- d.awaitPiece(next) }) {
@@ -90,7 +90,7 @@ func (d *download) fetch(index uint32) (init, body []byte, err error) {
 // awaitPiece gets a piece. For a handler, it waits until an outage has ended, so that the job need not start again.
 func (d *download) awaitPiece(index uint32) fetchedPiece {
 	for {
-		got := d.get(index)
+		got := d.fetchPiece(index)
 		// A node that cannot read the piece answers with CodeUnavailable, and that may last.
 		waits := d.m.subscribed && IsOutage(got.err) && !errs.Is(got.err, CodeUnavailable)
 		if !waits || d.m.decided.Load() || d.m.c.ctx.Err() != nil || !pace.Sleep(d.ctx, pace.BackoffMost) {
@@ -99,7 +99,7 @@ func (d *download) awaitPiece(index uint32) fetchedPiece {
 	}
 }
 
-func (d *download) get(index uint32) (got fetchedPiece) {
+func (d *download) fetchPiece(index uint32) (got fetchedPiece) {
 	ctx, stop := pace.WithDeadline(d.ctx)
 	defer stop()
 	ask := &wire.PieceGet{Mailbox: d.m.large.reader.known.Ref, Seq: d.m.Seq, Index: index}
@@ -108,7 +108,7 @@ func (d *download) get(index uint32) (got fetchedPiece) {
 	} else {
 		ask.SetUnleased()
 	}
-	got.err = d.m.c.toSlot(ctx, ask.Mailbox.Slot, ask, &got.PeekReply)
+	got.err = d.m.c.callSlot(ctx, ask.Mailbox.Slot, ask, &got.PeekReply)
 	return got
 }
 
@@ -116,7 +116,7 @@ func (d *download) get(index uint32) (got fetchedPiece) {
 // the lease, which other messages share.
 func (d *download) keepLease() {
 	m, l := d.m, d.m.lease.Load()
-	for wait := l.ends().Sub(m.c.now()) - l.lasts()*2/3; ; wait = max(l.lasts(), LeaseLeast) / 3 {
+	for wait := l.deadline().Sub(m.c.now()) - l.duration()*2/3; ; wait = max(l.duration(), LeaseLeast) / 3 {
 		select {
 		case <-time.After(wait):
 		case <-d.ctx.Done():
@@ -126,8 +126,9 @@ func (d *download) keepLease() {
 			return
 		}
 		l = m.lease.Load()
-		v := verdict{kind: verdictExtend, leaseMillis: leaseMillis(l.lasts())}
-		m.c.settle(settleKey{l.mailbox, l.id, v}, settleOp{seq: m.Seq, then: func(error) {}}) // reads notice a loss
+		v := verdict{kind: verdictExtend, leaseMillis: leaseMillis(l.duration())}
+		// The result does not matter, because reads notice a lost lease.
+		m.c.queueVerdict(settleKey{l.mailbox, l.id, v}, settleOp{seq: m.Seq, then: func(error) {}})
 	}
 }
 
@@ -154,7 +155,7 @@ type pieceReader struct {
 	err      error
 }
 
-func (b *largeBody) read(fetch func(uint32) (init, body []byte, err error)) *pieceReader {
+func (b *largeBody) newReader(fetch func(uint32) (init, body []byte, err error)) *pieceReader {
 	p := &pieceReader{largeBody: *b, fetch: fetch}
 	p.reader.pieces, p.reader.expired = true, true // pieces live as long as their message
 	return p
@@ -162,15 +163,15 @@ func (b *largeBody) read(fetch func(uint32) (init, body []byte, err error)) *pie
 
 func (p *pieceReader) Read(b []byte) (int, error) {
 	if len(p.rest) == 0 && p.err == nil {
-		p.rest, p.err = p.next()
+		p.rest, p.err = p.openNextPiece()
 	}
 	n := copy(b, p.rest)
 	p.rest = p.rest[n:]
 	return n, p.err
 }
 
-// next returns the content of the next piece.
-func (p *pieceReader) next() ([]byte, error) {
+// openNextPiece returns the content of the next piece.
+func (p *pieceReader) openNextPiece() ([]byte, error) {
 	if p.index == p.link.Index {
 		return nil, io.EOF
 	}
@@ -189,7 +190,7 @@ func (p *pieceReader) next() ([]byte, error) {
 		return nil, badPiece(p.index, "is out of order or belongs to another upload")
 	}
 	if p.session == nil || p.session.ID() != item.Header.Session {
-		if err := p.accept(init); err != nil {
+		if err := p.acceptSession(init); err != nil {
 			return nil, err
 		}
 	}
@@ -204,8 +205,8 @@ func (p *pieceReader) next() ([]byte, error) {
 	return m.Body, nil
 }
 
-// accept opens the session of the next piece.
-func (p *pieceReader) accept(init []byte) (err error) {
+// acceptSession opens the session of the next piece.
+func (p *pieceReader) acceptSession(init []byte) (err error) {
 	r, s := &p.reader, acceptedSession{init: init}
 	open := func() { p.session, err = r.openSession(r.c.ctx, &s, r.mailboxID, r.keys) }
 	if open(); errors.Is(err, envelope.ErrNoKey) && p.newerKeys != nil {
@@ -223,7 +224,7 @@ func (p *pieceReader) accept(init []byte) (err error) {
 	case errors.Is(err, errLostIdentity):
 		return err
 	case errors.Is(err, envelope.ErrUnsupported):
-		return tooNew(err)
+		return unsupportedFormat(err)
 	case err != nil:
 		return badSeal(err)
 	case p.session.Sender().Key != p.sender:

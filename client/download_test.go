@@ -22,7 +22,7 @@ func TestNodesCannotChangeALargeBody(t *testing.T) {
 	// seal makes the piece with the last letter of content.
 	seal := func(c *Client, upload byte, content string) piece {
 		box, _ := c.mailbox("box")
-		session, err := box.sealing(t.Context(), time.Now().UnixNano())
+		session, err := box.awaitSession(t.Context(), time.Now().UnixNano())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -43,7 +43,7 @@ func TestNodesCannotChangeALargeBody(t *testing.T) {
 	link := wire.Link{Upload: [16]byte{1}, Index: 3, Previous: id("abc")}
 	open := func(size int64, pieces ...piece) *pieceReader {
 		body := largeBody{*r, link, size, alice.opts.Identity.PublicKey()}
-		return body.read(func(i uint32) ([]byte, []byte, error) { return pieces[i].init, pieces[i].body, nil })
+		return body.newReader(func(i uint32) ([]byte, []byte, error) { return pieces[i].init, pieces[i].body, nil })
 	}
 	a, b, c := seal(alice, 1, "a"), seal(alice, 1, "ab"), seal(alice, 1, "abc")
 	whole := open(3, a, b, c)

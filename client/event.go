@@ -85,7 +85,7 @@ func (e Event) String() string {
 // eventsBytes is how much memory events may hold while they wait for OnEvent.
 const eventsBytes = 16 << 20
 
-func (e *Event) bytes() int {
+func (e *Event) memoryBytes() int {
 	if e.Message != nil {
 		return 1024 + len(e.Message.Body)
 	}
@@ -93,34 +93,34 @@ func (e *Event) bytes() int {
 }
 
 // events are those that wait for OnEvent. A goroutine runs only while there are some.
-type events struct {
-	mu      sync.Mutex
-	waiting []Event
-	bytes   int
-	telling bool
-	closed  bool
-	told    sync.WaitGroup
+type eventQueue struct {
+	mu         sync.Mutex
+	waiting    []Event
+	bytes      int
+	delivering bool
+	closed     bool
+	deliverer  sync.WaitGroup
 }
 
-func (q *events) next() (e Event, ok bool) {
+func (q *eventQueue) pop() (e Event, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.telling = len(q.waiting) > 0; !q.telling {
+	if q.delivering = len(q.waiting) > 0; !q.delivering {
 		return e, false
 	}
 	e, q.waiting[0] = q.waiting[0], e
-	if q.waiting, q.bytes = q.waiting[1:], q.bytes-e.bytes(); len(q.waiting) == 0 {
+	if q.waiting, q.bytes = q.waiting[1:], q.bytes-e.memoryBytes(); len(q.waiting) == 0 {
 		q.waiting, q.bytes = nil, 0
 	}
 	return e, true
 }
 
 // close takes no more events, and waits until OnEvent has had the others.
-func (q *events) close() {
+func (q *eventQueue) close() {
 	q.mu.Lock()
 	q.closed = true
 	q.mu.Unlock()
-	q.told.Wait()
+	q.deliverer.Wait()
 }
 
 // warnings remembers which warnings the client has given lately, because a program may give cause with every message.
@@ -138,7 +138,7 @@ const (
 	warningsMost = 1_000
 )
 
-func (all *warnings) isNew(w warning, now time.Time) bool {
+func (all *warnings) markGiven(w warning, now time.Time) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if all.given == nil || now.Sub(all.since).Abs() >= warnEvery {

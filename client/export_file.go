@@ -73,19 +73,19 @@ func parseExportedMailbox(origin, payload []byte) (m *exportedMailbox, err error
 	return m, m.record.Verify(m.record.NotAfter, m.info.Name) // an export may be years old
 }
 
-// ofOtherKey reports whether the mailbox belonged to another key of an identity's name when it was exported.
-func (m *exportedMailbox) ofOtherKey(id *envelope.Identity) bool {
+// belongedToOtherKey reports whether the mailbox belonged to another key of an identity's name when it was exported.
+func (m *exportedMailbox) belongedToOtherKey(id *envelope.Identity) bool {
 	return m.record != nil && m.record.Owner().Subject == id.Name() && m.record.Owner().Key != id.PublicKey()
 }
 
-// ring returns the private keys of the mailbox that an identity has, from the export and from its key store.
-func (m *exportedMailbox) ring(o *Options) (*keystore.Ring, error) {
+// loadRing returns the private keys of the mailbox that an identity has, from the export and from its key store.
+func (m *exportedMailbox) loadRing(o *Options) (*keystore.Ring, error) {
 	ring := &keystore.Ring{Mailbox: m.info.ID, Name: m.info.Name}
 	if opened, err := o.Identity.OpenKeyring(m.info.ID, m.keys); err == nil {
 		if ring, err = keystore.ParseRing(opened); err != nil {
 			return nil, damagedExport(err)
 		}
-	} else if m.ofOtherKey(o.Identity) && len(m.keys) > 0 { // else they are another identity's
+	} else if m.belongedToOtherKey(o.Identity) && len(m.keys) > 0 { // else they are another identity's
 		former, err := o.openFormer(m.record.Owner().Key, m.info.ID, m.keys)
 		if former == nil && err == nil { // the keyring in a backup may be newer than the key record
 			former, err = o.openAnyFormer(m.info.ID, m.keys)
@@ -100,7 +100,7 @@ func (m *exportedMailbox) ring(o *Options) (*keystore.Ring, error) {
 	if err != nil {
 		return nil, errs.New(CodeConfig, err, "")
 	}
-	if ring, _ = ring.With(local, m.record); m.ofOtherKey(o.Identity) {
+	if ring, _ = ring.With(local, m.record); m.belongedToOtherKey(o.Identity) {
 		ring = ring.FormerlyOf(m.record)
 	}
 	if len(ring.Keys) == 0 && m.closed {
@@ -157,7 +157,7 @@ func walkExport(ctx context.Context, file io.ReadSeeker, self *envelope.Identity
 		last   uint64
 	)
 	for ctx.Err() == nil {
-		kind, payload, err := r.block()
+		kind, payload, err := r.nextBlock()
 		switch {
 		case err != nil:
 		case kind == export.BlockOrigin && origin == nil && len(payload) == originBytes:
@@ -290,7 +290,7 @@ func newBlockReader(from io.Reader) (r *blockReader, err error) {
 		return nil, errs.New(CodeInternal, err, "")
 	}
 	var head [len(export.Magic) + 1]byte
-	switch err := r.read(head[:]); {
+	switch err := r.readAndHash(head[:]); {
 	case errors.Is(err, zstd.ErrMagicMismatch), err == nil && string(head[:len(export.Magic)]) != export.Magic:
 		e := errs.New(CodeBadSeal, nil, "the file is not an export")
 		e.Hint = "Use the file exactly as sealmq export wrote it, without decompressing it"
@@ -302,7 +302,7 @@ func newBlockReader(from io.Reader) (r *blockReader, err error) {
 		e.Hint = "Update this program"
 		return nil, e
 	}
-	return r, r.read(r.signer[:])
+	return r, r.readAndHash(r.signer[:])
 }
 
 // Read feeds the decoder.
@@ -314,15 +314,15 @@ func (r *blockReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (r *blockReader) read(b []byte) error {
+func (r *blockReader) readAndHash(b []byte) error {
 	if _, err := io.ReadFull(r.z, b); err != nil {
-		return r.explain(err)
+		return r.explainError(err)
 	}
 	r.sum.Write(b)
 	return nil
 }
 
-func (r *blockReader) explain(err error) error {
+func (r *blockReader) explainError(err error) error {
 	switch {
 	case r.failed != nil:
 		return errs.New(CodeConfig, r.failed, "reading the export")
@@ -340,10 +340,10 @@ func damagedExport(err error) *Error {
 	return e
 }
 
-// block returns the next block, whose payload is good until the next call.
-func (r *blockReader) block() (kind uint8, payload []byte, err error) {
+// nextBlock returns the next block, whose payload is good until the next call.
+func (r *blockReader) nextBlock() (kind uint8, payload []byte, err error) {
 	var head [5]byte
-	if err := r.read(head[:]); err != nil {
+	if err := r.readAndHash(head[:]); err != nil {
 		return 0, nil, err
 	}
 	kind, size := head[0], binary.BigEndian.Uint32(head[1:])
@@ -351,11 +351,11 @@ func (r *blockReader) block() (kind uint8, payload []byte, err error) {
 		return 0, nil, damagedExport(codec.ErrLimit)
 	}
 	r.payload = slices.Grow(r.payload[:0], int(size))[:size]
-	if err := r.read(r.payload); err != nil {
+	if err := r.readAndHash(r.payload); err != nil {
 		return 0, nil, err
 	}
 	digest, signature := [32]byte(r.sum.Sum(nil)), [64]byte{}
-	if err := r.read(signature[:]); err != nil {
+	if err := r.readAndHash(signature[:]); err != nil {
 		return 0, nil, err
 	}
 	if envelope.VerifyExport(r.signer, digest, signature) != nil {
@@ -363,7 +363,7 @@ func (r *blockReader) block() (kind uint8, payload []byte, err error) {
 	}
 	if kind == export.BlockEnd {
 		if _, err := io.ReadFull(r.z, head[:1]); err != io.EOF {
-			return 0, nil, r.explain(err)
+			return 0, nil, r.explainError(err)
 		}
 	}
 	return kind, r.payload, nil
@@ -424,8 +424,8 @@ func (s *spool) add(mailbox [16]byte, inits [][]byte, body []byte) (err error) {
 	return nil // its message does not open then
 }
 
-// take returns the function that reads the pieces of an upload, until the next call of add.
-func (s *spool) take(upload [16]byte) func(index uint32) (init, body []byte, err error) {
+// takeUpload returns the function that reads the pieces of an upload, until the next call of add.
+func (s *spool) takeUpload(upload [16]byte) func(index uint32) (init, body []byte, err error) {
 	pieces := s.uploads[upload]
 	delete(s.uploads, upload)
 	return func(index uint32) (init, body []byte, err error) {

@@ -37,7 +37,7 @@ func loadExport(t testing.TB) *storedExport {
 	key := surely(hex.DecodeString(strings.TrimSpace(string(surely(os.ReadFile("testdata/export_owner.hex"))))))
 	s.as = Options{Identity: surely(envelope.ParseIdentity(key)), KeyStore: surely(OpenKeyStore(t.TempDir() + "/k"))}
 	for r := surely(newBlockReader(bytes.NewReader(s.file))); ; {
-		kind, payload, err := r.block()
+		kind, payload, err := r.nextBlock()
 		if s.blocks = append(s.blocks, append([]byte{kind}, surely(payload, err)...)); kind == export.BlockEnd {
 			return s
 		}
@@ -132,7 +132,7 @@ func TestKeyringNewerThanKeyRecord(t *testing.T) {
 	first := s.as.Identity
 	second, third := surely(envelope.NewIdentity(first.Name())), surely(envelope.NewIdentity(first.Name()))
 	surely(0, errors.Join(second.Succeed(first, time.Now()), third.Succeed(second, time.Now())))
-	ring := surely(m.ring(&s.as)).Formerly(first.PublicKey())
+	ring := surely(m.loadRing(&s.as)).Formerly(first.PublicKey())
 	keys := surely(second.SealKeyring(m.info.ID, ring.Marshal()))
 	s.blocks[1] = append([]byte{export.BlockMailbox}, export.Mailbox(&m.info, m.rawRecord, m.signedLife, keys, nil)...)
 	s.as.Identity, s.as.FormerKeyFiles = third, []string{t.TempDir() + "/second.key"}
@@ -175,7 +175,7 @@ func TestImportNamesIncompleteMessages(t *testing.T) {
 	in := &importer{o: &TransferOptions{}, counts: &Transfer{}, contents: newExportContents(false), whole: true}
 	in.exportedMailbox = new(exportedMailbox)
 	in.contents.add(page)
-	if err := in.store(t.Context(), page); err != nil || *in.counts != (Transfer{}) {
+	if err := in.importPage(t.Context(), page); err != nil || *in.counts != (Transfer{}) {
 		t.Fatalf("%+v: %v", in.counts, err)
 	}
 	if err := in.finish(t.Context()); !errs.Is(err, CodeBadSeal) || !strings.Contains(err.Error(), "[4 6]") {

@@ -30,7 +30,7 @@ type fanout struct {
 
 // send returns a result for each name. After an error, nothing was sent.
 func (f *fanout) send(ctx context.Context, mailboxes []string) ([]FanoutResult, error) {
-	to, err := f.run(ctx, mailboxes)
+	to, err := f.sendToAll(ctx, mailboxes)
 	results := make([]FanoutResult, len(mailboxes))
 	seen := make(map[string]bool, len(to))
 	for i, name := range mailboxes {
@@ -38,7 +38,7 @@ func (f *fanout) send(ctx context.Context, mailboxes []string) ([]FanoutResult, 
 		if r := to[name]; r != nil {
 			results[i] = r.result(name)
 		} else if !seen[name] {
-			f.tell(results[i])
+			f.reportResult(results[i])
 		}
 		results[i].Repeated, seen[name] = seen[name], true
 		if f.message.then != nil {
@@ -48,8 +48,8 @@ func (f *fanout) send(ctx context.Context, mailboxes []string) ([]FanoutResult, 
 	return results, err
 }
 
-// tell calls the function of [OnResult], if there is one.
-func (f *fanout) tell(r FanoutResult) {
+// reportResult calls the function of [OnResult], if there is one.
+func (f *fanout) reportResult(r FanoutResult) {
 	if o := f.message.extra; o != nil && o.onResult != nil {
 		f.turn <- struct{}{}
 		defer func() { <-f.turn }()
@@ -57,9 +57,9 @@ func (f *fanout) tell(r FanoutResult) {
 	}
 }
 
-// check refuses what is wrong for every mailbox.
-func (f *fanout) check(ctx context.Context, mailboxes []string) error {
-	if err := cmp.Or(f.c.usable(ctx), f.message.checkOptions(), f.message.refuseDedupID()); err != nil {
+// checkMessage refuses what is wrong for every mailbox.
+func (f *fanout) checkMessage(ctx context.Context, mailboxes []string) error {
+	if err := cmp.Or(f.c.checkUsable(ctx), f.message.checkOptions(), f.message.refuseDedupID()); err != nil {
 		return err
 	}
 	if len(mailboxes) > wire.FanoutMailboxes {
@@ -74,10 +74,10 @@ func (f *fanout) check(ctx context.Context, mailboxes []string) error {
 	return nil
 }
 
-// run sends to all groups side by side. After an error, nothing was sent.
-func (f *fanout) run(ctx context.Context, mailboxes []string) (map[string]*recipient, error) {
+// sendToAll sends to all groups side by side. After an error, nothing was sent.
+func (f *fanout) sendToAll(ctx context.Context, mailboxes []string) (map[string]*recipient, error) {
 	c := f.c
-	if err := f.check(ctx, mailboxes); err != nil {
+	if err := f.checkMessage(ctx, mailboxes); err != nil {
 		return nil, err
 	}
 	ctx, stop := pace.WithDeadline(ctx)
@@ -88,9 +88,9 @@ func (f *fanout) run(ctx context.Context, mailboxes []string) (map[string]*recip
 	}); err != nil {
 		return nil, err
 	}
-	c.propagate(ctx, &f.message)
+	c.addTraceHeaders(ctx, &f.message)
 	f.content.Body = f.message.body
-	f.message.extra.fill(&f.content, c.now())
+	f.message.extra.copyTo(&f.content, c.now())
 	if o := f.message.extra; o != nil && o.compress {
 		if packed := envelope.Compress(f.content.Body); packed != nil {
 			f.content.Body, f.content.CompressedFrom = packed, uint64(len(f.content.Body))
@@ -111,12 +111,12 @@ func (f *fanout) run(ctx context.Context, mailboxes []string) (map[string]*recip
 			to = append(to, r)
 		}
 	}
-	f.toGroups(ctx, to)
+	f.sendToGroups(ctx, to)
 	return all, nil
 }
 
-// toGroups divides the recipients by group, and returns when each has its result.
-func (f *fanout) toGroups(ctx context.Context, to []*recipient) {
+// sendToGroups divides the recipients by group, and returns when each has its result.
+func (f *fanout) sendToGroups(ctx context.Context, to []*recipient) {
 	groups := map[uint16][]*recipient{}
 	for _, r := range to {
 		group := r.group()
@@ -129,8 +129,8 @@ func (f *fanout) toGroups(ctx context.Context, to []*recipient) {
 	sending.Wait()
 }
 
-// sideBySide takes a step for each recipient, so many at once. It returns those for which that has not failed.
-func sideBySide(to []*recipient, atOnce int, step func(*recipient) error) []*recipient {
+// stepInParallel takes a step for each recipient, so many at once. It returns those for which that has not failed.
+func stepInParallel(to []*recipient, atOnce int, step func(*recipient) error) []*recipient {
 	var next atomic.Int64
 	var working sync.WaitGroup
 	passed := make([]*recipient, len(to))
@@ -138,7 +138,7 @@ func sideBySide(to []*recipient, atOnce int, step func(*recipient) error) []*rec
 		working.Go(func() {
 			for i := int(next.Add(1) - 1); i < len(to); i = int(next.Add(1) - 1) {
 				if err := step(to[i]); err != nil {
-					to[i].fail(err)
+					to[i].failAttempt(err)
 				} else {
 					passed[i] = to[i]
 				}
@@ -151,7 +151,7 @@ func sideBySide(to []*recipient, atOnce int, step func(*recipient) error) []*rec
 
 func failAll(to []*recipient, err error) {
 	for _, r := range to {
-		r.fail(err)
+		r.failAttempt(err)
 	}
 }
 
@@ -173,7 +173,7 @@ func (f *fanout) newRecipient(name string) *recipient {
 	r := &recipient{Pending: f.message, of: f}
 	if r.box, r.err = f.c.mailbox(name); r.err != nil {
 		r.ended = true
-		f.tell(r.result(name))
+		f.reportResult(r.result(name))
 		return r
 	}
 	if r.extra != nil {
@@ -190,11 +190,11 @@ func (r *recipient) group() uint16 { return r.box.c.transport.KnownGroup(r.box.s
 func (r *recipient) hasEnded() bool { return r.ended }
 
 func (r *recipient) end(err error) {
-	r.ended, r.err = true, r.box.c.lacksOn(r.box.name, wire.ActionSend, err)
+	r.ended, r.err = true, r.box.c.explainDenial(r.box.name, wire.ActionSend, err)
 	r.box.mu.Lock()
 	r.box.sealers = append(r.box.sealers, r.sealer)
 	r.box.mu.Unlock()
-	r.of.tell(r.result(r.box.name))
+	r.of.reportResult(r.result(r.box.name))
 }
 
 func (r *recipient) result(name string) FanoutResult {
@@ -205,7 +205,7 @@ func (r *recipient) result(name string) FanoutResult {
 func (r *recipient) prepare(ctx context.Context) error {
 	topic := r.of.topic
 	if topic != nil {
-		done, err := topic.expect(ctx, r.box)
+		done, err := topic.beginCopy(ctx, r.box)
 		if err != nil {
 			return err
 		}
@@ -215,10 +215,10 @@ func (r *recipient) prepare(ctx context.Context) error {
 	if err := r.box.requestReceipt(ctx, r.extra); err != nil {
 		return err
 	}
-	defer r.box.require(r.extra.requiredOwner())()
-	err := r.resolve(ctx)
+	defer r.box.requireOwner(r.extra.requiredOwner())()
+	err := r.chooseSession(ctx)
 	if err != nil && errs.As(err).Retryable {
-		err = r.resolve(ctx) // the leader may be known by now, and a later attempt would store the body again
+		err = r.chooseSession(ctx) // the leader may be known by now, and a later attempt would store the body again
 	}
 	if err != nil || topic == nil {
 		return err
@@ -229,36 +229,36 @@ func (r *recipient) prepare(ctx context.Context) error {
 // admitSubscriber checks the owner of the session. If the organisation no longer vouches for that key, the mailbox may
 // have a new one, so it looks once more.
 func (r *recipient) admitSubscriber(ctx context.Context) error {
-	_, err := r.of.topic.admit(ctx, r.session.owner, r.box.name)
+	_, err := r.of.topic.admitOwner(ctx, r.session.owner, r.box.name)
 	if !errors.Is(err, pinstore.ErrLapsed) {
 		return err
 	}
-	r.box.outdated(r.session.mailbox)
-	if err := r.resolve(ctx); err != nil {
+	r.box.markOutdated(r.session.mailbox)
+	if err := r.chooseSession(ctx); err != nil {
 		return err
 	}
-	_, err = r.of.topic.admit(ctx, r.session.owner, r.box.name)
+	_, err = r.of.topic.admitOwner(ctx, r.session.owner, r.box.name)
 	return err
 }
 
-func (r *recipient) resolve(ctx context.Context) (err error) {
+func (r *recipient) chooseSession(ctx context.Context) (err error) {
 	if ctx.Err() != nil {
 		return errs.Ended(context.Cause(ctx), nil, false)
 	}
 	b := r.box
 	s := b.usableSession(b.c.now().UnixNano())
 	if s == nil { // one attempt, unlike mailbox.sealing, so that this mailbox does not delay the others
-		if s, err = b.opening.Do(ctx, b.c.transport, b.open); err != nil {
+		if s, err = b.opening.Do(ctx, b.c.transport, b.openSession); err != nil {
 			return err
 		}
 	}
-	known := b.current()
+	known := b.cachedView()
 	if b.c.now().Sub(known.At) > recordFresh {
 		if known, err = b.resolving.Do(ctx, b.c.transport, b.fetchRecord); err != nil {
 			return err
 		}
 		if known.Record != nil {
-			b.lighten(known)
+			b.dropPublicKeys(known)
 		}
 	}
 	r.plain = r.of.content.CompressedFrom != 0 && known.Forms&OpensCompressed == 0
@@ -269,7 +269,7 @@ func (r *recipient) resolve(ctx context.Context) (err error) {
 // seal seals the own part for a shared body or, without one, a copy of the content.
 func (r *recipient) seal(content envelope.Message, shared *envelope.Shared) error {
 	now, session := r.box.c.now(), r.session
-	if r.forgotten(now) {
+	if r.mayBeForgotten(now) {
 		return errForgotten
 	}
 	if !r.unknown {
@@ -277,7 +277,7 @@ func (r *recipient) seal(content envelope.Message, shared *envelope.Shared) erro
 	}
 	if r.keyed && r.named != session.mailbox.ID {
 		r.named = session.mailbox.ID
-		r.sealer.nameKeyed(&r.Pending, session, now)
+		r.sealer.setKeyedID(&r.Pending, session, now)
 	}
 	if r.plain {
 		content.Body, content.CompressedFrom = r.body, 0
@@ -300,8 +300,8 @@ func (r *recipient) seal(content envelope.Message, shared *envelope.Shared) erro
 	return nil
 }
 
-// send returns the request for the sealed message.
-func (r *recipient) send() wire.Send {
+// buildRequest returns the request for the sealed message.
+func (r *recipient) buildRequest() wire.Send {
 	m := wire.Send{Mailbox: r.session.mailbox, Producer: r.sealer.producer, LowestUnanswered: r.sealer.counter}
 	r.addTo(&m)
 	if !r.session.stored.Load() {
@@ -311,9 +311,9 @@ func (r *recipient) send() wire.Send {
 	return m
 }
 
-func (r *recipient) answered(result wire.FanoutResult) {
+func (r *recipient) handleResult(result wire.FanoutResult) {
 	if result.Code != wire.CodeOK {
-		r.fail(itemError(result.Code, result.RetryAfterMillis))
+		r.failAttempt(itemError(result.Code, result.RetryAfterMillis))
 		return
 	}
 	r.session.stored.Store(true)
@@ -324,13 +324,13 @@ func (r *recipient) answered(result wire.FanoutResult) {
 	r.end(nil)
 }
 
-// fail ends the message, unless another attempt may store it.
-func (r *recipient) fail(err error) {
+// failAttempt ends the message, unless another attempt may store it.
+func (r *recipient) failAttempt(err error) {
 	if errors.Is(err, errForgotten) {
 		r.end(errs.Ended(err, r.last, true))
 		return
 	}
-	d := r.classify(errs.As(err), r.box, r.session)
+	d := r.classifyFailure(errs.As(err), r.box, r.session)
 	d.repair.apply(r.box, r.session)
 	if topic := r.of.topic; topic != nil && (d.err.Code == CodeFull || d.err.Code == CodePaused) {
 		topic.c.directory.ExpireStatements(topic.listed[r.box.name].owner) // The subscriber may have been removed.
@@ -369,28 +369,28 @@ func (a fanoutAttempt) sendShared(ctx context.Context, to []*recipient) {
 		failAll(to, sealError(err))
 		return
 	}
-	to = sideBySide(to, runtime.GOMAXPROCS(0), func(r *recipient) error { return r.seal(a.content, shared) })
+	to = stepInParallel(to, runtime.GOMAXPROCS(0), func(r *recipient) error { return r.seal(a.content, shared) })
 	fitting := func() *wire.Fanout {
 		m := &wire.Fanout{Shared: shared.Sealed(), Sends: make([]wire.Send, len(to))}
 		for i, r := range to {
-			m.Sends[i] = r.send()
+			m.Sends[i] = r.buildRequest()
 		}
 		m.Sends = m.Sends[:m.Fitting(int(a.conn.Hello.Limits.FrameBytes))]
 		return m
 	}
 	m := fitting()
 	if len(m.Sends) < len(to) { // a session's header is as long as ten own parts
-		to = sideBySide(to, fanoutAtOnce, func(r *recipient) error { return a.putSession(ctx, r) })
+		to = stepInParallel(to, fanoutAtOnce, func(r *recipient) error { return a.putSession(ctx, r) })
 		m = fitting()
 	}
 	for ; len(m.Sends) > 0; m = fitting() {
-		a.request(ctx, m, to[:len(m.Sends)])
+		a.sendRequest(ctx, m, to[:len(m.Sends)])
 		to = to[len(m.Sends):]
 	}
 	failAll(to, errs.New(CodeTooLarge, nil, "the message exceeds the cluster's maximum frame size"))
 }
 
-func (a fanoutAttempt) request(ctx context.Context, m *wire.Fanout, to []*recipient) {
+func (a fanoutAttempt) sendRequest(ctx context.Context, m *wire.Fanout, to []*recipient) {
 	var reply wire.FanoutReply
 	err := a.call(ctx, m, &reply)
 	if err == nil && len(reply.Results) != len(to) {
@@ -402,7 +402,7 @@ func (a fanoutAttempt) request(ctx context.Context, m *wire.Fanout, to []*recipi
 	}
 	a.c.transport.NoteMinute(reply.TimeMinutes)
 	for i, result := range reply.Results {
-		to[i].answered(result)
+		to[i].handleResult(result)
 	}
 }
 
@@ -435,7 +435,7 @@ func (a fanoutAttempt) sendCopy(ctx context.Context, r *recipient) error {
 	if err := r.seal(a.content, nil); err != nil {
 		return err
 	}
-	m := r.send()
+	m := r.buildRequest()
 	r.sealed = nil
 	var reply wire.SendReply
 	if err := a.call(ctx, &m, &reply); err != nil {
@@ -446,7 +446,7 @@ func (a fanoutAttempt) sendCopy(ctx context.Context, r *recipient) error {
 	}
 	a.c.transport.NoteMinute(reply.TimeMinutes)
 	run := reply.Runs[0]
-	r.answered(wire.FanoutResult{
+	r.handleResult(wire.FanoutResult{
 		Code: run.Code, Duplicate: run.Duplicate, Seq: run.Seq, RetryAfterMillis: reply.RetryAfterMillis,
 	})
 	return nil

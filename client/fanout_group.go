@@ -90,7 +90,7 @@ func (g *groupFanout) startDue(ctx context.Context, to []*recipient) (waiting []
 	}
 	if len(moved) > 0 {
 		go func() {
-			g.toGroups(ctx, moved)
+			g.sendToGroups(ctx, moved)
 			g.returned <- moved
 		}()
 	}
@@ -111,7 +111,7 @@ func (g *groupFanout) attempt(ctx context.Context, to []*recipient) {
 			switch {
 			case err != nil:
 				prepared <- nil
-				r.fail(err)
+				r.failAttempt(err)
 				g.returned <- []*recipient{r}
 			case r.shared:
 				prepared <- r
@@ -165,7 +165,7 @@ func (g *groupFanout) sendPrepared(ctx context.Context, to []*recipient) {
 		switch r.shared = r.shared && conn.Hello.Capabilities&wire.CapFanout != 0; {
 		case r.group() != g.group: // A restore has put it into another group.
 		case r.session.incarnation != conn.Hello.Incarnation:
-			r.fail(errs.Unreachable(errs.ErrRestored, ""))
+			r.failAttempt(errs.Unreachable(errs.ErrRestored, ""))
 		case r.shared:
 			sharing = append(sharing, r)
 		default:
@@ -173,7 +173,7 @@ func (g *groupFanout) sendPrepared(ctx context.Context, to []*recipient) {
 			sendCopy := func() {
 				defer func() { <-g.copies }()
 				if err := a.sendCopy(ctx, r); err != nil {
-					r.fail(err)
+					r.failAttempt(err)
 				}
 			}
 			if len(to) == 1 { // This is the usual case, and a new goroutine would cost as much as the sealing.

@@ -67,12 +67,12 @@ type feed struct {
 // A sink takes what a feed brings. All but changed are called under the lock.
 type sink interface {
 	// expect prefetches what take will need for some deliveries.
-	expect(next []delivery)
+	prefetchHeld(next []delivery)
 	// take takes a delivery. all is memory for its messages.
-	take(from *inbox, d *delivery, all []incoming)
+	addDelivery(from *inbox, d *delivery, all []incoming)
 	holds(message heldKey, lease [8]byte) bool
 	// changed is called after deliveries, and whenever a stream has made other progress.
-	changed()
+	handleChanges()
 }
 
 // start runs the feed until ctx ends, it is stopped, or it fails for good. Then f.ctx ends with the reason.
@@ -89,20 +89,20 @@ func (f *feed) run() {
 	defer close(f.ended)
 	defer context.AfterFunc(f.c.ctx, func() { f.stop(errs.New(CodeClosed, errs.ErrClosed, "")) })()
 	var groups int
-	if err := f.c.stay(f.ctx, func() (_ bool, err error) {
+	if err := f.c.keepSubscribed(f.ctx, func() (_ bool, err error) {
 		groups, err = f.c.transport.Groups(f.ctx)
-		return false, f.noteEnd(err)
+		return false, f.noteStreamError(err)
 	}); err != nil {
 		f.stop(err)
 	}
 	for f.ctx.Err() == nil {
-		groups = f.followAll(groups)
+		groups = f.runAllStreams(groups)
 	}
 }
 
-// followAll has a stream for each mail group until the feed ends, or until a restore has changed the number of groups.
-// It returns the new number.
-func (f *feed) followAll(groups int) int {
+// runAllStreams has a stream for each mail group until the feed ends, or until a restore has changed the number of
+// groups. It returns the new number.
+func (f *feed) runAllStreams(groups int) int {
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
 	var counted atomic.Int64
@@ -114,20 +114,20 @@ func (f *feed) followAll(groups int) int {
 		first := f.first
 		first.Group = uint16(group)
 		all.Go(func() {
-			err := f.c.stay(ctx, func() (bool, error) {
+			err := f.c.keepSubscribed(ctx, func() (bool, error) {
 				conn, err := f.c.transport.LeaderOf(ctx, first.Group)
 				if err != nil {
-					return false, f.noteEnd(err)
+					return false, f.noteStreamError(err)
 				}
 				if now, err := f.c.transport.TryGroups(ctx); err != nil {
-					return false, f.noteEnd(err)
+					return false, f.noteStreamError(err)
 				} else if now != groups {
 					counted.Store(int64(now))
 					cancel()
 					return false, nil
 				}
-				lasted, err := f.follow(ctx, conn, &first)
-				return lasted, f.noteEnd(err)
+				lasted, err := f.runStream(ctx, conn, &first)
+				return lasted, f.noteStreamError(err)
 			})
 			if ctx.Err() == nil {
 				f.stop(err)
@@ -139,19 +139,19 @@ func (f *feed) followAll(groups int) int {
 	return int(counted.Load())
 }
 
-func (f *feed) noteEnd(err error) error {
+func (f *feed) noteStreamError(err error) error {
 	if err != nil {
 		f.mu.Lock()
 		f.why = err
 		f.mu.Unlock()
-		f.sink.changed()
+		f.sink.handleChanges()
 	}
 	return err
 }
 
-// report tells the program of an error that does not end the feed. Closing the client does, but f.ctx ends only after
-// the requests have failed.
-func (f *feed) report(what, mailbox string, err error) {
+// reportError tells the program of an error that does not end the feed. Closing the client does, but f.ctx ends only
+// after the requests have failed.
+func (f *feed) reportError(what, mailbox string, err error) {
 	if f.ctx.Err() != nil || f.c.ctx.Err() != nil || errs.Is(err, CodeClosed) {
 		return
 	}
@@ -182,18 +182,18 @@ func (f *feed) giveCredit() {
 		have = have.plus(a.credit)
 		less := keep < int(a.next.Keep)
 		if a.next.Keep = uint32(keep); less {
-			a.tell()
+			a.scheduleCredit()
 		}
 	}
-	room := f.window.room(have)
-	f.giveBytes(room.bytes)
-	if room.messages >= max(ahead/4, 1) || f.window.starved(have) > 0 {
-		f.giveMessages(room.messages, keep)
+	room := f.window.availableCredit(have)
+	f.giveByteCredit(room.bytes)
+	if room.messages >= max(ahead/4, 1) || f.window.starvedHandlers(have) > 0 {
+		f.giveMessageCredit(room.messages, keep)
 	}
 }
 
-// giveBytes fills up the even shares that groups have of the bytes, the emptiest first.
-func (f *feed) giveBytes(room int) {
+// giveByteCredit fills up the even shares that groups have of the bytes, the emptiest first.
+func (f *feed) giveByteCredit(room int) {
 	for share := f.window.size.bytes / len(f.streams); room >= share/2; {
 		var least *patternStream
 		for _, a := range f.streams {
@@ -205,24 +205,24 @@ func (f *feed) giveBytes(room int) {
 			return
 		}
 		n := min(share-least.credit.bytes, room)
-		least.give(credit{0, n})
+		least.addCredit(credit{0, n})
 		room -= n
 	}
 }
 
-// giveMessages goes round the groups. In its turn, each gets one message for every mailbox that waits there.
-func (f *feed) giveMessages(room, keep int) {
+// giveMessageCredit goes round the groups. In its turn, each gets one message for every mailbox that waits there.
+func (f *feed) giveMessageCredit(room, keep int) {
 	for passed := 0; room > 0 && passed <= len(f.streams); {
 		a, n := f.streams[f.turn], 0
 		switch {
 		case a == nil || a.credit.bytes <= 0:
 		case a.waiting > 0:
 			n = min(a.waiting-f.given, room)
-		case a.credit.messages < keep && (a.telling || a.credit.messages <= keep*3/4 || len(f.streams) == 1):
+		case a.credit.messages < keep && (a.creditScheduled || a.credit.messages <= keep*3/4 || len(f.streams) == 1):
 			n = 1 - f.given
 		}
 		if n > 0 {
-			a.give(credit{n, 0})
+			a.addCredit(credit{n, 0})
 			room, f.given, passed = room-n, f.given+n, 0
 		} else {
 			f.turn, f.given, passed = (f.turn+1)%len(f.streams), 0, passed+1
@@ -230,8 +230,8 @@ func (f *feed) giveMessages(room, keep int) {
 	}
 }
 
-// follow has a stream at the leader of a group until that or ctx ends. lasted says that it worked for a while.
-func (f *feed) follow(ctx context.Context, conn *transport.Conn, first *wire.PatternSubscribe,
+// runStream has a stream at the leader of a group until that or ctx ends. lasted says that it worked for a while.
+func (f *feed) runStream(ctx context.Context, conn *transport.Conn, first *wire.PatternSubscribe,
 ) (lasted bool, err error) {
 	if conn.Hello.Capabilities&wire.CapPatterns == 0 {
 		e := errs.New(CodeUnsupported, nil, "node %s is too old to support wildcard patterns", conn.Node)
@@ -254,7 +254,7 @@ func (f *feed) follow(ctx context.Context, conn *transport.Conn, first *wire.Pat
 	f.mu.Lock()
 	if !a.over {
 		f.streams[first.Group-1] = a
-		a.tell()
+		a.scheduleCredit()
 		f.giveCredit()
 	}
 	f.mu.Unlock()
@@ -282,7 +282,7 @@ func (f *feed) readerOf(ctx context.Context, b *member, anew bool) (*reader, err
 	if err != nil {
 		return nil, err
 	}
-	if known := box.current(); anew || known != nil && known.Ref.ID != b.id {
+	if known := box.cachedView(); anew || known != nil && known.Ref.ID != b.id {
 		box.keys.CheckSoon()
 	}
 	r, err := box.reader(ctx)
@@ -318,10 +318,10 @@ func (f *feed) renewKeys() {
 	const what = "cannot renew the keys of mailboxes that match the pattern"
 	if err := f.c.renewKeys(f.ctx, f.first.Pattern, func(r Result) {
 		if r.Err != nil {
-			f.report(what, r.Name, r.Err)
+			f.reportError(what, r.Name, r.Err)
 		}
 	}); err != nil {
-		f.report(what, f.first.Pattern, err)
+		f.reportError(what, f.first.Pattern, err)
 	}
 }
 
@@ -340,7 +340,7 @@ func (f *feed) refreshReaders() {
 			if r, err := f.readerOf(f.ctx, b, false); err == nil {
 				b.reader.CompareAndSwap(old, r)
 			} else if !errs.Is(err, CodeNotFound) {
-				f.report("cannot refresh the keys of a mailbox", b.name, err)
+				f.reportError("cannot refresh the keys of a mailbox", b.name, err)
 			}
 		}
 	}
@@ -382,8 +382,8 @@ type pullKind struct {
 	receipts bool
 }
 
-// take returns the idle pull that was used last of those that are wanted, or nil.
-func (s *patternState) take(wanted func(*patternPull) bool) *patternPull {
+// takeIdle returns the idle pull that was used last of those that are wanted, or nil.
+func (s *patternState) takeIdle(wanted func(*patternPull) bool) *patternPull {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, p := range slices.Backward(s.idle) {
@@ -396,9 +396,9 @@ func (s *patternState) take(wanted func(*patternPull) bool) *patternPull {
 	return nil
 }
 
-// gather leases up to so many messages. It returns none only with an error, or when the time is up and every group has
-// said that it has none.
-func (p *patternPull) gather(ctx context.Context, most int, until time.Time) (got []incoming, err error) {
+// leaseMessages leases up to so many messages. It returns none only with an error, or when the time is up and every
+// group has said that it has none.
+func (p *patternPull) leaseMessages(ctx context.Context, most int, until time.Time) (got []incoming, err error) {
 	if ctx.Err() != nil {
 		return nil, errs.Ended(context.Cause(ctx), nil, false)
 	}
@@ -407,12 +407,12 @@ func (p *patternPull) gather(ctx context.Context, most int, until time.Time) (go
 	for _, a := range p.feed.streams {
 		if a != nil {
 			a.next.Probe++
-			a.tell()
+			a.scheduleCredit()
 		}
 	}
 	p.feed.giveCredit()
 	p.mu.Unlock()
-	err = p.await(ctx, until)
+	err = p.awaitMessages(ctx, until)
 	p.mu.Lock()
 	p.window.size.messages = 0
 	p.mu.Unlock()
@@ -421,13 +421,13 @@ func (p *patternPull) gather(ctx context.Context, most int, until time.Time) (go
 	settled, cancel := context.WithTimeout(context.Background(), pullSettle)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(pullLinger, cancel) })()
-	for !p.state().settled && settled.Err() == nil {
+	for !p.snapshotState().settled && settled.Err() == nil {
 		select {
 		case <-p.signal:
 		case <-settled.Done():
 		}
 	}
-	if p.perKey > 1 && !p.state().settled {
+	if p.perKey > 1 && !p.snapshotState().settled {
 		p.feed.stop(nil) // the next call must not get the rest of a lease, whose first messages may have failed by then
 	}
 	p.mu.Lock()
@@ -436,11 +436,11 @@ func (p *patternPull) gather(ctx context.Context, most int, until time.Time) (go
 	return got, err
 }
 
-func (p *patternPull) await(ctx context.Context, until time.Time) error {
+func (p *patternPull) awaitMessages(ctx context.Context, until time.Time) error {
 	f, timer, lingers, late := &p.feed, time.NewTimer(time.Until(until)), false, false
 	defer timer.Stop()
 	for {
-		s := p.state()
+		s := p.snapshotState()
 		switch {
 		case s.full, s.empty && (s.some || late), lingers && late:
 			return nil
@@ -471,7 +471,7 @@ type pullState struct {
 	why        error // a group has no stream
 }
 
-func (p *patternPull) state() pullState {
+func (p *patternPull) snapshotState() pullState {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := pullState{
@@ -492,16 +492,16 @@ func (p *patternPull) state() pullState {
 	return s
 }
 
-func (p *patternPull) expect([]delivery) {}
+func (p *patternPull) prefetchHeld([]delivery) {}
 
-func (p *patternPull) take(from *inbox, d *delivery, _ []incoming) {
+func (p *patternPull) addDelivery(from *inbox, d *delivery, _ []incoming) {
 	for i := range d.Items {
 		seq, w := d.Items[i].Seq, &p.window
 		taken := w.taken.plus(credit{1, len(d.Items[i].Sealed)})
 		if taken.messages > p.most || taken.bytes > p.bytes && len(p.got) > 0 {
 			w.size.messages, p.most = 0, 0
 			p.spare = append(p.spare, stray{settleKey{d.Mailbox, d.Lease, released}, seq})
-			d.opened()
+			d.releaseItem()
 			continue
 		}
 		if w.taken = taken; taken.bytes >= p.bytes {
@@ -514,13 +514,13 @@ func (p *patternPull) take(from *inbox, d *delivery, _ []incoming) {
 // holds says yes, because the program may have any message that was leased.
 func (p *patternPull) holds(heldKey, [8]byte) bool { return true }
 
-func (p *patternPull) changed() {
+func (p *patternPull) handleChanges() {
 	p.mu.Lock()
 	spare := p.spare
 	p.spare, p.giving = nil, p.giving+len(spare)
 	p.mu.Unlock()
 	for _, s := range spare {
-		p.feed.c.settle(s.key, settleOp{seq: s.seq, then: func(error) {
+		p.feed.c.queueVerdict(s.key, settleOp{seq: s.seq, then: func(error) {
 			p.mu.Lock()
 			p.giving--
 			p.mu.Unlock()
@@ -530,9 +530,10 @@ func (p *patternPull) changed() {
 	notify(p.signal)
 }
 
-// open opens messages, and gives back those that cannot be shown. again says that some of these may come again at once.
-func (p *patternPull) open(ctx context.Context, got []incoming) (messages []*Message, again bool) {
-	c, back := p.feed.c, newVerdicts(len(got))
+// openMessages opens messages, and gives back those that cannot be shown. again says that some of these may come again
+// at once.
+func (p *patternPull) openMessages(ctx context.Context, got []incoming) (messages []*Message, again bool) {
+	c, back := p.feed.c, newVerdictResults(len(got))
 	var refused refusedKeys
 	for i := range got {
 		in := &got[i]
@@ -541,12 +542,12 @@ func (p *patternPull) open(ctx context.Context, got []incoming) (messages []*Mes
 			messages = append(messages, m)
 		}
 		if no == nil {
-			back.came(i, nil)
+			back.setResult(i, nil)
 			continue
 		}
-		again = again || no.says == released || no.says.nack == wire.NackNoSession
+		again = again || no.verdict == released || no.verdict.nack == wire.NackNoSession
 		c.emit(Event{Kind: EventError, Mailbox: in.from.name, Err: no.err})
-		c.refuseOne(in.lease, in.seq, no, func(err error) { back.came(i, err) })
+		c.nackRefused(in.lease, in.seq, no, func(err error) { back.setResult(i, err) })
 	}
 	back.wait(ctx)
 	return messages, again

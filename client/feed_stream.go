@@ -24,17 +24,17 @@ type patternStream struct {
 	ended   chan error      // one error, when it is over
 
 	// The feed's lock guards these.
-	over     bool
-	credit   credit             // what the node has, or is about to get
-	next     wire.PatternCredit // to be sent
-	telling  bool               // next waits for the connection's writer
-	waiting  int                // mailboxes that have messages for more credit
-	answered uint32             // the last probe
-	members  idmap.Map[[16]byte, *member]
-	strays   map[[16]byte][]stray // of mailboxes that are about to join
-	joining  []*member
-	joiners  int
-	joins    sync.WaitGroup
+	over            bool
+	credit          credit             // what the node has, or is about to get
+	next            wire.PatternCredit // to be sent
+	creditScheduled bool               // next waits for the connection's writer
+	waiting         int                // mailboxes that have messages for more credit
+	answered        uint32             // the last probe
+	members         idmap.Map[[16]byte, *member]
+	strays          map[[16]byte][]stray // of mailboxes that are about to join
+	joining         []*member
+	joiners         int
+	joins           sync.WaitGroup
 }
 
 // end ends the stream. Its credit goes to the others.
@@ -69,9 +69,9 @@ func (a *patternStream) Answer(_ *transport.Conn, t wire.Type, payload []byte, l
 	case t == wire.TypeDeliverMany:
 		err = a.deliver(payload)
 	case t == wire.TypePatternMatches:
-		err = a.matches(payload)
+		err = a.handleMatches(payload)
 	case t == wire.TypeSubscriptionEnd, t == wire.TypeFailure:
-		a.end(streamEnd(t, payload))
+		a.end(streamEndError(t, payload))
 	}
 	if err != nil {
 		a.conn.Enqueue((*patternLeave)(a))
@@ -92,7 +92,7 @@ type manyDeliveries struct {
 
 var manyPool = sync.Pool{New: func() any { return new(manyDeliveries) }}
 
-func (m *manyDeliveries) done() {
+func (m *manyDeliveries) release() {
 	if m.left.Add(-1) == 0 && cap(m.payload) <= maxKeptPayload {
 		manyPool.Put(m)
 	}
@@ -101,7 +101,7 @@ func (m *manyDeliveries) done() {
 // deliver hands the messages of a frame to the sink.
 func (a *patternStream) deliver(payload []byte) error {
 	m := manyPool.Get().(*manyDeliveries)
-	m.warm()
+	m.prefetchMemory()
 	m.payload = append(m.payload[:0], payload...)
 	if err := m.Decode(m.payload); err != nil {
 		return err
@@ -111,7 +111,7 @@ func (a *patternStream) deliver(payload []byte) error {
 		m.parts = make([]delivery, n+n/2)
 	}
 	m.left.Store(int32(n) + 1)
-	defer m.done()
+	defer m.release()
 	leases, messages := make([]lease, n), 0
 	for i := range n {
 		d, l := &m.parts[i], &leases[i]
@@ -125,7 +125,7 @@ func (a *patternStream) deliver(payload []byte) error {
 		messages += len(d.Items)
 	}
 	f, all := a.f, make([]incoming, messages)
-	defer f.sink.changed()
+	defer f.sink.handleChanges()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if a.over {
@@ -137,7 +137,7 @@ func (a *patternStream) deliver(payload []byte) error {
 	for i := range n {
 		prefetch.Value(a.members.Get(m.parts[i].Mailbox.ID))
 	}
-	f.sink.expect(m.parts[:n])
+	f.sink.prefetchHeld(m.parts[:n])
 	for i := range n {
 		d := &m.parts[i]
 		from := a.members.Get(d.Mailbox.ID)
@@ -145,7 +145,7 @@ func (a *patternStream) deliver(payload []byte) error {
 			return errNotJoined
 		}
 		a.credit = a.credit.minus(d.cost())
-		f.sink.take(&from.inbox, d, all[:len(d.Items)])
+		f.sink.addDelivery(&from.inbox, d, all[:len(d.Items)])
 		all = all[len(d.Items):]
 	}
 	a.credit.messages -= int(m.Returned)
@@ -154,19 +154,20 @@ func (a *patternStream) deliver(payload []byte) error {
 	return nil
 }
 
-// give gives the node credit. The caller holds the lock.
-func (a *patternStream) give(c credit) {
+// addCredit gives the node credit. The caller holds the lock.
+func (a *patternStream) addCredit(c credit) {
 	c.bytes = min(c.bytes, wire.CreditBytes-int(a.next.Bytes))
 	a.credit = a.credit.plus(c)
 	a.next.Messages += uint32(c.messages)
 	a.next.Bytes += uint32(c.bytes)
-	a.tell()
+	a.scheduleCredit()
 }
 
-// tell has a.next sent, with whatever is added until the connection's writer comes to it. The caller holds the lock.
-func (a *patternStream) tell() {
-	if !a.telling && a.ctx.Err() == nil {
-		a.telling = true
+// scheduleCredit has a.next sent, with whatever is added until the connection's writer comes to it. The caller holds
+// the lock.
+func (a *patternStream) scheduleCredit() {
+	if !a.creditScheduled && a.ctx.Err() == nil {
+		a.creditScheduled = true
 		a.conn.Enqueue((*patternNote)(a))
 	}
 }
@@ -177,7 +178,7 @@ type patternNote patternStream
 func (n *patternNote) Frame(dst []byte, _ *transport.Conn, _ uint32) ([]byte, transport.Waiter, bool) {
 	n.f.mu.Lock()
 	m := n.next
-	n.next, n.telling = wire.PatternCredit{Keep: m.Keep, Probe: m.Probe}, false
+	n.next, n.creditScheduled = wire.PatternCredit{Keep: m.Keep, Probe: m.Probe}, false
 	before := n.answered
 	n.f.mu.Unlock()
 	for ; len(m.Joins) > wire.BatchItems; m.Joins = m.Joins[wire.BatchItems:] {
@@ -221,8 +222,8 @@ type stray struct {
 	seq uint64
 }
 
-// matches takes in what the node says of mailboxes.
-func (a *patternStream) matches(payload []byte) error {
+// handleMatches takes in what the node says of mailboxes.
+func (a *patternStream) handleMatches(payload []byte) error {
 	var m wire.PatternMatches
 	if err := m.Decode(payload); err != nil {
 		return err
@@ -247,7 +248,7 @@ func (a *patternStream) matches(payload []byte) error {
 		}
 		if !b.busy {
 			b.lacks, b.busy = b.reader.Load() != nil, true
-			a.queue(b)
+			a.queueJoin(b)
 		}
 	}
 	return nil
@@ -264,8 +265,8 @@ func (a *patternStream) noteStrays(held wire.Leased) {
 	}
 }
 
-// queue has a mailbox joined. The caller holds the lock.
-func (a *patternStream) queue(b *member) {
+// queueJoin has a mailbox joined. The caller holds the lock.
+func (a *patternStream) queueJoin(b *member) {
 	if a.over || a.members.Get(b.id) != b {
 		return
 	}
@@ -274,7 +275,7 @@ func (a *patternStream) queue(b *member) {
 		a.joins.Go(func() {
 			for a.joinNext() {
 			}
-			a.f.sink.changed()
+			a.f.sink.handleChanges()
 		})
 	}
 }
@@ -297,14 +298,15 @@ func (a *patternStream) joinNext() bool {
 
 	f.c.releaseStrays(a.ctx, strays) // first, so that they come before the messages behind them
 	r, err := f.readerOf(a.ctx, b, anew)
-	if err := a.join(b, r, err); err != nil && a.ctx.Err() == nil && !errs.Is(err, CodeNotFound) {
-		f.report("cannot receive from a mailbox that matches the pattern", b.name, err)
+	if err := a.finishJoin(b, r, err); err != nil && a.ctx.Err() == nil && !errs.Is(err, CodeNotFound) {
+		f.reportError("cannot receive from a mailbox that matches the pattern", b.name, err)
 	}
 	return true
 }
 
-// join acts on the result of readerOf. It returns an error if the program has not heard of trouble with the mailbox.
-func (a *patternStream) join(b *member, r *reader, err error) error {
+// finishJoin acts on the result of readerOf. It returns an error if the program has not heard of trouble with the
+// mailbox.
+func (a *patternStream) finishJoin(b *member, r *reader, err error) error {
 	a.f.mu.Lock()
 	defer a.f.mu.Unlock()
 	if a.members.Get(b.id) != b {
@@ -323,7 +325,7 @@ func (a *patternStream) join(b *member, r *reader, err error) error {
 		b.joined, b.busy = join, false
 		a.next.Joins = append(a.next.Joins, join)
 		a.next.Probe++
-		a.tell()
+		a.scheduleCredit()
 		return nil
 	}
 	if b.pause > 0 {
@@ -333,7 +335,7 @@ func (a *patternStream) join(b *member, r *reader, err error) error {
 	time.AfterFunc(b.pause, func() {
 		a.f.mu.Lock()
 		defer a.f.mu.Unlock()
-		a.queue(b)
+		a.queueJoin(b)
 	})
 	return err
 }
@@ -341,8 +343,8 @@ func (a *patternStream) join(b *member, r *reader, err error) error {
 // warmAtOnce is how many messages have their memory prefetched together.
 const warmAtOnce = 16
 
-// warm prefetches the memory that the next frame is decoded into, for as many deliveries as the last one had.
-func (m *manyDeliveries) warm() {
+// prefetchMemory prefetches the memory that the next frame is decoded into, for as many deliveries as the last one had.
+func (m *manyDeliveries) prefetchMemory() {
 	prefetch.Slice(m.Deliveries)
 	for i := range m.Deliveries {
 		d := &m.Deliveries[i]

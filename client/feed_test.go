@@ -68,7 +68,7 @@ func TestCreditGoesWhereMailboxesWait(t *testing.T) {
 	} {
 		f := feed{window: &window{size: credit{c.size, 3 << 20}}, atOnce: c.atOnce}
 		for _, n := range c.waiting {
-			f.streams = append(f.streams, &patternStream{waiting: n, telling: true})
+			f.streams = append(f.streams, &patternStream{waiting: n, creditScheduled: true})
 		}
 		f.giveCredit()
 		var got []uint32
@@ -90,17 +90,17 @@ func TestAcksOfManyLeases(t *testing.T) {
 			then: func(err error) { results[i] = err == nil },
 		})
 	}
-	round := all.frames()
-	if m := round[0].message().(*wire.AckMany); len(m.Acks) != 3 || fmt.Sprint(m.Acks[0].Seqs) != "[{7 2}]" {
+	round := all.splitIntoFrames()
+	if m := round[0].buildRequest().(*wire.AckMany); len(m.Acks) != 3 || fmt.Sprint(m.Acks[0].Seqs) != "[{7 2}]" {
 		t.Errorf("%+v", m)
 	}
-	round[0].done(nil, &wire.LeaseReply{Runs: []wire.LeaseRun{
+	round[0].reportResults(nil, &wire.LeaseReply{Runs: []wire.LeaseRun{
 		{Count: 2}, {Count: 1, Code: wire.CodeLeaseLost}, {Count: 1},
 	}})
 	if fmt.Sprint(results) != "[false true true true true]" {
 		t.Error(results)
 	}
-	if old := oneLeaseEach(round); len(old) != 3 || old[0].message().Type() != wire.TypeAck {
+	if old := splitByLease(round); len(old) != 3 || old[0].buildRequest().Type() != wire.TypeAck {
 		t.Errorf("an older node gets %+v", old)
 	}
 }
@@ -115,7 +115,7 @@ func TestPatternDistrustsTheNode(t *testing.T) {
 	m := wire.PatternMatches{
 		Held: []wire.Leased{{Seqs: []wire.SeqRange{{First: 1, Count: 3}}}}, Found: []wire.Match{{Name: "b.c"}},
 	}
-	if a.matches(m.Append(nil)) == nil {
+	if a.handleMatches(m.Append(nil)) == nil {
 		t.Error("a mailbox outside the pattern was taken")
 	}
 	if got := a.strays[[16]byte{}]; len(got) != 2 || got[0].seq != 1 || got[1].seq != 3 {

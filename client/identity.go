@@ -82,7 +82,7 @@ func openIdentityKey(path string, b []byte, ask func() ([]byte, error)) (*envelo
 		return envelope.ParseIdentity(b)
 	}
 	if ask == nil {
-		ask = givenPassphrase
+		ask = readPassphraseFile
 	}
 	passphrase, err := ask()
 	if err != nil {
@@ -102,7 +102,7 @@ func openIdentityKey(path string, b []byte, ask func() ([]byte, error)) (*envelo
 // askOnce returns a function that asks for the passphrase only until it has one. ask may be nil.
 func askOnce(ask func() ([]byte, error)) (again func() ([]byte, error), forget func()) {
 	if ask == nil {
-		ask = givenPassphrase
+		ask = readPassphraseFile
 	}
 	var passphrase []byte
 	once := sync.OnceValue(func() error {
@@ -140,8 +140,8 @@ func findKeyBytes(path, name string, key [32]byte) (_ []byte, err error) {
 	return nil, nil
 }
 
-// givenPassphrase reads the file that PassphraseFile names.
-func givenPassphrase() ([]byte, error) {
+// readPassphraseFile reads the file that PassphraseFile names.
+func readPassphraseFile() ([]byte, error) {
 	path := os.Getenv(PassphraseFile)
 	if path == "" {
 		e := errs.New(CodeConfig, nil, "the identity is encrypted with a passphrase")
@@ -206,7 +206,7 @@ func SetPassphraseContext(ctx context.Context, dir string, ask func() ([]byte, e
 	if err := CheckPassphrase(passphrase); err != nil {
 		return err
 	}
-	return storeKeys(ctx, dir, ask, passphrase)
+	return rewriteAllKeys(ctx, dir, ask, passphrase)
 }
 
 // CheckPassphrase returns an error if a new passphrase is too short or too long.
@@ -226,11 +226,11 @@ func RemovePassphrase(dir string, ask func() ([]byte, error)) error {
 
 // RemovePassphraseContext is like [RemovePassphrase], and waits like [SetPassphraseContext].
 func RemovePassphraseContext(ctx context.Context, dir string, ask func() ([]byte, error)) error {
-	return storeKeys(ctx, dir, ask, nil)
+	return rewriteAllKeys(ctx, dir, ask, nil)
 }
 
-// storeKeys writes the private keys again, in the clear if there is no passphrase.
-func storeKeys(ctx context.Context, dir string, ask func() ([]byte, error), passphrase []byte) error {
+// rewriteAllKeys writes the private keys again, in the clear if there is no passphrase.
+func rewriteAllKeys(ctx context.Context, dir string, ask func() ([]byte, error), passphrase []byte) error {
 	if ctx == nil {
 		return errs.NoContext()
 	}

@@ -53,8 +53,8 @@ func (c *Client) switchIdentityLocked(id *envelope.Identity) {
 	c.succession.prepared.Store(nil)
 	c.opts.KeyStore.store.PassTo(id, c.presentOptions().openAnyFormer)
 	for _, box := range c.listKnownMailboxes() {
-		if known := box.current(); known != nil {
-			box.outdated(known.Ref)
+		if known := box.cachedView(); known != nil {
+			box.markOutdated(known.Ref)
 		}
 	}
 	c.transport.Reconnect(errors.New("the identity has a new key"))
@@ -115,8 +115,8 @@ func (c *Client) findSwitch(ctx context.Context, next [32]byte) (at time.Time, f
 	var page wire.KeyLookupReply
 	var shown wire.ResolveReply
 	lookup := &wire.KeyLookup{By: wire.LookupIdentityKey, IdentityKey: next, Limit: 1}
-	if c.toSlot(asking, 0, lookup, &page) == nil && len(page.Items) > 0 &&
-		c.toSlot(asking, wire.SlotOf(page.Items[0].Name), &wire.Resolve{Name: page.Items[0].Name}, &shown) == nil {
+	if c.callSlot(asking, 0, lookup, &page) == nil && len(page.Items) > 0 &&
+		c.callSlot(asking, wire.SlotOf(page.Items[0].Name), &wire.Resolve{Name: page.Items[0].Name}, &shown) == nil {
 		claim := pinstore.NewClaim(c.name(), next, "", shown.Lineage())
 		if own, found := claim.AsFormer(c.identity().PublicKey()); found {
 			return own.Replaced, true
@@ -175,7 +175,7 @@ func (b *mailbox) forUpload(self *envelope.Identity) *mailbox {
 // chooseSender returns the identity that signs the next session. A former key signs none that outlasts its overlap.
 func (b *mailbox) chooseSender() *envelope.Identity {
 	if b.sendsAs != nil {
-		self := b.c.self()
+		self := b.c.ownClaim()
 		former, found := self.AsFormer(b.sendsAs.PublicKey())
 		if found && b.c.now().Add(b.c.opts.SessionFor).Before(former.Replaced.Add(org.Overlap/2)) {
 			return b.sendsAs

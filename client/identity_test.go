@@ -130,7 +130,8 @@ func TestBackupFromBeforeRekey(t *testing.T) {
 				if _, err := bob.Receive(t.Context(), "box"); !errs.Is(err, CodeNoKey) {
 					t.Fatalf("while the former key is put away: %v", err)
 				}
-				succeeds(t, WriteIdentity(filepath.Join(dir, credentials.FormerKey(old.self().Key)), old.opts.Identity))
+				succeeds(t,
+					WriteIdentity(filepath.Join(dir, credentials.FormerKey(old.ownClaim().Key)), old.opts.Identity))
 				receiveBody(t, bob, "saved").Ack(t.Context())
 				f.wantTTL(t, 100*day, false)
 				taken[*wire.Send](f)
@@ -178,7 +179,7 @@ func TestFormerKeyPlantsNoKeyring(t *testing.T) {
 		_, old := pair(t, f)
 		planted := f.backup()["box"].ring
 		bob := f.host(t, f.rekeyed(t, old).opts.Identity)
-		bob.opts.former.read.Store(old.self().Key, old.opts.Identity)
+		bob.opts.former.read.Store(old.ownClaim().Key, old.opts.Identity)
 		f.change(func() { f.boxes["box"].ring = planted })
 		if _, err := bob.Receive(t.Context(), "box"); !errs.Is(err, CodeBadSeal) {
 			t.Errorf("receiving: %v", err)
@@ -203,7 +204,7 @@ func TestPassphraseCoversFormerKeys(t *testing.T) {
 	succeeds(t, rewriteKey(saved, old, []byte(second))) // a change has stopped here
 	succeeds(t, SetPassphrase(dir, says(first), []byte(second)))
 	o := Options{Identity: newIdentity(t, "bob"), Passphrase: says(first), former: &formerKeys{dir: dir}}
-	if _, err := o.formerKey(old.PublicKey()); !errors.Is(err, envelope.ErrPassphrase) {
+	if _, err := o.loadFormerKey(old.PublicKey()); !errors.Is(err, envelope.ErrPassphrase) {
 		t.Errorf("with the earlier passphrase: %v", err)
 	}
 	succeeds(t, RemovePassphrase(dir, says(second)))

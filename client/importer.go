@@ -31,58 +31,58 @@ type importer struct {
 	dead map[MessageID][]uint64 // the dead letters of the mailbox that the export has not matched so far
 }
 
-func (in *importer) ask(ctx context.Context, m, reply wire.Message) error {
-	return in.c.toSlot(ctx, in.ref().Slot, m, reply)
+func (in *importer) call(ctx context.Context, m, reply wire.Message) error {
+	return in.c.callSlot(ctx, in.ref().Slot, m, reply)
 }
 
 // prepare makes the mailbox ready for messages. It keeps its id and name, to which they are sealed.
 func (in *importer) prepare(whole context.Context) error {
-	ctx, stop := in.o.request(whole)
+	ctx, stop := in.o.requestContext(whole)
 	defer stop()
-	ring, err := in.c.ownKeys(in.exportedMailbox)
+	ring, err := in.c.loadExportedKeys(in.exportedMailbox)
 	if err != nil {
 		return err
 	}
-	if err = in.claim(ctx); errs.Is(err, CodeMailboxGone) {
-		if err = in.create(ctx); err == nil {
-			err = in.claim(ctx)
+	if err = in.claimMailbox(ctx); errs.Is(err, CodeMailboxGone) {
+		if err = in.createMailbox(ctx); err == nil {
+			err = in.claimMailbox(ctx)
 		}
 	}
 	if errs.Is(err, CodeExists) {
-		return inTheWay("a mailbox with this name already exists, and was not imported from the same source")
+		return importConflict("a mailbox with this name already exists, and was not imported from the same source")
 	} else if err != nil {
 		return errs.NotYet(err)
 	}
 	if len(in.labels) > 0 && !in.whole {
 		return errLabelsNotYet()
 	}
-	if err := in.bringSettings(ctx); err != nil || in.record == nil {
+	if err := in.importSettings(ctx); err != nil || in.record == nil {
 		return err
 	}
-	if err := in.bringKeys(ctx, ring); err != nil {
+	if err := in.importKeys(ctx, ring); err != nil {
 		return err
 	}
 	return in.listDead(whole)
 }
 
-func inTheWay(why string) error {
+func importConflict(why string) error {
 	e := errs.New(CodeExists, nil, "%s", why)
 	e.Hint = "Check that the context names the right cluster. If it does, read the messages with sealmq unpack, or " +
 		"drain and delete the existing mailbox and import again"
 	return e
 }
 
-// claim ties the mailbox to its source, and finds out where to go on.
-func (in *importer) claim(ctx context.Context) error {
+// claimMailbox ties the mailbox to its source, and finds out where to go on.
+func (in *importer) claimMailbox(ctx context.Context) error {
 	var reply wire.ImportReply
-	err := in.ask(ctx, &wire.Import{Mailbox: in.ref(), Source: in.source}, &reply)
+	err := in.call(ctx, &wire.Import{Mailbox: in.ref(), Source: in.source}, &reply)
 	in.through, in.before, in.whole = reply.Through, reply.Through, reply.Whole()
 	return err
 }
 
-func (in *importer) create(ctx context.Context) error {
+func (in *importer) createMailbox(ctx context.Context) error {
 	var reply wire.MailboxCreateReply
-	err := in.ask(ctx, &wire.MailboxCreate{Items: []wire.MailboxNew{{Name: in.info.Name, ID: in.info.ID}}}, &reply)
+	err := in.call(ctx, &wire.MailboxCreate{Items: []wire.MailboxNew{{Name: in.info.Name, ID: in.info.ID}}}, &reply)
 	switch {
 	case err != nil, len(reply.Items) != 1, reply.Items[0].Code == wire.CodeOK:
 		return err
@@ -91,14 +91,14 @@ func (in *importer) create(ctx context.Context) error {
 		e.Hint = "Select only the other mailboxes in the export, if there are any"
 		return e
 	case reply.Items[0].Code == wire.CodeExists:
-		return inTheWay("a different mailbox with this name exists, and the messages are sealed to the original")
+		return importConflict("a different mailbox with this name exists, and the messages are sealed to the original")
 	}
-	return in.c.notMade(in.info.Name, reply.Items[0].Code)
+	return in.c.notCreatedError(in.info.Name, reply.Items[0].Code)
 }
 
-// bringSettings leaves a mailbox alone once it has a key record: its owner may have set it otherwise since. A pause
+// importSettings leaves a mailbox alone once it has a key record: its owner may have set it otherwise since. A pause
 // stays behind, because the old mailbox is paused for the move.
-func (in *importer) bringSettings(ctx context.Context) error {
+func (in *importer) importSettings(ctx context.Context) error {
 	here, err := in.c.ShowMailbox(ctx, in.info.Name)
 	if err != nil || here.RecordVersion != 0 {
 		return err
@@ -134,27 +134,27 @@ func (in *importer) putSettings(ctx context.Context, settings []Setting) error {
 	if mailboxkeys.ExtendsKeys(m.Settings) {
 		m.SetExtension(in.info.Extension())
 	}
-	return in.ask(ctx, m, &wire.Done{})
+	return in.call(ctx, m, &wire.Done{})
 }
 
-// bringKeys stores the private keys, and then publishes a key record.
-func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
+// importKeys stores the private keys, and then publishes a key record.
+func (in *importer) importKeys(ctx context.Context, ring *keystore.Ring) error {
 	// Not the client's own mailbox, which may remember key records from before this one was deleted.
 	box := newMailbox(in.c, in.info.Name)
 	known, err := box.resolve(ctx, 0)
 	if err != nil {
 		return err
 	}
-	if known.Ref == in.ref() && in.c.isNamesake(known.Signer) && in.c.follows(known.Signer.Key) {
+	if known.Ref == in.ref() && in.c.isNamesake(known.Signer) && in.c.isFormerKey(known.Signer.Key) {
 		// An earlier import has made the mailbox, and the identity has got a new key since.
 		if err := box.keys.TakeBackImported(ctx, known); err != nil {
 			return err
 		}
-		known = box.current()
+		known = box.cachedView()
 	}
 	if known.Ref != in.ref() || !box.keys.Owns(known) || known.Record != nil &&
 		known.Record.Policy != in.record.Policy {
-		return inTheWay("the mailbox has a different owner or policy in this cluster")
+		return importConflict("the mailbox has a different owner or policy in this cluster")
 	}
 	ring, in.clashes, err = box.keys.ImportRing(ctx, known, ring, in.opened)
 	if err != nil {
@@ -162,7 +162,7 @@ func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 	}
 	known, err = box.keys.ImportRecord(ctx, known, in.record, in.rawRecord, in.cluster == in.c.Cluster())
 	if err == nil {
-		err = in.c.retry(ctx, func(ctx context.Context) error { return in.bringLabels(ctx, box, known) })
+		err = in.c.retry(ctx, func(ctx context.Context) error { return in.importLabels(ctx, box, known) })
 	}
 	if err == nil {
 		_, err = box.keys.RenewSignatures(ctx, known)
@@ -173,14 +173,14 @@ func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 	box.keys.NoteName(known, ring)
 	box.keys.WarnOfUndoneChoices(known, ring)
 	if used, err := in.c.mailbox(box.name); err == nil {
-		used.outdated(known.Ref)
+		used.markOutdated(known.Ref)
 	}
 	return nil
 }
 
-// bringLabels stores the labels unless the mailbox has some, which its owner may have set since. Labels that do not
+// importLabels stores the labels unless the mailbox has some, which its owner may have set since. Labels that do not
 // verify are stored as they are, so that readers get an error and not an empty map.
-func (in *importer) bringLabels(ctx context.Context, box *mailbox, known *resolved) error {
+func (in *importer) importLabels(ctx context.Context, box *mailbox, known *resolved) error {
 	if len(in.labels) == 0 {
 		return nil
 	}
@@ -197,10 +197,10 @@ func (in *importer) bringLabels(ctx context.Context, box *mailbox, known *resolv
 	return box.putLabels(ctx, known, nil, signed)
 }
 
-// store imports a page. Pieces come only for a message that is still to be stored. Those that an earlier import has
-// got past come again, because they may have expired since, or were left out for lack of their message.
-func (in *importer) store(ctx context.Context, page *wire.PeekReply) error {
-	defer func() { in.o.report(*in.counts) }()
+// importPage imports a page. Pieces come only for a message that is still to be stored. Those that an earlier import
+// has got past come again, because they may have expired since, or were left out for lack of their message.
+func (in *importer) importPage(ctx context.Context, page *wire.PeekReply) error {
+	defer func() { in.o.reportProgress(*in.counts) }()
 	in.matchDead(page)
 	var again, items []wire.StoredItem
 	for _, it := range page.Items {
@@ -216,27 +216,27 @@ func (in *importer) store(ctx context.Context, page *wire.PeekReply) error {
 			in.counts.Present++
 		}
 	}
-	if err := in.send(ctx, 0, page, again); err != nil {
+	if err := in.sendItems(ctx, 0, page, again); err != nil {
 		return err
 	}
 	if in.whole || len(items) == 0 {
-		return in.send(ctx, in.through, page, items)
+		return in.sendItems(ctx, in.through, page, items)
 	}
-	n, err := in.safeAtLevel3(ctx, items)
-	return cmp.Or(in.send(ctx, in.through, page, items[:n]), err)
+	n, err := in.countSafeAtLevel3(ctx, items)
+	return cmp.Or(in.sendItems(ctx, in.through, page, items[:n]), err)
 }
 
-// send imports items of a page whose numbers are above after.
-func (in *importer) send(ctx context.Context, after uint64, page *wire.PeekReply, items []wire.StoredItem) error {
+// sendItems imports items of a page whose numbers are above after.
+func (in *importer) sendItems(ctx context.Context, after uint64, page *wire.PeekReply, items []wire.StoredItem) error {
 	if len(items) == 0 {
 		return nil
 	}
 	for i := range items {
 		if header, _, _ := wire.CutClearHeader(items[i].Body); slices.Contains(in.clashes, header.Epoch) {
-			return inTheWay("the next messages are sealed to different keys than the mailbox has in this cluster")
+			return importConflict("the next messages are sealed to different keys than the mailbox has in this cluster")
 		}
 	}
-	ctx, stop := in.o.request(ctx)
+	ctx, stop := in.o.requestContext(ctx)
 	defer stop()
 	var reply wire.ImportReply
 	m := &wire.Import{Mailbox: in.ref(), Source: in.source, After: after, Inits: page.Inits, Items: items}
@@ -249,11 +249,11 @@ func (in *importer) send(ctx context.Context, after uint64, page *wire.PeekReply
 	m.SetLastErrors(page)
 	m.SetAfterGaps(page)
 	m.SetPassed(page)
-	if err := in.ask(ctx, m, &reply); err != nil {
+	if err := in.call(ctx, m, &reply); err != nil {
 		return err
 	}
 	in.through = reply.Through
-	left := len(in.rest(items))
+	left := len(in.remainingItems(items))
 	in.counts.Messages += uint64(reply.Stored)
 	in.counts.ReceiptsDropped += reply.ReceiptsDropped()
 	in.counts.Expired += uint64(reply.Expired)
@@ -277,21 +277,21 @@ func importRefused(code wire.Code) error {
 	return e
 }
 
-// bringOpenGaps passes on the gaps that follow all messages of the export.
-func (in *importer) bringOpenGaps(ctx context.Context) error {
+// importOpenGaps passes on the gaps that follow all messages of the export.
+func (in *importer) importOpenGaps(ctx context.Context) error {
 	m := &wire.Import{Mailbox: in.ref(), Source: in.source, After: in.through}
 	m.SetOpenGaps(&in.info)
 	if len(m.Options) == 0 {
 		return nil
 	}
-	ctx, stop := in.o.request(ctx)
+	ctx, stop := in.o.requestContext(ctx)
 	defer stop()
-	return in.ask(ctx, m, &wire.ImportReply{})
+	return in.call(ctx, m, &wire.ImportReply{})
 }
 
 // finish completes the import after its last page, and reports where the mailbox differs from the export.
 func (in *importer) finish(ctx context.Context) error {
-	if err := in.bringOpenGaps(ctx); err != nil {
+	if err := in.importOpenGaps(ctx); err != nil {
 		return err
 	}
 	if in.o.Unmatched != nil && in.before > 0 {
@@ -327,7 +327,7 @@ func (in *importer) reportUnmatched(ctx context.Context) error {
 		case len(exported) == 0:
 			unmatched = append(unmatched, seqs...)
 		case len(exported) < len(seqs):
-			if err := in.peek(ctx, slices.Min(seqs)-1, slices.Max(seqs)+1, func(it *wire.StoredItem) {
+			if err := in.visitStored(ctx, slices.Min(seqs)-1, slices.Max(seqs)+1, func(it *wire.StoredItem) {
 				if header, _, _ := wire.CutClearHeader(it.Body); it.DueMillis == due && !exported[header.ID] {
 					unmatched = append(unmatched, it.Seq)
 				}
@@ -343,12 +343,12 @@ func (in *importer) reportUnmatched(ctx context.Context) error {
 	return nil
 }
 
-// peek calls fn with the messages and pieces that the mailbox has between two numbers.
-func (in *importer) peek(ctx context.Context, after, before uint64, fn func(*wire.StoredItem)) error {
+// visitStored calls fn with the messages and pieces that the mailbox has between two numbers.
+func (in *importer) visitStored(ctx context.Context, after, before uint64, fn func(*wire.StoredItem)) error {
 	for {
 		var page wire.PeekReply
-		ctx, stop := in.o.request(ctx)
-		err := in.ask(ctx, &wire.Peek{Mailbox: in.ref(), After: after, Before: before}, &page)
+		ctx, stop := in.o.requestContext(ctx)
+		err := in.call(ctx, &wire.Peek{Mailbox: in.ref(), After: after, Before: before}, &page)
 		if stop(); err != nil || len(page.Items) == 0 {
 			return err
 		}
@@ -361,8 +361,8 @@ func (in *importer) peek(ctx context.Context, after, before uint64, fn func(*wir
 	}
 }
 
-// rest returns the items that are not dealt with.
-func (in *importer) rest(items []wire.StoredItem) []wire.StoredItem {
+// remainingItems returns the items that are not dealt with.
+func (in *importer) remainingItems(items []wire.StoredItem) []wire.StoredItem {
 	for len(items) > 0 && items[0].Seq <= in.through {
 		items = items[1:]
 	}
@@ -375,10 +375,10 @@ func (in *importer) rest(items []wire.StoredItem) []wire.StoredItem {
 // level3Slack allows for clocks that differ, and for the time that a request takes.
 const level3Slack = 10 * time.Minute
 
-// safeAtLevel3 returns how many of the items such a cluster stores without a loss, and why the next one must wait.
+// countSafeAtLevel3 returns how many of the items such a cluster stores without a loss, and why the next one must wait.
 // Pieces are made to last as long as the mailbox allows, because their message may come with a later export.
-func (in *importer) safeAtLevel3(ctx context.Context, items []wire.StoredItem) (int, error) {
-	request, stop := in.o.request(ctx)
+func (in *importer) countSafeAtLevel3(ctx context.Context, items []wire.StoredItem) (int, error) {
+	request, stop := in.o.requestContext(ctx)
 	defer stop()
 	here, err := in.c.ShowMailbox(request, in.info.Name)
 	if err != nil {
@@ -437,7 +437,7 @@ func (in *importer) findStoredPieces(ctx context.Context) error {
 		return nil
 	}
 	in.stored = &storedPieces{map[[16]byte]bool{}, map[[16]byte]time.Time{}}
-	return in.peek(ctx, 0, math.MaxUint64, func(it *wire.StoredItem) {
+	return in.visitStored(ctx, 0, math.MaxUint64, func(it *wire.StoredItem) {
 		header, _, _ := wire.CutClearHeader(it.Body)
 		if link, _ := header.Link(); link.Piece {
 			if in.stored.ids[header.ID] = true; it.NotAfterMinutes != math.MaxUint32 { // only the newest one expires

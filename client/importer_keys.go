@@ -13,11 +13,11 @@ import (
 // than the export. It returns the mailboxes that have gained a key. The client must own them, and needs the identity
 // key from the time of the export. Senders never get these keys.
 func (c *Client) ImportKeys(ctx context.Context, export io.ReadSeeker, o TransferOptions) (names []string, err error) {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 	check := func(m *exportedMailbox) (pageVisitor, error) {
-		_, err := c.ownKeys(m)
+		_, err := c.loadExportedKeys(m)
 		return skipPages, err
 	}
 	err = readExport(ctx, export, c.presentOptions(), &o, check, func(m *exportedMailbox) (pageVisitor, error) {
@@ -33,7 +33,7 @@ func (c *Client) ImportKeys(ctx context.Context, export io.ReadSeeker, o Transfe
 func (c *Client) importKeysOf(ctx context.Context, m *exportedMailbox) (gained bool, err error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	ring, err := c.ownKeys(m)
+	ring, err := c.loadExportedKeys(m)
 	if err != nil || m.record == nil {
 		return false, err
 	}

@@ -28,9 +28,9 @@ func (c *Client) initKeys() {
 type keyHost struct{ *Client }
 
 func (h keyHost) Identity() *envelope.Identity             { return h.identity() }
-func (h keyHost) IsFormerKey(key [32]byte) bool            { return h.follows(key) }
+func (h keyHost) IsFormerKey(key [32]byte) bool            { return h.isFormerKey(key) }
 func (h keyHost) HasYielded(key [32]byte) bool             { return h.hasYielded(key) }
-func (h keyHost) CheckMayOwn() error                       { return h.mayOwn() }
+func (h keyHost) CheckMayOwn() error                       { return h.checkMayOwn() }
 func (h keyHost) Now() time.Time                           { return h.now() }
 func (h keyHost) Warn(mailbox, format string, args ...any) { h.warn(mailbox, format, args...) }
 
@@ -53,7 +53,7 @@ func (h keyHost) Schedule(check func(context.Context) bool) {
 }
 
 func (h keyHost) ListRecords(ctx context.Context, after string, limit int) (wire.KeyLookupReply, error) {
-	return h.ownKeyRecords(ctx, after, limit)
+	return h.fetchOwnKeyRecords(ctx, after, limit)
 }
 
 func (h keyHost) RenewRecords(ctx context.Context, items []wire.KeyRecordItem) (failures []error) {
@@ -68,9 +68,9 @@ func (h keyHost) RenewRecords(ctx context.Context, items []wire.KeyRecordItem) (
 // keptMailbox implements [mailboxkeys.Mailbox].
 type keptMailbox struct{ *mailbox }
 
-func (b keptMailbox) CachedView() *resolved                   { return b.current() }
-func (b keptMailbox) MarkOutdated(ref wire.MailboxRef)        { b.outdated(ref) }
-func (b keptMailbox) NewestRecord() (*pinstore.Record, error) { return b.newest() }
+func (b keptMailbox) CachedView() *resolved                   { return b.cachedView() }
+func (b keptMailbox) MarkOutdated(ref wire.MailboxRef)        { b.markOutdated(ref) }
+func (b keptMailbox) NewestRecord() (*pinstore.Record, error) { return b.newestRecord() }
 func (b keptMailbox) PinSelf()                                { b.repin(true) }
 
 func (b keptMailbox) FetchView(ctx context.Context) (*resolved, error) {

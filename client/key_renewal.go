@@ -37,7 +37,7 @@ type PublishedKeys struct {
 
 // PublishedKeys returns the status of a mailbox's published keys. It is for diagnosis, and does not check the pins.
 func (c *Client) PublishedKeys(ctx context.Context, mailbox string) (PublishedKeys, error) {
-	reply, record, err := c.unpinnedRecord(ctx, mailbox)
+	reply, record, err := c.fetchUnpinnedRecord(ctx, mailbox)
 	if record == nil {
 		return PublishedKeys{}, err
 	}
@@ -67,7 +67,7 @@ const (
 // short-lived program that may exit before the background renewal finishes. Sends to a mailbox fail if its keys have
 // not been renewed for as long as its setting keys-last says.
 func (c *Client) RenewKeys(ctx context.Context, pattern string) (results []Result, err error) {
-	if err := c.reached(ctx); err != nil {
+	if err := c.awaitFirstNode(ctx); err != nil {
 		return nil, err
 	}
 	if err := c.checkPattern(pattern); err != nil {
@@ -147,7 +147,7 @@ func (c *Client) renewKeys(ctx context.Context, pattern string, each func(Result
 	}
 	var keyless []wire.KeyRecordItem
 	for more := true; more; {
-		page, err := c.ownKeyRecords(ctx, after, mailboxkeys.RecordsPerPage)
+		page, err := c.fetchOwnKeyRecords(ctx, after, mailboxkeys.RecordsPerPage)
 		if err != nil {
 			c.renewSoon(pattern)
 			return err
@@ -172,8 +172,9 @@ func (c *Client) renewKeys(ctx context.Context, pattern string, each func(Result
 	return nil
 }
 
-// ownKeyRecords returns a page of the principal's mailboxes with their key records.
-func (c *Client) ownKeyRecords(ctx context.Context, after string, limit int) (page wire.KeyLookupReply, err error) {
+// fetchOwnKeyRecords returns a page of the principal's mailboxes with their key records.
+func (c *Client) fetchOwnKeyRecords(ctx context.Context, after string, limit int,
+) (page wire.KeyLookupReply, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pace.DefaultTimeout)
 	defer cancel()
 	m := &wire.KeyLookup{By: wire.LookupPrincipal, Principal: c.Principal(), After: after, Limit: uint32(limit)}

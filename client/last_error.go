@@ -45,8 +45,8 @@ func (c *nackCause) detail() []byte {
 	return c.sealed
 }
 
-// explain returns the nack v with its cause sealed for m. err, which may be nil, is the cause unless v has one.
-func (m *Message) explain(v verdict, err error) verdict {
+// sealCause returns the nack v with its cause sealed for m. err, which may be nil, is the cause unless v has one.
+func (m *Message) sealCause(v verdict, err error) verdict {
 	if v.cause != nil {
 		err = v.cause.err
 	}

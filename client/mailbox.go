@@ -52,7 +52,7 @@ type mailbox struct {
 
 	pulledAt atomic.Int64 // when a pull last returned messages, unix nanoseconds
 
-	answers answers // see Client.Request
+	answers replyWaiters // see Client.Request
 
 	mu      sync.Mutex
 	known   *resolved
@@ -91,8 +91,9 @@ func (b *mailbox) resolve(ctx context.Context, fresh time.Duration) (known *reso
 
 func (b *mailbox) isCurrent(known *resolved) bool { return known.IsCurrent(b.c.Incarnation()) }
 
-// leader returns the connection for a request that rests on known. Connecting may show that the cluster was restored.
-func (b *mailbox) leader(ctx context.Context, known *resolved) (*transport.Conn, error) {
+// connectLeader returns the connection for a request that rests on known. Connecting may show that the cluster was
+// restored.
+func (b *mailbox) connectLeader(ctx context.Context, known *resolved) (*transport.Conn, error) {
 	conn, err := b.c.transport.LeaderOf(ctx, b.c.transport.KnownGroup(b.slot))
 	if err == nil && conn.Hello.Incarnation != known.Incarnation {
 		return nil, errs.Unreachable(errs.ErrRestored, "")
@@ -100,15 +101,15 @@ func (b *mailbox) leader(ctx context.Context, known *resolved) (*transport.Conn,
 	return conn, err
 }
 
-// current returns what is known without asking the cluster, or nil if nothing is known.
-func (b *mailbox) current() *resolved {
+// cachedView returns what is known without asking the cluster, or nil if nothing is known.
+func (b *mailbox) cachedView() *resolved {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.known
 }
 
-// outdated marks what is known as out of date, if it is still about ref. It also drops a session for ref.
-func (b *mailbox) outdated(ref wire.MailboxRef) {
+// markOutdated marks what is known as out of date, if it is still about ref. It also drops a session for ref.
+func (b *mailbox) markOutdated(ref wire.MailboxRef) {
 	b.mu.Lock()
 	if b.known != nil && b.known.Ref == ref {
 		old := *b.known
@@ -117,7 +118,7 @@ func (b *mailbox) outdated(ref wire.MailboxRef) {
 	}
 	b.mu.Unlock()
 	if s := b.session.Load(); s != nil && s.mailbox == ref {
-		b.letGo(s)
+		b.dropSession(s)
 	}
 }
 
@@ -144,7 +145,7 @@ func (b *mailbox) askForRecord(ctx context.Context) (*resolved, error) {
 	if err != nil {
 		return nil, err
 	}
-	before, err := b.newest()
+	before, err := b.newestRecord()
 	if err != nil {
 		return nil, err
 	}
@@ -183,7 +184,7 @@ func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, 
 	}
 	var err error
 	if reply.RecordVersion != 0 {
-		if next.Record, err = b.verify(reply, next.Clocks); err != nil {
+		if next.Record, err = b.verifyRecord(reply, next.Clocks); err != nil {
 			return nil, err
 		}
 		owner := next.Record.Owner()
@@ -191,7 +192,7 @@ func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, 
 		next.MayReplace = b.c.identity() != nil && reply.MayReplace(b.c.identity().PublicKey())
 	}
 	next.LearnExtension(reply.Extension())
-	if err := b.accept(ctx, next, before); err != nil {
+	if err := b.acceptRecord(ctx, next, before); err != nil {
 		return nil, err
 	}
 	next.Consent = mailboxkeys.ConsentOf(b.name, reply, next.Signer)
@@ -200,7 +201,7 @@ func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, 
 		b.c.log.Warn("a mailbox's TTL is not signed by its owner; using 14 days")
 	}
 	if s := b.session.Load(); s != nil && next.Signer != nil && s.owner.Key != next.Signer.Key {
-		b.letGo(s)
+		b.dropSession(s)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -208,10 +209,10 @@ func (b *mailbox) verifyAndCache(ctx context.Context, reply *wire.ResolveReply, 
 	return next, nil
 }
 
-// verify checks that a key record belongs to this mailbox, and is signed by whom it names. It accepts a record that has
-// expired or is misdated, because that still says who the owner is, and the owner must be able to replace it. A host
-// whose clock is behind can receive by a fresh record, too. Sessions need an epoch that is valid now.
-func (b *mailbox) verify(reply *wire.ResolveReply, t mailboxkeys.Clocks) (*envelope.KeyRecord, error) {
+// verifyRecord checks that a key record belongs to this mailbox, and is signed by whom it names. It accepts a record
+// that has expired or is misdated, because that still says who the owner is, and the owner must be able to replace it.
+// A host whose clock is behind can receive by a fresh record, too. Sessions need an epoch that is valid now.
+func (b *mailbox) verifyRecord(reply *wire.ResolveReply, t mailboxkeys.Clocks) (*envelope.KeyRecord, error) {
 	record, err := envelope.ParseKeyRecord(reply.Record)
 	if err == nil {
 		err = record.Verify(t.Local, b.name)
@@ -238,38 +239,38 @@ func (b *mailbox) verify(reply *wire.ResolveReply, t mailboxkeys.Clocks) (*envel
 func (b *mailbox) usableSession(unixNano int64) *sendSession {
 	s := b.session.Load()
 	if s != nil && s.incarnation != b.c.Incarnation() {
-		b.letGo(s) // its key may have been lost with the cluster
+		b.dropSession(s) // its key may have been lost with the cluster
 	}
 	usable, renew := s.usable(unixNano)
 	if !usable {
 		return nil
 	}
 	if renew && b.renewing.CompareAndSwap(false, true) {
-		b.renew()
+		b.startSessionRenewal()
 	}
 	return s
 }
 
-// sealing returns the session to seal messages in. If there is none, it tries to open one until ctx is done.
-func (b *mailbox) sealing(ctx context.Context, unixNano int64) (s *sendSession, err error) {
+// awaitSession returns the session to seal messages in. If there is none, it tries to open one until ctx is done.
+func (b *mailbox) awaitSession(ctx context.Context, unixNano int64) (s *sendSession, err error) {
 	if s = b.usableSession(unixNano); s != nil {
 		return s, nil
 	}
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
-		s, err = b.opening.Do(ctx, b.c.transport, b.open)
+		s, err = b.opening.Do(ctx, b.c.transport, b.openSession)
 		return err
 	})
-	return s, b.c.lacksOn(b.name, wire.ActionSend, err)
+	return s, b.c.explainDenial(b.name, wire.ActionSend, err)
 }
 
-// renew opens the next session while the old one is still in use. If that fails, a later message starts another
-// attempt.
-func (b *mailbox) renew() {
+// startSessionRenewal opens the next session while the old one is still in use. If that fails, a later message starts
+// another attempt.
+func (b *mailbox) startSessionRenewal() {
 	started := b.c.transport.Go(func() {
 		defer b.renewing.Store(false)
 		ctx, cancel := context.WithTimeout(b.c.ctx, transport.FlightTimeout)
 		defer cancel()
-		if _, err := b.opening.Do(ctx, b.c.transport, b.open); err != nil {
+		if _, err := b.opening.Do(ctx, b.c.transport, b.openSession); err != nil {
 			b.c.log.Warn("cannot open the next session", "error", pinstore.Nameless(err))
 			pace.Sleep(b.c.ctx, pace.BackoffMost)
 		}
@@ -279,9 +280,9 @@ func (b *mailbox) renew() {
 	}
 }
 
-// open opens a session with a fresh key record of the mailbox. If the cluster cannot be asked, it uses the record that
-// is known.
-func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
+// openSession opens a session with a fresh key record of the mailbox. If the cluster cannot be asked, it uses the
+// record that is known.
+func (b *mailbox) openSession(ctx context.Context) (*sendSession, error) {
 	if b.c.identity() == nil {
 		return nil, errs.New(CodeConfig, nil, "sending requires an identity")
 	}
@@ -291,7 +292,7 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 			return s, nil
 		}
 	}
-	known := b.current()
+	known := b.cachedView()
 	if !known.HasKeys() || !b.isCurrent(known) || known.Behind || b.c.now().Sub(known.At) > recordFresh ||
 		b.c.now().After(known.Record.UsableUntil()) || known.Clocks.Misdates(known.Record) ||
 		known.Clocks.LagsBehind(known.Record) || b.c.transport.ClocksFarApart() {
@@ -313,8 +314,8 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 			return nil, err
 		}
 	}
-	if b.c.isNamesake(known.Signer) && !(known.Behind && b.c.is(known.Newest.Owner, known.Newest.Key)) {
-		b.outdated(known.Ref)
+	if b.c.isNamesake(known.Signer) && !(known.Behind && b.c.isOwnIdentity(known.Newest.Owner, known.Newest.Key)) {
+		b.markOutdated(known.Ref)
 		return nil, known.Signer.Namesake()
 	}
 	if known.Signer != nil { // A node that stops answering must not make a statement last longer.
@@ -332,30 +333,30 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 	}
 	id, now := b.chooseSender(), b.c.now()
 	stage := b.stage.Load()
-	wanted := b.c.sessionFor(stage)
-	lasts, ahead := b.c.sessionLasts(wanted)
+	wanted := b.c.wantedSessionTime(stage)
+	lasts, ahead := b.c.adjustSessionTime(wanted)
 	s, err := openSendSession(id, known, now, lasts)
 	if err != nil {
 		return nil, err
 	}
-	b.warnAway(known, now)
-	s.leaveOff(now, ahead)
+	b.warnOfExpiringKeys(known, now)
+	s.endEarlier(now, ahead)
 	s.endBy(keyEnds)
 	s.short = wanted == minSessionFor
 	b.stage.CompareAndSwap(stage, min(stage+1, sessionLater))
-	b.use(s)
+	b.setSession(s)
 	if id != b.chooseSender() { // The credentials were replaced meanwhile.
-		b.letGo(s)
+		b.dropSession(s)
 	}
-	b.lighten(known)
+	b.dropPublicKeys(known)
 	return s, nil
 }
 
 // keysEndSoon is how long before an owner's keys end senders are warned.
 const keysEndSoon = 10 * 24 * time.Hour
 
-// warnAway logs once a day that the owner of the mailbox has not received for long.
-func (b *mailbox) warnAway(known *resolved, now time.Time) {
+// warnOfExpiringKeys logs once a day that the owner of the mailbox has not received for long.
+func (b *mailbox) warnOfExpiringKeys(known *resolved, now time.Time) {
 	until := known.Record.UsableUntil()
 	if until.Sub(now) > keysEndSoon || now.UnixNano()-b.warned.Load() < int64(24*time.Hour) {
 		return
@@ -365,9 +366,9 @@ func (b *mailbox) warnAway(known *resolved, now time.Time) {
 		"from", until)
 }
 
-// lighten forgets the public keys in the record of another owner's mailbox, which take most of its memory. Opening the
-// next session asks the cluster for them again.
-func (b *mailbox) lighten(known *resolved) {
+// dropPublicKeys forgets the public keys in the record of another owner's mailbox, which take most of its memory.
+// Opening the next session asks the cluster for them again.
+func (b *mailbox) dropPublicKeys(known *resolved) {
 	if b.keys.Owns(known) || known.Behind {
 		return
 	}
@@ -380,46 +381,47 @@ func (b *mailbox) lighten(known *resolved) {
 	}
 }
 
-// use makes s the session that messages are sealed in.
-func (b *mailbox) use(s *sendSession) {
+// setSession makes s the session that messages are sealed in.
+func (b *mailbox) setSession(s *sendSession) {
 	if before := b.session.Swap(s); before != nil {
 		before.over.Store(true)
 	}
 }
 
-// letGo makes the next message open another session instead of s.
-func (b *mailbox) letGo(s *sendSession) {
+// dropSession makes the next message open another session instead of s.
+func (b *mailbox) dropSession(s *sendSession) {
 	b.session.CompareAndSwap(s, nil)
 	s.over.Store(true)
 }
 
-// shorten makes the next message open the shortest session instead of s, for which the mailbox had no capacity.
-func (b *mailbox) shorten(s *sendSession) {
+// shortenNextSession makes the next message open the shortest session instead of s, for which the mailbox had no
+// capacity.
+func (b *mailbox) shortenNextSession(s *sendSession) {
 	if b.session.Load() == s {
 		b.stage.Store(sessionRefused)
 	}
-	b.letGo(s)
+	b.dropSession(s)
 }
 
 // String returns what a log may say about the mailbox.
 func (b *mailbox) String() string { return fmt.Sprintf("mailbox in slot %d", b.slot) }
 
-// newest returns the newest key record that the client has seen, or else the one in the pins. It may be nil.
-func (b *mailbox) newest() (newest *pinstore.Record, err error) {
-	if known := b.current(); known != nil && known.Newest != nil && !known.Newest.Recalled {
+// newestRecord returns the newest key record that the client has seen, or else the one in the pins. It may be nil.
+func (b *mailbox) newestRecord() (newest *pinstore.Record, err error) {
+	if known := b.cachedView(); known != nil && known.Newest != nil && !known.Newest.Recalled {
 		return known.Newest, nil
 	}
-	if newest, err = b.c.opts.Pins.store.Recall(b.c.opts.Cluster, b.name, b.c.is); err != nil {
+	if newest, err = b.c.opts.Pins.store.Recall(b.c.opts.Cluster, b.name, b.c.isOwnIdentity); err != nil {
 		return nil, pinstore.CallError(err)
 	}
 	return newest, nil
 }
 
-// accept compares a key record with the pins, and with the newest one that was known before it was asked for.
+// acceptRecord compares a key record with the pins, and with the newest one that was known before it was asked for.
 //
 // It lets a record of a namesake pass without pinning it, so that the mailbox can be taken back. Whoever seals or opens
 // must ask isNamesake.
-func (b *mailbox) accept(ctx context.Context, next *resolved, before *pinstore.Record) error {
+func (b *mailbox) acceptRecord(ctx context.Context, next *resolved, before *pinstore.Record) error {
 	refused := next.CompareWithNewest(before, b.c.opts.Cluster)
 	if next.Record == nil {
 		return refused
@@ -427,7 +429,7 @@ func (b *mailbox) accept(ctx context.Context, next *resolved, before *pinstore.R
 	if err := b.catchUpWith(next.Signer); err != nil {
 		return err
 	}
-	mine := before != nil && b.c.is(before.Owner, before.Key)
+	mine := before != nil && b.c.isOwnIdentity(before.Owner, before.Key)
 	switch namesake := b.c.isNamesake(next.Signer); {
 	case next.Behind && !before.SameOwner(next.Record) && next.Signer.Name == before.Owner &&
 		(mine || !before.Recalled):
@@ -464,12 +466,12 @@ func (b *mailbox) pinOwner(ctx context.Context, next *resolved) error {
 		return err
 	}
 	claim.Cluster, claim.Me, claim.KnownOnly = b.c.opts.Cluster, b.c.name(), b.c.opts.KnownOnly
-	claim.Wanted, claim.Asker = b.wanted.Load(), b.c.askers.of(b.name)
+	claim.Wanted, claim.Asker = b.wanted.Load(), b.c.askers.findOwner(b.name)
 	untitled, err := b.c.directory.AddTitleAtHome(ctx, &claim)
 	if err != nil {
 		return err
 	}
-	before := b.current() // No reply is waiting while a session is renewed.
+	before := b.cachedView() // No reply is waiting while a session is renewed.
 	claim.ReplyOnly = untitled && (claim.MayAwaitReplies() || before != nil && before.ReplyOnly)
 	next.ReplyOnly = claim.ReplyOnly
 	moved, unsaved, err := b.c.opts.Pins.store.PinOwner(&claim, next.Record, next.Newest)
@@ -477,7 +479,7 @@ func (b *mailbox) pinOwner(ctx context.Context, next *resolved) error {
 		b.c.log.Warn("cannot pin a key record", "error", unsaved)
 	}
 	if moved {
-		b.c.sayMoved(next.Signer)
+		b.c.reportNewKey(next.Signer)
 	}
 	return err
 }
@@ -490,16 +492,16 @@ func (b *mailbox) repin(made bool) {
 	}
 }
 
-// admits returns an error unless the owner has said that its receivers open these forms. It refuses only on a fresh
+// checkForms returns an error unless the owner has said that its receivers open these forms. It refuses only on a fresh
 // answer of the cluster. An upload always gets one, because it cannot follow a replaced owner once it has begun.
-func (b *mailbox) admits(ctx context.Context, forms Opens) (*resolved, error) {
+func (b *mailbox) checkForms(ctx context.Context, forms Opens) (*resolved, error) {
 	fresh := recordFresh
-	if known := b.current(); known != nil && forms&^known.Forms != 0 || forms&OpensLarge != 0 {
+	if known := b.cachedView(); known != nil && forms&^known.Forms != 0 || forms&OpensLarge != 0 {
 		fresh = 0
 	}
 	known, err := b.resolve(ctx, fresh)
 	if err != nil {
-		return nil, b.c.lacksOn(b.name, wire.ActionSend, err)
+		return nil, b.c.explainDenial(b.name, wire.ActionSend, err)
 	}
 	if lacks := forms &^ known.Forms; lacks != 0 {
 		e := errs.New(CodeUnsupported, nil, "the mailbox owner has not enabled %s messages", lacks)
@@ -517,14 +519,14 @@ func (b *mailbox) admits(ctx context.Context, forms Opens) (*resolved, error) {
 	return known, nil
 }
 
-// admitsFor is admits for a message that may demand an owner, so that no other is pinned.
-func (b *mailbox) admitsFor(ctx context.Context, forms Opens, owner *pinstore.Expected) (*resolved, error) {
-	defer b.require(owner)()
-	return b.admits(ctx, forms)
+// checkFormsFor is admits for a message that may demand an owner, so that no other is pinned.
+func (b *mailbox) checkFormsFor(ctx context.Context, forms Opens, owner *pinstore.Expected) (*resolved, error) {
+	defer b.requireOwner(owner)()
+	return b.checkForms(ctx, forms)
 }
 
-// require prevents any other owner from being pinned until done is called. A nil owner has no effect.
-func (b *mailbox) require(owner *pinstore.Expected) (done func()) {
+// requireOwner prevents any other owner from being pinned until done is called. A nil owner has no effect.
+func (b *mailbox) requireOwner(owner *pinstore.Expected) (done func()) {
 	if owner == nil {
 		return func() {}
 	}
@@ -532,10 +534,11 @@ func (b *mailbox) require(owner *pinstore.Expected) (done func()) {
 	return func() { b.wanted.CompareAndSwap(owner, nil) }
 }
 
-// withoutKeys returns the error of a mailbox that was created without its keys. If it can never get any, it is deleted.
-func (b *mailbox) withoutKeys(ctx context.Context, id [16]byte, err error) error {
+// failWithoutKeys returns the error of a mailbox that was created without its keys. If it can never get any, it is
+// deleted.
+func (b *mailbox) failWithoutKeys(ctx context.Context, id [16]byte, err error) error {
 	if errs.Is(err, CodePermissionDenied) {
-		return b.incomplete(ctx, id, b.c.lacksOn(b.name, wire.ActionKeys, err))
+		return b.deleteIncomplete(ctx, id, b.c.explainDenial(b.name, wire.ActionKeys, err))
 	}
 	e := *errs.As(err)
 	e.Detail = strings.TrimSuffix("the mailbox was created, but without keys: "+e.Detail, ": ")
@@ -543,33 +546,33 @@ func (b *mailbox) withoutKeys(ctx context.Context, id [16]byte, err error) error
 	return &e
 }
 
-// incomplete deletes a mailbox that was created and cannot be completed, and adds to the error whether that worked. The
-// time of the caller may be over by then.
-func (b *mailbox) incomplete(ctx context.Context, id [16]byte, err error) error {
+// deleteIncomplete deletes a mailbox that was created and cannot be completed, and adds to the error whether that
+// worked. The time of the caller may be over by then.
+func (b *mailbox) deleteIncomplete(ctx context.Context, id [16]byte, err error) error {
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), cleanUpWithin)
 	defer stop()
 	e := *errs.As(err)
-	if b.c.toSlot(ctx, b.slot, &wire.MailboxDelete{Name: b.name, ID: id}, &wire.Done{}) != nil {
+	if b.c.callSlot(ctx, b.slot, &wire.MailboxDelete{Name: b.name, ID: id}, &wire.Done{}) != nil {
 		e.Detail = "the mailbox was created, but its setup failed: " + e.Detail
 		e.Hint = "Delete the mailbox and create it again: sealmq mailbox rm " + b.name + " --yes"
 		return &e
 	}
-	b.outdated(wire.MailboxRef{Slot: b.slot, ID: id})
+	b.markOutdated(wire.MailboxRef{Slot: b.slot, ID: id})
 	e.Detail += "; the new mailbox was deleted"
 	return &e
 }
 
-// eachSeq sends requests that name messages by number, and returns how many of these were answered with CodeOK. The
-// requests need a grant of manage. seen, unless it is nil, gets each reply.
-func (b *mailbox) eachSeq(
+// requestForSeqs sends requests that name messages by number, and returns how many of these were answered with CodeOK.
+// The requests need a grant of manage. seen, unless it is nil, gets each reply.
+func (b *mailbox) requestForSeqs(
 	ctx context.Context, seqs []uint64, request func(wire.MailboxRef, []wire.SeqRange) wire.Message,
 	seen func(*wire.LeaseReply),
 ) (n int, err error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	var known wire.ResolveReply
-	if err := b.c.toSlot(ctx, b.slot, &wire.Resolve{Name: b.name}, &known); err != nil {
-		return 0, b.c.lacksOn(b.name, wire.ActionManage, err)
+	if err := b.c.callSlot(ctx, b.slot, &wire.Resolve{Name: b.name}, &known); err != nil {
+		return 0, b.c.explainDenial(b.name, wire.ActionManage, err)
 	}
 	seqs = slices.Clone(seqs)
 	slices.Sort(seqs)
@@ -581,10 +584,10 @@ func (b *mailbox) eachSeq(
 		}
 		var reply wire.LeaseReply
 		m := request(wire.MailboxRef{Slot: b.slot, ID: known.ID}, ranges)
-		if err := b.c.toSlot(ctx, b.slot, m, &reply); err != nil {
-			return n, errs.NotYet(b.c.lacksOn(b.name, wire.ActionManage, err))
+		if err := b.c.callSlot(ctx, b.slot, m, &reply); err != nil {
+			return n, errs.NotYet(b.c.explainDenial(b.name, wire.ActionManage, err))
 		}
-		if n += accepted(&reply); seen != nil {
+		if n += countAccepted(&reply); seen != nil {
 			seen(&reply)
 		}
 	}

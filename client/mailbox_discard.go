@@ -10,7 +10,7 @@ import (
 // discardEpoch takes some messages of a key epoch and acknowledges them unread. Those that ask for a receipt are
 // deleted as dead letters instead, because their senders must not be told that they were acknowledged.
 func (b *mailbox) discardEpoch(ctx context.Context, epoch uint32) (n int, err error) {
-	known := b.current()
+	known := b.cachedView()
 	attempt := newID()
 	var parts []*delivery
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
@@ -33,20 +33,20 @@ func (b *mailbox) discardEpoch(ctx context.Context, epoch uint32) (n int, err er
 		}
 	}
 	lease := d.lease.id
-	d.giveBack()
+	d.recycle()
 	var reply wire.LeaseReply
 	if len(plain) > 0 {
 		ack := &wire.Ack{Mailbox: known.Ref, Lease: lease, Seqs: seqRanges(plain)}
-		if err := b.c.toSlot(ctx, b.slot, ack, &reply); err != nil {
+		if err := b.c.callSlot(ctx, b.slot, ack, &reply); err != nil {
 			return 0, err
 		}
 	}
-	if n = accepted(&reply); len(asking) == 0 {
+	if n = countAccepted(&reply); len(asking) == 0 {
 		return n, nil
 	}
 	nack := &wire.Nack{Mailbox: known.Ref, Lease: lease, Seqs: seqRanges(asking), Code: wire.NackReject}
 	nack.SetFinal()
-	if err := b.c.toSlot(ctx, b.slot, nack, &wire.LeaseReply{}); err != nil {
+	if err := b.c.callSlot(ctx, b.slot, nack, &wire.LeaseReply{}); err != nil {
 		return n, err
 	}
 	dead, err := b.c.DiscardDead(ctx, b.name, asking...)
@@ -64,9 +64,9 @@ func seqRanges(seqs []uint64) (ranges []wire.SeqRange) {
 
 // discardRetained deletes the retained messages of a key epoch, and returns how many there were.
 func (b *mailbox) discardRetained(ctx context.Context, epoch uint32) (n int, err error) {
-	for m := (wire.RetainedDiscard{Mailbox: b.current().Ref, Epoch: epoch}); ; {
+	for m := (wire.RetainedDiscard{Mailbox: b.cachedView().Ref, Epoch: epoch}); ; {
 		var reply wire.RetainedDiscardReply
-		if err := b.c.toSlot(ctx, b.slot, &m, &reply); err != nil {
+		if err := b.c.callSlot(ctx, b.slot, &m, &reply); err != nil {
 			return n, err
 		}
 		if n += int(reply.Removed); reply.Next <= m.After {

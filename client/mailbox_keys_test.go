@@ -119,7 +119,7 @@ func TestCopyOfAnIdentityStaysGood(t *testing.T) {
 		f := newSlowFake(t)
 		alice, bob := pair(t, f)
 		box, _ := bob.mailbox("box")
-		id := box.current().Ref.ID
+		id := box.cachedView().Ref.ID
 		ring, err := bob.opts.KeyStore.store.Ring(id)
 		if err != nil {
 			t.Fatal(err)

@@ -54,11 +54,11 @@ func (b *mailbox) fetchLabels(ctx context.Context) (*storedLabels, error) {
 	b.mu.Lock()
 	s.seen = b.seenLabels
 	b.mu.Unlock()
-	err := b.c.toSlot(ctx, b.slot, &wire.LabelsGet{Name: b.name}, &s.LabelsReply)
+	err := b.c.callSlot(ctx, b.slot, &wire.LabelsGet{Name: b.name}, &s.LabelsReply)
 	if errs.Is(err, CodeUnsupported) {
 		err = errLabelsNotYet()
 	}
-	return s, b.c.lacksOn(b.name, wire.ActionSend, err)
+	return s, b.c.explainDenial(b.name, wire.ActionSend, err)
 }
 
 func errLabelsNotYet() error {
@@ -93,7 +93,7 @@ func (b *mailbox) resolveLabels(ctx context.Context, s *storedLabels) error {
 		if again, err := b.keys.HadTakenOver(ctx, known); err != nil {
 			return err
 		} else if again {
-			return b.keepForLabels(ctx)
+			return b.renewKeysForLabels(ctx)
 		}
 		return known.Signer.Namesake()
 	case known.Behind && !known.Newest.SameOwner(known.Record) && len(s.Labels) > 0:
@@ -107,8 +107,9 @@ func errLabelsChanged() error {
 	return errs.Unreachable(nil, "other clients keep changing the mailbox's labels or keys")
 }
 
-// keepForLabels gives the mailbox a key record of this identity, and returns an error that makes the caller try again.
-func (b *mailbox) keepForLabels(ctx context.Context) error {
+// renewKeysForLabels gives the mailbox a key record of this identity, and returns an error that makes the caller try
+// again.
+func (b *mailbox) renewKeysForLabels(ctx context.Context) error {
 	b.keys.CheckSoon()
 	if _, err := b.keys.RenewIfDue(ctx); err != nil {
 		return err
@@ -145,7 +146,7 @@ func (b *mailbox) fetchOwnLabels(ctx context.Context) (*storedLabels, error) {
 		e.Hint = "Change the labels as the owner"
 		return nil, e
 	case s.known.Record == nil:
-		return nil, b.keepForLabels(ctx)
+		return nil, b.renewKeysForLabels(ctx)
 	}
 	return s, nil
 }
@@ -199,7 +200,7 @@ func (b *mailbox) writeLabels(ctx context.Context, s *storedLabels, version uint
 // putLabels stores signed labels if the mailbox still has the previous ones, and the identity key of known. Otherwise
 // it returns an error that makes the caller try again.
 func (b *mailbox) putLabels(ctx context.Context, known *resolved, previous, signed []byte) error {
-	err := b.c.toSlot(ctx, b.slot, &wire.LabelsPut{
+	err := b.c.callSlot(ctx, b.slot, &wire.LabelsPut{
 		Mailbox: known.Ref, OwnerKey: known.Signer.Key, PreviousHash: sha256.Sum256(previous), Labels: signed,
 	}, &wire.Done{})
 	switch {
@@ -232,7 +233,7 @@ func (b *mailbox) inheritLabels(ctx context.Context, known *resolved, former [32
 // identity has succeeded. A node can make up any other key, and can then sign labels with it.
 func (c *Client) countersign(signed []byte, former [32]byte, name string, id [16]byte) (_ []byte, ok bool) {
 	_, err := envelope.VerifyLabels(signed, c.identity().PublicKey(), name, id)
-	if err == nil || !c.follows(former) {
+	if err == nil || !c.isFormerKey(former) {
 		return nil, false
 	}
 	signed, err = c.identity().CountersignLabels(signed, former, name, id)

@@ -14,8 +14,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// ownSender returns the sender that all calls of Client.Send to the mailbox share.
-func (b *mailbox) ownSender() *Sender {
+// sharedSender returns the sender that all calls of Client.Send to the mailbox share.
+func (b *mailbox) sharedSender() *Sender {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.sender == nil {
@@ -48,7 +48,7 @@ func (b *mailbox) noteTimes(p *Pending) {
 	ttl := p.session.storedTTL
 	if o.life > ttl {
 		b.c.warn(b.name, "the message expires after the mailbox's TTL of %s, not after the requested %s. Ask the "+
-			"mailbox owner to set a longer TTL", spanText(ttl), spanText(o.life))
+			"mailbox owner to set a longer TTL", formatDuration(ttl), formatDuration(o.life))
 	} else if o.life > 0 {
 		ttl = o.life
 	}
@@ -59,7 +59,8 @@ func (b *mailbox) noteTimes(p *Pending) {
 	left := ttl - o.dueIn
 	if p.sent.ExpiresSoon = left < min(littleTTL, ttl/littleTTLPart); p.sent.ExpiresSoon {
 		b.c.warn(b.name, "the message expires %s after it is due, because its TTL of %s counts from the send. "+
-			"If receivers may need longer, choose a shorter delay or a longer TTL", spanText(left), spanText(ttl))
+			"If receivers may need longer, choose a shorter delay or a longer TTL",
+			formatDuration(left), formatDuration(ttl))
 	}
 }
 
@@ -69,8 +70,8 @@ const (
 	littleTTLPart = 4
 )
 
-// spanText writes a time to the minute, and in days if it is a whole number of them.
-func spanText(d time.Duration) string {
+// formatDuration writes a time to the minute, and in days if it is a whole number of them.
+func formatDuration(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch d = d.Round(time.Minute); {
 	case d < time.Minute:
@@ -95,7 +96,7 @@ func (b *mailbox) pull(ctx context.Context, o *receiveOptions, until time.Time,
 	attempt := newID()
 	inParts := !o.sqs && o.max > 1 && b.isPulledQuickly()
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
-		if r, err = b.receiving(ctx); err != nil {
+		if r, err = b.readerForReceive(ctx); err != nil {
 			return err
 		}
 		r.expired, r.large, r.receipts = o.expired, o.large, o.receipts
@@ -148,10 +149,10 @@ const quickPull = 250 * time.Millisecond
 // retryIfGone makes err retryable if the mailbox was deleted and perhaps created again, so that the next attempt looks
 // its name up again. The lookup checks that the owner is the same.
 func (b *mailbox) retryIfGone(err error, ref wire.MailboxRef) error {
-	if !errs.Is(err, CodeMailboxGone) || b.current().Ref != ref {
+	if !errs.Is(err, CodeMailboxGone) || b.cachedView().Ref != ref {
 		return err
 	}
-	b.outdated(ref)
+	b.markOutdated(ref)
 	e := *errs.As(err)
 	e.Retryable = true
 	return &e
@@ -161,7 +162,7 @@ func (b *mailbox) retryIfGone(err error, ref wire.MailboxRef) error {
 func (b *mailbox) pullOnce(ctx context.Context, known *resolved, m *wire.Pull) ([]*delivery, Empty, error) {
 	c := b.c
 	group := c.transport.KnownGroup(b.slot)
-	conn, err := b.leader(ctx, known)
+	conn, err := b.connectLeader(ctx, known)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -173,7 +174,7 @@ func (b *mailbox) pullOnce(ctx context.Context, known *resolved, m *wire.Pull) (
 	select {
 	case <-p.Done:
 	case <-ctx.Done():
-		p.leave()
+		p.abandon()
 		return nil, 0, errs.Ended(context.Cause(ctx), nil, false)
 	}
 	if p.malformed != nil {
@@ -205,21 +206,21 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 }
 
 func (b *mailbox) prepareReader(ctx context.Context) (*reader, error) {
-	if err := b.c.canReceive(); err != nil {
+	if err := b.c.checkCanReceive(); err != nil {
 		return nil, err
 	}
 	known, err := b.keys.RenewIfDue(ctx)
 	if err != nil {
-		return nil, b.c.lacksOn(b.name, wire.ActionReceive, err)
+		return nil, b.c.explainDenial(b.name, wire.ActionReceive, err)
 	}
 	if known.Behind && !known.Newest.SameOwner(known.Record) {
-		b.outdated(known.Ref)
+		b.markOutdated(known.Ref)
 		return nil, known.Newest.AwaitsOwner()
 	}
 	if known.Record != nil && known.Owner == b.c.Principal() && !b.keys.Owns(known) {
 		e := errs.New(CodeNoKey, nil, "the mailbox's keys were created by another identity with the same name")
 		e.Hint = newestKeyHint
-		if b.c.follows(known.Record.Owner().Key) {
+		if b.c.isFormerKey(known.Record.Owner().Key) {
 			e.Hint = reclaimHint
 		}
 		return nil, e
@@ -232,7 +233,7 @@ func (b *mailbox) prepareReader(ctx context.Context) (*reader, error) {
 		return nil, errs.New(CodeConfig, err, "")
 	}
 	if _, _, ok := keys.Epochs(); !ok || known.Record == nil {
-		e := missingKeys(known)
+		e := missingKeysError(known)
 		if b.keys.Owns(known) {
 			e.Hint = "Copy the keyring directory from the host that has it. If no host has it, create new keys: " +
 				"sealmq mailbox set " + b.name + " keys=cluster"
@@ -243,11 +244,11 @@ func (b *mailbox) prepareReader(ctx context.Context) (*reader, error) {
 	return newReader(b, known, keys), nil
 }
 
-// receiving is reader for a call that receives from the mailbox by its name. Whoever lacks both the keys and the right
-// to receive is told of the right, which a pull for a key epoch that no message has finds out.
-func (b *mailbox) receiving(ctx context.Context) (*reader, error) {
+// readerForReceive is reader for a call that receives from the mailbox by its name. Whoever lacks both the keys and the
+// right to receive is told of the right, which a pull for a key epoch that no message has finds out.
+func (b *mailbox) readerForReceive(ctx context.Context) (*reader, error) {
 	r, err := b.reader(ctx)
-	known := b.current()
+	known := b.cachedView()
 	if !errs.Is(err, CodeNoKey) || known == nil || known.Owner == b.c.Principal() {
 		return r, err
 	}
@@ -258,22 +259,22 @@ func (b *mailbox) receiving(ctx context.Context) (*reader, error) {
 		MaxMessages: 1, MaxBytes: 1,
 	}
 	if _, _, denied := b.pullOnce(ctx, known, probe); errs.Is(denied, CodePermissionDenied) {
-		e := *errs.As(b.c.lacksOn(b.name, wire.ActionReceive, denied))
-		e.Hint = onlyOwnerOpens(known.Owner) // a grant would not help
+		e := *errs.As(b.c.explainDenial(b.name, wire.ActionReceive, denied))
+		e.Hint = onlyOwnerHint(known.Owner) // a grant would not help
 		return nil, &e
 	}
 	return nil, err
 }
 
 // answers are those that calls of Request wait for in one mailbox.
-type answers struct {
+type replyWaiters struct {
 	mu       sync.Mutex
 	waiting  map[string]chan *Message // by correlation; nil while nothing receives
 	troubled error                    // what went wrong in receiving since the last answer
 }
 
-// take ends the wait for an answer. It returns nil if there is no such wait.
-func (a *answers) take(correlation []byte) chan<- *Message {
+// removeWaiter ends the wait for an answer. It returns nil if there is no such wait.
+func (a *replyWaiters) removeWaiter(correlation []byte) chan<- *Message {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	answer := a.waiting[string(correlation)]
@@ -281,8 +282,8 @@ func (a *answers) take(correlation []byte) chan<- *Message {
 	return answer
 }
 
-// goOn notes how receiving went, and reports whether somebody still waits.
-func (a *answers) goOn(received bool, err error) bool {
+// noteReceive notes how receiving went, and reports whether somebody still waits.
+func (a *replyWaiters) noteReceive(received bool, err error) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if received || err != nil {
@@ -294,8 +295,8 @@ func (a *answers) goOn(received bool, err error) bool {
 	return a.waiting != nil
 }
 
-// none returns the error of a request whose time is up.
-func (a *answers) none(cause error) error {
+// timeoutError returns the error of a request whose time is up.
+func (a *replyWaiters) timeoutError(cause error) error {
 	e := errs.Ended(cause, nil, true)
 	e.Detail = "the request was stored, but no reply arrived"
 	e.Hint = "Check that the receiver is running and has permission to send to the reply mailbox"
@@ -309,8 +310,8 @@ func (a *answers) none(cause error) error {
 	return e
 }
 
-// expect returns where the answer with a correlation will arrive.
-func (b *mailbox) expect(correlation []byte) <-chan *Message {
+// expectReply returns where the answer with a correlation will arrive.
+func (b *mailbox) expectReply(correlation []byte) <-chan *Message {
 	a, answer := &b.answers, make(chan *Message, 1)
 	a.mu.Lock()
 	first := a.waiting == nil
@@ -320,25 +321,25 @@ func (b *mailbox) expect(correlation []byte) <-chan *Message {
 	a.waiting[string(correlation)] = answer
 	a.mu.Unlock()
 	if first {
-		b.c.transport.Go(b.receiveAnswers)
+		b.c.transport.Go(b.receiveReplies)
 	}
 	return answer
 }
 
-// receiveAnswers runs while somebody waits. No error ends it: it may be about a stranger's message.
-func (b *mailbox) receiveAnswers() {
+// receiveReplies runs while somebody waits. No error ends it: it may be about a stranger's message.
+func (b *mailbox) receiveReplies() {
 	c := b.c
 	routed := receiveFunc(func(o *receiveOptions) { o.route = c.replyRoute() })
 	for c.ctx.Err() == nil {
 		messages, err := c.receive(c.ctx, b.name, Max(256), Wait(2*time.Second), Lease(answerLease), routed)
 		for _, m := range messages {
-			if answer := b.answers.take(m.Correlation); answer != nil {
+			if answer := b.answers.removeWaiter(m.Correlation); answer != nil {
 				answer <- m
 			} else {
-				c.passOn(m)
+				c.passOnReply(m)
 			}
 		}
-		if !b.answers.goOn(len(messages) > 0, err) {
+		if !b.answers.noteReceive(len(messages) > 0, err) {
 			return
 		}
 		if err != nil {

@@ -106,7 +106,7 @@ func TestKeysAreKeptWhileMessagesWait(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		ring, _ := bob.opts.KeyStore.store.Ring(box.current().Ref.ID)
+		ring, _ := bob.opts.KeyStore.store.Ring(box.cachedView().Ref.ID)
 		if low, high, _ := ring.Epochs(); low != 1 || high != 3 {
 			t.Errorf("the keyring holds epochs %d to %d", low, high)
 		}
@@ -119,7 +119,7 @@ func TestKeysAreKeptWhileMessagesWait(t *testing.T) {
 		if _, err := box.keys.RenewIfDue(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		ring, _ = bob.opts.KeyStore.store.Ring(box.current().Ref.ID)
+		ring, _ = bob.opts.KeyStore.store.Ring(box.cachedView().Ref.ID)
 		if low, _, _ := ring.Epochs(); low != 2 {
 			t.Errorf("the drained key is still there: from epoch %d", low)
 		}
@@ -419,7 +419,7 @@ func TestSubscriptionSeesNewKeys(t *testing.T) {
 		f := newFake(t, 1)
 		alice, bob := pair(t, f)
 		box, _ := bob.mailbox("box")
-		known := box.current()
+		known := box.cachedView()
 		all, err := bob.opts.KeyStore.store.Ring(known.Ref.ID)
 		if err != nil {
 			t.Fatal(err)
@@ -480,7 +480,7 @@ func sealToSecond(t *testing.T, c *Client, known *resolved) {
 		t.Fatal(err)
 	}
 	box, _ := c.mailbox("box")
-	box.use(s)
+	box.setSession(s)
 }
 
 // A receiver lacks the key of an epoch between two epochs whose keys it has. A message of that epoch goes back to the
@@ -489,7 +489,7 @@ func TestEpochMissing(t *testing.T) {
 	f := newFake(t, 1)
 	alice, bob := pair(t, f)
 	box, _ := bob.mailbox("box")
-	known := box.current()
+	known := box.cachedView()
 	all, _ := bob.opts.KeyStore.store.Ring(known.Ref.ID)
 	keys, err := OpenKeyStore(keysInMemory(t))
 	if err != nil {

@@ -84,8 +84,8 @@ type Message struct {
 	nacked     atomic.Pointer[verdict] // how, if it was a nack
 }
 
-// tries returns what the delay after a failure goes by: the failures with this one, or else the deliveries.
-func (m *Message) tries() int {
+// backoffCount returns what the delay after a failure goes by: the failures with this one, or else the deliveries.
+func (m *Message) backoffCount() int {
 	if m.counted {
 		return m.Failures + 1
 	}
@@ -103,13 +103,13 @@ type lease struct {
 	rig         *rig.Rig // that of the client
 }
 
-func (l *lease) ends() time.Time { return time.Unix(0, l.endsAt.Load()) }
+func (l *lease) deadline() time.Time { return time.Unix(0, l.endsAt.Load()) }
 
-// lasts returns the full length of the lease when it was given or last extended.
-func (l *lease) lasts() time.Duration { return time.Duration(l.length.Load()) }
+// duration returns the full length of the lease when it was given or last extended.
+func (l *lease) duration() time.Duration { return time.Duration(l.length.Load()) }
 
-// extended notes that the lease lasts for left from now.
-func (l *lease) extended(left time.Duration) {
+// noteExtension notes that the lease lasts for left from now.
+func (l *lease) noteExtension(left time.Duration) {
 	l.length.Store(int64(left))
 	l.endsAt.Store(l.rig.Now().Add(left).UnixNano())
 }
@@ -126,7 +126,7 @@ func (l *lease) clone() *lease {
 // use it to settle the message; see [Client.Handles]. If that process shares this client's pins, its ack also pins a
 // new sender. For such a sender, Handle waits while another process has locked the pins, until the lease ends.
 func (m *Message) Handle() string {
-	if !m.received() {
+	if !m.hasLease() {
 		return ""
 	}
 	handle := m.encodeHandle()
@@ -137,7 +137,7 @@ func (m *Message) Handle() string {
 // HandleContext is like [Message.Handle], but fails if the pins are still locked when ctx ends. After it has succeeded,
 // Handle does not wait.
 func (m *Message) HandleContext(ctx context.Context) (string, error) {
-	if err := m.usable(ctx); err != nil {
+	if err := m.checkUsable(ctx); err != nil {
 		return "", err
 	}
 	handle := m.encodeHandle()
@@ -158,10 +158,10 @@ func (m *Message) encodeHandle() string {
 // LeaseEnds returns the time at which the message's lease (visibility timeout) expires. After that time, the message
 // can be redelivered to another receiver, unless it was settled or its lease was extended.
 func (m *Message) LeaseEnds() time.Time {
-	if !m.received() {
+	if !m.hasLease() {
 		return time.Time{}
 	}
-	return m.lease.Load().ends()
+	return m.lease.Load().deadline()
 }
 
 // Ack acknowledges the message, which deletes it from the mailbox. [CodeLeaseLost] means that the lease had already
@@ -171,7 +171,7 @@ func (m *Message) LeaseEnds() time.Time {
 // If the sender has asked for a receipt and the mailbox has [SignedReceiptsSetting], Ack signs the receipt. For a large
 // message, it does so only if the body was read to its end.
 func (m *Message) Ack(ctx context.Context) error {
-	if err := m.usable(ctx); err != nil {
+	if err := m.checkUsable(ctx); err != nil {
 		return err
 	}
 	return m.traceSettling(ctx, OperationAck, func() error { return m.ack(ctx) })
@@ -189,14 +189,14 @@ func (m *Message) ack(ctx context.Context) error {
 // Nack returns the message to the mailbox. Without options, the message is available for redelivery immediately and no
 // failure is counted. See [Delay], [Fail], [Final], [Release] and [Cause].
 func (m *Message) Nack(ctx context.Context, opts ...NackOption) error {
-	if err := m.usable(ctx); err != nil {
+	if err := m.checkUsable(ctx); err != nil {
 		return err
 	}
 	return m.traceSettling(ctx, OperationNack, func() error { return m.nack(ctx, nackOf(wire.NackRetry, opts), nil) })
 }
 
 func (m *Message) nack(ctx context.Context, v verdict, cause error) error {
-	v = m.explain(v, cause)
+	v = m.sealCause(v, cause)
 	m.nacked.Store(&v)
 	m.decided.Store(true)
 	return m.settle(ctx, v, cause)
@@ -209,7 +209,7 @@ func (m *Message) Extend(ctx context.Context, d time.Duration) error {
 }
 
 func (m *Message) extend(ctx context.Context, v verdict) error {
-	if err := m.usable(ctx); err != nil {
+	if err := m.checkUsable(ctx); err != nil {
 		return err
 	}
 	shared := m.lease.Load()
@@ -228,15 +228,15 @@ func (m *Message) settle(ctx context.Context, v verdict, cause error) error {
 	l := m.lease.Load()
 	op := settleOp{seq: m.Seq, lease: l, then: func(err error) {
 		if v.kind == verdictAck {
-			m.ackAnswered(err)
+			m.noteAckResult(err)
 		}
 		result <- err
 	}}
 	op.receipt = m.signedReceipt()
 	if v.kind == verdictNack {
-		op.died = func() { m.c.died(m.Mailbox, m.Seq, m, cause) }
+		op.died = func() { m.c.reportDeadLetter(m.Mailbox, m.Seq, m, cause) }
 	}
-	m.c.settle(settleKey{l.mailbox, l.id, v}, op)
+	m.c.queueVerdict(settleKey{l.mailbox, l.id, v}, op)
 	var err error
 	select {
 	case err = <-result:
@@ -249,8 +249,8 @@ func (m *Message) settle(ctx context.Context, v verdict, cause error) error {
 	return err
 }
 
-// ackAnswered takes the result of an ack by the program.
-func (m *Message) ackAnswered(err error) {
+// noteAckResult takes the result of an ack by the program.
+func (m *Message) noteAckResult(err error) {
 	if err == nil {
 		m.confirmed.Store(true)
 	} else if errs.Is(err, CodePredecessorFailed) {
@@ -258,15 +258,15 @@ func (m *Message) ackAnswered(err error) {
 	}
 }
 
-// received reports whether m, which may be nil, has a lease to settle.
-func (m *Message) received() bool { return m != nil && m.lease.Load() != nil }
+// hasLease reports whether m, which may be nil, has a lease to settle.
+func (m *Message) hasLease() bool { return m != nil && m.lease.Load() != nil }
 
-// usable returns an error for a call that has no such message or no context.
-func (m *Message) usable(ctx context.Context) error {
+// checkUsable returns an error for a call that has no such message or no context.
+func (m *Message) checkUsable(ctx context.Context) error {
 	switch {
-	case !m.received() && m != nil && m.session != nil:
+	case !m.hasLease() && m != nil && m.session != nil:
 		return errs.New(CodeConfig, nil, "the message was read with Peek or Replay, and has no lease")
-	case !m.received():
+	case !m.hasLease():
 		e := errs.New(CodeConfig, nil, "the message was not received from a mailbox")
 		e.Hint = "To test a handler with a message that you created, call it through handlertest.Handle"
 		return e
@@ -299,7 +299,7 @@ func leaseMillis(d time.Duration) uint32 {
 // Reply sends a reply to the mailbox in m.ReplyTo, using the [Answering] option. The reply's correlation ID is
 // m.Correlation, or m.ID if m.Correlation is empty. The body is limited to 1 MiB.
 func (m *Message) Reply(ctx context.Context, body []byte, opts ...SendOption) (Sent, error) {
-	if err := m.usable(ctx); err != nil {
+	if err := m.checkUsable(ctx); err != nil {
 		return Sent{}, err
 	}
 	if m.ReplyTo == "" {
@@ -332,7 +332,7 @@ func (m *Message) ReplyKey() [32]byte {
 	return m.SenderKey
 }
 
-func (m *Message) asker() *pinstore.Expected {
+func (m *Message) replyOwner() *pinstore.Expected {
 	return &pinstore.Expected{Name: m.Sender, Key: new(m.ReplyKey())}
 }
 
@@ -342,8 +342,8 @@ type askers struct {
 	young, old map[string]*pinstore.Expected
 }
 
-// note costs nothing while the messages of a session name the same mailbox.
-func (a *askers) note(m *Message, s *acceptedSession) {
+// noteSender costs nothing while the messages of a session name the same mailbox.
+func (a *askers) noteSender(m *Message, s *acceptedSession) {
 	if last := s.replyTo.Load(); last != nil && *last == m.ReplyTo {
 		return
 	}
@@ -353,12 +353,12 @@ func (a *askers) note(m *Message, s *acceptedSession) {
 		a.young, a.old = map[string]*pinstore.Expected{}, a.young
 	}
 	if a.young[m.ReplyTo] == nil {
-		a.young[m.ReplyTo] = m.asker()
+		a.young[m.ReplyTo] = m.replyOwner()
 	}
 	s.replyTo.Store(new(m.ReplyTo))
 }
 
-func (a *askers) of(mailbox string) *pinstore.Expected {
+func (a *askers) findOwner(mailbox string) *pinstore.Expected {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if e := a.old[mailbox]; e != nil {
@@ -403,13 +403,13 @@ func (m *Message) Open(ctx context.Context) io.ReadCloser {
 		d.hash = envelope.NewBodyHash()
 	}
 	d.ctx, d.stop = context.WithCancel(ctx)
-	d.pieces = m.large.read(d.fetch)
+	d.pieces = m.large.newReader(d.nextPiece)
 	d.pieces.newerKeys = func() (*keystore.Ring, error) {
 		ctx, stop := pace.WithDeadline(d.ctx)
 		defer stop()
 		return m.large.reader.box.keys.LoadRecentRing(ctx)
 	}
-	if m.received() {
+	if m.hasLease() {
 		m.c.transport.Go(d.keepLease)
 	}
 	return d

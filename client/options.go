@@ -161,15 +161,15 @@ func (o Options) As(name string) Options {
 
 // load returns the options to connect with.
 func (o Options) load() (Options, error) {
-	o, err := o.fill()
+	o, err := o.fillDefaults()
 	if err == nil {
 		err = o.check()
 	}
 	return o, err
 }
 
-// fill sets the options that are not set yet, from the context's files and the defaults.
-func (o Options) fill() (Options, error) {
+// fillDefaults sets the options that are not set yet, from the context's files and the defaults.
+func (o Options) fillDefaults() (Options, error) {
 	o.former = new(formerKeys)
 	if path := o.contextPath; path != "" {
 		o.readContext = func() (*Context, error) { return LoadContext(path) }
@@ -179,7 +179,7 @@ func (o Options) fill() (Options, error) {
 		if err != nil {
 			return o, err
 		}
-		if o, err = o.merge(file); err != nil {
+		if o, err = o.mergeContext(file); err != nil {
 			return o, err
 		}
 	}
@@ -246,8 +246,8 @@ func (o Options) check() error {
 	return nil
 }
 
-// merge sets the options that are not set yet from the context.
-func (o Options) merge(file *Context) (Options, error) {
+// mergeContext sets the options that are not set yet from the context.
+func (o Options) mergeContext(file *Context) (Options, error) {
 	if o.as != "" && (o.as != filepath.Base(o.as) || strings.HasPrefix(o.as, ".")) {
 		return o, fmt.Errorf("%q is not a valid identity name", o.as)
 	}
@@ -316,8 +316,8 @@ func (o *Options) checkFormerKeys() error {
 	return nil
 }
 
-// formerKey returns the identity with a former key, or nil if no file has it.
-func (o *Options) formerKey(key [32]byte) (*envelope.Identity, error) {
+// loadFormerKey returns the identity with a former key, or nil if no file has it.
+func (o *Options) loadFormerKey(key [32]byte) (*envelope.Identity, error) {
 	if id, ok := o.former.read.Load(key); ok {
 		return id.(*envelope.Identity), nil
 	}
@@ -355,7 +355,7 @@ func (o *Options) formerKey(key [32]byte) (*envelope.Identity, error) {
 // openFormer opens a keyring that is sealed to a former key, and marks all of its keys as that key's. It returns nil if
 // no file has the key, or the keyring is not sealed to it.
 func (o *Options) openFormer(key [32]byte, mailbox [16]byte, sealed []byte) (*keystore.Ring, error) {
-	id, err := o.formerKey(key)
+	id, err := o.loadFormerKey(key)
 	if id == nil {
 		return nil, err
 	}

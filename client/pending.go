@@ -86,23 +86,23 @@ func (p *Pending) Wait(ctx context.Context) (Sent, error) {
 		ctx, stop := pace.WithDeadline(ctx)
 		defer stop()
 		select {
-		case <-p.batch.whenDone():
+		case <-p.batch.doneChannel():
 		case <-ctx.Done():
-			return p.waited(ctx)
+			return p.resultAtTimeout(ctx)
 		}
 	}
 	return p.sent, p.err
 }
 
-// waited returns what Wait says when ctx ends before the message has its result.
-func (p *Pending) waited(ctx context.Context) (Sent, error) {
+// resultAtTimeout returns what Wait says when ctx ends before the message has its result.
+func (p *Pending) resultAtTimeout(ctx context.Context) (Sent, error) {
 	s := p.batch.sender
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p.ended {
 		return p.sent, p.err
 	}
-	return p.sent, errs.Ended(context.Cause(ctx), cmp.Or(p.last, s.held), p.unknown || p.batch.flying)
+	return p.sent, errs.Ended(context.Cause(ctx), cmp.Or(p.last, s.held), p.unknown || p.batch.inFlight)
 }
 
 func (p *Pending) setOptions(opts []SendOption) {
@@ -137,14 +137,14 @@ func (p *Pending) givenBody() []byte {
 	return body
 }
 
-// forgotten reports whether the cluster may have stored a message and forgotten its id since. It goes by both the
+// mayBeForgotten reports whether the cluster may have stored a message and forgotten its id since. It goes by both the
 // monotonic and the wall clock: the first may stand still while a machine sleeps, and the second may be set back.
-func (p *Pending) forgotten(now time.Time) bool {
+func (p *Pending) mayBeForgotten(now time.Time) bool {
 	return p.unknown && max(now.Sub(p.since), now.Round(0).Sub(p.since.Round(0))) >= resendFor
 }
 
-// delay says in the header when the message is due. now is the cluster's time.
-func (p *Pending) delay(now time.Time) error {
+// setDueTime says in the header when the message is due. now is the cluster's time.
+func (p *Pending) setDueTime(now time.Time) error {
 	o := p.extra
 	if o.due == 0 {
 		due := o.at
@@ -158,7 +158,7 @@ func (p *Pending) delay(now time.Time) error {
 		o.dueIn = due.Sub(now)
 	}
 	if ends := int64(p.header.NotAfterMinutes) * 60_000; o.due >= ends {
-		e := errs.New(CodeBadRequest, endsFirst{transport.TimeOf(ends)}, "")
+		e := errs.New(CodeBadRequest, expiresFirstError{transport.TimeOf(ends)}, "")
 		e.Hint = "Choose a shorter delay, or ask the mailbox's owner to set a longer TTL"
 		if o.life > 0 {
 			e.Hint = "Choose a shorter delay, or a longer TTL"

@@ -444,7 +444,8 @@ func (f *fakeCluster) usurp(t *testing.T, owner *Client, name string, by *envelo
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := mailboxkeys.NextRecord(name, box.current(), []envelope.EpochPublic{key.Public()}, now, envelope.PolicySealed)
+	r := mailboxkeys.NextRecord(name, box.cachedView(), []envelope.EpochPublic{key.Public()}, now,
+		envelope.PolicySealed)
 	f.show(t, r, by)
 	f.change(func() { f.boxes[name].owner = by.Name() })
 }
@@ -505,7 +506,7 @@ func TestSenderCannotTakeAnothersName(t *testing.T) {
 		box, _ := shop.mailbox("box")
 		known, _ := box.resolve(t.Context(), 0)
 		session, _ := openSendSession(shop.opts.Identity, known, time.Now(), time.Hour)
-		box.use(session)
+		box.setSession(session)
 		mustSend(t, shop, "box", "from the shop")
 		ms, _ := bob.Receive(t.Context(), "box")
 		for _, m := range ms {
@@ -592,7 +593,7 @@ func olderRecordAfterARestart(t *testing.T) {
 	f := newFake(t, 1)
 	alice, bob := pair(t, f)
 	box, _ := bob.mailbox("box")
-	known := box.current()
+	known := box.cachedView()
 	epochs := slices.Clone(known.Record.Epochs[1:])
 	epochs[0].NotBefore = time.Now().Add(-time.Hour)
 	next := mailboxkeys.NextRecord("box", known, epochs, time.Now(), envelope.PolicySealed)

@@ -294,7 +294,7 @@ func TestForgedRecordIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	box, _ := bob.mailbox("box")
-	known := box.current()
+	known := box.cachedView()
 	for name, change := range map[string]func(*envelope.KeyRecord){
 		"another key":        func(*envelope.KeyRecord) {},
 		"another name":       func(r *envelope.KeyRecord) { r.Name = "other" },

@@ -31,18 +31,18 @@ func WithPriority(priority Priority) SendOption {
 
 // String returns "low", "normal", "high" or "urgent".
 func (p Priority) String() string {
-	if !p.valid() {
+	if !p.isValid() {
 		return "Priority(" + strconv.Itoa(int(p)) + ")"
 	}
 	return [...]string{"low", "normal", "high", "urgent"}[p-PriorityLow]
 }
 
-func (p Priority) valid() bool { return PriorityLow <= p && p <= PriorityUrgent }
+func (p Priority) isValid() bool { return PriorityLow <= p && p <= PriorityUrgent }
 
 // check refuses an unknown priority, and a priority of a message that has an ordering key.
 func (p Priority) check(ordered bool) error {
 	switch {
-	case !p.valid():
+	case !p.isValid():
 		e := errs.New(CodeBadRequest, nil, "%d is not a priority", p)
 		e.Hint = "Use PriorityLow, PriorityNormal, PriorityHigh or PriorityUrgent"
 		return e

@@ -30,7 +30,7 @@ type pullCall struct {
 	left      bool
 
 	releasing sync.Once
-	releases  *verdicts // These are set if unread messages are being given back.
+	releases  *verdictResults // These are set if unread messages are being given back.
 }
 
 var _ transport.PartsWaiter = (*pullCall)(nil)
@@ -43,13 +43,13 @@ func (p *pullCall) Frame(dst []byte, c *transport.Conn, request uint32) ([]byte,
 func (p *pullCall) IsPart(t wire.Type) bool { return p.inParts && t == wire.TypeDeliverMany }
 
 func (p *pullCall) Answer(c *transport.Conn, t wire.Type, payload []byte, err error) {
-	if p.takeFrame(c, t, payload, err) {
+	if p.handleFrame(c, t, payload, err) {
 		p.releasing.Do(p.releaseUnread)
 	}
 }
 
-// takeFrame takes an answer, and reports whether it completes a reply that nobody waits for.
-func (p *pullCall) takeFrame(c *transport.Conn, t wire.Type, payload []byte, err error) (unread bool) {
+// handleFrame takes an answer, and reports whether it completes a reply that nobody waits for.
+func (p *pullCall) handleFrame(c *transport.Conn, t wire.Type, payload []byte, err error) (unread bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.answered {
@@ -72,9 +72,9 @@ func (p *pullCall) addDelivery(c *transport.Conn, t wire.Type, payload []byte) (
 	var d *delivery
 	switch {
 	case t == wire.TypeDeliver:
-		d, p.why, err = takeDelivery(c, payload)
+		d, p.why, err = decodeDelivery(c, payload)
 	case len(p.parts) < wire.PullParts:
-		d, err = takePart(c, payload)
+		d, err = decodePart(c, payload)
 	default:
 		err = errPullParts
 	}
@@ -84,8 +84,8 @@ func (p *pullCall) addDelivery(c *transport.Conn, t wire.Type, payload []byte) (
 	return err
 }
 
-// takePart is like takeDelivery for a frame that precedes the last one of a reply.
-func takePart(from *transport.Conn, payload []byte) (*delivery, error) {
+// decodePart is like takeDelivery for a frame that precedes the last one of a reply.
+func decodePart(from *transport.Conn, payload []byte) (*delivery, error) {
 	d := copyDelivery(payload)
 	m := wire.DeliverMany{Deliveries: []wire.Deliver{d.Deliver}} // This reuses the memory of its items.
 	if err := m.Decode(d.payload); err != nil || len(m.Deliveries) != 1 || len(m.Deliveries[0].Items) == 0 {
@@ -99,8 +99,8 @@ func takePart(from *transport.Conn, payload []byte) (*delivery, error) {
 // hasDelivered reports whether a call that is done has got its whole reply.
 func (p *pullCall) hasDelivered() bool { return p.Err == nil && p.Type == wire.TypeDeliver }
 
-// leave notes that the caller has stopped waiting.
-func (p *pullCall) leave() {
+// abandon notes that the caller has stopped waiting.
+func (p *pullCall) abandon() {
 	p.mu.Lock()
 	p.left = true
 	answered := p.answered
@@ -157,15 +157,15 @@ func (r *reader) openPulled(ctx context.Context, parts []*delivery, sqs bool) (m
 		l, n := d.lease, len(d.Items)
 		for i := range n {
 			seq := d.Items[i].Seq
-			if sqs && refused.precede(d, i) { // The node does not take it back together with its predecessor.
-				r.c.settle(settleKey{l.mailbox, l.id, released}, settleOp{seq: seq, then: func(error) {}})
+			if sqs && refused.blocks(d, i) { // The node does not take it back together with its predecessor.
+				r.c.queueVerdict(settleKey{l.mailbox, l.id, released}, settleOp{seq: seq, then: func(error) {}})
 			}
 			switch m, refusal := refused.open(ctx, r, d, i); {
 			case m != nil:
 				ms = append(ms, m)
 			case refusal != nil:
 				no = refusal.err
-				r.c.refuseOne(l, seq, refusal, func(error) { back <- struct{}{} })
+				r.c.nackRefused(l, seq, refusal, func(error) { back <- struct{}{} })
 			default:
 				back <- struct{}{}
 			}

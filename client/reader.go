@@ -43,15 +43,15 @@ var deliveries = sync.Pool{New: func() any { return new(delivery) }}
 // that grows for it gets up to a quarter more.
 const maxKeptPayload = 768 << 10
 
-// takeDelivery decodes a copy of a payload. If the payload has no messages, it returns nil, and why there are none.
-func takeDelivery(from *transport.Conn, payload []byte) (*delivery, Empty, error) {
+// decodeDelivery decodes a copy of a payload. If the payload has no messages, it returns nil, and why there are none.
+func decodeDelivery(from *transport.Conn, payload []byte) (*delivery, Empty, error) {
 	d := copyDelivery(payload)
 	if err := d.Decode(d.payload); err != nil {
 		return nil, 0, err
 	}
 	if len(d.Items) == 0 {
 		why := d.Empty()
-		d.giveBack()
+		d.recycle()
 		return nil, why, nil
 	}
 	d.startLease(from)
@@ -67,7 +67,7 @@ func copyDelivery(payload []byte) *delivery {
 // startLease prepares a delivery that has just arrived for its messages to be opened.
 func (d *delivery) startLease(from *transport.Conn) {
 	d.lease = &lease{mailbox: d.Mailbox, id: d.Lease, incarnation: from.Hello.Incarnation, rig: from.Rig}
-	d.lease.extended(time.Duration(d.LeaseMillis) * time.Millisecond)
+	d.lease.noteExtension(time.Duration(d.LeaseMillis) * time.Millisecond)
 	d.left.Store(int32(len(d.Items)))
 }
 
@@ -79,16 +79,16 @@ func (d *delivery) cost() (c credit) {
 	return c
 }
 
-// opened notes that one message does not need the payload any more.
-func (d *delivery) opened() {
+// releaseItem notes that one message does not need the payload any more.
+func (d *delivery) releaseItem() {
 	if d.left.Add(-1) == 0 {
-		d.giveBack()
+		d.recycle()
 	}
 }
 
-func (d *delivery) giveBack() {
+func (d *delivery) recycle() {
 	if d.of != nil {
-		d.of.done()
+		d.of.release()
 	} else if cap(d.payload) <= maxKeptPayload {
 		deliveries.Put(d)
 	}
@@ -96,11 +96,11 @@ func (d *delivery) giveBack() {
 
 // refusal says why a message is not shown, and what the node is told about it.
 type refusal struct {
-	err  *Error
-	says verdict
+	err     *Error
+	verdict verdict
 }
 
-func refuse(err *Error, code wire.NackCode, delay time.Duration) *refusal {
+func newRefusal(err *Error, code wire.NackCode, delay time.Duration) *refusal {
 	return &refusal{err, verdict{kind: verdictNack, nack: code, delayMillis: uint32(delay.Milliseconds())}}
 }
 
@@ -138,33 +138,33 @@ func newReader(b *mailbox, known *resolved, keys *keystore.Ring) *reader {
 	return r
 }
 
-// missingKeys returns the error for a receiver that has no key for the mailbox. It says who can change that.
-func missingKeys(known *resolved) *Error {
+// missingKeysError returns the error for a receiver that has no key for the mailbox. It says who can change that.
+func missingKeysError(known *resolved) *Error {
 	e := errs.New(CodeNoKey, nil, "the key store has no key for the mailbox")
 	owner := known.Owner
 	if known.Record != nil {
 		owner = known.Record.Owner().Subject
 	}
-	e.Hint = onlyOwnerOpens(owner)
+	e.Hint = onlyOwnerHint(owner)
 	return e
 }
 
-// missingKeys returns the error for a message that none of the reader's keys opens.
-func (r *reader) missingKeys() *Error {
-	e := missingKeys(r.known)
+// missingKeysError returns the error for a message that none of the reader's keys opens.
+func (r *reader) missingKeysError() *Error {
+	e := missingKeysError(r.known)
 	if self := r.c.identity(); self != nil && self.PublicKey() == r.owner {
 		e.Hint = "Receive on the host that created the key, or copy that host's keyring directory to this host"
 	}
 	return e
 }
 
-func onlyOwnerOpens(owner string) string {
+func onlyOwnerHint(owner string) string {
 	return fmt.Sprintf("The mailbox belongs to the identity %q, and only its owner can open its messages. "+
 		"Check the mailbox's name, or receive as the owner", owner)
 }
 
-// refresh returns a reader with the keys that are in the key store now. Another process may have added some.
-func (r *reader) refresh() *reader {
+// withCurrentKeys returns a reader with the keys that are in the key store now. Another process may have added some.
+func (r *reader) withCurrentKeys() *reader {
 	keys, err := r.box.keys.CachedRing(r.known)
 	if err != nil || keys == nil || keys == r.keys {
 		return r
@@ -177,7 +177,7 @@ func (r *reader) refresh() *reader {
 // open opens one message of a delivery. After the last message of the delivery, the delivery goes back to the pool and
 // must not be used.
 func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refusal) {
-	defer d.opened()
+	defer d.releaseItem()
 	item := &d.Items[i]
 	if i+1 < len(d.Items) {
 		prefetch.Start(d.Items[i+1].Sealed)
@@ -185,7 +185,7 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 	if item.Header.Type == wire.BodyReceipt {
 		return r.openClusterReceipt(d, item)
 	}
-	session, no := r.session(ctx, d.Mailbox, item)
+	session, no := r.findSession(ctx, d.Mailbox, item)
 	if no != nil {
 		return nil, no
 	}
@@ -194,7 +194,7 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 		return nil, no
 	}
 	if err := r.acceptSender(ctx, m, session, now); err != nil {
-		return nil, refuseName(err, m.Attempt)
+		return nil, refuseSender(err, m.Attempt)
 	}
 	if r.receipts || m.ContentType == signedAckType {
 		if no := r.openSignedReceipt(ctx, m); no != nil {
@@ -204,7 +204,7 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 		r.oweReceipt(m, &item.Header)
 	}
 	if m.ReplyTo != "" {
-		r.c.askers.note(m, session)
+		r.c.askers.noteSender(m, session)
 	}
 	m.lease.Store(d.lease)
 	return m, nil
@@ -226,8 +226,8 @@ func (r *reader) newMessage(item *wire.DeliverItem) *Message {
 	return m
 }
 
-// session returns the session that a message was sealed in.
-func (r *reader) session(ctx context.Context, mailbox wire.MailboxRef, item *wire.DeliverItem,
+// findSession returns the session that a message was sealed in.
+func (r *reader) findSession(ctx context.Context, mailbox wire.MailboxRef, item *wire.DeliverItem,
 ) (*acceptedSession, *refusal) {
 	c := r.c
 	birth := mailbox.ID
@@ -238,11 +238,11 @@ func (r *reader) session(ctx context.Context, mailbox wire.MailboxRef, item *wir
 	known := c.accepted.get(key)
 	if known == nil {
 		if err := c.fetchSession(ctx, mailbox, key); err != nil {
-			return nil, refuse(err, wire.NackRelease, 0)
+			return nil, newRefusal(err, wire.NackRelease, 0)
 		}
 		if known = c.accepted.get(key); known == nil {
 			e := errs.New(CodeInternal, nil, "the message's session header is missing")
-			return nil, refuse(e, wire.NackNoSession, 0)
+			return nil, newRefusal(e, wire.NackNoSession, 0)
 		}
 	}
 	_, err := r.openSession(ctx, known, birth, r.keys)
@@ -250,7 +250,7 @@ func (r *reader) session(ctx context.Context, mailbox wire.MailboxRef, item *wir
 		// A key is stored before it is published, so a fresh look at the key store finds it if the store ever got it.
 		keys, looked := r.box.keys.LoadRecentRing(ctx)
 		if looked != nil {
-			return nil, refuse(errs.As(looked), wire.NackRelease, 0)
+			return nil, newRefusal(errs.As(looked), wire.NackRelease, 0)
 		}
 		if keys != r.keys {
 			_, err = r.openSession(ctx, known, birth, keys)
@@ -260,31 +260,32 @@ func (r *reader) session(ctx context.Context, mailbox wire.MailboxRef, item *wir
 	case err == nil:
 		return known, nil
 	case errors.Is(err, envelope.ErrNoKey):
-		return nil, refuse(r.missingKeys(), wire.NackNoKey, 0)
+		return nil, newRefusal(r.missingKeysError(), wire.NackNoKey, 0)
 	case errors.Is(err, errLostIdentity): // NackNoKey would also hold back the other messages of its epoch.
-		return nil, refuse(errs.As(err), wire.NackRetryAfter, refusedDelay)
+		return nil, newRefusal(errs.As(err), wire.NackRetryAfter, refusedDelay)
 	case errors.Is(err, envelope.ErrUnsupported):
-		return nil, refuse(tooNew(err), wire.NackRetryAfter, refusedDelay)
+		return nil, newRefusal(unsupportedFormat(err), wire.NackRetryAfter, refusedDelay)
 	}
-	return nil, refuse(badSeal(err), wire.NackBadSeal, 0)
+	return nil, newRefusal(badSeal(err), wire.NackBadSeal, 0)
 }
 
 // unseal opens the message itself.
 func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire.DeliverItem, now time.Time) *refusal {
 	if item.Header.Epoch != session.Epoch() {
-		return refuse(badSeal(errors.New("the message and its session have different key epochs")), wire.NackBadSeal, 0)
+		return newRefusal(badSeal(errors.New("the message and its session have different key epochs")),
+			wire.NackBadSeal, 0)
 	}
 	until := time.Unix(int64(item.Header.NotAfterMinutes)*60, 0)
 	if now.After(until.Add(expiredAfter)) && !r.expired {
 		e := errs.New(Code(wire.CodeExpired.String()), nil, "the message expired at %s",
 			until.UTC().Format(time.RFC3339))
-		return refuse(e, wire.NackRelease, refusedDelay) // An attempt would turn the message into a dead letter.
+		return newRefusal(e, wire.NackRelease, refusedDelay) // An attempt would turn the message into a dead letter.
 	}
 	var form envelope.Form
 	if item.Header.Flags&wire.HeaderSigned != 0 {
 		form |= envelope.FormSigned
 	} else if r.policy&envelope.PolicySigned != 0 {
-		return refuse(badSeal(envelope.ErrPolicy), wire.NackBadSeal, 0)
+		return newRefusal(badSeal(envelope.ErrPolicy), wire.NackBadSeal, 0)
 	}
 	if item.Header.Flags&wire.HeaderPadded != 0 {
 		form |= envelope.FormPadded
@@ -302,9 +303,9 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	}
 	switch {
 	case errors.Is(err, envelope.ErrUnsupported):
-		return refuse(tooNew(err), wire.NackRetryAfter, refusedDelay)
+		return newRefusal(unsupportedFormat(err), wire.NackRetryAfter, refusedDelay)
 	case err != nil:
-		return refuse(badSeal(err), wire.NackBadSeal, 0)
+		return newRefusal(badSeal(err), wire.NackBadSeal, 0)
 	}
 	m.mark.set(&item.Header, header, own)
 	m.Mailbox, m.Headers, m.Expires = r.mailbox, o.Headers, time.Unix(int64(item.End())*60, 0).UTC()
@@ -312,7 +313,7 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext = o.ContentType, o.ReplyTo, o.Correlation, o.TraceContext
 	if o.LargeBytes > 0 || len(item.Header.Options) > 0 {
 		m.Priority = priorityOf(&item.Header)
-		return r.linked(m, session, &item.Header, o.LargeBytes)
+		return r.openLargeBody(m, session, &item.Header, o.LargeBytes)
 	}
 	return nil
 }
@@ -323,7 +324,7 @@ func badSeal(err error) *Error {
 	return e
 }
 
-func tooNew(err error) *Error {
+func unsupportedFormat(err error) *Error {
 	e := errs.New(Code(wire.CodeUnsupported.String()), err,
 		"a message uses a format that this client version does not support")
 	e.Hint = "Upgrade this receiver"
@@ -338,30 +339,31 @@ func (r *reader) longestTTL() time.Duration {
 	return max(r.known.TTL, r.keys.Life)
 }
 
-// refuseName rejects a message with a delay that doubles. So forged messages die after some days, and a person has
+// refuseSender rejects a message with a delay that doubles. So forged messages die after some days, and a person has
 // that long to mend a mistake.
-func refuseName(err *Error, attempt int) *refusal {
+func refuseSender(err *Error, attempt int) *refusal {
 	if err.Code != CodeKeyChanged {
-		return refuse(err, wire.NackRelease, 0)
+		return newRefusal(err, wire.NackRelease, 0)
 	}
-	return refuse(err, wire.NackReject, doublingDelay(attempt))
+	return newRefusal(err, wire.NackReject, doublingDelay(attempt))
 }
 
 func doublingDelay(attempt int) time.Duration {
 	return min(refusedDelay<<min(max(attempt-1, 0), 10), DelayMost)
 }
 
-// linked finishes opening what has a link in its header, or says inside that it should have one.
-func (r *reader) linked(m *Message, session *envelope.ReceiveSession, h *wire.ClearHeader, size uint64) *refusal {
+// openLargeBody finishes opening what has a link in its header, or says inside that it should have one.
+func (r *reader) openLargeBody(m *Message, session *envelope.ReceiveSession, h *wire.ClearHeader, size uint64,
+) *refusal {
 	switch link, ok := h.Link(); {
 	case size == 0 && (!ok || link.Piece && r.pieces):
 	case size == 0 || link.Piece || link.Index == 0:
-		return refuse(badSeal(errors.New("it is only one piece of a large message")), wire.NackBadSeal, 0)
+		return newRefusal(badSeal(errors.New("it is only one piece of a large message")), wire.NackBadSeal, 0)
 	case !r.large:
 		e := errs.New(CodeTooLarge, nil,
 			"this receiver does not accept large messages, and a message has a body of %d bytes", size)
 		e.Hint = "Receive with the option client.Large, and read bodies with Message.Open"
-		return refuse(e, wire.NackRetryAfter, refusedDelay)
+		return newRefusal(e, wire.NackRetryAfter, refusedDelay)
 	default:
 		m.Body, m.large = nil, &largeBody{*r, link, int64(size), session.Sender().Key}
 	}
@@ -387,11 +389,11 @@ func (r *reader) unpack(ctx context.Context, u *Unpacked, body []byte, pieces *s
 	session, err := r.openSession(ctx, known, r.mailboxID, r.keys)
 	switch {
 	case errors.Is(err, envelope.ErrNoKey):
-		return r.missingKeys()
+		return r.missingKeysError()
 	case errors.Is(err, errLostIdentity):
 		return err
 	case errors.Is(err, envelope.ErrUnsupported):
-		return tooNew(err)
+		return unsupportedFormat(err)
 	case err != nil:
 		return badSeal(err)
 	}
@@ -403,11 +405,11 @@ func (r *reader) unpack(ctx context.Context, u *Unpacked, body []byte, pieces *s
 		return err
 	}
 	if m.large != nil {
-		fetch := pieces.take(m.large.link.Upload)
-		if _, err := io.Copy(io.Discard, m.large.read(fetch)); err != nil {
+		fetch := pieces.takeUpload(m.large.link.Upload)
+		if _, err := io.Copy(io.Discard, m.large.newReader(fetch)); err != nil {
 			return err
 		}
-		u.Large = m.large.read(fetch)
+		u.Large = m.large.newReader(fetch)
 	}
 	u.Size = m.Size()
 	if err := m.pinSender(ctx); err != nil {
@@ -462,7 +464,7 @@ type acceptedSession struct {
 	toLostKey   bool      // That identity key was lost, and the keyring does not name it.
 	sender      pinstore.Claim
 
-	judged   atomic.Pointer[judged]
+	judged   atomic.Pointer[cachedJudgement]
 	replyTo  atomic.Pointer[string] // the last that a message has named
 	imported atomic.Bool            // the node no longer reports the principal in sender; see reader.noteImport
 }
@@ -484,8 +486,8 @@ func (a *acceptedSessions) get(key sessionKey) *acceptedSession {
 	return s
 }
 
-// learn keeps a copy of a session's header, unless the header does not belong to the session's id.
-func (a *acceptedSessions) learn(key sessionKey, init []byte, origin wire.Origin) {
+// addHeader keeps a copy of a session's header, unless the header does not belong to the session's id.
+func (a *acceptedSessions) addHeader(key sessionKey, init []byte, origin wire.Origin) {
 	if a.get(key) != nil || envelope.SessionID(key.mailbox, init) != key.id {
 		return
 	}

@@ -104,10 +104,10 @@ func (c *Client) UpdateReceipt(ctx context.Context, proof *envelope.Receipt) (*e
 	if proof == nil {
 		return nil, errs.New(CodeBadRequest, nil, "the receipt is not signed")
 	}
-	reply, record, err := c.unpinnedRecord(ctx, proof.Mailbox)
+	reply, record, err := c.fetchUnpinnedRecord(ctx, proof.Mailbox)
 	switch {
 	case err != nil:
-		return nil, c.lacksOn(proof.Mailbox, wire.ActionSend, err)
+		return nil, c.explainDenial(proof.Mailbox, wire.ActionSend, err)
 	case record == nil:
 		return nil, errs.NoKey(reply.Owner, "the mailbox has no key yet")
 	case record.Owner().Key == proof.RecipientKey:
@@ -140,9 +140,9 @@ func (r *reader) openClusterReceipt(d *delivery, item *wire.DeliverItem) (*Messa
 func parseClusterReceipt(body []byte) (*Receipt, *refusal) {
 	said, err := wire.ParseClusterReceipt(body)
 	if errors.Is(err, wire.ErrVersion) {
-		return nil, refuse(tooNew(err), wire.NackRetryAfter, refusedDelay)
+		return nil, newRefusal(unsupportedFormat(err), wire.NackRetryAfter, refusedDelay)
 	} else if err != nil {
-		return nil, refuse(badSeal(err), wire.NackBadSeal, 0)
+		return nil, newRefusal(badSeal(err), wire.NackBadSeal, 0)
 	}
 	return &Receipt{
 		Mailbox: said.Name, ID: said.Message, Outcome: ReceiptOutcome(said.Outcome.String()),
@@ -154,7 +154,7 @@ func refuseReceipt() *refusal {
 	e := errs.New(CodeConfig, nil, "this receiver does not accept receipts, and the mailbox contains one")
 	e.Hint = "Consume it with sealmq receipt recv or another receiver of receipts, and use a separate mailbox for " +
 		"receipts"
-	return refuse(e, wire.NackRetryAfter, refusedDelay)
+	return newRefusal(e, wire.NackRetryAfter, refusedDelay)
 }
 
 // openSignedReceipt finishes opening a message if it is a signed receipt, or if the receiver wants only receipts.
@@ -165,23 +165,23 @@ func (r *reader) openSignedReceipt(ctx context.Context, m *Message) *refusal {
 	if m.ContentType != signedAckType {
 		e := errs.New(CodeConfig, ErrNotAReceipt, "")
 		e.Hint = "Consume it with sealmq recv or another ordinary receiver, and use a separate mailbox for receipts"
-		return refuse(e, wire.NackRetryAfter, refusedDelay)
+		return newRefusal(e, wire.NackRetryAfter, refusedDelay)
 	}
 	proof, err := envelope.ParseReceipt(m.Body)
 	switch {
 	case errors.Is(err, envelope.ErrUnsupported):
-		return refuse(tooNew(err), wire.NackRetryAfter, refusedDelay)
+		return newRefusal(unsupportedFormat(err), wire.NackRetryAfter, refusedDelay)
 	case err != nil:
 	case proof.Recipient != m.Sender || proof.RecipientKey != m.SenderKey:
 		err = errors.New("the receipt is not signed by its sender")
 	}
 	if err != nil {
-		return refuse(badSeal(err), wire.NackBadSeal, 0)
+		return newRefusal(badSeal(err), wire.NackBadSeal, 0)
 	}
 	if err := r.acceptReceipt(ctx, m, proof); errs.Is(err, CodeBadSeal) {
-		return refuse(errs.As(err), wire.NackBadSeal, 0)
+		return newRefusal(errs.As(err), wire.NackBadSeal, 0)
 	} else if err != nil {
-		return refuseName(errs.As(err), m.Attempt)
+		return refuseSender(errs.As(err), m.Attempt)
 	}
 	m.Body, m.receipt = nil, &Receipt{
 		Mailbox: proof.Mailbox, ID: proof.MessageID, Outcome: ReceiptAcknowledged, At: proof.At,

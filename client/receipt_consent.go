@@ -22,7 +22,7 @@ func SignedReceiptsSetting(sign bool) Setting {
 // SignsReceipts reports whether the owner of a mailbox has agreed to sign receipts; see [SignedReceiptsSetting]. It is
 // false despite that setting if the identity that agreed was lost and replaced, until the owner sets it again.
 func (c *Client) SignsReceipts(ctx context.Context, mailbox string) (bool, error) {
-	reply, record, err := c.unpinnedRecord(ctx, mailbox)
+	reply, record, err := c.fetchUnpinnedRecord(ctx, mailbox)
 	if record == nil {
 		return false, err
 	}

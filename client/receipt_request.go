@@ -47,10 +47,10 @@ func (b *mailbox) requestReceipt(ctx context.Context, o *sendOptions) error {
 	if err != nil {
 		return err
 	}
-	defer b.require(o.owner)()
-	ref, err := b.receiptRoute(ctx, home, recordFresh)
+	defer b.requireOwner(o.owner)()
+	ref, err := b.checkReceiptRoute(ctx, home, recordFresh)
 	if errs.Is(err, CodeReceiptMailbox) || errs.Is(err, CodeReceiptUndeliverable) {
-		ref, err = b.receiptRoute(ctx, home, 0) // a setting may just have changed
+		ref, err = b.checkReceiptRoute(ctx, home, 0) // a setting may just have changed
 	}
 	if errs.Is(err, CodeReceiptUndeliverable) && b.c.transport.Hello().Capabilities&wire.CapReceipts == 0 {
 		return noReceiptsYet()
@@ -59,8 +59,8 @@ func (b *mailbox) requestReceipt(ctx context.Context, o *sendOptions) error {
 	return err
 }
 
-// receiptRoute returns the reference of home, if receipts for the messages of b can arrive there.
-func (b *mailbox) receiptRoute(ctx context.Context, home *mailbox, fresh time.Duration,
+// checkReceiptRoute returns the reference of home, if receipts for the messages of b can arrive there.
+func (b *mailbox) checkReceiptRoute(ctx context.Context, home *mailbox, fresh time.Duration,
 ) (none wire.MailboxRef, _ error) {
 	own, err := home.resolve(ctx, fresh)
 	switch {
@@ -79,7 +79,7 @@ func (b *mailbox) receiptRoute(ctx context.Context, home *mailbox, fresh time.Du
 	}
 	known, err := b.resolve(ctx, fresh)
 	if err != nil {
-		return none, b.c.lacksOn(b.name, wire.ActionSend, err)
+		return none, b.c.explainDenial(b.name, wire.ActionSend, err)
 	}
 	if known.Consent == mailboxkeys.ConsentNone {
 		e := errs.New(CodeReceiptUndeliverable, nil,
@@ -91,10 +91,10 @@ func (b *mailbox) receiptRoute(ctx context.Context, home *mailbox, fresh time.Du
 	return own.Ref, nil
 }
 
-// refused makes the next message look up the receipt mailbox again, because a node does not know it by this id.
-func (r *receiptRequest) refused(c *Client) {
+// forgetMailbox makes the next message look up the receipt mailbox again, because a node does not know it by this id.
+func (r *receiptRequest) forgetMailbox(c *Client) {
 	if home, err := c.mailbox(r.mailbox); err == nil {
-		home.outdated(r.ref)
+		home.markOutdated(r.ref)
 	}
 }
 

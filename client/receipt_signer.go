@@ -96,7 +96,7 @@ func (o *owedReceipt) sign(ctx context.Context, m *Message) error {
 	c := m.c
 	known, err := o.box.resolve(ctx, lifeFresh)
 	if err != nil {
-		known = o.box.current()
+		known = o.box.cachedView()
 	}
 	if known.Ref.ID != o.facts.MailboxID || !o.box.keys.MaySignReceipts(ctx, known) {
 		return nil
@@ -195,22 +195,23 @@ func (t *receiptTarget) sessionFor(ctx context.Context, c *Client, of *envelope.
 		return nil, errs.Ended(context.DeadlineExceeded, nil, false)
 	}
 	var reply wire.ResolveReply
-	if err := c.toSlot(ctx, ask.Mailbox.Slot, ask, &reply); err != nil {
+	if err := c.callSlot(ctx, ask.Mailbox.Slot, ask, &reply); err != nil {
 		if errs.RanOut(errs.As(err)) { // otherwise every acknowledgement would wait as long
 			t.restUntil = time.Now().Add(time.Since(began))
 		}
 		return nil, err
 	}
-	s, err := t.open(c, &reply, sender)
+	s, err := t.openSession(c, &reply, sender)
 	if err == nil {
 		t.session.Store(s)
 	}
 	return s, err
 }
 
-// open opens a session with the key record in a reply. The sender has sealed the mailbox's id into its message, and the
-// owner has signed that id in the record.
-func (t *receiptTarget) open(c *Client, reply *wire.ResolveReply, sender *pinstore.Expected) (*sendSession, error) {
+// openSession opens a session with the key record in a reply. The sender has sealed the mailbox's id into its message,
+// and the owner has signed that id in the record.
+func (t *receiptTarget) openSession(c *Client, reply *wire.ResolveReply, sender *pinstore.Expected,
+) (*sendSession, error) {
 	if reply.RecordVersion == 0 {
 		return nil, errs.New(CodeNoKey, nil, "the receipt mailbox has no key")
 	}
@@ -239,10 +240,10 @@ func (t *receiptTarget) open(c *Client, reply *wire.ResolveReply, sender *pinsto
 	if reply.TTLMillis > uint64(defaultTTL.Milliseconds()) { // Otherwise the nodes may drop a receipt with a long TTL.
 		known.LearnTTL(reply.SignedLife())
 	}
-	lasts, ahead := c.sessionLasts(c.opts.SessionFor)
+	lasts, ahead := c.adjustSessionTime(c.opts.SessionFor)
 	s, err := openSendSession(c.identity(), known, now, lasts)
 	if err == nil {
-		s.leaveOff(now, ahead)
+		s.endEarlier(now, ahead)
 	}
 	return s, err
 }

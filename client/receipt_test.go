@@ -246,9 +246,9 @@ func TestAcksWithReceiptsStayInOrder(t *testing.T) {
 	all = append(all, all[2], ack{lease: [8]byte{1}, seq: 3}) // the same ack twice, and under a new lease
 	slices.Reverse(all)
 	var got []string
-	for _, g := range receipts.divide(all.frames()) {
-		n := g.acks.messages()
-		if m, ok := g.message().(*wire.AckReceipts); ok {
+	for _, g := range receipts.splitFrames(all.splitIntoFrames()) {
+		n := g.acks.countMessages()
+		if m, ok := g.buildRequest().(*wire.AckReceipts); ok {
 			n = -len(m.Items)
 		}
 		got = append(got, fmt.Sprintf("%d:%d", g.acks[0].seq, n))

@@ -60,7 +60,7 @@ func ReceiptTrackerIn(storage Storage) *ReceiptTracker { return &ReceiptTracker{
 // It is safe to repeat Expect while the message is unconfirmed. If the send then reports [Sent.Duplicate] for a message
 // that was confirmed before, no further receipt arrives, and the message stays listed until you forget it.
 func (t *ReceiptTracker) Expect(ctx context.Context, c *Client, mailbox, key string) error {
-	if err := c.usable(ctx); err != nil {
+	if err := c.checkUsable(ctx); err != nil {
 		return err
 	}
 	if key == "" || c.identity() == nil {
@@ -74,12 +74,12 @@ func (t *ReceiptTracker) Expect(ctx context.Context, c *Client, mailbox, key str
 	defer stop()
 	// This asks for the mailbox's id without pinning its owner, which the send may have its own requirements for.
 	var reply wire.ResolveReply
-	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: mailbox}, &reply); err != nil {
-		return c.lacksOn(mailbox, wire.ActionSend, err)
+	if err := c.callSlot(ctx, box.slot, &wire.Resolve{Name: mailbox}, &reply); err != nil {
+		return c.explainDenial(mailbox, wire.ActionSend, err)
 	}
 	now := c.now()
 	u := Unconfirmed{Mailbox: mailbox, Key: key, ID: c.identity().DedupAt(now).KeyedID(reply.ID, key), Since: now}
-	return t.change(ctx, u.ID, func(list []Unconfirmed, i int) []Unconfirmed {
+	return t.editList(ctx, u.ID, func(list []Unconfirmed, i int) []Unconfirmed {
 		if i < 0 {
 			return append(list, u)
 		}
@@ -96,7 +96,7 @@ func (t *ReceiptTracker) Note(ctx context.Context, r *Receipt) error {
 	if r == nil {
 		return errs.New(CodeBadRequest, nil, "the receipt is nil")
 	}
-	return t.change(ctx, r.ID, func(list []Unconfirmed, i int) []Unconfirmed {
+	return t.editList(ctx, r.ID, func(list []Unconfirmed, i int) []Unconfirmed {
 		switch {
 		case i < 0, r.Mailbox != list[i].Mailbox && (r.Proof != nil || r.Mailbox != ""):
 		case r.Outcome == ReceiptAcknowledged && (r.Proof != nil || !t.RequireProof):
@@ -110,7 +110,7 @@ func (t *ReceiptTracker) Note(ctx context.Context, r *Receipt) error {
 
 // Forget removes a message from the tracker, for example after you have delivered it in another way.
 func (t *ReceiptTracker) Forget(ctx context.Context, u Unconfirmed) error {
-	return t.change(ctx, u.ID, func(list []Unconfirmed, i int) []Unconfirmed {
+	return t.editList(ctx, u.ID, func(list []Unconfirmed, i int) []Unconfirmed {
 		return slices.Delete(list, max(i, 0), i+1)
 	})
 }
@@ -150,9 +150,10 @@ func (t *ReceiptTracker) load(ctx context.Context, shard byte) (list []Unconfirm
 	return list, version, nil
 }
 
-// change applies edit to the list that a message belongs in. edit gets the message's index, or -1. It is called again
+// editList applies edit to the list that a message belongs in. edit gets the message's index, or -1. It is called again
 // if another process has changed the list meanwhile.
-func (t *ReceiptTracker) change(ctx context.Context, id MessageID, edit func([]Unconfirmed, int) []Unconfirmed) error {
+func (t *ReceiptTracker) editList(ctx context.Context, id MessageID, edit func([]Unconfirmed, int) []Unconfirmed,
+) error {
 	for wait := (pace.Backoff{}); ; {
 		list, version, err := t.load(ctx, id[0])
 		if err != nil {

@@ -57,8 +57,8 @@ func (d *delivery) orderKey(i int) (key orderKey, ok bool) {
 // refusedKeys are the ordering keys of which a call of Receive has refused a message.
 type refusedKeys map[orderKey]bool
 
-// precede reports whether a message of a delivery follows one that was refused.
-func (refused refusedKeys) precede(d *delivery, i int) bool {
+// blocks reports whether a message of a delivery follows one that was refused.
+func (refused refusedKeys) blocks(d *delivery, i int) bool {
 	key, ordered := d.orderKey(i)
 	return ordered && refused[key]
 }
@@ -68,11 +68,11 @@ func (refused refusedKeys) precede(d *delivery, i int) bool {
 func (refused *refusedKeys) open(ctx context.Context, r *reader, d *delivery, i int) (*Message, *refusal) {
 	key, ordered := d.orderKey(i)
 	if ordered && (*refused)[key] {
-		d.opened()
+		d.releaseItem()
 		return nil, nil
 	}
 	if r.c.postponeSuspect(d, i) { // A suspect is the only message of its key in a lease.
-		d.opened()
+		d.releaseItem()
 		return nil, nil
 	}
 	m, no := r.open(ctx, d, i)
@@ -85,9 +85,9 @@ func (refused *refusedKeys) open(ctx context.Context, r *reader, d *delivery, i 
 	return m, no
 }
 
-// ackOvertakes returns the error of an ack that the node has refused. The message is still leased, so the outcome is
+// ackOrderError returns the error of an ack that the node has refused. The message is still leased, so the outcome is
 // definite even after an attempt without a reply.
-func ackOvertakes() *Error {
+func ackOrderError() *Error {
 	e := errs.FromCode(wire.CodePredecessorFailed, 0,
 		"an earlier message with the same ordering key is not acknowledged")
 	e.Hint = "Acknowledge the messages of a key in their order. Otherwise they are redelivered when the lease expires"

@@ -27,7 +27,7 @@ func recordAll(batch any) func(error) []rig.Handled {
 	messages := batch.([]*Message)
 	var ends []func(error) rig.Handled
 	for _, m := range messages {
-		ends = append(ends, record(m))
+		ends = append(ends, attachRecorder(m))
 	}
 	return func(result error) (all []rig.Handled) {
 		for i, err := range errorsOf(messages, result) {
@@ -37,12 +37,12 @@ func recordAll(batch any) func(error) []rig.Handled {
 	}
 }
 
-func record(m *Message) func(error) rig.Handled {
+func attachRecorder(m *Message) func(error) rig.Handled {
 	r := new(recorder)
 	m.c, m.stranger = &Client{recorder: r}, false
 	m.counted = m.Failures > 0
 	m.lease.Store(new(lease))
-	m.lease.Load().extended(recorderLease)
+	m.lease.Load().noteExtension(recorderLease)
 	if len(m.Body) > wire.BodyBytes {
 		r.large, m.Body, m.large = m.Body, nil, &largeBody{size: int64(len(m.Body))}
 	}
@@ -53,7 +53,7 @@ func record(m *Message) func(error) rig.Handled {
 		if err == nil {
 			r.settle(m, verdict{kind: verdictAck})
 		} else {
-			r.settle(m, nackFor(err, m.tries(), defaultDelays))
+			r.settle(m, nackFor(err, m.backoffCount(), defaultDelays))
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -71,7 +71,7 @@ func (r *recorder) settle(m *Message, v verdict) error {
 		return errs.FromCode(wire.CodeLeaseLost, 0, "")
 	case v.kind == verdictExtend:
 		d := cmp.Or(time.Duration(v.leaseMillis)*time.Millisecond, recorderLease)
-		m.lease.Load().extended(d)
+		m.lease.Load().noteExtension(d)
 		r.Extensions = append(r.Extensions, d)
 	default:
 		r.Verdict, r.Code = string(v.name()), v.appCode

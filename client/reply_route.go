@@ -85,9 +85,9 @@ const (
 	answerLate = time.Minute
 )
 
-// passOn settles a message that no call of this client waits for. An answer goes back for the other processes, at first
-// at once and then ever later, until it is too late. Nothing else is ever removed, and no sender is pinned.
-func (c *Client) passOn(m *Message) {
+// passOnReply settles a message that no call of this client waits for. An answer goes back for the other processes, at
+// first at once and then ever later, until it is too late. Nothing else is ever removed, and no sender is pinned.
+func (c *Client) passOnReply(m *Message) {
 	v := verdict{kind: verdictNack}
 	switch from, isAnswer := parseCaller(m.Correlation); {
 	case !isAnswer:
@@ -99,5 +99,5 @@ func (c *Client) passOn(m *Message) {
 		Delay(beyond * beyond * time.Millisecond / 8)(&v)
 	}
 	l := m.lease.Load()
-	c.settle(settleKey{l.mailbox, l.id, v}, settleOp{seq: m.Seq, then: func(error) {}})
+	c.queueVerdict(settleKey{l.mailbox, l.id, v}, settleOp{seq: m.Seq, then: func(error) {}})
 }

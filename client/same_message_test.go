@@ -136,7 +136,7 @@ func TestCachedSessionKeepsItsNameAndOwner(t *testing.T) {
 				t.Fatal(err)
 			}
 			change(r)
-			_, no := r.session(t.Context(), r.known.Ref, &item)
+			_, no := r.findSession(t.Context(), r.known.Ref, &item)
 			if no == nil || !errors.Is(no.err, envelope.ErrBadSeal) {
 				t.Errorf("with another %s: %v", what, no)
 			}

@@ -25,18 +25,18 @@ type sealer struct {
 // seal seals p as the next message. It copies the body, so that the message can be sealed again.
 func (s *sealer) seal(p *Pending, session *sendSession, now time.Time) error {
 	if p.keyed {
-		s.nameKeyed(p, session, now)
+		s.setKeyedID(p, session, now)
 	} else {
 		p.header.ID = wire.CountedID(s.producer, s.counter+1)
 	}
 	given := p.body
 	message := envelope.Message{Form: session.form, Body: given}
-	p.extra.fill(&message, now)
+	p.extra.copyTo(&message, now)
 	p.buf = takeBuffer(len(given) + message.MaxSealedLen())
 	prefetch.Start(p.buf.b[:cap(p.buf.b)])
 	p.buf.b = append(p.buf.b, given...)
 	if err := s.sealInto(p, session, &message, now); err != nil {
-		p.buf.giveBack()
+		p.buf.recycle()
 		p.buf, p.body = nil, given
 		return err
 	}
@@ -51,16 +51,16 @@ func (s *sealer) seal(p *Pending, session *sendSession, now time.Time) error {
 // changes if the mailbox was deleted and made again.
 func (s *sealer) sealAgain(p *Pending, session *sendSession) error {
 	if p.keyed && p.session.mailbox != session.mailbox {
-		s.nameKeyed(p, session, s.c.now())
+		s.setKeyedID(p, session, s.c.now())
 	}
 	message := envelope.Message{Form: session.form, Body: p.body}
 	now := s.c.now()
-	p.extra.fill(&message, now)
+	p.extra.copyTo(&message, now)
 	return s.sealInto(p, session, &message, now)
 }
 
-// nameKeyed gives a message the id and the body tag that follow from its key.
-func (s *sealer) nameKeyed(p *Pending, session *sendSession, now time.Time) {
+// setKeyedID gives a message the id and the body tag that follow from its key.
+func (s *sealer) setKeyedID(p *Pending, session *sendSession, now time.Time) {
 	if p.isPiece() {
 		return
 	}
@@ -116,10 +116,10 @@ func (s *sealer) makeHeader(p *Pending, session *sendSession, here time.Time) ([
 			e.Hint = "Send the body again"
 			return nil, e
 		}
-		if err := s.limitLife(p, now, here); err != nil {
+		if err := s.applyTTL(p, now, here); err != nil {
 			return nil, err
 		}
-		if err := p.delay(now); err != nil {
+		if err := p.setDueTime(now); err != nil {
 			return nil, err
 		}
 		p.extra.priority.addTo(&p.header)
@@ -133,9 +133,9 @@ func (s *sealer) makeHeader(p *Pending, session *sendSession, here time.Time) ([
 // lifeLeast is the shortest life that a message can have: its end is told in minutes.
 const lifeLeast = time.Minute
 
-// limitLife ends a message's life after its own time, which counts from when it was sealed first. now is the cluster's
+// applyTTL ends a message's life after its own time, which counts from when it was sealed first. now is the cluster's
 // time, and here is this machine's. What has passed goes by both clocks of the machine, as in [Pending.forgotten].
-func (s *sealer) limitLife(p *Pending, now, here time.Time) error {
+func (s *sealer) applyTTL(p *Pending, now, here time.Time) error {
 	o := p.extra
 	if o.life == 0 {
 		return nil
@@ -150,7 +150,7 @@ func (s *sealer) limitLife(p *Pending, now, here time.Time) error {
 	case o.left <= 0:
 		return errs.New(CodeExpired, nil, "the message's TTL has passed")
 	case s.c.transport.Hello().Capabilities&wire.CapLife == 0:
-		return noOwnLife()
+		return ttlUnsupported()
 	}
 	end := uint32((now.Add(o.left).UnixMilli() + 59_999) / 60_000)
 	p.header.NotAfterMinutes = min(p.header.NotAfterMinutes, end)
@@ -158,14 +158,14 @@ func (s *sealer) limitLife(p *Pending, now, here time.Time) error {
 }
 
 // endsFirst is the error of a message that would be removed before it is due.
-type endsFirst struct{ at time.Time }
+type expiresFirstError struct{ at time.Time }
 
-func (e endsFirst) Error() string {
+func (e expiresFirstError) Error() string {
 	return "the message would expire at " + e.at.Format(time.RFC3339) + ", before it is due"
 }
 
-// noOwnLife is the error of a message with a life of its own that the nodes do not know about.
-func noOwnLife() *Error {
+// ttlUnsupported is the error of a message with a life of its own that the nodes do not know about.
+func ttlUnsupported() *Error {
 	e := errs.New(CodeUnsupported, nil, "the nodes do not support per-message TTLs")
 	e.Hint = "Upgrade all nodes, or send the message without a TTL"
 	return e
@@ -254,11 +254,11 @@ func (s *sendSession) headerFor(c *transport.Conn) []byte {
 	return s.Init()
 }
 
-// doubted makes the next frame carry the header again, unless a node is known to have it.
-func (s *sendSession) doubted() { s.offered.Store(nil) }
+// offerHeaderAgain makes the next frame carry the header again, unless a node is known to have it.
+func (s *sendSession) offerHeaderAgain() { s.offered.Store(nil) }
 
-// lost notes that a node does not have the header.
-func (s *sendSession) lost() {
+// markHeaderLost notes that a node does not have the header.
+func (s *sendSession) markHeaderLost() {
 	s.stored.Store(false)
 	s.offered.Store(nil)
 }
@@ -273,8 +273,8 @@ const (
 	sessionLater
 )
 
-// leaveOff makes the client stop using the session earlier, by d.
-func (s *sendSession) leaveOff(now time.Time, d time.Duration) {
+// endEarlier makes the client stop using the session earlier, by d.
+func (s *sendSession) endEarlier(now time.Time, d time.Duration) {
 	begin := now.UnixNano()
 	used := 1 - float64(d)/float64(s.NotAfter().UnixNano()-begin)
 	s.renewAt = begin + int64(float64(s.renewAt-begin)*used)

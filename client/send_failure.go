@@ -50,12 +50,13 @@ const (
 	repairResolve                   // look up the mailbox again, and open another session
 )
 
-// classify decides what an error means for a message, for senders, fan-outs and uploads alike. e comes from a node,
-// from the connection or from sealing, and is not modified. s is the session of the attempt, or nil if none was open.
+// classifyFailure decides what an error means for a message, for senders, fan-outs and uploads alike. e comes from a
+// node, from the connection or from sealing, and is not modified. s is the session of the attempt, or nil if none was
+// open.
 //
 // classify records in p that the outcome is unknown, and how many repairs were tried. It changes nothing else, except
 // that it drops what is known of a receipt mailbox that a node has refused.
-func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision {
+func (p *Pending) classifyFailure(e *Error, box *mailbox, s *sendSession) sendDecision {
 	p.unknown = p.unknown || e.Outcome == Unknown
 	d, o, code := sendDecision{err: new(*e)}, p.extra, wire.CodeOK
 	if f := errs.Failure(e); f != nil {
@@ -83,7 +84,7 @@ func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision 
 	case code == wire.CodeSessionLimit:
 		d.err.Retryable, d.err.RetryAfter = true, askForRoomEvery
 	case code == wire.CodeReceiptMailbox && o != nil && o.receipt != nil:
-		o.receipt.refused(box.c)
+		o.receipt.forgetMailbox(box.c)
 	case code == wire.CodeUnsupported && o != nil && o.receipt != nil:
 		d.err = noReceiptsYet()
 	case code == wire.CodeUnsupported && o != nil && o.order.set:
@@ -102,7 +103,7 @@ func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision 
 	case errors.Is(e, envelope.ErrSessionExhausted) && p.fixed < fixesMost:
 		p.fixed++
 		d.retry, d.repair = retryNow, repairNewSession
-	case errors.As(e, new(endsFirst)) && !p.rechecked:
+	case errors.As(e, new(expiresFirstError)) && !p.rechecked:
 		d.retry, d.repair, p.rechecked = retryNow, repairResolve, true // the mailbox's TTL may have been raised
 	case e.Code == CodeKeyChanged && !p.rechecked && o.requiredOwner() != nil && o.owner.Name == s.owner.Name:
 		d.retry, d.repair, p.rechecked = retryNow, repairResolve, true // the owner may have a new key
@@ -116,7 +117,7 @@ func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision 
 		if p.fixed++; p.fixed > fixesMost {
 			d.retry = retryNever
 			if code == wire.CodeClockSkew && o != nil && o.life > 0 {
-				d.err = noOwnLife() // an older node accepts only the mailbox's TTL
+				d.err = ttlUnsupported() // an older node accepts only the mailbox's TTL
 			}
 		}
 	case d.retry == retryNever && d.err.Retryable && !o.failsFast(e):
@@ -132,13 +133,13 @@ func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision 
 func (r sendRepair) apply(box *mailbox, s *sendSession) {
 	switch r {
 	case repairSessionHeader:
-		s.lost()
+		s.markHeaderLost()
 	case repairNewSession:
-		box.letGo(s)
+		box.dropSession(s)
 	case repairShorterSession:
-		box.shorten(s)
+		box.shortenNextSession(s)
 	case repairResolve:
-		box.outdated(s.mailbox)
+		box.markOutdated(s.mailbox)
 	}
 }
 

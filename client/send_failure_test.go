@@ -45,8 +45,8 @@ func TestClassifySendErrors(t *testing.T) {
 			message: Pending{fixed: fixesMost, extra: &sendOptions{life: time.Hour}}},
 		{name: "exhausted", err: local(CodeBadRequest, envelope.ErrSessionExhausted), retry: retryNow,
 			repair: repairNewSession},
-		{name: "due too late", err: local(CodeBadRequest, endsFirst{}), message: Pending{rechecked: true}},
-		{name: "due too late, old TTL", err: local(CodeBadRequest, endsFirst{}), retry: retryNow,
+		{name: "due too late", err: local(CodeBadRequest, expiresFirstError{}), message: Pending{rechecked: true}},
+		{name: "due too late, old TTL", err: local(CodeBadRequest, expiresFirstError{}), retry: retryNow,
 			repair: repairResolve},
 		{name: "new key", err: local(CodeKeyChanged, nil), message: Pending{extra: owner("bob")}, retry: retryNow,
 			repair: repairResolve},
@@ -85,7 +85,7 @@ func TestClassifySendErrors(t *testing.T) {
 		if r.code == "" {
 			r.code = r.err.Code
 		}
-		d := r.message.classify(r.err, box, &sendSession{short: r.short, owner: &pinstore.Claim{Name: "bob"}})
+		d := r.message.classifyFailure(r.err, box, &sendSession{short: r.short, owner: &pinstore.Claim{Name: "bob"}})
 		if d.retry != r.retry || d.repair != r.repair || d.err.Code != r.code || *r.err != before ||
 			r.message.unknown != r.unknown || (d.err.Outcome == Unknown) != r.unknown {
 			t.Errorf("%s, %s: retry %d, repair %d, %v", r.name, before.Code, d.retry, d.repair, d.err)

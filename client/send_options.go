@@ -74,8 +74,9 @@ func (p *Pending) checkOptions() error {
 	return nil
 }
 
-// own reports whether the message has requirements of its own, so that sealing may fail for it and succeed for others.
-func (o *sendOptions) own() bool {
+// hasOwnRequirements reports whether the message has requirements of its own, so that sealing may fail for it and
+// succeed for others.
+func (o *sendOptions) hasOwnRequirements() bool {
 	return o != nil && (o.life > 0 || o.delay > 0 || !o.at.IsZero() || o.owner != nil)
 }
 
@@ -94,8 +95,8 @@ func (o *sendOptions) forPiece(ttl time.Duration, to *pinstore.Claim) *sendOptio
 	}
 }
 
-// fill copies the options that only the receiver can read into a message. o may be nil.
-func (o *sendOptions) fill(m *envelope.Message, now time.Time) {
+// copyTo copies the options that only the receiver can read into a message. o may be nil.
+func (o *sendOptions) copyTo(m *envelope.Message, now time.Time) {
 	m.Sent = now
 	if o != nil {
 		m.ContentType, m.ReplyTo, m.ReplyKey = o.contentType, o.replyTo, o.replyKey
@@ -228,7 +229,7 @@ func ReplyToOther(mailbox string, owner [32]byte) SendOption {
 // that key. That is the key of m's sender, or the key that m names with [ReplyToOther]. Otherwise the message is not
 // sent, and fails with [CodeKeyChanged].
 func Answering(m *Message) SendOption {
-	return func(p *Pending) { p.options().owner = m.asker() }
+	return func(p *Pending) { p.options().owner = m.replyOwner() }
 }
 
 const noLargeAnswers = "Client.Request does not accept a large message as a reply. Send the body to another mailbox " +

@@ -59,26 +59,26 @@ type Sender struct {
 	// sealing is held from giving a message its id until the message is in its batch.
 	sealing sync.Mutex
 
-	mu       sync.Mutex
-	issued   uint64          // the highest counter in a batch
-	batches  []*batch        // those that still lack results, oldest first
-	few      [2]*batch       // memory for batches while there are few
-	flying   int             // batches under way
-	allowed  int             // how many may be under way: window, or 1 on a connection until a batch has succeeded
-	conn     *transport.Conn // where batches go, nil before the first and after a failure
-	queuedOn *transport.Conn // the connection that has the sender in its ready list
-	known    *sendSession    // nodes have its header: frames leave it out until a node says that it lacks it
-	group    uint16          // of the mailbox; mend sets it, while nothing leaves
-	halted   bool            // nothing leaves until mend has finished
-	mending  bool            // mend is running
-	timerAt  time.Time
-	came     results // results that Then functions must still be told
-	timer    *time.Timer
-	failed   error // the first failure since Flush returned
-	why      trouble
-	held     *Error // why the last message was not stored, nil if it was: those behind it wait for the same
-	attempts pace.Backoff
-	order    senderOrder
+	mu           sync.Mutex
+	issued       uint64          // the highest counter in a batch
+	batches      []*batch        // those that still lack results, oldest first
+	few          [2]*batch       // memory for batches while there are few
+	inFlight     int             // batches under way
+	allowed      int             // how many may be under way: window, or 1 on a connection until a batch has succeeded
+	conn         *transport.Conn // where batches go, nil before the first and after a failure
+	queuedOn     *transport.Conn // the connection that has the sender in its ready list
+	known        *sendSession    // nodes have its header: frames leave it out until a node says that it lacks it
+	group        uint16          // of the mailbox; mend sets it, while nothing leaves
+	halted       bool            // nothing leaves until mend has finished
+	repairing    bool            // mend is running
+	timerAt      time.Time
+	pendingThens thenList // results that Then functions must still be told
+	timer        *time.Timer
+	failed       error // the first failure since Flush returned
+	why          trouble
+	held         *Error // why the last message was not stored, nil if it was: those behind it wait for the same
+	attempts     pace.Backoff
+	order        senderOrder
 
 	sealer sealer // guarded by sealing
 }
@@ -100,7 +100,7 @@ func (s *senderSource) Frame(dst []byte, c *transport.Conn, request uint32) ([]b
 	return (*Sender)(s).nextFrame(dst, c, request)
 }
 
-func (s *senderSource) Dropped(c *transport.Conn, err error) { (*Sender)(s).dropped(c, err) }
+func (s *senderSource) Dropped(c *transport.Conn, err error) { (*Sender)(s).handleDropped(c, err) }
 
 func newSender(c *Client, box *mailbox, opts ...SenderOption) *Sender {
 	s := &Sender{c: c, box: box, window: defaultInFlight}
@@ -155,7 +155,7 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 	if err := p.checkOptions(); err != nil {
 		return err
 	}
-	s.c.propagate(ctx, p)
+	s.c.addTraceHeaders(ctx, p)
 	var limited bool
 	if p.deadline, limited = ctx.Deadline(); !limited {
 		p.deadline = now.Add(pace.DefaultTimeout)
@@ -195,7 +195,7 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 	p.bytes = 2*len(p.body) + itemBytes
 	waited, err := s.reserve(ctx, p.deadline, s.c.ctx.Done(), p.bytes)
 	if err != nil {
-		return s.noRoom(err)
+		return s.bufferFullError(err)
 	}
 	if waited {
 		now = time.Now()
@@ -209,8 +209,8 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 // itemBytes is how much memory a message takes besides its body and its sealed bytes.
 const itemBytes = 512
 
-// noRoom returns the error of a message that waited for room until cause ended the wait.
-func (s *Sender) noRoom(cause error) error {
+// bufferFullError returns the error of a message that waited for room until cause ended the wait.
+func (s *Sender) bufferFullError(cause error) error {
 	if errors.Is(cause, errs.ErrClosed) {
 		return errs.New(CodeClosed, errs.ErrClosed, "")
 	}
@@ -237,7 +237,7 @@ func (s *Sender) enqueue(ctx context.Context, p *Pending, now time.Time) error {
 		s.sealing.Lock()
 		if err := s.sealer.seal(p, session, now); err != nil {
 			s.sealing.Unlock()
-			d := p.classify(errs.As(sealError(err)), s.box, session)
+			d := p.classifyFailure(errs.As(sealError(err)), s.box, session)
 			if d.retry != retryNow {
 				return sealError(err)
 			}
@@ -246,7 +246,7 @@ func (s *Sender) enqueue(ctx context.Context, p *Pending, now time.Time) error {
 			continue
 		}
 		s.mu.Lock()
-		s.batchLocked(p, now)
+		s.addToBatchLocked(p, now)
 		s.sealing.Unlock() // before unlockAndSend, which calls Then functions: no lock may be held then
 		s.unlockAndSend()
 		return nil
@@ -257,21 +257,22 @@ func (s *Sender) enqueue(ctx context.Context, p *Pending, now time.Time) error {
 func (s *Sender) newerSession(ctx context.Context, p *Pending, now time.Time) (*sendSession, error) {
 	ctx, stop := context.WithDeadline(ctx, p.deadline)
 	defer stop()
-	defer s.box.require(p.extra.requiredOwner())()
-	session, err := s.box.sealing(ctx, now.UnixNano())
+	defer s.box.requireOwner(p.extra.requiredOwner())()
+	session, err := s.box.awaitSession(ctx, now.UnixNano())
 	s.last.Store(session)
 	return session, err
 }
 
-// batchLocked puts a sealed message into the open batch.
-func (s *Sender) batchLocked(p *Pending, now time.Time) {
+// addToBatchLocked puts a sealed message into the open batch.
+func (s *Sender) addToBatchLocked(p *Pending, now time.Time) {
 	limits := s.c.limits()
 	size := len(p.sealed) + wire.ClearHeaderBytes + 64
 	var b *batch
 	if n := len(s.batches); n > 0 {
 		b = s.batches[n-1]
 	}
-	if changed := p.session.strict != s.order.strict; b == nil || changed || !b.room(size, p.session.mailbox, limits) {
+	if changed := p.session.strict != s.order.strict; b == nil || changed ||
+		!b.hasRoom(size, p.session.mailbox, limits) {
 		b = newBatch(s, p.session.mailbox, now)
 		b.barrier, s.order.strict = changed, p.session.strict
 		s.batches = append(s.batches, b)
@@ -282,17 +283,17 @@ func (s *Sender) batchLocked(p *Pending, now time.Time) {
 	} else if p.isPiece() {
 		b.closed = true // a piece behind it would use up its attempts while this one waits for room
 	}
-	s.armLocked(p.deadline)
-	if p.ordered() {
-		s.joinLocked(p)
+	s.armTimerLocked(p.deadline)
+	if p.isOrdered() {
+		s.linkToKeyLocked(p)
 	}
 }
 
 // unlock releases the lock, and then calls the Then functions of messages that got their result under it.
 func (s *Sender) unlock() {
-	came := s.came.take()
+	came := s.pendingThens.take()
 	s.mu.Unlock()
-	came.tell()
+	came.callAll()
 }
 
 // unlockAndSend is unlock after a change that may allow something to be sent. If there is something to send, it gives
@@ -301,23 +302,23 @@ func (s *Sender) unlockAndSend() {
 	var next *transport.Conn
 	mend := false
 	switch {
-	case len(s.batches) == 0 || s.mending:
+	case len(s.batches) == 0 || s.repairing:
 	case s.halted || s.conn == nil:
-		mend = s.flying == 0
-		s.mending, s.halted = mend, true
-	case s.queuedOn != s.conn && s.flying < s.allowed && s.nextLocked() != nil:
+		mend = s.inFlight == 0
+		s.repairing, s.halted = mend, true
+	case s.queuedOn != s.conn && s.inFlight < s.allowed && s.nextBatchLocked() != nil:
 		s.queuedOn = s.conn
 		next = s.conn
 	}
-	came := s.came.take()
+	came := s.pendingThens.take()
 	s.mu.Unlock()
-	if mend && !s.c.transport.Go(s.mend) {
+	if mend && !s.c.transport.Go(s.repair) {
 		s.close()
 	}
 	if next != nil && !next.Enqueue((*senderSource)(s)) {
-		s.dropped(next, errs.ErrNotSent)
+		s.handleDropped(next, errs.ErrNotSent)
 	}
-	came.tell()
+	came.callAll()
 }
 
 // nextFrame gives the connection the next batch.
@@ -328,40 +329,40 @@ func (s *Sender) nextFrame(dst []byte, c *transport.Conn, request uint32) ([]byt
 	}
 	now := c.Gathering
 	var b *batch
-	if !s.halted && s.conn == c && s.flying < s.allowed {
-		b = s.nextSafeLocked(now)
+	if !s.halted && s.conn == c && s.inFlight < s.allowed {
+		b = s.nextSafeBatchLocked(now)
 	}
 	if b == nil {
 		s.unlock()
 		return dst, nil, false
 	}
-	if !b.sealedFor(c.Hello.Incarnation) {
+	if !b.isSealedFor(c.Hello.Incarnation) {
 		s.why.reseal = true
 		s.haltLocked(c)
 		s.unlockAndSend()
 		return dst, nil, false
 	}
-	b.takeOff()
-	b.tookOff, b.known, b.group = now, s.known, s.group
-	s.flying++
-	lowest := s.lowestLocked()
-	more := s.flying < s.allowed && s.nextLocked() != nil
+	b.markInFlight()
+	b.sentAt, b.known, b.group = now, s.known, s.group
+	s.inFlight++
+	lowest := s.lowestUnansweredLocked()
+	more := s.inFlight < s.allowed && s.nextBatchLocked() != nil
 	if more {
 		s.queuedOn = c
 	}
 	s.unlock()
-	return b.append(dst, c, request, lowest), b, more
+	return b.appendFrame(dst, c, request, lowest), b, more
 }
 
-// nextSafeLocked is like nextLocked, but first ends the messages that must not be sent again.
-func (s *Sender) nextSafeLocked(now time.Time) *batch {
+// nextSafeBatchLocked is like nextLocked, but first ends the messages that must not be sent again.
+func (s *Sender) nextSafeBatchLocked(now time.Time) *batch {
 	for {
-		b := s.nextLocked()
-		if b == nil || b.tookOff.IsZero() {
+		b := s.nextBatchLocked()
+		if b == nil || b.sentAt.IsZero() {
 			return b
 		}
 		for _, p := range b.items {
-			if !p.ended && p.forgotten(now) {
+			if !p.ended && p.mayBeForgotten(now) {
 				s.giveUpLocked(p, errForgotten)
 			}
 		}
@@ -371,11 +372,11 @@ func (s *Sender) nextSafeLocked(now time.Time) *batch {
 	}
 }
 
-// nextLocked returns the oldest batch that is not under way. It returns nil if there is none, or if that batch must
-// wait for the results of earlier ones.
-func (s *Sender) nextLocked() *batch {
+// nextBatchLocked returns the oldest batch that is not under way. It returns nil if there is none, or if that batch
+// must wait for the results of earlier ones.
+func (s *Sender) nextBatchLocked() *batch {
 	for _, b := range s.batches {
-		if !b.flying {
+		if !b.inFlight {
 			if b.waits > 0 || b.barrier && b != s.batches[0] {
 				return nil
 			}
@@ -385,8 +386,8 @@ func (s *Sender) nextLocked() *batch {
 	return nil
 }
 
-// lowestLocked returns the lowest counter without an answer. The node may forget everything below it.
-func (s *Sender) lowestLocked() uint64 {
+// lowestUnansweredLocked returns the lowest counter without an answer. The node may forget everything below it.
+func (s *Sender) lowestUnansweredLocked() uint64 {
 	for _, b := range s.batches {
 		for _, p := range b.items {
 			if !p.ended && !p.keyed {
@@ -414,7 +415,7 @@ func (s *Sender) Flush(ctx context.Context) error {
 	s.mu.Unlock()
 	for _, b := range waiting {
 		select {
-		case <-b.whenDone():
+		case <-b.doneChannel():
 		case <-ctx.Done():
 			return errs.Ended(context.Cause(ctx), nil, true)
 		}
@@ -451,7 +452,7 @@ func (s *Sender) requestReceipt(ctx context.Context, p *Pending) error {
 func (s *Sender) compress(ctx context.Context, p *Pending) error {
 	ctx, stop := context.WithDeadline(ctx, p.deadline)
 	defer stop()
-	known, err := s.box.admitsFor(ctx, 0, p.extra.owner)
+	known, err := s.box.checkFormsFor(ctx, 0, p.extra.owner)
 	if err != nil || known.Forms&OpensCompressed == 0 {
 		return err
 	}
@@ -483,25 +484,26 @@ func (s *Sender) abandon(ctx context.Context, p *Pending) (Sent, error) {
 // giveUpLocked ends a message that will not be sent again. Its outcome is definite if it was never sent.
 func (s *Sender) giveUpLocked(p *Pending, cause error) {
 	b := p.batch
-	s.endLocked(p, errs.Ended(cause, cmp.Or(p.last, s.held), p.unknown || b.flying))
-	s.finishLocked(b)
+	s.endMessageLocked(p, errs.Ended(cause, cmp.Or(p.last, s.held), p.unknown || b.inFlight))
+	s.cleanUpBatchLocked(b)
 }
 
-// armLocked makes sure that expire runs when a deadline passes.
-func (s *Sender) armLocked(deadline time.Time) {
+// armTimerLocked makes sure that expire runs when a deadline passes.
+func (s *Sender) armTimerLocked(deadline time.Time) {
 	if !s.timerAt.IsZero() && !deadline.Before(s.timerAt) {
 		return
 	}
 	s.timerAt = deadline
 	if s.timer == nil {
-		s.timer = time.AfterFunc(time.Until(deadline), s.expire)
+		s.timer = time.AfterFunc(time.Until(deadline), s.expireMessages)
 	} else {
 		s.timer.Reset(time.Until(deadline))
 	}
 }
 
-// expire ends the messages whose time is up, and those that wait for another attempt but must not be sent again.
-func (s *Sender) expire() {
+// expireMessages ends the messages whose time is up, and those that wait for another attempt but must not be sent
+// again.
+func (s *Sender) expireMessages() {
 	s.mu.Lock()
 	defer s.unlock()
 	now := time.Now()
@@ -510,14 +512,14 @@ func (s *Sender) expire() {
 	for _, b := range slices.Clone(s.batches) {
 		for _, p := range b.items {
 			until := p.deadline
-			if last := p.since.Add(resendFor); p.unknown && !b.flying && last.Before(until) {
+			if last := p.since.Add(resendFor); p.unknown && !b.inFlight && last.Before(until) {
 				until = last
 			}
 			switch {
 			case p.ended:
 			case !p.deadline.After(now):
 				s.giveUpLocked(p, context.DeadlineExceeded)
-			case !b.flying && p.forgotten(now):
+			case !b.inFlight && p.mayBeForgotten(now):
 				s.giveUpLocked(p, errForgotten)
 			case next.IsZero() || until.Before(next):
 				next = until
@@ -525,6 +527,6 @@ func (s *Sender) expire() {
 		}
 	}
 	if !next.IsZero() {
-		s.armLocked(next)
+		s.armTimerLocked(next)
 	}
 }

@@ -77,8 +77,8 @@ func (o *messageOrder) addTo(h *wire.ClearHeader, mailbox [16]byte) {
 	}
 }
 
-// ordered reports whether a sealed message must be stored after the earlier messages of its key.
-func (p *Pending) ordered() bool {
+// isOrdered reports whether a sealed message must be stored after the earlier messages of its key.
+func (p *Pending) isOrdered() bool {
 	if o := p.extra; o != nil {
 		return o.order.set || p.session.strict && !o.piece
 	}
@@ -89,13 +89,13 @@ func (p *Pending) ordered() bool {
 // became strict.
 func (s *Sender) learnStrict(mailbox wire.MailboxRef) {
 	if last := s.last.Load(); !s.order.concurrent && last != nil && !last.strict && !last.over.Load() {
-		s.box.outdated(mailbox)
+		s.box.markOutdated(mailbox)
 		last.over.Store(true) // the mailbox may be using a later session already
 	}
 }
 
-// joinLocked appends a message that has just entered its batch to the list of its key.
-func (s *Sender) joinLocked(p *Pending) {
+// linkToKeyLocked appends a message that has just entered its batch to the list of its key.
+func (s *Sender) linkToKeyLocked(p *Pending) {
 	if s.order.concurrent {
 		return
 	}
@@ -105,20 +105,20 @@ func (s *Sender) joinLocked(p *Pending) {
 		o.list, failed = o.key, s.order.failed[o.key]
 	}
 	if s.order.noGaps && failed != nil {
-		s.endLocked(p, predecessorFailed(failed, false))
-		s.finishLocked(p.batch)
+		s.endMessageLocked(p, predecessorFailed(failed, false))
+		s.cleanUpBatchLocked(p.batch)
 		return
 	}
 	if s.order.last == nil {
 		s.order.last = map[string]*Pending{}
 	}
 	o.listed = true
-	p.follow(s.order.last[o.list])
+	p.setPredecessor(s.order.last[o.list])
 	s.order.last[o.list] = p
 }
 
-// follow makes prev, which may be nil, the predecessor of p.
-func (p *Pending) follow(prev *Pending) {
+// setPredecessor makes prev, which may be nil, the predecessor of p.
+func (p *Pending) setPredecessor(prev *Pending) {
 	o := &p.extra.order
 	if o.prev != nil && o.prev.batch != p.batch {
 		p.batch.waits--
@@ -131,15 +131,15 @@ func (p *Pending) follow(prev *Pending) {
 	}
 }
 
-// unlistLocked removes a message from the list of its key, and returns its successor or nil.
-func (s *Sender) unlistLocked(p *Pending) *Pending {
+// unlinkFromKeyLocked removes a message from the list of its key, and returns its successor or nil.
+func (s *Sender) unlinkFromKeyLocked(p *Pending) *Pending {
 	o := &p.extra.order
 	prev, next := o.prev, o.next
-	p.follow(nil)
+	p.setPredecessor(nil)
 	o.listed, o.next = false, nil
 	switch {
 	case next != nil:
-		next.follow(prev)
+		next.setPredecessor(prev)
 	case prev != nil:
 		prev.extra.order.next, s.order.last[o.list] = nil, prev
 	default:
@@ -148,9 +148,10 @@ func (s *Sender) unlistLocked(p *Pending) *Pending {
 	return next
 }
 
-// leaveLocked removes a message that has its result from the list of its key. If it has failed, so do its successors.
-func (s *Sender) leaveLocked(p *Pending) {
-	next, cause := s.unlistLocked(p), p.err
+// endOrderedLocked removes a message that has its result from the list of its key. If it has failed, so do its
+// successors.
+func (s *Sender) endOrderedLocked(p *Pending) {
+	next, cause := s.unlinkFromKeyLocked(p), p.err
 	if cause == nil || errs.Is(cause, CodeClosed) { // closing ends all messages with its own error
 		return
 	}
@@ -158,13 +159,13 @@ func (s *Sender) leaveLocked(p *Pending) {
 		cause = first
 	}
 	for next != nil {
-		if p = next; p.batch.flying { // the reply decides; if p was stored, so was its predecessor
+		if p = next; p.batch.inFlight { // the reply decides; if p was stored, so was its predecessor
 			p.extra.order.doomed = cause
 			return
 		}
-		next = s.unlistLocked(p)
-		s.endLocked(p, predecessorFailed(cause, p.unknown))
-		s.finishLocked(p.batch)
+		next = s.unlinkFromKeyLocked(p)
+		s.endMessageLocked(p, predecessorFailed(cause, p.unknown))
+		s.cleanUpBatchLocked(p.batch)
 	}
 }
 

@@ -11,13 +11,13 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// answered handles the results of a batch.
-func (s *Sender) answered(c *transport.Conn, b *batch, reply *wire.SendReply) {
+// handleReply handles the results of a batch.
+func (s *Sender) handleReply(c *transport.Conn, b *batch, reply *wire.SendReply) {
 	s.c.transport.NoteMinute(reply.TimeMinutes)
 	if len(reply.Options) > 0 && reply.Strict() {
 		s.learnStrict(b.mailbox)
 	}
-	s.land(c, b, func(use func(i int, r wire.SendResult, e *Error)) {
+	s.applyResults(c, b, func(use func(i int, r wire.SendResult, e *Error)) {
 		for i, r := range reply.Results() {
 			var e *Error
 			if r.Code != wire.CodeOK {
@@ -34,20 +34,20 @@ func (s *Sender) answered(c *transport.Conn, b *batch, reply *wire.SendReply) {
 	})
 }
 
-// refused handles a batch that failed as a whole.
-func (s *Sender) refused(c *transport.Conn, b *batch, e *Error) {
+// handleBatchError handles a batch that failed as a whole.
+func (s *Sender) handleBatchError(c *transport.Conn, b *batch, e *Error) {
 	if errs.Failure(e) != nil {
 		s.c.transport.NoteMinute(errs.Failure(e).TimeMinutes)
 	}
-	s.land(c, b, func(use func(i int, r wire.SendResult, e *Error)) {
+	s.applyResults(c, b, func(use func(i int, r wire.SendResult, e *Error)) {
 		for i := range b.carried {
 			use(i, wire.SendResult{}, e)
 		}
 	})
 }
 
-// land handles the results of a batch that was under way.
-func (s *Sender) land(c *transport.Conn, b *batch, results func(func(int, wire.SendResult, *Error))) {
+// applyResults handles the results of a batch that was under way.
+func (s *Sender) applyResults(c *transport.Conn, b *batch, results func(func(int, wire.SendResult, *Error))) {
 	s.mu.Lock()
 	again, took := false, 0
 	results(func(i int, r wire.SendResult, e *Error) {
@@ -58,16 +58,16 @@ func (s *Sender) land(c *transport.Conn, b *batch, results func(func(int, wire.S
 		p := b.carried[i]
 		if e == nil {
 			s.succeedLocked(p, r)
-		} else if s.failLocked(p, e) {
+		} else if s.failAttemptLocked(p, e) {
 			again = true
 		}
 	})
 	for _, p := range b.carried[took:] {
-		again = s.failLocked(p, wrongResults()) || again
+		again = s.failAttemptLocked(p, wrongResults()) || again
 	}
-	b.flying, b.carried = false, nil
-	s.flying--
-	s.finishLocked(b)
+	b.inFlight, b.carried = false, nil
+	s.inFlight--
+	s.cleanUpBatchLocked(b)
 	if again {
 		s.haltLocked(c)
 	} else if !s.halted && s.allowed < s.window {
@@ -87,12 +87,12 @@ func (s *Sender) succeedLocked(p *Pending, r wire.SendResult) {
 		if p.extra != nil {
 			s.box.noteTimes(p)
 		}
-		s.endLocked(p, nil)
+		s.endMessageLocked(p, nil)
 	}
 }
 
-// endLocked gives a message its result, unless it already has one.
-func (s *Sender) endLocked(p *Pending, err error) {
+// endMessageLocked gives a message its result, unless it already has one.
+func (s *Sender) endMessageLocked(p *Pending, err error) {
 	if p.ended {
 		return
 	}
@@ -103,69 +103,70 @@ func (s *Sender) endLocked(p *Pending, err error) {
 		b.finish()
 	}
 	if p.then != nil {
-		s.came.add(p)
+		s.pendingThens.add(p)
 	}
 	if err != nil {
 		s.noteFailureLocked(p)
 	}
 	if p.extra != nil && p.extra.order.listed {
-		s.leaveLocked(p)
+		s.endOrderedLocked(p)
 	}
 }
 
-// failLocked handles a failed attempt. It returns true if the message is to be sent again.
-func (s *Sender) failLocked(p *Pending, e *Error) (again bool) {
+// failAttemptLocked handles a failed attempt. It returns true if the message is to be sent again.
+func (s *Sender) failAttemptLocked(p *Pending, e *Error) (again bool) {
 	if p.ended {
 		return false
 	}
 	if !p.unknown {
-		p.since = p.batch.tookOff // the earliest time at which this attempt may have stored the message
+		p.since = p.batch.sentAt // the earliest time at which this attempt may have stored the message
 	}
-	d := p.classify(e, s.box, p.session)
+	d := p.classifyFailure(e, s.box, p.session)
 	d.repair.apply(s.box, p.session)
-	p.session.doubted()
+	p.session.offerHeaderAgain()
 	if d.repair == repairSessionHeader {
 		s.known = nil
 	}
 	s.why.reseal = s.why.reseal || d.repair >= repairNewSession
 	switch {
 	case p.extra != nil && p.extra.order.doomed != nil:
-		s.endLocked(p, predecessorFailed(p.extra.order.doomed, p.unknown))
+		s.endMessageLocked(p, predecessorFailed(p.extra.order.doomed, p.unknown))
 		return false
 	case e.Code == CodePredecessorFailed: // the predecessor's error decides how long to wait, and is the one to report
 		if s.why.err == nil {
-			s.why.note(e, true)
+			s.why.addError(e, true)
 		}
 		return true
 	case d.retry == retryNever:
-		s.holdLocked(e) // d.err may be specific to this message
-		s.endLocked(p, d.err)
+		s.noteDelayCauseLocked(e) // d.err may be specific to this message
+		s.endMessageLocked(p, d.err)
 		return false
 	}
 	p.last, s.held = d.err, d.err
 	if p.unknown {
-		s.armLocked(p.since.Add(resendFor))
+		s.armTimerLocked(p.since.Add(resendFor))
 	}
-	s.why.note(d.err, d.retry == retryNow)
+	s.why.addError(d.err, d.retry == retryNow)
 	return true
 }
 
-// holdLocked notes why a message was not stored. A permanent error ends its messages, so no other one waits for it.
-func (s *Sender) holdLocked(e *Error) {
+// noteDelayCauseLocked notes why a message was not stored. A permanent error ends its messages, so no other one waits
+// for it.
+func (s *Sender) noteDelayCauseLocked(e *Error) {
 	if s.held = e; !e.Retryable {
 		s.held = nil
 	}
 }
 
-// finishLocked frees the memory of the messages in a batch that have their result, and forgets the batch once all of
-// them have. It does nothing while the batch is under way.
-func (s *Sender) finishLocked(b *batch) {
-	if b.flying || b.held {
+// cleanUpBatchLocked frees the memory of the messages in a batch that have their result, and forgets the batch once all
+// of them have. It does nothing while the batch is under way.
+func (s *Sender) cleanUpBatchLocked(b *batch) {
+	if b.inFlight || b.resealing {
 		return
 	}
 	for _, p := range b.items {
 		if p.ended && p.buf != nil {
-			p.buf.giveBack()
+			p.buf.recycle()
 			p.buf, p.body, p.sealed = nil, nil, nil
 		}
 	}
@@ -179,9 +180,9 @@ func (s *Sender) finishLocked(b *batch) {
 }
 
 // results is a list of messages whose Then functions must still be called, in the order in which their results came.
-type results struct{ first, last *Pending }
+type thenList struct{ first, last *Pending }
 
-func (r *results) add(p *Pending) {
+func (r *thenList) add(p *Pending) {
 	if r.first == nil {
 		r.first = p
 	} else {
@@ -191,14 +192,14 @@ func (r *results) add(p *Pending) {
 }
 
 // take returns the list and leaves an empty one behind.
-func (r *results) take() results {
+func (r *thenList) take() thenList {
 	taken := *r
-	*r = results{}
+	*r = thenList{}
 	return taken
 }
 
-// tell calls the Then function of each message. The caller must hold no lock.
-func (r results) tell() {
+// callAll calls the Then function of each message. The caller must hold no lock.
+func (r thenList) callAll() {
 	for p := r.first; p != nil; {
 		next := p.told
 		p.told = nil
@@ -216,8 +217,8 @@ type trouble struct {
 	waiting time.Duration
 }
 
-// note adds an error, which decides how long to wait.
-func (t *trouble) note(e *Error, mended bool) {
+// addError adds an error, which decides how long to wait.
+func (t *trouble) addError(e *Error, mended bool) {
 	if t.err == nil || !mended {
 		t.err = e
 	}
@@ -236,8 +237,8 @@ func (s *Sender) haltLocked(c *transport.Conn) {
 	s.why.from = c
 }
 
-// dropped is called when a connection ends before the sender had its turn on it.
-func (s *Sender) dropped(c *transport.Conn, err error) {
+// handleDropped is called when a connection ends before the sender had its turn on it.
+func (s *Sender) handleDropped(c *transport.Conn, err error) {
 	s.mu.Lock()
 	defer s.unlockAndSend()
 	if s.queuedOn == c {
@@ -246,15 +247,15 @@ func (s *Sender) dropped(c *transport.Conn, err error) {
 	if s.conn != c {
 		return
 	}
-	s.why.note(errs.Unreachable(err, "the connection to node %s was closed", c.Node), false)
+	s.why.addError(errs.Unreachable(err, "the connection to node %s was closed", c.Node), false)
 	s.haltLocked(c)
 }
 
-// mend finds a connection to the node that leads the mailbox's group and mends what was wrong with the messages. It
+// repair finds a connection to the node that leads the mailbox's group and mends what was wrong with the messages. It
 // tries until messages may leave again or none is left. Nothing is under way meanwhile.
-func (s *Sender) mend() {
+func (s *Sender) repair() {
 	for {
-		why, wait, ok := s.nextAttempt()
+		why, wait, ok := s.planRepair()
 		if !ok {
 			return
 		}
@@ -262,7 +263,7 @@ func (s *Sender) mend() {
 			s.close()
 			return
 		}
-		conn, err := s.attempt(why)
+		conn, err := s.tryRepair(why)
 		switch {
 		case s.c.ctx.Err() != nil:
 			s.close()
@@ -276,17 +277,17 @@ func (s *Sender) mend() {
 		if gone != nil && e.Retryable {
 			e = gone
 		}
-		s.postpone(why, e, gone != nil)
+		s.handleRepairError(why, e, gone != nil)
 	}
 }
 
-// nextAttempt returns what has to be mended, and how long to wait before the next attempt. ok is false if nothing is
+// planRepair returns what has to be mended, and how long to wait before the next attempt. ok is false if nothing is
 // left to send: the next message then starts afresh.
-func (s *Sender) nextAttempt() (why trouble, wait time.Duration, ok bool) {
+func (s *Sender) planRepair() (why trouble, wait time.Duration, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.batches) == 0 {
-		s.mending, s.halted, s.attempts, s.why = false, false, pace.Backoff{}, trouble{}
+		s.repairing, s.halted, s.attempts, s.why = false, false, pace.Backoff{}, trouble{}
 		return why, 0, false
 	}
 	why, s.why = s.why, trouble{}
@@ -301,8 +302,8 @@ func (s *Sender) nextAttempt() (why trouble, wait time.Duration, ok bool) {
 	return why, wait, true
 }
 
-// attempt tries once to mend what was wrong. It returns the connection to use from then on.
-func (s *Sender) attempt(why trouble) (*transport.Conn, error) {
+// tryRepair tries once to mend what was wrong. It returns the connection to use from then on.
+func (s *Sender) tryRepair(why trouble) (*transport.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.c.ctx, transport.FlightTimeout)
 	defer cancel()
 	group, err := s.c.transport.GroupOf(ctx, s.box.slot)
@@ -326,14 +327,14 @@ func (s *Sender) attempt(why trouble) (*transport.Conn, error) {
 func (s *Sender) resume(c *transport.Conn) {
 	s.mu.Lock()
 	defer s.unlockAndSend()
-	s.conn, s.halted, s.mending, s.allowed = c, false, false, 1
+	s.conn, s.halted, s.repairing, s.allowed = c, false, false, 1
 }
 
-// postpone keeps the trouble for the next attempt. It ends the messages if another attempt cannot help.
-func (s *Sender) postpone(why trouble, e *Error, hopeless bool) {
+// handleRepairError keeps the trouble for the next attempt. It ends the messages if another attempt cannot help.
+func (s *Sender) handleRepairError(why trouble, e *Error, hopeless bool) {
 	s.mu.Lock()
 	defer s.unlock()
-	s.holdLocked(e)
+	s.noteDelayCauseLocked(e)
 	s.why = trouble{reseal: why.reseal, err: e, waiting: e.RetryAfter}
 	for _, b := range slices.Clone(s.batches) {
 		for _, p := range b.items {
@@ -342,10 +343,10 @@ func (s *Sender) postpone(why trouble, e *Error, hopeless bool) {
 			}
 			p.last = e
 			if !e.Retryable || hopeless {
-				s.endLocked(p, errs.WithOutcome(e, p.unknown))
+				s.endMessageLocked(p, errs.WithOutcome(e, p.unknown))
 			}
 		}
-		s.finishLocked(b)
+		s.cleanUpBatchLocked(b)
 	}
 }
 
@@ -353,19 +354,19 @@ func (s *Sender) postpone(why trouble, e *Error, hopeless bool) {
 func (s *Sender) close() {
 	s.mu.Lock()
 	defer s.unlock()
-	s.mending = false
+	s.repairing = false
 	for _, b := range slices.Clone(s.batches) {
 		for _, p := range b.items {
 			e := errs.New(CodeClosed, errs.ErrClosed, "")
-			s.endLocked(p, errs.WithOutcome(e, p.unknown || b.flying))
+			s.endMessageLocked(p, errs.WithOutcome(e, p.unknown || b.inFlight))
 		}
-		s.finishLocked(b)
+		s.cleanUpBatchLocked(b)
 	}
 }
 
 // resealAll seals every message without a result again, in order and under the same ids.
 func (s *Sender) resealAll(ctx context.Context) error {
-	session, err := s.box.sealing(ctx, s.c.now().UnixNano())
+	session, err := s.box.awaitSession(ctx, s.c.now().UnixNano())
 	if err != nil {
 		return err
 	}
@@ -374,9 +375,9 @@ func (s *Sender) resealAll(ctx context.Context) error {
 	s.mu.Lock()
 	batches, now := slices.Clone(s.batches), s.c.now()
 	for _, b := range batches {
-		b.held, b.closed = true, true
+		b.resealing, b.closed = true, true
 		b.mailbox, b.sealed = session.mailbox, now.Unix()
-		b.takeCarried()
+		b.selectCarried()
 	}
 	s.mu.Unlock()
 	for _, b := range batches {
@@ -384,7 +385,7 @@ func (s *Sender) resealAll(ctx context.Context) error {
 			if err != nil {
 				continue
 			}
-			if err = s.sealer.sealAgain(p, session); err != nil && p.extra.own() {
+			if err = s.sealer.sealAgain(p, session); err != nil && p.extra.hasOwnRequirements() {
 				p.extra.over, err = errs.As(sealError(err)), nil // that is this message's affair
 			}
 		}
@@ -397,11 +398,11 @@ func (s *Sender) resealAll(ctx context.Context) error {
 				p.sent.ID = p.header.ID
 			}
 			if !p.ended && p.extra != nil && p.extra.over != nil {
-				s.endLocked(p, errs.WithOutcome(p.extra.over, p.unknown))
+				s.endMessageLocked(p, errs.WithOutcome(p.extra.over, p.unknown))
 			}
 		}
-		b.held, b.carried = false, nil
-		s.finishLocked(b)
+		b.resealing, b.carried = false, nil
+		s.cleanUpBatchLocked(b)
 	}
 	if err != nil {
 		return sealError(err)

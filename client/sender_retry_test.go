@@ -299,10 +299,10 @@ func TestForgottenByEitherClock(t *testing.T) {
 		{now, wall.Add(resendFor - 1), false}, {now, wall.Add(resendFor), true},
 	} {
 		p := &Pending{unknown: true, since: tt.since}
-		if got := p.forgotten(tt.now); got != tt.want {
+		if got := p.mayBeForgotten(tt.now); got != tt.want {
 			t.Errorf("%v after %v: %v", tt.now, tt.since, got)
 		}
-		if p.unknown = false; p.forgotten(tt.now) {
+		if p.unknown = false; p.mayBeForgotten(tt.now) {
 			t.Error("forgotten though it was never stored")
 		}
 	}
@@ -509,7 +509,7 @@ func TestClockThatIsBehindIsNamed(t *testing.T) {
 	reply := &wire.ResolveReply{Record: raw, RecordVersion: record.Version, ID: record.MailboxID}
 	there := time.Now().Add(2 * day).UnixMilli()
 	alice.transport.NoteTime(there)
-	if _, err := box.verify(reply, alice.keys.ReadClocks(there, 0)); !errs.Is(err, CodeClockSkew) {
+	if _, err := box.verifyRecord(reply, alice.keys.ReadClocks(there, 0)); !errs.Is(err, CodeClockSkew) {
 		t.Error(err)
 	}
 }

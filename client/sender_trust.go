@@ -19,7 +19,7 @@ import (
 const formerFor = org.Overlap
 
 // judged is the cached decision about the sender of a session.
-type judged struct {
+type cachedJudgement struct {
 	names.Judgement
 	revision uint64 // The decision holds for this revision of the pins.
 	own      bool   // The sender has the client's name.
@@ -29,7 +29,9 @@ type judged struct {
 func (r *reader) acceptSender(ctx context.Context, m *Message, s *acceptedSession, now time.Time) *Error {
 	j, revision := s.judged.Load(), r.c.opts.Pins.store.Revision(now)
 	if j == nil || j.revision != revision || !now.Before(j.Expires) {
-		j = &judged{Judgement: r.judgeSender(ctx, &s.sender, now), revision: revision, own: s.sender.Name == r.c.name()}
+		j = &cachedJudgement{
+			Judgement: r.judgeSender(ctx, &s.sender, now), revision: revision, own: s.sender.Name == r.c.name(),
+		}
 		if j.Refused == nil || j.Refused.Code == CodeKeyChanged {
 			s.judged.Store(j)
 		}
@@ -39,12 +41,12 @@ func (r *reader) acceptSender(ctx context.Context, m *Message, s *acceptedSessio
 	}
 	m.Sender, m.SenderKey, m.Principal, m.Trust = s.sender.Name, s.sender.Key, s.sender.Principal, j.Trust
 	m.session, m.Signed = s, j.Signed
-	if !j.Until.IsZero() && !r.storedBy(m, j.Until, now) {
+	if !j.Until.IsZero() && !r.wasStoredBy(m, j.Until, now) {
 		if j.Late == nil {
 			m.Trust = TrustNew
 		} else if err := r.noteImport(ctx, m); err != nil {
 			return err
-		} else if !r.storedBy(m, j.Until, now) {
+		} else if !r.wasStoredBy(m, j.Until, now) {
 			return j.Late
 		}
 	}
@@ -55,9 +57,9 @@ func (r *reader) acceptSender(ctx context.Context, m *Message, s *acceptedSessio
 	return nil
 }
 
-// storedBy reports whether a message was stored by a time. That is the nodes' word, so this machine's clock sets an end
-// too.
-func (r *reader) storedBy(m *Message, end, now time.Time) bool {
+// wasStoredBy reports whether a message was stored by a time. That is the nodes' word, so this machine's clock sets an
+// end too.
+func (r *reader) wasStoredBy(m *Message, end, now time.Time) bool {
 	if m.session.imported.Load() {
 		m.Principal = ""
 	}
@@ -77,7 +79,7 @@ func (r *reader) noteImport(ctx context.Context, m *Message) *Error {
 	}
 	var reply wire.SessionGetReply
 	request := wire.SessionGet{Mailbox: r.known.Ref, IDs: [][16]byte{m.session.opened.ID()}}
-	if err := r.c.toSlot(ctx, r.known.Ref.Slot, &request, &reply); err != nil {
+	if err := r.c.callSlot(ctx, r.known.Ref.Slot, &request, &reply); err != nil {
 		return errs.As(err)
 	}
 	if len(reply.Items) == 1 && len(reply.Items[0].Init) > 0 && wire.OriginOf(reply.Options).Principal == "" {
@@ -90,7 +92,7 @@ func (r *reader) judgeSender(ctx context.Context, sender *pinstore.Claim, now ti
 	r.c.followClaim(sender)
 	j := r.c.directory.JudgeSender(ctx, sender, names.Inbox{Owner: r.known.Signer, Principal: r.known.Owner}, now)
 	if j.Moved {
-		r.c.sayMoved(sender)
+		r.c.reportNewKey(sender)
 	}
 	return j
 }
@@ -121,7 +123,7 @@ func (r *reader) acceptReceipt(ctx context.Context, m *Message, proof *envelope.
 		if failed != nil {
 			return failed
 		}
-		if !until.IsZero() && r.storedBy(m, until, c.now()) {
+		if !until.IsZero() && r.wasStoredBy(m, until, c.now()) {
 			return nil
 		}
 	}

@@ -67,7 +67,7 @@ type settler struct {
 }
 
 // settling holds the verdicts of one frame.
-type settling struct {
+type verdictFrame struct {
 	acks acks // or the next three
 	key  settleKey
 	ops  []settleOp
@@ -80,13 +80,13 @@ type settling struct {
 
 // run sends rounds until there are no verdicts left.
 func (s *settler) run() {
-	for round := s.take(); round != nil; round = s.take() {
-		s.round(round)
+	for round := s.takeRound(); round != nil; round = s.takeRound() {
+		s.sendRound(round)
 	}
 }
 
-// take returns the verdicts that wait. The last round must be over: its memory is used again.
-func (s *settler) take() []*settling {
+// takeRound returns the verdicts that wait. The last round must be over: its memory is used again.
+func (s *settler) takeRound() []*verdictFrame {
 	s.mu.Lock()
 	all, open, receipts := s.acks, s.open, s.receipts
 	s.receipts = nil
@@ -94,17 +94,17 @@ func (s *settler) take() []*settling {
 	s.acks, s.taken, s.open = s.taken[:0], all, nil
 	s.running = len(all)+len(open) > 0
 	s.mu.Unlock()
-	round := receipts.divide(all.frames())
+	round := receipts.splitFrames(all.splitIntoFrames())
 	for key, ops := range open {
 		for chunk := range slices.Chunk(ops, wire.BatchItems) {
-			round = append(round, newSettling(key, chunk))
+			round = append(round, newVerdictFrame(key, chunk))
 		}
 	}
 	return round
 }
 
-func newSettling(key settleKey, ops []settleOp) *settling {
-	g := &settling{key: key, ops: ops, seqs: make([]uint64, len(ops))}
+func newVerdictFrame(key settleKey, ops []settleOp) *verdictFrame {
+	g := &verdictFrame{key: key, ops: ops, seqs: make([]uint64, len(ops))}
 	for i := range ops {
 		g.seqs[i] = ops[i].seq
 	}
@@ -113,23 +113,23 @@ func newSettling(key settleKey, ops []settleOp) *settling {
 	return g
 }
 
-// refuse fails the verdicts that wait, because the client is closed.
-func (s *settler) refuse() {
-	for round := s.take(); round != nil; round = s.take() {
+// failWaiting fails the verdicts that wait, because the client is closed.
+func (s *settler) failWaiting() {
+	for round := s.takeRound(); round != nil; round = s.takeRound() {
 		for _, g := range round {
-			g.done(errs.New(CodeClosed, errs.ErrClosed, ""), nil)
+			g.reportResults(errs.New(CodeClosed, errs.ErrClosed, ""), nil)
 		}
 	}
 }
 
-// round sends verdicts until each has its answer, has failed for good, or has been tried for the default timeout.
+// sendRound sends verdicts until each has its answer, has failed for good, or has been tried for the default timeout.
 // Verdicts may be repeated: a message stays acked under the lease that acked it.
-func (s *settler) round(round []*settling) {
+func (s *settler) sendRound(round []*verdictFrame) {
 	ctx, cancel := context.WithTimeout(s.c.ctx, pace.DefaultTimeout)
 	defer cancel()
 	var wait pace.Backoff
 	for {
-		left, e := s.attempt(ctx, round)
+		left, e := s.sendOnce(ctx, round)
 		if len(left) == 0 {
 			return
 		}
@@ -145,7 +145,7 @@ func (s *settler) round(round []*settling) {
 				} else if e.Retryable {
 					failed = errs.Ended(context.Cause(ctx), e, g.sent)
 				}
-				g.done(failed, nil)
+				g.reportResults(failed, nil)
 			}
 			if gone != nil { // Subscriptions repeat their verdicts at once.
 				pace.Sleep(ctx, releasePause)
@@ -155,17 +155,17 @@ func (s *settler) round(round []*settling) {
 	}
 }
 
-// attempt sends every verdict once. It returns those that have to be sent again, and why.
-func (s *settler) attempt(ctx context.Context, round []*settling) (left []*settling, why *Error) {
+// sendOnce sends every verdict once. It returns those that have to be sent again, and why.
+func (s *settler) sendOnce(ctx context.Context, round []*verdictFrame) (left []*verdictFrame, why *Error) {
 	c, err := s.c.transport.LeaderOf(ctx, s.group)
 	if err != nil {
 		return round, errs.As(err)
 	}
 	if c.Hello.Capabilities&wire.CapPatterns == 0 {
-		round = oneLeaseEach(round)
+		round = splitByLease(round)
 	}
 	for _, g := range round {
-		if g.call, err = c.Begin(g.message()); err != nil {
+		if g.call, err = c.Begin(g.buildRequest()); err != nil {
 			g.call = nil
 			left, why = append(left, g), errs.As(err)
 		}
@@ -182,14 +182,14 @@ func (s *settler) attempt(ctx context.Context, round []*settling) (left []*settl
 			err = errs.Ended(context.Cause(ctx), nil, true)
 		}
 		switch e := asErrorOrNil(err); {
-		case e == nil && again(&reply) != nil:
-			left, why = append(left, g), again(&reply)
+		case e == nil && retryableResult(&reply) != nil:
+			left, why = append(left, g), retryableResult(&reply)
 		case e == nil && len(left) > 0: // the acks that have overtaken one that is left are sent again behind it
-			if overtook := g.doneExceptOvertaking(&reply); overtook != nil {
+			if overtook := g.reportExceptOvertaking(&reply); overtook != nil {
 				left = append(left, overtook)
 			}
 		case e == nil:
-			g.done(nil, &reply)
+			g.reportResults(nil, &reply)
 		case e.Retryable:
 			g.sent = g.sent || e.Outcome == Unknown
 			left, why = append(left, g), e
@@ -198,7 +198,7 @@ func (s *settler) attempt(ctx context.Context, round []*settling) (left []*settl
 			left, why = append(left, g), new(*e)
 			why.Retryable = true
 		default:
-			g.done(errs.WithOutcome(e, g.sent), nil)
+			g.reportResults(errs.WithOutcome(e, g.sent), nil)
 		}
 	}
 	if why != nil {
@@ -207,8 +207,8 @@ func (s *settler) attempt(ctx context.Context, round []*settling) (left []*settl
 	return left, why
 }
 
-// again returns why the verdicts in an answer must be sent again, or nil if they need not be.
-func again(reply *wire.LeaseReply) *Error {
+// retryableResult returns why the verdicts in an answer must be sent again, or nil if they need not be.
+func retryableResult(reply *wire.LeaseReply) *Error {
 	for _, run := range reply.Runs {
 		if run.Code.Retryable() {
 			return errs.FromCode(run.Code, 0, "")
@@ -217,13 +217,13 @@ func again(reply *wire.LeaseReply) *Error {
 	return nil
 }
 
-// message returns the request that carries the verdicts.
-func (g *settling) message() wire.Message {
+// buildRequest returns the request that carries the verdicts.
+func (g *verdictFrame) buildRequest() wire.Message {
 	if g.receipts != nil {
-		return g.receipts.message(g.acks)
+		return g.receipts.buildRequest(g.acks)
 	}
 	if g.acks != nil {
-		return g.acks.message()
+		return g.acks.buildRequest()
 	}
 	var seqs []wire.SeqRange
 	for _, seq := range g.seqs {
@@ -249,9 +249,9 @@ func (g *settling) message() wire.Message {
 	}
 }
 
-// done passes each verdict its result: e if it is not nil, or else the result in the node's reply.
-func (g *settling) done(e *Error, reply *wire.LeaseReply) {
-	messages := len(g.seqs) + g.acks.messages()
+// reportResults passes each verdict its result: e if it is not nil, or else the result in the node's reply.
+func (g *verdictFrame) reportResults(e *Error, reply *wire.LeaseReply) {
+	messages := len(g.seqs) + g.acks.countMessages()
 	results := make([]wire.Code, 0, messages)
 	if reply != nil {
 		for _, code := range reply.Results() {
@@ -261,7 +261,7 @@ func (g *settling) done(e *Error, reply *wire.LeaseReply) {
 			e = &Error{Code: CodeInternal, Outcome: Unknown, Detail: "the node returned the wrong number of results"}
 		}
 	}
-	g.acks.done(e, results, g.sent)
+	g.acks.reportResults(e, results, g.sent)
 	for _, op := range g.ops {
 		err := e
 		if err == nil {
@@ -271,9 +271,9 @@ func (g *settling) done(e *Error, reply *wire.LeaseReply) {
 				err = errs.WithOutcome(errs.FromCode(results[i], 0, ""), g.sent)
 			} else if v := g.key.verdict; v.kind == verdictExtend && op.lease != nil {
 				left := time.Duration(cmp.Or(reply.LeaseMillis, v.leaseMillis)) * time.Millisecond
-				op.lease.extended(cmp.Or(left, op.lease.lasts()))
+				op.lease.noteExtension(cmp.Or(left, op.lease.duration()))
 			} else if v.kind == verdictNack {
-				err = op.nacked(v, reply.Died(i))
+				err = op.handleNackResult(v, reply.Died(i))
 			}
 		}
 		if err == nil {
@@ -284,9 +284,9 @@ func (g *settling) done(e *Error, reply *wire.LeaseReply) {
 	}
 }
 
-// doneExceptOvertaking is like done for a reply, but returns the acks that the node has refused because an earlier
+// reportExceptOvertaking is like done for a reply, but returns the acks that the node has refused because an earlier
 // message of their ordering key is still leased. It returns nil if there are none.
-func (g *settling) doneExceptOvertaking(reply *wire.LeaseReply) (rest *settling) {
+func (g *verdictFrame) reportExceptOvertaking(reply *wire.LeaseReply) (rest *verdictFrame) {
 	for i, a := range g.acks {
 		g.acks[i].then = func(err error) {
 			if !errs.Is(err, CodePredecessorFailed) {
@@ -294,12 +294,12 @@ func (g *settling) doneExceptOvertaking(reply *wire.LeaseReply) (rest *settling)
 				return
 			}
 			if rest == nil {
-				rest = &settling{sent: g.sent, receipts: g.receipts}
+				rest = &verdictFrame{sent: g.sent, receipts: g.receipts}
 			}
 			rest.acks = append(rest.acks, a)
 		}
 	}
-	g.done(nil, reply)
+	g.reportResults(nil, reply)
 	return rest
 }
 
@@ -311,8 +311,8 @@ func asErrorOrNil(err error) *Error {
 	return errs.As(err)
 }
 
-// nacked takes the answer to a nack that the node has accepted.
-func (op *settleOp) nacked(v verdict, died bool) *Error {
+// handleNackResult takes the answer to a nack that the node has accepted.
+func (op *settleOp) handleNackResult(v verdict, died bool) *Error {
 	switch {
 	case died && op.died != nil:
 		op.died()
@@ -337,8 +337,8 @@ func (a *ack) sameLease(b *ack) bool { return a.lease == b.lease && a.mailbox ==
 // acks are those of one frame, ordered by lease, mailbox and number.
 type acks []ack
 
-// frames puts acks in order, and into frames.
-func (all acks) frames() (round []*settling) {
+// splitIntoFrames puts acks in order, and into frames.
+func (all acks) splitIntoFrames() (round []*verdictFrame) {
 	slices.SortFunc(all, func(a, b ack) int {
 		switch {
 		case a.lease != b.lease:
@@ -351,13 +351,13 @@ func (all acks) frames() (round []*settling) {
 		return cmp.Compare(a.seq, b.seq)
 	})
 	for part := range slices.Chunk(all, wire.BatchItems) {
-		round = append(round, &settling{acks: part})
+		round = append(round, &verdictFrame{acks: part})
 	}
 	return round
 }
 
-// cut returns the acks of the first lease, and the others.
-func (all acks) cut() (first, rest acks) {
+// cutFirstLease returns the acks of the first lease, and the others.
+func (all acks) cutFirstLease() (first, rest acks) {
 	n := 1
 	for n < len(all) && all[n].sameLease(&all[0]) {
 		n++
@@ -365,38 +365,38 @@ func (all acks) cut() (first, rest acks) {
 	return all[:n], all[n:]
 }
 
-// repeats reports whether an ack is for the same message as the one before it.
-func (all acks) repeats(i int) bool {
+// isRepeat reports whether an ack is for the same message as the one before it.
+func (all acks) isRepeat(i int) bool {
 	return i > 0 && all[i].seq == all[i-1].seq && all[i].sameLease(&all[i-1])
 }
 
-// oneLeaseEach divides the frames of a round for a node that knows no ack_many.
-func oneLeaseEach(round []*settling) (divided []*settling) {
+// splitByLease divides the frames of a round for a node that knows no ack_many.
+func splitByLease(round []*verdictFrame) (divided []*verdictFrame) {
 	for _, g := range round {
 		if g.acks == nil {
 			divided = append(divided, g)
 		}
 		for rest := g.acks; len(rest) > 0; {
-			part := &settling{sent: g.sent, receipts: g.receipts}
-			part.acks, rest = rest.cut()
+			part := &verdictFrame{sent: g.sent, receipts: g.receipts}
+			part.acks, rest = rest.cutFirstLease()
 			divided = append(divided, part)
 		}
 	}
 	return divided
 }
 
-func (all acks) message() wire.Message {
+func (all acks) buildRequest() wire.Message {
 	leases := 0
-	for rest := all; len(rest) > 0; _, rest = rest.cut() {
+	for rest := all; len(rest) > 0; _, rest = rest.cutFirstLease() {
 		leases++
 	}
 	list, first := make([]wire.Leased, leases), make([]wire.SeqRange, leases)
 	for i := range list {
 		var of acks
-		of, all = all.cut()
+		of, all = all.cutFirstLease()
 		list[i] = wire.Leased{Mailbox: of[0].mailbox, Lease: of[0].lease, Seqs: first[i : i : i+1]}
 		for j := range of {
-			if !of.repeats(j) {
+			if !of.isRepeat(j) {
 				list[i].Seqs = wire.AddSeq(list[i].Seqs, of[j].seq)
 			}
 		}
@@ -407,28 +407,28 @@ func (all acks) message() wire.Message {
 	return &wire.AckMany{Acks: list}
 }
 
-// messages returns how many different messages are acknowledged.
-func (all acks) messages() (n int) {
+// countMessages returns how many different messages are acknowledged.
+func (all acks) countMessages() (n int) {
 	for i := range all {
-		if !all.repeats(i) {
+		if !all.isRepeat(i) {
 			n++
 		}
 	}
 	return n
 }
 
-// done passes each ack e, or its result if e is nil. sent says that an earlier attempt may have had an effect.
-func (all acks) done(e *Error, results []wire.Code, sent bool) {
+// reportResults passes each ack e, or its result if e is nil. sent says that an earlier attempt may have had an effect.
+func (all acks) reportResults(e *Error, results []wire.Code, sent bool) {
 	at := -1
 	for i := range all {
-		if !all.repeats(i) {
+		if !all.isRepeat(i) {
 			at++
 		}
 		switch {
 		case e != nil:
 			all[i].then(e)
 		case results[at] == wire.CodePredecessorFailed:
-			all[i].then(ackOvertakes())
+			all[i].then(ackOrderError())
 		case results[at] != wire.CodeOK:
 			all[i].then(errs.WithOutcome(errs.FromCode(results[at], 0, ""), sent))
 		default:

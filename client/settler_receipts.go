@@ -10,7 +10,7 @@ const receiptsPerFrame = wire.ReceiptItems / 2
 // ackReceipts has the signed receipts of those acks that carry one. It is apart from the acks, because most have none.
 type ackReceipts map[heldKey]*sealedReceipt
 
-func (r ackReceipts) of(a *ack) *sealedReceipt { return r[heldKey{a.mailbox.ID, a.seq}] }
+func (r ackReceipts) find(a *ack) *sealedReceipt { return r[heldKey{a.mailbox.ID, a.seq}] }
 
 // with adds a receipt to r, which may be nil.
 func (r ackReceipts) with(message heldKey, receipt *sealedReceipt) ackReceipts {
@@ -21,19 +21,19 @@ func (r ackReceipts) with(message heldKey, receipt *sealedReceipt) ackReceipts {
 	return r
 }
 
-// divide splits the frames of acks where a frame cannot carry the next receipt. The acks stay in their order, which
-// matters to the messages of an ordering key.
-func (r ackReceipts) divide(round []*settling) (divided []*settling) {
+// splitFrames splits the frames of acks where a frame cannot carry the next receipt. The acks stay in their order,
+// which matters to the messages of an ordering key.
+func (r ackReceipts) splitFrames(round []*verdictFrame) (divided []*verdictFrame) {
 	if r == nil {
 		return round
 	}
 	for _, g := range round {
 		for rest := g.acks; len(rest) > 0; {
-			first, n := r.of(&rest[0]), 1
+			first, n := r.find(&rest[0]), 1
 			for n < len(rest) && r.fits(rest, n) {
 				n++
 			}
-			part := &settling{acks: rest[:n]}
+			part := &verdictFrame{acks: rest[:n]}
 			if rest = rest[n:]; first != nil {
 				part.receipts = r
 			}
@@ -45,21 +45,21 @@ func (r ackReceipts) divide(round []*settling) (divided []*settling) {
 
 // fits reports whether an ack can share a frame with all that are before it.
 func (r ackReceipts) fits(all acks, i int) bool {
-	first, next := r.of(&all[0]), r.of(&all[i])
+	first, next := r.find(&all[0]), r.find(&all[i])
 	if first == nil || next == nil {
 		return first == next
 	}
-	return all.repeats(i) || i < receiptsPerFrame && next.session == first.session && all[i].sameLease(&all[0])
+	return all.isRepeat(i) || i < receiptsPerFrame && next.session == first.session && all[i].sameLease(&all[0])
 }
 
-// message returns the request for acks that divide has put into one frame.
-func (r ackReceipts) message(all acks) *wire.AckReceipts {
-	first := r.of(&all[0])
+// buildRequest returns the request for acks that divide has put into one frame.
+func (r ackReceipts) buildRequest(all acks) *wire.AckReceipts {
+	first := r.find(&all[0])
 	session := first.session
 	m := &wire.AckReceipts{Mailbox: all[0].mailbox, Lease: all[0].lease, Target: session.mailbox, Init: session.Init()}
 	for i := range all {
-		if !all.repeats(i) {
-			m.Items = append(m.Items, wire.AckReceipt{Seq: all[i].seq, Body: r.of(&all[i]).body})
+		if !all.isRepeat(i) {
+			m.Items = append(m.Items, wire.AckReceipt{Seq: all[i].seq, Body: r.find(&all[i]).body})
 		}
 	}
 	m.SetLineage(first.lineage)

@@ -84,7 +84,7 @@ func (s *subscription) run(ctx context.Context) error {
 	leases := make(chan struct{})
 	var keeping sync.WaitGroup
 	keeping.Go(func() { s.keepLeases(leases) })
-	if err := s.stay(s.running); err != nil {
+	if err := s.keepSubscribed(s.running); err != nil {
 		s.terminate(err)
 	}
 	var err error
@@ -103,23 +103,23 @@ func (s *subscription) run(ctx context.Context) error {
 // errYielded ends a stream that is to be opened again at once; see yield.
 var errYielded = errors.New("the subscription has given back what waited")
 
-// stay keeps the subscription on a connection until ctx ends or the subscription fails for good.
-func (s *subscription) stay(ctx context.Context) error {
+// keepSubscribed keeps the subscription on a connection until ctx ends or the subscription fails for good.
+func (s *subscription) keepSubscribed(ctx context.Context) error {
 	if s.box == nil {
-		return s.stayByPattern(ctx)
+		return s.keepFeed(ctx)
 	}
-	return s.c.stay(ctx, func() (bool, error) {
+	return s.c.keepSubscribed(ctx, func() (bool, error) {
 		a, err := s.openStream(ctx)
 		if err != nil {
 			return false, err
 		}
-		return s.await(ctx, a)
+		return s.awaitStream(ctx, a)
 	})
 }
 
-// await waits until the stream ends. A nil error means that ctx ended. lasted says that it worked for a
+// awaitStream waits until the stream ends. A nil error means that ctx ended. lasted says that it worked for a
 // while.
-func (s *subscription) await(ctx context.Context, a *stream) (lasted bool, err error) {
+func (s *subscription) awaitStream(ctx context.Context, a *stream) (lasted bool, err error) {
 	began := time.Now()
 	look := time.NewTicker(keystore.CacheFor * 5)
 	defer look.Stop()
@@ -127,7 +127,7 @@ func (s *subscription) await(ctx context.Context, a *stream) (lasted bool, err e
 	looked <- struct{}{}
 	defer s.c.rig.Watch(rig.Clients, func(context.Context) bool {
 		<-looked
-		s.look(a)
+		s.refreshKeys(a)
 		looked <- struct{}{}
 		return true
 	})()
@@ -136,7 +136,7 @@ func (s *subscription) await(ctx context.Context, a *stream) (lasted bool, err e
 		case <-ctx.Done():
 			return true, nil
 		case <-s.stuck:
-			if s.yield(ctx) {
+			if s.yieldIfStuck(ctx) {
 				return true, errYielded
 			}
 		case err := <-a.ended:
@@ -146,7 +146,7 @@ func (s *subscription) await(ctx context.Context, a *stream) (lasted bool, err e
 			select {
 			case <-looked:
 				s.workers.Go(func() {
-					s.look(a)
+					s.refreshKeys(a)
 					looked <- struct{}{}
 				})
 			default: // the previous look is still running
@@ -155,29 +155,29 @@ func (s *subscription) await(ctx context.Context, a *stream) (lasted bool, err e
 	}
 }
 
-// look renews the mailbox's keys if they are due, and tells the node about new ones.
-func (s *subscription) look(a *stream) {
+// refreshKeys renews the mailbox's keys if they are due, and tells the node about new ones.
+func (s *subscription) refreshKeys(a *stream) {
 	ctx, cancel := context.WithTimeout(s.running, transport.FlightTimeout)
 	defer cancel()
 	if _, err := s.box.keys.RenewIfDue(ctx); err != nil && ctx.Err() == nil {
-		s.tell("cannot renew the keys of a mailbox", s.box.name, nil, err)
+		s.reportError("cannot renew the keys of a mailbox", s.box.name, nil, err)
 	}
 	r := a.from.reader.Load()
 	s.box.noteReceiving(r.known)
-	if next := r.refresh(); next != r {
+	if next := r.withCurrentKeys(); next != r {
 		a.from.reader.Store(next)
 		s.giveCredit(true)
 	}
 }
 
-// report logs an error about a message, and tells the program. m is nil unless the message was opened.
-func (s *subscription) report(what string, in *incoming, m *Message, err error) {
+// logAndReport logs an error about a message, and tells the program. m is nil unless the message was opened.
+func (s *subscription) logAndReport(what string, in *incoming, m *Message, err error) {
 	s.c.log.Warn(what, "seq", in.seq, "error", pinstore.Nameless(err))
-	s.tell(what, in.from.name, m, err)
+	s.reportError(what, in.from.name, m, err)
 }
 
-// tell tells the program of an error that does not end the subscription. m may be nil.
-func (s *subscription) tell(what, mailbox string, m *Message, err error) {
+// reportError tells the program of an error that does not end the subscription. m may be nil.
+func (s *subscription) reportError(what, mailbox string, m *Message, err error) {
 	s.reporter.reportFailure(what, m, err)
 	s.c.emit(Event{Kind: EventError, Mailbox: mailbox, Message: m, Err: err})
 	s.onError(err)
@@ -195,11 +195,11 @@ func (s *subscription) terminate(err error) {
 	case s.terminated <- err:
 	default:
 	}
-	s.close()
+	s.stopDispatch()
 }
 
-// stayByPattern is stay for a subscription with a pattern, which has a feed in place of a stream.
-func (s *subscription) stayByPattern(ctx context.Context) error {
+// keepFeed is stay for a subscription with a pattern, which has a feed in place of a stream.
+func (s *subscription) keepFeed(ctx context.Context) error {
 	first := wire.PatternSubscribe{Pattern: s.pattern, Receiver: s.receiver, LeaseMillis: leaseMillis(s.opts.lease)}
 	first.SetWorkers(s.opts.atOnce())
 	first.SetIsolates()
@@ -230,7 +230,7 @@ func (s *subscription) awaitFeed(ctx context.Context, f *feed) error {
 		case <-f.ctx.Done():
 			return context.Cause(f.ctx)
 		case <-s.stuck:
-			if s.yield(ctx) {
+			if s.yieldIfStuck(ctx) {
 				return nil
 			}
 		}
@@ -263,7 +263,7 @@ func (s *subscription) drain() error {
 	defer cancel()
 	defer time.AfterFunc(grace, s.interrupt).Stop()
 
-	s.close()
+	s.stopDispatch()
 	s.unsubscribe(handlers)
 	s.mu.Lock()
 	s.drained = true
@@ -271,7 +271,7 @@ func (s *subscription) drain() error {
 	s.releaseQueue()
 	var hanging int
 	if !returnsBefore(handlers, s.workers.Wait) {
-		hanging = s.abandon()
+		hanging = s.abandonHandlers()
 	}
 	if !returnsBefore(ctx, s.awaitVerdicts) {
 		return &Error{
@@ -289,8 +289,8 @@ func (s *subscription) drain() error {
 	return nil
 }
 
-// close sees to it that no handler is called for another message.
-func (s *subscription) close() {
+// stopDispatch sees to it that no handler is called for another message.
+func (s *subscription) stopDispatch() {
 	s.stop()
 	s.mu.Lock()
 	s.closing = true
@@ -298,13 +298,13 @@ func (s *subscription) close() {
 	s.wake.Broadcast()
 }
 
-// abandon releases the messages that workers still have, and returns how many of them are opened.
-func (s *subscription) abandon() (begun int) {
+// abandonHandlers releases the messages that workers still have, and returns how many of them are opened.
+func (s *subscription) abandonHandlers() (begun int) {
 	s.abandoned.Store(true)
 	left := map[*incoming]verdict{}
 	s.mu.Lock()
 	for in := range s.held.Values() {
-		if !in.open() {
+		if !in.isUnsettled() {
 			continue
 		}
 		left[in] = released
@@ -315,7 +315,7 @@ func (s *subscription) abandon() (begun int) {
 	}
 	s.mu.Unlock()
 	for in, v := range left {
-		s.decide(in, v, nil)
+		s.settleOnce(in, v, nil)
 	}
 	return begun
 }
@@ -373,7 +373,7 @@ func (s *subscription) untilExtension() time.Duration {
 	defer s.mu.Unlock()
 	shortest := 30 * time.Second
 	for in := range s.held.Values() {
-		shortest = min(shortest, in.ownLease().lasts())
+		shortest = min(shortest, in.ownLease().duration())
 	}
 	if s.opts.lease > 0 {
 		shortest = min(shortest, s.opts.lease)
@@ -389,7 +389,7 @@ func (s *subscription) extendAll() (answered *sync.WaitGroup) {
 	s.mu.Lock()
 	s.sweepLanes(now)
 	for in := range s.held.Values() {
-		if l := in.ownLease(); in.open() && l.ends().Sub(now) < l.lasts()*2/3 {
+		if l := in.ownLease(); in.isUnsettled() && l.deadline().Sub(now) < l.duration()*2/3 {
 			due = append(due, in)
 		}
 	}
@@ -401,27 +401,28 @@ func (s *subscription) extendAll() (answered *sync.WaitGroup) {
 		s.mu.Lock()
 		l := in.ownLease()
 		s.mu.Unlock()
-		s.c.settle(settleKey{l.mailbox, l.id, v}, settleOp{seq: in.seq, lease: l, then: func(err error) {
+		s.c.queueVerdict(settleKey{l.mailbox, l.id, v}, settleOp{seq: in.seq, lease: l, then: func(err error) {
 			defer answered.Done()
 			if errs.Is(err, CodeLeaseLost) {
-				s.lost(in, l)
+				s.handleLostLease(in, l)
 			}
 		}})
 	}
 	return answered
 }
 
-// lost ends the handling of a message whose lease is gone, unless the message has come again under another one.
-func (s *subscription) lost(in *incoming, l *lease) {
+// handleLostLease ends the handling of a message whose lease is gone, unless the message has come again under another
+// one.
+func (s *subscription) handleLostLease(in *incoming, l *lease) {
 	s.mu.Lock()
-	if in.ownLease() != l || !in.open() {
+	if in.ownLease() != l || !in.isUnsettled() {
 		s.mu.Unlock()
 		return
 	}
 	in.lost = true
 	m, cancel := in.message, in.cancel
 	s.mu.Unlock()
-	s.report("a lease was lost", in, m, errLeaseLost)
+	s.logAndReport("a lease was lost", in, m, errLeaseLost)
 	if cancel != nil {
 		cancel(errLeaseLost)
 	}
@@ -449,20 +450,20 @@ var _ transport.Waiter = (*stream)(nil)
 func (s *subscription) openStream(ctx context.Context) (*stream, error) {
 	var r *reader
 	var err error
-	if !returnsBefore(ctx, func() { r, err = s.box.receiving(ctx) }) { // a Storage does not end with ctx
+	if !returnsBefore(ctx, func() { r, err = s.box.readerForReceive(ctx) }) { // a Storage does not end with ctx
 		return nil, errs.Ended(context.Cause(ctx), nil, false)
 	}
 	if err != nil {
 		return nil, err
 	}
-	conn, err := s.box.leader(ctx, r.known)
+	conn, err := s.box.connectLeader(ctx, r.known)
 	if err != nil {
 		return nil, err
 	}
 	r.expired, r.large, r.receipts = s.opts.expired, s.opts.large, s.opts.receipts
 	low, high, _ := r.keys.Epochs()
 	s.mu.Lock()
-	room := s.window.room(credit{})
+	room := s.window.availableCredit(credit{})
 	s.mu.Unlock()
 	a := &stream{s: s, conn: conn, ended: make(chan error, 1), from: &inbox{name: s.box.name}, credit: room}
 	a.from.reader.Store(r)
@@ -512,19 +513,19 @@ func (a *stream) Answer(_ *transport.Conn, t wire.Type, payload []byte, err erro
 	case err != nil:
 		a.end(errs.Unreachable(errs.ErrConnLost, "%v", err))
 	case t == wire.TypeDeliver:
-		d, _, err := takeDelivery(a.conn, payload)
+		d, _, err := decodeDelivery(a.conn, payload)
 		if err != nil {
 			a.end(&Error{Code: CodeInternal, Outcome: Definite, Err: err})
 		} else if d != nil {
 			a.s.deliver(a, a.from, d)
 		}
 	case t == wire.TypeSubscriptionEnd, t == wire.TypeFailure:
-		a.end(a.s.box.retryIfGone(streamEnd(t, payload), a.first.Mailbox))
+		a.end(a.s.box.retryIfGone(streamEndError(t, payload), a.first.Mailbox))
 	}
 }
 
-// streamEnd returns the error for an answer with which the node ends a stream.
-func streamEnd(t wire.Type, payload []byte) *Error {
+// streamEndError returns the error for an answer with which the node ends a stream.
+func streamEndError(t wire.Type, payload []byte) *Error {
 	answer, err := wire.Decode(t, bytes.Clone(payload))
 	if err != nil {
 		return &Error{Code: CodeInternal, Outcome: Definite, Err: err}
@@ -576,13 +577,13 @@ func (n *creditNote) send() {
 // credit.
 func (s *subscription) giveCredit(always bool) {
 	s.mu.Lock()
-	note := s.creditDue(always)
+	note := s.takeDueCredit(always)
 	s.mu.Unlock()
 	note.send()
 }
 
-// creditDue returns what giveCredit sends, or nil. The caller holds the lock.
-func (s *subscription) creditDue(always bool) *creditNote {
+// takeDueCredit returns what giveCredit sends, or nil. The caller holds the lock.
+func (s *subscription) takeDueCredit(always bool) *creditNote {
 	if s.feed != nil && !s.closing {
 		s.feed.giveCredit() // it sends its own notes
 	}
@@ -590,10 +591,10 @@ func (s *subscription) creditDue(always bool) *creditNote {
 	if a == nil || s.closing {
 		return nil
 	}
-	c := s.window.room(a.credit)
+	c := s.window.availableCredit(a.credit)
 	// A batch might not fill without the credit.
-	needed := c.messages > 0 && (s.handleBatch != nil || s.window.starved(a.credit) > 0)
-	if !always && !needed && !s.window.worth(c, len(s.queue) == 0) {
+	needed := c.messages > 0 && (s.handleBatch != nil || s.window.starvedHandlers(a.credit) > 0)
+	if !always && !needed && !s.window.isWorthSending(c, len(s.queue) == 0) {
 		return nil
 	}
 	a.credit = a.credit.plus(c)

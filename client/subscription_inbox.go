@@ -56,8 +56,8 @@ type incoming struct {
 	suspect bool // see isolate
 }
 
-// open reports whether the message is still the subscription's to settle.
-func (in *incoming) open() bool {
+// isUnsettled reports whether the message is still the subscription's to settle.
+func (in *incoming) isUnsettled() bool {
 	return !in.decided && !in.lost && (in.message == nil || !in.message.decided.Load())
 }
 
@@ -69,8 +69,8 @@ func (in *incoming) ownLease() *lease {
 	return in.lease
 }
 
-// givenBack reports whether the subscription or the handler has nacked the message.
-func (in *incoming) givenBack() bool {
+// wasNacked reports whether the subscription or the handler has nacked the message.
+func (in *incoming) wasNacked() bool {
 	return in.decided && !in.acked || in.message != nil && in.message.nacked.Load() != nil
 }
 
@@ -79,13 +79,13 @@ func (s *subscription) deliver(a *stream, from *inbox, d *delivery) {
 	s.c.learnSessions(d)
 	s.mu.Lock()
 	a.credit = a.credit.minus(d.cost())
-	s.take(from, d, make([]incoming, len(d.Items)))
+	s.addDelivery(from, d, make([]incoming, len(d.Items)))
 	s.mu.Unlock()
-	s.changed()
+	s.handleChanges()
 }
 
-// take is the part of deliver under the lock. all is memory for the messages.
-func (s *subscription) take(from *inbox, d *delivery, all []incoming) {
+// addDelivery is the part of deliver under the lock. all is memory for the messages.
+func (s *subscription) addDelivery(from *inbox, d *delivery, all []incoming) {
 	l, strict := d.lease, d.Strict()
 	for i := range all {
 		in, item := &all[i], &d.Items[i]
@@ -105,10 +105,10 @@ func (s *subscription) take(from *inbox, d *delivery, all []incoming) {
 			}
 		}
 		switch {
-		case known == nil || known.givenBack() && known.lease.id != l.id:
+		case known == nil || known.wasNacked() && known.lease.id != l.id:
 			s.held.Put(in.id(), in)
 			s.window.taken = s.window.taken.plus(credit{1, in.bytes})
-			if in.lane == nil || s.admit(in) {
+			if in.lane == nil || s.addToLane(in) {
 				s.queue = append(s.queue, in)
 				s.wake.Signal()
 			}
@@ -127,22 +127,22 @@ func (s *subscription) take(from *inbox, d *delivery, all []incoming) {
 				known.message.lease.Store(l)
 			}
 		}
-		d.opened()
+		d.releaseItem()
 	}
-	if l.lasts() < s.shortest*3/4 {
+	if l.duration() < s.shortest*3/4 {
 		notify(s.shorter)
 	}
-	s.pace()
+	s.startPeriod()
 }
 
-// changed does what take has left to do.
-func (s *subscription) changed() {
+// handleChanges does what take has left to do.
+func (s *subscription) handleChanges() {
 	s.mu.Lock()
 	handled, unwanted, late := s.handled, s.lanes.takeUnwanted(), s.drained
 	s.handled = nil
 	s.mu.Unlock()
 	for _, in := range handled {
-		s.decide(in, verdict{kind: verdictAck}, nil)
+		s.settleOnce(in, verdict{kind: verdictAck}, nil)
 	}
 	if len(unwanted) > 0 {
 		s.release(unwanted)
@@ -153,12 +153,12 @@ func (s *subscription) changed() {
 	s.giveCredit(false)
 }
 
-// free gives back the credit of messages that a worker is done with.
-func (s *subscription) free(all ...*incoming) {
+// finishHandling gives back the credit of messages that a worker is done with.
+func (s *subscription) finishHandling(all ...*incoming) {
 	s.mu.Lock()
 	var unwanted []*incoming
 	if s.lanes.byKey != nil {
-		s.advance(all)
+		s.advanceLanes(all)
 		unwanted = s.lanes.takeUnwanted()
 	}
 	for _, in := range all {
@@ -167,8 +167,8 @@ func (s *subscription) free(all ...*incoming) {
 	if s.begun -= len(all); s.isolating {
 		s.wake.Broadcast()
 	}
-	s.pace()
-	note := s.creditDue(false)
+	s.startPeriod()
+	note := s.takeDueCredit(false)
 	s.mu.Unlock()
 	note.send()
 	if len(unwanted) > 0 {
@@ -193,7 +193,7 @@ func (s *subscription) releaseQueue() (wait func()) {
 func (s *subscription) release(unread []*incoming) (wait func()) {
 	var answers sync.WaitGroup
 	for _, in := range unread {
-		in.d.opened()
+		in.d.releaseItem()
 		l := s.beginVerdict(in, released)
 		if l == nil { // abandon was first
 			continue
@@ -204,8 +204,8 @@ func (s *subscription) release(unread []*incoming) (wait func()) {
 	return answers.Wait
 }
 
-// decide sends the verdict on a message, unless it has one. cause is the error that has led to it, if one has.
-func (s *subscription) decide(in *incoming, v verdict, cause error) {
+// settleOnce sends the verdict on a message, unless it has one. cause is the error that has led to it, if one has.
+func (s *subscription) settleOnce(in *incoming, v verdict, cause error) {
 	if l := s.beginVerdict(in, v); l != nil {
 		s.sendVerdict(in, l, v, cause, func() {})
 	}
@@ -218,7 +218,7 @@ func (s *subscription) sendVerdict(in *incoming, l *lease, v verdict, cause erro
 			s.sendVerdict(in, l, v, cause, done)
 			return
 		}
-		s.answered(in, err)
+		s.handleVerdictResult(in, err)
 		done()
 	}}
 	if v.kind == verdictAck { // other verdicts can come while a worker is opening the message
@@ -227,10 +227,10 @@ func (s *subscription) sendVerdict(in *incoming, l *lease, v verdict, cause erro
 	if cause != nil {
 		op.died = func() {
 			s.reporter.reportFailure("a message was moved to the dead-letter queue", in.message, CodeDead)
-			s.onError(s.c.died(in.from.name, in.seq, in.message, cause))
+			s.onError(s.c.reportDeadLetter(in.from.name, in.seq, in.message, cause))
 		}
 	}
-	s.c.settle(settleKey{l.mailbox, l.id, v}, op)
+	s.c.queueVerdict(settleKey{l.mailbox, l.id, v}, op)
 }
 
 // mayRepeat reports whether a verdict that has failed is sent again. A verdict must outlast an outage, or its message
@@ -254,7 +254,7 @@ func (s *subscription) beginVerdict(in *incoming, v verdict) *lease {
 		return nil
 	}
 	s.verdicts++
-	s.window.sent(in)
+	s.window.startTiming(in)
 	in.decided, in.acked = true, v.kind == verdictAck
 	if in.lane != nil && v.isRelease() {
 		in.skipped = true
@@ -262,15 +262,15 @@ func (s *subscription) beginVerdict(in *incoming, v verdict) *lease {
 	return in.lease
 }
 
-// answered takes the result of a verdict.
-func (s *subscription) answered(in *incoming, err error) {
-	if err != nil && (in.lane == nil || s.unsettled(in, err)) && !s.isKnownLoss(in) {
-		s.report("cannot settle a message", in, in.message, err)
+// handleVerdictResult takes the result of a verdict.
+func (s *subscription) handleVerdictResult(in *incoming, err error) {
+	if err != nil && (in.lane == nil || s.failOrderedVerdict(in, err)) && !s.isKnownLoss(in) {
+		s.logAndReport("cannot settle a message", in, in.message, err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.forget(in)
-	s.window.answered(in)
+	s.window.stopTiming(in)
 	if s.verdicts--; s.verdicts == 0 || in.lane != nil {
 		s.settled.Broadcast()
 	}
@@ -342,23 +342,23 @@ func newWindow(o *subscribeOptions) window {
 	return w
 }
 
-// room returns the credit that nodes may get beyond what they have.
-func (w *window) room(have credit) credit {
+// availableCredit returns the credit that nodes may get beyond what they have.
+func (w *window) availableCredit(have credit) credit {
 	c := w.size.minus(w.taken).minus(have)
 	if w.behind > 0 && w.fair {
-		c.messages = max(c.messages, w.starved(have))
+		c.messages = max(c.messages, w.starvedHandlers(have))
 	}
 	return credit{max(c.messages, 0), max(c.bytes, 0)}
 }
 
-// starved returns how many handlers could get no message, because ordered messages wait with their credit.
-func (w *window) starved(have credit) int {
+// starvedHandlers returns how many handlers could get no message, because ordered messages wait with their credit.
+func (w *window) starvedHandlers(have credit) int {
 	return min(w.behind, w.handlers-(w.taken.messages-w.behind)-have.messages)
 }
 
-// worth reports whether room is worth a frame: half of what is taken ahead is used, or no message waits and the rest
-// may not be enough for the next one.
-func (w *window) worth(room credit, idle bool) bool {
+// isWorthSending reports whether room is worth a frame: half of what is taken ahead is used, or no message waits and
+// the rest may not be enough for the next one.
+func (w *window) isWorthSending(room credit, idle bool) bool {
 	return room.messages >= max((w.size.messages-w.least+1)/2, 1) || room.bytes >= w.size.bytes/2 ||
 		idle && room.bytes > 0 && w.size.bytes-room.bytes < wire.SealedBytes
 }
@@ -367,30 +367,30 @@ func (w *window) worth(room credit, idle bool) bool {
 func (w *window) finish(c credit) {
 	if w.taken = w.taken.minus(c); w.fair {
 		w.finished = min(w.finished+c.messages, fairMessages)
-		w.size.messages = max(w.size.messages, w.earned())
+		w.size.messages = max(w.size.messages, w.earnedSize())
 	}
 }
 
-// earned returns the size that the messages of this period justify. Those of a fast stream count twice, and so may wait
-// for two periods: there, large deliveries save more than even shares would.
-func (w *window) earned() int { return min(w.finished+max(w.finished-fastFrom, 0), fairMessages) }
+// earnedSize returns the size that the messages of this period justify. Those of a fast stream count twice, and so may
+// wait for two periods: there, large deliveries save more than even shares would.
+func (w *window) earnedSize() int { return min(w.finished+max(w.finished-fastFrom, 0), fairMessages) }
 
-// sent and answered time one verdict after the other.
-func (w *window) sent(in *incoming) {
+// startTiming and answered time one verdict after the other.
+func (w *window) startTiming(in *incoming) {
 	if w.fair && w.timed == nil {
 		w.timed, w.timedAt = in, time.Now()
 	}
 }
 
-func (w *window) answered(in *incoming) {
+func (w *window) stopTiming(in *incoming) {
 	if w.timed == in {
 		w.timed = nil
 		w.trip += (min(time.Since(w.timedAt), periodMost/periodTrips) - w.trip) / 4
 	}
 }
 
-// pace starts a period, unless one is running. The caller holds the lock.
-func (s *subscription) pace() {
+// startPeriod starts a period, unless one is running. The caller holds the lock.
+func (s *subscription) startPeriod() {
 	if w := &s.window; w.fair && !w.pacing {
 		w.pacing = true
 		time.AfterFunc(max(periodTrips*w.trip, periodLeast), s.endPeriod)
@@ -401,14 +401,14 @@ func (s *subscription) pace() {
 func (s *subscription) endPeriod() {
 	s.mu.Lock()
 	w := &s.window
-	w.size.messages = max(w.least, w.earned(), w.size.messages/2)
+	w.size.messages = max(w.least, w.earnedSize(), w.size.messages/2)
 	w.finished, w.pacing = 0, false
 	w.period++
 	if s.isStuck() {
 		notify(s.stuck)
 	}
 	if !s.closing && (len(s.queue) > 0 || w.size.messages > w.least) {
-		s.pace()
+		s.startPeriod()
 	}
 	s.mu.Unlock()
 	s.giveCredit(false)
@@ -419,10 +419,10 @@ func (s *subscription) isStuck() bool {
 	return len(s.queue) > 0 && s.window.period-s.queue[0].period > stuckPeriods
 }
 
-// yield gives back all that waits for a handler, if that is still stuck, and reports whether it did. It ends the stream
-// first, because nothing else takes credit away from a node, which would deliver the same messages again. It returns
-// when they are back in the mailbox, so that the next stream gets none that come after them.
-func (s *subscription) yield(ctx context.Context) bool {
+// yieldIfStuck gives back all that waits for a handler, if that is still stuck, and reports whether it did. It ends the
+// stream first, because nothing else takes credit away from a node, which would deliver the same messages again. It
+// returns when they are back in the mailbox, so that the next stream gets none that come after them.
+func (s *subscription) yieldIfStuck(ctx context.Context) bool {
 	s.mu.Lock()
 	stuck := s.isStuck()
 	s.mu.Unlock()

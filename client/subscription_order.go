@@ -59,9 +59,9 @@ func (s *subscription) laneOf(d *delivery, i int) *lane {
 		}
 		s.lanes.byKey[key] = l
 	case l.lease != d.Lease: // a key has one lease, so the previous one has ended
-		s.abort(l)
+		s.abortLane(l)
 		for _, in := range l.active {
-			if in.message != nil && in.open() {
+			if in.message != nil && in.isUnsettled() {
 				in.lost = true
 				in.cancel(errLeaseLost)
 			}
@@ -76,8 +76,8 @@ func (s *subscription) laneOf(d *delivery, i int) *lane {
 // repeated its predecessors in the meantime.
 func (l *lane) supersedes(known *incoming) bool { return known != nil && known.lease.id != l.lease }
 
-// admit adds a message to its lane, and reports whether it may enter the queue. The caller holds the lock.
-func (s *subscription) admit(in *incoming) bool {
+// addToLane adds a message to its lane, and reports whether it may enter the queue. The caller holds the lock.
+func (s *subscription) addToLane(in *incoming) bool {
 	l := in.lane
 	if len(l.active) == 0 && l.cutTill.IsZero() {
 		l.active = append(l.active, in)
@@ -86,7 +86,7 @@ func (s *subscription) admit(in *incoming) bool {
 	l.waiting = append(l.waiting, in)
 	s.window.behind++
 	if !l.cutTill.IsZero() {
-		s.cut(l, true)
+		s.cutLane(l, true)
 	} else if !s.lanes.trimming {
 		s.lanes.trimming = true
 		time.AfterFunc(laneStuck, s.trimLanes)
@@ -94,8 +94,8 @@ func (s *subscription) admit(in *incoming) bool {
 	return false
 }
 
-// activate makes the first waiting message of a lane active, and returns it. The caller holds the lock.
-func (s *subscription) activate(l *lane) *incoming {
+// activateNext makes the first waiting message of a lane active, and returns it. The caller holds the lock.
+func (s *subscription) activateNext(l *lane) *incoming {
 	in := l.waiting[0]
 	l.waiting[0], l.waiting = nil, l.waiting[1:]
 	l.active = append(l.active, in)
@@ -104,18 +104,19 @@ func (s *subscription) activate(l *lane) *incoming {
 	return in
 }
 
-// succeeded reports whether the successor of a message that a worker has finished may start. The caller holds the lock.
-func (s *subscription) succeeded(in *incoming) bool {
+// hasSucceeded reports whether the successor of a message that a worker has finished may start. The caller holds the
+// lock.
+func (s *subscription) hasSucceeded(in *incoming) bool {
 	if in.lost || in.skipped || in.message == nil || !in.acked && !in.message.confirmed.Load() {
 		return false
 	}
 	own := in.ownLease() // show checks the lease that the messages share
-	return own == in.lease || s.c.now().Before(own.ends())
+	return own == in.lease || s.c.now().Before(own.deadline())
 }
 
-// advance lets the successors of messages that a worker has finished enter the queue, or gives them back. The caller
-// holds the lock, which advance may release meanwhile.
-func (s *subscription) advance(done []*incoming) {
+// advanceLanes lets the successors of messages that a worker has finished enter the queue, or gives them back. The
+// caller holds the lock, which advance may release meanwhile.
+func (s *subscription) advanceLanes(done []*incoming) {
 	for _, in := range done {
 		if in.lane == nil {
 			continue
@@ -126,25 +127,25 @@ func (s *subscription) advance(done []*incoming) {
 			}
 		}
 		// A single successor needs no wake-up, because the calling worker looks at the queue next.
-		if s.leave(in) && s.handleBatch != nil {
+		if s.leaveLane(in) && s.handleBatch != nil {
 			s.wake.Signal()
 		}
 	}
 }
 
-// leave removes the first active message from its lane. It reports whether a successor has entered the queue. The
+// leaveLane removes the first active message from its lane. It reports whether a successor has entered the queue. The
 // caller holds the lock.
-func (s *subscription) leave(in *incoming) bool {
+func (s *subscription) leaveLane(in *incoming) bool {
 	l := in.lane
-	if in.lease.id == l.lease && !s.succeeded(in) {
-		s.cut(l, !in.givenBack() || in.skipped) // a nack returns the successors too
+	if in.lease.id == l.lease && !s.hasSucceeded(in) {
+		s.cutLane(l, !in.wasNacked() || in.skipped) // a nack returns the successors too
 	}
 	if l.active[0], l.active = nil, l.active[1:]; len(l.active) > 0 {
 		return false
 	}
 	l.active, l.seen = l.first[:0], nil
 	if len(l.waiting) > 0 {
-		s.queue = append(s.queue, s.activate(l))
+		s.queue = append(s.queue, s.activateNext(l))
 		return true
 	}
 	if l.cutTill.IsZero() {
@@ -153,15 +154,15 @@ func (s *subscription) leave(in *incoming) bool {
 	return false
 }
 
-// cut drops the waiting messages of a lane, and those that later frames of the same lease may bring. If release is set,
-// they are released after the lock is. The caller holds the lock.
-func (s *subscription) cut(l *lane, release bool) {
+// cutLane drops the waiting messages of a lane, and those that later frames of the same lease may bring. If release is
+// set, they are released after the lock is. The caller holds the lock.
+func (s *subscription) cutLane(l *lane, release bool) {
 	l.cutTill = s.c.now().Add(laneKept)
 	for _, in := range l.waiting {
 		in.skipped = true
 		s.window.taken = s.window.taken.minus(credit{1, in.bytes})
 		if !release {
-			in.d.opened()
+			in.d.releaseItem()
 			s.forget(in)
 		}
 	}
@@ -172,9 +173,9 @@ func (s *subscription) cut(l *lane, release bool) {
 	l.waiting = nil
 }
 
-// abort sees to it that no further message of a lane's lease starts. The caller holds the lock.
-func (s *subscription) abort(l *lane) {
-	s.cut(l, true)
+// abortLane sees to it that no further message of a lane's lease starts. The caller holds the lock.
+func (s *subscription) abortLane(l *lane) {
+	s.cutLane(l, true)
 	for _, in := range l.active {
 		in.skipped = in.skipped || in.message == nil
 	}
@@ -191,12 +192,12 @@ func (ls *lanes) takeUnwanted() (unwanted []*incoming) {
 func (s *subscription) emptyLanes(queued []*incoming) []*incoming {
 	for _, l := range s.lanes.byKey {
 		if len(l.waiting) > 0 {
-			s.cut(l, true)
+			s.cutLane(l, true)
 		}
 	}
 	for _, in := range queued {
 		if in.lane != nil {
-			s.leave(in)
+			s.leaveLane(in)
 		}
 	}
 	return append(queued, s.lanes.takeUnwanted()...)
@@ -210,7 +211,7 @@ func (s *subscription) trimLanes() {
 		switch {
 		case len(l.waiting) == 0:
 		case l.seen == l.active[0] && l.seen.lease.id == l.lease:
-			s.cut(l, true)
+			s.cutLane(l, true)
 		case l.seen == l.active[0]: // the handler has outlived its lease, and the key would come again at once
 			s.cutBehindFirst(l)
 		default:
@@ -221,14 +222,14 @@ func (s *subscription) trimLanes() {
 		time.AfterFunc(laneStuck, s.trimLanes)
 	}
 	s.mu.Unlock()
-	s.changed()
+	s.handleChanges()
 }
 
 // cutBehindFirst is like cut, but keeps the first waiting message. The caller holds the lock.
 func (s *subscription) cutBehindFirst(l *lane) {
 	first := l.waiting[:1:1]
 	l.waiting = l.waiting[1:]
-	s.cut(l, true)
+	s.cutLane(l, true)
 	l.waiting = first
 }
 
@@ -241,15 +242,16 @@ func (s *subscription) sweepLanes(now time.Time) {
 	}
 }
 
-// unsettled takes the failure of a verdict on an ordered message. It reports whether the program should hear of it.
-func (s *subscription) unsettled(in *incoming, err error) bool {
+// failOrderedVerdict takes the failure of a verdict on an ordered message. It reports whether the program should hear
+// of it.
+func (s *subscription) failOrderedVerdict(in *incoming, err error) bool {
 	s.mu.Lock()
 	skipped := in.skipped
 	if l := s.lanes.byKey[in.lane.key]; l != nil && l.lease == in.lease.id && !skipped {
-		s.abort(l)
+		s.abortLane(l)
 	}
 	s.mu.Unlock()
-	s.changed()
+	s.handleChanges()
 	return !skipped || !errs.Is(err, CodeLeaseLost) // the node takes back the messages behind one that is returned
 }
 
@@ -258,7 +260,7 @@ func (s *subscription) unsettled(in *incoming, err error) bool {
 func (s *subscription) extendBatch(batch []*incoming, l *lane) []*incoming {
 	for l != nil && len(l.waiting) > 0 && len(batch) < s.opts.batch && len(l.active) < s.opts.perKey &&
 		s.lanes.wary == 0 && !l.waiting[0].suspect && l.active[0].lease.id == l.lease {
-		batch = append(batch, s.activate(l))
+		batch = append(batch, s.activateNext(l))
 		s.begun++
 	}
 	return batch
@@ -281,7 +283,7 @@ func (s *subscription) skipBehind(in *incoming) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if active := in.lane.active; !s.succeeded(in) {
+	if active := in.lane.active; !s.hasSucceeded(in) {
 		if i := slices.Index(active, in) + 1; i < len(active) {
 			active[i].skipped = true // which makes it skip the next one in turn
 		}

@@ -209,13 +209,13 @@ func TestNackForAnError(t *testing.T) {
 		-1: time.Second, 0: time.Second, 1: time.Second, 2: 2 * time.Second, 9: 256 * time.Second, 10: 5 * time.Minute,
 		1 << 31: 5 * time.Minute,
 	} {
-		if d := defaultDelays.after(attempt); d < most*3/4 || d > most {
+		if d := defaultDelays.delayAfter(attempt); d < most*3/4 || d > most {
 			t.Errorf("attempt %d: %v", attempt, d)
 		}
 	}
 	own := failureDelays{time.Minute, 3 * time.Minute}
 	for attempt, most := range map[int]time.Duration{1: own.first, 2: 2 * own.first, 3: own.most, 9: own.most} {
-		if d := own.after(attempt); d < most*3/4 || d > most {
+		if d := own.delayAfter(attempt); d < most*3/4 || d > most {
 			t.Errorf("attempt %d in a mailbox with delays of its own: %v", attempt, d)
 		}
 	}
@@ -375,7 +375,7 @@ func TestAckOnItsWayIsNotDoubled(t *testing.T) {
 	comes := func(under byte) {
 		d := &delivery{lease: &lease{id: [8]byte{under}}}
 		d.Items = []wire.DeliverItem{{Seq: 1}}
-		s.take(nil, d, make([]incoming, 1))
+		s.addDelivery(nil, d, make([]incoming, 1))
 	}
 	comes(1)
 	s.beginVerdict(s.pop(), verdict{kind: verdictAck})

@@ -17,18 +17,18 @@ import (
 
 // work handles messages one after the other until the subscription closes.
 func (s *subscription) work() {
-	for in := s.next(); in != nil; in = s.next() {
+	for in := s.awaitMessage(); in != nil; in = s.awaitMessage() {
 		if in.suspect {
-			s.isolate(in, func() { s.one(in) })
+			s.isolate(in, func() { s.handleOne(in) })
 			continue
 		}
-		s.one(in)
-		s.free(in)
+		s.handleOne(in)
+		s.finishHandling(in)
 	}
 }
 
-// next waits for a message. It returns nil if the subscription has ended.
-func (s *subscription) next() *incoming {
+// awaitMessage waits for a message. It returns nil if the subscription has ended.
+func (s *subscription) awaitMessage() *incoming {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for (len(s.queue) == 0 || s.isolating) && !s.closing {
@@ -49,44 +49,44 @@ func (s *subscription) pop() *incoming {
 	return in
 }
 
-// one opens and handles one message.
-func (s *subscription) one(in *incoming) {
+// handleOne opens and handles one message.
+func (s *subscription) handleOne(in *incoming) {
 	ctx, cancel := context.WithCancelCause(s.handling)
 	defer cancel(nil)
-	if !s.show(in, cancel) {
+	if !s.openForHandler(in, cancel) {
 		return
 	}
-	began := s.announce(in.message)
-	panicked, err := guarded(func() error { return s.handle(ctx, in.message) })
-	if s.conclude(ctx, in, began, panicked, err) {
+	began := s.callBeginHooks(in.message)
+	panicked, err := callRecovering(func() error { return s.handle(ctx, in.message) })
+	if s.settleHandled(ctx, in, began, panicked, err) {
 		pace.Sleep(s.running, releasePause)
 	}
 }
 
-// show opens a message for the handler that cancel interrupts. If no handler may have it, show deals with it and
-// returns false.
-func (s *subscription) show(in *incoming, cancel context.CancelCauseFunc) bool {
+// openForHandler opens a message for the handler that cancel interrupts. If no handler may have it, show deals with it
+// and returns false.
+func (s *subscription) openForHandler(in *incoming, cancel context.CancelCauseFunc) bool {
 	m, no := in.from.reader.Load().open(s.running, in.d, in.i)
 	if no != nil {
-		s.refuse(in, no)
+		s.refuseMessage(in, no)
 		return false
 	}
 	now := s.c.now()
 	s.mu.Lock()
 	if s.isEnding() || in.skipped { // opening may have waited for a Storage
 		s.mu.Unlock()
-		s.decide(in, released, nil)
+		s.settleOnce(in, released, nil)
 		return false
 	}
-	lost := in.lost || !now.Before(in.lease.ends()) // another receiver has the message by now, or will get it
+	lost := in.lost || !now.Before(in.lease.deadline()) // another receiver has the message by now, or will get it
 	in.lost = lost
 	in.message, in.cancel = m, cancel
 	m.subscribed = true
 	m.lease.Store(in.lease)
 	s.mu.Unlock()
 	if lost {
-		s.report("a lease expired before its message was handled", in, m, errLeaseLost)
-		s.decide(in, released, nil) // After an outage, the lease still holds.
+		s.logAndReport("a lease expired before its message was handled", in, m, errLeaseLost)
+		s.settleOnce(in, released, nil) // After an outage, the lease still holds.
 	}
 	return !lost
 }
@@ -94,21 +94,21 @@ func (s *subscription) show(in *incoming, cancel context.CancelCauseFunc) bool {
 // isEnding reports whether it is too late to begin a handler. A closed client can acknowledge nothing.
 func (s *subscription) isEnding() bool { return s.running.Err() != nil || s.c.ctx.Err() != nil }
 
-// refuse gives back a message that cannot be shown.
-func (s *subscription) refuse(in *incoming, no *refusal) {
+// refuseMessage gives back a message that cannot be shown.
+func (s *subscription) refuseMessage(in *incoming, no *refusal) {
 	if s.running.Err() == nil {
-		s.tell("refused a message and returned it to the mailbox", in.from.name, nil, no.err)
+		s.reportError("refused a message and returned it to the mailbox", in.from.name, nil, no.err)
 	}
-	if l := s.beginVerdict(in, no.says); l != nil {
-		s.c.refuseOne(l, in.seq, no, func(error) { s.answered(in, nil) })
+	if l := s.beginVerdict(in, no.verdict); l != nil {
+		s.c.nackRefused(l, in.seq, no, func(error) { s.handleVerdictResult(in, nil) })
 	}
-	if no.says == released { // it is back at once, and what has failed is likely to fail again
+	if no.verdict == released { // it is back at once, and what has failed is likely to fail again
 		pace.Sleep(s.running, releasePause)
 	}
 }
 
-// announce tells the hooks of a message. It returns the time if there are any.
-func (s *subscription) announce(m *Message) (now time.Time) {
+// callBeginHooks tells the hooks of a message. It returns the time if there are any.
+func (s *subscription) callBeginHooks(m *Message) (now time.Time) {
 	for _, h := range s.opts.hooks {
 		if h.Begin != nil {
 			h.Begin(m)
@@ -118,12 +118,13 @@ func (s *subscription) announce(m *Message) (now time.Time) {
 	return now
 }
 
-// conclude acts on what the handler of a message has returned. It reports whether the handler has released the message,
-// which may be back at once.
-func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Time, panicked bool, err error) bool {
+// settleHandled acts on what the handler of a message has returned. It reports whether the handler has released the
+// message, which may be back at once.
+func (s *subscription) settleHandled(ctx context.Context, in *incoming, began time.Time, panicked bool, err error,
+) bool {
 	m, v := in.message, verdict{kind: verdictAck}
 	if panicked && (s.opts.recover || s.running.Err() != nil) { // a call that is ending has its result already
-		s.report("a handler panicked", in, m, err)
+		s.logAndReport("a handler panicked", in, m, err)
 	} else if panicked {
 		s.terminate(err)
 	}
@@ -133,7 +134,7 @@ func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Ti
 			v = *own
 		}
 		if m.unanswered.Load() {
-			s.decide(in, v, nil)
+			s.settleOnce(in, v, nil)
 			break
 		}
 		s.mu.Lock()
@@ -141,13 +142,13 @@ func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Ti
 		s.mu.Unlock()
 	case s.abandoned.Load(), err == nil && !m.awaitPin(ctx):
 		v = interrupted
-		s.decide(in, v, nil)
+		s.settleOnce(in, v, nil)
 	case err == nil:
 		m.signReceipt(ctx)
-		s.decide(in, v, nil)
+		s.settleOnce(in, v, nil)
 	case !s.forgetLost(in):
-		v = s.judge(ctx, in, panicked, err)
-		s.decide(in, v, err)
+		v = s.verdictForError(ctx, in, panicked, err)
+		s.settleOnce(in, v, err)
 	}
 	if m.Failures >= schema.ManyFailures && !m.LastTry && v.name() == VerdictFailed {
 		s.c.warn(in.from.name, "a message has failed many times and is not a dead letter: limit failures and raise "+
@@ -169,8 +170,8 @@ func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Ti
 	return v.isRelease()
 }
 
-// judge returns the verdict that a handler's error stands for, and reports the error if it is one.
-func (s *subscription) judge(ctx context.Context, in *incoming, panicked bool, err error) verdict {
+// verdictForError returns the verdict that a handler's error stands for, and reports the error if it is one.
+func (s *subscription) verdictForError(ctx context.Context, in *incoming, panicked bool, err error) verdict {
 	with, explicit := errors.AsType[*NackError](err)
 	// Handlers do not always pass on the error of their context, and some watch that of the whole call.
 	gaveUp := errors.Is(err, context.Canceled) || ctx.Err() != nil && !explicit
@@ -180,13 +181,13 @@ func (s *subscription) judge(ctx context.Context, in *incoming, panicked bool, e
 	case cancelled && gaveUp:
 		return interrupted
 	case !explicit || with.Err != nil:
-		s.report("a handler failed", in, in.message, err)
+		s.logAndReport("a handler failed", in, in.message, err)
 	}
-	v := nackFor(err, in.message.tries(), delaysOf(in.from.reader.Load().known))
+	v := nackFor(err, in.message.backoffCount(), delaysOf(in.from.reader.Load().known))
 	if explicit && with.Err == nil {
 		err = nil
 	}
-	return in.message.explain(v, err)
+	return in.message.sealCause(v, err)
 }
 
 // forgetLost forgets a message if its lease is lost, and reports whether it is.
@@ -199,8 +200,8 @@ func (s *subscription) forgetLost(in *incoming) bool {
 	return in.lost
 }
 
-// guarded calls a handler, and turns its panic into an error.
-func guarded(handle func() error) (panicked bool, err error) {
+// callRecovering calls a handler, and turns its panic into an error.
+func callRecovering(handle func() error) (panicked bool, err error) {
 	defer func() {
 		if v := recover(); v != nil {
 			callers := make([]uintptr, 64)
@@ -229,26 +230,26 @@ func (e *panicError) Unwrap() error {
 // workBatches handles one batch after the other until the subscription closes.
 func (s *subscription) workBatches() {
 	for {
-		batch := s.gather()
+		batch := s.gatherBatch()
 		if len(batch) == 0 || s.running.Err() != nil {
 			s.release(batch)
 			return
 		}
 		if batch[0].suspect {
-			s.isolate(batch[0], func() { s.several(batch) })
+			s.isolate(batch[0], func() { s.handleMany(batch) })
 			continue
 		}
 		// The handler of a batch that is not full has no use for more messages either.
 		vacant := credit{messages: s.opts.batch - len(batch)}
-		s.occupy(vacant)
-		s.several(batch)
-		s.occupy(credit{}.minus(vacant))
-		s.free(batch...)
+		s.reserveCredit(vacant)
+		s.handleMany(batch)
+		s.reserveCredit(credit{}.minus(vacant))
+		s.finishHandling(batch...)
 	}
 }
 
-// occupy counts c as taken of a fair window.
-func (s *subscription) occupy(c credit) {
+// reserveCredit counts c as taken of a fair window.
+func (s *subscription) reserveCredit(c credit) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.window.fair {
@@ -256,11 +257,11 @@ func (s *subscription) occupy(c credit) {
 	}
 }
 
-// gather waits for a batch. One worker gathers at a time, or each would get a few messages.
-func (s *subscription) gather() []*incoming {
+// gatherBatch waits for a batch. One worker gathers at a time, or each would get a few messages.
+func (s *subscription) gatherBatch() []*incoming {
 	s.gathering <- struct{}{}
 	defer func() { <-s.gathering }()
-	first := s.next()
+	first := s.awaitMessage()
 	if first == nil {
 		return nil
 	}
@@ -296,19 +297,19 @@ func (s *subscription) gather() []*incoming {
 	return batch
 }
 
-// several opens and handles a batch.
-func (s *subscription) several(batch []*incoming) {
+// handleMany opens and handles a batch.
+func (s *subscription) handleMany(batch []*incoming) {
 	ctx, cancel := context.WithCancelCause(s.handling)
 	defer cancel(nil)
 	var shown []*incoming
 	for i, in := range batch {
 		if s.pattern != "" && i%warmAtOnce == 0 {
-			s.c.warm(batch[i:])
+			s.c.prefetchIncoming(batch[i:])
 		}
 		switch {
 		case s.isSkipped(in):
 			s.release(batch[i : i+1])
-		case s.show(in, cancel):
+		case s.openForHandler(in, cancel):
 			shown = append(shown, in)
 			continue
 		}
@@ -316,13 +317,13 @@ func (s *subscription) several(batch []*incoming) {
 	}
 	if s.isEnding() {
 		for _, in := range shown {
-			s.decide(in, released, nil)
+			s.settleOnce(in, released, nil)
 		}
 		return
 	}
 	var began time.Time
 	for _, in := range shown {
-		began = s.announce(in.message)
+		began = s.callBeginHooks(in.message)
 	}
 	if len(shown) > 0 && s.callBatch(ctx, shown, began) {
 		pace.Sleep(s.running, releasePause)
@@ -335,29 +336,29 @@ func (s *subscription) callBatch(ctx context.Context, batch []*incoming, began t
 	for i, in := range batch {
 		messages[i] = in.message
 	}
-	panicked, err := guarded(func() error { return s.handleBatch(ctx, slices.Clone(messages)) })
+	panicked, err := callRecovering(func() error { return s.handleBatch(ctx, slices.Clone(messages)) })
 	singly := panicked && s.opts.recover && len(batch) > 1
 	if singly {
-		s.report("a batch handler panicked", batch[0], nil, err)
+		s.logAndReport("a batch handler panicked", batch[0], nil, err)
 	}
 	each := errorsOf(messages, err)
 	for i, in := range batch {
 		if i%warmAtOnce == 0 {
-			s.warmEnd(batch[i:])
+			s.prefetchForSettling(batch[i:])
 		}
 		switch {
 		case s.isSkipped(in):
-			s.conclude(ctx, in, began, false, NackWith(nil, Release()))
+			s.settleHandled(ctx, in, began, false, NackWith(nil, Release()))
 		case singly && in.message.decided.Load():
-			pause = s.conclude(ctx, in, began, false, nil) || pause
+			pause = s.settleHandled(ctx, in, began, false, nil) || pause
 		case singly && s.running.Err() != nil:
-			s.conclude(ctx, in, began, false, NackWith(nil, Interrupted()))
+			s.settleHandled(ctx, in, began, false, NackWith(nil, Interrupted()))
 		case singly:
 			pause = s.callBatch(ctx, batch[i:i+1], began) || pause
 		case panicked:
-			pause = s.conclude(ctx, in, began, true, err) || pause
+			pause = s.settleHandled(ctx, in, began, true, err) || pause
 		default:
-			pause = s.conclude(ctx, in, began, false, each[i]) || pause
+			pause = s.settleHandled(ctx, in, began, false, each[i]) || pause
 		}
 		s.skipBehind(in)
 	}
@@ -372,14 +373,14 @@ func (s *subscription) callBatch(ctx context.Context, batch []*incoming, began t
 // the cause of the crashes is among their messages, it is a suspect too.
 func (s *subscription) isolate(in *incoming, handle func()) {
 	vacant := credit{messages: s.opts.atOnce() - 1} // idle handlers must leave messages to other receivers
-	s.occupy(vacant)
+	s.reserveCredit(vacant)
 	defer func() {
 		s.mu.Lock()
 		s.isolating = false
 		s.mu.Unlock()
 		s.wake.Broadcast()
-		s.occupy(credit{}.minus(vacant))
-		s.free(in)
+		s.reserveCredit(credit{}.minus(vacant))
+		s.finishHandling(in)
 	}()
 	s.mu.Lock()
 	for s.begun > 1 && !s.closing {
@@ -408,7 +409,7 @@ func (s *subscription) announceAlone(in *incoming) bool {
 	s.mu.Unlock()
 	result := make(chan error, 1)
 	v := verdict{kind: verdictExtend, leaseMillis: leaseMillis(s.opts.lease), alone: true}
-	s.c.settle(settleKey{l.mailbox, l.id, v}, settleOp{seq: in.seq, then: func(err error) { result <- err }})
+	s.c.queueVerdict(settleKey{l.mailbox, l.id, v}, settleOp{seq: in.seq, then: func(err error) { result <- err }})
 	select {
 	case err := <-result:
 		return err == nil
@@ -417,7 +418,7 @@ func (s *subscription) announceAlone(in *incoming) bool {
 	}
 }
 
-func (s *subscription) expect(next []delivery) {
+func (s *subscription) prefetchHeld(next []delivery) {
 	for i := range next {
 		for j := range next[i].Items {
 			key := heldKey{next[i].Mailbox.ID, next[i].Items[j].Seq}
@@ -426,8 +427,8 @@ func (s *subscription) expect(next []delivery) {
 	}
 }
 
-// warmEnd prefetches what it takes to conclude the first messages.
-func (s *subscription) warmEnd(next []*incoming) {
+// prefetchForSettling prefetches what it takes to conclude the first messages.
+func (s *subscription) prefetchForSettling(next []*incoming) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, in := range next[:min(len(next), warmAtOnce)] {

@@ -40,7 +40,7 @@ func (s *suspects) admit(l *lease, seq uint64, stage wire.SuspectStage) bool {
 	defer s.mu.Unlock()
 	key := heldKey{l.mailbox.ID, seq}
 	delete(s.held, key) // Its earlier lease is over.
-	n, others := s.count()
+	n, others := s.pruneAndCount()
 	if n > 0 && (others != stage || stage == wire.StageTrial) || n >= maxSuspects || len(s.isolating) > 0 {
 		return false
 	}
@@ -52,11 +52,11 @@ func (s *suspects) admit(l *lease, seq uint64, stage wire.SuspectStage) bool {
 	return true
 }
 
-// count forgets the suspects whose leases have expired. It returns the number of the others, and the stage that they
-// share. The caller holds the lock.
-func (s *suspects) count() (n int, stage wire.SuspectStage) {
+// pruneAndCount forgets the suspects whose leases have expired. It returns the number of the others, and the stage that
+// they share. The caller holds the lock.
+func (s *suspects) pruneAndCount() (n int, stage wire.SuspectStage) {
 	for key, h := range s.held {
-		if h.lease.ends().After(h.lease.rig.Now()) {
+		if h.lease.deadline().After(h.lease.rig.Now()) {
 			stage = h.stage
 		} else {
 			delete(s.held, key)
@@ -66,8 +66,8 @@ func (s *suspects) count() (n int, stage wire.SuspectStage) {
 	return len(s.held), stage
 }
 
-// follow returns op, changed so that its result also updates the record of a suspect.
-func (s *suspects) follow(key settleKey, op settleOp) settleOp {
+// trackVerdict returns op, changed so that its result also updates the record of a suspect.
+func (s *suspects) trackVerdict(key settleKey, op settleOp) settleOp {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	id := heldKey{key.mailbox.ID, op.seq}
@@ -103,7 +103,7 @@ func (s *suspects) forget(key heldKey, h *heldSuspect) {
 func (s *suspects) awaitNone(ctx context.Context) {
 	for {
 		s.mu.Lock()
-		n, _ := s.count()
+		n, _ := s.pruneAndCount()
 		s.mu.Unlock()
 		if n == 0 || !pace.Sleep(ctx, releasePause) {
 			return
@@ -119,8 +119,8 @@ func (c *Client) postponeSuspect(d *delivery, i int) bool {
 		return false
 	}
 	// There are only a few different delays, so that the releases share frames.
-	delay := min(d.lease.lasts(), maxSuspectDelay) * time.Duration(1+rand.IntN(8)) / 8
+	delay := min(d.lease.duration(), maxSuspectDelay) * time.Duration(1+rand.IntN(8)) / 8
 	v := verdict{kind: verdictNack, nack: wire.NackRelease, delayMillis: uint32(delay.Milliseconds())}
-	c.settle(settleKey{d.lease.mailbox, d.lease.id, v}, settleOp{seq: item.Seq, then: func(error) {}})
+	c.queueVerdict(settleKey{d.lease.mailbox, d.lease.id, v}, settleOp{seq: item.Seq, then: func(error) {}})
 	return true
 }

@@ -141,7 +141,7 @@ func TestStolenEpochKeyIsNoIdentity(t *testing.T) {
 		mustSend(t, connect(t, f.optionsFor("bob", thief, bob.opts.KeyStore)), "hers", "from bob")
 		wantUnopened(t, alice, "hers", CodeKeyChanged)
 
-		known := surely(bob.mailbox("box")).current()
+		known := surely(bob.mailbox("box")).cachedView()
 		next := mailboxkeys.NextRecord("box", known, known.Record.Epochs, time.Now(), known.Record.Policy)
 		f.show(t, next, thief)
 		wantUnsent(t, f.restarted(t, alice), "box", CodeKeyChanged)
@@ -181,7 +181,7 @@ func TestRecipientCannotForgeAFanout(t *testing.T) {
 // and even names it as the owner. The true owner then receives "secret".
 func wantUnreadable(t *testing.T, f *fakeCluster, owner *Client, startThief func() *Client) {
 	t.Helper()
-	honest, known := f.backup(), surely(owner.mailbox("box")).current()
+	honest, known := f.backup(), surely(owner.mailbox("box")).cachedView()
 	for _, key := range stealEpochKeys(t, owner, "box") {
 		if ring := honest["box"].ring; len(ring) == 0 || bytes.Contains(ring, key.Marshal()) {
 			t.Fatal("the node has no keyring, or one that is not sealed")

@@ -61,7 +61,7 @@ func (c *Client) Publish(ctx context.Context, topic string, body []byte, opts ..
 func (c *Client) publish(ctx context.Context, topic string, body []byte, opts []SendOption) (Published, error) {
 	f := &fanout{c: c, message: Pending{body: body}, turn: make(chan struct{}, 1)}
 	f.message.setOptions(opts)
-	if err := f.check(ctx, nil); err != nil {
+	if err := f.checkMessage(ctx, nil); err != nil {
 		return Published{}, err
 	}
 	if f.message.extra.requiredOwner() != nil {
@@ -104,12 +104,13 @@ func (c *Client) publish(ctx context.Context, topic string, body []byte, opts []
 }
 
 func (c *Client) reportSkip(r FanoutResult) {
-	c.report(Event{Kind: EventSkipped, Mailbox: r.Mailbox, Err: r.Err}, "a subscriber of a topic got no copy")
+	c.emitThrottled(Event{Kind: EventSkipped, Mailbox: r.Mailbox, Err: r.Err}, "a subscriber of a topic got no copy")
 }
 
-// report emits an event at most once a minute per mailbox. Its error has names, so the log gets only the summary.
-func (c *Client) report(e Event, summary string) {
-	if c.warnings.isNew(warning{summary, e.Mailbox}, c.now()) {
+// emitThrottled emits an event at most once a minute per mailbox. Its error has names, so the log gets only the
+// summary.
+func (c *Client) emitThrottled(e Event, summary string) {
+	if c.warnings.markGiven(warning{summary, e.Mailbox}, c.now()) {
 		c.emit(e)
 		c.transport.Go(func() { c.log.Warn(summary) })
 	}
@@ -122,17 +123,17 @@ type subscribers struct {
 	allowed []string                 // see AllowOwners
 }
 
-// expect returns an error if a mailbox will be skipped anyway, before its keys are fetched. Until done is called, no
+// beginCopy returns an error if a mailbox will be skipped anyway, before its keys are fetched. Until done is called, no
 // owner is pinned that admit refuses.
-func (s *subscribers) expect(ctx context.Context, box *mailbox) (done func(), err error) {
+func (s *subscribers) beginCopy(ctx context.Context, box *mailbox) (done func(), err error) {
 	listed := s.listed[box.name]
 	if listed.owner != s.c.Principal() && !slices.Contains(s.allowed, listed.owner) {
 		if err := s.c.directory.CheckSubscriber(ctx, listed.owner, box.name); err != nil {
 			return nil, err
 		}
 	}
-	if known := box.current(); known != nil && known.Ref.ID != listed.id {
-		box.outdated(known.Ref) // The name was taken again, and its earlier owner must not decide about the copy.
+	if known := box.cachedView(); known != nil && known.Ref.ID != listed.id {
+		box.markOutdated(known.Ref) // The name was taken again, and its earlier owner must not decide about the copy.
 	}
 	box.mu.Lock()
 	defer box.mu.Unlock()
@@ -153,8 +154,9 @@ func (s *subscribers) expect(ctx context.Context, box *mailbox) (done func(), er
 	}, nil
 }
 
-// admit returns an error unless a copy may be sealed to the owner of a mailbox.
-func (s *subscribers) admit(ctx context.Context, owner *pinstore.Claim, mailbox string) (pinstore.OwnerClaim, error) {
+// admitOwner returns an error unless a copy may be sealed to the owner of a mailbox.
+func (s *subscribers) admitOwner(ctx context.Context, owner *pinstore.Claim, mailbox string,
+) (pinstore.OwnerClaim, error) {
 	named := slices.Contains(s.allowed, owner.Name)
 	if named {
 		firstContact, err := s.c.directory.CheckNamed(ctx, owner)
@@ -180,7 +182,7 @@ func (b *mailbox) admitOwner(ctx context.Context, owner *pinstore.Claim) (claim 
 		return b.c.directory.CheckOwner(ctx, owner, b.name, false)
 	}
 	for _, topic := range topics {
-		if claim, err = topic.admit(ctx, owner, b.name); err != nil {
+		if claim, err = topic.admitOwner(ctx, owner, b.name); err != nil {
 			break
 		}
 	}

@@ -101,8 +101,9 @@ func failureOf(err error) string {
 	return string(errs.As(err).Code)
 }
 
-// propagate adds the headers of [Options.Propagate] to a message, and a traceparent that was given as [TraceContext].
-func (c *Client) propagate(ctx context.Context, p *Pending) {
+// addTraceHeaders adds the headers of [Options.Propagate] to a message, and a traceparent that was given as
+// [TraceContext].
+func (c *Client) addTraceHeaders(ctx context.Context, p *Pending) {
 	if p.isPiece() {
 		return
 	}

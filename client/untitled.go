@@ -22,7 +22,7 @@ func (c *Client) warnUntitled(ctx context.Context, all []Ensured) {
 	}
 	ctx, stop := context.WithTimeout(ctx, names.LookupTimeout)
 	defer stop()
-	self, asked := new(c.self()), 0
+	self, asked := new(c.ownClaim()), 0
 	for _, box := range all {
 		if box.Err != nil {
 			continue
@@ -44,6 +44,7 @@ func (c *Client) warnUntitled(ctx context.Context, all []Ensured) {
 			}
 		}
 		const summary = "topics skip the mailbox, and senders that enforce signed names refuse it"
-		c.report(Event{Kind: EventWarning, Mailbox: box.Name, Err: fmt.Errorf("%s: %w", summary, refused)}, summary)
+		c.emitThrottled(Event{Kind: EventWarning, Mailbox: box.Name, Err: fmt.Errorf("%s: %w", summary, refused)},
+			summary)
 	}
 }

@@ -43,22 +43,22 @@ type upload struct {
 	has  wire.UploadInfo // what the cluster has from next on; no ids once a piece has differed
 	next wire.Link
 
-	owner  *pinstore.Claim    // of the mailbox, when the upload began
-	self   *envelope.Identity // the client's identity at that time
-	sender *Sender
-	flying []*Pending
+	owner    *pinstore.Claim    // of the mailbox, when the upload began
+	self     *envelope.Identity // the client's identity at that time
+	sender   *Sender
+	inFlight []*Pending
 }
 
 func (u *upload) send(ctx context.Context, mailbox string, r io.Reader, opts []SendOption) error {
-	switch err := cmp.Or(u.c.usable(ctx), u.asked.checkOptions(), u.asked.refuseDedupID()); {
+	switch err := cmp.Or(u.c.checkUsable(ctx), u.asked.checkOptions(), u.asked.refuseDedupID()); {
 	case err != nil:
 		return err
 	case r == nil:
 		return errs.New(CodeBadRequest, nil, "the reader is nil")
 	}
-	first, stop := u.step(ctx)
+	first, stop := u.requestContext(ctx)
 	defer stop()
-	if err := u.c.reached(first); err != nil {
+	if err := u.c.awaitFirstNode(first); err != nil {
 		return err
 	}
 	u.source = newUploadSource(ctx, r, u.asked.key)
@@ -77,7 +77,7 @@ func (u *upload) sendBody(ctx context.Context, mailbox string, opts []SendOption
 	}
 	if u.unsent.Len() <= limit {
 		u.Bytes = int64(u.unsent.Len())
-		return u.store(ctx, mailbox, u.unsent.Bytes(), opts)
+		return u.sendMessage(ctx, mailbox, u.unsent.Bytes(), opts)
 	}
 	err := u.begin(ctx, mailbox, size)
 	if errs.Is(err, CodeMailboxGone) { // it may have been made again
@@ -91,14 +91,14 @@ func (u *upload) sendBody(ctx context.Context, mailbox string, opts []SendOption
 		e := *errs.As(err)
 		e.Outcome, err = Definite, &e // a piece may be stored, but the message is not
 	} else {
-		err = u.store(ctx, mailbox, u.next.Previous[:], append(opts, func(p *Pending) {
+		err = u.sendMessage(ctx, mailbox, u.next.Previous[:], append(opts, func(p *Pending) {
 			p.header.SetLink(u.next)
 			p.options().piecesTo, p.options().piecesFrom = u.owner, u.self
 			p.options().largeBytes, p.options().compress = uint64(u.Bytes), false
 		}))
 	}
 	if err != nil && (!u.asked.keyed || errs.Is(err, CodeTooLarge) || errs.Is(err, CodeIDConflict)) {
-		u.takeBack(ctx)
+		u.discardPieces(ctx)
 	}
 	return explainUpload(mailbox, err)
 }
@@ -118,8 +118,8 @@ func lengthOf(r io.Reader) int64 {
 	return 0
 }
 
-// step returns the context of one request.
-func (u *upload) step(ctx context.Context) (context.Context, context.CancelFunc) {
+// requestContext returns the context of one request.
+func (u *upload) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	if d := u.asked.extra.stepTimeout; d > 0 {
 		return context.WithTimeout(ctx, d)
 	}
@@ -135,14 +135,14 @@ func (u *upload) begin(ctx context.Context, mailbox string, size int64) error {
 		return err
 	}
 	u.sender = newSender(u.c, box.forUpload(self), BufferBytes(3*piecesInFlight*pieceBytes))
-	ctx, stop := u.step(ctx)
+	ctx, stop := u.requestContext(ctx)
 	defer stop()
-	known, err := u.sender.box.admitsFor(ctx, OpensLarge, o.owner)
+	known, err := u.sender.box.checkFormsFor(ctx, OpensLarge, o.owner)
 	if err == nil {
 		err = u.sender.box.requestReceipt(ctx, o)
 	}
 	if err == nil {
-		err = u.rehearse(ctx)
+		err = u.trySealing(ctx)
 	}
 	if err != nil {
 		return err
@@ -161,11 +161,11 @@ func (u *upload) begin(ctx context.Context, mailbox string, size int64) error {
 		u.next.Previous = u.show.Message
 	}
 	u.show.Upload = u.next.Upload
-	return u.c.lacksOn(mailbox, wire.ActionSend, u.look(ctx))
+	return u.c.explainDenial(mailbox, wire.ActionSend, u.fetchStoredIDs(ctx))
 }
 
-// rehearse seals an empty message with the options of the real one, and sends nothing.
-func (u *upload) rehearse(ctx context.Context) error {
+// trySealing seals an empty message with the options of the real one, and sends nothing.
+func (u *upload) trySealing(ctx context.Context) error {
 	p := &Pending{extra: new(*u.asked.extra)}
 	p.deadline, _ = ctx.Deadline()
 	session, err := u.sender.newerSession(ctx, p, u.c.now())
@@ -174,20 +174,20 @@ func (u *upload) rehearse(ctx context.Context) error {
 	}
 	u.owner = session.owner
 	if err = (&sealer{c: u.c}).seal(p, session, u.c.now()); err == nil {
-		p.buf.giveBack()
-	} else if d := p.classify(errs.As(sealError(err)), u.sender.box, session); d.retry != retryNow {
+		p.buf.recycle()
+	} else if d := p.classifyFailure(errs.As(sealError(err)), u.sender.box, session); d.retry != retryNow {
 		return d.err
 	}
 	return nil
 }
 
-// look asks for the ids of the next pieces that the cluster has.
-func (u *upload) look(ctx context.Context) error {
-	ctx, stop := u.step(ctx)
+// fetchStoredIDs asks for the ids of the next pieces that the cluster has.
+func (u *upload) fetchStoredIDs(ctx context.Context) error {
+	ctx, stop := u.requestContext(ctx)
 	defer stop()
 	show := u.show
 	show.From = u.next.Index
-	err := u.c.toSlot(ctx, show.Mailbox.Slot, &show, &u.has)
+	err := u.c.callSlot(ctx, show.Mailbox.Slot, &show, &u.has)
 	return u.sender.box.retryIfGone(err, show.Mailbox)
 }
 
@@ -198,7 +198,7 @@ func (u *upload) sendPieces(ctx context.Context, size int) error {
 			return err
 		}
 		if u.unsent.Len() == 0 {
-			return u.await(ctx, 0)
+			return u.awaitPieces(ctx, 0)
 		}
 		if err := u.sendPiece(ctx, u.unsent.Next(size)); err != nil {
 			return err
@@ -218,10 +218,10 @@ func (u *upload) sendPiece(ctx context.Context, content []byte) error {
 		if u.has.IDs = u.has.IDs[1:]; len(u.has.IDs) > 0 {
 			return nil
 		}
-		return u.look(ctx)
+		return u.fetchStoredIDs(ctx)
 	}
 	u.has.IDs = nil
-	if err := u.await(ctx, piecesInFlight-1); err != nil {
+	if err := u.awaitPieces(ctx, piecesInFlight-1); err != nil {
 		return err
 	}
 	o := u.asked.extra.forPiece(uploadWaits, u.owner)
@@ -229,7 +229,7 @@ func (u *upload) sendPiece(ctx context.Context, content []byte) error {
 	if u.asked.keyed {
 		o.life = keyedUploadWaits
 	}
-	ctx, stop := u.step(ctx)
+	ctx, stop := u.requestContext(ctx)
 	defer stop()
 	p := u.sender.Send(ctx, content, func(p *Pending) {
 		p.extra, p.keyed, p.key, p.header.ID = o, true, "piece", id
@@ -238,19 +238,19 @@ func (u *upload) sendPiece(ctx context.Context, content []byte) error {
 	if p.batch == nil {
 		return p.err
 	}
-	u.flying = append(u.flying, p)
+	u.inFlight = append(u.inFlight, p)
 	return nil
 }
 
-// await waits until no more than most pieces lack their result.
-func (u *upload) await(ctx context.Context, most int) error {
-	for ; len(u.flying) > most; u.flying = u.flying[1:] {
-		p := u.flying[0]
+// awaitPieces waits until no more than most pieces lack their result.
+func (u *upload) awaitPieces(ctx context.Context, most int) error {
+	for ; len(u.inFlight) > most; u.inFlight = u.inFlight[1:] {
+		p := u.inFlight[0]
 		select {
-		case <-p.batch.whenDone(): // by its deadline
+		case <-p.batch.doneChannel(): // by its deadline
 		case <-ctx.Done():
 		}
-		sent, err := p.waited(ctx)
+		sent, err := p.resultAtTimeout(ctx)
 		if err != nil {
 			return err
 		}
@@ -263,14 +263,14 @@ func (u *upload) await(ctx context.Context, most int) error {
 func (u *upload) abandon(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	cancel()
-	for _, p := range u.flying {
+	for _, p := range u.inFlight {
 		u.sender.abandon(ctx, p)
 	}
 }
 
-// store sends the message itself.
-func (u *upload) store(ctx context.Context, mailbox string, body []byte, opts []SendOption) (err error) {
-	ctx, stop := u.step(ctx)
+// sendMessage sends the message itself.
+func (u *upload) sendMessage(ctx context.Context, mailbox string, body []byte, opts []SendOption) (err error) {
+	ctx, stop := u.requestContext(ctx)
 	defer stop()
 	pieces := u.SealedBytes
 	if u.sender == nil {
@@ -282,12 +282,12 @@ func (u *upload) store(ctx context.Context, mailbox string, body []byte, opts []
 	return err
 }
 
-// takeBack removes the pieces, unless their message is stored. If that fails they end by themselves.
-func (u *upload) takeBack(ctx context.Context) {
+// discardPieces removes the pieces, unless their message is stored. If that fails they end by themselves.
+func (u *upload) discardPieces(ctx context.Context) {
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), takeBackWithin)
 	defer stop()
 	m := &wire.ScheduledCancel{Mailbox: u.show.Mailbox, IDs: [][16]byte{u.show.Upload}}
-	_ = u.c.toSlot(ctx, m.Mailbox.Slot, m, &wire.LeaseReply{})
+	_ = u.c.callSlot(ctx, m.Mailbox.Slot, m, &wire.LeaseReply{})
 }
 
 // explainUpload says what the nodes' refusals mean for a large body.

@@ -59,7 +59,7 @@ func (s *uploadSource) fillFirst(to *bytes.Buffer, n int) error {
 		return err
 	}
 	if len(s.head) == 0 || !replaced && !earlier.beginsLike(s.head) {
-		return refuseSpentReader()
+		return spentReaderError()
 	}
 	spentReaders.forget(s.from)
 	return nil
@@ -77,7 +77,7 @@ func (s *uploadSource) fill(to *bytes.Buffer, n int) error {
 	case err == errInterrupted:
 		return errs.Ended(context.Cause(s.ctx), nil, false)
 	case errors.Is(err, errSpent):
-		return refuseSpentReader()
+		return spentReaderError()
 	default:
 		return errs.New(CodeBadRequest, err, "reading the body")
 	}
@@ -132,7 +132,7 @@ type spentInput struct{}
 
 func (spentInput) Read([]byte) (int, error) { return 0, errSpent }
 
-func refuseSpentReader() error {
+func spentReaderError() error {
 	e := errs.New(CodeBadRequest, errSpent, "the body would be incomplete")
 	e.Hint = "Open the body again, and pass a new reader that starts at its beginning"
 	return e

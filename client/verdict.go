@@ -194,7 +194,7 @@ func nackFor(err error, attempt int, delays failureDelays) verdict {
 	}
 	v := nackOf(wire.NackReject, opts)
 	if v.nack == wire.NackReject && v.delayMillis == 0 {
-		v.delayMillis = uint32(delays.after(attempt).Milliseconds())
+		v.delayMillis = uint32(delays.delayAfter(attempt).Milliseconds())
 	}
 	return v
 }
@@ -211,10 +211,10 @@ func delaysOf(known *resolved) failureDelays {
 	return cmp.Or(failureDelays{known.BackoffFirst, known.BackoffMost}, defaultDelays)
 }
 
-// after returns the delay after a number of attempts. It is shortened at random by up to a quarter, so that messages
-// that failed together do not come again together. There are only a few different times, so that nacks can still share
-// frames.
-func (f failureDelays) after(attempt int) time.Duration {
+// delayAfter returns the delay after a number of attempts. It is shortened at random by up to a quarter, so that
+// messages that failed together do not come again together. There are only a few different times, so that nacks can
+// still share frames.
+func (f failureDelays) delayAfter(attempt int) time.Duration {
 	d := min(f.first, f.most)
 	for range min(max(attempt-1, 0), 64) {
 		d = min(2*d, f.most)

@@ -46,7 +46,7 @@ type Invitation struct {
 // AddAccount creates an account and returns its invitation. The principal must be an operator, and the cluster needs
 // feature level 4.
 func (c *Client) AddAccount(ctx context.Context, name string, role Role) (Invitation, error) {
-	number, err := numberOf(role)
+	number, err := wireRole(role)
 	if err != nil {
 		return Invitation{}, err
 	}
@@ -60,7 +60,7 @@ func (c *Client) ResetAccount(ctx context.Context, name string) (Invitation, err
 
 // SetRole changes the role of an account. It also applies to the person's open connections.
 func (c *Client) SetRole(ctx context.Context, name string, role Role) error {
-	number, err := numberOf(role)
+	number, err := wireRole(role)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (c *Client) RemoveAccount(ctx context.Context, name string) error {
 	return err
 }
 
-func numberOf(role Role) (wire.Role, error) {
+func wireRole(role Role) (wire.Role, error) {
 	if roles[role] == 0 {
 		return 0, errs.New(errs.CodeBadRequest, nil, "the role must be %s or %s, not %q", Operator, Viewer, role)
 	}
@@ -86,7 +86,7 @@ func numberOf(role Role) (wire.Role, error) {
 func (c *Client) invite(ctx context.Context, m *wire.AccountChange) (Invitation, error) {
 	// This comes first, because an operator who resets its own account has no access afterwards.
 	var known wire.AccountListReply
-	if err := c.toControl(ctx, &wire.AccountList{Limit: 1}, &known); err != nil {
+	if err := c.callControl(ctx, &wire.AccountList{Limit: 1}, &known); err != nil {
 		return Invitation{}, err
 	}
 	secret := strings.ToLower(rand.Text())
@@ -106,10 +106,10 @@ func (c *Client) changeAccount(ctx context.Context, m *wire.AccountChange) error
 	if wire.CheckPrincipal(m.Name) != nil {
 		return errs.New(errs.CodeBadRequest, nil, "%q is not the name of an account", m.Name)
 	}
-	return c.toControl(ctx, m, &wire.Done{})
+	return c.callControl(ctx, m, &wire.Done{})
 }
 
-func (c *Client) toControl(ctx context.Context, m, reply wire.Message) error {
+func (c *Client) callControl(ctx context.Context, m, reply wire.Message) error {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	return c.t.ToGroup(ctx, transport.ControlGroup, m, reply)
@@ -128,7 +128,7 @@ func (c *Client) Accounts(ctx context.Context, f AccountFilter) iter.Seq2[Accoun
 			return nil, "", errs.New(errs.CodeBadRequest, nil, "%q is not the name of an account", f.Name+after)
 		}
 		var reply wire.AccountListReply
-		err := c.toControl(ctx, &wire.AccountList{Only: f.Name, After: after, Limit: uint32(limit)}, &reply)
+		err := c.callControl(ctx, &wire.AccountList{Only: f.Name, After: after, Limit: uint32(limit)}, &reply)
 		for _, a := range reply.Items {
 			role := Viewer
 			if a.Role == wire.RoleOperator {
@@ -139,7 +139,7 @@ func (c *Client) Accounts(ctx context.Context, f AccountFilter) iter.Seq2[Accoun
 				timeOrZero(a.SignedInMillis), timeOrZero(a.InvitedUntilMillis),
 			})
 		}
-		return all, reply.Next, c.needsAdmin(err)
+		return all, reply.Next, c.explainDenial(err)
 	}
 	return transport.Paged(ctx, f.After, page)
 }
@@ -153,15 +153,15 @@ func (c *Client) Issuer() Issuer { return Issuer{c} }
 // Accounts reads a page of accounts. A request for a single account also returns its credentials.
 func (i Issuer) Accounts(ctx context.Context, m *wire.AccountList) (*wire.AccountListReply, error) {
 	reply := new(wire.AccountListReply)
-	return reply, i.c.toControl(ctx, m, reply)
+	return reply, i.c.callControl(ctx, m, reply)
 }
 
 // Store replaces the credentials of an account, unless the account has changed since it was read.
 func (i Issuer) Store(ctx context.Context, m *wire.AccountStore) error {
-	return i.c.toControl(ctx, m, &wire.Done{})
+	return i.c.callControl(ctx, m, &wire.Done{})
 }
 
 // Note tells the cluster the issuer's URL, or how many sign-ins have failed.
 func (i Issuer) Note(ctx context.Context, m *wire.IssuerNote) error {
-	return i.c.toControl(ctx, m, &wire.Done{})
+	return i.c.callControl(ctx, m, &wire.Done{})
 }

@@ -50,8 +50,8 @@ func New(c Connection) *Client {
 // askAgain is the pause between two requests that wait for a change in the cluster.
 const askAgain = 100 * time.Millisecond
 
-// needsAdmin makes a permission error name the grant that operator calls need.
-func (c *Client) needsAdmin(err error) error { return c.t.LacksOn(">", wire.ActionAdmin, err) }
+// explainDenial makes a permission error name the grant that operator calls need.
+func (c *Client) explainDenial(err error) error { return c.t.LacksOn(">", wire.ActionAdmin, err) }
 
 func (c *Client) checkName(mailbox string) error {
 	switch {
@@ -63,8 +63,8 @@ func (c *Client) checkName(mailbox string) error {
 	return nil
 }
 
-// nodesNamed returns nodes in the order of their names, all if none is named.
-func (c *Client) nodesNamed(ctx context.Context, names []string) ([]*transport.Node, error) {
+// findNodes returns nodes in the order of their names, all if none is named.
+func (c *Client) findNodes(ctx context.Context, names []string) ([]*transport.Node, error) {
 	nodes, err := c.t.Nodes(ctx)
 	if err != nil {
 		return nil, err

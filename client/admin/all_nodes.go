@@ -21,7 +21,7 @@ func askAllNodes[T any](ctx context.Context, c *Client, ask func(context.Context
 ) (answers []T, missing []MissingNode, err error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	nodes, err := c.nodesNamed(ctx, nil)
+	nodes, err := c.findNodes(ctx, nil)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -41,7 +41,7 @@ type AuditPage struct {
 // AuditLog returns up to 1,000 events, oldest first. It selects the events whose number is greater than after and whose
 // time is not before since. since may be zero. The principal must be an operator or have the admin permission on ">".
 func (c *Client) AuditLog(ctx context.Context, after uint64, since time.Time) (AuditPage, error) {
-	return c.events(ctx, transport.ControlGroup, after, since)
+	return c.fetchAuditPage(ctx, transport.ControlGroup, after, since)
 }
 
 // AccessRecords is like [Client.AuditLog], but reads the access records of a mail group, from 1 to
@@ -53,7 +53,7 @@ func (c *Client) AccessRecords(ctx context.Context, group uint16, after uint64, 
 	} else if group == transport.ControlGroup || int(group) > groups {
 		return AuditPage{}, errs.New(errs.CodeBadRequest, nil, "the mail groups have the numbers 1 to %d", groups)
 	}
-	return c.events(ctx, group, after, since)
+	return c.fetchAuditPage(ctx, group, after, since)
 }
 
 // MailGroups returns the number of mail groups.
@@ -67,7 +67,7 @@ func (c *Client) MailGroups(ctx context.Context) (groups int, err error) {
 	return max(groups-1, 0), err
 }
 
-func (c *Client) events(ctx context.Context, group uint16, after uint64, since time.Time) (AuditPage, error) {
+func (c *Client) fetchAuditPage(ctx context.Context, group uint16, after uint64, since time.Time) (AuditPage, error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	var reply wire.AuditListReply
@@ -76,7 +76,7 @@ func (c *Client) events(ctx context.Context, group uint16, after uint64, since t
 		m.SetGroup(group)
 	}
 	if err := c.t.ToGroup(ctx, group, m, &reply); err != nil {
-		return AuditPage{}, errs.NotYet(c.needsAdmin(err))
+		return AuditPage{}, errs.NotYet(c.explainDenial(err))
 	}
 	page := AuditPage{Dropped: reply.Dropped, Last: reply.Last, Hash: reply.Hash}
 	for _, event := range reply.Events {
@@ -98,22 +98,22 @@ func (c *Client) events(ctx context.Context, group uint16, after uint64, since t
 
 // NoteDrill records in the audit log that a backup has passed a restore drill. The principal must be an operator.
 func (c *Client) NoteDrill(ctx context.Context, backup uint64) error {
-	return c.note(ctx, &wire.AuditNote{Drill: backup})
+	return c.sendAuditNote(ctx, &wire.AuditNote{Drill: backup})
 }
 
 // NoteFailedDrill is like [Client.NoteDrill], for a drill that has failed. backup is 0 for the newest one.
 func (c *Client) NoteFailedDrill(ctx context.Context, backup uint64) error {
 	m := &wire.AuditNote{Drill: backup}
 	m.SetFailed()
-	return c.note(ctx, m)
+	return c.sendAuditNote(ctx, m)
 }
 
 // NoteReport records the SHA-256 of a security report in the audit log. The principal must be an operator or a viewer.
 func (c *Client) NoteReport(ctx context.Context, hash [32]byte) error {
-	return c.note(ctx, &wire.AuditNote{Report: hash})
+	return c.sendAuditNote(ctx, &wire.AuditNote{Report: hash})
 }
 
-func (c *Client) note(ctx context.Context, m *wire.AuditNote) error {
+func (c *Client) sendAuditNote(ctx context.Context, m *wire.AuditNote) error {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	return c.t.ToGroup(ctx, transport.ControlGroup, m, &wire.Done{})

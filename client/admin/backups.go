@@ -146,7 +146,7 @@ func backupsOf(r *wire.BackupStatusReply) *Backups {
 	return b
 }
 
-func (c *Client) aboutBackups(ctx context.Context, m wire.Message) (*Backups, error) {
+func (c *Client) sendBackupRequest(ctx context.Context, m wire.Message) (*Backups, error) {
 	// A node would close the connection over a text that is too long.
 	if err := wire.New(m.Type()).Decode(m.Append(nil)); err != nil {
 		return nil, errs.New(errs.CodeBadRequest, nil, "%v", err)
@@ -163,7 +163,7 @@ func (c *Client) aboutBackups(ctx context.Context, m wire.Message) (*Backups, er
 // Backups returns the configuration and status of backups. It answers operators even without a quorum, so the status
 // may be out of date.
 func (c *Client) Backups(ctx context.Context) (*Backups, error) {
-	b, err := c.aboutBackups(ctx, &wire.BackupStatus{})
+	b, err := c.sendBackupRequest(ctx, &wire.BackupStatus{})
 	return b, c.t.LacksOn(">", wire.ActionStat, err)
 }
 
@@ -172,7 +172,7 @@ func (c *Client) Backups(ctx context.Context) (*Backups, error) {
 func (c *Client) CurrentBackups(ctx context.Context) (*Backups, error) {
 	var m wire.BackupStatus
 	m.SetCurrent()
-	b, err := c.aboutBackups(ctx, &m)
+	b, err := c.sendBackupRequest(ctx, &m)
 	return b, c.t.LacksOn(">", wire.ActionStat, err)
 }
 
@@ -183,7 +183,7 @@ func (c *Client) CurrentBackups(ctx context.Context) (*Backups, error) {
 // destination or the recipients. If recipients is empty, the current [Backups.Recipients] are kept. A restored cluster
 // inherits them from the original cluster.
 func (c *Client) InitBackups(ctx context.Context, destination string, recipients []string) (*Backups, error) {
-	return c.aboutBackups(ctx, &wire.BackupInit{Destination: destination, Recipients: recipients})
+	return c.sendBackupRequest(ctx, &wire.BackupInit{Destination: destination, Recipients: recipients})
 }
 
 // ScheduleBackups replaces the schedule. The new rate limit also applies to a backup that is already running.
@@ -192,7 +192,7 @@ func (c *Client) ScheduleBackups(ctx context.Context, s BackupSchedule) (*Backup
 	if every == 0 && s.Every != 0 {
 		every = 1 // is refused, where 0 would end the schedule
 	}
-	return c.aboutBackups(ctx, &wire.BackupSchedule{EveryMillis: every, RateBytes: s.Rate})
+	return c.sendBackupRequest(ctx, &wire.BackupSchedule{EveryMillis: every, RateBytes: s.Rate})
 }
 
 // BackupOptions configures [Client.CreateBackup].
@@ -232,7 +232,7 @@ func (c *Client) CreateBackup(ctx context.Context, o BackupOptions) (*Backups, e
 }
 
 func (c *Client) awaitBackup(ctx context.Context, m *wire.BackupCreate, o BackupOptions) (*Backups, error) {
-	b, err := c.aboutBackups(ctx, m)
+	b, err := c.sendBackupRequest(ctx, m)
 	if err != nil {
 		return nil, err
 	}
@@ -257,12 +257,12 @@ func (c *Client) awaitBackup(ctx context.Context, m *wire.BackupCreate, o Backup
 
 // CancelBackup stops the running backup, if there is one. The next backup reuses the data that was already uploaded.
 func (c *Client) CancelBackup(ctx context.Context) (*Backups, error) {
-	return c.aboutBackups(ctx, &wire.BackupCancel{})
+	return c.sendBackupRequest(ctx, &wire.BackupCancel{})
 }
 
 // NoteVerified records in the cluster that a backup has been verified. b.Number and b.Time identify the backup.
 func (c *Client) NoteVerified(ctx context.Context, b Backup) (*Backups, error) {
-	return c.aboutBackups(ctx, &wire.BackupVerified{Number: b.Number, TimeMillis: b.Time.UnixMilli()})
+	return c.sendBackupRequest(ctx, &wire.BackupVerified{Number: b.Number, TimeMillis: b.Time.UnixMilli()})
 }
 
 // NoteDamage reports damaged or missing files at the destination. The cluster clears [Backups.Verified] and creates a
@@ -279,7 +279,7 @@ func (c *Client) NoteDamage(ctx context.Context, d BackupDamage) (*Backups, erro
 	if _, ok := m.Damage(); !ok {
 		return nil, errs.New(errs.CodeBadRequest, nil, "the name of a damaged file is too long or is not valid text")
 	}
-	return c.aboutBackups(ctx, &m)
+	return c.sendBackupRequest(ctx, &m)
 }
 
 // NoteKit records in the cluster that a recovery kit has been created. It fails with client.CodeUnsupported below
@@ -287,18 +287,18 @@ func (c *Client) NoteDamage(ctx context.Context, d BackupDamage) (*Backups, erro
 func (c *Client) NoteKit(ctx context.Context, kit BackupKit) (*Backups, error) {
 	var m wire.BackupVerified
 	m.SetKit(wire.BackupKit{MadeMillis: kit.Made.UnixMilli(), Digest: kit.Digest})
-	return c.aboutBackups(ctx, &m)
+	return c.sendBackupRequest(ctx, &m)
 }
 
 // NoteDone removes entries from [Backups.ToDo]. It fails with client.CodeUnsupported below feature level 4.
 func (c *Client) NoteDone(ctx context.Context, texts ...string) (*Backups, error) {
 	var m wire.BackupVerified
 	m.SetDone(texts)
-	return c.aboutBackups(ctx, &m)
+	return c.sendBackupRequest(ctx, &m)
 }
 
 // OpenRestored opens a restored cluster to clients. It fails with client.CodePreconditionFailed until a majority of the
 // nodes has all restored data.
 func (c *Client) OpenRestored(ctx context.Context) (*Backups, error) {
-	return c.aboutBackups(ctx, &wire.BackupOpen{})
+	return c.sendBackupRequest(ctx, &wire.BackupOpen{})
 }

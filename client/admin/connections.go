@@ -63,7 +63,7 @@ func (c *Client) Connections(ctx context.Context, filter ConnectionFilter) (*Con
 		return readConnections(filter, func(m, reply wire.Message) error { return c.askNode(ctx, n, m, reply) })
 	})
 	if err != nil {
-		return nil, c.needsAdmin(err)
+		return nil, c.explainDenial(err)
 	}
 	all := &ConnectionList{Missing: missing}
 	for _, part := range parts {
@@ -137,9 +137,9 @@ func (c *Client) CloseConnection(ctx context.Context, id string) error {
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	nodes, err := c.nodesNamed(ctx, []string{node})
+	nodes, err := c.findNodes(ctx, []string{node})
 	if err != nil {
 		return err
 	}
-	return c.needsAdmin(c.askNode(ctx, nodes[0], &wire.ConnectionClose{ID: number}, &wire.Done{}))
+	return c.explainDenial(c.askNode(ctx, nodes[0], &wire.ConnectionClose{ID: number}, &wire.Done{}))
 }

@@ -35,7 +35,7 @@ func (c *Client) EraseMailbox(ctx context.Context, name string) (id [16]byte, er
 	}
 	err = c.t.ToGroup(ctx, transport.ControlGroup, &wire.MailboxErase{Name: name, ID: known.ID}, &wire.Done{})
 	if err != nil {
-		return id, c.needsAdmin(err)
+		return id, c.explainDenial(err)
 	}
 	id = known.ID
 	// Nothing stops the erasure now. But callers expect the name to be free, if that happens in time.
@@ -56,7 +56,7 @@ func (c *Client) Erasure(ctx context.Context, name string, id [16]byte) (*Erasur
 	defer stop()
 	var first wire.ErasureStatement
 	if err := c.t.ToGroup(ctx, transport.ControlGroup, &wire.ErasureGet{Name: name, ID: id}, &first); err != nil {
-		return nil, c.needsAdmin(err)
+		return nil, c.explainDenial(err)
 	}
 	c.t.Refresh(ctx) // A node may have moved. If this fails, its statement is listed as missing.
 	nodes := c.t.Members()

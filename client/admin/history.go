@@ -97,7 +97,7 @@ func (c *Client) History(ctx context.Context, o HistoryOptions) (*History, error
 		return nil, errs.BadName(o.Mailbox)
 	}
 	// The cluster's time is known once a node is connected.
-	request := sync.OnceValue(func() *wire.HistoryGet { return o.request(time.Now().Add(c.t.Skew())) })
+	request := sync.OnceValue(func() *wire.HistoryGet { return o.buildRequest(time.Now().Add(c.t.Skew())) })
 	answers, missing, err := askAllNodes(ctx, c, func(ctx context.Context, n *transport.Node) (*nodeHistory, error) {
 		if _, err := n.Connect(ctx); err != nil {
 			return nil, err
@@ -130,8 +130,8 @@ func (o HistoryOptions) resolution() (millis int64) {
 	return wire.HistoryStepMillis
 }
 
-// request aligns the steps to the clock, so that the past looks the same from one call to the next.
-func (o HistoryOptions) request(now time.Time) *wire.HistoryGet {
+// buildRequest aligns the steps to the clock, so that the past looks the same from one call to the next.
+func (o HistoryOptions) buildRequest(now time.Time) *wire.HistoryGet {
 	since := min(cmp.Or(max(o.Since.Milliseconds(), 0), wire.HistoryMillis), wire.HistoryMillis)
 	since = max(since, o.resolution()) // A shorter time may have no finished step.
 	points := int64(min(cmp.Or(max(o.Points, 0), 120), 250))

@@ -64,7 +64,7 @@ func TestShortHistoryHasAPoint(t *testing.T) {
 	for _, mailbox := range []string{"", "orders"} {
 		o := HistoryOptions{Mailbox: mailbox, Since: time.Second}
 		for second := range int64(60) {
-			if p := mergePoints(o.request(time.Unix(6000+second, 0)), o.resolution(), nil); len(p) != 1 {
+			if p := mergePoints(o.buildRequest(time.Unix(6000+second, 0)), o.resolution(), nil); len(p) != 1 {
 				t.Fatalf("%q has %d points at second %d", mailbox, len(p), second)
 			}
 		}

@@ -20,12 +20,12 @@ func (c *Client) FinishUpgrade(ctx context.Context) error {
 	defer stop()
 	status, err := c.Status(ctx)
 	if err != nil {
-		return c.needsAdmin(err)
+		return c.explainDenial(err)
 	}
 	if status.Upgraded() {
 		return nil
 	}
-	level := status.newest()
+	level := status.newestLevel()
 	for _, n := range status.Nodes {
 		if n.Level >= level {
 			continue
@@ -45,7 +45,7 @@ func (c *Client) FinishUpgrade(ctx context.Context) error {
 		}
 		m := &wire.UpgradeFinish{Group: g.Group, Level: uint8(level)}
 		if err := c.t.ToGroup(ctx, g.Group, m, &wire.Done{}); err != nil {
-			return c.needsAdmin(err)
+			return c.explainDenial(err)
 		}
 	}
 	return nil
@@ -65,7 +65,7 @@ func (c *Client) ConfirmClock(ctx context.Context) error {
 	defer stop()
 	status, err := c.Status(ctx)
 	if err != nil {
-		return c.needsAdmin(err)
+		return c.explainDenial(err)
 	}
 	if status.TimeHeld == 0 && status.TimeAhead == 0 && status.Stores() {
 		return nil
@@ -82,7 +82,7 @@ func (c *Client) ConfirmClock(ctx context.Context) error {
 			e.Hint = "Correct the clock that is wrong, and try again"
 		}
 		if err != nil {
-			return c.needsAdmin(err)
+			return c.explainDenial(err)
 		}
 	}
 	return nil
@@ -122,7 +122,7 @@ func (c *Client) RestartNode(ctx context.Context, start NodeStart) error {
 func (c *Client) askRestart(ctx context.Context, name string, m *wire.NodeRestart) (NodeStart, error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	nodes, err := c.nodesNamed(ctx, []string{name})
+	nodes, err := c.findNodes(ctx, []string{name})
 	if err != nil {
 		return NodeStart{}, err
 	}
@@ -166,7 +166,7 @@ func (c *Client) RotateRootKey(ctx context.Context, nodes ...string) ([]NodeKeys
 func (c *Client) askKeys(ctx context.Context, m wire.Message, names []string) ([]NodeKeys, error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	nodes, err := c.nodesNamed(ctx, names)
+	nodes, err := c.findNodes(ctx, names)
 	if err != nil {
 		return nil, err
 	}
@@ -176,7 +176,7 @@ func (c *Client) askKeys(ctx context.Context, m wire.Message, names []string) ([
 		asked.Go(func() {
 			var r wire.KeyStatusReply
 			if err := c.askNode(ctx, n, m, &r); err != nil {
-				all[i] = NodeKeys{Node: n.ID, Err: c.needsAdmin(err)}
+				all[i] = NodeKeys{Node: n.ID, Err: c.explainDenial(err)}
 				return
 			}
 			all[i] = NodeKeys{

@@ -43,7 +43,7 @@ func (c *Client) Metadata(ctx context.Context, q MetadataQuery) (all []Metadata,
 		ctx, stop := pace.WithDeadline(ctx)
 		err := c.t.ToGroup(ctx, group, &wire.MetadataGet{Principal: q.Principal, Group: group, Brief: q.Brief}, &reply)
 		if stop(); err != nil {
-			return nil, c.needsAdmin(err)
+			return nil, c.explainDenial(err)
 		}
 		for _, item := range reply.Items {
 			sums = addMetadata(sums, item)

@@ -50,7 +50,7 @@ func (c *Client) Quotas(ctx context.Context, only string) (all []Usage, byDefaul
 	defer stop()
 	var reply wire.QuotaListReply
 	if err := c.t.ToGroup(ctx, transport.ControlGroup, &wire.QuotaList{Only: only}, &reply); err != nil {
-		return nil, 0, c.needsAdmin(err)
+		return nil, 0, c.explainDenial(err)
 	}
 	for _, item := range reply.Items {
 		u := Usage{Owner: item.Owner, Bytes: item.UsedBytes, Quota: item.QuotaBytes}

@@ -86,7 +86,8 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 				err = conn.RoundTrip(ctx, &wire.ClusterStatus{}, &reply)
 			}
 			if failures[i] = err; err == nil {
-				replies[i], backups[i], infos[i] = &reply, askBackups(ctx, conn, &reply), nodeInfo(ctx, conn, &reply)
+				replies[i], backups[i], infos[i] = &reply, askBackups(ctx, conn, &reply), fetchNodeInfo(ctx, conn,
+					&reply)
 			}
 		})
 	}
@@ -94,7 +95,7 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 	asked.Wait()
 	var newest *Backups
 	for i, b := range backups {
-		if b != nil && (newest == nil || leads(replies[i])) {
+		if b != nil && (newest == nil || leadsControlGroup(replies[i])) {
 			newest = b
 		}
 	}
@@ -117,7 +118,7 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 			}
 		}
 	}
-	s.judge(answers)
+	s.judgeStorage(answers)
 	s.findSplit(slices.Concat(answers, outside))
 	if s.Health == HealthOK && slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return n.SlowDisk }) {
 		s.Health = HealthDegraded
@@ -126,8 +127,8 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 	return s, nil
 }
 
-// nodeInfo asks a node about itself, if its status says that it knows the question.
-func nodeInfo(ctx context.Context, c *transport.Conn, status *wire.ClusterStatusReply) *wire.NodeInfo {
+// fetchNodeInfo asks a node about itself, if its status says that it knows the question.
+func fetchNodeInfo(ctx context.Context, c *transport.Conn, status *wire.ClusterStatusReply) *wire.NodeInfo {
 	var reply wire.NodeInfo
 	knows := func(n wire.NodeStatus) bool { return n.Node == status.Node && n.Level() > levelUnsaid }
 	if !slices.ContainsFunc(status.Nodes, knows) || c.RoundTrip(ctx, &wire.NodeShow{}, &reply) != nil {
@@ -156,7 +157,7 @@ func mergeStatus(answers []*wire.ClusterStatusReply) *Status {
 	slices.SortFunc(answers, func(a, b *wire.ClusterStatusReply) int { return strings.Compare(a.Node, b.Node) })
 	best := answers[0]
 	for _, a := range answers {
-		if a.Health < best.Health || leads(a) && !leads(best) && a.Health <= best.Health {
+		if a.Health < best.Health || leadsControlGroup(a) && !leadsControlGroup(best) && a.Health <= best.Health {
 			best = a
 		}
 	}
@@ -189,7 +190,7 @@ func mergeStatus(answers []*wire.ClusterStatusReply) *Status {
 				}
 			}
 		}
-		if n.State == wire.NodeOK && idle(state.State) {
+		if n.State == wire.NodeOK && isIdleState(state.State) {
 			lost = append(lost, n.Node)
 		}
 		s.Nodes = append(s.Nodes, state)
@@ -198,7 +199,7 @@ func mergeStatus(answers []*wire.ClusterStatusReply) *Status {
 	s.mergeGroups(answers)
 	s.setVoters(best)
 	for _, node := range lost {
-		s.lose(node)
+		s.markLost(node)
 	}
 	if s.Health == wire.HealthOK.String() && slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool {
 		return n.State != wire.NodeOK.String()
@@ -208,7 +209,7 @@ func mergeStatus(answers []*wire.ClusterStatusReply) *Status {
 	return s
 }
 
-func leads(a *wire.ClusterStatusReply) bool { return controlGroupOf(a).Leader == a.Node }
+func leadsControlGroup(a *wire.ClusterStatusReply) bool { return controlGroupOf(a).Leader == a.Node }
 
 func (s *Status) mergeGroups(answers []*wire.ClusterStatusReply) {
 	byGroup := map[uint16]*GroupStatus{}
@@ -255,16 +256,16 @@ const (
 // Stores reports whether all groups of the cluster accept messages.
 func (s *Status) Stores() bool { return s.Health == HealthOK || s.Health == HealthDegraded }
 
-// judge finds what keeps a cluster with a quorum from storing messages. No single node can tell: the leader that it
-// names may be gone.
-func (s *Status) judge(answers []*wire.ClusterStatusReply) {
+// judgeStorage finds what keeps a cluster with a quorum from storing messages. No single node can tell: the leader that
+// it names may be gone.
+func (s *Status) judgeStorage(answers []*wire.ClusterStatusReply) {
 	led := map[uint16]bool{}
 	for _, a := range answers {
 		for _, g := range a.Groups {
 			led[g.Group] = led[g.Group] || g.Leader == a.Node
 		}
 	}
-	s.discount()
+	s.discountWeakNodes()
 	switch {
 	case !s.Stores():
 	case slices.ContainsFunc(s.Groups, func(g GroupStatus) bool { return !led[g.Group] }):
@@ -289,9 +290,9 @@ func (g GroupStatus) Behind(node string) bool {
 	return known && (g.Voters == nil || slices.Contains(g.Voters, node)) && applied+behindEntries < g.Commit
 }
 
-// discount corrects the health for nodes that call themselves ok, and would not keep a majority at work: one that is
-// far behind, and one of each two that do not reach each other.
-func (s *Status) discount() {
+// discountWeakNodes corrects the health for nodes that call themselves ok, and would not keep a majority at work: one
+// that is far behind, and one of each two that do not reach each other.
+func (s *Status) discountWeakNodes() {
 	sound := map[string]bool{}
 	for _, n := range s.Nodes {
 		sound[n.Node] = n.State == wire.NodeOK.String()
@@ -302,7 +303,7 @@ func (s *Status) discount() {
 		behind := slices.ContainsFunc(s.Groups, func(g GroupStatus) bool { return g.Behind(n.Node) })
 		if sound[n.Node] && (behind || n.Info != nil && slices.ContainsFunc(n.Info.Peers, apart)) {
 			sound[n.Node], degraded = false, true
-			s.lose(n.Node)
+			s.markLost(n.Node)
 		}
 		degraded = degraded || !n.CertificateEnds.IsZero() && n.CertificateEnds.Before(time.Now().Add(-s.ClockAhead))
 	}
@@ -345,21 +346,21 @@ func (s *Status) Zones() (all []Zone) {
 func (s *Status) majorityOutside(zone string) bool {
 	return !slices.ContainsFunc(s.Groups, func(g GroupStatus) bool {
 		left := s.countVoters(g, func(n NodeStatus) bool {
-			return n.Info != nil && n.Info.Votes && n.Info.Zone != "" && n.Info.Zone != zone && !idle(n.State)
+			return n.Info != nil && n.Info.Votes && n.Info.Zone != "" && n.Info.Zone != zone && !isIdleState(n.State)
 		})
 		return left <= len(g.Voters)/2
 	})
 }
 
-// idle reports whether a node in a state does nothing for a majority.
-func idle(state string) bool {
+// isIdleState reports whether a node in a state does nothing for a majority.
+func isIdleState(state string) bool {
 	return state == wire.NodeUnreachable.String() || state == wire.NodeStarting.String() ||
 		state == wire.NodeStalled.String()
 }
 
 // Upgraded reports whether every group runs at the highest feature level that any node is known to support.
 func (s *Status) Upgraded() bool {
-	newest := s.newest()
+	newest := s.newestLevel()
 	for _, g := range s.Groups {
 		if g.Level < newest {
 			return false
@@ -368,8 +369,8 @@ func (s *Status) Upgraded() bool {
 	return true
 }
 
-// newest returns the highest feature level that a node is known to know.
-func (s *Status) newest() (level int) {
+// newestLevel returns the highest feature level that a node is known to know.
+func (s *Status) newestLevel() (level int) {
 	for _, n := range s.Nodes {
 		level = max(level, n.Level)
 	}

@@ -49,7 +49,7 @@ func (s *Status) findSplit(answers []*wire.ClusterStatusReply) {
 // excludes reports whether a leads a cluster to which b cannot belong. Different members alone prove nothing, because
 // every change reaches one node after another. But b must not follow a stranger, or be a stranger with a longer log.
 func excludes(a, b *wire.ClusterStatusReply) bool {
-	if !leads(a) || a.Incarnation != b.Incarnation {
+	if !leadsControlGroup(a) || a.Incarnation != b.Incarnation {
 		return false
 	}
 	isStranger := func(node string) bool {

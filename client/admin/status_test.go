@@ -35,7 +35,7 @@ func TestHealthOfNodesThatAllAnswer(t *testing.T) {
 			}}})
 		}
 		test.change(s)
-		s.judge([]*wire.ClusterStatusReply{{Node: "n1", Groups: []wire.GroupStatus{{Leader: "n1"}}}})
+		s.judgeStorage([]*wire.ClusterStatusReply{{Node: "n1", Groups: []wire.GroupStatus{{Leader: "n1"}}}})
 		if s.Health != test.health || s.CanLose != test.canLose {
 			t.Errorf("%s: %s, can lose %d", name, s.Health, s.CanLose)
 		}

@@ -25,8 +25,8 @@ func (s *Status) setVoters(from *wire.ClusterStatusReply) {
 	}
 }
 
-// lose notes that a node does not work, although the other nodes count on it.
-func (s *Status) lose(node string) {
+// markLost notes that a node does not work, although the other nodes count on it.
+func (s *Status) markLost(node string) {
 	for i := range s.Groups {
 		if g := &s.Groups[i]; slices.Contains(g.Voters, node) {
 			g.CanLose = max(g.CanLose-1, 0)

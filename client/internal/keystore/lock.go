@@ -23,12 +23,12 @@ type lockRound struct {
 	members sync.WaitGroup
 }
 
-// with runs change while nobody else changes the keys of a mailbox.
-func (l *storeLock) with(path string, mailbox [16]byte, change func() error) error {
+// withMailbox runs change while nobody else changes the keys of a mailbox.
+func (l *storeLock) withMailbox(path string, mailbox [16]byte, change func() error) error {
 	own := &l.mailboxes[int(mailbox[0])%len(l.mailboxes)]
 	own.Lock()
 	defer own.Unlock()
-	round := l.join(path)
+	round := l.joinRound(path)
 	defer round.members.Done()
 	if <-round.begun; round.err != nil {
 		return round.err
@@ -36,19 +36,19 @@ func (l *storeLock) with(path string, mailbox [16]byte, change func() error) err
 	return change()
 }
 
-func (l *storeLock) join(path string) *lockRound {
+func (l *storeLock) joinRound(path string) *lockRound {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.next == nil {
 		l.next = &lockRound{begun: make(chan struct{})}
-		go l.hold(path, l.next)
+		go l.holdForRound(path, l.next)
 	}
 	l.next.members.Add(1)
 	return l.next
 }
 
-// hold holds the lock file for all that have joined a round by the time that it gets it.
-func (l *storeLock) hold(path string, round *lockRound) {
+// holdForRound holds the lock file for all that have joined a round by the time that it gets it.
+func (l *storeLock) holdForRound(path string, round *lockRound) {
 	run := func() error {
 		l.mu.Lock()
 		l.next = nil

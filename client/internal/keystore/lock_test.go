@@ -17,7 +17,7 @@ func TestKeysOfManyMailboxesChangeAtOnce(t *testing.T) {
 	var l storeLock
 	var first, second *lockRound
 	if err := new(store.Lock).With(path, func() error {
-		first, second = l.join(path), l.join(path)
+		first, second = l.joinRound(path), l.joinRound(path)
 		return nil
 	}); err != nil {
 		t.Fatal(err)
@@ -37,12 +37,12 @@ func TestKeysOfManyMailboxesChangeAtOnce(t *testing.T) {
 	var changes [2]int // the race detector watches them
 	var all sync.WaitGroup
 	for i := range 50 {
-		all.Go(func() { l.with(path, [16]byte{byte(i % 2)}, func() error { changes[i%2]++; return nil }) })
+		all.Go(func() { l.withMailbox(path, [16]byte{byte(i % 2)}, func() error { changes[i%2]++; return nil }) })
 	}
 	if all.Wait(); changes != [2]int{25, 25} {
 		t.Errorf("%v changes", changes)
 	}
-	if l.with(filepath.Join(path, "none"), [16]byte{}, func() error { return nil }) == nil {
+	if l.withMailbox(filepath.Join(path, "none"), [16]byte{}, func() error { return nil }) == nil {
 		t.Error("a change is made without the lock")
 	}
 }

@@ -264,7 +264,7 @@ func (k *Ring) With(other *Ring, record *envelope.KeyRecord) (all *Ring, more bo
 		switch {
 		case !taken:
 			all.Keys, more = slices.Insert(all.Keys, i, key), true
-		case all.Keys[i].ID() != key.ID() && key.counts(all.Keys[i], record):
+		case all.Keys[i].ID() != key.ID() && key.isPreferredTo(all.Keys[i], record):
 			all.Keys[i], more = key, true
 		case all.Keys[i].ID() == key.ID() && all.Keys[i].Published == 0:
 			all.Keys[i].Published = key.Published
@@ -273,8 +273,8 @@ func (k *Ring) With(other *Ring, record *envelope.KeyRecord) (all *Ring, more bo
 	return all, more
 }
 
-// counts reports whether messages may be sealed to a key rather than to another one for the same epoch.
-func (key Key) counts(other Key, record *envelope.KeyRecord) bool {
+// isPreferredTo reports whether messages may be sealed to a key rather than to another one for the same epoch.
+func (key Key) isPreferredTo(other Key, record *envelope.KeyRecord) bool {
 	if record != nil {
 		if e, err := record.Epoch(key.Number()); err == nil {
 			return e.ID() == key.ID()

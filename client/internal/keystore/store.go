@@ -115,7 +115,7 @@ func (s *Store) Look(mailbox [16]byte) (*Ring, error) {
 	next := &storedRing{checked: now}
 	if known != nil && store.Same(info, known.seen) {
 		next.ring, next.seen = known.ring, known.seen
-	} else if next.ring, next.seen, err = s.read(mailbox); err != nil {
+	} else if next.ring, next.seen, err = s.readRing(mailbox); err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
@@ -134,8 +134,8 @@ func (s *Store) Change(mailbox [16]byte, name string, edit func(*Ring) error) (*
 		return nil, fmt.Errorf("key store: cannot store new keys: %w", s.unmade)
 	}
 	var stored *Ring
-	err := s.lock.with(filepath.Join(s.dir, "LOCK"), mailbox, func() error {
-		ring, _, err := s.read(mailbox)
+	err := s.lock.withMailbox(filepath.Join(s.dir, "LOCK"), mailbox, func() error {
+		ring, _, err := s.readRing(mailbox)
 		if err != nil {
 			return err
 		}
@@ -150,7 +150,7 @@ func (s *Store) Change(mailbox [16]byte, name string, edit func(*Ring) error) (*
 		if ring.isEmpty() {
 			return durable.RemoveAlone(path)
 		}
-		want, err := s.marshal(ring)
+		want, err := s.marshalRingFile(ring)
 		if err != nil {
 			return err
 		}
@@ -164,7 +164,7 @@ func (s *Store) Change(mailbox [16]byte, name string, edit func(*Ring) error) (*
 		if !bytes.Equal(got, want) {
 			return fmt.Errorf("%s differs from what was just written to it", path)
 		}
-		stored, err = s.parse(mailbox, got, ring)
+		stored, err = s.parseRingFile(mailbox, got, ring)
 		return err
 	})
 	if err != nil {
@@ -181,7 +181,7 @@ func (s *Store) File(mailbox [16]byte) string {
 	return filepath.Join(s.dir, hex.EncodeToString(mailbox[:])+".keys")
 }
 
-func (s *Store) read(mailbox [16]byte) (*Ring, os.FileInfo, error) {
+func (s *Store) readRing(mailbox [16]byte) (*Ring, os.FileInfo, error) {
 	path := s.File(mailbox)
 	b, info, err := store.ReadSecret(path, keyringBytes)
 	if errors.Is(err, os.ErrNotExist) {
@@ -189,7 +189,7 @@ func (s *Store) read(mailbox [16]byte) (*Ring, os.FileInfo, error) {
 	} else if err != nil {
 		return nil, nil, fmt.Errorf("key store: %w", err)
 	}
-	ring, err := s.parse(mailbox, b)
+	ring, err := s.parseRingFile(mailbox, b)
 	if err == nil && ring.Mailbox != mailbox {
 		err = errors.New("contains the keys of another mailbox")
 	}
@@ -226,10 +226,10 @@ func (s *Store) AddCopies(rings []*Ring) error {
 	if len(rings) == 0 || s.unmade != nil {
 		return s.unmade
 	}
-	return s.lock.with(filepath.Join(s.dir, "LOCK"), rings[0].Mailbox, func() (err error) {
+	return s.lock.withMailbox(filepath.Join(s.dir, "LOCK"), rings[0].Mailbox, func() (err error) {
 		contents := make(map[string][]byte, len(rings))
 		for _, ring := range rings {
-			if contents[filepath.Base(s.File(ring.Mailbox))], err = s.marshal(ring); err != nil {
+			if contents[filepath.Base(s.File(ring.Mailbox))], err = s.marshalRingFile(ring); err != nil {
 				return err
 			}
 		}
@@ -269,8 +269,8 @@ func (s *Store) PassTo(id *envelope.Identity, open func(mailbox [16]byte, sealed
 	s.owner.Store(id)
 }
 
-// parse reads the bytes of a keyring file.
-func (s *Store) parse(mailbox [16]byte, b []byte, have ...*Ring) (*Ring, error) {
+// parseRingFile reads the bytes of a keyring file.
+func (s *Store) parseRingFile(mailbox [16]byte, b []byte, have ...*Ring) (*Ring, error) {
 	sealed, is := bytes.CutPrefix(b, sealedHead)
 	if !is {
 		return ParseRing(b, have...)
@@ -291,8 +291,8 @@ func (s *Store) parse(mailbox [16]byte, b []byte, have ...*Ring) (*Ring, error) 
 	return ParseRing(b, have...)
 }
 
-// marshal returns the bytes of a keyring file.
-func (s *Store) marshal(ring *Ring) ([]byte, error) {
+// marshalRingFile returns the bytes of a keyring file.
+func (s *Store) marshalRingFile(ring *Ring) ([]byte, error) {
 	b := ring.Marshal()
 	if mark, err := store.Stat(filepath.Join(s.dir, sealedMark)); mark == nil || err != nil {
 		return b, err
@@ -334,11 +334,11 @@ func (s *Store) Reseal(sealed bool) error {
 				continue // a crash has left it, before its mailbox was created
 			}
 			mailbox := [16]byte(id)
-			ring, _, err := s.read(mailbox)
+			ring, _, err := s.readRing(mailbox)
 			if err != nil {
 				return err
 			}
-			b, err := s.marshal(ring)
+			b, err := s.marshalRingFile(ring)
 			if err != nil {
 				return err
 			}

@@ -95,7 +95,7 @@ func (s *Store) WriteNameNotes(cluster string, notes map[string]NameNote) error 
 	if len(values) == 0 || s.unmade != nil {
 		return s.unmade
 	}
-	return s.lock.with(filepath.Join(s.dir, "LOCK"), [16]byte{}, func() error {
+	return s.lock.withMailbox(filepath.Join(s.dir, "LOCK"), [16]byte{}, func() error {
 		added := map[string][]byte{}
 		for key, value := range values {
 			path := filepath.Join(s.dir, key)

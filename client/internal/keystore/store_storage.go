@@ -35,7 +35,7 @@ func (s *Store) loadStored(ctx context.Context, mailbox [16]byte) (l loadedRing,
 	if !bytes.HasPrefix(b, sealedHead) {
 		return l, fmt.Errorf("key store: %s is damaged or has a newer format", l.name)
 	}
-	if l.ring, err = s.parse(mailbox, b); err != nil {
+	if l.ring, err = s.parseRingFile(mailbox, b); err != nil {
 		return l, fmt.Errorf("key store: %s: %w", l.name, err)
 	}
 	return l, nil

@@ -90,15 +90,15 @@ func Parse(file string, b []byte) ([]*Table, error) {
 			return fail("not UTF-8: save the file as UTF-8")
 		}
 		s := tomlScanner{rest: line}
-		s.space()
+		s.skipSpace()
 		current := tables[len(tables)-1]
 		switch {
-		case s.end():
+		case s.atEnd():
 			continue
-		case s.take('['):
-			path, err := s.header()
+		case s.skipByte('['):
+			path, err := s.readHeader()
 			if err != nil {
-				return fail("%v%s", err, s.found())
+				return fail("%v%s", err, s.describeNext())
 			}
 			id := fmt.Sprintf("%q", path)
 			if seen[id] {
@@ -107,9 +107,9 @@ func Parse(file string, b []byte) ([]*Table, error) {
 			seen[id] = true
 			tables = append(tables, &Table{file: file, Path: path, Line: number, keys: map[string]tomlValue{}})
 		default:
-			key, value, err := s.assignment()
+			key, value, err := s.readAssignment()
 			if err != nil {
-				return fail("%v%s", err, s.found())
+				return fail("%v%s", err, s.describeNext())
 			}
 			if _, twice := current.keys[key]; twice {
 				return fail("key %s appears twice", key)
@@ -189,15 +189,15 @@ func (t *Table) Fail(line int, format string, args ...any) error {
 // tomlScanner reads one line.
 type tomlScanner struct{ rest string }
 
-func (s *tomlScanner) space() { s.rest = strings.TrimLeft(s.rest, " \t") }
+func (s *tomlScanner) skipSpace() { s.rest = strings.TrimLeft(s.rest, " \t") }
 
-// end reports whether nothing but a comment is left.
-func (s *tomlScanner) end() bool {
-	s.space()
+// atEnd reports whether nothing but a comment is left.
+func (s *tomlScanner) atEnd() bool {
+	s.skipSpace()
 	return s.rest == "" || s.rest[0] == '#'
 }
 
-func (s *tomlScanner) take(c byte) bool {
+func (s *tomlScanner) skipByte(c byte) bool {
 	if s.rest == "" || s.rest[0] != c {
 		return false
 	}
@@ -205,20 +205,20 @@ func (s *tomlScanner) take(c byte) bool {
 	return true
 }
 
-// header reads what follows the bracket of a table's header.
-func (s *tomlScanner) header() (path []string, err error) {
+// readHeader reads what follows the bracket of a table's header.
+func (s *tomlScanner) readHeader() (path []string, err error) {
 	for {
-		s.space()
-		key, err := s.key()
+		s.skipSpace()
+		key, err := s.readKey()
 		if err != nil {
 			return nil, err
 		}
 		path = append(path, key)
-		s.space()
+		s.skipSpace()
 		switch {
-		case s.take('.'):
-		case s.take(']'):
-			if !s.end() {
+		case s.skipByte('.'):
+		case s.skipByte(']'):
+			if !s.atEnd() {
 				return nil, fmt.Errorf("unexpected text after the table's header")
 			}
 			return path, nil
@@ -228,31 +228,31 @@ func (s *tomlScanner) header() (path []string, err error) {
 	}
 }
 
-func (s *tomlScanner) assignment() (key string, v tomlValue, err error) {
-	if key, err = s.key(); err != nil {
+func (s *tomlScanner) readAssignment() (key string, v tomlValue, err error) {
+	if key, err = s.readKey(); err != nil {
 		return "", v, err
 	}
-	s.space()
-	if !s.take('=') {
+	s.skipSpace()
+	if !s.skipByte('=') {
 		return "", v, fmt.Errorf("expected = after %s", key)
 	}
-	s.space()
+	s.skipSpace()
 	if s.atQuote() {
 		v.isText = true
-		v.text, err = s.quoted()
+		v.text, err = s.readQuoted()
 	} else {
-		v.number, err = s.digits()
+		v.number, err = s.readNumber()
 	}
-	if err == nil && !s.end() {
+	if err == nil && !s.atEnd() {
 		err = fmt.Errorf("unexpected text after the value of %s", key)
 	}
 	return key, v, err
 }
 
-// key reads a bare or quoted key.
-func (s *tomlScanner) key() (string, error) {
+// readKey reads a bare or quoted key.
+func (s *tomlScanner) readKey() (string, error) {
 	if s.atQuote() {
-		return s.quoted()
+		return s.readQuoted()
 	}
 	n := 0
 	for n < len(s.rest) && isBareKey(s.rest[n]) {
@@ -270,7 +270,7 @@ func isBareKey(c byte) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_'
 }
 
-func (s *tomlScanner) digits() (uint64, error) {
+func (s *tomlScanner) readNumber() (uint64, error) {
 	n := 0
 	for n < len(s.rest) && s.rest[n] >= '0' && s.rest[n] <= '9' {
 		n++
@@ -284,8 +284,8 @@ func (s *tomlScanner) digits() (uint64, error) {
 	return v, nil
 }
 
-// found names the character at which the scanner has stopped, which may be invisible or look like another.
-func (s *tomlScanner) found() string {
+// describeNext names the character at which the scanner has stopped, which may be invisible or look like another.
+func (s *tomlScanner) describeNext() string {
 	switch r, size := utf8.DecodeRuneInString(s.rest); size {
 	case 0:
 		return ""
@@ -298,9 +298,9 @@ func (s *tomlScanner) found() string {
 
 func (s *tomlScanner) atQuote() bool { return s.rest != "" && (s.rest[0] == '"' || s.rest[0] == '\'') }
 
-// quoted reads a basic or literal string, including the opening quote.
-func (s *tomlScanner) quoted() (string, error) {
-	if s.take('\'') {
+// readQuoted reads a basic or literal string, including the opening quote.
+func (s *tomlScanner) readQuoted() (string, error) {
+	if s.skipByte('\'') {
 		text, rest, closed := strings.Cut(s.rest, "'")
 		if s.rest = rest; !closed {
 			return "", fmt.Errorf("the string has no closing quote")
@@ -316,7 +316,7 @@ func (s *tomlScanner) quoted() (string, error) {
 		case '"':
 			return b.String(), nil
 		case '\\':
-			r, err := s.escape()
+			r, err := s.readEscape()
 			if err != nil {
 				return "", err
 			}
@@ -328,7 +328,7 @@ func (s *tomlScanner) quoted() (string, error) {
 	return "", fmt.Errorf("the string has no closing quote")
 }
 
-func (s *tomlScanner) escape() (rune, error) {
+func (s *tomlScanner) readEscape() (rune, error) {
 	if s.rest == "" {
 		return 0, fmt.Errorf("the string has no closing quote")
 	}

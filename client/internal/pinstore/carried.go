@@ -78,8 +78,8 @@ func parseCarried(parts credentials.Files) (all pinned, err error) {
 // forgetRevised forgets what a person has removed or accepted between two versions of the credentials.
 func (all *pinned) forgetRevised(before, next *pinned) {
 	for name := range all.pins {
-		was, had := before.own(name)
-		if is, has := next.own(name); had && !has || is.accepted > was.accepted {
+		was, had := before.ownPin(name)
+		if is, has := next.ownPin(name); had && !has || is.accepted > was.accepted {
 			all.removeName(name)
 		}
 	}
@@ -114,14 +114,14 @@ func (all *pinned) overlay(file *pinned) (undo func()) {
 	return func() { all.file = nil }
 }
 
-// decideAbout makes a person's change to the pins of one name, which is that of an identity or a mailbox.
-func (p *Store) decideAbout(name string, edit func(*pinned) error) error {
+// editName makes a person's change to the pins of one name, which is that of an identity or a mailbox.
+func (p *Store) editName(name string, edit func(*pinned) error) error {
 	c := p.carried
 	if c == nil {
-		return p.byHand(edit)
+		return p.editByHand(edit)
 	}
 	var edited pinned
-	err := c.host.byHand(func(all *pinned) error {
+	err := c.host.editByHand(func(all *pinned) error {
 		defer all.overlay(c.file.Load())()
 		edited = all.flatten()
 		if err := edit(&edited); err != nil {
@@ -134,7 +134,7 @@ func (p *Store) decideAbout(name string, edit func(*pinned) error) error {
 		return err
 	}
 	return c.editFile(func(file *Store) error {
-		return file.byHand(func(all *pinned) error {
+		return file.editByHand(func(all *pinned) error {
 			all.copyName(&edited, name)
 			return nil
 		})
@@ -155,13 +155,13 @@ func (c *carriedPins) editFile(edit func(*Store) error) error {
 // copyName takes over the pins of the identity and the mailbox with a name, and the key of an owner that is new here.
 func (all *pinned) copyName(from *pinned, name string) {
 	all.removeName(name)
-	if k, found := from.own(name); found {
-		all.put(k)
+	if k, found := from.ownPin(name); found {
+		all.putName(k)
 	}
 	owner := from.owners[name].name
 	all.setOwner(name, owner)
-	if k, found := from.own(owner); found && !all.hasPin(owner) {
-		all.put(k)
+	if k, found := from.ownPin(owner); found && !all.hasPin(owner) {
+		all.putName(k)
 	}
 }
 
@@ -173,8 +173,8 @@ func (all *pinned) flatten() pinned {
 	}
 	flat.file, flat.knownOnly = nil, all.isKnownOnly()
 	for name := range all.file.pins {
-		k, _ := all.known(name)
-		flat.put(k)
+		k, _ := all.effectivePin(name)
+		flat.putName(k)
 	}
 	for mailbox, box := range all.file.owners {
 		if all.placeOf(mailbox) == all {
@@ -203,7 +203,7 @@ func (p *Store) MergeHost(host *Store) error {
 			return err
 		}
 	}
-	return p.byHand(func(file *pinned) error {
+	return p.editByHand(func(file *pinned) error {
 		own.file = file
 		*file = own.flatten()
 		return nil

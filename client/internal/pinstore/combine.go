@@ -130,15 +130,15 @@ func (k knownName) withOffersOf(other knownName) knownName {
 	return k
 }
 
-// learn stores on the host what a rule has changed in a pin. It leaves out the decisions of the credentials, so that
-// the next file can take them back.
-func (all *pinned) learn(next knownName) {
-	if _, carried := all.file.own(next.Name); !carried {
-		all.put(next)
+// storeLearned stores on the host what a rule has changed in a pin. It leaves out the decisions of the credentials, so
+// that the next file can take them back.
+func (all *pinned) storeLearned(next knownName) {
+	if _, carried := all.file.ownPin(next.Name); !carried {
+		all.putName(next)
 		return
 	}
-	before, _ := all.known(next.Name)
-	host, found := all.own(next.Name)
+	before, _ := all.effectivePin(next.Name)
+	host, found := all.ownPin(next.Name)
 	k := host
 	if !found || next.Key != before.Key {
 		k = next
@@ -148,12 +148,12 @@ func (all *pinned) learn(next knownName) {
 			k.marks |= markFollowed
 		}
 	} else if next.Changed() && next.Offered != k.Key {
-		k = k.offered(next.Offered)
+		k = k.withRefusedKey(next.Offered)
 	}
 	if next.accepted != before.accepted {
 		k.accepted = next.accepted
 	}
 	k.Blocked = next.Blocked && (host.Blocked || !before.Blocked)
 	k.forked = next.forked
-	all.put(k)
+	all.putName(k)
 }

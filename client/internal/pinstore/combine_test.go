@@ -72,7 +72,7 @@ func TestCombineVectors(t *testing.T) {
 func carry(t *testing.T, host *Store, v vectorPin, owner string) *Store {
 	t.Helper()
 	all, p := newPinned(), new(Store)
-	all.put(v.decode())
+	all.putName(v.decode())
 	all.setOwner("box", owner)
 	parts := credentials.Files{credentials.Pins: marshalPins(all), credentials.PinNotes: marshalSeen(&all)}
 	if err := p.OpenCarried(parts, host); err != nil {

@@ -9,7 +9,7 @@ import (
 // time. The copy does not name the sender's key, so it counts as one of a distrusted key if it could be.
 func (p *Store) JudgeCopy(sender string, copied time.Time) error {
 	return p.decide(func(all *pinned) (pinChange, error) {
-		k, _ := all.known(sender)
+		k, _ := all.effectivePin(sender)
 		consents := func(d formerKey) bool {
 			until, _ := k.consentFor(d.key)
 			return !until.IsZero() && !copied.After(until)
@@ -19,7 +19,7 @@ func (p *Store) JudgeCopy(sender string, copied time.Time) error {
 		case k.Blocked:
 			return nil, k.refuseBlocked(&Claim{Name: sender})
 		case len(k.distrusted) > 0 && copied.Before(timeOfMinute(k.accepted)):
-			return nil, (&Claim{Name: sender, Key: k.distrusted[len(k.distrusted)-1].key}).distrusted()
+			return nil, (&Claim{Name: sender, Key: k.distrusted[len(k.distrusted)-1].key}).distrustedError()
 		}
 		return nil, nil
 	})

@@ -21,7 +21,7 @@ type decisions struct {
 	distrusted []formerKey
 }
 
-func (d decisions) decided() bool { return d.accepted != 0 || len(d.distrusted) > 0 }
+func (d decisions) hasAny() bool { return d.accepted != 0 || len(d.distrusted) > 0 }
 
 // consentFor returns by when the messages of a key must have been stored to open, or zero if there is no consent.
 func (d decisions) consentFor(key [32]byte) (until time.Time, distrusted bool) {
@@ -54,8 +54,8 @@ func (p *Store) AllowEarlier(name string, key [32]byte, before time.Time) (until
 	if !before.IsZero() && (before.After(time.Now()) || before.Year() < 2000) {
 		return until, errs.New(errs.CodeBadRequest, nil, "the time must lie between the year 2000 and now")
 	}
-	err = p.decideAbout(name, func(all *pinned) error {
-		k, found := all.known(name)
+	err = p.editName(name, func(all *pinned) error {
+		k, found := all.effectivePin(name)
 		if !found {
 			return ErrNotPinned
 		}
@@ -71,7 +71,7 @@ func (p *Store) AllowEarlier(name string, key [32]byte, before time.Time) (until
 		others := slices.DeleteFunc(slices.Clone(k.distrusted), hasKey(key))
 		k.distrusted = lastOf(append(others, consent), distrustedMax)
 		k.former = lastOf(k.former, distrustedMax-len(k.distrusted))
-		all.put(k)
+		all.putName(k)
 		return nil
 	})
 	return until, err

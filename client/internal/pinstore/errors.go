@@ -110,14 +110,14 @@ func (c *Claim) Lapsed(reason, hint string) *errs.Error {
 	return e
 }
 
-func (c *Claim) otherPrincipal() *errs.Error {
+func (c *Claim) otherPrincipalError() *errs.Error {
 	return c.refuse(fmt.Sprintf("used the certificate of %q", c.Principal),
 		"If both names belong to the same service, ask for its key, and pin it in place of any other: sealmq trust "+
 			"add NAME KEY --principal "+
 			advice.ShellWord(c.Principal))
 }
 
-func (c *Claim) unknown() *errs.Error {
+func (c *Claim) unknownNameError() *errs.Error {
 	return c.refuse("is not known, and only known services are trusted",
 		"Ask the service's owner for the output of sealmq id show --key, and pin that in place of any other key: "+
 			"sealmq trust add NAME KEY")

@@ -15,7 +15,7 @@ func TestOrganisationEndsAForkButNoManualBlock(t *testing.T) {
 				steps := lineage.Lineage{Name: "bob", Steps: []lineage.Step{{From: key(1), To: to}}}
 				c := Claim{Name: "bob", Key: to, Lineage: steps, By: Authority{Exists: true}, Signed: signed}
 				return store.decideWithin(t.Context(), func(all *pinned) (pinChange, error) {
-					_, change, err := all.meet(&c, false)
+					_, change, err := all.judgeAndPin(&c, false)
 					return change, err
 				})
 			}

@@ -111,11 +111,11 @@ func parsePin(t *minitoml.Table) (pin Pin, err error) {
 		return pin, err
 	}
 	pin.Name = t.Path[1]
-	if pin.Key, pin.FirstSeen, err = parseSeen(t, "key", "first_seen"); err != nil {
+	if pin.Key, pin.FirstSeen, err = parseKeyAndTime(t, "key", "first_seen"); err != nil {
 		return pin, err
 	}
 	if t.Has("offered") || t.Has("offered_at") {
-		if pin.Offered, pin.OfferedAt, err = parseSeen(t, "offered", "offered_at"); err != nil {
+		if pin.Offered, pin.OfferedAt, err = parseKeyAndTime(t, "offered", "offered_at"); err != nil {
 			return pin, err
 		}
 		if pin.Offered == pin.Key {
@@ -125,7 +125,7 @@ func parsePin(t *minitoml.Table) (pin Pin, err error) {
 	return pin, nil
 }
 
-func parseSeen(t *minitoml.Table, keyName, timeName string) (key [32]byte, at time.Time, err error) {
+func parseKeyAndTime(t *minitoml.Table, keyName, timeName string) (key [32]byte, at time.Time, err error) {
 	text, err := t.Text(keyName)
 	if err != nil {
 		return key, at, err
@@ -187,7 +187,7 @@ func cutSeen(b []byte) (entry, rest []byte, ok bool) {
 func marshalSeen(all *pinned) []byte {
 	b := bytes.Clone(seenHead)
 	for _, name := range slices.Sorted(maps.Keys(all.pins)) {
-		if k, _ := all.known(name); k.Principal != "" || k.Blocked || !k.isEmpty() {
+		if k, _ := all.effectivePin(name); k.Principal != "" || k.Blocked || !k.isEmpty() {
 			b = appendSeen(b, seenName, "", k.marshal())
 		}
 	}
@@ -242,13 +242,13 @@ func (all *pinned) readEntry(entry []byte, appended bool) error {
 	case seenName:
 		k := readKnownName(&r)
 		if pin, found := all.pins[k.Name]; !found && appended {
-			all.put(k)
+			all.putName(k)
 		} else if found {
 			if pin.Principal = k.Principal; pin.Key != k.Key {
 				k = knownName{}
 			}
 			pin.Blocked = k.Blocked
-			all.put(knownName{pin, k.pinNote})
+			all.putName(knownName{pin, k.pinNote})
 		}
 	case seenOwner:
 		if name := string(r.Rest()); name == "" || all.owners[about].name == "" {
@@ -259,9 +259,9 @@ func (all *pinned) readEntry(entry []byte, appended bool) error {
 			all.rivals[about] = k
 		}
 	case seenRecord:
-		all.setRecord(about, readNewest(&r))
+		all.setRecord(about, readRecord(&r))
 	case seenHeld:
-		all.hold(heldName{about, readKnownName(&r)})
+		all.holdSender(heldName{about, readKnownName(&r)})
 	default:
 		return errSeenDamaged
 	}
@@ -290,7 +290,7 @@ func (k knownName) marshal() []byte {
 // of the acceptance, and the keys that have signed their successors. If there are too many, it leaves out the first
 // ones, unless the divider can go without making the pin weaker.
 func (n pinNote) storedFormer() []formerKey {
-	if !n.decided() && (n.marks == 0 || n.marks == markRecorded && len(n.former) > distrustedMax) {
+	if !n.hasAny() && (n.marks == 0 || n.marks == markRecorded && len(n.former) > distrustedMax) {
 		return n.former
 	}
 	former := lastOf(n.former, distrustedMax)
@@ -315,7 +315,7 @@ func readKnownName(r *codec.Reader) (k knownName) {
 	return k
 }
 
-func readNewest(r *codec.Reader) *Record {
+func readRecord(r *codec.Reader) *Record {
 	n := &Record{
 		cluster: string(r.Bytes8()), Owner: string(r.Bytes8()), Key: r.Array32(), Mailbox: r.Array16(),
 		hash: r.Array32(), Version: r.U64(), notAfter: readSeconds(r), Policy: envelope.Policy(r.U16()),

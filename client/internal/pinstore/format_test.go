@@ -100,7 +100,7 @@ func FuzzPins(f *testing.F) {
 
 func seenSample() *pinned {
 	all, at := newPinned(), time.Date(2026, 11, 23, 10, 0, 0, 0, time.UTC)
-	all.put(knownName{
+	all.putName(knownName{
 		Pin{Name: "billing", Key: key(1), FirstSeen: at, Principal: "billing", Blocked: true},
 		pinNote{former: []formerKey{{key(2), 7}}, offers: [][32]byte{key(3)}},
 	})
@@ -110,7 +110,7 @@ func seenSample() *pinned {
 		cluster: "ab", Owner: "billing", Key: key(1), Mailbox: [16]byte{5}, hash: key(6), Version: 7, notAfter: at,
 		Policy: 1, keys: []keyUse{{[8]byte{8}, at}},
 	})
-	all.hold(heldName{"h1.x", stranger})
+	all.holdSender(heldName{"h1.x", stranger})
 	return &all
 }
 
@@ -168,8 +168,8 @@ func TestAppendedPinsSurvive(t *testing.T) {
 	running.Wait()
 	p := openPins(t, path)
 	new(store.Lock).With(path+".lock", func() error {
-		b, _ := os.ReadFile(p.beside(seenSuffix))
-		os.WriteFile(p.beside(seenSuffix), append(b, 90, seenName, 0), 0o600)
+		b, _ := os.ReadFile(p.siblingPath(seenSuffix))
+		os.WriteFile(p.siblingPath(seenSuffix), append(b, 90, seenName, 0), 0o600)
 		older, _, _ := readPins(path)
 		older.pins["older"] = Pin{Name: "older", Key: key(2), FirstSeen: time.Now()}
 		return os.WriteFile(path, marshalPins(older), 0o600)
@@ -208,6 +208,6 @@ func FuzzStoredPins(f *testing.F) {
 	f.Add(vector, surely(marshalPinsBase(seenSample())))
 	f.Fuzz(func(t *testing.T, head, base []byte) {
 		h, _ := parsePinsHead(head)
-		h.with(base)
+		h.parseWithBase(base)
 	})
 }

@@ -45,8 +45,8 @@ func (k knownName) withMarks(by Authority) knownName {
 	return k
 }
 
-// heeds reports whether an organisation can vouch for another key than the pinned one.
-func (k knownName) heeds(by Authority) bool {
+// heedsAuthority reports whether an organisation can vouch for another key than the pinned one.
+func (k knownName) heedsAuthority(by Authority) bool {
 	m := k.withMarks(by).marks
 	return m&markAdded == 0 && (m&markOlder == 0 || by.Chosen)
 }
@@ -68,8 +68,8 @@ func (p *Store) NoteArrival(ctx context.Context) error {
 func markAllOlder(all *pinned, w *pinWrite) {
 	if all.file != nil { // The credentials cannot take the mark, so the host keeps it for them.
 		for name := range all.file.pins {
-			if k, _ := all.known(name); !k.isAdded() && k.Key != noKey {
-				all.learn(k)
+			if k, _ := all.effectivePin(name); !k.isAdded() && k.Key != noKey {
+				all.storeLearned(k)
 			}
 		}
 	}

@@ -15,7 +15,7 @@ func TestSkippedKeyEndsWithItsNearestPredecessor(t *testing.T) {
 		10: {{From: key(1), To: key(3)}},
 	} {
 		claim := Claim{Name: "bob", Key: key(3), Lineage: lineage.Lineage{Name: "bob", Steps: steps}, Unvouched: true}
-		s, _, err := k.judgeOther(&claim)
+		s, _, err := k.judgeOtherKey(&claim)
 		if err != nil || s.Trust != TrustFormer || !s.Replaced.Equal(timeOfMinute(want)) {
 			t.Errorf("got %+v and %v, want a key that was replaced in minute %d", s, err, want)
 		}

@@ -107,7 +107,7 @@ type pinNote struct {
 }
 
 func (n pinNote) isEmpty() bool {
-	return len(n.former)+len(n.offers) == 0 && n.marks == 0 && !n.decided()
+	return len(n.former)+len(n.offers) == 0 && n.marks == 0 && !n.hasAny()
 }
 
 // formerKey is a key that has signed its successor.
@@ -118,14 +118,14 @@ type formerKey struct {
 
 func pinTime() time.Time { return time.Now().UTC().Truncate(time.Second) }
 
-// first returns the pin that a first contact makes.
-func (c *Claim) first() knownName {
+// firstPin returns the pin that a first contact makes.
+func (c *Claim) firstPin() knownName {
 	k := knownName{Pin{Name: c.Name, Principal: c.Principal}, pinNote{marks: c.By.marksForNewPin()}}
-	return k.moved(c.Key, c.Lineage.Steps)
+	return k.movedTo(c.Key, c.Lineage.Steps)
 }
 
-// moved returns k with the key that steps lead to.
-func (k knownName) moved(key [32]byte, steps []lineage.Step) knownName {
+// movedTo returns k with the key that steps lead to.
+func (k knownName) movedTo(key [32]byte, steps []lineage.Step) knownName {
 	now, former := pinTime(), slices.Clone(k.former)
 	for i, s := range steps {
 		former = append(former, formerKey{s.From, min(lineage.Replaced(steps[i:]), uint32(now.Unix()/60))})
@@ -139,15 +139,15 @@ func (k knownName) moved(key [32]byte, steps []lineage.Step) knownName {
 // withPredecessors returns k with the former keys of a claim, whose messages may still wait. A key that k knows already
 // keeps its standing, and a lineage pushes out no former key.
 func (k knownName) withPredecessors(c *Claim) knownName {
-	unknown := slices.DeleteFunc(c.first().former, func(f formerKey) bool {
+	unknown := slices.DeleteFunc(c.firstPin().former, func(f formerKey) bool {
 		return slices.ContainsFunc(k.former, hasKey(f.key)) || slices.ContainsFunc(k.distrusted, hasKey(f.key))
 	})
 	k.former = slices.Concat(k.former, lastOf(unknown, lineage.MaxSteps-len(k.former)))
 	return k
 }
 
-// offered returns k with one more refused key.
-func (k knownName) offered(key [32]byte) knownName {
+// withRefusedKey returns k with one more refused key.
+func (k knownName) withRefusedKey(key [32]byte) knownName {
 	k.Offered, k.OfferedAt = key, pinTime()
 	k.offers = withOffer(k.offers, key)
 	return k
@@ -160,7 +160,7 @@ func withOffer(offers [][32]byte, key [32]byte) [][32]byte {
 	return append(slices.Clone(offers[:min(len(offers), offersMax-1)]), key)
 }
 
-func (k knownName) changedTo(key [32]byte) error {
+func (k knownName) keyChangedError(key [32]byte) error {
 	return &KeyChangedError{k.Name, k.Fingerprint(), envelope.Fingerprint(key)}
 }
 
@@ -189,11 +189,11 @@ func (k knownName) asFormer(key [32]byte) (Standing, bool) {
 }
 
 // AsFormer returns the standing of a key if the lineage of c has it as a former key.
-func (c *Claim) AsFormer(key [32]byte) (Standing, bool) { return c.first().asFormer(key) }
+func (c *Claim) AsFormer(key [32]byte) (Standing, bool) { return c.firstPin().asFormer(key) }
 
-// judge compares a claim with the pins. It pins no new name.
-func (all *pinned) judge(c *Claim, knownOnly bool) (s Standing, change pinChange, err error) {
-	k, found := all.known(c.Name)
+// judgeClaim compares a claim with the pins. It pins no new name.
+func (all *pinned) judgeClaim(c *Claim, knownOnly bool) (s Standing, change pinChange, err error) {
+	k, found := all.effectivePin(c.Name)
 	former, isFormer := k.asFormer(c.Key)
 	if k.forked && !isFormer && k.yieldsTo(c) { // The organisation has chosen among the successors.
 		k.Blocked, k.forked = false, false
@@ -201,15 +201,15 @@ func (all *pinned) judge(c *Claim, knownOnly bool) (s Standing, change pinChange
 	}
 	switch {
 	case !found && !c.From(c.Name), !c.From(k.Principal):
-		return s, nil, c.otherPrincipal()
+		return s, nil, c.otherPrincipalError()
 	case !found && knownOnly:
-		return s, nil, c.unknown()
+		return s, nil, c.unknownNameError()
 	case !found && len(all.pins) >= pinsMax && c.Signed.IsZero():
 		return s, nil, c.refuse("cannot be pinned", errPinsFull.Error())
 	case !found:
 		return Standing{Trust: TrustNew}, nil, nil
 	case c.Key != k.Key && !isFormer && k.Key != noKey:
-		return k.judgeOther(c)
+		return k.judgeOtherKey(c)
 	case k.Blocked:
 		return s, nil, k.refuseBlocked(c)
 	case isFormer:
@@ -221,18 +221,18 @@ func (all *pinned) judge(c *Claim, knownOnly bool) (s Standing, change pinChange
 // yieldsTo reports whether the organisation's signature for a claim overrules the pin. A statement from before the pin
 // proves nothing against it: a node may have kept that of a stolen key.
 func (k knownName) yieldsTo(c *Claim) bool {
-	return !c.Signed.IsZero() && !c.Signed.Before(k.FirstSeen) && k.heeds(c.By)
+	return !c.Signed.IsZero() && !c.Signed.Before(k.FirstSeen) && k.heedsAuthority(c.By)
 }
 
-// judgeOther decides about a key that the name has never had.
-func (k knownName) judgeOther(c *Claim) (s Standing, change pinChange, err error) {
+// judgeOtherKey decides about a key that the name has never had.
+func (k knownName) judgeOtherKey(c *Claim) (s Standing, change pinChange, err error) {
 	heard := !k.Blocked && (k.Principal != "" || c.From(c.Name))
 	if steps := c.Lineage.Since(k.Key); heard && steps != nil {
-		return Standing{Trust: TrustPinned, Moved: true}, replaceName(k.withMarks(c.By).moved(c.Key, steps)), nil
+		return Standing{Trust: TrustPinned, Moved: true}, replaceName(k.withMarks(c.By).movedTo(c.Key, steps)), nil
 	}
 	if heard && k.yieldsTo(c) {
 		step := lineage.Step{From: k.Key, To: c.Key, Minute: uint32(c.Signed.Unix() / 60)}
-		next := k.withMarks(c.By).moved(c.Key, []lineage.Step{step}).withPredecessors(c)
+		next := k.withMarks(c.By).movedTo(c.Key, []lineage.Step{step}).withPredecessors(c)
 		return Standing{Trust: TrustPinned, Moved: true}, replaceName(next), nil
 	}
 	parent, descends := k.findPredecessor(c)
@@ -245,12 +245,12 @@ func (k knownName) judgeOther(c *Claim) (s Standing, change pinChange, err error
 		k.Blocked, k.forked = true, true
 	}
 	if forked || len(k.offers) < offersMax && !slices.Contains(k.offers, c.Key) {
-		change = replaceName(k.offered(c.Key))
+		change = replaceName(k.withRefusedKey(c.Key))
 	}
 	if k.Blocked {
 		return s, change, k.refuseBlocked(c)
 	}
-	return s, change, k.changedTo(c.Key)
+	return s, change, k.keyChangedError(c.Key)
 }
 
 // findPredecessor returns the standing of the former key that is nearest to a claim's key in its lineage.
@@ -263,13 +263,13 @@ func (k knownName) findPredecessor(c *Claim) (Standing, bool) {
 	return Standing{}, false
 }
 
-// meet is judge for a key that is to be used from now on: it pins a new name, and refuses a former key.
-func (all *pinned) meet(c *Claim, knownOnly bool) (Standing, pinChange, error) {
-	s, change, err := all.judge(c, knownOnly)
+// judgeAndPin is judge for a key that is to be used from now on: it pins a new name, and refuses a former key.
+func (all *pinned) judgeAndPin(c *Claim, knownOnly bool) (Standing, pinChange, error) {
+	s, change, err := all.judgeClaim(c, knownOnly)
 	switch s.Trust {
 	case TrustNew:
 		if len(all.pins) < pinsMax { // A signed name needs no pin.
-			change = addName(c.first())
+			change = addName(c.firstPin())
 		}
 	case TrustFormer:
 		err = c.refuseFormer(s.Replaced)
@@ -323,7 +323,7 @@ type OwnerClaim struct {
 
 // isCertain reports whether the client has a reason for this owner, whatever the mailbox is called.
 func (c *OwnerClaim) isCertain() bool {
-	return c.Name == c.Me || c.Wanted.byName() || c.Named || c.Titled
+	return c.Name == c.Me || c.Wanted.isByName() || c.Named || c.Titled
 }
 
 // MayAwaitReplies reports whether the client may have to answer a request in the mailbox.
@@ -335,14 +335,14 @@ type Expected struct {
 	Key  *[32]byte
 }
 
-func (e *Expected) byName() bool { return e != nil && e.Key == nil }
+func (e *Expected) isByName() bool { return e != nil && e.Key == nil }
 
 // Check returns an error unless the owner is the expected one. e may be nil.
 func (e *Expected) Check(c *Claim) error {
 	switch {
-	case e == nil, e.byName() && e.Name == c.Name:
+	case e == nil, e.isByName() && e.Name == c.Name:
 		return nil
-	case e.byName():
+	case e.isByName():
 		return c.refuse(fmt.Sprintf("owns the mailbox, but %q was expected", e.Name), "Check the name of the mailbox")
 	case *e.Key == c.Key, c.Lineage.Since(*e.Key) != nil:
 		return nil
@@ -351,8 +351,8 @@ func (e *Expected) Check(c *Claim) error {
 		"If replies are meant to go to NAME, pass that name with client.Owner when you send")
 }
 
-// under reports whether a mailbox is called like a name, or begins with it.
-func under(mailbox, name string) bool {
+// isUnderName reports whether a mailbox is called like a name, or begins with it.
+func isUnderName(mailbox, name string) bool {
 	rest, has := strings.CutPrefix(mailbox, name)
 	return has && (rest == "" || rest[0] == '.')
 }
@@ -380,7 +380,7 @@ func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 	if box, found := all.ownerOf(c.Mailbox); found && box.name == c.Name {
 		return all.confirmOwner(c)
 	} else if found && !all.isPresumedOwn(c) {
-		return all.rival(c, box.name)
+		return all.refuseRival(c, box.name)
 	}
 	if err := c.Wanted.Check(&c.Claim); err != nil {
 		return nil, err
@@ -388,7 +388,7 @@ func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 	home := all.homeOf(c.Mailbox)
 	certain := c.Name == home || c.isCertain()
 	if home != "" && !certain && !c.ReplyOnly {
-		return all.rival(c, home)
+		return all.refuseRival(c, home)
 	}
 	notAsker := c.Asker.Check(&c.Claim)
 	if notAsker != nil && !all.hasPin(c.Name) && !certain && c.Wanted == nil {
@@ -400,7 +400,7 @@ func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 	// Mailboxes whose owner is known without a pin leave room for first contacts, which are refused without one.
 	room := ownersMax
 	switch {
-	case c.Name == c.Me, c.Wanted.byName():
+	case c.Name == c.Me, c.Wanted.isByName():
 		room = certainOwnersMax
 	case c.Name == home, c.Wanted != nil, c.Asker != nil && notAsker == nil, c.Titled: // there can be any number
 		room = ownersMax / 2
@@ -433,14 +433,14 @@ func (all *pinned) confirmOwner(c *OwnerClaim) (pinChange, error) {
 	return nil, nil
 }
 
-// rival refuses an owner, and notes it for somebody to accept.
-func (all *pinned) rival(c *OwnerClaim, rightful string) (change pinChange, err error) {
+// refuseRival refuses an owner, and notes it for somebody to accept.
+func (all *pinned) refuseRival(c *OwnerClaim, rightful string) (change pinChange, err error) {
 	box, found := all.ownerOf(c.Mailbox)
 	if !c.From(c.Name) && all.pinOf(c.Name).Key != c.Key && c.Name != c.Me {
-		return nil, c.otherPrincipal()
+		return nil, c.otherPrincipalError()
 	}
 	if (found || len(all.owners) < ownersMax) && (box.offered != c.Name || all.rivals[c.Mailbox].Key != c.Key) {
-		change = offerOwner(c.Mailbox, rightful, c.first())
+		change = offerOwner(c.Mailbox, rightful, c.firstPin())
 	}
 	if rightful == c.Me && (!found || all.isPresumedOwn(c)) {
 		return change, underOwnNameError{&OwnerChangedError{rightful, c.Name}}

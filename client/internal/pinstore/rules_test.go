@@ -16,15 +16,15 @@ func TestSignedKeyBringsItsPredecessors(t *testing.T) {
 		k := knownName{Pin: Pin{Name: "sam", Key: lost}}
 		k.distrusted, k.marks = distrusted, markRecorded
 		all := newPinned()
-		all.put(k)
+		all.putName(k)
 		c := Claim{Name: "sam", Key: newest, Signed: time.Unix(60, 0)}
 		c.Lineage.Steps = []lineage.Step{{From: between, To: newest, Minute: rekeyed}}
-		_, change, err := all.judge(&c, false)
+		_, change, err := all.judgeClaim(&c, false)
 		if err != nil {
 			t.Fatal(err)
 		}
 		change(&all, new(pinWrite))
-		s, _, err := all.judge(&Claim{Name: "sam", Key: between}, false)
+		s, _, err := all.judgeClaim(&Claim{Name: "sam", Key: between}, false)
 		if opens := err == nil && s.Replaced.Equal(timeOfMinute(rekeyed)); opens != (distrusted == nil) {
 			t.Errorf("with %d distrusted keys: %+v, %v", len(distrusted), s, err)
 		}

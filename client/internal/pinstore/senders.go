@@ -59,7 +59,7 @@ func (all *pinned) judgeSender(c *SenderClaim) (Acceptance, pinChange, error) {
 		return Acceptance{}, nil, c.Namesake()
 	}
 	a, change, err := all.judgeByEvidence(c)
-	k, found := all.known(c.Name)
+	k, found := all.effectivePin(c.Name)
 	if !found || !c.From(k.Principal) {
 		return a, change, err
 	}
@@ -73,12 +73,12 @@ func (all *pinned) judgeSender(c *SenderClaim) (Acceptance, pinChange, error) {
 			a.Until = consent
 		}
 	case !consent.IsZero():
-		return Acceptance{Trust: TrustFormer, Until: consent, Late: c.distrusted()}, nil, nil
+		return Acceptance{Trust: TrustFormer, Until: consent, Late: c.distrustedError()}, nil, nil
 	case k.Blocked && known:
 		return Acceptance{}, nil, c.adviseConsent(k.refuseBlocked(&c.Claim))
 	case distrusted, byStatement && c.Verdict.Since.Before(timeOfMinute(k.accepted)):
-		return Acceptance{}, nil, c.distrusted()
-	case byStatement && (!k.heeds(c.By) || c.Verdict.Since.Before(timeOfMinute(k.withMarks(c.By).accepted))):
+		return Acceptance{}, nil, c.distrustedError()
+	case byStatement && (!k.heedsAuthority(c.By) || c.Verdict.Since.Before(timeOfMinute(k.withMarks(c.By).accepted))):
 		return Acceptance{}, nil, c.adviseConsent(c.refuse("was once signed, but is not the pinned key",
 			"If this key was stolen, its messages may be forged"))
 	}
@@ -92,7 +92,7 @@ func (all *pinned) judgeByEvidence(c *SenderClaim) (Acceptance, pinChange, error
 		return a, nil, nil
 	}
 	needsPin := c.Unsigned != nil && !c.Unverified
-	s, change, err := all.judge(&c.Claim, knownOnly || needsPin)
+	s, change, err := all.judgeClaim(&c.Claim, knownOnly || needsPin)
 	if err != nil {
 		if found := all.hasPin(c.Name); c.Unsigned != nil && (!found || !c.PinCountsUntil.IsZero()) {
 			err = c.refuseUnsigned(found)
@@ -120,7 +120,7 @@ func (all *pinned) judgeByPastStatement(c *SenderClaim, knownOnly bool) (a Accep
 		return a, false
 	}
 	a = Acceptance{Trust: TrustFormer, Until: c.Verdict.Until, Late: c.Unsigned}
-	k, found := all.known(c.Name)
+	k, found := all.effectivePin(c.Name)
 	if !found {
 		return a, c.From(c.Name)
 	}
@@ -166,7 +166,7 @@ func (c *SenderClaim) refuseUnsigned(pinned bool) *errs.Error {
 	return c.advise(c.Unsigned, "add")
 }
 
-func (c *Claim) distrusted() *errs.Error {
+func (c *Claim) distrustedError() *errs.Error {
 	return c.adviseConsent(c.refuse("is distrusted, because the name was blocked or another key was accepted for it",
 		"If this key was stolen, its messages may be forged"))
 }

@@ -46,10 +46,10 @@ func (all *pinned) clone() pinned {
 	}
 }
 
-// known returns the pin that counts for a name.
-func (all *pinned) known(name string) (knownName, bool) {
-	host, onHost := all.own(name)
-	switch file, inFile := all.file.own(name); {
+// effectivePin returns the pin that counts for a name.
+func (all *pinned) effectivePin(name string) (knownName, bool) {
+	host, onHost := all.ownPin(name)
+	switch file, inFile := all.file.ownPin(name); {
 	case inFile && onHost:
 		return combinePins(file, host), true
 	case inFile:
@@ -59,12 +59,12 @@ func (all *pinned) known(name string) (knownName, bool) {
 }
 
 func (all *pinned) pinOf(name string) Pin {
-	k, _ := all.known(name)
+	k, _ := all.effectivePin(name)
 	return k.Pin
 }
 
 func (all *pinned) hasPin(name string) bool {
-	_, found := all.known(name)
+	_, found := all.effectivePin(name)
 	return found
 }
 
@@ -88,8 +88,8 @@ func (all *pinned) removeName(name string) {
 	delete(all.notes, name)
 }
 
-// own returns the pin of a name without regard to the credentials. all may be nil.
-func (all *pinned) own(name string) (knownName, bool) {
+// ownPin returns the pin of a name without regard to the credentials. all may be nil.
+func (all *pinned) ownPin(name string) (knownName, bool) {
 	if all == nil {
 		return knownName{}, false
 	}
@@ -101,7 +101,7 @@ func (all *pinned) own(name string) (knownName, bool) {
 	return k, found
 }
 
-func (all *pinned) put(k knownName) {
+func (all *pinned) putName(k knownName) {
 	all.pins[k.Name] = k.Pin
 	if delete(all.notes, k.Name); !k.isEmpty() {
 		all.notes[k.Name] = k.pinNote
@@ -124,20 +124,20 @@ func (all *pinned) setOwner(mailbox, name string) {
 }
 
 func (all *pinned) countHome(mailbox, name string, n int) {
-	if under(mailbox, name) {
+	if isUnderName(mailbox, name) {
 		all.homes[name] += n
 	}
 }
 
-// record returns the newest key record of a mailbox, or nil.
-func (all *pinned) record(cluster, mailbox string) *Record {
+// newestRecord returns the newest key record of a mailbox, or nil.
+func (all *pinned) newestRecord(cluster, mailbox string) *Record {
 	for _, n := range all.records[mailbox] {
 		if n.cluster == cluster {
 			return n
 		}
 	}
 	if box, _ := all.ownerOf(mailbox); all.file != nil && all.file.owners[mailbox].name == box.name {
-		return all.file.record(cluster, mailbox)
+		return all.file.newestRecord(cluster, mailbox)
 	}
 	return nil
 }
@@ -149,7 +149,9 @@ func (all *pinned) setRecord(mailbox string, n *Record) {
 	}
 }
 
-func (all *pinned) hold(h heldName) { all.held = append(all.held[max(0, len(all.held)-heldMax+1):], h) }
+func (all *pinned) holdSender(h heldName) {
+	all.held = append(all.held[max(0, len(all.held)-heldMax+1):], h)
+}
 
 // A pinChange changes the pins, and says what must be written for it. nil changes nothing.
 type pinChange func(all *pinned, w *pinWrite)
@@ -176,21 +178,21 @@ func (first pinChange) and(second pinChange) pinChange {
 
 func addName(k knownName) pinChange {
 	return func(all *pinned, w *pinWrite) {
-		all.put(k)
+		all.putName(k)
 		w.entries, w.names = appendSeen(w.entries, seenName, "", k.marshal()), true
 	}
 }
 
 func replaceName(k knownName) pinChange {
 	return func(all *pinned, w *pinWrite) {
-		all.learn(k)
+		all.storeLearned(k)
 		w.whole, w.names = true, true
 	}
 }
 
 func holdName(h heldName) pinChange {
 	return func(all *pinned, w *pinWrite) {
-		all.hold(h)
+		all.holdSender(h)
 		w.entries = appendSeen(w.entries, seenHeld, h.handle, h.marshal())
 	}
 }

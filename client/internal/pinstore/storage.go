@@ -76,8 +76,8 @@ func marshalPinsBase(all *pinned) ([]byte, error) {
 	return append(codec.AppendBytes(id[:], toml), marshalSeen(all)...), nil
 }
 
-// with returns the pins of the head and its base.
-func (h pinsHead) with(base []byte) (all pinned, err error) {
+// parseWithBase returns the pins of the head and its base.
+func (h pinsHead) parseWithBase(base []byte) (all pinned, err error) {
 	if all = newPinned(); len(base) > 0 {
 		r := codec.NewReader(base)
 		r.Take(16)
@@ -162,7 +162,7 @@ func (s *storedPins) loadBase(ctx context.Context, head pinsHead, headVersion st
 			return damagedPins(fmt.Errorf("%s is missing or damaged", head.baseName()))
 		}
 	}
-	all, err := head.with(base)
+	all, err := head.parseWithBase(base)
 	if err != nil {
 		return damagedPins(err)
 	}
@@ -179,7 +179,7 @@ func damagedPins(err error) error {
 
 // undo goes back to what was loaded or saved last, which is known to parse.
 func (s *storedPins) undo() {
-	s.pins.all, _ = s.head.with(s.base)
+	s.pins.all, _ = s.head.parseWithBase(s.base)
 	s.pins.changes.Add(1)
 }
 
@@ -210,7 +210,7 @@ func (s *storedPins) decide(rule func(*pinned) (pinChange, error), refused error
 	return fmt.Errorf("%w: %w", errUnwritten, err)
 }
 
-func (s *storedPins) byHand(edit func(*pinned) error) error {
+func (s *storedPins) editByHand(edit func(*pinned) error) error {
 	return s.decide(func(all *pinned) (pinChange, error) {
 		next := all.clone()
 		if err := edit(&next); err != nil {

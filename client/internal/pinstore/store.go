@@ -93,7 +93,9 @@ func (p *Store) warnUnwritten(cause error) {
 	}
 }
 
-func (p *Store) beside(suffix string) string { return strings.TrimSuffix(p.path, ".toml") + suffix }
+func (p *Store) siblingPath(suffix string) string {
+	return strings.TrimSuffix(p.path, ".toml") + suffix
+}
 
 // Revision returns a number that stays the same for as long as what was decided about senders holds. It never waits
 // for another goroutine.
@@ -146,11 +148,11 @@ func (p *Store) decide(rule func(*pinned) (pinChange, error)) error {
 		}
 	})
 	if p.path != "" && !p.readOnly {
-		err := p.locked(func() error {
+		err := p.withFileLock(func() error {
 			if apply(); change == nil {
 				return nil
 			}
-			return p.write(&w)
+			return p.writeChange(&w)
 		})
 		if err == nil {
 			return refused
@@ -174,13 +176,13 @@ func (p *Store) decideWithin(ctx context.Context, rule func(*pinned) (pinChange,
 	return store.RetryLocked(ctx, func() error { return p.decide(rule) })
 }
 
-// byHand makes a change that a person has asked for. Unless it is written, nothing changes.
-func (p *Store) byHand(edit func(*pinned) error) error {
+// editByHand makes a change that a person has asked for. Unless it is written, nothing changes.
+func (p *Store) editByHand(edit func(*pinned) error) error {
 	p.turn.Lock()
 	defer p.turn.Unlock()
 	defer p.changes.Add(1)
 	if p.stored != nil {
-		return p.stored.byHand(edit)
+		return p.stored.editByHand(edit)
 	}
 	if p.path == "" {
 		return edit(&p.all)
@@ -190,9 +192,9 @@ func (p *Store) byHand(edit func(*pinned) error) error {
 		if err := edit(&all); err != nil {
 			return err
 		}
-		return p.replace(all)
+		return p.replaceFiles(all)
 	}
-	return p.RetryLocked(func() error { return p.locked(change) })
+	return p.RetryLocked(func() error { return p.withFileLock(change) })
 }
 
 // RetryLocked is [store.RetryLocked] with the context of p.
@@ -216,15 +218,15 @@ func (p *Store) Sync() error {
 	if p.end == p.front || p.readOnly {
 		return nil
 	}
-	if err := p.locked(func() error { return p.replace(p.all) }); !store.IsReadOnly(err) {
+	if err := p.withFileLock(func() error { return p.replaceFiles(p.all) }); !store.IsReadOnly(err) {
 		return err
 	}
 	return nil
 }
 
-// locked calls f with fresh pins, and keeps other processes from changing them. The caller holds p.turn, which is
+// withFileLock calls f with fresh pins, and keeps other processes from changing them. The caller holds p.turn, which is
 // released during the wait for the lock.
-func (p *Store) locked(f func() error) error {
+func (p *Store) withFileLock(f func() error) error {
 	p.turn.Unlock()
 	resume := sync.OnceFunc(p.turn.Lock)
 	defer resume()
@@ -237,12 +239,12 @@ func (p *Store) locked(f func() error) error {
 	})
 }
 
-func (p *Store) write(w *pinWrite) error {
+func (p *Store) writeChange(w *pinWrite) error {
 	n := len(p.all.pins) + len(p.all.owners)
 	if w.whole || n+len(p.all.held) <= fewPins || p.seen == nil || p.seen.Size() != p.end {
-		return p.replace(p.all)
+		return p.replaceFiles(p.all)
 	}
-	f, err := files.OpenFile(p.beside(seenSuffix), os.O_WRONLY|os.O_APPEND, 0)
+	f, err := files.OpenFile(p.siblingPath(seenSuffix), os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
 		return err
 	}
@@ -256,8 +258,9 @@ func (p *Store) write(w *pinWrite) error {
 	return errors.Join(err, f.Close())
 }
 
-// replace writes pins.toml first, and load reads it last: so nobody misses a pin on its way from one file to the other.
-func (p *Store) replace(all pinned) error {
+// replaceFiles writes pins.toml first, and load reads it last: so nobody misses a pin on its way from one file to the
+// other.
+func (p *Store) replaceFiles(all pinned) error {
 	toml, seen := marshalPins(all), marshalSeen(&all)
 	if len(toml) > minitoml.MaxBytes {
 		return fmt.Errorf("%s would be larger than %d bytes: remove some pins", p.path, minitoml.MaxBytes)
@@ -265,19 +268,19 @@ func (p *Store) replace(all pinned) error {
 	if err := durable.Replace(p.path, toml); err != nil {
 		return err
 	}
-	if err := durable.Replace(p.beside(seenSuffix), seen); err != nil {
+	if err := durable.Replace(p.siblingPath(seenSuffix), seen); err != nil {
 		return err
 	}
 	p.all, p.front, p.end, p.readOnly, p.kept = all, int64(len(seen)), int64(len(seen)), false, nil
 	var err error
-	p.toml, p.seen, _, err = p.stat()
+	p.toml, p.seen, _, err = p.statFiles()
 	return err
 }
 
-func (p *Store) stat() (toml, seen os.FileInfo, knownOnly bool, err error) {
-	seen, seenErr := store.Stat(p.beside(seenSuffix))
+func (p *Store) statFiles() (toml, seen os.FileInfo, knownOnly bool, err error) {
+	seen, seenErr := store.Stat(p.siblingPath(seenSuffix))
 	toml, tomlErr := store.Stat(p.path)
-	mark, markErr := store.Stat(p.beside(knownSuffix))
+	mark, markErr := store.Stat(p.siblingPath(knownSuffix))
 	return toml, seen, mark != nil, errors.Join(seenErr, tomlErr, markErr)
 }
 
@@ -289,22 +292,22 @@ func (p *Store) refresh() error {
 	if p.path == "" {
 		return nil
 	}
-	toml, seen, knownOnly, err := p.stat()
+	toml, seen, knownOnly, err := p.statFiles()
 	same := p.loaded && store.Same(toml, p.toml) && knownOnly == p.all.knownOnly
 	if err != nil || same && store.Same(seen, p.seen) {
 		return err
 	}
 	defer p.changes.Add(1)
-	if !same || !p.catchUp() {
+	if !same || !p.readNewEntries() {
 		err = p.load()
 	}
 	p.loaded, p.all.knownOnly = err == nil, knownOnly
 	return err
 }
 
-// catchUp reads what was appended to pins.seen. It returns false if more than that has happened.
-func (p *Store) catchUp() bool {
-	f, err := files.Open(p.beside(seenSuffix))
+// readNewEntries reads what was appended to pins.seen. It returns false if more than that has happened.
+func (p *Store) readNewEntries() bool {
+	f, err := files.Open(p.siblingPath(seenSuffix))
 	if err != nil {
 		return false
 	}
@@ -323,7 +326,7 @@ func (p *Store) catchUp() bool {
 }
 
 func (p *Store) load() error {
-	b, seen, err := store.ReadSecret(p.beside(seenSuffix), seenBytes)
+	b, seen, err := store.ReadSecret(p.siblingPath(seenSuffix), seenBytes)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -339,7 +342,7 @@ func (p *Store) load() error {
 		}
 	}
 	if err != nil {
-		e := errs.New(errs.CodeBadSeal, err, "%s", p.beside(seenSuffix))
+		e := errs.New(errs.CodeBadSeal, err, "%s", p.siblingPath(seenSuffix))
 		e.Hint = "Restore the file from a copy, or delete it. If you delete it, keys and owners stay pinned, but " +
 			"principals, blocks and the newest key records are lost, and you must repeat each sealmq trust add"
 		return e
@@ -360,9 +363,9 @@ func (p *Store) restoreUnwritten() error {
 	loaded := p.all.clone()
 	_, err := p.all.readAppended(p.kept)
 	for name := range loaded.pins { // A first contact must not undo a person's later decision, such as a block.
-		k, _ := loaded.known(name)
-		if k.Blocked || k.decided() || k.marks&markAdded != 0 {
-			p.all.put(k)
+		k, _ := loaded.effectivePin(name)
+		if k.Blocked || k.hasAny() || k.marks&markAdded != 0 {
+			p.all.putName(k)
 		}
 	}
 	return err

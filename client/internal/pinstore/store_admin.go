@@ -45,7 +45,7 @@ func (p *Store) decidePatiently(rule func(*pinned) (pinChange, error)) error {
 // Check compares a key with the pin of its name, and pins it if the name is new.
 func (p *Store) Check(name string, key [32]byte) (isNew bool, err error) {
 	err = p.decidePatiently(func(all *pinned) (pinChange, error) {
-		s, change, err := all.meet(&Claim{Name: name, Key: key}, false)
+		s, change, err := all.judgeAndPin(&Claim{Name: name, Key: key}, false)
 		isNew = s.Trust == TrustNew
 		return change, err
 	})
@@ -68,8 +68,8 @@ func (p *Store) Add(name string, key [32]byte, principal string) (added Pin, err
 		return added, errs.New(errs.CodeBadRequest, err, "invalid principal")
 	}
 	var refused error
-	err = p.decideAbout(name, func(all *pinned) error {
-		k, found := all.known(name)
+	err = p.editName(name, func(all *pinned) error {
+		k, found := all.effectivePin(name)
 		switch {
 		case !found && len(all.pins) >= pinsMax:
 			return errPinsFull
@@ -81,10 +81,10 @@ func (p *Store) Add(name string, key [32]byte, principal string) (added Pin, err
 		case k.Key == noKey:
 			k.Pin = Pin{Name: name, Key: key, FirstSeen: pinTime(), Principal: principal, Blocked: k.Blocked}
 		default:
-			k, refused = k.offered(key), k.changedTo(key)
+			k, refused = k.withRefusedKey(key), k.keyChangedError(key)
 		}
 		k.marks |= markAdded
-		all.put(k)
+		all.putName(k)
 		added = k.Pin
 		return nil
 	})
@@ -98,8 +98,8 @@ func (p *Store) AcceptKey(name, fingerprint string) (accepted Pin, err error) {
 		return fingerprint == "" ||
 			strings.EqualFold(plain.Replace(fingerprint), plain.Replace(envelope.Fingerprint(key)))
 	}
-	err = p.decideAbout(name, func(all *pinned) error {
-		k, _ := all.known(name)
+	err = p.editName(name, func(all *pinned) error {
+		k, _ := all.effectivePin(name)
 		keys := slices.Clone(k.offers)
 		if k.Blocked && k.Key != noKey {
 			keys = append(keys, k.Key)
@@ -115,10 +115,10 @@ func (p *Store) AcceptKey(name, fingerprint string) (accepted Pin, err error) {
 			return ErrWhichKey
 		case i >= 0:
 			accepted = Pin{Name: name, Key: keys[i], FirstSeen: pinTime(), Principal: k.Principal}
-			all.put(knownName{accepted, pinNote{marks: k.marks, decisions: k.distrustAllBut(accepted.Key)}})
+			all.putName(knownName{accepted, pinNote{marks: k.marks, decisions: k.distrustAllBut(accepted.Key)}})
 		case box.offered != "" && meant(all.rivals[name].Key):
 			if _, found := all.pins[box.offered]; !found && all.rivals[name].Name == box.offered {
-				all.put(all.rivals[name])
+				all.putName(all.rivals[name])
 			}
 			all.setOwner(name, box.offered)
 			accepted = all.pins[box.offered]
@@ -132,8 +132,8 @@ func (p *Store) AcceptKey(name, fingerprint string) (accepted Pin, err error) {
 
 // Block refuses every key under a name, which needs no pin, until AcceptKey or Remove is called.
 func (p *Store) Block(name string) (blocked Pin, err error) {
-	err = p.decideAbout(name, func(all *pinned) error {
-		k, found := all.known(name)
+	err = p.editName(name, func(all *pinned) error {
+		k, found := all.effectivePin(name)
 		if !found {
 			if err := envelope.CheckIdentity(name, noKey); err != nil {
 				return errs.New(errs.CodeBadRequest, err, "")
@@ -142,7 +142,7 @@ func (p *Store) Block(name string) (blocked Pin, err error) {
 		}
 		k.Blocked, k.distrusted = true, withoutConsent(k.distrusted)
 		k.forked = false
-		all.put(k)
+		all.putName(k)
 		blocked = k.forCaller()
 		return nil
 	})
@@ -151,7 +151,7 @@ func (p *Store) Block(name string) (blocked Pin, err error) {
 
 // Remove deletes the pins of the identity and the mailbox with a name.
 func (p *Store) Remove(name string) error {
-	return p.decideAbout(name, func(all *pinned) error {
+	return p.editName(name, func(all *pinned) error {
 		if _, found := all.pins[name]; !found && all.owners[name].name == "" {
 			return ErrNotPinned
 		}
@@ -175,14 +175,14 @@ func (p *Store) SetKnownOnly(on bool) error {
 		}
 		return c.editFile(func(file *Store) error { return file.SetKnownOnly(on) })
 	}
-	return p.byHand(func(all *pinned) error {
+	return p.editByHand(func(all *pinned) error {
 		switch all.knownOnly = on; {
 		case p.path == "":
 			return nil
 		case on:
-			return durable.ReplaceAlone(p.beside(knownSuffix), nil)
+			return durable.ReplaceAlone(p.siblingPath(knownSuffix), nil)
 		}
-		return durable.RemoveAlone(p.beside(knownSuffix))
+		return durable.RemoveAlone(p.siblingPath(knownSuffix))
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 // PinSender pins a sender if its name is new. It fails only if the pins cannot be read or written.
 func (p *Store) PinSender(ctx context.Context, sender *Claim) error {
 	return p.decideWithin(ctx, func(all *pinned) (pinChange, error) {
-		_, change, _ := all.meet(sender, all.isKnownOnly())
+		_, change, _ := all.judgeAndPin(sender, all.isKnownOnly())
 		return change, nil
 	})
 }
@@ -26,7 +26,7 @@ func (p *Store) HoldSender(ctx context.Context, handle string, sender *Claim) er
 		if all.hasPin(sender.Name) || slices.ContainsFunc(all.held, isHeld) {
 			return nil, nil
 		}
-		return holdName(heldName{handle, sender.first()}), nil
+		return holdName(heldName{handle, sender.firstPin()}), nil
 	})
 }
 
@@ -54,7 +54,7 @@ func (p *Store) OwnerOf(mailbox string) (name string, err error) {
 
 // IntrudesAtHome reports whether only a title can admit an owner, because the name of the mailbox implies the client.
 func (p *Store) IntrudesAtHome(c *OwnerClaim) (intrudes bool, err error) {
-	if c.isCertain() || c.Me == "" || !under(c.Mailbox, c.Me) {
+	if c.isCertain() || c.Me == "" || !isUnderName(c.Mailbox, c.Me) {
 		return false, nil
 	}
 	err = p.view(func(all *pinned) {
@@ -68,7 +68,8 @@ func (p *Store) IntrudesAtHome(c *OwnerClaim) (intrudes bool, err error) {
 // owner is neither pinned nor the client's own.
 func (p *Store) Recall(cluster, mailbox string, own func(string, [32]byte) bool) (n *Record, err error) {
 	err = p.view(func(all *pinned) {
-		if r := all.record(cluster, mailbox); r != nil && (all.pinOf(r.Owner).Key == r.Key || own(r.Owner, r.Key)) {
+		if r := all.newestRecord(cluster, mailbox); r != nil &&
+			(all.pinOf(r.Owner).Key == r.Key || own(r.Owner, r.Key)) {
 			n = new(*r)
 			n.Recalled = true
 		}
@@ -91,13 +92,13 @@ func (p *Store) PinOwner(c *OwnerClaim, record *envelope.KeyRecord, n *Record,
 		found = found || change != nil
 		if c.Name != c.Me {
 			var name pinChange
-			if s, name, err = all.meet(&c.Claim, c.KnownOnly || all.isKnownOnly()); err != nil {
+			if s, name, err = all.judgeAndPin(&c.Claim, c.KnownOnly || all.isKnownOnly()); err != nil {
 				return name, err
 			}
 			change = change.and(name)
 			needed = change != nil
 		}
-		stored := all.record(c.Cluster, c.Mailbox)
+		stored := all.newestRecord(c.Cluster, c.Mailbox)
 		if found && n.hash == record.Hash() &&
 			(stored == nil || stored.hash != n.hash && (stored.Key != n.Key || stored.Admits(record, n.seen) == nil)) {
 			change = change.and(putRecord(c.Mailbox, n))

@@ -44,20 +44,20 @@ func (t *Transport) newAttempt(node, address string) *attempt {
 	return &attempt{t: t, node: node, address: address}
 }
 
-func (a *attempt) begin(s step) { a.reached.Store(int32(s)) }
+func (a *attempt) setStep(s step) { a.reached.Store(int32(s)) }
 
-func (a *attempt) step() step { return step(a.reached.Load()) }
+func (a *attempt) currentStep() step { return step(a.reached.Load()) }
 
 // blameStep attributes an error to the present step.
-func (a *attempt) blameStep(err error) *stepError { return &stepError{a.step(), a.address, err} }
+func (a *attempt) blameStep(err error) *stepError { return &stepError{a.currentStep(), a.address, err} }
 
 // open connects to the node and says hello.
 func (a *attempt) open(ctx context.Context) (*Conn, error) {
 	c := &Conn{lookEvery: a.t.LookEvery, wake: make(chan struct{}, 1), dead: make(chan struct{})}
-	err := a.run(ctx, a.t.config(a.node), func(tc *tlsConn) error {
+	err := a.run(ctx, a.t.tlsConfig(a.node), func(tc *tlsConn) error {
 		c.Node, c.tls = a.t.nodeIn(tc.ConnectionState().PeerCertificates[0]), tc
 		c.lastRead.born = time.Now()
-		c.frames = wire.NewFrameReader(alive{tc, &c.lastRead})
+		c.frames = wire.NewFrameReader(activityReader{tc, &c.lastRead})
 		return c.sayHello(&a.t.Config)
 	})
 	if err != nil {
@@ -73,7 +73,7 @@ func (a *attempt) run(ctx context.Context, config *tls.Config, exchange func(*tl
 	if err != nil {
 		return a.blameStep(err)
 	}
-	a.begin(stepHandshake)
+	a.setStep(stepHandshake)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	late := time.AfterFunc(handshakeTimeout, func() { cancel(os.ErrDeadlineExceeded) })
@@ -83,7 +83,7 @@ func (a *attempt) run(ctx context.Context, config *tls.Config, exchange func(*tl
 		late.Reset(AnswerTimeout)
 		err := verify(cs)
 		if err == nil {
-			a.begin(stepHello)
+			a.setStep(stepHello)
 		}
 		return err
 	}
@@ -91,7 +91,7 @@ func (a *attempt) run(ctx context.Context, config *tls.Config, exchange func(*tl
 	gather := &gatherConn{Conn: raw}
 	conn := &tlsConn{tls.Client(gather, config), gather}
 	if err = conn.Handshake(); err == nil {
-		gather.start()
+		gather.startGathering()
 		err = exchange(conn)
 	} else if errors.As(err, new(tls.RecordHeaderError)) {
 		err = fmt.Errorf("the server does not use TLS: %w", err)
@@ -118,7 +118,7 @@ func (a *attempt) dial(ctx context.Context) (raw net.Conn, err error) {
 		raw, err = a.dialCustom(ctx)
 	}
 	if errors.As(err, new(*net.DNSError)) {
-		a.begin(stepLookup)
+		a.setStep(stepLookup)
 	}
 	return raw, err
 }

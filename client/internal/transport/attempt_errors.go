@@ -22,7 +22,7 @@ func (e *stepError) Unwrap() error { return e.err }
 
 // isRefusal reports whether dialling failed quickly: the name is unknown, nothing listens, or no route leads there.
 func (e *stepError) isRefusal() bool {
-	return e.step < stepHandshake && !timedOut(e.err) && !errors.Is(e.err, context.Canceled)
+	return e.step < stepHandshake && !isTimeout(e.err) && !errors.Is(e.err, context.Canceled)
 }
 
 // suggestsCrowd reports whether the server accepted the connection, and then was too slow or closed it without a
@@ -30,13 +30,13 @@ func (e *stepError) isRefusal() bool {
 func (e *stepError) suggestsCrowd() bool {
 	broken := errors.As(e.err, new(*net.OpError)) && !isAlert(e.err)
 	closed := errors.Is(e.err, io.EOF) || errors.Is(e.err, io.ErrUnexpectedEOF)
-	return e.step >= stepHandshake && (broken || closed || timedOut(e.err))
+	return e.step >= stepHandshake && (broken || closed || isTimeout(e.err))
 }
 
 // describe names the step that failed, and says what to do about it.
 func (e *stepError) describe() (what, hint string) {
 	how := " failed"
-	if timedOut(e.err) {
+	if isTimeout(e.err) {
 		how = " timed out"
 	}
 	host, _, _ := net.SplitHostPort(e.address)
@@ -58,9 +58,9 @@ func (e *stepError) describe() (what, hint string) {
 	return "the TCP connection to " + e.address + how, hint
 }
 
-// noConnection returns the retryable error for a node that was not reached. The step is part of the detail, because
-// the error of a call that runs out of time keeps only that. node is the result of called.
-func noConnection(node string, err error) *errs.Error {
+// noConnectionError returns the retryable error for a node that was not reached. The step is part of the detail,
+// because the error of a call that runs out of time keeps only that. node is the result of called.
+func noConnectionError(node string, err error) *errs.Error {
 	e := errs.Unreachable(err, "no connection to node %s", node)
 	if failure, ok := errors.AsType[*stepError](err); ok {
 		what, hint := failure.describe()
@@ -69,8 +69,8 @@ func noConnection(node string, err error) *errs.Error {
 	return e
 }
 
-// allRefuse returns the error for a cluster whose nodes all refuse connections. why is the error of one node.
-func allRefuse(why error) *errs.Error {
+// allRefusedError returns the error for a cluster whose nodes all refuse connections. why is the error of one node.
+func allRefusedError(why error) *errs.Error {
 	e := *errs.As(why)
 	if !errors.As(why, new(*net.DNSError)) {
 		e.Detail = "every node refuses the connection"
@@ -78,7 +78,7 @@ func allRefuse(why error) *errs.Error {
 	return &e
 }
 
-func timedOut(err error) bool {
+func isTimeout(err error) bool {
 	var slow interface{ Timeout() bool }
 	return errors.As(err, &slow) && slow.Timeout()
 }

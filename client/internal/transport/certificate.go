@@ -20,8 +20,8 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
-// outOfDate returns the error for a certificate that has expired or is not valid yet, and nil for any other.
-func outOfDate(err error, whose string, c *x509.Certificate) *errs.Error {
+// outOfDateError returns the error for a certificate that has expired or is not valid yet, and nil for any other.
+func outOfDateError(err error, whose string, c *x509.Certificate) *errs.Error {
 	now := time.Now()
 	switch {
 	case c == nil:
@@ -31,7 +31,7 @@ func outOfDate(err error, whose string, c *x509.Certificate) *errs.Error {
 			c.NotAfter.UTC().Format(time.DateOnly))
 		e.Hint = "Run sealmq renew on the host that has the cluster's CA. " +
 			"If that date is in the future, correct this host's clock"
-		if isIssued(c) {
+		if isPersonal(c) {
 			e.Hint = "Sign in again: sealmq login"
 		} else if !isUnattended(c) {
 			e.Hint = "Run sealmq renew on the host that has the cluster's CA, and copy the certificate from " +
@@ -82,7 +82,7 @@ func CertificateFiles(certPath, keyPath string) (*Certificate, error) {
 // Get returns the pair that is in use.
 func (o *Certificate) Get() (*tls.Certificate, error) {
 	if o.ask != nil {
-		return o.take(o.ask())
+		return o.adoptProvided(o.ask())
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -94,7 +94,7 @@ func (o *Certificate) Get() (*tls.Certificate, error) {
 	if o.current != nil && store.Same(certInfo, o.certSeen) && store.Same(keyInfo, o.keySeen) {
 		return o.current, nil
 	}
-	pair, err := o.read()
+	pair, err := o.readFiles()
 	if err == nil {
 		o.current, o.certSeen, o.keySeen = pair, certInfo, keyInfo
 		o.saved = nil
@@ -104,8 +104,9 @@ func (o *Certificate) Get() (*tls.Certificate, error) {
 	return o.current, nil
 }
 
-// take puts what the program has answered into use if it is new, so that a renewal from the cluster lasts until then.
-func (o *Certificate) take(pair *tls.Certificate, err error) (*tls.Certificate, error) {
+// adoptProvided puts what the program has answered into use if it is new, so that a renewal from the cluster lasts
+// until then.
+func (o *Certificate) adoptProvided(pair *tls.Certificate, err error) (*tls.Certificate, error) {
 	if err == nil && (pair == nil || len(pair.Certificate) == 0 || pair.PrivateKey == nil) {
 		err = errors.New("it returned no certificate with a key")
 	}
@@ -121,7 +122,7 @@ func (o *Certificate) take(pair *tls.Certificate, err error) (*tls.Certificate, 
 	return o.current, nil
 }
 
-func (o *Certificate) read() (*tls.Certificate, error) {
+func (o *Certificate) readFiles() (*tls.Certificate, error) {
 	key, _, err := store.ReadSecret(o.keyPath, maxPEMBytes)
 	if err != nil {
 		return nil, err
@@ -173,13 +174,13 @@ type parsedMembership struct {
 	err         error
 }
 
-// issued reports whether the certificate is that of a person. It comes from a sign-in, and is never renewed.
-func (o *Certificate) issued() bool { return isIssued(o.leaf()) }
+// isPersonal reports whether the certificate is that of a person. It comes from a sign-in, and is never renewed.
+func (o *Certificate) isPersonal() bool { return isPersonal(o.leaf()) }
 
-func isIssued(leaf *x509.Certificate) bool { return hasRole(leaf, "person") }
+func isPersonal(leaf *x509.Certificate) bool { return hasRole(leaf, "person") }
 
-// afterRestart returns the certificate that the client would start with, or nil if that is the one in use.
-func (o *Certificate) afterRestart() *x509.Certificate {
+// savedIfOlder returns the certificate that the client would start with, or nil if that is the one in use.
+func (o *Certificate) savedIfOlder() *x509.Certificate {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.saved
@@ -230,8 +231,8 @@ func certificateFileError(certPath, keyPath string, err error) error {
 	return e
 }
 
-// ended reports whether the client's certificate has ended, by this machine's clock.
-func (o *Certificate) ended() bool {
+// hasExpired reports whether the client's certificate has ended, by this machine's clock.
+func (o *Certificate) hasExpired() bool {
 	leaf := o.leaf()
 	return leaf != nil && time.Now().After(leaf.NotAfter)
 }
@@ -239,7 +240,7 @@ func (o *Certificate) ended() bool {
 // RootsFromFile reads a file of CA certificates, and returns a function that returns its current contents.
 func RootsFromFile(path string) (func() *x509.CertPool, error) {
 	a := &authorityFile{path: path}
-	return a.get, a.read()
+	return a.currentPool, a.read()
 }
 
 // authorityFile has the authorities that a client trusts. It is read again whenever it has changed. If it cannot be
@@ -252,7 +253,7 @@ type authorityFile struct {
 	pool *x509.CertPool
 }
 
-func (a *authorityFile) get() *x509.CertPool {
+func (a *authorityFile) currentPool() *x509.CertPool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if now, err := files.Stat(a.path); err == nil && !store.Same(now, a.seen) {

@@ -102,15 +102,15 @@ type Conn struct {
 }
 
 // alive is a reader that notes when it last read something.
-type alive struct {
+type activityReader struct {
 	from io.Reader
 	at   *readClock
 }
 
-func (a alive) Read(b []byte) (int, error) {
+func (a activityReader) Read(b []byte) (int, error) {
 	n, err := a.from.Read(b)
 	if n > 0 {
-		a.at.note()
+		a.at.noteRead()
 	}
 	return n, err
 }
@@ -121,10 +121,10 @@ func (c *Conn) sayHello(config *Config) error {
 	hex.Decode(hello.Cluster[:], []byte(config.Cluster))
 	hello.SetInstance(config.Instance)
 	hello.SetSessions(config.SessionWindow)
-	if config.Certificate.afterRestart() != nil {
+	if config.Certificate.savedIfOlder() != nil {
 		hello.SetUnsaved()
 	}
-	_, unsent := c.tls.Write(wire.AppendFrame(nil, c.calls.next(), &hello))
+	_, unsent := c.tls.Write(wire.AppendFrame(nil, c.calls.nextID(), &hello))
 	t, _, payload, err := c.frames.Next()
 	switch {
 	case unsent != nil && !isAlert(err):
@@ -156,11 +156,11 @@ func (c *Conn) sayHello(config *Config) error {
 	return nil
 }
 
-// run reads and writes until the connection ends.
-func (c *Conn) run(running *sync.WaitGroup) {
-	running.Go(c.write)
-	running.Go(c.read)
-	running.Go(c.keep)
+// start reads and writes until the connection ends.
+func (c *Conn) start(running *sync.WaitGroup) {
+	running.Go(c.writeLoop)
+	running.Go(c.readLoop)
+	running.Go(c.keepAliveLoop)
 }
 
 // Enqueue gives a source a turn. It returns false if the connection takes no more requests.
@@ -176,7 +176,7 @@ func (c *Conn) Enqueue(s Source) bool {
 		c.ready = append(c.ready, s)
 	}
 	c.mu.Unlock()
-	c.signal()
+	c.wakeWriter()
 	return true
 }
 
@@ -187,21 +187,21 @@ func (c *Conn) refusesLocked(request any) bool {
 	return c.err != nil || c.draining && !isPing
 }
 
-func (c *Conn) signal() {
+func (c *Conn) wakeWriter() {
 	select {
 	case c.wake <- struct{}{}:
 	default:
 	}
 }
 
-// usable reports whether new requests may be given to the connection.
-func (c *Conn) usable() bool {
+// isUsable reports whether new requests may be given to the connection.
+func (c *Conn) isUsable() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err == nil && !c.draining
 }
 
-func (c *Conn) write() {
+func (c *Conn) writeLoop() {
 	var buf []byte
 	for {
 		select {
@@ -213,7 +213,7 @@ func (c *Conn) write() {
 			runtime.Gosched() // Go runs a woken goroutine first, ahead of those that are about to add their requests.
 		}
 		for {
-			buf = c.gather(buf[:0])
+			buf = c.gatherFrames(buf[:0])
 			if len(buf) == 0 {
 				break
 			}
@@ -228,11 +228,11 @@ func (c *Conn) write() {
 	}
 }
 
-// gather appends the frames of the sources whose turn it is.
-func (c *Conn) gather(buf []byte) []byte {
+// gatherFrames appends the frames of the sources whose turn it is.
+func (c *Conn) gatherFrames(buf []byte) []byte {
 	c.Gathering = c.Rig.Now()
 	for len(buf) < writeBytes {
-		s, request := c.turn()
+		s, request := c.nextSource()
 		if s == nil {
 			return c.packer.Flush(buf)
 		}
@@ -240,7 +240,7 @@ func (c *Conn) gather(buf []byte) []byte {
 		out, w, more := s.Frame(buf, c, request)
 		buf = out
 		if c.Rig != nil && w != nil {
-			buf, w = c.inject(buf, before, request, w)
+			buf, w = c.injectFault(buf, before, request, w)
 		}
 		if out, packed := c.packer.Pack(buf, before, w); packed {
 			buf = out
@@ -255,12 +255,12 @@ func (c *Conn) gather(buf []byte) []byte {
 			s.Dropped(c, errs.ErrNotSent)
 		}
 	}
-	c.signal()
+	c.wakeWriter()
 	return c.packer.Flush(buf)
 }
 
-// turn takes the first source off the ready list, unless the node's limits require waiting for answers first.
-func (c *Conn) turn() (Source, uint32) {
+// nextSource takes the first source off the ready list, unless the node's limits require waiting for answers first.
+func (c *Conn) nextSource() (Source, uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.ready) == 0 || c.err != nil {
@@ -276,14 +276,14 @@ func (c *Conn) turn() (Source, uint32) {
 	s := c.ready[0]
 	c.ready[0] = nil
 	c.ready = c.ready[1:]
-	return s, c.calls.next()
+	return s, c.calls.nextID()
 }
 
 // NextRequest returns a new request id for a packer, which must call Register next.
 func (c *Conn) NextRequest() uint32 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.calls.next()
+	return c.calls.nextID()
 }
 
 // Pending returns how many requests wait for their replies.
@@ -312,7 +312,7 @@ func (c *Conn) Register(request uint32, w Waiter, bytes int) bool {
 	return true
 }
 
-func (c *Conn) read() {
+func (c *Conn) readLoop() {
 	for {
 		t, request, payload, err := c.frames.Next()
 		if err != nil {
@@ -324,7 +324,7 @@ func (c *Conn) read() {
 			return
 		}
 		if request == 0 {
-			if err := c.notice(t, payload); err != nil {
+			if err := c.handleNotice(t, payload); err != nil {
 				c.End(err)
 				return
 			}
@@ -334,12 +334,12 @@ func (c *Conn) read() {
 			c.Enqueue(pong(request))
 			continue
 		}
-		c.deliver(t, request, payload)
+		c.deliverAnswer(t, request, payload)
 	}
 }
 
-// deliver hands an answer to its waiter.
-func (c *Conn) deliver(t wire.Type, request uint32, payload []byte) {
+// deliverAnswer hands an answer to its waiter.
+func (c *Conn) deliverAnswer(t wire.Type, request uint32, payload []byte) {
 	var w Waiter
 	c.mu.Lock()
 	if call := c.calls.find(request); call != nil {
@@ -356,7 +356,7 @@ func (c *Conn) deliver(t wire.Type, request uint32, payload []byte) {
 		w.Answer(c, t, payload, nil)
 	}
 	if full {
-		c.signal()
+		c.wakeWriter()
 	}
 	if over {
 		c.End(errs.ErrNotSent)
@@ -372,8 +372,8 @@ func endsRequest(w Waiter, t wire.Type) bool {
 	return !ok || !inParts.IsPart(t)
 }
 
-// notice handles a message about the connection itself: a Failure that ends it, or a GoAway.
-func (c *Conn) notice(t wire.Type, payload []byte) error {
+// handleNotice handles a message about the connection itself: a Failure that ends it, or a GoAway.
+func (c *Conn) handleNotice(t wire.Type, payload []byte) error {
 	if t == wire.TypeFailure {
 		var f wire.Failure
 		if err := f.Decode(payload); err != nil {
@@ -404,12 +404,12 @@ func (c *Conn) End(err error) {
 		return
 	}
 	c.err = err
-	calls, waiting := c.calls.all(), c.ready
+	calls, waiting := c.calls.waiters(), c.ready
 	c.calls, c.ready = requests{}, nil
 	c.mu.Unlock()
 	close(c.dead)
 	if errors.Is(err, errs.ErrClosed) {
-		c.tls.farewell()
+		c.tls.sendCloseNotify()
 	}
 	c.tls.gather.Close()
 	for _, w := range calls {
@@ -439,7 +439,7 @@ func (c *Conn) RoundTrip(ctx context.Context, m, reply wire.Message) error {
 	case <-call.Done:
 		return call.Result(reply)
 	case <-ctx.Done():
-		return errs.Ended(context.Cause(ctx), nil, !asks(m))
+		return errs.Ended(context.Cause(ctx), nil, !isReadOnly(m))
 	}
 }
 
@@ -466,7 +466,7 @@ type readClock struct {
 	since atomic.Int64
 }
 
-func (r *readClock) note() { r.since.Store(int64(time.Since(r.born))) }
+func (r *readClock) noteRead() { r.since.Store(int64(time.Since(r.born))) }
 
 func (r *readClock) last() time.Time { return r.born.Add(time.Duration(r.since.Load())) }
 
@@ -483,14 +483,14 @@ func (w *pingWait) advance(now time.Time, lookEvery time.Duration) {
 	w.looked = now
 }
 
-// keep pings a silent node, and ends the connection if the node stays silent. If other nodes have taken over the groups
-// that the node led, keep ends the connection without waiting for the timeout: the node may hang, and its clients would
-// hang with it.
-func (c *Conn) keep() {
+// keepAliveLoop pings a silent node, and ends the connection if the node stays silent. If other nodes have taken over
+// the groups that the node led, keep ends the connection without waiting for the timeout: the node may hang, and its
+// clients would hang with it.
+func (c *Conn) keepAliveLoop() {
 	tick := time.NewTimer(c.lookEvery)
 	defer tick.Stop()
 	var asked pingWait
-	for ; ; c.schedule(tick) {
+	for ; ; c.scheduleNextPing(tick) {
 		select {
 		case <-c.dead:
 			return
@@ -503,7 +503,7 @@ func (c *Conn) keep() {
 		case !last.Before(asked.sent):
 			asked = pingWait{}
 			c.mu.Lock()
-			due := silent >= c.quiet()
+			due := silent >= c.allowedSilence()
 			c.mu.Unlock()
 			if due && c.Enqueue(ping{}) {
 				asked = pingWait{sent: now, looked: now}
@@ -516,19 +516,19 @@ func (c *Conn) keep() {
 	}
 }
 
-// schedule sets the timer of keep to when the next ping is due.
-func (c *Conn) schedule(tick *time.Timer) {
+// scheduleNextPing sets the timer of keep to when the next ping is due.
+func (c *Conn) scheduleNextPing(tick *time.Timer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	quiet := c.quiet()
+	quiet := c.allowedSilence()
 	tick.Reset(max(c.lookEvery, quiet-time.Since(c.lastRead.last())))
 	if c.dozing = nil; quiet > AskAfter {
 		c.dozing = tick
 	}
 }
 
-// quiet returns how long the node may be silent before it is pinged. The caller holds the lock.
-func (c *Conn) quiet() time.Duration {
+// allowedSilence returns how long the node may be silent before it is pinged. The caller holds the lock.
+func (c *Conn) allowedSilence() time.Duration {
 	idle := askIdleAfter
 	if most := time.Duration(c.Hello.Limits.IdleMillis) * time.Millisecond; most > 0 {
 		idle = min(idle, most/2)
@@ -573,9 +573,9 @@ func (p pong) Frame(dst []byte, _ *Conn, _ uint32) ([]byte, Waiter, bool) {
 func (pong) Dropped(*Conn, error) {}
 func (pong) urgent()              {}
 
-// inject makes the request whose frame begins at buf[start] fail, if a test has asked for that. A request that is not
-// to be done gives way to a ping, so that its failure comes from the connection's reader like any other.
-func (c *Conn) inject(buf []byte, start int, request uint32, w Waiter) ([]byte, Waiter) {
+// injectFault makes the request whose frame begins at buf[start] fail, if a test has asked for that. A request that is
+// not to be done gives way to a ping, so that its failure comes from the connection's reader like any other.
+func (c *Conn) injectFault(buf []byte, start int, request uint32, w Waiter) ([]byte, Waiter) {
 	const typeAt = 4
 	code, done := c.Rig.Fault(c.Hello.Principal, buf[start+typeAt])
 	if code == 0 {

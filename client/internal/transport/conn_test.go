@@ -19,13 +19,13 @@ import (
 func TestRequests(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	r := requests{last: ^uint32(0) - 500}
-	if r.find(7) != nil || len(r.all()) != 0 {
+	if r.find(7) != nil || len(r.waiters()) != 0 {
 		t.Fatal("something waits")
 	}
 	waiting := map[uint32]Waiter{}
 	for i := range 20_000 {
 		if len(waiting) == 0 || random.IntN(len(waiting)+200) < 150 {
-			n, w := r.next(), new(Call)
+			n, w := r.nextID(), new(Call)
 			if n == 0 || waiting[n] != nil {
 				t.Fatalf("number %d is not free", n)
 			}
@@ -49,8 +49,8 @@ func TestRequests(t *testing.T) {
 		if r.taken != len(waiting) || 2*r.taken > len(r.slots)+1 {
 			t.Fatalf("%d of %d slots for %d requests", r.taken, len(r.slots), len(waiting))
 		}
-		if i%1000 == 0 && len(r.all()) != len(waiting) {
-			t.Fatalf("%d wait, not %d", len(r.all()), len(waiting))
+		if i%1000 == 0 && len(r.waiters()) != len(waiting) {
+			t.Fatalf("%d wait, not %d", len(r.waiters()), len(waiting))
 		}
 	}
 	if len(waiting) < 20 {
@@ -95,7 +95,7 @@ func TestNotSentIsNotWritten(t *testing.T) {
 			c.err = errs.ErrConnLost
 			c.mu.Unlock()
 		},
-		"the node goes away": func(c *Conn) { c.notice(wire.TypeGoAway, nil) },
+		"the node goes away": func(c *Conn) { c.handleNotice(wire.TypeGoAway, nil) },
 	} {
 		c := &Conn{packer: noPacker{}, wake: make(chan struct{}, 1), dead: make(chan struct{})}
 		c.Hello.Limits.InFlightRequests, c.Hello.Limits.InFlightBytes = 1000, 1<<20
@@ -103,7 +103,7 @@ func TestNotSentIsNotWritten(t *testing.T) {
 		if !c.Enqueue(s) {
 			t.Fatal(name)
 		}
-		buf := c.gather([]byte("before"))
+		buf := c.gatherFrames([]byte("before"))
 		if len(s.answers) != 1 || !errors.Is(s.answers[0], errs.ErrNotSent) {
 			t.Errorf("%s: its waiter was told %v", name, s.answers)
 		}
@@ -146,7 +146,7 @@ func TestOnlyABusyWriterYields(t *testing.T) {
 			var p countingPacker
 			c := &Conn{packer: &p, wake: make(chan struct{}, 1), dead: make(chan struct{})}
 			defer close(c.dead)
-			go c.write()
+			go c.writeLoop()
 			const rounds = 400
 			for range rounds {
 				time.Sleep(pause)

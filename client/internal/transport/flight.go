@@ -20,10 +20,10 @@ type Flight[T any] struct {
 	timeout time.Duration // replaces FlightTimeout unless it is zero
 
 	mu  sync.Mutex
-	now *flying[T]
+	now *flightCall[T]
 }
 
-type flying[T any] struct {
+type flightCall[T any] struct {
 	done  chan struct{}
 	value T
 	err   error
@@ -54,11 +54,11 @@ func (f *Flight[T]) Fresh(ctx context.Context, t Runner, work func(context.Conte
 }
 
 // join returns the work that is under way, or begins it.
-func (f *Flight[T]) join(t Runner, work func(context.Context) (T, error)) (w *flying[T], joined bool) {
+func (f *Flight[T]) join(t Runner, work func(context.Context) (T, error)) (w *flightCall[T], joined bool) {
 	f.mu.Lock()
 	w = f.now
 	if joined = w != nil; !joined {
-		w = &flying[T]{done: make(chan struct{})}
+		w = &flightCall[T]{done: make(chan struct{})}
 		f.now = w
 		f.mu.Unlock()
 		if !t.Go(func() { f.run(t, w, work) }) {
@@ -71,7 +71,7 @@ func (f *Flight[T]) join(t Runner, work func(context.Context) (T, error)) (w *fl
 	return w, joined
 }
 
-func (w *flying[T]) wait(ctx context.Context) (T, error) {
+func (w *flightCall[T]) wait(ctx context.Context) (T, error) {
 	select {
 	case <-w.done:
 		return w.value, w.err
@@ -84,14 +84,14 @@ func (w *flying[T]) wait(ctx context.Context) (T, error) {
 // FlightTimeout limits how long shared work runs, because all its callers may have stopped waiting.
 const FlightTimeout = 15 * time.Second
 
-func (f *Flight[T]) run(t Runner, w *flying[T], work func(context.Context) (T, error)) {
+func (f *Flight[T]) run(t Runner, w *flightCall[T], work func(context.Context) (T, error)) {
 	ctx, cancel := context.WithTimeout(t.Context(), cmp.Or(f.timeout, FlightTimeout))
 	defer cancel()
 	w.value, w.err = work(ctx)
 	f.finish(w)
 }
 
-func (f *Flight[T]) finish(w *flying[T]) {
+func (f *Flight[T]) finish(w *flightCall[T]) {
 	f.mu.Lock()
 	f.now = nil
 	f.mu.Unlock()

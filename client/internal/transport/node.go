@@ -42,8 +42,8 @@ type Node struct {
 	refusedAt time.Time // since when every address has refused connections; zero if one did not the last time
 }
 
-// suggest adds an address. It is trusted only once the server there has shown a certificate that names the node.
-func (n *Node) suggest(address string) {
+// suggestAddress adds an address. It is trusted only once the server there has shown a certificate that names the node.
+func (n *Node) suggestAddress(address string) {
 	if address == "" {
 		return
 	}
@@ -54,12 +54,12 @@ func (n *Node) suggest(address string) {
 	}
 }
 
-// live returns the connection if it takes requests, else nil.
-func (n *Node) live() *Conn {
+// liveConn returns the connection if it takes requests, else nil.
+func (n *Node) liveConn() *Conn {
 	n.mu.Lock()
 	c := n.conn
 	n.mu.Unlock()
-	if c != nil && c.usable() {
+	if c != nil && c.isUsable() {
 		return c
 	}
 	return nil
@@ -68,11 +68,11 @@ func (n *Node) live() *Conn {
 // Connect returns the connection to the node, and opens one if necessary. The attempt continues if the caller stops
 // waiting.
 func (n *Node) Connect(ctx context.Context) (*Conn, error) {
-	if c := n.live(); c != nil {
+	if c := n.liveConn(); c != nil {
 		return c, nil
 	}
 	n.mu.Lock()
-	failed, recent := n.failed, n.pauseLocked() > 0
+	failed, recent := n.failed, n.remainingPauseLocked() > 0
 	n.mu.Unlock()
 	if failed != nil && recent {
 		return nil, failed
@@ -91,15 +91,15 @@ func (n *Node) LimitAfterLookup(ctx context.Context, limit time.Duration) (conte
 		moment, cancel := context.WithTimeout(ctx, min(askNext, patience))
 		_, err := n.Connect(moment)
 		cancel()
-		if a := n.attempt.Load(); !errs.Is(err, errs.CodeTimeout) || a == nil || a.step() != stepLookup {
+		if a := n.attempt.Load(); !errs.Is(err, errs.CodeTimeout) || a == nil || a.currentStep() != stepLookup {
 			break
 		}
 	}
 	return context.WithTimeout(ctx, limit)
 }
 
-// pauseLocked returns for how much longer callers get the last error instead of a new dial.
-func (n *Node) pauseLocked() time.Duration {
+// remainingPauseLocked returns for how much longer callers get the last error instead of a new dial.
+func (n *Node) remainingPauseLocked() time.Duration {
 	if n.elected.Swap(false) || n.t.Certificate.renewedSince(n.failedAt) {
 		n.redial.at = time.Time{}
 	}
@@ -116,15 +116,15 @@ func (n *Node) crowdedFor() time.Duration {
 	if n.redial.crowded == 0 {
 		return 0
 	}
-	return n.pauseLocked()
+	return n.remainingPauseLocked()
 }
 
 // dial connects to the node, and notes the result.
 func (n *Node) dial(ctx context.Context) (*Conn, error) {
-	if c := n.live(); c != nil {
+	if c := n.liveConn(); c != nil {
 		return c, nil
 	}
-	if n.t.Certificate.ended() {
+	if n.t.Certificate.hasExpired() {
 		n.t.fetchRenewal(ctx) // without a renewal, what follows says what is wrong
 	}
 	c, refused, err := n.tryAddresses(ctx)
@@ -168,7 +168,7 @@ func (n *Node) tryAddresses(ctx context.Context) (c *Conn, refused bool, err err
 		if c, err = n.open(ctx, address); err == nil {
 			return c, false, nil
 		}
-		n.moveLast(address)
+		n.moveAddressLast(address)
 		failures = append(failures, err)
 		failure, ok := errors.AsType[*stepError](err)
 		refused = refused && ok && failure.isRefusal()
@@ -176,8 +176,8 @@ func (n *Node) tryAddresses(ctx context.Context) (c *Conn, refused bool, err err
 			break
 		}
 	}
-	e := dialError(called(n.ID), n.t.Certificate.leaf(), errors.Join(failures...))
-	if n.t.routes.isKnown() && n.t.isStranger(e) {
+	e := dialError(describeNode(n.ID), n.t.Certificate.leaf(), errors.Join(failures...))
+	if n.t.routes.hasSlotMap() && n.t.isStranger(e) {
 		e.Retryable = true // The configuration has worked, so the address has probably passed to another server.
 	}
 	return nil, refused, e
@@ -205,24 +205,24 @@ func (n *Node) open(ctx context.Context, address string) (*Conn, error) {
 		return nil, err
 	}
 	if n.ID == AnyName {
-		if n = n.t.routes.node(c.Node, ""); n == nil {
+		if n = n.t.routes.learnNode(c.Node, ""); n == nil {
 			c.End(errs.ErrClosed)
 			return nil, errors.New("the client knows too many nodes")
 		}
 	}
-	return n.keep(c)
+	return n.adoptConn(c)
 }
 
-// keep starts a new connection to the node and returns it. If the client has reached the node in another way meanwhile,
-// it closes the new connection and returns that one.
-func (n *Node) keep(c *Conn) (*Conn, error) {
+// adoptConn starts a new connection to the node and returns it. If the client has reached the node in another way
+// meanwhile, it closes the new connection and returns that one.
+func (n *Node) adoptConn(c *Conn) (*Conn, error) {
 	n.keeping.Lock()
 	defer n.keeping.Unlock()
-	if other := n.live(); other != nil && other.Hello.Incarnation == c.Hello.Incarnation {
+	if other := n.liveConn(); other != nil && other.Hello.Incarnation == c.Hello.Incarnation {
 		c.End(errs.ErrClosed)
 		return other, nil
 	}
-	if err := n.t.connected(c); err != nil {
+	if err := n.t.startConn(c); err != nil {
 		return nil, err
 	}
 	n.mu.Lock()
@@ -232,18 +232,18 @@ func (n *Node) keep(c *Conn) (*Conn, error) {
 	return c, nil
 }
 
-// called returns what follows the word "node" in an error.
-func called(node string) string {
+// describeNode returns what follows the word "node" in an error.
+func describeNode(node string) string {
 	if node == AnyName {
 		return "at the cluster's address"
 	}
 	return node
 }
 
-// refuses returns since when every address of the node has refused connections, or the zero time if that is not so. why
-// is the error of the last attempt.
-func (n *Node) refuses() (since time.Time, why error) {
-	if n.live() != nil {
+// refusingSince returns since when every address of the node has refused connections, or the zero time if that is not
+// so. why is the error of the last attempt.
+func (n *Node) refusingSince() (since time.Time, why error) {
+	if n.liveConn() != nil {
 		return time.Time{}, nil
 	}
 	n.mu.Lock()
@@ -251,13 +251,14 @@ func (n *Node) refuses() (since time.Time, why error) {
 	return n.refusedAt, n.failed
 }
 
-func (n *Node) refusing() bool {
-	since, _ := n.refuses()
+func (n *Node) isRefusing() bool {
+	since, _ := n.refusingSince()
 	return !since.IsZero()
 }
 
-// moveLast gives the other addresses their turn before one that has failed, even if a dial has time for only one.
-func (n *Node) moveLast(address string) {
+// moveAddressLast gives the other addresses their turn before one that has failed, even if a dial has time for only
+// one.
+func (n *Node) moveAddressLast(address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if i := slices.Index(n.addresses, address); i >= 0 {
@@ -274,7 +275,7 @@ func dialError(node string, own *x509.Certificate, err error) *errs.Error {
 	case errors.As(err, &refused):
 		return refused
 	case errors.As(err, &certificate):
-		if e := outOfDate(err, "the certificate of node "+node, certificate.leaf); e != nil {
+		if e := outOfDateError(err, "the certificate of node "+node, certificate.leaf); e != nil {
 			return e
 		}
 		e := errs.New(errs.CodeUnauthenticated, err, "node %s is not trusted", node)
@@ -288,7 +289,7 @@ func dialError(node string, own *x509.Certificate, err error) *errs.Error {
 		e.Hint = "Check the address in the context: it may be the node's peer or operator port"
 		return e
 	case ok && slices.Contains(certificateAlerts, alert):
-		if e := outOfDate(err, "the client's certificate", own); e != nil {
+		if e := outOfDateError(err, "the client's certificate", own); e != nil {
 			return e
 		}
 		e := errs.New(errs.CodeUnauthenticated, err, "node %s refused the client's certificate", node)
@@ -300,7 +301,7 @@ func dialError(node string, own *x509.Certificate, err error) *errs.Error {
 		}
 		return e
 	}
-	return noConnection(node, err)
+	return noConnectionError(node, err)
 }
 
 // alertNoProtocol is the TLS alert no_application_protocol. RFC 8446 lists the numbers in section 6.
@@ -310,8 +311,8 @@ const alertNoProtocol = 120
 // unknown_ca, access_denied and certificate_required.
 var certificateAlerts = []uint64{42, 43, 44, 45, 46, 48, 49, 116}
 
-// failing reports whether the last dial failed, and did so recently.
-func (n *Node) failing() bool {
+// isFailing reports whether the last dial failed, and did so recently.
+func (n *Node) isFailing() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.failed != nil && time.Since(n.failedAt) < handshakeTimeout
@@ -321,7 +322,7 @@ func (n *Node) failing() bool {
 // unless the node is failing, or is slow to finish a handshake that it has answered: thousands of clients would then
 // add work to a cluster that is already overloaded. A refused connection is no sign of overload.
 func (n *Node) hedgeAfter(usual time.Duration) time.Duration {
-	if a := n.attempt.Load(); a != nil && a.step() == stepHello || n.failing() && !n.refusing() {
+	if a := n.attempt.Load(); a != nil && a.currentStep() == stepHello || n.isFailing() && !n.isRefusing() {
 		return hedgeFailingAfter
 	}
 	return usual
@@ -332,7 +333,7 @@ func (n *Node) wasLost() bool {
 	n.mu.Lock()
 	tried := !n.failedAt.IsZero()
 	n.mu.Unlock()
-	return tried && n.live() == nil
+	return tried && n.liveConn() == nil
 }
 
 // addIfRestored adds a node that was found at another node's address, if it belongs to a restored cluster. Such a
@@ -344,7 +345,7 @@ func (t *Transport) addIfRestored(ctx context.Context, node, address string) err
 	}
 	conn.End(errs.ErrClosed)
 	if !wire.RestoredAt(conn.Hello.Incarnation).IsZero() {
-		t.routes.node(node, address)
+		t.routes.learnNode(node, address)
 	}
 	return nil
 }

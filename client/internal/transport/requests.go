@@ -3,13 +3,13 @@ package transport
 // requests holds the requests of a connection that wait for answers. The low bits of a request's id select its slot.
 // Ids are given out in sequence, so the slot of the next id is nearly always free.
 type requests struct {
-	slots         []underWay // the length is a power of two; at most half are taken
+	slots         []pendingRequest // the length is a power of two; at most half are taken
 	taken         int
 	subscriptions int    // how many of the taken slots hold one
 	last          uint32 // the id that was given out last
 }
 
-type underWay struct {
+type pendingRequest struct {
 	request uint32
 	bytes   int
 	waiter  Waiter // nil if the slot is free
@@ -17,9 +17,9 @@ type underWay struct {
 
 const leastSlots = 16
 
-// next returns a new request id whose slot is free. Only one goroutine may call it, and must call put before it calls
+// nextID returns a new request id whose slot is free. Only one goroutine may call it, and must call put before it calls
 // next again, unless nobody waits for the answer.
-func (r *requests) next() uint32 {
+func (r *requests) nextID() uint32 {
 	if 2*r.taken >= len(r.slots) {
 		r.grow()
 	}
@@ -31,7 +31,7 @@ func (r *requests) next() uint32 {
 // grow doubles the slots. Ids that had different slots before have different slots afterwards.
 func (r *requests) grow() {
 	before := r.slots
-	r.slots = make([]underWay, max(leastSlots, 2*len(before)))
+	r.slots = make([]pendingRequest, max(leastSlots, 2*len(before)))
 	for _, u := range before {
 		if u.waiter != nil {
 			*r.slot(u.request) = u
@@ -39,11 +39,13 @@ func (r *requests) grow() {
 	}
 }
 
-func (r *requests) slot(request uint32) *underWay { return &r.slots[int(request)&(len(r.slots)-1)] }
+func (r *requests) slot(request uint32) *pendingRequest {
+	return &r.slots[int(request)&(len(r.slots)-1)]
+}
 
 // put notes the waiter for the answer to a request.
 func (r *requests) put(request uint32, w Waiter, bytes int) {
-	*r.slot(request) = underWay{request, bytes, w}
+	*r.slot(request) = pendingRequest{request, bytes, w}
 	r.taken++
 	if w.Subscribed() {
 		r.subscriptions++
@@ -51,7 +53,7 @@ func (r *requests) put(request uint32, w Waiter, bytes int) {
 }
 
 // find returns the slot of a request, or nil if nobody waits for its answer.
-func (r *requests) find(request uint32) *underWay {
+func (r *requests) find(request uint32) *pendingRequest {
 	if r.taken == 0 {
 		return nil
 	}
@@ -61,16 +63,16 @@ func (r *requests) find(request uint32) *underWay {
 	return nil
 }
 
-func (r *requests) remove(u *underWay) {
+func (r *requests) remove(u *pendingRequest) {
 	if u.waiter.Subscribed() {
 		r.subscriptions--
 	}
-	*u = underWay{}
+	*u = pendingRequest{}
 	r.taken--
 }
 
-// all returns the waiters of all requests.
-func (r *requests) all() []Waiter {
+// waiters returns the waiters of all requests.
+func (r *requests) waiters() []Waiter {
 	waiting := make([]Waiter, 0, r.taken)
 	for i := range r.slots {
 		if w := r.slots[i].waiter; w != nil {

@@ -43,18 +43,18 @@ type leader struct {
 
 func newRoutes(t *Transport, addresses map[string]string) *routes {
 	r := &routes{t: t, leaders: map[uint16]leader{}, terms: map[uint16]uint64{}, nodes: map[string]*Node{}}
-	r.configure(addresses)
+	r.addConfigured(addresses)
 	return r
 }
 
-// refused returns since when every node has refused connections, or the zero time if a node has not refused or was not
-// tried. why is the error of one of them.
-func (r *routes) refused() (since time.Time, why error) {
+// allRefusingSince returns since when every node has refused connections, or the zero time if a node has not refused or
+// was not tried. why is the error of one of them.
+func (r *routes) allRefusingSince() (since time.Time, why error) {
 	r.mu.Lock()
 	nodes := slices.Collect(maps.Values(r.nodes))
 	r.mu.Unlock()
 	for _, n := range nodes {
-		at, err := n.refuses()
+		at, err := n.refusingSince()
 		if at.IsZero() {
 			return time.Time{}, nil
 		}
@@ -71,7 +71,7 @@ func (r *routes) blameDial() *errs.Error {
 	connected := r.t.hasConn()
 	for _, n := range r.KnownNodes() {
 		if a := n.attempt.Load(); a != nil && (!connected || r.isLeader(n.ID)) {
-			return noConnection(called(n.ID), a.blameStep(context.DeadlineExceeded))
+			return noConnectionError(describeNode(n.ID), a.blameStep(context.DeadlineExceeded))
 		}
 	}
 	return nil
@@ -138,7 +138,7 @@ func (r *routes) LeaderOf(ctx context.Context, group uint16) (*Conn, error) {
 // connectLeader connects to n, which leads a group. A host that hangs neither answers nor refuses. So while that takes
 // long, connectLeader asks who leads now, and turns to that node. It returns the node that it tried last.
 func (r *routes) connectLeader(ctx context.Context, group uint16, n *Node) (*Node, *Conn, error) {
-	if c := n.live(); c != nil {
+	if c := n.liveConn(); c != nil {
 		return n, c, nil
 	}
 	for {
@@ -185,7 +185,7 @@ func (r *routes) Leader(group uint16) *Node {
 
 // ForgetLeader forgets that a node leads a group.
 func (r *routes) ForgetLeader(group uint16, node string) {
-	r.t.health.doubt()
+	r.t.health.requestCheck()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.leaders[group].node == node {
@@ -193,8 +193,8 @@ func (r *routes) ForgetLeader(group uint16, node string) {
 	}
 }
 
-// forget forgets all leaders, because terms and versions begin lower in a restored cluster.
-func (r *routes) forget() {
+// forgetLeaders forgets all leaders, because terms and versions begin lower in a restored cluster.
+func (r *routes) forgetLeaders() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.leaders)
@@ -202,10 +202,10 @@ func (r *routes) forget() {
 	r.version = 0
 }
 
-// moved handles a hint from a node that does not lead a group. The hint may be empty.
-func (r *routes) moved(group uint16, from string, to wire.Leader) {
+// handleLeaderHint handles a hint from a node that does not lead a group. The hint may be empty.
+func (r *routes) handleLeaderHint(group uint16, from string, to wire.Leader) {
 	r.ForgetLeader(group, from)
-	if to.Node == "" || to.Node == from || r.node(to.Node, to.Address) == nil {
+	if to.Node == "" || to.Node == from || r.learnNode(to.Node, to.Address) == nil {
 		return
 	}
 	r.mu.Lock()
@@ -216,8 +216,8 @@ func (r *routes) moved(group uint16, from string, to wire.Leader) {
 // replacedTimeout limits a call of replaced.
 const replacedTimeout = time.Second
 
-// replaced asks for the slot map again, and reports whether every group has a leader and none of them is this node.
-func (r *routes) replaced(ctx context.Context, node string) bool {
+// isReplaced asks for the slot map again, and reports whether every group has a leader and none of them is this node.
+func (r *routes) isReplaced(ctx context.Context, node string) bool {
 	ctx, cancel := context.WithTimeout(ctx, replacedTimeout)
 	defer cancel()
 	if r.Refresh(ctx) != nil {
@@ -255,7 +255,7 @@ func (r *routes) KnownGroup(slot uint16) uint16 {
 	return r.slots[slot%wire.Slots]
 }
 
-func (r *routes) isKnown() bool {
+func (r *routes) hasSlotMap() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.known
@@ -299,7 +299,9 @@ func (r *routes) knownGroups() (groups int, current bool) {
 
 // Refresh asks nodes for the slot map. Concurrent callers share one attempt.
 func (r *routes) Refresh(ctx context.Context) error {
-	_, err := r.asking.Do(ctx, r.t, func(ctx context.Context) (struct{}, error) { return struct{}{}, r.ask(ctx) })
+	_, err := r.asking.Do(ctx, r.t, func(ctx context.Context) (struct{}, error) {
+		return struct{}{}, r.fetchSlotMap(ctx)
+	})
 	return err
 }
 
@@ -310,17 +312,17 @@ const (
 	askPatience = 250 * time.Millisecond
 )
 
-// ask asks one node for the slot map, and others a little later. It returns once the leader of every group is known, or
-// askPatience after the first answer. It asks several nodes because a node that was cut off is the last to learn who
-// leads, and one that is down must not hold up the call.
-func (r *routes) ask(ctx context.Context) error {
+// fetchSlotMap asks one node for the slot map, and others a little later. It returns once the leader of every group is
+// known, or askPatience after the first answer. It asks several nodes because a node that was cut off is the last to
+// learn who leads, and one that is down must not hold up the call.
+func (r *routes) fetchSlotMap(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
 		all bool
 		err error
 	}
-	r.configure(r.t.MoreAddresses())
+	r.addConfigured(r.t.MoreAddresses())
 	nodes := failingLast(r.KnownNodes())
 	answers, recovered := make(chan answer, len(nodes)), make(chan struct{}, len(nodes))
 	asked, answered, heard := 0, 0, 0
@@ -335,9 +337,9 @@ func (r *routes) ask(ctx context.Context) error {
 			next.Reset(nodes[asked].hedgeAfter(askNext))
 		}
 		if !r.t.Go(func() {
-			all, err := r.askOne(ctx, n)
+			all, err := r.fetchSlotMapFrom(ctx, n)
 			answers <- answer{all, err}
-			if err != nil && r.askAgain(ctx, n) {
+			if err != nil && r.pollRefusingNode(ctx, n) {
 				recovered <- struct{}{}
 			}
 		}) {
@@ -377,19 +379,19 @@ func (r *routes) ask(ctx context.Context) error {
 	return failed
 }
 
-// askAgain keeps asking a node that refuses connections, and reports whether it has answered. A node can restart in
-// much less time than ask waits for another one that hangs.
-func (r *routes) askAgain(ctx context.Context, n *Node) bool {
-	for pause := askPatience; n.refusing() && pace.Sleep(ctx, pause); pause *= 2 {
-		if _, err := r.askOne(ctx, n); err == nil {
+// pollRefusingNode keeps asking a node that refuses connections, and reports whether it has answered. A node can
+// restart in much less time than ask waits for another one that hangs.
+func (r *routes) pollRefusingNode(ctx context.Context, n *Node) bool {
+	for pause := askPatience; n.isRefusing() && pace.Sleep(ctx, pause); pause *= 2 {
+		if _, err := r.fetchSlotMapFrom(ctx, n); err == nil {
 			return true
 		}
 	}
 	return false
 }
 
-// askOne asks one node. It reports whether the leader of every group is known now.
-func (r *routes) askOne(ctx context.Context, n *Node) (all bool, err error) {
+// fetchSlotMapFrom asks one node. It reports whether the leader of every group is known now.
+func (r *routes) fetchSlotMapFrom(ctx context.Context, n *Node) (all bool, err error) {
 	c, err := n.Connect(ctx)
 	if err != nil {
 		return false, err
@@ -398,13 +400,13 @@ func (r *routes) askOne(ctx context.Context, n *Node) (all bool, err error) {
 	if err := c.RoundTrip(ctx, &wire.SlotMap{}, &reply); err != nil {
 		return false, err
 	}
-	return r.take(&reply, c), nil
+	return r.applySlotMap(&reply, c), nil
 }
 
-// take learns from a slot map, and passes a change of the members on. It reports whether the leader of every group is
-// known now.
-func (r *routes) take(m *wire.SlotMapReply, from *Conn) (all bool) {
-	all, members := r.learn(m, from.Hello.Incarnation)
+// applySlotMap learns from a slot map, and passes a change of the members on. It reports whether the leader of every
+// group is known now.
+func (r *routes) applySlotMap(m *wire.SlotMapReply, from *Conn) (all bool) {
+	all, members := r.storeSlotMap(m, from.Hello.Incarnation)
 	if members != nil {
 		r.forgetRemoved()
 		r.t.OnNodes(members)
@@ -412,12 +414,12 @@ func (r *routes) take(m *wire.SlotMapReply, from *Conn) (all bool) {
 	return all
 }
 
-// learn stores what a slot map says. It reports whether the leader of every group is known now, and returns the
+// storeSlotMap stores what a slot map says. It reports whether the leader of every group is known now, and returns the
 // members if they have changed.
-func (r *routes) learn(m *wire.SlotMapReply, incarnation uint64) (all bool, changed map[string]string) {
+func (r *routes) storeSlotMap(m *wire.SlotMapReply, incarnation uint64) (all bool, changed map[string]string) {
 	members := map[string]string{}
 	for _, n := range m.Nodes {
-		r.node(n.Node, n.Address)
+		r.learnNode(n.Node, n.Address)
 		members[n.Node] = n.Address
 	}
 	r.mu.Lock()
@@ -448,10 +450,10 @@ func (r *routes) learn(m *wire.SlotMapReply, incarnation uint64) (all bool, chan
 	return len(r.leaders) >= r.groups, changed
 }
 
-// connected returns the names of the nodes that have a connection, in order.
-func (r *routes) connected() (names []string) {
+// connectedNodes returns the names of the nodes that have a connection, in order.
+func (r *routes) connectedNodes() (names []string) {
 	for _, n := range r.KnownNodes() {
-		if n.live() != nil {
+		if n.liveConn() != nil {
 			names = append(names, n.ID)
 		}
 	}
@@ -459,10 +461,10 @@ func (r *routes) connected() (names []string) {
 	return names
 }
 
-// probe returns nil if some node names a leader for every group. Routes cannot tell: they remember leaders until a
-// request fails.
-func (r *routes) probe(ctx context.Context) (why error) {
-	if !r.isKnown() || len(r.connected()) == 0 {
+// probeCluster returns nil if some node names a leader for every group. Routes cannot tell: they remember leaders until
+// a request fails.
+func (r *routes) probeCluster(ctx context.Context) (why error) {
+	if !r.hasSlotMap() || len(r.connectedNodes()) == 0 {
 		if err := r.Refresh(ctx); err != nil {
 			return err
 		}
@@ -476,7 +478,7 @@ func (r *routes) probe(ctx context.Context) (why error) {
 		if err == nil {
 			return nil
 		}
-		if errs.Is(err, errs.CodeNotLeader) || n.live() != nil {
+		if errs.Is(err, errs.CodeNotLeader) || n.liveConn() != nil {
 			heard++
 		}
 		if why == nil || errs.Is(err, errs.CodeNotLeader) {
@@ -507,13 +509,13 @@ func (r *routes) probeNode(ctx context.Context, n *Node) error {
 	if err := call.Result(&reply); err != nil {
 		return err
 	}
-	r.take(&reply, conn) // a leader may have a new address
+	r.applySlotMap(&reply, conn) // a leader may have a new address
 	leaders := slices.DeleteFunc(reply.Leaders, func(l wire.GroupLeader) bool { return l.Node == "" })
 	if len(leaders) < int(reply.Groups) {
 		return errs.FromCode(wire.CodeNotLeader, 0, "a group has no leader")
 	}
 	for _, l := range leaders {
-		if leader := r.node(l.Node, ""); leader != nil && leader.wasLost() {
+		if leader := r.learnNode(l.Node, ""); leader != nil && leader.wasLost() {
 			if _, err := leader.Connect(ctx); err != nil {
 				return err
 			}

@@ -15,11 +15,11 @@ import (
 // the connection then belongs to that node. Only the client's own configuration can give such an address.
 const AnyName = ""
 
-// configure adds the nodes of the client's configuration. They are never forgotten, because a restored cluster may
+// addConfigured adds the nodes of the client's configuration. They are never forgotten, because a restored cluster may
 // appear at their addresses.
-func (r *routes) configure(addresses map[string]string) {
+func (r *routes) addConfigured(addresses map[string]string) {
 	for id, address := range addresses {
-		if n := r.add(id, address); n != nil {
+		if n := r.addNode(id, address); n != nil {
 			r.mu.Lock()
 			n.configured = true
 			r.mu.Unlock()
@@ -27,16 +27,16 @@ func (r *routes) configure(addresses map[string]string) {
 	}
 }
 
-// node returns a node that the cluster has named, and adds it if it is new. It returns nil if the name is empty, or if
-// there are too many nodes to add another.
-func (r *routes) node(id, address string) *Node {
+// learnNode returns a node that the cluster has named, and adds it if it is new. It returns nil if the name is empty,
+// or if there are too many nodes to add another.
+func (r *routes) learnNode(id, address string) *Node {
 	if id == AnyName {
 		return nil
 	}
-	return r.add(id, address)
+	return r.addNode(id, address)
 }
 
-func (r *routes) add(id, address string) *Node {
+func (r *routes) addNode(id, address string) *Node {
 	r.mu.Lock()
 	n := r.nodes[id]
 	if n == nil && len(r.nodes) < wire.Nodes {
@@ -46,7 +46,7 @@ func (r *routes) add(id, address string) *Node {
 	}
 	r.mu.Unlock()
 	if n != nil {
-		n.suggest(address)
+		n.suggestAddress(address)
 	}
 	return n
 }
@@ -86,7 +86,7 @@ func (r *routes) KnownNodes() []*Node {
 	class := make(map[*Node]int, len(nodes))
 	for _, n := range nodes {
 		switch {
-		case n.live() != nil:
+		case n.liveConn() != nil:
 		case n.ID == AnyName:
 			class[n] = 1
 		case likely[n]:
@@ -104,7 +104,7 @@ func (r *routes) KnownNodes() []*Node {
 func failingLast(nodes []*Node) []*Node {
 	var first, last []*Node
 	for _, n := range nodes {
-		if n.failing() {
+		if n.isFailing() {
 			last = append(last, n)
 		} else {
 			first = append(first, n)
@@ -124,11 +124,11 @@ const (
 
 // worthAsking reports whether to ask another node, after a number of answers that each lacked a leader.
 func (r *routes) worthAsking(n *Node, answers int) bool {
-	return answers < enoughAnswers || n.live() != nil || r.widen()
+	return answers < enoughAnswers || n.liveConn() != nil || r.mayWiden()
 }
 
-// widen returns true at most once in widenEvery.
-func (r *routes) widen() bool {
+// mayWiden returns true at most once in widenEvery.
+func (r *routes) mayWiden() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.widened) < widenEvery {

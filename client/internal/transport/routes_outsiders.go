@@ -26,7 +26,7 @@ func (n *Node) AskAside(ctx context.Context, m, reply wire.Message) bool {
 		}
 		defer c.End(errs.ErrClosed)
 		defer context.AfterFunc(ctx, func() { c.tls.Conn.Close() })()
-		if _, err := c.tls.Write(wire.AppendFrame(nil, c.calls.next(), m)); err != nil {
+		if _, err := c.tls.Write(wire.AppendFrame(nil, c.calls.nextID(), m)); err != nil {
 			return false
 		}
 		typ, _, payload, err := c.frames.Next()

@@ -97,7 +97,7 @@ func New(config Config) *Transport {
 	t.renewing.timeout = dialTimeout
 	t.routes = newRoutes(t, config.Addresses)
 	for id, address := range config.FormerAddresses {
-		t.routes.node(id, address)
+		t.routes.learnNode(id, address)
 	}
 	t.hello.Store(t.presumedHello())
 	t.health = health{since: time.Now(), doubts: make(chan struct{}, 1), listeners: map[*func(error)]bool{}}
@@ -117,7 +117,7 @@ func (t *Transport) Start(ctx context.Context, watch bool) error {
 		t.renewIfSoon(ctx) // a short-lived program exits before the daily check
 	}
 	if t.Lazy || watch {
-		t.watchHealth()
+		t.enablePolling()
 	}
 	t.Go(t.watchCertificate)
 	t.Go(t.routes.watchNodes)
@@ -166,11 +166,11 @@ func (t *Transport) Go(f func()) bool {
 	return true
 }
 
-// connected takes over a new connection and starts it, or ends it and says why.
-func (t *Transport) connected(conn *Conn) error {
+// startConn takes over a new connection and starts it, or ends it and says why.
+func (t *Transport) startConn(conn *Conn) error {
 	hello := &conn.Hello
 	conn.Rig, conn.packer = t.Rig, t.NewPacker(conn)
-	if err := t.adopt(hello); err != nil {
+	if err := t.adoptHello(hello); err != nil {
 		conn.End(errs.ErrClosed)
 		return err
 	}
@@ -179,9 +179,9 @@ func (t *Transport) connected(conn *Conn) error {
 	closed, overtaken := t.closed, hello.Incarnation != t.Incarnation()
 	if !closed && !overtaken {
 		t.conns[conn] = struct{}{}
-		conn.replaced = func() bool { return t.routes.replaced(t.ctx, conn.Node) }
+		conn.replaced = func() bool { return t.routes.isReplaced(t.ctx, conn.Node) }
 		t.OnEvent(Event{Kind: EventConnected, Node: conn.Node})
-		conn.run(&t.running)
+		conn.start(&t.running)
 		t.running.Go(func() {
 			<-conn.dead
 			t.mu.Lock()
@@ -190,7 +190,7 @@ func (t *Transport) connected(conn *Conn) error {
 			if !errors.Is(conn.err, errs.ErrClosed) {
 				t.Log.Info("connection closed", "node", conn.Node, "error", conn.err)
 				t.OnEvent(Event{Kind: EventDisconnected, Node: conn.Node, Err: conn.err})
-				t.health.doubt()
+				t.health.requestCheck()
 			}
 		})
 	}
@@ -199,7 +199,7 @@ func (t *Transport) connected(conn *Conn) error {
 		conn.End(errs.ErrClosed)
 	}
 	if overtaken {
-		return leftOver(hello)
+		return leftOverError(hello)
 	}
 	return nil
 }
@@ -225,17 +225,17 @@ func (t *Transport) hasConn() bool {
 // Reached returns once a node has answered for the first time, which with [Config.Lazy] may be after Start. Call it
 // before relying on what nodes announce, unless a request has already been answered.
 func (t *Transport) Reached(ctx context.Context) error {
-	if err := t.Usable(ctx); err != nil || t.routes.isKnown() {
+	if err := t.Usable(ctx); err != nil || t.routes.hasSlotMap() {
 		return err
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	err := t.Retry(ctx, t.routes.Refresh)
-	since, why := t.routes.refused()
+	since, why := t.routes.allRefusingSince()
 	if !errs.Is(err, errs.CodeTimeout) || since.IsZero() || errors.Is(ctx.Err(), context.Canceled) {
 		return err
 	}
-	refusal := allRefuse(why)
+	refusal := allRefusedError(why)
 	e := errs.Unreachable(context.Cause(ctx), "%s (%v)", refusal.Detail, refusal.Err)
 	e.Hint = cmp.Or(refusal.Hint, "Check that the cluster is running and that the node addresses are correct")
 	return e
@@ -247,15 +247,15 @@ func (t *Transport) Reached(ctx context.Context) error {
 // Incarnation returns the incarnation of the cluster, or 0 until a node has replied.
 func (t *Transport) Incarnation() uint64 { return t.hello.Load().Incarnation }
 
-// adopt makes a node's hello the one that the client goes by. It refuses a node that is left over from before a
+// adoptHello makes a node's hello the one that the client goes by. It refuses a node that is left over from before a
 // restore: a client that changed sides would spread its messages over two clusters.
-func (t *Transport) adopt(hello *wire.HelloReply) error {
+func (t *Transport) adoptHello(hello *wire.HelloReply) error {
 	t.mu.Lock()
 	before := t.hello.Load()
 	same := before.Cluster == hello.Cluster
 	if same && hello.Incarnation < before.Incarnation {
 		t.mu.Unlock()
-		return leftOver(hello)
+		return leftOverError(hello)
 	}
 	t.hello.Store(hello)
 	if !same || hello.Incarnation == before.Incarnation {
@@ -266,7 +266,7 @@ func (t *Transport) adopt(hello *wire.HelloReply) error {
 	t.mu.Unlock()
 
 	t.Log.Warn("the cluster was restored; messages sent earlier may be missing", "incarnation", hello.Incarnation)
-	t.routes.forget()
+	t.routes.forgetLeaders()
 	for _, conn := range old {
 		conn.End(errs.ErrRestored)
 	}
@@ -274,7 +274,7 @@ func (t *Transport) adopt(hello *wire.HelloReply) error {
 	return nil
 }
 
-func leftOver(hello *wire.HelloReply) *errs.Error {
+func leftOverError(hello *wire.HelloReply) *errs.Error {
 	e := errs.Unreachable(errs.ErrRestored, "node %s belongs to the cluster from before the restore", hello.Node)
 	e.Hint = "Stop the old nodes. If you intend to use them, restart this program"
 	return e

@@ -57,7 +57,7 @@ func (c *Call) Result(reply wire.Message) error {
 	switch {
 	case c.Err != nil:
 		e := errs.Unreachable(c.Err, "the connection was lost before the reply arrived")
-		if c.sent && !asks(c.message) {
+		if c.sent && !isReadOnly(c.message) {
 			e.Outcome = wire.Unknown
 		}
 		return e
@@ -73,7 +73,7 @@ func (c *Call) Result(reply wire.Message) error {
 		}
 		e := errs.FromFailure(&f)
 		errs.SetFailure(e, &f)
-		if asks(c.message) {
+		if isReadOnly(c.message) {
 			e.Outcome = wire.Definite
 		}
 		return e
@@ -82,9 +82,9 @@ func (c *Call) Result(reply wire.Message) error {
 		Err: fmt.Errorf("the node replied with %v", c.Type)}
 }
 
-// asks reports whether a request changes nothing, so that a lost answer certainly means no effect. A Pull counts as
-// such a request: if its answer is lost, the lease that it took ends by itself.
-func asks(m wire.Message) bool {
+// isReadOnly reports whether a request changes nothing, so that a lost answer certainly means no effect. A Pull counts
+// as such a request: if its answer is lost, the lease that it took ends by itself.
+func isReadOnly(m wire.Message) bool {
 	switch m.Type() {
 	case wire.TypeBackupStatus, wire.TypeKeyStatus, wire.TypePeek, wire.TypeErasureGet,
 		wire.TypeUploadShow, wire.TypePieceGet, wire.TypeUploadList, wire.TypeConnectionList,
@@ -140,7 +140,7 @@ func (t *Transport) NoteRoute(group uint16, conn *Conn, err error) {
 		return
 	}
 	if errs.Failure(e) != nil && errs.Failure(e).Code == wire.CodeNotLeader {
-		t.routes.moved(group, conn.Node, errs.Failure(e).Leader)
+		t.routes.handleLeaderHint(group, conn.Node, errs.Failure(e).Leader)
 	} else if e.Code == errs.CodeUnreachable || e.Code == errs.CodeShuttingDown ||
 		e.Code == errs.CodeLeadershipLost {
 		t.routes.ForgetLeader(group, conn.Node)
@@ -205,11 +205,11 @@ func (t *Transport) Hopeless(ctx context.Context) *errs.Error {
 	if t.GiveUpRefused <= 0 || errors.Is(ctx.Err(), context.Canceled) {
 		return nil
 	}
-	since, why := t.routes.refused()
+	since, why := t.routes.allRefusingSince()
 	if since.IsZero() || ctx.Err() == nil && time.Since(since) < t.GiveUpRefused {
 		return nil
 	}
-	return allRefuse(why)
+	return allRefusedError(why)
 }
 
 // LacksOn makes a permission error name the permission that the call itself needs on a mailbox. If any of several

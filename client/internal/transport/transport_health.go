@@ -19,11 +19,11 @@ const (
 // Health returns the connected nodes, and the reason why the client cannot use the cluster, which is nil if it can.
 // since is when that last changed. The first call starts the health checks.
 func (t *Transport) Health() (nodes []string, since time.Time, err error) {
-	t.watchHealth()
+	t.enablePolling()
 	t.health.mu.Lock()
 	since, err = t.health.since, t.health.err
 	t.health.mu.Unlock()
-	return t.routes.connected(), since, err
+	return t.routes.connectedNodes(), since, err
 }
 
 type health struct {
@@ -39,16 +39,16 @@ type health struct {
 	listeners map[*func(error)]bool
 }
 
-// doubt has the cluster looked at soon.
-func (h *health) doubt() {
+// requestCheck has the cluster looked at soon.
+func (h *health) requestCheck() {
 	select {
 	case h.doubts <- struct{}{}:
 	default:
 	}
 }
 
-// note stores the result of a look. Trouble that has not lasted only replaces other trouble.
-func (h *health) note(err error, lasted bool) {
+// recordCheck stores the result of a look. Trouble that has not lasted only replaces other trouble.
+func (h *health) recordCheck(err error, lasted bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.err == nil && !lasted {
@@ -62,14 +62,14 @@ func (h *health) note(err error, lasted bool) {
 
 // OnOutage calls f once for each outage, until stop is called.
 func (t *Transport) OnOutage(f func(error)) (stop func()) {
-	t.watchHealth()
+	t.enablePolling()
 	return t.OnLostCluster(f)
 }
 
 // OnLostCluster is like OnOutage, but causes no requests until a connection or a leader is lost. That is enough for a
 // subscription, which notices both.
 func (t *Transport) OnLostCluster(f func(error)) (stop func()) {
-	t.watchDoubts()
+	t.startHealthLoop()
 	h := &t.health
 	h.telling.Lock()
 	defer h.telling.Unlock()
@@ -81,8 +81,8 @@ func (t *Transport) OnLostCluster(f func(error)) (stop func()) {
 	}
 }
 
-// tell calls the listeners that do not know of the outage yet. A nil error ends it.
-func (h *health) tell(err error) {
+// notifyListeners calls the listeners that do not know of the outage yet. A nil error ends it.
+func (h *health) notifyListeners(err error) {
 	h.telling.Lock()
 	defer h.telling.Unlock()
 	for f, knows := range h.listeners {
@@ -92,24 +92,24 @@ func (h *health) tell(err error) {
 	}
 }
 
-// watchHealth starts regular checks. A client whose health nobody asks for does without their requests.
-func (t *Transport) watchHealth() {
+// enablePolling starts regular checks. A client whose health nobody asks for does without their requests.
+func (t *Transport) enablePolling() {
 	t.health.polls.Store(true)
-	t.watchDoubts()
+	t.startHealthLoop()
 }
 
-// watchDoubts starts keepHealth.
-func (t *Transport) watchDoubts() {
+// startHealthLoop starts keepHealth.
+func (t *Transport) startHealthLoop() {
 	t.health.watching.Do(func() {
-		if len(t.routes.connected()) == 0 {
-			t.health.note(errs.Unreachable(nil, "no connection to a node yet"), true)
-			t.health.doubt()
+		if len(t.routes.connectedNodes()) == 0 {
+			t.health.recordCheck(errs.Unreachable(nil, "no connection to a node yet"), true)
+			t.health.requestCheck()
 		}
-		t.Go(t.keepHealth)
+		t.Go(t.healthLoop)
 	})
 }
 
-func (t *Transport) keepHealth() {
+func (t *Transport) healthLoop() {
 	for {
 		select {
 		case <-t.ctx.Done():
@@ -129,18 +129,18 @@ func (t *Transport) keepHealth() {
 func (t *Transport) awaitHealth() {
 	began, outage := time.Now(), false
 	var wait pace.Backoff
-	for err := t.routes.probe(t.ctx); err != nil; err = t.routes.probe(t.ctx) {
+	for err := t.routes.probeCluster(t.ctx); err != nil; err = t.routes.probeCluster(t.ctx) {
 		if t.ctx.Err() != nil {
 			return
 		}
 		lasted := time.Since(began) >= outageAfter
-		if t.health.note(err, lasted); lasted {
+		if t.health.recordCheck(err, lasted); lasted {
 			if !outage {
 				outage = true
 				t.Log.Warn("cannot use the cluster", "error", err)
 				t.OnEvent(Event{Kind: EventOutage, Err: err})
 			}
-			t.health.tell(err)
+			t.health.notifyListeners(err)
 		}
 		pause := 2 * wait.Next(0)
 		if !errs.As(err).Retryable {
@@ -148,8 +148,8 @@ func (t *Transport) awaitHealth() {
 		}
 		pace.Sleep(t.ctx, pause)
 	}
-	if t.health.note(nil, true); outage {
-		t.health.tell(nil)
+	if t.health.recordCheck(nil, true); outage {
+		t.health.notifyListeners(nil)
 		t.Log.Info("the cluster is available again")
 		t.OnEvent(Event{Kind: EventRecovered})
 	}

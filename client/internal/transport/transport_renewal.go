@@ -31,11 +31,11 @@ func (t *Transport) CertificateEnds() (at time.Time, soon bool) {
 	if leaf == nil {
 		return time.Time{}, false
 	}
-	if saved := t.Certificate.afterRestart(); saved != nil && !isUnattended(leaf) {
+	if saved := t.Certificate.savedIfOlder(); saved != nil && !isUnattended(leaf) {
 		leaf = saved // After that one has expired, a new process cannot fetch the renewal.
 	}
 	soon = time.Until(leaf.NotAfter) < min(renewalTime, leaf.NotAfter.Sub(leaf.NotBefore)/3)
-	return leaf.NotAfter, soon && !isIssued(leaf)
+	return leaf.NotAfter, soon && !isPersonal(leaf)
 }
 
 // watchCertificate looks once a day whether the cluster has a renewal of the client's certificate, and warns if it ends
@@ -77,7 +77,7 @@ func (t *Transport) renewIfSoon(ctx context.Context) {
 func (t *Transport) FetchCertificate(ctx context.Context) (*x509.Certificate, error) {
 	err := t.fetchRenewal(ctx)
 	leaf := t.Certificate.leaf()
-	expired := outOfDate(nil, "the client's certificate", leaf)
+	expired := outOfDateError(nil, "the client's certificate", leaf)
 	if expired != nil && (err == nil || errs.Is(err, errs.CodeUnauthenticated)) {
 		return nil, expired
 	}
@@ -87,7 +87,7 @@ func (t *Transport) FetchCertificate(ctx context.Context) (*x509.Certificate, er
 // fetchRenewal puts the renewal of the client's certificate into use, if the cluster has one. It asks several nodes,
 // because one may not have heard of it yet.
 func (t *Transport) fetchRenewal(ctx context.Context) error {
-	if t.Certificate.issued() {
+	if t.Certificate.isPersonal() {
 		return nil
 	}
 	_, err := t.renewing.Do(ctx, t, func(ctx context.Context) (struct{}, error) {
@@ -127,7 +127,7 @@ func (t *Transport) fetchRenewalFrom(ctx context.Context, node, address string) 
 	reply, err := t.askRenewal(ctx, node, address)
 	if err != nil {
 		t.Log.Debug("no renewed certificate from a node", "node", node, "error", err)
-		return false, dialError(called(node), nil, err)
+		return false, dialError(describeNode(node), nil, err)
 	} else if len(reply.Certificate) == 0 {
 		return false, nil
 	}
@@ -149,7 +149,7 @@ func (t *Transport) fetchRenewalFrom(ctx context.Context, node, address string) 
 	if unwritten != nil && !store.IsReadOnly(unwritten) {
 		t.Log.Warn("cannot save the renewed certificate; it will be fetched again after a restart", "error", unwritten)
 	}
-	if t.Certificate.afterRestart() == nil {
+	if t.Certificate.savedIfOlder() == nil {
 		t.askRenewal(ctx, node, address) // This shows the cluster that the renewal is saved.
 	}
 	return true, nil
@@ -165,13 +165,13 @@ func (t *Transport) bringsOrganisation(renewed *x509.Certificate) bool {
 // newer one. Neither side minds on this connection that a certificate has ended: nothing secret goes over it, and what
 // comes is checked.
 func (t *Transport) askRenewal(ctx context.Context, node, address string) (*wire.CertificateGetReply, error) {
-	config := t.config(node)
+	config := t.tlsConfig(node)
 	config.NextProtos = []string{wire.RenewalALPN}
-	config.VerifyConnection = func(cs tls.ConnectionState) error { return t.verify(cs, node, true) }
+	config.VerifyConnection = func(cs tls.ConnectionState) error { return t.verifyServer(cs, node, true) }
 	var reply *wire.CertificateGetReply
 	err := t.newAttempt(node, address).run(ctx, config, func(conn *tlsConn) (err error) {
 		defer conn.gather.Close()
-		defer conn.farewell()
+		defer conn.sendCloseNotify()
 		reply, err = t.requestRenewal(conn)
 		return err
 	})
@@ -180,7 +180,7 @@ func (t *Transport) askRenewal(ctx context.Context, node, address string) (*wire
 
 func (t *Transport) requestRenewal(conn *tlsConn) (*wire.CertificateGetReply, error) {
 	request := new(wire.CertificateGet)
-	if t.Certificate.afterRestart() != nil {
+	if t.Certificate.savedIfOlder() != nil {
 		request.SetUnsaved()
 	}
 	if _, err := conn.Write(wire.AppendFrame(nil, 1, request)); err != nil {

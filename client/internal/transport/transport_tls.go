@@ -17,11 +17,11 @@ import (
 // maxPEMBytes is the size of the largest certificate file that is read.
 const maxPEMBytes = 1 << 20
 
-// config is the client's whole TLS policy. VerifyConnection checks the name in the certificate, even if a session were
-// resumed. The address that was dialled does not matter.
-func (t *Transport) config(node string) *tls.Config {
+// tlsConfig is the client's whole TLS policy. VerifyConnection checks the name in the certificate, even if a session
+// were resumed. The address that was dialled does not matter.
+func (t *Transport) tlsConfig(node string) *tls.Config {
 	protocols := []string{wire.ALPN}
-	if t.Certificate.issued() {
+	if t.Certificate.isPersonal() {
 		protocols = append(protocols, wire.IssuedALPN)
 	}
 	return &tls.Config{
@@ -30,16 +30,16 @@ func (t *Transport) config(node string) *tls.Config {
 		NextProtos:                  protocols,
 		DynamicRecordSizingDisabled: true,
 		InsecureSkipVerify:          true, // replaced by VerifyConnection
-		VerifyConnection:            func(cs tls.ConnectionState) error { return t.verify(cs, node, false) },
+		VerifyConnection:            func(cs tls.ConnectionState) error { return t.verifyServer(cs, node, false) },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return t.Certificate.Get()
 		},
 	}
 }
 
-// verify checks that the server's certificate is from the cluster's client authority and names the node, or any node
-// of the cluster if that is AnyName. With anyDate, it may be out of date.
-func (t *Transport) verify(cs tls.ConnectionState, node string, anyDate bool) error {
+// verifyServer checks that the server's certificate is from the cluster's client authority and names the node, or any
+// node of the cluster if that is AnyName. With anyDate, it may be out of date.
+func (t *Transport) verifyServer(cs tls.ConnectionState, node string, anyDate bool) error {
 	if len(cs.PeerCertificates) == 0 {
 		return &certificateError{node, nil, errors.New("it presented no certificate")}
 	}
@@ -99,7 +99,7 @@ type certificateError struct {
 }
 
 func (e *certificateError) Error() string {
-	return fmt.Sprintf("cannot verify that the server is node %s: %v", called(e.node), e.err)
+	return fmt.Sprintf("cannot verify that the server is node %s: %v", describeNode(e.node), e.err)
 }
 
 func (e *certificateError) Unwrap() error { return e.err }
@@ -118,8 +118,8 @@ func (c *tlsConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// farewell tells the other side that the connection ends on purpose. It gives up after farewellTimeout.
-func (c *tlsConn) farewell() {
+// sendCloseNotify tells the other side that the connection ends on purpose. It gives up after farewellTimeout.
+func (c *tlsConn) sendCloseNotify() {
 	c.SetWriteDeadline(time.Now().Add(farewellTimeout))
 	if c.CloseWrite() == nil {
 		c.gather.flush()
@@ -140,7 +140,7 @@ type gatherConn struct {
 // gatherKeepBytes is the largest buffer that is kept between writes.
 const gatherKeepBytes = 512 << 10
 
-func (c *gatherConn) start() {
+func (c *gatherConn) startGathering() {
 	c.mu.Lock()
 	c.gathering = true
 	c.mu.Unlock()
