@@ -18,6 +18,7 @@ type abandonedPulls struct {
 	pulls []*pullCall
 }
 
+// add remembers a pull whose caller has stopped waiting, and forgets those that are too old to wait for.
 func (a *abandonedPulls) add(p *pullCall) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -24,7 +24,7 @@ const (
 )
 
 // batch holds messages of one sender that are sent in one frame, and sent together again if that fails. A batch is
-// flying from when its frame is made until its answer is handled.
+// in flight from when its frame is made until its answer is handled.
 type batch struct {
 	sender    *Sender
 	mailbox   wire.MailboxRef
@@ -113,7 +113,7 @@ func (b *batch) isSealedFor(incarnation uint64) bool {
 	return true
 }
 
-// markInFlight notes that the batch is about to be sent.
+// markInFlight closes the batch to new messages, and selects those that its next frame carries.
 func (b *batch) markInFlight() {
 	b.closed, b.inFlight = true, true
 	b.selectCarried()
@@ -133,8 +133,8 @@ func (b *batch) selectCarried() {
 	}
 }
 
-// appendFrame appends the batch as one frame to dst. It is called by the connection's writer while the batch is flying,
-// so no byte of its items changes meanwhile.
+// appendFrame appends the batch as one frame to dst. It is called by the connection's writer while the batch is in
+// flight, so no byte of its items changes meanwhile.
 func (b *batch) appendFrame(dst []byte, c *transport.Conn, request uint32, lowest uint64) []byte {
 	m := &c.Send
 	m.Mailbox, m.Producer, m.LowestUnanswered = b.mailbox, b.sender.sealer.producer, lowest
@@ -255,7 +255,7 @@ func (p *parcel) appendFrame(dst []byte, c *transport.Conn) []byte {
 	return out
 }
 
-// shipped is the batches of a parcel that is under way.
+// sentParcel holds the batches of a parcel that awaits its reply.
 type sentParcel []*batch
 
 func (sentParcel) Subscribed() bool { return false }
@@ -278,7 +278,7 @@ func (s sentParcel) Answer(c *transport.Conn, t wire.Type, payload []byte, err e
 	}
 }
 
-// prefetchBatches prefetches what the answers need.
+// prefetchBatches loads the batches, their senders and their first messages into the processor's cache.
 func (s sentParcel) prefetchBatches() {
 	for _, b := range s {
 		prefetch.Value(b)
@@ -288,7 +288,7 @@ func (s sentParcel) prefetchBatches() {
 		prefetch.Value(b.few[0])
 	}
 	for _, b := range s {
-		prefetch.Value(b.few[0].buf) // which stays while its batch is flying
+		prefetch.Value(b.few[0].buf) // which stays while its batch is in flight
 	}
 }
 
@@ -404,6 +404,7 @@ func (b *buffer) recycle() {
 	}
 }
 
+// bufferSize returns the capacity in bytes of the buffers of a size class.
 func bufferSize(class int) int {
 	size := bufferLeast << (class / 2)
 	if class%2 == 1 {
@@ -412,6 +413,7 @@ func bufferSize(class int) int {
 	return size
 }
 
+// bufferClass returns the smallest size class whose buffers hold n bytes.
 func bufferClass(n int) int {
 	if n <= bufferLeast {
 		return 0

@@ -35,7 +35,7 @@ type browsePage struct {
 	opening  sync.WaitGroup
 }
 
-// browsed is one message of a page.
+// browsedMessage is one message of a page.
 type browsedMessage struct {
 	*StoredMessage
 	session *acceptedSession
@@ -43,7 +43,8 @@ type browsedMessage struct {
 	failed  *Error // a temporary failure that is not the message's fault, and ends the iteration
 }
 
-// initMessages takes in the reply. closed is the error of every message if the reply has no bodies, and may be nil.
+// initMessages creates an unopened message for each item of the reply. closed, which may be nil, says why the reply has
+// no bodies, and becomes the error of every message.
 func (p *browsePage) initMessages(closed error) {
 	p.messages = make([]browsedMessage, len(p.reply.Items))
 	for i := range p.messages {
@@ -95,8 +96,8 @@ func (p *browsePage) openAhead(ctx context.Context) {
 	}
 }
 
-// takeMessage returns a message for the program. The sender is judged only now, because handling the preceding message
-// may have pinned its name.
+// takeMessage removes message i from the page and returns it, opened. Its sender is checked only now, because handling
+// the preceding message may have pinned that name.
 func (p *browsePage) takeMessage(ctx context.Context, i int) (*StoredMessage, error) {
 	if !p.messages[i].opened {
 		p.openMessage(ctx, i)
@@ -149,6 +150,7 @@ func (p *browsePage) openMessage(ctx context.Context, i int) {
 	}
 }
 
+// unseal decrypts the body of an item into b, or returns why it cannot. It does not check the sender.
 func (p *browsePage) unseal(ctx context.Context, b *browsedMessage, it *wire.BrowseItem) (no *refusal) {
 	if len(it.Body) == 0 {
 		e := errs.New(CodeUnavailable, nil, "no node can read the body of the message")

@@ -94,7 +94,7 @@ func (b *browser) visitMessages(ctx context.Context, visit func(*StoredMessage) 
 	return failed
 }
 
-// storePosition tells the program the position that follows the first n messages of a page.
+// storePosition sets the caller's Position and Cursor to what follows the first n messages of a page.
 func (b *browser) storePosition(page *browsePage, n int) {
 	next := page.reply.Next
 	if n < len(page.reply.Items) {
@@ -108,7 +108,7 @@ func (b *browser) storePosition(page *browsePage, n int) {
 	}
 }
 
-// fetchAll passes pages on until there are no more.
+// fetchAll fetches the pages in order, and sends them to a channel until none is left. A follower outlasts outages.
 func (b *browser) fetchAll(ctx context.Context, pages chan<- *browsePage) error {
 	c := b.box.c
 	for !b.done {
@@ -134,7 +134,8 @@ func (b *browser) fetchAll(ctx context.Context, pages chan<- *browsePage) error 
 	return nil
 }
 
-// fetchPage makes the next request.
+// fetchPage requests the next page, and prepares the request after it. A peek that may not read bodies falls back to
+// metadata.
 func (b *browser) fetchPage(ctx context.Context) (*browsePage, error) {
 	c, m := b.box.c, &b.request
 	if b.unreadable > 0 {

@@ -24,6 +24,52 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
+// This comment is for maintainers. The one in doc.go is for users.
+//
+// A Client has a transport, which connects to nodes and routes requests, and one mailbox value for each name in use. A
+// mailbox caches the verified key record and the current session. Package names judges identities by their signed
+// names, package pinstore by their pins, and package mailboxkeys renews the keys of the client's own mailboxes.
+//
+// Sending (sender.go): a Sender waits for room in its buffer, seals the message in the mailbox's session, and adds it
+// to a batch. The connection's writer asks for the next batch, and its reader hands back the results. After a failure,
+// Pending.classifyFailure decides whether to retry, and Sender.repair reconnects and seals again. Fan-outs and topics
+// (fanout.go) schedule their own attempts by the same rule. An upload (upload.go) sends its pieces through a Sender.
+//
+// Receiving: messages arrive sealed, in deliveries that share a lease. Receive pulls them (pull_call.go). A
+// subscription gets them on a stream, queues them for its workers, and extends their leases (subscription*.go). A
+// pattern uses a feed, which has one stream for each mail group (feed.go). In every case, a reader decrypts each
+// message and checks its sender before the program sees it (reader.go). Acks, nacks and extensions are called verdicts.
+// A settler collects them and sends them in rounds (settler.go).
+//
+// Locks:
+//
+//   - succession.mu is held while the identity key or the credentials change. It is taken before all locks below.
+//   - Sender.sealing is held while a message is sealed and added to a batch. It is taken before Sender.mu, which guards
+//     the batches. Sender.mu is taken before sendBuffer.filling and mailbox.mu. Then functions run without any of them.
+//   - subscription.mu guards the queue, the held messages, the lanes and the credit window. A feed has no lock of its
+//     own, and uses that of its sink. Handlers and hooks run without it.
+//   - Client.mu guards the maps of mailboxes and settlers, mailbox.mu the cached state of one mailbox, and settler.mu
+//     the waiting verdicts. None of the three is held during a request.
+//   - eventQueue.mu is taken last, so Client.emit may be called under any lock. OnEvent runs without it.
+//
+// Invariants:
+//
+//   - The client does not depend on how nodes replicate or store messages.
+//   - Every request stops when its context is done, or after 30 s if the context has no deadline. Subscriptions and
+//     calls that document a longer wait are the exceptions.
+//   - A message is resent with the same ID only until its deadline, or until the cluster may have forgotten the ID.
+//     Until then, the cluster stores an ID only once.
+//   - Nothing is sealed to a key whose record does not verify, has expired, or is not signed by the pinned owner. No
+//     message reaches the application if its sender contradicts the pins. No option disables these checks.
+//   - A private key is stored durably before its public key is published.
+//   - Memory is bounded by a sender's buffer, a subscription's credit, and the limits that nodes announce.
+//   - No message has its own goroutine or timer. A connection asks senders for the next batch when its previous write
+//     has returned, and replies arrive in batches.
+//   - The only global state is buffer pools and the registry in internal/rig. Connect consults that registry to find
+//     the clock and faults of a clienttest cluster. It is empty outside tests.
+//
+// docs/reference/formats.md specifies the client's files: keyring/MAILBOX.keys, pins.toml and context.toml.
+
 // Client is a connection to a SealMQ cluster. It connects to nodes as needed and routes each request to the leader of
 // the mailbox's group. A Client is safe for concurrent use, so create one with [Connect] and share it throughout the
 // program.
@@ -123,7 +169,7 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 	return c, nil
 }
 
-// isZero reports whether c, which may be nil, is not from Connect.
+// isZero reports whether c is nil, or was not created by Connect.
 func (c *Client) isZero() bool { return c.transportOrNil() == nil }
 
 // transportOrNil returns the client's transport, or nil if c is not from Connect. The methods below use it, so that a
@@ -135,22 +181,29 @@ func (c *Client) transportOrNil() *transport.Transport {
 	return c.transport
 }
 
+// checkUsable returns an error if ctx is nil, or if the client was not created by Connect.
 func (c *Client) checkUsable(ctx context.Context) error { return c.transportOrNil().Usable(ctx) }
 
+// awaitFirstNode waits until a node has answered for the first time, which with [Options.Lazy] may be after Connect.
 func (c *Client) awaitFirstNode(ctx context.Context) error { return c.transportOrNil().Reached(ctx) }
 
+// retry calls attempt, with backoff, until it succeeds, fails permanently, or ctx ends.
 func (c *Client) retry(ctx context.Context, attempt func(context.Context) error) error {
 	return c.transportOrNil().Retry(ctx, attempt)
 }
 
+// callGroup sends a request to the leader of a group, with retries, and decodes the answer into reply.
 func (c *Client) callGroup(ctx context.Context, group uint16, m, reply wire.Message) error {
 	return c.transportOrNil().ToGroup(ctx, group, m, reply)
 }
 
+// callSlot is like callGroup, for the group that holds a slot.
 func (c *Client) callSlot(ctx context.Context, slot uint16, m, reply wire.Message) error {
 	return c.transportOrNil().ToSlot(ctx, slot, m, reply)
 }
 
+// explainDenial makes a permission error name the action that the client lacks on a mailbox. It returns any other
+// error, or nil, unchanged.
 func (c *Client) explainDenial(mailbox string, action wire.Actions, err error) error {
 	return c.transportOrNil().LacksOn(mailbox, action, err)
 }
@@ -267,7 +320,8 @@ func rigOf(o *Options) *rig.Rig {
 // [time.Now].
 func (c *Client) now() time.Time { return c.rig.Now() }
 
-// mailbox returns the mailbox with a name.
+// mailbox returns the client's state for the mailbox with a name, and creates that state at first use. It checks the
+// name, but makes no request.
 func (c *Client) mailbox(name string) (*mailbox, error) {
 	if c.isZero() {
 		return nil, errs.NotConnected()
@@ -296,6 +350,7 @@ func (c *Client) evictMailboxLocked() {
 	}
 }
 
+// reportNewKey logs that the pin of an identity has moved to a new key, and emits an [EventNewKey].
 func (c *Client) reportNewKey(to *pinstore.Claim) {
 	fingerprint := envelope.Fingerprint(to.Key)
 	c.log.Warn("an identity has a new key, signed by its previous key or its organisation", "fingerprint", fingerprint)
@@ -332,6 +387,7 @@ func (c *Client) isNamesake(other *pinstore.Claim) bool {
 	return other != nil && other.Name == c.name() && !c.isOwnIdentity(other.Name, other.Key)
 }
 
+// emitTransport passes an event of the transport on to the program, as an [Event].
 func (c *Client) emitTransport(from transport.Event) {
 	e := Event{Kind: EventKind(from.Kind), Node: from.Node, Err: from.Err, Until: from.Until}
 	if e.Kind == EventRestored {
@@ -343,7 +399,7 @@ func (c *Client) emitTransport(from transport.Event) {
 	c.emit(e)
 }
 
-// emit has OnEvent called with e. It does not block, and may be called under any lock.
+// emit queues e for [Options.OnEvent]. It does not block, and may be called under any lock.
 func (c *Client) emit(e Event) {
 	if c.opts.OnEvent == nil {
 		return
@@ -381,7 +437,7 @@ func (c *Client) warn(mailbox, format string, args ...any) {
 	}
 }
 
-// newID draws the id of an attempt or a receiver.
+// newID returns 16 random bytes, for the ID of a mailbox, a message, an attempt or a receiver.
 func newID() (id [16]byte) {
 	rand.Read(id[:])
 	return id

@@ -112,6 +112,8 @@ type dryRun struct {
 	organisation [32]byte // counts in place of the client's own, unless it is zero
 }
 
+// newDryRun returns a client for checks that must leave no trace. It shares the connections, and has a copy of the
+// pins.
 func (c *Client) newDryRun() (dry dryRun, err error) {
 	opts := *c.presentOptions()
 	opts.Pins, opts.OnEvent = NewPins(), nil
@@ -133,6 +135,8 @@ func (c *Client) newDryRun() (dry dryRun, err error) {
 	return dry, nil
 }
 
+// checkMailbox fills in what would stop a send to the mailbox m.Name and, for its owner, a receive. It sends no
+// message, and returns an error if the check is incomplete.
 func (d dryRun) checkMailbox(ctx context.Context, m *MailboxCheck) error {
 	box, err := d.mailbox(m.Name)
 	if err != nil {

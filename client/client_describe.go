@@ -41,6 +41,7 @@ func (c *Client) DescribeMailboxOf(ctx context.Context, owner, name string) (Mai
 	return c.describeMailbox(ctx, name, &pinstore.Expected{Name: owner})
 }
 
+// describeMailbox fetches the present description of a mailbox. If owner is not nil, it fails for any other owner.
 func (c *Client) describeMailbox(ctx context.Context, name string, owner *pinstore.Expected,
 ) (MailboxDescription, error) {
 	box, err := c.mailbox(name)

@@ -126,19 +126,19 @@ func (s *MailboxSpec) settings() []Setting {
 	return slices.DeleteFunc(settinglist.Ordered(s.Settings), open)
 }
 
-// wanted is a spec with its result.
+// wantedMailbox is a spec with its result.
 type wantedMailbox struct {
 	spec *MailboxSpec
 	*Ensured
 }
 
-// ensuring is one call of EnsureMailboxes.
+// ensureCall is one call of EnsureMailboxes.
 type ensureCall struct {
 	c        *Client
 	answered func()
 }
 
-// ensureBatch sees to mailboxes of one group.
+// ensureBatch creates or completes mailboxes of one group, and records the result of each.
 func (e *ensureCall) ensureBatch(ctx context.Context, all []wantedMailbox) {
 	left, err := e.ensureTogether(ctx, all)
 	if errs.Is(err, CodeUnsupported) {
@@ -154,7 +154,8 @@ func (e *ensureCall) ensureBatch(ctx context.Context, all []wantedMailbox) {
 	}
 }
 
-// ensureTogether needs one request to ask and one to create. It returns the mailboxes that its error is about.
+// ensureTogether looks up all mailboxes with one request, and creates the missing ones with another. It returns the
+// mailboxes that its error applies to.
 func (e *ensureCall) ensureTogether(ctx context.Context, all []wantedMailbox) (left []wantedMailbox, err error) {
 	if e.c.transport.Hello().Capabilities&wire.CapEnsure == 0 {
 		return all, errs.New(CodeUnsupported, nil, "")
@@ -254,6 +255,7 @@ func (e *ensureCall) createMailboxes(ctx context.Context, all []wantedMailbox) (
 	return append(left, again...), err
 }
 
+// sendRequest sends a request to ensure mailboxes, and returns a result for each of its items.
 func (e *ensureCall) sendRequest(ctx context.Context, m *wire.MailboxEnsure) ([]wire.MailboxEnsured, error) {
 	if len(m.Items) == 0 {
 		return nil, nil
@@ -271,6 +273,7 @@ func (e *ensureCall) sendRequest(ctx context.Context, m *wire.MailboxEnsure) ([]
 		})
 }
 
+// refusalError returns the error for a mailbox that a node has refused to ensure.
 func (e *ensureCall) refusalError(w wantedMailbox, r wire.MailboxEnsured) error {
 	switch {
 	case r.Code == wire.CodeExists && !w.spec.MustBeNew:
@@ -281,8 +284,8 @@ func (e *ensureCall) refusalError(w wantedMailbox, r wire.MailboxEnsured) error 
 	return e.c.notCreatedError(w.Name, r.Code)
 }
 
-// completeMailbox gives a mailbox of this principal what it lacks. differs says that it has other settings than its
-// spec.
+// completeMailbox brings the settings and keys of an existing mailbox of this principal in line with its spec. differs
+// says that its settings are not those of the spec.
 func (e *ensureCall) completeMailbox(ctx context.Context, w wantedMailbox, differs bool) error {
 	box, err := e.c.mailbox(w.Name)
 	if err != nil {
@@ -324,7 +327,7 @@ func (s *MailboxSpec) checkCompatible(box *mailbox, known *resolved) error {
 	return nil
 }
 
-// ensureStepByStep sees to a mailbox in a cluster that cannot create it in one request.
+// ensureStepByStep creates or completes a mailbox in a cluster that cannot do so in one request.
 func (e *ensureCall) ensureStepByStep(ctx context.Context, w wantedMailbox) {
 	defer e.answered()
 	settings := w.spec.settings()
@@ -451,4 +454,5 @@ func (b *mailbox) rememberFirstRecord(k *creation, self *pinstore.Claim) *pinsto
 	return first.Newest
 }
 
+// inheritsChoices reports whether a new mailbox takes over the security choices of the last one with its name.
 func (s *MailboxSpec) inheritsChoices() bool { return !s.MustBeNew || s.InheritChoices }

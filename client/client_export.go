@@ -57,6 +57,7 @@ type Transfer struct {
 	ReceiptsDropped uint64
 }
 
+// requestContext returns the context for one request, which ends after the Timeout.
 func (o *TransferOptions) requestContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, cmp.Or(o.Timeout, pace.DefaultTimeout))
 }
@@ -114,6 +115,7 @@ func (c *Client) Export(ctx context.Context, w io.Writer, o TransferOptions) ([]
 	return all, writeError(cmp.Or(out.Block(export.BlockEnd, nil), out.Close()))
 }
 
+// listExportNames returns the sorted names of the selected mailboxes, or of all that the client can list.
 func (c *Client) listExportNames(ctx context.Context, o *TransferOptions) (names []string, err error) {
 	if len(o.Mailboxes) > 0 {
 		return slices.Compact(slices.Sorted(slices.Values(o.Mailboxes))), nil
@@ -131,7 +133,8 @@ func (c *Client) listExportNames(ctx context.Context, o *TransferOptions) (names
 	}
 }
 
-// describeForExport reads the keys last, so that they open all messages below the NextSeq that it has read first.
+// describeForExport fetches what an export stores about a mailbox before its messages. It reads the keys last, so that
+// they open all messages below the NextSeq that it has read first.
 func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name string) (*exportedMailbox, error) {
 	box, err := c.mailbox(name)
 	if err != nil {
@@ -185,6 +188,7 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	return m, err
 }
 
+// exportMailbox writes the description of a mailbox and then its sealed messages to an export.
 func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *export.Writer, m *exportedMailbox,
 ) (Transfer, error) {
 	t := Transfer{Mailbox: m.info.Name, Keys: len(m.keys) > 0}

@@ -48,6 +48,7 @@ func (c *Client) DeadMessages(ctx context.Context, f DeadFilter) iter.Seq2[DeadM
 	return transport.Paged(ctx, f.After, page)
 }
 
+// listDeadByPattern iterates over the dead letters of all mailboxes that match the filter's pattern.
 func (c *Client) listDeadByPattern(ctx context.Context, f DeadFilter) iter.Seq2[DeadMessage, error] {
 	return func(yield func(DeadMessage, error) bool) {
 		if f.After != 0 {
@@ -75,6 +76,7 @@ func (c *Client) listDeadByPattern(ctx context.Context, f DeadFilter) iter.Seq2[
 	}
 }
 
+// fetchDeadPage returns up to limit dead letters after a sequence number, and where the next page begins.
 func (c *Client) fetchDeadPage(ctx context.Context, mailbox string, after uint64, limit int,
 ) (all []DeadMessage, next uint64, err error) {
 	box, err := c.mailbox(mailbox)
@@ -142,6 +144,8 @@ func (c *Client) DiscardDead(ctx context.Context, mailbox string, seqs ...uint64
 	return c.moveDead(ctx, mailbox, true, seqs, nil)
 }
 
+// moveDead requeues dead letters, or deletes them if remove is set, and returns how many. seen gets each reply, unless
+// it is nil.
 func (c *Client) moveDead(ctx context.Context, mailbox string, remove bool, seqs []uint64, seen func(*wire.LeaseReply),
 ) (moved int, err error) {
 	box, err := c.mailbox(mailbox)
@@ -153,7 +157,7 @@ func (c *Client) moveDead(ctx context.Context, mailbox string, remove bool, seqs
 	}, seen)
 }
 
-// countAccepted counts the messages that a request was granted for.
+// countAccepted returns the number of messages for which a reply reports success.
 func countAccepted(reply *wire.LeaseReply) (n int) {
 	for _, run := range reply.Runs {
 		if run.Code == wire.CodeOK {
@@ -193,6 +197,7 @@ func (c *Client) ScheduledMessages(ctx context.Context, f ScheduledFilter) iter.
 	return transport.Paged(ctx, from, page)
 }
 
+// fetchScheduledPage returns one page of a mailbox's delayed messages, and where the next page begins.
 func (c *Client) fetchScheduledPage(ctx context.Context, m *wire.ScheduledList,
 ) (all []ScheduledMessage, next wire.ScheduledPlace, err error) {
 	box, err := c.mailbox(m.Name)
@@ -278,6 +283,7 @@ func (c *Client) UnfinishedUploads(ctx context.Context, f UploadFilter) iter.Seq
 	return transport.Paged(ctx, f.After, page)
 }
 
+// fetchUploadPage returns one page of a mailbox's unfinished uploads, and where the next page begins.
 func (c *Client) fetchUploadPage(ctx context.Context, m *wire.UploadList,
 ) (all []UnfinishedUpload, next uint64, err error) {
 	box, err := c.mailbox(m.Name)
@@ -372,6 +378,7 @@ func (c *Client) SurveyMailboxes(ctx context.Context, o SurveyOptions) (*Survey,
 	return s, err
 }
 
+// add merges a partial result into the survey, and keeps only the first o.Limit mailboxes.
 func (s *Survey) add(part *wire.MailboxSurveyReply, o SurveyOptions) {
 	s.First = o.By.First(append(s.First, part.Items...), o.Limit)
 	s.Found += part.Found
@@ -380,6 +387,7 @@ func (s *Survey) add(part *wire.MailboxSurveyReply, o SurveyOptions) {
 	}
 }
 
+// surveyAll asks each mail group to survey its mailboxes, and merges the results.
 func (c *Client) surveyAll(ctx context.Context, o SurveyOptions) (*Survey, error) {
 	s := &Survey{Counts: map[wire.Troubles]uint64{}}
 	err := c.forEachGroup(ctx, func(group uint16) error {
@@ -406,6 +414,8 @@ func (c *Client) surveyAll(ctx context.Context, o SurveyOptions) (*Survey, error
 // surveyedEmpty limits the empty mailboxes about which a survey asks one by one.
 const surveyedEmpty = 1000
 
+// surveyListed surveys the mailboxes that the client may list, one by one. It serves a client that may not survey whole
+// groups.
 func (c *Client) surveyListed(ctx context.Context, o SurveyOptions) (*Survey, error) {
 	s := &Survey{Counts: map[wire.Troubles]uint64{}}
 	emptyLeft := surveyedEmpty

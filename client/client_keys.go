@@ -203,6 +203,7 @@ func (c *Client) checkKeysInCluster(ctx context.Context, names []string) error {
 	return nil
 }
 
+// localKeysError returns the error for a rekey that cannot transfer a mailbox with keys=local.
 func localKeysError(name string) error {
 	e := errs.New(CodePreconditionFailed, nil, "%s stores its private keys only on its owner's hosts", name)
 	e.Hint = "Local keys cannot be transferred to a new identity key. Store them in the cluster first. On a " +
@@ -219,6 +220,7 @@ func (c *Client) handOverMailbox(ctx context.Context, next *Client, name string)
 	return err
 }
 
+// transferMailbox makes one attempt to give a mailbox, with its keys and labels, to the identity key of next.
 func (c *Client) transferMailbox(ctx context.Context, next *Client, name string) error {
 	to, err := next.mailbox(name)
 	if err != nil {
@@ -266,7 +268,8 @@ func (c *Client) Unreadable(ctx context.Context, mailbox string) (messages uint6
 	return messages, err
 }
 
-// findLostEpochs returns the key epochs that messages of a mailbox wait for in vain, if the client is its owner.
+// findLostEpochs returns the key epochs that have waiting messages but no private key. It fails unless the client owns
+// the mailbox.
 func (c *Client) findLostEpochs(ctx context.Context, name string) (box *mailbox, lost []EpochCount, err error) {
 	if box, err = c.mailbox(name); err != nil {
 		return nil, nil, err

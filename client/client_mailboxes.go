@@ -226,7 +226,7 @@ func (c *Client) CreateMailboxes(ctx context.Context, names []string) ([]Result,
 // createParallel is how many requests for new mailboxes are sent to one group at once.
 const createParallel = 2
 
-// createKeyless creates mailboxes, with a few requests at a time for each group.
+// createKeyless creates mailboxes without keys or settings, with a few requests at a time for each group.
 func (c *Client) createKeyless(ctx context.Context, names []string) ([]Result, error) {
 	ctx, answered, stop := pace.WhileAnswered(ctx)
 	defer stop()

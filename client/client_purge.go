@@ -83,6 +83,7 @@ func (c *Client) PurgeMailbox(ctx context.Context, mailbox string, o PurgeOption
 	}
 }
 
+// purgedOf returns the counts in a reply for the selected states, and their total.
 func purgedOf(r *wire.MailboxPurgeReply, states []MessageState) Purged {
 	all := map[MessageState]uint64{
 		StateReady: r.Ready, StateLeased: r.Leased, StateDelayed: r.Delayed, StateDead: r.Dead,

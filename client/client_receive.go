@@ -41,7 +41,7 @@ func (c *Client) Receive(ctx context.Context, mailbox string, opts ...ReceiveOpt
 	return c.traceReceive(ctx, mailbox, func() ([]*Message, error) { return c.receive(ctx, mailbox, opts...) })
 }
 
-// receive is Receive without a span.
+// receive implements Receive, without tracing. It pulls until it has messages or its wait is over.
 func (c *Client) receive(ctx context.Context, mailbox string, opts ...ReceiveOption) ([]*Message, error) {
 	o := receiveOptions{max: 1, bytes: defaultReceiveBytes}
 	for _, option := range opts {
@@ -115,6 +115,7 @@ func (c *Client) receiveByPattern(ctx context.Context, pattern string, o *receiv
 	}
 }
 
+// takePull returns an idle pattern pull of a kind, or starts a new one.
 func (c *Client) takePull(kind pullKind) *patternPull {
 	fits := func(p *patternPull) bool { return p.pullKind == kind && p.feed.ctx.Err() == nil }
 	if p := c.patterns.takeIdle(fits); p != nil {
@@ -137,6 +138,7 @@ func (c *Client) takePull(kind pullKind) *patternPull {
 	return p
 }
 
+// putPull keeps a pattern pull for the next call of Receive, and stops it if none comes within pullIdle.
 func (c *Client) putPull(p *patternPull) {
 	s := &c.patterns
 	s.mu.Lock()
@@ -166,6 +168,7 @@ func (c *Client) learnSessions(d *delivery) {
 	}
 }
 
+// checkCanReceive returns an error if the client has no identity.
 func (c *Client) checkCanReceive() error {
 	if c.identity() == nil {
 		return errs.New(CodeConfig, nil, "receiving requires an identity")
@@ -188,7 +191,8 @@ func (c *Client) fetchSession(ctx context.Context, mailbox wire.MailboxRef, key 
 	return nil
 }
 
-// nackRefused gives back a message that is not shown, and logs why, without names.
+// nackRefused logs, without names, why a message is withheld from the program, and queues its nack. then gets the
+// result.
 func (c *Client) nackRefused(l *lease, seq uint64, no *refusal, then func(error)) {
 	log := c.log.Warn
 	if no.err.Code == CodeBadSeal {
@@ -204,6 +208,7 @@ func (c *Client) releaseStrays(ctx context.Context, strays []stray) {
 	c.startReleasing(strays).wait(ctx)
 }
 
+// startReleasing queues a release for each message, and returns the collector of the results.
 func (c *Client) startReleasing(strays []stray) *verdictResults {
 	v := newVerdictResults(len(strays))
 	for i, s := range strays {
@@ -252,6 +257,7 @@ func (c *Client) AckAll(ctx context.Context, messages ...*Message) []error {
 	return c.traceSettling(ctx, op, func() []error { return c.ackAll(ctx, messages) })
 }
 
+// ackAll implements AckAll, without tracing. It returns a result for each message.
 func (c *Client) ackAll(ctx context.Context, messages []*Message) []error {
 	if ctx == nil {
 		return slices.Repeat([]error{errs.NoContext()}, len(messages))
@@ -300,7 +306,7 @@ func newVerdictResults(n int) *verdictResults {
 	return v
 }
 
-// verdicts collects the results of verdicts on several messages, for one caller that waits for all of them.
+// verdictResults collects the results of verdicts on several messages, for one caller that waits for all of them.
 type verdictResults struct {
 	mu   sync.Mutex
 	errs []error
@@ -309,6 +315,7 @@ type verdictResults struct {
 	done chan struct{} // closed when all results have arrived
 }
 
+// setResult records the result of verdict i, and wakes the waiting caller after the last result.
 func (v *verdictResults) setResult(i int, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -383,6 +390,7 @@ func (h Handles) Nack(ctx context.Context, opts ...NackOption) []error {
 	return h.settleTraced(ctx, OperationNack, v)
 }
 
+// settleTraced sends a verdict for all handles in one span, and waits for the results.
 func (h Handles) settleTraced(ctx context.Context, name OperationName, v verdict) []error {
 	op := Operation{Name: name, BatchSize: len(h.texts)}
 	return h.c.traceSettling(ctx, op, func() []error { return h.c.settleHandles(ctx, v, h.texts) })
@@ -393,6 +401,7 @@ func (h Handles) Extend(ctx context.Context, d time.Duration) []error {
 	return h.c.settleHandles(ctx, verdict{kind: verdictExtend, leaseMillis: leaseMillis(d)}, h.texts)
 }
 
+// settleHandles sends one verdict for the message of each handle, and waits for the results.
 func (c *Client) settleHandles(ctx context.Context, what verdict, handles []string) []error {
 	if err := c.awaitFirstNode(ctx); err != nil {
 		return slices.Repeat([]error{err}, len(handles))
@@ -491,7 +500,8 @@ func (c *Client) queueVerdict(key settleKey, op settleOp) {
 	}
 }
 
-// reportDeadLetter reports the death of a message, and returns it as an error. m and cause may be nil.
+// reportDeadLetter logs that a message became a dead letter, emits an [EventDead], and returns that event's error. m
+// and cause may be nil.
 func (c *Client) reportDeadLetter(mailbox string, seq uint64, m *Message, cause error) error {
 	e := errs.New(CodeDead, cause, "message %d was moved to the dead-letter queue", seq)
 	e.Hint = "To redeliver it, run: sealmq dead requeue MAILBOX NUMBER"

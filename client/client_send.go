@@ -26,7 +26,7 @@ func (c *Client) Send(ctx context.Context, mailbox string, body []byte, opts ...
 	return sent, err
 }
 
-// send is Send without a span.
+// send implements Send, without tracing. It waits for the message's result.
 func (c *Client) send(ctx context.Context, mailbox string, body []byte, opts []SendOption) (Sent, error) {
 	box, err := c.mailbox(mailbox)
 	if err != nil || ctx == nil {
@@ -35,6 +35,7 @@ func (c *Client) send(ctx context.Context, mailbox string, body []byte, opts []S
 	return box.sendAndWait(ctx, body, opts)
 }
 
+// sendAndWait sends a message through the mailbox's shared sender, and waits for its result until ctx ends.
 func (b *mailbox) sendAndWait(ctx context.Context, body []byte, opts []SendOption) (Sent, error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
@@ -142,7 +143,8 @@ func (c *Client) Fanout(ctx context.Context, mailboxes []string, body []byte, op
 	return results, err
 }
 
-// firstFailure returns nil if all mailboxes have the message.
+// firstFailure returns an error that counts the failed mailboxes and wraps the first failure, or nil if all have the
+// message.
 func firstFailure(results []FanoutResult) error {
 	failed := slices.DeleteFunc(slices.Clone(results), func(r FanoutResult) bool { return r.Err == nil })
 	if len(failed) == 0 {

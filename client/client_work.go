@@ -207,8 +207,8 @@ func (c *Client) subscribe(
 	return s.run(ctx)
 }
 
-// keepSubscribed calls follow until it returns nil, fails for good, or ctx ends. lasted says that it worked for a
-// while.
+// keepSubscribed calls follow again and again, with backoff, until it returns nil, fails permanently, or ctx ends.
+// follow sets lasted if its stream worked for a while, which resets the backoff.
 func (c *Client) keepSubscribed(ctx context.Context, follow func() (lasted bool, err error)) error {
 	var wait pace.Backoff
 	for {

@@ -266,6 +266,8 @@ func (c *Context) IdentityDir(as string) string {
 	return dir
 }
 
+// resolvePath returns the file that a path in the context names. Relative paths start from the context's directory, and
+// those of credentials from their state directory.
 func (c *Context) resolvePath(path string) string {
 	if c.HasCredentials() {
 		return filepath.Join(credentials.StateDir(c.path), filepath.Clean("/"+path))

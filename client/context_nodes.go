@@ -68,6 +68,7 @@ func (k *knownNodes) loadSaved() map[string]string {
 	return k.written
 }
 
+// readLearned returns the nodes in nodesFile, or none if that file is unusable or belongs to another cluster.
 func (k *knownNodes) readLearned() map[string]string {
 	nodes := map[string]string{}
 	text, err := readLimited(k.learned)
@@ -112,6 +113,7 @@ func (k *knownNodes) saveNodes(nodes map[string]string) {
 	k.written = nodes
 }
 
+// hasAll reports whether known has every one of the nodes, with the same address.
 func hasAll(known, nodes map[string]string) bool {
 	for node, address := range nodes {
 		if known[node] != address {

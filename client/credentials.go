@@ -79,6 +79,7 @@ type loadedCredentials struct {
 	organisations []Organisation
 }
 
+// decodeCredentials parses the certificates, public keys and organisations in credentials. It opens no identity key.
 func decodeCredentials(file *Context) (l *loadedCredentials, err error) {
 	parts := file.parts()
 	l = &loadedCredentials{parts: parts, cluster: file.Cluster, roots: x509.NewCertPool()}
@@ -103,6 +104,7 @@ func decodeCredentials(file *Context) (l *loadedCredentials, err error) {
 	return l, err
 }
 
+// openIdentity returns the identity in the credentials, with its lineage. ask supplies a passphrase if one is needed.
 func (l *loadedCredentials) openIdentity(ask func() ([]byte, error)) (*envelope.Identity, error) {
 	id, err := openIdentityKey("the credentials", l.parts[credentials.Identity], ask)
 	if err != nil || l.parts[credentials.Lineage] == nil {

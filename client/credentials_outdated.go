@@ -62,6 +62,7 @@ func (c *Client) noteOutdatedKey(id *envelope.Identity, box *mailbox, err error)
 	return err
 }
 
+// watchOwnKey checks regularly, until the client is closed, whether its identity key was replaced.
 func (c *Client) watchOwnKey() {
 	for probed := time.Now(); pace.Sleep(c.ctx, switchEvery); {
 		c.rig.AwaitResume()

@@ -34,6 +34,7 @@ func (c *Client) initFollowing() {
 	}
 }
 
+// startFollowing starts the goroutines that watch the credentials file and the identity key.
 func (c *Client) startFollowing(ctx context.Context) {
 	if !c.opts.Lazy {
 		c.lookForSwitch(ctx, 0)
@@ -46,6 +47,7 @@ func (c *Client) startFollowing(ctx context.Context) {
 	}
 }
 
+// watchFiles reloads the followed file whenever it changes, until the client is closed.
 func (c *Client) watchFiles() {
 	for pace.Sleep(c.ctx, reloadEvery) {
 		c.rig.AwaitResume()
@@ -76,6 +78,7 @@ func (c *Client) reloadFiles() {
 	c.followed.seen = info
 }
 
+// adoptIdentityFileLocked switches to the key in the followed identity.key, if that is a new and acceptable one.
 func (c *Client) adoptIdentityFileLocked() error {
 	name, key, _, err := PublicIdentity(c.followed.path)
 	if err != nil || c.isOwnIdentity(name, key) {
@@ -92,6 +95,7 @@ func (c *Client) adoptIdentityFileLocked() error {
 	return nil
 }
 
+// adoptCredentialsLocked reads the credentials file again, and puts its certificate, keys and pins into use.
 func (c *Client) adoptCredentialsLocked() error {
 	s := c.opts.source
 	file, err := loadCredentials(s.path)

@@ -109,21 +109,3 @@
 // Package [github.com/sealmq/sealmq/client/admin] is the API for operators. It covers cluster status, grants, backups,
 // upgrades, erasure and the audit log. The [Client] methods that forward to it are deprecated.
 package client
-
-// Invariants for maintainers of this package:
-//
-//   - The client does not depend on how nodes replicate or store messages.
-//   - Every request stops when its context is done, or after 30 s if the context has no deadline. Subscriptions and
-//     calls that document a longer wait are the exceptions.
-//   - A message is resent with the same ID only until its deadline, or until the cluster may have forgotten the ID.
-//     Until then, the cluster stores an ID only once.
-//   - Nothing is sealed to a key whose record does not verify, has expired, or is not signed by the pinned owner. No
-//     message reaches the application if its sender contradicts the pins. No option disables these checks.
-//   - A private key is stored durably before its public key is published.
-//   - Memory is bounded by a sender's buffer, a subscription's credit, and the limits that nodes announce.
-//   - No message has its own goroutine or timer. A connection asks senders for the next batch when its previous write
-//     has returned, and replies arrive in batches.
-//   - The only global state is buffer pools and the registry in internal/rig. Connect consults that registry to find
-//     the clock and faults of a clienttest cluster. It is empty outside tests.
-//
-// docs/reference/formats.md specifies the client's files: keyring/MAILBOX.keys, pins.toml and context.toml.

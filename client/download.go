@@ -68,7 +68,8 @@ func (d *download) Close() error {
 	return nil
 }
 
-// nextPiece returns a piece. It is called for one after the other.
+// nextPiece returns the session header and sealed body of a piece, and requests the following pieces ahead. Indexes
+// must come in order. A missing piece has no body.
 func (d *download) nextPiece(index uint32) (init, body []byte, err error) {
 	for len(d.ahead) < int(min(piecesAhead, d.m.large.link.Index-index)) {
 		next, answer := index+uint32(len(d.ahead)), make(chan fetchedPiece, 1)
@@ -99,6 +100,7 @@ func (d *download) awaitPiece(index uint32) fetchedPiece {
 	}
 }
 
+// fetchPiece asks the cluster for one piece.
 func (d *download) fetchPiece(index uint32) (got fetchedPiece) {
 	ctx, stop := pace.WithDeadline(d.ctx)
 	defer stop()
@@ -155,6 +157,7 @@ type pieceReader struct {
 	err      error
 }
 
+// newReader returns a reader of the body that gets the sealed pieces from fetch.
 func (b *largeBody) newReader(fetch func(uint32) (init, body []byte, err error)) *pieceReader {
 	p := &pieceReader{largeBody: *b, fetch: fetch}
 	p.reader.pieces, p.reader.expired = true, true // pieces live as long as their message

@@ -85,6 +85,7 @@ func (e Event) String() string {
 // eventsBytes is how much memory events may hold while they wait for OnEvent.
 const eventsBytes = 16 << 20
 
+// memoryBytes estimates how much memory the event holds.
 func (e *Event) memoryBytes() int {
 	if e.Message != nil {
 		return 1024 + len(e.Message.Body)
@@ -92,7 +93,7 @@ func (e *Event) memoryBytes() int {
 	return 1024
 }
 
-// events are those that wait for OnEvent. A goroutine runs only while there are some.
+// eventQueue holds the events that wait for OnEvent. A goroutine delivers them, and runs only while there are some.
 type eventQueue struct {
 	mu         sync.Mutex
 	waiting    []Event
@@ -102,6 +103,7 @@ type eventQueue struct {
 	deliverer  sync.WaitGroup
 }
 
+// pop removes the oldest event. If there is none, it notes that the delivering goroutine ends.
 func (q *eventQueue) pop() (e Event, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -138,6 +140,8 @@ const (
 	warningsMost = 1_000
 )
 
+// markGiven records a warning, and reports whether to give it. That is not so for a repetition within warnEvery, or
+// after too many warnings.
 func (all *warnings) markGiven(w warning, now time.Time) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()

@@ -33,9 +33,9 @@ type exportedMailbox struct {
 	record  *envelope.KeyRecord
 	cluster string   // that it was exported from, as in [Client.Cluster]
 	source  [16]byte // stands for the run of sequence numbers that the messages are of
-	closed  bool     // ring has found that keys is sealed to a former identity key, which no file has
+	closed  bool     // loadRing has found that keys is sealed to a former identity key, which no file has
 
-	opened *keystore.Ring // what ring has found in keys
+	opened *keystore.Ring // what loadRing has found in keys
 }
 
 func (m *exportedMailbox) ref() wire.MailboxRef {
@@ -140,6 +140,7 @@ func readExport(ctx context.Context, file io.ReadSeeker, as *Options, o *Transfe
 	return walkExport(ctx, file, as.Identity, o, visit)
 }
 
+// walkExport reads an export from its start, verifies it, and calls visit for each selected mailbox.
 func walkExport(ctx context.Context, file io.ReadSeeker, self *envelope.Identity, o *TransferOptions,
 	visit exportVisitor) error {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
@@ -314,6 +315,7 @@ func (r *blockReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// readAndHash fills b with decompressed bytes, and adds them to the hash that the signatures cover.
 func (r *blockReader) readAndHash(b []byte) error {
 	if _, err := io.ReadFull(r.z, b); err != nil {
 		return r.explainError(err)
@@ -322,6 +324,8 @@ func (r *blockReader) readAndHash(b []byte) error {
 	return nil
 }
 
+// explainError turns a decoder's error into one about reading the file or about damage. A nil err stands for data after
+// the end.
 func (r *blockReader) explainError(err error) error {
 	switch {
 	case r.failed != nil:

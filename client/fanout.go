@@ -28,7 +28,8 @@ type fanout struct {
 	topic   *subscribers                     // nil unless the message is published
 }
 
-// send returns a result for each name. After an error, nothing was sent.
+// send sends the message to the mailboxes, and returns a result for each name in order. After an error, nothing was
+// sent.
 func (f *fanout) send(ctx context.Context, mailboxes []string) ([]FanoutResult, error) {
 	to, err := f.sendToAll(ctx, mailboxes)
 	results := make([]FanoutResult, len(mailboxes))
@@ -74,7 +75,8 @@ func (f *fanout) checkMessage(ctx context.Context, mailboxes []string) error {
 	return nil
 }
 
-// sendToAll sends to all groups side by side. After an error, nothing was sent.
+// sendToAll sends the message to all mailboxes, with the groups in parallel, and returns the recipients by name. After
+// an error, nothing was sent.
 func (f *fanout) sendToAll(ctx context.Context, mailboxes []string) (map[string]*recipient, error) {
 	c := f.c
 	if err := f.checkMessage(ctx, mailboxes); err != nil {
@@ -129,7 +131,8 @@ func (f *fanout) sendToGroups(ctx context.Context, to []*recipient) {
 	sending.Wait()
 }
 
-// stepInParallel takes a step for each recipient, so many at once. It returns those for which that has not failed.
+// stepInParallel calls step for each recipient, at most atOnce at a time. It fails the recipients for which step
+// returns an error, and returns the others.
 func stepInParallel(to []*recipient, atOnce int, step func(*recipient) error) []*recipient {
 	var next atomic.Int64
 	var working sync.WaitGroup
@@ -169,6 +172,8 @@ type recipient struct {
 	again  time.Time // no attempt before then
 }
 
+// newRecipient returns the recipient for a mailbox, with a new message ID. If the name is invalid, it has already
+// ended.
 func (f *fanout) newRecipient(name string) *recipient {
 	r := &recipient{Pending: f.message, of: f}
 	if r.box, r.err = f.c.mailbox(name); r.err != nil {
@@ -185,10 +190,12 @@ func (f *fanout) newRecipient(name string) *recipient {
 	return r
 }
 
+// group returns the mail group of the recipient's mailbox, as far as the client knows.
 func (r *recipient) group() uint16 { return r.box.c.transport.KnownGroup(r.box.slot) }
 
 func (r *recipient) hasEnded() bool { return r.ended }
 
+// end gives the recipient its final result, returns its sealer to the mailbox, and calls the function of [OnResult].
 func (r *recipient) end(err error) {
 	r.ended, r.err = true, r.box.c.explainDenial(r.box.name, wire.ActionSend, err)
 	r.box.mu.Lock()
@@ -241,13 +248,15 @@ func (r *recipient) admitSubscriber(ctx context.Context) error {
 	return err
 }
 
+// chooseSession sets the session to seal in, and decides by a fresh key record whether the mailbox gets the shared
+// body.
 func (r *recipient) chooseSession(ctx context.Context) (err error) {
 	if ctx.Err() != nil {
 		return errs.Ended(context.Cause(ctx), nil, false)
 	}
 	b := r.box
 	s := b.usableSession(b.c.now().UnixNano())
-	if s == nil { // one attempt, unlike mailbox.sealing, so that this mailbox does not delay the others
+	if s == nil { // one attempt, unlike mailbox.awaitSession, so that this mailbox does not delay the others
 		if s, err = b.opening.Do(ctx, b.c.transport, b.openSession); err != nil {
 			return err
 		}
@@ -311,6 +320,8 @@ func (r *recipient) buildRequest() wire.Send {
 	return m
 }
 
+// handleResult ends the recipient if a node has stored its message, and otherwise treats the result as a failed
+// attempt.
 func (r *recipient) handleResult(result wire.FanoutResult) {
 	if result.Code != wire.CodeOK {
 		r.failAttempt(itemError(result.Code, result.RetryAfterMillis))
@@ -324,7 +335,8 @@ func (r *recipient) handleResult(result wire.FanoutResult) {
 	r.end(nil)
 }
 
-// failAttempt ends the message, unless another attempt may store it.
+// failAttempt handles a failed attempt. It ends the recipient with the error, unless another attempt may store the
+// message.
 func (r *recipient) failAttempt(err error) {
 	if errors.Is(err, errForgotten) {
 		r.end(errs.Ended(err, r.last, true))
@@ -353,6 +365,7 @@ type fanoutAttempt struct {
 	conn  *transport.Conn
 }
 
+// call sends one request on the attempt's connection, without retries.
 func (a fanoutAttempt) call(ctx context.Context, m, reply wire.Message) error {
 	if ctx.Err() != nil {
 		return errs.Ended(context.Cause(ctx), nil, false)
@@ -390,6 +403,7 @@ func (a fanoutAttempt) sendShared(ctx context.Context, to []*recipient) {
 	failAll(to, errs.New(CodeTooLarge, nil, "the message exceeds the cluster's maximum frame size"))
 }
 
+// sendRequest sends a fan-out request, and passes each recipient its result.
 func (a fanoutAttempt) sendRequest(ctx context.Context, m *wire.Fanout, to []*recipient) {
 	var reply wire.FanoutReply
 	err := a.call(ctx, m, &reply)

@@ -64,14 +64,14 @@ type feed struct {
 	why     error            // a stream has ended last
 }
 
-// A sink takes what a feed brings. All but changed are called under the lock.
+// A sink takes what a feed brings. All methods but handleChanges are called under the lock.
 type sink interface {
-	// expect prefetches what take will need for some deliveries.
+	// prefetchHeld prefetches what addDelivery will need for some deliveries.
 	prefetchHeld(next []delivery)
-	// take takes a delivery. all is memory for its messages.
+	// addDelivery accepts the messages of a delivery. all is memory for its messages.
 	addDelivery(from *inbox, d *delivery, all []incoming)
 	holds(message heldKey, lease [8]byte) bool
-	// changed is called after deliveries, and whenever a stream has made other progress.
+	// handleChanges is called after deliveries, and whenever a stream has made other progress.
 	handleChanges()
 }
 
@@ -85,6 +85,7 @@ func (f *feed) start(ctx context.Context) {
 	}
 }
 
+// run keeps a stream open for each mail group until the feed ends.
 func (f *feed) run() {
 	defer close(f.ended)
 	defer context.AfterFunc(f.c.ctx, func() { f.stop(errs.New(CodeClosed, errs.ErrClosed, "")) })()
@@ -100,8 +101,8 @@ func (f *feed) run() {
 	}
 }
 
-// runAllStreams has a stream for each mail group until the feed ends, or until a restore has changed the number of
-// groups. It returns the new number.
+// runAllStreams keeps a stream open for each mail group until the feed ends, or until a restore has changed the number
+// of groups. It returns the new number.
 func (f *feed) runAllStreams(groups int) int {
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
@@ -139,6 +140,7 @@ func (f *feed) runAllStreams(groups int) int {
 	return int(counted.Load())
 }
 
+// noteStreamError records why a stream has ended, if err is not nil, and tells the sink. It returns err.
 func (f *feed) noteStreamError(err error) error {
 	if err != nil {
 		f.mu.Lock()
@@ -210,7 +212,8 @@ func (f *feed) giveByteCredit(room int) {
 	}
 }
 
-// giveMessageCredit goes round the groups. In its turn, each gets one message for every mailbox that waits there.
+// giveMessageCredit deals out credit for room messages to the groups in turn. A group gets one message for each mailbox
+// that waits there, and an idle group is topped up to keep.
 func (f *feed) giveMessageCredit(room, keep int) {
 	for passed := 0; room > 0 && passed <= len(f.streams); {
 		a, n := f.streams[f.turn], 0
@@ -230,7 +233,8 @@ func (f *feed) giveMessageCredit(room, keep int) {
 	}
 }
 
-// runStream has a stream at the leader of a group until that or ctx ends. lasted says that it worked for a while.
+// runStream subscribes at the leader of a group, and waits until that stream or ctx ends. lasted says that the stream
+// worked for a while.
 func (f *feed) runStream(ctx context.Context, conn *transport.Conn, first *wire.PatternSubscribe,
 ) (lasted bool, err error) {
 	if conn.Hello.Capabilities&wire.CapPatterns == 0 {
@@ -314,6 +318,7 @@ func (f *feed) keepKeys(ctx context.Context) {
 	}
 }
 
+// renewKeys renews the due keys of all own mailboxes that match the pattern, and reports failures to the program.
 func (f *feed) renewKeys() {
 	const what = "cannot renew the keys of mailboxes that match the pattern"
 	if err := f.c.renewKeys(f.ctx, f.first.Pattern, func(r Result) {
@@ -396,7 +401,7 @@ func (s *patternState) takeIdle(wanted func(*patternPull) bool) *patternPull {
 	return nil
 }
 
-// leaseMessages leases up to so many messages. It returns none only with an error, or when the time is up and every
+// leaseMessages leases up to most messages. It returns none only with an error, or when the time is up and every
 // group has said that it has none.
 func (p *patternPull) leaseMessages(ctx context.Context, most int, until time.Time) (got []incoming, err error) {
 	if ctx.Err() != nil {
@@ -436,6 +441,8 @@ func (p *patternPull) leaseMessages(ctx context.Context, most int, until time.Ti
 	return got, err
 }
 
+// awaitMessages waits until the call has all its messages, or has some and no more come soon, or until its time is up
+// and no group has any.
 func (p *patternPull) awaitMessages(ctx context.Context, until time.Time) error {
 	f, timer, lingers, late := &p.feed, time.NewTimer(time.Until(until)), false, false
 	defer timer.Stop()
@@ -471,6 +478,7 @@ type pullState struct {
 	why        error // a group has no stream
 }
 
+// snapshotState returns how far the current call has got.
 func (p *patternPull) snapshotState() pullState {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -494,6 +502,8 @@ func (p *patternPull) snapshotState() pullState {
 
 func (p *patternPull) prefetchHeld([]delivery) {}
 
+// addDelivery keeps the messages of a delivery for the current call, and sets aside for release those that exceed its
+// limits.
 func (p *patternPull) addDelivery(from *inbox, d *delivery, _ []incoming) {
 	for i := range d.Items {
 		seq, w := d.Items[i].Seq, &p.window
@@ -511,9 +521,10 @@ func (p *patternPull) addDelivery(from *inbox, d *delivery, _ []incoming) {
 	}
 }
 
-// holds says yes, because the program may have any message that was leased.
+// holds always returns true, because the program may have any message that was leased.
 func (p *patternPull) holds(heldKey, [8]byte) bool { return true }
 
+// handleChanges releases the messages that were set aside, and wakes the call of Receive.
 func (p *patternPull) handleChanges() {
 	p.mu.Lock()
 	spare := p.spare

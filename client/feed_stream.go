@@ -92,6 +92,7 @@ type manyDeliveries struct {
 
 var manyPool = sync.Pool{New: func() any { return new(manyDeliveries) }}
 
+// release drops one reference to the frame, and returns it to the pool after the last.
 func (m *manyDeliveries) release() {
 	if m.left.Add(-1) == 0 && cap(m.payload) <= maxKeptPayload {
 		manyPool.Put(m)
@@ -163,8 +164,8 @@ func (a *patternStream) addCredit(c credit) {
 	a.scheduleCredit()
 }
 
-// scheduleCredit has a.next sent, with whatever is added until the connection's writer comes to it. The caller holds
-// the lock.
+// scheduleCredit asks the connection to send a.next, including whatever is added before the writer gets to it. The
+// caller holds the lock.
 func (a *patternStream) scheduleCredit() {
 	if !a.creditScheduled && a.ctx.Err() == nil {
 		a.creditScheduled = true
@@ -172,7 +173,7 @@ func (a *patternStream) scheduleCredit() {
 	}
 }
 
-// patternNote is a stream as the source of its credit.
+// patternNote is a patternStream in its role as the [transport.Source] of its credit frames.
 type patternNote patternStream
 
 func (n *patternNote) Frame(dst []byte, _ *transport.Conn, _ uint32) ([]byte, transport.Waiter, bool) {
@@ -190,7 +191,7 @@ func (n *patternNote) Frame(dst []byte, _ *transport.Conn, _ uint32) ([]byte, tr
 
 func (*patternNote) Dropped(*transport.Conn, error) {}
 
-// patternLeave is a stream as the source of its unsubscribe.
+// patternLeave is a patternStream in its role as the [transport.Source] of its unsubscribe frame.
 type patternLeave patternStream
 
 func (n *patternLeave) Frame(dst []byte, _ *transport.Conn, _ uint32) ([]byte, transport.Waiter, bool) {
@@ -222,7 +223,8 @@ type stray struct {
 	seq uint64
 }
 
-// handleMatches takes in what the node says of mailboxes.
+// handleMatches processes a frame in which the node names the mailboxes that it has found or dropped, and the messages
+// that are still leased from an earlier stream.
 func (a *patternStream) handleMatches(payload []byte) error {
 	var m wire.PatternMatches
 	if err := m.Decode(payload); err != nil {
@@ -254,6 +256,7 @@ func (a *patternStream) handleMatches(payload []byte) error {
 	return nil
 }
 
+// noteStrays records for release the leased messages that the sink does not hold. The caller holds the lock.
 func (a *patternStream) noteStrays(held wire.Leased) {
 	id, key := held.Mailbox.ID, settleKey{held.Mailbox, held.Lease, released}
 	for _, seqs := range held.Seqs {
@@ -265,7 +268,8 @@ func (a *patternStream) noteStrays(held wire.Leased) {
 	}
 }
 
-// queueJoin has a mailbox joined. The caller holds the lock.
+// queueJoin queues a mailbox for joinNext, and starts a goroutine for that unless enough are running. The caller holds
+// the lock.
 func (a *patternStream) queueJoin(b *member) {
 	if a.over || a.members.Get(b.id) != b {
 		return
@@ -304,8 +308,8 @@ func (a *patternStream) joinNext() bool {
 	return true
 }
 
-// finishJoin acts on the result of readerOf. It returns an error if the program has not heard of trouble with the
-// mailbox.
+// finishJoin tells the node which key epochs of a mailbox the reader r opens, or schedules another attempt after an
+// error. It returns an error if the program has not heard of trouble with this mailbox yet.
 func (a *patternStream) finishJoin(b *member, r *reader, err error) error {
 	a.f.mu.Lock()
 	defer a.f.mu.Unlock()

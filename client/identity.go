@@ -64,6 +64,7 @@ func WriteFormer(dir string, id *envelope.Identity) error {
 	return durable.Replace(filepath.Join(dir, formerFile), b)
 }
 
+// readIdentityKey reads an identity from a file, without its lineage.
 func readIdentityKey(path string, ask func() ([]byte, error)) (*envelope.Identity, error) {
 	b, err := readKeyBytes(path)
 	if err != nil {
@@ -174,6 +175,7 @@ func PublicIdentity(path string) (name string, key [32]byte, sealed bool, err er
 	return name, key, sealed, err
 }
 
+// readKeyBytes returns the bytes of the identity key in a key file or a credentials file.
 func readKeyBytes(path string) ([]byte, error) {
 	if credentials.AreAt(path) {
 		parts, _, err := credentials.Read(path)
@@ -229,7 +231,7 @@ func RemovePassphraseContext(ctx context.Context, dir string, ask func() ([]byte
 	return rewriteAllKeys(ctx, dir, ask, nil)
 }
 
-// rewriteAllKeys writes the private keys again, in the clear if there is no passphrase.
+// rewriteAllKeys writes all private keys in an identity's directory again, in the clear if there is no passphrase.
 func rewriteAllKeys(ctx context.Context, dir string, ask func() ([]byte, error), passphrase []byte) error {
 	if ctx == nil {
 		return errs.NoContext()

@@ -31,6 +31,7 @@ type importer struct {
 	dead map[MessageID][]uint64 // the dead letters of the mailbox that the export has not matched so far
 }
 
+// call sends a request to the group of the imported mailbox.
 func (in *importer) call(ctx context.Context, m, reply wire.Message) error {
 	return in.c.callSlot(ctx, in.ref().Slot, m, reply)
 }
@@ -65,6 +66,7 @@ func (in *importer) prepare(whole context.Context) error {
 	return in.listDead(whole)
 }
 
+// importConflict returns the error for an existing mailbox that prevents an import.
 func importConflict(why string) error {
 	e := errs.New(CodeExists, nil, "%s", why)
 	e.Hint = "Check that the context names the right cluster. If it does, read the messages with sealmq unpack, or " +
@@ -72,7 +74,7 @@ func importConflict(why string) error {
 	return e
 }
 
-// claimMailbox ties the mailbox to its source, and finds out where to go on.
+// claimMailbox marks the mailbox as imported from this source, and asks how far earlier imports have got.
 func (in *importer) claimMailbox(ctx context.Context) error {
 	var reply wire.ImportReply
 	err := in.call(ctx, &wire.Import{Mailbox: in.ref(), Source: in.source}, &reply)
@@ -80,6 +82,7 @@ func (in *importer) claimMailbox(ctx context.Context) error {
 	return err
 }
 
+// createMailbox creates the mailbox with the name and ID that it has in the export.
 func (in *importer) createMailbox(ctx context.Context) error {
 	var reply wire.MailboxCreateReply
 	err := in.call(ctx, &wire.MailboxCreate{Items: []wire.MailboxNew{{Name: in.info.Name, ID: in.info.ID}}}, &reply)
@@ -96,8 +99,8 @@ func (in *importer) createMailbox(ctx context.Context) error {
 	return in.c.notCreatedError(in.info.Name, reply.Items[0].Code)
 }
 
-// importSettings leaves a mailbox alone once it has a key record: its owner may have set it otherwise since. A pause
-// stays behind, because the old mailbox is paused for the move.
+// importSettings gives the mailbox the exported settings, unless it has a key record: its owner may have changed them
+// since. A pause is not imported, because the old mailbox is paused for the move.
 func (in *importer) importSettings(ctx context.Context) error {
 	here, err := in.c.ShowMailbox(ctx, in.info.Name)
 	if err != nil || here.RecordVersion != 0 {
@@ -264,6 +267,7 @@ func (in *importer) sendItems(ctx context.Context, after uint64, page *wire.Peek
 	return importRefused(cmp.Or(reply.Code, wire.CodeInternal))
 }
 
+// importRefused returns the error for a message that the mailbox has rejected during an import.
 func importRefused(code wire.Code) error {
 	e := errs.FromCode(code, 0, "the mailbox rejected the next message")
 	e.Hint = "Raise its limits or TTL or unpause it with sealmq mailbox set, or receive from it. Then import again"
@@ -361,7 +365,7 @@ func (in *importer) visitStored(ctx context.Context, after, before uint64, fn fu
 	}
 }
 
-// remainingItems returns the items that are not dealt with.
+// remainingItems returns the items that the cluster has not processed yet.
 func (in *importer) remainingItems(items []wire.StoredItem) []wire.StoredItem {
 	for len(items) > 0 && items[0].Seq <= in.through {
 		items = items[1:]
@@ -375,8 +379,9 @@ func (in *importer) remainingItems(items []wire.StoredItem) []wire.StoredItem {
 // level3Slack allows for clocks that differ, and for the time that a request takes.
 const level3Slack = 10 * time.Minute
 
-// countSafeAtLevel3 returns how many of the items such a cluster stores without a loss, and why the next one must wait.
-// Pieces are made to last as long as the mailbox allows, because their message may come with a later export.
+// countSafeAtLevel3 returns how many of the items a cluster at feature level 3 stores without a loss, and why the next
+// one must wait. Pieces are made to last as long as the mailbox allows, because their message may come with a later
+// export.
 func (in *importer) countSafeAtLevel3(ctx context.Context, items []wire.StoredItem) (int, error) {
 	request, stop := in.o.requestContext(ctx)
 	defer stop()
@@ -418,6 +423,7 @@ func (in *importer) countSafeAtLevel3(ctx context.Context, items []wire.StoredIt
 	return len(items), nil
 }
 
+// needsLevel4 returns the error for a message that a cluster at feature level 3 cannot import without a loss.
 func needsLevel4(format string, seq uint64, hint string) error {
 	e := errs.New(CodeUnsupported, nil, "the upgrade is not finished: "+format, seq)
 	e.Hint = hint + " all nodes, and when no rollback is needed, have an operator run: sealmq upgrade finish --yes. " +

@@ -30,6 +30,7 @@ func (c *Client) ImportKeys(ctx context.Context, export io.ReadSeeker, o Transfe
 	return names, err
 }
 
+// importKeysOf adds the exported keys of a mailbox to its present keyring, and reports whether any were new.
 func (c *Client) importKeysOf(ctx context.Context, m *exportedMailbox) (gained bool, err error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()

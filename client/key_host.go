@@ -18,7 +18,7 @@ import (
 // resolved holds what was known about a mailbox at one time.
 type resolved = mailboxkeys.View
 
-// initKeys must be called before the client uses a mailbox.
+// initKeys creates the parts of the client that manage mailbox keys. It must run before the client uses a mailbox.
 func (c *Client) initKeys() {
 	c.keys = mailboxkeys.NewOwner(keyHost{c}, c.transport, &c.opts.KeyStore.store, c.log)
 	c.renewer = mailboxkeys.NewRenewer(keyHost{c}, c.log)

@@ -121,14 +121,15 @@ func (c *Client) beginRenewal(pattern string) bool {
 	return true
 }
 
-// renewSoon takes back beginRenewal.
+// renewSoon undoes beginRenewal, so that its next call for the pattern returns true.
 func (c *Client) renewSoon(pattern string) {
 	c.patterns.mu.Lock()
 	defer c.patterns.mu.Unlock()
 	delete(c.patterns.renewals, pattern)
 }
 
-// renewKeys goes through the published key records. A mailbox that is not due costs no request and no file access.
+// renewKeys renews the due keys of the client's mailboxes that match a pattern, and calls each with the results. A
+// mailbox that is not due costs no request and no file access.
 func (c *Client) renewKeys(ctx context.Context, pattern string, each func(Result)) error {
 	prefix := pattern[:strings.IndexAny(pattern+">", "*>")]
 	after := prefix
@@ -188,6 +189,8 @@ func (c *Client) fetchOwnKeyRecords(ctx context.Context, after string, limit int
 	return page, err
 }
 
+// renewDue renews, a few at a time, the keys of the listed mailboxes that may be due. It returns a result for each
+// item.
 func (c *Client) renewDue(ctx context.Context, items []wire.KeyRecordItem) []Result {
 	results, places := make([]Result, len(items)), make(chan struct{}, renewAtOnce)
 	var all sync.WaitGroup
@@ -208,6 +211,7 @@ func (c *Client) renewDue(ctx context.Context, items []wire.KeyRecordItem) []Res
 	return results
 }
 
+// renewMailbox renews the keys of one mailbox if they are due, and returns an error if they are still due afterwards.
 func (c *Client) renewMailbox(ctx context.Context, name string) error {
 	if ctx.Err() != nil {
 		return errs.Ended(context.Cause(ctx), nil, false)

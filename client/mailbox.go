@@ -48,7 +48,7 @@ type mailbox struct {
 	stage    atomic.Int32 // the next session's sessionStage
 	renewing atomic.Bool
 	wanted   atomic.Pointer[pinstore.Expected] // the owner that a message demands while it waits for a session
-	warned   atomic.Int64                      // when warnAway last said something, unix nanoseconds
+	warned   atomic.Int64                      // when warnOfExpiringKeys last logged, unix nanoseconds
 
 	pulledAt atomic.Int64 // when a pull last returned messages, unix nanoseconds
 
@@ -61,7 +61,7 @@ type mailbox struct {
 	sealers []*sealer // for fan-outs, while none uses them
 
 	seenLabels *seenLabels
-	topics     []*subscribers // of the calls of Publish in progress; see subscribers.expect
+	topics     []*subscribers // of the calls of Publish in progress; see subscribers.beginCopy
 }
 
 func newMailbox(c *Client, name string) *mailbox {
@@ -89,10 +89,11 @@ func (b *mailbox) resolve(ctx context.Context, fresh time.Duration) (known *reso
 	return known, err
 }
 
+// isCurrent reports whether known, which may be nil, is of the present incarnation and not marked as outdated.
 func (b *mailbox) isCurrent(known *resolved) bool { return known.IsCurrent(b.c.Incarnation()) }
 
-// connectLeader returns the connection for a request that rests on known. Connecting may show that the cluster was
-// restored.
+// connectLeader returns a connection to the leader of the mailbox's group. It fails if the cluster was restored after
+// known was fetched.
 func (b *mailbox) connectLeader(ctx context.Context, known *resolved) (*transport.Conn, error) {
 	conn, err := b.c.transport.LeaderOf(ctx, b.c.transport.KnownGroup(b.slot))
 	if err == nil && conn.Hello.Incarnation != known.Incarnation {
@@ -136,6 +137,7 @@ func (b *mailbox) fetchRecord(ctx context.Context) (*resolved, error) {
 	}
 }
 
+// askForRecord asks the leader once for the mailbox and its key record, and verifies and caches the answer.
 func (b *mailbox) askForRecord(ctx context.Context) (*resolved, error) {
 	group, err := b.c.transport.GroupOf(ctx, b.slot)
 	if err != nil {
@@ -355,7 +357,8 @@ func (b *mailbox) openSession(ctx context.Context) (*sendSession, error) {
 // keysEndSoon is how long before an owner's keys end senders are warned.
 const keysEndSoon = 10 * 24 * time.Hour
 
-// warnOfExpiringKeys logs once a day that the owner of the mailbox has not received for long.
+// warnOfExpiringKeys logs, at most once a day, that the mailbox's keys expire soon because its owner has not renewed
+// them.
 func (b *mailbox) warnOfExpiringKeys(known *resolved, now time.Time) {
 	until := known.Record.UsableUntil()
 	if until.Sub(now) > keysEndSoon || now.UnixNano()-b.warned.Load() < int64(24*time.Hour) {
@@ -519,7 +522,7 @@ func (b *mailbox) checkForms(ctx context.Context, forms Opens) (*resolved, error
 	return known, nil
 }
 
-// checkFormsFor is admits for a message that may demand an owner, so that no other is pinned.
+// checkFormsFor is checkForms for a message that may demand an owner, so that no other is pinned.
 func (b *mailbox) checkFormsFor(ctx context.Context, forms Opens, owner *pinstore.Expected) (*resolved, error) {
 	defer b.requireOwner(owner)()
 	return b.checkForms(ctx, forms)

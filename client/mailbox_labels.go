@@ -42,6 +42,7 @@ func (s *seenLabels) versionFor(known *resolved) uint64 {
 	return s.version
 }
 
+// noteLabels remembers the highest version of the labels that the client has seen, so that it detects older ones.
 func (b *mailbox) noteLabels(known *resolved, version uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -49,6 +50,7 @@ func (b *mailbox) noteLabels(known *resolved, version uint64) {
 	b.seenLabels = &seenLabels{version, known.Ref.ID, known.Signer.Key, known.Version, known.Incarnation}
 }
 
+// fetchLabels asks the cluster for the mailbox's signed labels. It does not verify them.
 func (b *mailbox) fetchLabels(ctx context.Context) (*storedLabels, error) {
 	s := &storedLabels{incarnation: b.c.Incarnation()}
 	b.mu.Lock()
@@ -61,6 +63,7 @@ func (b *mailbox) fetchLabels(ctx context.Context) (*storedLabels, error) {
 	return s, b.c.explainDenial(b.name, wire.ActionSend, err)
 }
 
+// errLabelsNotYet returns the error for a cluster that does not support labels yet.
 func errLabelsNotYet() error {
 	return errs.NotYet(errs.New(CodeUnsupported, nil, "labels require feature level 4, and the cluster's upgrade is "+
 		"not finished"))
@@ -103,6 +106,7 @@ func (b *mailbox) resolveLabels(ctx context.Context, s *storedLabels) error {
 	return nil
 }
 
+// errLabelsChanged returns a retryable error for labels or keys that another client has just changed.
 func errLabelsChanged() error {
 	return errs.Unreachable(nil, "other clients keep changing the mailbox's labels or keys")
 }
@@ -117,6 +121,7 @@ func (b *mailbox) renewKeysForLabels(ctx context.Context) error {
 	return errLabelsChanged()
 }
 
+// readLabels fetches the mailbox's labels, and verifies that its owner has signed them.
 func (b *mailbox) readLabels(ctx context.Context) (map[string]string, error) {
 	s, err := b.fetchLabels(ctx)
 	if err != nil {

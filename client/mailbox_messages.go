@@ -205,6 +205,8 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 	}
 }
 
+// prepareReader renews the mailbox's keys if they are due, checks that the client owns them, and returns a reader with
+// the private keys.
 func (b *mailbox) prepareReader(ctx context.Context) (*reader, error) {
 	if err := b.c.checkCanReceive(); err != nil {
 		return nil, err
@@ -244,8 +246,8 @@ func (b *mailbox) prepareReader(ctx context.Context) (*reader, error) {
 	return newReader(b, known, keys), nil
 }
 
-// readerForReceive is reader for a call that receives from the mailbox by its name. Whoever lacks both the keys and the
-// right to receive is told of the right, which a pull for a key epoch that no message has finds out.
+// readerForReceive is like reader, for a call that receives from the mailbox by its name. If the client lacks both the
+// keys and the permission to receive, the error names the permission. A pull for an unused key epoch finds that out.
 func (b *mailbox) readerForReceive(ctx context.Context) (*reader, error) {
 	r, err := b.reader(ctx)
 	known := b.cachedView()
@@ -266,14 +268,15 @@ func (b *mailbox) readerForReceive(ctx context.Context) (*reader, error) {
 	return nil, err
 }
 
-// answers are those that calls of Request wait for in one mailbox.
+// replyWaiters holds the calls of Request that wait for replies in one mailbox.
 type replyWaiters struct {
 	mu       sync.Mutex
 	waiting  map[string]chan *Message // by correlation; nil while nothing receives
 	troubled error                    // what went wrong in receiving since the last answer
 }
 
-// removeWaiter ends the wait for an answer. It returns nil if there is no such wait.
+// removeWaiter ends the wait for a reply, and returns its channel. It returns nil if nobody waits for that correlation
+// ID.
 func (a *replyWaiters) removeWaiter(correlation []byte) chan<- *Message {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -310,7 +313,8 @@ func (a *replyWaiters) timeoutError(cause error) error {
 	return e
 }
 
-// expectReply returns where the answer with a correlation will arrive.
+// expectReply returns the channel on which the reply with a correlation ID will arrive. It starts to receive replies if
+// no other call waits.
 func (b *mailbox) expectReply(correlation []byte) <-chan *Message {
 	a, answer := &b.answers, make(chan *Message, 1)
 	a.mu.Lock()
@@ -326,7 +330,8 @@ func (b *mailbox) expectReply(correlation []byte) <-chan *Message {
 	return answer
 }
 
-// receiveReplies runs while somebody waits. No error ends it: it may be about a stranger's message.
+// receiveReplies receives from the mailbox while calls of Request wait, and hands each its reply. No error ends it,
+// because the error may be about a stranger's message.
 func (b *mailbox) receiveReplies() {
 	c := b.c
 	routed := receiveFunc(func(o *receiveOptions) { o.route = c.replyRoute() })

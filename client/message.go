@@ -177,6 +177,7 @@ func (m *Message) Ack(ctx context.Context) error {
 	return m.traceSettling(ctx, OperationAck, func() error { return m.ack(ctx) })
 }
 
+// ack pins a new sender, signs the receipt if one is owed, and acknowledges the message.
 func (m *Message) ack(ctx context.Context) error {
 	if err := m.pinSender(ctx); err != nil {
 		return err
@@ -195,6 +196,7 @@ func (m *Message) Nack(ctx context.Context, opts ...NackOption) error {
 	return m.traceSettling(ctx, OperationNack, func() error { return m.nack(ctx, nackOf(wire.NackRetry, opts), nil) })
 }
 
+// nack returns the message to its mailbox with the verdict v. cause, which may be nil, is sealed as its last error.
 func (m *Message) nack(ctx context.Context, v verdict, cause error) error {
 	v = m.sealCause(v, cause)
 	m.nacked.Store(&v)
@@ -208,6 +210,7 @@ func (m *Message) Extend(ctx context.Context, d time.Duration) error {
 	return m.extend(ctx, verdict{kind: verdictExtend, leaseMillis: leaseMillis(d)})
 }
 
+// extend extends the lease of this message alone, and waits for the answer.
 func (m *Message) extend(ctx context.Context, v verdict) error {
 	if err := m.checkUsable(ctx); err != nil {
 		return err
@@ -249,7 +252,7 @@ func (m *Message) settle(ctx context.Context, v verdict, cause error) error {
 	return err
 }
 
-// noteAckResult takes the result of an ack by the program.
+// noteAckResult records the result of an ack that the program has made itself.
 func (m *Message) noteAckResult(err error) {
 	if err == nil {
 		m.confirmed.Store(true)
@@ -261,7 +264,7 @@ func (m *Message) noteAckResult(err error) {
 // hasLease reports whether m, which may be nil, has a lease to settle.
 func (m *Message) hasLease() bool { return m != nil && m.lease.Load() != nil }
 
-// checkUsable returns an error for a call that has no such message or no context.
+// checkUsable returns an error if the message has no lease or ctx is nil.
 func (m *Message) checkUsable(ctx context.Context) error {
 	switch {
 	case !m.hasLease() && m != nil && m.session != nil:
@@ -332,6 +335,7 @@ func (m *Message) ReplyKey() [32]byte {
 	return m.SenderKey
 }
 
+// replyOwner returns the identity that must own the mailbox to which a reply is sent.
 func (m *Message) replyOwner() *pinstore.Expected {
 	return &pinstore.Expected{Name: m.Sender, Key: new(m.ReplyKey())}
 }
@@ -342,7 +346,8 @@ type askers struct {
 	young, old map[string]*pinstore.Expected
 }
 
-// noteSender costs nothing while the messages of a session name the same mailbox.
+// noteSender records the sender of m as the expected owner of its reply mailbox, unless another sender was first. It
+// costs nothing while the messages of a session name the same mailbox.
 func (a *askers) noteSender(m *Message, s *acceptedSession) {
 	if last := s.replyTo.Load(); last != nil && *last == m.ReplyTo {
 		return
@@ -358,6 +363,7 @@ func (a *askers) noteSender(m *Message, s *acceptedSession) {
 	s.replyTo.Store(new(m.ReplyTo))
 }
 
+// findOwner returns the identity that first named a mailbox for replies, or nil.
 func (a *askers) findOwner(mailbox string) *pinstore.Expected {
 	a.mu.Lock()
 	defer a.mu.Unlock()

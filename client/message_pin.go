@@ -50,14 +50,15 @@ func (m *Message) holdSenderWhileLeased(handle string) {
 	m.c.logUnpinned(m.holdSender(ctx, handle))
 }
 
+// claimToPin returns the sender's claim, with the authority under which its name is pinned.
 func (m *Message) claimToPin() pinstore.Claim {
 	sender := m.session.sender
 	sender.By = m.c.directory.PinAuthority(sender.Name)
 	return sender
 }
 
-// checkPinned returns the error of a wait for the lock of the pins. It only logs other failures, so that a full disk
-// does not stop a receiver.
+// checkPinned filters the error of pinning a sender. It returns a timeout on the lock of the pins, and only logs other
+// failures, so that a full disk does not stop a receiver.
 func (c *Client) checkPinned(err error) error {
 	if err == nil || store.IsLocked(err) {
 		return err

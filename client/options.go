@@ -39,7 +39,8 @@ const (
 // shorter one could end as soon as it begins.
 const minSessionFor = 2 * time.Minute
 
-// firstSessionFor is how long the first session to a mailbox lasts, so that processes that end soon leave little.
+// firstSessionFor is how long the first session to a mailbox lasts. It is short because nodes store each session until
+// it expires, even if its process has ended.
 const firstSessionFor = 10 * time.Minute
 
 // Options configures [Connect]. Most programs start with [FromContext], which loads the cluster's addresses and the
@@ -159,7 +160,7 @@ func (o Options) As(name string) Options {
 	return o
 }
 
-// load returns the options to connect with.
+// load reads the context's files, applies the defaults and validates the result.
 func (o Options) load() (Options, error) {
 	o, err := o.fillDefaults()
 	if err == nil {

@@ -113,6 +113,7 @@ func (p *Pending) setOptions(opts []SendOption) {
 	}
 }
 
+// options returns the message's rare options, and allocates them at first use.
 func (p *Pending) options() *sendOptions {
 	if p.extra == nil {
 		p.extra = new(sendOptions)

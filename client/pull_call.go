@@ -48,7 +48,7 @@ func (p *pullCall) Answer(c *transport.Conn, t wire.Type, payload []byte, err er
 	}
 }
 
-// handleFrame takes an answer, and reports whether it completes a reply that nobody waits for.
+// handleFrame stores one frame of the reply, and reports whether it completes a reply that nobody waits for.
 func (p *pullCall) handleFrame(c *transport.Conn, t wire.Type, payload []byte, err error) (unread bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,7 +84,7 @@ func (p *pullCall) addDelivery(c *transport.Conn, t wire.Type, payload []byte) (
 	return err
 }
 
-// decodePart is like takeDelivery for a frame that precedes the last one of a reply.
+// decodePart is like decodeDelivery for a frame that precedes the last one of a reply.
 func decodePart(from *transport.Conn, payload []byte) (*delivery, error) {
 	d := copyDelivery(payload)
 	m := wire.DeliverMany{Deliveries: []wire.Deliver{d.Deliver}} // This reuses the memory of its items.
@@ -99,7 +99,7 @@ func decodePart(from *transport.Conn, payload []byte) (*delivery, error) {
 // hasDelivered reports whether a call that is done has got its whole reply.
 func (p *pullCall) hasDelivered() bool { return p.Err == nil && p.Type == wire.TypeDeliver }
 
-// abandon notes that the caller has stopped waiting.
+// abandon notes that the caller has stopped waiting, so that the messages of the reply are released.
 func (p *pullCall) abandon() {
 	p.mu.Lock()
 	p.left = true

@@ -58,6 +58,7 @@ func decodeDelivery(from *transport.Conn, payload []byte) (*delivery, Empty, err
 	return d, 0, nil
 }
 
+// copyDelivery returns a delivery from the pool, with a copy of payload that is not decoded yet.
 func copyDelivery(payload []byte) *delivery {
 	d := deliveries.Get().(*delivery)
 	d.payload = append(d.payload[:0], payload...)
@@ -79,13 +80,14 @@ func (d *delivery) cost() (c credit) {
 	return c
 }
 
-// releaseItem notes that one message does not need the payload any more.
+// releaseItem notes that one message no longer needs the payload, and recycles the delivery after the last one.
 func (d *delivery) releaseItem() {
 	if d.left.Add(-1) == 0 {
 		d.recycle()
 	}
 }
 
+// recycle returns the delivery, or its share of a frame, to the pool. The caller must not use it afterwards.
 func (d *delivery) recycle() {
 	if d.of != nil {
 		d.of.release()
@@ -100,6 +102,7 @@ type refusal struct {
 	verdict verdict
 }
 
+// newRefusal returns a refusal whose verdict is a nack with a code and a delay.
 func newRefusal(err *Error, code wire.NackCode, delay time.Duration) *refusal {
 	return &refusal{err, verdict{kind: verdictNack, nack: code, delayMillis: uint32(delay.Milliseconds())}}
 }
@@ -226,7 +229,8 @@ func (r *reader) newMessage(item *wire.DeliverItem) *Message {
 	return m
 }
 
-// findSession returns the session that a message was sealed in.
+// findSession returns the accepted session that a message was sealed in. It fetches the session's header and reloads
+// the keys if necessary.
 func (r *reader) findSession(ctx context.Context, mailbox wire.MailboxRef, item *wire.DeliverItem,
 ) (*acceptedSession, *refusal) {
 	c := r.c
@@ -269,7 +273,7 @@ func (r *reader) findSession(ctx context.Context, mailbox wire.MailboxRef, item 
 	return nil, newRefusal(badSeal(err), wire.NackBadSeal, 0)
 }
 
-// unseal opens the message itself.
+// unseal checks the expiry time and form of a message, and decrypts it into m. It does not check the sender.
 func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire.DeliverItem, now time.Time) *refusal {
 	if item.Header.Epoch != session.Epoch() {
 		return newRefusal(badSeal(errors.New("the message and its session have different key epochs")),
@@ -339,8 +343,9 @@ func (r *reader) longestTTL() time.Duration {
 	return max(r.known.TTL, r.keys.Life)
 }
 
-// refuseSender rejects a message with a delay that doubles. So forged messages die after some days, and a person has
-// that long to mend a mistake.
+// refuseSender returns the refusal for a message whose sender was not accepted. An untrusted sender's message is
+// rejected with a delay that doubles, so forged messages die after some days, and a person has that long to correct a
+// mistake. After any other error, the message is released.
 func refuseSender(err *Error, attempt int) *refusal {
 	if err.Code != CodeKeyChanged {
 		return newRefusal(err, wire.NackRelease, 0)
@@ -348,11 +353,13 @@ func refuseSender(err *Error, attempt int) *refusal {
 	return newRefusal(err, wire.NackReject, doublingDelay(attempt))
 }
 
+// doublingDelay returns refusedDelay, doubled for each earlier attempt, up to the longest delay.
 func doublingDelay(attempt int) time.Duration {
 	return min(refusedDelay<<min(max(attempt-1, 0), 10), DelayMost)
 }
 
-// openLargeBody finishes opening what has a link in its header, or says inside that it should have one.
+// openLargeBody prepares m for reading its body from pieces, if it is a large message. It refuses a lone piece, and a
+// large message that the receiver does not accept.
 func (r *reader) openLargeBody(m *Message, session *envelope.ReceiveSession, h *wire.ClearHeader, size uint64,
 ) *refusal {
 	switch link, ok := h.Link(); {
@@ -370,7 +377,7 @@ func (r *reader) openLargeBody(m *Message, session *envelope.ReceiveSession, h *
 	return nil
 }
 
-// unpack opens a body that checkPage has passed.
+// unpack opens an exported message into u, and pins its sender. checkPage must have accepted body.
 func (r *reader) unpack(ctx context.Context, u *Unpacked, body []byte, pieces *spool) error {
 	var item wire.DeliverItem
 	item.Header, item.Sealed, _ = wire.CutClearHeader(body)

@@ -26,6 +26,7 @@ func (r *reader) acceptCopy(m *Message) *Error {
 	return nil
 }
 
+// firstSenderOf returns the original sender that a sidecar has named in a copied message, or "".
 func firstSenderOf(m *Message) string {
 	if m.ContentType == sqsWrapperType {
 		var wrapped map[string]string

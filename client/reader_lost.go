@@ -50,6 +50,8 @@ func (r *reader) openSession(ctx context.Context, s *acceptedSession, birth [16]
 	return opened, err
 }
 
+// predatesReplacement reports whether an epoch key is from before the identity was replaced, and is not in the present
+// key record.
 func (r *reader) predatesReplacement(key *keystore.Key) bool {
 	isKey := func(e envelope.EpochPublic) bool { return e.ID() == key.ID() }
 	return key.Public().NotBefore.Before(r.c.opts.certificate.IdentityReplacedAt()) &&

@@ -150,6 +150,7 @@ func parseClusterReceipt(body []byte) (*Receipt, *refusal) {
 	}, nil
 }
 
+// refuseReceipt returns the refusal of a receipt by a receiver that takes only ordinary messages.
 func refuseReceipt() *refusal {
 	e := errs.New(CodeConfig, nil, "this receiver does not accept receipts, and the mailbox contains one")
 	e.Hint = "Consume it with sealmq receipt recv or another receiver of receipts, and use a separate mailbox for " +

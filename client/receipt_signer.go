@@ -92,6 +92,8 @@ func (m *Message) signReceipt(ctx context.Context) {
 
 var errUnread = errors.New("the body was not read to its end")
 
+// sign signs the receipt, seals it for the message's sender, and stores it in o. It does nothing unless the mailbox's
+// owner has agreed to sign receipts.
 func (o *owedReceipt) sign(ctx context.Context, m *Message) error {
 	c := m.c
 	known, err := o.box.resolve(ctx, lifeFresh)
@@ -139,6 +141,7 @@ type receiptTargets struct {
 	young, old map[wire.MailboxRef]*receiptTarget
 }
 
+// get returns the cached state of a receipt mailbox, and creates it if necessary.
 func (all *receiptTargets) get(ref wire.MailboxRef) *receiptTarget {
 	all.mu.Lock()
 	defer all.mu.Unlock()

@@ -133,6 +133,7 @@ func (t *ReceiptTracker) Unconfirmed(ctx context.Context) (all []Unconfirmed, er
 // trackerName returns the name of the value that lists the messages whose id begins with shard.
 func trackerName(shard byte) string { return fmt.Sprintf("receipts-%02x", shard) }
 
+// load reads the list of the messages whose id begins with shard, and the version of that list.
 func (t *ReceiptTracker) load(ctx context.Context, shard byte) (list []Unconfirmed, version string, err error) {
 	switch {
 	case ctx == nil:

@@ -57,7 +57,7 @@ func (d *delivery) orderKey(i int) (key orderKey, ok bool) {
 // refusedKeys are the ordering keys of which a call of Receive has refused a message.
 type refusedKeys map[orderKey]bool
 
-// blocks reports whether a message of a delivery follows one that was refused.
+// blocks reports whether message i of a delivery has the ordering key of a refused message.
 func (refused refusedKeys) blocks(d *delivery, i int) bool {
 	key, ordered := d.orderKey(i)
 	return ordered && refused[key]
@@ -85,8 +85,8 @@ func (refused *refusedKeys) open(ctx context.Context, r *reader, d *delivery, i 
 	return m, no
 }
 
-// ackOrderError returns the error of an ack that the node has refused. The message is still leased, so the outcome is
-// definite even after an attempt without a reply.
+// ackOrderError returns the error of an ack that the node has refused because an earlier message of its ordering key is
+// not acknowledged. The message is still leased, so the outcome is definite even after an attempt without a reply.
 func ackOrderError() *Error {
 	e := errs.FromCode(wire.CodePredecessorFailed, 0,
 		"an earlier message with the same ordering key is not acknowledged")

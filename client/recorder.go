@@ -23,6 +23,8 @@ type recorder struct {
 // recorderLease is the lease of a mailbox that is set to no other.
 const recorderLease = 30 * time.Second
 
+// recordAll attaches a recorder to each message of a batch. The function that it returns takes the handler's result,
+// and returns what happened to each message.
 func recordAll(batch any) func(error) []rig.Handled {
 	messages := batch.([]*Message)
 	var ends []func(error) rig.Handled
@@ -37,6 +39,8 @@ func recordAll(batch any) func(error) []rig.Handled {
 	}
 }
 
+// attachRecorder makes a message that a test has created look leased, and records what is done with it. The function
+// that it returns takes the handler's result.
 func attachRecorder(m *Message) func(error) rig.Handled {
 	r := new(recorder)
 	m.c, m.stranger = &Client{recorder: r}, false
@@ -82,6 +86,7 @@ func (r *recorder) settle(m *Message, v verdict) error {
 	return nil
 }
 
+// reply records a reply in place of sending it.
 func (r *recorder) reply(to *Message, body []byte, opts []SendOption) (Sent, error) {
 	if len(body) > wire.BodyBytes {
 		return Sent{}, answerTooLarge(len(body), wire.BodyBytes)

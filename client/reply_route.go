@@ -29,6 +29,7 @@ type caller struct {
 	ends, repliedAt time.Time
 }
 
+// replyRoute returns the value by which nodes deliver the replies to Request to this process.
 func (c *Client) replyRoute() wire.ReplyRoute { return wire.ReplyRoute(c.receiver[:8]) }
 
 // newCorrelation returns a secret: only who has opened the request can answer it.
@@ -46,7 +47,8 @@ func computeMailboxCheck(start []byte, replyMailbox string) []byte {
 	return sum[:mailboxCheckBytes]
 }
 
-// parseCaller returns false for any correlation ID that is not from Request.
+// parseCaller reads the route and deadline in the correlation ID of a Request. It returns false for any other
+// correlation ID.
 func parseCaller(correlation []byte) (from caller, ok bool) {
 	rest, marked := bytes.CutPrefix(correlation, []byte(requestMark))
 	r := codec.NewReader(rest)

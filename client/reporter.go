@@ -32,7 +32,8 @@ type reporter struct {
 	inOutage atomic.Bool
 }
 
-// newReporter must be called before the options get their default logger.
+// newReporter returns nil if the program is quiet, or has a logger or OnEvent. It must be called before the options get
+// their default logger.
 func newReporter(o *Options) *reporter {
 	if o.Quiet || o.Logger != nil || o.OnEvent != nil {
 		return nil
@@ -103,6 +104,7 @@ func (r *reporter) reportRecovery() {
 	}
 }
 
+// printReport writes a line to standard error, and waits for that no longer than reportWithin.
 func (r *reporter) printReport(text string) {
 	written := make(chan struct{})
 	go func() {

@@ -134,7 +134,7 @@ func (s *sealer) makeHeader(p *Pending, session *sendSession, here time.Time) ([
 const lifeLeast = time.Minute
 
 // applyTTL ends a message's life after its own time, which counts from when it was sealed first. now is the cluster's
-// time, and here is this machine's. What has passed goes by both clocks of the machine, as in [Pending.forgotten].
+// time, and here is this machine's. What has passed goes by both clocks of the machine, as in [Pending.mayBeForgotten].
 func (s *sealer) applyTTL(p *Pending, now, here time.Time) error {
 	o := p.extra
 	if o.life == 0 {
@@ -157,21 +157,21 @@ func (s *sealer) applyTTL(p *Pending, now, here time.Time) error {
 	return nil
 }
 
-// endsFirst is the error of a message that would be removed before it is due.
+// expiresFirstError is the error of a message that would be removed before it is due.
 type expiresFirstError struct{ at time.Time }
 
 func (e expiresFirstError) Error() string {
 	return "the message would expire at " + e.at.Format(time.RFC3339) + ", before it is due"
 }
 
-// ttlUnsupported is the error of a message with a life of its own that the nodes do not know about.
+// ttlUnsupported returns the error for a message with its own TTL, if the nodes do not support that.
 func ttlUnsupported() *Error {
 	e := errs.New(CodeUnsupported, nil, "the nodes do not support per-message TTLs")
 	e.Hint = "Upgrade all nodes, or send the message without a TTL"
 	return e
 }
 
-// sealError says why a message cannot be sealed.
+// sealError converts a failure to seal into an [Error] with a fitting code.
 func sealError(err error) error {
 	switch {
 	case errors.As(err, new(*Error)):

@@ -54,8 +54,8 @@ const (
 // node, from the connection or from sealing, and is not modified. s is the session of the attempt, or nil if none was
 // open.
 //
-// classify records in p that the outcome is unknown, and how many repairs were tried. It changes nothing else, except
-// that it drops what is known of a receipt mailbox that a node has refused.
+// classifyFailure records in p that the outcome is unknown, and how many repairs were tried. It changes nothing else,
+// except that it drops what is known of a receipt mailbox that a node has refused.
 func (p *Pending) classifyFailure(e *Error, box *mailbox, s *sendSession) sendDecision {
 	p.unknown = p.unknown || e.Outcome == Unknown
 	d, o, code := sendDecision{err: new(*e)}, p.extra, wire.CodeOK

@@ -17,7 +17,7 @@ import (
 type SendOption func(*Pending)
 
 // sendOptions are the options that few messages have. Senders, fan-outs and uploads all put an option on the wire with
-// the same three functions: fill for the encrypted part, sealer.makeHeader for the authenticated header, and
+// the same three functions: copyTo for the encrypted part, sealer.makeHeader for the authenticated header, and
 // Pending.addTo for the request.
 type sendOptions struct {
 	// Inside the seal, where only the receiver can read them.

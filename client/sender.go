@@ -68,9 +68,9 @@ type Sender struct {
 	conn         *transport.Conn // where batches go, nil before the first and after a failure
 	queuedOn     *transport.Conn // the connection that has the sender in its ready list
 	known        *sendSession    // nodes have its header: frames leave it out until a node says that it lacks it
-	group        uint16          // of the mailbox; mend sets it, while nothing leaves
-	halted       bool            // nothing leaves until mend has finished
-	repairing    bool            // mend is running
+	group        uint16          // of the mailbox; repair sets it, while nothing leaves
+	halted       bool            // nothing leaves until repair has finished
+	repairing    bool            // repair is running
 	timerAt      time.Time
 	pendingThens thenList // results that Then functions must still be told
 	timer        *time.Timer
@@ -87,7 +87,7 @@ type Sender struct {
 // in that order, on one connection. A node takes the batches of a connection in order. The first batch on a connection
 // is sent alone: a node that is only about to become the leader could otherwise refuse it and accept the second.
 //
-// When a batch fails in a way that another attempt may mend, the sender sends nothing new and waits for the answers to
+// When a batch fails in a way that another attempt may fix, the sender sends nothing new and waits for the answers to
 // all batches under way. Then it resends, under the same ids, the messages that have no place in the mailbox yet: the
 // oldest first, and one batch at a time until the first succeeds. A message that was stored after all keeps its place
 // and is not stored twice. No later batch of the same connection can overtake one whose outcome is unknown, because a
@@ -145,6 +145,8 @@ func (s *Sender) Send(ctx context.Context, body []byte, opts ...SendOption) *Pen
 	return p
 }
 
+// send checks a message, waits for room in the buffer, seals the message and adds it to a batch. It does not wait for
+// the result.
 func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 	switch {
 	case s.err != nil:
@@ -297,7 +299,7 @@ func (s *Sender) unlock() {
 }
 
 // unlockAndSend is unlock after a change that may allow something to be sent. If there is something to send, it gives
-// the sender a turn on its connection, or starts mend if there is no connection to use.
+// the sender a turn on its connection, or starts repair if there is no connection to use.
 func (s *Sender) unlockAndSend() {
 	var next *transport.Conn
 	mend := false
@@ -354,7 +356,7 @@ func (s *Sender) nextFrame(dst []byte, c *transport.Conn, request uint32) ([]byt
 	return b.appendFrame(dst, c, request, lowest), b, more
 }
 
-// nextSafeBatchLocked is like nextLocked, but first ends the messages that must not be sent again.
+// nextSafeBatchLocked is like nextBatchLocked, but first ends the messages that must not be sent again.
 func (s *Sender) nextSafeBatchLocked(now time.Time) *batch {
 	for {
 		b := s.nextBatchLocked()
@@ -427,6 +429,7 @@ func (s *Sender) Flush(ctx context.Context) error {
 	return err
 }
 
+// noteFailureLocked remembers a failed message for the next Flush, and for [NoGaps].
 func (s *Sender) noteFailureLocked(p *Pending) {
 	if s.failed == nil {
 		s.failed = p.err
@@ -488,7 +491,7 @@ func (s *Sender) giveUpLocked(p *Pending, cause error) {
 	s.cleanUpBatchLocked(b)
 }
 
-// armTimerLocked makes sure that expire runs when a deadline passes.
+// armTimerLocked makes sure that expireMessages runs when a deadline passes.
 func (s *Sender) armTimerLocked(deadline time.Time) {
 	if !s.timerAt.IsZero() && !deadline.Before(s.timerAt) {
 		return

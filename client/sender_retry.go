@@ -46,7 +46,8 @@ func (s *Sender) handleBatchError(c *transport.Conn, b *batch, e *Error) {
 	})
 }
 
-// applyResults handles the results of a batch that was under way.
+// applyResults ends or retries each message of a batch that was in flight, and then sends on. results calls its
+// argument with the result of each message.
 func (s *Sender) applyResults(c *transport.Conn, b *batch, results func(func(int, wire.SendResult, *Error))) {
 	s.mu.Lock()
 	again, took := false, 0
@@ -76,6 +77,7 @@ func (s *Sender) applyResults(c *transport.Conn, b *batch, results func(func(int
 	s.unlockAndSend()
 }
 
+// succeedLocked ends a message that a node has stored, and notes that the cluster has its session's header.
 func (s *Sender) succeedLocked(p *Pending, r wire.SendResult) {
 	if s.known != p.session {
 		p.session.stored.Store(true)
@@ -150,8 +152,8 @@ func (s *Sender) failAttemptLocked(p *Pending, e *Error) (again bool) {
 	return true
 }
 
-// noteDelayCauseLocked notes why a message was not stored. A permanent error ends its messages, so no other one waits
-// for it.
+// noteDelayCauseLocked remembers a retryable error as the reason why later messages wait. A permanent error clears that
+// reason, because it ends its messages.
 func (s *Sender) noteDelayCauseLocked(e *Error) {
 	if s.held = e; !e.Retryable {
 		s.held = nil
@@ -179,7 +181,7 @@ func (s *Sender) cleanUpBatchLocked(b *batch) {
 	}
 }
 
-// results is a list of messages whose Then functions must still be called, in the order in which their results came.
+// thenList is a list of messages whose Then functions must still be called, in the order in which their results came.
 type thenList struct{ first, last *Pending }
 
 func (r *thenList) add(p *Pending) {
@@ -208,7 +210,7 @@ func (r thenList) callAll() {
 	}
 }
 
-// trouble is what has to be mended before anything is sent again.
+// trouble describes what must be repaired before anything is sent again.
 type trouble struct {
 	reseal  bool // the messages have to be sealed again: another session, or another time
 	hinted  bool // it helps to try again at once
@@ -228,7 +230,7 @@ func (t *trouble) addError(e *Error, mended bool) {
 	}
 }
 
-// haltLocked stops new batches from leaving until those under way have their answers and the trouble is mended.
+// haltLocked stops new batches from leaving until those under way have their answers and the trouble is repaired.
 func (s *Sender) haltLocked(c *transport.Conn) {
 	s.halted, s.allowed = true, 1
 	if s.conn == c {
@@ -251,8 +253,8 @@ func (s *Sender) handleDropped(c *transport.Conn, err error) {
 	s.haltLocked(c)
 }
 
-// repair finds a connection to the node that leads the mailbox's group and mends what was wrong with the messages. It
-// tries until messages may leave again or none is left. Nothing is under way meanwhile.
+// repair connects to the leader of the mailbox's group, and seals the messages again if they need that. It tries until
+// sending can resume or no message is left. No batch is in flight meanwhile.
 func (s *Sender) repair() {
 	for {
 		why, wait, ok := s.planRepair()
@@ -281,7 +283,7 @@ func (s *Sender) repair() {
 	}
 }
 
-// planRepair returns what has to be mended, and how long to wait before the next attempt. ok is false if nothing is
+// planRepair returns what must be repaired, and how long to wait before the next attempt. ok is false if nothing is
 // left to send: the next message then starts afresh.
 func (s *Sender) planRepair() (why trouble, wait time.Duration, ok bool) {
 	s.mu.Lock()
@@ -302,7 +304,8 @@ func (s *Sender) planRepair() (why trouble, wait time.Duration, ok bool) {
 	return why, wait, true
 }
 
-// tryRepair tries once to mend what was wrong. It returns the connection to use from then on.
+// tryRepair seals the messages again if they need that, and connects to the group's leader, without retrying. It
+// returns the connection to use from then on.
 func (s *Sender) tryRepair(why trouble) (*transport.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.c.ctx, transport.FlightTimeout)
 	defer cancel()
@@ -330,7 +333,8 @@ func (s *Sender) resume(c *transport.Conn) {
 	s.conn, s.halted, s.repairing, s.allowed = c, false, false, 1
 }
 
-// handleRepairError keeps the trouble for the next attempt. It ends the messages if another attempt cannot help.
+// handleRepairError records why a repair has failed, for the next attempt. It ends the messages if another attempt
+// cannot help.
 func (s *Sender) handleRepairError(why trouble, e *Error, hopeless bool) {
 	s.mu.Lock()
 	defer s.unlock()
@@ -414,6 +418,7 @@ func (s *Sender) resealAll(ctx context.Context) error {
 // ago by its clock, and stores the younger ones of the same batch, which would then have overtaken it.
 const sealedFor = time.Minute
 
+// sealedLongAgo reports whether the oldest batch was sealed so long ago that it must be sealed again.
 func (s *Sender) sealedLongAgo() bool {
 	now := s.c.now()
 	s.mu.Lock()

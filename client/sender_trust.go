@@ -18,14 +18,15 @@ import (
 
 const formerFor = org.Overlap
 
-// judged is the cached decision about the sender of a session.
+// cachedJudgement is the cached decision about the sender of a session.
 type cachedJudgement struct {
 	names.Judgement
 	revision uint64 // The decision holds for this revision of the pins.
 	own      bool   // The sender has the client's name.
 }
 
-// acceptSender says in a message that has opened who its sender is, or returns why it is not shown.
+// acceptSender decides whether the sender of an opened message is trusted, and fills in the message's fields about it.
+// An error means that the program must not get the message.
 func (r *reader) acceptSender(ctx context.Context, m *Message, s *acceptedSession, now time.Time) *Error {
 	j, revision := s.judged.Load(), r.c.opts.Pins.store.Revision(now)
 	if j == nil || j.revision != revision || !now.Before(j.Expires) {
@@ -88,6 +89,7 @@ func (r *reader) noteImport(ctx context.Context, m *Message) *Error {
 	return nil
 }
 
+// judgeSender checks a sender against the signed names and the pins, and reports a pin that has moved.
 func (r *reader) judgeSender(ctx context.Context, sender *pinstore.Claim, now time.Time) names.Judgement {
 	r.c.followClaim(sender)
 	j := r.c.directory.JudgeSender(ctx, sender, names.Inbox{Owner: r.known.Signer, Principal: r.known.Owner}, now)

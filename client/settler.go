@@ -48,6 +48,7 @@ type settleLane struct {
 	number byte
 }
 
+// laneOf returns the lane whose settler sends the verdicts on a mailbox.
 func laneOf(group uint16, mailbox wire.MailboxRef) settleLane {
 	return settleLane{group, mailbox.ID[len(mailbox.ID)-1] % settleLanes} // ids are random
 }
@@ -66,7 +67,7 @@ type settler struct {
 	running  bool
 }
 
-// settling holds the verdicts of one frame.
+// verdictFrame holds the verdicts of one frame.
 type verdictFrame struct {
 	acks acks // or the next three
 	key  settleKey
@@ -85,7 +86,8 @@ func (s *settler) run() {
 	}
 }
 
-// takeRound returns the verdicts that wait. The last round must be over: its memory is used again.
+// takeRound removes the waiting verdicts, and returns them as frames. The previous round must be over, because its
+// memory is used again.
 func (s *settler) takeRound() []*verdictFrame {
 	s.mu.Lock()
 	all, open, receipts := s.acks, s.open, s.receipts
@@ -284,8 +286,8 @@ func (g *verdictFrame) reportResults(e *Error, reply *wire.LeaseReply) {
 	}
 }
 
-// reportExceptOvertaking is like done for a reply, but returns the acks that the node has refused because an earlier
-// message of their ordering key is still leased. It returns nil if there are none.
+// reportExceptOvertaking is like reportResults for a reply, but returns the acks that the node has refused because an
+// earlier message of their ordering key is still leased. It returns nil if there are none.
 func (g *verdictFrame) reportExceptOvertaking(reply *wire.LeaseReply) (rest *verdictFrame) {
 	for i, a := range g.acks {
 		g.acks[i].then = func(err error) {
@@ -311,7 +313,8 @@ func asErrorOrNil(err error) *Error {
 	return errs.As(err)
 }
 
-// handleNackResult takes the answer to a nack that the node has accepted.
+// handleNackResult calls op.died if an accepted nack has made its message a dead letter. It returns an error if a final
+// nack has not done so.
 func (op *settleOp) handleNackResult(v verdict, died bool) *Error {
 	switch {
 	case died && op.died != nil:
@@ -385,6 +388,7 @@ func splitByLease(round []*verdictFrame) (divided []*verdictFrame) {
 	return divided
 }
 
+// buildRequest returns the request for the acks: an Ack if they share a lease, and otherwise an AckMany.
 func (all acks) buildRequest() wire.Message {
 	leases := 0
 	for rest := all; len(rest) > 0; _, rest = rest.cutFirstLease() {

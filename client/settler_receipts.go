@@ -52,7 +52,7 @@ func (r ackReceipts) fits(all acks, i int) bool {
 	return all.isRepeat(i) || i < receiptsPerFrame && next.session == first.session && all[i].sameLease(&all[0])
 }
 
-// buildRequest returns the request for acks that divide has put into one frame.
+// buildRequest returns the request for acks that splitFrames has put into one frame.
 func (r ackReceipts) buildRequest(all acks) *wire.AckReceipts {
 	first := r.find(&all[0])
 	session := first.session

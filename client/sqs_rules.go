@@ -67,7 +67,7 @@ const dedupIDPrefix = "\x00deduplication-id\x00"
 
 func (p *Pending) hasDedupID() bool { return p.extra != nil && p.extra.dedup != nil }
 
-// refuseDedupID is for the kinds of send that do not support [DedupID].
+// refuseDedupID returns an error if the message has a [DedupID]. Fan-outs and uploads do not support that option.
 func (p *Pending) refuseDedupID() error {
 	if p.hasDedupID() {
 		return errs.New(CodeBadRequest, nil, "a fan-out or an upload cannot have a deduplication ID: use Key")

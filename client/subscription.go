@@ -60,6 +60,7 @@ type subscription struct {
 	feed      *feed   // in place of stream, with a pattern
 }
 
+// run starts the workers and keeps the subscription connected until ctx ends or it fails. It then drains it.
 func (s *subscription) run(ctx context.Context) error {
 	s.running, s.stop = context.WithCancel(ctx)
 	if s.opts.graceful {
@@ -100,7 +101,7 @@ func (s *subscription) run(ctx context.Context) error {
 	return err
 }
 
-// errYielded ends a stream that is to be opened again at once; see yield.
+// errYielded ends a stream that is to be opened again at once; see yieldIfStuck.
 var errYielded = errors.New("the subscription has given back what waited")
 
 // keepSubscribed keeps the subscription on a connection until ctx ends or the subscription fails for good.
@@ -198,7 +199,7 @@ func (s *subscription) terminate(err error) {
 	s.stopDispatch()
 }
 
-// keepFeed is stay for a subscription with a pattern, which has a feed in place of a stream.
+// keepFeed is keepSubscribed for a subscription with a pattern, which has a feed in place of a stream.
 func (s *subscription) keepFeed(ctx context.Context) error {
 	first := wire.PatternSubscribe{Pattern: s.pattern, Receiver: s.receiver, LeaseMillis: leaseMillis(s.opts.lease)}
 	first.SetWorkers(s.opts.atOnce())
@@ -289,7 +290,7 @@ func (s *subscription) drain() error {
 	return nil
 }
 
-// stopDispatch sees to it that no handler is called for another message.
+// stopDispatch ensures that no handler is called for another message, and wakes the idle workers.
 func (s *subscription) stopDispatch() {
 	s.stop()
 	s.mu.Lock()
@@ -320,6 +321,7 @@ func (s *subscription) abandonHandlers() (begun int) {
 	return begun
 }
 
+// awaitVerdicts waits until every verdict that the subscription has sent has its result.
 func (s *subscription) awaitVerdicts() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -84,7 +84,8 @@ func (s *subscription) deliver(a *stream, from *inbox, d *delivery) {
 	s.handleChanges()
 }
 
-// addDelivery is the part of deliver under the lock. all is memory for the messages.
+// addDelivery queues the new messages of a delivery for the workers, and updates the leases of those that it already
+// holds. all is memory for the messages. The caller holds the lock.
 func (s *subscription) addDelivery(from *inbox, d *delivery, all []incoming) {
 	l, strict := d.lease, d.Strict()
 	for i := range all {
@@ -135,7 +136,8 @@ func (s *subscription) addDelivery(from *inbox, d *delivery, all []incoming) {
 	s.startPeriod()
 }
 
-// handleChanges does what take has left to do.
+// handleChanges does the work that was deferred under the lock. It acknowledges messages that came again after they
+// were handled, releases unwanted ones, and gives the node credit.
 func (s *subscription) handleChanges() {
 	s.mu.Lock()
 	handled, unwanted, late := s.handled, s.lanes.takeUnwanted(), s.drained
@@ -195,7 +197,7 @@ func (s *subscription) release(unread []*incoming) (wait func()) {
 	for _, in := range unread {
 		in.d.releaseItem()
 		l := s.beginVerdict(in, released)
-		if l == nil { // abandon was first
+		if l == nil { // abandonHandlers has already settled it.
 			continue
 		}
 		answers.Add(1)
@@ -262,7 +264,7 @@ func (s *subscription) beginVerdict(in *incoming, v verdict) *lease {
 	return in.lease
 }
 
-// handleVerdictResult takes the result of a verdict.
+// handleVerdictResult forgets a message whose verdict has its result, and tells the program if the verdict has failed.
 func (s *subscription) handleVerdictResult(in *incoming, err error) {
 	if err != nil && (in.lane == nil || s.failOrderedVerdict(in, err)) && !s.isKnownLoss(in) {
 		s.logAndReport("cannot settle a message", in, in.message, err)
@@ -300,7 +302,7 @@ const (
 	// fairMessages and fairBytes bound a fair share, unless the handlers can have more at one time.
 	fairMessages = 8192
 	fairBytes    = 32 << 20
-	// fastFrom is how many messages a period make a fast stream: see earned.
+	// fastFrom is how many messages a period make a fast stream: see earnedSize.
 	fastFrom = 1024
 	// A period lasts for periodTrips round trips, within these bounds.
 	periodTrips             = 8
@@ -375,13 +377,14 @@ func (w *window) finish(c credit) {
 // wait for two periods: there, large deliveries save more than even shares would.
 func (w *window) earnedSize() int { return min(w.finished+max(w.finished-fastFrom, 0), fairMessages) }
 
-// startTiming and answered time one verdict after the other.
+// startTiming starts to measure the round trip of a verdict, unless another one is being measured.
 func (w *window) startTiming(in *incoming) {
 	if w.fair && w.timed == nil {
 		w.timed, w.timedAt = in, time.Now()
 	}
 }
 
+// stopTiming adds the round trip of a message's verdict to the moving average, if it was being measured.
 func (w *window) stopTiming(in *incoming) {
 	if w.timed == in {
 		w.timed = nil

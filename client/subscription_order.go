@@ -110,7 +110,7 @@ func (s *subscription) hasSucceeded(in *incoming) bool {
 	if in.lost || in.skipped || in.message == nil || !in.acked && !in.message.confirmed.Load() {
 		return false
 	}
-	own := in.ownLease() // show checks the lease that the messages share
+	own := in.ownLease() // openForHandler checks the lease that the messages share
 	return own == in.lease || s.c.now().Before(own.deadline())
 }
 
@@ -173,7 +173,7 @@ func (s *subscription) cutLane(l *lane, release bool) {
 	l.waiting = nil
 }
 
-// abortLane sees to it that no further message of a lane's lease starts. The caller holds the lock.
+// abortLane ensures that no further message of a lane's lease starts. The caller holds the lock.
 func (s *subscription) abortLane(l *lane) {
 	s.cutLane(l, true)
 	for _, in := range l.active {
@@ -225,7 +225,7 @@ func (s *subscription) trimLanes() {
 	s.handleChanges()
 }
 
-// cutBehindFirst is like cut, but keeps the first waiting message. The caller holds the lock.
+// cutBehindFirst is like cutLane, but keeps the first waiting message. The caller holds the lock.
 func (s *subscription) cutBehindFirst(l *lane) {
 	first := l.waiting[:1:1]
 	l.waiting = l.waiting[1:]
@@ -242,8 +242,8 @@ func (s *subscription) sweepLanes(now time.Time) {
 	}
 }
 
-// failOrderedVerdict takes the failure of a verdict on an ordered message. It reports whether the program should hear
-// of it.
+// failOrderedVerdict aborts the lane of an ordered message whose verdict has failed. It reports whether the program
+// should hear of the failure.
 func (s *subscription) failOrderedVerdict(in *incoming, err error) bool {
 	s.mu.Lock()
 	skipped := in.skipped

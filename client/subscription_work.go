@@ -63,8 +63,8 @@ func (s *subscription) handleOne(in *incoming) {
 	}
 }
 
-// openForHandler opens a message for the handler that cancel interrupts. If no handler may have it, show deals with it
-// and returns false.
+// openForHandler opens a message, and registers cancel to interrupt its handler. If no handler may have the message, it
+// returns it to the mailbox and reports false.
 func (s *subscription) openForHandler(in *incoming, cancel context.CancelCauseFunc) bool {
 	m, no := in.from.reader.Load().open(s.running, in.d, in.i)
 	if no != nil {
@@ -94,7 +94,7 @@ func (s *subscription) openForHandler(in *incoming, cancel context.CancelCauseFu
 // isEnding reports whether it is too late to begin a handler. A closed client can acknowledge nothing.
 func (s *subscription) isEnding() bool { return s.running.Err() != nil || s.c.ctx.Err() != nil }
 
-// refuseMessage gives back a message that cannot be shown.
+// refuseMessage returns a message that cannot be opened or trusted to its mailbox, and tells the program why.
 func (s *subscription) refuseMessage(in *incoming, no *refusal) {
 	if s.running.Err() == nil {
 		s.reportError("refused a message and returned it to the mailbox", in.from.name, nil, no.err)
@@ -107,7 +107,7 @@ func (s *subscription) refuseMessage(in *incoming, no *refusal) {
 	}
 }
 
-// callBeginHooks tells the hooks of a message. It returns the time if there are any.
+// callBeginHooks calls the Begin hooks for a message. It returns the present time, or zero if there are no hooks.
 func (s *subscription) callBeginHooks(m *Message) (now time.Time) {
 	for _, h := range s.opts.hooks {
 		if h.Begin != nil {
@@ -118,8 +118,8 @@ func (s *subscription) callBeginHooks(m *Message) (now time.Time) {
 	return now
 }
 
-// settleHandled acts on what the handler of a message has returned. It reports whether the handler has released the
-// message, which may be back at once.
+// settleHandled acks or nacks a message according to its handler's result, and calls the End hooks. It reports whether
+// the message was released, and so may be back at once.
 func (s *subscription) settleHandled(ctx context.Context, in *incoming, began time.Time, panicked bool, err error,
 ) bool {
 	m, v := in.message, verdict{kind: verdictAck}
@@ -248,7 +248,7 @@ func (s *subscription) workBatches() {
 	}
 }
 
-// reserveCredit counts c as taken of a fair window.
+// reserveCredit counts c as used in a fair window, so that the nodes deliver less. A negative c gives it back.
 func (s *subscription) reserveCredit(c credit) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -330,7 +330,7 @@ func (s *subscription) handleMany(batch []*incoming) {
 	}
 }
 
-// callBatch runs the handler and concludes each message. It reports whether the worker should pause.
+// callBatch runs the handler and settles each message. It reports whether the worker should pause.
 func (s *subscription) callBatch(ctx context.Context, batch []*incoming, began time.Time) (pause bool) {
 	messages := make([]*Message, len(batch))
 	for i, in := range batch {
@@ -418,6 +418,7 @@ func (s *subscription) announceAlone(in *incoming) bool {
 	}
 }
 
+// prefetchHeld loads the entries of s.held for some deliveries into the processor's cache.
 func (s *subscription) prefetchHeld(next []delivery) {
 	for i := range next {
 		for j := range next[i].Items {
@@ -427,7 +428,7 @@ func (s *subscription) prefetchHeld(next []delivery) {
 	}
 }
 
-// prefetchForSettling prefetches what it takes to conclude the first messages.
+// prefetchForSettling prefetches what it takes to settle the first messages.
 func (s *subscription) prefetchForSettling(next []*incoming) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

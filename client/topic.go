@@ -57,7 +57,8 @@ func (c *Client) Publish(ctx context.Context, topic string, body []byte, opts ..
 	return published, err
 }
 
-// publish is Publish without a span.
+// publish implements Publish, without tracing. It lists the topic's mailboxes, and sends the message to them as a
+// fan-out.
 func (c *Client) publish(ctx context.Context, topic string, body []byte, opts []SendOption) (Published, error) {
 	f := &fanout{c: c, message: Pending{body: body}, turn: make(chan struct{}, 1)}
 	f.message.setOptions(opts)
@@ -103,6 +104,7 @@ func (c *Client) publish(ctx context.Context, topic string, body []byte, opts []
 	return p, firstFailure(p.Recipients)
 }
 
+// reportSkip emits an [EventSkipped] for a subscriber that got no copy.
 func (c *Client) reportSkip(r FanoutResult) {
 	c.emitThrottled(Event{Kind: EventSkipped, Mailbox: r.Mailbox, Err: r.Err}, "a subscriber of a topic got no copy")
 }

@@ -94,6 +94,7 @@ func (m *Message) traceSettling(ctx context.Context, name OperationName, settle 
 	return m.c.traceSettling(ctx, op, func() []error { return []error{settle()} })[0]
 }
 
+// failureOf returns the code of an error for a span, or "" for nil.
 func failureOf(err error) string {
 	if err == nil {
 		return ""
@@ -184,6 +185,7 @@ func (c *Client) traceHandlers(from string, one Handler, batch BatchHandler) (Ha
 	}, nil
 }
 
+// traceProcess runs a handler in a span, which records a panic or the first failure among its messages.
 func (c *Client) traceProcess(ctx context.Context, op Operation, handle func(context.Context) error) error {
 	op.Name, op.Began = OperationProcess, time.Now()
 	ctx, end := c.opts.Trace(ctx, op)

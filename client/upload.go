@@ -49,6 +49,8 @@ type upload struct {
 	inFlight []*Pending
 }
 
+// send sends the body in r. After a failure, it rewinds r, or marks it so that no retry takes the rest for a whole
+// body.
 func (u *upload) send(ctx context.Context, mailbox string, r io.Reader, opts []SendOption) error {
 	switch err := cmp.Or(u.c.checkUsable(ctx), u.asked.checkOptions(), u.asked.refuseDedupID()); {
 	case err != nil:
@@ -126,7 +128,8 @@ func (u *upload) requestContext(ctx context.Context) (context.Context, context.C
 	return pace.WithDeadline(ctx)
 }
 
-// begin refuses what would otherwise fail after the last piece, and finds out what the cluster has.
+// begin checks that the mailbox accepts the upload, so that it does not fail after the last piece. It then chooses the
+// upload's ID, and asks which pieces the cluster already has.
 func (u *upload) begin(ctx context.Context, mailbox string, size int64) error {
 	o, self := u.asked.extra, u.c.identity()
 	u.self = self
@@ -191,7 +194,7 @@ func (u *upload) fetchStoredIDs(ctx context.Context) error {
 	return u.sender.box.retryIfGone(err, show.Mailbox)
 }
 
-// sendPieces returns when all pieces are stored.
+// sendPieces reads the rest of the body and sends it in pieces of a size. It returns when all are stored.
 func (u *upload) sendPieces(ctx context.Context, size int) error {
 	for ctx.Err() == nil {
 		if err := u.source.fill(&u.unsent, size); err != nil {
@@ -207,6 +210,8 @@ func (u *upload) sendPieces(ctx context.Context, size int) error {
 	return errs.Ended(context.Cause(ctx), nil, false)
 }
 
+// sendPiece starts to send the next piece, unless the cluster has it from an earlier attempt. It first waits if too
+// many pieces are in flight.
 func (u *upload) sendPiece(ctx context.Context, content []byte) error {
 	link, id := u.next, u.ids.BodyTag(u.show.Mailbox.ID, u.next.Previous, content) // stands for all content so far
 	link.Piece, u.next.Index, u.next.Previous = true, link.Index+1, id
@@ -268,7 +273,7 @@ func (u *upload) abandon(ctx context.Context) {
 	}
 }
 
-// sendMessage sends the message itself.
+// sendMessage sends the message itself, after its pieces if it has any, and waits for the result.
 func (u *upload) sendMessage(ctx context.Context, mailbox string, body []byte, opts []SendOption) (err error) {
 	ctx, stop := u.requestContext(ctx)
 	defer stop()

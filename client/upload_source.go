@@ -132,6 +132,7 @@ type spentInput struct{}
 
 func (spentInput) Read([]byte) (int, error) { return 0, errSpent }
 
+// spentReaderError returns the error for a reader that a failed upload has partly consumed.
 func spentReaderError() error {
 	e := errs.New(CodeBadRequest, errSpent, "the body would be incomplete")
 	e.Hint = "Open the body again, and pass a new reader that starts at its beginning"

@@ -47,6 +47,7 @@ func VerdictOf(err error) Verdict {
 	return nackFor(err, 1, defaultDelays).name()
 }
 
+// name returns the exported [Verdict] that stands for v.
 func (v verdict) name() Verdict {
 	switch {
 	case v.kind == verdictAck:
@@ -207,6 +208,7 @@ type failureDelays struct{ first, most time.Duration }
 // defaultDelays are those of mailboxes that are set to no others.
 var defaultDelays = failureDelays{time.Second, 5 * time.Minute}
 
+// delaysOf returns the backoff that a mailbox is set to, or else the default.
 func delaysOf(known *resolved) failureDelays {
 	return cmp.Or(failureDelays{known.BackoffFirst, known.BackoffMost}, defaultDelays)
 }
@@ -308,6 +310,7 @@ func (s *memoryOnce) claim(key string) (ended chan struct{}, known bool) {
 	return ended, known
 }
 
+// end gives up the claim on a key, wakes those who wait for it, and records the key if it was handled.
 func (s *memoryOnce) end(key string, handled bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

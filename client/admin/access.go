@@ -274,6 +274,7 @@ func (c *Client) Principals(ctx context.Context, only string) (*Principals, erro
 	return all, nil
 }
 
+// add merges what one node reports of a principal into the result.
 func (all *Principals) add(item *wire.PrincipalItem) {
 	p := all.ByName[item.Principal]
 	if p == nil {

@@ -83,6 +83,7 @@ func wireRole(role Role) (wire.Role, error) {
 	return roles[role], nil
 }
 
+// invite makes a change to an account together with a new invitation, and returns that invitation.
 func (c *Client) invite(ctx context.Context, m *wire.AccountChange) (Invitation, error) {
 	// This comes first, because an operator who resets its own account has no access afterwards.
 	var known wire.AccountListReply

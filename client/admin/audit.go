@@ -67,6 +67,7 @@ func (c *Client) MailGroups(ctx context.Context) (groups int, err error) {
 	return max(groups-1, 0), err
 }
 
+// fetchAuditPage returns a page of a group's audit events, and fails if one is damaged or out of order.
 func (c *Client) fetchAuditPage(ctx context.Context, group uint16, after uint64, since time.Time) (AuditPage, error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()

@@ -146,6 +146,7 @@ func backupsOf(r *wire.BackupStatusReply) *Backups {
 	return b
 }
 
+// sendBackupRequest sends a request about backups to the control group, and returns the status in the reply.
 func (c *Client) sendBackupRequest(ctx context.Context, m wire.Message) (*Backups, error) {
 	// A node would close the connection over a text that is too long.
 	if err := wire.New(m.Type()).Decode(m.Append(nil)); err != nil {
@@ -231,6 +232,7 @@ func (c *Client) CreateBackup(ctx context.Context, o BackupOptions) (*Backups, e
 	return c.awaitBackup(ctx, &wire.BackupCreate{Full: o.Full, RateBytes: o.Rate}, o)
 }
 
+// awaitBackup starts a backup, reports its progress, and waits until it has finished or failed.
 func (c *Client) awaitBackup(ctx context.Context, m *wire.BackupCreate, o BackupOptions) (*Backups, error) {
 	b, err := c.sendBackupRequest(ctx, m)
 	if err != nil {

@@ -123,6 +123,7 @@ func (c *Client) History(ctx context.Context, o HistoryOptions) (*History, error
 	return h, nil
 }
 
+// resolution returns the shortest step at which the nodes record the selected history.
 func (o HistoryOptions) resolution() (millis int64) {
 	if o.Mailbox != "" {
 		return wire.MailboxHistoryStepMillis
@@ -130,7 +131,8 @@ func (o HistoryOptions) resolution() (millis int64) {
 	return wire.HistoryStepMillis
 }
 
-// buildRequest aligns the steps to the clock, so that the past looks the same from one call to the next.
+// buildRequest returns the request for the options. It aligns the steps to the clock, so that the past looks the same
+// from one call to the next.
 func (o HistoryOptions) buildRequest(now time.Time) *wire.HistoryGet {
 	since := min(cmp.Or(max(o.Since.Milliseconds(), 0), wire.HistoryMillis), wire.HistoryMillis)
 	since = max(since, o.resolution()) // A shorter time may have no finished step.
@@ -144,6 +146,7 @@ func (o HistoryOptions) buildRequest(now time.Time) *wire.HistoryGet {
 	return &wire.HistoryGet{Mailbox: o.Mailbox, FromMillis: from, UntilMillis: until, StepMillis: uint32(step)}
 }
 
+// mergePoints adds up the nodes' records for each step, and marks the steps that are not fully covered.
 func mergePoints(m *wire.HistoryGet, resolution int64, answers []*nodeHistory) (points []HistoryPoint) {
 	step, end := int64(m.StepMillis), m.UntilMillis/resolution*resolution
 	merged, groups := make([]wire.HistoryPoint, (end-m.FromMillis+step-1)/step), 0

@@ -119,6 +119,7 @@ func (c *Client) RestartNode(ctx context.Context, start NodeStart) error {
 	return err
 }
 
+// askRestart asks one node to carry out a step of a restart, and returns the run that it reports.
 func (c *Client) askRestart(ctx context.Context, name string, m *wire.NodeRestart) (NodeStart, error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
@@ -163,6 +164,8 @@ func (c *Client) RotateRootKey(ctx context.Context, nodes ...string) ([]NodeKeys
 	return c.askKeys(ctx, &wire.KeyRotate{Root: true}, nodes)
 }
 
+// askKeys sends a request about encryption keys to the named nodes, or to all, concurrently. Each result has its node's
+// error.
 func (c *Client) askKeys(ctx context.Context, m wire.Message, names []string) ([]NodeKeys, error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()

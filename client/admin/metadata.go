@@ -56,6 +56,7 @@ func (c *Client) Metadata(ctx context.Context, q MetadataQuery) (all []Metadata,
 	return all, nil
 }
 
+// addMetadata adds an item to the sum of its kind, and returns the sums.
 func addMetadata(sums []wire.MetadataItem, item wire.MetadataItem) []wire.MetadataItem {
 	i := slices.IndexFunc(sums, func(s wire.MetadataItem) bool { return s.Kind == item.Kind })
 	if i < 0 {

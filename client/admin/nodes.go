@@ -197,6 +197,7 @@ func (c *Client) SetMoveRate(ctx context.Context, bytesPerSecond int64) error {
 	return c.askControl(ctx, &wire.ClusterSet{MoveRate: cmp.Or(bytesPerSecond, -1)}, &wire.Done{})
 }
 
+// changeNode sends a change of membership to the control group, and then refreshes the client's list of nodes.
 func (c *Client) changeNode(ctx context.Context, m *wire.NodeChange) error {
 	if wire.CheckPrincipal(m.Node) != nil ||
 		m.Action == wire.NodeAdd && (wire.CheckPrincipal(m.Address) != nil || wire.CheckPrincipal(m.Peer) != nil) {

@@ -118,6 +118,7 @@ func (c *Client) listCertificates(ctx context.Context, f certificateFilter) (all
 	}
 }
 
+// askNames is like askControl, for a request about signed names. Its error explains an upgrade that is not finished.
 func (c *Client) askNames(ctx context.Context, m, reply wire.Message) error {
 	return errs.NotYet(c.askControl(ctx, m, reply))
 }

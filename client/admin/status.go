@@ -211,6 +211,7 @@ func mergeStatus(answers []*wire.ClusterStatusReply) *Status {
 
 func leadsControlGroup(a *wire.ClusterStatusReply) bool { return controlGroupOf(a).Leader == a.Node }
 
+// mergeGroups sets the status of each group to the newest that any node reports.
 func (s *Status) mergeGroups(answers []*wire.ClusterStatusReply) {
 	byGroup := map[uint16]*GroupStatus{}
 	for _, a := range answers {
@@ -256,8 +257,8 @@ const (
 // Stores reports whether all groups of the cluster accept messages.
 func (s *Status) Stores() bool { return s.Health == HealthOK || s.Health == HealthDegraded }
 
-// judgeStorage finds what keeps a cluster with a quorum from storing messages. No single node can tell: the leader that
-// it names may be gone.
+// judgeStorage lowers the health if a cluster with a quorum cannot store messages. No single node can tell, because the
+// leader that it names may be gone.
 func (s *Status) judgeStorage(answers []*wire.ClusterStatusReply) {
 	led := map[uint16]bool{}
 	for _, a := range answers {
@@ -343,6 +344,7 @@ func (s *Status) Zones() (all []Zone) {
 	return all
 }
 
+// majorityOutside reports whether, in every group, the working voters in other zones form a majority.
 func (s *Status) majorityOutside(zone string) bool {
 	return !slices.ContainsFunc(s.Groups, func(g GroupStatus) bool {
 		left := s.countVoters(g, func(n NodeStatus) bool {

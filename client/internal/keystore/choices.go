@@ -50,6 +50,7 @@ func (c Choice) Next(value uint64, now time.Time) Choice {
 	return Choice{value, min(max(c.At+1, uint64(max(now.UnixMilli(), 0))), maxChoiceTime)}
 }
 
+// laterChoice returns the more recent of two choices, or the stricter one if they have the same time.
 func laterChoice(a, b Choice) Choice {
 	if b.At > a.At || b.At == a.At && b.Value < a.Value {
 		return b
@@ -95,6 +96,8 @@ func shortName(name string) string {
 	return fmt.Sprintf("%s~%x", name[:maxNotedName-33], sum[:16])
 }
 
+// formatNameField returns the name field of a keyring file: the mailbox's name, followed by the choices if there are
+// any.
 func formatNameField(name string, c Choices) string {
 	if c == (Choices{}) {
 		return name
@@ -105,6 +108,7 @@ func formatNameField(name string, c Choices) string {
 
 var errBadNote = errors.New("the note of the owner's choices is malformed")
 
+// parseNameField reverses formatNameField.
 func parseNameField(field string) (name string, c Choices, err error) {
 	name, note, found := strings.Cut(field, noteMark)
 	if !found {

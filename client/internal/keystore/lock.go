@@ -36,6 +36,7 @@ func (l *storeLock) withMailbox(path string, mailbox [16]byte, change func() err
 	return change()
 }
 
+// joinRound adds the caller to the round that waits for the lock file, and starts one if there is none.
 func (l *storeLock) joinRound(path string) *lockRound {
 	l.mu.Lock()
 	defer l.mu.Unlock()

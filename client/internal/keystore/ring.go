@@ -61,7 +61,8 @@ type Key struct {
 // Formerly returns the keyring as the owner's next identity has it: all keys are from the time of the former one.
 func (k *Ring) Formerly(owner [32]byte) *Ring { return k.formerlyUpTo(owner, math.MaxUint32) }
 
-// formerlyUpTo is formerly for the keys up to an epoch.
+// formerlyUpTo returns a copy in which the keys up to an epoch belong to a former identity key, unless they already
+// name one.
 func (k *Ring) formerlyUpTo(owner [32]byte, epoch uint32) *Ring {
 	if k == nil || owner == ([32]byte{}) {
 		return k
@@ -75,7 +76,7 @@ func (k *Ring) formerlyUpTo(owner [32]byte, epoch uint32) *Ring {
 	return k
 }
 
-// FormerlyOf is formerly for the keys up to the last one in a key record of the former identity.
+// FormerlyOf is Formerly for the keys up to the last one in a key record of the former identity.
 func (k *Ring) FormerlyOf(record *envelope.KeyRecord) *Ring {
 	return k.formerlyUpTo(record.Owner().Key, record.Epochs[len(record.Epochs)-1].Number)
 }
@@ -167,7 +168,7 @@ func parseKey(private []byte, have []*Ring) (*envelope.EpochKey, error) {
 	return envelope.ParseEpochKey(private)
 }
 
-// ParseRing reads what marshal wrote. have is for parseKey.
+// ParseRing reads what Marshal wrote. have is for parseKey.
 func ParseRing(b []byte, have ...*Ring) (*Ring, error) {
 	if len(b) < sha256.Size {
 		return nil, codec.ErrShort

@@ -1,4 +1,10 @@
 // Package keystore stores the private keys of mailboxes, with one keyring for each mailbox.
+//
+// Keyrings live in a directory or a Storage, and are cached in memory. A change reads the stored keyring, edits a copy,
+// writes it, and reads it back before it returns. A [Ring] is never changed once other goroutines can see it.
+//
+// In a directory, a change holds a mutex for its mailbox and then the lock file; see storeLock. In a Storage, a
+// compare-and-swap replaces both. Store.mu guards only the cache, and is not held while keys are read or written.
 package keystore
 
 import (
@@ -96,7 +102,7 @@ func (s *Store) Ring(mailbox [16]byte) (*Ring, error) {
 	return s.Look(mailbox)
 }
 
-// Look is like ring, but always checks the file.
+// Look is like Ring, but always checks the file.
 func (s *Store) Look(mailbox [16]byte) (*Ring, error) {
 	if s.nowhere {
 		return nil, nil
@@ -181,6 +187,7 @@ func (s *Store) File(mailbox [16]byte) string {
 	return filepath.Join(s.dir, hex.EncodeToString(mailbox[:])+".keys")
 }
 
+// readRing reads the keyring file of a mailbox, without the cache. The keyring is nil if there is no file.
 func (s *Store) readRing(mailbox [16]byte) (*Ring, os.FileInfo, error) {
 	path := s.File(mailbox)
 	b, info, err := store.ReadSecret(path, keyringBytes)

@@ -116,6 +116,7 @@ func (s *Store) WriteNameNotes(cluster string, notes map[string]NameNote) error 
 	})
 }
 
+// saveNameNotes saves in the Storage those values that differ from the stored ones.
 func (s *Store) saveNameNotes(values map[string][]byte) error {
 	var failed atomic.Pointer[error]
 	pace.SeveralAtOnce(slices.Sorted(maps.Keys(values)), func(key string) {

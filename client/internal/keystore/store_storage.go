@@ -21,6 +21,7 @@ type loadedRing struct {
 	name, version string
 }
 
+// loadStored loads the keyring of a mailbox from the Storage, and opens it.
 func (s *Store) loadStored(ctx context.Context, mailbox [16]byte) (l loadedRing, err error) {
 	owner := s.owner.Load()
 	if owner == nil {
@@ -41,7 +42,7 @@ func (s *Store) loadStored(ctx context.Context, mailbox [16]byte) (l loadedRing,
 	return l, nil
 }
 
-// lookStored is look for a Storage.
+// lookStored is [Store.Look] for a Storage.
 func (s *Store) lookStored(mailbox [16]byte) (*Ring, error) {
 	next := &storedRing{checked: time.Now()}
 	if err := store.Retry(func(ctx context.Context) error {
@@ -64,7 +65,7 @@ func sameKeys(a, b *Ring) bool {
 	return a != nil && b != nil && bytes.Equal(a.Marshal(), b.Marshal())
 }
 
-// changeStored is change for a Storage. It calls edit again if another process was first.
+// changeStored is [Store.Change] for a Storage. It calls edit again if another process was first.
 func (s *Store) changeStored(mailbox [16]byte, name string, edit func(*Ring) error) (stored *Ring, err error) {
 	err = store.Retry(func(ctx context.Context) error {
 		before, err := s.loadStored(ctx, mailbox)

@@ -39,6 +39,7 @@ type allowed struct {
 	receipts  bool
 }
 
+// allowedBy returns which of the settings in a view the owner may sign, given the choices in its keyring.
 func allowedBy(noted keystore.Choices, known *View) allowed {
 	return allowed{
 		ttl:       limitTTL(noted, known.SignedTTL),
@@ -48,6 +49,8 @@ func allowedBy(noted keystore.Choices, known *View) allowed {
 	}
 }
 
+// notedKeysLast returns the setting that an extension stands for: keys-last=1y if the keyring notes that, and otherwise
+// keys-last=ttl.
 func notedKeysLast(noted keystore.Choices) setting {
 	if noted.Extension.Value == wire.KeysLastYear {
 		return keysLastYear
@@ -119,6 +122,7 @@ func noteBeforeNewKeys(k *keystore.Ring, known *View) {
 	}
 }
 
+// isChoice reports whether a setting is one of the security choices that a keyring notes.
 func isChoice(s setting) bool {
 	return s.Setting == wire.SettingKeys || s.Setting == wire.SettingKeysLast || s.Setting == wire.SettingLife ||
 		s.Setting == wire.SettingReceipts

@@ -20,6 +20,7 @@ type Clocks struct {
 // agree reports whether the local clock and the cluster show the same time, and that time is confirmed.
 func (t Clocks) agree() bool { return t.difference() <= clocksAgreeWithin }
 
+// difference returns how far the local clock is from the cluster's time or its confirmed time, whichever is farther.
 func (t Clocks) difference() time.Duration {
 	return max(t.Local.Sub(t.Confirmed).Abs(), t.Local.Sub(t.Cluster).Abs())
 }
@@ -27,9 +28,10 @@ func (t Clocks) difference() time.Duration {
 // Earliest returns the time that has come by all clocks.
 func (t Clocks) Earliest() time.Time { return t.notAfter(t.Confirmed) }
 
-// Running is like earliest, but believes the jump that has caused a clock hold, as senders do.
+// Running is like Earliest, but believes the jump that has caused a clock hold, as senders do.
 func (t Clocks) Running() time.Time { return t.notAfter(t.Cluster) }
 
+// notAfter returns the local time, or other if that is earlier by more than clocksAgreeWithin.
 func (t Clocks) notAfter(other time.Time) time.Time {
 	if t.Local.Sub(other) > clocksAgreeWithin {
 		return other

@@ -77,6 +77,7 @@ func postponedAt(now time.Time) time.Time {
 	return now.UTC().Truncate(time.Hour).Add(-time.Millisecond)
 }
 
+// isPostponed reports whether the age of a key has been restarted; see postponedAt.
 func isPostponed(key keystore.Key) bool {
 	return key.Replaced.Equal(postponedAt(key.Replaced.Add(time.Millisecond)))
 }

@@ -37,6 +37,7 @@ func (v *View) isExtendedTo(length time.Duration) bool {
 	return length > RecordLength && v.Record.UsableUntil().Sub(v.Record.Signed()) == length
 }
 
+// extendRecord signs an extension that lets senders use a key record for ttl.
 func extendRecord(owner *envelope.Identity, record *envelope.KeyRecord, ttl time.Duration) ([]byte, error) {
 	if err := checkExtendable(ttl); err != nil {
 		return nil, err
@@ -48,6 +49,7 @@ func extendRecord(owner *envelope.Identity, record *envelope.KeyRecord, ttl time
 	return signed, nil
 }
 
+// checkExtendable returns an error unless ttl is longer than a key record lasts anyway.
 func checkExtendable(ttl time.Duration) error {
 	if ttl.Truncate(time.Minute) > RecordLength {
 		return nil
@@ -91,4 +93,5 @@ func isListedAsDue(record *envelope.KeyRecord, extension []byte, now time.Time) 
 	return !ok || e.Record != record.Hash() || isDueAtVisit(record, time.Unix(int64(e.Until)*60, 0), now)
 }
 
+// halfLeft reports whether more than half of a period is left.
 func halfLeft(from, until, now time.Time) bool { return until.Sub(now) > until.Sub(from)/2 }

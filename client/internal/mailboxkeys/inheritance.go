@@ -83,12 +83,14 @@ func (k *Keeper) inheritChoices(ctx context.Context, known *View) (keystore.Name
 	return note, nil
 }
 
+// warnInherited warns that a mailbox that is created again keeps the choices of its predecessor.
 func (o *Owner) warnInherited(name string) {
 	o.host.Warn(name, "a mailbox that was not deleted on this host is being made anew, so it keeps its policy and the "+
 		"place of its keys")
 }
 
-// readNameNote only warns of an error, which no node can cause: keys in the cluster need no working key store.
+// readNameNote returns the choices that are noted under a mailbox's name. It only logs an error, which no node can
+// cause: keys in the cluster need no working key store.
 func (o *Owner) readNameNote(name string) keystore.NameNote {
 	note, err := o.store.ReadNameNote(o.host.Cluster(), name)
 	o.warnUnnoted(err)
@@ -100,6 +102,7 @@ func (o *Owner) WriteNameNotes(notes map[string]keystore.NameNote) {
 	o.warnUnnoted(o.store.WriteNameNotes(o.host.Cluster(), notes))
 }
 
+// warnUnnoted logs a failure to read or write choices in the key store. It ignores nil and a read-only store.
 func (o *Owner) warnUnnoted(err error) {
 	if err != nil && !store.IsReadOnly(err) {
 		o.log.Warn("cannot keep the owner's choices in the key store", "error", err)

@@ -95,7 +95,7 @@ func (k *Keeper) CheckSoon() {
 	k.checkAt = time.Time{}
 }
 
-// checkKeys starts again if the client switches to another identity key meanwhile.
+// checkKeys calls checkKeysAs for the present identity, and again if the client switches to another key meanwhile.
 func (k *Keeper) checkKeys(ctx context.Context) (*View, error) {
 	for {
 		id := k.host.Identity()
@@ -105,6 +105,8 @@ func (k *Keeper) checkKeys(ctx context.Context) (*View, error) {
 	}
 }
 
+// checkKeysAs fetches a view and, if the client owns the mailbox, renews the signatures and keys that are due. It then
+// sets the time of the next check.
 func (k *Keeper) checkKeysAs(ctx context.Context, id *envelope.Identity) (*View, error) {
 	began := k.host.Now()
 	known, err := k.box.FetchView(ctx)

@@ -54,6 +54,7 @@ func (k *Keeper) LoadRing(ctx context.Context, known *View) (*keystore.Ring, err
 	return kept.ring, nil
 }
 
+// leaveRing is the edit that changes nothing, for callers that only want a keyring to be stored.
 func leaveRing(*keystore.Ring) error { return nil }
 
 // loadLocalRing is LoadRing for keys that are only in the key store.
@@ -126,6 +127,7 @@ type fetchedRing struct {
 	staysLocal bool           // this host does not use the cluster's copy, and ring is local
 }
 
+// fetchRing reads the keyrings of the cluster and the key store, and merges them. It writes neither.
 func (k *Keeper) fetchRing(ctx context.Context, known *View) (*fetchedRing, error) {
 	id := known.Ref.ID
 	var reply wire.KeyringReply

@@ -150,6 +150,7 @@ func (k *Keeper) WarnOfUndoneChoices(known *View, ring *keystore.Ring) {
 	}
 }
 
+// findUndoneChoices returns a warning for each setting that the nodes show as weaker than the owner has chosen.
 func (k *Keeper) findUndoneChoices(known *View, ring *keystore.Ring) (all []string) {
 	const advice = "; on a host with the keyring, set the value that you want with: sealmq mailbox set NAME KEY=VALUE"
 	may := allowedBy(k.recallChoices(known.Ref.ID), known)
@@ -229,6 +230,7 @@ func (k *Keeper) rememberStoredChoices(id [16]byte) {
 	k.chosen = &rememberedChoices{id, noted, time.Now()}
 }
 
+// recallChoices returns the choices that this process has seen for a mailbox.
 func (k *Keeper) recallChoices(id [16]byte) keystore.Choices {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -70,6 +70,7 @@ func (v *View) planKeys(ring *keystore.Ring) keyPlan {
 	return plan
 }
 
+// epochFrom returns the span of an epoch that begins in the minute of t.
 func epochFrom(t time.Time) epochSpan {
 	begin := t.Truncate(time.Minute)
 	return epochSpan{begin, begin.Add(EpochLength)}

@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
+// signAndSet changes settings, with the owner's signature for those that need one.
 func (k *Keeper) signAndSet(ctx context.Context, id [16]byte, settings []setting) error {
 	m := &wire.MailboxSet{Name: k.name, ID: id, Settings: settinglist.Ordered(settings)}
 	if err := settinglist.Check(m.Settings); err != nil {
@@ -194,6 +195,7 @@ func (k *Keeper) renewExtension(ctx context.Context, known *View) (*View, error)
 	return fresh, nil
 }
 
+// publishExtension extends the current key record to a length, and stores that with the setting keysLast.
 func (k *Keeper) publishExtension(ctx context.Context, known *View, keysLast setting, length time.Duration) error {
 	signed, err := extendRecord(k.host.Identity(), known.Record, length)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 // visitWithin is for how long a call waits for a renewal that it does not need itself.
 const visitWithin = 3 * time.Second
 
-// limitVisit leaves most of a call's time to the call.
+// limitVisit returns the context for renewing keys in passing, which leaves most of a call's time to the call.
 func limitVisit(ctx context.Context) (context.Context, context.CancelFunc) {
 	patience := visitWithin
 	if deadline, ok := ctx.Deadline(); ok {

@@ -41,6 +41,7 @@ func (p *Store) OpenCombined(file, host *Store) error {
 	return p.carried.loadEditable()
 }
 
+// loadEditable replaces the pins of the credentials with a fresh copy from their editable store.
 func (c *carriedPins) loadEditable() error {
 	return c.editable.view(func(all *pinned) { c.file.Store(new(all.clone())) })
 }
@@ -61,6 +62,7 @@ func (p *Store) FollowCarried(parts credentials.Files) error {
 	return nil
 }
 
+// parseCarried returns the pins that are stored in credentials.
 func parseCarried(parts credentials.Files) (all pinned, err error) {
 	all = newPinned()
 	if text := parts[credentials.Pins]; text != nil {
@@ -109,6 +111,7 @@ func (c *carriedPins) decide(rule func(*pinned) (pinChange, error)) error {
 	})
 }
 
+// overlay makes the pins of the credentials count together with these, until undo is called.
 func (all *pinned) overlay(file *pinned) (undo func()) {
 	all.file = file
 	return func() { all.file = nil }
@@ -141,6 +144,7 @@ func (p *Store) editName(name string, edit func(*pinned) error) error {
 	})
 }
 
+// editFile applies a person's change to the pins of the credentials, if they can be edited, and loads them again.
 func (c *carriedPins) editFile(edit func(*Store) error) error {
 	if c.editable == nil {
 		return nil

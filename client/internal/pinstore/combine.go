@@ -59,6 +59,7 @@ func chooseKey(file, host knownName) (fromFile, conflict bool) {
 
 func (k knownName) isAdded() bool { return k.marks&markAdded != 0 }
 
+// isManual reports whether a person has added or accepted the pin.
 func (k knownName) isManual() bool { return k.isAdded() || k.accepted != 0 }
 
 // overrules reports whether a person has accepted k in the place of the other pin's key, after that pin was made.

@@ -77,10 +77,13 @@ func (p *Store) AllowEarlier(name string, key [32]byte, before time.Time) (until
 	return until, err
 }
 
+// hasKey returns a predicate that matches the former key with these bytes.
 func hasKey(key [32]byte) func(formerKey) bool { return func(f formerKey) bool { return f.key == key } }
 
+// lastOf returns the last n keys, or all if there are fewer.
 func lastOf(keys []formerKey, n int) []formerKey { return keys[max(0, len(keys)-n):] }
 
+// minuteAfter returns the next whole minute after t, in minutes since 1970.
 func minuteAfter(t time.Time) uint32 { return uint32(t.Unix()/60) + 1 }
 
 func timeOfMinute(minute uint32) time.Time { return time.Unix(int64(minute)*60, 0) }

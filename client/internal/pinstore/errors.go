@@ -136,6 +136,7 @@ func (c *Claim) OnlyForReplies() *errs.Error {
 		"If the message is meant for NAME, pass that name with --owner or client.Owner")
 }
 
+// refuseBlocked returns the error for a claim to a blocked name. Its hint depends on the cause of the block.
 func (k knownName) refuseBlocked(c *Claim) *errs.Error {
 	const (
 		accept = "Ask the service's owner which key is correct, and replace the pinned key: sealmq trust accept NAME " +

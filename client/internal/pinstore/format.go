@@ -125,6 +125,7 @@ func parsePin(t *minitoml.Table) (pin Pin, err error) {
 	return pin, nil
 }
 
+// parseKeyAndTime reads a hexadecimal key and a time from two fields of a table.
 func parseKeyAndTime(t *minitoml.Table, keyName, timeName string) (key [32]byte, at time.Time, err error) {
 	text, err := t.Text(keyName)
 	if err != nil {
@@ -168,6 +169,7 @@ var (
 	errSeenDamaged = errors.New("the data is damaged")
 )
 
+// appendSeen appends an entry of pins.seen, with its length and checksum.
 func appendSeen(dst []byte, kind byte, about string, value []byte) []byte {
 	entry := append(codec.AppendBytes([]byte{kind}, []byte(about)), value...)
 	return codec.AppendU32(codec.AppendBytes(dst, entry), crc32.ChecksumIEEE(entry))
@@ -183,7 +185,7 @@ func cutSeen(b []byte) (entry, rest []byte, ok bool) {
 	return entry, r.Rest(), true
 }
 
-// marshalSeen returns a file with nothing behind its front.
+// marshalSeen returns the bytes of a pins.seen that has only a front, and no appended entries.
 func marshalSeen(all *pinned) []byte {
 	b := bytes.Clone(seenHead)
 	for _, name := range slices.Sorted(maps.Keys(all.pins)) {
@@ -235,7 +237,8 @@ func (all *pinned) readAppended(b []byte) (int, error) {
 	return len(b) - len(rest), nil
 }
 
-// readEntry lets pins.toml win where the two files differ: a person or an older program has changed it.
+// readEntry applies one entry of pins.seen to the pins. Where the two files differ, pins.toml wins, because a person or
+// an older program has changed it.
 func (all *pinned) readEntry(entry []byte, appended bool) error {
 	r := codec.NewReader(entry)
 	switch kind, about := r.U8(), string(r.Bytes(seenEntryBytes)); kind {
@@ -298,6 +301,7 @@ func (n pinNote) storedFormer() []formerKey {
 	return slices.Concat(lastOf(n.distrusted, distrustedMax-len(former)), []formerKey{divider}, former)
 }
 
+// readKnownName decodes what [knownName.marshal] has written.
 func readKnownName(r *codec.Reader) (k knownName) {
 	k.Name, k.Key, k.FirstSeen = string(r.Bytes(seenEntryBytes)), r.Array32(), readSeconds(r)
 	k.Principal, k.Blocked = string(r.Bytes8()), r.U8() != 0
@@ -315,6 +319,7 @@ func readKnownName(r *codec.Reader) (k knownName) {
 	return k
 }
 
+// readRecord decodes what [Record.marshal] has written.
 func readRecord(r *codec.Reader) *Record {
 	n := &Record{
 		cluster: string(r.Bytes8()), Owner: string(r.Bytes8()), Key: r.Array32(), Mailbox: r.Array16(),

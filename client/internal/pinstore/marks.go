@@ -25,6 +25,8 @@ type Authority struct {
 	Joined time.Time // the earliest date of the organisation in the client's certificate, or zero
 }
 
+// marksForNewPin returns the marks of a pin that is made now. Without an organisation, it counts as older than any
+// later one.
 func (by Authority) marksForNewPin() marks {
 	if by.Exists {
 		return markRecorded
@@ -65,6 +67,7 @@ func (p *Store) NoteArrival(ctx context.Context) error {
 	})
 }
 
+// markAllOlder is the [pinChange] that marks every pin as older than the client's organisation.
 func markAllOlder(all *pinned, w *pinWrite) {
 	if all.file != nil { // The credentials cannot take the mark, so the host keeps it for them.
 		for name := range all.file.pins {

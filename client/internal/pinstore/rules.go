@@ -153,6 +153,7 @@ func (k knownName) withRefusedKey(key [32]byte) knownName {
 	return k
 }
 
+// withOffer returns the refused keys with one more. If the list is full, the new key replaces the last.
 func withOffer(offers [][32]byte, key [32]byte) [][32]byte {
 	if slices.Contains(offers, key) {
 		return offers
@@ -263,7 +264,7 @@ func (k knownName) findPredecessor(c *Claim) (Standing, bool) {
 	return Standing{}, false
 }
 
-// judgeAndPin is judge for a key that is to be used from now on: it pins a new name, and refuses a former key.
+// judgeAndPin is judgeClaim for a key that is to be used from now on: it pins a new name, and refuses a former key.
 func (all *pinned) judgeAndPin(c *Claim, knownOnly bool) (Standing, pinChange, error) {
 	s, change, err := all.judgeClaim(c, knownOnly)
 	switch s.Trust {
@@ -351,7 +352,7 @@ func (e *Expected) Check(c *Claim) error {
 		"If replies are meant to go to NAME, pass that name with client.Owner when you send")
 }
 
-// isUnderName reports whether a mailbox is called like a name, or begins with it.
+// isUnderName reports whether a mailbox has the name, or begins with the name and a dot.
 func isUnderName(mailbox, name string) bool {
 	rest, has := strings.CutPrefix(mailbox, name)
 	return has && (rest == "" || rest[0] == '.')

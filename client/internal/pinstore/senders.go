@@ -140,6 +140,7 @@ func (all *pinned) judgeByPastStatement(c *SenderClaim, knownOnly bool) (a Accep
 	return a, c.From(k.Principal) && !forks
 }
 
+// wasReplaced reports whether the organisation has signed the sender's key, and later another one in its place.
 func (c *SenderClaim) wasReplaced() bool { return c.Verdict.Other && !c.Verdict.Until.IsZero() }
 
 func (c *Claim) sharesKeyWith(other *Claim) bool {
@@ -171,6 +172,7 @@ func (c *Claim) distrustedError() *errs.Error {
 		"If this key was stolen, its messages may be forged"))
 }
 
+// adviseConsent returns a copy of e whose hint also says how to allow the key's earlier messages.
 func (c *Claim) adviseConsent(e *errs.Error) *errs.Error { return c.advise(e, "allow-earlier") }
 
 // advise returns a copy of e whose hint also names a subcommand of "sealmq trust".

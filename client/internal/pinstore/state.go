@@ -123,6 +123,7 @@ func (all *pinned) setOwner(mailbox, name string) {
 	}
 }
 
+// countHome adds n to the number of mailboxes that a name owns under that name, if the mailbox is under it.
 func (all *pinned) countHome(mailbox, name string, n int) {
 	if isUnderName(mailbox, name) {
 		all.homes[name] += n
@@ -142,6 +143,7 @@ func (all *pinned) newestRecord(cluster, mailbox string) *Record {
 	return nil
 }
 
+// setRecord stores the newest key record of a mailbox for its cluster, if the pinned owner has signed it.
 func (all *pinned) setRecord(mailbox string, n *Record) {
 	if all.owners[mailbox].name == n.Owner {
 		same := func(o *Record) bool { return o.cluster == n.cluster }
@@ -149,6 +151,7 @@ func (all *pinned) setRecord(mailbox string, n *Record) {
 	}
 }
 
+// holdSender remembers the sender behind a handle, and forgets the oldest one if there are too many.
 func (all *pinned) holdSender(h heldName) {
 	all.held = append(all.held[max(0, len(all.held)-heldMax+1):], h)
 }
@@ -156,13 +159,14 @@ func (all *pinned) holdSender(h heldName) {
 // A pinChange changes the pins, and says what must be written for it. nil changes nothing.
 type pinChange func(all *pinned, w *pinWrite)
 
-// pinWrite is what follows from changes.
+// pinWrite collects what must be written after some changes.
 type pinWrite struct {
 	entries []byte // to be appended to pins.seen
 	whole   bool   // the files must be replaced
 	names   bool   // a sender may stand otherwise now
 }
 
+// and returns a change that makes both changes in order. Either may be nil.
 func (first pinChange) and(second pinChange) pinChange {
 	switch {
 	case first == nil:
@@ -176,6 +180,7 @@ func (first pinChange) and(second pinChange) pinChange {
 	}
 }
 
+// addName returns the change that pins a new name, and appends it to pins.seen.
 func addName(k knownName) pinChange {
 	return func(all *pinned, w *pinWrite) {
 		all.putName(k)
@@ -183,6 +188,7 @@ func addName(k knownName) pinChange {
 	}
 }
 
+// replaceName returns the change that updates the pin of a name, and rewrites the files.
 func replaceName(k knownName) pinChange {
 	return func(all *pinned, w *pinWrite) {
 		all.storeLearned(k)
@@ -190,6 +196,7 @@ func replaceName(k knownName) pinChange {
 	}
 }
 
+// holdName returns the change that remembers the sender behind a handle.
 func holdName(h heldName) pinChange {
 	return func(all *pinned, w *pinWrite) {
 		all.holdSender(h)
@@ -197,6 +204,7 @@ func holdName(h heldName) pinChange {
 	}
 }
 
+// putOwner returns the change that pins the owner of a mailbox, or unpins it if name is empty.
 func putOwner(mailbox, name string) pinChange {
 	return func(all *pinned, w *pinWrite) {
 		all.setOwner(mailbox, name)
@@ -204,6 +212,7 @@ func putOwner(mailbox, name string) pinChange {
 	}
 }
 
+// offerOwner returns the change that pins a mailbox's rightful owner, and notes a rival for a person to accept.
 func offerOwner(mailbox, rightful string, rival knownName) pinChange {
 	return func(all *pinned, w *pinWrite) {
 		all.setOwner(mailbox, rightful)
@@ -214,6 +223,7 @@ func offerOwner(mailbox, rightful string, rival knownName) pinChange {
 	}
 }
 
+// putRecord returns the change that stores the newest key record of a mailbox.
 func putRecord(mailbox string, n *Record) pinChange {
 	return func(all *pinned, w *pinWrite) {
 		all.setRecord(mailbox, n)

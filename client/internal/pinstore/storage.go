@@ -65,7 +65,8 @@ func parsePinsHead(b []byte) (h pinsHead, err error) {
 	return h, nil
 }
 
-// marshalPinsBase makes other bytes each time, so that deleting a base never hits a later one.
+// marshalPinsBase encodes the pins as a base. The bytes differ each time, so that deleting a base never hits a later
+// one.
 func marshalPinsBase(all *pinned) ([]byte, error) {
 	var id [16]byte
 	rand.Read(id[:])
@@ -122,6 +123,8 @@ func (s *storedPins) refresh() error {
 	return s.failed
 }
 
+// load brings the pins in memory up to date with the Storage. It loads the base only if the head has done more than
+// grow.
 func (s *storedPins) load(ctx context.Context) error {
 	b, version, err := s.storage.Load(ctx, pinsHeadName)
 	if err != nil {
@@ -148,6 +151,7 @@ func (s *storedPins) load(ctx context.Context) error {
 	return nil
 }
 
+// loadBase loads the base that a head names, checks its hash, and replaces the pins in memory.
 func (s *storedPins) loadBase(ctx context.Context, head pinsHead, headVersion string) (err error) {
 	var base []byte
 	var version string
@@ -220,6 +224,8 @@ func (s *storedPins) editByHand(edit func(*pinned) error) error {
 	}, nil)
 }
 
+// save writes a change to the Storage. It extends the head, or writes a new base if the change needs that or the head
+// is full.
 func (s *storedPins) save(ctx context.Context, w *pinWrite) (err error) {
 	next := *s
 	next.head = pinsHead{s.head.base, s.pins.all.knownOnly, slices.Concat(s.head.entries, w.entries)}

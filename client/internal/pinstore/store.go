@@ -1,5 +1,20 @@
 // Package pinstore decides which identity key belongs to a name and who owns a mailbox, by trust on first use, and
 // stores these decisions.
+//
+// A rule is a function that reads the pins, and returns a refusal, a change, or both. It changes nothing itself.
+// Store.decide first asks the rule about the current pins. If a change results, it locks out other processes, loads
+// what they have written, asks the rule again, and writes that change. Pins live in files (format.go), in a Storage,
+// where a compare-and-swap replaces the lock (storage.go), or only in memory. The pins in a credentials file are laid
+// over those of the host, which gets all that the client learns (carried.go and combine.go).
+//
+// Store.turn guards the pins in memory. Store.lock, the lock file, is taken before it, so turn is released during the
+// wait for another process. Store.syncing is taken before both.
+//
+// These invariants hold:
+//   - A rule may be asked more than once for one decision.
+//   - Slices and records in the pins are replaced, never changed, so copies of the pins can share them.
+//   - [Store.Revision] changes whenever a decision about a sender may come out differently.
+//   - A person's change takes effect only if it is written, unless the pins are only in memory.
 package pinstore
 
 import (
@@ -93,6 +108,7 @@ func (p *Store) warnUnwritten(cause error) {
 	}
 }
 
+// siblingPath returns the path of pins.toml with another suffix.
 func (p *Store) siblingPath(suffix string) string {
 	return strings.TrimSuffix(p.path, ".toml") + suffix
 }
@@ -239,6 +255,8 @@ func (p *Store) withFileLock(f func() error) error {
 	})
 }
 
+// writeChange appends a change to pins.seen. It replaces both files instead if the change needs that, the pins are few,
+// or pins.seen has no clean end.
 func (p *Store) writeChange(w *pinWrite) error {
 	n := len(p.all.pins) + len(p.all.owners)
 	if w.whole || n+len(p.all.held) <= fewPins || p.seen == nil || p.seen.Size() != p.end {
@@ -258,8 +276,8 @@ func (p *Store) writeChange(w *pinWrite) error {
 	return errors.Join(err, f.Close())
 }
 
-// replaceFiles writes pins.toml first, and load reads it last: so nobody misses a pin on its way from one file to the
-// other.
+// replaceFiles writes all pins to both files. It writes pins.toml first, and load reads that last, so nobody misses a
+// pin on its way from one file to the other.
 func (p *Store) replaceFiles(all pinned) error {
 	toml, seen := marshalPins(all), marshalSeen(&all)
 	if len(toml) > minitoml.MaxBytes {
@@ -277,6 +295,7 @@ func (p *Store) replaceFiles(all pinned) error {
 	return err
 }
 
+// statFiles returns the state of pins.toml and pins.seen, and whether the marker file for known-only exists.
 func (p *Store) statFiles() (toml, seen os.FileInfo, knownOnly bool, err error) {
 	seen, seenErr := store.Stat(p.siblingPath(seenSuffix))
 	toml, tomlErr := store.Stat(p.path)
@@ -325,6 +344,7 @@ func (p *Store) readNewEntries() bool {
 	return err == nil
 }
 
+// load reads both files in full, and replaces the pins in memory.
 func (p *Store) load() error {
 	b, seen, err := store.ReadSecret(p.siblingPath(seenSuffix), seenBytes)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -37,7 +37,7 @@ func (p *Store) Lookup(name string) (pin Pin, found bool, err error) {
 	return pin, found, err
 }
 
-// decidePatiently is decide for a caller that does not retry.
+// decidePatiently is like decide, but waits while another process has the lock.
 func (p *Store) decidePatiently(rule func(*pinned) (pinChange, error)) error {
 	return p.RetryLocked(func() error { return p.decide(rule) })
 }

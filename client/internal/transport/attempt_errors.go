@@ -59,7 +59,7 @@ func (e *stepError) describe() (what, hint string) {
 }
 
 // noConnectionError returns the retryable error for a node that was not reached. The step is part of the detail,
-// because the error of a call that runs out of time keeps only that. node is the result of called.
+// because the error of a call that runs out of time keeps only that. node is the result of describeNode.
 func noConnectionError(node string, err error) *errs.Error {
 	e := errs.Unreachable(err, "no connection to node %s", node)
 	if failure, ok := errors.AsType[*stepError](err); ok {

@@ -104,8 +104,8 @@ func (o *Certificate) Get() (*tls.Certificate, error) {
 	return o.current, nil
 }
 
-// adoptProvided puts what the program has answered into use if it is new, so that a renewal from the cluster lasts
-// until then.
+// adoptProvided puts the result of Options.GetCertificate into use if it is new, so a renewal from the cluster lasts
+// until then. It returns the pair in use, and fails only if there is none.
 func (o *Certificate) adoptProvided(pair *tls.Certificate, err error) (*tls.Certificate, error) {
 	if err == nil && (pair == nil || len(pair.Certificate) == 0 || pair.PrivateKey == nil) {
 		err = errors.New("it returned no certificate with a key")
@@ -122,6 +122,7 @@ func (o *Certificate) adoptProvided(pair *tls.Certificate, err error) (*tls.Cert
 	return o.current, nil
 }
 
+// readFiles loads the certificate and its key from their files.
 func (o *Certificate) readFiles() (*tls.Certificate, error) {
 	key, _, err := store.ReadSecret(o.keyPath, maxPEMBytes)
 	if err != nil {
@@ -231,7 +232,7 @@ func certificateFileError(certPath, keyPath string, err error) error {
 	return e
 }
 
-// hasExpired reports whether the client's certificate has ended, by this machine's clock.
+// hasExpired reports whether the client's certificate has expired, by this machine's clock.
 func (o *Certificate) hasExpired() bool {
 	leaf := o.leaf()
 	return leaf != nil && time.Now().After(leaf.NotAfter)
@@ -253,6 +254,7 @@ type authorityFile struct {
 	pool *x509.CertPool
 }
 
+// currentPool returns the trusted CAs, and first reads the file again if it has changed.
 func (a *authorityFile) currentPool() *x509.CertPool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -71,7 +71,7 @@ type Conn struct {
 	Hello     wire.HelloReply
 	tls       *tlsConn
 	frames    *wire.FrameReader
-	lookEvery time.Duration // how often keep looks for signs of life
+	lookEvery time.Duration // how often keepAliveLoop looks for signs of life
 	replaced  func() bool   // reports whether other nodes now lead all groups
 	Rig       *rig.Rig      // that of the client
 
@@ -89,7 +89,7 @@ type Conn struct {
 	err      error
 	interval time.Duration // between pings, as the last pong has asked
 	pongAt   time.Time     // when that pong arrived
-	dozing   *time.Timer   // the timer of keep, while it is set too late for a new request
+	dozing   *time.Timer   // the timer of keepAliveLoop, while it is set too late for a new request
 
 	lastRead readClock
 
@@ -101,7 +101,7 @@ type Conn struct {
 	Replies   wire.SendManyReply
 }
 
-// alive is a reader that notes when it last read something.
+// activityReader is a reader that notes when it last read something.
 type activityReader struct {
 	from io.Reader
 	at   *readClock
@@ -115,6 +115,7 @@ func (a activityReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// sayHello sends the hello and stores the node's reply. It fails if the node refuses, or belongs to another cluster.
 func (c *Conn) sayHello(config *Config) error {
 	hello := wire.Hello{MinVersion: wire.Version, MaxVersion: wire.Version, Client: config.Software,
 		Capabilities: wire.ClientCodePaused | wire.ClientCodePredecessor | wire.ClientLongTTL | wire.ClientShared}
@@ -156,7 +157,7 @@ func (c *Conn) sayHello(config *Config) error {
 	return nil
 }
 
-// start reads and writes until the connection ends.
+// start starts the goroutines that write, read and ping until the connection ends.
 func (c *Conn) start(running *sync.WaitGroup) {
 	running.Go(c.writeLoop)
 	running.Go(c.readLoop)
@@ -201,6 +202,7 @@ func (c *Conn) isUsable() bool {
 	return c.err == nil && !c.draining
 }
 
+// writeLoop gathers frames from the sources and writes them, until the connection ends.
 func (c *Conn) writeLoop() {
 	var buf []byte
 	for {
@@ -259,7 +261,8 @@ func (c *Conn) gatherFrames(buf []byte) []byte {
 	return c.packer.Flush(buf)
 }
 
-// nextSource takes the first source off the ready list, unless the node's limits require waiting for answers first.
+// nextSource takes the first source off the ready list, and returns it with a new request id. It returns nil if there
+// is none, or if the node's limits require waiting for answers first.
 func (c *Conn) nextSource() (Source, uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -312,6 +315,7 @@ func (c *Conn) Register(request uint32, w Waiter, bytes int) bool {
 	return true
 }
 
+// readLoop passes each frame from the node to its waiter and answers pings, until the connection ends.
 func (c *Conn) readLoop() {
 	for {
 		t, request, payload, err := c.frames.Next()
@@ -484,7 +488,7 @@ func (w *pingWait) advance(now time.Time, lookEvery time.Duration) {
 }
 
 // keepAliveLoop pings a silent node, and ends the connection if the node stays silent. If other nodes have taken over
-// the groups that the node led, keep ends the connection without waiting for the timeout: the node may hang, and its
+// the groups that the node led, it ends the connection without waiting for the timeout: the node may hang, and its
 // clients would hang with it.
 func (c *Conn) keepAliveLoop() {
 	tick := time.NewTimer(c.lookEvery)
@@ -516,7 +520,7 @@ func (c *Conn) keepAliveLoop() {
 	}
 }
 
-// scheduleNextPing sets the timer of keep to when the next ping is due.
+// scheduleNextPing sets the timer of keepAliveLoop to when the next ping is due.
 func (c *Conn) scheduleNextPing(tick *time.Timer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -23,6 +23,7 @@ type Flight[T any] struct {
 	now *flightCall[T]
 }
 
+// flightCall is one run of a flight's work, with its result.
 type flightCall[T any] struct {
 	done  chan struct{}
 	value T

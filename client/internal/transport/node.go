@@ -232,7 +232,7 @@ func (n *Node) adoptConn(c *Conn) (*Conn, error) {
 	return c, nil
 }
 
-// describeNode returns what follows the word "node" in an error.
+// describeNode returns the words that follow "node" in an error: the node's name, or a description for AnyName.
 func describeNode(node string) string {
 	if node == AnyName {
 		return "at the cluster's address"
@@ -267,7 +267,7 @@ func (n *Node) moveAddressLast(address string) {
 }
 
 // dialError returns the error for a node that cannot be reached by a client with a certificate. It is not retryable if
-// one side refused the other. node is the result of called.
+// one side refused the other. node is the result of describeNode.
 func dialError(node string, own *x509.Certificate, err error) *errs.Error {
 	var refused *errs.Error
 	var certificate *certificateError

@@ -31,7 +31,7 @@ type redial struct {
 	crowded time.Duration // the bound of the pause; zero unless the node seemed crowded
 }
 
-// postpone notes that a dial has just failed.
+// postpone sets the earliest time of the next dial, after one has failed.
 func (r *redial) postpone(err *errs.Error) {
 	now := time.Now()
 	failure, hasStep := errors.AsType[*stepError](err)

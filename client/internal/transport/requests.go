@@ -18,7 +18,7 @@ type pendingRequest struct {
 const leastSlots = 16
 
 // nextID returns a new request id whose slot is free. Only one goroutine may call it, and must call put before it calls
-// next again, unless nobody waits for the answer.
+// nextID again, unless nobody waits for the answer.
 func (r *requests) nextID() uint32 {
 	if 2*r.taken >= len(r.slots) {
 		r.grow()

@@ -33,7 +33,7 @@ type routes struct {
 	terms   map[uint16]uint64 // the highest of each group, which outlasts ForgetLeader
 	nodes   map[string]*Node  // those of the configuration, the newest slot map and later hints
 	members map[string]string // the addresses in the newest slot map
-	widened time.Time         // see widen
+	widened time.Time         // see mayWiden
 }
 
 type leader struct {
@@ -213,7 +213,7 @@ func (r *routes) handleLeaderHint(group uint16, from string, to wire.Leader) {
 	r.leaders[group] = leader{node: to.Node}
 }
 
-// replacedTimeout limits a call of replaced.
+// replacedTimeout limits a call of isReplaced.
 const replacedTimeout = time.Second
 
 // isReplaced asks for the slot map again, and reports whether every group has a leader and none of them is this node.
@@ -380,7 +380,7 @@ func (r *routes) fetchSlotMap(ctx context.Context) error {
 }
 
 // pollRefusingNode keeps asking a node that refuses connections, and reports whether it has answered. A node can
-// restart in much less time than ask waits for another one that hangs.
+// restart in much less time than fetchSlotMap waits for another one that hangs.
 func (r *routes) pollRefusingNode(ctx context.Context, n *Node) bool {
 	for pause := askPatience; n.isRefusing() && pace.Sleep(ctx, pause); pause *= 2 {
 		if _, err := r.fetchSlotMapFrom(ctx, n); err == nil {
@@ -390,7 +390,7 @@ func (r *routes) pollRefusingNode(ctx context.Context, n *Node) bool {
 	return false
 }
 
-// fetchSlotMapFrom asks one node. It reports whether the leader of every group is known now.
+// fetchSlotMapFrom asks one node for the slot map. It reports whether the leader of every group is known now.
 func (r *routes) fetchSlotMapFrom(ctx context.Context, n *Node) (all bool, err error) {
 	c, err := n.Connect(ctx)
 	if err != nil {
@@ -493,6 +493,8 @@ type urgentCall struct{ *Call }
 
 func (urgentCall) urgent() {}
 
+// probeNode returns nil if a node names a leader for every group, and the leaders that the client has lost can be
+// reached again.
 func (r *routes) probeNode(ctx context.Context, n *Node) error {
 	ctx, stop := context.WithTimeout(ctx, AnswerTimeout)
 	defer stop()
@@ -504,7 +506,7 @@ func (r *routes) probeNode(ctx context.Context, n *Node) error {
 	if !conn.Enqueue(call) {
 		return errs.Unreachable(errs.ErrNotSent, "the connection to node %s was closed", n.ID)
 	}
-	<-call.Done // keep ends a connection that stays silent
+	<-call.Done // keepAliveLoop ends a connection that stays silent
 	var reply wire.SlotMapReply
 	if err := call.Result(&reply); err != nil {
 		return err

@@ -36,6 +36,8 @@ func (r *routes) learnNode(id, address string) *Node {
 	return r.addNode(id, address)
 }
 
+// addNode returns the node with a name, which it adds if there is room, and suggests an address for it. It may return
+// nil.
 func (r *routes) addNode(id, address string) *Node {
 	r.mu.Lock()
 	n := r.nodes[id]
@@ -127,7 +129,8 @@ func (r *routes) worthAsking(n *Node, answers int) bool {
 	return answers < enoughAnswers || n.liveConn() != nil || r.mayWiden()
 }
 
-// mayWiden returns true at most once in widenEvery.
+// mayWiden reports whether the client may connect to one more node in search of a leader. It allows that once in
+// widenEvery.
 func (r *routes) mayWiden() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -141,6 +144,7 @@ func (r *routes) mayWiden() bool {
 // nodesEvery is how often a client asks for the slot map, so that it learns of new nodes before its own are gone.
 const nodesEvery = 10 * time.Minute
 
+// watchNodes fetches the slot map regularly until the client is closed, so that it learns of new nodes.
 func (r *routes) watchNodes() {
 	for pace.Sleep(r.t.ctx, max(nodesEvery, r.t.LookEvery)) {
 		ctx, stop := pace.WithDeadline(r.t.ctx)

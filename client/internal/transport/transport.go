@@ -1,5 +1,22 @@
 // Package transport connects a client to the nodes of a cluster. It handles TLS, keep-alive and certificate renewal,
 // routes requests to the leader of each group, and retries them.
+//
+// A request looks up its group's leader in the routes, which come from the nodes' slot maps and hints. The [Node] of
+// that leader dials if it has no connection, and concurrent callers share that [Flight]. The request then waits in the
+// ready list of the [Conn] as a [Source], and gets its answer as a [Waiter]. Each connection has three goroutines: one
+// writes, one reads, and one pings a silent node.
+//
+// Node.keeping is taken before Node.mu and Transport.mu, and Node.mu before Certificate.mu. The lock of the routes is
+// released before that of a node is taken. Conn.mu is not held while a source makes a frame or a waiter gets an answer,
+// so both may take their own locks, and call [Conn.Enqueue] under them.
+//
+// These invariants hold:
+//   - A server counts as a node only if its certificate names that node. Addresses and leaders are only hints, so a
+//     wrong one costs a round trip, and never gives a wrong answer.
+//   - A request that fails with [errs.ErrNotSent] has not reached the node. Any other loss of a connection gives a
+//     request that changes something an unknown outcome.
+//   - The incarnation of a cluster never goes back. When it rises after a restore, all older connections end, and nodes
+//     from before the restore are refused.
 package transport
 
 import (
@@ -274,6 +291,7 @@ func (t *Transport) adoptHello(hello *wire.HelloReply) error {
 	return nil
 }
 
+// leftOverError returns the error for a node that belongs to the cluster from before a restore.
 func leftOverError(hello *wire.HelloReply) *errs.Error {
 	e := errs.Unreachable(errs.ErrRestored, "node %s belongs to the cluster from before the restore", hello.Node)
 	e.Hint = "Stop the old nodes. If you intend to use them, restart this program"

@@ -39,7 +39,7 @@ type health struct {
 	listeners map[*func(error)]bool
 }
 
-// requestCheck has the cluster looked at soon.
+// requestCheck makes the client check the cluster soon. It does not block.
 func (h *health) requestCheck() {
 	select {
 	case h.doubts <- struct{}{}:
@@ -47,7 +47,7 @@ func (h *health) requestCheck() {
 	}
 }
 
-// recordCheck stores the result of a look. Trouble that has not lasted only replaces other trouble.
+// recordCheck stores the result of a check. An error that has not lasted only replaces an earlier error.
 func (h *health) recordCheck(err error, lasted bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -98,7 +98,7 @@ func (t *Transport) enablePolling() {
 	t.startHealthLoop()
 }
 
-// startHealthLoop starts keepHealth.
+// startHealthLoop starts healthLoop, unless it is running.
 func (t *Transport) startHealthLoop() {
 	t.health.watching.Do(func() {
 		if len(t.routes.connectedNodes()) == 0 {
@@ -109,6 +109,7 @@ func (t *Transport) startHealthLoop() {
 	})
 }
 
+// healthLoop checks the cluster on request, and also regularly if polling is enabled, until the client is closed.
 func (t *Transport) healthLoop() {
 	for {
 		select {

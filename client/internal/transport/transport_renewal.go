@@ -96,7 +96,8 @@ func (t *Transport) fetchRenewal(ctx context.Context) error {
 	return err
 }
 
-// askNodesForRenewal fails if no node has given a usable answer.
+// askNodesForRenewal asks one node after another for a renewed certificate, until one has it or enough have answered.
+// It fails if no node has given a usable answer.
 func (t *Transport) askNodesForRenewal(ctx context.Context) (failed error) {
 	answers := 0
 	for _, n := range t.routes.KnownNodes() {
@@ -123,6 +124,8 @@ func (t *Transport) askNodesForRenewal(ctx context.Context) (failed error) {
 	return failed
 }
 
+// fetchRenewalFrom asks one address for a renewed certificate. If there is a valid one, it puts that into use and
+// returns true.
 func (t *Transport) fetchRenewalFrom(ctx context.Context, node, address string) (found bool, err error) {
 	reply, err := t.askRenewal(ctx, node, address)
 	if err != nil {
@@ -155,6 +158,7 @@ func (t *Transport) fetchRenewalFrom(ctx context.Context, node, address string) 
 	return true, nil
 }
 
+// bringsOrganisation reports whether a renewed certificate gives the client its first organisation.
 func (t *Transport) bringsOrganisation(renewed *x509.Certificate) bool {
 	now, _ := t.Certificate.Membership()
 	next, _ := org.MembershipOf(renewed)
@@ -178,6 +182,7 @@ func (t *Transport) askRenewal(ctx context.Context, node, address string) (*wire
 	return reply, err
 }
 
+// requestRenewal sends the request for a renewed certificate on an open connection, and reads the reply.
 func (t *Transport) requestRenewal(conn *tlsConn) (*wire.CertificateGetReply, error) {
 	request := new(wire.CertificateGet)
 	if t.Certificate.savedIfOlder() != nil {
