@@ -143,7 +143,8 @@ func (b *batch) appendFrame(dst []byte, c *transport.Conn, request uint32, lowes
 		before := len(m.Sessions)
 		p.addTo(m)
 		if len(m.Sessions) > before && p.session != b.known {
-			if m.Sessions[before].Init = p.session.headerFor(c); m.Sessions[before].Init != nil {
+			m.Sessions[before].Init = p.session.headerFor(c)
+			if m.Sessions[before].Init != nil {
 				m.SetLineage(p.session.sender.Lineage())
 			}
 		}
@@ -215,7 +216,8 @@ func (ps *parcels) Pack(buf []byte, start int, w transport.Waiter) ([]byte, bool
 	}
 	i := slices.IndexFunc(ps.all, func(p *parcel) bool { return p.group == b.group })
 	if i < 0 {
-		i, ps.all = len(ps.all), append(ps.all, &parcel{group: b.group})
+		i = len(ps.all)
+		ps.all = append(ps.all, &parcel{group: b.group})
 	}
 	p := ps.all[i]
 	at := len(p.memory)

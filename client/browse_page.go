@@ -88,7 +88,8 @@ func (p *browsePage) openAhead(ctx context.Context) {
 	for k := range openers {
 		p.opening.Go(func() {
 			for i, room := k*n/openers, openerBytes; i < (k+1)*n/openers && room > 0 && ctx.Err() == nil; i++ {
-				if p.openMessage(ctx, i); p.messages[i].Message != nil {
+				p.openMessage(ctx, i)
+				if p.messages[i].Message != nil {
 					room -= len(p.messages[i].Message.Body)
 				}
 			}
@@ -103,7 +104,8 @@ func (p *browsePage) takeMessage(ctx context.Context, i int) (*StoredMessage, er
 		p.openMessage(ctx, i)
 	}
 	b := p.messages[i]
-	if p.messages[i] = (browsedMessage{}); b.failed != nil {
+	p.messages[i] = browsedMessage{}
+	if b.failed != nil {
 		return nil, b.failed
 	}
 	if b.Message != nil {
@@ -162,7 +164,8 @@ func (p *browsePage) unseal(ctx context.Context, b *browsedMessage, it *wire.Bro
 	if item.Header, item.Sealed, err = wire.CutClearHeader(it.Body); err != nil {
 		return &refusal{err: unsupportedFormat(err)}
 	}
-	switch b.ID = item.Header.ID; {
+	b.ID = item.Header.ID
+	switch {
 	case item.Header.Type != wire.BodySealed:
 		e := errs.New(CodeUnsupported, nil, "this is one of the cluster's receipts, which sealmq receipt recv reads")
 		return &refusal{err: e}

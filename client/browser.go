@@ -81,7 +81,8 @@ func (b *browser) visitMessages(ctx context.Context, visit func(*StoredMessage) 
 			if err != nil {
 				return err
 			}
-			if b.storePosition(page, i+1); !visit(m) {
+			b.storePosition(page, i+1)
+			if !visit(m) {
 				return nil
 			}
 			if b.replay && m.Message != nil {
@@ -158,7 +159,8 @@ func (b *browser) fetchPage(ctx context.Context) (*browsePage, error) {
 			return nil, err
 		}
 	}
-	if m.Limit = wire.BatchItems; b.left > 0 {
+	m.Limit = wire.BatchItems
+	if b.left > 0 {
 		m.Limit = uint32(min(b.left, wire.BatchItems))
 	}
 	err = c.callSlot(ctx, m.Mailbox.Slot, m, &page.reply)
@@ -261,7 +263,8 @@ func (b *browser) freshReader(ctx context.Context) (*reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.large = true; r.known.Ref != b.request.Mailbox {
+	r.large = true
+	if r.known.Ref != b.request.Mailbox {
 		return nil, errs.FromCode(wire.CodeMailboxGone, 0, "the mailbox was deleted")
 	}
 	return r, nil
@@ -291,7 +294,8 @@ func (b *browser) advanceRequest(reply *wire.BrowseReply) error {
 			m.CompleteFrom = max(reply.Oldest, 1)
 		}
 	}
-	if m.From, m.SinceMillis, m.Continues = reply.Next, 0, true; b.follow {
+	m.From, m.SinceMillis, m.Continues = reply.Next, 0, true
+	if b.follow {
 		m.WaitMillis = min(uint32(followWait.Milliseconds()), b.box.c.limits().WaitMillis)
 	}
 	b.done = !b.follow && m.From >= m.Before || b.left > 0 && b.left == len(reply.Items)
@@ -308,7 +312,8 @@ func (b *browser) retryUnreadable(reply *wire.BrowseReply) {
 	if i < 0 {
 		return
 	}
-	if b.unreadable++; b.unreadable >= unreadableTries {
+	b.unreadable++
+	if b.unreadable >= unreadableTries {
 		b.unreadable = 0
 		return
 	}

@@ -146,7 +146,8 @@ func (d dryRun) checkMailbox(ctx context.Context, m *MailboxCheck) error {
 	if err != nil && !errs.Is(err, CodeBadSeal) {
 		return err
 	}
-	if _, m.Send = box.openSession(ctx); m.Send != nil && errs.As(m.Send).Retryable {
+	_, m.Send = box.openSession(ctx)
+	if m.Send != nil && errs.As(m.Send).Retryable {
 		_, m.Send = box.openSession(ctx) // The leader may have changed.
 	}
 	if ctx.Err() != nil {

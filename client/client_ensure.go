@@ -74,10 +74,12 @@ func (c *Client) EnsureMailboxes(ctx context.Context, specs ...MailboxSpec) ([]E
 	byGroup := map[uint16][]wantedMailbox{}
 	for i := range specs {
 		w := wantedMailbox{&specs[i], &results[i]}
-		if w.Name, w.Err = w.spec.Name, err; err != nil {
+		w.Name, w.Err = w.spec.Name, err
+		if err != nil {
 			continue
 		}
-		if w.Err = w.spec.check(); w.Err == nil {
+		w.Err = w.spec.check()
+		if w.Err == nil {
 			w.Group = c.transport.KnownGroup(wire.SlotOf(w.Name))
 			byGroup[w.Group] = append(byGroup[w.Group], w)
 		}
@@ -333,11 +335,13 @@ func (e *ensureCall) ensureStepByStep(ctx context.Context, w wantedMailbox) {
 	settings := w.spec.settings()
 	w.ID, w.Err = e.c.createStepByStep(ctx, w.Name,
 		createOptions{policy: w.spec.policy(), settings: settings, spec: w.spec})
-	if w.Created = w.Err == nil; w.spec.MustBeNew || !errs.Is(w.Err, CodeExists) {
+	w.Created = w.Err == nil
+	if w.spec.MustBeNew || !errs.Is(w.Err, CodeExists) {
 		return
 	}
 	var there wire.ResolveReply // as the node says it: a stranger who has the name is not pinned
-	switch w.Err = e.c.callSlot(ctx, wire.SlotOf(w.Name), &wire.Resolve{Name: w.Name}, &there); {
+	w.Err = e.c.callSlot(ctx, wire.SlotOf(w.Name), &wire.Resolve{Name: w.Name}, &there)
+	switch {
 	case w.Err != nil:
 	case there.Owner != e.c.Principal():
 		w.Err = e.refusalError(w, wire.MailboxEnsured{Code: wire.CodeExists})

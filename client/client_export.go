@@ -127,7 +127,8 @@ func (c *Client) listExportNames(ctx context.Context, o *TransferOptions) (names
 		for i := range page {
 			names = append(names, page[i].Name)
 		}
-		if after = next; err != nil || after == "" {
+		after = next
+		if err != nil || after == "" {
 			return names, err
 		}
 	}
@@ -158,7 +159,8 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	if err := c.callSlot(ctx, box.slot, &wire.Resolve{Name: name}, &reply); err != nil {
 		return nil, err
 	}
-	if m.rawRecord, m.signedLife = reply.Record, reply.SignedLife(); reply.RecordVersion == 0 {
+	m.rawRecord, m.signedLife = reply.Record, reply.SignedLife()
+	if reply.RecordVersion == 0 {
 		return m, nil
 	}
 	// The export vouches for this very record, so it is checked apart from what the client is resolving meanwhile.
@@ -202,7 +204,8 @@ func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *exp
 	for peek.WantRetained(); ; o.reportProgress(t) {
 		ctx, stop := o.requestContext(ctx)
 		err := c.callSlot(ctx, peek.Mailbox.Slot, &peek, &page)
-		if stop(); err != nil || len(page.Items) == 0 {
+		stop()
+		if err != nil || len(page.Items) == 0 {
 			return t, err
 		}
 		if peek.After, err = checkPage(&page, peek.After); err != nil {
@@ -245,7 +248,8 @@ func (c *Client) Import(ctx context.Context, export io.ReadSeeker, o TransferOpt
 	err = readExport(ctx, export, c.presentOptions(), &o, check, func(m *exportedMailbox) (pageVisitor, error) {
 		all = append(all, Transfer{Mailbox: m.info.Name, Keys: len(m.keys) > 0})
 		in := &importer{c: c, o: &o, exportedMailbox: m, counts: &all[len(all)-1]}
-		if in.contents = contents[m.info.ID]; in.contents == nil {
+		in.contents = contents[m.info.ID]
+		if in.contents == nil {
 			return nil, errs.New(CodeConfig, nil, "the export changed while it was being read")
 		}
 		importers = append(importers, in)
@@ -268,7 +272,8 @@ func (c *Client) Import(ctx context.Context, export io.ReadSeeker, o TransferOpt
 func (c *Client) loadExportedKeys(m *exportedMailbox) (*keystore.Ring, error) {
 	own := m.record == nil && m.info.Owner == c.Principal() || m.record != nil && c.isSelf(m.record.Owner())
 	if m.belongedToOtherKey(c.identity()) {
-		if own = c.isFormerKey(m.record.Owner().Key); !own {
+		own = c.isFormerKey(m.record.Owner().Key)
+		if !own {
 			former, err := c.opts.loadFormerKey(m.record.Owner().Key)
 			if err != nil {
 				return nil, err
@@ -426,7 +431,8 @@ func (c *Client) unpackExport(ctx context.Context, export io.ReadSeeker, o Trans
 					Due:  transport.TimeOf(it.DueMillis),
 					Dead: it.Dead != 0, Retained: acked[it.Seq] != 0,
 				}
-				if u.Err = r.unpack(ctx, u, it.Body, &pieces); m.closed && errs.Is(u.Err, CodeNoKey) {
+				u.Err = r.unpack(ctx, u, it.Body, &pieces)
+				if m.closed && errs.Is(u.Err, CodeNoKey) {
 					u.Err = mailboxkeys.NeedsFormerKey(m.record.Owner().Key)
 				}
 				if err := fn(u); err != nil {

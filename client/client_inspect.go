@@ -399,7 +399,8 @@ func (c *Client) surveyAll(ctx context.Context, o SurveyOptions) (*Survey, error
 			if err := c.callGroup(ctx, group, &m, &part); err != nil {
 				return err
 			}
-			if s.add(&part, o); part.Rest <= m.From {
+			s.add(&part, o)
+			if part.Rest <= m.From {
 				return nil
 			}
 			m.From = part.Rest
@@ -442,7 +443,8 @@ func (c *Client) surveyListed(ctx context.Context, o SurveyOptions) (*Survey, er
 			}
 		}
 		s.add(&part, o)
-		if after = next; after == "" {
+		after = next
+		if after == "" {
 			return s, nil
 		}
 	}

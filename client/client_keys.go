@@ -125,7 +125,8 @@ func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, er
 		if own, _, err = c.mailboxesByKey(ctx, next); err != nil || len(own) == 0 {
 			return names, err
 		}
-		if done, err = nil, c.checkKeysInCluster(ctx, own); err != nil {
+		done, err = nil, c.checkKeysInCluster(ctx, own)
+		if err != nil {
 			return names, err
 		}
 	}
@@ -323,7 +324,8 @@ func (c *Client) DiscardUnreadable(ctx context.Context, mailbox string) (removed
 	for _, e := range lost {
 		if retains {
 			n, err := box.discardRetained(ctx, e.Epoch)
-			if removed += n; err != nil {
+			removed += n
+			if err != nil {
 				return removed, err
 			}
 		}

@@ -502,7 +502,8 @@ func (c *Client) lookUpKeyRecords(ctx context.Context, m wire.KeyLookup, found f
 			for i := range reply.Items {
 				found(&reply.Items[i])
 			}
-			if m.After = reply.Next; m.After == "" {
+			m.After = reply.Next
+			if m.After == "" {
 				return nil
 			}
 		}

@@ -37,7 +37,8 @@ func (c *Client) ReachableMailboxes(ctx context.Context, prefix, after string, l
 	asked.Wait()
 	var pages []wire.MailboxListReply
 	for group := 1; group < groups; group++ {
-		if err = failures[group]; err != nil {
+		err = failures[group]
+		if err != nil {
 			p.MissingGroups = append(p.MissingGroups, uint16(group))
 		} else {
 			pages = append(pages, replies[group])

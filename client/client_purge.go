@@ -68,7 +68,8 @@ func (c *Client) PurgeMailbox(ctx context.Context, mailbox string, o PurgeOption
 	if err := ask(&m, &counted); err != nil {
 		return p, errs.WithOutcome(errs.As(err), false)
 	}
-	if p = purgedOf(&counted, o.States); o.Confirm != nil && !o.Confirm(p) || p.Total == 0 && !o.EvenIfEmpty {
+	p = purgedOf(&counted, o.States)
+	if o.Confirm != nil && !o.Confirm(p) || p.Total == 0 && !o.EvenIfEmpty {
 		return p, nil
 	}
 	for m.Before = p.Before; ; {
@@ -77,7 +78,9 @@ func (c *Client) PurgeMailbox(ctx context.Context, mailbox string, o PurgeOption
 			e := errs.As(err)
 			return p, errs.WithOutcome(e, e.Outcome == Unknown || len(m.Cursor) > 0)
 		}
-		if p.Removed, m.Cursor = p.Removed+reply.Removed, reply.Cursor; len(m.Cursor) == 0 {
+		p.Removed += reply.Removed
+		m.Cursor = reply.Cursor
+		if len(m.Cursor) == 0 {
 			return p, nil
 		}
 	}

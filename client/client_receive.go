@@ -320,7 +320,8 @@ func (v *verdictResults) setResult(i int, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.errs[i], v.here[i] = err, true
-	if v.left--; v.left == 0 {
+	v.left--
+	if v.left == 0 {
 		close(v.done)
 	}
 }

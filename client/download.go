@@ -35,7 +35,8 @@ type fetchedPiece struct {
 func (d *download) Read(b []byte) (int, error) {
 	n, err := d.pieces.Read(b)
 	if d.hash != nil {
-		if d.hash.Write(b[:n]); d.hash.Size() == d.m.large.size {
+		d.hash.Write(b[:n])
+		if d.hash.Size() == d.m.large.size {
 			d.m.owed.body.Store(d.hash)
 			d.hash = nil
 		}
@@ -79,7 +80,8 @@ func (d *download) nextPiece(index uint32) (init, body []byte, err error) {
 		d.ahead = append(d.ahead, answer)
 	}
 	got := <-d.ahead[0]
-	switch d.ahead = d.ahead[1:]; {
+	d.ahead = d.ahead[1:]
+	switch {
 	case got.err != nil && !errs.Is(got.err, CodeNotFound):
 		return nil, nil, got.err
 	case len(got.Inits) != 1 || len(got.Items) != 1:
@@ -201,7 +203,8 @@ func (p *pieceReader) openNextPiece() ([]byte, error) {
 	if no := p.reader.unseal(&m, p.session, &item, p.reader.c.now()); no != nil {
 		return nil, no.err
 	}
-	if p.opened += int64(len(m.Body)); len(m.Body) == 0 || p.opened > p.size || last != (p.opened == p.size) {
+	p.opened += int64(len(m.Body))
+	if len(m.Body) == 0 || p.opened > p.size || last != (p.opened == p.size) {
 		return nil, badPiece(p.index, "does not match the length of the body")
 	}
 	p.index, p.previous = p.index+1, item.Header.ID
@@ -212,7 +215,8 @@ func (p *pieceReader) openNextPiece() ([]byte, error) {
 func (p *pieceReader) acceptSession(init []byte) (err error) {
 	r, s := &p.reader, acceptedSession{init: init}
 	open := func() { p.session, err = r.openSession(r.c.ctx, &s, r.mailboxID, r.keys) }
-	if open(); errors.Is(err, envelope.ErrNoKey) && p.newerKeys != nil {
+	open()
+	if errors.Is(err, envelope.ErrNoKey) && p.newerKeys != nil {
 		if r.keys, err = p.newerKeys(); err != nil {
 			return errs.As(err)
 		}

@@ -107,11 +107,13 @@ type eventQueue struct {
 func (q *eventQueue) pop() (e Event, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.delivering = len(q.waiting) > 0; !q.delivering {
+	q.delivering = len(q.waiting) > 0
+	if !q.delivering {
 		return e, false
 	}
 	e, q.waiting[0] = q.waiting[0], e
-	if q.waiting, q.bytes = q.waiting[1:], q.bytes-e.memoryBytes(); len(q.waiting) == 0 {
+	q.waiting, q.bytes = q.waiting[1:], q.bytes-e.memoryBytes()
+	if len(q.waiting) == 0 {
 		q.waiting, q.bytes = nil, 0
 	}
 	return e, true

@@ -61,7 +61,8 @@ func parseExportedMailbox(origin, payload []byte) (m *exportedMailbox, err error
 	m.cluster = hex.EncodeToString(origin[:16])
 	created := codec.AppendU64(nil, uint64(m.info.CreatedMillis))
 	sum := sha256.Sum256(codec.PAE("sealmq/export-source/v1", origin, created))
-	if m.source = [16]byte(sum[:]); len(m.rawRecord) == 0 {
+	m.source = [16]byte(sum[:])
+	if len(m.rawRecord) == 0 {
 		return m, nil
 	}
 	if m.record, err = envelope.ParseKeyRecord(m.rawRecord); err != nil {
@@ -100,7 +101,8 @@ func (m *exportedMailbox) loadRing(o *Options) (*keystore.Ring, error) {
 	if err != nil {
 		return nil, errs.New(CodeConfig, err, "")
 	}
-	if ring, _ = ring.With(local, m.record); m.belongedToOtherKey(o.Identity) {
+	ring, _ = ring.With(local, m.record)
+	if m.belongedToOtherKey(o.Identity) {
 		ring = ring.FormerlyOf(m.record)
 	}
 	if len(ring.Keys) == 0 && m.closed {
@@ -167,7 +169,8 @@ func walkExport(ctx context.Context, file io.ReadSeeker, self *envelope.Identity
 			if box, err = parseExportedMailbox(origin, payload); err != nil {
 				return damagedExport(err)
 			}
-			if last, pages = 0, skipPages; len(o.Mailboxes) == 0 || slices.Contains(o.Mailboxes, box.info.Name) {
+			last, pages = 0, skipPages
+			if len(o.Mailboxes) == 0 || slices.Contains(o.Mailboxes, box.info.Name) {
 				pages, err = visit(box)
 			}
 		case kind == export.BlockMessages && box != nil:

@@ -109,7 +109,8 @@ func (f *fanout) sendToAll(ctx context.Context, mailboxes []string) (map[string]
 		}
 		r := f.newRecipient(name)
 		r.index = len(all)
-		if all[name] = r; !r.ended {
+		all[name] = r
+		if !r.ended {
 			to = append(to, r)
 		}
 	}
@@ -176,7 +177,8 @@ type recipient struct {
 // ended.
 func (f *fanout) newRecipient(name string) *recipient {
 	r := &recipient{Pending: f.message, of: f}
-	if r.box, r.err = f.c.mailbox(name); r.err != nil {
+	r.box, r.err = f.c.mailbox(name)
+	if r.err != nil {
 		r.ended = true
 		f.reportResult(r.result(name))
 		return r
@@ -291,11 +293,13 @@ func (r *recipient) seal(content envelope.Message, shared *envelope.Shared) erro
 	if r.plain {
 		content.Body, content.CompressedFrom = r.body, 0
 	}
-	if r.header.Options = nil; shared != nil {
+	r.header.Options = nil
+	if shared != nil {
 		r.header.SetSharedBytes(len(shared.Sealed()))
 	}
 	header, err := r.sealer.makeHeader(&r.Pending, session, now)
-	switch content.Form = session.form; {
+	content.Form = session.form
+	switch {
 	case err != nil:
 	case shared != nil:
 		r.sealed, err = session.SealShared(nil, header, session.form, shared)

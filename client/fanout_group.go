@@ -68,7 +68,8 @@ func (g *groupFanout) deliverAll(ctx context.Context, to []*recipient) {
 			left -= len(some) - len(failed)
 			waiting = append(waiting, failed...)
 		case <-due:
-			waiting, pauseEnd = g.startDue(ctx, waiting), time.Time{}
+			waiting = g.startDue(ctx, waiting)
+			pauseEnd = time.Time{}
 		case <-done:
 		}
 	}
@@ -123,7 +124,8 @@ func (g *groupFanout) attempt(ctx context.Context, to []*recipient) {
 	}
 	for left := len(to); left > 0; {
 		var sharing []*recipient
-		if sharing, left = gatherRecipients(prepared, left); len(sharing) > 0 {
+		sharing, left = gatherRecipients(prepared, left)
+		if len(sharing) > 0 {
 			slices.SortFunc(sharing, func(a, b *recipient) int { return a.index - b.index })
 			go g.sendPrepared(ctx, sharing)
 		}
@@ -162,7 +164,8 @@ func (g *groupFanout) sendPrepared(ctx context.Context, to []*recipient) {
 	var sharing []*recipient
 	var copying sync.WaitGroup
 	for _, r := range to {
-		switch r.shared = r.shared && conn.Hello.Capabilities&wire.CapFanout != 0; {
+		r.shared = r.shared && conn.Hello.Capabilities&wire.CapFanout != 0
+		switch {
 		case r.group() != g.group: // A restore has put it into another group.
 		case r.session.incarnation != conn.Hello.Incarnation:
 			r.failAttempt(errs.Unreachable(errs.ErrRestored, ""))

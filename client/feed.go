@@ -183,7 +183,8 @@ func (f *feed) giveCredit() {
 		}
 		have = have.plus(a.credit)
 		less := keep < int(a.next.Keep)
-		if a.next.Keep = uint32(keep); less {
+		a.next.Keep = uint32(keep)
+		if less {
 			a.scheduleCredit()
 		}
 	}
@@ -514,7 +515,8 @@ func (p *patternPull) addDelivery(from *inbox, d *delivery, _ []incoming) {
 			d.releaseItem()
 			continue
 		}
-		if w.taken = taken; taken.bytes >= p.bytes {
+		w.taken = taken
+		if taken.bytes >= p.bytes {
 			w.size.messages = 0
 		}
 		p.got = append(p.got, incoming{heldKey: heldKey{d.Mailbox.ID, seq}, from: from, d: d, i: i, lease: d.lease})

@@ -274,7 +274,8 @@ func (a *patternStream) queueJoin(b *member) {
 	if a.over || a.members.Get(b.id) != b {
 		return
 	}
-	if a.joining = append(a.joining, b); a.joiners < joinersMost {
+	a.joining = append(a.joining, b)
+	if a.joiners < joinersMost {
 		a.joiners++
 		a.joins.Go(func() {
 			for a.joinNext() {
@@ -319,13 +320,15 @@ func (a *patternStream) finishJoin(b *member, r *reader, err error) error {
 	join := wire.Join{ID: b.id}
 	if err == nil {
 		b.reader.Store(r)
-		if join.EpochLow, join.EpochHigh, _ = r.keys.Epochs(); join != b.joined {
+		join.EpochLow, join.EpochHigh, _ = r.keys.Epochs()
+		if join != b.joined {
 			b.pause = 0
 		} else if b.lacks {
 			err = errs.New(CodeNoKey, nil, "the mailbox has messages sealed to a key that is not in the key store")
 		}
 	}
-	if b.lacks = false; err == nil {
+	b.lacks = false
+	if err == nil {
 		b.joined, b.busy = join, false
 		a.next.Joins = append(a.next.Joins, join)
 		a.next.Probe++

@@ -353,7 +353,8 @@ func (in *importer) visitStored(ctx context.Context, after, before uint64, fn fu
 		var page wire.PeekReply
 		ctx, stop := in.o.requestContext(ctx)
 		err := in.call(ctx, &wire.Peek{Mailbox: in.ref(), After: after, Before: before}, &page)
-		if stop(); err != nil || len(page.Items) == 0 {
+		stop()
+		if err != nil || len(page.Items) == 0 {
 			return err
 		}
 		if after, err = checkPage(&page, after); err != nil {
@@ -446,7 +447,8 @@ func (in *importer) findStoredPieces(ctx context.Context) error {
 	return in.visitStored(ctx, 0, math.MaxUint64, func(it *wire.StoredItem) {
 		header, _, _ := wire.CutClearHeader(it.Body)
 		if link, _ := header.Link(); link.Piece {
-			if in.stored.ids[header.ID] = true; it.NotAfterMinutes != math.MaxUint32 { // only the newest one expires
+			in.stored.ids[header.ID] = true
+			if it.NotAfterMinutes != math.MaxUint32 { // only the newest one expires
 				in.stored.expires[link.Upload] = timeOfMinutes(it.NotAfterMinutes)
 			}
 		}

@@ -25,7 +25,8 @@ type LastError struct {
 // [Release], or while a cluster upgrade is unfinished. [Handles.Nack] refuses the option, because a handle has no key.
 func Cause(err error) NackOption {
 	return func(v *verdict) {
-		if v.cause = nil; err != nil {
+		v.cause = nil
+		if err != nil {
 			v.cause = &nackCause{err: err}
 		}
 	}
@@ -50,7 +51,8 @@ func (m *Message) sealCause(v verdict, err error) verdict {
 	if v.cause != nil {
 		err = v.cause.err
 	}
-	if v.cause = nil; err == nil || m.session == nil || v.nack == wire.NackRelease {
+	v.cause = nil
+	if err == nil || m.session == nil || v.nack == wire.NackRelease {
 		return v
 	}
 	// Sprint survives an Error method that panics. A text that cannot be sealed must not prevent the nack.

@@ -255,7 +255,8 @@ func (b *mailbox) usableSession(unixNano int64) *sendSession {
 
 // awaitSession returns the session to seal messages in. If there is none, it tries to open one until ctx is done.
 func (b *mailbox) awaitSession(ctx context.Context, unixNano int64) (s *sendSession, err error) {
-	if s = b.usableSession(unixNano); s != nil {
+	s = b.usableSession(unixNano)
+	if s != nil {
 		return s, nil
 	}
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
@@ -590,7 +591,8 @@ func (b *mailbox) requestForSeqs(
 		if err := b.c.callSlot(ctx, b.slot, m, &reply); err != nil {
 			return n, errs.NotYet(b.c.explainDenial(b.name, wire.ActionManage, err))
 		}
-		if n += countAccepted(&reply); seen != nil {
+		n += countAccepted(&reply)
+		if seen != nil {
 			seen(&reply)
 		}
 	}

@@ -41,7 +41,8 @@ func (b *mailbox) discardEpoch(ctx context.Context, epoch uint32) (n int, err er
 			return 0, err
 		}
 	}
-	if n = countAccepted(&reply); len(asking) == 0 {
+	n = countAccepted(&reply)
+	if len(asking) == 0 {
 		return n, nil
 	}
 	nack := &wire.Nack{Mailbox: known.Ref, Lease: lease, Seqs: seqRanges(asking), Code: wire.NackReject}
@@ -69,7 +70,8 @@ func (b *mailbox) discardRetained(ctx context.Context, epoch uint32) (n int, err
 		if err := b.c.callSlot(ctx, b.slot, &m, &reply); err != nil {
 			return n, err
 		}
-		if n += int(reply.Removed); reply.Next <= m.After {
+		n += int(reply.Removed)
+		if reply.Next <= m.After {
 			return n, nil
 		}
 		m.After = reply.Next

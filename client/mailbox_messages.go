@@ -57,7 +57,8 @@ func (b *mailbox) noteTimes(p *Pending) {
 	}
 	p.sent.Due = transport.TimeOf(o.due)
 	left := ttl - o.dueIn
-	if p.sent.ExpiresSoon = left < min(littleTTL, ttl/littleTTLPart); p.sent.ExpiresSoon {
+	p.sent.ExpiresSoon = left < min(littleTTL, ttl/littleTTLPart)
+	if p.sent.ExpiresSoon {
 		b.c.warn(b.name, "the message expires %s after it is due, because its TTL of %s counts from the send. "+
 			"If receivers may need longer, choose a shorter delay or a longer TTL",
 			formatDuration(left), formatDuration(ttl))
@@ -73,7 +74,8 @@ const (
 // formatDuration writes a time to the minute, and in days if it is a whole number of them.
 func formatDuration(d time.Duration) string {
 	const day = 24 * time.Hour
-	switch d = d.Round(time.Minute); {
+	d = d.Round(time.Minute)
+	switch {
 	case d < time.Minute:
 		return "less than a minute"
 	case d%day == 0:

@@ -89,7 +89,8 @@ func parseOrganisations(path string, b []byte) (all []Organisation, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if all = append(all, o); checkOrganisations(all) != nil {
+		all = append(all, o)
+		if checkOrganisations(all) != nil {
 			return nil, t.Fail(t.Line, "%v", checkOrganisations(all))
 		}
 	}

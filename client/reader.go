@@ -244,7 +244,8 @@ func (r *reader) findSession(ctx context.Context, mailbox wire.MailboxRef, item 
 		if err := c.fetchSession(ctx, mailbox, key); err != nil {
 			return nil, newRefusal(err, wire.NackRelease, 0)
 		}
-		if known = c.accepted.get(key); known == nil {
+		known = c.accepted.get(key)
+		if known == nil {
 			e := errs.New(CodeInternal, nil, "the message's session header is missing")
 			return nil, newRefusal(e, wire.NackNoSession, 0)
 		}
@@ -486,7 +487,8 @@ func (a *acceptedSessions) get(key sessionKey) *acceptedSession {
 	defer a.mu.Unlock()
 	s := a.young.Get(key.bytes())
 	if s == nil {
-		if s = a.old.Get(key.bytes()); s != nil {
+		s = a.old.Get(key.bytes())
+		if s != nil {
 			a.putLocked(key, s)
 		}
 	}
@@ -525,7 +527,8 @@ func (s *acceptedSession) open(birth [16]byte, to *addressee, keys *keystore.Rin
 	}
 	var key *keystore.Key
 	find := func(id [8]byte, _ uint32) *envelope.EpochKey {
-		if key = keys.Entry(id); key == nil {
+		key = keys.Entry(id)
+		if key == nil {
 			return nil
 		}
 		return key.EpochKey

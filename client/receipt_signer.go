@@ -149,7 +149,8 @@ func (all *receiptTargets) get(ref wire.MailboxRef) *receiptTarget {
 	if t != nil {
 		return t
 	}
-	if t = all.old[ref]; t == nil {
+	t = all.old[ref]
+	if t == nil {
 		t = &receiptTarget{ref: ref, turn: make(chan struct{}, 1)}
 	}
 	if all.young == nil || len(all.young) >= maxReceiptTargets/2 {

@@ -47,7 +47,8 @@ type orderKey struct {
 
 // orderKey returns the ordering key of a message that is not opened yet. ok is false if the message is not ordered.
 func (d *delivery) orderKey(i int) (key orderKey, ok bool) {
-	if key.mailbox = d.Mailbox.ID; d.Strict() {
+	key.mailbox = d.Mailbox.ID
+	if d.Strict() {
 		return key, true
 	}
 	key.hash, ok = d.Items[i].Header.OrderingKey()

@@ -114,7 +114,8 @@ func (p *Pending) classifyFailure(e *Error, box *mailbox, s *sendSession) sendDe
 	}
 	switch {
 	case d.retry == retryNow && code != wire.CodeOK:
-		if p.fixed++; p.fixed > fixesMost {
+		p.fixed++
+		if p.fixed > fixesMost {
 			d.retry = retryNever
 			if code == wire.CodeClockSkew && o != nil && o.life > 0 {
 				d.err = ttlUnsupported() // an older node accepts only the mailbox's TTL

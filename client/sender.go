@@ -159,7 +159,8 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 	}
 	s.c.addTraceHeaders(ctx, p)
 	var limited bool
-	if p.deadline, limited = ctx.Deadline(); !limited {
+	p.deadline, limited = ctx.Deadline()
+	if !limited {
 		p.deadline = now.Add(pace.DefaultTimeout)
 	}
 	prefetch.Value(s.last.Load())

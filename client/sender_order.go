@@ -123,7 +123,8 @@ func (p *Pending) setPredecessor(prev *Pending) {
 	if o.prev != nil && o.prev.batch != p.batch {
 		p.batch.waits--
 	}
-	if o.prev = prev; prev != nil {
+	o.prev = prev
+	if prev != nil {
 		prev.extra.order.next = p
 		if prev.batch != p.batch {
 			p.batch.waits++
@@ -151,7 +152,8 @@ func (s *Sender) unlinkFromKeyLocked(p *Pending) *Pending {
 // endOrderedLocked removes a message that has its result from the list of its key. If it has failed, so do its
 // successors.
 func (s *Sender) endOrderedLocked(p *Pending) {
-	next, cause := s.unlinkFromKeyLocked(p), p.err
+	next := s.unlinkFromKeyLocked(p)
+	cause := p.err
 	if cause == nil || errs.Is(cause, CodeClosed) { // closing ends all messages with its own error
 		return
 	}
@@ -159,7 +161,8 @@ func (s *Sender) endOrderedLocked(p *Pending) {
 		cause = first
 	}
 	for next != nil {
-		if p = next; p.batch.inFlight { // the reply decides; if p was stored, so was its predecessor
+		p = next
+		if p.batch.inFlight { // the reply decides; if p was stored, so was its predecessor
 			p.extra.order.doomed = cause
 			return
 		}

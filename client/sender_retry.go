@@ -101,7 +101,8 @@ func (s *Sender) endMessageLocked(p *Pending, err error) {
 	b := p.batch
 	p.ended, p.err = true, err
 	s.free(p.bytes)
-	if b.left--; b.left == 0 {
+	b.left--
+	if b.left == 0 {
 		b.finish()
 	}
 	if p.then != nil {
@@ -155,7 +156,8 @@ func (s *Sender) failAttemptLocked(p *Pending, e *Error) (again bool) {
 // noteDelayCauseLocked remembers a retryable error as the reason why later messages wait. A permanent error clears that
 // reason, because it ends its messages.
 func (s *Sender) noteDelayCauseLocked(e *Error) {
-	if s.held = e; !e.Retryable {
+	s.held = e
+	if !e.Retryable {
 		s.held = nil
 	}
 }

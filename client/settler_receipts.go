@@ -34,7 +34,8 @@ func (r ackReceipts) splitFrames(round []*verdictFrame) (divided []*verdictFrame
 				n++
 			}
 			part := &verdictFrame{acks: rest[:n]}
-			if rest = rest[n:]; first != nil {
+			rest = rest[n:]
+			if first != nil {
 				part.receipts = r
 			}
 			divided = append(divided, part)

@@ -101,7 +101,8 @@ func (s *subscription) addDelivery(from *inbox, d *delivery, all []incoming) {
 			known = nil
 		}
 		if strict || len(item.Header.Options) > 0 {
-			if in.lane = s.laneOf(d, i); in.lane != nil && in.lane.supersedes(known) {
+			in.lane = s.laneOf(d, i)
+			if in.lane != nil && in.lane.supersedes(known) {
 				known = nil
 			}
 		}
@@ -166,7 +167,8 @@ func (s *subscription) finishHandling(all ...*incoming) {
 	for _, in := range all {
 		s.window.finish(credit{1, in.bytes})
 	}
-	if s.begun -= len(all); s.isolating {
+	s.begun -= len(all)
+	if s.isolating {
 		s.wake.Broadcast()
 	}
 	s.startPeriod()
@@ -273,7 +275,8 @@ func (s *subscription) handleVerdictResult(in *incoming, err error) {
 	defer s.mu.Unlock()
 	s.forget(in)
 	s.window.stopTiming(in)
-	if s.verdicts--; s.verdicts == 0 || in.lane != nil {
+	s.verdicts--
+	if s.verdicts == 0 || in.lane != nil {
 		s.settled.Broadcast()
 	}
 }
@@ -335,7 +338,8 @@ type window struct {
 
 func newWindow(o *subscribeOptions) window {
 	w := window{size: o.prefetch, handlers: min(o.atOnce(), wire.CreditMessages)}
-	if w.fair = o.prefetch == (credit{}); w.fair {
+	w.fair = o.prefetch == (credit{})
+	if w.fair {
 		w.least = w.handlers
 		w.size = credit{w.least, max(fairBytes, min(o.concurrency, 1024)*wire.SealedBytes)}
 	}
@@ -367,7 +371,8 @@ func (w *window) isWorthSending(room credit, idle bool) bool {
 
 // finish notes that handlers are done with messages.
 func (w *window) finish(c credit) {
-	if w.taken = w.taken.minus(c); w.fair {
+	w.taken = w.taken.minus(c)
+	if w.fair {
 		w.finished = min(w.finished+c.messages, fairMessages)
 		w.size.messages = max(w.size.messages, w.earnedSize())
 	}
@@ -432,7 +437,8 @@ func (s *subscription) yieldIfStuck(ctx context.Context) bool {
 	if !stuck {
 		return false
 	}
-	if s.unsubscribe(ctx); ctx.Err() == nil {
+	s.unsubscribe(ctx)
+	if ctx.Err() == nil {
 		returnsBefore(ctx, s.releaseQueue())
 	}
 	s.mu.Lock()

@@ -122,7 +122,8 @@ func (s *subscription) advanceLanes(done []*incoming) {
 			continue
 		}
 		if s.lanes.wary > 0 && len(in.lane.waiting) > 0 {
-			for s.lanes.wary--; in.acked && s.held.Get(in.id()) == in; {
+			s.lanes.wary--
+			for in.acked && s.held.Get(in.id()) == in {
 				s.settled.Wait()
 			}
 		}
@@ -140,7 +141,8 @@ func (s *subscription) leaveLane(in *incoming) bool {
 	if in.lease.id == l.lease && !s.hasSucceeded(in) {
 		s.cutLane(l, !in.wasNacked() || in.skipped) // a nack returns the successors too
 	}
-	if l.active[0], l.active = nil, l.active[1:]; len(l.active) > 0 {
+	l.active[0], l.active = nil, l.active[1:]
+	if len(l.active) > 0 {
 		return false
 	}
 	l.active, l.seen = l.first[:0], nil
@@ -218,7 +220,8 @@ func (s *subscription) trimLanes() {
 			l.seen = l.active[0]
 		}
 	}
-	if s.lanes.trimming = s.window.behind > 0; s.lanes.trimming {
+	s.lanes.trimming = s.window.behind > 0
+	if s.lanes.trimming {
 		time.AfterFunc(laneStuck, s.trimLanes)
 	}
 	s.mu.Unlock()

@@ -45,7 +45,8 @@ func (s *subscription) pop() *incoming {
 	in := s.queue[0]
 	s.queue[0] = nil
 	s.queue = s.queue[1:]
-	s.begun, s.isolating = s.begun+1, in.suspect
+	s.begun++
+	s.isolating = in.suspect
 	return in
 }
 
@@ -285,7 +286,8 @@ func (s *subscription) gatherBatch() []*incoming {
 			return batch
 		case len(s.queue) > 0:
 			in := s.pop()
-			batch, bytes = s.extendBatch(append(batch, in), in.lane), bytes+in.bytes
+			batch = s.extendBatch(append(batch, in), in.lane)
+			bytes += in.bytes
 		case due || bytes >= s.window.size.bytes/2:
 			return batch
 		case s.window.behind > 0 && slices.ContainsFunc(batch, (*incoming).holdsUp):

@@ -35,7 +35,8 @@ func (c *Client) warnUntitled(ctx context.Context, all []Ensured) {
 		if refused == nil {
 			continue
 		}
-		if asked++; asked > untitledAsked || !errors.Is(refused, pinstore.ErrUnsigned) {
+		asked++
+		if asked > untitledAsked || !errors.Is(refused, pinstore.ErrUnsigned) {
 			return
 		}
 		if !check.Enforced { // Only the nodes know whether the grant of a publisher matches.

@@ -217,10 +217,12 @@ func (u *upload) sendPiece(ctx context.Context, content []byte) error {
 	link.Piece, u.next.Index, u.next.Previous = true, link.Index+1, id
 	u.Pieces, u.Bytes = u.Pieces+1, u.Bytes+int64(len(content))
 	if u.has.Stored || len(u.has.IDs) > 0 && u.has.IDs[0] == id {
-		if u.Resumed = u.Bytes; u.has.Stored {
+		u.Resumed = u.Bytes
+		if u.has.Stored {
 			return nil
 		}
-		if u.has.IDs = u.has.IDs[1:]; len(u.has.IDs) > 0 {
+		u.has.IDs = u.has.IDs[1:]
+		if len(u.has.IDs) > 0 {
 			return nil
 		}
 		return u.fetchStoredIDs(ctx)

@@ -304,7 +304,8 @@ func (s *memoryOnce) claim(key string) (ended chan struct{}, known bool) {
 		delete(s.keys, s.recorded[0].key)
 		s.recorded = s.recorded[1:]
 	}
-	if ended, known = s.keys[key]; !known {
+	ended, known = s.keys[key]
+	if !known {
 		s.keys[key] = make(chan struct{})
 	}
 	return ended, known
@@ -315,7 +316,8 @@ func (s *memoryOnce) end(key string, handled bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	close(s.keys[key])
-	if delete(s.keys, key); handled {
+	delete(s.keys, key)
+	if handled {
 		s.keys[key], s.recorded = nil, append(s.recorded, recordedKey{key, time.Now()})
 	}
 }

@@ -249,7 +249,8 @@ func (c *Client) Principals(ctx context.Context, only string) (*Principals, erro
 				}
 				cancel()
 				answers[i].Complete, answers[i].Items = page.Complete, append(answers[i].Items, page.Items...)
-				if errs[i], m.After = err, page.Next; err != nil || m.After == "" {
+				errs[i], m.After = err, page.Next
+				if err != nil || m.After == "" {
 					return
 				}
 			}

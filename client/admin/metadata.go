@@ -42,7 +42,8 @@ func (c *Client) Metadata(ctx context.Context, q MetadataQuery) (all []Metadata,
 		var reply wire.MetadataReply
 		ctx, stop := pace.WithDeadline(ctx)
 		err := c.t.ToGroup(ctx, group, &wire.MetadataGet{Principal: q.Principal, Group: group, Brief: q.Brief}, &reply)
-		if stop(); err != nil {
+		stop()
+		if err != nil {
 			return nil, c.explainDenial(err)
 		}
 		for _, item := range reply.Items {

@@ -85,7 +85,8 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 			if err == nil {
 				err = conn.RoundTrip(ctx, &wire.ClusterStatus{}, &reply)
 			}
-			if failures[i] = err; err == nil {
+			failures[i] = err
+			if err == nil {
 				replies[i], backups[i], infos[i] = &reply, askBackups(ctx, conn, &reply), fetchNodeInfo(ctx, conn,
 					&reply)
 			}
@@ -337,7 +338,8 @@ func (s *Status) Zones() (all []Zone) {
 		}
 		i := slices.IndexFunc(all, func(z Zone) bool { return z.Name == n.Info.Zone })
 		if i < 0 {
-			i, all = len(all), append(all, Zone{Name: n.Info.Zone, CanLose: s.majorityOutside(n.Info.Zone)})
+			i = len(all)
+			all = append(all, Zone{Name: n.Info.Zone, CanLose: s.majorityOutside(n.Info.Zone)})
 		}
 		all[i].Nodes = append(all[i].Nodes, n.Node)
 	}

@@ -30,7 +30,8 @@ func (l *storeLock) withMailbox(path string, mailbox [16]byte, change func() err
 	defer own.Unlock()
 	round := l.joinRound(path)
 	defer round.members.Done()
-	if <-round.begun; round.err != nil {
+	<-round.begun
+	if round.err != nil {
 		return round.err
 	}
 	return change()

@@ -68,7 +68,8 @@ func adoptKeys(k, other *keystore.Ring, now time.Time) (clashes []uint32) {
 			clashes = append(clashes, key.Number())
 			continue
 		}
-		if k.Keys[i].Former = cmp.Or(k.Keys[i].Former, key.Former); !k.Keys[i].Replaced.IsZero() {
+		k.Keys[i].Former = cmp.Or(k.Keys[i].Former, key.Former)
+		if !k.Keys[i].Replaced.IsZero() {
 			k.Keys[i].Replaced = now.UTC().Truncate(time.Millisecond)
 		}
 	}

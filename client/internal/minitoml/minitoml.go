@@ -302,7 +302,8 @@ func (s *tomlScanner) atQuote() bool { return s.rest != "" && (s.rest[0] == '"' 
 func (s *tomlScanner) readQuoted() (string, error) {
 	if s.skipByte('\'') {
 		text, rest, closed := strings.Cut(s.rest, "'")
-		if s.rest = rest; !closed {
+		s.rest = rest
+		if !closed {
 			return "", fmt.Errorf("the string has no closing quote")
 		}
 		return text, nil

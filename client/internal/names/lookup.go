@@ -46,7 +46,8 @@ func (d *Directory) findStatements(ctx context.Context, q lookup) (keys, titles 
 	fresh := func(at time.Time) bool { return now.Sub(at).Abs() < statementsFresh }
 	known := d.updateName(q, nil)
 	mayBeBack := known.retired && q.mailbox == "" // The name can get a new certificate at any moment.
-	if titles = known.titlesFor(q, fresh); fresh(known.at) && !mayBeBack && q.enough(known.keys, titles) {
+	titles = known.titlesFor(q, fresh)
+	if fresh(known.at) && !mayBeBack && q.enough(known.keys, titles) {
 		return known.keys, titles, nil
 	}
 	ctx, stop := context.WithTimeout(ctx, q.timeout)

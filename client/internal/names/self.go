@@ -31,7 +31,8 @@ func (d *Directory) CheckSendingKey(ctx context.Context, margin time.Duration) (
 		return time.Time{}, nil
 	}
 	// Receivers go by the time at which the nodes have stored a message.
-	if until = v.Until.Add(-margin); now.Before(until) {
+	until = v.Until.Add(-margin)
+	if now.Before(until) {
 		return until, nil
 	}
 	// This must not wrap pinstore.ErrUnsigned, for which a topic would only skip the subscriber.

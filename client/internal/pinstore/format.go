@@ -217,7 +217,8 @@ func (all *pinned) readFront(b []byte) (rest []byte, err error) {
 	rest, ok := bytes.CutPrefix(b, seenHead)
 	for ok {
 		var entry []byte
-		if entry, rest, ok = cutSeen(rest); ok && entry[0] == seenFrontEnds {
+		entry, rest, ok = cutSeen(rest)
+		if ok && entry[0] == seenFrontEnds {
 			return rest, nil
 		}
 		ok = ok && all.readEntry(entry, false) == nil
@@ -247,7 +248,8 @@ func (all *pinned) readEntry(entry []byte, appended bool) error {
 		if pin, found := all.pins[k.Name]; !found && appended {
 			all.putName(k)
 		} else if found {
-			if pin.Principal = k.Principal; pin.Key != k.Key {
+			pin.Principal = k.Principal
+			if pin.Key != k.Key {
 				k = knownName{}
 			}
 			pin.Blocked = k.Blocked

@@ -103,7 +103,8 @@ func (all *pinned) ownPin(name string) (knownName, bool) {
 
 func (all *pinned) putName(k knownName) {
 	all.pins[k.Name] = k.Pin
-	if delete(all.notes, k.Name); !k.isEmpty() {
+	delete(all.notes, k.Name)
+	if !k.isEmpty() {
 		all.notes[k.Name] = k.pinNote
 	}
 }
@@ -118,7 +119,8 @@ func (all *pinned) setOwner(mailbox, name string) {
 	all.countHome(mailbox, name, 1)
 	delete(all.rivals, mailbox)
 	delete(all.records, mailbox)
-	if delete(all.owners, mailbox); name != "" {
+	delete(all.owners, mailbox)
+	if name != "" {
 		all.owners[mailbox] = owner{name: name}
 	}
 }
@@ -217,7 +219,8 @@ func offerOwner(mailbox, rightful string, rival knownName) pinChange {
 	return func(all *pinned, w *pinWrite) {
 		all.setOwner(mailbox, rightful)
 		all.owners[mailbox], w.whole = owner{rightful, rival.Name}, true
-		if delete(all.rivals, mailbox); rival.Key != [32]byte{} {
+		delete(all.rivals, mailbox)
+		if rival.Key != [32]byte{} {
 			all.rivals[mailbox] = rival
 		}
 	}

@@ -79,7 +79,8 @@ func marshalPinsBase(all *pinned) ([]byte, error) {
 
 // parseWithBase returns the pins of the head and its base.
 func (h pinsHead) parseWithBase(base []byte) (all pinned, err error) {
-	if all = newPinned(); len(base) > 0 {
+	all = newPinned()
+	if len(base) > 0 {
 		r := codec.NewReader(base)
 		r.Take(16)
 		if all, err = parsePins(h.baseName(), r.Bytes(minitoml.MaxBytes)); err != nil {
@@ -195,11 +196,13 @@ func (s *storedPins) decide(rule func(*pinned) (pinChange, error), refused error
 			return err
 		}
 		var change pinChange
-		if change, refused = rule(&s.pins.all); change == nil {
+		change, refused = rule(&s.pins.all)
+		if change == nil {
 			return nil
 		}
 		var w pinWrite
-		if change(&s.pins.all, &w); w.names {
+		change(&s.pins.all, &w)
+		if w.names {
 			s.pins.changes.Add(1)
 		}
 		err := s.save(ctx, &w)

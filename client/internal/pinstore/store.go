@@ -156,16 +156,19 @@ func (p *Store) decide(rule func(*pinned) (pinChange, error)) error {
 	}
 	var w pinWrite
 	apply := sync.OnceFunc(func() {
-		if change, refused = rule(&p.all); change == nil { // Another goroutine or process was first.
+		change, refused = rule(&p.all)
+		if change == nil { // Another goroutine or process was first.
 			return
 		}
-		if change(&p.all, &w); w.names {
+		change(&p.all, &w)
+		if w.names {
 			p.changes.Add(1)
 		}
 	})
 	if p.path != "" && !p.readOnly {
 		err := p.withFileLock(func() error {
-			if apply(); change == nil {
+			apply()
+			if change == nil {
 				return nil
 			}
 			return p.writeChange(&w)
@@ -173,15 +176,18 @@ func (p *Store) decide(rule func(*pinned) (pinChange, error)) error {
 		if err == nil {
 			return refused
 		}
-		if p.readOnly = store.IsReadOnly(err); !p.readOnly {
-			if p.loaded = p.loaded && store.IsLocked(err); refused != nil {
+		p.readOnly = store.IsReadOnly(err)
+		if !p.readOnly {
+			p.loaded = p.loaded && store.IsLocked(err)
+			if refused != nil {
 				return refused
 			}
 			return fmt.Errorf("%w: %w", errUnwritten, err)
 		}
 		p.warnUnwritten(err)
 	}
-	if apply(); p.readOnly && len(p.kept) < minitoml.MaxBytes {
+	apply()
+	if p.readOnly && len(p.kept) < minitoml.MaxBytes {
 		p.kept = append(p.kept, w.entries...)
 	}
 	return refused

@@ -176,7 +176,8 @@ func (p *Store) SetKnownOnly(on bool) error {
 		return c.editFile(func(file *Store) error { return file.SetKnownOnly(on) })
 	}
 	return p.editByHand(func(all *pinned) error {
-		switch all.knownOnly = on; {
+		all.knownOnly = on
+		switch {
 		case p.path == "":
 			return nil
 		case on:

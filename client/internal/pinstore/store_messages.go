@@ -146,7 +146,8 @@ func (p *Store) StripOrigins(origins []wire.Origin) error {
 	return p.view(func(all *pinned) {
 		for i, o := range origins {
 			name := lineage.NameOf(o.Lineage)
-			if origins[i].Principal = ""; o.Principal != "" && o.Principal != cmp.Or(all.pinOf(name).Principal, name) {
+			origins[i].Principal = ""
+			if o.Principal != "" && o.Principal != cmp.Or(all.pinOf(name).Principal, name) {
 				origins[i].Lineage = nil
 			}
 		}

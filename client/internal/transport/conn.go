@@ -349,7 +349,8 @@ func (c *Conn) deliverAnswer(t wire.Type, request uint32, payload []byte) {
 	if call := c.calls.find(request); call != nil {
 		w = call.waiter
 		c.bytes -= call.bytes
-		if call.bytes = 0; endsRequest(w, t) {
+		call.bytes = 0
+		if endsRequest(w, t) {
 			c.calls.remove(call)
 		}
 	}
@@ -526,7 +527,8 @@ func (c *Conn) scheduleNextPing(tick *time.Timer) {
 	defer c.mu.Unlock()
 	quiet := c.allowedSilence()
 	tick.Reset(max(c.lookEvery, quiet-time.Since(c.lastRead.last())))
-	if c.dozing = nil; quiet > AskAfter {
+	c.dozing = nil
+	if quiet > AskAfter {
 		c.dozing = tick
 	}
 }

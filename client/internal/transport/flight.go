@@ -58,7 +58,8 @@ func (f *Flight[T]) Fresh(ctx context.Context, t Runner, work func(context.Conte
 func (f *Flight[T]) join(t Runner, work func(context.Context) (T, error)) (w *flightCall[T], joined bool) {
 	f.mu.Lock()
 	w = f.now
-	if joined = w != nil; !joined {
+	joined = w != nil
+	if !joined {
 		w = &flightCall[T]{done: make(chan struct{})}
 		f.now = w
 		f.mu.Unlock()

@@ -205,7 +205,8 @@ func (n *Node) open(ctx context.Context, address string) (*Conn, error) {
 		return nil, err
 	}
 	if n.ID == AnyName {
-		if n = n.t.routes.learnNode(c.Node, ""); n == nil {
+		n = n.t.routes.learnNode(c.Node, "")
+		if n == nil {
 			c.End(errs.ErrClosed)
 			return nil, errors.New("the client knows too many nodes")
 		}

@@ -116,7 +116,8 @@ func (r *routes) LeaderOf(ctx context.Context, group uint16) (*Conn, error) {
 		if err := r.Refresh(ctx); err != nil {
 			return nil, err
 		}
-		if n = r.Leader(group); n == nil {
+		n = r.Leader(group)
+		if n == nil {
 			return r.AnyNode(ctx)
 		}
 	}
@@ -158,7 +159,8 @@ func (r *routes) connectLeader(ctx context.Context, group uint16, n *Node) (*Nod
 			pace.Sleep(waiting, pause)
 		}
 		c, err := n.Connect(waiting)
-		if stop(); err == nil || len(successor) == 0 {
+		stop()
+		if err == nil || len(successor) == 0 {
 			return n, c, err
 		}
 		n = <-successor
@@ -333,7 +335,8 @@ func (r *routes) fetchSlotMap(ctx context.Context) error {
 			return
 		}
 		n := nodes[asked]
-		if asked++; asked < len(nodes) {
+		asked++
+		if asked < len(nodes) {
 			next.Reset(nodes[asked].hedgeAfter(askNext))
 		}
 		if !r.t.Go(func() {
@@ -351,7 +354,8 @@ func (r *routes) fetchSlotMap(ctx context.Context) error {
 	for askAnother(); answered < asked; {
 		select {
 		case a := <-answers:
-			if answered++; a.err == nil {
+			answered++
+			if a.err == nil {
 				heard++
 			}
 			switch {

@@ -249,7 +249,8 @@ func Paged[T any, Place comparable](ctx context.Context, from Place,
 		for after, limit := from, FirstPage; ; limit = wire.PageItems {
 			ctx, stop := pace.WithDeadline(ctx)
 			items, next, err := page(ctx, after, limit)
-			if stop(); err != nil {
+			stop()
+			if err != nil {
 				yield(none, err)
 				return
 			}
@@ -258,7 +259,8 @@ func Paged[T any, Place comparable](ctx context.Context, from Place,
 					return
 				}
 			}
-			if after = next; after == end {
+			after = next
+			if after == end {
 				return
 			}
 		}

@@ -17,7 +17,8 @@ const SkewMost = 24 * time.Hour
 // NoteTime notes how far a node's clock is ahead of this machine's, and warns if they differ too much.
 func (t *Transport) NoteTime(unixMillis int64) {
 	skew := time.UnixMilli(unixMillis).Sub(t.Rig.Now())
-	if t.skew.Swap(int64(skew)); skew.Abs() > skewIgnored {
+	t.skew.Swap(int64(skew))
+	if skew.Abs() > skewIgnored {
 		t.Log.Warn("the clock of this machine differs from the cluster's", "by", skew.Round(time.Second))
 	}
 }

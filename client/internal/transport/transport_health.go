@@ -86,7 +86,8 @@ func (h *health) notifyListeners(err error) {
 	h.telling.Lock()
 	defer h.telling.Unlock()
 	for f, knows := range h.listeners {
-		if h.listeners[f] = err != nil; err != nil && !knows {
+		h.listeners[f] = err != nil
+		if err != nil && !knows {
 			(*f)(err)
 		}
 	}
@@ -135,7 +136,8 @@ func (t *Transport) awaitHealth() {
 			return
 		}
 		lasted := time.Since(began) >= outageAfter
-		if t.health.recordCheck(err, lasted); lasted {
+		t.health.recordCheck(err, lasted)
+		if lasted {
 			if !outage {
 				outage = true
 				t.Log.Warn("cannot use the cluster", "error", err)
@@ -149,7 +151,8 @@ func (t *Transport) awaitHealth() {
 		}
 		pace.Sleep(t.ctx, pause)
 	}
-	if t.health.recordCheck(nil, true); outage {
+	t.health.recordCheck(nil, true)
+	if outage {
 		t.health.notifyListeners(nil)
 		t.Log.Info("the cluster is available again")
 		t.OnEvent(Event{Kind: EventRecovered})

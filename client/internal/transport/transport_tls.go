@@ -163,7 +163,8 @@ func (c *gatherConn) flush() error {
 		return nil
 	}
 	_, err := c.Conn.Write(c.buf)
-	if c.buf = c.buf[:0]; cap(c.buf) > gatherKeepBytes {
+	c.buf = c.buf[:0]
+	if cap(c.buf) > gatherKeepBytes {
 		c.buf = nil
 	}
 	return err
