@@ -45,7 +45,8 @@ import (
 //
 //   - succession.mu is held while the identity key or the credentials change. It is taken before all locks below.
 //   - Sender.sealing is held while a message is sealed and added to a batch. It is taken before Sender.mu, which guards
-//     the batches. Sender.mu is taken before sendBuffer.filling and mailbox.mu. Then functions run without any of them.
+//     the batches. Sender.mu is taken before sendBuffer.filling and mailbox.mu. The callbacks of [Then] run without
+//     any of them.
 //   - subscription.mu guards the queue, the held messages, the lanes and the credit window. A feed has no lock of its
 //     own, and uses that of its sink. Handlers and hooks run without it.
 //   - Client.mu guards the maps of mailboxes and settlers, mailbox.mu the cached state of one mailbox, and settler.mu
@@ -65,8 +66,8 @@ import (
 //   - Memory is bounded by a sender's buffer, a subscription's credit, and the limits that nodes announce.
 //   - No message has its own goroutine or timer. A connection asks senders for the next batch when its previous write
 //     has returned, and replies arrive in batches.
-//   - The only global state is buffer pools and the registry in internal/rig. Connect consults that registry to find
-//     the clock and faults of a clienttest cluster. It is empty outside tests.
+//   - The only global state is buffer pools, spentReaders and the registry in internal/rig. Connect consults that
+//     registry to find the clock and faults of a clienttest cluster. It is empty outside tests.
 //
 // docs/reference/formats.md specifies the client's files: keyring/MAILBOX.keys, pins.toml and context.toml.
 
