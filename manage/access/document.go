@@ -44,10 +44,10 @@ func (d *document) parse(raw []byte) (root table) {
 	d.text = string(decoded)
 	switch {
 	case credentials.Recognize(decoded) || strings.Contains(d.text, "PRIVATE KEY-----"):
-		d.report(0, "this is not an access file, and it may contain keys: keep it out of Git")
+		d.reportProblem(0, "this is not an access file, and it may contain keys: keep it out of Git")
 		return nil
 	case err != nil || strings.Contains(d.text, "\x00"):
-		d.report(0, "this is not plain text: save the file as UTF-8")
+		d.reportProblem(0, "this is not plain text: save the file as UTF-8")
 		return nil
 	}
 	if !d.checkLines() {
@@ -55,10 +55,10 @@ func (d *document) parse(raw []byte) (root table) {
 	}
 	d.meta, err = toml.Decode(d.text, &root)
 	if syntax, is := errors.AsType[toml.ParseError](err); is {
-		d.report(max(syntax.Position.Line, 1), "%s", syntax.Message)
+		d.reportProblem(max(syntax.Position.Line, 1), "%s", syntax.Message)
 		return nil
 	} else if err != nil {
-		d.report(0, "%v", err)
+		d.reportProblem(0, "%v", err)
 		return nil
 	}
 	return root
@@ -68,11 +68,11 @@ func (d *document) parse(raw []byte) (root table) {
 func (d *document) checkLines() bool {
 	for i, line := range strings.Split(d.text, "\n") {
 		if !utf8.ValidString(line) {
-			d.report(i+1, "this is not UTF-8: save the file as UTF-8")
+			d.reportProblem(i+1, "this is not UTF-8: save the file as UTF-8")
 			return false
 		}
 		if strings.Contains(strings.TrimSuffix(line, "\r"), "\r") {
-			d.report(i+1, "a carriage return stands alone: save the file with lines that end in LF or CRLF")
+			d.reportProblem(i+1, "a carriage return stands alone: save the file with lines that end in LF or CRLF")
 			return false
 		}
 	}
@@ -87,7 +87,7 @@ func (d *document) checkLines() bool {
 			}
 		}
 		if depth > mostDepth || strings.Count(line, ".") > mostDepth {
-			d.report(i+1, "this is nested too deeply, or lacks quotes")
+			d.reportProblem(i+1, "this is nested too deeply, or lacks quotes")
 			return false
 		}
 	}
@@ -96,14 +96,14 @@ func (d *document) checkLines() bool {
 
 func keepLineBreaks(text string) string { return strings.Repeat("\n", strings.Count(text, "\n")) }
 
-func (d *document) report(line int, format string, args ...any) {
+func (d *document) reportProblem(line int, format string, args ...any) {
 	d.problems = append(d.problems, fail.ConfigProblem{File: d.name, Line: line, Reason: fmt.Sprintf(format, args...)})
 }
 
 // reportAt notes a problem of a value. If part is not empty, the problem is where the value has that key or string.
 func (d *document) reportAt(value toml.Primitive, part, format string, args ...any) {
 	if len(d.problems) < mostProblems {
-		d.report(d.findPart(d.findLine(value), part), format, args...)
+		d.reportProblem(d.findPart(d.findLine(value), part), format, args...)
 	}
 }
 

@@ -53,15 +53,15 @@ func (c Cluster) Compare(ctx context.Context, f *File, mode Mode) (*Plan, error)
 	if err != nil {
 		return nil, err
 	}
-	return c.plan(f, s, mode), nil
+	return c.buildPlan(f, s, mode), nil
 }
 
-func (c Cluster) plan(f *File, s *state, mode Mode) *Plan {
+func (c Cluster) buildPlan(f *File, s *state, mode Mode) *Plan {
 	p := &Plan{cluster: c, file: f, state: s, mode: mode, Warnings: s.listWarnings(f)}
 	p.planTitles()
 	p.planGrants()
 	p.planQuotas()
-	p.holdBack()
+	p.holdBackUnusableServices()
 	p.planRemovals()
 	for _, step := range p.steps {
 		if step.removes && mode == Add {
@@ -143,9 +143,9 @@ func (p *Plan) addQuotaStep(change, owner string) {
 	s.From, s.To = api.ExactSize(p.state.quotas[owner]), api.ExactSize(p.file.quotas[owner])
 }
 
-// holdBack gives nothing to a missing service, because "service add" refuses a name that has a grant. It gives nothing
-// to a blocked one, because the file may be older than the removal of that service.
-func (p *Plan) holdBack() {
+// holdBackUnusableServices gives nothing to a missing service, because "service add" refuses a name that has a grant.
+// It gives nothing to a blocked one, because the file may be older than the removal of that service.
+func (p *Plan) holdBackUnusableServices() {
 	granted, mentioned, gaining := map[string]bool{}, map[string]bool{}, map[string][]*step{}
 	for g := range p.state.grants {
 		granted[g.Subject] = true
@@ -252,13 +252,13 @@ func (p *Plan) CheckSigning() error {
 
 // ListRemovals returns what applying the plan takes away.
 func (p *Plan) ListRemovals() api.AccessChanges {
-	return p.describe(func(s *step) bool { return s.removes && s.State == api.AccessPending })
+	return p.describeSteps(func(s *step) bool { return s.removes && s.State == api.AccessPending })
 }
 
 // Describe returns all steps, and how far each has come.
-func (p *Plan) Describe() api.AccessChanges { return p.describe(func(*step) bool { return true }) }
+func (p *Plan) Describe() api.AccessChanges { return p.describeSteps(func(*step) bool { return true }) }
 
-func (p *Plan) describe(selects func(*step) bool) api.AccessChanges {
+func (p *Plan) describeSteps(selects func(*step) bool) api.AccessChanges {
 	d := api.AccessChanges{Kind: "AccessChanges", Items: []api.AccessChange{}}
 	for _, s := range p.steps {
 		if selects(s) {

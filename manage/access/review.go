@@ -41,7 +41,7 @@ func (c Cluster) Review(ctx context.Context, p Proposal) (r Review) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, ReviewWithin)
 	defer cancel()
-	v := c.survey(ctx)
+	v := c.surveyAccess(ctx)
 	if !p.Creates && !isPattern(p.Subject) {
 		if names, complete := c.listNames(ctx, v, p.Subject); complete && !slices.Contains(names, p.Subject) {
 			r.Warnings, r.Doubtful = []string{describeUnknown(p.Subject, ops.NearPrincipals(p.Subject, names))}, true
@@ -86,7 +86,7 @@ type survey struct {
 	seesAll     bool // the cluster has listed the grants of all services
 }
 
-func (c Cluster) survey(ctx context.Context) *survey {
+func (c Cluster) surveyAccess(ctx context.Context) *survey {
 	v := &survey{rules: newRules(), grantIDs: map[Grant]client.GrantID{}}
 	var statements []*org.Statement
 	if signer, _ := local.OpenOrganisation(c.CA); signer != nil {

@@ -11,21 +11,22 @@ const (
 	scrapeNews = 10 * time.Minute
 )
 
-func (d *diagnosis) access() {
+func (d *diagnosis) checkRecentBlocks() {
 	for _, b := range d.Blocks {
 		effect := "a newer certificate with this name keeps all of its permissions"
 		if strings.HasPrefix(b.Principal, "person/") {
 			effect = "the person cannot sign in while the block lasts"
 		}
 		if d.Now.Sub(b.At) < blockNews {
-			d.add(principalBlocked, b.Principal, "blocked by %s at %s; %s", b.By, moment(b.At.UnixMilli()), effect).
-				next("review its actions: sealmq audit ls --by %s", b.Principal)
+			d.add(principalBlocked, b.Principal, "blocked by %s at %s; %s", b.By, formatTime(b.At.UnixMilli()), effect).
+				advise("review its actions: sealmq audit ls --by %s", b.Principal)
 		}
 	}
-	for _, n := range d.described() {
+	for _, n := range d.nodesWithInfo() {
 		if at := n.Info.ScrapedMillis; d.Now.Sub(time.UnixMilli(at)) < scrapeNews {
-			d.add(scraperIsOperator, n.Node, "the metrics were read with an operator's certificate at %s", moment(at)).
-				next("give Prometheus a certificate that can only read metrics: sealmq id new prometheus --monitor")
+			d.add(scraperIsOperator, n.Node, "the metrics were read with an operator's certificate at %s",
+				formatTime(at)).
+				advise("give Prometheus a certificate that can only read metrics: sealmq id new prometheus --monitor")
 		}
 	}
 }

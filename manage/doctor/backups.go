@@ -24,17 +24,17 @@ const releasedLevel = 3
 // Backups returns the findings about a cluster's backups that keep their state from being OK.
 func Backups(b *client.Backups, now time.Time) []Finding {
 	d := &diagnosis{Facts: &Facts{Now: now, Status: &client.Status{Backups: b}}}
-	d.backupState()
+	d.checkBackupState()
 	return d.findings
 }
 
-func (d *diagnosis) backups() {
-	d.backupState()
-	d.backupExactness()
+func (d *diagnosis) checkBackups() {
+	d.checkBackupState()
+	d.checkBackupExactness()
 }
 
-// backupExactness is no part of the state, because scripts rely on the exit code of "backup status --strict".
-func (d *diagnosis) backupExactness() {
+// checkBackupExactness is no part of the state, because scripts rely on the exit code of "backup status --strict".
+func (d *diagnosis) checkBackupExactness() {
 	b := d.Status.Backups
 	if b == nil || b.Inexact == "" {
 		return
@@ -51,10 +51,10 @@ func (d *diagnosis) backupExactness() {
 		next = "if the groups are lost, restore this backup; otherwise: " + next
 	}
 	d.add(k, "", "backup %d may lack messages that were passed between mailboxes: %s", b.Newest.Number,
-		exactness.Explain(b.Inexact)).next("%s", next)
+		exactness.Explain(b.Inexact)).advise("%s", next)
 }
 
-func (d *diagnosis) backupState() {
+func (d *diagnosis) checkBackupState() {
 	b := d.Status.Backups
 	if b == nil {
 		return
@@ -69,70 +69,70 @@ func (d *diagnosis) backupState() {
 		return k
 	}
 	if b.Signer == "" {
-		d.add(missed(noBackups), "", "backups are not set up").next("sealmq backup init")
+		d.add(missed(noBackups), "", "backups are not set up").advise("sealmq backup init")
 		return
 	}
 	if b.LedgerUnapplied != "" {
 		d.add(ledgerUnapplied, "", "%s", b.LedgerUnapplied).
-			next("remove that cause, and the nodes apply the ledger. If the destination is lost, repeat the latest " +
+			advise("remove that cause, and the nodes apply the ledger. If the destination is lost, repeat the latest " +
 				"erasures and blocks, and set another one: sealmq backup init --to DESTINATION")
 	}
-	d.backupDamage(b)
+	d.checkBackupDamage(b)
 	for _, n := range b.Nodes {
 		if n.Tested && n.Reason != "" {
 			d.add(destinationUnusable, n.Node, "%s", n.Reason).
-				next("%s\nto test all nodes again: sealmq backup init --to DESTINATION", DestinationAdvice(n.Reason))
+				advise("%s\nto test all nodes again: sealmq backup init --to DESTINATION", DestinationAdvice(n.Reason))
 		}
 	}
 	switch {
 	case b.Failure != "":
 		d.add(backupFailing, "", "%s", b.Failure).
-			next("find the cause with sealmq backup status, fix it, then run: sealmq backup create")
+			advise("find the cause with sealmq backup status, fix it, then run: sealmq backup create")
 	case b.Retrying != "" && isOverdue(b, d.Now):
 		d.add(backupFailing, "", "a backup is overdue, and node %s is retrying: %s", b.Run.Node, b.Retrying).
-			next("fix the destination; the backup then continues by itself")
+			advise("fix the destination; the backup then continues by itself")
 	case b.Newest.Time.IsZero():
-		d.add(missed(noBackups), "", "no backup has been created yet").next("sealmq backup create")
+		d.add(missed(noBackups), "", "no backup has been created yet").advise("sealmq backup create")
 	case isOverdue(b, d.Now):
-		d.add(backupFailing, "", "the newest backup is from %s", moment(b.Newest.Time.UnixMilli())).
-			next("check sealmq backup status; if backups take longer than their interval, raise --rate or --every; " +
+		d.add(backupFailing, "", "the newest backup is from %s", formatTime(b.Newest.Time.UnixMilli())).
+			advise("check sealmq backup status; if backups take longer than their interval, raise --rate or --every; " +
 				"if none is running: sealmq backup create")
 	}
 	if b.Newest.Lost > 0 {
 		d.add(backupIncomplete, "", "backup %d is missing %s messages that no node could read", b.Newest.Number,
-			count(uint64(b.Newest.Lost))).next("start the nodes that are down, then: sealmq backup create")
+			formatCount(uint64(b.Newest.Lost))).advise("start the nodes that are down, then: sealmq backup create")
 	}
 	if b.LedgerShipped < b.LedgerEntries {
 		d.add(ledgerUnshipped, "", "%d of %d ledger entries are not confirmed to be at the destination",
 			b.LedgerEntries-b.LedgerShipped, b.LedgerEntries).
-			next("if this persists, check the log of the control group's leader. To find the leader: sealmq status")
+			advise("if this persists, check the log of the control group's leader. To find the leader: sealmq status")
 	}
 	if b.Schedule.Every == 0 {
-		d.add(missed(noSchedule), "", "there is no schedule").next("sealmq backup schedule --every 5m")
+		d.add(missed(noSchedule), "", "there is no schedule").advise("sealmq backup schedule --every 5m")
 	}
 }
 
-func (d *diagnosis) backupDamage(b *client.Backups) {
+func (d *diagnosis) checkBackupDamage(b *client.Backups) {
 	damage := &b.Damage
-	found := moment(damage.Found.UnixMilli())
+	found := formatTime(damage.Found.UnixMilli())
 	switch {
 	case damage.Found.IsZero():
 	case damage.Objects == 0 && damage.Backup != 0:
 		d.add(backupWasDamaged, "", "backup %d was found damaged at %s; backup %d needs none of the damaged files",
 			damage.Backup, found, damage.Whole).
-			next("find out what modifies files at the destination, then: sealmq backup verify")
+			advise("find out what modifies files at the destination, then: sealmq backup verify")
 	case damage.Objects == 0:
 		d.add(backupWasDamaged, "", "the ledger was found damaged at %s and has been repaired", found).
-			next("find out what modifies files at the destination, then: sealmq backup verify")
+			advise("find out what modifies files at the destination, then: sealmq backup verify")
 	case damage.Whole != 0:
 		d.add(backupDamaged, "", "the ledger contains damaged files that the nodes cannot replace: %s",
-			list(damage.Names)).
-			next("move these files out of the destination, then: sealmq backup verify")
+			joinList(damage.Names)).
+			advise("move these files out of the destination, then: sealmq backup verify")
 	default:
 		f := d.add(backupDamaged, "", "%d file(s) were found damaged or missing at %s, such as %s", damage.Objects,
-			found, list(damage.Names[:min(len(damage.Names), 1)]))
-		if f.next("sealmq backup create"); b.Run.Node != "" {
-			f.next("a backup that replaces these files is running: sealmq backup status")
+			found, joinList(damage.Names[:min(len(damage.Names), 1)]))
+		if f.advise("sealmq backup create"); b.Run.Node != "" {
+			f.advise("a backup that replaces these files is running: sealmq backup status")
 		}
 	}
 }

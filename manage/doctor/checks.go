@@ -15,7 +15,7 @@ const renewStatements = "where the organisation's key is: sealmq renew. If that 
 
 // describeRefusal splits an error into evidence and advice.
 func (f *Finding) describeRefusal(err error, advice string) {
-	f.Evidence, f.Next = reason(err), advice
+	f.Evidence, f.Next = errorWithoutHint(err), advice
 	if e, ok := errors.AsType[*client.Error](err); ok {
 		f.Next = cmp.Or(e.Hint, advice)
 	}
@@ -26,51 +26,51 @@ func explainCheck(c client.MailboxCheck, explained wire.Troubles) findings {
 	e, troubles := new(explanation), c.Troubles&^explained
 	keysExplained := explained&(wire.TroubleKeysEnding|wire.TroubleNoKeyRecord) != 0
 	if c.Send != nil && !(keysExplained && errors.Is(c.Send, client.CodeNoKey)) {
-		e.cause("send_refused", true, "this client cannot seal messages for the mailbox", "").
+		e.addCause("send_refused", true, "this client cannot seal messages for the mailbox", "").
 			describeRefusal(c.Send, "compare the owner with the pins: sealmq trust ls")
 	} else if troubles&wire.TroubleKeysEnding != 0 {
-		e.cause("keys_end", true, "the mailbox's keys expire soon", "sends fail within 10 days").
-			next("as the owner: sealmq mailbox create %s --ensure", c.Name)
+		e.addCause("keys_end", true, "the mailbox's keys expire soon", "sends fail within 10 days").
+			advise("as the owner: sealmq mailbox create %s --ensure", c.Name)
 	}
 	if c.Unsigned != nil || troubles&wire.TroubleUnsigned != 0 {
-		f := e.cause("unsigned", true, "topics skip the mailbox, and senders that enforce signed names refuse it",
+		f := e.addCause("unsigned", true, "topics skip the mailbox, and senders that enforce signed names refuse it",
 			"the owner lacks a valid signed name or title")
-		if f.next("as an operator: sealmq org status"); c.Unsigned != nil {
+		if f.advise("as an operator: sealmq org status"); c.Unsigned != nil {
 			f.describeRefusal(c.Unsigned, f.Next)
 		}
 		if blocked, is := errors.AsType[blockedOwnerError](c.Unsigned); is {
-			f.next("if its keys were replaced, take over the mailbox with the new file: sealmq mailbox reclaim "+
+			f.advise("if its keys were replaced, take over the mailbox with the new file: sealmq mailbox reclaim "+
 				"--yes. Otherwise, to bring %s back, see: sealmq service rm --help", blocked.owner)
 		}
 		f.Next += ". If nobody needs the mailbox or its messages, delete them: sealmq mailbox rm " + c.Name +
 			". For a certified erasure, use sealmq mailbox erase instead"
 	} else if !c.SignatureEnds.IsZero() || troubles&wire.TroubleSignatureEnding != 0 {
-		f := e.cause("signature_ending", true, "the owner's signed name or title expires soon",
+		f := e.addCause("signature_ending", true, "the owner's signed name or title expires soon",
 			"senders refuse or skip the mailbox when the signature expires")
-		if f.next(renewStatements); !c.SignatureEnds.IsZero() {
-			f.Evidence += " at " + moment(c.SignatureEnds.UnixMilli())
+		if f.advise(renewStatements); !c.SignatureEnds.IsZero() {
+			f.Evidence += " at " + formatTime(c.SignatureEnds.UnixMilli())
 		}
 	}
 	if c.UnsignedKey != "" {
-		e.cause("key_unsigned", false, "the owner has a new key that the organisation has not signed",
-			"senders seal to the key %s, which only its predecessor vouches for", c.UnsignedKey).next(SettleSuccessor)
+		e.addCause("key_unsigned", false, "the owner has a new key that the organisation has not signed",
+			"senders seal to the key %s, which only its predecessor vouches for", c.UnsignedKey).advise(SettleSuccessor)
 	}
 	if troubles&wire.TroublePaused != 0 {
-		e.cause("sending_paused", true, "sending is paused", "sends are refused").
-			next("as the owner: sealmq mailbox set %s pause=none", c.Name)
+		e.addCause("sending_paused", true, "sending is paused", "sends are refused").
+			advise("as the owner: sealmq mailbox set %s pause=none", c.Name)
 	}
 	if troubles&wire.TroubleFull != 0 {
-		e.cause("no_room", true, "there is no room, so sends are refused",
+		e.addCause("no_room", true, "there is no room, so sends are refused",
 			"the mailbox, its owner's storage quota or the disk of a node is full").
-			next("as an operator: sealmq mailbox explain %s", c.Name)
+			advise("as an operator: sealmq mailbox explain %s", c.Name)
 	}
 	if c.Receive != nil {
-		e.cause("keys_unusable", true, "this host cannot open new messages", "").
+		e.addCause("keys_unusable", true, "this host cannot open new messages", "").
 			describeRefusal(c.Receive, "restore a copy of the identity's directory")
 	}
 	for _, text := range c.Undone {
-		e.cause("choice_undone", true, "the cluster contradicts a security choice of the owner", "%s", text).
-			next("unless a restore explains this, find out who has changed the mailbox: sealmq audit ls")
+		e.addCause("choice_undone", true, "the cluster contradicts a security choice of the owner", "%s", text).
+			advise("unless a restore explains this, find out who has changed the mailbox: sealmq audit ls")
 	}
 	return e.findings
 }
@@ -78,12 +78,12 @@ func explainCheck(c client.MailboxCheck, explained wire.Troubles) findings {
 // ExplainToSender is [Explain] for a client that may send to a mailbox, but not see its state.
 func ExplainToSender(c client.MailboxCheck, own OwnName) []Finding {
 	all := explainCheck(c, 0)
-	all.ownName(own)
+	all.checkOwnName(own)
 	return all
 }
 
-// checks adds one finding for each cause that the rehearsed sends have met, with its first mailbox.
-func (d *diagnosis) checks() {
+// reportRehearsedSends adds one finding for each cause that the rehearsed sends have met, with its first mailbox.
+func (d *diagnosis) reportRehearsedSends() {
 	first, others := map[string]int{}, map[string]int{}
 	for _, check := range d.Checks {
 		surveyed := d.findSurveyed(check.Name)
@@ -118,7 +118,7 @@ func (d *diagnosis) findSurveyed(name string) wire.Troubles {
 // describeSetup adds an example to the finding about a trouble that has nothing to do with the stored messages.
 func (d *diagnosis) describeSetup(f *Finding, mailbox string) {
 	f.Evidence += ", such as " + mailbox
-	f.next("sealmq mailbox explain %s. To list all: sealmq mailbox ls --trouble %s", mailbox, f.Subject)
+	f.advise("sealmq mailbox explain %s. To list all: sealmq mailbox ls --trouble %s", mailbox, f.Subject)
 	if i := slices.IndexFunc(d.Checks, func(c client.MailboxCheck) bool { return c.Name == mailbox }); i >= 0 {
 		for _, cause := range explainCheck(d.Checks[i], 0) {
 			if cause.ID == f.Subject {
@@ -128,30 +128,30 @@ func (d *diagnosis) describeSetup(f *Finding, mailbox string) {
 	}
 }
 
-func (all *findings) ownName(n OwnName) {
+func (all *findings) checkOwnName(n OwnName) {
 	const subject = "this service"
 	if n.Refused != nil {
 		f := all.add(namesUnsigned, subject, "")
 		f.describeRefusal(n.Refused, renewStatements)
 		f.Evidence = "receivers refuse its messages: " + f.Evidence
 	} else if !n.Ends.IsZero() {
-		all.add(statementsEnding, subject, "receivers refuse its messages from %s on", moment(n.Ends.UnixMilli())).
-			next(renewStatements)
+		all.add(statementsEnding, subject, "receivers refuse its messages from %s on", formatTime(n.Ends.UnixMilli())).
+			advise(renewStatements)
 	}
 }
 
-// senderNames reports the services that the nodes count as unsigned. A security audit has a fuller list.
-func (d *diagnosis) senderNames() {
-	info := d.mostCurrent()
+// checkSenderNames reports the services that the nodes count as unsigned. A security audit has a fuller list.
+func (d *diagnosis) checkSenderNames() {
+	info := d.findMostCurrentNode()
 	if info == nil || d.Security != nil && d.Security.Read {
 		return
 	}
 	if c := info.SenderNames().Unsigned; c.Count > 0 {
 		d.add(namesUnsigned, "names", "receivers refuse %d service(s) without a valid signed name, such as %s",
-			c.Count, c.First).next("sealmq org status")
+			c.Count, c.First).advise("sealmq org status")
 	}
 	if c := info.SenderNames().Ending; c.Count > 0 {
 		d.add(statementsEnding, "", "the names of %d service(s) are overdue, such as %s", c.Count, c.First).
-			next(renewStatements)
+			advise(renewStatements)
 	}
 }

@@ -62,7 +62,7 @@ func (all *findings) add(kind Kind, subject, format string, args ...any) *Findin
 	return &(*all)[len(*all)-1]
 }
 
-func (f *Finding) next(format string, args ...any) { f.Next = fmt.Sprintf(format, args...) }
+func (f *Finding) advise(format string, args ...any) { f.Next = fmt.Sprintf(format, args...) }
 
 // diagnosis is the findings so far.
 type diagnosis struct {
@@ -74,38 +74,38 @@ type diagnosis struct {
 func Diagnose(f *Facts) []Finding {
 	d := &diagnosis{Facts: f}
 	if f.Status != nil {
-		d.quorum()
-		d.links()
-		d.lostNodes()
-		d.senderNames()
-		d.zones()
+		d.checkQuorum()
+		d.checkPeerLinks()
+		d.checkLostNodes()
+		d.checkSenderNames()
+		d.checkZones()
 		d.checkLeaderZone()
-		d.settings()
-		d.versions()
-		d.starts()
-		d.clocks()
-		d.resources()
-		d.nodeCertificates()
-		d.clientCertificates()
-		d.backups()
-		d.restored()
-		d.kit()
-		d.oldSecrets()
-		d.access()
+		d.checkSettings()
+		d.checkVersions()
+		d.checkNextStarts()
+		d.checkClocks()
+		d.checkResources()
+		d.checkNodeCertificates()
+		d.checkClientCertificates()
+		d.checkBackups()
+		d.checkUnfinishedRestore()
+		d.checkRecoveryKit()
+		d.checkOldSecrets()
+		d.checkRecentBlocks()
 	} else if f.Outage != nil {
-		d.add(notServed, "", "%s", reason(f.Outage)).next("ask an operator to run: sealmq doctor")
+		d.add(notServed, "", "%s", errorWithoutHint(f.Outage)).advise("ask an operator to run: sealmq doctor")
 	}
 	if f.Security != nil {
-		d.security()
+		d.checkSecurity()
 	}
 	if f.Web != nil {
-		d.firewall(f.Web)
-		d.provider(f.Web)
+		d.checkFirewall(f.Web)
+		d.checkSignInProvider(f.Web)
 	}
-	d.ownName(f.OwnName)
-	d.checks()
-	d.mailboxes()
-	d.thisHost()
+	d.checkOwnName(f.OwnName)
+	d.reportRehearsedSends()
+	d.checkMailboxes()
+	d.checkThisHost()
 	for what, why := range f.Unchecked {
 		next := "once that is resolved, run again: sealmq doctor"
 		if strings.HasSuffix(why, isNoOperator) {
@@ -113,10 +113,10 @@ func Diagnose(f *Facts) []Finding {
 		} else if why == needsOperator || strings.HasPrefix(why, string(client.CodePermissionDenied)) {
 			next = "to include this check, ask an operator to run: sealmq doctor"
 		}
-		d.add(notChecked, what, "%s", why).next("%s", next)
+		d.add(notChecked, what, "%s", why).advise("%s", next)
 	}
 	for what, why := range f.Failed {
-		d.add(checkFailed, what, "%s", why).next("the result of this check is unknown; try again: sealmq doctor")
+		d.add(checkFailed, what, "%s", why).advise("the result of this check is unknown; try again: sealmq doctor")
 	}
 	slices.SortStableFunc(d.findings, func(a, b Finding) int {
 		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.Subject, b.Subject))
@@ -124,18 +124,18 @@ func Diagnose(f *Facts) []Finding {
 	return d.findings
 }
 
-// described returns the nodes that have described themselves.
-func (d *diagnosis) described() []client.NodeStatus {
+// nodesWithInfo returns the nodes that have described themselves.
+func (d *diagnosis) nodesWithInfo() []client.NodeStatus {
 	return slices.DeleteFunc(slices.Clone(d.Status.Nodes), func(n client.NodeStatus) bool { return n.Info == nil })
 }
 
-func list(items []string) string { return strings.Join(items, ", ") }
+func joinList(items []string) string { return strings.Join(items, ", ") }
 
-func span[T int64 | uint64](millis T) string { return human.Span(int64(millis) / 1000) }
+func formatSpan[T int64 | uint64](millis T) string { return human.Span(int64(millis) / 1000) }
 
-func count(n uint64) string { return human.Count(int64(n)) }
+func formatCount(n uint64) string { return human.Count(int64(n)) }
 
-func moment(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
+func formatTime(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
 
 // Obstacles returns the problems that prevent a cluster from storing messages, or nil if it can store them.
 func Obstacles(s *client.Status) []Finding {
@@ -143,8 +143,8 @@ func Obstacles(s *client.Status) []Finding {
 		return nil
 	}
 	d := &diagnosis{Facts: &Facts{Status: s}}
-	d.quorum()
-	d.links()
-	d.resources()
+	d.checkQuorum()
+	d.checkPeerLinks()
+	d.checkResources()
 	return slices.DeleteFunc(d.findings, func(f Finding) bool { return f.Severity != Problem })
 }

@@ -80,12 +80,12 @@ func TestDiagnose(t *testing.T) {
 		{"would_not_start", func() { f.Starts["n2"] = "the token has expired" }},
 		{"key_rotation_stuck", func() { f.Keys = []client.NodeKeys{{Node: "n2", OldRoot: true}} }},
 		{"key_rotation_stuck", func() { f.Keys = []client.NodeKeys{{Node: "n2", Obstacle: "why"}} }},
-		{"check_failed", func() { f.failed("mailboxes", &client.Error{Code: client.CodeTimeout}) }},
+		{"check_failed", func() { f.noteFailure("mailboxes", &client.Error{Code: client.CodeTimeout}) }},
 		{"not_served check_failed", func() {
 			f.Status = nil
-			f.failed("mailboxes", &client.Error{Code: client.CodeNotLeader})
+			f.noteFailure("mailboxes", &client.Error{Code: client.CodeNotLeader})
 		}},
-		{"not_checked", func() { f.failed("mailboxes", &client.Error{Code: client.CodePermissionDenied}) }},
+		{"not_checked", func() { f.noteFailure("mailboxes", &client.Error{Code: client.CodePermissionDenied}) }},
 		{"", func() { f.Status.Backups.OldestSecrets = f.Now.Add(-secretsOverdue) }},
 		{"old_secrets", func() { f.Status.Backups.OldestSecrets = f.Now.Add(-secretsOverdue - time.Hour) }},
 		{"old_secrets", func() { f.Status.Backups.OldestSecrets = time.UnixMilli(1) }},

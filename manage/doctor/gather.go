@@ -66,18 +66,18 @@ func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 			f.Failed["backups"] = "no node reported the backup status"
 		}
 		f.Blocks, err = client.Collect(admin.New(c).Blocks(ctx))
-		f.failed("blocks", err)
+		f.noteFailure("blocks", err)
 		f.askLayout(ctx, c)
 		defer f.askNodes(ctx, c) // last, because a key service may use up the time
 	}
 	if f.Security != nil {
-		f.Security.ask(ctx, c, f.Status)
+		f.Security.readPermissions(ctx, c, f.Status)
 	}
 	f.Troubled, err = c.SurveyMailboxes(ctx, client.SurveyOptions{
 		Troubles: wire.KnownTroubles, By: wire.OrderAge, Limit: 100,
 	})
-	f.failed("mailboxes", err)
-	f.runChecks(ctx, c)
+	f.noteFailure("mailboxes", err)
+	f.rehearseSends(ctx, c)
 }
 
 // wouldNotStartAgain begins the answer of a node whose rehearsal has failed.
@@ -87,7 +87,7 @@ const wouldNotStartAgain = "it would not start again: "
 func (f *Facts) askNodes(ctx context.Context, c *client.Client) {
 	var err error
 	f.Keys, err = admin.New(c).KeyStatus(ctx)
-	f.failed("keys", err)
+	f.noteFailure("keys", err)
 	errs := make([]error, len(f.Status.Nodes))
 	var asked sync.WaitGroup
 	for i, n := range f.Status.Nodes {
@@ -110,20 +110,20 @@ func (f *Facts) askNodes(ctx context.Context, c *client.Client) {
 		case e != nil && e.Code == client.CodePreconditionFailed:
 			f.Unchecked["next start of "+node] = e.Detail
 		default:
-			f.failed("next start of "+node, err)
+			f.noteFailure("next start of "+node, err)
 		}
 	}
 }
 
-// failed notes a question without an answer. That is a warning, unless asking again would not help.
-func (f *Facts) failed(what string, err error) {
+// noteFailure notes a question without an answer. That is a warning, unless asking again would not help.
+func (f *Facts) noteFailure(what string, err error) {
 	_, remote := errors.AsType[*client.Error](err)
 	switch {
 	case err == nil:
 	case !remote, errors.Is(err, client.CodePermissionDenied), errors.Is(err, client.CodeUnsupported):
-		f.Unchecked[what] = reason(err)
+		f.Unchecked[what] = errorWithoutHint(err)
 	default:
-		f.Failed[what] = reason(err)
+		f.Failed[what] = errorWithoutHint(err)
 		if f.Outage == nil && isOutage(err) {
 			f.Outage = err
 		}
@@ -135,8 +135,8 @@ func isOutage(err error) bool {
 		errors.Is(err, client.CodeUnreachable)
 }
 
-// reason returns the text of an error without the client's advice.
-func reason(err error) string {
+// errorWithoutHint returns the text of an error without the client's advice.
+func errorWithoutHint(err error) string {
 	if e := (*client.Error)(nil); errors.As(err, &e) {
 		plain := *e
 		plain.Hint = ""

@@ -60,25 +60,25 @@ func CheckMailboxes(ctx context.Context, c *client.Client, all ...client.Conditi
 	return checks, err
 }
 
-// runChecks rehearses sends. A service does so for the mailboxes to which it may send. An operator does so for one
+// rehearseSends rehearses sends. A service does so for the mailboxes to which it may send. An operator does so for one
 // mailbox with each trouble of signatures, since the nodes have applied the same rules to all of them.
-func (f *Facts) runChecks(ctx context.Context, c *client.Client) {
+func (f *Facts) rehearseSends(ctx context.Context, c *client.Client) {
 	var err error
 	f.OwnName, err = CheckOwnName(ctx, c)
-	f.failed("signed name", err)
-	f.Checks, err = CheckMailboxes(ctx, c, f.chooseChecked(ctx, c)...)
-	f.failed("sends", err)
+	f.noteFailure("signed name", err)
+	f.Checks, err = CheckMailboxes(ctx, c, f.chooseMailboxesToCheck(ctx, c)...)
+	f.noteFailure("sends", err)
 	for _, check := range f.Checks {
 		if !errors.Is(check.Err, client.CodeNotFound) { // It was deleted meanwhile.
-			f.failed("sends", check.Err)
+			f.noteFailure("sends", check.Err)
 		}
 	}
 }
 
-func (f *Facts) chooseChecked(ctx context.Context, c *client.Client) (chosen []client.Condition) {
+func (f *Facts) chooseMailboxesToCheck(ctx context.Context, c *client.Client) (chosen []client.Condition) {
 	if isService(c) {
 		names, more, err := c.Destinations(ctx)
-		f.failed("sends", err)
+		f.noteFailure("sends", err)
 		for _, name := range names[:min(len(names), mostChecked)] {
 			chosen = append(chosen, client.Condition{Name: name})
 		}

@@ -78,7 +78,7 @@ func (f *Facts) ReadOwners(dir, name string, others ...string) {
 		}
 		return nil
 	})
-	if f.failed(dir, err); found.Count > 0 {
+	if f.noteFailure(dir, err); found.Count > 0 {
 		f.Foreign = append(f.Foreign, found)
 	}
 }

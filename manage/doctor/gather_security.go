@@ -30,8 +30,8 @@ type Security struct {
 // levelPeople is the feature level from which a cluster has accounts and signed names.
 const levelPeople = 4
 
-// ask reads who may do what, and from where. status is nil if the caller may not see it.
-func (s *Security) ask(ctx context.Context, c *client.Client, status *client.Status) {
+// readPermissions reads who may do what, and from where. status is nil if the caller may not see it.
+func (s *Security) readPermissions(ctx context.Context, c *client.Client, status *client.Status) {
 	// This comes first, because it fails for a caller that would see only some of the grants.
 	if s.Principals, s.Err = admin.New(c).Principals(ctx, ""); s.Err != nil {
 		return

@@ -45,10 +45,10 @@ func ReadUnit(root, name string) (*Unit, error) {
 			if _, err := os.Lstat(path); err == nil {
 				u.Path = path
 			}
-			for _, file := range matching(path+".d", "*.conf") {
+			for _, file := range globPaths(path+".d", "*.conf") {
 				dropIns[filepath.Base(file)] = file
 			}
-			links := append(matching(root, dir, "*.wants", u.Name), matching(root, dir, "*.requires", u.Name)...)
+			links := append(globPaths(root, dir, "*.wants", u.Name), globPaths(root, dir, "*.requires", u.Name)...)
 			u.Enabled = u.Enabled || len(links) > 0
 		}
 	}
@@ -56,11 +56,11 @@ func ReadUnit(root, name string) (*Unit, error) {
 		return nil, fmt.Errorf("systemd has no unit %s; if the node's unit has a different name, pass it with --unit",
 			u.Name)
 	}
-	u.Masked = masked(u.Path)
-	err := u.read(u.Path)
+	u.Masked = isMasked(u.Path)
+	err := u.readFile(u.Path)
 	for _, name := range slices.Sorted(maps.Keys(dropIns)) {
 		if err == nil {
-			err = u.read(dropIns[name])
+			err = u.readFile(dropIns[name])
 		}
 	}
 	if err != nil {
@@ -90,20 +90,20 @@ func (u *Unit) findLostCredentials(root string) (lost []string) {
 	return lost
 }
 
-func matching(pattern ...string) []string {
+func globPaths(pattern ...string) []string {
 	found, _ := filepath.Glob(filepath.Join(pattern...))
 	return found
 }
 
-func masked(path string) bool {
+func isMasked(path string) bool {
 	target, _ := os.Readlink(path)
 	return target == "/dev/null"
 }
 
 const unitBytes = 1 << 20
 
-func (u *Unit) read(path string) error {
-	if masked(path) {
+func (u *Unit) readFile(path string) error {
+	if isMasked(path) {
 		return nil
 	}
 	if info, err := os.Stat(path); err == nil && (!info.Mode().IsRegular() || info.Size() > unitBytes) {

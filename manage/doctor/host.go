@@ -12,26 +12,26 @@ import (
 // onItsHost is the command that looks at a node that cannot speak for itself.
 const onItsHost = "sealmq doctor --config /etc/sealmq/config.toml"
 
-func (d *diagnosis) thisHost() {
+func (d *diagnosis) checkThisHost() {
 	if d.Context != nil {
 		d.add(contextUnusable, "", "%v", d.Context).
-			next("fix the file, or use a different one: sealmq --context FILE doctor")
+			advise("fix the file, or use a different one: sealmq --context FILE doctor")
 	}
 	if d.Unreachable != nil {
 		next := "on a node's host: " + onItsHost
 		if e, ok := errors.AsType[*client.Error](d.Unreachable); ok && e.Code == client.CodeUnauthenticated {
 			next = cmp.Or(e.Hint, next) // The nodes work, but refuse this client.
 		}
-		d.add(clusterUnreachable, "", "%s", reason(d.Unreachable)).next("%s", next)
+		d.add(clusterUnreachable, "", "%s", errorWithoutHint(d.Unreachable)).advise("%s", next)
 	}
 	for _, f := range d.Foreign {
 		d.add(foreignFiles, f.Dir, "user %s cannot use %d of the files; for example, %s belongs to %s",
 			f.User, f.Count, f.First, f.Owner).
-			next("chown -RH %s %s", f.User, f.Dir)
+			advise("chown -RH %s %s", f.User, f.Dir)
 	}
 	for path, lives := range d.Certificates {
 		for _, life := range lives {
-			d.dates(path, wire.CertificateInfo(life))
+			d.checkCertificateDates(path, wire.CertificateInfo(life))
 		}
 	}
 	h := d.Host
@@ -41,37 +41,37 @@ func (d *diagnosis) thisHost() {
 	unit := "sealmq"
 	if h.Unit != nil {
 		unit = h.Unit.Name
-		d.unit(h.Unit)
-		d.shares(h)
+		d.checkUnit(h.Unit)
+		d.checkRequiredPaths(h)
 	}
 	if h.Refusal != nil {
 		d.add(wouldNotStart, h.Config, "%v", h.Refusal).
-			next("%s. Then: sealmq config check %s", cmp.Or(h.Advice, "fix this error"), h.Config)
+			advise("%s. Then: sealmq config check %s", cmp.Or(h.Advice, "fix this error"), h.Config)
 	}
 	for _, err := range h.Late {
 		d.add(addressMissing, h.Node, "%v", err).
-			next("correct the address in %s, or wait until the host has it. To check: ip address", h.Config)
+			advise("correct the address in %s, or wait until the host has it. To check: ip address", h.Config)
 	}
 	if h.Stopped {
 		d.add(nodeStopped, h.Node, "no process is using the node's data directory").
-			next("find out why it stopped with journalctl -e -u %s, then: systemctl start %[1]s", unit)
+			advise("find out why it stopped with journalctl -e -u %s, then: systemctl start %[1]s", unit)
 	}
 	if d.Status != nil && h.Node != "" {
-		d.membership(h, unit)
+		d.checkMembership(h, unit)
 	}
 }
 
-// membership compares the files of a node with the cluster that runs.
-func (d *diagnosis) membership(h *Host, unit string) {
+// checkMembership compares the files of a node with the cluster that runs.
+func (d *diagnosis) checkMembership(h *Host, unit string) {
 	i := slices.IndexFunc(d.Status.Nodes, func(n client.NodeStatus) bool { return n.Node == h.Node })
 	switch {
 	case h.Cluster != d.Status.Cluster:
 		d.add(notAMember, h.Node, "the node's cluster.id is %s, but the running cluster's is %s",
 			h.Cluster, d.Status.Cluster).
-			next("install the files that were generated for this cluster, then: sealmq config check %s", h.Config)
+			advise("install the files that were generated for this cluster, then: sealmq config check %s", h.Config)
 	case i < 0:
 		d.add(notAMember, h.Node, "the node has not been added, has never connected, or was removed").
-			next("unless sealmq node ls --all lists it: sealmq node add %s=HOST:PORT", h.Node)
+			advise("unless sealmq node ls --all lists it: sealmq node add %s=HOST:PORT", h.Node)
 	case d.Status.Nodes[i].Info != nil:
 		info := d.Status.Nodes[i].Info
 		running := append([]wire.NodeSetting{{Key: "zone", Value: info.Zone}}, info.Settings...)
@@ -80,41 +80,41 @@ func (d *diagnosis) membership(h *Host, unit string) {
 			if i >= 0 && running[i] != s {
 				d.add(restartPending, s.Key, "%s sets %q, but %s is running with %q", h.Config, s.Value, h.Node,
 					running[i].Value).
-					next("unless the unit overrides the setting, restart the node: systemctl restart %s", unit)
+					advise("unless the unit overrides the setting, restart the node: systemctl restart %s", unit)
 			}
 		}
 	}
 }
 
-func (d *diagnosis) unit(u *Unit) {
+func (d *diagnosis) checkUnit(u *Unit) {
 	for _, path := range u.LostCredentials {
 		d.add(wouldNotStart, u.Name, "the unit loads the credential %s, which does not exist", path).
-			next("put the file back. If it was a former root key, remove its line from the drop-in that systemctl "+
+			advise("put the file back. If it was a former root key, remove its line from the drop-in that systemctl "+
 				"cat %s shows, then: systemctl daemon-reload", u.Name)
 	}
 	switch {
 	case u.Masked:
 		d.add(unitNotEnabled, u.Name,
-			"the unit is masked").next("systemctl unmask %s && systemctl enable %[1]s", u.Name)
+			"the unit is masked").advise("systemctl unmask %s && systemctl enable %[1]s", u.Name)
 		return
 	case u.Enabled:
 	case u.Last("WantedBy") == "" && u.Last("RequiredBy") == "":
 		d.add(unitNotEnabled, u.Name, "%s has no [Install] section, so enabling it does nothing", u.Path).
-			next("systemctl add-wants multi-user.target %s", u.Name)
+			advise("systemctl add-wants multi-user.target %s", u.Name)
 	default:
-		d.add(unitNotEnabled, u.Name, "the unit is not enabled").next("systemctl enable %s", u.Name)
+		d.add(unitNotEnabled, u.Name, "the unit is not enabled").advise("systemctl enable %s", u.Name)
 	}
 	switch restart := cmp.Or(u.Last("Restart"), "no"); {
 	case restart != "on-failure" && restart != "always":
 		d.add(unitGivesUp, u.Name, "the unit has Restart=%s", restart).
-			next("set Restart=on-failure and RestartSec=5 under [Service]: systemctl edit %s", u.Name)
+			advise("set Restart=on-failure and RestartSec=5 under [Service]: systemctl edit %s", u.Name)
 	case u.Last("StartLimitIntervalSec") != "0" && u.Last("RestartSec") == "":
 		d.add(unitGivesUp, u.Name,
 			"systemd gives up after five failed starts in a row, for example before the clock is set").
-			next("set RestartSec=5 under [Service]: systemctl edit %s", u.Name)
+			advise("set RestartSec=5 under [Service]: systemctl edit %s", u.Name)
 	}
 	if !slices.Contains(u.Values["After"], "network-online.target") {
 		d.add(unitStartsEarly, u.Name, "After= does not include network-online.target").
-			next("add it to Wants= and After= under [Unit]: systemctl edit %s", u.Name)
+			advise("add it to Wants= and After= under [Unit]: systemctl edit %s", u.Name)
 	}
 }

@@ -38,10 +38,10 @@ func (d *diagnosis) checkJobs(s *Security) {
 	const harm = "whoever steals its files can erase every mailbox, and restores repeat those erasures"
 	for _, principal := range s.OperatorJobs {
 		if principal == formerVerifyJob {
-			d.add(jobIsOperator, principal, harm).next("%s", ReplaceVerifyJob(principal))
+			d.add(jobIsOperator, principal, harm).advise("%s", ReplaceVerifyJob(principal))
 		} else { // Other programs may need these rights.
 			d.add(operatorUnattended, principal, harm).
-				next("if it only verifies backups, then %s", ReplaceVerifyJob(principal))
+				advise("if it only verifies backups, then %s", ReplaceVerifyJob(principal))
 		}
 	}
 }

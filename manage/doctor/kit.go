@@ -83,7 +83,7 @@ func KitOutdated(digest [32]byte, s *client.Status, rules *org.Membership) strin
 		}
 	}
 	if nodes != nil {
-		reasons = append(reasons, "different CAs are trusted by "+list(nodes))
+		reasons = append(reasons, "different CAs are trusted by "+joinList(nodes))
 	}
 	if differs(2+len(kitAuthorities), rulesText(rules)) {
 		reasons = append(reasons, "the services have a different organisation key or enforcement")
@@ -91,15 +91,15 @@ func KitOutdated(digest [32]byte, s *client.Status, rules *org.Membership) strin
 	return strings.Join(reasons, ", and ")
 }
 
-func (d *diagnosis) kit() {
+func (d *diagnosis) checkRecoveryKit() {
 	const there = "on the host with the CA keys: sealmq backup kit --out FILE"
 	switch b := d.Status.Backups; {
 	case b == nil || b.Signer == "" || len(d.Status.Groups) == 0 || d.Status.Groups[0].Level < kitLevel:
 	case b.Kit.Made.IsZero():
-		d.add(noKit, "", "no kit is registered with the cluster").next(there)
+		d.add(noKit, "", "no kit is registered with the cluster").advise(there)
 	case b.Kit.Digest[0] != kitDigestVersion:
 		d.add(notChecked, "recovery kit",
-			"a newer version of SealMQ created the kit").next("run sealmq doctor with that version")
+			"a newer version of SealMQ created the kit").advise("run sealmq doctor with that version")
 	default:
 		var rules *org.Membership
 		if d.Security != nil && d.Security.Names != nil {
@@ -107,8 +107,8 @@ func (d *diagnosis) kit() {
 		}
 		if because := KitOutdated(b.Kit.Digest, d.Status, rules); because != "" {
 			d.add(kitOutdated, "", "the kit created at %s is outdated because %s",
-				moment(b.Kit.Made.UnixMilli()), because).
-				next(there + " --yes")
+				formatTime(b.Kit.Made.UnixMilli()), because).
+				advise(there + " --yes")
 		}
 	}
 }

@@ -54,7 +54,7 @@ func TestKitIsMissingOrOutdated(t *testing.T) {
 			n.Info.Certificates = slices.Clone(trusted)
 		}
 		test.change()
-		d.kit()
+		d.checkRecoveryKit()
 		if ids(d.findings) != test.want ||
 			test.want != "" && !strings.HasSuffix(d.findings[0].Evidence, test.evidence) {
 			t.Errorf("%d: found %+v, not %q with %q", i, d.findings, test.want, test.evidence)

@@ -22,8 +22,8 @@ func (d *diagnosis) checkLeaderZone() {
 		}
 	}
 	if len(outside) > 0 {
-		d.add(leaderZoneUnused, l.LeaderZone, "other zones must lead the group(s) %s", list(outside)).
-			next("spread the nodes over exactly three zones, including this one, or: " +
+		d.add(leaderZoneUnused, l.LeaderZone, "other zones must lead the group(s) %s", joinList(outside)).
+			advise("spread the nodes over exactly three zones, including this one, or: " +
 				"sealmq cluster set leader-zone=ZONE|off")
 	}
 }

@@ -16,25 +16,25 @@ func (f *Facts) askLayout(ctx context.Context, c *client.Client) {
 		return
 	}
 	l, err := admin.New(c).Layout(ctx)
-	if f.failed("removed nodes", err); err == nil {
+	if f.noteFailure("removed nodes", err); err == nil {
 		f.Layout = l
 		f.Undestroyed = l.Undestroyed()
 	}
 }
 
-// lostNodes finds what is left to do after nodes were forced out.
-func (d *diagnosis) lostNodes() {
+// checkLostNodes finds what is left to do after nodes were forced out.
+func (d *diagnosis) checkLostNodes() {
 	for _, v := range voterSets(d.Status) {
 		v.groups = slices.DeleteFunc(v.groups, func(g client.GroupStatus) bool { return g.LostVoters == 0 })
 		if len(v.groups) > 0 {
-			d.add(votersLost, v.name(), "%d voter(s) are lost; the voters are %s", v.groups[0].LostVoters,
-				list(v.voters)).
-				next("restart no node, and add nodes unless groups are moving in: sealmq node ls. To stay at this "+
+			d.add(votersLost, v.formatGroups(), "%d voter(s) are lost; the voters are %s", v.groups[0].LostVoters,
+				joinList(v.voters)).
+				advise("restart no node, and add nodes unless groups are moving in: sealmq node ls. To stay at this "+
 					"size: sealmq cluster set accept-voters=%d", len(v.voters))
 		}
 	}
 	for _, node := range d.Undestroyed {
 		d.add(diskNotDestroyed, node, "the node was forced out, and its disk may still be readable").
-			next("when you have destroyed the disk: sealmq node rm %s --destroyed", node)
+			advise("when you have destroyed the disk: sealmq node rm %s --destroyed", node)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-func (d *diagnosis) mailboxes() {
+func (d *diagnosis) checkMailboxes() {
 	if d.Troubled == nil {
 		return
 	}
@@ -36,15 +36,15 @@ func (d *diagnosis) mailboxes() {
 			}
 			described[d.Troubled.First[i].Name] = len(d.findings)
 		}
-		f := d.add(mailboxesInTrouble, name, "%s mailbox(es)", count(n))
-		f.next("sealmq mailbox ls --trouble %s --sort age", name)
+		f := d.add(mailboxesInTrouble, name, "%s mailbox(es)", formatCount(n))
+		f.advise("sealmq mailbox ls --trouble %s --sort age", name)
 		if i < 0 {
 			continue
 		}
 		c := d.Troubled.First[i]
 		if trouble == wire.TroubleFull && c.QuotaReached() > 0 {
 			f.Evidence += "; the owner of " + c.Name + " has reached its storage quota"
-			f.next("sealmq mailbox explain %s", c.Name)
+			f.advise("sealmq mailbox explain %s", c.Name)
 			continue
 		}
 		if trouble == wire.TroubleKeysEnding {
@@ -57,9 +57,9 @@ func (d *diagnosis) mailboxes() {
 		}
 		f.Evidence += fmt.Sprintf("; %s has %s ready, %s leased and %s dead-lettered, and the longest wait is %s",
 			c.Name,
-			count(c.Ready), count(c.Leased), count(c.Dead), span(c.WaitedMillis))
+			formatCount(c.Ready), formatCount(c.Leased), formatCount(c.Dead), formatSpan(c.WaitedMillis))
 		if n == 1 {
-			f.next("sealmq mailbox explain %s", c.Name)
+			f.advise("sealmq mailbox explain %s", c.Name)
 		}
 	}
 }
@@ -109,26 +109,28 @@ type explanation struct {
 // were deleted.
 func Explain(m *Mailbox) []Finding {
 	e := &explanation{Mailbox: m}
-	e.handedBack()
-	e.heldKeys()
-	e.blockers()
-	e.gaps()
-	e.fullOfHeld()
-	e.sickReceivers()
-	e.ready()
-	e.behind()
-	e.others()
-	e.senders()
-	e.check()
+	e.explainHandedBack()
+	e.explainHeldKeys()
+	e.explainBlockers()
+	e.explainGaps()
+	e.explainFullOfHeld()
+	e.explainUnhealthyReceivers()
+	e.explainReadyMessages()
+	e.explainWaitingInOrder()
+	e.explainUnreadyMessages()
+	e.explainRefusedSends()
+	e.explainRehearsedSend()
 	if m.Shown.Expired+m.Shown.Dropped > 0 {
-		e.cause("removed", false, "messages were deleted unread", "%s expired, %s dropped because the mailbox was full",
-			count(m.Shown.Expired), count(m.Shown.Dropped)).next("check the TTL and the limits: sealmq mailbox show %s",
-			m.Name)
+		e.addCause("removed", false, "messages were deleted unread",
+			"%s expired, %s dropped because the mailbox was full",
+			formatCount(m.Shown.Expired), formatCount(m.Shown.Dropped)).
+			advise("check the TTL and the limits: sealmq mailbox show %s",
+				m.Name)
 	}
 	return e.findings
 }
 
-func (e *explanation) cause(id string, troubles bool, summary, format string, args ...any) *Finding {
+func (e *explanation) addCause(id string, troubles bool, summary, format string, args ...any) *Finding {
 	k := Kind{ID: id, Severity: Note, Summary: summary}
 	if troubles {
 		k.Severity = Warning
@@ -145,8 +147,8 @@ func (e *explanation) setting(which wire.Setting) uint64 {
 	return 0
 }
 
-// handedBack names the oldest message that receivers put off without a failure. Nodes cannot tell why they do.
-func (e *explanation) handedBack() {
+// explainHandedBack names the oldest message that receivers put off without a failure. Nodes cannot tell why they do.
+func (e *explanation) explainHandedBack() {
 	seq, waited, attempts := e.HandedBack()
 	if seq == 0 {
 		return
@@ -159,12 +161,12 @@ func (e *explanation) handedBack() {
 	}
 	deliveries := ""
 	if attempts > 0 { // A refusal of an expired message is not counted.
-		deliveries = " after " + count(attempts) + " deliveries"
+		deliveries = " after " + formatCount(attempts) + " deliveries"
 	}
-	e.cause("handed_back", e.Troubles&wire.TroubleHandedBack != 0,
+	e.addCause("handed_back", e.Troubles&wire.TroubleHandedBack != 0,
 		"a receiver cannot open a message, or its handler keeps postponing it",
-		"message %d has waited for %s and is still being returned%s", seq, span(waited), deliveries).
-		next(advice, e.Name)
+		"message %d has waited for %s and is still being returned%s", seq, formatSpan(waited), deliveries).
+		advise(advice, e.Name)
 }
 
 // takesReceipts reports whether the mailbox is set up for receipts, which ordinary receivers do not read.
@@ -172,18 +174,19 @@ func (e *explanation) takesReceipts() bool {
 	return wire.Opens(e.setting(wire.SettingOpens))&wire.OpensReceipts != 0
 }
 
-// ready names the first thing that stands between the messages that are ready and a receiver.
-func (e *explanation) ready() {
+// explainReadyMessages names the first thing that stands between the messages that are ready and a receiver.
+func (e *explanation) explainReadyMessages() {
 	late := e.Troubles&wire.TroubleTooOld != 0
-	waits := fmt.Sprintf("%s ready; the longest wait is %s", count(e.Ready), span(e.WaitedMillis))
+	waits := fmt.Sprintf("%s ready; the longest wait is %s", formatCount(e.Ready), formatSpan(e.WaitedMillis))
 	switch {
 	case e.setting(wire.SettingPause)&wire.PauseReceiving != 0:
-		e.cause("receiving_paused", true, "receiving is paused", "%s", waits).
-			next("sealmq mailbox set %s pause=none", e.Name)
+		e.addCause("receiving_paused", true, "receiving is paused", "%s", waits).
+			advise("sealmq mailbox set %s pause=none", e.Name)
 	case e.Unreadable > 0:
-		e.cause("keys_lost", true, "messages are sealed to keys that are lost", "%s message(s) cannot be opened",
-			count(e.Unreadable)).
-			next("if you find the lost identity's file, take over its keys: sealmq mailbox reclaim --former-key FILE "+
+		e.addCause("keys_lost", true, "messages are sealed to keys that are lost", "%s message(s) cannot be opened",
+			formatCount(e.Unreadable)).
+			advise("if you find the lost identity's file, take over its keys: "+
+				"sealmq mailbox reclaim --former-key FILE "+
 				"--yes. Otherwise restore a copy of its keyring, or delete the messages: sealmq mailbox discard "+
 				"%s", e.Name)
 	case e.Keyless > 0:
@@ -192,25 +195,25 @@ func (e *explanation) ready() {
 			advice = "ordinary receivers do not get receipts: consume them with sealmq receipt recv %[2]s. " +
 				"Otherwise, " + advice
 		}
-		e.cause("no_key", true, "no receiver has the key", "%d receiver(s) cannot open %s of %s", e.Receivers,
-			count(e.Keyless), waits).
-			next(advice, e.Shown.Owner, e.Name)
+		e.addCause("no_key", true, "no receiver has the key", "%d receiver(s) cannot open %s of %s", e.Receivers,
+			formatCount(e.Keyless), waits).
+			advise(advice, e.Shown.Owner, e.Name)
 	case e.Troubles&wire.TroubleNoProgress != 0:
-		e.cause("no_progress", true, "receivers get messages but acknowledge none", "no ack for %s; %s",
-			span(e.QuietMillis), waits).
-			next("check the log of the receiving service, or restart it%s", locateReceivers(e.Connections))
+		e.addCause("no_progress", true, "receivers get messages but acknowledge none", "no ack for %s; %s",
+			formatSpan(e.QuietMillis), waits).
+			advise("check the log of the receiving service, or restart it%s", locateReceivers(e.Connections))
 	case e.Ready == 0, e.waitsInStrictOrder():
 	case e.isAtLeaseLimit():
-		e.cause("lease_limit", late, "the mailbox has reached its limit of leased messages", "%s", waits).
-			next("make receivers acknowledge sooner, or reduce their prefetch")
+		e.addCause("lease_limit", late, "the mailbox has reached its limit of leased messages", "%s", waits).
+			advise("make receivers acknowledge sooner, or reduce their prefetch")
 	case e.Receivers == 0:
-		e.cause("no_receiver", late, "no receiver is requesting messages", "%s", waits).Next = e.adviseReceiver()
+		e.addCause("no_receiver", late, "no receiver is requesting messages", "%s", waits).Next = e.adviseReceiver()
 	case e.hasOnlySilentReceivers():
 	default:
-		e.cause("receivers_busy", late, "all receivers are busy and have reached their prefetch limit",
+		e.addCause("receivers_busy", late, "all receivers are busy and have reached their prefetch limit",
 			"%d receiver(s); %s",
 			e.Receivers, waits).
-			next("start more receivers. If such waits are normal: sealmq mailbox set %s target-age=TIME", e.Name)
+			advise("start more receivers. If such waits are normal: sealmq mailbox set %s target-age=TIME", e.Name)
 	}
 }
 
@@ -230,116 +233,120 @@ func (e *explanation) adviseReceiver() string {
 	return next
 }
 
-// others accounts for the messages that are not ready.
-func (e *explanation) others() {
+// explainUnreadyMessages accounts for the messages that are not ready.
+func (e *explanation) explainUnreadyMessages() {
 	if no := e.RefusedSender; no != nil {
-		e.cause("refused_sender", true, "the receiver refuses a sender", "message %d: %v", e.Seq, no.Err).
-			next("%s", cmp.Or(no.Hint, "compare the fingerprints: sealmq trust ls"))
+		e.addCause("refused_sender", true, "the receiver refuses a sender", "message %d: %v", e.Seq, no.Err).
+			advise("%s", cmp.Or(no.Hint, "compare the fingerprints: sealmq trust ls"))
 	} else if e.Failures > 0 {
-		e.cause("failing", true, "a handler is failing or takes longer than its lease",
+		e.addCause("failing", true, "a handler is failing or takes longer than its lease",
 			"message %d has failed %d time(s) in %d deliveries and becomes a dead letter after %d failures",
 			e.Seq, e.Failures, e.Attempts,
 			e.setting(wire.SettingFailures)).
-			next("as %s, read the message's last error: sealmq peek %s %d. If it has none, check the receiver's log, "+
+			advise("as %s, read the message's last error: sealmq peek %s %d. "+
+				"If it has none, check the receiver's log, "+
 				"also for a refused sender. If the handler needs more time: sealmq mailbox set %[2]s lease=TIME",
 				e.Shown.Owner, e.Name, e.Seq)
 	}
 	if e.Leased > 0 {
 		late := e.Troubles&wire.TroubleTooOld != 0 && e.HeldMillis > 0
-		f := e.cause("leased", late, "messages are leased to receivers", "%s leased", count(e.Leased))
-		f.next("they are redelivered when their leases expire. If a receiver hangs and keeps extending them, " +
+		f := e.addCause("leased", late, "messages are leased to receivers", "%s leased", formatCount(e.Leased))
+		f.advise("they are redelivered when their leases expire. If a receiver hangs and keeps extending them, " +
 			"restart it")
 		if e.HeldMillis > 0 {
 			f.Evidence += fmt.Sprintf("; %s holds message %d for another %s",
-				cmp.Or(e.Holder, "a receiver that is not requesting more messages"), e.Seq, span(e.HeldMillis))
+				cmp.Or(e.Holder, "a receiver that is not requesting more messages"), e.Seq, formatSpan(e.HeldMillis))
 		}
 	}
 	if e.Delayed > 0 {
-		f := e.cause("delayed", false, "messages were sent with a delay or postponed by a receiver", "%s delayed",
-			count(e.Delayed))
-		if f.next("receivers postponed these messages, which are redelivered when they are due"); e.Scheduled {
-			f.next("sealmq scheduled ls %s lists the messages that were sent with a delay", e.Name)
+		f := e.addCause("delayed", false, "messages were sent with a delay or postponed by a receiver", "%s delayed",
+			formatCount(e.Delayed))
+		if f.advise("receivers postponed these messages, which are redelivered when they are due"); e.Scheduled {
+			f.advise("sealmq scheduled ls %s lists the messages that were sent with a delay", e.Name)
 		}
 		if e.DueMillis > 0 {
-			f.Evidence += "; the next is due in " + span(e.DueMillis)
+			f.Evidence += "; the next is due in " + formatSpan(e.DueMillis)
 		}
 	}
 	if e.Dead > 0 {
-		e.cause("dead", true, "messages are in the dead-letter queue", "%s dead letter(s)", count(e.Dead)).
-			next("sealmq dead ls %s. As %s, read the last error of one: sealmq dead show %[1]s NUMBER. "+
+		e.addCause("dead", true, "messages are in the dead-letter queue", "%s dead letter(s)", formatCount(e.Dead)).
+			advise("sealmq dead ls %s. As %s, read the last error of one: sealmq dead show %[1]s NUMBER. "+
 				"When its cause is fixed: sealmq dead requeue %[1]s --all", e.Name, e.Shown.Owner)
 	}
 }
 
-// check adds what a rehearsed send has met, unless senders has described it.
-func (e *explanation) check() {
+// explainRehearsedSend adds what a rehearsed send has met, unless senders has described it.
+func (e *explanation) explainRehearsedSend() {
 	explained := wire.TroublePaused | e.Troubles&wire.TroubleFull
 	if e.Shown.RecordVersion == 0 || e.Keys.Misdated || e.Keys.Away {
 		explained |= wire.TroubleKeysEnding
 	}
 	e.findings = append(e.findings, explainCheck(e.Check, explained)...)
-	e.ownName(e.OwnName)
+	e.checkOwnName(e.OwnName)
 	if e.Check.Err != nil {
-		e.add(checkFailed, "sends", "%s", reason(e.Check.Err)).next("try again: sealmq mailbox explain %s", e.Name)
+		e.add(checkFailed, "sends", "%s", errorWithoutHint(e.Check.Err)).
+			advise("try again: sealmq mailbox explain %s", e.Name)
 	}
 }
 
-func (e *explanation) senders() {
+func (e *explanation) explainRefusedSends() {
 	if e.setting(wire.SettingPause)&wire.PauseSending != 0 {
-		e.cause("sending_paused", true, "sending is paused", "sends are refused").
-			next("sealmq mailbox set %s pause=none", e.Name)
+		e.addCause("sending_paused", true, "sending is paused", "sends are refused").
+			advise("sealmq mailbox set %s pause=none", e.Name)
 	}
 	if quota := e.QuotaReached(); quota > 0 {
-		e.quotaReached(quota)
+		e.explainReachedQuota(quota)
 	} else if e.Troubles&wire.TroubleFull != 0 {
 		messages, limit := e.Ready+e.Leased+e.Delayed+e.Dead+e.Ordering().Behind, wire.SettingMaxMessages
 		if most := e.setting(limit); most == 0 || messages < most {
 			limit = wire.SettingMaxBytes
 		}
-		f := e.cause("full", true, "the mailbox is full, so sends are refused", "%s message(s) use %s, with %v=%d",
-			count(messages), human.Bytes(int64(e.Bytes)), limit, e.setting(limit))
-		f.next("consume messages, or: sealmq mailbox set %s %v=MORE", e.Name, limit)
+		f := e.addCause("full", true, "the mailbox is full, so sends are refused", "%s message(s) use %s, with %v=%d",
+			formatCount(messages), human.Bytes(int64(e.Bytes)), limit, e.setting(limit))
+		f.advise("consume messages, or: sealmq mailbox set %s %v=MORE", e.Name, limit)
 		if limit == wire.SettingMaxBytes && e.Shown.UploadBytes > 0 {
-			f.Evidence = fmt.Sprintf("%s message(s) use %s and unfinished uploads use %s, with %v=%d", count(messages),
+			f.Evidence = fmt.Sprintf("%s message(s) use %s and unfinished uploads use %s, with %v=%d",
+				formatCount(messages),
 				human.Bytes(int64(e.Bytes-min(e.Bytes, e.Shown.UploadBytes))), human.Bytes(int64(e.Shown.UploadBytes)),
 				limit, e.setting(limit))
-			f.next("consume messages, discard uploads, or: sealmq mailbox set %s %v=MORE", e.Name, limit)
+			f.advise("consume messages, discard uploads, or: sealmq mailbox set %s %v=MORE", e.Name, limit)
 		}
 	}
 	if e.Shown.UploadBytes > 0 {
-		e.cause("uploads", false, "unfinished uploads use space",
+		e.addCause("uploads", false, "unfinished uploads use space",
 			"%s in pieces of large messages that have not been completed",
 			human.Bytes(int64(e.Shown.UploadBytes))).
-			next("sealmq upload ls %s; to delete one that its sender has abandoned: sealmq upload discard %[1]s "+
+			advise("sealmq upload ls %s; to delete one that its sender has abandoned: sealmq upload discard %[1]s "+
 				"NUMBER --yes",
 				e.Name)
 	}
 	if e.LifeUnsigned {
-		e.cause("life_unsigned", true, "new messages expire after 14 days", "the owner's key has not signed the TTL").
-			next("as %s: sealmq mailbox set %s ttl=TIME", e.Shown.Owner, e.Name)
+		e.addCause("life_unsigned", true, "new messages expire after 14 days",
+			"the owner's key has not signed the TTL").
+			advise("as %s: sealmq mailbox set %s ttl=TIME", e.Shown.Owner, e.Name)
 	}
 	if e.Keys.ExtensionUnsigned {
 		chosen := wire.SettingValue{Setting: wire.SettingKeysLast, Value: e.setting(wire.SettingKeysLast)}
-		e.cause("keys_last_unsigned", true, "the mailbox's keys expire after 30 days",
+		e.addCause("keys_last_unsigned", true, "the mailbox's keys expire after 30 days",
 			"the owner's key has not signed keys-last").
-			next("as %s: sealmq mailbox set %s keys-last=%s", e.Shown.Owner, e.Name, chosen.Text())
+			advise("as %s: sealmq mailbox set %s keys-last=%s", e.Shown.Owner, e.Name, chosen.Text())
 	}
 	publish := fmt.Sprintf("start the service %s, or run as that service: sealmq mailbox create %s --ensure",
 		e.Shown.Owner, e.Name)
 	if e.Shown.RecordVersion == 0 {
-		e.cause("no_keys_published", true, "the mailbox cannot accept messages yet",
+		e.addCause("no_keys_published", true, "the mailbox cannot accept messages yet",
 			"the owner has not published any keys").Next = publish
 	} else if e.Keys.Misdated {
-		e.cause("keys_misdated", true, "a wrong clock has dated the mailbox's keys in the future",
-			"sends can fail until %s", moment(e.Keys.From.UnixMilli())).
-			next("as %s, with a correct clock: sealmq mailbox create %s --ensure", e.Shown.Owner, e.Name)
+		e.addCause("keys_misdated", true, "a wrong clock has dated the mailbox's keys in the future",
+			"sends can fail until %s", formatTime(e.Keys.From.UnixMilli())).
+			advise("as %s, with a correct clock: sealmq mailbox create %s --ensure", e.Shown.Owner, e.Name)
 	} else if e.Keys.Away {
 		if e.setting(wire.SettingKeysLast) == wire.KeysLastDefault {
 			publish += fmt.Sprintf("; to stay open for a year: sealmq mailbox set %s keys-last=1y", e.Name)
 		}
-		e.cause("keys_end", true, "the mailbox's keys expire because the owner has not received for a long time",
+		e.addCause("keys_end", true, "the mailbox's keys expire because the owner has not received for a long time",
 			"sends fail from %s on",
-			moment(e.Keys.Until.UnixMilli())).Next = publish
+			formatTime(e.Keys.Until.UnixMilli())).Next = publish
 	}
 }
 

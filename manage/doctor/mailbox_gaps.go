@@ -6,7 +6,7 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-func minute(unixMinutes uint32) string { return moment(int64(unixMinutes) * 60_000) }
+func formatUnixMinutes(unixMinutes uint32) string { return formatTime(int64(unixMinutes) * 60_000) }
 
 // describeHold says what a message holds up.
 func describeHold(k wire.HeldKey) string {
@@ -14,17 +14,17 @@ func describeHold(k wire.HeldKey) string {
 	if k.Strict {
 		what = "the mailbox"
 	}
-	return fmt.Sprintf("%d holds %s, with %s message(s) waiting", k.Seq, what, count(k.Waiting))
+	return fmt.Sprintf("%d holds %s, with %s message(s) waiting", k.Seq, what, formatCount(k.Waiting))
 }
 
 // describeDeadlines says what happens to a blocker and to the messages behind it if nobody acts, and when.
 func describeDeadlines(b wire.Blocker) string {
-	text := "; it expires at " + minute(b.EndMinutes)
+	text := "; it expires at " + formatUnixMinutes(b.EndMinutes)
 	switch b.Cause {
 	case wire.BlockerDead:
-		text = "; it is deleted at " + minute(b.EndMinutes) + ", which leaves a gap"
+		text = "; it is deleted at " + formatUnixMinutes(b.EndMinutes) + ", which leaves a gap"
 	case wire.BlockerDelayed:
-		text = "; it is due by " + minute(b.EndMinutes)
+		text = "; it is due by " + formatUnixMinutes(b.EndMinutes)
 	}
 	if b.NextSeq == 0 || b.NextMinutes > b.EndMinutes {
 		return text
@@ -33,31 +33,34 @@ func describeDeadlines(b wire.Blocker) string {
 	if b.NextKept {
 		result = "becomes a dead letter"
 	}
-	return fmt.Sprintf("%s; message %d expires behind it at %s and %s", text, b.NextSeq, minute(b.NextMinutes), result)
+	return fmt.Sprintf("%s; message %d expires behind it at %s and %s", text, b.NextSeq,
+		formatUnixMinutes(b.NextMinutes), result)
 }
 
-// blockers names the messages that hold up their keys and are not dead letters.
-func (e *explanation) blockers() {
+// explainBlockers names the messages that hold up their keys and are not dead letters.
+func (e *explanation) explainBlockers() {
 	for _, b := range e.Blockers() {
 		evidence := "message " + describeHold(b.HeldKey) + describeDeadlines(b)
 		switch b.Cause {
 		case wire.BlockerExpired:
-			e.cause("held_key", true, "a requeued message is past its TTL, so ordinary receivers refuse it", "%s",
+			e.addCause("held_key", true, "a requeued message is past its TTL, so ordinary receivers refuse it", "%s",
 				evidence).
-				next("run its worker with the option expired, or consume it yourself: sealmq recv %s --expired", e.Name)
+				advise("run its worker with the option expired, or consume it yourself: sealmq recv %s --expired",
+					e.Name)
 		case wire.BlockerReturned:
-			e.cause("order_retry", e.Troubles&wire.TroubleTooOld != 0, "messages wait for the retry of an earlier one",
-				"%s", evidence).next("check the receiver's log")
+			e.addCause("order_retry", e.Troubles&wire.TroubleTooOld != 0,
+				"messages wait for the retry of an earlier one",
+				"%s", evidence).advise("check the receiver's log")
 		case wire.BlockerDelayed:
-			e.cause("order_delay", b.Strict || b.NextSeq != 0 && b.NextMinutes <= b.EndMinutes,
+			e.addCause("order_delay", b.Strict || b.NextSeq != 0 && b.NextMinutes <= b.EndMinutes,
 				"messages wait for an earlier one that was sent with a delay", "%s", evidence).
-				next("wait, or delete it: sealmq scheduled cancel %s %d", e.Name, b.Seq)
+				advise("wait, or delete it: sealmq scheduled cancel %s %d", e.Name, b.Seq)
 		}
 	}
 }
 
-// gaps reports that the cluster has removed messages from ordering keys.
-func (e *explanation) gaps() {
+// explainGaps reports that the cluster has removed messages from ordering keys.
+func (e *explanation) explainGaps() {
 	g := e.Gaps()
 	if g.Removed == 0 {
 		return
@@ -66,20 +69,20 @@ func (e *explanation) gaps() {
 	if g.LastSeq != 0 {
 		last = fmt.Sprint("message ", g.LastSeq)
 	}
-	e.cause("order_gap", e.Troubles&wire.TroubleOrderGap != 0, "ordered messages were deleted unacknowledged",
+	e.addCause("order_gap", e.Troubles&wire.TroubleOrderGap != 0, "ordered messages were deleted unacknowledged",
 		"%s message(s) expired or were dropped while their key had others; the last was %s at %s",
-		count(g.Removed), last, moment(g.LastMillis)).
-		next("the next message of each such key is marked after_gap. Reconcile those keys with their senders")
+		formatCount(g.Removed), last, formatTime(g.LastMillis)).
+		advise("the next message of each such key is marked after_gap. Reconcile those keys with their senders")
 }
 
-// fullOfHeld reports that messages which no receiver can get use the room of a full mailbox.
-func (e *explanation) fullOfHeld() {
+// explainFullOfHeld reports that messages which no receiver can get use the room of a full mailbox.
+func (e *explanation) explainFullOfHeld() {
 	var held uint64
 	for _, b := range e.Blockers() {
 		held += 1 + b.Waiting
 	}
 	if held > 0 && e.Troubles&wire.TroubleFull != 0 {
-		e.cause("held_room", true, "keys that are held up use room that other messages need",
-			"they have %s message(s)", count(held)).next("free these keys, as their findings describe")
+		e.addCause("held_room", true, "keys that are held up use room that other messages need",
+			"they have %s message(s)", formatCount(held)).advise("free these keys, as their findings describe")
 	}
 }

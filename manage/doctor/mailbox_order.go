@@ -6,8 +6,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// heldKeys names the ordering keys whose messages wait for a dead letter, each with the command that frees it.
-func (e *explanation) heldKeys() {
+// explainHeldKeys names the ordering keys whose messages wait for a dead letter, each with the command that frees it.
+func (e *explanation) explainHeldKeys() {
 	order := e.Ordering()
 	held, deadlines := order.Held, map[uint64]string{}
 	for _, b := range e.Blockers() {
@@ -21,13 +21,14 @@ func (e *explanation) heldKeys() {
 		if k.Strict {
 			summary = "a dead letter holds up the strictly ordered mailbox"
 		}
-		e.cause("held_key", true, summary, "dead letter %s%s", describeHold(k), deadlines[k.Seq]).
-			next("to retry it: sealmq dead requeue %s %d; to delete it: sealmq dead discard %[1]s %[2]d --yes", e.Name,
+		e.addCause("held_key", true, summary, "dead letter %s%s", describeHold(k), deadlines[k.Seq]).
+			advise("to retry it: sealmq dead requeue %s %d; to delete it: sealmq dead discard %[1]s %[2]d --yes",
+				e.Name,
 				k.Seq)
 	}
 	if more := order.HeldKeys - min(order.HeldKeys, uint64(len(order.Held))); more > 0 {
-		e.cause("held_key", true, "dead letters hold up more ordering keys", "%s more key(s)", count(more)).
-			next("to retry all: sealmq dead requeue %s --all; to deliver the messages behind them: "+
+		e.addCause("held_key", true, "dead letters hold up more ordering keys", "%s more key(s)", formatCount(more)).
+			advise("to retry all: sealmq dead requeue %s --all; to deliver the messages behind them: "+
 				"sealmq mailbox set %[1]s on-dead=continue", e.Name)
 	}
 }
@@ -40,8 +41,8 @@ func (e *explanation) waitsInStrictOrder() bool {
 		(blocked || e.Leased > 0 || e.Ordering().HeldKeys > 0 || e.Delayed > 0 && e.Receivers > 0)
 }
 
-// behind accounts for the messages that wait for their turn.
-func (e *explanation) behind() {
+// explainWaitingInOrder accounts for the messages that wait for their turn.
+func (e *explanation) explainWaitingInOrder() {
 	order, late := e.Ordering(), e.Troubles&wire.TroubleTooOld != 0
 	waiting := order.Behind
 	if e.waitsInStrictOrder() {
@@ -51,8 +52,8 @@ func (e *explanation) behind() {
 		waiting -= min(waiting, k.Waiting)
 	}
 	if waiting > 0 && order.HeldKeys <= uint64(len(order.Held)) {
-		e.cause("in_order", late, "messages wait for earlier messages, which must be handled first",
-			"%s waiting", count(waiting)).
-			next("they follow when those are acknowledged. More workers do not speed up one ordering key")
+		e.addCause("in_order", late, "messages wait for earlier messages, which must be handled first",
+			"%s waiting", formatCount(waiting)).
+			advise("they follow when those are acknowledged. More workers do not speed up one ordering key")
 	}
 }

@@ -61,8 +61,8 @@ func (m *Mailbox) addSpaceUses(box *client.Mailbox) {
 	}
 }
 
-// quotaReached names the largest uses of the owner's quota, and advises on the first.
-func (e *explanation) quotaReached(quota uint64) {
+// explainReachedQuota names the largest uses of the owner's quota, and advises on the first.
+func (e *explanation) explainReachedQuota(quota uint64) {
 	var named []string
 	rest := quota
 	for _, use := range e.spaceUses[:min(len(e.spaceUses), spaceNamed)] {
@@ -76,7 +76,7 @@ func (e *explanation) quotaReached(quota uint64) {
 	if len(e.spaceUses) > 0 {
 		remedy = e.spaceUses[0].remedy
 	}
-	e.cause("quota", true, "the owner has reached its storage quota, so sends are refused",
+	e.addCause("quota", true, "the owner has reached its storage quota, so sends are refused",
 		"%s has a quota of %s, and stores %s", e.Shown.Owner, human.Bytes(int64(quota)), strings.Join(named, ", ")).
-		next("%s, or as an operator: sealmq quota set %s SIZE", remedy, e.Shown.Owner)
+		advise("%s, or as an operator: sealmq quota set %s SIZE", remedy, e.Shown.Owner)
 }

@@ -11,8 +11,8 @@ import (
 // namedFromFailures is the number of failures in a row from which a receiver is named.
 const namedFromFailures = 3
 
-// sickReceivers names the receivers that keep failing, are silent, or are occupied by a suspect.
-func (e *explanation) sickReceivers() {
+// explainUnhealthyReceivers names the receivers that keep failing, are silent, or are occupied by a suspect.
+func (e *explanation) explainUnhealthyReceivers() {
 	var failing, silent, isolating []admin.ConnectionInfo
 	for _, c := range e.Connections {
 		switch {
@@ -28,19 +28,19 @@ func (e *explanation) sickReceivers() {
 		return cmp.Compare(b.Receiver.Failures, a.Receiver.Failures)
 	})
 	if len(failing) > 0 {
-		e.cause("receiver_failing", true, "a receiver keeps failing", "%s failures without an acknowledgement%s",
-			count(failing[0].Receiver.Failures), locateReceivers(failing)).
-			next("check its log. If other receivers handle the same messages, repair or stop it")
+		e.addCause("receiver_failing", true, "a receiver keeps failing", "%s failures without an acknowledgement%s",
+			formatCount(failing[0].Receiver.Failures), locateReceivers(failing)).
+			advise("check its log. If other receivers handle the same messages, repair or stop it")
 	}
 	if len(silent) > 0 {
-		e.cause("receiver_silent", true, "a receiver is frozen or cut off, and gets no new messages",
+		e.addCause("receiver_silent", true, "a receiver is frozen or cut off, and gets no new messages",
 			"no answer to a ping%s", locateReceivers(silent)).
-			next("check its process and its network. Its messages are redelivered when their leases expire")
+			advise("check its process and its network. Its messages are redelivered when their leases expire")
 	}
 	if len(isolating) > 0 {
-		e.cause("suspects", false, "a worker handles a suspected poison message alone",
+		e.addCause("suspects", false, "a worker handles a suspected poison message alone",
 			"its other handlers wait%s", locateReceivers(isolating)).
-			next("find out why workers have crashed. This one continues when the suspects are cleared")
+			advise("find out why workers have crashed. This one continues when the suspects are cleared")
 	}
 }
 

@@ -91,7 +91,7 @@ func ReadNames(ctx context.Context, c *client.Client, key [32]byte) (*Names, err
 		}
 		s.addPending(pending)
 	}
-	names := s.result()
+	names := s.buildResult()
 	markBlockedOwners(ctx, c, names.Untitled)
 	return names, nil
 }
@@ -132,7 +132,7 @@ func newNameSurvey(key [32]byte, certificates, stored [][]byte, now time.Time) *
 			continue
 		}
 		m, _ := org.MembershipOf(c.X509())
-		if service := s.service(c.Name.ID); c.Issued.After(service.issued) {
+		if service := s.ensureService(c.Name.ID); c.Issued.After(service.issued) {
 			if *service = (Service{Name: c.Name.ID, issued: c.Issued}); m != nil {
 				service.Enforces, service.root = !m.Enforced.IsZero(), m.Signer.Key
 			}
@@ -164,7 +164,7 @@ func NewestRules(certificates [][]byte) (rules *org.Membership) {
 	return rules
 }
 
-func (s *nameSurvey) service(name string) *Service {
+func (s *nameSurvey) ensureService(name string) *Service {
 	if s.services[name] == nil {
 		s.services[name] = &Service{Name: name}
 	}
@@ -193,7 +193,7 @@ func (s *nameSurvey) addMailbox(box *client.Mailbox, grants []client.Grant) {
 	if pki.CheckID(box.Owner) != nil { // An operator's mailbox never has keys.
 		return
 	}
-	if owner := s.service(box.Owner); box.OwnerKey != [32]byte{} && !slices.Contains(owner.keys, box.OwnerKey) {
+	if owner := s.ensureService(box.Owner); box.OwnerKey != [32]byte{} && !slices.Contains(owner.keys, box.OwnerKey) {
 		owner.keys = append(owner.keys, box.OwnerKey)
 	}
 	title := cmp.Or(org.TitleOf(s.about[box.Owner], box.Owner, box.Name), org.TitleOf(s.about[""], box.Owner, box.Name))
@@ -211,7 +211,7 @@ func (s *nameSurvey) addMailbox(box *client.Mailbox, grants []client.Grant) {
 	s.untitled[missing]++
 }
 
-func (s *nameSurvey) result() *Names {
+func (s *nameSurvey) buildResult() *Names {
 	for _, name := range slices.Sorted(maps.Keys(s.services)) {
 		var newest *org.Statement
 		for _, st := range s.about[name] {
@@ -253,16 +253,18 @@ const SettleSuccessor = "compare the key with sealmq id show on the service's ho
 	"so block the service and replace its keys: sealmq service update FILE --stolen"
 
 // Unsigned returns the names of the services that are not signed.
-func (n *Names) Unsigned() []string { return n.where(func(s Service) bool { return s.Until.IsZero() }) }
+func (n *Names) Unsigned() []string {
+	return n.filterServiceNames(func(s Service) bool { return s.Until.IsZero() })
+}
 
 // Lenient returns the names of the services whose certificates accept unsigned names.
 func (n *Names) Lenient() []string {
-	return n.where(func(s Service) bool { return !s.Enforces && !s.issued.IsZero() })
+	return n.filterServiceNames(func(s Service) bool { return !s.Enforces && !s.issued.IsZero() })
 }
 
 // WithFormerKey returns the names of the services whose certificates name a key that has been replaced.
 func (n *Names) WithFormerKey() []string {
-	return n.where(func(s Service) bool { return s.root != [32]byte{} && (n.Replaced || s.root != n.Key) })
+	return n.filterServiceNames(func(s Service) bool { return s.root != [32]byte{} && (n.Replaced || s.root != n.Key) })
 }
 
 // FollowReplacement says what to do about certificates that name a replaced key.
@@ -273,7 +275,7 @@ const FollowReplacement = "put the newest org.pem beside the CAs, and run there:
 const UpdateCredentials = "let each connect once. If it has a credentials file, first run sealmq service update " +
 	"FILE --yes, and deploy that file. Replace other read-only certificates too"
 
-func (n *Names) where(is func(Service) bool) (names []string) {
+func (n *Names) filterServiceNames(is func(Service) bool) (names []string) {
 	for _, s := range n.Services {
 		if is(s) {
 			names = append(names, s.Name)
@@ -282,12 +284,12 @@ func (n *Names) where(is func(Service) bool) (names []string) {
 	return names
 }
 
-// names finds what lets a node put its own key in the place of a service's, and what enforcement refuses.
-func (d *diagnosis) names(n *Names) {
+// checkSignedNames finds what lets a node put its own key in the place of a service's, and what enforcement refuses.
+func (d *diagnosis) checkSignedNames(n *Names) {
 	const named = 5
 	if n == nil {
 		d.add(namesNotEnforced, "", "the cluster cannot store signed names before feature level 4").
-			next("once you no longer need a rollback, run sealmq upgrade finish, and then: sealmq org init")
+			advise("once you no longer need a rollback, run sealmq upgrade finish, and then: sealmq org init")
 		return
 	}
 	if lenient := n.Lenient(); len(lenient) > 0 {
@@ -296,44 +298,44 @@ func (d *diagnosis) names(n *Names) {
 			next = "sealmq org init, and then: " + next
 		}
 		d.add(namesNotEnforced, "", "%d service(s) accept any key on first contact, such as %s", len(lenient),
-			list(lenient[:min(len(lenient), named)])).next("where the CAs are: %s", next)
+			joinList(lenient[:min(len(lenient), named)])).advise("where the CAs are: %s", next)
 	} else if lagging := n.MayBeLenient; len(lagging) > 0 {
 		d.add(namesNotEnforced, "", "%d service(s) may still start without enforcing names, such as %s", len(lagging),
-			list(lagging[:min(len(lagging), named)])).next(UpdateCredentials)
+			joinList(lagging[:min(len(lagging), named)])).advise(UpdateCredentials)
 	}
 	if n.Key == [32]byte{} {
 		return
 	}
 	if behind := n.WithFormerKey(); len(behind) > 0 {
 		d.add(formerOrgKey, "", "%d service(s) have a certificate that names a replaced key, such as %s", len(behind),
-			list(behind[:min(len(behind), named)])).next(FollowReplacement)
+			joinList(behind[:min(len(behind), named)])).advise(FollowReplacement)
 	} else if len(n.MayLag) > 0 {
 		d.add(formerOrgKey, "", "%d service(s) may still start with the former key, such as %s", len(n.MayLag),
-			list(n.MayLag[:min(len(n.MayLag), named)])).next(UpdateCredentials)
+			joinList(n.MayLag[:min(len(n.MayLag), named)])).advise(UpdateCredentials)
 	}
 	if unsigned := n.Unsigned(); len(unsigned) > 0 {
 		d.add(namesUnsigned, "names", "%d service(s) have no signed name, such as %s", len(unsigned),
-			list(unsigned[:min(len(unsigned), named)])).next("sealmq org status")
+			joinList(unsigned[:min(len(unsigned), named)])).advise("sealmq org status")
 	}
 	for _, s := range n.Services {
 		if s.UnsignedKey != "" {
 			d.add(successorUnsigned, s.Name, "mailboxes of %s have the key %s, which only its predecessor vouches for",
-				s.Name, s.UnsignedKey).next(SettleSuccessor)
+				s.Name, s.UnsignedKey).advise(SettleSuccessor)
 		}
 	}
 	if len(n.Untitled) > 0 {
 		first := n.Untitled[0]
 		d.add(namesUnsigned, "titles", "%d title(s) are missing, such as that of %s for %s", len(n.Untitled),
-			first.Owner, first.Resource).next("sealmq org status")
+			first.Owner, first.Resource).advise("sealmq org status")
 	}
 	if first, second := org.FindRivals(n.Statements); first != nil {
 		d.add(titlesOverlap, "", "the title of %s for %s overlaps that of %s for %s, so a node can choose the reader",
 			first.Subject, first.Resource, second.Subject, second.Resource).
-			next("give each service patterns of its own; sealmq org ls lists the titles")
+			advise("give each service patterns of its own; sealmq org ls lists the titles")
 	}
 	if len(n.EndSoon) > 0 {
 		first := slices.MinFunc(n.EndSoon, func(a, b *org.Statement) int { return a.Until.Compare(b.Until) })
 		d.add(statementsEnding, "", "%d statement(s) are overdue; one about %s expires at %s", len(n.EndSoon),
-			first.Subject, moment(first.Until.UnixMilli())).next("where the organisation's key is: sealmq renew")
+			first.Subject, formatTime(first.Until.UnixMilli())).advise("where the organisation's key is: sealmq renew")
 	}
 }

@@ -78,7 +78,7 @@ func TestNameFindings(t *testing.T) {
 		s, f := newNameSurvey([32]byte{}, [][]byte{test.certificate}, test.stored, now), secure()
 		s.addMailbox(&client.Mailbox{Name: "shop.orders", Owner: "shop"},
 			[]client.Grant{{Subject: "shop", Actions: []string{"manage"}, Resource: "shop.*"}})
-		f.Security.Names = s.result()
+		f.Security.Names = s.buildResult()
 		all := Diagnose(f)
 		if ids(all) != test.want || len(all) > 0 && !strings.Contains(all[0].Evidence+all[0].Next, test.says) {
 			t.Errorf("%d: found %+v, not %q with %q", i, all, test.want, test.says)

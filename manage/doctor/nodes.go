@@ -11,30 +11,30 @@ import (
 	"github.com/sealmq/sealmq/internal/human"
 )
 
-func (d *diagnosis) leaders() string {
+func (d *diagnosis) describeMissingLeaders() string {
 	var all []string
 	for _, g := range d.Status.Groups {
 		if g.Leader == "" {
 			all = append(all, fmt.Sprintf("group %d has no leader", g.Group))
-		} else if !d.answers(g.Leader) {
+		} else if !d.hasAnswered(g.Leader) {
 			all = append(all, fmt.Sprintf("group %d is led by %s", g.Group, g.Leader))
 		}
 	}
 	if all == nil {
 		return "the nodes report different leaders"
 	}
-	return list(all)
+	return joinList(all)
 }
 
-func (d *diagnosis) answers(node string) bool {
+func (d *diagnosis) hasAnswered(node string) bool {
 	return slices.ContainsFunc(d.Status.Nodes, func(n client.NodeStatus) bool { return n.Node == node && n.Err == nil })
 }
 
-// silent tells a node that is down from one that only this client cannot use.
-func (d *diagnosis) silent(n client.NodeStatus) {
+// reportSilentNode tells a node that is down from one that only this client cannot use.
+func (d *diagnosis) reportSilentNode(n client.NodeStatus) {
 	var connected []string
 	heard := int64(0)
-	for _, other := range d.described() {
+	for _, other := range d.nodesWithInfo() {
 		for _, p := range other.Info.Peers {
 			if p.Node != n.Node {
 				continue
@@ -46,31 +46,31 @@ func (d *diagnosis) silent(n client.NodeStatus) {
 	}
 	kind, others := nodeDown, "the other nodes have had no contact with it since they started"
 	if connected != nil {
-		kind, others = nodeHidden, "the node is connected to "+list(connected)
+		kind, others = nodeHidden, "the node is connected to "+joinList(connected)
 	} else if heard != 0 {
-		others = "the other nodes last had contact with it at " + moment(heard)
+		others = "the other nodes last had contact with it at " + formatTime(heard)
 	}
-	d.add(kind, n.Node, "%s\n%s", others, reason(n.Err)).next("on the node's host: %s", onItsHost)
+	d.add(kind, n.Node, "%s\n%s", others, errorWithoutHint(n.Err)).advise("on the node's host: %s", onItsHost)
 }
 
-func (d *diagnosis) lag(node string) {
+func (d *diagnosis) checkReplicationLag(node string) {
 	for _, g := range d.Status.Groups {
 		if g.Behind(node) {
 			d.add(nodeBehind, node, "the node has applied %d of %d entries of group %d",
 				g.Applied[node], g.Commit, g.Group).
-				next("do not stop another node until this one has caught up. To check: sealmq status")
+				advise("do not stop another node until this one has caught up. To check: sealmq status")
 			return
 		}
 	}
 }
 
-func (d *diagnosis) links() {
-	for _, n := range d.described() {
+func (d *diagnosis) checkPeerLinks() {
+	for _, n := range d.nodesWithInfo() {
 		for _, p := range n.Info.Peers {
-			if !p.Connected && d.answers(p.Node) {
+			if !p.Connected && d.hasAnswered(p.Node) {
 				d.add(linkDown, n.Node, "the node has no connection to %s, although this client can reach both",
 					p.Node).
-					next("check cluster.members and the peer port. The log on %s shows the reason: journalctl -e -u "+
+					advise("check cluster.members and the peer port. The log on %s shows the reason: journalctl -e -u "+
 						"sealmq", n.Node)
 			}
 		}
@@ -91,14 +91,14 @@ func (v variants) String() string {
 	var all []string
 	for _, value := range values {
 		own := slices.DeleteFunc(strings.Split(value, ","), func(part string) bool { return shared[part] == len(v) })
-		all = append(all, strings.Join(own, ",")+" on "+list(v[value]))
+		all = append(all, strings.Join(own, ",")+" on "+joinList(v[value]))
 	}
 	return strings.Join(all, "; ")
 }
 
-func (d *diagnosis) settings() {
+func (d *diagnosis) checkSettings() {
 	byKey := map[string]variants{}
-	for _, n := range d.described() {
+	for _, n := range d.nodesWithInfo() {
 		for _, s := range n.Info.Settings {
 			if byKey[s.Key] == nil {
 				byKey[s.Key] = variants{}
@@ -109,7 +109,7 @@ func (d *diagnosis) settings() {
 	for key, v := range byKey {
 		if len(v) > 1 {
 			d.add(settingsDiffer, key, "%v", v).
-				next("correct the setting on the nodes where it is wrong, then: sealmq node restart-all")
+				advise("correct the setting on the nodes where it is wrong, then: sealmq node restart-all")
 		}
 	}
 }
@@ -117,7 +117,7 @@ func (d *diagnosis) settings() {
 // levelWithNodeInfo is the lowest feature level of the versions that describe their nodes.
 const levelWithNodeInfo = 3
 
-func (d *diagnosis) versions() {
+func (d *diagnosis) checkVersions() {
 	versions, oldest := variants{}, 255
 	for _, n := range d.Status.Nodes {
 		if oldest = min(oldest, n.Level); n.Err != nil {
@@ -130,36 +130,37 @@ func (d *diagnosis) versions() {
 			if n.Level < levelWithNodeInfo {
 				next = "check whether the node runs an older version: sealmq upgrade status"
 			}
-			d.add(notChecked, n.Node, "the node did not report its disk, settings and certificates").next("%s", next)
+			d.add(notChecked, n.Node, "the node did not report its disk, settings and certificates").advise("%s", next)
 		}
 	}
 	// No node knows the level of a group whose voters are all down.
 	isBehind := func(g client.GroupStatus) bool {
-		return g.Level < oldest && (len(g.Voters) == 0 || slices.ContainsFunc(g.Voters, d.answers))
+		return g.Level < oldest && (len(g.Voters) == 0 || slices.ContainsFunc(g.Voters, d.hasAnswered))
 	}
 	if len(versions) > 1 {
 		d.add(versionsDiffer, "", "%v", versions).
-			next("upgrade the remaining nodes, or roll back: sealmq upgrade status")
+			advise("upgrade the remaining nodes, or roll back: sealmq upgrade status")
 	} else if slices.ContainsFunc(d.Status.Groups, isBehind) {
 		d.add(upgradeUnfinished, "", "all nodes support feature level %d, but it is not active yet, so each node can "+
 			"still be rolled back", oldest).
-			next("once you no longer need a rollback, and before the next upgrade: sealmq upgrade finish")
+			advise("once you no longer need a rollback, and before the next upgrade: sealmq upgrade finish")
 	}
 }
 
-// starts finds the nodes that run, and would not come back as they are.
-func (d *diagnosis) starts() {
+// checkNextStarts finds the nodes that run, and would not come back as they are.
+func (d *diagnosis) checkNextStarts() {
 	for node, why := range d.Starts {
 		d.add(wouldNotStart, node, "%s", why).
-			next("do not stop the node. Fix the error on its host, then: sealmq node restart-all --dry-run")
+			advise("do not stop the node. Fix the error on its host, then: sealmq node restart-all --dry-run")
 	}
 	for _, k := range d.Keys {
 		switch {
 		case k.OldRoot:
 			d.add(keyRotationStuck, k.Node, "only old_root_key can decrypt the node's data").
-				next("keep that key until you have run: sealmq key rotate --root %s", k.Node)
+				advise("keep that key until you have run: sealmq key rotate --root %s", k.Node)
 		case k.Obstacle != "":
-			d.add(keyRotationStuck, k.Node, "old data keys are still in use: %s", k.Obstacle).next("sealmq key status")
+			d.add(keyRotationStuck, k.Node, "old data keys are still in use: %s", k.Obstacle).
+				advise("sealmq key status")
 		}
 	}
 }
@@ -167,20 +168,20 @@ func (d *diagnosis) starts() {
 // hostClockTolerance is how far a client's clock may be from the cluster's.
 const hostClockTolerance = 2 * time.Minute
 
-func (d *diagnosis) clocks() {
+func (d *diagnosis) checkClocks() {
 	wrong := func(subject string, aheadMillis int64) {
-		by := span(aheadMillis) + " ahead of"
+		by := formatSpan(aheadMillis) + " ahead of"
 		if aheadMillis < 0 {
-			by = span(-aheadMillis) + " behind"
+			by = formatSpan(-aheadMillis) + " behind"
 		}
 		d.add(clockWrong, subject, "the clock is %s the cluster's time", by).
-			next("on %s: timedatectl set-ntp true", subject)
+			advise("on %s: timedatectl set-ntp true", subject)
 	}
 	if s := d.Status; s.ClockAhead < -hostClockTolerance && (s.ClockAhead+s.TimeHeld).Abs() < s.TimeHeld/2 {
-		d.wrongMajority()
+		d.checkMajorityClocks()
 		return
 	}
-	for _, n := range d.described() {
+	for _, n := range d.nodesWithInfo() {
 		if n.Info.AheadMillis != 0 {
 			wrong(n.Node, n.Info.AheadMillis)
 		}
@@ -189,33 +190,33 @@ func (d *diagnosis) clocks() {
 		"by it: sealmq clock confirm"
 	switch s := d.Status; {
 	case s.TimeAhead > 0 && !s.Upgraded():
-		d.add(timeAhead, "", "the cluster's time is %s ahead", span(s.TimeAhead.Milliseconds())).
-			next("once you no longer need a rollback: sealmq upgrade finish --yes; then %s", confirm)
+		d.add(timeAhead, "", "the cluster's time is %s ahead", formatSpan(s.TimeAhead.Milliseconds())).
+			advise("once you no longer need a rollback: sealmq upgrade finish --yes; then %s", confirm)
 		return
 	case s.TimeAhead > 0:
-		d.add(timeAhead, "", "the cluster's time is %s ahead", span(s.TimeAhead.Milliseconds())).next(confirm)
+		d.add(timeAhead, "", "the cluster's time is %s ahead", formatSpan(s.TimeAhead.Milliseconds())).advise(confirm)
 		return // what this host is compared with may be that time
 	case s.TimeHeld > 0:
 		d.add(timeHeld, "", "the clocks jumped forward by %s, and have not yet all agreed for 5 minutes",
-			span(s.TimeHeld.Milliseconds())).next(confirm)
+			formatSpan(s.TimeHeld.Milliseconds())).advise(confirm)
 	}
 	if d.Status.ClockAhead.Abs() > hostClockTolerance {
 		wrong("this host", d.Status.ClockAhead.Milliseconds())
 	}
 }
 
-// wrongMajority blames the nodes that have stepped forward when this host has not. The cluster goes by their clocks, so
-// it takes the right ones for wrong.
-func (d *diagnosis) wrongMajority() {
-	for _, n := range d.described() {
+// checkMajorityClocks blames the nodes that have stepped forward when this host has not. The cluster goes by their
+// clocks, so it takes the right ones for wrong.
+func (d *diagnosis) checkMajorityClocks() {
+	for _, n := range d.nodesWithInfo() {
 		if n.Info.AheadMillis == 0 {
 			d.add(clockWrong, n.Node, "the node's clock is %s ahead of this host's clock",
-				span(-d.Status.ClockAhead.Milliseconds())).
-				next("on %s: timedatectl set-ntp true", n.Node)
+				formatSpan(-d.Status.ClockAhead.Milliseconds())).
+				advise("on %s: timedatectl set-ntp true", n.Node)
 		}
 	}
 	d.add(timeHeld, "", "the clocks of most nodes jumped forward by %s, but this host's clock did not",
-		span(d.Status.TimeHeld.Milliseconds())).
-		next("correct the wrong clocks. If it is this host's clock that is wrong, confirm the nodes' time, which " +
+		formatSpan(d.Status.TimeHeld.Milliseconds())).
+		advise("correct the wrong clocks. If it is this host's clock that is wrong, confirm the nodes' time, which " +
 			"deletes the messages that have expired by it: sealmq clock confirm")
 }

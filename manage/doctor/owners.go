@@ -41,7 +41,7 @@ func (d *diagnosis) findOverlappingOwners(s *Security) {
 		}
 		d.add(ownersOverlap, b.Subject, "%s may own %s, and %s may own %s, so either can create such a mailbox",
 			b.Subject, b.Resource, a.Subject, a.Resource).
-			next("give each service patterns of its own; sealmq service ls lists them")
+			advise("give each service patterns of its own; sealmq service ls lists them")
 		if reported[[2]*org.Statement{a, b}] = true; len(reported) == mostNamed {
 			return
 		}
@@ -64,7 +64,8 @@ func (d *diagnosis) findUnknownNames(s *Security) {
 		}
 		settled[name], found = true, found+1
 		d.add(nameUnknown, name, "%s has %s, but the cluster knows no service of that name", name, what).
-			next("unless the service is new, the name is mistyped or outdated. Compare it with: sealmq service export")
+			advise("unless the service is new, the name is mistyped or outdated. " +
+				"Compare it with: sealmq service export")
 	}
 	for _, title := range s.listStatements() {
 		report(title.Subject, "a title for "+title.Resource)

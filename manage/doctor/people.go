@@ -29,52 +29,53 @@ type WebProvider struct {
 	RequireACR []string `toml:"require_acr"`
 }
 
-func (d *diagnosis) accounts(s *Security) {
+func (d *diagnosis) checkAccounts(s *Security) {
 	for _, a := range s.Accounts {
 		last, what := a.SignedIn, "last signed in at"
 		if last.IsZero() {
 			last, what = a.Created, "has not signed in since the account was created at"
 		}
 		if !a.Blocked && d.Now.Sub(last) > unusedAfter && !a.InvitedUntil.After(d.Now) {
-			d.add(accountUnused, "person/"+a.Name, "the %s %s %s", a.Role, what, moment(last.UnixMilli())).
-				next("unless the person still needs access, remove the account: sealmq account rm %s", a.Name)
+			d.add(accountUnused, "person/"+a.Name, "the %s %s %s", a.Role, what, formatTime(last.UnixMilli())).
+				advise("unless the person still needs access, remove the account: sealmq account rm %s", a.Name)
 		}
 	}
 	if len(s.Accounts) > 0 && d.Web == nil {
 		d.add(notChecked, "sealmq-web", "the settings of its firewall are in its own file").
-			next("on its host: sealmq doctor --web-config /etc/sealmq-web/web.toml")
+			advise("on its host: sealmq doctor --web-config /etc/sealmq-web/web.toml")
 	}
 }
 
-func (d *diagnosis) firewall(w *Web) {
+func (d *diagnosis) checkFirewall(w *Web) {
 	if proxies, err := ingress.ParseRanges(strings.Join(w.Proxies, ",")); err != nil {
-		d.add(securityUnchecked, w.File, "proxies: %v", err).next("correct the setting, or sealmq-web will not start")
+		d.add(securityUnchecked, w.File, "proxies: %v", err).advise("correct the setting, or sealmq-web will not start")
 	} else if proxies.HasAll() {
 		d.add(anyProxy, w.File, "proxies includes every address, so a browser can choose its own address").
-			next("list only your proxies in the setting, and restart sealmq-web")
+			advise("list only your proxies in the setting, and restart sealmq-web")
 	}
 	if w.Mode == "detect" {
 		d.add(firewallDetects, w.File, `firewall = "detect", so the rule set refuses nothing`).
-			next("remove the setting, and restart sealmq-web. For a false alarm, skip only its rule with firewall_skip")
+			advise("remove the setting, and restart sealmq-web. " +
+				"For a false alarm, skip only its rule with firewall_skip")
 	}
 	if len(w.Skip) > 0 {
 		d.add(firewallSkips, w.File, "firewall_skip has %s", strings.Trim(fmt.Sprint(w.Skip), "[]")).
-			next("remove the rules whose false alarms no longer occur, and restart sealmq-web")
+			advise("remove the rules whose false alarms no longer occur, and restart sealmq-web")
 	}
 }
 
-func (d *diagnosis) provider(w *Web) {
+func (d *diagnosis) checkSignInProvider(w *Web) {
 	if w.Provider == nil {
 		return
 	}
 	if !w.RequireAuthTime {
 		d.add(providerUnconfirmed, w.File, "require_auth_time is off, so a provider that omits auth_time can confirm "+
 			"a sign-in without asking the person").
-			next("make the provider send auth_time, set require_auth_time = true above [provider], and restart " +
+			advise("make the provider send auth_time, set require_auth_time = true above [provider], and restart " +
 				"sealmq-web")
 	}
 	if len(w.Provider.RequireAMR)+len(w.Provider.RequireACR) == 0 {
 		d.add(providerOneFactor, w.File, "[provider] has neither require_amr nor require_acr").
-			next("unless the provider always demands a second factor, set one of them, and restart sealmq-web")
+			advise("unless the provider always demands a second factor, set one of them, and restart sealmq-web")
 	}
 }

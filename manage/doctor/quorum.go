@@ -34,18 +34,18 @@ func voterSets(s *client.Status) (all []voterSet) {
 
 func (v voterSet) majority() int { return len(v.voters)/2 + 1 }
 
-// among returns those of the given nodes that are voters.
-func (v voterSet) among(nodes []string) []string {
+// filterVoters returns those of the given nodes that are voters.
+func (v voterSet) filterVoters(nodes []string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !slices.Contains(v.voters, node) })
 }
 
-// survives reports whether the voters that are not among the given nodes form a majority.
-func (v voterSet) survives(nodes []string) bool {
-	return len(v.voters)-len(v.among(nodes)) >= v.majority()
+// survivesLossOf reports whether the voters that are not among the given nodes form a majority.
+func (v voterSet) survivesLossOf(nodes []string) bool {
+	return len(v.voters)-len(v.filterVoters(nodes)) >= v.majority()
 }
 
-// name returns, for example, "group 1" or "groups 1, 4".
-func (v voterSet) name() string {
+// formatGroups returns, for example, "group 1" or "groups 1, 4".
+func (v voterSet) formatGroups() string {
 	var numbers []string
 	for _, g := range v.groups {
 		numbers = append(numbers, strconv.Itoa(int(g.Group)))
@@ -53,55 +53,57 @@ func (v voterSet) name() string {
 	if len(numbers) == 1 {
 		return "group " + numbers[0]
 	}
-	return "groups " + list(numbers)
+	return "groups " + joinList(numbers)
 }
 
-// needs returns, for example, "group 1 needs 2 of 3 nodes".
-func (v voterSet) needs() string {
-	who := v.name() + " needs"
+// describeQuorum returns, for example, "group 1 needs 2 of 3 nodes".
+func (v voterSet) describeQuorum() string {
+	who := v.formatGroups() + " needs"
 	if v.only {
 		who = "a quorum needs"
 	} else if len(v.groups) > 1 {
-		who = v.name() + " need"
+		who = v.formatGroups() + " need"
 	}
 	return fmt.Sprintf("%s %d of %d nodes", who, v.majority(), len(v.voters))
 }
 
-func atRisk(g client.GroupStatus) bool { return g.CanLose == 0 }
+func isAtRisk(g client.GroupStatus) bool { return g.CanLose == 0 }
 
 // outage lists the voters that do not work, by cause.
 type outage struct{ missing, empty, stalled []string }
 
 func (o outage) isMissing(node string) bool { return slices.Contains(o.missing, node) }
 
-// quorum finds the nodes that are not at work, and what that means for the groups in which they vote.
-func (d *diagnosis) quorum() {
-	s, sets, out := d.Status, voterSets(d.Status), d.nodeStates()
+// checkQuorum finds the nodes that are not at work, and what that means for the groups in which they vote.
+func (d *diagnosis) checkQuorum() {
+	s, sets, out := d.Status, voterSets(d.Status), d.checkNodeStates()
 	if len(s.Disagreeing) > 0 {
-		d.add(clusterSplit, "", "%s disagree on the members and their leader", list(s.Disagreeing)).
-			next("if this persists, keep the disks, and on the nodes that began anew, run: systemctl stop sealmq")
+		d.add(clusterSplit, "", "%s disagree on the members and their leader", joinList(s.Disagreeing)).
+			advise("if this persists, keep the disks, and on the nodes that began anew, run: systemctl stop sealmq")
 	}
 	switch {
 	case s.Health == client.HealthNoQuorum:
-		for _, v := range d.withoutQuorum(sets, out) {
-			d.lostQuorum(v, outage{v.among(out.missing), v.among(out.empty), v.among(out.stalled)})
+		for _, v := range d.selectSetsWithoutQuorum(sets, out) {
+			d.reportLostQuorum(v, outage{
+				v.filterVoters(out.missing), v.filterVoters(out.empty), v.filterVoters(out.stalled),
+			})
 		}
 	case s.Health == client.HealthNoLeader:
-		d.add(noLeader, "", "%s", d.leaders()).
-			next("an election takes a few seconds; wait, then check again: sealmq status")
+		d.add(noLeader, "", "%s", d.describeMissingLeaders()).
+			advise("an election takes a few seconds; wait, then check again: sealmq status")
 	case s.Health == client.HealthClosed:
-		d.add(clusterClosed, "", "the cluster was restored at %s", moment(s.Backups.Restored.UnixMilli())).
-			next("sealmq backup open")
+		d.add(clusterClosed, "", "the cluster was restored at %s", formatTime(s.Backups.Restored.UnixMilli())).
+			advise("sealmq backup open")
 	case s.CanLose == 0:
 		for _, v := range sets {
-			v.groups = slices.DeleteFunc(v.groups, func(g client.GroupStatus) bool { return !atRisk(g) })
+			v.groups = slices.DeleteFunc(v.groups, func(g client.GroupStatus) bool { return !isAtRisk(g) })
 			if len(v.voters) > 2 && len(v.groups) > 0 {
 				which := "any node"
 				if !v.only {
-					which = "any of " + list(slices.DeleteFunc(slices.Clone(v.voters), out.isMissing))
+					which = "any of " + joinList(slices.DeleteFunc(slices.Clone(v.voters), out.isMissing))
 				}
-				d.add(noNodeToSpare, "", "%s, and only that many are working", v.needs()).
-					next("do not restart %s until the cluster is OK in: sealmq status", which)
+				d.add(noNodeToSpare, "", "%s, and only that many are working", v.describeQuorum()).
+					advise("do not restart %s until the cluster is OK in: sealmq status", which)
 			}
 		}
 	}
@@ -109,56 +111,57 @@ func (d *diagnosis) quorum() {
 	if nodes := len(s.Nodes); nodes%2 == 0 && len(sets) == 1 && len(sets[0].voters) == nodes {
 		d.add(evenNodes, "", "a cluster of %d nodes tolerates no more node failures (%d) than a cluster of %d",
 			nodes, nodes-sets[0].majority(), nodes-1).
-			next("run sealmq node add NAME=HOST:PORT, and then: sealmq cluster set copies=%d", min(nodes+1, 5))
+			advise("run sealmq node add NAME=HOST:PORT, and then: sealmq cluster set copies=%d", min(nodes+1, 5))
 	}
 }
 
-// nodeStates adds a finding for each node that does not work fully, and returns the voters that cannot vote.
-func (d *diagnosis) nodeStates() (out outage) {
+// checkNodeStates adds a finding for each node that does not work fully, and returns the voters that cannot vote.
+func (d *diagnosis) checkNodeStates() (out outage) {
 	s := d.Status
 	for _, n := range s.Nodes {
 		switch {
 		case !s.Votes(n.Node) && n.Err != nil && n.State != wire.NodeSeeding.String():
-			d.silent(n)
+			d.reportSilentNode(n)
 		case !s.Votes(n.Node) && n.State == wire.NodeSeeding.String():
-			d.add(nodeSeeding, n.Node, "the node is copying the cluster's data").next("to watch it: sealmq node ls")
+			d.add(nodeSeeding, n.Node, "the node is copying the cluster's data").advise("to watch it: sealmq node ls")
 		case n.Info != nil && !n.Info.Votes && s.Votes(n.Node), n.Err != nil && n.State == wire.NodeSeeding.String():
 			out.empty = append(out.empty, n.Node)
 			d.add(nodeSeeding, n.Node, "the node cannot vote until it has copied the state of all groups").
-				next("do not stop another node until this one is ok in: sealmq status")
+				advise("do not stop another node until this one is ok in: sealmq status")
 		case n.Err != nil && n.State != wire.NodeStalled.String(): // A stalled node refuses services.
 			out.missing = append(out.missing, n.Node)
-			d.silent(n)
+			d.reportSilentNode(n)
 		case n.State == wire.NodeStalled.String():
 			out.stalled = append(out.stalled, n.Node)
 			d.add(diskStalled, n.Node,
 				"a write to the node's journal has been blocked for seconds, so the node cannot store anything").
-				next("on the node's host, check for disk errors: journalctl -k -p warning")
+				advise("on the node's host, check for disk errors: journalctl -k -p warning")
 		case n.State == wire.NodeSeeding.String():
 			d.add(nodeSeeding, n.Node, "the node is copying message bodies from the other nodes").
-				next("do not stop another node until this one is ok in: sealmq status")
+				advise("do not stop another node until this one is ok in: sealmq status")
 		case n.State == wire.NodeStarting.String() && s.Stores():
 			d.add(nodeStarting, n.Node,
 				"the node responds, but has not yet found all leaders or loaded the latest grants").
-				next("if this persists, check the log on the node's host: journalctl -e -u sealmq")
+				advise("if this persists, check the log on the node's host: journalctl -e -u sealmq")
 		default:
-			d.lag(n.Node)
+			d.checkReplicationLag(n.Node)
 		}
 	}
 	return out
 }
 
-// withoutQuorum selects the sets that explain why the cluster has no quorum. These are the sets with too few working
-// voters. If there are none, as in a network partition, it selects those without a leader, or else those at risk.
-func (d *diagnosis) withoutQuorum(sets []voterSet, out outage) []voterSet {
+// selectSetsWithoutQuorum selects the sets that explain why the cluster has no quorum. These are the sets with too few
+// working voters. If there are none, as in a network partition, it selects those without a leader, or else those at
+// risk.
+func (d *diagnosis) selectSetsWithoutQuorum(sets []voterSet, out outage) []voterSet {
 	failed := slices.Concat(out.missing, out.empty, out.stalled)
-	leaderless := func(g client.GroupStatus) bool { return atRisk(g) && !d.answers(g.Leader) }
+	leaderless := func(g client.GroupStatus) bool { return isAtRisk(g) && !d.hasAnswered(g.Leader) }
 	for _, affected := range []func(voterSet) bool{
 		// A node that waits for its vote in one group counts as failed, although it works in its other groups.
-		func(v voterSet) bool { return !v.survives(failed) && slices.ContainsFunc(v.groups, leaderless) },
-		func(v voterSet) bool { return !v.survives(failed) },
+		func(v voterSet) bool { return !v.survivesLossOf(failed) && slices.ContainsFunc(v.groups, leaderless) },
+		func(v voterSet) bool { return !v.survivesLossOf(failed) },
 		func(v voterSet) bool { return slices.ContainsFunc(v.groups, leaderless) },
-		func(v voterSet) bool { return slices.ContainsFunc(v.groups, atRisk) },
+		func(v voterSet) bool { return slices.ContainsFunc(v.groups, isAtRisk) },
 	} {
 		found := slices.DeleteFunc(slices.Clone(sets), func(v voterSet) bool { return !affected(v) })
 		if len(found) > 0 {
@@ -168,71 +171,73 @@ func (d *diagnosis) withoutQuorum(sets []voterSet, out outage) []voterSet {
 	return sets
 }
 
-// lostQuorum explains why some groups have no quorum, given the outage among their voters.
-func (d *diagnosis) lostQuorum(v voterSet, out outage) {
+// reportLostQuorum explains why some groups have no quorum, given the outage among their voters.
+func (d *diagnosis) reportLostQuorum(v voterSet, out outage) {
 	const openPorts = "open the peer ports between the nodes, then: sealmq status"
 	switch {
-	case !v.survives(out.empty) && v.only:
+	case !v.survivesLossOf(out.empty) && v.only:
 		d.add(majorityLost, "", "%s started without data, and can only rejoin if %d nodes still have theirs",
-			list(out.empty), v.majority()).
-			next("a recovery can lose the latest messages. Stop all nodes, then run on each node that still has its " +
+			joinList(out.empty), v.majority()).
+			advise("a recovery can lose the latest messages. Stop all nodes, " +
+				"then run on each node that still has its " +
 				"data: sealmq recover --config FILE")
 	case v.groups[0].Group != 0 && len(v.voters) > 0 && len(out.missing)+len(out.empty) == len(v.voters):
 		kind := noQuorum
-		if !v.survives(out.empty) {
+		if !v.survivesLossOf(out.empty) {
 			kind = majorityLost
 		}
-		d.add(kind, "", "%s; missing: %s", v.needs(), list(append(out.missing, out.empty...))).
-			next("on their hosts: systemctl start sealmq. If all of their data is lost, save the other groups with " +
+		d.add(kind, "", "%s; missing: %s", v.describeQuorum(), joinList(append(out.missing, out.empty...))).
+			advise("on their hosts: systemctl start sealmq. If all of their data is lost, save the other groups with " +
 				"sealmq backup create --lost-groups: see docs/operating/disaster-recovery.md#a-lost-group")
-	case !v.survives(out.empty):
-		d.add(majorityLost, "", "%s; started without data: %s", v.needs(), list(out.empty)).
-			next("a recovery can lose the latest messages. Stop these nodes and one that still has the group, and "+
+	case !v.survivesLossOf(out.empty):
+		d.add(majorityLost, "", "%s; started without data: %s", v.describeQuorum(), joinList(out.empty)).
+			advise("a recovery can lose the latest messages. Stop these nodes and one that still has the group, and "+
 				"run there: sealmq recover --config FILE --lost %s", strings.Join(out.empty, ","))
 	case len(out.missing) > 0:
-		d.add(noQuorum, "", "%s; missing: %s", v.needs(), list(append(out.missing, out.empty...))).
-			next("on their hosts: systemctl start sealmq. A recovery can lose the latest messages. Only if their " +
+		d.add(noQuorum, "", "%s; missing: %s", v.describeQuorum(), joinList(append(out.missing, out.empty...))).
+			advise("on their hosts: systemctl start sealmq. A recovery can lose the latest messages. Only if their " +
 				"data is lost, stop a surviving node and run there: sealmq recover --config FILE --lost NODES")
 	case len(out.stalled) > 0:
-		d.add(noQuorum, "", "%s; stalled: %s", v.needs(), list(out.stalled)).
-			next("repair the disks of these nodes, then: sealmq status")
+		d.add(noQuorum, "", "%s; stalled: %s", v.describeQuorum(), joinList(out.stalled)).
+			advise("repair the disks of these nodes, then: sealmq status")
 	case v.only:
 		d.add(noQuorum, "", "all nodes are running, but too few can reach each other to form a quorum of %d",
-			v.majority()).next(openPorts)
+			v.majority()).advise(openPorts)
 	default:
-		d.add(noQuorum, "", "%s; %s are running, but too few can reach each other", v.needs(), list(v.voters)).
-			next(openPorts)
+		d.add(noQuorum, "", "%s; %s are running, but too few can reach each other", v.describeQuorum(),
+			joinList(v.voters)).
+			advise(openPorts)
 	}
 }
 
-// zones finds the zones whose loss would leave a group without a quorum, and the nodes that have no zone.
-func (d *diagnosis) zones() {
+// checkZones finds the zones whose loss would leave a group without a quorum, and the nodes that have no zone.
+func (d *diagnosis) checkZones() {
 	zones, sets := d.Status.Zones(), voterSets(d.Status)
 	for _, z := range zones {
 		if len(sets) > 1 {
-			d.crowded(z.Name)
-		} else if len(sets) == 1 && len(sets[0].voters) > 1 && !sets[0].survives(z.Nodes) {
+			d.reportCrowdedZone(z.Name)
+		} else if len(sets) == 1 && len(sets[0].voters) > 1 && !sets[0].survivesLossOf(z.Nodes) {
 			d.add(zoneHoldsQuorum, z.Name, "the zone contains %s; the remaining nodes are not a majority of %d",
-				list(sets[0].among(z.Nodes)), len(sets[0].voters)).
-				next("add nodes until there are three zones: sealmq node add NAME=HOST:PORT --zone ZONE")
+				joinList(sets[0].filterVoters(z.Nodes)), len(sets[0].voters)).
+				advise("add nodes until there are three zones: sealmq node add NAME=HOST:PORT --zone ZONE")
 		}
 	}
-	for _, n := range d.described() {
+	for _, n := range d.nodesWithInfo() {
 		if len(zones) > 0 && n.Info.Zone == "" {
 			d.add(zoneMissing, n.Node, "the node has no zone, so it may share one with any other node").
-				next("set zone in the node's configuration, then: systemctl restart sealmq")
+				advise("set zone in the node's configuration, then: systemctl restart sealmq")
 		}
 	}
 }
 
-// crowded names the groups that depend on one zone, in a cluster whose groups have different voters.
-func (d *diagnosis) crowded(zone string) {
+// reportCrowdedZone names the groups that depend on one zone, in a cluster whose groups have different voters.
+func (d *diagnosis) reportCrowdedZone(zone string) {
 	var v voterSet
 	for _, group := range d.Status.Crowded(zone) {
 		v.groups = append(v.groups, client.GroupStatus{Group: group})
 	}
 	if len(v.groups) > 0 {
-		d.add(zoneHoldsQuorum, zone, "the zone contains at least half of the voters of %s", v.name()).
-			next("if groups are moving, wait; otherwise add nodes in other zones. To see the groups: sealmq node ls")
+		d.add(zoneHoldsQuorum, zone, "the zone contains at least half of the voters of %s", v.formatGroups()).
+			advise("if groups are moving, wait; otherwise add nodes in other zones. To see the groups: sealmq node ls")
 	}
 }

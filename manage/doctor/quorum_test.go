@@ -128,8 +128,8 @@ func TestQuorumsAreThoseOfTheGroups(t *testing.T) {
 			"even_nodes: a cluster of 4 nodes tolerates no more node failures (1) than a cluster of 3"},
 	} {
 		d := &diagnosis{Facts: &Facts{Status: test.Status}}
-		d.quorum()
-		d.zones()
+		d.checkQuorum()
+		d.checkZones()
 		var got []string
 		for _, f := range d.findings {
 			online := strings.Contains(f.Next, "sealmq node add") || strings.Contains(f.Next, "sealmq node ls")
@@ -161,8 +161,8 @@ func TestLostGroupLeadsToItsRunbook(t *testing.T) {
 		p.Groups[i].Level = level
 	}
 	d := &diagnosis{Facts: &Facts{Status: p.Status}}
-	d.quorum()
-	d.versions()
+	d.checkQuorum()
+	d.checkVersions()
 	found := slices.DeleteFunc(d.findings, func(f Finding) bool { return f.Kind == nodeDown })
 	if len(found) != 1 || found[0].Kind != noQuorum || !strings.Contains(found[0].Next, "--lost-groups") {
 		t.Errorf("the findings are %+v", found)

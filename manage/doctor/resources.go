@@ -23,55 +23,57 @@ func DaysLeft(disk wire.DiskInfo) (days float64, filling bool) {
 	return float64(disk.Room) / float64(disk.Growth), true
 }
 
-func (d *diagnosis) resources() {
+func (d *diagnosis) checkResources() {
 	const makeRoom = "enlarge the disk, or consume messages: sealmq mailbox ls --sort bytes"
 	for _, n := range d.Status.Nodes {
 		if n.SlowDisk {
 			d.add(diskSlow, n.Node, "its writes take far longer than those of the other nodes, so it leaves its "+
 				"groups to them; sends will be slow if another node fails").
-				next("on the node's host, check the disk's load and limits, and its errors: journalctl -k -p warning")
+				advise("on the node's host, check the disk's load and limits, and its errors: journalctl -k -p warning")
 		}
 		switch full := d.Status.Full(n.Node); {
 		case full && n.Info == nil:
-			d.add(diskFull, n.Node, "the node has reported a full disk to the other nodes").next(makeRoom)
+			d.add(diskFull, n.Node, "the node has reported a full disk to the other nodes").advise(makeRoom)
 		case full:
 			disk := n.Info.Disk
 			d.add(diskFull, n.Node, "%s of %s are free, and sends resume when %s are free; live messages use %s",
 				human.Bytes(disk.Free), human.Bytes(disk.Total), human.Bytes(disk.Least+disk.Least/8),
-				human.Bytes(disk.Live)).next(makeRoom)
+				human.Bytes(disk.Live)).advise(makeRoom)
 			if disk.Reserve == 0 {
 				d.add(reserveSpent, n.Node, "the node stops when the last %s are used", human.Bytes(disk.Free)).
-					next("on the node's host, find what else is using the disk: du -xh -d 2 MOUNT-POINT")
+					advise("on the node's host, find what else is using the disk: du -xh -d 2 MOUNT-POINT")
 			}
 		case n.Info != nil:
-			d.disk(n.Node, n.Info.Disk)
+			d.checkDisk(n.Node, n.Info.Disk)
 		}
 	}
-	for _, n := range d.described() {
+	for _, n := range d.nodesWithInfo() {
 		if took := time.Duration(n.Info.FsyncMicros) * time.Microsecond; took >= slowFsync && !n.SlowDisk {
 			d.add(diskSlow, n.Node, "1 in 100 fsyncs since the node started took more than %v", took).
-				next("on the node's host, check for disk errors: journalctl -k -p warning")
+				advise("on the node's host, check for disk errors: journalctl -k -p warning")
 		}
 		if n.Info.MemoryBytes > n.Info.MemoryMost {
 			d.add(memoryHigh, n.Node, "the node uses %s and should need at most %s", human.Bytes(n.Info.MemoryBytes),
 				human.Bytes(n.Info.MemoryMost)).
-				next("if this persists, restart the node on its host: systemctl restart sealmq")
+				advise("if this persists, restart the node on its host: systemctl restart sealmq")
 		}
 	}
 }
 
-func (d *diagnosis) disk(node string, disk wire.DiskInfo) {
+func (d *diagnosis) checkDisk(node string, disk wire.DiskInfo) {
 	days, filling := DaysLeft(disk)
 	if filling && days < fillingDays && disk.TrendMillis >= fillingTrend.Milliseconds() {
 		d.add(diskFilling, node,
 			"%s are left, and usage grew by %s a day over the last %s; the disk will be full in %.1f days",
-			human.Bytes(disk.Room), human.Bytes(disk.Growth), span(disk.TrendMillis), days).next("sealmq capacity")
+			human.Bytes(disk.Room), human.Bytes(disk.Growth), formatSpan(disk.TrendMillis), days).
+			advise("sealmq capacity")
 	} else if disk.Room < disk.Least/2 {
-		d.add(diskFilling, node, "%s are left until sends are refused", human.Bytes(disk.Room)).next("sealmq capacity")
+		d.add(diskFilling, node, "%s are left until sends are refused", human.Bytes(disk.Room)).
+			advise("sealmq capacity")
 	}
 	if disk.Journal > disk.JournalMost*3/2+2*disk.Live {
 		d.add(journalLarge, node, "the journal uses %s, with %s of live messages and a journal.max of %s",
 			human.Bytes(disk.Journal), human.Bytes(disk.Live), human.Bytes(disk.JournalMost)).
-			next("the journal keeps entries that a lagging node still needs. To find that node: sealmq status")
+			advise("the journal keeps entries that a lagging node still needs. To find that node: sealmq status")
 	}
 }

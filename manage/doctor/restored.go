@@ -10,7 +10,7 @@ import (
 // unfinishedBackups is the one name in [client.Backups.ToDo] that is not that of a setting.
 const unfinishedBackups = "backups"
 
-func (d *diagnosis) restored() {
+func (d *diagnosis) checkUnfinishedRestore() {
 	if b := d.Status.Backups; b != nil {
 		d.findings = append(d.findings, Unfinished(b, d.Status.Nodes)...)
 	}
@@ -29,7 +29,7 @@ func Unfinished(b *client.Backups, nodes []client.NodeStatus) []Finding {
 		}
 		switch {
 		case name != unfinishedBackups && lacking != nil:
-			why += "; not set up on " + list(lacking)
+			why += "; not set up on " + joinList(lacking)
 		case name != unfinishedBackups, b.Signer != "" && b.Schedule.Every > 0:
 			continue
 		case b.Signer != "":
@@ -38,7 +38,7 @@ func Unfinished(b *client.Backups, nodes []client.NodeStatus) []Finding {
 			next += WithRecipients
 		}
 		all.add(restoreUnfinished, name, "%s.\nIf you do not need it: sealmq backup dismiss %s", why, name).
-			next("%s", next)
+			advise("%s", next)
 	}
 	return all
 }

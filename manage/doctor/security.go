@@ -61,30 +61,30 @@ var nodeRisks = []struct {
 		allowAdvice + "operator.allow"},
 }
 
-// security audits the nodes, the keys, the backups and the permissions. Whatever it cannot check is a warning.
-func (d *diagnosis) security() {
+// checkSecurity audits the nodes, the keys, the backups and the permissions. Whatever it cannot check is a warning.
+func (d *diagnosis) checkSecurity() {
 	const again = "run this as an operator while all nodes are up and upgraded: sealmq doctor --security"
 	if s := d.Security; s.Read {
-		d.grants(s)
-		d.addressRules(s)
-		d.accounts(s)
+		d.checkGrants(s)
+		d.checkAddressRules(s)
+		d.checkAccounts(s)
 		d.checkJobs(s)
-		d.names(s.Names)
+		d.checkSignedNames(s.Names)
 		d.findOverlappingOwners(s)
 		d.findUnknownNames(s)
 	} else if s.Err != nil {
-		d.add(securityUnchecked, "permissions", "%s", reason(s.Err)).next(again)
+		d.add(securityUnchecked, "permissions", "%s", errorWithoutHint(s.Err)).advise(again)
 	} else {
-		d.add(securityUnchecked, "permissions", "the cluster was not asked for them").next(again)
+		d.add(securityUnchecked, "permissions", "the cluster was not asked for them").advise(again)
 	}
 	if d.Status == nil {
-		d.add(securityUnchecked, "nodes", "the cluster has not reported its nodes").next(again)
+		d.add(securityUnchecked, "nodes", "the cluster has not reported its nodes").advise(again)
 		return
 	}
 	for _, n := range d.Status.Nodes {
-		if unchecked := append(d.posture(n), d.dataKeys(n.Node)...); len(unchecked) > 0 {
-			f := d.add(securityUnchecked, n.Node, "the node has not reported on its %s", list(unchecked))
-			f.next(again + ". The nodes of sealmq dev never check their host")
+		if unchecked := append(d.checkNodePosture(n), d.checkDataKeys(n.Node)...); len(unchecked) > 0 {
+			f := d.add(securityUnchecked, n.Node, "the node has not reported on its %s", joinList(unchecked))
+			f.advise(again + ". The nodes of sealmq dev never check their host")
 			if slices.Contains(unchecked, rootKeyCheck) {
 				f.Next += ". For a systemd credential, see docs/reference/root-keys.md#credentials"
 			}
@@ -92,23 +92,23 @@ func (d *diagnosis) security() {
 	}
 	if groups := d.Status.Groups; len(groups) > 0 && groups[0].Level < levelAudit {
 		d.add(auditLogOff, "", "the cluster is at feature level %d", groups[0].Level).
-			next("once you no longer need a rollback: sealmq upgrade finish")
+			advise("once you no longer need a rollback: sealmq upgrade finish")
 	}
 	const verify = "run sealmq backup verify, and enable sealmq-verify.timer"
 	switch b := d.Status.Backups; {
 	case b == nil:
-		d.add(securityUnchecked, "backups", "no node has reported the backup status").next(again)
+		d.add(securityUnchecked, "backups", "no node has reported the backup status").advise(again)
 	case b.Newest.Time.IsZero(): // That is another finding.
 	case b.Verified.Time.IsZero():
-		d.add(backupUnverified, "", "no backup has ever been verified").next(verify)
+		d.add(backupUnverified, "", "no backup has ever been verified").advise(verify)
 	case d.Now.Sub(b.Verified.Time) > verifyWithin:
-		d.add(backupUnverified, "", "the newest verified backup is from %s", moment(b.Verified.Time.UnixMilli())).
-			next(verify)
+		d.add(backupUnverified, "", "the newest verified backup is from %s", formatTime(b.Verified.Time.UnixMilli())).
+			advise(verify)
 	}
 }
 
-// posture adds the risks that a node reports, and returns the names of the checks that it has not made.
-func (d *diagnosis) posture(n client.NodeStatus) (unchecked []string) {
+// checkNodePosture adds the risks that a node reports, and returns the names of the checks that it has not made.
+func (d *diagnosis) checkNodePosture(n client.NodeStatus) (unchecked []string) {
 	var p wire.Posture
 	if n.Info != nil {
 		p = n.Info.Posture()
@@ -120,27 +120,28 @@ func (d *diagnosis) posture(n client.NodeStatus) (unchecked []string) {
 		if p.Checked&r.risk == 0 {
 			unchecked = append(unchecked, r.name)
 		} else if p.Found&r.risk != 0 {
-			d.add(r.kind, n.Node, "%s", r.evidence).next("%s", r.next)
+			d.add(r.kind, n.Node, "%s", r.evidence).advise("%s", r.next)
 		}
 	}
 	if p.BuiltMillis == 0 {
 		d.add(notChecked, n.Node, "the age of the node's build is unknown, because it records no commit").
-			next("install a package, or build from a git clone: make build")
+			advise("install a package, or build from a git clone: make build")
 	} else if d.Now.Sub(time.UnixMilli(p.BuiltMillis)) > oldAfter {
-		d.add(buildOld, n.Node, "its source is from %s, and lacks all later security fixes", moment(p.BuiltMillis)).
-			next("upgrade the nodes. To list the known vulnerabilities of a build, run in its source: make vulns")
+		d.add(buildOld, n.Node, "its source is from %s, and lacks all later security fixes", formatTime(p.BuiltMillis)).
+			advise("upgrade the nodes. To list the known vulnerabilities of a build, run in its source: make vulns")
 	}
 	return unchecked
 }
 
-// dataKeys finds old data keys of a node. It returns the name of this check if the node has not reported its keys.
-func (d *diagnosis) dataKeys(node string) (unchecked []string) {
+// checkDataKeys finds old data keys of a node. It returns the name of this check if the node has not reported its keys.
+func (d *diagnosis) checkDataKeys(node string) (unchecked []string) {
 	i := slices.IndexFunc(d.Keys, func(k client.NodeKeys) bool { return k.Node == node && k.Err == nil })
 	if i < 0 {
 		return []string{"data keys"}
 	}
 	if at := d.Keys[i].Rotated; d.Now.Sub(at) > oldAfter {
-		d.add(dataKeysOld, node, "they were created at %s", moment(at.UnixMilli())).next("sealmq key rotate %s", node)
+		d.add(dataKeysOld, node, "they were created at %s", formatTime(at.UnixMilli())).
+			advise("sealmq key rotate %s", node)
 	}
 	return nil
 }
@@ -151,7 +152,7 @@ func (s *Security) awaitsService(name string) bool {
 	return !s.Issued[name].IsZero() || s.Names != nil && slices.ContainsFunc(s.Names.Statements, signsName)
 }
 
-func (d *diagnosis) grants(s *Security) {
+func (d *diagnosis) checkGrants(s *Security) {
 	everything := func(pattern string) bool { return strings.Trim(pattern, "*>.") == "" }
 	harmful := func(action string) bool { return action != "send" && action != "stat" }
 	for _, g := range s.Grants {
@@ -159,19 +160,19 @@ func (d *diagnosis) grants(s *Security) {
 		wide := everything(g.Subject) && g.Resource != wire.OwnName || everything(g.Resource)
 		if wide && slices.ContainsFunc(g.Actions, harmful) {
 			d.add(grantWide, g.ID.String(), "%s", evidence).
-				next("add grants for the services and mailboxes that need it, then remove this one: sealmq grant rm "+
+				advise("add grants for the services and mailboxes that need it, then remove this one: sealmq grant rm "+
 					"%s", g.ID)
 		}
 		p := s.Principals.ByName[g.Subject]
 		if s.Principals.Complete && p != nil && len(p.Certificates) == 0 && !s.awaitsService(g.Subject) {
 			d.add(grantUnused, g.ID.String(), "%s, but the cluster knows no certificate of that name", evidence).
-				next("unless the service is new, remove the grant: sealmq grant rm %s", g.ID)
+				advise("unless the service is new, remove the grant: sealmq grant rm %s", g.ID)
 		}
 	}
 }
 
-// addressRules finds the principals that have a certificate or an account, and no address rule.
-func (d *diagnosis) addressRules(s *Security) {
+// checkAddressRules finds the principals that have a certificate or an account, and no address rule.
+func (d *diagnosis) checkAddressRules(s *Security) {
 	const named = 5
 	isAll := func(p netip.Prefix) bool { return p.Bits() == 0 }
 	var free []string
@@ -193,6 +194,6 @@ func (d *diagnosis) addressRules(s *Security) {
 	})
 	if slices.Sort(free); len(free) > 0 {
 		d.add(noAddressRule, "", "%d name(s) have no address rule that restricts them, such as %s", len(free),
-			list(free[:min(len(free), named)])).next("tie each to its networks: sealmq address add NAME RANGE")
+			joinList(free[:min(len(free), named)])).advise("tie each to its networks: sealmq address add NAME RANGE")
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// shares finds paths without which systemd does not start a node, although the node needs nothing in them. A backup
-// share is the same on all hosts, so it would keep all nodes down.
-func (d *diagnosis) shares(h *Host) {
+// checkRequiredPaths finds paths without which systemd does not start a node, although the node needs nothing in them.
+// A backup share is the same on all hosts, so it would keep all nodes down.
+func (d *diagnosis) checkRequiredPaths(h *Host) {
 	if len(h.Paths) == 0 {
 		return
 	}
@@ -24,7 +24,7 @@ func (d *diagnosis) shares(h *Host) {
 			}
 		}
 	}
-	needed = withTargets(needed...)
+	needed = withLinkTargets(needed...)
 	const wants = "list its mount unit in Wants= and After= instead"
 	const dash = `put "-" before the path`
 	for _, setting := range []struct{ key, cure string }{
@@ -33,10 +33,10 @@ func (d *diagnosis) shares(h *Host) {
 		{"AssertPathIsMountPoint", wants}, {"ConditionPathIsMountPoint", wants},
 	} {
 		for _, word := range h.Unit.Values[setting.key] {
-			if path := requiredPath(word); path != "" && !overlap(withTargets(path), needed) {
+			if path := requiredPath(word); path != "" && !pathsOverlap(withLinkTargets(path), needed) {
 				d.add(unitNeedsShare, h.Unit.Name, "%s=%s prevents the node from starting while %s is unavailable",
 					setting.key, word,
-					path).next("%s: systemctl edit %s", setting.cure, h.Unit.Name)
+					path).advise("%s: systemctl edit %s", setting.cure, h.Unit.Name)
 			}
 		}
 	}
@@ -57,8 +57,8 @@ func requiredPath(word string) string {
 	return path
 }
 
-// withTargets returns the paths in absolute form, and where their links lead.
-func withTargets(paths ...string) (all []string) {
+// withLinkTargets returns the paths in absolute form, and where their links lead.
+func withLinkTargets(paths ...string) (all []string) {
 	for _, path := range paths {
 		path, _ = filepath.Abs(path)
 		all = append(all, path)
@@ -69,8 +69,8 @@ func withTargets(paths ...string) (all []string) {
 	return all
 }
 
-// overlap reports whether a path of one list is, or lies in, a path of the other.
-func overlap(these, those []string) bool {
+// pathsOverlap reports whether a path of one list is, or lies in, a path of the other.
+func pathsOverlap(these, those []string) bool {
 	within := func(dir, path string) bool {
 		rest, err := filepath.Rel(dir, path)
 		return err == nil && filepath.IsLocal(rest)

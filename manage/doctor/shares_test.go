@@ -28,7 +28,7 @@ func TestUnitThatNeedsAShare(t *testing.T) {
 	} {
 		path := filepath.Join(t.TempDir(), "unit")
 		h := &Host{Unit: &Unit{Values: map[string][]string{}}, Paths: []string{link, "/srv/my-keys/root.key"}}
-		if err := os.WriteFile(path, []byte(lines), 0o600); err != nil || h.Unit.read(path) != nil {
+		if err := os.WriteFile(path, []byte(lines), 0o600); err != nil || h.Unit.readFile(path) != nil {
 			t.Fatal(err)
 		}
 		f := NewFacts()

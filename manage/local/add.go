@@ -28,11 +28,11 @@ type NewNode struct {
 
 // CheckCA returns an error unless n.CA has all CAs of the cluster.
 func (n *NewNode) CheckCA() error {
-	_, _, err := n.authorities()
+	_, _, err := n.loadAuthorities()
 	return err
 }
 
-func (n *NewNode) authorities() (all authorities, cluster [16]byte, err error) {
+func (n *NewNode) loadAuthorities() (all authorities, cluster [16]byte, err error) {
 	id, err := hex.DecodeString(n.Settings["cluster.id"])
 	if err != nil || len(id) != len(cluster) {
 		return nil, cluster, fmt.Errorf("the cluster has named the invalid id %q", n.Settings["cluster.id"])
@@ -52,7 +52,7 @@ func (n *NewNode) authorities() (all authorities, cluster [16]byte, err error) {
 // Create writes the node's configuration, root key, certificates and data directory, all or nothing. The node copies
 // the cluster's data when it starts.
 func (n *NewNode) Create() (o broker.Options, err error) {
-	all, cluster, err := n.authorities()
+	all, cluster, err := n.loadAuthorities()
 	if err != nil {
 		return o, err
 	}
@@ -61,17 +61,17 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 	tree.incarnation, _ = strconv.ParseUint(n.Settings["cluster.incarnation"], 10, 64)
 	parent := filepath.Dir(filepath.Clean(n.Dir))
 	if err := durable.MkdirAll(parent, 0o700); err != nil {
-		return o, cannotMake(n.Dir, err)
+		return o, newCannotCreateError(n.Dir, err)
 	}
 	making, err := files.MkdirTemp(parent, makingPrefix+"*")
 	if err != nil {
-		return o, cannotMake(n.Dir, err)
+		return o, newCannotCreateError(n.Dir, err)
 	}
 	defer files.RemoveAll(making) // does nothing after the rename
 	o = nodeOptions(tree, making, n.Member, cluster)
-	o.Operator.Address, o.Zone = n.operatorListen(), n.Zone
+	o.Operator.Address, o.Zone = n.operatorListenAddress(), n.Zone
 	text := configText(o, making)
-	values, err := n.literals()
+	values, err := n.settingsAsTOML()
 	if err == nil {
 		text, err = withValues(text, values)
 	}
@@ -88,24 +88,25 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 		err = durable.Rename(making, n.Dir)
 	}
 	o = nodeOptions(tree, n.Dir, n.Member, cluster)
-	o.Operator.Address, o.Zone = n.operatorListen(), n.Zone
+	o.Operator.Address, o.Zone = n.operatorListenAddress(), n.Zone
 	return o, err
 }
 
 // RootKeyKind returns "passphrase" or "exec" if the other nodes get their root keys in that way, and otherwise "".
 func (n *NewNode) RootKeyKind() string {
-	if kind := n.Settings["root_key.kind"]; isChosenKind(kind) {
+	if kind := n.Settings["root_key.kind"]; isOperatorProvidedKind(kind) {
 		return kind
 	}
 	return ""
 }
 
-// isChosenKind reports whether an operator has to provide a root key of a kind, because an installation cannot.
-func isChosenKind(kind string) bool { return kind == "passphrase" || kind == "exec" }
+// isOperatorProvidedKind reports whether an operator has to provide a root key of a kind, because an installation
+// cannot.
+func isOperatorProvidedKind(kind string) bool { return kind == "passphrase" || kind == "exec" }
 
-// operatorListen returns the address of an operator listener like that of the node that has given the settings. It is
-// empty if that node has none, or has it on a separate network in which the new node's address is unknown.
-func (n *NewNode) operatorListen() string {
+// operatorListenAddress returns the address of an operator listener like that of the node that has given the settings.
+// It is empty if that node has none, or has it on a separate network in which the new node's address is unknown.
+func (n *NewNode) operatorListenAddress() string {
 	theirs, _, _ := net.SplitHostPort(n.Settings["client.listen"])
 	host, _, err := net.SplitHostPort(n.Settings["operator.listen"])
 	ip := net.ParseIP(host)
@@ -120,9 +121,9 @@ func (n *NewNode) operatorListen() string {
 	return net.JoinHostPort(host, operatorPort(n.Client, n.Settings))
 }
 
-// literals returns the settings as TOML. Only known keys count: a node must not choose, say, the source of another
-// node's root key.
-func (n *NewNode) literals() (map[string]string, error) {
+// settingsAsTOML returns the settings as TOML. Only known keys count: a node must not choose, say, the source of
+// another node's root key.
+func (n *NewNode) settingsAsTOML() (map[string]string, error) {
 	values := map[string]string{}
 	for _, key := range []string{
 		"raft.timeout", "journal.grace", "journal.max", "journal.segment", "limits.body", "limits.share",

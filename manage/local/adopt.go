@@ -77,7 +77,7 @@ func (r *Register) AdoptNode(n *NodeFiles, config, rootKeyKind string) (err erro
 	contents := map[string][]byte{
 		BundleConfig: []byte("root_key = \"file:root.key\"\n" + rootKeyLines.ReplaceAllString(config, "")),
 	}
-	if isChosenKind(rootKeyKind) {
+	if isOperatorProvidedKind(rootKeyKind) {
 		contents[rootKeyKindFile] = []byte(rootKeyKind)
 	}
 	for _, c := range n.Certificates {

@@ -80,7 +80,7 @@ func newAuthorities(dir string, cluster [16]byte) (authorities, error) {
 // issueNode gives a node a certificate from each authority, and the authorities' own certificates to check others with.
 func (a authorities) issueNode(ca string, o broker.Options, m broker.Member) error {
 	for kind, l := range map[pki.Kind]broker.Listen{pki.Client: o.Client, pki.Peer: o.Peer, pki.Operator: o.Operator} {
-		leaf, err := a[kind].IssueNode(o.Node, hosts(m.Client, m.Peer), 0)
+		leaf, err := a[kind].IssueNode(o.Node, uniqueHosts(m.Client, m.Peer), 0)
 		if err != nil {
 			return err
 		}
@@ -101,8 +101,8 @@ func (a authorities) issueNode(ca string, o broker.Options, m broker.Member) err
 	return nil
 }
 
-// hosts returns the hosts of addresses, each once.
-func hosts(addresses ...string) []string {
+// uniqueHosts returns the hosts of addresses, each once.
+func uniqueHosts(addresses ...string) []string {
 	var all []string
 	seen := map[string]bool{}
 	for _, a := range addresses {

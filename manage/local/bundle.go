@@ -91,7 +91,7 @@ func PackNode(ca, dir string) (*Bundle, error) {
 	if b.Allow, err = readAllowed(tree); err != nil {
 		return nil, err
 	}
-	if err := b.identify(); err != nil {
+	if err := b.checkFilesAndSetName(); err != nil {
 		return nil, err
 	}
 	b.addLaterMembers(tree, register)
@@ -145,11 +145,11 @@ func ParseBundle(text []byte) (*Bundle, error) {
 	if CheckAllowed(b.Allow) != nil {
 		return nil, errors.New("allows an invalid address")
 	}
-	return b, b.identify()
+	return b, b.checkFilesAndSetName()
 }
 
-// identify checks that the bundle has exactly the files of a node, and sets its name.
-func (b *Bundle) identify() error {
+// checkFilesAndSetName checks that the bundle has exactly the files of a node, and sets its name.
+func (b *Bundle) checkFilesAndSetName() error {
 	needed := []string{BundleConfig}
 	for _, kind := range authorityKinds {
 		name := "tls/" + string(kind)

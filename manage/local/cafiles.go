@@ -50,7 +50,7 @@ func (f CAFiles) addOrganisation(dir string) error {
 	if o.CanSign() {
 		paths = append(paths, filepath.Join(dir, orgKeyFile))
 	}
-	withdrawn, _ := files.Glob(o.withdrawalOf("*"))
+	withdrawn, _ := files.Glob(o.withdrawalFileOf("*"))
 	paths = append(paths, withdrawn...)
 	history, unread := o.History()
 	err = cmp.Or(err, unread)
@@ -58,7 +58,7 @@ func (f CAFiles) addOrganisation(dir string) error {
 		f[packedHistoryFile(s)] = statementPEM(s)
 	}
 	for _, s := range statements {
-		paths = append(paths, o.fileOf(s))
+		paths = append(paths, o.statementFileOf(s))
 	}
 	for i := 0; i < len(paths) && err == nil; i++ {
 		name, _ := filepath.Rel(dir, paths[i])
@@ -123,8 +123,8 @@ func (f CAFiles) Authorities(cluster [16]byte) (all []pki.Held, err error) {
 	return all, nil
 }
 
-// write makes the directory.
-func (f CAFiles) write(dir string) error {
+// writeDir makes the directory.
+func (f CAFiles) writeDir(dir string) error {
 	byDir := map[string]map[string][]byte{}
 	for name, content := range f {
 		if !filepath.IsLocal(name) {

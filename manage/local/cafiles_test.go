@@ -41,7 +41,7 @@ func TestCAFilesKeepTheirPlaces(t *testing.T) {
 	if added, unread := files.AddIssued(ca); added != 3 || unread != nil {
 		t.Errorf("added %d: %v, %v", added, slices.Sorted(maps.Keys(files)), unread)
 	}
-	must(files.write(copied))
+	must(files.writeDir(copied))
 	for _, name := range []string{copies["kept"], copies["early"], "retired/" + copies["retired"]} {
 		_, err := ReadCertificate(filepath.Join(issuedDir(copied), name))
 		must(err)
@@ -59,7 +59,7 @@ func TestCAFilesKeepTheirPlaces(t *testing.T) {
 	if _, err := files.Authorities(cluster); err == nil {
 		t.Error("an authority passed with another one's key")
 	}
-	if err := (CAFiles{"../outside": nil}).write(copied); err == nil {
+	if err := (CAFiles{"../outside": nil}).writeDir(copied); err == nil {
 		t.Error("a name has left the directory")
 	}
 }

@@ -13,7 +13,7 @@ func StartChild(ctx context.Context, binary string, arguments []string, logFile,
 	if err != nil {
 		return nil, "", err
 	}
-	if err := p.ready(ctx); err != nil {
+	if err := p.waitReady(ctx); err != nil {
 		p.kill()
 		return nil, "", err
 	}

@@ -45,7 +45,7 @@ func (s *FirstStart) MetRunning() bool { return s.metRunning }
 func (s *FirstStart) Run(ctx context.Context) (started bool, err error) {
 	var cause error
 	for {
-		err := s.try(ctx)
+		err := s.tryStart(ctx)
 		if e, ok := errors.AsType[*caerr.Error](err); !ok || e.Kind != caerr.Unreachable {
 			return s.released, err
 		}
@@ -60,8 +60,8 @@ func (s *FirstStart) Run(ctx context.Context) (started bool, err error) {
 	}
 }
 
-func (s *FirstStart) try(ctx context.Context) error {
-	addresses, replies, err := s.askAll(ctx)
+func (s *FirstStart) tryStart(ctx context.Context) error {
+	addresses, replies, err := s.askAllNodes(ctx)
 	if err != nil {
 		return err
 	}
@@ -79,17 +79,17 @@ func (s *FirstStart) try(ctx context.Context) error {
 			continue
 		}
 		s.released = true
-		if _, err := s.send(ctx, name, addresses[name], broker.StartRelease); err != nil {
+		if _, err := s.sendStep(ctx, name, addresses[name], broker.StartRelease); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// askAll asks every node that the context or another node names. The reply of a running node is nil.
-func (s *FirstStart) askAll(ctx context.Context) (map[string]string, map[string]*broker.StartReply, error) {
+// askAllNodes asks every node that the context or another node names. The reply of a running node is nil.
+func (s *FirstStart) askAllNodes(ctx context.Context) (map[string]string, map[string]*broker.StartReply, error) {
 	if len(s.Nodes) == 0 {
-		first, err := s.send(ctx, "", s.Address, broker.StartAsk)
+		first, err := s.sendStep(ctx, "", s.Address, broker.StartAsk)
 		if err != nil {
 			return nil, nil, err
 		} else if first != nil {
@@ -97,7 +97,7 @@ func (s *FirstStart) askAll(ctx context.Context) (map[string]string, map[string]
 		}
 	}
 	addresses, replies := map[string]string{}, map[string]*broker.StartReply{}
-	if err := s.askNew(ctx, s.Nodes, addresses, replies); err != nil {
+	if err := s.askNewNodes(ctx, s.Nodes, addresses, replies); err != nil {
 		return nil, nil, err
 	}
 	if len(replies) > 0 && !s.metRunning {
@@ -107,15 +107,15 @@ func (s *FirstStart) askAll(ctx context.Context) (map[string]string, map[string]
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := s.askNew(ctx, members, addresses, replies); err != nil {
+	if err := s.askNewNodes(ctx, members, addresses, replies); err != nil {
 		return nil, nil, err
 	}
 	return addresses, replies, nil
 }
 
-// askNew adds the addresses and replies of the named nodes that have not been asked, and of those that they name. It
-// asks them at once, so that one that hangs hides no running one.
-func (s *FirstStart) askNew(ctx context.Context, named, addresses map[string]string,
+// askNewNodes adds the addresses and replies of the named nodes that have not been asked, and of those that they name.
+// It asks them at once, so that one that hangs hides no running one.
+func (s *FirstStart) askNewNodes(ctx context.Context, named, addresses map[string]string,
 	replies map[string]*broker.StartReply) error {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(named)), func(name string) bool {
 		_, asked := addresses[name]
@@ -124,7 +124,7 @@ func (s *FirstStart) askNew(ctx context.Context, named, addresses map[string]str
 	got, failures := make([]*broker.StartReply, len(names)), make([]error, len(names))
 	var asking sync.WaitGroup
 	for i, name := range names {
-		asking.Go(func() { got[i], failures[i] = s.send(ctx, name, named[name], broker.StartAsk) })
+		asking.Go(func() { got[i], failures[i] = s.sendStep(ctx, name, named[name], broker.StartAsk) })
 	}
 	asking.Wait()
 	more := map[string]string{}
@@ -139,7 +139,7 @@ func (s *FirstStart) askNew(ctx context.Context, named, addresses map[string]str
 	if err := cmp.Or(failures...); err != nil || len(more) == 0 {
 		return err
 	}
-	return s.askNew(ctx, more, addresses, replies)
+	return s.askNewNodes(ctx, more, addresses, replies)
 }
 
 func (s *FirstStart) prepareAll(ctx context.Context, addresses map[string]string,
@@ -160,21 +160,21 @@ func (s *FirstStart) prepareAll(ctx context.Context, addresses map[string]string
 		}
 	}
 	for _, name := range names {
-		if replies[name], err = s.send(ctx, name, addresses[name], broker.StartPrepare); err != nil {
+		if replies[name], err = s.sendStep(ctx, name, addresses[name], broker.StartPrepare); err != nil {
 			return err
 		} else if replies[name] == nil {
-			return unanswered(addresses[name], errors.New("it has started in the meantime"))
+			return newNoAnswerError(addresses[name], errors.New("it has started in the meantime"))
 		}
 	}
 	return nil
 }
 
-// send sends a step to a node, or to any node if name is empty. The reply is nil if the node is running.
-func (s *FirstStart) send(ctx context.Context, name, address string, step broker.StartStep,
+// sendStep sends a step to a node, or to any node if name is empty. The reply is nil if the node is running.
+func (s *FirstStart) sendStep(ctx context.Context, name, address string, step broker.StartStep,
 ) (*broker.StartReply, error) {
 	raw, err := network.Dial(ctx, address)
 	if err != nil {
-		return nil, unanswered(address, err)
+		return nil, newNoAnswerError(address, err)
 	}
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { raw.Close() })()
@@ -185,7 +185,7 @@ func (s *FirstStart) send(ctx context.Context, name, address string, step broker
 		return nil
 	}, broker.StartALPN, wire.ALPN))
 	if err := c.Handshake(); err != nil {
-		return nil, unanswered(address, err)
+		return nil, newNoAnswerError(address, err)
 	}
 	if c.ConnectionState().NegotiatedProtocol == wire.ALPN {
 		return nil, nil
@@ -195,7 +195,7 @@ func (s *FirstStart) send(ctx context.Context, name, address string, step broker
 		err = json.NewDecoder(io.LimitReader(c, 1<<16)).Decode(reply)
 	}
 	if err != nil {
-		return nil, unanswered(address, err)
+		return nil, newNoAnswerError(address, err)
 	}
 	if reply.Error != "" {
 		return nil, fmt.Errorf("the node at %s cannot start: %q", address, reply.Error)
@@ -203,7 +203,7 @@ func (s *FirstStart) send(ctx context.Context, name, address string, step broker
 	return reply, nil
 }
 
-func unanswered(address string, err error) error {
+func newNoAnswerError(address string, err error) error {
 	return &caerr.Error{Kind: caerr.Unreachable,
 		Message: fmt.Sprintf("no answer from the node at %s: %v", address, err),
 		Hint:    "a first start needs all nodes. Install the node's bundle or read its log, and run this command again"}

@@ -17,7 +17,7 @@ const fromKitFile = "from-kit"
 
 // Unpack creates the CA directory of a cluster that is still running.
 func (f CAFiles) Unpack(ca string) error {
-	if err := f.write(ca); err != nil || f.Organisation() == nil {
+	if err := f.writeDir(ca); err != nil || f.Organisation() == nil {
 		return err
 	}
 	if err := durable.MkdirAll(filepath.Join(ca, unconfirmedDir), 0o700); err != nil {
@@ -36,7 +36,7 @@ func (o *Organisation) IsFromKit() bool {
 // its withdrawals. The names in doubtful stay in the register: they were either withdrawn or never used.
 func (o *Organisation) CatchUp(statements, certificates [][]byte) (removed, doubtful []*org.Statement, err error) {
 	removed, err = o.Reconcile(&node.Restored{Statements: statements, Certificates: certificates}, time.Now())
-	names, unread := o.readAll(signedNames)
+	names, unread := o.readStatements(signedNames)
 	if err := cmp.Or(err, unread); err != nil {
 		return nil, nil, err
 	}

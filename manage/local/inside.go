@@ -11,13 +11,13 @@ import (
 )
 
 // inside is a node in this process.
-type inside struct {
+type inProcessNode struct {
 	broker *broker.Broker
 	once   sync.Once
 	done   chan struct{}
 }
 
-func (c *Cluster) startInside(n *Node) (instance, error) {
+func (c *Cluster) startInProcess(n *Node) (instance, error) {
 	o := n.Options
 	o.Logger = slog.New(slog.DiscardHandler)
 	if c.Logger != nil {
@@ -30,14 +30,14 @@ func (c *Cluster) startInside(n *Node) (instance, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &inside{broker: b, done: make(chan struct{})}, nil
+	return &inProcessNode{broker: b, done: make(chan struct{})}, nil
 }
 
 // readyEvery is how often a node in this process is asked whether it is ready. That depends on its groups and on the
 // grants together, and there is no event for it.
 const readyEvery = 5 * time.Millisecond
 
-func (i *inside) ready(ctx context.Context) error {
+func (i *inProcessNode) waitReady(ctx context.Context) error {
 	tick := time.NewTicker(readyEvery)
 	defer tick.Stop()
 	for !i.broker.Ready() {
@@ -52,7 +52,7 @@ func (i *inside) ready(ctx context.Context) error {
 	return nil
 }
 
-func (i *inside) stop(ctx context.Context) error {
+func (i *inProcessNode) stop(ctx context.Context) error {
 	var err error
 	i.once.Do(func() {
 		err = i.broker.Shutdown(ctx)
@@ -61,13 +61,13 @@ func (i *inside) stop(ctx context.Context) error {
 	return err
 }
 
-func (i *inside) kill() {
+func (i *inProcessNode) kill() {
 	i.once.Do(func() {
 		i.broker.Close()
 		close(i.done)
 	})
 }
 
-func (i *inside) ended() <-chan struct{} { return i.done }
+func (i *inProcessNode) ended() <-chan struct{} { return i.done }
 
-func (i *inside) pid() int { return 0 }
+func (i *inProcessNode) pid() int { return 0 }

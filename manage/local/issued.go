@@ -18,18 +18,18 @@ import (
 // Renewals go by these copies: which name a key has is never taken from the cluster without the authority's signature.
 func issuedDir(ca string) string { return filepath.Join(ca, "issued") }
 
-// shelf is where in the issuedDir a copy lies. That says whether it is renewed.
-type shelf string
+// issuedFolder is where in the issuedDir a copy lies. That says whether it is renewed.
+type issuedFolder string
 
 const (
-	signedHere shelf = ""        // it was signed here, or an operator has confirmed it
-	found      shelf = "found"   // it came from the cluster: whoever has stolen an authority's key can sign, too
-	retired    shelf = "retired" // its key was replaced, or its holder is out of use
-	blocked    shelf = "blocked" // a second copy of one that was blocked, until an operator confirms an unblock
-	deleted    shelf = "deleted" // a second copy of one that was found after somebody had deleted its files here
-	learned    shelf = "learned" // a second copy of one that came from the cluster, and is not among the found ones
+	signedHereFolder issuedFolder = ""        // it was signed here, or an operator has confirmed it
+	foundFolder      issuedFolder = "found"   // it came from the cluster, so a thief of a CA's key may have signed it
+	retiredFolder    issuedFolder = "retired" // its key was replaced, or its holder is out of use
+	blockedFolder    issuedFolder = "blocked" // a second copy while it is blocked, until an unblock is confirmed
+	deletedFolder    issuedFolder = "deleted" // a second copy if it was found after its files were deleted here
+	learnedFolder    issuedFolder = "learned" // a second copy if it came from the cluster, but is not in foundFolder
 
-	disputed shelf = "disputed" // a newer one for the same key; see [Dispute]
+	disputedFolder issuedFolder = "disputed" // a newer one for the same key; see [Dispute]
 )
 
 // issuedFile returns where the copy of a certificate lies that was signed here. Two keys of one name have a file each.
@@ -43,8 +43,8 @@ func traceFile(ca string, c *Certificate) string {
 	return filepath.Join(issuedDir(ca), "traces", strings.TrimSuffix(filepath.Base(issuedFile(ca, c)), ".crt"))
 }
 
-// leaveTrace creates the traceFile of a service. It is not synced, because every renewal creates a missing one.
-func (c *Certificate) leaveTrace(ca string) error {
+// ensureTraceFile creates the traceFile of a service. It is not synced, because every renewal creates a missing one.
+func (c *Certificate) ensureTraceFile(ca string) error {
 	file := traceFile(ca, c)
 	if _, err := files.Stat(file); err == nil || c.Name.Role != Service {
 		return nil
@@ -55,44 +55,47 @@ func (c *Certificate) leaveTrace(ca string) error {
 	return files.WriteFile(file, nil, 0o600)
 }
 
-func (s shelf) file(ca string, c *Certificate) string {
+func (s issuedFolder) copyPath(ca string, c *Certificate) string {
 	return filepath.Join(issuedDir(ca), string(s), filepath.Base(issuedFile(ca, c)))
 }
 
-func (s shelf) put(ca string, c *Certificate) error {
-	if err := durable.MkdirAll(filepath.Dir(s.file(ca, c)), 0o700); err != nil {
+func (s issuedFolder) writeCopy(ca string, c *Certificate) error {
+	if err := durable.MkdirAll(filepath.Dir(s.copyPath(ca, c)), 0o700); err != nil {
 		return err
 	}
-	return durable.Replace(s.file(ca, c), c.PEM())
+	return durable.Replace(s.copyPath(ca, c), c.PEM())
 }
 
-// has reports whether the copy on a shelf is this very certificate, and not another for its key.
-func (s shelf) has(ca string, c *Certificate) bool {
-	kept, err := pki.ReadCertificate(s.file(ca, c))
+// hasCopy reports whether the copy on a shelf is this very certificate, and not another for its key.
+func (s issuedFolder) hasCopy(ca string, c *Certificate) bool {
+	kept, err := pki.ReadCertificate(s.copyPath(ca, c))
 	return err == nil && bytes.Equal(kept.DER(), c.DER())
 }
 
-func (s shelf) remove(ca string, c *Certificate) error {
-	if err := files.Remove(s.file(ca, c)); errors.Is(err, fs.ErrNotExist) {
+func (s issuedFolder) removeCopy(ca string, c *Certificate) error {
+	if err := files.Remove(s.copyPath(ca, c)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	return durable.SyncDir(filepath.Dir(s.file(ca, c)))
+	return durable.SyncDir(filepath.Dir(s.copyPath(ca, c)))
 }
 
-// shelve makes the copy on a shelf the only one of a certificate's key.
-func (c *Certificate) shelve(ca string, on shelf) error {
-	if err := on.put(ca, c); err != nil {
+// moveCopyTo makes the copy on a shelf the only one of a certificate's key.
+func (c *Certificate) moveCopyTo(ca string, on issuedFolder) error {
+	if err := on.writeCopy(ca, c); err != nil {
 		return err
 	}
-	c.Copy = on.file(ca, c)
-	for _, other := range []shelf{signedHere, found, retired, blocked, deleted, disputed} {
+	c.Copy = on.copyPath(ca, c)
+	for _, other := range []issuedFolder{
+		signedHereFolder, foundFolder, retiredFolder, blockedFolder, deletedFolder, disputedFolder,
+	} {
 		// A node can have a certificate found or retired, so neither ends its block.
-		if other == on || other == deleted && on == found || other == blocked && on != signedHere {
+		if other == on || other == deletedFolder && on == foundFolder ||
+			other == blockedFolder && on != signedHereFolder {
 			continue
 		}
-		if err := other.remove(ca, c); err != nil {
+		if err := other.removeCopy(ca, c); err != nil {
 			return err
 		}
 	}
@@ -102,16 +105,16 @@ func (c *Certificate) shelve(ca string, on shelf) error {
 // keepCopy keeps a copy of a certificate that is to be renewed.
 func (c *Certificate) keepCopy(ca string) error {
 	if c.Found {
-		return unlessLocked(c.shelve(ca, found))
+		return ignoreReadOnly(c.moveCopyTo(ca, foundFolder))
 	}
-	if err := c.shelve(ca, signedHere); err != nil {
-		return unlessLocked(err)
+	if err := c.moveCopyTo(ca, signedHereFolder); err != nil {
+		return ignoreReadOnly(err)
 	}
-	return unlessLocked(c.leaveTrace(ca))
+	return ignoreReadOnly(c.ensureTraceFile(ca))
 }
 
-// unlessLocked drops the error of a medium on which nothing can be written.
-func unlessLocked(err error) error {
+// ignoreReadOnly drops the error of a medium on which nothing can be written.
+func ignoreReadOnly(err error) error {
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
 		return nil
 	}
@@ -121,26 +124,26 @@ func unlessLocked(err error) error {
 // Retire marks a certificate's key as not to be renewed, even if a cluster still has the certificate.
 func (c *Certificate) Retire(ca string) error {
 	c.Retired = true
-	if found.has(ca, c) {
-		if err := learned.put(ca, c); err != nil {
+	if foundFolder.hasCopy(ca, c) {
+		if err := learnedFolder.writeCopy(ca, c); err != nil {
 			return err
 		}
 	}
-	return c.shelve(ca, retired)
+	return c.moveCopyTo(ca, retiredFolder)
 }
 
 // BlockNote returns the file that says that a certificate is blocked.
-func (c *Certificate) BlockNote(ca string) string { return blocked.file(ca, c) }
+func (c *Certificate) BlockNote(ca string) string { return blockedFolder.copyPath(ca, c) }
 
 // SetBlocked records whether a certificate is blocked. A node's word is not enough to record that it is not.
 func (c *Certificate) SetBlocked(ca string, is bool) error {
 	if c.Blocked = is; !is {
-		return unlessLocked(blocked.remove(ca, c))
+		return ignoreReadOnly(blockedFolder.removeCopy(ca, c))
 	}
-	if _, err := files.Stat(blocked.file(ca, c)); err == nil {
+	if _, err := files.Stat(blockedFolder.copyPath(ca, c)); err == nil {
 		return nil
 	}
-	return unlessLocked(blocked.put(ca, c))
+	return ignoreReadOnly(blockedFolder.writeCopy(ca, c))
 }
 
 // KeepIssued stores a copy of an issued certificate in the CA directory. If the directory is read-only, there is no
@@ -159,7 +162,7 @@ type Copies []string
 // IssuedFor returns the CA directory's copies of the certificates that were issued for a name.
 func IssuedFor(ca string, role Role, name string) (Copies, error) {
 	var all Copies
-	for _, s := range []shelf{signedHere, found} {
+	for _, s := range []issuedFolder{signedHereFolder, foundFolder} {
 		paths, err := files.Glob(filepath.Join(issuedDir(ca), string(s), "*.crt"))
 		if err != nil {
 			return nil, err

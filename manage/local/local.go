@@ -69,9 +69,9 @@ type Node struct {
 
 // instance is a node that was started.
 type instance interface {
-	ready(ctx context.Context) error // returns when the node takes requests; the error says why it never will
-	stop(ctx context.Context) error  // lets it finish what it has begun
-	kill()                           // ends it at once, without letting it finish anything; returns when it is gone
+	waitReady(ctx context.Context) error // returns when the node takes requests; the error says why it never will
+	stop(ctx context.Context) error      // lets it finish what it has begun
+	kill()                               // ends it at once, without letting it finish anything; returns when it is gone
 	ended() <-chan struct{}
 	pid() int // 0 inside this process
 }
@@ -114,7 +114,7 @@ func (c *Cluster) Node(name string) (*Node, error) {
 // Start starts every node that is not running, and returns when all are ready. If one fails, it stops all of them.
 func (c *Cluster) Start(ctx context.Context) error {
 	for _, n := range c.Nodes {
-		if err := c.launch(n); err != nil {
+		if err := c.launchNode(n); err != nil {
 			c.Close()
 			return err
 		}
@@ -134,7 +134,7 @@ func (c *Cluster) StartNode(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if err := c.launch(n); err != nil {
+	if err := c.launchNode(n); err != nil {
 		return err
 	}
 	return n.waitReady(ctx)
@@ -146,7 +146,7 @@ func (c *Cluster) Kill(name string) error {
 	if err != nil {
 		return err
 	}
-	running := n.take()
+	running := n.detachInstance()
 	if running == nil {
 		return fmt.Errorf("killing %s: %w", name, ErrNotRunning)
 	}
@@ -155,12 +155,12 @@ func (c *Cluster) Kill(name string) error {
 }
 
 // Suspend freezes a node that runs as a child process. Its connections stay open, as if its host had hung.
-func (c *Cluster) Suspend(name string) error { return c.suspend(name, true) }
+func (c *Cluster) Suspend(name string) error { return c.setSuspended(name, true) }
 
 // Resume continues a suspended node.
-func (c *Cluster) Resume(name string) error { return c.suspend(name, false) }
+func (c *Cluster) Resume(name string) error { return c.setSuspended(name, false) }
 
-func (c *Cluster) suspend(name string, still bool) error {
+func (c *Cluster) setSuspended(name string, still bool) error {
 	pid, ok := c.PIDs()[name]
 	if !ok {
 		return fmt.Errorf("%s: %w", name, ErrNotRunning)
@@ -173,7 +173,7 @@ func (c *Cluster) Stop(ctx context.Context) error {
 	errs := make([]error, len(c.Nodes))
 	var wait sync.WaitGroup
 	for i, n := range c.Nodes {
-		running := n.take()
+		running := n.detachInstance()
 		if running == nil {
 			continue
 		}
@@ -192,7 +192,7 @@ func (c *Cluster) Stop(ctx context.Context) error {
 func (c *Cluster) Close() {
 	var wait sync.WaitGroup
 	for _, n := range c.Nodes {
-		if running := n.take(); running != nil {
+		if running := n.detachInstance(); running != nil {
 			wait.Go(running.kill)
 		}
 	}
@@ -218,7 +218,7 @@ func (c *Cluster) PIDs() map[string]int {
 	return pids
 }
 
-func (c *Cluster) launch(n *Node) error {
+func (c *Cluster) launchNode(n *Node) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.running != nil {
@@ -233,7 +233,7 @@ func (c *Cluster) launch(n *Node) error {
 	}
 	var err error
 	if c.Binary == "" {
-		n.running, err = c.startInside(n)
+		n.running, err = c.startInProcess(n)
 	} else {
 		n.running, err = startProcess(c.Binary, c.arguments(n), n)
 	}
@@ -258,14 +258,14 @@ func (n *Node) waitReady(ctx context.Context) error {
 	if running == nil {
 		return fmt.Errorf("waiting for %s: %w", n.Name, ErrNotRunning)
 	}
-	if err := running.ready(ctx); err != nil {
+	if err := running.waitReady(ctx); err != nil {
 		return fmt.Errorf("waiting for %s: %w", n.Name, err)
 	}
 	return nil
 }
 
-// take returns the running instance and leaves the node without one, so that only the caller ends it.
-func (n *Node) take() instance {
+// detachInstance returns the running instance and leaves the node without one, so that only the caller ends it.
+func (n *Node) detachInstance() instance {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	running := n.running

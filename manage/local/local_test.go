@@ -202,7 +202,7 @@ func TestFreePortsAreKept(t *testing.T) {
 func TestFreePortsTakeTurns(t *testing.T) {
 	seen := map[int]bool{}
 	for range 20 {
-		ports, err := freePorts(3)
+		ports, err := findFreePorts(3)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -301,7 +301,7 @@ func TestCheckIdle(t *testing.T) {
 // Each process has ports of its own, so that another program's cluster does not take the port of a node that is down.
 func TestPortsBelongToOneProcess(t *testing.T) {
 	if os.Getenv("LOCAL_TEST_PORTS") != "" {
-		ports, err := freePorts(1)
+		ports, err := findFreePorts(1)
 		fmt.Println(ports, err)
 		os.Stdin.Read(make([]byte, 1)) // until the test ends
 		return

@@ -17,7 +17,7 @@ func (c *Certificate) IssueForNewKey(ca string, lifetime time.Duration, r pki.Re
 	if err != nil {
 		return pki.Leaf{}, err
 	}
-	if authority, err = signer.renewing(authority, c, lifetime); err != nil {
+	if authority, err = signer.authorityForRenewal(authority, c, lifetime); err != nil {
 		return pki.Leaf{}, err
 	}
 	return authority.Replacing(r).Renew(c.Certificate, true, lifetime)

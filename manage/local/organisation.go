@@ -76,7 +76,7 @@ func CreateOrganisation(dir string) (*Organisation, error) {
 			return nil, &pki.FileError{Path: dir, Reason: "has statements of several organisations. Copy " +
 				orgPublicFile + " from where the organisation's key is"}
 		}
-		return o, o.save()
+		return o, o.savePublicFile()
 	}
 	if o.key, err = ensureOrgKey(filepath.Join(dir, orgKeyFile)); err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func CreateOrganisation(dir string) (*Organisation, error) {
 	if i := slices.IndexFunc(signed, func(s *org.Statement) bool { return s.Signer.Key == o.Signer.Key }); i >= 0 {
 		o.Signer = signed[i].Signer // with its endorsement
 	}
-	return o, o.save()
+	return o, o.savePublicFile()
 }
 
 // KeepEnforcing enforces names if a certificate of the organisation does. The public file may be an older copy.
@@ -98,7 +98,7 @@ func (o *Organisation) KeepEnforcing(certificates *Register) error {
 		issuedHere := c.Copy != "" && !c.Found && !c.Retired // It may name a key that was lost since.
 		if m != nil && !m.Enforced.IsZero() && (issuedHere || o.Signer.SpeaksFor(m.Signer.Key)) {
 			o.Enforced = m.Enforced
-			return o.save()
+			return o.savePublicFile()
 		}
 	}
 	return nil
@@ -170,12 +170,12 @@ func ensureOrgKey(path string) (ed25519.PrivateKey, error) {
 
 func publicOf(key ed25519.PrivateKey) [32]byte { return [32]byte(key.Public().(ed25519.PublicKey)) }
 
-func (o *Organisation) rules() *org.Membership {
+func (o *Organisation) baseMembership() *org.Membership {
 	return &org.Membership{Signer: o.Signer, Enforced: o.Enforced}
 }
 
-func (o *Organisation) save() error {
-	text := pem.EncodeToMemory(&pem.Block{Type: orgBlock, Bytes: o.rules().Marshal()})
+func (o *Organisation) savePublicFile() error {
+	text := pem.EncodeToMemory(&pem.Block{Type: orgBlock, Bytes: o.baseMembership().Marshal()})
 	return durable.Replace(filepath.Join(o.dir, orgPublicFile), text)
 }
 
@@ -187,7 +187,7 @@ func (o *Organisation) Enforce() error {
 	if o.Enforced.IsZero() {
 		o.Enforced = time.UnixMilli(time.Now().UnixMilli())
 	}
-	return o.save()
+	return o.savePublicFile()
 }
 
 // ReplaceOrganisationKey gives the organisation in a directory a new key, and signs the whole register with it. The old
@@ -233,13 +233,13 @@ func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error)
 	}
 	o.key = next
 	for i := 0; i < len(all) && err == nil; i++ {
-		err = o.sign(all[i])
+		err = o.signAndRegister(all[i])
 	}
 	if err == nil {
 		err = o.signHistoryAnew(all)
 	}
 	if err == nil {
-		err = o.save()
+		err = o.savePublicFile()
 	}
 	if err != nil {
 		return nil, err
@@ -248,7 +248,7 @@ func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error)
 	return o, durable.Rename(nextPath, filepath.Join(dir, orgKeyFile))
 }
 
-func (o *Organisation) fileOf(s *org.Statement) string {
+func (o *Organisation) statementFileOf(s *org.Statement) string {
 	if s.Kind == org.Name {
 		return filepath.Join(o.dir, filepath.FromSlash(signedNames), s.Subject+".pem")
 	}
@@ -258,21 +258,21 @@ func (o *Organisation) fileOf(s *org.Statement) string {
 
 // Registered returns the register's statement with the kind, subject and resource of like, or nil.
 func (o *Organisation) Registered(like *org.Statement) (*org.Statement, error) {
-	s, err := o.read(o.fileOf(like))
+	s, err := o.readStatement(o.statementFileOf(like))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	return s, err
 }
 
-func (o *Organisation) read(path string) (*org.Statement, error) {
+func (o *Organisation) readStatement(path string) (*org.Statement, error) {
 	const remedy = "Delete it. sealmq org status then prints the command that signs it again"
 	b, err := pki.ReadBlock(path, statementBlock)
 	if err != nil {
 		return nil, withRemedy(err, remedy)
 	}
 	s, err := org.Parse(b)
-	if err != nil || !s.Genuine() || o.fileOf(s) != path && o.historyFileOf(s) != path {
+	if err != nil || !s.Genuine() || o.statementFileOf(s) != path && o.historyFileOf(s) != path {
 		return nil, &pki.FileError{Path: path, Reason: "is damaged or was renamed. " + remedy}
 	}
 	if o.isForeign(s) {
@@ -289,7 +289,7 @@ func (o *Organisation) isForeign(s *org.Statement) bool {
 	return (o.CanSign() || o.others != nil) && !vouches(o.Signer) && !slices.ContainsFunc(o.others, vouches)
 }
 
-func (o *Organisation) readAll(dir string) (all []*org.Statement, err error) {
+func (o *Organisation) readStatements(dir string) (all []*org.Statement, err error) {
 	dir = filepath.Join(o.dir, filepath.FromSlash(dir))
 	entries, err := files.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -299,7 +299,7 @@ func (o *Organisation) readAll(dir string) (all []*org.Statement, err error) {
 		if filepath.Ext(e.Name()) != ".pem" || e.Name()[0] == '.' {
 			continue
 		}
-		s, err := o.read(filepath.Join(dir, e.Name()))
+		s, err := o.readStatement(filepath.Join(dir, e.Name()))
 		if err != nil {
 			return nil, err
 		}
@@ -310,8 +310,8 @@ func (o *Organisation) readAll(dir string) (all []*org.Statement, err error) {
 
 // Statements returns the whole register.
 func (o *Organisation) Statements() ([]*org.Statement, error) {
-	names, unread := o.readAll(signedNames)
-	titles, err := o.readAll(signedTitles)
+	names, unread := o.readStatements(signedNames)
+	titles, err := o.readStatements(signedTitles)
 	return append(names, titles...), errors.Join(unread, err)
 }
 
@@ -323,8 +323,8 @@ func (o *Organisation) Name(name string) (*org.Statement, error) {
 	return o.Registered(&org.Statement{Kind: org.Name, Subject: name})
 }
 
-// sign signs a statement as it is, and puts it into the register.
-func (o *Organisation) sign(s *org.Statement) error {
+// signAndRegister signs a statement as it is, and puts it into the register.
+func (o *Organisation) signAndRegister(s *org.Statement) error {
 	if o.key == nil {
 		return ErrNoOrgKey
 	}
@@ -332,14 +332,14 @@ func (o *Organisation) sign(s *org.Statement) error {
 	if err := s.Sign(o.key); err != nil {
 		return err
 	}
-	return o.register(s)
+	return o.registerStatement(s)
 }
 
-func (o *Organisation) register(s *org.Statement) error {
+func (o *Organisation) registerStatement(s *org.Statement) error {
 	if err := o.archiveReplaced(s); err != nil {
 		return err
 	}
-	return writeStatement(o.fileOf(s), s)
+	return writeStatement(o.statementFileOf(s), s)
 }
 
 func statementPEM(s *org.Statement) []byte {
@@ -351,11 +351,11 @@ func writeStatement(path string, s *org.Statement) error {
 	if err == nil {
 		err = durable.Replace(path, statementPEM(s))
 	}
-	return unlessLocked(err)
+	return ignoreReadOnly(err)
 }
 
-// issue signs a statement anew. A lifetime of 0 keeps that of an earlier statement, and is otherwise a year.
-func (o *Organisation) issue(s *org.Statement, lifetime time.Duration) (*org.Statement, error) {
+// issueStatement signs a statement anew. A lifetime of 0 keeps that of an earlier statement, and is otherwise a year.
+func (o *Organisation) issueStatement(s *org.Statement, lifetime time.Duration) (*org.Statement, error) {
 	before, err := o.Registered(s)
 	if err != nil {
 		return nil, err
@@ -370,7 +370,7 @@ func (o *Organisation) issue(s *org.Statement, lifetime time.Duration) (*org.Sta
 		}
 	}
 	s.Until = s.Issued.Add(min(defaultTo(lifetime, pki.LeafLifetime), org.MaxLifetime))
-	return s, o.sign(s)
+	return s, o.signAndRegister(s)
 }
 
 // SignName signs that a name has a key, in place of any other key.
@@ -381,7 +381,7 @@ func (o *Organisation) SignName(name string, key [32]byte, lifetime time.Duratio
 	if err := o.CheckName(name); err != nil {
 		return nil, err
 	}
-	return o.issue(&org.Statement{Kind: org.Name, Subject: name, Key: key}, lifetime)
+	return o.issueStatement(&org.Statement{Kind: org.Name, Subject: name, Key: key}, lifetime)
 }
 
 // NestedError means that a name lies below one that may manage all mailboxes under its own name.
@@ -394,7 +394,7 @@ func (e *NestedError) Error() string {
 // CheckName returns a [NestedError] if another service could own the mailboxes under a name.
 func (o *Organisation) CheckName(name string) error {
 	if o.parents == nil {
-		titles, err := o.readAll(signedTitles)
+		titles, err := o.readStatements(signedTitles)
 		if err != nil {
 			return err
 		}
@@ -416,7 +416,7 @@ func (o *Organisation) CheckTitle(subject, resource string) error {
 	if o == nil || resource != wire.OwnName {
 		return nil
 	}
-	names, err := o.readAll(signedNames)
+	names, err := o.readStatements(signedNames)
 	for _, s := range names {
 		if wire.LiesBelow(s.Subject, subject) && time.Now().Before(s.Until) {
 			return &NestedError{s.Subject, subject}
@@ -431,7 +431,7 @@ func (o *Organisation) SignTitle(subject, resource string, lifetime time.Duratio
 		return nil, err
 	}
 	o.parents = nil
-	return o.issue(&org.Statement{Kind: org.Title, Subject: subject, Resource: resource}, lifetime)
+	return o.issueStatement(&org.Statement{Kind: org.Title, Subject: subject, Resource: resource}, lifetime)
 }
 
 // SignTitleAfter signs a title again, so that it begins after a withdrawal. That time is a node's word. It only orders
@@ -445,7 +445,7 @@ func (o *Organisation) SignTitleAfter(title *org.Statement, withdrawn time.Time)
 	if title.Issued.After(title.Since) {
 		title.Since = title.Issued
 	}
-	return o.sign(title)
+	return o.signAndRegister(title)
 }
 
 // SignGrant signs the title that goes with a grant, if its actions let the subject create mailboxes. It returns the
@@ -478,28 +478,29 @@ func (o *Organisation) Remove(s *org.Statement) error {
 	if s.Kind == org.Name {
 		known, err := o.Registered(s)
 		if known != nil {
-			err = o.archive(known)
+			err = o.archiveName(known)
 		}
-		if err := cmp.Or(err, o.markWithdrawn(s.Subject), removeDurably(o.waiting().historyFileOf(s))); err != nil {
+		if err := cmp.Or(err, o.markWithdrawn(s.Subject),
+			removeDurably(o.unconfirmedRegister().historyFileOf(s))); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(removeDurably(o.waiting().fileOf(s)), removeDurably(o.fileOf(s)))
+	return cmp.Or(removeDurably(o.unconfirmedRegister().statementFileOf(s)), removeDurably(o.statementFileOf(s)))
 }
 
 func (o *Organisation) markWithdrawn(name string) error {
-	path := o.withdrawalOf(name)
+	path := o.withdrawalFileOf(name)
 	return cmp.Or(durable.MkdirAll(filepath.Dir(path), 0o700), durable.Replace(path, nil))
 }
 
-// withdrawalOf returns the empty file that marks a name as withdrawn.
-func (o *Organisation) withdrawalOf(name string) string {
+// withdrawalFileOf returns the empty file that marks a name as withdrawn.
+func (o *Organisation) withdrawalFileOf(name string) string {
 	return filepath.Join(o.dir, filepath.FromSlash(withdrawnNames), name+".pem")
 }
 
 // WasWithdrawn reports whether a name was ever taken out of the register.
 func (o *Organisation) WasWithdrawn(name string) bool {
-	_, err := files.Stat(o.withdrawalOf(name))
+	_, err := files.Stat(o.withdrawalFileOf(name))
 	return err == nil
 }
 
@@ -517,12 +518,12 @@ func (o *Organisation) Renew(certificates *Register) (valid []*org.Statement, re
 	}
 	for _, s := range all {
 		known := certificates.Of(s.Subject)
-		if len(known) > 0 && !slices.ContainsFunc(known, isWanted) {
+		if len(known) > 0 && !slices.ContainsFunc(known, isRenewable) {
 			continue // Its metadata may have been erased.
 		}
 		if o.CanSign() && s.Due(time.Now()) && (s.Kind == org.Title || len(known) == 0 ||
 			slices.ContainsFunc(known, inUse)) {
-			if s, err = o.issue(s, 0); err != nil {
+			if s, err = o.issueStatement(s, 0); err != nil {
 				return nil, renewed, err
 			}
 			renewed++
@@ -534,7 +535,7 @@ func (o *Organisation) Renew(certificates *Register) (valid []*org.Statement, re
 	return valid, renewed, nil
 }
 
-func isWanted(c *Certificate) bool { return !c.Blocked && !c.Retired }
+func isRenewable(c *Certificate) bool { return !c.Blocked && !c.Retired }
 
 // Member returns the CA that issues a new certificate of a service as a member of the organisation. It signs the name
 // for an identity key, unless key is zero, or the name is signed for another key and replace is false. o may be nil.
@@ -543,7 +544,7 @@ func (o *Organisation) Member(a *pki.Authority, name string, key [32]byte, repla
 	if o == nil {
 		return a, nil
 	}
-	m := o.rules()
+	m := o.baseMembership()
 	signed, err := o.Name(name)
 	if err == nil {
 		err = o.CheckName(name)
@@ -557,10 +558,11 @@ func (o *Organisation) Member(a *pki.Authority, name string, key [32]byte, repla
 	return a.WithUnit(m.Unit()), err
 }
 
-// renewing is Member for the renewal of a certificate. A directory from an old recovery kit may know less than the
-// certificate. It then takes the signed name from there, and does not loosen the certificate's rules. After a restore,
-// such a name stays as it is until an operator confirms it.
-func (o *Organisation) renewing(a *pki.Authority, c *Certificate, lifetime time.Duration) (*pki.Authority, error) {
+// authorityForRenewal is Member for the renewal of a certificate. A directory from an old recovery kit may know less
+// than the certificate. It then takes the signed name from there, and does not loosen the certificate's rules. After a
+// restore, such a name stays as it is until an operator confirms it.
+func (o *Organisation) authorityForRenewal(a *pki.Authority, c *Certificate, lifetime time.Duration,
+) (*pki.Authority, error) {
 	had, _ := org.MembershipOf(c.X509())
 	if o == nil || c.Name.Role != Service || o.isBehind(had) {
 		return a, nil // The renewal keeps what the certificate has.
@@ -571,9 +573,9 @@ func (o *Organisation) renewing(a *pki.Authority, c *Certificate, lifetime time.
 		(signed == nil && !o.WasWithdrawn(c.Name.ID) || signed != nil && had.Name.Since.After(signed.Since)) {
 		signed = had.Name
 		if waits = o.isRestored(); waits {
-			err = o.offer(signed)
+			err = o.takeReportedStatement(signed)
 		} else {
-			err = o.register(signed)
+			err = o.registerStatement(signed)
 		}
 	}
 	if err == nil && signed != nil && o.CanSign() && !waits {
@@ -581,9 +583,9 @@ func (o *Organisation) renewing(a *pki.Authority, c *Certificate, lifetime time.
 		if own := signed.Until.Sub(signed.Issued); own < a.Lifetime(c.Certificate)-time.Minute {
 			lifetime = min(lifetime, own) // It was chosen apart from the certificate's.
 		}
-		signed, err = o.issue(signed, lifetime)
+		signed, err = o.issueStatement(signed, lifetime)
 	}
-	m := o.rules()
+	m := o.baseMembership()
 	if signed != nil && signed.Signer.Key == o.Signer.Key {
 		m.Name = signed
 	}
@@ -623,7 +625,7 @@ func identityKeyIn(dir, name string) [32]byte {
 // SignLocal signs the unsigned services whose identities are in the same tree as the CAs, and returns their statements.
 func (o *Organisation) SignLocal(certificates *Register) (all []*org.Statement, err error) {
 	for _, c := range certificates.All() {
-		if c.Name.Role != Service || !isWanted(c) || len(c.Files) == 0 || o.WasWithdrawn(c.Name.ID) {
+		if c.Name.Role != Service || !isRenewable(c) || len(c.Files) == 0 || o.WasWithdrawn(c.Name.ID) {
 			continue
 		}
 		key := identityKeyIn(filepath.Dir(c.Files[0]), c.Name.ID)

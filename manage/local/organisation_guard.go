@@ -38,7 +38,7 @@ func (r *Register) findMembership() *org.Membership {
 	return newest
 }
 
-func missingOrganisation(dir string) error {
+func newMissingOrganisationError(dir string) error {
 	return &pki.FileError{Path: filepath.Join(dir, orgPublicFile), Reason: "is missing, but the issued certificates " +
 		"name an organisation whose key is not here. " + CopyOrganisation}
 }
@@ -50,7 +50,7 @@ func (r *Register) CheckCreation() error {
 		err == nil && publicOf(key) == named.Signer.Key {
 		return nil
 	}
-	return missingOrganisation(r.ca)
+	return newMissingOrganisationError(r.ca)
 }
 
 // PrepareIssue returns the organisation for the certificate of a new service, which may be nil. It makes sure that this
@@ -61,7 +61,7 @@ func (r *Register) PrepareIssue() (*Organisation, error) {
 	case err != nil:
 		return nil, err
 	case o == nil && r.findMembership() != nil:
-		return nil, missingOrganisation(r.ca)
+		return nil, newMissingOrganisationError(r.ca)
 	}
 	return o, o.KeepEnforcing(r)
 }
@@ -72,7 +72,7 @@ func (r *Register) RecallOrganisation() error {
 	if _, err := files.Stat(filepath.Join(r.ca, orgPublicFile)); named == nil || !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return (&Organisation{Signer: named.Signer, Enforced: named.Enforced, dir: r.ca}).save()
+	return (&Organisation{Signer: named.Signer, Enforced: named.Enforced, dir: r.ca}).savePublicFile()
 }
 
 // adviseOnMismatch says what to do about a private key that does not match the public file.

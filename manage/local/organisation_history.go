@@ -45,11 +45,11 @@ func unpackHistory(dir string) error {
 			err = cmp.Or(err, durable.Rename(filepath.Join(from, e.Name()), filepath.Join(to, m[1]+".pem")))
 		}
 	}
-	return unlessLocked(err)
+	return ignoreReadOnly(err)
 }
 
 // History returns the signed names that were replaced or withdrawn.
-func (o *Organisation) History() ([]*org.Statement, error) { return o.readAll(signedHistory) }
+func (o *Organisation) History() ([]*org.Statement, error) { return o.readStatements(signedHistory) }
 
 // archiveReplaced copies the signed name that next replaces into the history, if there is one.
 func (o *Organisation) archiveReplaced(next *org.Statement) error {
@@ -57,7 +57,7 @@ func (o *Organisation) archiveReplaced(next *org.Statement) error {
 	if before == nil || before.SaysSame(next) {
 		return err
 	}
-	return o.archive(before)
+	return o.archiveName(before)
 }
 
 // signHistoryAnew signs the history with the present key. Each statement then covers no more than the messages that its
@@ -104,7 +104,7 @@ func (o *Organisation) CompleteHistory() error {
 		return nil
 	}
 	for _, c := range OpenRegister(o.dir).All() {
-		if c.Found || learned.has(o.dir, c) { // A thief of the keys may have made it.
+		if c.Found || learnedFolder.hasCopy(o.dir, c) { // A thief of the keys may have made it.
 			continue
 		}
 		m, _ := org.MembershipOf(c.X509())
@@ -122,8 +122,8 @@ func (o *Organisation) CompleteHistory() error {
 	return nil
 }
 
-// archive copies a signed name into the history.
-func (o *Organisation) archive(s *org.Statement) error {
+// archiveName copies a signed name into the history.
+func (o *Organisation) archiveName(s *org.Statement) error {
 	if err := o.CompleteHistory(); err != nil {
 		return err
 	}
@@ -137,9 +137,9 @@ func (o *Organisation) PastStatements(current []*org.Statement) (encoded [][]byt
 	history, err := o.History()
 	isCurrent := map[string]bool{}
 	for _, s := range current {
-		isCurrent[o.fileOf(s)] = true
+		isCurrent[o.statementFileOf(s)] = true
 	}
-	all = slices.DeleteFunc(all, func(s *org.Statement) bool { return isCurrent[o.fileOf(s)] })
+	all = slices.DeleteFunc(all, func(s *org.Statement) bool { return isCurrent[o.statementFileOf(s)] })
 	for _, s := range slices.Concat(all, history) {
 		encoded = append(encoded, s.MarshalPast(s.Until))
 	}

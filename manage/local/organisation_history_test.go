@@ -13,7 +13,7 @@ func TestHistoryLeavesOutUnconfirmedCertificates(t *testing.T) {
 	for _, how := range []string{"found", "retired there", "retired here", "for a known key"} {
 		o, authority := newOrganisation(t)
 		genuine := orPanic(o.SignName("shop", newIdentityKey(), 0))
-		forged, early := o.rules(), genuine.Since.Add(-time.Hour)
+		forged, early := o.baseMembership(), genuine.Since.Add(-time.Hour)
 		forged.Name = &org.Statement{
 			Kind: org.Name, Subject: "shop", Key: newIdentityKey(), Signer: o.Signer,
 			Since: early, Issued: early, Until: genuine.Until,
@@ -32,7 +32,7 @@ func TestHistoryLeavesOutUnconfirmedCertificates(t *testing.T) {
 
 		kit, restored := orPanic(ReadCAFiles(o.dir)), CADir(t.TempDir())
 		kit.AddIssued(o.dir)
-		orPanic(0, kit.write(restored))
+		orPanic(0, kit.writeDir(restored))
 		for _, dir := range []string{o.dir, restored} {
 			if history := orPanic(orPanic(ReplaceOrganisationKey(dir, false, false)).History()); len(history) > 0 {
 				t.Errorf("%s: the new key has signed a name of the thief", how)

@@ -27,12 +27,12 @@ const unconfirmedDir = "unconfirmed"
 var ErrUnconfirmed = errors.New("some names or titles come from a backup, and are signed again only after you " +
 	"have confirmed them. To list them, run: sealmq org adopt")
 
-func (o *Organisation) waiting() *Organisation {
+func (o *Organisation) unconfirmedRegister() *Organisation {
 	return &Organisation{Signer: o.Signer, dir: filepath.Join(o.dir, unconfirmedDir)}
 }
 
 func (o *Organisation) isRestored() bool {
-	_, err := files.Stat(o.waiting().dir)
+	_, err := files.Stat(o.unconfirmedRegister().dir)
 	return err == nil
 }
 
@@ -43,7 +43,8 @@ func (o *Organisation) hasSigned(s *org.Statement) bool {
 // Reconcile makes the register of a restored directory agree with the backup of a recovery point, and with its ledger.
 // It returns the statements that it has removed. After an interruption, call it again.
 func (o *Organisation) Reconcile(backup *node.Restored, point time.Time) (removed []*org.Statement, err error) {
-	if err := cmp.Or(files.RemoveAll(o.waiting().dir), durable.MkdirAll(o.waiting().dir, 0o700)); err != nil {
+	if err := cmp.Or(files.RemoveAll(o.unconfirmedRegister().dir),
+		durable.MkdirAll(o.unconfirmedRegister().dir, 0o700)); err != nil {
 		return nil, err
 	}
 	var stored []*org.Statement
@@ -65,20 +66,20 @@ func (o *Organisation) Reconcile(backup *node.Restored, point time.Time) (remove
 	})
 	seen := map[string]bool{}
 	for _, s := range stored {
-		switch file := o.fileOf(s); {
+		switch file := o.statementFileOf(s); {
 		case !seen[file] && s.ValidAt(point) && !isWithdrawn(s):
-			err = o.offer(s)
+			err = o.takeReportedStatement(s)
 		case s.Kind == org.Name && !seen[file] && isWithdrawn(s):
-			err = cmp.Or(o.markWithdrawn(s.Subject), o.offerPast(s))
+			err = cmp.Or(o.markWithdrawn(s.Subject), o.takeReportedPastName(s))
 		case s.Kind == org.Name:
-			err = o.offerPast(s)
+			err = o.takeReportedPastName(s)
 		}
 		if err != nil {
 			return nil, err
 		}
-		seen[o.fileOf(s)] = true
+		seen[o.statementFileOf(s)] = true
 	}
-	return removed, o.recallEnforcement(backup.Certificates)
+	return removed, o.restoreEnforcement(backup.Certificates)
 }
 
 // removeEnded removes the withdrawn statements, and the titles that the cluster did not have at the recovery point.
@@ -93,11 +94,12 @@ func (o *Organisation) removeEnded(stored []*org.Statement, isWithdrawn func(*or
 	had := map[string][]time.Time{}
 	for _, s := range stored {
 		if s.Ended.IsZero() && s.Genuine() && (o.Signer.SpeaksFor(s.Signer.Key) || s.Signer.SpeaksFor(o.Signer.Key)) {
-			had[o.fileOf(s)] = append(had[o.fileOf(s)], s.Since)
+			had[o.statementFileOf(s)] = append(had[o.statementFileOf(s)], s.Since)
 		}
 	}
 	for _, s := range all {
-		missing := s.Kind == org.Title && s.Since.Before(point) && !slices.ContainsFunc(had[o.fileOf(s)], s.Since.Equal)
+		missing := s.Kind == org.Title && s.Since.Before(point) &&
+			!slices.ContainsFunc(had[o.statementFileOf(s)], s.Since.Equal)
 		if !missing && !isWithdrawn(s) {
 			continue
 		}
@@ -109,53 +111,53 @@ func (o *Organisation) removeEnded(stored []*org.Statement, isWithdrawn func(*or
 	return removed, nil
 }
 
-// offer takes a statement of the present key that the cluster has reported. It registers a renewal of what the register
-// has, and lets anything newer wait.
-func (o *Organisation) offer(s *org.Statement) error {
+// takeReportedStatement takes a statement of the present key that the cluster has reported. It registers a renewal of
+// what the register has, and lets anything newer wait.
+func (o *Organisation) takeReportedStatement(s *org.Statement) error {
 	known, unread := o.Registered(s)
-	waits, err := o.waiting().Registered(s)
+	waits, err := o.unconfirmedRegister().Registered(s)
 	switch {
 	case unread != nil || err != nil:
 		return cmp.Or(unread, err)
-	case renews(s, known):
-		return o.register(s)
+	case isRenewalOf(s, known):
+		return o.registerStatement(s)
 	case known != nil && !s.Since.After(known.Since), waits != nil && !s.Since.After(waits.Since):
 		return nil
 	case s.Kind == org.Name && known == nil && o.isArchived(s): // The register is newer, and has withdrawn it.
 		return nil
 	}
-	return writeStatement(o.waiting().fileOf(s), s)
+	return writeStatement(o.unconfirmedRegister().statementFileOf(s), s)
 }
 
-// renews reports whether s is a later copy of a known statement, which may be nil.
-func renews(s, known *org.Statement) bool {
+// isRenewalOf reports whether s is a later copy of a known statement, which may be nil.
+func isRenewalOf(s, known *org.Statement) bool {
 	return known != nil && known.SaysSame(s) && known.Since.Equal(s.Since) && s.Issued.After(known.Issued)
 }
 
 func (o *Organisation) isArchived(name *org.Statement) bool {
-	past, err := o.read(o.historyFileOf(name))
+	past, err := o.readStatement(o.historyFileOf(name))
 	return err == nil && !name.Since.After(past.Since)
 }
 
-// offerPast lets a name that has ended wait for the history. If the directory knows the name, it only takes a renewal,
-// which covers the later messages.
-func (o *Organisation) offerPast(name *org.Statement) error {
-	past, _ := o.read(o.historyFileOf(name))
+// takeReportedPastName lets a name that has ended wait for the history. If the directory knows the name, it only takes
+// a renewal, which covers the later messages.
+func (o *Organisation) takeReportedPastName(name *org.Statement) error {
+	past, _ := o.readStatement(o.historyFileOf(name))
 	switch known, err := o.Registered(name); {
 	case err != nil:
 		return err
-	case renews(name, known):
-		return o.register(name)
-	case renews(name, past):
-		return o.archive(name)
-	case known != nil && known.SaysSame(name), o.isArchived(name), o.waiting().isArchived(name):
+	case isRenewalOf(name, known):
+		return o.registerStatement(name)
+	case isRenewalOf(name, past):
+		return o.archiveName(name)
+	case known != nil && known.SaysSame(name), o.isArchived(name), o.unconfirmedRegister().isArchived(name):
 		return nil
 	}
-	return writeStatement(o.waiting().historyFileOf(name), name)
+	return writeStatement(o.unconfirmedRegister().historyFileOf(name), name)
 }
 
-// recallEnforcement enforces names if a certificate from the directory's CA does.
-func (o *Organisation) recallEnforcement(certificates [][]byte) error {
+// restoreEnforcement enforces names if a certificate from the directory's CA does.
+func (o *Organisation) restoreEnforcement(certificates [][]byte) error {
 	authority, err := pki.LoadAuthority(o.dir, pki.Client)
 	if err != nil || !o.Enforced.IsZero() {
 		return err
@@ -167,7 +169,7 @@ func (o *Organisation) recallEnforcement(certificates [][]byte) error {
 		}
 		if m, _ := org.MembershipOf(c.X509()); m != nil && !m.Enforced.IsZero() && authority.Check(c) == nil {
 			o.Enforced = m.Enforced
-			return o.save()
+			return o.savePublicFile()
 		}
 	}
 	return nil
@@ -176,8 +178,8 @@ func (o *Organisation) recallEnforcement(certificates [][]byte) error {
 // Unconfirmed returns the statements that wait for [Organisation.Adopt]: those for the register, and the names for the
 // history.
 func (o *Organisation) Unconfirmed() (current, past []*org.Statement, err error) {
-	current, unread := o.waiting().Statements()
-	past, err = o.waiting().History()
+	current, unread := o.unconfirmedRegister().Statements()
+	past, err = o.unconfirmedRegister().History()
 	current = slices.DeleteFunc(current, func(s *org.Statement) bool {
 		known, _ := o.Registered(s) // An operator may have signed it anew.
 		return !o.hasSigned(s) || known != nil && !s.Since.After(known.Since)
@@ -195,18 +197,18 @@ func (o *Organisation) ListWithdrawable() ([]*org.Statement, error) {
 // Adopt moves statements from [Organisation.Unconfirmed] into the register and the history.
 func (o *Organisation) Adopt(current, past []*org.Statement) error {
 	for _, s := range past {
-		if err := o.archive(s); err != nil {
+		if err := o.archiveName(s); err != nil {
 			return err
 		}
-		if err := removeDurably(o.waiting().historyFileOf(s)); err != nil {
+		if err := removeDurably(o.unconfirmedRegister().historyFileOf(s)); err != nil {
 			return err
 		}
 	}
 	for _, s := range current {
-		if err := o.register(s); err != nil {
+		if err := o.registerStatement(s); err != nil {
 			return err
 		}
-		if err := removeDurably(o.waiting().fileOf(s)); err != nil {
+		if err := removeDurably(o.unconfirmedRegister().statementFileOf(s)); err != nil {
 			return err
 		}
 	}

@@ -49,8 +49,8 @@ func TestBackupAddsNothingToTheRegister(t *testing.T) {
 	}
 	both, wrong, forged := title(o, "both", time.Hour), title(o, "wrong", time.Hour), title(o, "x", time.Hour)
 	forged.Resource = "forged"
-	check(errors.Join(o.register(both), o.register(title(o, "withdrawn", time.Hour)),
-		o.register(title(o, "newer", -time.Minute))))
+	check(errors.Join(o.registerStatement(both), o.registerStatement(title(o, "withdrawn", time.Hour)),
+		o.registerStatement(title(o, "newer", -time.Minute))))
 	backup := &node.Restored{Statements: append(Encode(both, wrong, forged, title(o, "right", time.Hour),
 		title(o, "expired", 48*time.Hour), title(former, "former", time.Hour), title(stranger, "withdrawn", time.Hour)),
 		title(o, "erased", time.Hour).MarshalPast(point), []byte("no statement"))}

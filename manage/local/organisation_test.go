@@ -39,7 +39,7 @@ func TestRegisterRefusesOtherSigners(t *testing.T) {
 	name := orPanic(stranger.SignName("eve", newIdentityKey(), time.Millisecond))
 	time.Sleep(2 * time.Millisecond)
 	for file, s := range map[string]*org.Statement{
-		o.fileOf(title): title, o.fileOf(name): name, o.historyFileOf(name): name,
+		o.statementFileOf(title): title, o.statementFileOf(name): name, o.historyFileOf(name): name,
 	} {
 		orPanic(0, writeStatement(file, s))
 		if _, renewed, _ := o.Renew(OpenRegister(o.dir)); renewed > 0 {
@@ -51,7 +51,7 @@ func TestRegisterRefusesOtherSigners(t *testing.T) {
 		orPanic(0, os.Remove(file))
 	}
 
-	orPanic(0, writeStatement(o.fileOf(name), name))
+	orPanic(0, writeStatement(o.statementFileOf(name), name))
 	orPanic(0, os.Remove(filepath.Join(o.dir, orgKeyFile)))
 	if _, err := ReplaceOrganisationKey(o.dir, true, true); err == nil {
 		t.Error("the successor of a lost key has signed the stranger's statement")
@@ -69,7 +69,7 @@ func TestInterruptedReplacementGoesOn(t *testing.T) {
 		next := &Organisation{dir: t.TempDir(), key: orPanic(ensureOrgKey(filepath.Join(o.dir, orgNextKeyFile)))}
 		next.Signer.Key = publicOf(next.key)
 		early := orPanic(next.SignTitle("shop", "early", 0))
-		orPanic(0, writeStatement(o.fileOf(early), early))
+		orPanic(0, writeStatement(o.statementFileOf(early), early))
 		if lost {
 			orPanic(0, os.Remove(filepath.Join(o.dir, orgKeyFile)))
 		}
@@ -88,7 +88,7 @@ func TestHistorySurvivesAKitOfAnyVersion(t *testing.T) {
 	first := orPanic(o.SignName("shop", newIdentityKey(), 0))
 	orPanic(o.SignName("shop", newIdentityKey(), 0))
 	kit, restored, verbatim := orPanic(ReadCAFiles(o.dir)), CADir(t.TempDir()), CADir(t.TempDir())
-	orPanic(0, kit.write(restored))
+	orPanic(0, kit.writeDir(restored))
 	for name, content := range kit {
 		if !released.MatchString(name) {
 			t.Errorf("version 0.3.0 refuses %s", name)

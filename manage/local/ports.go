@@ -45,7 +45,7 @@ func chooseAddresses(base, nodes int) ([]netip.AddrPort, error) {
 // choosePorts returns the client port of each node; its peer port is peerOffset above that.
 func choosePorts(base, nodes int) ([]int, error) {
 	if base == 0 {
-		return freePorts(nodes)
+		return findFreePorts(nodes)
 	}
 	if most := 1<<16 - 1 - portStep*(nodes-1) - peerOffset; base < 1 || base > most {
 		reason := fmt.Sprintf("with %d nodes, the first port must be from 1 to %d; 0 picks free ports", nodes, most)
@@ -75,8 +75,8 @@ const (
 )
 
 // ownPorts is the part of this process, and which of its ports it tries next.
-var ownPorts = sync.OnceValue(func() *portTurns {
-	p := &portTurns{}
+var ownPorts = sync.OnceValue(func() *portRange {
+	p := &portRange{}
 	p.next.Store(rand.Int32N(partSize / freeStep))
 	const parts = (highestFree - lowestFree) / partSize
 	start := rand.IntN(parts)
@@ -91,15 +91,15 @@ var ownPorts = sync.OnceValue(func() *portTurns {
 	return p
 })
 
-type portTurns struct {
+type portRange struct {
 	first int
 	next  atomic.Int32
 	claim net.PacketConn // held for as long as the process lives
 }
 
-// freePorts picks ports that are free now. It goes through the part of this process in turn, so that no new cluster
+// findFreePorts picks ports that are free now. It goes through the part of this process in turn, so that no new cluster
 // takes the port of a node that is down.
-func freePorts(nodes int) ([]int, error) {
+func findFreePorts(nodes int) ([]int, error) {
 	own := ownPorts()
 	var ports []int
 	for range 2 * partSize / freeStep {
@@ -130,8 +130,8 @@ func checkFree(address, what, node string) error {
 	return fmt.Errorf("%s port of %s: %w", what, node, err)
 }
 
-// listening reports whether an address accepts a connection within a second.
-func listening(ctx context.Context, address string) bool {
+// isListening reports whether an address accepts a connection within a second.
+func isListening(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	conn, err := network.Dial(ctx, address)

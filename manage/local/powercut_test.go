@@ -48,10 +48,10 @@ func TestProvisionedTreeSurvivesAPowerCut(t *testing.T) {
 func TestRestoredTreeSurvivesAPowerCut(t *testing.T) {
 	dir, disk := simdisk.TempDir(t)
 	o := RestoreOptions{Options: Options{Dir: dir, Nodes: 3, Port: 7420}}
-	if err := o.fill(); err != nil {
+	if err := o.applyDefaults(); err != nil {
 		t.Fatal(err)
 	}
-	if err := o.makeFiles(o.cluster([16]byte{1})); err != nil {
+	if err := o.makeFiles(o.buildCluster([16]byte{1})); err != nil {
 		t.Fatal(err)
 	}
 	wantDurable(t, disk, dir)

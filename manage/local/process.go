@@ -56,7 +56,7 @@ func spawn(binary string, arguments []string, logFile, readyPrefix string) (*pro
 		ready.Close()
 		return nil, err
 	}
-	go p.listen(ready, readyPrefix)
+	go p.watchForReadyLine(ready, readyPrefix)
 	return p, nil
 }
 
@@ -85,8 +85,8 @@ func (p *process) run(started chan<- error) {
 	close(p.done)
 }
 
-// listen waits for the line that says that the process is ready, and drops whatever else comes on stdout.
-func (p *process) listen(stdout *os.File, readyPrefix string) {
+// watchForReadyLine waits for the line that says that the process is ready, and drops whatever else comes on stdout.
+func (p *process) watchForReadyLine(stdout *os.File, readyPrefix string) {
 	defer stdout.Close()
 	r := bufio.NewReader(stdout)
 	line, _ := r.ReadString('\n')
@@ -97,18 +97,18 @@ func (p *process) listen(stdout *os.File, readyPrefix string) {
 	io.Copy(io.Discard, r)
 }
 
-func (p *process) ready(ctx context.Context) error {
+func (p *process) waitReady(ctx context.Context) error {
 	select {
 	case <-p.isReady:
 		return nil
 	case <-p.done:
-		return fmt.Errorf("the process exited (%v); last lines of %s:\n%s", p.exit(), p.log, tail(p.log))
+		return fmt.Errorf("the process exited (%v); last lines of %s:\n%s", p.describeExit(), p.log, readLogTail(p.log))
 	case <-ctx.Done():
-		return fmt.Errorf("%w; last lines of %s:\n%s", context.Cause(ctx), p.log, tail(p.log))
+		return fmt.Errorf("%w; last lines of %s:\n%s", context.Cause(ctx), p.log, readLogTail(p.log))
 	}
 }
 
-func (p *process) exit() string {
+func (p *process) describeExit() string {
 	if p.err != nil {
 		return p.err.Error()
 	}
@@ -137,8 +137,8 @@ func (p *process) ended() <-chan struct{} { return p.done }
 
 func (p *process) pid() int { return p.command.Process.Pid }
 
-// tail returns the last few lines of a log.
-func tail(path string) string {
+// readLogTail returns the last few lines of a log.
+func readLogTail(path string) string {
 	const lines, size = 5, 4096
 	f, err := os.Open(filepath.Clean(path))
 	if err != nil {

@@ -20,7 +20,7 @@ func init() {
 	}
 	c := Open(os.Args[2], []broker.Options{{Node: "n1"}})
 	c.Binary, _ = os.Executable()
-	if err := c.launch(c.Nodes[0]); err != nil {
+	if err := c.launchNode(c.Nodes[0]); err != nil {
 		fmt.Println(err)
 		os.Exit(1)
 	}

@@ -78,7 +78,7 @@ func Provision(o Options) (c *Cluster, err error) {
 	if err := CheckEmpty(o.Dir); err != nil {
 		return nil, err
 	}
-	if err := o.fill(); err != nil {
+	if err := o.applyDefaults(); err != nil {
 		return nil, err
 	}
 	// A directory that exists may be a mount point, which cannot be replaced. The tree is then made inside it.
@@ -88,11 +88,11 @@ func Provision(o Options) (c *Cluster, err error) {
 		parent, prefix = filepath.Dir(filepath.Clean(o.Dir)), "."+filepath.Base(o.Dir)+makingPrefix
 	}
 	if err := durable.MkdirAll(parent, 0o777); err != nil {
-		return nil, cannotMake(o.Dir, err)
+		return nil, newCannotCreateError(o.Dir, err)
 	}
 	making, err := files.MkdirTemp(parent, prefix+"*") // mode 0700
 	if err != nil {
-		return nil, cannotMake(o.Dir, err)
+		return nil, newCannotCreateError(o.Dir, err)
 	}
 	defer func() {
 		if err != nil {
@@ -107,7 +107,7 @@ func Provision(o Options) (c *Cluster, err error) {
 	if missing != nil {
 		err = files.Rename(making, o.Dir)
 	} else {
-		err = moveUp(making)
+		err = moveContentsToParent(making)
 	}
 	if err == nil {
 		err = durable.SyncName(making) // The rename or the moves changed the directory that contained it.
@@ -115,14 +115,14 @@ func Provision(o Options) (c *Cluster, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return o.cluster(cluster), nil
+	return o.buildCluster(cluster), nil
 }
 
 // makingPrefix begins the name of the directory in which a tree is made.
 const makingPrefix = ".making-"
 
-// moveUp moves all that a directory holds into its parent, and removes it.
-func moveUp(dir string) error {
+// moveContentsToParent moves all that a directory holds into its parent, and removes it.
+func moveContentsToParent(dir string) error {
 	parent := filepath.Dir(dir)
 	files.Chmod(parent, 0o700) // fails on a volume of another user; the directories with keys are private in any case
 	entries, err := files.ReadDir(dir)
@@ -137,10 +137,10 @@ func moveUp(dir string) error {
 	return files.Remove(dir)
 }
 
-// fill sets defaults.
-func (o *Options) fill() (err error) {
+// applyDefaults sets defaults.
+func (o *Options) applyDefaults() (err error) {
 	if o.Members == nil {
-		if o.Members, err = membersHere(o.Nodes, o.Port); err != nil {
+		if o.Members, err = newLocalMembers(o.Nodes, o.Port); err != nil {
 			return err
 		}
 		if o.Nodes == 1 {
@@ -177,7 +177,7 @@ func CheckGroups(n int) error {
 	return nil
 }
 
-func (o Options) cluster(cluster [16]byte) *Cluster {
+func (o Options) buildCluster(cluster [16]byte) *Cluster {
 	c := &Cluster{Dir: o.Dir}
 	for _, m := range o.Members {
 		c.Nodes = append(c.Nodes, newNode(o.Dir, nodeOptions(o, NodeDir(o.Dir, m.Node), m, cluster)))
@@ -193,9 +193,9 @@ func defaultTo[T comparable](value, otherwise T) T {
 	return value
 }
 
-// cannotMake returns the error for a directory that cannot be made. It leaves temporary names out of the system's
-// error.
-func cannotMake(dir string, err error) error {
+// newCannotCreateError returns the error for a directory that cannot be made. It leaves temporary names out of the
+// system's error.
+func newCannotCreateError(dir string, err error) error {
 	var system *fs.PathError
 	if errors.As(err, &system) {
 		err = system.Err
@@ -212,13 +212,13 @@ func CheckEmpty(dir string) error {
 		return nil
 	}
 	if err != nil {
-		return cannotMake(dir, err)
+		return newCannotCreateError(dir, err)
 	}
 	return fmt.Errorf("%s %w", dir, nodeerr.ErrExists)
 }
 
-// membersHere returns n members on this machine, with their names and addresses.
-func membersHere(n, port int) ([]broker.Member, error) {
+// newLocalMembers returns n members on this machine, with their names and addresses.
+func newLocalMembers(n, port int) ([]broker.Member, error) {
 	if err := CheckNodes(n); err != nil {
 		return nil, err
 	}
@@ -271,7 +271,7 @@ func makeTree(o Options, dir string, cluster [16]byte) error {
 		return nil
 	}
 	o.Dir = dir
-	return o.Complete(o.cluster(cluster))
+	return o.Complete(o.buildCluster(cluster))
 }
 
 func makeNode(o broker.Options, tree string, m broker.Member, a authorities) error {

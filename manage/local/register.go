@@ -88,14 +88,14 @@ func (r *Register) Check(c *pki.Certificate) error {
 func (r *Register) CopyAll() error {
 	for _, c := range r.byKey {
 		if !c.Found {
-			if err := unlessLocked(c.leaveTrace(r.ca)); err != nil {
+			if err := ignoreReadOnly(c.ensureTraceFile(r.ca)); err != nil {
 				return err
 			}
 		}
 		if c.Copy != "" || r.Check(c.Certificate) != nil {
 			continue
 		}
-		if err := unlessLocked(signedHere.put(r.ca, c)); err != nil {
+		if err := ignoreReadOnly(signedHereFolder.writeCopy(r.ca, c)); err != nil {
 			return err
 		}
 	}
@@ -130,7 +130,7 @@ func (r *Register) Learn(reported *pki.Certificate, isRetired bool) error {
 		return err
 	case known == nil:
 		if c.Deleted = r.wasDeleted(c); c.Deleted {
-			if err := unlessLocked(deleted.put(r.ca, c)); err != nil {
+			if err := ignoreReadOnly(deletedFolder.writeCopy(r.ca, c)); err != nil {
 				return err
 			}
 		}
@@ -143,7 +143,7 @@ func (r *Register) Learn(reported *pki.Certificate, isRetired bool) error {
 			}
 		}
 		if !known.Found || isRetired {
-			if err := unlessLocked(learned.put(r.ca, c)); err != nil {
+			if err := ignoreReadOnly(learnedFolder.writeCopy(r.ca, c)); err != nil {
 				return err
 			}
 		}
@@ -153,7 +153,7 @@ func (r *Register) Learn(reported *pki.Certificate, isRetired bool) error {
 		}
 	}
 	if err == nil && isRetired && !known.Issued.After(reported.Issued) {
-		err = unlessLocked(known.Retire(r.ca))
+		err = ignoreReadOnly(known.Retire(r.ca))
 	}
 	return err
 }

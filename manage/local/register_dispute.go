@@ -21,7 +21,7 @@ type Dispute struct {
 func (r *Register) FindDispute(c *Certificate) Dispute {
 	newer := r.disputed[c.Key()]
 	if newer == nil {
-		newer, _ = pki.ReadCertificate(disputed.file(r.ca, c)) // Most certificates have no such file.
+		newer, _ = pki.ReadCertificate(disputedFolder.copyPath(r.ca, c)) // Most certificates have no such file.
 	}
 	if newer == nil || !newer.Issued.After(c.Issued) {
 		return Dispute{}
@@ -49,7 +49,7 @@ func (r *Register) checkNewer(newer, known *Certificate) error {
 		return nil
 	}
 	r.disputed[known.Key()] = newer.Certificate
-	if err := unlessLocked(disputed.put(r.ca, newer)); err != nil {
+	if err := ignoreReadOnly(disputedFolder.writeCopy(r.ca, newer)); err != nil {
 		return err
 	}
 	return ErrDisputed

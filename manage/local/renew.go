@@ -53,8 +53,8 @@ func Certificates(ca string) (all []Certificate, unread []error) {
 	tree := filepath.Dir(filepath.Clean(ca))
 	newest := map[[sha256.Size]byte]Certificate{}
 	for place, isCopy := range map[string]bool{
-		filepath.Join(issuedDir(ca), string(found), "*.crt"):                true,
-		filepath.Join(issuedDir(ca), string(retired), "*.crt"):              true,
+		filepath.Join(issuedDir(ca), string(foundFolder), "*.crt"):          true,
+		filepath.Join(issuedDir(ca), string(retiredFolder), "*.crt"):        true,
 		filepath.Join(issuedDir(ca), "*.crt"):                               true,
 		filepath.Join(tree, filepath.FromSlash("id/*/client.crt")):          false,
 		filepath.Join(tree, filepath.FromSlash("nodes/*/tls/client.crt")):   false,
@@ -72,8 +72,8 @@ func Certificates(ca string) (all []Certificate, unread []error) {
 				continue
 			}
 			if isCopy {
-				on := shelf(filepath.Base(filepath.Dir(file)))
-				c.Files, c.Copy, c.Found, c.Retired = nil, file, on == found, on == retired
+				on := issuedFolder(filepath.Base(filepath.Dir(file)))
+				c.Files, c.Copy, c.Found, c.Retired = nil, file, on == foundFolder, on == retiredFolder
 			}
 			if other, ok := newest[c.Key()]; ok {
 				merged := append(other.Files, c.Files...)
@@ -90,11 +90,11 @@ func Certificates(ca string) (all []Certificate, unread []error) {
 	}
 	for _, c := range newest {
 		slices.Sort(c.Files)
-		_, err := files.Stat(blocked.file(ca, &c))
+		_, err := files.Stat(blockedFolder.copyPath(ca, &c))
 		c.Blocked = err == nil
-		c.Found = c.Found || c.Retired && len(c.Files) == 0 && learned.has(ca, &c)
+		c.Found = c.Found || c.Retired && len(c.Files) == 0 && learnedFolder.hasCopy(ca, &c)
 		if c.Found {
-			_, err = files.Stat(deleted.file(ca, &c))
+			_, err = files.Stat(deletedFolder.copyPath(ca, &c))
 			c.Deleted = err == nil
 		}
 		all = append(all, c)
@@ -150,7 +150,7 @@ func (c *Certificate) Renew(ca string, newKey bool, lifetime time.Duration) (*Re
 	}
 	signer, err := OpenOrganisation(ca)
 	if err == nil {
-		authority, err = signer.renewing(authority, c, lifetime)
+		authority, err = signer.authorityForRenewal(authority, c, lifetime)
 	}
 	if err != nil {
 		return nil, err
@@ -185,5 +185,5 @@ func (r *Renewal) Write(ca string) error {
 		return err
 	}
 	// A key that was replaced, perhaps because it was stolen, is never renewed again.
-	return unlessLocked(r.old.Retire(ca))
+	return ignoreReadOnly(r.old.Retire(ca))
 }

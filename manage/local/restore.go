@@ -31,7 +31,7 @@ import (
 const planFile = "RESTORING"
 
 // plan is what must stay the same when a restore is run again.
-type plan struct {
+type restorePlan struct {
 	Backup      uint64
 	Run         string
 	Incarnation uint64
@@ -63,7 +63,7 @@ type RestoreOptions struct {
 
 // Interrupted returns the number of the backup whose restore into dir is unfinished, or 0 if there is none.
 func Interrupted(dir string) uint64 {
-	var p plan
+	var p restorePlan
 	text, _ := files.ReadFile(filepath.Join(dir, planFile))
 	json.Unmarshal(text, &p) // a plan that is not whole was never acted on
 	return p.Backup
@@ -77,18 +77,18 @@ func Restore(ctx context.Context, o RestoreOptions) (*Cluster, *node.Restored, e
 		return nil, nil, err
 	}
 	o.Groups = o.From.MailGroups()
-	if err := o.fill(); err != nil {
+	if err := o.applyDefaults(); err != nil {
 		return nil, nil, err
 	}
-	if err := o.refuse(ctx); err != nil {
+	if err := o.checkPreconditions(ctx); err != nil {
 		return nil, nil, err
 	}
-	file, err := o.takePlan(anyPorts)
+	file, err := o.lockAndApplyPlan(anyPorts)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer file.Close()
-	c := o.cluster(o.From.Backup.Series.Cluster)
+	c := o.buildCluster(o.From.Backup.Series.Cluster)
 	first := c.Nodes[0].Options
 	var restored *node.Restored
 	if node.Formatted(first.DataDir) { // only the plan was left. The node may have run since, so nothing is touched.
@@ -117,7 +117,7 @@ func CheckRestoredGroups(from node.Restoration) error {
 		"%[1]d from %[1]d to %d", old, broker.MaxGroups/old*old)}
 }
 
-func (o *RestoreOptions) refuse(ctx context.Context) error {
+func (o *RestoreOptions) checkPreconditions(ctx context.Context) error {
 	bytes, _ := o.From.Backup.List.Bytes()
 	_, noPlan := files.Stat(filepath.Join(o.Dir, planFile))
 	if noPlan == nil {
@@ -135,7 +135,7 @@ func (o *RestoreOptions) refuse(ctx context.Context) error {
 		}
 	}
 	for _, m := range o.Members {
-		if listening(ctx, m.Client) {
+		if isListening(ctx, m.Client) {
 			return fmt.Errorf("%s, the address of %s: %w", m.Client, m.Node, ErrRunning)
 		}
 	}
@@ -145,14 +145,14 @@ func (o *RestoreOptions) refuse(ctx context.Context) error {
 	return o.Check()
 }
 
-// takePlan locks the plan, writes it if there is none, and makes the options follow it.
-func (o *RestoreOptions) takePlan(anyPorts bool) (_ files.File, err error) {
+// lockAndApplyPlan locks the plan, writes it if there is none, and makes the options follow it.
+func (o *RestoreOptions) lockAndApplyPlan(anyPorts bool) (_ files.File, err error) {
 	if err := durable.MkdirAll(o.Dir, 0o700); err != nil {
-		return nil, cannotMake(o.Dir, err)
+		return nil, newCannotCreateError(o.Dir, err)
 	}
 	file, err := files.OpenFile(filepath.Join(o.Dir, planFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, cannotMake(o.Dir, err)
+		return nil, newCannotCreateError(o.Dir, err)
 	}
 	defer func() {
 		if err != nil {
@@ -167,7 +167,7 @@ func (o *RestoreOptions) takePlan(anyPorts bool) (_ files.File, err error) {
 		return nil, err
 	}
 	b := o.From.Backup
-	var p plan
+	var p restorePlan
 	groups := 0
 	if o.Groups != o.From.BackupGroups() {
 		groups = o.Groups
@@ -179,7 +179,9 @@ func (o *RestoreOptions) takePlan(anyPorts bool) (_ files.File, err error) {
 	if json.Unmarshal(text, &p) != nil {
 		// Incarnations rise, and none is later than the certificates that its restore issues.
 		time.Sleep(time.Until(wire.RestoredAt(b.Summary.Incarnation).Add(time.Second)))
-		p = plan{b.List.Number, b.List.Run.String(), newIncarnation(), o.Members, groups, o.OperatorListener, omitted}
+		p = restorePlan{
+			b.List.Number, b.List.Run.String(), newIncarnation(), o.Members, groups, o.OperatorListener, omitted,
+		}
 		text, _ = json.Marshal(p)
 		_, err := file.WriteAt(text, 0)
 		if err := cmp.Or(err, file.Truncate(int64(len(text))), file.Sync(), durable.SyncDir(o.Dir)); err != nil {
@@ -220,7 +222,7 @@ func (o *RestoreOptions) makeFiles(c *Cluster) error {
 			return err
 		}
 	}
-	all, err := o.authorities(first.Cluster)
+	all, err := o.installAuthorities(first.Cluster)
 	if err != nil {
 		return err
 	}
@@ -242,14 +244,15 @@ func (o *RestoreOptions) makeFiles(c *Cluster) error {
 	return o.Inhabit(c)
 }
 
-// authorities copies the authorities into the tree, without the certificates of the lost nodes, or makes new ones.
-func (o *RestoreOptions) authorities(cluster [16]byte) (authorities, error) {
+// installAuthorities copies the authorities into the tree, without the certificates of the lost nodes, or makes new
+// ones.
+func (o *RestoreOptions) installAuthorities(cluster [16]byte) (authorities, error) {
 	var err error
 	switch {
 	case o.CA != "":
 		err = o.copyAuthorities()
 	case o.CAFiles != nil:
-		err = o.CAFiles.write(CADir(o.Dir))
+		err = o.CAFiles.writeDir(CADir(o.Dir))
 	default:
 		return newAuthorities(CADir(o.Dir), cluster)
 	}
@@ -308,7 +311,7 @@ func Rehearse(ctx context.Context, scratch string, from node.Restoration) (*node
 	}
 	dir, err := files.MkdirTemp(scratch, "sealmq-drill-*")
 	if err != nil {
-		return nil, cannotMake(scratch, err)
+		return nil, newCannotCreateError(scratch, err)
 	}
 	defer files.RemoveAll(dir)
 	o := broker.Options{

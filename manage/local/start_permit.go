@@ -48,7 +48,7 @@ func WriteStartPermit(c *Cluster, tree string) (err error) {
 	return durable.Replace(StartPermit{Tree: c.Dir}.path(), append(text, '\n'))
 }
 
-func (p StartPermit) read() (r permitRecord, ok bool) {
+func (p StartPermit) readRecord() (r permitRecord, ok bool) {
 	text, err := files.ReadFile(p.path())
 	ok = err == nil && json.Unmarshal(text, &r) == nil && r.Cluster == p.Cluster
 	return r, ok
@@ -56,7 +56,7 @@ func (p StartPermit) read() (r permitRecord, ok bool) {
 
 // Check returns an error unless the permit allows a first start.
 func (p StartPermit) Check() error {
-	r, ok := p.read()
+	r, ok := p.readRecord()
 	if !ok {
 		return &caerr.Error{Kind: caerr.Conflict,
 			Message: p.path() + " is missing: this cluster has been started before, or was created elsewhere",
@@ -88,7 +88,7 @@ func (p StartPermit) findDoubt(r permitRecord) string {
 
 // Void removes the permit, if it exists.
 func (p StartPermit) Void() error {
-	if _, ok := p.read(); !ok {
+	if _, ok := p.readRecord(); !ok {
 		return nil
 	}
 	return removeDurably(p.path())
@@ -97,7 +97,7 @@ func (p StartPermit) Void() error {
 // Spend voids the permit for the start of some nodes. It also moves their data directories in the tree aside, because
 // those are second copies of the replicas that are about to run.
 func (p StartPermit) Spend(nodes []string) error {
-	if _, ok := p.read(); !ok {
+	if _, ok := p.readRecord(); !ok {
 		return nil
 	}
 	for _, node := range nodes {

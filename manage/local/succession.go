@@ -16,31 +16,32 @@ import (
 
 // AddAuthorities creates a successor for each CA in a directory, and makes the nodes of its tree trust the successors.
 func AddAuthorities(ca string) error {
-	return succeed(ca, pki.AddSuccessor, func(all []pki.AuthorityInfo) (bool, string) { return len(all) == 1, "" },
+	return runSuccessionStep(ca, pki.AddSuccessor,
+		func(all []pki.AuthorityInfo) (bool, string) { return len(all) == 1, "" },
 		"the CAs already have successors")
 }
 
 // SwitchAuthorities makes the successors the signing CAs.
 func SwitchAuthorities(ca string) error {
-	return succeed(ca, pki.Succeed, func(all []pki.AuthorityInfo) (bool, string) {
+	return runSuccessionStep(ca, pki.Succeed, func(all []pki.AuthorityInfo) (bool, string) {
 		if len(all) == 1 {
 			return false, "has no successor yet; first run: sealmq authority new"
 		}
-		return slices.ContainsFunc(all, waits), ""
+		return slices.ContainsFunc(all, isPendingSuccessor), ""
 	}, "the successors are already the signing CAs")
 }
 
 // RetireAuthorities removes the previous CAs from the trusted certificates.
 func RetireAuthorities(ca string) error {
-	return succeed(ca, pki.Retire, func(all []pki.AuthorityInfo) (bool, string) {
-		if slices.ContainsFunc(all, waits) {
+	return runSuccessionStep(ca, pki.Retire, func(all []pki.AuthorityInfo) (bool, string) {
+		if slices.ContainsFunc(all, isPendingSuccessor) {
 			return false, "has a successor that does not sign yet; first run: sealmq authority switch"
 		}
 		return len(all) > 1, ""
 	}, "there are no old CAs")
 }
 
-func waits(a pki.AuthorityInfo) bool { return a.State == pki.Next }
+func isPendingSuccessor(a pki.AuthorityInfo) bool { return a.State == pki.Next }
 
 // NotRenewed returns the principals that still have a certificate signed by a previous CA. It ignores blocked and
 // retired certificates, and temporary certificates that have expired.
@@ -74,10 +75,10 @@ func (c *Certificate) Current(ca string) (bool, error) {
 	return err == nil && a.Signed(c.Certificate), err
 }
 
-// succeed does a step for each authority that needs it, and copies what is to be trusted to the nodes of the tree.
-// needs looks at the authorities of one kind; why says what keeps all of them from this step. If none needs it, the
-// error says done.
-func succeed(ca string, step func(ca string, kind pki.Kind) error,
+// runSuccessionStep does a step for each authority that needs it, and copies what is to be trusted to the nodes of the
+// tree. needs looks at the authorities of one kind; why says what keeps all of them from this step. If none needs it,
+// the error says done.
+func runSuccessionStep(ca string, step func(ca string, kind pki.Kind) error,
 	needs func([]pki.AuthorityInfo) (needs bool, why string), done string) error {
 	var todo []pki.Kind
 	for _, kind := range authorityKinds {
@@ -99,7 +100,7 @@ func succeed(ca string, step func(ca string, kind pki.Kind) error,
 		}
 	}
 	for _, kind := range authorityKinds {
-		if err := spread(ca, kind); err != nil {
+		if err := distributeTrustedCAs(ca, kind); err != nil {
 			return err
 		}
 	}
@@ -109,8 +110,8 @@ func succeed(ca string, step func(ca string, kind pki.Kind) error,
 	return nil
 }
 
-// spread copies the certificates of an authority to the nodes and the contexts of its tree.
-func spread(ca string, kind pki.Kind) error {
+// distributeTrustedCAs copies the certificates of an authority to the nodes and the contexts of its tree.
+func distributeTrustedCAs(ca string, kind pki.Kind) error {
 	trusted, err := files.ReadFile(pki.CertFile(ca, kind))
 	if err != nil {
 		return err

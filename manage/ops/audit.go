@@ -27,7 +27,7 @@ type AuditReader struct {
 	head   AuditHead
 }
 
-func (r *AuditReader) page(ctx context.Context, after uint64, since time.Time) (page admin.AuditPage, err error) {
+func (r *AuditReader) fetchPage(ctx context.Context, after uint64, since time.Time) (page admin.AuditPage, err error) {
 	ctx, cancel := r.RequestContext(ctx)
 	defer cancel()
 	if r.group == 0 {
@@ -38,15 +38,15 @@ func (r *AuditReader) page(ctx context.Context, after uint64, since time.Time) (
 	return page, fail.NeedsAdmin(r.client, err)
 }
 
-func (r *AuditReader) open(ctx context.Context) error {
-	page, err := r.page(ctx, math.MaxUint64, time.Time{})
+func (r *AuditReader) fetchHead(ctx context.Context) error {
+	page, err := r.fetchPage(ctx, math.MaxUint64, time.Time{})
 	r.head = AuditHead{page.Last, page.Hash}
 	return err
 }
 
-func (r *AuditReader) each(ctx context.Context, after uint64, fn func(*client.AuditEvent) error) error {
+func (r *AuditReader) forEachEvent(ctx context.Context, after uint64, fn func(*client.AuditEvent) error) error {
 	for after < r.head.number {
-		page, err := r.page(ctx, after, time.Time{})
+		page, err := r.fetchPage(ctx, after, time.Time{})
 		if err != nil || len(page.Events) == 0 {
 			return err
 		}
@@ -62,11 +62,12 @@ func (r *AuditReader) each(ctx context.Context, after uint64, fn func(*client.Au
 	return nil
 }
 
-// check follows the chain after a number to the head, and calls fn with each event that fits.
-func (r *AuditReader) check(ctx context.Context, chain *AuditChain, after uint64, fn func(*client.AuditEvent) error,
+// verifyChain follows the chain after a number to the head, and calls fn with each event that fits.
+func (r *AuditReader) verifyChain(ctx context.Context, chain *AuditChain, after uint64,
+	fn func(*client.AuditEvent) error,
 ) error {
-	err := r.each(ctx, after, func(e *client.AuditEvent) error {
-		if err := chain.add(e); err != nil {
+	err := r.forEachEvent(ctx, after, func(e *client.AuditEvent) error {
+		if err := chain.appendEvent(e); err != nil {
 			return err
 		}
 		return fn(e)
@@ -74,14 +75,14 @@ func (r *AuditReader) check(ctx context.Context, chain *AuditChain, after uint64
 	if err != nil {
 		return err
 	}
-	return chain.end(r.head)
+	return chain.checkEnd(r.head)
 }
 
 // Export passes the events after the chain's saved head to write as JSON lines, followed by a line with the new head.
 // It fails if the events do not continue from the saved head.
 func (r *AuditReader) Export(ctx context.Context, chain *AuditChain, write func([]byte) error) error {
 	var lines bytes.Buffer
-	err := r.check(ctx, chain, chain.Saved.number, func(e *client.AuditEvent) error {
+	err := r.verifyChain(ctx, chain, chain.Saved.number, func(e *client.AuditEvent) error {
 		if lines.Write(api.Marshal(api.AuditEventOf(api.AuditEventKind, e))); lines.Len() < auditChunk {
 			return nil
 		}
@@ -101,28 +102,28 @@ func (r *AuditReader) Export(ctx context.Context, chain *AuditChain, write func(
 
 // Verify checks the whole log, and that it contains the chain's saved head.
 func (r *AuditReader) Verify(ctx context.Context, chain *AuditChain) error {
-	return r.check(ctx, chain, 0, func(*client.AuditEvent) error { return nil })
+	return r.verifyChain(ctx, chain, 0, func(*client.AuditEvent) error { return nil })
 }
 
 // Walk is like [AuditReader.Verify], and calls fn with each event that continues the chain.
 func (r *AuditReader) Walk(ctx context.Context, chain *AuditChain, fn func(*client.AuditEvent) error) error {
-	return r.check(ctx, chain, 0, fn)
+	return r.verifyChain(ctx, chain, 0, fn)
 }
 
 // CheckContinues returns an error unless the chain continues from its head among saved. If mayBeGone is set, it
 // tolerates that the cluster has deleted the events after that head.
 func (r *AuditReader) CheckContinues(ctx context.Context, saved AuditHeads, mayBeGone bool) error {
 	chain := AuditChain{Saved: saved[r.group]}
-	page, err := r.page(ctx, chain.Saved.number, time.Time{})
+	page, err := r.fetchPage(ctx, chain.Saved.number, time.Time{})
 	switch gone := page.Dropped > chain.Saved.number; {
 	case err != nil, gone && mayBeGone:
 		return err
 	case gone:
 		return r.gapError(chain.Saved, page.Dropped)
 	case len(page.Events) > 0:
-		return inGroup(r.group, chain.add(&page.Events[0]))
+		return addGroupToError(r.group, chain.appendEvent(&page.Events[0]))
 	}
-	return inGroup(r.group, chain.end(AuditHead{page.Last, page.Hash}))
+	return addGroupToError(r.group, chain.checkEnd(AuditHead{page.Last, page.Hash}))
 }
 
 // List returns the newest events that match q and are not older than since, oldest first.
@@ -135,7 +136,7 @@ func ListEvents(ctx context.Context, readers []*AuditReader, q *AuditQuery, sinc
 	var found []GroupEvent
 	heads := AuditHeads{}
 	for _, r := range readers {
-		events, err := r.newest(ctx, q, since)
+		events, err := r.findNewestEvents(ctx, q, since)
 		if err != nil {
 			return api.AuditList{}, err
 		}
@@ -155,7 +156,7 @@ func ListEvents(ctx context.Context, readers []*AuditReader, q *AuditQuery, sinc
 		for i := range found {
 			events[i] = found[i].AuditEvent
 		}
-		names = readers[0].names(ctx, events)
+		names = readers[0].resolveNames(ctx, events)
 	}
 	for _, e := range found {
 		item := api.AuditEventOf("", &e.AuditEvent)
@@ -165,15 +166,16 @@ func ListEvents(ctx context.Context, readers []*AuditReader, q *AuditQuery, sinc
 	return d, nil
 }
 
-// newest reads backwards until it has more than q.Limit matching events. It returns them oldest first.
-func (r *AuditReader) newest(ctx context.Context, q *AuditQuery, since time.Time) (found []client.AuditEvent, _ error) {
+// findNewestEvents reads backwards until it has more than q.Limit matching events. It returns them oldest first.
+func (r *AuditReader) findNewestEvents(ctx context.Context, q *AuditQuery, since time.Time,
+) (found []client.AuditEvent, _ error) {
 	step := uint64(wire.PageItems)
 	if q.By == "" && q.Mailbox == "" && len(q.Acts) == 0 {
 		step = min(step, uint64(q.Limit)+1)
 	}
 	for last := r.head.number; last > 0 && len(found) <= q.Limit; {
 		after := last - min(last, step)
-		page, err := r.page(ctx, after, since)
+		page, err := r.fetchPage(ctx, after, since)
 		if err != nil {
 			return nil, err
 		}
@@ -188,8 +190,8 @@ func (r *AuditReader) newest(ctx context.Context, q *AuditQuery, since time.Time
 	return found, nil
 }
 
-// names finds the names that events are about among the grants and mailboxes that are there.
-func (r *AuditReader) names(ctx context.Context, events []client.AuditEvent) map[[16]byte]string {
+// resolveNames finds the names that events are about among the grants and mailboxes that are there.
+func (r *AuditReader) resolveNames(ctx context.Context, events []client.AuditEvent) map[[16]byte]string {
 	wanted, names := map[[16]byte]bool{}, map[[16]byte]string{}
 	for _, e := range events {
 		wanted[e.Mailbox] = true
@@ -228,7 +230,7 @@ func (r *AuditReader) names(ctx context.Context, events []client.AuditEvent) map
 // OpenAudit returns a reader of the events that the cluster's audit log contains at this moment.
 func OpenAudit(ctx context.Context, e Env, c *client.Client) (*AuditReader, error) {
 	r := &AuditReader{Env: e, client: c}
-	return r, r.open(ctx)
+	return r, r.fetchHead(ctx)
 }
 
 // OpenAccess is like [OpenAudit], and returns a reader of the access records of each mail group.
@@ -238,7 +240,7 @@ func OpenAccess(ctx context.Context, e Env, c *client.Client) (readers []*AuditR
 	groups, err := admin.New(c).MailGroups(request)
 	for group := 1; group <= groups && err == nil; group++ {
 		r := &AuditReader{Env: e, client: c, group: uint16(group)}
-		readers, err = append(readers, r), r.open(ctx)
+		readers, err = append(readers, r), r.fetchHead(ctx)
 	}
 	return readers, err
 }

@@ -110,7 +110,7 @@ func (c *AuditChain) Result() api.AuditVerified {
 	}
 }
 
-func brokenAudit(hint, format string, args ...any) error {
+func newBrokenChainError(hint, format string, args ...any) error {
 	return &fail.Error{Exit: fail.ExitIntegrity, Code: "audit_broken", Message: fmt.Sprintf(format, args...),
 		Hint: hint}
 }
@@ -126,47 +126,47 @@ func (c *AuditChain) moveTo(h AuditHead) error {
 	switch {
 	case c.Saved.number == 0:
 	case !c.begun && h.number > c.Saved.number:
-		return brokenAudit("prepend the previous export, or use a later head",
+		return newBrokenChainError("prepend the previous export, or use a later head",
 			"the log begins after event %d, but the saved head is for event %d", h.number, c.Saved.number)
 	case h.number == c.Saved.number && h != c.Saved:
-		return brokenAudit(forkedHint, "event %d does not match the saved head", h.number)
+		return newBrokenChainError(forkedHint, "event %d does not match the saved head", h.number)
 	}
 	c.last, c.begun = h, true
 	return nil
 }
 
-// expect checks that the chain is at h. The first call says where it begins.
-func (c *AuditChain) expect(h AuditHead) error {
+// checkPosition checks that the chain is at h. The first call says where it begins.
+func (c *AuditChain) checkPosition(h AuditHead) error {
 	switch {
 	case !c.begun:
 		return c.moveTo(h)
 	case h.number != c.last.number:
-		return brokenAudit(changedHint, "after event %d, events are missing or out of order", c.last.number)
+		return newBrokenChainError(changedHint, "after event %d, events are missing or out of order", c.last.number)
 	case h != c.last:
-		return brokenAudit(changedHint, "the hash chain is broken after event %d", h.number)
+		return newBrokenChainError(changedHint, "the hash chain is broken after event %d", h.number)
 	}
 	return nil
 }
 
-func (c *AuditChain) add(e *client.AuditEvent) error {
-	if err := c.expect(AuditHead{e.Number - 1, e.Previous}); err != nil {
+func (c *AuditChain) appendEvent(e *client.AuditEvent) error {
+	if err := c.checkPosition(AuditHead{e.Number - 1, e.Previous}); err != nil {
 		return err
 	}
 	c.events++
 	return c.moveTo(AuditHead{e.Number, e.Hash})
 }
 
-// end checks that the chain ends with a head, and not before the saved one.
-func (c *AuditChain) end(h AuditHead) error {
-	if err := c.expect(h); err != nil || h.number >= c.Saved.number {
+// checkEnd checks that the chain ends with a head, and not before the saved one.
+func (c *AuditChain) checkEnd(h AuditHead) error {
+	if err := c.checkPosition(h); err != nil || h.number >= c.Saved.number {
 		return err
 	}
-	return brokenAudit("this export is older than the head, or "+forkedHint,
+	return newBrokenChainError("this export is older than the head, or "+forkedHint,
 		"the log ends with event %d, but the saved head is for event %d", h.number, c.Saved.number)
 }
 
-// inGroup adds the mail group to an error about its access records.
-func inGroup(group uint16, err error) error {
+// addGroupToError adds the mail group to an error about its access records.
+func addGroupToError(group uint16, err error) error {
 	if e, ok := errors.AsType[*fail.Error](err); ok && group != 0 && e.Exit == fail.ExitIntegrity {
 		e.Message = fmt.Sprintf("access records of group %d: %s", group, e.Message)
 	}

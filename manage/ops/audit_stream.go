@@ -63,10 +63,11 @@ func (s *AuditStream) Run(ctx context.Context, readers []*AuditReader) error {
 	}
 	for group := range s.Heads {
 		if int(group) >= len(readers) {
-			return brokenAudit(forkedHint, "the head names mail group %d, which this cluster does not have", group)
+			return newBrokenChainError(forkedHint, "the head names mail group %d, which this cluster does not have",
+				group)
 		}
 	}
-	if err := s.save(); err != nil { // A head file that cannot be written must fail before anything is exported.
+	if err := s.saveHeads(); err != nil { // A head file that cannot be written must fail before anything is exported.
 		return err
 	}
 	for _, r := range readers {
@@ -94,7 +95,7 @@ func (s *AuditStream) Run(ctx context.Context, readers []*AuditReader) error {
 // chain appears in the output.
 func (s *AuditStream) catchUp(ctx context.Context, r *AuditReader) error {
 	for first := true; ; first = false {
-		if at, _, err := s.next(ctx, r, first); err != nil || at >= r.head.number {
+		if at, _, err := s.exportNextPage(ctx, r, first); err != nil || at >= r.head.number {
 			return err
 		}
 	}
@@ -103,12 +104,12 @@ func (s *AuditStream) catchUp(ctx context.Context, r *AuditReader) error {
 // follow exports the new events of a chain until ctx ends. groups is the number of mail groups that the stream covers.
 func (s *AuditStream) follow(ctx context.Context, r *AuditReader, groups int) error {
 	for waiting := false; ; {
-		if err := s.idle(); err != nil {
+		if err := s.notifyIdle(); err != nil {
 			return err
 		}
-		at, last, err := s.next(ctx, r, false)
+		at, last, err := s.exportNextPage(ctx, r, false)
 		if err == nil && r.group == 1 {
-			err = sameGroups(ctx, r, groups)
+			err = checkGroupCount(ctx, r, groups)
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -129,7 +130,7 @@ func (s *AuditStream) follow(ctx context.Context, r *AuditReader, groups int) er
 	}
 }
 
-func (s *AuditStream) idle() error {
+func (s *AuditStream) notifyIdle() error {
 	if s.Idle == nil {
 		return nil
 	}
@@ -138,8 +139,8 @@ func (s *AuditStream) idle() error {
 	return s.Idle()
 }
 
-// sameGroups returns an error if a restore has added mail groups, whose records the stream would miss.
-func sameGroups(ctx context.Context, r *AuditReader, groups int) error {
+// checkGroupCount returns an error if a restore has added mail groups, whose records the stream would miss.
+func checkGroupCount(ctx context.Context, r *AuditReader, groups int) error {
 	ctx, cancel := r.RequestContext(ctx)
 	defer cancel()
 	now, err := admin.New(r.client).MailGroups(ctx)
@@ -153,15 +154,18 @@ const gapHint = "the cluster has deleted them because of their age or its limit.
 	"a new one without the head"
 
 func (r *AuditReader) gapError(saved AuditHead, dropped uint64) error {
-	return inGroup(r.group, brokenAudit(gapHint, "the events %d to %d are gone", saved.number+1, dropped))
+	return addGroupToError(r.group, newBrokenChainError(gapHint, "the events %d to %d are gone", saved.number+1,
+		dropped))
 }
 
-// next exports the next page of a chain. It returns the number of the last exported event, and of the chain's last.
-func (s *AuditStream) next(ctx context.Context, r *AuditReader, evenIfEmpty bool) (at, last uint64, err error) {
+// exportNextPage exports the next page of a chain. It returns the number of the last exported event, and of the chain's
+// last.
+func (s *AuditStream) exportNextPage(ctx context.Context, r *AuditReader, evenIfEmpty bool,
+) (at, last uint64, err error) {
 	s.mu.Lock()
 	saved, known := s.Heads[r.group]
 	s.mu.Unlock()
-	page, err := r.page(ctx, saved.number, time.Time{})
+	page, err := r.fetchPage(ctx, saved.number, time.Time{})
 	if err != nil {
 		return 0, 0, err
 	}
@@ -171,23 +175,23 @@ func (s *AuditStream) next(ctx context.Context, r *AuditReader, evenIfEmpty bool
 	var lines bytes.Buffer
 	chain := AuditChain{Saved: saved}
 	for _, e := range page.Events {
-		err = cmp.Or(err, chain.add(&e))
+		err = cmp.Or(err, chain.appendEvent(&e))
 		lines.Write(api.Marshal(api.AuditLineOf(r.group, &e)))
 	}
 	if err == nil && (len(page.Events) == 0 || chain.last.number == page.Last) {
-		err = chain.end(AuditHead{page.Last, page.Hash})
+		err = chain.checkEnd(AuditHead{page.Last, page.Hash})
 	}
 	if err != nil || len(page.Events) == 0 && known && !evenIfEmpty {
-		return saved.number, page.Last, inGroup(r.group, err)
+		return saved.number, page.Last, addGroupToError(r.group, err)
 	}
 	lines.Write(api.Marshal(api.AuditHead{
 		Kind: api.AuditHeadKind, Version: api.AuditStreamVersion, Group: r.group, Events: chain.events,
 		Head: chain.last.String(),
 	}))
-	return chain.last.number, page.Last, s.write(r.group, &chain, lines.Bytes())
+	return chain.last.number, page.Last, s.writeBlock(r.group, &chain, lines.Bytes())
 }
 
-func (s *AuditStream) write(group uint16, chain *AuditChain, lines []byte) error {
+func (s *AuditStream) writeBlock(group uint16, chain *AuditChain, lines []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.resumes {
@@ -197,11 +201,11 @@ func (s *AuditStream) write(group uint16, chain *AuditChain, lines []byte) error
 		return err
 	}
 	s.Heads[group], s.events = chain.last, s.events+chain.events
-	return s.save()
+	return s.saveHeads()
 }
 
-// save writes the head file. It is empty until the first block is written.
-func (s *AuditStream) save() error {
+// saveHeads writes the head file. It is empty until the first block is written.
+func (s *AuditStream) saveHeads() error {
 	if s.HeadFile == "" {
 		return nil
 	}

@@ -40,7 +40,7 @@ type exportedChain struct {
 	recent   [][32]byte // the hashes of the events up to the last one; at least the repeatable ones
 }
 
-func (v *AuditVerifier) chain(group uint16) *exportedChain {
+func (v *AuditVerifier) ensureChain(group uint16) *exportedChain {
 	if v.chains == nil {
 		v.chains = map[uint16]*exportedChain{}
 	}
@@ -52,7 +52,7 @@ func (v *AuditVerifier) chain(group uint16) *exportedChain {
 
 // Result describes the events that were checked.
 func (v *AuditVerifier) Result() api.AuditVerified {
-	d, heads := v.chain(0).Result(), AuditHeads{}
+	d, heads := v.ensureChain(0).Result(), AuditHeads{}
 	for _, group := range slices.Sorted(maps.Keys(v.chains)) {
 		if heads[group] = v.chains[group].last; group != 0 {
 			r := v.chains[group].Result()
@@ -66,19 +66,19 @@ func (v *AuditVerifier) Result() api.AuditVerified {
 // VerifyCluster checks the chains of a cluster.
 func (v *AuditVerifier) VerifyCluster(ctx context.Context, readers []*AuditReader) error {
 	for _, r := range readers {
-		if err := r.Verify(ctx, &v.chain(r.group).AuditChain); err != nil {
-			return inGroup(r.group, err)
+		if err := r.Verify(ctx, &v.ensureChain(r.group).AuditChain); err != nil {
+			return addGroupToError(r.group, err)
 		}
 	}
-	return v.end()
+	return v.checkSavedHeads()
 }
 
-// end checks that every saved head was found.
-func (v *AuditVerifier) end() error {
+// checkSavedHeads checks that every saved head was found.
+func (v *AuditVerifier) checkSavedHeads() error {
 	for _, group := range slices.Sorted(maps.Keys(v.Saved)) {
-		if c := v.chain(group); v.Saved[group].number > 0 {
-			if err := c.end(c.last); err != nil {
-				return inGroup(group, err)
+		if c := v.ensureChain(group); v.Saved[group].number > 0 {
+			if err := c.checkEnd(c.last); err != nil {
+				return addGroupToError(group, err)
 			}
 		}
 	}
@@ -98,10 +98,10 @@ func (v *AuditVerifier) VerifyExport(file io.Reader) error {
 	if err := lines.Err(); err != nil && !errors.Is(err, bufio.ErrTooLong) {
 		return err
 	} else if err != nil || len(v.chains) == 0 || v.torn > 0 || !v.isComplete() {
-		return brokenAudit(asWritten+". For a copy without the AuditHead lines, add --events-only",
+		return newBrokenChainError(asWritten+". For a copy without the AuditHead lines, add --events-only",
 			"the file does not end with a head: it is truncated or is not an audit log export")
 	}
-	return v.end()
+	return v.checkSavedHeads()
 }
 
 // isComplete reports whether every chain ends with a head: one in the file, or the saved one.
@@ -128,21 +128,21 @@ func (v *AuditVerifier) verifyLine(n int, line []byte) error {
 		v.torn = n
 		return nil
 	case isHead && end.Version == api.AuditFileVersion && v.torn > 0:
-		return brokenAudit(asWritten, "line %d is not a valid line of an audit log export", v.torn)
+		return newBrokenChainError(asWritten, "line %d is not a valid line of an audit log export", v.torn)
 	case end.Kind == api.AuditEventKind, end.Kind == api.AccessRecordKind:
 		e, ok := parseAuditEvent(line)
 		if !ok {
-			return brokenAudit(changedHint, "line %d was changed: it does not match its hash", n)
+			return newBrokenChainError(changedHint, "line %d was changed: it does not match its hash", n)
 		}
-		return inGroup(end.Group, v.chain(end.Group).addEvent(&e))
+		return addGroupToError(end.Group, v.ensureChain(end.Group).addEvent(&e))
 	case isHead && end.Version > api.AuditStreamVersion:
-		return brokenAudit("use a newer version of sealmq",
+		return newBrokenChainError("use a newer version of sealmq",
 			"the export has the unsupported format version %d", end.Version)
 	case err != nil, !isHead, head.Set(end.Head) != nil, !isLineOf(line, end), end.Version < api.AuditFileVersion:
-		return brokenAudit(asWritten, "line %d is not a valid line of an audit log export", n)
+		return newBrokenChainError(asWritten, "line %d is not a valid line of an audit log export", n)
 	}
 	v.torn = 0
-	return inGroup(end.Group, v.chain(end.Group).endBlock(&end, head))
+	return addGroupToError(end.Group, v.ensureChain(end.Group).endBlock(&end, head))
 }
 
 // isTorn reports whether a line is the beginning of an object, as a crash or a full disk leaves it. It counts for
@@ -152,8 +152,8 @@ func isTorn(line []byte) bool {
 		json.NewDecoder(bytes.NewReader(line)).Decode(new(json.RawMessage)) == io.ErrUnexpectedEOF
 }
 
-// had reports whether the chain has recently had an event.
-func (c *exportedChain) had(h AuditHead) bool {
+// hasRecentEvent reports whether the chain has recently had an event.
+func (c *exportedChain) hasRecentEvent(h AuditHead) bool {
 	back := c.last.number - h.number
 	return h.number <= c.last.number && back < uint64(len(c.recent)) && c.recent[len(c.recent)-1-int(back)] == h.hash
 }
@@ -165,7 +165,7 @@ func (c *exportedChain) addEvent(e *client.AuditEvent) error {
 		c.inBlock = 0
 	}
 	c.previous = e.Number
-	if c.inBlock++; (c.inBlock == 1 || c.repeated) && c.had(AuditHead{e.Number, e.Hash}) {
+	if c.inBlock++; (c.inBlock == 1 || c.repeated) && c.hasRecentEvent(AuditHead{e.Number, e.Hash}) {
 		c.repeated = true
 		return nil
 	}
@@ -175,20 +175,21 @@ func (c *exportedChain) addEvent(e *client.AuditEvent) error {
 	if c.recent = append(c.recent, e.Hash); len(c.recent) > 2*repeatable {
 		c.recent = c.recent[repeatable:]
 	}
-	return c.add(e)
+	return c.appendEvent(e)
 }
 
 func (c *exportedChain) endBlock(end *api.AuditHead, head AuditHead) error {
 	events, repeated := c.inBlock, c.repeated
 	switch c.inBlock, c.repeated = 0, false; {
 	case repeated && end.Version == api.AuditFileVersion:
-		return brokenAudit(changedHint, "after event %d, events are missing or out of order", c.last.number)
+		return newBrokenChainError(changedHint, "after event %d, events are missing or out of order", c.last.number)
 	case end.Events != events:
-		return brokenAudit(changedHint, "the export was written with %d events, but contains %d", end.Events, events)
-	case end.Version == api.AuditStreamVersion && (repeated || events == 0) && c.had(head):
+		return newBrokenChainError(changedHint, "the export was written with %d events, but contains %d", end.Events,
+			events)
+	case end.Version == api.AuditStreamVersion && (repeated || events == 0) && c.hasRecentEvent(head):
 		return nil
 	}
-	return c.expect(head)
+	return c.checkPosition(head)
 }
 
 // parseAuditEvent reads a line, and refuses it unless it says exactly what was hashed: a second "by", which another

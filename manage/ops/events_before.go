@@ -36,7 +36,7 @@ func EventsBefore(ctx context.Context, readers []*AuditReader, q *AuditQuery, pe
 		if len(from) > 0 && from[i] == 0 { // This chain has ended.
 			continue
 		}
-		if found[i], next[i], err = r.before(ctx, q, period, next[i]); err != nil {
+		if found[i], next[i], err = r.findEventsBefore(ctx, q, period, next[i]); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -64,16 +64,16 @@ func EventsBefore(ctx context.Context, readers []*AuditReader, q *AuditQuery, pe
 	return page, next, nil
 }
 
-// before returns up to q.Limit matching events with a lower number than before, the newest first. If before is 0, it
-// begins at the head. It ignores q.Since. It searches only a few thousand events, so it can return fewer although more
-// match. next continues the search, and is 0 at the beginning of the log.
-func (r *AuditReader) before(ctx context.Context, q *AuditQuery, period Period, before uint64,
+// findEventsBefore returns up to q.Limit matching events with a lower number than before, the newest first. If before
+// is 0, it begins at the head. It ignores q.Since. It searches only a few thousand events, so it can return fewer
+// although more match. next continues the search, and is 0 at the beginning of the log.
+func (r *AuditReader) findEventsBefore(ctx context.Context, q *AuditQuery, period Period, before uint64,
 ) (found []client.AuditEvent, next uint64, _ error) {
 	last, step := r.head.number, uint64(wire.PageItems)
 	if before > 0 {
 		last = min(last, before-1)
 	} else if !period.Until.IsZero() {
-		later, err := r.page(ctx, 0, period.Until)
+		later, err := r.fetchPage(ctx, 0, period.Until)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -86,7 +86,7 @@ func (r *AuditReader) before(ctx context.Context, q *AuditQuery, period Period, 
 	}
 	for range searchPages {
 		after := last - min(last, step)
-		page, err := r.page(ctx, after, period.From)
+		page, err := r.fetchPage(ctx, after, period.From)
 		if err != nil {
 			return nil, 0, err
 		}

@@ -64,9 +64,9 @@ func SurveyMailboxes(ctx context.Context, c *client.Client, o client.SurveyOptio
 	return d, nil
 }
 
-// clusterObstacles returns what keeps the whole cluster from storing, to operators: others may not ask. If the
+// findClusterObstacles returns what keeps the whole cluster from storing, to operators: others may not ask. If the
 // mailbox's group has no quorum, that is an error, because no leader can be asked about the mailbox.
-func clusterObstacles(ctx context.Context, c *client.Client, mailbox string) ([]doctor.Finding, error) {
+func findClusterObstacles(ctx context.Context, c *client.Client, mailbox string) ([]doctor.Finding, error) {
 	if !fail.HasRole(c.Principal()) {
 		return nil, nil
 	}
@@ -101,7 +101,7 @@ func survivesOutage(ctx context.Context, c *client.Client, s *client.Status, mai
 
 // ExplainMailbox returns the reasons why a mailbox's messages are not being delivered, or why sends to it are rejected.
 func ExplainMailbox(ctx context.Context, c *client.Client, name string) (d api.Explanation, err error) {
-	obstacles, err := clusterObstacles(ctx, c, name)
+	obstacles, err := findClusterObstacles(ctx, c, name)
 	if err != nil {
 		return d, err
 	}

@@ -10,12 +10,12 @@ import (
 
 // WarnOfSettings says what a user may not expect of the settings that a mailbox has just got.
 func WarnOfSettings(e Env, box client.Mailbox) {
-	sayBeyond(e, box)
+	sayExcessOverLimits(e, box)
 	WarnOfRetention(e, box)
 }
 
-// sayBeyond says how much of a mailbox is beyond its limits.
-func sayBeyond(e Env, box client.Mailbox) {
+// sayExcessOverLimits says how much of a mailbox is beyond its limits.
+func sayExcessOverLimits(e Env, box client.Mailbox) {
 	messages := box.Ready + box.Leased + box.Parked + box.Dead + box.Behind
 	bytes := box.Bytes - min(box.Bytes, box.RetainedBytes) // Retained messages give way.
 	until := "new messages are rejected"

@@ -13,20 +13,21 @@ import (
 	"github.com/sealmq/sealmq/manage/local"
 )
 
-// choose returns the certificates that the arguments name, or all if there are none. Then it notes what it cannot read.
-func (r *Renewal) choose(args []string) (chosen []*local.Certificate, err error) {
+// chooseCertificates returns the certificates that the arguments name, or all if there are none. Then it notes what it
+// cannot read.
+func (r *Renewal) chooseCertificates(args []string) (chosen []*local.Certificate, err error) {
 	if len(args) == 0 {
 		for _, err := range r.register.Unread {
-			r.report.add("unreadable", err)
+			r.report.addOutcome("unreadable", err)
 		}
 		forgotten := func(c *local.Certificate) bool { return c.Retired && len(c.Files) == 0 }
 		return slices.DeleteFunc(r.register.All(), forgotten), nil
 	}
 	seen := map[[32]byte]bool{}
 	for _, arg := range args {
-		find := r.named
-		if strings.HasSuffix(arg, ".crt") || r.namesCredentials(arg) {
-			find = r.inFile
+		find := r.chooseByName
+		if strings.HasSuffix(arg, ".crt") || r.isCredentialsFile(arg) {
+			find = r.chooseByFile
 		}
 		some, err := find(arg)
 		if err != nil {
@@ -34,7 +35,7 @@ func (r *Renewal) choose(args []string) (chosen []*local.Certificate, err error)
 		}
 		for _, c := range some {
 			if r.Retire && c.Name.Role == pki.Node {
-				return nil, refuse("%s: the certificate of a node cannot be retired", arg)
+				return nil, newRefusal("%s: the certificate of a node cannot be retired", arg)
 			}
 			if !seen[c.Key()] {
 				chosen = append(chosen, c)
@@ -45,9 +46,9 @@ func (r *Renewal) choose(args []string) (chosen []*local.Certificate, err error)
 	return chosen, nil
 }
 
-// inFile returns the certificate in a file. Naming its file confirms a certificate, even one that was retired.
+// chooseByFile returns the certificate in a file. Naming its file confirms a certificate, even one that was retired.
 // Naming the note of its block confirms that the block has ended.
-func (r *Renewal) inFile(file string) ([]*local.Certificate, error) {
+func (r *Renewal) chooseByFile(file string) ([]*local.Certificate, error) {
 	c, err := r.readCertificate(file)
 	if err != nil {
 		return nil, err
@@ -79,8 +80,9 @@ func (r *Renewal) inFile(file string) ([]*local.Certificate, error) {
 	return []*local.Certificate{&c}, nil
 }
 
-// named returns the certificates of a principal or a node. A name confirms a certificate if it can mean only that one.
-func (r *Renewal) named(name string) (some []*local.Certificate, err error) {
+// chooseByName returns the certificates of a principal or a node. A name confirms a certificate if it can mean only
+// that one.
+func (r *Renewal) chooseByName(name string) (some []*local.Certificate, err error) {
 	all := r.register.Of(name)
 	if !r.Retire {
 		all = slices.Concat(all, r.register.Of(string(pki.Node)+"/"+name))
@@ -105,14 +107,14 @@ func (r *Renewal) named(name string) (some []*local.Certificate, err error) {
 		return nil, &caerr.Error{Kind: caerr.NotFound, Message: fmt.Sprintf("the certificate of %s is retired", name),
 			Hint: "to renew it anyway, pass its file: " + all[len(all)-1].Copy}
 	case len(some) > 1 && r.Retire:
-		return nil, refuse("%s has several keys. Pass the file of each certificate to retire:\n%s", name,
+		return nil, newRefusal("%s has several keys. Pass the file of each certificate to retire:\n%s", name,
 			strings.Join(files, "\n"))
 	}
 	return some, nil
 }
 
-// namesCredentials reports whether an argument is a credentials file. A known name wins over a file of that name.
-func (r *Renewal) namesCredentials(arg string) bool {
+// isCredentialsFile reports whether an argument is a credentials file. A known name wins over a file of that name.
+func (r *Renewal) isCredentialsFile(arg string) bool {
 	return r.register.Of(arg) == nil && r.register.Of(string(pki.Node)+"/"+arg) == nil && credentials.AreAt(arg)
 }
 
@@ -122,14 +124,14 @@ func (r *Renewal) readCertificate(file string) (c local.Certificate, err error) 
 		return local.ReadCertificate(file)
 	}
 	if r.NewKeys {
-		return c, refuse("--new-keys cannot change a credentials file: see sealmq service update --help")
+		return c, newRefusal("--new-keys cannot change a credentials file: see sealmq service update --help")
 	}
 	parts, _, err := credentials.Read(file)
 	if err != nil {
-		return c, refuse("%v", err)
+		return c, newRefusal("%v", err)
 	}
 	if c.Certificate, err = pki.ParseCertificate(parts[credentials.Certificate]); err != nil {
-		return c, refuse("%s has no certificate", file)
+		return c, newRefusal("%s has no certificate", file)
 	}
 	if !r.Retire {
 		r.Say("%s stays unchanged, and its holder fetches renewals. To put one into the file: "+

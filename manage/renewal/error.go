@@ -6,6 +6,6 @@ import (
 	"github.com/sealmq/sealmq/internal/caerr"
 )
 
-func refuse(format string, args ...any) error {
+func newRefusal(format string, args ...any) error {
 	return &caerr.Error{Kind: caerr.Refused, Message: fmt.Sprintf(format, args...)}
 }

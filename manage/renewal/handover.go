@@ -20,9 +20,9 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// handOver gives renewed certificates to the cluster, where their holders fetch them, and asks which certificates it
+// clusterLink gives renewed certificates to the cluster, where their holders fetch them, and asks which certificates it
 // keeps. Only the node that leads the control group takes them.
-type handOver struct {
+type clusterLink struct {
 	signer *pki.Credentials
 	nodes  map[string][]string // addresses by node, or under anyNode
 	listed bool                // nodes are those that the cluster has named, not those of the context
@@ -35,8 +35,8 @@ type handOver struct {
 // anyNode is the name of the address that stands for the whole cluster.
 const anyNode = "any node"
 
-func newHandOver(signer *pki.Credentials, c *client.Context) *handOver {
-	h := &handOver{signer: signer, nodes: map[string][]string{}}
+func newClusterLink(signer *pki.Credentials, c *client.Context) *clusterLink {
+	h := &clusterLink{signer: signer, nodes: map[string][]string{}}
 	for node, address := range c.Nodes {
 		h.nodes[node] = []string{address}
 	}
@@ -46,36 +46,36 @@ func newHandOver(signer *pki.Credentials, c *client.Context) *handOver {
 	return h
 }
 
-// findNodes replaces the nodes of the context with the present ones, if a node names them. The context may be older
+// refreshNodes replaces the nodes of the context with the present ones, if a node names them. The context may be older
 // than some nodes, and any node may lead the control group.
-func (h *handOver) findNodes(ctx context.Context) {
+func (h *clusterLink) refreshNodes(ctx context.Context) {
 	for _, node := range slices.Sorted(maps.Keys(h.nodes)) {
 		if h.listed {
 			return
 		}
 		var reply wire.SlotMapReply
-		refused, err := h.ask(ctx, node, &wire.SlotMap{}, &reply)
+		refused, err := h.callNode(ctx, node, &wire.SlotMap{}, &reply)
 		if err != nil {
 			h.close()
 		} else if refused != nil && refused.Code == wire.CodeUnsupported {
 			return
 		} else if refused == nil && len(reply.Nodes) > 0 {
-			h.takeNodes(&reply)
+			h.setNodes(&reply)
 		}
 	}
 }
 
-// awaitNodes is like findNodes, but fails unless a node names the present ones before ctx ends.
-func (h *handOver) awaitNodes(ctx context.Context) error {
+// awaitNodes is like refreshNodes, but fails unless a node names the present ones before ctx ends.
+func (h *clusterLink) awaitNodes(ctx context.Context) error {
 	var reply wire.SlotMapReply
 	if err := h.call(ctx, &wire.SlotMap{}, &reply); err != nil {
 		return err
 	}
-	h.takeNodes(&reply)
+	h.setNodes(&reply)
 	return nil
 }
 
-func (h *handOver) takeNodes(reply *wire.SlotMapReply) {
+func (h *clusterLink) setNodes(reply *wire.SlotMapReply) {
 	present := map[string][]string{}
 	for _, n := range reply.Nodes {
 		present[n.Node] = slices.Compact(append(h.nodes[n.Node], n.Address))
@@ -95,13 +95,13 @@ var errBlocked = errors.New("blocked")
 // errNotServed means that the node is of a version, or at a feature level, that does not know a request.
 var errNotServed = errors.New("the cluster does not support this request")
 
-// put gives the cluster a certificate that replaces one that was issued at a time.
-func (h *handOver) put(ctx context.Context, c *local.Certificate, replaced time.Time) error {
+// uploadCertificate gives the cluster a certificate that replaces one that was issued at a time.
+func (h *clusterLink) uploadCertificate(ctx context.Context, c *local.Certificate, replaced time.Time) error {
 	return h.call(ctx, &wire.CertificatePut{Certificate: c.DER(), ReplacedMillis: replaced.UnixMilli()}, &wire.Done{})
 }
 
-// retire tells the cluster that a certificate that it keeps is not to be renewed.
-func (h *handOver) retire(ctx context.Context, c *pki.Certificate) error {
+// retireCertificate tells the cluster that a certificate that it keeps is not to be renewed.
+func (h *clusterLink) retireCertificate(ctx context.Context, c *pki.Certificate) error {
 	m := &wire.CertificatePut{Certificate: c.DER()}
 	m.SetRetire()
 	return h.call(ctx, m, &wire.Done{})
@@ -110,8 +110,8 @@ func (h *handOver) retire(ctx context.Context, c *pki.Certificate) error {
 // principalsMost is more items than the list of an honest node has.
 const principalsMost = 1 << 19
 
-// principals returns all pages of the cluster's principals as one, with their certificates.
-func (h *handOver) principals(ctx context.Context) (*wire.PrincipalListReply, error) {
+// listPrincipals returns all pages of the cluster's principals as one, with their certificates.
+func (h *clusterLink) listPrincipals(ctx context.Context) (*wire.PrincipalListReply, error) {
 	all, size := &wire.PrincipalListReply{}, 0
 	for m := (wire.PrincipalList{Limit: wire.PageItems, Certificates: true}); ; {
 		var page wire.PrincipalListReply
@@ -141,16 +141,16 @@ func (h *handOver) principals(ctx context.Context) (*wire.PrincipalListReply, er
 }
 
 // call has a request answered. It tries all nodes again and again until ctx ends.
-func (h *handOver) call(ctx context.Context, m, reply wire.Message) error {
+func (h *clusterLink) call(ctx context.Context, m, reply wire.Message) error {
 	for {
 		var failed error
-		h.findNodes(ctx)
+		h.refreshNodes(ctx)
 		nodes := slices.Sorted(maps.Keys(h.nodes))
 		if i := slices.Index(nodes, h.node); i > 0 {
 			nodes[0], nodes[i] = nodes[i], nodes[0]
 		}
 		for _, node := range nodes {
-			refused, err := h.ask(ctx, node, m, reply)
+			refused, err := h.callNode(ctx, node, m, reply)
 			switch {
 			case err != nil:
 				h.close()
@@ -180,8 +180,9 @@ func (h *handOver) call(ctx context.Context, m, reply wire.Message) error {
 	}
 }
 
-// ask sends a request to one node. refused is the node's answer if that is a failure.
-func (h *handOver) ask(ctx context.Context, node string, m, reply wire.Message) (refused *wire.Failure, err error) {
+// callNode sends a request to one node. refused is the node's answer if that is a failure.
+func (h *clusterLink) callNode(ctx context.Context, node string, m, reply wire.Message,
+) (refused *wire.Failure, err error) {
 	if h.conn == nil || h.node != node {
 		h.close()
 		if err := h.dial(ctx, node); err != nil {
@@ -206,7 +207,7 @@ func (h *handOver) ask(ctx context.Context, node string, m, reply wire.Message) 
 }
 
 // dial connects to a node at the first of its addresses that works.
-func (h *handOver) dial(ctx context.Context, node string) (failed error) {
+func (h *clusterLink) dial(ctx context.Context, node string) (failed error) {
 	for _, address := range h.nodes[node] {
 		if failed = h.dialAt(ctx, node, address); failed == nil {
 			break
@@ -215,7 +216,7 @@ func (h *handOver) dial(ctx context.Context, node string) (failed error) {
 	return failed
 }
 
-func (h *handOver) dialAt(ctx context.Context, node, address string) error {
+func (h *clusterLink) dialAt(ctx context.Context, node, address string) error {
 	admit := func(p pki.Holder) error {
 		if p.Role != pki.Node || p.ID != node && node != anyNode {
 			return fmt.Errorf("the server's certificate is for %s, not for node %s", p.Name, node)
@@ -241,17 +242,18 @@ func (h *handOver) dialAt(ctx context.Context, node, address string) error {
 	return nil
 }
 
-// answers reports whether any node answers at present.
-func (h *handOver) answers(ctx context.Context) bool {
+// isReachable reports whether any node answers at present.
+func (h *clusterLink) isReachable(ctx context.Context) bool {
 	h.close()
 	return slices.ContainsFunc(slices.Sorted(maps.Keys(h.nodes)), func(node string) bool {
 		return h.dial(ctx, node) == nil
 	})
 }
 
-// behind returns the nodes that do not answer, or do so with a certificate that the present authority has not signed.
-func (h *handOver) behind(ctx context.Context, authority *pki.Authority) (nodes []string) {
-	h.findNodes(ctx)
+// findUnrenewedNodes returns the nodes that do not answer, or do so with a certificate that the present authority has
+// not signed.
+func (h *clusterLink) findUnrenewedNodes(ctx context.Context, authority *pki.Authority) (nodes []string) {
+	h.refreshNodes(ctx)
 	for _, node := range slices.Sorted(maps.Keys(h.nodes)) {
 		if node == anyNode { // the node that responds there says nothing about the others
 			nodes = append(nodes, "those at "+h.nodes[node][0])
@@ -265,7 +267,7 @@ func (h *handOver) behind(ctx context.Context, authority *pki.Authority) (nodes 
 }
 
 // fetchCertificate returns the certificate with which a node serves clients at present.
-func (h *handOver) fetchCertificate(ctx context.Context, node string) (*pki.Certificate, error) {
+func (h *clusterLink) fetchCertificate(ctx context.Context, node string) (*pki.Certificate, error) {
 	h.close()
 	if err := h.dial(ctx, node); err != nil {
 		return nil, err
@@ -274,7 +276,7 @@ func (h *handOver) fetchCertificate(ctx context.Context, node string) (*pki.Cert
 	return pki.PeerCertificate(h.conn.ConnectionState())
 }
 
-func (h *handOver) close() {
+func (h *clusterLink) close() {
 	if h.conn != nil {
 		h.conn.Close()
 		h.conn = nil

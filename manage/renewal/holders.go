@@ -29,7 +29,7 @@ func (r *Renewal) setUnattended(wanted []*local.Certificate) error {
 	}
 	for _, c := range wanted {
 		if !slices.Contains(copied, c.Name.Role) {
-			return refuse("%s: services and nodes are always unattended", c.Name.Principal())
+			return newRefusal("%s: services and nodes are always unattended", c.Name.Principal())
 		}
 		c.Certificate = c.AsUnattended(*r.Unattended)
 	}

@@ -28,7 +28,7 @@ func (r *Renewal) reportMissingMembers(ctx context.Context) (items []Item) {
 			continue
 		}
 		name := string(pki.Node) + "/" + node
-		r.report.add(name, &caerr.Error{Kind: caerr.NotFound, Message: problem})
+		r.report.addOutcome(name, &caerr.Error{Kind: caerr.NotFound, Message: problem})
 		items = append(items, Item{Name: name, Missing: true})
 	}
 	return items
@@ -62,7 +62,7 @@ func (r *Renewal) CheckMembers(ctx context.Context, nodes []*local.NodeFiles) er
 		return err
 	}
 	defer cluster.close()
-	listing, cancel := r.request(ctx)
+	listing, cancel := r.withRequestTimeout(ctx)
 	defer cancel()
 	if err := cluster.awaitNodes(listing); errors.Is(err, errAway) {
 		return &caerr.Error{Kind: caerr.Unreachable, Message: err.Error(),
@@ -72,7 +72,7 @@ func (r *Renewal) CheckMembers(ctx context.Context, nodes []*local.NodeFiles) er
 	}
 	for _, n := range nodes {
 		if cluster.nodes[n.Name] == nil {
-			return refuse("%s: node %s is not a member of the cluster", n.Dir, n.Name)
+			return newRefusal("%s: node %s is not a member of the cluster", n.Dir, n.Name)
 		}
 		shown, err := cluster.fetchCertificate(ctx, n.Name)
 		if err != nil {
@@ -81,7 +81,7 @@ func (r *Renewal) CheckMembers(ctx context.Context, nodes []*local.NodeFiles) er
 		}
 		isShown := func(c *local.Certificate) bool { return bytes.Equal(c.PublicKey(), shown.PublicKey()) }
 		if !slices.ContainsFunc(n.Certificates, isShown) {
-			return refuse("%s: the running node %s has another key, so these are not its files", n.Dir, n.Name)
+			return newRefusal("%s: the running node %s has another key, so these are not its files", n.Dir, n.Name)
 		}
 	}
 	return nil

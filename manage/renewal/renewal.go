@@ -48,12 +48,12 @@ type Renewal struct {
 
 	register *local.Register
 	signer   *local.Organisation // nil if the directory has none
-	cluster  *handOver           // nil if only files are written
+	cluster  *clusterLink        // nil if only files are written
 	surveyed *certificateSurvey  // nil if the cluster was not asked, or cannot tell
 	report   Report
 }
 
-func (r *Renewal) request(ctx context.Context) (context.Context, context.CancelFunc) {
+func (r *Renewal) withRequestTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, r.Timeout)
 }
 
@@ -65,8 +65,8 @@ func (r *Renewal) RetireAuthorities(ctx context.Context) (err error) {
 			return err
 		}
 		defer r.cluster.close()
-		if r.cluster.answers(ctx) {
-			if r.surveyed, err = r.survey(ctx); err != nil {
+		if r.cluster.isReachable(ctx) {
+			if r.surveyed, err = r.surveyCluster(ctx); err != nil {
 				return err
 			}
 		}
@@ -93,8 +93,8 @@ func (r *Renewal) RetireAuthorities(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if behind := r.cluster.behind(ctx, authority); len(behind) > 0 {
-		return refuse("these nodes are unreachable or still use a certificate from the old CA: %s. Start them "+
+	if behind := r.cluster.findUnrenewedNodes(ctx, authority); len(behind) > 0 {
+		return newRefusal("these nodes are unreachable or still use a certificate from the old CA: %s. Start them "+
 			"and wait a minute. To stop trusting the old CAs without checking the nodes, add --offline",
 			strings.Join(behind, ", "))
 	}
@@ -157,10 +157,10 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 		}
 		defer r.cluster.close()
 	}
-	if err := r.ask(ctx, args); err != nil {
+	if err := r.loadSurvey(ctx, args); err != nil {
 		return nil, cmp.Or(checkClock(r.register.All()), err)
 	}
-	wanted, err := r.choose(args)
+	wanted, err := r.chooseCertificates(args)
 	if err != nil {
 		return nil, err
 	}
@@ -180,13 +180,13 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 	}
 	r.revokeAllReplaced(ctx)
 	if len(args) == 0 {
-		r.report.Items = append(r.report.Items, r.missing()...)
+		r.report.Items = append(r.report.Items, r.reportMissingCertificates()...)
 	}
 	if err := r.renewStatements(ctx); err != nil {
-		r.report.add("signed names and titles", err)
+		r.report.addOutcome("signed names and titles", err)
 	}
 	if err := CheckConfirmed(r.signer, r.Say); err != nil && len(args) == 0 {
-		r.report.add("signed names and titles", err)
+		r.report.addOutcome("signed names and titles", err)
 	}
 	if len(args) == 0 { // This comes last, because it waits for the nodes that are down.
 		r.report.Items = append(r.report.Items, r.reportMissingMembers(ctx)...)
@@ -225,7 +225,7 @@ func (r *Renewal) putStatements(ctx context.Context, all [][]byte) (withdrawn []
 	for some := range slices.Chunk(all, wire.StatementItems) {
 		m, reply := &wire.StatementPut{Statements: some}, new(wire.Done)
 		m.SetListsWithdrawn()
-		ctx, cancel := r.request(ctx)
+		ctx, cancel := r.withRequestTimeout(ctx)
 		err := r.cluster.call(ctx, m, reply)
 		if cancel(); err != nil {
 			return nil, err
@@ -244,15 +244,15 @@ func (r *Renewal) setHosts(wanted []*local.Certificate) error {
 	}
 	for _, c := range wanted {
 		if c.Name.Role != pki.Node || c.Name.ID != wanted[0].Name.ID {
-			return refuse("%s: hosts can be set only for the certificates of one node", c.Name.Principal())
+			return newRefusal("%s: hosts can be set only for the certificates of one node", c.Name.Principal())
 		}
 		c.Certificate = c.ForHosts(r.Hosts)
 	}
 	return nil
 }
 
-// ask learns what the cluster knows of certificates and blocks, or says that it does not.
-func (r *Renewal) ask(ctx context.Context, args []string) (err error) {
+// loadSurvey learns what the cluster knows of certificates and blocks, or says that it does not.
+func (r *Renewal) loadSurvey(ctx context.Context, args []string) (err error) {
 	// An operator or a monitor can be renewed while the cluster is down. A later run uploads the certificate.
 	needed := len(args) == 0 || r.Retire || slices.ContainsFunc(args, func(arg string) bool {
 		if strings.HasSuffix(arg, ".crt") {
@@ -262,8 +262,8 @@ func (r *Renewal) ask(ctx context.Context, args []string) (err error) {
 		role, _, named := strings.Cut(arg, "/")
 		return !named || !slices.Contains(copied, pki.Role(role))
 	})
-	if r.cluster != nil && (needed || r.cluster.answers(ctx)) {
-		if r.surveyed, err = r.survey(ctx); needed || !errors.Is(err, errAway) {
+	if r.cluster != nil && (needed || r.cluster.isReachable(ctx)) {
+		if r.surveyed, err = r.surveyCluster(ctx); needed || !errors.Is(err, errAway) {
 			return err
 		}
 	}
@@ -277,27 +277,27 @@ func (r *Renewal) ask(ctx context.Context, args []string) (err error) {
 // renewAll renews or retires certificates, and returns an item for each one with which that did not fail.
 func (r *Renewal) renewAll(ctx context.Context, wanted []*local.Certificate, named bool) (items []Item) {
 	for _, c := range wanted {
-		item, err := r.renew(ctx, c, named)
-		r.report.add(strings.Join(append([]string{c.Name.Principal()}, c.Files...), " "), err)
+		item, err := r.renewCertificate(ctx, c, named)
+		r.report.addOutcome(strings.Join(append([]string{c.Name.Principal()}, c.Files...), " "), err)
 		if err == nil || item.Unconfirmed || item.Temporary {
 			items = append(items, item)
 		} else if errors.Is(err, errAway) {
 			return items // the others would fail, too
 		}
 	}
-	r.tellRetired(ctx)
+	r.sendRetirements(ctx)
 	return items
 }
 
-// renew renews a certificate if it is due or was named, and hands it to the cluster, also if it was renewed before:
-// that may have been offline.
-func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (item Item, err error) {
+// renewCertificate renews a certificate if it is due or was named, and hands it to the cluster, also if it was renewed
+// before: that may have been offline.
+func (r *Renewal) renewCertificate(ctx context.Context, c *local.Certificate, named bool) (item Item, err error) {
 	if r.Retire {
 		if err := c.Retire(r.CA); err != nil {
 			return item, err
 		}
 	}
-	item = Item{Name: c.Name.Principal(), Files: placesOf(c), Until: c.Until}
+	item = Item{Name: c.Name.Principal(), Files: listCertificateFiles(c), Until: c.Until}
 	if item.Retired, item.Blocked = c.Retired, !c.Retired && r.isBlocked(c); item.Retired || item.Blocked {
 		if item.Blocked && r.cluster != nil && r.surveyed == nil {
 			r.Say("if an operator has unblocked %s, run: sealmq renew %s", item.Name, c.BlockNote(r.CA))
@@ -321,7 +321,7 @@ func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (
 	if temporary && !named && renew && (ended || r.Life != own) {
 		item.Temporary = true
 		if (!current || c.Due(time.Now())) && !c.Found && r.register.MayBeLegacy(c) {
-			return item, undecided(c)
+			return item, newShortLivedError(c)
 		}
 		if !ended {
 			r.Say("the certificate of %s is temporary and expires on %s. To extend it: sealmq renew %[1]s",
@@ -360,16 +360,17 @@ func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (
 			return item, err
 		}
 	}
-	return r.deliver(ctx, c, next, item, renew)
+	return r.uploadAndWrite(ctx, c, next, item, renew)
 }
 
-// deliver uploads the successor of a certificate, and then writes it to the files if it is new to any of them.
-func (r *Renewal) deliver(ctx context.Context, c *local.Certificate, next *local.Renewal, item Item, renewed bool,
+// uploadAndWrite uploads the successor of a certificate, and then writes it to the files if it is new to any of them.
+func (r *Renewal) uploadAndWrite(ctx context.Context, c *local.Certificate, next *local.Renewal,
+	item Item, renewed bool,
 ) (Item, error) {
 	if r.cluster != nil && r.canUpload(c) && !r.surveyed.hasRenewal(&next.Certificate) {
-		ctx, cancel := r.request(ctx)
+		ctx, cancel := r.withRequestTimeout(ctx)
 		defer cancel()
-		err := r.cluster.put(ctx, &next.Certificate, c.Issued)
+		err := r.cluster.uploadCertificate(ctx, &next.Certificate, c.Issued)
 		if item.Blocked = errors.Is(err, errBlocked); err != nil && !item.Blocked {
 			return item, err
 		}
@@ -383,20 +384,21 @@ func (r *Renewal) deliver(ctx context.Context, c *local.Certificate, next *local
 	if err := next.Write(r.CA); err != nil {
 		return item, err
 	}
-	item.Files, item.Until = placesOf(&next.Certificate), next.Until
+	item.Files, item.Until = listCertificateFiles(&next.Certificate), next.Until
 	if !r.canUpload(c) && len(c.Files) == 0 {
 		r.Say("%s cannot fetch this renewal from the cluster: replace its client.crt with %s", item.Name, next.Copy)
 	}
 	return item, nil
 }
 
-// undecided returns the error for a short-lived certificate that is due, and whose holder may rely on routine renewals.
-func undecided(c *local.Certificate) error {
+// newShortLivedError returns the error for a short-lived certificate that is due, and whose holder may rely on routine
+// renewals.
+func newShortLivedError(c *local.Certificate) error {
 	return &caerr.Error{Kind: caerr.Unconfirmed,
 		Message: fmt.Sprintf("this certificate lasts for less than a year, until %s, and "+
 			"may be from SealMQ 0.2.0, which would have renewed it. To keep renewing it, run once: sealmq renew %s "+
 			"--lifetime 365d. To let it expire: sealmq renew --retire %[2]s", c.Until.UTC().Format(time.DateOnly),
-			cmp.Or(c.Copy, placesOf(c)[0]))}
+			cmp.Or(c.Copy, listCertificateFiles(c)[0]))}
 }
 
 // isBlocked reports whether a certificate is known to be blocked, so that a renewal would give the access back.
@@ -435,7 +437,7 @@ func (r *Renewal) hasDueStatement(principal string) bool {
 
 // reachCluster returns a way to give certificates to the nodes that the context beside the authorities names, or else
 // the one that commands use.
-func (r *Renewal) reachCluster() (*handOver, error) {
+func (r *Renewal) reachCluster() (*clusterLink, error) {
 	signer, err := pki.Signer(r.CA)
 	if err := local.NoAuthority(r.CA, local.Operator, err); err != nil {
 		return nil, err
@@ -446,15 +448,15 @@ func (r *Renewal) reachCluster() (*handOver, error) {
 			return nil, err
 		}
 	}
-	return newHandOver(signer, c), nil
+	return newClusterLink(signer, c), nil
 }
 
-// survey asks the cluster for its certificates and blocks, and brings the register up to date. The result is nil if the
-// nodes are of a version that cannot tell.
-func (r *Renewal) survey(ctx context.Context) (*certificateSurvey, error) {
-	ctx, cancel := r.request(ctx)
+// surveyCluster asks the cluster for its certificates and blocks, and brings the register up to date. The result is nil
+// if the nodes are of a version that cannot tell.
+func (r *Renewal) surveyCluster(ctx context.Context) (*certificateSurvey, error) {
+	ctx, cancel := r.withRequestTimeout(ctx)
 	defer cancel()
-	list, err := r.cluster.principals(ctx)
+	list, err := r.cluster.listPrincipals(ctx)
 	if errors.Is(err, errNotServed) {
 		r.Say("the nodes run an older version, so this command cannot check for blocked operators or for client " +
 			"certificates that are missing from the CA directory")
@@ -496,7 +498,7 @@ func (r *Renewal) survey(ctx context.Context) (*certificateSurvey, error) {
 				known.Blocked = known.Blocked || s.isBlocked(known)
 			}
 			if s.complete {
-				err = r.learn(c, item.Kept == wire.KeptRetired)
+				err = r.registerReported(c, item.Kept == wire.KeptRetired)
 			}
 		}
 		if err != nil && item.IssuedMillis >= item.BlockedMillis {
@@ -516,9 +518,9 @@ func (r *Renewal) survey(ctx context.Context) (*certificateSurvey, error) {
 	return s, nil
 }
 
-// learn gives the register a certificate of the cluster. A retired one is not listed any more, so learn says when that
-// is news here.
-func (r *Renewal) learn(c *pki.Certificate, retired bool) error {
+// registerReported gives the register a certificate of the cluster. A retired one is not listed any more, so learn says
+// when that is news here.
+func (r *Renewal) registerReported(c *pki.Certificate, retired bool) error {
 	known := r.register.ForKey(c)
 	news := known == nil || !known.Retired
 	err := r.register.Learn(c, retired)
@@ -532,8 +534,8 @@ func (r *Renewal) learn(c *pki.Certificate, retired bool) error {
 	return err
 }
 
-// tellRetired tells the cluster of the retired certificates that it would still warn of.
-func (r *Renewal) tellRetired(ctx context.Context) {
+// sendRetirements tells the cluster of the retired certificates that it would still warn of.
+func (r *Renewal) sendRetirements(ctx context.Context) {
 	if r.surveyed == nil || !r.surveyed.complete {
 		return
 	}
@@ -542,10 +544,10 @@ func (r *Renewal) tellRetired(ctx context.Context) {
 		if !ok || !c.Retired || kept.as == wire.KeptRetired {
 			continue
 		}
-		ctx, cancel := r.request(ctx)
-		err := r.cluster.retire(ctx, kept.Certificate)
+		ctx, cancel := r.withRequestTimeout(ctx)
+		err := r.cluster.retireCertificate(ctx, kept.Certificate)
 		if cancel(); err != nil {
-			r.report.add(c.Name.Principal()+" "+c.Copy, err)
+			r.report.addOutcome(c.Name.Principal()+" "+c.Copy, err)
 		}
 		if errors.Is(err, errAway) {
 			return
@@ -553,14 +555,14 @@ func (r *Renewal) tellRetired(ctx context.Context) {
 	}
 }
 
-// missing reports the certificates of the cluster that were not taken, and returns an item for each principal that has
-// grants or mailboxes but no certificate that is known here.
-func (r *Renewal) missing() (items []Item) {
+// reportMissingCertificates reports the certificates of the cluster that were not taken, and returns an item for each
+// principal that has grants or mailboxes but no certificate that is known here.
+func (r *Renewal) reportMissingCertificates() (items []Item) {
 	if r.surveyed == nil {
 		return nil
 	}
 	for _, f := range r.surveyed.refused {
-		r.report.add(f.Name, f.Err)
+		r.report.addOutcome(f.Name, f.Err)
 	}
 	for _, name := range r.surveyed.entitled {
 		if len(r.register.Of(name)) > 0 {
@@ -575,7 +577,7 @@ func (r *Renewal) missing() (items []Item) {
 			continue
 		}
 		if r.surveyed.owners[name] && !r.AcceptMissing {
-			r.report.add(name, &caerr.Error{Kind: caerr.NotFound, Message: message})
+			r.report.addOutcome(name, &caerr.Error{Kind: caerr.NotFound, Message: message})
 		} else { // A grant can be made before its service exists.
 			r.Say("%s", message)
 		}
@@ -588,7 +590,7 @@ func (r *Renewal) missing() (items []Item) {
 func checkClock(all []*local.Certificate) error {
 	for _, c := range all {
 		if time.Until(c.Issued) > time.Minute {
-			return refuse("the clock of this host is wrong: a certificate was issued here on %s, which is in the "+
+			return newRefusal("the clock of this host is wrong: a certificate was issued here on %s, which is in the "+
 				"future. Correct the clock",
 				c.Issued.UTC().Format(time.RFC3339))
 		}
@@ -599,8 +601,8 @@ func checkClock(all []*local.Certificate) error {
 // copied are the roles whose renewed certificates somebody has to copy, unless an upgraded cluster takes them.
 var copied = []pki.Role{pki.Human, pki.Viewer, pki.Monitor, pki.Issuing}
 
-// placesOf returns all files that make "renew" know a certificate.
-func placesOf(c *local.Certificate) []string {
+// listCertificateFiles returns all files that make "renew" know a certificate.
+func listCertificateFiles(c *local.Certificate) []string {
 	if c.Copy == "" {
 		return c.Files
 	}

@@ -29,7 +29,7 @@ type Failure struct {
 	Err  error
 }
 
-func (r *Report) add(name string, err error) {
+func (r *Report) addOutcome(name string, err error) {
 	if err == nil {
 		r.Done++
 		return

@@ -102,10 +102,10 @@ func (r *Renewal) RevokeReplaced(ctx context.Context, principal string) (keys wi
 		return keys, err
 	}
 	defer r.cluster.close()
-	if !r.cluster.answers(ctx) {
+	if !r.cluster.isReachable(ctx) {
 		return keys, errAway
 	}
-	ctx, cancel := r.request(ctx)
+	ctx, cancel := r.withRequestTimeout(ctx)
 	defer cancel()
 	var page wire.PrincipalListReply
 	err = r.cluster.call(ctx, &wire.PrincipalList{Limit: 1, Only: principal}, &page)
@@ -134,7 +134,7 @@ func (r *Renewal) revokeAllReplaced(ctx context.Context) {
 	for _, principal := range slices.Sorted(maps.Keys(r.surveyed.blocks)) {
 		_, err := r.revokeUnder(ctx, r.surveyed.blocks[principal], principal)
 		if err != nil && !errors.Is(err, ErrCannotRevoke) {
-			r.report.add("the replaced keys of "+principal, err)
+			r.report.addOutcome("the replaced keys of "+principal, err)
 		}
 		if errors.Is(err, errAway) || errors.Is(err, ErrCannotRevoke) {
 			return
@@ -151,7 +151,7 @@ func (r *Renewal) revokeUnder(ctx context.Context, blockMillis int64, principal 
 	if err != nil || isEmpty(keys) {
 		return keys, err
 	}
-	ctx, cancel := r.request(ctx)
+	ctx, cancel := r.withRequestTimeout(ctx)
 	defer cancel()
 	if err = r.cluster.call(ctx, &keys, new(wire.Done)); errors.Is(err, errNotServed) {
 		return keys, ErrCannotRevoke

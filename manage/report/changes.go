@@ -20,17 +20,17 @@ var areas = []area{
 		}
 		return lines
 	}},
-	{"node", "", func(r *Report) []string { return texts(r.Nodes) }},
-	{"principal", partPermissions, func(r *Report) []string { return texts(r.Principals) }},
-	{"grant", partPermissions, func(r *Report) []string { return texts(r.Grants) }},
-	{"block", partPermissions, func(r *Report) []string { return texts(r.Blocks) }},
-	{"address rule", partPermissions, func(r *Report) []string { return texts(r.Addresses) }},
-	{"account", partPermissions, func(r *Report) []string { return texts(r.People) }},
-	{"retention", partMailboxes, func(r *Report) []string { return texts(r.Retention) }},
+	{"node", "", func(r *Report) []string { return formatItems(r.Nodes) }},
+	{"principal", partPermissions, func(r *Report) []string { return formatItems(r.Principals) }},
+	{"grant", partPermissions, func(r *Report) []string { return formatItems(r.Grants) }},
+	{"block", partPermissions, func(r *Report) []string { return formatItems(r.Blocks) }},
+	{"address rule", partPermissions, func(r *Report) []string { return formatItems(r.Addresses) }},
+	{"account", partPermissions, func(r *Report) []string { return formatItems(r.People) }},
+	{"retention", partMailboxes, func(r *Report) []string { return formatItems(r.Retention) }},
 	{areaRecorded, partMailboxes, func(r *Report) []string { return r.Access.Recorded }},
 }
 
-func texts[T interface{ text() string }](items []T) (lines []string) {
+func formatItems[T interface{ text() string }](items []T) (lines []string) {
 	for _, item := range items {
 		lines = append(lines, item.text())
 	}
@@ -52,12 +52,13 @@ func (g Grant) text() string {
 
 func (r Retention) text() string {
 	p := r.Periods
-	return fmt.Sprintf("TTL %s, dead letters %s, acknowledged %s", period(p.TTL), period(p.DeadKeep), period(p.Keep))
+	return fmt.Sprintf("TTL %s, dead letters %s, acknowledged %s",
+		formatPeriod(p.TTL), formatPeriod(p.DeadKeep), formatPeriod(p.Keep))
 }
 
-// compare lists what only one of two reports has. It skips the areas that one of them could not read, because their
-// items would seem to be new or gone.
-func (r *Report) compare(previous *Report) {
+// listChangesSince lists what only one of two reports has. It skips the areas that one of them could not read, because
+// their items would seem to be new or gone.
+func (r *Report) listChangesSince(previous *Report) {
 	p := r.Previous
 	p.Changes, p.Skipped = []Change{}, []string{}
 	for _, a := range areas {

@@ -55,7 +55,7 @@ var rules = []rule{
 		Topic: "Least privilege, and removal of access", HIPAA: "164.308(a)(3), (a)(4); 164.312(a)(1)",
 		GDPR: "5(1)(f)", SOC2: "CC6.2, CC6.3", Evidence: "access",
 		Yours: "Review the grants, and block the names of people who leave.",
-	}, needs: "permissions nodes register", fault: (*Report).grantFault,
+	}, needs: "permissions nodes register", fault: (*Report).findGrantFault,
 		findings: "grant_wide scraper_is_operator verify_job_is_operator account_unused"},
 	{Control: Control{
 		Topic: "Encryption of stored data", HIPAA: "164.312(a)(2)(iv)", GDPR: "25(1), 32(1)(a)", SOC2: "CC6.1",
@@ -80,12 +80,12 @@ var rules = []rule{
 		SOC2: "CC7.2", Evidence: "audit",
 		Yours: "Review the log, and keep its heads outside the cluster. It counts failed sign-ins, and the log of " +
 			"sealmq-web has their addresses and accounts.",
-	}, needs: "audit", findings: "audit_log_off", fault: (*Report).auditFault},
+	}, needs: "audit", findings: "audit_log_off", fault: (*Report).findAuditFault},
 	{Control: Control{
 		Topic: "Who has read which messages", HIPAA: "164.312(b)", SOC2: "CC7.2", Evidence: "records",
 		Yours: "Set audit=access on the mailboxes that need it. The records name services, so your services must " +
 			"record which person has seen a message.",
-	}, needs: "mailboxes access_records audit audited", fault: (*Report).recordsFault},
+	}, needs: "mailboxes access_records audit audited", fault: (*Report).findRecordsFault},
 	{Control: Control{
 		Topic: "Limited retention", GDPR: "5(1)(e), 25(2)", Evidence: "retention",
 		Yours: "Decide whether these periods suit your purposes, and prune the backups.",
@@ -102,17 +102,17 @@ var rules = []rule{
 	{Control: Control{
 		Topic: "Tested recovery", HIPAA: "164.308(a)(7)(ii)(B), (D)", GDPR: "32(1)(c)", SOC2: "A1.3, CC7.5",
 		Evidence: "backups", Yours: "Write the recovery plan, and rehearse it with your services.",
-	}, needs: "audit backups", findings: "no_backups no_kit kit_outdated", fault: (*Report).drillFault},
+	}, needs: "audit backups", findings: "no_backups no_kit kit_outdated", fault: (*Report).findDrillFault},
 	{Control: Control{
 		Topic: "Availability and capacity", GDPR: "32(1)(b)", SOC2: "A1.1, A1.2", Evidence: "encryption",
 		Yours: "Monitor the cluster. This report shows only one moment.",
-	}, needs: "nodes", fault: (*Report).redundancyFault,
+	}, needs: "nodes", fault: (*Report).findRedundancyFault,
 		findings: "no_quorum no_leader node_down voters_lost no_node_to_spare zone_holds_quorum " +
 			"disk_full disk_filling"},
 	{Control: Control{
 		Topic: "Regular evaluation", HIPAA: "164.308(a)(8)", GDPR: "32(1)(d)", SOC2: "CC7.1", Evidence: "changes",
 		Yours: "Read each report, and act on its findings.",
-	}, needs: "audit previous", fault: (*Report).previousFault},
+	}, needs: "audit previous", fault: (*Report).findPreviousFault},
 
 	{Control: Control{
 		Topic: "Risk analysis, responsibility and training", HIPAA: "164.308(a)(1)(ii)(A), (a)(2), (a)(5)(i)",
@@ -143,11 +143,11 @@ var rules = []rule{
 	}},
 }
 
-// judge returns the controls with their statuses.
-func (r *Report) judge() (controls []Control) {
+// evaluateControls returns the controls with their statuses.
+func (r *Report) evaluateControls() (controls []Control) {
 	for _, rule := range rules {
 		c := rule.Control
-		against, missing := r.against(&rule), r.missing(&rule)
+		against, missing := r.listViolations(&rule), r.listMissingEvidence(&rule)
 		switch c.Status, c.Reasons = statusShown, []string{}; {
 		case c.Evidence == "":
 			c.Status = statusYours
@@ -161,7 +161,7 @@ func (r *Report) judge() (controls []Control) {
 	return controls
 }
 
-func (r *Report) against(rule *rule) (reasons []string) {
+func (r *Report) listViolations(rule *rule) (reasons []string) {
 	for id := range strings.FieldsSeq(rule.findings) {
 		if slices.ContainsFunc(r.Findings, func(f api.Finding) bool { return f.ID == id }) {
 			reasons = append(reasons, id)
@@ -173,7 +173,7 @@ func (r *Report) against(rule *rule) (reasons []string) {
 	return reasons
 }
 
-func (r *Report) missing(rule *rule) (reasons []string) {
+func (r *Report) listMissingEvidence(rule *rule) (reasons []string) {
 	for part := range strings.FieldsSeq(rule.needs) {
 		if part == "previous" && r.Previous == nil {
 			reasons = append(reasons, "there is no earlier report")
@@ -186,7 +186,7 @@ func (r *Report) missing(rule *rule) (reasons []string) {
 	return reasons
 }
 
-func (r *Report) auditFault() string {
+func (r *Report) findAuditFault() string {
 	switch {
 	case r.Audit == nil:
 		return ""
@@ -198,8 +198,8 @@ func (r *Report) auditFault() string {
 	return ""
 }
 
-// grantFault names a grant that restricts nobody. It need not be a finding, because it may only allow sending.
-func (r *Report) grantFault() string {
+// findGrantFault names a grant that restricts nobody. It need not be a finding, because it may only allow sending.
+func (r *Report) findGrantFault() string {
 	for _, g := range r.Grants {
 		if strings.Trim(g.Subject+g.Resource, "*>.") == "" {
 			return g.text()
@@ -208,7 +208,7 @@ func (r *Report) grantFault() string {
 	return ""
 }
 
-func (r *Report) recordsFault() string {
+func (r *Report) findRecordsFault() string {
 	switch p := r.Previous; {
 	case r.Access.Broken != "" || p == nil:
 		return r.Access.Broken
@@ -221,7 +221,7 @@ func (r *Report) recordsFault() string {
 	return ""
 }
 
-func (r *Report) drillFault() string {
+func (r *Report) findDrillFault() string {
 	a := r.Audit
 	if a != nil && a.FailedDrill != nil {
 		return "the newest restore drill has failed, at " + a.FailedDrill.At.String()
@@ -232,7 +232,7 @@ func (r *Report) drillFault() string {
 	return ""
 }
 
-func (r *Report) redundancyFault() string {
+func (r *Report) findRedundancyFault() string {
 	if len(r.Nodes) < 3 {
 		return "the cluster has fewer than three nodes"
 	}
@@ -242,7 +242,7 @@ func (r *Report) redundancyFault() string {
 	return ""
 }
 
-func (r *Report) previousFault() string {
+func (r *Report) findPreviousFault() string {
 	if r.Audit != nil && r.Previous != nil && !r.Previous.Recorded {
 		return "the audit log lacks the hash of the previous report"
 	}

@@ -97,7 +97,8 @@ func Load(path string) (*Saved, error) {
 	} else {
 		return s, nil
 	}
-	return nil, damaged("use the original file. To create a report, you can name an earlier one with --previous",
+	return nil, newDamagedError(
+		"use the original file. To create a report, you can name an earlier one with --previous",
 		"%s %s", path, problem)
 }
 
@@ -106,7 +107,7 @@ func (d Directory) Save(r *Report) (*Saved, error) {
 	name := "report-" + time.Time(r.At).UTC().Format(timeInName) + ".json"
 	s := &Saved{Report: *r, Path: filepath.Join(string(d), name)}
 	rand.Read(s.Hash[:]) // This holds the place of the hash, which no other text of the page can then contain.
-	draft, err := s.page()
+	draft, err := s.renderPage()
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +118,7 @@ func (d Directory) Save(r *Report) (*Saved, error) {
 	}
 	content = append(content, '\n')
 	s.Hash = sha256.Sum256(content)
-	page, err := s.page()
+	page, err := s.renderPage()
 	if err == nil {
 		err = os.MkdirAll(string(d), 0o700)
 	}

@@ -50,7 +50,7 @@ func Gather(ctx context.Context, e ops.Env, c *client.Client, files Files) (*Rep
 	if cancel(); f.Status == nil {
 		return nil, cmp.Or(f.Unreachable, errors.New("the cluster has not reported its status"))
 	}
-	r := fromFacts(f)
+	r := newReportFromFacts(f)
 	r.By = c.Principal()
 	r.addIssued(files.Issued)
 	if previous != nil {
@@ -86,8 +86,8 @@ func Gather(ctx context.Context, e ops.Env, c *client.Client, files Files) (*Rep
 	return r, ctx.Err()
 }
 
-// fromFacts returns a report with the parts that a security audit has read.
-func fromFacts(f *doctor.Facts) *Report {
+// newReportFromFacts returns a report with the parts that a security audit has read.
+func newReportFromFacts(f *doctor.Facts) *Report {
 	r := &Report{
 		Kind: kind, Version: version, Cluster: f.Status.Cluster, At: Time(f.Now), Program: api.BuildVersion().Version,
 		Unchecked: map[string]string{}, Findings: api.FindingsOf(doctor.WithoutMailboxes(doctor.Diagnose(f))),
@@ -263,8 +263,8 @@ func (r *Report) readAudit(ctx context.Context, e ops.Env, c *client.Client, pre
 	}
 	a, chain := &Audit{Erasures: []Event{}}, &ops.AuditChain{}
 	err = log.Walk(ctx, chain, func(e *client.AuditEvent) error {
-		a.add(e)
-		if previous != nil && r.Previous.add(e, previous) {
+		a.addEvent(e)
+		if previous != nil && r.Previous.noteEvent(e, previous) {
 			recording.noteEvent(e)
 		}
 		return nil
@@ -278,7 +278,7 @@ func (r *Report) readAudit(ctx context.Context, e ops.Env, c *client.Client, pre
 	return nil
 }
 
-func (a *Audit) add(e *client.AuditEvent) {
+func (a *Audit) addEvent(e *client.AuditEvent) {
 	if a.Events++; a.Events == 1 {
 		a.FirstAt = Time(e.Time)
 	}
@@ -294,8 +294,8 @@ func (a *Audit) add(e *client.AuditEvent) {
 	}
 }
 
-// add takes an event into account, and reports whether it is newer than the previous report.
-func (p *Previous) add(e *client.AuditEvent, saved *Saved) (isNew bool) {
+// noteEvent takes an event into account, and reports whether it is newer than the previous report.
+func (p *Previous) noteEvent(e *client.AuditEvent, saved *Saved) (isNew bool) {
 	if saved.isRecordedBy(e) {
 		p.Recorded = true
 	}

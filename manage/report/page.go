@@ -15,14 +15,14 @@ import (
 var pageTemplate string
 
 // Page returns the page of a report that is not saved.
-func (r *Report) Page() ([]byte, error) { return (&Saved{Report: *r}).page() }
+func (r *Report) Page() ([]byte, error) { return (&Saved{Report: *r}).renderPage() }
 
-// page returns the report as one HTML page that loads nothing and runs no script.
-func (s *Saved) page() ([]byte, error) {
+// renderPage returns the report as one HTML page that loads nothing and runs no script.
+func (s *Saved) renderPage() ([]byte, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
-		"join": strings.Join, "period": period,
+		"join": strings.Join, "period": formatPeriod,
 		"words": func(id string) string { return strings.ReplaceAll(id, "_", " ") },
-		"date":  date,
+		"date":  formatDate,
 		"hash":  func() string { return fmt.Sprintf("%x", s.Hash) },
 		"file":  s.name,
 		"saved": func() bool { return s.Hash != [32]byte{} },
@@ -51,14 +51,14 @@ func (s *Saved) Count(word string) (n int) {
 	return n
 }
 
-func period(seconds int64) string {
+func formatPeriod(seconds int64) string {
 	if seconds == 0 {
 		return "none"
 	}
 	return human.Span(seconds)
 }
 
-func date(t Time) string {
+func formatDate(t Time) string {
 	if time.Time(t).IsZero() {
 		return "–"
 	}

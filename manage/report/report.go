@@ -206,7 +206,7 @@ type Change struct {
 // Complete derives the changes and the controls. previous is nil for a first report.
 func (r *Report) Complete(previous *Saved) {
 	if previous != nil {
-		r.compare(&previous.Report)
+		r.listChangesSince(&previous.Report)
 	}
-	r.Controls = r.judge()
+	r.Controls = r.evaluateControls()
 }

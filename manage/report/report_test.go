@@ -40,7 +40,7 @@ func sound(text string) *Report {
 // notShown returns the first words of the controls that are failed or not checked.
 func notShown(r *Report) string {
 	var all []string
-	for _, c := range r.judge() {
+	for _, c := range r.evaluateControls() {
 		if c.Status != statusShown && c.Status != statusYours {
 			all = append(all, strings.Fields(c.Topic)[0]+":"+c.Status)
 		}
@@ -84,7 +84,7 @@ func TestNothingIsShownWithoutEvidence(t *testing.T) {
 	r := &Report{Nodes: make([]Node, 3), Unchecked: map[string]string{
 		partNodes: "why", partPermissions: "why", partMailboxes: "why", partBackups: "why", partAudit: "why",
 	}}
-	for _, c := range r.judge() {
+	for _, c := range r.evaluateControls() {
 		if c.Status == statusShown {
 			t.Errorf("%s is shown", c.Topic)
 		}
@@ -126,7 +126,7 @@ func TestEveryControlIsBrokenForReal(t *testing.T) {
 func TestNewestDrillDecides(t *testing.T) {
 	r := sound("a")
 	for _, act := range []string{audit.BackupDrillFailed, audit.BackupDrill} {
-		r.Audit.add(&client.AuditEvent{Act: act, Time: now})
+		r.Audit.addEvent(&client.AuditEvent{Act: act, Time: now})
 		if (notShown(r) == "") != (act == audit.BackupDrill) {
 			t.Errorf("after %s: %q", act, notShown(r))
 		}
@@ -147,12 +147,12 @@ func TestOnlyItsAuthorRecordsAReport(t *testing.T) {
 func TestChanges(t *testing.T) {
 	then, r := sound("a"), sound("a")
 	r.Grants, r.Findings = append(r.Grants, Grant{"eve", []string{"send"}, ">"}), nil
-	r.compare(then)
+	r.listChangesSince(then)
 	if got := fmt.Sprint(r.Previous.Changes); got != "[{finding false a a} {grant true eve may send on >}]" {
 		t.Errorf("the changes are %s", got)
 	}
 	r.Grants, r.Unchecked[partPermissions] = nil, "why"
-	if r.compare(then); len(r.Previous.Changes) > 0 || !slices.Contains(r.Previous.Skipped, "grant") {
+	if r.listChangesSince(then); len(r.Previous.Changes) > 0 || !slices.Contains(r.Previous.Skipped, "grant") {
 		t.Errorf("what was not read counts as gone: %+v", r.Previous)
 	}
 }
@@ -160,7 +160,7 @@ func TestChanges(t *testing.T) {
 func TestOnlyTheNewestErasuresAreListed(t *testing.T) {
 	var a Audit
 	for n := range uint64(mostErasures + 5) {
-		a.add(&client.AuditEvent{Number: n + 1, Act: audit.MailboxErase})
+		a.addEvent(&client.AuditEvent{Number: n + 1, Act: audit.MailboxErase})
 	}
 	if a.Erased != mostErasures+5 || len(a.Erasures) != mostErasures || a.Erasures[0].Number != 6 {
 		t.Errorf("%d of %d are listed, from %d", len(a.Erasures), a.Erased, a.Erasures[0].Number)
@@ -169,7 +169,7 @@ func TestOnlyTheNewestErasuresAreListed(t *testing.T) {
 
 func TestTextStaysText(t *testing.T) {
 	r := sound(`"><script>alert(1)</script>`)
-	r.Controls = r.judge()
+	r.Controls = r.evaluateControls()
 	saved, err := Directory(t.TempDir()).Save(r)
 	if err != nil {
 		t.Fatal(err)

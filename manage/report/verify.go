@@ -48,7 +48,8 @@ func (s *Saved) hasChangedPage() (bool, error) {
 func (s *Saved) Verify(ctx context.Context, e ops.Env, c *client.Client) (api.ReportVerified, error) {
 	d := api.ReportVerified{Kind: "ReportVerified", JSON: s.Path}
 	if s.Cluster != c.Cluster() {
-		return d, damaged("use a context for that cluster", "%s is a report of the cluster %q", s.Path, s.Cluster)
+		return d, newDamagedError("use a context for that cluster", "%s is a report of the cluster %q", s.Path,
+			s.Cluster)
 	}
 	log, err := ops.OpenAudit(ctx, e, c)
 	if err != nil {
@@ -66,18 +67,19 @@ func (s *Saved) Verify(ctx context.Context, e ops.Env, c *client.Client) (api.Re
 	const original = "get both original files, and keep them in one directory"
 	switch changed, err := s.hasChangedPage(); {
 	case d.Event == 0:
-		return d, damaged("the file was changed or never recorded. After a restore, or after 400 days, look for "+
-			"the hash in your exports of the log", "the audit log lacks the hash of %s, which is %x", s.Path, s.Hash)
+		return d, newDamagedError(
+			"the file was changed or never recorded. After a restore, or after 400 days, look for "+
+				"the hash in your exports of the log", "the audit log lacks the hash of %s, which is %x", s.Path, s.Hash)
 	case err != nil:
-		return d, damaged(original, "cannot read %s: %s", s.HTMLPath(), fail.FileReason(err))
+		return d, newDamagedError(original, "cannot read %s: %s", s.HTMLPath(), fail.FileReason(err))
 	case changed:
-		return d, damaged(original, "%s was changed", s.HTMLPath())
+		return d, newDamagedError(original, "%s was changed", s.HTMLPath())
 	case s.PageHash != "":
 		d.HTML = s.HTMLPath()
 	}
 	return d, nil
 }
 
-func damaged(hint, format string, args ...any) error {
+func newDamagedError(hint, format string, args ...any) error {
 	return &fail.Error{Exit: fail.ExitIntegrity, Code: "damaged", Message: fmt.Sprintf(format, args...), Hint: hint}
 }

@@ -75,7 +75,7 @@ func (s *Spec) Check() error {
 		return fail.Usage("the request has the identity already: pass --from to sealmq service request")
 	}
 	if s.Request != nil {
-		if keys, err := keysInRequest(s.Request); err != nil {
+		if keys, err := parseRequestKeys(s.Request); err != nil {
 			return err
 		} else if keys.name != s.Name {
 			return fail.Usage("the request is for %q, not for %q: no certificate was issued", keys.name, s.Name)
@@ -126,7 +126,7 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 		return err
 	}
 	defer unlock()
-	if a.file, err = spec.Out.open(); err != nil {
+	if a.file, err = spec.Out.openFile(); err != nil {
 		return err
 	}
 	defer a.file.Close()
@@ -137,7 +137,7 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 	if err := a.checkNesting(); err != nil {
 		return err
 	}
-	if err := a.inherit(); err != nil {
+	if err := a.inheritIdentity(); err != nil {
 		return err
 	}
 	keys, err := a.findKeys()
@@ -154,14 +154,14 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 	if keys.tls == nil {
 		keys, err = a.file.createKeys(a.Name)
 	} else if certificate == nil && keys.request == nil {
-		keys, err = a.file.requestAnew(keys)
+		keys, err = a.file.saveNewRequest(keys)
 	} else if a.From != "" {
 		err = a.file.Save()
 	}
 	if err != nil {
 		return err
 	}
-	if err := a.complete(ctx, keys, certificate); err != nil {
+	if err := a.issueAndGrant(ctx, keys, certificate); err != nil {
 		return fail.Advise(err, "the service is not complete yet. Keep the files, and run the same command again")
 	}
 	return nil
@@ -179,10 +179,10 @@ func (a *addition) checkNesting() error {
 	return a.organisation.CheckName(a.Name)
 }
 
-// inherit takes the identity of a service that moves from another cluster.
-func (a *addition) inherit() error {
+// inheritIdentity takes the identity of a service that moves from another cluster.
+func (a *addition) inheritIdentity() error {
 	if a.From != "" {
-		source, err := a.file.inherit(a.From, a.Name)
+		source, err := a.file.inheritIdentity(a.From, a.Name)
 		if err != nil {
 			return err
 		}
@@ -204,7 +204,7 @@ func (a *addition) enforcesNames() bool {
 // findKeys returns the keys of the request or of the existing file, and none if they have yet to be created.
 func (a *addition) findKeys() (keys publicKeys, err error) {
 	if len(a.file.Parts) > 0 {
-		switch keys, err = keysIn(a.file.Parts); {
+		switch keys, err = readPublicKeys(a.file.Parts); {
 		case err != nil:
 			return keys, err
 		case keys.name != a.Name:
@@ -222,7 +222,7 @@ func (a *addition) findKeys() (keys publicKeys, err error) {
 		return keys, fail.Usage("--reissue requires the service's existing file as --out")
 	}
 	if a.Request != nil {
-		return keysInRequest(a.Request)
+		return parseRequestKeys(a.Request)
 	}
 	return keys, nil
 }
@@ -265,7 +265,7 @@ func (a *addition) findCertificate(ctx context.Context, keys publicKeys) (*pki.C
 		}
 	}
 	inUse := known.ByName[a.Name] != nil || len(issued) > 0
-	signed, err := a.signedName()
+	signed, err := a.findSignedName()
 	if err == nil && (inUse && !a.Reissue || signed != nil && signed.Key != keys.identity) {
 		hint := "choose another name, or pass the service's own file with --out. If that file is lost, see " +
 			"docs/operating/access-control.md#a-lost-identity"
@@ -279,25 +279,25 @@ func (a *addition) findCertificate(ctx context.Context, keys publicKeys) (*pki.C
 	return nil, err
 }
 
-func (a *addition) signedName() (*org.Statement, error) {
+func (a *addition) findSignedName() (*org.Statement, error) {
 	if a.organisation == nil {
 		return nil, nil
 	}
 	return a.organisation.Name(a.Name)
 }
 
-func (a *addition) complete(ctx context.Context, keys publicKeys, certificate *pki.Certificate) (err error) {
+func (a *addition) issueAndGrant(ctx context.Context, keys publicKeys, certificate *pki.Certificate) (err error) {
 	if certificate == nil {
-		if certificate, err = a.issue(keys); err != nil {
+		if certificate, err = a.issueCertificate(keys); err != nil {
 			return err
 		}
 	} else if a.Lifetime != 0 {
 		a.Say("%s keeps its certificate. To change the lifetime: sealmq renew %[1]s --lifetime TIME", a.Name)
 	}
-	if err := a.grant(ctx, "manage", a.Owns); err != nil {
+	if err := a.ensureGrants(ctx, "manage", a.Owns); err != nil {
 		return err
 	}
-	if err := a.grant(ctx, "send", a.Sends); err != nil {
+	if err := a.ensureGrants(ctx, "send", a.Sends); err != nil {
 		return err
 	}
 	if err := a.signTitles(ctx, keys); err != nil {
@@ -321,7 +321,7 @@ func (a *addition) complete(ctx context.Context, keys publicKeys, certificate *p
 	return a.file.Save()
 }
 
-func (a *addition) issue(keys publicKeys) (*pki.Certificate, error) {
+func (a *addition) issueCertificate(keys publicKeys) (*pki.Certificate, error) {
 	authority, err := a.organisation.Member(a.authority, a.Name, keys.identity, false, a.Lifetime)
 	if err != nil {
 		return nil, err
@@ -336,7 +336,7 @@ func (a *addition) issue(keys publicKeys) (*pki.Certificate, error) {
 	return pki.ParseCertificate(text)
 }
 
-func (a *addition) grant(ctx context.Context, action string, patterns []string) error {
+func (a *addition) ensureGrants(ctx context.Context, action string, patterns []string) error {
 	for _, pattern := range patterns {
 		_, late, err := admin.New(a.Client).EnsureGrant(ctx,
 			client.GrantSpec{Subject: a.Name, Actions: action, Resource: pattern})
@@ -352,7 +352,7 @@ func (a *addition) grant(ctx context.Context, action string, patterns []string) 
 
 // signTitles signs the titles and uploads them with the name, or says how to if the organisation's key is elsewhere.
 func (a *addition) signTitles(ctx context.Context, keys publicKeys) error {
-	name, err := a.signedName()
+	name, err := a.findSignedName()
 	if err != nil || a.organisation == nil {
 		return err
 	}

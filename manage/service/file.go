@@ -62,11 +62,11 @@ func Open(path string) (*File, error) {
 	} else if err != nil {
 		return nil, fail.Usage("%v", err)
 	}
-	return Output{Path: path}.open()
+	return Output{Path: path}.openFile()
 }
 
-// open opens a file that need not exist.
-func (o Output) open() (*File, error) {
+// openFile opens a file that need not exist.
+func (o Output) openFile() (*File, error) {
 	if o.Path == credentials.InVariable {
 		return nil, fail.Usage("%s cannot be changed: save its text in a file, and pass --context FILE", o.Path)
 	}

@@ -29,7 +29,7 @@ func readOrigin(path, name string) (o *origin, err error) {
 	if err := o.parts.CheckComplete(); err != nil {
 		return nil, fail.Usage("%s: %v", path, err)
 	}
-	if o.keys, err = keysIn(o.parts); err != nil {
+	if o.keys, err = readPublicKeys(o.parts); err != nil {
 		return nil, err
 	}
 	if o.keys.name != name {
@@ -41,9 +41,9 @@ func readOrigin(path, name string) (o *origin, err error) {
 	return o, nil
 }
 
-// inherit gives a new file the identity of the credentials at a path, without saving it. An existing file must have
-// that identity already.
-func (f *File) inherit(path, name string) (*origin, error) {
+// inheritIdentity gives a new file the identity of the credentials at a path, without saving it. An existing file must
+// have that identity already.
+func (f *File) inheritIdentity(path, name string) (*origin, error) {
 	o, err := readOrigin(path, name)
 	switch {
 	case err != nil:

@@ -24,7 +24,7 @@ type publicKeys struct {
 	certificate *pki.Certificate
 }
 
-func keysInRequest(text []byte) (publicKeys, error) {
+func parseRequestKeys(text []byte) (publicKeys, error) {
 	text = append(bytes.Clone(bytes.TrimSpace(text)), '\n')
 	request, err := pki.ParseRequest(text)
 	if err != nil {
@@ -40,9 +40,9 @@ func keysInRequest(text []byte) (publicKeys, error) {
 	}, nil
 }
 
-func keysIn(parts credentials.Files) (keys publicKeys, err error) {
+func readPublicKeys(parts credentials.Files) (keys publicKeys, err error) {
 	if parts[credentials.Certificate] == nil {
-		return keysInRequest(parts[credentials.Request])
+		return parseRequestKeys(parts[credentials.Request])
 	}
 	if keys.certificate, err = pki.ParseCertificate(parts[credentials.Certificate]); err != nil {
 		return keys, fail.Usage("the certificate: %v", err)
@@ -67,21 +67,21 @@ func (f *File) createKeys(name string) (publicKeys, error) {
 	if err := f.Save(); err != nil {
 		return publicKeys{}, err
 	}
-	return keysInRequest(made.Request)
+	return parseRequestKeys(made.Request)
 }
 
-// requestAnew replaces a useless certificate and its key with a request for the same identity key.
-func (f *File) requestAnew(old publicKeys) (publicKeys, error) {
+// saveNewRequest replaces a useless certificate and its key with a request for the same identity key.
+func (f *File) saveNewRequest(old publicKeys) (publicKeys, error) {
 	if err := f.replaceRequest(old); err != nil {
 		return old, err
 	}
 	if err := f.Save(); err != nil {
 		return old, err
 	}
-	return keysIn(f.Parts)
+	return readPublicKeys(f.Parts)
 }
 
-// replaceRequest is [File.requestAnew] without saving.
+// replaceRequest is [File.saveNewRequest] without saving.
 func (f *File) replaceRequest(old publicKeys) error {
 	request, key, err := pki.NewRequest(old.name, org.RequestUnit(old.identity))
 	if err != nil {
@@ -105,20 +105,20 @@ func Request(name, from string, out Output) (d api.Identity, err error) {
 	if err := (&Spec{Name: name, Out: out}).Check(); err != nil {
 		return d, err
 	}
-	f, err := out.open()
+	f, err := out.openFile()
 	if err != nil {
 		return d, err
 	}
 	defer f.Close()
 	if from != "" {
-		_, err = f.inherit(from, name)
+		_, err = f.inheritIdentity(from, name)
 	} else if len(f.Parts) == 0 {
 		_, err = f.createKeys(name)
 	}
 	if err != nil {
 		return d, err
 	}
-	keys, err := keysIn(f.Parts)
+	keys, err := readPublicKeys(f.Parts)
 	if err != nil {
 		return d, err
 	}

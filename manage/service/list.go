@@ -38,7 +38,7 @@ func (o Operator) readBlocks(ctx context.Context) (map[string]time.Time, error) 
 	return before, nil
 }
 
-func (o Operator) survey(ctx context.Context) (*survey, error) {
+func (o Operator) surveyServices(ctx context.Context) (*survey, error) {
 	blocks, err := o.readBlocks(ctx)
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (o Operator) survey(ctx context.Context) (*survey, error) {
 		return nil, err
 	}
 	if known.Complete {
-		if err := s.readSigned(ctx, admin.New(o.Client)); err != nil {
+		if err := s.readCertificatesAndStatements(ctx, admin.New(o.Client)); err != nil {
 			return nil, err
 		}
 	}
@@ -65,8 +65,8 @@ func (o Operator) survey(ctx context.Context) (*survey, error) {
 	return s, nil
 }
 
-// readSigned adds the certificates and the statements that the cluster stores.
-func (s *survey) readSigned(ctx context.Context, cluster *admin.Client) error {
+// readCertificatesAndStatements adds the certificates and the statements that the cluster stores.
+func (s *survey) readCertificatesAndStatements(ctx context.Context, cluster *admin.Client) error {
 	certificates, err := cluster.Certificates(ctx)
 	if err != nil {
 		return err
@@ -101,7 +101,7 @@ func (s *survey) addCertificate(c *pki.Certificate) {
 	}
 }
 
-func (s *survey) describe(name string) api.Service {
+func (s *survey) describeService(name string) api.Service {
 	p := s.principals[name]
 	d := api.Service{Name: name, State: "active", Mailboxes: p.Mailboxes, Owns: []string{}, Sends: []string{},
 		Titles: []string{}, Grants: []api.Grant{}}
@@ -149,26 +149,26 @@ func (s *survey) describe(name string) api.Service {
 // List describes all services, however they were created.
 func (o Operator) List(ctx context.Context) (api.ServiceList, error) {
 	d := api.ServiceList{Kind: "ServiceList", Items: []api.Service{}}
-	s, err := o.survey(ctx)
+	s, err := o.surveyServices(ctx)
 	if err != nil {
 		return d, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.principals)) {
-		d.Items = append(d.Items, s.describe(name))
+		d.Items = append(d.Items, s.describeService(name))
 	}
 	return d, nil
 }
 
 // Show describes one service.
 func (o Operator) Show(ctx context.Context, name string) (d api.Service, err error) {
-	s, err := o.survey(ctx)
+	s, err := o.surveyServices(ctx)
 	if err != nil {
 		return d, err
 	}
 	if s.principals[name] == nil {
 		return d, fail.NotFound("sealmq service ls lists the services", "there is no service %q", name)
 	}
-	d = s.describe(name)
+	d = s.describeService(name)
 	d.Kind = "Service"
 	return d, nil
 }

@@ -50,7 +50,7 @@ func Pack(cluster *client.Context, dir string) (credentials.Files, error) {
 
 // Write writes credentials. It replaces a file only if they have all its identity keys.
 func (o Output) Write(parts credentials.Files) error {
-	f, err := o.open()
+	f, err := o.openFile()
 	if err != nil {
 		return err
 	}

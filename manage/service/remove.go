@@ -12,7 +12,7 @@ import (
 // RemoveRights removes the grants and withdraws the titles whose subject is exactly the name. The name stays signed, so
 // that the messages that the service has sent still open.
 func (o Operator) RemoveRights(ctx context.Context, name string) error {
-	s, err := o.survey(ctx)
+	s, err := o.surveyServices(ctx)
 	if err != nil {
 		return err
 	}

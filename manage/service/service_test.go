@@ -290,7 +290,7 @@ func TestFileOutlastsItsCAs(t *testing.T) {
 		s.send(billing, "billing.in")
 		billing.Close()
 		parts, _ := credentials.Parse(s.read("billing"))
-		own, _ := keysIn(parts)
+		own, _ := readPublicKeys(parts)
 		lost, err := pki.CreateAuthority(pki.Client, own.certificate.Name.Cluster)
 		s.ok(err)
 		leaf, err := lost.IssueService("billing", 0)

@@ -25,7 +25,7 @@ import (
 // successor that the thief has made.
 
 // theft is one run of [Update.ReplaceStolen].
-type theft struct {
+type stolenKeyReplacement struct {
 	Update
 	ca       string
 	operator *client.Client
@@ -42,7 +42,7 @@ type theft struct {
 // takes the mailboxes back. After an error, call it again, which replaces the keys once more.
 func (u Update) ReplaceStolen(ctx context.Context, ca string, operator *client.Client,
 	connect func(client.Options) (*client.Client, error)) error {
-	t := &theft{Update: u, ca: ca, operator: operator}
+	t := &stolenKeyReplacement{Update: u, ca: ca, operator: operator}
 	if err := t.checkFile(ctx); err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (u Update) ReplaceStolen(ctx context.Context, ca string, operator *client.C
 }
 
 // checkFile refuses a file whose keys cannot be replaced, before the service is blocked.
-func (t *theft) checkFile(ctx context.Context) (err error) {
+func (t *stolenKeyReplacement) checkFile(ctx context.Context) (err error) {
 	if t.issued, err = t.findIssued(t.ca); err != nil {
 		return err
 	}
@@ -88,10 +88,10 @@ func (t *theft) checkFile(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return t.takeIssued(ctx, t.ca, t.issued, t.operator)
+	return t.saveWithIssued(ctx, t.ca, t.issued, t.operator)
 }
 
-func (t *theft) openIdentity(holder string) (*envelope.Identity, error) {
+func (t *stolenKeyReplacement) openIdentity(holder string) (*envelope.Identity, error) {
 	name, _, sealed, err := envelope.PublicIdentity(t.Parts[credentials.Identity])
 	switch {
 	case err != nil:
@@ -109,7 +109,7 @@ func (t *theft) openIdentity(holder string) (*envelope.Identity, error) {
 	return id, id.UnmarshalFormer(t.Parts[credentials.Lineage])
 }
 
-func (t *theft) blockService(ctx context.Context) (err error) {
+func (t *stolenKeyReplacement) blockService(ctx context.Context) (err error) {
 	if t.blocked, _, err = admin.New(t.operator).Block(ctx, t.former.Name()); err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (t *theft) blockService(ctx context.Context) (err error) {
 	return local.OpenRegister(t.ca).NoteBlock(t.former.Name(), t.blocked)
 }
 
-func (t *theft) replaceKeys(ctx context.Context) (*envelope.Identity, error) {
+func (t *stolenKeyReplacement) replaceKeys(ctx context.Context) (*envelope.Identity, error) {
 	t.stolen = local.ListIdentityKeys(t.Parts)
 	if err := t.listMailboxKeys(ctx); err != nil {
 		return nil, err
@@ -143,7 +143,7 @@ func (t *theft) replaceKeys(ctx context.Context) (*envelope.Identity, error) {
 }
 
 // listMailboxKeys notes the identity keys of the service's mailboxes, among which are those that the thief has made.
-func (t *theft) listMailboxKeys(ctx context.Context) error {
+func (t *stolenKeyReplacement) listMailboxKeys(ctx context.Context) error {
 	for box, err := range t.operator.Mailboxes(ctx, client.MailboxFilter{}) {
 		if err != nil {
 			return err
@@ -165,7 +165,7 @@ func (t *theft) listMailboxKeys(ctx context.Context) error {
 }
 
 // replaceIdentityKey saves a successor in the file. All other keys become former ones, because the thief has them too.
-func (t *theft) replaceIdentityKey() (*envelope.Identity, error) {
+func (t *stolenKeyReplacement) replaceIdentityKey() (*envelope.Identity, error) {
 	next, err := envelope.NewIdentity(t.former.Name())
 	if err != nil {
 		return nil, err
@@ -186,7 +186,7 @@ func (t *theft) replaceIdentityKey() (*envelope.Identity, error) {
 	return next, t.Save()
 }
 
-func (t *theft) signIdentityKey(next *envelope.Identity) error {
+func (t *stolenKeyReplacement) signIdentityKey(next *envelope.Identity) error {
 	if !t.signer.CanSign() {
 		return nil
 	}
@@ -203,7 +203,7 @@ func (t *theft) signIdentityKey(next *envelope.Identity) error {
 }
 
 // revokeKeys revokes all keys from before the block, because the stolen copy may be of any earlier version of the file.
-func (t *theft) revokeKeys(ctx context.Context) error {
+func (t *stolenKeyReplacement) revokeKeys(ctx context.Context) error {
 	register := local.OpenRegister(t.ca)
 	for _, c := range register.Of(t.former.Name()) {
 		if c.Retired || !c.Issued.Before(t.blocked) {
@@ -218,8 +218,8 @@ func (t *theft) revokeKeys(ctx context.Context) error {
 		return err
 	}
 	keys.Drain = false
-	keys.TLSKeys = unite(keys.TLSKeys, t.issued.Key())
-	keys.IdentityKeys = unite(keys.IdentityKeys, t.stolen...)
+	keys.TLSKeys = appendMissingKeys(keys.TLSKeys, t.issued.Key())
+	keys.IdentityKeys = appendMissingKeys(keys.IdentityKeys, t.stolen...)
 	if keys.Successor != nil {
 		if err := renewal.GiveStatements(ctx, t.operator, t.signer, [][]byte{keys.Successor}); err != nil {
 			return err
@@ -232,7 +232,7 @@ func (t *theft) revokeKeys(ctx context.Context) error {
 	return err
 }
 
-func unite(keys [][32]byte, more ...[32]byte) [][32]byte {
+func appendMissingKeys(keys [][32]byte, more ...[32]byte) [][32]byte {
 	for _, key := range more {
 		if !slices.Contains(keys, key) {
 			keys = append(keys, key)
@@ -241,7 +241,8 @@ func unite(keys [][32]byte, more ...[32]byte) [][32]byte {
 	return keys
 }
 
-func (t *theft) reclaimMailboxes(ctx context.Context, connect func(client.Options) (*client.Client, error)) error {
+func (t *stolenKeyReplacement) reclaimMailboxes(ctx context.Context,
+	connect func(client.Options) (*client.Client, error)) error {
 	unclaimed := func(reason any) error {
 		return &fail.Error{Exit: fail.ExitPartial, Code: "partial",
 			Message: fmt.Sprintf("the keys are replaced, but the mailboxes take no messages yet: %v", reason),

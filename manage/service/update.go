@@ -48,8 +48,8 @@ func checkSuccessor(present, next *pki.Certificate) error {
 	return cmp.Or(unread, invalid, rules.Admits(nextRules))
 }
 
-func (u Update) takeCertificate(next *pki.Certificate) error {
-	own, err := keysIn(u.Parts)
+func (u Update) acceptCertificate(next *pki.Certificate) error {
+	own, err := readPublicKeys(u.Parts)
 	if err != nil {
 		return err
 	}
@@ -69,8 +69,8 @@ func (u Update) takeCertificate(next *pki.Certificate) error {
 	return nil
 }
 
-// finish updates the addresses and saves the file. c may be nil.
-func (u Update) finish(ctx context.Context, c *client.Client) error {
+// updateAddressesAndSave updates the addresses and saves the file. c may be nil.
+func (u Update) updateAddressesAndSave(ctx context.Context, c *client.Client) error {
 	if err := u.Parts.CheckComplete(); err != nil {
 		return fail.Usage("%s: %v", u.out.Path, err)
 	}
@@ -98,7 +98,7 @@ func (u Update) updateAddresses(ctx context.Context, c *client.Client) error {
 func (u Update) FromText(ctx context.Context, text []byte) error {
 	if !credentials.Recognize(text) {
 		u.Parts[credentials.CA] = text
-		return u.finish(ctx, nil)
+		return u.updateAddressesAndSave(ctx, nil)
 	}
 	answer, err := credentials.Parse(text)
 	if err != nil {
@@ -108,11 +108,11 @@ func (u Update) FromText(ctx context.Context, text []byte) error {
 	if err != nil {
 		return fail.Usage("the answer has no certificate")
 	}
-	if err := u.takeCertificate(certificate); err != nil {
+	if err := u.acceptCertificate(certificate); err != nil {
 		return err
 	}
 	u.Parts[credentials.CA], u.Parts[credentials.Context] = answer[credentials.CA], answer[credentials.Context]
-	return u.finish(ctx, nil)
+	return u.updateAddressesAndSave(ctx, nil)
 }
 
 // FromCluster connects with the credentials themselves, and takes the renewal and the nodes that the cluster has.
@@ -133,10 +133,10 @@ func (u Update) FromCluster(ctx context.Context, connect func(client.Options) (*
 	if err != nil {
 		return err
 	}
-	if err := u.takeCertificate(certificate); err != nil {
+	if err := u.acceptCertificate(certificate); err != nil {
 		return err
 	}
-	return u.finish(ctx, c)
+	return u.updateAddressesAndSave(ctx, c)
 }
 
 // FromCA takes the CAs in a directory and the newest certificate that they have issued for the file's key. With newKey,
@@ -152,7 +152,7 @@ func (u Update) FromCA(ctx context.Context, ca string, operator *client.Client, 
 	if err := u.checkService(ctx, ca, issued, operator, newKey); err != nil {
 		return err
 	}
-	if err := u.takeIssued(ctx, ca, issued, operator); err != nil {
+	if err := u.saveWithIssued(ctx, ca, issued, operator); err != nil {
 		return err
 	}
 	plan := renewal.PlanReplacement(ca, issued.Name.Principal())
@@ -187,7 +187,7 @@ func (u Update) revokeReplaced(ctx context.Context, ca string, operator *client.
 
 // findIssued returns the newest certificate that the CAs have issued for the file's key, unless that is retired.
 func (u Update) findIssued(ca string) (*local.Certificate, error) {
-	own, err := keysIn(u.Parts)
+	own, err := readPublicKeys(u.Parts)
 	if err != nil {
 		return nil, err
 	}
@@ -207,15 +207,16 @@ func (u Update) findIssued(ca string) (*local.Certificate, error) {
 	return issued, nil
 }
 
-// takeIssued saves the file with a certificate, the present CAs and the present nodes.
-func (u Update) takeIssued(ctx context.Context, ca string, issued *local.Certificate, c *client.Client) (err error) {
-	if err := u.takeCertificate(issued.Certificate); err != nil {
+// saveWithIssued saves the file with a certificate, the present CAs and the present nodes.
+func (u Update) saveWithIssued(ctx context.Context, ca string, issued *local.Certificate, c *client.Client,
+) (err error) {
+	if err := u.acceptCertificate(issued.Certificate); err != nil {
 		return err
 	}
 	if u.Parts[credentials.CA], err = files.ReadFile(pki.CertFile(ca, pki.Client)); err != nil {
 		return err
 	}
-	return u.finish(ctx, c)
+	return u.updateAddressesAndSave(ctx, c)
 }
 
 // checkService refuses an outdated copy of a service's file, and a new key for a removed service.

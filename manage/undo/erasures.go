@@ -68,7 +68,9 @@ func (s *search) chooseOmissions(ctx context.Context, b *backup.Opened, entries 
 	if err != nil {
 		return nil, err
 	}
-	if b, err = s.open(ctx, s.Series, l, func(o *backup.Object) bool { return o.Kind == backup.KindRows }); err != nil {
+	if b, err = s.openBackup(ctx, s.Series, l, func(o *backup.Object) bool {
+		return o.Kind == backup.KindRows
+	}); err != nil {
 		return nil, err
 	}
 	all, err := node.ListLedger(ctx, b, entries)
@@ -98,7 +100,7 @@ func (s *search) checkNames(ctx context.Context, b *backup.Opened, unnamed map[[
 			return nil
 		}
 		same := false
-		err := s.names(ctx, signer, b.Summary.LedgerKey, func(id [16]byte, name storage.ErasedName) {
+		err := s.forEachMailboxName(ctx, signer, b.Summary.LedgerKey, func(id [16]byte, name storage.ErasedName) {
 			if _, wanted := unnamed[id]; wanted {
 				same = same || name == storage.ErasedNameOf(id, s.Mailbox)
 				delete(unnamed, id)
@@ -123,8 +125,9 @@ func (s *search) checkNames(ctx context.Context, b *backup.Opened, unnamed map[[
 	return nil
 }
 
-// names calls fn with the mailboxes of the group that the newest backup of a signer has, or knows to be erased.
-func (s *search) names(ctx context.Context, signer backup.Signer, ledgerKey [32]byte,
+// forEachMailboxName calls fn with the mailboxes of the group that the newest backup of a signer has, or knows to be
+// erased.
+func (s *search) forEachMailboxName(ctx context.Context, signer backup.Signer, ledgerKey [32]byte,
 	fn func(id [16]byte, name storage.ErasedName)) (err error) {
 	series := s.Series
 	if signer != series.Signer {
@@ -136,7 +139,7 @@ func (s *search) names(ctx context.Context, signer backup.Signer, ledgerKey [32]
 	if err != nil {
 		return err
 	}
-	b, err := s.open(ctx, series, l, func(o *backup.Object) bool { return rowsOf(o, controlGroup) })
+	b, err := s.openBackup(ctx, series, l, func(o *backup.Object) bool { return hasRowsOfGroup(o, controlGroup) })
 	// Anybody can make up a signer, and seal a backup for the recipients. Only the cluster knows the ledger's key.
 	if err != nil || b.Summary.LedgerKey != ledgerKey {
 		return err
@@ -156,7 +159,9 @@ func (s *search) names(ctx context.Context, signer backup.Signer, ledgerKey [32]
 	original := cmp.Or(int(known.Ledger.FirstGroups), groups)
 	first, last := storage.Heirs(groups / original).Of(server.GroupOf(s.Mailbox, original))
 	for group := first; group <= last && err == nil; group++ {
-		if b, err = s.open(ctx, series, l, func(o *backup.Object) bool { return rowsOf(o, group) }); err != nil {
+		if b, err = s.openBackup(ctx, series, l, func(o *backup.Object) bool {
+			return hasRowsOfGroup(o, group)
+		}); err != nil {
 			return err
 		}
 		err = readRows(ctx, b, group, func(page []byte) error {
@@ -168,6 +173,6 @@ func (s *search) names(ctx context.Context, signer backup.Signer, ledgerKey [32]
 	return err
 }
 
-func rowsOf(o *backup.Object, group uint16) bool {
+func hasRowsOfGroup(o *backup.Object, group uint16) bool {
 	return o.Kind == backup.KindRows && o.Group == group
 }

@@ -21,14 +21,14 @@ type search struct {
 	erased map[[16]byte]bool // the erased mailboxes of the group, once the ledgers are read
 }
 
-// find returns the mailbox in the backup that the options choose, unless a ledger forbids that.
-func (s *search) find(ctx context.Context) (*node.Extract, error) {
+// findExtract returns the mailbox in the backup that the options choose, unless a ledger forbids that.
+func (s *search) findExtract(ctx context.Context) (*node.Extract, error) {
 	first, err := s.Series.Backup(ctx, s.Number, s.Expect)
 	if err != nil {
 		return nil, err
 	}
 	if s.Number != 0 {
-		x, err := s.in(ctx, first)
+		x, err := s.extractFrom(ctx, first)
 		if x == nil && err == nil {
 			err = fmt.Errorf("%w: backup %d does not contain %s", ErrNoMailbox, s.Number, s.Mailbox)
 		}
@@ -44,7 +44,7 @@ func (s *search) find(ctx context.Context) (*node.Extract, error) {
 			newest = l
 		}
 		// A backup that ran while the mailbox was removed has its rows and not its secret. The one before has both.
-		if x, err := s.in(ctx, l); errors.Is(err, ErrNoSecret) {
+		if x, err := s.extractFrom(ctx, l); errors.Is(err, ErrNoSecret) {
 			noSecret = err
 		} else if x != nil || err != nil {
 			return x, err
@@ -63,13 +63,13 @@ func (s *search) find(ctx context.Context) (*node.Extract, error) {
 		oldest.Number, newest.Number, oldest.Time().UTC().Format(time.RFC3339))
 }
 
-// in returns the mailbox in one backup, nil if that does not have it.
-func (s *search) in(ctx context.Context, l *backup.List) (*node.Extract, error) {
-	mb, err := s.mailboxIn(ctx, l)
+// extractFrom returns the mailbox in one backup, nil if that does not have it.
+func (s *search) extractFrom(ctx context.Context, l *backup.List) (*node.Extract, error) {
+	mb, err := s.findMailboxRow(ctx, l)
 	if mb == nil || err != nil {
 		return nil, err
 	}
-	b, err := s.open(ctx, s.Series, l, func(o *backup.Object) bool {
+	b, err := s.openBackup(ctx, s.Series, l, func(o *backup.Object) bool {
 		return o.Group == controlGroup || o.Group == s.group // secrets have no group
 	})
 	if err != nil {
@@ -101,17 +101,17 @@ func (s *search) in(ctx context.Context, l *backup.List) (*node.Extract, error) 
 		l.Number, s.Mailbox, ErrNoSecret, b.Secrets.Number)
 }
 
-// mailboxIn returns the row of the mailbox in a backup, or nil. It reads no further than to that row.
-func (s *search) mailboxIn(ctx context.Context, l *backup.List) (*storage.Mailbox, error) {
+// findMailboxRow returns the row of the mailbox in a backup, or nil. It reads no further than to that row.
+func (s *search) findMailboxRow(ctx context.Context, l *backup.List) (*storage.Mailbox, error) {
 	s.Progress(l.Number, 0)
 	if s.group == controlGroup {
-		b, err := s.open(ctx, s.Series, l, func(*backup.Object) bool { return false })
+		b, err := s.openBackup(ctx, s.Series, l, func(*backup.Object) bool { return false })
 		if err != nil {
 			return nil, err
 		}
 		s.group = server.GroupOf(s.Mailbox, len(b.Summary.Digests)-1)
 	}
-	b, err := s.open(ctx, s.Series, l, func(o *backup.Object) bool { return rowsOf(o, s.group) })
+	b, err := s.openBackup(ctx, s.Series, l, func(o *backup.Object) bool { return hasRowsOfGroup(o, s.group) })
 	if err != nil {
 		return nil, err
 	}
@@ -120,8 +120,8 @@ func (s *search) mailboxIn(ctx context.Context, l *backup.List) (*storage.Mailbo
 	return named.Found, err
 }
 
-// open opens a part of a backup.
-func (s *search) open(ctx context.Context, series *backup.Series, l *backup.List, keep func(*backup.Object) bool,
+// openBackup opens a part of a backup.
+func (s *search) openBackup(ctx context.Context, series *backup.Series, l *backup.List, keep func(*backup.Object) bool,
 ) (*backup.Opened, error) {
 	b, err := series.Open(ctx, l.Only(keep), s.Keys)
 	if err != nil {
@@ -141,9 +141,9 @@ func readRows(ctx context.Context, b *backup.Opened, group uint16, fn func(page 
 // programs usually create a missing mailbox again at once.
 const earlierBackups = 12
 
-// earlier returns the newest backup that has a mailbox which had the name before mb, or 0. unsearched reports that it
-// gave up. This is only advice, so what cannot be read is no error.
-func (s *search) earlier(ctx context.Context, mb *storage.Mailbox) (number uint64, unsearched bool) {
+// findEarlierBackup returns the newest backup that has a mailbox which had the name before mb, or 0. unsearched reports
+// that it gave up. This is only advice, so what cannot be read is no error.
+func (s *search) findEarlierBackup(ctx context.Context, mb *storage.Mailbox) (number uint64, unsearched bool) {
 	searched := 0
 	for l, err := range s.Series.Before(ctx, time.UnixMilli(mb.CreatedMillis)) {
 		if err == nil && s.Series.SecretsGone(l) {
@@ -152,7 +152,7 @@ func (s *search) earlier(ctx context.Context, mb *storage.Mailbox) (number uint6
 		if searched++; err != nil || searched > earlierBackups {
 			return 0, true
 		}
-		switch other, err := s.mailboxIn(ctx, l); {
+		switch other, err := s.findMailboxRow(ctx, l); {
 		case err != nil:
 			return 0, true
 		case other == nil || other.Number == mb.Number:

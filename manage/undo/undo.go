@@ -91,7 +91,7 @@ func Export(ctx context.Context, w io.Writer, o Options) (*Result, error) {
 	}
 	defer files.RemoveAll(dir)
 	s := &search{Options: o}
-	x, err := s.find(ctx)
+	x, err := s.findExtract(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -101,17 +101,17 @@ func Export(ctx context.Context, w io.Writer, o Options) (*Result, error) {
 		Created: time.UnixMilli(mb.CreatedMillis),
 	}
 	if o.Number == 0 {
-		r.Earlier, r.Unsearched = s.earlier(ctx, mb)
+		r.Earlier, r.Unsearched = s.findEarlierBackup(ctx, mb)
 	}
-	if err := x.Use(ctx, dir, o.Keys[0], func() error { return r.write(ctx, w, x, o.Progress) }); err != nil {
+	if err := x.Use(ctx, dir, o.Keys[0], func() error { return r.writeExport(ctx, w, x, o.Progress) }); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// write writes the file that the owner would have exported at the recovery point, but for its signer. So an import
-// takes both for the same source, and stores no message twice.
-func (r *Result) write(ctx context.Context, w io.Writer, x *node.Extract, progress func(_, _ uint64)) error {
+// writeExport writes the file that the owner would have exported at the recovery point, but for its signer. So an
+// import takes both for the same source, and stores no message twice.
+func (r *Result) writeExport(ctx context.Context, w io.Writer, x *node.Extract, progress func(_, _ uint64)) error {
 	mb := &x.Mailbox
 	info, err := server.ExtractInfo(x)
 	if err != nil {
@@ -144,7 +144,7 @@ func (r *Result) write(ctx context.Context, w io.Writer, x *node.Extract, progre
 	}
 	r.LeftOut, err = server.ExtractPages(ctx, x, func(page *wire.PeekReply) error {
 		for i := range page.Items {
-			r.count(&page.Items[i], now)
+			r.countMessage(&page.Items[i], now)
 		}
 		r.Retained += uint64(len(page.Acked()))
 		progress(r.Backup.Number, r.Messages)
@@ -157,7 +157,7 @@ func (r *Result) write(ctx context.Context, w io.Writer, x *node.Extract, progre
 	return cmp.Or(out.Block(export.BlockEnd, nil), out.Close())
 }
 
-func (r *Result) count(it *wire.StoredItem, now time.Time) {
+func (r *Result) countMessage(it *wire.StoredItem, now time.Time) {
 	header, _, _ := wire.CutClearHeader(it.Body)
 	if link, _ := header.Link(); link.Piece {
 		return

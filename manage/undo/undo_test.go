@@ -57,7 +57,7 @@ func newSite(t *testing.T) *site {
 	s := &site{t: t, from: must(series.Open(ctx, must(series.Backup(ctx, 2, backup.Head{})), keys)), dir: t.TempDir()}
 	o := Options{Store: store, Series: series, Keys: keys, Mailbox: "orders", Scratch: stored}
 	o.Progress = func(_, _ uint64) {}
-	s.orders = must((&search{Options: o}).find(ctx)).Secret
+	s.orders = must((&search{Options: o}).findExtract(ctx)).Secret
 	for range 2 {
 		file, recipient, err := backup.NewKey()
 		s.keys, s.recipients = append(s.keys, keyIn(must(file, err))), append(s.recipients, recipient)
@@ -209,7 +209,7 @@ func TestCounts(t *testing.T) {
 		{NotAfterMinutes: 101, DueMillis: now.UnixMilli()}, // its delay has ended since the backup
 		{NotAfterMinutes: 99, Dead: 1},
 	} {
-		r.count(&it, now)
+		r.countMessage(&it, now)
 	}
 	if want := (Result{Messages: 5, Delayed: 1, Dead: 1, Expired: 2}); r != want {
 		t.Errorf("got %+v, want %+v", r, want)
