@@ -39,6 +39,7 @@ func (p *Plan) Apply(ctx context.Context) error {
 	return nil
 }
 
+// explainFailure adds to an error which step has failed, and that running the command again finishes the rest.
 func explainFailure(s *step, err error) error {
 	problem := fail.Explain(err)
 	hint := "the changes that are marked as done stay. Run the same command again to finish"
@@ -51,6 +52,7 @@ func explainFailure(s *step, err error) error {
 
 func (p *Plan) access() ops.Access { return ops.Access{Client: p.cluster.Client, Say: p.cluster.Say} }
 
+// signTitle signs a title, and uploads it to the cluster.
 func (p *Plan) signTitle(ctx context.Context, title Scope) error {
 	statements, err := p.state.signer.SignGrant(title.Subject, wire.ActionManage, title.Resource)
 	if err != nil {
@@ -82,6 +84,7 @@ func (p *Plan) withdrawTitle(ctx context.Context, title Scope) error {
 	return p.state.signer.Remove(title.asTitle())
 }
 
+// ensureGrant creates a grant if it is missing, and changes its rate limits if wanted differs from present.
 func (p *Plan) ensureGrant(ctx context.Context, g Grant, present, wanted client.GrantLimits) error {
 	spec := client.GrantSpec{Subject: g.Subject, Actions: g.Actions.String(), Resource: g.Resource}
 	if present != wanted {

@@ -94,6 +94,7 @@ func (d *document) checkLines() bool {
 	return true
 }
 
+// keepLineBreaks returns only the line breaks of a text.
 func keepLineBreaks(text string) string { return strings.Repeat("\n", strings.Count(text, "\n")) }
 
 func (d *document) reportProblem(line int, format string, args ...any) {

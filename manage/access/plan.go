@@ -122,6 +122,7 @@ func (p *Plan) planGrants() {
 	}
 }
 
+// dropsLimit reports whether wanted lacks a rate limit that present has.
 func dropsLimit(present, wanted client.GrantLimits) bool {
 	return present.Messages.Count > 0 && wanted.Messages.Count == 0 ||
 		present.Bytes.Count > 0 && wanted.Bytes.Count == 0
@@ -258,6 +259,7 @@ func (p *Plan) ListRemovals() api.AccessChanges {
 // Describe returns all steps, and how far each has come.
 func (p *Plan) Describe() api.AccessChanges { return p.describeSteps(func(*step) bool { return true }) }
 
+// describeSteps returns the selected steps as a document, sorted by subject.
 func (p *Plan) describeSteps(selects func(*step) bool) api.AccessChanges {
 	d := api.AccessChanges{Kind: "AccessChanges", Items: []api.AccessChange{}}
 	for _, s := range p.steps {

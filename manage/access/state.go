@@ -178,6 +178,8 @@ func (s *state) listAllTitles() []Scope {
 	return slices.Compact(all)
 }
 
+// addService returns the entry for a service, which it creates if necessary, and keeps the newest time at which it got
+// a certificate.
 func (s *state) addService(name string, issued time.Time) *service {
 	if s.services[name] == nil {
 		s.services[name] = new(service)

@@ -11,6 +11,8 @@ const (
 	scrapeNews = 10 * time.Minute
 )
 
+// checkRecentBlocks reports the principals that were blocked recently, and the nodes whose metrics were recently read
+// with an operator's certificate.
 func (d *diagnosis) checkRecentBlocks() {
 	for _, b := range d.Blocks {
 		effect := "a newer certificate with this name keeps all of its permissions"

@@ -13,6 +13,7 @@ import (
 // Backups are overdue when the newest is older than three intervals and lateShort, or two intervals and lateLong.
 const lateShort, lateLong = 30 * time.Second, 10 * time.Minute
 
+// isOverdue reports whether backups have a schedule, and the newest one is too old for it.
 func isOverdue(b *client.Backups, now time.Time) bool {
 	every := b.Schedule.Every
 	return every > 0 && now.Sub(b.Newest.Time) > min(3*every+lateShort, 2*every+lateLong)
@@ -28,12 +29,14 @@ func Backups(b *client.Backups, now time.Time) []Finding {
 	return d.findings
 }
 
+// checkBackups adds all findings about the cluster's backups.
 func (d *diagnosis) checkBackups() {
 	d.checkBackupState()
 	d.checkBackupExactness()
 }
 
-// checkBackupExactness is no part of the state, because scripts rely on the exit code of "backup status --strict".
+// checkBackupExactness reports that the newest backup does not show a single instant. It is separate from
+// checkBackupState, because scripts rely on the exit code of "backup status --strict".
 func (d *diagnosis) checkBackupExactness() {
 	b := d.Status.Backups
 	if b == nil || b.Inexact == "" {
@@ -54,6 +57,8 @@ func (d *diagnosis) checkBackupExactness() {
 		exactness.Explain(b.Inexact)).advise("%s", next)
 }
 
+// checkBackupState reports backups that are not set up, unscheduled, failing, overdue, incomplete or damaged, and
+// problems with their ledger or destination.
 func (d *diagnosis) checkBackupState() {
 	b := d.Status.Backups
 	if b == nil {
@@ -112,6 +117,8 @@ func (d *diagnosis) checkBackupState() {
 	}
 }
 
+// checkBackupDamage reports damaged or missing files at the backup destination, including damage that has been
+// repaired.
 func (d *diagnosis) checkBackupDamage(b *client.Backups) {
 	damage := &b.Damage
 	found := formatTime(damage.Found.UnixMilli())

@@ -29,12 +29,14 @@ func findShutOut(ctx context.Context, c *client.Client, names ...string) map[str
 	return shutOut
 }
 
-// blockedOwnerError is why a mailbox is unsigned if a new title would not help.
+// blockedOwnerError says that a mailbox is unsigned because its owner is removed or blocked, so a new title would not
+// help.
 type blockedOwnerError struct{ owner string }
 
 func (e blockedOwnerError) Error() string { return "its owner " + e.owner + " is removed or blocked" }
 
-// noteBlockedOwner corrects the reason for which a mailbox is unsigned. The client must be allowed to list blocks.
+// noteBlockedOwner replaces check.Unsigned with a blockedOwnerError if the mailbox is unsigned and its owner is removed
+// or blocked. The client must be allowed to list blocks.
 func noteBlockedOwner(ctx context.Context, c *client.Client, check *client.MailboxCheck) {
 	if check.Unsigned == nil && check.Troubles&wire.TroubleUnsigned == 0 {
 		return
@@ -44,7 +46,7 @@ func noteBlockedOwner(ctx context.Context, c *client.Client, check *client.Mailb
 	}
 }
 
-// markBlockedOwners sets [Untitled.Blocked].
+// markBlockedOwners sets [Untitled.Blocked] for the owners that are removed or blocked.
 func markBlockedOwners(ctx context.Context, c *client.Client, all []Untitled) {
 	var owners []string
 	for _, u := range all {

@@ -10,7 +10,7 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// checkCertificateDates judges a certificate of a node or in a file.
+// checkCertificateDates reports a certificate that is not valid yet, is due for renewal, or has expired.
 func (d *diagnosis) checkCertificateDates(subject string, c wire.CertificateInfo) {
 	const there = "on the host with the CA keys: "
 	switch now, until := d.Now.UnixMilli(), formatTime(c.UntilMillis); {
@@ -52,7 +52,8 @@ func (d *diagnosis) findMostCurrentNode() *wire.NodeInfo {
 	return best.Info
 }
 
-// findFirstExpiring returns the first certificate of a client to expire without a renewal, if it is time to renew it.
+// findFirstExpiring returns the client certificate that expires first without a renewal, among either the temporary or
+// the ordinary ones. due is true if it is time to renew it.
 func (d *diagnosis) findFirstExpiring(temporary bool) (first wire.ExpiringCertificate, due bool) {
 	info := d.findMostCurrentNode()
 	if info == nil {
@@ -62,7 +63,8 @@ func (d *diagnosis) findFirstExpiring(temporary bool) (first wire.ExpiringCertif
 	return first, ok && first.RenewMillis <= d.Now.UnixMilli()
 }
 
-// checkClientCertificates judges the certificates of services and operators that the cluster keeps.
+// checkClientCertificates reports the first ordinary and the first temporary client certificate that the cluster knows
+// to be due for renewal.
 func (d *diagnosis) checkClientCertificates() {
 	for _, temporary := range []bool{false, true} {
 		c, due := d.findFirstExpiring(temporary)
@@ -91,6 +93,8 @@ func (d *diagnosis) checkClientCertificates() {
 	}
 }
 
+// checkNodeCertificates reports problems with the dates, hosts and trust of the nodes' certificates and CAs, and any
+// unfinished CA rotation.
 func (d *diagnosis) checkNodeCertificates() {
 	authorities := map[string][]wire.CertificateInfo{} // by kind
 	for _, n := range d.nodesWithInfo() {
@@ -117,16 +121,15 @@ func (d *diagnosis) checkNodeCertificates() {
 	}
 }
 
-// hasCertificateFromSigner reports whether a node trusts the signer of c or, without authority, shows a certificate of
-// it.
+// hasCertificateFromSigner reports whether a node has a certificate with the same signer as c. With authority, it looks
+// at the CAs that the node trusts, and otherwise at the node's own certificates.
 func hasCertificateFromSigner(n client.NodeStatus, c wire.CertificateInfo, authority bool) bool {
 	return slices.ContainsFunc(n.Info.Certificates, func(own wire.CertificateInfo) bool {
 		return own.Authority == authority && own.Signer == c.Signer
 	})
 }
 
-// checkSignerTrusted finds nodes that would refuse the certificate of another one, and with it all that its authority
-// has signed.
+// checkSignerTrusted reports each node that does not trust the CA which signed c, a certificate of the node holder.
 func (d *diagnosis) checkSignerTrusted(holder string, c wire.CertificateInfo) {
 	for _, n := range d.nodesWithInfo() {
 		if !hasCertificateFromSigner(n, c, true) {
@@ -137,6 +140,7 @@ func (d *diagnosis) checkSignerTrusted(holder string, c wire.CertificateInfo) {
 	}
 }
 
+// describeAuthorityUse says which nodes trust a CA, and which have a certificate from it.
 func (d *diagnosis) describeAuthorityUse(authority wire.CertificateInfo) string {
 	var trust, show []string
 	for _, n := range d.nodesWithInfo() {

@@ -13,7 +13,8 @@ import (
 const renewStatements = "where the organisation's key is: sealmq renew. If that machine is offline, upload the " +
 	"statements afterwards: sealmq org upload --ca COPY"
 
-// describeRefusal splits an error into evidence and advice.
+// describeRefusal sets the finding's evidence to the text of err, and its advice to the hint of err. If err has no
+// hint, it uses advice.
 func (f *Finding) describeRefusal(err error, advice string) {
 	f.Evidence, f.Next = errorWithoutHint(err), advice
 	if e, ok := errors.AsType[*client.Error](err); ok {
@@ -21,7 +22,8 @@ func (f *Finding) describeRefusal(err error, advice string) {
 	}
 }
 
-// explainCheck returns what a rehearsed send has met. It leaves out the troubles that are explained already.
+// explainCheck returns a finding for each problem that a rehearsed send to a mailbox has met. It leaves out the
+// troubles in explained.
 func explainCheck(c client.MailboxCheck, explained wire.Troubles) findings {
 	e, troubles := new(explanation), c.Troubles&^explained
 	keysExplained := explained&(wire.TroubleKeysEnding|wire.TroubleNoKeyRecord) != 0
@@ -82,7 +84,8 @@ func ExplainToSender(c client.MailboxCheck, own OwnName) []Finding {
 	return all
 }
 
-// reportRehearsedSends adds one finding for each cause that the rehearsed sends have met, with its first mailbox.
+// reportRehearsedSends adds one finding for each kind of problem that the rehearsed sends have met. The finding names
+// the first affected mailbox, and counts the others.
 func (d *diagnosis) reportRehearsedSends() {
 	first, others := map[string]int{}, map[string]int{}
 	for _, check := range d.Checks {
@@ -128,6 +131,7 @@ func (d *diagnosis) describeSetup(f *Finding, mailbox string) {
 	}
 }
 
+// checkOwnName reports that receivers refuse this service's signed name, or soon will.
 func (all *findings) checkOwnName(n OwnName) {
 	const subject = "this service"
 	if n.Refused != nil {

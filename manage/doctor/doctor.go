@@ -2,6 +2,13 @@
 //
 // Gathering [Facts] is separate from diagnosing them. Gathering only reads, and uses the client API to query nodes.
 // [Diagnose] is a pure function of the facts: it reads no clock, file or node.
+//
+// A caller begins with [NewFacts], fills them with [Facts.AskCluster] and the Read methods, and calls Diagnose. That
+// runs the check methods of a diagnosis, each of which adds findings of a [Kind], and sorts the result by the order of
+// the kinds. A query that fails does not end the diagnosis, but becomes a finding too. [Explain] does the same for the
+// facts of one [Mailbox], and keeps its findings in the order in which it adds them.
+//
+// The package has no locks.
 package doctor
 
 import (
@@ -56,15 +63,16 @@ type Finding struct {
 
 type findings []Finding
 
-// add adds a finding with its evidence. The result is good until the next call.
+// add appends a finding with formatted evidence. The returned pointer is valid only until the next call.
 func (all *findings) add(kind Kind, subject, format string, args ...any) *Finding {
 	*all = append(*all, Finding{Kind: kind, Subject: subject, Evidence: fmt.Sprintf(format, args...)})
 	return &(*all)[len(*all)-1]
 }
 
+// advise sets the finding's recommended action to a formatted text.
 func (f *Finding) advise(format string, args ...any) { f.Next = fmt.Sprintf(format, args...) }
 
-// diagnosis is the findings so far.
+// diagnosis has the facts, and the findings that its check methods have derived from them so far.
 type diagnosis struct {
 	*Facts
 	findings
@@ -124,17 +132,19 @@ func Diagnose(f *Facts) []Finding {
 	return d.findings
 }
 
-// nodesWithInfo returns the nodes that have described themselves.
+// nodesWithInfo returns the nodes that have reported their details, so that their Info is not nil.
 func (d *diagnosis) nodesWithInfo() []client.NodeStatus {
 	return slices.DeleteFunc(slices.Clone(d.Status.Nodes), func(n client.NodeStatus) bool { return n.Info == nil })
 }
 
 func joinList(items []string) string { return strings.Join(items, ", ") }
 
+// formatSpan formats a duration in milliseconds for people, to whole seconds.
 func formatSpan[T int64 | uint64](millis T) string { return human.Span(int64(millis) / 1000) }
 
 func formatCount(n uint64) string { return human.Count(int64(n)) }
 
+// formatTime formats a time in Unix milliseconds as RFC 3339 in UTC.
 func formatTime(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
 
 // Obstacles returns the problems that prevent a cluster from storing messages, or nil if it can store them.

@@ -115,7 +115,8 @@ func (f *Facts) askNodes(ctx context.Context, c *client.Client) {
 	}
 }
 
-// noteFailure notes a question without an answer. That is a warning, unless asking again would not help.
+// noteFailure records that the query about what has failed, unless err is nil. The error goes to f.Unchecked if asking
+// again would not help, and otherwise to f.Failed, which becomes a warning.
 func (f *Facts) noteFailure(what string, err error) {
 	_, remote := errors.AsType[*client.Error](err)
 	switch {
@@ -130,6 +131,7 @@ func (f *Facts) noteFailure(what string, err error) {
 	}
 }
 
+// isOutage reports whether an error says that a group has no leader, or is unavailable or unreachable.
 func isOutage(err error) bool {
 	return errors.Is(err, client.CodeNotLeader) || errors.Is(err, client.CodeUnavailable) ||
 		errors.Is(err, client.CodeUnreachable)

@@ -35,6 +35,7 @@ func CheckOwnName(ctx context.Context, c *client.Client) (OwnName, error) {
 	return OwnName{Ends: ends}, err
 }
 
+// isService reports whether the client is connected as a service, whose principal has no role prefix.
 func isService(c *client.Client) bool { return !strings.Contains(c.Principal(), "/") }
 
 // CheckMailboxes is [client.Client.CheckMailboxes] for mailboxes that the nodes have described. An operator goes by the
@@ -75,6 +76,8 @@ func (f *Facts) rehearseSends(ctx context.Context, c *client.Client) {
 	}
 }
 
+// chooseMailboxesToCheck returns the mailboxes for which rehearseSends rehearses a send. For a service, these are at
+// most mostChecked of its destinations. For an operator, it is one example of each trouble with signatures.
 func (f *Facts) chooseMailboxesToCheck(ctx context.Context, c *client.Client) (chosen []client.Condition) {
 	if isService(c) {
 		names, more, err := c.Destinations(ctx)

@@ -83,6 +83,8 @@ func (f *Facts) ReadOwners(dir, name string, others ...string) {
 	}
 }
 
+// userID returns the ID of a user, given by name or number. For an unknown user, it returns the first owner of the
+// paths that is not root, or else 0.
 func userID(name string, paths []string) int {
 	if u, err := user.Lookup(name); err == nil {
 		name = u.Uid
@@ -100,6 +102,7 @@ func userID(name string, paths []string) int {
 	return 0
 }
 
+// userName returns the name of a user, or the ID as text if it has none.
 func userName(uid int) string {
 	if u, err := user.LookupId(strconv.Itoa(uid)); err == nil {
 		return u.Username

@@ -30,7 +30,8 @@ type Security struct {
 // levelPeople is the feature level from which a cluster has accounts and signed names.
 const levelPeople = 4
 
-// readPermissions reads who may do what, and from where. status is nil if the caller may not see it.
+// readPermissions fills s with the cluster's principals, grants, accounts, quotas, signed names and address rules. It
+// stops at the first error, which it leaves in s.Err. status is nil if the caller may not see it.
 func (s *Security) readPermissions(ctx context.Context, c *client.Client, status *client.Status) {
 	// This comes first, because it fails for a caller that would see only some of the grants.
 	if s.Principals, s.Err = admin.New(c).Principals(ctx, ""); s.Err != nil {

@@ -90,11 +90,13 @@ func (u *Unit) findLostCredentials(root string) (lost []string) {
 	return lost
 }
 
+// globPaths returns the files that match a pattern, which is given as path elements.
 func globPaths(pattern ...string) []string {
 	found, _ := filepath.Glob(filepath.Join(pattern...))
 	return found
 }
 
+// isMasked reports whether a systemd file is masked, that is, a link to /dev/null.
 func isMasked(path string) bool {
 	target, _ := os.Readlink(path)
 	return target == "/dev/null"
@@ -102,6 +104,8 @@ func isMasked(path string) bool {
 
 const unitBytes = 1 << 20
 
+// readFile adds the assignments in a unit file or drop-in to u.Values. An empty assignment resets its key, as in
+// systemd.
 func (u *Unit) readFile(path string) error {
 	if isMasked(path) {
 		return nil

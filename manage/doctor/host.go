@@ -12,6 +12,8 @@ import (
 // onItsHost is the command that looks at a node that cannot speak for itself.
 const onItsHost = "sealmq doctor --config /etc/sealmq/config.toml"
 
+// checkThisHost reports problems on the machine that runs the diagnosis: with its context, its connection to the
+// cluster, its files and certificates, and the node and systemd unit on it.
 func (d *diagnosis) checkThisHost() {
 	if d.Context != nil {
 		d.add(contextUnusable, "", "%v", d.Context).
@@ -61,7 +63,8 @@ func (d *diagnosis) checkThisHost() {
 	}
 }
 
-// checkMembership compares the files of a node with the cluster that runs.
+// checkMembership reports that the node on this host is not a member of the running cluster, or runs with other
+// settings than its file has.
 func (d *diagnosis) checkMembership(h *Host, unit string) {
 	i := slices.IndexFunc(d.Status.Nodes, func(n client.NodeStatus) bool { return n.Node == h.Node })
 	switch {
@@ -86,6 +89,8 @@ func (d *diagnosis) checkMembership(h *Host, unit string) {
 	}
 }
 
+// checkUnit reports why a systemd unit would not start the node at boot, restart it after a failure, or wait for the
+// network.
 func (d *diagnosis) checkUnit(u *Unit) {
 	for _, path := range u.LostCredentials {
 		d.add(wouldNotStart, u.Name, "the unit loads the credential %s, which does not exist", path).

@@ -34,6 +34,7 @@ func findOperatorJobs(ctx context.Context, c *client.Client) (principals []strin
 	return slices.Compact(principals), err
 }
 
+// checkJobs reports the programs that have an operator's rights.
 func (d *diagnosis) checkJobs(s *Security) {
 	const harm = "whoever steals its files can erase every mailbox, and restores repeat those erasures"
 	for _, principal := range s.OperatorJobs {

@@ -23,6 +23,7 @@ var kinds []Kind
 // Kinds returns all kinds of findings that [Diagnose] can report.
 func Kinds() []Kind { return kinds }
 
+// kind registers a kind of finding for [Kinds], and returns it. Findings are sorted in the order of these calls.
 func kind(severity Severity, id, summary string) Kind {
 	k := Kind{id, severity, summary, len(kinds)}
 	kinds = append(kinds, k)

@@ -38,6 +38,8 @@ func KitDigest(signer, destination string, authorities []pki.Life, rules *org.Me
 	return [32]byte(append(digest, kitHash(rulesText(rules))...))
 }
 
+// rulesText returns the organisation's key, and whether it enforces names, as input for a kit's digest. It is empty if
+// m is nil.
 func rulesText(m *org.Membership) string {
 	if m == nil {
 		return ""
@@ -45,11 +47,13 @@ func rulesText(m *org.Membership) string {
 	return fmt.Sprint(m.Signer.Key, m.Enforced.IsZero())
 }
 
+// kitHash returns the short hash that one part has in a kit's digest.
 func kitHash(text string) []byte {
 	sum := sha256.Sum256([]byte(text))
 	return sum[:kitPartBytes]
 }
 
+// authorityIDs returns the sorted key IDs of the CAs of one kind as a single string, for a kit's digest.
 func authorityIDs(certificates []wire.CertificateInfo, kind pki.Kind) string {
 	var ids []string
 	for _, c := range certificates {
@@ -91,6 +95,7 @@ func KitOutdated(digest [32]byte, s *client.Status, rules *org.Membership) strin
 	return strings.Join(reasons, ", and ")
 }
 
+// checkRecoveryKit reports that a cluster with backups has no recovery kit, or an outdated one.
 func (d *diagnosis) checkRecoveryKit() {
 	const there = "on the host with the CA keys: sealmq backup kit --out FILE"
 	switch b := d.Status.Backups; {

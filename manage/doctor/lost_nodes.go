@@ -11,6 +11,8 @@ import (
 // levelLayout is the feature level from which nodes can be removed.
 const levelLayout = 4
 
+// askLayout reads the cluster's layout, and the removed nodes whose disks are not destroyed yet. It does nothing below
+// levelLayout.
 func (f *Facts) askLayout(ctx context.Context, c *client.Client) {
 	if len(f.Status.Groups) == 0 || f.Status.Groups[0].Level < levelLayout {
 		return
@@ -22,7 +24,8 @@ func (f *Facts) askLayout(ctx context.Context, c *client.Client) {
 	}
 }
 
-// checkLostNodes finds what is left to do after nodes were forced out.
+// checkLostNodes reports what is left to do after nodes were forced out: groups that lack voters, and disks that are
+// not destroyed.
 func (d *diagnosis) checkLostNodes() {
 	for _, v := range voterSets(d.Status) {
 		v.groups = slices.DeleteFunc(v.groups, func(g client.GroupStatus) bool { return g.LostVoters == 0 })

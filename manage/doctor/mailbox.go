@@ -12,6 +12,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
+// checkMailboxes adds one finding for each kind of trouble that mailboxes have, with their number and an example. A
+// single mailbox with several troubles gets one finding.
 func (d *diagnosis) checkMailboxes() {
 	if d.Troubled == nil {
 		return
@@ -95,11 +97,13 @@ const (
 	levelManyLeases  = 6
 )
 
+// isAtLeaseLimit reports whether the mailbox has as many leased messages as the cluster's feature level allows.
 func (m *Mailbox) isAtLeaseLimit() bool {
 	return m.Leased >= LeasedMost ||
 		m.Level < levelManyLeases && m.Leased >= FormerLeasedMost && m.Leased <= FormerLeasedMost+retakenMost
 }
 
+// explanation has the facts about one mailbox, and the findings that its explain methods have derived from them so far.
 type explanation struct {
 	*Mailbox
 	findings
@@ -130,6 +134,8 @@ func Explain(m *Mailbox) []Finding {
 	return e.findings
 }
 
+// addCause adds a finding with formatted evidence, and returns it. The finding is a warning if troubles is true, and
+// otherwise a note.
 func (e *explanation) addCause(id string, troubles bool, summary, format string, args ...any) *Finding {
 	k := Kind{ID: id, Severity: Note, Summary: summary}
 	if troubles {
@@ -138,6 +144,7 @@ func (e *explanation) addCause(id string, troubles bool, summary, format string,
 	return e.add(k, "", format, args...)
 }
 
+// setting returns the value of a setting of the mailbox, or 0 if the mailbox does not list it.
 func (e *explanation) setting(which wire.Setting) uint64 {
 	for _, s := range e.Shown.Settings {
 		if s.Setting == which {
@@ -147,7 +154,8 @@ func (e *explanation) setting(which wire.Setting) uint64 {
 	return 0
 }
 
-// explainHandedBack names the oldest message that receivers put off without a failure. Nodes cannot tell why they do.
+// explainHandedBack adds a finding about the oldest message that receivers keep returning without a failure. Nodes
+// cannot tell why they do.
 func (e *explanation) explainHandedBack() {
 	seq, waited, attempts := e.HandedBack()
 	if seq == 0 {
@@ -174,7 +182,8 @@ func (e *explanation) takesReceipts() bool {
 	return wire.Opens(e.setting(wire.SettingOpens))&wire.OpensReceipts != 0
 }
 
-// explainReadyMessages names the first thing that stands between the messages that are ready and a receiver.
+// explainReadyMessages adds a finding with the first reason why ready messages are not being delivered, if there is
+// one.
 func (e *explanation) explainReadyMessages() {
 	late := e.Troubles&wire.TroubleTooOld != 0
 	waits := fmt.Sprintf("%s ready; the longest wait is %s", formatCount(e.Ready), formatSpan(e.WaitedMillis))
@@ -233,7 +242,7 @@ func (e *explanation) adviseReceiver() string {
 	return next
 }
 
-// explainUnreadyMessages accounts for the messages that are not ready.
+// explainUnreadyMessages adds findings about the messages that are failing, leased, delayed or dead letters.
 func (e *explanation) explainUnreadyMessages() {
 	if no := e.RefusedSender; no != nil {
 		e.addCause("refused_sender", true, "the receiver refuses a sender", "message %d: %v", e.Seq, no.Err).
@@ -275,7 +284,7 @@ func (e *explanation) explainUnreadyMessages() {
 	}
 }
 
-// explainRehearsedSend adds what a rehearsed send has met, unless senders has described it.
+// explainRehearsedSend adds the problems that a rehearsed send has met, except those that explainRefusedSends reports.
 func (e *explanation) explainRehearsedSend() {
 	explained := wire.TroublePaused | e.Troubles&wire.TroubleFull
 	if e.Shown.RecordVersion == 0 || e.Keys.Misdated || e.Keys.Away {
@@ -289,6 +298,8 @@ func (e *explanation) explainRehearsedSend() {
 	}
 }
 
+// explainRefusedSends adds findings about what affects senders: a pause, a full mailbox or quota, unfinished uploads,
+// unsigned settings, and keys that are missing or expire.
 func (e *explanation) explainRefusedSends() {
 	if e.setting(wire.SettingPause)&wire.PauseSending != 0 {
 		e.addCause("sending_paused", true, "sending is paused", "sends are refused").

@@ -8,7 +8,7 @@ import (
 
 func formatUnixMinutes(unixMinutes uint32) string { return formatTime(int64(unixMinutes) * 60_000) }
 
-// describeHold says what a message holds up.
+// describeHold says which ordering key or strict mailbox a message holds up, and how many messages wait behind it.
 func describeHold(k wire.HeldKey) string {
 	what := fmt.Sprintf("the key with the hash %x", k.Key)
 	if k.Strict {
@@ -37,7 +37,8 @@ func describeDeadlines(b wire.Blocker) string {
 		formatUnixMinutes(b.NextMinutes), result)
 }
 
-// explainBlockers names the messages that hold up their keys and are not dead letters.
+// explainBlockers adds a finding for each expired, returned or delayed message that holds up its ordering key.
+// explainHeldKeys covers dead letters.
 func (e *explanation) explainBlockers() {
 	for _, b := range e.Blockers() {
 		evidence := "message " + describeHold(b.HeldKey) + describeDeadlines(b)

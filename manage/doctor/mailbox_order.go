@@ -41,7 +41,8 @@ func (e *explanation) waitsInStrictOrder() bool {
 		(blocked || e.Leased > 0 || e.Ordering().HeldKeys > 0 || e.Delayed > 0 && e.Receivers > 0)
 }
 
-// explainWaitingInOrder accounts for the messages that wait for their turn.
+// explainWaitingInOrder adds a finding about the messages that wait for earlier ones, except those behind a dead
+// letter.
 func (e *explanation) explainWaitingInOrder() {
 	order, late := e.Ordering(), e.Troubles&wire.TroubleTooOld != 0
 	waiting := order.Behind

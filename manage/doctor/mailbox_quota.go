@@ -40,6 +40,8 @@ func (m *Mailbox) FindSpaceUses(listing iter.Seq2[client.Mailbox, error]) {
 	slices.SortStableFunc(m.spaceUses, func(a, b spaceUse) int { return cmp.Compare(b.bytes, a.bytes) })
 }
 
+// addSpaceUses records how much of the owner's quota a mailbox uses for retained messages, uploads and other messages,
+// each with advice on freeing it.
 func (m *Mailbox) addSpaceUses(box *client.Mailbox) {
 	add := func(bytes uint64, what, remedy string) {
 		if bytes > 0 {

@@ -64,6 +64,7 @@ func locateReceivers(all []admin.ConnectionInfo) string {
 	return text
 }
 
+// hasOnlySilentReceivers reports whether the mailbox has receivers, and none of them answers pings.
 func (m *Mailbox) hasOnlySilentReceivers() bool {
 	answers := func(c admin.ConnectionInfo) bool { return !c.Receiver.Silent }
 	return len(m.Connections) > 0 && !slices.ContainsFunc(m.Connections, answers)

@@ -107,6 +107,7 @@ func listPendingServices(ctx context.Context, c *client.Client, now time.Time) (
 	return slices.Compact(names), err
 }
 
+// nameSurvey collects a cluster's certificates, statements and mailboxes, from which it builds [Names].
 type nameSurvey struct {
 	Names
 	now      time.Time
@@ -118,6 +119,8 @@ type nameSurvey struct {
 	otherKeys map[string]bool // see findOtherKeys
 }
 
+// newNameSurvey begins a survey with the cluster's encoded certificates and statements. It keeps the unexpired
+// statements from the organisation with this key. A zero key means the one in the newest certificate.
 func newNameSurvey(key [32]byte, certificates, stored [][]byte, now time.Time) *nameSurvey {
 	s := &nameSurvey{
 		Names: Names{Key: key}, now: now, services: map[string]*Service{}, about: map[string][]*org.Statement{},
@@ -164,6 +167,7 @@ func NewestRules(certificates [][]byte) (rules *org.Membership) {
 	return rules
 }
 
+// ensureService returns the entry for a service, which it creates if necessary.
 func (s *nameSurvey) ensureService(name string) *Service {
 	if s.services[name] == nil {
 		s.services[name] = &Service{Name: name}
@@ -186,6 +190,8 @@ func (s *nameSurvey) addPending(names []string) {
 	}
 }
 
+// addMailbox counts a mailbox's messages, and records its owner's key and whether a title covers it. The grants suggest
+// the pattern for a missing title.
 func (s *nameSurvey) addMailbox(box *client.Mailbox, grants []client.Grant) {
 	if stored := box.Ready + box.Leased + box.Parked + box.Behind + box.Dead + box.Retained; stored > 0 {
 		s.Messages, s.Occupied = s.Messages+stored, s.Occupied+1
@@ -211,6 +217,7 @@ func (s *nameSurvey) addMailbox(box *client.Mailbox, grants []client.Grant) {
 	s.untitled[missing]++
 }
 
+// buildResult completes the survey with each service's signed name, the overdue statements and the missing titles.
 func (s *nameSurvey) buildResult() *Names {
 	for _, name := range slices.Sorted(maps.Keys(s.services)) {
 		var newest *org.Statement
@@ -239,6 +246,7 @@ func (s *nameSurvey) buildResult() *Names {
 	return &s.Names
 }
 
+// noteUnsignedKey sets s.UnsignedKey if one of the service's mailboxes has another key than the signed one.
 func (s *Service) noteUnsignedKey(signed [32]byte) {
 	for _, key := range s.keys {
 		if key != signed {
@@ -275,6 +283,7 @@ const FollowReplacement = "put the newest org.pem beside the CAs, and run there:
 const UpdateCredentials = "let each connect once. If it has a credentials file, first run sealmq service update " +
 	"FILE --yes, and deploy that file. Replace other read-only certificates too"
 
+// filterServiceNames returns the names of the services for which is returns true.
 func (n *Names) filterServiceNames(is func(Service) bool) (names []string) {
 	for _, s := range n.Services {
 		if is(s) {
@@ -284,7 +293,9 @@ func (n *Names) filterServiceNames(is func(Service) bool) (names []string) {
 	return names
 }
 
-// checkSignedNames finds what lets a node put its own key in the place of a service's, and what enforcement refuses.
+// checkSignedNames reports gaps that would let a node impersonate a service, such as names that are not enforced or a
+// replaced organisation key. It also reports names and titles that are missing, overlap or expire soon. n is nil below
+// feature level 4.
 func (d *diagnosis) checkSignedNames(n *Names) {
 	const named = 5
 	if n == nil {

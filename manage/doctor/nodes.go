@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/internal/human"
 )
 
+// describeMissingLeaders names the groups that have no leader, or one that has not answered.
 func (d *diagnosis) describeMissingLeaders() string {
 	var all []string
 	for _, g := range d.Status.Groups {
@@ -26,11 +27,13 @@ func (d *diagnosis) describeMissingLeaders() string {
 	return joinList(all)
 }
 
+// hasAnswered reports whether a node has answered the status request.
 func (d *diagnosis) hasAnswered(node string) bool {
 	return slices.ContainsFunc(d.Status.Nodes, func(n client.NodeStatus) bool { return n.Node == node && n.Err == nil })
 }
 
-// reportSilentNode tells a node that is down from one that only this client cannot use.
+// reportSilentNode adds a finding for a node that has not answered. The other nodes' connections show whether it is
+// down, or only this client cannot reach it.
 func (d *diagnosis) reportSilentNode(n client.NodeStatus) {
 	var connected []string
 	heard := int64(0)
@@ -53,6 +56,7 @@ func (d *diagnosis) reportSilentNode(n client.NodeStatus) {
 	d.add(kind, n.Node, "%s\n%s", others, errorWithoutHint(n.Err)).advise("on the node's host: %s", onItsHost)
 }
 
+// checkReplicationLag reports the first group in whose log a node lags far behind, if there is one.
 func (d *diagnosis) checkReplicationLag(node string) {
 	for _, g := range d.Status.Groups {
 		if g.Behind(node) {
@@ -64,6 +68,7 @@ func (d *diagnosis) checkReplicationLag(node string) {
 	}
 }
 
+// checkPeerLinks reports each node that has no connection to a peer, although both have answered this client.
 func (d *diagnosis) checkPeerLinks() {
 	for _, n := range d.nodesWithInfo() {
 		for _, p := range n.Info.Peers {
@@ -77,7 +82,7 @@ func (d *diagnosis) checkPeerLinks() {
 	}
 }
 
-// variants are nodes by the value that they have.
+// variants maps each value of a setting or version to the nodes that have it.
 type variants map[string][]string
 
 // String lists the values, the rarest first. From comma-separated values it omits the items that all nodes share.
@@ -96,6 +101,7 @@ func (v variants) String() string {
 	return strings.Join(all, "; ")
 }
 
+// checkSettings reports each setting whose value differs between nodes.
 func (d *diagnosis) checkSettings() {
 	byKey := map[string]variants{}
 	for _, n := range d.nodesWithInfo() {
@@ -117,6 +123,8 @@ func (d *diagnosis) checkSettings() {
 // levelWithNodeInfo is the lowest feature level of the versions that describe their nodes.
 const levelWithNodeInfo = 3
 
+// checkVersions reports nodes with different versions, an unfinished upgrade, and nodes that have answered without
+// their details.
 func (d *diagnosis) checkVersions() {
 	versions, oldest := variants{}, 255
 	for _, n := range d.Status.Nodes {
@@ -147,7 +155,7 @@ func (d *diagnosis) checkVersions() {
 	}
 }
 
-// checkNextStarts finds the nodes that run, and would not come back as they are.
+// checkNextStarts reports the running nodes that would fail to restart, and those whose key rotation is stuck.
 func (d *diagnosis) checkNextStarts() {
 	for node, why := range d.Starts {
 		d.add(wouldNotStart, node, "%s", why).
@@ -168,6 +176,7 @@ func (d *diagnosis) checkNextStarts() {
 // hostClockTolerance is how far a client's clock may be from the cluster's.
 const hostClockTolerance = 2 * time.Minute
 
+// checkClocks reports wrong clocks on the nodes and on this host, and a cluster time that is ahead or on hold.
 func (d *diagnosis) checkClocks() {
 	wrong := func(subject string, aheadMillis int64) {
 		by := formatSpan(aheadMillis) + " ahead of"
@@ -205,8 +214,8 @@ func (d *diagnosis) checkClocks() {
 	}
 }
 
-// checkMajorityClocks blames the nodes that have stepped forward when this host has not. The cluster goes by their
-// clocks, so it takes the right ones for wrong.
+// checkMajorityClocks reports the nodes whose clocks have jumped forward although this host's has not. They are the
+// majority and set the cluster's time, so the cluster itself blames the correct clocks.
 func (d *diagnosis) checkMajorityClocks() {
 	for _, n := range d.nodesWithInfo() {
 		if n.Info.AheadMillis == 0 {

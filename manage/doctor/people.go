@@ -29,6 +29,8 @@ type WebProvider struct {
 	RequireACR []string `toml:"require_acr"`
 }
 
+// checkAccounts reports the accounts that have not been used for a long time. If there are accounts, it also notes when
+// the settings of sealmq-web were not checked.
 func (d *diagnosis) checkAccounts(s *Security) {
 	for _, a := range s.Accounts {
 		last, what := a.SignedIn, "last signed in at"
@@ -46,6 +48,7 @@ func (d *diagnosis) checkAccounts(s *Security) {
 	}
 }
 
+// checkFirewall reports settings of sealmq-web that weaken its firewall or trust any proxy.
 func (d *diagnosis) checkFirewall(w *Web) {
 	if proxies, err := ingress.ParseRanges(strings.Join(w.Proxies, ",")); err != nil {
 		d.add(securityUnchecked, w.File, "proxies: %v", err).advise("correct the setting, or sealmq-web will not start")
@@ -64,6 +67,8 @@ func (d *diagnosis) checkFirewall(w *Web) {
 	}
 }
 
+// checkSignInProvider reports that sealmq-web does not make its identity provider prove a recent sign-in or a second
+// factor.
 func (d *diagnosis) checkSignInProvider(w *Web) {
 	if w.Provider == nil {
 		return

@@ -39,7 +39,7 @@ func (v voterSet) filterVoters(nodes []string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !slices.Contains(v.voters, node) })
 }
 
-// survivesLossOf reports whether the voters that are not among the given nodes form a majority.
+// survivesLossOf reports whether a majority of the voters remains without the given nodes.
 func (v voterSet) survivesLossOf(nodes []string) bool {
 	return len(v.voters)-len(v.filterVoters(nodes)) >= v.majority()
 }
@@ -67,6 +67,7 @@ func (v voterSet) describeQuorum() string {
 	return fmt.Sprintf("%s %d of %d nodes", who, v.majority(), len(v.voters))
 }
 
+// isAtRisk reports whether a group has no voter to spare.
 func isAtRisk(g client.GroupStatus) bool { return g.CanLose == 0 }
 
 // outage lists the voters that do not work, by cause.
@@ -74,7 +75,8 @@ type outage struct{ missing, empty, stalled []string }
 
 func (o outage) isMissing(node string) bool { return slices.Contains(o.missing, node) }
 
-// checkQuorum finds the nodes that are not at work, and what that means for the groups in which they vote.
+// checkQuorum reports the nodes that do not work, and the groups that have no quorum, no leader or no voter to spare.
+// It also reports a cluster that is split, closed after a restore, or has an even number of nodes.
 func (d *diagnosis) checkQuorum() {
 	s, sets, out := d.Status, voterSets(d.Status), d.checkNodeStates()
 	if len(s.Disagreeing) > 0 {
@@ -171,7 +173,8 @@ func (d *diagnosis) selectSetsWithoutQuorum(sets []voterSet, out outage) []voter
 	return sets
 }
 
-// reportLostQuorum explains why some groups have no quorum, given the outage among their voters.
+// reportLostQuorum adds a finding that says why the groups of v have no quorum, and how to recover. out has the voters
+// of v that do not work.
 func (d *diagnosis) reportLostQuorum(v voterSet, out outage) {
 	const openPorts = "open the peer ports between the nodes, then: sealmq status"
 	switch {
@@ -230,7 +233,8 @@ func (d *diagnosis) checkZones() {
 	}
 }
 
-// reportCrowdedZone names the groups that depend on one zone, in a cluster whose groups have different voters.
+// reportCrowdedZone adds a finding if a zone has at least half of the voters of any group. It is for clusters whose
+// groups have different voters.
 func (d *diagnosis) reportCrowdedZone(zone string) {
 	var v voterSet
 	for _, group := range d.Status.Crowded(zone) {

@@ -23,6 +23,7 @@ func DaysLeft(disk wire.DiskInfo) (days float64, filling bool) {
 	return float64(disk.Room) / float64(disk.Growth), true
 }
 
+// checkResources reports nodes whose disks are full, filling or slow, or that use too much memory.
 func (d *diagnosis) checkResources() {
 	const makeRoom = "enlarge the disk, or consume messages: sealmq mailbox ls --sort bytes"
 	for _, n := range d.Status.Nodes {
@@ -60,6 +61,7 @@ func (d *diagnosis) checkResources() {
 	}
 }
 
+// checkDisk reports a disk that will soon be full, and a journal that is larger than expected.
 func (d *diagnosis) checkDisk(node string, disk wire.DiskInfo) {
 	days, filling := DaysLeft(disk)
 	if filling && days < fillingDays && disk.TrendMillis >= fillingTrend.Milliseconds() {

@@ -10,6 +10,7 @@ import (
 // unfinishedBackups is the one name in [client.Backups.ToDo] that is not that of a setting.
 const unfinishedBackups = "backups"
 
+// checkUnfinishedRestore reports what has yet to be set up again after a restore.
 func (d *diagnosis) checkUnfinishedRestore() {
 	if b := d.Status.Backups; b != nil {
 		d.findings = append(d.findings, Unfinished(b, d.Status.Nodes)...)

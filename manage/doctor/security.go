@@ -152,6 +152,7 @@ func (s *Security) awaitsService(name string) bool {
 	return !s.Issued[name].IsZero() || s.Names != nil && slices.ContainsFunc(s.Names.Statements, signsName)
 }
 
+// checkGrants reports grants that give far-reaching permissions, and grants for names without a known certificate.
 func (d *diagnosis) checkGrants(s *Security) {
 	everything := func(pattern string) bool { return strings.Trim(pattern, "*>.") == "" }
 	harmful := func(action string) bool { return action != "send" && action != "stat" }

@@ -32,6 +32,8 @@ func (n *NewNode) CheckCA() error {
 	return err
 }
 
+// loadAuthorities loads the CAs from n.CA, and returns them with the cluster ID from the settings. It fails if a CA is
+// missing or belongs to another cluster.
 func (n *NewNode) loadAuthorities() (all authorities, cluster [16]byte, err error) {
 	id, err := hex.DecodeString(n.Settings["cluster.id"])
 	if err != nil || len(id) != len(cluster) {
@@ -121,8 +123,8 @@ func (n *NewNode) operatorListenAddress() string {
 	return net.JoinHostPort(host, operatorPort(n.Client, n.Settings))
 }
 
-// settingsAsTOML returns the settings as TOML. Only known keys count: a node must not choose, say, the source of
-// another node's root key.
+// settingsAsTOML returns the settings that the new node copies, as TOML literals by key. It takes only known keys,
+// because one node must not choose, say, the source of another node's root key.
 func (n *NewNode) settingsAsTOML() (map[string]string, error) {
 	values := map[string]string{}
 	for _, key := range []string{

@@ -56,9 +56,10 @@ func IdentityDir(dir, name string) string { return filepath.Join(dir, "id", name
 
 var authorityKinds = []pki.Kind{pki.Client, pki.Peer, pki.Operator}
 
+// authorities has a cluster's CAs by their kind.
 type authorities map[pki.Kind]*pki.Authority
 
-// newAuthorities makes the three authorities and the organisation's key, and saves them in dir.
+// newAuthorities creates the three CAs and the organisation's key, and saves them in dir.
 func newAuthorities(dir string, cluster [16]byte) (authorities, error) {
 	if _, err := CreateOrganisation(dir); err != nil {
 		return nil, err
@@ -77,7 +78,8 @@ func newAuthorities(dir string, cluster [16]byte) (authorities, error) {
 	return all, nil
 }
 
-// issueNode gives a node a certificate from each authority, and the authorities' own certificates to check others with.
+// issueNode issues a key and a certificate for each of a node's three listeners, and writes them, with the CAs'
+// certificates, to the paths in o. It keeps copies of the issued certificates in the directory ca.
 func (a authorities) issueNode(ca string, o broker.Options, m broker.Member) error {
 	for kind, l := range map[pki.Kind]broker.Listen{pki.Client: o.Client, pki.Peer: o.Peer, pki.Operator: o.Operator} {
 		leaf, err := a[kind].IssueNode(o.Node, uniqueHosts(m.Client, m.Peer), 0)
@@ -101,7 +103,7 @@ func (a authorities) issueNode(ca string, o broker.Options, m broker.Member) err
 	return nil
 }
 
-// uniqueHosts returns the hosts of addresses, each once.
+// uniqueHosts returns the host parts of some addresses, without duplicates.
 func uniqueHosts(addresses ...string) []string {
 	var all []string
 	seen := map[string]bool{}
@@ -144,6 +146,8 @@ func IssueUnattended(ca, dir, name string, role Role, lifetime time.Duration) er
 	return issueIdentity(ca, dir, name, role, lifetime, pki.Replacement{}, true)
 }
 
+// issueIdentity issues a TLS key and a certificate for a role, writes them to dir, and keeps a copy of the certificate
+// in the directory ca. See [Issue].
 func issueIdentity(ca, dir, name string, role Role, lifetime time.Duration, r pki.Replacement, unattended bool) error {
 	kind := pki.Client
 	if role != Service {

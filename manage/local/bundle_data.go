@@ -96,7 +96,7 @@ func (b *Bundle) UnpackData(dir string) error {
 	}
 }
 
-// dataReader tells the failures of the stream from those of the disk.
+// dataReader turns read errors into [ErrBundleData], so that a damaged stream can be told from a failing disk.
 type dataReader struct{ io.Reader }
 
 func (r dataReader) Read(p []byte) (int, error) {

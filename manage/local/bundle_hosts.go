@@ -35,6 +35,7 @@ func (s HostSettings) Save(tree string) error {
 	return durable.Replace(filepath.Join(tree, nodeAllowFile), []byte(strings.Join(s.Allow, "\n")+"\n"))
 }
 
+// readAllowed reads and validates the addresses in a tree's node.allow. A missing file has none.
 func readAllowed(tree string) ([]string, error) {
 	path := filepath.Join(tree, nodeAllowFile)
 	text, err := files.ReadFile(path)

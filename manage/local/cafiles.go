@@ -40,6 +40,8 @@ func ReadCAFiles(dir string) (CAFiles, error) {
 	return all, nil
 }
 
+// addOrganisation adds the files of the organisation in dir, if it has one: its keys, statements, withdrawals and
+// history.
 func (f CAFiles) addOrganisation(dir string) error {
 	o, err := OpenOrganisation(dir)
 	if o == nil {
@@ -123,7 +125,7 @@ func (f CAFiles) Authorities(cluster [16]byte) (all []pki.Held, err error) {
 	return all, nil
 }
 
-// writeDir makes the directory.
+// writeDir writes the files into dir, which it creates. It refuses a name that leads outside dir.
 func (f CAFiles) writeDir(dir string) error {
 	byDir := map[string]map[string][]byte{}
 	for name, content := range f {

@@ -60,6 +60,8 @@ func (s *FirstStart) Run(ctx context.Context) (started bool, err error) {
 	}
 }
 
+// tryStart makes one attempt at the first start. If no node is running, it prepares all nodes and spends the permit. It
+// then releases every prepared node.
 func (s *FirstStart) tryStart(ctx context.Context) error {
 	addresses, replies, err := s.askAllNodes(ctx)
 	if err != nil {
@@ -86,7 +88,8 @@ func (s *FirstStart) tryStart(ctx context.Context) error {
 	return nil
 }
 
-// askAllNodes asks every node that the context or another node names. The reply of a running node is nil.
+// askAllNodes asks every node that the context or another node names for its state. It returns their addresses and
+// replies by name. The reply of a running node is nil.
 func (s *FirstStart) askAllNodes(ctx context.Context) (map[string]string, map[string]*broker.StartReply, error) {
 	if len(s.Nodes) == 0 {
 		first, err := s.sendStep(ctx, "", s.Address, broker.StartAsk)
@@ -113,8 +116,8 @@ func (s *FirstStart) askAllNodes(ctx context.Context) (map[string]string, map[st
 	return addresses, replies, nil
 }
 
-// askNewNodes adds the addresses and replies of the named nodes that have not been asked, and of those that they name.
-// It asks them at once, so that one that hangs hides no running one.
+// askNewNodes asks the named nodes that are not in addresses yet, and then the nodes that those name. It adds the
+// results to addresses and replies. It asks in parallel, so that a node that hangs does not hide a running one.
 func (s *FirstStart) askNewNodes(ctx context.Context, named, addresses map[string]string,
 	replies map[string]*broker.StartReply) error {
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(named)), func(name string) bool {
@@ -142,6 +145,8 @@ func (s *FirstStart) askNewNodes(ctx context.Context, named, addresses map[strin
 	return s.askNewNodes(ctx, more, addresses, replies)
 }
 
+// prepareAll tells every waiting node to prepare its first replicas, and updates replies. It first checks the permit,
+// that no node has seen the cluster running, and that all name the same members.
 func (s *FirstStart) prepareAll(ctx context.Context, addresses map[string]string,
 	replies map[string]*broker.StartReply) (err error) {
 	names := slices.Sorted(maps.Keys(replies))
@@ -203,6 +208,7 @@ func (s *FirstStart) sendStep(ctx context.Context, name, address string, step br
 	return reply, nil
 }
 
+// newNoAnswerError returns the error for a node that has not answered. [FirstStart.Run] retries after it.
 func newNoAnswerError(address string, err error) error {
 	return &caerr.Error{Kind: caerr.Unreachable,
 		Message: fmt.Sprintf("no answer from the node at %s: %v", address, err),

@@ -10,13 +10,14 @@ import (
 	"github.com/sealmq/sealmq/broker"
 )
 
-// inside is a node in this process.
+// inProcessNode is an instance that runs inside this process.
 type inProcessNode struct {
 	broker *broker.Broker
 	once   sync.Once
 	done   chan struct{}
 }
 
+// startInProcess opens a node's broker inside this process. It does not wait until the node is ready.
 func (c *Cluster) startInProcess(n *Node) (instance, error) {
 	o := n.Options
 	o.Logger = slog.New(slog.DiscardHandler)

@@ -14,11 +14,12 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
-// issuedDir returns the directory beside the authorities that has a copy of every certificate that they have signed.
-// Renewals go by these copies: which name a key has is never taken from the cluster without the authority's signature.
+// issuedDir returns the directory that has a copy of every certificate that the CAs have signed. Renewals rely on these
+// copies, and never take a key's name from the cluster without a CA's signature.
 func issuedDir(ca string) string { return filepath.Join(ca, "issued") }
 
-// issuedFolder is where in the issuedDir a copy lies. That says whether it is renewed.
+// issuedFolder is the subdirectory of issuedDir in which the copy of a certificate lies. It records the certificate's
+// state, which decides whether it is renewed.
 type issuedFolder string
 
 const (
@@ -32,13 +33,14 @@ const (
 	disputedFolder issuedFolder = "disputed" // a newer one for the same key; see [Dispute]
 )
 
-// issuedFile returns where the copy of a certificate lies that was signed here. Two keys of one name have a file each.
+// issuedFile returns the path for the copy of a certificate that was signed here. Each key of a name has its own file.
 func issuedFile(ca string, c *Certificate) string {
 	key := c.Key()
 	return filepath.Join(issuedDir(ca), fmt.Sprintf("%s-%s-%x.crt", c.Name.Kind, c.Name.ID, key[:4]))
 }
 
-// traceFile returns the empty file that outlasts the copy of a certificate that was signed here.
+// traceFile returns the path of an empty marker file, which shows that a certificate had a copy here even after
+// somebody has deleted that copy.
 func traceFile(ca string, c *Certificate) string {
 	return filepath.Join(issuedDir(ca), "traces", strings.TrimSuffix(filepath.Base(issuedFile(ca, c)), ".crt"))
 }
@@ -55,10 +57,12 @@ func (c *Certificate) ensureTraceFile(ca string) error {
 	return files.WriteFile(file, nil, 0o600)
 }
 
+// copyPath returns the path that the copy of a certificate has in this folder.
 func (s issuedFolder) copyPath(ca string, c *Certificate) string {
 	return filepath.Join(issuedDir(ca), string(s), filepath.Base(issuedFile(ca, c)))
 }
 
+// writeCopy stores a certificate in this folder, in place of any other for the same key.
 func (s issuedFolder) writeCopy(ca string, c *Certificate) error {
 	if err := durable.MkdirAll(filepath.Dir(s.copyPath(ca, c)), 0o700); err != nil {
 		return err
@@ -66,12 +70,13 @@ func (s issuedFolder) writeCopy(ca string, c *Certificate) error {
 	return durable.Replace(s.copyPath(ca, c), c.PEM())
 }
 
-// hasCopy reports whether the copy on a shelf is this very certificate, and not another for its key.
+// hasCopy reports whether this folder has exactly this certificate, and not another for the same key.
 func (s issuedFolder) hasCopy(ca string, c *Certificate) bool {
 	kept, err := pki.ReadCertificate(s.copyPath(ca, c))
 	return err == nil && bytes.Equal(kept.DER(), c.DER())
 }
 
+// removeCopy durably deletes this folder's copy for a certificate's key, if there is one.
 func (s issuedFolder) removeCopy(ca string, c *Certificate) error {
 	if err := files.Remove(s.copyPath(ca, c)); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -81,7 +86,9 @@ func (s issuedFolder) removeCopy(ca string, c *Certificate) error {
 	return durable.SyncDir(filepath.Dir(s.copyPath(ca, c)))
 }
 
-// moveCopyTo makes the copy on a shelf the only one of a certificate's key.
+// moveCopyTo stores the certificate in a folder, and deletes the copies for its key from the other folders. The learned
+// copy always stays, the blocked one unless the target is signedHereFolder, and the deleted one if the target is
+// foundFolder.
 func (c *Certificate) moveCopyTo(ca string, on issuedFolder) error {
 	if err := on.writeCopy(ca, c); err != nil {
 		return err
@@ -102,7 +109,8 @@ func (c *Certificate) moveCopyTo(ca string, on issuedFolder) error {
 	return nil
 }
 
-// keepCopy keeps a copy of a certificate that is to be renewed.
+// keepCopy stores a copy of the certificate in the CA directory, so that it gets renewed. It does nothing if the
+// directory is read-only.
 func (c *Certificate) keepCopy(ca string) error {
 	if c.Found {
 		return ignoreReadOnly(c.moveCopyTo(ca, foundFolder))
@@ -113,7 +121,7 @@ func (c *Certificate) keepCopy(ca string) error {
 	return ignoreReadOnly(c.ensureTraceFile(ca))
 }
 
-// ignoreReadOnly drops the error of a medium on which nothing can be written.
+// ignoreReadOnly returns nil if err says that a directory may not be written, and otherwise err.
 func ignoreReadOnly(err error) error {
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
 		return nil

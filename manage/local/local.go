@@ -4,6 +4,16 @@
 // The package must not depend on clients or messages. Of package envelope, it uses what the organisation needs to sign
 // names. Other code creates the identities and adds them to the tree.
 //
+// The package also keeps the CA directory of every cluster, including those in production:
+//
+//   - [Provision] creates a tree, [Restore] creates one from a backup, and [NewNode] adds a node to one.
+//   - [PackNode] puts a node's files into a [Bundle] for its host, and [FirstStart] starts the installed nodes.
+//   - [Issue] signs certificates. The [Register] lists them, and decides which of a cluster's reports to believe.
+//   - The [Organisation] signs names and titles, and keeps them in a register of its own.
+//
+// The only mutex is that of each [Node], which guards its running instance. No code holds two of them. A restore holds
+// a file lock on its plan. A Register and an Organisation are not safe for concurrent use.
+//
 // The package maintains these invariants:
 //
 //   - A tree is created atomically, under a temporary name. [Restore] is the exception, because it must be resumable.
@@ -67,7 +77,7 @@ type Node struct {
 	running instance
 }
 
-// instance is a node that was started.
+// instance is a node that was started, inside this process or as a child process.
 type instance interface {
 	waitReady(ctx context.Context) error // returns when the node takes requests; the error says why it never will
 	stop(ctx context.Context) error      // lets it finish what it has begun
@@ -160,6 +170,7 @@ func (c *Cluster) Suspend(name string) error { return c.setSuspended(name, true)
 // Resume continues a suspended node.
 func (c *Cluster) Resume(name string) error { return c.setSuspended(name, false) }
 
+// setSuspended freezes the process of a node if still is true, and otherwise resumes it.
 func (c *Cluster) setSuspended(name string, still bool) error {
 	pid, ok := c.PIDs()[name]
 	if !ok {
@@ -218,6 +229,7 @@ func (c *Cluster) PIDs() map[string]int {
 	return pids
 }
 
+// launchNode starts a node unless it is running. It does not wait until the node is ready.
 func (c *Cluster) launchNode(n *Node) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -244,6 +256,7 @@ func (c *Cluster) launchNode(n *Node) error {
 	return nil
 }
 
+// arguments returns the command-line arguments for a node's process.
 func (c *Cluster) arguments(n *Node) []string {
 	if c.Arguments == nil {
 		return []string{"server", "--config", n.ConfigFile()}
@@ -251,6 +264,7 @@ func (c *Cluster) arguments(n *Node) []string {
 	return c.Arguments(n)
 }
 
+// waitReady blocks until the running node takes requests, it ends, or ctx is done.
 func (n *Node) waitReady(ctx context.Context) error {
 	n.mu.Lock()
 	running := n.running
@@ -264,7 +278,8 @@ func (n *Node) waitReady(ctx context.Context) error {
 	return nil
 }
 
-// detachInstance returns the running instance and leaves the node without one, so that only the caller ends it.
+// detachInstance returns the running instance, or nil, and leaves the node without one, so that only the caller ends
+// it.
 func (n *Node) detachInstance() instance {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -308,6 +323,7 @@ func checkListeners(o broker.Options) error {
 	return nil
 }
 
+// checkLoopback returns an error unless the host of an address is localhost or a loopback address.
 func checkLoopback(address string) error {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {

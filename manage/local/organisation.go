@@ -114,6 +114,7 @@ func OpenOrganisation(dir string) (*Organisation, error) {
 	return o, err
 }
 
+// openOrganisation is like [OpenOrganisation], but does not check that the private key matches the public file.
 func openOrganisation(dir string) (*Organisation, error) {
 	path := filepath.Join(dir, orgPublicFile)
 	b, err := pki.ReadBlock(path, orgBlock)
@@ -140,7 +141,7 @@ func openOrganisation(dir string) (*Organisation, error) {
 	return &Organisation{Signer: m.Signer, Enforced: m.Enforced, dir: dir, key: key}, nil
 }
 
-// withRemedy adds a sentence to an error about the content of a file.
+// withRemedy appends advice to a [pki.FileError]. It returns other errors unchanged.
 func withRemedy(err error, remedy string) error {
 	if e, is := errors.AsType[*pki.FileError](err); is {
 		return &pki.FileError{Path: e.Path, Reason: e.Reason + ". " + remedy}
@@ -148,6 +149,7 @@ func withRemedy(err error, remedy string) error {
 	return err
 }
 
+// readOrgKey reads an Ed25519 private key from a file.
 func readOrgKey(path string) (ed25519.PrivateKey, error) {
 	parsed, err := pki.ReadPrivateKey(path)
 	key, ok := parsed.(ed25519.PrivateKey)
@@ -157,6 +159,7 @@ func readOrgKey(path string) (ed25519.PrivateKey, error) {
 	return key, err
 }
 
+// ensureOrgKey reads the private key in a file. If the file does not exist, it generates a key and saves it there.
 func ensureOrgKey(path string) (ed25519.PrivateKey, error) {
 	if key, err := readOrgKey(path); !errors.Is(err, fs.ErrNotExist) {
 		return key, err
@@ -170,10 +173,13 @@ func ensureOrgKey(path string) (ed25519.PrivateKey, error) {
 
 func publicOf(key ed25519.PrivateKey) [32]byte { return [32]byte(key.Public().(ed25519.PublicKey)) }
 
+// baseMembership returns what every certificate of the organisation carries: its public key and the time since which it
+// enforces names. The result has no signed name.
 func (o *Organisation) baseMembership() *org.Membership {
 	return &org.Membership{Signer: o.Signer, Enforced: o.Enforced}
 }
 
+// savePublicFile writes the organisation's public key and enforcement time to org.pem.
 func (o *Organisation) savePublicFile() error {
 	text := pem.EncodeToMemory(&pem.Block{Type: orgBlock, Bytes: o.baseMembership().Marshal()})
 	return durable.Replace(filepath.Join(o.dir, orgPublicFile), text)
@@ -248,6 +254,7 @@ func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error)
 	return o, durable.Rename(nextPath, filepath.Join(dir, orgKeyFile))
 }
 
+// statementFileOf returns the path that a signed name or title has in the register.
 func (o *Organisation) statementFileOf(s *org.Statement) string {
 	if s.Kind == org.Name {
 		return filepath.Join(o.dir, filepath.FromSlash(signedNames), s.Subject+".pem")
@@ -265,6 +272,8 @@ func (o *Organisation) Registered(like *org.Statement) (*org.Statement, error) {
 	return s, err
 }
 
+// readStatement reads a file of the register or the history. It refuses a statement that has an invalid signature, is
+// under the wrong file name, or is from a foreign key.
 func (o *Organisation) readStatement(path string) (*org.Statement, error) {
 	const remedy = "Delete it. sealmq org status then prints the command that signs it again"
 	b, err := pki.ReadBlock(path, statementBlock)
@@ -282,13 +291,15 @@ func (o *Organisation) readStatement(path string) (*org.Statement, error) {
 	return s, nil
 }
 
-// isForeign reports whether signing a statement again would give it the organisation's word for the first time. A
-// directory without the key signs nothing, and its register may be several keys behind.
+// isForeign reports whether a statement is from a key that is neither the organisation's nor its predecessor. Renewing
+// it would vouch for it for the first time. A directory without the private key signs nothing and may be several keys
+// behind, so nothing is foreign to it.
 func (o *Organisation) isForeign(s *org.Statement) bool {
 	vouches := func(signer org.Signer) bool { return signer.SpeaksFor(s.Signer.Key) }
 	return (o.CanSign() || o.others != nil) && !vouches(o.Signer) && !slices.ContainsFunc(o.others, vouches)
 }
 
+// readStatements reads all statements in a subdirectory of the organisation, which need not exist.
 func (o *Organisation) readStatements(dir string) (all []*org.Statement, err error) {
 	dir = filepath.Join(o.dir, filepath.FromSlash(dir))
 	entries, err := files.ReadDir(dir)
@@ -323,7 +334,7 @@ func (o *Organisation) Name(name string) (*org.Statement, error) {
 	return o.Registered(&org.Statement{Kind: org.Name, Subject: name})
 }
 
-// signAndRegister signs a statement as it is, and puts it into the register.
+// signAndRegister signs a statement without changing its dates, and stores it in the register.
 func (o *Organisation) signAndRegister(s *org.Statement) error {
 	if o.key == nil {
 		return ErrNoOrgKey
@@ -335,6 +346,8 @@ func (o *Organisation) signAndRegister(s *org.Statement) error {
 	return o.registerStatement(s)
 }
 
+// registerStatement stores a signed statement in the register. If it replaces a name's key, the former statement goes
+// to the history.
 func (o *Organisation) registerStatement(s *org.Statement) error {
 	if err := o.archiveReplaced(s); err != nil {
 		return err
@@ -346,6 +359,7 @@ func statementPEM(s *org.Statement) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: statementBlock, Bytes: s.Marshal()})
 }
 
+// writeStatement writes a statement to a PEM file, and creates its directory. It does nothing if that is read-only.
 func writeStatement(path string, s *org.Statement) error {
 	err := durable.MkdirAll(filepath.Dir(path), 0o700)
 	if err == nil {
@@ -354,7 +368,8 @@ func writeStatement(path string, s *org.Statement) error {
 	return ignoreReadOnly(err)
 }
 
-// issueStatement signs a statement anew. A lifetime of 0 keeps that of an earlier statement, and is otherwise a year.
+// issueStatement dates a statement from now, signs it, and stores it in the register. A lifetime of 0 keeps that of a
+// registered statement that says the same, and is otherwise a year.
 func (o *Organisation) issueStatement(s *org.Statement, lifetime time.Duration) (*org.Statement, error) {
 	before, err := o.Registered(s)
 	if err != nil {
@@ -488,12 +503,13 @@ func (o *Organisation) Remove(s *org.Statement) error {
 	return cmp.Or(removeDurably(o.unconfirmedRegister().statementFileOf(s)), removeDurably(o.statementFileOf(s)))
 }
 
+// markWithdrawn creates the marker file that keeps renewals from signing a withdrawn name again.
 func (o *Organisation) markWithdrawn(name string) error {
 	path := o.withdrawalFileOf(name)
 	return cmp.Or(durable.MkdirAll(filepath.Dir(path), 0o700), durable.Replace(path, nil))
 }
 
-// withdrawalFileOf returns the empty file that marks a name as withdrawn.
+// withdrawalFileOf returns the path of the empty file that marks a name as withdrawn.
 func (o *Organisation) withdrawalFileOf(name string) string {
 	return filepath.Join(o.dir, filepath.FromSlash(withdrawnNames), name+".pem")
 }
@@ -535,6 +551,7 @@ func (o *Organisation) Renew(certificates *Register) (valid []*org.Statement, re
 	return valid, renewed, nil
 }
 
+// isRenewable reports whether a certificate is neither blocked nor retired.
 func isRenewable(c *Certificate) bool { return !c.Blocked && !c.Retired }
 
 // Member returns the CA that issues a new certificate of a service as a member of the organisation. It signs the name
@@ -558,9 +575,12 @@ func (o *Organisation) Member(a *pki.Authority, name string, key [32]byte, repla
 	return a.WithUnit(m.Unit()), err
 }
 
-// authorityForRenewal is Member for the renewal of a certificate. A directory from an old recovery kit may know less
-// than the certificate. It then takes the signed name from there, and does not loosen the certificate's rules. After a
-// restore, such a name stays as it is until an operator confirms it.
+// authorityForRenewal is like [Organisation.Member] for a renewal: it returns the CA that puts the organisation's
+// membership into the renewal of c, and renews the signed name too. o may be nil.
+//
+// A directory from an old recovery kit may know less than the certificate. It then takes the signed name from the
+// certificate, and does not loosen its rules. After a restore, such a name stays as it is until an operator confirms
+// it.
 func (o *Organisation) authorityForRenewal(a *pki.Authority, c *Certificate, lifetime time.Duration,
 ) (*pki.Authority, error) {
 	had, _ := org.MembershipOf(c.X509())
@@ -595,7 +615,8 @@ func (o *Organisation) authorityForRenewal(a *pki.Authority, c *Certificate, lif
 	return a.WithUnit(m.Unit()), err
 }
 
-// isBehind reports whether a certificate has the successor of the organisation's key.
+// isBehind reports whether this directory is outdated, because a certificate's membership m names the successor of its
+// key. m may be nil.
 func (o *Organisation) isBehind(m *org.Membership) bool {
 	return m != nil && m.Signer.Key != o.Signer.Key && m.Signer.SpeaksFor(o.Signer.Key)
 }

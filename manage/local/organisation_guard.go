@@ -38,6 +38,8 @@ func (r *Register) findMembership() *org.Membership {
 	return newest
 }
 
+// newMissingOrganisationError returns the error for a directory that lacks org.pem although its certificates name an
+// organisation.
 func newMissingOrganisationError(dir string) error {
 	return &pki.FileError{Path: filepath.Join(dir, orgPublicFile), Reason: "is missing, but the issued certificates " +
 		"name an organisation whose key is not here. " + CopyOrganisation}

@@ -19,6 +19,7 @@ import (
 // replaced key of the organisation vouches for nothing, so its successor signs them anew.
 const signedHistory = "signed/history"
 
+// historyFileOf returns the path that a signed name has in the history. Each key has its own file.
 func (o *Organisation) historyFileOf(s *org.Statement) string {
 	return filepath.Join(o.dir, filepath.FromSlash(signedHistory), fmt.Sprintf("%s.%x.pem", s.Subject, s.Key[:8]))
 }

@@ -27,15 +27,19 @@ const unconfirmedDir = "unconfirmed"
 var ErrUnconfirmed = errors.New("some names or titles come from a backup, and are signed again only after you " +
 	"have confirmed them. To list them, run: sealmq org adopt")
 
+// unconfirmedRegister returns the second register, which has the statements from a backup that an operator has yet to
+// confirm. It cannot sign.
 func (o *Organisation) unconfirmedRegister() *Organisation {
 	return &Organisation{Signer: o.Signer, dir: filepath.Join(o.dir, unconfirmedDir)}
 }
 
+// isRestored reports whether the directory comes from a restore or a recovery kit.
 func (o *Organisation) isRestored() bool {
 	_, err := files.Stat(o.unconfirmedRegister().dir)
 	return err == nil
 }
 
+// hasSigned reports whether a statement has a valid signature from the organisation's present key.
 func (o *Organisation) hasSigned(s *org.Statement) bool {
 	return s.Signer.Key == o.Signer.Key && s.Genuine()
 }
@@ -111,8 +115,8 @@ func (o *Organisation) removeEnded(stored []*org.Statement, isWithdrawn func(*or
 	return removed, nil
 }
 
-// takeReportedStatement takes a statement of the present key that the cluster has reported. It registers a renewal of
-// what the register has, and lets anything newer wait.
+// takeReportedStatement handles a statement of the present key that the cluster has reported. A renewal of a registered
+// statement goes into the register. A new one waits for an operator's confirmation, and an outdated one is ignored.
 func (o *Organisation) takeReportedStatement(s *org.Statement) error {
 	known, unread := o.Registered(s)
 	waits, err := o.unconfirmedRegister().Registered(s)
@@ -134,13 +138,15 @@ func isRenewalOf(s, known *org.Statement) bool {
 	return known != nil && known.SaysSame(s) && known.Since.Equal(s.Since) && s.Issued.After(known.Issued)
 }
 
+// isArchived reports whether the history has this signed name, or a later one for the same key.
 func (o *Organisation) isArchived(name *org.Statement) bool {
 	past, err := o.readStatement(o.historyFileOf(name))
 	return err == nil && !name.Since.After(past.Since)
 }
 
-// takeReportedPastName lets a name that has ended wait for the history. If the directory knows the name, it only takes
-// a renewal, which covers the later messages.
+// takeReportedPastName handles a replaced or withdrawn name that the cluster has reported. An unknown one waits for an
+// operator to confirm it for the history. Of a known one, only a renewal is taken, because that covers the later
+// messages.
 func (o *Organisation) takeReportedPastName(name *org.Statement) error {
 	past, _ := o.readStatement(o.historyFileOf(name))
 	switch known, err := o.Registered(name); {
@@ -156,7 +162,8 @@ func (o *Organisation) takeReportedPastName(name *org.Statement) error {
 	return writeStatement(o.unconfirmedRegister().historyFileOf(name), name)
 }
 
-// restoreEnforcement enforces names if a certificate from the directory's CA does.
+// restoreEnforcement turns the enforcement of names on if one of these DER certificates has it, and was signed by the
+// directory's CA.
 func (o *Organisation) restoreEnforcement(certificates [][]byte) error {
 	authority, err := pki.LoadAuthority(o.dir, pki.Client)
 	if err != nil || !o.Enforced.IsZero() {

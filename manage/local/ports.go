@@ -91,14 +91,15 @@ var ownPorts = sync.OnceValue(func() *portRange {
 	return p
 })
 
+// portRange is the range of ports that this process has claimed, and its position in that range.
 type portRange struct {
 	first int
 	next  atomic.Int32
 	claim net.PacketConn // held for as long as the process lives
 }
 
-// findFreePorts picks ports that are free now. It goes through the part of this process in turn, so that no new cluster
-// takes the port of a node that is down.
+// findFreePorts returns a client port for each node that is free now, as is its peer port. It cycles through the range
+// of this process, so that a new cluster does not take the port of a node that is down.
 func findFreePorts(nodes int) ([]int, error) {
 	own := ownPorts()
 	var ports []int
@@ -115,6 +116,7 @@ func findFreePorts(nodes int) ([]int, error) {
 	return nil, fmt.Errorf("could not find %d free ports between %d and %d", nodes, own.first, own.first+partSize)
 }
 
+// loopback returns the address of a port on 127.0.0.1.
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
 // checkFree returns an error if nobody can listen on an address now: a nodeerr.PortError if the port is taken.
@@ -150,6 +152,7 @@ func FreeMember(name string) (broker.Member, error) {
 	return memberAt(name, addresses[0]), nil
 }
 
+// memberAt returns a member with a client address, and with its peer port peerOffset above that.
 func memberAt(name string, client netip.AddrPort) broker.Member {
 	peer := netip.AddrPortFrom(client.Addr(), client.Port()+peerOffset)
 	return broker.Member{Node: name, Client: client.String(), Peer: peer.String()}

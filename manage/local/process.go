@@ -24,6 +24,8 @@ type process struct {
 	readyLine string // read after isReady
 }
 
+// startProcess starts a node as a child process that writes to the node's log. It does not wait until the node is
+// ready.
 func startProcess(binary string, arguments []string, n *Node) (instance, error) {
 	p, err := spawn(binary, arguments, n.LogFile(), "ready ")
 	if err != nil {
@@ -32,7 +34,8 @@ func startProcess(binary string, arguments []string, n *Node) (instance, error) 
 	return p, nil
 }
 
-// spawn starts a process that is ready when the first line of its stdout begins with readyPrefix.
+// spawn starts a child process whose standard error is appended to logFile. The process counts as ready once the first
+// line of its standard output begins with readyPrefix.
 func spawn(binary string, arguments []string, logFile, readyPrefix string) (*process, error) {
 	log, err := os.OpenFile(logFile, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -85,7 +88,8 @@ func (p *process) run(started chan<- error) {
 	close(p.done)
 }
 
-// watchForReadyLine waits for the line that says that the process is ready, and drops whatever else comes on stdout.
+// watchForReadyLine closes isReady if the first line of stdout begins with readyPrefix. It discards the remaining
+// output.
 func (p *process) watchForReadyLine(stdout *os.File, readyPrefix string) {
 	defer stdout.Close()
 	r := bufio.NewReader(stdout)
@@ -97,6 +101,7 @@ func (p *process) watchForReadyLine(stdout *os.File, readyPrefix string) {
 	io.Copy(io.Discard, r)
 }
 
+// waitReady blocks until the process is ready. If it exits or ctx ends first, the error quotes the end of its log.
 func (p *process) waitReady(ctx context.Context) error {
 	select {
 	case <-p.isReady:
@@ -108,6 +113,7 @@ func (p *process) waitReady(ctx context.Context) error {
 	}
 }
 
+// describeExit says how the process has ended. Call it only after done is closed.
 func (p *process) describeExit() string {
 	if p.err != nil {
 		return p.err.Error()
@@ -115,6 +121,7 @@ func (p *process) describeExit() string {
 	return "exit status 0"
 }
 
+// stop asks the process to shut down, and waits until it has or ctx is done. If it cannot ask, it kills the process.
 func (p *process) stop(ctx context.Context) error {
 	if err := interrupt(p.command.Process); err != nil {
 		p.kill()
@@ -128,6 +135,7 @@ func (p *process) stop(ctx context.Context) error {
 	}
 }
 
+// kill kills the process, and waits until it is gone.
 func (p *process) kill() {
 	p.command.Process.Kill() // it may have ended already
 	<-p.done

@@ -137,7 +137,8 @@ func moveContentsToParent(dir string) error {
 	return files.Remove(dir)
 }
 
-// applyDefaults sets defaults.
+// applyDefaults fills in the members, the Raft timeout and the number of groups if they are not set, and validates the
+// result.
 func (o *Options) applyDefaults() (err error) {
 	if o.Members == nil {
 		if o.Members, err = newLocalMembers(o.Nodes, o.Port); err != nil {
@@ -177,6 +178,7 @@ func CheckGroups(n int) error {
 	return nil
 }
 
+// buildCluster returns the Cluster that the options describe, given its ID. It writes no files.
 func (o Options) buildCluster(cluster [16]byte) *Cluster {
 	c := &Cluster{Dir: o.Dir}
 	for _, m := range o.Members {
@@ -185,6 +187,7 @@ func (o Options) buildCluster(cluster [16]byte) *Cluster {
 	return c
 }
 
+// defaultTo returns value, or otherwise if value is zero.
 func defaultTo[T comparable](value, otherwise T) T {
 	var zero T
 	if value == zero {
@@ -248,7 +251,7 @@ func (o Options) applyEnforcement(dir string) error {
 	return signer.Enforce()
 }
 
-// makeTree writes everything below dir.
+// makeTree creates the CAs and the files of all nodes in dir, and then calls o.Complete.
 func makeTree(o Options, dir string, cluster [16]byte) error {
 	all, err := newAuthorities(CADir(dir), cluster)
 	if err != nil {
@@ -274,6 +277,7 @@ func makeTree(o Options, dir string, cluster [16]byte) error {
 	return o.Complete(o.buildCluster(cluster))
 }
 
+// makeNode writes all files of a node except its data into a tree, and the tree's .gitignore.
 func makeNode(o broker.Options, tree string, m broker.Member, a authorities) error {
 	// A tree has private keys, and is often made in a checkout.
 	if err := durable.ReplaceAlone(filepath.Join(tree, ".gitignore"), []byte("*\n")); err != nil {
@@ -283,7 +287,7 @@ func makeNode(o broker.Options, tree string, m broker.Member, a authorities) err
 	return a.makeNode(CADir(tree), dir, o, m, configText(o, dir))
 }
 
-// makeNode writes everything of a node but its data.
+// makeNode writes a node's root key, certificates and configuration into dir. It does not create its data directory.
 func (a authorities) makeNode(ca, dir string, o broker.Options, m broker.Member, config string) error {
 	if err := durable.MkdirAll(filepath.Join(dir, "tls"), 0o700); err != nil {
 		return err

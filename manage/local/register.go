@@ -40,6 +40,7 @@ func OpenRegister(ca string) *Register {
 	return r
 }
 
+// add indexes a certificate in memory by its key and its principal. It writes no file.
 func (r *Register) add(c *Certificate) {
 	r.byKey[c.Key()] = c
 	r.byPrincipal[c.Name.Principal()] = append(r.byPrincipal[c.Name.Principal()], c)

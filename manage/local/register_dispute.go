@@ -29,13 +29,15 @@ func (r *Register) FindDispute(c *Certificate) Dispute {
 	return r.compareRights(&Certificate{Certificate: newer}, c)
 }
 
+// compareRights returns the rights that a newer certificate has beyond the known one for the same key.
 func (r *Register) compareRights(newer, known *Certificate) Dispute {
 	_, was, _ := known.Lifetime(r.ca)
 	_, is, _ := newer.Lifetime(r.ca)
 	return Dispute{Unattended: newer.IsUnattended() && !known.IsUnattended(), Lifetime: was && !is}
 }
 
-// checkNewer returns an error if a newer certificate would lift a limit of the known one for its key.
+// checkNewer returns an error if a newer certificate would lift a limit of the known one for its key. If the limit is
+// one that a [Dispute] describes, it also records the dispute.
 func (r *Register) checkNewer(newer, known *Certificate) error {
 	if known.Blocked {
 		return errors.New("the certificate that was issued here for the same key is blocked. If you trust the newer " +

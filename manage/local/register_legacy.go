@@ -21,6 +21,7 @@ func (r *Register) MayBeLegacy(c *Certificate) bool {
 	return since.IsZero() || c.Issued.Before(since)
 }
 
+// isMember reports whether a certificate names an organisation.
 func isMember(c *Certificate) bool {
 	m, _ := org.MembershipOf(c.X509())
 	return m != nil
@@ -50,9 +51,9 @@ func (r *Register) findOrganisedSince() time.Time {
 // firstOrganisationYear is the year in which SealMQ got organisations.
 const firstOrganisationYear = 2026
 
-// wasDeleted reports whether a certificate that only the cluster has once had a copy here. Otherwise, this directory is
-// older than the certificate. Early versions left no trace of a copy, but a later certificate of theirs shows that the
-// directory was still in use.
+// wasDeleted reports whether a certificate that only the cluster has was once in this directory, and was deleted. If
+// not, the directory is merely older than the certificate. Early versions left no trace of a copy, but a later
+// certificate of theirs shows that the directory was still in use.
 func (r *Register) wasDeleted(c *Certificate) bool {
 	if _, err := files.Stat(traceFile(r.ca, c)); err == nil {
 		return true

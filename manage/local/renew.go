@@ -114,7 +114,8 @@ func ReadCertificate(file string) (Certificate, error) {
 	return Certificate{Certificate: c, Files: []string{file}}, nil
 }
 
-// keyFile returns where the private key lies, "" if that is not here.
+// keyFile returns the path of the private key beside the certificate's first file, or "" if it has no file on this
+// machine.
 func (c *Certificate) keyFile() string {
 	if len(c.Files) == 0 {
 		return ""

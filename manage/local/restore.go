@@ -30,7 +30,7 @@ import (
 
 const planFile = "RESTORING"
 
-// plan is what must stay the same when a restore is run again.
+// restorePlan records the choices that must stay the same when an interrupted restore is run again.
 type restorePlan struct {
 	Backup      uint64
 	Run         string
@@ -117,6 +117,8 @@ func CheckRestoredGroups(from node.Restoration) error {
 		"%[1]d from %[1]d to %d", old, broker.MaxGroups/old*old)}
 }
 
+// checkPreconditions returns an error if the restore must not begin: the directory is neither empty nor an unfinished
+// restore, the CAs are another cluster's, a node's address is in use, or [node.CheckRestore] or o.Check objects.
 func (o *RestoreOptions) checkPreconditions(ctx context.Context) error {
 	bytes, _ := o.From.Backup.List.Bytes()
 	_, noPlan := files.Stat(filepath.Join(o.Dir, planFile))
@@ -145,7 +147,9 @@ func (o *RestoreOptions) checkPreconditions(ctx context.Context) error {
 	return o.Check()
 }
 
-// lockAndApplyPlan locks the plan, writes it if there is none, and makes the options follow it.
+// lockAndApplyPlan locks the plan's file, and writes a plan if there is none. It fails if an existing plan contradicts
+// the options, and otherwise takes the incarnation and the members from it. Closing the returned file releases the
+// lock. With anyPorts, only the number of members has to match.
 func (o *RestoreOptions) lockAndApplyPlan(anyPorts bool) (_ files.File, err error) {
 	if err := durable.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, newCannotCreateError(o.Dir, err)
@@ -211,7 +215,8 @@ func (o *RestoreOptions) lockAndApplyPlan(anyPorts bool) (_ files.File, err erro
 // newIncarnation returns the incarnation of a cluster that is restored now: see [wire.RestoredAt].
 func newIncarnation() uint64 { return uint64(time.Now().Unix())*1e9 + rand.Uint64N(1e9) }
 
-// makeFiles makes all of the tree but the first node's data, unless an earlier try has come as far as that.
+// makeFiles creates the whole tree except the first node's data. It keeps the files of an earlier attempt that had
+// already begun to restore that data.
 func (o *RestoreOptions) makeFiles(c *Cluster) error {
 	first := c.Nodes[0].Options
 	if node.Restoring(first.DataDir) {
@@ -244,8 +249,8 @@ func (o *RestoreOptions) makeFiles(c *Cluster) error {
 	return o.Inhabit(c)
 }
 
-// installAuthorities copies the authorities into the tree, without the certificates of the lost nodes, or makes new
-// ones.
+// installAuthorities puts the CAs into the tree and returns them. It copies them from o.CA or o.CAFiles, or else
+// creates new ones.
 func (o *RestoreOptions) installAuthorities(cluster [16]byte) (authorities, error) {
 	var err error
 	switch {
@@ -262,6 +267,7 @@ func (o *RestoreOptions) installAuthorities(cluster [16]byte) (authorities, erro
 	return loadAuthorities(CADir(o.Dir), cluster)
 }
 
+// copyAuthorities copies the directory o.CA into the tree, without the certificates of the lost nodes.
 func (o *RestoreOptions) copyAuthorities() error {
 	return fs.WalkDir(files.DirFS(o.CA), ".", func(name string, entry fs.DirEntry, err error) error {
 		if durable.IsLostAndFound(entry) {
@@ -282,6 +288,7 @@ func (o *RestoreOptions) copyAuthorities() error {
 	})
 }
 
+// loadAuthorities loads the three CAs in a directory. It fails unless they belong to the given cluster.
 func loadAuthorities(dir string, cluster [16]byte) (authorities, error) {
 	all := authorities{}
 	for _, kind := range authorityKinds {

@@ -74,8 +74,10 @@ func (o *Organisation) findKeysBefore(at time.Time, name string) (keys [][32]byt
 	return keys, err
 }
 
+// unsignedDir returns the directory of the notes that [NoteIdentityKeys] writes.
 func (o *Organisation) unsignedDir() string { return filepath.Join(o.dir, "signed", "unsigned") }
 
+// unsignedFileOf returns the path of the note that says when a name had an identity key.
 func (o *Organisation) unsignedFileOf(name string, key [32]byte) string {
 	return filepath.Join(o.unsignedDir(), fmt.Sprintf("%s.%x", name, key))
 }
@@ -153,6 +155,7 @@ func ListIdentityKeys(parts credentials.Files) (keys [][32]byte) {
 	return keys
 }
 
+// routineFileOf returns the path of the note that says when a routine rekey replaced a key of a name.
 func (o *Organisation) routineFileOf(name string, key [32]byte) string {
 	return filepath.Join(o.dir, "signed", "routine", fmt.Sprintf("%s.%x", name, key[:8]))
 }
@@ -184,6 +187,7 @@ func (o *Organisation) NoteRoutineRekey(name string, next [32]byte) error {
 	return nil
 }
 
+// writeNote writes a time into a file, and creates its directory.
 func writeNote(path string, at time.Time) error {
 	if err := durable.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err

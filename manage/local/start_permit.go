@@ -48,6 +48,7 @@ func WriteStartPermit(c *Cluster, tree string) (err error) {
 	return durable.Replace(StartPermit{Tree: c.Dir}.path(), append(text, '\n'))
 }
 
+// readRecord reads the permit's file. ok is false if that is missing, damaged or for another cluster.
 func (p StartPermit) readRecord() (r permitRecord, ok bool) {
 	text, err := files.ReadFile(p.path())
 	ok = err == nil && json.Unmarshal(text, &r) == nil && r.Cluster == p.Cluster
@@ -73,6 +74,8 @@ func (p StartPermit) Check() error {
 const rejoinHint = "if other nodes have data, give the empty ones current bundles with sealmq node bundle. If none " +
 	"has, run sealmq backup restore"
 
+// findDoubt says why the permit may be a copy of a spent one: it has moved, or it is old. It returns "" if there is no
+// such reason.
 func (p StartPermit) findDoubt(r permitRecord) string {
 	host, _ := os.Hostname()
 	here, unread := files.Stat(p.Tree)

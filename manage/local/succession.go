@@ -41,6 +41,7 @@ func RetireAuthorities(ca string) error {
 	}, "there are no old CAs")
 }
 
+// isPendingSuccessor reports whether a CA is a successor that does not sign yet.
 func isPendingSuccessor(a pki.AuthorityInfo) bool { return a.State == pki.Next }
 
 // NotRenewed returns the principals that still have a certificate signed by a previous CA. It ignores blocked and
@@ -75,9 +76,9 @@ func (c *Certificate) Current(ca string) (bool, error) {
 	return err == nil && a.Signed(c.Certificate), err
 }
 
-// runSuccessionStep does a step for each authority that needs it, and copies what is to be trusted to the nodes of the
-// tree. needs looks at the authorities of one kind; why says what keeps all of them from this step. If none needs it,
-// the error says done.
+// runSuccessionStep runs one step of a CA rotation for each kind of CA that still needs it, and then copies the trusted
+// certificates to the tree's nodes. needs gets the CAs of one kind. If it returns a reason, the step is refused for all
+// kinds. If no kind needs the step, the result is an error with the text done.
 func runSuccessionStep(ca string, step func(ca string, kind pki.Kind) error,
 	needs func([]pki.AuthorityInfo) (needs bool, why string), done string) error {
 	var todo []pki.Kind
@@ -110,7 +111,7 @@ func runSuccessionStep(ca string, step func(ca string, kind pki.Kind) error,
 	return nil
 }
 
-// distributeTrustedCAs copies the certificates of an authority to the nodes and the contexts of its tree.
+// distributeTrustedCAs copies the trusted CA certificates of one kind to the nodes and the [TrustFile] of the tree.
 func distributeTrustedCAs(ca string, kind pki.Kind) error {
 	trusted, err := files.ReadFile(pki.CertFile(ca, kind))
 	if err != nil {

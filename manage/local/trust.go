@@ -62,6 +62,7 @@ func CompareAuthorities(setup *backup.Setup, have []pki.Life) (m AuthorityMatch)
 	return m
 }
 
+// authorityText describes a CA by its kind, key and start date, for messages.
 func authorityText(a backup.Authority) string {
 	return fmt.Sprintf("%s CA %x (valid from %s)", a.Kind, a.Key,
 		time.UnixMilli(a.FromMillis).UTC().Format(time.DateOnly))

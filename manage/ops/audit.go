@@ -27,6 +27,7 @@ type AuditReader struct {
 	head   AuditHead
 }
 
+// fetchPage requests one page of the events that follow the number after, and are not older than since.
 func (r *AuditReader) fetchPage(ctx context.Context, after uint64, since time.Time) (page admin.AuditPage, err error) {
 	ctx, cancel := r.RequestContext(ctx)
 	defer cancel()
@@ -38,12 +39,14 @@ func (r *AuditReader) fetchPage(ctx context.Context, after uint64, since time.Ti
 	return page, fail.NeedsAdmin(r.client, err)
 }
 
+// fetchHead sets r.head to the chain's newest event, at which all later reads stop.
 func (r *AuditReader) fetchHead(ctx context.Context) error {
 	page, err := r.fetchPage(ctx, math.MaxUint64, time.Time{})
 	r.head = AuditHead{page.Last, page.Hash}
 	return err
 }
 
+// forEachEvent calls fn with each event that follows the number after, up to r.head. It does not verify the hash chain.
 func (r *AuditReader) forEachEvent(ctx context.Context, after uint64, fn func(*client.AuditEvent) error) error {
 	for after < r.head.number {
 		page, err := r.fetchPage(ctx, after, time.Time{})
@@ -62,7 +65,8 @@ func (r *AuditReader) forEachEvent(ctx context.Context, after uint64, fn func(*c
 	return nil
 }
 
-// verifyChain follows the chain after a number to the head, and calls fn with each event that fits.
+// verifyChain adds the events that follow the number after to chain, and checks that it ends at r.head. It calls fn
+// with each event that continues the chain.
 func (r *AuditReader) verifyChain(ctx context.Context, chain *AuditChain, after uint64,
 	fn func(*client.AuditEvent) error,
 ) error {
@@ -190,7 +194,8 @@ func (r *AuditReader) findNewestEvents(ctx context.Context, q *AuditQuery, since
 	return found, nil
 }
 
-// resolveNames finds the names that events are about among the grants and mailboxes that are there.
+// resolveNames maps the mailbox hashes in events to names, as far as the present grants and mailboxes have those names.
+// It tells the user if it gives up.
 func (r *AuditReader) resolveNames(ctx context.Context, events []client.AuditEvent) map[[16]byte]string {
 	wanted, names := map[[16]byte]bool{}, map[[16]byte]string{}
 	for _, e := range events {
@@ -293,6 +298,8 @@ func (q *AuditQuery) Check() (since time.Time, err error) {
 	return since, nil
 }
 
+// matchesPrincipal reports whether the actor of an event is the one that the query asks for. The query may leave out
+// the role.
 func (q *AuditQuery) matchesPrincipal(by string) bool {
 	if q.MatchBy != nil {
 		return q.MatchBy(by)
@@ -300,6 +307,7 @@ func (q *AuditQuery) matchesPrincipal(by string) bool {
 	return by == q.By || fail.HasRole(by) && path.Base(by) == q.By
 }
 
+// matches reports whether an event passes the query's filters for the actor, the acts and the mailbox.
 func (q *AuditQuery) matches(e *client.AuditEvent) bool {
 	if q.By != "" && !q.matchesPrincipal(e.By) {
 		return false

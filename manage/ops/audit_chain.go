@@ -41,6 +41,7 @@ func (h *AuditHead) Set(text string) (err error) {
 	return nil
 }
 
+// fillFromHex decodes hexadecimal text into dst, and reports whether it was valid and had exactly that length.
 func fillFromHex(dst []byte, text string) bool {
 	b, err := hex.DecodeString(text)
 	copy(dst, b)
@@ -110,6 +111,7 @@ func (c *AuditChain) Result() api.AuditVerified {
 	}
 }
 
+// newBrokenChainError returns the integrity error audit_broken with a hint and a formatted message.
 func newBrokenChainError(hint, format string, args ...any) error {
 	return &fail.Error{Exit: fail.ExitIntegrity, Code: "audit_broken", Message: fmt.Sprintf(format, args...),
 		Hint: hint}
@@ -121,7 +123,8 @@ const (
 		"newest events. To check:\nsealmq audit ls --act backup_restore,recover"
 )
 
-// moveTo goes to the next event, or to where the chain begins.
+// moveTo makes h the chain's last position. It fails if h contradicts the saved head, or if the chain begins after
+// that.
 func (c *AuditChain) moveTo(h AuditHead) error {
 	switch {
 	case c.Saved.number == 0:
@@ -135,7 +138,7 @@ func (c *AuditChain) moveTo(h AuditHead) error {
 	return nil
 }
 
-// checkPosition checks that the chain is at h. The first call says where it begins.
+// checkPosition returns an error unless the chain's last position is h. If the chain has not begun, it begins at h.
 func (c *AuditChain) checkPosition(h AuditHead) error {
 	switch {
 	case !c.begun:
@@ -148,6 +151,7 @@ func (c *AuditChain) checkPosition(h AuditHead) error {
 	return nil
 }
 
+// appendEvent advances the chain by an event, which must directly follow the last one.
 func (c *AuditChain) appendEvent(e *client.AuditEvent) error {
 	if err := c.checkPosition(AuditHead{e.Number - 1, e.Previous}); err != nil {
 		return err
@@ -156,7 +160,7 @@ func (c *AuditChain) appendEvent(e *client.AuditEvent) error {
 	return c.moveTo(AuditHead{e.Number, e.Hash})
 }
 
-// checkEnd checks that the chain ends with a head, and not before the saved one.
+// checkEnd returns an error unless the chain ends at h, and h is not before the saved head.
 func (c *AuditChain) checkEnd(h AuditHead) error {
 	if err := c.checkPosition(h); err != nil || h.number >= c.Saved.number {
 		return err

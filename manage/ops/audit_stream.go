@@ -130,6 +130,7 @@ func (s *AuditStream) follow(ctx context.Context, r *AuditReader, groups int) er
 	}
 }
 
+// notifyIdle calls s.Idle under the lock, if it is set.
 func (s *AuditStream) notifyIdle() error {
 	if s.Idle == nil {
 		return nil
@@ -153,6 +154,7 @@ func checkGroupCount(ctx context.Context, r *AuditReader, groups int) error {
 const gapHint = "the cluster has deleted them because of their age or its limit. Keep the export so far, and begin " +
 	"a new one without the head"
 
+// gapError returns the error for events after the saved head that the cluster has deleted, up to the number dropped.
 func (r *AuditReader) gapError(saved AuditHead, dropped uint64) error {
 	return addGroupToError(r.group, newBrokenChainError(gapHint, "the events %d to %d are gone", saved.number+1,
 		dropped))
@@ -191,6 +193,8 @@ func (s *AuditStream) exportNextPage(ctx context.Context, r *AuditReader, evenIf
 	return chain.last.number, page.Last, s.writeBlock(r.group, &chain, lines.Bytes())
 }
 
+// writeBlock writes the lines of one block, and then saves the chain's new head. The first block after a resumption
+// begins with a line break, because the earlier run may have ended within a line.
 func (s *AuditStream) writeBlock(group uint16, chain *AuditChain, lines []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -40,6 +40,7 @@ type exportedChain struct {
 	recent   [][32]byte // the hashes of the events up to the last one; at least the repeatable ones
 }
 
+// ensureChain returns the chain of a group, which it creates if necessary. Group 0 is the audit log.
 func (v *AuditVerifier) ensureChain(group uint16) *exportedChain {
 	if v.chains == nil {
 		v.chains = map[uint16]*exportedChain{}
@@ -119,6 +120,8 @@ const repeatable = sink.RepeatBytes / 128
 
 const asWritten = "verify the unmodified output of \"sealmq audit export\""
 
+// verifyLine checks line n of an export, and adds its event or head to the chain of its group. It tolerates a line that
+// was cut off if a resumed export follows.
 func (v *AuditVerifier) verifyLine(n int, line []byte) error {
 	var end api.AuditHead
 	var head AuditHead
@@ -178,6 +181,8 @@ func (c *exportedChain) addEvent(e *client.AuditEvent) error {
 	return c.appendEvent(e)
 }
 
+// endBlock checks the line that ends a block: its count of events and its head must match the block. It then begins the
+// next block.
 func (c *exportedChain) endBlock(end *api.AuditHead, head AuditHead) error {
 	events, repeated := c.inBlock, c.repeated
 	switch c.inBlock, c.repeated = 0, false; {

@@ -37,6 +37,7 @@ func SaveBody(dir string, seq uint64, id client.MessageID, body io.Reader) (path
 	return path, durable.Rename(temporary, path)
 }
 
+// hashFile returns the SHA-256 of a file's content.
 func hashFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -142,6 +142,8 @@ func ExplainMailbox(ctx context.Context, c *client.Client, name string) (d api.E
 	}, nil
 }
 
+// rehearseSend checks whether this client could send to a mailbox, and whether receivers accept its name. It sends
+// nothing.
 func rehearseSend(ctx context.Context, c *client.Client, box client.Condition) (client.MailboxCheck, doctor.OwnName) {
 	checks, err := doctor.CheckMailboxes(ctx, c, box)
 	if err != nil {

@@ -14,7 +14,7 @@ func WarnOfSettings(e Env, box client.Mailbox) {
 	WarnOfRetention(e, box)
 }
 
-// sayExcessOverLimits says how much of a mailbox is beyond its limits.
+// sayExcessOverLimits tells the user by how much a mailbox exceeds its limits.
 func sayExcessOverLimits(e Env, box client.Mailbox) {
 	messages := box.Ready + box.Leased + box.Parked + box.Dead + box.Behind
 	bytes := box.Bytes - min(box.Bytes, box.RetainedBytes) // Retained messages give way.

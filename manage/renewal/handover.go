@@ -20,8 +20,9 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// clusterLink gives renewed certificates to the cluster, where their holders fetch them, and asks which certificates it
-// keeps. Only the node that leads the control group takes them.
+// clusterLink is a connection to a cluster that is authenticated with the CAs' keys. It uploads renewed certificates,
+// which their holders then fetch, and lists those that the cluster keeps. Only the leader of the control group takes
+// uploads, so it tries the nodes in turn.
 type clusterLink struct {
 	signer *pki.Credentials
 	nodes  map[string][]string // addresses by node, or under anyNode
@@ -35,6 +36,7 @@ type clusterLink struct {
 // anyNode is the name of the address that stands for the whole cluster.
 const anyNode = "any node"
 
+// newClusterLink returns a link to the nodes of a context. It does not connect yet.
 func newClusterLink(signer *pki.Credentials, c *client.Context) *clusterLink {
 	h := &clusterLink{signer: signer, nodes: map[string][]string{}}
 	for node, address := range c.Nodes {
@@ -75,6 +77,7 @@ func (h *clusterLink) awaitNodes(ctx context.Context) error {
 	return nil
 }
 
+// setNodes replaces the known nodes with those in a reply. A node's known addresses stay ahead of the reported one.
 func (h *clusterLink) setNodes(reply *wire.SlotMapReply) {
 	present := map[string][]string{}
 	for _, n := range reply.Nodes {
@@ -95,7 +98,7 @@ var errBlocked = errors.New("blocked")
 // errNotServed means that the node is of a version, or at a feature level, that does not know a request.
 var errNotServed = errors.New("the cluster does not support this request")
 
-// uploadCertificate gives the cluster a certificate that replaces one that was issued at a time.
+// uploadCertificate gives the cluster a renewal. replaced is when the certificate that it replaces was issued.
 func (h *clusterLink) uploadCertificate(ctx context.Context, c *local.Certificate, replaced time.Time) error {
 	return h.call(ctx, &wire.CertificatePut{Certificate: c.DER(), ReplacedMillis: replaced.UnixMilli()}, &wire.Done{})
 }
@@ -140,7 +143,8 @@ func (h *clusterLink) listPrincipals(ctx context.Context) (*wire.PrincipalListRe
 	}
 }
 
-// call has a request answered. It tries all nodes again and again until ctx ends.
+// call sends a request and decodes its reply. It tries the nodes in turn until one accepts it, one refuses it for good,
+// or ctx ends.
 func (h *clusterLink) call(ctx context.Context, m, reply wire.Message) error {
 	for {
 		var failed error
@@ -216,6 +220,8 @@ func (h *clusterLink) dial(ctx context.Context, node string) (failed error) {
 	return failed
 }
 
+// dialAt opens a TLS connection to an address, and makes it the link's connection. The certificate there must be that
+// of node, or of any node for anyNode. Its dates are not checked.
 func (h *clusterLink) dialAt(ctx context.Context, node, address string) error {
 	admit := func(p pki.Holder) error {
 		if p.Role != pki.Node || p.ID != node && node != anyNode {
@@ -296,12 +302,14 @@ type certificateSurvey struct {
 	refused  []Failure                  // certificates that the register has not taken
 }
 
+// keptCertificate is a certificate that the cluster stores, with the state in which it does.
 type keptCertificate struct {
 	*pki.Certificate
 	as   wire.Kept
 	held bool
 }
 
+// isBlocked reports whether the cluster has a block that covers a certificate. Nodes are never blocked.
 func (s *certificateSurvey) isBlocked(c *local.Certificate) bool {
 	return c.Name.Role != pki.Node && c.Issued.UnixMilli() < s.blocks[c.Name.Principal()]
 }

@@ -1,6 +1,11 @@
 // Package renewal renews and retires the certificates of a cluster's CAs, and uploads them to the cluster, where nodes
 // and services fetch them. It also performs the last step of a CA replacement, which depends on those renewals.
 //
+// [Renewal.Run] opens the register of the CA directory, and completes it with the cluster's certificates and blocks. It
+// then renews the chosen certificates one by one, revokes the keys that were replaced under a block, and renews the
+// organisation's statements. A renewal is uploaded before it is written to its files, so that none is kept for a holder
+// that the cluster has blocked. A run is sequential, and the package has no locks.
+//
 // The package does not depend on the command line. It reports the failures that an operator can act on as a
 // [caerr.Error].
 package renewal
@@ -221,6 +226,7 @@ func (r *Renewal) renewStatements(ctx context.Context) error {
 	return cmp.Or(err, ExplainWithdrawn(withdrawn))
 }
 
+// putStatements uploads encoded statements in batches, and returns the titles that the cluster reports as withdrawn.
 func (r *Renewal) putStatements(ctx context.Context, all [][]byte) (withdrawn []admin.WithdrawnTitle, err error) {
 	for some := range slices.Chunk(all, wire.StatementItems) {
 		m, reply := &wire.StatementPut{Statements: some}, new(wire.Done)
@@ -251,7 +257,8 @@ func (r *Renewal) setHosts(wanted []*local.Certificate) error {
 	return nil
 }
 
-// loadSurvey learns what the cluster knows of certificates and blocks, or says that it does not.
+// loadSurvey sets r.surveyed to the cluster's certificates and blocks. If the run is offline, or can do without a
+// cluster that is down, it warns that the blocks are unknown instead.
 func (r *Renewal) loadSurvey(ctx context.Context, args []string) (err error) {
 	// An operator or a monitor can be renewed while the cluster is down. A later run uploads the certificate.
 	needed := len(args) == 0 || r.Retire || slices.ContainsFunc(args, func(arg string) bool {
@@ -274,7 +281,8 @@ func (r *Renewal) loadSurvey(ctx context.Context, args []string) (err error) {
 	return nil
 }
 
-// renewAll renews or retires certificates, and returns an item for each one with which that did not fail.
+// renewAll renews or retires certificates, and records each outcome in the report. It returns an item for each one that
+// has succeeded, is temporary or needs confirmation. It stops if the cluster is unreachable.
 func (r *Renewal) renewAll(ctx context.Context, wanted []*local.Certificate, named bool) (items []Item) {
 	for _, c := range wanted {
 		item, err := r.renewCertificate(ctx, c, named)
@@ -289,8 +297,8 @@ func (r *Renewal) renewAll(ctx context.Context, wanted []*local.Certificate, nam
 	return items
 }
 
-// renewCertificate renews a certificate if it is due or was named, and hands it to the cluster, also if it was renewed
-// before: that may have been offline.
+// renewCertificate renews a certificate if it is due, outdated or was named, or retires it if r.Retire is set. It
+// uploads the certificate even if no renewal was due, because the last one may have been made offline.
 func (r *Renewal) renewCertificate(ctx context.Context, c *local.Certificate, named bool) (item Item, err error) {
 	if r.Retire {
 		if err := c.Retire(r.CA); err != nil {
@@ -363,7 +371,8 @@ func (r *Renewal) renewCertificate(ctx context.Context, c *local.Certificate, na
 	return r.uploadAndWrite(ctx, c, next, item, renew)
 }
 
-// uploadAndWrite uploads the successor of a certificate, and then writes it to the files if it is new to any of them.
+// uploadAndWrite uploads next, the successor of c, unless the cluster has it or cannot take it. It then writes next to
+// the certificate's files if it was renewed or one of them is outdated. It returns the updated item.
 func (r *Renewal) uploadAndWrite(ctx context.Context, c *local.Certificate, next *local.Renewal,
 	item Item, renewed bool,
 ) (Item, error) {
@@ -435,8 +444,8 @@ func (r *Renewal) hasDueStatement(principal string) bool {
 	})
 }
 
-// reachCluster returns a way to give certificates to the nodes that the context beside the authorities names, or else
-// the one that commands use.
+// reachCluster returns a link to the nodes in the context beside the CAs, or else in the one from r.LoadContext. It
+// does not connect yet.
 func (r *Renewal) reachCluster() (*clusterLink, error) {
 	signer, err := pki.Signer(r.CA)
 	if err := local.NoAuthority(r.CA, local.Operator, err); err != nil {
@@ -518,8 +527,8 @@ func (r *Renewal) surveyCluster(ctx context.Context) (*certificateSurvey, error)
 	return s, nil
 }
 
-// registerReported gives the register a certificate of the cluster. A retired one is not listed any more, so learn says
-// when that is news here.
+// registerReported adds a certificate that the cluster has reported to the register. It tells the operator if that
+// retires the certificate, because retired ones are no longer listed.
 func (r *Renewal) registerReported(c *pki.Certificate, retired bool) error {
 	known := r.register.ForKey(c)
 	news := known == nil || !known.Retired
@@ -555,8 +564,8 @@ func (r *Renewal) sendRetirements(ctx context.Context) {
 	}
 }
 
-// reportMissingCertificates reports the certificates of the cluster that were not taken, and returns an item for each
-// principal that has grants or mailboxes but no certificate that is known here.
+// reportMissingCertificates reports the cluster's certificates that the register has rejected. It returns an item for
+// each principal that has grants or mailboxes, but no certificate that is known here.
 func (r *Renewal) reportMissingCertificates() (items []Item) {
 	if r.surveyed == nil {
 		return nil
@@ -601,7 +610,7 @@ func checkClock(all []*local.Certificate) error {
 // copied are the roles whose renewed certificates somebody has to copy, unless an upgraded cluster takes them.
 var copied = []pki.Role{pki.Human, pki.Viewer, pki.Monitor, pki.Issuing}
 
-// listCertificateFiles returns all files that make "renew" know a certificate.
+// listCertificateFiles returns the paths of a certificate's files, including its copy in the CA directory.
 func listCertificateFiles(c *local.Certificate) []string {
 	if c.Copy == "" {
 		return c.Files
@@ -609,6 +618,7 @@ func listCertificateFiles(c *local.Certificate) []string {
 	return append(slices.Clone(c.Files), c.Copy)
 }
 
+// isSameFile reports whether two paths lead to the same existing file.
 func isSameFile(a, b string) bool {
 	one, err := files.Stat(a)
 	if err != nil {

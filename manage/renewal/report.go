@@ -29,6 +29,7 @@ type Failure struct {
 	Err  error
 }
 
+// addOutcome counts a success if err is nil, and otherwise records a failure under name.
 func (r *Report) addOutcome(name string, err error) {
 	if err == nil {
 		r.Done++

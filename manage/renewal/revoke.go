@@ -87,6 +87,7 @@ func NoteBlockedKeys(ctx context.Context, c *client.Client, ca, name string, blo
 	return cmp.Or(err, unlisted)
 }
 
+// isEmpty reports whether a revocation names no key.
 func isEmpty(keys wire.KeyRevoke) bool { return len(keys.TLSKeys)+len(keys.IdentityKeys) == 0 }
 
 // RevokeReplaced is like the function [RevokeReplaced], but connects with the CAs and needs no operator.
@@ -115,7 +116,8 @@ func (r *Renewal) RevokeReplaced(ctx context.Context, principal string) (keys wi
 	return r.revokeUnder(ctx, page.Items[0].BlockedMillis, principal)
 }
 
-// revokeFormerKeys follows a run with new keys, which has retired some certificates.
+// revokeFormerKeys revokes the keys that a run with new keys has retired, if they were replaced under a block. It tells
+// the operator which of them still work.
 func (r *Renewal) revokeFormerKeys(ctx context.Context, former []*local.Certificate) {
 	for _, c := range former {
 		if c.Retired && c.Name.Role != pki.Node {
@@ -142,6 +144,8 @@ func (r *Renewal) revokeAllReplaced(ctx context.Context) {
 	}
 }
 
+// revokeUnder revokes the keys of a principal that were replaced under its block at blockMillis, and returns them. It
+// does nothing if blockMillis is 0.
 func (r *Renewal) revokeUnder(ctx context.Context, blockMillis int64, principal string,
 ) (keys wire.KeyRevoke, err error) {
 	if blockMillis == 0 {
@@ -197,7 +201,8 @@ func PlanReplacement(ca, principal string) Replacement {
 	return p
 }
 
-// findSignedKey returns zero if a name is not signed. The command that replaces a key reports a damaged directory.
+// findSignedKey returns the identity key that the organisation in ca has signed for a name, or zero. It ignores errors,
+// because the command that replaces a key reports a damaged directory.
 func findSignedKey(ca, name string) [32]byte {
 	if signer, _ := local.OpenOrganisation(ca); signer != nil {
 		if signed, _ := signer.Name(name); signed != nil {

@@ -30,6 +30,7 @@ var areas = []area{
 	{areaRecorded, partMailboxes, func(r *Report) []string { return r.Access.Recorded }},
 }
 
+// formatItems returns one line of text for each item, by which two reports are compared.
 func formatItems[T interface{ text() string }](items []T) (lines []string) {
 	for _, item := range items {
 		lines = append(lines, item.text())
@@ -87,6 +88,7 @@ func (a area) isComparable(r, previous *Report) bool {
 	return r.Unchecked[a.part]+previous.Unchecked[a.part] == ""
 }
 
+// mayHideFindings reports whether any part other than the register could not be read.
 func (r *Report) mayHideFindings() bool {
 	for part := range r.Unchecked {
 		if part != partRegister {

@@ -161,6 +161,7 @@ func (r *Report) evaluateControls() (controls []Control) {
 	return controls
 }
 
+// listViolations returns the findings and the fault that speak against a control.
 func (r *Report) listViolations(rule *rule) (reasons []string) {
 	for id := range strings.FieldsSeq(rule.findings) {
 		if slices.ContainsFunc(r.Findings, func(f api.Finding) bool { return f.ID == id }) {
@@ -173,6 +174,7 @@ func (r *Report) listViolations(rule *rule) (reasons []string) {
 	return reasons
 }
 
+// listMissingEvidence says which of the evidence that a control needs the report lacks, and why.
 func (r *Report) listMissingEvidence(rule *rule) (reasons []string) {
 	for part := range strings.FieldsSeq(rule.needs) {
 		if part == "previous" && r.Previous == nil {
@@ -186,6 +188,7 @@ func (r *Report) listMissingEvidence(rule *rule) (reasons []string) {
 	return reasons
 }
 
+// findAuditFault says why the audit log is broken or does not continue from the previous report, or returns "".
 func (r *Report) findAuditFault() string {
 	switch {
 	case r.Audit == nil:
@@ -208,6 +211,7 @@ func (r *Report) findGrantFault() string {
 	return ""
 }
 
+// findRecordsFault says why the access records are broken or have gaps since the previous report, or returns "".
 func (r *Report) findRecordsFault() string {
 	switch p := r.Previous; {
 	case r.Access.Broken != "" || p == nil:
@@ -221,6 +225,7 @@ func (r *Report) findRecordsFault() string {
 	return ""
 }
 
+// findDrillFault says that the newest restore drill has failed or that none is recent, or returns "".
 func (r *Report) findDrillFault() string {
 	a := r.Audit
 	if a != nil && a.FailedDrill != nil {
@@ -232,6 +237,7 @@ func (r *Report) findDrillFault() string {
 	return ""
 }
 
+// findRedundancyFault says that the cluster has fewer than three nodes or is unhealthy, or returns "".
 func (r *Report) findRedundancyFault() string {
 	if len(r.Nodes) < 3 {
 		return "the cluster has fewer than three nodes"
@@ -242,6 +248,7 @@ func (r *Report) findRedundancyFault() string {
 	return ""
 }
 
+// findPreviousFault says that the audit log lacks the previous report or that its page was changed, or returns "".
 func (r *Report) findPreviousFault() string {
 	if r.Audit != nil && r.Previous != nil && !r.Previous.Recorded {
 		return "the audit log lacks the hash of the previous report"

@@ -34,6 +34,7 @@ func (s *Saved) name() string { return filepath.Base(s.Path) }
 // HTMLPath returns the path of the report's page.
 func (s *Saved) HTMLPath() string { return pagePath(s.Path) }
 
+// pagePath returns the path of the HTML page that belongs to a report's JSON file.
 func pagePath(jsonPath string) string { return strings.TrimSuffix(jsonPath, ".json") + ".html" }
 
 const (
@@ -58,6 +59,7 @@ func (d Directory) Newest() (path string, _ error) {
 	return path, nil
 }
 
+// readFile returns at most the first mostBytes of a file.
 func readFile(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {

@@ -51,6 +51,7 @@ func (s *Saved) Count(word string) (n int) {
 	return n
 }
 
+// formatPeriod formats a number of seconds for people, and 0 as "none".
 func formatPeriod(seconds int64) string {
 	if seconds == 0 {
 		return "none"
@@ -58,6 +59,7 @@ func formatPeriod(seconds int64) string {
 	return human.Span(seconds)
 }
 
+// formatDate formats a time as its date in UTC, and the zero time as a dash.
 func formatDate(t Time) string {
 	if time.Time(t).IsZero() {
 		return "–"

@@ -80,6 +80,7 @@ func (s *Saved) Verify(ctx context.Context, e ops.Env, c *client.Client) (api.Re
 	return d, nil
 }
 
+// newDamagedError returns the integrity error "damaged" with a hint and a formatted message.
 func newDamagedError(hint, format string, args ...any) error {
 	return &fail.Error{Exit: fail.ExitIntegrity, Code: "damaged", Message: fmt.Sprintf(format, args...), Hint: hint}
 }

@@ -84,6 +84,7 @@ func (s *Spec) Check() error {
 	return s.Out.Check()
 }
 
+// checkName returns a usage error unless name is valid for a service.
 func checkName(name string) error {
 	if wire.CheckName(name) != nil || pki.CheckID(name) != nil {
 		return fail.Usage("%+.80q is not the name of a service: use up to 64 characters, in tokens of a-z, 0-9, - "+
@@ -167,6 +168,8 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 	return nil
 }
 
+// checkNesting returns an error if the service could own the mailboxes under another service's name, or the other way
+// round.
 func (a *addition) checkNesting() error {
 	if a.organisation == nil {
 		return nil
@@ -279,6 +282,7 @@ func (a *addition) findCertificate(ctx context.Context, keys publicKeys) (*pki.C
 	return nil, err
 }
 
+// findSignedName returns the organisation's statement for the service's name, or nil if there is none.
 func (a *addition) findSignedName() (*org.Statement, error) {
 	if a.organisation == nil {
 		return nil, nil
@@ -286,6 +290,8 @@ func (a *addition) findSignedName() (*org.Statement, error) {
 	return a.organisation.Name(a.Name)
 }
 
+// issueAndGrant issues a certificate if certificate is nil, gives the service its grants and titles, and finally saves
+// the complete credentials file.
 func (a *addition) issueAndGrant(ctx context.Context, keys publicKeys, certificate *pki.Certificate) (err error) {
 	if certificate == nil {
 		if certificate, err = a.issueCertificate(keys); err != nil {
@@ -321,6 +327,8 @@ func (a *addition) issueAndGrant(ctx context.Context, keys publicKeys, certifica
 	return a.file.Save()
 }
 
+// issueCertificate signs the service's certificate request, and keeps a copy in the CA directory. If the organisation's
+// key is here, it signs the name too.
 func (a *addition) issueCertificate(keys publicKeys) (*pki.Certificate, error) {
 	authority, err := a.organisation.Member(a.authority, a.Name, keys.identity, false, a.Lifetime)
 	if err != nil {
@@ -336,6 +344,8 @@ func (a *addition) issueCertificate(keys publicKeys) (*pki.Certificate, error) {
 	return pki.ParseCertificate(text)
 }
 
+// ensureGrants grants the service an action on each pattern, unless it has that grant. It names the nodes that have not
+// confirmed one.
 func (a *addition) ensureGrants(ctx context.Context, action string, patterns []string) error {
 	for _, pattern := range patterns {
 		_, late, err := admin.New(a.Client).EnsureGrant(ctx,

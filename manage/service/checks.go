@@ -58,6 +58,7 @@ func refuseRemoved(ctx context.Context, c *local.Certificate, operator *client.C
 		"confirm", name)
 }
 
+// hasGrants reports whether a principal, which may be nil, has any grant.
 func hasGrants(p *admin.Principal) bool { return p != nil && p.Grants > 0 }
 
 // refuseOutdated returns an error if the organisation, which may be nil, has signed an identity key that is neither the

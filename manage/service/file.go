@@ -65,7 +65,7 @@ func Open(path string) (*File, error) {
 	return Output{Path: path}.openFile()
 }
 
-// openFile opens a file that need not exist.
+// openFile opens the credentials file that o names, which need not exist yet.
 func (o Output) openFile() (*File, error) {
 	if o.Path == credentials.InVariable {
 		return nil, fail.Usage("%s cannot be changed: save its text in a file, and pass --context FILE", o.Path)
@@ -137,6 +137,7 @@ func (f *File) Save() (err error) {
 	return err
 }
 
+// errForeign returns the error for an output file that already has something else, which what describes.
 func (f *File) errForeign(what string) error {
 	return fail.Exists(f.out.Path+" has "+what, "it is unchanged; choose another file")
 }

@@ -83,6 +83,7 @@ func (o *origin) mergeState(dir string) error {
 	return file.MergeHost(host)
 }
 
+// enforcesNames reports whether a certificate makes its holder refuse unsigned names.
 func enforcesNames(c *pki.Certificate) bool {
 	m, _ := org.MembershipOf(c.X509())
 	return m != nil && !m.Enforced.IsZero()

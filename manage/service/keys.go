@@ -24,6 +24,7 @@ type publicKeys struct {
 	certificate *pki.Certificate
 }
 
+// parseRequestKeys returns the name and the public keys in a certificate request, which must name an identity key.
 func parseRequestKeys(text []byte) (publicKeys, error) {
 	text = append(bytes.Clone(bytes.TrimSpace(text)), '\n')
 	request, err := pki.ParseRequest(text)
@@ -40,6 +41,8 @@ func parseRequestKeys(text []byte) (publicKeys, error) {
 	}, nil
 }
 
+// readPublicKeys returns the name and the public keys in credentials. It takes them from the certificate, or from the
+// request if there is no certificate yet.
 func readPublicKeys(parts credentials.Files) (keys publicKeys, err error) {
 	if parts[credentials.Certificate] == nil {
 		return parseRequestKeys(parts[credentials.Request])
@@ -70,7 +73,8 @@ func (f *File) createKeys(name string) (publicKeys, error) {
 	return parseRequestKeys(made.Request)
 }
 
-// saveNewRequest replaces a useless certificate and its key with a request for the same identity key.
+// saveNewRequest replaces an unusable certificate and its TLS key with a new key and a request for the same identity
+// key, and saves the file.
 func (f *File) saveNewRequest(old publicKeys) (publicKeys, error) {
 	if err := f.replaceRequest(old); err != nil {
 		return old, err

@@ -38,6 +38,8 @@ func (o Operator) readBlocks(ctx context.Context) (map[string]time.Time, error) 
 	return before, nil
 }
 
+// surveyServices collects the services, with their blocks, certificates, grants and titles, from the cluster and the CA
+// directory.
 func (o Operator) surveyServices(ctx context.Context) (*survey, error) {
 	blocks, err := o.readBlocks(ctx)
 	if err != nil {
@@ -87,12 +89,14 @@ func (s *survey) readCertificatesAndStatements(ctx context.Context, cluster *adm
 	return err
 }
 
+// addName adds an empty principal for a name, unless the survey has one.
 func (s *survey) addName(name string) {
 	if s.principals[name] == nil {
 		s.principals[name] = &admin.Principal{Name: name}
 	}
 }
 
+// addCertificate adds a certificate's principal, and keeps the certificate if it is the newest of that name.
 func (s *survey) addCertificate(c *pki.Certificate) {
 	name := c.Name.Principal()
 	s.addName(name)
@@ -101,6 +105,7 @@ func (s *survey) addCertificate(c *pki.Certificate) {
 	}
 }
 
+// describeService returns the state, the permissions and the titles of a service that the survey has.
 func (s *survey) describeService(name string) api.Service {
 	p := s.principals[name]
 	d := api.Service{Name: name, State: "active", Mailboxes: p.Mailboxes, Owns: []string{}, Sends: []string{},

@@ -67,6 +67,7 @@ func (o Output) Write(parts credentials.Files) error {
 	return f.Save()
 }
 
+// setContext stores a context in credentials, with paths that point to their own CA and identity.
 func setContext(parts credentials.Files, cluster client.Context) (err error) {
 	cluster.CA, cluster.Identity = credentials.CA, "."
 	parts[credentials.Context], err = cluster.Marshal()

@@ -71,6 +71,7 @@ func (f *File) SwitchKey(ctx context.Context, o client.Options) (mailboxes []str
 	return mailboxes, f.promoteKey(part, present, next)
 }
 
+// encodeSwitch returns the content of the part that records the last switch from one identity key to another.
 func encodeSwitch(from, to [32]byte) []byte { return append(from[:], to[:]...) }
 
 // openIdentity returns the identity with its lineage. It must have no passphrase.
@@ -85,6 +86,7 @@ func (f *File) openIdentity() (*envelope.Identity, error) {
 	return id, nil
 }
 
+// openSettledIdentity is like openIdentity, but fails if a rekey of the file was interrupted.
 func (f *File) openSettledIdentity() (*envelope.Identity, error) {
 	if f.Parts[credentials.NextIdentity] != nil {
 		return nil, errInterruptedRekey(f.out.Path)

@@ -91,6 +91,8 @@ func (t *stolenKeyReplacement) checkFile(ctx context.Context) (err error) {
 	return t.saveWithIssued(ctx, t.ca, t.issued, t.operator)
 }
 
+// openIdentity returns the file's identity with its lineage. It fails if the key has a passphrase, or if the identity's
+// name is not holder.
 func (t *stolenKeyReplacement) openIdentity(holder string) (*envelope.Identity, error) {
 	name, _, sealed, err := envelope.PublicIdentity(t.Parts[credentials.Identity])
 	switch {
@@ -109,6 +111,8 @@ func (t *stolenKeyReplacement) openIdentity(holder string) (*envelope.Identity, 
 	return id, id.UnmarshalFormer(t.Parts[credentials.Lineage])
 }
 
+// blockService blocks the service in the cluster, waits until this machine's clock has passed the block, and notes the
+// block in the CA directory.
 func (t *stolenKeyReplacement) blockService(ctx context.Context) (err error) {
 	if t.blocked, _, err = admin.New(t.operator).Block(ctx, t.former.Name()); err != nil {
 		return err
@@ -123,6 +127,8 @@ func (t *stolenKeyReplacement) blockService(ctx context.Context) (err error) {
 	return local.OpenRegister(t.ca).NoteBlock(t.former.Name(), t.blocked)
 }
 
+// replaceKeys gives the file a new identity key and a new TLS key, and revokes the earlier ones. It returns the new
+// identity.
 func (t *stolenKeyReplacement) replaceKeys(ctx context.Context) (*envelope.Identity, error) {
 	t.stolen = local.ListIdentityKeys(t.Parts)
 	if err := t.listMailboxKeys(ctx); err != nil {
@@ -186,6 +192,8 @@ func (t *stolenKeyReplacement) replaceIdentityKey() (*envelope.Identity, error) 
 	return next, t.Save()
 }
 
+// signIdentityKey has the organisation sign the new key for the service's name, with the former lifetime. It does
+// nothing if the organisation's key is not here.
 func (t *stolenKeyReplacement) signIdentityKey(next *envelope.Identity) error {
 	if !t.signer.CanSign() {
 		return nil
@@ -241,6 +249,8 @@ func appendMissingKeys(keys [][32]byte, more ...[32]byte) [][32]byte {
 	return keys
 }
 
+// reclaimMailboxes connects with the new credentials, and moves the service's mailboxes to the new key. If it cannot,
+// the error says how to do that on the service's host.
 func (t *stolenKeyReplacement) reclaimMailboxes(ctx context.Context,
 	connect func(client.Options) (*client.Client, error)) error {
 	unclaimed := func(reason any) error {

@@ -48,6 +48,8 @@ func checkSuccessor(present, next *pki.Certificate) error {
 	return cmp.Or(unread, invalid, rules.Admits(nextRules))
 }
 
+// acceptCertificate puts a certificate into the file, without saving it. The certificate must be for the same key, name
+// and cluster. Unless u.Confirmed is set, it must not be older or have looser rules.
 func (u Update) acceptCertificate(next *pki.Certificate) error {
 	own, err := readPublicKeys(u.Parts)
 	if err != nil {
@@ -69,7 +71,8 @@ func (u Update) acceptCertificate(next *pki.Certificate) error {
 	return nil
 }
 
-// updateAddressesAndSave updates the addresses and saves the file. c may be nil.
+// updateAddressesAndSave updates the addresses, checks that the parts belong together, and saves the file. c may be
+// nil.
 func (u Update) updateAddressesAndSave(ctx context.Context, c *client.Client) error {
 	if err := u.Parts.CheckComplete(); err != nil {
 		return fail.Usage("%s: %v", u.out.Path, err)
@@ -83,6 +86,8 @@ func (u Update) updateAddressesAndSave(ctx context.Context, c *client.Client) er
 	return u.Save()
 }
 
+// updateAddresses stores u.Address in the file's context if it is set, and otherwise the present nodes that c reports.
+// c may be nil. It does not save the file.
 func (u Update) updateAddresses(ctx context.Context, c *client.Client) error {
 	cluster, err := client.ParseContext(u.Parts[credentials.Context])
 	if err != nil {
@@ -174,6 +179,8 @@ func (u Update) FromCA(ctx context.Context, ca string, operator *client.Client, 
 	return err
 }
 
+// revokeReplaced revokes the keys that were just replaced, if a block covers them, and tells the operator which still
+// work. operator is nil if the cluster is not to be contacted.
 func (u Update) revokeReplaced(ctx context.Context, ca string, operator *client.Client, replaced renewal.Replacement) {
 	switch {
 	case replaced.IsEmpty():
@@ -235,6 +242,7 @@ func (u Update) checkService(ctx context.Context, ca string, issued *local.Certi
 	return refuseRemoved(ctx, issued, operator)
 }
 
+// replaceTLSKey saves the file with a new TLS key and its certificate, and then retires the old certificate.
 func (u Update) replaceTLSKey(ca string, old *local.Certificate, r pki.Replacement) error {
 	lifetime, _, err := old.Lifetime(ca)
 	if err != nil {

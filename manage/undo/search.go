@@ -63,7 +63,7 @@ func (s *search) findExtract(ctx context.Context) (*node.Extract, error) {
 		oldest.Number, newest.Number, oldest.Time().UTC().Format(time.RFC3339))
 }
 
-// extractFrom returns the mailbox in one backup, nil if that does not have it.
+// extractFrom returns the mailbox as one backup has it, or nil if that backup lacks it.
 func (s *search) extractFrom(ctx context.Context, l *backup.List) (*node.Extract, error) {
 	mb, err := s.findMailboxRow(ctx, l)
 	if mb == nil || err != nil {
@@ -130,6 +130,8 @@ func (s *search) openBackup(ctx context.Context, series *backup.Series, l *backu
 	return b, node.CheckRestore(b, s.Scratch, 0)
 }
 
+// readRows calls fn with each page of a group's rows in a backup. fn can return [storage.ErrStop] to end early without
+// an error.
 func readRows(ctx context.Context, b *backup.Opened, group uint16, fn func(page []byte) error) error {
 	if err := b.ReadRows(ctx, group, fn); !errors.Is(err, storage.ErrStop) {
 		return err
