@@ -216,7 +216,8 @@ func (p *Plan) warnOfOverlaps() {
 		inFile[owner] = true
 	}
 	for _, owner := range p.state.listOwners() {
-		if inCluster[owner] = true; p.mode == Add && !inFile[owner] {
+		inCluster[owner] = true
+		if p.mode == Add && !inFile[owner] {
 			owners = append(owners, owner)
 		}
 	}

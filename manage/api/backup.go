@@ -493,7 +493,8 @@ func (d BackupVerified) Render(p *Page) {
 	var rows [][]string
 	files := map[string]int{}
 	add := func(state, name string) {
-		if files[state]++; files[state] <= shownFiles {
+		files[state]++
+		if files[state] <= shownFiles {
 			rows = append(rows, []string{state, name})
 		}
 	}

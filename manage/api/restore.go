@@ -169,7 +169,8 @@ type BackupOpen struct {
 }
 
 func (d BackupOpen) Render(p *Page) {
-	switch d.Rights.Render(p); {
+	d.Rights.Render(p)
+	switch {
 	case !d.Open:
 		p.Line("the cluster is closed. If these permissions are correct, run: sealmq backup open --yes")
 	case len(d.Unfinished) > 0:

@@ -210,9 +210,11 @@ func (c *Contents) renderAfter(p *Page, rows labeled) {
 	shown := int64(len(o.Body)) == o.BodyBytes && printable(o.Body)
 	rows.add(shown, "body", "%s", human.Bytes(o.BodyBytes))
 	rows.add(!shown, "body", "%s, not shown: add --body to write it to standard output", human.Bytes(o.BodyBytes))
-	if p.Table(nil, rows); shown && len(o.Body) > 0 {
+	p.Table(nil, rows)
+	if shown && len(o.Body) > 0 {
 		p.b.WriteByte('\n')
-		if p.b.Write(o.Body); o.Body[len(o.Body)-1] != '\n' {
+		p.b.Write(o.Body)
+		if o.Body[len(o.Body)-1] != '\n' {
 			p.b.WriteByte('\n')
 		}
 	}

@@ -138,7 +138,8 @@ func (d *diagnosis) checkBackupDamage(b *client.Backups) {
 	default:
 		f := d.add(backupDamaged, "", "%d file(s) were found damaged or missing at %s, such as %s", damage.Objects,
 			found, joinList(damage.Names[:min(len(damage.Names), 1)]))
-		if f.advise("sealmq backup create"); b.Run.Node != "" {
+		f.advise("sealmq backup create")
+		if b.Run.Node != "" {
 			f.advise("a backup that replaces these files is running: sealmq backup status")
 		}
 	}

@@ -37,7 +37,8 @@ func explainCheck(c client.MailboxCheck, explained wire.Troubles) findings {
 	if c.Unsigned != nil || troubles&wire.TroubleUnsigned != 0 {
 		f := e.addCause("unsigned", true, "topics skip the mailbox, and senders that enforce signed names refuse it",
 			"the owner lacks a valid signed name or title")
-		if f.advise("as an operator: sealmq org status"); c.Unsigned != nil {
+		f.advise("as an operator: sealmq org status")
+		if c.Unsigned != nil {
 			f.describeRefusal(c.Unsigned, f.Next)
 		}
 		if blocked, is := errors.AsType[blockedOwnerError](c.Unsigned); is {
@@ -49,7 +50,8 @@ func explainCheck(c client.MailboxCheck, explained wire.Troubles) findings {
 	} else if !c.SignatureEnds.IsZero() || troubles&wire.TroubleSignatureEnding != 0 {
 		f := e.addCause("signature_ending", true, "the owner's signed name or title expires soon",
 			"senders refuse or skip the mailbox when the signature expires")
-		if f.advise(renewStatements); !c.SignatureEnds.IsZero() {
+		f.advise(renewStatements)
+		if !c.SignatureEnds.IsZero() {
 			f.Evidence += " at " + formatTime(c.SignatureEnds.UnixMilli())
 		}
 	}

@@ -52,7 +52,8 @@ const (
 func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 	var err error
 	var refusal *client.Error
-	switch f.Status, err = Status(ctx, c); {
+	f.Status, err = Status(ctx, c)
+	switch {
 	case errors.As(err, &refusal) && refusal.Code == client.CodePermissionDenied:
 		f.Unchecked["nodes"] = c.Principal() + isNoOperator
 	case err != nil:

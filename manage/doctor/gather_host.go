@@ -72,13 +72,15 @@ func (f *Facts) ReadOwners(dir, name string, others ...string) {
 		}
 		// What root shares with a group is mounted there on purpose.
 		if owner, _ := process.Owner(info); owner != uid && (owner != 0 || info.Mode()&0o040 == 0) {
-			if found.Count++; found.First == "" {
+			found.Count++
+			if found.First == "" {
 				found.First, found.Owner = path, userName(owner)
 			}
 		}
 		return nil
 	})
-	if f.noteFailure(dir, err); found.Count > 0 {
+	f.noteFailure(dir, err)
+	if found.Count > 0 {
 		f.Foreign = append(f.Foreign, found)
 	}
 }

@@ -18,7 +18,8 @@ func (f *Facts) askLayout(ctx context.Context, c *client.Client) {
 		return
 	}
 	l, err := admin.New(c).Layout(ctx)
-	if f.noteFailure("removed nodes", err); err == nil {
+	f.noteFailure("removed nodes", err)
+	if err == nil {
 		f.Layout = l
 		f.Undestroyed = l.Undestroyed()
 	}

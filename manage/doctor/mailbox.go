@@ -270,7 +270,8 @@ func (e *explanation) explainUnreadyMessages() {
 	if e.Delayed > 0 {
 		f := e.addCause("delayed", false, "messages were sent with a delay or postponed by a receiver", "%s delayed",
 			formatCount(e.Delayed))
-		if f.advise("receivers postponed these messages, which are redelivered when they are due"); e.Scheduled {
+		f.advise("receivers postponed these messages, which are redelivered when they are due")
+		if e.Scheduled {
 			f.advise("sealmq scheduled ls %s lists the messages that were sent with a delay", e.Name)
 		}
 		if e.DueMillis > 0 {

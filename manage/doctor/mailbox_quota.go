@@ -30,7 +30,8 @@ func (m *Mailbox) FindSpaceUses(listing iter.Seq2[client.Mailbox, error]) {
 	m.addSpaceUses(&m.Shown)
 	listed := 0
 	for box, err := range listing {
-		if listed++; err != nil || listed > spaceListed {
+		listed++
+		if err != nil || listed > spaceListed {
 			break // The explanation says how much it cannot account for.
 		}
 		if box.Owner == m.Shown.Owner && box.Name != m.Shown.Name {

@@ -126,7 +126,8 @@ func newNameSurvey(key [32]byte, certificates, stored [][]byte, now time.Time) *
 		Names: Names{Key: key}, now: now, services: map[string]*Service{}, about: map[string][]*org.Statement{},
 		used: map[*org.Statement]bool{}, untitled: map[Untitled]int{},
 	}
-	if s.Rules = NewestRules(certificates); s.Rules != nil && key == [32]byte{} {
+	s.Rules = NewestRules(certificates)
+	if s.Rules != nil && key == [32]byte{} {
 		s.Key = s.Rules.Signer.Key
 	}
 	for _, der := range certificates {
@@ -136,7 +137,8 @@ func newNameSurvey(key [32]byte, certificates, stored [][]byte, now time.Time) *
 		}
 		m, _ := org.MembershipOf(c.X509())
 		if service := s.ensureService(c.Name.ID); c.Issued.After(service.issued) {
-			if *service = (Service{Name: c.Name.ID, issued: c.Issued}); m != nil {
+			*service = Service{Name: c.Name.ID, issued: c.Issued}
+			if m != nil {
 				service.Enforces, service.root = !m.Enforced.IsZero(), m.Signer.Key
 			}
 		}

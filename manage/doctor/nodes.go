@@ -42,7 +42,8 @@ func (d *diagnosis) reportSilentNode(n client.NodeStatus) {
 			if p.Node != n.Node {
 				continue
 			}
-			if heard = max(heard, p.HeardMillis); p.Connected {
+			heard = max(heard, p.HeardMillis)
+			if p.Connected {
 				connected = append(connected, other.Node)
 			}
 		}
@@ -128,7 +129,8 @@ const levelWithNodeInfo = 3
 func (d *diagnosis) checkVersions() {
 	versions, oldest := variants{}, 255
 	for _, n := range d.Status.Nodes {
-		if oldest = min(oldest, n.Level); n.Err != nil {
+		oldest = min(oldest, n.Level)
+		if n.Err != nil {
 			continue
 		}
 		version := fmt.Sprintf("%s (level %d)", human.Version(n.Version), n.Level)

@@ -42,7 +42,8 @@ func (d *diagnosis) findOverlappingOwners(s *Security) {
 		d.add(ownersOverlap, b.Subject, "%s may own %s, and %s may own %s, so either can create such a mailbox",
 			b.Subject, b.Resource, a.Subject, a.Resource).
 			advise("give each service patterns of its own; sealmq service ls lists them")
-		if reported[[2]*org.Statement{a, b}] = true; len(reported) == mostNamed {
+		reported[[2]*org.Statement{a, b}] = true
+		if len(reported) == mostNamed {
 			return
 		}
 	}

@@ -78,7 +78,8 @@ func (o outage) isMissing(node string) bool { return slices.Contains(o.missing, 
 // checkQuorum reports the nodes that do not work, and the groups that have no quorum, no leader or no voter to spare.
 // It also reports a cluster that is split, closed after a restore, or has an even number of nodes.
 func (d *diagnosis) checkQuorum() {
-	s, sets, out := d.Status, voterSets(d.Status), d.checkNodeStates()
+	s, sets := d.Status, voterSets(d.Status)
+	out := d.checkNodeStates()
 	if len(s.Disagreeing) > 0 {
 		d.add(clusterSplit, "", "%s disagree on the members and their leader", joinList(s.Disagreeing)).
 			advise("if this persists, keep the disks, and on the nodes that began anew, run: systemctl stop sealmq")

@@ -193,7 +193,8 @@ func (d *diagnosis) checkAddressRules(s *Security) {
 			return r.Covers(name) && !slices.ContainsFunc(r.Ranges, isAll)
 		})
 	})
-	if slices.Sort(free); len(free) > 0 {
+	slices.Sort(free)
+	if len(free) > 0 {
 		d.add(noAddressRule, "", "%d name(s) have no address rule that restricts them, such as %s", len(free),
 			joinList(free[:min(len(free), named)])).advise("tie each to its networks: sealmq address add NAME RANGE")
 	}

@@ -145,7 +145,8 @@ func (c *Certificate) BlockNote(ca string) string { return blockedFolder.copyPat
 
 // SetBlocked records whether a certificate is blocked. A node's word is not enough to record that it is not.
 func (c *Certificate) SetBlocked(ca string, is bool) error {
-	if c.Blocked = is; !is {
+	c.Blocked = is
+	if !is {
 		return ignoreReadOnly(blockedFolder.removeCopy(ca, c))
 	}
 	if _, err := files.Stat(blockedFolder.copyPath(ca, c)); err == nil {

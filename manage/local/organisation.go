@@ -379,8 +379,10 @@ func (o *Organisation) issueStatement(s *org.Statement, lifetime time.Duration) 
 	if before != nil && !s.Issued.After(before.Issued.Add(time.Millisecond)) { // The later statement must win.
 		s.Issued = before.Issued.Add(time.Millisecond)
 	}
-	if s.Since = s.Issued; before != nil && before.SaysSame(s) {
-		if s.Since = before.Since; lifetime == 0 {
+	s.Since = s.Issued
+	if before != nil && before.SaysSame(s) {
+		s.Since = before.Since
+		if lifetime == 0 {
 			lifetime = before.Until.Sub(before.Issued)
 		}
 	}
@@ -592,7 +594,8 @@ func (o *Organisation) authorityForRenewal(a *pki.Authority, c *Certificate, lif
 	if err == nil && had != nil && had.Name != nil && had.Name.From(o.Signer.Key) &&
 		(signed == nil && !o.WasWithdrawn(c.Name.ID) || signed != nil && had.Name.Since.After(signed.Since)) {
 		signed = had.Name
-		if waits = o.isRestored(); waits {
+		waits = o.isRestored()
+		if waits {
 			err = o.takeReportedStatement(signed)
 		} else {
 			err = o.registerStatement(signed)

@@ -130,13 +130,15 @@ func (r *Register) Learn(reported *pki.Certificate, isRetired bool) error {
 	case err != nil:
 		return err
 	case known == nil:
-		if c.Deleted = r.wasDeleted(c); c.Deleted {
+		c.Deleted = r.wasDeleted(c)
+		if c.Deleted {
 			if err := ignoreReadOnly(deletedFolder.writeCopy(r.ca, c)); err != nil {
 				return err
 			}
 		}
 		r.add(c)
-		known, err = c, c.keepCopy(r.ca)
+		known = c
+		err = c.keepCopy(r.ca)
 	case reported.Issued.After(known.Issued) && (current || known.Found):
 		if !known.Found && !isRetired {
 			if err := r.checkNewer(c, known); err != nil {

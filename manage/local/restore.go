@@ -296,7 +296,8 @@ func loadAuthorities(dir string, cluster [16]byte) (authorities, error) {
 		if err != nil {
 			return nil, &OptionError{"ca", dir, err.Error()}
 		}
-		if all[kind] = a; a.Cluster() != cluster {
+		all[kind] = a
+		if a.Cluster() != cluster {
 			return nil, &OptionError{"ca", dir,
 				fmt.Sprintf("belongs to cluster %x, but the backup is of cluster %x", a.Cluster(), cluster)}
 		}

@@ -49,8 +49,11 @@ func WriteTargets(path string, nodes, settings map[string]string) (changed bool,
 	for _, g := range groups {
 		if node := g.Labels[nodeLabel]; node == "" {
 			others = append(others, g)
-		} else if known[node] = g; len(known) == 1 {
-			first = g
+		} else {
+			known[node] = g
+			if len(known) == 1 {
+				first = g
+			}
 		}
 	}
 	groups = nil
@@ -67,7 +70,8 @@ func WriteTargets(path string, nodes, settings map[string]string) (changed bool,
 		groups = append(groups, g)
 	}
 	text, _ := json.MarshalIndent(append(groups, others...), "", "  ") // strings cannot fail
-	if text = append(text, '\n'); slices.Equal(text, old) {
+	text = append(text, '\n')
+	if slices.Equal(text, old) {
 		return false, nil
 	}
 	if real, err := files.EvalSymlinks(path); err == nil {

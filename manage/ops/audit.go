@@ -54,7 +54,8 @@ func (r *AuditReader) forEachEvent(ctx context.Context, after uint64, fn func(*c
 			return err
 		}
 		for _, e := range page.Events {
-			if after = e.Number; after > r.head.number {
+			after = e.Number
+			if after > r.head.number {
 				break
 			}
 			if err := fn(&e); err != nil {
@@ -87,7 +88,8 @@ func (r *AuditReader) verifyChain(ctx context.Context, chain *AuditChain, after 
 func (r *AuditReader) Export(ctx context.Context, chain *AuditChain, write func([]byte) error) error {
 	var lines bytes.Buffer
 	err := r.verifyChain(ctx, chain, chain.Saved.number, func(e *client.AuditEvent) error {
-		if lines.Write(api.Marshal(api.AuditEventOf(api.AuditEventKind, e))); lines.Len() < auditChunk {
+		lines.Write(api.Marshal(api.AuditEventOf(api.AuditEventKind, e)))
+		if lines.Len() < auditChunk {
 			return nil
 		}
 		return write(lines.Next(lines.Len()))
@@ -187,7 +189,8 @@ func (r *AuditReader) findNewestEvents(ctx context.Context, q *AuditQuery, since
 		found = append(slices.DeleteFunc(page.Events, func(e client.AuditEvent) bool {
 			return e.Number > last || !q.matches(&e)
 		}), found...)
-		if last = after; hasOldest {
+		last = after
+		if hasOldest {
 			break
 		}
 	}
@@ -201,7 +204,8 @@ func (r *AuditReader) resolveNames(ctx context.Context, events []client.AuditEve
 	for _, e := range events {
 		wanted[e.Mailbox] = true
 	}
-	if delete(wanted, [16]byte{}); len(wanted) == 0 {
+	delete(wanted, [16]byte{})
+	if len(wanted) == 0 {
 		return nil
 	}
 	try := func(name string) {
@@ -218,7 +222,8 @@ func (r *AuditReader) resolveNames(ctx context.Context, events []client.AuditEve
 	if err == nil {
 		looked, whole := 0, true
 		for box, err := range r.client.Mailboxes(ctx, client.MailboxFilter{}) {
-			if looked++; err != nil || looked > namePages*wire.PageItems || len(names) == len(wanted) {
+			looked++
+			if err != nil || looked > namePages*wire.PageItems || len(names) == len(wanted) {
 				whole = false
 				break
 			}
@@ -245,7 +250,8 @@ func OpenAccess(ctx context.Context, e Env, c *client.Client) (readers []*AuditR
 	groups, err := admin.New(c).MailGroups(request)
 	for group := 1; group <= groups && err == nil; group++ {
 		r := &AuditReader{Env: e, client: c, group: uint16(group)}
-		readers, err = append(readers, r), r.fetchHead(ctx)
+		readers = append(readers, r)
+		err = r.fetchHead(ctx)
 	}
 	return readers, err
 }

@@ -73,7 +73,8 @@ func (all *AuditHeads) Set(text string) error {
 		var group uint64
 		var head AuditHead
 		if number, rest, ok := strings.Cut(one, "/"); ok {
-			if group, _ = strconv.ParseUint(number, 10, 16); group == 0 || group == math.MaxUint16 {
+			group, _ = strconv.ParseUint(number, 10, 16)
+			if group == 0 || group == math.MaxUint16 {
 				return errors.New("the head of access records must begin with the number of a mail group")
 			}
 			one = rest

@@ -41,7 +41,8 @@ func (s *AuditStream) Load() error {
 		return nil
 	}
 	text, err := parse.SmallFile(s.HeadFile)
-	switch s.resumes = err == nil; {
+	s.resumes = err == nil
+	switch {
 	case errors.Is(err, fs.ErrNotExist), err == nil && len(text) == 0:
 		return nil
 	case err != nil:
@@ -85,7 +86,8 @@ func (s *AuditStream) Run(ctx context.Context, readers []*AuditReader) error {
 	for _, r := range readers { // A group without a leader must not hold up the others.
 		all.Go(func() { stop(s.follow(following, r, len(readers)-1)) })
 	}
-	if all.Wait(); ctx.Err() != nil {
+	all.Wait()
+	if ctx.Err() != nil {
 		return nil
 	}
 	return context.Cause(following)
@@ -121,7 +123,8 @@ func (s *AuditStream) follow(ctx context.Context, r *AuditReader, groups int) er
 		case err == nil && waiting:
 			r.Say("group %d responds again", r.group)
 		}
-		if waiting = err != nil; waiting || at >= last {
+		waiting = err != nil
+		if waiting || at >= last {
 			select {
 			case <-ctx.Done():
 			case <-time.After(followEvery):

@@ -55,7 +55,8 @@ func (v *AuditVerifier) ensureChain(group uint16) *exportedChain {
 func (v *AuditVerifier) Result() api.AuditVerified {
 	d, heads := v.ensureChain(0).Result(), AuditHeads{}
 	for _, group := range slices.Sorted(maps.Keys(v.chains)) {
-		if heads[group] = v.chains[group].last; group != 0 {
+		heads[group] = v.chains[group].last
+		if group != 0 {
 			r := v.chains[group].Result()
 			d.Access = append(d.Access, api.AccessVerified{Group: group, First: r.First, Last: r.Last, Saved: r.Saved})
 		}
@@ -168,14 +169,16 @@ func (c *exportedChain) addEvent(e *client.AuditEvent) error {
 		c.inBlock = 0
 	}
 	c.previous = e.Number
-	if c.inBlock++; (c.inBlock == 1 || c.repeated) && c.hasRecentEvent(AuditHead{e.Number, e.Hash}) {
+	c.inBlock++
+	if (c.inBlock == 1 || c.repeated) && c.hasRecentEvent(AuditHead{e.Number, e.Hash}) {
 		c.repeated = true
 		return nil
 	}
 	if len(c.recent) == 0 {
 		c.recent = append(c.recent, e.Previous) // An empty block may have this head.
 	}
-	if c.recent = append(c.recent, e.Hash); len(c.recent) > 2*repeatable {
+	c.recent = append(c.recent, e.Hash)
+	if len(c.recent) > 2*repeatable {
 		c.recent = c.recent[repeatable:]
 	}
 	return c.appendEvent(e)
@@ -185,7 +188,8 @@ func (c *exportedChain) addEvent(e *client.AuditEvent) error {
 // next block.
 func (c *exportedChain) endBlock(end *api.AuditHead, head AuditHead) error {
 	events, repeated := c.inBlock, c.repeated
-	switch c.inBlock, c.repeated = 0, false; {
+	c.inBlock, c.repeated = 0, false
+	switch {
 	case repeated && end.Version == api.AuditFileVersion:
 		return newBrokenChainError(changedHint, "after event %d, events are missing or out of order", c.last.number)
 	case end.Events != events:

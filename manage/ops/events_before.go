@@ -99,7 +99,8 @@ func (r *AuditReader) findEventsBefore(ctx context.Context, q *AuditQuery, perio
 			found = append(found, e)
 		}
 		hasOldest := len(page.Events) == 0 || page.Events[0].Number > after+1
-		if last = after; hasOldest || last <= page.Dropped {
+		last = after
+		if hasOldest || last <= page.Dropped {
 			return found, 0, nil
 		}
 	}

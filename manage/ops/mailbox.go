@@ -37,7 +37,8 @@ func ShowMailbox(ctx context.Context, c *client.Client, name string) (d api.Mail
 		d.KeysFrom = api.Time(keys.From)
 	}
 	labels, err := c.Labels(ctx, box.Name)
-	if d.Labels = labels; err != nil && !errors.Is(err, client.CodeUnsupported) {
+	d.Labels = labels
+	if err != nil && !errors.Is(err, client.CodeUnsupported) {
 		d.LabelsError = fail.CodeOf(err)
 	}
 	return d, nil
@@ -58,7 +59,8 @@ func SurveyMailboxes(ctx context.Context, c *client.Client, o client.SurveyOptio
 			return d, err
 		}
 	}
-	if d.Found = s.Found; o.By == wire.OrderName && len(s.First) == o.Limit && s.Found > uint64(o.Limit) {
+	d.Found = s.Found
+	if o.By == wire.OrderName && len(s.First) == o.Limit && s.Found > uint64(o.Limit) {
 		d.Next = s.First[o.Limit-1].Name
 	}
 	return d, nil
@@ -106,7 +108,8 @@ func ExplainMailbox(ctx context.Context, c *client.Client, name string) (d api.E
 		return d, err
 	}
 	var m doctor.Mailbox
-	if m.Shown, err = c.ShowMailbox(ctx, name); errors.Is(err, client.CodePermissionDenied) {
+	m.Shown, err = c.ShowMailbox(ctx, name)
+	if errors.Is(err, client.CodePermissionDenied) {
 		return explainToSender(ctx, c, name, err)
 	} else if err != nil {
 		return d, err

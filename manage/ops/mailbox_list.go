@@ -38,7 +38,8 @@ func ListMailboxes(ctx context.Context, e Env, c *client.Client, prefix, after s
 	for _, box := range page.Items {
 		d.Items = append(d.Items, api.MailboxOf("", box))
 	}
-	if d.MissingGroups = page.MissingGroups; len(d.MissingGroups) > 0 {
+	d.MissingGroups = page.MissingGroups
+	if len(d.MissingGroups) > 0 {
 		return d, &fail.Error{Exit: fail.ExitUnreachable, Code: string(client.CodeUnavailable),
 			Hint:    "as an operator: sealmq doctor",
 			Message: fmt.Sprintf("the list lacks the mailboxes of the unreachable groups %v", d.MissingGroups)}

@@ -133,7 +133,8 @@ func (h *clusterLink) listPrincipals(ctx context.Context) (*wire.PrincipalListRe
 		if page.TracksRenewals() {
 			all.SetTracksRenewals()
 		}
-		if all.Complete = page.Complete; page.Next == "" {
+		all.Complete = page.Complete
+		if page.Next == "" {
 			return all, nil
 		}
 		if page.Next <= m.After || len(page.Items) == 0 || len(all.Items) > principalsMost || size > 128<<20 {

@@ -233,7 +233,8 @@ func (r *Renewal) putStatements(ctx context.Context, all [][]byte) (withdrawn []
 		m.SetListsWithdrawn()
 		ctx, cancel := r.withRequestTimeout(ctx)
 		err := r.cluster.call(ctx, m, reply)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return nil, err
 		}
 		for _, t := range reply.Withdrawn(m) {
@@ -270,7 +271,8 @@ func (r *Renewal) loadSurvey(ctx context.Context, args []string) (err error) {
 		return !named || !slices.Contains(copied, pki.Role(role))
 	})
 	if r.cluster != nil && (needed || r.cluster.isReachable(ctx)) {
-		if r.surveyed, err = r.surveyCluster(ctx); needed || !errors.Is(err, errAway) {
+		r.surveyed, err = r.surveyCluster(ctx)
+		if needed || !errors.Is(err, errAway) {
 			return err
 		}
 	}
@@ -306,7 +308,8 @@ func (r *Renewal) renewCertificate(ctx context.Context, c *local.Certificate, na
 		}
 	}
 	item = Item{Name: c.Name.Principal(), Files: listCertificateFiles(c), Until: c.Until}
-	if item.Retired, item.Blocked = c.Retired, !c.Retired && r.isBlocked(c); item.Retired || item.Blocked {
+	item.Retired, item.Blocked = c.Retired, !c.Retired && r.isBlocked(c)
+	if item.Retired || item.Blocked {
 		if item.Blocked && r.cluster != nil && r.surveyed == nil {
 			r.Say("if an operator has unblocked %s, run: sealmq renew %s", item.Name, c.BlockNote(r.CA))
 		}
@@ -380,14 +383,16 @@ func (r *Renewal) uploadAndWrite(ctx context.Context, c *local.Certificate, next
 		ctx, cancel := r.withRequestTimeout(ctx)
 		defer cancel()
 		err := r.cluster.uploadCertificate(ctx, &next.Certificate, c.Issued)
-		if item.Blocked = errors.Is(err, errBlocked); err != nil && !item.Blocked {
+		item.Blocked = errors.Is(err, errBlocked)
+		if err != nil && !item.Blocked {
 			return item, err
 		}
 		if err := c.SetBlocked(r.CA, item.Blocked); err != nil || item.Blocked {
 			return item, err
 		}
 	}
-	if item.Renewed = renewed || c.Behind; !item.Renewed {
+	item.Renewed = renewed || c.Behind
+	if !item.Renewed {
 		return item, nil
 	}
 	if err := next.Write(r.CA); err != nil {
@@ -533,7 +538,8 @@ func (r *Renewal) registerReported(c *pki.Certificate, retired bool) error {
 	known := r.register.ForKey(c)
 	news := known == nil || !known.Retired
 	err := r.register.Learn(c, retired)
-	if known = r.register.ForKey(c); news && known != nil && known.Retired {
+	known = r.register.ForKey(c)
+	if news && known != nil && known.Retired {
 		r.Say("the cluster reports a certificate of %s as retired. If that is wrong, run: sealmq renew %s",
 			c.Name.Principal(), known.Copy)
 	}
@@ -555,7 +561,8 @@ func (r *Renewal) sendRetirements(ctx context.Context) {
 		}
 		ctx, cancel := r.withRequestTimeout(ctx)
 		err := r.cluster.retireCertificate(ctx, kept.Certificate)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			r.report.addOutcome(c.Name.Principal()+" "+c.Copy, err)
 		}
 		if errors.Is(err, errAway) {

@@ -157,7 +157,8 @@ func (r *Renewal) revokeUnder(ctx context.Context, blockMillis int64, principal 
 	}
 	ctx, cancel := r.withRequestTimeout(ctx)
 	defer cancel()
-	if err = r.cluster.call(ctx, &keys, new(wire.Done)); errors.Is(err, errNotServed) {
+	err = r.cluster.call(ctx, &keys, new(wire.Done))
+	if errors.Is(err, errNotServed) {
 		return keys, ErrCannotRevoke
 	}
 	return keys, err

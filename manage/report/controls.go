@@ -148,7 +148,8 @@ func (r *Report) evaluateControls() (controls []Control) {
 	for _, rule := range rules {
 		c := rule.Control
 		against, missing := r.listViolations(&rule), r.listMissingEvidence(&rule)
-		switch c.Status, c.Reasons = statusShown, []string{}; {
+		c.Status, c.Reasons = statusShown, []string{}
+		switch {
 		case c.Evidence == "":
 			c.Status = statusYours
 		case len(against) > 0:

@@ -47,7 +47,8 @@ func Gather(ctx context.Context, e ops.Env, c *client.Client, files Files) (*Rep
 	f.Security = &doctor.Security{}
 	request, cancel := context.WithTimeout(ctx, e.Timeout)
 	f.AskCluster(request, c)
-	if cancel(); f.Status == nil {
+	cancel()
+	if f.Status == nil {
 		return nil, cmp.Or(f.Unreachable, errors.New("the cluster has not reported its status"))
 	}
 	r := newReportFromFacts(f)
@@ -279,7 +280,8 @@ func (r *Report) readAudit(ctx context.Context, e ops.Env, c *client.Client, pre
 }
 
 func (a *Audit) addEvent(e *client.AuditEvent) {
-	if a.Events++; a.Events == 1 {
+	a.Events++
+	if a.Events == 1 {
 		a.FirstAt = Time(e.Time)
 	}
 	switch event := (Event{e.Number, Time(e.Time), e.By, e.Detail}); e.Act {

@@ -207,7 +207,8 @@ func (a *addition) enforcesNames() bool {
 // findKeys returns the keys of the request or of the existing file, and none if they have yet to be created.
 func (a *addition) findKeys() (keys publicKeys, err error) {
 	if len(a.file.Parts) > 0 {
-		switch keys, err = readPublicKeys(a.file.Parts); {
+		keys, err = readPublicKeys(a.file.Parts)
+		switch {
 		case err != nil:
 			return keys, err
 		case keys.name != a.Name:

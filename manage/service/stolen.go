@@ -233,7 +233,8 @@ func (t *stolenKeyReplacement) revokeKeys(ctx context.Context) error {
 			return err
 		}
 	}
-	if err = renewal.Revoke(ctx, t.operator, keys); errors.Is(err, renewal.ErrCannotRevoke) {
+	err = renewal.Revoke(ctx, t.operator, keys)
+	if errors.Is(err, renewal.ErrCannotRevoke) {
 		t.say("warning: %v", err)
 		return nil
 	}

@@ -40,7 +40,8 @@ func (s *search) findExtract(ctx context.Context) (*node.Extract, error) {
 		if err != nil {
 			return nil, err
 		}
-		if oldest = l; newest == nil {
+		oldest = l
+		if newest == nil {
 			newest = l
 		}
 		// A backup that ran while the mailbox was removed has its rows and not its secret. The one before has both.
@@ -151,7 +152,8 @@ func (s *search) findEarlierBackup(ctx context.Context, mb *storage.Mailbox) (nu
 		if err == nil && s.Series.SecretsGone(l) {
 			break
 		}
-		if searched++; err != nil || searched > earlierBackups {
+		searched++
+		if err != nil || searched > earlierBackups {
 			return 0, true
 		}
 		switch other, err := s.findMailboxRow(ctx, l); {

@@ -151,7 +151,8 @@ func (r *Result) writeExport(ctx context.Context, w io.Writer, x *node.Extract, 
 		payload = page.Append(payload[:0])
 		return out.Block(export.BlockMessages, payload)
 	})
-	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
+	err = cmp.Or(err, context.Cause(ctx))
+	if err != nil {
 		return err
 	}
 	return cmp.Or(out.Block(export.BlockEnd, nil), out.Close())
