@@ -37,13 +37,13 @@ func (d Identity) Render(p *Page) {
 		p.b.WriteString(d.Request)
 		return
 	}
-	identityTable(p, []Identity{d})
+	renderIdentityTable(p, []Identity{d})
 	for _, name := range d.Reclaimed {
 		p.Line("reclaimed %s", name)
 	}
 }
 
-func identityTable(p *Page, items []Identity) {
+func renderIdentityTable(p *Page, items []Identity) {
 	Tabulate(p, items, "NAME, FINGERPRINT", func(d Identity) []string {
 		return []string{d.Name, d.Fingerprint}
 	})
@@ -55,7 +55,7 @@ type IdentityList struct {
 	Items []Identity `json:"items"`
 }
 
-func (d IdentityList) Render(p *Page) { identityTable(p, d.Items) }
+func (d IdentityList) Render(p *Page) { renderIdentityTable(p, d.Items) }
 
 // Pin is the trusted key of another service.
 type Pin struct {
@@ -86,9 +86,9 @@ func PinOf(kind string, p client.Pin) Pin {
 	return d
 }
 
-func (d Pin) Render(p *Page) { pinTable(p, []Pin{d}) }
+func (d Pin) Render(p *Page) { renderPinTable(p, []Pin{d}) }
 
-func pinTable(p *Page, items []Pin) {
+func renderPinTable(p *Page, items []Pin) {
 	Tabulate(p, items, "NAME, FINGERPRINT, SINCE, REFUSED", func(d Pin) []string {
 		return []string{d.Name, d.Fingerprint, d.PinnedAt.String(), d.RefusedFingerprint}
 	})
@@ -109,7 +109,7 @@ type PinList struct {
 }
 
 func (d PinList) Render(p *Page) {
-	pinTable(p, d.Items)
+	renderPinTable(p, d.Items)
 	if d.KnownOnly {
 		p.Line("mode=known: only these identities are trusted")
 	}
@@ -134,9 +134,9 @@ func GrantOf(kind string, g client.Grant) Grant {
 	}
 }
 
-func (d Grant) Render(p *Page) { grantTable(p, []Grant{d}) }
+func (d Grant) Render(p *Page) { renderGrantTable(p, []Grant{d}) }
 
-func grantTable(p *Page, items []Grant) {
+func renderGrantTable(p *Page, items []Grant) {
 	head := []string{"ID", "SUBJECT", "ACTIONS", "RESOURCE"}
 	if slices.ContainsFunc(items, func(d Grant) bool { return d.Rate.Count > 0 || d.Bytes.Count > 0 }) {
 		head = append(head, "RATE", "BYTES")
@@ -157,7 +157,7 @@ type GrantList struct {
 }
 
 func (d GrantList) Render(p *Page) {
-	grantTable(p, d.Items)
+	renderGrantTable(p, d.Items)
 	if d.Owner != "" {
 		p.Line("owned by %s, which needs no grant", d.Owner)
 	}

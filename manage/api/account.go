@@ -58,13 +58,13 @@ func (d Account) methods() string { return cmp.Or(strings.Join(d.Methods, ","), 
 
 func (d Account) Render(p *Page) {
 	var rows labeled
-	rows.add(true, "name", "%s (person/%[1]s)", d.Name)
-	rows.add(true, "role", "%s", d.Role)
-	rows.add(true, "state", "%s", d.State)
-	rows.add(len(d.Methods) > 0, "signs in with", "%s", d.methods())
-	rows.add(!time.Time(d.SignedInAt).IsZero(), "last sign-in", "%s", d.SignedInAt)
-	rows.add(!time.Time(d.InvitedUntil).IsZero(), "invitation until", "%s", d.InvitedUntil)
-	rows.add(true, "created", "%s by %s", d.At, d.By)
+	rows.addIf(true, "name", "%s (person/%[1]s)", d.Name)
+	rows.addIf(true, "role", "%s", d.Role)
+	rows.addIf(true, "state", "%s", d.State)
+	rows.addIf(len(d.Methods) > 0, "signs in with", "%s", d.methods())
+	rows.addIf(!time.Time(d.SignedInAt).IsZero(), "last sign-in", "%s", d.SignedInAt)
+	rows.addIf(!time.Time(d.InvitedUntil).IsZero(), "invitation until", "%s", d.InvitedUntil)
+	rows.addIf(true, "created", "%s by %s", d.At, d.By)
 	p.Table(nil, rows)
 }
 

@@ -39,14 +39,14 @@ func joinRanges(ranges []netip.Prefix) string {
 	return strings.Join(texts, ", ")
 }
 
-func addressTable(p *Page, items []AddressItem) {
+func renderAddressTable(p *Page, items []AddressItem) {
 	Tabulate(p, items, "NAME, RANGES, CHANGED BY, AT", func(a AddressItem) []string {
 		return []string{a.Name, joinRanges(a.Ranges), a.By, a.At.String()}
 	})
 }
 
 func (d AddressList) Render(p *Page) {
-	addressTable(p, d.Items)
+	renderAddressTable(p, d.Items)
 	p.Line("the cluster sees you at %s", d.Source)
 }
 

@@ -166,7 +166,7 @@ func (d *BackupStatus) Render(p *Page) {
 		rows = append(rows, []string{"running", "on " + r.Node + ": " +
 			ProgressText(r.Done, r.Total, time.Duration(max(r.ForS, 1))*time.Second)})
 	}
-	rows = append(rows, d.essentials()...)
+	rows = append(rows, d.summaryRows()...)
 	if d.OK {
 		rows = append(rows, []string{"state", "OK"})
 	} else {
@@ -176,49 +176,50 @@ func (d *BackupStatus) Render(p *Page) {
 	p.Table(nil, rows)
 }
 
-// essentials returns the rows that "sealmq status" shows, too.
-func (d *BackupStatus) essentials() (rows labeled) {
+// summaryRows returns the rows that "sealmq status" shows, too.
+func (d *BackupStatus) summaryRows() (rows labeled) {
 	if d.Closed {
-		rows.add(true, "restored",
+		rows.addIf(true, "restored",
 			"at %s, and closed to clients; %d of %d nodes have all the data. Next: sealmq backup open",
 			d.Restored, d.Copies, d.members)
 		return rows
 	} else if !time.Time(d.Restored).IsZero() {
-		rows.add(true, "restored", "at %s", d.Restored)
+		rows.addIf(true, "restored", "at %s", d.Restored)
 	}
 	switch {
 	case d.Signer == "":
-		rows.add(true, "backups", "not set up: see sealmq backup --help")
+		rows.addIf(true, "backups", "not set up: see sealmq backup --help")
 		return rows
 	case d.Newest == nil:
-		rows.add(true, "newest backup", "none")
+		rows.addIf(true, "newest backup", "none")
 	case d.Newest.Lost > 0:
-		rows.add(true, "newest backup", "%s; %d messages are missing because no node could read them", d.Newest.text(),
+		rows.addIf(true, "newest backup", "%s; %d messages are missing because no node could read them",
+			d.Newest.text(),
 			d.Newest.Lost)
 	default:
-		rows.add(true, "newest backup", "%s", d.Newest.text())
+		rows.addIf(true, "newest backup", "%s", d.Newest.text())
 	}
-	rows.add(d.Inexact != "", "inexact", "%s", inexactText(d.Inexact))
+	rows.addIf(d.Inexact != "", "inexact", "%s", inexactText(d.Inexact))
 	if d.Verified == nil {
-		rows.add(true, "newest verified", "none")
+		rows.addIf(true, "newest verified", "none")
 	} else {
-		rows.add(true, "newest verified", "%s", d.Verified.text())
+		rows.addIf(true, "newest verified", "%s", d.Verified.text())
 	}
 	for _, f := range d.findings {
 		switch f.ID {
 		case "backup_damaged":
-			rows.add(true, "backup DAMAGED", "%s", f.Evidence)
+			rows.addIf(true, "backup DAMAGED", "%s", f.Evidence)
 		case "backup_was_damaged":
-			rows.add(true, "damage", "%s", f.Evidence)
+			rows.addIf(true, "damage", "%s", f.Evidence)
 		case "ledger_unapplied":
-			rows.add(true, "ledger", "not applied since the recovery: %s", f.Evidence)
+			rows.addIf(true, "ledger", "not applied since the recovery: %s", f.Evidence)
 		case "destination_unusable":
-			rows.add(true, "node "+f.Subject, "cannot use the destination: %s", f.Evidence)
+			rows.addIf(true, "node "+f.Subject, "cannot use the destination: %s", f.Evidence)
 		}
 	}
-	rows.add(d.Retrying != "", "retrying", "%s", d.Retrying)
-	rows.add(d.Failure != "", "last run failed", "%s", d.Failure)
-	rows.add(d.Unshipped > 0, "ledger", "%d erasures, blocks or removed grants are not at the destination yet",
+	rows.addIf(d.Retrying != "", "retrying", "%s", d.Retrying)
+	rows.addIf(d.Failure != "", "last run failed", "%s", d.Failure)
+	rows.addIf(d.Unshipped > 0, "ledger", "%d erasures, blocks or removed grants are not at the destination yet",
 		d.Unshipped)
 	return rows
 }
@@ -382,7 +383,7 @@ func (d Backup) Render(p *Page) {
 		{"lost messages", human.Count(d.Lost)}, {"ledger entries", fmt.Sprint(d.Ledger)}, {"secrets", d.secretsText()},
 		{"recipients", strings.Join(d.Recipients, " ")},
 	}
-	rows.add(d.Inexact != "", "inexact", "%s", inexactText(d.Inexact))
+	rows.addIf(d.Inexact != "", "inexact", "%s", inexactText(d.Inexact))
 	p.Table(nil, rows)
 }
 

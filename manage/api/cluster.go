@@ -84,7 +84,7 @@ func (d Status) Render(p *Page) {
 		p.Line("%s disagree on the members, and run as separate clusters", strings.Join(d.Disagreeing, ", "))
 	}
 	if d.Time != nil {
-		d.Time.warn(p)
+		d.Time.renderWarning(p)
 	} else if d.Health == client.HealthDegraded {
 		p.Line("run sealmq doctor to find the cause")
 	}
@@ -145,7 +145,7 @@ func (d Status) Render(p *Page) {
 	}
 	p.Table([]string{"GROUP", "LEADER", "TERM", "COMMIT", "APPLIED"}, rows)
 	if d.Backups != nil {
-		p.Table(nil, d.Backups.essentials())
+		p.Table(nil, d.Backups.summaryRows())
 	}
 }
 
@@ -234,7 +234,7 @@ func TimeStateOf(s *client.Status) TimeState {
 	return TimeState{int64(s.TimeHeld / time.Second), int64(s.TimeAhead / time.Second)}
 }
 
-func (t TimeState) warn(p *Page) {
+func (t TimeState) renderWarning(p *Page) {
 	if t.AheadSeconds > 0 {
 		p.Line("the cluster's time is %s ahead of the nodes' clocks. If the clocks are right, finish any upgrade and "+
 			"set it back, which deletes nothing: sealmq clock confirm", human.Span(t.AheadSeconds))
@@ -389,10 +389,10 @@ type Load struct {
 	Keep      time.Duration
 }
 
-func (l Load) perSecond() float64 { return l.Rate * float64(doctor.MessageBytes(l.BodyBytes)) }
+func (l Load) bytesPerSecond() float64 { return l.Rate * float64(doctor.MessageBytes(l.BodyBytes)) }
 
 // Bytes returns the disk space that the load takes on a node that holds every group.
-func (l Load) Bytes() float64 { return l.perSecond() * l.Keep.Seconds() }
+func (l Load) Bytes() float64 { return l.bytesPerSecond() * l.Keep.Seconds() }
 
 // Capacity is the result of "capacity".
 type Capacity struct {
@@ -464,7 +464,7 @@ func CapacityOf(s *client.Status, l Load) Capacity {
 	if l.Rate > 0 {
 		most := l.Bytes() * doctor.Scattered
 		d.Plan = &CapacityPlan{Bytes: int64(l.Bytes() * share), MostBytes: int64(most * share), Fits: most <= room,
-			FullSeconds: int64(room / l.perSecond()), fitsInOrder: l.Bytes() <= room}
+			FullSeconds: int64(room / l.bytesPerSecond()), fitsInOrder: l.Bytes() <= room}
 	}
 	return d
 }
@@ -473,7 +473,7 @@ func (d Capacity) Render(p *Page) {
 	var rows [][]string
 	for _, n := range d.Nodes {
 		rows = append(rows, []string{
-			n.Node, human.Bytes(n.DiskBytes), human.Bytes(n.LiveBytes), human.Bytes(n.RoomBytes), n.forecast(),
+			n.Node, human.Bytes(n.DiskBytes), human.Bytes(n.LiveBytes), human.Bytes(n.RoomBytes), n.describeWhenFull(),
 		})
 	}
 	for _, node := range d.Unknown {
@@ -516,7 +516,7 @@ type CapacityNode struct {
 	Groups       int      `json:"groups"`        // the mail groups in which it votes
 }
 
-func (n CapacityNode) forecast() string {
+func (n CapacityNode) describeWhenFull() string {
 	switch {
 	case n.RoomBytes == 0:
 		return "now"

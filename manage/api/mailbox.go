@@ -52,7 +52,7 @@ func MailboxOf(kind string, m client.Mailbox) Mailbox {
 	}
 }
 
-func (d Mailbox) Render(p *Page) { mailboxTable(p, []Mailbox{d}) }
+func (d Mailbox) Render(p *Page) { renderMailboxTable(p, []Mailbox{d}) }
 
 func (d Mailbox) behind() uint64 { return d.Behind }
 
@@ -65,7 +65,7 @@ func tabulateWithBehind[T interface{ behind() uint64 }](p *Page, items []T, head
 	Tabulate(p, items, head+", BEHIND", func(m T) []string { return append(row(m), count(m.behind())) })
 }
 
-func mailboxTable(p *Page, items []Mailbox) {
+func renderMailboxTable(p *Page, items []Mailbox) {
 	const head = "NAME, GROUP, READY, LEASED, DELAYED, DEAD, BYTES, OLDEST, OWNER, ID"
 	tabulateWithBehind(p, items, head, func(m Mailbox) []string {
 		return []string{m.Name, strconv.Itoa(int(m.Group)), count(m.Ready),
@@ -185,7 +185,7 @@ type MailboxList struct {
 	MissingGroups []uint16 `json:"missing_groups,omitempty"` // unreachable, so the list lacks their mailboxes
 }
 
-func (d MailboxList) Render(p *Page) { mailboxTable(p, d.Items) }
+func (d MailboxList) Render(p *Page) { renderMailboxTable(p, d.Items) }
 
 // MailboxesCreated is the list that `mailbox create` prints for several mailboxes. People see one result for each.
 type MailboxesCreated struct{ MailboxList }
@@ -254,7 +254,7 @@ func HeldKeysOf(c client.Condition) (all []HeldKey) {
 
 func (d Explanation) Render(p *Page) {
 	if !d.ForSender {
-		conditionTable(p, []Condition{d.Condition})
+		renderConditionTable(p, []Condition{d.Condition})
 	}
 	for _, f := range d.Causes {
 		f.Render(p)
@@ -285,7 +285,7 @@ func ConditionOf(kind string, box client.Mailbox, c client.Condition) Condition 
 	return Condition{MailboxOf(kind, box), c.Receivers, c.WaitedMillis, append([]string{}, c.Troubles.Names()...)}
 }
 
-func conditionTable(p *Page, items []Condition) {
+func renderConditionTable(p *Page, items []Condition) {
 	tabulateWithBehind(p, items, "NAME, READY, LEASED, DELAYED, DEAD, BYTES, AGE, RECEIVERS, OWNER, TROUBLE",
 		func(m Condition) []string {
 			return []string{
@@ -303,7 +303,7 @@ type Survey struct {
 	Found uint64      `json:"found"` // the number of matches, regardless of --limit
 }
 
-func (d Survey) Render(p *Page) { conditionTable(p, d.Items) }
+func (d Survey) Render(p *Page) { renderConditionTable(p, d.Items) }
 
 // Exported is the result of "export".
 type Exported struct {

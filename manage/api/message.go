@@ -152,7 +152,7 @@ type Answered struct {
 
 func (d Answered) Render(p *Page) {
 	text := fmt.Sprintf("%d bytes", len(d.Answer.Body))
-	if printable(d.Answer.Body) {
+	if isPrintable(d.Answer.Body) {
 		text = strconv.Quote(string(d.Answer.Body))
 	}
 	from := fmt.Sprintf("%.1f ms  from %s, seal and signature verified", Millis(d.Took), d.Answer.Sender)
@@ -221,7 +221,7 @@ func (d Dead) Render(p *Page) {
 		{"kept until", d.ExpiresAt.String()},
 		{"size", human.Bytes(int64(d.Bytes)) + " sealed"},
 	}
-	rows.add(d.ID != "", "id", "%s", d.ID)
+	rows.addIf(d.ID != "", "id", "%s", d.ID)
 	d.Contents.renderAfter(p, rows)
 }
 
@@ -405,8 +405,8 @@ func (d UploadsDiscarded) Render(p *Page) {
 	}
 }
 
-// printable reports whether a body can be shown on a terminal as it is.
-func printable(b []byte) bool {
+// isPrintable reports whether a body can be shown on a terminal as it is.
+func isPrintable(b []byte) bool {
 	hidden := func(r rune) bool { return !unicode.IsPrint(r) && r != '\n' && r != '\t' }
 	return utf8.Valid(b) && !bytes.ContainsFunc(b, hidden)
 }

@@ -52,7 +52,7 @@ func MetadataOf(found []admin.Metadata) []MetadataItem {
 // detailsShown is how many records of a kind the text describes. JSON has more.
 const detailsShown = 10
 
-func (m *MetadataItem) describe(p *Page) {
+func (m *MetadataItem) render(p *Page) {
 	p.Line("%s (%s): %s", m.Kind, count(m.Count), m.What)
 	shown := m.Details[max(len(m.Details)-detailsShown, 0):]
 	for _, detail := range shown {
@@ -68,7 +68,7 @@ func (d Metadata) Render(p *Page) {
 		p.Line("the cluster holds nothing about %s", d.Name)
 	}
 	for i := range d.Items {
-		d.Items[i].describe(p)
+		d.Items[i].render(p)
 	}
 }
 
@@ -109,7 +109,7 @@ func (d MetadataErased) Render(p *Page) {
 	}
 	for _, item := range d.Removed {
 		p.b.WriteString(removed + " ")
-		item.describe(p)
+		item.render(p)
 	}
 	for _, item := range d.Stays {
 		p.Line("%s: %s (%s), %s", stays, item.Kind, count(item.Count), item.What)

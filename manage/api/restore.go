@@ -53,30 +53,31 @@ const laterSecrets = "taken from backup %d; messages whose keys were destroyed b
 
 func (d Restored) Render(p *Page) {
 	var rows labeled
-	rows.add(d.Witness != "", "backup", "%d, created by %s; %s confirmed that its data was identical", d.Number,
+	rows.addIf(d.Witness != "", "backup", "%d, created by %s; %s confirmed that its data was identical", d.Number,
 		d.Node, d.Witness)
-	rows.add(d.Witness == "", "backup", "%d, created by %s; there was no other node to confirm the data",
+	rows.addIf(d.Witness == "", "backup", "%d, created by %s; there was no other node to confirm the data",
 		d.Number, d.Node)
-	rows.add(d.Destination != "", "destination", "%s", d.Destination)
-	rows.add(d.Signer != "", "signer", "%s", d.Signer)
-	rows.add(true, "recovery point", "%s, %s ago", d.Time, human.Span(d.AgeS))
-	rows.add(d.Inexact != "", "inexact", "%s", inexactText(d.Inexact))
-	rows.add(!d.DryRun, "recovery time", "%.1f s; all checksums match", d.TookMS/1000)
-	rows.add(true, "messages", "%s of %s can still be delivered, in %d mailbox(es)", human.Count(d.Messages-d.Expired),
+	rows.addIf(d.Destination != "", "destination", "%s", d.Destination)
+	rows.addIf(d.Signer != "", "signer", "%s", d.Signer)
+	rows.addIf(true, "recovery point", "%s, %s ago", d.Time, human.Span(d.AgeS))
+	rows.addIf(d.Inexact != "", "inexact", "%s", inexactText(d.Inexact))
+	rows.addIf(!d.DryRun, "recovery time", "%.1f s; all checksums match", d.TookMS/1000)
+	rows.addIf(true, "messages", "%s of %s can still be delivered, in %d mailbox(es)",
+		human.Count(d.Messages-d.Expired),
 		human.Count(d.Messages), len(d.Mailboxes))
-	rows.add(d.Groups != d.BackupGroups, "mail groups", "%d; the backup has %d", d.Groups, d.BackupGroups)
-	rows.add(d.Retained > 0, "retained", "%s acknowledged messages", human.Count(d.Retained))
-	rows.add(d.Released > 0, "leases", "released for %s messages; this does not count as a failure",
+	rows.addIf(d.Groups != d.BackupGroups, "mail groups", "%d; the backup has %d", d.Groups, d.BackupGroups)
+	rows.addIf(d.Retained > 0, "retained", "%s acknowledged messages", human.Count(d.Retained))
+	rows.addIf(d.Released > 0, "leases", "released for %s messages; this does not count as a failure",
 		human.Count(d.Released))
-	rows.add(d.LeftOut > d.Lost, "left out", "%s messages that were removed during the backup",
+	rows.addIf(d.LeftOut > d.Lost, "left out", "%s messages that were removed during the backup",
 		human.Count(d.LeftOut-d.Lost))
-	rows.add(d.Lost > 0, "lost", "%s messages that no node could read", human.Count(d.Lost))
-	rows.add(d.SecretsOf != d.Number, "secrets", laterSecrets, d.SecretsOf)
-	rows.add(len(d.Erased) > 0, "stay erased", "%s", strings.Join(d.Erased, " "))
+	rows.addIf(d.Lost > 0, "lost", "%s messages that no node could read", human.Count(d.Lost))
+	rows.addIf(d.SecretsOf != d.Number, "secrets", laterSecrets, d.SecretsOf)
+	rows.addIf(len(d.Erased) > 0, "stay erased", "%s", strings.Join(d.Erased, " "))
 	rows = append(rows, erasedRows(d.Erasures)...)
-	rows.add(len(d.Deleted) > 0, "stay deleted", "%s", strings.Join(d.Deleted, " "))
+	rows.addIf(len(d.Deleted) > 0, "stay deleted", "%s", strings.Join(d.Deleted, " "))
 	for _, g := range d.Removed {
-		rows.add(true, "stays removed", "grant %s %s %s", g.Subject, strings.Join(g.Actions, ","), g.Resource)
+		rows.addIf(true, "stays removed", "grant %s %s %s", g.Subject, strings.Join(g.Actions, ","), g.Resource)
 	}
 	p.Table(nil, append(rows, d.Changes.rows()...))
 	d.Omitted.renderOmitted(p)
@@ -141,7 +142,7 @@ type Rights struct {
 
 func (d Rights) Render(p *Page) {
 	p.Line("grants that hold: %d", len(d.Grants))
-	grantTable(p, d.Grants)
+	renderGrantTable(p, d.Grants)
 	p.Line("blocked: %d", len(d.Blocks))
 	BlockList{Items: d.Blocks}.Render(p)
 	d.renderAddresses(p)
@@ -150,7 +151,7 @@ func (d Rights) Render(p *Page) {
 func (d Rights) renderAddresses(p *Page) {
 	if len(d.Addresses) > 0 {
 		p.Line("address rules: %d. If the networks have changed, see: sealmq address --help", len(d.Addresses))
-		addressTable(p, d.Addresses)
+		renderAddressTable(p, d.Addresses)
 	}
 	if len(d.Accounts) > 0 {
 		p.Line("accounts: %d. To delete the credentials of one and invite it again, run: sealmq account reset "+
@@ -293,22 +294,23 @@ type BackupExported struct {
 
 func (d BackupExported) Render(p *Page) {
 	var rows labeled
-	rows.add(true, "backup", "%d of %s", d.Number, d.Time)
-	rows.add(true, "mailbox", "%s of %s, created %s", d.Mailbox, d.Owner, d.CreatedAt)
-	rows.add(d.Earlier > 0, "created again", "for the mailbox that had this name before, add: --backup %d", d.Earlier)
-	rows.add(d.Unsearched, "created lately", "if another mailbox had this name before, add: --before %s", d.CreatedAt)
-	rows.add(d.Messages > 0, "messages", "%s, of which %s are delayed and %s dead", count(d.Messages), count(d.Delayed),
+	rows.addIf(true, "backup", "%d of %s", d.Number, d.Time)
+	rows.addIf(true, "mailbox", "%s of %s, created %s", d.Mailbox, d.Owner, d.CreatedAt)
+	rows.addIf(d.Earlier > 0, "created again", "for the mailbox that had this name before, add: --backup %d", d.Earlier)
+	rows.addIf(d.Unsearched, "created lately", "if another mailbox had this name before, add: --before %s", d.CreatedAt)
+	rows.addIf(d.Messages > 0, "messages", "%s, of which %s are delayed and %s dead", count(d.Messages),
+		count(d.Delayed),
 		count(d.Dead))
-	rows.add(d.Messages == 0, "messages", "none; to use an earlier backup, add --before TIME or --backup NUMBER")
-	rows.add(d.Retained > 0, "retained", "%s: import retains them, and delivers none", count(d.Retained))
-	rows.add(d.Expired > 0, "expired", "%s: unpack reads them, and import does not deliver them", count(d.Expired))
-	rows.add(d.LeftOut > 0, "left out",
+	rows.addIf(d.Messages == 0, "messages", "none; to use an earlier backup, add --before TIME or --backup NUMBER")
+	rows.addIf(d.Retained > 0, "retained", "%s: import retains them, and delivers none", count(d.Retained))
+	rows.addIf(d.Expired > 0, "expired", "%s: unpack reads them, and import does not deliver them", count(d.Expired))
+	rows.addIf(d.LeftOut > 0, "left out",
 		"%s messages or pieces were deleted or unreadable while the backup ran; an "+
 			"earlier backup may contain them", count(d.LeftOut))
-	rows.add(d.Keys, "keys", "included, sealed to the owner's identity")
-	rows.add(!d.Keys, "keys", "not in the backup: the owner needs its keyring directory")
-	rows.add(d.SecretsOf != d.Number, "secrets", laterSecrets, d.SecretsOf)
-	rows.add(true, "fingerprint", "%s", d.Signer)
+	rows.addIf(d.Keys, "keys", "included, sealed to the owner's identity")
+	rows.addIf(!d.Keys, "keys", "not in the backup: the owner needs its keyring directory")
+	rows.addIf(d.SecretsOf != d.Number, "secrets", laterSecrets, d.SecretsOf)
+	rows.addIf(true, "fingerprint", "%s", d.Signer)
 	p.Table(nil, rows)
 	d.Omitted.renderOmitted(p)
 	p.Line("\nGive the file to the owner, and send the fingerprint over a trusted channel. With its own credentials, " +

@@ -57,17 +57,17 @@ type Changes struct {
 
 func (d Changes) rows() (rows labeled) {
 	for _, g := range d.OlderGroups {
-		rows.add(true, fmt.Sprint("group ", g.Group), "has the earlier recovery point %s", g.Time)
+		rows.addIf(true, fmt.Sprint("group ", g.Group), "has the earlier recovery point %s", g.Time)
 	}
-	rows.add(len(d.FormerNodes) > 0, "former nodes", "%s", strings.Join(d.FormerNodes, " "))
-	rows.add(len(d.ClusterSettings) > 0, "settings", "%s", strings.Join(d.ClusterSettings, " "))
-	rows.add(len(d.Recorded) > 0, "stay recorded", "%s", strings.Join(d.Recorded, " "))
+	rows.addIf(len(d.FormerNodes) > 0, "former nodes", "%s", strings.Join(d.FormerNodes, " "))
+	rows.addIf(len(d.ClusterSettings) > 0, "settings", "%s", strings.Join(d.ClusterSettings, " "))
+	rows.addIf(len(d.Recorded) > 0, "stay recorded", "%s", strings.Join(d.Recorded, " "))
 	for _, s := range d.Dropped {
-		rows.add(s.Owns == "", "not renewed", "the name %s, which was withdrawn", s.Name)
-		rows.add(s.Owns != "", "not renewed", "the title of %s for %s, which was withdrawn or never uploaded",
+		rows.addIf(s.Owns == "", "not renewed", "the name %s, which was withdrawn", s.Name)
+		rows.addIf(s.Owns != "", "not renewed", "the title of %s for %s, which was withdrawn or never uploaded",
 			s.Name, s.Owns)
 	}
-	rows.add(d.Unconfirmed > 0, "to confirm", "%d name(s) and title(s), with: sealmq org adopt", d.Unconfirmed)
+	rows.addIf(d.Unconfirmed > 0, "to confirm", "%d name(s) and title(s), with: sealmq org adopt", d.Unconfirmed)
 	return rows
 }
 

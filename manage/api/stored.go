@@ -97,18 +97,18 @@ func StoredOf(m *client.StoredMessage) Stored {
 
 func (d Stored) Render(p *Page) {
 	var rows labeled
-	rows.add(true, "message", "%v of %s", d.Seq, d.Mailbox)
-	rows.add(d.ID != "", "id", "%s", d.ID)
-	rows.add(true, "state", "%s", d.State)
-	rows.add(d.Until != Time{}, "until", "%v", d.Until)
-	rows.add(d.Reason != "", "reason", "%s", d.Reason)
-	rows.add(d.State != string(client.StateRetained), "deliveries", "%d", d.Attempts)
-	rows.add(d.Failures > 0, "failures", "%d", d.Failures)
-	rows.add(d.FirstFailedAt != Time{}, "first failure", "%v", d.FirstFailedAt)
-	rows.add(d.LastFailedAt != Time{}, "last failure", "%v", d.LastFailedAt)
-	rows.add(true, "stored", "%v", d.StoredAt)
-	rows.add(true, "kept until", "%v", d.ExpiresAt)
-	rows.add(true, "size", "%s sealed", human.Bytes(d.Bytes))
+	rows.addIf(true, "message", "%v of %s", d.Seq, d.Mailbox)
+	rows.addIf(d.ID != "", "id", "%s", d.ID)
+	rows.addIf(true, "state", "%s", d.State)
+	rows.addIf(d.Until != Time{}, "until", "%v", d.Until)
+	rows.addIf(d.Reason != "", "reason", "%s", d.Reason)
+	rows.addIf(d.State != string(client.StateRetained), "deliveries", "%d", d.Attempts)
+	rows.addIf(d.Failures > 0, "failures", "%d", d.Failures)
+	rows.addIf(d.FirstFailedAt != Time{}, "first failure", "%v", d.FirstFailedAt)
+	rows.addIf(d.LastFailedAt != Time{}, "last failure", "%v", d.LastFailedAt)
+	rows.addIf(true, "stored", "%v", d.StoredAt)
+	rows.addIf(true, "kept until", "%v", d.ExpiresAt)
+	rows.addIf(true, "size", "%s sealed", human.Bytes(d.Bytes))
 	d.Contents.renderAfter(p, rows)
 }
 
@@ -180,36 +180,36 @@ func ContentsOf(s *client.StoredMessage) Contents {
 // so that it cannot pose as a row.
 func (c *Contents) renderAfter(p *Page, rows labeled) {
 	if e := c.LastError; e != nil {
-		rows.add(e.Text != "", "last error", "%q", e.Text)
+		rows.addIf(e.Text != "", "last error", "%q", e.Text)
 		if e.Unopened != nil {
-			rows.add(true, "last error", "(not opened: %s)", e.Unopened.Code)
+			rows.addIf(true, "last error", "(not opened: %s)", e.Unopened.Code)
 		}
-		rows.add(e.Code != 0, "error code", "%d", e.Code)
-		rows.add(true, "error time", "%v", e.At)
+		rows.addIf(e.Code != 0, "error code", "%d", e.Code)
+		rows.addIf(true, "error time", "%v", e.At)
 	}
 	if c.Unopened != nil {
-		rows.add(true, "not opened", "%s", c.Unopened.Message)
+		rows.addIf(true, "not opened", "%s", c.Unopened.Message)
 	}
 	o := c.Opened
 	if o == nil {
 		p.Table(nil, rows)
 		return
 	}
-	rows.add(true, "sender", "%s (%s)", o.Sender, o.Trust)
-	rows.add(o.Signed, "name", "signed by the sender's organisation")
-	rows.add(o.Principal != "" && o.Principal != o.Sender, "certificate", "%s", o.Principal)
-	rows.add(o.Digest != "", "digest", "%s", o.Digest)
-	rows.add(true, "sent", "%v", o.SentAt)
-	rows.add(o.ContentType != "", "content type", "%q", o.ContentType)
-	rows.add(o.Priority != "", "priority", "%s", o.Priority)
-	rows.add(o.ReplyTo != "", "reply to", "%s", o.ReplyTo)
-	rows.add(o.Correlation != "", "correlation", "%s", o.Correlation)
+	rows.addIf(true, "sender", "%s (%s)", o.Sender, o.Trust)
+	rows.addIf(o.Signed, "name", "signed by the sender's organisation")
+	rows.addIf(o.Principal != "" && o.Principal != o.Sender, "certificate", "%s", o.Principal)
+	rows.addIf(o.Digest != "", "digest", "%s", o.Digest)
+	rows.addIf(true, "sent", "%v", o.SentAt)
+	rows.addIf(o.ContentType != "", "content type", "%q", o.ContentType)
+	rows.addIf(o.Priority != "", "priority", "%s", o.Priority)
+	rows.addIf(o.ReplyTo != "", "reply to", "%s", o.ReplyTo)
+	rows.addIf(o.Correlation != "", "correlation", "%s", o.Correlation)
 	for _, name := range slices.Sorted(maps.Keys(o.Headers)) {
-		rows.add(true, "header", "%s=%q", name, o.Headers[name])
+		rows.addIf(true, "header", "%s=%q", name, o.Headers[name])
 	}
-	shown := int64(len(o.Body)) == o.BodyBytes && printable(o.Body)
-	rows.add(shown, "body", "%s", human.Bytes(o.BodyBytes))
-	rows.add(!shown, "body", "%s, not shown: add --body to write it to standard output", human.Bytes(o.BodyBytes))
+	shown := int64(len(o.Body)) == o.BodyBytes && isPrintable(o.Body)
+	rows.addIf(shown, "body", "%s", human.Bytes(o.BodyBytes))
+	rows.addIf(!shown, "body", "%s, not shown: add --body to write it to standard output", human.Bytes(o.BodyBytes))
 	p.Table(nil, rows)
 	if shown && len(o.Body) > 0 {
 		p.b.WriteByte('\n')

@@ -69,7 +69,8 @@ func (s *Saved) Verify(ctx context.Context, e ops.Env, c *client.Client) (api.Re
 	case d.Event == 0:
 		return d, newDamagedError(
 			"the file was changed or never recorded. After a restore, or after 400 days, look for "+
-				"the hash in your exports of the log", "the audit log lacks the hash of %s, which is %x", s.Path, s.Hash)
+				"the hash in your exports of the log",
+			"the audit log lacks the hash of %s, which is %x", s.Path, s.Hash)
 	case err != nil:
 		return d, newDamagedError(original, "cannot read %s: %s", s.HTMLPath(), fail.FileReason(err))
 	case changed:
