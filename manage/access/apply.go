@@ -98,6 +98,7 @@ func (p *Plan) removeGrant(ctx context.Context, g Grant) error {
 	return ignoreNotFound(p.access().RemoveGrant(ctx, p.state.grantIDs[g]))
 }
 
+// setQuota sets an owner's storage quota, or removes it if bytes is 0. It passes on any warning about the new quota.
 func (p *Plan) setQuota(ctx context.Context, owner string, bytes uint64) error {
 	if err := admin.New(p.cluster.Client).SetQuota(ctx, owner, bytes); err != nil || bytes == 0 {
 		return fail.NeedsAdmin(p.cluster.Client, ignoreNotFound(err))

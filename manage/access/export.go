@@ -23,6 +23,8 @@ func (c Cluster) Export(ctx context.Context) (api.Access, error) {
 	return s.export(c.Say), nil
 }
 
+// export returns the cluster's access as the document of an access file. It reports omissions and likely mistakes
+// through say.
 func (s *state) export(say func(format string, args ...any)) api.Access {
 	f := s.selectExportable(say)
 	tables := map[string]*api.ServiceAccess{}

@@ -45,6 +45,7 @@ func ReadFile(path string) (*File, error) {
 	return parseFile(path, text)
 }
 
+// readLimited reads a file up to one byte beyond mostFileBytes, so that the caller can tell that it is too large.
 func readLimited(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -60,6 +61,7 @@ type fileReader struct {
 	file *File
 }
 
+// parseFile parses the text of an access file. Its error lists all problems, sorted by line.
 func parseFile(name string, text []byte) (*File, error) {
 	r := &fileReader{document{name: name}, &File{rules: newRules(), subjects: map[string]bool{}}}
 	root := r.parse(text)
@@ -81,6 +83,7 @@ func parseFile(name string, text []byte) (*File, error) {
 	return r.file, nil
 }
 
+// reportKey records a problem for an unknown key, and suggests one of the known keys.
 func (r *fileReader) reportKey(at toml.Primitive, part, key string, known ...string) {
 	advice := cmp.Or(fail.DidYouMean(fail.Nearest(key, known)), "; the keys here are "+strings.Join(known, ", "))
 	r.reportAt(at, part, "unknown key %+.80q%s", key, advice)
@@ -100,6 +103,7 @@ func (r *fileReader) readServices(value toml.Primitive) {
 	}
 }
 
+// readService adds the grants, titles and quota in one service's table to the file, and records any problems.
 func (r *fileReader) readService(subject string, value toml.Primitive) {
 	r.file.subjects[subject] = true
 	keys := r.decodeTable(value)
@@ -138,6 +142,8 @@ func (r *fileReader) readService(subject string, value toml.Primitive) {
 	}
 }
 
+// readScopes returns the valid mailbox patterns in a list such as owns or sends, each paired with subject. It records a
+// problem for each other item.
 func (r *fileReader) readScopes(subject, key string, at toml.Primitive) (all []Scope) {
 	const expected = `%s must be a list of strings, such as ["billing.>"]`
 	items, isList := r.decodeValue(at).([]any)
@@ -158,6 +164,7 @@ func (r *fileReader) readScopes(subject, key string, at toml.Primitive) (all []S
 	return all
 }
 
+// readQuota adds an owner's quota to the file, unless the value says that there is no limit or is invalid.
 func (r *fileReader) readQuota(owner string, at toml.Primitive) {
 	text, isText := r.decodeValue(at).(string)
 	size, err := parse.Size(text)
@@ -192,6 +199,7 @@ func (r *fileReader) readGrants(subject string, at, service toml.Primitive) {
 	}
 }
 
+// readGrant adds one item of a grants list to the file, or records its first problem.
 func (r *fileReader) readGrant(subject string, fields map[string]any, at toml.Primitive) {
 	known, texts := []string{"actions", "on", "rate", "bytes"}, map[string]string{"rate": "none", "bytes": "none"}
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
@@ -227,6 +235,7 @@ func (r *fileReader) readGrant(subject string, fields map[string]any, at toml.Pr
 	r.addGrant(g, limits, at)
 }
 
+// addGrant adds a grant to the file. It records a problem if the file has the grant already with other rate limits.
 func (r *fileReader) addGrant(g Grant, limits client.GrantLimits, at toml.Primitive) {
 	if earlier, exists := r.file.grants[g]; exists && earlier != limits {
 		r.reportAt(at, g.Resource, "%s has %s on %s twice, with different rate limits", g.Subject, g.Actions,

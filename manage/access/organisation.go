@@ -23,6 +23,8 @@ type organisation struct {
 
 func (o organisation) exists() bool { return o.guessed || o.root != [32]byte{} }
 
+// hasSigned reports whether a statement is from the organisation. If its key is only guessed, any valid signature
+// counts.
 func (o organisation) hasSigned(s *org.Statement) bool {
 	return o.guessed && s.Genuine() || o.root != [32]byte{} && s.From(o.root)
 }
@@ -110,6 +112,7 @@ func (c Cluster) listCertifiedSigners(certificates []*pki.Certificate) (signers 
 	return signers, nil
 }
 
+// readTrustedCAs returns the CA certificates that the context trusts, from its CA file or its credentials file.
 func (c Cluster) readTrustedCAs() ([]byte, error) {
 	if !c.Context.HasCredentials() {
 		return files.ReadFile(c.Context.CAFile())

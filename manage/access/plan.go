@@ -56,6 +56,8 @@ func (c Cluster) Compare(ctx context.Context, f *File, mode Mode) (*Plan, error)
 	return c.buildPlan(f, s, mode), nil
 }
 
+// buildPlan returns the steps that would make the cluster's state match the file, with warnings. It changes nothing. In
+// the mode [Add], removals are marked as kept.
 func (c Cluster) buildPlan(f *File, s *state, mode Mode) *Plan {
 	p := &Plan{cluster: c, file: f, state: s, mode: mode, Warnings: s.listWarnings(f)}
 	p.planTitles()
@@ -80,6 +82,7 @@ func (p *Plan) warn(format string, args ...any) {
 	p.Warnings = append(p.Warnings, fmt.Sprintf(format, args...))
 }
 
+// addStep appends a pending step that perform carries out, and returns it.
 func (p *Plan) addStep(change, what string, g Grant, perform func(context.Context) error) *step {
 	s := &step{removes: change == api.AccessRemove, perform: perform, AccessChange: api.AccessChange{
 		Change: change, What: what, Subject: g.Subject, Actions: g.Actions.Names(), Resource: g.Resource,
@@ -89,6 +92,8 @@ func (p *Plan) addStep(change, what string, g Grant, perform func(context.Contex
 	return s
 }
 
+// planTitles adds a step for each title of the file that the cluster does not hold. Without an organisation, it only
+// warns.
 func (p *Plan) planTitles() {
 	if !p.state.exists() {
 		if len(p.file.titles) > 0 {
@@ -104,6 +109,7 @@ func (p *Plan) planTitles() {
 	}
 }
 
+// planGrants adds a step for each grant of the file that is missing from the cluster, or has other rate limits there.
 func (p *Plan) planGrants() {
 	for _, g := range p.file.listGrants() {
 		wanted := p.file.grants[g]
@@ -128,6 +134,7 @@ func dropsLimit(present, wanted client.GrantLimits) bool {
 		present.Bytes.Count > 0 && wanted.Bytes.Count == 0
 }
 
+// planQuotas adds a step for each quota of the file that is missing from the cluster, or differs there.
 func (p *Plan) planQuotas() {
 	for _, owner := range slices.Sorted(maps.Keys(p.file.quotas)) {
 		if present := p.state.quotas[owner]; present == 0 {
@@ -189,6 +196,7 @@ func (f *File) composeAdd(name string) string {
 	return command + " --out " + name + ".creds"
 }
 
+// planRemovals adds a step for each grant, title and quota of the cluster that the file lacks.
 func (p *Plan) planRemovals() {
 	for _, g := range p.state.listGrants() {
 		if _, wanted := p.file.grants[g]; !wanted {

@@ -86,6 +86,8 @@ type survey struct {
 	seesAll     bool // the cluster has listed the grants of all services
 }
 
+// surveyAccess reads the grants, valid titles and signed names from the CA directory and the cluster. It leaves out
+// what it cannot read.
 func (c Cluster) surveyAccess(ctx context.Context) *survey {
 	v := &survey{rules: newRules(), grantIDs: map[Grant]client.GrantID{}}
 	var statements []*org.Statement
@@ -138,6 +140,8 @@ func (c Cluster) listNames(ctx context.Context, v *survey, wanted string) (names
 	return names, true
 }
 
+// describeKept returns a notice for each grant that the proposal's subject keeps although the proposal does not name
+// it.
 func (v *survey) describeKept(p Proposal) (all []string) {
 	for _, g := range v.listGrants() {
 		isNamed := g.Actions == wire.ActionManage && slices.Contains(p.Owns, g.Resource) ||

@@ -80,6 +80,7 @@ func checkSubject(subject string) error {
 	return nil
 }
 
+// checkResource returns an error unless the resource is a mailbox name or pattern that is valid for the subject.
 func (s Scope) checkResource() error {
 	switch {
 	case s.Resource == wire.OwnName && strings.HasSuffix(s.Subject, ">"):

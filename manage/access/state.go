@@ -98,6 +98,7 @@ func (c Cluster) readState(ctx context.Context, mayGuess bool) (*state, error) {
 	return s, nil
 }
 
+// readQuotas adds the owners' own quotas and the default quota from the cluster.
 func (s *state) readQuotas(ctx context.Context, cluster *admin.Client) error {
 	owners, byDefault, err := cluster.Quotas(ctx, "")
 	for _, u := range owners {
@@ -111,6 +112,7 @@ func (s *state) readQuotas(ctx context.Context, cluster *admin.Client) error {
 	return err
 }
 
+// readCertificates returns the certificates of services that the cluster stores, unverified.
 func readCertificates(ctx context.Context, cluster *admin.Client) (all []*pki.Certificate, _ error) {
 	stored, err := cluster.Certificates(ctx)
 	for _, der := range stored {
@@ -144,6 +146,8 @@ func (c Cluster) listIssued() (all []*pki.Certificate) {
 	return all
 }
 
+// addTitles adds the titles among statements that the organisation has signed. If its key is here, it adds those of its
+// register too.
 func (s *state) addTitles(statements []*org.Statement) error {
 	for _, title := range statements {
 		if title.Kind != org.Title || !s.hasSigned(title) {
@@ -190,6 +194,7 @@ func (s *state) addService(name string, issued time.Time) *service {
 	return s.services[name]
 }
 
+// addServices adds the services that the cluster knows by a certificate, a mailbox or a signed name.
 func (s *state) addServices(known *admin.Principals, certificates []*pki.Certificate, statements []*org.Statement) {
 	for name, p := range known.ByName {
 		for _, c := range p.Certificates {
@@ -210,6 +215,8 @@ func (s *state) addServices(known *admin.Principals, certificates []*pki.Certifi
 	maps.DeleteFunc(s.services, func(name string, _ *service) bool { return !isServiceName(name) })
 }
 
+// addIssued adds the services to which this machine has issued certificates, and marks those that the cluster does not
+// know.
 func (s *state) addIssued(certificates []*pki.Certificate) {
 	for _, c := range certificates {
 		if s.services[c.Name.ID] == nil {
@@ -219,6 +226,7 @@ func (s *state) addIssued(certificates []*pki.Certificate) {
 	}
 }
 
+// addBlocks marks the services whose newest certificate is older than their block.
 func (s *state) addBlocks(blocks []client.Block) {
 	for _, b := range blocks {
 		if isServiceName(b.Principal) {

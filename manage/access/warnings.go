@@ -70,6 +70,7 @@ func hasWiderTitle(titles map[Scope]bool, scope Scope) bool {
 	return false
 }
 
+// includesResource reports whether the resource of s covers every mailbox that the resource of other does.
 func (s Scope) includesResource(other Scope) bool {
 	switch {
 	case s.Resource == other.Resource:
@@ -104,6 +105,8 @@ func describeUnknown(name string, near []string) string {
 	return "no service is known by the name " + name + fail.DidYouMean(near)
 }
 
+// describeUnowned returns the warning that a service may send to mailboxes that nobody may create, and suggests similar
+// patterns.
 func describeUnowned(sender Scope, owners []Scope) string {
 	var owned []string
 	for _, owner := range owners {

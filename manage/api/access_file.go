@@ -78,6 +78,7 @@ func renderList[T any](p *Page, key string, items []T, format func(T) string) {
 	}
 }
 
+// formatTable returns the grant as an inline TOML table.
 func (g AccessGrant) formatTable() string {
 	text := fmt.Sprintf("{ actions = %q, on = %q", strings.Join(g.Actions, ","), g.Resource)
 	if g.Rate.Count > 0 {

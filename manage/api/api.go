@@ -61,6 +61,7 @@ func (p *Page) Table(heading []string, rows [][]string) {
 // labeled collects the rows of a table with a label and a value in each.
 type labeled [][]string
 
+// addIf appends a row with a label and a formatted value if shown is true.
 func (l *labeled) addIf(shown bool, label, format string, args ...any) {
 	if shown {
 		*l = append(*l, []string{label, fmt.Sprintf(format, args...)})

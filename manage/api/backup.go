@@ -368,6 +368,7 @@ type Backup struct {
 	Inexact    string   `json:"inexact,omitempty"`  // the reason; absent if the backup is exact
 }
 
+// secretsText says in a table cell whether the backup still has its secrets.
 func (d Backup) secretsText() string {
 	if d.Secrets {
 		return "own"

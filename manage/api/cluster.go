@@ -234,6 +234,7 @@ func TimeStateOf(s *client.Status) TimeState {
 	return TimeState{int64(s.TimeHeld / time.Second), int64(s.TimeAhead / time.Second)}
 }
 
+// renderWarning prints a warning if the cluster's time is ahead of the clocks or on hold.
 func (t TimeState) renderWarning(p *Page) {
 	if t.AheadSeconds > 0 {
 		p.Line("the cluster's time is %s ahead of the nodes' clocks. If the clocks are right, finish any upgrade and "+
@@ -516,6 +517,7 @@ type CapacityNode struct {
 	Groups       int      `json:"groups"`        // the mail groups in which it votes
 }
 
+// describeWhenFull says when the node's disk is expected to be full.
 func (n CapacityNode) describeWhenFull() string {
 	switch {
 	case n.RoomBytes == 0:

@@ -197,6 +197,8 @@ func (d NodeList) Render(p *Page) {
 	}
 }
 
+// renderNode prints a note about a node that is waiting, is silent, or was removed with a readable disk. It prints
+// nothing for other nodes.
 func (d NodeList) renderNode(p *Page, n NodeItem) {
 	switch left := d.RepairAfterSeconds - n.SilentSeconds; {
 	case n.WaitsFor != "":

@@ -43,6 +43,7 @@ func SentOf(mailbox string, sent client.Sent, bodyBytes int, began time.Time) Se
 
 func (d Sent) Render(p *Page) { p.Table(nil, d.rows()) }
 
+// rows returns the table rows that say how a message was sealed and stored.
 func (d Sent) rows() [][]string {
 	again := ""
 	if d.Duplicate {

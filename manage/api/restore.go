@@ -148,6 +148,7 @@ func (d Rights) Render(p *Page) {
 	d.renderAddresses(p)
 }
 
+// renderAddresses prints the address rules and the accounts, if there are any.
 func (d Rights) renderAddresses(p *Page) {
 	if len(d.Addresses) > 0 {
 		p.Line("address rules: %d. If the networks have changed, see: sealmq address --help", len(d.Addresses))

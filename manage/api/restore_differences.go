@@ -55,6 +55,8 @@ type Changes struct {
 	Unconfirmed int         `json:"unconfirmed_statements,omitempty"` // that only the backup has
 }
 
+// rows returns the summary rows of a restore about older groups, former nodes, settings, and dropped or unconfirmed
+// statements.
 func (d Changes) rows() (rows labeled) {
 	for _, g := range d.OlderGroups {
 		rows.addIf(true, fmt.Sprint("group ", g.Group), "has the earlier recovery point %s", g.Time)

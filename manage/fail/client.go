@@ -74,6 +74,8 @@ func exitFor(code client.Code) int {
 	return ExitFailure
 }
 
+// explainRemote turns an error of the client into a [Problem], with an exit code and a hint. An unknown outcome
+// overrides the exit code.
 func explainRemote(e *client.Error) Problem {
 	p := Problem{
 		Exit: exitFor(e.Code), Code: string(e.Code), Hint: e.Hint, Outcome: e.Outcome.String(), Retryable: e.Retryable,
@@ -190,6 +192,7 @@ var CannotStore = map[string]*Error{
 		"the cluster's time is more than a day ahead of the clocks of its nodes: clients refuse to send"),
 }
 
+// unhealthy returns a retryable error for a cluster in poor health, with the advice to run sealmq doctor.
 func unhealthy(code, message string) *Error {
 	return &Error{
 		Exit: ExitUnreachable, Code: code, Again: true, Message: message, Hint: "run sealmq doctor for the " +

@@ -73,6 +73,7 @@ func (s Secret) Marshal() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
+// writeMap writes a YAML mapping under name, with sorted keys. It writes nothing if values is empty.
 func writeMap[V any](b *bytes.Buffer, indent, name string, values map[string]V, format func(V) string) {
 	if len(values) > 0 {
 		fmt.Fprintf(b, "%s%s:\n", indent, name)

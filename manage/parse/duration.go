@@ -65,6 +65,7 @@ func Delay(text string) (time.Duration, error) {
 	return Span(text)
 }
 
+// durationFrom parses a duration, and refuses one that is less than shortest.
 func durationFrom(shortest time.Duration, text string) (time.Duration, error) {
 	d, err := AnyDuration(text)
 	if err == nil && d < shortest {

@@ -37,6 +37,7 @@ func Settings(texts []string) (all []client.Setting, err error) {
 	return all, nil
 }
 
+// unknownSetting returns the usage error for an unknown mailbox setting. It suggests a similar name, or else lists all.
 func unknownSetting(name string) error {
 	var names, outputNames []string
 	for _, s := range schema.Settings {

@@ -189,6 +189,8 @@ func InitCluster(o local.Options, hosts local.HostSettings) (*local.Cluster, err
 	return NewCluster(o, "out")
 }
 
+// addAdmin creates the administrator's identity in a cluster's tree, and writes the trust files, the Prometheus targets
+// and the context.
 func addAdmin(c *local.Cluster, contextName string) error {
 	if err := makeLocalIdentity(c.Dir, Admin.Name, Admin.Role); err != nil {
 		return err

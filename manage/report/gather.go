@@ -132,6 +132,7 @@ func nodeOf(n client.NodeStatus, keys []client.NodeKeys) Node {
 	return d
 }
 
+// addPermissions copies the principals, grants, blocks and address rules into the report. It leaves out the nodes.
 func (r *Report) addPermissions(s *doctor.Security, blocks []client.Block) {
 	for _, name := range slices.Sorted(maps.Keys(s.Principals.ByName)) {
 		p, issued := s.Principals.ByName[name], time.Time{}
@@ -279,6 +280,7 @@ func (r *Report) readAudit(ctx context.Context, e ops.Env, c *client.Client, pre
 	return nil
 }
 
+// addEvent counts an audit event, and keeps it if it is a restore drill or one of the latest erasures.
 func (a *Audit) addEvent(e *client.AuditEvent) {
 	a.Events++
 	if a.Events == 1 {

@@ -21,6 +21,8 @@ type origin struct {
 	keys  publicKeys
 }
 
+// readOrigin reads the credentials of a service that moves here from another cluster. They must be complete, be for
+// name, and have no interrupted rekey.
 func readOrigin(path, name string) (o *origin, err error) {
 	o = &origin{path: path}
 	if o.parts, _, err = credentials.Read(path); err != nil {

@@ -158,6 +158,8 @@ func (r *Result) writeExport(ctx context.Context, w io.Writer, x *node.Extract, 
 	return cmp.Or(out.Block(export.BlockEnd, nil), out.Close())
 }
 
+// countMessage adds a stored item to the counts of all, dead, delayed and expired messages. It skips the pieces of
+// large messages.
 func (r *Result) countMessage(it *wire.StoredItem, now time.Time) {
 	header, _, _ := wire.CutClearHeader(it.Body)
 	if link, _ := header.Link(); link.Piece {
