@@ -8,8 +8,8 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// askBody asks a node for part of the data of the entry with that index and term.
-type askBody struct {
+// bodyRequest asks a node for part of the data of the entry with that index and term.
+type bodyRequest struct {
 	index, term uint64
 	off, size   uint32
 }
@@ -17,27 +17,27 @@ type askBody struct {
 // MaxBodyBytes is the maximum number of bytes of an entry that one request to another node may ask for.
 const MaxBodyBytes = MaxEntryBytes
 
-func appendAskBody(dst []byte, a askBody) []byte {
+func appendBodyRequest(dst []byte, a bodyRequest) []byte {
 	dst = codec.AppendU64(dst, a.index)
 	dst = codec.AppendU64(dst, a.term)
 	dst = codec.AppendU32(dst, a.off)
 	return codec.AppendU32(dst, a.size)
 }
 
-func parseAskBody(b []byte) (askBody, error) {
+func parseBodyRequest(b []byte) (bodyRequest, error) {
 	r := codec.NewReader(b)
-	a := askBody{index: r.U64(), term: r.U64(), off: r.U32(), size: r.U32()}
+	a := bodyRequest{index: r.U64(), term: r.U64(), off: r.U32(), size: r.U32()}
 	if a.size == 0 || a.size > MaxBodyBytes {
 		r.Fail(fmt.Errorf("%w: a body of %d bytes", errFrame, a.size))
 	}
-	return a, finish(&r, "body request")
+	return a, finishDecoding(&r, "body request")
 }
 
-// bodyReply is the part of the data that askBody asks for.
+// bodyReply is the part of the data that bodyRequest asks for.
 type bodyReply []byte
 
-// giveBody answers askBody with what Options.Body returns, from the log or from elsewhere.
-func (h *Host) giveBody(group uint16, a askBody) (bodyReply, error) {
+// serveBody answers bodyRequest with what Options.Body returns, from the log or from elsewhere.
+func (h *Host) serveBody(group uint16, a bodyRequest) (bodyReply, error) {
 	if h.o.Body == nil {
 		return nil, errRefused
 	}
@@ -63,10 +63,10 @@ func (g *Group) Fetch(ctx context.Context, index, term uint64, off, size int, go
 			denied = false
 			continue
 		}
-		b, err := await(ctx, func() ([]byte, error) {
+		b, err := runWithContext(ctx, func() ([]byte, error) {
 			return g.transport.callNode(nodeOf(s.ID), s.Address, channelBulk, request{
 				typ: frameBody, timeout: g.host.o.Timeout,
-				payload: appendAskBody(nil, askBody{index, term, uint32(off), uint32(size)}),
+				payload: appendBodyRequest(nil, bodyRequest{index, term, uint32(off), uint32(size)}),
 			})
 		})
 		if err == nil && len(b) == size && good(b) {

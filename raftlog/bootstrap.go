@@ -42,8 +42,8 @@ func (h *Host) raftConfig(won chan<- bool, group uint16, stop <-chan struct{}) *
 	}
 }
 
-// checkStart refuses a log and a machine that do not belong together.
-func checkStart(log Log, durable Applied) error {
+// checkLogMatchesMachine refuses a log and a machine that do not belong together.
+func checkLogMatchesMachine(log Log, durable Applied) error {
 	if durable.Index == 0 {
 		return nil
 	}
@@ -99,16 +99,16 @@ func configurationOf(members []Member) raft.Configuration {
 	return c
 }
 
-// lead makes this node the first leader of a group that has never had one. It waits until a majority would vote for
-// this node, because a campaign that nobody answers uses up the first term. All other nodes campaign after the usual
-// timeout, so a preferred leader that is down costs nothing.
-func (g *Group) lead() {
+// campaignAsFirstLeader makes this node the first leader of a group that has never had one. It waits until a majority
+// would vote for this node, because a campaign that nobody answers uses up the first term. All other nodes campaign
+// after the usual timeout, so a preferred leader that is down costs nothing.
+func (g *Group) campaignAsFirstLeader() {
 	pause := max(g.host.o.Timeout/50, time.Millisecond)
 	for {
 		if g.raft.CurrentTerm() != 1 || g.raft.LastIndex() != 1 || g.raft.State() != raft.Follower {
 			return
 		}
-		if g.wouldWin() {
+		if g.wouldWinFirstElection() {
 			if err := g.transport.campaignNow(); err != nil {
 				return
 			}
@@ -124,8 +124,8 @@ func (g *Group) lead() {
 	}
 }
 
-// wouldWin asks every voter whether it would vote for this node in term 2.
-func (g *Group) wouldWin() bool {
+// wouldWinFirstElection asks every voter whether it would vote for this node in term 2.
+func (g *Group) wouldWinFirstElection() bool {
 	voters, granted := 0, make(chan bool, len(g.host.o.Members))
 	for _, m := range g.host.o.Members {
 		if !m.Voter {
@@ -137,7 +137,7 @@ func (g *Group) wouldWin() bool {
 			continue
 		}
 		g.host.work.Go(func() {
-			r := g.transport.vote(raft.ServerID(m.Node), raft.ServerAddress(m.Address), framePreVote,
+			r := g.transport.sendVoteRequest(raft.ServerID(m.Node), raft.ServerAddress(m.Address), framePreVote,
 				vote{term: 2, lastIndex: 1, lastTerm: 1}, g.host.o.Timeout/10)
 			granted <- r.granted
 		})

@@ -113,7 +113,7 @@ func TestOptionsAreChecked(t *testing.T) {
 	}
 	o := c.options(c.nodes["n1"])
 	o.Timeout, o.Fatal = 0, nil
-	must(t, o.check())
+	must(t, o.applyDefaults())
 	if o.Timeout != defaultTimeout || o.CacheBytes != defaultCacheBytes || o.InFlightBytes != defaultInFlightBytes ||
 		o.PeerName == nil {
 		t.Errorf("defaults %+v", o)

@@ -26,7 +26,7 @@ func parseConfiguration(b []byte) (raft.Configuration, error) {
 		return c, errConfiguration
 	}
 	r := codec.NewReader(b)
-	expect(&r, "\x81\xa7Servers")
+	expectText(&r, "\x81\xa7Servers")
 	servers := int(r.U8())
 	switch {
 	case servers&0xf0 == 0x90:
@@ -37,11 +37,11 @@ func parseConfiguration(b []byte) (raft.Configuration, error) {
 		r.Fail(errConfiguration)
 	}
 	for i := 0; i < servers && r.Err() == nil; i++ {
-		expect(&r, "\x83\xa7Address")
-		address := packedText(&r)
-		expect(&r, "\xa2ID")
-		id := packedText(&r)
-		expect(&r, "\xa8Suffrage")
+		expectText(&r, "\x83\xa7Address")
+		address := readPackedString(&r)
+		expectText(&r, "\xa2ID")
+		id := readPackedString(&r)
+		expectText(&r, "\xa8Suffrage")
 		suffrage := raft.ServerSuffrage(r.U8())
 		if suffrage != raft.Voter && suffrage != raft.Nonvoter {
 			r.Fail(errConfiguration)
@@ -69,14 +69,14 @@ func Replicas(config []byte) (voters, others []string) {
 	return voters, others
 }
 
-func expect(r *codec.Reader, text string) {
+func expectText(r *codec.Reader, text string) {
 	if string(r.Take(len(text))) != text {
 		r.Fail(errConfiguration)
 	}
 }
 
-// packedText reads a MessagePack string of up to 65,535 bytes.
-func packedText(r *codec.Reader) string {
+// readPackedString reads a MessagePack string of up to 65,535 bytes.
+func readPackedString(r *codec.Reader) string {
 	switch n := r.U8(); {
 	case n&0xe0 == 0xa0:
 		return string(r.Take(int(n & 0x1f)))

@@ -16,18 +16,18 @@ import (
 // here costs a change of leaders and never an entry. Where followers do not agree, Raft's timers do the job.
 
 const (
-	// leastSilence keeps short timeouts from making a leader missed whose machine is only busy.
-	leastSilence = time.Second
-	// firstCanvass is how soon a follower asks again when the others do not agree: they may notice a moment later.
-	firstCanvass = 5 * time.Millisecond
+	// minLeaderSilence keeps short timeouts from making a leader missed whose machine is only busy.
+	minLeaderSilence = time.Second
+	// firstPreVoteRetry is how soon a follower asks again when the others do not agree: they may notice a moment later.
+	firstPreVoteRetry = 5 * time.Millisecond
 )
 
-// missedAfter returns how long a node may be silent before it is missed. That is less than the timeout, so that no
-// follower's Raft has begun an election of its own by then. Nodes answer pings whatever their disks do.
-func (h *Host) missedAfter() time.Duration { return max(h.o.Timeout*3/4, leastSilence) }
+// leaderSilenceLimit returns how long a node may be silent before it is missed. That is less than the timeout, so that
+// no follower's Raft has begun an election of its own by then. Nodes answer pings whatever their disks do.
+func (h *Host) leaderSilenceLimit() time.Duration { return max(h.o.Timeout*3/4, minLeaderSilence) }
 
-// lookAtLeaders makes watchLeaders look at once.
-func (h *Host) lookAtLeaders() {
+// wakeLeaderWatch makes watchLeaders look at once.
+func (h *Host) wakeLeaderWatch() {
 	select {
 	case h.peersChanged <- struct{}{}:
 	default:
@@ -36,83 +36,87 @@ func (h *Host) lookAtLeaders() {
 
 // watchLeaders replaces leaders that are missed, until the host closes.
 func (h *Host) watchLeaders() {
-	timer := time.NewTimer(h.missedAfter())
+	timer := time.NewTimer(h.leaderSilenceLimit())
 	defer timer.Stop()
-	for again := firstCanvass; ; {
+	for again := firstPreVoteRetry; ; {
 		select {
 		case <-timer.C:
 		case <-h.peersChanged:
-			again = firstCanvass
+			again = firstPreVoteRetry
 		case <-h.ctx.Done():
 			return
 		}
-		next, missed := h.nextMissed(), false
+		next, missed := h.timeToNextSilenceLimit(), false
 		var all sync.WaitGroup
 		for _, g := range *h.running.Load() {
-			if term, leader := g.missedLeader(); leader != "" {
+			if term, leader := g.lostLeader(); leader != "" {
 				missed = true
-				all.Go(func() { g.succeed(term, leader) })
+				all.Go(func() { g.campaignIfAgreed(term, leader) })
 			}
 		}
 		all.Wait()
 		if missed {
 			next, again = again, min(2*again, h.o.Timeout/20)
 		} else {
-			again = firstCanvass
+			again = firstPreVoteRetry
 		}
 		timer.Reset(next)
 	}
 }
 
-// nextMissed returns how long it takes at least until one more node has been silent for too long.
-func (h *Host) nextMissed() time.Duration {
-	next := h.missedAfter()
+// timeToNextSilenceLimit returns how long it takes at least until one more node has been silent for too long.
+func (h *Host) timeToNextSilenceLimit() time.Duration {
+	next := h.leaderSilenceLimit()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, p := range h.peers {
-		if left := h.missedAfter() - time.Since(p.signs().heard); left > 0 {
+		if left := h.leaderSilenceLimit() - time.Since(p.currentLiveness().heard); left > 0 {
 			next = min(next, left)
 		}
 	}
 	return next
 }
 
-// missedLeader returns the leader that this node follows, if it is down or silent, or was restarted since it last acted
+// lostLeader returns the leader that this node follows, if it is down or silent, or was restarted since it last acted
 // as the leader. Otherwise leader is "".
-func (g *Group) missedLeader() (term uint64, leader string) {
+func (g *Group) lostLeader() (term uint64, leader string) {
 	term, leader = g.transport.leader()
-	p := g.host.known(nodeOf(leader))
+	p := g.host.findPeer(nodeOf(leader))
 	r := g.transport.logs.raft.Load()
 	if p == nil || r == nil || r.State() != raft.Follower {
 		return term, ""
 	}
-	if s := p.signs(); s.down || time.Since(s.heard) >= g.host.missedAfter() || s.met.After(r.LastContact()) {
+	if s := p.currentLiveness(); s.down || time.Since(s.heard) >= g.host.leaderSilenceLimit() ||
+		s.met.After(r.LastContact()) {
 		return term, leader
 	}
 	return term, ""
 }
 
-// succeed makes this node stand for election if the other voters agree that it should take the leader's place.
-func (g *Group) succeed(term uint64, leader string) {
+// campaignIfAgreed makes this node stand for election if the other voters agree that it should take the leader's place.
+func (g *Group) campaignIfAgreed(term uint64, leader string) {
 	index, lastTerm, ok := g.lastEntry()
-	if !ok || !g.HasVote() || !g.canvass(leader, vote{term: term + 1, lastIndex: index, lastTerm: lastTerm}) {
+	if !ok || !g.HasVote() || !g.requestPreVotes(leader, vote{term: term + 1, lastIndex: index, lastTerm: lastTerm}) {
 		return
 	}
-	now, still := g.missedLeader()
-	if now == term && still == leader && g.pledge.give(true, term+1, g.host.o.Timeout) {
+	now, still := g.lostLeader()
+	if now == term && still == leader && g.pledge.tryMake(true, term+1, g.host.o.Timeout) {
 		g.host.log.Info("leader is unreachable; starting an election", "group", g.id, "leader", nodeOf(leader))
 		g.transport.campaignNow() // fails only if the group stops
 	}
 }
 
-// canvass asks the voters that can be reached for pre-votes. It reports whether a majority agrees and none objects.
-func (g *Group) canvass(leader string, v vote) bool {
-	voters := g.succession()
+// requestPreVotes asks the voters that can be reached for pre-votes. It reports whether a majority agrees and none
+// objects.
+func (g *Group) requestPreVotes(leader string, v vote) bool {
+	voters := g.candidateOrder()
 	asked, replies := 0, make(chan voteReply, len(voters))
 	for _, s := range voters {
 		if id := string(s.ID); id != leader && id != g.host.o.Replica && g.host.Reachable(nodeOf(id)) {
 			asked++
-			g.host.work.Go(func() { replies <- g.transport.vote(s.ID, s.Address, framePreVote, v, g.host.o.Timeout/4) })
+			g.host.work.Go(func() {
+				replies <- g.transport.sendVoteRequest(s.ID, s.Address, framePreVote, v, g.host.o.Timeout/4)
+			})
 		}
 	}
 	agreed := 1
@@ -126,9 +130,9 @@ func (g *Group) canvass(leader string, v vote) bool {
 	return agreed > len(voters)/2
 }
 
-// succession returns the voters in the order in which they stand if their logs are equal. Odd groups reverse
+// candidateOrder returns the voters in the order in which they stand if their logs are equal. Odd groups reverse
 // it, so that the groups of a dead node do not all go to the same other node. Under load, logs are rarely equal.
-func (g *Group) succession() []raft.Server {
+func (g *Group) candidateOrder() []raft.Server {
 	voters := slices.DeleteFunc(slices.Clone(g.raft.GetConfiguration().Configuration().Servers),
 		func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 	if g.id%2 == 1 {
@@ -140,17 +144,17 @@ func (g *Group) succession() []raft.Server {
 // lastEntry returns the end of the log, including entries that are on their way to the disk.
 func (g *Group) lastEntry() (index, term uint64, ok bool) {
 	index = g.raft.LastIndex()
-	if l := new(raft.Log); g.host.cache.fill(g.id, index, l) {
+	if l := new(raft.Log); g.host.cache.getEntry(g.id, index, l) {
 		return index, l.Term, true
 	}
 	term, err := g.logs.log.TermOf(index)
 	return index, term, err == nil
 }
 
-// knowsMore reports whether a candidate's log is ahead of this one, so that the configuration here cannot say whether
-// the candidate is a voter. hashicorp/raft refuses a candidate that is no voter in the local configuration. But a node
-// that has missed the promotion of a replica learns of it only from a leader, and that replica may be the only one
-// whose log can win. So answerVote and answerPreVote bypass that check for such a candidate.
+// isCandidateAhead reports whether a candidate's log is ahead of this one, so that the configuration here cannot say
+// whether the candidate is a voter. hashicorp/raft refuses a candidate that is no voter in the local configuration. But
+// a node that has missed the promotion of a replica learns of it only from a leader, and that replica may be the only
+// one whose log can win. So answerVote and answerPreVote bypass that check for such a candidate.
 //
 // This is safe because no guarantee of Raft rests on the voter's configuration. A replica stands only if its own latest
 // configuration makes it a voter, and needs a majority of that configuration. Configurations change by one voter at a
@@ -161,31 +165,31 @@ func (g *Group) lastEntry() (index, term uint64, ok bool) {
 //
 // [Recover] is the one change that does not overlap with the configuration before it. The replicas that it gives up may
 // have any log, so a replaced replica is refused whatever its log is.
-func (g *Group) knowsMore(candidate string, lastIndex, lastTerm uint64) bool {
+func (g *Group) isCandidateAhead(candidate string, lastIndex, lastTerm uint64) bool {
 	if g.transport.logs.raft.Load() == nil {
 		return false
 	}
 	index, term, ok := g.lastEntry()
-	return ok && (lastTerm > term || lastTerm == term && lastIndex > index) && !g.host.replaced(candidate)
+	return ok && (lastTerm > term || lastTerm == term && lastIndex > index) && !g.host.isReplaced(candidate)
 }
 
 // answerPreVote has Raft answer a pre-vote. While Raft knows a leader, it refuses all candidates but the one with that
 // leader's address. So a candidate is given this address if the leader is missed, unless this node should stand itself:
 // two that stand at once would split the votes.
 func (g *Group) answerPreVote(from string, q *raft.RequestPreVoteRequest, gone <-chan struct{}) (any, error) {
-	q.RPCHeader = header(from)
-	if g.knowsMore(from, q.LastLogIndex, q.LastLogTerm) {
-		q.ID = []byte(g.succession()[0].ID) // Raft only checks that this is a voter; there always is one
+	q.RPCHeader = newRPCHeader(from)
+	if g.isCandidateAhead(from, q.LastLogIndex, q.LastLogTerm) {
+		q.ID = []byte(g.candidateOrder()[0].ID) // Raft only checks that this is a voter; there always is one
 	}
-	if term, leader := g.missedLeader(); leader != "" {
-		if g.standsBefore(from, q) {
+	if term, leader := g.lostLeader(); leader != "" {
+		if g.outranksCandidate(from, q) {
 			return &raft.RequestPreVoteResponse{Term: term}, nil
 		}
 		q.Addr = []byte(leader)
 	}
-	response, err := g.transport.ask(q, gone)
+	response, err := g.transport.callRaft(q, gone)
 	if r, ok := response.(*raft.RequestPreVoteResponse); ok && r.Granted {
-		r.Granted = g.pledge.give(false, q.Term, g.host.o.Timeout/8)
+		r.Granted = g.pledge.tryMake(false, q.Term, g.host.o.Timeout/8)
 	}
 	return response, err
 }
@@ -193,29 +197,29 @@ func (g *Group) answerPreVote(from string, q *raft.RequestPreVoteRequest, gone <
 // pledge keeps a node from standing for a term and granting a pre-vote for it, which Raft allows even to a candidate.
 // A pledge lapses, or a candidate that cannot win would be in the way for ever.
 type pledge struct {
-	mu     sync.Mutex
-	stands bool // else it has granted a pre-vote
-	term   uint64
-	until  time.Time
+	mu        sync.Mutex
+	campaigns bool // else it has granted a pre-vote
+	term      uint64
+	until     time.Time
 }
 
-// give makes a pledge, and returns false if the opposite one holds.
-func (p *pledge) give(stands bool, term uint64, lasts time.Duration) bool {
+// tryMake makes a pledge, and returns false if the opposite one holds.
+func (p *pledge) tryMake(stands bool, term uint64, lasts time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.stands != stands && p.term == term && time.Now().Before(p.until) {
+	if p.campaigns != stands && p.term == term && time.Now().Before(p.until) {
 		return false
 	}
-	p.stands, p.term, p.until = stands, term, time.Now().Add(lasts)
+	p.campaigns, p.term, p.until = stands, term, time.Now().Add(lasts)
 	return true
 }
 
-// standsBefore reports whether this node has the same log as a candidate, and comes before it in the succession.
-func (g *Group) standsBefore(candidate string, q *raft.RequestPreVoteRequest) bool {
+// outranksCandidate reports whether this node has the same log as a candidate, and comes before it in the succession.
+func (g *Group) outranksCandidate(candidate string, q *raft.RequestPreVoteRequest) bool {
 	if index, term, _ := g.lastEntry(); index != q.LastLogIndex || term != q.LastLogTerm {
 		return false
 	}
-	for _, s := range g.succession() {
+	for _, s := range g.candidateOrder() {
 		if id := string(s.ID); id == candidate || id == g.host.o.Replica {
 			return id != candidate
 		}
@@ -226,12 +230,12 @@ func (g *Group) standsBefore(candidate string, q *raft.RequestPreVoteRequest) bo
 // answerVote has Raft answer a vote. A leader that is missed is no reason to refuse one, just as a leader is none that
 // hands over. Otherwise a candidate that Raft's own timer made would get the pre-vote, and then not the vote.
 func (g *Group) answerVote(from string, q *raft.RequestVoteRequest, gone <-chan struct{}) (any, error) {
-	q.RPCHeader = header(from)
-	if g.knowsMore(from, q.LastLogIndex, q.LastLogTerm) {
+	q.RPCHeader = newRPCHeader(from)
+	if g.isCandidateAhead(from, q.LastLogIndex, q.LastLogTerm) {
 		q.ID = nil // Raft does not look up a candidate without an ID; it records its vote by Addr
 	}
-	if _, leader := g.missedLeader(); leader != "" {
+	if _, leader := g.lostLeader(); leader != "" {
 		q.LeadershipTransfer = true
 	}
-	return g.transport.ask(q, gone)
+	return g.transport.callRaft(q, gone)
 }

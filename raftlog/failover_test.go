@@ -85,7 +85,7 @@ func TestCandidateGrantsNoPreVote(t *testing.T) {
 		c.until("a candidate", func() bool { return first.Status().Term > before.Term })
 		granted := func() bool {
 			v := vote{term: before.Term + 1, lastIndex: before.Last, lastTerm: before.Term}
-			return second.transport.vote(raft.ServerID(rest[0]), "", framePreVote, v, time.Second).granted
+			return second.transport.sendVoteRequest(raft.ServerID(rest[0]), "", framePreVote, v, time.Second).granted
 		}
 		if granted() {
 			t.Error("a candidate agrees that another one stands in its term")

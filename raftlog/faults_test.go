@@ -157,9 +157,9 @@ func (c *testNet) fault(replacing map[string]chan struct{}) {
 func (n *testNode) handed() int {
 	most := 0
 	for _, g := range n.groups {
-		g.pipeline.mu.Lock()
-		most = max(most, len(g.pipeline.handed))
-		g.pipeline.mu.Unlock()
+		g.proposals.mu.Lock()
+		most = max(most, len(g.proposals.submitted))
+		g.proposals.mu.Unlock()
 	}
 	return most
 }

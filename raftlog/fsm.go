@@ -53,7 +53,7 @@ type outcome struct {
 	result any
 	term   uint64
 	// left is set if the machine did not get the entry, because the group stopped before the entry was durable here.
-	left bool
+	notApplied bool
 }
 
 // Apply applies one entry.
@@ -62,9 +62,9 @@ func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 // ApplyBatch applies entries, once they are durable on this node. Raft passes only commands and configurations. Each
 // configuration ends a call of [Machine.Apply].
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
-	if f.ended || !f.logs.unsynced.await(logs[len(logs)-1].Index, f.stop) {
+	if f.ended || !f.logs.unsynced.awaitDurable(logs[len(logs)-1].Index, f.stop) {
 		f.ended = true
-		return slices.Repeat([]any{outcome{left: true}}, len(logs))
+		return slices.Repeat([]any{outcome{notApplied: true}}, len(logs))
 	}
 	outcomes := make([]any, 0, len(logs))
 	start := 0
@@ -92,7 +92,7 @@ func (f *fsm) applyRun(outcomes []any, logs []*raft.Log) []any {
 	if results != nil && len(results) != len(entries) {
 		panic("raftlog: the state machine did not return one result per entry")
 	}
-	f.logs.applied(logs[len(logs)-1].Index)
+	f.logs.markApplied(logs[len(logs)-1].Index)
 
 	for i, l := range logs {
 		o := outcome{term: l.Term}

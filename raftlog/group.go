@@ -19,16 +19,16 @@ type Group struct {
 	logs          *logStore
 	transport     *transport
 	raft          *raft.Raft
-	pipeline      *pipeline
+	proposals     *proposalQueue
 	leadership    *leadership
-	reached       reached
+	memberApplied appliedIndexes
 	pledge        pledge
 	reconfiguring atomic.Bool
 
-	stop    chan struct{} // closed when Raft is about to stop
-	told    chan struct{} // closed when the last event is queued
-	work    sync.WaitGroup
-	closing sync.Once
+	stop       chan struct{} // closed when Raft is about to stop
+	eventsDone chan struct{} // closed when the last event is queued
+	work       sync.WaitGroup
+	closing    sync.Once
 }
 
 // Status is the progress of a group on this node.
@@ -45,10 +45,10 @@ type Status struct {
 
 func newGroup(h *Host, id uint16, m Machine, events func(LeaderState)) (*Group, error) {
 	log, durable := h.o.Log(id), m.DurableApplied()
-	if err := checkStart(log, durable); err != nil {
+	if err := checkLogMatchesMachine(log, durable); err != nil {
 		return nil, err
 	}
-	g := &Group{host: h, id: id, machine: m, stop: make(chan struct{}), told: make(chan struct{})}
+	g := &Group{host: h, id: id, machine: m, stop: make(chan struct{}), eventsDone: make(chan struct{})}
 	g.logs = &logStore{host: h, group: id, log: log, unapplied: newUnapplied(durable.Index), stop: g.stop}
 	g.logs.busy.born = time.Now()
 	g.transport = &transport{host: h, id: id, inbox: make(chan raft.RPC), logs: g.logs, stop: g.stop,
@@ -65,29 +65,29 @@ func newGroup(h *Host, id uint16, m Machine, events func(LeaderState)) (*Group, 
 	}
 	g.raft = r
 	g.logs.raft.Store(r)
-	g.pipeline = newPipeline(r, h.o.InFlightBytes, max(h.o.Timeout/20, time.Millisecond))
-	g.leadership.attach(r, g.pipeline, &h.aside)
-	g.run(events)
+	g.proposals = newProposalQueue(r, h.o.InFlightBytes, max(h.o.Timeout/20, time.Millisecond))
+	g.leadership.attach(r, g.proposals, &h.aside)
+	g.startWorkers(events)
 	return g, nil
 }
 
-// run starts the group's goroutines.
-func (g *Group) run(events func(LeaderState)) {
-	g.work.Go(g.pipeline.handOver)
-	g.work.Go(g.pipeline.await)
+// startWorkers starts the group's goroutines.
+func (g *Group) startWorkers(events func(LeaderState)) {
+	g.work.Go(g.proposals.submitProposals)
+	g.work.Go(g.proposals.collectResults)
 	g.work.Go(func() {
-		defer close(g.told)
-		g.leadership.follow(g.stop)
+		defer close(g.eventsDone)
+		g.leadership.trackState(g.stop)
 	})
 	if events == nil {
 		events = func(LeaderState) {}
 	}
-	g.work.Go(func() { g.leadership.report(events, g.told) })
+	g.work.Go(func() { g.leadership.deliverEvents(events, g.eventsDone) })
 	if g.host.o.Preferred[g.id] == g.host.o.Node {
-		g.work.Go(g.lead)
+		g.work.Go(g.campaignAsFirstLeader)
 	}
 	if g.host.o.Replica != g.host.o.Node && !g.HasVote() {
-		g.work.Go(g.join)
+		g.work.Go(g.requestAdmission)
 	}
 }
 
@@ -106,7 +106,7 @@ func (g *Group) Propose(data []byte) *Proposal {
 	case g.stopped():
 		p.fail(ErrShutdown)
 	case g.raft.State() == raft.Leader:
-		g.pipeline.add(p)
+		g.proposals.add(p)
 	default:
 		p.fail(ErrNotLeader)
 	}
@@ -131,9 +131,9 @@ func (g *Group) State() LeaderState { return *g.leadership.state.Load() }
 func (g *Group) Status() Status {
 	s, r := g.State(), g.raft
 	return Status{
-		Term: r.CurrentTerm(), Commit: min(r.CommitIndex(), g.logs.unsynced.below()), Last: r.LastIndex(),
-		Applied: g.logs.unapplied.reached(r.AppliedIndex()),
-		Leader:  s.Leader, Leading: s.Leading, PendingBytes: g.pipeline.pendingBytes(),
+		Term: r.CurrentTerm(), Commit: min(r.CommitIndex(), g.logs.unsynced.durableIndex()), Last: r.LastIndex(),
+		Applied: g.logs.unapplied.appliedIndex(r.AppliedIndex()),
+		Leader:  s.Leader, Leading: s.Leading, PendingBytes: g.proposals.pendingBytes(),
 	}
 }
 
@@ -141,13 +141,13 @@ func (g *Group) Status() Status {
 // copying, or else reads the log. The caller must not modify the result. Body returns [ErrNotFound] if there is no such
 // entry, and may return another error if the range is out of bounds.
 func (g *Group) Body(index, term uint64, off, n int) ([]byte, error) {
-	return g.logs.body(index, term, off, n)
+	return g.logs.readBody(index, term, off, n)
 }
 
 // DurableBody is like [Group.Body], but bypasses the cache. Use it to verify the disk, because the cache may hold an
 // intact copy of an entry that is damaged on disk.
 func (g *Group) DurableBody(index, term uint64, off, n int) ([]byte, error) {
-	return g.logs.durableBody(index, term, off, n)
+	return g.logs.readDurableBody(index, term, off, n)
 }
 
 // TransferLeadership transfers leadership to node or, if node is "", to the voter with the most complete log. It
@@ -159,7 +159,7 @@ func (g *Group) TransferLeadership(node string) error {
 	}
 	transfer := g.raft.LeadershipTransfer
 	if node != "" {
-		successor := g.voter(node)
+		successor := g.findVoter(node)
 		if successor == nil {
 			return fmt.Errorf("transfer leadership of group %d: node %s is not a voter", g.id, node)
 		}
@@ -168,7 +168,7 @@ func (g *Group) TransferLeadership(node string) error {
 	g.transport.transfers.Add(1)
 	defer g.transport.transfers.Add(-1)
 	g.logs.growth.wake() // for the pacers
-	defer g.pipeline.hold(g.host.o.Timeout)()
+	defer g.proposals.pauseSubmissions(g.host.o.Timeout)()
 	answer := make(chan error, 1)
 	go func() { answer <- transfer().Error() }()
 	late := time.NewTimer(3 * g.host.o.Timeout)
@@ -195,8 +195,8 @@ func (g *Group) TransferLeadership(node string) error {
 // to another node. Neither a log that hangs nor the loss of a majority can delay it for long.
 func (g *Group) close() {
 	g.closing.Do(func() {
-		g.pipeline.close()
-		if g.drained() && g.raft.State() == raft.Leader && g.hasSuccessor() {
+		g.proposals.close()
+		if g.awaitDrained() && g.raft.State() == raft.Leader && g.hasSuccessor() {
 			if err := g.TransferLeadership(""); err != nil && !errors.Is(err, ErrNotLeader) {
 				g.host.log.Warn("leadership transfer failed", "group", g.id, "error", err)
 			}
@@ -204,13 +204,13 @@ func (g *Group) close() {
 		stopped := g.raft.Shutdown()
 		close(g.stop)
 		stopped.Error()
-		g.pipeline.end()
+		g.proposals.abort()
 	})
 	g.work.Wait()
 }
 
-// voter returns the replica of a node that has a vote, or nil if there is none.
-func (g *Group) voter(node string) *raft.Server {
+// findVoter returns the replica of a node that has a vote, or nil if there is none.
+func (g *Group) findVoter(node string) *raft.Server {
 	for _, s := range g.raft.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter && nodeOf(s.ID) == node {
 			return &s
@@ -235,13 +235,13 @@ func (g *Group) hasSuccessor() bool {
 	return false
 }
 
-// drained waits until every proposal is answered, and reports whether that happened. Even a leader without a majority
-// steps down, and so answers, within the timeout; after twice the timeout drained gives up.
-func (g *Group) drained() bool {
+// awaitDrained waits until every proposal is answered, and reports whether that happened. Even a leader without a
+// majority steps down, and so answers, within the timeout; after twice the timeout drained gives up.
+func (g *Group) awaitDrained() bool {
 	late := time.NewTimer(2 * g.host.o.Timeout)
 	defer late.Stop()
 	select {
-	case <-g.pipeline.drained:
+	case <-g.proposals.drained:
 		return true
 	case <-late.C:
 		return false

@@ -113,7 +113,7 @@ type Host struct {
 	// running has the groups that have started. The list is replaced, never changed, so that readers need no lock.
 	running atomic.Pointer[[]*Group]
 	// stands has the applied index of each group that does not run here yet: see Stand.
-	stands atomic.Pointer[map[uint16]uint64]
+	appliedBeforeStart atomic.Pointer[map[uint16]uint64]
 
 	peersChanged  chan struct{} // a dial has failed or succeeded; holds one signal
 	rosterChanged chan struct{} // holds one signal
@@ -124,7 +124,7 @@ type Host struct {
 
 // NewHost connects to the other members and starts serving their requests. Start each group with [Host.Start].
 func NewHost(o Options) (*Host, error) {
-	if err := o.check(); err != nil {
+	if err := o.applyDefaults(); err != nil {
 		return nil, fmt.Errorf("raftlog options: %w", err)
 	}
 	h := &Host{
@@ -136,9 +136,9 @@ func NewHost(o Options) (*Host, error) {
 	rand.Read(h.process[:])
 	h.running.Store(new([]*Group))
 	h.ctx, h.cancel = context.WithCancel(context.Background())
-	h.reviewPeers()
+	h.reconcilePeers()
 	h.work.Go(h.followRoster)
-	h.work.Go(h.accept)
+	h.work.Go(h.acceptConns)
 	h.work.Go(h.watchLeaders)
 	if o.Report != nil {
 		h.work.Go(h.exchangeReports)
@@ -146,8 +146,8 @@ func NewHost(o Options) (*Host, error) {
 	return h, nil
 }
 
-// check refuses options that cannot work and fills in defaults.
-func (o *Options) check() error {
+// applyDefaults refuses options that cannot work and fills in defaults.
+func (o *Options) applyDefaults() error {
 	if o.Cluster == [16]byte{} || o.Log == nil || o.Listener == nil || o.Dial == nil {
 		return errors.New("the fields Cluster, Log, Listener and Dial are required")
 	}
@@ -279,27 +279,27 @@ func (h *Host) Reachable(node string) bool {
 	if node == h.o.Node {
 		return true
 	}
-	p := h.known(node)
+	p := h.findPeer(node)
 	return p != nil && p.control.connected()
 }
 
 // ReachedBy reports whether a node has dialled this one, and is still connected.
 func (h *Host) ReachedBy(node string) bool {
-	p := h.known(node)
+	p := h.findPeer(node)
 	return p != nil && p.accepted.Load() > 0
 }
 
 // Redirect makes the host dial an address at which a node has just said that it listens, before those of the roster.
 // The roster may be unable to learn that address without the node's vote.
 func (h *Host) Redirect(node, address string) {
-	if p := h.known(node); p != nil {
+	if p := h.findPeer(node); p != nil {
 		p.control.redirect(address)
 		p.bulk.redirect(address)
 	}
 }
 
-// known returns the peer of a node that this one connects to, and nil for any other node.
-func (h *Host) known(node string) *peer {
+// findPeer returns the peer of a node that this one connects to, and nil for any other node.
+func (h *Host) findPeer(node string) *peer {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.peers[node]
@@ -309,31 +309,31 @@ func (h *Host) known(node string) *peer {
 func (h *Host) CachedBytes() int64 { return h.cache.usedBytes() }
 
 // ForgetEntries evicts all applied entries from the entry cache.
-func (h *Host) ForgetEntries() { h.cache.forget() }
+func (h *Host) ForgetEntries() { h.cache.evictApplied() }
 
-func (h *Host) group(id uint16) *Group {
+func (h *Host) findGroup(id uint16) *Group {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.groups[id]
 }
 
-// peerAt returns the peer of a node, and starts to connect to it if it is new. address, unless it is empty, is dialled
-// if the roster has none. It returns nil once the host is closed.
-func (h *Host) peerAt(node, address string) *peer {
+// ensurePeer returns the peer of a node, and starts to connect to it if it is new. address, unless it is empty, is
+// dialled if the roster has none. It returns nil once the host is closed.
+func (h *Host) ensurePeer(node, address string) *peer {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p := h.peers[node]
 	if p == nil && !h.closed {
 		ctx, cancel := context.WithCancel(h.ctx)
 		p = &peer{node: node, address: address, conns: make(map[*conn]struct{}), stop: cancel}
-		p.control = newLink(h, p, channelControl, h.silence(channelControl))
-		p.bulk = newLink(h, p, channelBulk, h.silence(channelBulk))
+		p.control = newLink(h, p, channelControl, h.idleTimeout(channelControl))
+		p.bulk = newLink(h, p, channelBulk, h.idleTimeout(channelBulk))
 		h.peers[node] = p
 		h.work.Go(func() { p.control.run(ctx) })
 		h.work.Go(func() { p.bulk.run(ctx) })
 	}
 	if p != nil && address != "" {
-		p.moveTo(address)
+		p.setFallbackAddress(address)
 	}
 	return p
 }
@@ -344,20 +344,20 @@ func (h *Host) allPeers() []*peer {
 	return slices.Collect(maps.Values(h.peers))
 }
 
-// forget stops connecting to a node.
-func (h *Host) forget(p *peer) {
+// removePeer stops connecting to a node.
+func (h *Host) removePeer(p *peer) {
 	h.mu.Lock()
 	delete(h.peers, p.node)
 	h.mu.Unlock()
 	p.stop()
-	for c := range p.replicas() { // one may have been accepted meanwhile
+	for c := range p.replicasByConn() { // one may have been accepted meanwhile
 		c.close(errClosed)
 	}
 }
 
-// silence returns how long a connection may stand still before it counts as dead. It is longer for a bulk connection,
-// where a ping may wait behind a socket buffer full of entries.
-func (h *Host) silence(ch channel) time.Duration {
+// idleTimeout returns how long a connection may stand still before it counts as dead. It is longer for a bulk
+// connection, where a ping may wait behind a socket buffer full of entries.
+func (h *Host) idleTimeout(ch channel) time.Duration {
 	if ch == channelBulk {
 		return 5 * h.o.Timeout
 	}
@@ -373,7 +373,7 @@ func (h *Host) Stalled() bool { return h.WritePending() > 2*h.o.Timeout }
 func (h *Host) SetAside(aside bool) {
 	h.aside.Store(aside)
 	for _, g := range *h.running.Load() {
-		g.leadership.reviewState()
+		g.leadership.wakeTracker()
 	}
 }
 
@@ -383,18 +383,18 @@ func (h *Host) StandsAside() bool { return h.aside.Load() }
 // WritePending returns the age of the oldest unfinished write to any group's log, or 0 if no write is pending.
 func (h *Host) WritePending() (longest time.Duration) {
 	for _, g := range *h.running.Load() {
-		longest = max(longest, g.logs.busy.pending(), g.logs.unsynced.pending())
+		longest = max(longest, g.logs.busy.elapsed(), g.logs.unsynced.oldestWriteAge())
 	}
 	return longest
 }
 
-// closeWith closes the connection when the host closes.
-func (h *Host) closeWith(c *conn) (unhook func() bool) {
+// closeOnShutdown closes the connection when the host closes.
+func (h *Host) closeOnShutdown(c *conn) (unhook func() bool) {
 	return context.AfterFunc(h.ctx, func() { c.close(errClosed) })
 }
 
-// fatal reports err to Options.Fatal if it is the first error of any log. It returns err.
-func (h *Host) fatal(err error) error {
+// reportFatal reports err to Options.Fatal if it is the first error of any log. It returns err.
+func (h *Host) reportFatal(err error) error {
 	h.failed.Do(func() { h.o.Fatal(err) })
 	return err
 }

@@ -164,7 +164,7 @@ func TestNeighbouringBodiesShareARead(t *testing.T) {
 	s.log = log
 	read := func(off, n int, want []byte) {
 		t.Helper()
-		if got, err := s.body(1, 1, off, n); err != nil || !bytes.Equal(got, want) {
+		if got, err := s.readBody(1, 1, off, n); err != nil || !bytes.Equal(got, want) {
 			t.Fatalf("%d bytes at %d are wrong: %v", n, off, err)
 		}
 	}
@@ -179,14 +179,14 @@ func TestNeighbouringBodiesShareARead(t *testing.T) {
 		read(off, 3, data[off:][:3])
 	}
 	for _, wrong := range [][3]int{{1, len(data) - 1, 2}, {1, len(data), 1}, {1, 2 * len(data), 1}, {2, 0, 1}} {
-		if _, err := s.body(1, uint64(wrong[0]), wrong[1], wrong[2]); err == nil {
+		if _, err := s.readBody(1, uint64(wrong[0]), wrong[1], wrong[2]); err == nil {
 			t.Errorf("there is a body with the term, offset and size %v", wrong)
 		}
 	}
 	// The log's next entry at this index has another term, and other data.
 	must(t, log.SetTerm(2))
 	must(t, log.Append([]journal.Entry{{Index: 1, Term: 2, Data: data[1:]}}))
-	if got, err := s.body(1, 2, 0, size); err != nil || !bytes.Equal(got, data[1:][:size]) {
+	if got, err := s.readBody(1, 2, 0, size); err != nil || !bytes.Equal(got, data[1:][:size]) {
 		t.Errorf("the body of a replaced entry is wrong: %v", err)
 	}
 }

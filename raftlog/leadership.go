@@ -26,11 +26,11 @@ const eventsHeld = 64
 // leadership tracks who leads the group. One goroutine works out the state and drains Raft's channel, because Raft
 // blocks when that is full. Another one makes the callbacks, so a callback may take its time and may propose.
 type leadership struct {
-	group    uint16
-	raft     *raft.Raft
-	pipeline *pipeline
-	retry    time.Duration
-	aside    *atomic.Bool // see [Host.SetAside]
+	group     uint16
+	raft      *raft.Raft
+	proposals *proposalQueue
+	retry     time.Duration
+	aside     *atomic.Bool // see [Host.SetAside]
 
 	won      chan bool             // Raft's NotifyCh
 	observed chan raft.Observation // only wakes follow up
@@ -52,8 +52,8 @@ func newLeadership(group uint16, retry time.Duration) *leadership {
 }
 
 // attach connects to a Raft that has just started.
-func (l *leadership) attach(r *raft.Raft, q *pipeline, aside *atomic.Bool) {
-	l.raft, l.pipeline, l.aside = r, q, aside
+func (l *leadership) attach(r *raft.Raft, q *proposalQueue, aside *atomic.Bool) {
+	l.raft, l.proposals, l.aside = r, q, aside
 	r.RegisterObserver(raft.NewObserver(l.observed, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.RaftState:
@@ -63,8 +63,8 @@ func (l *leadership) attach(r *raft.Raft, q *pipeline, aside *atomic.Bool) {
 	}))
 }
 
-// follow works out the state until stop is closed, which happens after Raft has stopped.
-func (l *leadership) follow(stop <-chan struct{}) {
+// trackState works out the state until stop is closed, which happens after Raft has stopped.
+func (l *leadership) trackState(stop <-chan struct{}) {
 	var barrier *Proposal // proposed in barrierTerm, to be applied before this node counts as leading
 	var barrierTerm, readyTerm uint64
 	for {
@@ -76,7 +76,7 @@ func (l *leadership) follow(stop <-chan struct{}) {
 		if leads && readyTerm != term && barrier == nil {
 			barrier, barrierTerm = newProposal(nil), term
 			barrier.barrier = true
-			l.pipeline.add(barrier)
+			l.proposals.add(barrier)
 		}
 		l.publish(LeaderState{Group: l.group, Term: term, Leader: nodeOf(leader), Leading: leads && readyTerm == term})
 
@@ -98,24 +98,24 @@ func (l *leadership) follow(stop <-chan struct{}) {
 			case barrier.err == nil:
 				readyTerm = barrierTerm
 			default:
-				l.pauseFor(stop)
+				l.waitBeforeRetry(stop)
 			}
 			barrier = nil
 		}
 	}
 }
 
-// reviewState makes follow work out the state again.
-func (l *leadership) reviewState() {
+// wakeTracker makes follow work out the state again.
+func (l *leadership) wakeTracker() {
 	select {
 	case l.observed <- raft.Observation{}:
 	default:
 	}
 }
 
-// pauseFor waits before follow retries a barrier that failed while Raft was changing its state. Meanwhile it drains
-// Raft's channel.
-func (l *leadership) pauseFor(stop <-chan struct{}) {
+// waitBeforeRetry waits before follow retries a barrier that failed while Raft was changing its state. Meanwhile it
+// drains Raft's channel.
+func (l *leadership) waitBeforeRetry(stop <-chan struct{}) {
 	timer := time.NewTimer(l.retry)
 	defer timer.Stop()
 	for {
@@ -151,13 +151,13 @@ func (l *leadership) publish(s LeaderState) {
 		return
 	}
 	if s.Leading && old.Leading {
-		l.queue(LeaderState{Group: s.Group, Term: s.Term, Leader: s.Leader})
+		l.enqueueEvent(LeaderState{Group: s.Group, Term: s.Term, Leader: s.Leader})
 	}
 	l.state.Store(&s)
-	l.queue(s)
+	l.enqueueEvent(s)
 }
 
-func (l *leadership) queue(s LeaderState) {
+func (l *leadership) enqueueEvent(s LeaderState) {
 	l.mu.Lock()
 	if len(l.events) == eventsHeld {
 		l.events = append(l.events[:0], l.events[1:]...)
@@ -170,8 +170,8 @@ func (l *leadership) queue(s LeaderState) {
 	}
 }
 
-// report calls back with every event until stop is closed and no event is left.
-func (l *leadership) report(events func(LeaderState), stop <-chan struct{}) {
+// deliverEvents calls back with every event until stop is closed and no event is left.
+func (l *leadership) deliverEvents(events func(LeaderState), stop <-chan struct{}) {
 	for {
 		l.mu.Lock()
 		batch := l.events

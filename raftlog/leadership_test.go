@@ -160,7 +160,7 @@ func TestLeadingWaitsForTheMachine(t *testing.T) {
 			if g.State().Leading {
 				t.Errorf("%s leads and has applied %q", n, c.nodes[n].machines[0].texts())
 			}
-			if index, err := g.readIndexHere(); !errors.Is(err, ErrNotLeader) {
+			if index, err := g.leaderReadIndex(); !errors.Is(err, ErrNotLeader) {
 				t.Errorf("%s says that %d is all that was committed: %v", n, index, err)
 			}
 		}

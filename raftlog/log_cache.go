@@ -63,11 +63,11 @@ func (c *cache) put(s *slot, pinned bool) {
 	if !pinned {
 		s.idle = c.idle.PushFront(s)
 	}
-	c.shrink()
+	c.evictToLimit()
 }
 
-// release unpins the entries from first to last, so that they can be evicted when memory is needed.
-func (c *cache) release(group uint16, first, last uint64) {
+// unpin unpins the entries from first to last, so that they can be evicted when memory is needed.
+func (c *cache) unpin(group uint16, first, last uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := first; i <= last; i++ {
@@ -75,7 +75,7 @@ func (c *cache) release(group uint16, first, last uint64) {
 			s.idle = c.idle.PushFront(s)
 		}
 	}
-	c.shrink()
+	c.evictToLimit()
 }
 
 // drop forgets the entries from first to last: the log no longer has them.
@@ -98,8 +98,9 @@ func (c *cache) drop(group uint16, first, last uint64) {
 	}
 }
 
-// fill sets l to the entry and returns true if the cache has it. Raft reads in order, so its reads do not count as use.
-func (c *cache) fill(group uint16, index uint64, l *raft.Log) bool {
+// getEntry sets l to the entry and returns true if the cache has it. Raft reads in order, so its reads do not count as
+// use.
+func (c *cache) getEntry(group uint16, index uint64, l *raft.Log) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.slots[slotKey{group: group, index: index}]
@@ -110,8 +111,8 @@ func (c *cache) fill(group uint16, index uint64, l *raft.Log) bool {
 	return true
 }
 
-// body returns the data of an entry or a part, if the cache has it with this term.
-func (c *cache) body(key slotKey, term uint64) ([]byte, bool) {
+// getData returns the data of an entry or a part, if the cache has it with this term.
+func (c *cache) getData(key slotKey, term uint64) ([]byte, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.slots[key]
@@ -137,14 +138,14 @@ func (c *cache) remove(k slotKey) {
 	}
 }
 
-func (c *cache) shrink() {
+func (c *cache) evictToLimit() {
 	for c.size > c.limit && c.idle.Len() > 0 {
 		c.remove(c.idle.Back().Value.(*slot).key)
 	}
 }
 
-// forget evicts all entries that are applied.
-func (c *cache) forget() {
+// evictApplied evicts all entries that are applied.
+func (c *cache) evictApplied() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for c.idle.Len() > 0 {

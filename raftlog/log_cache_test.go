@@ -40,7 +40,7 @@ func TestCacheAgainstAModel(t *testing.T) {
 				model[k] = h
 			}
 		case 2:
-			c.release(g, i, i+3)
+			c.unpin(g, i, i+3)
 			for j := i; j <= i+3; j++ {
 				if h, ok := model[slotKey{group: g, index: j}]; ok {
 					h.pinned = false
@@ -57,17 +57,17 @@ func TestCacheAgainstAModel(t *testing.T) {
 			}
 		case 4:
 			h, ok := model[k]
-			b, hit := c.body(slotKey{group: g, index: i}, h.term)
+			b, hit := c.getData(slotKey{group: g, index: i}, h.term)
 			if hit && (!ok || string(b) != h.data) || !hit && h.pinned {
 				t.Fatalf("body of %v: hit %v, model %v", k, hit, ok)
 			}
-			if _, hit := c.body(slotKey{group: g, index: i}, h.term+1); hit {
+			if _, hit := c.getData(slotKey{group: g, index: i}, h.term+1); hit {
 				t.Fatalf("body of %v with another term", k)
 			}
 		case 5:
 			var l raft.Log
 			h, ok := model[k]
-			hit := c.fill(g, i, &l)
+			hit := c.getEntry(g, i, &l)
 			if hit && (!ok || l.Term != h.term || string(l.Data) != h.data) || !hit && h.pinned {
 				t.Fatalf("entry %v: hit %v, model %v", k, hit, ok)
 			}
@@ -89,12 +89,12 @@ func TestCacheKeepsWhatIsRead(t *testing.T) {
 	for i := range uint64(10) {
 		c.add(1, &raft.Log{Index: i, Data: make([]byte, 1000)}, false)
 	}
-	c.body(slotKey{group: 1, index: 0}, 0)
+	c.getData(slotKey{group: 1, index: 0}, 0)
 	var l raft.Log
-	c.fill(1, 1, &l) // Raft's reads do not count as use
+	c.getEntry(1, 1, &l) // Raft's reads do not count as use
 	c.add(1, &raft.Log{Index: 10, Data: make([]byte, 1000)}, false)
-	_, read := c.body(slotKey{group: 1, index: 0}, 0)
-	_, filled := c.body(slotKey{group: 1, index: 1}, 0)
+	_, read := c.getData(slotKey{group: 1, index: 0}, 0)
+	_, filled := c.getData(slotKey{group: 1, index: 1}, 0)
 	if !read || filled {
 		t.Errorf("the entry that was read is held: %v, the one that Raft read: %v", read, filled)
 	}
@@ -112,27 +112,27 @@ func TestTail(t *testing.T) {
 		queued          int64
 	}{{10, 10, 0}, {11, 10, each}, {12, 10, each}, {14, 10, 2 * each}}
 	for _, s := range steps {
-		if queued, _ := a.queued(s.handed); a.reached(s.handed) != s.reached || queued != s.queued {
-			t.Errorf("handed %d: reached %d, queued %d", s.handed, a.reached(s.handed), queued)
+		if queued, _ := a.backlogBytes(s.handed); a.appliedIndex(s.handed) != s.reached || queued != s.queued {
+			t.Errorf("handed %d: reached %d, queued %d", s.handed, a.appliedIndex(s.handed), queued)
 		}
 	}
-	_, moved := a.queued(14)
+	_, moved := a.backlogBytes(14)
 	if before := a.advance(11); before != 10 {
 		t.Errorf("was at %d", before)
 	}
 	<-moved
-	if got := a.reached(14); got != 12 {
+	if got := a.appliedIndex(14); got != 12 {
 		t.Errorf("reached %d with entry 13 waiting", got)
 	}
 	a.advance(13)
-	if got := a.reached(14); got != 14 {
+	if got := a.appliedIndex(14); got != 14 {
 		t.Errorf("reached %d with nothing waiting", got)
 	}
 	a.add(&raft.Log{Index: 15})
 	a.add(&raft.Log{Index: 16})
 	a.truncate(16)
-	if queued, _ := a.queued(20); queued != slotOverheadBytes || a.reached(20) != 14 {
-		t.Errorf("after a truncation: queued %d, reached %d", queued, a.reached(20))
+	if queued, _ := a.backlogBytes(20); queued != slotOverheadBytes || a.appliedIndex(20) != 14 {
+		t.Errorf("after a truncation: queued %d, reached %d", queued, a.appliedIndex(20))
 	}
 }
 

@@ -23,14 +23,14 @@ func (g *Group) Needed(ctx context.Context, waitFor func(node string) bool) (ind
 		}
 		asked.Go(func() {
 			if applied, err := g.AppliedBy(ctx, nodeOf(s.ID)); err == nil {
-				g.reached.raise(s.ID, applied)
+				g.memberApplied.raise(s.ID, applied)
 			}
 		})
 	}
 	asked.Wait()
 	index, node = g.machine.DurableApplied().Index, g.host.o.Node
 	for _, s := range servers {
-		if at := g.reached.of(s.ID); string(s.ID) != g.host.o.Replica && at < index && waitFor(nodeOf(s.ID)) {
+		if at := g.memberApplied.get(s.ID); string(s.ID) != g.host.o.Replica && at < index && waitFor(nodeOf(s.ID)) {
 			index, node = at, nodeOf(s.ID)
 		}
 	}
@@ -57,13 +57,13 @@ func (g *Group) Cut(first uint64) error {
 	return nil
 }
 
-// reached has the index up to which each member is known to have applied the log.
-type reached struct {
+// appliedIndexes has the index up to which each member is known to have applied the log.
+type appliedIndexes struct {
 	mu      sync.Mutex
 	applied map[raft.ServerID]uint64
 }
 
-func (r *reached) raise(id raft.ServerID, applied uint64) {
+func (r *appliedIndexes) raise(id raft.ServerID, applied uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.applied == nil {
@@ -72,17 +72,17 @@ func (r *reached) raise(id raft.ServerID, applied uint64) {
 	r.applied[id] = max(r.applied[id], applied)
 }
 
-func (r *reached) of(id raft.ServerID) uint64 {
+func (r *appliedIndexes) get(id raft.ServerID) uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.applied[id]
 }
 
-// withoutCut removes from the front of a request the entries that this node has cut. A leader sends such entries again
-// if the answers to its earlier requests were lost. They were committed, so the leader of any later term has the same
-// ones. If they stayed, Raft would look for the entry before the first one, not find it, and make the leader go back
-// further and further.
-func (s *logStore) withoutCut(a *raft.AppendEntriesRequest) error {
+// stripCompactedEntries removes from the front of a request the entries that this node has cut. A leader sends such
+// entries again if the answers to its earlier requests were lost. They were committed, so the leader of any later term
+// has the same ones. If they stayed, Raft would look for the entry before the first one, not find it, and make the
+// leader go back further and further.
+func (s *logStore) stripCompactedEntries(a *raft.AppendEntriesRequest) error {
 	first := s.log.FirstIndex()
 	if a.PrevLogEntry >= first || a.PrevLogEntry == 0 && (len(a.Entries) == 0 || first == 1) {
 		return nil

@@ -115,7 +115,7 @@ func TestStopWhileAReplicaIsAdmitted(t *testing.T) {
 			var returned atomic.Bool
 			go func() {
 				next := change{changeAdd, raft.ServerID(Replica(c.others(lead.name)[0], 7))}
-				g.make(next, g.raft.GetConfiguration().Configuration().Servers, 0)
+				g.applyChange(next, g.raft.GetConfiguration().Configuration().Servers, 0)
 				returned.Store(true)
 			}()
 			go func() {

@@ -77,8 +77,8 @@ type stopwatch struct {
 func (s *stopwatch) start() { s.since.Store(max(int64(time.Since(s.born)), 1)) }
 func (s *stopwatch) done()  { s.since.Store(0) }
 
-// pending returns for how long the current write has been going on.
-func (s *stopwatch) pending() time.Duration {
+// elapsed returns for how long the current write has been going on.
+func (s *stopwatch) elapsed() time.Duration {
 	if since := s.since.Load(); since != 0 {
 		return time.Since(s.born) - time.Duration(since)
 	}
@@ -98,13 +98,14 @@ func (s *logStore) LastIndex() (uint64, error) { return s.log.LastIndex(), nil }
 // GetLog reads an entry.
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	starting := s.raft.Load() == nil
-	if !s.host.cache.fill(s.group, index, l) {
+	if !s.host.cache.getEntry(s.group, index, l) {
 		e, err := s.log.Entry(index)
 		if errors.Is(err, journal.ErrNotFound) {
 			return raft.ErrLogNotFound
 		}
 		if err != nil {
-			return withoutPanic(s.host.fatal(fmt.Errorf("read entry %d of group %d: %w", index, s.group, err)))
+			return exitIfRaftWouldPanic(
+				s.host.reportFatal(fmt.Errorf("read entry %d of group %d: %w", index, s.group, err)))
 		}
 		*l = raft.Log{Index: e.Index, Term: e.Term, Type: raft.LogType(e.Kind), Data: e.Data}
 		// An idle leader needs the last entry for every AppendEntries.
@@ -118,10 +119,10 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	return nil
 }
 
-// withoutPanic returns a fatal error for a store to give to Raft. Where Raft would answer it with a panic, which is
-// faster than the orderly end that Options.Fatal has begun, it ends the goroutine instead. Raft's other goroutines have
-// to get the error, or they leave helpers behind that keep the group from stopping.
-func withoutPanic(err error) error {
+// exitIfRaftWouldPanic returns a fatal error for a store to give to Raft. Where Raft would answer it with a panic,
+// which is faster than the orderly end that Options.Fatal has begun, it ends the goroutine instead. Raft's other
+// goroutines have to get the error, or they leave helpers behind that keep the group from stopping.
+func exitIfRaftWouldPanic(err error) error {
 	var callers [8]uintptr
 	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
 	for more := true; more; {
@@ -149,9 +150,9 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 		entries[i] = journal.Entry{Index: l.Index, Term: l.Term, Kind: uint8(l.Type), Data: l.Data}
 	}
 	s.awaitMachine()
-	if s.begin(entries) {
+	if s.beginAsyncAppend(entries) {
 		s.truncated = false // should it fail, the process ends
-		s.keep(logs)
+		s.pinUntilApplied(logs)
 		return nil
 	}
 	s.awaitDisk()
@@ -167,27 +168,28 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 		// told that nothing was written. So entries that did find space must be removed.
 		if s.log.LastIndex() != last {
 			if err := s.log.TruncateSuffix(first); err != nil {
-				return s.host.fatal(fmt.Errorf("roll back a partial append to the log of group %d: %w", s.group, err))
+				return s.host.reportFatal(
+					fmt.Errorf("roll back a partial append to the log of group %d: %w", s.group, err))
 			}
 		}
 		s.host.repeated.Warn("cannot append entries to the log", "group", s.group, "error", err)
 		return err
 	default:
-		return s.host.fatal(fmt.Errorf("append to the log of group %d: %w", s.group, err))
+		return s.host.reportFatal(fmt.Errorf("append to the log of group %d: %w", s.group, err))
 	}
 	s.unapplied.truncate(first)
 	s.host.cache.drop(s.group, first, last)
-	s.keep(logs)
+	s.pinUntilApplied(logs)
 	return nil
 }
 
-// keep keeps the entries, which are in the log now, in memory until they are applied.
-func (s *logStore) keep(logs []*raft.Log) {
+// pinUntilApplied keeps the entries, which are in the log now, in memory until they are applied.
+func (s *logStore) pinUntilApplied(logs []*raft.Log) {
 	for _, l := range logs {
 		s.unapplied.add(l)
 		s.host.cache.add(s.group, l, true)
 	}
-	s.growth.note(logs[len(logs)-1].Index)
+	s.growth.recordLastIndex(logs[len(logs)-1].Index)
 }
 
 // awaitMachine holds back a follower whose machine has more than Host.unappliedBytes to apply. Only entries that Raft
@@ -198,7 +200,7 @@ func (s *logStore) awaitMachine() {
 		return // what a leader has not applied is bounded where entries are proposed
 	}
 	for {
-		queued, moved := s.unapplied.queued(r.AppliedIndex())
+		queued, moved := s.unapplied.backlogBytes(r.AppliedIndex())
 		if queued <= s.host.unappliedBytes {
 			return
 		}
@@ -224,7 +226,7 @@ func (s *logStore) DeleteRange(first, last uint64) error {
 	err := s.log.TruncateSuffix(first)
 	s.busy.done()
 	if err != nil {
-		return s.host.fatal(fmt.Errorf("truncate the log of group %d: %w", s.group, err))
+		return s.host.reportFatal(fmt.Errorf("truncate the log of group %d: %w", s.group, err))
 	}
 	s.truncated = true
 	s.unapplied.truncate(first)
@@ -248,9 +250,9 @@ func (s *logStore) commitIndex() uint64 {
 	return 0
 }
 
-// behind returns the AppendEntries that comes after sent, with entries up to last. It returns false if there are no
-// more entries, or if this node may have stopped leading: the log may then hold another leader's entries.
-func (s *logStore) behind(sent *raft.AppendEntriesRequest, last uint64) (raft.AppendEntriesRequest, bool) {
+// buildNextAppend returns the AppendEntries that comes after sent, with entries up to last. It returns false if there
+// are no more entries, or if this node may have stopped leading: the log may then hold another leader's entries.
+func (s *logStore) buildNextAppend(sent *raft.AppendEntriesRequest, last uint64) (raft.AppendEntriesRequest, bool) {
 	next := *sent
 	if len(sent.Entries) == 0 {
 		return next, false
@@ -271,55 +273,56 @@ func (s *logStore) behind(sent *raft.AppendEntriesRequest, last uint64) (raft.Ap
 	return next, true
 }
 
-// applied notes that the machine has applied everything up to index.
-func (s *logStore) applied(index uint64) {
+// markApplied notes that the machine has applied everything up to index.
+func (s *logStore) markApplied(index uint64) {
 	before := s.unapplied.advance(index)
-	s.host.cache.release(s.group, before+1, index)
+	s.host.cache.unpin(s.group, before+1, index)
 }
 
-// body returns part of an entry's data, which must not be changed.
-func (s *logStore) body(index, term uint64, off, n int) ([]byte, error) {
+// readBody returns part of an entry's data, which must not be changed.
+func (s *logStore) readBody(index, term uint64, off, n int) ([]byte, error) {
 	if off < 0 || n < 0 {
 		return nil, ErrNotFound
 	}
-	if data, ok := s.host.cache.body(slotKey{group: s.group, index: index}, term); ok {
+	if data, ok := s.host.cache.getData(slotKey{group: s.group, index: index}, term); ok {
 		if off > len(data) || n > len(data)-off {
 			return nil, ErrNotFound
 		}
 		return data[off : off+n : off+n], nil
 	}
 	if n <= smallBodyBytes {
-		if data, ok := s.smallBody(index, term, off, n); ok {
+		if data, ok := s.readSmallBody(index, term, off, n); ok {
 			return data, nil
 		}
 	}
-	return s.durableBody(index, term, off, n)
+	return s.readDurableBody(index, term, off, n)
 }
 
 // smallBodyBytes is the size up to which a read takes whole parts of an entry into the cache. The journal has to
 // decrypt a whole part for any body in it, and the bodies beside it are usually the next ones that are needed.
 const smallBodyBytes = 8 << 10
 
-// smallBody is body for a range in one or two parts. It returns false if the log does not have them.
-func (s *logStore) smallBody(index, term uint64, off, n int) ([]byte, bool) {
+// readSmallBody is body for a range in one or two parts. It returns false if the log does not have them.
+func (s *logStore) readSmallBody(index, term uint64, off, n int) ([]byte, bool) {
 	part, at := journal.PartOf(off)
-	first := s.part(index, term, part, n)
+	first := s.readPart(index, term, part, n)
 	if at >= len(first) {
 		return nil, false
 	}
 	if first = first[at:]; n <= len(first) {
 		return first[:n:n], true
 	}
-	if next, rest := s.part(index, term, part+1, n), n-len(first); rest <= len(next) {
+	if next, rest := s.readPart(index, term, part+1, n), n-len(first); rest <= len(next) {
 		return slices.Concat(first, next[:rest]), true
 	}
 	return nil, false
 }
 
-// part returns a part of an entry, or nil if it cannot be read. It caches the part unless the caller needs half of it.
-func (s *logStore) part(index, term uint64, part, needed int) []byte {
+// readPart returns a part of an entry, or nil if it cannot be read. It caches the part unless the caller needs half of
+// it.
+func (s *logStore) readPart(index, term uint64, part, needed int) []byte {
 	key := slotKey{group: s.group, index: index, part: 1 + part}
-	if data, ok := s.host.cache.body(key, term); ok {
+	if data, ok := s.host.cache.getData(key, term); ok {
 		return data
 	}
 	data, err := s.log.ReadPart(index, term, part)
@@ -332,8 +335,8 @@ func (s *logStore) part(index, term uint64, part, needed int) []byte {
 	return data
 }
 
-// durableBody is like body, but reads only from the log.
-func (s *logStore) durableBody(index, term uint64, off, n int) ([]byte, error) {
+// readDurableBody is like body, but reads only from the log.
+func (s *logStore) readDurableBody(index, term uint64, off, n int) ([]byte, error) {
 	b, err := s.log.ReadAt(index, term, off, n)
 	if errors.Is(err, journal.ErrNotFound) {
 		return nil, ErrNotFound

@@ -50,7 +50,7 @@ func TestLogStore(t *testing.T) {
 	must(t, s.StoreLog(&raft.Log{Index: 5, Term: 1, Type: raft.LogNoop}))
 	// An append in the middle replaces everything after it: in the log, in the cache and in unapplied.
 	must(t, s.StoreLogs([]*raft.Log{{Index: 4, Term: 2, Type: raft.LogNoop}}))
-	if queued, _ := s.unapplied.queued(9); queued != 3*(1+slotOverheadBytes) {
+	if queued, _ := s.unapplied.backlogBytes(9); queued != 3*(1+slotOverheadBytes) {
 		t.Errorf("%d bytes queued", queued)
 	}
 	must(t, s.StoreLogs(commands(3, 2, "C")))
@@ -99,7 +99,7 @@ func TestDeleteRangeTruncatesButNeverCuts(t *testing.T) {
 	if last, _ := s.LastIndex(); last != 2 || s.GetLog(3, &l) != raft.ErrLogNotFound {
 		t.Errorf("last %d after truncation", last)
 	}
-	if _, err := s.body(3, 1, 0, 1); !errors.Is(err, ErrNotFound) {
+	if _, err := s.readBody(3, 1, 0, 1); !errors.Is(err, ErrNotFound) {
 		t.Errorf("a truncated body: %v", err)
 	}
 }
@@ -136,7 +136,7 @@ func TestLogErrorsAreFatal(t *testing.T) {
 		if len(told) != 1 {
 			t.Errorf("%s: fatal was called with %v", name, told)
 		}
-		if s.busy.pending() != 0 {
+		if s.busy.elapsed() != 0 {
 			t.Errorf("%s: counts as pending", name)
 		}
 	}
@@ -400,7 +400,7 @@ func TestEveryAppliedEntryHasItsConfiguration(t *testing.T) {
 		persisted := 0
 		persist := func() {
 			persisted++
-			if err := checkStart(s.log, at); err != nil {
+			if err := checkLogMatchesMachine(s.log, at); err != nil {
 				t.Errorf("batches of %d: %v", size, err)
 			} else if at.ConfigIndex != current[at.Index] {
 				t.Errorf("batches of %d: entry %d has configuration %d, want %d",

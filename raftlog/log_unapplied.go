@@ -70,16 +70,16 @@ func (t *unapplied) advance(index uint64) (before uint64) {
 	return before
 }
 
-// nextMove returns a channel that is closed when the machine has applied more entries.
-func (t *unapplied) nextMove() <-chan struct{} {
+// nextAdvance returns a channel that is closed when the machine has applied more entries.
+func (t *unapplied) nextAdvance() <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.moved
 }
 
-// reached returns the index up to which the machine has applied everything that Raft has handed over. handed is the
-// last index that Raft has handed over.
-func (t *unapplied) reached(handed uint64) uint64 {
+// appliedIndex returns the index up to which the machine has applied everything that Raft has handed over. handed is
+// the last index that Raft has handed over.
+func (t *unapplied) appliedIndex(handed uint64) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.entries) > 0 && t.entries[0].index <= handed {
@@ -88,9 +88,9 @@ func (t *unapplied) reached(handed uint64) uint64 {
 	return max(handed, t.applied)
 }
 
-// queued returns the size of the entries up to handed that the machine has not applied, and a channel that is closed
-// when it applies some.
-func (t *unapplied) queued(handed uint64) (sizeBytes int64, moved <-chan struct{}) {
+// backlogBytes returns the size of the entries up to handed that the machine has not applied, and a channel that is
+// closed when it applies some.
+func (t *unapplied) backlogBytes(handed uint64) (sizeBytes int64, moved <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, e := range t.entries {

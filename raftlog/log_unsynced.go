@@ -43,8 +43,8 @@ func (u *unsynced) add(first uint64) {
 	u.writes = append(u.writes, pendingWrite{first, time.Now()})
 }
 
-// synced notes that the oldest write is durable.
-func (u *unsynced) synced() {
+// markOldestDurable notes that the oldest write is durable.
+func (u *unsynced) markOldestDurable() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.failed {
@@ -54,15 +54,15 @@ func (u *unsynced) synced() {
 	u.wake()
 }
 
-// fail notes that a write has failed.
-func (u *unsynced) fail() {
+// markFailed notes that a write has failed.
+func (u *unsynced) markFailed() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.failed = true
 }
 
-// withdraw removes the newest write from the list: it was not begun after all.
-func (u *unsynced) withdraw() {
+// removeNewest removes the newest write from the list: it was not begun after all.
+func (u *unsynced) removeNewest() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.writes = u.writes[:len(u.writes)-1]
@@ -76,8 +76,8 @@ func (u *unsynced) wake() {
 	}
 }
 
-// below returns the index up to which the log is durable, or [math.MaxUint64] if no write is under way.
-func (u *unsynced) below() uint64 {
+// durableIndex returns the index up to which the log is durable, or [math.MaxUint64] if no write is under way.
+func (u *unsynced) durableIndex() uint64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if len(u.writes) == 0 {
@@ -86,8 +86,8 @@ func (u *unsynced) below() uint64 {
 	return u.writes[0].first - 1
 }
 
-// pending returns for how long the oldest write has been going on.
-func (u *unsynced) pending() time.Duration {
+// oldestWriteAge returns for how long the oldest write has been going on.
+func (u *unsynced) oldestWriteAge() time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if len(u.writes) == 0 {
@@ -96,8 +96,8 @@ func (u *unsynced) pending() time.Duration {
 	return time.Since(u.writes[0].since)
 }
 
-// await waits until everything up to index is durable. It returns false if stop is closed first.
-func (u *unsynced) await(index uint64, stop <-chan struct{}) bool {
+// awaitDurable waits until everything up to index is durable. It returns false if stop is closed first.
+func (u *unsynced) awaitDurable(index uint64, stop <-chan struct{}) bool {
 	for {
 		u.mu.Lock()
 		if len(u.writes) == 0 || u.writes[0].first > index {
@@ -117,10 +117,10 @@ func (u *unsynced) await(index uint64, stop <-chan struct{}) bool {
 	}
 }
 
-// begin starts to write entries and does not wait for the disk. It returns false, and starts nothing, if the caller
-// must write them and wait: before Raft has started, if Raft itself reads them, such as a configuration, or if the log
-// may have no space for them.
-func (s *logStore) begin(entries []journal.Entry) bool {
+// beginAsyncAppend starts to write entries and does not wait for the disk. It returns false, and starts nothing, if the
+// caller must write them and wait: before Raft has started, if Raft itself reads them, such as a configuration, or if
+// the log may have no space for them.
+func (s *logStore) beginAsyncAppend(entries []journal.Entry) bool {
 	if s.raft.Load() == nil {
 		return false
 	}
@@ -130,23 +130,23 @@ func (s *logStore) begin(entries []journal.Entry) bool {
 		}
 	}
 	s.unsynced.add(entries[0].Index)
-	if s.log.Begin(entries, s.written) {
+	if s.log.Begin(entries, s.finishAsyncAppend) {
 		return true
 	}
-	s.unsynced.withdraw()
+	s.unsynced.removeNewest()
 	return false
 }
 
-// written is called when the oldest write under way ends. After a failure that write stays in the list, so that nothing
-// that depends on it ever happens.
-func (s *logStore) written(err error) {
+// finishAsyncAppend is called when the oldest write under way ends. After a failure that write stays in the list, so
+// that nothing that depends on it ever happens.
+func (s *logStore) finishAsyncAppend(err error) {
 	if err != nil {
-		s.unsynced.fail()
-		s.host.fatal(fmt.Errorf("append to the log of group %d: %w", s.group, err))
+		s.unsynced.markFailed()
+		s.host.reportFatal(fmt.Errorf("append to the log of group %d: %w", s.group, err))
 		return
 	}
-	s.unsynced.synced()
+	s.unsynced.markOldestDurable()
 }
 
 // awaitDisk waits until no write is under way. A disk that hangs holds up Raft's main loop, as with any other write.
-func (s *logStore) awaitDisk() { s.unsynced.await(math.MaxUint64, s.stop) }
+func (s *logStore) awaitDisk() { s.unsynced.awaitDurable(math.MaxUint64, s.stop) }

@@ -118,7 +118,7 @@ func TestEntriesInMemoryAreNotAcknowledged(t *testing.T) {
 			t.Fatalf("acknowledged: %v", err)
 		default:
 		}
-		n2.logs.unsynced.synced()
+		n2.logs.unsynced.markOldestDurable()
 		must(t, <-answered)
 	})
 }
@@ -142,7 +142,7 @@ func TestCommitIndexStaysBelowWhatIsUnderWay(t *testing.T) {
 				Entries: entriesOf(2, 1, 1, 1, 1)}
 			must(t, n1.AppendEntries("n2", "n2:1", req, &raft.AppendEntriesResponse{}))
 			if want < 6 {
-				n1.logs.unsynced.synced()
+				n1.logs.unsynced.markOldestDurable()
 			}
 		}
 	})
@@ -157,11 +157,11 @@ func TestStopBeforeTheOwnWrite(t *testing.T) {
 	f := &fsm{machine: machine, logs: s, stop: stop}
 	f.ApplyBatch(commands(1, 1, "a"))
 	close(stop)
-	if o := f.ApplyBatch(commands(2, 1, "b")); o[0] != (outcome{left: true}) {
+	if o := f.ApplyBatch(commands(2, 1, "b")); o[0] != (outcome{notApplied: true}) {
 		t.Errorf("%+v", o)
 	}
-	s.unsynced.synced()
-	if o := f.ApplyBatch(commands(3, 1, "c", "d")); len(o) != 2 || o[1] != (outcome{left: true}) {
+	s.unsynced.markOldestDurable()
+	if o := f.ApplyBatch(commands(3, 1, "c", "d")); len(o) != 2 || o[1] != (outcome{notApplied: true}) {
 		t.Errorf("%+v", o)
 	}
 	if got := machine.texts(); !slices.Equal(got, []string{"a"}) {
@@ -228,7 +228,7 @@ func TestTheNextWriteWaitsForWhatWasBegun(t *testing.T) {
 			default:
 			}
 			must(t, log.Append([]journal.Entry{{Index: 2, Term: 1}}))
-			s.unsynced.synced()
+			s.unsynced.markOldestDurable()
 			must(t, <-done)
 		}
 	})
@@ -240,9 +240,9 @@ func TestAWriteAfterAFailedOne(t *testing.T) {
 	s, _ := newStores(log)
 	s.unsynced.add(5)
 	s.unsynced.add(6)
-	s.written(errors.New("no room for 5"))
-	s.written(nil)
-	if at := s.unsynced.below(); at != 4 {
+	s.finishAsyncAppend(errors.New("no room for 5"))
+	s.finishAsyncAppend(nil)
+	if at := s.unsynced.durableIndex(); at != 4 {
 		t.Errorf("durable up to %d", at)
 	}
 }
@@ -253,9 +253,9 @@ func TestAwaitEndsWhenAWriteIsWithdrawn(t *testing.T) {
 		var u unsynced
 		u.add(5)
 		done := make(chan bool, 1)
-		go func() { done <- u.await(9, nil) }()
+		go func() { done <- u.awaitDurable(9, nil) }()
 		synctest.Wait()
-		u.withdraw()
+		u.removeNewest()
 		if !<-done {
 			t.Error("stopped")
 		}

@@ -65,7 +65,7 @@ func (s *stableStore) write(what string, f func() error) error {
 	err := f()
 	s.busy.done()
 	if err != nil {
-		return withoutPanic(s.host.fatal(fmt.Errorf("write the %s of group %d: %w", what, s.group, err)))
+		return exitIfRaftWouldPanic(s.host.reportFatal(fmt.Errorf("write the %s of group %d: %w", what, s.group, err)))
 	}
 	return nil
 }

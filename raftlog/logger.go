@@ -43,20 +43,20 @@ func (l raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	all := make([]any, 0, len(l.args)+len(args))
 	all = append(all, l.args...)
 	for i := 0; i+1 < len(args); i += 2 {
-		all = append(all, fmt.Sprint(args[i]), plain(args[i+1]))
+		all = append(all, fmt.Sprint(args[i]), toLogValue(args[i+1]))
 	}
 	switch level {
 	case hclog.Warn, hclog.Error:
-		l.repeated.Write(slog.LevelWarn, l.key(msg), msg, all...)
+		l.repeated.Write(slog.LevelWarn, l.throttleKey(msg), msg, all...)
 	default:
 		l.out.Debug(msg, all...)
 	}
 }
 
-func (l raftLogger) key(msg string) string { return fmt.Sprint(msg, l.args) }
+func (l raftLogger) throttleKey(msg string) string { return fmt.Sprint(msg, l.args) }
 
-// plain turns a value into one that any slog handler can print without looking inside it: Raft passes even itself.
-func plain(v any) any {
+// toLogValue turns a value into one that any slog handler can print without looking inside it: Raft passes even itself.
+func toLogValue(v any) any {
 	switch v := v.(type) {
 	case string, bool, int, uint16, uint64, time.Duration:
 		return v

@@ -21,42 +21,42 @@ type peer struct {
 	remembered remembered
 	report     report
 	reportedAt time.Time
-	life       signs
+	life       liveness
 }
 
-// signs are what the connections show of a node's life.
-type signs struct {
+// liveness are what the connections show of a node's life.
+type liveness struct {
 	heard time.Time // when a byte last came from it
 	met   time.Time // when its present process was first connected
 	down  bool      // all connections have ended, and a new one has failed since
 }
 
-func (p *peer) signs() signs {
+func (p *peer) currentLiveness() liveness {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for c := range p.conns {
-		p.hear(c)
+		p.updateLastHeard(c)
 	}
 	return p.life
 }
 
-// hear takes in when a connection last brought something. The caller holds the lock.
-func (p *peer) hear(c *conn) {
+// updateLastHeard takes in when a connection last brought something. The caller holds the lock.
+func (p *peer) updateLastHeard(c *conn) {
 	if at := c.heardAt(); at.After(p.life.heard) {
 		p.life.heard = at
 	}
 }
 
-// dialFailed notes that no new connection could be made.
-func (p *peer) dialFailed() {
+// recordDialFailure notes that no new connection could be made.
+func (p *peer) recordDialFailure() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.life.down = len(p.conns) == 0
 }
 
-// claim registers a connection to a process of the peer. While such a connection lives, claim refuses every other
-// process with the same node id: both would vote.
-func (p *peer) claim(process [16]byte, replica string, c *conn) error {
+// registerConn registers a connection to a process of the peer. While such a connection lives, claim refuses every
+// other process with the same node id: both would vote.
+func (p *peer) registerConn(process [16]byte, replica string, c *conn) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if process != p.process && len(p.conns) > 0 {
@@ -71,12 +71,12 @@ func (p *peer) claim(process [16]byte, replica string, c *conn) error {
 	return nil
 }
 
-// release forgets a dead connection. If it was a control connection that went silent, the process at its other end is
-// gone. Then release closes the other connections too: they would take longer to notice, and meanwhile claim would
-// refuse a restarted process.
-func (p *peer) release(c *conn, ch channel) {
+// unregisterConn forgets a dead connection. If it was a control connection that went silent, the process at its other
+// end is gone. Then release closes the other connections too: they would take longer to notice, and meanwhile claim
+// would refuse a restarted process.
+func (p *peer) unregisterConn(c *conn, ch channel) {
 	p.mu.Lock()
-	p.hear(c)
+	p.updateLastHeard(c)
 	delete(p.conns, c)
 	var rest []*conn
 	if ch == channelControl && c.cause == errSilent {
@@ -90,8 +90,8 @@ func (p *peer) release(c *conn, ch channel) {
 	}
 }
 
-// replicas returns the live connections, each with the replica at its other end.
-func (p *peer) replicas() map[*conn]string {
+// replicasByConn returns the live connections, each with the replica at its other end.
+func (p *peer) replicasByConn() map[*conn]string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := make(map[*conn]string, len(p.conns))
@@ -109,14 +109,14 @@ func (p *peer) link(ch channel) *link {
 	return p.control
 }
 
-func (p *peer) addressNow() string {
+func (p *peer) fallbackAddress() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.address
 }
 
 // moveOrParkSpan changes the address that is dialled if the roster has none.
-func (p *peer) moveTo(address string) {
+func (p *peer) setFallbackAddress(address string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.address = address

@@ -53,7 +53,7 @@ type connReader struct{ c *conn }
 func (r connReader) Read(b []byte) (int, error) {
 	n, err := r.c.net.Read(b)
 	if n > 0 {
-		r.c.moved()
+		r.c.recordProgress()
 		r.c.heard.Store(r.c.progress.Load())
 	}
 	return n, err
@@ -70,18 +70,18 @@ func (w connWriter) Write(b []byte) (int, error) {
 			return written, err
 		}
 		if len(b) > smallFrameBytes { // the socket buffer takes pings and heartbeats even if the peer has died
-			w.c.moved()
+			w.c.recordProgress()
 		}
 	}
 	return written, nil
 }
 
-func (c *conn) moved() { c.progress.Store(int64(time.Since(c.born))) }
+func (c *conn) recordProgress() { c.progress.Store(int64(time.Since(c.born))) }
 
 func (c *conn) heardAt() time.Time { return c.born.Add(time.Duration(c.heard.Load())) }
 
-// quiet returns for how long the connection has made no progress.
-func (c *conn) quiet() time.Duration { return time.Since(c.born) - time.Duration(c.progress.Load()) }
+// idleTime returns for how long the connection has made no progress.
+func (c *conn) idleTime() time.Duration { return time.Since(c.born) - time.Duration(c.progress.Load()) }
 
 // close closes the connection. Only the first call sets the cause.
 func (c *conn) close(cause error) {
@@ -106,7 +106,7 @@ func (c *conn) send(stop <-chan struct{}, expired <-chan time.Time, front []byte
 		return errTimeout
 	}
 	defer func() { <-c.writing }()
-	return c.write(front, entries)
+	return c.writeFrame(front, entries)
 }
 
 // trySend writes a frame without a payload. If another frame is being written, it writes nothing: that frame shows just
@@ -118,10 +118,10 @@ func (c *conn) trySend(h head) error {
 		return nil
 	}
 	defer func() { <-c.writing }()
-	return c.write(appendHead(nil, h), nil)
+	return c.writeFrame(appendHead(nil, h), nil)
 }
 
-func (c *conn) write(front []byte, entries []*raft.Log) error {
+func (c *conn) writeFrame(front []byte, entries []*raft.Log) error {
 	_, err := c.w.Write(front)
 	for i := 0; i < len(entries) && err == nil; i++ {
 		_, err = c.w.Write(entries[i].Data)
@@ -136,8 +136,8 @@ func (c *conn) write(front []byte, entries []*raft.Log) error {
 	return nil
 }
 
-// readSmall reads a frame that carries no entries. The payload is valid until the next call.
-func (c *conn) readSmall(buf *[smallFrameBytes]byte) (head, []byte, error) {
+// readSmallFrame reads a frame that carries no entries. The payload is valid until the next call.
+func (c *conn) readSmallFrame(buf *[smallFrameBytes]byte) (head, []byte, error) {
 	h, err := readHead(c.r, smallFrameBytes)
 	if err != nil {
 		return head{}, nil, err
@@ -147,9 +147,10 @@ func (c *conn) readSmall(buf *[smallFrameBytes]byte) (head, []byte, error) {
 	return h, payload, err
 }
 
-// watch closes the connection when it has been quiet for as long as silence says, and returns when the connection is
-// dead. With ping it also sends pings, whose answers keep an idle connection open. Only the side that dialled pings.
-func (c *conn) watch(silence time.Duration, ping bool) {
+// closeWhenIdle closes the connection when it has been quiet for as long as silence says, and returns when the
+// connection is dead. With ping it also sends pings, whose answers keep an idle connection open. Only the side that
+// dialled pings.
+func (c *conn) closeWhenIdle(silence time.Duration, ping bool) {
 	tick := time.NewTimer(beat.Until(silence / 4))
 	defer tick.Stop()
 	for ; ; tick.Reset(beat.Until(silence / 4)) {
@@ -158,7 +159,7 @@ func (c *conn) watch(silence time.Duration, ping bool) {
 			return
 		case <-tick.C:
 		}
-		if c.quiet() >= silence {
+		if c.idleTime() >= silence {
 			c.close(errSilent)
 			return
 		}

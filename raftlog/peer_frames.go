@@ -45,8 +45,8 @@ const (
 	frameTimeoutNow   frameType = 22
 	frameTimeoutReply frameType = 23
 
-	frameStanding       frameType = 24
-	frameStandingReply  frameType = 25
+	frameProgress       frameType = 24
+	frameProgressReply  frameType = 25
 	frameReadIndex      frameType = 26
 	frameReadIndexReply frameType = 27
 	frameReport         frameType = 28
@@ -104,16 +104,16 @@ func readHead(r io.Reader, limit int) (head, error) {
 	}, nil
 }
 
-// finish ends a decoder: a failure of the reader becomes errFrame.
-func finish(r *codec.Reader, what string) error {
+// finishDecoding ends a decoder: a failure of the reader becomes errFrame.
+func finishDecoding(r *codec.Reader, what string) error {
 	if err := r.Done(); err != nil {
 		return fmt.Errorf("%w: %s: %w", errFrame, what, err)
 	}
 	return nil
 }
 
-// flags reads one byte of flags and refuses bits outside known.
-func flags(r *codec.Reader, known uint8) uint8 {
+// readFlags reads one byte of flags and refuses bits outside known.
+func readFlags(r *codec.Reader, known uint8) uint8 {
 	f := r.U8()
 	if f&^known != 0 {
 		r.Fail(errFrame)
@@ -131,7 +131,7 @@ func appendVote(dst []byte, v vote) []byte {
 	dst = codec.AppendU64(dst, v.term)
 	dst = codec.AppendU64(dst, v.lastIndex)
 	dst = codec.AppendU64(dst, v.lastTerm)
-	return append(dst, bit(v.transfer, 1))
+	return append(dst, bitIf(v.transfer, 1))
 }
 
 func parseVote(b []byte, typ frameType) (vote, error) {
@@ -141,8 +141,8 @@ func parseVote(b []byte, typ frameType) (vote, error) {
 	if typ == framePreVote {
 		known = 0
 	}
-	v.transfer = flags(&r, known) != 0
-	return v, finish(&r, "vote")
+	v.transfer = readFlags(&r, known) != 0
+	return v, finishDecoding(&r, "vote")
 }
 
 // voteReply answers a vote or a pre-vote.
@@ -152,13 +152,13 @@ type voteReply struct {
 }
 
 func appendVoteReply(dst []byte, v voteReply) []byte {
-	return append(codec.AppendU64(dst, v.term), bit(v.granted, 1))
+	return append(codec.AppendU64(dst, v.term), bitIf(v.granted, 1))
 }
 
 func parseVoteReply(b []byte) (voteReply, error) {
 	r := codec.NewReader(b)
-	v := voteReply{term: r.U64(), granted: flags(&r, 1) != 0}
-	return v, finish(&r, "vote reply")
+	v := voteReply{term: r.U64(), granted: readFlags(&r, 1) != 0}
+	return v, finishDecoding(&r, "vote reply")
 }
 
 // appendReply answers AppendEntries.
@@ -170,18 +170,18 @@ type appendReply struct {
 func appendAppendReply(dst []byte, a appendReply) []byte {
 	dst = codec.AppendU64(dst, a.term)
 	dst = codec.AppendU64(dst, a.lastLog)
-	return append(dst, bit(a.success, 1)|bit(a.noRetryBackoff, 2))
+	return append(dst, bitIf(a.success, 1)|bitIf(a.noRetryBackoff, 2))
 }
 
 func parseAppendReply(b []byte) (appendReply, error) {
 	r := codec.NewReader(b)
 	a := appendReply{term: r.U64(), lastLog: r.U64()}
-	f := flags(&r, 3)
+	f := readFlags(&r, 3)
 	a.success, a.noRetryBackoff = f&1 != 0, f&2 != 0
-	return a, finish(&r, "append reply")
+	return a, finishDecoding(&r, "append reply")
 }
 
-func bit(set bool, b uint8) uint8 {
+func bitIf(set bool, b uint8) uint8 {
 	if set {
 		return b
 	}
@@ -195,13 +195,13 @@ func appendTimeoutNow(dst []byte, term uint64) []byte { return codec.AppendU64(d
 func parseTimeoutNow(b []byte) (uint64, error) {
 	r := codec.NewReader(b)
 	term := r.U64()
-	return term, finish(&r, "timeout now")
+	return term, finishDecoding(&r, "timeout now")
 }
 
 func parseFailure(b []byte) (failure, error) {
 	r := codec.NewReader(b)
 	f := failure(r.U8())
-	return f, finish(&r, "failure")
+	return f, finishDecoding(&r, "failure")
 }
 
 // appendAppendHead appends the part of an AppendEntries that comes before the entries' data. Indexes are not sent: the
@@ -271,7 +271,7 @@ func parseEntryHeads(a *raft.AppendEntriesRequest, heads []byte, total int) ([]i
 		if l.Term < term || l.Term > a.Term {
 			return nil, fmt.Errorf("%w: entry of an impossible term", errFrame)
 		}
-		if !kindHolds(l.Type, size) {
+		if !isValidEntrySize(l.Type, size) {
 			return nil, fmt.Errorf("%w: entry of kind %d with %d bytes", errFrame, uint8(l.Type), size)
 		}
 		term = l.Term
@@ -281,11 +281,12 @@ func parseEntryHeads(a *raft.AppendEntriesRequest, heads []byte, total int) ([]i
 	if sum != total {
 		return nil, fmt.Errorf("%w: entries of %d bytes in %d", errFrame, sum, total)
 	}
-	return sizes, finish(&c, "append")
+	return sizes, finishDecoding(&c, "append")
 }
 
-// kindHolds reports whether an entry of this kind can have this size. Raft panics on kinds that it does not know.
-func kindHolds(t raft.LogType, size uint64) bool {
+// isValidEntrySize reports whether an entry of this kind can have this size. Raft panics on kinds that it does not
+// know.
+func isValidEntrySize(t raft.LogType, size uint64) bool {
 	switch t {
 	case raft.LogCommand:
 		return size <= MaxEntryBytes

@@ -69,27 +69,27 @@ func vectors() []vector {
 		{"timeout now", frameTimeoutNow, uint64(7),
 			func(v any) []byte { return appendTimeoutNow(nil, v.(uint64)) },
 			func(b []byte) (any, error) { return parseTimeoutNow(b) }},
-		{"standing reply", frameStandingReply, standing{7, 103},
-			func(v any) []byte { return appendStanding(nil, v.(standing)) },
-			func(b []byte) (any, error) { return parseStanding(b) }},
+		{"standing reply", frameProgressReply, progress{7, 103},
+			func(v any) []byte { return appendProgress(nil, v.(progress)) },
+			func(b []byte) (any, error) { return parseProgress(b) }},
 		{"read index reply", frameReadIndexReply, readIndex(102),
 			func(v any) []byte { return appendReadIndex(nil, v.(readIndex)) },
 			func(b []byte) (any, error) { return parseReadIndex(b) }},
-		{"body", frameBody, askBody{300, 7, 0x1000, 1200},
-			func(v any) []byte { return appendAskBody(nil, v.(askBody)) },
-			func(b []byte) (any, error) { return parseAskBody(b) }},
-		{"install", frameInstall, askInstall{3048, 2},
-			func(v any) []byte { return appendAskInstall(nil, v.(askInstall)) },
-			func(b []byte) (any, error) { return parseAskInstall(b) }},
+		{"body", frameBody, bodyRequest{300, 7, 0x1000, 1200},
+			func(v any) []byte { return appendBodyRequest(nil, v.(bodyRequest)) },
+			func(b []byte) (any, error) { return parseBodyRequest(b) }},
+		{"install", frameInstall, installRequest{3048, 2},
+			func(v any) []byte { return appendInstallRequest(nil, v.(installRequest)) },
+			func(b []byte) (any, error) { return parseInstallRequest(b) }},
 		{"install reply", frameInstallReply, hasEntry(true),
 			func(v any) []byte { return appendHasEntry(nil, v.(hasEntry)) },
 			func(b []byte) (any, error) { return parseHasEntry(b) }},
 		{"memory", frameReminder, reminder{process, 1<<32 + 4096},
 			func(v any) []byte { return appendReminder(nil, v.(reminder)) },
 			func(b []byte) (any, error) { return parseReminder(b) }},
-		{"memory reply", frameReminderReply, reach(2<<32 + 512),
-			func(v any) []byte { return appendReach(nil, v.(reach)) },
-			func(b []byte) (any, error) { return parseReach(b) }},
+		{"memory reply", frameReminderReply, durablePosition(2<<32 + 512),
+			func(v any) []byte { return appendDurablePosition(nil, v.(durablePosition)) },
+			func(b []byte) (any, error) { return parseDurablePosition(b) }},
 		{"admit reply", frameAdmitReply, admitted(true),
 			func(v any) []byte { return appendAdmitted(nil, v.(admitted)) },
 			func(b []byte) (any, error) { return parseAdmitted(b) }},
@@ -278,10 +278,10 @@ func FuzzRequest(f *testing.F) {
 			again = appendTimeoutNow(nil, c.term)
 		case report:
 			again = appendReport(nil, c)
-		case askBody:
-			again = appendAskBody(nil, c)
-		case askInstall:
-			again = appendAskInstall(nil, c)
+		case bodyRequest:
+			again = appendBodyRequest(nil, c)
+		case installRequest:
+			again = appendInstallRequest(nil, c)
 		case reminder:
 			again = appendReminder(nil, c)
 		case callRequest:
@@ -322,8 +322,8 @@ func TestRefusalCodesHaveErrors(t *testing.T) {
 
 // Error texts never repeat what a peer sent: Raft reads meaning into them.
 func TestErrorsCarryNoPeerText(t *testing.T) {
-	_, failed := reply{typ: frameFailure, payload: []byte("unexpected command")}.result(framePreVote)
-	_, strange := reply{typ: frameFailure, payload: []byte{99}}.result(framePreVote)
+	_, failed := reply{typ: frameFailure, payload: []byte("unexpected command")}.payloadOrError(framePreVote)
+	_, strange := reply{typ: frameFailure, payload: []byte{99}}.payloadOrError(framePreVote)
 	for _, err := range []error{failed, strange, refusal(99).err()} {
 		if err == nil || strings.Contains(fmt.Sprint(err), "unexpected command") {
 			t.Errorf("got %v", err)

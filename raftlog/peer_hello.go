@@ -57,7 +57,7 @@ func parseHello(b []byte) (hello, error) {
 	}
 	h.cluster, h.process = r.Array16(), r.Array16()
 	h.from, h.to = string(r.Bytes8()), string(r.Bytes8())
-	return h, finish(&r, "hello")
+	return h, finishDecoding(&r, "hello")
 }
 
 // refusal is why a hello was not accepted. Numbers are never reused.
@@ -120,5 +120,5 @@ func parseWelcome(b []byte) (welcome, error) {
 	}
 	w := welcome{refusal: refusal(r.U8()), version: r.U8(), cluster: r.Array16(), process: r.Array16()}
 	w.node = string(r.Bytes8())
-	return w, finish(&r, "welcome")
+	return w, finishDecoding(&r, "welcome")
 }

@@ -86,7 +86,7 @@ func TestWelcomeIsJudged(t *testing.T) {
 				}
 				defer n.Close()
 				var buf [smallFrameBytes]byte
-				newConn(n).readSmall(&buf)
+				newConn(n).readSmallFrame(&buf)
 				w := welcome{version: protocolVersion, cluster: testCluster, node: "n2"}
 				tt.change(&w)
 				b := appendWelcome(nil, w)
@@ -165,7 +165,7 @@ func TestMalformedFramesEndTheConnection(t *testing.T) {
 		} {
 			r := c.dialRaw("n2", "n1")
 			go r.net.Write([]byte(text)) // a write to a pipe blocks until it is read
-			if _, _, err := r.readSmall(&r.buf); err == nil {
+			if _, _, err := r.readSmallFrame(&r.buf); err == nil {
 				t.Errorf("%s was answered", name)
 			}
 			r.close(errClosed)
@@ -207,14 +207,14 @@ func TestSilentConnectionsAreDropped(t *testing.T) {
 		defer c.stop("n1")
 		r := c.dialRaw("n2", "n1")
 		start := time.Now()
-		if _, _, err := r.readSmall(&r.buf); err == nil || time.Since(start) != handshakeTimeout {
+		if _, _, err := r.readSmallFrame(&r.buf); err == nil || time.Since(start) != handshakeTimeout {
 			t.Errorf("%v after %v", err, time.Since(start))
 		}
 		r.close(errClosed)
 		// So is a connection that goes silent after the hello.
 		r = c.rawConn("n2", "n1", channelControl)
 		start = time.Now()
-		if _, _, err := r.readSmall(&r.buf); err == nil || time.Since(start) > 2*testTimeout {
+		if _, _, err := r.readSmallFrame(&r.buf); err == nil || time.Since(start) > 2*testTimeout {
 			t.Errorf("%v after %v", err, time.Since(start))
 		}
 		r.close(errClosed)
@@ -233,7 +233,7 @@ func TestUnfinishedHandshakesAreBounded(t *testing.T) {
 		}
 		synctest.Wait()
 		r := c.dialRaw("n2", "n1")
-		if _, _, err := r.readSmall(&r.buf); err == nil {
+		if _, _, err := r.readSmallFrame(&r.buf); err == nil {
 			t.Error("one connection too many is served")
 		}
 		r.close(errClosed)

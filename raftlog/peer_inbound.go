@@ -20,14 +20,14 @@ import (
 const (
 	// GreetingConns is the default limit on accepted connections that have not completed the handshake.
 	GreetingConns = 64
-	// roomForControl and roomForBulk bound the requests under way on one connection. A connection without room is not
+	// controlSlots and bulkSlots bound the requests under way on one connection. A connection without room is not
 	// read, not even for pings. So there is room for all requests that a node has under way if it leads every group.
-	roomForControl = 256
-	roomForBulk    = journal.MaxGroups * roomForAppends
+	controlSlots = 256
+	bulkSlots    = journal.MaxGroups * appendSlots
 )
 
-// accept takes connections until the listener is closed.
-func (h *Host) accept() {
+// acceptConns takes connections until the listener is closed.
+func (h *Host) acceptConns() {
 	greeting := cmp.Or(h.o.Lobby, share.NewLobby(GreetingConns))
 	for {
 		n, err := h.o.Listener.Accept()
@@ -44,20 +44,20 @@ func (h *Host) accept() {
 			continue
 		}
 		if greeting.Enter(n) {
-			h.work.Go(func() { h.welcome(n, greeting) })
+			h.work.Go(func() { h.handleConn(n, greeting) })
 		} else {
 			h.repeated.Warn("peer connection refused", "error", "too many unfinished handshakes")
 		}
 	}
 }
 
-// welcome answers the hello of a new connection and serves it. It leaves the lobby after the hello.
-func (h *Host) welcome(n net.Conn, greeting *share.Lobby) {
+// handleConn answers the hello of a new connection and serves it. It leaves the lobby after the hello.
+func (h *Host) handleConn(n net.Conn, greeting *share.Lobby) {
 	c := newConn(n)
-	unhook := h.closeWith(c)
+	unhook := h.closeOnShutdown(c)
 	defer unhook()
 	late := time.AfterFunc(handshakeTimeout, func() { c.close(errTimeout) })
-	p, ch, err := h.greeted(c)
+	p, ch, err := h.answerHello(c)
 	late.Stop()
 	greeting.Leave(n)
 	if err != nil {
@@ -65,22 +65,22 @@ func (h *Host) welcome(n net.Conn, greeting *share.Lobby) {
 		h.repeated.Warn("peer connection refused", "error", err)
 		return
 	}
-	p.control.kick()
-	p.bulk.kick()
+	p.control.skipBackoff()
+	p.bulk.skipBackoff()
 	p.accepted.Add(1)
-	h.serve(p, c, ch)
+	h.serveRequests(p, c, ch)
 	p.accepted.Add(-1)
-	p.release(c, ch)
+	p.unregisterConn(c, ch)
 }
 
-// greeted reads and answers the hello, and claims the connection for its peer.
-func (h *Host) greeted(c *conn) (*peer, channel, error) {
+// answerHello reads and answers the hello, and claims the connection for its peer.
+func (h *Host) answerHello(c *conn) (*peer, channel, error) {
 	name, keyErr := h.o.PeerName(c.net)
 	if keyErr != nil && !errors.Is(keyErr, ErrOldKey) {
 		return nil, 0, fmt.Errorf("identity of the peer: %w", keyErr)
 	}
 	var buf [smallFrameBytes]byte
-	f, payload, err := c.readSmall(&buf)
+	f, payload, err := c.readSmallFrame(&buf)
 	if err != nil {
 		return nil, 0, fmt.Errorf("hello: %w", err)
 	}
@@ -93,7 +93,7 @@ func (h *Host) greeted(c *conn) (*peer, channel, error) {
 	}
 	p, refused := (*peer)(nil), refusedRemoved
 	if keyErr == nil {
-		p, refused = h.judge(q, name, c)
+		p, refused = h.admitHello(q, name, c)
 	} else if q.cluster != h.o.Cluster || nodeOf(q.from) != name || h.admission(q.from) != AdmitRemoved {
 		// This may be the present node with the wrong certificate, and that must not be told to delete its data.
 		return nil, 0, fmt.Errorf("identity of the peer: %w", keyErr)
@@ -106,7 +106,7 @@ func (h *Host) greeted(c *conn) (*peer, channel, error) {
 	front := append(appendHead(nil, head{typ: frameWelcome, size: len(b)}), b...)
 	if err := c.send(nil, nil, front, nil); err != nil {
 		if p != nil {
-			p.release(c, q.channel)
+			p.unregisterConn(c, q.channel)
 		}
 		return nil, 0, err
 	}
@@ -116,8 +116,8 @@ func (h *Host) greeted(c *conn) (*peer, channel, error) {
 	return p, q.channel, nil
 }
 
-// judge decides whether to accept a hello. name is the node's name in the connection's certificate.
-func (h *Host) judge(q hello, name string, c *conn) (*peer, refusal) {
+// admitHello decides whether to accept a hello. name is the node's name in the connection's certificate.
+func (h *Host) admitHello(q hello, name string, c *conn) (*peer, refusal) {
 	switch {
 	case q.minVersion > protocolVersion || q.maxVersion < protocolVersion:
 		return nil, refusedVersion
@@ -135,22 +135,22 @@ func (h *Host) judge(q hello, name string, c *conn) (*peer, refusal) {
 		return nil, refusedNotMember
 	case admission == AdmitRemoved:
 		return nil, refusedRemoved
-	case admission == AdmitReplaced, h.replaced(q.from):
+	case admission == AdmitReplaced, h.isReplaced(q.from):
 		return nil, refusedReplaced
 	}
-	p := h.peerAt(name, h.configuredAddress(name))
+	p := h.ensurePeer(name, h.configuredAddress(name))
 	if p == nil {
 		return nil, refusedNotMember
 	}
-	if p.claim(q.process, q.from, c) != nil {
+	if p.registerConn(q.process, q.from, c) != nil {
 		return nil, refusedDuplicate
 	}
 	return p, accepted
 }
 
-// serve answers the requests of a connection until it dies.
-func (h *Host) serve(p *peer, c *conn, ch channel) {
-	h.work.Go(func() { c.watch(h.silence(ch), false) })
+// serveRequests answers the requests of a connection until it dies.
+func (h *Host) serveRequests(p *peer, c *conn, ch channel) {
+	h.work.Go(func() { c.closeWhenIdle(h.idleTimeout(ch), false) })
 	err := h.readRequests(p, c, ch)
 	c.close(err)
 	if errors.Is(err, errFrame) {
@@ -160,9 +160,9 @@ func (h *Host) serve(p *peer, c *conn, ch channel) {
 }
 
 func (h *Host) readRequests(p *peer, c *conn, ch channel) error {
-	limit, under := smallFrameBytes, make(room, roomForControl)
+	limit, under := smallFrameBytes, make(semaphore, controlSlots)
 	if ch == channelBulk {
-		limit, under = bulkFrameBytes, make(room, roomForBulk)
+		limit, under = bulkFrameBytes, make(semaphore, bulkSlots)
 	}
 	turns := make(map[uint16]<-chan struct{})
 	for {
@@ -183,28 +183,28 @@ func (h *Host) readRequests(p *peer, c *conn, ch channel) error {
 		if err != nil {
 			return err
 		}
-		taken := roomFor(f.size)
-		if under.take(taken, c.dead, nil) != nil {
+		taken := slotsFor(f.size)
+		if under.acquire(taken, c.dead, nil) != nil {
 			return c.cause
 		}
 		pass := func() {}
 		if a, ok := command.(*raft.AppendEntriesRequest); ok {
 			passed := make(chan struct{})
 			pass = sync.OnceFunc(func() { close(passed) })
-			command = appendInTurn{a, turns[f.group], pass}
+			command = orderedAppend{a, turns[f.group], pass}
 			turns[f.group] = passed
 		}
 		h.work.Go(func() {
-			defer under.give(taken)
+			defer under.release(taken)
 			defer pass()
-			h.answer(p, c, f, command)
+			h.answerRequest(p, c, f, command)
 		})
 	}
 }
 
-// appendInTurn is an AppendEntries with its place in the order of arrival. A leader sends several without waiting for
+// orderedAppend is an AppendEntries with its place in the order of arrival. A leader sends several without waiting for
 // answers, and each one is handled by a goroutine of its own. Raft refuses entries that come before their predecessors.
-type appendInTurn struct {
+type orderedAppend struct {
 	*raft.AppendEntriesRequest
 	before <-chan struct{} // closed when Raft has the AppendEntries before this one; nil if there is none
 	pass   func()          // lets the next AppendEntries go to Raft
@@ -234,42 +234,42 @@ func readRequest(r io.Reader, f head) (any, error) {
 	case frameTimeoutNow:
 		term, err := parseTimeoutNow(b)
 		return timeoutNow{term: term}, err
-	case frameStanding:
-		return askStanding{}, empty(b)
+	case frameProgress:
+		return progressRequest{}, checkEmptyPayload(b)
 	case frameReadIndex:
-		return askReadIndex{}, empty(b)
+		return readIndexRequest{}, checkEmptyPayload(b)
 	case frameReport:
 		return parseReport(b)
 	case frameBody:
-		return parseAskBody(b)
+		return parseBodyRequest(b)
 	case frameInstall:
-		return parseAskInstall(b)
+		return parseInstallRequest(b)
 	case frameCall:
 		return callRequest(b), nil
 	case frameReminder:
 		return parseReminder(b)
 	case frameAdmit:
-		return askAdmit{}, empty(b)
+		return admitRequest{}, checkEmptyPayload(b)
 	}
 	return nil, fmt.Errorf("%w: type %d in a request", errFrame, f.typ)
 }
 
-func empty(payload []byte) error {
+func checkEmptyPayload(payload []byte) error {
 	r := codec.NewReader(payload)
-	return finish(&r, "question")
+	return finishDecoding(&r, "question")
 }
 
-// answer handles a request and sends the reply.
-func (h *Host) answer(p *peer, c *conn, f head, command any) {
+// answerRequest handles a request and sends the reply.
+func (h *Host) answerRequest(p *peer, c *conn, f head, command any) {
 	var response any
 	err := error(errNoGroup)
 	switch q := command.(type) {
 	case report:
-		p.reported(q)
+		p.storeReport(q)
 		response, err = h.ownReport(), nil
-	case askBody:
+	case bodyRequest:
 		if err = errRefused; h.admission(c.replica) == AdmitMember {
-			response, err = h.giveBody(f.group, q)
+			response, err = h.serveBody(f.group, q)
 		}
 	case callRequest:
 		if err = errRefused; h.admission(c.replica) == AdmitMember {
@@ -278,20 +278,20 @@ func (h *Host) answer(p *peer, c *conn, f head, command any) {
 	case reminder:
 		response, err = h.answerReminder(q)
 	default:
-		g := h.group(f.group)
+		g := h.findGroup(f.group)
 		if h.replacedSinceHello(c) {
 			c.close(ErrReplaced) // the replica dials again, and its hello is refused
 			return
 		}
-		if _, asked := command.(askStanding); asked && g == nil {
-			response, err = h.standingWithout(f.group)
+		if _, asked := command.(progressRequest); asked && g == nil {
+			response, err = h.progressOfStoppedGroup(f.group)
 		}
 		asksForVote := f.typ == frameVote || f.typ == framePreVote
-		if asksForVote && !p.reminded(c.replica, c.process) {
+		if asksForVote && !p.wasReminded(c.replica, c.process) {
 			g, err = nil, errRefused // it may run on an older copy of its data
 		}
 		if g != nil {
-			response, err = g.answer(c.replica, command, c.dead)
+			response, err = g.answerRequest(c.replica, command, c.dead)
 		}
 	}
 	typ, payload := encodeReply(f.typ, response, err)
@@ -321,9 +321,9 @@ func encodeReply(asked frameType, response any, err error) (frameType, []byte) {
 		if asked == frameTimeoutNow && err == nil {
 			return frameTimeoutReply, nil
 		}
-	case standing:
-		if asked == frameStanding && err == nil {
-			return frameStandingReply, appendStanding(nil, r)
+	case progress:
+		if asked == frameProgress && err == nil {
+			return frameProgressReply, appendProgress(nil, r)
 		}
 	case bodyReply:
 		if asked == frameBody && err == nil {
@@ -333,9 +333,9 @@ func encodeReply(asked frameType, response any, err error) (frameType, []byte) {
 		if asked == frameInstall && err == nil {
 			return frameInstallReply, appendHasEntry(nil, r)
 		}
-	case reach:
+	case durablePosition:
 		if asked == frameReminder && err == nil {
-			return frameReminderReply, appendReach(nil, r)
+			return frameReminderReply, appendDurablePosition(nil, r)
 		}
 	case admitted:
 		if asked == frameAdmit && err == nil {

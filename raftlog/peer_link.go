@@ -34,10 +34,10 @@ type link struct {
 	id      uint64
 	calls   map[uint64]chan<- reply
 	// announced is where the peer has last said that it listens. It is dialled before the addresses of the roster.
-	announced string
-	failures  int    // of dials since then; it selects the next address
-	dialling  string // the address of the last dial
-	giveUp    func() // ends that dial
+	announced  string
+	failures   int    // of dials since then; it selects the next address
+	dialling   string // the address of the last dial
+	cancelDial func() // ends that dial
 }
 
 // reply is the answer to a request, or the error that took its place.
@@ -60,19 +60,19 @@ func (l *link) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		c, err := l.dialNext(ctx)
 		if err != nil {
-			l.peer.dialFailed()
+			l.peer.recordDialFailure()
 		}
-		l.host.lookAtLeaders()
+		l.host.wakeLeaderWatch()
 		if err == nil {
 			backoff = firstBackoff
-			l.host.repeated.Write(slog.LevelInfo, "peer connected"+l.name(), "peer connected",
+			l.host.repeated.Write(slog.LevelInfo, "peer connected"+l.throttleKey(), "peer connected",
 				"peer", l.peer.node, "channel", l.channel.String())
 			err = l.serve(ctx, c)
 		}
 		if ctx.Err() != nil {
 			return
 		}
-		l.host.repeated.Write(slog.LevelWarn, "peer not connected"+l.name(), "peer not connected",
+		l.host.repeated.Write(slog.LevelWarn, "peer not connected"+l.throttleKey(), "peer not connected",
 			"peer", l.peer.node, "channel", l.channel.String(), "error", err)
 		pause := time.NewTimer(backoff/2 + rand.N(backoff))
 		select {
@@ -92,14 +92,14 @@ func (l *link) dialNext(ctx context.Context) (*conn, error) {
 	defer cancel()
 	all := l.host.o.Roster.Addresses(l.peer.node)
 	if len(all) == 0 {
-		all = []string{l.peer.addressNow()}
+		all = []string{l.peer.fallbackAddress()}
 	}
 	l.mu.Lock()
 	if l.announced != "" {
 		all = append([]string{l.announced}, all...)
 	}
 	address := all[l.failures%len(all)]
-	l.dialling, l.giveUp = address, cancel
+	l.dialling, l.cancelDial = address, cancel
 	l.mu.Unlock()
 
 	c, err := l.dial(ctx, address)
@@ -120,17 +120,17 @@ func (l *link) redirect(address string) {
 		return
 	}
 	l.announced, l.failures = address, 0
-	if l.conn == nil && l.giveUp != nil && l.dialling != address {
-		l.giveUp()
-		l.kick()
+	if l.conn == nil && l.cancelDial != nil && l.dialling != address {
+		l.cancelDial()
+		l.skipBackoff()
 	}
 }
 
-// name identifies the link when its log lines are throttled.
-func (l *link) name() string { return l.peer.node + l.channel.String() }
+// throttleKey identifies the link when its log lines are throttled.
+func (l *link) throttleKey() string { return l.peer.node + l.channel.String() }
 
-// kick makes a link that is waiting dial at once.
-func (l *link) kick() {
+// skipBackoff makes a link that is waiting dial at once.
+func (l *link) skipBackoff() {
 	select {
 	case l.kicked <- struct{}{}:
 	default:
@@ -150,14 +150,14 @@ func (l *link) dial(ctx context.Context, address string) (*conn, error) {
 	defer cancel()
 	c := newConn(n)
 	stop := context.AfterFunc(ctx, func() { c.close(errTimeout) })
-	w, err := l.greet(c)
+	w, err := l.sendHello(c)
 	claimed := false
 	if err == nil {
-		err = l.peer.claim(w.process, w.node, c)
+		err = l.peer.registerConn(w.process, w.node, c)
 		claimed = err == nil
 	}
 	if err == nil {
-		err = l.remind(c, w)
+		err = l.sendReminder(c, w)
 	}
 	if !stop() {
 		<-c.dead
@@ -166,14 +166,14 @@ func (l *link) dial(ctx context.Context, address string) (*conn, error) {
 	if err != nil {
 		c.close(err)
 		if claimed {
-			l.peer.release(c, l.channel)
+			l.peer.unregisterConn(c, l.channel)
 		}
 		return nil, fmt.Errorf("hello: %w", err)
 	}
 	return c, nil
 }
 
-func (l *link) greet(c *conn) (welcome, error) {
+func (l *link) sendHello(c *conn) (welcome, error) {
 	o := &l.host.o
 	payload := appendHello(nil, hello{
 		minVersion: protocolVersion, maxVersion: protocolVersion, channel: l.channel,
@@ -184,7 +184,7 @@ func (l *link) greet(c *conn) (welcome, error) {
 		return welcome{}, err
 	}
 	var buf [smallFrameBytes]byte
-	h, b, err := c.readSmall(&buf)
+	h, b, err := c.readSmallFrame(&buf)
 	if err != nil {
 		return welcome{}, err
 	}
@@ -196,7 +196,7 @@ func (l *link) greet(c *conn) (welcome, error) {
 	case err != nil:
 		return welcome{}, err
 	case w.refusal == refusedReplaced, w.refusal == refusedRemoved:
-		return welcome{}, l.host.fatal(w.refusal.err())
+		return welcome{}, l.host.reportFatal(w.refusal.err())
 	case w.refusal != accepted:
 		return welcome{}, w.refusal.err()
 	case w.version != protocolVersion:
@@ -205,7 +205,7 @@ func (l *link) greet(c *conn) (welcome, error) {
 		return welcome{}, errCluster
 	case checkReplica(w.node, l.peer.node) != nil:
 		return welcome{}, errWrongNode
-	case l.host.admission(w.node).shutOut(): // its vote must not count; it is told why when it dials
+	case l.host.admission(w.node).isBanned(): // its vote must not count; it is told why when it dials
 		return welcome{}, errNotMember
 	}
 	return w, nil
@@ -218,20 +218,20 @@ func (l *link) serve(ctx context.Context, c *conn) error {
 	watching := make(chan struct{})
 	go func() {
 		defer close(watching)
-		c.watch(l.silence, true)
+		c.closeWhenIdle(l.silence, true)
 	}()
-	l.replace(c)
+	l.swapConn(c)
 	c.close(l.readReplies(c))
-	for _, answer := range l.replace(nil) {
+	for _, answer := range l.swapConn(nil) {
 		answer <- reply{err: c.cause}
 	}
 	<-watching
-	l.peer.release(c, l.channel)
+	l.peer.unregisterConn(c, l.channel)
 	return c.cause
 }
 
-// replace changes the connection, and returns the calls that were not answered on the old one.
-func (l *link) replace(c *conn) map[uint64]chan<- reply {
+// swapConn changes the connection, and returns the calls that were not answered on the old one.
+func (l *link) swapConn(c *conn) map[uint64]chan<- reply {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	lost := l.calls
@@ -257,7 +257,7 @@ func (l *link) readReplies(c *conn) error {
 		case frameBodyReply, frameCallReply:
 			payload = make([]byte, h.size) // the caller keeps it
 		case framePong, frameFailure, frameVoteReply, framePreVoteReply, frameAppendReply, frameTimeoutReply,
-			frameStandingReply, frameReadIndexReply, frameReportReply, frameInstallReply,
+			frameProgressReply, frameReadIndexReply, frameReportReply, frameInstallReply,
 			frameAdmitReply, frameReminderReply:
 			if h.size > len(buf) || h.typ == framePong && h.size != 0 {
 				return fmt.Errorf("%w: %d bytes in a reply of type %d", errFrame, h.size, h.typ)
@@ -287,12 +287,12 @@ func (l *link) readReplies(c *conn) error {
 
 // connected reports whether the link is up.
 func (l *link) connected() bool {
-	c, _ := l.current()
+	c, _ := l.currentConn()
 	return c != nil
 }
 
-// current returns the connection, nil if none is alive, and a channel that is closed when that changes.
-func (l *link) current() (*conn, <-chan struct{}) {
+// currentConn returns the connection, nil if none is alive, and a channel that is closed when that changes.
+func (l *link) currentConn() (*conn, <-chan struct{}) {
 	l.mu.Lock()
 	c, changed := l.conn, l.changed
 	l.mu.Unlock()
@@ -306,13 +306,13 @@ func (l *link) current() (*conn, <-chan struct{}) {
 	return c, changed
 }
 
-// ready returns the connection. It waits for one as long as the request allows.
-func (l *link) ready(q request) (*conn, error) {
-	c, changed := l.current()
+// awaitConn returns the connection. It waits for one as long as the request allows.
+func (l *link) awaitConn(q request) (*conn, error) {
+	c, changed := l.currentConn()
 	if c != nil {
 		return c, nil
 	}
-	timer := time.NewTimer(max(q.patience, q.timeout))
+	timer := time.NewTimer(max(q.connectTimeout, q.timeout))
 	defer timer.Stop()
 	for c == nil {
 		select {
@@ -322,7 +322,7 @@ func (l *link) ready(q request) (*conn, error) {
 		case <-timer.C:
 			return nil, errTimeout
 		}
-		c, changed = l.current()
+		c, changed = l.currentConn()
 	}
 	return c, nil
 }
@@ -336,34 +336,34 @@ type request struct {
 	to      raft.ServerID // the replica that must answer; if empty, any replica of the node
 	// patience bounds the wait for a link that is down, if it is longer than timeout. timeout bounds the wait for the
 	// reply.
-	patience, timeout time.Duration
-	stop              <-chan struct{}
+	connectTimeout, timeout time.Duration
+	stop                    <-chan struct{}
 }
 
-// sent is a request that waits for its reply. Its owner must call wait or forget.
-type sent struct {
-	link   *link
-	typ    frameType
-	id     uint64
-	answer chan reply
-	late   *time.Timer
+// pendingCall is a request that waits for its reply. Its owner must call wait or forget.
+type pendingCall struct {
+	link     *link
+	typ      frameType
+	id       uint64
+	answer   chan reply
+	deadline *time.Timer
 }
 
-// begin sends a request.
-func (l *link) begin(q request) (*sent, error) {
-	c, err := l.ready(q)
+// startCall sends a request.
+func (l *link) startCall(q request) (*pendingCall, error) {
+	c, err := l.awaitConn(q)
 	if err != nil {
 		return nil, err
 	}
 	if q.to != "" && string(q.to) != c.replica {
 		return nil, errOther
 	}
-	s := &sent{link: l, typ: q.typ, answer: make(chan reply, 1)}
+	s := &pendingCall{link: l, typ: q.typ, answer: make(chan reply, 1)}
 	var ok bool
-	if s.id, ok = l.register(c, s.answer); !ok {
+	if s.id, ok = l.registerCall(c, s.answer); !ok {
 		return nil, errClosed
 	}
-	s.late = time.NewTimer(q.timeout)
+	s.deadline = time.NewTimer(q.timeout)
 	size := len(q.payload)
 	for _, e := range q.entries {
 		size += len(e.Data)
@@ -371,36 +371,36 @@ func (l *link) begin(q request) (*sent, error) {
 	front := make([]byte, 0, headBytes+len(q.payload))
 	front = appendHead(front, head{typ: q.typ, group: q.group, id: s.id, size: size})
 	front = append(front, q.payload...)
-	if err := c.send(q.stop, s.late.C, front, q.entries); err != nil {
-		s.forget()
+	if err := c.send(q.stop, s.deadline.C, front, q.entries); err != nil {
+		s.abandon()
 		return nil, err
 	}
 	return s, nil
 }
 
-// wait returns the reply; a reply that does not match the request's type is an error. It gives up when stop is closed
-// or the request's time is over.
-func (s *sent) wait(stop <-chan struct{}) ([]byte, error) {
-	defer s.forget()
+// awaitReply returns the reply; a reply that does not match the request's type is an error. It gives up when stop is
+// closed or the request's time is over.
+func (s *pendingCall) awaitReply(stop <-chan struct{}) ([]byte, error) {
+	defer s.abandon()
 	select {
 	case r := <-s.answer:
-		return r.result(s.typ)
+		return r.payloadOrError(s.typ)
 	case <-stop:
 		return nil, errStopped
-	case <-s.late.C:
+	case <-s.deadline.C:
 		return nil, errTimeout
 	}
 }
 
-// forget ends a request: if its reply still comes, it is dropped.
-func (s *sent) forget() {
-	s.late.Stop()
+// abandon ends a request: if its reply still comes, it is dropped.
+func (s *pendingCall) abandon() {
+	s.deadline.Stop()
 	s.link.mu.Lock()
 	delete(s.link.calls, s.id)
 	s.link.mu.Unlock()
 }
 
-func (r reply) result(asked frameType) ([]byte, error) {
+func (r reply) payloadOrError(asked frameType) ([]byte, error) {
 	switch {
 	case r.err != nil:
 		return nil, r.err
@@ -416,8 +416,8 @@ func (r reply) result(asked frameType) ([]byte, error) {
 	return r.payload, nil
 }
 
-// register gives a call its id, unless the connection has died since.
-func (l *link) register(c *conn, answer chan<- reply) (uint64, bool) {
+// registerCall gives a call its id, unless the connection has died since.
+func (l *link) registerCall(c *conn, answer chan<- reply) (uint64, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.conn != c {

@@ -30,7 +30,7 @@ func (r *rawConn) greet(h hello) (welcome, error) {
 	if err := r.send(nil, nil, front, nil); err != nil {
 		return welcome{}, err
 	}
-	_, b, err := r.readSmall(&r.buf)
+	_, b, err := r.readSmallFrame(&r.buf)
 	if err != nil {
 		return welcome{}, err
 	}
@@ -58,7 +58,7 @@ func (r *rawConn) expectClosed(t *testing.T, h head, payload []byte) {
 	t.Helper()
 	start := time.Now()
 	r.send(nil, nil, append(appendHead(nil, h), payload...), nil)
-	if f, _, err := r.readSmall(&r.buf); err == nil {
+	if f, _, err := r.readSmallFrame(&r.buf); err == nil {
 		t.Errorf("frame of type %d was answered with type %d", h.typ, f.typ)
 	}
 	if time.Since(start) > 0 {
@@ -100,7 +100,7 @@ func TestOwnPingsKeepNoConnectionAlive(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		near, _ := net.Pipe()
 		c := newConn(swallowing{near})
-		go c.watch(testTimeout, true)
+		go c.closeWhenIdle(testTimeout, true)
 		time.Sleep(2 * testTimeout)
 		if c.close(errClosed); c.cause != errSilent {
 			t.Error("a connection that has never answered is still open")
@@ -197,7 +197,7 @@ func TestIdleLinksStayUp(t *testing.T) {
 		defer n1.host.Close()
 		defer n2.host.Close()
 		link := func(ch channel) *conn {
-			live, _ := n1.host.peerAt("n2", "n2:1").link(ch).current()
+			live, _ := n1.host.ensurePeer("n2", "n2:1").link(ch).currentConn()
 			return live
 		}
 		c.until("links", func() bool { return link(channelControl) != nil && link(channelBulk) != nil })
@@ -219,7 +219,7 @@ func TestAddressesComeFromOptions(t *testing.T) {
 		go n2.reply(func(any) (any, error) { return &raft.AppendEntriesResponse{Success: true}, nil })
 		var resp raft.AppendEntriesResponse
 		must(t, n1.AppendEntries("n2", "an old address", &raft.AppendEntriesRequest{Term: 5}, &resp))
-		c, err := n1.host.peerAt("n2", "an old address").control.dialNext(t.Context())
+		c, err := n1.host.ensurePeer("n2", "an old address").control.dialNext(t.Context())
 		must(t, err)
 		c.close(errClosed)
 	})

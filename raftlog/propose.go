@@ -52,40 +52,40 @@ func (p *Proposal) fail(err error) {
 	close(p.done)
 }
 
-// pipeline gives proposals to Raft in the order in which they came, and takes the answers in the same order, which is
-// that of the log. The only way to wait for one of Raft's futures is to block, so there are two goroutines: one hands
-// proposals over, the other waits for answers.
-type pipeline struct {
+// proposalQueue gives proposals to Raft in the order in which they came, and takes the answers in the same order, which
+// is that of the log. The only way to wait for one of Raft's futures is to block, so there are two goroutines: one
+// hands proposals over, the other waits for answers.
+type proposalQueue struct {
 	raft  *raft.Raft
 	limit int64
 	pause time.Duration // before retrying entries that Raft refused during a transfer of leadership
 
-	mu      sync.Mutex
-	changed *sync.Cond
-	waiting []*Proposal // not handed to Raft
-	handed  []handed    // handed to Raft, the oldest first
-	again   []*Proposal // refused because leadership was being transferred: they go first once handed is empty
-	holding int         // transfers of leadership under way
-	bytes   int64
-	closing bool
-	ended   bool
-	drained chan struct{} // closed when closing and nothing is left
-	stopped chan struct{} // closed when ended is set
+	mu        sync.Mutex
+	changed   *sync.Cond
+	waiting   []*Proposal  // not handed to Raft
+	submitted []submission // handed to Raft, the oldest first
+	retries   []*Proposal  // refused because leadership was being transferred: they go first once handed is empty
+	holding   int          // transfers of leadership under way
+	bytes     int64
+	closing   bool
+	ended     bool
+	drained   chan struct{} // closed when closing and nothing is left
+	stopped   chan struct{} // closed when ended is set
 }
 
-type handed struct {
+type submission struct {
 	*Proposal
 	future raft.Future // nil while the goroutine that hands over is still in Raft's call
 }
 
-func newPipeline(r *raft.Raft, limit int64, pause time.Duration) *pipeline {
-	q := &pipeline{raft: r, limit: limit, pause: pause, drained: make(chan struct{}), stopped: make(chan struct{})}
+func newProposalQueue(r *raft.Raft, limit int64, pause time.Duration) *proposalQueue {
+	q := &proposalQueue{raft: r, limit: limit, pause: pause, drained: make(chan struct{}), stopped: make(chan struct{})}
 	q.changed = sync.NewCond(&q.mu)
 	return q
 }
 
 // add queues a proposal. The limit does not apply to barriers: they are few and have no bytes.
-func (q *pipeline) add(p *Proposal) {
+func (q *proposalQueue) add(p *Proposal) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
@@ -100,10 +100,10 @@ func (q *pipeline) add(p *Proposal) {
 	}
 }
 
-// handOver gives waiting proposals to Raft until the pipeline ends.
-func (q *pipeline) handOver() {
+// submitProposals gives waiting proposals to Raft until the pipeline ends.
+func (q *proposalQueue) submitProposals() {
 	for {
-		p, ok := q.next()
+		p, ok := q.takeNextWaiting()
 		if !ok {
 			return
 		}
@@ -113,18 +113,18 @@ func (q *pipeline) handOver() {
 		} else {
 			f = q.raft.ApplyLog(raft.Log{Data: p.data}, 0)
 		}
-		endWith(f, q.stopped)
+		setShutdownChannel(f, q.stopped)
 		q.mu.Lock()
 		if !q.ended {
-			q.handed[len(q.handed)-1].future = f
+			q.submitted[len(q.submitted)-1].future = f
 			q.changed.Broadcast()
 		}
 		q.mu.Unlock()
 	}
 }
 
-// next moves the oldest waiting proposal to handed.
-func (q *pipeline) next() (*Proposal, bool) {
+// takeNextWaiting moves the oldest waiting proposal to handed.
+func (q *proposalQueue) takeNextWaiting() (*Proposal, bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for {
@@ -133,16 +133,16 @@ func (q *pipeline) next() (*Proposal, bool) {
 			return nil, false
 		case q.holding > 0:
 			q.changed.Wait()
-		case len(q.again) > 0 && len(q.handed) == 0:
+		case len(q.retries) > 0 && len(q.submitted) == 0:
 			q.mu.Unlock()
 			time.Sleep(q.pause)
 			q.mu.Lock()
-			q.waiting = append(q.again, q.waiting...)
-			q.again = nil
-		case len(q.again) == 0 && len(q.waiting) > 0:
+			q.waiting = append(q.retries, q.waiting...)
+			q.retries = nil
+		case len(q.retries) == 0 && len(q.waiting) > 0:
 			p := q.waiting[0]
 			q.waiting[0], q.waiting = nil, q.waiting[1:]
-			q.handed = append(q.handed, handed{Proposal: p})
+			q.submitted = append(q.submitted, submission{Proposal: p})
 			return p, true
 		default:
 			q.changed.Wait()
@@ -150,10 +150,10 @@ func (q *pipeline) next() (*Proposal, bool) {
 	}
 }
 
-// endWith makes a future's Error return when stopped is closed. After a shutdown, Raft never answers an entry that it
-// had not looked at or that its machine had not reached. Other futures stop waiting when their ShutdownCh is closed.
-// The futures of entries have that field too, but Raft leaves it empty.
-func endWith(f raft.Future, stopped chan struct{}) (able bool) {
+// setShutdownChannel makes a future's Error return when stopped is closed. After a shutdown, Raft never answers an
+// entry that it had not looked at or that its machine had not reached. Other futures stop waiting when their ShutdownCh
+// is closed. The futures of entries have that field too, but Raft leaves it empty.
+func setShutdownChannel(f raft.Future, stopped chan struct{}) (able bool) {
 	v := reflect.Indirect(reflect.ValueOf(f))
 	if !v.CanSet() {
 		return false // an error, which is answered already
@@ -174,39 +174,39 @@ func endWith(f raft.Future, stopped chan struct{}) (able bool) {
 // shutdownFields caches the field ShutdownCh of each type of future.
 var shutdownFields sync.Map
 
-// await takes Raft's answers until the pipeline ends.
-func (q *pipeline) await() {
+// collectResults takes Raft's answers until the pipeline ends.
+func (q *proposalQueue) collectResults() {
 	for {
-		h, ok := q.oldest()
+		h, ok := q.awaitOldestSubmitted()
 		if !ok {
 			return
 		}
-		q.answered(h, h.future.Error())
+		q.settleOldest(h, h.future.Error())
 	}
 }
 
-// answered completes the oldest proposal that Raft has, or keeps it to be tried again.
-func (q *pipeline) answered(h handed, err error) {
+// settleOldest completes the oldest proposal that Raft has, or keeps it to be tried again.
+func (q *proposalQueue) settleOldest(h submission, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.ended {
 		return
 	}
-	q.handed[0], q.handed = handed{}, q.handed[1:]
+	q.submitted[0], q.submitted = submission{}, q.submitted[1:]
 	if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		q.again = append(q.again, h.Proposal)
+		q.retries = append(q.retries, h.Proposal)
 	} else {
 		q.bytes -= h.size
 		h.complete(err)
 	}
-	q.noteDrained()
+	q.signalIfDrained()
 	q.changed.Broadcast()
 }
 
-// hold keeps proposals from Raft until release is called. It returns when Raft has answered the ones that it has, or
-// after limit. During a transfer of leadership Raft refuses entries, and then accepts them again at any moment: without
-// hold, the refused ones would end up behind later ones.
-func (q *pipeline) hold(limit time.Duration) (release func()) {
+// pauseSubmissions keeps proposals from Raft until release is called. It returns when Raft has answered the ones that
+// it has, or after limit. During a transfer of leadership Raft refuses entries, and then accepts them again at any
+// moment: without hold, the refused ones would end up behind later ones.
+func (q *proposalQueue) pauseSubmissions(limit time.Duration) (release func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.holding++
@@ -218,7 +218,7 @@ func (q *pipeline) hold(limit time.Duration) (release func()) {
 		q.changed.Broadcast()
 	})
 	defer timer.Stop()
-	for len(q.handed) > 0 && !late && !q.ended {
+	for len(q.submitted) > 0 && !late && !q.ended {
 		q.changed.Wait()
 	}
 	return func() {
@@ -229,16 +229,16 @@ func (q *pipeline) hold(limit time.Duration) (release func()) {
 	}
 }
 
-// oldest returns the oldest proposal that Raft has.
-func (q *pipeline) oldest() (handed, bool) {
+// awaitOldestSubmitted returns the oldest proposal that Raft has.
+func (q *proposalQueue) awaitOldestSubmitted() (submission, bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for {
-		if len(q.handed) > 0 && q.handed[0].future != nil {
-			return q.handed[0], true
+		if len(q.submitted) > 0 && q.submitted[0].future != nil {
+			return q.submitted[0], true
 		}
 		if q.ended {
-			return handed{}, false
+			return submission{}, false
 		}
 		q.changed.Wait()
 	}
@@ -246,14 +246,14 @@ func (q *pipeline) oldest() (handed, bool) {
 
 // complete turns Raft's answer into that of the proposal. Unless an error is known to be definite, the outcome is
 // unknown.
-func (h handed) complete(err error) {
+func (h submission) complete(err error) {
 	h.data = nil
 	switch {
 	case err == nil:
 		if f, ok := h.future.(raft.ApplyFuture); ok {
 			h.index = f.Index()
 			if o, ok := f.Response().(outcome); ok {
-				if o.left {
+				if o.notApplied {
 					h.fail(ErrLeadershipLost)
 					return
 				}
@@ -271,15 +271,15 @@ func (h handed) complete(err error) {
 }
 
 // close makes the pipeline refuse new proposals. The channel drained is closed when all earlier ones are answered.
-func (q *pipeline) close() {
+func (q *proposalQueue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.closing = true
-	q.noteDrained()
+	q.signalIfDrained()
 }
 
-func (q *pipeline) noteDrained() {
-	if !q.closing || len(q.handed)+len(q.waiting)+len(q.again) > 0 {
+func (q *proposalQueue) signalIfDrained() {
+	if !q.closing || len(q.submitted)+len(q.waiting)+len(q.retries) > 0 {
 		return
 	}
 	select {
@@ -289,25 +289,25 @@ func (q *pipeline) noteDrained() {
 	}
 }
 
-// end stops the goroutines, after Raft has stopped. Proposals that Raft still has will not be answered, so their
+// abort stops the goroutines, after Raft has stopped. Proposals that Raft still has will not be answered, so their
 // outcome is unknown. Those that Raft never had are refused.
-func (q *pipeline) end() {
+func (q *proposalQueue) abort() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.ended = true
 	close(q.stopped)
-	for _, h := range q.handed {
+	for _, h := range q.submitted {
 		h.fail(ErrLeadershipLost)
 	}
-	for _, p := range append(q.again, q.waiting...) {
+	for _, p := range append(q.retries, q.waiting...) {
 		p.fail(ErrShutdown)
 	}
-	q.handed, q.again, q.waiting, q.bytes = nil, nil, nil, 0
+	q.submitted, q.retries, q.waiting, q.bytes = nil, nil, nil, 0
 	q.changed.Broadcast()
 }
 
 // pendingBytes returns the size of all proposals that are not answered yet.
-func (q *pipeline) pendingBytes() int64 {
+func (q *proposalQueue) pendingBytes() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.bytes

@@ -88,7 +88,7 @@ func TestProposalsRefusedAtOnce(t *testing.T) {
 }
 
 func TestEndedPipelineAnswersEverything(t *testing.T) {
-	q := newPipeline(nil, 100, 0)
+	q := newProposalQueue(nil, 100, 0)
 	waiting := newProposal([]byte("w"))
 	q.add(waiting)
 	q.close()
@@ -101,7 +101,7 @@ func TestEndedPipelineAnswersEverything(t *testing.T) {
 		t.Error("refused what was there before the close")
 	case <-late.Done():
 	}
-	q.end()
+	q.abort()
 	for _, p := range []*Proposal{waiting, late} {
 		if _, _, _, err := p.Wait(context.Background()); !errors.Is(err, ErrShutdown) {
 			t.Errorf("got %v", err)
@@ -200,10 +200,11 @@ func TestTransferKeepsTheOrderOfProposals(t *testing.T) {
 			want = append(want, fmt.Sprint("t", i))
 			ps = append(ps, old.groups[0].Propose([]byte(want[len(want)-1])))
 			time.Sleep(testTimeout / 30)
-			q := old.groups[0].pipeline
+			q := old.groups[0].proposals
 			q.mu.Lock()
-			if i == 10 && (len(q.waiting) != 11 || len(q.handed)+len(q.again) > 0) {
-				t.Errorf("%d wait, %d handed to Raft, %d refused by it", len(q.waiting), len(q.handed), len(q.again))
+			if i == 10 && (len(q.waiting) != 11 || len(q.submitted)+len(q.retries) > 0) {
+				t.Errorf("%d wait, %d handed to Raft, %d refused by it",
+					len(q.waiting), len(q.submitted), len(q.retries))
 			}
 			q.mu.Unlock()
 		}
@@ -264,7 +265,8 @@ func TestEntriesRefusedDuringATransferAreTriedAgain(t *testing.T) {
 	})
 }
 
-// endWith works with the version of Raft in use: nobody waits for ever for an answer that a stopped Raft does not give.
+// setShutdownChannel works with the version of Raft in use: nobody waits for ever for an answer that a stopped Raft
+// does not give.
 func TestFuturesEnd(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newTestNet(t, 0)
@@ -272,7 +274,7 @@ func TestFuturesEnd(t *testing.T) {
 		defer c.stop(testNodes...)
 		r := c.leader(0).groups[0].raft
 		for _, f := range []raft.Future{r.ApplyLog(raft.Log{Data: []byte("x")}, 0), r.Barrier(0)} {
-			if !endWith(f, make(chan struct{})) {
+			if !setShutdownChannel(f, make(chan struct{})) {
 				t.Errorf("a %T cannot be ended", f)
 			}
 		}

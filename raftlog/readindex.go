@@ -10,26 +10,26 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// askStanding and askReadIndex are requests that this package answers itself: Raft knows nothing of them.
+// progressRequest and readIndexRequest are requests that this package answers itself: Raft knows nothing of them.
 type (
-	askStanding  struct{}
-	askReadIndex struct{}
+	progressRequest  struct{}
+	readIndexRequest struct{}
 )
 
-// standing is a node's term in a group, and the index up to which it has applied the log.
-type standing struct{ term, applied uint64 }
+// progress is a node's term in a group, and the index up to which it has applied the log.
+type progress struct{ term, applied uint64 }
 
 // readIndex is an index no lower than that of any entry committed before the leader was asked.
 type readIndex uint64
 
-func appendStanding(dst []byte, s standing) []byte {
+func appendProgress(dst []byte, s progress) []byte {
 	return codec.AppendU64(codec.AppendU64(dst, s.term), s.applied)
 }
 
-func parseStanding(b []byte) (standing, error) {
+func parseProgress(b []byte) (progress, error) {
 	r := codec.NewReader(b)
-	s := standing{term: r.U64(), applied: r.U64()}
-	return s, finish(&r, "standing")
+	s := progress{term: r.U64(), applied: r.U64()}
+	return s, finishDecoding(&r, "standing")
 }
 
 func appendReadIndex(dst []byte, index readIndex) []byte { return codec.AppendU64(dst, uint64(index)) }
@@ -37,7 +37,7 @@ func appendReadIndex(dst []byte, index readIndex) []byte { return codec.AppendU6
 func parseReadIndex(b []byte) (readIndex, error) {
 	r := codec.NewReader(b)
 	index := readIndex(r.U64())
-	return index, finish(&r, "read index")
+	return index, finishDecoding(&r, "read index")
 }
 
 // ReadIndex returns an index that is at least as high as every entry committed before the call. A node that has applied
@@ -45,16 +45,16 @@ func parseReadIndex(b []byte) (readIndex, error) {
 // a majority. Raft's leader lease is not sufficient, because a process that was suspended would still consider its
 // lease valid.
 func (g *Group) ReadIndex(ctx context.Context) (uint64, error) {
-	index, err := await(ctx, func() (readIndex, error) {
+	index, err := runWithContext(ctx, func() (readIndex, error) {
 		term, leader, leads := g.leadership.current()
 		switch {
 		case leads:
-			return g.readIndexHere()
+			return g.leaderReadIndex()
 		case leader == "":
 			return 0, fmt.Errorf("%w: group %d has no known leader in term %d", ErrUnconfirmed, g.id, term)
 		}
 		// The leader may take up to the timeout to ask a majority.
-		b, err := g.transport.call(raft.ServerID(leader), g.address(leader), channelControl,
+		b, err := g.transport.call(raft.ServerID(leader), g.replicaAddress(leader), channelControl,
 			request{typ: frameReadIndex, timeout: 2 * g.host.o.Timeout})
 		if err != nil {
 			return 0, fmt.Errorf("asking node %s: %w", leader, err)
@@ -67,7 +67,7 @@ func (g *Group) ReadIndex(ctx context.Context) (uint64, error) {
 // AwaitApplied waits until this node has applied the log up to an index.
 func (g *Group) AwaitApplied(ctx context.Context, index uint64) error {
 	for {
-		moved := g.logs.unapplied.nextMove()
+		moved := g.logs.unapplied.nextAdvance()
 		if g.Status().Applied >= index {
 			return nil
 		}
@@ -115,13 +115,13 @@ func (g *Group) listVoters() (voters []raft.Server) {
 
 // AppliedBy asks another node for its applied index in this group.
 func (g *Group) AppliedBy(ctx context.Context, node string) (uint64, error) {
-	s, err := await(ctx, func() (standing, error) {
+	s, err := runWithContext(ctx, func() (progress, error) {
 		for _, s := range g.raft.GetConfiguration().Configuration().Servers {
 			if nodeOf(s.ID) == node {
-				return g.transport.standingOf(s.ID, s.Address)
+				return g.transport.fetchProgress(s.ID, s.Address)
 			}
 		}
-		return standing{}, errNotMember
+		return progress{}, errNotMember
 	})
 	if err != nil {
 		return 0, fmt.Errorf("asking node %s: %w", node, err)
@@ -129,8 +129,8 @@ func (g *Group) AppliedBy(ctx context.Context, node string) (uint64, error) {
 	return s.applied, nil
 }
 
-// await returns the result of ask, or an error when ctx ends. ask then goes on until it ends by itself.
-func await[T any](ctx context.Context, ask func() (T, error)) (T, error) {
+// runWithContext returns the result of ask, or an error when ctx ends. ask then goes on until it ends by itself.
+func runWithContext[T any](ctx context.Context, ask func() (T, error)) (T, error) {
 	type answer struct {
 		value T
 		err   error
@@ -149,46 +149,46 @@ func await[T any](ctx context.Context, ask func() (T, error)) (T, error) {
 	}
 }
 
-// answer answers what a peer asks about the group.
-func (g *Group) answer(from string, command any, gone <-chan struct{}) (any, error) {
+// answerRequest answers what a peer asks about the group.
+func (g *Group) answerRequest(from string, command any, gone <-chan struct{}) (any, error) {
 	switch c := command.(type) {
-	case askInstall:
-		return g.has(from, c)
-	case askAdmit:
-		return g.admit(from)
-	case askStanding:
-		return g.standing(), nil
-	case askReadIndex:
-		return g.readIndexHere()
+	case installRequest:
+		return g.answerInstall(from, c)
+	case admitRequest:
+		return g.answerAdmit(from)
+	case progressRequest:
+		return g.localProgress(), nil
+	case readIndexRequest:
+		return g.leaderReadIndex()
 	case *raft.RequestPreVoteRequest:
 		return g.answerPreVote(from, c, gone)
 	case *raft.RequestVoteRequest:
 		return g.answerVote(from, c, gone)
 	}
-	return g.transport.deliver(from, command, gone)
+	return g.transport.deliverPeerCommand(from, command, gone)
 }
 
-func (g *Group) standing() standing {
-	return standing{term: g.raft.CurrentTerm(), applied: g.logs.unapplied.reached(g.raft.AppliedIndex())}
+func (g *Group) localProgress() progress {
+	return progress{term: g.raft.CurrentTerm(), applied: g.logs.unapplied.appliedIndex(g.raft.AppliedIndex())}
 }
 
-// readIndexHere is [Group.ReadIndex] on the leader. Before a leader has applied an entry of its own term, it does not
+// leaderReadIndex is [Group.ReadIndex] on the leader. Before a leader has applied an entry of its own term, it does not
 // know what earlier leaders have committed.
-func (g *Group) readIndexHere() (readIndex, error) {
+func (g *Group) leaderReadIndex() (readIndex, error) {
 	s := g.State()
 	if !s.Leading {
 		return 0, ErrNotLeader
 	}
-	index := readIndex(min(g.raft.CommitIndex(), g.logs.unsynced.below()))
-	if !g.confirmed(s.Term) {
+	index := readIndex(min(g.raft.CommitIndex(), g.logs.unsynced.durableIndex()))
+	if !g.confirmLeadership(s.Term) {
 		return 0, fmt.Errorf("%w: this node in term %d", ErrUnconfirmed, s.Term)
 	}
 	return index, nil
 }
 
-// confirmed asks the voters for their terms. If a majority is still in this term, no other leader was elected before
-// the question was asked: its voters would be in a later one.
-func (g *Group) confirmed(term uint64) bool {
+// confirmLeadership asks the voters for their terms. If a majority is still in this term, no other leader was elected
+// before the question was asked: its voters would be in a later one.
+func (g *Group) confirmLeadership(term uint64) bool {
 	voters := g.listVoters()
 	confirms := make(chan bool, len(voters))
 	for _, s := range voters {
@@ -197,7 +197,7 @@ func (g *Group) confirmed(term uint64) bool {
 			continue
 		}
 		go func() {
-			at, err := g.transport.standingOf(s.ID, s.Address)
+			at, err := g.transport.fetchProgress(s.ID, s.Address)
 			confirms <- err == nil && at.term == term
 		}()
 	}
@@ -210,8 +210,8 @@ func (g *Group) confirmed(term uint64) bool {
 	return needed == 0
 }
 
-// address returns a replica's address in the group's configuration.
-func (g *Group) address(replica string) raft.ServerAddress {
+// replicaAddress returns a replica's address in the group's configuration.
+func (g *Group) replicaAddress(replica string) raft.ServerAddress {
 	for _, s := range g.raft.GetConfiguration().Configuration().Servers {
 		if string(s.ID) == replica {
 			return s.Address

@@ -101,20 +101,20 @@ func TestReadIndexBelievesNoOldTerm(t *testing.T) {
 		c.propose(0, "a")
 		g := c.leader(0).groups[0]
 		term := g.Status().Term
-		if !g.confirmed(term) {
+		if !g.confirmLeadership(term) {
 			t.Error("the leader is not confirmed")
 		}
-		if g.confirmed(term-1) || g.confirmed(term+1) {
+		if g.confirmLeadership(term-1) || g.confirmLeadership(term+1) {
 			t.Error("another term than that of the majority is confirmed")
 		}
 		for _, n := range c.others(c.leader(0).name) {
-			if _, err := c.nodes[n].groups[0].readIndexHere(); !errors.Is(err, ErrNotLeader) {
+			if _, err := c.nodes[n].groups[0].leaderReadIndex(); !errors.Is(err, ErrNotLeader) {
 				t.Errorf("%s, which does not lead: %v", n, err)
 			}
 		}
 		began := time.Now()
 		c.net.cut(c.leader(0).name, testNodes...)
-		if g.confirmed(term) || time.Since(began) > 2*testTimeout {
+		if g.confirmLeadership(term) || time.Since(began) > 2*testTimeout {
 			t.Errorf("cut off: confirmed after %v", time.Since(began))
 		}
 		c.net.heal()

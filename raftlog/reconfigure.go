@@ -20,8 +20,8 @@ func (w Wanted) has(node string) bool {
 	return slices.Contains(w.Voters, node) || slices.Contains(w.Learners, node)
 }
 
-// sighting is what a leader knows about a node.
-type sighting struct {
+// replicaStatus is what a leader knows about a node.
+type replicaStatus struct {
 	replica string // that is connected; "" if none is
 	current bool   // it follows this leader, and has applied the configuration and all that was committed when asked
 }
@@ -43,7 +43,7 @@ type change struct {
 }
 
 // nextChange returns the next safe step from a configuration towards the wanted one.
-func nextChange(servers []raft.Server, leader string, w Wanted, seen map[string]sighting) change {
+func nextChange(servers []raft.Server, leader string, w Wanted, seen map[string]replicaStatus) change {
 	has := map[string]raft.ServerID{}
 	for _, s := range servers {
 		if s.Suffrage != raft.Voter && !w.has(nodeOf(s.ID)) {
@@ -64,7 +64,7 @@ func nextChange(servers []raft.Server, leader string, w Wanted, seen map[string]
 //
 // A silent voter goes before its successor is promoted, and a current one goes after that. There are thus never four
 // voters of which one is already dead, and a group never has fewer current voters than it had.
-func nextVoteChange(servers []raft.Server, leader string, w Wanted, seen map[string]sighting) change {
+func nextVoteChange(servers []raft.Server, leader string, w Wanted, seen map[string]replicaStatus) change {
 	var staying, silent, going, waiting []raft.ServerID // the first three are voters, and all but silent are current
 	voters := 0
 	for _, s := range servers {
@@ -111,15 +111,15 @@ func (g *Group) reconfigure() {
 		if !ok || err != nil {
 			return
 		}
-		seen := g.connected(c.Servers, w)
+		seen := g.findConnectedReplicas(c.Servers, w)
 		next := nextChange(c.Servers, g.host.o.Replica, w, seen)
 		if next.kind >= changeDemote { // only now is it worth asking the replicas
-			next = g.ask(c.Servers, w, seen)
+			next = g.probeForVoteChange(c.Servers, w, seen)
 		}
 		if next.kind == changeNone {
 			return
 		}
-		if err := g.make(next, c.Servers, at.ConfigIndex); err != nil {
+		if err := g.applyChange(next, c.Servers, at.ConfigIndex); err != nil {
 			g.host.repeated.Warn("cannot change the members of a group yet", "group", g.id, "replica", next.replica,
 				"error", err)
 			return
@@ -127,34 +127,37 @@ func (g *Group) reconfigure() {
 	}
 }
 
-// connected returns the replicas that are connected, as if they were all current.
-func (g *Group) connected(servers []raft.Server, w Wanted) map[string]sighting {
-	seen := map[string]sighting{g.host.o.Node: {g.host.o.Replica, true}}
+// findConnectedReplicas returns the replicas that are connected, as if they were all current.
+func (g *Group) findConnectedReplicas(servers []raft.Server, w Wanted) map[string]replicaStatus {
+	seen := map[string]replicaStatus{g.host.o.Node: {g.host.o.Replica, true}}
 	nodes := slices.Concat(w.Voters, w.Learners)
 	for _, s := range servers {
 		nodes = append(nodes, nodeOf(s.ID))
 	}
 	for _, node := range nodes {
-		if p := g.host.known(node); p != nil {
-			if c, _ := p.control.current(); c != nil && !g.host.admission(c.replica).shutOut() {
-				seen[node] = sighting{c.replica, true}
+		if p := g.host.findPeer(node); p != nil {
+			if c, _ := p.control.currentConn(); c != nil && !g.host.admission(c.replica).isBanned() {
+				seen[node] = replicaStatus{c.replica, true}
 			}
 		}
 	}
 	return seen
 }
 
-// ask finds out which of the connected replicas are current, and returns the change that follows from that. A promotion
-// does not wait for the remaining replies, because it may be what keeps the quorum when another voter fails.
-func (g *Group) ask(servers []raft.Server, w Wanted, connected map[string]sighting) (next change) {
-	replies := make(chan sighting, len(servers))
+// probeForVoteChange finds out which of the connected replicas are current, and returns the change that follows from
+// that. A promotion does not wait for the remaining replies, because it may be what keeps the quorum when another voter
+// fails.
+func (g *Group) probeForVoteChange(servers []raft.Server, w Wanted, connected map[string]replicaStatus) (next change) {
+	replies := make(chan replicaStatus, len(servers))
 	for _, s := range servers {
 		g.host.work.Go(func() {
 			id := string(s.ID)
-			replies <- sighting{id, id == g.host.o.Replica || connected[nodeOf(id)].replica == id && g.caughtUp(s)}
+			replies <- replicaStatus{
+				id, id == g.host.o.Replica || connected[nodeOf(id)].replica == id && g.awaitCaughtUp(s),
+			}
 		})
 	}
-	seen := map[string]sighting{}
+	seen := map[string]replicaStatus{}
 	for range servers {
 		at := <-replies
 		seen[nodeOf(at.replica)] = at
@@ -165,20 +168,20 @@ func (g *Group) ask(servers []raft.Server, w Wanted, connected map[string]sighti
 	return next
 }
 
-// caughtUp waits, at most for the timeout, until a replica has applied everything that was committed at the call. It
-// reports whether the replica has. One that is still taking its snapshot reports an index too, but no term.
-func (g *Group) caughtUp(s raft.Server) bool {
+// awaitCaughtUp waits, at most for the timeout, until a replica has applied everything that was committed at the call.
+// It reports whether the replica has. One that is still taking its snapshot reports an index too, but no term.
+func (g *Group) awaitCaughtUp(s raft.Server) bool {
 	index, term := g.raft.CommitIndex(), g.raft.CurrentTerm()
 	for start := time.Now(); time.Since(start) < g.host.o.Timeout && !g.stopped(); time.Sleep(g.host.o.Timeout / 20) {
-		if at, err := g.transport.standingOf(s.ID, s.Address); err == nil && at.term == term && at.applied >= index {
+		if at, err := g.transport.fetchProgress(s.ID, s.Address); err == nil && at.term == term && at.applied >= index {
 			return true
 		}
 	}
 	return false
 }
 
-// make makes a change to the configuration that has the given index.
-func (g *Group) make(c change, servers []raft.Server, index uint64) error {
+// applyChange makes a change to the configuration that has the given index.
+func (g *Group) applyChange(c change, servers []raft.Server, index uint64) error {
 	wait, node := 5*g.host.o.Timeout, nodeOf(c.replica)
 	old := slices.IndexFunc(servers, func(s raft.Server) bool { return nodeOf(s.ID) == node })
 	switch c.kind {
@@ -222,6 +225,6 @@ func (g *Group) newAddress(replica raft.ServerID, servers []raft.Server) raft.Se
 
 // awaitChange waits for a change of the configuration, or until the group has stopped.
 func (g *Group) awaitChange(f raft.Future) error {
-	endWith(f, g.pipeline.stopped)
+	setShutdownChannel(f, g.proposals.stopped)
 	return f.Error()
 }

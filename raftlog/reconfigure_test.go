@@ -10,15 +10,15 @@ import (
 )
 
 // sketch reads a configuration such as "A B c": a capital is a voter. The nodes in silent are connected, but lag.
-func sketch(config, silent string) (servers []raft.Server, seen map[string]sighting) {
-	seen = map[string]sighting{}
+func sketch(config, silent string) (servers []raft.Server, seen map[string]replicaStatus) {
+	seen = map[string]replicaStatus{}
 	for word := range strings.FieldsSeq(config) {
 		s := raft.Server{ID: raft.ServerID(strings.ToLower(word)), Suffrage: raft.Nonvoter}
 		if string(s.ID) != word {
 			s.Suffrage = raft.Voter
 		}
 		servers = append(servers, s)
-		seen[nodeOf(s.ID)] = sighting{string(s.ID), !strings.Contains(silent, nodeOf(s.ID))}
+		seen[nodeOf(s.ID)] = replicaStatus{string(s.ID), !strings.Contains(silent, nodeOf(s.ID))}
 	}
 	return servers, seen
 }
@@ -61,7 +61,7 @@ func TestNextChange(t *testing.T) {
 	} {
 		servers, seen := sketch(c.config, c.silent)
 		if c.connects != "" {
-			seen[nodeOf(c.connects)] = sighting{replica: c.connects}
+			seen[nodeOf(c.connects)] = replicaStatus{replica: c.connects}
 		}
 		if got := nextChange(servers, "a", wantedOf(c.wanted), seen); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", c.why, got, c.want)
@@ -77,14 +77,14 @@ func TestChangesKeepTheQuorumAndEnd(t *testing.T) {
 		servers, _ := sketch("A B C", "")
 		leader, w := "a", Wanted{}
 		for step := range 80 {
-			seen := map[string]sighting{}
+			seen := map[string]replicaStatus{}
 			if step < 40 && step%8 == 0 {
 				rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 				voters := 1 + rng.IntN(5)
 				w = Wanted{slices.Clone(nodes[:voters]), slices.Clone(nodes[voters : voters+rng.IntN(3)])}
 			}
 			for _, node := range nodes {
-				seen[node] = sighting{node, node == leader || step >= 40 || rng.IntN(4) > 0}
+				seen[node] = replicaStatus{node, node == leader || step >= 40 || rng.IntN(4) > 0}
 			}
 			quorum := func() bool {
 				margin := 0

@@ -53,39 +53,39 @@ func checkReplica(replica, node string) error {
 	return fmt.Errorf("%q is not a replica of node %q", replica, node)
 }
 
-// askAdmit asks a leader to admit the replica that sends it.
-type askAdmit struct{}
+// admitRequest asks a leader to admit the replica that sends it.
+type admitRequest struct{}
 
-// admitted answers askAdmit: true if the replica has a vote.
+// admitted answers admitRequest: true if the replica has a vote.
 type admitted bool
 
-func appendAdmitted(dst []byte, a admitted) []byte { return append(dst, bit(bool(a), 1)) }
+func appendAdmitted(dst []byte, a admitted) []byte { return append(dst, bitIf(bool(a), 1)) }
 
 func parseAdmitted(b []byte) (admitted, error) {
 	r := codec.NewReader(b)
-	a := admitted(flags(&r, 1) != 0)
-	return a, finish(&r, "admission reply")
+	a := admitted(readFlags(&r, 1) != 0)
+	return a, finishDecoding(&r, "admission reply")
 }
 
-// admit answers a replica that asks for a vote. The leader needs no such request, but acts sooner after one.
-func (g *Group) admit(from string) (admitted, error) {
+// answerAdmit answers a replica that asks for a vote. The leader needs no such request, but acts sooner after one.
+func (g *Group) answerAdmit(from string) (admitted, error) {
 	if !g.State().Leading {
 		return false, errRefused
 	}
 	g.host.RosterChanged()
-	voter := g.voter(nodeOf(from))
+	voter := g.findVoter(nodeOf(from))
 	return voter != nil && string(voter.ID) == from, nil
 }
 
 // Disowned reports whether the peer on a new connection denies that a replica's node is a member of its cluster. It
 // returns false for any other reply, or if there is none. The caller must set the deadline of n and close it.
 func Disowned(n net.Conn, cluster [16]byte, replica, by string) bool {
-	return errors.Is(visit(newConn(n), cluster, replica, by), errNotMember)
+	return errors.Is(sendOfflineHello(newConn(n), cluster, replica, by), errNotMember)
 }
 
-// visit says hello on behalf of a replica that is not running.
-func visit(c *conn, cluster [16]byte, replica, to string) error {
-	b, err := exchange(c, frameHello, frameWelcome, appendHello(nil, hello{
+// sendOfflineHello says hello on behalf of a replica that is not running.
+func sendOfflineHello(c *conn, cluster [16]byte, replica, to string) error {
+	b, err := roundTrip(c, frameHello, frameWelcome, appendHello(nil, hello{
 		minVersion: protocolVersion, maxVersion: protocolVersion, channel: channelBulk,
 		cluster: cluster, from: replica, to: to,
 	}))
@@ -96,9 +96,9 @@ func visit(c *conn, cluster [16]byte, replica, to string) error {
 	return cmp.Or(err, w.refusal.err())
 }
 
-// exchange sends a frame on a connection that nothing else uses, and returns the reply. It returns [ErrNotFound] if the
-// reply has another type.
-func exchange(c *conn, typ, reply frameType, payload []byte) ([]byte, error) {
+// roundTrip sends a frame on a connection that nothing else uses, and returns the reply. It returns [ErrNotFound] if
+// the reply has another type.
+func roundTrip(c *conn, typ, reply frameType, payload []byte) ([]byte, error) {
 	if _, err := c.net.Write(append(appendHead(nil, head{typ: typ, size: len(payload)}), payload...)); err != nil {
 		return nil, err
 	}
@@ -117,14 +117,14 @@ func exchange(c *conn, typ, reply frameType, payload []byte) ([]byte, error) {
 // [ErrRemoved] if the node refuses the replica for that reason. The caller must set the deadline of n and close it.
 func AskOnce(n net.Conn, cluster [16]byte, replica, node string, question []byte) ([]byte, error) {
 	c := newConn(n)
-	if err := visit(c, cluster, replica, node); err != nil {
+	if err := sendOfflineHello(c, cluster, replica, node); err != nil {
 		return nil, err
 	}
-	return exchange(c, frameCall, frameCallReply, question)
+	return roundTrip(c, frameCall, frameCallReply, question)
 }
 
-// replaced reports whether a later replica of the same node is a member.
-func (h *Host) replaced(replica string) bool {
+// isReplaced reports whether a later replica of the same node is a member.
+func (h *Host) isReplaced(replica string) bool {
 	for _, g := range *h.running.Load() {
 		for _, s := range g.raft.GetConfiguration().Configuration().Servers {
 			if nodeOf(s.ID) == nodeOf(replica) && numberOf(s.ID) > numberOf(replica) {
@@ -143,7 +143,7 @@ func (h *Host) replacedSinceHello(c *conn) bool {
 	if c.checkedBy.Load() == running {
 		return false
 	}
-	if h.replaced(c.replica) {
+	if h.isReplaced(c.replica) {
 		return true
 	}
 	c.checkedBy.Store(running)
@@ -160,10 +160,10 @@ func (g *Group) HasVote() bool {
 	return false
 }
 
-// join asks to be admitted until this replica has a vote or should have none, because leaders of version 0.2.0 admit
-// only replicas that ask. It asks all nodes of the cluster, because the configuration in its snapshot may lack the
-// leader: that of a restored cluster has only the restored node.
-func (g *Group) join() {
+// requestAdmission asks to be admitted until this replica has a vote or should have none, because leaders of version
+// 0.2.0 admit only replicas that ask. It asks all nodes of the cluster, because the configuration in its snapshot may
+// lack the leader: that of a restored cluster has only the restored node.
+func (g *Group) requestAdmission() {
 	tick := time.NewTicker(g.host.o.Timeout / 2)
 	defer tick.Stop()
 	for !g.HasVote() {
@@ -208,7 +208,7 @@ func Recover(log Log, replica string, members []Member, then ...[]byte) error {
 		}
 		c.Servers = append(c.Servers, s)
 	}
-	return impose(log, c, log.Term()+1, then)
+	return forceConfiguration(log, c, log.Term()+1, then)
 }
 
 // RecoverWith is like [Recover], but the other surviving replicas keep their data and become learners. The caller must
@@ -219,7 +219,7 @@ func RecoverWith(log Log, replica string, survivors []string, term uint64, then 
 	for _, other := range survivors {
 		members = append(members, Member{Node: other, Address: other})
 	}
-	return impose(log, configurationOf(members), term, then)
+	return forceConfiguration(log, configurationOf(members), term, then)
 }
 
 // LatestConfiguration returns the last configuration in a log after an applied position, or else that of the position.
@@ -239,8 +239,8 @@ func (g *Group) End() (index, term uint64, config []byte, ok bool) {
 	return index, term, raft.EncodeConfiguration(g.raft.GetConfiguration().Configuration()), ok
 }
 
-// impose appends a configuration and some commands in a new term, without an election.
-func impose(log Log, c raft.Configuration, term uint64, then [][]byte) error {
+// forceConfiguration appends a configuration and some commands in a new term, without an election.
+func forceConfiguration(log Log, c raft.Configuration, term uint64, then [][]byte) error {
 	if err := checkConfiguration(c); err != nil {
 		return err
 	}

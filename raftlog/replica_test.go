@@ -70,7 +70,7 @@ func TestAnotherReplicaTakesThePlace(t *testing.T) {
 				t.Error("the old replica is a member")
 			}
 		}
-		if voter, err := c.leader(0).groups[0].admit(lost.name); bool(voter) || err != nil {
+		if voter, err := c.leader(0).groups[0].answerAdmit(lost.name); bool(voter) || err != nil {
 			t.Errorf("the old replica may take the place of the new one: %v", err)
 		}
 

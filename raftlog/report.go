@@ -38,7 +38,7 @@ func parseReport(b []byte) (report, error) {
 	if len(p) > MaxReportBytes {
 		r.Fail(fmt.Errorf("%w: report of %d bytes", errFrame, len(p)))
 	}
-	return p, finish(&r, "report")
+	return p, finishDecoding(&r, "report")
 }
 
 // exchangeReports exchanges reports with every other node until the host closes.
@@ -55,13 +55,13 @@ func (h *Host) exchangeReports() {
 		every := reportEvery
 		h.mu.Lock()
 		for _, p := range h.peers {
-			if p.unheard() && time.Since(start) < firstFor {
+			if p.hasNeverReported() && time.Since(start) < firstFor {
 				every = firstReports
 			}
 			if p.control.connected() {
 				h.work.Go(func() {
-					h.exchange(p)
-					h.askReach(p)
+					h.exchangeReport(p)
+					h.refreshDurablePosition(p)
 				})
 			}
 		}
@@ -70,30 +70,31 @@ func (h *Host) exchangeReports() {
 	}
 }
 
-func (p *peer) unheard() bool {
+func (p *peer) hasNeverReported() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.reportedAt.IsZero()
 }
 
-// exchange sends this node's report and takes the other's. If the other node does not answer, its last report stays.
-func (h *Host) exchange(p *peer) {
-	s, err := p.control.begin(request{
+// exchangeReport sends this node's report and takes the other's. If the other node does not answer, its last report
+// stays.
+func (h *Host) exchangeReport(p *peer) {
+	s, err := p.control.startCall(request{
 		typ: frameReport, payload: appendReport(nil, h.ownReport()), timeout: reportEvery, stop: h.ctx.Done(),
 	})
 	if err != nil {
 		return
 	}
-	b, err := s.wait(h.ctx.Done())
+	b, err := s.awaitReply(h.ctx.Done())
 	if err != nil {
 		return
 	}
 	if theirs, err := parseReport(b); err == nil {
-		p.reported(theirs)
+		p.storeReport(theirs)
 	}
 }
 
-func (p *peer) reported(b report) {
+func (p *peer) storeReport(b report) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.report, p.reportedAt = b, time.Now()
@@ -101,7 +102,7 @@ func (p *peer) reported(b report) {
 
 // Report returns the last report of a node and the time at which it arrived. The time is zero if there was no report.
 func (h *Host) Report(node string) (report []byte, at time.Time) {
-	p := h.known(node)
+	p := h.findPeer(node)
 	if p == nil {
 		return nil, time.Time{}
 	}

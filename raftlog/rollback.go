@@ -11,40 +11,42 @@ import (
 
 // remembered is what a node last said of its log: how far it was durable, and in which process of which replica.
 type remembered struct {
-	replica string
-	process [16]byte
-	reach   uint64
+	replica  string
+	process  [16]byte
+	position uint64
 }
 
 // reminder tells a node how far it has said that its log was durable, and in which process it said so. reach is 0 if
 // nothing is remembered. The node answers how far its log is durable now.
 type reminder struct {
-	process [16]byte
-	reach   uint64
+	process  [16]byte
+	position uint64
 }
 
-type reach uint64
+type durablePosition uint64
 
 func appendReminder(dst []byte, a reminder) []byte {
-	return codec.AppendU64(append(dst, a.process[:]...), a.reach)
+	return codec.AppendU64(append(dst, a.process[:]...), a.position)
 }
 
 func parseReminder(b []byte) (reminder, error) {
 	r := codec.NewReader(b)
-	a := reminder{process: r.Array16(), reach: r.U64()}
-	return a, finish(&r, "reminder")
+	a := reminder{process: r.Array16(), position: r.U64()}
+	return a, finishDecoding(&r, "reminder")
 }
 
-func appendReach(dst []byte, at reach) []byte { return codec.AppendU64(dst, uint64(at)) }
+func appendDurablePosition(dst []byte, at durablePosition) []byte {
+	return codec.AppendU64(dst, uint64(at))
+}
 
-func parseReach(b []byte) (reach, error) {
+func parseDurablePosition(b []byte) (durablePosition, error) {
 	r := codec.NewReader(b)
-	at := reach(r.U64())
-	return at, finish(&r, "reminder reply")
+	at := durablePosition(r.U64())
+	return at, finishDecoding(&r, "reminder reply")
 }
 
 // answerReminder answers a reminder.
-func (h *Host) answerReminder(a reminder) (reach, error) {
+func (h *Host) answerReminder(a reminder) (durablePosition, error) {
 	if h.o.Reach == nil {
 		return 0, nil
 	}
@@ -53,10 +55,10 @@ func (h *Host) answerReminder(a reminder) (reach, error) {
 	if a.process == h.process {
 		has = now
 	}
-	if a.reach > has {
-		return 0, h.fatal(ErrForgotten)
+	if a.position > has {
+		return 0, h.reportFatal(ErrForgotten)
 	}
-	return reach(now), nil
+	return durablePosition(now), nil
 }
 
 // reminderFor returns the reminder for the peer if it runs this replica.
@@ -66,7 +68,7 @@ func (p *peer) reminderFor(replica string) reminder {
 	if p.remembered.replica != replica {
 		return reminder{}
 	}
-	return reminder{p.remembered.process, p.remembered.reach}
+	return reminder{p.remembered.process, p.remembered.position}
 }
 
 func (p *peer) remember(m remembered) {
@@ -75,54 +77,54 @@ func (p *peer) remember(m remembered) {
 	p.remembered = m
 }
 
-// reminded reports whether this process of a replica has been reminded, or needs no reminder.
-func (p *peer) reminded(replica string, process [16]byte) bool {
+// wasReminded reports whether this process of a replica has been reminded, or needs no reminder.
+func (p *peer) wasReminded(replica string, process [16]byte) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.remembered.replica != replica || p.remembered.process == process || p.remembered.reach == 0
+	return p.remembered.replica != replica || p.remembered.process == process || p.remembered.position == 0
 }
 
-// remind sends the reminder on a new connection that nothing else uses yet, and remembers the answer.
-func (l *link) remind(c *conn, w welcome) error {
+// sendReminder sends the reminder on a new connection that nothing else uses yet, and remembers the answer.
+func (l *link) sendReminder(c *conn, w welcome) error {
 	payload := appendReminder(nil, l.peer.reminderFor(w.node))
 	front := append(appendHead(nil, head{typ: frameReminder, size: len(payload)}), payload...)
 	if err := c.send(nil, nil, front, nil); err != nil {
 		return err
 	}
 	var buf [smallFrameBytes]byte
-	h, b, err := c.readSmall(&buf)
+	h, b, err := c.readSmallFrame(&buf)
 	if err != nil {
 		return err
 	}
 	if h.typ != frameReminderReply {
 		return errRefused
 	}
-	at, err := parseReach(b)
+	at, err := parseDurablePosition(b)
 	if err == nil {
 		l.peer.remember(remembered{w.node, w.process, uint64(at)})
 	}
 	return err
 }
 
-// askReach asks a node again how far its log is durable.
-func (h *Host) askReach(p *peer) {
-	c, _ := p.control.current()
+// refreshDurablePosition asks a node again how far its log is durable.
+func (h *Host) refreshDurablePosition(p *peer) {
+	c, _ := p.control.currentConn()
 	if c == nil {
 		return
 	}
-	s, err := p.control.begin(request{
+	s, err := p.control.startCall(request{
 		typ: frameReminder, payload: appendReminder(nil, p.reminderFor(c.replica)),
 		timeout: reportEvery, stop: h.ctx.Done(),
 	})
 	if err != nil {
 		return
 	}
-	b, err := s.wait(h.ctx.Done())
+	b, err := s.awaitReply(h.ctx.Done())
 	if err != nil {
 		return
 	}
-	at, err := parseReach(b)
-	if now, _ := p.control.current(); err == nil && now == c { // else another process may have answered
+	at, err := parseDurablePosition(b)
+	if now, _ := p.control.currentConn(); err == nil && now == c { // else another process may have answered
 		p.remember(remembered{c.replica, c.process, uint64(at)})
 	}
 }

@@ -93,7 +93,7 @@ func TestVoteWaitsForTheReminder(t *testing.T) {
 			return resp.Granted
 		}
 		time.Sleep(time.Second) // until the nodes are connected
-		p := n2.host.known("n1")
+		p := n2.host.findPeer("n1")
 		p.remember(remembered{"n1", [16]byte{1}, 7}) // from an earlier process
 		if ask() {
 			t.Error("a vote before the reminder")

@@ -32,8 +32,8 @@ const (
 	AdmitMember
 )
 
-// shutOut reports whether a replica is refused permanently, even if the configuration of a group still has it.
-func (a Admission) shutOut() bool { return a == AdmitRemoved || a == AdmitReplaced }
+// isBanned reports whether a replica is refused permanently, even if the configuration of a group still has it.
+func (a Admission) isBanned() bool { return a == AdmitRemoved || a == AdmitReplaced }
 
 // fixedRoster is the roster of a cluster that keeps its initial members.
 type fixedRoster []Member
@@ -75,7 +75,7 @@ func (r fixedRoster) Wanted(uint16) (w Wanted, ok bool) {
 // admission returns what a replica may do here.
 func (h *Host) admission(replica string) Admission {
 	a := h.o.Roster.Admits(nodeOf(replica), numberOf(replica))
-	if !a.shutOut() && a != AdmitMember && h.configuredAddress(nodeOf(replica)) != "" {
+	if !a.isBanned() && a != AdmitMember && h.configuredAddress(nodeOf(replica)) != "" {
 		return AdmitMember
 	}
 	return a
@@ -112,7 +112,7 @@ func (h *Host) followRoster() {
 		case <-h.ctx.Done():
 			return
 		}
-		h.reviewPeers()
+		h.reconcilePeers()
 		for _, g := range *h.running.Load() {
 			if g.State().Leading && g.reconfiguring.CompareAndSwap(false, true) {
 				h.work.Go(func() {
@@ -125,18 +125,18 @@ func (h *Host) followRoster() {
 	}
 }
 
-// reviewPeers connects to the nodes of the roster, closes the connections of replicas that are no longer admitted, and
-// forgets the nodes that nothing refers to any more.
-func (h *Host) reviewPeers() {
+// reconcilePeers connects to the nodes of the roster, closes the connections of replicas that are no longer admitted,
+// and forgets the nodes that nothing refers to any more.
+func (h *Host) reconcilePeers() {
 	nodes := h.o.Roster.Nodes()
 	for _, node := range nodes {
 		if node != h.o.Node {
-			h.peerAt(node, "")
+			h.ensurePeer(node, "")
 		}
 	}
 	for _, p := range h.allPeers() {
 		admitted := false
-		for c, replica := range p.replicas() {
+		for c, replica := range p.replicasByConn() {
 			if h.admission(replica) >= AdmitGuest {
 				admitted = true
 			} else {
@@ -144,7 +144,7 @@ func (h *Host) reviewPeers() {
 			}
 		}
 		if !admitted && !slices.Contains(nodes, p.node) && h.configuredAddress(p.node) == "" {
-			h.forget(p)
+			h.removePeer(p)
 		}
 	}
 }

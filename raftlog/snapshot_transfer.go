@@ -23,11 +23,11 @@ const MaxReplyBytes = MaxBodyBytes
 // maxCallBytes is the maximum size of a request to [Options.ServePeer]. Versions up to 0.2.0 accept only 1 KiB.
 const maxCallBytes = 1<<20 + smallFrameBytes
 
-// askInstall tells a follower the first entry of the leader's log, after Raft has found no entry that both have.
-type askInstall struct{ index, term uint64 }
+// installRequest tells a follower the first entry of the leader's log, after Raft has found no entry that both have.
+type installRequest struct{ index, term uint64 }
 
-// hasEntry answers askInstall. If it is true, Raft goes on after that entry. If not, the follower needs a snapshot, and
-// has learned so from the question.
+// hasEntry answers installRequest. If it is true, Raft goes on after that entry. If not, the follower needs a snapshot,
+// and has learned so from the question.
 type hasEntry bool
 
 type (
@@ -35,30 +35,30 @@ type (
 	callReply   []byte
 )
 
-func appendAskInstall(dst []byte, a askInstall) []byte {
+func appendInstallRequest(dst []byte, a installRequest) []byte {
 	return codec.AppendU64(codec.AppendU64(dst, a.index), a.term)
 }
 
-func parseAskInstall(b []byte) (askInstall, error) {
+func parseInstallRequest(b []byte) (installRequest, error) {
 	r := codec.NewReader(b)
-	a := askInstall{index: r.U64(), term: r.U64()}
-	return a, finish(&r, "first entry of a log")
+	a := installRequest{index: r.U64(), term: r.U64()}
+	return a, finishDecoding(&r, "first entry of a log")
 }
 
-func appendHasEntry(dst []byte, has hasEntry) []byte { return append(dst, bit(bool(has), 1)) }
+func appendHasEntry(dst []byte, has hasEntry) []byte { return append(dst, bitIf(bool(has), 1)) }
 
 func parseHasEntry(b []byte) (hasEntry, error) {
 	r := codec.NewReader(b)
-	has := hasEntry(flags(&r, 1) != 0)
-	return has, finish(&r, "entry lookup reply")
+	has := hasEntry(readFlags(&r, 1) != 0)
+	return has, finishDecoding(&r, "entry lookup reply")
 }
 
-// has answers askInstall on the follower.
-func (g *Group) has(from string, a askInstall) (hasEntry, error) {
+// answerInstall answers installRequest on the follower.
+func (g *Group) answerInstall(from string, a installRequest) (hasEntry, error) {
 	if _, leader := g.leader(); leader != from {
 		return false, errRefused
 	}
-	if g.standing().applied >= a.index {
+	if g.localProgress().applied >= a.index {
 		return true, nil
 	}
 	var l raft.Log
@@ -73,14 +73,15 @@ func (g *Group) has(from string, a askInstall) (hasEntry, error) {
 	return has, nil
 }
 
-// untilItHas asks a follower until it has an entry, or until this node no longer replicates to it. It does not return
-// after a single failure, because Raft would then wait far longer before it tries again.
-func (t *transport) untilItHas(id raft.ServerID, target raft.ServerAddress, leading uint64, a askInstall) error {
+// awaitFollowerEntry asks a follower until it has an entry, or until this node no longer replicates to it. It does not
+// return after a single failure, because Raft would then wait far longer before it tries again.
+func (t *transport) awaitFollowerEntry(id raft.ServerID, target raft.ServerAddress, leading uint64,
+	a installRequest) error {
 	tick := time.NewTicker(t.host.o.Timeout)
 	defer tick.Stop()
 	for {
 		b, err := t.call(id, target, channelControl, request{
-			typ: frameInstall, payload: appendAskInstall(nil, a), timeout: t.host.o.Timeout,
+			typ: frameInstall, payload: appendInstallRequest(nil, a), timeout: t.host.o.Timeout,
 		})
 		has := hasEntry(false)
 		if err == nil {
@@ -103,20 +104,20 @@ func (t *transport) untilItHas(id raft.ServerID, target raft.ServerAddress, lead
 // CallPeer sends a request to another node; see [Options.ServePeer]. It returns [ErrNotFound] if that node does not
 // have what was requested. Any other error is a connection error, and the caller may retry.
 func (h *Host) CallPeer(ctx context.Context, node string, question []byte) ([]byte, error) {
-	p := h.known(node)
+	p := h.findPeer(node)
 	if p == nil {
 		return nil, errNotMember
 	}
 	if len(question) > maxCallBytes {
 		return nil, ErrTooLarge
 	}
-	s, err := p.bulk.begin(request{
-		typ: frameCall, payload: question, timeout: h.silence(channelBulk), stop: ctx.Done(),
+	s, err := p.bulk.startCall(request{
+		typ: frameCall, payload: question, timeout: h.idleTimeout(channelBulk), stop: ctx.Done(),
 	})
 	if err != nil {
 		return nil, err
 	}
-	b, err := s.wait(ctx.Done())
+	b, err := s.awaitReply(ctx.Done())
 	if errors.Is(err, errRefused) {
 		return nil, ErrNotFound
 	}
@@ -137,16 +138,16 @@ func (h *Host) answerCall(node string, q callRequest) (callReply, error) {
 
 // Stand sets the applied indexes that this node reports for groups that it has not started yet. The other nodes then
 // retain the entries after those indexes.
-func (h *Host) Stand(applied map[uint16]uint64) { h.stands.Store(&applied) }
+func (h *Host) Stand(applied map[uint16]uint64) { h.appliedBeforeStart.Store(&applied) }
 
-// standingWithout answers askStanding for a group that does not run here, with what Stand has set.
-func (h *Host) standingWithout(group uint16) (standing, error) {
-	if stands := h.stands.Load(); stands != nil {
+// progressOfStoppedGroup answers progressRequest for a group that does not run here, with what Stand has set.
+func (h *Host) progressOfStoppedGroup(group uint16) (progress, error) {
+	if stands := h.appliedBeforeStart.Load(); stands != nil {
 		if at, ok := (*stands)[group]; ok {
-			return standing{applied: at}, nil
+			return progress{applied: at}, nil
 		}
 	}
-	return standing{}, errNoGroup
+	return progress{}, errNoGroup
 }
 
 // CanGoOnBehind reports whether a log can continue after a snapshot that ends at index, without a gap between them. If

@@ -47,7 +47,8 @@ func TestSeedOfWhatWasCut(t *testing.T) {
 		if lacking.Load() > 0 {
 			t.Fatal("somebody lacks something already")
 		}
-		time.Sleep(linkPatience + time.Second) // the leader may still try to send entries that it read before the cut
+		// The leader may still try to send entries that it read before the cut.
+		time.Sleep(linkConnectTimeout + time.Second)
 		c.start(away.name)
 		c.until("the member knows what it lacks", func() bool { return lacking.Load() > 0 })
 		if got := len(away.machines[0].texts()); got > 10 {
@@ -249,7 +250,8 @@ func TestFirstEntryOfAnotherTerm(t *testing.T) {
 		c.until("the entry at the follower", func() bool { return follower.logs[0].LastIndex() == at.Last })
 		time.Sleep(testTimeout) // it learns of the commit
 		for term, want := range map[uint64]hasEntry{at.Term: true, at.Term + 1: false} {
-			if has, err := follower.groups[0].has(lead.name, askInstall{at.Last, term}); has != want || err != nil {
+			if has, err := follower.groups[0].answerInstall(lead.name,
+				installRequest{at.Last, term}); has != want || err != nil {
 				t.Errorf("an entry of term %d for one of term %d: %v, %v", at.Term, term, has, err)
 			}
 		}
@@ -268,12 +270,12 @@ func TestLeaderStopsWaitingForAReplacedReplica(t *testing.T) {
 		lost := c.others(c.leader(0).name)[0]
 		c.crash(lost)
 
-		replica := leader.voter(lost)
+		replica := leader.findVoter(lost)
 		term, _ := leader.leader()
 		var returned atomic.Bool
 		go func() {
 			defer returned.Store(true)
-			if leader.transport.untilItHas(replica.ID, replica.Address, term, askInstall{1, 1}) == nil {
+			if leader.transport.awaitFollowerEntry(replica.ID, replica.Address, term, installRequest{1, 1}) == nil {
 				t.Error("a node that is down has the entry")
 			}
 		}()

@@ -16,9 +16,9 @@ import (
 const (
 	// raftProtocol is the version of Raft's own messages. The version of the peer protocol fixes it.
 	raftProtocol = raft.ProtocolVersionMax
-	// linkPatience is how long AppendEntries waits for a link to come up. It is bounded because every term in which
-	// this node leads starts another goroutine that waits.
-	linkPatience = 30 * time.Second
+	// linkConnectTimeout is how long AppendEntries waits for a link to come up. It is bounded because every term in
+	// which this node leads starts another goroutine that waits.
+	linkConnectTimeout = 30 * time.Second
 )
 
 var (
@@ -61,33 +61,34 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // AppendEntriesPipeline lets Raft send AppendEntries without waiting for the answers to those before.
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	return newFlow(t, id, target), nil
+	return newAppendPipeline(t, id, target), nil
 }
 
 // InstallSnapshot sends no state. It returns when the follower has the entry after which Raft goes on.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest,
 	resp *raft.InstallSnapshotResponse, _ io.Reader) error {
-	if err := t.untilItHas(id, target, args.Term, askInstall{args.LastLogIndex, args.LastLogTerm}); err != nil {
+	if err := t.awaitFollowerEntry(id, target, args.Term,
+		installRequest{args.LastLogIndex, args.LastLogTerm}); err != nil {
 		return err
 	}
-	*resp = raft.InstallSnapshotResponse{RPCHeader: header(string(id)), Term: args.Term, Success: true}
+	*resp = raft.InstallSnapshotResponse{RPCHeader: newRPCHeader(string(id)), Term: args.Term, Success: true}
 	return nil
 }
 
-// standingOf asks a node for its standing in the group.
-func (t *transport) standingOf(id raft.ServerID, target raft.ServerAddress) (standing, error) {
-	b, err := t.call(id, target, channelControl, request{typ: frameStanding, timeout: t.host.o.Timeout})
+// fetchProgress asks a node for its standing in the group.
+func (t *transport) fetchProgress(id raft.ServerID, target raft.ServerAddress) (progress, error) {
+	b, err := t.call(id, target, channelControl, request{typ: frameProgress, timeout: t.host.o.Timeout})
 	if err != nil {
-		return standing{}, err
+		return progress{}, err
 	}
-	return parseStanding(b)
+	return parseProgress(b)
 }
 
 // AppendEntries sends entries or a heartbeat and waits for the answer. If args.Entries do not fit in one frame it
 // shortens them in place: Raft goes on from the last entry that is left.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
-	if err := bound(args); err != nil {
+	if err := trimToFrame(args); err != nil {
 		return err
 	}
 	ch := channelControl
@@ -106,7 +107,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		if err != nil {
 			return err
 		}
-		return appended(s, id, t.stop, resp)
+		return awaitAppendReply(s, id, t.stop, resp)
 	}
 	err := send()
 	if errors.Is(err, errRefused) && args.PrevLogEntry > 0 && t.awaitGroup(id, target, args.Term) {
@@ -127,11 +128,11 @@ func (t *transport) replicatesTo(id raft.ServerID, leading uint64) bool {
 // awaitGroup waits until the group runs on a node, which may be taking its snapshot, and reports whether it does.
 // Failing instead would make Raft wait for up to 10 s after the node has started.
 func (t *transport) awaitGroup(id raft.ServerID, target raft.ServerAddress, leading uint64) bool {
-	for began := time.Now(); time.Since(began) < linkPatience; {
+	for began := time.Now(); time.Since(began) < linkConnectTimeout; {
 		if !t.replicatesTo(id, leading) {
 			return false
 		}
-		if at, err := t.standingOf(id, target); err == nil && at.term > 0 {
+		if at, err := t.fetchProgress(id, target); err == nil && at.term > 0 {
 			return true
 		}
 		select {
@@ -145,26 +146,26 @@ func (t *transport) awaitGroup(id raft.ServerID, target raft.ServerAddress, lead
 
 // beginAppend sends entries or a heartbeat that fit in one frame.
 func (t *transport) beginAppend(id raft.ServerID, target raft.ServerAddress, ch channel,
-	args *raft.AppendEntriesRequest) (*sent, error) {
+	args *raft.AppendEntriesRequest) (*pendingCall, error) {
 	if t.host.Stalled() {
 		return nil, errStalled
 	}
-	args.LeaderCommitIndex = min(args.LeaderCommitIndex, t.logs.unsynced.below())
+	args.LeaderCommitIndex = min(args.LeaderCommitIndex, t.logs.unsynced.durableIndex())
 	q := request{typ: frameAppend, to: id, entries: args.Entries, timeout: t.host.o.Timeout}
 	if ch == channelBulk {
-		q.timeout = 2 * t.host.silence(channelBulk)
+		q.timeout = 2 * t.host.idleTimeout(channelBulk)
 	}
 	if args.PrevLogEntry > 0 {
 		// Not a heartbeat. After a failure Raft waits up to 10 s, even if the peer is back long before that.
-		q.patience = linkPatience
+		q.connectTimeout = linkConnectTimeout
 	}
 	q.payload = appendAppendHead(make([]byte, 0, appendFixedBytes+len(args.Entries)*entryHeadBytes), args)
-	return t.begin(nodeOf(id), target, ch, q)
+	return t.startCall(nodeOf(id), target, ch, q)
 }
 
-// appended waits for a node's answer to AppendEntries.
-func appended(s *sent, id raft.ServerID, stop <-chan struct{}, resp *raft.AppendEntriesResponse) error {
-	b, err := s.wait(stop)
+// awaitAppendReply waits for a node's answer to AppendEntries.
+func awaitAppendReply(s *pendingCall, id raft.ServerID, stop <-chan struct{}, resp *raft.AppendEntriesResponse) error {
+	b, err := s.awaitReply(stop)
 	if err != nil {
 		return err
 	}
@@ -173,15 +174,15 @@ func appended(s *sent, id raft.ServerID, stop <-chan struct{}, resp *raft.Append
 		return err
 	}
 	*resp = raft.AppendEntriesResponse{
-		RPCHeader: header(string(id)), Term: a.term, LastLog: a.lastLog,
+		RPCHeader: newRPCHeader(string(id)), Term: a.term, LastLog: a.lastLog,
 		Success: a.success, NoRetryBackoff: a.noRetryBackoff,
 	}
 	return nil
 }
 
-// bound shortens args to what fits in one frame, at least one entry, and lowers its commit index to the last entry that
-// it carries. Otherwise the follower would commit whatever its log has after that entry.
-func bound(args *raft.AppendEntriesRequest) error {
+// trimToFrame shortens args to what fits in one frame, at least one entry, and lowers its commit index to the last
+// entry that it carries. Otherwise the follower would commit whatever its log has after that entry.
+func trimToFrame(args *raft.AppendEntriesRequest) error {
 	size := 0
 	for i, e := range args.Entries {
 		if e.Index != args.PrevLogEntry+1+uint64(i) {
@@ -200,25 +201,25 @@ func bound(args *raft.AppendEntriesRequest) error {
 // RequestVote asks for a vote. A peer that cannot be asked has not granted it.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest,
 	resp *raft.RequestVoteResponse) error {
-	r := t.vote(id, target, frameVote, vote{
+	r := t.sendVoteRequest(id, target, frameVote, vote{
 		term: args.Term, lastIndex: args.LastLogIndex, lastTerm: args.LastLogTerm, transfer: args.LeadershipTransfer,
 	}, t.host.o.Timeout)
-	*resp = raft.RequestVoteResponse{RPCHeader: header(string(id)), Term: r.term, Granted: r.granted}
+	*resp = raft.RequestVoteResponse{RPCHeader: newRPCHeader(string(id)), Term: r.term, Granted: r.granted}
 	return nil
 }
 
 // RequestPreVote asks whether a vote would be granted.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest,
 	resp *raft.RequestPreVoteResponse) error {
-	r := t.vote(id, target, framePreVote, vote{
+	r := t.sendVoteRequest(id, target, framePreVote, vote{
 		term: args.Term, lastIndex: args.LastLogIndex, lastTerm: args.LastLogTerm,
 	}, t.host.o.Timeout)
-	*resp = raft.RequestPreVoteResponse{RPCHeader: header(string(id)), Term: r.term, Granted: r.granted}
+	*resp = raft.RequestPreVoteResponse{RPCHeader: newRPCHeader(string(id)), Term: r.term, Granted: r.granted}
 	return nil
 }
 
-// vote never fails: Raft reads "unexpected command" in a pre-vote's error as a granted vote.
-func (t *transport) vote(id raft.ServerID, target raft.ServerAddress, typ frameType, v vote,
+// sendVoteRequest never fails: Raft reads "unexpected command" in a pre-vote's error as a granted vote.
+func (t *transport) sendVoteRequest(id raft.ServerID, target raft.ServerAddress, typ frameType, v vote,
 	timeout time.Duration) voteReply {
 	b, err := t.call(id, target, channelControl, request{typ: typ, payload: appendVote(nil, v), timeout: timeout})
 	if err != nil {
@@ -238,7 +239,7 @@ func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, _ *r
 	_, err := t.call(id, target, channelControl, request{
 		typ: frameTimeoutNow, payload: appendTimeoutNow(nil, term), timeout: t.host.o.Timeout,
 	})
-	*resp = raft.TimeoutNowResponse{RPCHeader: header(string(id))}
+	*resp = raft.TimeoutNowResponse{RPCHeader: newRPCHeader(string(id))}
 	return err
 }
 
@@ -250,38 +251,38 @@ func (t *transport) call(id raft.ServerID, target raft.ServerAddress, ch channel
 
 // callNode is call for a request that any replica of a node may answer, also one that the configuration here lacks.
 func (t *transport) callNode(node string, target raft.ServerAddress, ch channel, q request) ([]byte, error) {
-	s, err := t.begin(node, target, ch, q)
+	s, err := t.startCall(node, target, ch, q)
 	if err != nil {
 		return nil, err
 	}
-	return s.wait(t.stop)
+	return s.awaitReply(t.stop)
 }
 
-func (t *transport) begin(node string, target raft.ServerAddress, ch channel, q request) (*sent, error) {
-	p := t.host.peerAt(node, string(target))
+func (t *transport) startCall(node string, target raft.ServerAddress, ch channel, q request) (*pendingCall, error) {
+	p := t.host.ensurePeer(node, string(target))
 	if p == nil {
 		return nil, errClosed
 	}
 	q.group, q.stop = t.id, t.stop
-	return p.link(ch).begin(q)
+	return p.link(ch).startCall(q)
 }
 
-// header makes the part of Raft's messages that names the sender. The name comes from the authenticated connection,
-// never from a frame.
-func header(node string) raft.RPCHeader {
+// newRPCHeader makes the part of Raft's messages that names the sender. The name comes from the authenticated
+// connection, never from a frame.
+func newRPCHeader(node string) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raftProtocol, ID: []byte(node), Addr: []byte(node)}
 }
 
-// deliver gives a peer's command to Raft and waits for the answer, but no longer than the connection lives.
-func (t *transport) deliver(from string, command any, gone <-chan struct{}) (any, error) {
+// deliverPeerCommand gives a peer's command to Raft and waits for the answer, but no longer than the connection lives.
+func (t *transport) deliverPeerCommand(from string, command any, gone <-chan struct{}) (any, error) {
 	switch c := command.(type) {
-	case appendInTurn:
-		c.RPCHeader = header(from)
+	case orderedAppend:
+		c.RPCHeader = newRPCHeader(from)
 		last := c.PrevLogEntry + uint64(len(c.Entries))
-		if err := t.logs.withoutCut(c.AppendEntriesRequest); err != nil {
+		if err := t.logs.stripCompactedEntries(c.AppendEntriesRequest); err != nil {
 			return nil, err
 		}
-		response, err := t.askInTurn(c, gone)
+		response, err := t.callRaftInOrder(c, gone)
 		r, ok := response.(*raft.AppendEntriesResponse)
 		if !ok || !r.Success {
 			return response, err
@@ -292,7 +293,7 @@ func (t *transport) deliver(from string, command any, gone <-chan struct{}) (any
 		switch {
 		case last == 0 && t.host.Stalled():
 			return nil, errStalled
-		case last > 0 && !t.logs.unsynced.await(last, gone):
+		case last > 0 && !t.logs.unsynced.awaitDurable(last, gone):
 			return nil, errClosed
 		}
 		return response, err
@@ -300,22 +301,23 @@ func (t *transport) deliver(from string, command any, gone <-chan struct{}) (any
 		if term, node := t.leader(); term != c.term || node != from {
 			return nil, errRefused
 		}
-		command = &raft.TimeoutNowRequest{RPCHeader: header(from)}
+		command = &raft.TimeoutNowRequest{RPCHeader: newRPCHeader(from)}
 	}
-	return t.ask(command, gone)
+	return t.callRaft(command, gone)
 }
 
-// ask puts a command through Raft's main loop.
-func (t *transport) ask(command any, gone <-chan struct{}) (any, error) {
-	answer, err := t.hand(command, gone)
+// callRaft puts a command through Raft's main loop.
+func (t *transport) callRaft(command any, gone <-chan struct{}) (any, error) {
+	answer, err := t.enqueueForRaft(command, gone)
 	if err != nil {
 		return nil, err
 	}
-	return t.answer(answer, gone)
+	return t.awaitRaftResponse(answer, gone)
 }
 
-// askInTurn is ask for a request that must reach Raft after the one before it. It does not wait for the answer to that.
-func (t *transport) askInTurn(c appendInTurn, gone <-chan struct{}) (any, error) {
+// callRaftInOrder is ask for a request that must reach Raft after the one before it. It does not wait for the answer to
+// that.
+func (t *transport) callRaftInOrder(c orderedAppend, gone <-chan struct{}) (any, error) {
 	if c.before != nil {
 		select {
 		case <-c.before:
@@ -323,16 +325,16 @@ func (t *transport) askInTurn(c appendInTurn, gone <-chan struct{}) (any, error)
 			return nil, errClosed
 		}
 	}
-	answer, err := t.hand(c.AppendEntriesRequest, gone)
+	answer, err := t.enqueueForRaft(c.AppendEntriesRequest, gone)
 	if err != nil {
 		return nil, err
 	}
 	c.pass()
-	return t.answer(answer, gone)
+	return t.awaitRaftResponse(answer, gone)
 }
 
-// hand gives a command to Raft's main loop.
-func (t *transport) hand(command any, gone <-chan struct{}) (<-chan raft.RPCResponse, error) {
+// enqueueForRaft gives a command to Raft's main loop.
+func (t *transport) enqueueForRaft(command any, gone <-chan struct{}) (<-chan raft.RPCResponse, error) {
 	answer := make(chan raft.RPCResponse, 1)
 	select {
 	case t.inbox <- raft.RPC{Command: command, RespChan: answer}:
@@ -344,7 +346,7 @@ func (t *transport) hand(command any, gone <-chan struct{}) (<-chan raft.RPCResp
 	}
 }
 
-func (t *transport) answer(answer <-chan raft.RPCResponse, gone <-chan struct{}) (any, error) {
+func (t *transport) awaitRaftResponse(answer <-chan raft.RPCResponse, gone <-chan struct{}) (any, error) {
 	select {
 	case r := <-answer:
 		return r.Response, r.Error
@@ -357,6 +359,6 @@ func (t *transport) answer(answer <-chan raft.RPCResponse, gone <-chan struct{})
 
 // campaignNow makes this node campaign at once, without a pre-vote.
 func (t *transport) campaignNow() error {
-	_, err := t.ask(&raft.TimeoutNowRequest{RPCHeader: header(t.host.o.Replica)}, nil)
+	_, err := t.callRaft(&raft.TimeoutNowRequest{RPCHeader: newRPCHeader(t.host.o.Replica)}, nil)
 	return err
 }

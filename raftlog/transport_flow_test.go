@@ -100,7 +100,7 @@ func TestFlowEndsAtTheFirstFailure(t *testing.T) {
 			defer n2.host.Close()
 			f, err := n1.AppendEntriesPipeline("n2", "n2:1")
 			must(t, err)
-			for i := range uint64(roomForAppends) {
+			for i := range uint64(appendSlots) {
 				begin(t, f, appendAfter(10+i, 1))
 			}
 			blocked := make(chan error, 1)
@@ -111,7 +111,7 @@ func TestFlowEndsAtTheFirstFailure(t *testing.T) {
 			synctest.Wait()
 			select {
 			case err := <-blocked:
-				t.Fatalf("%s: %d are under way and another was let in: %v", name, roomForAppends, err)
+				t.Fatalf("%s: %d are under way and another was let in: %v", name, appendSlots, err)
 			default:
 			}
 			fail(c, <-n2.Consumer())
@@ -288,14 +288,14 @@ func TestHungDiskKeepsItsConnection(t *testing.T) {
 			defer c.nodes["n3"].logs[g].stall()()
 		}
 		link := c.nodes["n1"].host.peers["n3"].bulk
-		before, _ := link.current()
-		for range roomForAppends + 1 {
+		before, _ := link.currentConn()
+		for range appendSlots + 1 {
 			for _, g := range groups {
 				c.propose(g, "x", "n1", "n2")
 			}
 		}
 		time.Sleep(link.silence * 3 / 2)
-		if now, _ := link.current(); now != before {
+		if now, _ := link.currentConn(); now != before {
 			t.Errorf("it was closed: %v", before.cause)
 		}
 	})
@@ -313,7 +313,7 @@ func TestFlowDoesNotRepeatItself(t *testing.T) {
 		follower := c.others(leader.name)[0]
 		requests := func() uint64 {
 			time.Sleep(2 * testTimeout)
-			l := leader.host.known(follower).bulk
+			l := leader.host.findPeer(follower).bulk
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			return l.id

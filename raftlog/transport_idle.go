@@ -9,49 +9,52 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
-// dozeAfter is how many requests in a row must be repeats before a flow counts as idle.
-const dozeAfter = 8
+// idleAfterRepeats is how many requests in a row must be repeats before a flow counts as idle.
+const idleAfterRepeats = 8
 
-// told is what a request without entries has told a follower, and over which connection.
-type told struct {
+// commitNotice is what a request without entries has told a follower, and over which connection.
+type commitNotice struct {
 	conn         *conn
 	last, commit uint64
 }
 
-// repeats reports whether a request says just what the one before it did, to the same process. In an idle group Raft
+// isRepeat reports whether a request says just what the one before it did, to the same process. In an idle group Raft
 // makes several such requests a second, beside its heartbeats.
-func (f *flow) repeats(args *raft.AppendEntriesRequest) bool {
-	before := f.told
-	if f.told = (told{}); len(args.Entries) > 0 {
+func (f *appendPipeline) isRepeat(args *raft.AppendEntriesRequest) bool {
+	before := f.lastNotice
+	if f.lastNotice = (commitNotice{}); len(args.Entries) > 0 {
 		return false
 	}
 	select {
-	case <-f.over:
+	case <-f.ended:
 		return false
 	default:
 	}
-	if p := f.transport.host.known(nodeOf(f.id)); p != nil {
-		c, _ := p.bulk.current()
-		f.told = told{c, args.PrevLogEntry, min(args.LeaderCommitIndex, f.transport.logs.unsynced.below())}
+	if p := f.transport.host.findPeer(nodeOf(f.id)); p != nil {
+		c, _ := p.bulk.currentConn()
+		f.lastNotice = commitNotice{
+			c, args.PrevLogEntry, min(args.LeaderCommitIndex, f.transport.logs.unsynced.durableIndex()),
+		}
 	}
 	// While answers are due, a leader that hands over asks without a pause, and only the lack of room makes it wait.
-	return f.told == before && before.conn != nil && len(f.room) == 0
+	return f.lastNotice == before && before.conn != nil && len(f.window) == 0
 }
 
-// doze keeps Raft's timer from waking an idle leader, by not returning to Raft before there may be something to send.
-func (f *flow) doze() {
-	if f.repeated++; f.repeated < dozeAfter || f.told.commit < f.told.last {
+// sleepWhileIdle keeps Raft's timer from waking an idle leader, by not returning to Raft before there may be something
+// to send.
+func (f *appendPipeline) sleepWhileIdle() {
+	if f.repeated++; f.repeated < idleAfterRepeats || f.lastNotice.commit < f.lastNotice.last {
 		return
 	}
-	last, grown := f.transport.logs.growth.next()
-	if last != f.told.last {
+	last, grown := f.transport.logs.growth.watch()
+	if last != f.lastNotice.last {
 		f.repeated = 0
 		return
 	}
 	select {
 	case <-grown:
 		f.repeated = 0
-	case <-f.told.conn.dead:
+	case <-f.lastNotice.conn.dead:
 	case <-f.transport.stop:
 	case <-time.After(beat.Until(f.transport.host.o.Timeout / 2)): // Raft may have no more use for the flow
 	}
@@ -64,7 +67,7 @@ type growth struct {
 	grown chan struct{} // nil if nobody waits
 }
 
-func (g *growth) note(last uint64) {
+func (g *growth) recordLastIndex(last uint64) {
 	g.mu.Lock()
 	g.last = last
 	g.mu.Unlock()
@@ -81,8 +84,8 @@ func (g *growth) wake() {
 	}
 }
 
-// next returns the end of the log, and a channel that is closed at the latest when that changes.
-func (g *growth) next() (last uint64, grown <-chan struct{}) {
+// watch returns the end of the log, and a channel that is closed at the latest when that changes.
+func (g *growth) watch() (last uint64, grown <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.grown == nil {

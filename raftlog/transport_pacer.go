@@ -33,42 +33,42 @@ type pacer struct {
 	heavy   time.Time // when heavyBytes last left at once
 }
 
-// answered notes that the follower has the entries up to last. Call it before Raft counts that answer.
-func (p *pacer) answered(last uint64) { p.spare.Store(p.committed(last)) }
+// recordAck notes that the follower has the entries up to last. Call it before Raft counts that answer.
+func (p *pacer) recordAck(last uint64) { p.spare.Store(p.isCommitted(last)) }
 
-func (p *pacer) committed(index uint64) bool { return index <= p.transport.logs.commitIndex() }
+func (p *pacer) isCommitted(index uint64) bool { return index <= p.transport.logs.commitIndex() }
 
-// pause is called when the entries up to last have been sent, and returns when the next ones may follow.
-func (p *pacer) pause(last uint64, sentBytes int) {
+// delayIfSpare is called when the entries up to last have been sent, and returns when the next ones may follow.
+func (p *pacer) delayIfSpare(last uint64, sentBytes int) {
 	now := time.Now()
 	if sentBytes >= heavyBytes {
 		p.heavy = now
 	}
 	if p.spare.Load() && now.Sub(p.resumed) < spareInterval && now.Sub(p.heavy) >= heavyTime {
-		p.wait(last)
+		p.waitUntilNeeded(last)
 	}
 	p.resumed = time.Now()
 }
 
-// wait returns after spareInterval, or when the follower is needed. It times one entry after the other, beginning with
-// watched. If entries overlap, it can therefore take twice overdueAfter to notice a stall.
-func (p *pacer) wait(watched uint64) {
+// waitUntilNeeded returns after spareInterval, or when the follower is needed. It times one entry after the other,
+// beginning with watched. If entries overlap, it can therefore take twice overdueAfter to notice a stall.
+func (p *pacer) waitUntilNeeded(watched uint64) {
 	over, overdue := time.NewTimer(spareInterval), time.NewTimer(overdueAfter)
 	defer over.Stop()
 	defer overdue.Stop()
 	for {
-		last, grown := p.transport.logs.growth.next()
+		last, grown := p.transport.logs.growth.watch()
 		if !p.spare.Load() || p.transport.transfers.Load() > 0 {
 			return
 		}
-		if last > watched && p.committed(watched) {
+		if last > watched && p.isCommitted(watched) {
 			watched = last
 			overdue.Reset(overdueAfter)
 		}
 		select {
 		case <-grown:
 		case <-overdue.C:
-			if !p.committed(watched) {
+			if !p.isCommitted(watched) {
 				p.spare.Store(false)
 				return
 			}

@@ -74,7 +74,7 @@ func TestAppendEntriesIsCutByBytesNeverToNothing(t *testing.T) {
 		for _, commit := range []uint64{9, 11, 50} {
 			args := &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 10, PrevLogTerm: 5, LeaderCommitIndex: commit,
 				Entries: entriesOf(10, tt.sizes...)}
-			must(t, bound(args))
+			must(t, trimToFrame(args))
 			if len(args.Entries) != tt.carry {
 				t.Errorf("%s: carries %d entries, want %d", tt.name, len(args.Entries), tt.carry)
 			}
@@ -84,7 +84,7 @@ func TestAppendEntriesIsCutByBytesNeverToNothing(t *testing.T) {
 		}
 	}
 	gap := &raft.AppendEntriesRequest{Term: 5, PrevLogEntry: 10, Entries: entriesOf(11, 1)}
-	if bound(gap) == nil {
+	if trimToFrame(gap) == nil {
 		t.Error("sends entries that do not follow the previous one: their indexes are not in the frame")
 	}
 }
@@ -213,7 +213,7 @@ func TestUnansweredVotesAreRefusals(t *testing.T) {
 			payload := appendVote(nil, vote{term: 3})
 			front := appendHead(nil, head{typ: typ, id: 5, size: len(payload)})
 			must(t, raw.send(nil, nil, append(front, payload...), nil))
-			h, b, err := raw.readSmall(&raw.buf)
+			h, b, err := raw.readSmallFrame(&raw.buf)
 			must(t, err)
 			r, err := parseVoteReply(b)
 			if h.typ != typ+1 || h.id != 5 || err != nil || r.granted {

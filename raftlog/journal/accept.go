@@ -2,21 +2,22 @@ package journal
 
 import "fmt"
 
-// accept checks a request against everything that was accepted before, and records in fences what it changes. A refused
-// request changes nothing. A term or vote that the group already has is accepted, and there is nothing to write.
-func (w *writer) accept(r *request) error {
+// validateRequest checks a request against everything that was accepted before, and records in fences what it changes.
+// A refused request changes nothing. A term or vote that the group already has is accepted, and there is nothing to
+// write.
+func (w *writer) validateRequest(r *request) error {
 	if r.prior != nil && r.prior.refused != nil {
 		return r.prior.refused
 	}
 	if r.control.kind == recordDrop {
-		return w.acceptDrop(&r.control)
+		return w.validateDrop(&r.control)
 	}
-	f := w.fences[r.group]
+	f := w.groups[r.group]
 	if f == nil {
-		if len(w.fences) >= MaxGroups {
+		if len(w.groups) >= MaxGroups {
 			return fmt.Errorf("adding group %d to the %d existing groups: %w", r.group, MaxGroups, ErrTooLarge)
 		}
-		f = &fence{base: 1}
+		f = &acceptedState{base: 1}
 	}
 	var err error
 	switch r.control.kind {
@@ -31,20 +32,20 @@ func (w *writer) accept(r *request) error {
 		}
 	}
 	if err == nil {
-		w.fences[r.group] = f
+		w.groups[r.group] = f
 	}
 	return err
 }
 
-// acceptDrop refuses to drop a segment that a log has entries in. If the segment is gone already, there is nothing to
+// validateDrop refuses to drop a segment that a log has entries in. If the segment is gone already, there is nothing to
 // write.
-func (w *writer) acceptDrop(rec *record) error {
+func (w *writer) validateDrop(rec *record) error {
 	if _, there := findClosed(w.j.closed, rec.index); !there {
 		*rec = record{}
 		return nil
 	}
 	for id, g := range w.j.state.groups {
-		if from, to := g.in(rec.index); from < to && g.runs[to-1].last >= w.fences[id].base {
+		if from, to := g.runsInSegment(rec.index); from < to && g.runs[to-1].last >= w.groups[id].base {
 			return fmt.Errorf("dropping segment %d, which contains entry %d of group %d: %w",
 				rec.index, g.runs[to-1].last, id, ErrNeeded)
 		}
@@ -52,7 +53,7 @@ func (w *writer) acceptDrop(rec *record) error {
 	return nil
 }
 
-func (f *fence) acceptBase(r *request) error {
+func (f *acceptedState) acceptBase(r *request) error {
 	if r.control.index < f.base {
 		return fmt.Errorf("lowering the base to %d from %d: %w", r.control.index, f.base, ErrStale)
 	}
@@ -61,7 +62,7 @@ func (f *fence) acceptBase(r *request) error {
 }
 
 // acceptVote completes the record: a new term keeps the last vote, and a vote raises the current term to its own.
-func (w *writer) acceptVote(f *fence, r *request) error {
+func (w *writer) acceptVote(f *acceptedState, r *request) error {
 	rec, now := &r.control, f.ballot
 	next := now
 	r.voted = true
@@ -80,7 +81,7 @@ func (w *writer) acceptVote(f *fence, r *request) error {
 		*rec = record{}
 		return nil
 	}
-	if err := w.votesFit(r.group, next); err != nil {
+	if err := w.checkVotesFit(r.group, next); err != nil {
 		return err
 	}
 	f.ballot = next
@@ -88,10 +89,10 @@ func (w *writer) acceptVote(f *fence, r *request) error {
 	return nil
 }
 
-// votesFit refuses terms and votes that the mark could not hold.
-func (w *writer) votesFit(group uint16, next ballot) error {
+// checkVotesFit refuses terms and votes that the mark could not hold.
+func (w *writer) checkVotesFit(group uint16, next ballot) error {
 	m := mark{votes: map[uint16]ballot{group: next}}
-	for id, f := range w.fences {
+	for id, f := range w.groups {
 		if id != group && f.term > 0 {
 			m.votes[id] = f.ballot
 		}

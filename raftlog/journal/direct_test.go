@@ -14,8 +14,8 @@ func TestGrowAligned(t *testing.T) {
 	var b []byte
 	for _, n := range []int{0, 1, 511, unitBytes, 4095, 4096, 4097, 1 << 20, 100} {
 		b = growAligned(b, n)
-		if len(b) != 0 || cap(b) < n || misaligned(b[:1]) != 0 {
-			t.Errorf("for %d: %d of %d at %d", n, len(b), cap(b), misaligned(b[:1]))
+		if len(b) != 0 || cap(b) < n || misalignment(b[:1]) != 0 {
+			t.Errorf("for %d: %d of %d at %d", n, len(b), cap(b), misalignment(b[:1]))
 		}
 	}
 	if again := growAligned(b, 1<<20); &again[:1][0] != &b[:1][0] {

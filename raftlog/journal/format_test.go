@@ -27,8 +27,8 @@ func sampleRecords() []record {
 
 func sampleBlock() *stateBlock {
 	s := newLogState()
-	*s.group(0) = groupState{term: 3, voteTerm: 2, candidate: "n2", base: 1, runs: []run{}}
-	*s.group(7) = groupState{term: 5, base: 10, baseTerm: 2,
+	*s.ensureGroup(0) = groupState{term: 3, voteTerm: 2, candidate: "n2", base: 1, runs: []run{}}
+	*s.ensureGroup(7) = groupState{term: 5, base: 10, baseTerm: 2,
 		runs: []run{{2, 8, 19}, {2, 25, 25}, {9, 26, math.MaxUint64}}}
 	return &stateBlock{number: 10, madeSeconds: 1 << 33, state: s,
 		closed: []closedSegment{{2, 4096, 2048, 1 << 32}, {5, 512, 0, 0}, {9, maxSegmentEnd, 512, 1 << 33}}}
@@ -67,7 +67,7 @@ func formats(t testing.TB) []format {
 	return []format{
 		{"record head", heads, func(b []byte) ([]byte, error) {
 			r := codec.NewReader(b)
-			rec := readHead(&r)
+			rec := readRecordHead(&r)
 			if err := r.Done(); err != nil {
 				return nil, err
 			}
@@ -219,12 +219,12 @@ func TestDiskBound(t *testing.T) {
 			bytes += n
 		}
 		bound := diskBound(len(sizes), bytes)
-		p.begin(testFile(t), firstPlace, tag{}, bound)
+		p.beginFlush(testFile(t), firstPlace, tag{}, bound)
 		for i, n := range sizes {
 			rec := entryRecord(1, &Entry{Index: uint64(i + 1), Data: make([]byte, n)})
-			p.add(&rec)
+			p.addRecord(&rec)
 		}
-		p.close()
+		p.closeChunk()
 		if len(p.buf) > bound {
 			t.Errorf("%d records of %d bytes took %d, bound %d", len(sizes), bytes, len(p.buf), bound)
 		}

@@ -59,8 +59,9 @@ func fileSize(o *Options, name string) (int64, error) {
 	return size, err
 }
 
-// writeNew writes b to a new file and syncs it. If a crash has left a file with that name, writeNew removes it first.
-func writeNew(o *Options, name string, b []byte) error {
+// writeNewFile writes b to a new file and syncs it. If a crash has left a file with that name, writeNewFile removes it
+// first.
+func writeNewFile(o *Options, name string, b []byte) error {
 	if err := o.FS.Remove(o.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("removing a leftover file: %w", err)
 	}
@@ -81,8 +82,8 @@ func writeNew(o *Options, name string, b []byte) error {
 	return nil
 }
 
-// rename gives a synced file its real name and makes that durable.
-func rename(o *Options, temp, name string) error {
+// renameDurably gives a synced file its real name and makes that durable.
+func renameDurably(o *Options, temp, name string) error {
 	if err := o.FS.Rename(o.path(temp), o.path(name)); err != nil {
 		return fmt.Errorf("renaming %s: %w", temp, err)
 	}

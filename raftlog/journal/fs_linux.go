@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// reserve allocates the space without writing to it, or writes zeros if the file system cannot do that.
-func reserve(f *os.File, sizeBytes int64) error {
+// preallocate allocates the space without writing to it, or writes zeros if the file system cannot do that.
+func preallocate(f *os.File, sizeBytes int64) error {
 	for {
 		err := syscall.Fallocate(int(f.Fd()), 0, 0, sizeBytes)
 		switch {
@@ -36,8 +36,8 @@ func syncData(f *os.File) error {
 // uncache drops the first bytes of the file from the page cache.
 func (f *osFile) uncache(bytes int64) { unix.Fadvise(int(f.Fd()), 0, bytes, unix.FADV_DONTNEED) }
 
-// busy returns false: a file can be renamed and removed while it is read.
-func busy(error) bool { return false }
+// isFileBusy returns false: a file can be renamed and removed while it is read.
+func isFileBusy(error) bool { return false }
 
 // openDirect opens a file for writes that bypass the page cache, or returns nil if the file system refuses that.
 func openDirect(name string) directFile {

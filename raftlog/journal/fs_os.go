@@ -27,14 +27,14 @@ func (osFS) Create(name string, sizeBytes int64) (File, error) {
 	if simulated, ok := f.(files.SimulatedFile); ok {
 		err = simulated.Allocate(sizeBytes)
 	} else {
-		err = reserve(f.(*os.File), sizeBytes)
+		err = preallocate(f.(*os.File), sizeBytes)
 	}
 	if err != nil {
 		f.Close()
 		files.Remove(name)
 		return nil, fmt.Errorf("reserving %d bytes: %w", sizeBytes, err)
 	}
-	return fileOf(f), nil
+	return wrapFile(f), nil
 }
 
 func (osFS) Open(name string) (File, error) {
@@ -42,7 +42,7 @@ func (osFS) Open(name string) (File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fileOf(f), nil
+	return wrapFile(f), nil
 }
 
 func (osFS) OpenWrite(name string) (File, error) {
@@ -56,7 +56,7 @@ func (osFS) OpenWrite(name string) (File, error) {
 	return simulatedFile{f}, nil
 }
 
-func fileOf(f files.File) File {
+func wrapFile(f files.File) File {
 	if real, ok := f.(*os.File); ok {
 		return &osFile{File: real}
 	}
@@ -101,7 +101,7 @@ const directAlignBytes = 4096
 
 // WriteAt is not safe for concurrent use.
 func (f *osFile) WriteAt(b []byte, off int64) (int, error) {
-	if f.direct != nil && off%unitBytes == 0 && len(b)%unitBytes == 0 && misaligned(b) == 0 {
+	if f.direct != nil && off%unitBytes == 0 && len(b)%unitBytes == 0 && misalignment(b) == 0 {
 		n, err := f.direct.WriteAt(b, off)
 		if !errors.Is(err, syscall.EINVAL) {
 			return n, err
@@ -121,18 +121,18 @@ func (f *osFile) Close() error {
 	return f.File.Close()
 }
 
-// misaligned returns how many bytes b begins above an address that is aligned for direct writes.
-func misaligned(b []byte) int {
+// misalignment returns how many bytes b begins above an address that is aligned for direct writes.
+func misalignment(b []byte) int {
 	return int(uintptr(unsafe.Pointer(unsafe.SliceData(b))) % directAlignBytes)
 }
 
 // growAligned returns an empty slice with room for n bytes that is aligned for direct writes. It reuses b if possible.
 func growAligned(b []byte, n int) []byte {
-	if cap(b) >= n && cap(b) > 0 && misaligned(b) == 0 {
+	if cap(b) >= n && cap(b) > 0 && misalignment(b) == 0 {
 		return b[:0]
 	}
 	raw := make([]byte, n+directAlignBytes)
-	start := (directAlignBytes - misaligned(raw)) % directAlignBytes
+	start := (directAlignBytes - misalignment(raw)) % directAlignBytes
 	return raw[start:start]
 }
 

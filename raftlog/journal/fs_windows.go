@@ -13,7 +13,7 @@ const (
 	errorDiskFull         = syscall.Errno(112)
 )
 
-func reserve(f *os.File, sizeBytes int64) error {
+func preallocate(f *os.File, sizeBytes int64) error {
 	err := writeZeros(f, sizeBytes)
 	if errors.Is(err, errorDiskFull) || errors.Is(err, errorHandleDiskFull) {
 		return fmt.Errorf("%w: %w", syscall.ENOSPC, err)
@@ -23,8 +23,8 @@ func reserve(f *os.File, sizeBytes int64) error {
 
 func syncData(f *os.File) error { return f.Sync() }
 
-// busy reports whether a file could not be renamed or removed because something reads it.
-func busy(err error) bool {
+// isFileBusy reports whether a file could not be renamed or removed because something reads it.
+func isFileBusy(err error) bool {
 	return errors.Is(err, errorSharingViolation) || errors.Is(err, os.ErrPermission)
 }
 

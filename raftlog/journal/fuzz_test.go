@@ -54,7 +54,7 @@ func FuzzRecords(f *testing.F) {
 			}
 			c := &chunk{chunkHeader: chunkHeader{kind: kind, length: uint32(n), place: firstPlace}, plain: input[:n]}
 			input = input[n:]
-			err := a.take(c, func(l *located) error {
+			err := a.parseChunk(c, func(l *locatedRecord) error {
 				if l.length != len(l.data) {
 					t.Errorf("%v of %d bytes comes with %d", l.kind, l.length, len(l.data))
 				}

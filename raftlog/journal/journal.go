@@ -47,7 +47,7 @@ const (
 	defaultVerifyBytes   = 256 << 20
 )
 
-func (o *Options) fill() error {
+func (o *Options) applyDefaults() error {
 	if o.Dir == "" || o.Ring == nil {
 		return errors.New("journal: a directory and a key ring are required")
 	}
@@ -107,7 +107,7 @@ func newJournal(o Options) *Journal {
 // reported earlier has lost data.
 func (j *Journal) Reach() (began, now uint64) { return j.began, j.reached.Load() }
 
-func placeIn(segment uint64, end uint32) uint64 { return segment<<32 | uint64(end) }
+func encodePosition(segment uint64, end uint32) uint64 { return segment<<32 | uint64(end) }
 
 // start starts the goroutines that write and reserve segments.
 func (j *Journal) start() {
@@ -131,9 +131,9 @@ func (j *Journal) Group(id uint16) *Group {
 // and a third cannot be taken while it is filled with zeros.
 const spareForBegin = 3
 
-// begin queues a request if it is certain to find space: together with all others that are not answered it fills at
-// most half a segment.
-func (j *Journal) begin(r *request) bool {
+// enqueueIfSpace queues a request if it is certain to find space: together with all others that are not answered it
+// fills at most half a segment.
+func (j *Journal) enqueueIfSpace(r *request) bool {
 	if !j.spares.enoughForBegin() {
 		return false
 	}
@@ -182,4 +182,4 @@ func (j *Journal) fail(cause error) {
 
 func sortedKeys[V any](m map[uint16]V) []uint16 { return slices.Sorted(maps.Keys(m)) }
 
-func parent(dir string) string { return filepath.Dir(filepath.Clean(dir)) }
+func parentDir(dir string) string { return filepath.Dir(filepath.Clean(dir)) }

@@ -107,7 +107,7 @@ func parseMark(b []byte) (*mark, error) {
 		lastID = int(id)
 		m.votes[id] = v
 	}
-	if named != len(names) || !unique(names) || !zero(r.Rest()) || len(b) != markPlainBytes {
+	if named != len(names) || !areNamesUnique(names) || !isAllZero(r.Rest()) || len(b) != markPlainBytes {
 		r.Fail(fmt.Errorf("%w: invalid names or padding", errMark))
 	}
 	if err := r.Done(); err != nil {
@@ -116,7 +116,7 @@ func parseMark(b []byte) (*mark, error) {
 	return m, nil
 }
 
-func unique(names []string) bool {
+func areNamesUnique(names []string) bool {
 	seen := map[string]bool{"": true}
 	for _, n := range names {
 		if seen[n] {
@@ -164,13 +164,13 @@ func createMark(o *Options, m mark, old *markFile) (*markFile, error) {
 		at := (1 + slot) * markSlotBytes
 		sealed.Seal(buf[at:at:at+markSlotBytes], plain, markAAD(slot))
 	}
-	if err := writeNew(o, markTempName, buf); err != nil {
+	if err := writeNewFile(o, markTempName, buf); err != nil {
 		return nil, fmt.Errorf("creating the journal mark: %w", err)
 	}
 	if err := old.close(); err != nil {
 		return nil, fmt.Errorf("closing the old journal mark: %w", err)
 	}
-	if err := rename(o, markTempName, markName); err != nil {
+	if err := renameDurably(o, markTempName, markName); err != nil {
 		return nil, fmt.Errorf("creating the journal mark: %w", err)
 	}
 	f, err := o.FS.OpenWrite(o.path(markName))

@@ -10,7 +10,7 @@ import (
 // Create creates a journal in an empty directory, and creates the directory if needed. The new journal consists of the
 // mark and one segment with only a state block. Open the journal only if Create has returned without an error.
 func Create(o Options) error {
-	if err := o.fill(); err != nil {
+	if err := o.applyDefaults(); err != nil {
 		return err
 	}
 	if err := o.FS.MkdirAll(o.Dir); err != nil {
@@ -27,8 +27,8 @@ func Create(o Options) error {
 	if err != nil {
 		return fmt.Errorf("creating a journal: %w", err)
 	}
-	b := newSegment{o: &o, number: 1, state: newLogState(), spare: spare}
-	s, err := b.make()
+	b := segmentBuilder{o: &o, number: 1, state: newLogState(), spare: spare}
+	s, err := b.build()
 	if err != nil {
 		return fmt.Errorf("creating a journal: %w", err)
 	}
@@ -40,7 +40,7 @@ func Create(o Options) error {
 	if err := m.close(); err != nil {
 		return fmt.Errorf("creating a journal: %w", err)
 	}
-	if err := o.FS.SyncDir(parent(o.Dir)); err != nil {
+	if err := o.FS.SyncDir(parentDir(o.Dir)); err != nil {
 		return fmt.Errorf("creating a journal: syncing the parent directory of %s: %w", o.Dir, err)
 	}
 	return nil
@@ -49,10 +49,10 @@ func Create(o Options) error {
 // Open recovers the journal in a directory and prepares it for appending. It never creates a journal. It returns
 // ErrEmpty if the directory has no journal, and a *DamagedError if the journal has lost durable data.
 func Open(o Options) (*Journal, error) {
-	if err := o.fill(); err != nil {
+	if err := o.applyDefaults(); err != nil {
 		return nil, err
 	}
-	files, err := list(&o)
+	files, err := listFiles(&o)
 	if err != nil {
 		return nil, err
 	}
@@ -91,13 +91,13 @@ func (j *Journal) recover(files listing, file *markFile, m *mark) error {
 	if err != nil {
 		return err
 	}
-	if err := r.tail(); err != nil {
+	if err := r.readTail(); err != nil {
 		return err
 	}
 	if err := checkMark(&j.o, m, r); err != nil {
 		return err
 	}
-	if err := j.verify(r); err != nil {
+	if err := j.verifyClosedSegments(r); err != nil {
 		return err
 	}
 	tail := make([]record, 0, len(r.pending))
@@ -106,21 +106,22 @@ func (j *Journal) recover(files listing, file *markFile, m *mark) error {
 			tail = append(tail, r.pending[i].record)
 		}
 	}
-	j.handles.seal(last.number, r.state.index())
+	j.handles.markClosed(last.number, r.state.openSegmentIndex())
 	r.state.closeSegment(last.number)
 	j.state = r.state
 	j.closed = append(r.block.closed, closedSegment{
 		number: last.number, end: r.confirmed, index: r.index, made: r.block.madeSeconds,
 	})
-	return j.restart(r, tail, files, file)
+	return j.resumeInNewSegment(r, tail, files, file)
 }
 
-// restart writes the new segment and the mark that names it, and frees the space that the previous segment did not use.
-func (j *Journal) restart(r *replay, tail []record, files listing, file *markFile) error {
+// resumeInNewSegment writes the new segment and the mark that names it, and frees the space that the previous segment
+// did not use.
+func (j *Journal) resumeInNewSegment(r *replay, tail []record, files listing, file *markFile) error {
 	last := r.segment
-	state, err := j.rehearse(tail)
+	state, err := j.previewState(tail)
 	if err != nil {
-		return last.blame(r.confirmed, err)
+		return last.classifyError(r.confirmed, err)
 	}
 	if err := state.checkApplied(j.o.path(segmentName(last.number)), j.o.Applied); err != nil {
 		return err
@@ -134,40 +135,41 @@ func (j *Journal) restart(r *replay, tail []record, files listing, file *markFil
 	if err != nil {
 		return fmt.Errorf("opening the journal: %w", err)
 	}
-	b := newSegment{o: &j.o, number: last.number + 1, prev: r.lastTag, closed: j.closed, state: j.state, tail: tail,
+	b := segmentBuilder{o: &j.o, number: last.number + 1, prev: r.lastTag, closed: j.closed, state: j.state, tail: tail,
 		spare: spare}
-	s, err := b.make()
+	s, err := b.build()
 	if err != nil {
 		return fmt.Errorf("opening the journal: %w", err)
 	}
 	j.handles.pin(s.segmentFile)
-	if err := j.open(s.number, &b); err != nil {
-		return last.blame(r.confirmed, err)
+	if err := j.activateSegment(s.number, &b); err != nil {
+		return last.classifyError(r.confirmed, err)
 	}
-	j.stats.began(s.end, false)
-	j.began = placeIn(last.number, max(r.confirmed, r.next))
+	j.stats.countNewSegment(s.end, false)
+	j.began = encodePosition(last.number, max(r.confirmed, r.next))
 	j.reached.Store(j.began)
 	j.writer = newWriter(j, s)
 	if j.writer.mark, err = file.renew(&j.o, j.writer.nextMark()); err != nil {
 		return fmt.Errorf("opening the journal: %w", err)
 	}
-	if err := trim(&j.o, last.number, int64(r.confirmed)); err != nil {
+	if err := trimSegment(&j.o, last.number, int64(r.confirmed)); err != nil {
 		return fmt.Errorf("opening the journal: %w", err)
 	}
-	if err := j.trimAgain(); err != nil {
+	if err := j.trimClosedSegments(); err != nil {
 		return fmt.Errorf("opening the journal: %w", err)
 	}
 	// Segments that were given up before may still be in the directory.
-	used := j.state.used(j.active)
-	j.giveUp(slices.DeleteFunc(files.segments, func(number uint64) bool { return used[number] }))
+	used := j.state.segmentsInUse(j.active)
+	j.releaseUnusedSegments(slices.DeleteFunc(files.segments, func(number uint64) bool { return used[number] }))
 	j.o.Logger.Info("opened the journal", "segment", segmentName(s.number), "closed_segments", len(j.closed),
 		"records_written_again", len(tail))
 	j.start()
 	return nil
 }
 
-// rehearse returns the state as it will be once tail is applied, so that damage is found before anything is written.
-func (j *Journal) rehearse(tail []record) (*logState, error) {
+// previewState returns the state as it will be once tail is applied, so that damage is found before anything is
+// written.
+func (j *Journal) previewState(tail []record) (*logState, error) {
 	if len(tail) == 0 {
 		return j.state, nil
 	}
@@ -191,7 +193,7 @@ func (s *logState) checkApplied(path string, applied map[uint16]uint64) error {
 		base, covered := uint64(1), false
 		if g := s.groups[id]; g != nil {
 			_, last = g.bounds()
-			base, covered = g.base, g.covers(index+1)
+			base, covered = g.base, g.hasEntry(index+1)
 		}
 		if reach := max(last, base-1); reach < index {
 			return &DamagedError{File: path, Reason: fmt.Sprintf(
@@ -205,10 +207,10 @@ func (s *logState) checkApplied(path string, applied map[uint16]uint64) error {
 	return nil
 }
 
-// trimAgain trims the closed segments whose trim a crash has prevented or undone. Their unused ends would take space
-// that nothing counts.
-func (j *Journal) trimAgain() error {
-	used := j.state.used(j.active)
+// trimClosedSegments trims the closed segments whose trim a crash has prevented or undone. Their unused ends would take
+// space that nothing counts.
+func (j *Journal) trimClosedSegments() error {
+	used := j.state.segmentsInUse(j.active)
 	for _, c := range j.closed {
 		end := int64(c.end)
 		if !used[c.number] || j.o.SegmentBytes-end <= j.o.SegmentBytes/trimShare {
@@ -216,7 +218,7 @@ func (j *Journal) trimAgain() error {
 		}
 		size, err := fileSize(&j.o, segmentName(c.number))
 		if err == nil && size > end {
-			err = trim(&j.o, c.number, end)
+			err = trimSegment(&j.o, c.number, end)
 		}
 		// Verification has found every segment that a log needs. The loss of another one shows when it is read.
 		if err := ignoreMissing(err); err != nil {
@@ -229,8 +231,8 @@ func (j *Journal) trimAgain() error {
 // trimShare says that a segment is trimmed if more than 1/trimShare of it is unused.
 const trimShare = 8
 
-// trim frees the space that a closed segment reserved and did not use. Nothing reads that space.
-func trim(o *Options, number uint64, end int64) error {
+// trimSegment frees the space that a closed segment reserved and did not use. Nothing reads that space.
+func trimSegment(o *Options, number uint64, end int64) error {
 	f, err := o.FS.OpenWrite(o.path(segmentName(number)))
 	if err != nil {
 		return fmt.Errorf("trimming a closed segment: %w", err)
@@ -251,11 +253,11 @@ func checkMark(o *Options, m *mark, r *replay) error {
 		return &DamagedError{File: o.path(segmentName(m.segment)), Reason: "the mark refers to a missing segment"}
 	}
 	if m.segment == r.segment.number && m.durable > r.confirmed {
-		if m.durable != r.next || r.records.need > 0 {
-			return r.segment.damaged(r.next, "the journal ends here, but its mark shows that it was durable up to %d",
-				m.durable)
+		if m.durable != r.next || r.records.missingBytes > 0 {
+			return r.segment.newDamagedError(r.next,
+				"the journal ends here, but its mark shows that it was durable up to %d", m.durable)
 		}
-		if err := r.confirm(); err != nil {
+		if err := r.applyPending(); err != nil {
 			return err
 		}
 	}
@@ -270,7 +272,7 @@ func checkMark(o *Options, m *mark, r *replay) error {
 		g := r.state.groups[id]
 		if g == nil || g.term < v.term || g.voteTerm < v.voteTerm ||
 			(g.voteTerm == v.voteTerm && g.candidate != v.candidate) {
-			return r.segment.damaged(r.confirmed, "the term or vote of group %d is older than in the mark", id)
+			return r.segment.newDamagedError(r.confirmed, "the term or vote of group %d is older than in the mark", id)
 		}
 	}
 	return nil

@@ -19,8 +19,8 @@ type packer struct {
 	aad    []byte
 }
 
-// begin starts a flush at place start, after a chunk with tag prev, and makes room for bound bytes.
-func (p *packer) begin(sealed *atrest.File, start uint32, prev tag, bound int) {
+// beginFlush starts a flush at place start, after a chunk with tag prev, and makes room for bound bytes.
+func (p *packer) beginFlush(sealed *atrest.File, start uint32, prev tag, bound int) {
 	p.sealed, p.start, p.prev = sealed, start, prev
 	p.buf = growAligned(p.buf, bound)
 	p.plain = slices.Grow(p.plain[:0], roomBytes)
@@ -29,22 +29,22 @@ func (p *packer) begin(sealed *atrest.File, start uint32, prev tag, bound int) {
 // place returns the place of the chunk that is being filled.
 func (p *packer) place() uint32 { return p.start + uint32(len(p.buf)) }
 
-// add adds a record, and returns the place of its chunk and its offset in the chunk's plaintext. It does not need the
-// record's data once it has returned.
-func (p *packer) add(rec *record) (place, off uint32) {
+// addRecord adds a record, and returns the place of its chunk and its offset in the chunk's plaintext. It does not need
+// the record's data once it has returned.
+func (p *packer) addRecord(rec *record) (place, off uint32) {
 	p.head = rec.appendHead(p.head[:0])
 	if len(p.plain)+len(p.head)+len(rec.data) > roomBytes {
-		p.close()
+		p.closeChunk()
 	}
 	place, off = p.place(), uint32(len(p.plain))
 	p.plain = append(p.plain, p.head...)
 	data := rec.data
 	if n := roomBytes - len(p.plain); len(data) > n {
 		p.plain = append(p.plain, data[:n]...)
-		p.close()
+		p.closeChunk()
 		for data = data[n:]; len(data) > 0; data = data[n:] {
 			n = min(len(data), roomBytes)
-			p.seal(chunkPart, data[:n])
+			p.sealChunk(chunkPart, data[:n])
 		}
 		return place, off
 	}
@@ -52,22 +52,23 @@ func (p *packer) add(rec *record) (place, off uint32) {
 	return place, off
 }
 
-// close seals the chunk that is being filled, if anything is in it.
-func (p *packer) close() {
+// closeChunk seals the chunk that is being filled, if anything is in it.
+func (p *packer) closeChunk() {
 	if len(p.plain) > 0 {
-		p.seal(chunkRecords, p.plain)
+		p.sealChunk(chunkRecords, p.plain)
 		p.plain = p.plain[:0]
 	}
 }
 
-// align fills up a flush, whose last chunk must be closed, so that the next flush begins at a multiple of pageBytes.
-func (p *packer) align() {
+// padToPage fills up a flush, whose last chunk must be closed, so that the next flush begins at a multiple of
+// pageBytes.
+func (p *packer) padToPage() {
 	if over := p.place() % pageBytes; over > 0 {
-		p.seal(chunkFill, zeroPage[:pageBytes-over-chunkHeaderBytes-atrest.Overhead])
+		p.sealChunk(chunkFill, zeroPage[:pageBytes-over-chunkHeaderBytes-atrest.Overhead])
 	}
 }
 
-func (p *packer) seal(kind chunkKind, plain []byte) {
+func (p *packer) sealChunk(kind chunkKind, plain []byte) {
 	h := chunkHeader{kind: kind, length: uint32(len(plain)), place: p.place(), durable: p.start, prev: p.prev}
 	p.header = h.append(p.header[:0])
 	p.aad = chunkAAD(p.aad[:0], p.header)

@@ -18,12 +18,12 @@ func BenchmarkPack(b *testing.B) {
 			b.SetBytes(int64(records * size))
 			b.ReportAllocs()
 			for b.Loop() {
-				p.begin(sealed, firstPlace, tag{}, diskBound(records, records*(size+entryHeadBytes)))
+				p.beginFlush(sealed, firstPlace, tag{}, diskBound(records, records*(size+entryHeadBytes)))
 				for i := range records {
 					rec := entryRecord(1, &Entry{Index: uint64(i + 1), Data: data})
-					p.add(&rec)
+					p.addRecord(&rec)
 				}
-				p.close()
+				p.closeChunk()
 			}
 		})
 	}

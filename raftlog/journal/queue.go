@@ -44,16 +44,16 @@ func (r *request) diskBytes() int { return diskBound(r.records, r.bytes) }
 
 // queue holds the requests that wait for the writer, in order.
 type queue struct {
-	mu     sync.Mutex
-	waits  []*request
-	closed bool
-	wake   chan struct{} // holds a token when there is something to take
+	mu      sync.Mutex
+	waiting []*request
+	closed  bool
+	wake    chan struct{} // holds a token when there is something to take
 
 	heldBytes atomic.Int64 // upper bound of what all unanswered requests take on disk
 }
 
-// do adds requests and waits for their answers. It returns the first error.
-func (q *queue) do(requests ...*request) error {
+// submitAndWait adds requests and waits for their answers. It returns the first error.
+func (q *queue) submitAndWait(requests ...*request) error {
 	answers := make(chan error, len(requests))
 	for _, r := range requests {
 		r.done = func(err error) { answers <- err }
@@ -86,7 +86,7 @@ func (q *queue) addWithin(limitBytes int64, requests ...*request) bool {
 		return false
 	}
 	q.heldBytes.Add(sum)
-	q.waits = append(q.waits, requests...)
+	q.waiting = append(q.waiting, requests...)
 	q.signal()
 	return true
 }
@@ -98,13 +98,13 @@ func (q *queue) signal() {
 	}
 }
 
-// take moves everything in the queue to dst. closed reports whether the queue is closed.
-func (q *queue) take(dst []*request) (waits []*request, closed bool) {
+// takeAll moves everything in the queue to dst. closed reports whether the queue is closed.
+func (q *queue) takeAll(dst []*request) (waits []*request, closed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	dst = append(dst, q.waits...)
-	clear(q.waits)
-	q.waits = q.waits[:0]
+	dst = append(dst, q.waiting...)
+	clear(q.waiting)
+	q.waiting = q.waiting[:0]
 	return dst, q.closed
 }
 

@@ -53,12 +53,12 @@ func findClosed(closed []closedSegment, number uint64) (closedSegment, bool) {
 	return closed[lo], true
 }
 
-// visit calls use with an entry's segment and its place there, and returns the result of use. A segment may be given up
-// while it is read, because its last entries were cut or written again elsewhere. An error of such a segment is not
-// damage, and visit looks for the entry again.
-func (g *Group) visit(index uint64, use func(*handle, slot) error) error {
+// withEntry calls use with an entry's segment and its place there, and returns the result of use. A segment may be
+// given up while it is read, because its last entries were cut or written again elsewhere. An error of such a segment
+// is not damage, and visit looks for the entry again.
+func (g *Group) withEntry(index uint64, use func(*handle, slot) error) error {
 	for {
-		h, at, err := g.find(index)
+		h, at, err := g.acquireEntry(index)
 		if err == nil {
 			err = use(h, at.slot)
 			g.j.handles.release(h)
@@ -76,24 +76,24 @@ func (g *Group) visit(index uint64, use func(*handle, slot) error) error {
 	}
 }
 
-// find returns an entry's segment, which the caller must release, and its place there. After an error, the location
-// still says which segment that is.
-func (g *Group) find(index uint64) (*handle, location, error) {
-	h, at, err := g.acquire(index)
+// acquireEntry returns an entry's segment, which the caller must release, and its place there. After an error, the
+// location still says which segment that is.
+func (g *Group) acquireEntry(index uint64) (*handle, location, error) {
+	h, at, err := g.acquireSegment(index)
 	if err != nil || at.closed.number == 0 {
 		return h, at, err
 	}
 	found, ok := findSlot(h.index[g.id], index)
 	if !ok {
 		g.j.handles.release(h)
-		return nil, at, h.damaged(at.closed.end, "entry %d of group %d is not in the segment", index, g.id)
+		return nil, at, h.newDamagedError(at.closed.end, "entry %d of group %d is not in the segment", index, g.id)
 	}
 	at.slot = found
 	return h, at, nil
 }
 
-// acquire finds the segment of an entry, and opens it if it is closed and not in the cache.
-func (g *Group) acquire(index uint64) (*handle, location, error) {
+// acquireSegment finds the segment of an entry, and opens it if it is closed and not in the cache.
+func (g *Group) acquireSegment(index uint64) (*handle, location, error) {
 	// The open segment is always in the cache. But after locate it may be closed and leave the cache: then look again.
 	for range 2 {
 		at, err := g.locate(index)
@@ -104,15 +104,15 @@ func (g *Group) acquire(index uint64) (*handle, location, error) {
 			return h, at, nil
 		}
 		if at.closed.number != 0 {
-			h, err := g.j.load(at.closed)
+			h, err := g.j.loadSegment(at.closed)
 			return h, at, err
 		}
 	}
 	return nil, location{}, ErrClosed
 }
 
-// load opens a closed segment and its index.
-func (j *Journal) load(c closedSegment) (*handle, error) {
+// loadSegment opens a closed segment and its index.
+func (j *Journal) loadSegment(c closedSegment) (*handle, error) {
 	s, err := openSegment(&j.o, c.number)
 	if err != nil {
 		return nil, err
@@ -130,11 +130,11 @@ func (g *Group) TermOf(index uint64) (uint64, error) {
 	if first, prevTerm := g.Base(); first > 1 && index == first-1 {
 		return prevTerm, nil
 	}
-	if !g.holds(index) {
+	if !g.isAtOrAboveBase(index) {
 		return 0, ErrNotFound
 	}
 	var term uint64
-	err := g.visit(index, func(_ *handle, at slot) error {
+	err := g.withEntry(index, func(_ *handle, at slot) error {
 		term = at.term
 		return nil
 	})
@@ -144,10 +144,10 @@ func (g *Group) TermOf(index uint64) (uint64, error) {
 // Entry returns an entry with all its data. The error is ErrNotFound if there is no such entry, and a *DamagedError if
 // it is damaged.
 func (g *Group) Entry(index uint64) (e Entry, err error) {
-	if !g.holds(index) {
+	if !g.isAtOrAboveBase(index) {
 		return Entry{}, ErrNotFound
 	}
-	err = g.visit(index, func(h *handle, at slot) error {
+	err = g.withEntry(index, func(h *handle, at slot) error {
 		data, err := h.readData(g.id, at, 0, int(at.length))
 		e = Entry{Index: at.index, Term: at.term, Kind: at.kind, Data: data}
 		return err
@@ -158,8 +158,9 @@ func (g *Group) Entry(index uint64) (e Entry, err error) {
 	return e, nil
 }
 
-// holds reports whether an entry with this index belongs to the log. One below the base is at most still in a segment.
-func (g *Group) holds(index uint64) bool {
+// isAtOrAboveBase reports whether an entry with this index belongs to the log. One below the base is at most still in a
+// segment.
+func (g *Group) isAtOrAboveBase(index uint64) bool {
 	base, _ := g.Base()
 	return index >= base
 }
@@ -167,7 +168,7 @@ func (g *Group) holds(index uint64) bool {
 // ReadAt returns n bytes of an entry's data, starting at off. It reads only the chunks that contain them. Entries below
 // the base are readable until their segment is dropped. ReadAt returns ErrNotFound if the entry has a different term.
 func (g *Group) ReadAt(index, term uint64, off, n int) (data []byte, err error) {
-	err = g.visit(index, func(h *handle, at slot) error {
+	err = g.withEntry(index, func(h *handle, at slot) error {
 		if at.term != term {
 			return ErrNotFound
 		}
@@ -191,7 +192,7 @@ func PartOf(off int) (part, at int) {
 
 // ReadPart is [Group.ReadAt] for a whole part; see [PartOf].
 func (g *Group) ReadPart(index, term uint64, part int) (data []byte, err error) {
-	err = g.visit(index, func(h *handle, at slot) error {
+	err = g.withEntry(index, func(h *handle, at slot) error {
 		from, to := max(part*roomBytes-entryHeadBytes, 0), min((part+1)*roomBytes-entryHeadBytes, int(at.length))
 		if at.term != term || from >= to {
 			return ErrNotFound
@@ -205,7 +206,7 @@ func (g *Group) ReadPart(index, term uint64, part int) (data []byte, err error) 
 // Uncache advises the operating system to drop from the page cache the part of a segment that precedes an entry. Call
 // it during a full scan of the journal, so that the scan does not evict other cached data.
 func (g *Group) Uncache(index uint64) {
-	g.visit(index, func(h *handle, at slot) error { // it is only advice, so errors do not matter
+	g.withEntry(index, func(h *handle, at slot) error { // it is only advice, so errors do not matter
 		if f, ok := h.file.(interface{ uncache(bytes int64) }); ok {
 			f.uncache(int64(at.place))
 		}
@@ -225,9 +226,9 @@ func (s *segmentFile) readData(group uint16, at slot, off, n int) ([]byte, error
 	b := readBuffers.Get().(*readBuffer)
 	defer readBuffers.Put(b)
 	if int(at.off)+entryHeadBytes+int(at.length) <= roomBytes {
-		plain, err := s.openAt(b, at.place, chunkRecords, b.plain)
+		plain, err := s.decryptChunkAt(b, at.place, chunkRecords, b.plain)
 		if err == nil {
-			err = s.sameEntry(group, at, plain)
+			err = s.checkEntryRecord(group, at, plain)
 		}
 		if err != nil {
 			return nil, err
@@ -235,12 +236,12 @@ func (s *segmentFile) readData(group uint16, at slot, off, n int) ([]byte, error
 		from := int(at.off) + entryHeadBytes + off
 		return append(make([]byte, 0, n), plain[from:from+n]...), nil
 	}
-	return s.readLong(b, group, at, off, n)
+	return s.readLongEntry(b, group, at, off, n)
 }
 
-// readLong is readData for an entry that has chunks of its own. All but the last are full, so each place can be
+// readLongEntry is readData for an entry that has chunks of its own. All but the last are full, so each place can be
 // computed.
-func (s *segmentFile) readLong(b *readBuffer, group uint16, at slot, off, n int) ([]byte, error) {
+func (s *segmentFile) readLongEntry(b *readBuffer, group uint16, at slot, off, n int) ([]byte, error) {
 	// If all data of a chunk is wanted, the chunk is opened into the result.
 	data := make([]byte, 0, n)
 	part, from := dataPart(entryHeadBytes, off)
@@ -252,22 +253,22 @@ func (s *segmentFile) readLong(b *readBuffer, group uint16, at slot, off, n int)
 		}
 		if want := n - len(data); from == 0 && want >= roomBytes {
 			var err error
-			if data, err = s.openAt(b, place, kind, data); err != nil {
+			if data, err = s.decryptChunkAt(b, place, kind, data); err != nil {
 				return nil, err
 			}
 			part++
 			continue
 		}
-		plain, err := s.openAt(b, place, kind, b.plain)
+		plain, err := s.decryptChunkAt(b, place, kind, b.plain)
 		if err == nil && part == 0 {
-			err = s.sameEntry(group, at, plain)
+			err = s.checkEntryRecord(group, at, plain)
 		}
 		if err != nil {
 			return nil, err
 		}
 		to := min(len(plain), from+n-len(data))
 		if from >= to {
-			return nil, s.damaged(place, "the entry's data ends prematurely in this chunk")
+			return nil, s.newDamagedError(place, "the entry's data ends prematurely in this chunk")
 		}
 		data = append(data, plain[from:to]...)
 		part, from = part+1, 0
@@ -275,37 +276,37 @@ func (s *segmentFile) readLong(b *readBuffer, group uint16, at slot, off, n int)
 	return data, nil
 }
 
-// sameEntry checks that the record at a slot is the entry that the index says is there.
-func (s *segmentFile) sameEntry(group uint16, at slot, plain []byte) error {
+// checkEntryRecord checks that the record at a slot is the entry that the index says is there.
+func (s *segmentFile) checkEntryRecord(group uint16, at slot, plain []byte) error {
 	rec := record{kind: recordEntry, group: group, index: at.index, term: at.term, entryKind: at.kind,
 		length: int(at.length)}
 	var head [entryHeadBytes]byte
 	if int(at.off)+entryHeadBytes > len(plain) ||
 		string(plain[at.off:at.off+entryHeadBytes]) != string(rec.appendHead(head[:0])) {
-		return s.damaged(at.place, "the record does not match the segment's index")
+		return s.newDamagedError(at.place, "the record does not match the segment's index")
 	}
 	if whole := int(at.off) + entryHeadBytes + int(at.length); whole <= roomBytes && whole > len(plain) {
-		return s.damaged(at.place, "the entry's data ends prematurely in this chunk")
+		return s.newDamagedError(at.place, "the entry's data ends prematurely in this chunk")
 	}
 	return nil
 }
 
-// openAt appends the plaintext of the chunk at a place to dst.
-func (s *segmentFile) openAt(b *readBuffer, place uint32, kind chunkKind, dst []byte) ([]byte, error) {
+// decryptChunkAt appends the plaintext of the chunk at a place to dst.
+func (s *segmentFile) decryptChunkAt(b *readBuffer, place uint32, kind chunkKind, dst []byte) ([]byte, error) {
 	n, err := s.file.ReadAt(b.disk[:chunkBytes], int64(place))
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("reading %s: %w", s.path, err)
 	}
 	h, err := parseChunkHeader(b.disk[:n])
 	if err != nil {
-		return nil, s.damaged(place, "%v", err)
+		return nil, s.newDamagedError(place, "%v", err)
 	}
 	if h.place != place || h.kind != kind || h.sealedBytes() > n {
-		return nil, s.damaged(place, "unexpected chunk at this offset")
+		return nil, s.newDamagedError(place, "unexpected chunk at this offset")
 	}
 	plain, err := openChunk(s.sealed, &h, dst, b.disk[:n], b.aad)
 	if err != nil {
-		return nil, s.damaged(place, "%v", err)
+		return nil, s.newDamagedError(place, "%v", err)
 	}
 	return plain, nil
 }

@@ -98,8 +98,9 @@ func (rec *record) appendHead(dst []byte) []byte {
 	return dst
 }
 
-// readHead reads what appendHead wrote. length says how much data follows. If something is wrong, r has the error.
-func readHead(r *codec.Reader) record {
+// readRecordHead reads what appendHead wrote. length says how much data follows. If something is wrong, r has the
+// error.
+func readRecordHead(r *codec.Reader) record {
 	rec := record{kind: recordKind(r.U8())}
 	limit := 0
 	switch rec.kind {

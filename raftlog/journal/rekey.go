@@ -26,7 +26,7 @@ func (j *Journal) Roll() {
 // spare segments that still contain data under an older key.
 func (j *Journal) Outdated() (old Outdated, err error) {
 	count := func(name string) bool {
-		size, outdated, failed := j.outdated(name)
+		size, outdated, failed := j.checkFileKey(name)
 		if errors.Is(failed, fs.ErrNotExist) {
 			outdated, failed = true, nil // it may have another name now
 		}
@@ -37,7 +37,7 @@ func (j *Journal) Outdated() (old Outdated, err error) {
 	}
 	// The mark comes first: once it has the active key, every segment with an older one has its name.
 	count(markName)
-	files, failed := list(&j.o)
+	files, failed := listFiles(&j.o)
 	if failed != nil {
 		return old, failed
 	}
@@ -48,7 +48,7 @@ func (j *Journal) Outdated() (old Outdated, err error) {
 	}
 	for _, number := range files.spares {
 		if count(spareName(number)) {
-			err = errors.Join(err, j.spares.wipe(spareName(number)))
+			err = errors.Join(err, j.spares.wipeHeader(spareName(number)))
 		}
 	}
 	if old.Files == 0 && err == nil {
@@ -59,7 +59,7 @@ func (j *Journal) Outdated() (old Outdated, err error) {
 	return old, errors.Join(err, j.failure.err())
 }
 
-func (j *Journal) outdated(name string) (size int64, outdated bool, err error) {
+func (j *Journal) checkFileKey(name string) (size int64, outdated bool, err error) {
 	f, err := j.o.FS.Open(j.o.path(name))
 	if err != nil {
 		return 0, false, err
@@ -73,9 +73,9 @@ func (j *Journal) outdated(name string) (size int64, outdated bool, err error) {
 	return size, j.o.Ring.Outdated(head), err
 }
 
-// wipe writes zeros over the header of a spare, unless it is being used. The header has the salt of the file's key,
-// without which no data key opens the rest.
-func (s *spares) wipe(name string) error {
+// wipeHeader writes zeros over the header of a spare, unless it is being used. The header has the salt of the file's
+// key, without which no data key opens the rest.
+func (s *spares) wipeHeader(name string) error {
 	s.mu.Lock()
 	i := slices.IndexFunc(s.ready, func(r spare) bool { return r.name == name })
 	if i < 0 {

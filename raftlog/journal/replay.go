@@ -22,7 +22,7 @@ type replay struct {
 	tag     tag    // of the chunk before it
 	durable uint32 // where the flush that is being read began
 
-	pending   []located
+	pending   []locatedRecord
 	confirmed uint32 // everything below is in state, and was durable
 	lastTag   tag    // of the chunk that ends at confirmed
 	index     uint32 // place of the index, if it is below confirmed
@@ -33,12 +33,12 @@ type replay struct {
 func startReplay(s *segmentFile, withData bool) (*replay, error) {
 	r := &replay{segment: s, chunks: newChunkReader(s), records: assembler{withData: withData}, next: firstPlace}
 	for r.block == nil {
-		torn, err := r.step()
+		torn, err := r.readNextChunk()
 		if err != nil {
 			return nil, err
 		}
 		if torn != nil {
-			return nil, s.damaged(r.next, "in the state block: %v", torn)
+			return nil, s.newDamagedError(r.next, "in the state block: %v", torn)
 		}
 	}
 	r.stateEnd, r.confirmed, r.lastTag = r.next, r.next, r.tag
@@ -46,8 +46,8 @@ func startReplay(s *segmentFile, withData bool) (*replay, error) {
 	return r, nil
 }
 
-// step reads the next chunk. It returns a tornError if there is no valid one.
-func (r *replay) step() (*tornError, error) {
+// readNextChunk reads the next chunk. It returns a tornError if there is no valid one.
+func (r *replay) readNextChunk() (*tornError, error) {
 	c, err := r.chunks.read(r.next)
 	var torn *tornError
 	if errors.As(err, &torn) {
@@ -60,27 +60,28 @@ func (r *replay) step() (*tornError, error) {
 		r.firstPrev, r.tag, r.durable = c.prev, c.prev, firstPlace
 	}
 	if c.prev != r.tag {
-		return nil, r.segment.damaged(c.place, "the chunk does not match its predecessor's tag")
+		return nil, r.segment.newDamagedError(c.place, "the chunk does not match its predecessor's tag")
 	}
 	if c.durable != r.durable {
-		if c.durable != c.place || r.records.need > 0 {
-			return nil, r.segment.damaged(c.place, "the chunk has durable point %d in the middle of a flush", c.durable)
+		if c.durable != c.place || r.records.missingBytes > 0 {
+			return nil, r.segment.newDamagedError(c.place, "the chunk has durable point %d in the middle of a flush",
+				c.durable)
 		}
-		if err := r.confirm(); err != nil {
+		if err := r.applyPending(); err != nil {
 			return nil, err
 		}
 		r.durable = c.durable
 	}
-	if err := r.records.take(c, r.visit); err != nil {
-		return nil, r.segment.blame(c.place, err)
+	if err := r.records.parseChunk(c, r.collectRecord); err != nil {
+		return nil, r.segment.classifyError(c.place, err)
 	}
 	r.next, r.tag = c.end(), c.tag
 	return nil, nil
 }
 
-func (r *replay) visit(l *located) error {
+func (r *replay) collectRecord(l *locatedRecord) error {
 	if r.block == nil {
-		return r.begin(l)
+		return r.loadStateBlock(l)
 	}
 	if l.kind == recordState || l.place < r.stateEnd || r.stateEnd == 0 {
 		return fmt.Errorf("%w: unexpected %v record with the state block", errRecord, l.kind)
@@ -95,7 +96,7 @@ func (r *replay) visit(l *located) error {
 	return nil
 }
 
-func (r *replay) begin(l *located) error {
+func (r *replay) loadStateBlock(l *locatedRecord) error {
 	if l.kind != recordState {
 		return fmt.Errorf("%w: %v record before the state block", errRecord, l.kind)
 	}
@@ -110,11 +111,11 @@ func (r *replay) begin(l *located) error {
 	return nil
 }
 
-// confirm applies the pending records to the state, because their flush is known to have been durable.
-func (r *replay) confirm() error {
+// applyPending applies the pending records to the state, because their flush is known to have been durable.
+func (r *replay) applyPending() error {
 	for i := range r.pending {
-		if err := r.confirmRecord(&r.pending[i]); err != nil {
-			return r.segment.blame(r.pending[i].place, err)
+		if err := r.applyRecord(&r.pending[i]); err != nil {
+			return r.segment.classifyError(r.pending[i].place, err)
 		}
 	}
 	clear(r.pending)
@@ -123,7 +124,7 @@ func (r *replay) confirm() error {
 	return nil
 }
 
-func (r *replay) confirmRecord(l *located) error {
+func (r *replay) applyRecord(l *locatedRecord) error {
 	if r.finished {
 		return fmt.Errorf("%w: %v record after the index", errRecord, l.kind)
 	}
@@ -134,47 +135,48 @@ func (r *replay) confirmRecord(l *located) error {
 	if err != nil {
 		return err
 	}
-	if !index.equal(r.state.index()) {
+	if !index.equal(r.state.openSegmentIndex()) {
 		return fmt.Errorf("%w: the index does not match the segment's entries", errBlock)
 	}
 	r.index, r.finished = l.place, true
 	return nil
 }
 
-// whole reads on to end. Everything below end was durable, so whatever is missing there is damage.
-func (r *replay) whole(end uint32) error {
+// readToEnd reads on to end. Everything below end was durable, so whatever is missing there is damage.
+func (r *replay) readToEnd(end uint32) error {
 	for r.next < end {
-		torn, err := r.step()
+		torn, err := r.readNextChunk()
 		if err != nil {
 			return err
 		}
 		if torn != nil {
-			return r.segment.damaged(r.next, "%v", torn)
+			return r.segment.newDamagedError(r.next, "%v", torn)
 		}
 	}
-	if r.next != end || r.records.need > 0 {
-		return r.segment.damaged(end, "the segment does not end at the offset that the next segment records")
+	if r.next != end || r.records.missingBytes > 0 {
+		return r.segment.newDamagedError(end, "the segment does not end at the offset that the next segment records")
 	}
-	return r.confirm()
+	return r.applyPending()
 }
 
-// tail reads on until there is no valid chunk, and leaves the records of the last flush in pending. It drops an
+// readTail reads on until there is no valid chunk, and leaves the records of the last flush in pending. It drops an
 // unfinished record at the end, which was never acknowledged.
-func (r *replay) tail() error {
+func (r *replay) readTail() error {
 	for {
-		torn, err := r.step()
+		torn, err := r.readNextChunk()
 		if err != nil {
 			return err
 		}
 		if torn != nil {
-			return r.beyond(torn)
+			return r.checkBeyondTear(torn)
 		}
 	}
 }
 
-// beyond checks everything after the first place without a valid chunk. Valid chunks of the same flush may be there: a
-// power cut can leave any part of what was being written. A chunk that states a higher durable point proves damage.
-func (r *replay) beyond(torn *tornError) error {
+// checkBeyondTear checks everything after the first place without a valid chunk. Valid chunks of the same flush may be
+// there: a power cut can leave any part of what was being written. A chunk that states a higher durable point proves
+// damage.
+func (r *replay) checkBeyondTear(torn *tornError) error {
 	size, err := r.segment.file.Size()
 	if err != nil {
 		return fmt.Errorf("getting the size of %s: %w", r.segment.path, err)
@@ -192,10 +194,10 @@ func (r *replay) beyond(torn *tornError) error {
 			return err
 		}
 		if c.durable > r.next {
-			return r.segment.damaged(r.next, "%v, but a later chunk shows that this offset was durable", torn)
+			return r.segment.newDamagedError(r.next, "%v, but a later chunk shows that this offset was durable", torn)
 		}
 		if before != nil && before.end() == c.place && c.prev != beforeTag {
-			return r.segment.damaged(c.place, "the chunk does not match its predecessor's tag")
+			return r.segment.newDamagedError(c.place, "the chunk does not match its predecessor's tag")
 		}
 		before, beforeTag = &c.chunkHeader, c.tag
 		place = int64(c.end())

@@ -68,9 +68,9 @@ func newForged(t *testing.T) *forged {
 
 // flush appends one chunk of records that states the durable point durable.
 func (f *forged) flush(durable uint32, records ...record) {
-	f.p.begin(f.sealed, f.end(), f.tag, 0)
+	f.p.beginFlush(f.sealed, f.end(), f.tag, 0)
 	for i := range records {
-		f.p.add(&records[i])
+		f.p.addRecord(&records[i])
 	}
 	f.sealAs(durable)
 	f.bytes = append(f.bytes, f.p.buf...)
@@ -79,8 +79,8 @@ func (f *forged) flush(durable uint32, records ...record) {
 
 // fill appends a chunk of kind chunkFill.
 func (f *forged) fill(plain []byte) {
-	f.p.begin(f.sealed, f.end(), f.tag, 0)
-	f.p.seal(chunkFill, plain)
+	f.p.beginFlush(f.sealed, f.end(), f.tag, 0)
+	f.p.sealChunk(chunkFill, plain)
 	f.bytes = append(f.bytes, f.p.buf...)
 	f.tag = f.p.prev
 }
@@ -105,10 +105,10 @@ func (f *forged) replay() error {
 	if err != nil {
 		return err
 	}
-	if err := r.tail(); err != nil {
+	if err := r.readTail(); err != nil {
 		return err
 	}
-	return r.confirm()
+	return r.applyPending()
 }
 
 func entry(index uint64) record {
@@ -237,7 +237,7 @@ func TestCheckMark(t *testing.T) {
 	for name, tt := range tests {
 		r, err := startReplay(&segmentFile{number: 1, path: "forged", file: &f.bytes, sealed: f.sealed}, true)
 		if err == nil {
-			err = r.tail()
+			err = r.readTail()
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -260,7 +260,7 @@ func TestIndexHolds(t *testing.T) {
 		first, last uint64
 		want        bool
 	}{{1, 3, 4, true}, {1, 6, 6, true}, {1, 3, 6, false}, {1, 2, 3, false}, {1, 6, 7, false}, {2, 3, 3, false}} {
-		if got := x.holds(tt.group, run{first: tt.first, last: tt.last}); got != tt.want {
+		if got := x.containsRun(tt.group, run{first: tt.first, last: tt.last}); got != tt.want {
 			t.Errorf("entries %d to %d of group %d held: %v", tt.first, tt.last, tt.group, got)
 		}
 	}

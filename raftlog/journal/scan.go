@@ -18,8 +18,8 @@ type window struct {
 	off  int64
 }
 
-// at returns n bytes at off, fewer at the end of the file. They are valid until the next call.
-func (w *window) at(off int64, n int) ([]byte, error) {
+// readAt returns n bytes at off, fewer at the end of the file. They are valid until the next call.
+func (w *window) readAt(off int64, n int) ([]byte, error) {
 	if off >= w.off && off+int64(n) <= w.off+int64(len(w.buf)) {
 		return w.buf[off-w.off:][:n], nil
 	}
@@ -62,7 +62,7 @@ func newChunkReader(s *segmentFile) *chunkReader {
 
 // read returns the chunk at a place. The error is a tornError unless reading itself failed.
 func (c *chunkReader) read(place uint32) (*chunk, error) {
-	b, err := c.window.at(int64(place), chunkBytes)
+	b, err := c.window.readAt(int64(place), chunkBytes)
 	if err != nil {
 		return nil, &readError{err}
 	}
@@ -81,7 +81,7 @@ func (c *chunkReader) read(place uint32) (*chunk, error) {
 		return nil, &tornError{err.Error()}
 	}
 	c.plain = plain
-	if !zero(b[h.sealedBytes():h.diskBytes()]) {
+	if !isAllZero(b[h.sealedBytes():h.diskBytes()]) {
 		return nil, &tornError{"padding is not zero"}
 	}
 	found := &chunk{chunkHeader: h, plain: plain}
@@ -89,8 +89,8 @@ func (c *chunkReader) read(place uint32) (*chunk, error) {
 	return found, nil
 }
 
-// located is a record with its place, and the end of the chunk that it ends in.
-type located struct {
+// locatedRecord is a record with its place, and the end of the chunk that it ends in.
+type locatedRecord struct {
 	record
 	place, off uint32
 	end        uint32
@@ -98,35 +98,35 @@ type located struct {
 
 // assembler reads chunks in order and returns the records in them.
 type assembler struct {
-	withData bool // keep entries' data; blocks are always kept
-	long     located
-	need     int // bytes of the long record's data that are still to come; 0 if no record is unfinished
+	withData     bool // keep entries' data; blocks are always kept
+	long         locatedRecord
+	missingBytes int // bytes of the long record's data that are still to come; 0 if no record is unfinished
 }
 
-// take calls visit with every record that ends in the chunk. Its data is valid until visit returns. An error means that
-// the chunk, though authentic, holds something that the format does not allow.
-func (a *assembler) take(c *chunk, visit func(*located) error) error {
-	if (c.kind == chunkPart) != (a.need > 0) {
+// parseChunk calls visit with every record that ends in the chunk. Its data is valid until visit returns. An error
+// means that the chunk, though authentic, holds something that the format does not allow.
+func (a *assembler) parseChunk(c *chunk, visit func(*locatedRecord) error) error {
+	if (c.kind == chunkPart) != (a.missingBytes > 0) {
 		return fmt.Errorf("%w: unexpected chunk of kind %d", errRecord, c.kind)
 	}
 	if c.kind == chunkFill {
-		if !zero(c.plain) {
+		if !isAllZero(c.plain) {
 			return fmt.Errorf("%w: a padding chunk is not all zeros", errRecord)
 		}
 		return nil
 	}
 	if c.kind == chunkPart {
-		return a.part(c, visit)
+		return a.continueLongRecord(c, visit)
 	}
 	r := codec.NewReader(c.plain)
 	for r.Len() > 0 {
-		l := located{place: c.place, off: uint32(len(c.plain) - r.Len()), end: c.end()}
-		l.record = readHead(&r)
+		l := locatedRecord{place: c.place, off: uint32(len(c.plain) - r.Len()), end: c.end()}
+		l.record = readRecordHead(&r)
 		if r.Err() != nil {
 			return r.Err()
 		}
 		if l.length > r.Len() {
-			return a.begin(&l, r.Rest(), len(c.plain))
+			return a.beginLongRecord(&l, r.Rest(), len(c.plain))
 		}
 		l.data = r.Take(l.length)
 		if err := visit(&l); err != nil {
@@ -136,14 +136,14 @@ func (a *assembler) take(c *chunk, visit func(*located) error) error {
 	return r.Err()
 }
 
-// begin starts a record that goes on in the next chunks.
-func (a *assembler) begin(l *located, front []byte, chunkLength int) error {
+// beginLongRecord starts a record that goes on in the next chunks.
+func (a *assembler) beginLongRecord(l *locatedRecord, front []byte, chunkLength int) error {
 	if l.off != 0 || chunkLength != roomBytes {
 		return fmt.Errorf("%w: %v record is longer than its chunk", errRecord, l.kind)
 	}
 	a.long = *l
-	a.need = l.length - len(front)
-	if a.keeps() {
+	a.missingBytes = l.length - len(front)
+	if a.keepsData() {
 		a.long.data = append(make([]byte, 0, min(l.length, maxAhead)), front...)
 	}
 	return nil
@@ -152,21 +152,21 @@ func (a *assembler) begin(l *located, front []byte, chunkLength int) error {
 // maxAhead bounds how much memory is allocated for a record by its length alone, before its bytes have been read.
 const maxAhead = 1 << 20
 
-func (a *assembler) keeps() bool { return a.withData || a.long.kind != recordEntry }
+func (a *assembler) keepsData() bool { return a.withData || a.long.kind != recordEntry }
 
-func (a *assembler) part(c *chunk, visit func(*located) error) error {
-	if len(c.plain) != min(a.need, roomBytes) {
+func (a *assembler) continueLongRecord(c *chunk, visit func(*locatedRecord) error) error {
+	if len(c.plain) != min(a.missingBytes, roomBytes) {
 		return fmt.Errorf("%w: unexpected continuation of %d bytes", errRecord, len(c.plain))
 	}
-	a.need -= len(c.plain)
-	if a.keeps() {
+	a.missingBytes -= len(c.plain)
+	if a.keepsData() {
 		a.long.data = append(a.long.data, c.plain...)
 	}
-	if a.need > 0 {
+	if a.missingBytes > 0 {
 		return nil
 	}
 	l := a.long
 	l.end = c.end()
-	a.long = located{}
+	a.long = locatedRecord{}
 	return visit(&l)
 }

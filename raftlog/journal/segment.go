@@ -37,7 +37,7 @@ type listing struct {
 	mark     bool
 }
 
-func list(o *Options) (listing, error) {
+func listFiles(o *Options) (listing, error) {
 	var l listing
 	names, err := o.FS.List(o.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -109,13 +109,13 @@ func openSealed(o *Options, path, name string, head []byte) (*atrest.File, error
 	if sealed.ChunkBytes() != chunkBytes {
 		return nil, fmt.Errorf("opening %s: chunks of %d bytes: %w", path, sealed.ChunkBytes(), ErrVersion)
 	}
-	if !zero(head[atrest.HeaderSize:]) {
+	if !isAllZero(head[atrest.HeaderSize:]) {
 		return nil, &DamagedError{File: path, Offset: atrest.HeaderSize, Reason: "bytes after the header are not zero"}
 	}
 	return sealed, nil
 }
 
-func zero(b []byte) bool {
+func isAllZero(b []byte) bool {
 	for _, v := range b {
 		if v != 0 {
 			return false
@@ -124,18 +124,18 @@ func zero(b []byte) bool {
 	return true
 }
 
-func (s *segmentFile) damaged(offset uint32, format string, args ...any) *DamagedError {
+func (s *segmentFile) newDamagedError(offset uint32, format string, args ...any) *DamagedError {
 	return &DamagedError{File: s.path, Offset: int64(offset), Reason: fmt.Sprintf(format, args...)}
 }
 
-// blame turns an error at a place that must hold a valid chunk into a DamagedError. A failed read, or a format that
-// this program does not know, is not damage.
-func (s *segmentFile) blame(place uint32, err error) error {
+// classifyError turns an error at a place that must hold a valid chunk into a DamagedError. A failed read, or a format
+// that this program does not know, is not damage.
+func (s *segmentFile) classifyError(place uint32, err error) error {
 	var failed *readError
 	if errors.Is(err, ErrVersion) || errors.As(err, &failed) {
 		return fmt.Errorf("%s at offset %d: %w", s.path, place, err)
 	}
-	return s.damaged(place, "%v", err)
+	return s.newDamagedError(place, "%v", err)
 }
 
 // readError is a failure of the file system to read.

@@ -13,12 +13,12 @@ const (
 // when the handle has left the cache and nobody uses it.
 type handle struct {
 	*segmentFile
-	index  segmentIndex // of a closed segment; nil for the open one
-	refs   int
-	pinned bool // the open segment, which stays in the cache
-	gone   bool // removed from the cache
-	used   uint64
-	bytes  int
+	index    segmentIndex // of a closed segment; nil for the open one
+	refs     int
+	pinned   bool // the open segment, which stays in the cache
+	evicted  bool // removed from the cache
+	lastUsed uint64
+	bytes    int
 }
 
 // handles is a cache of segments. The least recently used leave it first.
@@ -37,7 +37,7 @@ func (h *handles) get(number uint64) *handle {
 	found := h.open[number]
 	if found != nil {
 		h.clock++
-		found.used = h.clock
+		found.lastUsed = h.clock
 		found.refs++
 	}
 	return found
@@ -55,7 +55,7 @@ func (h *handles) put(s *segmentFile, index segmentIndex) {
 
 // add is like put, but returns the cached segment with a reference for the caller.
 func (h *handles) add(s *segmentFile, index segmentIndex) *handle {
-	return h.insert(&handle{segmentFile: s, index: index, bytes: index.bytes()})
+	return h.insert(&handle{segmentFile: s, index: index, bytes: index.memoryBytes()})
 }
 
 func (h *handles) insert(n *handle) *handle {
@@ -66,13 +66,13 @@ func (h *handles) insert(n *handle) *handle {
 		close = append(close, n)
 		n = there
 	case h.shut:
-		n.gone = true
+		n.evicted = true
 	default:
 		h.open[n.number] = n
 		h.bytes += n.bytes
 	}
 	h.clock++
-	n.used = h.clock
+	n.lastUsed = h.clock
 	n.refs++
 	close = append(close, h.evict()...)
 	h.mu.Unlock()
@@ -80,11 +80,11 @@ func (h *handles) insert(n *handle) *handle {
 	return n
 }
 
-// seal turns the pinned segment into a closed one with that index.
-func (h *handles) seal(number uint64, index segmentIndex) {
+// markClosed turns the pinned segment into a closed one with that index.
+func (h *handles) markClosed(number uint64, index segmentIndex) {
 	h.mu.Lock()
 	n := h.open[number]
-	n.index, n.bytes, n.pinned = index, index.bytes(), false
+	n.index, n.bytes, n.pinned = index, index.memoryBytes(), false
 	n.refs-- // the reference of pin
 	h.bytes += n.bytes
 	closed := h.evict()
@@ -98,17 +98,17 @@ func (h *handles) evict() []*handle {
 	for len(h.open) > OpenSegments || h.bytes > maxIndexBytes {
 		var oldest *handle
 		for _, n := range h.open {
-			if !n.pinned && (oldest == nil || n.used < oldest.used) {
+			if !n.pinned && (oldest == nil || n.lastUsed < oldest.lastUsed) {
 				oldest = n
 			}
 		}
 		// The one used last stays whatever its size, or a large index would be read again for every entry.
-		if oldest == nil || oldest.used == h.clock {
+		if oldest == nil || oldest.lastUsed == h.clock {
 			break
 		}
 		delete(h.open, oldest.number)
 		h.bytes -= oldest.bytes
-		oldest.gone = true
+		oldest.evicted = true
 		if oldest.refs == 0 {
 			closed = append(closed, oldest)
 		}
@@ -123,7 +123,7 @@ func (h *handles) drop(number uint64) {
 	if n := h.open[number]; n != nil {
 		delete(h.open, number)
 		h.bytes -= n.bytes
-		n.gone = true
+		n.evicted = true
 		if n.refs == 0 {
 			closed = append(closed, n)
 		}
@@ -136,7 +136,7 @@ func (h *handles) drop(number uint64) {
 func (h *handles) release(n *handle) {
 	h.mu.Lock()
 	n.refs--
-	last := n.gone && n.refs == 0
+	last := n.evicted && n.refs == 0
 	h.mu.Unlock()
 	if last {
 		closeHandles([]*handle{n})
@@ -152,7 +152,7 @@ func (h *handles) closeAll() {
 			n.pinned = false
 			n.refs--
 		}
-		n.gone = true
+		n.evicted = true
 		if n.refs == 0 {
 			closed = append(closed, n)
 		}

@@ -89,8 +89,8 @@ func readSlots(r *codec.Reader, n int) []slot {
 	return slots
 }
 
-// bytes returns how much memory the index takes.
-func (x segmentIndex) bytes() int {
+// memoryBytes returns how much memory the index takes.
+func (x segmentIndex) memoryBytes() int {
 	n := 0
 	for _, slots := range x {
 		n += cap(slots) * slotBytes
@@ -103,8 +103,8 @@ func (x segmentIndex) equal(y segmentIndex) bool {
 	return maps.EqualFunc(x, y, func(a, b []slot) bool { return slices.Equal(a, b) })
 }
 
-// holds reports whether the index has every entry of a run.
-func (x segmentIndex) holds(group uint16, r run) bool {
+// containsRun reports whether the index has every entry of a run.
+func (x segmentIndex) containsRun(group uint16, r run) bool {
 	slots := x[group]
 	first, ok := slices.BinarySearchFunc(slots, r.first, compareSlot)
 	if !ok {

@@ -10,19 +10,19 @@ import (
 // activeSegment is the segment that takes records. Only the writer touches it.
 type activeSegment struct {
 	*segmentFile
-	reserved int64  // bytes of disk space
-	named    uint32 // where it ended when it got its name
-	end      uint32 // where the next flush begins; everything below is durable
-	tag      tag    // of the last chunk
-	made     time.Time
-	entries  int  // written so far, for an estimate of the index
-	flushes  int  // since it got its name
-	prepared bool // it is decided whether to fill the next segment
+	reserved    int64  // bytes of disk space
+	initialEnd  uint32 // where it ended when it got its name
+	end         uint32 // where the next flush begins; everything below is durable
+	tag         tag    // of the last chunk
+	made        time.Time
+	entries     int  // written so far, for an estimate of the index
+	flushes     int  // since it got its name
+	fillDecided bool // it is decided whether to fill the next segment
 }
 
-// newSegment makes a segment. Everything in it is durable before the file gets its name. So whoever sees the name may
-// rely on all of it, and a crash before that leaves the journal as it was.
-type newSegment struct {
+// segmentBuilder makes a segment. Everything in it is durable before the file gets its name. So whoever sees the name
+// may rely on all of it, and a crash before that leaves the journal as it was.
+type segmentBuilder struct {
 	o      *Options
 	number uint64
 	prev   tag // of the last chunk that counts in the segment before
@@ -39,7 +39,7 @@ type newSegment struct {
 // placement is where a record is in its segment.
 type placement struct{ place, off uint32 }
 
-func (b *newSegment) make() (*activeSegment, error) {
+func (b *segmentBuilder) build() (*activeSegment, error) {
 	name := segmentName(b.number)
 	sealed, header, err := b.o.Ring.NewFile(atrest.ModeJournal, b.o.Store, chunkLog2, name)
 	if err != nil {
@@ -53,14 +53,14 @@ func (b *newSegment) make() (*activeSegment, error) {
 	if s.reserved, err = f.Size(); err == nil {
 		err = b.write(f, sealed, header, s)
 	}
-	s.named = s.end
+	s.initialEnd = s.end
 	if closeErr := f.Close(); err == nil {
 		err = closeErr
 	}
 	if err != nil {
 		return nil, fmt.Errorf("writing a new journal segment: %w", err)
 	}
-	if err := rename(b.o, b.spare, name); err != nil {
+	if err := renameDurably(b.o, b.spare, name); err != nil {
 		return nil, err
 	}
 	// The file is opened again under its name: not every system renames a file that is open.
@@ -73,14 +73,14 @@ func (b *newSegment) make() (*activeSegment, error) {
 }
 
 // write writes the header with the state block, and then tail as a flush of its own.
-func (b *newSegment) write(f File, sealed *atrest.File, header []byte, s *activeSegment) error {
+func (b *segmentBuilder) write(f File, sealed *atrest.File, header []byte, s *activeSegment) error {
 	var p packer
 	block := stateBlock{number: b.number, madeSeconds: unixSeconds(s.made), closed: b.closed, state: b.state}
 	body := block.encode()
-	p.begin(sealed, firstPlace, b.prev, diskBound(1, len(body)))
+	p.beginFlush(sealed, firstPlace, b.prev, diskBound(1, len(body)))
 	rec := blockRecord(recordState, body)
-	p.add(&rec)
-	p.close()
+	p.addRecord(&rec)
+	p.closeChunk()
 	front := append(header, make([]byte, firstPlace-len(header))...)
 	if err := writeFull(f, append(front, p.buf...), 0); err != nil {
 		return err
@@ -92,15 +92,15 @@ func (b *newSegment) write(f File, sealed *atrest.File, header []byte, s *active
 	if len(b.tail) == 0 {
 		return nil
 	}
-	p.begin(sealed, s.end, s.tag, 0)
+	p.beginFlush(sealed, s.end, s.tag, 0)
 	for i := range b.tail {
-		place, off := p.add(&b.tail[i])
+		place, off := p.addRecord(&b.tail[i])
 		b.placed = append(b.placed, placement{place, off})
 		if b.tail[i].kind == recordEntry {
 			s.entries++
 		}
 	}
-	p.close()
+	p.closeChunk()
 	if err := writeFull(f, p.buf, int64(s.end)); err != nil {
 		return err
 	}

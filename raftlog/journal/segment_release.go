@@ -26,9 +26,9 @@ func (j *Journal) Closed() []Segment {
 	defer j.mu.RUnlock()
 	all := make([]Segment, len(j.closed))
 	for i, c := range j.closed {
-		all[i] = Segment{Number: c.number, Bytes: int64(c.end), Made: c.begun()}
+		all[i] = Segment{Number: c.number, Bytes: int64(c.end), Made: c.createdAt()}
 	}
-	for _, id := range j.state.ids() {
+	for _, id := range j.state.groupIDs() {
 		at := 0
 		for _, r := range j.state.groups[id].runs {
 			for all[at].Number < r.segment {
@@ -48,7 +48,7 @@ func (j *Journal) Drop(segments ...uint64) error {
 	for i, number := range segments {
 		requests[i] = newControl(record{kind: recordDrop, index: number})
 	}
-	return j.queue.do(requests...)
+	return j.queue.submitAndWait(requests...)
 }
 
 // Unpin asks the journal to copy the entries of idle groups into a new segment, without waiting. Old segments that were
@@ -58,18 +58,18 @@ func (j *Journal) Unpin() {
 	j.queue.signal()
 }
 
-// release gives up the files of dropped segments, and begins a new segment if Roll or Unpin has asked for that.
-func (w *writer) release() error {
-	if w.j.roll.Swap(false) || w.j.unpin.Swap(false) && len(w.restated()) > 0 {
-		if err := w.roll(0); err != nil && !errors.Is(err, ErrNoSpace) {
+// releaseSegments gives up the files of dropped segments, and begins a new segment if Roll or Unpin has asked for that.
+func (w *writer) releaseSegments() error {
+	if w.j.roll.Swap(false) || w.j.unpin.Swap(false) && len(w.readIdleEntries()) > 0 {
+		if err := w.rollSegment(0); err != nil && !errors.Is(err, ErrNoSpace) {
 			w.j.fail(err)
 			return err
 		}
 	}
-	if !w.loose {
+	if !w.hasUnusedSegments {
 		return nil
 	}
-	w.loose = false
+	w.hasUnusedSegments = false
 	// After a crash the last flush counts only if the mark says that it was durable. That flush records the drops, so
 	// the mark must say so before the files go.
 	if !w.markDue.IsZero() {
@@ -77,16 +77,16 @@ func (w *writer) release() error {
 			return err
 		}
 	}
-	w.j.giveUp(nil)
+	w.j.releaseUnusedSegments(nil)
 	return nil
 }
 
-// giveUp forgets the closed segments that hold no entries, and lets their files be used again, and also those of
-// leftovers: segments that were given up before a restart. Everything else in such a segment, terms and votes included,
-// is in the state block of every later one.
-func (j *Journal) giveUp(leftovers []uint64) {
+// releaseUnusedSegments forgets the closed segments that hold no entries, and lets their files be used again, and also
+// those of leftovers: segments that were given up before a restart. Everything else in such a segment, terms and votes
+// included, is in the state block of every later one.
+func (j *Journal) releaseUnusedSegments(leftovers []uint64) {
 	j.mu.Lock()
-	used, gone := j.state.used(j.active), slices.Clone(leftovers)
+	used, gone := j.state.segmentsInUse(j.active), slices.Clone(leftovers)
 	j.closed = slices.DeleteFunc(j.closed, func(c closedSegment) bool {
 		if !used[c.number] {
 			gone = append(gone, c.number)
@@ -100,11 +100,11 @@ func (j *Journal) giveUp(leftovers []uint64) {
 	for _, number := range gone {
 		j.handles.drop(number)
 	}
-	j.spares.reuse(gone, keep)
+	j.spares.queueForReuse(gone, keep)
 }
 
-// used returns the segments that hold entries, and the open one.
-func (s *logState) used(open uint64) map[uint64]bool {
+// segmentsInUse returns the segments that hold entries, and the open one.
+func (s *logState) segmentsInUse(open uint64) map[uint64]bool {
 	used := map[uint64]bool{open: true}
 	for _, g := range s.groups {
 		for _, r := range g.runs {
@@ -118,13 +118,13 @@ func (s *logState) used(open uint64) map[uint64]bool {
 // last entry that the group's machine has applied, and what Raft wrote for itself after it.
 const idleEntries = 1024
 
-// idle returns the groups whose logs have only a few entries, all of them below the first segment that any other log
-// needs. A group that has written to the newest segment is not idle.
-func (s *logState) idle(newest uint64) (idle []uint16) {
+// findIdleGroups returns the groups whose logs have only a few entries, all of them below the first segment that any
+// other log needs. A group that has written to the newest segment is not idle.
+func (s *logState) findIdleGroups(newest uint64) (idle []uint16) {
 	low := newest
-	for _, id := range s.ids() {
+	for _, id := range s.groupIDs() {
 		g := s.groups[id]
-		runs, n := g.log(), uint64(0)
+		runs, n := g.liveRuns(), uint64(0)
 		for _, r := range runs {
 			n += r.last - max(r.first, g.base) + 1
 		}
@@ -136,15 +136,15 @@ func (s *logState) idle(newest uint64) (idle []uint16) {
 			idle = append(idle, id)
 		}
 	}
-	return slices.DeleteFunc(idle, func(id uint16) bool { return s.groups[id].log()[0].segment >= low })
+	return slices.DeleteFunc(idle, func(id uint16) bool { return s.groups[id].liveRuns()[0].segment >= low })
 }
 
-// restated returns the entries to write again in the next segment, so that a group which hardly ever writes does not
-// keep the segments of those that do.
-func (w *writer) restated() (tail []record) {
+// readIdleEntries returns the entries to write again in the next segment, so that a group which hardly ever writes does
+// not keep the segments of those that do.
+func (w *writer) readIdleEntries() (tail []record) {
 	left := maxFlushBytes
-	for _, id := range w.j.state.idle(w.active.number) {
-		entries, size, err := w.j.Group(id).all(left)
+	for _, id := range w.j.state.findIdleGroups(w.active.number) {
+		entries, size, err := w.j.Group(id).readAllEntries(left)
 		if err != nil {
 			// They stay where they are, and readers get the error.
 			w.j.o.Logger.Error("cannot copy old journal entries into a new segment", "group", id, "error", err)
@@ -156,10 +156,10 @@ func (w *writer) restated() (tail []record) {
 	return tail
 }
 
-// all reads all entries of the log, or none if they are more than limit bytes.
-func (g *Group) all(limit int) (entries []record, size int, err error) {
+// readAllEntries reads all entries of the log, or none if they are more than limit bytes.
+func (g *Group) readAllEntries(limit int) (entries []record, size int, err error) {
 	s := g.j.state.groups[g.id]
-	for _, r := range s.log() {
+	for _, r := range s.liveRuns() {
 		for index := max(r.first, s.base); index <= r.last; index++ {
 			e, err := g.Entry(index)
 			if err != nil {

@@ -17,35 +17,36 @@ func (j *Journal) Rest() {
 	s := j.spares
 	s.mu.Lock()
 	begins := !s.resting
-	s.resting, s.fill = true, 0
+	s.resting, s.fillPause = true, 0
 	s.mu.Unlock()
 	if begins {
 		s.signal()
 	}
 }
 
-// wanted returns how many spares there should be. The caller holds the lock.
-func (s *spares) wanted() int {
+// targetCount returns how many spares there should be. The caller holds the lock.
+func (s *spares) targetCount() int {
 	if s.resting {
-		return min(s.o.SpareSegments, s.atRest())
+		return min(s.o.SpareSegments, s.countAtRest())
 	}
 	return s.o.SpareSegments
 }
 
-func (s *spares) atRest() int { return int((restBytes + s.o.SegmentBytes - 1) / s.o.SegmentBytes) }
+func (s *spares) countAtRest() int { return int((restBytes + s.o.SegmentBytes - 1) / s.o.SegmentBytes) }
 
 // enoughForBegin reports whether the entries that Begin takes are certain to find space.
 func (s *spares) enoughForBegin() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.ready) >= spareForBegin || s.resting && len(s.ready) >= s.atRest()
+	return len(s.ready) >= spareForBegin || s.resting && len(s.ready) >= s.countAtRest()
 }
 
-// shed removes the spares that are too many for a journal of this length, or for one that rests, filled ones last.
-func (s *spares) shed() error {
+// removeSurplus removes the spares that are too many for a journal of this length, or for one that rests, filled ones
+// last.
+func (s *spares) removeSurplus() error {
 	for {
 		s.mu.Lock()
-		if len(s.ready) <= s.wanted() || !s.resting && len(s.ready) <= s.keep {
+		if len(s.ready) <= s.targetCount() || !s.resting && len(s.ready) <= s.keep {
 			s.mu.Unlock()
 			return nil
 		}
@@ -53,7 +54,7 @@ func (s *spares) shed() error {
 		r := s.ready[i]
 		s.ready = slices.Delete(s.ready, i, i+1)
 		s.mu.Unlock()
-		if err := ignoreMissing(s.o.FS.Remove(s.o.path(r.name))); errors.Is(err, syscall.ENOSPC) || busy(err) {
+		if err := ignoreMissing(s.o.FS.Remove(s.o.path(r.name))); errors.Is(err, syscall.ENOSPC) || isFileBusy(err) {
 			s.add(r)
 			return nil
 		} else if err != nil {

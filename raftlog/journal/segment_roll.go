@@ -5,20 +5,20 @@ import "time"
 // endSegment writes the open segment's index, makes it durable, and turns the segment into a closed one.
 func (w *writer) endSegment() (closedSegment, error) {
 	a := w.active
-	index := w.j.state.index()
+	index := w.j.state.openSegmentIndex()
 	body := index.encode()
-	w.effects = w.effects[:0]
-	w.packer.begin(a.sealed, a.end, a.tag, diskBound(1, len(body)))
+	w.pendingRecords = w.pendingRecords[:0]
+	w.packer.beginFlush(a.sealed, a.end, a.tag, diskBound(1, len(body)))
 	at := a.end
 	rec := blockRecord(recordIndex, body)
-	w.packer.add(&rec)
-	w.packer.close()
-	if err := w.writeOut(); err != nil {
+	w.packer.addRecord(&rec)
+	w.packer.closeChunk()
+	if err := w.writePacked(); err != nil {
 		return closedSegment{}, err
 	}
 	c := closedSegment{number: a.number, end: a.end, index: at, made: unixSeconds(a.made)}
 	// Seal the handle first: a reader that finds an entry in a closed segment takes the index from the handle.
-	w.j.handles.seal(a.number, index)
+	w.j.handles.markClosed(a.number, index)
 	w.j.mu.Lock()
 	defer w.j.mu.Unlock()
 	w.j.state.closeSegment(a.number)
@@ -26,8 +26,8 @@ func (w *writer) endSegment() (closedSegment, error) {
 	return c, nil
 }
 
-// open makes a new segment the open one, and applies the records that it already holds.
-func (j *Journal) open(number uint64, b *newSegment) error {
+// activateSegment makes a new segment the open one, and applies the records that it already holds.
+func (j *Journal) activateSegment(number uint64, b *segmentBuilder) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.active = number
@@ -39,14 +39,14 @@ func (j *Journal) open(number uint64, b *newSegment) error {
 	return nil
 }
 
-// roll ends the open segment and begins one with room for a flush of at most size bytes, index included. ErrNoSpace
-// leaves everything as it was; any other error comes from a write or sync.
-func (w *writer) roll(size int) error {
-	tail := w.restated()
+// rollSegment ends the open segment and begins one with room for a flush of at most size bytes, index included.
+// ErrNoSpace leaves everything as it was; any other error comes from a write or sync.
+func (w *writer) rollSegment(size int) error {
+	tail := w.readIdleEntries()
 	for i := range tail {
 		size += len(tail[i].data) + entryHeadBytes
 	}
-	spare, err := w.j.spares.obtain(int64(w.active.named) + int64(size) + controlBytes)
+	spare, err := w.j.spares.obtain(int64(w.active.initialEnd) + int64(size) + controlBytes)
 	if err != nil {
 		return err
 	}
@@ -55,27 +55,27 @@ func (w *writer) roll(size int) error {
 	if err != nil {
 		return err
 	}
-	b := newSegment{o: &w.j.o, number: old.number + 1, prev: old.tag, closed: w.j.closed, state: w.j.state, tail: tail,
-		spare: spare}
-	next, err := b.make()
+	b := segmentBuilder{o: &w.j.o, number: old.number + 1, prev: old.tag, closed: w.j.closed, state: w.j.state,
+		tail: tail, spare: spare}
+	next, err := b.build()
 	if err != nil {
 		return err
 	}
 	w.j.handles.pin(next.segmentFile)
-	if err := w.j.open(next.number, &b); err != nil {
+	if err := w.j.activateSegment(next.number, &b); err != nil {
 		return err
 	}
 	w.active = next
-	w.loose = w.loose || len(b.tail) > 0
-	w.j.stats.began(next.end, true)
+	w.hasUnusedSegments = w.hasUnusedSegments || len(b.tail) > 0
+	w.j.stats.countNewSegment(next.end, true)
 	if w.mark, err = w.mark.renew(&w.j.o, w.nextMark()); err != nil {
 		return err
 	}
 	w.markDue = time.Time{}
-	w.j.stats.marked()
+	w.j.stats.countMarkWrite()
 	// A segment that was nearly full has little space to free, and its file can become a spare as it is.
 	if waste := old.reserved - int64(c.end); waste > w.j.o.SegmentBytes/trimShare {
-		return trim(&w.j.o, c.number, int64(c.end))
+		return trimSegment(&w.j.o, c.number, int64(c.end))
 	}
 	return nil
 }

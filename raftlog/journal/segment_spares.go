@@ -33,13 +33,13 @@ type spares struct {
 	noSpace bool
 	resting bool // see Journal.Rest
 
-	used []uint64 // segments that were given up and may become spares
-	keep int      // the most spares that there may be; given-up segments become spares until then
+	released []uint64 // segments that were given up and may become spares
+	keep     int      // the most spares that there may be; given-up segments become spares until then
 
-	wake chan struct{} // a spare was taken, segments were given up, or a filled spare is wanted
-	quit chan struct{}
-	done chan struct{}
-	fill time.Duration // the pause between the steps of the fill that is wanted; 0 if none is
+	wake      chan struct{} // a spare was taken, segments were given up, or a filled spare is wanted
+	quit      chan struct{}
+	done      chan struct{}
+	fillPause time.Duration // the pause between the steps of the fill that is wanted; 0 if none is
 }
 
 type spare struct {
@@ -111,29 +111,29 @@ func reserveSpare(o *Options, number uint64, sizeBytes int64) (string, error) {
 // space that was written before is faster to sync.
 const reusedShare = 8
 
-// reuse takes segments that were given up. They become spares until there are keep spares; the rest is removed,
+// queueForReuse takes segments that were given up. They become spares until there are keep spares; the rest is removed,
 // and so are the spares beyond that number, which a longer journal has left.
-func (s *spares) reuse(numbers []uint64, keep int) {
+func (s *spares) queueForReuse(numbers []uint64, keep int) {
 	if len(numbers) == 0 {
 		return
 	}
 	s.mu.Lock()
-	s.used = append(s.used, numbers...)
+	s.released = append(s.released, numbers...)
 	s.keep = keep
 	s.mu.Unlock()
 	s.signal()
 }
 
-// takeIn turns given-up segments into spares. Their bytes mean nothing under the next segment's key.
-func (s *spares) takeIn() error {
+// recycleReleased turns given-up segments into spares. Their bytes mean nothing under the next segment's key.
+func (s *spares) recycleReleased() error {
 	s.mu.Lock()
-	used := s.used
-	s.used = nil
+	used := s.released
+	s.released = nil
 	s.mu.Unlock()
 	var later []uint64
 	for _, number := range used {
-		err := s.takeOne(segmentName(number))
-		if errors.Is(err, syscall.ENOSPC) || busy(err) { // some file systems need space to remove a file
+		err := s.recycleSegment(segmentName(number))
+		if errors.Is(err, syscall.ENOSPC) || isFileBusy(err) { // some file systems need space to remove a file
 			later = append(later, number)
 		} else if err != nil {
 			return fmt.Errorf("releasing a segment: %w", err)
@@ -141,7 +141,7 @@ func (s *spares) takeIn() error {
 	}
 	if len(later) > 0 { // try again with the next ones
 		s.mu.Lock()
-		s.used = append(s.used, later...)
+		s.released = append(s.released, later...)
 		s.mu.Unlock()
 	}
 	if len(used) == 0 {
@@ -150,7 +150,7 @@ func (s *spares) takeIn() error {
 	return s.o.FS.SyncDir(s.o.Dir)
 }
 
-func (s *spares) takeOne(segment string) error {
+func (s *spares) recycleSegment(segment string) error {
 	s.mu.Lock()
 	enough := len(s.ready) >= s.keep
 	s.number++
@@ -159,7 +159,7 @@ func (s *spares) takeOne(segment string) error {
 	whole := false
 	if !enough {
 		var err error
-		if whole, err = s.whole(segment); err != nil {
+		if whole, err = s.hasFullSize(segment); err != nil {
 			return ignoreMissing(err)
 		}
 	}
@@ -173,8 +173,8 @@ func (s *spares) takeOne(segment string) error {
 	return nil
 }
 
-// whole reports whether a segment's file still has all of its space: some had their unused end trimmed.
-func (s *spares) whole(segment string) (bool, error) {
+// hasFullSize reports whether a segment's file still has all of its space: some had their unused end trimmed.
+func (s *spares) hasFullSize(segment string) (bool, error) {
 	size, err := fileSize(s.o, segment)
 	return size >= s.o.SegmentBytes, err
 }
@@ -187,11 +187,12 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// wantFilled asks for a filled spare. The zeros are spread over the given time, so that they hardly slow the flushes.
-func (s *spares) wantFilled(within time.Duration) {
+// requestZeroFill asks for a filled spare. The zeros are spread over the given time, so that they hardly slow the
+// flushes.
+func (s *spares) requestZeroFill(within time.Duration) {
 	pause := within / time.Duration(1+s.o.SegmentBytes/fillStep)
 	s.mu.Lock()
-	s.fill, s.resting = min(max(pause, leastFillPause), mostFillPause), false
+	s.fillPause, s.resting = min(max(pause, leastFillPause), mostFillPause), false
 	s.mu.Unlock()
 	s.signal()
 }
@@ -209,15 +210,15 @@ func (s *spares) stop() { close(s.quit) }
 func (s *spares) run(j *Journal) {
 	defer close(s.done)
 	for {
-		err := s.takeIn()
+		err := s.recycleReleased()
 		if err == nil {
-			err = s.shed()
+			err = s.removeSurplus()
 		}
 		if err == nil {
-			err = s.top()
+			err = s.replenish()
 		}
 		if err == nil {
-			err = s.fillOne()
+			err = s.zeroFillOne()
 		}
 		s.setNoSpace(errors.Is(err, ErrNoSpace))
 		if err != nil && !errors.Is(err, ErrNoSpace) {
@@ -239,11 +240,11 @@ func (s *spares) run(j *Journal) {
 	}
 }
 
-// top reserves segments until there are enough.
-func (s *spares) top() error {
+// replenish reserves segments until there are enough.
+func (s *spares) replenish() error {
 	for {
 		s.mu.Lock()
-		enough := len(s.ready) >= s.wanted()
+		enough := len(s.ready) >= s.targetCount()
 		if !enough {
 			s.number++
 		}
@@ -275,22 +276,23 @@ func (s *spares) stopped() bool {
 	}
 }
 
-// fillOne writes zeros over a spare if one is wanted and none is filled. Meanwhile nobody can take that spare.
-func (s *spares) fillOne() error {
+// zeroFillOne writes zeros over a spare if one is wanted and none is filled. Meanwhile nobody can take that spare.
+func (s *spares) zeroFillOne() error {
 	s.mu.Lock()
-	wanted, pause := s.fill > 0, s.fill
-	s.fill = 0
+	wanted, pause := s.fillPause > 0, s.fillPause
+	s.fillPause = 0
 	for _, r := range s.ready {
 		wanted = wanted && !r.filled
 	}
-	if !wanted || len(s.ready) == 0 || len(s.ready) == 1 && s.wanted() > 1 { // Begin may have counted on the last one
+	// Begin may have counted on the last spare.
+	if !wanted || len(s.ready) == 0 || len(s.ready) == 1 && s.targetCount() > 1 {
 		s.mu.Unlock()
 		return nil
 	}
 	r := s.ready[0]
 	s.ready = s.ready[1:]
 	s.mu.Unlock()
-	err := s.writeOver(r.name, pause)
+	err := s.writeZerosSlowly(r.name, pause)
 	if err != nil && !errors.Is(err, syscall.ENOSPC) {
 		return fmt.Errorf("filling a spare segment: %w", err)
 	}
@@ -300,7 +302,7 @@ func (s *spares) fillOne() error {
 	return nil
 }
 
-func (s *spares) writeOver(name string, pause time.Duration) error {
+func (s *spares) writeZerosSlowly(name string, pause time.Duration) error {
 	f, err := s.o.FS.OpenWrite(s.o.path(name))
 	if err != nil {
 		return err
@@ -311,7 +313,7 @@ func (s *spares) writeOver(name string, pause time.Duration) error {
 			err = f.SyncData()
 		}
 		if err == nil {
-			pause = s.pause(pause)
+			pause = s.pauseFill(pause)
 		}
 	}
 	if closeErr := f.Close(); err == nil {
@@ -320,9 +322,9 @@ func (s *spares) writeOver(name string, pause time.Duration) error {
 	return err
 }
 
-// pause waits between two steps of a fill, and returns the next pause. That is the least one if other work is waiting.
-// If the load has risen and a spare was taken, pause replaces that at once.
-func (s *spares) pause(d time.Duration) time.Duration {
+// pauseFill waits between two steps of a fill, and returns the next pause. That is the least one if other work is
+// waiting. If the load has risen and a spare was taken, pause replaces that at once.
+func (s *spares) pauseFill(d time.Duration) time.Duration {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -330,7 +332,7 @@ func (s *spares) pause(d time.Duration) time.Duration {
 	case <-s.quit:
 	}
 	if len(s.wake) > 0 {
-		_ = s.top() // run tries again after the fill, and handles the error
+		_ = s.replenish() // run tries again after the fill, and handles the error
 		return leastFillPause
 	}
 	return d

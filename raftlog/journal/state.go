@@ -43,8 +43,8 @@ type logState struct {
 
 func newLogState() *logState { return &logState{groups: make(map[uint16]*groupState)} }
 
-// group returns the group's state, and makes it if there is none.
-func (s *logState) group(id uint16) *groupState {
+// ensureGroup returns the group's state, and makes it if there is none.
+func (s *logState) ensureGroup(id uint16) *groupState {
 	g := s.groups[id]
 	if g == nil {
 		g = &groupState{base: 1}
@@ -53,8 +53,8 @@ func (s *logState) group(id uint16) *groupState {
 	return g
 }
 
-// ids returns the groups in rising order.
-func (s *logState) ids() []uint16 {
+// groupIDs returns the groups in rising order.
+func (s *logState) groupIDs() []uint16 {
 	ids := make([]uint16, 0, len(s.groups))
 	for id := range s.groups {
 		ids = append(ids, id)
@@ -63,23 +63,23 @@ func (s *logState) ids() []uint16 {
 	return ids
 }
 
-// drop forgets everything that the groups have in a closed segment. It fails if an entry of a log is there.
-func (s *logState) drop(segment uint64) error {
+// dropSegment forgets everything that the groups have in a closed segment. It fails if an entry of a log is there.
+func (s *logState) dropSegment(segment uint64) error {
 	for id, g := range s.groups {
-		if from, to := g.in(segment); from < to && g.runs[to-1].last >= g.base {
+		if from, to := g.runsInSegment(segment); from < to && g.runs[to-1].last >= g.base {
 			return fmt.Errorf("%w: dropped segment %d contains entry %d of group %d",
 				errRecord, segment, g.runs[to-1].last, id)
 		}
 	}
 	for _, g := range s.groups {
-		from, to := g.in(segment)
+		from, to := g.runsInSegment(segment)
 		g.runs = slices.Delete(g.runs, from, to)
 	}
 	return nil
 }
 
-// in returns the range of runs that are in a closed segment.
-func (g *groupState) in(segment uint64) (from, to int) {
+// runsInSegment returns the range of runs that are in a closed segment.
+func (g *groupState) runsInSegment(segment uint64) (from, to int) {
 	from = sort.Search(len(g.runs), func(i int) bool { return g.runs[i].segment >= segment })
 	for to = from; to < len(g.runs) && g.runs[to].segment == segment; to++ {
 	}
@@ -90,12 +90,12 @@ func (g *groupState) in(segment uint64) (from, to int) {
 // means damage.
 func (s *logState) apply(rec *record, place, off uint32) error {
 	if rec.kind == recordDrop {
-		return s.drop(rec.index)
+		return s.dropSegment(rec.index)
 	}
 	if len(s.groups) >= MaxGroups && s.groups[rec.group] == nil {
 		return fmt.Errorf("%w: more than %d groups", errRecord, MaxGroups)
 	}
-	g := s.group(rec.group)
+	g := s.ensureGroup(rec.group)
 	switch rec.kind {
 	case recordEntry:
 		if rec.index < g.base {
@@ -144,7 +144,7 @@ func (g *groupState) truncate(from uint64) {
 
 // bounds returns the first and the last index of the log, 0 and 0 if it is empty.
 func (g *groupState) bounds() (first, last uint64) {
-	runs := g.log()
+	runs := g.liveRuns()
 	if len(runs) > 0 {
 		first, last = max(runs[0].first, g.base), runs[len(runs)-1].last
 	}
@@ -157,8 +157,8 @@ func (g *groupState) bounds() (first, last uint64) {
 	return first, last
 }
 
-// log returns the runs that hold entries of the log. The first may begin below the base.
-func (g *groupState) log() []run {
+// liveRuns returns the runs that hold entries of the log. The first may begin below the base.
+func (g *groupState) liveRuns() []run {
 	return g.runs[sort.Search(len(g.runs), func(i int) bool { return g.runs[i].last >= g.base }):]
 }
 
@@ -174,8 +174,8 @@ func (g *groupState) findRun(index uint64) (segment uint64, ok bool) {
 	return 0, false
 }
 
-// covers reports whether the log holds the entry.
-func (g *groupState) covers(index uint64) bool {
+// hasEntry reports whether the log holds the entry.
+func (g *groupState) hasEntry(index uint64) bool {
 	if index < g.base {
 		return false
 	}
@@ -200,8 +200,8 @@ func (s *logState) closeSegment(segment uint64) {
 	}
 }
 
-// index returns the open slots of all groups as the index of the segment that they are in.
-func (s *logState) index() segmentIndex {
+// openSegmentIndex returns the open slots of all groups as the index of the segment that they are in.
+func (s *logState) openSegmentIndex() segmentIndex {
 	x := segmentIndex{}
 	for id, g := range s.groups {
 		if len(g.open) > 0 {

@@ -16,7 +16,7 @@ type closedSegment struct {
 	made   uint64 // unix seconds
 }
 
-func (c *closedSegment) begun() time.Time { return time.Unix(int64(c.made), 0) }
+func (c *closedSegment) createdAt() time.Time { return time.Unix(int64(c.made), 0) }
 
 // stateBlock holds the state of the journal before its segment: the older segments, and every group. So nothing but
 // entries is lost when an older segment is dropped. After a restart the block says where the previous segment ends.
@@ -57,7 +57,7 @@ func (b *stateBlock) encode() []byte {
 		before = c.number
 		position[c.number] = uint64(i)
 	}
-	ids := b.state.ids()
+	ids := b.state.groupIDs()
 	dst = codec.AppendUvarint(dst, uint64(len(ids)))
 	for _, id := range ids {
 		dst = b.state.groups[id].encode(codec.AppendU16(dst, id), position)

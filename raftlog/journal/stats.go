@@ -55,7 +55,7 @@ type stats struct {
 	end int64
 }
 
-func (s *stats) flushed(bytes, records int, end uint32, took time.Duration) {
+func (s *stats) countFlush(bytes, records int, end uint32, took time.Duration) {
 	bucket := len(fsyncBounds)
 	for i, bound := range fsyncBounds {
 		if took <= bound {
@@ -80,14 +80,14 @@ func (s *stats) countWrite(took time.Duration) {
 	s.s.Writes.Time += took
 }
 
-func (s *stats) marked() {
+func (s *stats) countMarkWrite() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.s.Marks++
 }
 
-// began notes that a new segment is open; rolled says that another one was ended for it.
-func (s *stats) began(end uint32, rolled bool) {
+// countNewSegment notes that a new segment is open; rolled says that another one was ended for it.
+func (s *stats) countNewSegment(end uint32, rolled bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.end = int64(end)
@@ -112,7 +112,7 @@ func (j *Journal) Stats() Stats {
 	j.mu.RLock()
 	s.Segments = len(j.closed) + 1
 	if len(j.closed) > 0 {
-		s.Oldest = j.closed[0].begun()
+		s.Oldest = j.closed[0].createdAt()
 	}
 	for _, c := range j.closed {
 		s.ClosedBytes += int64(c.end)

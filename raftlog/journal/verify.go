@@ -2,13 +2,13 @@ package journal
 
 import "fmt"
 
-// verify checks the older segments that hold entries of a log, newest first. Each must be there, belong to this
-// journal, end with the chunk that the next one was written after, and hold the entries that the newest state block
-// says. The newest VerifyBytes of them are read in full; in the others, damage is found when it is read.
-func (j *Journal) verify(last *replay) error {
+// verifyClosedSegments checks the older segments that hold entries of a log, newest first. Each must be there, belong
+// to this journal, end with the chunk that the next one was written after, and hold the entries that the newest state
+// block says. The newest VerifyBytes of them are read in full; in the others, damage is found when it is read.
+func (j *Journal) verifyClosedSegments(last *replay) error {
 	needed := make(map[uint64]map[uint16][]run)
 	for id, g := range last.state.groups {
-		for _, r := range g.log() {
+		for _, r := range g.liveRuns() {
 			if needed[r.segment] == nil {
 				needed[r.segment] = make(map[uint16][]run)
 			}
@@ -16,12 +16,12 @@ func (j *Journal) verify(last *replay) error {
 		}
 	}
 	left := j.o.VerifyBytes
-	next := link{number: last.segment.number, prev: last.firstPrev, known: true}
+	next := chainLink{number: last.segment.number, prev: last.firstPrev, known: true}
 	closed := last.block.closed
 	for i := len(closed) - 1; i >= 0; i-- {
 		c := closed[i]
 		if len(needed[c.number]) == 0 {
-			next = link{}
+			next = chainLink{}
 			continue
 		}
 		var err error
@@ -33,31 +33,31 @@ func (j *Journal) verify(last *replay) error {
 	return nil
 }
 
-// link holds what a segment's first chunk says of the segment before it, if that chunk was read.
-type link struct {
+// chainLink holds what a segment's first chunk says of the segment before it, if that chunk was read.
+type chainLink struct {
 	number uint64
 	prev   tag
 	known  bool
 }
 
-func (j *Journal) verifySegment(c closedSegment, next link, runs map[uint16][]run, whole bool) (link, error) {
+func (j *Journal) verifySegment(c closedSegment, next chainLink, runs map[uint16][]run, whole bool) (chainLink, error) {
 	s, err := openSegment(&j.o, c.number)
 	if err != nil {
-		return link{}, err
+		return chainLink{}, err
 	}
-	seen, index, err := inspect(s, c, whole)
+	seen, index, err := inspectSegment(s, c, whole)
 	if err == nil {
-		err = seen.check(s, c, next)
+		err = seen.checkChain(s, c, next)
 	}
 	if err == nil && index != nil {
-		err = holdsRuns(s, c, index, runs)
+		err = checkRunsPresent(s, c, index, runs)
 	}
 	if err != nil || index == nil {
 		s.file.Close()
-		return link{number: c.number, prev: seen.first, known: seen.front}, err
+		return chainLink{number: c.number, prev: seen.first, known: seen.front}, err
 	}
 	j.handles.put(s, index)
-	return link{number: c.number, prev: seen.first, known: seen.front}, nil
+	return chainLink{number: c.number, prev: seen.first, known: seen.front}, nil
 }
 
 // inspection holds what was read of the two ends of a closed segment.
@@ -66,23 +66,24 @@ type inspection struct {
 	front, back bool // which of them was seen
 }
 
-// check compares the segment's last tag with the one that the next segment was written after, if that one is still
+// checkChain compares the segment's last tag with the one that the next segment was written after, if that one is still
 // there.
-func (i inspection) check(s *segmentFile, c closedSegment, next link) error {
+func (i inspection) checkChain(s *segmentFile, c closedSegment, next chainLink) error {
 	if next.known && next.number == c.number+1 && i.back && next.prev != i.last {
-		return s.damaged(c.end, "this segment is not the predecessor of segment %s", segmentName(next.number))
+		return s.newDamagedError(c.end, "this segment is not the predecessor of segment %s", segmentName(next.number))
 	}
 	return nil
 }
 
-// inspect reads a closed segment: all of it, or only its size, its first chunk and its index.
-func inspect(s *segmentFile, c closedSegment, whole bool) (inspection, segmentIndex, error) {
+// inspectSegment reads a closed segment: all of it, or only its size, its first chunk and its index.
+func inspectSegment(s *segmentFile, c closedSegment, whole bool) (inspection, segmentIndex, error) {
 	size, err := s.file.Size()
 	if err != nil {
 		return inspection{}, nil, fmt.Errorf("getting the size of %s: %w", s.path, err)
 	}
 	if size < int64(c.end) {
-		return inspection{}, nil, s.damaged(uint32(size), "the segment is truncated; it was %d bytes long", c.end)
+		return inspection{}, nil, s.newDamagedError(uint32(size),
+			"the segment is truncated; it was %d bytes long", c.end)
 	}
 	if whole {
 		index, seen, err := rebuildIndex(s, c)
@@ -90,7 +91,7 @@ func inspect(s *segmentFile, c closedSegment, whole bool) (inspection, segmentIn
 	}
 	first, err := newChunkReader(s).read(firstPlace)
 	if err != nil {
-		return inspection{}, nil, s.blame(firstPlace, err)
+		return inspection{}, nil, s.classifyError(firstPlace, err)
 	}
 	seen := inspection{first: first.prev, front: true}
 	if c.index == 0 {
@@ -101,11 +102,12 @@ func inspect(s *segmentFile, c closedSegment, whole bool) (inspection, segmentIn
 	return seen, index, err
 }
 
-func holdsRuns(s *segmentFile, c closedSegment, index segmentIndex, runs map[uint16][]run) error {
+func checkRunsPresent(s *segmentFile, c closedSegment, index segmentIndex, runs map[uint16][]run) error {
 	for id, rs := range runs {
 		for _, r := range rs {
-			if !index.holds(id, r) {
-				return s.damaged(c.end, "entries %d to %d of group %d are not in the segment", r.first, r.last, id)
+			if !index.containsRun(id, r) {
+				return s.newDamagedError(c.end, "entries %d to %d of group %d are not in the segment",
+					r.first, r.last, id)
 			}
 		}
 	}
@@ -128,10 +130,10 @@ func rebuildIndex(s *segmentFile, c closedSegment) (segmentIndex, inspection, er
 	if err != nil {
 		return nil, inspection{}, err
 	}
-	if err := r.whole(c.end); err != nil {
+	if err := r.readToEnd(c.end); err != nil {
 		return nil, inspection{}, err
 	}
-	return r.state.index(), inspection{first: r.firstPrev, front: true, last: r.lastTag, back: true}, nil
+	return r.state.openSegmentIndex(), inspection{first: r.firstPrev, front: true, last: r.lastTag, back: true}, nil
 }
 
 // readIndex reads the index at a closed segment's end, and returns the tag of the segment's last chunk with it.
@@ -140,7 +142,7 @@ func readIndex(s *segmentFile, c closedSegment) (index segmentIndex, last tag, e
 	for place := c.index; place < c.end; {
 		found, err := chunks.read(place)
 		if err == nil {
-			err = records.take(found, func(l *located) (err error) {
+			err = records.parseChunk(found, func(l *locatedRecord) (err error) {
 				if l.kind != recordIndex || index != nil {
 					return fmt.Errorf("%w: unexpected %v record with the index", errRecord, l.kind)
 				}
@@ -149,12 +151,12 @@ func readIndex(s *segmentFile, c closedSegment) (index segmentIndex, last tag, e
 			})
 		}
 		if err != nil {
-			return nil, last, s.blame(place, err)
+			return nil, last, s.classifyError(place, err)
 		}
 		place, last = found.end(), found.tag
 	}
 	if index == nil {
-		return nil, last, s.damaged(c.index, "the segment's index is not at its recorded offset")
+		return nil, last, s.newDamagedError(c.index, "the segment's index is not at its recorded offset")
 	}
 	return index, last, nil
 }

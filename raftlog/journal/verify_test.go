@@ -18,7 +18,7 @@ func TestRunsMustBeInTheirSegment(t *testing.T) {
 	if err := Create(o); err != nil {
 		t.Fatal(err)
 	}
-	if err := o.fill(); err != nil {
+	if err := o.applyDefaults(); err != nil {
 		t.Fatal(err)
 	}
 	first, err := openSegment(&o, 1)
@@ -31,14 +31,14 @@ func TestRunsMustBeInTheirSegment(t *testing.T) {
 		t.Fatal(err)
 	}
 	state := newLogState()
-	state.group(1).runs = []run{{segment: 1, first: 1, last: 5}}
-	b := newSegment{
+	state.ensureGroup(1).runs = []run{{segment: 1, first: 1, last: 5}}
+	b := segmentBuilder{
 		o: &o, number: 2, prev: r.lastTag, closed: []closedSegment{{number: 1, end: r.confirmed}}, state: state,
 	}
 	if b.spare, err = reserveSpare(&o, 1, firstPlace); err != nil {
 		t.Fatal(err)
 	}
-	second, err := b.make()
+	second, err := b.build()
 	if err != nil {
 		t.Fatal(err)
 	}

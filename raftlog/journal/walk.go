@@ -29,14 +29,14 @@ type Item struct {
 // last valid chunk. Walk reports corruption as an item with a note, and continues. It may run while the journal is
 // being written, in which case it stops at the writer's current position.
 func Walk(o Options, visit func(Item) error) error {
-	if err := o.fill(); err != nil {
+	if err := o.applyDefaults(); err != nil {
 		return err
 	}
-	files, err := list(&o)
+	files, err := listFiles(&o)
 	if err != nil {
 		return err
 	}
-	if err := visit(walkMark(&o, files.mark)); err != nil {
+	if err := visit(describeMark(&o, files.mark)); err != nil {
 		return err
 	}
 	for _, number := range files.segments {
@@ -47,7 +47,7 @@ func Walk(o Options, visit func(Item) error) error {
 	return nil
 }
 
-func walkMark(o *Options, there bool) Item {
+func describeMark(o *Options, there bool) Item {
 	item := Item{File: markName, What: "mark"}
 	if !there {
 		item.Note = "missing"
@@ -92,7 +92,7 @@ func walkSegment(o *Options, number uint64, visit func(Item) error) error {
 		c, err := chunks.read(place)
 		var failed *readError
 		if errors.As(err, &failed) {
-			return s.blame(place, err)
+			return s.classifyError(place, err)
 		}
 		if err != nil {
 			return visit(Item{File: name, Offset: int64(place), What: "end", Note: err.Error()})
@@ -102,8 +102,8 @@ func walkSegment(o *Options, number uint64, visit func(Item) error) error {
 			return err
 		}
 		var stop error
-		err = records.take(c, func(l *located) error {
-			stop = visit(walkRecord(name, l))
+		err = records.parseChunk(c, func(l *locatedRecord) error {
+			stop = visit(describeRecord(name, l))
 			return stop
 		})
 		if stop != nil {
@@ -116,18 +116,18 @@ func walkSegment(o *Options, number uint64, visit func(Item) error) error {
 	}
 }
 
-func walkRecord(name string, l *located) Item {
+func describeRecord(name string, l *locatedRecord) Item {
 	item := Item{
 		File: name, Offset: int64(l.place), What: l.kind.String(), Group: l.group, Index: l.index, Term: l.term,
 		Kind: l.entryKind, VoteTerm: l.voteTerm, Candidate: l.candidate, Bytes: l.length,
 	}
 	if l.kind == recordState {
-		item.Note = walkState(l.data)
+		item.Note = describeStateBlock(l.data)
 	}
 	return item
 }
 
-func walkState(body []byte) string {
+func describeStateBlock(body []byte) string {
 	block, err := parseStateBlock(body)
 	if err != nil {
 		return err.Error()
@@ -137,7 +137,7 @@ func walkState(body []byte) string {
 		c := block.closed[n-1]
 		note += fmt.Sprintf(", after %s to offset %d", segmentName(c.number), c.end)
 	}
-	for _, id := range slices.Sorted(slices.Values(block.state.ids())) {
+	for _, id := range slices.Sorted(slices.Values(block.state.groupIDs())) {
 		g := block.state.groups[id]
 		first, last := g.bounds()
 		note += fmt.Sprintf("; group %d term %d base %d entries %d to %d", id, g.term, g.base, first, last)

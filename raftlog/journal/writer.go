@@ -28,34 +28,34 @@ type writer struct {
 	done   chan struct{}
 
 	// fences has what the next request of each group is checked against. Every accepted request counts, durable or not.
-	fences map[uint16]*fence
+	groups map[uint16]*acceptedState
 
-	taken    []*request
-	accepted []*request
-	effects  []effect
+	taken          []*request
+	accepted       []*request
+	pendingRecords []pendingRecord
 
-	loose   bool      // segments were dropped
-	markDue time.Time // when the mark must be written; zero if it is up to date
-	timer   *time.Timer
+	hasUnusedSegments bool      // segments were dropped
+	markDue           time.Time // when the mark must be written; zero if it is up to date
+	timer             *time.Timer
 }
 
-// fence is what the next record of a group is checked against.
-type fence struct {
+// acceptedState is what the next record of a group is checked against.
+type acceptedState struct {
 	ballot
 	base uint64
 }
 
-// effect is a record of the flush with its place. It is published when it is durable.
-type effect struct {
+// pendingRecord is a record of the flush with its place. It is published when it is durable.
+type pendingRecord struct {
 	record
 	placement
 }
 
 func newWriter(j *Journal, active *activeSegment) *writer {
-	w := &writer{j: j, active: active, done: make(chan struct{}), fences: make(map[uint16]*fence),
+	w := &writer{j: j, active: active, done: make(chan struct{}), groups: make(map[uint16]*acceptedState),
 		timer: time.NewTimer(maxSegmentAge)}
 	for id, g := range j.state.groups {
-		w.fences[id] = &fence{ballot: ballot{g.term, g.voteTerm, g.candidate}, base: g.base}
+		w.groups[id] = &acceptedState{ballot: ballot{g.term, g.voteTerm, g.candidate}, base: g.base}
 	}
 	return w
 }
@@ -64,25 +64,25 @@ func (w *writer) run() {
 	defer close(w.done)
 	defer w.timer.Stop()
 	for {
-		w.sleep()
+		w.awaitWork()
 		var closed bool
-		w.taken, closed = w.j.queue.take(w.taken[:0])
+		w.taken, closed = w.j.queue.takeAll(w.taken[:0])
 		for rest := w.taken; len(rest) > 0; {
-			n := flushLength(rest)
+			n := countRequestsInFlush(rest)
 			w.flush(rest[:n])
 			rest = rest[n:]
 		}
 		clear(w.taken)
-		w.keepUp(time.Now())
+		w.runMaintenance(time.Now())
 		if closed {
-			w.finish()
+			w.closeFiles()
 			return
 		}
 	}
 }
 
-// sleep waits for requests, or until the mark or the segment is due.
-func (w *writer) sleep() {
+// awaitWork waits for requests, or until the mark or the segment is due.
+func (w *writer) awaitWork() {
 	due := w.active.made.Add(maxSegmentAge)
 	if !w.markDue.IsZero() && w.markDue.Before(due) {
 		due = w.markDue
@@ -94,8 +94,8 @@ func (w *writer) sleep() {
 	}
 }
 
-// flushLength returns how many of the requests go into one flush, at least one.
-func flushLength(rs []*request) int {
+// countRequestsInFlush returns how many of the requests go into one flush, at least one.
+func countRequestsInFlush(rs []*request) int {
 	size := 0
 	for n, r := range rs {
 		size += r.diskBytes()
@@ -109,7 +109,7 @@ func flushLength(rs []*request) int {
 // flush makes the requests durable and answers every one of them.
 func (w *writer) flush(rs []*request) {
 	if err := w.j.failure.err(); err != nil {
-		refuse(rs, err)
+		refuseRequests(rs, err)
 		return
 	}
 	bound, index := 0, 0
@@ -120,32 +120,32 @@ func (w *writer) flush(rs []*request) {
 	if bound >= longFlushBytes {
 		bound += pageBytes // to fill it up
 	}
-	if !w.room(bound + index) {
-		if err := w.roll(bound + index); errors.Is(err, ErrNoSpace) {
+	if !w.hasRoom(bound + index) {
+		if err := w.rollSegment(bound + index); errors.Is(err, ErrNoSpace) {
 			rs = w.refuseEntries(rs)
 		} else if err != nil {
 			w.j.fail(err)
-			refuse(rs, w.j.failure.err())
+			refuseRequests(rs, w.j.failure.err())
 			return
 		}
 	}
-	if err := w.pack(rs, bound); err != nil {
+	if err := w.writeRequests(rs, bound); err != nil {
 		w.j.fail(err)
-		refuse(w.accepted, w.j.failure.err())
+		refuseRequests(w.accepted, w.j.failure.err())
 		return
 	}
-	w.publish()
-	w.answer()
+	w.publishRecords()
+	w.answerAccepted()
 }
 
-func refuse(rs []*request, err error) {
+func refuseRequests(rs []*request, err error) {
 	for _, r := range rs {
 		r.answer(err)
 	}
 }
 
-// room reports whether a flush of at most size bytes, index included, fits in the open segment.
-func (w *writer) room(size int) bool {
+// hasRoom reports whether a flush of at most size bytes, index included, fits in the open segment.
+func (w *writer) hasRoom(size int) bool {
 	return int64(w.active.end)+int64(size+w.active.entries*slotDiskBytes) <= w.active.reserved-controlBytes
 }
 
@@ -169,41 +169,41 @@ func (w *writer) refuseEntries(rs []*request) []*request {
 	return kept
 }
 
-// pack refuses invalid requests, and writes and syncs the records of the others, which it leaves in accepted.
-func (w *writer) pack(rs []*request, bound int) error {
-	w.accepted, w.effects = w.accepted[:0], w.effects[:0]
-	w.packer.begin(w.active.sealed, w.active.end, w.active.tag, bound)
+// writeRequests refuses invalid requests, and writes and syncs the records of the others, which it leaves in accepted.
+func (w *writer) writeRequests(rs []*request, bound int) error {
+	w.accepted, w.pendingRecords = w.accepted[:0], w.pendingRecords[:0]
+	w.packer.beginFlush(w.active.sealed, w.active.end, w.active.tag, bound)
 	for _, r := range rs {
-		if err := w.accept(r); err != nil {
+		if err := w.validateRequest(r); err != nil {
 			r.answer(err)
 			continue
 		}
 		w.accepted = append(w.accepted, r)
 		for i := range r.entries {
-			w.add(entryRecord(r.group, &r.entries[i]))
+			w.packRecord(entryRecord(r.group, &r.entries[i]))
 		}
 		if r.control.kind != 0 {
-			w.add(r.control)
+			w.packRecord(r.control)
 		}
 	}
-	w.packer.close()
+	w.packer.closeChunk()
 	if len(w.packer.buf) == 0 {
 		return nil
 	}
 	if len(w.packer.buf) >= longFlushBytes {
-		w.packer.align()
+		w.packer.padToPage()
 	}
-	return w.writeOut()
+	return w.writePacked()
 }
 
-func (w *writer) add(rec record) {
-	place, off := w.packer.add(&rec)
+func (w *writer) packRecord(rec record) {
+	place, off := w.packer.addRecord(&rec)
 	rec.data = nil
-	w.effects = append(w.effects, effect{rec, placement{place, off}})
+	w.pendingRecords = append(w.pendingRecords, pendingRecord{rec, placement{place, off}})
 }
 
-// writeOut writes and syncs the packed flush.
-func (w *writer) writeOut() error {
+// writePacked writes and syncs the packed flush.
+func (w *writer) writePacked() error {
 	began := time.Now()
 	if err := writeFull(w.active.file, w.packer.buf, int64(w.active.end)); err != nil {
 		return fmt.Errorf("writing the journal: %w", err)
@@ -215,16 +215,16 @@ func (w *writer) writeOut() error {
 	took := time.Since(start)
 	w.j.stats.countWrite(time.Since(began))
 	w.active.end, w.active.tag = w.packer.place(), w.packer.prev
-	w.j.reached.Store(placeIn(w.active.number, w.active.end))
-	w.j.stats.flushed(len(w.packer.buf), len(w.effects), w.active.end, took)
+	w.j.reached.Store(encodePosition(w.active.number, w.active.end))
+	w.j.stats.countFlush(len(w.packer.buf), len(w.pendingRecords), w.active.end, took)
 	if w.markDue.IsZero() {
 		w.markDue = start.Add(markEvery)
 	}
 	w.active.flushes++
-	if !w.active.prepared && int64(w.active.end) > w.j.o.SegmentBytes/4 {
-		w.active.prepared = true
+	if !w.active.fillDecided && int64(w.active.end) > w.j.o.SegmentBytes/4 {
+		w.active.fillDecided = true
 		if w.active.worthFilling() {
-			w.j.spares.wantFilled(time.Since(w.active.made)) // as long as this quarter took
+			w.j.spares.requestZeroFill(time.Since(w.active.made)) // as long as this quarter took
 		}
 	}
 	return nil
@@ -237,30 +237,30 @@ const fillBelowBytes = 128 << 10
 
 // worthFilling reports whether the flushes of this segment were so short that the next segment should be filled.
 func (a *activeSegment) worthFilling() bool {
-	return int64(a.end-a.named) < int64(a.flushes)*fillBelowBytes
+	return int64(a.end-a.initialEnd) < int64(a.flushes)*fillBelowBytes
 }
 
-// publish shows readers what the flush has changed.
-func (w *writer) publish() {
+// publishRecords shows readers what the flush has changed.
+func (w *writer) publishRecords() {
 	w.j.mu.Lock()
 	defer w.j.mu.Unlock()
-	for i := range w.effects {
-		e := &w.effects[i]
+	for i := range w.pendingRecords {
+		e := &w.pendingRecords[i]
 		switch e.kind {
 		case recordEntry:
 			w.active.entries++
 		case recordDrop:
-			w.loose = true
+			w.hasUnusedSegments = true
 		}
 		if err := w.j.state.apply(&e.record, e.place, e.off); err != nil {
 			panic(fmt.Sprintf("journal: cannot apply an accepted record: %v", err))
 		}
 	}
-	clear(w.effects)
+	clear(w.pendingRecords)
 }
 
-// answer answers the accepted requests; terms and votes only after the mark has them as well.
-func (w *writer) answer() {
+// answerAccepted answers the accepted requests; terms and votes only after the mark has them as well.
+func (w *writer) answerAccepted() {
 	voted := false
 	for _, r := range w.accepted {
 		if r.voted {
@@ -280,22 +280,23 @@ func (w *writer) answer() {
 	clear(w.accepted)
 }
 
-// keepUp writes the mark and ends the segment when they are due, and gives up segments that are no longer needed.
-func (w *writer) keepUp(now time.Time) {
+// runMaintenance writes the mark and ends the segment when they are due, and gives up segments that are no longer
+// needed.
+func (w *writer) runMaintenance(now time.Time) {
 	if w.j.failure.err() != nil {
 		w.markDue = time.Time{}
 		w.active.made = now
 		return
 	}
 	if now.Sub(w.active.made) >= maxSegmentAge {
-		if err := w.roll(0); errors.Is(err, ErrNoSpace) {
+		if err := w.rollSegment(0); errors.Is(err, ErrNoSpace) {
 			w.active.made = now.Add(time.Minute - maxSegmentAge) // again in a minute
 		} else if err != nil {
 			w.j.fail(err)
 			return
 		}
 	}
-	if err := w.release(); err != nil {
+	if err := w.releaseSegments(); err != nil {
 		return
 	}
 	if w.j.probe.Swap(false) || !w.markDue.IsZero() && !now.Before(w.markDue) {
@@ -322,13 +323,13 @@ func (w *writer) writeMark() error {
 		return w.j.failure.err()
 	}
 	w.markDue = time.Time{}
-	w.j.stats.marked()
+	w.j.stats.countMarkWrite()
 	w.j.stats.countWrite(time.Since(began))
 	return nil
 }
 
-// finish ends the open segment in good order and closes the writer's files.
-func (w *writer) finish() {
+// closeFiles ends the open segment in good order and closes the writer's files.
+func (w *writer) closeFiles() {
 	if w.j.failure.err() == nil {
 		if _, err := w.endSegment(); err != nil {
 			w.j.fail(err)
