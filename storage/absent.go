@@ -24,7 +24,7 @@ const maxGroups = 64
 func absentKey(group uint16) []byte { return newKey(nil, formatGroup, tableAbsent).u16(group) }
 
 func readAbsent(state pebble.Reader, group uint16) (bool, error) {
-	err := get(state, absentKey(group), func([]byte) error { return nil })
+	err := getRow(state, absentKey(group), func([]byte) error { return nil })
 	if errors.Is(err, ErrNotFound) {
 		return false, nil
 	}
@@ -104,7 +104,7 @@ func (s *Stores) Remains(group uint16) (bool, error) {
 
 func groupBounds(group uint16) (from, to []byte) {
 	from = newKey(nil, group, 0)[:2]
-	return from, after(from)
+	return from, prefixEnd(from)
 }
 
 func (s *Stores) hasRows(k Kind, group uint16) (bool, error) {
@@ -125,14 +125,14 @@ func (s *Stores) deleteGroup(k Kind, group uint16) (had bool, err error) {
 	return had, err
 }
 
-// present is a store whose reads fail while a group is absent. It checks after each read, so a read that races with
-// [Stores.MarkAbsent] either fails or sees no deletion. An iterator keeps the rows that it was created with.
-type present struct {
+// absenceGuard is a store whose reads fail while a group is absent. It checks after each read, so a read that races
+// with [Stores.MarkAbsent] either fails or sees no deletion. An iterator keeps the rows that it was created with.
+type absenceGuard struct {
 	*pebble.DB
 	absent *atomic.Bool
 }
 
-func (p *present) Get(key []byte) ([]byte, io.Closer, error) {
+func (p *absenceGuard) Get(key []byte) ([]byte, io.Closer, error) {
 	row, closer, err := p.DB.Get(key)
 	if !p.absent.Load() {
 		return row, closer, err
@@ -143,11 +143,11 @@ func (p *present) Get(key []byte) ([]byte, io.Closer, error) {
 	return nil, nil, ErrAbsent
 }
 
-func (p *present) NewIter(o *pebble.IterOptions) (*pebble.Iterator, error) {
+func (p *absenceGuard) NewIter(o *pebble.IterOptions) (*pebble.Iterator, error) {
 	return p.NewIterWithContext(context.Background(), o)
 }
 
-func (p *present) NewIterWithContext(ctx context.Context, o *pebble.IterOptions) (*pebble.Iterator, error) {
+func (p *absenceGuard) NewIterWithContext(ctx context.Context, o *pebble.IterOptions) (*pebble.Iterator, error) {
 	iter, err := p.DB.NewIterWithContext(ctx, o)
 	if err == nil && p.absent.Load() {
 		iter.Close()

@@ -29,9 +29,9 @@ func appendApplied(dst []byte, a Applied, timeMillis int64) []byte {
 
 func decodeApplied(row []byte, a *Applied) (timeMillis int64, err error) {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	a.Index, a.Term, timeMillis = r.U64(), r.U64(), int64(r.U64())
-	return timeMillis, damaged("applied", r.Done())
+	return timeMillis, wrapDamaged("applied", r.Done())
 }
 
 func appendConfig(dst []byte, a Applied) []byte {
@@ -42,10 +42,10 @@ func appendConfig(dst []byte, a Applied) []byte {
 
 func decodeConfig(row []byte, a *Applied) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	a.ConfigIndex = r.U64()
 	a.Config = append([]byte(nil), r.Rest()...)
-	return damaged("configuration", r.Done())
+	return wrapDamaged("configuration", r.Done())
 }
 
 // putApplied writes a group's applied row, and its configuration row if that changed.
@@ -67,12 +67,12 @@ func readApplied(from pebble.Reader, group uint16) (Applied, error) {
 }
 
 func readAppliedTime(from pebble.Reader, group uint16) (a Applied, timeMillis int64, err error) {
-	err = get(from, newKey(nil, group, tableApplied), func(row []byte) error {
+	err = getRow(from, newKey(nil, group, tableApplied), func(row []byte) error {
 		timeMillis, err = decodeApplied(row, &a)
 		return err
 	})
 	if err == nil {
-		err = get(from, newKey(nil, group, tableConfig), func(row []byte) error { return decodeConfig(row, &a) })
+		err = getRow(from, newKey(nil, group, tableConfig), func(row []byte) error { return decodeConfig(row, &a) })
 	}
 	if errors.Is(err, ErrNotFound) {
 		err = nil
@@ -137,8 +137,8 @@ func durableApplied(db *pebble.DB, group uint16) (a Applied, err error) {
 	return a, iter.Error()
 }
 
-// get reads one row and hands it to decode, which must not keep it.
-func get(from pebble.Reader, k []byte, decode func(row []byte) error) error {
+// getRow reads one row and hands it to decode, which must not keep it.
+func getRow(from pebble.Reader, k []byte, decode func(row []byte) error) error {
 	row, closer, err := from.Get(k)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return ErrNotFound

@@ -16,7 +16,7 @@ import (
 // with the secrets. Use it on a snapshot.
 func (r Reader) BackupRows(fn func(k, row []byte) error) error {
 	lower := r.key(nil, tableApplied)
-	return r.scan(lower, after(lower[:2]), func(k, row []byte) error {
+	return r.scan(lower, prefixEnd(lower[:2]), func(k, row []byte) error {
 		switch k[2] {
 		case tableConfig, tableLayout, tableBackups, tableKeyring:
 			return nil
@@ -27,7 +27,7 @@ func (r Reader) BackupRows(fn func(k, row []byte) error) error {
 
 // StoreRows returns the store-wide rows that the rows of the groups depend on, as the last page of a [NodeSnapshot].
 func (r Reader) StoreRows() (page []byte, err error) {
-	err = get(r.state, keyedHashKey(), func(row []byte) error {
+	err = getRow(r.state, keyedHashKey(), func(row []byte) error {
 		page = codec.AppendBytes(codec.AppendBytes(nil, keyedHashKey()), row)
 		return nil
 	})

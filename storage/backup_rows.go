@@ -9,8 +9,9 @@ import (
 // What can be read from the rows of a backup without planting all of them. They come in pages like those of a
 // [NodeSnapshot], one group at a time. Each function returns [ErrStop] when later pages have nothing for it.
 
-// eachRow calls fn with the rows of a page up to those of the table last. rest is the key without group and table.
-func eachRow(page []byte, last byte, fn func(table byte, rest, k, row []byte) error) error {
+// eachBackupRow calls fn with the rows of a page up to those of the table last. rest is the key without group and
+// table.
+func eachBackupRow(page []byte, last byte, fn func(table byte, rest, k, row []byte) error) error {
 	for r := codec.NewReader(page); r.Len() > 0; {
 		k := r.Bytes(r.Len())
 		row := r.Bytes(r.Len())
@@ -18,7 +19,7 @@ func eachRow(page []byte, last byte, fn func(table byte, rest, k, row []byte) er
 			r.Fail(errValue)
 		}
 		if err := r.Err(); err != nil {
-			return damaged("backup rows", err)
+			return wrapDamaged("backup rows", err)
 		}
 		if k[2] > last {
 			return ErrStop
@@ -32,7 +33,7 @@ func eachRow(page []byte, last byte, fn func(table byte, rest, k, row []byte) er
 
 // MailboxesIn calls fn with the mailboxes in a page of a mail group.
 func MailboxesIn(page []byte, fn func(*Mailbox)) error {
-	return eachRow(page, tableMailbox, func(table byte, rest, _, row []byte) error {
+	return eachBackupRow(page, tableMailbox, func(table byte, rest, _, row []byte) error {
 		if table != tableMailbox || len(rest) != 8 {
 			return nil
 		}
@@ -57,7 +58,7 @@ type ErasureSearch struct {
 
 // Add searches the next page. It returns [ErrStop] when no later page is needed.
 func (s *ErasureSearch) Add(page []byte) error {
-	return eachRow(page, tableErasedName, func(table byte, rest, _, row []byte) (err error) {
+	return eachBackupRow(page, tableErasedName, func(table byte, rest, _, row []byte) (err error) {
 		switch {
 		case table == tableOmission:
 			err = s.Omitted.addRow(row)
@@ -97,14 +98,14 @@ type MailboxSearch struct {
 
 // Add searches the next page. It returns [ErrStop] when no later page is needed.
 func (s *MailboxSearch) Add(page []byte) error {
-	return eachRow(page, tableMailbox, func(table byte, rest, _, row []byte) (err error) {
+	return eachBackupRow(page, tableMailbox, func(table byte, rest, _, row []byte) (err error) {
 		switch {
 		case table == tableName && string(rest) == s.Name:
 			s.number, err = decodeNumber(row)
 			s.named = true
 		case !s.named && (table > tableName || table == tableName && string(rest) > s.Name):
 			return ErrStop
-		case table == tableMailbox && beginsWith(rest, s.number):
+		case table == tableMailbox && hasMailboxPrefix(rest, s.number):
 			s.Found = &Mailbox{Number: s.number}
 			if err = s.Found.decode(row); err == nil {
 				return ErrStop
@@ -114,18 +115,18 @@ func (s *MailboxSearch) Add(page []byte) error {
 	})
 }
 
-func beginsWith(rest []byte, number uint64) bool {
+func hasMailboxPrefix(rest []byte, number uint64) bool {
 	return len(rest) >= 8 && binary.BigEndian.Uint64(rest) == number
 }
 
 // AppendMailboxRows appends to dst the rows of a page that are needed to read one mailbox, its key records, its
 // messages and their session headers.
 func AppendMailboxRows(dst, page []byte, number uint64) ([]byte, error) {
-	err := eachRow(page, tableHeader, func(table byte, rest, k, row []byte) error {
+	err := eachBackupRow(page, tableHeader, func(table byte, rest, k, row []byte) error {
 		if table == tableSession && len(rest) >= 4 {
 			rest = rest[4:] // the day
 		}
-		if table >= tableMailbox && beginsWith(rest, number) {
+		if table >= tableMailbox && hasMailboxPrefix(rest, number) {
 			dst = codec.AppendBytes(codec.AppendBytes(dst, k), row)
 		}
 		return nil

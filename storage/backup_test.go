@@ -97,7 +97,8 @@ func TestEveryMailTableCanBeSplit(t *testing.T) {
 		}
 		number, _ := strconv.ParseUint(table[2], 0, 8)
 		k := newKey(nil, 1, byte(number)).bytes(make([]byte, 32))
-		if err := split.add(k[2], k[3:], k, nil); err != nil && strings.Contains(err.Error(), "belongs to no mailbox") {
+		if err := split.routeRow(k[2], k[3:], k, nil); err != nil &&
+			strings.Contains(err.Error(), "belongs to no mailbox") {
 			t.Errorf("add table%s to numberAt, or list it here as a table of the control group", table[1])
 		}
 	}

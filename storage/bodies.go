@@ -23,7 +23,7 @@ type Placed struct {
 // that term and length at this address.
 func (s *Stores) Body(group uint16, a *Address) (record []byte, err error) {
 	var k [maxKey]byte
-	err = get(s.dbs[Bodies], bodyKey(k[:], group, tableBody, a), func(row []byte) error {
+	err = getRow(s.dbs[Bodies], bodyKey(k[:], group, tableBody, a), func(row []byte) error {
 		var b body
 		if err := b.decode(row); err != nil {
 			return err
@@ -87,9 +87,9 @@ func (b *body) append(dst []byte) []byte {
 // decode does not copy the record: b.record points into row.
 func (b *body) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	b.term, b.record = r.U64(), r.Rest()
-	return damaged("body", r.Done())
+	return wrapDamaged("body", r.Done())
 }
 
 func bodyKey(buf []byte, group uint16, table byte, a *Address) key {
@@ -134,7 +134,7 @@ func (t *Relocation) Commit() error {
 	if len(t.list) == 0 || t.err != nil {
 		return t.err
 	}
-	if t.err = t.join(); t.err != nil {
+	if t.err = t.mergeOverlappingLists(); t.err != nil {
 		return t.err
 	}
 	var k [maxKey]byte
@@ -147,8 +147,8 @@ func (t *Relocation) Commit() error {
 	return t.err
 }
 
-// join merges the lists of earlier relocations that overlap this one into its list.
-func (t *Relocation) join() (err error) {
+// mergeOverlappingLists merges the lists of earlier relocations that overlap this one into its list.
+func (t *Relocation) mergeOverlappingLists() (err error) {
 	iter, err := t.stores.dbs[Bodies].NewIter(&pebble.IterOptions{
 		LowerBound: newKey(nil, t.group, tableRelocation), UpperBound: newKey(nil, t.group, tableRelocation+1),
 	})
@@ -166,10 +166,10 @@ func (t *Relocation) join() (err error) {
 		if err != nil {
 			return err
 		}
-		if comparePlaces(&t.other[len(t.other)-1], &t.list[0]) < 0 {
+		if compareAddresses(&t.other[len(t.other)-1], &t.list[0]) < 0 {
 			break
 		}
-		t.list = t.list.with(t.other)
+		t.list = t.list.mergedWith(t.other)
 		if err := t.batch.Delete(iter.Key(), nil); err != nil {
 			return err
 		}
@@ -184,16 +184,16 @@ func (t *Relocation) Close() error { return t.batch.Close() }
 // length.
 type relocated []Placed
 
-// comparePlaces compares two messages by the addresses of their bodies.
-func comparePlaces(a, b *Placed) int {
+// compareAddresses compares two messages by the addresses of their bodies.
+func compareAddresses(a, b *Placed) int {
 	return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.Offset, b.Offset))
 }
 
-// with returns the messages of both lists, each once.
-func (l relocated) with(other relocated) relocated {
+// mergedWith returns the messages of both lists, each once.
+func (l relocated) mergedWith(other relocated) relocated {
 	all := append(l, other...)
-	slices.SortFunc(all, func(a, b Placed) int { return comparePlaces(&a, &b) })
-	return slices.CompactFunc(all, func(a, b Placed) bool { return comparePlaces(&a, &b) == 0 })
+	slices.SortFunc(all, func(a, b Placed) int { return compareAddresses(&a, &b) })
+	return slices.CompactFunc(all, func(a, b Placed) bool { return compareAddresses(&a, &b) == 0 })
 }
 
 // leastRelocated is the size of the smallest message in a list.
@@ -220,7 +220,7 @@ func (l relocated) append(dst []byte) []byte {
 
 func (l *relocated) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*l = (*l)[:0]
 	n := r.Count(len(row), leastRelocated)
 	var index, end uint64
@@ -245,7 +245,7 @@ func (l *relocated) decode(row []byte) error {
 	if n == 0 {
 		r.Fail(errValue)
 	}
-	return damaged("relocation", r.Done())
+	return wrapDamaged("relocation", r.Done())
 }
 
 // HasRelocated reports whether any body of a group's entries in [from, to) was relocated.

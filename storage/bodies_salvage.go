@@ -33,7 +33,7 @@ var ErrNoRoom = errors.New("not enough disk space to copy the message bodies tha
 func Salvage(ctx context.Context, o Options, from string, groups int, roomBytes int64) (copied int, err error) {
 	old := o
 	old.Dir, old.Fatal = from, func(error) {} // damage is expected there
-	sectors := badSectors{patience: sectorPatience}
+	sectors := badSectors{retriesLeft: sectorRetries}
 	var lost *Stores
 	err = sectors.retry(func() (err error) {
 		lost, err = openBodies(old)
@@ -46,7 +46,7 @@ func Salvage(ctx context.Context, o Options, from string, groups int, roomBytes 
 		return 0, err
 	}
 	defer lost.Close()
-	err = sectors.retry(func() error { return lost.readBodies(ctx, old) })
+	err = sectors.retry(func() error { return lost.verifyBodyFiles(ctx, old) })
 	if err == nil {
 		return 0, errors.Join(o.FS(Bodies).RemoveAll(o.path(Bodies)), syncDir(o.FS(Bodies), o.Dir))
 	}
@@ -54,24 +54,24 @@ func Salvage(ctx context.Context, o Options, from string, groups int, roomBytes 
 		return 0, err
 	}
 	s := salvage{ctx: ctx, lost: lost, sectors: sectors, roomBytes: roomBytes}
-	return s.into(o, groups)
+	return s.copyInto(o, groups)
 }
 
 // badSectors retries reads that fail because of the disk, a limited number of times in all: a disk that is reached over
 // a network may come back.
-type badSectors struct{ patience int }
+type badSectors struct{ retriesLeft int }
 
-const sectorPatience = 10
+const sectorRetries = 10
 
 var sectorPause = time.Second
 
 func (b *badSectors) retry(read func() error) error {
 	for {
 		err := read()
-		if !errors.Is(err, syscall.EIO) || b.patience == 0 {
+		if !errors.Is(err, syscall.EIO) || b.retriesLeft == 0 {
 			return err
 		}
-		b.patience--
+		b.retriesLeft--
 		time.Sleep(sectorPause)
 	}
 }
@@ -96,31 +96,31 @@ type salvage struct {
 	copied    int
 }
 
-func (s *salvage) into(o Options, groups int) (copied int, err error) {
+func (s *salvage) copyInto(o Options, groups int) (copied int, err error) {
 	s.new = &Stores{shared: newShared(o)}
 	defer func() { err = errors.Join(err, s.new.Close()) }()
-	if err = peek(o, Bodies); errors.Is(err, ErrMissing) || errors.Is(err, fs.ErrNotExist) {
+	if err = checkStoreExists(o, Bodies); errors.Is(err, ErrMissing) || errors.Is(err, fs.ErrNotExist) {
 		// An earlier run found the old bodies/ undamaged and removed this one, and then the node crashed.
-		err = create(o, Bodies)
+		err = createStore(o, Bodies)
 	}
 	if err != nil {
 		return 0, err
 	}
 	for _, k := range [...]Kind{State, Bodies} {
-		if s.new.dbs[k], err = pebble.Open(o.path(k), o.pebble(k, s.new.shared)); err != nil {
+		if s.new.dbs[k], err = pebble.Open(o.path(k), o.pebbleOptions(k, s.new.shared)); err != nil {
 			return 0, fmt.Errorf("opening store %s of a snapshot transfer: %w", k, err)
 		}
 	}
 	for group := range groups {
-		if err := s.group(uint16(group)); err != nil {
+		if err := s.copyGroup(uint16(group)); err != nil {
 			return 0, err
 		}
 	}
 	return s.copied, s.new.FlushOne(Bodies)
 }
 
-// group copies the readable bodies of a group's live messages, as long as there is room.
-func (s *salvage) group(group uint16) error {
+// copyGroup copies the readable bodies of a group's live messages, as long as there is room.
+func (s *salvage) copyGroup(group uint16) error {
 	relocation := s.new.NewRelocation(group)
 	defer relocation.Close()
 	for next := uint64(0); next < math.MaxUint64; {
@@ -130,7 +130,7 @@ func (s *salvage) group(group uint16) error {
 		}
 		next = upTo
 		for i := range live {
-			if err := errors.Join(s.ctx.Err(), s.body(group, &live[i], relocation)); err != nil {
+			if err := errors.Join(s.ctx.Err(), s.copyBody(group, &live[i], relocation)); err != nil {
 				return err
 			}
 		}
@@ -138,7 +138,7 @@ func (s *salvage) group(group uint16) error {
 	return relocation.Commit()
 }
 
-func (s *salvage) body(group uint16, m *Placed, to *Relocation) error {
+func (s *salvage) copyBody(group uint16, m *Placed, to *Relocation) error {
 	if _, err := s.new.Body(group, &m.Address); err == nil {
 		return nil // copied before a crash
 	}
@@ -166,12 +166,12 @@ func (s *salvage) body(group uint16, m *Placed, to *Relocation) error {
 
 // openBodies opens bodies/ alone, for reading.
 func openBodies(o Options) (s *Stores, err error) {
-	err = guarded(func() error {
-		if err := peek(o, Bodies); err != nil {
+	err = runGuarded(func() error {
+		if err := checkStoreExists(o, Bodies); err != nil {
 			return err
 		}
 		s = &Stores{shared: newShared(o)}
-		p := o.pebble(Bodies, s.shared)
+		p := o.pebbleOptions(Bodies, s.shared)
 		p.ErrorIfNotExists, p.ReadOnly = true, true
 		if s.dbs[Bodies], err = pebble.Open(o.path(Bodies), p); err != nil {
 			return err
@@ -184,8 +184,8 @@ func openBodies(o Options) (s *Stores, err error) {
 	return s, err
 }
 
-// readBodies reads every file of bodies/ to its end, which authenticates each block.
-func (s *Stores) readBodies(ctx context.Context, o Options) error {
+// verifyBodyFiles reads every file of bodies/ to its end, which authenticates each block.
+func (s *Stores) verifyBodyFiles(ctx context.Context, o Options) error {
 	levels, err := s.dbs[Bodies].SSTables()
 	if err != nil {
 		return err

@@ -74,7 +74,7 @@ func TestSalvage(t *testing.T) {
 			o := optionsOn(t, disk)
 			seed := Options{Dir: "data/seed", FS: o.FS, Fatal: o.Fatal}
 			plant(t, s, seed, 1<<20)
-			if err := create(seed, Bodies); err != nil {
+			if err := createStore(seed, Bodies); err != nil {
 				t.Fatal(err)
 			}
 			closeStores(t, s)

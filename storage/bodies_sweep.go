@@ -42,33 +42,33 @@ func (s *Stores) SweepExcept(ctx context.Context, group uint16, held func() *Hol
 	defer func() { s.swept.Add(w.deleted) }()
 	for there := iter.First(); there; {
 		if ctx.Err() != nil {
-			return w.left, nil
+			return w.remainingBytes, nil
 		}
-		there, err = w.read(iter)
+		there, err = w.readRelocation(iter)
 		if err == nil {
 			var next []byte
 			if there {
 				next = iter.Key()
 			}
-			err = w.relocation(next)
+			err = w.sweepRelocation(next)
 		}
 		if err != nil {
 			return 0, fmt.Errorf("sweeping the bodies store: %w", err)
 		}
 	}
-	if err := errors.Join(iter.Error(), w.drop(rows)); err != nil {
+	if err := errors.Join(iter.Error(), w.dropDeadRelocations(rows)); err != nil {
 		return 0, fmt.Errorf("sweeping the bodies store: %w", err)
 	}
-	return w.left, nil
+	return w.remainingBytes, nil
 }
 
 // sweep is the state of a Sweep.
 type sweep struct {
-	db       *pebble.DB
-	group    uint16
-	liveness *liveness
-	left     int64
-	deleted  int64
+	db             *pebble.DB
+	group          uint16
+	liveness       *liveness
+	remainingBytes int64
+	deleted        int64
 
 	held      *liveness // of earlier rows, which know the entries below heldBelow
 	heldBelow uint64
@@ -79,15 +79,16 @@ type sweep struct {
 	other relocated
 	dead  []bool // which messages of list are done
 
-	gone    []keyRange // each covers consecutive relocations without live bodies
-	between bool       // a relocation with live bodies followed the last range
+	deadRanges []keyRange // each covers consecutive relocations without live bodies
+	rangeEnded bool       // a relocation with live bodies followed the last range
 }
 
 // keyRange covers consecutive relocations: from the key of the first up to that of the next one that it does not cover.
 type keyRange struct{ from, to key }
 
-// read reads the relocation at iter and all that overlap it. there reports whether another relocation follows them.
-func (w *sweep) read(iter *pebble.Iterator) (there bool, err error) {
+// readRelocation reads the relocation at iter and all that overlap it. there reports whether another relocation follows
+// them.
+func (w *sweep) readRelocation(iter *pebble.Iterator) (there bool, err error) {
 	w.at, w.list = w.at[:0], w.list[:0]
 	for there = true; there; there = iter.Next() {
 		if n := len(w.list); n > 0 {
@@ -103,15 +104,15 @@ func (w *sweep) read(iter *pebble.Iterator) (there bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		w.at, w.list = append(w.at, bytes.Clone(iter.Key())), w.list.with(w.other)
+		w.at, w.list = append(w.at, bytes.Clone(iter.Key())), w.list.mergedWith(w.other)
 	}
 	return false, iter.Error()
 }
 
-// relocation deletes the bodies of the current relocation whose messages are done, if these are at least half of its
-// bytes or if it has several lists to merge. If no live body is left, it only adds the relocation to w.gone. next is
-// the key of the relocation that follows, or nil if there is none.
-func (w *sweep) relocation(next []byte) error {
+// sweepRelocation deletes the bodies of the current relocation whose messages are done, if these are at least half of
+// its bytes or if it has several lists to merge. If no live body is left, it only adds the relocation to w.gone. next
+// is the key of the relocation that follows, or nil if there is none.
+func (w *sweep) sweepRelocation(next []byte) error {
 	w.dead = w.dead[:0]
 	var all, dead int64
 	for i := range w.list {
@@ -136,47 +137,48 @@ func (w *sweep) relocation(next []byte) error {
 			end.Offset++
 			next = bodyKey(nil, w.group, tableRelocation, &end)
 		}
-		if n := len(w.gone); n == 0 || w.between {
-			w.gone = append(w.gone, keyRange{from: w.at[0]})
+		if n := len(w.deadRanges); n == 0 || w.rangeEnded {
+			w.deadRanges = append(w.deadRanges, keyRange{from: w.at[0]})
 		}
-		w.gone[len(w.gone)-1].to, w.between = bytes.Clone(next), false
+		w.deadRanges[len(w.deadRanges)-1].to, w.rangeEnded = bytes.Clone(next), false
 		return nil
 	}
-	w.left, w.between = w.left+all, true
+	w.remainingBytes, w.rangeEnded = w.remainingBytes+all, true
 	if 2*dead < all && len(w.at) == 1 {
 		return nil
 	}
-	w.left, w.deleted = w.left-dead, w.deleted+dead
-	return w.thin()
+	w.remainingBytes, w.deleted = w.remainingBytes-dead, w.deleted+dead
+	return w.deleteDeadBodies()
 }
 
-// drop deletes the relocations in w.gone. Older stores may have live bodies that no relocation lists. Where such bodies
-// lie among the relocations to delete, drop keeps them and writes a list of them.
-func (w *sweep) drop(rows Reader) error {
-	if len(w.gone) == 0 {
+// dropDeadRelocations deletes the relocations in w.gone. Older stores may have live bodies that no relocation lists.
+// Where such bodies lie among the relocations to delete, drop keeps them and writes a list of them.
+func (w *sweep) dropDeadRelocations(rows Reader) error {
+	if len(w.deadRanges) == 0 {
 		return nil
 	}
-	stray := make([]relocated, len(w.gone))
-	from, to := binary.BigEndian.Uint64(w.gone[0].from[3:]), binary.BigEndian.Uint64(w.gone[len(w.gone)-1].to[3:])
+	stray := make([]relocated, len(w.deadRanges))
+	from := binary.BigEndian.Uint64(w.deadRanges[0].from[3:])
+	to := binary.BigEndian.Uint64(w.deadRanges[len(w.deadRanges)-1].to[3:])
 	var failed error
 	err := rows.EachLive(from, to+1, func(m *Placed) {
 		at := bodyKey(nil, w.group, tableRelocation, &m.Address)
-		i := sort.Search(len(w.gone), func(i int) bool { return bytes.Compare(at, w.gone[i].to) < 0 })
-		if i == len(w.gone) || bytes.Compare(at, w.gone[i].from) < 0 {
+		i := sort.Search(len(w.deadRanges), func(i int) bool { return bytes.Compare(at, w.deadRanges[i].to) < 0 })
+		if i == len(w.deadRanges) || bytes.Compare(at, w.deadRanges[i].from) < 0 {
 			return
 		}
 		at[2] = tableBody
 		switch _, closer, err := w.db.Get(at); {
 		case err == nil:
 			stray[i] = append(stray[i], *m)
-			w.left += int64(m.Length)
+			w.remainingBytes += int64(m.Length)
 			failed = errors.Join(failed, closer.Close())
 		case !errors.Is(err, pebble.ErrNotFound):
 			failed = errors.Join(failed, err)
 		}
 	})
-	for i := 0; i < len(w.gone) && err == nil && failed == nil; i++ {
-		err = w.dropRange(&w.gone[i], stray[i].with(nil))
+	for i := 0; i < len(w.deadRanges) && err == nil && failed == nil; i++ {
+		err = w.dropRange(&w.deadRanges[i], stray[i].mergedWith(nil))
 	}
 	return errors.Join(err, failed)
 }
@@ -212,8 +214,9 @@ func (w *sweep) deleteRange(batch *pebble.Batch, table byte, from, to key) error
 	return batch.DeleteRange(from, to, nil)
 }
 
-// thin deletes the bodies of the current relocation whose messages are done, and rewrites the list of the others.
-func (w *sweep) thin() error {
+// deleteDeadBodies deletes the bodies of the current relocation whose messages are done, and rewrites the list of the
+// others.
+func (w *sweep) deleteDeadBodies() error {
 	var k [maxKey]byte
 	batch := w.db.NewBatch()
 	defer batch.Close()

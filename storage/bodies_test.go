@@ -99,7 +99,7 @@ func TestRelocationsDoNotOverlap(t *testing.T) {
 			lists := map[Address]bool{}
 			for _, l := range listed(t, s, group) {
 				for i := range l {
-					if last != nil && comparePlaces(last, &l[i]) >= 0 {
+					if last != nil && compareAddresses(last, &l[i]) >= 0 {
 						t.Fatalf("seed %d, %s: %+v is listed behind %+v", seed, when, l[i], *last)
 					}
 					last = &l[i]

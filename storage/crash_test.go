@@ -245,7 +245,7 @@ func readRow(s *Stores, group uint16, k Kind, change uint64) (content, want []by
 	}
 	a := addressOf(change)
 	content, err = s.Body(group, &a)
-	listed := get(s.dbs[Bodies], bodyKey(nil, group, tableRelocation, &a), new(relocated).decode)
+	listed := getRow(s.dbs[Bodies], bodyKey(nil, group, tableRelocation, &a), new(relocated).decode)
 	if !errors.Is(listed, err) {
 		return nil, nil, fmt.Errorf("body %d: %v, and its relocation: %v", change, err, listed)
 	}

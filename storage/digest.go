@@ -15,7 +15,7 @@ func (r Reader) Rows(fn func(k, row []byte) error) error {
 	lower := newKey(nil, r.group, tableApplied)
 	var one key
 	var value []byte
-	return r.scan(lower, after(lower[:2]), func(k, row []byte) error {
+	return r.scan(lower, prefixEnd(lower[:2]), func(k, row []byte) error {
 		switch k[2] {
 		case tableConfig:
 			return nil
@@ -70,7 +70,7 @@ func (r Reader) DigestSlowly(pause func() error) (digest [32]byte, err error) {
 	h.Write(keyed.append(nil))
 	if err == nil {
 		secrets := r.key(nil, tableSecret)
-		err = scan(r.keys, secrets, after(secrets), add)
+		err = scan(r.keys, secrets, prefixEnd(secrets), add)
 	}
 	return [32]byte(h.Sum(nil)), err
 }

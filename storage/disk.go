@@ -58,7 +58,7 @@ type storeDisk struct {
 	tables sstable.ReaderOptions
 }
 
-func diskOf(dir string, p *pebble.Options) storeDisk {
+func newStoreDisk(dir string, p *pebble.Options) storeDisk {
 	p = p.Clone()
 	p.EnsureDefaults()
 	return storeDisk{p.FS, dir, p.MakeReaderOptions()}

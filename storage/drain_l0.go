@@ -38,7 +38,7 @@ func (s *Stores) DrainL0(ctx context.Context) (moved int, err error) {
 			files = append(files, fileSpan{level, t.Smallest.UserKey, t.Largest.UserKey})
 		}
 	}
-	for _, f := range isolated(files) {
+	for _, f := range findIsolatedFiles(files) {
 		if f.level > 0 {
 			continue
 		}
@@ -72,8 +72,8 @@ type fileSpan struct {
 	first, last []byte
 }
 
-// isolated sorts files, and returns those that overlap no other.
-func isolated(files []fileSpan) (found []fileSpan) {
+// findIsolatedFiles sorts files, and returns those that overlap no other.
+func findIsolatedFiles(files []fileSpan) (found []fileSpan) {
 	slices.SortFunc(files, func(a, b fileSpan) int { return bytes.Compare(a.first, b.first) })
 	var reached []byte // the highest key of the files so far
 	for i, f := range files {

@@ -19,7 +19,7 @@ func TestIsolatedFiles(t *testing.T) {
 		files = append(files, fileSpan{first: []byte(span[:1]), last: []byte(span[1:])})
 	}
 	var got []string
-	for _, f := range isolated(files) {
+	for _, f := range findIsolatedFiles(files) {
 		got = append(got, string(f.first)+string(f.last))
 	}
 	if want := []string{"aa", "lm", "rs", "xx"}; !slices.Equal(got, want) {
@@ -84,7 +84,7 @@ func TestAppendedRowsCauseNoCompactions(t *testing.T) {
 	if err := s.Scrub(t.Context(), 1, func() error { return nil }); err != nil {
 		t.Fatal(err)
 	}
-	if left, err := s.remnants(t.Context(), State, newKey(nil, 1, tableKeyring), nil); err != nil || len(left) > 0 {
+	if left, err := s.findRemnants(t.Context(), State, newKey(nil, 1, tableKeyring), nil); err != nil || len(left) > 0 {
 		t.Errorf("%d deleted keyrings are left: %v", len(left), err)
 	}
 

@@ -16,7 +16,7 @@ func (s *Stores) Erase(ctx context.Context, groups int, wait func() error) error
 	}
 	for group := range uint16(groups) {
 		keyrings := newKey(nil, group+1, tableKeyring)
-		if err := s.dbs[State].Compact(ctx, keyrings, after(keyrings), false); err != nil {
+		if err := s.dbs[State].Compact(ctx, keyrings, prefixEnd(keyrings), false); err != nil {
 			return err
 		}
 	}

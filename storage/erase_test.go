@@ -59,13 +59,13 @@ func TestErase(t *testing.T) {
 	}
 	write(func(b *Batch) { b.DeleteSecrets([16]byte{1}) })
 	keyrings := newKey(nil, group, tableKeyring)
-	if dead(t, s, State, keyrings, after(keyrings)) == 0 {
+	if dead(t, s, State, keyrings, prefixEnd(keyrings)) == 0 {
 		t.Error("nothing is left of older keyrings: the test shows nothing")
 	}
 	if err := s.Erase(t.Context(), group, func() error { return nil }); err != nil {
 		t.Fatal(err)
 	}
-	if n := dead(t, s, State, keyrings, after(keyrings)); n != 0 {
+	if n := dead(t, s, State, keyrings, prefixEnd(keyrings)); n != 0 {
 		t.Errorf("%d older keyrings are left", n)
 	}
 	if n := dead(t, s, Keys, []byte{0}, []byte{0xff, 0xff, 0xff, 0xff}); n != 0 {

@@ -66,7 +66,7 @@ func (g *Graft) Add(k Kind, page []byte) (past bool, err error) {
 			break
 		}
 		if behind = key; k == State && key[2] == tableKeyed {
-			b.keepError(eachKeyed(key, row, g.collect))
+			b.keepError(eachKeyed(key, row, g.collectKeyedID))
 		} else {
 			b.keepError(batch.Set(key, row, nil))
 		}
@@ -81,7 +81,7 @@ func (g *Graft) Add(k Kind, page []byte) (past bool, err error) {
 	return past, nil
 }
 
-func (g *Graft) collect(id *KeyedRow) error {
+func (g *Graft) collectKeyedID(id *KeyedRow) error {
 	g.ids = append(g.ids, *id)
 	return nil
 }

@@ -110,8 +110,8 @@ func (k key) str(v string) key   { return append(k, v...) }
 // spare.
 const maxKey = 64
 
-// after returns the smallest key that comes after every key that begins with prefix, or nil if there is none.
-func after(prefix []byte) []byte {
+// prefixEnd returns the smallest key that comes after every key that begins with prefix, or nil if there is none.
+func prefixEnd(prefix []byte) []byte {
 	end := append([]byte(nil), prefix...)
 	for i := len(end) - 1; i >= 0; i-- {
 		if end[i]++; end[i] != 0 {

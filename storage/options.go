@@ -108,8 +108,8 @@ func newShared(o Options) shared {
 	return shared{pebble.NewCache(o.cacheBytes()), pebble.NewFileCache(1, o.openTables()), newLogger(o), new(sync.Map)}
 }
 
-// noteRemoval remembers a file that Pebble has failed to remove.
-func (s shared) noteRemoval(fs vfs.FS, path string, err error) {
+// recordFailedRemoval remembers a file that Pebble has failed to remove.
+func (s shared) recordFailedRemoval(fs vfs.FS, path string, err error) {
 	if err != nil && s.leftovers != nil {
 		s.log.out.Warn("cannot remove a file that is no longer needed; retrying later", "path", path, "err", err)
 		s.leftovers.Store(path, fs)
@@ -135,7 +135,7 @@ func (s *shared) close() {
 	}
 }
 
-func (o Options) pebble(k Kind, s shared) *pebble.Options {
+func (o Options) pebbleOptions(k Kind, s shared) *pebble.Options {
 	size, fs := k.sizes(), o.FS(k)
 	p := &pebble.Options{
 		FS:                          fs,
@@ -157,8 +157,8 @@ func (o Options) pebble(k Kind, s shared) *pebble.Options {
 		Logger:                      s.log,
 		EventListener: &pebble.EventListener{
 			BackgroundError: func(err error) { s.log.fail(fmt.Errorf("store %s: %w", k, err)) },
-			TableDeleted:    func(info pebble.TableDeleteInfo) { s.noteRemoval(fs, info.Path, info.Err) },
-			ManifestDeleted: func(info pebble.ManifestDeleteInfo) { s.noteRemoval(fs, info.Path, info.Err) },
+			TableDeleted:    func(info pebble.TableDeleteInfo) { s.recordFailedRemoval(fs, info.Path, info.Err) },
+			ManifestDeleted: func(info pebble.ManifestDeleteInfo) { s.recordFailedRemoval(fs, info.Path, info.Err) },
 			DataCorruption: func(info pebble.DataCorruptionInfo) {
 				if k == Bodies {
 					return // the reader gets the error, and takes the body from another node

@@ -16,11 +16,11 @@ func TestHowStoresAreKept(t *testing.T) {
 	s := openOn(t, vfs.NewMem(), true)
 	defer closeStores(t, s)
 	for _, k := range Kinds() {
-		if o := optionsOn(t, vfs.NewMem()).pebble(k, s.shared); !o.DisableWAL || o.FlushDelayDeleteRange == 0 {
+		if o := optionsOn(t, vfs.NewMem()).pebbleOptions(k, s.shared); !o.DisableWAL || o.FlushDelayDeleteRange == 0 {
 			t.Errorf("store %v has a log of its own, or deletions wait until a memtable is full", k)
 		}
 	}
-	for level, size := range optionsOn(t, vfs.NewMem()).pebble(Bodies, s.shared).TargetFileSizes {
+	for level, size := range optionsOn(t, vfs.NewMem()).pebbleOptions(Bodies, s.shared).TargetFileSizes {
 		if size != 16<<20 {
 			t.Errorf("files of level %d have %d bytes", level, size)
 		}

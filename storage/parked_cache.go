@@ -103,9 +103,9 @@ func (c *ParkedCache) loadRun(id runID, run *parkedRun) error {
 	rows, starts := run.rows, make([]uint32, 0, runSeqs+1)
 	lower := c.reader.key(nil, tableParked).u64(id.mailbox).u64(id.first)
 	last := c.reader.key(nil, tableParked).u64(id.mailbox).u64(id.first + runSeqs - 1)
-	err := c.reader.scan(lower, after(last), func(k, row []byte) error {
+	err := c.reader.scan(lower, prefixEnd(last), func(k, row []byte) error {
 		if len(row) == 0 {
-			return damaged("parked message", errValue)
+			return wrapDamaged("parked message", errValue)
 		}
 		for at := int(binary.BigEndian.Uint64(k[11:]) - id.first); len(starts) <= at; {
 			starts = append(starts, uint32(len(rows)))

@@ -140,7 +140,7 @@ func (w *ParkedWriter) writeIndex(order ParkedOrder, changes []parkedChange, tom
 func (w *ParkedWriter) deleteFront(order ParkedOrder, changes []parkedChange) (n int) {
 	b := w.batch
 	start := bytes.Clone(w.keyOf(order, parkedChange{}))
-	end := after(w.keyOf(order, changes[len(changes)-1]))
+	end := prefixEnd(w.keyOf(order, changes[len(changes)-1]))
 	b.keepError(scan(b.stores.dbs[State], start, end, func(stored, _ []byte) error {
 		if n == len(changes) || changes[n].put || !bytes.Equal(stored, w.keyOf(order, changes[n])) {
 			return ErrStop

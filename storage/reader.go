@@ -19,7 +19,7 @@ type Reader struct {
 
 // Reader returns a reader that always sees a group's latest committed rows.
 func (s *Stores) Reader(group uint16) Reader {
-	state, keys := &present{s.dbs[State], &s.absent[group]}, &present{s.dbs[Keys], &s.absent[group]}
+	state, keys := &absenceGuard{s.dbs[State], &s.absent[group]}, &absenceGuard{s.dbs[Keys], &s.absent[group]}
 	return Reader{state: state, keys: keys, group: group, keyedHash: s.keyedHash}
 }
 
@@ -28,7 +28,7 @@ func (s *Stores) Snapshot(group uint16) (Reader, io.Closer) {
 	state := s.dbs[State].NewSnapshot()
 	keys := s.dbs[Keys].NewSnapshot()
 	if s.Absent(group) {
-		gone := &present{s.dbs[State], new(atomic.Bool)}
+		gone := &absenceGuard{s.dbs[State], new(atomic.Bool)}
 		gone.absent.Store(true)
 		return Reader{state: gone, keys: gone, group: group, keyedHash: s.keyedHash}, closers{state, keys}
 	}

@@ -45,7 +45,7 @@ type Peeked struct {
 	Parked                     *Parked // nil unless it is parked
 }
 
-func peeked(m Message, p *Page, s *Span) Peeked {
+func newPeeked(m Message, p *Page, s *Span) Peeked {
 	out := Peeked{
 		Message: m, DueMillis: s.Due, Dead: s.Reason, State: s.State,
 		FirstFailed: s.FirstFailed, LastFailed: s.LastFailed,
@@ -56,14 +56,14 @@ func peeked(m Message, p *Page, s *Span) Peeked {
 	return out
 }
 
-func (a *Parked) peeked() Peeked {
-	out := peeked(a.message(), &a.Page, &a.Page.Spans[0])
+func (a *Parked) toPeeked() Peeked {
+	out := newPeeked(a.toMessage(), &a.Page, &a.Page.Spans[0])
 	out.Link = a.Link
 	out.Parked = a
 	return out
 }
 
-func (m *Retained) peeked(t Retention) Peeked {
+func (m *Retained) toPeeked(t Retention) Peeked {
 	out := Peeked{
 		Message: Message{Seq: m.Seq, Address: m.Address}, State: SpanRetained,
 		AckedMinutes: m.AckedMinutes, UntilMinutes: t.Until(m),
@@ -93,7 +93,7 @@ func (r Reader) Browse(number uint64, q Query) (out []Peeked, next uint64, err e
 	if err != nil {
 		return nil, 0, err
 	}
-	b := browsing{Query: q, reader: r, number: number, state: &s, end: s.Next}
+	b := browseState{Query: q, reader: r, number: number, state: &s, end: s.Next}
 	for _, search := range [...]func() error{b.searchRetained, b.searchParked, b.searchQueue} {
 		b.found = 0
 		b.skipped = 0
@@ -115,9 +115,9 @@ func (r Reader) Browse(number uint64, q Query) (out []Peeked, next uint64, err e
 	return b.out[:n], b.end, nil
 }
 
-// browsing is the state of a call of Browse. It searches the retained, parked and queued messages one after the other.
-// A search that stops early lowers end, so that the result has no gap.
-type browsing struct {
+// browseState is the state of a call of Browse. It searches the retained, parked and queued messages one after the
+// other. A search that stops early lowers end, so that the result has no gap.
+type browseState struct {
 	Query
 	reader Reader
 	number uint64
@@ -129,19 +129,19 @@ type browsing struct {
 }
 
 // reachesSeq reports whether the current search goes on to a sequence number.
-func (b *browsing) reachesSeq(seq uint64) bool {
+func (b *browseState) reachesSeq(seq uint64) bool {
 	if b.found >= b.Limit || b.skipped >= browseSkips {
 		b.end = min(b.end, seq)
 	}
 	return seq < b.end
 }
 
-func (b *browsing) addResult(m Peeked) {
+func (b *browseState) addResult(m Peeked) {
 	b.out = append(b.out, m)
 	b.found++
 }
 
-func (b *browsing) searchRetained() error {
+func (b *browseState) searchRetained() error {
 	c := &b.state.Features.Retained
 	if c.Messages == 0 || !b.States.Has(SpanRetained) || b.Retention.KeepMinutes == 0 {
 		return nil
@@ -156,20 +156,20 @@ func (b *browsing) searchRetained() error {
 			case b.Retention.Ended(m):
 				b.skipped++
 			default:
-				b.addResult(m.peeked(b.Retention))
+				b.addResult(m.toPeeked(b.Retention))
 			}
 		}
 		return nil
 	})
 }
 
-func (b *browsing) searchParked() error {
+func (b *browseState) searchParked() error {
 	each := func(a *Parked) error {
 		switch {
 		case !b.reachesSeq(a.Seq):
 			return ErrStop
 		case b.States.Has(a.Page.Spans[0].State):
-			b.addResult(a.peeked())
+			b.addResult(a.toPeeked())
 		default:
 			b.skipped++
 		}
@@ -184,7 +184,7 @@ func (b *browsing) searchParked() error {
 	return b.reader.ParkedFrom(b.number, b.From, b.end-1, each)
 }
 
-func (b *browsing) searchQueue() error {
+func (b *browseState) searchQueue() error {
 	s, set := b.state, b.States
 	if !(set&StatesOf(SpanFresh, SpanReturned) != 0 && s.Ready() > s.Parked.Ready ||
 		set.Has(SpanLeased) && s.Leased > s.Parked.Leased || set.Has(SpanDelayed) && s.Delayed > s.Parked.Delayed ||
@@ -200,7 +200,7 @@ func (b *browsing) searchQueue() error {
 }
 
 // searchPage searches the queued messages in [seq, end), which are all in one page.
-func (b *browsing) searchPage(seq, end uint64) error {
+func (b *browseState) searchPage(seq, end uint64) error {
 	page, states := seq/PageSeqs, &b.state.Page
 	if page != b.state.Head/PageSeqs {
 		states = new(Page)
@@ -230,7 +230,7 @@ func (b *browsing) searchPage(seq, end uint64) error {
 			return err
 		}
 		for _, m := range messages {
-			b.addResult(peeked(m, states, &span))
+			b.addResult(newPeeked(m, states, &span))
 		}
 	}
 	return nil
@@ -252,17 +252,17 @@ func (r Reader) Peek(number, after uint64, limit int, t Retention) ([]Peeked, er
 // Find returns one message or piece in any state, or [ErrNotFound].
 func (r Reader) Find(number, seq uint64, t Retention) (Peeked, error) {
 	if a, err := r.Parked(number, seq); err == nil {
-		return a.peeked(), nil
+		return a.toPeeked(), nil
 	} else if !errors.Is(err, ErrNotFound) {
 		return Peeked{}, err
 	}
 	if m, err := r.Retained(number, seq); err == nil && !t.Ended(m) {
-		return m.peeked(t), nil
+		return m.toPeeked(t), nil
 	} else if err != nil && !errors.Is(err, ErrNotFound) {
 		return Peeked{}, err
 	}
 	s, err := r.MailboxState(number)
-	b := browsing{Query: Query{States: AllMessages}, reader: r, number: number, state: &s}
+	b := browseState{Query: Query{States: AllMessages}, reader: r, number: number, state: &s}
 	if err == nil && s.Head <= seq && seq < s.Next {
 		err = b.searchPage(seq, seq+1)
 	}

@@ -20,8 +20,8 @@ type Deadline struct {
 // mailbox, it reports only the earliest deadlines.
 func (r Reader) Deadlines(fn func(Deadline) error) error {
 	table := r.key(nil, tableState)
-	err := r.scan(table, after(table), func(k, row []byte) error {
-		if emptyState(row) { // In a large group, most mailboxes are empty.
+	err := r.scan(table, prefixEnd(table), func(k, row []byte) error {
+		if isEmptyStateRow(row) { // In a large group, most mailboxes are empty.
 			return nil
 		}
 		var s MailboxState
@@ -32,18 +32,18 @@ func (r Reader) Deadlines(fn func(Deadline) error) error {
 		if err := r.eachParkedDeadline(number, &s, 0, fn); err != nil {
 			return err
 		}
-		return deadlinesOf(number, s.Head/PageSeqs, &s.Page, fn)
+		return eachPageDeadline(number, s.Head/PageSeqs, &s.Page, fn)
 	})
 	if err != nil {
 		return err
 	}
 	table = r.key(nil, tablePage)
 	var p Page
-	return r.scan(table, after(table), func(k, row []byte) error {
+	return r.scan(table, prefixEnd(table), func(k, row []byte) error {
 		if err := p.decode(row); err != nil {
 			return err
 		}
-		return deadlinesOf(binary.BigEndian.Uint64(k[3:]), binary.BigEndian.Uint64(k[11:]), &p, fn)
+		return eachPageDeadline(binary.BigEndian.Uint64(k[3:]), binary.BigEndian.Uint64(k[11:]), &p, fn)
 	})
 }
 
@@ -54,7 +54,7 @@ func (r Reader) DeadlinesOf(number uint64, upTo int64, fn func(Deadline) error) 
 	if err != nil || s.Leased+s.Delayed == 0 {
 		return err
 	}
-	err = r.Pages(number, &s, func(page uint64, p *Page) error { return deadlinesOf(number, page, p, fn) })
+	err = r.Pages(number, &s, func(page uint64, p *Page) error { return eachPageDeadline(number, page, p, fn) })
 	if err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func (r Reader) eachParkedDeadline(number uint64, s *MailboxState, upTo int64, f
 	return nil
 }
 
-func deadlinesOf(number, page uint64, p *Page, fn func(Deadline) error) error {
+func eachPageDeadline(number, page uint64, p *Page, fn func(Deadline) error) error {
 	for _, s := range p.Spans {
 		h := Deadline{Mailbox: number, First: page*PageSeqs + uint64(s.First), Count: uint32(s.Last-s.First) + 1}
 		switch s.State {
@@ -164,7 +164,7 @@ func (r Reader) readLeased(
 	}
 	addParked := func(a *Parked) {
 		if l := &a.Page.Leases[a.Page.Spans[0].Ref]; wanted(l) {
-			out = append(out, Leased{l.ID, l.Attempt, l.DeadlineMillis, []Message{a.message()}})
+			out = append(out, Leased{l.ID, l.Attempt, l.DeadlineMillis, []Message{a.toMessage()}})
 		}
 	}
 	if s.Features.Spilled.Messages > 0 {
@@ -221,7 +221,7 @@ func (r Reader) readMessages(number uint64, s *MailboxState, page uint64, span S
 	for seq := page*PageSeqs + uint64(span.First); seq <= last; {
 		addresses, err := r.addressesFrom(number, s, seq)
 		if errors.Is(err, ErrNotFound) {
-			return nil, damaged("address of a leased message", err)
+			return nil, wrapDamaged("address of a leased message", err)
 		}
 		if err != nil {
 			return nil, err

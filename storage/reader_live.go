@@ -48,8 +48,8 @@ func (r Reader) eachLive(l *liveSearch) (err error) {
 	defer func() { err = closeAfter(iter, err) }()
 	table := r.key(nil, tableState)
 	var s MailboxState
-	return r.scan(table, after(table), func(k, row []byte) error {
-		if emptyState(row) {
+	return r.scan(table, prefixEnd(table), func(k, row []byte) error {
+		if isEmptyStateRow(row) {
 			return nil
 		}
 		if err := s.decode(row); err != nil || l.onlyShared && s.Shared == 0 {
@@ -63,15 +63,15 @@ func (r Reader) eachLive(l *liveSearch) (err error) {
 	})
 }
 
-// emptyState reports whether the row of a mailbox state says that no message is left. It does not read the rest.
-func emptyState(row []byte) bool {
+// isEmptyStateRow reports whether the row of a mailbox state says that no message is left. It does not read the rest.
+func isEmptyStateRow(row []byte) bool {
 	r := codec.NewReader(row)
 	version := r.U8()
 	parked := uint64(0)
 	if version == taggedVersion {
 		return false
 	}
-	if n := moreCounts(version); n > 0 {
+	if n := numOptionalCounts(version); n > 0 {
 		r.Uvarint()
 		r.Uvarint()
 		for range n - 2 {
@@ -236,7 +236,7 @@ func (l *liveness) isMessageLive(number, seq uint64) (bool, error) {
 		}
 		var k [maxKey]byte
 		var s MailboxState
-		err := get(l.reader.state, l.reader.key(k[:], tableState).u64(number), s.decode)
+		err := getRow(l.reader.state, l.reader.key(k[:], tableState).u64(number), s.decode)
 		if err != nil && !errors.Is(err, ErrNotFound) {
 			return false, err
 		}
@@ -300,7 +300,7 @@ func (w *LiveWalk) Next(r Reader) ([]Placed, error) {
 	}
 	w.From = search.to
 	if len(search.seen) >= maxSeenShared { // some may have been found twice
-		w.sorted = slices.CompactFunc(w.sorted, func(a, b Placed) bool { return comparePlaces(&a, &b) == 0 })
+		w.sorted = slices.CompactFunc(w.sorted, func(a, b Placed) bool { return compareAddresses(&a, &b) == 0 })
 	}
 	return w.sorted, nil
 }
@@ -422,8 +422,8 @@ func (s *sharedLiveness) isBodyLive(r Reader, m *Placed) (_ bool, err error) {
 			return false, err
 		}
 	}
-	for len(s.live) > 0 && comparePlaces(&s.live[0], m) < 0 {
+	for len(s.live) > 0 && compareAddresses(&s.live[0], m) < 0 {
 		s.live = s.live[1:]
 	}
-	return len(s.live) > 0 && comparePlaces(&s.live[0], m) == 0, nil
+	return len(s.live) > 0 && compareAddresses(&s.live[0], m) == 0, nil
 }

@@ -16,7 +16,7 @@ type Dead struct {
 	FirstFailed, LastFailed uint32 // Unix seconds, 0 if unknown
 }
 
-func deadOf(m Message, s *Span) Dead { return Dead{m, s.Reason, s.FirstFailed, s.LastFailed} }
+func newDead(m Message, s *Span) Dead { return Dead{m, s.Reason, s.FirstFailed, s.LastFailed} }
 
 // Dead returns, in order, up to limit dead letters of a mailbox with sequence numbers above after. Use it on a
 // snapshot.
@@ -27,7 +27,7 @@ func (r Reader) Dead(number, after uint64, limit int) (out []Dead, err error) {
 	}
 	if s.Parked.Dead > 0 {
 		err = r.ParkedIn(number, ParkedKey{ParkedDead, 0, after}, func(a *Parked) error {
-			out = append(out, deadOf(a.message(), &a.Page.Spans[0]))
+			out = append(out, newDead(a.toMessage(), &a.Page.Spans[0]))
 			if len(out) == limit {
 				return ErrStop
 			}
@@ -37,14 +37,14 @@ func (r Reader) Dead(number, after uint64, limit int) (out []Dead, err error) {
 	if err != nil || s.Dead == s.Parked.Dead {
 		return out, err
 	}
-	inQueue, err := r.deadInQueue(number, &s, after, limit)
+	inQueue, err := r.readDeadInQueue(number, &s, after, limit)
 	out = append(out, inQueue...)
 	slices.SortFunc(out, func(a, b Dead) int { return cmp.Compare(a.Seq, b.Seq) })
 	return out[:min(len(out), limit)], err
 }
 
-// deadInQueue returns messages that died before the cluster had feature level 3.
-func (r Reader) deadInQueue(number uint64, s *MailboxState, after uint64, limit int) (out []Dead, err error) {
+// readDeadInQueue returns messages that died before the cluster had feature level 3.
+func (r Reader) readDeadInQueue(number uint64, s *MailboxState, after uint64, limit int) (out []Dead, err error) {
 	from := s
 	if page := after / PageSeqs; page > s.Head/PageSeqs {
 		from = &MailboxState{Head: page*PageSeqs - 1, Next: s.Next} // what comes before is not read
@@ -60,7 +60,7 @@ func (r Reader) deadInQueue(number uint64, s *MailboxState, after uint64, limit 
 			}
 			messages = slices.DeleteFunc(messages, func(m Message) bool { return m.Seq <= after })
 			for _, m := range messages[:min(len(messages), limit-len(out))] {
-				out = append(out, deadOf(m, &span))
+				out = append(out, newDead(m, &span))
 			}
 			if len(out) == limit {
 				return ErrStop
@@ -82,8 +82,8 @@ type DeadCounts struct{ All, Soon, MailboxesSoon uint64 }
 func (r Reader) CountDead(beforeMinute uint32) (n DeadCounts, err error) {
 	table := r.key(nil, tableState)
 	var s MailboxState
-	err = r.scan(table, after(table), func(k, row []byte) error {
-		if emptyState(row) {
+	err = r.scan(table, prefixEnd(table), func(k, row []byte) error {
+		if isEmptyStateRow(row) {
 			return nil
 		}
 		if err := s.decode(row); err != nil || s.Dead == 0 {
@@ -122,7 +122,7 @@ func (r Reader) Scheduled(number uint64, after Scheduled, limit int) (out []Sche
 		if span.Attempts > 0 || a.Wait.HandedBack {
 			return nil // a receiver has put it off
 		}
-		out = append(out, Scheduled{a.message(), span.Due})
+		out = append(out, Scheduled{a.toMessage(), span.Due})
 		if len(out) == limit {
 			return ErrStop
 		}

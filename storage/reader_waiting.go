@@ -17,7 +17,7 @@ func (r Reader) Occupied(from uint64, limit int, fn func(*Mailbox, *MailboxState
 	}
 	// Both tables are in the order of numbers. Walking them side by side is much cheaper than looking rows up.
 	table := r.key(nil, tableMailbox)
-	boxes, err := r.state.NewIter(&pebble.IterOptions{LowerBound: table, UpperBound: after(table)})
+	boxes, err := r.state.NewIter(&pebble.IterOptions{LowerBound: table, UpperBound: prefixEnd(table)})
 	if err != nil {
 		return 0, err
 	}
@@ -27,14 +27,14 @@ func (r Reader) Occupied(from uint64, limit int, fn func(*Mailbox, *MailboxState
 		m   Mailbox
 		s   MailboxState
 	)
-	err = r.scan(r.key(nil, tableState).u64(from), after(r.key(nil, tableState)), func(k, state []byte) error {
+	err = r.scan(r.key(nil, tableState).u64(from), prefixEnd(r.key(nil, tableState)), func(k, state []byte) error {
 		m.Number = binary.BigEndian.Uint64(k[3:])
 		limit--
 		if limit < 0 {
 			rest = m.Number
 			return ErrStop
 		}
-		if emptyState(state) {
+		if isEmptyStateRow(state) {
 			return nil
 		}
 		if at := r.key(buf[:], tableMailbox).u64(m.Number); !boxes.SeekGE(at) || !bytes.Equal(boxes.Key(), at) {
@@ -55,7 +55,7 @@ func (r Reader) Occupied(from uint64, limit int, fn func(*Mailbox, *MailboxState
 // Surveyed is like [Reader.Occupied], but also calls fn with each empty mailbox.
 func (r Reader) Surveyed(from uint64, limit int, fn func(*Mailbox, *MailboxState) error) (rest uint64, err error) {
 	table := r.key(nil, tableState)
-	states, err := r.state.NewIter(&pebble.IterOptions{LowerBound: table, UpperBound: after(table)})
+	states, err := r.state.NewIter(&pebble.IterOptions{LowerBound: table, UpperBound: prefixEnd(table)})
 	if err != nil {
 		return 0, err
 	}
@@ -65,7 +65,8 @@ func (r Reader) Surveyed(from uint64, limit int, fn func(*Mailbox, *MailboxState
 		m   Mailbox
 		s   MailboxState
 	)
-	err = r.scan(r.key(nil, tableMailbox).u64(from), after(r.key(nil, tableMailbox)), func(k, row []byte) (err error) {
+	mailboxes := r.key(nil, tableMailbox)
+	err = r.scan(r.key(nil, tableMailbox).u64(from), prefixEnd(mailboxes), func(k, row []byte) (err error) {
 		m.Number = binary.BigEndian.Uint64(k[3:])
 		limit--
 		if limit < 0 {
@@ -98,7 +99,7 @@ type Waiter struct {
 	Lease              PageLease // zero if it is not leased
 }
 
-func waiterOf(seq uint64, sinceMillis int64, p *Page, s *Span) Waiter {
+func newWaiter(seq uint64, sinceMillis int64, p *Page, s *Span) Waiter {
 	w := Waiter{Seq: seq, SinceMillis: sinceMillis, Attempts: s.Attempts, Failures: s.Failures}
 	if s.State == SpanLeased {
 		w.Lease = p.Leases[s.Ref]
@@ -146,7 +147,7 @@ func (r Reader) Front(number uint64, s *MailboxState) (f Front, err error) {
 		}
 	}
 	if err == nil && s.Parked.Dead > 0 {
-		f.DiedMillis, err = r.lastDeath(number)
+		f.DiedMillis, err = r.lastDeadLetterMillis(number)
 	}
 	return f, err
 }
@@ -163,7 +164,7 @@ func (f *Front) addParked(a *Parked) bool {
 		case span.FirstFailed != 0:
 			wait.SinceMillis = int64(span.FirstFailed) * 1000
 		case span.State != SpanDelayed:
-			f.Undated = waiterOf(a.Seq, 0, &a.Page, span)
+			f.Undated = newWaiter(a.Seq, 0, &a.Page, span)
 			return true
 		case span.Attempts == 0:
 			return false
@@ -171,7 +172,7 @@ func (f *Front) addParked(a *Parked) bool {
 			wait = Wait{a.Address.StoredMillis, true}
 		}
 	}
-	w := waiterOf(a.Seq, wait.SinceMillis, &a.Page, span)
+	w := newWaiter(a.Seq, wait.SinceMillis, &a.Page, span)
 	f.Oldest.KeepOlder(w)
 	if wait.HandedBack {
 		f.HandedBack.KeepOlder(w)
@@ -198,7 +199,7 @@ func (r Reader) firstInQueue(number uint64, s *MailboxState) (Waiter, error) {
 			switch {
 			case w.Seq < base+uint64(span.First) || w.Seq > base+uint64(span.Last):
 			case span.State == SpanReturned || span.State == SpanLeased:
-				w = waiterOf(w.Seq, 0, p, span)
+				w = newWaiter(w.Seq, 0, p, span)
 			default:
 				w.Seq = base + uint64(span.Last) + 1
 			}
@@ -223,7 +224,7 @@ func (r Reader) firstInQueue(number uint64, s *MailboxState) (Waiter, error) {
 	return w, nil
 }
 
-func (r Reader) lastDeath(number uint64) (millis int64, err error) {
+func (r Reader) lastDeadLetterMillis(number uint64) (millis int64, err error) {
 	iter, err := r.state.NewIter(&pebble.IterOptions{
 		LowerBound: r.key(nil, tableParkedOrder).parked(number, ParkedKey{Order: ParkedDead}),
 		UpperBound: r.key(nil, tableParkedOrder).parked(number, ParkedKey{Order: ParkedDead + 1}),

@@ -176,12 +176,12 @@ func (row addressRow) append(dst []byte) []byte {
 
 func (row *addressRow) decode(bytes []byte) error {
 	r := codec.NewReader(bytes)
-	versionIs(&r, addressVersion)
+	expectVersion(&r, addressVersion)
 	*row = readAddresses(&r, PageSeqs)
 	if len(*row) == 0 {
 		r.Fail(errValue)
 	}
-	return damaged("addresses", r.Done())
+	return wrapDamaged("addresses", r.Done())
 }
 
 // PutAddresses writes the addresses of consecutive messages, starting at sequence number first. All messages must be in
@@ -200,7 +200,7 @@ func (b *Batch) DeleteAddresses(number, first uint64) {
 func (r Reader) Addresses(number, first uint64) ([]Address, error) {
 	var k [maxKey]byte
 	var row addressRow
-	err := get(r.state, r.key(k[:], tableAddress).u64(number).u64(first), row.decode)
+	err := getRow(r.state, r.key(k[:], tableAddress).u64(number).u64(first), row.decode)
 	return row, err
 }
 

@@ -22,12 +22,12 @@ func (h *AuditHead) append(dst []byte) []byte {
 
 func (h *AuditHead) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*h = AuditHead{Dropped: r.Uvarint(), Last: r.Uvarint(), Hash: r.Array32(), Members: r.Uvarint()}
 	for range r.Count(len(row), 1) {
 		h.Days = append(h.Days, r.Uvarint())
 	}
-	return damaged("head of the audit log", r.Done())
+	return wrapDamaged("head of the audit log", r.Done())
 }
 
 // AuditAccount tracks a principal's recent additions to the audit log.
@@ -45,9 +45,9 @@ func (a *AuditAccount) append(dst []byte) []byte {
 
 func (a *AuditAccount) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*a = AuditAccount{int64(r.Uvarint()), r.Uvarint(), r.Uvarint(), r.Uvarint()}
-	return damaged("account of the audit log", r.Done())
+	return wrapDamaged("account of the audit log", r.Done())
 }
 
 // PutAuditHead writes the head of the audit log.
@@ -82,7 +82,7 @@ func (b *Batch) DeleteAuditAccount(principal string) { b.delete(b.key(tableAccou
 
 // AuditHead returns the head of the audit log.
 func (r Reader) AuditHead() (h AuditHead, err error) {
-	err = optional(get(r.state, r.key(nil, tableAudit), h.decode))
+	err = ignoreNotFound(getRow(r.state, r.key(nil, tableAudit), h.decode))
 	return h, err
 }
 

@@ -186,7 +186,7 @@ func (b *Backups) Append(dst []byte) []byte {
 // Decode reads what Append wrote.
 func (b *Backups) Decode(row []byte) error {
 	r := codec.NewReader(row)
-	version := versionIn(&r, rowVersion, extendedBackups, partialBackups, exactBackups, replayBackups)
+	version := readVersion(&r, rowVersion, extendedBackups, partialBackups, exactBackups, replayBackups)
 	*b = Backups{Version: r.Uvarint(), Destination: string(r.Bytes(len(row))), Recipients: readTexts(&r)}
 	b.Secret = r.Array32()
 	readInts(&r, &b.EveryMillis, &b.RateBytes, &b.FreshMillis, &b.AskedMillis, &b.AskedRateBytes, &b.StartedMillis,
@@ -216,7 +216,7 @@ func (b *Backups) Decode(row []byte) error {
 		version == exactBackups && !b.HasExactness() {
 		r.Fail(errValue)
 	}
-	return damaged("backups", r.Done())
+	return wrapDamaged("backups", r.Done())
 }
 
 // appendTexts appends up to 255 texts.
@@ -256,12 +256,12 @@ func (b *Batch) PutBackups(row *Backups) {
 
 // Backups returns the [Backups] row, or the zero value if there is none.
 func (r Reader) Backups() (row Backups, err error) {
-	err = optional(get(r.state, r.key(nil, tableBackups), row.Decode))
+	err = ignoreNotFound(getRow(r.state, r.key(nil, tableBackups), row.Decode))
 	return row, err
 }
 
-// optional is for rows whose absence means zeros.
-func optional(err error) error {
+// ignoreNotFound is for rows whose absence means zeros.
+func ignoreNotFound(err error) error {
 	if errors.Is(err, ErrNotFound) {
 		return nil
 	}
@@ -279,8 +279,8 @@ func (b *Batch) PutPoint(point, before [16]byte) {
 
 // HasPoint reports whether the group has the given backup point.
 func (r Reader) HasPoint(point [16]byte) (bool, error) {
-	err := get(r.state, r.key(nil, tablePoint).bytes(point[:]), func([]byte) error { return nil })
-	return err == nil, optional(err)
+	err := getRow(r.state, r.key(nil, tablePoint).bytes(point[:]), func([]byte) error { return nil })
+	return err == nil, ignoreNotFound(err)
 }
 
 // Restored records the effects of restores on a group.
@@ -301,13 +301,13 @@ func (s *Restored) append(dst []byte) []byte {
 
 func (s *Restored) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	closed := r.U8()
 	if closed > 1 {
 		r.Fail(errValue)
 	}
 	*s = Restored{Closed: closed == 1, ClosedMillis: int64(r.Uvarint())}
-	return damaged("restored", r.Done())
+	return wrapDamaged("restored", r.Done())
 }
 
 // PutRestored writes the group's [Restored] row.
@@ -318,6 +318,6 @@ func (b *Batch) PutRestored(s *Restored) {
 
 // Restored returns the group's [Restored] row, or the zero value if the group was never restored.
 func (r Reader) Restored() (s Restored, err error) {
-	err = optional(get(r.state, r.key(nil, tableRestored), s.decode))
+	err = ignoreNotFound(getRow(r.state, r.key(nil, tableRestored), s.decode))
 	return s, err
 }

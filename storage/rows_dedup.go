@@ -75,11 +75,11 @@ func newKeyedHash() []byte {
 
 func (s *keyedHash) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	for i := range s {
 		s[i] = r.U64()
 	}
-	return damaged("hash of keyed ids", r.Done())
+	return wrapDamaged("hash of keyed ids", r.Done())
 }
 
 // partition hashes an id with the multilinear hash of 32-bit words, whose high bits are strongly universal (Lemire and
@@ -136,12 +136,12 @@ func (b *Batch) PutKeyed(rows []KeyedRow) {
 		for n < len(rows) && rows[n].Window == rows[0].Window && rows[n].Section == rows[0].Section {
 			n++
 		}
-		b.putKeyed(rows[:n])
+		b.putKeyedSection(rows[:n])
 		rows = rows[n:]
 	}
 }
 
-func (b *Batch) putKeyed(rows []KeyedRow) {
+func (b *Batch) putKeyedSection(rows []KeyedRow) {
 	order, ends := b.keyed.sort(b.stores.keyedHash, rows)
 	begin := uint32(0)
 	for partition, end := range ends {
@@ -186,7 +186,7 @@ func (r *keyedReader) next(k *KeyedRow) bool {
 		if r.Len() == 0 {
 			return false
 		}
-		versionIs(&r.Reader, keyedVersion)
+		expectVersion(&r.Reader, keyedVersion)
 		r.left = int(r.U16())
 		if r.left == 0 {
 			r.Fail(errValue)
@@ -213,7 +213,7 @@ func (r *keyedReader) next(k *KeyedRow) bool {
 func (r Reader) Keyed(id *KeyedID) (found Keyed, err error) {
 	var k [maxKey]byte
 	at := keyedKey(k[:], r.group, id.Window, id.Section, r.keyedHash.partition(id))
-	err = get(r.state, at, func(row []byte) error {
+	err = getRow(r.state, at, func(row []byte) error {
 		one := KeyedRow{KeyedID: KeyedID{Window: id.Window, Section: id.Section}}
 		ids := keyedReader{Reader: codec.NewReader(row)}
 		for ids.next(&one) {
@@ -223,7 +223,7 @@ func (r Reader) Keyed(id *KeyedID) (found Keyed, err error) {
 			}
 		}
 		if err := ids.Err(); err != nil {
-			return damaged("keyed ids", err)
+			return wrapDamaged("keyed ids", err)
 		}
 		return ErrNotFound
 	})
@@ -233,13 +233,13 @@ func (r Reader) Keyed(id *KeyedID) (found Keyed, err error) {
 // KeyedIDs calls fn with every keyed ID of a window, section by section. The order within a section is unspecified.
 func (r Reader) KeyedIDs(window uint32, fn func(*KeyedRow) error) error {
 	prefix := r.key(nil, tableKeyed).u8(DedupClass).u32(window)
-	return r.scan(prefix, after(prefix), func(k, row []byte) error { return eachKeyed(k, row, fn) })
+	return r.scan(prefix, prefixEnd(prefix), func(k, row []byte) error { return eachKeyed(k, row, fn) })
 }
 
 // eachKeyed calls fn with the ids of a row.
 func eachKeyed(k, row []byte, fn func(*KeyedRow) error) error {
 	if len(k) != keyedKeyBytes || len(row) == 0 {
-		return damaged("keyed ids", errValue)
+		return wrapDamaged("keyed ids", errValue)
 	}
 	one := KeyedRow{KeyedID: KeyedID{Window: binary.BigEndian.Uint32(k[4:]), Section: k[8]}}
 	ids := keyedReader{Reader: codec.NewReader(row)}
@@ -248,7 +248,7 @@ func eachKeyed(k, row []byte, fn func(*KeyedRow) error) error {
 			return err
 		}
 	}
-	return damaged("keyed ids", ids.Err())
+	return wrapDamaged("keyed ids", ids.Err())
 }
 
 // bundles merges the bundles of a row. It has the name of Pebble's own merger, which every store and every tool of
@@ -292,10 +292,10 @@ func (k *Keyed) append(dst []byte) []byte {
 
 func (k *Keyed) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	k.Seq = r.Uvarint()
 	k.Tag = r.Array16()
-	return damaged("retained keyed id", r.Done())
+	return wrapDamaged("retained keyed id", r.Done())
 }
 
 func (k key) keptID(day uint32, number uint64, id [16]byte) key {
@@ -318,7 +318,7 @@ func (b *Batch) DropKeptIDs(before uint32) {
 // KeptID reads what [Batch.PutKeptID] wrote.
 func (r Reader) KeptID(day uint32, number uint64, id [16]byte) (found Keyed, err error) {
 	var k [maxKey]byte
-	err = get(r.state, r.key(k[:], tableKeptID).keptID(day, number, id), found.decode)
+	err = getRow(r.state, r.key(k[:], tableKeptID).keptID(day, number, id), found.decode)
 	return found, err
 }
 
@@ -356,9 +356,9 @@ const maxProducerRuns = 1 << 20
 
 func (p *Producer) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	p.read(&r)
-	return damaged("producer", r.Done())
+	return wrapDamaged("producer", r.Done())
 }
 
 func (p *Producer) read(r *codec.Reader) {
@@ -393,5 +393,5 @@ func (b *Batch) DropDedup(from, to uint32) {
 // Producer reads the counted IDs of a producer in a window into p.
 func (r Reader) Producer(window uint32, number uint64, sender [16]byte, producer [8]byte, p *Producer) error {
 	var k [maxKey]byte
-	return get(r.state, producerKey(k[:], r.group, window, number, sender, producer), p.decode)
+	return getRow(r.state, producerKey(k[:], r.group, window, number, sender, producer), p.decode)
 }

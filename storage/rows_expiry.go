@@ -21,10 +21,10 @@ func (e *Expiry) append(dst []byte) []byte {
 
 func (e *Expiry) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	e.First = r.Uvarint()
 	e.Last = r.Uvarint()
-	return damaged("expiry", r.Done())
+	return wrapDamaged("expiry", r.Done())
 }
 
 // PutExpiry writes the row of an expiry bucket and a mailbox.
@@ -42,7 +42,7 @@ func (b *Batch) DeleteExpiry(bucket uint32, number uint64) {
 func (r Reader) Expiry(bucket uint32, number uint64) (Expiry, error) {
 	var k [maxKey]byte
 	var e Expiry
-	err := get(r.state, r.key(k[:], tableExpiry).u32(bucket).u64(number), e.decode)
+	err := getRow(r.state, r.key(k[:], tableExpiry).u32(bucket).u64(number), e.decode)
 	return e, err
 }
 

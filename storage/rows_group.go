@@ -38,7 +38,7 @@ func (g *GroupState) append(dst []byte) []byte {
 func (g *GroupState) decode(row []byte) error {
 	r := codec.NewReader(row)
 	*g = GroupState{}
-	more := versionIn(&r, groupVersion, endedVersion) == endedVersion
+	more := readVersion(&r, groupVersion, endedVersion) == endedVersion
 	if more {
 		g.Ended = Ended{r.U64(), r.U64()}
 	}
@@ -51,7 +51,7 @@ func (g *GroupState) decode(row []byte) error {
 	if more {
 		g.Shared = readShared(&r, g.Bytes, g.Ended == Ended{})
 	}
-	return damaged("group", r.Done())
+	return wrapDamaged("group", r.Done())
 }
 
 // Clock records the jumps (steps) of a group's replicated time. A group whose time never jumped has no such row.
@@ -70,9 +70,9 @@ func (c *Clock) append(dst []byte) []byte {
 
 func (c *Clock) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	readInts(&r, &c.HeldMillis, &c.FirstMillis, &c.SteppedMillis)
-	return damaged("clock", r.Done())
+	return wrapDamaged("clock", r.Done())
 }
 
 // Confirmed returns nowMillis minus the unconfirmed jumps. Messages expire and become due by this time.
@@ -103,7 +103,7 @@ func (b *Batch) PutClock(c *Clock) {
 
 // Clock returns the group's [Clock] row, or the zero value if there is none.
 func (r Reader) Clock() (c Clock, err error) {
-	err = optional(get(r.state, r.key(nil, tableClock), c.decode))
+	err = ignoreNotFound(getRow(r.state, r.key(nil, tableClock), c.decode))
 	return c, err
 }
 
@@ -125,20 +125,20 @@ func (b *Batch) PutLevels(raised []uint64) {
 // Group returns the group's state.
 func (r Reader) Group() (g GroupState, err error) {
 	var k [maxKey]byte
-	err = get(r.state, r.key(k[:], tableGroup), g.decode)
+	err = getRow(r.state, r.key(k[:], tableGroup), g.decode)
 	return g, err
 }
 
 // Levels returns the indexes that [Batch.PutLevels] wrote last.
 func (r Reader) Levels() (raised []uint64, err error) {
 	var k [maxKey]byte
-	err = get(r.state, r.key(k[:], tableLevels), func(row []byte) error {
+	err = getRow(r.state, r.key(k[:], tableLevels), func(row []byte) error {
 		reader := codec.NewReader(row)
-		version(&reader)
+		expectRowVersion(&reader)
 		for reader.Len() > 0 {
 			raised = append(raised, reader.U64())
 		}
-		return damaged("levels", reader.Done())
+		return wrapDamaged("levels", reader.Done())
 	})
 	if errors.Is(err, ErrNotFound) {
 		err = nil

@@ -54,7 +54,7 @@ func (c *Certificate) append(dst []byte) []byte {
 func (c *Certificate) decode(row []byte) error {
 	r := codec.NewReader(row)
 	c.State, c.ShownUntilMillis = CertificateRenewal, 0
-	switch versionIn(&r, rowVersion, certificateWithState, certificateWithHolder) {
+	switch readVersion(&r, rowVersion, certificateWithState, certificateWithHolder) {
 	case certificateWithHolder:
 		c.State = CertificateState(r.U8())
 		c.ShownUntilMillis = int64(r.Uvarint())
@@ -69,7 +69,7 @@ func (c *Certificate) decode(row []byte) error {
 	}
 	c.UntilMillis = int64(r.Uvarint())
 	c.DER = bytes.Clone(r.Rest())
-	return damaged("certificate", r.Done())
+	return wrapDamaged("certificate", r.Done())
 }
 
 // MaxSealedBytes is the maximum size of [Person.Sealed].
@@ -107,7 +107,7 @@ func (p *Person) append(dst []byte) []byte {
 
 func (p *Person) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*p = Person{
 		Name: string(r.Bytes8()), ID: r.Array8(), Version: r.Uvarint(), Role: r.U8(), Invitation: r.Array32(),
 		InvitedUntilMillis: int64(r.Uvarint()), Creator: string(r.Bytes8()), CreatedMillis: int64(r.Uvarint()),
@@ -122,7 +122,7 @@ func (p *Person) decode(row []byte) error {
 			r.Fail(errors.New("the inviter is empty"))
 		}
 	}
-	return damaged("account", r.Done())
+	return wrapDamaged("account", r.Done())
 }
 
 // PutPerson writes an account.
@@ -136,7 +136,7 @@ func (b *Batch) DeletePerson(name string) { b.delete(b.key(tablePerson).str(name
 
 // Person reads an account.
 func (r Reader) Person(name string) (p Person, err error) {
-	err = get(r.state, r.key(nil, tablePerson).str(name), p.decode)
+	err = getRow(r.state, r.key(nil, tablePerson).str(name), p.decode)
 	return p, err
 }
 
@@ -163,9 +163,9 @@ func (i *Issuer) append(dst []byte) []byte {
 
 func (i *Issuer) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*i = Issuer{string(r.Bytes8()), string(r.Bytes8())}
-	return damaged("issuer", r.Done())
+	return wrapDamaged("issuer", r.Done())
 }
 
 // PutIssuer writes an issuer, or deletes it if it has no URL.
@@ -200,7 +200,7 @@ func (b *Batch) DeleteCertificate(key [16]byte) { b.delete(b.key(tableRenewal).b
 func (r Reader) Certificates() ([]Certificate, error) {
 	var out []Certificate
 	table := r.key(nil, tableRenewal)
-	err := r.scan(table, after(table), func(k, row []byte) error {
+	err := r.scan(table, prefixEnd(table), func(k, row []byte) error {
 		var c Certificate
 		copy(c.Key[:], k[3:])
 		if err := c.decode(row); err != nil {

@@ -19,10 +19,10 @@ func (k *Keyring) append(dst []byte) []byte {
 
 func (k *Keyring) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	k.Version = r.Uvarint()
 	k.Sealed = bytes.Clone(r.Rest())
-	return damaged("keyring", r.Done())
+	return wrapDamaged("keyring", r.Done())
 }
 
 // The labels of a mailbox are the row in front of its key records. Only a mailbox with a key record can have labels,
@@ -36,11 +36,11 @@ func (b *Batch) PutLabels(number uint64, signed []byte) {
 
 // Labels returns the signed labels of a mailbox, or nil if it has none.
 func (r Reader) Labels(number uint64) (signed []byte, err error) {
-	err = get(r.state, r.key(nil, tableRecord).u64(number), func(row []byte) error {
+	err = getRow(r.state, r.key(nil, tableRecord).u64(number), func(row []byte) error {
 		reader := codec.NewReader(row)
-		version(&reader)
+		expectRowVersion(&reader)
 		signed = bytes.Clone(reader.Rest())
-		return damaged("labels", reader.Done())
+		return wrapDamaged("labels", reader.Done())
 	})
 	if errors.Is(err, ErrNotFound) {
 		return nil, nil
@@ -77,7 +77,7 @@ func (b *Batch) PutSecret(id [16]byte, generation uint32, secret [32]byte) {
 // DeleteSecrets removes every generation of a mailbox's secret from keys/.
 func (b *Batch) DeleteSecrets(id [16]byte) {
 	from := b.key(tableSecret).bytes(id[:])
-	b.keepError(b.keys.DeleteRange(from, after(from), nil))
+	b.keepError(b.keys.DeleteRange(from, prefixEnd(from), nil))
 }
 
 // Secret reads a generation of a mailbox's secret from keys/.
@@ -85,7 +85,7 @@ func (r Reader) Secret(id [16]byte, generation uint32) (secret [32]byte, err err
 	var k [maxKey]byte
 	err = getMostlyAbsent(r.keys, r.key(k[:], tableSecret).bytes(id[:]).u32(generation), func(row []byte) error {
 		if len(row) != 1+len(secret) || row[0] != rowVersion {
-			return damaged("secret", errValue)
+			return wrapDamaged("secret", errValue)
 		}
 		copy(secret[:], row[1:])
 		return nil
@@ -100,16 +100,16 @@ func (r Reader) MailboxKey(id [16]byte, generation uint32) ([32]byte, error) {
 
 // KeyRecord returns a version of a mailbox's key record.
 func (r Reader) KeyRecord(number, recordVersion uint64) (record []byte, err error) {
-	err = get(r.state, r.key(nil, tableRecord).u64(number).u64(recordVersion), func(row []byte) error {
+	err = getRow(r.state, r.key(nil, tableRecord).u64(number).u64(recordVersion), func(row []byte) error {
 		reader := codec.NewReader(row)
-		version(&reader)
+		expectRowVersion(&reader)
 		record = append([]byte(nil), reader.Rest()...)
-		return damaged("key record", reader.Done())
+		return wrapDamaged("key record", reader.Done())
 	})
 	return record, err
 }
 
 // Keyring returns the keyring that a mailbox stores for its owner.
 func (r Reader) Keyring(number uint64) (k Keyring, err error) {
-	return k, get(r.state, r.key(nil, tableKeyring).u64(number), k.decode)
+	return k, getRow(r.state, r.key(nil, tableKeyring).u64(number), k.decode)
 }

@@ -121,7 +121,7 @@ var (
 // Decode decodes a row.
 func (l *Layout) Decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*l = Layout{Version: r.Uvarint(), Copies: r.U8()}
 	l.RepairAfter = time.Duration(r.Uvarint())
 	l.MoveRate = int64(r.Uvarint())
@@ -164,7 +164,7 @@ func (l *Layout) Decode(row []byte) error {
 			r.Fail(errLayoutSetting)
 		}
 	}
-	return damaged("layout", r.Done())
+	return wrapDamaged("layout", r.Done())
 }
 
 // readNames reads a list of nodes, each given by its position among the nodes of the layout.
@@ -188,6 +188,6 @@ func (b *Batch) PutLayout(row *Layout) {
 
 // Layout returns the [Layout] row, or the zero value if there is none.
 func (r Reader) Layout() (row Layout, err error) {
-	err = optional(get(r.state, r.key(nil, tableLayout), row.Decode))
+	err = ignoreNotFound(getRow(r.state, r.key(nil, tableLayout), row.Decode))
 	return row, err
 }

@@ -39,7 +39,7 @@ func (l *Ledger) append(dst []byte) []byte {
 
 func (l *Ledger) decode(row []byte) error {
 	r := codec.NewReader(row)
-	v := versionIn(&r, rowVersion, groupsVersion)
+	v := readVersion(&r, rowVersion, groupsVersion)
 	*l = Ledger{Entries: r.Uvarint(), Key: r.Array32()}
 	if v == groupsVersion {
 		l.FirstGroups = r.U16()
@@ -48,7 +48,7 @@ func (l *Ledger) decode(row []byte) error {
 			r.Fail(errValue)
 		}
 	}
-	return damaged("ledger", r.Done())
+	return wrapDamaged("ledger", r.Done())
 }
 
 // LedgerKind is the type of a ledger entry.
@@ -175,7 +175,7 @@ func (e *LedgerEntry) Append(dst []byte) []byte {
 // Decode reads what Append wrote.
 func (e *LedgerEntry) Decode(row []byte) error {
 	r := codec.NewReader(row)
-	v := versionIn(&r, rowVersion, groupsVersion)
+	v := readVersion(&r, rowVersion, groupsVersion)
 	*e = LedgerEntry{
 		Kind: LedgerKind(r.U8()), Number: r.Uvarint(), TimeMillis: int64(r.Uvarint()), Principal: string(r.Bytes8()),
 	}
@@ -214,7 +214,7 @@ func (e *LedgerEntry) Decode(row []byte) error {
 	if v != ledgerVersion(e.Groups) {
 		r.Fail(errValue)
 	}
-	return damaged("entry of the ledger", r.Done())
+	return wrapDamaged("entry of the ledger", r.Done())
 }
 
 // PutLedger writes the head of the ledger.
@@ -231,7 +231,7 @@ func (b *Batch) PutLedgerEntry(e *LedgerEntry) {
 
 // LedgerHead returns the head of the ledger.
 func (r Reader) LedgerHead() (l Ledger, err error) {
-	err = optional(get(r.state, r.key(nil, tableLedger), l.decode))
+	err = ignoreNotFound(getRow(r.state, r.key(nil, tableLedger), l.decode))
 	return l, err
 }
 
@@ -258,9 +258,9 @@ func (n *ErasedName) append(dst []byte) []byte { return append(append(dst, rowVe
 
 func (n *ErasedName) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*n = r.Array32()
-	return damaged("erased name", r.Done())
+	return wrapDamaged("erased name", r.Done())
 }
 
 // PutErasedName writes the hashed name of an erased mailbox.
@@ -271,6 +271,6 @@ func (b *Batch) PutErasedName(group uint16, mailbox [16]byte, name ErasedName) {
 
 // ErasedName returns the hashed name of an erased mailbox. It is zero if the erasure was applied by a restore.
 func (r Reader) ErasedName(group uint16, mailbox [16]byte) (name ErasedName, err error) {
-	err = optional(get(r.state, r.key(nil, tableErasedName).u16(group).bytes(mailbox[:]), name.decode))
+	err = ignoreNotFound(getRow(r.state, r.key(nil, tableErasedName).u16(group).bytes(mailbox[:]), name.decode))
 	return name, err
 }

@@ -132,7 +132,7 @@ func (m *Mailbox) decode(row []byte) error {
 			r.Fail(errValue)
 		}
 	}
-	v := versionIn(&r, rowVersion, settingsVersion)
+	v := readVersion(&r, rowVersion, settingsVersion)
 	*m = Mailbox{Number: m.Number, ID: r.Array16(), Name: string(r.Bytes8()), Owner: string(r.Bytes8())}
 	m.CreatedMillis = int64(r.Uvarint())
 	m.KeyVersion = r.Uvarint()
@@ -149,7 +149,7 @@ func (m *Mailbox) decode(row []byte) error {
 	if v == settingsVersion {
 		m.readSettings(&r)
 	}
-	return damaged("mailbox", r.Done())
+	return wrapDamaged("mailbox", r.Done())
 }
 
 func (m *Mailbox) readSettings(r *codec.Reader) {
@@ -177,9 +177,9 @@ func appendNumber(dst []byte, number uint64) []byte {
 
 func decodeNumber(row []byte) (uint64, error) {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	number := r.U64()
-	return number, damaged("mailbox number", r.Done())
+	return number, wrapDamaged("mailbox number", r.Done())
 }
 
 // Index is a list of mailboxes in the order of their names.
@@ -211,19 +211,19 @@ type Names struct {
 // Names returns an iterator over an index. Call Seek first, and Close when done.
 func (r Reader) Names(in Index) (*Names, error) {
 	prefix := r.key(nil, in.table).bytes(in.of)
-	iter, err := r.state.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: after(prefix)})
+	iter, err := r.state.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
 	return &Names{r, prefix, iter}, err
 }
 
 // Seek moves to the first name at or after from and returns it. It returns "" at the end and after an error.
 func (n *Names) Seek(from string) string {
-	return n.name(n.iter.Error() == nil && n.iter.SeekGE(newKeyCopy(n.prefix).str(from)))
+	return n.currentName(n.iter.Error() == nil && n.iter.SeekGE(cloneKey(n.prefix).str(from)))
 }
 
 // Next moves to the next name and returns it. It returns "" at the end and after an error.
-func (n *Names) Next() string { return n.name(n.iter.Next()) }
+func (n *Names) Next() string { return n.currentName(n.iter.Next()) }
 
-func (n *Names) name(found bool) string {
+func (n *Names) currentName(found bool) string {
 	if !found {
 		return ""
 	}
@@ -250,9 +250,9 @@ func (n *Names) Close() error { return n.iter.Close() }
 func (r Reader) Owners() (map[[16]byte]int, error) {
 	owners := map[[16]byte]int{}
 	table := r.key(nil, tableOwner)
-	return owners, r.scan(table, after(table), func(k, _ []byte) error {
+	return owners, r.scan(table, prefixEnd(table), func(k, _ []byte) error {
 		if len(k) < len(table)+16 {
-			return damaged("owner", errValue)
+			return wrapDamaged("owner", errValue)
 		}
 		owners[[16]byte(k[len(table):])]++
 		return nil
@@ -316,30 +316,30 @@ func (b *Batch) DeleteMailbox(m *Mailbox, s *MailboxState) {
 	b.delete(b.key(tableMailbox).u64(m.Number))
 	if m.KeyVersion > 0 {
 		b.DeleteIdentity(m)
-		b.dropMailbox(tableRecord, m.Number)
+		b.deleteMailboxRows(tableRecord, m.Number)
 	}
 	if len(m.Settings) > 0 { // one of them says whether it has a keyring
 		b.DeleteKeyring(m.Number)
 	}
 	b.delete(b.key(tableState).u64(m.Number))
 	if s.Next > PageSeqs {
-		b.dropMailbox(tablePage, m.Number)
+		b.deleteMailboxRows(tablePage, m.Number)
 	}
 	if s.Waiting() > 0 && s.InlineFirst() > s.Base {
-		b.dropMailbox(tableAddress, m.Number)
+		b.deleteMailboxRows(tableAddress, m.Number)
 	}
 	if s.Parked.Any() || s.Features != (FeatureCounts{}) {
-		b.dropMailbox(tableParked, m.Number)
-		b.dropMailbox(tableParkedOrder, m.Number)
-		b.dropMailbox(tableParkedID, m.Number)
-		b.dropMailbox(tableRetained, m.Number)
+		b.deleteMailboxRows(tableParked, m.Number)
+		b.deleteMailboxRows(tableParkedOrder, m.Number)
+		b.deleteMailboxRows(tableParkedID, m.Number)
+		b.deleteMailboxRows(tableRetained, m.Number)
 	}
 	if s.Features.Order.Keys > 0 {
-		b.dropMailbox(tableOrderKey, m.Number)
+		b.deleteMailboxRows(tableOrderKey, m.Number)
 	}
 }
 
-func (b *Batch) dropMailbox(table byte, number uint64) {
+func (b *Batch) deleteMailboxRows(table byte, number uint64) {
 	var to [maxKey]byte
 	b.deleteRange(b.key(table).u64(number), newKey(to[:], b.group, table).u64(number+1))
 }
@@ -347,18 +347,18 @@ func (b *Batch) dropMailbox(table byte, number uint64) {
 // MailboxByName finds a mailbox by its name.
 func (r Reader) MailboxByName(name string) (Mailbox, error) {
 	var k [maxKey]byte
-	return r.mailboxAt(r.key(k[:], tableName).str(name))
+	return r.readMailboxByIndexKey(r.key(k[:], tableName).str(name))
 }
 
 // MailboxByID finds a mailbox by its id.
 func (r Reader) MailboxByID(id [16]byte) (Mailbox, error) {
 	var k [maxKey]byte
-	return r.mailboxAt(r.key(k[:], tableID).bytes(id[:]))
+	return r.readMailboxByIndexKey(r.key(k[:], tableID).bytes(id[:]))
 }
 
-func (r Reader) mailboxAt(k key) (Mailbox, error) {
+func (r Reader) readMailboxByIndexKey(k key) (Mailbox, error) {
 	var number uint64
-	err := get(r.state, k, func(row []byte) (err error) {
+	err := getRow(r.state, k, func(row []byte) (err error) {
 		number, err = decodeNumber(row)
 		return err
 	})
@@ -372,7 +372,7 @@ func (r Reader) mailboxAt(k key) (Mailbox, error) {
 func (r Reader) Mailbox(number uint64) (Mailbox, error) {
 	var k [maxKey]byte
 	m := Mailbox{Number: number}
-	err := get(r.state, r.key(k[:], tableMailbox).u64(number), m.decode)
+	err := getRow(r.state, r.key(k[:], tableMailbox).u64(number), m.decode)
 	return m, err
 }
 
@@ -409,4 +409,4 @@ func (r Reader) listNames(in Index, prefix, afterName string, limit int) (out []
 	return out, nil
 }
 
-func newKeyCopy(k key) key { return append(key(nil), k...) }
+func cloneKey(k key) key { return append(key(nil), k...) }

@@ -37,9 +37,9 @@ func (o *Omissions) addRow(row []byte) error {
 		*o = Omissions{}
 	}
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	(*o)[r.Array16()] = true
-	return damaged("omission", r.Done())
+	return wrapDamaged("omission", r.Done())
 }
 
 // PutOmission records that a ledger entry is omitted.

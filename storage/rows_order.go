@@ -75,7 +75,7 @@ func (k *OrderKey) append(dst []byte) []byte {
 
 func (k *OrderKey) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	k.First = r.Uvarint()
 	k.Count = r.Uvarint()
 	if k.First == 0 || k.Count == 0 {
@@ -90,7 +90,7 @@ func (k *OrderKey) decode(row []byte) error {
 			r.Fail(errValue)
 		}
 	}
-	return damaged("ordering key", r.Done())
+	return wrapDamaged("ordering key", r.Done())
 }
 
 // PutOrderKey writes the row of an ordering key, or deletes it if the queue is empty.
@@ -107,7 +107,7 @@ func (b *Batch) PutOrderKey(number uint64, key [8]byte, row OrderKey) {
 // OrderKey reads the row of an ordering key.
 func (r Reader) OrderKey(number uint64, key [8]byte) (row OrderKey, err error) {
 	var k [maxKey]byte
-	err = get(r.state, r.key(k[:], tableOrderKey).u64(number).bytes(key[:]), row.decode)
+	err = getRow(r.state, r.key(k[:], tableOrderKey).u64(number).bytes(key[:]), row.decode)
 	return row, err
 }
 
@@ -139,7 +139,7 @@ func (r Reader) HeldKeys(number uint64, limit int) (out []HeldKey, err error) {
 				return err
 			}
 			if next.Wait.SinceMillis != 0 {
-				held.Next = waiterOf(seq, next.Wait.SinceMillis, &next.Page, &next.Page.Spans[0])
+				held.Next = newWaiter(seq, next.Wait.SinceMillis, &next.Page, &next.Page.Spans[0])
 			}
 			return ErrStop
 		})
@@ -150,7 +150,7 @@ func (r Reader) HeldKeys(number uint64, limit int) (out []HeldKey, err error) {
 		return err
 	})
 	if errors.Is(err, ErrNotFound) {
-		err = damaged("queue of an ordering key", err)
+		err = wrapDamaged("queue of an ordering key", err)
 	}
 	return out, err
 }
@@ -237,7 +237,7 @@ func (r Reader) KeyBlockers(number uint64, limit int, wanted func(*Parked) bool,
 			if read > blockerRows || len(out) == limit {
 				return ErrStop
 			}
-			p := a.peeked()
+			p := a.toPeeked()
 			if !a.Rules.Ordered || !p.blocksKey() || !wanted(a) ||
 				slices.ContainsFunc(out, func(b Blocker) bool { return b.Seq == a.Seq }) {
 				return nil
@@ -292,7 +292,7 @@ func (r Reader) FirstToExpire(number uint64, b *Blocker, strict bool) (first Mes
 			}
 			a, err := r.Parked(number, seq)
 			if err == nil {
-				behind = append(behind, a.peeked())
+				behind = append(behind, a.toPeeked())
 			}
 			return err
 		})

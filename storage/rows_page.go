@@ -102,15 +102,15 @@ func (s Span) Alike(t Span) bool {
 	return s == t
 }
 
-type party struct{ principal, receiver [16]byte }
+type leaseHolder struct{ principal, receiver [16]byte }
 
 func (p *Page) append(dst []byte) []byte { return p.appendFields(append(dst, rowVersion)) }
 
 func (p *Page) appendFields(dst []byte) []byte {
-	var room [4]party
+	var room [4]leaseHolder
 	parties := room[:0]
 	for i := range p.Leases {
-		parties, _ = partyOf(parties, &p.Leases[i])
+		parties, _ = findOrAddHolder(parties, &p.Leases[i])
 	}
 	dst = codec.AppendUvarint(dst, uint64(len(parties)))
 	for i := range parties {
@@ -138,8 +138,8 @@ func (p *Page) appendFields(dst []byte) []byte {
 	return dst
 }
 
-func partyOf(parties []party, l *PageLease) ([]party, int) {
-	who := party{l.Principal, l.Receiver}
+func findOrAddHolder(parties []leaseHolder, l *PageLease) ([]leaseHolder, int) {
+	who := leaseHolder{l.Principal, l.Receiver}
 	for i := range parties {
 		if parties[i] == who {
 			return parties, i
@@ -148,9 +148,9 @@ func partyOf(parties []party, l *PageLease) ([]party, int) {
 	return append(parties, who), len(parties)
 }
 
-func (l *PageLease) append(dst []byte, parties []party) []byte {
+func (l *PageLease) append(dst []byte, parties []leaseHolder) []byte {
 	dst = append(dst, l.ID[:]...)
-	_, who := partyOf(parties, l)
+	_, who := findOrAddHolder(parties, l)
 	dst = codec.AppendUvarint(dst, uint64(who))
 	dst = codec.AppendUvarint(dst, uint64(l.DeadlineMillis))
 	flags := len(dst)
@@ -256,15 +256,15 @@ func (s *Span) appendState(dst []byte) []byte {
 
 func (p *Page) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	p.read(&r)
-	return damaged("page", r.Done())
+	return wrapDamaged("page", r.Done())
 }
 
 func (p *Page) read(r *codec.Reader) {
-	parties := make([]party, r.Count(PageSeqs, 32))
+	parties := make([]leaseHolder, r.Count(PageSeqs, 32))
 	for i := range parties {
-		parties[i] = party{r.Array16(), r.Array16()}
+		parties[i] = leaseHolder{r.Array16(), r.Array16()}
 		if slices.Contains(parties[:i], parties[i]) {
 			r.Fail(errValue)
 		}
@@ -298,7 +298,7 @@ func (p *Page) read(r *codec.Reader) {
 	p.checkEncoding(r)
 }
 
-func readPageLease(r *codec.Reader, parties []party) (l PageLease, who int) {
+func readPageLease(r *codec.Reader, parties []leaseHolder) (l PageLease, who int) {
 	copy(l.ID[:], r.Take(8))
 	who = r.Length(PageSeqs)
 	if who >= len(parties) {
@@ -405,12 +405,12 @@ func (p *Page) checkEncoding(r *codec.Reader) {
 // so that each page has only one encoding. It reports whether that changed anything.
 func (p *Page) Normalize() bool {
 	var leases, acked bool
-	p.Leases, leases = renumber(p.Leases, p.Spans, SpanLeased)
-	p.Acked, acked = renumber(p.Acked, p.Spans, SpanDone)
+	p.Leases, leases = renumberRefs(p.Leases, p.Spans, SpanLeased)
+	p.Acked, acked = renumberRefs(p.Acked, p.Spans, SpanDone)
 	return leases || acked
 }
 
-func renumber[T any](items []T, spans []Span, state SpanState) (_ []T, changed bool) {
+func renumberRefs[T any](items []T, spans []Span, state SpanState) (_ []T, changed bool) {
 	if len(items) == 0 {
 		return items, false
 	}
@@ -464,7 +464,7 @@ func (b *Batch) DeletePage(number, page uint64) { b.delete(b.key(tablePage).u64(
 // Page reads a page of delivery states into p.
 func (r Reader) Page(number, page uint64, p *Page) error {
 	var k [maxKey]byte
-	return get(r.state, r.key(k[:], tablePage).u64(number).u64(page), p.decode)
+	return getRow(r.state, r.key(k[:], tablePage).u64(number).u64(page), p.decode)
 }
 
 // Pages calls fn with each page of delivery states of a mailbox, starting with the page that contains its head. s is

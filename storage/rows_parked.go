@@ -138,7 +138,7 @@ func (a *Parked) keysOfLease(l *PageLease) (keys ParkedKeys) {
 // isQueued reports whether the message is in the queue of an ordering key.
 func (a *Parked) isQueued() bool { return a.Rules.Ordered && a.Turn != DeadPassed }
 
-func (a *Parked) message() Message {
+func (a *Parked) toMessage() Message {
 	s := &a.Page.Spans[0]
 	return Message{
 		Seq: a.Seq, Address: a.Address, Attempts: s.Attempts, Failures: s.Failures, Crashes: s.Crashes,
@@ -214,7 +214,7 @@ const (
 
 func (a *Parked) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	if addresses := readAddressesInto(make([]Address, 1), &r, 1); len(addresses) == 1 {
 		a.Address = addresses[0]
 	} else {
@@ -275,7 +275,7 @@ func (a *Parked) decode(row []byte) error {
 	if r.Err() == nil && a.Page.Spans[0].State == SpanBehind && !a.Rules.Ordered {
 		r.Fail(errValue)
 	}
-	return damaged("parked message", r.Done())
+	return wrapDamaged("parked message", r.Done())
 }
 
 func (k key) parked(number uint64, a ParkedKey) key {
@@ -286,14 +286,14 @@ func (k key) parked(number uint64, a ParkedKey) key {
 func (r Reader) Parked(number, seq uint64) (Parked, error) {
 	var k [maxKey]byte
 	a := Parked{Seq: seq}
-	err := get(r.state, r.key(k[:], tableParked).u64(number).u64(seq), a.decode)
+	err := getRow(r.state, r.key(k[:], tableParked).u64(number).u64(seq), a.decode)
 	return a, err
 }
 
 // ParkedByID returns the sequence number of the delayed message or piece with the given [Parked.ID].
 func (r Reader) ParkedByID(number uint64, id [16]byte) (seq uint64, err error) {
 	var k [maxKey]byte
-	err = get(r.state, r.key(k[:], tableParkedID).u64(number).bytes(id[:]), func(row []byte) (err error) {
+	err = getRow(r.state, r.key(k[:], tableParkedID).u64(number).bytes(id[:]), func(row []byte) (err error) {
 		seq, err = decodeNumber(row)
 		return err
 	})
@@ -304,7 +304,7 @@ func (r Reader) ParkedByID(number uint64, id [16]byte) (seq uint64, err error) {
 func (r Reader) ParkedFrom(number, first, last uint64, fn func(a *Parked) error) error {
 	lower := r.key(nil, tableParked).u64(number).u64(first)
 	upper := r.key(nil, tableParked).u64(number).u64(last)
-	return r.scan(lower, after(upper), func(k, row []byte) error {
+	return r.scan(lower, prefixEnd(upper), func(k, row []byte) error {
 		a := Parked{Seq: binary.BigEndian.Uint64(k[11:])}
 		if err := a.decode(row); err != nil {
 			return err
@@ -340,7 +340,7 @@ func (r Reader) ParkedIn(number uint64, after ParkedKey, fn func(a *Parked) erro
 	return r.ParkedKeys(number, after, ParkedKey{Order: after.Order + 1}, func(k ParkedKey) error {
 		a, err := read(k.Seq)
 		if errors.Is(err, ErrNotFound) {
-			err = damaged("index of parked messages", err)
+			err = wrapDamaged("index of parked messages", err)
 		}
 		if err != nil {
 			return err

@@ -62,7 +62,7 @@ func (g *Grant) appendFields(dst []byte) []byte {
 
 func (g *Grant) decode(row []byte) error {
 	r := codec.NewReader(row)
-	v := versionIn(&r, rowVersion, limitedVersion)
+	v := readVersion(&r, rowVersion, limitedVersion)
 	*g = Grant{ID: g.ID, Subject: string(r.Bytes8()), Actions: r.U32(), Resource: string(r.Bytes8()),
 		Grantor: string(r.Bytes8()), CreatedMillis: int64(r.Uvarint())}
 	if v == limitedVersion {
@@ -71,7 +71,7 @@ func (g *Grant) decode(row []byte) error {
 			r.Fail(errValue)
 		}
 	}
-	return damaged("grant", r.Done())
+	return wrapDamaged("grant", r.Done())
 }
 
 // Block revokes the certificates of a principal. Package broker/machine enforces it.
@@ -92,10 +92,10 @@ func (b *Block) append(dst []byte) []byte {
 
 func (b *Block) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*b = Block{Subject: string(r.Bytes8()), BeforeMillis: int64(r.Uvarint()), Blocker: string(r.Bytes8()),
 		CreatedMillis: int64(r.Uvarint())}
-	return damaged("block", r.Done())
+	return wrapDamaged("block", r.Done())
 }
 
 // MaxRuleRanges is the maximum number of ranges in an address rule.
@@ -116,9 +116,9 @@ func (a *AddressRule) append(dst []byte) []byte {
 
 func (a *AddressRule) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*a = AddressRule{string(r.Bytes8()), ReadIPRanges(&r), string(r.Bytes8()), int64(r.Uvarint())}
-	return damaged("address rule", r.Done())
+	return wrapDamaged("address rule", r.Done())
 }
 
 // AppendIPRanges appends a list of at most [MaxRuleRanges] ranges.
@@ -159,7 +159,7 @@ func (b *Batch) PutAddressRule(rule *AddressRule) {
 // AddressRules returns every address rule.
 func (r Reader) AddressRules() (all []AddressRule, err error) {
 	table := r.key(nil, tableAddressRule)
-	err = r.scan(table, after(table), func(_, row []byte) error {
+	err = r.scan(table, prefixEnd(table), func(_, row []byte) error {
 		all = append(all, AddressRule{})
 		return all[len(all)-1].decode(row)
 	})
@@ -178,9 +178,9 @@ func (q *Quota) append(dst []byte) []byte {
 
 func (q *Quota) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*q = Quota{string(r.Bytes8()), r.Uvarint()}
-	return damaged("quota", r.Done())
+	return wrapDamaged("quota", r.Done())
 }
 
 // PutQuota writes a quota, or deletes it if Bytes is 0.
@@ -232,7 +232,7 @@ func (b *Batch) blockKey(subject string) key {
 func (r Reader) Grants() ([]Grant, error) {
 	var out []Grant
 	table := r.key(nil, tableGrant)
-	err := r.scan(table, after(table), func(k, row []byte) error {
+	err := r.scan(table, prefixEnd(table), func(k, row []byte) error {
 		var g Grant
 		copy(g.ID[:], k[3:])
 		if err := g.decode(row); err != nil {
@@ -248,7 +248,7 @@ func (r Reader) Grants() ([]Grant, error) {
 func (r Reader) Blocks() ([]Block, error) {
 	var out []Block
 	table := r.key(nil, tableBlock)
-	err := r.scan(table, after(table), func(_, row []byte) error {
+	err := r.scan(table, prefixEnd(table), func(_, row []byte) error {
 		var b Block
 		if err := b.decode(row); err != nil {
 			return err

@@ -56,9 +56,9 @@ func (q *ReceiptRequest) append(dst []byte) []byte { return q.appendFields(appen
 
 func (q *ReceiptRequest) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	q.read(&r)
-	return damaged("request for a receipt", r.Done())
+	return wrapDamaged("request for a receipt", r.Done())
 }
 
 // PutReceiptRequest writes a copy of a message's request. Unlike the message's own row, the copy outlasts the deletion
@@ -77,7 +77,7 @@ func (b *Batch) DeleteReceiptRequest(number, seq uint64) {
 func (r Reader) ReceiptRequests(number, from uint64, fn func(seq uint64, q *ReceiptRequest) error) error {
 	lower := r.key(nil, tableReceiptRequest).u64(number).u64(from)
 	upper := r.key(nil, tableReceiptRequest).u64(number)
-	return r.scan(lower, after(upper), func(k, row []byte) error {
+	return r.scan(lower, prefixEnd(upper), func(k, row []byte) error {
 		var q ReceiptRequest
 		if err := q.decode(row); err != nil {
 			return err
@@ -101,9 +101,9 @@ func (w *OwedReceipts) append(dst []byte) []byte {
 
 func (w *OwedReceipts) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*w = OwedReceipts{r.Array16(), r.Uvarint(), int64(r.U64()), r.Uvarint()}
-	return damaged("receipts of a deleted mailbox", r.Done())
+	return wrapDamaged("receipts of a deleted mailbox", r.Done())
 }
 
 // PutOwedReceipts writes the record of a deleted mailbox. The zero value deletes the record.
@@ -118,7 +118,7 @@ func (b *Batch) PutOwedReceipts(number uint64, w OwedReceipts) {
 
 // OwedReceipts reads the record of a deleted mailbox. It returns the zero value if there is none.
 func (r Reader) OwedReceipts(number uint64) (w OwedReceipts, err error) {
-	err = optional(get(r.state, r.key(nil, tableOwedReceipts).u64(number), w.decode))
+	err = ignoreNotFound(getRow(r.state, r.key(nil, tableOwedReceipts).u64(number), w.decode))
 	return w, err
 }
 
@@ -164,12 +164,12 @@ func (t *ReceiptsTaken) append(dst []byte) []byte {
 
 func (t *ReceiptsTaken) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*t = ReceiptsTaken{LateSeq: r.Uvarint()}
 	for range r.Count(1<<16, 3) {
 		t.Groups = append(t.Groups, ReceiptCursor{r.U16(), r.Uvarint()})
 	}
-	return damaged("receipts taken", r.Done())
+	return wrapDamaged("receipts taken", r.Done())
 }
 
 // PutReceiptsTaken writes the cursors of a mailbox. A value without cursors deletes the row.
@@ -185,7 +185,7 @@ func (b *Batch) PutReceiptsTaken(number uint64, t *ReceiptsTaken) {
 // ReceiptsTaken reads the cursors of a mailbox. It returns the zero value if the mailbox has taken no receipt.
 func (r Reader) ReceiptsTaken(number uint64) (t ReceiptsTaken, err error) {
 	var k [maxKey]byte
-	err = optional(get(r.state, r.key(k[:], tableReceiptsTaken).u64(number), t.decode))
+	err = ignoreNotFound(getRow(r.state, r.key(k[:], tableReceiptsTaken).u64(number), t.decode))
 	return t, err
 }
 
@@ -246,7 +246,7 @@ func (c *Receipt) append(dst []byte) []byte {
 
 func (c *Receipt) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*c = Receipt{ReceiptOutcome(r.U8()), r.Array16(), r.Array16(), int64(r.U64()), nil}
 	if c.Outcome < ReceiptAcknowledged || c.Outcome > ReceiptRemoved {
 		r.Fail(errValue)
@@ -256,7 +256,7 @@ func (c *Receipt) decode(row []byte) error {
 			r.Array16(), r.U32(), bytes.Clone(r.Bytes(r.Len())), r.U32(), r.U32(), bytes.Clone(r.Bytes(r.Len())),
 		}
 	}
-	return damaged("receipt", r.Done())
+	return wrapDamaged("receipt", r.Done())
 }
 
 func (k key) target(t *ReceiptTarget) key { return t.Append(k) }
@@ -275,7 +275,7 @@ func (b *Batch) DeleteReceipt(t *ReceiptTarget, n uint64) {
 // Receipt reads a receipt.
 func (r Reader) Receipt(t *ReceiptTarget, n uint64) (c Receipt, err error) {
 	var k [maxKey]byte
-	err = get(r.state, r.key(k[:], tableReceipt).target(t).u64(n), c.decode)
+	err = getRow(r.state, r.key(k[:], tableReceipt).target(t).u64(n), c.decode)
 	return c, err
 }
 
@@ -295,12 +295,12 @@ func (q *ReceiptQueue) append(dst []byte) []byte {
 
 func (q *ReceiptQueue) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	*q = (ReceiptQueue{r.Uvarint(), r.Uvarint(), r.U32()})
 	if q.First == 0 || q.Next <= q.First {
 		r.Fail(errValue)
 	}
-	return damaged("queue of receipts", r.Done())
+	return wrapDamaged("queue of receipts", r.Done())
 }
 
 // PutReceiptQueue writes the row of a queue, or deletes it if the queue is empty.
@@ -316,21 +316,21 @@ func (b *Batch) PutReceiptQueue(t *ReceiptTarget, q ReceiptQueue) {
 // ReceiptQueue reads the queue of a target, which may be empty.
 func (r Reader) ReceiptQueue(t *ReceiptTarget) (q ReceiptQueue, err error) {
 	var k [maxKey]byte
-	err = optional(get(r.state, r.key(k[:], tableReceiptQueue).target(t), q.decode))
+	err = ignoreNotFound(getRow(r.state, r.key(k[:], tableReceiptQueue).target(t), q.decode))
 	return q, err
 }
 
 // ReceiptQueues calls fn with each queue whose target is in a group from first to last.
 func (r Reader) ReceiptQueues(first, last uint16, fn func(ReceiptTarget, ReceiptQueue) error) error {
 	lower := r.key(nil, tableReceiptQueue).u16(first)
-	upper := after(r.key(nil, tableReceiptQueue).u16(last))
+	upper := prefixEnd(r.key(nil, tableReceiptQueue).u16(last))
 	return r.scan(lower, upper, func(k, row []byte) error {
 		var t ReceiptTarget
 		var q ReceiptQueue
 		rest := codec.NewReader(k[3:])
 		t.Read(&rest)
 		if rest.Done() != nil {
-			return damaged("queue of receipts", errValue)
+			return wrapDamaged("queue of receipts", errValue)
 		}
 		if err := q.decode(row); err != nil {
 			return err
@@ -347,7 +347,7 @@ func (b *Batch) PutLastReceipt(n uint64) {
 
 // LastReceipt reads what [Batch.PutLastReceipt] wrote, or 0 if the group has never had a receipt.
 func (r Reader) LastReceipt() (n uint64, err error) {
-	err = optional(get(r.state, r.key(nil, tableReceiptQueue), func(row []byte) (err error) {
+	err = ignoreNotFound(getRow(r.state, r.key(nil, tableReceiptQueue), func(row []byte) (err error) {
 		n, err = decodeNumber(row)
 		return err
 	}))

@@ -146,7 +146,7 @@ func (b *RetainedBlock) append(dst []byte) []byte {
 
 func (b *RetainedBlock) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	present := r.U64()
 	large := r.Uvarint()
 	addresses := readAddresses(&r, BlockSeqs)
@@ -167,7 +167,7 @@ func (b *RetainedBlock) decode(row []byte) error {
 			m.Link.read(&r)
 		}
 	}
-	return damaged("retained messages", r.Done())
+	return wrapDamaged("retained messages", r.Done())
 }
 
 // PutRetained writes a block, or deletes it if it has no messages. before contains the keys that it has in the store.
@@ -193,7 +193,7 @@ func (b *Batch) PutRetained(number uint64, block *RetainedBlock, before [2]Parke
 func (r Reader) RetainedBlock(number, block uint64) (RetainedBlock, error) {
 	var k [maxKey]byte
 	b := RetainedBlock{Number: block}
-	err := get(r.state, r.key(k[:], tableRetained).u64(number).u64(block), b.decode)
+	err := getRow(r.state, r.key(k[:], tableRetained).u64(number).u64(block), b.decode)
 	return b, err
 }
 
@@ -278,7 +278,7 @@ func (r Reader) Trimmed(number uint64, t Retention) (Trim, error) {
 	}
 	var blocks []uint64
 	for _, due := range t.Due() {
-		if blocks, err = r.lastBlocks(blocks, number, due); err != nil {
+		if blocks, err = r.appendLastBlocks(blocks, number, due); err != nil {
 			return trim, err
 		}
 	}
@@ -304,8 +304,8 @@ func (r Reader) Trimmed(number uint64, t Retention) (Trim, error) {
 // nearly the order of their numbers, so the newest one is among these.
 const trimmedBlocks = 256
 
-// lastBlocks appends the numbers of the blocks that precede a key in its index.
-func (r Reader) lastBlocks(blocks []uint64, number uint64, before ParkedKey) (_ []uint64, err error) {
+// appendLastBlocks appends the numbers of the blocks that precede a key in its index.
+func (r Reader) appendLastBlocks(blocks []uint64, number uint64, before ParkedKey) (_ []uint64, err error) {
 	iter, err := r.state.NewIter(&pebble.IterOptions{
 		LowerBound: r.key(nil, tableParkedOrder).parked(number, ParkedKey{Order: before.Order}),
 		UpperBound: r.key(nil, tableParkedOrder).parked(number, before),

@@ -52,11 +52,11 @@ func (b *Batch) PutRevocation(v *Revocation) {
 // Revocations returns all revocations.
 func (r Reader) Revocations() (all []Revocation, err error) {
 	table := r.key(nil, tableRevocation)
-	err = r.scan(table, after(table), func(_, row []byte) error {
+	err = r.scan(table, prefixEnd(table), func(_, row []byte) error {
 		reader := codec.NewReader(row)
-		version(&reader)
+		expectRowVersion(&reader)
 		all = append(all, ReadRevocation(&reader))
-		return damaged("revocation", reader.Done())
+		return wrapDamaged("revocation", reader.Done())
 	})
 	return all, err
 }

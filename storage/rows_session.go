@@ -25,11 +25,11 @@ func (s *Session) append(dst []byte) []byte {
 // decode does not copy the header: s.Header points into row.
 func (s *Session) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	s.Sender = r.Array16()
 	s.NotAfterMinutes = r.U32()
 	s.Header = r.Rest()
-	return damaged("session", r.Done())
+	return wrapDamaged("session", r.Done())
 }
 
 // LiveSessions lists the expiry times of the sessions that a sender registered on a mailbox in one day. Sessions that
@@ -48,12 +48,12 @@ func (l *LiveSessions) append(dst []byte) []byte {
 
 func (l *LiveSessions) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	l.NotAfterMinutes = l.NotAfterMinutes[:0]
 	for r.Len() > 0 {
 		l.NotAfterMinutes = append(l.NotAfterMinutes, r.U32())
 	}
-	return damaged("live sessions", r.Done())
+	return wrapDamaged("live sessions", r.Done())
 }
 
 // From feature level 3 on, a session header is kept for as long as messages need it: a row for the header itself, and
@@ -82,11 +82,11 @@ func (u *HeaderUse) append(dst []byte) []byte {
 
 func (u *HeaderUse) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	expectRowVersion(&r)
 	u.First = r.Uvarint()
 	u.Last = r.Uvarint()
 	u.Since = r.U32()
-	return damaged("use of a session header", r.Done())
+	return wrapDamaged("use of a session header", r.Done())
 }
 
 func (k key) headerCheck(l HeaderCheck) key { return k.u32(l.Minute).u64(l.Mailbox).bytes(l.ID[:]) }
@@ -208,7 +208,7 @@ func (r Reader) Session(day uint32, number uint64, id [16]byte) (Session, error)
 }
 
 func (r Reader) readSession(k key) (s Session, err error) {
-	err = get(r.state, k, func(row []byte) error {
+	err = getRow(r.state, k, func(row []byte) error {
 		err := s.decode(row)
 		s.Header = append([]byte(nil), s.Header...)
 		return err
@@ -220,7 +220,7 @@ func (r Reader) readSession(k key) (s Session, err error) {
 func (r Reader) LiveSessions(day uint32, number uint64, sender [16]byte) (LiveSessions, error) {
 	var k [maxKey]byte
 	var l LiveSessions
-	err := get(r.state, dayKey(k[:], r.group, day, number, sessionCount, sender), l.decode)
+	err := getRow(r.state, dayKey(k[:], r.group, day, number, sessionCount, sender), l.decode)
 	return l, err
 }
 

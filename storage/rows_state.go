@@ -115,7 +115,7 @@ func (s *MailboxState) append(dst []byte) []byte {
 		}
 		dst = append(dst, version)
 		all := s.optionalCounts()
-		for _, v := range all[:moreCounts(version)] {
+		for _, v := range all[:numOptionalCounts(version)] {
 			dst = codec.AppendUvarint(dst, *v)
 		}
 	} else {
@@ -167,8 +167,8 @@ func readShared(r *codec.Reader, all uint64, needed bool) (bytes uint64) {
 // piecesVersion is endedVersion with the counts of pieces.
 const piecesVersion = endedVersion + 1
 
-// moreCounts returns how many of the counts of [MailboxState.optionalCounts] a state row has.
-func moreCounts(version byte) int {
+// numOptionalCounts returns how many of the counts of [MailboxState.optionalCounts] a state row has.
+func numOptionalCounts(version byte) int {
 	switch version {
 	case endedVersion:
 		return 6
@@ -210,10 +210,10 @@ func (s *MailboxState) decode(row []byte) error {
 	epochs := s.Epochs[:0:0]
 	*s = MailboxState{}
 	s.readTagged(&r)
-	version := versionIn(&r, addressVersion, endedVersion, piecesVersion)
+	version := readVersion(&r, addressVersion, endedVersion, piecesVersion)
 	all := s.optionalCounts()
 	more := version >= endedVersion
-	for _, v := range all[:moreCounts(version)] {
+	for _, v := range all[:numOptionalCounts(version)] {
 		*v = r.Uvarint()
 	}
 	if version == piecesVersion && !s.Parked.anyPieces() {
@@ -255,7 +255,7 @@ func (s *MailboxState) decode(row []byte) error {
 	if more {
 		s.Shared = readShared(&r, s.Bytes, s.Ended == Ended{} && !s.Parked.Any())
 	}
-	return damaged("mailbox state", r.Done())
+	return wrapDamaged("mailbox state", r.Done())
 }
 
 func (s *MailboxState) readInline(r *codec.Reader) {
@@ -324,8 +324,9 @@ type taggedCount struct {
 	count *uint64
 }
 
-// eachTagged calls fn with the tagged counts, in ascending order of their tags. A tag never changes its meaning.
-func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
+// updateTaggedCounts calls fn with the tagged counts, in ascending order of their tags. A tag never changes its
+// meaning.
+func (s *MailboxState) updateTaggedCounts(fn func(tag uint8, count uint64) uint64) {
 	for _, c := range [...]taggedCount{
 		// Priorities have the tags 1 to 9.
 		{1, &s.Features.Low},
@@ -388,7 +389,7 @@ func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
 // appendTagged appends the tagged counts that are not zero, and a zero byte. It appends nothing if there are none.
 func (s *MailboxState) appendTagged(dst []byte) []byte {
 	start := len(dst)
-	s.eachTagged(func(tag uint8, count uint64) uint64 {
+	s.updateTaggedCounts(func(tag uint8, count uint64) uint64 {
 		if count != 0 {
 			if len(dst) == start {
 				dst = append(dst, taggedVersion)
@@ -419,7 +420,7 @@ func (s *MailboxState) readTagged(r *codec.Reader) {
 	if next == 0 {
 		r.Fail(errValue)
 	}
-	s.eachTagged(func(tag uint8, _ uint64) (count uint64) {
+	s.updateTaggedCounts(func(tag uint8, _ uint64) (count uint64) {
 		if tag == next {
 			count = r.Uvarint()
 			next = r.U8()
@@ -448,7 +449,7 @@ func (b *Batch) PutState(number uint64, s *MailboxState) {
 func (r Reader) MailboxState(number uint64) (MailboxState, error) {
 	var k [maxKey]byte
 	var s MailboxState
-	err := get(r.state, r.key(k[:], tableState).u64(number), s.decode)
+	err := getRow(r.state, r.key(k[:], tableState).u64(number), s.decode)
 	if errors.Is(err, ErrNotFound) {
 		return NewMailboxState(), nil
 	}

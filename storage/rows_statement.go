@@ -30,14 +30,14 @@ func (b *Batch) PutStatement(id StatementID, statement []byte) {
 func (b *Batch) DeleteStatements(subject string) {
 	hash := Hash16(subject)
 	from := bytes.Clone(b.key(tableStatement).bytes(hash[:]))
-	b.deleteRange(from, after(from))
+	b.deleteRange(from, prefixEnd(from))
 }
 
 // StatementsAbout calls fn with each statement about a subject. fn must not retain the statement.
 func (r Reader) StatementsAbout(subject string, fn func(StatementID, []byte) error) error {
 	hash := Hash16(subject)
 	from := r.key(nil, tableStatement).bytes(hash[:])
-	return r.scanStatements(from, after(from), fn)
+	return r.scanStatements(from, prefixEnd(from), fn)
 }
 
 // Statements calls fn with each statement whose key is above start, which may be empty. fn must not retain the
@@ -49,12 +49,12 @@ func (r Reader) Statements(start []byte, fn func(StatementID, []byte) error) err
 func (r Reader) scanStatements(from, to []byte, fn func(StatementID, []byte) error) error {
 	return r.scan(from, to, func(k, row []byte) error {
 		reader := codec.NewReader(row)
-		version(&reader)
+		expectRowVersion(&reader)
 		statement := reader.Rest()
 		if len(k) != 3+len(StatementID{}) {
 			reader.Fail(errValue)
 		}
-		if err := damaged("statement", reader.Done()); err != nil {
+		if err := wrapDamaged("statement", reader.Done()); err != nil {
 			return err
 		}
 		return fn(StatementID(k[3:]), statement)
@@ -110,11 +110,11 @@ func (r Reader) AllWithdrawals() ([]Withdrawal, error) {
 }
 
 func (r Reader) scanWithdrawals(prefix []byte) (all []Withdrawal, err error) {
-	err = r.scan(prefix, after(prefix), func(_, row []byte) error {
+	err = r.scan(prefix, prefixEnd(prefix), func(_, row []byte) error {
 		reader := codec.NewReader(row)
-		version(&reader)
+		expectRowVersion(&reader)
 		all = append(all, ReadWithdrawal(&reader))
-		return damaged("withdrawal", reader.Done())
+		return wrapDamaged("withdrawal", reader.Done())
 	})
 	return all, err
 }

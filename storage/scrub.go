@@ -22,7 +22,7 @@ func (s *Stores) Scrub(ctx context.Context, groups int, wait func() error) error
 	}
 	for k, table := range map[Kind]byte{Keys: tableSecret, State: tableKeyring} {
 		for group := range uint16(groups) {
-			if err := s.scrub(ctx, k, newKey(nil, group+1, table), wait); err != nil {
+			if err := s.scrubPrefix(ctx, k, newKey(nil, group+1, table), wait); err != nil {
 				return err
 			}
 		}
@@ -33,11 +33,11 @@ func (s *Stores) Scrub(ctx context.Context, groups int, wait func() error) error
 	return nil
 }
 
-// scrub compacts the rows with a prefix until their remnants are gone. Rows that are deleted meanwhile do not count, or
-// it might never end.
-func (s *Stores) scrub(ctx context.Context, k Kind, prefix []byte, wait func() error) error {
+// scrubPrefix compacts the rows with a prefix until their remnants are gone. Rows that are deleted meanwhile do not
+// count, or it might never end.
+func (s *Stores) scrubPrefix(ctx context.Context, k Kind, prefix []byte, wait func() error) error {
 	db := s.dbs[k]
-	left, err := s.remnants(ctx, k, prefix, nil)
+	left, err := s.findRemnants(ctx, k, prefix, nil)
 	for err == nil && len(left) > 0 {
 		// Pebble rewrites a table of its last level only if something lies above it. All rows here have keys of one
 		// length, so these two delete nothing.
@@ -46,13 +46,13 @@ func (s *Stores) scrub(ctx context.Context, k Kind, prefix []byte, wait func() e
 				db.Delete([]byte(row+"\x00"), pebble.NoSync))
 		}
 		if err == nil {
-			err = flush(db, s.shared.log) // Compact would hold up writes while it flushes
+			err = flushStore(db, s.shared.log) // Compact would hold up writes while it flushes
 		}
 		if err == nil {
-			err = db.Compact(ctx, prefix, after(prefix), false)
+			err = db.Compact(ctx, prefix, prefixEnd(prefix), false)
 		}
 		if err == nil {
-			left, err = s.remnants(ctx, k, prefix, left)
+			left, err = s.findRemnants(ctx, k, prefix, left)
 		}
 		if err == nil && len(left) > 0 {
 			err = wait()
@@ -61,16 +61,17 @@ func (s *Stores) scrub(ctx context.Context, k Kind, prefix []byte, wait func() e
 	return err
 }
 
-// remnants returns the keys of rows with a prefix that have a deleted or replaced value in one of the store's present
-// tables. If among is not nil, it looks for those alone.
-func (s *Stores) remnants(ctx context.Context, k Kind, prefix []byte, among map[string]bool) (map[string]bool, error) {
+// findRemnants returns the keys of rows with a prefix that have a deleted or replaced value in one of the store's
+// present tables. If among is not nil, it looks for those alone.
+func (s *Stores) findRemnants(ctx context.Context, k Kind, prefix []byte,
+	among map[string]bool) (map[string]bool, error) {
 	found := map[string]bool{}
 	look := func(row, value []byte) error {
 		if among != nil && !among[string(row)] {
 			return nil
 		}
 		replaced := false
-		err := get(s.dbs[k], row, func(current []byte) error {
+		err := getRow(s.dbs[k], row, func(current []byte) error {
 			replaced = !bytes.Equal(current, value)
 			return nil
 		})
@@ -81,7 +82,7 @@ func (s *Stores) remnants(ctx context.Context, k Kind, prefix []byte, among map[
 	}
 	// A compaction may take a table away before it is read. Then its rows are in tables that were not listed yet.
 	for read := map[string]bool{}; ; {
-		names, err := s.tables(k, pebble.WithKeyRangeFilter(prefix, after(prefix)))
+		names, err := s.listTableFiles(k, pebble.WithKeyRangeFilter(prefix, prefixEnd(prefix)))
 		if err != nil {
 			return nil, err
 		}
@@ -91,7 +92,7 @@ func (s *Stores) remnants(ctx context.Context, k Kind, prefix []byte, among map[
 			if done {
 				continue
 			}
-			err := s.eachValue(ctx, k, name, prefix, look)
+			err := s.eachValueInTable(ctx, k, name, prefix, look)
 			if err != nil && (tried || !errors.Is(err, os.ErrNotExist)) {
 				return nil, err
 			}
@@ -103,8 +104,8 @@ func (s *Stores) remnants(ctx context.Context, k Kind, prefix []byte, among map[
 	}
 }
 
-// tables returns the names of the files that a store consists of now.
-func (s *Stores) tables(k Kind, options ...pebble.SSTablesOption) (names []string, err error) {
+// listTableFiles returns the names of the files that a store consists of now.
+func (s *Stores) listTableFiles(k Kind, options ...pebble.SSTablesOption) (names []string, err error) {
 	levels, err := s.dbs[k].SSTables(options...)
 	for _, table := range slices.Concat(levels...) {
 		names = append(names, table.BackingSSTNum.String()+".sst")
@@ -112,8 +113,8 @@ func (s *Stores) tables(k Kind, options ...pebble.SSTablesOption) (names []strin
 	return names, err
 }
 
-// eachValue calls look with every value with a prefix in a table, whatever has become of it since.
-func (s *Stores) eachValue(
+// eachValueInTable calls look with every value with a prefix in a table, whatever has become of it since.
+func (s *Stores) eachValueInTable(
 	ctx context.Context, k Kind, name string, prefix []byte, look func(key, value []byte) error,
 ) error {
 	disk := s.disks[k]
@@ -155,7 +156,7 @@ func (s *Stores) awaitRemoval(k Kind, wait func() error) error {
 	for err == nil {
 		s.shared.removeLeftovers()
 		var present []string
-		if present, err = s.tables(k); err != nil {
+		if present, err = s.listTableFiles(k); err != nil {
 			break
 		}
 		left = slices.DeleteFunc(left, func(name string) bool {

@@ -123,10 +123,10 @@ func Stage(o Options, bodies bool) (_ *Staging, err error) {
 	}()
 	for _, k := range Kinds() {
 		if err = o.FS(k).RemoveAll(o.path(k)); err == nil && (k != Bodies || bodies) {
-			err = create(o, k)
+			err = createStore(o, k)
 		}
 		if err == nil && k != Bodies {
-			p.stores.dbs[k], err = pebble.Open(o.path(k), o.pebble(k, p.stores.shared))
+			p.stores.dbs[k], err = pebble.Open(o.path(k), o.pebbleOptions(k, p.stores.shared))
 		}
 		if err != nil {
 			return nil, fmt.Errorf("creating store %s to receive a snapshot: %w", k, err)
@@ -141,7 +141,7 @@ func (p *Staging) Stores() *Stores { return &p.stores }
 // Finish makes the stores durable and closes them.
 func (p *Staging) Finish() error {
 	for _, k := range [...]Kind{State, Keys} {
-		if err := flush(p.stores.dbs[k], p.stores.shared.log); err != nil {
+		if err := flushStore(p.stores.dbs[k], p.stores.shared.log); err != nil {
 			return err
 		}
 	}
@@ -195,12 +195,12 @@ func (s *Stores) Missing(group uint16) (Missing, error) { return readMissing(s.d
 func (r Reader) Missing() (Missing, error) { return readMissing(r.state, r.group) }
 
 func readMissing(state pebble.Reader, group uint16) (m Missing, err error) {
-	err = get(state, missingKey(group), func(row []byte) error {
+	err = getRow(state, missingKey(group), func(row []byte) error {
 		r := codec.NewReader(row)
-		version(&r)
+		expectRowVersion(&r)
 		m.From = r.U64()
 		m.To = r.U64()
-		return damaged("missing bodies", r.Done())
+		return wrapDamaged("missing bodies", r.Done())
 	})
 	if errors.Is(err, ErrNotFound) {
 		err = nil

@@ -57,18 +57,18 @@ func (s *Stores) Split(group uint16, heirs Heirs, groupOf func(name string) uint
 
 // Add writes the next page of the backup's rows.
 func (p *Split) Add(page []byte) error {
-	err := eachRow(page, math.MaxUint8, func(table byte, rest, k, row []byte) error {
+	err := eachBackupRow(page, math.MaxUint8, func(table byte, rest, k, row []byte) error {
 		if binary.BigEndian.Uint16(k) != p.group {
-			return damaged("backup rows", errValue)
+			return wrapDamaged("backup rows", errValue)
 		}
-		return p.add(table, rest, k, row)
+		return p.routeRow(table, rest, k, row)
 	})
 	return cmp.Or(err, p.commit())
 }
 
-func (p *Split) add(table byte, rest, k, row []byte) error {
+func (p *Split) routeRow(table byte, rest, k, row []byte) error {
 	to, number := &p.heirs[0], uint64(0)
-	switch at, numbered := numberAt(table); {
+	switch at, numbered := mailboxNumberOffset(table); {
 	case table == tableKeyed: // its rows depend on the hash of the store that they came from
 		return eachKeyed(k, row, p.addKeyed)
 	case len(p.heirs) == 1:
@@ -77,23 +77,23 @@ func (p *Split) add(table byte, rest, k, row []byte) error {
 		return p.state.decode(row)
 	case table <= tableClock, table == tableReceiptQueue && len(rest) == 0:
 		for i := range p.heirs {
-			p.heirs[i].put(table, rest, row)
+			p.heirs[i].putRow(table, rest, row)
 		}
 		return nil
 	case table == tableReceipt, table == tableReceiptQueue, table == tableAudit:
 	case table >= tableName && table <= tableIdentity:
 		var err error
 		if number, err = decodeNumber(row); err == nil && table == tableName {
-			err = p.assign(number, string(rest))
+			err = p.assignMailbox(number, string(rest))
 		}
 		if err != nil {
 			return err
 		}
-		to = p.owner(number)
+		to = p.heirOf(number)
 	case numbered && len(rest) >= at+8:
-		to = p.owner(binary.BigEndian.Uint64(rest[at:]))
+		to = p.heirOf(binary.BigEndian.Uint64(rest[at:]))
 	default:
-		return damaged("backup rows", fmt.Errorf("a row of table %#x belongs to no mailbox", table))
+		return wrapDamaged("backup rows", fmt.Errorf("a row of table %#x belongs to no mailbox", table))
 	}
 	if table == tableState && len(p.heirs) > 1 {
 		var s MailboxState
@@ -102,12 +102,13 @@ func (p *Split) add(table byte, rest, k, row []byte) error {
 		}
 		to.bytes, to.shared = to.bytes+s.Bytes, to.shared+s.Shared
 	}
-	to.put(table, rest, row)
+	to.putRow(table, rest, row)
 	return nil
 }
 
-// numberAt returns where the keys of a table have the number of a mailbox, counted from the byte after the table.
-func numberAt(table byte) (offset int, ok bool) {
+// mailboxNumberOffset returns where the keys of a table have the number of a mailbox, counted from the byte after the
+// table.
+func mailboxNumberOffset(table byte) (offset int, ok bool) {
 	switch table {
 	case tableMailbox, tableState, tableRecord, tableKeyring, tablePage, tableAddress, tableParked, tableParkedOrder,
 		tableOrderKey, tableRetained, tableParkedID, tableHeader, tableReceiptsTaken, tableReceiptRequest,
@@ -121,26 +122,26 @@ func numberAt(table byte) (offset int, ok bool) {
 	return 0, false
 }
 
-func (p *Split) assign(number uint64, name string) error {
+func (p *Split) assignMailbox(number uint64, name string) error {
 	i := int(p.groupOf(name)) - int(p.heirs[0].group)
 	if i < 0 || i >= len(p.heirs) {
-		return damaged("backup rows", errors.New("a mailbox is in the wrong group"))
+		return wrapDamaged("backup rows", errors.New("a mailbox is in the wrong group"))
 	}
 	p.owners[number] = &p.heirs[i]
 	return nil
 }
 
-func (p *Split) owner(number uint64) *heir { return cmp.Or(p.owners[number], &p.heirs[0]) }
+func (p *Split) heirOf(number uint64) *heir { return cmp.Or(p.owners[number], &p.heirs[0]) }
 
 func (p *Split) addKeyed(id *KeyedRow) error {
-	to := p.owner(id.Mailbox)
+	to := p.heirOf(id.Mailbox)
 	if to.keyed = append(to.keyed, *id); len(to.keyed) >= keyedAtOnce {
 		to.writeKeyed()
 	}
 	return nil
 }
 
-func (h *heir) put(table byte, rest, row []byte) {
+func (h *heir) putRow(table byte, rest, row []byte) {
 	h.keepError(h.state.Set(h.key(table).bytes(rest), row, nil))
 }
 

@@ -8,8 +8,8 @@ import (
 // splitRowsAtOnce is how many rows SplitReceipts writes in one batch.
 const splitRowsAtOnce = 1024
 
-// commitSome commits a batch that has become large.
-func (b *Batch) commitSome() error {
+// commitIfLarge commits a batch that has become large.
+func (b *Batch) commitIfLarge() error {
 	if b.Len() < splitRowsAtOnce {
 		return nil
 	}
@@ -24,13 +24,14 @@ func (s *Stores) SplitReceipts(groups int, heirs Heirs) error {
 	}
 	r := receiptSplit{stores: s, heirs: heirs, found: map[mailboxIn]uint16{}}
 	for group := 1; group <= groups; group++ { // first, because it reads cursors that name the old groups
-		if err := r.outbox(uint16(group)); err != nil {
+		if err := r.splitOutbox(uint16(group)); err != nil {
 			return err
 		}
 	}
 	for group := 1; group <= groups*int(heirs); group++ {
 		b, rows := s.NewBatch(uint16(group)), s.Reader(uint16(group))
-		if err := cmp.Or(r.requests(rows, b), r.cursors(rows, b), b.commitState(), b.Close()); err != nil {
+		if err := cmp.Or(r.retargetRequests(rows, b), r.copyCursorsToHeirs(rows, b),
+			b.commitState(), b.Close()); err != nil {
 			return err
 		}
 	}
@@ -55,7 +56,7 @@ func (r *receiptSplit) heirWith(group uint16, id [16]byte) (in uint16, err error
 		in, _, err = r.stores.HeirWith(group, r.heirs, id)
 		r.found[mailboxIn{group, id}] = in
 	}
-	return in, optional(err)
+	return in, ignoreNotFound(err)
 }
 
 func (r *receiptSplit) retarget(t *ReceiptTarget) (err error) {
@@ -63,8 +64,9 @@ func (r *receiptSplit) retarget(t *ReceiptTarget) (err error) {
 	return err
 }
 
-// outbox moves each receipt to the heir that has the mailbox of its message, which supplies the name in the receipt.
-func (r *receiptSplit) outbox(group uint16) error {
+// splitOutbox moves each receipt to the heir that has the mailbox of its message, which supplies the name in the
+// receipt.
+func (r *receiptSplit) splitOutbox(group uint16) error {
 	first, last := r.heirs.Of(group)
 	old, closer := r.stores.Snapshot(first)
 	defer closer.Close()
@@ -77,7 +79,7 @@ func (r *receiptSplit) outbox(group uint16) error {
 	batches[0].deleteRange(old.key(nil, tableReceipt), old.key(nil, tableReceipt+1))
 	batches[0].deleteRange(old.key(nil, tableReceiptQueue).u8(0), old.key(nil, tableReceiptQueue+1))
 	err := old.ReceiptQueues(1, math.MaxUint16, func(t ReceiptTarget, q ReceiptQueue) error {
-		return r.queue(group, old, t, q, batches)
+		return r.splitQueue(group, old, t, q, batches)
 	})
 	for _, b := range batches {
 		err = cmp.Or(err, b.commitState())
@@ -85,9 +87,9 @@ func (r *receiptSplit) outbox(group uint16) error {
 	return err
 }
 
-// queue divides the receipts of a queue that their target has not taken. Each heir inherits the target's cursor, so
-// each heir's queue begins behind that cursor.
-func (r *receiptSplit) queue(group uint16, old Reader, t ReceiptTarget, q ReceiptQueue, batches []*Batch) error {
+// splitQueue divides the receipts of a queue that their target has not taken. Each heir inherits the target's cursor,
+// so each heir's queue begins behind that cursor.
+func (r *receiptSplit) splitQueue(group uint16, old Reader, t ReceiptTarget, q ReceiptQueue, batches []*Batch) error {
 	target := t
 	if err := r.retarget(&target); err != nil {
 		return err
@@ -113,7 +115,7 @@ func (r *receiptSplit) queue(group uint16, old Reader, t ReceiptTarget, q Receip
 		i := in - batches[0].group
 		batches[i].PutReceipt(&target, parts[i].Next, &c)
 		parts[i].Next++
-		if err := batches[i].commitSome(); err != nil {
+		if err := batches[i].commitIfLarge(); err != nil {
 			return err
 		}
 	}
@@ -125,8 +127,8 @@ func (r *receiptSplit) queue(group uint16, old Reader, t ReceiptTarget, q Receip
 	return nil
 }
 
-// requests rewrites the requests for receipts, in the parked messages and in their copies.
-func (r *receiptSplit) requests(rows Reader, b *Batch) error {
+// retargetRequests rewrites the requests for receipts, in the parked messages and in their copies.
+func (r *receiptSplit) retargetRequests(rows Reader, b *Batch) error {
 	var a Parked
 	err := rows.scan(rows.key(nil, tableParked), rows.key(nil, tableParked+1), func(k, row []byte) error {
 		if err := a.decode(row); err != nil || !a.Rules.Receipt.Asked() {
@@ -135,7 +137,7 @@ func (r *receiptSplit) requests(rows Reader, b *Batch) error {
 		err := r.retarget(&a.Rules.Receipt.Target)
 		b.v = a.append(b.v[:0])
 		b.set(k)
-		return cmp.Or(err, b.commitSome())
+		return cmp.Or(err, b.commitIfLarge())
 	})
 	if err != nil {
 		return err
@@ -149,12 +151,12 @@ func (r *receiptSplit) requests(rows Reader, b *Batch) error {
 		err := r.retarget(&q.Target)
 		b.v = q.append(b.v[:0])
 		b.set(k)
-		return cmp.Or(err, b.commitSome())
+		return cmp.Or(err, b.commitIfLarge())
 	})
 }
 
-// cursors gives every heir of a group the cursor of that group.
-func (r *receiptSplit) cursors(rows Reader, b *Batch) error {
+// copyCursorsToHeirs gives every heir of a group the cursor of that group.
+func (r *receiptSplit) copyCursorsToHeirs(rows Reader, b *Batch) error {
 	return rows.EachReceiptsTaken(func(number uint64, old *ReceiptsTaken) error {
 		taken := ReceiptsTaken{LateSeq: old.LateSeq}
 		for _, c := range old.Groups {
@@ -163,6 +165,6 @@ func (r *receiptSplit) cursors(rows Reader, b *Batch) error {
 			}
 		}
 		b.PutReceiptsTaken(number, &taken)
-		return b.commitSome()
+		return b.commitIfLarge()
 	})
 }

@@ -53,9 +53,9 @@ func Create(o Options) error {
 	ended := make(chan error, 2)
 	o.Fatal = func(err error) { ended <- err } // when Pebble cannot go on, create may not return
 	go func() {
-		ended <- guarded(func() error {
+		ended <- runGuarded(func() error {
 			for _, k := range Kinds() {
-				if err := create(o, k); err != nil {
+				if err := createStore(o, k); err != nil {
 					return fmt.Errorf("creating store %s: %w", k, err)
 				}
 			}
@@ -68,9 +68,9 @@ func Create(o Options) error {
 // errGaveUp means that Pebble could not go on, and has told Options.Fatal why.
 var errGaveUp = errors.New("the store cannot be used")
 
-// guarded runs do and returns its error. It also returns an error if Pebble ends the goroutine, or panics because it
+// runGuarded runs do and returns its error. It also returns an error if Pebble ends the goroutine, or panics because it
 // cannot make a file name durable.
-func guarded(do func() error) error {
+func runGuarded(do func() error) error {
 	ended := make(chan error, 1)
 	go func() {
 		err := errGaveUp
@@ -89,7 +89,7 @@ func guarded(do func() error) error {
 	return <-ended
 }
 
-func create(o Options, k Kind) (err error) {
+func createStore(o Options, k Kind) (err error) {
 	fs := o.FS(k)
 	if err := fs.MkdirAll(o.path(k), 0o700); err != nil {
 		return err
@@ -98,7 +98,7 @@ func create(o Options, k Kind) (err error) {
 		return err
 	}
 	log := newLogger(o)
-	p := o.pebble(k, shared{log: log})
+	p := o.pebbleOptions(k, shared{log: log})
 	p.ErrorIfExists = true
 	db, err := pebble.Open(o.path(k), p)
 	if err != nil {
@@ -113,7 +113,7 @@ func create(o Options, k Kind) (err error) {
 			return err
 		}
 	}
-	return flush(db, log)
+	return flushStore(db, log)
 }
 
 // syncDir makes the names in a directory durable.
@@ -132,7 +132,7 @@ func keyedHashKey() []byte { return newKey(nil, formatGroup, tableKeyedHash) }
 // them.
 func Open(o Options) (_ *Stores, err error) {
 	for _, k := range Kinds() {
-		if err := peek(o, k); err != nil {
+		if err := checkStoreExists(o, k); err != nil {
 			return nil, fmt.Errorf("opening store %s: %w", k, err)
 		}
 	}
@@ -143,13 +143,13 @@ func Open(o Options) (_ *Stores, err error) {
 		}
 	}()
 	for _, k := range Kinds() {
-		p := o.pebble(k, s.shared)
+		p := o.pebbleOptions(k, s.shared)
 		p.ErrorIfNotExists = true
 		if k.sizes().compactions == 1 {
 			// Pebble's usual scheduler wakes ten times a second, only to see whether more may run at once by now.
 			p.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 		}
-		s.disks[k] = diskOf(o.path(k), p)
+		s.disks[k] = newStoreDisk(o.path(k), p)
 		if s.dbs[k], err = pebble.Open(o.path(k), p); err != nil {
 			return nil, fmt.Errorf("opening store %s: %w", k, err)
 		}
@@ -165,9 +165,9 @@ func Open(o Options) (_ *Stores, err error) {
 
 func (s *Stores) readKeyedHash() error {
 	s.keyedHash = new(keyedHash)
-	err := get(s.dbs[State], keyedHashKey(), s.keyedHash.decode)
+	err := getRow(s.dbs[State], keyedHashKey(), s.keyedHash.decode)
 	if errors.Is(err, ErrNotFound) {
-		err = damaged("hash of keyed ids", err)
+		err = wrapDamaged("hash of keyed ids", err)
 	}
 	if err != nil {
 		return fmt.Errorf("opening store %s: %w", State, err)
@@ -187,10 +187,10 @@ func InspectRows(o Options, groups int, check func(Reader) error) (applied []App
 	s := &Stores{shared: newShared(o)}
 	defer func() { err = errors.Join(err, s.Close()) }()
 	for _, k := range Kinds() {
-		if err := peek(o, k); err != nil {
+		if err := checkStoreExists(o, k); err != nil {
 			return nil, fmt.Errorf("opening store %s: %w", k, err)
 		}
-		p := o.pebble(k, s.shared)
+		p := o.pebbleOptions(k, s.shared)
 		p.ErrorIfNotExists, p.ReadOnly = true, true
 		if s.dbs[k], err = pebble.Open(o.path(k), p); err != nil {
 			return nil, fmt.Errorf("opening store %s: %w", k, err)
@@ -219,8 +219,8 @@ func InspectRows(o Options, groups int, check func(Reader) error) (applied []App
 	return applied, nil
 }
 
-// peek checks that there is a store. It reads little and changes nothing.
-func peek(o Options, k Kind) error {
+// checkStoreExists checks that there is a store. It reads little and changes nothing.
+func checkStoreExists(o Options, k Kind) error {
 	found, err := pebble.Peek(o.path(k), o.FS(k))
 	if err != nil && strings.Contains(err.Error(), "unknown format major version") { // Pebble has no error for this
 		return fmt.Errorf("%w: %w", ErrFormat, err)
@@ -300,7 +300,7 @@ func (s *Stores) Flush(ctx context.Context) error {
 
 // FlushOne makes the committed changes of one store durable. A store also flushes automatically when its memtables are
 // full.
-func (s *Stores) FlushOne(k Kind) error { return flush(s.dbs[k], s.shared.log) }
+func (s *Stores) FlushOne(k Kind) error { return flushStore(s.dbs[k], s.shared.log) }
 
 // Tables returns how many tables the stores have on the disk.
 func (s *Stores) Tables() (n int) {
@@ -313,9 +313,9 @@ func (s *Stores) Tables() (n int) {
 // ForgetBlocks empties the block cache, so that flushed rows are read from the disk again.
 func (s *Stores) ForgetBlocks() { s.shared.cache.Reserve(int(s.shared.cache.MaxSize()))() }
 
-// flush makes everything that was committed to a store durable. It returns when the store fails: Pebble would go on
-// trying for ever.
-func flush(db *pebble.DB, log *logger) error {
+// flushStore makes everything that was committed to a store durable. It returns when the store fails: Pebble would go
+// on trying for ever.
+func flushStore(db *pebble.DB, log *logger) error {
 	done, err := db.AsyncFlush()
 	if err != nil {
 		return err
@@ -376,21 +376,21 @@ func (s *Stores) Metrics() []Metrics {
 	return out
 }
 
-// damaged wraps an error of a row's decoder.
-func damaged(row string, err error) error {
+// wrapDamaged wraps an error of a row's decoder.
+func wrapDamaged(row string, err error) error {
 	if err == nil {
 		return nil
 	}
 	return fmt.Errorf("%w: %s: %w", ErrDamaged, row, err)
 }
 
-// version reads a row's version byte, and fails r unless it is rowVersion.
-func version(r *codec.Reader) { versionIs(r, rowVersion) }
+// expectRowVersion reads a row's version byte, and fails r unless it is rowVersion.
+func expectRowVersion(r *codec.Reader) { expectVersion(r, rowVersion) }
 
-func versionIs(r *codec.Reader, want uint8) { versionIn(r, want, want) }
+func expectVersion(r *codec.Reader, want uint8) { readVersion(r, want, want) }
 
-// versionIn reads the version of a row that may have one of several.
-func versionIn(r *codec.Reader, known ...uint8) uint8 {
+// readVersion reads the version of a row that may have one of several.
+func readVersion(r *codec.Reader, known ...uint8) uint8 {
 	v := r.U8()
 	if !slices.Contains(known, v) {
 		r.Fail(errRowVersion)

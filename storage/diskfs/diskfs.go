@@ -16,7 +16,7 @@ var Default vfs.FS = routed{vfs.Default}
 // routed overrides all methods of the embedded file system except those that only compute paths.
 type routed struct{ vfs.FS }
 
-func (r routed) of(path string) vfs.FS {
+func (r routed) fsFor(path string) vfs.FS {
 	if d := files.DiskOf(path); d != nil {
 		return On(d)
 	}
@@ -24,31 +24,31 @@ func (r routed) of(path string) vfs.FS {
 }
 
 func (r routed) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	return r.of(name).Create(name, category)
+	return r.fsFor(name).Create(name, category)
 }
 
 func (r routed) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	return r.of(name).Open(name, opts...)
+	return r.fsFor(name).Open(name, opts...)
 }
 
 func (r routed) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
-	return r.of(name).OpenReadWrite(name, category, opts...)
+	return r.fsFor(name).OpenReadWrite(name, category, opts...)
 }
 
 func (r routed) ReuseForWrite(from, to string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	return r.of(from).ReuseForWrite(from, to, category)
+	return r.fsFor(from).ReuseForWrite(from, to, category)
 }
 
-func (r routed) OpenDir(name string) (vfs.File, error)       { return r.of(name).OpenDir(name) }
-func (r routed) Link(from, to string) error                  { return r.of(from).Link(from, to) }
-func (r routed) Rename(from, to string) error                { return r.of(from).Rename(from, to) }
-func (r routed) Remove(name string) error                    { return r.of(name).Remove(name) }
-func (r routed) RemoveAll(name string) error                 { return r.of(name).RemoveAll(name) }
-func (r routed) MkdirAll(dir string, perm os.FileMode) error { return r.of(dir).MkdirAll(dir, perm) }
-func (r routed) Lock(name string) (io.Closer, error)         { return r.of(name).Lock(name) }
-func (r routed) List(dir string) ([]string, error)           { return r.of(dir).List(dir) }
-func (r routed) Stat(name string) (vfs.FileInfo, error)      { return r.of(name).Stat(name) }
+func (r routed) OpenDir(name string) (vfs.File, error)       { return r.fsFor(name).OpenDir(name) }
+func (r routed) Link(from, to string) error                  { return r.fsFor(from).Link(from, to) }
+func (r routed) Rename(from, to string) error                { return r.fsFor(from).Rename(from, to) }
+func (r routed) Remove(name string) error                    { return r.fsFor(name).Remove(name) }
+func (r routed) RemoveAll(name string) error                 { return r.fsFor(name).RemoveAll(name) }
+func (r routed) MkdirAll(dir string, perm os.FileMode) error { return r.fsFor(dir).MkdirAll(dir, perm) }
+func (r routed) Lock(name string) (io.Closer, error)         { return r.fsFor(name).Lock(name) }
+func (r routed) List(dir string) ([]string, error)           { return r.fsFor(dir).List(dir) }
+func (r routed) Stat(name string) (vfs.FileInfo, error)      { return r.fsFor(name).Stat(name) }
 func (r routed) GetDiskUsage(path string) (vfs.DiskUsage, error) {
-	return r.of(path).GetDiskUsage(path)
+	return r.fsFor(path).GetDiskUsage(path)
 }
 func (r routed) Unwrap() vfs.FS { return r.FS }

@@ -14,9 +14,9 @@ import (
 // table that was not closed, and each time the nonce is a new one.
 type chunkWriteFile struct {
 	writeOnly
-	w      *atrest.ChunkWriter
-	err    error // of the first write or sync that failed
-	forget func()
+	w          *atrest.ChunkWriter
+	err        error // of the first write or sync that failed
+	unregister func()
 }
 
 func (fs *FS) createChunks(name, base string, category vfs.DiskWriteCategory) (vfs.File, error) {
@@ -33,7 +33,7 @@ func (fs *FS) createChunks(name, base string, category vfs.DiskWriteCategory) (v
 		return nil, err
 	}
 	table := &chunkWriteFile{writeOnly: writeOnly{File: f, path: name}, w: atrest.NewChunkWriter(sealed, f)}
-	table.forget = fs.handles.add(name, table)
+	table.unregister = fs.handles.add(name, table)
 	return table, nil
 }
 
@@ -73,7 +73,7 @@ func (f *chunkWriteFile) SyncTo(int64) (bool, error) {
 func (f *chunkWriteFile) Stat() (vfs.FileInfo, error) { return statSized(f.File, f.w.Size()) }
 
 func (f *chunkWriteFile) Close() error {
-	defer f.forget()
+	defer f.unregister()
 	if f.err == nil {
 		f.err = f.w.Flush()
 	}
@@ -88,27 +88,27 @@ func (f *chunkWriteFile) Close() error {
 type chunkReadFile struct {
 	mu sync.RWMutex // Reseal replaces the file
 	readOnly
-	r      *atrest.ChunkReader
-	pos    int64
-	closed bool
-	forget func()
+	r          *atrest.ChunkReader
+	pos        int64
+	closed     bool
+	unregister func()
 }
 
 func (fs *FS) openChunks(name string, f vfs.File, fileSize int64) (vfs.File, error) {
 	header, err := readHeader(f)
 	if err != nil {
-		return nil, mark(name, err)
+		return nil, annotateError(name, err)
 	}
 	sealed, err := fs.ring.OpenFile(atrest.ModeChunk, fs.store, header, boundName(fs.inner.PathBase(name)))
 	if err != nil {
-		return nil, mark(name, err)
+		return nil, annotateError(name, err)
 	}
 	r, err := atrest.NewChunkReader(sealed, f, fileSize)
 	if err != nil {
-		return nil, mark(name, err)
+		return nil, annotateError(name, err)
 	}
 	table := &chunkReadFile{readOnly: readOnly{File: f, path: name}, r: r}
-	table.forget = fs.handles.add(name, table)
+	table.unregister = fs.handles.add(name, table)
 	return table, nil
 }
 
@@ -123,14 +123,14 @@ func (fs *FS) statChunks(name string, fileSize int64) (int64, error) {
 	defer f.Close()
 	b, err := readHeader(f)
 	if err != nil {
-		return 0, mark(name, err)
+		return 0, annotateError(name, err)
 	}
 	h, err := atrest.ParseHeader(b)
 	if err != nil {
-		return 0, mark(name, err)
+		return 0, annotateError(name, err)
 	}
 	size, err := h.Chunks().PlainSize(fileSize)
-	return size, mark(name, err)
+	return size, annotateError(name, err)
 }
 
 // readHeader reads a file's header, or as much of it as the file has.
@@ -151,14 +151,14 @@ func (f *chunkReadFile) Read(p []byte) (int, error) {
 	if err == io.EOF && n > 0 {
 		err = nil
 	}
-	return n, mark(f.path, err)
+	return n, annotateError(f.path, err)
 }
 
 func (f *chunkReadFile) ReadAt(p []byte, offset int64) (int, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	n, err := f.r.ReadAt(p, offset)
-	return n, mark(f.path, err)
+	return n, annotateError(f.path, err)
 }
 
 func (f *chunkReadFile) Stat() (vfs.FileInfo, error) {
@@ -178,15 +178,15 @@ func (f *chunkReadFile) Prefetch(offset, length int64) error {
 }
 
 func (f *chunkReadFile) Close() error {
-	defer f.forget()
+	defer f.unregister()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.closed = true
 	return f.File.Close()
 }
 
-// exchange swaps files with a handle of the same plaintext that nobody else uses.
-func (f *chunkReadFile) exchange(other *chunkReadFile) {
+// swapFile swaps files with a handle of the same plaintext that nobody else uses.
+func (f *chunkReadFile) swapFile(other *chunkReadFile) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.closed {

@@ -24,8 +24,9 @@ func (e *CorruptionError) Unwrap() error { return e.Err }
 // Is reports whether target is [pebble.ErrCorruption].
 func (e *CorruptionError) Is(target error) bool { return target == pebble.ErrCorruption }
 
-// mark adds the file's path to an error of package atrest. It returns every other error, io.EOF among them, as it is.
-func mark(path string, err error) error {
+// annotateError adds the file's path to an error of package atrest. It returns every other error, io.EOF among them, as
+// it is.
+func annotateError(path string, err error) error {
 	switch {
 	case errors.Is(err, atrest.ErrDamaged):
 		return &CorruptionError{Path: path, Err: err}
@@ -35,7 +36,7 @@ func mark(path string, err error) error {
 	return err
 }
 
-func corrupt(path, reason string) error {
+func newCorruptionError(path, reason string) error {
 	return &CorruptionError{Path: path, Err: fmt.Errorf("%w: %s", atrest.ErrDamaged, reason)}
 }
 
@@ -45,11 +46,13 @@ type writeOnly struct {
 	path string
 }
 
-func (f *writeOnly) Read([]byte) (int, error) { return 0, f.refuse("reading") }
+func (f *writeOnly) Read([]byte) (int, error) { return 0, f.unsupportedError("reading") }
 
-func (f *writeOnly) ReadAt([]byte, int64) (int, error) { return 0, f.refuse("reading") }
+func (f *writeOnly) ReadAt([]byte, int64) (int, error) { return 0, f.unsupportedError("reading") }
 
-func (f *writeOnly) WriteAt([]byte, int64) (int, error) { return 0, f.refuse("writing at an offset") }
+func (f *writeOnly) WriteAt([]byte, int64) (int, error) {
+	return 0, f.unsupportedError("writing at an offset")
+}
 
 // Preallocate does nothing, because a file's size is authenticated.
 func (f *writeOnly) Preallocate(int64, int64) error { return nil }
@@ -57,7 +60,7 @@ func (f *writeOnly) Preallocate(int64, int64) error { return nil }
 // Prefetch does nothing.
 func (f *writeOnly) Prefetch(int64, int64) error { return nil }
 
-func (f *writeOnly) refuse(what string) error {
+func (f *writeOnly) unsupportedError(what string) error {
 	return fmt.Errorf("sealedfs: %s a file opened for writing: %s: %w", what, f.path, vfs.ErrUnsupported)
 }
 
@@ -67,13 +70,13 @@ type readOnly struct {
 	path string
 }
 
-func (f *readOnly) Write([]byte) (int, error) { return 0, f.refuse() }
+func (f *readOnly) Write([]byte) (int, error) { return 0, f.unsupportedError() }
 
-func (f *readOnly) WriteAt([]byte, int64) (int, error) { return 0, f.refuse() }
+func (f *readOnly) WriteAt([]byte, int64) (int, error) { return 0, f.unsupportedError() }
 
-func (f *readOnly) Preallocate(int64, int64) error { return f.refuse() }
+func (f *readOnly) Preallocate(int64, int64) error { return f.unsupportedError() }
 
-func (f *readOnly) refuse() error {
+func (f *readOnly) unsupportedError() error {
 	return fmt.Errorf("sealedfs: writing a file opened for reading: %s: %w", f.path, vfs.ErrUnsupported)
 }
 

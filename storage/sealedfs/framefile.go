@@ -12,16 +12,16 @@ import (
 
 // frameWriteFile is a new file in frame mode: every Write makes at least one frame, and a mark follows every sync.
 type frameWriteFile struct {
-	mu     sync.Mutex // Reseal replaces the file
-	forget func()
+	mu         sync.Mutex // Reseal replaces the file
+	unregister func()
 	writeOnly
 	w   *atrest.FrameWriter
-	to  *reopened // what w writes to
-	err error     // of the first write or sync that failed
+	to  *swappableFile // what w writes to
+	err error          // of the first write or sync that failed
 }
 
-// reopened is a file handle that can be replaced by another handle of the same file.
-type reopened struct{ vfs.File }
+// swappableFile is a file handle that can be replaced by another handle of the same file.
+type swappableFile struct{ vfs.File }
 
 // createFrames creates a file at path that is sealed under the name base.
 func (fs *FS) createFrames(path, base string, category vfs.DiskWriteCategory) (*frameWriteFile, error) {
@@ -33,7 +33,7 @@ func (fs *FS) createFrames(path, base string, category vfs.DiskWriteCategory) (*
 	if err != nil {
 		return nil, err
 	}
-	to := &reopened{File: f}
+	to := &swappableFile{File: f}
 	w, err := atrest.NewFrameWriter(sealed, header, to)
 	if err != nil {
 		f.Close()
@@ -45,7 +45,7 @@ func (fs *FS) createFrames(path, base string, category vfs.DiskWriteCategory) (*
 // createLog creates a log that gets its name only when its header and marks are durable. Pebble does not sync a new
 // log, and one that a crash left without them would look damaged.
 func (fs *FS) createLog(name, base string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	birth := fs.inner.PathJoin(fs.inner.PathDir(name), birthName(base))
+	birth := fs.inner.PathJoin(fs.inner.PathDir(name), temporaryName(base))
 	log, err := fs.createFrames(birth, base, category)
 	if err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func (fs *FS) createLog(name, base string, category vfs.DiskWriteCategory) (vfs.
 		return nil, err
 	}
 	log.File, log.to.File, log.path = f, f, name
-	log.forget = fs.handles.add(name, log)
+	log.unregister = fs.handles.add(name, log)
 	return log, nil
 }
 
@@ -125,7 +125,7 @@ func (f *frameWriteFile) Stat() (vfs.FileInfo, error) {
 
 // Close appends a final frame, which proves to readers that the file is complete. It syncs all earlier frames first.
 func (f *frameWriteFile) Close() error {
-	defer f.forget()
+	defer f.unregister()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.err == nil && f.w.Durable() != f.w.FileSize() {
@@ -159,7 +159,7 @@ var tornLogTail = bytes.Repeat([]byte{0xff}, 32)
 func (fs *FS) openFrames(name string, kind kind, f vfs.File) (vfs.File, error) {
 	frames, err := fs.scanFrames(name, f)
 	if err != nil {
-		return nil, mark(name, err)
+		return nil, annotateError(name, err)
 	}
 	opened := &frameReadFile{readOnly: readOnly{File: f, path: name}, frames: frames}
 	if frames.Final() {
@@ -167,10 +167,10 @@ func (fs *FS) openFrames(name string, kind kind, f vfs.File) (vfs.File, error) {
 	}
 	switch kind {
 	case kindWhole:
-		return nil, corrupt(name, "the end of the file is missing")
+		return nil, newCorruptionError(name, "the end of the file is missing")
 	case kindManifest:
 		if frames.Size() == 0 {
-			return nil, corrupt(name, "the manifest is empty, although it was synced before its first use")
+			return nil, newCorruptionError(name, "the manifest is empty, although it was synced before its first use")
 		}
 	case kindLog:
 		opened.tail = tornLogTail
@@ -210,12 +210,12 @@ func (f *frameReadFile) Read(p []byte) (int, error) {
 		}
 	}
 	f.pos += int64(n)
-	return n, mark(f.path, err)
+	return n, annotateError(f.path, err)
 }
 
 func (f *frameReadFile) ReadAt(p []byte, offset int64) (int, error) {
 	n, err := f.frames.ReadAt(p, offset)
-	return n, mark(f.path, err)
+	return n, annotateError(f.path, err)
 }
 
 func (f *frameReadFile) Stat() (vfs.FileInfo, error) { return statSized(f.File, f.frames.Size()) }

@@ -108,7 +108,7 @@ func (fs *FS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, err
 		if err != nil {
 			return nil, err
 		}
-		f.forget = fs.handles.add(name, f)
+		f.unregister = fs.handles.add(name, f)
 		return f, nil
 	}
 }
@@ -121,7 +121,7 @@ func (fs *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	opened, err := fs.open(name, f)
+	opened, err := fs.wrapForReading(name, f)
 	if err != nil {
 		f.Close()
 		return nil, err
@@ -129,7 +129,7 @@ func (fs *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	return opened, nil
 }
 
-func (fs *FS) open(name string, f vfs.File) (vfs.File, error) {
+func (fs *FS) wrapForReading(name string, f vfs.File) (vfs.File, error) {
 	info, err := f.Stat()
 	if err != nil || info.IsDir() {
 		return f, err

@@ -44,11 +44,11 @@ func boundName(base string) string {
 	return "OPTIONS-" + number
 }
 
-// birthName returns the name under which a log or marker is created, before it is renamed to its own. For all files
+// temporaryName returns the name under which a log or marker is created, before it is renamed to its own. For all files
 // that our stores have, this is the name of a temporary file, because Pebble removes those when it opens a store after
 // a crash. The number in it is one that Pebble gave to no other file: the log's own, or that of the manifest that the
 // marker names.
-func birthName(base string) string {
+func temporaryName(base string) string {
 	number := base[len(strings.TrimRight(base, "0123456789")):]
 	switch {
 	case strings.HasPrefix(base, "marker.manifest."):

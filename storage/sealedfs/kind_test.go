@@ -11,10 +11,10 @@ func TestBirthNames(t *testing.T) {
 		"marker.manifest.000003.MANIFEST-000017": "temporary.000017.dbtmp",
 		"marker.format-version.000005.013":       "temporary.000000.dbtmp",
 	} {
-		if got := birthName(base); got != want {
+		if got := temporaryName(base); got != want {
 			t.Errorf("%s is born as %s, want %s", base, got, want)
 		}
-		if kindOf(birthName(base)) == kindMarker {
+		if kindOf(temporaryName(base)) == kindMarker {
 			t.Errorf("%s is born under a name that Pebble takes for a marker", base)
 		}
 	}

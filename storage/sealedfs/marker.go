@@ -13,7 +13,7 @@ import (
 // without a sync and then trusts its name. createMarker also syncs the directory first: Pebble 2.1.7 does not make sure
 // that the name of the manifest is durable before a marker points to it (cockroachdb/pebble#5915).
 func (fs *FS) createMarker(name, base string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	birth := fs.inner.PathJoin(fs.inner.PathDir(name), birthName(base))
+	birth := fs.inner.PathJoin(fs.inner.PathDir(name), temporaryName(base))
 	err := fs.writeMarker(birth, base, category)
 	if err == nil {
 		err = fs.syncDir(fs.inner.PathDir(name))
@@ -71,14 +71,14 @@ func (fs *FS) verifyMarker(name string) error {
 
 func (fs *FS) checkMarker(name string, f vfs.File, fileSize int64) error {
 	if fileSize != atrest.HeaderSize+atrest.Overhead {
-		return corrupt(name, "the marker file has the wrong size")
+		return newCorruptionError(name, "the marker file has the wrong size")
 	}
 	record := make([]byte, fileSize)
 	if n, err := f.ReadAt(record, 0); n < len(record) && err != io.EOF {
 		return err
 	}
 	_, err := fs.ring.OpenRecord(fs.store, fs.inner.PathBase(name), record)
-	return mark(name, err)
+	return annotateError(name, err)
 }
 
 // emptyFile is a marker or a lock file. To Pebble it is empty, and Pebble may write nothing to it.
@@ -86,7 +86,7 @@ type emptyFile struct{ readOnly }
 
 func checkLock(name string, fileSize int64) error {
 	if fileSize != 0 {
-		return corrupt(name, "a lock file must be empty")
+		return newCorruptionError(name, "a lock file must be empty")
 	}
 	return nil
 }

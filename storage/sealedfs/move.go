@@ -17,7 +17,7 @@ func (fs *FS) Link(oldname, newname string) error {
 	if _, err := fs.inner.Stat(newname); err == nil {
 		return &os.LinkError{Op: "link", Old: oldname, New: newname, Err: os.ErrExist}
 	}
-	return fs.refuseMove("linking", oldname, newname)
+	return fs.unsupportedMoveError("linking", oldname, newname)
 }
 
 // Rename implements [vfs.FS] for the renames that Pebble performs: a temporary file to the name that it was encrypted
@@ -30,7 +30,7 @@ func (fs *FS) Rename(oldname, newname string) error {
 			return err
 		}
 		if !info.IsDir() {
-			return fs.refuseMove("renaming", oldname, newname)
+			return fs.unsupportedMoveError("renaming", oldname, newname)
 		}
 	}
 	return fs.inner.Rename(oldname, newname)
@@ -49,7 +49,7 @@ func (fs *FS) sameBoundName(oldname, newname string) bool {
 	return boundName(fs.inner.PathBase(oldname)) == boundName(fs.inner.PathBase(newname))
 }
 
-func (fs *FS) refuseMove(what, oldname, newname string) error {
+func (fs *FS) unsupportedMoveError(what, oldname, newname string) error {
 	return fmt.Errorf("sealedfs: %s %s to %s: %w: a file's encryption is bound to its name", what, oldname, newname,
 		vfs.ErrUnsupported)
 }

@@ -44,7 +44,7 @@ func (h *handles) add(path string, f vfs.File) (forget func()) {
 	}
 }
 
-func (h *handles) of(path string) []vfs.File {
+func (h *handles) listOpen(path string) []vfs.File {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Clone(h.open[path])
@@ -69,7 +69,7 @@ func (fs *FS) Outdated(dir string) (map[string]int64, error) {
 			continue // closing any handle of it would end the lock
 		}
 		path := fs.inner.PathJoin(dir, name)
-		size, outdated, err := fs.outdated(path)
+		size, outdated, err := fs.checkFileKey(path)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
 		}
@@ -77,10 +77,10 @@ func (fs *FS) Outdated(dir string) (map[string]int64, error) {
 			found[path] = size
 		}
 	}
-	return found, fs.syncNames(dir)
+	return found, fs.syncDirOrStayFailed(dir)
 }
 
-func (fs *FS) outdated(path string) (size int64, outdated bool, err error) {
+func (fs *FS) checkFileKey(path string) (size int64, outdated bool, err error) {
 	f, err := fs.inner.Open(path)
 	if err != nil {
 		return 0, false, err
@@ -94,8 +94,8 @@ func (fs *FS) outdated(path string) (size int64, outdated bool, err error) {
 	return info.Size(), fs.ring.Outdated(header), err
 }
 
-// syncNames syncs a directory. After one failure it always fails: a second fsync is never trusted.
-func (fs *FS) syncNames(path string) error {
+// syncDirOrStayFailed syncs a directory. After one failure it always fails: a second fsync is never trusted.
+func (fs *FS) syncDirOrStayFailed(path string) error {
 	dir, err := fs.inner.OpenDir(path)
 	if err != nil {
 		return err
@@ -119,12 +119,12 @@ func (fs *FS) Reseal(ctx context.Context, path string) (err error) {
 			err = fs.writeMarker(temp, base, vfs.WriteCategoryUnspecified)
 		}
 		if err == nil {
-			err = fs.replace(temp, path)
+			err = fs.replaceIfExists(temp, path)
 		}
 	default:
 		err = fs.resealFrames(path, base, temp)
 		// A crash can tear a manifest before its first use. Pebble keeps it like any previous one, and never reads it.
-		if errors.Is(err, atrest.ErrDamaged) && fs.superseded(path) {
+		if errors.Is(err, atrest.ErrDamaged) && fs.isSupersededManifest(path) {
 			err = fs.inner.Remove(path)
 		}
 	}
@@ -137,8 +137,9 @@ func (fs *FS) Reseal(ctx context.Context, path string) (err error) {
 	return err
 }
 
-// superseded reports whether a file is a manifest that is closed, while Pebble writes another one in its directory.
-func (fs *FS) superseded(path string) bool {
+// isSupersededManifest reports whether a file is a manifest that is closed, while Pebble writes another one in its
+// directory.
+func (fs *FS) isSupersededManifest(path string) bool {
 	fs.handles.mu.Lock()
 	defer fs.handles.mu.Unlock()
 	if kindOf(fs.inner.PathBase(path)) != kindManifest || len(fs.handles.open[path]) > 0 {
@@ -152,8 +153,8 @@ func (fs *FS) superseded(path string) bool {
 	return false
 }
 
-// replace gives a copy the name of its original, if that is still there.
-func (fs *FS) replace(temp, path string) error {
+// replaceIfExists gives a copy the name of its original, if that is still there.
+func (fs *FS) replaceIfExists(temp, path string) error {
 	fs.names.Lock()
 	defer fs.names.Unlock()
 	if _, err := fs.inner.Stat(path); err != nil {
@@ -166,7 +167,7 @@ func (fs *FS) replace(temp, path string) error {
 const copyStep = 512 << 10
 
 func (fs *FS) resealTable(ctx context.Context, path, base, temp string) error {
-	for _, f := range fs.handles.of(path) {
+	for _, f := range fs.handles.listOpen(path) {
 		if _, unfinished := f.(*chunkWriteFile); unfinished {
 			return nil
 		}
@@ -192,17 +193,17 @@ func (fs *FS) resealTable(ctx context.Context, path, base, temp string) error {
 	if err := errors.Join(err, to.Close()); err != nil {
 		return err
 	}
-	if err := fs.replace(temp, path); err != nil {
+	if err := fs.replaceIfExists(temp, path); err != nil {
 		return err
 	}
 	// Pebble keeps tables open for as long as it likes, and with them the old file would keep its space.
-	for _, f := range fs.handles.of(path) {
+	for _, f := range fs.handles.listOpen(path) {
 		if reader, ok := f.(*chunkReadFile); ok && f != from {
 			fresh, err := fs.Open(path)
 			if err != nil {
 				return err
 			}
-			reader.exchange(fresh.(*chunkReadFile))
+			reader.swapFile(fresh.(*chunkReadFile))
 			fresh.Close()
 		}
 	}
@@ -212,7 +213,7 @@ func (fs *FS) resealTable(ctx context.Context, path, base, temp string) error {
 // resealFrames copies a file in frame mode. If Pebble still appends to it, as to its manifest, Pebble waits meanwhile.
 func (fs *FS) resealFrames(path, base, temp string) error {
 	var writer *frameWriteFile
-	for _, f := range fs.handles.of(path) {
+	for _, f := range fs.handles.listOpen(path) {
 		writer, _ = f.(*frameWriteFile)
 	}
 	if writer != nil {
@@ -229,22 +230,22 @@ func (fs *FS) resealFrames(path, base, temp string) error {
 	defer from.Close()
 	frames, err := fs.scanFrames(path, from)
 	if err != nil {
-		return mark(path, err)
+		return annotateError(path, err)
 	}
 	if writer != nil && frames.Size() != writer.w.Size() {
-		return corrupt(path, "some of the written data is missing")
+		return newCorruptionError(path, "some of the written data is missing")
 	}
 	to, err := fs.copyFrames(frames, base, temp)
 	if err != nil {
-		return mark(path, err)
+		return annotateError(path, err)
 	}
-	if err := fs.replace(temp, path); err != nil || writer == nil || frames.Final() {
+	if err := fs.replaceIfExists(temp, path); err != nil || writer == nil || frames.Final() {
 		return errors.Join(err, to.File.Close())
 	}
 	writer.File.Close()
 	writer.File, writer.w, writer.to = to.File, to.w, to.to
 	// What Pebble appends from now on would be lost if a crash brought the old file back.
-	writer.err = fs.syncNames(fs.inner.PathDir(path))
+	writer.err = fs.syncDirOrStayFailed(fs.inner.PathDir(path))
 	return writer.err
 }
 
