@@ -19,7 +19,7 @@ func takeAAD(mailboxID [16]byte, header []byte) *aad {
 	return a
 }
 
-func (a *aad) giveBack() {
+func (a *aad) release() {
 	const keepBytes = 1024
 	if cap(a.b) <= keepBytes {
 		aads.Put(a)

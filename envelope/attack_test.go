@@ -147,7 +147,7 @@ func TestReSigningAsAnotherSender(t *testing.T) {
 	}
 	f := newForgeInit(p, mallory)
 	f.header = in.SessionHeader
-	exports, err := decapsulate(p.key.key(), in.enc, f.to.info(in.SessionHeader))
+	exports, err := decapsulate(p.key.key(), in.enc, f.to.hpkeInfo(in.SessionHeader))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,7 +191,7 @@ func TestSurreptitiousForwarding(t *testing.T) {
 func TestDishonestSender(t *testing.T) {
 	p := newParties(t, testNow, PolicySealed)
 	mallory := identityFromSeed(t, "mallory", 66)
-	aDayLater := fromMinutes(minutes(testNow) + 24*60 + 1)
+	aDayLater := fromMinutes(toMinutes(testNow) + 24*60 + 1)
 	statementFrom := func(d time.Duration) []byte {
 		return identityFromSeed(t, "mallory", 66).StatementAt(testNow.Add(d))
 	}
@@ -205,7 +205,7 @@ func TestDishonestSender(t *testing.T) {
 		},
 		"no statement":                   func(f *forgeInit) { f.statement = nil },
 		"a session of more than a day":   func(f *forgeInit) { f.header.NotAfter = aDayLater },
-		"a session that was over":        func(f *forgeInit) { f.header.NotAfter = fromMinutes(minutes(testNow)) },
+		"a session that was over":        func(f *forgeInit) { f.header.NotAfter = fromMinutes(toMinutes(testNow)) },
 		"an epoch that the key is not":   func(f *forgeInit) { f.header.Epoch = 2 },
 		"another enc under the seal":     func(f *forgeInit) { f.encHash = make([]byte, xwingEncBytes) },
 		"a signature for another name":   func(f *forgeInit) { f.signedFor.name = "team.other" },

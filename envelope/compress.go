@@ -63,8 +63,8 @@ func Decompress(packed []byte, size uint64) ([]byte, error) {
 	return body, nil
 }
 
-// readLength reads the value of an option that is a length.
-func readLength(value []byte, into *uint64) error {
+// readLengthOption reads the value of an option that is a length.
+func readLengthOption(value []byte, into *uint64) error {
 	r := codec.NewReader(value)
 	if *into = r.Uvarint(); *into == 0 || *into > math.MaxInt64 {
 		return errors.New("a length is out of range")
@@ -72,8 +72,8 @@ func readLength(value []byte, into *uint64) error {
 	return r.Done()
 }
 
-// appendLength appends an option that is a length, unless that is 0.
-func appendLength(dst []byte, tag byte, n uint64) []byte {
+// appendLengthOption appends an option that is a length, unless that is 0.
+func appendLengthOption(dst []byte, tag byte, n uint64) []byte {
 	if n == 0 {
 		return dst
 	}

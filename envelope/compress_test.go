@@ -23,7 +23,7 @@ func TestBodyVectors(t *testing.T) {
 	for _, v := range vectors {
 		var o Opened
 		inside, _ := hex.DecodeString(v.Inside)
-		if err := o.read(inside, len(inside)); v.Bad {
+		if err := o.readPlaintext(inside, len(inside)); v.Bad {
 			wantError(t, v.Name, err, ErrBadSeal)
 		} else if err != nil || string(o.Body) != v.Body || o.LargeBytes != v.Large {
 			t.Errorf("%s: %+v, %v", v.Name, o, err)

@@ -53,7 +53,7 @@ func (d *Dedup) KeyedID(mailbox [16]byte, appKey string) [16]byte {
 	m := d.takeMAC()
 	defer d.macs.Put(m)
 	m.Write(codec.AppendPAE(m.head[:0], labelKeyedID, mailbox[:], []byte(appKey)))
-	return m.half()
+	return m.sumAndReset()
 }
 
 // BodyTag returns a tag for the body of a message with a keyed id. With the tag, a node can check whether two messages
@@ -71,7 +71,7 @@ func (d *Dedup) BodyTag(mailbox, id [16]byte, body []byte) [16]byte {
 	head := codec.AppendPAE(m.head[:0], labelBodyTag, mailbox[:], id[:], nil)
 	m.Write(codec.AppendU32(head[:len(head)-4], uint32(len(body))))
 	m.Write(body)
-	return m.half()
+	return m.sumAndReset()
 }
 
 func (d *Dedup) takeMAC() *dedupMAC {
@@ -81,8 +81,8 @@ func (d *Dedup) takeMAC() *dedupMAC {
 	return &dedupMAC{Hash: hmac.New(sha256.New, d.key())}
 }
 
-// half returns the first half of the MAC, and resets m for the next one.
-func (m *dedupMAC) half() [16]byte {
+// sumAndReset returns the first half of the MAC, and resets m for the next one.
+func (m *dedupMAC) sumAndReset() [16]byte {
 	m.Sum(m.sum[:0])
 	m.Reset()
 	return [16]byte(m.sum[:16])

@@ -19,7 +19,7 @@ func TestDigestFollowsItsSpecification(t *testing.T) {
 	}
 	in, _ := parseSessionInit(g.Session.Init)
 	epoch := r.keys[in.KeyID].key()
-	exports, _ := decapsulate(epoch, in.enc, binding{r.mailbox, g.Name, r.owner.PublicKey()}.info(in.SessionHeader))
+	exports, _ := decapsulate(epoch, in.enc, binding{r.mailbox, g.Name, r.owner.PublicKey()}.hpkeInfo(in.SessionHeader))
 	context := string(codec.PAE("sealmq/digest-key/v1", g.Session.ID))
 	salt, _ := exports.Export(context, 32)
 	seed, _ := epoch.Bytes()

@@ -35,8 +35,8 @@ func (p EpochPublic) ID() [8]byte {
 func (p EpochPublic) append(dst []byte) []byte {
 	dst = codec.AppendU32(dst, p.Number)
 	dst = append(dst, p.Suite)
-	dst = codec.AppendU32(dst, minutes(p.NotBefore))
-	dst = codec.AppendU32(dst, minutes(p.NotAfter))
+	dst = codec.AppendU32(dst, toMinutes(p.NotBefore))
+	dst = codec.AppendU32(dst, toMinutes(p.NotAfter))
 	return append(dst, p.Key...)
 }
 
@@ -71,7 +71,7 @@ func (p EpochPublic) check() error {
 	case isZero(p.Key):
 		return fmt.Errorf("epoch public key: %w", ErrWeakKey)
 	}
-	return checkEpochFields(p.Number, minutes(p.NotBefore), minutes(p.NotAfter))
+	return checkEpochFields(p.Number, toMinutes(p.NotBefore), toMinutes(p.NotAfter))
 }
 
 func checkEpochFields(number, from, until uint32) error {
@@ -100,7 +100,7 @@ func GenerateEpochKey(number uint32, notBefore, notAfter time.Time) (*EpochKey, 
 	var seed [seedBytes]byte
 	defer clear(seed[:])
 	rand.Read(seed[:])
-	k, err := newEpochKey(number, minutes(notBefore), minutes(notAfter), seed[:])
+	k, err := newEpochKey(number, toMinutes(notBefore), toMinutes(notAfter), seed[:])
 	if err != nil {
 		return nil, fmt.Errorf("generating epoch key: %w", err)
 	}
@@ -131,7 +131,7 @@ func newEpochKey(number, from, until uint32, seed []byte) (*EpochKey, error) {
 
 // ParseEpochKey parses the result of [EpochKey.Marshal].
 func ParseEpochKey(b []byte) (*EpochKey, error) {
-	body, err := checkPrivateForm(b, epochVersion, epochPurpose, labelEpochFile)
+	body, err := unwrapPrivateKey(b, epochVersion, epochPurpose, labelEpochFile)
 	if err != nil {
 		return nil, malformed("epoch key", err)
 	}
@@ -161,11 +161,11 @@ func (k *EpochKey) Marshal() []byte {
 	if err != nil {
 		panic("envelope: cannot get the seed of an epoch key: " + err.Error())
 	}
-	b := appendPrivateForm(nil, epochVersion, epochPurpose)
+	b := appendPrivateKeyHeader(nil, epochVersion, epochPurpose)
 	b = codec.AppendU32(b, k.public.Number)
 	b = append(b, k.public.Suite)
-	b = codec.AppendU32(b, minutes(k.public.NotBefore))
-	b = codec.AppendU32(b, minutes(k.public.NotAfter))
+	b = codec.AppendU32(b, toMinutes(k.public.NotBefore))
+	b = codec.AppendU32(b, toMinutes(k.public.NotAfter))
 	b = append(b, seed...)
 	return appendPrivateDigest(b, labelEpochFile)
 }

@@ -72,9 +72,9 @@ func malformed(what string, err error) error {
 
 func badSeal(what string) error { return fmt.Errorf("%w: %s", ErrBadSeal, what) }
 
-// badInside returns the error for something invalid inside a seal that verified. If this version merely does not know
-// it, the error is not ErrBadSeal, because a newer receiver may be able to open it.
-func badInside(what string, err error) error {
+// invalidContentError returns the error for something invalid inside a seal that verified. If this version merely does
+// not know it, the error is not ErrBadSeal, because a newer receiver may be able to open it.
+func invalidContentError(what string, err error) error {
 	if errors.Is(err, ErrUnsupported) {
 		return fmt.Errorf("%s: %w", what, err)
 	}

@@ -16,7 +16,7 @@ func (i *Identity) ExtendRecord(k *KeyRecord, lasts time.Duration) ([]byte, erro
 		return nil, fmt.Errorf("cannot extend a key record to %v: that must be above %v and at most %v", lasts,
 			MaxValidity, MaxLife)
 	}
-	b := lineage.Extension{Until: minutes(k.Signed().Add(lasts)), Record: k.Hash()}.Append(nil)
+	b := lineage.Extension{Until: toMinutes(k.Signed().Add(lasts)), Record: k.Hash()}.Append(nil)
 	return append(b, i.sign(labelExtension, k.MailboxID[:], b)...), nil
 }
 

@@ -85,7 +85,7 @@ func TestBadExtensionsChangeNothing(t *testing.T) {
 	otherRecord.hash[0]++
 	otherMailbox.MailboxID[0]++
 	until := func(lasts time.Duration) []byte {
-		b := lineage.Extension{Until: minutes(k.Signed().Add(lasts)), Record: k.Hash()}.Append(nil)
+		b := lineage.Extension{Until: toMinutes(k.Signed().Add(lasts)), Record: k.Hash()}.Append(nil)
 		return append(b, p.owner.sign(labelExtension, k.MailboxID[:], b)...)
 	}
 	good := mustExtend(t, p.owner, k, MaxLife)

@@ -18,8 +18,8 @@ const (
 	formerDedupFor = 7 * 24 * time.Hour
 )
 
-// former is what an identity keeps of its former keys. Nothing in it signs or opens anything.
-type former struct {
+// formerKeys is what an identity keeps of its former keys. Nothing in it signs or opens anything.
+type formerKeys struct {
 	lineage []byte
 	dedup   *Dedup
 	until   time.Time // of dedup
@@ -33,11 +33,11 @@ func (i *Identity) Succeed(old *Identity, now time.Time) error {
 	if i.name != old.name || i.public == old.public || l.Since(i.public) != nil {
 		return errors.New("the new identity must have the same name and a key that was not used before")
 	}
-	s := lineage.Step{From: old.public, To: i.public, Minute: minutes(now)}
+	s := lineage.Step{From: old.public, To: i.public, Minute: toMinutes(now)}
 	s.ByFrom = [signatureBytes]byte(ed25519.Sign(old.secret().key, s.Signed(i.name)))
 	s.ByTo = [signatureBytes]byte(ed25519.Sign(i.secret().key, s.Signed(i.name)))
 	l.Name, l.Steps = i.name, append(l.Steps, s)
-	i.secret().former.Store(&former{l.Marshal(), old.DedupAt(now), fromMinutes(s.Minute + 1).Add(formerDedupFor)})
+	i.secret().former.Store(&formerKeys{l.Marshal(), old.DedupAt(now), fromMinutes(s.Minute + 1).Add(formerDedupFor)})
 	return nil
 }
 
@@ -61,7 +61,7 @@ func (i *Identity) MarshalFormer() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	inside := append(codec.AppendU32(bytes.Clone(f.dedup.key()), minutes(f.until)), f.lineage...)
+	inside := append(codec.AppendU32(bytes.Clone(f.dedup.key()), toMinutes(f.until)), f.lineage...)
 	defer clear(inside)
 	return aead.Seal(append([]byte{formerVersion}, i.public[:]...), nil, inside, codec.PAE(labelFormer)), nil
 }
@@ -89,7 +89,7 @@ func (i *Identity) UnmarshalFormer(b []byte) error {
 		return malformed(what, errors.New("the data is corrupt"))
 	}
 	r = codec.NewReader(inside)
-	f := &former{dedup: &Dedup{key: hide(r.Take(sha256.Size))}, until: fromMinutes(r.U32()), lineage: r.Rest()}
+	f := &formerKeys{dedup: &Dedup{key: hide(r.Take(sha256.Size))}, until: fromMinutes(r.U32()), lineage: r.Rest()}
 	if _, err := lineage.Verify(f.lineage, i.public); err != nil {
 		return malformed(what, err)
 	}

@@ -89,7 +89,7 @@ func encodeStatement(s *Statement) []byte {
 		flags = flagOrganisation
 	}
 	b := codec.AppendU16([]byte{statementVersion}, flags)
-	b = codec.AppendU32(codec.AppendU32(b, minutes(s.NotBefore)), minutes(s.NotAfter))
+	b = codec.AppendU32(codec.AppendU32(b, toMinutes(s.NotBefore)), toMinutes(s.NotAfter))
 	b = codec.AppendBytes8(append(b, s.Key[:]...), []byte(s.Subject))
 	b = append(b, byte(len(s.Patterns)))
 	for _, p := range s.Patterns {
@@ -155,7 +155,7 @@ func FuzzSessionInside(f *testing.F) {
 		f.Fatal(err)
 	}
 	to := binding{r.mailbox, g.Name, r.owner.PublicKey()}
-	exports, err := decapsulate(r.keys[in.KeyID].key(), in.enc, to.info(in.SessionHeader))
+	exports, err := decapsulate(r.keys[in.KeyID].key(), in.enc, to.hpkeInfo(in.SessionHeader))
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -220,7 +220,7 @@ func FuzzMessageInside(f *testing.F) {
 			Headers: map[string]string{"a": "1", "b": ""},
 		}},
 	} {
-		plain, padded := m.insideLen(5)
+		plain, padded := m.plaintextLen(5)
 		_, count := m.Options.encodedLen()
 		b := codec.AppendBytes(m.Options.append([]byte{5, count}), m.Body)
 		f.Add(append(b, make([]byte, padded-plain)...), m.Form == FormPadded)
@@ -228,7 +228,7 @@ func FuzzMessageInside(f *testing.F) {
 	f.Add([]byte{0, 1, 99, 1, '?', 1, 'x'}, false)
 	f.Fuzz(func(t *testing.T, inside []byte, isPadded bool) {
 		o := Opened{Form: form(false, isPadded)}
-		if err := o.read(inside, len(inside)); err != nil {
+		if err := o.readPlaintext(inside, len(inside)); err != nil {
 			wantClass(t, err, ErrBadSeal, ErrUnsupported)
 			return
 		}
@@ -242,7 +242,7 @@ func FuzzMessageInside(f *testing.F) {
 			return // unknown options were skipped
 		}
 		b = codec.AppendBytes(m.Options.append(append(b, count)), m.Body)
-		_, size := m.insideLen(o.Sequence)
+		_, size := m.plaintextLen(o.Sequence)
 		if b = append(b, make([]byte, size-len(b))...); !bytes.Equal(b, inside) {
 			t.Fatalf("another encoding of the same message: %x", b)
 		}

@@ -205,7 +205,7 @@ func weakStatement(key [32]byte, subject string) []byte {
 	signature := make([]byte, signatureBytes)
 	signature[0] = 1
 	signer := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)) // its signature is replaced
-	from := minutes(testNow)
+	from := toMinutes(testNow)
 	for life := uint32(60); life <= maxValidityMinutes; life++ {
 		b := rawStatement(signer, 0, from, from+life, key[:], subject, nil, 0)
 		body := b[:len(b)-signatureBytes]
@@ -239,9 +239,9 @@ func makeGoldenBadRecords(t *testing.T, g *golden, p *parties) {
 func makeGoldenBadLives(t *testing.T, g *golden, p *parties) {
 	to := binding{p.mailbox, g.Name, p.owner.PublicKey()}
 	add := func(what string, life uint32) {
-		header := SessionHeader{Suite: SuiteXWing, NotAfter: fromMinutes(minutes(testNow) + life),
+		header := SessionHeader{Suite: SuiteXWing, NotAfter: fromMinutes(toMinutes(testNow) + life),
 			Epoch: p.key.Number(), KeyID: p.key.ID()}
-		enc, exports, err := encapsulate(p.key.Public().Key, to.info(header))
+		enc, exports, err := encapsulate(p.key.Public().Key, to.hpkeInfo(header))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -265,7 +265,7 @@ func makeGoldenHPKE(t *testing.T, g *golden, p *parties) hpkeVector {
 	if err != nil {
 		t.Fatal(err)
 	}
-	info := binding{p.mailbox, g.Name, p.owner.PublicKey()}.info(in.SessionHeader)
+	info := binding{p.mailbox, g.Name, p.owner.PublicKey()}.hpkeInfo(in.SessionHeader)
 	exports, err := decapsulate(p.key.key(), in.enc, info)
 	if err != nil {
 		t.Fatal(err)

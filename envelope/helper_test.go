@@ -96,7 +96,7 @@ type forgeInit struct {
 func newForgeInit(p *parties, id *Identity) forgeInit {
 	to := binding{p.mailbox, testMailboxName, p.owner.PublicKey()}
 	return forgeInit{
-		header: SessionHeader{Suite: SuiteXWing, NotAfter: fromMinutes(minutes(p.now) + 60),
+		header: SessionHeader{Suite: SuiteXWing, NotAfter: fromMinutes(toMinutes(p.now) + 60),
 			Epoch: 1, KeyID: p.key.ID()},
 		to: to, public: p.key.Public().Key, statement: id.StatementAt(p.now), created: p.now, signer: id,
 		signedFor: to,
@@ -105,7 +105,7 @@ func newForgeInit(p *parties, id *Identity) forgeInit {
 
 func (f forgeInit) seal(t testing.TB) []byte {
 	t.Helper()
-	enc, exports, err := encapsulate(f.public, f.to.info(f.header))
+	enc, exports, err := encapsulate(f.public, f.to.hpkeInfo(f.header))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func (f forgeInit) sealWith(t testing.TB, enc []byte, exports exporter) []byte {
 	}
 	inside := append(append([]byte(nil), created...), f.statement...)
 	inside = append(inside, f.signer.sign(labelSessionSig,
-		f.signedFor.signed(clear, signedEnc, sha256.Sum256(f.statement), created)...)...)
+		f.signedFor.signedFields(clear, signedEnc, sha256.Sum256(f.statement), created)...)...)
 	init := append(append([]byte(nil), clear...), enc...)
 	init = codec.AppendU16(init, uint16(Overhead+len(inside)))
 	return aead.Seal(init, nil, inside, f.to.initAAD(clear, enc))

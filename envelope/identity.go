@@ -39,7 +39,7 @@ type Identity struct {
 type identitySecret struct {
 	key    ed25519.PrivateKey
 	dedup  Dedup
-	former atomic.Pointer[former]
+	former atomic.Pointer[formerKeys]
 }
 
 // NewIdentity creates an identity with a new random key. It returns an error that wraps [ErrName] if name is invalid.
@@ -69,7 +69,7 @@ func newIdentity(name string, seed []byte) (*Identity, error) {
 
 // ParseIdentity parses the result of [Identity.Marshal].
 func ParseIdentity(b []byte) (*Identity, error) {
-	body, err := checkPrivateForm(b, identityVersion, identityPurpose, labelIdentityFile)
+	body, err := unwrapPrivateKey(b, identityVersion, identityPurpose, labelIdentityFile)
 	if err != nil {
 		return nil, malformed("identity", err)
 	}
@@ -87,7 +87,7 @@ func ParseIdentity(b []byte) (*Identity, error) {
 
 // Marshal returns the name and the private key, unencrypted. Anyone who has these bytes can act as this identity.
 func (i *Identity) Marshal() []byte {
-	b := appendPrivateForm(nil, identityVersion, identityPurpose)
+	b := appendPrivateKeyHeader(nil, identityVersion, identityPurpose)
 	b = codec.AppendBytes8(b, []byte(i.name))
 	b = append(b, i.secret().key.Seed()...)
 	return appendPrivateDigest(b, labelIdentityFile)
@@ -111,16 +111,16 @@ func (i *Identity) StatementAt(now time.Time) []byte {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.statement == nil || now.Before(i.from) || i.until.Sub(now) < MaxValidity/2 {
-		from := minutes(now)
-		until := minutes(now.Add(MaxValidity))
+		from := toMinutes(now)
+		until := toMinutes(now.Add(MaxValidity))
 		i.statement = appendStatement(nil, i.secret().key, i.name, from, until)
 		i.from, i.until = fromMinutes(from), fromMinutes(until)
 	}
 	return bytes.Clone(i.statement)
 }
 
-// statementFor returns the statement of a key record.
-func (i *Identity) statementFor(from, until uint32) []byte {
+// keyRecordStatement returns the statement of a key record.
+func (i *Identity) keyRecordStatement(from, until uint32) []byte {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if valid := [2]uint32{from, until}; i.recordStatement == nil || valid != i.recordMinutes {
@@ -139,9 +139,9 @@ func (i *Identity) Format(f fmt.State, _ rune) {
 	fmt.Fprintf(f, "envelope.Identity(%s)", i.Fingerprint())
 }
 
-// appendPrivateForm begins the bytes of a private key with a version and with words for the kind of key, so that one
-// kind is never read as another, and people who find the file know what it is.
-func appendPrivateForm(dst []byte, version byte, purpose string) []byte {
+// appendPrivateKeyHeader begins the bytes of a private key with a version and with words for the kind of key, so that
+// one kind is never read as another, and people who find the file know what it is.
+func appendPrivateKeyHeader(dst []byte, version byte, purpose string) []byte {
 	return codec.AppendBytes8(append(dst, version), []byte(purpose))
 }
 
@@ -152,9 +152,9 @@ func appendPrivateDigest(b []byte, label string) []byte {
 	return append(b, sum[:]...)
 }
 
-// checkPrivateForm checks the version, the purpose and the digest, and returns the bytes between the purpose and the
+// unwrapPrivateKey checks the version, the purpose and the digest, and returns the bytes between the purpose and the
 // digest.
-func checkPrivateForm(b []byte, version byte, purpose, label string) ([]byte, error) {
+func unwrapPrivateKey(b []byte, version byte, purpose, label string) ([]byte, error) {
 	const maxBytes = 1024
 	if len(b) > maxBytes {
 		return nil, codec.ErrLimit

@@ -129,7 +129,7 @@ func rawStatement(key ed25519.PrivateKey, flags uint16, from, until uint32, publ
 func TestStatementFields(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{1}, 32))
 	public := []byte(key.Public().(ed25519.PublicKey))
-	from := minutes(testNow)
+	from := toMinutes(testNow)
 	many := strings.Split(strings.Repeat("p ", 17), " ")[:17]
 	tests := []struct {
 		what string
@@ -321,7 +321,7 @@ func messageKey(t *testing.T, p *parties, init []byte) []byte {
 		t.Fatal(err)
 	}
 	to := binding{p.mailbox, testMailboxName, p.owner.PublicKey()}
-	exports, err := decapsulate(p.key.key(), in.enc, to.info(in.SessionHeader))
+	exports, err := decapsulate(p.key.key(), in.enc, to.hpkeInfo(in.SessionHeader))
 	if err != nil {
 		t.Fatal(err)
 	}

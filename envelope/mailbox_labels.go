@@ -61,7 +61,7 @@ func (i *Identity) CountersignLabels(signed []byte, former [32]byte, mailbox str
 	if err != nil {
 		return nil, err
 	}
-	first, err := s.signatureBy(former, mailbox, mailboxID)
+	first, err := s.findSignatureBy(former, mailbox, mailboxID)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (i *Identity) CountersignLabels(signed []byte, former [32]byte, mailbox str
 func VerifyLabels(signed []byte, owner [32]byte, mailbox string, mailboxID [16]byte) (Labels, error) {
 	s, err := parseLabels(signed)
 	if err == nil {
-		_, err = s.signatureBy(owner, mailbox, mailboxID)
+		_, err = s.findSignatureBy(owner, mailbox, mailboxID)
 	}
 	if err != nil {
 		return Labels{}, err
@@ -125,7 +125,7 @@ func parseLabels(signed []byte) (signedLabels, error) {
 	return s, nil
 }
 
-func (s signedLabels) signatureBy(key [32]byte, mailbox string, mailboxID [16]byte) ([]byte, error) {
+func (s signedLabels) findSignatureBy(key [32]byte, mailbox string, mailboxID [16]byte) ([]byte, error) {
 	for signature := range slices.Chunk(s.signatures, signatureBytes) {
 		if verify(key, signature, labelMailboxLabels, []byte(mailbox), mailboxID[:], s.body) {
 			return signature, nil

@@ -200,7 +200,7 @@ func (o *Options) append(dst []byte) []byte {
 		dst = appendHeaders(dst, o.Headers)
 	}
 	if o.CompressedFrom|o.LargeBytes != 0 {
-		dst = appendLength(appendLength(dst, tagCompressed, o.CompressedFrom), tagLarge, o.LargeBytes)
+		dst = appendLengthOption(appendLengthOption(dst, tagCompressed, o.CompressedFrom), tagLarge, o.LargeBytes)
 	}
 	if o.shared != nil {
 		dst = codec.AppendBytes(append(dst, tagShared), o.shared[:])
@@ -225,14 +225,14 @@ func (o *Options) read(r *codec.Reader, count int) error {
 			return fmt.Errorf("options are not in ascending order")
 		}
 		last = number
-		if err := o.set(tag, value); err != nil {
+		if err := o.setOption(tag, value); err != nil {
 			return err
 		}
 	}
 	return o.check()
 }
 
-func (o *Options) set(tag byte, value []byte) error {
+func (o *Options) setOption(tag byte, value []byte) error {
 	switch tag {
 	case tagContentType:
 		o.ContentType = string(value)
@@ -241,9 +241,9 @@ func (o *Options) set(tag byte, value []byte) error {
 		o.Sent = time.UnixMilli(int64(r.U64())).UTC()
 		return r.Done()
 	case tagCompressed:
-		return readLength(value, &o.CompressedFrom)
+		return readLengthOption(value, &o.CompressedFrom)
 	case tagLarge:
-		return readLength(value, &o.LargeBytes)
+		return readLengthOption(value, &o.LargeBytes)
 	case tagCorrelation:
 		o.Correlation = value
 	case tagReplyTo:
@@ -277,8 +277,8 @@ func (o *Options) set(tag byte, value []byte) error {
 	return nil
 }
 
-// insideLen returns how many bytes m has inside the seal, without and with padding.
-func (m *Message) insideLen(sequence uint64) (plain, padded int) {
+// plaintextLen returns how many bytes m has inside the seal, without and with padding.
+func (m *Message) plaintextLen(sequence uint64) (plain, padded int) {
 	options, _ := m.Options.encodedLen()
 	plain = codec.UvarintLen(sequence) + 1 + options + codec.UvarintLen(uint64(len(m.Body))) + len(m.Body)
 	if m.Form&FormSigned != 0 {
@@ -293,12 +293,12 @@ func (m *Message) insideLen(sequence uint64) (plain, padded int) {
 // MaxSealedLen returns the maximum length of m after sealing. [SendSession.Seal] does not allocate if dst has that much
 // spare capacity.
 func (m *Message) MaxSealedLen() int {
-	_, padded := m.insideLen(MaxSessionMessages - 1)
+	_, padded := m.plaintextLen(MaxSessionMessages - 1)
 	return padded + Overhead
 }
 
-// appendInside appends what is inside the seal between signature and padding.
-func (m *Message) appendInside(dst []byte, sequence uint64) []byte {
+// appendPlaintext appends what is inside the seal between signature and padding.
+func (m *Message) appendPlaintext(dst []byte, sequence uint64) []byte {
 	_, count := m.Options.encodedLen()
 	dst = m.Options.append(append(codec.AppendUvarint(dst, sequence), count))
 	return codec.AppendBytes(dst, m.Body)
@@ -306,7 +306,7 @@ func (m *Message) appendInside(dst []byte, sequence uint64) []byte {
 
 // seal appends the sealed message to dst.
 func (s *sealer) seal(dst, header []byte, sequence uint64, m *Message) []byte {
-	_, size := m.insideLen(sequence)
+	_, size := m.plaintextLen(sequence)
 	dst = slices.Grow(dst, Overhead+size)
 
 	// The inside is written where the sealed bytes will begin, and sealed in place.
@@ -315,7 +315,7 @@ func (s *sealer) seal(dst, header []byte, sequence uint64, m *Message) []byte {
 	if m.Form&FormSigned != 0 {
 		inside = inside[:signatureBytes]
 	}
-	inside = m.appendInside(inside, sequence)
+	inside = m.appendPlaintext(inside, sequence)
 	written := len(inside)
 	inside = inside[:size]
 	clear(inside[written:])
@@ -325,7 +325,7 @@ func (s *sealer) seal(dst, header []byte, sequence uint64, m *Message) []byte {
 
 	aad := takeAAD(s.mailboxID, header)
 	dst = s.aead().Seal(dst, nil, inside, aad.b)
-	aad.giveBack()
+	aad.release()
 	return dst
 }
 
@@ -339,7 +339,7 @@ func (s *sealer) open(o *Opened, dst, header, sealed []byte, form Form) error {
 	}
 	aad := takeAAD(s.mailboxID, header)
 	opened, err := s.aead().Open(dst, nil, sealed, aad.b)
-	aad.giveBack()
+	aad.release()
 	if err != nil {
 		return badSeal("message")
 	}
@@ -355,17 +355,18 @@ func (s *sealer) open(o *Opened, dst, header, sealed []byte, form Form) error {
 		}
 	}
 	*o = Opened{Form: form}
-	return o.read(rest, len(inside))
+	return o.readPlaintext(rest, len(inside))
 }
 
-// read reads the inside of a message after the signature. size is the length of the inside including the signature.
-func (o *Opened) read(rest []byte, size int) error {
+// readPlaintext reads the inside of a message after the signature. size is the length of the inside including the
+// signature.
+func (o *Opened) readPlaintext(rest []byte, size int) error {
 	r := codec.NewReader(rest)
 	o.Sequence = r.Uvarint()
 	count := int(r.U8())
 	if r.Err() == nil {
 		if err := o.Options.read(&r, count); err != nil {
-			return badInside("options", err)
+			return invalidContentError("options", err)
 		}
 	}
 	o.Body = r.Bytes(MaxBodyBytes)

@@ -19,25 +19,25 @@ const identitySealed = 2
 // sealedSeedBytes is the length of a sealed Ed25519 seed: nonce, ciphertext and tag.
 const sealedSeedBytes = 12 + ed25519.SeedSize + 16
 
-// stretching is what it costs to try a passphrase.
-type stretching struct {
+// argon2Params is what it costs to try a passphrase.
+type argon2Params struct {
 	kib     uint32
 	passes  uint32
 	threads uint8
 }
 
 var (
-	// stretch is what RFC 9106 recommends where memory is scarce. It takes about a tenth of a second.
-	stretch = stretching{64 << 10, 3, 4}
-	// stretchMost limits what a file can make this program spend.
-	stretchMost = stretching{1 << 20, 32, 16}
+	// defaultArgon2 is what RFC 9106 recommends where memory is scarce. It takes about a tenth of a second.
+	defaultArgon2 = argon2Params{64 << 10, 3, 4}
+	// maxArgon2 limits what a file can make this program spend.
+	maxArgon2 = argon2Params{1 << 20, 32, 16}
 )
 
 // sealedIdentity is a parsed identity whose private key is sealed.
 type sealedIdentity struct {
 	name   string
 	public [32]byte
-	cost   stretching
+	cost   argon2Params
 	salt   []byte
 	clear  []byte // everything before the seed, which seals it too
 	seed   []byte
@@ -48,12 +48,12 @@ type sealedIdentity struct {
 func (i *Identity) MarshalSealed(passphrase []byte) ([]byte, error) {
 	var salt [16]byte
 	rand.Read(salt[:])
-	b := appendPrivateForm(nil, identitySealed, identityPurpose)
+	b := appendPrivateKeyHeader(nil, identitySealed, identityPurpose)
 	b = codec.AppendBytes8(b, []byte(i.name))
 	b = append(b, i.public[:]...)
-	b = codec.AppendU32(codec.AppendU32(b, stretch.kib), stretch.passes)
-	b = append(append(b, stretch.threads), salt[:]...)
-	aead, err := stretch.aead(passphrase, salt[:])
+	b = codec.AppendU32(codec.AppendU32(b, defaultArgon2.kib), defaultArgon2.passes)
+	b = append(append(b, defaultArgon2.threads), salt[:]...)
+	aead, err := defaultArgon2.deriveAEAD(passphrase, salt[:])
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func ParseSealedIdentity(b, passphrase []byte) (*Identity, error) {
 	if err != nil {
 		return nil, malformed("identity", err)
 	}
-	aead, err := s.cost.aead(passphrase, s.salt)
+	aead, err := s.cost.deriveAEAD(passphrase, s.salt)
 	if err != nil {
 		return nil, err
 	}
@@ -113,14 +113,14 @@ func parseSealedIdentity(b []byte) (s sealedIdentity, err error) {
 	}
 	s.name = string(r.Bytes8())
 	s.public = r.Array32()
-	s.cost = stretching{r.U32(), r.U32(), r.U8()}
+	s.cost = argon2Params{r.U32(), r.U32(), r.U8()}
 	s.salt = r.Take(16)
 	s.clear = b[:len(b)-r.Len()]
 	s.seed = r.Take(sealedSeedBytes)
 	if err := r.Done(); err != nil {
 		return s, err
 	}
-	if c := s.cost; c.kib > stretchMost.kib || c.passes > stretchMost.passes || c.threads > stretchMost.threads ||
+	if c := s.cost; c.kib > maxArgon2.kib || c.passes > maxArgon2.passes || c.threads > maxArgon2.threads ||
 		c.passes == 0 || c.threads == 0 {
 		return s, fmt.Errorf("%w: Argon2id parameters of %d KiB, %d passes and %d threads", ErrUnsupported, c.kib,
 			c.passes, c.threads)
@@ -128,7 +128,7 @@ func parseSealedIdentity(b []byte) (s sealedIdentity, err error) {
 	return s, checkName(s.name)
 }
 
-func (c stretching) aead(passphrase, salt []byte) (cipher.AEAD, error) {
+func (c argon2Params) deriveAEAD(passphrase, salt []byte) (cipher.AEAD, error) {
 	key := argon2.IDKey(passphrase, salt, c.passes, c.kib, c.threads, keyBytes)
 	defer clear(key)
 	block, err := aes.NewCipher(key)

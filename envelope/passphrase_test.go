@@ -11,9 +11,9 @@ import (
 
 // cheap lets tests try many passphrases.
 func cheap(t *testing.T) {
-	before := stretch
-	stretch = stretching{8, 1, 1}
-	t.Cleanup(func() { stretch = before })
+	before := defaultArgon2
+	defaultArgon2 = argon2Params{8, 1, 1}
+	t.Cleanup(func() { defaultArgon2 = before })
 }
 
 func TestSealedIdentity(t *testing.T) {

@@ -127,8 +127,8 @@ func (r *Receipt) appendFields(dst []byte) []byte {
 	return dst
 }
 
-// readSigned reads the signed part of a receipt, and verifies that the key in it has signed it.
-func readSigned(signed []byte) (*Receipt, error) {
+// parseSignedReceipt reads the signed part of a receipt, and verifies that the key in it has signed it.
+func parseSignedReceipt(signed []byte) (*Receipt, error) {
 	in := codec.NewReader(signed)
 	if v := in.U8(); in.Err() == nil && v != receiptVersion {
 		return nil, fmt.Errorf("receipt: %w: version %d", ErrUnsupported, v)
@@ -162,11 +162,11 @@ func readSigned(signed []byte) (*Receipt, error) {
 // the signing key was replaced, and the error wraps [ErrExpired] otherwise. For any other identity, the error wraps
 // [ErrIdentityMismatch]. It wraps [ErrMalformed] if fingerprint is not a fingerprint.
 func (r *Receipt) VerifySigner(fingerprint string) error {
-	wanted := plainFingerprint(fingerprint)
+	wanted := normalizeFingerprint(fingerprint)
 	if len(wanted) != 32 || strings.Trim(wanted, "abcdefghijklmnopqrstuvwxyz234567") != "" {
 		return malformed("fingerprint", errors.New("it must have 32 characters from a to z and 2 to 7"))
 	}
-	is := func(key [32]byte) bool { return plainFingerprint(Fingerprint(key)) == wanted }
+	is := func(key [32]byte) bool { return normalizeFingerprint(Fingerprint(key)) == wanted }
 	if r.signed == nil {
 		return fmt.Errorf("receipt: %w", ErrSignature)
 	}
@@ -188,7 +188,7 @@ func (r *Receipt) VerifySigner(fingerprint string) error {
 	return fmt.Errorf("receipt: %w", ErrIdentityMismatch)
 }
 
-func plainFingerprint(text string) string {
+func normalizeFingerprint(text string) string {
 	return strings.ToLower(strings.Join(strings.Fields(strings.ReplaceAll(text, "-", " ")), ""))
 }
 

@@ -43,7 +43,7 @@ func ParseReceipt(file []byte) (*Receipt, error) {
 	if err != nil {
 		return nil, malformed("receipt", err)
 	}
-	r, err := readSigned(blocks[blockReceipt])
+	r, err := parseSignedReceipt(blocks[blockReceipt])
 	if err != nil {
 		return nil, err
 	}
@@ -74,17 +74,18 @@ func readBlocks(file []byte) (map[string][]byte, error) {
 	if text == "" {
 		return nil, errors.New("the file is empty")
 	}
-	if !strings.Contains(text, boundary("BEGIN", blockReceipt)) {
+	if !strings.Contains(text, pemBoundary("BEGIN", blockReceipt)) {
 		return nil, fmt.Errorf("the file does not contain the line -----BEGIN %s-----", blockReceipt)
 	}
 	blocks, kinds := map[string][]byte{}, []string{blockReceipt, blockLineage, blockSalt}
 	for text != "" {
-		i := slices.IndexFunc(kinds, func(kind string) bool { return strings.HasPrefix(text, boundary("BEGIN", kind)) })
+		i := slices.IndexFunc(kinds,
+			func(kind string) bool { return strings.HasPrefix(text, pemBoundary("BEGIN", kind)) })
 		if i < 0 {
 			return nil, errors.New("the file has other text outside the BEGIN and END lines")
 		}
 		kind := kinds[i]
-		encoded, rest, ended := strings.Cut(text[len(boundary("BEGIN", kind)):], boundary("END", kind))
+		encoded, rest, ended := strings.Cut(text[len(pemBoundary("BEGIN", kind)):], pemBoundary("END", kind))
 		content, err := base64.StdEncoding.Strict().DecodeString(encoded)
 		switch _, twice := blocks[kind]; {
 		case twice:
@@ -99,7 +100,7 @@ func readBlocks(file []byte) (map[string][]byte, error) {
 	return blocks, nil
 }
 
-func boundary(edge, kind string) string { return "-----" + edge + withoutSpace(kind) + "-----" }
+func pemBoundary(edge, kind string) string { return "-----" + edge + withoutSpace(kind) + "-----" }
 
 func withoutSpace(text string) string { return strings.Join(strings.Fields(text), "") }
 

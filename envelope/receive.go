@@ -48,7 +48,7 @@ func acceptSession(init []byte, to binding, keys func([8]byte, uint32) *EpochKey
 	if key.public.Number != in.Epoch || key.public.Suite != in.Suite {
 		return nil, badSeal("epoch does not match the key")
 	}
-	exports, err := decapsulate(key.key(), in.enc, to.info(in.SessionHeader))
+	exports, err := decapsulate(key.key(), in.enc, to.hpkeInfo(in.SessionHeader))
 	if err != nil {
 		return nil, badSeal("key agreement")
 	}
@@ -87,16 +87,16 @@ func (s *ReceiveSession) openInit(in sessionInit, to binding, exports exporter) 
 		return badSeal("session is too short")
 	}
 	if s.sender, err = ParseStatement(statement); err != nil {
-		return badInside("sender", err)
+		return invalidContentError("sender", err)
 	}
 	if !verify(s.sender.Key, signature, labelSessionSig,
-		to.signed(in.clear, in.enc, sha256.Sum256(statement), created)...) {
+		to.signedFields(in.clear, in.enc, sha256.Sum256(statement), created)...) {
 		return badSeal("session signature")
 	}
 	r = codec.NewReader(created)
 	s.created = time.UnixMilli(int64(r.U64())).UTC()
 	if err := s.sender.Verify(s.created); err != nil {
-		return badInside("sender", err)
+		return invalidContentError("sender", err)
 	}
 	if life := s.header.NotAfter.Sub(s.created); life <= 0 || life > MaxSessionLifetime {
 		return badSeal("invalid session lifetime")

@@ -61,9 +61,9 @@ type KeyRecord struct {
 // which is valid for the [MaxValidity] that precedes NotAfter. If NotAfter is further in the future than that, the
 // record is not valid yet.
 func (k *KeyRecord) Sign(owner *Identity) ([]byte, error) {
-	until := minutes(k.NotAfter)
+	until := toMinutes(k.NotAfter)
 	from := until - min(until, maxValidityMinutes)
-	k.Statement = owner.statementFor(from, until)
+	k.Statement = owner.keyRecordStatement(from, until)
 	body, err := k.encode()
 	if err != nil {
 		return nil, &RecordError{err}
@@ -92,7 +92,7 @@ func (k *KeyRecord) encode() ([]byte, error) {
 	b = append(b, k.MailboxID[:]...)
 	b = codec.AppendU64(b, k.Version)
 	b = append(b, k.Previous[:]...)
-	b = codec.AppendU32(b, minutes(k.NotAfter))
+	b = codec.AppendU32(b, toMinutes(k.NotAfter))
 	b = codec.AppendBytes8(b, []byte(k.Name))
 	b = append(b, byte(len(k.Epochs)))
 	for _, e := range k.Epochs {
@@ -178,9 +178,9 @@ func (k *KeyRecord) check() error {
 	return nil
 }
 
-// signed returns the record with its signature. It fails if the fields have changed since the record was signed or
-// parsed.
-func (k *KeyRecord) signed() ([]byte, error) {
+// encodeSigned returns the record with its signature. It fails if the fields have changed since the record was signed
+// or parsed.
+func (k *KeyRecord) encodeSigned() ([]byte, error) {
 	if k.owner == nil {
 		return nil, ErrNotVerified
 	}
@@ -197,7 +197,7 @@ func (k *KeyRecord) signed() ([]byte, error) {
 // Bytes returns the encoded record with its signature. It returns nil if the record was neither signed nor parsed, or
 // has been modified since.
 func (k *KeyRecord) Bytes() []byte {
-	b, _ := k.signed()
+	b, _ := k.encodeSigned()
 	return b
 }
 

@@ -266,7 +266,7 @@ func TestMinutes(t *testing.T) {
 		{time.Time{}, 0}, {time.Unix(-1, 0), 0}, {time.Unix(59, 999), 0}, {time.Unix(60, 0), 1},
 		{time.Unix(1<<40, 0), 1<<32 - 1}, {fromMinutes(1<<32 - 1), 1<<32 - 1},
 	} {
-		if got := minutes(tt.t); got != tt.want {
+		if got := toMinutes(tt.t); got != tt.want {
 			t.Errorf("minutes(%v) = %d, want %d", tt.t, got, tt.want)
 		}
 	}

@@ -68,7 +68,7 @@ func (s *SendSession) open(id *Identity, rec *KeyRecord, number uint32, now time
 		return err
 	}
 	to := binding{rec.MailboxID, rec.Name, rec.owner.Key}
-	enc, exports, err := encapsulate(epoch.Key, to.info(s.header))
+	enc, exports, err := encapsulate(epoch.Key, to.hpkeInfo(s.header))
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (s *SendSession) open(id *Identity, rec *KeyRecord, number uint32, now time
 		return err
 	}
 	s.sealer.signer = id
-	s.renewAt = renewalPoint(now, s.header.NotAfter)
+	s.renewAt = pickRenewalTime(now, s.header.NotAfter)
 	return nil
 }
 
@@ -94,7 +94,7 @@ func newSessionHeader(rec *KeyRecord, epoch EpochPublic, now time.Time, lifetime
 	if until := rec.UsableUntil(); until.Before(end) {
 		end = until
 	}
-	end = fromMinutes(minutes(end))
+	end = fromMinutes(toMinutes(end))
 	if !end.After(now) {
 		return SessionHeader{}, &RecordError{ErrExpired}
 	}
@@ -115,14 +115,15 @@ func sealInit(id *Identity, to binding, header SessionHeader, enc []byte, export
 
 	created := codec.AppendU64(nil, uint64(now.UnixMilli()))
 	inside := append(append([]byte(nil), created...), statement...)
-	inside = append(inside, id.sign(labelSessionSig, to.signed(clear, enc, sha256.Sum256(statement), created)...)...)
+	inside = append(inside,
+		id.sign(labelSessionSig, to.signedFields(clear, enc, sha256.Sum256(statement), created)...)...)
 	init = codec.AppendU16(init, uint16(Overhead+len(inside)))
 	return aead.Seal(init, nil, inside, to.initAAD(clear, enc)), nil
 }
 
-// renewalPoint draws a moment in the last tenth of a session's life, so that sessions opened together are not renewed
-// together.
-func renewalPoint(now, notAfter time.Time) time.Time {
+// pickRenewalTime draws a moment in the last tenth of a session's life, so that sessions opened together are not
+// renewed together.
+func pickRenewalTime(now, notAfter time.Time) time.Time {
 	life := notAfter.Sub(now)
 	var random [8]byte
 	rand.Read(random[:])

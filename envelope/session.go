@@ -93,7 +93,7 @@ func parseSessionInit(init []byte) (s sessionInit, err error) {
 func (h SessionHeader) append(dst []byte) []byte {
 	dst = append(dst, sessionVersion, h.Suite)
 	dst = codec.AppendU16(dst, 0)
-	dst = codec.AppendU32(dst, minutes(h.NotAfter))
+	dst = codec.AppendU32(dst, toMinutes(h.NotAfter))
 	dst = codec.AppendU32(dst, h.Epoch)
 	return append(dst, h.KeyID[:]...)
 }
@@ -106,8 +106,8 @@ type binding struct {
 	owner     [32]byte
 }
 
-// info is the HPKE info of a session.
-func (b binding) info(h SessionHeader) []byte {
+// hpkeInfo is the HPKE info of a session.
+func (b binding) hpkeInfo(h SessionHeader) []byte {
 	return codec.PAE(labelSession, []byte{h.Suite}, b.mailboxID[:], []byte(b.name), h.KeyID[:], b.owner[:])
 }
 
@@ -116,9 +116,9 @@ func (b binding) initAAD(clear, enc []byte) []byte {
 	return codec.PAE(labelInit, b.mailboxID[:], clear, enc)
 }
 
-// signed returns the fields that the sender of a session signs. The owner's key is among them, so the owner cannot pass
-// the session on to somebody else's mailbox as if it had been meant for that one.
-func (b binding) signed(clear, enc []byte, statement [32]byte, created []byte) [][]byte {
+// signedFields returns the fields that the sender of a session signs. The owner's key is among them, so the owner
+// cannot pass the session on to somebody else's mailbox as if it had been meant for that one.
+func (b binding) signedFields(clear, enc []byte, statement [32]byte, created []byte) [][]byte {
 	encHash := sha256.Sum256(enc)
 	return [][]byte{clear, encHash[:], b.mailboxID[:], []byte(b.name), b.owner[:], statement[:], created}
 }

@@ -120,7 +120,7 @@ func TestRenewalIsSpread(t *testing.T) {
 	end := testNow.Add(time.Hour)
 	var parts [4]int
 	for range 400 {
-		at := renewalPoint(testNow, end)
+		at := pickRenewalTime(testNow, end)
 		left := end.Sub(at)
 		if left < 0 || left > 6*time.Minute {
 			t.Fatalf("%v before the end", left)

@@ -42,8 +42,8 @@ func Share(body []byte, options Options) (*Shared, error) {
 	if err != nil {
 		return nil, fmt.Errorf("sealing: %w", err)
 	}
-	_, size := m.insideLen(0)
-	inside := m.appendInside(make([]byte, 0, size+Overhead), 0)[:size]
+	_, size := m.plaintextLen(0)
+	inside := m.appendPlaintext(make([]byte, 0, size+Overhead), 0)[:size]
 	sealed := aead.Seal(inside[:0], nil, inside, codec.PAE(labelShared))
 	sum := sha256.Sum256(sealed)
 	copy(key[keyBytes:], sum[:])
@@ -96,7 +96,7 @@ func (o *Opened) openShared(dst, sealed []byte) error {
 		return badSeal("shared body")
 	}
 	content, inside := Opened{Form: FormPadded}, opened[len(dst):]
-	if err := content.read(inside, len(inside)); err != nil {
+	if err := content.readPlaintext(inside, len(inside)); err != nil {
 		return err
 	}
 	if content.Sequence != 0 || content.shared != nil {

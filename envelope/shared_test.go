@@ -50,7 +50,7 @@ func TestRecipientCannotForgeASharedBody(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := Message{Body: []byte("pay 99")}
-	forged, forgedKey := sealUnder(*o.shared, other.appendInside(make([]byte, 0, minPadded), 0)[:minPadded])
+	forged, forgedKey := sealUnder(*o.shared, other.appendPlaintext(make([]byte, 0, minPadded), 0)[:minPadded])
 
 	for _, policy := range []Policy{PolicySealed, strict} {
 		own, bob := sharedWith(t, policy, shared)

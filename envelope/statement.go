@@ -106,7 +106,7 @@ func (s *Statement) Verify(now time.Time) error {
 	if s.Organisation != [8]byte{} {
 		return fmt.Errorf("identity statement: %w: signed by an organisation", ErrUnsupported)
 	}
-	if !s.signedByItsKey() {
+	if !s.isSelfSigned() {
 		return fmt.Errorf("identity statement: %w", ErrSignature)
 	}
 	if err := checkWindow(now, s.NotBefore, s.NotAfter); err != nil {
@@ -118,7 +118,7 @@ func (s *Statement) Verify(now time.Time) error {
 // lastSigned is the last statement whose signature was good. The key records of an owner's mailboxes share a few.
 var lastSigned atomic.Pointer[Statement]
 
-func (s *Statement) signedByItsKey() bool {
+func (s *Statement) isSelfSigned() bool {
 	if last := lastSigned.Load(); last != nil && last.Key == s.Key && bytes.Equal(last.raw, s.raw) {
 		return true
 	}

@@ -12,8 +12,8 @@ const ClockSkew = 5 * time.Minute
 // MaxValidity is the maximum validity period of an identity statement, and therefore of a key record.
 const MaxValidity = 30 * 24 * time.Hour
 
-// minutes returns t in whole unix minutes, rounded down and clamped to what 32 bits hold.
-func minutes(t time.Time) uint32 {
+// toMinutes returns t in whole unix minutes, rounded down and clamped to what 32 bits hold.
+func toMinutes(t time.Time) uint32 {
 	m := t.Unix() / 60
 	switch {
 	case t.Unix() < 0:

@@ -22,7 +22,7 @@ func (k *KeyRecord) Verify(now time.Time, wantName string) error {
 	if err := k.owner.Verify(now); err != nil {
 		return &RecordError{err}
 	}
-	signed, err := k.signed()
+	signed, err := k.encodeSigned()
 	if err != nil {
 		return &RecordError{err}
 	}
@@ -42,7 +42,7 @@ func (k *KeyRecord) checkVerified(now time.Time) error {
 	if atomic.LoadUint32(&k.verified) == 0 {
 		return &RecordError{ErrNotVerified}
 	}
-	if _, err := k.signed(); err != nil {
+	if _, err := k.encodeSigned(); err != nil {
 		return &RecordError{err}
 	}
 	if err := checkNotAfter(now, k.UsableUntil()); err != nil {
