@@ -63,7 +63,7 @@ func Decompress(packed []byte, size uint64) ([]byte, error) {
 	return body, nil
 }
 
-// readLengthOption reads the value of an option that is a length.
+// readLengthOption decodes an option's value, which must be a positive uvarint, into *into.
 func readLengthOption(value []byte, into *uint64) error {
 	r := codec.NewReader(value)
 	if *into = r.Uvarint(); *into == 0 || *into > math.MaxInt64 {
@@ -72,7 +72,7 @@ func readLengthOption(value []byte, into *uint64) error {
 	return r.Done()
 }
 
-// appendLengthOption appends an option that is a length, unless that is 0.
+// appendLengthOption appends an option with the given tag and the value n. It appends nothing if n is 0.
 func appendLengthOption(dst []byte, tag byte, n uint64) []byte {
 	if n == 0 {
 		return dst

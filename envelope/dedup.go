@@ -74,6 +74,7 @@ func (d *Dedup) BodyTag(mailbox, id [16]byte, body []byte) [16]byte {
 	return m.sumAndReset()
 }
 
+// takeMAC returns an HMAC under the deduplication key, from the pool if possible. The caller puts it back.
 func (d *Dedup) takeMAC() *dedupMAC {
 	if m, ok := d.macs.Get().(*dedupMAC); ok {
 		return m

@@ -42,6 +42,7 @@ func (p EpochPublic) append(dst []byte) []byte {
 
 const epochPublicBytes = 4 + 1 + 4 + 4 + xwingPublicBytes
 
+// readEpochPublic decodes the public part of an epoch, and fails r if it is invalid.
 func readEpochPublic(r *codec.Reader) EpochPublic {
 	p := EpochPublic{Number: r.U32(), Suite: r.U8()}
 	p.NotBefore, p.NotAfter = fromMinutes(r.U32()), fromMinutes(r.U32())
@@ -61,6 +62,7 @@ func readEpochPublic(r *codec.Reader) EpochPublic {
 	return p
 }
 
+// check returns an error if the epoch's suite, public key, number or period is invalid.
 func (p EpochPublic) check() error {
 	if err := checkSuite(p.Suite); err != nil {
 		return err
@@ -74,6 +76,7 @@ func (p EpochPublic) check() error {
 	return checkEpochFields(p.Number, toMinutes(p.NotBefore), toMinutes(p.NotAfter))
 }
 
+// checkEpochFields returns an error if an epoch's number is 0 or its period, in Unix minutes, is empty.
 func checkEpochFields(number, from, until uint32) error {
 	if number == 0 {
 		return errors.New("epoch 0 is reserved")
@@ -107,6 +110,7 @@ func GenerateEpochKey(number uint32, notBefore, notAfter time.Time) (*EpochKey, 
 	return k, nil
 }
 
+// newEpochKey derives an epoch's key pair from a seed. from and until are its period in Unix minutes.
 func newEpochKey(number, from, until uint32, seed []byte) (*EpochKey, error) {
 	if isZero(seed) {
 		return nil, ErrWeakKey

@@ -63,6 +63,8 @@ type RecordError struct{ Reason error }
 func (e *RecordError) Error() string { return "key record: " + e.Reason.Error() }
 func (e *RecordError) Unwrap() error { return e.Reason }
 
+// malformed returns a parse error for what. It wraps [ErrMalformed], unless err is already [ErrUnsupported] or
+// [ErrWeakKey].
 func malformed(what string, err error) error {
 	if errors.Is(err, ErrUnsupported) || errors.Is(err, ErrWeakKey) {
 		return fmt.Errorf("%s: %w", what, err)
@@ -70,6 +72,7 @@ func malformed(what string, err error) error {
 	return fmt.Errorf("%s: %w: %w", what, ErrMalformed, err)
 }
 
+// badSeal returns an error that wraps [ErrBadSeal] and says what has failed.
 func badSeal(what string) error { return fmt.Errorf("%w: %s", ErrBadSeal, what) }
 
 // invalidContentError returns the error for something invalid inside a seal that verified. If this version merely does

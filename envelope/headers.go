@@ -35,6 +35,7 @@ func CheckHeaders(headers map[string]string) error {
 	return nil
 }
 
+// headersLen returns the length of the headers' encoding.
 func headersLen(headers map[string]string) (n int) {
 	for name, value := range headers {
 		n += 1 + len(name) + codec.UvarintLen(uint64(len(value))) + len(value)
@@ -42,6 +43,7 @@ func headersLen(headers map[string]string) (n int) {
 	return n
 }
 
+// appendHeaders appends the encoding of headers, sorted by name.
 func appendHeaders(dst []byte, headers map[string]string) []byte {
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
 		value := headers[name]
@@ -51,7 +53,8 @@ func appendHeaders(dst []byte, headers map[string]string) []byte {
 	return dst
 }
 
-// readHeaders checks only the layout, and leaves the rest to CheckHeaders.
+// readHeaders decodes the headers of a message. It checks only their layout and order, and leaves the rest to
+// [CheckHeaders].
 func readHeaders(b []byte) (map[string]string, error) {
 	headers, last := map[string]string{}, ""
 	for r := codec.NewReader(b); r.Len() > 0; {

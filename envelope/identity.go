@@ -53,6 +53,7 @@ func NewIdentity(name string) (*Identity, error) {
 	return newIdentity(name, seed[:])
 }
 
+// newIdentity derives an identity's signing key and deduplication key from a seed. It refuses a seed of zeros.
 func newIdentity(name string, seed []byte) (*Identity, error) {
 	if isZero(seed) {
 		return nil, fmt.Errorf("identity: %w", ErrWeakKey)
@@ -119,7 +120,8 @@ func (i *Identity) StatementAt(now time.Time) []byte {
 	return bytes.Clone(i.statement)
 }
 
-// keyRecordStatement returns the statement of a key record.
+// keyRecordStatement returns the identity's signed statement for a key record that is valid in the given Unix minutes.
+// It reuses the last statement if the period is the same.
 func (i *Identity) keyRecordStatement(from, until uint32) []byte {
 	i.mu.Lock()
 	defer i.mu.Unlock()

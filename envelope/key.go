@@ -57,6 +57,7 @@ func CheckIdentity(name string, key [32]byte) error {
 	return checkIdentityKey(key)
 }
 
+// checkIdentityKey returns [ErrWeakKey] if an Ed25519 public key is a point of small order.
 func checkIdentityKey(key [32]byte) error {
 	key[31] &= 0x7f
 	for _, weak := range smallOrder {
@@ -71,8 +72,10 @@ func checkIdentityKey(key [32]byte) error {
 // fields, where it cannot call a Format method, but not into functions.
 type hidden[T any] func() T
 
+// hide wraps a secret in a function, so that fmt cannot print it.
 func hide[T any](secret T) hidden[T] { return func() T { return secret } }
 
+// isZero reports, in constant time, whether all bytes of b are zero.
 func isZero(b []byte) bool {
 	var or byte
 	for _, v := range b {
@@ -86,8 +89,8 @@ func verify(key [32]byte, sig []byte, label string, fields ...[]byte) bool {
 	return ed25519.Verify(key[:], codec.PAE(label, fields...), sig)
 }
 
-// checkName accepts names that can appear in a terminal, a log and a path without surprises. Mailbox names have
-// stricter rules, which the protocol defines.
+// checkName returns [ErrName] unless a name has 1 to 255 printable ASCII characters without spaces, so that it is safe
+// in a terminal and a log. Mailbox names have stricter rules, which the protocol defines.
 func checkName(name string) error {
 	if len(name) == 0 || len(name) > 255 || !isPrintable(name) || strings.Contains(name, " ") {
 		return ErrName
@@ -95,6 +98,7 @@ func checkName(name string) error {
 	return nil
 }
 
+// isPrintable reports whether s consists only of printable ASCII characters, including the space.
 func isPrintable(s string) bool {
 	for i := range len(s) {
 		if s[i] < ' ' || s[i] > '~' {

@@ -43,6 +43,8 @@ func (i *Identity) OpenKeyring(mailbox [16]byte, sealed []byte) ([]byte, error) 
 	return keyring, nil
 }
 
+// keyringAEAD returns the AES-256-GCM cipher for data that the identity seals to itself. Its key is derived from the
+// identity's seed.
 func (i *Identity) keyringAEAD() (cipher.AEAD, error) {
 	seed := i.secret().key.Seed()
 	defer clear(seed)
@@ -58,6 +60,7 @@ func (i *Identity) keyringAEAD() (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
+// keyringAAD returns the additional data that binds a sealed keyring to its mailbox and to this identity.
 func (i *Identity) keyringAAD(mailbox [16]byte) []byte {
 	return codec.PAE(labelKeyring, mailbox[:], i.public[:])
 }

@@ -42,6 +42,7 @@ func deriveOwnerKey(label string, exports exporter, epoch *EpochKey, sessionID [
 	return hide([keyBytes]byte(key)), nil
 }
 
+// errorAEAD returns the AES-256-GCM cipher that seals the error texts of this session's messages.
 func (s *ReceiveSession) errorAEAD() (cipher.AEAD, error) {
 	key := s.errorKey()
 	defer clear(key[:])
@@ -52,6 +53,7 @@ func (s *ReceiveSession) errorAEAD() (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
+// errorAAD returns the additional data that binds a sealed error text to its message id and error code.
 func errorAAD(message [16]byte, code uint32) []byte {
 	return codec.PAE(labelError, message[:], codec.AppendU32(nil, code))
 }

@@ -25,6 +25,7 @@ type Labels struct {
 	Values  map[string]string // keys and values are UTF-8, and no key is empty
 }
 
+// check returns an error if a key is empty, a key or value is not UTF-8, or the labels exceed their limits.
 func (l Labels) check() error {
 	size := 0
 	for key, value := range l.Values {
@@ -92,6 +93,7 @@ type signedLabels struct {
 	body, signatures []byte
 }
 
+// parseLabels decodes signed labels and checks their format, but not their signatures.
 func parseLabels(signed []byte) (signedLabels, error) {
 	r := codec.NewReader(signed)
 	if format := r.U8(); r.Err() == nil && format != labelsFormat {
@@ -125,6 +127,8 @@ func parseLabels(signed []byte) (signedLabels, error) {
 	return s, nil
 }
 
+// findSignatureBy returns the signature that key has made over the labels of this mailbox. The error wraps
+// [ErrSignature] if there is none.
 func (s signedLabels) findSignatureBy(key [32]byte, mailbox string, mailboxID [16]byte) ([]byte, error) {
 	for signature := range slices.Chunk(s.signatures, signatureBytes) {
 		if verify(key, signature, labelMailboxLabels, []byte(mailbox), mailboxID[:], s.body) {

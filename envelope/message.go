@@ -116,6 +116,7 @@ func (m *Message) check() error {
 	return m.Options.check()
 }
 
+// check returns an error if an option is too long or malformed.
 func (o *Options) check() error {
 	switch {
 	case len(o.ContentType) > MaxContentTypeBytes:
@@ -232,6 +233,7 @@ func (o *Options) read(r *codec.Reader, count int) error {
 	return o.check()
 }
 
+// setOption decodes the value of the option with a tag into o. It ignores an unknown option, unless that is critical.
 func (o *Options) setOption(tag byte, value []byte) error {
 	switch tag {
 	case tagContentType:
@@ -277,7 +279,7 @@ func (o *Options) setOption(tag byte, value []byte) error {
 	return nil
 }
 
-// plaintextLen returns how many bytes m has inside the seal, without and with padding.
+// plaintextLen returns the length of the message's plaintext, including any signature, without and with padding.
 func (m *Message) plaintextLen(sequence uint64) (plain, padded int) {
 	options, _ := m.Options.encodedLen()
 	plain = codec.UvarintLen(sequence) + 1 + options + codec.UvarintLen(uint64(len(m.Body))) + len(m.Body)
@@ -297,14 +299,15 @@ func (m *Message) MaxSealedLen() int {
 	return padded + Overhead
 }
 
-// appendPlaintext appends what is inside the seal between signature and padding.
+// appendPlaintext appends the sequence number, the options and the body, which are the plaintext without its signature
+// and padding.
 func (m *Message) appendPlaintext(dst []byte, sequence uint64) []byte {
 	_, count := m.Options.encodedLen()
 	dst = m.Options.append(append(codec.AppendUvarint(dst, sequence), count))
 	return codec.AppendBytes(dst, m.Body)
 }
 
-// seal appends the sealed message to dst.
+// seal encodes a message, pads and signs it as its form requires, encrypts it, and appends the result to dst.
 func (s *sealer) seal(dst, header []byte, sequence uint64, m *Message) []byte {
 	_, size := m.plaintextLen(sequence)
 	dst = slices.Grow(dst, Overhead+size)
@@ -329,7 +332,8 @@ func (s *sealer) seal(dst, header []byte, sequence uint64, m *Message) []byte {
 	return dst
 }
 
-// open opens a sealed message into o.
+// open decrypts a message, appending its plaintext to dst, verifies its signature if the form has one, and decodes it
+// into o.
 func (s *sealer) open(o *Opened, dst, header, sealed []byte, form Form) error {
 	if form&^knownForm != 0 {
 		return fmt.Errorf("%w: form %#x", ErrUnsupported, uint8(form))
@@ -358,8 +362,8 @@ func (s *sealer) open(o *Opened, dst, header, sealed []byte, form Form) error {
 	return o.readPlaintext(rest, len(inside))
 }
 
-// readPlaintext reads the inside of a message after the signature. size is the length of the inside including the
-// signature.
+// readPlaintext decodes the plaintext that follows a message's signature, checks its padding, and decompresses the
+// body. size is the length of the plaintext including the signature.
 func (o *Opened) readPlaintext(rest []byte, size int) error {
 	r := codec.NewReader(rest)
 	o.Sequence = r.Uvarint()

@@ -19,7 +19,7 @@ const identitySealed = 2
 // sealedSeedBytes is the length of a sealed Ed25519 seed: nonce, ciphertext and tag.
 const sealedSeedBytes = 12 + ed25519.SeedSize + 16
 
-// argon2Params is what it costs to try a passphrase.
+// argon2Params are the Argon2id parameters, which determine what it costs to try a passphrase.
 type argon2Params struct {
 	kib     uint32
 	passes  uint32
@@ -103,6 +103,8 @@ func PublicIdentity(b []byte) (name string, key [32]byte, sealed bool, err error
 	return id.name, id.public, false, nil
 }
 
+// parseSealedIdentity decodes an identity that is protected by a passphrase, without decrypting it. It refuses Argon2id
+// parameters that are zero or too costly.
 func parseSealedIdentity(b []byte) (s sealedIdentity, err error) {
 	r := codec.NewReader(b)
 	if v := r.U8(); r.Err() == nil && v != identitySealed {
@@ -128,6 +130,7 @@ func parseSealedIdentity(b []byte) (s sealedIdentity, err error) {
 	return s, checkName(s.name)
 }
 
+// deriveAEAD derives a key from a passphrase and a salt with Argon2id, and returns AES-256-GCM under that key.
 func (c argon2Params) deriveAEAD(passphrase, salt []byte) (cipher.AEAD, error) {
 	key := argon2.IDKey(passphrase, salt, c.passes, c.kib, c.threads, keyBytes)
 	defer clear(key)

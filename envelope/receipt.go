@@ -102,6 +102,7 @@ func (i *Identity) SignReceipt(r Receipt, body *BodyHash) (*Receipt, error) {
 	return &r, nil
 }
 
+// check returns an error if the receipt's time is out of range, or if a name or the recipient's key is invalid.
 func (r *Receipt) check() error {
 	if r.At.UnixMilli() < 0 || r.At.Year() > 9999 {
 		return errors.New("the time is out of range")
@@ -115,6 +116,7 @@ func (r *Receipt) check() error {
 	return CheckIdentity(r.Recipient, r.RecipientKey)
 }
 
+// appendFields appends the encoding of the fields that the recipient signs.
 func (r *Receipt) appendFields(dst []byte) []byte {
 	dst = append(dst, receiptVersion)
 	dst = append(append(append(dst, r.Cluster[:]...), r.MailboxID[:]...), r.MessageID[:]...)
@@ -188,6 +190,7 @@ func (r *Receipt) VerifySigner(fingerprint string) error {
 	return fmt.Errorf("receipt: %w", ErrIdentityMismatch)
 }
 
+// normalizeFingerprint returns a fingerprint in lower case, without hyphens and white space.
 func normalizeFingerprint(text string) string {
 	return strings.ToLower(strings.Join(strings.Fields(strings.ReplaceAll(text, "-", " ")), ""))
 }

@@ -100,6 +100,7 @@ func readBlocks(file []byte) (map[string][]byte, error) {
 	return blocks, nil
 }
 
+// pemBoundary returns the BEGIN or END line of a PEM block, without its spaces.
 func pemBoundary(edge, kind string) string { return "-----" + edge + withoutSpace(kind) + "-----" }
 
 func withoutSpace(text string) string { return strings.Join(strings.Fields(text), "") }

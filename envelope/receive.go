@@ -36,6 +36,8 @@ func AcceptSession(init []byte, mailboxID [16]byte, name string, owner [32]byte,
 	return s, nil
 }
 
+// acceptSession finds the epoch key for a session header, performs the key agreement, verifies the sender's signature
+// and derives the session's keys.
 func acceptSession(init []byte, to binding, keys func([8]byte, uint32) *EpochKey) (*ReceiveSession, error) {
 	in, err := parseSessionInit(init)
 	if err != nil {
@@ -69,7 +71,8 @@ func acceptSession(init []byte, to binding, keys func([8]byte, uint32) *EpochKey
 	return s, nil
 }
 
-// openInit opens the sealed part of the session and checks everything in it.
+// openInit decrypts the sealed part of a session header, verifies the sender's statement and signature and the
+// session's lifetime, and stores the sender and the time of creation in s.
 func (s *ReceiveSession) openInit(in sessionInit, to binding, exports exporter) error {
 	aead, err := exportAEAD(exports, labelInitKey)
 	if err != nil {

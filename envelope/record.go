@@ -111,6 +111,7 @@ func ParseKeyRecord(b []byte) (*KeyRecord, error) {
 	return k, nil
 }
 
+// decode fills the record from its signed encoding and checks its format, but not its signature.
 func (k *KeyRecord) decode(b []byte) error {
 	if len(b) > MaxKeyRecordBytes {
 		return codec.ErrLimit

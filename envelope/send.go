@@ -55,6 +55,8 @@ func (s *SendSession) Open(id *Identity, rec *KeyRecord, epoch uint32, now time.
 	return nil
 }
 
+// open starts a session to the epoch with the given number in a verified key record. It performs the key agreement,
+// builds the signed session header and derives the message key.
 func (s *SendSession) open(id *Identity, rec *KeyRecord, number uint32, now time.Time, lifetime time.Duration) error {
 	if err := rec.checkVerified(now); err != nil {
 		return err
@@ -86,6 +88,8 @@ func (s *SendSession) open(id *Identity, rec *KeyRecord, number uint32, now time
 	return nil
 }
 
+// newSessionHeader returns the clear part of a session header. The session expires after lifetime, or with the key
+// record if that is earlier, rounded down to a minute.
 func newSessionHeader(rec *KeyRecord, epoch EpochPublic, now time.Time, lifetime time.Duration) (SessionHeader, error) {
 	if lifetime <= 0 || lifetime > MaxSessionLifetime {
 		return SessionHeader{}, fmt.Errorf("session lifetime of %v: %w", lifetime, ErrTooLarge)
@@ -187,6 +191,7 @@ type sealer struct {
 	signer    *Identity // nil on the receiving side
 }
 
+// newSealer derives a session's message key from the HPKE exporter, bound to the session id and the sender's key.
 func newSealer(e exporter, mailboxID, sessionID [16]byte, sender [32]byte) (sealer, error) {
 	aead, err := exportAEAD(e, labelMessageKey, sessionID[:], sender[:])
 	return sealer{aead: hide(aead), mailboxID: mailboxID, sender: sender}, err

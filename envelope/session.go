@@ -60,6 +60,7 @@ func SessionID(mailboxID [16]byte, init []byte) [16]byte {
 	return [16]byte(sum[:16])
 }
 
+// parseSessionInit splits an encoded session header into its parts and checks their format. It decrypts nothing.
 func parseSessionInit(init []byte) (s sessionInit, err error) {
 	r := codec.NewReader(init)
 	if v := r.U8(); r.Err() == nil && v != sessionVersion {

@@ -22,6 +22,7 @@ type Shared struct {
 // sharedKey is the key of a shared body, and then its SHA-256.
 type sharedKey [keyBytes + sha256.Size]byte
 
+// aead returns AES-256-GCM under the key of a shared body.
 func (k *sharedKey) aead() (cipher.AEAD, error) {
 	block, err := aes.NewCipher(k[:keyBytes])
 	if err != nil {

@@ -42,6 +42,7 @@ func ParseStatement(b []byte) (*Statement, error) {
 	return s, nil
 }
 
+// decode fills the statement from its raw bytes and checks its format, but not its signature.
 func (s *Statement) decode() error {
 	if len(s.raw) > maxStatementBytes {
 		return codec.ErrLimit
@@ -82,6 +83,7 @@ func (s *Statement) decode() error {
 	return s.checkFields()
 }
 
+// checkFields returns an error if the subject or a pattern is not a valid name, or if the key is weak.
 func (s *Statement) checkFields() error {
 	if err := checkName(s.Subject); err != nil {
 		return err
@@ -118,6 +120,8 @@ func (s *Statement) Verify(now time.Time) error {
 // lastSigned is the last statement whose signature was good. The key records of an owner's mailboxes share a few.
 var lastSigned atomic.Pointer[Statement]
 
+// isSelfSigned reports whether the statement's signature verifies under its own key. It remembers the last valid
+// statement, and does not verify that one again.
 func (s *Statement) isSelfSigned() bool {
 	if last := lastSigned.Load(); last != nil && last.Key == s.Key && bytes.Equal(last.raw, s.raw) {
 		return true

@@ -34,6 +34,7 @@ func checkWindow(now, notBefore, notAfter time.Time) error {
 	return checkNotAfter(now, notAfter)
 }
 
+// checkNotAfter returns [ErrExpired] if now is more than [ClockSkew] after notAfter.
 func checkNotAfter(now, notAfter time.Time) error {
 	if now.After(notAfter.Add(ClockSkew)) {
 		return ErrExpired

@@ -36,7 +36,8 @@ func parseBodyRequest(b []byte) (bodyRequest, error) {
 // bodyReply is the part of the data that bodyRequest asks for.
 type bodyReply []byte
 
-// serveBody answers bodyRequest with what Options.Body returns, from the log or from elsewhere.
+// serveBody answers another node's request for a range of an entry's data by calling Options.Body. It returns
+// errRefused if that function is not set or returns the wrong length.
 func (h *Host) serveBody(group uint16, a bodyRequest) (bodyReply, error) {
 	if h.o.Body == nil {
 		return nil, errRefused

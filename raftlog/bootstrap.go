@@ -20,8 +20,8 @@ const maxEntriesPerAppend = 8
 // commitTimeout is how long a leader without new entries waits before it tells followers what is committed.
 const commitTimeout = 100 * time.Millisecond
 
-// raftConfig returns the configuration of a group's Raft. Raft never makes a snapshot by itself and never cuts the log:
-// log_cut.go does.
+// raftConfig returns the Raft settings for a group. They turn off Raft's own snapshots and log compaction, because
+// [Group.Cut] compacts the log. Raft reports gains and losses of leadership on won.
 func (h *Host) raftConfig(won chan<- bool, group uint16, stop <-chan struct{}) *raft.Config {
 	return &raft.Config{
 		ProtocolVersion:          raftProtocol,
@@ -42,7 +42,9 @@ func (h *Host) raftConfig(won chan<- bool, group uint16, stop <-chan struct{}) *
 	}
 }
 
-// checkLogMatchesMachine refuses a log and a machine that do not belong together.
+// checkLogMatchesMachine returns [ErrDamaged] unless the log contains the last entry that the state machine has durably
+// applied, with the same term, and the state machine has a valid configuration. A machine that has applied nothing
+// passes.
 func checkLogMatchesMachine(log Log, durable Applied) error {
 	if durable.Index == 0 {
 		return nil
@@ -82,7 +84,7 @@ func Configuration(members []Member) []byte {
 	return raft.EncodeConfiguration(configurationOf(members))
 }
 
-// configurationOf makes the same configuration on every node, whatever order each node lists its members in.
+// configurationOf builds a Raft configuration from members, sorted by node name so that every node builds the same one.
 func configurationOf(members []Member) raft.Configuration {
 	members = slices.Clone(members)
 	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(a.Node, b.Node) })
@@ -124,7 +126,7 @@ func (g *Group) campaignAsFirstLeader() {
 	}
 }
 
-// wouldWinFirstElection asks every voter whether it would vote for this node in term 2.
+// wouldWinFirstElection asks every voter for a pre-vote for term 2, and reports whether a majority grants it.
 func (g *Group) wouldWinFirstElection() bool {
 	voters, granted := 0, make(chan bool, len(g.host.o.Members))
 	for _, m := range g.host.o.Members {

@@ -69,6 +69,7 @@ func Replicas(config []byte) (voters, others []string) {
 	return voters, others
 }
 
+// expectText reads len(text) bytes, and fails r unless they equal text.
 func expectText(r *codec.Reader, text string) {
 	if string(r.Take(len(text))) != text {
 		r.Fail(errConfiguration)
@@ -89,7 +90,8 @@ func readPackedString(r *codec.Reader) string {
 	return ""
 }
 
-// checkConfiguration makes the checks that Raft makes before it writes a configuration.
+// checkConfiguration returns an error if a configuration has no voter, or if a server's name or address is empty or
+// duplicated, or a name is too long. Raft makes the same checks before it writes a configuration.
 func checkConfiguration(c raft.Configuration) error {
 	nodes, addresses, voters := make(map[raft.ServerID]bool), make(map[raft.ServerAddress]bool), 0
 	for _, s := range c.Servers {

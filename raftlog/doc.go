@@ -5,6 +5,29 @@
 // term and bytes. The package must not depend on the meaning of entries, on how a state machine stores its data, on TLS
 // or on clients. The caller supplies the storage through [Log] and authenticated connections through [Options].
 //
+// # Flow of an entry
+//
+//  1. [Group.Propose] adds the entry to the group's proposalQueue, which submits it to Raft (propose.go).
+//  2. Raft stores it through the logStore, which normally only begins the write, and pins the entry in the cache
+//     (log_store.go, log_unsynced.go, log_cache.go).
+//  3. Meanwhile an appendPipeline sends it to each follower over that peer's bulk link (transport_flow.go,
+//     peer_link.go). Votes and heartbeats use a separate control link, so that they never wait behind entries.
+//  4. The follower reads the request (peer_inbound.go), passes it to its Raft instance, and replies once the entry is
+//     durable (transport.go).
+//  5. When the entry is committed and is durable on a node, the fsm applies it to the [Machine] (fsm.go). On the
+//     leader, the result completes the [Proposal].
+//
+// Three loops of the [Host] run beside that: watchLeaders replaces lost leaders (failover.go), followRoster changes
+// connections and memberships (roster.go, reconfigure.go), and exchangeReports trades status reports and durable
+// positions (report.go, rollback.go).
+//
+// # Locks
+//
+// Each mutex guards the fields of its own struct. Host.mu guards the maps of peers and groups, and may be held while
+// peer.mu or link.mu is taken, never the other way round. No other mutexes of this package nest, and none is held
+// during a write to the log or the network. The list of running groups and each group's [LeaderState] are replaced
+// atomically, so that readers need no lock.
+//
 // # Invariants
 //
 // Each invariant has a test that fails without it.

@@ -8,25 +8,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft notices a dead leader after one to three timeouts. The connections know much sooner. So a follower that misses
-// its leader asks the other voters for pre-votes, and one that misses the leader too answers as if it had none. If all
-// that answer agree, and are a majority, the follower stands for election at once.
+// Raft notices a dead leader after one to three timeouts. The connections know much sooner. So a follower that has
+// lost its leader asks the other voters for pre-votes, and a voter that has lost the leader too answers as if it had
+// none. If all that answer agree, and are a majority, the follower campaigns at once.
 //
 // This decides only when an election begins. Raft holds it, by its own rules for terms, votes and logs, so a mistake
 // here costs a change of leaders and never an entry. Where followers do not agree, Raft's timers do the job.
 
 const (
-	// minLeaderSilence keeps short timeouts from making a leader missed whose machine is only busy.
+	// minLeaderSilence keeps a leader whose machine is only busy from counting as lost under a short Raft timeout.
 	minLeaderSilence = time.Second
 	// firstPreVoteRetry is how soon a follower asks again when the others do not agree: they may notice a moment later.
 	firstPreVoteRetry = 5 * time.Millisecond
 )
 
-// leaderSilenceLimit returns how long a node may be silent before it is missed. That is less than the timeout, so that
-// no follower's Raft has begun an election of its own by then. Nodes answer pings whatever their disks do.
+// leaderSilenceLimit returns how long a leader may be silent before its followers consider it lost. That is three
+// quarters of the Raft timeout, so that Raft has not begun an election of its own by then, but at least
+// minLeaderSilence. Nodes answer pings even while their disks hang.
 func (h *Host) leaderSilenceLimit() time.Duration { return max(h.o.Timeout*3/4, minLeaderSilence) }
 
-// wakeLeaderWatch makes watchLeaders look at once.
+// wakeLeaderWatch makes watchLeaders check the leaders of all groups at once. It does not block.
 func (h *Host) wakeLeaderWatch() {
 	select {
 	case h.peersChanged <- struct{}{}:
@@ -34,7 +35,8 @@ func (h *Host) wakeLeaderWatch() {
 	}
 }
 
-// watchLeaders replaces leaders that are missed, until the host closes.
+// watchLeaders runs until the host closes, and tries to start an election in each group whose leader is lost. While a
+// leader stays lost, it retries with a growing pause.
 func (h *Host) watchLeaders() {
 	timer := time.NewTimer(h.leaderSilenceLimit())
 	defer timer.Stop()
@@ -64,7 +66,7 @@ func (h *Host) watchLeaders() {
 	}
 }
 
-// timeToNextSilenceLimit returns how long it takes at least until one more node has been silent for too long.
+// timeToNextSilenceLimit returns the time until the next peer reaches leaderSilenceLimit if it stays silent.
 func (h *Host) timeToNextSilenceLimit() time.Duration {
 	next := h.leaderSilenceLimit()
 	h.mu.Lock()
@@ -77,8 +79,8 @@ func (h *Host) timeToNextSilenceLimit() time.Duration {
 	return next
 }
 
-// lostLeader returns the leader that this node follows, if it is down or silent, or was restarted since it last acted
-// as the leader. Otherwise leader is "".
+// lostLeader returns the current term, and the leader that this node follows if that leader is lost: it is down, has
+// been silent for too long, or has restarted since it last acted as the leader. Otherwise leader is "".
 func (g *Group) lostLeader() (term uint64, leader string) {
 	term, leader = g.transport.leader()
 	p := g.host.findPeer(nodeOf(leader))
@@ -93,7 +95,8 @@ func (g *Group) lostLeader() (term uint64, leader string) {
 	return term, ""
 }
 
-// campaignIfAgreed makes this node stand for election if the other voters agree that it should take the leader's place.
+// campaignIfAgreed starts an election at once if this node is a voter, the other voters grant it their pre-votes, and
+// the given leader of term is still lost.
 func (g *Group) campaignIfAgreed(term uint64, leader string) {
 	index, lastTerm, ok := g.lastEntry()
 	if !ok || !g.HasVote() || !g.requestPreVotes(leader, vote{term: term + 1, lastIndex: index, lastTerm: lastTerm}) {
@@ -106,8 +109,8 @@ func (g *Group) campaignIfAgreed(term uint64, leader string) {
 	}
 }
 
-// requestPreVotes asks the voters that can be reached for pre-votes. It reports whether a majority agrees and none
-// objects.
+// requestPreVotes asks the reachable voters, except the lost leader, for pre-votes. It reports whether a majority,
+// including this node, grants them and no voter refuses.
 func (g *Group) requestPreVotes(leader string, v vote) bool {
 	voters := g.candidateOrder()
 	asked, replies := 0, make(chan voteReply, len(voters))
@@ -130,8 +133,9 @@ func (g *Group) requestPreVotes(leader string, v vote) bool {
 	return agreed > len(voters)/2
 }
 
-// candidateOrder returns the voters in the order in which they stand if their logs are equal. Odd groups reverse
-// it, so that the groups of a dead node do not all go to the same other node. Under load, logs are rarely equal.
+// candidateOrder returns the voters in the order in which they should campaign if their logs are equal. Odd groups
+// reverse the order, so that the groups of a dead node do not all go to the same other node. Under load, logs are
+// rarely equal.
 func (g *Group) candidateOrder() []raft.Server {
 	voters := slices.DeleteFunc(slices.Clone(g.raft.GetConfiguration().Configuration().Servers),
 		func(s raft.Server) bool { return s.Suffrage != raft.Voter })
@@ -141,7 +145,8 @@ func (g *Group) candidateOrder() []raft.Server {
 	return voters
 }
 
-// lastEntry returns the end of the log, including entries that are on their way to the disk.
+// lastEntry returns the index and term of the last log entry, even if that is not durable yet. ok is false if its term
+// cannot be read.
 func (g *Group) lastEntry() (index, term uint64, ok bool) {
 	index = g.raft.LastIndex()
 	if l := new(raft.Log); g.host.cache.getEntry(g.id, index, l) {
@@ -173,9 +178,10 @@ func (g *Group) isCandidateAhead(candidate string, lastIndex, lastTerm uint64) b
 	return ok && (lastTerm > term || lastTerm == term && lastIndex > index) && !g.host.isReplaced(candidate)
 }
 
-// answerPreVote has Raft answer a pre-vote. While Raft knows a leader, it refuses all candidates but the one with that
-// leader's address. So a candidate is given this address if the leader is missed, unless this node should stand itself:
-// two that stand at once would split the votes.
+// answerPreVote passes a candidate's pre-vote request to Raft and returns the response. While Raft knows a leader, it
+// refuses all candidates but the one with that leader's address. So if the leader is lost, the request is given that
+// address. The pre-vote is refused if this node should campaign itself, because two candidates at once would split the
+// votes.
 func (g *Group) answerPreVote(from string, q *raft.RequestPreVoteRequest, gone <-chan struct{}) (any, error) {
 	q.RPCHeader = newRPCHeader(from)
 	if g.isCandidateAhead(from, q.LastLogIndex, q.LastLogTerm) {
@@ -194,8 +200,8 @@ func (g *Group) answerPreVote(from string, q *raft.RequestPreVoteRequest, gone <
 	return response, err
 }
 
-// pledge keeps a node from standing for a term and granting a pre-vote for it, which Raft allows even to a candidate.
-// A pledge lapses, or a candidate that cannot win would be in the way for ever.
+// pledge keeps a node from both campaigning in a term and granting a pre-vote for that term, which Raft would allow. A
+// pledge expires, because otherwise a candidate that cannot win would block the others for ever.
 type pledge struct {
 	mu        sync.Mutex
 	campaigns bool // else it has granted a pre-vote
@@ -203,7 +209,8 @@ type pledge struct {
 	until     time.Time
 }
 
-// tryMake makes a pledge, and returns false if the opposite one holds.
+// tryMake records that this node campaigns in a term or, if stands is false, that it grants a pre-vote for the term. It
+// records nothing and returns false while the opposite pledge for that term holds.
 func (p *pledge) tryMake(stands bool, term uint64, lasts time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -214,7 +221,8 @@ func (p *pledge) tryMake(stands bool, term uint64, lasts time.Duration) bool {
 	return true
 }
 
-// outranksCandidate reports whether this node has the same log as a candidate, and comes before it in the succession.
+// outranksCandidate reports whether this node should campaign instead of a candidate: both logs end with the same
+// entry, and this node comes first in candidateOrder.
 func (g *Group) outranksCandidate(candidate string, q *raft.RequestPreVoteRequest) bool {
 	if index, term, _ := g.lastEntry(); index != q.LastLogIndex || term != q.LastLogTerm {
 		return false
@@ -227,8 +235,9 @@ func (g *Group) outranksCandidate(candidate string, q *raft.RequestPreVoteReques
 	return false
 }
 
-// answerVote has Raft answer a vote. A leader that is missed is no reason to refuse one, just as a leader is none that
-// hands over. Otherwise a candidate that Raft's own timer made would get the pre-vote, and then not the vote.
+// answerVote passes a candidate's vote request to Raft and returns the response. If the leader is lost, it marks the
+// request as a leadership transfer, so that Raft does not refuse it for having a leader. Otherwise a candidate that
+// Raft's own timer has started would get the pre-vote, but not the vote.
 func (g *Group) answerVote(from string, q *raft.RequestVoteRequest, gone <-chan struct{}) (any, error) {
 	q.RPCHeader = newRPCHeader(from)
 	if g.isCandidateAhead(from, q.LastLogIndex, q.LastLogTerm) {

@@ -52,7 +52,8 @@ var _ raft.BatchingFSM = (*fsm)(nil)
 type outcome struct {
 	result any
 	term   uint64
-	// left is set if the machine did not get the entry, because the group stopped before the entry was durable here.
+	// notApplied is set if the machine did not get the entry, because the group stopped before the entry was durable
+	// here.
 	notApplied bool
 }
 
@@ -109,7 +110,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	return &flushBarrier{machine: f.machine, index: f.machine.Applied().Index, stop: f.stop}, nil
 }
 
-// Restore refuses: a node gets state as a snapshot, never through Raft.
+// Restore always fails, because a node receives state through a snapshot transfer and never through Raft.
 func (f *fsm) Restore(io.ReadCloser) error {
 	return errors.New("restoring a state machine through Raft is not supported")
 }

@@ -43,6 +43,8 @@ type Status struct {
 	PendingBytes int64
 }
 
+// newGroup starts Raft and the goroutines of one group on this node. It first checks that the log matches the state
+// machine, and writes the initial configuration if the log is new.
 func newGroup(h *Host, id uint16, m Machine, events func(LeaderState)) (*Group, error) {
 	log, durable := h.o.Log(id), m.DurableApplied()
 	if err := checkLogMatchesMachine(log, durable); err != nil {
@@ -209,7 +211,7 @@ func (g *Group) close() {
 	g.work.Wait()
 }
 
-// findVoter returns the replica of a node that has a vote, or nil if there is none.
+// findVoter returns the voting replica of a node in the latest configuration, or nil if there is none.
 func (g *Group) findVoter(node string) *raft.Server {
 	for _, s := range g.raft.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter && nodeOf(s.ID) == node {
@@ -225,7 +227,7 @@ func (g *Group) Lists(node string) bool {
 		func(s raft.Server) bool { return nodeOf(s.ID) == node })
 }
 
-// hasSuccessor reports whether another voter could lead.
+// hasSuccessor reports whether the latest configuration has a voter other than this replica.
 func (g *Group) hasSuccessor() bool {
 	for _, s := range g.raft.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter && string(s.ID) != g.host.o.Replica {
@@ -235,8 +237,8 @@ func (g *Group) hasSuccessor() bool {
 	return false
 }
 
-// awaitDrained waits until every proposal is answered, and reports whether that happened. Even a leader without a
-// majority steps down, and so answers, within the timeout; after twice the timeout drained gives up.
+// awaitDrained waits until every proposal is answered, and returns false if that takes more than twice the Raft
+// timeout. Even a leader without a quorum steps down, and so answers its proposals, within one timeout.
 func (g *Group) awaitDrained() bool {
 	late := time.NewTimer(2 * g.host.o.Timeout)
 	defer late.Stop()

@@ -112,7 +112,7 @@ type Host struct {
 	groups map[uint16]*Group
 	// running has the groups that have started. The list is replaced, never changed, so that readers need no lock.
 	running atomic.Pointer[[]*Group]
-	// stands has the applied index of each group that does not run here yet: see Stand.
+	// appliedBeforeStart has the applied index of each group that does not run here yet: see Stand.
 	appliedBeforeStart atomic.Pointer[map[uint16]uint64]
 
 	peersChanged  chan struct{} // a dial has failed or succeeded; holds one signal
@@ -146,7 +146,7 @@ func NewHost(o Options) (*Host, error) {
 	return h, nil
 }
 
-// applyDefaults refuses options that cannot work and fills in defaults.
+// applyDefaults fills in the defaults, and returns an error if a required option is missing or a value is invalid.
 func (o *Options) applyDefaults() error {
 	if o.Cluster == [16]byte{} || o.Log == nil || o.Listener == nil || o.Dial == nil {
 		return errors.New("the fields Cluster, Log, Listener and Dial are required")
@@ -181,6 +181,8 @@ func (o *Options) applyDefaults() error {
 	return nil
 }
 
+// checkMembers returns an error unless the members form a valid configuration that includes this node, and every
+// preferred leader is a voter.
 func (o *Options) checkMembers() error {
 	if err := checkConfiguration(configurationOf(o.Members)); err != nil {
 		return err
@@ -298,7 +300,7 @@ func (h *Host) Redirect(node, address string) {
 	}
 }
 
-// findPeer returns the peer of a node that this one connects to, and nil for any other node.
+// findPeer returns the peer with a node's name, or nil if this host does not connect to that node.
 func (h *Host) findPeer(node string) *peer {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -311,14 +313,15 @@ func (h *Host) CachedBytes() int64 { return h.cache.usedBytes() }
 // ForgetEntries evicts all applied entries from the entry cache.
 func (h *Host) ForgetEntries() { h.cache.evictApplied() }
 
+// findGroup returns the group with an ID, or nil if it does not run on this node.
 func (h *Host) findGroup(id uint16) *Group {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.groups[id]
 }
 
-// ensurePeer returns the peer of a node, and starts to connect to it if it is new. address, unless it is empty, is
-// dialled if the roster has none. It returns nil once the host is closed.
+// ensurePeer returns the peer of a node. If there is none, it creates one and starts dialling it, or returns nil if the
+// host is closed. An address that is not empty becomes the fallback for when the roster has none.
 func (h *Host) ensurePeer(node, address string) *peer {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -344,7 +347,7 @@ func (h *Host) allPeers() []*peer {
 	return slices.Collect(maps.Values(h.peers))
 }
 
-// removePeer stops connecting to a node.
+// removePeer deletes a peer from the host, stops dialling it and closes its connections.
 func (h *Host) removePeer(p *peer) {
 	h.mu.Lock()
 	delete(h.peers, p.node)
@@ -355,8 +358,8 @@ func (h *Host) removePeer(p *peer) {
 	}
 }
 
-// idleTimeout returns how long a connection may stand still before it counts as dead. It is longer for a bulk
-// connection, where a ping may wait behind a socket buffer full of entries.
+// idleTimeout returns how long a connection may make no progress before it counts as dead. The time is longer for a
+// bulk connection, where a ping may wait behind a socket buffer full of entries.
 func (h *Host) idleTimeout(ch channel) time.Duration {
 	if ch == channelBulk {
 		return 5 * h.o.Timeout
@@ -388,7 +391,7 @@ func (h *Host) WritePending() (longest time.Duration) {
 	return longest
 }
 
-// closeOnShutdown closes the connection when the host closes.
+// closeOnShutdown arranges for a connection to be closed when the host closes. Calling unhook cancels that.
 func (h *Host) closeOnShutdown(c *conn) (unhook func() bool) {
 	return context.AfterFunc(h.ctx, func() { c.close(errClosed) })
 }

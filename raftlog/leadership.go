@@ -33,7 +33,7 @@ type leadership struct {
 	aside     *atomic.Bool // see [Host.SetAside]
 
 	won      chan bool             // Raft's NotifyCh
-	observed chan raft.Observation // only wakes follow up
+	observed chan raft.Observation // only wakes trackState
 
 	state atomic.Pointer[LeaderState]
 
@@ -51,7 +51,8 @@ func newLeadership(group uint16, retry time.Duration) *leadership {
 	return l
 }
 
-// attach connects to a Raft that has just started.
+// attach gives the tracker its group's Raft instance and proposal queue, and subscribes it to Raft's changes of leader
+// and state.
 func (l *leadership) attach(r *raft.Raft, q *proposalQueue, aside *atomic.Bool) {
 	l.raft, l.proposals, l.aside = r, q, aside
 	r.RegisterObserver(raft.NewObserver(l.observed, false, func(o *raft.Observation) bool {
@@ -63,7 +64,8 @@ func (l *leadership) attach(r *raft.Raft, q *proposalQueue, aside *atomic.Bool) 
 	}))
 }
 
-// trackState works out the state until stop is closed, which happens after Raft has stopped.
+// trackState publishes a new [LeaderState] whenever the term or the leader changes, until stop is closed. When this
+// node wins an election, it proposes a barrier, and reports Leading only once the barrier is applied.
 func (l *leadership) trackState(stop <-chan struct{}) {
 	var barrier *Proposal // proposed in barrierTerm, to be applied before this node counts as leading
 	var barrierTerm, readyTerm uint64
@@ -105,7 +107,7 @@ func (l *leadership) trackState(stop <-chan struct{}) {
 	}
 }
 
-// wakeTracker makes follow work out the state again.
+// wakeTracker makes trackState compute the leadership state again. It does not block.
 func (l *leadership) wakeTracker() {
 	select {
 	case l.observed <- raft.Observation{}:
@@ -113,8 +115,8 @@ func (l *leadership) wakeTracker() {
 	}
 }
 
-// waitBeforeRetry waits before follow retries a barrier that failed while Raft was changing its state. Meanwhile it
-// drains Raft's channel.
+// waitBeforeRetry pauses trackState before it proposes a failed barrier again. It drains Raft's notifications
+// meanwhile, so that Raft does not block.
 func (l *leadership) waitBeforeRetry(stop <-chan struct{}) {
 	timer := time.NewTimer(l.retry)
 	defer timer.Stop()
@@ -157,6 +159,7 @@ func (l *leadership) publish(s LeaderState) {
 	l.enqueueEvent(s)
 }
 
+// enqueueEvent queues a state for the callback, and drops the oldest one if the queue is full.
 func (l *leadership) enqueueEvent(s LeaderState) {
 	l.mu.Lock()
 	if len(l.events) == eventsHeld {
@@ -170,7 +173,7 @@ func (l *leadership) enqueueEvent(s LeaderState) {
 	}
 }
 
-// deliverEvents calls back with every event until stop is closed and no event is left.
+// deliverEvents calls events with each queued state, in order. It returns when stop is closed and the queue is empty.
 func (l *leadership) deliverEvents(events func(LeaderState), stop <-chan struct{}) {
 	for {
 		l.mu.Lock()

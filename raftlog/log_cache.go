@@ -29,6 +29,7 @@ type slotKey struct {
 	part  int // 0 for the whole entry, else 1 more than the number of a part
 }
 
+// slot is a cached entry, or a cached part of an entry's data.
 type slot struct {
 	key  slotKey
 	term uint64
@@ -41,16 +42,17 @@ func newCache(limit int64) *cache {
 	return &cache{limit: limit, slots: make(map[slotKey]*slot)}
 }
 
-// size counts the whole capacity of data: unused capacity is kept in memory, too.
+// size returns the memory that a cached entry takes, including the unused capacity of its data.
 func (s *slot) size() int64 { return int64(cap(s.data)) + slotOverheadBytes }
 
-// add puts an entry in. If pinned, the entry is not applied yet and stays until release. If not, it was read from the
-// log, and does not replace an entry in the cache: the log may have been written since the read.
+// add caches a log entry. A pinned entry is not applied yet, and cannot be evicted until unpin is called. An unpinned
+// entry was read from the log, and never replaces a cached one, because the log may have been written since the read.
 func (c *cache) add(group uint16, l *raft.Log, pinned bool) {
 	c.put(&slot{key: slotKey{group: group, index: l.Index}, term: l.Term, kind: l.Type, data: l.Data}, pinned)
 }
 
-// put is add for an entry or a part.
+// put caches an entry or a part of one, and then evicts entries until the cache is within its limit. See [cache.add]
+// for pinned.
 func (c *cache) put(s *slot, pinned bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -78,7 +80,7 @@ func (c *cache) unpin(group uint16, first, last uint64) {
 	c.evictToLimit()
 }
 
-// drop forgets the entries from first to last: the log no longer has them.
+// drop removes a group's entries from first to last from the cache, even if they are pinned.
 func (c *cache) drop(group uint16, first, last uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,8 +100,8 @@ func (c *cache) drop(group uint16, first, last uint64) {
 	}
 }
 
-// getEntry sets l to the entry and returns true if the cache has it. Raft reads in order, so its reads do not count as
-// use.
+// getEntry sets l to a cached entry, and reports whether the cache has it. It does not count as a use for eviction,
+// because Raft reads each entry once, in order.
 func (c *cache) getEntry(group uint16, index uint64, l *raft.Log) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -111,7 +113,7 @@ func (c *cache) getEntry(group uint16, index uint64, l *raft.Log) bool {
 	return true
 }
 
-// getData returns the data of an entry or a part, if the cache has it with this term.
+// getData returns the cached data of an entry or a part if it has the given term, and marks it as recently used.
 func (c *cache) getData(key slotKey, term uint64) ([]byte, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,7 +127,7 @@ func (c *cache) getData(key slotKey, term uint64) ([]byte, bool) {
 	return s.data, true
 }
 
-// remove and shrink are called with the lock held.
+// remove deletes one slot from the cache, if it exists. The caller holds the lock.
 func (c *cache) remove(k slotKey) {
 	s := c.slots[k]
 	if s == nil {
@@ -138,6 +140,8 @@ func (c *cache) remove(k slotKey) {
 	}
 }
 
+// evictToLimit evicts the least recently used unpinned slots until the cache is within its limit. The caller holds the
+// lock.
 func (c *cache) evictToLimit() {
 	for c.size > c.limit && c.idle.Len() > 0 {
 		c.remove(c.idle.Back().Value.(*slot).key)

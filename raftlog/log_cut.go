@@ -63,6 +63,7 @@ type appliedIndexes struct {
 	applied map[raft.ServerID]uint64
 }
 
+// raise records that a member has applied the log up to an index, unless a higher index is already known.
 func (r *appliedIndexes) raise(id raft.ServerID, applied uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -72,16 +73,17 @@ func (r *appliedIndexes) raise(id raft.ServerID, applied uint64) {
 	r.applied[id] = max(r.applied[id], applied)
 }
 
+// get returns the highest applied index that a member has reported, or 0.
 func (r *appliedIndexes) get(id raft.ServerID) uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.applied[id]
 }
 
-// stripCompactedEntries removes from the front of a request the entries that this node has cut. A leader sends such
-// entries again if the answers to its earlier requests were lost. They were committed, so the leader of any later term
-// has the same ones. If they stayed, Raft would look for the entry before the first one, not find it, and make the
-// leader go back further and further.
+// stripCompactedEntries removes from the front of an incoming request the entries that this node has compacted. A
+// leader sends such entries again if the replies to its earlier requests were lost. They were committed, so the leader
+// of any later term has the same ones. If they stayed, Raft would look for the entry before the first one, not find it,
+// and make the leader go back further and further.
 func (s *logStore) stripCompactedEntries(a *raft.AppendEntriesRequest) error {
 	first := s.log.FirstIndex()
 	if a.PrevLogEntry >= first || a.PrevLogEntry == 0 && (len(a.Entries) == 0 || first == 1) {

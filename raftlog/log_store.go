@@ -74,10 +74,13 @@ type stopwatch struct {
 	since atomic.Int64 // since born; 0 when nothing is pending
 }
 
+// start records that a write begins now.
 func (s *stopwatch) start() { s.since.Store(max(int64(time.Since(s.born)), 1)) }
-func (s *stopwatch) done()  { s.since.Store(0) }
 
-// elapsed returns for how long the current write has been going on.
+// done records that no write is pending.
+func (s *stopwatch) done() { s.since.Store(0) }
+
+// elapsed returns how long the current write has been pending, or 0 if there is none.
 func (s *stopwatch) elapsed() time.Duration {
 	if since := s.since.Load(); since != 0 {
 		return time.Since(s.born) - time.Duration(since)
@@ -119,9 +122,9 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	return nil
 }
 
-// exitIfRaftWouldPanic returns a fatal error for a store to give to Raft. Where Raft would answer it with a panic,
-// which is faster than the orderly end that Options.Fatal has begun, it ends the goroutine instead. Raft's other
-// goroutines have to get the error, or they leave helpers behind that keep the group from stopping.
+// exitIfRaftWouldPanic returns err, unless it was called from a function of Raft that panics on a storage error. It
+// then ends the calling goroutine, because the panic would overtake the orderly shutdown that Options.Fatal has begun.
+// Raft's other goroutines must get the error, or they leave goroutines behind that keep the group from stopping.
 func exitIfRaftWouldPanic(err error) error {
 	var callers [8]uintptr
 	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
@@ -183,7 +186,8 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// pinUntilApplied keeps the entries, which are in the log now, in memory until they are applied.
+// pinUntilApplied records newly appended entries as unapplied, pins them in the cache, and wakes the replication that
+// waits for the log to grow.
 func (s *logStore) pinUntilApplied(logs []*raft.Log) {
 	for _, l := range logs {
 		s.unapplied.add(l)
@@ -192,8 +196,9 @@ func (s *logStore) pinUntilApplied(logs []*raft.Log) {
 	s.growth.recordLastIndex(logs[len(logs)-1].Index)
 }
 
-// awaitMachine holds back a follower whose machine has more than Host.unappliedBytes to apply. Only entries that Raft
-// has handed over count. The machine applies those without Raft's main loop, so the wait ends.
+// awaitMachine blocks a follower's append while its state machine has more than Host.unappliedBytes of committed
+// entries to apply. Only entries that Raft has passed on count. The machine applies those without Raft's main loop, so
+// the wait cannot deadlock.
 func (s *logStore) awaitMachine() {
 	r := s.raft.Load()
 	if r == nil || r.State() == raft.Leader {
@@ -250,8 +255,8 @@ func (s *logStore) commitIndex() uint64 {
 	return 0
 }
 
-// buildNextAppend returns the AppendEntries that comes after sent, with entries up to last. It returns false if there
-// are no more entries, or if this node may have stopped leading: the log may then hold another leader's entries.
+// buildNextAppend returns the AppendEntries request that follows sent, with entries up to index last. It returns false
+// if there are no more entries, or if the term has changed, because the log may then hold another leader's entries.
 func (s *logStore) buildNextAppend(sent *raft.AppendEntriesRequest, last uint64) (raft.AppendEntriesRequest, bool) {
 	next := *sent
 	if len(sent.Entries) == 0 {
@@ -273,13 +278,14 @@ func (s *logStore) buildNextAppend(sent *raft.AppendEntriesRequest, last uint64)
 	return next, true
 }
 
-// markApplied notes that the machine has applied everything up to index.
+// markApplied records that the state machine has applied all entries up to index, and unpins them in the cache.
 func (s *logStore) markApplied(index uint64) {
 	before := s.unapplied.advance(index)
 	s.host.cache.unpin(s.group, before+1, index)
 }
 
-// readBody returns part of an entry's data, which must not be changed.
+// readBody returns n bytes at offset off of an entry's data, from the cache if possible and otherwise from the log. The
+// caller must not modify the result.
 func (s *logStore) readBody(index, term uint64, off, n int) ([]byte, error) {
 	if off < 0 || n < 0 {
 		return nil, ErrNotFound
@@ -302,7 +308,8 @@ func (s *logStore) readBody(index, term uint64, off, n int) ([]byte, error) {
 // decrypt a whole part for any body in it, and the bodies beside it are usually the next ones that are needed.
 const smallBodyBytes = 8 << 10
 
-// readSmallBody is body for a range in one or two parts. It returns false if the log does not have them.
+// readSmallBody reads a short range of an entry's data through the one or two cached parts that contain it. It returns
+// false if they cannot be read or do not cover the range.
 func (s *logStore) readSmallBody(index, term uint64, off, n int) ([]byte, bool) {
 	part, at := journal.PartOf(off)
 	first := s.readPart(index, term, part, n)
@@ -318,8 +325,8 @@ func (s *logStore) readSmallBody(index, term uint64, off, n int) ([]byte, bool) 
 	return nil, false
 }
 
-// readPart returns a part of an entry, or nil if it cannot be read. It caches the part unless the caller needs half of
-// it.
+// readPart returns a part of an entry's data from the cache or the log, or nil if it cannot be read. It caches the part
+// if the caller needs less than half of its bytes.
 func (s *logStore) readPart(index, term uint64, part, needed int) []byte {
 	key := slotKey{group: s.group, index: index, part: 1 + part}
 	if data, ok := s.host.cache.getData(key, term); ok {
@@ -335,7 +342,8 @@ func (s *logStore) readPart(index, term uint64, part, needed int) []byte {
 	return data
 }
 
-// readDurableBody is like body, but reads only from the log.
+// readDurableBody reads n bytes at offset off of an entry's data from the log, bypassing the cache. It returns
+// [ErrNotFound] if the log has no entry with that index and term.
 func (s *logStore) readDurableBody(index, term uint64, off, n int) ([]byte, error) {
 	b, err := s.log.ReadAt(index, term, off, n)
 	if errors.Is(err, journal.ErrNotFound) {

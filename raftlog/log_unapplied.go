@@ -25,7 +25,8 @@ func newUnapplied(applied uint64) *unapplied {
 	return &unapplied{applied: applied, moved: make(chan struct{})}
 }
 
-// add notes an entry that is in the log.
+// add records a command or configuration that was appended to the log, in place of any entries at or after its index.
+// It ignores Raft's internal entries and entries that are already applied.
 func (t *unapplied) add(l *raft.Log) {
 	if l.Type != raft.LogCommand && l.Type != raft.LogConfiguration {
 		return
@@ -54,7 +55,8 @@ func (t *unapplied) truncateLocked(index uint64) {
 	t.entries = t.entries[:n]
 }
 
-// advance notes that the machine has applied everything up to index, and returns the index up to which it had before.
+// advance records that the state machine has applied all entries up to index, wakes the waiters, and returns the
+// previous applied index.
 func (t *unapplied) advance(index uint64) (before uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,8 +79,8 @@ func (t *unapplied) nextAdvance() <-chan struct{} {
 	return t.moved
 }
 
-// appliedIndex returns the index up to which the machine has applied everything that Raft has handed over. handed is
-// the last index that Raft has handed over.
+// appliedIndex returns the index up to which the state machine has applied all entries, counting Raft's internal
+// entries as applied. handed is the last index that Raft has passed on.
 func (t *unapplied) appliedIndex(handed uint64) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -88,8 +90,8 @@ func (t *unapplied) appliedIndex(handed uint64) uint64 {
 	return max(handed, t.applied)
 }
 
-// backlogBytes returns the size of the entries up to handed that the machine has not applied, and a channel that is
-// closed when it applies some.
+// backlogBytes returns the size of the unapplied entries up to index handed, and a channel that is closed when the
+// state machine applies more entries.
 func (t *unapplied) backlogBytes(handed uint64) (sizeBytes int64, moved <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

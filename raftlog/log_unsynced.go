@@ -37,13 +37,15 @@ type pendingWrite struct {
 	since time.Time
 }
 
+// add records that an asynchronous write of the entries from index first on has begun.
 func (u *unsynced) add(first uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.writes = append(u.writes, pendingWrite{first, time.Now()})
 }
 
-// markOldestDurable notes that the oldest write is durable.
+// markOldestDurable removes the oldest pending write from the list and wakes the waiters. It does nothing after a write
+// has failed.
 func (u *unsynced) markOldestDurable() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -54,14 +56,14 @@ func (u *unsynced) markOldestDurable() {
 	u.wake()
 }
 
-// markFailed notes that a write has failed.
+// markFailed records that a write has failed, so that no pending or later write ever counts as durable.
 func (u *unsynced) markFailed() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.failed = true
 }
 
-// removeNewest removes the newest write from the list: it was not begun after all.
+// removeNewest undoes the last call of add, for a write that the log has refused to begin.
 func (u *unsynced) removeNewest() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -69,6 +71,7 @@ func (u *unsynced) removeNewest() {
 	u.wake()
 }
 
+// wake wakes the callers of awaitDurable. The caller holds the lock.
 func (u *unsynced) wake() {
 	if u.moved != nil {
 		close(u.moved)
@@ -86,7 +89,7 @@ func (u *unsynced) durableIndex() uint64 {
 	return u.writes[0].first - 1
 }
 
-// oldestWriteAge returns for how long the oldest write has been going on.
+// oldestWriteAge returns how long the oldest write has been pending, or 0 if there is none.
 func (u *unsynced) oldestWriteAge() time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -117,9 +120,9 @@ func (u *unsynced) awaitDurable(index uint64, stop <-chan struct{}) bool {
 	}
 }
 
-// beginAsyncAppend starts to write entries and does not wait for the disk. It returns false, and starts nothing, if the
-// caller must write them and wait: before Raft has started, if Raft itself reads them, such as a configuration, or if
-// the log may have no space for them.
+// beginAsyncAppend starts to write entries without waiting for the disk. If it returns false, nothing was started and
+// the caller must append synchronously. That is so before Raft has started, for any entry that is not a command, and if
+// the log may lack space.
 func (s *logStore) beginAsyncAppend(entries []journal.Entry) bool {
 	if s.raft.Load() == nil {
 		return false
@@ -137,8 +140,8 @@ func (s *logStore) beginAsyncAppend(entries []journal.Entry) bool {
 	return false
 }
 
-// finishAsyncAppend is called when the oldest write under way ends. After a failure that write stays in the list, so
-// that nothing that depends on it ever happens.
+// finishAsyncAppend receives the result of the oldest asynchronous write. A failure is fatal, and the write then stays
+// pending, so that nothing that depends on it ever happens.
 func (s *logStore) finishAsyncAppend(err error) {
 	if err != nil {
 		s.unsynced.markFailed()
@@ -148,5 +151,6 @@ func (s *logStore) finishAsyncAppend(err error) {
 	s.unsynced.markOldestDurable()
 }
 
-// awaitDisk waits until no write is under way. A disk that hangs holds up Raft's main loop, as with any other write.
+// awaitDisk waits until no asynchronous write is pending, or until the group stops. A disk that hangs therefore blocks
+// Raft's main loop, as it does with a synchronous write.
 func (s *logStore) awaitDisk() { s.unsynced.awaitDurable(math.MaxUint64, s.stop) }

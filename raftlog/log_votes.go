@@ -60,6 +60,7 @@ func (s *stableStore) Set(key, v []byte) error {
 	return s.write("vote", func() error { return s.log.SetVote(term, string(v)) })
 }
 
+// write runs f, which stores the term or the vote, and times it so that a stalled disk is noticed. An error is fatal.
 func (s *stableStore) write(what string, f func() error) error {
 	s.busy.start()
 	err := f()

@@ -53,6 +53,7 @@ func (l raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	}
 }
 
+// throttleKey returns the key under which repetitions of a message from this logger are throttled.
 func (l raftLogger) throttleKey(msg string) string { return fmt.Sprint(msg, l.args) }
 
 // toLogValue turns a value into one that any slog handler can print without looking inside it: Raft passes even itself.

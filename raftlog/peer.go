@@ -17,20 +17,22 @@ type peer struct {
 	mu         sync.Mutex
 	address    string             // in a Raft configuration
 	process    [16]byte           // the process at the other end of conns
-	conns      map[*conn]struct{} // live ones: watch closes any that goes silent
+	conns      map[*conn]struct{} // live ones: closeWhenIdle closes any that goes silent
 	remembered remembered
 	report     report
 	reportedAt time.Time
 	life       liveness
 }
 
-// liveness are what the connections show of a node's life.
+// liveness holds the evidence from a peer's connections about whether it is alive.
 type liveness struct {
 	heard time.Time // when a byte last came from it
 	met   time.Time // when its present process was first connected
 	down  bool      // all connections have ended, and a new one has failed since
 }
 
+// currentLiveness returns when the peer was last heard on any connection, when its present process first connected, and
+// whether it is down.
 func (p *peer) currentLiveness() liveness {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -40,22 +42,22 @@ func (p *peer) currentLiveness() liveness {
 	return p.life
 }
 
-// updateLastHeard takes in when a connection last brought something. The caller holds the lock.
+// updateLastHeard raises the time at which the peer was last heard to that of a connection. The caller holds the lock.
 func (p *peer) updateLastHeard(c *conn) {
 	if at := c.heardAt(); at.After(p.life.heard) {
 		p.life.heard = at
 	}
 }
 
-// recordDialFailure notes that no new connection could be made.
+// recordDialFailure marks the peer as down after a failed dial, unless it still has a live connection.
 func (p *peer) recordDialFailure() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.life.down = len(p.conns) == 0
 }
 
-// registerConn registers a connection to a process of the peer. While such a connection lives, claim refuses every
-// other process with the same node id: both would vote.
+// registerConn adds a connection to the peer's live ones. It returns errDuplicate if another process with the same node
+// name is still connected, because both would vote.
 func (p *peer) registerConn(process [16]byte, replica string, c *conn) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -71,9 +73,9 @@ func (p *peer) registerConn(process [16]byte, replica string, c *conn) error {
 	return nil
 }
 
-// unregisterConn forgets a dead connection. If it was a control connection that went silent, the process at its other
-// end is gone. Then release closes the other connections too: they would take longer to notice, and meanwhile claim
-// would refuse a restarted process.
+// unregisterConn removes a dead connection from the peer's live ones. If it was a control connection that went silent,
+// the process at its other end is gone, and the peer's other connections are closed too. They would take longer to
+// notice, and meanwhile registerConn would refuse a restarted process.
 func (p *peer) unregisterConn(c *conn, ch channel) {
 	p.mu.Lock()
 	p.updateLastHeard(c)
@@ -109,13 +111,14 @@ func (p *peer) link(ch channel) *link {
 	return p.control
 }
 
+// fallbackAddress returns the address to dial if the roster has none for the peer.
 func (p *peer) fallbackAddress() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.address
 }
 
-// moveOrParkSpan changes the address that is dialled if the roster has none.
+// setFallbackAddress sets the address to dial if the roster has none for the peer.
 func (p *peer) setFallbackAddress(address string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

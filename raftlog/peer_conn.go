@@ -28,7 +28,7 @@ type conn struct {
 	// writing holds a token while a frame is written. It is a channel, so that a sender can give up waiting.
 	writing chan struct{}
 	born    time.Time
-	// replica and process say who is at the other end, once the connection is claimed.
+	// replica and process say who is at the other end, once the connection is registered.
 	replica  string
 	process  [16]byte
 	progress atomic.Int64 // when a byte was last read or part of a large frame written, counted from born
@@ -76,8 +76,10 @@ func (w connWriter) Write(b []byte) (int, error) {
 	return written, nil
 }
 
+// recordProgress resets the connection's idle time.
 func (c *conn) recordProgress() { c.progress.Store(int64(time.Since(c.born))) }
 
+// heardAt returns when a byte was last read from the connection.
 func (c *conn) heardAt() time.Time { return c.born.Add(time.Duration(c.heard.Load())) }
 
 // idleTime returns for how long the connection has made no progress.
@@ -121,6 +123,8 @@ func (c *conn) trySend(h head) error {
 	return c.writeFrame(appendHead(nil, h), nil)
 }
 
+// writeFrame writes and flushes front and the data of entries, and closes the connection if that fails. The caller
+// holds the write token.
 func (c *conn) writeFrame(front []byte, entries []*raft.Log) error {
 	_, err := c.w.Write(front)
 	for i := 0; i < len(entries) && err == nil; i++ {
@@ -147,9 +151,9 @@ func (c *conn) readSmallFrame(buf *[smallFrameBytes]byte) (head, []byte, error) 
 	return h, payload, err
 }
 
-// closeWhenIdle closes the connection when it has been quiet for as long as silence says, and returns when the
-// connection is dead. With ping it also sends pings, whose answers keep an idle connection open. Only the side that
-// dialled pings.
+// closeWhenIdle closes the connection once it has made no progress for the duration silence, and returns when the
+// connection is dead. If ping is set, it also sends pings, whose replies keep an idle connection open. Only the side
+// that dialled pings.
 func (c *conn) closeWhenIdle(silence time.Duration, ping bool) {
 	tick := time.NewTimer(beat.Until(silence / 4))
 	defer tick.Stop()
@@ -164,7 +168,7 @@ func (c *conn) closeWhenIdle(silence time.Duration, ping bool) {
 			return
 		}
 		if ping {
-			// Not in this goroutine: a write may block until watch closes the connection.
+			// Not in this goroutine: a write may block until closeWhenIdle closes the connection.
 			go c.trySend(head{typ: framePing})
 		}
 	}

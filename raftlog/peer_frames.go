@@ -79,6 +79,7 @@ type head struct {
 	id    uint64
 }
 
+// appendHead appends the encoded header of a frame to dst.
 func appendHead(dst []byte, h head) []byte {
 	dst = codec.AppendU32(dst, uint32(headBytes-4+h.size))
 	dst = append(dst, byte(h.typ))
@@ -104,7 +105,8 @@ func readHead(r io.Reader, limit int) (head, error) {
 	}, nil
 }
 
-// finishDecoding ends a decoder: a failure of the reader becomes errFrame.
+// finishDecoding returns an error that wraps errFrame if r has failed or has unread bytes. what names the payload in
+// that error.
 func finishDecoding(r *codec.Reader, what string) error {
 	if err := r.Done(); err != nil {
 		return fmt.Errorf("%w: %s: %w", errFrame, what, err)
@@ -181,6 +183,7 @@ func parseAppendReply(b []byte) (appendReply, error) {
 	return a, finishDecoding(&r, "append reply")
 }
 
+// bitIf returns b if set is true, and 0 otherwise.
 func bitIf(set bool, b uint8) uint8 {
 	if set {
 		return b
@@ -256,8 +259,8 @@ func readAppend(r io.Reader, size int) (*raft.AppendEntriesRequest, error) {
 	return a, readEntries(r, a.Entries, sizes)
 }
 
-// parseEntryHeads makes the entries, still without their data, and returns how many bytes each has. They must add up
-// to total.
+// parseEntryHeads fills a.Entries from the encoded entry headers, without their data, and returns the data size of each
+// entry. It fails if a term or kind is invalid, or if the sizes do not add up to total.
 func parseEntryHeads(a *raft.AppendEntriesRequest, heads []byte, total int) ([]int, error) {
 	c := codec.NewReader(heads)
 	count := len(heads) / entryHeadBytes
@@ -298,6 +301,7 @@ func isValidEntrySize(t raft.LogType, size uint64) bool {
 	return false
 }
 
+// readEntries reads the data of each entry from r, given the sizes. It fails if a configuration entry does not parse.
 func readEntries(r io.Reader, entries []*raft.Log, sizes []int) error {
 	for i, e := range entries {
 		if sizes[i] == 0 {

@@ -20,13 +20,13 @@ import (
 const (
 	// GreetingConns is the default limit on accepted connections that have not completed the handshake.
 	GreetingConns = 64
-	// controlSlots and bulkSlots bound the requests under way on one connection. A connection without room is not
+	// controlSlots and bulkSlots bound the requests under way on one connection. A connection at its limit is not
 	// read, not even for pings. So there is room for all requests that a node has under way if it leads every group.
 	controlSlots = 256
 	bulkSlots    = journal.MaxGroups * appendSlots
 )
 
-// acceptConns takes connections until the listener is closed.
+// acceptConns accepts connections from other nodes and starts a goroutine for each, until the listener is closed.
 func (h *Host) acceptConns() {
 	greeting := cmp.Or(h.o.Lobby, share.NewLobby(GreetingConns))
 	for {
@@ -51,7 +51,8 @@ func (h *Host) acceptConns() {
 	}
 }
 
-// handleConn answers the hello of a new connection and serves it. It leaves the lobby after the hello.
+// handleConn performs the handshake on an accepted connection, and then serves its requests until it dies. The
+// connection leaves the lobby, which limits unfinished handshakes, when the handshake ends.
 func (h *Host) handleConn(n net.Conn, greeting *share.Lobby) {
 	c := newConn(n)
 	unhook := h.closeOnShutdown(c)
@@ -73,7 +74,8 @@ func (h *Host) handleConn(n net.Conn, greeting *share.Lobby) {
 	p.unregisterConn(c, ch)
 }
 
-// answerHello reads and answers the hello, and claims the connection for its peer.
+// answerHello authenticates an accepted connection, reads its hello and sends the welcome or a refusal. If the hello is
+// accepted, it returns the peer with which the connection is now registered, and the channel.
 func (h *Host) answerHello(c *conn) (*peer, channel, error) {
 	name, keyErr := h.o.PeerName(c.net)
 	if keyErr != nil && !errors.Is(keyErr, ErrOldKey) {
@@ -116,7 +118,9 @@ func (h *Host) answerHello(c *conn) (*peer, channel, error) {
 	return p, q.channel, nil
 }
 
-// admitHello decides whether to accept a hello. name is the node's name in the connection's certificate.
+// admitHello checks a hello's version, cluster, names and membership, and returns the reason for refusing it. If it
+// accepts the hello, it registers the connection with its peer and returns that peer. name is the node's name in the
+// connection's certificate.
 func (h *Host) admitHello(q hello, name string, c *conn) (*peer, refusal) {
 	switch {
 	case q.minVersion > protocolVersion || q.maxVersion < protocolVersion:
@@ -159,6 +163,8 @@ func (h *Host) serveRequests(p *peer, c *conn, ch channel) {
 	}
 }
 
+// readRequests reads the requests of an accepted connection until a read fails. It answers pings itself, and starts a
+// goroutine for each other request, up to a limit. The AppendEntries requests of each group keep their order.
 func (h *Host) readRequests(p *peer, c *conn, ch channel) error {
 	limit, under := smallFrameBytes, make(semaphore, controlSlots)
 	if ch == channelBulk {
@@ -210,7 +216,8 @@ type orderedAppend struct {
 	pass   func()          // lets the next AppendEntries go to Raft
 }
 
-// readRequest reads a request's payload and makes the command that answer expects.
+// readRequest reads and decodes the payload of a request whose header is f. The type of the result identifies the
+// request.
 func readRequest(r io.Reader, f head) (any, error) {
 	if f.typ == frameAppend {
 		return readAppend(r, f.size)
@@ -254,12 +261,14 @@ func readRequest(r io.Reader, f head) (any, error) {
 	return nil, fmt.Errorf("%w: type %d in a request", errFrame, f.typ)
 }
 
+// checkEmptyPayload returns an error that wraps errFrame unless the payload is empty.
 func checkEmptyPayload(payload []byte) error {
 	r := codec.NewReader(payload)
 	return finishDecoding(&r, "question")
 }
 
-// answerRequest handles a request and sends the reply.
+// answerRequest handles one decoded request from a peer, passing it to its group if it is about one, and sends the
+// reply on c. It closes the connection instead if the peer's replica has been replaced.
 func (h *Host) answerRequest(p *peer, c *conn, f head, command any) {
 	var response any
 	err := error(errNoGroup)

@@ -85,8 +85,8 @@ func (l *link) run(ctx context.Context) {
 	}
 }
 
-// dialNext dials one address of the peer. After a failure, the next address gets its turn. A guest has none until this
-// node has learned it.
+// dialNext dials one of the peer's addresses and performs the handshake. After a failure, the next call tries the next
+// address. A guest has no address until this node has learned one.
 func (l *link) dialNext(ctx context.Context) (*conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -111,8 +111,9 @@ func (l *link) dialNext(ctx context.Context) (*conn, error) {
 	return c, err
 }
 
-// redirect makes the link dial a new address next, and ends a dial of another one, whose host may be switched off. A
-// repeated address only takes its turn, because it may be one that this node cannot reach.
+// redirect makes the link dial an address next that the peer has announced. It cancels a dial of another address, whose
+// host may be switched off. Announcing the same address again has no effect, because it may be one that this node
+// cannot reach.
 func (l *link) redirect(address string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -129,7 +130,7 @@ func (l *link) redirect(address string) {
 // throttleKey identifies the link when its log lines are throttled.
 func (l *link) throttleKey() string { return l.peer.node + l.channel.String() }
 
-// skipBackoff makes a link that is waiting dial at once.
+// skipBackoff ends the link's pause between two dials, so that it dials at once.
 func (l *link) skipBackoff() {
 	select {
 	case l.kicked <- struct{}{}:
@@ -137,7 +138,8 @@ func (l *link) skipBackoff() {
 	}
 }
 
-// dial connects and says hello.
+// dial connects to the peer at an address, performs the handshake, registers the connection and sends the rollback
+// reminder.
 func (l *link) dial(ctx context.Context, address string) (*conn, error) {
 	if address == "" {
 		return nil, errNoAddress
@@ -173,6 +175,8 @@ func (l *link) dial(ctx context.Context, address string) (*conn, error) {
 	return c, nil
 }
 
+// sendHello sends the hello on a new connection, and returns the peer's welcome after checking it. It reports a fatal
+// error if the peer says that this replica was replaced or removed.
 func (l *link) sendHello(c *conn) (welcome, error) {
 	o := &l.host.o
 	payload := appendHello(nil, hello{
@@ -230,7 +234,8 @@ func (l *link) serve(ctx context.Context, c *conn) error {
 	return c.cause
 }
 
-// swapConn changes the connection, and returns the calls that were not answered on the old one.
+// swapConn makes c, which may be nil, the link's connection, and returns the calls that were not answered on the old
+// one.
 func (l *link) swapConn(c *conn) map[uint64]chan<- reply {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -241,6 +246,8 @@ func (l *link) swapConn(c *conn) map[uint64]chan<- reply {
 	return lost
 }
 
+// readReplies reads replies from a connection and passes each to the call with its ID, until a read fails or a frame is
+// invalid.
 func (l *link) readReplies(c *conn) error {
 	var buf [smallFrameBytes]byte
 	limit := smallFrameBytes
@@ -306,7 +313,8 @@ func (l *link) currentConn() (*conn, <-chan struct{}) {
 	return c, changed
 }
 
-// awaitConn returns the connection. It waits for one as long as the request allows.
+// awaitConn returns the link's connection. If the link is down, it waits for one until the request times out or is
+// stopped.
 func (l *link) awaitConn(q request) (*conn, error) {
 	c, changed := l.currentConn()
 	if c != nil {
@@ -334,13 +342,13 @@ type request struct {
 	payload []byte
 	entries []*raft.Log
 	to      raft.ServerID // the replica that must answer; if empty, any replica of the node
-	// patience bounds the wait for a link that is down, if it is longer than timeout. timeout bounds the wait for the
-	// reply.
+	// connectTimeout bounds the wait for a link that is down, if it is longer than timeout. timeout bounds the wait for
+	// the reply.
 	connectTimeout, timeout time.Duration
 	stop                    <-chan struct{}
 }
 
-// pendingCall is a request that waits for its reply. Its owner must call wait or forget.
+// pendingCall is a request that waits for its reply. Its owner must call awaitReply or abandon.
 type pendingCall struct {
 	link     *link
 	typ      frameType
@@ -349,7 +357,7 @@ type pendingCall struct {
 	deadline *time.Timer
 }
 
-// startCall sends a request.
+// startCall sends a request, after waiting for a connection if necessary, and returns without waiting for the reply.
 func (l *link) startCall(q request) (*pendingCall, error) {
 	c, err := l.awaitConn(q)
 	if err != nil {
@@ -378,8 +386,8 @@ func (l *link) startCall(q request) (*pendingCall, error) {
 	return s, nil
 }
 
-// awaitReply returns the reply; a reply that does not match the request's type is an error. It gives up when stop is
-// closed or the request's time is over.
+// awaitReply waits for the reply and returns its payload. It fails if the peer refuses the request or replies with the
+// wrong type, if the request times out, or if stop is closed.
 func (s *pendingCall) awaitReply(stop <-chan struct{}) ([]byte, error) {
 	defer s.abandon()
 	select {
@@ -392,7 +400,7 @@ func (s *pendingCall) awaitReply(stop <-chan struct{}) ([]byte, error) {
 	}
 }
 
-// abandon ends a request: if its reply still comes, it is dropped.
+// abandon stops waiting for the reply, which is dropped if it still comes.
 func (s *pendingCall) abandon() {
 	s.deadline.Stop()
 	s.link.mu.Lock()
@@ -400,6 +408,8 @@ func (s *pendingCall) abandon() {
 	s.link.mu.Unlock()
 }
 
+// payloadOrError returns the payload of a reply to a request of type asked. It returns an error if the connection was
+// lost, the peer refused the request, or the reply has the wrong type.
 func (r reply) payloadOrError(asked frameType) ([]byte, error) {
 	switch {
 	case r.err != nil:
@@ -416,7 +426,8 @@ func (r reply) payloadOrError(asked frameType) ([]byte, error) {
 	return r.payload, nil
 }
 
-// registerCall gives a call its id, unless the connection has died since.
+// registerCall assigns an ID to a call and records the channel for its reply. It returns false if c is no longer the
+// link's connection.
 func (l *link) registerCall(c *conn, answer chan<- reply) (uint64, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -47,14 +47,15 @@ func (p *Proposal) Wait(ctx context.Context) (result any, index, term uint64, er
 	return p.result, p.index, p.term, p.err
 }
 
+// fail completes the proposal with an error.
 func (p *Proposal) fail(err error) {
 	p.err = err
 	close(p.done)
 }
 
-// proposalQueue gives proposals to Raft in the order in which they came, and takes the answers in the same order, which
-// is that of the log. The only way to wait for one of Raft's futures is to block, so there are two goroutines: one
-// hands proposals over, the other waits for answers.
+// proposalQueue submits proposals to Raft in the order in which they came, and collects the results in the same order,
+// which is that of the log. The only way to wait for one of Raft's futures is to block, so one goroutine submits and
+// another one collects.
 type proposalQueue struct {
 	raft  *raft.Raft
 	limit int64
@@ -62,9 +63,9 @@ type proposalQueue struct {
 
 	mu        sync.Mutex
 	changed   *sync.Cond
-	waiting   []*Proposal  // not handed to Raft
-	submitted []submission // handed to Raft, the oldest first
-	retries   []*Proposal  // refused because leadership was being transferred: they go first once handed is empty
+	waiting   []*Proposal  // not submitted to Raft yet
+	submitted []submission // submitted to Raft, the oldest first
+	retries   []*Proposal  // refused because leadership was being transferred: they go first once submitted is empty
 	holding   int          // transfers of leadership under way
 	bytes     int64
 	closing   bool
@@ -73,9 +74,10 @@ type proposalQueue struct {
 	stopped   chan struct{} // closed when ended is set
 }
 
+// submission is a proposal that was passed to Raft, with the future for its result.
 type submission struct {
 	*Proposal
-	future raft.Future // nil while the goroutine that hands over is still in Raft's call
+	future raft.Future // nil while the goroutine that submits is still in Raft's call
 }
 
 func newProposalQueue(r *raft.Raft, limit int64, pause time.Duration) *proposalQueue {
@@ -84,7 +86,8 @@ func newProposalQueue(r *raft.Raft, limit int64, pause time.Duration) *proposalQ
 	return q
 }
 
-// add queues a proposal. The limit does not apply to barriers: they are few and have no bytes.
+// add queues a proposal. It fails the proposal instead if the queue is closing or has reached its limit in bytes. The
+// limit does not apply to barriers, which are few and empty.
 func (q *proposalQueue) add(p *Proposal) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -100,7 +103,7 @@ func (q *proposalQueue) add(p *Proposal) {
 	}
 }
 
-// submitProposals gives waiting proposals to Raft until the pipeline ends.
+// submitProposals passes the waiting proposals to Raft, in order, until the queue is aborted.
 func (q *proposalQueue) submitProposals() {
 	for {
 		p, ok := q.takeNextWaiting()
@@ -123,7 +126,8 @@ func (q *proposalQueue) submitProposals() {
 	}
 }
 
-// takeNextWaiting moves the oldest waiting proposal to handed.
+// takeNextWaiting blocks until a proposal may be submitted, moves it to the list of submitted ones and returns it.
+// Proposals that Raft refused during a leadership transfer go first. It returns false once the queue is aborted.
 func (q *proposalQueue) takeNextWaiting() (*Proposal, bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -150,9 +154,10 @@ func (q *proposalQueue) takeNextWaiting() (*Proposal, bool) {
 	}
 }
 
-// setShutdownChannel makes a future's Error return when stopped is closed. After a shutdown, Raft never answers an
-// entry that it had not looked at or that its machine had not reached. Other futures stop waiting when their ShutdownCh
-// is closed. The futures of entries have that field too, but Raft leaves it empty.
+// setShutdownChannel makes a future's Error method return when stopped is closed, by setting its ShutdownCh field
+// through reflection. It reports whether the future has that field. After a shutdown, Raft never answers an entry that
+// it had not looked at or that its machine had not reached, because it leaves the field empty in the futures of
+// entries.
 func setShutdownChannel(f raft.Future, stopped chan struct{}) (able bool) {
 	v := reflect.Indirect(reflect.ValueOf(f))
 	if !v.CanSet() {
@@ -174,7 +179,8 @@ func setShutdownChannel(f raft.Future, stopped chan struct{}) (able bool) {
 // shutdownFields caches the field ShutdownCh of each type of future.
 var shutdownFields sync.Map
 
-// collectResults takes Raft's answers until the pipeline ends.
+// collectResults waits for Raft's result of each submitted proposal, in order, and settles the proposal. It runs until
+// the queue is aborted.
 func (q *proposalQueue) collectResults() {
 	for {
 		h, ok := q.awaitOldestSubmitted()
@@ -185,7 +191,8 @@ func (q *proposalQueue) collectResults() {
 	}
 }
 
-// settleOldest completes the oldest proposal that Raft has, or keeps it to be tried again.
+// settleOldest completes the oldest submitted proposal with Raft's result. If Raft refused it because of a leadership
+// transfer, it is queued for a retry instead.
 func (q *proposalQueue) settleOldest(h submission, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -203,9 +210,9 @@ func (q *proposalQueue) settleOldest(h submission, err error) {
 	q.changed.Broadcast()
 }
 
-// pauseSubmissions keeps proposals from Raft until release is called. It returns when Raft has answered the ones that
-// it has, or after limit. During a transfer of leadership Raft refuses entries, and then accepts them again at any
-// moment: without hold, the refused ones would end up behind later ones.
+// pauseSubmissions stops passing proposals to Raft until release is called. It returns when Raft has answered the
+// submitted ones, or after limit. During a leadership transfer Raft refuses entries, and may accept them again at any
+// moment. Without the pause, refused entries would end up behind later ones.
 func (q *proposalQueue) pauseSubmissions(limit time.Duration) (release func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -229,7 +236,8 @@ func (q *proposalQueue) pauseSubmissions(limit time.Duration) (release func()) {
 	}
 }
 
-// awaitOldestSubmitted returns the oldest proposal that Raft has.
+// awaitOldestSubmitted blocks until the oldest submitted proposal has its future, and returns it. It returns false once
+// the queue is aborted.
 func (q *proposalQueue) awaitOldestSubmitted() (submission, bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -244,8 +252,8 @@ func (q *proposalQueue) awaitOldestSubmitted() (submission, bool) {
 	}
 }
 
-// complete turns Raft's answer into that of the proposal. Unless an error is known to be definite, the outcome is
-// unknown.
+// complete finishes the proposal with the state machine's result, or with this package's error for Raft's error. Any
+// error that is not known to be definite becomes [ErrLeadershipLost].
 func (h submission) complete(err error) {
 	h.data = nil
 	switch {
@@ -270,7 +278,7 @@ func (h submission) complete(err error) {
 	}
 }
 
-// close makes the pipeline refuse new proposals. The channel drained is closed when all earlier ones are answered.
+// close makes the queue refuse new proposals. The channel drained is closed when all earlier ones are answered.
 func (q *proposalQueue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -278,6 +286,8 @@ func (q *proposalQueue) close() {
 	q.signalIfDrained()
 }
 
+// signalIfDrained closes the channel drained if the queue is closing and has no proposal left. The caller holds the
+// lock.
 func (q *proposalQueue) signalIfDrained() {
 	if !q.closing || len(q.submitted)+len(q.waiting)+len(q.retries) > 0 {
 		return
@@ -289,8 +299,8 @@ func (q *proposalQueue) signalIfDrained() {
 	}
 }
 
-// abort stops the goroutines, after Raft has stopped. Proposals that Raft still has will not be answered, so their
-// outcome is unknown. Those that Raft never had are refused.
+// abort fails all remaining proposals and ends the queue's goroutines, after Raft has stopped. Submitted proposals get
+// [ErrLeadershipLost], because their outcome is unknown. The others get [ErrShutdown].
 func (q *proposalQueue) abort() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -129,7 +129,8 @@ func (g *Group) AppliedBy(ctx context.Context, node string) (uint64, error) {
 	return s.applied, nil
 }
 
-// runWithContext returns the result of ask, or an error when ctx ends. ask then goes on until it ends by itself.
+// runWithContext runs ask in a goroutine and returns its result. If ctx ends first, it returns the cause and leaves ask
+// running.
 func runWithContext[T any](ctx context.Context, ask func() (T, error)) (T, error) {
 	type answer struct {
 		value T
@@ -149,7 +150,8 @@ func runWithContext[T any](ctx context.Context, ask func() (T, error)) (T, error
 	}
 }
 
-// answerRequest answers what a peer asks about the group.
+// answerRequest dispatches a peer's request about this group to its handler or to Raft, and returns the response. gone
+// is closed when the peer's connection dies.
 func (g *Group) answerRequest(from string, command any, gone <-chan struct{}) (any, error) {
 	switch c := command.(type) {
 	case installRequest:
@@ -168,12 +170,14 @@ func (g *Group) answerRequest(from string, command any, gone <-chan struct{}) (a
 	return g.transport.deliverPeerCommand(from, command, gone)
 }
 
+// localProgress returns this node's current term and applied index in the group.
 func (g *Group) localProgress() progress {
 	return progress{term: g.raft.CurrentTerm(), applied: g.logs.unapplied.appliedIndex(g.raft.AppliedIndex())}
 }
 
-// leaderReadIndex is [Group.ReadIndex] on the leader. Before a leader has applied an entry of its own term, it does not
-// know what earlier leaders have committed.
+// leaderReadIndex returns the durable commit index for a linearizable read, after a quorum has confirmed that this node
+// still leads. It returns [ErrNotLeader] until the leader has applied an entry of its own term, because it does not
+// know before then what earlier leaders have committed.
 func (g *Group) leaderReadIndex() (readIndex, error) {
 	s := g.State()
 	if !s.Leading {
@@ -186,8 +190,8 @@ func (g *Group) leaderReadIndex() (readIndex, error) {
 	return index, nil
 }
 
-// confirmLeadership asks the voters for their terms. If a majority is still in this term, no other leader was elected
-// before the question was asked: its voters would be in a later one.
+// confirmLeadership asks the voters for their terms, and reports whether a majority is still in the given term. If so,
+// no other leader was elected before the call, because its voters would be in a later term.
 func (g *Group) confirmLeadership(term uint64) bool {
 	voters := g.listVoters()
 	confirms := make(chan bool, len(voters))

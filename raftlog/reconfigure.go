@@ -127,7 +127,8 @@ func (g *Group) reconfigure() {
 	}
 }
 
-// findConnectedReplicas returns the replicas that are connected, as if they were all current.
+// findConnectedReplicas returns, by node, the connected replicas of the configured and the wanted nodes, including this
+// one. It marks them all as current without asking them.
 func (g *Group) findConnectedReplicas(servers []raft.Server, w Wanted) map[string]replicaStatus {
 	seen := map[string]replicaStatus{g.host.o.Node: {g.host.o.Replica, true}}
 	nodes := slices.Concat(w.Voters, w.Learners)
@@ -144,9 +145,9 @@ func (g *Group) findConnectedReplicas(servers []raft.Server, w Wanted) map[strin
 	return seen
 }
 
-// probeForVoteChange finds out which of the connected replicas are current, and returns the change that follows from
-// that. A promotion does not wait for the remaining replies, because it may be what keeps the quorum when another voter
-// fails.
+// probeForVoteChange asks the connected replicas whether they have caught up, and returns the promotion, demotion or
+// handover that is safe as a result. A promotion does not wait for the remaining replies, because it may be what keeps
+// the quorum when another voter fails.
 func (g *Group) probeForVoteChange(servers []raft.Server, w Wanted, connected map[string]replicaStatus) (next change) {
 	replies := make(chan replicaStatus, len(servers))
 	for _, s := range servers {
@@ -180,7 +181,9 @@ func (g *Group) awaitCaughtUp(s raft.Server) bool {
 	return false
 }
 
-// applyChange makes a change to the configuration that has the given index.
+// applyChange carries out one membership change or handover, and waits for its result. index is that of the
+// configuration from which the change was derived, and Raft refuses the change if the configuration has changed since.
+// Adding a replica first removes the node's earlier one.
 func (g *Group) applyChange(c change, servers []raft.Server, index uint64) error {
 	wait, node := 5*g.host.o.Timeout, nodeOf(c.replica)
 	old := slices.IndexFunc(servers, func(s raft.Server) bool { return nodeOf(s.ID) == node })

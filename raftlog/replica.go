@@ -33,6 +33,7 @@ func SplitReplica(replica string) (node string, number uint64) {
 	return nodeOf(replica), numberOf(replica)
 }
 
+// nodeOf returns the name of a replica's node, such as "n2" for "n2#1".
 func nodeOf[T ~string](replica T) string {
 	node, _, _ := strings.Cut(string(replica), "#")
 	return node
@@ -45,6 +46,7 @@ func numberOf[T ~string](replica T) uint64 {
 	return n
 }
 
+// checkReplica returns an error unless replica is a well-formed name of a replica of node.
 func checkReplica(replica, node string) error {
 	number := numberOf(replica)
 	if replica == node || nodeOf(replica) == node && number > 0 && Replica(node, number) == replica {
@@ -67,7 +69,9 @@ func parseAdmitted(b []byte) (admitted, error) {
 	return a, finishDecoding(&r, "admission reply")
 }
 
-// answerAdmit answers a replica that asks for a vote. The leader needs no such request, but acts sooner after one.
+// answerAdmit answers a replica that asks to become a voter. It triggers a reconfiguration, and reports whether the
+// replica is already a voter. A node that does not lead refuses. The leader needs no such request, but acts sooner
+// after one.
 func (g *Group) answerAdmit(from string) (admitted, error) {
 	if !g.State().Leading {
 		return false, errRefused
@@ -83,7 +87,8 @@ func Disowned(n net.Conn, cluster [16]byte, replica, by string) bool {
 	return errors.Is(sendOfflineHello(newConn(n), cluster, replica, by), errNotMember)
 }
 
-// sendOfflineHello says hello on behalf of a replica that is not running.
+// sendOfflineHello performs the handshake on behalf of a replica that is not running, and returns the peer's refusal as
+// an error.
 func sendOfflineHello(c *conn, cluster [16]byte, replica, to string) error {
 	b, err := roundTrip(c, frameHello, frameWelcome, appendHello(nil, hello{
 		minVersion: protocolVersion, maxVersion: protocolVersion, channel: channelBulk,
@@ -123,7 +128,7 @@ func AskOnce(n net.Conn, cluster [16]byte, replica, node string, question []byte
 	return roundTrip(c, frameCall, frameCallReply, question)
 }
 
-// isReplaced reports whether a later replica of the same node is a member.
+// isReplaced reports whether the configuration of any running group has a later replica of the same node.
 func (h *Host) isReplaced(replica string) bool {
 	for _, g := range *h.running.Load() {
 		for _, s := range g.raft.GetConfiguration().Configuration().Servers {

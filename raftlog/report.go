@@ -23,6 +23,7 @@ const (
 // know what it means.
 type report []byte
 
+// ownReport returns this node's status report for its peers, or nil if Options.Report is not set.
 func (h *Host) ownReport() report {
 	if h.o.Report == nil {
 		return nil
@@ -70,14 +71,15 @@ func (h *Host) exchangeReports() {
 	}
 }
 
+// hasNeverReported reports whether no status report has arrived from the peer yet.
 func (p *peer) hasNeverReported() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.reportedAt.IsZero()
 }
 
-// exchangeReport sends this node's report and takes the other's. If the other node does not answer, its last report
-// stays.
+// exchangeReport sends this node's status report to a peer, and stores the report in the reply. If the peer does not
+// reply, its last report stays.
 func (h *Host) exchangeReport(p *peer) {
 	s, err := p.control.startCall(request{
 		typ: frameReport, payload: appendReport(nil, h.ownReport()), timeout: reportEvery, stop: h.ctx.Done(),
@@ -94,6 +96,7 @@ func (h *Host) exchangeReport(p *peer) {
 	}
 }
 
+// storeReport keeps a status report from the peer, with its time of arrival.
 func (p *peer) storeReport(b report) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

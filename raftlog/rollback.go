@@ -16,13 +16,14 @@ type remembered struct {
 	position uint64
 }
 
-// reminder tells a node how far it has said that its log was durable, and in which process it said so. reach is 0 if
+// reminder tells a node how far it has said that its log was durable, and in which process it said so. position is 0 if
 // nothing is remembered. The node answers how far its log is durable now.
 type reminder struct {
 	process  [16]byte
 	position uint64
 }
 
+// durablePosition is how far a node's journal is durable. See [Options.Reach].
 type durablePosition uint64
 
 func appendReminder(dst []byte, a reminder) []byte {
@@ -45,7 +46,9 @@ func parseDurablePosition(b []byte) (durablePosition, error) {
 	return at, finishDecoding(&r, "reminder reply")
 }
 
-// answerReminder answers a reminder.
+// answerReminder compares the durable position that a peer remembers of this node with the journal, and returns the
+// current position. If the peer remembers more than the journal has, the data was rolled back, and the host fails with
+// [ErrForgotten].
 func (h *Host) answerReminder(a reminder) (durablePosition, error) {
 	if h.o.Reach == nil {
 		return 0, nil
@@ -61,7 +64,8 @@ func (h *Host) answerReminder(a reminder) (durablePosition, error) {
 	return durablePosition(now), nil
 }
 
-// reminderFor returns the reminder for the peer if it runs this replica.
+// reminderFor returns the durable position that a replica of the peer has last reported, or the zero reminder if the
+// last report came from another replica.
 func (p *peer) reminderFor(replica string) reminder {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -71,20 +75,23 @@ func (p *peer) reminderFor(replica string) reminder {
 	return reminder{p.remembered.process, p.remembered.position}
 }
 
+// remember stores the durable position that the peer has just reported.
 func (p *peer) remember(m remembered) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.remembered = m
 }
 
-// wasReminded reports whether this process of a replica has been reminded, or needs no reminder.
+// wasReminded reports whether this process of a replica has passed the rollback check, or needs none because no
+// position of the replica is remembered.
 func (p *peer) wasReminded(replica string, process [16]byte) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.remembered.replica != replica || p.remembered.process == process || p.remembered.position == 0
 }
 
-// sendReminder sends the reminder on a new connection that nothing else uses yet, and remembers the answer.
+// sendReminder tells the peer the durable position that it last reported, so that it can detect a rollback, and stores
+// the current position from its reply. Nothing else may use the connection yet.
 func (l *link) sendReminder(c *conn, w welcome) error {
 	payload := appendReminder(nil, l.peer.reminderFor(w.node))
 	front := append(appendHead(nil, head{typ: frameReminder, size: len(payload)}), payload...)
@@ -106,7 +113,8 @@ func (l *link) sendReminder(c *conn, w welcome) error {
 	return err
 }
 
-// refreshDurablePosition asks a node again how far its log is durable.
+// refreshDurablePosition asks a connected peer how far its journal is durable now, and remembers the reply. It ignores
+// failures.
 func (h *Host) refreshDurablePosition(p *peer) {
 	c, _ := p.control.currentConn()
 	if c == nil {

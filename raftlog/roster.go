@@ -72,7 +72,8 @@ func (r fixedRoster) Wanted(uint16) (w Wanted, ok bool) {
 	return w, true
 }
 
-// admission returns what a replica may do here.
+// admission returns the roster's decision on whether a replica may connect. A stranger or a guest counts as a member if
+// its node is in the configuration of a running group.
 func (h *Host) admission(replica string) Admission {
 	a := h.o.Roster.Admits(nodeOf(replica), numberOf(replica))
 	if !a.isBanned() && a != AdmitMember && h.configuredAddress(nodeOf(replica)) != "" {
@@ -101,7 +102,8 @@ func (h *Host) RosterChanged() {
 	}
 }
 
-// followRoster keeps the connections and the groups in line with the roster, until the host closes.
+// followRoster reconciles the peers with the roster, and starts to reconfigure the groups that this node leads. It does
+// so every second and after [Host.RosterChanged], until the host closes.
 func (h *Host) followRoster() {
 	timer := time.NewTimer(reportEvery)
 	defer timer.Stop()

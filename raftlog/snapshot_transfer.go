@@ -53,7 +53,8 @@ func parseHasEntry(b []byte) (hasEntry, error) {
 	return has, finishDecoding(&r, "entry lookup reply")
 }
 
-// answerInstall answers installRequest on the follower.
+// answerInstall reports to the leader whether this follower has the first entry of the leader's log. If not, it calls
+// Options.Lacking, because the follower needs a snapshot transfer. It refuses any sender but the current leader.
 func (g *Group) answerInstall(from string, a installRequest) (hasEntry, error) {
 	if _, leader := g.leader(); leader != from {
 		return false, errRefused
@@ -124,7 +125,8 @@ func (h *Host) CallPeer(ctx context.Context, node string, question []byte) ([]by
 	return b, err
 }
 
-// answerCall answers CallPeer.
+// answerCall passes a peer's [Host.CallPeer] request to Options.ServePeer and returns the reply. It returns errRefused
+// if that function is not set or the reply is too large.
 func (h *Host) answerCall(node string, q callRequest) (callReply, error) {
 	if h.o.ServePeer == nil {
 		return nil, errRefused
@@ -140,7 +142,8 @@ func (h *Host) answerCall(node string, q callRequest) (callReply, error) {
 // retain the entries after those indexes.
 func (h *Host) Stand(applied map[uint16]uint64) { h.appliedBeforeStart.Store(&applied) }
 
-// progressOfStoppedGroup answers progressRequest for a group that does not run here, with what Stand has set.
+// progressOfStoppedGroup returns the applied index that [Host.Stand] has set for a group that does not run here, or
+// errNoGroup if there is none.
 func (h *Host) progressOfStoppedGroup(group uint16) (progress, error) {
 	if stands := h.appliedBeforeStart.Load(); stands != nil {
 		if at, ok := (*stands)[group]; ok {

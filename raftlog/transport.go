@@ -75,7 +75,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	return nil
 }
 
-// fetchProgress asks a node for its standing in the group.
+// fetchProgress asks a replica for its current term and applied index in the group.
 func (t *transport) fetchProgress(id raft.ServerID, target raft.ServerAddress) (progress, error) {
 	b, err := t.call(id, target, channelControl, request{typ: frameProgress, timeout: t.host.o.Timeout})
 	if err != nil {
@@ -144,7 +144,8 @@ func (t *transport) awaitGroup(id raft.ServerID, target raft.ServerAddress, lead
 	return false
 }
 
-// beginAppend sends entries or a heartbeat that fit in one frame.
+// beginAppend sends an AppendEntries request that fits in one frame, without waiting for the reply. It lowers the
+// request's commit index to what is durable here, and fails while the local log is stalled.
 func (t *transport) beginAppend(id raft.ServerID, target raft.ServerAddress, ch channel,
 	args *raft.AppendEntriesRequest) (*pendingCall, error) {
 	if t.host.Stalled() {
@@ -163,7 +164,7 @@ func (t *transport) beginAppend(id raft.ServerID, target raft.ServerAddress, ch 
 	return t.startCall(nodeOf(id), target, ch, q)
 }
 
-// awaitAppendReply waits for a node's answer to AppendEntries.
+// awaitAppendReply waits for the reply to an AppendEntries request and decodes it into resp.
 func awaitAppendReply(s *pendingCall, id raft.ServerID, stop <-chan struct{}, resp *raft.AppendEntriesResponse) error {
 	b, err := s.awaitReply(stop)
 	if err != nil {
@@ -218,7 +219,8 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	return nil
 }
 
-// sendVoteRequest never fails: Raft reads "unexpected command" in a pre-vote's error as a granted vote.
+// sendVoteRequest asks a replica for a vote or a pre-vote and returns its reply. Any failure yields a refusal with term
+// 0 instead of an error, because Raft reads "unexpected command" in a pre-vote's error as a granted vote.
 func (t *transport) sendVoteRequest(id raft.ServerID, target raft.ServerAddress, typ frameType, v vote,
 	timeout time.Duration) voteReply {
 	b, err := t.call(id, target, channelControl, request{typ: typ, payload: appendVote(nil, v), timeout: timeout})
@@ -249,7 +251,8 @@ func (t *transport) call(id raft.ServerID, target raft.ServerAddress, ch channel
 	return t.callNode(nodeOf(id), target, ch, q)
 }
 
-// callNode is call for a request that any replica of a node may answer, also one that the configuration here lacks.
+// callNode sends a request to a node and waits for the reply. Unless q.to is set, any replica of the node may answer,
+// even one that the local configuration lacks.
 func (t *transport) callNode(node string, target raft.ServerAddress, ch channel, q request) ([]byte, error) {
 	s, err := t.startCall(node, target, ch, q)
 	if err != nil {
@@ -258,6 +261,7 @@ func (t *transport) callNode(node string, target raft.ServerAddress, ch channel,
 	return s.awaitReply(t.stop)
 }
 
+// startCall sends a request about this group to a node on the given channel, without waiting for the reply.
 func (t *transport) startCall(node string, target raft.ServerAddress, ch channel, q request) (*pendingCall, error) {
 	p := t.host.ensurePeer(node, string(target))
 	if p == nil {
@@ -273,7 +277,9 @@ func newRPCHeader(node string) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raftProtocol, ID: []byte(node), Addr: []byte(node)}
 }
 
-// deliverPeerCommand gives a peer's command to Raft and waits for the answer, but no longer than the connection lives.
+// deliverPeerCommand passes a peer's AppendEntries or TimeoutNow request to Raft and returns the response, or fails
+// when gone is closed. It acknowledges entries only once they are durable, and accepts TimeoutNow only from the current
+// leader.
 func (t *transport) deliverPeerCommand(from string, command any, gone <-chan struct{}) (any, error) {
 	switch c := command.(type) {
 	case orderedAppend:
@@ -306,7 +312,8 @@ func (t *transport) deliverPeerCommand(from string, command any, gone <-chan str
 	return t.callRaft(command, gone)
 }
 
-// callRaft puts a command through Raft's main loop.
+// callRaft passes a command to Raft's main loop and waits for the response. It fails if the group stops or gone is
+// closed.
 func (t *transport) callRaft(command any, gone <-chan struct{}) (any, error) {
 	answer, err := t.enqueueForRaft(command, gone)
 	if err != nil {
@@ -315,8 +322,8 @@ func (t *transport) callRaft(command any, gone <-chan struct{}) (any, error) {
 	return t.awaitRaftResponse(answer, gone)
 }
 
-// callRaftInOrder is ask for a request that must reach Raft after the one before it. It does not wait for the answer to
-// that.
+// callRaftInOrder passes an AppendEntries request to Raft once the previous one from its connection has been passed,
+// and waits for the response. It does not wait for the response to the previous request.
 func (t *transport) callRaftInOrder(c orderedAppend, gone <-chan struct{}) (any, error) {
 	if c.before != nil {
 		select {
@@ -333,7 +340,7 @@ func (t *transport) callRaftInOrder(c orderedAppend, gone <-chan struct{}) (any,
 	return t.awaitRaftResponse(answer, gone)
 }
 
-// enqueueForRaft gives a command to Raft's main loop.
+// enqueueForRaft passes a command to Raft's main loop, and returns the channel on which the response will come.
 func (t *transport) enqueueForRaft(command any, gone <-chan struct{}) (<-chan raft.RPCResponse, error) {
 	answer := make(chan raft.RPCResponse, 1)
 	select {
@@ -346,6 +353,7 @@ func (t *transport) enqueueForRaft(command any, gone <-chan struct{}) (<-chan ra
 	}
 }
 
+// awaitRaftResponse waits for Raft's response to a command. It fails if the group stops or gone is closed.
 func (t *transport) awaitRaftResponse(answer <-chan raft.RPCResponse, gone <-chan struct{}) (any, error) {
 	select {
 	case r := <-answer:

@@ -7,10 +7,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// appendPipeline sends one leader's AppendEntries to one follower, one after the other, without waiting for answers.
-// Raft gets the answers in the order of the requests. The first answer that is not a success ends the flow. Raft then
-// sends one request at a time, finds out what the follower has, and starts another flow. The pipeline of hashicorp/raft
-// does not end then, and the follower gets no more entries (hashicorp/raft#612).
+// appendPipeline sends a leader's AppendEntries requests to one follower without waiting for the replies. Raft gets the
+// replies in the order of the requests. The first reply that is not a success ends the pipeline. Raft then sends one
+// request at a time, finds out what the follower has, and starts another pipeline. The pipeline of hashicorp/raft does
+// not end then, and the follower gets no more entries (hashicorp/raft#612).
 type appendPipeline struct {
 	transport *transport
 	id        raft.ServerID
@@ -25,8 +25,8 @@ type appendPipeline struct {
 	repeated   int          // how many requests in a row were not sent
 
 	ending        sync.Once
-	ended         chan struct{} // closed at the first failure, or when Raft has no more use for the flow
-	forwarderDone chan struct{} // closed when take has returned
+	ended         chan struct{} // closed at the first failure, or when Raft has no more use for the pipeline
+	forwarderDone chan struct{} // closed when forwardReplies has returned
 }
 
 // inFlightAppend is one request. Raft looks at it when it comes out of Consumer; by then its fields no longer change.
@@ -86,8 +86,9 @@ func (f *appendPipeline) AppendEntries(args *raft.AppendEntriesRequest,
 	return nil, err
 }
 
-// send sends one request. All of them go over the bulk connection, even those without entries: a follower refuses a
-// request that overtakes the entries before it.
+// send trims a request to one frame, waits until the window has space for it, and sends it without waiting for the
+// reply. All requests use the bulk connection, even those without entries, because a follower refuses a request that
+// overtakes the entries before it.
 func (f *appendPipeline) send(req raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) (*inFlightAppend, error) {
 	if err := trimToFrame(&req); err != nil {
@@ -101,14 +102,15 @@ func (f *appendPipeline) send(req raft.AppendEntriesRequest,
 	if a.pendingCall, err = f.transport.beginAppend(f.id, f.target, channelBulk, &a.req); err != nil {
 		return nil, err
 	}
-	f.sent <- a // does not block: every request in the channel has taken room
+	f.sent <- a // does not block: every request in the channel holds a slot
 	return a, nil
 }
 
 // Consumer returns the channel on which Raft gets the answers.
 func (f *appendPipeline) Consumer() <-chan raft.AppendFuture { return f.answered }
 
-// forwardReplies waits for the answers and passes them on until the flow is over.
+// forwardReplies waits for the reply to each request, in order, and passes it to Raft. It ends the pipeline at the
+// first failure or rejection.
 func (f *appendPipeline) forwardReplies() {
 	defer close(f.forwarderDone)
 	for {
@@ -140,9 +142,10 @@ func (f *appendPipeline) forwardReplies() {
 	}
 }
 
+// end marks the pipeline as ended. Further calls do nothing.
 func (f *appendPipeline) end() { f.ending.Do(func() { close(f.ended) }) }
 
-// Close ends the flow. Raft calls it once, after its last AppendEntries.
+// Close ends the pipeline. Raft calls it once, after its last AppendEntries.
 func (f *appendPipeline) Close() error {
 	f.end()
 	<-f.forwarderDone
@@ -156,18 +159,18 @@ func (f *appendPipeline) Close() error {
 	}
 }
 
-// semaphore bounds the requests that wait for a disk, by number and size. One goroutine takes room; any number may give
-// it back.
+// semaphore limits the number and the size of the requests that wait for a disk. One goroutine acquires slots, and any
+// number may release them.
 type semaphore chan struct{}
 
 const (
-	// appendSlots is the room for one group's AppendEntries on their way to one follower: that many requests of up
-	// to appendSlotBytes, or one of the largest.
+	// appendSlots is the number of slots for one group's AppendEntries on their way to one follower: that many requests
+	// of up to appendSlotBytes, or one of the largest.
 	appendSlots     = 8
 	appendSlotBytes = maxAppendBytes / appendSlots
 )
 
-// slotsFor returns how much room a request of that size takes.
+// slotsFor returns how many slots of a semaphore a request of that size takes.
 func slotsFor(sizeBytes int) int { return min(1+sizeBytes/appendSlotBytes, appendSlots) }
 
 func totalDataBytes(entries []*raft.Log) (n int) {
@@ -177,7 +180,7 @@ func totalDataBytes(entries []*raft.Log) (n int) {
 	return n
 }
 
-// acquire waits for room. It gives up when over or stop is closed.
+// acquire waits for n slots. It fails when over or stop is closed.
 func (r semaphore) acquire(n int, over, stop <-chan struct{}) error {
 	for range n {
 		select {
@@ -196,6 +199,7 @@ func (r semaphore) acquire(n int, over, stop <-chan struct{}) error {
 	return nil
 }
 
+// release frees n slots.
 func (r semaphore) release(n int) {
 	for range n {
 		<-r

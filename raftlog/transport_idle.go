@@ -9,17 +9,19 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
-// idleAfterRepeats is how many requests in a row must be repeats before a flow counts as idle.
+// idleAfterRepeats is how many requests in a row must be repeats before a pipeline counts as idle.
 const idleAfterRepeats = 8
 
-// commitNotice is what a request without entries has told a follower, and over which connection.
+// commitNotice is the last index and the commit index that a request without entries has told a follower, and the
+// connection that carried it.
 type commitNotice struct {
 	conn         *conn
 	last, commit uint64
 }
 
-// isRepeat reports whether a request says just what the one before it did, to the same process. In an idle group Raft
-// makes several such requests a second, beside its heartbeats.
+// isRepeat reports whether a request has no entries and would tell the follower the same as the previous one on the
+// same connection, so that it can be skipped. It remembers the request for the next call. In an idle group Raft makes
+// several such requests a second, besides its heartbeats.
 func (f *appendPipeline) isRepeat(args *raft.AppendEntriesRequest) bool {
 	before := f.lastNotice
 	if f.lastNotice = (commitNotice{}); len(args.Entries) > 0 {
@@ -36,12 +38,13 @@ func (f *appendPipeline) isRepeat(args *raft.AppendEntriesRequest) bool {
 			c, args.PrevLogEntry, min(args.LeaderCommitIndex, f.transport.logs.unsynced.durableIndex()),
 		}
 	}
-	// While answers are due, a leader that hands over asks without a pause, and only the lack of room makes it wait.
+	// While answers are due, a leader that hands over asks without a pause, and only the full window makes it wait.
 	return f.lastNotice == before && before.conn != nil && len(f.window) == 0
 }
 
-// sleepWhileIdle keeps Raft's timer from waking an idle leader, by not returning to Raft before there may be something
-// to send.
+// sleepWhileIdle counts a skipped request. After several in a row, if everything is committed, it blocks until the log
+// grows, the connection dies or at most half the Raft timeout has passed. That keeps Raft's timer from waking an idle
+// leader.
 func (f *appendPipeline) sleepWhileIdle() {
 	if f.repeated++; f.repeated < idleAfterRepeats || f.lastNotice.commit < f.lastNotice.last {
 		return
@@ -56,7 +59,7 @@ func (f *appendPipeline) sleepWhileIdle() {
 		f.repeated = 0
 	case <-f.lastNotice.conn.dead:
 	case <-f.transport.stop:
-	case <-time.After(beat.Until(f.transport.host.o.Timeout / 2)): // Raft may have no more use for the flow
+	case <-time.After(beat.Until(f.transport.host.o.Timeout / 2)): // Raft may have no more use for it
 	}
 }
 
@@ -67,6 +70,7 @@ type growth struct {
 	grown chan struct{} // nil if nobody waits
 }
 
+// recordLastIndex stores the new end of the log and wakes the waiters.
 func (g *growth) recordLastIndex(last uint64) {
 	g.mu.Lock()
 	g.last = last

@@ -29,16 +29,18 @@ type pacer struct {
 	spare     atomic.Bool
 
 	// These belong to the goroutine that sends.
-	resumed time.Time // when pause last returned
+	resumed time.Time // when delayIfSpare last returned
 	heavy   time.Time // when heavyBytes last left at once
 }
 
-// recordAck notes that the follower has the entries up to last. Call it before Raft counts that answer.
+// recordAck notes that the follower has acknowledged the entries up to last, and marks it as spare if they were already
+// committed. Call it before Raft counts that reply.
 func (p *pacer) recordAck(last uint64) { p.spare.Store(p.isCommitted(last)) }
 
 func (p *pacer) isCommitted(index uint64) bool { return index <= p.transport.logs.commitIndex() }
 
-// delayIfSpare is called when the entries up to last have been sent, and returns when the next ones may follow.
+// delayIfSpare is called after the entries up to last were sent, and blocks briefly so that the next ones form a larger
+// batch. It does so only for a spare follower under a steady stream of small requests.
 func (p *pacer) delayIfSpare(last uint64, sentBytes int) {
 	now := time.Now()
 	if sentBytes >= heavyBytes {
@@ -50,8 +52,9 @@ func (p *pacer) delayIfSpare(last uint64, sentBytes int) {
 	p.resumed = time.Now()
 }
 
-// waitUntilNeeded returns after spareInterval, or when the follower is needed. It times one entry after the other,
-// beginning with watched. If entries overlap, it can therefore take twice overdueAfter to notice a stall.
+// waitUntilNeeded returns after spareInterval, or earlier if the follower is needed for a commit or a leadership
+// transfer. It times the commit of one entry after the other, beginning with watched. If entries overlap, it can
+// therefore take twice overdueAfter to notice a stall.
 func (p *pacer) waitUntilNeeded(watched uint64) {
 	over, overdue := time.NewTimer(spareInterval), time.NewTimer(overdueAfter)
 	defer over.Stop()

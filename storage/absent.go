@@ -23,6 +23,7 @@ const maxGroups = 64
 
 func absentKey(group uint16) []byte { return newKey(nil, formatGroup, tableAbsent).u16(group) }
 
+// readAbsent reports whether state/ has the row that marks a group as absent.
 func readAbsent(state pebble.Reader, group uint16) (bool, error) {
 	err := getRow(state, absentKey(group), func([]byte) error { return nil })
 	if errors.Is(err, ErrNotFound) {
@@ -31,6 +32,7 @@ func readAbsent(state pebble.Reader, group uint16) (bool, error) {
 	return err == nil, err
 }
 
+// readAbsences loads from state/ which groups are marked as absent.
 func (s *Stores) readAbsences() error {
 	for group := range uint16(maxGroups) {
 		absent, err := readAbsent(s.dbs[State], group)
@@ -102,11 +104,13 @@ func (s *Stores) Remains(group uint16) (bool, error) {
 	return false, nil
 }
 
+// groupBounds returns the range [from, to) that contains all keys of a group.
 func groupBounds(group uint16) (from, to []byte) {
 	from = newKey(nil, group, 0)[:2]
 	return from, prefixEnd(from)
 }
 
+// hasRows reports whether a store has any row of a group, even if the group is absent.
 func (s *Stores) hasRows(k Kind, group uint16) (bool, error) {
 	from, to := groupBounds(group)
 	iter, err := s.dbs[k].NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})

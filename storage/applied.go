@@ -19,7 +19,8 @@ type Applied struct {
 	Config      []byte
 }
 
-// appendApplied appends the applied row. Replicated time stands beside the index because both change with every entry.
+// appendApplied appends the row with the applied index, its term and the replicated time. They share a row because all
+// change with every entry.
 func appendApplied(dst []byte, a Applied, timeMillis int64) []byte {
 	dst = append(dst, rowVersion)
 	dst = codec.AppendU64(dst, a.Index)
@@ -27,6 +28,7 @@ func appendApplied(dst []byte, a Applied, timeMillis int64) []byte {
 	return codec.AppendU64(dst, uint64(timeMillis))
 }
 
+// decodeApplied decodes an applied row into a's index and term, and returns the replicated time.
 func decodeApplied(row []byte, a *Applied) (timeMillis int64, err error) {
 	r := codec.NewReader(row)
 	expectRowVersion(&r)
@@ -34,12 +36,14 @@ func decodeApplied(row []byte, a *Applied) (timeMillis int64, err error) {
 	return timeMillis, wrapDamaged("applied", r.Done())
 }
 
+// appendConfig appends the row with a's membership configuration and its index.
 func appendConfig(dst []byte, a Applied) []byte {
 	dst = append(dst, rowVersion)
 	dst = codec.AppendU64(dst, a.ConfigIndex)
 	return append(dst, a.Config...)
 }
 
+// decodeConfig decodes a configuration row into a.
 func decodeConfig(row []byte, a *Applied) error {
 	r := codec.NewReader(row)
 	expectRowVersion(&r)
@@ -66,6 +70,8 @@ func readApplied(from pebble.Reader, group uint16) (Applied, error) {
 	return a, err
 }
 
+// readAppliedTime returns how far a store has applied a group, and the replicated time at that entry. Both are zero if
+// it has applied nothing.
 func readAppliedTime(from pebble.Reader, group uint16) (a Applied, timeMillis int64, err error) {
 	err = getRow(from, newKey(nil, group, tableApplied), func(row []byte) error {
 		timeMillis, err = decodeApplied(row, &a)
@@ -111,8 +117,8 @@ func (s *Stores) DurableApplied(group uint16) (Applied, error) {
 	return state, nil
 }
 
-// durableApplied reads the applied row and the configuration row through one iterator, so that both are of the same
-// moment.
+// durableApplied returns how far a store has applied a group according to its flushed data alone. It reads the applied
+// row and the configuration row through one iterator, so that both are of the same moment.
 func durableApplied(db *pebble.DB, group uint16) (a Applied, err error) {
 	lower := newKey(nil, group, tableApplied)
 	upper := newKey(nil, group, tableConfig+1)
@@ -137,7 +143,8 @@ func durableApplied(db *pebble.DB, group uint16) (a Applied, err error) {
 	return a, iter.Error()
 }
 
-// getRow reads one row and hands it to decode, which must not keep it.
+// getRow reads the row with key k and passes it to decode, which must not keep it. It returns [ErrNotFound] if there is
+// no such row.
 func getRow(from pebble.Reader, k []byte, decode func(row []byte) error) error {
 	row, closer, err := from.Get(k)
 	if errors.Is(err, pebble.ErrNotFound) {
@@ -153,7 +160,8 @@ func getRow(from pebble.Reader, k []byte, decode func(row []byte) error) error {
 // if no level above has it, and reads a block for it.
 var mostlyAbsent = &pebble.IterOptions{UseL6Filters: true}
 
-// getMostlyAbsent is get for a row that often does not exist.
+// getMostlyAbsent is like getRow, but consults the Bloom filters of all levels, which is faster for a row that often
+// does not exist.
 func getMostlyAbsent(from pebble.Reader, k []byte, decode func(row []byte) error) error {
 	iter, err := from.NewIter(mostlyAbsent)
 	if err != nil {
@@ -162,7 +170,8 @@ func getMostlyAbsent(from pebble.Reader, k []byte, decode func(row []byte) error
 	return closeAfter(iter, seekRow(iter, k, decode))
 }
 
-// seekRow is get through an iterator.
+// seekRow looks up the row with key k through an iterator and passes it to decode. It returns [ErrNotFound] if there is
+// no such row.
 func seekRow(iter *pebble.Iterator, k []byte, decode func(row []byte) error) error {
 	if !iter.SeekPrefixGE(k) {
 		return cmp.Or(iter.Error(), ErrNotFound)
@@ -174,6 +183,7 @@ func seekRow(iter *pebble.Iterator, k []byte, decode func(row []byte) error) err
 	return err
 }
 
+// closeAfter closes c. It returns err or, if that is nil, the error from closing.
 func closeAfter(c io.Closer, err error) error {
 	if closed := c.Close(); err == nil {
 		err = closed

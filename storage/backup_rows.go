@@ -115,6 +115,7 @@ func (s *MailboxSearch) Add(page []byte) error {
 	})
 }
 
+// hasMailboxPrefix reports whether a key, without its group and table, begins with a mailbox's number.
 func hasMailboxPrefix(rest []byte, number uint64) bool {
 	return len(rest) >= 8 && binary.BigEndian.Uint64(rest) == number
 }

@@ -55,6 +55,8 @@ func (b *Batch) Commit(state, keys *Marks) error {
 	return nil
 }
 
+// commitKeys commits the batch's rows for keys/ with their applied position. If there are no such rows, it only
+// remembers the position for the next flush.
 func (b *Batch) commitKeys(m *Marks) error {
 	s := b.stores
 	s.keysMu.Lock()
@@ -67,6 +69,8 @@ func (b *Batch) commitKeys(m *Marks) error {
 	return b.commit(b.keys, m, true)
 }
 
+// commit adds the group's applied row to a Pebble batch, and the configuration row if config is set, and commits the
+// batch without a sync.
 func (b *Batch) commit(batch *pebble.Batch, m *Marks, config bool) error {
 	if err := putApplied(batch, b.group, m.Applied, m.TimeMillis, config); err != nil {
 		return err
@@ -82,17 +86,20 @@ func (b *Batch) Close() error {
 	return b.keys.Close()
 }
 
+// key starts a key in a table of the batch's group. The key is valid until the next call.
 func (b *Batch) key(table byte) key { return newKey(b.k[:], b.group, table) }
 
 // set writes b.v as the row of a key. The first error of a batch is kept, and Commit returns it.
 func (b *Batch) set(k key) { b.keepError(b.state.Set(k, b.v, nil)) }
 
+// delete adds the deletion of a row of state/ to the batch.
 func (b *Batch) delete(k key) { b.keepError(b.state.Delete(k, nil)) }
 
 // deleteRange deletes the rows with keys in [from, to). Every such range slows down all later reads from the memtable,
 // so only whole windows, whole mailboxes and long fronts of indexes are deleted this way.
 func (b *Batch) deleteRange(from, to key) { b.keepError(b.state.DeleteRange(from, to, nil)) }
 
+// keepError remembers the batch's first error, which Commit returns.
 func (b *Batch) keepError(err error) {
 	if b.err == nil {
 		b.err = err

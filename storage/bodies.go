@@ -92,6 +92,7 @@ func (b *body) decode(row []byte) error {
 	return wrapDamaged("body", r.Done())
 }
 
+// bodyKey builds, in buf, the key of an address in a table of bodies/.
 func bodyKey(buf []byte, group uint16, table byte, a *Address) key {
 	return newKey(buf, group, table).u64(a.Index).u32(a.Offset)
 }
@@ -103,7 +104,7 @@ type Relocation struct {
 	group  uint16
 	batch  *pebble.Batch
 	list   relocated
-	other  relocated // for join
+	other  relocated // for mergeOverlappingLists
 	bytes  int64
 	row    []byte
 	err    error

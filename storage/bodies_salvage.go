@@ -65,6 +65,7 @@ const sectorRetries = 10
 
 var sectorPause = time.Second
 
+// retry calls read, and repeats it after a pause while it fails with an I/O error and retries are left.
 func (b *badSectors) retry(read func() error) error {
 	for {
 		err := read()
@@ -96,6 +97,8 @@ type salvage struct {
 	copied    int
 }
 
+// copyInto opens the new stores, copies the readable bodies of all groups' live messages into them, and flushes them.
+// It returns the number of copied bodies.
 func (s *salvage) copyInto(o Options, groups int) (copied int, err error) {
 	s.new = &Stores{shared: newShared(o)}
 	defer func() { err = errors.Join(err, s.new.Close()) }()
@@ -138,6 +141,8 @@ func (s *salvage) copyGroup(group uint16) error {
 	return relocation.Commit()
 }
 
+// copyBody adds one message's body from the damaged store to a relocation. It skips a body that is unreadable or was
+// already copied, and returns [ErrNoRoom] if the space is used up.
 func (s *salvage) copyBody(group uint16, m *Placed, to *Relocation) error {
 	if _, err := s.new.Body(group, &m.Address); err == nil {
 		return nil // copied before a crash

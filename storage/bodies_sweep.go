@@ -110,8 +110,8 @@ func (w *sweep) readRelocation(iter *pebble.Iterator) (there bool, err error) {
 }
 
 // sweepRelocation deletes the bodies of the current relocation whose messages are done, if these are at least half of
-// its bytes or if it has several lists to merge. If no live body is left, it only adds the relocation to w.gone. next
-// is the key of the relocation that follows, or nil if there is none.
+// its bytes or if it has several lists to merge. If no live body is left, it only adds the relocation to w.deadRanges.
+// next is the key of the relocation that follows, or nil if there is none.
 func (w *sweep) sweepRelocation(next []byte) error {
 	w.dead = w.dead[:0]
 	var all, dead int64
@@ -151,8 +151,8 @@ func (w *sweep) sweepRelocation(next []byte) error {
 	return w.deleteDeadBodies()
 }
 
-// dropDeadRelocations deletes the relocations in w.gone. Older stores may have live bodies that no relocation lists.
-// Where such bodies lie among the relocations to delete, drop keeps them and writes a list of them.
+// dropDeadRelocations deletes the relocations in w.deadRanges. Older stores may have live bodies that no relocation
+// lists. Where such bodies lie among the relocations to delete, it keeps them and writes a list of them.
 func (w *sweep) dropDeadRelocations(rows Reader) error {
 	if len(w.deadRanges) == 0 {
 		return nil
@@ -208,6 +208,8 @@ func (w *sweep) dropRange(s *keyRange, stray relocated) error {
 	return batch.Commit(pebble.NoSync)
 }
 
+// deleteRange adds to a batch the deletion of the addresses in [from, to) from the given table, whichever table the two
+// keys name.
 func (w *sweep) deleteRange(batch *pebble.Batch, table byte, from, to key) error {
 	from, to = bytes.Clone(from), bytes.Clone(to)
 	from[2], to[2] = table, table

@@ -58,6 +58,8 @@ type storeDisk struct {
 	tables sstable.ReaderOptions
 }
 
+// newStoreDisk returns the file system, the directory and the reader options with which a store's tables can be read
+// directly.
 func newStoreDisk(dir string, p *pebble.Options) storeDisk {
 	p = p.Clone()
 	p.EnsureDefaults()

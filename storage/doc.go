@@ -20,6 +20,22 @@
 //   - A [NodeSnapshot] is a snapshot of all rows, from which a snapshot transfer copies groups to another node.
 //   - A parameter called number is a mailbox's number in its group. Mailbox numbers are never reused.
 //
+// # Flow of a change
+//
+// A group's state machine adds the rows of some entries to a [Batch], and commits it without a sync. A [Reader] sees
+// the rows at once. They become durable when Pebble flushes its memtable or [Stores.Flush] is called, and
+// [Stores.DurableApplied] tells Raft from which entry to replay after a crash.
+//
+// Bodies stay in the journal at first, and the rows have their addresses. A [Relocation] copies bodies into bodies/,
+// and [Stores.Sweep] deletes them there once their messages are no longer live.
+//
+// # Locks
+//
+// Pebble synchronizes the stores, so reads and commits to state/ take no lock of this package. Stores.keysMu guards the
+// applied positions of keys/ that are only in memory, and is held while a [Batch] or a flush writes one. Hold.mu guards
+// the users of one snapshot. The two never nest. A [Batch], a [Relocation] and a [ParkedCache] each belong to one
+// goroutine at a time.
+//
 // # Invariants
 //
 //   - Pebble's write-ahead log is disabled, because the journal serves that purpose. After a crash, a store contains

@@ -81,6 +81,7 @@ func (g *Graft) Add(k Kind, page []byte) (past bool, err error) {
 	return past, nil
 }
 
+// collectKeyedID adds a keyed ID to those that the current page writes.
 func (g *Graft) collectKeyedID(id *KeyedRow) error {
 	g.ids = append(g.ids, *id)
 	return nil

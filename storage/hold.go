@@ -41,6 +41,7 @@ func (h *Hold) Use() (rows Reader, done func(), ok bool) {
 	return h.rows, sync.OnceFunc(h.endUse), true
 }
 
+// endUse releases one user of the snapshot, and closes it if that was the last user of a released hold.
 func (h *Hold) endUse() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -65,6 +66,7 @@ func (h *Hold) Released() bool {
 	return h.released
 }
 
+// closeIfUnused closes the snapshot if the hold is released and has no users. The caller holds the lock.
 func (h *Hold) closeIfUnused() {
 	if h.released && h.users == 0 {
 		h.snapshot.Close()

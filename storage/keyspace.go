@@ -95,6 +95,7 @@ func Hash16(s string) (h [16]byte) {
 // key is a key under construction. In a buffer of maxKey bytes it never has to grow, unless there is a name in it.
 type key []byte
 
+// newKey starts a key with its group and table, in the memory of buf.
 func newKey(buf []byte, group uint16, table byte) key {
 	return append(binary.BigEndian.AppendUint16(buf[:0], group), table)
 }
@@ -121,10 +122,12 @@ func prefixEnd(prefix []byte) []byte {
 	return nil
 }
 
+// dayKey builds the key of a session header, or of a sender's live sessions, that is stored under its day.
 func dayKey(buf []byte, group uint16, day uint32, mailbox uint64, kind byte, id [16]byte) key {
 	return newKey(buf, group, tableSession).u32(day).u64(mailbox).u8(kind).bytes(id[:])
 }
 
+// producerKey builds the key of the row with a producer's counted IDs in a deduplication window.
 func producerKey(buf []byte, group uint16, window uint32, mailbox uint64, sender [16]byte, producer [8]byte) key {
 	return newKey(buf, group, tableProducer).u8(DedupClass).u32(window).u64(mailbox).bytes(sender[:]).bytes(producer[:])
 }

@@ -80,6 +80,7 @@ type sizes struct {
 	l0, l0Stop int
 }
 
+// sizes returns the memtable and compaction settings for this kind of store.
 func (k Kind) sizes() sizes {
 	switch k {
 	case State:
@@ -116,7 +117,8 @@ func (s shared) recordFailedRemoval(fs vfs.FS, path string, err error) {
 	}
 }
 
-// removeLeftovers tries again to remove those files. They take space, and may hold erased secrets.
+// removeLeftovers retries the removal of the files that Pebble has failed to remove. They take space, and may hold
+// erased secrets.
 func (s shared) removeLeftovers() {
 	s.leftovers.Range(func(path, fs any) bool {
 		if err := fs.(vfs.FS).Remove(path.(string)); err == nil || errors.Is(err, os.ErrNotExist) {
@@ -135,6 +137,7 @@ func (s *shared) close() {
 	}
 }
 
+// pebbleOptions returns Pebble's options for one kind of store, with the shared caches and without a write-ahead log.
 func (o Options) pebbleOptions(k Kind, s shared) *pebble.Options {
 	size, fs := k.sizes(), o.FS(k)
 	p := &pebble.Options{
@@ -271,6 +274,7 @@ func (l *logger) failure() error {
 	}
 }
 
+// fail records the first failure of any store and passes it to Options.Fatal. Later calls do nothing.
 func (l *logger) fail(err error) {
 	l.once.Do(func() {
 		l.err = err

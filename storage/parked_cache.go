@@ -36,6 +36,7 @@ const (
 
 type runID struct{ mailbox, first uint64 }
 
+// runOf returns the ID of the cached run that contains a mailbox's sequence number.
 func runOf(number, seq uint64) runID { return runID{number, seq - seq%runSeqs} }
 
 // parkedRun contains the encoded rows of runSeqs sequence numbers.
@@ -99,6 +100,7 @@ func (c *ParkedCache) findRun(id runID) (*parkedRun, error) {
 	return run, c.loadRun(id, run)
 }
 
+// loadRun reads the encoded rows of all parked messages in a run with one scan, and stores them in run.
 func (c *ParkedCache) loadRun(id runID, run *parkedRun) error {
 	rows, starts := run.rows, make([]uint32, 0, runSeqs+1)
 	lower := c.reader.key(nil, tableParked).u64(id.mailbox).u64(id.first)
@@ -163,6 +165,8 @@ func (c *ParkedCache) ParkedByID(number uint64, id [16]byte) (seq uint64, err er
 	return seq, err
 }
 
+// getHashed looks up a mailbox's row whose key ends in a hash, through an iterator that stays open for later lookups,
+// and passes it to decode.
 func (c *ParkedCache) getHashed(table byte, number uint64, hash []byte, decode func(row []byte) error) (err error) {
 	if c.hashed == nil {
 		if c.hashed, err = c.reader.state.NewIter(mostlyAbsent); err != nil {
@@ -186,6 +190,7 @@ func (c *ParkedCache) ParkedFrom(number, first, last uint64, fn func(a *Parked) 
 	return ignoreStop(c.eachInRun(run, first, last-first+1, fn))
 }
 
+// eachInRun calls fn with each parked message among count sequence numbers of a loaded run, starting at first.
 func (c *ParkedCache) eachInRun(run *parkedRun, first, count uint64, fn func(a *Parked) error) error {
 	for i := range count {
 		if len(run.row(first+i)) == 0 {
@@ -229,7 +234,7 @@ func (c *ParkedCache) Queued(number uint64, key [8]byte, from uint64, fn func(se
 	}
 }
 
-// listKeys fills in run.keys if necessary.
+// listKeys decodes the ordering key of each message in a loaded run into run.keys, unless that was done before.
 func (c *ParkedCache) listKeys(id runID, run *parkedRun) error {
 	if run.keys != nil {
 		return nil

@@ -77,6 +77,7 @@ func (w *ParkedWriter) Delete(rows ParkedRows) {
 	w.updateIndexes(seq, rows, ParkedRows{})
 }
 
+// updateIndexes writes or queues the changes that turn a message's index rows from before into now.
 func (w *ParkedWriter) updateIndexes(seq uint64, before, now ParkedRows) {
 	if b := w.batch; before.ID != now.ID {
 		if before.ID != ([16]byte{}) {
@@ -95,6 +96,7 @@ func (w *ParkedWriter) updateIndexes(seq uint64, before, now ParkedRows) {
 	}
 }
 
+// addChange queues the insertion or deletion of an index row until Finish. It ignores the zero key.
 func (w *ParkedWriter) addChange(k ParkedKey, put bool) {
 	if k != (ParkedKey{}) {
 		w.changes[k.Order] = append(w.changes[k.Order], parkedChange{k.By, k.Seq, put})
@@ -113,6 +115,8 @@ func (w *ParkedWriter) Finish(tombstones *Tombstones) {
 	parkedWriters.Put(w)
 }
 
+// writeIndex adds the queued changes of one index to the batch, in key order. After enough deletions, it deletes the
+// front of the index as one range.
 func (w *ParkedWriter) writeIndex(order ParkedOrder, changes []parkedChange, tombstones *uint16) {
 	slices.SortFunc(changes, compareChanges)
 	for _, c := range changes {

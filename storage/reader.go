@@ -45,6 +45,7 @@ func (c closers) Close() error {
 	return errors.Join(errs...)
 }
 
+// key starts a key in a table of the reader's group, in the memory of buf.
 func (r Reader) key(buf []byte, table byte) key { return newKey(buf, r.group, table) }
 
 // GroupID returns the number of the group.
@@ -58,6 +59,8 @@ func (r Reader) scan(lower, upper []byte, fn func(k, row []byte) error) error {
 	return scan(r.state, lower, upper, fn)
 }
 
+// scan calls fn with each row whose key is in [lower, upper), in key order. fn must not keep either slice, and may
+// return [ErrStop] to end the scan without an error.
 func scan(from pebble.Reader, lower, upper []byte, fn func(k, row []byte) error) (err error) {
 	iter, err := from.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {

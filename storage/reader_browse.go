@@ -45,6 +45,7 @@ type Peeked struct {
 	Parked                     *Parked // nil unless it is parked
 }
 
+// newPeeked describes a message with the delivery state of its span in page p.
 func newPeeked(m Message, p *Page, s *Span) Peeked {
 	out := Peeked{
 		Message: m, DueMillis: s.Due, Dead: s.Reason, State: s.State,
@@ -63,6 +64,7 @@ func (a *Parked) toPeeked() Peeked {
 	return out
 }
 
+// toPeeked describes a retained message, with the end of its retention under t.
 func (m *Retained) toPeeked(t Retention) Peeked {
 	out := Peeked{
 		Message: Message{Seq: m.Seq, Address: m.Address}, State: SpanRetained,
@@ -128,7 +130,8 @@ type browseState struct {
 	found, skipped int // by the current search
 }
 
-// reachesSeq reports whether the current search goes on to a sequence number.
+// reachesSeq reports whether the current search should go on to a sequence number. If the search has found or skipped
+// enough messages, it lowers the end of the results to that number.
 func (b *browseState) reachesSeq(seq uint64) bool {
 	if b.found >= b.Limit || b.skipped >= browseSkips {
 		b.end = min(b.end, seq)
@@ -141,6 +144,7 @@ func (b *browseState) addResult(m Peeked) {
 	b.found++
 }
 
+// searchRetained adds the matching retained messages to the results, except those whose retention has ended.
 func (b *browseState) searchRetained() error {
 	c := &b.state.Features.Retained
 	if c.Messages == 0 || !b.States.Has(SpanRetained) || b.Retention.KeepMinutes == 0 {
@@ -163,6 +167,7 @@ func (b *browseState) searchRetained() error {
 	})
 }
 
+// searchParked adds the parked messages in the wanted states to the results.
 func (b *browseState) searchParked() error {
 	each := func(a *Parked) error {
 		switch {
@@ -184,6 +189,7 @@ func (b *browseState) searchParked() error {
 	return b.reader.ParkedFrom(b.number, b.From, b.end-1, each)
 }
 
+// searchQueue adds the queued messages in the wanted states to the results, page by page.
 func (b *browseState) searchQueue() error {
 	s, set := b.state, b.States
 	if !(set&StatesOf(SpanFresh, SpanReturned) != 0 && s.Ready() > s.Parked.Ready ||

@@ -61,6 +61,8 @@ func (r Reader) DeadlinesOf(number uint64, upTo int64, fn func(Deadline) error) 
 	return r.eachParkedDeadline(number, &s, upTo, fn)
 }
 
+// eachParkedDeadline calls fn with the deadlines of a mailbox's leased, spilled and delayed parked messages. In each of
+// the three indexes, it stops after the first deadline beyond upTo.
 func (r Reader) eachParkedDeadline(number uint64, s *MailboxState, upTo int64, fn func(Deadline) error) error {
 	for _, in := range [...]struct {
 		order ParkedOrder
@@ -90,6 +92,7 @@ func (r Reader) eachParkedDeadline(number uint64, s *MailboxState, upTo int64, f
 	return nil
 }
 
+// eachPageDeadline calls fn with the deadline of each leased or delayed span in a page.
 func eachPageDeadline(number, page uint64, p *Page, fn func(Deadline) error) error {
 	for _, s := range p.Spans {
 		h := Deadline{Mailbox: number, First: page*PageSeqs + uint64(s.First), Count: uint32(s.Last-s.First) + 1}
@@ -215,6 +218,7 @@ func sortLeased(all []Leased) (out []Leased) {
 	return out
 }
 
+// readMessages returns the messages of a span in a page, each with its address and the span's delivery counts.
 func (r Reader) readMessages(number uint64, s *MailboxState, page uint64, span Span) ([]Message, error) {
 	out := make([]Message, 0, int(span.Last-span.First)+1)
 	last := page*PageSeqs + uint64(span.Last)

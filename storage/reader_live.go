@@ -38,6 +38,8 @@ type liveSearch struct {
 	seen       map[sharedPlace]struct{}
 }
 
+// eachLive searches all mailboxes of the group for the live messages that l asks for, whether queued, parked or
+// retained, and passes them to l.found.
 func (r Reader) eachLive(l *liveSearch) (err error) {
 	iter, err := r.state.NewIter(&pebble.IterOptions{
 		LowerBound: r.key(nil, tableAddress), UpperBound: r.key(nil, tableAddress+1),
@@ -83,8 +85,8 @@ func isEmptyStateRow(row []byte) bool {
 	return r.Uvarint() == 0 && parked == 0 && r.Err() == nil
 }
 
-// searchMailbox searches one mailbox. Later messages never came in earlier entries, so a binary search finds the page
-// where the wanted entries begin.
+// searchMailbox reports a mailbox's live queued and parked messages whose bodies are in the wanted entries. Later
+// messages never came in earlier entries, so a binary search finds the page where those entries begin.
 func (l *liveSearch) searchMailbox(r Reader, iter *pebble.Iterator, number uint64, s *MailboxState) error {
 	head, last := s.Head/PageSeqs, (s.Next-1)/PageSeqs
 	upper := r.key(nil, tableAddress).u64(number + 1)
@@ -127,7 +129,8 @@ func (l *liveSearch) searchMailbox(r Reader, iter *pebble.Iterator, number uint6
 	return l.searchParked(r, number, s.Next)
 }
 
-// searchParked searches the parked messages of a mailbox. They are in the order of their entries, too.
+// searchParked reports a mailbox's parked messages whose bodies are in the wanted entries. next is the mailbox's next
+// sequence number.
 func (l *liveSearch) searchParked(r Reader, number, next uint64) (err error) {
 	first := sort.Search(int(next), func(seq int) bool {
 		reached := true
@@ -228,6 +231,8 @@ func (l *liveness) isBodyLive(m *Placed) (bool, error) {
 	return l.isMessageLive(m.Mailbox, m.Seq)
 }
 
+// isMessageLive reports whether a message is still queued, retained or parked. The messages of a deleted mailbox are
+// not live.
 func (l *liveness) isMessageLive(number, seq uint64) (bool, error) {
 	p, known := l.mailboxes[number]
 	if !known {
@@ -305,8 +310,9 @@ func (w *LiveWalk) Next(r Reader) ([]Placed, error) {
 	return w.sorted, nil
 }
 
-// cutToLimit keeps the first entries whose messages fit the limit, but at least one, and ends the search behind them.
-// For each, it returns how many messages come before.
+// cutToLimit drops the found messages of the later log entries until the rest fit the limit, and ends the search before
+// those entries. It keeps at least one entry. The result maps each kept entry's index to the number of messages in
+// earlier entries.
 func (w *LiveWalk) cutToLimit(search *liveSearch) map[uint64]int {
 	counts, before := map[uint64]int{}, 0
 	for i := range w.found {
@@ -373,6 +379,7 @@ func (l *liveSearch) reportMessage(number, seq uint64, a *Address) {
 	}
 }
 
+// reportSharedBody passes a shared body to found, unless the search remembers that it has done so before.
 func (l *liveSearch) reportSharedBody(a *Address) {
 	place := sharedPlace{a.Index, a.Offset}
 	if _, seen := l.seen[place]; seen {
@@ -405,6 +412,8 @@ type sharedLiveness struct {
 	live []Placed // the next ones, of the entries before walk.From
 }
 
+// isBodyLive reports whether any live message needs a shared body. A body from an entry that is not applied yet counts
+// as live. Calls must come in address order.
 func (s *sharedLiveness) isBodyLive(r Reader, m *Placed) (_ bool, err error) {
 	if s.walk.To == 0 {
 		applied, _, err := r.Applied()

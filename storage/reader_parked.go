@@ -43,7 +43,8 @@ func (r Reader) Dead(number, after uint64, limit int) (out []Dead, err error) {
 	return out[:min(len(out), limit)], err
 }
 
-// readDeadInQueue returns messages that died before the cluster had feature level 3.
+// readDeadInQueue returns up to limit dead letters above the sequence number after that are still in the queue instead
+// of being parked. They died before the cluster had feature level 3.
 func (r Reader) readDeadInQueue(number uint64, s *MailboxState, after uint64, limit int) (out []Dead, err error) {
 	from := s
 	if page := after / PageSeqs; page > s.Head/PageSeqs {

@@ -191,6 +191,8 @@ func (w *Waiter) KeepOlder(other Waiter) {
 // before feature level 3.
 const frontPages = 64
 
+// firstInQueue returns the first ready or leased message in a mailbox's queue, or the zero value if there is none
+// within frontPages pages.
 func (r Reader) firstInQueue(number uint64, s *MailboxState) (Waiter, error) {
 	w, p := Waiter{Seq: s.Head}, &s.Page
 	for page := s.Head / PageSeqs; ; {
@@ -224,6 +226,8 @@ func (r Reader) firstInQueue(number uint64, s *MailboxState) (Waiter, error) {
 	return w, nil
 }
 
+// lastDeadLetterMillis returns the earliest time at which the highest-numbered parked dead letter can have died, or 0
+// if there is none.
 func (r Reader) lastDeadLetterMillis(number uint64) (millis int64, err error) {
 	iter, err := r.state.NewIter(&pebble.IterOptions{
 		LowerBound: r.key(nil, tableParkedOrder).parked(number, ParkedKey{Order: ParkedDead}),

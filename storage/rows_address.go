@@ -113,7 +113,8 @@ func appendAddresses(dst []byte, addresses []Address) []byte {
 // readAddresses reads what appendAddresses wrote, at most limit of them.
 func readAddresses(r *codec.Reader, limit int) []Address { return readAddressesInto(nil, r, limit) }
 
-// readAddressesInto uses the memory of out if that has the right length.
+// readAddressesInto decodes at most limit addresses that appendAddresses wrote. It reuses the memory of out if that has
+// the right length.
 func readAddressesInto(out []Address, r *codec.Reader, limit int) []Address {
 	n := r.Count(limit, minAddressBytes)
 	if n == 0 {

@@ -260,7 +260,7 @@ func (r Reader) Backups() (row Backups, err error) {
 	return row, err
 }
 
-// ignoreNotFound is for rows whose absence means zeros.
+// ignoreNotFound returns nil for [ErrNotFound], and any other error unchanged.
 func ignoreNotFound(err error) error {
 	if errors.Is(err, ErrNotFound) {
 		return nil

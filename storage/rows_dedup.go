@@ -66,6 +66,7 @@ type KeyedRow struct {
 // keyedHash holds the secret multipliers of the hash that says which partition an id belongs to.
 type keyedHash [keyedHashWords]uint64
 
+// newKeyedHash returns a new row with random multipliers for the hash that partitions keyed IDs.
 func newKeyedHash() []byte {
 	row := make([]byte, 1+8*keyedHashWords)
 	row[0] = rowVersion
@@ -141,6 +142,8 @@ func (b *Batch) PutKeyed(rows []KeyedRow) {
 	}
 }
 
+// putKeyedSection writes keyed IDs of one window and section, by merging a bundle into the row of each of their
+// partitions.
 func (b *Batch) putKeyedSection(rows []KeyedRow) {
 	order, ends := b.keyed.sort(b.stores.keyedHash, rows)
 	begin := uint32(0)
@@ -155,6 +158,7 @@ func (b *Batch) putKeyedSection(rows []KeyedRow) {
 	}
 }
 
+// appendKeyedBundle appends a bundle with the keyed IDs at the positions in rows that order lists.
 func appendKeyedBundle(dst []byte, rows []KeyedRow, order []uint32) []byte {
 	dst = append(dst, keyedVersion)
 	dst = codec.AppendU16(dst, uint16(len(order)))

@@ -22,6 +22,7 @@ type Ledger struct {
 // groupsVersion is the version of the ledger's rows that end with numbers of groups.
 const groupsVersion = rowVersion + 1
 
+// ledgerVersion returns the version of a ledger row, which depends on whether it records a number of groups.
 func ledgerVersion(groups uint16) byte {
 	if groups == 0 {
 		return rowVersion

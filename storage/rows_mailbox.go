@@ -223,6 +223,7 @@ func (n *Names) Seek(from string) string {
 // Next moves to the next name and returns it. It returns "" at the end and after an error.
 func (n *Names) Next() string { return n.currentName(n.iter.Next()) }
 
+// currentName returns the mailbox name at the iterator, or "" if found is false.
 func (n *Names) currentName(found bool) string {
 	if !found {
 		return ""
@@ -339,6 +340,7 @@ func (b *Batch) DeleteMailbox(m *Mailbox, s *MailboxState) {
 	}
 }
 
+// deleteMailboxRows deletes all rows of a mailbox in one table, as one range.
 func (b *Batch) deleteMailboxRows(table byte, number uint64) {
 	var to [maxKey]byte
 	b.deleteRange(b.key(table).u64(number), newKey(to[:], b.group, table).u64(number+1))
@@ -356,6 +358,7 @@ func (r Reader) MailboxByID(id [16]byte) (Mailbox, error) {
 	return r.readMailboxByIndexKey(r.key(k[:], tableID).bytes(id[:]))
 }
 
+// readMailboxByIndexKey reads the mailbox number under a key of the name or ID index, and returns that mailbox.
 func (r Reader) readMailboxByIndexKey(k key) (Mailbox, error) {
 	var number uint64
 	err := getRow(r.state, k, func(row []byte) (err error) {

@@ -32,6 +32,7 @@ func (id LedgerID) Name() string { return hex.EncodeToString(id[:8]) }
 // Omissions is a set of omitted ledger entries.
 type Omissions map[LedgerID]bool
 
+// addRow decodes the row of an omission and adds its ledger ID to the set.
 func (o *Omissions) addRow(row []byte) error {
 	if *o == nil {
 		*o = Omissions{}

@@ -224,6 +224,8 @@ func (p *Peeked) Stalls() bool {
 	return s.Stalls(p.Parked != nil && p.Parked.SealedMinutes != 0)
 }
 
+// blocksKey reports whether a message is dead, was handed back or is delayed, and so would hold up the later messages
+// of its ordering key.
 func (p *Peeked) blocksKey() bool { return p.Stalls() || p.State == SpanDelayed }
 
 // KeyBlockers returns up to limit blockers that wanted accepts, from the first messages of some indexes. Use it on a

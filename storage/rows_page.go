@@ -138,6 +138,8 @@ func (p *Page) appendFields(dst []byte) []byte {
 	return dst
 }
 
+// findOrAddHolder returns the position of a lease's principal and receiver in parties, and appends them if they are
+// new.
 func findOrAddHolder(parties []leaseHolder, l *PageLease) ([]leaseHolder, int) {
 	who := leaseHolder{l.Principal, l.Receiver}
 	for i := range parties {
@@ -203,6 +205,7 @@ const (
 	spanAttempts = 1 << 7
 )
 
+// flags returns the bits that say which optional fields follow in the span's encoding.
 func (s *Span) flags() (f byte) {
 	if s.State == SpanDone {
 		return 0
@@ -225,6 +228,8 @@ func (s *Span) flags() (f byte) {
 	return f
 }
 
+// appendState appends the fields that the span's state needs, and then its counts and times that differ from the
+// defaults.
 func (s *Span) appendState(dst []byte) []byte {
 	switch s.State {
 	case SpanDone:
@@ -261,6 +266,7 @@ func (p *Page) decode(row []byte) error {
 	return wrapDamaged("page", r.Done())
 }
 
+// read decodes a page without its version byte, and fails r unless the encoding is canonical.
 func (p *Page) read(r *codec.Reader) {
 	parties := make([]leaseHolder, r.Count(PageSeqs, 32))
 	for i := range parties {
@@ -298,6 +304,7 @@ func (p *Page) read(r *codec.Reader) {
 	p.checkEncoding(r)
 }
 
+// readPageLease decodes one lease of a page, and returns it with the position of its holder in parties.
 func readPageLease(r *codec.Reader, parties []leaseHolder) (l PageLease, who int) {
 	copy(l.ID[:], r.Take(8))
 	who = r.Length(PageSeqs)
@@ -332,6 +339,7 @@ func readPageLease(r *codec.Reader, parties []leaseHolder) (l PageLease, who int
 	return l, who
 }
 
+// readSpan decodes one span of a page. next is the position after the previous span, to which its start is relative.
 func readSpan(r *codec.Reader, next int) (s Span) {
 	head := r.U8()
 	const flags = spanFailures | spanAttempts | spanFailed | spanCrashes | spanReceived
@@ -410,6 +418,8 @@ func (p *Page) Normalize() bool {
 	return leases || acked
 }
 
+// renumberRefs drops the items to which no span in the given state refers, orders the others by their first reference,
+// and updates the spans. It reports whether anything changed.
 func renumberRefs[T any](items []T, spans []Span, state SpanState) (_ []T, changed bool) {
 	if len(items) == 0 {
 		return items, false

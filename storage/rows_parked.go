@@ -123,6 +123,7 @@ func (a *Parked) Keys() (keys ParkedKeys) {
 	return keys
 }
 
+// keysOfLease returns the index keys that a parked message has because it is under the lease l.
 func (a *Parked) keysOfLease(l *PageLease) (keys ParkedKeys) {
 	if !l.Spilled {
 		return ParkedKeys{{ParkedLeased, uint64(l.DeadlineMillis), a.Seq}}

@@ -222,7 +222,7 @@ func (r Reader) Retained(number, seq uint64) (*Retained, error) {
 	return nil, ErrNotFound
 }
 
-// searchRetained searches the retained messages of a mailbox, which are in the order of their entries.
+// searchRetained reports a mailbox's retained messages whose bodies are in the wanted entries.
 func (l *liveSearch) searchRetained(r Reader, number uint64, s *MailboxState) (err error) {
 	first := s.Features.Retained.First / BlockSeqs
 	skip := sort.Search(int(s.Next/BlockSeqs-first), func(i int) bool {
@@ -304,7 +304,8 @@ func (r Reader) Trimmed(number uint64, t Retention) (Trim, error) {
 // nearly the order of their numbers, so the newest one is among these.
 const trimmedBlocks = 256
 
-// appendLastBlocks appends the numbers of the blocks that precede a key in its index.
+// appendLastBlocks appends the numbers of up to trimmedBlocks retained blocks that precede a key in its index, the
+// nearest first.
 func (r Reader) appendLastBlocks(blocks []uint64, number uint64, before ParkedKey) (_ []uint64, err error) {
 	iter, err := r.state.NewIter(&pebble.IterOptions{
 		LowerBound: r.key(nil, tableParkedOrder).parked(number, ParkedKey{Order: before.Order}),

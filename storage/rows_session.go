@@ -207,6 +207,7 @@ func (r Reader) Session(day uint32, number uint64, id [16]byte) (Session, error)
 	return r.readSession(dayKey(k[:], r.group, day, number, sessionHeader, id))
 }
 
+// readSession reads the session header under a key, and returns a copy that the caller may keep.
 func (r Reader) readSession(k key) (s Session, err error) {
 	err = getRow(r.state, k, func(row []byte) error {
 		err := s.decode(row)

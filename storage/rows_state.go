@@ -186,6 +186,7 @@ func (s *MailboxState) optionalCounts() [8]*uint64 {
 	}
 }
 
+// appendInline appends the producers, addresses and head page that are stored inside the state row.
 func (s *MailboxState) appendInline(dst []byte) []byte {
 	dst = codec.AppendUvarint(dst, uint64(len(s.Producers)))
 	for i := range s.Producers {
@@ -258,6 +259,7 @@ func (s *MailboxState) decode(row []byte) error {
 	return wrapDamaged("mailbox state", r.Done())
 }
 
+// readInline decodes the producers, addresses and head page that are stored inside the state row.
 func (s *MailboxState) readInline(r *codec.Reader) {
 	for range r.Count(maxInline, 27) {
 		p := InlineProducer{Sender: r.Array16()}
@@ -324,8 +326,8 @@ type taggedCount struct {
 	count *uint64
 }
 
-// updateTaggedCounts calls fn with the tagged counts, in ascending order of their tags. A tag never changes its
-// meaning.
+// updateTaggedCounts calls fn with each tagged count, in ascending order of their tags, and stores the result in the
+// count if it differs. A tag never changes its meaning.
 func (s *MailboxState) updateTaggedCounts(fn func(tag uint8, count uint64) uint64) {
 	for _, c := range [...]taggedCount{
 		// Priorities have the tags 1 to 9.

@@ -46,6 +46,7 @@ func (r Reader) Statements(start []byte, fn func(StatementID, []byte) error) err
 	return r.scanStatements(r.key(nil, tableStatement).bytes(start).u8(0), r.key(nil, tableStatement+1), fn)
 }
 
+// scanStatements calls fn with the ID and the bytes of each statement whose key is in [from, to).
 func (r Reader) scanStatements(from, to []byte, fn func(StatementID, []byte) error) error {
 	return r.scan(from, to, func(k, row []byte) error {
 		reader := codec.NewReader(row)
@@ -109,6 +110,7 @@ func (r Reader) AllWithdrawals() ([]Withdrawal, error) {
 	return r.scanWithdrawals(r.key(nil, tableWithdrawal))
 }
 
+// scanWithdrawals returns the withdrawals whose keys begin with prefix.
 func (r Reader) scanWithdrawals(prefix []byte) (all []Withdrawal, err error) {
 	err = r.scan(prefix, prefixEnd(prefix), func(_, row []byte) error {
 		reader := codec.NewReader(row)

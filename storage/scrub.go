@@ -33,8 +33,8 @@ func (s *Stores) Scrub(ctx context.Context, groups int, wait func() error) error
 	return nil
 }
 
-// scrubPrefix compacts the rows with a prefix until their remnants are gone. Rows that are deleted meanwhile do not
-// count, or it might never end.
+// scrubPrefix compacts the rows with a prefix until no table has their deleted or replaced values. It calls wait
+// between attempts. Rows that are deleted meanwhile do not count, or it might never end.
 func (s *Stores) scrubPrefix(ctx context.Context, k Kind, prefix []byte, wait func() error) error {
 	db := s.dbs[k]
 	left, err := s.findRemnants(ctx, k, prefix, nil)
@@ -113,7 +113,8 @@ func (s *Stores) listTableFiles(k Kind, options ...pebble.SSTablesOption) (names
 	return names, err
 }
 
-// eachValueInTable calls look with every value with a prefix in a table, whatever has become of it since.
+// eachValueInTable reads a table file directly, and calls look with every value whose key has the prefix, even if the
+// value has since been deleted or replaced.
 func (s *Stores) eachValueInTable(
 	ctx context.Context, k Kind, name string, prefix []byte, look func(key, value []byte) error,
 ) error {

@@ -52,6 +52,7 @@ func (d *NodeSnapshot) Applied(group uint16) (Applied, error) {
 	return lowerApplied(d.from[State], d.from[Keys], group)
 }
 
+// lowerApplied returns the applied position of a group in state/ or in keys/, whichever is lower.
 func lowerApplied(state, keys pebble.Reader, group uint16) (Applied, error) {
 	inState, err := readApplied(state, group)
 	if err != nil {
@@ -194,6 +195,8 @@ func (s *Stores) Missing(group uint16) (Missing, error) { return readMissing(s.d
 // Missing is like [Stores.Missing] for the reader's group.
 func (r Reader) Missing() (Missing, error) { return readMissing(r.state, r.group) }
 
+// readMissing returns the range of a group's entries whose bodies this node may lack. It is empty if there is no such
+// row.
 func readMissing(state pebble.Reader, group uint16) (m Missing, err error) {
 	err = getRow(state, missingKey(group), func(row []byte) error {
 		r := codec.NewReader(row)
@@ -212,6 +215,8 @@ func readMissing(state pebble.Reader, group uint16) (m Missing, err error) {
 // of state/.
 func (s *Stores) SetMissing(group uint16, m Missing) error { return putMissing(s.dbs[State], group, m) }
 
+// putMissing writes the range of a group's entries whose bodies this node may lack, or deletes the row if the range is
+// empty.
 func putMissing(db *pebble.DB, group uint16, m Missing) error {
 	if m.From >= m.To {
 		return db.Delete(missingKey(group), pebble.NoSync)

@@ -66,6 +66,8 @@ func (p *Split) Add(page []byte) error {
 	return cmp.Or(err, p.commit())
 }
 
+// routeRow writes one row of a backup to the heir that owns its mailbox, or to all heirs if it is about the whole
+// group. rest is the key without its group and table.
 func (p *Split) routeRow(table byte, rest, k, row []byte) error {
 	to, number := &p.heirs[0], uint64(0)
 	switch at, numbered := mailboxNumberOffset(table); {
@@ -122,6 +124,7 @@ func mailboxNumberOffset(table byte) (offset int, ok bool) {
 	return 0, false
 }
 
+// assignMailbox records which heir gets a mailbox, by its name. It fails if the name belongs to no heir of this group.
 func (p *Split) assignMailbox(number uint64, name string) error {
 	i := int(p.groupOf(name)) - int(p.heirs[0].group)
 	if i < 0 || i >= len(p.heirs) {
@@ -131,8 +134,10 @@ func (p *Split) assignMailbox(number uint64, name string) error {
 	return nil
 }
 
+// heirOf returns the heir that gets a mailbox's rows. That is the first heir for a deleted mailbox.
 func (p *Split) heirOf(number uint64) *heir { return cmp.Or(p.owners[number], &p.heirs[0]) }
 
+// addKeyed collects a keyed ID for the heir of its mailbox, and writes that heir's IDs once there are enough.
 func (p *Split) addKeyed(id *KeyedRow) error {
 	to := p.heirOf(id.Mailbox)
 	if to.keyed = append(to.keyed, *id); len(to.keyed) >= keyedAtOnce {
@@ -141,15 +146,18 @@ func (p *Split) addKeyed(id *KeyedRow) error {
 	return nil
 }
 
+// putRow adds a row to the heir's batch, under the heir's group.
 func (h *heir) putRow(table byte, rest, row []byte) {
 	h.keepError(h.state.Set(h.key(table).bytes(rest), row, nil))
 }
 
+// writeKeyed adds the collected keyed IDs to the heir's batch.
 func (h *heir) writeKeyed() {
 	h.PutKeyed(h.keyed)
 	h.keyed = h.keyed[:0]
 }
 
+// commit commits the batches of all heirs, and returns the first error.
 func (p *Split) commit() (err error) {
 	for _, h := range p.heirs {
 		err = cmp.Or(err, h.commitState())

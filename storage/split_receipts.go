@@ -59,6 +59,7 @@ func (r *receiptSplit) heirWith(group uint16, id [16]byte) (in uint16, err error
 	return in, ignoreNotFound(err)
 }
 
+// retarget changes the group of a receipt's target to the heir that now has the mailbox.
 func (r *receiptSplit) retarget(t *ReceiptTarget) (err error) {
 	t.Group, err = r.heirWith(t.Group, t.ID)
 	return err

@@ -89,6 +89,7 @@ func runGuarded(do func() error) error {
 	return <-ended
 }
 
+// createStore creates one empty store with its format row, flushes it and closes it. It fails if the store exists.
 func createStore(o Options, k Kind) (err error) {
 	fs := o.FS(k)
 	if err := fs.MkdirAll(o.path(k), 0o700); err != nil {
@@ -163,6 +164,7 @@ func Open(o Options) (_ *Stores, err error) {
 	return s, nil
 }
 
+// readKeyedHash loads the multipliers of the hash that partitions keyed IDs from state/.
 func (s *Stores) readKeyedHash() error {
 	s.keyedHash = new(keyedHash)
 	err := getRow(s.dbs[State], keyedHashKey(), s.keyedHash.decode)
@@ -234,6 +236,7 @@ func checkStoreExists(o Options, k Kind) error {
 	return nil
 }
 
+// checkFormat returns [ErrFormat] unless a store's format row has this build's version and the expected kind.
 func checkFormat(db *pebble.DB, k Kind) error {
 	row, closer, err := db.Get(formatKey())
 	if errors.Is(err, pebble.ErrNotFound) {
@@ -376,7 +379,7 @@ func (s *Stores) Metrics() []Metrics {
 	return out
 }
 
-// wrapDamaged wraps an error of a row's decoder.
+// wrapDamaged wraps a decoder's error in [ErrDamaged] with the name of the row. It returns nil if err is nil.
 func wrapDamaged(row string, err error) error {
 	if err == nil {
 		return nil
@@ -387,9 +390,10 @@ func wrapDamaged(row string, err error) error {
 // expectRowVersion reads a row's version byte, and fails r unless it is rowVersion.
 func expectRowVersion(r *codec.Reader) { expectVersion(r, rowVersion) }
 
+// expectVersion reads a row's version byte, and fails r unless it is want.
 func expectVersion(r *codec.Reader, want uint8) { readVersion(r, want, want) }
 
-// readVersion reads the version of a row that may have one of several.
+// readVersion reads and returns a row's version byte, and fails r unless it is one of the known ones.
 func readVersion(r *codec.Reader, known ...uint8) uint8 {
 	v := r.U8()
 	if !slices.Contains(known, v) {

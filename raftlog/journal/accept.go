@@ -2,9 +2,9 @@ package journal
 
 import "fmt"
 
-// validateRequest checks a request against everything that was accepted before, and records in fences what it changes.
-// A refused request changes nothing. A term or vote that the group already has is accepted, and there is nothing to
-// write.
+// validateRequest checks a request against all requests that were accepted before, durable or not, and records its
+// effect on the group's term, vote and base. A refused request changes nothing. A term or vote that the group already
+// has is accepted, but leaves nothing to write.
 func (w *writer) validateRequest(r *request) error {
 	if r.prior != nil && r.prior.refused != nil {
 		return r.prior.refused
@@ -37,8 +37,8 @@ func (w *writer) validateRequest(r *request) error {
 	return err
 }
 
-// validateDrop refuses to drop a segment that a log has entries in. If the segment is gone already, there is nothing to
-// write.
+// validateDrop returns ErrNeeded if a log still has entries in the segment that rec drops. If the segment is already
+// gone, it clears rec, so that nothing is written.
 func (w *writer) validateDrop(rec *record) error {
 	if _, there := findClosed(w.j.closed, rec.index); !there {
 		*rec = record{}
@@ -53,6 +53,7 @@ func (w *writer) validateDrop(rec *record) error {
 	return nil
 }
 
+// acceptBase raises the group's base to that of the request. It returns ErrStale if that would lower it.
 func (f *acceptedState) acceptBase(r *request) error {
 	if r.control.index < f.base {
 		return fmt.Errorf("lowering the base to %d from %d: %w", r.control.index, f.base, ErrStale)
@@ -61,7 +62,9 @@ func (f *acceptedState) acceptBase(r *request) error {
 	return nil
 }
 
-// acceptVote completes the record: a new term keeps the last vote, and a vote raises the current term to its own.
+// acceptVote checks that a new term or vote does not move backwards, stores it in f, and rewrites the request's record
+// to hold both. A new term keeps the last vote, and a vote raises the current term to its own. If nothing changes, it
+// clears the record.
 func (w *writer) acceptVote(f *acceptedState, r *request) error {
 	rec, now := &r.control, f.ballot
 	next := now
@@ -89,7 +92,8 @@ func (w *writer) acceptVote(f *acceptedState, r *request) error {
 	return nil
 }
 
-// checkVotesFit refuses terms and votes that the mark could not hold.
+// checkVotesFit returns ErrTooLarge if the terms and votes of all groups would not fit in the mark once group has the
+// ballot next.
 func (w *writer) checkVotesFit(group uint16, next ballot) error {
 	m := mark{votes: map[uint16]ballot{group: next}}
 	for id, f := range w.groups {

@@ -90,13 +90,16 @@ func parseChunkHeader(b []byte) (chunkHeader, error) {
 	return h, r.Done()
 }
 
-// sealedBytes is the length of header, nonce, ciphertext and tag together; diskBytes includes the padding.
+// sealedBytes returns the length of the chunk's header, nonce, ciphertext and tag together.
 func (h *chunkHeader) sealedBytes() int { return chunkHeaderBytes + atrest.Overhead + int(h.length) }
-func (h *chunkHeader) diskBytes() int   { return roundUp(h.sealedBytes()) }
 
-// end is where the next chunk begins.
+// diskBytes returns the length of the chunk on disk, including its padding.
+func (h *chunkHeader) diskBytes() int { return roundUp(h.sealedBytes()) }
+
+// end returns the offset in the segment at which the next chunk begins.
 func (h *chunkHeader) end() uint32 { return h.place + uint32(h.diskBytes()) }
 
+// roundUp rounds n up to a multiple of the sector size.
 func roundUp(n int) int { return (n + unitBytes - 1) / unitBytes * unitBytes }
 
 // chunkAAD appends the additional data that a chunk is sealed with: its whole header.

@@ -5,6 +5,21 @@
 // terms and votes, truncations and bases. A group's base is the first index that its log retains after compaction. The
 // package must not depend on a Raft library, on the meaning of an entry's data, or on any other store.
 //
+// # Flow of a write
+//
+// A method of [Group] adds a request to the queue. One writer goroutine takes all waiting requests, validates them
+// (accept.go), encrypts their records into chunks (packer.go), and writes and syncs the flush (writer.go). Only then
+// does it publish the changes to readers and answer the requests. A second goroutine prepares the spare files that
+// become the next segments (segment_spares.go). Readers run on their callers' goroutines (read.go).
+//
+// An offset in a segment is called a place. The mark is a small file that records how far the journal is durable.
+//
+// # Locks
+//
+// Journal.mu guards the state that readers see. Once the journal is open, only the writer changes that state, so the
+// writer reads it without the lock. The queue, the spares, the cache of handles and the statistics each have their own
+// mutex. These mutexes never nest, and none is held during a write or a sync.
+//
 // # Invariants
 //
 //   - A change survives any crash once its call has returned without an error. An entry that was never acknowledged is

@@ -82,7 +82,7 @@ func writeNewFile(o *Options, name string, b []byte) error {
 	return nil
 }
 
-// renameDurably gives a synced file its real name and makes that durable.
+// renameDurably renames a file in the journal's directory and syncs the directory.
 func renameDurably(o *Options, temp, name string) error {
 	if err := o.FS.Rename(o.path(temp), o.path(name)); err != nil {
 		return fmt.Errorf("renaming %s: %w", temp, err)

@@ -56,6 +56,7 @@ func (osFS) OpenWrite(name string) (File, error) {
 	return simulatedFile{f}, nil
 }
 
+// wrapFile adapts an open file on a real or a simulated disk to the journal's [File] interface.
 func wrapFile(f files.File) File {
 	if real, ok := f.(*os.File); ok {
 		return &osFile{File: real}
@@ -146,7 +147,7 @@ func sizeOf(f files.File) (int64, error) {
 	return info.Size(), nil
 }
 
-// writeZeros reserves space where the system has no call for it.
+// writeZeros fills the first sizeBytes of a file with zeros. It reserves space on systems that cannot preallocate.
 func writeZeros(f *os.File, sizeBytes int64) error {
 	zeros := make([]byte, min(sizeBytes, 1<<20))
 	for off := int64(0); off < sizeBytes; off += int64(len(zeros)) {

@@ -43,7 +43,8 @@ func (g *Group) Begin(entries []Entry, done func(error)) bool {
 	return g.j.enqueueIfSpace(requests[0])
 }
 
-// buildAppendRequests checks entries and turns them into requests.
+// buildAppendRequests checks the order and the sizes of entries, and divides them into write requests of about
+// appendBytes each.
 func (g *Group) buildAppendRequests(entries []Entry) ([]*request, error) {
 	for i := range entries {
 		if i > 0 && entries[i].Index <= entries[i-1].Index {
@@ -96,6 +97,7 @@ func (g *Group) SetVote(term uint64, candidate string) error {
 	return g.writeControlRecord(record{kind: recordVote, voteTerm: term, candidate: candidate})
 }
 
+// writeControlRecord writes a vote, truncation or base record for the group, and waits until it is durable.
 func (g *Group) writeControlRecord(rec record) error {
 	rec.group = g.id
 	return g.j.queue.submitAndWait(newControl(rec))
@@ -130,7 +132,8 @@ func (g *Group) Base() (first, prevTerm uint64) {
 	return readGroupValues(g, func(s *groupState) (uint64, uint64) { return s.base, s.baseTerm })
 }
 
-// readGroupValues reads two values of the group's durable state.
+// readGroupValues calls take with the group's durable state under the read lock, and returns its two results. A group
+// that was never written has an empty state.
 func readGroupValues[A, B any](g *Group, take func(*groupState) (A, B)) (A, B) {
 	g.j.mu.RLock()
 	defer g.j.mu.RUnlock()

@@ -47,6 +47,8 @@ const (
 	defaultVerifyBytes   = 256 << 20
 )
 
+// applyDefaults fills in the defaults, and returns an error if a required option is missing or the segment size is out
+// of range.
 func (o *Options) applyDefaults() error {
 	if o.Dir == "" || o.Ring == nil {
 		return errors.New("journal: a directory and a key ring are required")
@@ -107,6 +109,7 @@ func newJournal(o Options) *Journal {
 // reported earlier has lost data.
 func (j *Journal) Reach() (began, now uint64) { return j.began, j.reached.Load() }
 
+// encodePosition combines a segment number and an offset into one number that grows with the journal.
 func encodePosition(segment uint64, end uint32) uint64 { return segment<<32 | uint64(end) }
 
 // start starts the goroutines that write and reserve segments.
@@ -131,8 +134,8 @@ func (j *Journal) Group(id uint16) *Group {
 // and a third cannot be taken while it is filled with zeros.
 const spareForBegin = 3
 
-// enqueueIfSpace queues a request if it is certain to find space: together with all others that are not answered it
-// fills at most half a segment.
+// enqueueIfSpace queues a request for the writer and returns true if it is certain to find disk space: there are enough
+// spare segments, and all unanswered requests together fill at most half a segment.
 func (j *Journal) enqueueIfSpace(r *request) bool {
 	if !j.spares.enoughForBegin() {
 		return false
@@ -167,7 +170,7 @@ func (f *failure) err() error {
 	return f.set
 }
 
-// fail poisons the journal with the first failure of a write or sync.
+// fail disables the journal after a failed write or sync, and calls Options.Fatal. Only the first call has an effect.
 func (j *Journal) fail(cause error) {
 	j.failure.once.Do(func() {
 		j.failure.mu.Lock()

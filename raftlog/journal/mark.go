@@ -116,6 +116,7 @@ func parseMark(b []byte) (*mark, error) {
 	return m, nil
 }
 
+// areNamesUnique reports whether no name is empty or occurs twice.
 func areNamesUnique(names []string) bool {
 	seen := map[string]bool{"": true}
 	for _, n := range names {
@@ -127,6 +128,7 @@ func areNamesUnique(names []string) bool {
 	return true
 }
 
+// markAAD returns the additional data that binds an encrypted mark to its slot in the file.
 func markAAD(slot int) []byte { return codec.PAE(markLabel, []byte{byte(slot)}) }
 
 // markFile is the open mark.
@@ -212,7 +214,7 @@ func (f *markFile) write(m mark) error {
 	return nil
 }
 
-// openMark opens the mark for writing and returns what it says.
+// openMark opens the mark file for writing, and returns it with its newest valid mark.
 func openMark(o *Options) (*markFile, *mark, error) {
 	path := o.path(markName)
 	f, err := o.FS.OpenWrite(path)

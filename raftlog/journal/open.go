@@ -80,7 +80,8 @@ func Open(o Options) (*Journal, error) {
 	return j, nil
 }
 
-// recover reads the newest segment, checks the older ones, and starts a new segment with whatever was not durable yet.
+// recover rebuilds the journal's state after a restart. It replays the newest segment, checks it against the mark,
+// verifies the older segments, and starts a new segment with the records that were not known to be durable.
 func (j *Journal) recover(files listing, file *markFile, m *mark) error {
 	last, err := openSegment(&j.o, files.segments[len(files.segments)-1])
 	if err != nil {
@@ -115,8 +116,8 @@ func (j *Journal) recover(files listing, file *markFile, m *mark) error {
 	return j.resumeInNewSegment(r, tail, files, file)
 }
 
-// resumeInNewSegment writes the new segment and the mark that names it, and frees the space that the previous segment
-// did not use.
+// resumeInNewSegment ends a recovery. It writes a new segment with the records in tail, renews the mark, frees unused
+// space and starts the journal's goroutines. It first checks that the logs cover what the stores have applied.
 func (j *Journal) resumeInNewSegment(r *replay, tail []record, files listing, file *markFile) error {
 	last := r.segment
 	state, err := j.previewState(tail)
@@ -167,8 +168,8 @@ func (j *Journal) resumeInNewSegment(r *replay, tail []record, files listing, fi
 	return nil
 }
 
-// previewState returns the state as it will be once tail is applied, so that damage is found before anything is
-// written.
+// previewState returns the state that the journal would have after the records in tail, without changing its own.
+// Recovery uses it to find damage before anything is written.
 func (j *Journal) previewState(tail []record) (*logState, error) {
 	if len(tail) == 0 {
 		return j.state, nil
@@ -186,7 +187,8 @@ func (j *Journal) previewState(tail []record) (*logState, error) {
 	return copied.state, nil
 }
 
-// checkApplied compares the groups' logs with what the stores have applied.
+// checkApplied returns a [DamagedError] if a group's log ends before the index that the stores have applied, or has
+// later entries but lacks the next one.
 func (s *logState) checkApplied(path string, applied map[uint16]uint64) error {
 	for _, id := range sortedKeys(applied) {
 		index, last := applied[id], uint64(0)
@@ -231,7 +233,7 @@ func (j *Journal) trimClosedSegments() error {
 // trimShare says that a segment is trimmed if more than 1/trimShare of it is unused.
 const trimShare = 8
 
-// trimSegment frees the space that a closed segment reserved and did not use. Nothing reads that space.
+// trimSegment truncates the file of a closed segment to end, which frees the space that it reserved and did not use.
 func trimSegment(o *Options, number uint64, end int64) error {
 	f, err := o.FS.OpenWrite(o.path(segmentName(number)))
 	if err != nil {
@@ -247,7 +249,8 @@ func trimSegment(o *Options, number uint64, end int64) error {
 	return nil
 }
 
-// checkMark compares what was recovered with the mark: a journal that ends before its mark has lost something.
+// checkMark returns a [DamagedError] if the replayed journal ends before the mark's durable point, or has an older term
+// or vote than the mark. If the mark proves that the last flush was durable, it applies that flush's records.
 func checkMark(o *Options, m *mark, r *replay) error {
 	if m.segment > r.segment.number {
 		return &DamagedError{File: o.path(segmentName(m.segment)), Reason: "the mark refers to a missing segment"}

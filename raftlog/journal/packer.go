@@ -60,14 +60,16 @@ func (p *packer) closeChunk() {
 	}
 }
 
-// padToPage fills up a flush, whose last chunk must be closed, so that the next flush begins at a multiple of
-// pageBytes.
+// padToPage appends a chunk of zeros, so that the next flush begins at a multiple of pageBytes. The last chunk must be
+// closed.
 func (p *packer) padToPage() {
 	if over := p.place() % pageBytes; over > 0 {
 		p.sealChunk(chunkFill, zeroPage[:pageBytes-over-chunkHeaderBytes-atrest.Overhead])
 	}
 }
 
+// sealChunk encrypts plain as the next chunk of the flush, chained to the previous chunk's tag, and appends it to the
+// buffer.
 func (p *packer) sealChunk(kind chunkKind, plain []byte) {
 	h := chunkHeader{kind: kind, length: uint32(len(plain)), place: p.place(), durable: p.start, prev: p.prev}
 	p.header = h.append(p.header[:0])

@@ -24,17 +24,19 @@ type request struct {
 	voted   bool
 }
 
-// answer ends the wait of the caller.
+// answer completes the request with its result, and deducts its size from the queue's total.
 func (r *request) answer(err error) {
 	r.refused = err
 	r.held.Add(-int64(r.diskBytes()))
 	r.done(err)
 }
 
+// newAppend returns a request that appends entries to a group's log. bytes is the size of their records.
 func newAppend(group uint16, entries []Entry, bytes int) *request {
 	return &request{group: group, entries: entries, bytes: bytes, records: len(entries)}
 }
 
+// newControl returns a request that writes one vote, truncation, base or drop record.
 func newControl(rec record) *request {
 	return &request{group: rec.group, control: rec, bytes: 64 + len(rec.candidate), records: 1}
 }
@@ -52,7 +54,7 @@ type queue struct {
 	heldBytes atomic.Int64 // upper bound of what all unanswered requests take on disk
 }
 
-// submitAndWait adds requests and waits for their answers. It returns the first error.
+// submitAndWait queues requests for the writer, waits for all their results, and returns the first error.
 func (q *queue) submitAndWait(requests ...*request) error {
 	answers := make(chan error, len(requests))
 	for _, r := range requests {
@@ -73,7 +75,8 @@ func (q *queue) submitAndWait(requests ...*request) error {
 // add adds requests. It returns false if the queue is closed.
 func (q *queue) add(requests ...*request) bool { return q.addWithin(math.MaxInt64, requests...) }
 
-// addWithin is add, but returns false if the unanswered requests would then take more than limitBytes.
+// addWithin queues requests and wakes the writer. It returns false instead if the queue is closed, or if the unanswered
+// requests would then take more than limitBytes on disk.
 func (q *queue) addWithin(limitBytes int64, requests ...*request) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -91,6 +94,7 @@ func (q *queue) addWithin(limitBytes int64, requests ...*request) bool {
 	return true
 }
 
+// signal wakes the writer without blocking.
 func (q *queue) signal() {
 	select {
 	case q.wake <- struct{}{}:

@@ -37,6 +37,7 @@ func (g *Group) locate(index uint64) (location, error) {
 	return location{segment: number, closed: at}, nil
 }
 
+// findClosed finds the closed segment with a number in a list that is sorted by number.
 func findClosed(closed []closedSegment, number uint64) (closedSegment, bool) {
 	lo, hi := 0, len(closed)
 	for lo < hi {
@@ -53,9 +54,9 @@ func findClosed(closed []closedSegment, number uint64) (closedSegment, bool) {
 	return closed[lo], true
 }
 
-// withEntry calls use with an entry's segment and its place there, and returns the result of use. A segment may be
-// given up while it is read, because its last entries were cut or written again elsewhere. An error of such a segment
-// is not damage, and visit looks for the entry again.
+// withEntry calls use with the open segment file and the slot of an entry, and returns the result. A segment may be
+// released while it is read, because its last entries were compacted or copied elsewhere. An error from such a segment
+// is not damage, so withEntry then looks for the entry again.
 func (g *Group) withEntry(index uint64, use func(*handle, slot) error) error {
 	for {
 		h, at, err := g.acquireEntry(index)
@@ -76,8 +77,8 @@ func (g *Group) withEntry(index uint64, use func(*handle, slot) error) error {
 	}
 }
 
-// acquireEntry returns an entry's segment, which the caller must release, and its place there. After an error, the
-// location still says which segment that is.
+// acquireEntry returns the handle of an entry's segment, which the caller must release, and the entry's position in it.
+// After an error, the location still says which segment that is.
 func (g *Group) acquireEntry(index uint64) (*handle, location, error) {
 	h, at, err := g.acquireSegment(index)
 	if err != nil || at.closed.number == 0 {
@@ -92,7 +93,8 @@ func (g *Group) acquireEntry(index uint64) (*handle, location, error) {
 	return h, at, nil
 }
 
-// acquireSegment finds the segment of an entry, and opens it if it is closed and not in the cache.
+// acquireSegment returns the handle of the segment that contains an entry, which the caller must release. It opens a
+// closed segment that is not in the cache.
 func (g *Group) acquireSegment(index uint64) (*handle, location, error) {
 	// The open segment is always in the cache. But after locate it may be closed and leave the cache: then look again.
 	for range 2 {
@@ -111,7 +113,7 @@ func (g *Group) acquireSegment(index uint64) (*handle, location, error) {
 	return nil, location{}, ErrClosed
 }
 
-// loadSegment opens a closed segment and its index.
+// loadSegment opens a closed segment, reads its index and adds both to the cache. The caller must release the handle.
 func (j *Journal) loadSegment(c closedSegment) (*handle, error) {
 	s, err := openSegment(&j.o, c.number)
 	if err != nil {
@@ -158,8 +160,8 @@ func (g *Group) Entry(index uint64) (e Entry, err error) {
 	return e, nil
 }
 
-// isAtOrAboveBase reports whether an entry with this index belongs to the log. One below the base is at most still in a
-// segment.
+// isAtOrAboveBase reports whether an index has not been compacted from the log. An entry below the base may still be
+// readable in its segment.
 func (g *Group) isAtOrAboveBase(index uint64) bool {
 	base, _ := g.Base()
 	return index >= base
@@ -221,7 +223,7 @@ var readBuffers = sync.Pool{New: func() any {
 	return &readBuffer{disk: make([]byte, chunkBytes), plain: make([]byte, 0, roomBytes), aad: make([]byte, 0, 128)}
 }}
 
-// readData opens the chunks that hold data[off:off+n] of an entry.
+// readData reads and decrypts n bytes at offset off of an entry's data. It reads only the chunks that contain them.
 func (s *segmentFile) readData(group uint16, at slot, off, n int) ([]byte, error) {
 	b := readBuffers.Get().(*readBuffer)
 	defer readBuffers.Put(b)
@@ -239,8 +241,8 @@ func (s *segmentFile) readData(group uint16, at slot, off, n int) ([]byte, error
 	return s.readLongEntry(b, group, at, off, n)
 }
 
-// readLongEntry is readData for an entry that has chunks of its own. All but the last are full, so each place can be
-// computed.
+// readLongEntry reads and decrypts n bytes at offset off of an entry that spans several chunks. All but its last chunk
+// are full, so their positions can be computed.
 func (s *segmentFile) readLongEntry(b *readBuffer, group uint16, at slot, off, n int) ([]byte, error) {
 	// If all data of a chunk is wanted, the chunk is opened into the result.
 	data := make([]byte, 0, n)
@@ -291,7 +293,8 @@ func (s *segmentFile) checkEntryRecord(group uint16, at slot, plain []byte) erro
 	return nil
 }
 
-// decryptChunkAt appends the plaintext of the chunk at a place to dst.
+// decryptChunkAt reads the chunk at an offset in the segment, and appends its plaintext to dst. It returns a
+// [DamagedError] if the chunk is invalid or of another kind.
 func (s *segmentFile) decryptChunkAt(b *readBuffer, place uint32, kind chunkKind, dst []byte) ([]byte, error) {
 	n, err := s.file.ReadAt(b.disk[:chunkBytes], int64(place))
 	if err != nil && !errors.Is(err, io.EOF) {

@@ -59,6 +59,8 @@ func (j *Journal) Outdated() (old Outdated, err error) {
 	return old, errors.Join(err, j.failure.err())
 }
 
+// checkFileKey returns the size of a journal file, and whether it is encrypted with an older data key than the active
+// one.
 func (j *Journal) checkFileKey(name string) (size int64, outdated bool, err error) {
 	f, err := j.o.FS.Open(j.o.path(name))
 	if err != nil {

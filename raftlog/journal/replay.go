@@ -29,7 +29,8 @@ type replay struct {
 	finished  bool   // the index has been seen
 }
 
-// startReplay reads the state block. A segment gets its name only when that is durable, so any fault in it is damage.
+// startReplay begins to replay a segment by reading its state block. withData keeps the data of entries. A segment gets
+// its name only when that block is durable, so any fault in it is damage.
 func startReplay(s *segmentFile, withData bool) (*replay, error) {
 	r := &replay{segment: s, chunks: newChunkReader(s), records: assembler{withData: withData}, next: firstPlace}
 	for r.block == nil {
@@ -46,7 +47,9 @@ func startReplay(s *segmentFile, withData bool) (*replay, error) {
 	return r, nil
 }
 
-// readNextChunk reads the next chunk. It returns a tornError if there is no valid one.
+// readNextChunk reads the next chunk, checks that it continues the chain of tags, and collects its records. If the
+// chunk begins a new flush, the previous flush was durable and its records are applied. The first result is not nil if
+// there is no valid chunk.
 func (r *replay) readNextChunk() (*tornError, error) {
 	c, err := r.chunks.read(r.next)
 	var torn *tornError
@@ -79,6 +82,8 @@ func (r *replay) readNextChunk() (*tornError, error) {
 	return nil, nil
 }
 
+// collectRecord loads the segment's first record as its state block, and adds a copy of each later record to the
+// pending ones.
 func (r *replay) collectRecord(l *locatedRecord) error {
 	if r.block == nil {
 		return r.loadStateBlock(l)
@@ -96,6 +101,8 @@ func (r *replay) collectRecord(l *locatedRecord) error {
 	return nil
 }
 
+// loadStateBlock parses the first record of a segment, which must be that segment's state block, and makes it the
+// replay's initial state.
 func (r *replay) loadStateBlock(l *locatedRecord) error {
 	if l.kind != recordState {
 		return fmt.Errorf("%w: %v record before the state block", errRecord, l.kind)
@@ -124,6 +131,8 @@ func (r *replay) applyPending() error {
 	return nil
 }
 
+// applyRecord applies a durable record to the replayed state. If it is the segment's index, it checks the index against
+// that state instead.
 func (r *replay) applyRecord(l *locatedRecord) error {
 	if r.finished {
 		return fmt.Errorf("%w: %v record after the index", errRecord, l.kind)
@@ -142,7 +151,8 @@ func (r *replay) applyRecord(l *locatedRecord) error {
 	return nil
 }
 
-// readToEnd reads on to end. Everything below end was durable, so whatever is missing there is damage.
+// readToEnd replays a closed segment up to the offset end and applies all its records. Everything below end was
+// durable, so whatever is missing there is damage.
 func (r *replay) readToEnd(end uint32) error {
 	for r.next < end {
 		torn, err := r.readNextChunk()
@@ -159,8 +169,8 @@ func (r *replay) readToEnd(end uint32) error {
 	return r.applyPending()
 }
 
-// readTail reads on until there is no valid chunk, and leaves the records of the last flush in pending. It drops an
-// unfinished record at the end, which was never acknowledged.
+// readTail replays the newest segment until there is no valid chunk, and leaves the records of the last flush pending.
+// It drops an unfinished record at the end, which was never acknowledged.
 func (r *replay) readTail() error {
 	for {
 		torn, err := r.readNextChunk()
@@ -173,9 +183,9 @@ func (r *replay) readTail() error {
 	}
 }
 
-// checkBeyondTear checks everything after the first place without a valid chunk. Valid chunks of the same flush may be
-// there: a power cut can leave any part of what was being written. A chunk that states a higher durable point proves
-// damage.
+// checkBeyondTear scans the segment after the first invalid chunk, to tell a torn write from damage. Valid chunks of
+// the same flush may be there, because a power cut can leave any part of a write. A chunk with a higher durable point
+// proves damage, which is returned as a [DamagedError].
 func (r *replay) checkBeyondTear(torn *tornError) error {
 	size, err := r.segment.file.Size()
 	if err != nil {

@@ -136,7 +136,8 @@ func (a *assembler) parseChunk(c *chunk, visit func(*locatedRecord) error) error
 	return r.Err()
 }
 
-// beginLongRecord starts a record that goes on in the next chunks.
+// beginLongRecord starts to collect a record that continues in the next chunks. front is its data in the first chunk,
+// which it must fill alone.
 func (a *assembler) beginLongRecord(l *locatedRecord, front []byte, chunkLength int) error {
 	if l.off != 0 || chunkLength != roomBytes {
 		return fmt.Errorf("%w: %v record is longer than its chunk", errRecord, l.kind)
@@ -152,8 +153,12 @@ func (a *assembler) beginLongRecord(l *locatedRecord, front []byte, chunkLength 
 // maxAhead bounds how much memory is allocated for a record by its length alone, before its bytes have been read.
 const maxAhead = 1 << 20
 
+// keepsData reports whether the data of the current long record is collected. That of entries is skipped unless
+// withData is set.
 func (a *assembler) keepsData() bool { return a.withData || a.long.kind != recordEntry }
 
+// continueLongRecord adds a continuation chunk to the current long record, and calls visit if that completes the
+// record.
 func (a *assembler) continueLongRecord(c *chunk, visit func(*locatedRecord) error) error {
 	if len(c.plain) != min(a.missingBytes, roomBytes) {
 		return fmt.Errorf("%w: unexpected continuation of %d bytes", errRecord, len(c.plain))

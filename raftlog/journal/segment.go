@@ -37,6 +37,8 @@ type listing struct {
 	mark     bool
 }
 
+// listFiles returns the segments, the spares and the mark that are in the journal's directory. It returns ErrEmpty if
+// there is neither a segment nor a mark.
 func listFiles(o *Options) (listing, error) {
 	var l listing
 	names, err := o.FS.List(o.Dir)
@@ -97,7 +99,8 @@ func openSegment(o *Options, number uint64) (*segmentFile, error) {
 	return s, nil
 }
 
-// openSealed checks the header of a sealed file. head is the header and the zeros that pad it.
+// openSealed verifies the header of an encrypted journal file, and returns the cipher for its contents. head is the
+// header and the zeros that pad it.
 func openSealed(o *Options, path, name string, head []byte) (*atrest.File, error) {
 	sealed, err := o.Ring.OpenFile(atrest.ModeJournal, o.Store, head[:atrest.HeaderSize], name)
 	if errors.Is(err, atrest.ErrDamaged) {

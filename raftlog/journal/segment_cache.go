@@ -30,7 +30,7 @@ type handles struct {
 	shut  bool // the journal is closed: nothing is kept any more
 }
 
-// get returns the segment if it is in the cache.
+// get returns a cached segment with a reference that the caller must release, or nil if it is not cached.
 func (h *handles) get(number uint64) *handle {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -43,7 +43,7 @@ func (h *handles) get(number uint64) *handle {
 	return found
 }
 
-// pin adds the open segment, which stays until seal.
+// pin adds the open segment to the cache, from which it is not evicted before markClosed.
 func (h *handles) pin(s *segmentFile) {
 	h.insert(&handle{segmentFile: s, pinned: true})
 }
@@ -58,6 +58,8 @@ func (h *handles) add(s *segmentFile, index segmentIndex) *handle {
 	return h.insert(&handle{segmentFile: s, index: index, bytes: index.memoryBytes()})
 }
 
+// insert adds a handle to the cache, evicts others if necessary, and returns it with a reference. If the segment is
+// already cached, it closes the new file and returns the cached handle.
 func (h *handles) insert(n *handle) *handle {
 	h.mu.Lock()
 	var close []*handle
@@ -80,7 +82,7 @@ func (h *handles) insert(n *handle) *handle {
 	return n
 }
 
-// markClosed turns the pinned segment into a closed one with that index.
+// markClosed unpins the segment that was open, and attaches its index.
 func (h *handles) markClosed(number uint64, index segmentIndex) {
 	h.mu.Lock()
 	n := h.open[number]
@@ -116,7 +118,7 @@ func (h *handles) evict() []*handle {
 	return closed
 }
 
-// drop removes a segment that was given up.
+// drop removes a released segment from the cache. Its file is closed once nobody uses it.
 func (h *handles) drop(number uint64) {
 	h.mu.Lock()
 	var closed []*handle
@@ -132,7 +134,7 @@ func (h *handles) drop(number uint64) {
 	closeHandles(closed)
 }
 
-// release gives a reference back.
+// release gives up a reference to a handle, and closes the file if that was the last reference to an evicted one.
 func (h *handles) release(n *handle) {
 	h.mu.Lock()
 	n.refs--

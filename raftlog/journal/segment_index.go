@@ -68,6 +68,7 @@ func parseIndex(b []byte) (segmentIndex, error) {
 	return x, nil
 }
 
+// readSlots decodes n entry positions of a segment index, and fails r unless their indexes and offsets increase.
 func readSlots(r *codec.Reader, n int) []slot {
 	slots := make([]slot, 0, n)
 	var before slot

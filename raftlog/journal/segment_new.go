@@ -20,7 +20,7 @@ type activeSegment struct {
 	fillDecided bool // it is decided whether to fill the next segment
 }
 
-// segmentBuilder makes a segment. Everything in it is durable before the file gets its name. So whoever sees the name
+// segmentBuilder creates a segment. Everything in it is durable before the file gets its name. So whoever sees the name
 // may rely on all of it, and a crash before that leaves the journal as it was.
 type segmentBuilder struct {
 	o      *Options
@@ -39,6 +39,8 @@ type segmentBuilder struct {
 // placement is where a record is in its segment.
 type placement struct{ place, off uint32 }
 
+// build turns the spare file into a new segment: it writes the state block and the tail, syncs them, renames the file,
+// and returns it open for appending.
 func (b *segmentBuilder) build() (*activeSegment, error) {
 	name := segmentName(b.number)
 	sealed, header, err := b.o.Ring.NewFile(atrest.ModeJournal, b.o.Store, chunkLog2, name)
@@ -72,7 +74,8 @@ func (b *segmentBuilder) build() (*activeSegment, error) {
 	return s, nil
 }
 
-// write writes the header with the state block, and then tail as a flush of its own.
+// write writes and syncs the file header with the state block, and then the records of the tail as a separate flush. It
+// records the segment's end and last tag in s.
 func (b *segmentBuilder) write(f File, sealed *atrest.File, header []byte, s *activeSegment) error {
 	var p packer
 	block := stateBlock{number: b.number, madeSeconds: unixSeconds(s.made), closed: b.closed, state: b.state}

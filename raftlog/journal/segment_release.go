@@ -58,7 +58,8 @@ func (j *Journal) Unpin() {
 	j.queue.signal()
 }
 
-// releaseSegments gives up the files of dropped segments, and begins a new segment if Roll or Unpin has asked for that.
+// releaseSegments starts a new segment if [Journal.Roll] or [Journal.Unpin] has asked for one, and then releases the
+// files of the segments that no longer hold entries.
 func (w *writer) releaseSegments() error {
 	if w.j.roll.Swap(false) || w.j.unpin.Swap(false) && len(w.readIdleEntries()) > 0 {
 		if err := w.rollSegment(0); err != nil && !errors.Is(err, ErrNoSpace) {
@@ -81,9 +82,9 @@ func (w *writer) releaseSegments() error {
 	return nil
 }
 
-// releaseUnusedSegments forgets the closed segments that hold no entries, and lets their files be used again, and also
-// those of leftovers: segments that were given up before a restart. Everything else in such a segment, terms and votes
-// included, is in the state block of every later one.
+// releaseUnusedSegments removes the closed segments without entries from the journal, and passes their files on to be
+// recycled or deleted. It does the same with leftovers, which were released before a restart. Everything else in such a
+// segment, including terms and votes, is in the state block of every later one.
 func (j *Journal) releaseUnusedSegments(leftovers []uint64) {
 	j.mu.Lock()
 	used, gone := j.state.segmentsInUse(j.active), slices.Clone(leftovers)
@@ -139,8 +140,8 @@ func (s *logState) findIdleGroups(newest uint64) (idle []uint16) {
 	return slices.DeleteFunc(idle, func(id uint16) bool { return s.groups[id].liveRuns()[0].segment >= low })
 }
 
-// readIdleEntries returns the entries to write again in the next segment, so that a group which hardly ever writes does
-// not keep the segments of those that do.
+// readIdleEntries returns the entries of idle groups, to be copied into the next segment. Otherwise a group that hardly
+// ever writes would keep old segments from being dropped.
 func (w *writer) readIdleEntries() (tail []record) {
 	left := maxFlushBytes
 	for _, id := range w.j.state.findIdleGroups(w.active.number) {
@@ -156,7 +157,8 @@ func (w *writer) readIdleEntries() (tail []record) {
 	return tail
 }
 
-// readAllEntries reads all entries of the log, or none if they are more than limit bytes.
+// readAllEntries returns all entries of the log as records, with the size of their data. It returns none if they exceed
+// limit bytes.
 func (g *Group) readAllEntries(limit int) (entries []record, size int, err error) {
 	s := g.j.state.groups[g.id]
 	for _, r := range s.liveRuns() {

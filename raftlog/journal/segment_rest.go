@@ -32,6 +32,7 @@ func (s *spares) targetCount() int {
 	return s.o.SpareSegments
 }
 
+// countAtRest returns how many spare segments a resting journal needs to cover restBytes.
 func (s *spares) countAtRest() int { return int((restBytes + s.o.SegmentBytes - 1) / s.o.SegmentBytes) }
 
 // enoughForBegin reports whether the entries that Begin takes are certain to find space.

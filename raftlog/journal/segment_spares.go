@@ -58,8 +58,8 @@ func newSpares(o *Options, there []uint64) *spares {
 	return s
 }
 
-// obtain returns a spare, a filled one if there is any. If there is none, or none that is large enough, it reserves one
-// now.
+// obtain returns the name of a spare file with at least sizeBytes for the next segment, preferably a zero-filled one.
+// If there is none, it creates one, which may fail with ErrNoSpace.
 func (s *spares) obtain(sizeBytes int64) (name string, err error) {
 	defer s.signal()
 	s.mu.Lock()
@@ -90,7 +90,8 @@ func (s *spares) obtain(sizeBytes int64) (name string, err error) {
 	return name, err
 }
 
-// reserveSpare makes a spare of that size.
+// reserveSpare creates a spare file with sizeBytes of preallocated space and returns its name. It returns ErrNoSpace if
+// the disk is full.
 func reserveSpare(o *Options, number uint64, sizeBytes int64) (string, error) {
 	name := spareName(number)
 	f, err := o.FS.Create(o.path(name), sizeBytes)
@@ -111,8 +112,8 @@ func reserveSpare(o *Options, number uint64, sizeBytes int64) (string, error) {
 // space that was written before is faster to sync.
 const reusedShare = 8
 
-// queueForReuse takes segments that were given up. They become spares until there are keep spares; the rest is removed,
-// and so are the spares beyond that number, which a longer journal has left.
+// queueForReuse hands released segments to the goroutine that manages spares. They become spares until there are keep
+// spares. The rest are deleted, and so are any spares beyond that number, which a longer journal has left.
 func (s *spares) queueForReuse(numbers []uint64, keep int) {
 	if len(numbers) == 0 {
 		return
@@ -124,7 +125,8 @@ func (s *spares) queueForReuse(numbers []uint64, keep int) {
 	s.signal()
 }
 
-// recycleReleased turns given-up segments into spares. Their bytes mean nothing under the next segment's key.
+// recycleReleased turns the queued released segments into spares or deletes them, and keeps those that are busy for a
+// later attempt. Their old bytes mean nothing under the next segment's key.
 func (s *spares) recycleReleased() error {
 	s.mu.Lock()
 	used := s.released
@@ -150,6 +152,8 @@ func (s *spares) recycleReleased() error {
 	return s.o.FS.SyncDir(s.o.Dir)
 }
 
+// recycleSegment renames the file of a released segment to a spare. It deletes the file instead if there are enough
+// spares or the file was trimmed.
 func (s *spares) recycleSegment(segment string) error {
 	s.mu.Lock()
 	enough := len(s.ready) >= s.keep
@@ -197,6 +201,7 @@ func (s *spares) requestZeroFill(within time.Duration) {
 	s.signal()
 }
 
+// signal wakes the goroutine that manages spares, without blocking.
 func (s *spares) signal() {
 	select {
 	case s.wake <- struct{}{}:
@@ -206,7 +211,8 @@ func (s *spares) signal() {
 
 func (s *spares) stop() { close(s.quit) }
 
-// run keeps as many spares as the options say until stop is called.
+// run recycles, deletes, reserves and zero-fills spare segments whenever it is woken, until stop is called. It retries
+// later if the disk is full. Any other error fails the journal.
 func (s *spares) run(j *Journal) {
 	defer close(s.done)
 	for {
@@ -261,6 +267,7 @@ func (s *spares) replenish() error {
 	}
 }
 
+// add puts a spare on the list of those that are ready for use.
 func (s *spares) add(r spare) {
 	s.mu.Lock()
 	s.ready = append(s.ready, r)
@@ -302,6 +309,8 @@ func (s *spares) zeroFillOne() error {
 	return nil
 }
 
+// writeZerosSlowly overwrites a spare with zeros in small synced steps with pauses between them, so that it hardly
+// delays flushes.
 func (s *spares) writeZerosSlowly(name string, pause time.Duration) error {
 	f, err := s.o.FS.OpenWrite(s.o.path(name))
 	if err != nil {
@@ -322,8 +331,8 @@ func (s *spares) writeZerosSlowly(name string, pause time.Duration) error {
 	return err
 }
 
-// pauseFill waits between two steps of a fill, and returns the next pause. That is the least one if other work is
-// waiting. If the load has risen and a spare was taken, pause replaces that at once.
+// pauseFill waits for d between two steps of a zero fill, and returns the next pause. If other work is waiting, it
+// replaces any spares that were taken and returns the shortest pause.
 func (s *spares) pauseFill(d time.Duration) time.Duration {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -338,6 +347,7 @@ func (s *spares) pauseFill(d time.Duration) time.Duration {
 	return d
 }
 
+// setNoSpace records whether the disk was too full to reserve a segment, and logs each change.
 func (s *spares) setNoSpace(full bool) {
 	s.mu.Lock()
 	was := s.noSpace

@@ -78,7 +78,7 @@ func (s *logState) dropSegment(segment uint64) error {
 	return nil
 }
 
-// runsInSegment returns the range of runs that are in a closed segment.
+// runsInSegment returns the range [from, to) of the group's runs that lie in a closed segment.
 func (g *groupState) runsInSegment(segment uint64) (from, to int) {
 	from = sort.Search(len(g.runs), func(i int) bool { return g.runs[i].segment >= segment })
 	for to = from; to < len(g.runs) && g.runs[to].segment == segment; to++ {

@@ -65,6 +65,8 @@ func (b *stateBlock) encode() []byte {
 	return dst
 }
 
+// encode appends the group's term, vote, base and runs to a state block. position maps a segment's number to its place
+// in the block's table.
 func (g *groupState) encode(dst []byte, position map[uint64]uint64) []byte {
 	dst = codec.AppendU64(dst, g.term)
 	dst = codec.AppendU64(dst, g.voteTerm)
@@ -116,6 +118,7 @@ func parseStateBlock(b []byte) (*stateBlock, error) {
 	return block, nil
 }
 
+// readGroupState decodes one group of a state block. closed is the block's table of segments.
 func readGroupState(r *codec.Reader, closed []closedSegment) *groupState {
 	g := &groupState{term: r.U64(), voteTerm: r.U64(), candidate: string(r.Bytes8()), base: r.U64(), baseTerm: r.U64()}
 	if g.voteTerm > g.term || g.base == 0 {

@@ -55,6 +55,7 @@ type stats struct {
 	end int64
 }
 
+// countFlush adds a flush with its size and its fsync time to the statistics. end is the new end of the open segment.
 func (s *stats) countFlush(bytes, records int, end uint32, took time.Duration) {
 	bucket := len(fsyncBounds)
 	for i, bound := range fsyncBounds {
@@ -86,7 +87,7 @@ func (s *stats) countMarkWrite() {
 	s.s.Marks++
 }
 
-// countNewSegment notes that a new segment is open; rolled says that another one was ended for it.
+// countNewSegment records the end of a newly opened segment, and counts a roll if another segment was closed for it.
 func (s *stats) countNewSegment(end uint32, rolled bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -40,6 +40,8 @@ type chainLink struct {
 	known  bool
 }
 
+// verifySegment checks that a closed segment precedes next and contains the given runs, and caches its index. whole
+// reads all of it. The result is the link for checking the segment before it.
 func (j *Journal) verifySegment(c closedSegment, next chainLink, runs map[uint16][]run, whole bool) (chainLink, error) {
 	s, err := openSegment(&j.o, c.number)
 	if err != nil {
@@ -102,6 +104,8 @@ func inspectSegment(s *segmentFile, c closedSegment, whole bool) (inspection, se
 	return seen, index, err
 }
 
+// checkRunsPresent returns a [DamagedError] unless the index of a closed segment contains every entry of the given
+// runs.
 func checkRunsPresent(s *segmentFile, c closedSegment, index segmentIndex, runs map[uint16][]run) error {
 	for id, rs := range runs {
 		for _, r := range rs {
@@ -125,6 +129,7 @@ func loadIndex(s *segmentFile, c closedSegment) (segmentIndex, error) {
 	return index, err
 }
 
+// rebuildIndex replays all of a closed segment, and returns the positions of its entries and the tags at its two ends.
 func rebuildIndex(s *segmentFile, c closedSegment) (segmentIndex, inspection, error) {
 	r, err := startReplay(s, false)
 	if err != nil {

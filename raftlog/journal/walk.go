@@ -47,6 +47,8 @@ func Walk(o Options, visit func(Item) error) error {
 	return nil
 }
 
+// describeMark returns the [Walk] item for the mark file. Its note has the mark's contents, or says why they cannot be
+// read.
 func describeMark(o *Options, there bool) Item {
 	item := Item{File: markName, What: "mark"}
 	if !there {
@@ -76,6 +78,8 @@ func describeMark(o *Options, there bool) Item {
 	return item
 }
 
+// walkSegment calls visit with a segment, with each of its chunks and records, and with the reason why its valid data
+// ends.
 func walkSegment(o *Options, number uint64, visit func(Item) error) error {
 	name := segmentName(number)
 	s, err := openSegment(o, number)
@@ -116,6 +120,7 @@ func walkSegment(o *Options, number uint64, visit func(Item) error) error {
 	}
 }
 
+// describeRecord returns the [Walk] item for a record in the named file.
 func describeRecord(name string, l *locatedRecord) Item {
 	item := Item{
 		File: name, Offset: int64(l.place), What: l.kind.String(), Group: l.group, Index: l.index, Term: l.term,
@@ -127,6 +132,7 @@ func describeRecord(name string, l *locatedRecord) Item {
 	return item
 }
 
+// describeStateBlock returns a one-line summary of an encoded state block, or the text of its parse error.
 func describeStateBlock(body []byte) string {
 	block, err := parseStateBlock(body)
 	if err != nil {

@@ -27,7 +27,7 @@ type writer struct {
 	packer packer
 	done   chan struct{}
 
-	// fences has what the next request of each group is checked against. Every accepted request counts, durable or not.
+	// groups has what the next request of each group is checked against. Every accepted request counts, durable or not.
 	groups map[uint16]*acceptedState
 
 	taken          []*request
@@ -39,7 +39,7 @@ type writer struct {
 	timer             *time.Timer
 }
 
-// acceptedState is what the next record of a group is checked against.
+// acceptedState is a group's term, vote and base after all accepted requests, whether or not they are durable yet.
 type acceptedState struct {
 	ballot
 	base uint64
@@ -60,6 +60,8 @@ func newWriter(j *Journal, active *activeSegment) *writer {
 	return w
 }
 
+// run flushes the queued requests in batches and runs the maintenance, until the queue is closed. It then closes the
+// open segment.
 func (w *writer) run() {
 	defer close(w.done)
 	defer w.timer.Stop()
@@ -106,7 +108,8 @@ func countRequestsInFlush(rs []*request) int {
 	return len(rs)
 }
 
-// flush makes the requests durable and answers every one of them.
+// flush writes and syncs the requests, in a new segment if the open one is full, shows their changes to readers, and
+// answers each request. A failed write disables the journal.
 func (w *writer) flush(rs []*request) {
 	if err := w.j.failure.err(); err != nil {
 		refuseRequests(rs, err)
@@ -153,8 +156,8 @@ func (w *writer) hasRoom(size int) bool {
 // segment can be reserved.
 const controlBytes = 16 << 10
 
-// refuseEntries refuses requests with entries, and others that no longer fit. It returns the rest, such as terms, votes
-// and truncations.
+// refuseEntries answers with ErrNoSpace all appends, and any other request that no longer fits in the open segment. It
+// returns the remaining requests, such as terms, votes and truncations.
 func (w *writer) refuseEntries(rs []*request) []*request {
 	left := w.active.reserved - int64(w.active.end) - int64(w.active.entries*slotDiskBytes)
 	kept := make([]*request, 0, len(rs))
@@ -196,13 +199,15 @@ func (w *writer) writeRequests(rs []*request, bound int) error {
 	return w.writePacked()
 }
 
+// packRecord adds a record to the current flush, and remembers its position for publishRecords.
 func (w *writer) packRecord(rec record) {
 	place, off := w.packer.addRecord(&rec)
 	rec.data = nil
 	w.pendingRecords = append(w.pendingRecords, pendingRecord{rec, placement{place, off}})
 }
 
-// writePacked writes and syncs the packed flush.
+// writePacked writes the packed flush to the open segment and syncs it. It then advances the durable position, and
+// schedules the next write of the mark.
 func (w *writer) writePacked() error {
 	began := time.Now()
 	if err := writeFull(w.active.file, w.packer.buf, int64(w.active.end)); err != nil {
@@ -240,7 +245,7 @@ func (a *activeSegment) worthFilling() bool {
 	return int64(a.end-a.initialEnd) < int64(a.flushes)*fillBelowBytes
 }
 
-// publishRecords shows readers what the flush has changed.
+// publishRecords applies the records of a durable flush to the state that readers see.
 func (w *writer) publishRecords() {
 	w.j.mu.Lock()
 	defer w.j.mu.Unlock()
@@ -259,7 +264,8 @@ func (w *writer) publishRecords() {
 	clear(w.pendingRecords)
 }
 
-// answerAccepted answers the accepted requests; terms and votes only after the mark has them as well.
+// answerAccepted completes the requests of a durable flush. It writes the mark before it completes those that set a
+// term or a vote.
 func (w *writer) answerAccepted() {
 	voted := false
 	for _, r := range w.accepted {
@@ -280,8 +286,8 @@ func (w *writer) answerAccepted() {
 	clear(w.accepted)
 }
 
-// runMaintenance writes the mark and ends the segment when they are due, and gives up segments that are no longer
-// needed.
+// runMaintenance starts a new segment if the open one is too old, releases unused segments, and writes the mark if it
+// is due.
 func (w *writer) runMaintenance(now time.Time) {
 	if w.j.failure.err() != nil {
 		w.markDue = time.Time{}
@@ -304,7 +310,7 @@ func (w *writer) runMaintenance(now time.Time) {
 	}
 }
 
-// nextMark returns what the mark should say now.
+// nextMark returns a mark with the current durable point and the terms and votes of all groups.
 func (w *writer) nextMark() mark {
 	m := mark{segment: w.active.number, durable: w.active.end, votes: make(map[uint16]ballot)}
 	for id, g := range w.j.state.groups {
@@ -315,7 +321,7 @@ func (w *writer) nextMark() mark {
 	return m
 }
 
-// writeMark makes the mark say what is durable. A failure poisons the journal.
+// writeMark writes and syncs a mark with the current durable point, terms and votes. A failure disables the journal.
 func (w *writer) writeMark() error {
 	began := time.Now()
 	if err := w.mark.write(w.nextMark()); err != nil {
@@ -328,7 +334,8 @@ func (w *writer) writeMark() error {
 	return nil
 }
 
-// closeFiles ends the open segment in good order and closes the writer's files.
+// closeFiles closes the open segment with its index, writes the last mark, and closes the mark file. It writes nothing
+// if the journal has failed.
 func (w *writer) closeFiles() {
 	if w.j.failure.err() == nil {
 		if _, err := w.endSegment(); err != nil {

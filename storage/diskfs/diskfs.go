@@ -16,6 +16,7 @@ var Default vfs.FS = routed{vfs.Default}
 // routed overrides all methods of the embedded file system except those that only compute paths.
 type routed struct{ vfs.FS }
 
+// fsFor returns the file system of the simulated disk that has a path, or the real one if there is none.
 func (r routed) fsFor(path string) vfs.FS {
 	if d := files.DiskOf(path); d != nil {
 		return On(d)

@@ -105,6 +105,7 @@ type fileInfo struct{ fs.FileInfo }
 
 func (fileInfo) DeviceID() vfs.DeviceID { return vfs.DeviceID{} }
 
+// withDevice adapts the result of a Stat call to Pebble's FileInfo, with a zero device ID.
 func withDevice(info fs.FileInfo, err error) (vfs.FileInfo, error) {
 	if err != nil {
 		return nil, err

@@ -19,6 +19,7 @@ type chunkWriteFile struct {
 	unregister func()
 }
 
+// createChunks creates a table file at the path name that is encrypted in chunks and bound to the name base.
 func (fs *FS) createChunks(name, base string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	sealed, header, err := fs.ring.NewFile(atrest.ModeChunk, fs.store, fs.opts.ChunkLog2, boundName(base))
 	if err != nil {
@@ -50,6 +51,7 @@ func (f *chunkWriteFile) Sync() error { return f.syncWith(f.File.Sync) }
 
 func (f *chunkWriteFile) SyncData() error { return f.syncWith(f.File.SyncData) }
 
+// syncWith writes the buffered chunks and then calls sync. After any failure, it always returns that error.
 func (f *chunkWriteFile) syncWith(sync func() error) error {
 	if f.err == nil {
 		f.err = f.w.Flush()
@@ -94,6 +96,7 @@ type chunkReadFile struct {
 	unregister func()
 }
 
+// openChunks verifies the header of an open table file, and returns a handle that decrypts it.
 func (fs *FS) openChunks(name string, f vfs.File, fileSize int64) (vfs.File, error) {
 	header, err := readHeader(f)
 	if err != nil {
@@ -185,7 +188,8 @@ func (f *chunkReadFile) Close() error {
 	return f.File.Close()
 }
 
-// swapFile swaps files with a handle of the same plaintext that nobody else uses.
+// swapFile exchanges the underlying file with that of other, which has the same plaintext and no other user. It does
+// nothing if f is closed.
 func (f *chunkReadFile) swapFile(other *chunkReadFile) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -24,8 +24,8 @@ func (e *CorruptionError) Unwrap() error { return e.Err }
 // Is reports whether target is [pebble.ErrCorruption].
 func (e *CorruptionError) Is(target error) bool { return target == pebble.ErrCorruption }
 
-// annotateError adds the file's path to an error of package atrest. It returns every other error, io.EOF among them, as
-// it is.
+// annotateError adds the file's path to an error of package atrest, and turns damage into a [CorruptionError]. It
+// returns every other error, including io.EOF, unchanged.
 func annotateError(path string, err error) error {
 	switch {
 	case errors.Is(err, atrest.ErrDamaged):

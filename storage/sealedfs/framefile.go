@@ -92,6 +92,8 @@ func (f *frameWriteFile) SyncData() error {
 	return f.syncWith(f.File.SyncData)
 }
 
+// syncWith calls sync, and then records in the file that its frames are durable. After any failure, it always returns
+// that error. The caller holds the lock.
 func (f *frameWriteFile) syncWith(sync func() error) error {
 	if f.err == nil {
 		f.err = sync()
@@ -156,6 +158,8 @@ type frameReadFile struct {
 // closed.
 var tornLogTail = bytes.Repeat([]byte{0xff}, 32)
 
+// openFrames authenticates an open file in frame mode, and returns a handle that reads its plaintext. Only logs and
+// manifests that are not empty may lack their final frame.
 func (fs *FS) openFrames(name string, kind kind, f vfs.File) (vfs.File, error) {
 	frames, err := fs.scanFrames(name, f)
 	if err != nil {
@@ -181,6 +185,7 @@ func (fs *FS) openFrames(name string, kind kind, f vfs.File) (vfs.File, error) {
 	return opened, nil
 }
 
+// scanFrames verifies the header and all frames of a file, and returns a reader for their plaintext.
 func (fs *FS) scanFrames(name string, f vfs.File) (*atrest.Frames, error) {
 	header, err := readHeader(f)
 	if err != nil {

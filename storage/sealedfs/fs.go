@@ -129,6 +129,8 @@ func (fs *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	return opened, nil
 }
 
+// wrapForReading returns a handle that verifies and decrypts an open file in the layout that its name implies. It
+// returns a directory unchanged.
 func (fs *FS) wrapForReading(name string, f vfs.File) (vfs.File, error) {
 	info, err := f.Stat()
 	if err != nil || info.IsDir() {

@@ -14,6 +14,7 @@ const (
 	kindLock
 )
 
+// kindOf returns the kind of a Pebble file from its base name.
 func kindOf(base string) kind {
 	switch {
 	case base == "LOCK":

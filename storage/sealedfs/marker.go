@@ -69,6 +69,8 @@ func (fs *FS) verifyMarker(name string) error {
 	return fs.checkMarker(name, f, info.Size())
 }
 
+// checkMarker returns an error unless an open marker file has the right size, and was encrypted for this store under
+// this name.
 func (fs *FS) checkMarker(name string, f vfs.File, fileSize int64) error {
 	if fileSize != atrest.HeaderSize+atrest.Overhead {
 		return newCorruptionError(name, "the marker file has the wrong size")
@@ -84,6 +86,7 @@ func (fs *FS) checkMarker(name string, f vfs.File, fileSize int64) error {
 // emptyFile is a marker or a lock file. To Pebble it is empty, and Pebble may write nothing to it.
 type emptyFile struct{ readOnly }
 
+// checkLock returns a [CorruptionError] unless a lock file is empty.
 func checkLock(name string, fileSize int64) error {
 	if fileSize != 0 {
 		return newCorruptionError(name, "a lock file must be empty")

@@ -45,6 +45,8 @@ func (fs *FS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCateg
 	return fs.Create(newname, category)
 }
 
+// sameBoundName reports whether two paths have the same name for encryption, so that a file stays readable when it
+// moves from one to the other.
 func (fs *FS) sameBoundName(oldname, newname string) bool {
 	return boundName(fs.inner.PathBase(oldname)) == boundName(fs.inner.PathBase(newname))
 }

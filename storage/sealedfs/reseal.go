@@ -26,7 +26,7 @@ type handles struct {
 	open map[string][]vfs.File
 }
 
-// add notes a handle until forget is called.
+// add registers an open handle of a path, and returns the function that unregisters it.
 func (h *handles) add(path string, f vfs.File) (forget func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -80,6 +80,7 @@ func (fs *FS) Outdated(dir string) (map[string]int64, error) {
 	return found, fs.syncDirOrStayFailed(dir)
 }
 
+// checkFileKey returns the size of a file, and whether it is encrypted with an older data key than the active one.
 func (fs *FS) checkFileKey(path string) (size int64, outdated bool, err error) {
 	f, err := fs.inner.Open(path)
 	if err != nil {
@@ -153,7 +154,7 @@ func (fs *FS) isSupersededManifest(path string) bool {
 	return false
 }
 
-// replaceIfExists gives a copy the name of its original, if that is still there.
+// replaceIfExists renames the copy at temp to path. It fails if the original at path was removed meanwhile.
 func (fs *FS) replaceIfExists(temp, path string) error {
 	fs.names.Lock()
 	defer fs.names.Unlock()
@@ -166,6 +167,8 @@ func (fs *FS) replaceIfExists(temp, path string) error {
 // copyStep is how much of a table is copied before the disk is told to write it, so that no long sync holds up others.
 const copyStep = 512 << 10
 
+// resealTable replaces a table with a copy under the active data key, and switches its open readers to the copy. It
+// skips a table that is still being written.
 func (fs *FS) resealTable(ctx context.Context, path, base, temp string) error {
 	for _, f := range fs.handles.listOpen(path) {
 		if _, unfinished := f.(*chunkWriteFile); unfinished {
@@ -210,7 +213,8 @@ func (fs *FS) resealTable(ctx context.Context, path, base, temp string) error {
 	return nil
 }
 
-// resealFrames copies a file in frame mode. If Pebble still appends to it, as to its manifest, Pebble waits meanwhile.
+// resealFrames replaces a file in frame mode with a copy under the active data key. If Pebble still appends to the
+// file, as to its manifest, its writes wait meanwhile and then go to the copy.
 func (fs *FS) resealFrames(path, base, temp string) error {
 	var writer *frameWriteFile
 	for _, f := range fs.handles.listOpen(path) {
@@ -249,7 +253,8 @@ func (fs *FS) resealFrames(path, base, temp string) error {
 	return writer.err
 }
 
-// copyFrames returns a durable copy that is still open. It has a final frame if the original has one.
+// copyFrames writes the plaintext of frames to a new encrypted file at temp, syncs it, and returns it open. The copy
+// has a final frame if the original has one.
 func (fs *FS) copyFrames(frames *atrest.Frames, base, temp string) (*frameWriteFile, error) {
 	to, err := fs.createFrames(temp, base, vfs.WriteCategoryUnspecified)
 	if err != nil {
