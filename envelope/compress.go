@@ -66,7 +66,8 @@ func Decompress(packed []byte, size uint64) ([]byte, error) {
 // readLengthOption decodes an option's value, which must be a positive uvarint, into *into.
 func readLengthOption(value []byte, into *uint64) error {
 	r := codec.NewReader(value)
-	if *into = r.Uvarint(); *into == 0 || *into > math.MaxInt64 {
+	*into = r.Uvarint()
+	if *into == 0 || *into > math.MaxInt64 {
 		return errors.New("a length is out of range")
 	}
 	return r.Done()

@@ -66,7 +66,8 @@ func (s *ReceiveSession) SealError(message [16]byte, code uint32, text string) (
 	if err != nil {
 		return nil, err
 	}
-	if text = strings.ToValidUTF8(text, "\uFFFD"); len(text) > MaxErrorBytes {
+	text = strings.ToValidUTF8(text, "\uFFFD")
+	if len(text) > MaxErrorBytes {
 		text = strings.ToValidUTF8(text[:MaxErrorBytes], "")
 	}
 	inside := codec.AppendBytes16(nil, []byte(text))

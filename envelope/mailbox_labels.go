@@ -103,7 +103,8 @@ func parseLabels(signed []byte) (signedLabels, error) {
 	size, last := 0, ""
 	for range r.U8() {
 		key, value := r.Bytes(MaxLabelBytes), r.Bytes(MaxLabelBytes)
-		if size += len(key) + len(value); size > MaxLabelBytes || len(s.Values) == MaxLabels {
+		size += len(key) + len(value)
+		if size > MaxLabelBytes || len(s.Values) == MaxLabels {
 			r.Fail(codec.ErrLimit)
 		} else if string(key) <= last {
 			r.Fail(errors.New("the keys are not in ascending order"))

@@ -259,7 +259,8 @@ func (o *Options) setOption(tag byte, value []byte) error {
 		o.ReplyKey = new([32]byte(value)) // a copy, because it outlives the body
 	case tagHeaders:
 		var err error
-		if o.Headers, err = readHeaders(value); err != nil {
+		o.Headers, err = readHeaders(value)
+		if err != nil {
 			return err
 		}
 	case tagShared:

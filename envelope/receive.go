@@ -89,7 +89,8 @@ func (s *ReceiveSession) openInit(in sessionInit, to binding, exports exporter) 
 	if r.Done() != nil {
 		return badSeal("session is too short")
 	}
-	if s.sender, err = ParseStatement(statement); err != nil {
+	s.sender, err = ParseStatement(statement)
+	if err != nil {
 		return invalidContentError("sender", err)
 	}
 	if !verify(s.sender.Key, signature, labelSessionSig,

@@ -189,7 +189,8 @@ func (k *KeyRecord) encodeSigned() ([]byte, error) {
 	if err != nil {
 		return nil, ErrNotVerified
 	}
-	if b = append(b, k.signature[:]...); sha256.Sum256(b) != k.hash {
+	b = append(b, k.signature[:]...)
+	if sha256.Sum256(b) != k.hash {
 		return nil, ErrNotVerified
 	}
 	return b, nil

@@ -75,7 +75,8 @@ func (s *SendSession) open(id *Identity, rec *KeyRecord, number uint32, now time
 		return err
 	}
 	s.policy, s.notAfterUnix, s.now = rec.Policy, s.header.NotAfter.Unix(), time.Now
-	if s.init, err = sealInit(id, to, s.header, enc, exports, now); err != nil {
+	s.init, err = sealInit(id, to, s.header, enc, exports, now)
+	if err != nil {
 		return err
 	}
 	s.id = SessionID(rec.MailboxID, s.init)

@@ -73,7 +73,8 @@ func (g *Group) Fetch(ctx context.Context, index, term uint64, off, size int, go
 		if err == nil && len(b) == size && good(b) {
 			return b, nil
 		}
-		if denied = denied && (err == nil || errors.Is(err, errRefused)); err == nil {
+		denied = denied && (err == nil || errors.Is(err, errRefused))
+		if err == nil {
 			err = errors.New("the returned data does not match")
 		}
 		why = append(why, fmt.Errorf("node %s: %w", s.ID, err))

@@ -316,7 +316,8 @@ func (s *logStore) readSmallBody(index, term uint64, off, n int) ([]byte, bool) 
 	if at >= len(first) {
 		return nil, false
 	}
-	if first = first[at:]; n <= len(first) {
+	first = first[at:]
+	if n <= len(first) {
 		return first[:n:n], true
 	}
 	if next, rest := s.readPart(index, term, part+1, n), n-len(first); rest <= len(next) {

@@ -277,11 +277,13 @@ func (h *Host) answerRequest(p *peer, c *conn, f head, command any) {
 		p.storeReport(q)
 		response, err = h.ownReport(), nil
 	case bodyRequest:
-		if err = errRefused; h.admission(c.replica) == AdmitMember {
+		err = errRefused
+		if h.admission(c.replica) == AdmitMember {
 			response, err = h.serveBody(f.group, q)
 		}
 	case callRequest:
-		if err = errRefused; h.admission(c.replica) == AdmitMember {
+		err = errRefused
+		if h.admission(c.replica) == AdmitMember {
 			response, err = h.answerCall(p.node, q)
 		}
 	case reminder:

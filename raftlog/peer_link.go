@@ -368,7 +368,8 @@ func (l *link) startCall(q request) (*pendingCall, error) {
 	}
 	s := &pendingCall{link: l, typ: q.typ, answer: make(chan reply, 1)}
 	var ok bool
-	if s.id, ok = l.registerCall(c, s.answer); !ok {
+	s.id, ok = l.registerCall(c, s.answer)
+	if !ok {
 		return nil, errClosed
 	}
 	s.deadline = time.NewTimer(q.timeout)

@@ -145,7 +145,8 @@ func (q *proposalQueue) takeNextWaiting() (*Proposal, bool) {
 			q.retries = nil
 		case len(q.retries) == 0 && len(q.waiting) > 0:
 			p := q.waiting[0]
-			q.waiting[0], q.waiting = nil, q.waiting[1:]
+			q.waiting[0] = nil
+			q.waiting = q.waiting[1:]
 			q.submitted = append(q.submitted, submission{Proposal: p})
 			return p, true
 		default:
@@ -199,7 +200,8 @@ func (q *proposalQueue) settleOldest(h submission, err error) {
 	if q.ended {
 		return
 	}
-	q.submitted[0], q.submitted = submission{}, q.submitted[1:]
+	q.submitted[0] = submission{}
+	q.submitted = q.submitted[1:]
 	if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 		q.retries = append(q.retries, h.Proposal)
 	} else {

@@ -76,7 +76,8 @@ func nextVoteChange(servers []raft.Server, leader string, w Wanted, seen map[str
 			}
 			continue
 		}
-		switch voters++; {
+		voters++
+		switch {
 		case wanted && current:
 			staying = append(staying, s.ID)
 		case current:
@@ -162,7 +163,8 @@ func (g *Group) probeForVoteChange(servers []raft.Server, w Wanted, connected ma
 	for range servers {
 		at := <-replies
 		seen[nodeOf(at.replica)] = at
-		if next = nextVoteChange(servers, g.host.o.Replica, w, seen); next.kind == changePromote {
+		next = nextVoteChange(servers, g.host.o.Replica, w, seen)
+		if next.kind == changePromote {
 			break
 		}
 	}

@@ -76,7 +76,8 @@ func (f *appendPipeline) AppendEntries(args *raft.AppendEntriesRequest,
 		sentBytes += totalDataBytes(a.req.Entries)
 		more, ok := f.transport.logs.buildNextAppend(&a.req, last)
 		if !ok {
-			if args.Entries = a.req.Entries; len(args.Entries) > 0 {
+			args.Entries = a.req.Entries
+			if len(args.Entries) > 0 {
 				f.pacer.delayIfSpare(args.Entries[len(args.Entries)-1].Index, sentBytes)
 			}
 			return a, nil
@@ -99,7 +100,8 @@ func (f *appendPipeline) send(req raft.AppendEntriesRequest,
 		return nil, err
 	}
 	var err error
-	if a.pendingCall, err = f.transport.beginAppend(f.id, f.target, channelBulk, &a.req); err != nil {
+	a.pendingCall, err = f.transport.beginAppend(f.id, f.target, channelBulk, &a.req)
+	if err != nil {
 		return nil, err
 	}
 	f.sent <- a // does not block: every request in the channel holds a slot
@@ -120,7 +122,8 @@ func (f *appendPipeline) forwardReplies() {
 		case <-f.ended:
 			return
 		}
-		if a.err = awaitAppendReply(a.pendingCall, f.id, f.ended, a.resp); a.err != nil {
+		a.err = awaitAppendReply(a.pendingCall, f.id, f.ended, a.resp)
+		if a.err != nil {
 			// Raft learns of the failure from its next AppendEntries. Any answer, even an empty one, would make it
 			// believe that the follower lives.
 			f.end()

@@ -24,7 +24,8 @@ type commitNotice struct {
 // several such requests a second, besides its heartbeats.
 func (f *appendPipeline) isRepeat(args *raft.AppendEntriesRequest) bool {
 	before := f.lastNotice
-	if f.lastNotice = (commitNotice{}); len(args.Entries) > 0 {
+	f.lastNotice = commitNotice{}
+	if len(args.Entries) > 0 {
 		return false
 	}
 	select {
@@ -46,7 +47,8 @@ func (f *appendPipeline) isRepeat(args *raft.AppendEntriesRequest) bool {
 // grows, the connection dies or at most half the Raft timeout has passed. That keeps Raft's timer from waking an idle
 // leader.
 func (f *appendPipeline) sleepWhileIdle() {
-	if f.repeated++; f.repeated < idleAfterRepeats || f.lastNotice.commit < f.lastNotice.last {
+	f.repeated++
+	if f.repeated < idleAfterRepeats || f.lastNotice.commit < f.lastNotice.last {
 		return
 	}
 	last, grown := f.transport.logs.growth.watch()

@@ -122,7 +122,8 @@ func (s *Stores) hasRows(k Kind, group uint16) (bool, error) {
 
 // deleteGroup deletes a group's rows from one store, and reports whether there were any.
 func (s *Stores) deleteGroup(k Kind, group uint16) (had bool, err error) {
-	if had, err = s.hasRows(k, group); had && err == nil {
+	had, err = s.hasRows(k, group)
+	if had && err == nil {
 		from, to := groupBounds(group)
 		err = s.dbs[k].DeleteRange(from, to, pebble.NoSync)
 	}

@@ -81,7 +81,8 @@ func (r Reader) IsLive(m *Placed) (bool, error) { return newLiveness(r).isBodyLi
 func (s *Stores) PlantRows(group uint16, put func(*Batch)) error {
 	b := s.NewBatch(group)
 	defer b.Close()
-	if put(b); b.err != nil {
+	put(b)
+	if b.err != nil {
 		return b.err
 	}
 	return errors.Join(b.keys.Commit(pebble.NoSync), b.state.Commit(pebble.NoSync))

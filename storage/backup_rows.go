@@ -73,7 +73,8 @@ func (s *ErasureSearch) Add(page []byte) error {
 			}
 		case table == tableErasedName && len(rest) == 2+16:
 			var name ErasedName
-			if err = name.decode(row); s.names == nil {
+			err = name.decode(row)
+			if s.names == nil {
 				s.names = map[mailboxIn]ErasedName{}
 			}
 			s.names[mailboxIn{binary.BigEndian.Uint16(rest), [16]byte(rest[2:])}] = name

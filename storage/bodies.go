@@ -135,12 +135,14 @@ func (t *Relocation) Commit() error {
 	if len(t.list) == 0 || t.err != nil {
 		return t.err
 	}
-	if t.err = t.mergeOverlappingLists(); t.err != nil {
+	t.err = t.mergeOverlappingLists()
+	if t.err != nil {
 		return t.err
 	}
 	var k [maxKey]byte
 	t.row = t.list.append(t.row[:0])
-	if t.err = t.batch.Set(bodyKey(k[:], t.group, tableRelocation, &t.list[0].Address), t.row, nil); t.err == nil {
+	t.err = t.batch.Set(bodyKey(k[:], t.group, tableRelocation, &t.list[0].Address), t.row, nil)
+	if t.err == nil {
 		t.err = t.batch.Commit(pebble.NoSync)
 	}
 	t.batch.Reset()

@@ -110,7 +110,8 @@ func (s *salvage) copyInto(o Options, groups int) (copied int, err error) {
 		return 0, err
 	}
 	for _, k := range [...]Kind{State, Bodies} {
-		if s.new.dbs[k], err = pebble.Open(o.path(k), o.pebbleOptions(k, s.new.shared)); err != nil {
+		s.new.dbs[k], err = pebble.Open(o.path(k), o.pebbleOptions(k, s.new.shared))
+		if err != nil {
 			return 0, fmt.Errorf("opening store %s of a snapshot transfer: %w", k, err)
 		}
 	}
@@ -158,7 +159,8 @@ func (s *salvage) copyBody(group uint16, m *Placed, to *Relocation) error {
 	if err != nil {
 		return err
 	}
-	if s.roomBytes -= int64(len(record)); s.roomBytes < 0 {
+	s.roomBytes -= int64(len(record))
+	if s.roomBytes < 0 {
 		return ErrNoRoom
 	}
 	to.Put(m, record)
@@ -178,7 +180,8 @@ func openBodies(o Options) (s *Stores, err error) {
 		s = &Stores{shared: newShared(o)}
 		p := o.pebbleOptions(Bodies, s.shared)
 		p.ErrorIfNotExists, p.ReadOnly = true, true
-		if s.dbs[Bodies], err = pebble.Open(o.path(Bodies), p); err != nil {
+		s.dbs[Bodies], err = pebble.Open(o.path(Bodies), p)
+		if err != nil {
 			return err
 		}
 		return checkFormat(s.dbs[Bodies], Bodies)

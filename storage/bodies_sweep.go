@@ -104,7 +104,8 @@ func (w *sweep) readRelocation(iter *pebble.Iterator) (there bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		w.at, w.list = append(w.at, bytes.Clone(iter.Key())), w.list.mergedWith(w.other)
+		w.at = append(w.at, bytes.Clone(iter.Key()))
+		w.list = w.list.mergedWith(w.other)
 	}
 	return false, iter.Error()
 }
@@ -140,14 +141,17 @@ func (w *sweep) sweepRelocation(next []byte) error {
 		if n := len(w.deadRanges); n == 0 || w.rangeEnded {
 			w.deadRanges = append(w.deadRanges, keyRange{from: w.at[0]})
 		}
-		w.deadRanges[len(w.deadRanges)-1].to, w.rangeEnded = bytes.Clone(next), false
+		w.deadRanges[len(w.deadRanges)-1].to = bytes.Clone(next)
+		w.rangeEnded = false
 		return nil
 	}
-	w.remainingBytes, w.rangeEnded = w.remainingBytes+all, true
+	w.remainingBytes += all
+	w.rangeEnded = true
 	if 2*dead < all && len(w.at) == 1 {
 		return nil
 	}
-	w.remainingBytes, w.deleted = w.remainingBytes-dead, w.deleted+dead
+	w.remainingBytes -= dead
+	w.deleted += dead
 	return w.deleteDeadBodies()
 }
 

@@ -60,7 +60,9 @@ func (r Reader) DigestSlowly(pause func() error) (digest [32]byte, err error) {
 		} else {
 			h.Write(frame)
 		}
-		if rows, bytes = rows+1, bytes+len(row); rows == digestRows || bytes >= digestBytes {
+		rows++
+		bytes += len(row)
+		if rows == digestRows || bytes >= digestBytes {
 			rows, bytes = 0, 0
 			return pause()
 		}

@@ -62,16 +62,19 @@ func (g *Graft) Add(k Kind, page []byte) (past bool, err error) {
 		if err := r.Err(); err != nil {
 			return false, fmt.Errorf("%w: snapshot page for store %s: %w", ErrDamaged, k, err)
 		}
-		if past = binary.BigEndian.Uint16(key) != g.group; past {
+		past = binary.BigEndian.Uint16(key) != g.group
+		if past {
 			break
 		}
-		if behind = key; k == State && key[2] == tableKeyed {
+		behind = key
+		if k == State && key[2] == tableKeyed {
 			b.keepError(eachKeyed(key, row, g.collectKeyedID))
 		} else {
 			b.keepError(batch.Set(key, row, nil))
 		}
 	}
-	if b.PutKeyed(g.ids); b.err != nil {
+	b.PutKeyed(g.ids)
+	if b.err != nil {
 		return false, b.err
 	}
 	if err := batch.Commit(pebble.NoSync); err != nil {

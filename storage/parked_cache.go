@@ -169,7 +169,8 @@ func (c *ParkedCache) ParkedByID(number uint64, id [16]byte) (seq uint64, err er
 // and passes it to decode.
 func (c *ParkedCache) getHashed(table byte, number uint64, hash []byte, decode func(row []byte) error) (err error) {
 	if c.hashed == nil {
-		if c.hashed, err = c.reader.state.NewIter(mostlyAbsent); err != nil {
+		c.hashed, err = c.reader.state.NewIter(mostlyAbsent)
+		if err != nil {
 			return err
 		}
 	}

@@ -289,7 +289,8 @@ func (r Reader) SeqAt(number uint64, millis int64) (uint64, error) {
 	for low, high := uint64(1), s.Next; err == nil && low < high; {
 		middle := low + (high-low)/2
 		var first []Peeked
-		switch first, err = r.Peek(number, middle-1, 1, retainAll); {
+		first, err = r.Peek(number, middle-1, 1, retainAll)
+		switch {
 		case len(first) == 0:
 			high = middle
 		case first[0].StoredMillis >= millis:

@@ -427,7 +427,8 @@ func (s *sharedLiveness) isBodyLive(r Reader, m *Placed) (_ bool, err error) {
 	}
 	if m.Index >= s.walk.From {
 		s.walk.From = m.Index
-		if s.live, err = s.walk.Next(r); err != nil {
+		s.live, err = s.walk.Next(r)
+		if err != nil {
 			return false, err
 		}
 	}

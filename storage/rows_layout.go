@@ -155,12 +155,14 @@ func (l *Layout) Decode(row []byte) error {
 		r.Fail(errPlacement)
 	}
 	if r.Len() > 0 {
-		if l.WantedVoters = r.U8(); l.WantedVoters == 0 && r.Len() == 0 {
+		l.WantedVoters = r.U8()
+		if l.WantedVoters == 0 && r.Len() == 0 {
 			r.Fail(errLayoutSetting)
 		}
 	}
 	if r.Len() > 0 {
-		if l.LeaderZone = string(r.Bytes8()); l.LeaderZone == "" {
+		l.LeaderZone = string(r.Bytes8())
+		if l.LeaderZone == "" {
 			r.Fail(errLayoutSetting)
 		}
 	}

@@ -102,7 +102,8 @@ func (p *Split) routeRow(table byte, rest, k, row []byte) error {
 		if err := s.decode(row); err != nil {
 			return err
 		}
-		to.bytes, to.shared = to.bytes+s.Bytes, to.shared+s.Shared
+		to.bytes += s.Bytes
+		to.shared += s.Shared
 	}
 	to.putRow(table, rest, row)
 	return nil
@@ -140,7 +141,8 @@ func (p *Split) heirOf(number uint64) *heir { return cmp.Or(p.owners[number], &p
 // addKeyed collects a keyed ID for the heir of its mailbox, and writes that heir's IDs once there are enough.
 func (p *Split) addKeyed(id *KeyedRow) error {
 	to := p.heirOf(id.Mailbox)
-	if to.keyed = append(to.keyed, *id); len(to.keyed) >= keyedAtOnce {
+	to.keyed = append(to.keyed, *id)
+	if len(to.keyed) >= keyedAtOnce {
 		to.writeKeyed()
 	}
 	return nil
@@ -178,7 +180,8 @@ func (b *Batch) commitState() error {
 func (p *Split) Finish() error {
 	for i := range p.heirs {
 		h := &p.heirs[i]
-		if h.writeKeyed(); p.state != nil {
+		h.writeKeyed()
+		if p.state != nil {
 			p.state.Bytes, p.state.Shared = h.bytes, h.shared
 			h.PutGroup(p.state)
 			p.state.Ended = Ended{} // The first heir keeps the totals, so that their sum stays the same.

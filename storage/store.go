@@ -151,7 +151,8 @@ func Open(o Options) (_ *Stores, err error) {
 			p.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 		}
 		s.disks[k] = newStoreDisk(o.path(k), p)
-		if s.dbs[k], err = pebble.Open(o.path(k), p); err != nil {
+		s.dbs[k], err = pebble.Open(o.path(k), p)
+		if err != nil {
 			return nil, fmt.Errorf("opening store %s: %w", k, err)
 		}
 		if err := checkFormat(s.dbs[k], k); err != nil {
@@ -194,7 +195,8 @@ func InspectRows(o Options, groups int, check func(Reader) error) (applied []App
 		}
 		p := o.pebbleOptions(k, s.shared)
 		p.ErrorIfNotExists, p.ReadOnly = true, true
-		if s.dbs[k], err = pebble.Open(o.path(k), p); err != nil {
+		s.dbs[k], err = pebble.Open(o.path(k), p)
+		if err != nil {
 			return nil, fmt.Errorf("opening store %s: %w", k, err)
 		}
 		if err := checkFormat(s.dbs[k], k); err != nil {

@@ -150,7 +150,8 @@ func (j *Journal) resumeInNewSegment(r *replay, tail []record, files listing, fi
 	j.began = encodePosition(last.number, max(r.confirmed, r.next))
 	j.reached.Store(j.began)
 	j.writer = newWriter(j, s)
-	if j.writer.mark, err = file.renew(&j.o, j.writer.nextMark()); err != nil {
+	j.writer.mark, err = file.renew(&j.o, j.writer.nextMark())
+	if err != nil {
 		return fmt.Errorf("opening the journal: %w", err)
 	}
 	if err := trimSegment(&j.o, last.number, int64(r.confirmed)); err != nil {

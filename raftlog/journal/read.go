@@ -186,7 +186,8 @@ func (g *Group) ReadAt(index, term uint64, off, n int) (data []byte, err error) 
 // PartOf returns the number of the part that has byte off of an entry's data, and the byte's offset in that part. A
 // part is what one chunk holds of an entry, so it costs as much to read as any single byte of it.
 func PartOf(off int) (part, at int) {
-	if part, at = dataPart(entryHeadBytes, off); part == 0 {
+	part, at = dataPart(entryHeadBytes, off)
+	if part == 0 {
 		return 0, off
 	}
 	return part, at

@@ -30,8 +30,10 @@ func (j *Journal) Outdated() (old Outdated, err error) {
 		if errors.Is(failed, fs.ErrNotExist) {
 			outdated, failed = true, nil // it may have another name now
 		}
-		if err = errors.Join(err, failed); outdated {
-			old.Files, old.Bytes = old.Files+1, old.Bytes+size
+		err = errors.Join(err, failed)
+		if outdated {
+			old.Files++
+			old.Bytes += size
 		}
 		return outdated
 	}

@@ -52,7 +52,8 @@ func (b *segmentBuilder) build() (*activeSegment, error) {
 		return nil, fmt.Errorf("opening a spare segment: %w", err)
 	}
 	s := &activeSegment{made: time.Now()}
-	if s.reserved, err = f.Size(); err == nil {
+	s.reserved, err = f.Size()
+	if err == nil {
 		err = b.write(f, sealed, header, s)
 	}
 	s.initialEnd = s.end

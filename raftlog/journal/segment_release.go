@@ -167,7 +167,8 @@ func (g *Group) readAllEntries(limit int) (entries []record, size int, err error
 			if err != nil {
 				return nil, 0, err
 			}
-			if size += len(e.Data); size > limit {
+			size += len(e.Data)
+			if size > limit {
 				return nil, 0, nil
 			}
 			entries = append(entries, entryRecord(g.id, &e))

@@ -68,7 +68,8 @@ func (w *writer) rollSegment(size int) error {
 	w.active = next
 	w.hasUnusedSegments = w.hasUnusedSegments || len(b.tail) > 0
 	w.j.stats.countNewSegment(next.end, true)
-	if w.mark, err = w.mark.renew(&w.j.o, w.nextMark()); err != nil {
+	w.mark, err = w.mark.renew(&w.j.o, w.nextMark())
+	if err != nil {
 		return err
 	}
 	w.markDue = time.Time{}

@@ -162,7 +162,8 @@ func (w *writer) refuseEntries(rs []*request) []*request {
 	left := w.active.reserved - int64(w.active.end) - int64(w.active.entries*slotDiskBytes)
 	kept := make([]*request, 0, len(rs))
 	for _, r := range rs {
-		if left -= int64(r.diskBytes()); r.entries != nil || left < 0 {
+		left -= int64(r.diskBytes())
+		if r.entries != nil || left < 0 {
 			r.answer(ErrNoSpace)
 			left += int64(r.diskBytes())
 			continue
