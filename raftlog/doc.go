@@ -65,5 +65,5 @@
 //	u32 size of what follows | u8 type | u16 group | u64 request | payload
 //
 // The first frame in each direction is a hello. Integers are big-endian, and frames have no optional parts or trailing
-// bytes. See docs/reference/formats.md for the details.
+// bytes. See docs/internals/node-formats.md for the details.
 package raftlog

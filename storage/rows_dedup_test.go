@@ -163,7 +163,7 @@ func TestDigestDoesNotKnowPartitions(t *testing.T) {
 }
 
 // TestPartitionVectors compares the row of the hash and some partitions with what another program computed from
-// docs/reference/formats.md. If the hash changed, a store would no longer find its ids.
+// docs/internals/node-formats.md. If the hash changed, a store would no longer find its ids.
 func TestPartitionVectors(t *testing.T) {
 	row, err := hex.DecodeString("01" +
 		"e220a8397b1dcdaf6e789e6aa1b965f406c45d188009454ff88bb8a8724c81ec1b39896a51a8749b53cb9f0c747ea2ea" +

@@ -98,7 +98,8 @@
 //
 // # Encoding
 //
-// Entries and commands have the following layout. The fields of each command are listed in docs/reference/formats.md.
+// Entries and commands have the following layout. The fields of each command are listed in
+// docs/internals/node-formats.md.
 //
 //	entry    u8 version | u64 time, Unix ms | uvarint control index | (uvarint length | command)*
 //	command  u8 kind | u8 version | fields

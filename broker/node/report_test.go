@@ -8,7 +8,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 )
 
-// The bytes of a report. They are in docs/reference/formats.md too, and a line here must never change.
+// The bytes of a report. They are in docs/internals/node-formats.md too, and a line here must never change.
 func TestReportVector(t *testing.T) {
 	const first = "000001a3185c5000" + "0000003f00000000" + "0000000100000000" + "02" + "07"
 	const text = "04" + first + "01" + "ba7816bf" + "00000000000000000000000000000000000000000000000000000000"

@@ -22,7 +22,7 @@ type question interface {
 	answer(context.Context, *mailGroup) error
 }
 
-// questions has a row for each type of question. docs/reference/formats.md describes their encodings.
+// questions has a row for each type of question. docs/internals/node-formats.md describes their encodings.
 var questions = peerrpc.NewTable(
 	peerrpc.Handle(answerQuestion[*pageQuestion]),
 	peerrpc.Handle(answerQuestion[*ownersQuestion]),

@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// vector was sealed with Node.js, as docs/reference/formats.md describes it. Clusters store such values for years.
+// vector was sealed with Node.js, as docs/internals/node-formats.md describes it. Clusters store such values for years.
 var vector, _ = base64.StdEncoding.DecodeString(`
 AQkJCQkJCQkJCQkJCQqMyZMvWjPyNPdsTEaCMlA1VP7IbAkVsHjVpLgAxQSKjYsq5RhgjiZXC584LqCfFspuR5BHfVZXlOAMHr/Sr/otflttOuNZ
 kKjVVI/tghLt0c+hjKXopuRm7aaq+DvbMNB3X180Y31w5Aqcz36USRqv4XsyMBCc05UrLeOh2Lk6jFMC7rOE0KayusRscBrTLVr7/g+traCaAPHN

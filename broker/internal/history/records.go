@@ -19,7 +19,7 @@ const (
 	fileVersion = 1
 )
 
-// The kinds of records. docs/reference/formats.md describes their data.
+// The kinds of records. docs/internals/node-formats.md describes their data.
 const (
 	kindStep      = 1
 	kindMailboxes = 2

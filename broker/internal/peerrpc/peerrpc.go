@@ -9,7 +9,7 @@
 //
 // To add a request, declare a type with an unused operation number, and add its handler to the table in
 // broker/node/peer_requests.go. A node refuses an operation that it does not know, so a caller must either accept that
-// or wait for a feature level. Released encodings never change. docs/reference/formats.md specifies them, and
+// or wait for a feature level. Released encodings never change. docs/internals/node-formats.md specifies them, and
 // testdata/vectors.txt has an example of each.
 //
 // Two requests contain another one, which has its own operation numbers and its own table: [Loan] and [GroupQuestion].

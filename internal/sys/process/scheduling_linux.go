@@ -13,6 +13,7 @@ import (
 // ScheduleAsBatch applies SCHED_BATCH to this process's current and future threads, so that a thread that wakes up does
 // not preempt a running one. Nodes and clients on one machine then process their input in batches while it is in the
 // CPU caches. The call needs no privileges and keeps the nice value. It does not override a non-default policy.
+// The cost is a higher p99 while a node with thousands of connections collects garbage.
 func ScheduleAsBatch() error { return eachThread(os.Getpid(), threadAsBatch) }
 
 func threadAsBatch(thread int) error {
@@ -26,7 +27,8 @@ func threadAsBatch(thread int) error {
 
 // RelaxTimers lets the kernel end this process's sleeps up to 250 µs late instead of 50 µs. While a Go program runs,
 // its monitor thread wakes after every 20 µs plus that slack, and hands the work of a thread in a system call to
-// another one. With more slack, it wakes half as often, and most writes return before it intervenes.
+// another one. With more slack, it wakes half as often, and most writes return before it intervenes. Twice this
+// slack saves more CPU time, but lowers the throughput.
 //
 // Without privileges, a thread can set only its own slack, and the monitor thread starts before any Go code. So
 // RelaxTimers executes the program again, and must be called before the program has done anything. It returns if the

@@ -41,7 +41,7 @@ var faults = []fault{
 		symptom: "is not lost|is lost|before it is due|counts of a mailbox|clock_skew",
 		edits: []overlay.Edit{
 			{File: "broker/node/group_time.go", Old: "case t.rules.Level() < machine.LevelSetTime:", New: "case true:"},
-			{File: "broker/node/clock.go", Old: "\tn.clock.step()\n", New: "\n"},
+			{File: "broker/node/clock.go", Old: "\tn.clock.stepIfFarOff()\n", New: "\n"},
 		},
 	},
 	{
@@ -66,13 +66,13 @@ var faults = []fault{
 		elusive: "the copy is missing only for a moment, and only after a rare kind of snapshot transfer",
 		symptom: "that it had before|lacks \\d+ bodies|body is (missing|unreadable)",
 		edits: []overlay.Edit{
-			{File: "broker/node/relocate_copy.go", Old: "some := g.someRelocated(live)", New: `
-				some := g.someRelocated(live)
+			{File: "broker/node/relocate_copy.go", Old: "some := g.hasAnyRelocated(live)", New: `
+				some := g.hasAnyRelocated(live)
 				for i := 0; some && i < len(live); i++ {
-					if _, err := g.fromLog(&live[i].Address); err == nil {
+					if _, err := g.readBodyFromLog(&live[i].Address); err == nil {
 						continue
 					}
-					if _, err := g.fetch(&live[i].Address); err != nil {
+					if _, err := g.fetchBody(&live[i].Address); err != nil {
 						return []uint64{live[i].Index}, nil
 					}
 				}
@@ -101,8 +101,8 @@ var faults = []fault{
 		edits: []overlay.Edit{
 			{File: "raftlog/journal/writer.go", Old: "if err := w.active.file.SyncData(); err != nil {",
 				New: "if err := error(nil); err != nil {"},
-			{File: "raftlog/journal/writer.go", Old: "\tw.answer()\n",
-				New: "w.answer(); if err := w.active.file.SyncData(); err != nil { w.j.fail(err) }\n"},
+			{File: "raftlog/journal/writer.go", Old: "\tw.answerAccepted()\n",
+				New: "w.answerAccepted(); if err := w.active.file.SyncData(); err != nil { w.j.fail(err) }\n"},
 			{File: "raftlog/journal/writer.go", Old: "func (w *writer) writeMark() error {",
 				New: "func (w *writer) writeMark() error { w.active.file.SyncData()"},
 			{File: "raftlog/journal/segment_roll.go", Old: "c := closedSegment{number: a.number,",
@@ -112,7 +112,8 @@ var faults = []fault{
 	{
 		// A follower acknowledges entries while its disk is still writing them.
 		name: "follower-acks-early", symptom: lostWrite,
-		edits: replace("raftlog/transport.go", "case last > 0 && !t.logs.unsynced.await(last, gone):", "case false:"),
+		edits: replace("raftlog/transport.go", "case last > 0 && !t.logs.unsynced.awaitDurable(last, gone):",
+			"case false:"),
 	},
 	{
 		// The name of a new journal segment is not synced.
