@@ -299,7 +299,7 @@ test('wrong files stop it, and are left as they are', async () => {
   }
   chmodSync(file(`${as}/identity.key`), 0o644)
   await assert.rejects(cluster.client(as), /config.*chmod 600/)
-  await assert.rejects(connect({ context: cluster.context, as: 'nobody' }), /no identity.*id new/)
+  await assert.rejects(connect({ context: cluster.context, as: 'nobody' }), /no identity.*service add/)
   await assert.rejects(connect(cluster.path('none.toml')), /no context.*sealmq dev/)
 })
 
