@@ -138,7 +138,7 @@ test-python: python-package ## the Python package as an installed wheel, and its
 	cd client/python && '$(PACKAGE_ENV)/bin/mypy' --cache-dir '$(PACKAGE_ENV)/mypy'
 	cd client/python && '$(VENV)/bin/python' -I -m pytest -q -p no:cacheprovider $(if $(RUN),-k '$(RUN)')
 
-bench-python: python-package client/typescript/node_modules/.package-lock.json ## the Python package beside boto3 and the Node.js client, in about five minutes
+bench-python: python-package client/typescript/node_modules/.package-lock.json ## the Python package beside boto3 and the Node.js client, in about ten minutes
 	cd client/typescript && npx tsc
 	'$(VENV)/bin/python' client/python/bench/compare.py
 
