@@ -24,6 +24,11 @@ func caOf(cluster *clienttest.Cluster) string { return local.CADir(filepath.Dir(
 // enforcing starts a cluster that enforces signed names, in which ann owns the mailbox "box".
 func enforcing(t *testing.T, settings ...client.Setting) (ann, sam *service) {
 	t.Parallel()
+	return startEnforcing(t, settings...)
+}
+
+// startEnforcing is like enforcing, for a test in virtual time, which cannot call Parallel.
+func startEnforcing(t *testing.T, settings ...client.Setting) (ann, sam *service) {
 	cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{EnforceNames: true})
 	ann, sam = serviceOf(t, cluster, "ann"), serviceOf(t, cluster, "sam")
 	sure(ann.CreateMailbox(t.Context(), "box", client.With(append(settings, client.OpensSetting(client.OpensAll))...)))

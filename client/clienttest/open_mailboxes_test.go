@@ -7,6 +7,8 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/test/sim/bubble"
+	"github.com/sealmq/sealmq/test/sim/simnet"
 	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -48,8 +50,15 @@ func TestOwnerWhoComesTwiceAYear(t *testing.T) {
 	}
 }
 
+// A call waits only three seconds for a renewal that it does not need, so this test runs in virtual time.
 func TestEveryVisitKeepsAMailboxOpenForAYear(t *testing.T) {
-	ann, sam := enforcing(t)
+	t.Parallel()
+	bubble.Run(t, visitInEveryWay)
+}
+
+func visitInEveryWay(t *testing.T) {
+	simnet.New(t, simnet.Options{})
+	ann, sam := startEnforcing(t)
 	ctx := t.Context()
 	sure(sam.CreateMailbox(ctx, "jobs", client.With(client.SignedReceiptsSetting(true))))
 	sam.wantKeysFor(365 * oneDay)
