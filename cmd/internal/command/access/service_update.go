@@ -24,7 +24,7 @@ With --from, the file gets only what that file has: the answer of "sealmq servic
 --request", or the CAs in a copy of client-ca.crt.
 
 After --new-key, the earlier file still works, unless it is blocked. A key that is replaced
-under a block is revoked for good.
+under a block is revoked permanently.
 
 If a copy of the file was stolen, use --stolen. It blocks the service, replaces both keys,
 revokes the earlier ones and takes the mailboxes back, even if the thief has rekeyed. The
