@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 const (
@@ -110,7 +111,7 @@ func (l *backlogLoad) prepare(ctx context.Context) (run BacklogRun, err error) {
 			return run, err
 		}
 	}
-	return run, sleep(ctx, backlogPause)
+	return run, beat.Sleep(ctx, backlogPause)
 }
 
 // measureRate returns how many messages per second a step deals with.

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/manage/local"
 )
 
@@ -134,7 +135,7 @@ func (b *backups) beside(ctx context.Context, what string, work func() error) (_
 	}
 	l.start(ctx, b.senders)
 	var s stretch
-	if err = sleep(ctx, b.o.Warmup); err == nil {
+	if err = beat.Sleep(ctx, b.o.Warmup); err == nil {
 		s.before, err = takeSample(&b.o)
 	}
 	if l.run.Store(0); err == nil {
@@ -154,7 +155,7 @@ func (b *backups) once(ctx context.Context) (Run, error) {
 	if err := os.RemoveAll(b.dir); err != nil {
 		return Run{}, err
 	}
-	quiet, err := b.beside(ctx, "sending without a backup", func() error { return sleep(ctx, b.o.Duration) })
+	quiet, err := b.beside(ctx, "sending without a backup", func() error { return beat.Sleep(ctx, b.o.Duration) })
 	if err != nil {
 		return Run{}, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // ScheduleRun holds the measurements of the backup workload with a schedule, other than the sends beside it.
@@ -127,7 +128,7 @@ func (b *backups) compareOnce(ctx context.Context) (Run, error) {
 func (b *backups) watchAge(ctx context.Context) (seconds float64, err error) {
 	for end := time.Now().Add(b.o.Duration); time.Now().Before(end); {
 		status, err := admin.New(b.operator).Backups(ctx)
-		if err := cmp.Or(err, sleep(ctx, statusEvery)); err != nil {
+		if err := cmp.Or(err, beat.Sleep(ctx, statusEvery)); err != nil {
 			return 0, err
 		}
 		seconds = max(seconds, time.Since(status.Newest.Time).Seconds())

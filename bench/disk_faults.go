@@ -13,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 const (
@@ -78,7 +79,7 @@ func (l *load) awaitLatency(ctx context.Context, senders []Sender, limitSeconds 
 // awaitHealth returns when all nodes can lead again.
 func awaitHealth(ctx context.Context, operator *client.Client) error {
 	for {
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := beat.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
 		if s, err := admin.New(operator).Status(ctx); err != nil || s.Health == client.HealthOK {

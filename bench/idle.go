@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/internal/sys/process"
 )
 
@@ -41,8 +42,8 @@ func Idle(ctx context.Context, t Target, o Options) (*Report, error) {
 	for i, before := range []func() error{
 		func() error { return nil },
 		func() (err error) { report, err = Drain(ctx, t, o); return err },
-		func() error { o.Progress("resting for %v", o.Rest); return sleep(ctx, o.Rest) },
-		func() error { o.Progress("measuring for %v", o.Duration); return sleep(ctx, o.Duration) },
+		func() error { o.Progress("resting for %v", o.Rest); return beat.Sleep(ctx, o.Rest) },
+		func() error { o.Progress("measuring for %v", o.Duration); return beat.Sleep(ctx, o.Duration) },
 	} {
 		err := before()
 		if err == nil {

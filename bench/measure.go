@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // meter has what one sender or several receivers measured, with a row for each run.
@@ -77,7 +79,7 @@ func (l *load) report(ctx context.Context, workload string, senders []Sender) (*
 // measure waits for the warm-up and then for each run, and takes a sample before and after every run.
 func (l *load) measure(ctx context.Context) (runs []stretch, err error) {
 	l.o.Progress("warming up for %v", l.o.Warmup)
-	if err := sleep(ctx, l.o.Warmup); err != nil {
+	if err := beat.Sleep(ctx, l.o.Warmup); err != nil {
 		return nil, err
 	}
 	stop, err := l.o.measuring()
@@ -155,17 +157,6 @@ func (l *load) watch(
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/manage/local"
 )
 
@@ -116,7 +117,7 @@ func (n *Nodes) leader(ctx context.Context, c *client.Client, mailbox string) (n
 				return g.Leader, g.Term, nil
 			}
 		}
-		err = sleep(ctx, caughtUpEvery)
+		err = beat.Sleep(ctx, caughtUpEvery)
 	}
 	return "", 0, err
 }
@@ -137,7 +138,7 @@ func (n *Nodes) catchUp(ctx context.Context, c *client.Client, node string) erro
 		if !behind {
 			return nil
 		}
-		if err := sleep(ctx, caughtUpEvery); err != nil {
+		if err := beat.Sleep(ctx, caughtUpEvery); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // The phases of a run of Recover. Each has a row of the meters.
@@ -51,7 +52,7 @@ func Recover(ctx context.Context, t Target, o Options) (*Report, error) {
 	l.start(ctx, senders)
 	runs := make([]stretch, o.Runs)
 	o.Progress("warming up for %v", o.Warmup)
-	if err = sleep(ctx, o.Warmup); err == nil && series {
+	if err = beat.Sleep(ctx, o.Warmup); err == nil && series {
 		return l.failovers(ctx, operator, senders)
 	}
 	for i := 0; i < o.Runs && err == nil; i++ {
@@ -118,7 +119,7 @@ func (l *load) recoverOnce(ctx context.Context, operator *client.Client, number 
 	if err := nodes.kill(victim); err != nil {
 		return err
 	}
-	if err := sleep(ctx, l.o.Duration); err != nil {
+	if err := beat.Sleep(ctx, l.o.Duration); err != nil {
 		return err
 	}
 	if err := l.onTime(ctx); err != nil {
@@ -161,7 +162,7 @@ func (l *load) onTime(ctx context.Context) error {
 	const long = 100 * time.Millisecond
 	began := time.Now()
 	for quiet := 0; quiet < 5; quiet++ { // once is not enough: a message that is about to be sent has no place yet
-		if err := sleep(ctx, long); err != nil {
+		if err := beat.Sleep(ctx, long); err != nil {
 			return err
 		}
 		if l.oldest() > max(long, time.Since(began)/8) {

@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/manage/local"
 )
 
@@ -139,7 +140,7 @@ func watchLayout(ctx context.Context, a *admin.Client, done func(*admin.Layout) 
 		} else if err != nil || done(l) {
 			return l, err
 		}
-		if err := sleep(ctx, layoutEvery); err != nil {
+		if err := beat.Sleep(ctx, layoutEvery); err != nil {
 			return nil, err
 		}
 	}
@@ -161,7 +162,7 @@ func MeasureMoves(ctx context.Context, t Target, o Options) (report *Report, rou
 		l, ctx := newLoad(ctx, o, 2*o.Runs, 0, false, false)
 		defer l.fail(nil)
 		l.start(ctx, senders)
-		err = sleep(ctx, o.Warmup)
+		err = beat.Sleep(ctx, o.Warmup)
 		for run := 0; run < o.Runs && err == nil; run++ {
 			var round MoveRound
 			round, err = l.moveRound(ctx, a, run)

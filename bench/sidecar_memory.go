@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // SidecarMemory is the resident memory of one sidecar process during one load.
@@ -113,7 +115,7 @@ func (t *sidecarTarget) poll(ctx context.Context, mailbox string, n, size int, h
 	}
 	polls.Go(func() error {
 		asked.Wait()
-		err := sleep(running, hold)
+		err := beat.Sleep(running, hold)
 		for sent := 0; sent < n && err == nil; sent += SidecarBatch {
 			bodies := make([][]byte, min(SidecarBatch, n-sent))
 			for i := range bodies {

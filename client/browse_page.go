@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -112,7 +113,7 @@ func (p *browsePage) takeMessage(ctx context.Context, i int) (*StoredMessage, er
 		r := p.readerOf(b.State)
 		accept := func() *Error { return r.acceptSender(ctx, b.Message, b.session, r.c.now()) }
 		err := accept()
-		for err != nil && err.Retryable && p.follow && pace.Sleep(ctx, pace.BackoffMost) {
+		for err != nil && err.Retryable && p.follow && beat.Sleep(ctx, pace.BackoffMost) == nil {
 			err = accept() // A follower outlasts an outage of the group that has the signed names.
 		}
 		switch {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -115,7 +116,7 @@ func (b *browser) fetchAll(ctx context.Context, pages chan<- *browsePage) error 
 	for !b.done {
 		page, err := b.fetchPage(ctx)
 		if err != nil {
-			if b.follow && b.request.Continues && errs.As(err).Retryable && pace.Sleep(ctx, pace.BackoffMost) {
+			if b.follow && b.request.Continues && errs.As(err).Retryable && beat.Sleep(ctx, pace.BackoffMost) == nil {
 				continue // the client reports the outage as an event
 			}
 			return err
@@ -140,7 +141,7 @@ func (b *browser) fetchAll(ctx context.Context, pages chan<- *browsePage) error 
 func (b *browser) fetchPage(ctx context.Context) (*browsePage, error) {
 	c, m := b.box.c, &b.request
 	if b.unreadable > 0 {
-		pace.Sleep(ctx, time.Second)
+		beat.Sleep(ctx, time.Second)
 	}
 	if m.Continues { // the caller's deadline is for the whole iteration
 		var stop context.CancelFunc

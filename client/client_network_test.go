@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/transport"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -27,7 +27,7 @@ func TestSlowLookupLeavesTimeToConnect(t *testing.T) {
 		delete(o.Nodes, "n2")
 		o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			httptrace.ContextClientTrace(ctx).DNSStart(httptrace.DNSStartInfo{})
-			if !pace.Sleep(ctx, 20*time.Second) {
+			if beat.Sleep(ctx, 20*time.Second) != nil {
 				return nil, &net.DNSError{IsTimeout: true}
 			}
 			return f.dial(ctx, address)

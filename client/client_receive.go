@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/internal/sys/prefetch"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -82,7 +83,7 @@ func (c *Client) receive(ctx context.Context, mailbox string, opts ...ReceiveOpt
 			return nil, refused
 		}
 		// A message that was just given back may come again at once.
-		if no != nil && !pace.Sleep(ctx, min(pause.Next(0), time.Until(until))) {
+		if no != nil && beat.Sleep(ctx, min(pause.Next(0), time.Until(until))) != nil {
 			return nil, refused
 		}
 	}
@@ -109,7 +110,7 @@ func (c *Client) receiveByPattern(ctx context.Context, pattern string, o *receiv
 			return nil, err
 		}
 		messages, again := p.openMessages(ctx, got)
-		if len(messages) > 0 || again && (!time.Now().Before(until) || !pace.Sleep(ctx, releasePause)) {
+		if len(messages) > 0 || again && (!time.Now().Before(until) || beat.Sleep(ctx, releasePause) != nil) {
 			return messages, nil
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // Handler processes one message. If it returns nil, the message is acknowledged and deleted. If it returns an error,
@@ -232,7 +233,7 @@ func (c *Client) keepSubscribed(ctx context.Context, follow func() (lasted bool,
 		}
 		c.log.Info("subscription interrupted", "error", pinstore.Nameless(e))
 		hinted := errs.Failure(e) != nil && errs.Failure(e).Leader.Node != "" && wait.Attempts == 0
-		if pause := wait.Next(e.RetryAfter); !hinted && !pace.Sleep(ctx, pause) {
+		if pause := wait.Next(e.RetryAfter); !hinted && beat.Sleep(ctx, pause) != nil {
 			return nil
 		}
 		if c.ctx.Err() != nil {

@@ -16,9 +16,9 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/fixture"
 	"github.com/sealmq/sealmq/client/internal/keystore"
-	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/store"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -113,7 +113,7 @@ func (w *workshop) told(kind EventKind) []Event {
 
 // takeTime works for as long as the body says.
 func takeTime(ctx context.Context, m *Message) error {
-	if d, _ := time.ParseDuration(string(m.Body)); d > 0 && !pace.Sleep(ctx, d) {
+	if d, _ := time.ParseDuration(string(m.Body)); d > 0 && beat.Sleep(ctx, d) != nil {
 		return errors.New("interrupted")
 	}
 	return nil

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // Nodes deliver only the key epochs that a receiver asks for, so a receiver whose identity has a new key would see
@@ -64,7 +64,7 @@ func (c *Client) noteOutdatedKey(id *envelope.Identity, box *mailbox, err error)
 
 // watchOwnKey checks regularly, until the client is closed, whether its identity key was replaced.
 func (c *Client) watchOwnKey() {
-	for probed := time.Now(); pace.Sleep(c.ctx, switchEvery); {
+	for probed := time.Now(); beat.Sleep(c.ctx, switchEvery) == nil; {
 		c.rig.AwaitResume()
 		c.lookForSwitch(c.ctx, 0)
 		if time.Since(probed) >= probeEvery {

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // reloadEvery is how often a client looks whether its file was replaced.
@@ -49,7 +49,7 @@ func (c *Client) startFollowing(ctx context.Context) {
 
 // watchFiles reloads the followed file whenever it changes, until the client is closed.
 func (c *Client) watchFiles() {
-	for pace.Sleep(c.ctx, reloadEvery) {
+	for beat.Sleep(c.ctx, reloadEvery) == nil {
 		c.rig.AwaitResume()
 		c.reloadFiles()
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -96,7 +97,7 @@ func (d *download) awaitPiece(index uint32) fetchedPiece {
 		got := d.fetchPiece(index)
 		// A node that cannot read the piece answers with CodeUnavailable, and that may last.
 		waits := d.m.subscribed && IsOutage(got.err) && !errs.Is(got.err, CodeUnavailable)
-		if !waits || d.m.decided.Load() || d.m.c.ctx.Err() != nil || !pace.Sleep(d.ctx, pace.BackoffMost) {
+		if !waits || d.m.decided.Load() || d.m.c.ctx.Err() != nil || beat.Sleep(d.ctx, pace.BackoffMost) != nil {
 			return got
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/internal/rig"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -308,7 +309,7 @@ func (f *feed) keepKeys(ctx context.Context) {
 		f.refreshReaders()
 		return true
 	})()
-	for pattern, refreshed := f.first.Pattern, time.Now(); ctx.Err() == nil; pace.Sleep(ctx, mailboxkeys.RetryAfter) {
+	for pattern, refreshed := f.first.Pattern, time.Now(); ctx.Err() == nil; beat.Sleep(ctx, mailboxkeys.RetryAfter) {
 		if f.c.beginRenewal(pattern) {
 			f.renewKeys()
 		}

@@ -6,10 +6,10 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
-	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/rig"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -46,7 +46,7 @@ func (h keyHost) Schedule(check func(context.Context) bool) {
 	stop := h.rig.Watch(rig.Clients, check)
 	context.AfterFunc(h.ctx, stop)
 	h.transport.Go(func() {
-		for pace.Sleep(h.ctx, mailboxkeys.CheckEvery) {
+		for beat.Sleep(h.ctx, mailboxkeys.CheckEvery) == nil {
 			check(h.ctx)
 		}
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -167,7 +168,7 @@ func (c *Client) renewKeys(ctx context.Context, pattern string, each func(Result
 		more, after = page.Next > after && page.Next < prefix+"\xff", page.Next
 	}
 	if len(keyless) > 0 {
-		pace.Sleep(ctx, keylessGrace)
+		beat.Sleep(ctx, keylessGrace)
 		renew(keyless)
 	}
 	return nil

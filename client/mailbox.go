@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/schema"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -131,7 +132,8 @@ const transferWait = 5 * time.Second
 func (b *mailbox) fetchRecord(ctx context.Context) (*resolved, error) {
 	for until := time.Now().Add(transferWait); ; {
 		known, err := b.askForRecord(ctx)
-		if !errors.Is(err, pinstore.ErrJustReplaced) || time.Now().After(until) || !pace.Sleep(ctx, transferWait/20) {
+		if !errors.Is(err, pinstore.ErrJustReplaced) || time.Now().After(until) ||
+			beat.Sleep(ctx, transferWait/20) != nil {
 			return known, err
 		}
 	}
@@ -275,7 +277,7 @@ func (b *mailbox) startSessionRenewal() {
 		defer cancel()
 		if _, err := b.opening.Do(ctx, b.c.transport, b.openSession); err != nil {
 			b.c.log.Warn("cannot open the next session", "error", pinstore.Nameless(err))
-			pace.Sleep(b.c.ctx, pace.BackoffMost)
+			beat.Sleep(b.c.ctx, pace.BackoffMost)
 		}
 	})
 	if !started {

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/transport"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -350,7 +351,7 @@ func (b *mailbox) receiveReplies() {
 			return
 		}
 		if err != nil {
-			pace.Sleep(c.ctx, pace.BackoffMost)
+			beat.Sleep(c.ctx, pace.BackoffMost)
 		}
 	}
 }

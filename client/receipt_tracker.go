@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -168,7 +169,7 @@ func (t *ReceiptTracker) editList(ctx context.Context, id MessageID, edit func([
 		if err == nil {
 			return nil
 		}
-		if !errors.Is(err, ErrConflict) || !pace.Sleep(ctx, wait.Next(0)/4) {
+		if !errors.Is(err, ErrConflict) || beat.Sleep(ctx, wait.Next(0)/4) != nil {
 			return errs.New(CodeConfig, err, "cannot write %s of the receipt tracker", trackerName(id[0]))
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/transport"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -263,7 +264,7 @@ func (s *Sender) repair() {
 		if !ok {
 			return
 		}
-		if wait > 0 && !pace.Sleep(s.c.ctx, wait) {
+		if wait > 0 && beat.Sleep(s.c.ctx, wait) != nil {
 			s.close()
 			return
 		}

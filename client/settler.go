@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/transport"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -139,7 +140,7 @@ func (s *settler) sendRound(round []*verdictFrame) {
 		gone := s.c.transport.Hopeless(ctx)
 		hinted := errs.Failure(e) != nil && errs.Failure(e).Leader.Node != "" && wait.Attempts == 0
 		pause := wait.Next(e.RetryAfter)
-		if gone != nil || ctx.Err() != nil || !e.Retryable || !hinted && !pace.Sleep(ctx, pause) {
+		if gone != nil || ctx.Err() != nil || !e.Retryable || !hinted && beat.Sleep(ctx, pause) != nil {
 			for _, g := range round {
 				failed := errs.WithOutcome(e, g.sent)
 				if gone != nil && e.Retryable {
@@ -150,7 +151,7 @@ func (s *settler) sendRound(round []*verdictFrame) {
 				g.reportResults(failed, nil)
 			}
 			if gone != nil { // Subscriptions repeat their verdicts at once.
-				pace.Sleep(ctx, releasePause)
+				beat.Sleep(ctx, releasePause)
 			}
 			return
 		}

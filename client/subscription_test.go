@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -616,7 +616,7 @@ func TestStoppedSubscriptionLetsHandlersFinish(t *testing.T) {
 		alice, bob := pair(t, f)
 		mustSend(t, alice, "box", "job")
 		stop := subscribe(t, bob, func(ctx context.Context, _ *Message) error {
-			if !pace.Sleep(ctx, 5*time.Second) {
+			if beat.Sleep(ctx, 5*time.Second) != nil {
 				return ctx.Err()
 			}
 			return nil
@@ -693,7 +693,7 @@ func TestPanicDoesNotEndOtherHandlers(t *testing.T) {
 				time.Sleep(time.Second)
 				panic("poison")
 			}
-			if !pace.Sleep(ctx, 10*time.Second) {
+			if beat.Sleep(ctx, 10*time.Second) != nil {
 				return ctx.Err()
 			}
 			return nil

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/internal/schema"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/internal/sys/prefetch"
 )
 
@@ -60,7 +60,7 @@ func (s *subscription) handleOne(in *incoming) {
 	began := s.callBeginHooks(in.message)
 	panicked, err := callRecovering(func() error { return s.handle(ctx, in.message) })
 	if s.settleHandled(ctx, in, began, panicked, err) {
-		pace.Sleep(s.running, releasePause)
+		beat.Sleep(s.running, releasePause)
 	}
 }
 
@@ -104,7 +104,7 @@ func (s *subscription) refuseMessage(in *incoming, no *refusal) {
 		s.c.nackRefused(l, in.seq, no, func(error) { s.handleVerdictResult(in, nil) })
 	}
 	if no.verdict == released { // it is back at once, and what has failed is likely to fail again
-		pace.Sleep(s.running, releasePause)
+		beat.Sleep(s.running, releasePause)
 	}
 }
 
@@ -328,7 +328,7 @@ func (s *subscription) handleMany(batch []*incoming) {
 		began = s.callBeginHooks(in.message)
 	}
 	if len(shown) > 0 && s.callBatch(ctx, shown, began) {
-		pace.Sleep(s.running, releasePause)
+		beat.Sleep(s.running, releasePause)
 	}
 }
 
@@ -397,7 +397,7 @@ func (s *subscription) isolate(in *incoming, handle func()) {
 	}
 	if s.isEnding() || !s.announceAlone(in) {
 		s.release([]*incoming{in})
-		pace.Sleep(s.running, releasePause)
+		beat.Sleep(s.running, releasePause)
 		return
 	}
 	handle()

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/internal/schema"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -105,7 +105,7 @@ func (s *suspects) awaitNone(ctx context.Context) {
 		s.mu.Lock()
 		n, _ := s.pruneAndCount()
 		s.mu.Unlock()
-		if n == 0 || !pace.Sleep(ctx, releasePause) {
+		if n == 0 || beat.Sleep(ctx, releasePause) != nil {
 			return
 		}
 	}

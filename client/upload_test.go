@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // Whether a body needs pieces depends on a limit that a client learns from its first node.
@@ -20,7 +20,7 @@ func TestLazySendReaderWaitsForTheLimit(t *testing.T) {
 		o := f.options(t, "carol")
 		dial := o.Dial
 		o.Lazy, o.Dial = true, func(ctx context.Context, address string) (net.Conn, error) {
-			pace.Sleep(ctx, 100*time.Millisecond)
+			beat.Sleep(ctx, 100*time.Millisecond)
 			return dial(ctx, address)
 		}
 		_, err := connect(t, o).SendReader(t.Context(), "box", strings.NewReader(strings.Repeat("x", 9000)))

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/web/account"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -36,7 +37,7 @@ func (s *Server) upkeep(ctx context.Context, ready func()) error {
 		if ctx.Err() == nil {
 			s.repeated.Warn("waiting for the cluster", "error", err)
 		}
-		if !pause(ctx, reviewEvery) {
+		if beat.Sleep(ctx, reviewEvery) != nil {
 			return nil
 		}
 	}
@@ -46,23 +47,13 @@ func (s *Server) upkeep(ctx context.Context, ready func()) error {
 		reviewEvery: s.review, reloadEvery: s.reload, remindEvery: s.remind,
 	} {
 		tasks.Go(func() {
-			for task(ctx); pause(ctx, period); {
+			for task(ctx); beat.Sleep(ctx, period) == nil; {
 				task(ctx)
 			}
 		})
 	}
 	tasks.Wait()
 	return nil
-}
-
-// pause reports whether ctx has outlasted it.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 func codeOf(err error) client.Code {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -97,7 +98,7 @@ func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
 		if err := g.node.checkNotStopping(ctx); err != nil {
 			return err
 		}
-		background.Sleep(ctx, fastPoll)
+		beat.Sleep(ctx, fastPoll)
 	}
 	pace := background.NewPace(bodyCheckPart)
 	for from := uint64(0); from < math.MaxUint64; {

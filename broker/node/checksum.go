@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -194,7 +195,7 @@ func (c *checksums) compareWithVoters(ctx context.Context, group uint16, own che
 		said[n.o.Node] = own.digest
 	}
 	found := differsUnknown
-	for until := time.Now().Add(checksumTimeout); time.Now().Before(until); background.Sleep(ctx, time.Second) {
+	for until := time.Now().Add(checksumTimeout); time.Now().Before(until); beat.Sleep(ctx, time.Second) {
 		c.collectDigests(ctx, voters, group, own.index, said)
 		found = compareDigests(own.digest, said, len(voters))
 		if found == differsHere || len(said) == len(voters) {

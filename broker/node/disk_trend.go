@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -74,7 +74,7 @@ type trend struct {
 // ends.
 func (n *Node) trackDiskTrend(ctx context.Context) {
 	var rooms []int64
-	for background.Sleep(ctx, cmp.Or(n.o.Testing.TrendEvery, trendEvery)) == nil {
+	for beat.Sleep(ctx, cmp.Or(n.o.Testing.TrendEvery, trendEvery)) == nil {
 		rooms = append(rooms[max(len(rooms)-trendDay, 0):], n.Disk().Room)
 		if len(rooms) >= minTrendSamples {
 			n.trend.Store(&trend{dailyGrowth(rooms), time.Duration(len(rooms)-1) * trendEvery})

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 const (
@@ -17,7 +17,7 @@ const (
 // includes keys that were destroyed before this process started.
 func (n *Node) purgeDestroyedKeys(ctx context.Context) {
 	last, erased := time.Time{}, uint64(0)
-	for background.Sleep(ctx, erasePoll) == nil {
+	for beat.Sleep(ctx, erasePoll) == nil {
 		destroyed := n.membership.Placer.Changes() // a dropped group takes its secrets and its count along
 		for g := range n.heldReplicas() {
 			destroyed += g.machine.KeysDestroyed()
@@ -28,7 +28,7 @@ func (n *Node) purgeDestroyedKeys(ctx context.Context) {
 		began := time.Now()
 		wait := func() error {
 			n.backups.YieldToErasure(began)
-			return background.Sleep(ctx, erasePoll)
+			return beat.Sleep(ctx, erasePoll)
 		}
 		if err := n.stores.Erase(ctx, n.o.Groups, wait); err != nil {
 			if ctx.Err() == nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 )
@@ -76,7 +77,7 @@ func (e *Erasures) run(ctx context.Context) {
 		if err != nil && ctx.Err() == nil {
 			e.node.log.Warn("cannot remove erased mailboxes from the disk", "err", err)
 			e.setStep(err.Error())
-			background.Sleep(ctx, retireRetry)
+			beat.Sleep(ctx, retireRetry)
 		}
 	}
 }
@@ -89,7 +90,7 @@ func (e *Erasures) runRound(ctx context.Context, pending []Erasure) error {
 		for own := erasuresOfGroup(pending, g.id); len(own) > 0; {
 			if done, err := e.eraseFromGroup(ctx, g.id, own); done {
 				break
-			} else if err = cmp.Or(err, background.Sleep(ctx, erasurePoll)); err != nil {
+			} else if err = cmp.Or(err, beat.Sleep(ctx, erasurePoll)); err != nil {
 				return err
 			}
 		}
@@ -100,7 +101,7 @@ func (e *Erasures) runRound(ctx context.Context, pending []Erasure) error {
 	err := n.stores.Scrub(ctx, n.o.Groups, func() error {
 		n.backups.YieldToErasure(began)
 		patience = min(2*patience, maxScrubDelay)
-		return background.Sleep(ctx, patience)
+		return beat.Sleep(ctx, patience)
 	})
 	if err == nil && e.onErase != nil {
 		err = e.onErase(mailboxesOf(pending))
@@ -110,7 +111,7 @@ func (e *Erasures) runRound(ctx context.Context, pending []Erasure) error {
 	}
 	for s := n.keys.Status(); err == nil && s.OldKeys > 0; s = n.keys.Status() {
 		e.setStep(cmp.Or(s.Obstacle, "re-encrypting files with new data keys"))
-		err = background.Sleep(ctx, erasurePoll)
+		err = beat.Sleep(ctx, erasurePoll)
 	}
 	if err != nil {
 		return err
@@ -150,7 +151,7 @@ func (e *Erasures) eraseFromGroup(ctx context.Context, group uint16, own []Erasu
 // awaitCommitted waits until this node has applied all that a group has committed. It retries until ctx ends.
 func (e *Erasures) awaitCommitted(ctx context.Context, g *Mail) (err error) {
 	for err == nil && g.CatchUp(ctx) != nil {
-		err = background.Sleep(ctx, erasurePoll)
+		err = beat.Sleep(ctx, erasurePoll)
 	}
 	return err
 }
@@ -179,7 +180,7 @@ func (e *Erasures) awaitDeletion(ctx context.Context, g *Mail, own []Erasure) er
 		if deleted {
 			g.ForgetKey(own[0].Mailbox)
 			own = own[1:]
-		} else if err = cmp.Or(err, background.Sleep(ctx, erasurePoll)); err != nil {
+		} else if err = cmp.Or(err, beat.Sleep(ctx, erasurePoll)); err != nil {
 			return err
 		}
 	}
@@ -211,7 +212,7 @@ func (e *Erasures) compactLogPast(ctx context.Context, g *Mail, own []Erasure) e
 			return g.compactLog(first)
 		}
 		e.setStep(cmp.Or(n.explainRetention(), "waiting for all nodes to apply the deletion"))
-		if err := background.Sleep(ctx, erasurePoll); err != nil {
+		if err := beat.Sleep(ctx, erasurePoll); err != nil {
 			return err
 		}
 	}

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/backups"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -86,7 +86,7 @@ func (n backupNode) RepeatEntries(ctx context.Context, ledger [][]byte) error {
 	}
 	for group := uint16(1); int(group) <= n.o.Groups; group++ {
 		for n.rpc.Call(ctx, n.Leader(group), &peerrpc.FollowLedger{Group: group}) != nil {
-			if background.Sleep(ctx, erasurePoll) != nil {
+			if beat.Sleep(ctx, erasurePoll) != nil {
 				return fmt.Errorf("no leader of group %d has confirmed the entries", group)
 			}
 		}

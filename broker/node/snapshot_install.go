@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/snapshot"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -224,7 +224,7 @@ func (n *Node) stageSnapshot(ctx context.Context) (err error) {
 			return context.Cause(ctx)
 		}
 		n.repeated.Warn("snapshot transfer has not succeeded yet; retrying", "err", err)
-		if err := background.Sleep(ctx, snapshot.RetryDelay); err != nil {
+		if err := beat.Sleep(ctx, snapshot.RetryDelay); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -48,16 +49,8 @@ func (c *census) run(ctx context.Context) {
 		case taken := <-c.asked:
 			worked := c.countLedGroups(ctx)
 			close(taken)
-			sleepOrCancel(ctx, max(censusEvery, censusRest*worked))
+			beat.Sleep(ctx, max(censusEvery, censusRest*worked))
 		}
-	}
-}
-
-// sleepOrCancel returns after d, or earlier if ctx ends.
-func sleepOrCancel(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 
@@ -105,7 +98,7 @@ func (n *groupCount) scanMailboxes(ctx context.Context) (worked time.Duration, e
 		if err != nil || from == 0 {
 			return worked, err
 		}
-		sleepOrCancel(ctx, 3*took) // messages come first
+		beat.Sleep(ctx, 3*took) // messages come first
 	}
 	return worked, ctx.Err()
 }

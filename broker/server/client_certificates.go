@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -147,7 +148,7 @@ func (k *clientCertificates) run(ctx context.Context) {
 		case <-k.noted:
 		}
 		for retry := k.storeQueued(ctx); retry > 0 && ctx.Err() == nil; retry = k.storeQueued(ctx) {
-			sleepOrCancel(ctx, retry)
+			beat.Sleep(ctx, retry)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -99,7 +100,7 @@ func (g *mailGroup) announceReceipts(ctx context.Context) {
 			return
 		}
 		g.carrier.signal()
-		sleepOrCancel(ctx, receiptsEvery)
+		beat.Sleep(ctx, receiptsEvery)
 	}
 }
 

@@ -26,8 +26,8 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/transport"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -89,7 +89,7 @@ func (c *Client) askNode(ctx context.Context, n *transport.Node, m, reply wire.M
 			err = conn.RoundTrip(ctx, m, reply)
 		}
 		starting := errs.Is(err, errs.CodeUnavailable)
-		if !starting || time.Since(began) > statusTimeout || !pace.Sleep(ctx, askAgain) {
+		if !starting || time.Since(began) > statusTimeout || beat.Sleep(ctx, askAgain) != nil {
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/transport"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -39,7 +40,7 @@ func (c *Client) EraseMailbox(ctx context.Context, name string) (id [16]byte, er
 	}
 	id = known.ID
 	// Nothing stops the erasure now. But callers expect the name to be free, if that happens in time.
-	for known.ID == id && err == nil && pace.Sleep(ctx, askAgain) {
+	for known.ID == id && err == nil && beat.Sleep(ctx, askAgain) == nil {
 		err = c.t.ToSlot(ctx, slot, &wire.Resolve{Name: name}, &known)
 	}
 	c.erased(name, id)

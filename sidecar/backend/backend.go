@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/internal/tracecontext"
 )
 
@@ -110,7 +111,7 @@ func New(cfg Config) (*Backend, error) {
 // renewKeys renews the keys of the identity's mailboxes until Close. Receiving renews them too, but senders
 // must be able to reach a mailbox that the application has not read for a month.
 func (b *Backend) renewKeys() {
-	for pause := time.Duration(0); sleep(b.open, pause); {
+	for pause := time.Duration(0); beat.Sleep(b.open, pause) == nil; {
 		pause = b.cfg.renewEvery
 		results, err := b.conn.RenewKeys(b.open, ">")
 		for _, r := range results {
@@ -125,17 +126,6 @@ func (b *Backend) renewKeys() {
 			b.cfg.Log.Warn("cannot renew the keys of every mailbox yet", "code", e.Code)
 		}
 	}
-}
-
-// sleep waits for d, and reports whether ctx is still running.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }
 
 // Name returns the name of the identity.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 const (
@@ -53,7 +54,7 @@ func (o *owedAcks) listHandles() []string {
 
 // repeatAcks repeats the owed acks until Close.
 func (b *Backend) repeatAcks() {
-	for sleep(b.open, repeatAcksEvery) {
+	for beat.Sleep(b.open, repeatAcksEvery) == nil {
 		if handles := b.owed.listHandles(); len(handles) > 0 {
 			b.Ack(b.open, handles...)
 		}
@@ -64,7 +65,7 @@ func (b *Backend) repeatAcks() {
 func (b *Backend) AwaitOwedAcks(ctx context.Context) (left int) {
 	for {
 		left = len(b.owed.listHandles())
-		if left == 0 || !sleep(ctx, repeatAcksEvery/20) {
+		if left == 0 || beat.Sleep(ctx, repeatAcksEvery/20) != nil {
 			return left
 		}
 	}

@@ -75,17 +75,6 @@ func (p *Pusher) Run(ctx, finishing context.Context) {
 	running.Wait()
 }
 
-// sleep waits for d, and reports whether ctx is still live.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}
-
 // doubled returns the n-th delay of a series that starts at first and doubles up to most.
 func doubled(first, most time.Duration, n int) time.Duration {
 	return min(first<<min(max(n-1, 0), 20), most)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/bom"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -82,7 +83,7 @@ func (f *secretFile) read() error {
 
 // follow rereads the file until ctx is done. While the file is missing or invalid, the previous secrets stay in use.
 func (f *secretFile) follow(ctx context.Context) {
-	for sleep(ctx, rereadEvery) {
+	for beat.Sleep(ctx, rereadEvery) == nil {
 		if err := f.read(); err != nil {
 			f.warnings.Warn("cannot read the file of --push-secret, so its previous secrets stay in use", "error", err)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/internal/tracecontext"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -83,7 +84,7 @@ func (w *webhook) run(ctx, finishing context.Context) {
 			pauses = 1
 		}
 		w.warn(err)
-		if !sleep(ctx, doubled(firstPause, lastPause, pauses)) {
+		if beat.Sleep(ctx, doubled(firstPause, lastPause, pauses)) != nil {
 			return
 		}
 	}
@@ -162,7 +163,7 @@ func (w *webhook) work(ctx, finishing context.Context) error {
 // awaitRecovery reports whether an attempt to resume has succeeded before ctx ends: it has not failed at once, and the
 // breaker is closed or has long had no message to try.
 func (w *webhook) awaitRecovery(ctx context.Context) bool {
-	for began := time.Now(); sleep(ctx, firstPause); {
+	for began := time.Now(); beat.Sleep(ctx, firstPause) == nil; {
 		if !w.breaker.isOpen() || len(w.slots) == 0 && time.Since(began) > maxOutageDelay {
 			return true
 		}
@@ -219,7 +220,7 @@ func (w *webhook) slowDown(ctx context.Context, a *answer, err error) {
 		w.overloads.Store(0)
 		return
 	}
-	sleep(ctx, doubled(firstThrottle, lastThrottle, int(w.overloads.Add(1))))
+	beat.Sleep(ctx, doubled(firstThrottle, lastThrottle, int(w.overloads.Add(1))))
 }
 
 // resultOf returns the handler's result for the outcome of a push. The handler's error is logged, so anything that the

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 type metadata struct {
@@ -65,17 +67,8 @@ type pod struct {
 	status string
 }
 
-// pause waits, and reports whether ctx goes on.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
-}
-
 func (r *podRunner) runPods(ctx context.Context) {
-	for started := map[string]*pod{}; pause(ctx, time.Second); {
+	for started := map[string]*pod{}; beat.Sleep(ctx, time.Second) == nil; {
 		r.provisionVolumes()
 		var list struct{ Items []*pod }
 		check(r.call("GET", "/api/v1/pods", "", &list))
@@ -111,12 +104,12 @@ func (p *pod) run(ctx context.Context) {
 			fmt.Sprintf(`{"gracePeriodSeconds": 0, "preconditions": {"uid": %q}}`, p.Metadata.UID), nil)
 	}()
 	for p.updateVolumes() != nil {
-		if !pause(ctx, time.Second) {
+		if beat.Sleep(ctx, time.Second) != nil {
 			return
 		}
 	}
 	background.Go(func() {
-		for pause(ctx, 3*time.Second) {
+		for beat.Sleep(ctx, 3*time.Second) == nil {
 			p.updateVolumes() // A volume keeps its files if its Secret is gone.
 		}
 	})
@@ -133,10 +126,10 @@ func (p *pod) run(ctx context.Context) {
 			<-starting.Done()
 			continue
 		}
-		for p.runContainer(ctx, spec, func(bool) {}) != nil && pause(ctx, 3*time.Second) {
+		for p.runContainer(ctx, spec, func(bool) {}) != nil && beat.Sleep(ctx, 3*time.Second) == nil {
 		}
 	}
-	for again := ctx.Err() == nil; again; again = pause(ctx, 5*time.Second) {
+	for again := ctx.Err() == nil; again; again = beat.Sleep(ctx, 5*time.Second) == nil {
 		err := p.runContainer(ctx, p.Spec.Containers[0], func(ready bool) { p.reportStatus("Running", ready) })
 		if p.Spec.RestartPolicy == "Never" {
 			p.reportStatus(map[bool]string{true: "Succeeded", false: "Failed"}[err == nil], false)

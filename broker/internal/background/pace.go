@@ -27,11 +27,12 @@ func (p *Pace) Elapsed() time.Duration { return time.Since(p.began) }
 
 // Rest waits in proportion to the current piece of work, and begins the next one.
 func (p *Pace) Rest(ctx context.Context) {
-	Sleep(ctx, min(time.Duration(p.divisor-1)*time.Since(p.began), maxRest))
+	beat.Sleep(ctx, min(time.Duration(p.divisor-1)*time.Since(p.began), maxRest))
 	p.began = time.Now()
 }
 
-// Rate limits the speed of a transfer.
+// Rate limits the speed of a transfer. The limiter of x/time/rate does not fit: it refuses a piece that is larger than
+// its burst, and does not wait at all if the context's deadline comes first.
 type Rate struct {
 	BytesPerSecond int64     // 0 means no limit; it may change between calls of Wait
 	next           time.Time // when the bytes so far are within the limit
@@ -50,21 +51,11 @@ func (r *Rate) Wait(ctx context.Context, n int) {
 	}
 	r.next = r.next.Add(time.Duration(n) * time.Second / time.Duration(r.BytesPerSecond))
 	if wait := time.Until(r.next); wait > 0 {
-		Sleep(ctx, wait)
+		beat.Sleep(ctx, wait)
 	}
 }
 
-// Sleep waits for d. If ctx ends before that, it returns the cause.
-func Sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-timer.C:
-		return nil
-	}
+// NextBeat is [beat.Sleep] for periodic loops. It may return sooner, so that all loops of the process wake together.
+func NextBeat(ctx context.Context, period time.Duration) error {
+	return beat.Sleep(ctx, beat.Until(period))
 }
-
-// NextBeat is [Sleep] for periodic loops. It may return sooner, so that all loops of the process wake together.
-func NextBeat(ctx context.Context, period time.Duration) error { return Sleep(ctx, beat.Until(period)) }

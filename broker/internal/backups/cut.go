@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -99,7 +99,7 @@ func (w *writer) cutGroups(ctx context.Context) (indexes []uint64, err error) {
 			round.askLeaders(ctx, peerrpc.CutResume) // After an error, the pause times out.
 			rest = pauseRest
 		}
-		if background.Sleep(ctx, rest) != nil {
+		if beat.Sleep(ctx, rest) != nil {
 			return nil, err
 		}
 	}

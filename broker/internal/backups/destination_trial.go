@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 const (
@@ -101,7 +102,7 @@ func (c *checker) runTrialOn(ctx context.Context, m membership.MemberStatus, t *
 	found, answered := c.askMember(ctx, m, call, &call.Verdict)
 	// A node that has answered once is running, and must not pass by falling silent.
 	for answered && !found.Tested {
-		if background.Sleep(ctx, fastPoll) != nil {
+		if beat.Sleep(ctx, fastPoll) != nil {
 			return NodeResult{m.Node, true, "the node did not finish the test in time"}
 		}
 		found, _ = c.askMember(ctx, m, call, &call.Verdict)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -20,7 +21,7 @@ func (b *Service) keepLedger(ctx context.Context) {
 		if err := b.shipLedger(at, &seen.Backups); err != nil && at.Err() == nil {
 			b.o.Log.Warn("cannot write ledger entries to the backup destination; a restore would undo these changes",
 				"err", err)
-			background.Sleep(at, ledgerRetry)
+			beat.Sleep(at, ledgerRetry)
 		}
 		stop()
 	}

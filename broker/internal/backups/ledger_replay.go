@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -90,7 +91,7 @@ func (b *Service) recordReplay(ctx context.Context, failure error) {
 	default:
 		b.o.Log.Warn("cannot apply the ledger at the backup destination; the recovery may have undone erasures and "+
 			"blocks", "err", failure)
-		background.Sleep(ctx, ledgerRetry)
+		beat.Sleep(ctx, ledgerRetry)
 	}
 }
 

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // loanReader is the [groupReader] of a replica on another node. That node ends the loan when the run is over.
@@ -94,7 +94,7 @@ func (l *loanReader) fetchPage(part peerrpc.Request) (*peerrpc.LoanPage, error) 
 		default:
 			return &call.Reply, nil
 		}
-		if err := background.Sleep(l.ctx, fastPoll); err != nil {
+		if err := beat.Sleep(l.ctx, fastPoll); err != nil {
 			return nil, err
 		}
 	}

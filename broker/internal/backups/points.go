@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -91,7 +91,7 @@ func (r *runner) awaitPoint(ctx context.Context, g Replica, point backup.ID) (*p
 			applied, _, _ := g.Rows().Applied() // after an error, the next poll tries again
 			passed = applied.Index
 		}
-		if err := background.Sleep(ctx, fastPoll); err != nil {
+		if err := beat.Sleep(ctx, fastPoll); err != nil {
 			return nil, err
 		}
 	}

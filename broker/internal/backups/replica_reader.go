@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/internal/sys/process"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -224,7 +224,7 @@ func (s *replicaReader) awaitErasures(ledgerEntries uint64) error {
 		if !s.node.Control().Fresh() {
 			return errNotFresh
 		}
-		if err := background.Sleep(s.ctx, fastPoll); err != nil {
+		if err := beat.Sleep(s.ctx, fastPoll); err != nil {
 			return err
 		}
 	}

@@ -7,11 +7,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/backup/exactness"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -128,7 +128,7 @@ func (w *writer) limitRate(ctx context.Context, bytes int) error {
 		some := min(left, rate)
 		left = left - some
 		w.paced = w.paced.Add(time.Duration(some / rate * float64(time.Second)))
-		if err := background.Sleep(ctx, time.Until(w.paced)); err != nil {
+		if err := beat.Sleep(ctx, time.Until(w.paced)); err != nil {
 			return err
 		}
 	}

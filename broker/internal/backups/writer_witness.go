@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/layout"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -69,7 +69,7 @@ func (w *writer) findWitness(ctx context.Context, group uint16) (string, error) 
 		} else if !had {
 			until = time.Now().Add(runnerSilence*w.o.RaftTimeout + 3*time.Since(w.began))
 		}
-		if err := background.Sleep(ctx, activePoll); err != nil {
+		if err := beat.Sleep(ctx, activePoll); err != nil {
 			return "", err
 		}
 	}

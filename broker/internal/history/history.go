@@ -19,6 +19,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -109,7 +110,7 @@ func (s *Service) takeSamples(ctx context.Context) {
 			start += stepMillis
 		}
 		end := start + stepMillis
-		if background.Sleep(ctx, time.Duration(end-now)*time.Millisecond) != nil {
+		if beat.Sleep(ctx, time.Duration(end-now)*time.Millisecond) != nil {
 			return
 		}
 		late := s.o.Node.NowMillis() - end

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -261,7 +262,7 @@ func (t *Transfer) fetchPage(ctx context.Context, page *peerrpc.SnapshotPage) er
 		if replied || time.Since(start) > pageTimeout {
 			return err
 		}
-		if err := background.Sleep(ctx, RetryDelay); err != nil {
+		if err := beat.Sleep(ctx, RetryDelay); err != nil {
 			return err
 		}
 	}

@@ -33,18 +33,6 @@ func (b *Backoff) Next(atLeast time.Duration) time.Duration {
 	return max(wait/2+rand.N(wait/2+1), min(atLeast, WaitMost))
 }
 
-// Sleep waits for d. It returns false if ctx ends first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // needsDeadline is false for a nil context, too, which the first request refuses.
 func needsDeadline(ctx context.Context) bool {
 	if ctx == nil {

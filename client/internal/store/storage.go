@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 // Storage is the interface that package client documents under the name Storage.
@@ -35,7 +36,7 @@ func Retry(attempt func(context.Context) error) error {
 	ctx, stop := context.WithTimeout(context.Background(), Timeout)
 	defer stop()
 	for wait := (pace.Backoff{}); ; {
-		if err := attempt(ctx); !errors.Is(err, ErrConflict) || !pace.Sleep(ctx, wait.Next(0)/4) {
+		if err := attempt(ctx); !errors.Is(err, ErrConflict) || beat.Sleep(ctx, wait.Next(0)/4) != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -146,7 +147,7 @@ func (r *routes) connectLeader(ctx context.Context, group uint16, n *Node) (*Nod
 		waiting, stop := context.WithCancel(ctx)
 		successor, old := make(chan *Node, 1), n
 		r.t.Go(func() {
-			for pace.Sleep(waiting, old.hedgeAfter(SuspectAfter)) {
+			for beat.Sleep(waiting, old.hedgeAfter(SuspectAfter)) == nil {
 				r.Refresh(waiting) // if it fails, the leader stays
 				if now := r.Leader(group); now != nil && now != old {
 					successor <- now
@@ -156,7 +157,7 @@ func (r *routes) connectLeader(ctx context.Context, group uint16, n *Node) (*Nod
 		})
 		// Every failure makes its caller ask for the leader again, which a crowded cluster cannot afford.
 		if pause := n.crowdedFor(); pause > 0 && !r.isHinted(group) {
-			pace.Sleep(waiting, pause)
+			beat.Sleep(waiting, pause)
 		}
 		c, err := n.Connect(waiting)
 		stop()
@@ -386,7 +387,7 @@ func (r *routes) fetchSlotMap(ctx context.Context) error {
 // pollRefusingNode keeps asking a node that refuses connections, and reports whether it has answered. A node can
 // restart in much less time than fetchSlotMap waits for another one that hangs.
 func (r *routes) pollRefusingNode(ctx context.Context, n *Node) bool {
-	for pause := askPatience; n.isRefusing() && pace.Sleep(ctx, pause); pause *= 2 {
+	for pause := askPatience; n.isRefusing() && beat.Sleep(ctx, pause) == nil; pause *= 2 {
 		if _, err := r.fetchSlotMapFrom(ctx, n); err == nil {
 			return true
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -146,7 +147,7 @@ const nodesEvery = 10 * time.Minute
 
 // watchNodes fetches the slot map regularly until the client is closed, so that it learns of new nodes.
 func (r *routes) watchNodes() {
-	for pace.Sleep(r.t.ctx, max(nodesEvery, r.t.LookEvery)) {
+	for beat.Sleep(r.t.ctx, max(nodesEvery, r.t.LookEvery)) == nil {
 		ctx, stop := pace.WithDeadline(r.t.ctx)
 		r.Refresh(ctx) // a failure shows in the next request
 		stop()

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/internal/advice"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -181,7 +182,7 @@ func (t *Transport) Retry(ctx context.Context, attempt func(context.Context) err
 			wait.Attempts++
 			continue
 		}
-		if !pace.Sleep(ctx, wait.Next(e.RetryAfter)) {
+		if beat.Sleep(ctx, wait.Next(e.RetryAfter)) != nil {
 			return t.TimeIsUp(ctx, e, unknown)
 		}
 	}

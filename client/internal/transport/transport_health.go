@@ -7,6 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
 const (
@@ -123,7 +124,7 @@ func (t *Transport) healthLoop() {
 			}
 		}
 		t.awaitHealth()
-		pace.Sleep(t.ctx, time.Second)
+		beat.Sleep(t.ctx, time.Second)
 	}
 }
 
@@ -149,7 +150,7 @@ func (t *Transport) awaitHealth() {
 		if !errs.As(err).Retryable {
 			pause = redialMost // a handshake that is refused is costly
 		}
-		pace.Sleep(t.ctx, pause)
+		beat.Sleep(t.ctx, pause)
 	}
 	t.health.recordCheck(nil, true)
 	if outage {

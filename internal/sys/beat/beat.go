@@ -1,8 +1,23 @@
-// Package beat aligns the periodic work of a process to the same instants, called beats. Wake-ups are the main cost of
-// an idle process, so ten loops that wake together cost little more than one.
+// Package beat times the waits of a process. It has a sleep that a context can end, and it aligns periodic work to the
+// same instants, called beats. Wake-ups are the main cost of an idle process, so ten loops that wake together cost
+// little more than one.
 package beat
 
-import "time"
+import (
+	"context"
+	"time"
+)
+
+// Sleep waits for d, or until ctx ends. It returns the cause of ctx, which is nil while ctx has not ended.
+func Sleep(ctx context.Context, d time.Duration) error {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-timer.C:
+	}
+	return context.Cause(ctx)
+}
 
 var origin = time.Now()
 

@@ -1,6 +1,8 @@
 package beat
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,6 +23,24 @@ func TestOnceMissesNoBeat(t *testing.T) {
 			time.Sleep(900 * time.Millisecond)
 			if once.Due() {
 				t.Error("it is due twice in one period")
+			}
+		}
+	})
+}
+
+func TestSleepEndsWithItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stopped := errors.New("stopped")
+		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Minute, stopped)
+		defer cancel()
+		began := time.Now()
+		for _, step := range []struct {
+			sleep, elapsed time.Duration
+			want           error
+		}{{time.Second, time.Second, nil}, {time.Hour, time.Minute, stopped}, {0, time.Minute, stopped}} {
+			err := Sleep(ctx, step.sleep)
+			if err != step.want || time.Since(began) != step.elapsed {
+				t.Errorf("a sleep of %v returned %v after %v in all", step.sleep, err, time.Since(began))
 			}
 		}
 	})
