@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/schema"
 )
 
 // Actions is a set of actions that a grant allows.
@@ -197,15 +198,11 @@ func (g *Grant) Limits() GrantLimits {
 
 // OwnName is a resource of grants and titles that depends on the principal. It stands for the mailbox that has the
 // principal's name, and for all mailboxes below that name. For the principal ann, these are ann and ann.>.
-const OwnName = "{self}"
+const OwnName = schema.OwnName
 
 // Covers reports whether the resource of a grant or a title includes a mailbox, for a principal.
 func Covers(resource, principal, mailbox string) bool {
-	if resource != OwnName {
-		return Matches(resource, mailbox)
-	}
-	rest, has := strings.CutPrefix(mailbox, principal)
-	return has && (rest == "" || rest[0] == '.')
+	return schema.Covers(resource, principal, mailbox)
 }
 
 // optionOwnName, without a value, says that the resource of a grant is OwnName. It is critical in grant_add. The field

@@ -2,9 +2,10 @@ package wire
 
 import (
 	"crypto/sha256"
-	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/sealmq/sealmq/internal/schema"
 )
 
 // SlotOf returns the slot of a mailbox name, from 0 to Slots-1. A [SlotMapReply] maps the slot to a group.
@@ -65,17 +66,9 @@ func CheckPattern(pattern string) error {
 	return nil
 }
 
-// Matches reports whether a mailbox name matches a pattern. See [CheckPattern] for the syntax.
-func Matches(pattern, name string) bool {
-	for pattern != ">" && pattern != "" && name != "" {
-		var want, have string
-		want, pattern, _ = strings.Cut(pattern, ".")
-		if have, name, _ = strings.Cut(name, "."); want != "*" && want != have {
-			return false
-		}
-	}
-	return pattern == ">" && name != "" || pattern == "" && name == ""
-}
+// Matches reports whether a mailbox name matches a pattern. See [CheckPattern] for the syntax. If name is itself a
+// pattern, every name that it matches must match pattern, so "*" does not match ">".
+func Matches(pattern, name string) bool { return schema.Matches(pattern, name) }
 
 // checkPrefix refuses text that no mailbox name can begin with.
 func checkPrefix(prefix string) error {

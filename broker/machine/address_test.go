@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -77,7 +78,7 @@ func TestAddressRulesAgainstTheirDefinition(t *testing.T) {
 		who := Caller{Principal: name("a", "b", "operator/a"), Address: netip.MustParseAddr("10.0.0.1")}
 		want := slices.ContainsFunc(rules.Sorted(), func(rule *storage.AddressRule) bool {
 			service := !strings.Contains(who.Principal, "/")
-			return service && Matches(rule.Subject, who.Principal) && !rule.Ranges[0].Contains(who.Address)
+			return service && schema.Matches(rule.Subject, who.Principal) && !rule.Ranges[0].Contains(who.Address)
 		})
 		if got := rules.Against(who) != nil; got != want {
 			t.Fatalf("%s is refused: %v, by %v", who.Principal, got, rules.bySubject)

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -191,8 +192,8 @@ func (d *Decision) applyRules(rules []*rule, missing Actions, principal, resourc
 		if missing == 0 {
 			break
 		}
-		if r.actions&missing == 0 || r.key == anySubject && !Matches(r.Subject, principal) ||
-			!covers(r.Resource, principal, resource) {
+		if r.actions&missing == 0 || r.key == anySubject && !schema.Matches(r.Subject, principal) ||
+			!schema.Covers(r.Resource, principal, resource) {
 			continue
 		}
 		missing &^= r.actions
@@ -220,38 +221,6 @@ func CheckPattern(p string) error {
 		}
 	}
 	return nil
-}
-
-// Matches reports whether a name matches a pattern. If name is itself a pattern, every name that it matches must match
-// pattern, so "*" does not match ">".
-func Matches(pattern, name string) bool {
-	for {
-		want, patternRest, patternMore := strings.Cut(pattern, ".")
-		have, nameRest, nameMore := strings.Cut(name, ".")
-		if want == ">" && !patternMore {
-			return have != "" || nameMore
-		}
-		if want != "*" && want != have || want == "*" && (have == "" || have == ">") || patternMore != nameMore {
-			return false
-		}
-		if !patternMore {
-			return true
-		}
-		pattern = patternRest
-		name = nameRest
-	}
-}
-
-// OwnName is a resource of grants that stands for the principal's own name, and for all names below it.
-const OwnName = "{self}"
-
-// covers is [Matches] for the resource of a grant that applies to a principal.
-func covers(resource, principal, name string) bool {
-	if resource != OwnName {
-		return Matches(resource, name)
-	}
-	rest, has := strings.CutPrefix(name, principal)
-	return has && (rest == "" || rest[0] == '.')
 }
 
 // isPattern reports whether a pattern can match names other than itself.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -21,25 +22,6 @@ func TestPatterns(t *testing.T) {
 	for _, bad := range []string{"", ".", "a.", ".a", "a..b", ">.a", "a.>.b", strings.Repeat("a", 256)} {
 		if CheckPattern(bad) == nil {
 			t.Errorf("%q is taken for a pattern", bad)
-		}
-	}
-}
-
-func TestMatches(t *testing.T) {
-	tests := []struct {
-		pattern, name string
-		want          bool
-	}{
-		{"a", "a", true}, {"a", "b", false}, {"a", "a.b", false}, {"a.b", "a", false}, {"a.b", "a.b", true},
-		{"*", "a", true}, {"*", "a.b", false}, {"*", "", false}, {"a.*", "a.b", true}, {"a.*", "a", false},
-		{"a.*", "a.b.c", false}, {"*.b", "a.b", true}, {"a.*.c", "a.b.c", true}, {"a.*.c", "a.b.d", false},
-		{">", "a", true}, {">", "a.b.c", true}, {">", "", false}, {"a.>", "a", false}, {"a.>", "a.b", true},
-		{"a.>", "a.b.c", true}, {"a.>", "b.c", false}, {"*.>", "a", false}, {"*.>", "a.b", true},
-		{"a*", "ab", false}, {"a*", "a*", true}, {"a", "A", false},
-	}
-	for _, tt := range tests {
-		if got := Matches(tt.pattern, tt.name); got != tt.want {
-			t.Errorf("Matches(%q, %q) = %v", tt.pattern, tt.name, got)
 		}
 	}
 }
@@ -71,7 +53,7 @@ func FuzzMatches(f *testing.F) {
 		if name == "" || strings.HasPrefix(name, ".") || strings.HasSuffix(name, ".") || strings.Contains(name, "..") {
 			return // not a valid name of a mailbox or principal
 		}
-		if got := Matches(pattern, name); got != re.MatchString(name) {
+		if got := schema.Matches(pattern, name); got != re.MatchString(name) {
 			t.Errorf("Matches(%q, %q) = %v", pattern, name, got)
 		}
 	})
@@ -191,9 +173,9 @@ func BenchmarkDecide(b *testing.B) {
 
 // A grant for OwnName covers the principal's name and the names below it, in decisions, listings and rate limits.
 func TestDecideOwnName(t *testing.T) {
-	own := grantRow(1, "p.*", ActionManage|ActionSend, OwnName)
+	own := grantRow(1, "p.*", ActionManage|ActionSend, schema.OwnName)
 	own.Limits.Messages = storage.Rate{Count: 1, PerSeconds: 1}
-	g := compile(byID(own, grantRow(2, "ann", ActionManage, OwnName)), nil, 42)
+	g := compile(byID(own, grantRow(2, "ann", ActionManage, schema.OwnName)), nil, 42)
 	for _, tt := range []struct {
 		principal, mailbox string
 		allowed            bool
@@ -201,7 +183,7 @@ func TestDecideOwnName(t *testing.T) {
 		{"p.ann", "p.ann", true}, {"p.ann", "p.ann.inbox", true}, {"p.ann", "p.ann.a.b", true},
 		{"p.ann", "p.ann2", false}, {"p.ann", "p.ann2.inbox", false}, {"p.ann", "p.ann-x", false},
 		{"p.ann2", "p.ann", false}, {"p.ann", "p.bob", false}, {"p.ann", "p", false}, {"p.ann", "x.p.ann", false},
-		{"p.ann", OwnName, false}, {"p.ann.lee", "p.ann.lee", false}, {"bob", "bob", false},
+		{"p.ann", schema.OwnName, false}, {"p.ann.lee", "p.ann.lee", false}, {"bob", "bob", false},
 		{"ann", "ann.inbox", true}, {"ann", "ann2", false}, {"ann", "p.ann", false},
 	} {
 		if got := Decide(g, Caller{Principal: tt.principal}, "", ActionManage, tt.mailbox); got.Allowed != tt.allowed {

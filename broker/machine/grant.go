@@ -13,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -215,7 +216,7 @@ func (s *ruleShards) rulesWithKey(key string) []*rule {
 func (s *ruleShards) eachMatching(principal string, yield func(*rule) bool) {
 	for _, key := range [...]string{principal, anySubject} {
 		for _, r := range s.rulesWithKey(key) {
-			if (key != anySubject || Matches(r.Subject, principal)) && !yield(r) {
+			if (key != anySubject || schema.Matches(r.Subject, principal)) && !yield(r) {
 				return
 			}
 		}
@@ -326,12 +327,12 @@ func (x *grantIndex) List(subject string, after [8]byte) iter.Seq[*storage.Grant
 	}
 }
 
-// Above returns the subject of a grant for [OwnName] that a name lies below, or "" if there is none.
+// Above returns the subject of a grant for [schema.OwnName] that a name lies below, or "" if there is none.
 func (x *grantIndex) Above(name string) (subject string) {
 	for end := strings.LastIndexByte(name, '.'); end > 0 && subject == ""; end = strings.LastIndexByte(name, '.') {
 		name = name[:end]
 		x.bySubject.eachMatching(name, func(r *rule) bool {
-			if r.Resource == OwnName {
+			if r.Resource == schema.OwnName {
 				subject = r.Subject
 			}
 			return subject == ""
@@ -352,7 +353,7 @@ func (x *grantIndex) Reach(principal string, actions Actions) (resources []strin
 	x.bySubject.eachMatching(principal, func(r *rule) bool {
 		switch {
 		case r.actions&actions == 0:
-		case r.Resource == OwnName:
+		case r.Resource == schema.OwnName:
 			resources = append(resources, principal, principal+".>")
 		default:
 			resources = append(resources, r.Resource)
@@ -380,7 +381,7 @@ func (x *grantIndex) AppendLimiting(dst []*storage.Grant, principal, mailbox str
 		return dst
 	}
 	x.limited.eachMatching(principal, func(r *rule) bool {
-		if covers(r.Resource, principal, mailbox) {
+		if schema.Covers(r.Resource, principal, mailbox) {
 			dst = append(dst, &r.Grant)
 		}
 		return true

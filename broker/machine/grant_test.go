@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -29,7 +30,7 @@ func TestGrantIndexFollowsTheRows(t *testing.T) {
 			if got := g.ByID(row.ID); got == nil || *got != row {
 				t.Fatalf("%+v is found as %+v", row, got)
 			}
-			if row.Limits != (storage.GrantLimits{}) && Matches(row.Subject, "ada") && row.Resource == "box1" {
+			if row.Limits != (storage.GrantLimits{}) && schema.Matches(row.Subject, "ada") && row.Resource == "box1" {
 				limiting++
 			}
 		}

@@ -28,7 +28,7 @@ func handleGrantAdd(r *request, m *wire.GrantAdd) (wire.Message, error) {
 	command := machine.GrantAdd{
 		Principal: r.principal, Subject: m.Subject, Actions: machine.Actions(m.Actions), Resource: m.ExactResource(),
 	}
-	if command.Resource == machine.OwnName {
+	if command.Resource == wire.OwnName {
 		if err := checkOwnName(r, m); err != nil {
 			return nil, err
 		}
@@ -55,11 +55,11 @@ func handleGrantAdd(r *request, m *wire.GrantAdd) (wire.Message, error) {
 	})
 }
 
-// checkOwnName refuses a grant for [machine.OwnName] under which one service could manage the mailboxes of another.
+// checkOwnName refuses a grant for [wire.OwnName] under which one service could manage the mailboxes of another.
 func checkOwnName(r *request, m *wire.GrantAdd) error {
 	if m.Resource != m.Subject+".>" { // A valid pattern has no > before its end.
 		return refusal(wire.CodeBadRequest, "the resource of a grant for %s must be its subject followed by .>",
-			machine.OwnName)
+			wire.OwnName)
 	}
 	control := r.server.control
 	if err := cmp.Or(needsLevel(control, machine.LevelStatements),
@@ -74,7 +74,7 @@ func checkOwnName(r *request, m *wire.GrantAdd) error {
 		}
 	}
 	for g := range control.Grants().List("", [8]byte{}) {
-		if g.Resource != machine.OwnName {
+		if g.Resource != wire.OwnName {
 			continue
 		}
 		names = append(names, g.Subject)
@@ -97,7 +97,7 @@ func mayLieBelow(lower, upper string) bool {
 	})
 }
 
-// checkNameNotNested refuses a service whose name lies below the subject of a grant for [machine.OwnName]. Whoever has
+// checkNameNotNested refuses a service whose name lies below the subject of a grant for [wire.OwnName]. Whoever has
 // issued its certificate may not have known the grant.
 func (c *caller) checkNameNotNested() error {
 	if !machine.IsService(c.principal) {
@@ -118,7 +118,7 @@ func nestedNamesError(lower, upper string) error {
 
 // grantPattern returns a pattern that covers the resources of a grant, for deciding who may see and remove it.
 func grantPattern(g *storage.Grant) string {
-	if g.Resource == machine.OwnName {
+	if g.Resource == wire.OwnName {
 		return g.Subject + ".>"
 	}
 	return g.Resource

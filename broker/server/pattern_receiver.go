@@ -72,7 +72,7 @@ func (p *patternReceiver) signal() {
 
 // wantsMailbox reports whether a mailbox matches the subscription's pattern, and the principal may receive from it.
 func (p *patternReceiver) wantsMailbox(mb *storage.Mailbox) bool {
-	return machine.Matches(p.pattern, mb.Name) &&
+	return wire.Matches(p.pattern, mb.Name) &&
 		p.conn.isAllowed(p.conn.server.control.Grants(), machine.ActionReceive, mb.Name, mb.Owner)
 }
 

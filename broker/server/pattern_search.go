@@ -7,8 +7,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
 )
 
 const (
@@ -105,7 +105,7 @@ func (s *patternSearch) scanByNames(rows storage.Reader) (done bool, err error) 
 		if n > searchNames {
 			return false, nil
 		}
-		if machine.Matches(s.receiver.pattern, name) {
+		if wire.Matches(s.receiver.pattern, name) {
 			matching = append(matching, name)
 		}
 	}

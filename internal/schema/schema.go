@@ -1,4 +1,4 @@
-// Package schema declares the mailbox settings, and the limits that clients and nodes share.
+// Package schema declares the mailbox settings, and the limits and name patterns that clients and nodes share.
 //
 // A setting is one row of [Settings]. The parser, the help, the console, the HTTP API and the nodes read that row at
 // run time. "make generate" derives the rest: the constants of packages wire and machine, the table of the Node.js

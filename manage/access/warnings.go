@@ -63,7 +63,7 @@ func (s Scope) isDeveloper(development bool) bool { return development && s.Subj
 // hasWiderTitle reports whether one of the titles lets a subject own all mailboxes of a scope.
 func hasWiderTitle(titles map[Scope]bool, scope Scope) bool {
 	for title := range titles {
-		if includes(title.Subject, scope.Subject) && title.includesResource(scope) {
+		if wire.Matches(title.Subject, scope.Subject) && title.includesResource(scope) {
 			return true
 		}
 	}
@@ -76,17 +76,11 @@ func (s Scope) includesResource(other Scope) bool {
 	case s.Resource == other.Resource:
 		return true
 	case other.Resource == wire.OwnName:
-		return includes(s.Resource, other.Subject) && includes(s.Resource, other.Subject+".>")
+		return wire.Matches(s.Resource, other.Subject) && wire.Matches(s.Resource, other.Subject+".>")
 	case s.Resource == wire.OwnName:
 		return !isPattern(other.Subject) && wire.Covers(s.Resource, other.Subject, other.Resource)
 	}
-	return includes(s.Resource, other.Resource)
-}
-
-// includes reports whether every name that matches narrow also matches wide.
-func includes(wide, narrow string) bool {
-	isOpen := func(pattern string) bool { return pattern[len(pattern)-1] == '>' }
-	return wire.Matches(wide, narrow) && (isOpen(wide) || !isOpen(narrow))
+	return wire.Matches(s.Resource, other.Resource)
 }
 
 // hasOwner reports whether somebody may own a mailbox that matches a resource.

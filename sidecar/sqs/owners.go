@@ -42,10 +42,7 @@ func parseOwners(given []string) (owners, error) {
 }
 
 // isHiddenBy reports whether another rule matches every mailbox that r matches.
-func (r ownerRule) isHiddenBy(other ownerRule) bool {
-	return wire.Matches(other.pattern, r.pattern) &&
-		(strings.HasSuffix(other.pattern, ">") || !strings.HasSuffix(r.pattern, ">"))
-}
+func (r ownerRule) isHiddenBy(other ownerRule) bool { return wire.Matches(other.pattern, r.pattern) }
 
 // of returns the name of the identity that must own a mailbox, or "" if any may.
 func (all owners) of(mailbox string) string {

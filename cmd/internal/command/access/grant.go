@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
@@ -208,7 +207,7 @@ func appliesTo(g client.Grant, mailbox string) bool {
 	if g.Resource == wire.OwnName {
 		return wire.Matches(g.Subject, mailbox) || wire.LiesBelow(mailbox, g.Subject)
 	}
-	return machine.Matches(g.Resource, mailbox)
+	return wire.Matches(g.Resource, mailbox)
 }
 
 func newGrantRemove(a *cli.App) *cobra.Command {
