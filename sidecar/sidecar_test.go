@@ -59,11 +59,6 @@ func (b bench) ok(err error) {
 	}
 }
 
-func (b bench) until(what string, holds func() bool) {
-	b.Helper()
-	harness.Eventually(b.T, what, holds)
-}
-
 // want makes a request with the token, checks its status, and returns the body of the answer.
 func (b bench) want(status int, method, path, body string, header ...string) string {
 	b.Helper()
@@ -171,9 +166,9 @@ func TestBrokenTokenFileIsReported(t *testing.T) {
 			return answer.StatusCode == status
 		}
 	}
-	b.until("the sidecar is ready", ready(200))
+	harness.Eventually(b.T, "the sidecar is ready", ready(200))
 	b.ok(os.Chmod(file, 0o644))
-	b.until("the sidecar is not ready", ready(503))
+	harness.Eventually(b.T, "the sidecar is not ready", ready(503))
 	if answer := b.want(401, "POST", messages, "x"); !strings.Contains(answer, "token file is missing or invalid") {
 		t.Error(answer)
 	}
@@ -181,7 +176,7 @@ func TestBrokenTokenFileIsReported(t *testing.T) {
 		t.Errorf("SQS answers with %d", status)
 	}
 	b.ok(os.Chmod(file, 0o600))
-	b.until("the sidecar is ready again", ready(200))
+	harness.Eventually(b.T, "the sidecar is ready again", ready(200))
 }
 
 func TestWebPagesAreRefused(t *testing.T) {
@@ -263,7 +258,7 @@ func TestOtherAddressesNeedTLS(t *testing.T) {
 		t.Errorf("%s does not serve TLS alone", b.URL)
 	}
 	renewed := b.writeCertificate(dir)
-	b.until("it has the renewed certificate", func() bool {
+	harness.Eventually(b.T, "it has the renewed certificate", func() bool {
 		time.Sleep(100 * time.Millisecond) // each attempt costs a handshake
 		return live("https", renewed)
 	})
@@ -281,7 +276,7 @@ func TestProbePortServesNothingElse(t *testing.T) {
 		}
 		return answer.StatusCode
 	}
-	b.until("it is ready", func() bool { return probe("GET", "/readyz") == 200 })
+	harness.Eventually(b.T, "it is ready", func() bool { return probe("GET", "/readyz") == 200 })
 	b.Backend().Drain()
 	got := fmt.Sprint(probe("GET", "/livez"), probe("GET", "/readyz"), probe("GET", "/metrics"),
 		probe("POST", messages))
@@ -296,7 +291,7 @@ func TestGracefulStop(t *testing.T) {
 	b.want(200, "POST", messages, "held")
 	handle := b.handleIn(b.want(200, "POST", receive, ""))
 	poll := b.begin("POST", receive+"?wait=1m", "\r\n")
-	b.until("the poll waits", func() bool { return b.hasMetric("receives 1") })
+	harness.Eventually(b.T, "the poll waits", func() bool { return b.hasMetric("receives 1") })
 
 	ctx, stop := context.WithCancel(t.Context())
 	stopped := make(chan error)
@@ -339,7 +334,7 @@ func TestSlowClients(t *testing.T) {
 
 	// The poll has waited for longer than a client may, and is still served. Its caller does not read the answer, which
 	// compression makes larger than the buffers of the connection.
-	b.until("the poll is the only request", func() bool { return b.hasMetric("receives 1") })
+	harness.Eventually(b.T, "the poll is the only request", func() bool { return b.hasMetric("receives 1") })
 	c := b.Backend().Client()
 	set := func(s ...client.Setting) {
 		_, err := c.SetMailbox(t.Context(), box, s...)
@@ -351,7 +346,7 @@ func TestSlowClients(t *testing.T) {
 		b.ok(err)
 	}
 	set(client.PauseSetting(false, false))
-	b.until("the messages are released", func() bool {
+	harness.Eventually(b.T, "the messages are released", func() bool {
 		return !b.hasMetric(`messages_total{event="released"} 0`) && b.hasMetric("memory_used_bytes 0")
 	})
 	if shown := b.show(); shown.Ready != 8 {

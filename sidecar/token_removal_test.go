@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/sidecar"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 func TestRemovedTokenIsRefused(t *testing.T) {
@@ -14,7 +15,7 @@ func TestRemovedTokenIsRefused(t *testing.T) {
 	b.want(200, "POST", messages, "x")
 	next := strings.Repeat("next", 12)
 	b.ok(os.WriteFile(file, []byte(next+"\n"), 0o600))
-	b.until("the sidecar accepts the next token", func() bool {
+	harness.Eventually(b.T, "the sidecar accepts the next token", func() bool {
 		answer, _ := b.Do("GET", "/metrics", nil, "Authorization", "Bearer "+next)
 		return answer.StatusCode == 200
 	})

@@ -25,6 +25,7 @@ import (
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/web/issuer"
 )
 
@@ -222,7 +223,7 @@ func TestIssuerKeepsAnAddressWhileItWorks(t *testing.T) {
 		t.Errorf("people get the address %s, although %s works", got, file.Nodes["n1"])
 	}
 	proxy.Close()
-	f.eventually("people get the reported address", func() bool { return learn() == reported })
+	harness.Eventually(f.t, "people get the reported address", func() bool { return learn() == reported })
 }
 
 // forward passes the connections of a listener on to an address.

@@ -25,7 +25,6 @@ import (
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
-	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/web/account"
 	"github.com/sealmq/sealmq/web/firewall"
 	"github.com/sealmq/sealmq/web/password"
@@ -85,11 +84,6 @@ func (f *fixture) acts(by string) (acts []string) {
 		}
 	}
 	return acts
-}
-
-func (f *fixture) eventually(what string, holds func() bool) {
-	f.t.Helper()
-	harness.Eventually(f.t, what, holds)
 }
 
 // site is a running sealmq-web behind an imaginary proxy, so that each browser can have its own address.

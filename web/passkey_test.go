@@ -16,6 +16,7 @@ import (
 	"github.com/go-webauthn/webauthn/protocol"
 	"github.com/go-webauthn/webauthn/protocol/webauthncbor"
 
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/web/account"
 	"github.com/sealmq/sealmq/web/ticket"
@@ -198,7 +199,7 @@ func TestManagingCredentials(t *testing.T) {
 	thief.usePasskey(first, "").leadsTo("/")
 	phone.usePasskey(second, "").leadsTo("/")
 	phone.post("/me/remove", "credential", b64(sum[:])).leadsTo("/me?done=removed")
-	s.eventually("the thief is signed out", func() bool {
+	harness.Eventually(s.t, "the thief is signed out", func() bool {
 		return thief.get("/nodes").StatusCode == http.StatusSeeOther
 	})
 	if laptop.signedIn() || !phone.signedIn() {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/web/password"
 )
 
@@ -191,7 +192,7 @@ func TestAuditLogHasSignInsAndOnlyCountsFailures(t *testing.T) {
 		t.Errorf("the audit log has %q, want %q", got, want)
 	}
 	// The nodes write the first count of an hour at once, and the rest as one event when the hour is over.
-	s.eventually("the failures are counted", func() bool {
+	harness.Eventually(s.t, "the failures are counted", func() bool {
 		return s.pages.Refused.Load() == 0 && slices.Contains(s.acts("issuer/web"), "refused sign-in")
 	})
 	if got := s.acts("issuer/web"); len(got) > 3 {

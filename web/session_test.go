@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/login"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/web/session"
 )
@@ -114,7 +115,7 @@ func TestAccessEndsWithTheAccount(t *testing.T) {
 	seed := browsers["blocked"].enrol("blocked")
 	signedOut := func(name string) {
 		t.Helper()
-		s.eventually(name+" is signed out", func() bool {
+		harness.Eventually(s.t, name+" is signed out", func() bool {
 			got := browsers[name].get("/access")
 			if got.StatusCode == http.StatusOK {
 				t.Fatalf("%s still sees: %s", name, got.text())
@@ -171,7 +172,7 @@ func TestWithoutAQuorumOnlyThoseWhoAreSignedInSeeStatus(t *testing.T) {
 	s := newFixture(t, 3).start("")
 	ann, late := s.browser(), s.browser()
 	var name string
-	s.eventually("somebody has enrolled between two elections", func() bool {
+	harness.Eventually(s.t, "somebody has enrolled between two elections", func() bool {
 		name += "a"
 		invitation := s.invite(name)
 		form := ann.post("/new/password/form", "invitation", invitation)
@@ -187,7 +188,7 @@ func TestWithoutAQuorumOnlyThoseWhoAreSignedInSeeStatus(t *testing.T) {
 	review.Go(func() { s.review(t.Context()) })
 	late.try(name, secret, "000000").is(http.StatusServiceUnavailable, "need a majority of its nodes")
 	review.Wait()
-	s.eventually("she sees the nodes", func() bool {
+	harness.Eventually(s.t, "she sees the nodes", func() bool {
 		got := ann.get("/nodes")
 		if got.StatusCode == http.StatusSeeOther {
 			t.Fatal("she was signed out")

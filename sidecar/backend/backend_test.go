@@ -13,11 +13,9 @@ import (
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/rekey"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/testkit"
 )
-
-// patience is how long a test waits for something that must happen.
-const patience = 2 * time.Minute
 
 // A bench is a cluster with a backend for "shop", and a plain client for "billing".
 type bench struct {
@@ -41,7 +39,7 @@ func (b bench) as(identity string, change ...func(*Config)) bench {
 	b.ok(err)
 	cfg := Config{
 		Client: client.FromContext(path), IdentityFile: filepath.Join(context.IdentityDir(""), "identity.key"),
-		Timeout: patience, Log: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(),
+		Timeout: harness.Patience, Log: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(),
 	}
 	for _, f := range change {
 		f(&cfg)
@@ -77,15 +75,6 @@ func (b bench) fails(code client.Code, err error) {
 	}
 }
 
-func (b bench) until(what string, holds func() bool) {
-	b.Helper()
-	for began := time.Now(); !holds(); time.Sleep(2 * time.Millisecond) {
-		if time.Since(began) > patience {
-			b.Fatal("waited in vain until", what)
-		}
-	}
-}
-
 func (b bench) create(name string, settings ...client.Setting) string {
 	b.Helper()
 	_, err := b.Client().EnsureMailboxes(b.Context(), client.MailboxSpec{Name: name, Settings: settings})
@@ -110,7 +99,7 @@ func (b bench) post(box, body string, opts ...client.SendOption) {
 // take receives one message as an API does, checks its body and its attempt, and returns its handle.
 func (b bench) take(box, body string, attempt int) string {
 	b.Helper()
-	d, err := b.Receive(b.Context(), box, Poll{Wait: patience, Lease: time.Hour})
+	d, err := b.Receive(b.Context(), box, Poll{Wait: harness.Patience, Lease: time.Hour})
 	b.ok(err)
 	defer d.Done(nil)
 	if len(d.Messages) != 1 || string(d.Messages[0].Body) != body || d.Messages[0].Attempt != attempt {
@@ -142,14 +131,14 @@ func TestOutageAndFailover(t *testing.T) {
 		t.Errorf("without a cluster, it is ready or has the name %q", b.Name())
 	}
 	b.cluster.Revive()
-	b.until("it is ready", func() bool { return b.Ready() == nil })
+	harness.Eventually(b.T, "it is ready", func() bool { return b.Ready() == nil })
 
 	polled := make(chan *Delivery)
 	go func() {
-		d, _ := b.Receive(t.Context(), box, Poll{Wait: patience})
+		d, _ := b.Receive(t.Context(), box, Poll{Wait: harness.Patience})
 		polled <- d
 	}()
-	b.until("the poll waits", func() bool { return b.waiting(box) == 1 })
+	harness.Eventually(b.T, "the poll waits", func() bool { return b.waiting(box) == 1 })
 	b.cluster.Failover()
 	b.ok(b.Ack(t.Context(), handle)...)
 	b.ok(b.SendBatch(t.Context(), box, []Outgoing{{Body: []byte("after")}})[0].Err)
@@ -166,7 +155,7 @@ func TestKeysOfUnreadMailboxesAreRenewed(t *testing.T) {
 	for range 2 {
 		before := b.show(box).RecordVersion
 		b.cluster.Advance(20 * 24 * time.Hour)
-		b.until("the keys are renewed", func() bool { return b.show(box).RecordVersion > before })
+		harness.Eventually(b.T, "the keys are renewed", func() bool { return b.show(box).RecordVersion > before })
 	}
 	b.post(box, "after 40 days")
 }
@@ -181,10 +170,10 @@ func TestRekey(t *testing.T) {
 
 	polled := make(chan *Delivery, 1)
 	go func() {
-		d, _ := b.Receive(t.Context(), idle, Poll{Wait: patience})
+		d, _ := b.Receive(t.Context(), idle, Poll{Wait: harness.Patience})
 		polled <- d
 	}()
-	b.until("the poll waits", func() bool { return b.waiting(idle) == 1 })
+	harness.Eventually(b.T, "the poll waits", func() bool { return b.waiting(idle) == 1 })
 
 	dir := filepath.Dir(b.cfg.IdentityFile)
 	next, err := rekey.Begin(dir, "shop")
@@ -226,12 +215,12 @@ func TestOutdatedKeyIsNotReadyAndNotTakenAgain(t *testing.T) {
 			}
 		}
 	})
-	b.until("it is outdated", func() bool { return errors.Is(b.Ready(), client.CodeKeyChanged) })
+	harness.Eventually(b.T, "it is outdated", func() bool { return errors.Is(b.Ready(), client.CodeKeyChanged) })
 	former, err := rekey.Finish(dir, next)
 	b.ok(err)
-	b.until("it is ready", func() bool { return b.Ready() == nil })
+	harness.Eventually(b.T, "it is ready", func() bool { return b.Ready() == nil })
 	b.ok(durable.Rename(former, b.cfg.IdentityFile))
-	b.until("it warns of the rollback", func() bool { return len(warned) > 0 })
+	harness.Eventually(b.T, "it warns of the rollback", func() bool { return len(warned) > 0 })
 	b.take(box, "waiting", 1)
 }
 
@@ -242,13 +231,13 @@ func TestDrain(t *testing.T) {
 	handle := b.take(box, "held", 1)
 	polled := make(chan error)
 	go func() {
-		d, err := b.Receive(t.Context(), box, Poll{Wait: patience})
+		d, err := b.Receive(t.Context(), box, Poll{Wait: harness.Patience})
 		if err == nil && len(d.Messages) > 0 {
 			err = errors.New("it has a message")
 		}
 		polled <- err
 	}()
-	b.until("the poll waits", func() bool { return b.waiting(box) == 1 })
+	harness.Eventually(b.T, "the poll waits", func() bool { return b.waiting(box) == 1 })
 	b.Drain()
 	b.ok(<-polled)
 	b.fails(client.CodeShuttingDown, b.Ready())

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/testkit"
 )
 
@@ -23,10 +24,10 @@ func TestReceiving(t *testing.T) {
 		ctx, leave := context.WithCancel(b.Context())
 		ended := make(chan error)
 		go func() {
-			_, err := b.Receive(ctx, box, Poll{Wait: patience, Lease: time.Hour})
+			_, err := b.Receive(ctx, box, Poll{Wait: harness.Patience, Lease: time.Hour})
 			ended <- err
 		}()
-		b.until("the poll waits at the node", func() bool {
+		harness.Eventually(b.T, "the poll waits at the node", func() bool {
 			c, err := b.Client().ExplainMailbox(b.Context(), box)
 			return err == nil && c.Receivers == 1
 		})
@@ -48,13 +49,13 @@ func TestReceiving(t *testing.T) {
 		ctx, leave := context.WithCancel(b.Context())
 		var polls sync.WaitGroup
 		for range mailboxTurns {
-			polls.Go(func() { b.Receive(ctx, box, Poll{Wait: patience, Lease: time.Hour}) })
+			polls.Go(func() { b.Receive(ctx, box, Poll{Wait: harness.Patience, Lease: time.Hour}) })
 		}
-		b.until("the polls wait at the node", func() bool { return atNode() == mailboxTurns })
+		harness.Eventually(b.T, "the polls wait at the node", func() bool { return atNode() == mailboxTurns })
 		leave()
 		polls.Wait()
 		polls.Go(func() { b.take(box, "late", 1) })
-		b.until("the next poll waits", func() bool {
+		harness.Eventually(b.T, "the next poll waits", func() bool {
 			return b.waiting(box) > mailboxTurns || atNode() > mailboxTurns
 		})
 		if n := atNode(); n > mailboxTurns {
@@ -90,7 +91,7 @@ func TestReceiving(t *testing.T) {
 			defer close(polled)
 			polled <- b.take(box, body, 1)
 		}()
-		b.until("the receive waits for memory", func() bool { return !b.memory.bytes.TryAcquire(0) })
+		harness.Eventually(b.T, "the receive waits for memory", func() bool { return !b.memory.bytes.TryAcquire(0) })
 		if shown := b.show(box); shown.Leased != 0 {
 			b.Errorf("%d messages are leased while there is no memory for them", shown.Leased)
 		}
@@ -169,7 +170,7 @@ func (b bench) pollAtOnce(n int, sources []string, mailboxes ...string) {
 	var got atomic.Int64
 	for i := range n {
 		polls.Go(func() {
-			d, err := b.Receive(b.Context(), sources[i%len(sources)], Poll{Wait: patience, Lease: time.Hour})
+			d, err := b.Receive(b.Context(), sources[i%len(sources)], Poll{Wait: harness.Patience, Lease: time.Hour})
 			if err != nil {
 				b.Error(err)
 				return
@@ -178,7 +179,7 @@ func (b bench) pollAtOnce(n int, sources []string, mailboxes ...string) {
 			d.Done(nil)
 		})
 	}
-	b.until("all polls wait", func() bool {
+	harness.Eventually(b.T, "all polls wait", func() bool {
 		waiting := 0
 		for _, source := range sources {
 			waiting += b.waiting(source)

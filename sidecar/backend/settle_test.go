@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -27,7 +28,7 @@ func (b bench) receipts() string {
 // signed checks that the next receipt is a signed one for a body.
 func (b bench) signed(receipts, body string) {
 	b.Helper()
-	got, err := b.billing.ReceiveReceipts(b.Context(), receipts, client.Wait(patience))
+	got, err := b.billing.ReceiveReceipts(b.Context(), receipts, client.Wait(harness.Patience))
 	if b.ok(err, got[0].Ack(b.Context())); got[0].Proof == nil {
 		b.Fatal("the receipt is not signed")
 	}
@@ -120,7 +121,7 @@ func TestHandles(t *testing.T) {
 		_, _, err = b.Reply(b.Context(), handle, nil)
 		b.fails(client.CodeLeaseLost, err)
 		b.ok(b.Ack(b.Context(), handle)...)
-		got, err := b.billing.ReceiveReceipts(b.Context(), receipts, client.Wait(patience))
+		got, err := b.billing.ReceiveReceipts(b.Context(), receipts, client.Wait(harness.Patience))
 		if b.ok(err, got[0].Ack(b.Context())); got[0].Proof != nil {
 			b.Error("a receipt was signed for another message")
 		}

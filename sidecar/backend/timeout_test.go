@@ -9,6 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 func TestOutageTimeoutCountsFromTheOutage(t *testing.T) {
@@ -34,16 +35,16 @@ func TestOutageTimeoutCountsFromTheOutage(t *testing.T) {
 
 func TestLongOutageFailsRequestsButNotAcks(t *testing.T) {
 	b := newBench(t, clienttest.Options{}).as("shop", func(c *Config) { c.Timeout, c.OutageTimeout = time.Hour, 1 })
-	b.until("the backend is ready", func() bool { return b.Ready() == nil })
+	harness.Eventually(b.T, "the backend is ready", func() bool { return b.Ready() == nil })
 	box := b.create("shop.outage", client.LeaseSetting(time.Hour))
-	ctx, cancel := context.WithTimeout(b.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(b.Context(), 2*harness.Patience)
 	defer cancel()
 	_, err := b.Send(ctx, box, []byte("job"))
 	b.ok(err)
 	handle := b.take(box, "job", 1)
 
 	b.cluster.Kill(b.cluster.Nodes()...)
-	b.until("the outage is noticed", func() bool { return b.Ready() != nil })
+	harness.Eventually(b.T, "the outage is noticed", func() bool { return b.Ready() != nil })
 	acked := make(chan error, 1)
 	go func() { acked <- b.Ack(ctx, handle)[0] }()
 	_, sending := b.Send(ctx, box, nil)
@@ -57,7 +58,7 @@ func TestLongOutageFailsRequestsButNotAcks(t *testing.T) {
 
 	b.cluster.Revive()
 	b.ok(<-acked)
-	b.until("the backend is ready again", func() bool { return b.Ready() == nil })
+	harness.Eventually(b.T, "the backend is ready again", func() bool { return b.Ready() == nil })
 	if m := b.show(box); m.Ready != 0 {
 		t.Errorf("%d failed sends were stored", m.Ready)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/sidecar"
 	"github.com/sealmq/sealmq/sidecar/sidecartest"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/sim/bubble"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
 	"github.com/sealmq/sealmq/test/sim/simnet"
@@ -83,15 +84,6 @@ func (w *world) push(mailbox string, to *hook, change ...func(*sidecar.Config)) 
 	return sidecartest.Start(w.T, w.cluster, "billing", append([]func(*sidecar.Config){first}, change...)...)
 }
 
-func (w *world) await(what string, reached func() bool) {
-	w.Helper()
-	for began := time.Now(); !reached(); time.Sleep(200 * time.Millisecond) {
-		if time.Since(began) > 2*time.Minute {
-			w.Fatalf("waited in vain for %s", what)
-		}
-	}
-}
-
 // stored returns the messages of a mailbox by their bodies.
 func (w *world) stored(mailbox string) map[string]*client.StoredMessage {
 	w.Helper()
@@ -111,7 +103,7 @@ func (w *world) stored(mailbox string) map[string]*client.StoredMessage {
 // awaitOnlyDead waits until a mailbox has n dead letters and no other messages.
 func (w *world) awaitOnlyDead(mailbox string, n uint64) {
 	w.Helper()
-	w.await(fmt.Sprintf("%s to hold only %d dead letters", mailbox, n), func() bool {
+	harness.Eventually(w.T, fmt.Sprintf("%s to hold only %d dead letters", mailbox, n), func() bool {
 		m, err := w.billing.ShowMailbox(w.Context(), mailbox)
 		return err == nil && m.Ready+m.Leased+m.Parked+m.Behind == 0 && m.Dead == n
 	})
@@ -225,7 +217,7 @@ func (h *hook) got(bodies ...string) []*request {
 
 func (h *hook) await(n int) []*request {
 	h.w.Helper()
-	h.w.await(fmt.Sprint(n, " requests"), func() bool { return len(h.got()) >= n })
+	harness.Eventually(h.w.T, fmt.Sprint(n, " requests"), func() bool { return len(h.got()) >= n })
 	return h.got()
 }
 

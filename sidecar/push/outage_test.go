@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/sidecar"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 func TestPushingResumesBesideASlowRequest(t *testing.T) {
@@ -94,7 +95,7 @@ func TestPoisonMessagesDoNotKeepPushingPaused(t *testing.T) {
 		}
 		w.push("bills", h, func(c *sidecar.Config) { c.Push.Concurrency = 1 })
 		time.Sleep(20 * time.Second)
-		w.await("the dead letters", func() bool {
+		harness.Eventually(w.T, "the dead letters", func() bool {
 			w.send("bills", "healthy")
 			time.Sleep(time.Second)
 			m, err := w.billing.ShowMailbox(w.Context(), "bills")

@@ -21,6 +21,7 @@ import (
 	"github.com/sealmq/sealmq/manage/rekey"
 	"github.com/sealmq/sealmq/sidecar"
 	"github.com/sealmq/sealmq/sidecar/backend"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -245,18 +246,20 @@ func TestRefusedConnectionsCostNothing(t *testing.T) {
 		h := w.hook(nil)
 		s := w.push("bills", h)
 		paused := func(want float64) func() bool { return func() bool { return w.metric(s, "paused", "") == want } }
-		w.await("the pause", paused(1))
+		harness.Eventually(w.T, "the pause", paused(1))
 		h.start()
-		w.await("a warning", func() bool { return strings.Contains(s.Log(), "until the mailbox exists") })
+		harness.Eventually(w.T, "a warning", func() bool {
+			return strings.Contains(s.Log(), "until the mailbox exists")
+		})
 		w.create("bills", client.FailuresSetting(1))
-		w.await("the end of the pause", paused(0))
+		harness.Eventually(w.T, "the end of the pause", paused(0))
 
 		h.server.Close()
 		time.Sleep(time.Second)
 		for i := range 20 {
 			w.send("bills", fmt.Sprint(i), client.OrderKey(fmt.Sprint(i%2)))
 		}
-		w.await("the second pause", paused(1))
+		harness.Eventually(w.T, "the second pause", paused(1))
 		released := w.metric(s, "messages_total", `result="released",`)
 		time.Sleep(20 * time.Second)
 		for body, m := range w.stored("bills") {
@@ -269,7 +272,7 @@ func TestRefusedConnectionsCostNothing(t *testing.T) {
 		}
 		h.start()
 		w.awaitOnlyDead("bills", 0)
-		w.await("the end of the second pause", paused(0))
+		harness.Eventually(w.T, "the end of the second pause", paused(0))
 		if got := h.got(); len(got) != 20 || slices.ContainsFunc(got, func(r *request) bool { return r.Attempt != 1 }) {
 			w.Errorf("%d requests, or one is not a first attempt", len(got))
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/sidecar"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 func TestFailures(t *testing.T) {
@@ -33,7 +34,7 @@ func testUnknownOutcome(t *testing.T, f fixture) {
 	s := start(t, f.cluster, "shop", timeout(300*time.Millisecond))
 	// On a busy machine, the short timeout can end a request before it is sent. The outcome is then definite.
 	untilSent := func(path, body string, header ...string) (d document) {
-		eventually(t, "a request is sent in time", func() bool {
+		harness.Eventually(t, "a request is sent in time", func() bool {
 			answer, content := s.Do("POST", strings.TrimPrefix(path, "POST "), strings.NewReader(body), header...)
 			d = decode(t, answer.StatusCode, path, answer, content)
 			return !strings.Contains(d.text, `"outcome":"definite"`) || d.Failed == 2 && d.Items[1].Error.Status == 504
@@ -92,7 +93,7 @@ func testResumedUpload(t *testing.T, f fixture) {
 	body := randomText(3 << 20)
 	c := f.shop.begin("POST /v1/mailboxes/resumed/messages", "Idempotency-Key: scan\r\nContent-Length: 3145728\r\n")
 	io.WriteString(c, body[:5<<19])
-	eventually(t, "a piece is stored", func() bool {
+	harness.Eventually(t, "a piece is stored", func() bool {
 		return strings.Contains(f.billing.show("resumed").text, "upload_bytes")
 	})
 	c.CloseWrite()
@@ -206,7 +207,7 @@ func TestClusterDown(t *testing.T) {
 		equal(t, request, list(p.Outcome, p.Retryable, p.header["Retry-After"]), "[definite true [1]]")
 	}
 	cluster.Revive()
-	eventually(t, "the sidecar is ready", func() bool {
+	harness.Eventually(t, "the sidecar is ready", func() bool {
 		answer, _ := s.Do("GET", "/readyz", nil)
 		return answer.StatusCode == http.StatusOK
 	})

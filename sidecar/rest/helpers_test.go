@@ -181,15 +181,6 @@ func mustReceive(t *testing.T, c *client.Client, mailbox string) *client.Message
 	return messages[0]
 }
 
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for until := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(until) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
 // A fixture is a cluster with two services that use sidecars, and one that uses the Go client.
 type fixture struct {
 	cluster       *clienttest.Cluster

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 func TestMessages(t *testing.T) {
@@ -161,7 +162,7 @@ func testLongPoll(t *testing.T, f fixture) {
 				got <- string(content)
 			}
 		}()
-		eventually(t, "the receive waits", waiting(1))
+		harness.Eventually(t, "the receive waits", waiting(1))
 		return got
 	}
 	// A caller that has gone must get no message, even if it has sent an empty body in chunks.
@@ -169,7 +170,7 @@ func testLongPoll(t *testing.T, f fixture) {
 	gone := poll(ctx, io.MultiReader())
 	cancel()
 	<-gone
-	eventually(t, "the receive has ended", waiting(0))
+	harness.Eventually(t, "the receive has ended", waiting(0))
 
 	got := poll(t.Context(), nil)
 	f.shop.send("poll", "abc")

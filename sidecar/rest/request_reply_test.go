@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 func TestRequestReply(t *testing.T) {
@@ -58,7 +59,7 @@ func testRequestErrors(t *testing.T, f fixture) {
 	equal(t, "the stored requests", f.billing.show("silent").Ready, 0)
 
 	var p document
-	eventually(t, "a request is stored within its timeout", func() bool {
+	harness.Eventually(t, "a request is stored within its timeout", func() bool {
 		answer, content := f.shop.Do("POST", "/v1/mailboxes/silent/request?timeout=1s", strings.NewReader("x"),
 			replyTo, "shop.silence")
 		p = decode(t, answer.StatusCode, path, answer, content)
