@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/backups"
+	"github.com/sealmq/sealmq/broker/internal/headers"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
@@ -68,7 +69,7 @@ func (n backupNode) Control() backups.Control   { return n.control }
 func (n backupNode) Layout() *storage.Layout    { return n.membership.Roster.Layout() }
 func (n backupNode) Leader(group uint16) string { return membershipNode(n).Leader(group) }
 func (n backupNode) StateBytes() uint64         { return n.stores.Metrics()[storage.State].DiskBytes }
-func (n backupNode) FreeBytes() int64           { return n.space.ownDisk().free }
+func (n backupNode) FreeBytes() int64           { return n.space.ownDisk().Free }
 
 func (n backupNode) PinReplica(group uint16) (backups.Replica, func()) {
 	if group == controlGroup {
@@ -155,14 +156,14 @@ func (g backupReplica) EachSecret(rows storage.Reader, fn func(backup.Secret) er
 		if err != nil && !errors.Is(err, storage.ErrNotFound) {
 			return err
 		}
-		key, err := rows.Secret(mb.ID, FirstGeneration)
+		key, err := rows.Secret(mb.ID, headers.FirstGeneration)
 		if errors.Is(err, storage.ErrNotFound) {
 			return nil // deleted just now
 		} else if err != nil {
 			return err
 		}
 		return fn(backup.Secret{
-			Group: g.id, Mailbox: mb.ID, Number: mb.Number, Generation: FirstGeneration, Key: key,
+			Group: g.id, Mailbox: mb.ID, Number: mb.Number, Generation: headers.FirstGeneration, Key: key,
 			KeyringVersion: keyring.Version, Keyring: keyring.Sealed,
 		})
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -67,7 +68,7 @@ func newLoneNode(t *testing.T) *Node {
 		t.Fatal(err)
 	}
 	n.journalLimit = o.JournalBytes
-	n.space.own = disk{1 << 40, 1 << 40}
+	n.space.own = disks.Usage{Total: 1 << 40, Free: 1 << 40}
 	t.Cleanup(func() {
 		if err := n.Close(context.Background(), false); err != nil {
 			t.Error(err)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
@@ -23,29 +24,11 @@ import (
 // another node can.
 
 const (
-	// A disk is nearly full when less than 1/lowShare of it is free, and less than maxLowBytes bytes.
-	lowShare, maxLowBytes = 10, 4 << 30
 	// The reserve is as large as reserveSegments segments of the journal, but at most 1/reserveShare of the disk.
 	reserveSegments, reserveShare = 8, 50
 
 	reserveFile = "reserve"
 )
-
-// disk is the size and the free space of the disk that a node's data directory is on. The reserve counts as free.
-type disk struct{ total, free int64 }
-
-// minFreeBytes returns the free space below which the disk counts as nearly full.
-func (d disk) minFreeBytes() int64 { return min(d.total/lowShare, maxLowBytes) }
-
-// isNearlyFull reports whether too little space is free. was is the previous result: a disk that was nearly full stays
-// so until clearly more is free.
-func (d disk) isNearlyFull(was bool) bool {
-	enough := d.minFreeBytes()
-	if was {
-		enough += enough / 8
-	}
-	return d.free < enough
-}
 
 // diskSpace watches the disks of all nodes.
 type diskSpace struct {
@@ -54,7 +37,7 @@ type diskSpace struct {
 	refusing atomic.Pointer[map[string]bool] // full, for readers that take no lock; nil if that is empty
 
 	mu            sync.Mutex
-	own           disk
+	own           disks.Usage
 	reservedBytes int64           // bytes that the reserve takes
 	full          map[string]bool // all nodes whose disks are nearly full
 	released      bool            // the reserve was set free
@@ -69,7 +52,7 @@ func (s *diskSpace) isFull(node string) bool {
 }
 
 // ownDisk returns the last measurement of this node's disk.
-func (s *diskSpace) ownDisk() disk {
+func (s *diskSpace) ownDisk() disks.Usage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.own
@@ -91,13 +74,13 @@ func (s *diskSpace) measureOwnDisk() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.own, s.reservedBytes = disk{total, free + held}, held
+	s.own, s.reservedBytes = disks.Usage{Total: total, Free: free + held}, held
 	return nil
 }
 
 // reserveBytes returns how large the reserve should be.
-func (s *diskSpace) reserveBytes(own disk) int64 {
-	return min(own.total/reserveShare, reserveSegments*s.node.o.JournalSegmentBytes)
+func (s *diskSpace) reserveBytes(own disks.Usage) int64 {
+	return min(own.Total/reserveShare, reserveSegments*s.node.o.JournalSegmentBytes)
 }
 
 func (s *diskSpace) reservePath() string { return filepath.Join(s.node.dir.path, reserveFile) }
@@ -127,14 +110,14 @@ func (s *diskSpace) updateFullNodes(reports map[string]report) {
 			d = r.disk
 		}
 		switch {
-		case known && d.isNearlyFull(before[m.Node]):
+		case known && d.IsNearlyFull(before[m.Node]):
 			full[m.Node] = true
 			if !before[m.Node] {
 				s.node.log.Warn("disk is nearly full; sends are refused until space is freed",
-					"node", m.Node, "free_bytes", d.free, "needed_bytes", d.minFreeBytes())
+					"node", m.Node, "free_bytes", d.Free, "needed_bytes", d.MinFreeBytes())
 			}
 		case before[m.Node] && known:
-			s.node.log.Info("disk has enough free space again", "node", m.Node, "free_bytes", d.free)
+			s.node.log.Info("disk has enough free space again", "node", m.Node, "free_bytes", d.Free)
 		}
 	}
 	if len(full) > 0 {
@@ -156,8 +139,8 @@ func (s *diskSpace) maintainReserve(ctx context.Context) {
 	switch {
 	case s.needsReserve():
 		s.releaseReserve()
-		s.node.log.Warn("disk is full; released the reserved space", "free_bytes", own.free)
-	case held == 0 && !own.isNearlyFull(true):
+		s.node.log.Warn("disk is full; released the reserved space", "free_bytes", own.Free)
+	case held == 0 && !own.IsNearlyFull(true):
 		if err := makeReserve(s.reservePath(), s.reserveBytes(own)); err != nil {
 			s.node.repeated.Error("cannot reserve disk space", "err", err)
 			return
@@ -181,7 +164,7 @@ func (s *diskSpace) maintainReserve(ctx context.Context) {
 func (s *diskSpace) needsReserve() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.reservedBytes > 0 && s.own.free-s.reservedBytes < s.reservedBytes/2
+	return s.reservedBytes > 0 && s.own.Free-s.reservedBytes < s.reservedBytes/2
 }
 
 // releaseReserve deletes the reserve, which sets its space free.

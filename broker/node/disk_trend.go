@@ -43,7 +43,7 @@ func (n *Node) Disk() DiskStatus {
 	own, held := n.space.own, n.space.reservedBytes
 	n.space.mu.Unlock()
 	d := DiskStatus{
-		Total: own.total, Free: own.free, Least: own.minFreeBytes(), Reserve: held,
+		Total: own.Total, Free: own.Free, Least: own.MinFreeBytes(), Reserve: held,
 		Journal: int64(n.journal.Stats().Bytes), JournalMost: n.journalLimit,
 	}
 	for g := range n.heldReplicas() {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/headers"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -83,7 +84,7 @@ func (e *Erasures) Deleted(of Erasure) (bool, error) {
 	g := e.node.mail[of.Group-1]
 	_, err := g.Lookup(of.Mailbox)
 	if errors.Is(err, storage.ErrNotFound) {
-		_, err = g.Rows().Secret(of.Mailbox, FirstGeneration)
+		_, err = g.Rows().Secret(of.Mailbox, headers.FirstGeneration)
 	}
 	if errors.Is(err, storage.ErrNotFound) {
 		return true, nil

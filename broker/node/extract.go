@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/sealmq/sealmq/broker/internal/headers"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/backup"
@@ -132,8 +133,8 @@ func (x *Extract) streamBodies(ctx context.Context, failed *error) iter.Seq[back
 
 // Header returns the header of a message's session as the sender supplied it, or nil if the backup does not contain it.
 func (x *Extract) Header(m *ExtractedMessage, session [16]byte) ([]byte, error) {
-	sealer := newHeaderSealer(extractedSecret{x.Rows, x.Secret.Key})
-	found, err := sealer.readHeaders(&x.Mailbox, [][16]byte{session}, m.StoredMillis)
+	sealer := headers.NewSealer(extractedSecret{x.Rows, x.Secret.Key})
+	found, err := sealer.ReadHeaders(&x.Mailbox, [][16]byte{session}, m.StoredMillis)
 	return found[session], err
 }
 

@@ -74,7 +74,7 @@ func (n *Node) releaseUnusedResources(ctx context.Context) error {
 		if err := n.flushStores(ctx); err != nil {
 			return err
 		}
-		if err := n.stores.Shrink(ctx, n.space.ownDisk().free/4); err != nil {
+		if err := n.stores.Shrink(ctx, n.space.ownDisk().Free/4); err != nil {
 			return err
 		}
 	}

@@ -125,7 +125,7 @@ func (k *Keys) resealStores(ctx context.Context, outdated map[storage.Kind]map[s
 	n, pace := k.node, background.NewPace(resealPart)
 	for kind, sizes := range outdated {
 		for path, size := range sizes {
-			if ctx.Err() != nil || n.space.isFull(n.o.Node) || size > n.space.ownDisk().free/2 {
+			if ctx.Err() != nil || n.space.isFull(n.o.Node) || size > n.space.ownDisk().Free/2 {
 				return cmp.Or(ctx.Err(), errNoRoom)
 			}
 			err := n.stores.Reseal(ctx, kind, path)

@@ -9,15 +9,19 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/headers"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 )
+
+// FirstGeneration is the generation number of every mailbox key.
+const FirstGeneration = headers.FirstGeneration
 
 // Mail is this node's replica of a mail group. It runs once: a group that the node gets again has a new replica.
 type Mail struct {
 	Group
 	machine *machine.Mail
-	headers *headerSealer
+	headers *headers.Sealer
 	dead    atomic.Pointer[storage.DeadCounts] // when they were counted last; nil before
 
 	// Only the relocator uses these:
@@ -42,7 +46,7 @@ func (n *Node) newMail(id uint16) (*Mail, error) {
 		return nil, err
 	}
 	g := &Mail{machine: rules, Group: n.newGroup(id, rules)}
-	g.headers, g.endedBefore = newHeaderSealer(g.rows), rules.Ended()
+	g.headers, g.endedBefore = headers.NewSealer(g.rows), rules.Ended()
 	g.relocatedBytes, err = n.stores.RelocatedBytes(id)
 	if err == nil {
 		g.missing.Missing, err = n.stores.Missing(id)
@@ -152,16 +156,16 @@ func (d tickDone) Done(o *machine.Outcome, err error) {
 // SealHeader encrypts a session header with the mailbox's secret, so that the stored header becomes unreadable when the
 // mailbox is deleted.
 func (g *Mail) SealHeader(mailbox, session [16]byte, header []byte) ([]byte, error) {
-	return g.headers.seal(mailbox, session, header)
+	return g.headers.Seal(mailbox, session, header)
 }
 
 // Headers returns the headers of a mailbox's sessions by session ID. It omits sessions that no longer exist.
 func (g *Mail) Headers(mb *storage.Mailbox, sessions [][16]byte) (map[[16]byte][]byte, error) {
-	return g.headers.readHeaders(mb, sessions, g.Clock().Confirmed(g.TimeMillis()))
+	return g.headers.ReadHeaders(mb, sessions, g.Clock().Confirmed(g.TimeMillis()))
 }
 
 // ForgetKey removes the key of a deleted mailbox from memory.
-func (g *Mail) ForgetKey(mailbox [16]byte) { g.headers.forgetKey(mailbox) }
+func (g *Mail) ForgetKey(mailbox [16]byte) { g.headers.ForgetKey(mailbox) }
 
 // isMovingHere reports whether the group is still moving to this node, so that nobody relies on this replica yet.
 func (g *Mail) isMovingHere() bool { return !g.HasVote() && !g.node.votesIn(g.id) }

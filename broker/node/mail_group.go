@@ -55,7 +55,7 @@ func (g *MailGroup) startReplica() (*Mail, error) {
 	follow := func(s raftlog.LeaderState) {
 		<-published
 		if s.Leading {
-			r.headers.resetSalt()
+			r.headers.ResetSalt()
 		}
 		g.setLeading(s.Leading)
 	}

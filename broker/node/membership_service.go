@@ -87,8 +87,8 @@ func (n membershipNode) LastReport(node string) (layout.Seen, time.Time) {
 		Key:       key.Hash,
 		Full:      n.space.isFull(node),
 		Seeding:   r.lacks == LacksState,
-		DiskBytes: r.disk.total,
-		FreeBytes: r.disk.free,
+		DiskBytes: r.disk.Total,
+		FreeBytes: r.disk.Free,
 	}, heard
 }
 

@@ -62,9 +62,9 @@ func (n *Node) registerMetrics() {
 	m.registerGauge(nil, "journal_bytes", "Total size of the journal segments.",
 		func() float64 { return float64(n.journal.Stats().Bytes) })
 	m.registerGauge(nil, "disk_free_bytes", "Free space on the disk of the data directory.",
-		func() float64 { return float64(n.space.ownDisk().free) })
+		func() float64 { return float64(n.space.ownDisk().Free) })
 	m.registerGauge(nil, "disk_size_bytes", "Size of the disk of the data directory.",
-		func() float64 { return float64(n.space.ownDisk().total) })
+		func() float64 { return float64(n.space.ownDisk().Total) })
 	m.registerGauge(nil, "disk_room_bytes", "Disk space available for new messages before the cluster refuses sends.",
 		func() float64 { return float64(n.Disk().Room) })
 	m.registerGauge(nil, "disk_reserve_bytes",

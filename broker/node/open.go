@@ -142,7 +142,7 @@ func (n *Node) openJournalAndStores() (err error) {
 	}
 	n.journalLimit = n.o.JournalBytes
 	if n.journalLimit == 0 {
-		n.journalLimit = max(n.space.own.total/100*int64(n.o.JournalPercent), LeastSegments*n.o.JournalSegmentBytes)
+		n.journalLimit = max(n.space.own.Total/100*int64(n.o.JournalPercent), LeastSegments*n.o.JournalSegmentBytes)
 	}
 	return nil
 }

@@ -245,7 +245,7 @@ func (s *relocator) relocateAndDrop(ctx context.Context, free []journal.Segment)
 		return err
 	}
 	for len(sparse) > 0 && ctx.Err() == nil {
-		n := countFitting(sparse, s.node.space.ownDisk().free/4)
+		n := countFitting(sparse, s.node.space.ownDisk().Free/4)
 		if n == 0 {
 			return nil // there is no space to relocate them; the next look finds them again
 		}

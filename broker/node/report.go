@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/codec"
@@ -30,7 +31,7 @@ const (
 // lacks, which commands it knows, and how it is configured.
 type report struct {
 	wallMillis int64
-	disk       disk
+	disk       disks.Usage
 	lacks      Lack
 	level      uint8 // highest level that it knows
 	noVote     bool
@@ -45,7 +46,7 @@ type report struct {
 // append appends the report in the encoding that [parseReport] reads.
 func (r *report) append(dst []byte) []byte {
 	dst = codec.AppendU64(append(dst, reportVersion), uint64(r.wallMillis))
-	dst = codec.AppendU64(codec.AppendU64(dst, uint64(r.disk.total)), uint64(r.disk.free))
+	dst = codec.AppendU64(codec.AppendU64(dst, uint64(r.disk.Total)), uint64(r.disk.Free))
 	flags := byte(0)
 	if r.noVote {
 		flags |= flagNoVote
@@ -72,7 +73,8 @@ func parseReport(b []byte) (report, bool) {
 	r := codec.NewReader(b)
 	version := r.U8()
 	said := report{
-		wallMillis: int64(r.U64()), disk: disk{int64(r.U64()), int64(r.U64())}, lacks: Lack(r.U8()), level: r.U8(),
+		wallMillis: int64(r.U64()), disk: disks.Usage{Total: int64(r.U64()), Free: int64(r.U64())},
+		lacks: Lack(r.U8()), level: r.U8(),
 	}
 	if version >= reportWithFlags {
 		flags := r.U8()

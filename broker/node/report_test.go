@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/broker/machine"
 )
 
@@ -12,7 +13,10 @@ import (
 func TestReportVector(t *testing.T) {
 	const first = "000001a3185c5000" + "0000003f00000000" + "0000000100000000" + "02" + "07"
 	const text = "04" + first + "01" + "ba7816bf" + "00000000000000000000000000000000000000000000000000000000"
-	want := report{wallMillis: 1_800_000_000_000, disk: disk{0x3f << 32, 1 << 32}, lacks: LacksBodies, level: 7}
+	want := report{
+		wallMillis: 1_800_000_000_000, disk: disks.Usage{Total: 0x3f << 32, Free: 1 << 32}, lacks: LacksBodies,
+		level: 7,
+	}
 	old, _ := hex.DecodeString("03" + first)
 	if r, ok := parseReport(old); !ok || r != want {
 		t.Errorf("version 3 comes as %+v, %v", r, ok)
@@ -83,25 +87,6 @@ func TestWhoDiffers(t *testing.T) {
 		}
 		if got := compareDigests(own, said, test.members); got != test.want {
 			t.Errorf("others have %x of %d: %v, want %v", test.others, test.members, got, test.want)
-		}
-	}
-}
-
-func TestDiskIsLow(t *testing.T) {
-	const gib = 1 << 30
-	for _, test := range []struct {
-		total, free int64
-		was, low    bool
-	}{
-		{100 * gib, 5 * gib, false, false},
-		{100 * gib, 4*gib - 1, false, true},
-		{100 * gib, 4*gib + 1, true, true}, // nearly full until clearly more is free
-		{100 * gib, 5 * gib, true, false},
-		{10 * gib, gib + 1, false, false},
-		{10 * gib, gib - 1, false, true},
-	} {
-		if low := (disk{test.total, test.free}).isNearlyFull(test.was); low != test.low {
-			t.Errorf("%d of %d bytes free, low before %v: low %v", test.free, test.total, test.was, low)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/layout"
 	"github.com/sealmq/sealmq/broker/machine"
@@ -92,7 +93,8 @@ func CheckRestore(b *backup.Opened, dir string, bytes int64) error {
 		dir = filepath.Dir(dir)
 		total, free, err = storage.DiskBytes(dir)
 	}
-	if need := bytes + bytes/8 + (disk{total, free}).minFreeBytes(); err == nil && free < need {
+	need := bytes + bytes/8 + disks.Usage{Total: total, Free: free}.MinFreeBytes()
+	if err == nil && free < need {
 		err = fmt.Errorf("%w: %s has %d MiB free, and %d MiB are needed", ErrNoRoom, dir, free>>20, need>>20)
 	}
 	return err

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/headers"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/raftlog"
@@ -289,7 +290,7 @@ func (r *restoring) listMailboxes(rows storage.Reader) error {
 // restoreMailbox deletes a restored mailbox if it has no secret. Otherwise it releases its leases, and turns its access
 // records on if the ledger says so.
 func (r *restoring) restoreMailbox(a *amending, mb *storage.Mailbox, erased bool) error {
-	if _, err := a.rows.Secret(mb.ID, FirstGeneration); errors.Is(err, storage.ErrNotFound) {
+	if _, err := a.rows.Secret(mb.ID, headers.FirstGeneration); errors.Is(err, storage.ErrNotFound) {
 		a.addCommand((&machine.MailboxDelete{Mailbox: mb.ID}).Append)
 		if erased {
 			r.result.Erased = append(r.result.Erased, mb.Name)

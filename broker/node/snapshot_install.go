@@ -139,7 +139,7 @@ func (n *Node) salvageBodies(ctx context.Context) error {
 	room := n.space.ownDisk()
 	copied, err := 0, error(nil)
 	if n.dir.staging().HasState() { // otherwise an earlier version has begun to put the snapshot in place
-		copied, err = storage.Salvage(ctx, stores, n.dir.path, n.o.Groups+1, room.free-room.minFreeBytes())
+		copied, err = storage.Salvage(ctx, stores, n.dir.path, n.o.Groups+1, room.Free-room.MinFreeBytes())
 	}
 	if errors.Is(err, storage.ErrNoRoom) {
 		return errors.Join(n.dir.staging().Request(true), &DataError{Path: n.dir.path, Err: err,

@@ -21,7 +21,7 @@ type snapshotNode struct{ *Node }
 
 func (n snapshotNode) Log(group uint16) raftlog.Log { return n.journal.Group(group) }
 func (n snapshotNode) MeasureDisk() error           { return n.space.measureOwnDisk() }
-func (n snapshotNode) FreeBytes() int64             { return n.space.ownDisk().free }
+func (n snapshotNode) FreeBytes() int64             { return n.space.ownDisk().Free }
 
 func (n snapshotNode) TakeSnapshot(ctx context.Context) (*storage.NodeSnapshot, error) {
 	if n.joined.Load() == nil {

@@ -1,4 +1,6 @@
-package node
+// Package headers encrypts the session headers that a node stores, so that they become unreadable with their mailbox.
+// A running replica seals and opens headers, and an export from a backup opens them.
+package headers
 
 import (
 	"crypto/rand"
@@ -11,13 +13,13 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// headerSealer seals session headers under sub-keys of their mailbox's erasable secret before they are proposed, so
+// Sealer seals session headers under sub-keys of their mailbox's erasable secret before they are proposed, so
 // that destroying the secret makes every copy of the header, and with it every message of the session, unreadable.
 //
 //	stored header = u32 generation | salt 16 | nonce 12 | ciphertext | tag 16
 //	additional data = PAE("sealmq/stored-header/v1", mailbox id, session id, generation)
-type headerSealer struct {
-	reader secrets
+type Sealer struct {
+	reader Secrets
 
 	mu        sync.Mutex
 	salt      [16]byte // drawn for every term that this node leads, and again after saltSeals seals
@@ -26,8 +28,8 @@ type headerSealer struct {
 	deletions int                         // deleted mailboxes: a key that was read before may belong to one of them
 }
 
-// secrets is what the sealer reads of the stores.
-type secrets interface {
+// Secrets is what the sealer reads of the stores.
+type Secrets interface {
 	MailboxKey(mailbox [16]byte, generation uint32) ([32]byte, error)
 	Sessions(number uint64, ids [][16]byte, timeMillis int64, yield func(i int, s storage.Session)) error
 }
@@ -42,19 +44,19 @@ const (
 	headerPurpose   = "session-header"
 )
 
-// newHeaderSealer returns a sealer that reads the mailboxes' keys and sessions from reader.
-func newHeaderSealer(reader secrets) *headerSealer { return &headerSealer{reader: reader} }
+// NewSealer returns a sealer that reads the mailboxes' keys and sessions from reader.
+func NewSealer(reader Secrets) *Sealer { return &Sealer{reader: reader} }
 
-// resetSalt makes the next seal draw a new salt, at the beginning of a term. It also forgets the keys of mailboxes that
+// ResetSalt makes the next seal draw a new salt, at the beginning of a term. It also forgets the keys of mailboxes that
 // may have been deleted and made anew since the last term.
-func (s *headerSealer) resetSalt() {
+func (s *Sealer) ResetSalt() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.keys = nil
 }
 
-// forgetKey drops the key of a mailbox that is being deleted.
-func (s *headerSealer) forgetKey(mailbox [16]byte) {
+// ForgetKey drops the key of a mailbox that is being deleted.
+func (s *Sealer) ForgetKey(mailbox [16]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.keys, mailbox)
@@ -66,8 +68,8 @@ func headerAAD(mailbox, session [16]byte, generation uint32) []byte {
 	return codec.PAE("sealmq/stored-header/v1", mailbox[:], session[:], codec.AppendU32(nil, generation))
 }
 
-// seal seals a session's header for storing.
-func (s *headerSealer) seal(mailbox, session [16]byte, header []byte) ([]byte, error) {
+// Seal seals a session's header for storing.
+func (s *Sealer) Seal(mailbox, session [16]byte, header []byte) ([]byte, error) {
 	key, salt, err := s.subKeyFor(mailbox)
 	if err != nil {
 		return nil, err
@@ -78,7 +80,7 @@ func (s *headerSealer) seal(mailbox, session [16]byte, header []byte) ([]byte, e
 }
 
 // subKeyFor returns the current sub-key of a mailbox and its salt.
-func (s *headerSealer) subKeyFor(mailbox [16]byte) (*atrest.SubKey, [16]byte, error) {
+func (s *Sealer) subKeyFor(mailbox [16]byte) (*atrest.SubKey, [16]byte, error) {
 	for {
 		key, salt, gone := s.cachedKey(mailbox)
 		if key != nil {
@@ -99,7 +101,7 @@ func (s *headerSealer) subKeyFor(mailbox [16]byte) (*atrest.SubKey, [16]byte, er
 
 // cachedKey counts one use of the salt, and draws a new salt if necessary. It returns the mailbox's cached sub-key or
 // nil, the salt, and the number of deleted mailboxes, which cacheKey needs.
-func (s *headerSealer) cachedKey(mailbox [16]byte) (key *atrest.SubKey, salt [16]byte, gone int) {
+func (s *Sealer) cachedKey(mailbox [16]byte) (key *atrest.SubKey, salt [16]byte, gone int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.keys == nil || s.used >= saltSeals {
@@ -112,7 +114,7 @@ func (s *headerSealer) cachedKey(mailbox [16]byte) (key *atrest.SubKey, salt [16
 
 // cacheKey keeps a derived key. It returns false if the salt has changed or a mailbox was deleted since the call of
 // cachedKey.
-func (s *headerSealer) cacheKey(mailbox [16]byte, key *atrest.SubKey, salt [16]byte, gone int) bool {
+func (s *Sealer) cacheKey(mailbox [16]byte, key *atrest.SubKey, salt [16]byte, gone int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.keys == nil || s.salt != salt || s.deletions != gone {
@@ -125,8 +127,8 @@ func (s *headerSealer) cacheKey(mailbox [16]byte, key *atrest.SubKey, salt [16]b
 	return true
 }
 
-// open returns a session's header from what seal has made of it, on any node and in any term.
-func (s *headerSealer) open(mailbox, session [16]byte, stored []byte) ([]byte, error) {
+// open returns a session's header from what Seal has made of it, on any node and in any term.
+func (s *Sealer) open(mailbox, session [16]byte, stored []byte) ([]byte, error) {
 	r := codec.NewReader(stored)
 	generation, salt, sealed := r.U32(), r.Array16(), r.Rest()
 	if err := r.Done(); err != nil {
@@ -143,9 +145,9 @@ func (s *headerSealer) open(mailbox, session [16]byte, stored []byte) ([]byte, e
 	return key.Open(nil, sealed, headerAAD(mailbox, session, generation))
 }
 
-// readHeaders returns the headers of sessions of a mailbox, by id, as of replicated time. It leaves out those that do
+// ReadHeaders returns the headers of sessions of a mailbox, by id, as of replicated time. It leaves out those that do
 // not exist, and those that can no longer be opened because their mailbox was deleted.
-func (s *headerSealer) readHeaders(mailbox *storage.Mailbox, ids [][16]byte, timeMillis int64) (
+func (s *Sealer) ReadHeaders(mailbox *storage.Mailbox, ids [][16]byte, timeMillis int64) (
 	map[[16]byte][]byte, error) {
 	found := make(map[[16]byte][]byte, len(ids))
 	var failed error

@@ -1,0 +1,21 @@
+// Package disks judges the disks of a cluster.
+package disks
+
+// A disk is nearly full when less than 1/lowShare of it is free, and less than maxLowBytes bytes.
+const lowShare, maxLowBytes = 10, 4 << 30
+
+// Usage is the size and the free space of the disk that a node's data directory is on. The reserve counts as free.
+type Usage struct{ Total, Free int64 }
+
+// MinFreeBytes returns the free space below which the disk counts as nearly full.
+func (d Usage) MinFreeBytes() int64 { return min(d.Total/lowShare, maxLowBytes) }
+
+// IsNearlyFull reports whether too little space is free. was is the previous result: a disk that was nearly full stays
+// so until clearly more is free.
+func (d Usage) IsNearlyFull(was bool) bool {
+	enough := d.MinFreeBytes()
+	if was {
+		enough += enough / 8
+	}
+	return d.Free < enough
+}
