@@ -22,6 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/history"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
@@ -79,7 +80,7 @@ func Open(ctx context.Context, o Options) (_ *Broker, err error) {
 		return nil, err
 	}
 	if err := b.startNode(ctx); err != nil {
-		node.CorrectCure(err, o.nodeOptions())
+		datadir.CorrectCure(err, o.dirConfig())
 		return nil, err
 	}
 	b.server = b.newServer()

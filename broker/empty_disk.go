@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 )
@@ -42,7 +42,7 @@ func MarkWaiting(dataDir string) error {
 // IsWaiting reports whether a node needs [AwaitData] before it can be opened.
 func IsWaiting(dataDir string) bool {
 	_, err := files.Stat(filepath.Join(dataDir, waitingDir))
-	return err == nil && !node.Formatted(dataDir)
+	return err == nil && !datadir.Formatted(dataDir)
 }
 
 // CheckNewHost returns an error if a node does not belong on this host, because the host lacks its address or because
@@ -85,7 +85,7 @@ type emptyDisk struct{ o Options }
 func (d emptyDisk) path(draft string) string { return filepath.Join(d.o.DataDir, waitingDir, draft) }
 
 // hasDraft reports whether a draft has been formatted completely.
-func (d emptyDisk) hasDraft(draft string) bool { return node.Formatted(d.path(draft)) }
+func (d emptyDisk) hasDraft(draft string) bool { return datadir.Formatted(d.path(draft)) }
 
 // hasSeenCluster reports whether the node has met a running one while it waited.
 func (d emptyDisk) hasSeenCluster() bool {

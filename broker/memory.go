@@ -16,10 +16,13 @@ import (
 func (o *Options) nodeMemory() node.Memory {
 	eighth := o.MemoryBytes / 8 // the log gets two eighths: with one or three, a node is slower
 	return node.Memory{
-		Entries: 2 * eighth, Rows: eighth, Mailboxes: eighth / int64(o.Groups), Proposals: eighth / int64(o.Groups+1),
+		Entries: 2 * eighth, Mailboxes: eighth / int64(o.Groups), Proposals: eighth / int64(o.Groups+1),
 		KeyedIDs: o.keyedBytes(), KeyedShare: share.Percent(o.SharePercent),
 	}
 }
+
+// rowCacheBytes returns the share of the memory for the block cache of the stores.
+func (o *Options) rowCacheBytes() int64 { return o.MemoryBytes / 8 }
 
 // outboxBytes returns the share of the memory for data that waits to be written to clients.
 func (o *Options) outboxBytes() int64 { return o.MemoryBytes / 8 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/atrest"
@@ -23,18 +24,18 @@ func Format(o Options) error {
 	if err := o.fillAndValidate(); err != nil {
 		return err
 	}
-	n := o.nodeOptions()
-	return node.Format(&n, o.Node)
+	dir := o.dirConfig()
+	return datadir.Format(&dir, o.Node)
 }
 
 // InUse reports whether a process is using a data directory. It changes nothing. The result may be out of date
 // immediately; only [Open] takes the lock.
-func InUse(dataDir string) bool { return node.InUse(dataDir) }
+func InUse(dataDir string) bool { return datadir.InUse(dataDir) }
 
 // ReadRings returns the data keys of a node, for tools that inspect its files.
 func ReadRings(o Options) (*atrest.Rings, error) {
-	n := o.nodeOptions()
-	return node.ReadRings(&n)
+	dir := o.dirConfig()
+	return datadir.ReadRings(&dir)
 }
 
 // Reseed marks a stopped node so that its next [Open] copies a snapshot from another node. The snapshot replaces all
@@ -44,8 +45,8 @@ func Reseed(o Options) (replica string, err error) {
 	if err := o.fillAndValidate(); err != nil {
 		return "", err
 	}
-	n := o.nodeOptions()
-	return node.Reseed(&n)
+	dir := o.dirConfig()
+	return datadir.Reseed(&dir)
 }
 
 // Inspect returns the end of each group's log on a stopped node.

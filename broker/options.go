@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/atrest"
@@ -301,11 +302,17 @@ func realPath(path string) string {
 // nodeOptions returns the options for package node.
 func (o *Options) nodeOptions() node.Options {
 	return node.Options{
-		Node: o.Node, DataDir: o.DataDir, RootKey: o.RootKey, Cluster: o.Cluster, Members: o.Members, Groups: o.Groups,
-		RaftTimeout: o.RaftTimeout, JournalSegmentBytes: o.JournalSegmentBytes, JournalBytes: o.JournalBytes,
-		JournalPercent: o.JournalPercent, JournalGrace: o.JournalGrace, Memory: o.nodeMemory(),
-		Logger: o.Logger, Fatal: o.Fatal, JournalFS: o.JournalFS, Testing: o.Testing.Testing,
-		Incarnation: o.Incarnation, OldRootKey: o.OldRootKey, NextRootKey: o.NextRootKey, Alike: o.alikeSettings(),
-		Zone: o.Zone,
+		Config: o.dirConfig(), Zone: o.Zone, NextRootKey: o.NextRootKey, RaftTimeout: o.RaftTimeout,
+		JournalBytes: o.JournalBytes, JournalPercent: o.JournalPercent, JournalGrace: o.JournalGrace,
+		Memory: o.nodeMemory(), Alike: o.alikeSettings(), Fatal: o.Fatal, Testing: o.Testing.Testing,
+	}
+}
+
+// dirConfig returns the options that concern the node's data directory.
+func (o *Options) dirConfig() datadir.Config {
+	return datadir.Config{
+		Node: o.Node, DataDir: o.DataDir, Cluster: o.Cluster, Incarnation: o.Incarnation, Members: o.Members,
+		Groups: o.Groups, RootKey: o.RootKey, OldRootKey: o.OldRootKey, JournalSegmentBytes: o.JournalSegmentBytes,
+		JournalFS: o.JournalFS, RowCacheBytes: o.rowCacheBytes(), Logger: o.Logger,
 	}
 }

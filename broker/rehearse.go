@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/network"
@@ -45,10 +45,10 @@ func Rehearse(o Options) (r Rehearsal, err error) {
 	if r.Waiting {
 		return r, nil
 	}
-	err = node.Rehearse(o.nodeOptions())
+	err = datadir.Rehearse(o.dirConfig())
 	r.Running = errors.Is(err, ErrInUse)
 	if err != nil && !r.Running {
-		node.CorrectCure(err, o.nodeOptions())
+		datadir.CorrectCure(err, o.dirConfig())
 		return r, err
 	}
 	listens := false
@@ -70,7 +70,7 @@ func Rehearse(o Options) (r Rehearsal, err error) {
 			listens = true
 		}
 	}
-	if r.Running && !listens && !node.MarkedRunning(o.DataDir) {
+	if r.Running && !listens && !datadir.MarkedRunning(o.DataDir) {
 		return r, fmt.Errorf("%s %w", o.DataDir, ErrBusy)
 	}
 	return r, nil
@@ -97,7 +97,7 @@ func CheckMember(ctx context.Context, o Options) error {
 				return nil
 			}
 			defer c.Close()
-			if !node.Disowned(o.nodeOptions(), m.Node, c) {
+			if !datadir.Disowned(o.dirConfig(), m.Node, c) {
 				return nil
 			}
 			return &ConfigError{Option: "node", Reason: fmt.Sprintf("%s reports that %s is not a member of its "+

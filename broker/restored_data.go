@@ -6,8 +6,9 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 )
@@ -66,7 +67,7 @@ func (d emptyDisk) receiveDraft(key atrest.Root, unpack func(dir string) error) 
 		_, err = atrest.NewRings(own) // A key service that refuses should do so before the transfer.
 	}
 	if err != nil {
-		return &node.KeyError{Path: d.o.RootKey, Err: err}
+		return &nodeerr.KeyError{Path: d.o.RootKey, Err: err}
 	}
 	dir := d.path(arrivingDraft)
 	if err := files.RemoveAll(dir); err != nil {
@@ -76,7 +77,7 @@ func (d emptyDisk) receiveDraft(key atrest.Root, unpack func(dir string) error) 
 	if err := unpack(dir); err != nil {
 		return err
 	}
-	if !node.Formatted(dir) {
+	if !datadir.Formatted(dir) {
 		return errors.New("the restored data is incomplete")
 	}
 	if err := replaceRoot(filepath.Join(dir, "RINGS"), key, own); err != nil {

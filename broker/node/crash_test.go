@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/atrest"
@@ -27,18 +28,22 @@ import (
 	"github.com/sealmq/sealmq/test/testkit"
 )
 
-// loneOptions creates a data directory without a journal and stores, and returns the options of its node, which is the
+// loneOptions creates a data directory, and returns the options of its node, which is the
 // only one in its cluster.
 func loneOptions(t *testing.T) Options {
 	t.Helper()
 	dir := t.TempDir()
 	o := Options{
-		Cluster: [16]byte{1}, Node: "n1", Members: []Member{{Node: "n1", Peer: "127.0.0.1:1", Client: "127.0.0.1:2"}},
-		Groups: 1, DataDir: filepath.Join(dir, "data"), RootKey: filepath.Join(dir, "root.key"),
-		RaftTimeout: time.Second, JournalSegmentBytes: 64 << 10, Memory: Memory{Entries: 8 << 20, Rows: 4 << 20},
-		Dial:   func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("there is nobody") },
-		Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(),
-		Fatal: func(err error) { t.Error(err) },
+		Config: datadir.Config{
+			Cluster: [16]byte{1}, Node: "n1", Groups: 1,
+			Members: []Member{{Node: "n1", Peer: "127.0.0.1:1", Client: "127.0.0.1:2"}},
+			DataDir: filepath.Join(dir, "data"), RootKey: filepath.Join(dir, "root.key"),
+			JournalSegmentBytes: 64 << 10, RowCacheBytes: 4 << 20, Logger: slog.New(slog.DiscardHandler),
+		},
+		RaftTimeout: time.Second, Memory: Memory{Entries: 8 << 20},
+		Dial:    func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("there is nobody") },
+		Metrics: prometheus.NewRegistry(),
+		Fatal:   func(err error) { t.Error(err) },
 	}
 	o.JournalBytes = LeastSegments * o.JournalSegmentBytes
 	var err error
@@ -48,12 +53,7 @@ func loneOptions(t *testing.T) Options {
 	if err := atrest.NewKeyFile(o.RootKey); err != nil {
 		t.Fatal(err)
 	}
-	d, err := createDataDir(&o, o.Node)
-	if err == nil {
-		err = d.writeNodeFile()
-		d.close()
-	}
-	if err != nil {
+	if err := datadir.Format(&o.Config, o.Node); err != nil {
 		t.Fatal(err)
 	}
 	return o
@@ -119,8 +119,8 @@ func startOn(t *testing.T, n *Node, files *testkit.CrashFS) *loneNode {
 
 // onDisk returns the options of the node's journal and stores on another disk.
 func (n *Node) onDisk(files *testkit.CrashFS) (journal.Options, storage.Options) {
-	log, stores := n.dir.journalOptions(&n.o, n.fatal), n.dir.storeOptions(&n.o, n.fatal)
-	fs := sealedfs.New(files.VFS(), n.dir.rings.Ring(atrest.RingMessages), n.dir.node.state, sealedfs.Options{})
+	log, stores := n.dir.JournalOptions(n.fatal), n.dir.StoreOptions(n.fatal)
+	fs := sealedfs.New(files.VFS(), n.dir.Rings.Ring(atrest.RingMessages), atrest.StoreID{2}, sealedfs.Options{})
 	log.Dir, log.FS = "/data/journal", files
 	stores.Dir, stores.FS = "/data", func(storage.Kind) vfs.FS { return fs }
 	return log, stores
@@ -279,8 +279,7 @@ func TestCrashesWhileRelocating(t *testing.T) {
 // A node does not take a snapshot for whole if it was interrupted while taking it.
 func TestSeedIsWholeOnlyInTheEnd(t *testing.T) {
 	n := newLoneNode(t)
-	err := errors.Join(journal.Create(n.dir.journalOptions(&n.o, n.fatal)), n.dir.staging().Request(false))
-	if err != nil {
+	if err := n.dir.Staging().Request(false); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -288,7 +287,7 @@ func TestSeedIsWholeOnlyInTheEnd(t *testing.T) {
 	if err := n.installSnapshot(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("without another node: %v", err)
 	}
-	if !n.dir.staging().Pending() || n.dir.staging().Complete() {
+	if !n.dir.Staging().Pending() || n.dir.Staging().Complete() {
 		t.Error("the next start would not ask for one")
 	}
 }

@@ -64,7 +64,7 @@ func (s *diskSpace) measureOwnDisk() error {
 	if s.node.o.Testing.DiskBytes != nil {
 		ask = s.node.o.Testing.DiskBytes
 	}
-	total, free, err := ask(s.node.dir.path)
+	total, free, err := ask(s.node.dir.Path)
 	if err != nil {
 		return fmt.Errorf("reading the free disk space: %w", err)
 	}
@@ -83,7 +83,7 @@ func (s *diskSpace) reserveBytes(own disks.Usage) int64 {
 	return min(own.Total/reserveShare, reserveSegments*s.node.o.JournalSegmentBytes)
 }
 
-func (s *diskSpace) reservePath() string { return filepath.Join(s.node.dir.path, reserveFile) }
+func (s *diskSpace) reservePath() string { return filepath.Join(s.node.dir.Path, reserveFile) }
 
 // checkDisks measures this node's disk, updates the set of nodes whose disks are nearly full, and maintains the
 // reserve. It is called every second.

@@ -5,17 +5,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
-	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/sys/beat"
-	"github.com/sealmq/sealmq/internal/sys/durable"
-	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 // A node takes erased mailboxes off its disk in rounds, each for all erasures that it knows by then:
@@ -30,37 +25,20 @@ import (
 // journal writes again into each new segment. After a crash, a round begins anew.
 
 const (
-	erasedFile    = "ERASED"
-	erasedVersion = 1
 	// erasurePoll is how often a node looks at what a round waits for.
 	erasurePoll = 500 * time.Millisecond
 	// maxScrubDelay bounds the pause between two attempts to scrub, which doubles: each one costs a compaction.
 	maxScrubDelay = 30 * time.Second
 )
 
-// erasedStore is the store id that ERASED is sealed under.
-var erasedStore = atrest.StoreID{5, 1}
-
-// loadProgress reads from ERASED how far the ledger's erasures are off this disk. If the file is missing or invalid,
-// the node repeats the work. It also does so after a snapshot, whose source may have been behind.
+// loadProgress reads from ERASED how far the ledger's erasures are off this disk.
 func (e *Erasures) loadProgress(n *Node) error {
 	e.node = n
 	e.known.Store(&erasureList{})
 	e.setStep("about to start")
-	path := filepath.Join(n.dir.path, erasedFile)
-	record, err := files.ReadFile(path)
-	if err != nil {
-		return nil
-	}
-	record, err = n.dir.rings.Ring(atrest.RingMessages).OpenRecord(erasedStore, erasedFile, record)
-	if err != nil || n.Seeding() {
-		return durable.RemoveAlone(path)
-	}
-	r := codec.NewReader(record)
-	if version, through := r.U8(), r.U64(); version == erasedVersion && r.Done() == nil {
-		e.erasedThrough.Store(through)
-	}
-	return nil
+	through, err := n.dir.ReadErased()
+	e.erasedThrough.Store(through)
+	return err
 }
 
 // setStep sets the description of the current step that [Erasures.Status] reports.
@@ -221,13 +199,7 @@ func (e *Erasures) compactLogPast(ctx context.Context, g *Mail, own []Erasure) e
 // saveProgress durably records in ERASED that the erasures up to a ledger entry are off this disk.
 func (e *Erasures) saveProgress(through uint64) error {
 	n := e.node
-	n.keys.writing.Lock()
-	defer n.keys.writing.Unlock()
-	record := codec.AppendU64([]byte{erasedVersion}, through)
-	sealed, err := n.dir.rings.Ring(atrest.RingMessages).SealRecord(erasedStore, erasedFile, record)
-	if err == nil {
-		err = durable.ReplaceAlone(filepath.Join(n.dir.path, erasedFile), sealed)
-	}
+	err := n.dir.WriteErased(through)
 	if err == nil {
 		e.erasedThrough.Store(through)
 		n.log.Info("removed erased mailboxes from the disk", "ledger", through)

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/headers"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/atrest"
@@ -36,15 +37,13 @@ type ExtractedMessage struct {
 // stores are encrypted with keys that exist only in memory, where root wraps them, so they are unreadable after the
 // process exits.
 func (x *Extract) Use(ctx context.Context, dir string, root atrest.Root, fn func() error) error {
-	rings, err := atrest.NewRings(root)
+	stores, err := datadir.ScratchStores(dir, root)
 	if err != nil {
 		return err
 	}
-	d := &dataDir{path: dir, rings: rings, node: &nodeRecord{
-		state: newStoreID(2), bodies: newStoreID(3), keys: newStoreID(4),
-	}}
 	return runUntilFatal(ctx, func(ctx context.Context, fatal func(error)) error {
-		return x.withStores(ctx, d.storeOptions(&Options{}, fatal), fn)
+		stores.Fatal = fatal
+		return x.withStores(ctx, stores, fn)
 	})
 }
 

@@ -1,13 +1,12 @@
 package node
 
 import (
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
-	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 )
 
 // Keys manages the encryption-at-rest keys of a running node. It is safe for concurrent use.
@@ -22,9 +21,6 @@ type Keys struct {
 	// outdatedSegment is the newest segment that has an old data key, 0 if none has. The relocator gives such segments
 	// up.
 	outdatedSegment atomic.Uint64
-
-	writing sync.Mutex // held while a small file of the data directory is replaced
-	closed  bool
 
 	mu     sync.Mutex
 	status KeyStatus
@@ -50,8 +46,8 @@ func (n *Node) Keys() *Keys { return &n.keys }
 // init connects the keys to their node, and warns if only the old root key has opened the data directory.
 func (k *Keys) init(n *Node) {
 	k.node, k.rotated = n, make(chan struct{}, 1)
-	k.status = KeyStatus{Root: n.dir.rings.RootIDs()[0], OldRoot: n.dir.oldRoot}
-	if n.dir.oldRoot {
+	k.status = KeyStatus{Root: n.dir.Rings.RootIDs()[0], OldRoot: n.dir.OldRoot}
+	if n.dir.OldRoot {
 		n.log.Warn("only old_root_key decrypts the data directory; switch to root_key with: sealmq key rotate --root")
 	}
 }
@@ -61,7 +57,7 @@ func (k *Keys) Status() KeyStatus {
 	k.mu.Lock()
 	s := k.status
 	k.mu.Unlock()
-	for _, ring := range k.node.dir.rings.All() {
+	for _, ring := range k.node.dir.Rings.All() {
 		keys := ring.Keys()
 		s.OldKeys += len(keys) - 1
 		s.Rotated = keys[len(keys)-1].Created
@@ -87,7 +83,7 @@ func (k *Keys) updateStatus(change func(*KeyStatus)) {
 func (k *Keys) Rotate() error {
 	k.ringsMu.Lock()
 	defer k.ringsMu.Unlock()
-	if err := k.node.dir.rings.RotateAll(k.writeRings); err != nil {
+	if err := k.node.dir.Rings.RotateAll(k.node.dir.WriteRings); err != nil {
 		return err
 	}
 	k.node.log.Info("created new data keys; re-encrypting all files")
@@ -95,31 +91,8 @@ func (k *Keys) Rotate() error {
 	return nil
 }
 
-// writeRings replaces RINGS. What a crash left of an earlier attempt goes too: it may have keys that are retired now.
-func (k *Keys) writeRings(file []byte) error {
-	k.writing.Lock()
-	defer k.writing.Unlock()
-	if k.closed {
-		return ErrStopping
-	}
-	return durable.ReplaceAlone(filepath.Join(k.node.dir.path, ringsFile), file)
-}
-
-// destroy deletes the data keys from the disk for good, so that nothing in the data directory can be read once this
-// process has ended.
-func (k *Keys) destroy() error {
-	k.close()
-	d := k.node.dir
-	if err := durable.Replace(filepath.Join(d.path, removedFile), nil); err != nil {
-		return err
-	}
-	return d.removeRings()
-}
-
-// close makes later writes of the key rings and the history fail. Otherwise a late answer of a key service could change
-// a directory that this node no longer owns.
-func (k *Keys) close() {
-	k.writing.Lock()
-	defer k.writing.Unlock()
-	k.closed = true
+// HistoryFiles returns the files of the history, which are encrypted with these keys.
+func (k *Keys) HistoryFiles() datadir.HistoryFiles {
+	n := k.node
+	return n.dir.History(func() bool { return n.space.isFull(n.o.Node) })
 }

@@ -3,17 +3,11 @@ package node
 import (
 	"cmp"
 	"context"
-	"errors"
-	"io"
-	"io/fs"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/sys/durable"
-	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -30,8 +24,6 @@ const (
 	firstRollDelay = 2 * time.Second
 	maxRollDelay   = 10 * time.Minute
 )
-
-var errNoRoom = errors.New("the disk is nearly full; free some space")
 
 // finishRotations re-encrypts the files that use old data keys and then retires those keys, after every rotation, until
 // ctx ends.
@@ -82,7 +74,7 @@ func (n *Node) explainRetention() string {
 func (k *Keys) resealOrRetire(ctx context.Context) error {
 	n := k.node
 	var keep []atrest.KeyID // from before the look: there may be another rotation meanwhile
-	for _, ring := range n.dir.rings.All() {
+	for _, ring := range n.dir.Rings.All() {
 		id, _ := ring.Active()
 		keep = append(keep, id)
 	}
@@ -105,13 +97,13 @@ func (k *Keys) resealOrRetire(ctx context.Context) error {
 	if old.Files > 0 {
 		return k.resealStores(ctx, outdated)
 	}
-	if err := k.resealRecords(); err != nil {
+	if err := n.dir.ResealRecords(); err != nil {
 		return err
 	}
 	k.ringsMu.Lock()
 	defer k.ringsMu.Unlock()
 	for _, id := range keep {
-		if err := n.dir.rings.Retire(id, k.writeRings); err != nil {
+		if err := n.dir.Rings.Retire(id, k.node.dir.WriteRings); err != nil {
 			return err
 		}
 	}
@@ -126,7 +118,7 @@ func (k *Keys) resealStores(ctx context.Context, outdated map[storage.Kind]map[s
 	for kind, sizes := range outdated {
 		for path, size := range sizes {
 			if ctx.Err() != nil || n.space.isFull(n.o.Node) || size > n.space.ownDisk().Free/2 {
-				return cmp.Or(ctx.Err(), errNoRoom)
+				return cmp.Or(ctx.Err(), datadir.ErrNearlyFull)
 			}
 			err := n.stores.Reseal(ctx, kind, path)
 			first = cmp.Or(first, err)
@@ -137,50 +129,4 @@ func (k *Keys) resealStores(ctx context.Context, outdated map[storage.Kind]map[s
 		}
 	}
 	return first
-}
-
-// resealRecords seals the small files at the top of the data directory again, such as NODE, and the history.
-func (k *Keys) resealRecords() error {
-	d := k.node.dir
-	k.node.peers.mu.Lock()
-	defer k.node.peers.mu.Unlock()
-	k.writing.Lock()
-	defer k.writing.Unlock()
-	k.HistoryFiles().reseal()
-	entries, err := files.ReadDir(d.path)
-	for _, e := range entries {
-		// A dot in the name is what a crash or an operator has left: NODE.bak opens under no key.
-		if err == nil && e.Type().IsRegular() && e.Name() != lockName && !strings.Contains(e.Name(), ".") {
-			err = d.resealRecord(e.Name())
-		}
-	}
-	return err
-}
-
-// resealRecord re-encrypts one small file of the data directory, if it exists and uses an old data key.
-func (d *dataDir) resealRecord(name string) error {
-	ring, path := d.rings.Ring(atrest.RingMessages), filepath.Join(d.path, name)
-	f, err := files.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	front, err := io.ReadAll(io.LimitReader(f, atrest.HeaderSize))
-	f.Close()
-	if err != nil || !ring.Outdated(front) {
-		return err
-	}
-	header, _ := atrest.ParseHeader(front)
-	file, err := files.ReadFile(path)
-	if err == nil {
-		file, err = ring.OpenRecord(header.Store, name, file)
-	}
-	if err == nil {
-		file, err = ring.SealRecord(header.Store, name, file)
-	}
-	if err != nil {
-		return err
-	}
-	return durable.ReplaceAlone(path, file)
 }

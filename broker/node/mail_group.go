@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/raftlog"
@@ -44,7 +45,7 @@ func (g *MailGroup) startReplica() (*Mail, error) {
 	n := g.node
 	r, err := n.newMail(g.id)
 	if err != nil {
-		return nil, storesError(n.dir.path, err, true)
+		return nil, datadir.StoresError(n.dir.Path, err, true)
 	}
 	r.machine.AnnounceReceiptsOn(g.receipts)
 	r.machine.OnTraffic(g.onTraffic)
@@ -60,7 +61,7 @@ func (g *MailGroup) startReplica() (*Mail, error) {
 		g.setLeading(s.Leading)
 	}
 	if err := r.Group.start(follow, func() {}); err != nil {
-		return nil, unusableError(n.dir.path, err, true)
+		return nil, datadir.UnusableError(n.dir.Path, err, true)
 	}
 	g.replica.Store(r)
 	background.Signal(g.receipts)

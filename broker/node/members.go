@@ -1,12 +1,10 @@
 package node
 
 import (
-	"slices"
-
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/layout"
-	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -81,20 +79,5 @@ func (n *Node) zoneOf(node string) string {
 	return ""
 }
 
-// memberNames returns the names of members in ascending order, which is how the NODE file stores them.
-func memberNames(members []Member) []string {
-	names := make([]string, 0, len(members))
-	for _, m := range members {
-		names = append(names, m.Node)
-	}
-	slices.Sort(names)
-	return names
-}
-
-// logMembers converts members to the voters of a Raft configuration.
-func logMembers(members []Member) (voters []raftlog.Member) {
-	for _, m := range members {
-		voters = append(voters, raftlog.Member{Node: m.Node, Address: m.Peer, Voter: true})
-	}
-	return voters
-}
+// PeerKeys returns the stored keys of the other nodes.
+func (n *Node) PeerKeys() *datadir.PeerKeys { return n.peers }

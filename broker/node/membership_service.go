@@ -13,8 +13,8 @@ import (
 // newMembership creates the membership service of a node.
 func newMembership(n *Node) *membership.Service {
 	return membership.New(membershipNode{n}, membership.Options{
-		Self: n.o.Node, Replica: n.dir.node.replica, Zone: n.o.Zone, Members: n.o.Members, Groups: n.o.Groups,
-		Layout: n.dir.layout, RaftTimeout: n.o.RaftTimeout, CommitTimeout: FreshFor, Peers: n.rpc,
+		Self: n.o.Node, Replica: n.dir.Replica(), Zone: n.o.Zone, Members: n.o.Members, Groups: n.o.Groups,
+		Layout: n.dir.Layout, RaftTimeout: n.o.RaftTimeout, CommitTimeout: FreshFor, Peers: n.rpc,
 		Log: n.log, Repeated: n.repeated, Fatal: n.fatal, Dropping: n.o.Testing.Dropping,
 	})
 }
@@ -49,13 +49,11 @@ func (n membershipNode) Leader(group uint16) string {
 const incarnationsPerSecond = 1e9
 
 func (n membershipNode) RecoveredAt() int64 {
-	return max(int64(n.Incarnation()/incarnationsPerSecond), n.dir.recovered.Load())
+	return max(int64(n.Incarnation()/incarnationsPerSecond), n.dir.RecoveredAt())
 }
 
 func (n membershipNode) SaveLayout(l *storage.Layout) error {
-	n.keys.writing.Lock()
-	defer n.keys.writing.Unlock()
-	return n.dir.writeLayout(l)
+	return n.dir.WriteLayout(l)
 }
 
 func (n membershipNode) LowestLevel() uint8 {
@@ -99,7 +97,7 @@ func (n membershipNode) Redirect(node, address string) {
 }
 
 func (n membershipNode) Wipe() error {
-	if err := n.keys.destroy(); err != nil {
+	if err := n.dir.DestroyKeys(); err != nil {
 		return err
 	}
 	n.wiped.Store(true)

@@ -38,24 +38,6 @@
 //   - A body is checked against the digest in its message's row before it is delivered or relocated.
 //   - [Group.MustLead] fails until the node has compared its clock with the other nodes.
 //   - A data key is retired only when no file of the journal or the stores needs it.
-//
-// # The data directory
-//
-// The data directory contains:
-//
-//	NODE      encrypted identity of the node; written last when the directory is created
-//	RESTORING takes the place of NODE until a restore is complete
-//	LOCK      locked by the process that uses the directory
-//	RINGS     the data keys, encrypted with the root key, which is stored elsewhere
-//	PEERS     encrypted list of the keys that the other nodes have presented
-//	LAYOUT    encrypted copy of the list of the cluster's nodes
-//	REMOVED   takes the place of RINGS when the node has left the cluster
-//	ERASED    encrypted position in the ledger up to which erased mailboxes are gone from this disk
-//	reserve   disk space that is released when the disk is full
-//	seed/     exists during a snapshot transfer; renamed to seed.done/ for cleanup
-//	history/  encrypted records of the last day, one file for each hour
-//	journal/  the Raft logs
-//	state/ bodies/ keys/   the stores
 package node
 
 import (
@@ -68,6 +50,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/backups"
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/internal/snapshot"
@@ -86,8 +69,8 @@ type Node struct {
 	clock    *clock
 	metrics  *metrics
 
-	dir      *dataDir
-	peers    *PeerKeys
+	dir      *datadir.Dir
+	peers    *datadir.PeerKeys
 	keys     Keys
 	erasures Erasures
 	journal  *journal.Journal
@@ -228,7 +211,7 @@ func (n *Node) Ready() bool {
 
 // Incarnation returns a number that changes when the cluster is restored from a backup. Clients use it to detect a
 // restore.
-func (n *Node) Incarnation() uint64 { return n.dir.node.incarnation }
+func (n *Node) Incarnation() uint64 { return n.dir.Incarnation() }
 
 // Stop marks the node as shutting down. The node stops reporting ready and cancels long-running work, but it continues
 // to serve requests.
@@ -253,8 +236,8 @@ func (n *Node) Files() (tables, segments int) { return n.stores.Tables(), n.jour
 // fatal tells Options.Fatal which error ends the node. Only the first error counts.
 func (n *Node) fatal(err error) {
 	n.fatalOnce.Do(func() {
-		err = explainFatal(n.dir.path, err)
-		correctCure(err, len(n.Members()))
+		err = datadir.ExplainFatal(n.dir.Path, err)
+		datadir.CorrectCureFor(err, len(n.Members()))
 		n.o.Fatal(err)
 	})
 }

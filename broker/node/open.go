@@ -4,56 +4,19 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
-	"path/filepath"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/datadir"
+	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/raftlog"
-	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 )
-
-// Format creates the data directory of a replica with key rings, an empty journal and empty stores. It writes the NODE
-// file last. The directory must be empty or not exist. If Format fails, it removes the files that it created. A replica
-// that replaces an earlier one copies a snapshot from another node when it starts.
-func Format(o *Options, replica string) (err error) {
-	if o.Incarnation > 1 && replica == o.Node {
-		return &ConfigError{Option: "cluster.incarnation",
-			Reason: "belongs to a restored cluster, in which a node cannot start with empty data"}
-	}
-	d, err := createDataDir(o, replica)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			d.discard()
-		}
-		d.close()
-	}()
-	if err := journal.Create(d.journalOptions(o, nil)); err != nil {
-		return fmt.Errorf("creating the journal: %w", err)
-	}
-	if err := storage.Create(d.storeOptions(o, nil)); err != nil {
-		return fmt.Errorf("creating the stores: %w", err)
-	}
-	if replica != o.Node {
-		if err := d.staging().Request(false); err != nil {
-			return fmt.Errorf("marking the node for a snapshot transfer: %w", err)
-		}
-	}
-	if err := d.saveInitialCopies(o); err != nil {
-		return err
-	}
-	return d.writeNodeFile()
-}
 
 // repeatedEvery is how often a repeating log line is written at most.
 const repeatedEvery = time.Second
@@ -68,17 +31,17 @@ func Open(o Options) (*Node, error) {
 	}
 	n.clock.confirmAfter = cmp.Or(o.Testing.ConfirmAfter, confirmAfter)
 	var err error
-	n.dir, err = openDataDir(&n.o)
+	n.dir, err = datadir.Open(&n.o.Config)
 	if err != nil {
 		return nil, err
 	}
-	n.dir.markRunning()
-	if err := n.dir.staging().RemoveRemains(); err != nil {
+	n.dir.MarkRunning()
+	if err := n.dir.Staging().RemoveRemains(); err != nil {
 		n.log.Warn("cannot remove the remains of a snapshot transfer", "err", err)
 	}
-	n.peers, err = openPeerKeys(n.dir)
+	n.peers, err = n.dir.ReadPeerKeys()
 	if err != nil {
-		n.dir.close()
+		n.dir.Close()
 		return nil, err
 	}
 	n.tasks = background.NewGroup(context.Background())
@@ -97,8 +60,8 @@ func Open(o Options) (*Node, error) {
 	n.keys.init(n)
 	n.rpc.Local = n.peerHandlers()
 	if err := errors.Join(n.space.releaseReserveIfNeeded(), n.erasures.loadProgress(n)); err != nil {
-		n.dir.close()
-		return nil, unusableError(n.dir.path, err, false)
+		n.dir.Close()
+		return nil, datadir.UnusableError(n.dir.Path, err, false)
 	}
 	return n, nil
 }
@@ -129,13 +92,13 @@ func (n *Node) Start(ctx context.Context) error {
 
 // openJournalAndStores opens the journal and the stores.
 func (n *Node) openJournalAndStores() (err error) {
-	n.journal, err = openJournal(n.dir, &n.o, n.fatal)
+	n.journal, err = n.dir.OpenJournal(n.fatal)
 	if err != nil {
 		return err
 	}
-	n.stores, err = storage.Open(n.dir.storeOptions(&n.o, n.fatal))
+	n.stores, err = storage.Open(n.dir.StoreOptions(n.fatal))
 	if err != nil {
-		return storesError(n.dir.path, err, true)
+		return datadir.StoresError(n.dir.Path, err, true)
 	}
 	if n.o.Testing.Opened != nil {
 		*n.o.Testing.Opened = Opened{n.journal, n.stores}
@@ -147,39 +110,16 @@ func (n *Node) openJournalAndStores() (err error) {
 	return nil
 }
 
-// openJournal opens the journal, and refuses one that cannot belong to the stores. It looks at all three stores before
-// it opens the journal, because that writes the journal's tail again. So whatever is refused has not been changed.
-func openJournal(d *dataDir, o *Options, fatal func(error)) (*journal.Journal, error) {
-	var present []uint16 // the log of an absent group may begin anywhere
-	applied, err := storage.InspectRows(d.storeOptions(o, fatal), o.Groups+1, func(rows storage.Reader) error {
-		present = append(present, rows.GroupID())
-		return machine.CheckLevel(rows)
-	})
-	if err != nil {
-		return nil, storesError(d.path, err, false)
-	}
-	log := d.journalOptions(o, fatal)
-	log.Applied = map[uint16]uint64{}
-	for _, id := range present {
-		log.Applied[id] = applied[id].Index
-	}
-	j, err := journal.Open(log)
-	if err != nil {
-		return nil, unusableError(log.Dir, err, false)
-	}
-	return j, nil
-}
-
 // newHost creates the Raft host, which connects this node to the others. The host accepts their connections from peers,
 // and closes that listener when it is closed.
 func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
-	preferred, first := map[uint16]string{}, memberNames(n.o.Members)
+	preferred, first := map[uint16]string{}, membership.Names(n.o.Members)
 	for id := range uint16(n.o.Groups + 1) {
 		preferred[id] = preferredLeader(id, first)
 	}
 	host, err := raftlog.NewHost(raftlog.Options{
-		Cluster: n.dir.node.peerCluster(), Node: n.o.Node, Replica: n.dir.node.replica,
-		Members: logMembers(n.o.Members), Roster: n.membership.Roster, Preferred: preferred,
+		Cluster: n.dir.PeerCluster(), Node: n.o.Node, Replica: n.dir.Replica(),
+		Members: membership.RaftVoters(n.o.Members), Roster: n.membership.Roster, Preferred: preferred,
 		Log:      func(id uint16) raftlog.Log { return n.journal.Group(id) },
 		Listener: peers, Dial: n.o.Dial, CacheBytes: n.o.Memory.Entries, Timeout: n.o.RaftTimeout,
 		Report: n.encodeOwnReport, Reach: n.journal.Reach, Body: n.readEntryPart, ServePeer: n.rpc.Local.Serve,
@@ -201,12 +141,12 @@ func (n *Node) joinGroups() (err error) {
 	}
 	rights, err := machine.OpenControl(n.stores)
 	if err != nil {
-		return storesError(n.dir.path, err, true)
+		return datadir.StoresError(n.dir.Path, err, true)
 	}
 	n.control = n.newControl(rights)
 	n.control.publishLayout()
 	if err := n.control.start(n.control.onLeaderChange, n.control.onApplied); err != nil {
-		return unusableError(n.dir.path, err, true)
+		return datadir.UnusableError(n.dir.Path, err, true)
 	}
 	for _, g := range n.mail {
 		g.rows = n.stores.Reader(g.id)
@@ -268,7 +208,7 @@ func (n *Node) Close(ctx context.Context, flush bool) (err error) {
 	n.closeOnce.Do(func() {
 		n.stopping.Store(true)
 		n.tasks.Stop()
-		n.keys.close()
+		n.dir.StopWrites()
 		n.bodyCheckMu.Lock() // never unlocked, so that no other check begins
 		if n.host != nil {
 			err = errors.Join(err, n.host.Close())
@@ -294,36 +234,7 @@ func (n *Node) Close(ctx context.Context, flush bool) (err error) {
 		if n.journal != nil {
 			err = errors.Join(err, n.journal.Close())
 		}
-		n.dir.close()
+		n.dir.Close()
 	})
 	return err
-}
-
-// journalOptions returns the options for opening or creating the journal of this directory.
-func (d *dataDir) journalOptions(o *Options, fatal func(error)) journal.Options {
-	disk := journal.OSFS()
-	if o.JournalFS != nil {
-		disk = o.JournalFS(disk)
-	}
-	return journal.Options{
-		Dir: filepath.Join(d.path, journalDir), FS: disk, Ring: d.rings.Ring(atrest.RingJournal),
-		Store: d.node.journal, SegmentBytes: o.JournalSegmentBytes, Fatal: fatal, Logger: o.Logger,
-	}
-}
-
-// storeOptions returns the options for opening or creating the stores of this directory, each with its key ring.
-func (d *dataDir) storeOptions(o *Options, fatal func(error)) storage.Options {
-	return storage.Options{
-		Dir: d.path, CacheBytes: o.Memory.Rows, OpenTables: o.OpenTables, Logger: o.Logger, Fatal: fatal,
-		FS: storage.OnDisk(func(k storage.Kind) (*atrest.Ring, atrest.StoreID) {
-			switch k {
-			case storage.State:
-				return d.rings.Ring(atrest.RingMessages), d.node.state
-			case storage.Bodies:
-				return d.rings.Ring(atrest.RingMessages), d.node.bodies
-			default:
-				return d.rings.Ring(atrest.RingKeys), d.node.keys
-			}
-		}),
-	}
 }

@@ -2,12 +2,12 @@ package node
 
 import (
 	"context"
-	"log/slog"
 	"net"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/sys/share"
@@ -24,26 +24,18 @@ const LeastSegments = 4
 
 // Options is the configuration of a node. Package broker validates the options and documents each setting.
 type Options struct {
-	Node    string // name of this node; must be in Members
-	DataDir string // the package comment describes its contents
-	RootKey string // see [atrest.OpenRoot]
-	Cluster [16]byte
-	Members []Member
-	Groups  int // number of mail groups
-	Zone    string
+	datadir.Config
+	Zone string
 
-	Incarnation uint64 // default 1
-
-	OldRootKey  string
+	// NextRootKey, if set, reads RootKey and OldRootKey from the configuration again.
 	NextRootKey func() (root, old string, err error)
 
-	RaftTimeout         time.Duration
-	JournalSegmentBytes int64
-	JournalBytes        int64 // if 0, JournalPercent applies
-	JournalPercent      int   // percentage of the data directory's disk
-	JournalGrace        time.Duration
-	Memory              Memory
-	Alike               []Setting // settings that must be identical on all nodes
+	RaftTimeout    time.Duration
+	JournalBytes   int64 // if 0, JournalPercent applies
+	JournalPercent int   // percentage of the data directory's disk
+	JournalGrace   time.Duration
+	Memory         Memory
+	Alike          []Setting // settings that must be identical on all nodes
 	// Setup, if set, returns the part of the node's configuration that backups include. root is the ID of the root key.
 	Setup func(root string) backup.NodeSetup
 
@@ -52,24 +44,18 @@ type Options struct {
 	// identity.
 	Listener net.Listener
 	Dial     func(ctx context.Context, node, address string) (net.Conn, error)
-	// Lobby limits the unauthenticated connections of Listener. OpenTables limits the table files that the stores keep
-	// open. Both have defaults.
-	Lobby      *share.Lobby
-	OpenTables int
+	// Lobby limits the unauthenticated connections of Listener. It has a default.
+	Lobby *share.Lobby
 
-	Logger  *slog.Logger
 	Metrics prometheus.Registerer
 	// Fatal is called once, with the error that stops the node. It should exit the process.
-	Fatal func(error)
-	// JournalFS, if set, wraps the journal's file system.
-	JournalFS func(journal.FS) journal.FS
-	Testing   Testing
+	Fatal   func(error)
+	Testing Testing
 }
 
 // Memory contains a node's memory limits, in bytes.
 type Memory struct {
 	Entries   int64 // cache of log entries, for followers and receivers
-	Rows      int64 // block cache of the stores
 	Mailboxes int64 // cache of mailboxes, per group
 	Proposals int64 // commands that are proposed but not yet applied, per group
 	KeyedIDs  int64 // remembered idempotency keys

@@ -9,8 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -36,19 +38,20 @@ type GroupEnd struct {
 func Inspect(o Options) ([]GroupEnd, error) { return recoverLogs(&o, false) }
 
 // Recover reconfigures a stopped node so that it runs without the other nodes after its next start. It returns the end
-// of each group's log. If the node does not hold every group, Recover changes nothing and returns a [DataError].
+// of each group's log. If the node does not hold every group, Recover changes nothing and returns a
+// [nodeerr.DataError].
 func Recover(o Options) ([]GroupEnd, error) { return recoverLogs(&o, true) }
 
 // recoverLogs returns the end of each group's log on a stopped node. If alone is true, it also reconfigures every group
 // to run without the other nodes.
 func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
-	d, err := openDataDir(o)
+	d, err := datadir.Open(&o.Config)
 	if err != nil {
 		return nil, err
 	}
-	defer d.close()
+	defer d.Close()
 	var members []raftlog.Member // all that may come back with old data
-	for _, n := range d.layout.Nodes {
+	for _, n := range d.Layout.Nodes {
 		m := raftlog.Member{Node: n.Name, Address: n.Peer}
 		if slices.ContainsFunc(members, func(other raftlog.Member) bool { return other.Address == m.Address }) {
 			m.Address = m.Node // Raft refuses an address twice, and the roster has the real one
@@ -58,28 +61,28 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 		}
 	}
 	if len(members) == 1 {
-		return nil, &ConfigError{Option: "cluster.members",
+		return nil, &nodeerr.ConfigError{Option: "cluster.members",
 			Reason: "lists only this node, so there is no quorum to recover"}
 	}
-	if d.staging().Pending() {
+	if d.Staging().Pending() {
 		return nil, snapshotPendingError(d)
 	}
 	absent, err := absentGroups(d, o)
 	if err != nil {
-		return nil, storesError(d.path, err, false)
+		return nil, datadir.StoresError(d.Path, err, false)
 	} else if alone && len(absent) > 0 {
 		return nil, absentGroupsError(d, absent)
 	}
 	var failed error
-	logs, err := openJournal(d, o, func(err error) { failed = cmp.Or(failed, explainFatal(d.path, err)) })
+	logs, err := d.OpenJournal(func(err error) { failed = cmp.Or(failed, datadir.ExplainFatal(d.Path, err)) })
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, logs.Close(), failed) }()
-	if alone && d.layout.Version > 0 {
-		d.recovered.Store(time.Now().Unix())
-		if err := d.writeLayout(d.layout); err != nil {
-			return nil, unusableError(d.path, err, true)
+	if alone && d.Layout.Version > 0 {
+		d.MarkRecovered()
+		if err := d.WriteLayout(d.Layout); err != nil {
+			return nil, datadir.UnusableError(d.Path, err, true)
 		}
 	}
 	for id := range uint16(o.Groups + 1) {
@@ -90,10 +93,10 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 		log := logs.Group(id)
 		end, err := readGroupEnd(log, id)
 		if err == nil && alone {
-			err = raftlog.Recover(log, d.node.replica, members, recoveryEntries(o, end)...)
+			err = raftlog.Recover(log, d.Replica(), members, recoveryEntries(o, end)...)
 		}
 		if err != nil {
-			return nil, unusableError(d.path, fmt.Errorf("the log of group %d: %w", id, err), alone)
+			return nil, datadir.UnusableError(d.Path, fmt.Errorf("the log of group %d: %w", id, err), alone)
 		}
 		ends = append(ends, end)
 	}
@@ -101,17 +104,17 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 }
 
 // snapshotPendingError returns the error for an offline operation on a node that is waiting for a snapshot.
-func snapshotPendingError(d *dataDir) error {
-	return &DataError{Path: d.path,
+func snapshotPendingError(d *datadir.Dir) error {
+	return &nodeerr.DataError{Path: d.Path,
 		Reason: "has incomplete state: the node was waiting for a snapshot from another node"}
 }
 
 // absentGroups returns the groups that a stopped node does not hold: its stores lack them, the layout has taken them
 // from it, or it is a learner that is still copying their bodies.
-func absentGroups(d *dataDir, o *Options) (absent []uint16, err error) {
+func absentGroups(d *datadir.Dir, o *Options) (absent []uint16, err error) {
 	held := map[uint16]bool{}
-	_, err = storage.InspectRows(d.storeOptions(o, nil), o.Groups+1, func(rows storage.Reader) error {
-		p := d.layout.Groups[rows.GroupID()]
+	_, err = storage.InspectRows(d.StoreOptions(nil), o.Groups+1, func(rows storage.Reader) error {
+		p := d.Layout.Groups[rows.GroupID()]
 		missing, err := rows.Missing()
 		copying := rows.GroupID() != controlGroup && missing.From < missing.To
 		held[rows.GroupID()] = slices.Contains(p.Voters, o.Node) || p.Has(o.Node) && !copying
@@ -126,15 +129,15 @@ func absentGroups(d *dataDir, o *Options) (absent []uint16, err error) {
 }
 
 // absentGroupsError returns the refusal for a node that lacks groups. It names the nodes that should have them.
-func absentGroupsError(d *dataDir, absent []uint16) error {
+func absentGroupsError(d *datadir.Dir, absent []uint16) error {
 	var groups []string
 	for _, id := range absent {
-		voters := strings.Join(d.layout.Groups[id].Voters, ", ")
+		voters := strings.Join(d.Layout.Groups[id].Voters, ", ")
 		groups = append(groups, "group "+strconv.Itoa(int(id))+" (voters: "+voters+")")
 	}
-	return &DataError{Path: d.path, Reason: "lacks " + strings.Join(groups, " and ") + ", and only a node that holds " +
-		"every group can continue alone. To recover only the groups without a quorum, start the other surviving " +
-		"nodes and add: --lost NODES"}
+	return &nodeerr.DataError{Path: d.Path, Reason: "lacks " + strings.Join(groups, " and ") +
+		", and only a node that holds every group can continue alone. To recover only the groups without a " +
+		"quorum, start the other surviving nodes and add: --lost NODES"}
 }
 
 // recoveryEntries returns what a group applies first after a recover: the control group notes it in the audit log. No

@@ -9,9 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/layout"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
@@ -37,24 +39,24 @@ func (e *RecoveryError) Error() string { return e.Reason }
 // The connections of o.Dial must have deadlines. Only the mail groups in lostGroups may lack a surviving copy.
 func RecoverGroups(ctx context.Context, o *Options, lost []string, write bool, lostGroups ...int,
 ) (ends []GroupEnd, err error) {
-	d, err := openDataDir(o)
+	d, err := datadir.Open(&o.Config)
 	if err != nil {
 		return nil, err
 	}
-	defer d.close()
-	if d.staging().Pending() {
+	defer d.Close()
+	if d.Staging().Pending() {
 		return nil, snapshotPendingError(d)
 	}
-	r := recovery{o: o, dir: d, lost: lost, lostGroups: lostGroups, layout: d.layout}
+	r := recovery{o: o, dir: d, lost: lost, lostGroups: lostGroups, layout: d.Layout}
 	var failed error
-	fatal := func(err error) { failed = cmp.Or(failed, explainFatal(d.path, err)) }
-	r.logs, err = openJournal(d, o, fatal)
+	fatal := func(err error) { failed = cmp.Or(failed, datadir.ExplainFatal(d.Path, err)) }
+	r.logs, err = d.OpenJournal(fatal)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.logs.Close(), failed) }()
 	if err := r.surveySelf(); err != nil {
-		return nil, unusableError(d.path, err, false)
+		return nil, datadir.UnusableError(d.Path, err, false)
 	}
 	if err := r.planRecovery(ctx, nil); err != nil {
 		return nil, err
@@ -70,7 +72,7 @@ func RecoverGroups(ctx context.Context, o *Options, lost []string, write bool, l
 			continue
 		}
 		if err := r.becomeSoleVoter(end); err != nil {
-			return nil, unusableError(d.path, fmt.Errorf("the log of group %d: %w", end.Group, err), true)
+			return nil, datadir.UnusableError(d.Path, fmt.Errorf("the log of group %d: %w", end.Group, err), true)
 		}
 	}
 	return r.ends, nil
@@ -78,7 +80,7 @@ func RecoverGroups(ctx context.Context, o *Options, lost []string, write bool, l
 
 type recovery struct {
 	o          *Options
-	dir        *dataDir
+	dir        *datadir.Dir
 	logs       *journal.Journal
 	lost       []string
 	lostGroups []int
@@ -94,9 +96,9 @@ func (r *recovery) recoversHere(end GroupEnd) bool { return end.RecoverOn == r.o
 // surveySelf reads the end and the configuration of each of this node's logs, and makes this node the first survivor.
 func (r *recovery) surveySelf() error {
 	own := &peerrpc.NodeSurvey{
-		Replica: r.dir.node.replica, Logs: make([]peerrpc.LogSurvey, r.o.Groups+1), Layout: r.layout,
+		Replica: r.dir.Replica(), Logs: make([]peerrpc.LogSurvey, r.o.Groups+1), Layout: r.layout,
 	}
-	applied, err := storage.InspectRows(r.dir.storeOptions(r.o, nil), len(own.Logs), func(rows storage.Reader) error {
+	applied, err := storage.InspectRows(r.dir.StoreOptions(nil), len(own.Logs), func(rows storage.Reader) error {
 		missing, err := rows.Missing()
 		l := &own.Logs[rows.GroupID()]
 		l.Held, l.LacksBodies = true, rows.GroupID() != controlGroup && missing.From < missing.To
@@ -169,10 +171,10 @@ func (r *recovery) checkNames() error {
 	}
 	for _, name := range r.lost {
 		if name == r.o.Node {
-			return &ConfigError{Option: "--lost",
+			return &nodeerr.ConfigError{Option: "--lost",
 				Reason: "names this node, " + name + ". Run the command on a surviving node"}
 		} else if layout.Find(r.layout, name) == nil {
-			return &ConfigError{Option: "--lost", Reason: fmt.Sprintf("the cluster has no node %q", name)}
+			return &nodeerr.ConfigError{Option: "--lost", Reason: fmt.Sprintf("the cluster has no node %q", name)}
 		}
 	}
 	return nil
@@ -229,7 +231,7 @@ func (r *recovery) surveyNode(ctx context.Context, name string, floors *storage.
 		}
 		call := &peerrpc.Survey{Floors: floors}
 		request := peerrpc.EncodeRequest(call)
-		answer, err := raftlog.AskOnce(c, r.dir.node.peerCluster(), r.dir.node.replica, name, request)
+		answer, err := raftlog.AskOnce(c, r.dir.PeerCluster(), r.dir.Replica(), name, request)
 		c.Close()
 		why = err
 		switch {
@@ -239,7 +241,7 @@ func (r *recovery) surveyNode(ctx context.Context, name string, floors *storage.
 			}
 			return &call.Reply, nil
 		case errors.Is(err, raftlog.ErrReplaced), errors.Is(err, raftlog.ErrRemoved):
-			return nil, explainFatal(r.dir.path, err)
+			return nil, datadir.ExplainFatal(r.dir.Path, err)
 		case errors.Is(err, raftlog.ErrNotFound):
 			return nil, &RecoveryError{name + " is starting, waiting for a snapshot, or cannot write to its disk",
 				"check its log and try again. If it has lost its data, stop it and add it to --lost"}
@@ -318,9 +320,9 @@ func (r *recovery) fenceLostReplicas(ctx context.Context) error {
 		}
 	}
 	r.layout = layout.RaiseFloors(r.layout, floors)
-	r.dir.recovered.Store(time.Now().Unix())
-	if err := r.dir.writeLayout(r.layout); err != nil {
-		return unusableError(r.dir.path, err, true)
+	r.dir.MarkRecovered()
+	if err := r.dir.WriteLayout(r.layout); err != nil {
+		return datadir.UnusableError(r.dir.Path, err, true)
 	}
 	return r.planRecovery(ctx, r.layout)
 }
@@ -350,6 +352,6 @@ func (r *recovery) becomeSoleVoter(end GroupEnd) error {
 			learners = append(learners, s.Replica)
 		}
 	}
-	return raftlog.RecoverWith(r.logs.Group(end.Group), r.dir.node.replica, learners, term+1,
+	return raftlog.RecoverWith(r.logs.Group(end.Group), r.dir.Replica(), learners, term+1,
 		recoveryEntries(r.o, end)...)
 }

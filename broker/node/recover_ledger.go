@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/backups"
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
@@ -29,14 +30,14 @@ type MissedLedger struct {
 
 // InspectLedger compares the ledger of a stopped node with that at the backup destination, if its stores know of one.
 func InspectLedger(ctx context.Context, o Options) (missed MissedLedger, err error) {
-	d, err := openDataDir(&o)
+	d, err := datadir.Open(&o.Config)
 	if err != nil {
 		return missed, err
 	}
-	defer d.close()
+	defer d.Close()
 	ctx, cancel := context.WithTimeoutCause(ctx, ledgerPreviewTimeout, errors.New("the destination does not respond"))
 	defer cancel()
-	_, err = storage.InspectRows(d.storeOptions(&o, nil), 1, func(rows storage.Reader) error {
+	_, err = storage.InspectRows(d.StoreOptions(nil), 1, func(rows storage.Reader) error {
 		if row, err := rows.Backups(); err != nil || row.Destination == "" {
 			return err
 		}

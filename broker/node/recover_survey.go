@@ -1,8 +1,6 @@
 package node
 
 import (
-	"time"
-
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/raftlog"
 )
@@ -16,7 +14,7 @@ func (n *Node) handleSurvey(_ string, call *peerrpc.Survey) error {
 		if len(l.Groups) != n.o.Groups+1 {
 			return peerrpc.ErrMalformed
 		}
-		n.dir.recovered.Store(time.Now().Unix())
+		n.dir.MarkRecovered()
 		n.membership.Roster.AdoptFloors(l)
 		n.host.RosterChanged()
 		if err := n.membership.Roster.SaveLayout(); err != nil {
@@ -24,7 +22,7 @@ func (n *Node) handleSurvey(_ string, call *peerrpc.Survey) error {
 			return err
 		}
 	}
-	s := peerrpc.NodeSurvey{Replica: n.dir.node.replica, Layout: n.membership.Roster.Layout()}
+	s := peerrpc.NodeSurvey{Replica: n.dir.Replica(), Layout: n.membership.Roster.Layout()}
 	for _, node := range n.membership.Roster.Nodes() {
 		if n.host.Reachable(node) {
 			s.Connected = append(s.Connected, node)

@@ -10,13 +10,13 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/layout"
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/backup"
-	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -29,8 +29,6 @@ import (
 //
 // Until the end, what will be NODE has another name, so that nothing starts from the directory. A restore that is run
 // again keeps the bodies, and makes everything else anew.
-
-const restoringFile = "RESTORING"
 
 // Restoration specifies what to restore.
 type Restoration struct {
@@ -103,29 +101,23 @@ func CheckRestore(b *backup.Opened, dir string, bytes int64) error {
 // ErrNoRoom means that a disk is too small for a restore.
 var ErrNoRoom = errors.New("the disk is too small")
 
-// Formatted reports whether a data directory is complete.
-func Formatted(dataDir string) bool {
-	_, err := files.Lstat(filepath.Join(dataDir, nodeFile))
-	return err == nil
-}
-
 // Restore creates a node's data directory from a backup. The directory must be empty, or contain an interrupted restore
 // of the same backup. groupOf returns the mail group of a mailbox in a cluster with the given number of mail groups.
 func Restore(ctx context.Context, o *Options, from Restoration, groupOf func(name string, groups int) uint16,
 ) (*Restored, error) {
 	heirs := storage.Heirs(o.Groups / from.BackupGroups())
 	if o.Groups != from.MailGroups() || o.Groups != int(heirs)*from.BackupGroups() {
-		return nil, &ConfigError{Option: "cluster.groups",
+		return nil, &nodeerr.ConfigError{Option: "cluster.groups",
 			Reason: fmt.Sprintf("must be a multiple of the backup's %d groups",
 				from.BackupGroups())}
 	}
-	d, err := openRestoringDir(o)
+	d, err := datadir.OpenForRestore(&o.Config)
 	if err != nil {
 		return nil, err
 	}
 	r := &restoring{Restoration: from, o: o, dir: d, now: time.Now(), heirs: heirs, groupOf: groupOf}
 	err = runUntilFatal(ctx, func(ctx context.Context, fatal func(error)) error {
-		defer d.close()
+		defer d.Close()
 		return r.run(ctx, fatal)
 	})
 	if err != nil {
@@ -150,36 +142,6 @@ func runUntilFatal(ctx context.Context, run func(ctx context.Context, fatal func
 	return <-ended
 }
 
-// openRestoringDir makes the directory for a restore, or opens the one that it has made before.
-func openRestoringDir(o *Options) (*dataDir, error) {
-	path := filepath.Join(o.DataDir, restoringFile)
-	if sealed, err := files.ReadFile(path); err == nil {
-		d := &dataDir{path: o.DataDir}
-		if err := d.loadAndVerify(o, path, sealed); err != nil {
-			return nil, err
-		}
-		return d, d.takeLock(0)
-	}
-	d, err := createDataDir(o, o.Node)
-	if err != nil {
-		return nil, err
-	}
-	record, err := d.rings.Ring(atrest.RingMessages).SealRecord(nodeStore, nodeFile, d.node.marshal())
-	if err == nil {
-		err = durable.Replace(path, record)
-	}
-	if err != nil {
-		d.discard()
-	}
-	return d, err
-}
-
-// Restoring reports whether a data directory contains an interrupted restore.
-func Restoring(dataDir string) bool {
-	_, err := files.Lstat(filepath.Join(dataDir, restoringFile))
-	return err == nil
-}
-
 // mailboxKey identifies a mailbox. Clients choose ids, so two groups may have the same one.
 type mailboxKey struct {
 	group uint16
@@ -190,7 +152,7 @@ type mailboxKey struct {
 type restoring struct {
 	Restoration
 	o      *Options
-	dir    *dataDir
+	dir    *datadir.Dir
 	now    time.Time
 	stores *storage.Stores
 	result Restored
@@ -204,7 +166,7 @@ type restoring struct {
 // run carries out the restore: it fills new stores from the backup, creates the logs, and then renames RESTORING to
 // NODE. A dry run stops after the stores.
 func (r *restoring) run(ctx context.Context, fatal func(error)) (err error) {
-	stores := r.dir.storeOptions(r.o, fatal)
+	stores := r.dir.StoreOptions(fatal)
 	if err := r.resetStores(stores); err != nil {
 		return err
 	}
@@ -222,25 +184,25 @@ func (r *restoring) run(ctx context.Context, fatal func(error)) (err error) {
 	if err := r.saveLayout(); err != nil {
 		return err
 	}
-	return durable.Rename(filepath.Join(r.dir.path, restoringFile), filepath.Join(r.dir.path, nodeFile))
+	return r.dir.FinishRestore()
 }
 
 // saveLayout leaves the former cluster's settings for the first layout, which this node stores when it starts.
 func (r *restoring) saveLayout() error {
 	shape := r.Backup.Summary.Shape()
 	if shape == nil {
-		return r.dir.saveInitialCopies(r.o)
+		return r.dir.SaveInitialCopies()
 	}
 	former := &storage.Layout{Copies: shape.Copies, RepairAfter: shape.RepairAfter, MoveRate: shape.MoveRate}
 	r.result.Layout = layout.Restore(membership.ConfiguredLayout(r.o.Members, r.o.Groups), former, len(shape.Members))
-	return r.dir.writeLayout(r.result.Layout)
+	return r.dir.WriteLayout(r.result.Layout)
 }
 
 // resetStores replaces state/ and keys/ with empty stores. It keeps the bodies of an earlier try.
 func (r *restoring) resetStores(stores storage.Options) error {
-	_, noBodies := files.Stat(filepath.Join(r.dir.path, storage.Bodies.String()))
+	_, noBodies := files.Stat(filepath.Join(r.dir.Path, storage.Bodies.String()))
 	beside := stores
-	beside.Dir = r.dir.staging().Path()
+	beside.Dir = r.dir.Staging().Path()
 	staged, err := storage.Stage(beside, errors.Is(noBodies, fs.ErrNotExist))
 	if err != nil {
 		return err
@@ -252,7 +214,7 @@ func (r *restoring) resetStores(stores storage.Options) error {
 	if err := storage.InstallStaged(stores, beside.Dir); err != nil {
 		return err
 	}
-	return r.dir.staging().Remove()
+	return r.dir.Staging().Remove()
 }
 
 // restoreRows writes the rows of a group of the backup to its heirs, which are the groups that replace it, and checks
@@ -332,7 +294,7 @@ func (r *restoring) restoreSecrets(ctx context.Context, erased map[mailboxKey]bo
 
 // createLogs creates a new journal, in which each group's log begins after its entry in ends.
 func (r *restoring) createLogs(ends []storage.Applied, fatal func(error)) error {
-	o := r.dir.journalOptions(r.o, fatal)
+	o := r.dir.JournalOptions(fatal)
 	if err := files.RemoveAll(o.Dir); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/headers"
+	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/raftlog"
@@ -76,7 +77,8 @@ func (a *amending) finish(o *Options) (storage.Applied, error) {
 		return a.at, a.err
 	}
 	a.at.Index++
-	alone := slices.DeleteFunc(logMembers(o.Members), func(m raftlog.Member) bool { return m.Node != o.Node })
+	isOther := func(m raftlog.Member) bool { return m.Node != o.Node }
+	alone := slices.DeleteFunc(membership.RaftVoters(o.Members), isOther)
 	a.at.ConfigIndex, a.at.Config = a.at.Index, raftlog.Configuration(alone)
 	_, err := a.rules.Apply(nil, &a.at, false)
 	return a.at, err

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/broker/layout"
+	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -80,4 +81,22 @@ func PeerAddresses(configured []Member, l *storage.Layout, node string) (address
 		addresses = append(addresses, n.Peer)
 	}
 	return addresses
+}
+
+// Names returns the names of members in ascending order.
+func Names(members []Member) []string {
+	names := make([]string, 0, len(members))
+	for _, m := range members {
+		names = append(names, m.Node)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// RaftVoters converts members to the voters of a Raft configuration.
+func RaftVoters(members []Member) (voters []raftlog.Member) {
+	for _, m := range members {
+		voters = append(voters, raftlog.Member{Node: m.Node, Address: m.Peer, Voter: true})
+	}
+	return voters
 }

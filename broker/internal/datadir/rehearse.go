@@ -1,45 +1,42 @@
-package node
+package datadir
 
 import (
 	"errors"
 	"io/fs"
-	"net"
 	"path/filepath"
-	"time"
 
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/internal/sys/process"
-	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
 )
 
-// Rehearse is a dry run of [Open] and [Node.Start]. It stops before their first write to the data directory and returns
-// the error that they would return. It cannot open the journal and the stores of a running node. In that case it
-// returns [ErrInUse] if all other checks pass.
-func Rehearse(o Options) error {
-	d, err := readDataDir(&o)
+// Rehearse is a dry run of a node's start. It stops before the first write to the data directory and returns
+// the error that the start would return. It cannot open the journal and the stores of a running node. In that case it
+// returns [nodeerr.ErrInUse] if all other checks pass.
+func Rehearse(o Config) error {
+	d, err := read(&o)
 	if err != nil {
 		return err
 	}
-	if _, err := openPeerKeys(d); err != nil {
+	if _, err := d.ReadPeerKeys(); err != nil {
 		return err
 	}
 	if err := d.checkAccess(); err != nil {
-		return unusableError(d.path, err, false)
+		return UnusableError(d.Path, err, false)
 	}
 	if err := d.takeLock(0); err != nil {
 		return err
 	}
-	defer d.close()
-	o.JournalFS = func(disk journal.FS) journal.FS { return readOnlyFS{disk} }
+	defer d.Close()
+	d.config.JournalFS = func(disk journal.FS) journal.FS { return readOnlyFS{disk} }
 	var j *journal.Journal
-	if d.staging().Pending() { // the stores are about to be replaced
-		if j, err = journal.Open(d.journalOptions(&o, nil)); err != nil {
-			err = unusableError(filepath.Join(d.path, journalDir), err, false)
+	if d.Staging().Pending() { // the stores are about to be replaced
+		if j, err = journal.Open(d.JournalOptions(nil)); err != nil {
+			err = UnusableError(filepath.Join(d.Path, journalDir), err, false)
 		}
 	} else {
-		j, err = openJournal(d, &o, nil)
+		j, err = d.OpenJournal(nil)
 	}
 	if err == nil {
 		err = j.Close()
@@ -51,8 +48,8 @@ func Rehearse(o Options) error {
 }
 
 // checkAccess finds a file that this user may not read and write.
-func (d *dataDir) checkAccess() error {
-	return fs.WalkDir(files.DirFS(d.path), ".", func(name string, e fs.DirEntry, err error) error {
+func (d *Dir) checkAccess() error {
+	return fs.WalkDir(files.DirFS(d.Path), ".", func(name string, e fs.DirEntry, err error) error {
 		if durable.IsLostAndFound(e) {
 			return fs.SkipDir
 		}
@@ -62,8 +59,8 @@ func (d *dataDir) checkAccess() error {
 			}
 			return nil
 		}
-		if err == nil && !files.Simulated(d.path) { // A simulated disk does not enforce permissions.
-			err = process.MayChange(filepath.Join(d.path, name))
+		if err == nil && !files.Simulated(d.Path) { // A simulated disk does not enforce permissions.
+			err = process.MayChange(filepath.Join(d.Path, name))
 		}
 		if errors.Is(err, fs.ErrNotExist) { // a node that runs has removed it
 			return nil
@@ -96,11 +93,3 @@ type readOnlyFile struct{ journal.File }
 func (readOnlyFile) WriteAt([]byte, int64) (int, error) { return 0, errFirstWrite }
 func (readOnlyFile) Truncate(int64) error               { return errFirstWrite }
 func (readOnlyFile) SyncData() error                    { return errFirstWrite }
-
-// Disowned reports whether the node named by, at the other end of the new connection c, denies that this node is a
-// member of its cluster.
-func Disowned(o Options, by string, c net.Conn) bool {
-	n := nodeRecord{cluster: o.Cluster, incarnation: max(o.Incarnation, 1)}
-	// The name alone would be the node's first replica, which an added node never had.
-	return raftlog.Disowned(c, n.peerCluster(), raftlog.Replica(o.Node, uint64(time.Now().UnixMilli())), by)
-}

@@ -1,6 +1,6 @@
 //go:build linux
 
-package node
+package datadir
 
 import (
 	"errors"
@@ -11,8 +11,8 @@ import (
 
 func TestRehearsalIgnoresTheHistory(t *testing.T) {
 	for _, dir := range []string{historyDir, journalDir} {
-		d := &dataDir{path: t.TempDir()}
-		loop := filepath.Join(d.path, dir, "1") // Not even root can open a link to itself.
+		d := &Dir{Path: t.TempDir()}
+		loop := filepath.Join(d.Path, dir, "1") // Not even root can open a link to itself.
 		if err := errors.Join(os.Mkdir(filepath.Dir(loop), 0o700), os.Symlink(loop, loop)); err != nil {
 			t.Fatal(err)
 		}

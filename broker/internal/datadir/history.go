@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/raftlog"
 )
 
 const (
@@ -23,18 +24,21 @@ const (
 var historyStore = atrest.StoreID{8}
 
 // HistoryFiles stores the encrypted files of the node's history. The node needs none of them.
-type HistoryFiles struct{ keys *Keys }
+type HistoryFiles struct {
+	dir      *Dir
+	diskFull func() bool
+}
 
-// HistoryFiles returns the files of the history, which are encrypted with these keys.
-func (k *Keys) HistoryFiles() HistoryFiles { return HistoryFiles{k} }
+// History returns the files of the history. diskFull reports whether the disk is nearly full.
+func (d *Dir) History(diskFull func() bool) HistoryFiles { return HistoryFiles{d, diskFull} }
 
 // path returns the path of a file in the history's directory.
 func (h HistoryFiles) path(name string) string {
-	return filepath.Join(h.keys.node.dir.path, historyDir, name)
+	return filepath.Join(h.dir.Path, historyDir, name)
 }
 
 // ring returns the key ring that encrypts the history.
-func (h HistoryFiles) ring() *atrest.Ring { return h.keys.node.dir.rings.Ring(atrest.RingMessages) }
+func (h HistoryFiles) ring() *atrest.Ring { return h.dir.Rings.Ring(atrest.RingMessages) }
 
 // List returns the names of all files that it can find.
 func (h HistoryFiles) List() (names []string) {
@@ -71,18 +75,18 @@ func (h HistoryFiles) isErased(sealed []byte) bool {
 
 // Write replaces a file. It fails while the disk is nearly full.
 func (h HistoryFiles) Write(name string, plaintext []byte) error {
-	if n := h.keys.node; n.space.isFull(n.o.Node) {
-		return errNoRoom
+	if h.diskFull() {
+		return ErrNearlyFull
 	}
-	h.keys.writing.Lock()
-	defer h.keys.writing.Unlock()
-	if h.keys.closed {
-		return ErrStopping
+	h.dir.writing.Lock()
+	defer h.dir.writing.Unlock()
+	if h.dir.closed {
+		return raftlog.ErrShutdown
 	}
 	return h.writeLocked(name, plaintext)
 }
 
-// writeLocked encrypts a file and replaces it durably. The caller holds [Keys.writing].
+// writeLocked encrypts a file and replaces it durably. The caller holds Dir.writing.
 func (h HistoryFiles) writeLocked(name string, plaintext []byte) error {
 	sealed, err := h.ring().SealRecord(historyStore, name, plaintext)
 	if err != nil {
@@ -112,8 +116,8 @@ func makeHistoryDir(path string) error {
 
 // Remove deletes a file, if it exists.
 func (h HistoryFiles) Remove(name string) error {
-	h.keys.writing.Lock()
-	defer h.keys.writing.Unlock()
+	h.dir.writing.Lock()
+	defer h.dir.writing.Unlock()
 	if err := files.RemoveAll(h.path(name)); err != nil {
 		return err
 	}
@@ -121,7 +125,7 @@ func (h HistoryFiles) Remove(name string) error {
 }
 
 // reseal encrypts all files with the active key. It gives up those for which that fails, because the history must not
-// delay the retirement of a key. The caller holds [Keys.writing].
+// delay the retirement of a key. The caller holds Dir.writing.
 func (h HistoryFiles) reseal() {
 	for _, name := range h.List() {
 		plaintext, err := h.Read(name)

@@ -1,0 +1,68 @@
+package datadir
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/sealmq/sealmq/broker/internal/membership"
+	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/nodeerr"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+)
+
+// newConfig returns the configuration of a node in a cluster of two. Its data directory does not exist yet.
+func newConfig(t *testing.T) Config {
+	t.Helper()
+	dir := t.TempDir()
+	o := Config{
+		Cluster: [16]byte{1}, Node: "n1", Groups: 1, JournalSegmentBytes: 64 << 10,
+		Members: []membership.Member{{Node: "n1"}, {Node: "n2"}},
+		DataDir: filepath.Join(dir, "data"), RootKey: filepath.Join(dir, "root.key"),
+	}
+	if err := atrest.NewKeyFile(o.RootKey); err != nil {
+		t.Fatal(err)
+	}
+	return o
+}
+
+// createDir returns a locked data directory that has NODE, but no journal and no stores.
+func createDir(t *testing.T) *Dir {
+	t.Helper()
+	o := newConfig(t)
+	d, err := create(&o, o.Node)
+	if err == nil {
+		t.Cleanup(d.Close)
+		err = d.writeNodeFile()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d
+}
+
+// TestDataOfAnother checks that a node refuses a directory of another cluster, another node or another version.
+func TestDataOfAnother(t *testing.T) {
+	created := createDir(t)
+	created.Close()
+	for says, change := range map[string]func(o *Config, node []byte){
+		"":                   func(*Config, []byte) {},
+		"belongs to cluster": func(o *Config, _ []byte) { o.Cluster[0]++ },
+		"belongs to node":    func(o *Config, _ []byte) { o.Node = "n2" },
+		"version 9":          func(_ *Config, node []byte) { node[0] = 9 },
+	} {
+		o, node := created.config, created.node.marshal()
+		change(&o, node)
+		sealed, err := created.Rings.Ring(atrest.RingMessages).SealRecord(nodeStore, nodeFile, node)
+		if err = errors.Join(err, durable.Replace(filepath.Join(created.Path, nodeFile), sealed)); err != nil {
+			t.Fatal(err)
+		}
+		d, err := Open(&o)
+		if says == "" && err == nil {
+			d.Close()
+		} else if !errors.As(err, new(*nodeerr.DataError)) || !strings.Contains(err.Error(), says) {
+			t.Errorf("%q: %v", says, err)
+		}
+	}
+}
