@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // BackupRun holds the measurements of the backup workload, other than the sends during the first backup.
@@ -255,7 +256,7 @@ func (b *backups) restore(ctx context.Context, nodes int) (seconds float64, err 
 	c, _, err := local.Restore(ctx, local.RestoreOptions{
 		Options: local.Options{Dir: filepath.Join(lost.Dir, "restored"), Nodes: nodes,
 			RaftTimeout: local.TimeoutAcross},
-		From: from, CA: local.CADir(lost.Dir), Inhabit: b.o.Nodes.AddOperator,
+		From: from, CA: tree.CADir(lost.Dir), Inhabit: b.o.Nodes.AddOperator,
 		Check: func() error { return from.Backup.Check(ctx) },
 	})
 	if err != nil {
@@ -271,7 +272,7 @@ func (b *backups) restore(ctx context.Context, nodes int) (seconds float64, err 
 }
 
 func firstMessage(ctx context.Context, lost, restored *local.Cluster) error {
-	operator, err := client.Connect(ctx, client.FromContext(local.ContextFile(restored.Dir)))
+	operator, err := client.Connect(ctx, client.FromContext(tree.ContextFile(restored.Dir)))
 	if err != nil {
 		return err
 	}
@@ -282,7 +283,7 @@ func firstMessage(ctx context.Context, lost, restored *local.Cluster) error {
 		}
 		time.Sleep(10 * caughtUpEvery)
 	}
-	moved, err := client.LoadContext(local.ContextFile(lost.Dir))
+	moved, err := client.LoadContext(tree.ContextFile(lost.Dir))
 	if err != nil {
 		return err
 	}

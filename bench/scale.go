@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // Shares is how a fixed load is divided among the nodes of a cluster. Each figure is that of the node for which it is
@@ -255,7 +256,7 @@ func (n *Nodes) add(ctx context.Context, a *admin.Client, name string, settings 
 		return err
 	}
 	spec := local.NewNode{
-		Member: m, Dir: local.NodeDir(c.Dir, name), CA: local.CADir(c.Dir),
+		Member: m, Dir: tree.NodeDir(c.Dir, name), CA: tree.CADir(c.Dir),
 		Others: c.Nodes[0].Options.Members, Settings: settings,
 	}
 	o, err := spec.Create()

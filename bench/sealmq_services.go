@@ -21,7 +21,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/network"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // services is a [Target] in which every mailbox belongs to a service with its own certificate, identity, grant
@@ -48,7 +48,7 @@ func serviceMailbox(number int) string { return serviceName(number) + ".inbox" }
 // Open creates the services and their mailboxes.
 func (s *services) Open(ctx context.Context, mailboxes int) error {
 	cluster := s.nodes.Cluster
-	authority, err := pki.LoadAuthority(local.CADir(cluster.Dir), pki.Client)
+	authority, err := pki.LoadAuthority(tree.CADir(cluster.Dir), pki.Client)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (s *services) Open(ctx context.Context, mailboxes int) error {
 		Nodes:   map[string]string{first.Name: first.Options.Client.Address},
 		Cluster: hex.EncodeToString(first.Options.Cluster[:]), CA: x509.NewCertPool(), Dial: s.gate.dial,
 	}
-	roots, err := os.ReadFile(pki.CertFile(local.CADir(cluster.Dir), pki.Client))
+	roots, err := os.ReadFile(pki.CertFile(tree.CADir(cluster.Dir), pki.Client))
 	if err != nil {
 		return err
 	}

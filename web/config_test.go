@@ -25,6 +25,7 @@ import (
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/web/issuer"
 )
@@ -114,14 +115,14 @@ func TestBadFilesAreRefused(t *testing.T) {
 
 func TestDoesNotStartBelowLevel4(t *testing.T) {
 	t.Parallel()
-	tree := get(local.Provision(local.Options{Dir: filepath.Join(t.TempDir(), "old"), Nodes: 1}))
-	node := &tree.Nodes[0].Options
+	created := get(local.Provision(local.Options{Dir: filepath.Join(t.TempDir(), "old"), Nodes: 1}))
+	node := &created.Nodes[0].Options
 	node.Testing.Level, node.JournalSegmentBytes, node.JournalBytes = 3, 256<<10, 16<<20
-	t.Cleanup(tree.Close)
-	must(errors.Join(provision.AddAdmin(tree), tree.Start(t.Context())))
+	t.Cleanup(created.Close)
+	must(errors.Join(provision.AddAdmin(created), created.Start(t.Context())))
 	f := &fixture{t: t, dir: t.TempDir(), began: time.Now()}
 	get(provision.NewIssuer(provision.Issuer{
-		Name: "web", CA: local.CADir(tree.Dir), Context: get(client.LoadContext(local.ContextFile(tree.Dir))),
+		Name: "web", CA: tree.CADir(created.Dir), Context: get(client.LoadContext(tree.ContextFile(created.Dir))),
 		Out: f.dir, URL: "http://localhost",
 	}))
 	_, err := f.tryStart("http://localhost:PORT", "")
@@ -160,7 +161,7 @@ func TestRenewedCertificatesNeedNoRestart(t *testing.T) {
 	f := newFixture(t, 1)
 	// Any certificate will do for the listener, and those of a node are at hand.
 	install := func(kind string) []byte {
-		from := filepath.Join(local.NodeDir(filepath.Dir(f.cluster.Context), "n1"), "tls", kind)
+		from := filepath.Join(tree.NodeDir(filepath.Dir(f.cluster.Context), "n1"), "tls", kind)
 		f.write("tls.key", string(get(os.ReadFile(from+".key"))))
 		f.write("tls.crt", string(get(os.ReadFile(from+".crt"))))
 		block, _ := pem.Decode(get(os.ReadFile(from + ".crt")))

@@ -23,8 +23,8 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/web/account"
 	"github.com/sealmq/sealmq/web/firewall"
 	"github.com/sealmq/sealmq/web/password"
@@ -65,7 +65,7 @@ func must(err error) {
 	}
 }
 
-func (f *fixture) ca() string                { return local.CADir(filepath.Dir(f.cluster.Context)) }
+func (f *fixture) ca() string                { return tree.CADir(filepath.Dir(f.cluster.Context)) }
 func (f *fixture) now() time.Time            { return f.began.Add(time.Duration(f.passed.Load())) }
 func (f *fixture) advance(d time.Duration)   { f.passed.Add(int64(d)) }
 func (f *fixture) write(name, text string)   { must(os.WriteFile(f.path(name), []byte(text), 0o600)) }

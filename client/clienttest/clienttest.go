@@ -40,6 +40,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
 )
 
@@ -95,13 +96,13 @@ func Start(t testing.TB) *Cluster {
 func StartWith(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t, o: o}
-	tree, err := local.Provision(local.Options{
+	created, err := local.Provision(local.Options{
 		Dir: filepath.Join(t.TempDir(), "sealmq"), Nodes: cmp.Or(o.Nodes, 1), EnforceNames: o.EnforceNames,
 	})
 	c.must(err, "creating the cluster")
-	c.tree, c.id = tree, hex.EncodeToString(tree.Nodes[0].Options.Cluster[:])
+	c.tree, c.id = created, hex.EncodeToString(created.Nodes[0].Options.Cluster[:])
 	names := []string{c.id}
-	for _, n := range tree.Nodes {
+	for _, n := range created.Nodes {
 		n.Options.JournalSegmentBytes, n.Options.JournalBytes = segmentBytes, journalBytes
 		n.Options.Testing.Level = o.Level
 		names = append(names, n.Options.Client.Address)
@@ -109,15 +110,15 @@ func StartWith(t testing.TB, o Options) *Cluster {
 	c.rig.Fault = c.faults.take
 	t.Cleanup(rig.Install(&c.rig, names...))
 	level := slog.LevelWarn
-	if len(tree.Nodes) > 1 {
+	if len(created.Nodes) > 1 {
 		level = slog.LevelError // nodes warn whenever another one starts or ends
 	}
 	log := cmp.Or(o.Logger, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: level})))
-	tree.Logger = func(node string) *slog.Logger { return log.With("on", node) }
-	tree.Fatal = func(node string, err error) { t.Errorf("clienttest: node %s failed: %v", node, err) }
-	harness.Start(t, tree)
+	created.Logger = func(node string) *slog.Logger { return log.With("on", node) }
+	created.Fatal = func(node string, err error) { t.Errorf("clienttest: node %s failed: %v", node, err) }
+	harness.Start(t, created)
 
-	c.Context = local.ContextFile(tree.Dir)
+	c.Context = tree.ContextFile(created.Dir)
 	c.saveContext(c.Context, "test")
 	c.admin = c.Admin()
 	c.awaitLeaders()

@@ -15,11 +15,12 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
-func caOf(cluster *clienttest.Cluster) string { return local.CADir(filepath.Dir(cluster.Context)) }
+func caOf(cluster *clienttest.Cluster) string { return tree.CADir(filepath.Dir(cluster.Context)) }
 
 // enforcing starts a cluster that enforces signed names, in which ann owns the mailbox "box".
 func enforcing(t *testing.T, settings ...client.Setting) (ann, sam *service) {

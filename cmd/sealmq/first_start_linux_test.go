@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // The operator's command ends between its two phases, and the node crashes while it moves its first replica up.
@@ -20,7 +21,7 @@ func TestInterruptedFirstStartIsFinished(t *testing.T) {
 	h.Start()
 	h.Says("has an empty disk")
 
-	a := cli.App{ContextPath: local.ContextFile(h.Dir)}
+	a := cli.App{ContextPath: tree.ContextFile(h.Dir)}
 	file, err := a.LoadContext()
 	h.OK(err)
 	operator, err := a.LoadTLS()

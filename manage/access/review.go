@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -47,7 +48,7 @@ func (c Cluster) Review(ctx context.Context, p Proposal) (r Review) {
 			r.Warnings, r.Doubtful = []string{describeUnknown(p.Subject, ops.NearPrincipals(p.Subject, names))}, true
 		}
 	}
-	development := local.IsDevelopment(c.CA)
+	development := tree.IsDevelopment(c.CA)
 	owners := slices.DeleteFunc(v.listOwners(), func(owner Scope) bool { return owner.isDeveloper(development) })
 	for _, scope := range p.listScopes(p.Owns) {
 		if i := slices.IndexFunc(owners, func(o Scope) bool { return o.asTitle().Rivals(scope.asTitle()) }); i >= 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -64,7 +65,7 @@ func (c Cluster) readState(ctx context.Context, mayGuess bool) (*state, error) {
 	s := &state{
 		rules: newRules(), grantIDs: map[Grant]client.GrantID{}, services: map[string]*service{},
 		stored: map[Scope][]*org.Statement{}, registered: map[Scope]*org.Statement{},
-		development: local.IsDevelopment(c.CA),
+		development: tree.IsDevelopment(c.CA),
 	}
 	for g, err := range cluster.Grants(ctx, client.GrantFilter{}) {
 		if err != nil {

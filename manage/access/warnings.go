@@ -7,7 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -58,7 +58,7 @@ func (s *state) listOverlaps(owners []Scope) (pairs [][2]Scope) {
 
 // isDeveloper reports whether an owner is the first identity of "sealmq dev". That may own everything, so that the
 // first message needs no set-up.
-func (s Scope) isDeveloper(development bool) bool { return development && s.Subject == local.Developer }
+func (s Scope) isDeveloper(development bool) bool { return development && s.Subject == tree.Developer }
 
 // hasWiderTitle reports whether one of the titles lets a subject own all mailboxes of a scope.
 func hasWiderTitle(titles map[Scope]bool, scope Scope) bool {

@@ -8,6 +8,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // NodeFiles are the certificates and TLS keys of a node, as they were copied from its host.
@@ -73,7 +74,7 @@ var rootKeyLines = regexp.MustCompile(`(?m)^[ \t]*(old_)?root_key[ \t]*=.*\n`)
 // AdoptNode writes a node's directory into the register's tree, so that it gets renewals and bundles. config is the
 // text of its configuration. The root key stays on the host, so a bundle asks for a new one of the same kind.
 func (r *Register) AdoptNode(n *NodeFiles, config, rootKeyKind string) (err error) {
-	dir := NodeDir(filepath.Dir(filepath.Clean(r.ca)), n.Name)
+	dir := tree.NodeDir(tree.OfCA(r.ca), n.Name)
 	contents := map[string][]byte{
 		BundleConfig: []byte("root_key = \"file:root.key\"\n" + rootKeyLines.ReplaceAllString(config, "")),
 	}

@@ -14,46 +14,6 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
-// CADir returns the directory that contains a tree's CAs.
-func CADir(dir string) string { return filepath.Join(dir, "ca") }
-
-// TrustFile returns the path of a CA's public certificate for the tree's contexts and other clients. The file is
-// outside [CADir], because that directory may be moved to another machine.
-func TrustFile(dir string, kind pki.Kind) string { return filepath.Join(dir, string(kind)+"-ca.crt") }
-
-// WriteTrustFiles writes the [TrustFile] of the client CA and the operator CA.
-func WriteTrustFiles(dir string) error {
-	for _, kind := range []pki.Kind{pki.Client, pki.Operator} {
-		trusted, err := files.ReadFile(pki.CertFile(CADir(dir), kind))
-		if err != nil {
-			return err
-		}
-		if err := durable.Replace(TrustFile(dir, kind), trusted); err != nil {
-			return err
-		}
-		if err := files.Chmod(TrustFile(dir, kind), 0o644); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// CABeside returns the expected CA directory on this machine, given the file that a context trusts. That file is either
-// a [TrustFile] or the certificate in [CADir] itself.
-func CABeside(trusted string) string {
-	dir := filepath.Dir(trusted)
-	if filepath.Clean(trusted) == TrustFile(dir, pki.Client) {
-		return CADir(dir)
-	}
-	return dir
-}
-
-// ContextFile returns the path of a tree's context.
-func ContextFile(dir string) string { return filepath.Join(dir, "context.toml") }
-
-// IdentityDir returns the directory in which a tree keeps an identity.
-func IdentityDir(dir, name string) string { return filepath.Join(dir, "id", name) }
-
 var authorityKinds = []pki.Kind{pki.Client, pki.Peer, pki.Operator}
 
 // authorities has a cluster's CAs by their kind.

@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // Bundle is all that the host of a node needs. Unless it [Bundle.HasData], it cannot make a node vote.
@@ -56,9 +57,9 @@ func BundleFile(tree, node string) string { return filepath.Join(tree, "bundles"
 // PackNode returns the bundle of the node in dir, with the present CAs and the newest certificates in the directory ca.
 func PackNode(ca, dir string) (*Bundle, error) {
 	b := &Bundle{Version: bundleVersion, Created: time.Now().UTC(), Files: map[string]string{}}
-	tree := filepath.Dir(filepath.Clean(ca))
+	treeDir := tree.OfCA(ca)
 	sources := map[string]string{
-		BundleConfig: filepath.Join(dir, BundleConfig), BundleEnv: filepath.Join(tree, nodeEnvFile),
+		BundleConfig: filepath.Join(dir, BundleConfig), BundleEnv: filepath.Join(treeDir, nodeEnvFile),
 	}
 	register := OpenRegister(ca)
 	for _, kind := range authorityKinds {
@@ -88,13 +89,13 @@ func PackNode(ca, dir string) (*Bundle, error) {
 		return nil, err
 	}
 	b.RootKeyKind = string(kind)
-	if b.Allow, err = readAllowed(tree); err != nil {
+	if b.Allow, err = readAllowed(treeDir); err != nil {
 		return nil, err
 	}
 	if err := b.checkFilesAndSetName(); err != nil {
 		return nil, err
 	}
-	b.addLaterMembers(tree, register)
+	b.addLaterMembers(treeDir, register)
 	return b, nil
 }
 
@@ -104,7 +105,7 @@ func WriteBundle(ca, dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	path := BundleFile(filepath.Dir(filepath.Clean(ca)), b.Name.ID)
+	path := BundleFile(tree.OfCA(ca), b.Name.ID)
 	if err := durable.MakeDir(filepath.Dir(path)); err != nil {
 		return "", err
 	}

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 func packEntry(entry tar.Header) []byte {
@@ -47,7 +49,7 @@ func TestBundleCannotAddSettingsToTheUnit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := PackNode(CADir(c.Dir), c.Nodes[0].Dir)
+	b, err := PackNode(tree.CADir(c.Dir), c.Nodes[0].Dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,14 +8,15 @@ import (
 
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // addLaterMembers adds the nodes of a tree that cluster.members lacks. With an empty disk, the bundle's node could
 // otherwise miss the running cluster, and wait without end.
-func (b *Bundle) addLaterMembers(tree string, register *Register) {
-	entries, _ := files.ReadDir(NodeDir(tree, "")) // A tree need not keep its nodes.
+func (b *Bundle) addLaterMembers(treeDir string, register *Register) {
+	entries, _ := files.ReadDir(tree.NodeDir(treeDir, "")) // A tree need not keep its nodes.
 	for _, e := range entries {
-		dir := NodeDir(tree, e.Name())
+		dir := tree.NodeDir(treeDir, e.Name())
 		c, err := pki.ReadCertificate(filepath.Join(dir, "tls", "peer.crt"))
 		if err != nil || c.Name.Cluster != b.Name.Cluster {
 			continue

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // A copy in memory has the keys of waiting successors, and keeps each certificate where it lay: a retired one must not
@@ -20,14 +21,14 @@ func TestCAFilesKeepTheirPlaces(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	tree, cluster := t.TempDir(), [16]byte{1}
-	ca, copied := CADir(tree), filepath.Join(t.TempDir(), "ca")
+	treeDir, cluster := t.TempDir(), [16]byte{1}
+	ca, copied := tree.CADir(treeDir), filepath.Join(t.TempDir(), "ca")
 	_, err := newAuthorities(ca, cluster)
 	must(cmp.Or(err, AddAuthorities(ca)))
 	copies := map[string]string{}
 	for _, name := range []string{"kept", "retired", "early"} {
-		must(Issue(ca, IdentityDir(tree, name), name, Service, 0))
-		c, err := ReadCertificate(filepath.Join(IdentityDir(tree, name), "client.crt"))
+		must(Issue(ca, tree.IdentityDir(treeDir, name), name, Service, 0))
+		c, err := ReadCertificate(filepath.Join(tree.IdentityDir(treeDir, name), "client.crt"))
 		must(err)
 		copies[name] = filepath.Base(issuedFile(ca, &c))
 	}

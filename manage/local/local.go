@@ -20,22 +20,6 @@
 //   - data/ contains no secrets and no files of clients.
 //   - Nodes that this package starts listen on loopback addresses only.
 //   - A node never outlives its Cluster. Where the system supports it, no node outlives this process either.
-//
-// A tree has this layout. Other code creates the entries marked with *.
-//
-//	DIR/context.toml        * lists the nodes, the CA and an identity; written last
-//	DIR/prometheus-*.json   * lists the nodes for Prometheus
-//	DIR/ca/                   the client, peer and operator CAs, each with a .crt and a .key
-//	DIR/ca/issued/            a copy of every certificate that the CAs have issued
-//	DIR/bundles/n1.bundle     all that the host of a node needs
-//	DIR/node.env, node.allow  the settings that all bundles share
-//	DIR/start-permit          exists until the cluster has started
-//	DIR/id/NAME/            * one identity
-//	DIR/nodes/n1/config.toml  the configuration for `sealmq server`
-//	DIR/nodes/n1/root.key     decrypts data/
-//	DIR/nodes/n1/tls/         the certificates of the node's three listeners
-//	DIR/nodes/n1/log          the node's log
-//	DIR/nodes/n1/data/        all of the node's data, encrypted
 package local
 
 import (
@@ -50,6 +34,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // Cluster is a directory tree and the nodes that run from it. Its methods are safe for concurrent use.
@@ -99,11 +84,8 @@ func Open(dir string, nodes []broker.Options) *Cluster {
 }
 
 func newNode(dir string, o broker.Options) *Node {
-	return &Node{Name: o.Node, Dir: NodeDir(dir, o.Node), Options: o}
+	return &Node{Name: o.Node, Dir: tree.NodeDir(dir, o.Node), Options: o}
 }
-
-// NodeDir returns the directory of a node's files.
-func NodeDir(dir, node string) string { return filepath.Join(dir, "nodes", node) }
 
 // ConfigFile returns the path of the node's configuration.
 func (n *Node) ConfigFile() string { return filepath.Join(n.Dir, "config.toml") }

@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -44,7 +45,7 @@ func TestProvisionTree(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if _, err := os.Stat(ContextFile(c.Dir)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(tree.ContextFile(c.Dir)); !errors.Is(err, fs.ErrNotExist) {
 		t.Error("the context stands before the cluster takes sends")
 	}
 	data := filepath.Join(c.Dir, "nodes", "n2", "data")
@@ -111,8 +112,8 @@ func TestProvisionCertificates(t *testing.T) {
 			}
 		}
 	}
-	dir := IdentityDir(c.Dir, "you")
-	if err := Issue(CADir(c.Dir), dir, "you", Service, 0); err != nil {
+	dir := tree.IdentityDir(c.Dir, "you")
+	if err := Issue(tree.CADir(c.Dir), dir, "you", Service, 0); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"client.crt", "client.key"} {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // Whoever has stolen the CA directory can put a certificate with any signed name into the cluster.
@@ -30,7 +31,7 @@ func TestHistoryLeavesOutUnconfirmedCertificates(t *testing.T) {
 			orPanic(0, orPanic(IssuedFor(o.dir, Service, "shop")).Retire(o.dir))
 		}
 
-		kit, restored := orPanic(ReadCAFiles(o.dir)), CADir(t.TempDir())
+		kit, restored := orPanic(ReadCAFiles(o.dir)), tree.CADir(t.TempDir())
 		kit.AddIssued(o.dir)
 		orPanic(0, kit.writeDir(restored))
 		for _, dir := range []string{o.dir, restored} {

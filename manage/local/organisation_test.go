@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 func orPanic[T any](value T, err error) T {
@@ -26,7 +27,7 @@ func newIdentityKey() [32]byte {
 
 // newOrganisation returns an organisation beside new CAs, and the client CA.
 func newOrganisation(t *testing.T) (*Organisation, *pki.Authority) {
-	ca := CADir(t.TempDir())
+	ca := tree.CADir(t.TempDir())
 	authorities := orPanic(newAuthorities(ca, [16]byte{1}))
 	return orPanic(CreateOrganisation(ca)), authorities[pki.Client]
 }
@@ -87,7 +88,7 @@ func TestHistorySurvivesAKitOfAnyVersion(t *testing.T) {
 	o, _ := newOrganisation(t)
 	first := orPanic(o.SignName("shop", newIdentityKey(), 0))
 	orPanic(o.SignName("shop", newIdentityKey(), 0))
-	kit, restored, verbatim := orPanic(ReadCAFiles(o.dir)), CADir(t.TempDir()), CADir(t.TempDir())
+	kit, restored, verbatim := orPanic(ReadCAFiles(o.dir)), tree.CADir(t.TempDir()), tree.CADir(t.TempDir())
 	orPanic(0, kit.writeDir(restored))
 	for name, content := range kit {
 		if !released.MatchString(name) {

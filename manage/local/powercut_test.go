@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
 )
 
@@ -65,7 +66,7 @@ func TestShelvesSurviveAPowerCut(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, blocked := range []bool{true, false} {
-		if err := c.SetBlocked(CADir(dir), blocked); err != nil {
+		if err := c.SetBlocked(tree.CADir(dir), blocked); err != nil {
 			t.Fatal(err)
 		}
 		wantDurable(t, disk, dir)

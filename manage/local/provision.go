@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // Options describes the cluster that Provision creates.
@@ -182,7 +183,7 @@ func CheckGroups(n int) error {
 func (o Options) buildCluster(cluster [16]byte) *Cluster {
 	c := &Cluster{Dir: o.Dir}
 	for _, m := range o.Members {
-		c.Nodes = append(c.Nodes, newNode(o.Dir, nodeOptions(o, NodeDir(o.Dir, m.Node), m, cluster)))
+		c.Nodes = append(c.Nodes, newNode(o.Dir, nodeOptions(o, tree.NodeDir(o.Dir, m.Node), m, cluster)))
 	}
 	return c
 }
@@ -241,7 +242,7 @@ func (o Options) applyEnforcement(dir string) error {
 	if !o.EnforceNames {
 		return nil
 	}
-	signer, err := OpenOrganisation(CADir(dir))
+	signer, err := OpenOrganisation(tree.CADir(dir))
 	if err != nil {
 		return err
 	}
@@ -253,7 +254,7 @@ func (o Options) applyEnforcement(dir string) error {
 
 // makeTree creates the CAs and the files of all nodes in dir, and then calls o.Complete.
 func makeTree(o Options, dir string, cluster [16]byte) error {
-	all, err := newAuthorities(CADir(dir), cluster)
+	all, err := newAuthorities(tree.CADir(dir), cluster)
 	if err != nil {
 		return err
 	}
@@ -261,7 +262,7 @@ func makeTree(o Options, dir string, cluster [16]byte) error {
 		return err
 	}
 	for _, m := range o.Members {
-		n := nodeOptions(o, NodeDir(dir, m.Node), m, cluster)
+		n := nodeOptions(o, tree.NodeDir(dir, m.Node), m, cluster)
 		err := makeNode(n, dir, m, all)
 		if err == nil && !o.Unformatted {
 			err = broker.Format(n)
@@ -278,13 +279,13 @@ func makeTree(o Options, dir string, cluster [16]byte) error {
 }
 
 // makeNode writes all files of a node except its data into a tree, and the tree's .gitignore.
-func makeNode(o broker.Options, tree string, m broker.Member, a authorities) error {
+func makeNode(o broker.Options, treeDir string, m broker.Member, a authorities) error {
 	// A tree has private keys, and is often made in a checkout.
-	if err := durable.ReplaceAlone(filepath.Join(tree, ".gitignore"), []byte("*\n")); err != nil {
+	if err := durable.ReplaceAlone(filepath.Join(treeDir, ".gitignore"), []byte("*\n")); err != nil {
 		return err
 	}
-	dir := NodeDir(tree, m.Node)
-	return a.makeNode(CADir(tree), dir, o, m, configText(o, dir))
+	dir := tree.NodeDir(treeDir, m.Node)
+	return a.makeNode(tree.CADir(treeDir), dir, o, m, configText(o, dir))
 }
 
 // makeNode writes a node's root key, certificates and configuration into dir. It does not create its data directory.

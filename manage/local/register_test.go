@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // A node or a backup may report any certificate. Only some are renewed without an operator's word.
@@ -18,8 +19,8 @@ func TestRegisterDistrustsTheCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	tree := t.TempDir()
-	ca := CADir(tree)
+	treeDir := t.TempDir()
+	ca := tree.CADir(treeDir)
 	own, err := newAuthorities(ca, [16]byte{1})
 	must(err)
 	forged, err := newAuthorities(filepath.Join(t.TempDir(), "ca"), [16]byte{1})
@@ -33,12 +34,12 @@ func TestRegisterDistrustsTheCluster(t *testing.T) {
 	}
 	service := func(name string) *pki.Certificate { return parsed(own[pki.Client].IssueService(name, 0)) }
 
-	must(Issue(ca, IdentityDir(tree, "robbed"), "robbed", Service, 0))
+	must(Issue(ca, tree.IdentityDir(treeDir, "robbed"), "robbed", Service, 0))
 	stolen := OpenRegister(ca).Of("robbed")[0]
 	renewal, err := stolen.Renew(ca, true, 0)
 	must(err)
 	must(renewal.Write(ca))
-	must(Issue(ca, IdentityDir(tree, "twice"), "twice", Service, 0))
+	must(Issue(ca, tree.IdentityDir(treeDir, "twice"), "twice", Service, 0))
 	later, gone, second := service("later"), service("gone"), service("twice")
 	operator := parsed(own[pki.Operator].IssueOperator("ann", 0))
 	ended := parsed(own[pki.Client].IssueService("ended", time.Nanosecond))
@@ -90,7 +91,7 @@ func TestReportsExtendNoAccess(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ca := CADir(t.TempDir())
+	ca := tree.CADir(t.TempDir())
 	own, err := newAuthorities(ca, [16]byte{1})
 	must(err)
 	// elsewhere signs without a copy here, as a thief does, or a machine that was lost.
@@ -151,7 +152,7 @@ func TestRegisterRecognisesLegacyCertificates(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ca := CADir(t.TempDir())
+	ca := tree.CADir(t.TempDir())
 	own, err := newAuthorities(ca, [16]byte{1})
 	must(err)
 	_, err = CreateOrganisation(ca)

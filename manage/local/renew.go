@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // Certificate is the certificate of a service, an operator or a node.
@@ -50,16 +51,16 @@ func (c *Certificate) Lifetime(ca string) (lifetime time.Duration, temporary boo
 // Certificates returns the newest certificate for each key that the CAs in a directory have signed. It searches the CA
 // directory's copies and the identities and nodes of the same tree. unread has an error for each unreadable file.
 func Certificates(ca string) (all []Certificate, unread []error) {
-	tree := filepath.Dir(filepath.Clean(ca))
+	treeDir := tree.OfCA(ca)
 	newest := map[[sha256.Size]byte]Certificate{}
 	for place, isCopy := range map[string]bool{
-		filepath.Join(issuedDir(ca), string(foundFolder), "*.crt"):          true,
-		filepath.Join(issuedDir(ca), string(retiredFolder), "*.crt"):        true,
-		filepath.Join(issuedDir(ca), "*.crt"):                               true,
-		filepath.Join(tree, filepath.FromSlash("id/*/client.crt")):          false,
-		filepath.Join(tree, filepath.FromSlash("nodes/*/tls/client.crt")):   false,
-		filepath.Join(tree, filepath.FromSlash("nodes/*/tls/peer.crt")):     false,
-		filepath.Join(tree, filepath.FromSlash("nodes/*/tls/operator.crt")): false,
+		filepath.Join(issuedDir(ca), string(foundFolder), "*.crt"):             true,
+		filepath.Join(issuedDir(ca), string(retiredFolder), "*.crt"):           true,
+		filepath.Join(issuedDir(ca), "*.crt"):                                  true,
+		filepath.Join(treeDir, filepath.FromSlash("id/*/client.crt")):          false,
+		filepath.Join(treeDir, filepath.FromSlash("nodes/*/tls/client.crt")):   false,
+		filepath.Join(treeDir, filepath.FromSlash("nodes/*/tls/peer.crt")):     false,
+		filepath.Join(treeDir, filepath.FromSlash("nodes/*/tls/operator.crt")): false,
 	} {
 		paths, err := files.Glob(place)
 		if err != nil {

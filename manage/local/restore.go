@@ -22,6 +22,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/filelock"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -222,7 +223,7 @@ func (o *RestoreOptions) makeFiles(c *Cluster) error {
 	if node.Restoring(first.DataDir) {
 		return o.applyEnforcement(o.Dir)
 	}
-	for _, dir := range []string{CADir(o.Dir), NodeDir(o.Dir, ""), IdentityDir(o.Dir, "")} {
+	for _, dir := range []string{tree.CADir(o.Dir), tree.NodeDir(o.Dir, ""), tree.IdentityDir(o.Dir, "")} {
 		if err := files.RemoveAll(dir); err != nil {
 			return err
 		}
@@ -257,14 +258,14 @@ func (o *RestoreOptions) installAuthorities(cluster [16]byte) (authorities, erro
 	case o.CA != "":
 		err = o.copyAuthorities()
 	case o.CAFiles != nil:
-		err = o.CAFiles.writeDir(CADir(o.Dir))
+		err = o.CAFiles.writeDir(tree.CADir(o.Dir))
 	default:
-		return newAuthorities(CADir(o.Dir), cluster)
+		return newAuthorities(tree.CADir(o.Dir), cluster)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return loadAuthorities(CADir(o.Dir), cluster)
+	return loadAuthorities(tree.CADir(o.Dir), cluster)
 }
 
 // copyAuthorities copies the directory o.CA into the tree, without the certificates of the lost nodes.
@@ -273,7 +274,7 @@ func (o *RestoreOptions) copyAuthorities() error {
 		if durable.IsLostAndFound(entry) {
 			return fs.SkipDir
 		}
-		from, to := filepath.Join(o.CA, name), filepath.Join(CADir(o.Dir), name)
+		from, to := filepath.Join(o.CA, name), filepath.Join(tree.CADir(o.Dir), name)
 		if err != nil || entry.IsDir() {
 			return cmp.Or(err, durable.MkdirAll(to, 0o700))
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // StartPermit is the evidence that a cluster has never run. Empty nodes are none, because the cluster may have moved on
@@ -104,7 +105,7 @@ func (p StartPermit) Spend(nodes []string) error {
 		return nil
 	}
 	for _, node := range nodes {
-		data := filepath.Join(NodeDir(p.Tree, node), "data")
+		data := filepath.Join(tree.NodeDir(p.Tree, node), "data")
 		if has, _ := broker.HasData(data); !has || pki.CheckID(node) != nil || broker.InUse(data) {
 			continue
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // The steps of a succession go on where an earlier attempt was interrupted: each leaves out the authorities for which
@@ -111,16 +112,16 @@ func runSuccessionStep(ca string, step func(ca string, kind pki.Kind) error,
 	return nil
 }
 
-// distributeTrustedCAs copies the trusted CA certificates of one kind to the nodes and the [TrustFile] of the tree.
+// distributeTrustedCAs copies the trusted CA certificates of one kind to the nodes and the [tree.TrustFile].
 func distributeTrustedCAs(ca string, kind pki.Kind) error {
 	trusted, err := files.ReadFile(pki.CertFile(ca, kind))
 	if err != nil {
 		return err
 	}
-	tree := filepath.Dir(filepath.Clean(ca))
-	paths, err := files.Glob(filepath.Join(tree, "nodes", "*", "tls", string(kind)+"-ca.crt"))
-	if _, missing := files.Stat(TrustFile(tree, kind)); missing == nil {
-		paths = append(paths, TrustFile(tree, kind))
+	treeDir := tree.OfCA(ca)
+	paths, err := files.Glob(filepath.Join(treeDir, "nodes", "*", "tls", string(kind)+"-ca.crt"))
+	if _, missing := files.Stat(tree.TrustFile(treeDir, kind)); missing == nil {
+		paths = append(paths, tree.TrustFile(treeDir, kind))
 	}
 	for _, file := range paths {
 		err = errors.Join(err, durable.Renew(file, trusted))

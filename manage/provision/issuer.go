@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // Files in the directory of an issuer. It also has a context, with the certificates and the key that this refers to.
@@ -77,7 +78,7 @@ func NewIssuer(i Issuer) (paths []string, err error) {
 	}
 	in := func(name string) string { return filepath.Join(i.Out, name) }
 	paths = []string{
-		in(WebConfigFile), local.ContextFile(i.Out), local.TrustFile(i.Out, pki.Client),
+		in(WebConfigFile), tree.ContextFile(i.Out), tree.TrustFile(i.Out, pki.Client),
 		in("client.crt"), in(ClientKeyFile),
 	}
 	for _, path := range paths {
@@ -89,7 +90,7 @@ func NewIssuer(i Issuer) (paths []string, err error) {
 	if err := durable.MkdirAll(i.Out, 0o700); err != nil {
 		return nil, fail.Usage("cannot create the directory %s: %s", i.Out, fail.FileReason(err))
 	}
-	contents := map[string][]byte{WebConfigFile: config, local.TrustFile("", pki.Client): trusted}
+	contents := map[string][]byte{WebConfigFile: config, tree.TrustFile("", pki.Client): trusted}
 	if _, err := os.Lstat(in(WebKeyFile)); errors.Is(err, fs.ErrNotExist) {
 		key := make([]byte, 32)
 		rand.Read(key)
@@ -97,9 +98,9 @@ func NewIssuer(i Issuer) (paths []string, err error) {
 	}
 	context := &client.Context{
 		Name: i.Context.Name, Cluster: i.Context.Cluster, Address: i.Context.Address, Nodes: i.Context.Nodes,
-		CA: local.TrustFile("", pki.Client), Identity: ".",
+		CA: tree.TrustFile("", pki.Client), Identity: ".",
 	}
-	if err = errors.Join(durable.CreateAll(i.Out, contents), context.Save(local.ContextFile(i.Out))); err == nil {
+	if err = errors.Join(durable.CreateAll(i.Out, contents), context.Save(tree.ContextFile(i.Out))); err == nil {
 		err = local.IssueUnattended(i.CA, i.Out, i.Name, local.Issuer, 0)
 	}
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // loginURLFile marks the directory of a context that "sealmq login" has written, and has the URL of its sealmq-web.
@@ -37,9 +37,9 @@ func LoginURL(contextFile string) string {
 
 // CheckLoginDir returns an error if a directory has a context that no login has written.
 func CheckLoginDir(dir string) error {
-	_, noContext := os.Lstat(local.ContextFile(dir))
+	_, noContext := os.Lstat(tree.ContextFile(dir))
 	if _, err := os.Stat(filepath.Join(dir, loginURLFile)); noContext == nil && err != nil {
-		return fail.Exists(local.ContextFile(dir)+" was not written by sealmq login", "move that file away")
+		return fail.Exists(tree.ContextFile(dir)+" was not written by sealmq login", "move that file away")
 	}
 	return nil
 }
@@ -50,7 +50,7 @@ func SaveLogin(dir string, site *url.URL, g *login.Grant, keyPEM []byte) (string
 	if err := pki.CheckID(g.Name); err != nil {
 		return "", fmt.Errorf("%s has answered with an invalid name: %w", site, err)
 	}
-	identity := local.IdentityDir(dir, g.Name)
+	identity := tree.IdentityDir(dir, g.Name)
 	prove := func(dir string) error {
 		return errors.Join(durable.Replace(filepath.Join(dir, ClientKeyFile), keyPEM),
 			durable.Replace(filepath.Join(dir, "client.crt"), []byte(g.Chain)))
@@ -66,12 +66,12 @@ func SaveLogin(dir string, site *url.URL, g *login.Grant, keyPEM []byte) (string
 		return "", err
 	}
 	if err := errors.Join(durable.Replace(filepath.Join(dir, loginURLFile), []byte(site.String()+"\n")),
-		durable.Replace(local.TrustFile(dir, pki.Client), []byte(g.CA))); err != nil {
+		durable.Replace(tree.TrustFile(dir, pki.Client), []byte(g.CA))); err != nil {
 		return "", err
 	}
 	context := &client.Context{
 		Name: site.Hostname(), Cluster: g.Cluster, Address: g.Address, Nodes: g.Nodes,
-		CA: local.TrustFile("", pki.Client), Identity: local.IdentityDir("", g.Name),
+		CA: tree.TrustFile("", pki.Client), Identity: tree.IdentityDir("", g.Name),
 	}
-	return local.ContextFile(dir), context.Save(local.ContextFile(dir))
+	return tree.ContextFile(dir), context.Save(tree.ContextFile(dir))
 }

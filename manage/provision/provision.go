@@ -21,6 +21,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -81,7 +82,7 @@ func StartCluster(ctx context.Context, c *local.Cluster, name string, services [
 	if err := saveContext(draft, name, services[0].Name, c); err != nil {
 		return nil, err
 	}
-	if err := grantAll(ctx, draft, local.CADir(c.Dir), services); err != nil {
+	if err := grantAll(ctx, draft, tree.CADir(c.Dir), services); err != nil {
 		return nil, err
 	}
 	for _, s := range services {
@@ -92,7 +93,7 @@ func StartCluster(ctx context.Context, c *local.Cluster, name string, services [
 			return nil, fmt.Errorf("mailbox of %s: %w", s.Name, err)
 		}
 	}
-	final := local.ContextFile(c.Dir)
+	final := tree.ContextFile(c.Dir)
 	return &RunningCluster{c, final}, durable.Rename(draft, final)
 }
 
@@ -177,7 +178,7 @@ func InitCluster(o local.Options, hosts local.HostSettings) (*local.Cluster, err
 			return err
 		}
 		for _, n := range c.Nodes {
-			if _, err := local.WriteBundle(local.CADir(c.Dir), n.Dir); err != nil {
+			if _, err := local.WriteBundle(tree.CADir(c.Dir), n.Dir); err != nil {
 				return err
 			}
 		}
@@ -195,13 +196,13 @@ func addAdmin(c *local.Cluster, contextName string) error {
 	if err := makeLocalIdentity(c.Dir, Admin.Name, Admin.Role); err != nil {
 		return err
 	}
-	if err := local.WriteTrustFiles(c.Dir); err != nil {
+	if err := tree.WriteTrustFiles(c.Dir); err != nil {
 		return err
 	}
 	if _, err := local.WriteTargets(local.TargetsFile(c.Dir), clientAddresses(c), nil); err != nil {
 		return err
 	}
-	return saveContext(local.ContextFile(c.Dir), contextName, Admin.Name, c)
+	return saveContext(tree.ContextFile(c.Dir), contextName, Admin.Name, c)
 }
 
 // Files that this program creates in an identity's directory. The client reads them and adds keyring/ and pins.toml.
@@ -246,13 +247,13 @@ func MakeIdentity(dir, name string, prove func(dir string) error) (*envelope.Ide
 
 // makeLocalIdentity creates an identity in the directory of a cluster that has its authorities. If the identity exists
 // already, it stays as it is.
-func makeLocalIdentity(tree, name string, role local.Role) error {
-	dir := local.IdentityDir(tree, name)
+func makeLocalIdentity(treeDir, name string, role local.Role) error {
+	dir := tree.IdentityDir(treeDir, name)
 	if _, err := os.Stat(filepath.Join(dir, IdentityFile)); err == nil {
 		return nil
 	}
 	_, err := MakeIdentity(dir, name, func(dir string) error {
-		return local.Issue(local.CADir(tree), dir, name, role, 0)
+		return local.Issue(tree.CADir(treeDir), dir, name, role, 0)
 	})
 	return err
 }

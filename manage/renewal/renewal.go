@@ -15,7 +15,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -27,6 +26,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -456,7 +456,7 @@ func (r *Renewal) reachCluster() (*clusterLink, error) {
 	if err := local.NoAuthority(r.CA, local.Operator, err); err != nil {
 		return nil, err
 	}
-	c, err := client.LoadContext(local.ContextFile(filepath.Dir(filepath.Clean(r.CA))))
+	c, err := client.LoadContext(tree.ContextFile(tree.OfCA(r.CA)))
 	if err != nil {
 		if c, err = r.LoadContext(); err != nil {
 			return nil, err

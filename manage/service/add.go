@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -321,7 +322,7 @@ func (a *addition) issueAndGrant(ctx context.Context, keys publicKeys, certifica
 		return err
 	}
 	a.file.setCertificate(certificate)
-	if !a.enforcesNames() && !local.IsDevelopment(a.CA) {
+	if !a.enforcesNames() && !tree.IsDevelopment(a.CA) {
 		a.Say("names are not enforced, so the service depends on the pins that it saves beside its file. Before you " +
 			"run it from a Secret or a variable, see: sealmq org enforce")
 	}

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/manage/access"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/bubble"
 	"github.com/sealmq/sealmq/test/sim/world"
 )
@@ -17,7 +17,7 @@ import (
 func TestCommandsWaitForAQuorum(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		w := world.New(t, world.Config{Seed: 1, Nodes: 3, Groups: 1})
-		s := site{t, w, w.Context(), local.CADir(w.Dir)}
+		s := site{t, w, w.Context(), tree.CADir(w.Dir)}
 		o := s.operator()
 		cluster := access.Cluster{
 			Env: ops.Env{Timeout: time.Minute, Say: s.Errorf}, Client: o.Client, Context: o.Context, CA: o.CA,

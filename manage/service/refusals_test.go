@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
 )
 
@@ -65,13 +66,13 @@ func TestCopyFromBeforeARekeyIsRefused(t *testing.T) {
 
 func TestViewerIssuesNothing(t *testing.T) {
 	simulate(t, func(s site) {
-		dir, viewer := local.IdentityDir(s.world.Dir, "eve"), s.operator()
+		dir, viewer := tree.IdentityDir(s.world.Dir, "eve"), s.operator()
 		s.ok(files.MkdirAll(dir, 0o700))
 		keys, err := client.Enrol("eve")
 		s.ok(err)
 		s.ok(client.WriteIdentity(dir+"/identity.key", keys.Identity))
 		s.ok(local.Issue(s.ca, dir, "eve", local.Viewer, 0))
-		viewer.Client = harness.Connect(s, client.FromContext(local.ContextFile(s.world.Dir)).As("eve"))
+		viewer.Client = harness.Connect(s, client.FromContext(tree.ContextFile(s.world.Dir)).As("eve"))
 		s.refuses(viewer.Add(s.ctx, s.spec("app", "shop.>")), "viewer")
 		if _, err := files.Stat(s.path("app")); err == nil || len(local.OpenRegister(s.ca).Of("app")) > 0 {
 			s.Error("the service has keys or a certificate")

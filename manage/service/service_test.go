@@ -23,6 +23,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/sim/bubble"
 	"github.com/sealmq/sealmq/test/sim/world"
@@ -40,7 +41,7 @@ type site struct {
 func simulate(t *testing.T, test func(site)) {
 	bubble.Run(t, func(t *testing.T) {
 		w := world.New(t, world.Config{Seed: 1, Nodes: 1, Groups: 1})
-		s := site{t, w, w.Context(), local.CADir(w.Dir)}
+		s := site{t, w, w.Context(), tree.CADir(w.Dir)}
 		s.ok(files.MkdirAll(s.path(""), 0o700))
 		s.ok(s.operator().Add(s.ctx, s.spec("billing", "shop.>")))
 		s.ok(s.operator().Add(s.ctx, s.spec("shop", "billing.>")))
@@ -62,7 +63,7 @@ func (s site) spec(name, sends string) Spec {
 }
 
 func (s site) operator() Operator {
-	cluster, err := client.LoadContext(local.ContextFile(s.world.Dir))
+	cluster, err := client.LoadContext(tree.ContextFile(s.world.Dir))
 	s.ok(err)
 	return Operator{Client: s.world.Admin(), Context: cluster, CA: s.ca, Say: s.Errorf}
 }

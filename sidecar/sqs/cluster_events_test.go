@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/rekey"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // Attributes, tags, deduplication, the order of a group and redrive outlast each event, and no sidecar is restarted.
@@ -82,7 +83,7 @@ func (w *world) check(err error) {
 
 // beginRekey returns when the mailboxes belong to a new key. The identity's file gets that key a few seconds later.
 func (w *world) beginRekey() {
-	dir := local.IdentityDir(filepath.Dir(w.cluster.Context), w.Name)
+	dir := tree.IdentityDir(filepath.Dir(w.cluster.Context), w.Name)
 	next, err := rekey.Begin(dir, w.Name)
 	w.check(err)
 	_, err = rekey.HandOver(w.t.Context(), w.cluster.Client(w.Name), w.cluster.Identity(w.Name), next)
@@ -132,19 +133,19 @@ func (w *world) backUp() (restore func()) {
 		first := netip.MustParseAddrPort(context.Nodes["n1"])
 		peer := netip.AddrPortFrom(first.Addr(), first.Port()+1)
 		members := []broker.Member{{Node: "n1", Client: first.String(), Peer: peer.String()}}
-		tree, _, err := local.Restore(ctx, local.RestoreOptions{
+		created, _, err := local.Restore(ctx, local.RestoreOptions{
 			Options: local.Options{Dir: disk.TempDir(), Members: members}, From: from,
-			CA: local.CADir(filepath.Dir(w.cluster.Context)),
+			CA: tree.CADir(filepath.Dir(w.cluster.Context)),
 		})
 		w.check(err)
-		w.t.Cleanup(tree.Close)
-		tree.Nodes[0].Options.JournalSegmentBytes, tree.Nodes[0].Options.JournalBytes = 256<<10, 16<<20
-		w.check(tree.Start(ctx))
+		w.t.Cleanup(created.Close)
+		created.Nodes[0].Options.JournalSegmentBytes, created.Nodes[0].Options.JournalBytes = 256<<10, 16<<20
+		w.check(created.Start(ctx))
 		time.Sleep(time.Second) // only an operator whose certificate is newer than the restore can open the cluster
-		dir := local.IdentityDir(filepath.Dir(w.cluster.Context), "admin")
+		dir := tree.IdentityDir(filepath.Dir(w.cluster.Context), "admin")
 		w.check(files.Remove(filepath.Join(dir, "client.key")))
 		w.check(files.Remove(filepath.Join(dir, "client.crt")))
-		w.check(local.Issue(local.CADir(tree.Dir), dir, "admin", local.Operator, 0))
+		w.check(local.Issue(tree.CADir(created.Dir), dir, "admin", local.Operator, 0))
 		_, err = admin.New(w.cluster.Admin()).OpenRestored(ctx)
 		w.check(err)
 	}

@@ -13,31 +13,32 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
 // CreateIdentity writes the keys and the certificate of an identity into the cluster's directory tree. A lifetime of 0
 // selects the default for the certificate.
-func CreateIdentity(tree, name string, role local.Role, lifetime time.Duration) error {
+func CreateIdentity(treeDir, name string, role local.Role, lifetime time.Duration) error {
 	id, err := envelope.NewIdentity(name)
 	if err != nil {
 		return err
 	}
-	dir := local.IdentityDir(tree, name)
+	dir := tree.IdentityDir(treeDir, name)
 	if err := files.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	if err := client.WriteIdentity(filepath.Join(dir, "identity.key"), id); err != nil {
 		return err
 	}
-	return local.Issue(local.CADir(tree), dir, name, role, lifetime)
+	return local.Issue(tree.CADir(treeDir), dir, name, role, lifetime)
 }
 
 // NewContext returns a context that acts as an identity. Its paths are relative to the cluster's directory tree.
 func NewContext(cluster [16]byte, members []broker.Member, identity string) *client.Context {
 	c := &client.Context{
 		Name: "test", Cluster: hex.EncodeToString(cluster[:]), CA: filepath.Join("ca", "client.crt"),
-		Identity: local.IdentityDir("", identity), Nodes: map[string]string{},
+		Identity: tree.IdentityDir("", identity), Nodes: map[string]string{},
 	}
 	for _, m := range members {
 		c.Nodes[m.Node] = m.Client
@@ -47,12 +48,12 @@ func NewContext(cluster [16]byte, members []broker.Member, identity string) *cli
 
 // Grant does what "sealmq grant add" does: it adds a grant, and signs the title for it if the tree has the
 // organisation's key. It can be repeated after a failure.
-func Grant(ctx context.Context, operator *client.Client, tree, subject, actions, resource string) error {
+func Grant(ctx context.Context, operator *client.Client, treeDir, subject, actions, resource string) error {
 	spec := client.GrantSpec{Subject: subject, Actions: actions, Resource: resource}
 	if _, _, err := admin.New(operator).EnsureGrant(ctx, spec); err != nil {
 		return err
 	}
-	signer, err := local.OpenOrganisation(local.CADir(tree))
+	signer, err := local.OpenOrganisation(tree.CADir(treeDir))
 	if err != nil || !signer.CanSign() {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // A Program operates a cluster through a built sealmq program, for suites that test that program from outside. Its
@@ -48,7 +49,7 @@ func (p *Program) StartNodes(ctx context.Context, names ...string) error {
 }
 
 func (p *Program) startNode(ctx context.Context, name string) error {
-	node := local.Node{Dir: local.NodeDir(p.Tree, name)}
+	node := local.Node{Dir: tree.NodeDir(p.Tree, name)}
 	arguments := []string{"server", "--config", node.ConfigFile()}
 	child, _, err := local.StartChild(ctx, p.Binary, arguments, node.LogFile(), "ready ")
 	if err != nil {
@@ -81,7 +82,7 @@ func (p *Program) KillNodes() {
 // ReadLogs returns the end of each node's log.
 func (p *Program) ReadLogs() string {
 	const maxBytes = 4096
-	every := local.Node{Dir: local.NodeDir(p.Tree, "*")}
+	every := local.Node{Dir: tree.NodeDir(p.Tree, "*")}
 	paths, _ := files.Glob(every.LogFile())
 	var logs strings.Builder
 	for _, path := range paths {

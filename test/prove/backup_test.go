@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -132,7 +133,7 @@ func (c *cluster) lose() {
 	for _, line := range c.logs() {
 		c.t.Error(line)
 	}
-	must(c.t, os.RemoveAll(local.NodeDir(c.Dir, "")))
+	must(c.t, os.RemoveAll(tree.NodeDir(c.Dir, "")))
 }
 
 // members returns the flags for nodes at the addresses of these, whose names are a prefix and a number.
@@ -196,7 +197,7 @@ func (c *cluster) newVault() vault {
 func (v vault) restoring(lost *cluster, nodes string) (line, out string) {
 	out = filepath.Join(lost.t.TempDir(), "cluster")
 	return fmt.Sprintf("backup restore --yes --from %s/backups --key %[1]s/bob.key --signer %s --expect 1 --ca %s "+
-		"--out %s %s", v.dir, v.signer, local.CADir(lost.Dir), out, nodes), out
+		"--out %s %s", v.dir, v.signer, tree.CADir(lost.Dir), out, nodes), out
 }
 
 // restoreKills is how often a restore is killed at most.
@@ -224,7 +225,7 @@ func (v vault) restoreDespiteKills(lost *cluster, nodes string) *cluster {
 		if err != nil && !killed {
 			t.Fatalf("a restore after %d kills: %v %s", kills, err, said)
 		}
-		switch _, missing := os.Stat(local.ContextFile(out)); {
+		switch _, missing := os.Stat(tree.ContextFile(out)); {
 		case missing != nil || local.Interrupted(out) > 0:
 			if kills++; !killed {
 				t.Fatalf("a restore succeeds, and is not whole: %s", said)

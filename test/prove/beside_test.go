@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -35,14 +36,14 @@ const besideTurn = 3 * time.Second
 // A witness sends and receives while another principal takes what it can get. Its times are printed, not judged: the
 // test fails only if it is not served.
 func TestBesideGreedyClients(t *testing.T) {
-	tree, err := local.Provision(local.Options{
+	created, err := local.Provision(local.Options{
 		Dir: filepath.Join(t.TempDir(), "cluster"), Nodes: 3, RaftTimeout: local.TimeoutAcross,
 	})
 	must(t, err)
-	if tree.Binary = *besideBinary; tree.Binary == "" {
-		tree.Binary = build(t, "../..")
+	if created.Binary = *besideBinary; created.Binary == "" {
+		created.Binary = build(t, "../..")
 	}
-	c := &cluster{Cluster: tree, t: t, context: local.ContextFile(tree.Dir)}
+	c := &cluster{Cluster: created, t: t, context: tree.ContextFile(created.Dir)}
 	t.Cleanup(c.Close)
 	t.Cleanup(c.showLogsIfFailed)
 	c.start()
@@ -193,10 +194,10 @@ func (c *cluster) repeat(requests ...greed) func() (end func() int) {
 // silent returns a load of connections to the leader of the mailboxes that say hello, send so many bytes of a large
 // frame, and then nothing.
 func (c *cluster) silent(connections, bytes int) func() (end func() int) {
-	dir := local.IdentityDir(c.Dir, "nobody")
+	dir := tree.IdentityDir(c.Dir, "nobody")
 	credentials, err := pki.LoadCredentials(pki.Files{
 		Cert: filepath.Join(dir, "client.crt"), Key: filepath.Join(dir, "client.key"),
-		CAs: []string{pki.CertFile(local.CADir(c.Dir), pki.Client)},
+		CAs: []string{pki.CertFile(tree.CADir(c.Dir), pki.Client)},
 	})
 	must(c.t, err)
 	config, operator := credentials.Client(func(pki.Name) error { return nil }, wire.ALPN), c.connect("admin")

@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // checkBodies has every node read the bodies of all messages that are not done with from its own disk. Once the node
@@ -43,7 +44,7 @@ func (c *cluster) checkBodiesOf(n *local.Node) {
 
 // askOperator gets a page from the operator listener of a node.
 func (c *cluster) askOperator(n *local.Node, path string) (*http.Response, error) {
-	admin := local.IdentityDir(c.Dir, "admin")
+	admin := tree.IdentityDir(c.Dir, "admin")
 	credentials, err := pki.LoadCredentials(pki.Files{
 		Cert: filepath.Join(admin, "client.crt"), Key: filepath.Join(admin, "client.key"),
 		CAs: []string{n.Options.Operator.TLS.CA},

@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/testkit"
 )
@@ -50,15 +51,15 @@ func newCluster(t *testing.T, journal string) *cluster {
 	t.Helper()
 	noteSkip(t)
 	binary := build(t, "../..")
-	tree, err := local.Provision(local.Options{
+	created, err := local.Provision(local.Options{
 		Dir: filepath.Join(t.TempDir(), "cluster"), Nodes: 3, Groups: 2, RaftTimeout: believed,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	tree.Binary = binary
-	c := &cluster{Cluster: tree, t: t, disks: map[string]*testkit.Disk{}, context: local.ContextFile(tree.Dir)}
-	for _, n := range tree.Nodes {
+	created.Binary = binary
+	c := &cluster{Cluster: created, t: t, disks: map[string]*testkit.Disk{}, context: tree.ContextFile(created.Dir)}
+	for _, n := range created.Nodes {
 		c.disks[n.Name] = testkit.NewDisk(t, max(8<<30, int64(*waiting)<<22)) // the file is sparse
 		data, moved := n.Options.DataDir, filepath.Join(c.disks[n.Name].Dir, "data")
 		for _, command := range [][]string{{"cp", "-a", data, moved}, {"rm", "-r", data}, {"ln", "-s", moved, data},
@@ -207,14 +208,14 @@ func (c *cluster) showLogsIfFailed() {
 // openCluster returns a cluster whose tree `sealmq init` has made.
 func openCluster(t *testing.T, binary, dir string) *cluster {
 	t.Helper()
-	file := local.ContextFile(dir)
+	file := tree.ContextFile(dir)
 	known, err := client.LoadContext(file)
 	must(t, err)
 	var nodes []broker.Options
 	for _, name := range slices.Sorted(maps.Keys(known.Nodes)) {
 		o := broker.Options{Node: name}
 		o.Client.Address = known.Nodes[name]
-		o.Operator.TLS.CA = filepath.Join(local.NodeDir(dir, name), "tls", "operator-ca.crt")
+		o.Operator.TLS.CA = filepath.Join(tree.NodeDir(dir, name), "tls", "operator-ca.crt")
 		nodes = append(nodes, o)
 	}
 	c := &cluster{Cluster: local.Open(dir, nodes), t: t, context: file}

@@ -23,6 +23,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 var reshaping = flag.Int("reshaping", 1,
@@ -202,7 +203,7 @@ func (c *cluster) addNodes(journal string, names ...string) {
 		c.command(fmt.Sprintf("node add %s=%s --no-wait", name, m.Client))
 		o := broker.Options{Node: name}
 		o.Client.Address = m.Client
-		o.Operator.TLS.CA = filepath.Join(local.NodeDir(c.Dir, name), "tls", "operator-ca.crt")
+		o.Operator.TLS.CA = filepath.Join(tree.NodeDir(c.Dir, name), "tls", "operator-ca.crt")
 		n := local.Open(c.Dir, []broker.Options{o}).Nodes[0]
 		c.configure(n, journal)
 		c.Nodes = append(c.Nodes, n)

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 var nodeBinary = flag.String("node-binary", "", "what nodes in network namespaces run; built unless set")
@@ -128,10 +129,10 @@ func clusterOn(t *testing.T, hosts []*host) *cluster {
 		o.Members = append(o.Members,
 			broker.Member{Node: h.name, Client: h.address + clientPort, Peer: h.address + forwarderPort})
 	}
-	tree, err := local.Provision(o)
+	created, err := local.Provision(o)
 	must(t, err)
-	c := &cluster{Cluster: tree, t: t, context: local.ContextFile(tree.Dir)}
-	for i, n := range tree.Nodes {
+	c := &cluster{Cluster: created, t: t, context: tree.ContextFile(created.Dir)}
+	for i, n := range created.Nodes {
 		c.configure(n, "segment = \"4MiB\"\nmax = \"256MiB\"\n") // nobody would restart a node that ends for a seed
 		listen := `listen = "` + hosts[i].address
 		text := strings.Replace(string(read(n.ConfigFile())), listen+forwarderPort, listen+peerPort, 1)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // A released sender and a released pattern receiver keep running while three nodes become six, of which only one is in
@@ -90,7 +90,7 @@ func TestReleasedClientFollowsTheNodes(t *testing.T) {
 		name := fmt.Sprint("n", n)
 		address := strings.Replace(c.Nodes[0].Options.Client.Address, "127.0.0.1", fmt.Sprint("127.0.0.", n), 1)
 		c.command("node add --no-wait " + name + "=" + address)
-		c.background("server", "--config", filepath.Join(local.NodeDir(dir, name), "config.toml"))
+		c.background("server", "--config", filepath.Join(tree.NodeDir(dir, name), "config.toml"))
 		during("node add " + name + "=" + address)
 		if n <= 5 {
 			during(fmt.Sprint("node rm n", n-3))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
 )
 
@@ -102,7 +103,7 @@ func TestRestoreReturnsTheSameCluster(t *testing.T) {
 	old.awaitShippedLedger()
 	before := old.listEverything(old.context)
 	old.Close()
-	must(t, os.RemoveAll(local.CADir(old.Dir)))
+	must(t, os.RemoveAll(tree.CADir(old.Dir)))
 
 	dir := filepath.Join(t.TempDir(), "restored")
 	result := old.script("backup restore --yes --out " + dir + fromKit)
@@ -117,7 +118,7 @@ func TestRestoreReturnsTheSameCluster(t *testing.T) {
 	compareListings(t, before, restored.listEverything(old.context), valuesOf(result, "differences", "name"))
 
 	must(t, os.Mkdir(filepath.Join(dir, "web"), 0o700))
-	must(t, os.Link(filepath.Join(local.CADir(dir), "web.key"), filepath.Join(dir, "web", "web.key")))
+	must(t, os.Link(filepath.Join(tree.CADir(dir), "web.key"), filepath.Join(dir, "web", "web.key")))
 	must(t, os.Link(old.seedFile("pat"), restored.seedFile("pat")))
 	restored.script("issuer new web2 --people --out $TREE/web --url http://localhost:7490")
 	restored.signIn("pat")
@@ -210,7 +211,7 @@ func (c *cluster) growToThree() {
 	must(c.t, err)
 	for _, n := range free.Nodes[1:] {
 		c.command("node add --no-wait " + n.Name + "=" + n.Options.Client.Address)
-		added := &local.Node{Name: n.Name, Dir: local.NodeDir(c.Dir, n.Name), Options: c.Nodes[0].Options}
+		added := &local.Node{Name: n.Name, Dir: tree.NodeDir(c.Dir, n.Name), Options: c.Nodes[0].Options}
 		added.Options.Node = n.Name
 		added.Options.Client.Address = n.Options.Client.Address
 		c.Nodes = append(c.Nodes, added)

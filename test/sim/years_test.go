@@ -17,7 +17,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/bubble"
 	"github.com/sealmq/sealmq/test/sim/workload"
 	"github.com/sealmq/sealmq/test/sim/world"
@@ -187,7 +187,7 @@ func (y *years) routine() []string {
 	routine := []string{"renew what is due", "fill the backlog", "back up"}
 	routine = slices.Insert(routine, 2+y.rng.IntN(2), y.chores[0]) // A restore may need a backup from before the hop.
 	y.chores = y.chores[1:]
-	cas, err := pki.LivesIn(pki.CertFile(local.CADir(y.world.Dir), pki.Client))
+	cas, err := pki.LivesIn(pki.CertFile(tree.CADir(y.world.Dir), pki.Client))
 	if err != nil {
 		y.world.Failf("%v", err)
 	} else if len(cas) > 1 || time.Since(time.UnixMilli(cas[0].FromMillis)) > y.replaceCAsAt {

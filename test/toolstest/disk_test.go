@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/testkit"
 )
@@ -51,7 +52,7 @@ func startSmallNode(t *testing.T) *smallNode {
 	check(t, broker.Format(*o))
 	harness.Start(t, n.Cluster)
 
-	check(t, harness.NewContext(o.Cluster, o.Members, "admin").Save(local.ContextFile(n.Dir)))
+	check(t, harness.NewContext(o.Cluster, o.Members, "admin").Save(tree.ContextFile(n.Dir)))
 	check(t, harness.Grant(ctx, n.connect("admin", local.Operator), n.Dir, "owner", "manage", mailbox))
 	n.owner = n.connect("owner", local.Service)
 	_, err = n.owner.CreateMailbox(ctx, mailbox)
@@ -64,7 +65,7 @@ func startSmallNode(t *testing.T) *smallNode {
 
 func (n *smallNode) connect(name string, role local.Role) *client.Client {
 	check(n.t, harness.CreateIdentity(n.Dir, name, role, 0))
-	return harness.Connect(n.t, client.FromContext(local.ContextFile(n.Dir)).As(name))
+	return harness.Connect(n.t, client.FromContext(tree.ContextFile(n.Dir)).As(name))
 }
 
 func (n *smallNode) send(body string) error {

@@ -22,6 +22,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/web/page"
 	"github.com/sealmq/sealmq/wire"
@@ -66,7 +67,7 @@ func (c *testCluster) connect(o client.Options) *client.Client {
 
 // person returns the session of a new account, as sealmq-web would make it.
 func (c *testCluster) person(name string, role Role) *Session {
-	t, ctx, dir, ca := c.t, c.t.Context(), c.t.TempDir(), local.CADir(c.Dir)
+	t, ctx, dir, ca := c.t, c.t.Context(), c.t.TempDir(), tree.CADir(c.Dir)
 	check(t, local.Issue(ca, dir, "web", local.Issuer, 0))
 	credentials, err := pki.LoadCredentials(pki.Files{Cert: filepath.Join(dir, "client.crt"),
 		Key: filepath.Join(dir, "client.key"), CAs: []string{pki.CertFile(ca, pki.Client)}})

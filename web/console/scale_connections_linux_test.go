@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -40,7 +41,7 @@ func allowConnections(c *local.Cluster) error {
 func (c *testCluster) connectReceivers() {
 	ctx, dir := c.t.Context(), filepath.Join(c.Dir, "id", "shop")
 	credentials, err := pki.LoadCredentials(pki.Files{Cert: filepath.Join(dir, "client.crt"),
-		Key: filepath.Join(dir, "client.key"), CAs: []string{pki.CertFile(local.CADir(c.Dir), pki.Client)}})
+		Key: filepath.Join(dir, "client.key"), CAs: []string{pki.CertFile(tree.CADir(c.Dir), pki.Client)}})
 	check(c.t, err)
 	config := credentials.Client(func(pki.Name) error { return nil }, wire.ALPN)
 	status, err := admin.New(c.admin).Status(ctx)

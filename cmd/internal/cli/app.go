@@ -26,8 +26,8 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/process"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // App is one invocation: its input and output, and the values of the global flags.
@@ -347,7 +347,7 @@ func (a *App) CADir(named string) (string, error) {
 	if err != nil {
 		return "", fail.WithHint(err, "or specify the CA directory with --ca DIR")
 	}
-	return local.CABeside(c.CAFile()), nil
+	return tree.CABeside(c.CAFile()), nil
 }
 
 // LoadNode is [nodeconfig.Load] for a command that opens the node's data. If the process runs as root, it first

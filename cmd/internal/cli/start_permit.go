@@ -8,11 +8,12 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // StartPermitOf returns the permit in the tree that a context belongs to.
 func StartPermitOf(c *client.Context) local.StartPermit {
-	return local.StartPermit{Tree: filepath.Join(local.CABeside(c.CAFile()), ".."), Cluster: c.Cluster}
+	return local.StartPermit{Tree: filepath.Join(tree.CABeside(c.CAFile()), ".."), Cluster: c.Cluster}
 }
 
 // voidStartPermit is for a command that has reached a running node. A cluster that was started from its nodes'

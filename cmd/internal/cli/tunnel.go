@@ -2,14 +2,13 @@ package cli
 
 import (
 	"maps"
-	"path/filepath"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/kubectl"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // OpenTunnel makes a command reach nodes inside Kubernetes through kubectl, until [App.Close].
@@ -25,7 +24,7 @@ func (a *App) OpenTunnel(cmd *cobra.Command) {
 		}
 		add(a.LoadContext())
 		if ca := cmd.Flags().Lookup("ca"); ca != nil && ca.Changed { // "renew" needs no other context.
-			add(client.LoadContext(local.ContextFile(filepath.Dir(filepath.Clean(ca.Value.String())))))
+			add(client.LoadContext(tree.ContextFile(tree.OfCA(ca.Value.String()))))
 		}
 		return addresses
 	})

@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // unannouncedFile is in the directory of a node that was created offline, until the cluster is told of the node. It has
@@ -127,11 +128,11 @@ func (c *NodeChange) AddOffline(m broker.Member, zone, dir, like string) error {
 		}
 		return usedDirectory(dir)
 	}
-	tree := filepath.Dir(filepath.Clean(c.CA))
+	treeDir := tree.OfCA(c.CA)
 	if like == "" {
-		if like = newestFile(filepath.Join(local.NodeDir(tree, "*"), "config.toml")); like == "" {
+		if like = newestFile(filepath.Join(tree.NodeDir(treeDir, "*"), "config.toml")); like == "" {
 			return fail.Usage("%s has no node whose settings can be copied: name the config.toml of a node with "+
-				"--like FILE", tree)
+				"--like FILE", treeDir)
 		}
 	}
 	config, err := nodeconfig.Read(like, nil, map[string]string{"root_key": "file:-", "old_root_key": ""})
@@ -157,7 +158,7 @@ func (c *NodeChange) AddOffline(m broker.Member, zone, dir, like string) error {
 	if err := durable.Replace(filepath.Join(dir, unannouncedFile), []byte(announcement(m))); err != nil {
 		return err
 	}
-	c.editContext(local.ContextFile(tree), func(nodes map[string]string) { nodes[m.Node] = m.Client })
+	c.editContext(tree.ContextFile(treeDir), func(nodes map[string]string) { nodes[m.Node] = m.Client })
 	c.warnOfRootKey(&node)
 	if err := c.writeBundle(m.Node, dir); err != nil {
 		return err

@@ -3,7 +3,6 @@ package cliops
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 
 	"github.com/sealmq/sealmq/client/admin"
@@ -11,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // Remove removes a node. force is for a dead node, and destroyed is the operator's word about its disk. If c.CA is
@@ -75,7 +75,7 @@ func (c *NodeChange) RemoveOffline(name string) (api.CertificateList, error) {
 		return retired, fail.NotFound("check the name, and the directory of --ca",
 			"%s has no certificate of node %s that is still being renewed", c.CA, name)
 	}
-	c.editContext(local.ContextFile(filepath.Dir(filepath.Clean(c.CA))),
+	c.editContext(tree.ContextFile(tree.OfCA(c.CA)),
 		func(nodes map[string]string) { delete(nodes, name) })
 	return retired, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // Jobs are the names of the routine jobs. The package has a user, a service and a timer sealmq-NAME for each.
@@ -101,7 +102,7 @@ func (j *Job) shareFile(name string, mode os.FileMode) error {
 
 // writeIdentity gives the job a context, and a copy of the identity with its name.
 func (j *Job) writeIdentity(role local.Role) error {
-	dir := local.IdentityDir(filepath.Dir(filepath.Clean(j.CA)), j.Name)
+	dir := tree.IdentityDir(tree.OfCA(j.CA), j.Name)
 	keys := []string{provision.IdentityFile, provision.ClientKeyFile}
 	for _, name := range keys {
 		own, _ := os.ReadFile(filepath.Join(dir, name))
@@ -115,8 +116,8 @@ func (j *Job) writeIdentity(role local.Role) error {
 		return err
 	}
 	sources := map[string]string{
-		local.TrustFile("", pki.Client):   pki.CertFile(j.CA, pki.Client),
-		local.TrustFile("", pki.Operator): pki.CertFile(j.CA, pki.Operator),
+		tree.TrustFile("", pki.Client):   pki.CertFile(j.CA, pki.Client),
+		tree.TrustFile("", pki.Operator): pki.CertFile(j.CA, pki.Operator),
 	}
 	for _, name := range append(keys, "client.crt") {
 		sources[name] = filepath.Join(dir, name)
@@ -132,12 +133,12 @@ func (j *Job) writeIdentity(role local.Role) error {
 	}
 	context := &client.Context{
 		Name: j.Context.Name, Cluster: j.Context.Cluster, Address: j.Context.Address, Nodes: j.Context.Nodes,
-		CA: local.TrustFile("", pki.Client), Identity: ".",
+		CA: tree.TrustFile("", pki.Client), Identity: ".",
 	}
-	if err := context.Save(j.path(local.ContextFile(""))); err != nil {
+	if err := context.Save(j.path(tree.ContextFile(""))); err != nil {
 		return err
 	}
-	return j.shareFile(local.ContextFile(""), 0o640)
+	return j.shareFile(tree.ContextFile(""), 0o640)
 }
 
 // ensureIdentity creates an unattended identity, or checks the one that exists.
@@ -189,9 +190,9 @@ func (j *Job) checkTree() error {
 	if err != nil {
 		return local.NoAuthority(j.CA, local.Service, err)
 	}
-	if used, err := os.Stat(pki.KeyFile(local.CADir(renewTree), pki.Client)); err != nil || !os.SameFile(given, used) {
+	if used, err := os.Stat(pki.KeyFile(tree.CADir(renewTree), pki.Client)); err != nil || !os.SameFile(given, used) {
 		return fail.WithHint(fail.Usage("the job can use only the CAs in %s", renewTree),
-			"move %s there, and use its context", filepath.Dir(filepath.Clean(j.CA)))
+			"move %s there, and use its context", tree.OfCA(j.CA))
 	}
 	return nil
 }

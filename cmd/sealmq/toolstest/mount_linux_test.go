@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/testkit"
 )
 
@@ -37,9 +38,9 @@ func TestKeysOnAMount(t *testing.T) {
 	node := c.Nodes[0]
 	readers := map[string]func() error{
 		"root key":  func() error { _, err := atrest.OpenRoot(node.Options.RootKey); return err },
-		"authority": func() error { _, err := pki.LoadAuthority(local.CADir(dir), pki.Client); return err },
+		"authority": func() error { _, err := pki.LoadAuthority(tree.CADir(dir), pki.Client); return err },
 		"identity": func() error {
-			_, _, _, err := client.PublicIdentity(filepath.Join(local.IdentityDir(dir, "admin"),
+			_, _, _, err := client.PublicIdentity(filepath.Join(tree.IdentityDir(dir, "admin"),
 				provision.IdentityFile))
 			return err
 		},

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -76,7 +77,7 @@ func testClientsFollowTheNodes(t *testing.T) {
 		before := Try(pki.ReadCertificate(o.Client.TLS.Cert)).In(t)
 		time.Sleep(time.Second) // a renewal must expire later
 		r := renewal.Renewal{
-			CA: local.CADir(f.Dir), Hosts: hosts, Timeout: time.Minute, Say: t.Logf,
+			CA: tree.CADir(f.Dir), Hosts: hosts, Timeout: time.Minute, Say: t.Logf,
 			LoadContext: func() (*client.Context, error) {
 				return &client.Context{Address: f.Nodes[follower].Client.Address}, nil
 			},

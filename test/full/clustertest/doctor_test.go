@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
@@ -58,7 +59,7 @@ func TestDoctorCertificates(t *testing.T) { Simulate(t, testDoctorCertificates) 
 
 func testDoctorCertificates(t *testing.T) {
 	p := NewPatient(t, 2, func(*broker.Options) {})
-	ca, o := local.CADir(p.Dir), p.Nodes["n2"]
+	ca, o := tree.CADir(p.Dir), p.Nodes["n2"]
 	host := "former.example.com"
 	issue := func(kind pki.Kind, to broker.TLSFiles, life time.Duration) {
 		leaf := Try(Try(pki.LoadAuthority(ca, kind)).In(t).IssueNode("n2", []string{host}, life)).In(t)

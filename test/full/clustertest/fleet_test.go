@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/raftlog"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
@@ -94,7 +95,7 @@ func newFleetOf(t *testing.T, nodes, groups int, changes ...func(*broker.Options
 // announce does what "sealmq node add" does, and does not start the node.
 func (f *fleet) announce(name string) {
 	f.T.Helper()
-	n := local.NewNode{Member: NewMember(name), CA: local.CADir(f.Dir), Dir: filepath.Join(TempDir(f.T), name)}
+	n := local.NewNode{Member: NewMember(name), CA: tree.CADir(f.Dir), Dir: filepath.Join(TempDir(f.T), name)}
 	l := f.layout()
 	for _, other := range l.Nodes {
 		if other.State != admin.NodeRemoved {

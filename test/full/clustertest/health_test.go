@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/test/harness"
 )
@@ -17,7 +18,7 @@ func TestExpiringNameIsReported(t *testing.T) { Simulate(t, testExpiringNameIsRe
 
 func testExpiringNameIsReported(t *testing.T) {
 	p, ctx := NewPatient(t, 1, func(*broker.Options) {}), t.Context()
-	signer := Try(local.OpenOrganisation(local.CADir(p.Dir))).In(t)
+	signer := Try(local.OpenOrganisation(tree.CADir(p.Dir))).In(t)
 	Check(t, signer.Enforce())
 	shop := p.Connect("shop", local.Service)
 	Check(t, harness.Grant(ctx, p.Admin, p.Dir, "shop", "manage", "shop"))

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/wire"
@@ -34,25 +35,25 @@ func newHolders(t *testing.T) *holders {
 	Check(t, files.MkdirAll(filepath.Join(h.host, "id"), 0o700))
 	o := h.Nodes["n1"]
 	for _, dir := range []string{h.Dir, h.host} {
-		Check(t, harness.NewContext(o.Cluster, o.Members, "nobody").Save(local.ContextFile(dir)))
+		Check(t, harness.NewContext(o.Cluster, o.Members, "nobody").Save(tree.ContextFile(dir)))
 	}
 	h.copyCA(pki.Client)
 	return h
 }
 
 func (h *holders) copyCA(kind pki.Kind) {
-	text := Try(files.ReadFile(pki.CertFile(local.CADir(h.Dir), kind))).In(h.t)
-	Check(h.t, durable.Replace(local.TrustFile(h.host, kind), text))
+	text := Try(files.ReadFile(pki.CertFile(tree.CADir(h.Dir), kind))).In(h.t)
+	Check(h.t, durable.Replace(tree.TrustFile(h.host, kind), text))
 }
 
 func (h *holders) create(name string, role local.Role, lifetime time.Duration) client.Options {
 	Check(h.t, harness.CreateIdentity(h.Dir, name, role, lifetime))
-	Check(h.t, files.Rename(local.IdentityDir(h.Dir, name), local.IdentityDir(h.host, name)))
-	return client.FromContext(local.ContextFile(h.host)).As(name)
+	Check(h.t, files.Rename(tree.IdentityDir(h.Dir, name), tree.IdentityDir(h.host, name)))
+	return client.FromContext(tree.ContextFile(h.host)).As(name)
 }
 
 func (h *holders) renewal() *renewal.Renewal {
-	return &renewal.Renewal{CA: local.CADir(h.Dir), Timeout: time.Minute, Say: h.t.Logf}
+	return &renewal.Renewal{CA: tree.CADir(h.Dir), Timeout: time.Minute, Say: h.t.Logf}
 }
 
 func (h *holders) renew(unattended *bool, names ...string) {
@@ -94,10 +95,10 @@ func testOperatorsFetchRenewals(t *testing.T) {
 	if c := Try(harness.Connect(t, monitor).FetchCertificate(t.Context())).In(t); time.Until(c.NotAfter) < time.Hour {
 		t.Errorf("the monitor's certificate expires at %v", c.NotAfter)
 	}
-	dir := local.IdentityDir(h.host, "metrics")
+	dir := tree.IdentityDir(h.host, "metrics")
 	conn := Try(h.Renewals("n1", Try(pki.LoadCredentials(pki.Files{
 		Cert: filepath.Join(dir, "client.crt"), Key: filepath.Join(dir, "client.key"),
-		CAs: []string{local.TrustFile(h.host, pki.Client)},
+		CAs: []string{tree.TrustFile(h.host, pki.Client)},
 	})).In(t))).In(t)
 	for _, m := range []wire.Message{&wire.PrincipalList{Limit: 1}, &wire.SlotMap{}} {
 		if f, ok := Try(conn.Ask(m)).In(t).(*wire.Failure); !ok || f.Code != wire.CodePermissionDenied {
@@ -125,12 +126,12 @@ func TestFinishNamesWhoUsesTheOldCAs(t *testing.T) { Simulate(t, testFinishNames
 
 func testFinishNamesWhoUsesTheOldCAs(t *testing.T) {
 	h := newHolders(t)
-	ca := local.CADir(h.Dir)
+	ca := tree.CADir(h.Dir)
 	lazy, pod := h.create("lazy", local.Service, 0), h.create("pod", local.Service, 0)
 	job := h.create("job", local.Operator, 0)
 	h.renew(new(true), "operator/job")
 	read := func(name string) []byte {
-		return Try(files.ReadFile(filepath.Join(local.IdentityDir(h.host, "pod"), name))).In(t)
+		return Try(files.ReadFile(filepath.Join(tree.IdentityDir(h.host, "pod"), name))).In(t)
 	}
 	readOnly := pod
 	readOnly.Certificate = new(Try(tls.X509KeyPair(read("client.crt"), read("client.key"))).In(t))

@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -16,7 +17,7 @@ func TestRenewalLeavesNoMemberOut(t *testing.T) { Simulate(t, testRenewalLeavesN
 
 func testRenewalLeavesNoMemberOut(t *testing.T) {
 	h := newHolders(t)
-	ca := local.CADir(h.Dir)
+	ca := tree.CADir(h.Dir)
 	expect := func(when string, missing bool) {
 		t.Helper()
 		report := Try(h.renewal().Run(t.Context(), nil)).In(t)
@@ -28,7 +29,7 @@ func testRenewalLeavesNoMemberOut(t *testing.T) {
 	expect("with all certificates", false)
 
 	// The running node keeps the certificates that it has loaded.
-	Check(t, files.RemoveAll(filepath.Join(local.NodeDir(h.Dir, "n1"), "tls")))
+	Check(t, files.RemoveAll(filepath.Join(tree.NodeDir(h.Dir, "n1"), "tls")))
 	for _, c := range local.OpenRegister(ca).Of("node/n1") {
 		Check(t, files.Remove(c.Copy))
 		expect("without the certificate of the kind "+string(c.Name.Kind), true)

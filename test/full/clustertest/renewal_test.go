@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -16,7 +16,7 @@ func TestNewKeyOfANode(t *testing.T) { Simulate(t, testNewKeyOfANode) }
 
 func testNewKeyOfANode(t *testing.T) {
 	c := StartCluster(t, 3, 1, nil)
-	a, err := pki.LoadAuthority(local.CADir(c.Dir), pki.Peer)
+	a, err := pki.LoadAuthority(tree.CADir(c.Dir), pki.Peer)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -22,7 +23,7 @@ func testBackupHasTheSetupOfEveryNode(t *testing.T) {
 			o.Zone, o.Connections = "west", 77
 		}
 	})
-	ca := local.CADir(s.Dir)
+	ca := tree.CADir(s.Dir)
 	var copied []pki.Life
 	for _, kind := range []pki.Kind{pki.Client, pki.Peer, pki.Operator} {
 		copied = append(copied, Try(pki.LivesIn(pki.CertFile(ca, kind))).In(t)...)

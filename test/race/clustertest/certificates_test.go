@@ -7,7 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -19,7 +19,7 @@ func TestNodeIsNotReadyWithoutACertificate(t *testing.T) {
 
 func testNodeIsNotReadyWithoutACertificate(t *testing.T) {
 	c := StartCluster(t, 1, 1, func(o *broker.Options) { o.Testing.CertificatesLook = 100 * time.Millisecond })
-	a, err := pki.LoadAuthority(local.CADir(c.Dir), pki.Client)
+	a, err := pki.LoadAuthority(tree.CADir(c.Dir), pki.Client)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func testCertificateEndIsAnnounced(t *testing.T) {
 	if at := ends(); at != 0 {
 		t.Errorf("a new certificate ends at %d", at)
 	}
-	a, err := pki.LoadAuthority(local.CADir(c.Dir), pki.Client)
+	a, err := pki.LoadAuthority(tree.CADir(c.Dir), pki.Client)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -42,7 +42,7 @@ func testOneAddressStandsForTheCluster(t *testing.T) {
 	otherCluster, otherCA := s.ContextWith(ClusterName, nil, d), s.ContextWith(ClusterName, nil, d)
 	otherCluster.Cluster = strings.Repeat("1", 32)
 	otherCA.CA = x509.NewCertPool()
-	otherCA.CA.AppendCertsFromPEM(Try(files.ReadFile(pki.CertFile(local.CADir(s.Dir), pki.Peer))).In(t))
+	otherCA.CA.AppendCertsFromPEM(Try(files.ReadFile(pki.CertFile(tree.CADir(s.Dir), pki.Peer))).In(t))
 	otherNode := s.ContextWith("", map[string]string{"n1": ClusterName}, d)
 	if _, err := client.Connect(t.Context(), otherNode); err == nil || !strings.Contains(err.Error(), "names node n2") {
 		t.Errorf("another node: %v", err)

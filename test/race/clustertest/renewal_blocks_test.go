@@ -8,6 +8,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -16,7 +17,7 @@ func TestVanishedBlockIsNotLifted(t *testing.T) { Simulate(t, testVanishedBlockI
 
 func testVanishedBlockIsNotLifted(t *testing.T) {
 	s, ctx := NewSite(t, 1, 1), t.Context()
-	ca := local.CADir(s.Dir)
+	ca := tree.CADir(s.Dir)
 	renew := func(arg string) renewal.Item {
 		r := renewal.Renewal{CA: ca, Timeout: time.Minute, Say: t.Logf, LoadContext: func() (*client.Context, error) {
 			return &client.Context{Address: s.Nodes["n1"].Client.Address}, nil

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -23,7 +24,7 @@ func TestClusterOutlivesItsCertificates(t *testing.T) {
 
 func testClusterOutlivesItsCertificates(t *testing.T) {
 	c := StartCluster(t, 3, 1, func(o *broker.Options) { o.Testing.CertificatesLook = 100 * time.Millisecond })
-	ca := local.CADir(c.Dir)
+	ca := tree.CADir(c.Dir)
 	all, unread := local.Certificates(ca)
 	if len(unread) > 0 {
 		t.Fatal(unread)
@@ -90,7 +91,7 @@ func TestWhichRenewalsAreTaken(t *testing.T) { Simulate(t, testWhichRenewalsAreT
 
 func testWhichRenewalsAreTaken(t *testing.T) {
 	c := StartCluster(t, 1, 1, nil)
-	ca := local.CADir(c.Dir)
+	ca := tree.CADir(c.Dir)
 	signer, err := pki.Signer(ca)
 	if err != nil {
 		t.Fatal(err)

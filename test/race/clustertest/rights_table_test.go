@@ -11,7 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -232,7 +232,7 @@ func TestEveryMessageHasItsRight(t *testing.T) {
 		{"issuer/web", wire.ActionStat, ">"}, {"viewer/siem", wire.ActionStat, ">"},
 		{"viewer/verify", wire.ActionStat, ">"}, {"viewer/job", wire.ActionStat, ">"}, // Only the latter is a verifier.
 	}
-	leaf := Try(Try(pki.LoadAuthority(local.CADir(c.Dir), pki.Operator)).In(t).IssueVerifier("job", 0)).In(t)
+	leaf := Try(Try(pki.LoadAuthority(tree.CADir(c.Dir), pki.Operator)).In(t).IssueVerifier("job", 0)).In(t)
 	c.Certs["viewer/job"] = Try(tls.X509KeyPair(leaf.CertPEM, leaf.KeyPEM)).In(t)
 	issuer := c.NewIssuer(t, "web")
 	c.Certs["issuer/web"] = *issuer.Certificate()

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/service"
+	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/wire"
@@ -26,7 +27,7 @@ type theftSite struct {
 
 func newTheftSite(t *testing.T) *theftSite {
 	s, ctx := &theftSite{Site: NewSite(t, 1, 2)}, t.Context()
-	o := service.Operator{Client: s.Admin, CA: local.CADir(s.Dir), Say: t.Logf}
+	o := service.Operator{Client: s.Admin, CA: tree.CADir(s.Dir), Say: t.Logf}
 	o.Context = Try(client.LoadContext(s.path("admin.toml"))).In(t)
 	Check(t, Try(local.OpenOrganisation(o.CA)).In(t).Enforce())
 	add := func(name, partner string) *client.Client {
@@ -72,7 +73,7 @@ func (s *theftSite) replaceStolen() *client.Client {
 	f := Try(service.Open(s.path("billing"))).In(s.T)
 	defer f.Close()
 	connect := func(o client.Options) (*client.Client, error) { return client.Connect(s.T.Context(), o) }
-	Check(s.T, service.Update{File: f}.ReplaceStolen(s.T.Context(), local.CADir(s.Dir), s.Admin, connect))
+	Check(s.T, service.Update{File: f}.ReplaceStolen(s.T.Context(), tree.CADir(s.Dir), s.Admin, connect))
 	return s.start("billing")
 }
 
@@ -115,7 +116,7 @@ func TestRunningPartnerLeavesTheThiefsKey(t *testing.T) {
 func TestUnsignedKeyIsRevokedUnderABlock(t *testing.T) {
 	Simulate(t, func(t *testing.T) {
 		s, ctx := newTheftSite(t), t.Context()
-		ca := local.CADir(s.Dir)
+		ca := tree.CADir(s.Dir)
 		f := Try(service.Open(s.path("billing"))).In(t)
 		defer f.Close()
 		rekey := func() [32]byte {

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/lifetimes"
 	"github.com/sealmq/sealmq/test/sim/world"
 )
@@ -60,7 +61,7 @@ func (r *run) noteNewKey(s *service) {
 	s.next = nil
 }
 
-func (r *run) caDir() string { return local.CADir(r.world.Dir) }
+func (r *run) caDir() string { return tree.CADir(r.world.Dir) }
 
 // addSender creates a service. If lifetime is not 0, its certificate and its signed name are temporary.
 func (r *run) addSender(name string, lifetime time.Duration) *service {
@@ -226,7 +227,7 @@ func (r *run) replaceOrganisationKey() {
 func (r *run) renew() {
 	command := renewal.Renewal{
 		CA: r.caDir(), Timeout: time.Minute, Say: r.world.Logf,
-		LoadContext: func() (*client.Context, error) { return client.LoadContext(local.ContextFile(r.world.Dir)) },
+		LoadContext: func() (*client.Context, error) { return client.LoadContext(tree.ContextFile(r.world.Dir)) },
 	}
 	report, err := command.Run(r.ctx, nil)
 	if err == nil && len(report.Failed) > 0 {

@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/world"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -37,13 +38,13 @@ func (t *turn) renewal(ca string) *renewal.Renewal {
 	return &renewal.Renewal{
 		CA: ca, Timeout: commandTimeout,
 		Say:         func(format string, args ...any) { t.world.Logf("operator: renew: "+format, args...) },
-		LoadContext: func() (*client.Context, error) { return client.LoadContext(local.ContextFile(t.world.Dir)) },
+		LoadContext: func() (*client.Context, error) { return client.LoadContext(tree.ContextFile(t.world.Dir)) },
 	}
 }
 
 // renew repeats "sealmq renew" until no certificate fails. Without names, it renews those that are due.
 func (t *turn) renew(ca string, names ...string) bool {
-	if ca == local.CADir(t.world.Dir) {
+	if ca == tree.CADir(t.world.Dir) {
 		t.operator.localRenewals++
 	}
 	return t.repeat("renewing certificates", func(ctx context.Context) error {
@@ -68,7 +69,7 @@ func (t *turn) renewByName() {
 	if !remote {
 		names = append(names, n.Name)
 	}
-	if !t.renew(local.CADir(t.world.Dir), names...) || remote && !t.renewRemotely(n.Name) {
+	if !t.renew(tree.CADir(t.world.Dir), names...) || remote && !t.renewRemotely(n.Name) {
 		return
 	}
 	t.audited("renew")
@@ -80,7 +81,7 @@ func (t *turn) renewByName() {
 // services. Those then have to fetch their renewals, and a service does so only when its certificate is about to
 // expire.
 func (t *turn) renewDue() {
-	ca, since := local.CADir(t.world.Dir), time.Now().Truncate(time.Second)
+	ca, since := tree.CADir(t.world.Dir), time.Now().Truncate(time.Second)
 	before, _ := local.Certificates(ca)
 	due := func(name string) bool {
 		return slices.ContainsFunc(before, func(c local.Certificate) bool {
@@ -105,10 +106,10 @@ func (t *turn) renewDue() {
 // renewRemotely runs "sealmq renew" with a copy of the CA directory, and then copies the operator's certificate to its
 // identity, as the documentation says.
 func (t *turn) renewRemotely(names ...string) bool {
-	ca, machine := local.CADir(t.world.Dir), t.scratchPath("ca-machine")
+	ca, machine := tree.CADir(t.world.Dir), t.scratchPath("ca-machine")
 	defer files.RemoveAll(machine)
-	if !t.must("copying the CAs", copyTree(ca, local.CADir(machine))) || !t.renew(local.CADir(machine), names...) ||
-		!t.must("copying the CAs back", copyTree(local.CADir(machine), ca)) {
+	if !t.must("copying the CAs", copyTree(ca, tree.CADir(machine))) || !t.renew(tree.CADir(machine), names...) ||
+		!t.must("copying the CAs back", copyTree(tree.CADir(machine), ca)) {
 		return false
 	}
 	all, _ := local.Certificates(ca)
@@ -167,7 +168,7 @@ func (t *turn) expectServed(n *world.Node, since time.Time, remote bool) {
 
 // servedBy returns the certificate that a node presents on its client port, even if it has expired.
 func (t *turn) servedBy(ctx context.Context, n *world.Node) (*pki.Certificate, error) {
-	signer, err := pki.Signer(local.CADir(t.world.Dir))
+	signer, err := pki.Signer(tree.CADir(t.world.Dir))
 	if err != nil {
 		return nil, err
 	}
@@ -221,7 +222,7 @@ func (t *turn) checkPresented(s *service, since time.Time) {
 // replaceCAs performs the next step of "Replace the CAs" in docs/operating/keys.md, so that other operations
 // and faults happen between the steps.
 func (t *turn) replaceCAs() {
-	ca := local.CADir(t.world.Dir)
+	ca := tree.CADir(t.world.Dir)
 	all, err := pki.AuthoritiesIn(ca, pki.Client)
 	switch {
 	case !t.must("reading the CAs", err):
@@ -239,13 +240,13 @@ func (t *turn) replaceCAs() {
 
 // renewAll renews all certificates of a former CA in the files of their holders. A blocked one would be left out.
 func (t *turn) renewAll() bool {
-	return (!t.operator.access.blocked || t.allowGuest()) && t.renew(local.CADir(t.world.Dir)) &&
+	return (!t.operator.access.blocked || t.allowGuest()) && t.renew(tree.CADir(t.world.Dir)) &&
 		t.must("deploying the credentials", t.world.DeployAll())
 }
 
 // retireCAs is "sealmq authority finish". Afterwards the nodes must trust only the new CAs.
 func (t *turn) retireCAs() {
-	ca := local.CADir(t.world.Dir)
+	ca := tree.CADir(t.world.Dir)
 	release, ok := t.world.Exclude(t.ctx, fileFaults)
 	if !ok {
 		return
@@ -290,7 +291,7 @@ func (t *turn) reloadNodes() {
 func (t *turn) awaitTrusted(count int) bool {
 	var want []pki.Life
 	for _, kind := range caKinds {
-		lives, err := pki.LivesIn(pki.CertFile(local.CADir(t.world.Dir), kind))
+		lives, err := pki.LivesIn(pki.CertFile(tree.CADir(t.world.Dir), kind))
 		if err == nil && len(lives) != count {
 			err = fmt.Errorf("there are %d %s CAs instead of %d", len(lives), kind, count)
 		}

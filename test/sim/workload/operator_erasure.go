@@ -12,7 +12,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/manage/undo"
 	"github.com/sealmq/sealmq/test/sim/model"
 	"github.com/sealmq/sealmq/test/sim/world"
@@ -127,7 +127,7 @@ func (t *turn) certificate(ctx context.Context, e *erasure) (*admin.Erasure, err
 	if err != nil {
 		return nil, err
 	}
-	trusted, err := files.ReadFile(local.TrustFile(t.world.Dir, pki.Client))
+	trusted, err := files.ReadFile(tree.TrustFile(t.world.Dir, pki.Client))
 	if err != nil {
 		return nil, err
 	}

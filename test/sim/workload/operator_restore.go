@@ -10,7 +10,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/world"
 )
 
@@ -73,7 +73,7 @@ func (t *turn) restore() {
 
 	signer, err := backup.ParseSigner(b.signer)
 	b.former, b.signer, b.latest = append(b.former, formerSigner{signer, time.Now()}), "", nil
-	if t.must("reading the former signer", err) && t.backUp() && t.renew(local.CADir(t.world.Dir)) {
+	if t.must("reading the former signer", err) && t.backUp() && t.renew(tree.CADir(t.world.Dir)) {
 		t.world.Count(clusterRestored)
 	}
 }

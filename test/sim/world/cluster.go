@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
 )
 
@@ -64,9 +65,9 @@ func (w *World) Destroy() {
 // Restore is "sealmq backup restore" after [World.Destroy]. It starts the nodes, but neither waits for them nor opens
 // the cluster.
 func (w *World) Restore(ctx context.Context, from node.Restoration) error {
-	dir, ca := filepath.Join(w.Scratch, "restored"), local.CADir(w.Dir)
+	dir, ca := filepath.Join(w.Scratch, "restored"), tree.CADir(w.Dir)
 	defer files.RemoveAll(dir)
-	tree, restored, err := local.Restore(ctx, local.RestoreOptions{
+	created, restored, err := local.Restore(ctx, local.RestoreOptions{
 		Options: local.Options{Dir: dir, Members: w.Members()}, From: from, CA: ca,
 		Check: func() error { return from.Backup.Check(ctx) },
 	})
@@ -75,7 +76,7 @@ func (w *World) Restore(ctx context.Context, from node.Restoration) error {
 	}
 	w.Logf("operator: restored backup %d: %+v", from.Backup.List.Number, restored.Mailboxes)
 	// The restored tree replaces the CA machine's, so the certificates of the lost nodes are forgotten.
-	return errors.Join(files.RemoveAll(filepath.Join(ca, "issued")), w.replaceNodes(tree), w.replaceOperator())
+	return errors.Join(files.RemoveAll(filepath.Join(ca, "issued")), w.replaceNodes(created), w.replaceOperator())
 }
 
 // replaceOperator gives the operator a new certificate, because no earlier one may open a restored cluster.
@@ -83,13 +84,13 @@ func (w *World) replaceOperator() error {
 	id := w.Identity(adminName)
 	return errors.Join(
 		files.Remove(filepath.Join(id.Dir, "client.crt")), files.Remove(filepath.Join(id.Dir, "client.key")),
-		local.Issue(local.CADir(w.Dir), id.Dir, id.Name, local.Operator, 0),
+		local.Issue(tree.CADir(w.Dir), id.Dir, id.Name, local.Operator, 0),
 	)
 }
 
 // replaceNodes copies each restored node's directory to its disk, and the CAs over those in Dir. It starts the nodes.
 func (w *World) replaceNodes(restored *local.Cluster) error {
-	err := copyTree(local.CADir(restored.Dir), local.CADir(w.Dir))
+	err := copyTree(tree.CADir(restored.Dir), tree.CADir(w.Dir))
 	for i, n := range w.Nodes() {
 		from := restored.Nodes[i]
 		err = errors.Join(err, copyTree(from.Dir, n.Dir))

@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
 )
 
@@ -24,7 +24,7 @@ func (id *Identity) Pack() ([]byte, error) {
 	cluster := harness.NewContext(w.Nodes()[0].Options().Cluster, w.Members(), id.Name)
 	cluster.CA, cluster.Identity = credentials.CA, "."
 	context, invalid := cluster.Marshal()
-	roots, unread := files.ReadFile(pki.CertFile(local.CADir(w.Dir), pki.Client))
+	roots, unread := files.ReadFile(pki.CertFile(tree.CADir(w.Dir), pki.Client))
 	entries, unlisted := files.ReadDir(id.Dir)
 	names := []string{credentials.Certificate, credentials.TLSKey}
 	for _, e := range entries {

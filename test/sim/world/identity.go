@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/rekey"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/test/sim/simnet"
 )
@@ -36,7 +37,7 @@ func (w *World) NewIdentity(name string, role local.Role) (*Identity, error) {
 
 // NewTemporaryIdentity is like [World.NewIdentity], with a lifetime for the certificate. 0 selects the default.
 func (w *World) NewTemporaryIdentity(name string, role local.Role, lifetime time.Duration) (*Identity, error) {
-	id := &Identity{Name: name, Dir: local.IdentityDir(w.Dir, name), world: w, host: w.network.NewHost()}
+	id := &Identity{Name: name, Dir: tree.IdentityDir(w.Dir, name), world: w, host: w.network.NewHost()}
 	id.packed = w.Credentials && role == local.Service
 	err := errors.Join(
 		files.MkdirAll(filepath.Join(id.Dir, "keyring"), 0o700),
@@ -65,7 +66,7 @@ func (w *World) Identity(name string) *Identity {
 
 // Options returns options that load the identity from its directory and dial from its host.
 func (id *Identity) Options() client.Options {
-	return id.OnHost(client.FromContext(local.ContextFile(id.world.Dir)).As(id.Name))
+	return id.OnHost(client.FromContext(tree.ContextFile(id.world.Dir)).As(id.Name))
 }
 
 // OnHost returns a copy of options that dials from the identity's host.
@@ -160,5 +161,5 @@ func (w *World) closeClients() {
 // writeContext writes the files with which clients find and verify the nodes, as "sealmq init" does.
 func (w *World) writeContext() error {
 	file := harness.NewContext(w.Nodes()[0].Options().Cluster, w.Members(), adminName)
-	return errors.Join(local.WriteTrustFiles(w.Dir), file.Save(local.ContextFile(w.Dir)))
+	return errors.Join(tree.WriteTrustFiles(w.Dir), file.Save(tree.ContextFile(w.Dir)))
 }

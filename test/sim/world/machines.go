@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
 )
 
@@ -38,7 +39,7 @@ func (w *World) install(dir string, o broker.Options) (*Node, error) {
 // AddMachine creates the files of a node as "sealmq node add" does, and starts it. settings come from the cluster.
 func (w *World) AddMachine(m broker.Member, zone string, settings map[string]string) (*Node, error) {
 	spec := local.NewNode{
-		Member: m, Dir: local.NodeDir(w.Dir, m.Node), CA: local.CADir(w.Dir), Others: w.Members(), Settings: settings,
+		Member: m, Dir: tree.NodeDir(w.Dir, m.Node), CA: tree.CADir(w.Dir), Others: w.Members(), Settings: settings,
 	}
 	o, err := spec.Create()
 	if err != nil {
@@ -108,7 +109,7 @@ func (n *Node) Gone() bool { return !slices.Contains(n.world.Nodes(), n) }
 // Retire does what "sealmq node rm" does to the operator's files when a node is removed.
 func (n *Node) Retire() error {
 	n.GiveUp()
-	ca := local.CADir(n.world.Dir)
+	ca := tree.CADir(n.world.Dir)
 	copies, err := local.IssuedFor(ca, pki.Node, n.Name)
 	return errors.Join(err, copies.Retire(ca), n.world.updateContext())
 }
@@ -130,7 +131,7 @@ func (n *Node) Scrap() error {
 
 // updateContext writes the present nodes into the context that all clients share.
 func (w *World) updateContext() error {
-	path := local.ContextFile(w.Dir)
+	path := tree.ContextFile(w.Dir)
 	file, err := client.LoadContext(path)
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 const contextNewHelp = `Writes a context for a service or another operator. It lists the nodes that the cluster
@@ -52,8 +52,8 @@ func NewContextCommand(a *cli.App) *cobra.Command {
 			return fail.Usage("--for %q: not the name of an identity", identity)
 		}
 		file := &client.Context{
-			Name: own.Name, Cluster: own.Cluster, CA: local.TrustFile("", pki.Client),
-			Identity: local.IdentityDir("", identity), Address: address, Nodes: map[string]string{},
+			Name: own.Name, Cluster: own.Cluster, CA: tree.TrustFile("", pki.Client),
+			Identity: tree.IdentityDir("", identity), Address: address, Nodes: map[string]string{},
 		}
 		if cmd.Flags().Changed("address") {
 			if _, err := cli.ParseNode("any=" + address); err != nil {

@@ -23,6 +23,7 @@ import (
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/rekey"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // NewIDCommand returns the command "sealmq id".
@@ -229,7 +230,7 @@ func (i *idCommand) authorityDir(ctx *client.Context) string {
 	if i.ca != "" || ctx == nil {
 		return i.ca
 	}
-	beside := local.CABeside(ctx.CAFile())
+	beside := tree.CABeside(ctx.CAFile())
 	if _, err := os.Stat(pki.KeyFile(beside, pki.Client)); err != nil {
 		return ""
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -157,8 +158,8 @@ func (o *orgCommand) init() *cobra.Command {
 			} else if found == nil && err == nil {
 				_, err = o.open()
 			}
-		case hasCAs(local.CADir(o.ca)):
-			return fail.Usage("%s is the directory of a cluster: pass --ca %s", o.ca, local.CADir(o.ca))
+		case hasCAs(tree.CADir(o.ca)):
+			return fail.Usage("%s is the directory of a cluster: pass --ca %s", o.ca, tree.CADir(o.ca))
 		case !named && !hasCAs(o.ca):
 			return fail.NotFound("run this where the CAs are, or pass their directory with --ca DIR",
 				"there are no CAs in %s", o.ca)

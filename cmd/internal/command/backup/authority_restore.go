@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 const authorityRestoreHelp = `Replaces a lost CA machine while the cluster keeps running. The command creates DIR with
@@ -54,7 +55,7 @@ func NewAuthorityRestore(a *cli.App) *cobra.Command {
 			return err
 		}
 		a.Out.Say("the kit was created at %s. Next, see: sealmq node adopt --help", api.Time(kit.Made))
-		return a.Out.Document(api.FilesOf(local.CADir(dir), local.ContextFile(dir)))
+		return a.Out.Document(api.FilesOf(tree.CADir(dir), tree.ContextFile(dir)))
 	}
 	return c
 }
@@ -74,16 +75,16 @@ func unpackKit(kit *backup.Kit, dir string) error {
 		return fail.Usage("--out %s: %s", dir, fail.FileReason(err))
 	}
 	defer os.RemoveAll(scratch)
-	tree := filepath.Join(scratch, filepath.Base(dir)) // The context takes its name from the directory.
-	if err := files.Unpack(local.CADir(tree)); err != nil {
+	treeDir := filepath.Join(scratch, filepath.Base(dir)) // The context takes its name from the directory.
+	if err := files.Unpack(tree.CADir(treeDir)); err != nil {
 		return err
 	}
-	if err := writeWebKey(local.CADir(tree), kit.WebKey); err != nil {
+	if err := writeWebKey(tree.CADir(treeDir), kit.WebKey); err != nil {
 		return err
 	}
-	cluster := local.Open(tree, []broker.Options{{Cluster: kit.Cluster, Members: members}})
+	cluster := local.Open(treeDir, []broker.Options{{Cluster: kit.Cluster, Members: members}})
 	if err := provision.AddAdmin(cluster); err != nil {
 		return err
 	}
-	return durable.Rename(tree, dir)
+	return durable.Rename(treeDir, dir)
 }

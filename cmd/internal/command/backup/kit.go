@@ -38,6 +38,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 const kitHelp = `Writes a recovery kit: one file with the destination, the signer, the head, and the
@@ -274,7 +275,7 @@ func checkKitPlace(file, ca string, kit *backup.Kit) error {
 		switch {
 		case noSeries == nil || same(dir, kit.Destination):
 			where = "the destination of the backups"
-		case same(dir, local.NodeDir(filepath.Join(ca, ".."), "")):
+		case same(dir, tree.NodeDir(filepath.Join(ca, ".."), "")):
 			where = "the directories of the nodes"
 		default:
 			continue

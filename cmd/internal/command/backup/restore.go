@@ -27,6 +27,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // restorer has the flags that drill and restore share.
@@ -331,10 +332,10 @@ func (r *restorer) nodesFor(kit *backup.Kit, b *backup.Opened) ([]broker.Member,
 // reconcile makes the register of a restored tree follow the backup. It returns the statements that it has removed, and
 // the number of those that wait for confirmation.
 func reconcile(o *local.RestoreOptions, got *node.Restored) (removed []*org.Statement, waiting int, err error) {
-	if err := local.OpenRegister(local.CADir(o.Dir)).RetireRevoked(got); err != nil {
+	if err := local.OpenRegister(tree.CADir(o.Dir)).RetireRevoked(got); err != nil {
 		return nil, 0, err
 	}
-	signer, err := local.OpenOrganisation(local.CADir(o.Dir))
+	signer, err := local.OpenOrganisation(tree.CADir(o.Dir))
 	if signer == nil {
 		return nil, 0, err
 	}
@@ -359,7 +360,7 @@ func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass 
 	var waiting int
 	o.Finish = func(got *node.Restored) (err error) {
 		removed, waiting, err = reconcile(&o, got)
-		return cmp.Or(err, writeWebKey(local.CADir(o.Dir), r.held.webKey))
+		return cmp.Or(err, writeWebKey(tree.CADir(o.Dir), r.held.webKey))
 	}
 	if !onePass {
 		o.Check = func() error { return b.Check(ctx) }
@@ -376,8 +377,8 @@ func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass 
 		r.Out.Say("note: without --enforce-names, services trust the key that a node shows them first. " +
 			"To change that when all of them have new certificates: sealmq org enforce --yes")
 	}
-	d, tree := r.describe("BackupRestore", o.From, restored), clidoc.InitOf(cluster, local.ContextFile(cluster.Dir))
-	d.Cluster = &tree
+	d, created := r.describe("BackupRestore", o.From, restored), clidoc.InitOf(cluster, tree.ContextFile(cluster.Dir))
+	d.Cluster = &created
 	d.Setup.NotCarried = slices.DeleteFunc(d.Setup.NotCarried, func(u api.Unfinished) bool {
 		return u.Name == "operator.listen" && o.OperatorListener
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -88,7 +89,7 @@ func checkMembers(shape *backup.Shape) (members []broker.Member, err error) {
 // kit has the variables and the allowed addresses that belong in them.
 func (r *restorer) adviseOnInstalling(c *local.Cluster) {
 	r.Out.Say("to install the nodes on their own hosts, write their bundles, and add --with-data for %s: "+
-		"sealmq node bundle NAME --ca %s --node-env FILE --allow-address RANGE", c.Nodes[0].Name, local.CADir(c.Dir))
+		"sealmq node bundle NAME --ca %s --node-env FILE --allow-address RANGE", c.Nodes[0].Name, tree.CADir(c.Dir))
 }
 
 // clusterSettings returns the settings of a layout as "sealmq cluster set" takes them. l may be nil.

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/command/sidecar"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/sidecar/sqs/sigv4"
 )
 
@@ -68,7 +69,7 @@ func (b *sidecarRun) startSidecar(ctx context.Context, c *local.Cluster, s *benc
 		arguments = []string{"bench", "profiled-sidecar", "--profile", b.profiles, "--name", s.Name,
 			"--socket", b.socketOf(s.Name)}
 	}
-	arguments = append(arguments, "--context", local.ContextFile(c.Dir), "-o", "json",
+	arguments = append(arguments, "--context", tree.ContextFile(c.Dir), "-o", "json",
 		"--token-file", path+".token", "--listen", "127.0.0.1:0")
 	child, line, err := local.StartChild(ctx, c.Binary, append(arguments, flags...), path+".log", "{")
 	if err != nil {

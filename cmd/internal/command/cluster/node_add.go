@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -14,7 +13,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -48,7 +47,7 @@ func newNodeAdd(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&like, "like", "",
 		"with --offline, copy the settings from this config `FILE` (default: the newest one in nodes/)")
 	dir := func(n *cliops.NodeChange, node string) string {
-		return cmp.Or(out, local.NodeDir(filepath.Dir(filepath.Clean(n.CA)), node))
+		return cmp.Or(out, tree.NodeDir(tree.OfCA(n.CA), node))
 	}
 	changing(a, c, &ca, func(ctx context.Context, n *cliops.NodeChange, arg string) (d api.NodeList, err error) {
 		m, err := cli.ParseNode(arg)

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 const nodeBundleHelp = `Writes bundles/NAME.bundle beside the CA directory, from nodes/NAME. The bundle has the
@@ -40,26 +41,26 @@ func newNodeBundle(a *cli.App) *cobra.Command {
 		if ca, err = a.CADir(ca); err != nil {
 			return err
 		}
-		tree := filepath.Dir(filepath.Clean(ca))
+		treeDir := tree.OfCA(ca)
 		for _, name := range names {
-			if _, err := os.Stat(local.NodeDir(tree, name)); err != nil || pki.CheckID(name) != nil {
+			if _, err := os.Stat(tree.NodeDir(treeDir, name)); err != nil || pki.CheckID(name) != nil {
 				return fail.NotFound("run this on the CA machine, or see: sealmq node adopt --help",
-					"there is no node in %s", local.NodeDir(tree, name))
+					"there is no node in %s", tree.NodeDir(treeDir, name))
 			}
 		}
 		settings, err := hosts.Read()
 		if err != nil {
 			return err
 		}
-		if err := settings.Save(tree); err != nil {
+		if err := settings.Save(treeDir); err != nil {
 			return err
 		}
 		if withData {
-			return sendRestoredNode(a, ca, local.NodeDir(tree, names[0]))
+			return sendRestoredNode(a, ca, tree.NodeDir(treeDir, names[0]))
 		}
 		paths := make([]string, len(names))
 		for i, name := range names {
-			if paths[i], err = local.WriteBundle(ca, local.NodeDir(tree, name)); err != nil {
+			if paths[i], err = local.WriteBundle(ca, tree.NodeDir(treeDir, name)); err != nil {
 				return err
 			}
 		}
@@ -81,7 +82,7 @@ func sendRestoredNode(a *cli.App, ca, dir string) error {
 	switch {
 	case err != nil:
 		return err
-	case local.Interrupted(filepath.Dir(filepath.Clean(ca))) > 0:
+	case local.Interrupted(tree.OfCA(ca)) > 0:
 		return fail.Exists("the restore is unfinished", "run the same sealmq backup restore again")
 	case !hasData || o.Incarnation <= 1 || len(o.Members) == 0 || o.Members[0].Node != o.Node:
 		return fail.NotFound("only the first node of a restore needs --with-data", "%s has no restored data", dir)

@@ -27,6 +27,7 @@ import (
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/sidecar"
 )
 
@@ -54,7 +55,7 @@ sign in, and prints an invitation for you.`
 
 // devServices are the services of a dev cluster. Commands act as the first one.
 var devServices = []provision.Service{
-	{Name: local.Developer, Role: local.Service, Mailbox: true,
+	{Name: tree.Developer, Role: local.Service, Mailbox: true,
 		Grants: []provision.Permission{{Actions: "send,peek,stat,manage,admin", Resource: ">"}}},
 	{Name: "echo", Role: local.Service, Mailbox: true,
 		Grants: []provision.Permission{{Actions: "manage", Resource: "echo"}, {Actions: "send", Resource: ">"}}},
@@ -128,7 +129,7 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 	cluster.Logger = d.logger
 	cluster.Fatal = func(node string, err error) { d.failed <- fmt.Errorf("%s: %w", node, err) }
 	defer cluster.Close()
-	if err := local.MarkDevelopment(d.dir); err != nil {
+	if err := tree.MarkDevelopment(d.dir); err != nil {
 		return err
 	}
 	linked := d.link()
@@ -230,7 +231,7 @@ func (d *dev) cluster() (c *local.Cluster, fresh bool, err error) {
 // of admin (see inhabit). So a cluster that has admin and lacks a service was made by `sealmq init` or the demo.
 func (d *dev) made() bool {
 	there := func(name string) bool {
-		_, err := os.Stat(local.IdentityDir(d.dir, name))
+		_, err := os.Stat(tree.IdentityDir(d.dir, name))
 		return err == nil
 	}
 	for _, s := range devServices {
@@ -251,7 +252,7 @@ func (d *dev) idle(c *local.Cluster) error {
 		return &fail.Error{Exit: fail.ExitConflict, Code: "in_use", Err: err,
 			Message: "the cluster in " + d.dir + " is already running",
 			Hint: fmt.Sprintf("use it: sealmq --context %s status\nor stop it first. For a second cluster, add "+
-				"--data DIR --port 0", local.ContextFile(d.dir))}
+				"--data DIR --port 0", tree.ContextFile(d.dir))}
 	case errors.As(err, &port):
 		return &fail.Error{Exit: fail.ExitUsage, Code: "port_taken", Err: err, Message: port.Error(),
 			Hint: fmt.Sprintf("the ports of the cluster in %s are fixed: stop the other program, "+
@@ -262,7 +263,7 @@ func (d *dev) idle(c *local.Cluster) error {
 
 // logger writes a node's log into its own file.
 func (d *dev) logger(node string) *slog.Logger {
-	f, err := os.OpenFile(filepath.Join(local.NodeDir(d.dir, node), "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	f, err := os.OpenFile(filepath.Join(tree.NodeDir(d.dir, node), "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		d.Out.Say("cannot write the log of %s: %v", node, err)
 		return slog.New(slog.DiscardHandler)
@@ -295,7 +296,7 @@ func (d *dev) describe(home *provision.RunningCluster, fresh, linked bool, took 
 
 // link makes the context that is about to be written the one that commands use when none is named.
 func (d *dev) link() bool {
-	linked, err := cli.LinkHomeContext(absolute(local.ContextFile(d.dir)))
+	linked, err := cli.LinkHomeContext(absolute(tree.ContextFile(d.dir)))
 	if err != nil {
 		d.Out.Say("cannot make this cluster the default: %v", err)
 	}
@@ -411,7 +412,7 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 				a.Out.Say("note: without --enforce-names, services trust the key that a node shows them first. " +
 					"To change that when the cluster is running: sealmq org enforce --yes")
 			}
-			d := clidoc.InitOf(cluster, local.ContextFile(cluster.Dir))
+			d := clidoc.InitOf(cluster, tree.ContextFile(cluster.Dir))
 			for i := range o.Members {
 				d.Nodes[i].Bundle = local.BundleFile(cluster.Dir, d.Nodes[i].Node)
 			}

@@ -13,8 +13,8 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/sidecar"
 	"github.com/sealmq/sealmq/sidecar/sqs"
 	"github.com/sealmq/sealmq/sidecar/token"
@@ -64,7 +64,7 @@ func (d *dev) startSidecar(address, contextFile string) (*sidecar.Sidecar, *api.
 	options := client.FromContext(contextFile).As(name)
 	options.Passphrase = cli.AskPassphraseOnce()
 	s, err := sidecar.Start(sidecar.Config{
-		Client: options, IdentityFile: filepath.Join(local.IdentityDir(d.dir, name), provision.IdentityFile),
+		Client: options, IdentityFile: filepath.Join(tree.IdentityDir(d.dir, name), provision.IdentityFile),
 		TokenFile: tokenFile, Listen: address, ListenFlag: "--sidecar-port", Timeout: d.Timeout,
 		SQSURLTokenFile: urlTokenFile, SQSGroupBatches: true, OutageTimeout: sidecar.AdvisedOutageTimeout,
 		Log: cli.NewLogger(log, "json", new(slog.LevelVar)),

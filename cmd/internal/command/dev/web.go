@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 const (
@@ -105,7 +106,7 @@ func (w *devWeb) createIssuer(home *provision.RunningCluster) error {
 	_, port, _ := net.SplitHostPort(probe.Addr().String())
 	_, err = provision.NewIssuer(provision.Issuer{
 		// Passkeys need a host name, and browsers allow them without TLS only for this one.
-		Name: "web", CA: local.CADir(home.Dir), Context: cluster, Out: w.dir, URL: "http://localhost:" + port,
+		Name: "web", CA: tree.CADir(home.Dir), Context: cluster, Out: w.dir, URL: "http://localhost:" + port,
 	})
 	return err
 }

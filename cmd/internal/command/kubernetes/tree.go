@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/manage/kube"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // These Secrets have rules of their own.
@@ -31,19 +32,19 @@ const (
 // files is the content of a Secret.
 type files = map[string][]byte
 
-// tree is the directory that "sealmq init" has created, as the source of the Secrets.
-type tree struct {
+// treeReader collects the Secrets from the directory that "sealmq init" has created.
+type treeReader struct {
 	dir, ca, namespace string
 	context            *client.Context
 	secrets            []kube.Secret
 }
 
-func openTree(ca string) (t *tree, err error) {
-	t = &tree{dir: filepath.Dir(ca), ca: ca}
+func openTree(ca string) (t *treeReader, err error) {
+	t = &treeReader{dir: filepath.Dir(ca), ca: ca}
 	if _, err := pki.LoadAuthority(ca, pki.Operator); err != nil {
 		return nil, local.NoAuthority(ca, local.Operator, err)
 	}
-	if t.context, err = client.LoadContext(local.ContextFile(t.dir)); err != nil {
+	if t.context, err = client.LoadContext(tree.ContextFile(t.dir)); err != nil {
 		return nil, fail.Usage("%v", err)
 	}
 	if len(t.context.Nodes) == 0 {
@@ -55,7 +56,7 @@ func openTree(ca string) (t *tree, err error) {
 
 // collectSecrets returns the Secrets in the order for writing them. A pod starts as soon as the root keys
 // exist, and reads the others only then. The bundles come first, because they show which cluster has the namespace.
-func (t *tree) collectSecrets() ([]kube.Secret, error) {
+func (t *treeReader) collectSecrets() ([]kube.Secret, error) {
 	for _, add := range []func() error{t.addBundles, t.addStores, t.addRootKeys, t.addIdentities, t.addConsole} {
 		if err := add(); err != nil {
 			return nil, err
@@ -69,18 +70,18 @@ func (t *tree) collectSecrets() ([]kube.Secret, error) {
 	return t.secrets, nil
 }
 
-func (t *tree) addSecret(name string, content files) {
+func (t *treeReader) addSecret(name string, content files) {
 	t.secrets = append(t.secrets, kube.Secret{Name: name, Namespace: t.namespace, Data: content})
 }
 
-func (t *tree) addBundles() error {
+func (t *treeReader) addBundles() error {
 	changed, err := t.findChangeOfCAs()
 	if err != nil {
 		return err
 	}
 	bundles := files{}
 	for _, node := range slices.Sorted(maps.Keys(t.context.Nodes)) {
-		dir := local.NodeDir(t.dir, node)
+		dir := tree.NodeDir(t.dir, node)
 		b, err := local.PackNode(t.ca, dir)
 		if err != nil {
 			return fail.Advise(fail.Usage("no bundle can be made for %s: %v", node, err),
@@ -99,7 +100,7 @@ func (t *tree) addBundles() error {
 
 // findChangeOfCAs returns when the CA certificates were last written. In a pod, the date of a bundle decides only
 // whether those files are replaced. With this date, the same tree therefore gives the same Secrets.
-func (t *tree) findChangeOfCAs() (last time.Time, err error) {
+func (t *treeReader) findChangeOfCAs() (last time.Time, err error) {
 	for _, kind := range []pki.Kind{pki.Client, pki.Peer, pki.Operator} {
 		info, err := os.Stat(pki.CertFile(t.ca, kind))
 		if err != nil {
@@ -113,10 +114,10 @@ func (t *tree) findChangeOfCAs() (last time.Time, err error) {
 }
 
 // addRootKeys leaves a key empty if the tree lacks it. Kubernetes may have the only copy.
-func (t *tree) addRootKeys() error {
+func (t *treeReader) addRootKeys() error {
 	keys := files{}
 	for node := range t.context.Nodes {
-		key, err := os.ReadFile(filepath.Join(local.NodeDir(t.dir, node), "root.key"))
+		key, err := os.ReadFile(filepath.Join(tree.NodeDir(t.dir, node), "root.key"))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -137,7 +138,7 @@ func checkRootKeys(s kube.Secret) error {
 }
 
 // addStores adds the credentials for the destination of backups.
-func (t *tree) addStores() error {
+func (t *treeReader) addStores() error {
 	for _, user := range []string{"node", "verify", "prune"} {
 		path := filepath.Join(t.dir, user+".env")
 		if !exists(path) {
@@ -170,7 +171,7 @@ func readVariables(path string) (files, error) {
 	return variables, err
 }
 
-func (t *tree) addIdentities() error {
+func (t *treeReader) addIdentities() error {
 	monitor, err := t.ensureIdentity("prometheus", local.Monitor, pki.Operator)
 	if err != nil {
 		return err
@@ -188,14 +189,14 @@ func (t *tree) addIdentities() error {
 }
 
 // listWarnings returns what is unsafe about the Secrets of the verify job.
-func (t *tree) listWarnings() []string {
+func (t *treeReader) listWarnings() []string {
 	file := func(user string) string { return filepath.Join(t.dir, user+".env") }
-	return install.CheckVerifyJob(local.IdentityDir(t.dir, "verify"), file("verify"), file("node"), file("prune"))
+	return install.CheckVerifyJob(tree.IdentityDir(t.dir, "verify"), file("verify"), file("node"), file("prune"))
 }
 
 // ensureIdentity returns the files of an identity and the CA that it trusts. It creates the identity if necessary.
-func (t *tree) ensureIdentity(name string, role local.Role, trusts pki.Kind) (files, error) {
-	dir := local.IdentityDir(t.dir, name)
+func (t *treeReader) ensureIdentity(name string, role local.Role, trusts pki.Kind) (files, error) {
+	dir := tree.IdentityDir(t.dir, name)
 	if !exists(dir) {
 		issue := func(dir string) error { return local.IssueUnattended(t.ca, dir, name, role, 0) }
 		if _, err := provision.MakeIdentity(dir, name, issue); err != nil {
@@ -206,7 +207,7 @@ func (t *tree) ensureIdentity(name string, role local.Role, trusts pki.Kind) (fi
 }
 
 // readIdentity returns the files in a directory, with the present certificates of a CA.
-func (t *tree) readIdentity(dir string, role local.Role, trusts pki.Kind) (files, error) {
+func (t *treeReader) readIdentity(dir string, role local.Role, trusts pki.Kind) (files, error) {
 	c, err := pki.ReadCertificate(filepath.Join(dir, "client.crt"))
 	if err != nil {
 		return nil, err
@@ -231,21 +232,21 @@ func (t *tree) readIdentity(dir string, role local.Role, trusts pki.Kind) (files
 	if newest := local.OpenRegister(t.ca).ForKey(c); newest != nil && newest.Issued.After(c.Issued) {
 		content["client.crt"] = newest.PEM()
 	}
-	content[local.TrustFile("", trusts)], err = os.ReadFile(pki.CertFile(t.ca, trusts))
+	content[tree.TrustFile("", trusts)], err = os.ReadFile(pki.CertFile(t.ca, trusts))
 	return content, err
 }
 
 // addContext adds a context with the present nodes to the files of an identity.
-func (t *tree) addContext(identity files) (err error) {
+func (t *treeReader) addContext(identity files) (err error) {
 	flat := client.Context{
 		Name: t.context.Name, Cluster: t.context.Cluster, Nodes: t.context.Nodes,
-		CA: local.TrustFile("", pki.Client), Identity: ".",
+		CA: tree.TrustFile("", pki.Client), Identity: ".",
 	}
-	identity[local.ContextFile("")], err = flat.Marshal()
+	identity[tree.ContextFile("")], err = flat.Marshal()
 	return err
 }
 
-func (t *tree) addConsole() error {
+func (t *treeReader) addConsole() error {
 	dir := filepath.Join(t.dir, "web")
 	if !exists(filepath.Join(dir, provision.WebConfigFile)) {
 		return nil

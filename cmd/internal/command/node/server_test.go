@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 func TestMemoryLimitFollowsTheConnections(t *testing.T) {
@@ -54,7 +55,7 @@ func TestMemoryLimitFollowsTheConnections(t *testing.T) {
 		}
 	}
 	const alone = 256<<20 + besideMemoryBytes
-	c, err := client.Connect(ctx, client.FromContext(local.ContextFile(cluster.Dir)))
+	c, err := client.Connect(ctx, client.FromContext(tree.ContextFile(cluster.Dir)))
 	if err != nil {
 		t.Fatal(err)
 	}

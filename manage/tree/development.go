@@ -1,4 +1,4 @@
-package local
+package tree
 
 import (
 	"path/filepath"
