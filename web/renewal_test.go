@@ -4,14 +4,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/renewal"
 )
 
 // The issuer writes no file, so from its second year on it starts with an expired certificate.
 func TestIssuerFetchesItsRenewal(t *testing.T) {
 	f := newFixture(t, 1)
-	own := get(local.ReadCertificate(f.path("client.crt")))
+	own := get(ca.ReadCertificate(f.path("client.crt")))
 	f.write("client.crt", string(get(own.Renew(f.ca(), false, time.Nanosecond)).PEM()))
 	if _, err := f.tryStart("http://localhost:PORT", ""); !isConfigError(err, "expired on") {
 		t.Fatalf("without a renewal: %v", err)

@@ -13,8 +13,8 @@ import (
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/doctor"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/test/testkit"
 )
@@ -23,7 +23,7 @@ import (
 type newsroom struct {
 	*testing.T
 	cluster   *clienttest.Cluster
-	signer    *local.Organisation
+	signer    *ca.Organisation
 	shop, ann *client.Client
 	events    chan client.Event
 }
@@ -32,7 +32,7 @@ type newsroom struct {
 func newNewsroom(t *testing.T, enforce bool) *newsroom {
 	cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{NoGrants: true, EnforceNames: enforce})
 	n := &newsroom{
-		T: t, cluster: cluster, signer: sure(local.OpenOrganisation(caOf(cluster))),
+		T: t, cluster: cluster, signer: sure(ca.OpenOrganisation(caOf(cluster))),
 		events: make(chan client.Event, 100),
 	}
 	n.shop, n.ann = n.connect("shop"), n.connect("ann")
@@ -72,7 +72,7 @@ func (n *newsroom) wantEvent(pattern string) {
 }
 
 func (n *newsroom) upload(s *org.Statement, err error) *org.Statement {
-	sure(0, admin.New(n.cluster.Admin()).PutStatements(n.Context(), local.Encode(sure(s, err))))
+	sure(0, admin.New(n.cluster.Admin()).PutStatements(n.Context(), ca.Encode(sure(s, err))))
 	return s
 }
 
@@ -119,7 +119,7 @@ func TestLifeOfATitleIsSeen(t *testing.T) {
 		n.publish(true)
 		n.wantEvent("^skipped news.ann: .*expired")
 
-		sure(0, admin.New(n.cluster.Admin()).WithdrawTitles(t.Context(), local.Encode(title)))
+		sure(0, admin.New(n.cluster.Admin()).WithdrawTitles(t.Context(), ca.Encode(title)))
 		n.wantFindings("unsigned.*has no signed title")
 		n.publish(false)
 		n.publish(true, client.RequireAll())

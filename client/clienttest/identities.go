@@ -9,7 +9,6 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/test/harness"
 )
 
@@ -88,12 +87,12 @@ func (c *Cluster) create(name string) {
 	c.must(pki.CheckID(name), "creating an identity")
 	once, _ := c.identities.LoadOrStore(name, new(sync.Once))
 	once.(*sync.Once).Do(func() {
-		role := local.Service
+		role := pki.Service
 		if name == operator {
-			role = local.Operator
+			role = pki.Human
 		}
 		c.must(harness.CreateIdentity(c.tree.Dir, name, role, 0), "creating the identity "+name)
-		if role == local.Service && !c.o.NoGrants {
+		if role == pki.Service && !c.o.NoGrants {
 			c.Grant(name, "send,stat,manage", ">")
 		}
 	})

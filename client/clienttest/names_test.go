@@ -14,7 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
@@ -100,9 +100,9 @@ func TestUnpackOfASkippedKeyBlocksNobody(t *testing.T) {
 
 // recertify gives a service the certificate that "sealmq renew" would.
 func (s *service) recertify() {
-	ca := caOf(s.cluster)
-	c := sure(local.ReadCertificate(s.file("client.crt")))
-	sure(0, sure(c.Renew(ca, false, 0)).Write(ca))
+	caDir := caOf(s.cluster)
+	c := sure(ca.ReadCertificate(s.file("client.crt")))
+	sure(0, sure(c.Renew(caDir, false, 0)).Write(caDir))
 	s.restart()
 }
 
@@ -129,7 +129,7 @@ func TestMailFromBeforeEnforcementStillOpens(t *testing.T) {
 	sure(0, first[0].Ack(ctx))
 	sure(0, first[1].Nack(ctx, client.Final()))
 	time.Sleep(5 * time.Millisecond)
-	sure(0, sure(local.OpenOrganisation(caOf(cluster))).Enforce())
+	sure(0, sure(ca.OpenOrganisation(caOf(cluster))).Enforce())
 	ann.recertify()
 	export := ann.export()
 
@@ -196,8 +196,8 @@ func TestOneGrantForEveryOwnName(t *testing.T) {
 		t.Errorf("listed as %q", g[0].Resource)
 	}
 
-	err := local.Issue(caOf(cluster), t.TempDir(), "patients.ann.results", local.Service, 0)
-	if !errors.As(err, new(*local.NestedError)) {
+	err := ca.Issue(caOf(cluster), t.TempDir(), "patients.ann.results", pki.Service, 0)
+	if !errors.As(err, new(*ca.NestedError)) {
 		t.Errorf("a name below ann's: %v", err)
 	}
 	for subject, code := range map[string]client.Code{
@@ -214,16 +214,16 @@ func TestWhoMayStoreStatements(t *testing.T) {
 	testkit.NotInShortRace(t)
 	ann, sam := enforcing(t)
 	ctx := t.Context()
-	partner := sure(local.CreateOrganisation(filepath.Join(caOf(ann.cluster), "..", "partner")))
+	partner := sure(ca.CreateOrganisation(filepath.Join(caOf(ann.cluster), "..", "partner")))
 	own := sure(partner.SignTitle("sam", "partner.>", 0))
-	sure(0, admin.New(sam).PutStatements(ctx, local.Encode(own)))
-	wantCode(t, admin.New(ann).PutStatements(ctx, local.Encode(own)), client.CodePermissionDenied)
-	wantCode(t, admin.New(ann).WithdrawTitles(ctx, local.Encode(own)), client.CodePermissionDenied)
+	sure(0, admin.New(sam).PutStatements(ctx, ca.Encode(own)))
+	wantCode(t, admin.New(ann).PutStatements(ctx, ca.Encode(own)), client.CodePermissionDenied)
+	wantCode(t, admin.New(ann).WithdrawTitles(ctx, ca.Encode(own)), client.CodePermissionDenied)
 	_, err := admin.New(sam).Statements(ctx)
 	wantCode(t, err, client.CodePermissionDenied)
 
 	// A statement that only claims its signer must not displace that signer's.
-	forged := *sure(sure(local.OpenOrganisation(caOf(ann.cluster))).Name("sam"))
+	forged := *sure(sure(ca.OpenOrganisation(caOf(ann.cluster))).Name("sam"))
 	forged.Issued = forged.Issued.Add(time.Hour)
 	for _, bad := range [][]byte{forged.Marshal(), own.Marshal()[:50], {}} {
 		wantCode(t, admin.New(sam).PutStatements(ctx, [][]byte{bad}), client.CodeBadRequest)
@@ -232,7 +232,7 @@ func TestWhoMayStoreStatements(t *testing.T) {
 	// A renewal replaces its statement, and an older one does not come back.
 	renewed := sure(partner.SignTitle("sam", "partner.>", 0))
 	operator := admin.New(ann.cluster.Admin())
-	sure(0, operator.PutStatements(ctx, local.Encode(renewed, own)))
+	sure(0, operator.PutStatements(ctx, ca.Encode(renewed, own)))
 	stored := func() (found []*org.Statement) {
 		for _, b := range sure(operator.Statements(ctx)) {
 			if s := sure(org.Parse(b)); s.SaysSame(own) {
@@ -244,7 +244,7 @@ func TestWhoMayStoreStatements(t *testing.T) {
 	if got := stored(); len(got) != 1 || !got[0].Issued.Equal(renewed.Issued) {
 		t.Fatalf("stored: %v", got)
 	}
-	if sure(0, admin.New(sam).WithdrawTitles(ctx, local.Encode(own))); stored() != nil {
+	if sure(0, admin.New(sam).WithdrawTitles(ctx, ca.Encode(own))); stored() != nil {
 		t.Fatal("the title is still there")
 	}
 
@@ -252,7 +252,7 @@ func TestWhoMayStoreStatements(t *testing.T) {
 	for i := range many {
 		many[i] = sure(partner.SignTitle("sam", fmt.Sprint("box-", i), 0))
 	}
-	wantCode(t, operator.PutStatements(ctx, local.Encode(many...)), client.CodeFull)
+	wantCode(t, operator.PutStatements(ctx, ca.Encode(many...)), client.CodeFull)
 	if n := len(sure(operator.Statements(ctx))); n <= 3*wire.StatementItems {
 		t.Errorf("%d statements are listed", n)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
 // replaysAs checks the body, the trust level and the signature of every message in "box".
@@ -31,8 +31,8 @@ func (s *service) replaysAs(want ...string) {
 	}
 }
 
-func (s *service) organisation() *local.Organisation {
-	return sure(local.OpenOrganisation(caOf(s.cluster)))
+func (s *service) organisation() *ca.Organisation {
+	return sure(ca.OpenOrganisation(caOf(s.cluster)))
 }
 
 func (s *service) putStatements(encoded [][]byte) {
@@ -40,7 +40,7 @@ func (s *service) putStatements(encoded [][]byte) {
 }
 
 func (s *service) expire() {
-	s.putStatements(local.Encode(sure(s.organisation().SignName(s.name, s.id().PublicKey(), time.Hour))))
+	s.putStatements(ca.Encode(sure(s.organisation().SignName(s.name, s.id().PublicKey(), time.Hour))))
 	s.cluster.Advance(2 * time.Hour)
 }
 
@@ -74,7 +74,7 @@ func TestEarlierMailOpensWithoutPins(t *testing.T) {
 			wantSigned(t, ann.gets("waits"), "former false")
 			ann.replaysAs("kept former false", "waits former false")
 
-			next := sure(local.ReplaceOrganisationKey(caOf(ann.cluster), false, false))
+			next := sure(ca.ReplaceOrganisationKey(caOf(ann.cluster), false, false))
 			ann.recertify()
 			ann.replaysAs("refused", "refused")
 			ann.putStatements(sure(next.PastStatements(nil)))

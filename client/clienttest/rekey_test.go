@@ -16,7 +16,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/testkit"
 )
@@ -84,7 +84,7 @@ func (s *service) replace(lost ...string) {
 	s.remove(append(lost, "identity.key", "client.key", "client.crt")...)
 	id := sure(envelope.NewIdentity(s.name))
 	sure(0, client.WriteIdentity(s.file("identity.key"), id))
-	sure(0, local.IssueReplacing(tree.CADir(filepath.Dir(s.cluster.Context)), s.file(""), s.name, local.Service, 0,
+	sure(0, ca.IssueReplacing(tree.CADir(filepath.Dir(s.cluster.Context)), s.file(""), s.name, pki.Service, 0,
 		pki.Replacement{Key: id.PublicKey(), Millis: s.cluster.Now().UnixMilli() + 1000}))
 	s.restart()
 	sure(s.ReclaimMailboxes(s.t.Context()))

@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/org"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/test/sim/bubble"
 	"github.com/sealmq/sealmq/test/sim/simnet"
 )
@@ -155,6 +155,6 @@ func TestRunningPublisherDoesNotSkipANewOwner(t *testing.T) {
 
 func withdrawTitle(t *testing.T, cluster *clienttest.Cluster, owner, mailbox string) {
 	like := &org.Statement{Kind: org.Title, Subject: owner, Resource: mailbox}
-	title := sure(sure(local.OpenOrganisation(caOf(cluster))).Registered(like))
-	sure(0, admin.New(cluster.Admin()).WithdrawTitles(t.Context(), local.Encode(title)))
+	title := sure(sure(ca.OpenOrganisation(caOf(cluster))).Registered(like))
+	sure(0, admin.New(cluster.Admin()).WithdrawTitles(t.Context(), ca.Encode(title)))
 }

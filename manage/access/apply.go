@@ -8,8 +8,8 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
@@ -63,7 +63,7 @@ func (p *Plan) signTitle(ctx context.Context, title Scope) error {
 
 // withdrawTitle takes a title out of the register last, so that a repeat still finds it after a failure.
 func (p *Plan) withdrawTitle(ctx context.Context, title Scope) error {
-	forms := local.Encode(p.state.stored[title]...)
+	forms := ca.Encode(p.state.stored[title]...)
 	if registered := p.state.registered[title]; registered != nil {
 		forms = append(forms, registered.Marshal())
 	}

@@ -9,16 +9,16 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 )
 
 // organisation says whose titles count.
 type organisation struct {
-	root    [32]byte            // zero if the cluster has no organisation, or if its key is unknown
-	guessed bool                // the key is unknown, so the titles of every signer count
-	signer  *local.Organisation // nil unless this machine has its directory
-	absent  bool                // the CAs are here and have no organisation; elsewhere, a node may be hiding one
+	root    [32]byte         // zero if the cluster has no organisation, or if its key is unknown
+	guessed bool             // the key is unknown, so the titles of every signer count
+	signer  *ca.Organisation // nil unless this machine has its directory
+	absent  bool             // the CAs are here and have no organisation; elsewhere, a node may be hiding one
 }
 
 func (o organisation) exists() bool { return o.guessed || o.root != [32]byte{} }
@@ -39,7 +39,7 @@ func (c Cluster) findOrganisation(certificates []*pki.Certificate, statements []
 		return o, fail.Usage("the CAs in %s belong to another cluster than the context", c.CA)
 	}
 	_, noCAKey := files.Stat(pki.KeyFile(c.CA, pki.Client))
-	if o.signer, err = local.OpenOrganisation(c.CA); err != nil {
+	if o.signer, err = ca.OpenOrganisation(c.CA); err != nil {
 		return o, err
 	}
 	certified, err := c.listCertifiedSigners(certificates)

@@ -9,7 +9,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
@@ -92,7 +92,7 @@ type survey struct {
 func (c Cluster) surveyAccess(ctx context.Context) *survey {
 	v := &survey{rules: newRules(), grantIDs: map[Grant]client.GrantID{}}
 	var statements []*org.Statement
-	if signer, _ := local.OpenOrganisation(c.CA); signer != nil {
+	if signer, _ := ca.OpenOrganisation(c.CA); signer != nil {
 		statements, _ = signer.Statements() // Renewals report a damaged file.
 		v.hasKey = signer.CanSign()
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
@@ -137,7 +137,7 @@ func readStatements(ctx context.Context, cluster *admin.Client) (all []*org.Stat
 
 // listIssued returns the certificates that the CAs on this machine have issued to the services of the cluster.
 func (c Cluster) listIssued() (all []*pki.Certificate) {
-	issued, _ := local.Certificates(c.CA) // A file that cannot be read proves no name.
+	issued, _ := ca.Certificates(c.CA) // A file that cannot be read proves no name.
 	for _, one := range issued {
 		isOwn := c.Context == nil || hex.EncodeToString(one.Name.Cluster[:]) == c.Context.Cluster
 		if one.Name.Role == pki.Service && isOwn {

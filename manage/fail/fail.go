@@ -13,8 +13,8 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/advice"
-	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/nodeerr"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
 // Exit codes. Scripts depend on them, so their meanings never change.
@@ -148,8 +148,8 @@ func Explain(err error) Problem {
 		port    *nodeerr.PortError
 		remote  *client.Error
 		changed *client.KeyChangedError
-		noCA    *caerr.NoAuthorityError
-		renew   *caerr.Error
+		noCA    *ca.NoAuthorityError
+		renew   *ca.Error
 	)
 	switch {
 	case errors.As(err, &own):
@@ -163,7 +163,7 @@ func Explain(err error) Problem {
 			"or run this on the CA machine, and " + advice.AsOperator
 	case errors.As(err, &renew):
 		p.Exit, p.Code = classifyRenewal(renew)
-		p.Hint, p.Retryable = renew.Hint, renew.Kind == caerr.Unreachable
+		p.Hint, p.Retryable = renew.Hint, renew.Kind == ca.Unreachable
 	case errors.As(err, &config) && config.locked():
 		p.Exit, p.Code, p.Hint = ExitLocked, "no_key", keyHint
 	case errors.As(err, &config):
@@ -215,17 +215,17 @@ func Explain(err error) Problem {
 }
 
 // classifyRenewal returns the exit code and the error code for a failed renewal.
-func classifyRenewal(e *caerr.Error) (exit int, code string) {
+func classifyRenewal(e *ca.Error) (exit int, code string) {
 	switch e.Kind {
-	case caerr.NotFound:
+	case ca.NotFound:
 		return ExitNotFound, "not_found"
-	case caerr.Conflict:
+	case ca.Conflict:
 		return ExitConflict, "exists"
-	case caerr.Unconfirmed:
+	case ca.Unconfirmed:
 		return ExitPartial, "unconfirmed"
-	case caerr.Unreachable:
+	case ca.Unreachable:
 		return ExitUnreachable, "unreachable"
-	case caerr.Denied:
+	case ca.Denied:
 		return ExitDenied, e.Code.String()
 	}
 	return ExitUsage, "usage"

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/internal/sys/ingress"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
 // NewNode describes a node that joins a running cluster.
@@ -34,13 +35,13 @@ func (n *NewNode) CheckCA() error {
 
 // loadAuthorities loads the CAs from n.CA, and returns them with the cluster ID from the settings. It fails if a CA is
 // missing or belongs to another cluster.
-func (n *NewNode) loadAuthorities() (all authorities, cluster [16]byte, err error) {
+func (n *NewNode) loadAuthorities() (all ca.Authorities, cluster [16]byte, err error) {
 	id, err := hex.DecodeString(n.Settings["cluster.id"])
 	if err != nil || len(id) != len(cluster) {
 		return nil, cluster, fmt.Errorf("the cluster has named the invalid id %q", n.Settings["cluster.id"])
 	}
-	all, cluster = authorities{}, [16]byte(id)
-	for _, kind := range authorityKinds {
+	all, cluster = ca.Authorities{}, [16]byte(id)
+	for _, kind := range ca.Kinds {
 		if all[kind], err = pki.LoadAuthority(n.CA, kind); err != nil {
 			return nil, cluster, &OptionError{"ca", n.CA, fmt.Sprintf("cannot load the %s CA: %v", kind, err)}
 		}
@@ -78,7 +79,7 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 		text, err = withValues(text, values)
 	}
 	if err == nil {
-		err = all.makeNode(n.CA, making, o, n.Member, text)
+		err = writeNodeFiles(all, n.CA, making, o, n.Member, text)
 	}
 	if kind := n.RootKeyKind(); err == nil && kind != "" {
 		err = durable.Replace(filepath.Join(making, rootKeyKindFile), []byte(kind))

@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -54,18 +55,18 @@ const (
 // BundleFile returns the path of a node's bundle in a tree.
 func BundleFile(tree, node string) string { return filepath.Join(tree, "bundles", node+".bundle") }
 
-// PackNode returns the bundle of the node in dir, with the present CAs and the newest certificates in the directory ca.
-func PackNode(ca, dir string) (*Bundle, error) {
+// PackNode returns the bundle of the node in dir, with the present CAs and the newest certificates in caDir.
+func PackNode(caDir, dir string) (*Bundle, error) {
 	b := &Bundle{Version: bundleVersion, Created: time.Now().UTC(), Files: map[string]string{}}
-	treeDir := tree.OfCA(ca)
+	treeDir := tree.OfCA(caDir)
 	sources := map[string]string{
 		BundleConfig: filepath.Join(dir, BundleConfig), BundleEnv: filepath.Join(treeDir, nodeEnvFile),
 	}
-	register := OpenRegister(ca)
-	for _, kind := range authorityKinds {
+	register := ca.OpenRegister(caDir)
+	for _, kind := range ca.Kinds {
 		name := "tls/" + string(kind)
 		sources[name+".key"] = filepath.Join(dir, name+".key")
-		sources[name+"-ca.crt"] = pki.CertFile(ca, kind)
+		sources[name+"-ca.crt"] = pki.CertFile(caDir, kind)
 		c, err := pki.ReadCertificate(filepath.Join(dir, name+".crt"))
 		if err != nil {
 			return nil, err
@@ -99,7 +100,7 @@ func PackNode(ca, dir string) (*Bundle, error) {
 	return b, nil
 }
 
-// WriteBundle writes the [BundleFile] of the node in dir into the tree of the directory ca, and returns its path.
+// WriteBundle writes the [BundleFile] of the node in dir into the tree of caDir, and returns its path.
 func WriteBundle(ca, dir string) (string, error) {
 	b, err := PackNode(ca, dir)
 	if err != nil {
@@ -152,7 +153,7 @@ func ParseBundle(text []byte) (*Bundle, error) {
 // checkFilesAndSetName checks that the bundle has exactly the files of a node, and sets its name.
 func (b *Bundle) checkFilesAndSetName() error {
 	needed := []string{BundleConfig}
-	for _, kind := range authorityKinds {
+	for _, kind := range ca.Kinds {
 		name := "tls/" + string(kind)
 		needed = append(needed, name+".key", name+".crt", name+"-ca.crt")
 	}

@@ -8,12 +8,13 @@ import (
 
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // addLaterMembers adds the nodes of a tree that cluster.members lacks. With an empty disk, the bundle's node could
 // otherwise miss the running cluster, and wait without end.
-func (b *Bundle) addLaterMembers(treeDir string, register *Register) {
+func (b *Bundle) addLaterMembers(treeDir string, register *ca.Register) {
 	entries, _ := files.ReadDir(tree.NodeDir(treeDir, "")) // A tree need not keep its nodes.
 	for _, e := range entries {
 		dir := tree.NodeDir(treeDir, e.Name())

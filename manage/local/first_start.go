@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/network"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -46,7 +46,7 @@ func (s *FirstStart) Run(ctx context.Context) (started bool, err error) {
 	var cause error
 	for {
 		err := s.tryStart(ctx)
-		if e, ok := errors.AsType[*caerr.Error](err); !ok || e.Kind != caerr.Unreachable {
+		if e, ok := errors.AsType[*ca.Error](err); !ok || e.Kind != ca.Unreachable {
 			return s.released, err
 		}
 		if cause == nil || ctx.Err() == nil {
@@ -152,14 +152,14 @@ func (s *FirstStart) prepareAll(ctx context.Context, addresses map[string]string
 	names := slices.Sorted(maps.Keys(replies))
 	for _, name := range names {
 		if replies[name].HasRun {
-			return &caerr.Error{Kind: caerr.Conflict,
+			return &ca.Error{Kind: ca.Conflict,
 				Message: name + " has seen this cluster running", Hint: rejoinHint}
 		}
 		if err := s.Permit.Check(); err != nil && !replies[name].Prepared {
 			return err
 		}
 		if listed := slices.Sorted(maps.Keys(replies[name].Members)); !slices.Equal(listed, names) {
-			return &caerr.Error{Kind: caerr.Refused,
+			return &ca.Error{Kind: ca.Refused,
 				Message: fmt.Sprintf("%s was created for a cluster of %v, not of %v", name, listed, names),
 				Hint:    "only the nodes of sealmq init can start a cluster. If it has run before, restore a backup"}
 		}
@@ -210,7 +210,7 @@ func (s *FirstStart) sendStep(ctx context.Context, name, address string, step br
 
 // newNoAnswerError returns the error for a node that has not answered. [FirstStart.Run] retries after it.
 func newNoAnswerError(address string, err error) error {
-	return &caerr.Error{Kind: caerr.Unreachable,
+	return &ca.Error{Kind: ca.Unreachable,
 		Message: fmt.Sprintf("no answer from the node at %s: %v", address, err),
 		Hint:    "a first start needs all nodes. Install the node's bundle or read its log, and run this command again"}
 }

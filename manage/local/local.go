@@ -1,18 +1,16 @@
 // Package local runs a whole cluster on this machine. It creates the cluster's directory tree, chooses ports, starts
 // the nodes in this process or as child processes, kills and restarts them, and cleans up afterwards.
 //
-// The package must not depend on clients or messages. Of package envelope, it uses what the organisation needs to sign
-// names. Other code creates the identities and adds them to the tree.
+// The package must not depend on clients or messages. Other code creates the identities and adds them to the tree,
+// whose layout package tree describes. Package ca issues the certificates.
 //
-// The package also keeps the CA directory of every cluster, including those in production:
+// The nodes of a production cluster get their files in the same way:
 //
 //   - [Provision] creates a tree, [Restore] creates one from a backup, and [NewNode] adds a node to one.
 //   - [PackNode] puts a node's files into a [Bundle] for its host, and [FirstStart] starts the installed nodes.
-//   - [Issue] signs certificates. The [Register] lists them, and decides which of a cluster's reports to believe.
-//   - The [Organisation] signs names and titles, and keeps them in a register of its own.
 //
 // The only mutex is that of each [Node], which guards its running instance. No code holds two of them. A restore holds
-// a file lock on its plan. A Register and an Organisation are not safe for concurrent use.
+// a file lock on its plan.
 //
 // The package maintains these invariants:
 //

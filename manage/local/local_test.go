@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -113,7 +114,7 @@ func TestProvisionCertificates(t *testing.T) {
 		}
 	}
 	dir := tree.IdentityDir(c.Dir, "you")
-	if err := Issue(tree.CADir(c.Dir), dir, "you", Service, 0); err != nil {
+	if err := ca.Issue(tree.CADir(c.Dir), dir, "you", pki.Service, 0); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"client.crt", "client.key"} {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
 )
@@ -61,7 +62,7 @@ func TestRestoredTreeSurvivesAPowerCut(t *testing.T) {
 func TestShelvesSurviveAPowerCut(t *testing.T) {
 	dir, disk := simdisk.TempDir(t)
 	node := provision(t, Options{Dir: dir, Nodes: 1, Port: 7420}).Nodes[0]
-	c, err := ReadCertificate(node.Options.Peer.TLS.Cert)
+	c, err := ca.ReadCertificate(node.Options.Peer.TLS.Cert)
 	if err != nil {
 		t.Fatal(err)
 	}

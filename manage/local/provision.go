@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -146,13 +148,13 @@ func (o *Options) applyDefaults() (err error) {
 			return err
 		}
 		if o.Nodes == 1 {
-			o.RaftTimeout = defaultTo(o.RaftTimeout, timeoutAlone)
+			o.RaftTimeout = cmp.Or(o.RaftTimeout, timeoutAlone)
 		}
-		o.RaftTimeout = defaultTo(o.RaftTimeout, timeoutHere)
-		o.Groups = defaultTo(o.Groups, GroupsHere)
+		o.RaftTimeout = cmp.Or(o.RaftTimeout, timeoutHere)
+		o.Groups = cmp.Or(o.Groups, GroupsHere)
 	}
-	o.RaftTimeout = defaultTo(o.RaftTimeout, TimeoutAcross)
-	o.Groups = defaultTo(o.Groups, GroupsAcross)
+	o.RaftTimeout = cmp.Or(o.RaftTimeout, TimeoutAcross)
+	o.Groups = cmp.Or(o.Groups, GroupsAcross)
 	for _, m := range o.Members {
 		address := operatorAddress(m.Client, nil)
 		isTaken := func(other broker.Member) bool { return other.Client == address }
@@ -186,15 +188,6 @@ func (o Options) buildCluster(cluster [16]byte) *Cluster {
 		c.Nodes = append(c.Nodes, newNode(o.Dir, nodeOptions(o, tree.NodeDir(o.Dir, m.Node), m, cluster)))
 	}
 	return c
-}
-
-// defaultTo returns value, or otherwise if value is zero.
-func defaultTo[T comparable](value, otherwise T) T {
-	var zero T
-	if value == zero {
-		return otherwise
-	}
-	return value
 }
 
 // newCannotCreateError returns the error for a directory that cannot be made. It leaves temporary names out of the
@@ -242,7 +235,7 @@ func (o Options) applyEnforcement(dir string) error {
 	if !o.EnforceNames {
 		return nil
 	}
-	signer, err := OpenOrganisation(tree.CADir(dir))
+	signer, err := ca.OpenOrganisation(tree.CADir(dir))
 	if err != nil {
 		return err
 	}
@@ -254,7 +247,7 @@ func (o Options) applyEnforcement(dir string) error {
 
 // makeTree creates the CAs and the files of all nodes in dir, and then calls o.Complete.
 func makeTree(o Options, dir string, cluster [16]byte) error {
-	all, err := newAuthorities(tree.CADir(dir), cluster)
+	all, err := ca.CreateAuthorities(tree.CADir(dir), cluster)
 	if err != nil {
 		return err
 	}
@@ -279,24 +272,26 @@ func makeTree(o Options, dir string, cluster [16]byte) error {
 }
 
 // makeNode writes all files of a node except its data into a tree, and the tree's .gitignore.
-func makeNode(o broker.Options, treeDir string, m broker.Member, a authorities) error {
+func makeNode(o broker.Options, treeDir string, m broker.Member, a ca.Authorities) error {
 	// A tree has private keys, and is often made in a checkout.
 	if err := durable.ReplaceAlone(filepath.Join(treeDir, ".gitignore"), []byte("*\n")); err != nil {
 		return err
 	}
 	dir := tree.NodeDir(treeDir, m.Node)
-	return a.makeNode(tree.CADir(treeDir), dir, o, m, configText(o, dir))
+	return writeNodeFiles(a, tree.CADir(treeDir), dir, o, m, configText(o, dir))
 }
 
-// makeNode writes a node's root key, certificates and configuration into dir. It does not create its data directory.
-func (a authorities) makeNode(ca, dir string, o broker.Options, m broker.Member, config string) error {
-	if err := durable.MkdirAll(filepath.Join(dir, "tls"), 0o700); err != nil {
+// writeNodeFiles writes a node's root key, certificates and configuration into dir. It does not create its data
+// directory.
+func writeNodeFiles(a ca.Authorities, caDir, dir string, o broker.Options, m broker.Member, config string) error {
+	tlsDir := filepath.Join(dir, "tls")
+	if err := durable.MkdirAll(tlsDir, 0o700); err != nil {
 		return err
 	}
 	if err := atrest.NewKeyFile(o.RootKey); err != nil {
 		return err
 	}
-	if err := a.issueNode(ca, o, m); err != nil {
+	if err := a.IssueNode(caDir, tlsDir, o.Node, uniqueHosts(m.Client, m.Peer)); err != nil {
 		return err
 	}
 	return durable.Replace(filepath.Join(dir, "config.toml"), []byte(config))
@@ -341,4 +336,17 @@ func listenAddress(address string) string {
 		return address
 	}
 	return net.JoinHostPort("", port)
+}
+
+// uniqueHosts returns the host parts of some addresses, without duplicates.
+func uniqueHosts(addresses ...string) []string {
+	var all []string
+	seen := map[string]bool{}
+	for _, a := range addresses {
+		if host, _, err := net.SplitHostPort(a); err == nil && host != "" && !seen[host] {
+			seen[host] = true
+			all = append(all, host)
+		}
+	}
+	return all
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/filelock"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -53,7 +54,7 @@ type RestoreOptions struct {
 	// CA is a directory from which the cluster's CAs are copied. If it is empty, they are taken from CAFiles. If
 	// CAFiles is nil too, new CAs are created.
 	CA      string
-	CAFiles CAFiles
+	CAFiles ca.CAFiles
 	// Check, if set, is called just before the first write.
 	Check func() error
 	// Inhabit, if set, adds identities and a context to the tree. It may be called again after an interruption.
@@ -252,15 +253,15 @@ func (o *RestoreOptions) makeFiles(c *Cluster) error {
 
 // installAuthorities puts the CAs into the tree and returns them. It copies them from o.CA or o.CAFiles, or else
 // creates new ones.
-func (o *RestoreOptions) installAuthorities(cluster [16]byte) (authorities, error) {
+func (o *RestoreOptions) installAuthorities(cluster [16]byte) (ca.Authorities, error) {
 	var err error
 	switch {
 	case o.CA != "":
 		err = o.copyAuthorities()
 	case o.CAFiles != nil:
-		err = o.CAFiles.writeDir(tree.CADir(o.Dir))
+		err = o.CAFiles.WriteDir(tree.CADir(o.Dir))
 	default:
-		return newAuthorities(tree.CADir(o.Dir), cluster)
+		return ca.CreateAuthorities(tree.CADir(o.Dir), cluster)
 	}
 	if err != nil {
 		return nil, err
@@ -278,7 +279,7 @@ func (o *RestoreOptions) copyAuthorities() error {
 		if err != nil || entry.IsDir() {
 			return cmp.Or(err, durable.MkdirAll(to, 0o700))
 		}
-		if c, err := ReadCertificate(from); err == nil && c.Name.Role == pki.Node {
+		if c, err := ca.ReadCertificate(from); err == nil && c.Name.Role == pki.Node {
 			return nil
 		}
 		content, err := files.ReadFile(from)
@@ -290,9 +291,9 @@ func (o *RestoreOptions) copyAuthorities() error {
 }
 
 // loadAuthorities loads the three CAs in a directory. It fails unless they belong to the given cluster.
-func loadAuthorities(dir string, cluster [16]byte) (authorities, error) {
-	all := authorities{}
-	for _, kind := range authorityKinds {
+func loadAuthorities(dir string, cluster [16]byte) (ca.Authorities, error) {
+	all := ca.Authorities{}
+	for _, kind := range ca.Kinds {
 		a, err := pki.LoadAuthority(dir, kind)
 		if err != nil {
 			return nil, &OptionError{"ca", dir, err.Error()}

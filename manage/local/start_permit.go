@@ -3,16 +3,18 @@ package local
 import (
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -60,12 +62,12 @@ func (p StartPermit) readRecord() (r permitRecord, ok bool) {
 func (p StartPermit) Check() error {
 	r, ok := p.readRecord()
 	if !ok {
-		return &caerr.Error{Kind: caerr.Conflict,
+		return &ca.Error{Kind: ca.Conflict,
 			Message: p.path() + " is missing: this cluster has been started before, or was created elsewhere",
 			Hint:    "start a new cluster with the context that sealmq init has written. Otherwise: " + rejoinHint}
 	}
 	if doubt := p.findDoubt(r); doubt != "" && !p.NeverRan {
-		return &caerr.Error{Kind: caerr.Conflict,
+		return &ca.Error{Kind: ca.Conflict,
 			Message: fmt.Sprintf("%s %s, so it may be a copy from before this cluster was started", p.path(), doubt),
 			Hint:    "only if no node of this cluster has ever run, add --never-ran. Otherwise: " + rejoinHint}
 	}
@@ -95,7 +97,12 @@ func (p StartPermit) Void() error {
 	if _, ok := p.readRecord(); !ok {
 		return nil
 	}
-	return removeDurably(p.path())
+	if err := files.Remove(p.path()); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return durable.SyncDir(filepath.Dir(p.path()))
 }
 
 // Spend voids the permit for the start of some nodes. It also moves their data directories in the tree aside, because

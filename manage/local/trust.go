@@ -7,6 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
 // AuthorityMatch is the result of comparing a copy of the CAs with the CAs that the nodes trusted at backup time.
@@ -26,7 +27,7 @@ func CompareAuthorities(setup *backup.Setup, have []pki.Life) (m AuthorityMatch)
 	if setup == nil {
 		return m
 	}
-	for _, kind := range authorityKinds {
+	for _, kind := range ca.Kinds {
 		var trusted, copied []backup.Authority
 		for _, n := range setup.Nodes {
 			for _, a := range n.Authorities {

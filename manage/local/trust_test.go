@@ -6,6 +6,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
 // Each letter is an authority, and later letters were made later.
@@ -24,9 +25,9 @@ func TestCompareAuthorities(t *testing.T) {
 		{"ab ab ab", "ac", "lacks"}, // the copy got another successor
 		{"a a a", "", "lacks"},
 	} {
-		for _, changed := range authorityKinds {
+		for _, changed := range ca.Kinds {
 			setup, copied := new(backup.Setup), []pki.Life{{Kind: string(changed), FromMillis: 'z'}} // no authority
-			for _, kind := range authorityKinds {
+			for _, kind := range ca.Kinds {
 				nodes, letters := test.nodes, test.copied
 				if kind != changed {
 					nodes, letters = "a", "a"

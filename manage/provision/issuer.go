@@ -15,8 +15,8 @@ import (
 	"github.com/sealmq/sealmq/internal/login"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -74,7 +74,7 @@ func NewIssuer(i Issuer) (paths []string, err error) {
 	}
 	trusted, err := os.ReadFile(pki.CertFile(i.CA, pki.Client))
 	if err != nil {
-		return nil, local.NoAuthority(i.CA, local.Service, err)
+		return nil, ca.NoAuthority(i.CA, pki.Service, err)
 	}
 	in := func(name string) string { return filepath.Join(i.Out, name) }
 	paths = []string{
@@ -101,7 +101,7 @@ func NewIssuer(i Issuer) (paths []string, err error) {
 		CA: tree.TrustFile("", pki.Client), Identity: ".",
 	}
 	if err = errors.Join(durable.CreateAll(i.Out, contents), context.Save(tree.ContextFile(i.Out))); err == nil {
-		err = local.IssueUnattended(i.CA, i.Out, i.Name, local.Issuer, 0)
+		err = ca.IssueUnattended(i.CA, i.Out, i.Name, pki.Issuing, 0)
 	}
 	if err != nil {
 		for _, path := range paths {
@@ -135,7 +135,7 @@ func (i Issuer) config() ([]byte, error) {
 // checkAuthority returns an error unless the directory has the operator CA of the context's cluster.
 func (i Issuer) checkAuthority() error {
 	if _, err := pki.LoadAuthority(i.CA, pki.Operator); err != nil {
-		return local.NoAuthority(i.CA, local.Issuer, err)
+		return ca.NoAuthority(i.CA, pki.Issuing, err)
 	}
 	names, err := pki.Authorities(pki.CertFile(i.CA, pki.Operator))
 	if err == nil && hex.EncodeToString(names[0].Cluster[:]) != i.Context.Cluster {

@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
@@ -28,7 +29,7 @@ import (
 // A Service is an identity in a local cluster, with its permissions and an optional mailbox of the same name.
 type Service struct {
 	Name    string
-	Role    local.Role
+	Role    pki.Role
 	Mailbox bool
 	Grants  []Permission
 }
@@ -37,7 +38,7 @@ type Service struct {
 type Permission struct{ Actions, Resource string }
 
 // Admin is the initial operator of every new cluster. It creates the first grants.
-var Admin = Service{Name: "admin", Role: local.Operator}
+var Admin = Service{Name: "admin", Role: pki.Human}
 
 // RunningCluster is a running cluster with services that are ready to use.
 type RunningCluster struct {
@@ -117,8 +118,8 @@ func clientAddresses(c *local.Cluster) map[string]string {
 
 // grantAll confirms the time after a pause, and gives the services their rights and titles. Grants that exist stay as
 // they are.
-func grantAll(ctx context.Context, contextFile, ca string, services []Service) error {
-	signer, err := local.OpenOrganisation(ca)
+func grantAll(ctx context.Context, contextFile, caDir string, services []Service) error {
+	signer, err := ca.OpenOrganisation(caDir)
 	if err != nil {
 		return err
 	}
@@ -247,13 +248,13 @@ func MakeIdentity(dir, name string, prove func(dir string) error) (*envelope.Ide
 
 // makeLocalIdentity creates an identity in the directory of a cluster that has its authorities. If the identity exists
 // already, it stays as it is.
-func makeLocalIdentity(treeDir, name string, role local.Role) error {
+func makeLocalIdentity(treeDir, name string, role pki.Role) error {
 	dir := tree.IdentityDir(treeDir, name)
 	if _, err := os.Stat(filepath.Join(dir, IdentityFile)); err == nil {
 		return nil
 	}
 	_, err := MakeIdentity(dir, name, func(dir string) error {
-		return local.Issue(tree.CADir(treeDir), dir, name, role, 0)
+		return ca.Issue(tree.CADir(treeDir), dir, name, role, 0)
 	})
 	return err
 }

@@ -7,20 +7,19 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
 // chooseCertificates returns the certificates that the arguments name, or all if there are none. Then it notes what it
 // cannot read.
-func (r *Renewal) chooseCertificates(args []string) (chosen []*local.Certificate, err error) {
+func (r *Renewal) chooseCertificates(args []string) (chosen []*ca.Certificate, err error) {
 	if len(args) == 0 {
 		for _, err := range r.register.Unread {
 			r.report.addOutcome("unreadable", err)
 		}
-		forgotten := func(c *local.Certificate) bool { return c.Retired && len(c.Files) == 0 }
+		forgotten := func(c *ca.Certificate) bool { return c.Retired && len(c.Files) == 0 }
 		return slices.DeleteFunc(r.register.All(), forgotten), nil
 	}
 	seen := map[[32]byte]bool{}
@@ -48,22 +47,22 @@ func (r *Renewal) chooseCertificates(args []string) (chosen []*local.Certificate
 
 // chooseByFile returns the certificate in a file. Naming its file confirms a certificate, even one that was retired.
 // Naming the note of its block confirms that the block has ended.
-func (r *Renewal) chooseByFile(file string) ([]*local.Certificate, error) {
+func (r *Renewal) chooseByFile(file string) ([]*ca.Certificate, error) {
 	c, err := r.readCertificate(file)
 	if err != nil {
 		return nil, err
 	}
 	known := r.register.ForKey(c.Certificate)
 	if known == nil {
-		return []*local.Certificate{&c}, nil
+		return []*ca.Certificate{&c}, nil
 	}
 	if !r.Retire && isSameFile(file, known.BlockNote(r.CA)) {
 		known.Found, known.Retired, known.Blocked = false, false, false // Its renewal deletes the note.
-		return []*local.Certificate{known}, nil
+		return []*ca.Certificate{known}, nil
 	}
 	if r.Retire || isSameFile(file, known.Copy) {
 		known.Found, known.Retired = false, false
-		return []*local.Certificate{known}, nil
+		return []*ca.Certificate{known}, nil
 	}
 	if known.Retired {
 		r.Say("this certificate of %s was retired; it will be renewed again from now on", c.Name.Principal())
@@ -77,12 +76,12 @@ func (r *Renewal) chooseByFile(file string) ([]*local.Certificate, error) {
 		c.Files = nil
 	}
 	c.Files = append(c.Files, known.Files...)
-	return []*local.Certificate{&c}, nil
+	return []*ca.Certificate{&c}, nil
 }
 
 // chooseByName returns the certificates of a principal or a node. A name confirms a certificate if it can mean only
 // that one.
-func (r *Renewal) chooseByName(name string) (some []*local.Certificate, err error) {
+func (r *Renewal) chooseByName(name string) (some []*ca.Certificate, err error) {
 	all := r.register.Of(name)
 	if !r.Retire {
 		all = slices.Concat(all, r.register.Of(string(pki.Node)+"/"+name))
@@ -99,12 +98,12 @@ func (r *Renewal) chooseByName(name string) (some []*local.Certificate, err erro
 	}
 	switch {
 	case len(all) == 0:
-		return nil, &caerr.Error{Kind: caerr.NotFound, Message: "the CA directory has no certificate of " + name,
+		return nil, &ca.Error{Kind: ca.NotFound, Message: "the CA directory has no certificate of " + name,
 			Hint: "copy the certificate file or the credentials from its host, and pass that file as the argument"}
 	case len(some) == 0 && r.Retire:
 		return all, nil
 	case len(some) == 0:
-		return nil, &caerr.Error{Kind: caerr.NotFound, Message: fmt.Sprintf("the certificate of %s is retired", name),
+		return nil, &ca.Error{Kind: ca.NotFound, Message: fmt.Sprintf("the certificate of %s is retired", name),
 			Hint: "to renew it anyway, pass its file: " + all[len(all)-1].Copy}
 	case len(some) > 1 && r.Retire:
 		return nil, newRefusal("%s has several keys. Pass the file of each certificate to retire:\n%s", name,
@@ -119,9 +118,9 @@ func (r *Renewal) isCredentialsFile(arg string) bool {
 }
 
 // readCertificate reads a certificate or a credentials file. A renewal does not write to the latter.
-func (r *Renewal) readCertificate(file string) (c local.Certificate, err error) {
+func (r *Renewal) readCertificate(file string) (c ca.Certificate, err error) {
 	if !credentials.AreAt(file) {
-		return local.ReadCertificate(file)
+		return ca.ReadCertificate(file)
 	}
 	if r.NewKeys {
 		return c, newRefusal("--new-keys cannot change a credentials file: see sealmq service update --help")

@@ -3,10 +3,10 @@ package renewal
 import (
 	"fmt"
 
-	"github.com/sealmq/sealmq/internal/caerr"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
-// newRefusal returns a [caerr.Refused] error with a formatted message.
+// newRefusal returns a [ca.Refused] error with a formatted message.
 func newRefusal(format string, args ...any) error {
-	return &caerr.Error{Kind: caerr.Refused, Message: fmt.Sprintf(format, args...)}
+	return &ca.Error{Kind: ca.Refused, Message: fmt.Sprintf(format, args...)}
 }

@@ -13,10 +13,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/network"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -99,7 +98,7 @@ var errBlocked = errors.New("blocked")
 var errNotServed = errors.New("the cluster does not support this request")
 
 // uploadCertificate gives the cluster a renewal. replaced is when the certificate that it replaces was issued.
-func (h *clusterLink) uploadCertificate(ctx context.Context, c *local.Certificate, replaced time.Time) error {
+func (h *clusterLink) uploadCertificate(ctx context.Context, c *ca.Certificate, replaced time.Time) error {
 	return h.call(ctx, &wire.CertificatePut{Certificate: c.DER(), ReplacedMillis: replaced.UnixMilli()}, &wire.Done{})
 }
 
@@ -168,15 +167,15 @@ func (h *clusterLink) call(ctx context.Context, m, reply wire.Message) error {
 				refused.Code == wire.CodeUnavailable, refused.Code == wire.CodeOverloaded:
 				failed = errors.Join(failed, fmt.Errorf("%s: %s", node, refused.Code))
 			case refused.Code == wire.CodeUnsupported:
-				return &caerr.Error{Kind: caerr.Denied, Code: refused.Code, Message: refused.Detail, Err: errNotServed}
+				return &ca.Error{Kind: ca.Denied, Code: refused.Code, Message: refused.Detail, Err: errNotServed}
 			default:
-				return &caerr.Error{Kind: caerr.Denied, Code: refused.Code, Message: refused.Detail}
+				return &ca.Error{Kind: ca.Denied, Code: refused.Code, Message: refused.Detail}
 			}
 		}
 		select {
 		case <-ctx.Done():
-			return &caerr.Error{
-				Kind: caerr.Unreachable, Err: errAway,
+			return &ca.Error{
+				Kind: ca.Unreachable, Err: errAway,
 				Message: "the cluster is unreachable: " + strings.ReplaceAll(failed.Error(), "\n", "; "),
 				Hint:    "run this command again when the cluster is up. To write local files only, add --offline",
 			}
@@ -311,12 +310,12 @@ type keptCertificate struct {
 }
 
 // isBlocked reports whether the cluster has a block that covers a certificate. Nodes are never blocked.
-func (s *certificateSurvey) isBlocked(c *local.Certificate) bool {
+func (s *certificateSurvey) isBlocked(c *ca.Certificate) bool {
 	return c.Name.Role != pki.Node && c.Issued.UnixMilli() < s.blocks[c.Name.Principal()]
 }
 
 // hasRenewal reports whether a certificate waits for its holder in the cluster already.
-func (s *certificateSurvey) hasRenewal(c *local.Certificate) bool {
+func (s *certificateSurvey) hasRenewal(c *ca.Certificate) bool {
 	if s == nil {
 		return false
 	}

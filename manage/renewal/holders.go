@@ -6,9 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -18,12 +17,12 @@ const UploadAdvice = "the cluster needs the signed names and titles too, or send
 
 // canUpload reports whether the cluster may be given the renewal of a certificate. Before its upgrade is finished, a
 // node might hand that of an operator to whoever has an expired one.
-func (r *Renewal) canUpload(c *local.Certificate) bool {
+func (r *Renewal) canUpload(c *ca.Certificate) bool {
 	return !slices.Contains(copied, c.Name.Role) || r.surveyed != nil && r.surveyed.tracks
 }
 
 // setUnattended gives the renewals the mark that r.Unattended asks for.
-func (r *Renewal) setUnattended(wanted []*local.Certificate) error {
+func (r *Renewal) setUnattended(wanted []*ca.Certificate) error {
 	if r.Unattended == nil {
 		return nil
 	}
@@ -36,9 +35,9 @@ func (r *Renewal) setUnattended(wanted []*local.Certificate) error {
 	return nil
 }
 
-// checkUndisputed returns an error if a certificate has a [local.Dispute] that this run does not decide. Meanwhile,
+// checkUndisputed returns an error if a certificate has a [ca.Dispute] that this run does not decide. Meanwhile,
 // the cluster keeps its newer certificate, on which the holder may depend.
-func (r *Renewal) checkUndisputed(c *local.Certificate, named bool) error {
+func (r *Renewal) checkUndisputed(c *ca.Certificate, named bool) error {
 	var rights, keep, drop []string
 	d := r.register.FindDispute(c)
 	if d.Unattended {
@@ -52,7 +51,7 @@ func (r *Renewal) checkUndisputed(c *local.Certificate, named bool) error {
 	if (!d.Unattended || r.Unattended != nil) && (!d.Lifetime || named && r.Life != 0) {
 		return nil
 	}
-	return &caerr.Error{Kind: caerr.Unconfirmed, Message: fmt.Sprintf("the cluster has a newer certificate for this "+
+	return &ca.Error{Kind: ca.Unconfirmed, Message: fmt.Sprintf("the cluster has a newer certificate for this "+
 		"key, which is %s. If an operator has made it so, run: sealmq renew %s %s. Otherwise run: "+
 		"sealmq renew %s %[3]s",
 		strings.Join(rights, " and "), strings.Join(keep, " "), c.Name.Principal(), strings.Join(drop, " "))}
@@ -71,7 +70,7 @@ func (r *Renewal) checkHeld() error {
 		if !ok || c.Blocked || c.Retired || c.Name.Role == pki.Node || time.Now().After(c.Until) {
 			continue
 		}
-		current, _ := (&local.Certificate{Certificate: kept.Certificate}).Current(r.CA)
+		current, _ := (&ca.Certificate{Certificate: kept.Certificate}).Current(r.CA)
 		switch {
 		case current && (kept.held || kept.as != wire.KeptRenewal):
 		case !r.Force && (c.Name.Role == pki.Service || c.Name.Role == pki.Issuing || c.IsUnattended()):
@@ -81,7 +80,7 @@ func (r *Renewal) checkHeld() error {
 		}
 	}
 	if len(programs) > 0 {
-		return &caerr.Error{Kind: caerr.Refused,
+		return &ca.Error{Kind: ca.Refused,
 			Message: "these still use a certificate from the old CAs: " + strings.Join(programs, ", "),
 			Hint: "let each connect once. If its files are read-only, first give it its new certificate, or run " +
 				"sealmq service update FILE, deploy that, and restart what uses SEALMQ_CREDENTIALS. If it is out of " +
@@ -99,7 +98,7 @@ func (r *Renewal) checkHeld() error {
 func (r *Renewal) warnOfOldConnections() {
 	var names []string
 	for _, c := range r.surveyed.connected {
-		if current, _ := (&local.Certificate{Certificate: c}).Current(r.CA); !current {
+		if current, _ := (&ca.Certificate{Certificate: c}).Current(r.CA); !current {
 			names = append(names, c.Name.Principal())
 		}
 	}

@@ -8,9 +8,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
 // reportMissingMembers reports each member that uses a certificate which is not renewed here, and returns an item for
@@ -28,7 +27,7 @@ func (r *Renewal) reportMissingMembers(ctx context.Context) (items []Item) {
 			continue
 		}
 		name := string(pki.Node) + "/" + node
-		r.report.addOutcome(name, &caerr.Error{Kind: caerr.NotFound, Message: problem})
+		r.report.addOutcome(name, &ca.Error{Kind: ca.NotFound, Message: problem})
 		items = append(items, Item{Name: name, Missing: true})
 	}
 	return items
@@ -56,7 +55,7 @@ func (r *Renewal) explainUnrenewed(ctx context.Context, node string) string {
 
 // CheckMembers returns an error unless each of the nodes is a present member, and serves clients with the key in its
 // files. It also works after the certificates have expired.
-func (r *Renewal) CheckMembers(ctx context.Context, nodes []*local.NodeFiles) error {
+func (r *Renewal) CheckMembers(ctx context.Context, nodes []*ca.NodeFiles) error {
 	cluster, err := r.reachCluster()
 	if err != nil {
 		return err
@@ -65,7 +64,7 @@ func (r *Renewal) CheckMembers(ctx context.Context, nodes []*local.NodeFiles) er
 	listing, cancel := r.withRequestTimeout(ctx)
 	defer cancel()
 	if err := cluster.awaitNodes(listing); errors.Is(err, errAway) {
-		return &caerr.Error{Kind: caerr.Unreachable, Message: err.Error(),
+		return &ca.Error{Kind: ca.Unreachable, Message: err.Error(),
 			Hint: "the nodes must be running, be at the addresses in the context, and trust these CAs"}
 	} else if err != nil {
 		return err
@@ -76,10 +75,10 @@ func (r *Renewal) CheckMembers(ctx context.Context, nodes []*local.NodeFiles) er
 		}
 		shown, err := cluster.fetchCertificate(ctx, n.Name)
 		if err != nil {
-			return &caerr.Error{Kind: caerr.Unreachable, Message: fmt.Sprintf("node %s: %v", n.Name, err),
+			return &ca.Error{Kind: ca.Unreachable, Message: fmt.Sprintf("node %s: %v", n.Name, err),
 				Hint: "only a running node can prove its key. Start it, or adopt the others first"}
 		}
-		isShown := func(c *local.Certificate) bool { return bytes.Equal(c.PublicKey(), shown.PublicKey()) }
+		isShown := func(c *ca.Certificate) bool { return bytes.Equal(c.PublicKey(), shown.PublicKey()) }
 		if !slices.ContainsFunc(n.Certificates, isShown) {
 			return newRefusal("%s: the running node %s has another key, so these are not its files", n.Dir, n.Name)
 		}

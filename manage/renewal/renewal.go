@@ -7,7 +7,7 @@
 // that the cluster has blocked. A run is sequential, and the package has no locks.
 //
 // The package does not depend on the command line. It reports the failures that an operator can act on as a
-// [caerr.Error].
+// [ca.Error].
 package renewal
 
 import (
@@ -21,11 +21,10 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -51,10 +50,10 @@ type Renewal struct {
 	// LoadContext returns the context that lists the nodes. It is called only if there is no context next to CA.
 	LoadContext func() (*client.Context, error)
 
-	register *local.Register
-	signer   *local.Organisation // nil if the directory has none
-	cluster  *clusterLink        // nil if only files are written
-	surveyed *certificateSurvey  // nil if the cluster was not asked, or cannot tell
+	register *ca.Register
+	signer   *ca.Organisation   // nil if the directory has none
+	cluster  *clusterLink       // nil if only files are written
+	surveyed *certificateSurvey // nil if the cluster was not asked, or cannot tell
 	report   Report
 }
 
@@ -64,7 +63,7 @@ func (r *Renewal) withRequestTimeout(ctx context.Context) (context.Context, cont
 
 // RetireAuthorities stops trusting the old CAs. It fails if a node or a client is known to depend on them.
 func (r *Renewal) RetireAuthorities(ctx context.Context) (err error) {
-	r.register = local.OpenRegister(r.CA)
+	r.register = ca.OpenRegister(r.CA)
 	if !r.Offline {
 		if r.cluster, err = r.reachCluster(); err != nil {
 			return err
@@ -76,20 +75,20 @@ func (r *Renewal) RetireAuthorities(ctx context.Context) (err error) {
 			}
 		}
 	}
-	left, err := local.NotRenewed(r.register)
+	left, err := ca.NotRenewed(r.register)
 	if err != nil {
 		return err
 	}
 	if len(left) > 0 {
-		return &caerr.Error{
-			Kind:    caerr.Refused,
+		return &ca.Error{
+			Kind:    ca.Refused,
 			Message: "these certificates from the old CAs have not been renewed yet: " + strings.Join(left, ", "),
 			Hint: "run sealmq renew, which also fetches the list of blocked principals. To stop renewing a " +
 				"certificate: sealmq renew --retire NAME",
 		}
 	}
 	if r.Offline {
-		return local.RetireAuthorities(r.CA)
+		return ca.RetireAuthorities(r.CA)
 	}
 	if err := r.checkHandedOver(); err != nil {
 		return err
@@ -106,7 +105,7 @@ func (r *Renewal) RetireAuthorities(ctx context.Context) (err error) {
 	if err := r.checkHeld(); err != nil {
 		return err
 	}
-	return local.RetireAuthorities(r.CA)
+	return ca.RetireAuthorities(r.CA)
 }
 
 // checkHandedOver returns an error if a service has a renewal here, but cannot fetch it. It names the operators who
@@ -125,7 +124,7 @@ func (r *Renewal) checkHandedOver() error {
 			continue
 		}
 		renewed, _ := c.Current(r.CA)
-		if arrived, _ := (&local.Certificate{Certificate: kept.Certificate}).Current(r.CA); arrived || !renewed {
+		if arrived, _ := (&ca.Certificate{Certificate: kept.Certificate}).Current(r.CA); arrived || !renewed {
 			continue
 		}
 		switch c.Name.Role {
@@ -136,7 +135,7 @@ func (r *Renewal) checkHandedOver() error {
 		}
 	}
 	if len(services) > 0 {
-		return &caerr.Error{Kind: caerr.Refused, Hint: "upload them with: sealmq renew",
+		return &ca.Error{Kind: ca.Refused, Hint: "upload them with: sealmq renew",
 			Message: "the cluster does not have the renewed certificates of: " + strings.Join(services, ", ")}
 	}
 	if len(operators) > 0 && !r.surveyed.tracks {
@@ -150,10 +149,10 @@ func (r *Renewal) checkHandedOver() error {
 // lists the failures of single certificates, so they do not make Run fail.
 func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error) {
 	if _, err := files.Stat(pki.KeyFile(r.CA, pki.Client)); err != nil {
-		return nil, local.NoAuthority(r.CA, local.Service, err)
+		return nil, ca.NoAuthority(r.CA, pki.Service, err)
 	}
-	r.register = local.OpenRegister(r.CA)
-	if r.signer, err = local.OpenOrganisation(r.CA); err != nil {
+	r.register = ca.OpenRegister(r.CA)
+	if r.signer, err = ca.OpenOrganisation(r.CA); err != nil {
 		return nil, err
 	}
 	if !r.Offline && !r.NewKeys {
@@ -212,7 +211,7 @@ func (r *Renewal) renewStatements(ctx context.Context) error {
 	if err != nil || r.surveyed == nil || !r.surveyed.complete {
 		return err
 	}
-	withdrawn, err := r.putStatements(ctx, local.Encode(valid...))
+	withdrawn, err := r.putStatements(ctx, ca.Encode(valid...))
 	if err != nil {
 		return err
 	}
@@ -220,7 +219,7 @@ func (r *Renewal) renewStatements(ctx context.Context) error {
 	if err == nil {
 		_, err = r.putStatements(ctx, past)
 	}
-	if e, is := errors.AsType[*caerr.Error](err); is && e.Code == wire.CodeBadRequest {
+	if e, is := errors.AsType[*ca.Error](err); is && e.Code == wire.CodeBadRequest {
 		err = nil // The node knows no past statements. The first renewal after its upgrade brings them.
 	}
 	return cmp.Or(err, ExplainWithdrawn(withdrawn))
@@ -245,7 +244,7 @@ func (r *Renewal) putStatements(ctx context.Context, all [][]byte) (withdrawn []
 }
 
 // setHosts makes the renewals of a node's certificates name r.Hosts.
-func (r *Renewal) setHosts(wanted []*local.Certificate) error {
+func (r *Renewal) setHosts(wanted []*ca.Certificate) error {
 	if len(r.Hosts) == 0 {
 		return nil
 	}
@@ -264,7 +263,7 @@ func (r *Renewal) loadSurvey(ctx context.Context, args []string) (err error) {
 	// An operator or a monitor can be renewed while the cluster is down. A later run uploads the certificate.
 	needed := len(args) == 0 || r.Retire || slices.ContainsFunc(args, func(arg string) bool {
 		if strings.HasSuffix(arg, ".crt") {
-			c, err := local.ReadCertificate(arg)
+			c, err := ca.ReadCertificate(arg)
 			return err == nil && !slices.Contains(copied, c.Name.Role)
 		}
 		role, _, named := strings.Cut(arg, "/")
@@ -285,7 +284,7 @@ func (r *Renewal) loadSurvey(ctx context.Context, args []string) (err error) {
 
 // renewAll renews or retires certificates, and records each outcome in the report. It returns an item for each one that
 // has succeeded, is temporary or needs confirmation. It stops if the cluster is unreachable.
-func (r *Renewal) renewAll(ctx context.Context, wanted []*local.Certificate, named bool) (items []Item) {
+func (r *Renewal) renewAll(ctx context.Context, wanted []*ca.Certificate, named bool) (items []Item) {
 	for _, c := range wanted {
 		item, err := r.renewCertificate(ctx, c, named)
 		r.report.addOutcome(strings.Join(append([]string{c.Name.Principal()}, c.Files...), " "), err)
@@ -301,7 +300,7 @@ func (r *Renewal) renewAll(ctx context.Context, wanted []*local.Certificate, nam
 
 // renewCertificate renews a certificate if it is due, outdated or was named, or retires it if r.Retire is set. It
 // uploads the certificate even if no renewal was due, because the last one may have been made offline.
-func (r *Renewal) renewCertificate(ctx context.Context, c *local.Certificate, named bool) (item Item, err error) {
+func (r *Renewal) renewCertificate(ctx context.Context, c *ca.Certificate, named bool) (item Item, err error) {
 	if r.Retire {
 		if err := c.Retire(r.CA); err != nil {
 			return item, err
@@ -353,7 +352,7 @@ func (r *Renewal) renewCertificate(ctx context.Context, c *local.Certificate, na
 			return item, nil
 		}
 		item.Unconfirmed = true
-		return item, &caerr.Error{Kind: caerr.Unconfirmed,
+		return item, &ca.Error{Kind: ca.Unconfirmed,
 			Message: fmt.Sprintf("this certificate was found only in the cluster, and %s. If you recognize it, run: "+
 				"sealmq renew %s. Otherwise, add --retire to that command", doubt, c.Copy)}
 	}
@@ -376,7 +375,7 @@ func (r *Renewal) renewCertificate(ctx context.Context, c *local.Certificate, na
 
 // uploadAndWrite uploads next, the successor of c, unless the cluster has it or cannot take it. It then writes next to
 // the certificate's files if it was renewed or one of them is outdated. It returns the updated item.
-func (r *Renewal) uploadAndWrite(ctx context.Context, c *local.Certificate, next *local.Renewal,
+func (r *Renewal) uploadAndWrite(ctx context.Context, c *ca.Certificate, next *ca.Renewal,
 	item Item, renewed bool,
 ) (Item, error) {
 	if r.cluster != nil && r.canUpload(c) && !r.surveyed.hasRenewal(&next.Certificate) {
@@ -407,8 +406,8 @@ func (r *Renewal) uploadAndWrite(ctx context.Context, c *local.Certificate, next
 
 // newShortLivedError returns the error for a short-lived certificate that is due, and whose holder may rely on routine
 // renewals.
-func newShortLivedError(c *local.Certificate) error {
-	return &caerr.Error{Kind: caerr.Unconfirmed,
+func newShortLivedError(c *ca.Certificate) error {
+	return &ca.Error{Kind: ca.Unconfirmed,
 		Message: fmt.Sprintf("this certificate lasts for less than a year, until %s, and "+
 			"may be from SealMQ 0.2.0, which would have renewed it. To keep renewing it, run once: sealmq renew %s "+
 			"--lifetime 365d. To let it expire: sealmq renew --retire %[2]s", c.Until.UTC().Format(time.DateOnly),
@@ -416,7 +415,7 @@ func newShortLivedError(c *local.Certificate) error {
 }
 
 // isBlocked reports whether a certificate is known to be blocked, so that a renewal would give the access back.
-func (r *Renewal) isBlocked(c *local.Certificate) bool {
+func (r *Renewal) isBlocked(c *ca.Certificate) bool {
 	switch {
 	case r.NewKeys:
 		return false
@@ -428,11 +427,11 @@ func (r *Renewal) isBlocked(c *local.Certificate) bool {
 
 // checkBlockKept returns an error if the cluster does not report a block that is noted here. A renewal has a later date
 // than the block, so it would give the access back on honest nodes too.
-func (r *Renewal) checkBlockKept(c *local.Certificate) error {
+func (r *Renewal) checkBlockKept(c *ca.Certificate) error {
 	if !c.Blocked || c.Retired || r.surveyed == nil || r.surveyed.isBlocked(c) {
 		return nil
 	}
-	return &caerr.Error{Kind: caerr.Unconfirmed,
+	return &ca.Error{Kind: ca.Unconfirmed,
 		Message: fmt.Sprintf("this certificate of %s was blocked, but the cluster reports no block. If an operator "+
 			"has unblocked it, run: sealmq renew %s. Otherwise end its access: sealmq block %[1]s",
 			c.Name.Principal(), c.BlockNote(r.CA))}
@@ -453,7 +452,7 @@ func (r *Renewal) hasDueStatement(principal string) bool {
 // does not connect yet.
 func (r *Renewal) reachCluster() (*clusterLink, error) {
 	signer, err := pki.Signer(r.CA)
-	if err := local.NoAuthority(r.CA, local.Operator, err); err != nil {
+	if err := ca.NoAuthority(r.CA, pki.Human, err); err != nil {
 		return nil, err
 	}
 	c, err := client.LoadContext(tree.ContextFile(tree.OfCA(r.CA)))
@@ -543,7 +542,7 @@ func (r *Renewal) registerReported(c *pki.Certificate, retired bool) error {
 		r.Say("the cluster reports a certificate of %s as retired. If that is wrong, run: sealmq renew %s",
 			c.Name.Principal(), known.Copy)
 	}
-	if errors.Is(err, local.ErrDisputed) {
+	if errors.Is(err, ca.ErrDisputed) {
 		return nil // The renewal of the certificate reports it.
 	}
 	return err
@@ -593,7 +592,7 @@ func (r *Renewal) reportMissingCertificates() (items []Item) {
 			continue
 		}
 		if r.surveyed.owners[name] && !r.AcceptMissing {
-			r.report.addOutcome(name, &caerr.Error{Kind: caerr.NotFound, Message: message})
+			r.report.addOutcome(name, &ca.Error{Kind: ca.NotFound, Message: message})
 		} else { // A grant can be made before its service exists.
 			r.Say("%s", message)
 		}
@@ -603,7 +602,7 @@ func (r *Renewal) reportMissingCertificates() (items []Item) {
 }
 
 // checkClock returns an error if one of the certificates was signed in the future.
-func checkClock(all []*local.Certificate) error {
+func checkClock(all []*ca.Certificate) error {
 	for _, c := range all {
 		if time.Until(c.Issued) > time.Minute {
 			return newRefusal("the clock of this host is wrong: a certificate was issued here on %s, which is in the "+
@@ -618,7 +617,7 @@ func checkClock(all []*local.Certificate) error {
 var copied = []pki.Role{pki.Human, pki.Viewer, pki.Monitor, pki.Issuing}
 
 // listCertificateFiles returns the paths of a certificate's files, including its copy in the CA directory.
-func listCertificateFiles(c *local.Certificate) []string {
+func listCertificateFiles(c *ca.Certificate) []string {
 	if c.Copy == "" {
 		return c.Files
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -36,7 +36,7 @@ func Revoke(ctx context.Context, c *client.Client, keys wire.KeyRevoke) error {
 
 // RevokeReplaced revokes the keys of a principal that a CA directory has replaced under its present block, and returns
 // them. It does nothing for a client that may not list the blocks.
-func RevokeReplaced(ctx context.Context, c *client.Client, ca, principal string) (keys wire.KeyRevoke, err error) {
+func RevokeReplaced(ctx context.Context, c *client.Client, caDir, principal string) (keys wire.KeyRevoke, err error) {
 	blocks, err := client.Collect(admin.New(c).Blocks(ctx))
 	if errors.Is(err, client.CodePermissionDenied) {
 		return keys, nil
@@ -45,11 +45,11 @@ func RevokeReplaced(ctx context.Context, c *client.Client, ca, principal string)
 	if i < 0 {
 		return keys, err
 	}
-	signer, err := local.OpenOrganisation(ca)
+	signer, err := ca.OpenOrganisation(caDir)
 	if err != nil {
 		return keys, err
 	}
-	keys, err = local.OpenRegister(ca).FindReplacedUnder(blocks[i].Before, principal, signer)
+	keys, err = ca.OpenRegister(caDir).FindReplacedUnder(blocks[i].Before, principal, signer)
 	if err != nil || isEmpty(keys) {
 		return keys, err
 	}
@@ -63,8 +63,8 @@ const maxKeysNoted = 32
 // machine may never see these keys otherwise: the service may have been rekeyed on another host.
 //
 // It has to list all mailboxes of the cluster. It uses only half the time of ctx, and notes what it has found by then.
-func NoteBlockedKeys(ctx context.Context, c *client.Client, ca, name string, block time.Time) error {
-	if findSignedKey(ca, name) == [32]byte{} {
+func NoteBlockedKeys(ctx context.Context, c *client.Client, caDir, name string, block time.Time) error {
+	if findSignedKey(caDir, name) == [32]byte{} {
 		return nil
 	}
 	if deadline, ok := ctx.Deadline(); ok {
@@ -83,7 +83,7 @@ func NoteBlockedKeys(ctx context.Context, c *client.Client, ca, name string, blo
 			keys[box.OwnerKey] = true
 		}
 	}
-	err := local.NoteIdentityKeys(ca, name, block.Add(-time.Millisecond), slices.Collect(maps.Keys(keys)))
+	err := ca.NoteIdentityKeys(caDir, name, block.Add(-time.Millisecond), slices.Collect(maps.Keys(keys)))
 	return cmp.Or(err, unlisted)
 }
 
@@ -95,8 +95,8 @@ func (r *Renewal) RevokeReplaced(ctx context.Context, principal string) (keys wi
 	if r.Offline {
 		return keys, ErrOffline
 	}
-	r.register = local.OpenRegister(r.CA)
-	if r.signer, err = local.OpenOrganisation(r.CA); err != nil {
+	r.register = ca.OpenRegister(r.CA)
+	if r.signer, err = ca.OpenOrganisation(r.CA); err != nil {
 		return keys, err
 	}
 	if r.cluster, err = r.reachCluster(); err != nil {
@@ -118,7 +118,7 @@ func (r *Renewal) RevokeReplaced(ctx context.Context, principal string) (keys wi
 
 // revokeFormerKeys revokes the keys that a run with new keys has retired, if they were replaced under a block. It tells
 // the operator which of them still work.
-func (r *Renewal) revokeFormerKeys(ctx context.Context, former []*local.Certificate) {
+func (r *Renewal) revokeFormerKeys(ctx context.Context, former []*ca.Certificate) {
 	for _, c := range former {
 		if c.Retired && c.Name.Role != pki.Node {
 			online := *r
@@ -192,9 +192,9 @@ func (p Replacement) Report(say func(format string, args ...any), revoked wire.K
 }
 
 // PlanReplacement returns the keys that a principal has in a CA directory, before a command replaces them.
-func PlanReplacement(ca, principal string) Replacement {
-	p := Replacement{Principal: principal, IdentityKey: findSignedKey(ca, principal)}
-	for _, c := range local.OpenRegister(ca).Of(principal) {
+func PlanReplacement(caDir, principal string) Replacement {
+	p := Replacement{Principal: principal, IdentityKey: findSignedKey(caDir, principal)}
+	for _, c := range ca.OpenRegister(caDir).Of(principal) {
 		if !c.Retired {
 			p.TLSKey = c.Key()
 		}
@@ -202,10 +202,10 @@ func PlanReplacement(ca, principal string) Replacement {
 	return p
 }
 
-// findSignedKey returns the identity key that the organisation in ca has signed for a name, or zero. It ignores errors,
-// because the command that replaces a key reports a damaged directory.
-func findSignedKey(ca, name string) [32]byte {
-	if signer, _ := local.OpenOrganisation(ca); signer != nil {
+// findSignedKey returns the identity key that the organisation in caDir has signed for a name, or zero. It ignores
+// errors, because the command that replaces a key reports a damaged directory.
+func findSignedKey(caDir, name string) [32]byte {
+	if signer, _ := ca.OpenOrganisation(caDir); signer != nil {
 		if signed, _ := signer.Name(name); signed != nil {
 			return signed.Key
 		}
@@ -214,12 +214,12 @@ func findSignedKey(ca, name string) [32]byte {
 }
 
 // WithoutKept leaves out the keys of a plan that the directory still has as current.
-func (p Replacement) WithoutKept(ca string) Replacement {
-	isRetired := func(c *local.Certificate) bool { return c.Retired && c.Key() == p.TLSKey }
-	if !slices.ContainsFunc(local.OpenRegister(ca).Of(p.Principal), isRetired) {
+func (p Replacement) WithoutKept(caDir string) Replacement {
+	isRetired := func(c *ca.Certificate) bool { return c.Retired && c.Key() == p.TLSKey }
+	if !slices.ContainsFunc(ca.OpenRegister(caDir).Of(p.Principal), isRetired) {
 		p.TLSKey = [32]byte{}
 	}
-	if findSignedKey(ca, p.Principal) == p.IdentityKey {
+	if findSignedKey(caDir, p.Principal) == p.IdentityKey {
 		p.IdentityKey = [32]byte{}
 	}
 	return p

@@ -8,14 +8,13 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/org"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
 // GiveStatements uploads statements that a person has just asked to sign. If the cluster takes a title among them for a
 // withdrawn one, because the register is old or a clock was wrong, GiveStatements signs it anew.
-func GiveStatements(ctx context.Context, c *client.Client, signer *local.Organisation, statements [][]byte) error {
+func GiveStatements(ctx context.Context, c *client.Client, signer *ca.Organisation, statements [][]byte) error {
 	err := admin.New(c).PutStatements(ctx, statements)
 	withdrawn, is := errors.AsType[*admin.WithdrawnError](err)
 	if !is {
@@ -47,7 +46,7 @@ func ExplainWithdrawn(titles []admin.WithdrawnTitle) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	return &caerr.Error{Kind: caerr.Unconfirmed,
+	return &ca.Error{Kind: ca.Unconfirmed,
 		Message: "the cluster reports that each of these titles was withdrawn. If the service is to own these names, " +
 			"give it anew with sealmq org title, and otherwise remove it from the register:\n" +
 			strings.Join(lines, "\n")}

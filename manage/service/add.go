@@ -14,8 +14,8 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/manage/tree"
@@ -34,7 +34,7 @@ type Operator struct {
 func (o Operator) LoadAuthority() (*pki.Authority, error) {
 	authority, err := pki.LoadAuthority(o.CA, pki.Client)
 	if err != nil {
-		return nil, local.NoAuthority(o.CA, local.Service, err)
+		return nil, ca.NoAuthority(o.CA, pki.Service, err)
 	}
 	if clusterID(authority.Cluster()) != o.Context.Cluster {
 		return nil, fail.Usage("the CAs in %s belong to another cluster than the context", o.CA)
@@ -104,8 +104,8 @@ type addition struct {
 	Spec
 	file         *File
 	authority    *pki.Authority
-	register     *local.Register
-	organisation *local.Organisation // may be nil
+	register     *ca.Register
+	organisation *ca.Organisation // may be nil
 }
 
 // Add creates a service with its grants and titles, and writes its credentials.
@@ -132,7 +132,7 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 		return err
 	}
 	defer a.file.Close()
-	a.register = local.OpenRegister(o.CA)
+	a.register = ca.OpenRegister(o.CA)
 	if a.organisation, err = a.register.PrepareIssue(); err != nil {
 		return err
 	}
@@ -245,7 +245,7 @@ func (a *addition) findCertificate(ctx context.Context, keys publicKeys) (*pki.C
 	issued, certificate, revoked := a.register.Of(a.Name), keys.certificate, false
 	for _, c := range issued {
 		if bytes.Equal(c.PublicKey(), keys.tls) {
-			if c.Retired && slices.ContainsFunc(issued, func(next *local.Certificate) bool { return !next.Retired }) {
+			if c.Retired && slices.ContainsFunc(issued, func(next *ca.Certificate) bool { return !next.Retired }) {
 				return nil, fail.Exists("this certificate of "+a.Name+" was replaced",
 					"use the newest copy of the file")
 			}
@@ -340,7 +340,7 @@ func (a *addition) issueCertificate(keys publicKeys) (*pki.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := local.KeepIssued(a.CA, text); err != nil {
+	if err := ca.KeepIssued(a.CA, text); err != nil {
 		return nil, err
 	}
 	return pki.ParseCertificate(text)
@@ -385,7 +385,7 @@ func (a *addition) signTitles(ctx context.Context, keys publicKeys) error {
 		}
 		statements = append(statements, title)
 	}
-	return renewal.GiveStatements(ctx, a.Client, a.organisation, local.Encode(statements...))
+	return renewal.GiveStatements(ctx, a.Client, a.organisation, ca.Encode(statements...))
 }
 
 // setAddresses stores a context in credentials. With an address, it has only that. Otherwise a list of nodes is brought

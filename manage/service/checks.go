@@ -12,8 +12,8 @@ import (
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 )
 
 // RefuseViewer keeps a viewer from signing something on this machine that the cluster would then refuse. deed is what
@@ -38,7 +38,7 @@ func RefuseViewer(ctx context.Context, c *client.Client, deed string) error {
 
 // refuseRemoved returns an error if a new certificate might give a removed service its access back. A service that is
 // blocked because of a theft still has its grants. operator may be nil.
-func refuseRemoved(ctx context.Context, c *local.Certificate, operator *client.Client) error {
+func refuseRemoved(ctx context.Context, c *ca.Certificate, operator *client.Client) error {
 	name, suspect := c.Name.Principal(), c.Blocked
 	if operator != nil {
 		blocks, err := Operator{Client: operator}.readBlocks(ctx)
@@ -63,7 +63,7 @@ func hasGrants(p *admin.Principal) bool { return p != nil && p.Grants > 0 }
 
 // refuseOutdated returns an error if the organisation, which may be nil, has signed an identity key that is neither the
 // file's nor one of its predecessors.
-func (f *File) refuseOutdated(signer *local.Organisation, holder string) error {
+func (f *File) refuseOutdated(signer *ca.Organisation, holder string) error {
 	if signer == nil || f.Parts[credentials.Identity] == nil {
 		return nil
 	}
@@ -94,7 +94,7 @@ func (f *File) refuseOutdated(signer *local.Organisation, holder string) error {
 }
 
 // findWaitingName returns the signed name from a restored backup that nobody has confirmed yet, or nil.
-func findWaitingName(signer *local.Organisation, name string) (*org.Statement, error) {
+func findWaitingName(signer *ca.Organisation, name string) (*org.Statement, error) {
 	waiting, _, err := signer.Unconfirmed()
 	for _, s := range waiting {
 		if s.Kind == org.Name && s.Subject == name {
@@ -107,7 +107,7 @@ func findWaitingName(signer *local.Organisation, name string) (*org.Statement, e
 const elsewhere = "run this where the organisation's key is: "
 
 // adviseSigning says how a name gets into the organisation's register.
-func adviseSigning(signer *local.Organisation, name string, key [32]byte) string {
+func adviseSigning(signer *ca.Organisation, name string, key [32]byte) string {
 	sign := fmt.Sprintf("sealmq org sign %s %x", name, key)
 	switch waiting, _ := findWaitingName(signer, name); {
 	case waiting != nil:

@@ -10,8 +10,8 @@ import (
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 )
 
 // origin has the credentials of a service in the cluster that it moves from. They are never changed.
@@ -52,7 +52,7 @@ func (f *File) inheritIdentity(path, name string) (*origin, error) {
 		return nil, err
 	case len(f.Parts) == 0:
 		return o, f.copyIdentity(o)
-	case !slices.Contains(local.ListIdentityKeys(f.Parts), o.keys.identity):
+	case !slices.Contains(ca.ListIdentityKeys(f.Parts), o.keys.identity):
 		return nil, f.errForeign("another identity key than " + path)
 	}
 	return o, nil

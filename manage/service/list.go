@@ -12,8 +12,8 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -58,7 +58,7 @@ func (o Operator) surveyServices(ctx context.Context) (*survey, error) {
 			return nil, err
 		}
 	}
-	for _, c := range local.OpenRegister(o.CA).All() {
+	for _, c := range ca.OpenRegister(o.CA).All() {
 		if !c.Retired && clusterID(c.Name.Cluster) == o.Context.Cluster {
 			s.addCertificate(c.Certificate)
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
 )
 
@@ -55,9 +55,9 @@ func (o Output) Write(parts credentials.Files) error {
 		return err
 	}
 	defer f.Close()
-	kept := local.ListIdentityKeys(parts)
+	kept := ca.ListIdentityKeys(parts)
 	isLost := func(key [32]byte) bool { return !slices.Contains(kept, key) }
-	if slices.ContainsFunc(local.ListIdentityKeys(f.Parts), isLost) {
+	if slices.ContainsFunc(ca.ListIdentityKeys(f.Parts), isLost) {
 		return f.errForeign("another identity key")
 	}
 	if before := f.Parts[credentials.TLSKey]; before != nil && !bytes.Equal(before, parts[credentials.TLSKey]) {

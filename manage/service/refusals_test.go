@@ -8,8 +8,9 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
 )
@@ -35,7 +36,7 @@ func TestNewKeyRevivesNoRemovedService(t *testing.T) {
 		s.ok(err)
 		s.ok(s.operator().RemoveRights(s.ctx, "shop"))
 		s.refuses(s.replaceTLSKey("shop", s.world.Admin(), false), "removed")
-		s.ok(local.OpenRegister(s.ca).NoteBlock("shop", time.Now()))
+		s.ok(ca.OpenRegister(s.ca).NoteBlock("shop", time.Now()))
 		s.refuses(s.replaceTLSKey("shop", nil, false), "removed")
 		if !bytes.Equal(before, s.read("shop")) {
 			s.Error("the file has changed")
@@ -71,10 +72,10 @@ func TestViewerIssuesNothing(t *testing.T) {
 		keys, err := client.Enrol("eve")
 		s.ok(err)
 		s.ok(client.WriteIdentity(dir+"/identity.key", keys.Identity))
-		s.ok(local.Issue(s.ca, dir, "eve", local.Viewer, 0))
+		s.ok(ca.Issue(s.ca, dir, "eve", pki.Viewer, 0))
 		viewer.Client = harness.Connect(s, client.FromContext(tree.ContextFile(s.world.Dir)).As("eve"))
 		s.refuses(viewer.Add(s.ctx, s.spec("app", "shop.>")), "viewer")
-		if _, err := files.Stat(s.path("app")); err == nil || len(local.OpenRegister(s.ca).Of("app")) > 0 {
+		if _, err := files.Stat(s.path("app")); err == nil || len(ca.OpenRegister(s.ca).Of("app")) > 0 {
 			s.Error("the service has keys or a certificate")
 		}
 	})

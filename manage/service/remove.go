@@ -6,7 +6,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
 // RemoveRights removes the grants and withdraws the titles whose subject is exactly the name. The name stays signed, so
@@ -25,7 +25,7 @@ func (o Operator) RemoveRights(ctx context.Context, name string) error {
 		}
 	}
 	var registered []*org.Statement
-	signer, err := local.OpenOrganisation(o.CA)
+	signer, err := ca.OpenOrganisation(o.CA)
 	if signer != nil {
 		registered, err = signer.ListWithdrawable()
 	}
@@ -41,7 +41,7 @@ func (o Operator) RemoveRights(ctx context.Context, name string) error {
 	isOther := func(t *org.Statement) bool { return t.Kind != org.Title || t.Subject != name }
 	registered = slices.DeleteFunc(registered, isOther)
 	titles := slices.Concat(registered, slices.DeleteFunc(s.titles, isOther))
-	if err := admin.New(o.Client).WithdrawTitles(ctx, local.Encode(titles...)); err != nil {
+	if err := admin.New(o.Client).WithdrawTitles(ctx, ca.Encode(titles...)); err != nil {
 		return err
 	}
 	for _, title := range registered {

@@ -10,7 +10,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/test/harness"
 )
 
@@ -24,7 +24,7 @@ func (s site) replaceBilling(lost string) {
 	s.ok(files.MkdirAll(dir, 0o700))
 	s.ok(client.WriteIdentity(dir+"/"+credentials.Identity, id))
 	replacement := pki.Replacement{Key: id.PublicKey(), Millis: time.Now().UnixMilli()}
-	s.ok(local.IssueReplacing(s.ca, dir, "billing", local.Service, 0, replacement))
+	s.ok(ca.IssueReplacing(s.ca, dir, "billing", pki.Service, 0, replacement))
 	parts, err := Pack(s.operator().Context, dir)
 	s.ok(err)
 	s.ok(durable.Replace(s.path("billing"), parts.Marshal()))

@@ -21,7 +21,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
@@ -259,11 +259,11 @@ func TestRunningClientFollowsCAsAndKeys(t *testing.T) {
 	simulate(t, func(s site) {
 		billing, stale := s.connect("billing"), client.FromCredentials(s.read("billing"))
 		s.create(billing, "billing.in")
-		s.ok(local.AddAuthorities(s.ca))
+		s.ok(ca.AddAuthorities(s.ca))
 		s.ok(s.world.Hop(s.ctx, time.Second))
-		s.ok(local.SwitchAuthorities(s.ca))
+		s.ok(ca.SwitchAuthorities(s.ca))
 		s.renew()
-		s.ok(local.RetireAuthorities(s.ca))
+		s.ok(ca.RetireAuthorities(s.ca))
 		s.ok(s.world.Hop(s.ctx, time.Second))
 		if _, err := client.Connect(s.ctx, stale); !errors.Is(err, client.CodeUnauthenticated) {
 			s.Fatalf("with the old CA: %v", err)
@@ -410,7 +410,7 @@ func TestRepeatFinishesAnInterruptedAdd(t *testing.T) {
 					s.Errorf("%s has another key", name)
 				}
 			}
-			if n := len(local.OpenRegister(s.ca).Of(name)); n != 1 {
+			if n := len(ca.OpenRegister(s.ca).Of(name)); n != 1 {
 				s.Errorf("%s has %d certificates", name, n)
 			}
 			c := s.connect(name)

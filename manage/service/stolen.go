@@ -14,8 +14,8 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -29,9 +29,9 @@ type stolenKeyReplacement struct {
 	Update
 	ca       string
 	operator *client.Client
-	issued   *local.Certificate
+	issued   *ca.Certificate
 	former   *envelope.Identity
-	signer   *local.Organisation // nil if there is none
+	signer   *ca.Organisation // nil if there is none
 
 	blocked   time.Time
 	stolen    [][32]byte // the identity keys that the thief may have
@@ -71,13 +71,13 @@ func (t *stolenKeyReplacement) checkFile(ctx context.Context) (err error) {
 	if t.issued, err = t.findIssued(t.ca); err != nil {
 		return err
 	}
-	if t.issued.Name.Role != local.Service {
+	if t.issued.Name.Role != pki.Service {
 		return fail.Usage("--stolen is for services. Block %s, and then use --new-key", t.issued.Name.Principal())
 	}
 	if t.former, err = t.openIdentity(t.issued.Name.ID); err != nil {
 		return err
 	}
-	if t.signer, err = local.OpenOrganisation(t.ca); err != nil {
+	if t.signer, err = ca.OpenOrganisation(t.ca); err != nil {
 		return err
 	}
 	if !t.Confirmed {
@@ -124,13 +124,13 @@ func (t *stolenKeyReplacement) blockService(ctx context.Context) (err error) {
 		return fail.Usage("%s is blocked, but this machine's clock is behind the block. Correct it, or run this "+
 			"command again after %s", t.former.Name(), t.blocked.UTC().Format(time.RFC3339))
 	}
-	return local.OpenRegister(t.ca).NoteBlock(t.former.Name(), t.blocked)
+	return ca.OpenRegister(t.ca).NoteBlock(t.former.Name(), t.blocked)
 }
 
 // replaceKeys gives the file a new identity key and a new TLS key, and revokes the earlier ones. It returns the new
 // identity.
 func (t *stolenKeyReplacement) replaceKeys(ctx context.Context) (*envelope.Identity, error) {
-	t.stolen = local.ListIdentityKeys(t.Parts)
+	t.stolen = ca.ListIdentityKeys(t.Parts)
 	if err := t.listMailboxKeys(ctx); err != nil {
 		return nil, err
 	}
@@ -212,7 +212,7 @@ func (t *stolenKeyReplacement) signIdentityKey(next *envelope.Identity) error {
 
 // revokeKeys revokes all keys from before the block, because the stolen copy may be of any earlier version of the file.
 func (t *stolenKeyReplacement) revokeKeys(ctx context.Context) error {
-	register := local.OpenRegister(t.ca)
+	register := ca.OpenRegister(t.ca)
 	for _, c := range register.Of(t.former.Name()) {
 		if c.Retired || !c.Issued.Before(t.blocked) {
 			continue

@@ -15,8 +15,8 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -149,33 +149,33 @@ func (u Update) FromCluster(ctx context.Context, connect func(client.Options) (*
 // operator is nil if the cluster is not to be contacted.
 //
 // A key that it replaces under a block is revoked.
-func (u Update) FromCA(ctx context.Context, ca string, operator *client.Client, newKey bool) error {
-	issued, err := u.findIssued(ca)
+func (u Update) FromCA(ctx context.Context, caDir string, operator *client.Client, newKey bool) error {
+	issued, err := u.findIssued(caDir)
 	if err != nil {
 		return err
 	}
-	if err := u.checkService(ctx, ca, issued, operator, newKey); err != nil {
+	if err := u.checkService(ctx, caDir, issued, operator, newKey); err != nil {
 		return err
 	}
-	if err := u.saveWithIssued(ctx, ca, issued, operator); err != nil {
+	if err := u.saveWithIssued(ctx, caDir, issued, operator); err != nil {
 		return err
 	}
-	plan := renewal.PlanReplacement(ca, issued.Name.Principal())
+	plan := renewal.PlanReplacement(caDir, issued.Name.Principal())
 	if newKey {
 		plan.TLSKey = issued.Key()
 		// A blocked certificate cannot rekey, so the file's keys are older than any block that covers its certificate.
-		keys := local.ListIdentityKeys(u.Parts)
-		if err := local.NoteIdentityKeys(ca, plan.Principal, issued.Issued, keys); err != nil {
+		keys := ca.ListIdentityKeys(u.Parts)
+		if err := ca.NoteIdentityKeys(caDir, plan.Principal, issued.Issued, keys); err != nil {
 			return err
 		}
-		if err := u.replaceTLSKey(ca, issued, pki.Replacement{}); err != nil {
+		if err := u.replaceTLSKey(caDir, issued, pki.Replacement{}); err != nil {
 			return err
 		}
 	}
-	if issued.Name.Role == local.Service && (newKey || !issued.Blocked) {
-		err = u.signSuccessor(ctx, ca, issued.Name.ID, operator, newKey)
+	if issued.Name.Role == pki.Service && (newKey || !issued.Blocked) {
+		err = u.signSuccessor(ctx, caDir, issued.Name.ID, operator, newKey)
 	}
-	u.revokeReplaced(ctx, ca, operator, plan.WithoutKept(ca))
+	u.revokeReplaced(ctx, caDir, operator, plan.WithoutKept(caDir))
 	return err
 }
 
@@ -193,18 +193,18 @@ func (u Update) revokeReplaced(ctx context.Context, ca string, operator *client.
 }
 
 // findIssued returns the newest certificate that the CAs have issued for the file's key, unless that is retired.
-func (u Update) findIssued(ca string) (*local.Certificate, error) {
+func (u Update) findIssued(caDir string) (*ca.Certificate, error) {
 	own, err := readPublicKeys(u.Parts)
 	if err != nil {
 		return nil, err
 	}
-	register := local.OpenRegister(ca)
+	register := ca.OpenRegister(caDir)
 	issued := register.ForKey(own.certificate)
 	if issued == nil || issued.Found && register.Doubt(issued) != "" || issued.Issued.Before(own.certificate.Issued) {
-		issued = &local.Certificate{Certificate: own.certificate, Retired: issued != nil && issued.Retired}
+		issued = &ca.Certificate{Certificate: own.certificate, Retired: issued != nil && issued.Retired}
 	}
 	if err := register.Check(issued.Certificate); err != nil {
-		err = fail.Usage("the certificate in %s does not fit the CAs in %s: it %v", u.out.Path, ca, err)
+		err = fail.Usage("the certificate in %s does not fit the CAs in %s: it %v", u.out.Path, caDir, err)
 		return nil, fail.WithHint(err, "%s", reissueHint)
 	}
 	if issued.Retired {
@@ -215,24 +215,24 @@ func (u Update) findIssued(ca string) (*local.Certificate, error) {
 }
 
 // saveWithIssued saves the file with a certificate, the present CAs and the present nodes.
-func (u Update) saveWithIssued(ctx context.Context, ca string, issued *local.Certificate, c *client.Client,
+func (u Update) saveWithIssued(ctx context.Context, caDir string, issued *ca.Certificate, c *client.Client,
 ) (err error) {
 	if err := u.acceptCertificate(issued.Certificate); err != nil {
 		return err
 	}
-	if u.Parts[credentials.CA], err = files.ReadFile(pki.CertFile(ca, pki.Client)); err != nil {
+	if u.Parts[credentials.CA], err = files.ReadFile(pki.CertFile(caDir, pki.Client)); err != nil {
 		return err
 	}
 	return u.updateAddressesAndSave(ctx, c)
 }
 
 // checkService refuses an outdated copy of a service's file, and a new key for a removed service.
-func (u Update) checkService(ctx context.Context, ca string, issued *local.Certificate, operator *client.Client,
+func (u Update) checkService(ctx context.Context, caDir string, issued *ca.Certificate, operator *client.Client,
 	newKey bool) error {
-	if issued.Name.Role != local.Service {
+	if issued.Name.Role != pki.Service {
 		return nil
 	}
-	signer, err := local.OpenOrganisation(ca)
+	signer, err := ca.OpenOrganisation(caDir)
 	if err != nil {
 		return err
 	}
@@ -243,29 +243,29 @@ func (u Update) checkService(ctx context.Context, ca string, issued *local.Certi
 }
 
 // replaceTLSKey saves the file with a new TLS key and its certificate, and then retires the old certificate.
-func (u Update) replaceTLSKey(ca string, old *local.Certificate, r pki.Replacement) error {
-	lifetime, _, err := old.Lifetime(ca)
+func (u Update) replaceTLSKey(caDir string, old *ca.Certificate, r pki.Replacement) error {
+	lifetime, _, err := old.Lifetime(caDir)
 	if err != nil {
 		return err
 	}
-	leaf, err := old.IssueForNewKey(ca, lifetime, r)
+	leaf, err := old.IssueForNewKey(caDir, lifetime, r)
 	if err != nil {
 		return err
 	}
-	if err := local.KeepIssued(ca, leaf.CertPEM); err != nil {
+	if err := ca.KeepIssued(caDir, leaf.CertPEM); err != nil {
 		return err
 	}
 	u.Parts[credentials.Certificate], u.Parts[credentials.TLSKey] = leaf.CertPEM, leaf.KeyPEM
 	if err := u.Save(); err != nil {
 		return err
 	}
-	return old.Retire(ca)
+	return old.Retire(caDir)
 }
 
 // signSuccessor has the organisation sign the identity key, if a rekey leads to it from the signed one. newKey
 // says that the TLS key was replaced too, which is no part of a routine rekey.
-func (u Update) signSuccessor(ctx context.Context, ca, holder string, operator *client.Client, newKey bool) error {
-	signer, err := local.OpenOrganisation(ca)
+func (u Update) signSuccessor(ctx context.Context, caDir, holder string, operator *client.Client, newKey bool) error {
+	signer, err := ca.OpenOrganisation(caDir)
 	if err != nil || !signer.CanSign() || u.Parts[credentials.Lineage] == nil {
 		return err
 	}
@@ -302,12 +302,12 @@ func (u Update) signSuccessor(ctx context.Context, ca, holder string, operator *
 	if operator == nil || time.Now().After(signed.Until) {
 		return nil
 	}
-	return renewal.GiveStatements(ctx, operator, signer, local.Encode(signed))
+	return renewal.GiveStatements(ctx, operator, signer, ca.Encode(signed))
 }
 
 // checkUnregistered returns an error for the key of a name that the register lacks, unless the name was withdrawn or a
 // restored backup has it with that key.
-func checkUnregistered(signer *local.Organisation, name string, key [32]byte) error {
+func checkUnregistered(signer *ca.Organisation, name string, key [32]byte) error {
 	waiting, err := findWaitingName(signer, name)
 	if err != nil || waiting == nil && signer.WasWithdrawn(name) || waiting != nil && waiting.Key == key {
 		return err

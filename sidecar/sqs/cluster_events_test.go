@@ -14,7 +14,9 @@ import (
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/rekey"
 	"github.com/sealmq/sealmq/manage/tree"
@@ -145,7 +147,7 @@ func (w *world) backUp() (restore func()) {
 		dir := tree.IdentityDir(filepath.Dir(w.cluster.Context), "admin")
 		w.check(files.Remove(filepath.Join(dir, "client.key")))
 		w.check(files.Remove(filepath.Join(dir, "client.crt")))
-		w.check(local.Issue(tree.CADir(created.Dir), dir, "admin", local.Operator, 0))
+		w.check(ca.Issue(tree.CADir(created.Dir), dir, "admin", pki.Human, 0))
 		_, err = admin.New(w.cluster.Admin()).OpenRestored(ctx)
 		w.check(err)
 	}

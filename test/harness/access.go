@@ -10,8 +10,9 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
@@ -19,7 +20,7 @@ import (
 
 // CreateIdentity writes the keys and the certificate of an identity into the cluster's directory tree. A lifetime of 0
 // selects the default for the certificate.
-func CreateIdentity(treeDir, name string, role local.Role, lifetime time.Duration) error {
+func CreateIdentity(treeDir, name string, role pki.Role, lifetime time.Duration) error {
 	id, err := envelope.NewIdentity(name)
 	if err != nil {
 		return err
@@ -31,7 +32,7 @@ func CreateIdentity(treeDir, name string, role local.Role, lifetime time.Duratio
 	if err := client.WriteIdentity(filepath.Join(dir, "identity.key"), id); err != nil {
 		return err
 	}
-	return local.Issue(tree.CADir(treeDir), dir, name, role, lifetime)
+	return ca.Issue(tree.CADir(treeDir), dir, name, role, lifetime)
 }
 
 // NewContext returns a context that acts as an identity. Its paths are relative to the cluster's directory tree.
@@ -53,7 +54,7 @@ func Grant(ctx context.Context, operator *client.Client, treeDir, subject, actio
 	if _, _, err := admin.New(operator).EnsureGrant(ctx, spec); err != nil {
 		return err
 	}
-	signer, err := local.OpenOrganisation(tree.CADir(treeDir))
+	signer, err := ca.OpenOrganisation(tree.CADir(treeDir))
 	if err != nil || !signer.CanSign() {
 		return err
 	}

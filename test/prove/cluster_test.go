@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
@@ -131,9 +132,9 @@ func (c *cluster) people(more ...string) {
 	c.t.Helper()
 	o := c.Nodes[0].Options
 	must(c.t, harness.NewContext(o.Cluster, o.Members, "prove").Save(c.context))
-	roles := map[string]local.Role{"admin": local.Operator, "prove": local.Service}
+	roles := map[string]pki.Role{"admin": pki.Human, "prove": pki.Service}
 	for _, name := range more {
-		roles[name] = local.Service
+		roles[name] = pki.Service
 	}
 	for name, role := range roles {
 		must(c.t, harness.CreateIdentity(c.Dir, name, role, 0))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/test/sim/world"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -40,7 +40,7 @@ func newProbe(w *world.World, groups int) (*probe, error) {
 			p.passing = append(p.passing, name)
 		}
 	}
-	if _, err := w.NewIdentity(probeName, local.Service); err != nil {
+	if _, err := w.NewIdentity(probeName, pki.Service); err != nil {
 		return nil, err
 	}
 	if err := w.Grant(w.Context(), probeName, "manage,send,receive", probeName+".>"); err != nil {

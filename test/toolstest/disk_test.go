@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
@@ -53,8 +54,8 @@ func startSmallNode(t *testing.T) *smallNode {
 	harness.Start(t, n.Cluster)
 
 	check(t, harness.NewContext(o.Cluster, o.Members, "admin").Save(tree.ContextFile(n.Dir)))
-	check(t, harness.Grant(ctx, n.connect("admin", local.Operator), n.Dir, "owner", "manage", mailbox))
-	n.owner = n.connect("owner", local.Service)
+	check(t, harness.Grant(ctx, n.connect("admin", pki.Human), n.Dir, "owner", "manage", mailbox))
+	n.owner = n.connect("owner", pki.Service)
 	_, err = n.owner.CreateMailbox(ctx, mailbox)
 	check(t, err)
 	for i := range backlog {
@@ -63,7 +64,7 @@ func startSmallNode(t *testing.T) *smallNode {
 	return n
 }
 
-func (n *smallNode) connect(name string, role local.Role) *client.Client {
+func (n *smallNode) connect(name string, role pki.Role) *client.Client {
 	check(n.t, harness.CreateIdentity(n.Dir, name, role, 0))
 	return harness.Connect(n.t, client.FromContext(tree.ContextFile(n.Dir)).As(name))
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/tree"
@@ -51,7 +52,7 @@ func startCluster(t testing.TB, o local.Options, binary string) *testCluster {
 	nodes.Binary, nodes.Logger = binary, func(string) *slog.Logger { return slog.New(slog.DiscardHandler) }
 	c := &testCluster{t: t}
 	c.RunningCluster, err = provision.StartCluster(t.Context(), nodes, "test", []provision.Service{{Name: "shop",
-		Role: local.Service, Mailbox: true, Grants: []provision.Permission{{Actions: "send,admin", Resource: ">"}}}})
+		Role: pki.Service, Mailbox: true, Grants: []provision.Permission{{Actions: "send,admin", Resource: ">"}}}})
 	check(t, err)
 	c.admin, c.shop = c.connectAs("admin"), c.connectAs("shop")
 	return c
@@ -67,15 +68,15 @@ func (c *testCluster) connect(o client.Options) *client.Client {
 
 // person returns the session of a new account, as sealmq-web would make it.
 func (c *testCluster) person(name string, role Role) *Session {
-	t, ctx, dir, ca := c.t, c.t.Context(), c.t.TempDir(), tree.CADir(c.Dir)
-	check(t, local.Issue(ca, dir, "web", local.Issuer, 0))
+	t, ctx, dir, caDir := c.t, c.t.Context(), c.t.TempDir(), tree.CADir(c.Dir)
+	check(t, ca.Issue(caDir, dir, "web", pki.Issuing, 0))
 	credentials, err := pki.LoadCredentials(pki.Files{Cert: filepath.Join(dir, "client.crt"),
-		Key: filepath.Join(dir, "client.key"), CAs: []string{pki.CertFile(ca, pki.Client)}})
+		Key: filepath.Join(dir, "client.key"), CAs: []string{pki.CertFile(caDir, pki.Client)}})
 	check(t, err)
 	issuer, err := pki.NewIssuer(credentials)
 	check(t, err)
 	o := client.Options{Cluster: c.admin.Cluster(), CA: x509.NewCertPool(), Nodes: map[string]string{}}
-	roots, err := os.ReadFile(pki.CertFile(ca, pki.Client))
+	roots, err := os.ReadFile(pki.CertFile(caDir, pki.Client))
 	check(t, err)
 	o.CA.AppendCertsFromPEM(roots)
 	for _, n := range c.Nodes {

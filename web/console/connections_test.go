@@ -11,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/test/harness"
 )
@@ -84,7 +85,7 @@ func TestServiceSeesOnlyItsOwnConnections(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t, local.Options{Nodes: 1}, ""), t.Context()
 	c.startHungWorker("shop")
-	check(t, harness.CreateIdentity(c.Dir, "watch", local.Service, 0))
+	check(t, harness.CreateIdentity(c.Dir, "watch", pki.Service, 0))
 	check(t, harness.Grant(ctx, c.admin, c.Dir, "watch", "stat", ">"))
 	watch := c.connectAs("watch")
 	if got := awaitHolder(t, watch, ""); got.Principal != "shop" || got.ID+got.Address+got.Instance+got.Client != "" {

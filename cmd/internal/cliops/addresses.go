@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
 // warnOfLostAddress names the clients that may depend on a node's former address.
@@ -32,8 +32,8 @@ func (c *NodeChange) listClients(ctx context.Context) (clients []string) {
 }
 
 // ListIssued returns the principals whose certificates in a CA directory are neither blocked nor retired.
-func ListIssued(ca string) (principals []string) {
-	for _, c := range local.OpenRegister(ca).All() {
+func ListIssued(caDir string) (principals []string) {
+	for _, c := range ca.OpenRegister(caDir).All() {
 		if !c.Blocked && !c.Retired {
 			principals = append(principals, c.Name.Principal())
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/parse"
@@ -17,8 +18,8 @@ import (
 // AdoptNodes checks that the directories have the files of present members, and lists their certificates. If all pass
 // and the operator has confirmed them, it takes them into the tree of r.CA.
 func AdoptNodes(ctx context.Context, r *renewal.Renewal, dirs []string, confirmed bool) (*api.CertificateList, error) {
-	register := local.OpenRegister(r.CA)
-	var nodes []*local.NodeFiles
+	register := ca.OpenRegister(r.CA)
+	var nodes []*ca.NodeFiles
 	for _, dir := range dirs {
 		withoutKeys := map[string]string{"root_key": "file:-", "old_root_key": ""}
 		config, err := nodeconfig.Read(filepath.Join(dir, local.BundleConfig), nil, withoutKeys)
@@ -29,7 +30,7 @@ func AdoptNodes(ctx context.Context, r *renewal.Renewal, dirs []string, confirme
 		if err != nil {
 			return nil, fail.Usage("%v", err)
 		}
-		if slices.ContainsFunc(nodes, func(other *local.NodeFiles) bool { return other.Name == n.Name }) {
+		if slices.ContainsFunc(nodes, func(other *ca.NodeFiles) bool { return other.Name == n.Name }) {
 			return nil, fail.Usage("%s: another directory also has the files of node %s", dir, n.Name)
 		}
 		nodes = append(nodes, n)
@@ -40,7 +41,7 @@ func AdoptNodes(ctx context.Context, r *renewal.Renewal, dirs []string, confirme
 	d := &api.CertificateList{Kind: "CertificateList"}
 	for _, n := range nodes {
 		if confirmed {
-			if err := adoptNode(register, n); err != nil {
+			if err := adoptNode(r.CA, n); err != nil {
 				return nil, err
 			}
 		}
@@ -53,11 +54,11 @@ func AdoptNodes(ctx context.Context, r *renewal.Renewal, dirs []string, confirme
 	return d, nil
 }
 
-func adoptNode(register *local.Register, n *local.NodeFiles) error {
+func adoptNode(caDir string, n *ca.NodeFiles) error {
 	file := filepath.Join(n.Dir, local.BundleConfig)
 	config, err := parse.SmallFile(file)
 	if err != nil {
 		return err
 	}
-	return register.AdoptNode(n, string(bom.Trim(config)), nodeconfig.RootKeyKind(file))
+	return local.AdoptNode(caDir, n, string(bom.Trim(config)), nodeconfig.RootKeyKind(file))
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -83,10 +83,10 @@ func (c *NodeChange) RemoveOffline(name string) (api.CertificateList, error) {
 // retire stops the renewals of a node's certificates.
 func (c *NodeChange) retire(name string) (api.CertificateList, error) {
 	d := api.CertificateList{Kind: "CertificateList"}
-	copies, err := local.IssuedFor(c.CA, pki.Node, name)
+	copies, err := ca.IssuedFor(c.CA, pki.Node, name)
 	for _, file := range copies {
-		var old local.Certificate
-		if old, err = local.ReadCertificate(file); err == nil {
+		var old ca.Certificate
+		if old, err = ca.ReadCertificate(file); err == nil {
 			err = old.Retire(c.CA)
 		}
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
@@ -56,9 +57,9 @@ func (j *Job) Install() (err error) {
 	}
 	switch j.Name {
 	case "verify":
-		err = j.writeIdentity(local.Verifier)
+		err = j.writeIdentity(pki.Verifier)
 	case "report":
-		err = j.writeIdentity(local.Viewer)
+		err = j.writeIdentity(pki.Viewer)
 	case "prune":
 		err = j.addDestination()
 	case "renew":
@@ -101,7 +102,7 @@ func (j *Job) shareFile(name string, mode os.FileMode) error {
 }
 
 // writeIdentity gives the job a context, and a copy of the identity with its name.
-func (j *Job) writeIdentity(role local.Role) error {
+func (j *Job) writeIdentity(role pki.Role) error {
 	dir := tree.IdentityDir(tree.OfCA(j.CA), j.Name)
 	keys := []string{provision.IdentityFile, provision.ClientKeyFile}
 	for _, name := range keys {
@@ -142,10 +143,10 @@ func (j *Job) writeIdentity(role local.Role) error {
 }
 
 // ensureIdentity creates an unattended identity, or checks the one that exists.
-func (j *Job) ensureIdentity(dir string, role local.Role) error {
+func (j *Job) ensureIdentity(dir string, role pki.Role) error {
 	if !exists(dir) {
 		_, err := provision.MakeIdentity(dir, j.Name, func(dir string) error {
-			return local.NoAuthority(j.CA, role, local.IssueUnattended(j.CA, dir, j.Name, role, 0))
+			return ca.NoAuthority(j.CA, role, ca.IssueUnattended(j.CA, dir, j.Name, role, 0))
 		})
 		return err
 	}
@@ -153,7 +154,7 @@ func (j *Job) ensureIdentity(dir string, role local.Role) error {
 	switch {
 	case err != nil:
 		return err
-	case c.Role() != role && c.Role() != local.Operator:
+	case c.Role() != role && c.Role() != pki.Human:
 		return fail.Exists(fmt.Sprintf("%s exists, and is no %s", dir, role), "move that identity elsewhere")
 	case !c.IsUnattended():
 		return fail.Exists(dir+" exists, and is not unattended",
@@ -188,7 +189,7 @@ func (j *Job) addDestination() error {
 func (j *Job) checkTree() error {
 	given, err := os.Stat(pki.KeyFile(j.CA, pki.Client))
 	if err != nil {
-		return local.NoAuthority(j.CA, local.Service, err)
+		return ca.NoAuthority(j.CA, pki.Service, err)
 	}
 	if used, err := os.Stat(pki.KeyFile(tree.CADir(renewTree), pki.Client)); err != nil || !os.SameFile(given, used) {
 		return fail.WithHint(fail.Usage("the job can use only the CAs in %s", renewTree),

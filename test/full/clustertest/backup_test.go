@@ -16,8 +16,8 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -174,7 +174,7 @@ func testDestinationLearnsNothing(t *testing.T) {
 	_, _, err = admin.New(s.Admin).EnsureGrant(ctx,
 		client.GrantSpec{Subject: "deputy", Actions: "admin,stat", Resource: ">"})
 	Check(t, err)
-	deputy := s.Connect("deputy", local.Service)
+	deputy := s.Connect("deputy", pki.Service)
 	if Try(admin.New(deputy).CancelBackup(ctx)).Err == nil ||
 		Try(admin.New(deputy).Backups(ctx)).In(t).Destination != "" {
 		t.Error("a service may look after backups")

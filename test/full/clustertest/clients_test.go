@@ -14,7 +14,6 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -105,7 +104,7 @@ func testClientAsksFewNodes(t *testing.T) {
 	f.stopLoad()
 	f.Kill(f.holders(1)[:2]...)
 	time.Sleep(10 * time.Second)
-	c := f.Connect("latecomer", local.Service)
+	c := f.Connect("latecomer", pki.Service)
 	c.Health() // which starts the health checks
 	time.Sleep(time.Second)
 	if nodes := c.Health().Nodes; len(nodes) > 4 {

@@ -16,7 +16,6 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/doctor"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -83,7 +82,7 @@ func testDoctorCertificates(t *testing.T) {
 
 	issue(pki.Client, o.Client.TLS, time.Second)
 	Eventually(t, "the certificate to end", func() bool { return !p.Node("n2").Ready() })
-	p.Admin = p.Connect("admin", local.Operator)
+	p.Admin = p.Connect("admin", pki.Human)
 	p.Finds("node_hidden n2.*connected to n1.*expired")
 }
 
@@ -180,7 +179,7 @@ func TestCostsOfCapacity(t *testing.T) { Simulate(t, testCostsOfCapacity) }
 func testCostsOfCapacity(t *testing.T) {
 	p := NewPatient(t, 1, func(*broker.Options) {})
 	p.Grant(t, SiteOwner, wire.ActionManage, ">")
-	p.Owner = p.Connect(SiteOwner, local.Service)
+	p.Owner = p.Connect(SiteOwner, pki.Service)
 	b := p.Node("n1")
 	near := func(what string, said int64, times int, size func() float64, do func()) {
 		b.FlushStores(t)
@@ -235,7 +234,7 @@ func testDoctorDiskThatHangs(t *testing.T) {
 		o.JournalFS = func(disk journal.FS) journal.FS { return hungDisk{disk, own} }
 	})
 	p.Grant(t, SiteOwner, wire.ActionManage, ">")
-	p.Owner = p.Connect(SiteOwner, local.Service)
+	p.Owner = p.Connect(SiteOwner, pki.Service)
 	p.Create("box")
 	p.Finds(NothingFound)
 	hung := p.Others(t)[0]

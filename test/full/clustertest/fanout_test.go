@@ -14,8 +14,8 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -33,7 +33,7 @@ func testFanoutToAThousand(t *testing.T) {
 	}
 	s.Sharing(names...)
 	s.Grant(t, "shop", wire.ActionSend, "to.>")
-	shop, before := s.Connect("shop", local.Service), int64(0)
+	shop, before := s.Connect("shop", pki.Service), int64(0)
 	var bodies [][]byte
 	for _, step := range []struct{ size, times int64 }{{800 << 10, 1}, {800 << 10, 1}, {1 << 20, 2}} {
 		body := Sealed(int(step.size))
@@ -215,7 +215,7 @@ func testSharedBodyOutlivesBackupAndExport(t *testing.T) {
 	}
 	other := &Site{T: t, IDs: s.IDs, Cluster: StartCluster(t, 1, 1, nil)}
 	other.Grant(t, SiteOwner, wire.ActionManage, ">")
-	other.Owner = other.Connect(SiteOwner, local.Service)
+	other.Owner = other.Connect(SiteOwner, pki.Service)
 	Try(other.Owner.Import(ctx, bytes.NewReader(file.Bytes()), only)).In(t)
 	other.Takes("moved", first, second)
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/doctor"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/test/harness"
@@ -18,15 +19,15 @@ func TestExpiringNameIsReported(t *testing.T) { Simulate(t, testExpiringNameIsRe
 
 func testExpiringNameIsReported(t *testing.T) {
 	p, ctx := NewPatient(t, 1, func(*broker.Options) {}), t.Context()
-	signer := Try(local.OpenOrganisation(tree.CADir(p.Dir))).In(t)
+	signer := Try(ca.OpenOrganisation(tree.CADir(p.Dir))).In(t)
 	Check(t, signer.Enforce())
-	shop := p.Connect("shop", local.Service)
+	shop := p.Connect("shop", pki.Service)
 	Check(t, harness.Grant(ctx, p.Admin, p.Dir, "shop", "manage", "shop"))
 	Try(shop.CreateMailbox(ctx, "shop")).In(t)
 	p.Finds(NothingFound)
 	time.Sleep(time.Second)
 	name := Try(signer.SignName("shop", Try(signer.Name("shop")).In(t).Key, 90*time.Second)).In(t)
-	Check(t, admin.New(p.Admin).PutStatements(ctx, local.Encode(name)))
+	Check(t, admin.New(p.Admin).PutStatements(ctx, ca.Encode(name)))
 
 	time.Sleep(61 * time.Second)
 	p.Finds("signed_names_end_soon.*such as shop", "mailboxes_in_trouble signature_ending")

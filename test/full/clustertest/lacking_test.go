@@ -16,7 +16,6 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -175,7 +174,7 @@ func (l *lacking) recreatedReceiptMailbox() {
 func (l *lacking) clientFeatures() {
 	t, ctx := l.T, l.T.Context()
 	l.Grant(t, "shop", wire.ActionManage|wire.ActionSend, "shop.>")
-	shop, names := l.Connect("shop", local.Service), []string{"shop.a", "shop.b"}
+	shop, names := l.Connect("shop", pki.Service), []string{"shop.a", "shop.b"}
 	for l.GroupOf(names[0]) == l.GroupOf(names[1]) {
 		names[1] += "b"
 	}

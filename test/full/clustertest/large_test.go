@@ -13,7 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/internal/pki"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
@@ -217,7 +217,7 @@ func TestLargeBodyTakesNoMoreMemory(t *testing.T) {
 	s := &Site{T: t, IDs: TempDir(t)}
 	s.Cluster = StartCluster(t, 1, 1, func(o *broker.Options) { o.MemoryBytes = 32 << 20 })
 	s.Grant(t, SiteOwner, wire.ActionManage|wire.ActionSend, ">")
-	s.Owner = s.Connect(SiteOwner, local.Service)
+	s.Owner = s.Connect(SiteOwner, pki.Service)
 	var heap []uint64
 	look := midway(func() {
 		var stats runtime.MemStats

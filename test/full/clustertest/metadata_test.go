@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/metadata"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/storage"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
@@ -46,7 +46,7 @@ func useEverything(s *Site, name string) *client.Client {
 	for _, text := range []string{"0.0.0.0/0", FarAway} {
 		s.ChangeAddresses((*admin.Client).AddAddresses, name, text)
 	}
-	c := s.Connect(name, local.Service)
+	c := s.Connect(name, pki.Service)
 	AddGrant(ctx, c, "friend", "send", "own").In(t)
 	Try(First(admin.New(c).Block(ctx, "enemy"))).In(t)
 	Check(t, operator.PutStatements(ctx, [][]byte{SignedTitle(name, "own")}))

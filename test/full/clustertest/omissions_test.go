@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/nodeerr"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/storage"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -119,7 +120,7 @@ func TestVerifierCannotKeepBackupsFromFinishing(t *testing.T) {
 	Simulate(t, func(t *testing.T) {
 		s, ctx := NewSite(t, 1, 1), t.Context()
 		first := s.BackUp()
-		job := admin.New(s.Connect("verify", local.Verifier))
+		job := admin.New(s.Connect("verify", pki.Verifier))
 		slow := func(context.Context, string, string) error {
 			time.Sleep(time.Second)
 			return nil

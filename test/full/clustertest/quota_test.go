@@ -9,7 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/internal/pki"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -25,7 +25,7 @@ func testQuotaCoversAllMailboxesOfAnOwner(t *testing.T) {
 		boxes = append(boxes, s.LargeBox(t, name))
 	}
 	AddGrant(ctx, s.Admin, "other", "manage", "other").In(t)
-	Try(s.Connect("other", local.Service).CreateMailbox(ctx, "other")).In(t)
+	Try(s.Connect("other", pki.Service).CreateMailbox(ctx, "other")).In(t)
 	s.Send(names[2], 0, 1, 10)
 	export := boxes[2].Export()
 	boxes[2].Remove()

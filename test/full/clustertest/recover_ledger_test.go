@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -25,7 +26,7 @@ type laggingSurvivor struct {
 
 func newLaggingSurvivor(t *testing.T) laggingSurvivor {
 	ctx, s := t.Context(), laggingSurvivor{Site: NewSite(t, 3, 2)}
-	s.thief = s.Connect("thief", local.Service)
+	s.thief = s.Connect("thief", pki.Service)
 	_, _, err := admin.New(s.Admin).EnsureGrant(ctx,
 		client.GrantSpec{Subject: "thief", Actions: "send", Resource: "kept"})
 	Check(t, err)

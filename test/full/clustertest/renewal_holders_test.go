@@ -14,7 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -46,7 +46,7 @@ func (h *holders) copyCA(kind pki.Kind) {
 	Check(h.t, durable.Replace(tree.TrustFile(h.host, kind), text))
 }
 
-func (h *holders) create(name string, role local.Role, lifetime time.Duration) client.Options {
+func (h *holders) create(name string, role pki.Role, lifetime time.Duration) client.Options {
 	Check(h.t, harness.CreateIdentity(h.Dir, name, role, lifetime))
 	Check(h.t, files.Rename(tree.IdentityDir(h.Dir, name), tree.IdentityDir(h.host, name)))
 	return client.FromContext(tree.ContextFile(h.host)).As(name)
@@ -78,8 +78,8 @@ func TestOperatorsFetchRenewals(t *testing.T) { Simulate(t, testOperatorsFetchRe
 
 func testOperatorsFetchRenewals(t *testing.T) {
 	h := newHolders(t)
-	ann, job := h.create("ann", local.Operator, time.Minute), h.create("job", local.Operator, time.Minute)
-	guest, monitor := h.create("guest", local.Operator, time.Minute), h.create("metrics", local.Monitor, time.Minute)
+	ann, job := h.create("ann", pki.Human, time.Minute), h.create("job", pki.Human, time.Minute)
+	guest, monitor := h.create("guest", pki.Human, time.Minute), h.create("metrics", pki.Monitor, time.Minute)
 	Check(t, h.runOnce(job))
 	h.renew(nil, "operator/ann", "operator/job", "monitor/metrics")
 	Check(t, h.runOnce(ann))
@@ -126,9 +126,9 @@ func TestFinishNamesWhoUsesTheOldCAs(t *testing.T) { Simulate(t, testFinishNames
 
 func testFinishNamesWhoUsesTheOldCAs(t *testing.T) {
 	h := newHolders(t)
-	ca := tree.CADir(h.Dir)
-	lazy, pod := h.create("lazy", local.Service, 0), h.create("pod", local.Service, 0)
-	job := h.create("job", local.Operator, 0)
+	caDir := tree.CADir(h.Dir)
+	lazy, pod := h.create("lazy", pki.Service, 0), h.create("pod", pki.Service, 0)
+	job := h.create("job", pki.Human, 0)
 	h.renew(new(true), "operator/job")
 	read := func(name string) []byte {
 		return Try(files.ReadFile(filepath.Join(tree.IdentityDir(h.host, "pod"), name))).In(t)
@@ -144,9 +144,9 @@ func testFinishNamesWhoUsesTheOldCAs(t *testing.T) {
 		}
 	}
 
-	Check(t, local.AddAuthorities(ca))
+	Check(t, ca.AddAuthorities(caDir))
 	h.copyCA(pki.Client)
-	Check(t, errors.Join(h.Node("n1").Reload(), local.SwitchAuthorities(ca)))
+	Check(t, errors.Join(h.Node("n1").Reload(), ca.SwitchAuthorities(caDir)))
 	h.renew(nil)
 	Check(t, h.Node("n1").Reload())
 	refuses("lazy, pod, operator/job")

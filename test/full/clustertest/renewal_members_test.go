@@ -7,7 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -17,7 +17,7 @@ func TestRenewalLeavesNoMemberOut(t *testing.T) { Simulate(t, testRenewalLeavesN
 
 func testRenewalLeavesNoMemberOut(t *testing.T) {
 	h := newHolders(t)
-	ca := tree.CADir(h.Dir)
+	caDir := tree.CADir(h.Dir)
 	expect := func(when string, missing bool) {
 		t.Helper()
 		report := Try(h.renewal().Run(t.Context(), nil)).In(t)
@@ -30,18 +30,18 @@ func testRenewalLeavesNoMemberOut(t *testing.T) {
 
 	// The running node keeps the certificates that it has loaded.
 	Check(t, files.RemoveAll(filepath.Join(tree.NodeDir(h.Dir, "n1"), "tls")))
-	for _, c := range local.OpenRegister(ca).Of("node/n1") {
+	for _, c := range ca.OpenRegister(caDir).Of("node/n1") {
 		Check(t, files.Remove(c.Copy))
 		expect("without the certificate of the kind "+string(c.Name.Kind), true)
 		if c.Name.Kind == pki.Client {
-			authority := Try(pki.LoadAuthority(ca, pki.Client)).In(t)
+			authority := Try(pki.LoadAuthority(caDir, pki.Client)).In(t)
 			other := Try(authority.Renew(c.Certificate, true, pki.LeafLifetime)).In(t)
-			Check(t, local.KeepIssued(ca, other.CertPEM))
+			Check(t, ca.KeepIssued(caDir, other.CertPEM))
 			expect("with the certificate of a former node of that name", true)
 		}
-		Check(t, local.KeepIssued(ca, c.PEM()))
+		Check(t, ca.KeepIssued(caDir, c.PEM()))
 	}
 	expect("with the copies alone", false)
-	Check(t, Try(local.IssuedFor(ca, pki.Node, "n1")).In(t).Retire(ca))
+	Check(t, Try(ca.IssuedFor(caDir, pki.Node, "n1")).In(t).Retire(caDir))
 	expect("with retired certificates", true)
 }

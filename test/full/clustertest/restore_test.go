@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/nodeerr"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -223,7 +224,7 @@ func testRestoreOntoSixNodes(t *testing.T) {
 	s.Kill()
 	next, _ := s.Restore(s.RestoreOptions(6))
 	Check(t, next.Start(next.Names...))
-	next.Admin = next.Connect("admin", local.Operator)
+	next.Admin = next.Connect("admin", pki.Human)
 	f := &fleet{Site: next, ops: admin.New(next.Admin)}
 	if l := f.settle(); l.Copies != 3 || len(groupsOf(l, "n1")) != 1 {
 		t.Errorf("the cluster keeps %d copies: %+v", l.Copies, l.Groups)

@@ -8,8 +8,8 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -90,7 +90,7 @@ func TestRetention(t *testing.T) {
 		b.Load(file).In(t)
 		s.Retains(b, one, large)
 		s.Rekey()
-		s.Owner = s.Connect(SiteOwner, local.Service)
+		s.Owner = s.Connect(SiteOwner, pki.Service)
 		s.Retains(b, one, large)
 		s.BackUp()
 		s, _ = s.Lose()
@@ -102,7 +102,7 @@ func TestRetention(t *testing.T) {
 		spec := client.GrantSpec{Subject: "manager", Actions: "manage", Resource: ">"}
 		_, _, err := admin.New(s.Admin).EnsureGrant(t.Context(), spec)
 		Check(t, err)
-		manager := s.Connect("manager", local.Service)
+		manager := s.Connect("manager", pki.Service)
 		Try(manager.SetMailbox(t.Context(), b.Name, client.KeepSetting(2*time.Hour))).
 			Fails(t, client.CodePermissionDenied)
 		Try(manager.SetMailbox(t.Context(), b.Name, client.KeepMessagesSetting(1))).In(t)

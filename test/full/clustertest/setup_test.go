@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -23,17 +24,17 @@ func testBackupHasTheSetupOfEveryNode(t *testing.T) {
 			o.Zone, o.Connections = "west", 77
 		}
 	})
-	ca := tree.CADir(s.Dir)
+	caDir := tree.CADir(s.Dir)
 	var copied []pki.Life
 	for _, kind := range []pki.Kind{pki.Client, pki.Peer, pki.Operator} {
-		copied = append(copied, Try(pki.LivesIn(pki.CertFile(ca, kind))).In(t)...)
+		copied = append(copied, Try(pki.LivesIn(pki.CertFile(caDir, kind))).In(t)...)
 	}
 	s.BackUp()
 	if m := local.CompareAuthorities(s.Newest().Backup.Summary.Setup, copied); m != (local.AuthorityMatch{}) {
 		t.Errorf("the present authorities: %+v", m)
 	}
 
-	Check(t, local.AddAuthorities(ca))
+	Check(t, ca.AddAuthorities(caDir))
 	Check(t, s.Node("n2").Reload())
 	Check(t, s.Stop("n3"))
 	s.BackUp()

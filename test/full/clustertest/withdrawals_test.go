@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -20,16 +20,16 @@ func TestWithdrawalLasts(t *testing.T) { Simulate(t, testWithdrawalLasts) }
 
 func testWithdrawalLasts(t *testing.T) {
 	s, ctx, dir := NewSite(t, 1, 1, BelowWithdrawals), t.Context(), TempDir(t)
-	o := Try(local.CreateOrganisation(dir)).In(t)
+	o := Try(ca.CreateOrganisation(dir)).In(t)
 	title, other := s.GivesTitle(o, "news"), s.GivesTitle(o, "other")
 	fast := *title // A clock was ahead.
 	fast.Resource, fast.Since = "fast", title.Since.AddDate(0, 6, 0)
 	fast.Issued = fast.Since
 	Check(t, fast.Sign(Try(pki.ReadPrivateKey(dir+"/org.key")).In(t).(ed25519.PrivateKey)))
-	Check(t, admin.New(s.Admin).PutStatements(ctx, local.Encode(&fast)))
+	Check(t, admin.New(s.Admin).PutStatements(ctx, ca.Encode(&fast)))
 	s.BackUp()
 	Check(t, admin.New(s.Admin).FinishUpgrade(ctx))
-	Check(t, admin.New(s.Admin).WithdrawTitles(ctx, local.Encode(title, &fast)))
+	Check(t, admin.New(s.Admin).WithdrawTitles(ctx, ca.Encode(title, &fast)))
 	s.RefusesTitle(title)
 
 	Eventually(t, "the ledger", func() bool { return Try(admin.New(s.Admin).Backups(ctx)).In(t).LedgerShipped == 2 })
@@ -52,13 +52,13 @@ func testWithdrawalLasts(t *testing.T) {
 	// The register still has the title, like one from an old kit, and renews it under three keys.
 	for range 3 {
 		s.RefusesTitle(Try(o.SignTitle(SiteOwner, "news", 0)).In(t))
-		o = Try(local.ReplaceOrganisationKey(dir, false, true)).In(t)
+		o = Try(ca.ReplaceOrganisationKey(dir, false, true)).In(t)
 	}
-	if admin.New(s.Admin).PutStatements(ctx, local.Encode(title, other)) == nil || !s.ShowsTitle(other) {
+	if admin.New(s.Admin).PutStatements(ctx, ca.Encode(title, other)) == nil || !s.ShowsTitle(other) {
 		t.Error("a withdrawn title passes with another, or holds that up")
 	}
 	anew := s.GivesTitle(o, "news")
-	Check(t, admin.New(s.Admin).WithdrawTitles(ctx, local.Encode(anew)))
+	Check(t, admin.New(s.Admin).WithdrawTitles(ctx, ca.Encode(anew)))
 	Check(t, o.Remove(anew))
 	s.GivesTitle(o, "news")
 	s.RefusesTitle(anew)

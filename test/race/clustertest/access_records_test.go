@@ -14,7 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/audit"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/internal/pki"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -70,7 +70,7 @@ func testEveryWayToAMessageIsRecorded(t *testing.T) {
 
 	b.Set(client.AuditSetting(true))
 	AddGrant(ctx, s.Admin, "shop", "send", "box").In(t)
-	shop := s.Connect("shop", local.Service)
+	shop := s.Connect("shop", pki.Service)
 	for range 2 { // The repeat stores nothing.
 		Try(shop.Send(ctx, "box", []byte("2"), client.Key("once"))).In(t)
 	}
@@ -145,7 +145,7 @@ func testOnlyOperatorsEndAccessRecords(t *testing.T) {
 	s.LargeBox(t, "box", client.AuditSetting(true))
 	w := &accessWatcher{Site: s, mailbox: "box"}
 	AddGrant(ctx, s.Admin, "deputy", "admin", ">").In(t)
-	for _, c := range []*client.Client{s.Owner, s.Connect("deputy", local.Service)} {
+	for _, c := range []*client.Client{s.Owner, s.Connect("deputy", pki.Service)} {
 		Try(c.SetMailbox(ctx, "box", client.AuditSetting(false))).Fails(t, client.CodePermissionDenied)
 		Try(0, c.DeleteMailbox(ctx, "box")).Fails(t, client.CodePermissionDenied)
 		Try(admin.New(c).EraseMailbox(ctx, "box")).Fails(t, client.CodePermissionDenied)
@@ -153,7 +153,7 @@ func testOnlyOperatorsEndAccessRecords(t *testing.T) {
 	// Neither a declaration without the setting nor a new key turns it off.
 	Try(s.Owner.EnsureMailboxes(ctx, client.MailboxSpec{Name: "box"})).In(t)
 	s.Rekey()
-	s.Owner = s.Connect(SiteOwner, local.Service)
+	s.Owner = s.Connect(SiteOwner, pki.Service)
 	s.Send("box", 0, 1, 10)
 	w.gained("send 1")
 

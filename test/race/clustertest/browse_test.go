@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/internal/pki"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -79,7 +79,7 @@ func testPeek(t *testing.T) {
 		seen.Message != nil || seen.LastError != nil {
 		t.Errorf("%+v\n%+v\n%+v", letters, scheduled, seen)
 	}
-	stranger := s.Connect("stranger", local.Service)
+	stranger := s.Connect("stranger", pki.Service)
 	Try(client.Collect(stranger.Peek(ctx, client.PeekFilter{Mailbox: "jobs"}))).Fails(t, client.CodePermissionDenied)
 
 	// A body that no node can read is shown as such, and hides no other. A replay waits a little for it.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/internal/pki"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -41,7 +41,7 @@ func testFanoutHasAResultForEachAndCompletes(t *testing.T) {
 	Try(s.Owner.CreateMailbox(ctx, "to.signed", client.Signed(), client.With(opens))).In(t)
 	Try(s.Owner.CreateMailbox(ctx, "to.small", client.With(opens, client.MaxBytesSetting(5000)))).In(t)
 	s.Grant(t, "shop", wire.ActionSend, "to.>")
-	shop, body := s.Connect("shop", local.Service), Sealed(10_000)
+	shop, body := s.Connect("shop", pki.Service), Sealed(10_000)
 	Try(shop.Send(ctx, "to.again", nil)).In(t)
 	Check(t, s.Owner.DeleteMailbox(ctx, "to.again"))
 	s.Sharing("to.again")
@@ -65,7 +65,7 @@ func testFanoutHasAResultForEachAndCompletes(t *testing.T) {
 	s.Sharing("to.late")
 	Try(s.Owner.SetMailbox(ctx, "to.old", opens)).In(t)
 	Try(s.Owner.SetMailbox(ctx, "to.small", client.MaxBytesSetting(15_000))).In(t)
-	shop = s.Connect("shop", local.Service)
+	shop = s.Connect("shop", pki.Service)
 	send(names[:6], body, "[duplicate duplicate duplicate duplicate stored stored]")
 	send(names[:1], []byte("other"), "[id_conflict]")
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/rig"
-	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -17,7 +17,7 @@ func ownerAhead(w WallClocks, ahead time.Duration) *client.Client {
 	clock := &rig.Rig{Fault: func(string, uint8) (uint16, bool) { return 0, false }}
 	clock.Move(ahead)
 	defer rig.Install(clock, hex.EncodeToString(w.ID[:]))()
-	return w.Connect(SiteOwner, local.Service)
+	return w.Connect(SiteOwner, pki.Service)
 }
 
 // All clocks jump, and the owner receives and creates a mailbox during the hold. Sends work then, and after the clocks
@@ -44,7 +44,7 @@ func TestOwnerSharesTheWrongClockOfTheNodes(t *testing.T) {
 			}
 			w.Set(0, w.Names...)
 			w.AwaitStatus("the right time", TimeIsRight)
-			w.Owner = w.Connect(SiteOwner, local.Service)
+			w.Owner = w.Connect(SiteOwner, pki.Service)
 			for _, name := range []string{"old", "year", "new"} {
 				misdated := ahead > envelope.MaxValidity && name != "year" // Keys for a year outlast the jump.
 				if s := Try(w.Owner.PublishedKeys(ctx, name)).In(t); s.Misdated != misdated {

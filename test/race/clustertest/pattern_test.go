@@ -11,8 +11,8 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -86,7 +86,7 @@ func TestReceivingByPattern(t *testing.T) {
 		spec := client.GrantSpec{Subject: "guest", Actions: "manage,receive,ack", Resource: "mixed.>"}
 		_, _, err := admin.New(s.Admin).EnsureGrant(t.Context(), spec)
 		Check(t, err)
-		guest := s.Connect("guest", local.Service)
+		guest := s.Connect("guest", pki.Service)
 		l := ListenTo(t, guest.Subscribe, "mixed.>")
 		if err := NextOf(t, l.Troubles); !errors.Is(err, client.CodeNoKey) {
 			t.Fatal(err)

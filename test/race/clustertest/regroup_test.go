@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -21,7 +22,7 @@ func TestClientsFollowIntoMoreGroups(t *testing.T) { Simulate(t, testClientsFoll
 func testClientsFollowIntoMoreGroups(t *testing.T) {
 	s, ctx := NewSite(t, 1, 1), t.Context()
 	names := s.Sharing(OneInEachGroup("all.", 3)...)
-	lister, sharer := s.Connect(SiteOwner, local.Service), s.Connect(SiteOwner, local.Service)
+	lister, sharer := s.Connect(SiteOwner, pki.Service), s.Connect(SiteOwner, pki.Service)
 	Try(sharer.Fanout(ctx, names, []byte("0"))).In(t)
 	l := ListenTo(t, s.Owner.Subscribe, "all.>")
 	l.Take(3)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -17,11 +17,12 @@ func TestVanishedBlockIsNotLifted(t *testing.T) { Simulate(t, testVanishedBlockI
 
 func testVanishedBlockIsNotLifted(t *testing.T) {
 	s, ctx := NewSite(t, 1, 1), t.Context()
-	ca := tree.CADir(s.Dir)
+	caDir := tree.CADir(s.Dir)
 	renew := func(arg string) renewal.Item {
-		r := renewal.Renewal{CA: ca, Timeout: time.Minute, Say: t.Logf, LoadContext: func() (*client.Context, error) {
+		r := renewal.Renewal{CA: caDir, Timeout: time.Minute, Say: t.Logf}
+		r.LoadContext = func() (*client.Context, error) {
 			return &client.Context{Address: s.Nodes["n1"].Client.Address}, nil
-		}}
+		}
 		return Try(r.Run(ctx, []string{arg})).In(t).Items[0]
 	}
 	time.Sleep(2 * time.Second)
@@ -35,13 +36,13 @@ func testVanishedBlockIsNotLifted(t *testing.T) {
 	}
 
 	// A node claims that the certificate is retired, and the operator undoes that.
-	register := local.OpenRegister(ca)
+	register := ca.OpenRegister(caDir)
 	c := register.Of(SiteOwner)[0]
 	Check(t, register.Learn(c.Certificate, true))
 	if item := renew(c.Copy); item.Renewed || !item.Unconfirmed {
 		t.Errorf("after a false retirement: %+v", item)
 	}
-	if !renew(c.BlockNote(ca)).Renewed || !renew(SiteOwner).Renewed {
+	if !renew(c.BlockNote(caDir)).Renewed || !renew(SiteOwner).Renewed {
 		t.Error("the confirmation does not last")
 	}
 }

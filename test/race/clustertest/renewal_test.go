@@ -10,7 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
@@ -24,15 +24,15 @@ func TestClusterOutlivesItsCertificates(t *testing.T) {
 
 func testClusterOutlivesItsCertificates(t *testing.T) {
 	c := StartCluster(t, 3, 1, func(o *broker.Options) { o.Testing.CertificatesLook = 100 * time.Millisecond })
-	ca := tree.CADir(c.Dir)
-	all, unread := local.Certificates(ca)
+	caDir := tree.CADir(c.Dir)
+	all, unread := ca.Certificates(caDir)
 	if len(unread) > 0 {
 		t.Fatal(unread)
 	}
 	for _, certificate := range all {
-		r, err := certificate.Renew(ca, false, time.Second)
+		r, err := certificate.Renew(caDir, false, time.Second)
 		if err == nil {
-			err = r.Write(ca)
+			err = r.Write(caDir)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -51,12 +51,12 @@ func testClusterOutlivesItsCertificates(t *testing.T) {
 		}
 		c.Running[name] = b
 	}
-	signer, err := pki.Signer(ca)
+	signer, err := pki.Signer(caDir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, certificate := range all {
-		r, err := certificate.Renew(ca, false, 0)
+		r, err := certificate.Renew(caDir, false, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -91,33 +91,33 @@ func TestWhichRenewalsAreTaken(t *testing.T) { Simulate(t, testWhichRenewalsAreT
 
 func testWhichRenewalsAreTaken(t *testing.T) {
 	c := StartCluster(t, 1, 1, nil)
-	ca := tree.CADir(c.Dir)
-	signer, err := pki.Signer(ca)
+	caDir := tree.CADir(c.Dir)
+	signer, err := pki.Signer(caDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	authority, err := pki.LoadAuthority(ca, pki.Client)
+	authority, err := pki.LoadAuthority(caDir, pki.Client)
 	if err != nil {
 		t.Fatal(err)
 	}
-	service := func(name string, lifetime time.Duration) (*pki.Credentials, *local.Certificate) {
+	service := func(name string, lifetime time.Duration) (*pki.Credentials, *ca.Certificate) {
 		t.Helper()
 		files := pki.Files{
-			Cert: TempDir(t) + "/crt", Key: TempDir(t) + "/key", CAs: []string{pki.CertFile(ca, pki.Client)},
+			Cert: TempDir(t) + "/crt", Key: TempDir(t) + "/key", CAs: []string{pki.CertFile(caDir, pki.Client)},
 		}
 		leaf, err := authority.IssueService(name, lifetime)
 		if err == nil {
 			err = leaf.Save(files.Cert, files.Key)
 		}
 		credentials, err2 := pki.LoadCredentials(files)
-		certificate, err3 := local.ReadCertificate(files.Cert)
+		certificate, err3 := ca.ReadCertificate(files.Cert)
 		if err := errors.Join(err, err2, err3); err != nil {
 			t.Fatal(err)
 		}
 		return credentials, &certificate
 	}
-	renewal := func(c *local.Certificate) *wire.CertificatePut {
-		r, err := c.Renew(ca, false, 0)
+	renewal := func(c *ca.Certificate) *wire.CertificatePut {
+		r, err := c.Renew(caDir, false, 0)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/service"
 	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -29,7 +29,7 @@ func newTheftSite(t *testing.T) *theftSite {
 	s, ctx := &theftSite{Site: NewSite(t, 1, 2)}, t.Context()
 	o := service.Operator{Client: s.Admin, CA: tree.CADir(s.Dir), Say: t.Logf}
 	o.Context = Try(client.LoadContext(s.path("admin.toml"))).In(t)
-	Check(t, Try(local.OpenOrganisation(o.CA)).In(t).Enforce())
+	Check(t, Try(ca.OpenOrganisation(o.CA)).In(t).Enforce())
 	add := func(name, partner string) *client.Client {
 		out := service.Output{Path: s.path(name)}
 		Check(t, o.Add(ctx, service.Spec{Name: name, Owns: []string{name}, Sends: []string{partner}, Out: out}))
@@ -116,7 +116,7 @@ func TestRunningPartnerLeavesTheThiefsKey(t *testing.T) {
 func TestUnsignedKeyIsRevokedUnderABlock(t *testing.T) {
 	Simulate(t, func(t *testing.T) {
 		s, ctx := newTheftSite(t), t.Context()
-		ca := tree.CADir(s.Dir)
+		caDir := tree.CADir(s.Dir)
 		f := Try(service.Open(s.path("billing"))).In(t)
 		defer f.Close()
 		rekey := func() [32]byte {
@@ -127,11 +127,11 @@ func TestUnsignedKeyIsRevokedUnderABlock(t *testing.T) {
 		block, _, err := admin.New(s.Admin).Block(ctx, "billing")
 		Check(t, err)
 		time.Sleep(time.Until(block) + time.Second)
-		Check(t, service.Update{File: f}.FromCA(ctx, ca, s.Admin, true))
+		Check(t, service.Update{File: f}.FromCA(ctx, caDir, s.Admin, true))
 		findRevoked := func() [][32]byte {
-			Check(t, service.Update{File: f}.FromCA(ctx, ca, s.Admin, false))
-			signer := Try(local.OpenOrganisation(ca)).In(t)
-			return Try(local.OpenRegister(ca).FindReplacedUnder(block, "billing", signer)).In(t).IdentityKeys
+			Check(t, service.Update{File: f}.FromCA(ctx, caDir, s.Admin, false))
+			signer := Try(ca.OpenOrganisation(caDir)).In(t)
+			return Try(ca.OpenRegister(caDir).FindReplacedUnder(block, "billing", signer)).In(t).IdentityKeys
 		}
 		if slices.Contains(findRevoked(), stolen[2]) {
 			t.Error("the present key is revoked")

@@ -7,7 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/audit"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -17,11 +17,11 @@ func TestWithdrawalBeforeTheUpgradeLasts(t *testing.T) {
 
 func testWithdrawalBeforeTheUpgradeLasts(t *testing.T) {
 	s, ctx := NewSite(t, 1, 1, BelowWithdrawals), t.Context()
-	o := Try(local.CreateOrganisation(TempDir(t))).In(t)
+	o := Try(ca.CreateOrganisation(TempDir(t))).In(t)
 	one, two, back := s.GivesTitle(o, "one"), s.GivesTitle(o, "two"), s.GivesTitle(o, "back")
 	time.Sleep(time.Second)
-	Check(t, admin.New(s.Admin).WithdrawTitles(ctx, local.Encode(one, two, back)))
-	Check(t, admin.New(s.Admin).PutStatements(ctx, local.Encode(back)))
+	Check(t, admin.New(s.Admin).WithdrawTitles(ctx, ca.Encode(one, two, back)))
+	Check(t, admin.New(s.Admin).PutStatements(ctx, ca.Encode(back)))
 	isOther := func(act string) bool { return act != audit.StatementPut }
 	events := func() int {
 		return len(slices.DeleteFunc(s.ActsOf("operator/admin"), isOther))

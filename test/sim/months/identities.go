@@ -12,7 +12,7 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/lifetimes"
@@ -194,7 +194,7 @@ func (r *run) findLostKeys() {
 }
 
 func (r *run) replaceFiles(s *service) error {
-	before, unlisted := local.IssuedFor(r.caDir(), pki.Service, s.Name)
+	before, unlisted := ca.IssuedFor(r.caDir(), pki.Service, s.Name)
 	key, err := envelope.NewIdentity(s.Name)
 	if err = errors.Join(unlisted, err); err != nil {
 		return err
@@ -204,7 +204,7 @@ func (r *run) replaceFiles(s *service) error {
 		files.RemoveAll(s.Dir),
 		files.MkdirAll(filepath.Join(s.Dir, "keyring"), 0o700),
 		client.WriteIdentity(filepath.Join(s.Dir, "identity.key"), key),
-		local.IssueReplacing(r.caDir(), s.Dir, s.Name, pki.Service, 0, replacement),
+		ca.IssueReplacing(r.caDir(), s.Dir, s.Name, pki.Service, 0, replacement),
 		before.Retire(r.caDir()),
 	)
 }
@@ -216,7 +216,7 @@ func (r *run) replaceOrganisationKey() {
 	}
 	r.orgReplaced = true
 	r.world.Logf("replace the organisation's key")
-	_, err := local.ReplaceOrganisationKey(r.caDir(), false, false)
+	_, err := ca.ReplaceOrganisationKey(r.caDir(), false, false)
 	if r.must("replace the organisation's key", err) {
 		r.renew()
 		r.world.Count(orgReplaced)
@@ -252,13 +252,13 @@ func (r *run) withdrawTitle() {
 	s, partner := r.owners[i], r.owners[(i+1)%len(r.owners)]
 	r.earnReceipts(s, partner)
 	r.world.Logf("withdraw the title of %s", s.Name)
-	signer, err := local.OpenOrganisation(r.caDir())
+	signer, err := ca.OpenOrganisation(r.caDir())
 	if !r.must("open the organisation", err) {
 		return
 	}
 	title, err := signer.Registered(&org.Statement{Kind: org.Title, Subject: s.Name, Resource: s.Name + ".>"})
 	if r.must("read a title", err) {
-		r.must("withdraw a title", r.admin().WithdrawTitles(r.ctx, local.Encode(title)))
+		r.must("withdraw a title", r.admin().WithdrawTitles(r.ctx, ca.Encode(title)))
 		r.must("remove a title from the register", signer.Remove(title))
 		s.untitled, s.withdrawn = true, time.Now()
 		r.collectReceiptsOf(partner)

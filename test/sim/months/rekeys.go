@@ -6,7 +6,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	services "github.com/sealmq/sealmq/manage/service"
 	"github.com/sealmq/sealmq/test/sim/lifetimes"
 	"github.com/sealmq/sealmq/test/sim/world"
@@ -119,7 +119,7 @@ func (s *service) noteRevocation() {
 }
 
 func (r *run) signName(s *service) error {
-	signer, err := local.OpenOrganisation(r.caDir())
+	signer, err := ca.OpenOrganisation(r.caDir())
 	if err != nil {
 		return err
 	}
@@ -127,5 +127,5 @@ func (r *run) signName(s *service) error {
 	if err != nil {
 		return err
 	}
-	return r.admin().PutStatements(r.ctx, local.Encode(signed))
+	return r.admin().PutStatements(r.ctx, ca.Encode(signed))
 }

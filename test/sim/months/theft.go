@@ -15,7 +15,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	services "github.com/sealmq/sealmq/manage/service"
 	"github.com/sealmq/sealmq/test/sim/lifetimes"
 	"github.com/sealmq/sealmq/test/sim/world"
@@ -52,7 +52,7 @@ func (r *run) remedyTheft(s *service) bool {
 	if r.chance(60) {
 		r.world.Logf("unblock %s", s.Name)
 		_, err := r.admin().Unblock(r.ctx, s.Name)
-		r.must("unblock "+s.Name, errors.Join(err, local.OpenRegister(r.caDir()).NoteUnblock(s.Name)))
+		r.must("unblock "+s.Name, errors.Join(err, ca.OpenRegister(r.caDir()).NoteUnblock(s.Name)))
 		r.countIf(r.checkStolenFile(s), stolenRefused)
 	}
 	return r.ctx.Err() == nil
@@ -100,7 +100,7 @@ func (r *run) declareStolen(s *service) {
 // replaceUnderBlock blocks a service, and then replaces its keys one by one.
 func (r *run) replaceUnderBlock(s *service) {
 	before, _, err := r.admin().Block(r.ctx, s.Name)
-	r.must("block "+s.Name, errors.Join(err, local.OpenRegister(r.caDir()).NoteBlock(s.Name, before)))
+	r.must("block "+s.Name, errors.Join(err, ca.OpenRegister(r.caDir()).NoteBlock(s.Name, before)))
 	r.settle()
 	r.updateFile(s, true)
 	r.rekey(s)

@@ -10,7 +10,6 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/test/sim/world"
 )
 
@@ -100,7 +99,7 @@ const staleRights = 12 * time.Second
 func (t *turn) allowGuest() bool {
 	a := &t.operator.access
 	if t.world.Identity(guestName) == nil {
-		if _, err := t.world.NewIdentity(guestName, local.Service); !t.must("creating the guest", err) {
+		if _, err := t.world.NewIdentity(guestName, pki.Service); !t.must("creating the guest", err) {
 			return false
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/internal/sys/network"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/world"
@@ -33,10 +33,10 @@ var caKinds = []pki.Kind{pki.Client, pki.Peer, pki.Operator}
 
 // renewal returns one run of "sealmq renew" with the CAs in a directory. The operator first confirms that the guest's
 // last block may have ended, by an unblock or a restore. The run notes it again if the cluster still has it.
-func (t *turn) renewal(ca string) *renewal.Renewal {
-	t.must("confirming an unblock", local.OpenRegister(ca).NoteUnblock(guestName))
+func (t *turn) renewal(caDir string) *renewal.Renewal {
+	t.must("confirming an unblock", ca.OpenRegister(caDir).NoteUnblock(guestName))
 	return &renewal.Renewal{
-		CA: ca, Timeout: commandTimeout,
+		CA: caDir, Timeout: commandTimeout,
 		Say:         func(format string, args ...any) { t.world.Logf("operator: renew: "+format, args...) },
 		LoadContext: func() (*client.Context, error) { return client.LoadContext(tree.ContextFile(t.world.Dir)) },
 	}
@@ -81,16 +81,16 @@ func (t *turn) renewByName() {
 // services. Those then have to fetch their renewals, and a service does so only when its certificate is about to
 // expire.
 func (t *turn) renewDue() {
-	ca, since := tree.CADir(t.world.Dir), time.Now().Truncate(time.Second)
-	before, _ := local.Certificates(ca)
+	caDir, since := tree.CADir(t.world.Dir), time.Now().Truncate(time.Second)
+	before, _ := ca.Certificates(caDir)
 	due := func(name string) bool {
-		return slices.ContainsFunc(before, func(c local.Certificate) bool {
+		return slices.ContainsFunc(before, func(c ca.Certificate) bool {
 			return c.Name.ID == name && len(c.Files) > 0 && c.Due(since)
 		})
 	}
 	remote := t.chance(50)
 	// A blocked certificate is not renewed, so the guest's would expire.
-	if t.operator.access.blocked && !t.allowGuest() || remote && !t.renewRemotely() || !remote && !t.renew(ca) {
+	if t.operator.access.blocked && !t.allowGuest() || remote && !t.renewRemotely() || !remote && !t.renew(caDir) {
 		return
 	}
 	for _, n := range t.world.Nodes() {
@@ -106,15 +106,15 @@ func (t *turn) renewDue() {
 // renewRemotely runs "sealmq renew" with a copy of the CA directory, and then copies the operator's certificate to its
 // identity, as the documentation says.
 func (t *turn) renewRemotely(names ...string) bool {
-	ca, machine := tree.CADir(t.world.Dir), t.scratchPath("ca-machine")
+	caDir, machine := tree.CADir(t.world.Dir), t.scratchPath("ca-machine")
 	defer files.RemoveAll(machine)
-	if !t.must("copying the CAs", copyTree(ca, tree.CADir(machine))) || !t.renew(tree.CADir(machine), names...) ||
-		!t.must("copying the CAs back", copyTree(tree.CADir(machine), ca)) {
+	if !t.must("copying the CAs", copyTree(caDir, tree.CADir(machine))) || !t.renew(tree.CADir(machine), names...) ||
+		!t.must("copying the CAs back", copyTree(tree.CADir(machine), caDir)) {
 		return false
 	}
-	all, _ := local.Certificates(ca)
+	all, _ := ca.Certificates(caDir)
 	for _, c := range all {
-		if c.Name.Role == pki.Human && c.Behind && !t.must("copying a certificate", c.Again().Write(ca)) {
+		if c.Name.Role == pki.Human && c.Behind && !t.must("copying a certificate", c.Again().Write(caDir)) {
 			return false
 		}
 	}
@@ -222,15 +222,15 @@ func (t *turn) checkPresented(s *service, since time.Time) {
 // replaceCAs performs the next step of "Replace the CAs" in docs/operating/keys.md, so that other operations
 // and faults happen between the steps.
 func (t *turn) replaceCAs() {
-	ca := tree.CADir(t.world.Dir)
-	all, err := pki.AuthoritiesIn(ca, pki.Client)
+	caDir := tree.CADir(t.world.Dir)
+	all, err := pki.AuthoritiesIn(caDir, pki.Client)
 	switch {
 	case !t.must("reading the CAs", err):
 	case len(all) == 1:
-		t.changeCAs("authority new", func() error { return local.AddAuthorities(ca) })
+		t.changeCAs("authority new", func() error { return ca.AddAuthorities(caDir) })
 	case slices.ContainsFunc(all, func(a pki.AuthorityInfo) bool { return a.State == pki.Next }):
 		if t.awaitTrusted(2) {
-			t.changeCAs("authority switch", func() error { return local.SwitchAuthorities(ca) })
+			t.changeCAs("authority switch", func() error { return ca.SwitchAuthorities(caDir) })
 			t.renewAll()
 		}
 	default:

@@ -11,8 +11,10 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
@@ -84,7 +86,7 @@ func (w *World) replaceOperator() error {
 	id := w.Identity(adminName)
 	return errors.Join(
 		files.Remove(filepath.Join(id.Dir, "client.crt")), files.Remove(filepath.Join(id.Dir, "client.key")),
-		local.Issue(tree.CADir(w.Dir), id.Dir, id.Name, local.Operator, 0),
+		ca.Issue(tree.CADir(w.Dir), id.Dir, id.Name, pki.Human, 0),
 	)
 }
 

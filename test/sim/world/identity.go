@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/rekey"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
@@ -31,14 +31,14 @@ type Identity struct {
 }
 
 // NewIdentity creates the files of an identity. It adds no grants.
-func (w *World) NewIdentity(name string, role local.Role) (*Identity, error) {
+func (w *World) NewIdentity(name string, role pki.Role) (*Identity, error) {
 	return w.NewTemporaryIdentity(name, role, 0)
 }
 
 // NewTemporaryIdentity is like [World.NewIdentity], with a lifetime for the certificate. 0 selects the default.
-func (w *World) NewTemporaryIdentity(name string, role local.Role, lifetime time.Duration) (*Identity, error) {
+func (w *World) NewTemporaryIdentity(name string, role pki.Role, lifetime time.Duration) (*Identity, error) {
 	id := &Identity{Name: name, Dir: tree.IdentityDir(w.Dir, name), world: w, host: w.network.NewHost()}
-	id.packed = w.Credentials && role == local.Service
+	id.packed = w.Credentials && role == pki.Service
 	err := errors.Join(
 		files.MkdirAll(filepath.Join(id.Dir, "keyring"), 0o700),
 		harness.CreateIdentity(w.Dir, name, role, lifetime),

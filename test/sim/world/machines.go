@@ -8,6 +8,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
@@ -109,9 +110,9 @@ func (n *Node) Gone() bool { return !slices.Contains(n.world.Nodes(), n) }
 // Retire does what "sealmq node rm" does to the operator's files when a node is removed.
 func (n *Node) Retire() error {
 	n.GiveUp()
-	ca := tree.CADir(n.world.Dir)
-	copies, err := local.IssuedFor(ca, pki.Node, n.Name)
-	return errors.Join(err, copies.Retire(ca), n.world.updateContext())
+	caDir := tree.CADir(n.world.Dir)
+	copies, err := ca.IssuedFor(caDir, pki.Node, n.Name)
+	return errors.Join(err, copies.Retire(caDir), n.world.updateContext())
 }
 
 // Revive lets the supervisor start a node again that has exited for good.

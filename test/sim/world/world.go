@@ -26,6 +26,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
@@ -145,7 +146,7 @@ func (w *World) populate() error {
 			return err
 		}
 	}
-	_, err := w.NewIdentity(adminName, local.Operator)
+	_, err := w.NewIdentity(adminName, pki.Human)
 	return errors.Join(err, w.writeContext(), files.MkdirAll(w.Scratch, 0o700))
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 )
 
 const blockHelp = `Revokes the access of a service immediately on all nodes, regardless of its grants and
@@ -48,26 +48,26 @@ func NewBlockCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-// block blocks a principal, and calls show with the result. ca is the value of --ca, if the command has that flag.
-func block(ctx context.Context, a *cli.App, c *client.Client, name, ca string, show func(api.Document) error) error {
-	tryRevokeMissed(ctx, a, c, ca, name)
+// block blocks a principal, and calls show with the result. caDir is the value of --ca, if the command has that flag.
+func block(ctx context.Context, a *cli.App, c *client.Client, name, caDir string, show func(api.Document) error) error {
+	tryRevokeMissed(ctx, a, c, caDir, name)
 	b := a.Access(c).PlanBlock(ctx, name)
 	d, err := b.Run(ctx)
 	if err != nil {
 		return err
 	}
-	noteHere(a, ca, func(r *local.Register) error { return r.NoteBlock(name, time.Time(d.Before)) })
+	noteHere(a, caDir, func(r *ca.Register) error { return r.NoteBlock(name, time.Time(d.Before)) })
 	if err := show(d); err != nil {
 		return err
 	}
-	tryNoteBlockedKeys(ctx, a, c, ca, name, time.Time(d.Before))
+	tryNoteBlockedKeys(ctx, a, c, caDir, name, time.Time(d.Before))
 	return b.CheckComplete(d)
 }
 
 // noteHere changes the register if the CAs are on this machine, so that renewals need no node's word for the change.
-func noteHere(a *cli.App, ca string, note func(*local.Register) error) {
-	if ca, err := a.CADir(ca); err == nil && hasCAs(ca) {
-		if err := note(local.OpenRegister(ca)); err != nil {
+func noteHere(a *cli.App, caDir string, note func(*ca.Register) error) {
+	if caDir, err := a.CADir(caDir); err == nil && hasCAs(caDir) {
+		if err := note(ca.OpenRegister(caDir)); err != nil {
 			a.Out.Line("warning: could not note the change beside the CAs: " + err.Error())
 		}
 	}
@@ -102,7 +102,7 @@ certificates as "unconfirmed" until you confirm the unblock there.`,
 			if err := a.Access(c).Unblock(ctx, args[0]); err != nil {
 				return err
 			}
-			noteHere(a, "", func(r *local.Register) error { return r.NoteUnblock(args[0]) })
+			noteHere(a, "", func(r *ca.Register) error { return r.NoteUnblock(args[0]) })
 			return a.Out.Document(api.DoneOf("unblocked", args[0]))
 		}),
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
 )
 
@@ -160,10 +160,10 @@ func NewAuthorityCommand(a *cli.App, restore *cobra.Command) *cobra.Command {
 		"do not check that the nodes have their new certificates")
 	finish.Flags().BoolVar(&s.force, "force", false, "finish even if services still use certificates from the old CAs")
 	c := cli.Group("authority", "Rotate the certificate authorities (CAs) of a cluster", authorityHelp, s.list(),
-		s.step("new", "Create new CAs, without signing with them yet", "", local.AddAuthorities),
+		s.step("new", "Create new CAs, without signing with them yet", "", ca.AddAuthorities),
 		s.step("switch", "Start signing certificates with the new CAs",
 			"after this step, nodes and clients that do not have the new certificate files from ca/ cannot connect",
-			local.SwitchAuthorities),
+			ca.SwitchAuthorities),
 		finish, restore)
 	c.PersistentFlags().StringVar(&s.ca, "ca", "",
 		"`DIR` with the cluster's CAs (default: next to the context file)")
@@ -190,12 +190,12 @@ func (s *succession) list() *cobra.Command {
 	}
 }
 
-func (s *succession) show(ca string) error {
+func (s *succession) show(caDir string) error {
 	d := api.AuthorityList{Kind: "AuthorityList", Items: []api.AuthorityItem{}}
 	for _, kind := range []pki.Kind{pki.Client, pki.Peer, pki.Operator} {
-		all, err := pki.AuthoritiesIn(ca, kind)
+		all, err := pki.AuthoritiesIn(caDir, kind)
 		if err != nil {
-			return local.NoAuthority(ca, local.Service, err)
+			return ca.NoAuthority(caDir, pki.Service, err)
 		}
 		for _, a := range all {
 			d.Items = append(d.Items,
@@ -211,21 +211,21 @@ func (s *succession) finish(ca string) error {
 }
 
 // step returns a command for one step of the succession. If it has a risk, it asks to confirm that.
-func (s *succession) step(use, short, risk string, do func(ca string) error) *cobra.Command {
+func (s *succession) step(use, short, risk string, do func(caDir string) error) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			ca, err := s.CADir(s.ca)
+			caDir, err := s.CADir(s.ca)
 			if err != nil {
 				return err
 			}
 			if risk != "" && !s.Yes {
 				return fail.Usage("%s: add --yes to confirm", risk)
 			}
-			if _, err := os.Stat(pki.KeyFile(ca, pki.Client)); err != nil {
-				return local.NoAuthority(ca, local.Service, err)
+			if _, err := os.Stat(pki.KeyFile(caDir, pki.Client)); err != nil {
+				return ca.NoAuthority(caDir, pki.Service, err)
 			}
-			err = do(ca)
+			err = do(caDir)
 			if errors.As(err, new(*pki.FileError)) { // it is not the time for this step
 				return fail.Usage("%v", err)
 			}
@@ -233,8 +233,8 @@ func (s *succession) step(use, short, risk string, do func(ca string) error) *co
 				return err
 			}
 			s.Out.Say("the recovery kit and every off-site copy of ca/ are outdated now. Replace them: "+
-				"sealmq backup kit --ca %s --out FILE", ca)
-			return s.show(ca)
+				"sealmq backup kit --ca %s --out FILE", caDir)
+			return s.show(caDir)
 		},
 	}
 }

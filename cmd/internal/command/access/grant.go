@@ -16,8 +16,8 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/access"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/wire"
@@ -113,21 +113,21 @@ func proposeGrant(subject string, actions wire.Actions, resource string) access.
 }
 
 // signerHere returns the organisation beside the context's CAs, or nil if there is none or it cannot be read.
-func signerHere(a *cli.App) *local.Organisation {
-	ca, err := a.CADir("")
+func signerHere(a *cli.App) *ca.Organisation {
+	caDir, err := a.CADir("")
 	if err != nil {
 		return nil
 	}
-	signer, _ := local.OpenOrganisation(ca)
+	signer, _ := ca.OpenOrganisation(caDir)
 	return signer
 }
 
 // signTitle signs the title for a grant that was made, or says how to. subject and resource are what the user has
 // typed, never what the cluster has answered.
 func signTitle(ctx context.Context, a *cli.App, c *client.Client, subject, resource string) {
-	ca, _ := a.CADir("")
-	signer, err := local.OpenOrganisation(ca)
-	if _, noCAs := os.Stat(pki.KeyFile(ca, pki.Client)); signer == nil && err == nil && noCAs == nil {
+	caDir, _ := a.CADir("")
+	signer, err := ca.OpenOrganisation(caDir)
+	if _, noCAs := os.Stat(pki.KeyFile(caDir, pki.Client)); signer == nil && err == nil && noCAs == nil {
 		return // The cluster has no organisation.
 	}
 	if signer.CanSign() {
@@ -149,7 +149,7 @@ func signTitle(ctx context.Context, a *cli.App, c *client.Client, subject, resou
 
 // uploadSoon uploads statements. While nothing is refused for lack of them, it does not wait long for a new cluster
 // whose nodes are not all up yet.
-func uploadSoon(ctx context.Context, c *client.Client, signer *local.Organisation, statements [][]byte) error {
+func uploadSoon(ctx context.Context, c *client.Client, signer *ca.Organisation, statements [][]byte) error {
 	if signer.Enforced.IsZero() {
 		var stop context.CancelFunc
 		ctx, stop = context.WithTimeout(ctx, 3*time.Second)
@@ -164,7 +164,7 @@ func warnNoService(a *cli.App, name string) {
 	if err != nil || pki.CheckID(name) != nil {
 		return
 	}
-	c, err := local.ReadCertificate(filepath.Join(ctx.IdentityDir(name), "client.crt"))
+	c, err := ca.ReadCertificate(filepath.Join(ctx.IdentityDir(name), "client.crt"))
 	if err == nil {
 		a.Access(nil).WarnNoService(name, c.Name.Principal())
 	}

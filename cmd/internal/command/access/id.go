@@ -17,8 +17,8 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/rekey"
@@ -101,19 +101,19 @@ func (i *idCommand) create() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		ca := i.authorityDir(ctx)
+		caDir := i.authorityDir(ctx)
 		role, err := roles.chosen()
 		if err != nil {
 			return err
 		}
-		if replace && (ctx == nil || ca == "" || role != local.Service) {
+		if replace && (ctx == nil || caDir == "" || role != pki.Service) {
 			return fail.Usage("--replace works only for services, and requires a context and the cluster's CAs")
 		}
-		if role != local.Service && ca == "" {
+		if role != pki.Service && caDir == "" {
 			return fail.Usage("--%s requires the cluster's CAs: add --ca DIR", role)
 		}
-		if role == local.Service && ca != "" {
-			if _, err := local.OpenRegister(ca).PrepareIssue(); err != nil {
+		if role == pki.Service && caDir != "" {
+			if _, err := ca.OpenRegister(caDir).PrepareIssue(); err != nil {
 				return err
 			}
 		}
@@ -123,34 +123,34 @@ func (i *idCommand) create() *cobra.Command {
 		case missing == nil:
 		case replace:
 			err = replacing.confirm(cmd.Context())
-		case role == local.Service && ca != "":
-			taken, err = confirmSecondIdentity(cmd.Context(), i.App, ca, name)
+		case role == pki.Service && caDir != "":
+			taken, err = confirmSecondIdentity(cmd.Context(), i.App, caDir, name)
 		}
 		if err != nil {
 			return err
 		}
-		var before local.Copies
+		var before ca.Copies
 		var plan renewal.Replacement
 		if replace {
-			plan = renewal.PlanReplacement(ca, name)
-			if before, err = local.IssuedFor(ca, role, name); err != nil {
+			plan = renewal.PlanReplacement(caDir, name)
+			if before, err = ca.IssuedFor(caDir, role, name); err != nil {
 				return err
 			}
 		}
 		order := certificateOrder{
-			name: name, role: role, ca: ca, lifetime: time.Duration(life), unattended: *unattended, replace: replace,
+			name: name, role: role, ca: caDir, lifetime: time.Duration(life), unattended: *unattended, replace: replace,
 		}
 		id, err := provision.MakeIdentity(dir, name, order.writeFiles)
 		if err != nil {
 			return orgError(err)
 		}
-		if signer, _ := local.OpenOrganisation(ca); ca != "" && role == local.Service && !taken {
+		if signer, _ := ca.OpenOrganisation(caDir); caDir != "" && role == pki.Service && !taken {
 			warnUnsigned(i.App, signer, name, id.PublicKey())
 		}
 		d := api.IdentityOf(name, id.PublicKey())
 		d.Request = string(order.request)
-		if ca != "" && i.ca == "" && i.dir != "" {
-			i.Out.Say("signed by the CA in %s, next to the context file; use --ca to select another CA", ca)
+		if caDir != "" && i.ca == "" && i.dir != "" {
+			i.Out.Say("signed by the CA in %s, next to the context file; use --ca to select another CA", caDir)
 		}
 		if order.request != nil {
 			i.Out.Say("sign this request with `sealmq id sign`, and save the certificate as %s",
@@ -159,10 +159,10 @@ func (i *idCommand) create() *cobra.Command {
 		if replace {
 			i.Out.Say("the new identity has no pins and trusts no other organisation. If the lost one did, repeat " +
 				"sealmq trust add and sealmq trust org add")
-			if err := before.Retire(ca); err != nil {
+			if err := before.Retire(caDir); err != nil {
 				return err
 			}
-			finishReplacement(cmd.Context(), i.App, ca, plan)
+			finishReplacement(cmd.Context(), i.App, caDir, plan)
 			if d.Reclaimed, err = replacing.reclaimMailboxes(cmd.Context()); err != nil {
 				return fail.WithHint(err,
 					"the identity was created. When the cluster is up, take over the mailboxes: sealmq --as %s "+
@@ -177,7 +177,7 @@ func (i *idCommand) create() *cobra.Command {
 // certificateOrder describes the certificate of a new identity.
 type certificateOrder struct {
 	name                string
-	role                local.Role
+	role                pki.Role
 	ca                  string // empty if the CAs are elsewhere
 	lifetime            time.Duration
 	unattended, replace bool
@@ -191,15 +191,15 @@ func (o *certificateOrder) writeFiles(dir string) error {
 	if err != nil {
 		return err
 	}
-	if o.unattended && o.role != local.Service { // A service needs no mark.
-		return local.NoAuthority(o.ca, o.role, local.IssueUnattended(o.ca, dir, o.name, o.role, o.lifetime))
+	if o.unattended && o.role != pki.Service { // A service needs no mark.
+		return ca.NoAuthority(o.ca, o.role, ca.IssueUnattended(o.ca, dir, o.name, o.role, o.lifetime))
 	}
 	if o.ca != "" {
 		var r pki.Replacement
 		if o.replace {
 			r = pki.Replacement{Key: public, Millis: time.Now().UnixMilli()}
 		}
-		return local.NoAuthority(o.ca, o.role, local.IssueReplacing(o.ca, dir, o.name, o.role, o.lifetime, r))
+		return ca.NoAuthority(o.ca, o.role, ca.IssueReplacing(o.ca, dir, o.name, o.role, o.lifetime, r))
 	}
 	var key []byte
 	if o.request, key, err = pki.NewRequest(o.name, org.RequestUnit(public)); err != nil {
@@ -490,12 +490,12 @@ func (i *idCommand) signSuccessor(ctx context.Context, dir string, id *envelope.
 		// Only a successor of the signed key is signed. Another identity may have the same name.
 		signed, _ := signer.Name(id.Name())
 		if l, _ := lineage.Verify(id.Lineage(), id.PublicKey()); signed != nil && l.Since(signed.Key) != nil {
-			if ca, _ := a.CADir(""); hasCAs(ca) {
-				defer finishReplacement(ctx, i.App, ca, renewal.PlanReplacement(ca, id.Name()))
+			if caDir, _ := a.CADir(""); hasCAs(caDir) {
+				defer finishReplacement(ctx, i.App, caDir, renewal.PlanReplacement(caDir, id.Name()))
 			}
 			if signed, err = signer.SignName(id.Name(), id.PublicKey(), signed.Until.Sub(signed.Issued)); err == nil {
 				err = a.With(ctx, func(ctx context.Context, c *client.Client) error {
-					return uploadSoon(ctx, c, signer, local.Encode(signed))
+					return uploadSoon(ctx, c, signer, ca.Encode(signed))
 				})
 			}
 			if err == nil {

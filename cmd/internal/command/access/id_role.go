@@ -3,8 +3,8 @@ package access
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 )
 
 // roleFlags are the flags that choose the role of a new identity.
@@ -18,18 +18,18 @@ func (f *roleFlags) addTo(c *cobra.Command) {
 	c.Flags().BoolVar(&f.verifier, "verifier", false, "create a viewer that can also record verifications of backups")
 }
 
-func (f *roleFlags) chosen() (local.Role, error) {
+func (f *roleFlags) chosen() (pki.Role, error) {
 	switch *f {
 	case roleFlags{}:
-		return local.Service, nil
+		return pki.Service, nil
 	case roleFlags{operator: true}:
-		return local.Operator, nil
+		return pki.Human, nil
 	case roleFlags{viewer: true}:
-		return local.Viewer, nil
+		return pki.Viewer, nil
 	case roleFlags{verifier: true}:
-		return local.Verifier, nil
+		return pki.Verifier, nil
 	case roleFlags{monitor: true}:
-		return local.Monitor, nil
+		return pki.Monitor, nil
 	}
 	return "", fail.Usage("--verifier, --viewer, --operator and --monitor cannot be combined")
 }

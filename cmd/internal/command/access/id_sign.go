@@ -14,8 +14,8 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -40,8 +40,8 @@ type requestSigner struct {
 	life                          lifetime
 
 	authority    *pki.Authority
-	organisation *local.Organisation // may be nil
-	issued       *local.Register
+	organisation *ca.Organisation // may be nil
+	issued       *ca.Register
 	replacement  [32]byte
 	batch        map[string]string // the TLS key of each name that this run has signed
 }
@@ -82,7 +82,7 @@ func (s *requestSigner) open() (err error) {
 		return err
 	}
 	s.authority, err = pki.LoadAuthority(s.ca, pki.Client)
-	if err := local.NoAuthority(s.ca, local.Service, err); err != nil {
+	if err := ca.NoAuthority(s.ca, pki.Service, err); err != nil {
 		return err
 	}
 	if s.replace != "" {
@@ -91,7 +91,7 @@ func (s *requestSigner) open() (err error) {
 		}
 		s.authority = s.authority.Replacing(pki.Replacement{Key: s.replacement, Millis: time.Now().UnixMilli()})
 	}
-	s.issued = local.OpenRegister(s.ca)
+	s.issued = ca.OpenRegister(s.ca)
 	s.organisation, err = s.issued.PrepareIssue()
 	return err
 }
@@ -180,8 +180,8 @@ func (s *requestSigner) sign(text []byte) (certificate []byte, name string, err 
 		return nil, "", fail.Usage("%v", err)
 	}
 	name, tlsKey := request.Subject.CommonName, string(request.RawSubjectPublicKeyInfo)
-	before := slices.DeleteFunc(slices.Clone(s.issued.Of(name)), func(c *local.Certificate) bool { return c.Retired })
-	sameKey := func(c *local.Certificate) bool { return string(c.PublicKey()) == tlsKey }
+	before := slices.DeleteFunc(slices.Clone(s.issued.Of(name)), func(c *ca.Certificate) bool { return c.Retired })
+	sameKey := func(c *ca.Certificate) bool { return string(c.PublicKey()) == tlsKey }
 	switch earlier, again := s.batch[name]; {
 	case s.name != "" && s.name != name:
 		return nil, "", fail.Usage("the request is for %q, not for %q: no certificate was issued", name, s.name)
@@ -204,11 +204,11 @@ func (s *requestSigner) sign(text []byte) (certificate []byte, name string, err 
 	}
 	s.batch[name] = tlsKey
 	warnUnsigned(s.App, s.organisation, name, key)
-	return certificate, name, local.KeepIssued(s.ca, certificate)
+	return certificate, name, ca.KeepIssued(s.ca, certificate)
 }
 
 // warnUnsigned says so if an organisation, which may be nil, has not signed the key of a service. key may be zero.
-func warnUnsigned(a *cli.App, o *local.Organisation, name string, key [32]byte) {
+func warnUnsigned(a *cli.App, o *ca.Organisation, name string, key [32]byte) {
 	if o == nil {
 		return
 	}

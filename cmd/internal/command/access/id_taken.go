@@ -4,14 +4,14 @@ import (
 	"context"
 
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 )
 
 // confirmSecondIdentity warns if the CAs have issued a certificate to a service of this name, and reports whether they
 // have. It asks only on a terminal, because scripts rely on the exit code.
-func confirmSecondIdentity(ctx context.Context, a *cli.App, ca, name string) (taken bool, err error) {
-	if len(local.OpenRegister(ca).Of(name)) == 0 {
+func confirmSecondIdentity(ctx context.Context, a *cli.App, caDir, name string) (taken bool, err error) {
+	if len(ca.OpenRegister(caDir).Of(name)) == 0 {
 		return false, nil
 	}
 	a.Out.Line("warning: the name " + name + " is in use, and a second identity cannot open that service's messages. " +

@@ -20,9 +20,9 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/access"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
@@ -76,11 +76,11 @@ type orgCommand struct {
 }
 
 // open returns the organisation in the directory.
-func (o *orgCommand) open() (found *local.Organisation, err error) {
+func (o *orgCommand) open() (found *ca.Organisation, err error) {
 	if o.ca, err = o.CADir(o.ca); err != nil {
 		return nil, err
 	}
-	if found, err = local.OpenOrganisation(o.ca); found == nil && err == nil {
+	if found, err = ca.OpenOrganisation(o.ca); found == nil && err == nil {
 		err = fail.NotFound("pass its directory with --ca DIR. If there has never been one: sealmq org init",
 			"there is no organisation in %s", o.ca)
 	}
@@ -88,7 +88,7 @@ func (o *orgCommand) open() (found *local.Organisation, err error) {
 }
 
 // with returns a command that needs the organisation.
-func (o *orgCommand) with(c *cobra.Command, run func(context.Context, *local.Organisation, []string) error,
+func (o *orgCommand) with(c *cobra.Command, run func(context.Context, *ca.Organisation, []string) error,
 ) *cobra.Command {
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		found, err := o.open()
@@ -102,9 +102,9 @@ func (o *orgCommand) with(c *cobra.Command, run func(context.Context, *local.Org
 
 func orgError(err error) error {
 	switch {
-	case errors.Is(err, local.ErrNoOrgKey):
+	case errors.Is(err, ca.ErrNoOrgKey):
 		return fail.NotFound("run the command where the key is, or pass its directory with --ca DIR", "%v", err)
-	case errors.As(err, new(*local.NestedError)):
+	case errors.As(err, new(*ca.NestedError)):
 		return fail.WithHint(fail.Usage("%v", err), "choose a name that lies below no other")
 	}
 	return err
@@ -137,7 +137,7 @@ func (o *orgCommand) init() *cobra.Command {
 		if o.ca, err = o.CADir(o.ca); err != nil {
 			return err
 		}
-		var found *local.Organisation
+		var found *ca.Organisation
 		switch {
 		case (lost || again) && !replace:
 			return fail.Usage("--lost and --again require --replace")
@@ -145,14 +145,14 @@ func (o *orgCommand) init() *cobra.Command {
 			return fail.Usage("every service will need a new certificate: add --yes to confirm")
 		case replace:
 			if lost {
-				if err := local.OpenRegister(o.ca).RecallOrganisation(); err != nil {
+				if err := ca.OpenRegister(o.ca).RecallOrganisation(); err != nil {
 					return err
 				}
 			}
-			found, err = local.ReplaceOrganisationKey(o.ca, lost, again)
-			if errors.Is(err, local.ErrNoOrgKey) {
+			found, err = ca.ReplaceOrganisationKey(o.ca, lost, again)
+			if errors.Is(err, ca.ErrNoOrgKey) {
 				return fail.NotFound("run the command where the key is. If it is lost, add --lost", "%v", err)
-			} else if errors.Is(err, local.ErrReplacedBefore) {
+			} else if errors.Is(err, ca.ErrReplacedBefore) {
 				return fail.WithHint(fail.Usage("%v", err), "to finish the last replacement, run: sealmq org init\n"+
 					"if all services and partners have the present key, also in read-only files, add --again")
 			} else if found == nil && err == nil {
@@ -164,19 +164,19 @@ func (o *orgCommand) init() *cobra.Command {
 			return fail.NotFound("run this where the CAs are, or pass their directory with --ca DIR",
 				"there are no CAs in %s", o.ca)
 		default:
-			found, err = local.OpenOrganisation(o.ca)
-			if found == nil && (err == nil || errors.Is(err, local.ErrNoOrgRules)) {
+			found, err = ca.OpenOrganisation(o.ca)
+			if found == nil && (err == nil || errors.Is(err, ca.ErrNoOrgRules)) {
 				found, err = o.create(cmd.Context(), err != nil)
 			}
 		}
 		if err == nil {
-			err = found.KeepEnforcing(local.OpenRegister(o.ca))
+			err = found.KeepEnforcing(ca.OpenRegister(o.ca))
 		}
 		if err != nil {
 			return err
 		}
 		if found.CanSign() {
-			signed, err := found.SignLocal(local.OpenRegister(o.ca))
+			signed, err := found.SignLocal(ca.OpenRegister(o.ca))
 			if err != nil {
 				return orgError(err)
 			}
@@ -205,23 +205,23 @@ func (o *orgCommand) init() *cobra.Command {
 }
 
 // create refuses to give a cluster a second organisation. hasFiles says that only the public file is missing.
-func (o *orgCommand) create(ctx context.Context, hasFiles bool) (*local.Organisation, error) {
+func (o *orgCommand) create(ctx context.Context, hasFiles bool) (*ca.Organisation, error) {
 	if !hasCAs(o.ca) {
-		return local.CreateOrganisation(o.ca)
+		return ca.CreateOrganisation(o.ca)
 	}
-	if err := local.OpenRegister(o.ca).CheckCreation(); err != nil {
+	if err := ca.OpenRegister(o.ca).CheckCreation(); err != nil {
 		return nil, fail.Usage("%v", err)
 	}
 	if !hasFiles && !o.offline {
 		// The renewals that follow report a cluster that does not answer.
 		if names, err := o.survey(ctx, nil); err == nil && names != nil && names.Key != [32]byte{} {
-			return nil, fail.Usage("the cluster already has an organisation. %s", local.CopyOrganisation)
+			return nil, fail.Usage("the cluster already has an organisation. %s", ca.CopyOrganisation)
 		}
 	}
-	return local.CreateOrganisation(o.ca)
+	return ca.CreateOrganisation(o.ca)
 }
 
-func (o *orgCommand) describe(found *local.Organisation) api.Organisation {
+func (o *orgCommand) describe(found *ca.Organisation) api.Organisation {
 	d := api.OrganisationOf(found.Signer.Key, found.Enforced)
 	d.HasCAs = hasCAs(o.ca)
 	return d
@@ -233,9 +233,9 @@ func hasCAs(dir string) bool {
 }
 
 // spread renews the certificates that lack the organisation's key or its enforcement, and uploads the register.
-func (o *orgCommand) spread(ctx context.Context, found *local.Organisation) error {
+func (o *orgCommand) spread(ctx context.Context, found *ca.Organisation) error {
 	if !hasCAs(o.ca) {
-		valid, _, err := found.Renew(local.OpenRegister(o.ca))
+		valid, _, err := found.Renew(ca.OpenRegister(o.ca))
 		if err != nil {
 			return err
 		}
@@ -255,12 +255,12 @@ func (o *orgCommand) spread(ctx context.Context, found *local.Organisation) erro
 }
 
 // uploadRegister uploads the valid statements, and all others as past ones.
-func (o *orgCommand) uploadRegister(ctx context.Context, found *local.Organisation, valid []*org.Statement) error {
+func (o *orgCommand) uploadRegister(ctx context.Context, found *ca.Organisation, valid []*org.Statement) error {
 	withdrawn := new(admin.WithdrawnError)
 	if len(valid) > 0 {
 		valid = o.withoutBlocked(ctx, valid)
 		err := o.upload(ctx, func(ctx context.Context, c *client.Client) error {
-			if err := admin.New(c).PutStatements(ctx, local.Encode(valid...)); !errors.As(err, &withdrawn) {
+			if err := admin.New(c).PutStatements(ctx, ca.Encode(valid...)); !errors.As(err, &withdrawn) {
 				return err
 			}
 			return nil
@@ -272,7 +272,7 @@ func (o *orgCommand) uploadRegister(ctx context.Context, found *local.Organisati
 	return cmp.Or(o.uploadPast(ctx, found, valid), renewal.ExplainWithdrawn(withdrawn.Titles))
 }
 
-func (o *orgCommand) uploadPast(ctx context.Context, found *local.Organisation, valid []*org.Statement) error {
+func (o *orgCommand) uploadPast(ctx context.Context, found *ca.Organisation, valid []*org.Statement) error {
 	past, err := found.PastStatements(valid)
 	if err != nil || len(past) == 0 || o.offline {
 		return err
@@ -333,7 +333,7 @@ func (o *orgCommand) show() *cobra.Command {
 	var keyOnly bool
 	c := &cobra.Command{Use: "show", Short: "Show the organisation's public key", Args: cobra.NoArgs}
 	c.Flags().BoolVar(&keyOnly, "key", false, "print only the key, which partners pass to sealmq trust org add")
-	return o.with(c, func(_ context.Context, found *local.Organisation, _ []string) error {
+	return o.with(c, func(_ context.Context, found *ca.Organisation, _ []string) error {
 		d := o.describe(found)
 		if keyOnly && !o.Out.JSON {
 			_, err := fmt.Fprintln(o.Out.Stdout, d.Key)
@@ -346,7 +346,7 @@ func (o *orgCommand) show() *cobra.Command {
 func (o *orgCommand) list() *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List the signed names and titles", Args: cobra.NoArgs}
 	history := c.Flags().Bool("history", false, "list the names that were replaced or withdrawn instead")
-	return o.with(c, func(_ context.Context, found *local.Organisation, _ []string) error {
+	return o.with(c, func(_ context.Context, found *ca.Organisation, _ []string) error {
 		read := found.Statements
 		if *history {
 			if err := found.CompleteHistory(); err != nil {
@@ -395,7 +395,7 @@ organisation's key.`,
 }
 
 // survey asks the cluster how far it is signed. found may be nil.
-func (o *orgCommand) survey(ctx context.Context, found *local.Organisation) (names *doctor.Names, err error) {
+func (o *orgCommand) survey(ctx context.Context, found *ca.Organisation) (names *doctor.Names, err error) {
 	var key [32]byte
 	if found != nil {
 		key = found.Signer.Key
@@ -417,7 +417,7 @@ You need this command only for a service that was created before the organisatio
 that was rekeyed on another host.`,
 	}
 	routine := c.Flags().Bool("routine", false, "do not revoke the former key because of an earlier block")
-	return o.with(o.lifetimeFlag(c), func(ctx context.Context, found *local.Organisation, args []string) error {
+	return o.with(o.lifetimeFlag(c), func(ctx context.Context, found *ca.Organisation, args []string) error {
 		key, err := parseIdentityKey(args[1])
 		if err != nil {
 			return err
@@ -436,11 +436,11 @@ that was rekeyed on another host.`,
 	})
 }
 
-func (o *orgCommand) publish(ctx context.Context, found *local.Organisation, s *org.Statement,
+func (o *orgCommand) publish(ctx context.Context, found *ca.Organisation, s *org.Statement,
 	replaced renewal.Replacement, err error) error {
 	if err == nil {
 		err = o.upload(ctx, func(ctx context.Context, c *client.Client) error {
-			err := renewal.GiveStatements(ctx, c, found, local.Encode(s))
+			err := renewal.GiveStatements(ctx, c, found, ca.Encode(s))
 			if err == nil && !replaced.IsEmpty() {
 				revoked, failed := renewal.RevokeReplaced(ctx, c, o.ca, s.Subject)
 				replaced.Report(o.Out.Say, revoked, failed)
@@ -478,7 +478,7 @@ the console.`,
 		Example: `  sealmq org title billing 'billing.>'
   sealmq org title audit 'orders.*.audit' --lifetime 30d`,
 	}
-	return o.with(o.lifetimeFlag(c), func(ctx context.Context, found *local.Organisation, args []string) error {
+	return o.with(o.lifetimeFlag(c), func(ctx context.Context, found *ca.Organisation, args []string) error {
 		if err := checkTitle(args[0], args[1]); err != nil {
 			return err
 		}
@@ -516,7 +516,7 @@ showing the title until it expires.
 Without PATTERN, the command removes a name and its titles from the register, so that the
 name expires. To end the access of a service at once, use "sealmq block".`,
 	}
-	return o.with(c, func(ctx context.Context, found *local.Organisation, args []string) error {
+	return o.with(c, func(ctx context.Context, found *ca.Organisation, args []string) error {
 		all, err := found.ListWithdrawable()
 		if err != nil {
 			return err
@@ -535,7 +535,7 @@ name expires. To end the access of a service at once, use "sealmq block".`,
 					titles = append(titles, s)
 				}
 			}
-			if err := admin.New(c).WithdrawTitles(ctx, local.Encode(titles...)); err != nil {
+			if err := admin.New(c).WithdrawTitles(ctx, ca.Encode(titles...)); err != nil {
 				return fail.NeedsAdmin(c, err)
 			}
 			return o.recordNames(ctx, c, all)
@@ -562,12 +562,12 @@ func (o *orgCommand) renew() *cobra.Command {
 whole register to the cluster. "sealmq renew" does this too. Use this command if the
 organisation's key is not beside the CAs.`,
 	}
-	return o.with(o.offlineFlag(c), func(ctx context.Context, found *local.Organisation, _ []string) error {
+	return o.with(o.offlineFlag(c), func(ctx context.Context, found *ca.Organisation, _ []string) error {
 		if !found.CanSign() {
 			return fail.NotFound("run the command where the key is. To upload what was signed there: sealmq org upload",
-				"%v", local.ErrNoOrgKey)
+				"%v", ca.ErrNoOrgKey)
 		}
-		valid, renewed, err := found.Renew(local.OpenRegister(o.ca))
+		valid, renewed, err := found.Renew(ca.OpenRegister(o.ca))
 		if err == nil {
 			err = cmp.Or(o.uploadRegister(ctx, found, valid), renewal.CheckConfirmed(found, o.Out.Say))
 		}
@@ -583,7 +583,7 @@ func (o *orgCommand) enforce() *cobra.Command {
 		Use: "enforce", Short: "Make clients refuse unsigned names", Long: orgEnforceHelp, Args: cobra.NoArgs,
 	}
 	c.Flags().BoolVar(&o.force, "force", false, "enforce even if some services or mailboxes are not signed")
-	return o.with(c, func(ctx context.Context, found *local.Organisation, _ []string) error {
+	return o.with(c, func(ctx context.Context, found *ca.Organisation, _ []string) error {
 		if !hasCAs(o.ca) {
 			return fail.NotFound("run this where the CAs are. Names that you add with sealmq trust org add are always "+
 				"enforced", "there are no CAs in %s", o.ca)

@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/api"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
 const orgAdoptHelp = `After a restore, lists the names and titles that the backup has and the recovery kit
@@ -28,7 +28,7 @@ func (o *orgCommand) adopt() *cobra.Command {
 		Use: "adopt", Short: "Confirm the names and titles from a restored backup", Long: orgAdoptHelp,
 		Args: cobra.NoArgs,
 	}
-	return o.with(c, func(ctx context.Context, found *local.Organisation, _ []string) error {
+	return o.with(c, func(ctx context.Context, found *ca.Organisation, _ []string) error {
 		if err := o.catchUpRegister(ctx, found); err != nil {
 			return err
 		}
@@ -47,7 +47,7 @@ func (o *orgCommand) adopt() *cobra.Command {
 }
 
 // catchUpRegister compares a register that has just come from a recovery kit with the running cluster.
-func (o *orgCommand) catchUpRegister(ctx context.Context, found *local.Organisation) error {
+func (o *orgCommand) catchUpRegister(ctx context.Context, found *ca.Organisation) error {
 	if !found.IsFromKit() {
 		return nil
 	}
@@ -77,7 +77,7 @@ func (o *orgCommand) catchUpRegister(ctx context.Context, found *local.Organisat
 // recordNames tells the cluster of the names among some withdrawn statements, so that an older kit does not renew them.
 func (o *orgCommand) recordNames(ctx context.Context, c *client.Client, withdrawn []*org.Statement) error {
 	names := slices.DeleteFunc(slices.Clone(withdrawn), func(s *org.Statement) bool { return s.Kind != org.Name })
-	err := admin.New(c).WithdrawTitles(ctx, local.Encode(names...))
+	err := admin.New(c).WithdrawTitles(ctx, ca.Encode(names...))
 	if errors.Is(err, client.CodeBadRequest) || errors.Is(err, client.CodeUnsupported) ||
 		errors.Is(err, client.CodePermissionDenied) {
 		o.Out.Say("the cluster has not recorded that the name is withdrawn, so create a new recovery kit")

@@ -10,8 +10,8 @@ import (
 
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 )
 
 func (o *orgCommand) uploadCopy() *cobra.Command {
@@ -21,7 +21,7 @@ func (o *orgCommand) uploadCopy() *cobra.Command {
 signed/, which contain no secret. Run it after every command that signs with --offline.`,
 		Example: "  sealmq org upload --ca /media/usb",
 	}
-	return o.with(c, func(ctx context.Context, found *local.Organisation, _ []string) error {
+	return o.with(c, func(ctx context.Context, found *ca.Organisation, _ []string) error {
 		valid, err := found.Statements()
 		if err != nil {
 			return err

@@ -12,8 +12,8 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/manage/access"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/service"
 )
 
@@ -53,7 +53,7 @@ func (f *accessFileCommand) addFlags(c *cobra.Command) {
 
 func (f *accessFileCommand) withCluster(ctx context.Context, do func(context.Context, access.Cluster) error) error {
 	if f.ca != "" && !hasCAs(f.ca) {
-		if found, err := local.OpenOrganisation(f.ca); found == nil {
+		if found, err := ca.OpenOrganisation(f.ca); found == nil {
 			return cmp.Or(err, fail.NotFound("pass the directory that has org.pem", "there is no organisation in %s",
 				f.ca))
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
@@ -66,7 +67,7 @@ func unpackKit(kit *backup.Kit, dir string) error {
 	if err != nil {
 		return err
 	}
-	files := local.CAFiles(kit.CA)
+	files := ca.CAFiles(kit.CA)
 	if _, err := files.Authorities(kit.Cluster); err != nil {
 		return fail.Usage("--kit: its CAs cannot be used: %v", err)
 	}

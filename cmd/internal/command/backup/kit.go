@@ -34,10 +34,9 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
-	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -161,9 +160,9 @@ func (k *kitCommand) gather(ctx context.Context) (_ *backup.Kit, d api.BackupKit
 	if k.ca, err = k.CADir(k.ca); err != nil {
 		return nil, d, err
 	}
-	files, err := local.ReadCAFiles(k.ca)
+	files, err := ca.ReadCAFiles(k.ca)
 	if err != nil {
-		return nil, d, fail.WithHint(provision.FlagError(err, ""),
+		return nil, d, fail.WithHint(fail.Usage("--ca %s: %v", k.ca, err),
 			"run this command on the host that has the CAs, and pass their directory with --ca DIR")
 	}
 	now, err := askLiving(ctx, k.App)
@@ -347,7 +346,7 @@ func trustsOthers(s *client.Status, held []pki.Held) string {
 }
 
 func kitDigest(kit *backup.Kit) ([32]byte, error) {
-	files := local.CAFiles(kit.CA)
+	files := ca.CAFiles(kit.CA)
 	held, err := files.Authorities(kit.Cluster)
 	return doctor.KitDigest(kit.Signer.String(), kit.Destination, livesOf(held), files.Organisation()), err
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/web/account"
@@ -33,7 +33,7 @@ const neverInKit = "Besides the kit, a restore needs an operator's backup key an
 // heldKeys are the keys of a kit, or of a directory that stands in for one.
 type heldKeys struct {
 	source string // in words
-	files  local.CAFiles
+	files  ca.CAFiles
 	webKey string
 }
 

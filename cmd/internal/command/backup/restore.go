@@ -14,6 +14,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/cliops"
@@ -24,6 +25,7 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
@@ -332,10 +334,10 @@ func (r *restorer) nodesFor(kit *backup.Kit, b *backup.Opened) ([]broker.Member,
 // reconcile makes the register of a restored tree follow the backup. It returns the statements that it has removed, and
 // the number of those that wait for confirmation.
 func reconcile(o *local.RestoreOptions, got *node.Restored) (removed []*org.Statement, waiting int, err error) {
-	if err := local.OpenRegister(tree.CADir(o.Dir)).RetireRevoked(got); err != nil {
+	if err := ca.OpenRegister(tree.CADir(o.Dir)).RetireRevoked(got.RevokesTLSKey); err != nil {
 		return nil, 0, err
 	}
-	signer, err := local.OpenOrganisation(tree.CADir(o.Dir))
+	signer, err := ca.OpenOrganisation(tree.CADir(o.Dir))
 	if signer == nil {
 		return nil, 0, err
 	}
@@ -343,7 +345,12 @@ func reconcile(o *local.RestoreOptions, got *node.Restored) (removed []*org.Stat
 	if o.From.Backup.Summary.Setup == nil { // The cluster could not store statements yet, so none is missing from it.
 		point = time.Time{}
 	}
-	if removed, err = signer.Reconcile(got, point); err != nil {
+	hasWithdrawal := server.MatchWithdrawn(got.Withdrawals)
+	cluster := ca.ClusterState{Statements: got.Statements, Certificates: got.Certificates}
+	cluster.IsWithdrawn = func(s *org.Statement) bool {
+		return hasWithdrawal(s) || s.Kind == org.Name && got.RevokesIdentityKey(s.Subject, s.Key)
+	}
+	if removed, err = signer.Reconcile(cluster, point); err != nil {
 		return nil, 0, err
 	}
 	current, past, err := signer.Unconfirmed()
@@ -393,14 +400,14 @@ func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass 
 // checkAuthorities refuses authorities, of --ca or of the kit, with which services would be locked out or a retired
 // authority would be trusted again.
 func (r *restorer) checkAuthorities(ctx context.Context, o *offsite, b *backup.Opened) (err error) {
-	var files local.CAFiles
+	var files ca.CAFiles
 	if o.kit != nil {
 		r.held.webKey = o.kit.WebKey // It does not depend on the CAs.
 	}
 	switch {
 	case r.ca != "":
-		if files, err = local.ReadCAFiles(r.ca); err != nil {
-			return provision.FlagError(err, "")
+		if files, err = ca.ReadCAFiles(r.ca); err != nil {
+			return fail.Usage("--ca %s: %v", r.ca, err)
 		}
 		r.held = heldKeys{r.ca, files, cmp.Or(readWebKey(r.App, r.ca), r.held.webKey)}
 	case o.kit != nil && !r.newCA:

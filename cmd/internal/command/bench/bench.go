@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/clidoc"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/process"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -443,7 +444,7 @@ func (b *benchRun) start(ctx context.Context, tree, sockets string) (*provision.
 		cluster.Arguments = func(n *local.Node) []string { return b.nodeArguments(n, sockets) }
 	}
 	home, err := provision.StartCluster(ctx, cluster, "bench", []provision.Service{
-		{Name: "bench", Role: local.Service,
+		{Name: "bench", Role: pki.Service,
 			Grants: []provision.Permission{{Actions: "manage", Resource: "bench"},
 				{Actions: "manage", Resource: "bench.>"}}},
 	})

@@ -13,8 +13,8 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/report"
 )
 
@@ -82,20 +82,20 @@ func verifyReport(ctx context.Context, a *cli.App, path string) error {
 
 // readRegister returns [report.Files.Issued]. A missing register is an error only if the user has named its directory.
 func readRegister(a *cli.App, named, cluster string) (map[string]time.Time, error) {
-	ca, err := a.CADir(named)
+	caDir, err := a.CADir(named)
 	if err != nil {
 		return nil, nil
 	}
-	all, unread := local.Certificates(ca)
+	all, unread := ca.Certificates(caDir)
 	if len(unread) > 0 {
 		a.Out.Say("cannot read the register of certificates: %v", unread[0])
 		return nil, nil
 	}
-	inRegister := func(c local.Certificate) bool {
+	inRegister := func(c ca.Certificate) bool {
 		return c.Copy != "" && hex.EncodeToString(c.Name.Cluster[:]) == cluster
 	}
 	if slices.ContainsFunc(all, inRegister) {
-		expired := func(c local.Certificate) bool { return time.Now().After(c.Until) }
+		expired := func(c ca.Certificate) bool { return time.Now().After(c.Until) }
 		return cli.NewestIssued(slices.DeleteFunc(all, expired), cluster), nil
 	}
 	if named != "" {

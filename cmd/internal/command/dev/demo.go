@@ -21,6 +21,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/command/node"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
@@ -132,9 +133,9 @@ func (d *demo) show(ctx context.Context, cluster *local.Cluster) error {
 	d.Out.Step("starting three nodes")
 	var err error
 	d.home, err = provision.StartCluster(ctx, cluster, "demo", []provision.Service{
-		{Name: d.receiver, Role: local.Service, Mailbox: true,
+		{Name: d.receiver, Role: pki.Service, Mailbox: true,
 			Grants: []provision.Permission{{Actions: "manage", Resource: d.mailbox}}},
-		{Name: d.sender, Role: local.Service,
+		{Name: d.sender, Role: pki.Service,
 			Grants: []provision.Permission{{Actions: "send,stat", Resource: d.mailbox}}},
 	})
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/command/node"
 	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/internal/nodeerr"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
@@ -55,9 +56,9 @@ sign in, and prints an invitation for you.`
 
 // devServices are the services of a dev cluster. Commands act as the first one.
 var devServices = []provision.Service{
-	{Name: tree.Developer, Role: local.Service, Mailbox: true,
+	{Name: tree.Developer, Role: pki.Service, Mailbox: true,
 		Grants: []provision.Permission{{Actions: "send,peek,stat,manage,admin", Resource: ">"}}},
-	{Name: "echo", Role: local.Service, Mailbox: true,
+	{Name: "echo", Role: pki.Service, Mailbox: true,
 		Grants: []provision.Permission{{Actions: "manage", Resource: "echo"}, {Actions: "send", Resource: ">"}}},
 }
 

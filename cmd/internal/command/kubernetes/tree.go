@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/install"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/kube"
 	"github.com/sealmq/sealmq/manage/local"
@@ -39,10 +40,10 @@ type treeReader struct {
 	secrets            []kube.Secret
 }
 
-func openTree(ca string) (t *treeReader, err error) {
-	t = &treeReader{dir: filepath.Dir(ca), ca: ca}
-	if _, err := pki.LoadAuthority(ca, pki.Operator); err != nil {
-		return nil, local.NoAuthority(ca, local.Operator, err)
+func openTree(caDir string) (t *treeReader, err error) {
+	t = &treeReader{dir: filepath.Dir(caDir), ca: caDir}
+	if _, err := pki.LoadAuthority(caDir, pki.Operator); err != nil {
+		return nil, ca.NoAuthority(caDir, pki.Human, err)
 	}
 	if t.context, err = client.LoadContext(tree.ContextFile(t.dir)); err != nil {
 		return nil, fail.Usage("%v", err)
@@ -172,7 +173,7 @@ func readVariables(path string) (files, error) {
 }
 
 func (t *treeReader) addIdentities() error {
-	monitor, err := t.ensureIdentity("prometheus", local.Monitor, pki.Operator)
+	monitor, err := t.ensureIdentity("prometheus", pki.Monitor, pki.Operator)
 	if err != nil {
 		return err
 	}
@@ -180,7 +181,7 @@ func (t *treeReader) addIdentities() error {
 	if !exists(filepath.Join(t.dir, "verify.env")) {
 		return nil
 	}
-	verify, err := t.ensureIdentity("verify", local.Verifier, pki.Client)
+	verify, err := t.ensureIdentity("verify", pki.Verifier, pki.Client)
 	if err != nil {
 		return err
 	}
@@ -195,10 +196,10 @@ func (t *treeReader) listWarnings() []string {
 }
 
 // ensureIdentity returns the files of an identity and the CA that it trusts. It creates the identity if necessary.
-func (t *treeReader) ensureIdentity(name string, role local.Role, trusts pki.Kind) (files, error) {
+func (t *treeReader) ensureIdentity(name string, role pki.Role, trusts pki.Kind) (files, error) {
 	dir := tree.IdentityDir(t.dir, name)
 	if !exists(dir) {
-		issue := func(dir string) error { return local.IssueUnattended(t.ca, dir, name, role, 0) }
+		issue := func(dir string) error { return ca.IssueUnattended(t.ca, dir, name, role, 0) }
 		if _, err := provision.MakeIdentity(dir, name, issue); err != nil {
 			return nil, err
 		}
@@ -207,12 +208,12 @@ func (t *treeReader) ensureIdentity(name string, role local.Role, trusts pki.Kin
 }
 
 // readIdentity returns the files in a directory, with the present certificates of a CA.
-func (t *treeReader) readIdentity(dir string, role local.Role, trusts pki.Kind) (files, error) {
+func (t *treeReader) readIdentity(dir string, role pki.Role, trusts pki.Kind) (files, error) {
 	c, err := pki.ReadCertificate(filepath.Join(dir, "client.crt"))
 	if err != nil {
 		return nil, err
 	}
-	suits := c.Role() == role || role == local.Verifier && c.Role() == local.Operator // See listWarnings.
+	suits := c.Role() == role || role == pki.Verifier && c.Role() == pki.Human // See listWarnings.
 	if !suits || hex.EncodeToString(c.Name.Cluster[:]) != t.context.Cluster {
 		return nil, fail.Exists(dir+" is no "+string(role)+" of this cluster", "move that directory aside")
 	}
@@ -229,7 +230,7 @@ func (t *treeReader) readIdentity(dir string, role local.Role, trusts pki.Kind) 
 			return nil, err
 		}
 	}
-	if newest := local.OpenRegister(t.ca).ForKey(c); newest != nil && newest.Issued.After(c.Issued) {
+	if newest := ca.OpenRegister(t.ca).ForKey(c); newest != nil && newest.Issued.After(c.Issued) {
 		content["client.crt"] = newest.PEM()
 	}
 	content[tree.TrustFile("", trusts)], err = os.ReadFile(pki.CertFile(t.ca, trusts))
@@ -251,7 +252,7 @@ func (t *treeReader) addConsole() error {
 	if !exists(filepath.Join(dir, provision.WebConfigFile)) {
 		return nil
 	}
-	web, err := t.readIdentity(dir, local.Issuer, pki.Client)
+	web, err := t.readIdentity(dir, pki.Issuing, pki.Client)
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"crypto/ed25519"
@@ -27,9 +27,9 @@ func newIdentityKey() [32]byte {
 
 // newOrganisation returns an organisation beside new CAs, and the client CA.
 func newOrganisation(t *testing.T) (*Organisation, *pki.Authority) {
-	ca := tree.CADir(t.TempDir())
-	authorities := orPanic(newAuthorities(ca, [16]byte{1}))
-	return orPanic(CreateOrganisation(ca)), authorities[pki.Client]
+	caDir := tree.CADir(t.TempDir())
+	authorities := orPanic(CreateAuthorities(caDir, [16]byte{1}))
+	return orPanic(CreateOrganisation(caDir)), authorities[pki.Client]
 }
 
 func TestRegisterRefusesOtherSigners(t *testing.T) {
@@ -89,7 +89,7 @@ func TestHistorySurvivesAKitOfAnyVersion(t *testing.T) {
 	first := orPanic(o.SignName("shop", newIdentityKey(), 0))
 	orPanic(o.SignName("shop", newIdentityKey(), 0))
 	kit, restored, verbatim := orPanic(ReadCAFiles(o.dir)), tree.CADir(t.TempDir()), tree.CADir(t.TempDir())
-	orPanic(0, kit.writeDir(restored))
+	orPanic(0, kit.WriteDir(restored))
 	for name, content := range kit {
 		if !released.MatchString(name) {
 			t.Errorf("version 0.3.0 refuses %s", name)

@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"bytes"
@@ -48,7 +48,7 @@ func traceFile(ca string, c *Certificate) string {
 // ensureTraceFile creates the traceFile of a service. It is not synced, because every renewal creates a missing one.
 func (c *Certificate) ensureTraceFile(ca string) error {
 	file := traceFile(ca, c)
-	if _, err := files.Stat(file); err == nil || c.Name.Role != Service {
+	if _, err := files.Stat(file); err == nil || c.Name.Role != pki.Service {
 		return nil
 	}
 	if err := durable.MkdirAll(filepath.Dir(file), 0o700); err != nil {
@@ -169,7 +169,7 @@ func KeepIssued(ca string, certPEM []byte) error {
 type Copies []string
 
 // IssuedFor returns the CA directory's copies of the certificates that were issued for a name.
-func IssuedFor(ca string, role Role, name string) (Copies, error) {
+func IssuedFor(ca string, role pki.Role, name string) (Copies, error) {
 	var all Copies
 	for _, s := range []issuedFolder{signedHereFolder, foundFolder} {
 		paths, err := files.Glob(filepath.Join(issuedDir(ca), string(s), "*.crt"))

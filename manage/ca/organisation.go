@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"cmp"
@@ -386,7 +386,7 @@ func (o *Organisation) issueStatement(s *org.Statement, lifetime time.Duration) 
 			lifetime = before.Until.Sub(before.Issued)
 		}
 	}
-	s.Until = s.Issued.Add(min(defaultTo(lifetime, pki.LeafLifetime), org.MaxLifetime))
+	s.Until = s.Issued.Add(min(cmp.Or(lifetime, pki.LeafLifetime), org.MaxLifetime))
 	return s, o.signAndRegister(s)
 }
 
@@ -569,7 +569,7 @@ func (o *Organisation) Member(a *pki.Authority, name string, key [32]byte, repla
 		err = o.CheckName(name)
 	}
 	if err == nil && o.CanSign() && key != [32]byte{} && (signed == nil || signed.Key == key || replace) {
-		signed, err = o.SignName(name, key, defaultTo(lifetime, pki.LeafLifetime))
+		signed, err = o.SignName(name, key, cmp.Or(lifetime, pki.LeafLifetime))
 	}
 	if signed != nil && signed.Signer.Key == o.Signer.Key && (signed.Key == key || key == [32]byte{}) {
 		m.Name = signed
@@ -586,7 +586,7 @@ func (o *Organisation) Member(a *pki.Authority, name string, key [32]byte, repla
 func (o *Organisation) authorityForRenewal(a *pki.Authority, c *Certificate, lifetime time.Duration,
 ) (*pki.Authority, error) {
 	had, _ := org.MembershipOf(c.X509())
-	if o == nil || c.Name.Role != Service || o.isBehind(had) {
+	if o == nil || c.Name.Role != pki.Service || o.isBehind(had) {
 		return a, nil // The renewal keeps what the certificate has.
 	}
 	signed, err := o.Name(c.Name.ID)
@@ -602,7 +602,7 @@ func (o *Organisation) authorityForRenewal(a *pki.Authority, c *Certificate, lif
 		}
 	}
 	if err == nil && signed != nil && o.CanSign() && !waits {
-		lifetime = defaultTo(lifetime, pki.LeafLifetime)
+		lifetime = cmp.Or(lifetime, pki.LeafLifetime)
 		if own := signed.Until.Sub(signed.Issued); own < a.Lifetime(c.Certificate)-time.Minute {
 			lifetime = min(lifetime, own) // It was chosen apart from the certificate's.
 		}
@@ -626,7 +626,7 @@ func (o *Organisation) isBehind(m *org.Membership) bool {
 
 // Outdates reports whether the certificate of a service lacks the organisation's key or its enforcement. o may be nil.
 func (o *Organisation) Outdates(c *Certificate) bool {
-	if o == nil || c.Name.Role != Service {
+	if o == nil || c.Name.Role != pki.Service {
 		return false
 	}
 	had, _ := org.MembershipOf(c.X509())
@@ -649,7 +649,7 @@ func identityKeyIn(dir, name string) [32]byte {
 // SignLocal signs the unsigned services whose identities are in the same tree as the CAs, and returns their statements.
 func (o *Organisation) SignLocal(certificates *Register) (all []*org.Statement, err error) {
 	for _, c := range certificates.All() {
-		if c.Name.Role != Service || !isRenewable(c) || len(c.Files) == 0 || o.WasWithdrawn(c.Name.ID) {
+		if c.Name.Role != pki.Service || !isRenewable(c) || len(c.Files) == 0 || o.WasWithdrawn(c.Name.ID) {
 			continue
 		}
 		key := identityKeyIn(filepath.Dir(c.Files[0]), c.Name.ID)

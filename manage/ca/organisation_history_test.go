@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"testing"
@@ -28,12 +28,12 @@ func TestHistoryLeavesOutUnconfirmedCertificates(t *testing.T) {
 		leaf := orPanic(authority.WithUnit(forged.Unit()).Renew(orPanic(pki.ParseCertificate(first)), false, 0))
 		orPanic(0, OpenRegister(o.dir).Learn(orPanic(pki.ParseCertificate(leaf.CertPEM)), how == "retired there"))
 		if how == "retired here" {
-			orPanic(0, orPanic(IssuedFor(o.dir, Service, "shop")).Retire(o.dir))
+			orPanic(0, orPanic(IssuedFor(o.dir, pki.Service, "shop")).Retire(o.dir))
 		}
 
 		kit, restored := orPanic(ReadCAFiles(o.dir)), tree.CADir(t.TempDir())
 		kit.AddIssued(o.dir)
-		orPanic(0, kit.writeDir(restored))
+		orPanic(0, kit.WriteDir(restored))
 		for _, dir := range []string{o.dir, restored} {
 			if history := orPanic(orPanic(ReplaceOrganisationKey(dir, false, false)).History()); len(history) > 0 {
 				t.Errorf("%s: the new key has signed a name of the thief", how)

@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"errors"
@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/org"
 )
 
@@ -19,7 +18,7 @@ func TestBackupAddsNothingToTheRegister(t *testing.T) {
 		}
 	}
 	dir := t.TempDir()
-	_, err := newAuthorities(dir, [16]byte{1})
+	_, err := CreateAuthorities(dir, [16]byte{1})
 	check(err)
 	former, err := OpenOrganisation(dir)
 	check(err)
@@ -51,9 +50,10 @@ func TestBackupAddsNothingToTheRegister(t *testing.T) {
 	forged.Resource = "forged"
 	check(errors.Join(o.registerStatement(both), o.registerStatement(title(o, "withdrawn", time.Hour)),
 		o.registerStatement(title(o, "newer", -time.Minute))))
-	backup := &node.Restored{Statements: append(Encode(both, wrong, forged, title(o, "right", time.Hour),
+	backup := ClusterState{Statements: append(Encode(both, wrong, forged, title(o, "right", time.Hour),
 		title(o, "expired", 48*time.Hour), title(former, "former", time.Hour), title(stranger, "withdrawn", time.Hour)),
 		title(o, "erased", time.Hour).MarshalPast(point), []byte("no statement"))}
+	backup.IsWithdrawn = func(*org.Statement) bool { return false }
 
 	removed, err := o.Reconcile(backup, point)
 	has(removed, err, "withdrawn")

@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"path/filepath"
@@ -20,10 +20,10 @@ func TestRegisterDistrustsTheCluster(t *testing.T) {
 		}
 	}
 	treeDir := t.TempDir()
-	ca := tree.CADir(treeDir)
-	own, err := newAuthorities(ca, [16]byte{1})
+	caDir := tree.CADir(treeDir)
+	own, err := CreateAuthorities(caDir, [16]byte{1})
 	must(err)
-	forged, err := newAuthorities(filepath.Join(t.TempDir(), "ca"), [16]byte{1})
+	forged, err := CreateAuthorities(filepath.Join(t.TempDir(), "ca"), [16]byte{1})
 	must(err)
 	parsed := func(leaf pki.Leaf, err error) *pki.Certificate {
 		t.Helper()
@@ -34,18 +34,18 @@ func TestRegisterDistrustsTheCluster(t *testing.T) {
 	}
 	service := func(name string) *pki.Certificate { return parsed(own[pki.Client].IssueService(name, 0)) }
 
-	must(Issue(ca, tree.IdentityDir(treeDir, "robbed"), "robbed", Service, 0))
-	stolen := OpenRegister(ca).Of("robbed")[0]
-	renewal, err := stolen.Renew(ca, true, 0)
+	must(Issue(caDir, tree.IdentityDir(treeDir, "robbed"), "robbed", pki.Service, 0))
+	stolen := OpenRegister(caDir).Of("robbed")[0]
+	renewal, err := stolen.Renew(caDir, true, 0)
 	must(err)
-	must(renewal.Write(ca))
-	must(Issue(ca, tree.IdentityDir(treeDir, "twice"), "twice", Service, 0))
+	must(renewal.Write(caDir))
+	must(Issue(caDir, tree.IdentityDir(treeDir, "twice"), "twice", pki.Service, 0))
 	later, gone, second := service("later"), service("gone"), service("twice")
 	operator := parsed(own[pki.Operator].IssueOperator("ann", 0))
 	ended := parsed(own[pki.Client].IssueService("ended", time.Nanosecond))
 	node := parsed(own[pki.Client].IssueNode("lost", nil, 0))
 
-	r := OpenRegister(ca)
+	r := OpenRegister(caDir)
 	for _, c := range []*pki.Certificate{stolen.Certificate, later, second, operator, ended, node} {
 		must(r.Learn(c, false))
 	}
@@ -55,7 +55,7 @@ func TestRegisterDistrustsTheCluster(t *testing.T) {
 		t.Error("a certificate of another authority was taken")
 	}
 
-	r = OpenRegister(ca) // the files alone say all of it
+	r = OpenRegister(caDir) // the files alone say all of it
 	if r.ForKey(lie) != nil || r.ForKey(node) != nil {
 		t.Error("a forged certificate, or that of a lost node, has a copy")
 	}
@@ -74,12 +74,12 @@ func TestRegisterDistrustsTheCluster(t *testing.T) {
 	doubt(ended, "expired")
 
 	// Whoever has stolen the authority's key does not outlast it, even if a routine run has renewed what he signed.
-	renewal, err = r.ForKey(later).Renew(ca, false, 0)
+	renewal, err = r.ForKey(later).Renew(caDir, false, 0)
 	must(err)
-	must(renewal.Write(ca))
-	must(AddAuthorities(ca))
-	must(SwitchAuthorities(ca))
-	r = OpenRegister(ca)
+	must(renewal.Write(caDir))
+	must(AddAuthorities(caDir))
+	must(SwitchAuthorities(caDir))
+	r = OpenRegister(caDir)
 	doubt(later, "previous CA")
 }
 
@@ -91,8 +91,8 @@ func TestReportsExtendNoAccess(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ca := tree.CADir(t.TempDir())
-	own, err := newAuthorities(ca, [16]byte{1})
+	caDir := tree.CADir(t.TempDir())
+	own, err := CreateAuthorities(caDir, [16]byte{1})
 	must(err)
 	// elsewhere signs without a copy here, as a thief does, or a machine that was lost.
 	elsewhere := func(leaf pki.Leaf, err error) *pki.Certificate {
@@ -104,7 +104,7 @@ func TestReportsExtendNoAccess(t *testing.T) {
 	}
 	here := func(name string, lifetime time.Duration) *pki.Certificate {
 		c := elsewhere(own[pki.Client].IssueService(name, lifetime))
-		must(KeepIssued(ca, c.PEM()))
+		must(KeepIssued(caDir, c.PEM()))
 		return c
 	}
 	const month = 30 * 24 * time.Hour
@@ -120,12 +120,12 @@ func TestReportsExtendNoAccess(t *testing.T) {
 	} {
 		first := here(c.name, c.had)
 		reported := elsewhere(own[pki.Client].Renew(first, false, c.gets))
-		r := OpenRegister(ca)
+		r := OpenRegister(caDir)
 		known := r.ForKey(first)
 		known.Issued, known.Until = known.Issued.Add(-time.Hour), known.Until.Add(-time.Hour)
-		must(known.SetBlocked(ca, c.blocked))
+		must(known.SetBlocked(caDir, c.blocked))
 		err := r.Learn(reported, false)
-		kept := OpenRegister(ca).ForKey(first)
+		kept := OpenRegister(caDir).ForKey(first)
 		if taken := slices.Equal(kept.DER(), reported.DER()); taken != c.taken || taken != (err == nil) {
 			t.Errorf("%s: taken is %v, want %v; the error is %v", c.name, taken, c.taken, err)
 		}
@@ -137,7 +137,7 @@ func TestReportsExtendNoAccess(t *testing.T) {
 	// Version 0.2.0 kept no note of a key that was replaced, and a node can claim that the new key is retired.
 	replaced, successor := elsewhere(own[pki.Client].IssueService("robbed", 0)), here("robbed", 0)
 	replaced.Issued = replaced.Issued.Add(-time.Hour)
-	r := OpenRegister(ca)
+	r := OpenRegister(caDir)
 	must(r.Learn(successor, true))
 	must(r.Learn(replaced, false))
 	if r.Doubt(r.ForKey(replaced)) == "" {
@@ -152,10 +152,10 @@ func TestRegisterRecognisesLegacyCertificates(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ca := tree.CADir(t.TempDir())
-	own, err := newAuthorities(ca, [16]byte{1})
+	caDir := tree.CADir(t.TempDir())
+	own, err := CreateAuthorities(caDir, [16]byte{1})
 	must(err)
-	_, err = CreateOrganisation(ca)
+	_, err = CreateOrganisation(caDir)
 	must(err)
 	unmarked := func(name string, age time.Duration) *Certificate {
 		leaf, err := own[pki.Client].IssueService(name, 0)
@@ -166,7 +166,7 @@ func TestRegisterRecognisesLegacyCertificates(t *testing.T) {
 		c.Issued = c.Issued.Add(-age)
 		return &Certificate{Certificate: c}
 	}
-	r := OpenRegister(ca)
+	r := OpenRegister(caDir)
 	if r.MayBeLegacy(unmarked("recent", 0)) {
 		t.Error("a certificate that is younger than the organisation may be from 0.2.0")
 	}
@@ -174,7 +174,7 @@ func TestRegisterRecognisesLegacyCertificates(t *testing.T) {
 	for name, age := range map[string]time.Duration{"deleted": 3 * time.Hour, "later": time.Hour} {
 		c := unmarked(name, age).Certificate
 		must(r.Learn(c, false))
-		again := OpenRegister(ca)
+		again := OpenRegister(caDir)
 		if doubt := again.Doubt(again.ForKey(c)); (doubt != "") != (name == "deleted") {
 			t.Errorf("%s: the doubt is %q", name, doubt)
 		}

@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"crypto/ed25519"
@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/org"
@@ -126,7 +125,7 @@ func NoteIdentityKeys(ca, name string, at time.Time, keys [][32]byte) error {
 
 // noteDirectoryKeys notes the identity keys that lie beside a service's certificate, which is about to be replaced.
 func (c *Certificate) noteDirectoryKeys(ca string) error {
-	if c.Name.Role != Service {
+	if c.Name.Role != pki.Service {
 		return nil
 	}
 	dir := filepath.Dir(c.keyFile())
@@ -203,9 +202,10 @@ func readNote(path string) time.Time {
 }
 
 // RetireRevoked retires the certificates whose keys a restored cluster has revoked. An old kit has them as current.
-func (r *Register) RetireRevoked(backup *node.Restored) error {
+// isRevoked gets the SHA-256 of a TLS key.
+func (r *Register) RetireRevoked(isRevoked func(principal string, key [32]byte) bool) error {
 	for _, c := range r.All() {
-		if c.Retired || !backup.RevokesTLSKey(c.Name.Principal(), c.Key()) {
+		if c.Retired || !isRevoked(c.Name.Principal(), c.Key()) {
 			continue
 		}
 		if err := c.Retire(r.ca); err != nil {

@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"errors"
@@ -80,34 +80,34 @@ func (c *Certificate) Current(ca string) (bool, error) {
 // runSuccessionStep runs one step of a CA rotation for each kind of CA that still needs it, and then copies the trusted
 // certificates to the tree's nodes. needs gets the CAs of one kind. If it returns a reason, the step is refused for all
 // kinds. If no kind needs the step, the result is an error with the text done.
-func runSuccessionStep(ca string, step func(ca string, kind pki.Kind) error,
+func runSuccessionStep(caDir string, step func(caDir string, kind pki.Kind) error,
 	needs func([]pki.AuthorityInfo) (needs bool, why string), done string) error {
 	var todo []pki.Kind
-	for _, kind := range authorityKinds {
-		all, err := pki.AuthoritiesIn(ca, kind)
+	for _, kind := range Kinds {
+		all, err := pki.AuthoritiesIn(caDir, kind)
 		if err != nil {
 			return err
 		}
 		needed, why := needs(all)
 		if why != "" {
-			return &pki.FileError{Path: pki.CertFile(ca, kind), Reason: why}
+			return &pki.FileError{Path: pki.CertFile(caDir, kind), Reason: why}
 		}
 		if needed {
 			todo = append(todo, kind)
 		}
 	}
 	for _, kind := range todo {
-		if err := step(ca, kind); err != nil {
+		if err := step(caDir, kind); err != nil {
 			return err
 		}
 	}
-	for _, kind := range authorityKinds {
-		if err := distributeTrustedCAs(ca, kind); err != nil {
+	for _, kind := range Kinds {
+		if err := distributeTrustedCAs(caDir, kind); err != nil {
 			return err
 		}
 	}
 	if len(todo) == 0 {
-		return &pki.FileError{Path: ca, Reason: done}
+		return &pki.FileError{Path: caDir, Reason: done}
 	}
 	return nil
 }

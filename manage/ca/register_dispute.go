@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"errors"
@@ -44,7 +44,7 @@ func (r *Register) checkNewer(newer, known *Certificate) error {
 			"one, copy its file here and run: sealmq renew FILE. Otherwise stop its renewals: sealmq renew --retire " +
 			known.Name.Principal())
 	}
-	if newer.Role() == Verifier && known.Role() != Verifier {
+	if newer.Role() == pki.Verifier && known.Role() != pki.Verifier {
 		return errors.New("is a verifier's, unlike the certificate that was issued here for the same key")
 	}
 	if r.compareRights(newer, known) == (Dispute{}) {

@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"cmp"
@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
@@ -17,7 +16,7 @@ const fromKitFile = "from-kit"
 
 // Unpack creates the CA directory of a cluster that is still running.
 func (f CAFiles) Unpack(ca string) error {
-	if err := f.writeDir(ca); err != nil || f.Organisation() == nil {
+	if err := f.WriteDir(ca); err != nil || f.Organisation() == nil {
 		return err
 	}
 	if err := durable.MkdirAll(filepath.Join(ca, unconfirmedDir), 0o700); err != nil {
@@ -35,7 +34,9 @@ func (o *Organisation) IsFromKit() bool {
 // CatchUp is [Organisation.Reconcile] with the statements and certificates of a running cluster, which does not list
 // its withdrawals. The names in doubtful stay in the register: they were either withdrawn or never used.
 func (o *Organisation) CatchUp(statements, certificates [][]byte) (removed, doubtful []*org.Statement, err error) {
-	removed, err = o.Reconcile(&node.Restored{Statements: statements, Certificates: certificates}, time.Now())
+	none := func(*org.Statement) bool { return false }
+	cluster := ClusterState{Statements: statements, Certificates: certificates, IsWithdrawn: none}
+	removed, err = o.Reconcile(cluster, time.Now())
 	names, unread := o.readStatements(signedNames)
 	if err := cmp.Or(err, unread); err != nil {
 		return nil, nil, err

@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"cmp"
@@ -22,20 +22,20 @@ type CAFiles map[string][]byte
 // ReadCAFiles reads the certificates and keys of the CAs in a directory, and the files of its organisation.
 func ReadCAFiles(dir string) (CAFiles, error) {
 	all := CAFiles{}
-	for _, kind := range authorityKinds {
+	for _, kind := range Kinds {
 		if _, err := pki.AuthoritiesIn(dir, kind); err != nil { // refuses devices, huge files and exposed keys
-			return nil, &OptionError{"ca", dir, err.Error()}
+			return nil, err
 		}
 		for _, name := range pki.AuthorityFiles(kind) {
 			if content, err := files.ReadFile(filepath.Join(dir, name)); err == nil {
 				all[name] = content
 			} else if !errors.Is(err, fs.ErrNotExist) {
-				return nil, &OptionError{"ca", dir, err.Error()}
+				return nil, err
 			}
 		}
 	}
 	if err := all.addOrganisation(dir); err != nil {
-		return nil, &OptionError{"ca", dir, err.Error()}
+		return nil, err
 	}
 	return all, nil
 }
@@ -110,7 +110,7 @@ func (f CAFiles) AddIssued(dir string) (added int, unread []error) {
 
 // Authorities returns the CAs of all kinds. It fails unless they belong to the given cluster and can sign.
 func (f CAFiles) Authorities(cluster [16]byte) (all []pki.Held, err error) {
-	for _, kind := range authorityKinds {
+	for _, kind := range Kinds {
 		held, err := pki.HeldIn(f, kind)
 		if err != nil {
 			return nil, err
@@ -125,8 +125,8 @@ func (f CAFiles) Authorities(cluster [16]byte) (all []pki.Held, err error) {
 	return all, nil
 }
 
-// writeDir writes the files into dir, which it creates. It refuses a name that leads outside dir.
-func (f CAFiles) writeDir(dir string) error {
+// WriteDir writes the files into dir, which it creates. It refuses a name that leads outside dir.
+func (f CAFiles) WriteDir(dir string) error {
 	byDir := map[string]map[string][]byte{}
 	for name, content := range f {
 		if !filepath.IsLocal(name) {

@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"cmp"
@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/node"
-	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
@@ -44,23 +42,28 @@ func (o *Organisation) hasSigned(s *org.Statement) bool {
 	return s.Signer.Key == o.Signer.Key && s.Genuine()
 }
 
-// Reconcile makes the register of a restored directory agree with the backup of a recovery point, and with its ledger.
+// ClusterState is what a backup or a running cluster says about an organisation. None of it is trusted.
+type ClusterState struct {
+	Statements   [][]byte // encoded; they may include past statements
+	Certificates [][]byte // in DER form
+	// IsWithdrawn reports whether the cluster has withdrawn a statement, or has revoked the key of a signed name.
+	IsWithdrawn func(*org.Statement) bool
+}
+
+// Reconcile makes the register of a restored directory agree with the state of the cluster at a recovery point.
 // It returns the statements that it has removed. After an interruption, call it again.
-func (o *Organisation) Reconcile(backup *node.Restored, point time.Time) (removed []*org.Statement, err error) {
+func (o *Organisation) Reconcile(cluster ClusterState, point time.Time) (removed []*org.Statement, err error) {
 	if err := cmp.Or(files.RemoveAll(o.unconfirmedRegister().dir),
 		durable.MkdirAll(o.unconfirmedRegister().dir, 0o700)); err != nil {
 		return nil, err
 	}
 	var stored []*org.Statement
-	for _, b := range backup.Statements {
+	for _, b := range cluster.Statements {
 		if s, err := org.ParseAny(b); err == nil {
 			stored = append(stored, s)
 		}
 	}
-	hasWithdrawal := server.MatchWithdrawn(backup.Withdrawals)
-	isWithdrawn := func(s *org.Statement) bool {
-		return hasWithdrawal(s) || s.Kind == org.Name && backup.RevokesIdentityKey(s.Subject, s.Key)
-	}
+	isWithdrawn := cluster.IsWithdrawn
 	if removed, err = o.removeEnded(stored, isWithdrawn, point); err != nil {
 		return nil, err
 	}
@@ -83,7 +86,7 @@ func (o *Organisation) Reconcile(backup *node.Restored, point time.Time) (remove
 		}
 		seen[o.statementFileOf(s)] = true
 	}
-	return removed, o.restoreEnforcement(backup.Certificates)
+	return removed, o.restoreEnforcement(cluster.Certificates)
 }
 
 // removeEnded removes the withdrawn statements, and the titles that the cluster did not have at the recovery point.

@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"cmp"
@@ -73,7 +73,7 @@ func (r *Register) RenewsNode(node string) bool {
 			kinds[c.Name.Kind] = true
 		}
 	}
-	return len(kinds) == len(authorityKinds)
+	return len(kinds) == len(Kinds)
 }
 
 // Check returns an error unless the current CA or its predecessor signed the certificate.
@@ -201,11 +201,11 @@ func (r *Register) Doubt(c *Certificate) string {
 		return "another key exists for the same name"
 	case !current:
 		return "it was signed by a previous CA, whose key may have been stolen"
-	case c.Name.Role == Operator:
+	case c.Name.Role == pki.Human:
 		return "it is an operator certificate"
-	case c.Name.Role == Issuer:
+	case c.Name.Role == pki.Issuing:
 		return "it is an issuer certificate"
-	case c.Name.Role != Service:
+	case c.Name.Role != pki.Service:
 		return "it is a " + string(c.Name.Role) + " certificate"
 	case time.Now().After(c.Until):
 		return "it has expired"

@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"cmp"
@@ -22,27 +22,27 @@ func TestCAFilesKeepTheirPlaces(t *testing.T) {
 		}
 	}
 	treeDir, cluster := t.TempDir(), [16]byte{1}
-	ca, copied := tree.CADir(treeDir), filepath.Join(t.TempDir(), "ca")
-	_, err := newAuthorities(ca, cluster)
-	must(cmp.Or(err, AddAuthorities(ca)))
+	caDir, copied := tree.CADir(treeDir), filepath.Join(t.TempDir(), "ca")
+	_, err := CreateAuthorities(caDir, cluster)
+	must(cmp.Or(err, AddAuthorities(caDir)))
 	copies := map[string]string{}
 	for _, name := range []string{"kept", "retired", "early"} {
-		must(Issue(ca, tree.IdentityDir(treeDir, name), name, Service, 0))
+		must(Issue(caDir, tree.IdentityDir(treeDir, name), name, pki.Service, 0))
 		c, err := ReadCertificate(filepath.Join(tree.IdentityDir(treeDir, name), "client.crt"))
 		must(err)
-		copies[name] = filepath.Base(issuedFile(ca, &c))
+		copies[name] = filepath.Base(issuedFile(caDir, &c))
 	}
-	retired := filepath.Join(issuedDir(ca), "retired")
+	retired := filepath.Join(issuedDir(caDir), "retired")
 	must(os.MkdirAll(retired, 0o700))
-	must(os.Rename(filepath.Join(issuedDir(ca), copies["retired"]), filepath.Join(retired, copies["retired"])))
-	must(os.Remove(filepath.Join(issuedDir(ca), copies["early"]))) // 0.1.0 kept no copies
+	must(os.Rename(filepath.Join(issuedDir(caDir), copies["retired"]), filepath.Join(retired, copies["retired"])))
+	must(os.Remove(filepath.Join(issuedDir(caDir), copies["early"]))) // 0.1.0 kept no copies
 
-	files, err := ReadCAFiles(ca)
+	files, err := ReadCAFiles(caDir)
 	must(err)
-	if added, unread := files.AddIssued(ca); added != 3 || unread != nil {
+	if added, unread := files.AddIssued(caDir); added != 3 || unread != nil {
 		t.Errorf("added %d: %v, %v", added, slices.Sorted(maps.Keys(files)), unread)
 	}
-	must(files.writeDir(copied))
+	must(files.WriteDir(copied))
 	for _, name := range []string{copies["kept"], copies["early"], "retired/" + copies["retired"]} {
 		_, err := ReadCertificate(filepath.Join(issuedDir(copied), name))
 		must(err)
@@ -60,7 +60,7 @@ func TestCAFilesKeepTheirPlaces(t *testing.T) {
 	if _, err := files.Authorities(cluster); err == nil {
 		t.Error("an authority passed with another one's key")
 	}
-	if err := (CAFiles{"../outside": nil}).writeDir(copied); err == nil {
+	if err := (CAFiles{"../outside": nil}).WriteDir(copied); err == nil {
 		t.Error("a name has left the directory")
 	}
 }

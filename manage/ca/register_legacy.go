@@ -1,4 +1,4 @@
-package local
+package ca
 
 import (
 	"path/filepath"
@@ -62,7 +62,7 @@ func (r *Register) wasDeleted(c *Certificate) bool {
 		return false
 	}
 	for _, other := range r.byKey {
-		if other.Name.Role == Service && !other.Found && other.Issued.After(c.Issued) && r.MayBeLegacy(other) {
+		if other.Name.Role == pki.Service && !other.Found && other.Issued.After(c.Issued) && r.MayBeLegacy(other) {
 			return true
 		}
 	}

@@ -1,0 +1,142 @@
+package ca
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
+)
+
+// Kinds are the kinds of CAs that a cluster has, one for each listener of a node.
+var Kinds = []pki.Kind{pki.Client, pki.Peer, pki.Operator}
+
+// Authorities has a cluster's CAs by their kind.
+type Authorities map[pki.Kind]*pki.Authority
+
+// CreateAuthorities creates the three CAs and the organisation's key, and saves them in dir.
+func CreateAuthorities(dir string, cluster [16]byte) (Authorities, error) {
+	if _, err := CreateOrganisation(dir); err != nil {
+		return nil, err
+	}
+	all := Authorities{}
+	for _, kind := range Kinds {
+		a, err := pki.CreateAuthority(kind, cluster)
+		if err != nil {
+			return nil, err
+		}
+		if err := a.Save(dir); err != nil {
+			return nil, err
+		}
+		all[kind] = a
+	}
+	return all, nil
+}
+
+// IssueNode issues a key and a certificate for each of a node's three listeners. It writes them, with the CAs'
+// certificates, into tlsDir, and keeps copies of the issued certificates in the directory ca.
+func (a Authorities) IssueNode(caDir, tlsDir, node string, hosts []string) error {
+	for _, kind := range Kinds {
+		leaf, err := a[kind].IssueNode(node, hosts, 0)
+		if err != nil {
+			return err
+		}
+		base := filepath.Join(tlsDir, string(kind))
+		if err := leaf.Save(base+".crt", base+".key"); err != nil {
+			return err
+		}
+		if err := KeepIssued(caDir, leaf.CertPEM); err != nil {
+			return err
+		}
+		authority, err := files.ReadFile(pki.CertFile(caDir, kind))
+		if err != nil {
+			return err
+		}
+		if err := durable.Replace(base+"-ca.crt", authority); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Issue writes client.crt and client.key, with which the identity in dir authenticates to nodes. ca is the CA
+// directory. If lifetime is 0, the certificate is valid for one year. If ca has an organisation, that signs the name of
+// a service for the identity key in dir, unless it has signed another key for the name.
+func Issue(ca, dir, name string, role pki.Role, lifetime time.Duration) error {
+	return IssueReplacing(ca, dir, name, role, lifetime, pki.Replacement{})
+}
+
+// IssueReplacing is like Issue, for an identity that replaces a lost one.
+func IssueReplacing(ca, dir, name string, role pki.Role, lifetime time.Duration, r pki.Replacement) error {
+	return issueIdentity(ca, dir, name, role, lifetime, r, false)
+}
+
+// IssueUnattended is like Issue, for a program that may fetch its renewal even after its certificate has expired.
+func IssueUnattended(ca, dir, name string, role pki.Role, lifetime time.Duration) error {
+	return issueIdentity(ca, dir, name, role, lifetime, pki.Replacement{}, true)
+}
+
+// issueIdentity issues a TLS key and a certificate for a role, writes them to dir, and keeps a copy of the certificate
+// in the directory ca. See [Issue].
+func issueIdentity(ca, dir, name string, role pki.Role, lifetime time.Duration, r pki.Replacement,
+	unattended bool) error {
+	kind := pki.Client
+	if role != pki.Service {
+		kind = pki.Operator
+	}
+	a, err := pki.LoadAuthority(ca, kind)
+	if err != nil {
+		return err
+	}
+	a = a.Unattended(unattended)
+	if role == pki.Service {
+		o, err := OpenOrganisation(ca)
+		if err == nil {
+			a, err = o.Member(a, name, identityKeyIn(dir, name), r.Millis != 0, lifetime)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	issue := a.Replacing(r).IssueService
+	switch role {
+	case pki.Human:
+		issue = a.IssueOperator
+	case pki.Viewer:
+		issue = a.IssueViewer
+	case pki.Verifier:
+		issue = a.IssueVerifier
+	case pki.Monitor:
+		issue = a.IssueMonitor
+	case pki.Issuing:
+		issue = a.IssueIssuer
+	}
+	leaf, err := issue(name, lifetime)
+	if err != nil {
+		return err
+	}
+	certificate := filepath.Join(dir, "client.crt")
+	if err := leaf.Save(certificate, filepath.Join(dir, "client.key")); err != nil {
+		return err
+	}
+	// Only the owner may read the files of an identity: who the identity is to the cluster is nobody else's business.
+	if err := files.Chmod(certificate, 0o600); err != nil {
+		return err
+	}
+	return KeepIssued(ca, leaf.CertPEM)
+}
+
+// NoAuthority converts a file-not-found error to a [NoAuthorityError] for the CA that issues certificates for
+// role. Other errors are returned unchanged.
+func NoAuthority(caDir string, role pki.Role, err error) error {
+	if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if role == pki.Service {
+		return &NoAuthorityError{CA: caDir, Kind: pki.Client}
+	}
+	return &NoAuthorityError{CA: caDir, Kind: pki.Operator}
+}
