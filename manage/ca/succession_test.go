@@ -1,0 +1,85 @@
+package ca
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/tree"
+)
+
+// newTree returns a directory with new CAs, and the CA directory in it.
+func newTree(t *testing.T) (dir, caDir string) {
+	dir = t.TempDir()
+	orPanic(CreateAuthorities(tree.CADir(dir), [16]byte{1}))
+	return dir, tree.CADir(dir)
+}
+
+// issueService issues the certificate of a service whose identity is in the tree, and returns it.
+func issueService(dir, name string) *Certificate {
+	orPanic(0, Issue(tree.CADir(dir), tree.IdentityDir(dir, name), name, pki.Service, 0))
+	return OpenRegister(tree.CADir(dir)).Of(name)[0]
+}
+
+func TestSuccessionRefusesStepsOutOfOrder(t *testing.T) {
+	_, caDir := newTree(t)
+	steps := []func(string) error{AddAuthorities, SwitchAuthorities, RetireAuthorities}
+	for due, step := range steps {
+		for other, early := range steps {
+			if other != due && !errors.As(early(caDir), new(*pki.FileError)) {
+				t.Fatalf("step %d was not refused while step %d was due", other, due)
+			}
+		}
+		if err := step(caDir); err != nil {
+			t.Fatalf("step %d: %v", due, err)
+		}
+	}
+}
+
+func TestInterruptedSuccessionReachesAllTrustFiles(t *testing.T) {
+	dir, caDir := newTree(t)
+	tlsDir := filepath.Join(tree.NodeDir(dir, "n1"), "tls")
+	all := Authorities{}
+	for _, kind := range Kinds {
+		all[kind] = orPanic(pki.LoadAuthority(caDir, kind))
+	}
+	orPanic(0, os.MkdirAll(tlsDir, 0o700))
+	orPanic(0, all.IssueNode(caDir, tlsDir, "n1", nil))
+	orPanic(0, tree.WriteTrustFiles(dir))
+	orPanic(0, pki.AddSuccessor(caDir, pki.Client)) // The first attempt ended after one CA.
+
+	orPanic(0, AddAuthorities(caDir))
+	for _, kind := range Kinds {
+		if count := len(orPanic(pki.AuthoritiesIn(caDir, kind))); count != 2 {
+			t.Errorf("there are %d %s CAs", count, kind)
+		}
+		copies := []string{filepath.Join(tlsDir, string(kind)+"-ca.crt")}
+		if kind != pki.Peer {
+			copies = append(copies, tree.TrustFile(dir, kind))
+		}
+		for _, file := range copies {
+			if !bytes.Equal(orPanic(os.ReadFile(file)), orPanic(os.ReadFile(pki.CertFile(caDir, kind)))) {
+				t.Errorf("%s lacks the successor", file)
+			}
+		}
+	}
+}
+
+func TestOnlyCertificatesInUseDelayASuccession(t *testing.T) {
+	dir, caDir := newTree(t)
+	issueService(dir, "waiting")
+	renewed := issueService(dir, "renewed")
+	orPanic(0, issueService(dir, "blocked").SetBlocked(caDir, true))
+	orPanic(0, issueService(dir, "retired").Retire(caDir))
+	orPanic(0, AddAuthorities(caDir))
+	orPanic(0, SwitchAuthorities(caDir))
+	orPanic(0, orPanic(renewed.Renew(caDir, false, 0)).Write(caDir))
+
+	if left := orPanic(NotRenewed(OpenRegister(caDir))); !slices.Equal(left, []string{"waiting"}) {
+		t.Errorf("the succession waits for %v", left)
+	}
+}
