@@ -95,7 +95,7 @@ func issueIdentity(ca, dir, name string, role pki.Role, lifetime time.Duration, 
 	if role == pki.Service {
 		o, err := OpenOrganisation(ca)
 		if err == nil {
-			a, err = o.Member(a, name, identityKeyIn(dir, name), r.Millis != 0, lifetime)
+			a, err = o.PrepareAuthority(a, name, identityKeyIn(dir, name), r.Millis != 0, lifetime)
 		}
 		if err != nil {
 			return err

@@ -131,8 +131,8 @@ type Renewal struct {
 	leaf pki.Leaf
 }
 
-// Again returns a Renewal with the unchanged certificate, for bringing all of its files up to date.
-func (c *Certificate) Again() *Renewal {
+// AsRenewal returns a Renewal with the unchanged certificate, for bringing all of its files up to date.
+func (c *Certificate) AsRenewal() *Renewal {
 	return &Renewal{Certificate: *c, old: c, leaf: pki.Leaf{CertPEM: c.PEM()}}
 }
 

@@ -8,7 +8,7 @@
 //     certificate again, and [Register.FindReplacedUnder] finds the keys to revoke after a theft.
 //   - [AddAuthorities], [SwitchAuthorities] and [RetireAuthorities] replace the CAs, in that order.
 //   - The [Organisation] signs names and titles. It keeps them in a register of its own, and former names in a history.
-//   - [CAFiles] is the copy of the directory that goes into a recovery kit. After a restore,
+//   - [Files] is the copy of the directory that goes into a recovery kit. After a restore,
 //     [Organisation.Reconcile] brings such a copy up to date.
 //
 // The package has no locks. A Register and an Organisation are not safe for concurrent use.

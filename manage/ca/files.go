@@ -16,12 +16,12 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
-// CAFiles is an in-memory copy of a CA directory. It maps slash-separated file names to their contents.
-type CAFiles map[string][]byte
+// Files is an in-memory copy of a CA directory. It maps slash-separated file names to their contents.
+type Files map[string][]byte
 
-// ReadCAFiles reads the certificates and keys of the CAs in a directory, and the files of its organisation.
-func ReadCAFiles(dir string) (CAFiles, error) {
-	all := CAFiles{}
+// ReadFiles reads the certificates and keys of the CAs in a directory, and the files of its organisation.
+func ReadFiles(dir string) (Files, error) {
+	all := Files{}
 	for _, kind := range Kinds {
 		if _, err := pki.AuthoritiesIn(dir, kind); err != nil { // refuses devices, huge files and exposed keys
 			return nil, err
@@ -42,7 +42,7 @@ func ReadCAFiles(dir string) (CAFiles, error) {
 
 // addOrganisation adds the files of the organisation in dir, if it has one: its keys, statements, withdrawals and
 // history.
-func (f CAFiles) addOrganisation(dir string) error {
+func (f Files) addOrganisation(dir string) error {
 	o, err := OpenOrganisation(dir)
 	if o == nil {
 		return err
@@ -70,7 +70,7 @@ func (f CAFiles) addOrganisation(dir string) error {
 }
 
 // Organisation returns the key and the enforcement of the organisation, or nil if there is none.
-func (f CAFiles) Organisation() *org.Membership {
+func (f Files) Organisation() *org.Membership {
 	block, _ := pem.Decode(bom.Trim(f[orgPublicFile]))
 	if block == nil {
 		return nil
@@ -80,12 +80,12 @@ func (f CAFiles) Organisation() *org.Membership {
 }
 
 // CanSign reports whether the files include the organisation's private key.
-func (f CAFiles) CanSign() bool { return f[orgKeyFile] != nil }
+func (f Files) CanSign() bool { return f[orgKeyFile] != nil }
 
 // AddIssued adds the CA directory's copies of issued certificates under their existing paths, and copies of the
 // certificates that exist only elsewhere in the tree. It skips node certificates, because a restore creates new nodes.
 // It returns the number of files added, and an error for each unreadable file.
-func (f CAFiles) AddIssued(dir string) (added int, unread []error) {
+func (f Files) AddIssued(dir string) (added int, unread []error) {
 	kept := map[string]bool{}
 	add := func(below string, c *Certificate) {
 		if name := filepath.Base(issuedFile("", c)); c.Name.Role != pki.Node && (below != "" || !kept[name]) {
@@ -109,7 +109,7 @@ func (f CAFiles) AddIssued(dir string) (added int, unread []error) {
 }
 
 // Authorities returns the CAs of all kinds. It fails unless they belong to the given cluster and can sign.
-func (f CAFiles) Authorities(cluster [16]byte) (all []pki.Held, err error) {
+func (f Files) Authorities(cluster [16]byte) (all []pki.Held, err error) {
 	for _, kind := range Kinds {
 		held, err := pki.HeldIn(f, kind)
 		if err != nil {
@@ -126,7 +126,7 @@ func (f CAFiles) Authorities(cluster [16]byte) (all []pki.Held, err error) {
 }
 
 // WriteDir writes the files into dir, which it creates. It refuses a name that leads outside dir.
-func (f CAFiles) WriteDir(dir string) error {
+func (f Files) WriteDir(dir string) error {
 	byDir := map[string]map[string][]byte{}
 	for name, content := range f {
 		if !filepath.IsLocal(name) {

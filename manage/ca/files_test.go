@@ -14,7 +14,7 @@ import (
 
 // A copy in memory has the keys of waiting successors, and keeps each certificate where it lay: a retired one must not
 // come back among those that are renewed.
-func TestCAFilesKeepTheirPlaces(t *testing.T) {
+func TestFilesKeepTheirPlaces(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -37,7 +37,7 @@ func TestCAFilesKeepTheirPlaces(t *testing.T) {
 	must(os.Rename(filepath.Join(issuedDir(caDir), copies["retired"]), filepath.Join(retired, copies["retired"])))
 	must(os.Remove(filepath.Join(issuedDir(caDir), copies["early"]))) // 0.1.0 kept no copies
 
-	files, err := ReadCAFiles(caDir)
+	files, err := ReadFiles(caDir)
 	must(err)
 	if added, unread := files.AddIssued(caDir); added != 3 || unread != nil {
 		t.Errorf("added %d: %v, %v", added, slices.Sorted(maps.Keys(files)), unread)
@@ -60,7 +60,7 @@ func TestCAFilesKeepTheirPlaces(t *testing.T) {
 	if _, err := files.Authorities(cluster); err == nil {
 		t.Error("an authority passed with another one's key")
 	}
-	if err := (CAFiles{"../outside": nil}).WriteDir(copied); err == nil {
+	if err := (Files{"../outside": nil}).WriteDir(copied); err == nil {
 		t.Error("a name has left the directory")
 	}
 }

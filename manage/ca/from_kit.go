@@ -15,7 +15,7 @@ import (
 const fromKitFile = "from-kit"
 
 // Unpack creates the CA directory of a cluster that is still running.
-func (f CAFiles) Unpack(ca string) error {
+func (f Files) Unpack(ca string) error {
 	if err := f.WriteDir(ca); err != nil || f.Organisation() == nil {
 		return err
 	}

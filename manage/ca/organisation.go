@@ -556,10 +556,11 @@ func (o *Organisation) Renew(certificates *Register) (valid []*org.Statement, re
 // isRenewable reports whether a certificate is neither blocked nor retired.
 func isRenewable(c *Certificate) bool { return !c.Blocked && !c.Retired }
 
-// Member returns the CA that issues a new certificate of a service as a member of the organisation. It signs the name
-// for an identity key, unless key is zero, or the name is signed for another key and replace is false. o may be nil.
-func (o *Organisation) Member(a *pki.Authority, name string, key [32]byte, replace bool, lifetime time.Duration,
-) (*pki.Authority, error) {
+// PrepareAuthority returns the CA that issues a new certificate of a service as a member of the organisation. It signs
+// the name for an identity key, unless key is zero, or the name is signed for another key and replace is false. o may
+// be nil.
+func (o *Organisation) PrepareAuthority(a *pki.Authority, name string, key [32]byte, replace bool,
+	lifetime time.Duration) (*pki.Authority, error) {
 	if o == nil {
 		return a, nil
 	}
@@ -577,8 +578,8 @@ func (o *Organisation) Member(a *pki.Authority, name string, key [32]byte, repla
 	return a.WithUnit(m.Unit()), err
 }
 
-// authorityForRenewal is like [Organisation.Member] for a renewal: it returns the CA that puts the organisation's
-// membership into the renewal of c, and renews the signed name too. o may be nil.
+// authorityForRenewal is like [Organisation.PrepareAuthority] for a renewal: it returns the CA that puts the
+// organisation's membership into the renewal of c, and renews the signed name too. o may be nil.
 //
 // A directory from an old recovery kit may know less than the certificate. It then takes the signed name from the
 // certificate, and does not loosen its rules. After a restore, such a name stays as it is until an operator confirms

@@ -31,7 +31,7 @@ func TestHistoryLeavesOutUnconfirmedCertificates(t *testing.T) {
 			orPanic(0, orPanic(IssuedFor(o.dir, pki.Service, "shop")).Retire(o.dir))
 		}
 
-		kit, restored := orPanic(ReadCAFiles(o.dir)), tree.CADir(t.TempDir())
+		kit, restored := orPanic(ReadFiles(o.dir)), tree.CADir(t.TempDir())
 		kit.AddIssued(o.dir)
 		orPanic(0, kit.WriteDir(restored))
 		for _, dir := range []string{o.dir, restored} {

@@ -88,7 +88,7 @@ func TestHistorySurvivesAKitOfAnyVersion(t *testing.T) {
 	o, _ := newOrganisation(t)
 	first := orPanic(o.SignName("shop", newIdentityKey(), 0))
 	orPanic(o.SignName("shop", newIdentityKey(), 0))
-	kit, restored, verbatim := orPanic(ReadCAFiles(o.dir)), tree.CADir(t.TempDir()), tree.CADir(t.TempDir())
+	kit, restored, verbatim := orPanic(ReadFiles(o.dir)), tree.CADir(t.TempDir()), tree.CADir(t.TempDir())
 	orPanic(0, kit.WriteDir(restored))
 	for name, content := range kit {
 		if !released.MatchString(name) {

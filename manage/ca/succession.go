@@ -45,9 +45,9 @@ func RetireAuthorities(ca string) error {
 // isPendingSuccessor reports whether a CA is a successor that does not sign yet.
 func isPendingSuccessor(a pki.AuthorityInfo) bool { return a.State == pki.Next }
 
-// NotRenewed returns the principals that still have a certificate signed by a previous CA. It ignores blocked and
+// ListNotRenewed returns the principals that still have a certificate signed by a previous CA. It ignores blocked and
 // retired certificates, and temporary certificates that have expired.
-func NotRenewed(r *Register) (left []string, err error) {
+func ListNotRenewed(r *Register) (left []string, err error) {
 	if len(r.Unread) > 0 {
 		return nil, r.Unread[0]
 	}

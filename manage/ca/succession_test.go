@@ -79,7 +79,7 @@ func TestOnlyCertificatesInUseDelayASuccession(t *testing.T) {
 	orPanic(0, SwitchAuthorities(caDir))
 	orPanic(0, orPanic(renewed.Renew(caDir, false, 0)).Write(caDir))
 
-	if left := orPanic(NotRenewed(OpenRegister(caDir))); !slices.Equal(left, []string{"waiting"}) {
+	if left := orPanic(ListNotRenewed(OpenRegister(caDir))); !slices.Equal(left, []string{"waiting"}) {
 		t.Errorf("the succession waits for %v", left)
 	}
 }

@@ -54,7 +54,7 @@ type RestoreOptions struct {
 	// CA is a directory from which the cluster's CAs are copied. If it is empty, they are taken from CAFiles. If
 	// CAFiles is nil too, new CAs are created.
 	CA      string
-	CAFiles ca.CAFiles
+	CAFiles ca.Files
 	// Check, if set, is called just before the first write.
 	Check func() error
 	// Inhabit, if set, adds identities and a context to the tree. It may be called again after an interruption.

@@ -75,7 +75,7 @@ func (r *Renewal) RetireAuthorities(ctx context.Context) (err error) {
 			}
 		}
 	}
-	left, err := ca.NotRenewed(r.register)
+	left, err := ca.ListNotRenewed(r.register)
 	if err != nil {
 		return err
 	}
@@ -356,7 +356,7 @@ func (r *Renewal) renewCertificate(ctx context.Context, c *ca.Certificate, named
 			Message: fmt.Sprintf("this certificate was found only in the cluster, and %s. If you recognize it, run: "+
 				"sealmq renew %s. Otherwise, add --retire to that command", doubt, c.Copy)}
 	}
-	next := c.Again()
+	next := c.AsRenewal()
 	// A holder takes only a renewal that expires later, and certificates count in seconds.
 	if outdated || !current || r.Unattended != nil {
 		time.Sleep(min(time.Until(c.Issued.Add(time.Second)), time.Second))

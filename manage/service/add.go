@@ -332,7 +332,7 @@ func (a *addition) issueAndGrant(ctx context.Context, keys publicKeys, certifica
 // issueCertificate signs the service's certificate request, and keeps a copy in the CA directory. If the organisation's
 // key is here, it signs the name too.
 func (a *addition) issueCertificate(keys publicKeys) (*pki.Certificate, error) {
-	authority, err := a.organisation.Member(a.authority, a.Name, keys.identity, false, a.Lifetime)
+	authority, err := a.organisation.PrepareAuthority(a.authority, a.Name, keys.identity, false, a.Lifetime)
 	if err != nil {
 		return nil, err
 	}

@@ -195,7 +195,7 @@ func (s *requestSigner) sign(text []byte) (certificate []byte, name string, err 
 	if s.replace != "" {
 		key = s.replacement
 	}
-	authority, err := s.organisation.Member(s.authority, name, key, s.replace != "", time.Duration(s.life))
+	authority, err := s.organisation.PrepareAuthority(s.authority, name, key, s.replace != "", time.Duration(s.life))
 	if err != nil {
 		return nil, "", orgError(err)
 	}

@@ -67,7 +67,7 @@ func unpackKit(kit *backup.Kit, dir string) error {
 	if err != nil {
 		return err
 	}
-	files := ca.CAFiles(kit.CA)
+	files := ca.Files(kit.CA)
 	if _, err := files.Authorities(kit.Cluster); err != nil {
 		return fail.Usage("--kit: its CAs cannot be used: %v", err)
 	}

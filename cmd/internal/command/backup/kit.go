@@ -160,7 +160,7 @@ func (k *kitCommand) gather(ctx context.Context) (_ *backup.Kit, d api.BackupKit
 	if k.ca, err = k.CADir(k.ca); err != nil {
 		return nil, d, err
 	}
-	files, err := ca.ReadCAFiles(k.ca)
+	files, err := ca.ReadFiles(k.ca)
 	if err != nil {
 		return nil, d, fail.WithHint(fail.Usage("--ca %s: %v", k.ca, err),
 			"run this command on the host that has the CAs, and pass their directory with --ca DIR")
@@ -346,7 +346,7 @@ func trustsOthers(s *client.Status, held []pki.Held) string {
 }
 
 func kitDigest(kit *backup.Kit) ([32]byte, error) {
-	files := ca.CAFiles(kit.CA)
+	files := ca.Files(kit.CA)
 	held, err := files.Authorities(kit.Cluster)
 	return doctor.KitDigest(kit.Signer.String(), kit.Destination, livesOf(held), files.Organisation()), err
 }

@@ -33,7 +33,7 @@ const neverInKit = "Besides the kit, a restore needs an operator's backup key an
 // heldKeys are the keys of a kit, or of a directory that stands in for one.
 type heldKeys struct {
 	source string // in words
-	files  ca.CAFiles
+	files  ca.Files
 	webKey string
 }
 

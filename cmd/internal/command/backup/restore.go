@@ -400,13 +400,13 @@ func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass 
 // checkAuthorities refuses authorities, of --ca or of the kit, with which services would be locked out or a retired
 // authority would be trusted again.
 func (r *restorer) checkAuthorities(ctx context.Context, o *offsite, b *backup.Opened) (err error) {
-	var files ca.CAFiles
+	var files ca.Files
 	if o.kit != nil {
 		r.held.webKey = o.kit.WebKey // It does not depend on the CAs.
 	}
 	switch {
 	case r.ca != "":
-		if files, err = ca.ReadCAFiles(r.ca); err != nil {
+		if files, err = ca.ReadFiles(r.ca); err != nil {
 			return fail.Usage("--ca %s: %v", r.ca, err)
 		}
 		r.held = heldKeys{r.ca, files, cmp.Or(readWebKey(r.App, r.ca), r.held.webKey)}
