@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -68,12 +69,7 @@ func (s *Server) watchBlocks(ctx context.Context) {
 }
 
 // signalBlockCheck asks watchBlocks to check for newly blocked principals. It never blocks.
-func (s *Server) signalBlockCheck() {
-	select {
-	case s.blocks <- struct{}{}:
-	default:
-	}
-}
+func (s *Server) signalBlockCheck() { background.Signal(s.blocks) }
 
 // releaseBlockedLeases releases the leased messages of the principals that were blocked since the last call. It does
 // nothing unless this node leads the group.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -101,12 +102,7 @@ func (k *clientCertificates) enqueue(command machine.CertificateSeen) {
 }
 
 // wake tells run that there is work. It never blocks.
-func (k *clientCertificates) wake() {
-	select {
-	case k.noted <- struct{}{}:
-	default:
-	}
-}
+func (k *clientCertificates) wake() { background.Signal(k.noted) }
 
 // enqueueSignedName queues the signed name in a certificate for storage in the control group. It never waits.
 func (k *clientCertificates) enqueueSignedName(shown *pki.Certificate) {

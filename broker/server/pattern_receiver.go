@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -63,12 +64,7 @@ type patternReceiver struct {
 }
 
 // signal wakes the subscription's goroutine. It never blocks.
-func (p *patternReceiver) signal() {
-	select {
-	case p.wake <- struct{}{}:
-	default:
-	}
-}
+func (p *patternReceiver) signal() { background.Signal(p.wake) }
 
 // wantsMailbox reports whether a mailbox matches the subscription's pattern, and the principal may receive from it.
 func (p *patternReceiver) wantsMailbox(mb *storage.Mailbox) bool {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/sys/beat"
@@ -66,12 +67,7 @@ func (q *quotas) countFull() float64 {
 }
 
 // requestRecount asks run to add up the owners' usage now. It never blocks.
-func (q *quotas) requestRecount() {
-	select {
-	case q.changed <- struct{}{}:
-	default:
-	}
-}
+func (q *quotas) requestRecount() { background.Signal(q.changed) }
 
 // run adds up the owners' usage in all groups every quotasEvery, updates which owners are full and evicts their idle
 // uploads, until ctx ends. It does so only while the cluster has quotas and this node leads a mail group.

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/sys/beat"
@@ -81,12 +82,7 @@ func (c *carrier) setLeading(leading bool) {
 }
 
 // signal asks the carrier for another round. It never blocks.
-func (c *carrier) signal() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
-}
+func (c *carrier) signal() { background.Signal(c.wake) }
 
 // announceReceipts makes the changes of the group's outbox readable, and wakes its carrier.
 func (g *mailGroup) announceReceipts(ctx context.Context) {

@@ -67,6 +67,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -254,10 +255,9 @@ type Server struct {
 	start      [16]byte // identifies this run of the node
 	rehearsing sync.Mutex
 
-	stopUpkeep func()
-	unfollow   []func()
-	upkeep     sync.WaitGroup
-	closing    sync.Once
+	tasks    *background.Group
+	unfollow []func()
+	closing  sync.Once
 }
 
 // repeatedEvery is the minimum interval between repetitions of a log line.
@@ -271,6 +271,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 		outboxes: &budget{limitBytes: o.OutboxBytes}, shares: newShares(&o),
 		creating: newMailboxes{of: map[[16]byte]int{}}, blocks: make(chan struct{}, 1),
 	}
+	s.tasks = background.NewGroup(context.Background())
 	s.numbers = numbering(wire.SeqBase(n.Incarnation()))
 	s.rig = rig.OfCluster(o.Cluster)
 	s.clients = newListener(s, o.Listener, o.TLS)
@@ -291,26 +292,12 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 // Serve starts the server's background work and returns immediately. The server accepts clients until [Server.Stop] or
 // [Server.Close] is called.
 func (s *Server) Serve() {
-	ctx, cancel := context.WithCancel(context.Background())
-	s.stopUpkeep = cancel
-	s.upkeep.Go(func() { s.census.run(ctx) })
-	s.upkeep.Go(func() { s.quotas.run(ctx) })
-	s.upkeep.Go(func() { s.watchGrants(ctx) })
-	s.upkeep.Go(func() { s.watchStalls(ctx) })
-	s.upkeep.Go(func() { s.recordRefusals(ctx) })
-	s.upkeep.Go(func() { s.watchBlocks(ctx) })
-	s.upkeep.Go(func() { s.watchSilence(ctx) })
-	s.upkeep.Go(func() { s.watchCertificates(ctx) })
-	s.upkeep.Go(func() { s.watchPastStatements(ctx) })
-	s.upkeep.Go(func() { s.certificates.run(ctx) })
+	s.tasks.Go(s.census.run, s.quotas.run, s.watchGrants, s.watchStalls, s.recordRefusals, s.watchBlocks,
+		s.watchSilence, s.watchCertificates, s.watchPastStatements, s.certificates.run)
 	for _, g := range s.mail {
 		g.OnAsk(g.answerPeer)
 		s.unfollow = append(s.unfollow, g.Follow(g.handleLeaderChange), s.rig.Watch(rig.Nodes, g.awaitDueWork))
-		s.upkeep.Go(func() { g.runExpiry(ctx) })
-		s.upkeep.Go(func() { g.announceKeyless(ctx) })
-		s.upkeep.Go(func() { g.deleteErased(ctx) })
-		s.upkeep.Go(func() { g.announceReceipts(ctx) })
-		s.upkeep.Go(func() { g.carrier.run(ctx) })
+		s.tasks.Go(g.runExpiry, g.announceKeyless, g.deleteErased, g.announceReceipts, g.carrier.run)
 	}
 	s.clients.done.Add(1)
 	go s.clients.serve()
@@ -328,11 +315,8 @@ func (s *Server) Trim(most int) int { return s.clients.trim(most) }
 func (s *Server) Close(ctx context.Context, late func()) {
 	s.clients.drain(ctx, late)
 	s.closing.Do(func() {
-		if s.stopUpkeep != nil {
-			s.stopUpkeep()
-		}
 		s.answering.stop()
-		s.upkeep.Wait()
+		s.tasks.Stop()
 		for _, stop := range s.unfollow {
 			stop()
 		}
