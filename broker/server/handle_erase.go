@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/audit"
@@ -39,7 +40,7 @@ func handleMailboxErase(r *request, m *wire.MailboxErase) (wire.Message, error) 
 		return &wire.Done{}, err
 	}
 	q := mailboxQuestion{name: m.Name, current: true}
-	switch err := g.answerOrAsk(r.ctx, slowAnswer, &q); {
+	switch err := g.AnswerOrAsk(r.ctx, question.Slow, &q); {
 	case err != nil:
 		return nil, err
 	case q.found == nil:

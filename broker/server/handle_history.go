@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -34,7 +35,7 @@ func handleHistoryGet(r *request, m *wire.HistoryGet) (wire.Message, error) {
 	}
 	return r.runJob(r.account.messageLists, func() (wire.Message, error) {
 		g, q := r.server.groupOf(m.Mailbox), mailboxQuestion{name: m.Mailbox}
-		if err := g.answerOrAsk(r.ctx, quickAnswer, &q); err != nil {
+		if err := g.AnswerOrAsk(r.ctx, question.Quick, &q); err != nil {
 			return nil, err
 		}
 		if q.found == nil {

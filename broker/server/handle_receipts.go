@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -47,7 +48,7 @@ func (c *conn) addReceiptRequest(rules *storage.Rules, h *wire.ClearHeader, mb *
 // hasValidKeys reports whether a receipt can be sealed for a mailbox. Keys whose expiry is unknown count as valid.
 func (s *Server) hasValidKeys(mb *storage.Mailbox, nowMillis int64) bool {
 	until := mb.KeysUntil // In the answer of another node, this includes an extension.
-	if g := s.groupOf(mb.Name); g.isLocal() {
+	if g := s.groupOf(mb.Name); g.IsLocal() {
 		until, _ = keysUntil(g.Rows(), mb)
 	}
 	return mb.KeyVersion != 0 && (until == 0 || int64(until)*60_000 >= nowMillis)
@@ -125,7 +126,7 @@ func handleReceiptResolve(r *request, m *wire.ReceiptResolve) (wire.Message, err
 	}
 	return r.respondInBackground(func() (wire.Message, error) {
 		q := resolveQuestion{target: target}
-		if err := in.answerOrAsk(r.ctx, quickAnswer, &q); err != nil {
+		if err := in.AnswerOrAsk(r.ctx, question.Quick, &q); err != nil {
 			return nil, err
 		} else if !q.found {
 			return nil, refusal(wire.CodeNotFound, "the receipt mailbox was deleted")

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -21,7 +22,7 @@ type scope struct {
 // listGroups responds with a page of a listing of one mail group, or of all of them if group is 0. It reads the local
 // groups itself, and asks other nodes for a page of each remaining group. If any group fails, the request fails.
 func (r *request) listGroups(group uint16, m wire.Message) (wire.Message, error) {
-	local, remote := splitByLocality(r.server.selectMailGroups(group))
+	local, remote := question.SplitByLocality(r.server.selectMailGroups(group))
 	catchUp := func() error {
 		if !r.server.control.Fresh() {
 			return errStale
@@ -60,13 +61,13 @@ func (r *request) gatherPage(m wire.Message, local, remote []*mailGroup) (wire.M
 		return own, err
 	}
 	pages := make([]wire.Message, len(remote))
-	err = forEachGroupConcurrently(remote, func(i int, g *mailGroup) error {
+	err = question.ForEachGroup(remote, func(i int, g *mailGroup) error {
 		q := pageQuestion{
 			principal: r.principal, issuedMillis: r.issuedMillis,
 			request: requestForOneGroup(m, len(local)+len(remote)),
 			address: r.address.AsSlice(), issuance: r.issuance,
 		}
-		if err := g.askPeer(r.ctx, slowAnswer, &q); err != nil {
+		if err := g.AskPeer(r.ctx, question.Slow, &q); err != nil {
 			return err
 		}
 		pages[i] = q.page
@@ -221,6 +222,6 @@ func (q *pageQuestion) answer(ctx context.Context, g *mailGroup) (err error) {
 	if err := c.checkNotBlocked(); err != nil { // The page would be empty, and look complete.
 		return err
 	}
-	q.page, err = c.readPage(q.request, groups, questionRoom)
+	q.page, err = c.readPage(q.request, groups, question.Room)
 	return err
 }

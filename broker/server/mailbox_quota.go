@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/internal/sys/share"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -33,7 +34,7 @@ func (m *newMailboxes) add(owner [16]byte, n int) {
 // so the leaders of several groups together can exceed a limit by the mailboxes in flight.
 func (s *Server) reserveMailboxes(ctx context.Context, principal string, n int) (room int, release func(), err error) {
 	m, owner := &s.creating, storage.Hash16(principal)
-	local, remote := splitByLocality(s.mail)
+	local, remote := question.SplitByLocality(s.mail)
 	elsewhere, err := s.fetchRemoteUsage(ctx, local, remote, owner, n)
 	if err != nil {
 		return 0, nil, err
@@ -108,9 +109,9 @@ func (s *Server) fetchRemoteUsage(ctx context.Context, local, remote []*mailGrou
 		return nil, nil
 	}
 	all := make([]usageQuestion, len(remote))
-	return all, forEachGroupConcurrently(remote, func(i int, g *mailGroup) error {
+	return all, question.ForEachGroup(remote, func(i int, g *mailGroup) error {
 		all[i] = usageQuestion{owner: owner, others: total > most}
-		return g.askPeer(ctx, quickAnswer, &all[i])
+		return g.AskPeer(ctx, question.Quick, &all[i])
 	})
 }
 

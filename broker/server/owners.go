@@ -10,11 +10,12 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/storage"
 )
 
 // ownersPerAnswer is the number of owners with the longest names that fit into an answer.
-const ownersPerAnswer = questionRoom / 300
+const ownersPerAnswer = question.Room / 300
 
 // countMailboxesByOwner returns the number of mailboxes of each owner in the cluster. known contains names by their
 // hashes, which saves reads. If current is set, every group catches up first.
@@ -22,9 +23,9 @@ func (s *Server) countMailboxesByOwner(ctx context.Context, known map[[16]byte]s
 ) (map[string]uint64, error) {
 	var mu sync.Mutex
 	all := map[string]uint64{}
-	return all, forEachGroupConcurrently(s.mail, func(_ int, g *mailGroup) error {
+	return all, question.ForEachGroup(s.mail, func(_ int, g *mailGroup) error {
 		for q := (ownersQuestion{current: current, known: known}); ; {
-			if err := g.answerOrAsk(ctx, slowAnswer, &q); err != nil {
+			if err := g.AnswerOrAsk(ctx, question.Slow, &q); err != nil {
 				return err
 			}
 			mu.Lock()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/org"
@@ -24,7 +25,7 @@ const (
 	// The leader of the control group looks every pastLook whether the last sweep was pastSweep ago.
 	pastLook, pastSweep = time.Hour, 24 * time.Hour
 	// sendersAsked limits the senders in one question.
-	sendersAsked = questionRoom / 16
+	sendersAsked = question.Room / 16
 )
 
 // erasedShelf returns the subject under which the past statements about a name are stored. No name has a space.
@@ -175,7 +176,7 @@ func (s *Server) sweepPastStatements(ctx context.Context, now time.Time) error {
 	for some := range slices.Chunk(slices.Collect(maps.Keys(bySender)), sendersAsked) {
 		for i := 0; i < len(s.mail) && len(some) > 0; i++ {
 			q := sendersQuestion{senders: some}
-			if err := s.mail[i].answerOrAsk(ctx, slowAnswer, &q); err != nil {
+			if err := s.mail[i].AnswerOrAsk(ctx, question.Slow, &q); err != nil {
 				return err
 			}
 			some = slices.DeleteFunc(q.absent, func(sender [16]byte) bool {

@@ -1,27 +1,22 @@
 package server
 
 import (
-	"bytes"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"reflect"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/internal/question/questiontest"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
 
-// Released nodes exchange the bytes in testdata/questions.txt, so a line of that file must never change.
 func TestQuestionsSurviveEncoding(t *testing.T) {
-	var vectors strings.Builder
 	id, some, target := [16]byte{1}, []byte("some"), storage.ReceiptTarget{Group: 1, Number: 2, ID: [16]byte{3}}
 	form := machine.ReceiptForm{Session: 1, Epoch: 2, NotAfterMinutes: 3, Digest: id, Record: some}
-	for _, q := range []question{
+	examples := []peerrpc.Call{
 		&pageQuestion{
 			"a", -1, &wire.MailboxList{Prefix: "p", Limit: 1}, some, issuance{
 				issuer: "i", issuerMillis: 2, account: [8]byte{3},
@@ -44,34 +39,8 @@ func TestQuestionsSurviveEncoding(t *testing.T) {
 			Sessions: []machine.SessionItem{{ID: id, NotAfterMinutes: 1, Header: some}},
 			Items:    []machine.ReceiptItem{{EndedMillis: 1, Cluster: form, Sealed: &form}, {Cluster: form}},
 		}}, []putResult{{1, true, false}, {2, false, true}}},
-	} {
-		fmt.Fprintf(&vectors, "%x %x\n", peerrpc.AppendRequest(nil, q), peerrpc.Encode(nil, q.ReplyFields))
-		decoded, err := questions.Decode(peerrpc.AppendRequest(nil, q))
-		if err != nil {
-			t.Fatal(err)
-		}
-		got := decoded.(question)
-		for _, part := range [][2]func(*peerrpc.Fields){
-			{q.RequestFields, got.RequestFields}, {q.ReplyFields, got.ReplyFields},
-		} {
-			encoded := peerrpc.Encode(nil, part[0])
-			for n := range encoded {
-				if peerrpc.Decode(encoded[:n], part[1]) == nil {
-					t.Errorf("%T is decoded from %d of %d bytes", q, n, len(encoded))
-				}
-			}
-			err := peerrpc.Decode(encoded, part[1])
-			if err != nil || !bytes.Equal(peerrpc.Encode(nil, part[1]), encoded) {
-				t.Errorf("%T has another encoding after decoding: %v", q, err)
-			}
-		}
-		if _, hasMessages := q.(*pageQuestion); !hasMessages && !reflect.DeepEqual(got, q) {
-			t.Errorf("%+v became %+v", q, got)
-		}
 	}
-	if want, err := os.ReadFile("testdata/questions.txt"); string(want) != vectors.String() {
-		t.Errorf("the encodings have changed (%v):\n%s", err, &vectors)
-	}
+	questiontest.CheckEncodings(t, newFakeNode(t).server().questions, examples, new(pageQuestion))
 }
 
 func TestMailboxAnswerHasTheExpiryOfKeys(t *testing.T) {

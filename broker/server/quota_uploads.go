@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/storage"
@@ -19,7 +20,7 @@ const (
 	// evictEvery is how often the cluster looks for the idle uploads of owners that have reached their quota.
 	evictEvery = 5 * time.Second
 	// evictOwners limits the owners in one question.
-	evictOwners = questionRoom / (wire.NameBytes + 16)
+	evictOwners = question.Room / (wire.NameBytes + 16)
 )
 
 // evictUploads deletes idle uploads until their owners are below their quotas. One node asks the groups in turn,
@@ -47,11 +48,11 @@ func (q *quotas) evictUploads(ctx context.Context) {
 
 // requestEviction has the group's leader delete idle uploads, and returns the excess that is left.
 func (g *mailGroup) requestEviction(ctx context.Context, excess []ownerBytes) []ownerBytes {
-	ask, q := g.askPeer, &evictQuestion{excess: excess}
+	ask, q := g.AskPeer, &evictQuestion{excess: excess}
 	if g.MustLead() == nil {
-		ask = g.answerOrAsk
+		ask = g.AnswerOrAsk
 	}
-	if ask(ctx, quickAnswer, q) != nil {
+	if ask(ctx, question.Quick, q) != nil {
 		return excess
 	}
 	return q.left

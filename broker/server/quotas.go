@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
@@ -83,8 +84,8 @@ func (q *quotas) run(ctx context.Context) {
 			next = time.After(beat.Until(quotasEvery))
 		}
 		if next != nil && leads {
-			forEachGroupConcurrently(s.mail, func(i int, g *mailGroup) error {
-				if asked := new(bytesQuestion); g.answerOrAsk(ctx, quickAnswer, asked) == nil {
+			question.ForEachGroup(s.mail, func(i int, g *mailGroup) error {
+				if asked := new(bytesQuestion); g.AnswerOrAsk(ctx, question.Quick, asked) == nil {
 					known[i], answered[i] = *asked, true
 				}
 				return nil
@@ -220,9 +221,9 @@ func handleQuotaList(r *request, m *wire.QuotaList) (wire.Message, error) {
 	}
 	return r.runListing([]Group{s.control}, func(func() error) (wire.Message, error) {
 		answers := make([]bytesQuestion, len(s.mail))
-		err := forEachGroupConcurrently(s.mail, func(i int, g *mailGroup) error {
+		err := question.ForEachGroup(s.mail, func(i int, g *mailGroup) error {
 			answers[i].only = m.Only
-			return g.answerOrAsk(r.ctx, slowAnswer, &answers[i])
+			return g.AnswerOrAsk(r.ctx, question.Slow, &answers[i])
 		})
 		if err != nil {
 			return nil, err

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -23,7 +24,7 @@ type delayedReceipts struct {
 // delayedReceiptSources returns the groups whose outboxes count for a mailbox, and whether any of them is remote. A
 // mailbox with a single key record has no old key to protect, so other nodes are not asked about it.
 func (s *Server) delayedReceiptSources(mb *storage.Mailbox) (sources []*mailGroup, asks bool) {
-	local, remote := splitByLocality(s.mail)
+	local, remote := question.SplitByLocality(s.mail)
 	if mb.KeyVersion < 2 || len(remote) == 0 {
 		return local, false
 	}
@@ -34,9 +35,9 @@ func (s *Server) delayedReceiptSources(mb *storage.Mailbox) (sources []*mailGrou
 // that moves in between is not missed.
 func findDelayedReceipts(ctx context.Context, sources []*mailGroup, target storage.ReceiptTarget) delayedReceipts {
 	groups := make([]delayedQuestion, len(sources))
-	err := forEachGroupConcurrently(sources, func(i int, g *mailGroup) error {
+	err := question.ForEachGroup(sources, func(i int, g *mailGroup) error {
 		groups[i].target = target
-		return g.answerOrAsk(ctx, quickAnswer, &groups[i])
+		return g.AnswerOrAsk(ctx, question.Quick, &groups[i])
 	})
 	return delayedReceipts{groups, err != nil}
 }

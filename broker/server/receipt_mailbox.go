@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/lineage"
@@ -59,7 +60,7 @@ func (c *caller) findReceiptMailbox(ref wire.MailboxRef, tried *receiptLookups, 
 		return receiptMailbox{}, errReceiptMailbox
 	}
 	g := c.server.mail[slotGroup(ref.Slot, len(c.server.mail))-1]
-	if !g.isLocal() {
+	if !g.IsLocal() {
 		return c.findRemoteReceiptMailbox(g, ref, tried, check)
 	}
 	for {
@@ -103,7 +104,7 @@ func (c *caller) findRemoteReceiptMailbox(g *mailGroup, ref wire.MailboxRef, tri
 			return receiptMailbox{mb, g}, nil
 		}
 		q, asked := mailboxQuestion{id: ref.ID, current: true}, time.Now()
-		if failed || g.askPeer(c.ctx, quickAnswer, &q) != nil {
+		if failed || g.AskPeer(c.ctx, question.Quick, &q) != nil {
 			tried.note(g, false)
 			return receiptMailbox{}, errReceiptGroup
 		}
@@ -133,8 +134,8 @@ func (t receiptMailbox) sealSessionItem(ctx context.Context, s *wire.SessionRef,
 	}
 	g := t.group
 	q := sealQuestion{target: t.target(), session: s.ID, header: g.withOrigin(o, s.Init)}
-	if g.isLocal() {
-		err = g.answerOrAsk(ctx, quickAnswer, &q)
+	if g.IsLocal() {
+		err = g.AnswerOrAsk(ctx, question.Quick, &q)
 	} else {
 		err = g.remote.sealHeader(ctx, g, &q)
 	}
@@ -212,7 +213,7 @@ func (c *remoteCache) lookUpMailbox(ctx context.Context, g *mailGroup, id [16]by
 		return cached.Mailbox
 	}
 	q, asked := mailboxQuestion{id: id}, time.Now()
-	if g.askPeer(ctx, quickAnswer, &q) != nil {
+	if g.AskPeer(ctx, question.Quick, &q) != nil {
 		c.remember(id, cached.Mailbox, time.Now().Add(remoteRetry))
 		return cached.Mailbox
 	}
@@ -277,7 +278,7 @@ func (c *remoteCache) sealHeader(ctx context.Context, g *mailGroup, q *sealQuest
 	if q.sealed != nil {
 		return nil
 	}
-	if err := g.askPeer(ctx, quickAnswer, q); err != nil || len(q.sealed) == 0 {
+	if err := g.AskPeer(ctx, question.Quick, q); err != nil || len(q.sealed) == 0 {
 		return err
 	}
 	c.mu.Lock()

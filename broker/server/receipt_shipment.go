@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/wire"
@@ -16,7 +17,7 @@ import (
 // shipmentPuts limits the commands of a shipment.
 const shipmentPuts = 1024
 
-// shipment is a [question] that takes receipts from the leader of an outbox's group to the leader of their targets'
+// shipment is a question that takes receipts from the leader of an outbox's group to the leader of their targets'
 // group, which stores them.
 type shipment struct {
 	puts []machine.ReceiptsPut
@@ -68,7 +69,7 @@ func (c *carrier) dispatchShipments(ctx context.Context, queues []targetQueue) (
 // packShipment returns a shipment with the next receipts of some queues, and for each command whether its queue has
 // more. Packing begins at a random queue, so that busy targets do not starve the others.
 func (c *carrier) packShipment(queues []targetQueue) (p *shipment, more []bool, err error) {
-	g, room, start := c.group, questionRoom, rand.N(len(queues))
+	g, room, start := c.group, question.Room, rand.N(len(queues))
 	p = new(shipment)
 	for i := 0; i < len(queues) && room > 0 && len(p.puts) < shipmentPuts; i++ {
 		q := &queues[(start+i)%len(queues)]
@@ -94,9 +95,9 @@ func (c *carrier) packShipment(queues []targetQueue) (p *shipment, more []bool, 
 func (c *carrier) sendShipment(ctx context.Context, to *mailGroup, p *shipment, more []bool) {
 	var err error
 	if to.MustLead() == nil {
-		err = to.answerLocally(ctx, p)
+		err = to.AnswerLocally(ctx, p)
 	} else {
-		err = to.askPeer(ctx, slowAnswer, p)
+		err = to.AskPeer(ctx, question.Slow, p)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

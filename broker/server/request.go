@@ -3,6 +3,7 @@ package server
 import (
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/storage"
@@ -138,7 +139,7 @@ func (r *request) runListing(groups []Group, read func(step func() error) (wire.
 // catchUp makes this node's replicas of the groups current. A replica can lack any number of committed entries: after a
 // restart, for example, it applies its log only when the group has a leader again.
 func (r *request) catchUp(groups []Group) error {
-	err := forEachGroupConcurrently(groups, func(_ int, g Group) error {
+	err := question.ForEachGroup(groups, func(_ int, g Group) error {
 		if g.CatchUp(r.ctx) != nil {
 			return errNotCurrent(g)
 		}

@@ -68,6 +68,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -134,8 +135,8 @@ type Control interface {
 type Mail interface {
 	Group
 	Held() bool
-	Ask(ctx context.Context, question []byte) ([]byte, error)
-	OnAsk(func(from string, question []byte) ([]byte, error))
+	Ask(ctx context.Context, encoded []byte) ([]byte, error)
+	OnAsk(func(from string, encoded []byte) ([]byte, error))
 	Follow(func(leading bool)) (stop func())
 	OnFreed(func(*machine.Outcome))
 	Lookup(mailbox [16]byte) (*storage.Mailbox, error)
@@ -243,6 +244,7 @@ type Server struct {
 	census     census
 	quotas     quotas
 	sightings  sightings
+	questions  question.Table
 	answering  answering
 
 	certificates clientCertificates
@@ -285,6 +287,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 	for _, g := range mail {
 		s.mail = append(s.mail, newMailGroup(s, g))
 	}
+	s.questions = newQuestionTable(s)
 	s.metrics.registerServerMetrics(s)
 	return s
 }
