@@ -225,7 +225,7 @@ func (c *conn) addItemOptions(out *machine.SendItem, item *wire.SendItem, mb *st
 		out.Options = machine.SenderTTLOptions // Its expiry then makes no dead letter.
 	}
 	if ceiling != 0 || out.Link != nil {
-		c.server.quotas.addTerms(out, mb, ceiling)
+		c.server.storageQuotas.AddTerms(out, mb, ceiling)
 	}
 	if id, ok := item.DedupID(); ok {
 		out.Options = machine.AddDedupID(out.Options, [16]byte(id))

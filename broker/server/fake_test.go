@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/sealmq/sealmq/broker/internal/machinetest"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -26,30 +26,21 @@ import (
 // fakeNode is a node without a log, disks and other nodes. Its machines are real, have their stores in memory, and
 // apply commands as soon as they are proposed. Its time stands still until a test moves it.
 type fakeNode struct {
-	millis   atomic.Int64
-	stale    atomic.Bool // the node has not heard from the control group for too long
-	full     atomic.Bool
-	stalled  atomic.Bool
-	level    uint8  // that the node says it knows
-	restored uint64 // the incarnation, if it is not 1
-	share    share.Percent
-	control  *fakeControl
-	mail     *fakeMail
+	millis    atomic.Int64
+	stale     atomic.Bool // the node has not heard from the control group for too long
+	full      atomic.Bool
+	stalled   atomic.Bool
+	level     uint8  // that the node says it knows
+	restored  uint64 // the incarnation, if it is not 1
+	share     share.Percent
+	mailboxes int // the limit of the cluster
+	control   *fakeControl
+	mail      *fakeMail
 }
 
 func newFakeNode(t *testing.T) *fakeNode {
 	t.Helper()
-	fs := vfs.NewMem()
-	o := storage.Options{
-		Dir: "data", FS: func(storage.Kind) vfs.FS { return fs }, Fatal: func(err error) { t.Error(err) },
-	}
-	if err := storage.Create(o); err != nil {
-		t.Fatal(err)
-	}
-	stores, err := storage.Open(o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	stores := machinetest.OpenStores(t)
 	rights, err := machine.OpenControl(stores)
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +49,7 @@ func newFakeNode(t *testing.T) *fakeNode {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &fakeNode{level: machine.Level}
+	n := &fakeNode{level: machine.Level, mailboxes: 10_000}
 	n.millis.Store(1_800_000_000_000)
 	n.control = &fakeControl{fakeGroup: newFakeGroup(n, 0, rights, stores), rules: rights,
 		changed: make(chan struct{}, 1)}
@@ -70,9 +61,6 @@ func newFakeNode(t *testing.T) *fakeNode {
 			g.mu.Unlock()
 			g.telling.Wait()
 		}
-		if err := stores.Close(); err != nil {
-			t.Error(err)
-		}
 	})
 	return n
 }
@@ -81,7 +69,7 @@ func newFakeNode(t *testing.T) *fakeNode {
 func (n *fakeNode) server() *Server {
 	return New(Options{
 		Node: "n1", BodyBytes: wire.BodyBytes, Connections: 10,
-		Subscriptions: 1000, Mailboxes: 10_000, Share: n.share,
+		Subscriptions: 1000, Mailboxes: n.mailboxes, Share: n.share,
 		OutboxBytes: 1 << 20, LargeFrames: 1, Logger: slog.New(slog.DiscardHandler),
 		Metrics: NewMetrics(prometheus.NewRegistry()), Erasures: noErasures{}, Backups: opened{},
 		Describe: func() *wire.NodeInfo { return new(wire.NodeInfo) },

@@ -119,7 +119,7 @@ func createMailboxes(r *request, g *mailGroup, items []wire.MailboxNew, results 
 			fresh = append(fresh, i)
 		}
 	}
-	room, release, err := r.server.reserveMailboxes(r.ctx, r.principal, len(fresh))
+	room, release, err := r.server.mailboxQuotas.Reserve(r.ctx, r.principal, len(fresh))
 	if err != nil {
 		return err
 	}

@@ -253,7 +253,13 @@ func (g *mailGroup) mayImport(m *wire.Import, mb *storage.Mailbox) error {
 	if _, gaps := m.OpenGaps(); len(gaps) > 0 && len(m.Items) == 0 {
 		return g.server.mayStore(g)
 	}
-	return cmp.Or(g.server.mayStore(g), g.server.quotas.mayAdd(mb))
+	if err := g.server.mayStore(g); err != nil {
+		return err
+	}
+	if g.server.storageQuotas.IsFull(mb.Owner) {
+		return errQuota
+	}
+	return nil
 }
 
 // addOpenGaps adds the gaps that no message follows yet to the description of a mailbox, which an export contains.

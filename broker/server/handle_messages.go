@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/sealmq/sealmq/broker/internal/quotas"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/storage"
@@ -264,7 +265,7 @@ func handleUploadList(r *request, m *wire.UploadList) (wire.Message, error) {
 	var items []wire.UploadItem
 	now := r.server.confirmedMillis(m.Name)
 	err := r.readMessages(m.Name, func(rows storage.Reader, mb *storage.Mailbox) error {
-		return eachUpload(rows, mb.Number, now, func(a *storage.Parked) {
+		return quotas.EachUpload(rows, mb.Number, now, func(a *storage.Parked) {
 			if seq := r.server.numbers.toClient(a.Link.First); seq > m.After {
 				items = append(items, wire.UploadItem{
 					Seq: seq, Pieces: a.Link.Pieces, Bytes: a.Link.Bytes, StoredMillis: a.Address.StoredMillis,
@@ -282,22 +283,6 @@ func handleUploadList(r *request, m *wire.UploadList) (wire.Message, error) {
 		reply.Items, reply.Next = items[:m.Limit], items[m.Limit-1].Seq
 	}
 	return reply, nil
-}
-
-// eachUpload calls visit with the newest piece of each unfinished upload that has not expired.
-func eachUpload(rows storage.Reader, mailbox uint64, nowMillis int64, visit func(newest *storage.Parked)) error {
-	state, err := rows.MailboxState(mailbox)
-	left := state.Parked.UploadBytes
-	if err != nil || left == 0 {
-		return err
-	}
-	return rows.Uploads(mailbox, func(a *storage.Parked) bool {
-		if int64(a.Address.NotAfterMinutes)*60_000 > nowMillis {
-			visit(a)
-		}
-		left -= a.Link.Bytes
-		return left > 0
-	})
 }
 
 // handleUploadDiscard deletes unfinished uploads.

@@ -122,7 +122,7 @@ func (g *mailGroup) handleLeaderChange(leading bool) {
 	g.lastAcks.reset(g.NowMillis())
 	g.waits.open()
 	g.server.signalBlockCheck()
-	g.server.quotas.requestRecount()
+	g.server.storageQuotas.RequestRecount()
 	g.search.begin(func(over func() bool) {
 		if err := g.loadDeadlines(over); err != nil && !over() && !errors.Is(err, storage.ErrAbsent) {
 			g.server.log.Error(

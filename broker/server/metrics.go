@@ -83,7 +83,7 @@ func (m *Metrics) registerServerMetrics(s *Server) {
 		{"memory_outboxes_bytes", "Bytes of replies and deliveries that are waiting to be written to clients.",
 			func() float64 { return float64(s.outboxes.used.Load()) }},
 		{"owners_over_quota", "Owners that have reached their storage quota. Reported by nodes that lead a mail group.",
-			s.quotas.countFull},
+			s.storageQuotas.CountFull},
 		{"receipts_waiting", "Receipts that wait to be stored, for messages in the groups that this node leads.",
 			s.receiptsWaiting},
 		{"receipts_oldest_age_seconds", "How long the oldest of those receipts has waited.", s.receiptWaitSeconds},

@@ -20,17 +20,14 @@ func newQuestionTable(s *Server) question.Table {
 	rows := []question.Row{
 		handleQuestion(s, (*pageQuestion).answer),
 		handleQuestion(s, (*ownersQuestion).answer),
-		handleQuestion(s, (*usageQuestion).answer),
 		handleQuestion(s, (*mailboxQuestion).answer),
 		handleQuestion(s, (*resolveQuestion).answer),
 		handleQuestion(s, (*sealQuestion).answer),
 		handleQuestion(s, (*delayedQuestion).answer),
 		handleQuestion(s, (*shipment).answer),
-		handleQuestion(s, (*bytesQuestion).answer),
 		handleQuestion(s, (*sendersQuestion).answer),
-		handleQuestion(s, (*evictQuestion).answer),
 	}
-	return question.NewTable(rows...)
+	return question.NewTable(slices.Concat(rows, s.storageQuotas.Questions(), s.mailboxQuotas.Questions())...)
 }
 
 // handleQuestion returns the row for a type of question whose method answer needs the server's mail group.

@@ -23,11 +23,8 @@ func TestQuestionsSurviveEncoding(t *testing.T) {
 			},
 			&wire.MailboxListReply{Next: "n"},
 		},
-		&bytesQuestion{"a", []ownerBytes{{"a", 1}}},
 		&sendersQuestion{[][16]byte{{1}, {2}}, [][16]byte{{2}}, 3},
-		&evictQuestion{[]ownerBytes{{"a", 2}}, []ownerBytes{{"a", 1}}},
 		&ownersQuestion{after: id, current: true, owners: []owner{{"a", 1}}, more: true},
-		&usageQuestion{id, true, 1, 2, []ownerUsage{{id, 3}}},
 		&mailboxQuestion{"n", id, true, &storage.Mailbox{
 			Number: 1, ID: id, Name: "n", Owner: "o", KeyVersion: 2, Settings: []storage.Setting{{Number: 3, Value: 4}},
 		}},

@@ -69,6 +69,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/question"
+	"github.com/sealmq/sealmq/broker/internal/quotas"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -235,17 +236,18 @@ type Server struct {
 	outboxes *budget
 	shares   *shares
 	traffic  traffic
-	creating newMailboxes
 	sessions sessionRates
 	blocks   chan struct{} // signals that a principal may have been blocked
 
 	auditSlots chan struct{} // holds a value for each audit event that is being written
 	refusals   refusals
 	census     census
-	quotas     quotas
 	sightings  sightings
 	questions  question.Table
 	answering  answering
+
+	storageQuotas *quotas.Storage
+	mailboxQuotas *quotas.Mailboxes
 
 	certificates clientCertificates
 
@@ -271,7 +273,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 		o: o, node: n, control: control, log: o.Logger, metrics: o.Metrics,
 		repeated: throttle.New(o.Logger, repeatedEvery),
 		outboxes: &budget{limitBytes: o.OutboxBytes}, shares: newShares(&o),
-		creating: newMailboxes{of: map[[16]byte]int{}}, blocks: make(chan struct{}, 1),
+		blocks: make(chan struct{}, 1),
 	}
 	s.tasks = background.NewGroup(context.Background())
 	s.numbers = numbering(wire.SeqBase(n.Incarnation()))
@@ -282,11 +284,11 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 	s.answering.ctx, s.answering.cancel = context.WithCancel(context.Background())
 	s.census.server, s.census.asked = s, make(chan chan struct{})
 	s.certificates.server, s.certificates.noted = s, make(chan struct{}, 1)
-	s.quotas.server, s.quotas.changed = s, make(chan struct{}, 1)
 	s.senderNames.server = s
 	for _, g := range mail {
 		s.mail = append(s.mail, newMailGroup(s, g))
 	}
+	s.createServices()
 	s.questions = newQuestionTable(s)
 	s.metrics.registerServerMetrics(s)
 	return s
@@ -295,7 +297,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 // Serve starts the server's background work and returns immediately. The server accepts clients until [Server.Stop] or
 // [Server.Close] is called.
 func (s *Server) Serve() {
-	s.tasks.Go(s.census.run, s.quotas.run, s.watchGrants, s.watchStalls, s.recordRefusals, s.watchBlocks,
+	s.tasks.Go(s.census.run, s.storageQuotas.Run, s.watchGrants, s.watchStalls, s.recordRefusals, s.watchBlocks,
 		s.watchSilence, s.watchCertificates, s.watchPastStatements, s.certificates.run)
 	for _, g := range s.mail {
 		g.OnAsk(g.answerPeer)
@@ -336,7 +338,7 @@ func (s *Server) watchGrants(ctx context.Context) {
 		case <-s.control.Changed():
 			s.clients.disconnectBlocked()
 			s.signalBlockCheck()
-			s.quotas.requestRecount()
+			s.storageQuotas.RequestRecount()
 			for _, g := range s.mail {
 				for _, p := range g.patterns.receivers() {
 					p.signal()

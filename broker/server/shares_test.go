@@ -391,10 +391,10 @@ func TestRoomForAMailboxCostsTheSameBesideManyOwners(t *testing.T) {
 	}
 	n.mail.apply(t, boxesOf("ada", "box"))
 	n.share = 25
+	n.mailboxes = 2 * owners
 	s, _ := serve(t, n)
-	s.o.Mailboxes = 2 * owners
 	if bytes := testkit.AllocatedBytes(func() {
-		room, release, _ := s.reserveMailboxes(t.Context(), "ada", owners/2)
+		room, release, _ := s.mailboxQuotas.Reserve(t.Context(), "ada", owners/2)
 		if release(); room != owners/2-1 {
 			t.Errorf("room for %d", room)
 		}

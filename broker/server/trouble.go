@@ -93,7 +93,7 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 	if isMailboxFull(settings[:], s) {
 		c.Troubles |= wire.TroubleFull
 	}
-	g.server.quotas.flagReached(&c, mb)
+	g.server.storageQuotas.FlagReached(&c, mb)
 	if s.Dead > 0 && millisBetween(max(front.DiedMillis, seen.diedAfter), now) < deadGrowsMillis {
 		c.Troubles |= wire.TroubleDeadGrowing
 	}
@@ -114,7 +114,7 @@ func (g *mailGroup) assessForSurvey(rows storage.Reader, mb *storage.Mailbox, s 
 	c.Troubles, err = setupTroubles(rows, mb, s, now, names)
 	if s.Bytes > 0 {
 		c.Bytes = s.Bytes
-		g.server.quotas.flagReached(&c, mb)
+		g.server.storageQuotas.FlagReached(&c, mb)
 	}
 	g.addGaps(&c, s, now)
 	return c, err

@@ -1,4 +1,4 @@
-package server
+package quotas
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/sys/beat"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -20,81 +21,83 @@ import (
 // quotasEvery is how often a node that leads a mail group adds up the sizes of the owners' messages.
 const quotasEvery = time.Second
 
-// quotas knows which owners have reached their storage quota. It is approximate: an owner exceeds its quota by what is
-// sent until the next sum. While the cluster has no quota, it does nothing.
-type quotas struct {
-	server  *Server
+// Storage knows which owners have reached their storage quota. While the cluster has no quota, it does nothing. It is
+// safe for concurrent use.
+type Storage struct {
+	control  Control
+	groups   []StorageGroup // groups 1 to N
+	repeated *throttle.Log
+
 	changed chan struct{}                         // has room for one signal, that a new sum is needed
 	full    atomic.Pointer[map[string]*fullOwner] // by name; nil if no owner is full
-	evicted time.Time                             // when run last looked for idle uploads
+	evicted time.Time                             // when Run last looked for idle uploads
 }
 
-var errQuota = &hinted{
-	refusal(wire.CodeFull, "the owner of the mailbox has reached its storage quota"),
-	"The owner can see what uses the space: sealmq mailbox explain MAILBOX. An operator can see and raise the " +
-		"quota: sealmq quota ls",
+// NewStorage returns the storage quotas of a node, given all mail groups in order. No owner is full until Run is
+// called.
+func NewStorage(control Control, groups []StorageGroup, repeated *throttle.Log) *Storage {
+	return &Storage{control: control, groups: groups, repeated: repeated, changed: make(chan struct{}, 1)}
 }
+
+// Questions returns the rows for the questions that storage quotas ask.
+func (s *Storage) Questions() []question.Row {
+	return []question.Row{question.Handle(s.answerBytes), question.Handle(s.answerEviction)}
+}
+
+// IsFull reports whether an owner has reached its storage quota.
+func (s *Storage) IsFull(owner string) bool { return s.findFull(owner) != nil }
 
 // findFull returns the state of an owner that has reached its storage quota, or nil for any other owner.
-func (q *quotas) findFull(owner string) *fullOwner {
-	if full := q.full.Load(); full != nil {
+func (s *Storage) findFull(owner string) *fullOwner {
+	if full := s.full.Load(); full != nil {
 		return (*full)[owner]
 	}
 	return nil
 }
 
-// flagReached adds to the condition of a mailbox that its owner has reached its quota, if it has.
-func (q *quotas) flagReached(c *wire.MailboxCondition, mb *storage.Mailbox) {
-	if q.findFull(mb.Owner) != nil {
+// FlagReached adds to the condition of a mailbox that its owner has reached its quota, if it has.
+func (s *Storage) FlagReached(c *wire.MailboxCondition, mb *storage.Mailbox) {
+	if s.findFull(mb.Owner) != nil {
 		c.Troubles |= wire.TroubleFull
-		c.SetQuotaReached(q.server.control.Grants().Quotas().Of(mb.Owner))
+		c.SetQuotaReached(s.control.Grants().Quotas().Of(mb.Owner))
 	}
 }
 
-// mayAdd returns an error if the owner of a mailbox has reached its quota.
-func (q *quotas) mayAdd(mb *storage.Mailbox) error {
-	if q.findFull(mb.Owner) != nil {
-		return errQuota
-	}
-	return nil
-}
-
-// countFull returns the number of owners that have reached their storage quota.
-func (q *quotas) countFull() float64 {
-	if full := q.full.Load(); full != nil {
+// CountFull returns the number of owners that have reached their storage quota.
+func (s *Storage) CountFull() float64 {
+	if full := s.full.Load(); full != nil {
 		return float64(len(*full))
 	}
 	return 0
 }
 
-// requestRecount asks run to add up the owners' usage now. It never blocks.
-func (q *quotas) requestRecount() { background.Signal(q.changed) }
+// RequestRecount asks Run to add up the owners' usage now. It never blocks.
+func (s *Storage) RequestRecount() { background.Signal(s.changed) }
 
-// run adds up the owners' usage in all groups every quotasEvery, updates which owners are full and evicts their idle
+// Run adds up the owners' usage in all groups every quotasEvery, updates which owners are full and evicts their idle
 // uploads, until ctx ends. It does so only while the cluster has quotas and this node leads a mail group.
-func (q *quotas) run(ctx context.Context) {
-	s := q.server
-	known := make([]bytesQuestion, len(s.mail)) // A group that does not answer counts with its last answer.
-	answered := make([]bool, len(s.mail))
+func (s *Storage) Run(ctx context.Context) {
+	known := make([]bytesQuestion, len(s.groups)) // A group that does not answer counts with its last answer.
+	answered := make([]bool, len(s.groups))
 	watching := false // The last round would have found every owner that had reached its quota.
 	for {
 		var next <-chan time.Time
-		leads := slices.ContainsFunc(s.mail, func(g *mailGroup) bool { return g.MustLead() == nil })
+		leads := slices.ContainsFunc(s.groups, func(g StorageGroup) bool { return g.MustLead() == nil })
 		if len(s.control.Grants().Quotas()) > 0 {
 			next = time.After(beat.Until(quotasEvery))
 		}
 		if next != nil && leads {
-			question.ForEachGroup(s.mail, func(i int, g *mailGroup) error {
+			question.ForEachGroup(s.groups, func(i int, g StorageGroup) error {
 				if asked := new(bytesQuestion); g.AnswerOrAsk(ctx, question.Quick, asked) == nil {
 					known[i], answered[i] = *asked, true
 				}
 				return nil
 			})
-			q.updateFullOwners(sumBytes(known), watching)
-			q.evictUploads(ctx)
+			s.updateFullOwners(sumBytes(known), watching)
+			s.evictUploads(ctx)
 			watching = !slices.Contains(answered, false)
 		} else {
-			q.full.Store(nil)
+			s.full.Store(nil)
 			clear(known)
 			clear(answered)
 			watching = leads
@@ -102,7 +105,7 @@ func (q *quotas) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-q.changed:
+		case <-s.changed:
 		case <-next:
 		}
 	}
@@ -110,18 +113,18 @@ func (q *quotas) run(ctx context.Context) {
 
 // updateFullOwners replaces the set of owners that have reached their quota, given each owner's usage. watching says
 // that the previous sum would have found every such owner.
-func (q *quotas) updateFullOwners(used map[string]uint64, watching bool) {
-	limits, full := q.server.control.Grants().Quotas(), map[string]*fullOwner{}
+func (s *Storage) updateFullOwners(used map[string]uint64, watching bool) {
+	limits, full := s.control.Grants().Quotas(), map[string]*fullOwner{}
 	for owner, bytes := range used {
 		if quota := limits.Of(owner); quota > 0 && bytes >= quota {
-			full[owner] = cmp.Or(q.findFull(owner), newFullOwner(bytes, watching))
+			full[owner] = cmp.Or(s.findFull(owner), newFullOwner(bytes, watching))
 			full[owner].noteUsage(quota, bytes)
 		}
 	}
 	if len(full) == 0 {
-		q.full.Store(nil)
+		s.full.Store(nil)
 	} else {
-		q.full.Store(&full)
+		s.full.Store(&full)
 	}
 }
 
@@ -169,11 +172,11 @@ func ownerBytesField(f *peerrpc.Fields, list *[]ownerBytes, limit int) {
 	})
 }
 
-// answer lists the bytes that owners have stored in the group: all owners with a quota of their own, and the largest
-// others.
-func (q *bytesQuestion) answer(_ context.Context, g *mailGroup) error {
-	sizes, err := g.OwnerBytes()
-	limits, others := g.server.control.Grants().Quotas(), []ownerBytes(nil)
+// answerBytes lists the bytes that owners have stored in the group: all owners with a quota of their own, and the
+// largest others.
+func (s *Storage) answerBytes(_ context.Context, group uint16, q *bytesQuestion) error {
+	sizes, err := s.groups[group-1].OwnerBytes()
+	limits, others := s.control.Grants().Quotas(), []ownerBytes(nil)
 	q.owners = nil
 	for owner, bytes := range sizes {
 		switch o := (ownerBytes{owner, uint64(bytes)}); {
@@ -189,47 +192,18 @@ func (q *bytesQuestion) answer(_ context.Context, g *mailGroup) error {
 	return err
 }
 
-// handleQuotaSet sets or removes a storage quota. It admits only operators, because a service with the admin permission
-// could lift its own quota.
-func handleQuotaSet(r *request, m *wire.QuotaSet) (wire.Message, error) {
-	switch err := mayAdministerLeader(r, machine.LevelQuotas); {
-	case err != nil:
-		return nil, err
-	case !r.isOperator():
-		return nil, notOperator("only an operator can change storage quotas")
-	case m.Owner != machine.EveryOwner && (!machine.IsService(m.Owner) || checkPrincipalName(m.Owner) != nil):
-		return nil, refusal(wire.CodeBadRequest, "%q is not the name of a service, and a quota cannot have a pattern",
-			m.Owner)
-	case m.Bytes > machine.MaxLimit:
-		return nil, refusal(wire.CodeBadRequest, "a quota can be at most %d bytes", uint64(machine.MaxLimit))
-	}
-	command := machine.QuotaPut{Principal: r.principal, Quota: storage.Quota{Owner: m.Owner, Bytes: m.Bytes}}
-	return r.proposeControl(">", command.Append, nil, func(o *machine.Outcome) (wire.Message, error) {
-		if o.Code == machine.CodeNotFound {
-			return nil, refusal(wire.CodeNotFound, "there is no such quota")
-		}
-		propagationFor(r).wait(addWait, false)
-		return &wire.Done{}, nil
+// ListUsage asks all groups for the usage of one owner, or of all owners if only is empty. It fails unless every group
+// answers.
+func (s *Storage) ListUsage(ctx context.Context, only string) (*wire.QuotaListReply, error) {
+	answers := make([]bytesQuestion, len(s.groups))
+	err := question.ForEachGroup(s.groups, func(i int, g StorageGroup) error {
+		answers[i].only = only
+		return g.AnswerOrAsk(ctx, question.Slow, &answers[i])
 	})
-}
-
-// handleQuotaList lists quotas with their usage. Every owner may see its own.
-func handleQuotaList(r *request, m *wire.QuotaList) (wire.Message, error) {
-	s := r.server
-	if err := cmp.Or(r.mayInspectOrIsSelf(m.Only), needsLevel(s.control, machine.LevelQuotas)); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	return r.runListing([]Group{s.control}, func(func() error) (wire.Message, error) {
-		answers := make([]bytesQuestion, len(s.mail))
-		err := question.ForEachGroup(s.mail, func(i int, g *mailGroup) error {
-			answers[i].only = m.Only
-			return g.AnswerOrAsk(r.ctx, question.Slow, &answers[i])
-		})
-		if err != nil {
-			return nil, err
-		}
-		return listUsage(s.control.Grants().Quotas(), sumBytes(answers), m.Only), nil
-	})
+	return listUsage(s.control.Grants().Quotas(), sumBytes(answers), only), nil
 }
 
 // listUsage builds the list of owners with their usage and quotas, the largest first. It includes owners with a quota

@@ -1,14 +1,14 @@
-package server
+package quotas
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // An owner that has reached its quota has three sources of room. The retained messages of a mailbox give way to sends
@@ -113,11 +113,23 @@ func (o *fullOwner) excess() uint64 {
 	return o.used - o.quota + 1
 }
 
-// admitUnderQuota returns an error if the owner's quota leaves no room for a send. Otherwise it returns the value of
-// [machine.QuotaTerms.Ceiling] for its items.
-func (c *conn) admitUnderQuota(g *mailGroup, m *wire.Send, mb *storage.Mailbox) (ceiling uint64, err error) {
-	owner := c.server.quotas.findFull(mb.Owner)
-	if owner == nil || c.hasOnlyDuplicates(g, m, mb) {
+// Send describes a send to a mailbox whose owner is full.
+type Send struct {
+	Sender  string
+	Mailbox *storage.Mailbox
+	// FirstBytes and AllBytes are the sizes with which the first item and all items count towards a quota.
+	FirstBytes, AllBytes uint64
+}
+
+// ErrFull means that the owner's storage quota leaves no room for a send.
+var ErrFull = errors.New("the owner has reached its storage quota")
+
+// AdmitSend finds room for a send to a mailbox in a group, or returns [ErrFull]. If retained messages must give way,
+// it returns the value of [machine.QuotaTerms.Ceiling] for the items, and otherwise 0.
+func (s *Storage) AdmitSend(group uint16, send Send) (ceiling uint64, err error) {
+	g, mb := s.groups[group-1], send.Mailbox
+	owner := s.findFull(mb.Owner)
+	if owner == nil {
 		return 0, nil
 	}
 	if g.Level() >= machine.LevelAdmission && machine.SettingsOf(mb)[machine.SettingKeep] != 0 {
@@ -126,29 +138,19 @@ func (c *conn) admitUnderQuota(g *mailGroup, m *wire.Send, mb *storage.Mailbox) 
 			return 0, err
 		}
 		ceiling = owner.pinCeiling(mb.ID, size)
-		if size-retained+recordBytes(m.Items[:1]) <= ceiling {
+		if size-retained+send.FirstBytes <= ceiling {
 			return ceiling, nil
 		}
 	}
-	if c.principal == mb.Owner && owner.borrowBytes(mb.ID, recordBytes(m.Items)) {
+	if send.Sender == mb.Owner && owner.borrowBytes(mb.ID, send.AllBytes) {
 		return 0, nil
 	}
-	return 0, errQuota
+	return 0, ErrFull
 }
 
-// recordBytes returns the size with which items count towards a quota.
-func recordBytes(items []wire.SendItem) (bytes uint64) {
-	var header []byte
-	for i := range items {
-		header = wire.AppendClearHeader(header[:0], &items[i].Header)
-		bytes += uint64(1 + len(header) + len(items[i].Sealed) + items[i].Header.SharedBytes())
-	}
-	return bytes
-}
-
-// addTerms tells the state machine what the quota demands of an item, if the mailbox's owner has one.
-func (q *quotas) addTerms(item *machine.SendItem, mb *storage.Mailbox, ceiling uint64) {
-	if quota := q.server.control.Grants().Quotas().Of(mb.Owner); quota > 0 {
+// AddTerms tells the state machine what the quota demands of an item, if the mailbox's owner has one.
+func (s *Storage) AddTerms(item *machine.SendItem, mb *storage.Mailbox, ceiling uint64) {
+	if quota := s.control.Grants().Quotas().Of(mb.Owner); quota > 0 {
 		item.Options = machine.QuotaTerms{Quota: quota, Ceiling: ceiling}.AddTo(item.Options)
 	}
 }

@@ -1,4 +1,4 @@
-package server
+package quotas
 
 import (
 	"cmp"
@@ -13,15 +13,28 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// newMailboxes counts the mailboxes that are proposed but not yet applied, by the hash of their owner.
-type newMailboxes struct {
+// Mailboxes enforces the cluster's limit on mailboxes, and each owner's share of it. It is safe for concurrent use.
+type Mailboxes struct {
+	groups []MailboxGroup // groups 1 to N
+	limit  int
+	share  share.Percent
+
+	// These fields count the mailboxes that are proposed but not yet applied.
 	mu    sync.Mutex
-	of    map[[16]byte]int
+	of    map[[16]byte]int // by the hash of their owner
 	total int
 }
 
+// NewMailboxes returns the mailbox quotas of a node, given all mail groups in order.
+func NewMailboxes(groups []MailboxGroup, limit int, ownerShare share.Percent) *Mailboxes {
+	return &Mailboxes{groups: groups, limit: limit, share: ownerShare, of: map[[16]byte]int{}}
+}
+
+// Questions returns the rows for the questions that mailbox quotas ask.
+func (m *Mailboxes) Questions() []question.Row { return []question.Row{question.Handle(m.answerUsage)} }
+
 // add adds n, which may be negative, to the count of an owner. The caller holds the lock.
-func (m *newMailboxes) add(owner [16]byte, n int) {
+func (m *Mailboxes) add(owner [16]byte, n int) {
 	m.total += n
 	m.of[owner] += n
 	if m.of[owner] == 0 {
@@ -29,13 +42,13 @@ func (m *newMailboxes) add(owner [16]byte, n int) {
 	}
 }
 
-// reserveMailboxes returns how many of n new mailboxes fit into a principal's quota. They count until release is
+// Reserve returns how many of n new mailboxes fit into a principal's quota. They count until release is
 // called. The limit and the quota apply to the whole cluster. Other nodes see new mailboxes only when they are applied,
 // so the leaders of several groups together can exceed a limit by the mailboxes in flight.
-func (s *Server) reserveMailboxes(ctx context.Context, principal string, n int) (room int, release func(), err error) {
-	m, owner := &s.creating, storage.Hash16(principal)
-	local, remote := question.SplitByLocality(s.mail)
-	elsewhere, err := s.fetchRemoteUsage(ctx, local, remote, owner, n)
+func (m *Mailboxes) Reserve(ctx context.Context, principal string, n int) (room int, release func(), err error) {
+	owner := storage.Hash16(principal)
+	local, remote := question.SplitByLocality(m.groups)
+	elsewhere, err := m.fetchRemoteUsage(ctx, local, remote, owner, n)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -50,9 +63,9 @@ func (s *Server) reserveMailboxes(ctx context.Context, principal string, n int) 
 		total += int(u.mailboxes)
 		own += int(u.owned)
 	}
-	tally := share.NewTally[[16]byte](s.o.Mailboxes, s.o.Share)
+	tally := share.NewTally[[16]byte](m.limit, m.share)
 	tally.Add(owner, own)
-	if total+n > s.o.Mailboxes { // Otherwise it does not matter what the others have.
+	if total+n > m.limit { // Otherwise it does not matter what the others have.
 		others := maps.Clone(m.of)
 		for _, g := range local {
 			for who, has := range g.Owners() {
@@ -71,8 +84,8 @@ func (s *Server) reserveMailboxes(ctx context.Context, principal string, n int) 
 			rest -= has
 		}
 		// The remaining mailboxes belong to small owners, which have borrowed nothing.
-		rest = min(rest, s.o.Mailboxes)
-		for i, quota := 0, max(s.o.Share.Of(s.o.Mailboxes), 1); rest > 0; i, rest = i+1, rest-quota {
+		rest = min(rest, m.limit)
+		for i, quota := 0, max(m.share.Of(m.limit), 1); rest > 0; i, rest = i+1, rest-quota {
 			tally.Add([16]byte{byte(i), byte(i >> 8)}, min(rest, quota))
 		}
 	}
@@ -91,12 +104,12 @@ const reportMargin = 250_000
 // fetchRemoteUsage counts the mailboxes of the remote groups before an owner creates n more. It returns nothing while
 // the nodes' reports show that neither the limit nor the owner's quota is near, even if the owner had all those
 // mailboxes.
-func (s *Server) fetchRemoteUsage(ctx context.Context, local, remote []*mailGroup, owner [16]byte, n int,
+func (m *Mailboxes) fetchRemoteUsage(ctx context.Context, local, remote []MailboxGroup, owner [16]byte, n int,
 ) ([]usageQuestion, error) {
 	if len(remote) == 0 || n == 0 {
 		return nil, nil
 	}
-	total, own, most := n+reportMargin, n+reportMargin, s.o.Mailboxes
+	total, own, most := n+reportMargin, n+reportMargin, m.limit
 	for _, g := range local {
 		total += g.Mailboxes()
 		own += g.Owned(owner)
@@ -105,11 +118,11 @@ func (s *Server) fetchRemoteUsage(ctx context.Context, local, remote []*mailGrou
 		total += g.Mailboxes()
 		own += g.Mailboxes()
 	}
-	if total <= most && (s.o.Share == share.Auto || own <= s.o.Share.Of(most)) {
+	if total <= most && (m.share == share.Auto || own <= m.share.Of(most)) {
 		return nil, nil
 	}
 	all := make([]usageQuestion, len(remote))
-	return all, question.ForEachGroup(remote, func(i int, g *mailGroup) error {
+	return all, question.ForEachGroup(remote, func(i int, g MailboxGroup) error {
 		all[i] = usageQuestion{owner: owner, others: total > most}
 		return g.AskPeer(ctx, question.Quick, &all[i])
 	})
@@ -148,8 +161,9 @@ func (q *usageQuestion) ReplyFields(f *peerrpc.Fields) {
 	})
 }
 
-// answer counts the mailboxes of the group and of the owner, and lists the largest owners if they were asked for.
-func (q *usageQuestion) answer(_ context.Context, g *mailGroup) error {
+// answerUsage counts the mailboxes of the group and of the owner, and lists the largest owners if they were asked for.
+func (m *Mailboxes) answerUsage(_ context.Context, group uint16, q *usageQuestion) error {
+	g := m.groups[group-1]
 	q.mailboxes, q.owned = uint32(g.Mailboxes()), uint32(g.Owned(q.owner))
 	if !q.others {
 		return nil

@@ -1,7 +1,6 @@
-package server
+package quotas
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -11,7 +10,6 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -25,13 +23,13 @@ const (
 
 // evictUploads deletes idle uploads until their owners are below their quotas. One node asks the groups in turn,
 // because each leader would otherwise free the whole excess. It is the leader of the first group that has one.
-func (q *quotas) evictUploads(ctx context.Context) {
-	s, full := q.server, q.full.Load()
-	if full == nil || time.Since(q.evicted) < evictEvery || s.control.Level() < machine.LevelAdmission {
+func (s *Storage) evictUploads(ctx context.Context) {
+	full := s.full.Load()
+	if full == nil || time.Since(s.evicted) < evictEvery || s.control.Level() < machine.LevelAdmission {
 		return
 	}
-	q.evicted = time.Now()
-	led := slices.DeleteFunc(slices.Clone(s.mail), func(g *mailGroup) bool { return g.Leader() == "" })
+	s.evicted = time.Now()
+	led := slices.DeleteFunc(slices.Clone(s.groups), func(g StorageGroup) bool { return g.Leader() == "" })
 	if len(led) == 0 || led[0].MustLead() != nil {
 		return
 	}
@@ -41,13 +39,13 @@ func (q *quotas) evictUploads(ctx context.Context) {
 	}
 	for excess := range slices.Chunk(all, evictOwners) {
 		for i := 0; i < len(led) && len(excess) > 0; i++ {
-			excess = led[i].requestEviction(ctx, excess)
+			excess = requestEviction(ctx, led[i], excess)
 		}
 	}
 }
 
 // requestEviction has the group's leader delete idle uploads, and returns the excess that is left.
-func (g *mailGroup) requestEviction(ctx context.Context, excess []ownerBytes) []ownerBytes {
+func requestEviction(ctx context.Context, g StorageGroup, excess []ownerBytes) []ownerBytes {
 	ask, q := g.AskPeer, &evictQuestion{excess: excess}
 	if g.MustLead() == nil {
 		ask = g.AnswerOrAsk
@@ -71,17 +69,22 @@ func (q *evictQuestion) RequestFields(f *peerrpc.Fields) { ownerBytesField(f, &q
 
 func (q *evictQuestion) ReplyFields(f *peerrpc.Fields) { ownerBytesField(f, &q.left, evictOwners) }
 
-// answer proposes to delete idle uploads of the owners, and lists the excess that remains. Only the leader can answer.
-func (q *evictQuestion) answer(_ context.Context, g *mailGroup) error {
-	if err := cmp.Or(g.MustLead(), needsLevel(g, machine.LevelAdmission)); err != nil {
+// answerEviction proposes to delete idle uploads of the owners, and lists the excess that remains. Only the leader can
+// answer.
+func (s *Storage) answerEviction(_ context.Context, group uint16, q *evictQuestion) error {
+	g := s.groups[group-1]
+	if err := g.MustLead(); err != nil {
 		return err
+	}
+	if g.Level() < machine.LevelAdmission {
+		return question.ErrDeclined
 	}
 	excess := map[string]uint64{}
 	for _, o := range q.excess {
 		excess[o.name] = o.bytes
 	}
-	if err := g.evictUploads(excess); err != nil && g.MustLead() == nil {
-		g.server.repeated.Warn("cannot delete idle uploads under a storage quota", "group", g.ID(), "err", err)
+	if err := s.discardIdleUploads(g, excess); err != nil && g.MustLead() == nil {
+		s.repeated.Warn("cannot delete idle uploads under a storage quota", "group", g.ID(), "err", err)
 	}
 	q.left = nil
 	for _, o := range q.excess {
@@ -92,8 +95,8 @@ func (q *evictQuestion) answer(_ context.Context, g *mailGroup) error {
 	return nil
 }
 
-// evictUploads proposes to delete idle uploads of owners that have an excess, and subtracts their sizes from it.
-func (g *mailGroup) evictUploads(excess map[string]uint64) error {
+// discardIdleUploads proposes to delete idle uploads of owners that have an excess, and subtracts their sizes from it.
+func (s *Storage) discardIdleUploads(g StorageGroup, excess map[string]uint64) error {
 	owners := g.MailboxesWithUploads()
 	maps.DeleteFunc(owners, func(_ uint64, owner string) bool { return excess[owner] == 0 })
 	if len(owners) == 0 {
@@ -104,7 +107,7 @@ func (g *mailGroup) evictUploads(excess map[string]uint64) error {
 		return err
 	}
 	defer closer.Close()
-	now := confirmedNow(g)
+	now := g.ConfirmedMillis()
 	for _, number := range slices.Sorted(maps.Keys(owners)) {
 		mb, err := rows.Mailbox(number)
 		if errors.Is(err, storage.ErrNotFound) {
@@ -113,7 +116,7 @@ func (g *mailGroup) evictUploads(excess map[string]uint64) error {
 			return err
 		}
 		discard := machine.UploadDiscard{Principal: mb.Owner, Mailbox: mb.ID}
-		err = eachUpload(rows, number, now, func(a *storage.Parked) {
+		err = EachUpload(rows, number, now, func(a *storage.Parked) {
 			idle := machine.UploadIsIdle(a.Address.StoredMillis, now)
 			if idle && excess[mb.Owner] > 0 && len(discard.Ranges) < machine.MaxPurgeParked {
 				discard.Ranges = append(discard.Ranges, machine.SeqRange{First: a.Link.First, Count: 1})
@@ -121,13 +124,27 @@ func (g *mailGroup) evictUploads(excess map[string]uint64) error {
 			}
 		})
 		if err == nil && len(discard.Ranges) > 0 {
-			err = g.Propose(nil, node.NewCommand(discard.Append, completion(func(*machine.Outcome, error) {
-				g.server.quotas.requestRecount()
-			})))
+			err = g.DiscardUploads(&discard, s.RequestRecount)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// EachUpload calls visit with the newest piece of each unfinished upload that has not expired.
+func EachUpload(rows storage.Reader, mailbox uint64, nowMillis int64, visit func(newest *storage.Parked)) error {
+	state, err := rows.MailboxState(mailbox)
+	left := state.Parked.UploadBytes
+	if err != nil || left == 0 {
+		return err
+	}
+	return rows.Uploads(mailbox, func(a *storage.Parked) bool {
+		if int64(a.Address.NotAfterMinutes)*60_000 > nowMillis {
+			visit(a)
+		}
+		left -= a.Link.Bytes
+		return left > 0
+	})
 }

@@ -1,0 +1,77 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+
+	"github.com/sealmq/sealmq/broker/internal/quotas"
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+var errQuota = &hinted{
+	refusal(wire.CodeFull, "the owner of the mailbox has reached its storage quota"),
+	"The owner can see what uses the space: sealmq mailbox explain MAILBOX. An operator can see and raise the " +
+		"quota: sealmq quota ls",
+}
+
+// handleQuotaSet sets or removes a storage quota. It admits only operators, because a service with the admin permission
+// could lift its own quota.
+func handleQuotaSet(r *request, m *wire.QuotaSet) (wire.Message, error) {
+	switch err := mayAdministerLeader(r, machine.LevelQuotas); {
+	case err != nil:
+		return nil, err
+	case !r.isOperator():
+		return nil, notOperator("only an operator can change storage quotas")
+	case m.Owner != machine.EveryOwner && (!machine.IsService(m.Owner) || checkPrincipalName(m.Owner) != nil):
+		return nil, refusal(wire.CodeBadRequest, "%q is not the name of a service, and a quota cannot have a pattern",
+			m.Owner)
+	case m.Bytes > machine.MaxLimit:
+		return nil, refusal(wire.CodeBadRequest, "a quota can be at most %d bytes", uint64(machine.MaxLimit))
+	}
+	command := machine.QuotaPut{Principal: r.principal, Quota: storage.Quota{Owner: m.Owner, Bytes: m.Bytes}}
+	return r.proposeControl(">", command.Append, nil, func(o *machine.Outcome) (wire.Message, error) {
+		if o.Code == machine.CodeNotFound {
+			return nil, refusal(wire.CodeNotFound, "there is no such quota")
+		}
+		propagationFor(r).wait(addWait, false)
+		return &wire.Done{}, nil
+	})
+}
+
+// handleQuotaList lists quotas with their usage. Every owner may see its own.
+func handleQuotaList(r *request, m *wire.QuotaList) (wire.Message, error) {
+	s := r.server
+	if err := cmp.Or(r.mayInspectOrIsSelf(m.Only), needsLevel(s.control, machine.LevelQuotas)); err != nil {
+		return nil, err
+	}
+	return r.runListing([]Group{s.control}, func(func() error) (wire.Message, error) {
+		return s.storageQuotas.ListUsage(r.ctx, m.Only)
+	})
+}
+
+// recordBytes returns the size with which items count towards a quota.
+func recordBytes(items []wire.SendItem) (bytes uint64) {
+	var header []byte
+	for i := range items {
+		header = wire.AppendClearHeader(header[:0], &items[i].Header)
+		bytes += uint64(1 + len(header) + len(items[i].Sealed) + items[i].Header.SharedBytes())
+	}
+	return bytes
+}
+
+// admitUnderQuota returns an error if the owner's quota leaves no room for a send. Otherwise it returns the value of
+// [machine.QuotaTerms.Ceiling] for its items.
+func (c *conn) admitUnderQuota(g *mailGroup, m *wire.Send, mb *storage.Mailbox) (ceiling uint64, err error) {
+	if !c.server.storageQuotas.IsFull(mb.Owner) || c.hasOnlyDuplicates(g, m, mb) {
+		return 0, nil
+	}
+	ceiling, err = c.server.storageQuotas.AdmitSend(g.ID(), quotas.Send{
+		Sender: c.principal, Mailbox: mb, FirstBytes: recordBytes(m.Items[:1]), AllBytes: recordBytes(m.Items),
+	})
+	if errors.Is(err, quotas.ErrFull) {
+		return 0, errQuota
+	}
+	return ceiling, err
+}
