@@ -18,8 +18,8 @@ import (
 
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/command/bench"
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 )
 
 // TestCLIDocument checks that docs/reference/cli.md says what the commands say. With -update it writes the page.

@@ -12,11 +12,11 @@ import (
 
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/clidoc"
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 	"github.com/sealmq/sealmq/test/testkit/released"
 )
 

@@ -7,12 +7,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 	"github.com/sealmq/sealmq/wire"
 )
 

@@ -20,12 +20,12 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/kubectl"
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/process"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/tree"
 )

@@ -5,12 +5,12 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/manage/renewal"
 )

@@ -11,10 +11,10 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 	"github.com/sealmq/sealmq/wire"
 )
 

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 )
 
 const addressesDropIn = "sealmq-addresses"

@@ -13,11 +13,11 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 )
 
 // The packaged unit of a node, which has a user of the same name, and its directories.

@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 )
 
 // takeRestoredData installs the data that follows the bundle, unless the node has data already.

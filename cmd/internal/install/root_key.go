@@ -9,10 +9,10 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 )
 
 // The names of a new root key as a systemd credential, and as a file.

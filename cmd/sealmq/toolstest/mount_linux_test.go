@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/testkit"

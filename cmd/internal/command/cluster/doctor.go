@@ -16,10 +16,10 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 	"github.com/sealmq/sealmq/manage/parse"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 )
 
 const configCheckHelp = `Runs the startup checks of "sealmq server", and fails with the same error and exit code.

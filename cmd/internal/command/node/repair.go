@@ -10,9 +10,9 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 )
 
 const reseedHelp = `Prepares a stopped node to copy a snapshot of the cluster's state from the other nodes

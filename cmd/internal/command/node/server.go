@@ -25,11 +25,11 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/process"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodeconfig"
 )
 
 const serverHelp = `Runs a node. The node prints "ready NODE ADDRESS" when it starts serving clients.
