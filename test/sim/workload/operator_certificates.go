@@ -114,7 +114,7 @@ func (t *turn) renewRemotely(names ...string) bool {
 	}
 	all, _ := ca.Certificates(caDir)
 	for _, c := range all {
-		if c.Name.Role == pki.Human && c.Behind && !t.must("copying a certificate", c.Again().Write(caDir)) {
+		if c.Name.Role == pki.Human && c.Behind && !t.must("copying a certificate", c.AsRenewal().Write(caDir)) {
 			return false
 		}
 	}
