@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -17,11 +16,11 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/nodes"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/wire"
@@ -185,66 +184,13 @@ func (o *TreeFlags) Check(cmd *cobra.Command) (err error) {
 		return fail.Usage("--member cannot be combined with --nodes or --port")
 	}
 	o.Version = api.BuildVersion().Version
-	o.Members, err = ParseMembers(o.members)
+	o.Members, err = nodes.ParseMembers(o.members)
 	return err
 }
 
 // FewGroups returns the usage error for a number of groups below one.
 func FewGroups(groups int) error {
 	return fail.Usage("--groups %d: must be from 1 to %d", groups, broker.MaxGroups)
-}
-
-// ParseMembers parses the values of --member, such as n1=host:port.
-func ParseMembers(flags []string) ([]broker.Member, error) {
-	var members []broker.Member
-	for _, f := range flags {
-		member, err := ParseMember("--member ", f)
-		if err != nil {
-			return nil, err
-		}
-		node, address, peer := member.Node, member.Client, member.Peer
-		for _, m := range members {
-			switch {
-			case m.Node == node || m.Client == address:
-				return nil, fail.Usage("--member %s: the name or address is used twice", f)
-			case m.Peer == address || m.Client == peer:
-				return nil, fail.Usage("--member %s: the port conflicts with %s of %s: "+
-					"each node also uses its port plus one", f, m.Client, m.Node)
-			}
-		}
-		members = append(members, member)
-	}
-	return members, nil
-}
-
-// ParseMember parses NAME=HOST:PORT. Errors begin with the prefix.
-func ParseMember(prefix, text string) (m broker.Member, err error) {
-	node, address, ok := strings.Cut(text, "=")
-	host, port, err := net.SplitHostPort(address)
-	n, bad := strconv.ParseUint(port, 10, 16)
-	if !ok || err != nil || bad != nil || host == "" || n == 0 || n == 1<<16-1 {
-		return m, fail.Usage("%s%s: must be NAME=HOST:PORT", prefix, text)
-	}
-	if err := pki.CheckID(node); err != nil {
-		return m, fail.Usage("%s%s: the name %v", prefix, text, err)
-	}
-	return broker.Member{Node: node, Client: address, Peer: net.JoinHostPort(host, strconv.FormatUint(n+1, 10))}, nil
-}
-
-// ParseNode is like [ParseMember], but also refuses a host that cannot lead to a node.
-func ParseNode(text string) (broker.Member, error) {
-	m, err := ParseMember("", text)
-	if err != nil {
-		return m, err
-	}
-	host, _, _ := net.SplitHostPort(m.Client)
-	if err := pki.CheckHost(strings.TrimSuffix(host, ".")); err != nil {
-		return m, fail.Usage("%s: %v", text, err)
-	}
-	if net.ParseIP(host).IsUnspecified() {
-		return m, fail.Usage("%s: other machines cannot connect to %s: use the address of the node's host", text, host)
-	}
-	return m, nil
 }
 
 // completeWithin is how long a shell waits for names, unless --timeout says otherwise.

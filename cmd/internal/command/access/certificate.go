@@ -10,11 +10,11 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/renewal"
 )
 
@@ -102,7 +102,7 @@ func NewRenewCommand(a *cli.App) *cobra.Command {
 			if r.CA, err = a.CADir(r.CA); err != nil {
 				return err
 			}
-			d, err := cliops.Renew(cmd.Context(), withApp(r, a), args)
+			d, err := provision.Renew(cmd.Context(), withApp(r, a), args)
 			if d != nil {
 				return cmp.Or(a.Out.Document(d), err)
 			}

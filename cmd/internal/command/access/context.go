@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodes"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -56,7 +57,7 @@ func NewContextCommand(a *cli.App) *cobra.Command {
 			Identity: tree.IdentityDir("", identity), Address: address, Nodes: map[string]string{},
 		}
 		if cmd.Flags().Changed("address") {
-			if _, err := cli.ParseNode("any=" + address); err != nil {
+			if _, err := nodes.ParseNode("any=" + address); err != nil {
 				return fail.Usage("--address %q: must be HOST:PORT, with a DNS name or an IP address of the cluster",
 					address)
 			}

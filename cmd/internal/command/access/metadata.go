@@ -13,7 +13,6 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/ops"
@@ -38,7 +37,7 @@ no permission. That of others needs the admin permission on '>'.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				name := append(args, c.Principal())[0]
-				d, err := cliops.ShowMetadata(ctx, a.Env(), c, name)
+				d, err := ops.ShowMetadata(ctx, a.Env(), c, name)
 				if err != nil {
 					return err
 				}
@@ -84,7 +83,7 @@ func newMetadataErase(a *cli.App) *cobra.Command {
   sealmq --as admin metadata erase person/ann --confirm person/ann`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				m := &cliops.MetadataErasure{Env: a.Env(), Client: c, Name: args[0]}
+				m := &ops.MetadataErasure{Env: a.Env(), Client: c, Name: args[0]}
 				d, err := m.Plan(ctx)
 				if err == nil && len(d.Removed)+len(d.Stays) == 0 {
 					return fail.NotFound("nothing was changed", "the cluster holds nothing about %s%s", m.Name,

@@ -15,7 +15,6 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/access"
@@ -23,6 +22,7 @@ import (
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/renewal"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
@@ -242,7 +242,7 @@ func (o *orgCommand) spread(ctx context.Context, found *ca.Organisation) error {
 		return o.uploadRegister(ctx, found, valid)
 	}
 	r := &renewal.Renewal{CA: o.ca, Offline: o.offline, AcceptMissing: o.force}
-	d, err := cliops.Renew(ctx, withApp(r, o.App), nil)
+	d, err := provision.Renew(ctx, withApp(r, o.App), nil)
 	if d != nil {
 		renewed := slices.DeleteFunc(d.Items, func(c api.CertificateItem) bool { return !c.Renewed })
 		o.Out.Say("renewed %d certificate(s)", len(renewed))

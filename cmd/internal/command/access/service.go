@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/manage/access"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodes"
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/manage/service"
 )
@@ -111,7 +112,7 @@ func (s *serviceCommand) explainMove(from string, out service.Output) {
 func addAddressFlag(c *cobra.Command, address *string) {
 	const usage = "store one `HOST:PORT` for the whole cluster, which outlasts its nodes"
 	c.Flags().Func("address", usage, func(text string) error {
-		if _, err := cli.ParseNode("any=" + text); err != nil {
+		if _, err := nodes.ParseNode("any=" + text); err != nil {
 			return fail.Usage("must be HOST:PORT, with a DNS name or an IP address of the cluster")
 		}
 		*address = text

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/nodes"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/tree"
 )
@@ -63,7 +64,7 @@ func NewAuthorityRestore(a *cli.App) *cobra.Command {
 
 // unpackKit creates the tree of a CA machine, all or nothing.
 func unpackKit(kit *backup.Kit, dir string) error {
-	members, err := cli.ParseMembers(kit.Members)
+	members, err := nodes.ParseMembers(kit.Members)
 	if err != nil {
 		return err
 	}

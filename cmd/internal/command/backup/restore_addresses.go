@@ -5,8 +5,8 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/node"
-	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/nodes"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -20,6 +20,6 @@ func (r *restorer) warnOfLostAddresses(former []string, cluster *local.Cluster, 
 	if r.newCA || len(former) > 0 && !slices.ContainsFunc(former, isGone) {
 		return // With new CAs, all clients get new files anyway.
 	}
-	clients := append(cliops.ListIssued(tree.CADir(cluster.Dir)), cliops.ListHolders(restored.Certificates)...)
-	r.Out.Say("%s", cliops.AdviseOnAddresses("an address that no restored node has", clients))
+	clients := append(nodes.ListIssued(tree.CADir(cluster.Dir)), nodes.ListHolders(restored.Certificates)...)
+	r.Out.Say("%s", nodes.AdviseOnAddresses("an address that no restored node has", clients))
 }

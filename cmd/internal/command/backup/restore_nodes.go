@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/nodes"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -52,7 +52,7 @@ func chooseNodes(kit *backup.Kit, s *backup.Summary) (members []broker.Member, w
 		}
 		return members, warning, nil
 	}
-	if members, err = cli.ParseMembers(kit.Members); err != nil {
+	if members, err = nodes.ParseMembers(kit.Members); err != nil {
 		return nil, "", unusable("kit", err)
 	}
 	isGone := func(m broker.Member) bool { return !slices.Contains(former, m.Node) }
@@ -70,8 +70,8 @@ func checkMembers(shape *backup.Shape) (members []broker.Member, err error) {
 		return nil, fail.Usage("there are none")
 	}
 	for _, m := range shape.Members {
-		_, badClient := cli.ParseNode(m.Node + "=" + m.Client)
-		_, badPeer := cli.ParseNode(m.Node + "=" + m.Peer)
+		_, badClient := nodes.ParseNode(m.Node + "=" + m.Client)
+		_, badPeer := nodes.ParseNode(m.Node + "=" + m.Peer)
 		if cmp.Or(badClient, badPeer) != nil {
 			return nil, fail.Usage("%+q has an invalid name or address", m)
 		}

@@ -10,9 +10,9 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodes"
 	"github.com/sealmq/sealmq/manage/parse"
 )
 
@@ -48,8 +48,8 @@ func newNodeList(a *cli.App) *cobra.Command {
 
 // changing completes a command that changes nodes. ca, unless it is nil, is the value of --ca.
 func changing(a *cli.App, c *cobra.Command, ca *string,
-	change func(context.Context, *cliops.NodeChange, string) (api.NodeList, error)) *cobra.Command {
-	var n cliops.NodeChange
+	change func(context.Context, *nodes.Change, string) (api.NodeList, error)) *cobra.Command {
+	var n nodes.Change
 	c.Flags().BoolVar(&n.NoWait, "no-wait", false, "return as soon as the change is recorded")
 	if ca != nil {
 		c.Flags().StringVar(ca, "ca", "", "`DIR` with the cluster's CAs (default: next to the context file)")
@@ -79,7 +79,7 @@ func newNodeCancel(a *cli.App) *cobra.Command {
 		Long: "Takes back an unfinished \"sealmq node rm\". That is possible until the node begins to\n" +
 			"destroy its keys. If it has passed groups on, it gets a fair share back.",
 	}
-	return changing(a, c, nil, func(ctx context.Context, n *cliops.NodeChange, name string) (api.NodeList, error) {
+	return changing(a, c, nil, func(ctx context.Context, n *nodes.Change, name string) (api.NodeList, error) {
 		return n.Cancel(ctx, name)
 	})
 }
@@ -104,7 +104,7 @@ They grow again if you add nodes, and the next loss of a voter degrades them aga
 
 // NewClusterCommand returns the command "sealmq cluster".
 func NewClusterCommand(a *cli.App) *cobra.Command {
-	var settings cliops.ClusterSettings
+	var settings nodes.ClusterSettings
 	set := &cobra.Command{
 		Use: "set NAME=VALUE...", Short: "Set the number of copies, the repair delay and other settings",
 		Long:    clusterSetHelp,
@@ -114,14 +114,14 @@ func NewClusterCommand(a *cli.App) *cobra.Command {
 			return err
 		},
 	}
-	changing(a, set, nil, func(ctx context.Context, n *cliops.NodeChange, _ string) (api.NodeList, error) {
+	changing(a, set, nil, func(ctx context.Context, n *nodes.Change, _ string) (api.NodeList, error) {
 		return n.Set(ctx, settings)
 	})
 	set.Args = cobra.MinimumNArgs(1)
 	return cli.Group("cluster", "Start a new cluster, or change its settings", "", newClusterStart(a), set)
 }
 
-func parseClusterSettings(args []string) (s cliops.ClusterSettings, err error) {
+func parseClusterSettings(args []string) (s nodes.ClusterSettings, err error) {
 	for _, arg := range args {
 		name, value, ok := strings.Cut(arg, "=")
 		if !ok {

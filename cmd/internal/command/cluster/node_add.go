@@ -9,10 +9,10 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodes"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -46,11 +46,11 @@ func newNodeAdd(a *cli.App) *cobra.Command {
 	}
 	c.Flags().StringVar(&like, "like", "",
 		"with --offline, copy the settings from this config `FILE` (default: the newest one in nodes/)")
-	dir := func(n *cliops.NodeChange, node string) string {
+	dir := func(n *nodes.Change, node string) string {
 		return cmp.Or(out, tree.NodeDir(tree.OfCA(n.CA), node))
 	}
-	changing(a, c, &ca, func(ctx context.Context, n *cliops.NodeChange, arg string) (d api.NodeList, err error) {
-		m, err := cli.ParseNode(arg)
+	changing(a, c, &ca, func(ctx context.Context, n *nodes.Change, arg string) (d api.NodeList, err error) {
+		m, err := nodes.ParseNode(arg)
 		if err != nil {
 			return d, err
 		}
@@ -64,8 +64,8 @@ func newNodeAdd(a *cli.App) *cobra.Command {
 		return n.Add(ctx, m, zone, dir)
 	})
 	return orOffline(a, c, &ca, "only create the node's files; do not contact the cluster",
-		func(n *cliops.NodeChange, arg string) (api.Document, error) {
-			m, err := cli.ParseNode(arg)
+		func(n *nodes.Change, arg string) (api.Document, error) {
+			m, err := nodes.ParseNode(arg)
 			if err != nil {
 				return nil, err
 			}
@@ -74,7 +74,7 @@ func newNodeAdd(a *cli.App) *cobra.Command {
 }
 
 // dropAbsentCA makes a change do without the CAs if the flag --ca names none, and none are beside the context.
-func dropAbsentCA(n *cliops.NodeChange, flag string) {
+func dropAbsentCA(n *nodes.Change, flag string) {
 	if _, err := os.Stat(pki.KeyFile(n.CA, pki.Client)); flag == "" && os.IsNotExist(err) {
 		n.CA = ""
 	}
@@ -82,7 +82,7 @@ func dropAbsentCA(n *cliops.NodeChange, flag string) {
 
 // orOffline gives a command the flag --offline, with which it runs change instead of contacting the cluster.
 func orOffline(a *cli.App, c *cobra.Command, ca *string, usage string,
-	change func(*cliops.NodeChange, string) (api.Document, error)) *cobra.Command {
+	change func(*nodes.Change, string) (api.Document, error)) *cobra.Command {
 	offline, online := c.Flags().Bool("offline", false, usage), c.RunE
 	c.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if !*offline {
@@ -93,7 +93,7 @@ func orOffline(a *cli.App, c *cobra.Command, ca *string, usage string,
 				return fail.Usage("--%s changes the cluster, so it cannot be combined with --offline", flag)
 			}
 		}
-		n := &cliops.NodeChange{Env: a.Env()}
+		n := &nodes.Change{Env: a.Env()}
 		if n.CA, err = a.CADir(*ca); err != nil {
 			return err
 		}
@@ -125,12 +125,12 @@ func newNodeRemove(a *cli.App) *cobra.Command {
 	}
 	c.Flags().BoolVar(&force, "force", false, "remove a dead node")
 	c.Flags().BoolVar(&destroyed, "destroyed", false, "confirm that the disk of a dead node cannot be read any more")
-	changing(a, c, &ca, func(ctx context.Context, n *cliops.NodeChange, name string) (api.NodeList, error) {
+	changing(a, c, &ca, func(ctx context.Context, n *nodes.Change, name string) (api.NodeList, error) {
 		dropAbsentCA(n, ca)
 		return n.Remove(ctx, name, force, destroyed)
 	})
 	return orOffline(a, c, &ca, "only retire the certificates of a removed node; do not contact the cluster",
-		func(n *cliops.NodeChange, name string) (api.Document, error) { return n.RemoveOffline(name) })
+		func(n *nodes.Change, name string) (api.Document, error) { return n.RemoveOffline(name) })
 }
 
 const nodeMoveHelp = `Completes the move of a node to another address. First change the listen addresses and
@@ -147,14 +147,14 @@ func newNodeMove(a *cli.App) *cobra.Command {
 		Use: "move NAME=HOST:PORT", Short: "Update certificates and monitoring for a node's new address",
 		Long: nodeMoveHelp, Example: "  sealmq node move n3=10.0.0.9:7420",
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {
-			m, err = cli.ParseNode(args[0])
+			m, err = nodes.ParseNode(args[0])
 			if file, unread := a.LoadContext(); unread == nil && file.Address == "" {
 				a.ClusterAddress = m.Client // the node may be the only one in the context
 			}
 			return err
 		},
 	}
-	changing(a, c, &ca, func(ctx context.Context, n *cliops.NodeChange, _ string) (api.NodeList, error) {
+	changing(a, c, &ca, func(ctx context.Context, n *nodes.Change, _ string) (api.NodeList, error) {
 		dropAbsentCA(n, ca)
 		return n.Move(ctx, m)
 	})

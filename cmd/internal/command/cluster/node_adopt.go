@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/cliops"
+	"github.com/sealmq/sealmq/manage/nodes"
 	"github.com/sealmq/sealmq/manage/renewal"
 )
 
@@ -29,7 +29,7 @@ func newNodeAdopt(a *cli.App) *cobra.Command {
 			return err
 		}
 		r := &renewal.Renewal{CA: ca, Timeout: a.Env().Timeout, Say: a.Out.Say, LoadContext: a.LoadContext}
-		d, err := cliops.AdoptNodes(cmd.Context(), r, dirs, a.Yes)
+		d, err := nodes.Adopt(cmd.Context(), r, dirs, a.Yes)
 		if err != nil {
 			return err
 		}

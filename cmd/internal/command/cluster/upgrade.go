@@ -11,9 +11,9 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/clidoc"
-	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/nodes"
 )
 
 const upgradeHelp = `During a rolling upgrade, old and new nodes work together, and each node can be rolled
@@ -92,7 +92,7 @@ If any check fails, the command stops, prints the reason and restarts no further
 The exit code is 9 if a node had already been restarted.`
 
 func newRestartAll(a *cli.App) *cobra.Command {
-	var r cliops.RollingRestart
+	var r nodes.RollingRestart
 	c := &cobra.Command{
 		Use: "restart-all [NODE...]", Short: "Restart the nodes one at a time, without downtime",
 		Long: restartAllHelp, Example: `  sealmq --as admin node restart-all --dry-run   # which versions would run?`,

@@ -1,4 +1,4 @@
-package cliops
+package nodes
 
 import (
 	"context"

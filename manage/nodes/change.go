@@ -1,4 +1,4 @@
-package cliops
+package nodes
 
 import (
 	"cmp"
@@ -14,9 +14,9 @@ import (
 	"github.com/sealmq/sealmq/manage/ops"
 )
 
-// NodeChange adds and removes nodes. Each method makes one request, updates the operator's files, and then only watches
+// Change adds and removes nodes. Each method makes one request, updates the operator's files, and then only watches
 // the cluster, so it can be interrupted and repeated.
-type NodeChange struct {
+type Change struct {
 	ops.Env
 	Admin   *admin.Client
 	Context string // the path of the operator's context
@@ -28,7 +28,7 @@ type NodeChange struct {
 const watchEvery = 500 * time.Millisecond
 
 // Cancel takes back the removal of a node.
-func (c *NodeChange) Cancel(ctx context.Context, name string) (d api.NodeList, err error) {
+func (c *Change) Cancel(ctx context.Context, name string) (d api.NodeList, err error) {
 	if err := c.do(ctx, func(ctx context.Context) error { return c.Admin.CancelRemoval(ctx, name) }); err != nil {
 		return d, err
 	}
@@ -46,7 +46,7 @@ type ClusterSettings struct {
 }
 
 // Set changes settings of the cluster. If the copies are among them, it waits until the groups have moved.
-func (c *NodeChange) Set(ctx context.Context, s ClusterSettings) (d api.NodeList, err error) {
+func (c *Change) Set(ctx context.Context, s ClusterSettings) (d api.NodeList, err error) {
 	err = c.do(ctx, func(ctx context.Context) (err error) {
 		if s.MoveRate != nil { // first, so that it applies to the moves that the other settings cause
 			err = c.Admin.SetMoveRate(ctx, *s.MoveRate)
@@ -99,20 +99,20 @@ func pendingGroup(d api.NodeList, chosen func(api.GroupItem) bool) (pending *api
 	return pending
 }
 
-func (c *NodeChange) do(ctx context.Context, request func(context.Context) error) error {
+func (c *Change) do(ctx context.Context, request func(context.Context) error) error {
 	ctx, cancel := c.RequestContext(ctx)
 	defer cancel()
 	return request(ctx)
 }
 
-func (c *NodeChange) layout(ctx context.Context) (*admin.Layout, error) {
+func (c *Change) layout(ctx context.Context) (*admin.Layout, error) {
 	ctx, cancel := c.RequestContext(ctx)
 	defer cancel()
 	return c.Admin.Layout(ctx)
 }
 
 // watch waits until a node has reached a state, and the moves to it are done.
-func (c *NodeChange) watch(ctx context.Context, name, state string) (api.NodeList, error) {
+func (c *Change) watch(ctx context.Context, name, state string) (api.NodeList, error) {
 	return c.watchUntil(ctx, func(d api.NodeList) (*api.NodeItem, error) {
 		n := api.NodeItem{State: admin.NodeRemoved}
 		if i := slices.IndexFunc(d.Items, func(n api.NodeItem) bool { return n.Node == name }); i >= 0 {
@@ -132,7 +132,7 @@ func (c *NodeChange) watch(ctx context.Context, name, state string) (api.NodeLis
 }
 
 // watchUntil shows the progress of the node that pending returns, until there is none.
-func (c *NodeChange) watchUntil(ctx context.Context, pending func(api.NodeList) (*api.NodeItem, error),
+func (c *Change) watchUntil(ctx context.Context, pending func(api.NodeList) (*api.NodeItem, error),
 ) (d api.NodeList, err error) {
 	for {
 		l, err := c.layout(ctx)

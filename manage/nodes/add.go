@@ -1,4 +1,4 @@
-package cliops
+package nodes
 
 import (
 	"context"
@@ -27,7 +27,7 @@ const unannouncedFile = "unannounced"
 func announcement(m broker.Member) string { return m.Node + "=" + m.Client + "\n" }
 
 // Add adds a node, and creates its files in dir. If c.CA is empty, it only tells the cluster.
-func (c *NodeChange) Add(ctx context.Context, m broker.Member, zone, dir string) (d api.NodeList, err error) {
+func (c *Change) Add(ctx context.Context, m broker.Member, zone, dir string) (d api.NodeList, err error) {
 	l, err := c.layout(ctx)
 	if err != nil {
 		return d, err
@@ -96,7 +96,7 @@ func (c *NodeChange) Add(ctx context.Context, m broker.Member, zone, dir string)
 }
 
 // writeBundle writes the bundle of the new node in dir, and says what to do with it.
-func (c *NodeChange) writeBundle(name, dir string) error {
+func (c *Change) writeBundle(name, dir string) error {
 	bundle, err := local.WriteBundle(c.CA, dir)
 	if err != nil {
 		return fail.Advise(err, "%s has no bundle yet: run this command again", name)
@@ -107,7 +107,7 @@ func (c *NodeChange) writeBundle(name, dir string) error {
 	return nil
 }
 
-func (c *NodeChange) warnOfRootKey(node *local.NewNode) {
+func (c *Change) warnOfRootKey(node *local.NewNode) {
 	if kind := node.RootKeyKind(); kind != "" {
 		c.Say("warning: the cluster uses root keys of the kind %q, but %s has a plain root.key. Install the bundle "+
 			"with --root-key, or change the key later with: sealmq key rotate --root", kind, node.Dir)
@@ -121,7 +121,7 @@ func usedDirectory(dir string) error {
 
 // AddOffline creates the files of a node in dir, without the cluster. like is the configuration of an existing node. If
 // it is empty, AddOffline takes the newest one in the tree of the CAs.
-func (c *NodeChange) AddOffline(m broker.Member, zone, dir, like string) error {
+func (c *Change) AddOffline(m broker.Member, zone, dir, like string) error {
 	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
 		if prepared, _ := os.ReadFile(filepath.Join(dir, unannouncedFile)); string(prepared) == announcement(m) {
 			return c.writeBundle(m.Node, dir)

@@ -1,4 +1,4 @@
-package cliops
+package nodes
 
 import (
 	"context"
@@ -11,12 +11,12 @@ import (
 )
 
 // warnOfLostAddress names the clients that may depend on a node's former address.
-func (c *NodeChange) warnOfLostAddress(ctx context.Context, node string) {
+func (c *Change) warnOfLostAddress(ctx context.Context, node string) {
 	c.Say("%s", AdviseOnAddresses("the former address of "+node, c.listClients(ctx)))
 }
 
 // listClients returns the principals that may connect. A failure is only reported, so that it holds up no change.
-func (c *NodeChange) listClients(ctx context.Context) (clients []string) {
+func (c *Change) listClients(ctx context.Context) (clients []string) {
 	if c.CA != "" {
 		clients = ListIssued(c.CA)
 	}

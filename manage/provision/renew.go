@@ -1,4 +1,4 @@
-package cliops
+package provision
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package cliops
+package nodes
 
 import (
 	"context"
@@ -12,13 +12,14 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/renewal"
 )
 
 // Move waits until a node has reported a new address. It then updates the operator's files and, unless c.CA is empty,
 // the node's certificates. The operator must name the address, because a node could otherwise obtain a certificate for
 // any host.
-func (c *NodeChange) Move(ctx context.Context, m broker.Member) (d api.NodeList, err error) {
+func (c *Change) Move(ctx context.Context, m broker.Member) (d api.NodeList, err error) {
 	host, _, _ := net.SplitHostPort(m.Client)
 	if err := pki.CheckHost(host); err != nil {
 		return d, fail.Usage("%v", err)
@@ -39,14 +40,14 @@ func (c *NodeChange) Move(ctx context.Context, m broker.Member) (d api.NodeList,
 		CA: c.CA, Hosts: []string{host}, Timeout: c.Timeout, Say: c.Say,
 		LoadContext: func() (*client.Context, error) { return client.LoadContext(c.Context) },
 	}
-	if _, err := Renew(ctx, r, []string{string(pki.Node) + "/" + m.Node}); err != nil {
+	if _, err := provision.Renew(ctx, r, []string{string(pki.Node) + "/" + m.Node}); err != nil {
 		return d, err
 	}
 	c.Say("issued certificates for %s. Node %s fetches them within a minute", host, m.Node)
 	return d, nil
 }
 
-func (c *NodeChange) awaitAddress(ctx context.Context, m broker.Member) (*admin.Layout, error) {
+func (c *Change) awaitAddress(ctx context.Context, m broker.Member) (*admin.Layout, error) {
 	const how = "change its listen addresses and its own entry in cluster.members, and restart it"
 	for said := false; ; {
 		l, err := c.layout(ctx)

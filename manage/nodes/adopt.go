@@ -1,4 +1,4 @@
-package cliops
+package nodes
 
 import (
 	"context"
@@ -15,9 +15,9 @@ import (
 	"github.com/sealmq/sealmq/manage/renewal"
 )
 
-// AdoptNodes checks that the directories have the files of present members, and lists their certificates. If all pass
+// Adopt checks that the directories have the files of present members, and lists their certificates. If all pass
 // and the operator has confirmed them, it takes them into the tree of r.CA.
-func AdoptNodes(ctx context.Context, r *renewal.Renewal, dirs []string, confirmed bool) (*api.CertificateList, error) {
+func Adopt(ctx context.Context, r *renewal.Renewal, dirs []string, confirmed bool) (*api.CertificateList, error) {
 	register := ca.OpenRegister(r.CA)
 	var nodes []*ca.NodeFiles
 	for _, dir := range dirs {

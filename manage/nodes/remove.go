@@ -1,4 +1,4 @@
-package cliops
+package nodes
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 
 // Remove removes a node. force is for a dead node, and destroyed is the operator's word about its disk. If c.CA is
 // empty, the node's certificates are not retired.
-func (c *NodeChange) Remove(ctx context.Context, name string, force, destroyed bool) (d api.NodeList, err error) {
+func (c *Change) Remove(ctx context.Context, name string, force, destroyed bool) (d api.NodeList, err error) {
 	warn := (force || !destroyed) && c.mayHaveClients(ctx, name)
 	err = c.do(ctx, func(ctx context.Context) (err error) {
 		if force {
@@ -56,7 +56,7 @@ func (c *NodeChange) Remove(ctx context.Context, name string, force, destroyed b
 }
 
 // mayHaveClients reports whether a node has run and is not removed. It also returns true if that is unknown.
-func (c *NodeChange) mayHaveClients(ctx context.Context, name string) bool {
+func (c *Change) mayHaveClients(ctx context.Context, name string) bool {
 	l, err := c.layout(ctx)
 	if err != nil {
 		return true
@@ -66,7 +66,7 @@ func (c *NodeChange) mayHaveClients(ctx context.Context, name string) bool {
 }
 
 // RemoveOffline retires the certificates of a removed node, and takes it out of the context beside the CAs.
-func (c *NodeChange) RemoveOffline(name string) (api.CertificateList, error) {
+func (c *Change) RemoveOffline(name string) (api.CertificateList, error) {
 	retired, err := c.retire(name)
 	if err != nil {
 		return retired, err
@@ -81,7 +81,7 @@ func (c *NodeChange) RemoveOffline(name string) (api.CertificateList, error) {
 }
 
 // retire stops the renewals of a node's certificates.
-func (c *NodeChange) retire(name string) (api.CertificateList, error) {
+func (c *Change) retire(name string) (api.CertificateList, error) {
 	d := api.CertificateList{Kind: "CertificateList"}
 	copies, err := ca.IssuedFor(c.CA, pki.Node, name)
 	for _, file := range copies {

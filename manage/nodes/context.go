@@ -1,4 +1,4 @@
-package cliops
+package nodes
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 // keeps its address of each node but the one that has moved, because the operator may reach the nodes in another way.
 //
 // A failure is only reported, because the cluster has changed in any case.
-func (c *NodeChange) followLayout(ctx context.Context, moved string) {
+func (c *Change) followLayout(ctx context.Context, moved string) {
 	l, err := c.layout(ctx)
 	var path string
 	if err == nil {
@@ -50,7 +50,7 @@ func (c *NodeChange) followLayout(ctx context.Context, moved string) {
 
 // editContext changes the nodes in a context, if that exists and lists any. A failure is only reported, because clients
 // find the nodes through each other.
-func (c *NodeChange) editContext(path string, edit func(nodes map[string]string)) {
+func (c *Change) editContext(path string, edit func(nodes map[string]string)) {
 	real, err := filepath.EvalSymlinks(path)
 	var file *client.Context
 	if err == nil {

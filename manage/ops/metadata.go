@@ -1,4 +1,4 @@
-package cliops
+package ops
 
 import (
 	"cmp"
@@ -9,23 +9,21 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/metadata"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/ops"
 )
 
 // ShowMetadata lists what the cluster holds about a principal.
-func ShowMetadata(ctx context.Context, e ops.Env, c *client.Client, name string) (api.Metadata, error) {
+func ShowMetadata(ctx context.Context, e Env, c *client.Client, name string) (api.Metadata, error) {
 	found, err := readMetadata(ctx, e, c, admin.MetadataQuery{Principal: name})
 	return api.Metadata{Kind: "Metadata", Name: name, Items: api.MetadataOf(found)}, err
 }
 
-func readMetadata(ctx context.Context, e ops.Env, c *client.Client, q admin.MetadataQuery) ([]admin.Metadata, error) {
+func readMetadata(ctx context.Context, e Env, c *client.Client, q admin.MetadataQuery) ([]admin.Metadata, error) {
 	ctx, cancel := e.RequestContext(ctx)
 	defer cancel()
 	found, err := admin.New(c).Metadata(ctx, q)
@@ -46,7 +44,7 @@ func withMailboxGrants(ctx context.Context, c *client.Client, name string, found
 	var mailboxes []string
 	if i := at(metadata.Mailboxes); i >= 0 {
 		mailboxes = found[i].Details
-	} else if !machine.IsService(name) {
+	} else if !isService(name) {
 		return found, nil
 	}
 	hasName := func(pattern string) bool { return strings.Contains("."+pattern+".", "."+name+".") }
@@ -77,7 +75,7 @@ func withMailboxGrants(ctx context.Context, c *client.Client, name string, found
 // MetadataErasure erases the metadata of a principal. It takes each step only if the cluster still has what the step
 // removes, so a repeat finishes an erasure that was interrupted.
 type MetadataErasure struct {
-	ops.Env
+	Env
 	Client *client.Client
 	Name   string
 }
@@ -99,7 +97,7 @@ func hasKind(found []admin.Metadata, kind string) bool {
 
 // blocks reports whether the erasure adds a block. A person needs none, because no certificate outlasts the account.
 func (m *MetadataErasure) blocks(found []admin.Metadata) bool {
-	return len(found) > 0 && !strings.HasPrefix(m.Name, machine.PersonPrefix) &&
+	return len(found) > 0 && !strings.HasPrefix(m.Name, fail.PersonPrefix) &&
 		(!hasKind(found, metadata.Block) || hasKind(found, metadata.Certificates))
 }
 
@@ -107,7 +105,7 @@ func (m *MetadataErasure) blocks(found []admin.Metadata) bool {
 func (m *MetadataErasure) Run(ctx context.Context, plan api.MetadataErased) (api.MetadataErased, error) {
 	operator := admin.New(m.Client)
 	// A service with the admin permission could take the first steps, but not the last ones.
-	if machine.IsService(m.Client.Principal()) {
+	if isService(m.Client.Principal()) {
 		return plan, &fail.Error{
 			Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),
 			Message: "only an operator can erase metadata", Hint: advice.AsOperator,
@@ -163,7 +161,7 @@ func (m *MetadataErasure) removeSome(ctx context.Context) (some bool, _ error) {
 		do   func(ctx context.Context, detail string) error
 	}{
 		{metadata.Account, func(ctx context.Context, _ string) error {
-			return operator.RemoveAccount(ctx, strings.TrimPrefix(m.Name, machine.PersonPrefix))
+			return operator.RemoveAccount(ctx, strings.TrimPrefix(m.Name, fail.PersonPrefix))
 		}},
 		{metadata.Grants, func(ctx context.Context, detail string) error {
 			text, _, _ := strings.Cut(detail, ":")
@@ -215,3 +213,6 @@ func (m *MetadataErasure) forEach(ctx context.Context, details []string, do func
 	}
 	return nil
 }
+
+// isService reports whether a principal is a service. All other principals have their role as a prefix.
+func isService(principal string) bool { return !strings.Contains(principal, "/") }
