@@ -136,19 +136,19 @@ func (c *Client) listExportNames(ctx context.Context, o *TransferOptions) (names
 
 // describeForExport fetches what an export stores about a mailbox before its messages. It reads the keys last, so that
 // they open all messages below the NextSeq that it has read first.
-func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name string) (*exportedMailbox, error) {
+func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name string) (*export.Description, error) {
 	box, err := c.mailbox(name)
 	if err != nil {
 		return nil, err
 	}
 	ctx, stop := o.requestContext(ctx)
 	defer stop()
-	m := new(exportedMailbox)
-	if err := c.callSlot(ctx, box.slot, &wire.MailboxShow{Name: name}, &m.info); err != nil {
+	m := new(export.Description)
+	if err := c.callSlot(ctx, box.slot, &wire.MailboxShow{Name: name}, &m.Info); err != nil {
 		return nil, err
 	}
 	// This request only checks that the client may peek.
-	if err := c.callSlot(ctx, box.slot, &wire.Peek{Mailbox: m.ref()}, &wire.PeekReply{}); err != nil {
+	if err := c.callSlot(ctx, box.slot, &wire.Peek{Mailbox: m.Ref()}, &wire.PeekReply{}); err != nil {
 		return nil, errs.NotYet(err)
 	}
 	before, err := box.newestRecord()
@@ -159,7 +159,7 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	if err := c.callSlot(ctx, box.slot, &wire.Resolve{Name: name}, &reply); err != nil {
 		return nil, err
 	}
-	m.rawRecord, m.signedLife = reply.Record, reply.SignedLife()
+	m.RawRecord, m.SignedTTL = reply.Record, reply.SignedLife()
 	if reply.RecordVersion == 0 {
 		return m, nil
 	}
@@ -175,7 +175,7 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 		}
 		return nil, e
 	}
-	if m.labels, err = box.fetchLabelsIfAny(ctx, m.info.ID); err != nil {
+	if m.Labels, err = box.fetchLabelsIfAny(ctx, m.Info.ID); err != nil {
 		return nil, err
 	}
 	// Keys that are to stay with their owner are kept even from a thief of the identity.
@@ -186,21 +186,21 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	if err != nil || !box.keys.Owns(known) {
 		return m, err
 	}
-	m.keys, err = box.keys.SealForExport(ctx, known)
+	m.Keyring, err = box.keys.SealForExport(ctx, known)
 	return m, err
 }
 
 // exportMailbox writes the description of a mailbox and then its sealed messages to an export.
-func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *export.Writer, m *exportedMailbox,
+func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *export.Writer, m *export.Description,
 ) (Transfer, error) {
-	t := Transfer{Mailbox: m.info.Name, Keys: len(m.keys) > 0}
-	block := export.Mailbox(&m.info, m.rawRecord, m.signedLife, m.keys, m.labels)
+	t := Transfer{Mailbox: m.Info.Name, Keys: len(m.Keyring) > 0}
+	block := export.Mailbox(&m.Info, m.RawRecord, m.SignedTTL, m.Keyring, m.Labels)
 	if err := out.Block(export.BlockMailbox, block); err != nil {
 		return t, writeError(err)
 	}
 	var page wire.PeekReply
 	var payload []byte
-	peek := wire.Peek{Mailbox: m.ref(), Before: m.info.NextSeq}
+	peek := wire.Peek{Mailbox: m.Ref(), Before: m.Info.NextSeq}
 	for peek.WantRetained(); ; o.reportProgress(t) {
 		ctx, stop := o.requestContext(ctx)
 		err := c.callSlot(ctx, peek.Mailbox.Slot, &peek, &page)
@@ -208,14 +208,14 @@ func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *exp
 		if err != nil || len(page.Items) == 0 {
 			return t, err
 		}
-		if peek.After, err = checkPage(&page, peek.After); err != nil {
+		if peek.After, err = export.CheckPage(&page, peek.After); err != nil {
 			return t, errs.New(CodeInternal, err, "invalid reply from the node")
 		}
 		payload = page.Append(payload[:0])
 		if err := out.Block(export.BlockMessages, payload); err != nil {
 			return t, writeError(err)
 		}
-		t.Messages += uint64(countMessages(page.Items))
+		t.Messages += uint64(export.CountMessages(page.Items))
 	}
 }
 
@@ -231,24 +231,24 @@ func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *exp
 // Import never evicts messages. It stops with [CodeFull] at a full mailbox, regardless of the mailbox's overflow
 // setting. If the export lacks pieces of a large message, Import skips that message, imports all others, and then
 // reports it with [CodeBadSeal].
-func (c *Client) Import(ctx context.Context, export io.ReadSeeker, o TransferOptions) (all []Transfer, err error) {
+func (c *Client) Import(ctx context.Context, file io.ReadSeeker, o TransferOptions) (all []Transfer, err error) {
 	if err := c.checkUsable(ctx); err != nil {
 		return nil, err
 	}
-	contents := map[[16]byte]*exportContents{}
+	contents := map[[16]byte]*export.Contents{}
 	check := func(m *exportedMailbox) (pageVisitor, error) {
 		_, err := c.loadExportedKeys(m)
 		if err != nil {
-			o.reportProgress(Transfer{Mailbox: m.info.Name}) // errors name no mailbox
+			o.reportProgress(Transfer{Mailbox: m.Info.Name}) // errors name no mailbox
 		}
-		contents[m.info.ID] = newExportContents(o.Unmatched != nil)
-		return contents[m.info.ID].add, err
+		contents[m.Info.ID] = export.NewContents(o.Unmatched != nil)
+		return contents[m.Info.ID].AddPage, err
 	}
 	var importers []*importer
-	err = readExport(ctx, export, c.presentOptions(), &o, check, func(m *exportedMailbox) (pageVisitor, error) {
-		all = append(all, Transfer{Mailbox: m.info.Name, Keys: len(m.keys) > 0})
+	err = readExport(ctx, file, c.presentOptions(), &o, check, func(m *exportedMailbox) (pageVisitor, error) {
+		all = append(all, Transfer{Mailbox: m.Info.Name, Keys: len(m.Keyring) > 0})
 		in := &importer{c: c, o: &o, exportedMailbox: m, counts: &all[len(all)-1]}
-		in.contents = contents[m.info.ID]
+		in.contents = contents[m.Info.ID]
 		if in.contents == nil {
 			return nil, errs.New(CodeConfig, nil, "the export changed while it was being read")
 		}
@@ -270,11 +270,11 @@ func (c *Client) Import(ctx context.Context, export io.ReadSeeker, o TransferOpt
 
 // loadExportedKeys returns the private keys of a mailbox, or an error if this client could not receive from it.
 func (c *Client) loadExportedKeys(m *exportedMailbox) (*keystore.Ring, error) {
-	own := m.record == nil && m.info.Owner == c.Principal() || m.record != nil && c.isSelf(m.record.Owner())
-	if m.belongedToOtherKey(c.identity()) {
-		own = c.isFormerKey(m.record.Owner().Key)
+	own := m.Record == nil && m.Info.Owner == c.Principal() || m.Record != nil && c.isSelf(m.Record.Owner())
+	if m.BelongedToOtherKey(c.identity()) {
+		own = c.isFormerKey(m.Record.Owner().Key)
 		if !own {
-			former, err := c.opts.loadFormerKey(m.record.Owner().Key)
+			former, err := c.opts.loadFormerKey(m.Record.Owner().Key)
 			if err != nil {
 				return nil, err
 			}
@@ -283,13 +283,13 @@ func (c *Client) loadExportedKeys(m *exportedMailbox) (*keystore.Ring, error) {
 	}
 	if !own {
 		e := errs.New(CodePermissionDenied, nil, "a mailbox in the export belongs to another identity")
-		e.Hint = "Import it with the identity.key that " + m.info.Owner + " uses in the old cluster, or select only " +
+		e.Hint = "Import it with the identity.key that " + m.Info.Owner + " uses in the old cluster, or select only " +
 			"your own mailboxes"
 		return nil, e
 	}
 	ring, err := m.loadRing(c.presentOptions())
-	if err == nil && m.closed && ring.LacksAny(m.info.Waiting) {
-		return nil, mailboxkeys.NeedsFormerKey(m.record.Owner().Key)
+	if err == nil && m.closed && ring.LacksAny(m.Info.Waiting) {
+		return nil, mailboxkeys.NeedsFormerKey(m.Record.Owner().Key)
 	}
 	return ring, err
 }
@@ -365,7 +365,7 @@ type Unpacked struct {
 // Unpack opens the messages in an export with the identity in opts, including expired messages, and calls fn for each.
 // It works offline, without a cluster. It checks seals, signatures and pins as a receiver does, and verifies the entire
 // export before it calls fn. If fn returns an error, Unpack stops and returns that error.
-func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferOptions, fn func(*Unpacked) error,
+func Unpack(ctx context.Context, opts Options, file io.ReadSeeker, o TransferOptions, fn func(*Unpacked) error,
 ) error {
 	opts, err := opts.fillDefaults()
 	if e, ok := errors.AsType[*Error](err); ok {
@@ -378,12 +378,12 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 	c.directory = newDirectory(c)
 	c.directory.Offline, c.directory.Unverified = true, o.Unverified
 	defer opts.Pins.store.Sync()
-	return c.unpackExport(ctx, export, o, fn)
+	return c.unpackExport(ctx, file, o, fn)
 }
 
 // Unpack is like the function [Unpack], but looks up the signed names of the senders in the cluster. So a client that
 // enforces names needs no pins. The cluster can be any that has those names, and need not have the mailboxes.
-func (c *Client) Unpack(ctx context.Context, export io.ReadSeeker, o TransferOptions, fn func(*Unpacked) error) error {
+func (c *Client) Unpack(ctx context.Context, file io.ReadSeeker, o TransferOptions, fn func(*Unpacked) error) error {
 	if err := c.checkUsable(ctx); err != nil {
 		return err
 	}
@@ -392,48 +392,48 @@ func (c *Client) Unpack(ctx context.Context, export io.ReadSeeker, o TransferOpt
 	}
 	// The sessions of an export have no principals, so they must not get into the cache that receivers use.
 	offline := &Client{opts: *c.presentOptions(), log: c.log, accepted: newAcceptedSessions(), directory: c.directory}
-	return offline.unpackExport(ctx, export, o, fn)
+	return offline.unpackExport(ctx, file, o, fn)
 }
 
 // unpackExport opens the messages of an export with a client that was never connected.
-func (c *Client) unpackExport(ctx context.Context, export io.ReadSeeker, o TransferOptions, fn func(*Unpacked) error,
+func (c *Client) unpackExport(ctx context.Context, file io.ReadSeeker, o TransferOptions, fn func(*Unpacked) error,
 ) error {
 	opts := c.opts
-	var pieces spool
-	defer pieces.close()
+	var pieces export.Spool
+	defer pieces.Close()
 	check := func(m *exportedMailbox) (pageVisitor, error) {
 		_, err := m.loadRing(&opts)
 		return skipPages, err
 	}
-	return readExport(ctx, export, &opts, &o, check, func(m *exportedMailbox) (pageVisitor, error) {
+	return readExport(ctx, file, &opts, &o, check, func(m *exportedMailbox) (pageVisitor, error) {
 		keys, err := m.loadRing(&opts)
-		r := newReader(newMailbox(c, m.info.Name), &resolved{Ref: m.ref(), Record: m.record}, keys)
+		r := newReader(newMailbox(c, m.Info.Name), &resolved{Ref: m.Ref(), Record: m.Record}, keys)
 		r.expired, r.large = true, true
-		clear(pieces.uploads)
+		pieces.Reset()
 		return func(page *wire.PeekReply) error {
 			origins, err := c.lineagesOf(page)
 			if err != nil {
 				return err
 			}
 			for i, init := range page.Inits {
-				c.accepted.addHeader(sessionKey{m.info.ID, envelope.SessionID(m.info.ID, init)}, init, origins[i])
+				c.accepted.addHeader(sessionKey{m.Info.ID, envelope.SessionID(m.Info.ID, init)}, init, origins[i])
 			}
 			acked := page.Acked()
 			for _, it := range page.Items {
-				if linkOf(it.Body).Piece {
-					if err := pieces.add(m.info.ID, page.Inits, it.Body); err != nil {
-						return err
+				if export.LinkOf(it.Body).Piece {
+					if err := pieces.AddPiece(m.Info.ID, page.Inits, it.Body); err != nil {
+						return spoolError(err)
 					}
 					continue
 				}
 				u := &Unpacked{
-					Mailbox: m.info.Name, Seq: it.Seq, StoredAt: transport.TimeOf(it.StoredMillis),
+					Mailbox: m.Info.Name, Seq: it.Seq, StoredAt: transport.TimeOf(it.StoredMillis),
 					Due:  transport.TimeOf(it.DueMillis),
 					Dead: it.Dead != 0, Retained: acked[it.Seq] != 0,
 				}
 				u.Err = r.unpack(ctx, u, it.Body, &pieces)
 				if m.closed && errs.Is(u.Err, CodeNoKey) {
-					u.Err = mailboxkeys.NeedsFormerKey(m.record.Owner().Key)
+					u.Err = mailboxkeys.NeedsFormerKey(m.Record.Owner().Key)
 				}
 				if err := fn(u); err != nil {
 					return err

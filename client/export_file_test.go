@@ -2,9 +2,9 @@ package client
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/zstd"
+
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/export"
@@ -36,12 +37,13 @@ func loadExport(t testing.TB) *storedExport {
 	s := &storedExport{file: surely(os.ReadFile("testdata/export.zst"))}
 	key := surely(hex.DecodeString(strings.TrimSpace(string(surely(os.ReadFile("testdata/export_owner.hex"))))))
 	s.as = Options{Identity: surely(envelope.ParseIdentity(key)), KeyStore: surely(OpenKeyStore(t.TempDir() + "/k"))}
-	for r := surely(newBlockReader(bytes.NewReader(s.file))); ; {
-		kind, payload, err := r.nextBlock()
-		if s.blocks = append(s.blocks, append([]byte{kind}, surely(payload, err)...)); kind == export.BlockEnd {
-			return s
-		}
+	plain := surely(surely(zstd.NewReader(nil, zstd.WithDecoderConcurrency(1))).DecodeAll(s.file, nil))
+	for rest := plain[len(export.Magic)+1+32:]; len(rest) > 0; {
+		end := 5 + binary.BigEndian.Uint32(rest[1:])
+		s.blocks = append(s.blocks, slices.Concat(rest[:1], rest[5:end]))
+		rest = rest[end+64:]
 	}
+	return s
 }
 
 // unpack returns the bodies, with the code of the error for those that do not open.
@@ -128,13 +130,14 @@ func FuzzExport(f *testing.F) {
 // An old backup is read with the secrets of a later one, whose keyring may be sealed to a later identity key.
 func TestKeyringNewerThanKeyRecord(t *testing.T) {
 	s := loadExport(t)
-	m := surely(parseExportedMailbox(s.blocks[0][1:], s.blocks[1][1:]))
+	described, _, err := surely(export.NewReader(bytes.NewReader(s.file))).Next()
+	m := &exportedMailbox{Description: surely(described, err)}
 	first := s.as.Identity
 	second, third := surely(envelope.NewIdentity(first.Name())), surely(envelope.NewIdentity(first.Name()))
 	surely(0, errors.Join(second.Succeed(first, time.Now()), third.Succeed(second, time.Now())))
 	ring := surely(m.loadRing(&s.as)).Formerly(first.PublicKey())
-	keys := surely(second.SealKeyring(m.info.ID, ring.Marshal()))
-	s.blocks[1] = append([]byte{export.BlockMailbox}, export.Mailbox(&m.info, m.rawRecord, m.signedLife, keys, nil)...)
+	keys := surely(second.SealKeyring(m.Info.ID, ring.Marshal()))
+	s.blocks[1] = append([]byte{export.BlockMailbox}, export.Mailbox(&m.Info, m.RawRecord, m.SignedTTL, keys, nil)...)
 	s.as.Identity, s.as.FormerKeyFiles = third, []string{t.TempDir() + "/second.key"}
 	surely(0, WriteIdentity(s.as.FormerKeyFiles[0], second))
 	if got, err := s.unpack(t, signedExport(third, s.blocks...)); got != "one;two;" || err != nil {
@@ -154,27 +157,15 @@ func linkedItem(seq uint64, upload byte, content string) wire.StoredItem {
 	return wire.StoredItem{Seq: seq, Body: body}
 }
 
-func TestExportContentsJoinsPieces(t *testing.T) {
-	x := newExportContents(false)
-	x.add(&wire.PeekReply{Items: []wire.StoredItem{
-		linkedItem(1, 1, "a"), linkedItem(2, 2, "a"), linkedItem(3, 1, "ab"), linkedItem(4, 1, "aX"),
-		linkedItem(5, 1, "aX."), linkedItem(6, 1, "a"),
-	}})
-	want := map[uint64]largePart{1: {5, 0}, 4: {5, 1}, 5: {5, 4}}
-	if !maps.Equal(x.parts, want) || len(x.incomplete) > 0 {
-		t.Errorf("parts %v, incomplete %v", x.parts, x.incomplete)
-	}
-}
-
 // The importer has no client here, so it cannot have sent anything.
 func TestImportNamesIncompleteMessages(t *testing.T) {
 	page := &wire.PeekReply{Items: []wire.StoredItem{
 		linkedItem(1, 1, "a"), linkedItem(3, 1, "abc"), linkedItem(4, 1, "abc."), linkedItem(5, 2, "a"),
 		linkedItem(6, 2, "X."),
 	}}
-	in := &importer{o: &TransferOptions{}, counts: &Transfer{}, contents: newExportContents(false), whole: true}
-	in.exportedMailbox = new(exportedMailbox)
-	in.contents.add(page)
+	in := &importer{o: &TransferOptions{}, counts: &Transfer{}, contents: export.NewContents(false), whole: true}
+	in.exportedMailbox = &exportedMailbox{Description: new(export.Description)}
+	in.contents.AddPage(page)
 	if err := in.importPage(t.Context(), page); err != nil || *in.counts != (Transfer{}) {
 		t.Fatalf("%+v: %v", in.counts, err)
 	}

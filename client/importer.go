@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/settinglist"
+	"github.com/sealmq/sealmq/internal/export"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -23,7 +24,7 @@ type importer struct {
 	through uint64   // the source's numbers up to this one are dealt with
 	clashes []uint32 // epochs for which the mailbox has another key here
 
-	contents *exportContents
+	contents *export.Contents
 	before   uint64        // what through was when this import began
 	whole    bool          // see [wire.ImportReply.Whole]
 	stored   *storedPieces // nil until it is needed
@@ -33,7 +34,7 @@ type importer struct {
 
 // call sends a request to the group of the imported mailbox.
 func (in *importer) call(ctx context.Context, m, reply wire.Message) error {
-	return in.c.callSlot(ctx, in.ref().Slot, m, reply)
+	return in.c.callSlot(ctx, in.Ref().Slot, m, reply)
 }
 
 // prepare makes the mailbox ready for messages. It keeps its id and name, to which they are sealed.
@@ -54,10 +55,10 @@ func (in *importer) prepare(whole context.Context) error {
 	} else if err != nil {
 		return errs.NotYet(err)
 	}
-	if len(in.labels) > 0 && !in.whole {
+	if len(in.Labels) > 0 && !in.whole {
 		return errLabelsNotYet()
 	}
-	if err := in.importSettings(ctx); err != nil || in.record == nil {
+	if err := in.importSettings(ctx); err != nil || in.Record == nil {
 		return err
 	}
 	if err := in.importKeys(ctx, ring); err != nil {
@@ -77,7 +78,7 @@ func importConflict(why string) error {
 // claimMailbox marks the mailbox as imported from this source, and asks how far earlier imports have got.
 func (in *importer) claimMailbox(ctx context.Context) error {
 	var reply wire.ImportReply
-	err := in.call(ctx, &wire.Import{Mailbox: in.ref(), Source: in.source}, &reply)
+	err := in.call(ctx, &wire.Import{Mailbox: in.Ref(), Source: in.Source}, &reply)
 	in.through, in.before, in.whole = reply.Through, reply.Through, reply.Whole()
 	return err
 }
@@ -85,7 +86,7 @@ func (in *importer) claimMailbox(ctx context.Context) error {
 // createMailbox creates the mailbox with the name and ID that it has in the export.
 func (in *importer) createMailbox(ctx context.Context) error {
 	var reply wire.MailboxCreateReply
-	err := in.call(ctx, &wire.MailboxCreate{Items: []wire.MailboxNew{{Name: in.info.Name, ID: in.info.ID}}}, &reply)
+	err := in.call(ctx, &wire.MailboxCreate{Items: []wire.MailboxNew{{Name: in.Info.Name, ID: in.Info.ID}}}, &reply)
 	switch {
 	case err != nil, len(reply.Items) != 1, reply.Items[0].Code == wire.CodeOK:
 		return err
@@ -96,17 +97,17 @@ func (in *importer) createMailbox(ctx context.Context) error {
 	case reply.Items[0].Code == wire.CodeExists:
 		return importConflict("a different mailbox with this name exists, and the messages are sealed to the original")
 	}
-	return in.c.notCreatedError(in.info.Name, reply.Items[0].Code)
+	return in.c.notCreatedError(in.Info.Name, reply.Items[0].Code)
 }
 
 // importSettings gives the mailbox the exported settings, unless it has a key record: its owner may have changed them
 // since. A pause is not imported, because the old mailbox is paused for the move.
 func (in *importer) importSettings(ctx context.Context) error {
-	here, err := in.c.ShowMailbox(ctx, in.info.Name)
+	here, err := in.c.ShowMailbox(ctx, in.Info.Name)
 	if err != nil || here.RecordVersion != 0 {
 		return err
 	}
-	settings := slices.DeleteFunc(settinglist.Ordered(in.info.Settings()), func(s Setting) bool {
+	settings := slices.DeleteFunc(settinglist.Ordered(in.Info.Settings()), func(s Setting) bool {
 		return s.Setting == wire.SettingPause || s.Value == settinglist.ValueOf(here.Settings, s.Setting)
 	})
 	err = in.putSettings(ctx, settings)
@@ -117,7 +118,7 @@ func (in *importer) importSettings(ctx context.Context) error {
 	// New mailboxes have that setting by default, so it must not keep them out of an older cluster.
 	err = in.putSettings(ctx, slices.Delete(settings, year, year+1))
 	if err == nil {
-		in.c.warn(in.info.Name, "keys-last=1y requires feature level 5, so the imported mailbox has keys-last=30d")
+		in.c.warn(in.Info.Name, "keys-last=1y requires feature level 5, so the imported mailbox has keys-last=30d")
 	}
 	return err
 }
@@ -127,15 +128,15 @@ func (in *importer) putSettings(ctx context.Context, settings []Setting) error {
 	if len(settings) == 0 {
 		return nil
 	}
-	m := &wire.MailboxSet{Name: in.info.Name, ID: in.info.ID, Settings: settings}
-	if m.Settings[0].Setting == wire.SettingLife && len(in.signedLife) > 0 {
-		m.SetSignedLife(in.signedLife)
+	m := &wire.MailboxSet{Name: in.Info.Name, ID: in.Info.ID, Settings: settings}
+	if m.Settings[0].Setting == wire.SettingLife && len(in.SignedTTL) > 0 {
+		m.SetSignedLife(in.SignedTTL)
 	}
 	if mailboxkeys.NeedsConsent(m.Settings) {
-		m.SetReceiptConsent(in.info.ReceiptConsent()) // never a new one: the setting is only the old nodes' word
+		m.SetReceiptConsent(in.Info.ReceiptConsent()) // never a new one: the setting is only the old nodes' word
 	}
 	if mailboxkeys.ExtendsKeys(m.Settings) {
-		m.SetExtension(in.info.Extension())
+		m.SetExtension(in.Info.Extension())
 	}
 	return in.call(ctx, m, &wire.Done{})
 }
@@ -143,27 +144,27 @@ func (in *importer) putSettings(ctx context.Context, settings []Setting) error {
 // importKeys stores the private keys, and then publishes a key record.
 func (in *importer) importKeys(ctx context.Context, ring *keystore.Ring) error {
 	// Not the client's own mailbox, which may remember key records from before this one was deleted.
-	box := newMailbox(in.c, in.info.Name)
+	box := newMailbox(in.c, in.Info.Name)
 	known, err := box.resolve(ctx, 0)
 	if err != nil {
 		return err
 	}
-	if known.Ref == in.ref() && in.c.isNamesake(known.Signer) && in.c.isFormerKey(known.Signer.Key) {
+	if known.Ref == in.Ref() && in.c.isNamesake(known.Signer) && in.c.isFormerKey(known.Signer.Key) {
 		// An earlier import has made the mailbox, and the identity has got a new key since.
 		if err := box.keys.TakeBackImported(ctx, known); err != nil {
 			return err
 		}
 		known = box.cachedView()
 	}
-	if known.Ref != in.ref() || !box.keys.Owns(known) || known.Record != nil &&
-		known.Record.Policy != in.record.Policy {
+	if known.Ref != in.Ref() || !box.keys.Owns(known) || known.Record != nil &&
+		known.Record.Policy != in.Record.Policy {
 		return importConflict("the mailbox has a different owner or policy in this cluster")
 	}
 	ring, in.clashes, err = box.keys.ImportRing(ctx, known, ring, in.opened)
 	if err != nil {
 		return errs.As(err)
 	}
-	known, err = box.keys.ImportRecord(ctx, known, in.record, in.rawRecord, in.cluster == in.c.Cluster())
+	known, err = box.keys.ImportRecord(ctx, known, in.Record, in.RawRecord, in.Cluster == in.c.Cluster())
 	if err == nil {
 		err = in.c.retry(ctx, func(ctx context.Context) error { return in.importLabels(ctx, box, known) })
 	}
@@ -184,7 +185,7 @@ func (in *importer) importKeys(ctx context.Context, ring *keystore.Ring) error {
 // importLabels stores the labels unless the mailbox has some, which its owner may have set since. Labels that do not
 // verify are stored as they are, so that readers get an error and not an empty map.
 func (in *importer) importLabels(ctx context.Context, box *mailbox, known *resolved) error {
-	if len(in.labels) == 0 {
+	if len(in.Labels) == 0 {
 		return nil
 	}
 	if known.Record == nil {
@@ -193,9 +194,9 @@ func (in *importer) importLabels(ctx context.Context, box *mailbox, known *resol
 	if stored, err := box.fetchLabels(ctx); err != nil || len(stored.Labels) > 0 {
 		return err
 	}
-	signed, ok := in.c.countersign(in.labels, in.record.Owner().Key, box.name, known.Ref.ID)
+	signed, ok := in.c.countersign(in.Labels, in.Record.Owner().Key, box.name, known.Ref.ID)
 	if !ok {
-		signed = in.labels
+		signed = in.Labels
 	}
 	return box.putLabels(ctx, known, nil, signed)
 }
@@ -207,7 +208,7 @@ func (in *importer) importPage(ctx context.Context, page *wire.PeekReply) error 
 	in.matchDead(page)
 	var again, items []wire.StoredItem
 	for _, it := range page.Items {
-		link, message := linkOf(it.Body), in.contents.parts[it.Seq].message
+		link, message := export.LinkOf(it.Body), in.contents.Parts[it.Seq].Message
 		switch {
 		case link.Piece && in.whole && message <= in.through:
 		case link.Piece && in.whole && it.Seq <= in.through:
@@ -242,7 +243,7 @@ func (in *importer) sendItems(ctx context.Context, after uint64, page *wire.Peek
 	ctx, stop := in.o.requestContext(ctx)
 	defer stop()
 	var reply wire.ImportReply
-	m := &wire.Import{Mailbox: in.ref(), Source: in.source, After: after, Inits: page.Inits, Items: items}
+	m := &wire.Import{Mailbox: in.Ref(), Source: in.Source, After: after, Inits: page.Inits, Items: items}
 	origins, err := in.c.lineagesOf(page)
 	if err != nil {
 		return err
@@ -260,7 +261,7 @@ func (in *importer) sendItems(ctx context.Context, after uint64, page *wire.Peek
 	in.counts.Messages += uint64(reply.Stored)
 	in.counts.ReceiptsDropped += reply.ReceiptsDropped()
 	in.counts.Expired += uint64(reply.Expired)
-	in.counts.Present += uint64(max(0, countMessages(items[:len(items)-left])-int(reply.Stored+reply.Expired)))
+	in.counts.Present += uint64(max(0, export.CountMessages(items[:len(items)-left])-int(reply.Stored+reply.Expired)))
 	if left == 0 && reply.Code == wire.CodeOK {
 		return nil
 	}
@@ -283,8 +284,8 @@ func importRefused(code wire.Code) error {
 
 // importOpenGaps passes on the gaps that follow all messages of the export.
 func (in *importer) importOpenGaps(ctx context.Context) error {
-	m := &wire.Import{Mailbox: in.ref(), Source: in.source, After: in.through}
-	m.SetOpenGaps(&in.info)
+	m := &wire.Import{Mailbox: in.Ref(), Source: in.Source, After: in.through}
+	m.SetOpenGaps(&in.Info)
 	if len(m.Options) == 0 {
 		return nil
 	}
@@ -304,7 +305,7 @@ func (in *importer) finish(ctx context.Context) error {
 		}
 	}
 	in.reportDead()
-	incomplete := in.contents.incomplete
+	incomplete := in.contents.Incomplete
 	if len(incomplete) == 0 {
 		return nil
 	}
@@ -318,7 +319,7 @@ func (in *importer) finish(ctx context.Context) error {
 // only where the mailbox has more of one due time than the export.
 func (in *importer) reportUnmatched(ctx context.Context) error {
 	here := map[int64][]uint64{}
-	for m, err := range in.c.ScheduledMessages(ctx, ScheduledFilter{Mailbox: in.info.Name}) {
+	for m, err := range in.c.ScheduledMessages(ctx, ScheduledFilter{Mailbox: in.Info.Name}) {
 		if err != nil {
 			return err
 		}
@@ -326,7 +327,7 @@ func (in *importer) reportUnmatched(ctx context.Context) error {
 	}
 	var unmatched []uint64
 	for due, seqs := range here {
-		exported := in.contents.scheduled[due]
+		exported := in.contents.Scheduled[due]
 		switch {
 		case len(exported) == 0:
 			unmatched = append(unmatched, seqs...)
@@ -342,7 +343,7 @@ func (in *importer) reportUnmatched(ctx context.Context) error {
 	}
 	slices.Sort(unmatched)
 	for _, seq := range unmatched {
-		in.o.Unmatched(in.info.Name, seq)
+		in.o.Unmatched(in.Info.Name, seq)
 	}
 	return nil
 }
@@ -352,12 +353,12 @@ func (in *importer) visitStored(ctx context.Context, after, before uint64, fn fu
 	for {
 		var page wire.PeekReply
 		ctx, stop := in.o.requestContext(ctx)
-		err := in.call(ctx, &wire.Peek{Mailbox: in.ref(), After: after, Before: before}, &page)
+		err := in.call(ctx, &wire.Peek{Mailbox: in.Ref(), After: after, Before: before}, &page)
 		stop()
 		if err != nil || len(page.Items) == 0 {
 			return err
 		}
-		if after, err = checkPage(&page, after); err != nil {
+		if after, err = export.CheckPage(&page, after); err != nil {
 			return errs.New(CodeInternal, err, "invalid reply from the node")
 		}
 		for i := range page.Items {
@@ -386,7 +387,7 @@ const level3Slack = 10 * time.Minute
 func (in *importer) countSafeAtLevel3(ctx context.Context, items []wire.StoredItem) (int, error) {
 	request, stop := in.o.requestContext(ctx)
 	defer stop()
-	here, err := in.c.ShowMailbox(request, in.info.Name)
+	here, err := in.c.ShowMailbox(request, in.Info.Name)
 	if err != nil {
 		return 0, err
 	}
@@ -395,7 +396,7 @@ func (in *importer) countSafeAtLevel3(ctx context.Context, items []wire.StoredIt
 	messages, bytes, now := here.Ready+here.Leased+here.Parked+here.Dead+here.Behind, here.Bytes, in.c.now()
 	for n := range items {
 		it := &items[n]
-		link, expires := linkOf(it.Body), timeOfMinutes(it.NotAfterMinutes)
+		link, expires := export.LinkOf(it.Body), timeOfMinutes(it.NotAfterMinutes)
 		switch {
 		case link.Piece:
 			it.NotAfterMinutes = math.MaxUint32
@@ -403,7 +404,7 @@ func (in *importer) countSafeAtLevel3(ctx context.Context, items []wire.StoredIt
 			continue
 		case it.Dead == 0 && expires.After(now.Add(here.TTL+level3Slack)):
 			return n, needsLevel4("the cluster would shorten the TTL of message %d to that of the mailbox", it.Seq,
-				"Raise the mailbox's TTL with: sealmq mailbox set "+in.info.Name+" ttl=TIME. Or upgrade")
+				"Raise the mailbox's TTL with: sealmq mailbox set "+in.Info.Name+" ttl=TIME. Or upgrade")
 		default:
 			messages++
 		}
@@ -411,13 +412,13 @@ func (in *importer) countSafeAtLevel3(ctx context.Context, items []wire.StoredIt
 		if drops && (!link.Piece && messages > limit(wire.SettingMaxMessages) || bytes > limit(wire.SettingMaxBytes)) {
 			return n, importRefused(wire.CodeFull)
 		}
-		if part := in.contents.parts[it.Seq]; part.previous != 0 && part.previous <= in.before {
+		if part := in.contents.Parts[it.Seq]; part.Previous != 0 && part.Previous <= in.before {
 			if err := in.findStoredPieces(ctx); err != nil {
 				return n, err
 			}
 			if !in.stored.ids[link.Previous] || !in.stored.expires[link.Upload].After(in.c.now().Add(level3Slack)) {
 				return n, needsLevel4("the cluster has lost the first pieces of message %d, and cannot restore them",
-					part.message, "sealmq unpack reads the message from the export. To import it, upgrade")
+					part.Message, "sealmq unpack reads the message from the export. To import it, upgrade")
 			}
 		}
 	}

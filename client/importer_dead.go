@@ -14,7 +14,7 @@ func (in *importer) listDead(ctx context.Context) error {
 		return nil
 	}
 	in.dead = map[MessageID][]uint64{}
-	for m, err := range in.c.DeadMessages(ctx, DeadFilter{Mailbox: in.info.Name}) {
+	for m, err := range in.c.DeadMessages(ctx, DeadFilter{Mailbox: in.Info.Name}) {
 		if err != nil {
 			return err
 		}
@@ -40,6 +40,6 @@ func (in *importer) reportDead() {
 	seqs := slices.Concat(slices.Collect(maps.Values(in.dead))...)
 	slices.Sort(seqs)
 	for _, seq := range seqs {
-		in.o.UnmatchedDead(in.info.Name, seq)
+		in.o.UnmatchedDead(in.Info.Name, seq)
 	}
 }

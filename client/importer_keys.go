@@ -12,7 +12,7 @@ import (
 // if a thief has replaced their keyrings: the messages that are sealed to those keys open again, even if they are newer
 // than the export. It returns the mailboxes that have gained a key. The client must own them, and needs the identity
 // key from the time of the export. Senders never get these keys.
-func (c *Client) ImportKeys(ctx context.Context, export io.ReadSeeker, o TransferOptions) (names []string, err error) {
+func (c *Client) ImportKeys(ctx context.Context, file io.ReadSeeker, o TransferOptions) (names []string, err error) {
 	if err := c.checkUsable(ctx); err != nil {
 		return nil, err
 	}
@@ -20,10 +20,10 @@ func (c *Client) ImportKeys(ctx context.Context, export io.ReadSeeker, o Transfe
 		_, err := c.loadExportedKeys(m)
 		return skipPages, err
 	}
-	err = readExport(ctx, export, c.presentOptions(), &o, check, func(m *exportedMailbox) (pageVisitor, error) {
+	err = readExport(ctx, file, c.presentOptions(), &o, check, func(m *exportedMailbox) (pageVisitor, error) {
 		gained, err := c.importKeysOf(ctx, m)
 		if gained {
-			names = append(names, m.info.Name)
+			names = append(names, m.Info.Name)
 		}
 		return skipPages, err
 	})
@@ -35,10 +35,10 @@ func (c *Client) importKeysOf(ctx context.Context, m *exportedMailbox) (gained b
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	ring, err := c.loadExportedKeys(m)
-	if err != nil || m.record == nil {
+	if err != nil || m.Record == nil {
 		return false, err
 	}
-	box, err := c.mailbox(m.info.Name)
+	box, err := c.mailbox(m.Info.Name)
 	if err != nil {
 		return false, err
 	}
@@ -46,7 +46,7 @@ func (c *Client) importKeysOf(ctx context.Context, m *exportedMailbox) (gained b
 	if err != nil {
 		return false, err
 	}
-	if known.Ref.ID != m.info.ID || !known.HasKeys() || !box.keys.Owns(known) {
+	if known.Ref.ID != m.Info.ID || !known.HasKeys() || !box.keys.Owns(known) {
 		e := errs.New(CodePreconditionFailed, nil, "the mailbox was created anew, or has another identity key")
 		e.Hint = "Read the export with sealmq unpack, or first take the mailbox back with sealmq mailbox reclaim"
 		return false, e

@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/export"
 	"github.com/sealmq/sealmq/internal/sys/idmap"
 	"github.com/sealmq/sealmq/internal/sys/prefetch"
 	"github.com/sealmq/sealmq/wire"
@@ -378,8 +379,8 @@ func (r *reader) openLargeBody(m *Message, session *envelope.ReceiveSession, h *
 	return nil
 }
 
-// unpack opens an exported message into u, and pins its sender. checkPage must have accepted body.
-func (r *reader) unpack(ctx context.Context, u *Unpacked, body []byte, pieces *spool) error {
+// unpack opens an exported message into u, and pins its sender. export.CheckPage must have accepted body.
+func (r *reader) unpack(ctx context.Context, u *Unpacked, body []byte, pieces *export.Spool) error {
 	var item wire.DeliverItem
 	item.Header, item.Sealed, _ = wire.CutClearHeader(body)
 	u.ID = MessageID(item.Header.ID)
@@ -413,7 +414,11 @@ func (r *reader) unpack(ctx context.Context, u *Unpacked, body []byte, pieces *s
 		return err
 	}
 	if m.large != nil {
-		fetch := pieces.takeUpload(m.large.link.Upload)
+		read := pieces.TakeUpload(m.large.link.Upload)
+		fetch := func(index uint32) (init, body []byte, err error) {
+			init, body, err = read(index)
+			return init, body, spoolError(err)
+		}
 		if _, err := io.Copy(io.Discard, m.large.newReader(fetch)); err != nil {
 			return err
 		}

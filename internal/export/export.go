@@ -1,18 +1,13 @@
-// Package export writes export files, both for the client and for exports from a backup. The client reads them.
+// Package export writes and reads export files, both for the client and for exports from a backup. It opens no
+// message and no keyring.
 //
 // An export is one zstd stream of blocks, as specified in docs/reference/formats.md. Each block's signature also covers
 // all earlier blocks, so a reader never acts on modified data and needs to buffer only one block.
 package export
 
 import (
-	"crypto/sha256"
-	"hash"
-	"io"
 	"slices"
 
-	"github.com/klauspost/compress/zstd"
-
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -32,6 +27,9 @@ const (
 	BlockEnd      = 4
 )
 
+// originBytes is the size of a cluster's id and incarnation.
+const originBytes = 16 + 8
+
 // Origin returns the payload of the first block.
 func Origin(cluster []byte, incarnation uint64) []byte {
 	return codec.AppendU64(slices.Clone(cluster), incarnation)
@@ -47,46 +45,4 @@ func Mailbox(info *wire.MailboxInfo, record, signedLife, keyring, labels []byte)
 		payload = codec.AppendBytes(payload, labels)
 	}
 	return payload
-}
-
-// A Writer writes the blocks of one export. It keeps its first error, and writes nothing after it.
-type Writer struct {
-	z      *zstd.Encoder
-	sum    hash.Hash
-	signer *envelope.Identity
-	err    error
-}
-
-// NewWriter begins an export.
-func NewWriter(to io.Writer, signer *envelope.Identity) *Writer {
-	w := &Writer{sum: sha256.New(), signer: signer}
-	w.z, w.err = zstd.NewWriter(to, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
-		zstd.WithWindowSize(Window/2))
-	key := signer.PublicKey()
-	w.write(slices.Concat([]byte(Magic), []byte{Version}, key[:]))
-	return w
-}
-
-func (w *Writer) write(b []byte) {
-	if w.err == nil {
-		w.sum.Write(b)
-		_, w.err = w.z.Write(b)
-	}
-}
-
-// Block writes and signs a block.
-func (w *Writer) Block(kind uint8, payload []byte) error {
-	w.write(codec.AppendU32([]byte{kind}, uint32(len(payload))))
-	w.write(payload)
-	signature := w.signer.SignExport([32]byte(w.sum.Sum(nil)))
-	w.write(signature[:])
-	return w.err
-}
-
-// Close finishes the stream. The export is complete only if the last block was a [BlockEnd].
-func (w *Writer) Close() error {
-	if w.err == nil {
-		w.err = w.z.Close()
-	}
-	return w.err
 }
