@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
+	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/client/internal/transport"
@@ -69,14 +70,14 @@ func contextIn(path string, parts credentials.Files) (*Context, error) {
 
 // loadedCredentials are one version of a credentials file.
 type loadedCredentials struct {
-	parts         credentials.Files
-	cluster       string
-	name          string
-	key           [32]byte
-	preparedKey   [32]byte // zero if there is none
-	roots         *x509.CertPool
-	certificate   tls.Certificate
-	organisations []Organisation
+	parts       credentials.Files
+	cluster     string
+	name        string
+	key         [32]byte
+	preparedKey [32]byte // zero if there is none
+	roots       *x509.CertPool
+	certificate tls.Certificate
+	scopes      []names.Scope
 }
 
 // decodeCredentials parses the certificates, public keys and organisations in credentials. It opens no identity key.
@@ -99,7 +100,7 @@ func decodeCredentials(file *Context) (l *loadedCredentials, err error) {
 		}
 	}
 	if text := parts[credentials.Organisations]; text != nil {
-		l.organisations, err = parseOrganisations(credentials.Organisations, text)
+		l.scopes, err = names.ParseScopes(credentials.Organisations, text)
 	}
 	return l, err
 }
@@ -210,12 +211,12 @@ func (o *Options) enforcesNames() bool {
 	return m != nil && !m.Enforced.IsZero()
 }
 
-// organisations returns the other organisations that the client trusts at present.
-func (o *Options) organisations() []Organisation {
+// presentScopes returns the scopes of the other organisations that the client trusts at present.
+func (o *Options) presentScopes() []names.Scope {
 	if o.source != nil && o.source.suppliesOrganisations {
-		return o.source.current.Load().organisations
+		return o.source.current.Load().scopes
 	}
-	return o.Organisations
+	return scopesOf(o.Organisations)
 }
 
 // formerKey returns the bytes of a former identity key, or nil. s may be nil.

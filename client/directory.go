@@ -26,12 +26,7 @@ func (h directoryHost) Membership() (*org.Membership, error) {
 	return h.c.opts.certificate.Membership()
 }
 
-func (h directoryHost) FindScope(name string) (key [32]byte, since time.Time, found bool) {
-	if o := scopeOf(h.c.opts.organisations(), name); o != nil {
-		return o.Key, o.Since, true
-	}
-	return key, since, false
-}
+func (h directoryHost) Scopes() []names.Scope { return h.c.opts.presentScopes() }
 
 // FetchStatements lets concurrent callers share requests: every publish asks about each subscriber that it skips.
 func (h directoryHost) FetchStatements(ctx context.Context, name, mailbox string) (statements [][]byte, err error) {

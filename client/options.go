@@ -19,6 +19,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
@@ -184,7 +185,7 @@ func (o Options) fillDefaults() (Options, error) {
 			return o, err
 		}
 	}
-	if err := cmp.Or(o.checkFormerKeys(), checkOrganisations(o.Organisations)); err != nil {
+	if err := cmp.Or(o.checkFormerKeys(), names.CheckScopes(scopesOf(o.Organisations))); err != nil {
 		return o, err
 	}
 	if o.certificate == nil && o.Certificate != nil {

@@ -43,9 +43,7 @@ type vectorHost struct {
 
 func (h vectorHost) Now() time.Time               { return h.now }
 func (h vectorHost) Identity() *envelope.Identity { return h.id }
-func (vectorHost) FindScope(string) ([32]byte, time.Time, bool) {
-	return [32]byte{}, time.Time{}, false
-}
+func (vectorHost) Scopes() []Scope                { return nil }
 
 func (h vectorHost) Membership() (*org.Membership, error) {
 	m := &org.Membership{Signer: org.Signer{Key: keyOf('O')}}

@@ -19,8 +19,8 @@ type Host interface {
 	Identity() *envelope.Identity
 	// Membership returns the organisation in the client's certificate, or nil.
 	Membership() (*org.Membership, error)
-	// FindScope returns the key of the organisation that a person has chosen for a name, and when that was.
-	FindScope(name string) (key [32]byte, since time.Time, found bool)
+	// Scopes returns the organisations that a person has chosen for some names.
+	Scopes() []Scope
 	// FetchStatements returns the unverified statements about a name, and its titles for a mailbox if there is one.
 	FetchStatements(ctx context.Context, name, mailbox string) ([][]byte, error)
 }
@@ -73,8 +73,8 @@ func (a authority) forPins() pinstore.Authority {
 }
 
 func (d *Directory) authorityOf(name string) (authority, *errs.Error) {
-	if key, since, found := d.host.FindScope(name); found {
-		return authority{known: true, key: key, enforced: true, since: since, chosen: true}, nil
+	if scope := findScope(d.host.Scopes(), name); scope != nil {
+		return authority{known: true, key: scope.Key, enforced: true, since: scope.Since, chosen: true}, nil
 	}
 	m, err := d.host.Membership()
 	if err != nil {
