@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/identity"
 	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/client/internal/pace"
@@ -27,8 +28,9 @@ import (
 // This comment is for maintainers. The one in doc.go is for users.
 //
 // A Client has a transport, which connects to nodes and routes requests, and one mailbox value for each name in use. A
-// mailbox caches the verified key record and the current session. Package names judges identities by their signed
-// names, package pinstore by their pins, and package mailboxkeys renews the keys of the client's own mailboxes.
+// mailbox caches the verified key record and the current session. Package identity holds the client's own key and
+// follows its changes. Package names judges other identities by their signed names, package pinstore by their pins,
+// and package mailboxkeys renews the keys of the client's own mailboxes.
 //
 // Sending (sender.go): a Sender waits for room in its buffer, seals the message in the mailbox's session, and adds it
 // to a batch. The connection's writer asks for the next batch, and its reader hands back the results. After a failure,
@@ -43,7 +45,7 @@ import (
 //
 // Locks:
 //
-//   - succession.mu is held while the identity key or the credentials change. It is taken before all locks below.
+//   - The identity.Holder has a lock for changes of the key and the credentials. It is taken before all locks below.
 //   - Sender.sealing is held while a message is sealed and added to a batch. It is taken before Sender.mu, which guards
 //     the batches. Sender.mu is taken before sendBuffer.filling and mailbox.mu. The callbacks of [Then] run without
 //     any of them.
@@ -94,10 +96,7 @@ type Client struct {
 	keys           *mailboxkeys.Owner
 	abandoned      abandonedPulls
 	directory      *names.Directory
-	followed       followedFile
-	succession     succession
-	keyWatch       keyWatch
-	watchesKey     bool      // The identity is from credentials or from a followed file.
+	self           identity.Holder
 	rig            *rig.Rig  // nil but with a cluster of package clienttest
 	recorder       *recorder // nil but behind a message that a test has made
 
@@ -148,7 +147,8 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 		}
 	}
 	c.directory = newDirectory(c)
-	c.initFollowing()
+	c.initIdentity()
+	c.self.Follow(opts.source, opts.identityPath)
 	opts.Pins.store.LogTo(c.log, opts.enforcesNames)
 	known := &knownNodes{context: opts.nodesFrom, learned: opts.nodesLearned, cluster: opts.Cluster, log: c.log}
 	c.transport = transport.New(transport.Config{
@@ -166,7 +166,10 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 		c.Close()
 		return nil, err
 	}
-	c.startFollowing(ctx)
+	if !opts.Lazy {
+		c.self.LookForSwitch(ctx, 0)
+	}
+	c.self.Start(c.transport)
 	return c, nil
 }
 
@@ -280,8 +283,8 @@ func (c *Client) Health() (h Health) {
 		return Health{Err: errs.New(CodeClosed, errs.ErrClosed, "")}
 	}
 	h.Nodes, h.Since, h.Err = c.transport.Health()
-	if outdated := c.findOutdatedKey(); h.Err == nil && outdated != nil {
-		h.Since, h.Err = outdated.since, outdated.err
+	if since, outdated := c.self.Outdated(); h.Err == nil && outdated != nil {
+		h.Since, h.Err = since, outdated
 	}
 	return h
 }
@@ -356,36 +359,6 @@ func (c *Client) reportNewKey(to *pinstore.Claim) {
 	fingerprint := envelope.Fingerprint(to.Key)
 	c.log.Warn("an identity has a new key, signed by its previous key or its organisation", "fingerprint", fingerprint)
 	c.emit(Event{Kind: EventNewKey, Name: to.Name, Fingerprint: fingerprint})
-}
-
-// name returns the name of the client's identity, if it has one.
-func (c *Client) name() string {
-	if c.identity() == nil {
-		return ""
-	}
-	return c.identity().Name()
-}
-
-// ownClaim returns the claim of a client that has an identity.
-func (c *Client) ownClaim() pinstore.Claim {
-	id := c.identity()
-	return pinstore.NewClaim(id.Name(), id.PublicKey(), "", id.Lineage())
-}
-
-// isOwnIdentity reports whether this is the client's own identity.
-func (c *Client) isOwnIdentity(name string, key [32]byte) bool {
-	return c.identity() != nil && name == c.name() && key == c.identity().PublicKey()
-}
-
-// isFormerKey reports whether a key is a former one of the client's identity, by its own lineage.
-func (c *Client) isFormerKey(key [32]byte) bool { return c.ownClaim().Lineage.Since(key) != nil }
-
-// isSelf reports whether a statement is about this client's own identity.
-func (c *Client) isSelf(s *envelope.Statement) bool { return c.isOwnIdentity(s.Subject, s.Key) }
-
-// isNamesake reports whether another key claims the name of the client's identity.
-func (c *Client) isNamesake(other *pinstore.Claim) bool {
-	return other != nil && other.Name == c.name() && !c.isOwnIdentity(other.Name, other.Key)
 }
 
 // emitTransport passes an event of the transport on to the program, as an [Event].

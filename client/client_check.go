@@ -130,6 +130,7 @@ func (c *Client) newDryRun() (dry dryRun, err error) {
 		link: c.link, opts: opts, log: slog.New(slog.DiscardHandler), transport: c.transport, ctx: c.ctx, rig: c.rig,
 		boxes: map[string]*mailbox{},
 	}
+	dry.initIdentity()
 	dry.directory = newDirectory(dry.Client)
 	dry.initKeys()
 	return dry, nil

@@ -65,7 +65,7 @@ func (c *Client) describeMailbox(ctx context.Context, name string, owner *pinsto
 		policy = known.Record.Policy
 	}
 	return MailboxDescription{
-		ID: known.Ref.ID, Owner: known.Owner, Own: known.Record != nil && c.isSelf(known.Record.Owner()),
+		ID: known.Ref.ID, Owner: known.Owner, Own: known.Record != nil && c.self.IsSubjectOf(known.Record.Owner()),
 		Lease: known.Lease, TTL: cmp.Or(known.ShortTTL, known.TTL), SQSRules: known.SQSRules, Policy: policy,
 	}, nil
 }

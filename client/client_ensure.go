@@ -67,7 +67,7 @@ func (c *Client) EnsureMailboxes(ctx context.Context, specs ...MailboxSpec) ([]E
 		if _, err := c.transport.Groups(ctx); err != nil {
 			return err
 		}
-		c.lookForSwitch(ctx, 0)
+		c.self.LookForSwitch(ctx, 0)
 		return c.checkMayOwn()
 	})
 	results := make([]Ensured, len(specs))
@@ -409,7 +409,7 @@ func (c *Client) allowsDefaultYear(spec *MailboxSpec, settings []Setting) bool {
 	if spec.ShortKeysByDefault || !spec.inheritsChoices() {
 		return !spec.ShortKeysByDefault
 	}
-	before, _ := c.opts.Pins.store.Recall(c.opts.Cluster, spec.Name, c.isOwnIdentity) // No node can cause an error.
+	before, _ := c.opts.Pins.store.Recall(c.opts.Cluster, spec.Name, c.self.Is) // No node can cause an error.
 	return before == nil || !c.keys.InheritsShortKeys(spec.Name, before.Mailbox, settings)
 }
 
@@ -424,7 +424,7 @@ func (c *Client) noteCreated(made []*creation) {
 	if len(made) == 0 {
 		return
 	}
-	self, names, records := c.ownClaim(), make([]string, len(made)), make([]*pinstore.Record, len(made))
+	self, names, records := c.self.Claim(), make([]string, len(made)), make([]*pinstore.Record, len(made))
 	notes := map[string]keystore.NameNote{}
 	for i, k := range made {
 		notes[k.Name] = mailboxkeys.NameNoteOf(k.Choices)

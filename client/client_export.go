@@ -167,7 +167,7 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	apart := newMailbox(c, name)
 	if shown, err := apart.verifyAndCache(ctx, &reply, c.Incarnation(), before); err != nil {
 		return nil, err
-	} else if c.isNamesake(shown.Signer) {
+	} else if c.self.IsNamesake(shown.Signer) {
 		e := shown.Signer.Namesake()
 		if restored, _ := box.keys.HadTakenOver(ctx, shown); restored { // after an error, the general hint applies
 			e.Hint = "A restore has given the mailbox back to a former key of this identity. Take it over again, " +
@@ -270,11 +270,11 @@ func (c *Client) Import(ctx context.Context, file io.ReadSeeker, o TransferOptio
 
 // loadExportedKeys returns the private keys of a mailbox, or an error if this client could not receive from it.
 func (c *Client) loadExportedKeys(m *exportedMailbox) (*keystore.Ring, error) {
-	own := m.Record == nil && m.Info.Owner == c.Principal() || m.Record != nil && c.isSelf(m.Record.Owner())
+	own := m.Record == nil && m.Info.Owner == c.Principal() || m.Record != nil && c.self.IsSubjectOf(m.Record.Owner())
 	if m.BelongedToOtherKey(c.identity()) {
-		own = c.isFormerKey(m.Record.Owner().Key)
+		own = c.self.IsFormerKey(m.Record.Owner().Key)
 		if !own {
-			former, err := c.opts.loadFormerKey(m.Record.Owner().Key)
+			former, err := c.opts.former.Load(c.identity(), m.Record.Owner().Key)
 			if err != nil {
 				return nil, err
 			}
@@ -374,6 +374,7 @@ func Unpack(ctx context.Context, opts Options, file io.ReadSeeker, o TransferOpt
 		return errs.New(CodeConfig, err, "")
 	}
 	c := &Client{opts: opts, log: opts.Logger, accepted: newAcceptedSessions()} // never connected
+	c.initIdentity()
 	c.initKeys()
 	c.directory = newDirectory(c)
 	c.directory.Offline, c.directory.Unverified = true, o.Unverified
@@ -392,6 +393,7 @@ func (c *Client) Unpack(ctx context.Context, file io.ReadSeeker, o TransferOptio
 	}
 	// The sessions of an export have no principals, so they must not get into the cache that receivers use.
 	offline := &Client{opts: *c.presentOptions(), log: c.log, accepted: newAcceptedSessions(), directory: c.directory}
+	offline.initIdentity()
 	return offline.unpackExport(ctx, file, o, fn)
 }
 

@@ -96,8 +96,8 @@ func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, er
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	c.succession.heir.Store(next.identity())
-	defer c.succession.heir.Store(nil)
+	c.self.SetHeir(next.identity())
+	defer c.self.SetHeir(nil)
 	own, done, err := c.mailboxesByKey(ctx, next)
 	if err == nil {
 		err = c.checkKeysInCluster(ctx, own)
@@ -105,7 +105,7 @@ func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, er
 	if err != nil {
 		return nil, err
 	}
-	if !next.isFormerKey(c.identity().PublicKey()) {
+	if !next.self.IsFormerKey(c.identity().PublicKey()) {
 		if err := c.signSuccessor(ctx, next.identity()); err != nil {
 			return nil, err
 		}
@@ -143,7 +143,7 @@ func (c *Client) signSuccessor(ctx context.Context, next *envelope.Identity) err
 	if err := c.directory.CheckSoleSuccessor(ctx, next.PublicKey()); err != nil {
 		return err
 	}
-	at, begun := c.findSwitch(ctx, next.PublicKey())
+	at, begun := c.self.FindSwitch(ctx, next.PublicKey())
 	if !begun {
 		at = time.Now()
 	}
@@ -164,14 +164,14 @@ func (c *Client) mailboxesByKey(ctx context.Context, next *Client) (own, done []
 	err = c.lookUpKeyRecords(ctx, by, func(item *wire.KeyRecordItem) {
 		switch signer := signerOf(item); {
 		case item.RecordVersion == 0:
-		case signer != nil && next.isSelf(signer):
+		case signer != nil && next.self.IsSubjectOf(signer):
 			done = append(done, item.Name)
-		case signer != nil && c.isSelf(signer):
+		case signer != nil && c.self.IsSubjectOf(signer):
 			own = append(own, item.Name)
 		default:
 			other = errs.New(CodeKeyChanged, nil, "%s belongs to a different key of this identity", item.Name)
 			other.Hint = "Copy identity.key or the credentials file from the host on which the identity was rekeyed"
-			if signer != nil && c.isFormerKey(signer.Key) {
+			if signer != nil && c.self.IsFormerKey(signer.Key) {
 				other.Hint = reclaimHint
 			}
 		}

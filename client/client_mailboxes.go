@@ -473,7 +473,7 @@ func (c *Client) OwnMailboxes(ctx context.Context) ([]string, error) {
 	by := wire.KeyLookup{By: wire.LookupIdentityKey, IdentityKey: c.identity().PublicKey()}
 	err := c.lookUpKeyRecords(ctx, by, func(item *wire.KeyRecordItem) {
 		// The key that nodes search by is only what the publisher has named.
-		if signer := signerOf(item); signer != nil && c.isSelf(signer) {
+		if signer := signerOf(item); signer != nil && c.self.IsSubjectOf(signer) {
 			names = append(names, item.Name)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/identity"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/internal/sys/beat"
@@ -225,7 +226,7 @@ func (c *Client) keepSubscribed(ctx context.Context, follow func() (lasted bool,
 			continue
 		}
 		e := errs.As(err)
-		if errors.Is(e, errOutdatedCredentials) && c.followed.path != "" {
+		if errors.Is(e, identity.ErrOutdated) && c.self.FollowsFile() {
 			c.warn("", "a subscription waits for new credentials: %w", e)
 			c.opts.reporter.reportFailure("a subscription waits for new credentials", nil, e)
 		} else if !e.Retryable {

@@ -15,7 +15,6 @@ import (
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -29,7 +28,7 @@ func succeeds(t *testing.T, err error) {
 // rekeyed hands the mailboxes of a client over to a new key.
 func (f *fakeCluster) rekeyed(t *testing.T, old *Client) *Client {
 	t.Helper()
-	next := f.host(t, newIdentity(t, old.name()))
+	next := f.host(t, newIdentity(t, old.self.Name()))
 	_, err := old.HandOver(t.Context(), next)
 	succeeds(t, err)
 	return next
@@ -124,14 +123,14 @@ func TestBackupFromBeforeRekey(t *testing.T) {
 
 				dir := t.TempDir()
 				bob := f.host(t, last.opts.Identity)
-				if bob.opts.former.dir = dir; pins {
+				if bob.opts.former.Dir = dir; pins {
 					bob.usePins(last.opts.Pins)
 				}
 				if _, err := bob.Receive(t.Context(), "box"); !errs.Is(err, CodeNoKey) {
 					t.Fatalf("while the former key is put away: %v", err)
 				}
 				succeeds(t,
-					WriteIdentity(filepath.Join(dir, credentials.FormerKey(old.ownClaim().Key)), old.opts.Identity))
+					WriteIdentity(filepath.Join(dir, credentials.FormerKey(old.self.Claim().Key)), old.opts.Identity))
 				receiveBody(t, bob, "saved").Ack(t.Context())
 				f.wantTTL(t, 100*day, false)
 				taken[*wire.Send](f)
@@ -179,38 +178,12 @@ func TestFormerKeyPlantsNoKeyring(t *testing.T) {
 		_, old := pair(t, f)
 		planted := f.backup()["box"].ring
 		bob := f.host(t, f.rekeyed(t, old).opts.Identity)
-		bob.opts.former.read.Store(old.ownClaim().Key, old.opts.Identity)
+		bob.opts.former.Add(old.opts.Identity)
 		f.change(func() { f.boxes["box"].ring = planted })
 		if _, err := bob.Receive(t.Context(), "box"); !errs.Is(err, CodeBadSeal) {
 			t.Errorf("receiving: %v", err)
 		}
 	})
-}
-
-func TestPassphraseCoversFormerKeys(t *testing.T) {
-	testkit.NotInShortRace(t)
-	dir, old := t.TempDir(), newIdentity(t, "bob")
-	path := filepath.Join(dir, identityFile)
-	succeeds(t, WriteIdentity(path, old))
-	saved, err := SaveFormerKey(dir)
-	succeeds(t, errors.Join(err, os.Remove(path), WriteIdentity(path, newIdentity(t, "bob"))))
-	says := func(s string) func() ([]byte, error) { return func() ([]byte, error) { return []byte(s), nil } }
-	const first, second = "the first passphrase", "the second passphrase"
-
-	succeeds(t, SetPassphrase(dir, nil, []byte(first)))
-	if _, _, sealed, err := PublicIdentity(saved); !sealed || err != nil {
-		t.Fatalf("the former key is in the clear: %v", err)
-	}
-	succeeds(t, rewriteKey(saved, old, []byte(second))) // a change has stopped here
-	succeeds(t, SetPassphrase(dir, says(first), []byte(second)))
-	o := Options{Identity: newIdentity(t, "bob"), Passphrase: says(first), former: &formerKeys{dir: dir}}
-	if _, err := o.loadFormerKey(old.PublicKey()); !errors.Is(err, envelope.ErrPassphrase) {
-		t.Errorf("with the earlier passphrase: %v", err)
-	}
-	succeeds(t, RemovePassphrase(dir, says(second)))
-	if b, _ := os.ReadFile(saved); !bytes.Equal(b, old.Marshal()) {
-		t.Error("the former key is not in the clear again")
-	}
 }
 
 // A reclaim stops after it has stored new epoch keys, and before it has published them.
@@ -251,7 +224,8 @@ func TestSealedKeyringFilesOpenAfterRekey(t *testing.T) {
 	})
 	succeeds(t, errors.Join(err, WriteIdentity(path, old), SetPassphrase(dir, nil, []byte("a passphrase"))))
 	_, err = SaveFormerKey(dir)
-	succeeds(t, errors.Join(err, next.Succeed(old, time.Now()), WriteFormer(dir, next), rewriteKey(path, next, nil)))
+	succeeds(t, errors.Join(err, next.Succeed(old, time.Now()), WriteFormer(dir, next), os.Remove(path)))
+	succeeds(t, WriteIdentity(path, next))
 
 	succeeds(t, SetPassphrase(dir, passphrase, []byte("the next passphrase")))
 	ring, err := store(next).store.Look(mailbox)

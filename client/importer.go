@@ -149,7 +149,7 @@ func (in *importer) importKeys(ctx context.Context, ring *keystore.Ring) error {
 	if err != nil {
 		return err
 	}
-	if known.Ref == in.Ref() && in.c.isNamesake(known.Signer) && in.c.isFormerKey(known.Signer.Key) {
+	if known.Ref == in.Ref() && in.c.self.IsNamesake(known.Signer) && in.c.self.IsFormerKey(known.Signer.Key) {
 		// An earlier import has made the mailbox, and the identity has got a new key since.
 		if err := box.keys.TakeBackImported(ctx, known); err != nil {
 			return err

@@ -4,10 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/identity"
 	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
@@ -20,27 +19,19 @@ type resolved = mailboxkeys.View
 
 // initKeys creates the parts of the client that manage mailbox keys. It must run before the client uses a mailbox.
 func (c *Client) initKeys() {
-	c.keys = mailboxkeys.NewOwner(keyHost{c}, c.transport, &c.opts.KeyStore.store, c.log)
-	c.renewer = mailboxkeys.NewRenewer(keyHost{c}, c.log)
+	c.keys = mailboxkeys.NewOwner(keyHost{c, &c.self}, c.transport, &c.opts.KeyStore.store, c.log)
+	c.renewer = mailboxkeys.NewRenewer(keyHost{c, &c.self}, c.log)
 }
 
 // keyHost implements [mailboxkeys.Host] and [mailboxkeys.RenewerHost].
-type keyHost struct{ *Client }
+type keyHost struct {
+	*Client
+	*identity.Holder
+}
 
-func (h keyHost) Identity() *envelope.Identity             { return h.identity() }
-func (h keyHost) IsFormerKey(key [32]byte) bool            { return h.isFormerKey(key) }
-func (h keyHost) HasYielded(key [32]byte) bool             { return h.hasYielded(key) }
 func (h keyHost) CheckMayOwn() error                       { return h.checkMayOwn() }
 func (h keyHost) Now() time.Time                           { return h.now() }
 func (h keyHost) Warn(mailbox, format string, args ...any) { h.warn(mailbox, format, args...) }
-
-func (h keyHost) OpenFormerRing(key [32]byte, mailbox [16]byte, sealed []byte) (*keystore.Ring, error) {
-	return h.opts.openFormer(key, mailbox, sealed)
-}
-
-func (h keyHost) CheckNotSealedToNext(ctx context.Context, mailbox [16]byte, sealed []byte) error {
-	return h.checkNotSealedToNext(ctx, mailbox, sealed)
-}
 
 func (h keyHost) Schedule(check func(context.Context) bool) {
 	stop := h.rig.Watch(rig.Clients, check)

@@ -74,9 +74,7 @@ func (c *Client) RenewKeys(ctx context.Context, pattern string) (results []Resul
 	if err := c.checkPattern(pattern); err != nil {
 		return nil, err
 	}
-	if c.watchesKey { // An idle service without mailboxes thus learns of an outdated key too.
-		_, _ = c.checkSendingKey(ctx)
-	}
+	c.self.CheckWatchedKey(ctx) // An idle service without mailboxes thus learns of an outdated key too.
 	c.beginRenewal(pattern)
 	err = c.renewKeys(ctx, pattern, func(r Result) { results = append(results, r) })
 	return results, err

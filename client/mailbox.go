@@ -291,7 +291,7 @@ func (b *mailbox) openSession(ctx context.Context) (*sendSession, error) {
 	if b.c.identity() == nil {
 		return nil, errs.New(CodeConfig, nil, "sending requires an identity")
 	}
-	b.c.lookForSwitch(ctx, recordFresh)
+	b.c.self.LookForSwitch(ctx, recordFresh)
 	if s := b.session.Load(); s != nil {
 		if usable, renew := s.usable(b.c.now().UnixNano()); usable && !renew {
 			return s, nil
@@ -313,13 +313,13 @@ func (b *mailbox) openSession(ctx context.Context) (*sendSession, error) {
 	if wrongClock != nil && (b.c.transport.ClocksFarApart() || known.Clocks.LagsBehind(known.Record)) {
 		return nil, wrongClock
 	}
-	if known.Signer != nil && b.c.hasYielded(known.Signer.Key) {
+	if known.Signer != nil && b.c.self.HasYielded(known.Signer.Key) {
 		var err error
 		if known, err = b.keys.RenewIfDue(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if b.c.isNamesake(known.Signer) && !(known.Behind && b.c.isOwnIdentity(known.Newest.Owner, known.Newest.Key)) {
+	if b.c.self.IsNamesake(known.Signer) && !(known.Behind && b.c.self.Is(known.Newest.Owner, known.Newest.Key)) {
 		b.markOutdated(known.Ref)
 		return nil, known.Signer.Namesake()
 	}
@@ -328,7 +328,7 @@ func (b *mailbox) openSession(ctx context.Context) (*sendSession, error) {
 			return nil, err
 		}
 	}
-	keyEnds, refused := b.c.checkSendingKey(ctx)
+	keyEnds, refused := b.c.self.CheckSendingKey(ctx)
 	if refused != nil {
 		return nil, refused
 	}
@@ -417,7 +417,7 @@ func (b *mailbox) newestRecord() (newest *pinstore.Record, err error) {
 	if known := b.cachedView(); known != nil && known.Newest != nil && !known.Newest.Recalled {
 		return known.Newest, nil
 	}
-	if newest, err = b.c.opts.Pins.store.Recall(b.c.opts.Cluster, b.name, b.c.isOwnIdentity); err != nil {
+	if newest, err = b.c.opts.Pins.store.Recall(b.c.opts.Cluster, b.name, b.c.self.Is); err != nil {
 		return nil, pinstore.CallError(err)
 	}
 	return newest, nil
@@ -426,17 +426,17 @@ func (b *mailbox) newestRecord() (newest *pinstore.Record, err error) {
 // acceptRecord compares a key record with the pins, and with the newest one that was known before it was asked for.
 //
 // It lets a record of a namesake pass without pinning it, so that the mailbox can be taken back. Whoever seals or opens
-// must ask isNamesake.
+// must ask IsNamesake.
 func (b *mailbox) acceptRecord(ctx context.Context, next *resolved, before *pinstore.Record) error {
 	refused := next.CompareWithNewest(before, b.c.opts.Cluster)
 	if next.Record == nil {
 		return refused
 	}
-	if err := b.catchUpWith(next.Signer); err != nil {
+	if err := b.c.self.CatchUpWith(next.Signer, b.probeOwner); err != nil {
 		return err
 	}
-	mine := before != nil && b.c.isOwnIdentity(before.Owner, before.Key)
-	switch namesake := b.c.isNamesake(next.Signer); {
+	mine := before != nil && b.c.self.Is(before.Owner, before.Key)
+	switch namesake := b.c.self.IsNamesake(next.Signer); {
 	case next.Behind && !before.SameOwner(next.Record) && next.Signer.Name == before.Owner &&
 		(mine || !before.Recalled):
 		// The pins do not hear of an identity that was replaced: somebody might accept it again.
@@ -446,12 +446,12 @@ func (b *mailbox) acceptRecord(ctx context.Context, next *resolved, before *pins
 		return before.AwaitsOwner()
 	case namesake && mine && !before.Recalled && before.Mailbox == next.Ref.ID:
 		e := errs.New(CodeKeyChanged, nil, "another identity with the same name has taken over the mailbox")
-		if hasHadKey(next.Signer, before.Owner, before.Key) {
+		if next.Signer.HasHadKey(before.Owner, before.Key) {
 			e.Detail = "this identity was rekeyed, and this program still uses the former key"
 		}
 		e.Hint = "If the identity was rekeyed, copy the new identity.key to this host and restart the program. " +
 			"Otherwise the certificate may have been stolen, and you should block it"
-		return b.c.noteOutdatedKey(b.c.identity(), b, e)
+		return b.c.self.NoteOutdated(b.c.identity(), b.probeOwner, e)
 	case namesake:
 		if before != nil {
 			next.Newest = before
@@ -471,7 +471,7 @@ func (b *mailbox) pinOwner(ctx context.Context, next *resolved) error {
 	if err != nil {
 		return err
 	}
-	claim.Cluster, claim.Me, claim.KnownOnly = b.c.opts.Cluster, b.c.name(), b.c.opts.KnownOnly
+	claim.Cluster, claim.Me, claim.KnownOnly = b.c.opts.Cluster, b.c.self.Name(), b.c.opts.KnownOnly
 	claim.Wanted, claim.Asker = b.wanted.Load(), b.c.askers.findOwner(b.name)
 	untitled, err := b.c.directory.AddTitleAtHome(ctx, &claim)
 	if err != nil {
@@ -493,7 +493,7 @@ func (b *mailbox) pinOwner(ctx context.Context, next *resolved) error {
 // repin makes this identity the pinned owner of a mailbox that it has made, or forgets one of its own that it has
 // deleted.
 func (b *mailbox) repin(made bool) {
-	if err := b.c.opts.Pins.store.Repin(b.name, b.c.name(), made); err != nil {
+	if err := b.c.opts.Pins.store.Repin(b.name, b.c.self.Name(), made); err != nil {
 		b.c.log.Warn("cannot pin the owner of a mailbox", "error", err)
 	}
 }

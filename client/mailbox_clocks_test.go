@@ -15,7 +15,7 @@ import (
 
 // replicaOf connects an owner on a host that starts empty, and whose clock is ahead by a time.
 func (f *fakeCluster) replicaOf(t *testing.T, owner *Client, ahead time.Duration) *Client {
-	o := f.optionsFor(owner.name(), owner.opts.Identity, surely(OpenKeyStore(keysInMemory(t))))
+	o := f.optionsFor(owner.self.Name(), owner.opts.Identity, surely(OpenKeyStore(keysInMemory(t))))
 	c := connect(t, o)
 	c.rig = new(rig.Rig)
 	c.rig.Move(ahead)

@@ -92,7 +92,7 @@ func (b *mailbox) resolveLabels(ctx context.Context, s *storedLabels) error {
 		return err
 	case !fits(known):
 		return errLabelsChanged()
-	case b.c.isNamesake(known.Signer):
+	case b.c.self.IsNamesake(known.Signer):
 		if again, err := b.keys.HadTakenOver(ctx, known); err != nil {
 			return err
 		} else if again {
@@ -238,7 +238,7 @@ func (b *mailbox) inheritLabels(ctx context.Context, known *resolved, former [32
 // identity has succeeded. A node can make up any other key, and can then sign labels with it.
 func (c *Client) countersign(signed []byte, former [32]byte, name string, id [16]byte) (_ []byte, ok bool) {
 	_, err := envelope.VerifyLabels(signed, c.identity().PublicKey(), name, id)
-	if err == nil || !c.isFormerKey(former) {
+	if err == nil || !c.self.IsFormerKey(former) {
 		return nil, false
 	}
 	signed, err = c.identity().CountersignLabels(signed, former, name, id)

@@ -225,12 +225,12 @@ func (b *mailbox) prepareReader(ctx context.Context) (*reader, error) {
 	if known.Record != nil && known.Owner == b.c.Principal() && !b.keys.Owns(known) {
 		e := errs.New(CodeNoKey, nil, "the mailbox's keys were created by another identity with the same name")
 		e.Hint = newestKeyHint
-		if b.c.isFormerKey(known.Record.Owner().Key) {
+		if b.c.self.IsFormerKey(known.Record.Owner().Key) {
 			e.Hint = reclaimHint
 		}
 		return nil, e
 	}
-	if b.c.isNamesake(known.Signer) {
+	if b.c.self.IsNamesake(known.Signer) {
 		return nil, known.Signer.Namesake()
 	}
 	keys, err := b.keys.CachedRing(known)

@@ -6,33 +6,27 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
 	"net"
-	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/identity"
 	"github.com/sealmq/sealmq/client/internal/names"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
-	"github.com/sealmq/sealmq/internal/lineage"
 )
 
 // Names of the files in an identity's directory.
 const (
 	identityFile    = credentials.Identity
-	formerFile      = credentials.Lineage
 	certificateFile = credentials.Certificate
 	keyFile         = credentials.TLSKey
-	keyringDir      = "keyring"
+	keyringDir      = identity.KeyringDir
 	pinsFile        = credentials.Pins
 )
 
@@ -133,14 +127,14 @@ type Options struct {
 
 	contextPath  string
 	readContext  func() (*Context, error) // in place of contextPath
-	source       *credentialsSource       // nil unless the context is that of credentials
+	source       *identity.Source         // nil unless the context is that of credentials
 	nodesFrom    string                   // the context file that Nodes are from, if any
 	nodesLearned string                   // the path of nodesFile, if there is a place for it
 	identityPath string                   // the identity.key that Identity is from, if any
 	as           string
 	reporter     *reporter
 	certificate  *transport.Certificate
-	former       *formerKeys
+	former       *identity.FormerKeys
 	roots        func() *x509.CertPool // what CA is, or its file has, now
 	lookEvery    time.Duration         // how often a connection looks for signs of life from its node
 	firstFor     time.Duration         // how long the first session to a mailbox lasts
@@ -172,7 +166,7 @@ func (o Options) load() (Options, error) {
 
 // fillDefaults sets the options that are not set yet, from the context's files and the defaults.
 func (o Options) fillDefaults() (Options, error) {
-	o.former = new(formerKeys)
+	o.former = &identity.FormerKeys{Files: o.FormerKeyFiles, Passphrase: o.Passphrase}
 	if path := o.contextPath; path != "" {
 		o.readContext = func() (*Context, error) { return LoadContext(path) }
 	}
@@ -185,7 +179,7 @@ func (o Options) fillDefaults() (Options, error) {
 			return o, err
 		}
 	}
-	if err := cmp.Or(o.checkFormerKeys(), names.CheckScopes(scopesOf(o.Organisations))); err != nil {
+	if err := cmp.Or(o.former.CheckFiles(o.Identity), names.CheckScopes(scopesOf(o.Organisations))); err != nil {
 		return o, err
 	}
 	if o.certificate == nil && o.Certificate != nil {
@@ -210,7 +204,7 @@ func (o Options) fillDefaults() (Options, error) {
 	}
 	if o.Identity != nil {
 		o.KeyStore.store.BelongTo(o.Identity)
-		o.KeyStore.store.OpenFormerWith(o.Identity, new(o).openAnyFormer)
+		o.KeyStore.store.OpenFormerWith(o.Identity, o.former.OpenerFor(o.Identity))
 	}
 	if o.Pins == nil {
 		o.Pins = NewPins()
@@ -272,7 +266,7 @@ func (o Options) mergeContext(file *Context) (Options, error) {
 		o.CA = o.roots()
 	}
 	dir := file.IdentityDir(o.as)
-	o.former = &formerKeys{dir: dir}
+	o.former.Dir = dir
 	if o.Certificate == nil && o.GetCertificate == nil {
 		o.certificate, err = transport.CertificateFiles(filepath.Join(dir, certificateFile),
 			filepath.Join(dir, keyFile))
@@ -282,7 +276,7 @@ func (o Options) mergeContext(file *Context) (Options, error) {
 	}
 	if o.Identity == nil {
 		o.identityPath = filepath.Join(dir, identityFile)
-		if o.Identity, err = readIdentity(o.identityPath, o.Passphrase); err != nil {
+		if o.Identity, err = identity.Read(o.identityPath, o.Passphrase); err != nil {
 			return o, err
 		}
 	}
@@ -302,83 +296,4 @@ func (o Options) mergeContext(file *Context) (Options, error) {
 		}
 	}
 	return o, nil
-}
-
-// checkFormerKeys refuses a named file that is not a key of this identity's name. Ignoring it would lose messages.
-func (o *Options) checkFormerKeys() error {
-	for _, path := range o.FormerKeyFiles {
-		name, _, _, err := PublicIdentity(path)
-		if err != nil {
-			return err
-		}
-		if o.Identity != nil && name != o.Identity.Name() {
-			return fmt.Errorf("%s is a key of %q, not of %q", path, name, o.Identity.Name())
-		}
-	}
-	return nil
-}
-
-// loadFormerKey returns the identity with a former key, or nil if no file has it.
-func (o *Options) loadFormerKey(key [32]byte) (*envelope.Identity, error) {
-	if id, ok := o.former.read.Load(key); ok {
-		return id.(*envelope.Identity), nil
-	}
-	if b := o.source.formerKey(key); b != nil {
-		id, err := openIdentityKey("the credentials", b, o.Passphrase)
-		if err != nil {
-			return nil, errs.New(CodeConfig, err, "cannot read a former identity key")
-		}
-		o.former.read.Store(key, id)
-		return id, nil
-	}
-	paths := slices.Clone(o.FormerKeyFiles)
-	if o.former.dir != "" {
-		paths = append(paths, filepath.Join(o.former.dir, credentials.FormerKey(key)))
-	}
-	for _, path := range paths {
-		b, err := findKeyBytes(path, o.Identity.Name(), key)
-		if errors.Is(err, os.ErrNotExist) || err == nil && b == nil {
-			continue
-		} else if err != nil {
-			return nil, errs.New(CodeConfig, err, "cannot read a former identity key from %s", path)
-		}
-		id, err := openIdentityKey(path, b, o.Passphrase)
-		if e, ok := errors.AsType[*Error](err); ok {
-			return nil, e
-		} else if err != nil {
-			return nil, errs.New(CodeConfig, err, "cannot read a former identity key")
-		}
-		o.former.read.Store(key, id)
-		return id, nil
-	}
-	return nil, nil
-}
-
-// openFormer opens a keyring that is sealed to a former key, and marks all of its keys as that key's. It returns nil if
-// no file has the key, or the keyring is not sealed to it.
-func (o *Options) openFormer(key [32]byte, mailbox [16]byte, sealed []byte) (*keystore.Ring, error) {
-	id, err := o.loadFormerKey(key)
-	if id == nil {
-		return nil, err
-	}
-	opened, err := id.OpenKeyring(mailbox, sealed)
-	if err != nil {
-		return nil, nil
-	}
-	ring, err := keystore.ParseRing(opened)
-	if err != nil {
-		return nil, errs.New(CodeBadSeal, err, "cannot parse a keyring that is sealed to a former key")
-	}
-	return ring.Formerly(key), nil
-}
-
-// openAnyFormer is openFormer for a file of this host, which may be sealed to any key in the identity's lineage.
-func (o *Options) openAnyFormer(mailbox [16]byte, sealed []byte) (*keystore.Ring, error) {
-	l, _ := lineage.Verify(o.Identity.Lineage(), o.Identity.PublicKey()) // it may have none
-	for _, step := range slices.Backward(l.Steps) {
-		if ring, err := o.openFormer(step.From, mailbox, sealed); ring != nil || err != nil {
-			return ring, err
-		}
-	}
-	return nil, nil
 }

@@ -26,7 +26,7 @@ func withPair(t *testing.T, test func(t *testing.T, f *fakeCluster, alice, bob *
 }
 
 func successorOf(t *testing.T, c *Client) *envelope.Identity {
-	id := newIdentity(t, c.name())
+	id := newIdentity(t, c.self.Name())
 	if err := id.Succeed(c.opts.Identity, time.Now()); err != nil {
 		t.Fatal(err)
 	}

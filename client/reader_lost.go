@@ -30,8 +30,8 @@ func (r *reader) openSession(ctx context.Context, s *acceptedSession, birth [16]
 	if err == nil {
 		return opened, nil
 	}
-	if errors.Is(err, envelope.ErrBadSeal) && r.c.succession.present.Load() != nil &&
-		r.c.isNamesake(r.known.Signer) { // The client has switched keys since it made this reader.
+	if errors.Is(err, envelope.ErrBadSeal) && r.c.self.HasSwitched() &&
+		r.c.self.IsNamesake(r.known.Signer) { // The client has switched keys since it made this reader.
 		to := addressee{r.mailbox, r.mailboxID, r.c.identity().PublicKey()}
 		if opened, err := s.open(birth, &to, keys); err == nil {
 			return opened, nil

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -189,9 +188,4 @@ func (r *reader) openSignedReceipt(ctx context.Context, m *Message) *refusal {
 		Proof: proof, carrier: m,
 	}
 	return nil
-}
-
-// hasHadKey reports whether an identity, which may be nil, has a name and has or has had a key.
-func hasHadKey(identity *pinstore.Claim, name string, key [32]byte) bool {
-	return identity != nil && identity.Name == name && (identity.Key == key || identity.Lineage.Since(key) != nil)
 }

@@ -40,7 +40,7 @@ func TestResumeRefusesAnotherMessage(t *testing.T) {
 	withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
 		ask := func(from *Client, body, key string) {
 			f.change(func() { clear(f.boxes["box"].dedup) })
-			if _, err := from.Send(t.Context(), "box", []byte(body), Key(key), ReplyTo(from.name())); err != nil {
+			if _, err := from.Send(t.Context(), "box", []byte(body), Key(key), ReplyTo(from.self.Name())); err != nil {
 				t.Fatal(err)
 			}
 		}

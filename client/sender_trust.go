@@ -31,7 +31,7 @@ func (r *reader) acceptSender(ctx context.Context, m *Message, s *acceptedSessio
 	j, revision := s.judged.Load(), r.c.opts.Pins.store.Revision(now)
 	if j == nil || j.revision != revision || !now.Before(j.Expires) {
 		j = &cachedJudgement{
-			Judgement: r.judgeSender(ctx, &s.sender, now), revision: revision, own: s.sender.Name == r.c.name(),
+			Judgement: r.judgeSender(ctx, &s.sender, now), revision: revision, own: s.sender.Name == r.c.self.Name(),
 		}
 		if j.Refused == nil || j.Refused.Code == CodeKeyChanged {
 			s.judged.Store(j)
@@ -91,7 +91,7 @@ func (r *reader) noteImport(ctx context.Context, m *Message) *Error {
 
 // judgeSender checks a sender against the signed names and the pins, and reports a pin that has moved.
 func (r *reader) judgeSender(ctx context.Context, sender *pinstore.Claim, now time.Time) names.Judgement {
-	r.c.followClaim(sender)
+	r.c.self.FollowClaim(sender)
 	j := r.c.directory.JudgeSender(ctx, sender, names.Inbox{Owner: r.known.Signer, Principal: r.known.Owner}, now)
 	if j.Moved {
 		r.c.reportNewKey(sender)
@@ -115,7 +115,7 @@ func (r *reader) acceptReceipt(ctx context.Context, m *Message, proof *envelope.
 	}
 	owner, err := c.findOwner(ctx, proof.Mailbox)
 	switch {
-	case hasHadKey(owner, proof.Recipient, proof.RecipientKey),
+	case owner.HasHadKey(proof.Recipient, proof.RecipientKey),
 		owner != nil && owner.Name == proof.Recipient && m.Trust == TrustFormer:
 		return nil
 	case err != nil && errs.As(err).Retryable:
@@ -137,10 +137,10 @@ func (r *reader) acceptReceipt(ctx context.Context, m *Message, proof *envelope.
 
 // checkOwnKey returns an error unless the sender that a receipt names is this identity, with any key that it has had.
 func (r *reader) checkOwnKey(ctx context.Context, name string, key [32]byte) *Error {
-	if hasHadKey(r.known.Signer, name, key) {
+	if r.known.Signer.HasHadKey(name, key) {
 		return nil
 	}
-	if name == r.c.name() {
+	if name == r.c.self.Name() {
 		until, err := r.c.directory.SignedUntil(ctx, &pinstore.Claim{Name: name, Key: key}, "")
 		if err != nil || !until.IsZero() {
 			return err

@@ -22,7 +22,7 @@ func (c *Client) warnUntitled(ctx context.Context, all []Ensured) {
 	}
 	ctx, stop := context.WithTimeout(ctx, names.LookupTimeout)
 	defer stop()
-	self, asked := new(c.ownClaim()), 0
+	self, asked := new(c.self.Claim()), 0
 	for _, box := range all {
 		if box.Err != nil {
 			continue

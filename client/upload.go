@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -322,4 +323,31 @@ func explainUpload(mailbox string, err error) error {
 		e.Hint, e.Retryable = "Send the body again", true
 	}
 	return &e
+}
+
+// forUpload returns the mailbox through which an upload is sent. Receivers take only pieces that one key has sealed,
+// so a client that expects a new key gives its uploads sessions that outlast the switch.
+func (b *mailbox) forUpload(self *envelope.Identity) *mailbox {
+	if !b.c.self.ExpectsSwitch() {
+		return b
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.uploads == nil || b.uploads.sendsAs != self {
+		b.uploads = newMailbox(b.c, b.name)
+		b.uploads.sendsAs, b.uploads.known = self, b.known
+	}
+	return b.uploads
+}
+
+// chooseSender returns the identity that signs the next session. A former key signs none that outlasts its overlap.
+func (b *mailbox) chooseSender() *envelope.Identity {
+	if b.sendsAs != nil {
+		self := b.c.self.Claim()
+		former, found := self.AsFormer(b.sendsAs.PublicKey())
+		if found && b.c.now().Add(b.c.opts.SessionFor).Before(former.Replaced.Add(org.Overlap/2)) {
+			return b.sendsAs
+		}
+	}
+	return b.c.identity()
 }

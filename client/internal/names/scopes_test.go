@@ -8,7 +8,9 @@ import (
 
 func TestLongestScopeApplies(t *testing.T) {
 	since := time.Date(2027, 1, 31, 18, 0, 0, 0, time.UTC)
-	written := []Scope{{"acme.>", keyOf('A'), since}, {"acme.eu.>", keyOf('B'), since}, {"acme.eu.x", keyOf('C'), since}}
+	written := []Scope{
+		{"acme.>", keyOf('A'), since}, {"acme.eu.>", keyOf('B'), since}, {"acme.eu.x", keyOf('C'), since},
+	}
 	all, err := ParseScopes("file", FormatScopes(written))
 	if err != nil || !slices.Equal(all, written) {
 		t.Fatalf("%v, %v", all, err)

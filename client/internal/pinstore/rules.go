@@ -67,6 +67,11 @@ type Claim struct {
 	Unvouched bool      // the client has no valid signature for this key
 }
 
+// HasHadKey reports whether the claim, which may be nil, is for a name, and has or has had a key.
+func (c *Claim) HasHadKey(name string, key [32]byte) bool {
+	return c != nil && c.Name == name && (c.Key == key || c.Lineage.Since(key) != nil)
+}
+
 // Keys returns the key of a claim, and those that have signed it as their successor.
 func (c *Claim) Keys() [][32]byte {
 	keys := [][32]byte{c.Key}

@@ -1,0 +1,140 @@
+package identity
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/store"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+)
+
+// KeyringDir is the name of the key store in an identity's directory.
+const KeyringDir = "keyring"
+
+// keyFileBytes limits the size of a file with an identity key or a lineage.
+const keyFileBytes = 64 << 10
+
+// Read reads an identity from its key file, together with the lineage in the same directory.
+func Read(path string, ask Ask) (*envelope.Identity, error) {
+	id, err := readKey(path, ask)
+	if err != nil {
+		return nil, err
+	}
+	path = filepath.Join(filepath.Dir(path), credentials.Lineage)
+	b, _, err := store.ReadSecret(path, keyFileBytes)
+	if errors.Is(err, os.ErrNotExist) {
+		return id, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("identity: %w", err)
+	}
+	if err := id.UnmarshalFormer(b); err != nil && !errors.Is(err, envelope.ErrIdentityMismatch) {
+		e := errs.New(errs.CodeBadSeal, err, "%s", path)
+		e.Hint = "Copy the file from another host, or delete it. If you delete it, clients that pinned the old key " +
+			"must accept the new key manually"
+		return nil, e
+	}
+	return id, nil
+}
+
+// readKey reads an identity from a file, without its lineage.
+func readKey(path string, ask Ask) (*envelope.Identity, error) {
+	b, err := readKeyBytes(path)
+	if err != nil {
+		return nil, fmt.Errorf("identity: %w", err)
+	}
+	return openKey(path, b, ask)
+}
+
+// openKey parses the bytes of a key file, and asks for its passphrase if it has one.
+func openKey(path string, b []byte, ask Ask) (*envelope.Identity, error) {
+	_, _, sealed, err := envelope.PublicIdentity(b)
+	if err != nil {
+		return nil, fmt.Errorf("identity: %s: %w", path, err)
+	}
+	if !sealed {
+		return envelope.ParseIdentity(b)
+	}
+	if ask == nil {
+		ask = readPassphraseFile
+	}
+	passphrase, err := ask()
+	if err != nil {
+		return nil, err
+	}
+	defer clear(passphrase)
+	id, err := envelope.ParseSealedIdentity(b, passphrase)
+	if errors.Is(err, envelope.ErrPassphrase) {
+		return nil, fmt.Errorf("identity: %s: %w (the passphrase must match byte for byte, including trailing spaces "+
+			"and the Unicode form of accented letters)", path, err)
+	} else if err != nil {
+		return nil, fmt.Errorf("identity: %s: %w", path, err)
+	}
+	return id, nil
+}
+
+// findKeyBytes returns the bytes of an identity key from a key file, or from any part of a credentials file. It returns
+// nil if the file does not have that key.
+func findKeyBytes(path, name string, key [32]byte) (_ []byte, err error) {
+	parts := credentials.Files{}
+	if credentials.AreAt(path) {
+		parts, _, err = credentials.Read(path)
+	} else {
+		parts[credentials.Identity], err = readKeyBytes(path)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for part, b := range parts {
+		if !credentials.IsIdentityKey(part) {
+			continue
+		}
+		if holder, found, _, err := envelope.PublicIdentity(b); err != nil || holder == name && found == key {
+			return b, err
+		}
+	}
+	return nil, nil
+}
+
+// ReadPublic reads the name and the public key from a key file or a credentials file. It needs no passphrase.
+func ReadPublic(path string) (name string, key [32]byte, sealed bool, err error) {
+	b, err := readKeyBytes(path)
+	if err == nil {
+		name, key, sealed, err = envelope.PublicIdentity(b)
+	}
+	if err != nil {
+		err = fmt.Errorf("identity: %w", err)
+	}
+	return name, key, sealed, err
+}
+
+// readKeyBytes returns the bytes of the identity key in a key file or a credentials file.
+func readKeyBytes(path string) ([]byte, error) {
+	if credentials.AreAt(path) {
+		parts, _, err := credentials.Read(path)
+		return parts[credentials.Identity], err
+	}
+	b, _, err := store.ReadSecret(path, keyFileBytes)
+	return b, err
+}
+
+// Write writes a private key to a new file.
+func Write(path string, id *envelope.Identity) error {
+	if err := durable.Create(path, id.Marshal(), 0o600); err != nil {
+		return fmt.Errorf("identity: %w", err)
+	}
+	return nil
+}
+
+// WriteLineage replaces the file with the lineage in an identity's directory.
+func WriteLineage(dir string, id *envelope.Identity) error {
+	b, err := id.MarshalFormer()
+	if err != nil {
+		return err
+	}
+	return durable.Replace(filepath.Join(dir, credentials.Lineage), b)
+}

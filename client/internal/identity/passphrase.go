@@ -1,0 +1,164 @@
+package identity
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/client/internal/store"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
+)
+
+// PassphraseFile is the environment variable with the path of the passphrase's file.
+const PassphraseFile = "SEALMQ_PASSPHRASE_FILE"
+
+// The lower and upper limits for the length of a passphrase.
+const (
+	passphraseLeast = 12
+	passphraseBytes = 4 << 10
+)
+
+// Ask supplies the passphrase of a key that has one. A nil Ask reads the file that [PassphraseFile] names.
+type Ask = func() ([]byte, error)
+
+// askOnce returns a function that asks for the passphrase only until it has one. ask may be nil.
+func askOnce(ask Ask) (again Ask, forget func()) {
+	if ask == nil {
+		ask = readPassphraseFile
+	}
+	var passphrase []byte
+	once := sync.OnceValue(func() error {
+		given, err := ask()
+		passphrase = bytes.Clone(given)
+		return err
+	})
+	again = func() ([]byte, error) {
+		err := once()
+		return bytes.Clone(passphrase), err // Its reader clears it.
+	}
+	return again, func() { clear(passphrase) }
+}
+
+// readPassphraseFile reads the file that PassphraseFile names.
+func readPassphraseFile() ([]byte, error) {
+	path := os.Getenv(PassphraseFile)
+	if path == "" {
+		e := errs.New(errs.CodeConfig, nil, "the identity is encrypted with a passphrase")
+		e.Hint = "Set the environment variable " + PassphraseFile + " to the path of a file with the passphrase"
+		return nil, e
+	}
+	return ReadPassphrase(path)
+}
+
+// ReadPassphrase reads a passphrase from a file, without a byte order mark and trailing newlines.
+func ReadPassphrase(path string) ([]byte, error) {
+	b, _, err := store.ReadSecret(path, passphraseBytes)
+	if err != nil {
+		return nil, fmt.Errorf("passphrase: %w", err)
+	}
+	return bytes.TrimRight(bytes.TrimPrefix(b, []byte("\ufeff")), "\r\n"), nil
+}
+
+// CheckPassphrase returns an error if a new passphrase is too short or too long.
+func CheckPassphrase(passphrase []byte) error {
+	if n := len(passphrase); n < passphraseLeast || n > passphraseBytes {
+		return errs.New(errs.CodeBadRequest, nil, "a passphrase must be %d to %d bytes long, not %d",
+			passphraseLeast, passphraseBytes, n)
+	}
+	return nil
+}
+
+// RewriteKeys writes all private keys in an identity's directory again, in the clear if there is no passphrase.
+func RewriteKeys(ctx context.Context, dir string, ask Ask, passphrase []byte) error {
+	if ctx == nil {
+		return errs.NoContext()
+	}
+	path := filepath.Join(dir, credentials.Identity)
+	present, forget := askOnce(ask)
+	defer forget()
+	id, err := Read(path, present)
+	if err != nil {
+		return err
+	}
+	former, err := readFormerKeys(dir, present, passphrase)
+	if err != nil {
+		return err
+	}
+	keys := new(keystore.Store)
+	if err := keys.Open(filepath.Join(dir, KeyringDir)); err != nil {
+		return err
+	}
+	keys.BelongTo(id)
+	known := new(FormerKeys)
+	for _, old := range former {
+		known.Add(old)
+	}
+	keys.OpenFormerWith(id, known.OpenerFor(id))
+	// Keyrings are sealed to the identity, not under the passphrase. So they open, and this can be done again, wherever
+	// it stops. The identity gets a passphrase last and loses it first: who sees that it has one can count on the rest.
+	if passphrase == nil {
+		if err := rewriteKey(path, id, nil); err != nil {
+			return err
+		}
+	}
+	reseal := func() error { return keys.Reseal(passphrase != nil) }
+	if err := store.RetryLocked(ctx, reseal); err != nil {
+		return fmt.Errorf("key store: %w", err)
+	}
+	for path, id := range former {
+		if err := rewriteKey(path, id, passphrase); err != nil {
+			return err
+		}
+	}
+	if passphrase == nil {
+		return nil
+	}
+	return rewriteKey(path, id, passphrase)
+}
+
+// rewriteKey replaces the file of an identity key, in the clear if there is no passphrase.
+func rewriteKey(path string, id *envelope.Identity, passphrase []byte) (err error) {
+	b := id.Marshal()
+	if passphrase != nil {
+		if b, err = id.MarshalSealed(passphrase); err != nil {
+			return err
+		}
+	}
+	return durable.Renew(path, b)
+}
+
+// readFormerKeys returns the saved keys in an identity's directory by their paths. An interrupted change of the
+// passphrase may have left some under the next one, which is nil if there is none.
+func readFormerKeys(dir string, present Ask, next []byte) (map[string]*envelope.Identity, error) {
+	entries, err := files.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]*envelope.Identity{}
+	for _, f := range entries {
+		if !credentials.IsFormerKey(f.Name()) {
+			continue
+		}
+		path := filepath.Join(dir, f.Name())
+		id, err := readKey(path, present)
+		if err != nil && next != nil {
+			id, err = readKey(path, func() ([]byte, error) { return slices.Clone(next), nil })
+		}
+		if err != nil {
+			e := errs.New(errs.CodeConfig, err, "cannot read a former identity key")
+			e.Hint = "Move " + path + " out of the directory, and try again"
+			return nil, e
+		}
+		all[path] = id
+	}
+	return all, nil
+}
