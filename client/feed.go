@@ -35,9 +35,8 @@ func badPattern() error {
 
 // patternState is what a client keeps between calls that have a pattern.
 type patternState struct {
-	mu       sync.Mutex
-	idle     []*patternPull
-	renewals map[string]renewal // by pattern
+	mu   sync.Mutex
+	idle []*patternPull
 }
 
 // A feed brings the messages of all mailboxes that match a pattern. It has a stream for each mail group, and moves one
@@ -310,7 +309,7 @@ func (f *feed) keepKeys(ctx context.Context) {
 		return true
 	})()
 	for pattern, refreshed := f.first.Pattern, time.Now(); ctx.Err() == nil; beat.Sleep(ctx, mailboxkeys.RetryAfter) {
-		if f.c.beginRenewal(pattern) {
+		if f.c.renewer.BeginVisit(pattern) {
 			f.renewKeys()
 		}
 		if time.Since(refreshed) >= mailboxkeys.CheckEvery {
@@ -323,11 +322,12 @@ func (f *feed) keepKeys(ctx context.Context) {
 // renewKeys renews the due keys of all own mailboxes that match the pattern, and reports failures to the program.
 func (f *feed) renewKeys() {
 	const what = "cannot renew the keys of mailboxes that match the pattern"
-	if err := f.c.renewKeys(f.ctx, f.first.Pattern, func(r Result) {
-		if r.Err != nil {
-			f.reportError(what, r.Name, r.Err)
+	err := f.c.renewer.RenewPattern(f.ctx, f.first.Pattern, func(name string, err error) {
+		if err != nil {
+			f.reportError(what, name, err)
 		}
-	}); err != nil {
+	})
+	if err != nil {
 		f.reportError(what, f.first.Pattern, err)
 	}
 }

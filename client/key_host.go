@@ -2,10 +2,13 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/identity"
 	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
+	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/internal/sys/beat"
@@ -20,7 +23,7 @@ type resolved = mailboxkeys.View
 // initKeys creates the parts of the client that manage mailbox keys. It must run before the client uses a mailbox.
 func (c *Client) initKeys() {
 	c.keys = mailboxkeys.NewOwner(keyHost{c, &c.self}, c.transport, &c.opts.KeyStore.store, c.log)
-	c.renewer = mailboxkeys.NewRenewer(keyHost{c, &c.self}, c.log)
+	c.renewer = mailboxkeys.NewRenewer(c.keys, keyHost{c, &c.self})
 }
 
 // keyHost implements [mailboxkeys.Host] and [mailboxkeys.RenewerHost].
@@ -43,17 +46,39 @@ func (h keyHost) Schedule(check func(context.Context) bool) {
 	})
 }
 
-func (h keyHost) ListRecords(ctx context.Context, after string, limit int) (wire.KeyLookupReply, error) {
-	return h.fetchOwnKeyRecords(ctx, after, limit)
+func (h keyHost) ListRecords(ctx context.Context, after string, limit int) (page wire.KeyLookupReply, err error) {
+	ctx, cancel := context.WithTimeout(ctx, pace.DefaultTimeout)
+	defer cancel()
+	m := &wire.KeyLookup{By: wire.LookupPrincipal, Principal: h.Principal(), After: after, Limit: uint32(limit)}
+	err = h.retry(ctx, func(ctx context.Context) error {
+		conn, err := h.transport.AnyNode(ctx)
+		if err != nil {
+			return err
+		}
+		return conn.RoundTrip(ctx, m, &page)
+	})
+	return page, err
 }
 
-func (h keyHost) RenewRecords(ctx context.Context, items []wire.KeyRecordItem) (failures []error) {
-	for _, r := range h.renewDue(ctx, items) {
-		if r.Err != nil {
-			failures = append(failures, r.Err)
-		}
+func (h keyHost) RenewMailbox(ctx context.Context, name string) error {
+	if ctx.Err() != nil {
+		return errs.Ended(context.Cause(ctx), nil, false)
 	}
-	return failures
+	ctx, cancel := context.WithTimeout(ctx, pace.DefaultTimeout)
+	defer cancel()
+	box, err := h.mailbox(name)
+	if err != nil {
+		return err
+	}
+	box.keys.CheckSoon()
+	r, err := box.reader(ctx)
+	if err == nil && mailboxkeys.IsAging(r.known.Record, r.known.Clocks.Earliest()) {
+		e := errs.New(CodeNoKey, nil, "the mailbox's keys are due for renewal, but this host could not renew them")
+		e.Hint = fmt.Sprintf("See the client's log for the cause. Sends to the mailbox will fail from %s",
+			r.known.Record.UsableUntil().Format(time.DateOnly))
+		return e
+	}
+	return err
 }
 
 // keptMailbox implements [mailboxkeys.Mailbox].

@@ -2,18 +2,10 @@ package client
 
 import (
 	"context"
-	"fmt"
-	"maps"
-	"strings"
-	"sync"
 	"time"
 
-	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/mailboxkeys"
-	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -53,13 +45,6 @@ func (c *Client) PublishedKeys(ctx context.Context, mailbox string) (PublishedKe
 	}, nil
 }
 
-const (
-	// renewAtOnce is how many mailboxes are renewed at a time.
-	renewAtOnce = 4
-	// keylessGrace is how long whoever is creating a mailbox has to publish keys, with a policy of its choice.
-	keylessGrace = 2 * time.Second
-)
-
 // RenewKeys renews the keys of all mailboxes that match a wildcard pattern and belong to this client's principal. It
 // renews only keys that are due, and creates keys for mailboxes that have none. There is one result per mailbox,
 // whether or not its keys were due. A non-nil err means that the results are incomplete.
@@ -75,8 +60,10 @@ func (c *Client) RenewKeys(ctx context.Context, pattern string) (results []Resul
 		return nil, err
 	}
 	c.self.CheckWatchedKey(ctx) // An idle service without mailboxes thus learns of an outdated key too.
-	c.beginRenewal(pattern)
-	err = c.renewKeys(ctx, pattern, func(r Result) { results = append(results, r) })
+	c.renewer.BeginVisit(pattern)
+	err = c.renewer.RenewPattern(ctx, pattern, func(name string, err error) {
+		results = append(results, Result{Name: name, Err: err})
+	})
 	return results, err
 }
 
@@ -94,140 +81,4 @@ func (c *Client) renewReturnMailboxes(ctx context.Context, o *sendOptions) {
 	if o != nil && o.receipt != nil {
 		renew(o.receipt.mailbox)
 	}
-}
-
-// renewal says when the keys of a pattern's mailboxes were last looked at.
-type renewal struct {
-	at          time.Time
-	incarnation uint64
-}
-
-// beginRenewal reports whether it is time to look at the keys of a pattern's mailboxes, which is then up to the caller.
-func (c *Client) beginRenewal(pattern string) bool {
-	s, now := &c.patterns, renewal{c.now(), c.Incarnation()}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	maps.DeleteFunc(s.renewals, func(_ string, r renewal) bool {
-		return r.incarnation != now.incarnation || now.at.Sub(r.at).Abs() >= mailboxkeys.CheckEvery
-	})
-	if _, recent := s.renewals[pattern]; recent {
-		return false
-	}
-	if s.renewals == nil {
-		s.renewals = map[string]renewal{}
-	}
-	s.renewals[pattern] = now
-	return true
-}
-
-// renewSoon undoes beginRenewal, so that its next call for the pattern returns true.
-func (c *Client) renewSoon(pattern string) {
-	c.patterns.mu.Lock()
-	defer c.patterns.mu.Unlock()
-	delete(c.patterns.renewals, pattern)
-}
-
-// renewKeys renews the due keys of the client's mailboxes that match a pattern, and calls each with the results. A
-// mailbox that is not due costs no request and no file access.
-func (c *Client) renewKeys(ctx context.Context, pattern string, each func(Result)) error {
-	prefix := pattern[:strings.IndexAny(pattern+">", "*>")]
-	after := prefix
-	if !IsPattern(pattern) {
-		after = prefix[:len(prefix)-1]
-	}
-	renew := func(items []wire.KeyRecordItem) {
-		for _, r := range c.renewDue(ctx, items) {
-			if r.Err != nil && (errs.As(r.Err).Retryable || ctx.Err() != nil) {
-				c.renewSoon(pattern)
-			}
-			if !errs.Is(r.Err, CodeNotFound) {
-				each(r)
-			}
-		}
-	}
-	var keyless []wire.KeyRecordItem
-	for more := true; more; {
-		page, err := c.fetchOwnKeyRecords(ctx, after, mailboxkeys.RecordsPerPage)
-		if err != nil {
-			c.renewSoon(pattern)
-			return err
-		}
-		var items []wire.KeyRecordItem
-		for _, item := range page.Items {
-			switch {
-			case !wire.Matches(pattern, item.Name):
-			case item.RecordVersion == 0:
-				keyless = append(keyless, wire.KeyRecordItem{Name: item.Name})
-			default:
-				items = append(items, item)
-			}
-		}
-		renew(items)
-		more, after = page.Next > after && page.Next < prefix+"\xff", page.Next
-	}
-	if len(keyless) > 0 {
-		beat.Sleep(ctx, keylessGrace)
-		renew(keyless)
-	}
-	return nil
-}
-
-// fetchOwnKeyRecords returns a page of the principal's mailboxes with their key records.
-func (c *Client) fetchOwnKeyRecords(ctx context.Context, after string, limit int,
-) (page wire.KeyLookupReply, err error) {
-	ctx, cancel := context.WithTimeout(ctx, pace.DefaultTimeout)
-	defer cancel()
-	m := &wire.KeyLookup{By: wire.LookupPrincipal, Principal: c.Principal(), After: after, Limit: uint32(limit)}
-	err = c.retry(ctx, func(ctx context.Context) error {
-		conn, err := c.transport.AnyNode(ctx)
-		if err != nil {
-			return err
-		}
-		return conn.RoundTrip(ctx, m, &page)
-	})
-	return page, err
-}
-
-// renewDue renews, a few at a time, the keys of the listed mailboxes that may be due. It returns a result for each
-// item.
-func (c *Client) renewDue(ctx context.Context, items []wire.KeyRecordItem) []Result {
-	results, places := make([]Result, len(items)), make(chan struct{}, renewAtOnce)
-	var all sync.WaitGroup
-	for i, item := range items {
-		results[i].Name = item.Name
-		// The record only says where to look. The keeper asks for it again, and checks it.
-		if record, err := envelope.ParseKeyRecord(item.Record); err == nil &&
-			!c.keys.MayBeDue(record, item.Extension()) {
-			continue
-		}
-		places <- struct{}{}
-		all.Go(func() {
-			results[i].Err = c.renewMailbox(ctx, item.Name)
-			<-places
-		})
-	}
-	all.Wait()
-	return results
-}
-
-// renewMailbox renews the keys of one mailbox if they are due, and returns an error if they are still due afterwards.
-func (c *Client) renewMailbox(ctx context.Context, name string) error {
-	if ctx.Err() != nil {
-		return errs.Ended(context.Cause(ctx), nil, false)
-	}
-	ctx, cancel := context.WithTimeout(ctx, pace.DefaultTimeout)
-	defer cancel()
-	box, err := c.mailbox(name)
-	if err != nil {
-		return err
-	}
-	box.keys.CheckSoon()
-	r, err := box.reader(ctx)
-	if err == nil && mailboxkeys.IsAging(r.known.Record, r.known.Clocks.Earliest()) {
-		e := errs.New(CodeNoKey, nil, "the mailbox's keys are due for renewal, but this host could not renew them")
-		e.Hint = fmt.Sprintf("See the client's log for the cause. Sends to the mailbox will fail from %s",
-			r.known.Record.UsableUntil().Format(time.DateOnly))
-		return e
-	}
-	return err
 }

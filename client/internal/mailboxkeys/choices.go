@@ -66,8 +66,8 @@ func limitTTL(noted keystore.Choices, shown time.Duration) time.Duration {
 	return shown
 }
 
-// KeysAreLocal reports whether a keyring, as LoadRing returns it, must stay on the owner's hosts.
-func KeysAreLocal(known *View, ring *keystore.Ring) bool {
+// keysAreLocal reports whether a keyring, as LoadRing returns it, must stay on the owner's hosts.
+func keysAreLocal(known *View, ring *keystore.Ring) bool {
 	place := ring.Noted().Place
 	return known.Keys == wire.KeysLocal || place == wire.KeysLocal ||
 		known.Keys == wire.KeysCluster && place != wire.KeysCluster

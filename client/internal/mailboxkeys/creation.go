@@ -70,7 +70,7 @@ func (k *Keeper) ChooseDefaultYear(ctx context.Context, id [16]byte, settings []
 		return nil
 	}
 	ring, err := k.CachedRing(known)
-	if err != nil || KeysAreLocal(known, ring) {
+	if err != nil || keysAreLocal(known, ring) {
 		return err
 	}
 	err = k.publishExtension(ctx, known, keysLastYear, KeysYear)

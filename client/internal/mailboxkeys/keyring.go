@@ -297,7 +297,7 @@ func (k *Keeper) CheckKeyring(ctx context.Context, known *View) (undone []string
 
 // CheckKeysHere returns an error if only another host has the mailbox's current keys.
 func CheckKeysHere(known *View, ring *keystore.Ring) error {
-	onHosts := known.Keys != wire.KeysCluster || KeysAreLocal(known, ring)
+	onHosts := known.Keys != wire.KeysCluster || keysAreLocal(known, ring)
 	if !onHosts || !isForeign(known.Record, ring, known.Clocks.Earliest()) {
 		return nil
 	}

@@ -154,7 +154,7 @@ func (k *Keeper) WarnOfUndoneChoices(known *View, ring *keystore.Ring) {
 func (k *Keeper) findUndoneChoices(known *View, ring *keystore.Ring) (all []string) {
 	const advice = "; on a host with the keyring, set the value that you want with: sealmq mailbox set NAME KEY=VALUE"
 	may := allowedBy(k.recallChoices(known.Ref.ID), known)
-	if known.Keys == wire.KeysCluster && KeysAreLocal(known, ring) {
+	if known.Keys == wire.KeysCluster && keysAreLocal(known, ring) {
 		all = append(all, "the cluster shows keys=cluster, but this host keeps the mailbox's keys local; if you have "+
 			"chosen keys=cluster, set it on this host too, and otherwise the identity key may be stolen")
 	}

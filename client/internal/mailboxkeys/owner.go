@@ -94,8 +94,8 @@ func (o *Owner) WarnOfClocks(t Clocks) {
 	}
 }
 
-// MayBeDue reports whether the owner may have to replace or extend a key record.
-func (o *Owner) MayBeDue(record *envelope.KeyRecord, extension []byte) bool {
+// mayBeDue reports whether the owner may have to replace or extend a key record.
+func (o *Owner) mayBeDue(record *envelope.KeyRecord, extension []byte) bool {
 	aging := isListedAsDue(record, extension, o.host.Now())
 	misdated := record.Signed().Sub(o.host.Now()) > envelope.ClockSkew
 	return aging || misdated || record.Version < FirstVersion(o.nodes.Incarnation()) ||

@@ -2,7 +2,6 @@ package mailboxkeys
 
 import (
 	"context"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -27,27 +26,30 @@ type RenewerHost interface {
 	Schedule(check func(context.Context) (finished bool))
 	// ListRecords returns a page of the principal's mailboxes with their key records.
 	ListRecords(ctx context.Context, after string, limit int) (wire.KeyLookupReply, error)
-	// RenewRecords renews the listed records that are due, and returns the failures.
-	RenewRecords(ctx context.Context, items []wire.KeyRecordItem) []error
+	// RenewMailbox renews the keys of a mailbox if they are due, and returns an error if they are still due afterwards.
+	RenewMailbox(ctx context.Context, name string) error
 }
 
 // Renewer renews the keys of the mailboxes that a client has created or ensured, so that they stay open for senders
-// while nobody receives from them.
+// while nobody receives from them. On request, it also renews the mailboxes that match a pattern.
 type Renewer struct {
-	host RenewerHost
-	log  *slog.Logger
+	owner *Owner
+	host  RenewerHost
 
 	listed atomic.Pointer[dueListing]
 
 	turn sync.Mutex // for due, and held during a look
 	due  time.Time
 
-	mu    sync.Mutex
-	names map[string]bool // nil until the renewer runs
+	mu     sync.Mutex
+	names  map[string]bool         // nil until the renewer runs
+	visits map[string]patternVisit // by pattern
 }
 
 // NewRenewer returns a renewer, which starts with its first mailbox.
-func NewRenewer(host RenewerHost, log *slog.Logger) *Renewer { return &Renewer{host: host, log: log} }
+func NewRenewer(owner *Owner, host RenewerHost) *Renewer {
+	return &Renewer{owner: owner, host: host, visits: map[string]patternVisit{}}
+}
 
 // Add makes the renewer look after a mailbox.
 func (r *Renewer) Add(name string) {
@@ -125,8 +127,8 @@ func (r *Renewer) renewListed(ctx context.Context, items []wire.KeyRecordItem, n
 	})
 	var failure error
 	finished = true
-	for _, err := range r.host.RenewRecords(ctx, items) {
-		if !errs.Is(err, errs.CodeNotFound) {
+	for _, err := range r.renewDue(ctx, items) {
+		if err != nil && !errs.Is(err, errs.CodeNotFound) {
 			failure, finished = err, finished && !errs.As(err).Retryable
 		}
 	}
@@ -138,6 +140,6 @@ func (r *Renewer) renewListed(ctx context.Context, items []wire.KeyRecordItem, n
 
 func (r *Renewer) logFailure(ctx context.Context, err error) {
 	if ctx.Err() == nil {
-		r.log.Warn("cannot renew the keys of a mailbox", "error", pinstore.Nameless(err))
+		r.owner.log.Warn("cannot renew the keys of a mailbox", "error", pinstore.Nameless(err))
 	}
 }

@@ -38,7 +38,7 @@ func (k *Keeper) RotateIfDue(ctx context.Context, known *View, policy envelope.P
 	k.WarnOfUndoneChoices(known, ring)
 	lacks := known.Record != nil && !known.reclaims && last == known.Version &&
 		isForeign(known.Record, ring, known.Clocks.Earliest())
-	if lacks && KeysAreLocal(known, ring) {
+	if lacks && keysAreLocal(known, ring) {
 		k.log.Warn("not creating keys for a mailbox because its private keys are on another host")
 		return known, nil // new ones would take that host's messages away
 	}

@@ -13,7 +13,7 @@ import (
 // SealForExport returns the keyring, sealed to the identity, or nil if the keys must stay on the owner's hosts.
 func (k *Keeper) SealForExport(ctx context.Context, known *View) ([]byte, error) {
 	ring, err := k.LoadRing(ctx, known)
-	if err != nil || ring == nil || KeysAreLocal(known, ring) {
+	if err != nil || ring == nil || keysAreLocal(known, ring) {
 		return nil, err
 	}
 	var exposed *keystore.Ring
