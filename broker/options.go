@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/sealmq/sealmq/broker/internal/bodies"
 	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
@@ -215,9 +216,9 @@ func (o *Options) fillAndValidate() error {
 		return &ConfigError{Option: "raft.timeout", Reason: "must be at least " + minRaftTimeout.String()}
 	case o.JournalSegmentBytes < minSegmentBytes || o.JournalSegmentBytes > maxSegmentBytes:
 		return &ConfigError{Option: "journal.segment", Reason: "must be from 64KiB to 1GiB"}
-	case o.JournalBytes != 0 && o.JournalBytes < node.LeastSegments*o.JournalSegmentBytes:
+	case o.JournalBytes != 0 && o.JournalBytes < bodies.LeastSegments*o.JournalSegmentBytes:
 		return &ConfigError{Option: "journal.max", Reason: fmt.Sprintf("must be at least %d times journal.segment",
-			node.LeastSegments)}
+			bodies.LeastSegments)}
 	case o.JournalPercent < 1 || o.JournalPercent > 100:
 		return &ConfigError{Option: "journal.max", Reason: "must be from 1% to 100%"}
 	case o.JournalGrace < minGrace:

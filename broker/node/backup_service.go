@@ -92,7 +92,7 @@ func (g backupReplica) Machine() backups.Machine  { return g.rules }
 func (g backupReplica) Lifetime() context.Context { return g.life }
 
 func (g backupReplica) CommitPoint(ctx context.Context, point [16]byte) error {
-	ctx, release := g.withLifetime(ctx)
+	ctx, release := g.WithLifetime(ctx)
 	defer release()
 	_, err := g.Commit(ctx, g.pointCommand(point))
 	return err
@@ -134,9 +134,7 @@ func (p backupPause) CommitPoint(ctx context.Context, point [16]byte) (uint64, e
 
 func (g backupReplica) EachBody(ctx context.Context, at *storage.Hold, from, to uint64, fn func(backup.Body) error,
 ) (whole bool, err error) {
-	export := bodyExport{group: g.mail, point: at, add: fn}
-	err = export.addEntries(ctx, from, to)
-	return !export.hasGaps, err
+	return g.mail.bodies.Export(ctx, at, from, to, fn)
 }
 
 func (g backupReplica) EachSecret(rows storage.Reader, fn func(backup.Secret) error) error {

@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/sealmq/sealmq/broker/internal/bodies"
 	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/broker/machine"
@@ -45,7 +46,7 @@ func loneOptions(t *testing.T) Options {
 		Metrics: prometheus.NewRegistry(),
 		Fatal:   func(err error) { t.Error(err) },
 	}
-	o.JournalBytes = LeastSegments * o.JournalSegmentBytes
+	o.JournalBytes = bodies.LeastSegments * o.JournalSegmentBytes
 	var err error
 	if o.Listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
@@ -81,7 +82,6 @@ func newLoneNode(t *testing.T) *Node {
 // the background.
 type loneNode struct {
 	*Node
-	relocator relocator
 
 	mu    sync.Mutex
 	boxes [][16]byte // mailboxes that were filled and not deleted yet
@@ -114,7 +114,7 @@ func startOn(t *testing.T, n *Node, files *testkit.CrashFS) *loneNode {
 	for !n.Mail()[0].log.State().Leading {
 		time.Sleep(time.Millisecond)
 	}
-	return &loneNode{Node: n, relocator: newRelocator(n)}
+	return &loneNode{Node: n}
 }
 
 // onDisk returns the options of the node's journal and stores on another disk.
@@ -211,7 +211,7 @@ func (n *loneNode) check(files *testkit.CrashFS, boxes [][16]byte) (inLog, reloc
 	if err := mail.WriteOut(); err != nil {
 		return 0, 0, err
 	}
-	live, _, err := s.Reader(1).Live(0, log.LastIndex()+1, relocateMessages)
+	live, _, err := s.Reader(1).Live(0, log.LastIndex()+1, 64<<10)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -219,9 +219,9 @@ func (n *loneNode) check(files *testkit.CrashFS, boxes [][16]byte) (inLog, reloc
 	for i := range live {
 		a := &live[i].Address
 		record, err := log.ReadAt(a.Index, a.Term, int(a.Offset), int(a.Length))
-		if err == nil && checkBody(record, a) == nil {
+		if err == nil && bodies.Verify(record, a) == nil {
 			inLog++
-		} else if record, missing := s.Body(1, a); missing == nil && checkBody(record, a) == nil {
+		} else if record, missing := s.Body(1, a); missing == nil && bodies.Verify(record, a) == nil {
 			relocated++
 		} else {
 			return 0, 0, fmt.Errorf("the body of entry %d at %d is nowhere: %v, %v", a.Index, a.Offset, err, missing)
@@ -250,7 +250,7 @@ func TestCrashesWhileRelocating(t *testing.T) {
 		var boxes [][16]byte
 		left := files.PowerCutDuring(func() {
 			err := errors.Join(n.fill(t.Context(), rng), n.fill(t.Context(), rng),
-				n.relocator.enforceJournalLimit(t.Context()))
+				n.bodies.ReclaimSpace(t.Context()))
 			if err == nil && rng.IntN(5) == 0 {
 				err = n.flushStores(t.Context())
 			}

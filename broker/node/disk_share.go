@@ -6,10 +6,7 @@ import "github.com/sealmq/sealmq/storage"
 // that deleted messages still occupy. Messages share files, so an exact figure does not exist. The ratio is capped at
 // its maximum for a large backlog, because an idle journal has a base size that belongs to no message.
 func (n *Node) OnDisk(live uint64) uint64 {
-	all := uint64(0)
-	for g := range n.heldReplicas() {
-		all += g.liveBytes()
-	}
+	all := n.bodies.LiveBytes()
 	if all == 0 {
 		return live
 	}

@@ -27,6 +27,9 @@ const (
 	// The reserve is as large as reserveSegments segments of the journal, but at most 1/reserveShare of the disk.
 	reserveSegments, reserveShare = 8, 50
 
+	// handOverEvery is how often a node without its reserve gives its leaderships away.
+	handOverEvery = time.Minute
+
 	reserveFile = "reserve"
 )
 
@@ -150,7 +153,7 @@ func (s *diskSpace) maintainReserve(ctx context.Context) {
 		s.mu.Unlock()
 	}
 	s.mu.Lock()
-	leave := s.released && len(s.full) <= 1 && len(s.node.Members()) > 1 && time.Since(s.handedOverAt) > warnEvery
+	leave := s.released && len(s.full) <= 1 && len(s.node.Members()) > 1 && time.Since(s.handedOverAt) > handOverEvery
 	if leave {
 		s.handedOverAt = time.Now()
 	}

@@ -86,9 +86,3 @@ func (s *stalls) stalledSince(node string) time.Time {
 	}
 	return time.Time{}
 }
-
-// lastHealthyAt returns when another node was last known to run with a disk that responds.
-func (n *Node) lastHealthyAt(node string) time.Time {
-	_, heard := n.host.Report(node)
-	return cmp.Or(n.stalls.stalledSince(node), heard)
-}

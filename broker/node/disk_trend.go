@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/bodies"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
@@ -44,12 +45,9 @@ func (n *Node) Disk() DiskStatus {
 	n.space.mu.Unlock()
 	d := DiskStatus{
 		Total: own.Total, Free: own.Free, Least: own.MinFreeBytes(), Reserve: held,
-		Journal: int64(n.journal.Stats().Bytes), JournalMost: n.journalLimit,
+		Journal: int64(n.journal.Stats().Bytes), JournalMost: n.journalLimit, Live: n.bodies.LiveBytes(),
 	}
-	for g := range n.heldReplicas() {
-		d.Live += int64(g.liveBytes())
-	}
-	needed := max(d.Live-int64(n.storeBytes(storage.Bodies)), LeastSegments*n.o.JournalSegmentBytes)
+	needed := max(d.Live-int64(n.storeBytes(storage.Bodies)), bodies.LeastSegments*n.o.JournalSegmentBytes)
 	d.Room = max(d.Free-d.Least+max(d.Journal-needed, 0), 0)
 	if t := n.trend.Load(); t != nil {
 		d.Growth, d.TrendMillis = t.growth, t.over.Milliseconds()

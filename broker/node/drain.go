@@ -27,7 +27,7 @@ func (n *Node) HoldsUpDrain(ctx context.Context) bool {
 // moving here does not count, because its voters have all copies.
 func (n *Node) isIncomplete() bool {
 	for g := range n.heldReplicas() {
-		if !g.isMovingHere() && !g.hasObtainableBodies() {
+		if !g.isMovingHere() && !g.bodies.HasObtainableBodies() {
 			return true
 		}
 	}

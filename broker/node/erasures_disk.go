@@ -114,7 +114,7 @@ func (e *Erasures) eraseFromGroup(ctx context.Context, group uint16, own []Erasu
 		e.setStep(fmt.Sprintf("waiting until group %d has moved to or from this node", group))
 		return n.membership.Placer.IsClear(group), nil
 	}
-	held, release := g.withLifetime(ctx)
+	held, release := g.WithLifetime(ctx)
 	defer release()
 	e.setStep("waiting to apply the deletion")
 	if err = e.awaitDeletion(held, g, own); err == nil {
@@ -179,15 +179,10 @@ func (e *Erasures) compactLogPast(ctx context.Context, g *Mail, own []Erasure) e
 	if err != nil || slices.ContainsFunc(own, named) {
 		first++
 	}
-	for s := newRelocator(n); ; {
-		if base, _ := log.Base(); base >= first {
-			return nil
-		}
-		if err := s.flushThrough(ctx, map[uint16]uint64{g.id: first}); err != nil {
+	for {
+		done, err := n.bodies.CompactLog(ctx, groupLog{&g.Group}, first)
+		if done || err != nil {
 			return err
-		}
-		if needed, _ := g.log.Needed(ctx, s.retentionRule(nil)); needed >= first {
-			return g.compactLog(first)
 		}
 		e.setStep(cmp.Or(n.explainRetention(), "waiting for all nodes to apply the deletion"))
 		if err := beat.Sleep(ctx, erasurePoll); err != nil {

@@ -23,6 +23,4 @@ var (
 	ErrRemoved = raftlog.ErrRemoved
 	// ErrOldKey means that another node has authenticated with one of its former keys.
 	ErrOldKey = raftlog.ErrOldKey
-	// ErrBody means that a body does not match the digest that was stored with it.
-	ErrBody = errors.New("the message body does not match its stored digest")
 )

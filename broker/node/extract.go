@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/sealmq/sealmq/broker/internal/bodies"
 	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/headers"
 	"github.com/sealmq/sealmq/broker/machine"
@@ -88,10 +89,10 @@ func (x *Extract) writeMailboxRows(ctx context.Context, o storage.Options) error
 
 // Each calls fn for every message and piece of the mailbox, in stored order.
 func (x *Extract) Each(ctx context.Context, fn func(*ExtractedMessage) error) error {
-	bodies := entryBodies{records: map[uint32][]byte{}}
-	next, stop := iter.Pull(x.streamBodies(ctx, &bodies.err))
+	entry := entryBodies{records: map[uint32][]byte{}}
+	next, stop := iter.Pull(x.streamBodies(ctx, &entry.err))
 	defer stop()
-	bodies.next = next
+	entry.next = next
 	retention := machine.RetentionOf(&x.Mailbox, 0) // The import decides which retained messages have ended.
 	for after := uint64(0); ; {
 		found, err := x.Rows.Peek(x.Mailbox.Number, after, storage.PageSeqs, retention)
@@ -101,7 +102,7 @@ func (x *Extract) Each(ctx context.Context, fn func(*ExtractedMessage) error) er
 		}
 		for i := range found {
 			m := ExtractedMessage{Peeked: found[i]}
-			m.Record, err = bodies.readRecord(&m.Address)
+			m.Record, err = entry.readRecord(&m.Address)
 			if err != nil {
 				return err
 			}
@@ -173,7 +174,7 @@ func (e *entryBodies) readRecord(a *storage.Address) ([]byte, error) {
 		return nil, err
 	}
 	record, found := e.records[a.Offset]
-	if found && checkBody(record, a) != nil {
+	if found && bodies.Verify(record, a) != nil {
 		return nil, fmt.Errorf("a message body is %w: it does not match its stored digest", backup.ErrDamaged)
 	}
 	return record, nil

@@ -55,8 +55,8 @@ func (g *Group) pin() bool {
 // unpin releases a successful pin, so that the replica can stop.
 func (g *Group) unpin() { g.pins.Add(-1) }
 
-// withLifetime returns a context that ends with ctx or with the replica's life.
-func (g *Group) withLifetime(ctx context.Context) (_ context.Context, release func()) {
+// WithLifetime returns a context that ends with ctx or with the replica's life.
+func (g *Group) WithLifetime(ctx context.Context) (_ context.Context, release func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(g.life, cancel)
 	return ctx, func() {
@@ -64,6 +64,9 @@ func (g *Group) withLifetime(ctx context.Context) (_ context.Context, release fu
 		cancel()
 	}
 }
+
+// IsStopping reports whether the node has begun to stop this replica in order to drop or replace it.
+func (g *Group) IsStopping() bool { return g.life.Err() != nil }
 
 // stop stops the replica and its proposer. It first waits until every pin is released.
 func (g *Group) stop() {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/bodies"
 	"github.com/sealmq/sealmq/broker/internal/headers"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
@@ -22,18 +23,8 @@ type Mail struct {
 	Group
 	machine *machine.Mail
 	headers *headers.Sealer
+	bodies  *bodies.Group
 	dead    atomic.Pointer[storage.DeadCounts] // when they were counted last; nil before
-
-	// Only the relocator uses these:
-	relocatedBytes int64 // size of the group's bodies in bodies/
-	missing        missingBodies
-	retainedPoint  *storage.Hold // the first point for which it may have kept bodies that are not live
-
-	commitAtStart atomic.Uint64 // index that was committed when this node started; 0 until it has asked for it
-	suspects      suspectEntries
-	missingBelow  atomic.Uint64 // bodies of entries below this one may be missing since a snapshot; 0 when none is
-
-	shared atomic.Pointer[sharedWeight] // nil until shared bodies were weighed
 
 	endedBefore storage.Ended // what the group had counted when this replica started
 	generation  uint64        // how many replicas of the group this node has started before
@@ -47,16 +38,16 @@ func (n *Node) newMail(id uint16) (*Mail, error) {
 	}
 	g := &Mail{machine: rules, Group: n.newGroup(id, rules)}
 	g.headers, g.endedBefore = headers.NewSealer(g.rows), rules.Ended()
-	g.relocatedBytes, err = n.stores.RelocatedBytes(id)
-	if err == nil {
-		g.missing.Missing, err = n.stores.Missing(id)
-	}
-	g.missingBelow.Store(g.missing.To)
+	g.bodies, err = n.bodies.OpenGroup(id, bodyReplica{g})
 	return g, err
 }
 
 // Lookup returns the mailbox with this ID, or [storage.ErrNotFound]. The caller must not modify the mailbox.
 func (g *Mail) Lookup(id [16]byte) (*storage.Mailbox, error) { return g.machine.Lookup(id) }
+
+// Body returns the body record of a message from memory, from the local disk or from another node. The caller must not
+// modify it.
+func (g *Mail) Body(a storage.Address) ([]byte, error) { return g.bodies.Read(a) }
 
 // Mailboxes returns the number of mailboxes in the group.
 func (g *Mail) Mailboxes() int { return g.machine.Mailboxes() }
@@ -92,7 +83,7 @@ const (
 
 // proposeTicks proposes ticks while this node leads the group, so that replicated time moves.
 func (g *Mail) proposeTicks(ctx context.Context) {
-	ctx, release := g.withLifetime(ctx)
+	ctx, release := g.WithLifetime(ctx)
 	defer release()
 	every := cmp.Or(g.node.o.Testing.TickEvery, tickEvery)
 	said := g.machine.Ended()

@@ -63,6 +63,7 @@ func (g *MailGroup) startReplica() (*Mail, error) {
 	if err := r.Group.start(follow, func() {}); err != nil {
 		return nil, datadir.UnusableError(n.dir.Path, err, true)
 	}
+	r.bodies.SetLog(r.log)
 	g.replica.Store(r)
 	background.Signal(g.receipts)
 	return r, nil
@@ -195,7 +196,7 @@ func (g *MailGroup) Held() bool { return g.replica.Load() != nil }
 // lacksBodies reports whether this node holds the group and may still lack some of its bodies.
 func (g *MailGroup) lacksBodies() bool {
 	r := g.replica.Load()
-	return r != nil && r.missingBelow.Load() > 0
+	return r != nil && r.bodies.MayLackBodies()
 }
 
 // Leader returns the name of the group's leader, or "" if no leader is known.

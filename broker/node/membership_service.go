@@ -119,9 +119,9 @@ func (n membershipNode) OwnHoldings() (all []Holding) {
 	all = append(all, describe(&n.control.Group))
 	for g := range n.heldReplicas() {
 		one := describe(&g.Group)
-		one.LacksBodies = g.missingBelow.Load() > 0
+		one.LacksBodies = g.bodies.MayLackBodies()
 		one.Mailboxes = g.Mailboxes()
-		one.LiveBytes = g.liveBytes()
+		one.LiveBytes = g.bodies.LiveBytes()
 		all = append(all, one)
 	}
 	return all

@@ -110,13 +110,7 @@ func (n *Node) registerMetrics() {
 		n.erasures.oldestSecretsAge)
 	m.registerGauge(nil, "live_bytes",
 		"Total size of the messages that have not been acknowledged, expired or deleted.",
-		func() float64 {
-			sum := uint64(0)
-			for g := range n.heldReplicas() {
-				sum += g.liveBytes()
-			}
-			return float64(sum)
-		})
+		func() float64 { return float64(n.bodies.LiveBytes()) })
 	dead := func(count func(storage.DeadCounts) uint64) func() float64 {
 		return func() float64 {
 			sum := uint64(0)

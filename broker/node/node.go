@@ -50,6 +50,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/backups"
+	"github.com/sealmq/sealmq/broker/internal/bodies"
 	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
@@ -90,6 +91,7 @@ type Node struct {
 	snapshots  *snapshot.Service
 	membership *membership.Service
 	backups    *backups.Service
+	bodies     *bodies.Service
 
 	quorumReads QuorumReads
 
@@ -102,7 +104,6 @@ type Node struct {
 	joined     atomic.Pointer[[]*MailGroup] // the same, set when the groups that this node holds have started
 
 	tasks        *background.Group // all background work
-	bodyCheckMu  sync.Mutex        // held while bodies are checked
 	fromSnapshot atomic.Bool       // it has started with a snapshot
 	noClients    atomic.Bool       // see SetAdmitsClients
 	stopping     atomic.Bool

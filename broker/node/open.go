@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/bodies"
 	"github.com/sealmq/sealmq/broker/internal/datadir"
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/machine"
@@ -57,6 +58,7 @@ func Open(o Options) (*Node, error) {
 	n.checksums.init(n)
 	n.quorumReads.node = n
 	n.backups = newBackups(n)
+	n.bodies = newBodies(n)
 	n.keys.init(n)
 	n.rpc.Local = n.peerHandlers()
 	if err := errors.Join(n.space.releaseReserveIfNeeded(), n.erasures.loadProgress(n)); err != nil {
@@ -105,7 +107,8 @@ func (n *Node) openJournalAndStores() (err error) {
 	}
 	n.journalLimit = n.o.JournalBytes
 	if n.journalLimit == 0 {
-		n.journalLimit = max(n.space.own.Total/100*int64(n.o.JournalPercent), LeastSegments*n.o.JournalSegmentBytes)
+		share := n.space.own.Total / 100 * int64(n.o.JournalPercent)
+		n.journalLimit = max(share, bodies.LeastSegments*n.o.JournalSegmentBytes)
 	}
 	return nil
 }
@@ -122,7 +125,7 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 		Members: membership.RaftVoters(n.o.Members), Roster: n.membership.Roster, Preferred: preferred,
 		Log:      func(id uint16) raftlog.Log { return n.journal.Group(id) },
 		Listener: peers, Dial: n.o.Dial, CacheBytes: n.o.Memory.Entries, Timeout: n.o.RaftTimeout,
-		Report: n.encodeOwnReport, Reach: n.journal.Reach, Body: n.readEntryPart, ServePeer: n.rpc.Local.Serve,
+		Report: n.encodeOwnReport, Reach: n.journal.Reach, Body: n.bodies.ReadEntryPart, ServePeer: n.rpc.Local.Serve,
 		Lacking: n.replaceLaggingGroup, Admitting: n.recordAdmission,
 		Lobby: n.o.Lobby, Logger: n.log, Fatal: n.fatal,
 	})
@@ -132,6 +135,7 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 
 // joinGroups creates the Raft host, and starts the control group and every mail group whose rows are in the stores.
 func (n *Node) joinGroups() (err error) {
+	n.bodies.Attach(n.journal, n.stores, n.journalLimit)
 	n.host, err = n.newHost(n.o.Listener)
 	if err != nil {
 		return err
@@ -184,11 +188,10 @@ func (n *Node) startTasks() {
 	for g := range n.heldReplicas() {
 		n.tasks.Go(g.proposeTicks)
 	}
-	relocator := newRelocator(n)
 	n.tasks.Go(
 		n.snapshots.Run, n.membership.Run, n.backups.Run,
 		n.watchNodes, n.rebalanceLeaders, n.control.keepGrantsFresh, n.control.recordAuditEvents, n.checksums.run,
-		n.flushPeriodically, n.drainL0, relocator.run, n.trackDiskTrend, n.watchIdle, n.watchStalls, n.watchDiskSpeed,
+		n.flushPeriodically, n.drainL0, n.bodies.Run, n.trackDiskTrend, n.watchIdle, n.watchStalls, n.watchDiskSpeed,
 		n.purgeDestroyedKeys, n.erasures.run, n.keys.finishRotations,
 	)
 }
@@ -209,7 +212,7 @@ func (n *Node) Close(ctx context.Context, flush bool) (err error) {
 		n.stopping.Store(true)
 		n.tasks.Stop()
 		n.dir.StopWrites()
-		n.bodyCheckMu.Lock() // never unlocked, so that no other check begins
+		n.bodies.Close()
 		if n.host != nil {
 			err = errors.Join(err, n.host.Close())
 		} else {

@@ -19,9 +19,6 @@ import (
 // control group.
 const MaxGroups = journal.MaxGroups - 1
 
-// LeastSegments is the minimum size of the journal in segments. Some segments are always in use.
-const LeastSegments = 4
-
 // Options is the configuration of a node. Package broker validates the options and documents each setting.
 type Options struct {
 	datadir.Config

@@ -23,7 +23,7 @@ func (n *Node) peerHandlers() peerrpc.Table[string] {
 		peerrpc.Handle(n.handleFollowLedger),
 
 		peerrpc.Handle(n.checksums.handleDigest),
-		peerrpc.Handle(n.handleEntryParts),
+		peerrpc.Handle(n.bodies.HandleEntryParts),
 		peerrpc.Handle(n.handleGroupQuestion),
 		peerrpc.Handle(n.quorumReads.handleRead),
 

@@ -19,8 +19,8 @@ func (n *Node) handleReplicaStatus(_ string, call *peerrpc.ReplicaStatus) error 
 			awaitsRows = awaitsRows || !g.Held() && n.Placement(g.id).Has(n.o.Node)
 		}
 		for g := range n.heldReplicas() {
-			if g.missingBelow.Load() > 0 {
-				s.TotalBytes += g.liveBytes()
+			if g.bodies.MayLackBodies() {
+				s.TotalBytes += g.bodies.LiveBytes()
 			}
 		}
 	}
@@ -62,7 +62,7 @@ func (n *Node) groupStatus(id uint16) (s peerrpc.GroupStatus, current bool) {
 	defer unpinMail()
 	if mail != nil {
 		ctx = mail.life
-		hasBodies = mail.hasObtainableBodies
+		hasBodies = mail.bodies.HasObtainableBodies
 	} else if id != controlGroup {
 		return s, false
 	}

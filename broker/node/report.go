@@ -132,7 +132,7 @@ func (n *Node) Lacks() Lack {
 		return LacksNothing
 	}
 	for g := range n.heldReplicas() {
-		if g.missingBelow.Load() > 0 && !g.isMovingHere() {
+		if g.bodies.MayLackBodies() && !g.isMovingHere() {
 			return LacksBodies
 		}
 	}

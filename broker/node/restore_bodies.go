@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/sealmq/sealmq/broker/internal/bodies"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/storage"
@@ -96,12 +97,12 @@ func (w *bodyWalk) relocateIfNeeded(b *backup.Body) error {
 	if m == nil {
 		return err
 	}
-	if checkBody(b.Record, &m.Address) != nil {
+	if bodies.Verify(b.Record, &m.Address) != nil {
 		return fmt.Errorf("a message body of group %d is %w: it does not match its stored digest", w.amending.group,
 			backup.ErrDamaged)
 	}
 	w.relocation.Put(m, b.Record)
-	if w.relocation.Bytes() >= relocateBytes {
+	if w.relocation.Bytes() >= bodies.RelocateBytes {
 		return w.relocation.Commit()
 	}
 	return nil

@@ -1,4 +1,4 @@
-package node
+package bodies
 
 import (
 	"context"
@@ -29,9 +29,9 @@ func countAdjacentRuns(runs []segmentRun) int {
 
 // hasCaughtUp reports whether the group has applied here what was committed before this node started. Until then, its
 // rows may show messages as live that are done with, and whose bodies were swept.
-func (g *Mail) hasCaughtUp(ctx context.Context) bool {
+func (g *Group) hasCaughtUp(ctx context.Context) bool {
 	if g.commitAtStart.Load() == 0 {
-		ctx, cancel := context.WithTimeout(ctx, g.node.o.RaftTimeout)
+		ctx, cancel := context.WithTimeout(ctx, g.o.RaftTimeout)
 		defer cancel()
 		index, err := g.log.ReadIndex(ctx)
 		if err != nil {
@@ -44,8 +44,8 @@ func (g *Mail) hasCaughtUp(ctx context.Context) bool {
 
 // relocateRuns writes the bodies of live messages in adjacent runs to bodies/, unless they are there already. In
 // unread, it marks the segments with a body that cannot be read.
-func (g *Mail) relocateRuns(ctx context.Context, runs []segmentRun, unread map[uint64]bool) error {
-	relocation := g.node.stores.NewRelocation(g.id)
+func (g *Group) relocateRuns(ctx context.Context, runs []segmentRun, unread map[uint64]bool) error {
+	relocation := g.stores.NewRelocation(g.id)
 	defer relocation.Close()
 	for from, to := runs[0].First, runs[len(runs)-1].Last+1; from < to && ctx.Err() == nil; {
 		live, next, err := g.listNeeded(from, to)
@@ -67,15 +67,15 @@ func (g *Mail) relocateRuns(ctx context.Context, runs []segmentRun, unread map[u
 
 // listLive returns the first batch of live messages whose bodies are in the entries [from, to), and the index at which
 // the next batch begins.
-func (g *Mail) listLive(from, to uint64) (live []storage.Placed, upTo uint64, err error) {
+func (g *Group) listLive(from, to uint64) (live []storage.Placed, upTo uint64, err error) {
 	walk := storage.LiveWalk{From: from, To: to, Limit: relocateMessages}
 	live, err = g.nextLive(&walk)
 	return live, walk.From, err
 }
 
 // nextLive returns the next batch of live messages of a walk, from the group's current rows.
-func (g *Mail) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) {
-	reader, closer, err := g.Messages()
+func (g *Group) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) {
+	reader, closer, err := g.replica.Messages()
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (g *Mail) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) {
 // copyBodies relocates the bodies of messages, which must be in the order of their bodies. It returns the entries with
 // a body that no node can read. A body may be in bodies/ already, after a snapshot, or after a crash that came before
 // its segment was dropped. It then stays as it is, because it may be the only copy on this node.
-func (g *Mail) copyBodies(ctx context.Context, live []storage.Placed, to *storage.Relocation) (
+func (g *Group) copyBodies(ctx context.Context, live []storage.Placed, to *storage.Relocation) (
 	unreadable []uint64, err error) {
 	some := g.hasAnyRelocated(live)
 	for len(live) > 0 && ctx.Err() == nil {
@@ -103,14 +103,14 @@ func (g *Mail) copyBodies(ctx context.Context, live []storage.Placed, to *storag
 				continue
 			}
 			record := sliceBody(part, first, &m.Address)
-			if checkBody(record, &m.Address) != nil {
-				if record, err = g.Body(m.Address); err != nil {
+			if Verify(record, &m.Address) != nil {
+				if record, err = g.Read(m.Address); err != nil {
 					if live, err := g.isLive(m); !live && err == nil {
 						continue // At most a backup needs the body, and it will notice the loss.
 					}
 					unreadable = append(unreadable, m.Index)
 					if g.hasCaughtUp(ctx) {
-						g.node.repeated.Error("cannot delete a journal segment because a message body in it is "+
+						g.o.Repeated.Error("cannot delete a journal segment because a message body in it is "+
 							"unreadable",
 							"group", g.id,
 							"index", m.Index, "term", m.Term, "offset", m.Offset, "length", m.Length, "err", err)
@@ -122,7 +122,7 @@ func (g *Mail) copyBodies(ctx context.Context, live []storage.Placed, to *storag
 			g.relocatedBytes += int64(m.Length)
 		}
 		live = live[n:]
-		if to.Bytes() >= relocateBytes {
+		if to.Bytes() >= RelocateBytes {
 			if err := to.Commit(); err != nil {
 				return nil, err
 			}
@@ -133,14 +133,14 @@ func (g *Mail) copyBodies(ctx context.Context, live []storage.Placed, to *storag
 
 // hasAnyRelocated reports whether any bodies of the entries that messages came in are in bodies/. The journal's copies
 // of these will be dropped, so the copies in bodies/ must then be read from the disk again and not from memory.
-func (g *Mail) hasAnyRelocated(live []storage.Placed) bool {
+func (g *Group) hasAnyRelocated(live []storage.Placed) bool {
 	if len(live) == 0 {
 		return false
 	}
-	some, err := g.node.stores.HasRelocated(g.id, live[0].Index, live[len(live)-1].Index+1)
+	some, err := g.stores.HasRelocated(g.id, live[0].Index, live[len(live)-1].Index+1)
 	some = some || err != nil // on an error, look at each body
 	if some {
-		g.node.stores.ForgetBlocks()
+		g.stores.ForgetBlocks()
 	}
 	return some
 }
@@ -152,7 +152,7 @@ func stretchLength(live []storage.Placed) int {
 	for n := 1; n < len(live); n++ {
 		m, before := &live[n], &live[n-1]
 		if m.Index != first.Index || m.Offset-(before.Offset+before.Length) > relocateGapBytes ||
-			m.Offset+m.Length-first.Offset > relocateBytes {
+			m.Offset+m.Length-first.Offset > RelocateBytes {
 			return n
 		}
 	}
@@ -160,14 +160,14 @@ func stretchLength(live []storage.Placed) int {
 }
 
 // sweepRelocated deletes the bodies in bodies/ that neither a live message nor a running backup needs.
-func (g *Mail) sweepRelocated(ctx context.Context) error {
+func (g *Group) sweepRelocated(ctx context.Context) error {
 	if g.relocatedBytes == 0 {
 		return nil
 	}
-	if err := g.WriteOut(); err != nil {
+	if err := g.replica.WriteOut(); err != nil {
 		return err
 	}
-	left, err := g.node.stores.SweepExcept(ctx, g.id, g.retainPoint)
+	left, err := g.stores.SweepExcept(ctx, g.id, g.retainPoint)
 	if err == nil && ctx.Err() == nil {
 		g.relocatedBytes = left
 	}

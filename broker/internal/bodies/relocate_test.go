@@ -1,4 +1,4 @@
-package node
+package bodies
 
 import (
 	"testing"
@@ -9,7 +9,7 @@ import (
 
 // Segments beyond the journal's size are old. So are those that were begun too long ago, however small the journal is.
 func TestWhichSegmentsAreOld(t *testing.T) {
-	s := &relocator{journalLimit: 25, segmentAge: segmentAge}
+	s := &relocator{journalLimit: 25, Service: New(nil, Options{})}
 	for _, test := range []struct {
 		ages []time.Duration // ages of segments that have 10 bytes each
 		old  int

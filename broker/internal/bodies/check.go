@@ -1,4 +1,4 @@
-package node
+package bodies
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/sys/beat"
+	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -18,23 +19,25 @@ const (
 	// A check works for at most 1/bodyCheckPart of the time. bodyCheckPiece is how long it works before it rests.
 	bodyCheckPart  = 2
 	bodyCheckPiece = 10 * time.Millisecond
+	// catchUpPoll is how often a check looks whether a replica has caught up.
+	catchUpPoll = 20 * time.Millisecond
 	// maxPlaces is how many missing bodies are listed at most.
 	maxPlaces = 1000
 )
 
-// BodyCheck is the result of verifying the message bodies on a node's disk.
-type BodyCheck struct {
-	Kind     string      `json:"kind"` // always "BodyCheck"
-	Node     string      `json:"node"`
-	Seeding  bool        `json:"seeding"`         // the node is still fetching bodies that it knows to be missing
-	Messages int64       `json:"messages,string"` // number of live messages
-	Bytes    int64       `json:"bytes,string"`    // total size of their bodies
-	Missing  int64       `json:"missing,string"`  // number of missing or corrupt bodies
-	Places   []BodyPlace `json:"places"`          // positions of the first 1,000 of those bodies
+// Check is the result of verifying the message bodies on a node's disk.
+type Check struct {
+	Kind     string  `json:"kind"` // always "BodyCheck"
+	Node     string  `json:"node"`
+	Seeding  bool    `json:"seeding"`         // the node is still fetching bodies that it knows to be missing
+	Messages int64   `json:"messages,string"` // number of live messages
+	Bytes    int64   `json:"bytes,string"`    // total size of their bodies
+	Missing  int64   `json:"missing,string"`  // number of missing or corrupt bodies
+	Places   []Place `json:"places"`          // positions of the first 1,000 of those bodies
 }
 
-// BodyPlace is the position of a body in the log. It is the same on every node.
-type BodyPlace struct {
+// Place is the position of a body in the log. It is the same on every node.
+type Place struct {
 	Group  uint16 `json:"group"`
 	Index  uint64 `json:"index,string"`
 	Term   uint64 `json:"term,string"`
@@ -42,63 +45,57 @@ type BodyPlace struct {
 	Length uint32 `json:"length"`
 }
 
-// [Node.CheckBodies] returns ErrStarting if the node has not started yet, and ErrChecking if another check is running.
-var (
-	ErrStarting = errors.New("the node is starting")
-	ErrChecking = errors.New("a check of the message bodies is already running")
-)
+// ErrChecking means that another call of [Service.CheckDisk] is running.
+var ErrChecking = errors.New("a check of the message bodies is already running")
 
-// CheckBodies reads and verifies the bodies of all live messages on this node's disk, using at most half of a CPU core.
+// CheckDisk reads and verifies the bodies of all live messages on this node's disk, using at most half of a CPU core.
 // It ignores copies in memory and on other nodes. It first waits until the node has applied all entries that were
 // committed before the node started.
-func (n *Node) CheckBodies(ctx context.Context) (*BodyCheck, error) {
-	if n.joined.Load() == nil {
-		return nil, ErrStarting
-	}
-	if !n.bodyCheckMu.TryLock() {
+func (s *Service) CheckDisk(ctx context.Context) (*Check, error) {
+	if !s.checkMu.TryLock() {
 		return nil, ErrChecking
 	}
-	defer n.bodyCheckMu.Unlock()
-	if err := n.stores.FlushOne(storage.Bodies); err != nil {
+	defer s.checkMu.Unlock()
+	if err := s.stores.FlushOne(storage.Bodies); err != nil {
 		return nil, err
 	}
-	n.stores.ForgetBlocks()
-	found := &BodyCheck{Kind: "BodyCheck", Node: n.o.Node, Places: []BodyPlace{}}
-	for g := range n.heldReplicas() {
-		found.Seeding = found.Seeding || g.missingBelow.Load() > 0
-		held, release := g.withLifetime(ctx)
+	s.stores.ForgetBlocks()
+	found := &Check{Kind: "BodyCheck", Node: s.o.Self, Places: []Place{}}
+	for g := range s.node.Groups() {
+		found.Seeding = found.Seeding || g.MayLackBodies()
+		held, release := g.replica.WithLifetime(ctx)
 		err := g.checkBodies(held, found)
 		release()
-		if err != nil && g.life.Err() != nil && n.checkNotStopping(ctx) == nil {
+		if err != nil && g.replica.IsStopping() && s.checkNotStopping(ctx) == nil {
 			// The group is leaving this node, or is being copied again.
-			found.Seeding = found.Seeding || n.Placement(g.id).Has(n.o.Node)
+			found.Seeding = found.Seeding || s.node.Layout().Groups[g.id].Has(s.o.Self)
 		} else if err != nil {
 			return nil, err
 		}
 	}
 	if found.Missing > 0 {
-		n.log.Warn("message bodies are missing on this node's disk; fetching them from other nodes",
+		s.o.Log.Warn("message bodies are missing on this node's disk; fetching them from other nodes",
 			"bodies", found.Missing, "of", found.Messages)
 	}
 	return found, nil
 }
 
 // checkNotStopping returns an error if the node is shutting down or ctx has ended.
-func (n *Node) checkNotStopping(ctx context.Context) error {
-	if n.stopping.Load() {
-		return ErrStopping
+func (s *Service) checkNotStopping(ctx context.Context) error {
+	if s.node.Stopping() {
+		return raftlog.ErrShutdown
 	}
 	return context.Cause(ctx)
 }
 
 // checkBodies verifies the body of every live message of the group on this node's disk, and adds the counts to found.
 // It first waits until the replica has caught up.
-func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
+func (g *Group) checkBodies(ctx context.Context, found *Check) error {
 	for !g.hasCaughtUp(ctx) {
-		if err := g.node.checkNotStopping(ctx); err != nil {
+		if err := g.service.checkNotStopping(ctx); err != nil {
 			return err
 		}
-		beat.Sleep(ctx, fastPoll)
+		beat.Sleep(ctx, catchUpPoll)
 	}
 	pace := background.NewPace(bodyCheckPart)
 	for from := uint64(0); from < math.MaxUint64; {
@@ -120,7 +117,7 @@ func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
 			if pace.Elapsed() > bodyCheckPiece {
 				pace.Rest(ctx)
 			}
-			if err := g.node.checkNotStopping(ctx); err != nil {
+			if err := g.service.checkNotStopping(ctx); err != nil {
 				return err
 			}
 		}
@@ -134,13 +131,13 @@ func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
 
 // recordAbsentBodies adds missing bodies to the result of a check, except those whose messages are no longer live. It
 // also queues them to be fetched from other nodes.
-func (g *Mail) recordAbsentBodies(absent []storage.Placed, found *BodyCheck) error {
+func (g *Group) recordAbsentBodies(absent []storage.Placed, found *Check) error {
 	if len(absent) == 0 {
 		return nil
 	}
-	place := func(m *storage.Placed) BodyPlace { return BodyPlace{g.id, m.Index, m.Term, m.Offset, m.Length} }
-	left := map[BodyPlace]bool{}
-	reader, closer, err := g.Messages()
+	place := func(m *storage.Placed) Place { return Place{g.id, m.Index, m.Term, m.Offset, m.Length} }
+	left := map[Place]bool{}
+	reader, closer, err := g.replica.Messages()
 	if err != nil {
 		return err
 	}

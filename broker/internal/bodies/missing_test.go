@@ -1,6 +1,10 @@
-package node
+package bodies
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/sealmq/sealmq/broker/internal/membership"
+)
 
 func TestOthersGoFirst(t *testing.T) {
 	// Members in their order: whole, lacking bodies, full, away, and this node.
@@ -8,11 +12,12 @@ func TestOthersGoFirst(t *testing.T) {
 		"w*l": false, "wl*": true, "ww*": false, "wa*": false, "wf*": false, "*wl": false,
 		"wl*ll": false, "wll*l": true, "wwll*": true, "wal*l": false, "wall*": true, "wwlw*": false,
 	} {
-		var all []MemberStatus
+		var all []membership.MemberStatus
 		for _, c := range members {
-			m := MemberStatus{Member: Member{Node: string(c)}, Reachable: c != 'a', Full: c == 'f'}
+			m := membership.MemberStatus{Reachable: c != 'a', Full: c == 'f'}
+			m.Node = string(c)
 			if c != 'w' {
-				m.Lacks = LacksBodies
+				m.Lacks = membership.LacksBodies
 			}
 			all = append(all, m)
 		}

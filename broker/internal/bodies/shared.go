@@ -1,4 +1,4 @@
-package node
+package bodies
 
 import (
 	"slices"
@@ -9,13 +9,13 @@ import (
 )
 
 // readJoinedBody returns the body record of a message with a shared body: its own part, and the shared one behind it.
-func (g *Mail) readJoinedBody(a *storage.Address) ([]byte, error) {
+func (g *Group) readJoinedBody(a *storage.Address) ([]byte, error) {
 	ownAt, sharedAt := a.Parts()
-	own, err := g.Body(ownAt)
+	own, err := g.Read(ownAt)
 	if err != nil {
 		return nil, err
 	}
-	shared, err := g.Body(sharedAt)
+	shared, err := g.Read(sharedAt)
 	if err != nil {
 		return nil, err
 	}
@@ -35,27 +35,27 @@ type sharedWeight struct {
 	next   time.Time
 }
 
-// liveBytes returns the size of the group's live bodies. A shared body counts once, and may still count until the next
+// LiveBytes returns the size of the group's live bodies. A shared body counts once, and may still count until the next
 // measurement. The relocator looks for space when this figure falls, so it must not fall early.
-func (g *Mail) liveBytes() uint64 {
+func (g *Group) LiveBytes() uint64 {
 	weight := g.shared.Load()
-	now := g.machine.SharedBytes()
+	now := g.replica.SharedBytes()
 	shared := now.Named
 	if weight != nil {
 		shared = min(shared, weight.bytes+now.Stored-weight.before.Stored)
 	}
-	return g.machine.LiveBytes() + shared
+	return g.replica.LiveBytes() + shared
 }
 
 // measureSharedBodies updates the size of the live shared bodies, if it may have changed and the last measurement is
 // old enough.
-func (g *Mail) measureSharedBodies() error {
-	began, weight := time.Now(), sharedWeight{before: g.machine.SharedBytes()}
+func (g *Group) measureSharedBodies() error {
+	began, weight := time.Now(), sharedWeight{before: g.replica.SharedBytes()}
 	if last := g.shared.Load(); last != nil && (last.before == weight.before || began.Before(last.next)) {
 		return nil
 	}
 	if weight.before.Named > 0 {
-		rows, closer, err := g.Messages()
+		rows, closer, err := g.replica.Messages()
 		if err != nil {
 			return err
 		}

@@ -1,4 +1,4 @@
-package node
+package bodies
 
 import "github.com/sealmq/sealmq/storage"
 
@@ -9,16 +9,16 @@ import "github.com/sealmq/sealmq/storage"
 
 // heldPoint returns the rows whose live bodies must stay for a backup, or nil. A nearly full disk keeps none, because
 // consuming messages must make room there.
-func (g *Mail) heldPoint() *storage.Hold {
-	if g.node.space.isFull(g.node.o.Node) {
+func (g *Group) heldPoint() *storage.Hold {
+	if g.node.DiskFull() {
 		return nil
 	}
-	return g.node.backups.HeldPoint(g.id, g.rules)
+	return g.replica.HeldPoint()
 }
 
 // retainPoint is heldPoint for a caller that keeps bodies because of the result. The caller must already have its
 // snapshot of the present rows: a point that comes later then has no older live body that the snapshot lacks.
-func (g *Mail) retainPoint() *storage.Hold {
+func (g *Group) retainPoint() *storage.Hold {
 	held := g.heldPoint()
 	if g.retainedPoint == nil {
 		g.retainedPoint = held
@@ -28,8 +28,8 @@ func (g *Mail) retainPoint() *storage.Hold {
 
 // withNeededRows calls read with the rows that decide which bodies of the entries in [from, end) must stay. These are
 // the rows at a running backup's point for the entries up to it, and the current rows otherwise. end is at most to.
-func (g *Mail) withNeededRows(from, to uint64, read func(rows storage.Reader, end uint64) error) error {
-	present, closer, err := g.Messages()
+func (g *Group) withNeededRows(from, to uint64, read func(rows storage.Reader, end uint64) error) error {
+	present, closer, err := g.replica.Messages()
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (g *Mail) withNeededRows(from, to uint64, read func(rows storage.Reader, en
 }
 
 // eachNeeded is [storage.Reader.EachLive] for the bodies that must stay.
-func (g *Mail) eachNeeded(from, to uint64, fn func(*storage.Placed)) (err error) {
+func (g *Group) eachNeeded(from, to uint64, fn func(*storage.Placed)) (err error) {
 	for from < to && err == nil {
 		err = g.withNeededRows(from, to, func(rows storage.Reader, end uint64) error {
 			first := from
@@ -56,7 +56,7 @@ func (g *Mail) eachNeeded(from, to uint64, fn func(*storage.Placed)) (err error)
 }
 
 // listNeeded is [storage.Reader.Live] for the bodies that must stay.
-func (g *Mail) listNeeded(from, to uint64) (needed []storage.Placed, upTo uint64, err error) {
+func (g *Group) listNeeded(from, to uint64) (needed []storage.Placed, upTo uint64, err error) {
 	err = g.withNeededRows(from, to, func(rows storage.Reader, end uint64) (err error) {
 		needed, upTo, err = rows.Live(from, end, relocateMessages)
 		return err
@@ -67,7 +67,7 @@ func (g *Mail) listNeeded(from, to uint64) (needed []storage.Placed, upTo uint64
 // forgetReleasedPoints makes the relocator look again at the bodies that it has kept for a backup that no longer holds
 // them.
 func (s *relocator) forgetReleasedPoints() {
-	for g := range s.node.heldReplicas() {
+	for g := range s.node.Groups() {
 		if g.retainedPoint != nil && g.retainedPoint != g.heldPoint() {
 			g.retainedPoint = nil
 			s.deadBytes = 0

@@ -1,18 +1,13 @@
-package node
+package bodies
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"sort"
-	"sync"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -34,8 +29,8 @@ const (
 	relocateShare = 16
 	// relocateMessages bounds how many messages are looked up at once.
 	relocateMessages = 64 << 10
-	// relocateBytes is how much is written at once. The more that is, the longer sends have to wait for the disk.
-	relocateBytes = 256 << 10
+	// RelocateBytes is how much is written at once. The more that is, the longer sends have to wait for the disk.
+	RelocateBytes = 256 << 10
 	// relocateGapBytes is the largest gap between two bodies of an entry that are read together. It is about a chunk of
 	// the journal.
 	relocateGapBytes = 32 << 10
@@ -57,8 +52,7 @@ const (
 
 // relocator keeps the journal and the relocated bodies within their sizes.
 type relocator struct {
-	node          *Node
-	segmentAge    time.Duration
+	*Service
 	placerChanges uint64 // of the placer, when the kept segments were weighed
 	outdated      uint64 // segments up to this one have a data key that is to be retired
 	// journalLimit is how much of the journal does not count as old. It is less than usual while the disk is nearly
@@ -85,45 +79,24 @@ const (
 	unneeded              // nothing needs it, but there was no disk space to record that it goes
 )
 
-// newRelocator returns the relocator of a node, without starting it.
-func newRelocator(n *Node) relocator {
-	return relocator{node: n, segmentAge: cmp.Or(n.o.Testing.SegmentAge, segmentAge)}
-}
-
-// run reclaims the journal's space and fetches missing bodies, about once a second, until ctx ends.
-func (s *relocator) run(ctx context.Context) {
-	for began := time.Now(); ctx.Err() == nil; {
-		// After a long round, the next one is overdue and begins at once.
-		if time.Since(began) < relocateInterval && background.NextBeat(ctx, relocateInterval) != nil {
-			return
-		}
-		began = time.Now()
-		err := s.reclaimSpace(ctx)
-		for g := range s.node.heldReplicas() {
-			if err == nil && ctx.Err() == nil {
-				err = g.fetchMissingRound(ctx)
-			}
-		}
-		if err != nil && ctx.Err() == nil {
-			s.node.fatal(fmt.Errorf("relocating bodies: %w", err))
-			return
-		}
-	}
-}
-
-// reclaimSpace keeps the journal within its limit, and shrinks it further on an idle node. No replica can stop
+// ReclaimSpace keeps the journal within its limit, and shrinks it further on an idle node. No replica can stop
 // meanwhile, because its bodies would count as dead although it may be started again.
-func (s *relocator) reclaimSpace(ctx context.Context) error {
-	release, err := s.node.membership.Placer.LockReplicas(ctx)
+func (s *Service) ReclaimSpace(ctx context.Context) error {
+	release, err := s.o.Placer.LockReplicas(ctx)
 	if err != nil {
 		return nil
 	}
 	defer release()
-	if changes := s.node.membership.Placer.Changes(); changes != s.placerChanges {
+	return s.relocator.runRound(ctx)
+}
+
+// runRound does the work of [Service.ReclaimSpace]. The caller keeps all replicas from stopping.
+func (s *relocator) runRound(ctx context.Context) error {
+	if changes := s.o.Placer.Changes(); changes != s.placerChanges {
 		s.placerChanges, s.kept, s.keptBytes, s.wasteBytes = changes, nil, 0, 0
 	}
 	s.forgetReleasedPoints()
-	if err := s.enforceJournalLimit(ctx); err != nil || !s.node.idle.Load() {
+	if err := s.enforceJournalLimit(ctx); err != nil || !s.node.Idle() {
 		return err
 	}
 	return s.shrinkIdleJournal(ctx)
@@ -132,24 +105,24 @@ func (s *relocator) reclaimSpace(ctx context.Context) error {
 // enforceJournalLimit compacts the logs past the old segments, relocates the live bodies of sparse segments, drops
 // those segments, and deletes dead relocated bodies. It does nothing until enough has accumulated.
 func (s *relocator) enforceJournalLimit(ctx context.Context) error {
-	for g := range s.node.heldReplicas() {
+	for g := range s.node.Groups() {
 		if err := g.measureSharedBodies(); err != nil {
 			return err
 		}
 	}
-	s.journalLimit = s.node.journalLimit
-	if s.node.space.isFull(s.node.o.Node) {
-		s.journalLimit = LeastSegments * s.node.o.JournalSegmentBytes // so that dead segments are dropped soon
+	s.journalLimit = s.maxJournalBytes
+	if s.node.DiskFull() {
+		s.journalLimit = LeastSegments * s.o.SegmentBytes // so that dead segments are dropped soon
 	}
-	s.outdated = s.node.keys.outdatedSegment.Load()
-	stats := s.node.journal.Stats()
+	s.outdated = s.node.OutdatedSegment()
+	stats := s.journal.Stats()
 	fresh := stats.Bytes - s.keptBytes - s.journalLimit // in old segments that were not weighed yet
 	dead := s.excessBytes()
 	s.deadBytes = min(s.deadBytes, dead)
 	step := s.journalLimit / relocateShare
 	stale := dead > s.deadBytes+step
-	aged := !stats.Oldest.IsZero() && time.Since(stats.Oldest) > s.segmentAge &&
-		time.Since(s.agedAt) > s.segmentAge/agedShare
+	aged := !stats.Oldest.IsZero() && time.Since(stats.Oldest) > s.o.SegmentAge &&
+		time.Since(s.agedAt) > s.o.SegmentAge/agedShare
 	if aged {
 		s.agedAt = time.Now()
 	}
@@ -163,14 +136,14 @@ func (s *relocator) enforceJournalLimit(ctx context.Context) error {
 	maps.DeleteFunc(s.kept, func(_ uint64, v keepReason) bool {
 		return v == halfLive && stale || v == unreadable && retry
 	})
-	if err := s.compactLogs(ctx, s.oldSegments(s.node.journal.Closed())); err != nil || ctx.Err() != nil {
+	if err := s.compactLogs(ctx, s.oldSegments(s.journal.Closed())); err != nil || ctx.Err() != nil {
 		return err
 	}
-	free := s.unreferencedSegments(s.oldSegments(s.node.journal.Closed()))
+	free := s.unreferencedSegments(s.oldSegments(s.journal.Closed()))
 	if err := s.relocateAndDrop(ctx, free); err != nil || !stale {
 		return err
 	}
-	for g := range s.node.heldReplicas() {
+	for g := range s.node.Groups() {
 		if err := g.sweepRelocated(ctx); err != nil {
 			return err
 		}
@@ -183,8 +156,8 @@ func (s *relocator) enforceJournalLimit(ctx context.Context) error {
 // size is allowed on top.
 func (s *relocator) excessBytes() int64 {
 	kept, live := s.keptBytes, int64(0)
-	for g := range s.node.heldReplicas() {
-		kept, live = kept+g.relocatedBytes, live+int64(g.liveBytes())
+	for g := range s.node.Groups() {
+		kept, live = kept+g.relocatedBytes, live+int64(g.LiveBytes())
 	}
 	return max(kept-kept/8-2*live, 0)
 }
@@ -202,7 +175,7 @@ func (s *relocator) oldSegments(closed []journal.Segment) []journal.Segment {
 // isTooOld reports whether a segment must be dropped however much of it is live, because of its age or because its data
 // key is to be retired.
 func (s *relocator) isTooOld(segment *journal.Segment) bool {
-	return s.outdated > 0 && segment.Number <= s.outdated || time.Since(segment.Made) > s.segmentAge
+	return s.outdated > 0 && segment.Number <= s.outdated || time.Since(segment.Made) > s.o.SegmentAge
 }
 
 // relocateAndDrop drops those segments of which less than half is live, or that are too old, after relocating their
@@ -245,7 +218,7 @@ func (s *relocator) relocateAndDrop(ctx context.Context, free []journal.Segment)
 		return err
 	}
 	for len(sparse) > 0 && ctx.Err() == nil {
-		n := countFitting(sparse, s.node.space.ownDisk().Free/4)
+		n := countFitting(sparse, s.node.FreeBytes()/4)
 		if n == 0 {
 			return nil // there is no space to relocate them; the next look finds them again
 		}
@@ -294,7 +267,7 @@ func (s *relocator) dropSegments(segments []journal.Segment, keep func(*journal.
 	for i := range segments {
 		numbers[i] = segments[i].Number
 	}
-	err := s.node.journal.Drop(numbers...)
+	err := s.journal.Drop(numbers...)
 	if !errors.Is(err, journal.ErrNoSpace) {
 		return err
 	}
@@ -302,123 +275,6 @@ func (s *relocator) dropSegments(segments []journal.Segment, keep func(*journal.
 		keep(&segments[i], unneeded)
 	}
 	return nil
-}
-
-// compactLogs removes the entries in old segments from the logs of all groups, as far as no node needs them. It warns
-// if a lagging node prevents that.
-func (s *relocator) compactLogs(ctx context.Context, old []journal.Segment) error {
-	lacking, err := s.compactLogsFor(ctx, old, s.retentionRule(old))
-	if lacking != "" && ctx.Err() == nil && time.Since(s.warnedAt) > warnEvery {
-		s.warnedAt = time.Now()
-		s.node.log.Warn("journal exceeds its size limit because it retains entries for a lagging node", "node", lacking)
-	}
-	return err
-}
-
-// compactLogsFor is compactLogs for the nodes that waitFor names. It returns one that lacks entries of the segments, if
-// there is any.
-func (s *relocator) compactLogsFor(
-	ctx context.Context, old []journal.Segment, waitFor func(node string) bool,
-) (lacking string, err error) {
-	last := map[uint16]uint64{}
-	for i := range old {
-		for _, r := range old[i].Runs {
-			last[r.Group] = r.Last
-		}
-	}
-	if err := s.flushThrough(ctx, last); err != nil {
-		return "", err
-	}
-	var all sync.WaitGroup
-	var mu sync.Mutex
-	for g := range s.node.heldGroups() {
-		if last[g.id] == 0 || last[g.id] < s.node.journal.Group(g.id).FirstIndex() {
-			continue
-		}
-		all.Go(func() {
-			needed, node := g.log.Needed(ctx, waitFor)
-			if needed < last[g.id] && node != s.node.o.Node {
-				mu.Lock()
-				lacking = node
-				mu.Unlock()
-			}
-			if err := g.compactLog(min(needed, last[g.id]+1)); err != nil {
-				s.node.repeated.Error("log compaction failed", "group", g.id, "err", err)
-			}
-		})
-	}
-	all.Wait()
-	return lacking, nil
-}
-
-// retentionRule returns a function that says for which nodes entries are kept. For a node that is away, they are kept
-// for journal.grace, unless the disk is nearly full, or the old segments that logs still need are larger than the
-// journal's size. For a node that is not away, they are kept unless both are true. A node that lacks entries that were
-// cut needs a snapshot. A node whose disk hangs counts as away.
-func (s *relocator) retentionRule(old []journal.Segment) func(node string) bool {
-	held, first := int64(0), s.firstIndexes()
-	for i := range old {
-		if isReferenced(&old[i], first) {
-			held += old[i].Bytes
-		}
-	}
-	much, full := held > s.node.journalLimit, s.node.space.isFull(s.node.o.Node)
-	return func(node string) bool {
-		heard := s.node.lastHealthyAt(node)
-		if heard.Before(s.node.opened) {
-			heard = s.node.opened
-		}
-		away := time.Since(heard)
-		return away < missedAfter && !(full && much) || away < s.node.o.JournalGrace && !full && !much
-	}
-}
-
-// flushThrough flushes the stores if they do not durably have everything from the entries up to last. Otherwise a
-// restart would have to replay some of these entries, and they could not be cut.
-func (s *relocator) flushThrough(ctx context.Context, last map[uint16]uint64) error {
-	for g := range s.node.heldGroups() {
-		durable, err := s.node.stores.DurableApplied(g.id)
-		if err != nil {
-			return err
-		}
-		if last[g.id] > 0 && durable.Index <= last[g.id] && durable.Index < g.rules.Applied().Index {
-			return s.node.flushStores(ctx)
-		}
-	}
-	return nil
-}
-
-// unreferencedSegments returns the segments that no log has entries in. If there are others, the journal writes the
-// last entries of idle groups again into a newer segment, so that these groups soon need no old one.
-func (s *relocator) unreferencedSegments(old []journal.Segment) (free []journal.Segment) {
-	first := s.firstIndexes()
-	for i := range old {
-		if !isReferenced(&old[i], first) {
-			free = append(free, old[i])
-		}
-	}
-	if len(free) < len(old) {
-		s.node.journal.Unpin()
-	}
-	return free
-}
-
-// firstIndexes returns where the logs of the groups begin.
-func (s *relocator) firstIndexes() map[uint16]uint64 {
-	first := map[uint16]uint64{}
-	for id := range uint16(s.node.o.Groups + 1) {
-		log := s.node.journal.Group(id)
-		first[id], _ = log.Base()
-		if s.node.stores.Absent(id) && log.LastIndex() == 0 {
-			first[id] = math.MaxUint64
-		}
-	}
-	return first
-}
-
-// isReferenced reports whether any log still has entries in a segment, given the index at which each log begins.
-func isReferenced(segment *journal.Segment, first map[uint16]uint64) bool {
-	return slices.ContainsFunc(segment.Runs, func(r journal.Run) bool { return r.Last >= first[r.Group] })
 }
 
 // measureLiveBytes returns how many live bytes are in each segment.
@@ -434,9 +290,9 @@ func (s *relocator) measureLiveBytes(segments []journal.Segment) (live []int64, 
 			parts[r.Group] = append(parts[r.Group], part{r, i})
 		}
 	}
-	for g := range s.node.heldReplicas() {
+	for g := range s.node.Groups() {
 		of := parts[g.id]
-		if len(of) == 0 || g.machine.LiveBytes() == 0 && g.heldPoint() == nil {
+		if len(of) == 0 || g.replica.LiveBytes() == 0 && g.heldPoint() == nil {
 			continue
 		}
 		err := g.eachNeeded(of[0].First, of[len(of)-1].Last+1, func(m *storage.Placed) {
@@ -457,7 +313,7 @@ func (s *relocator) measureLiveBytes(segments []journal.Segment) (live []int64, 
 func (s *relocator) relocateSegments(ctx context.Context, segments []journal.Segment) (
 	unread map[uint64]bool, err error) {
 	unread = map[uint64]bool{}
-	for g := range s.node.heldReplicas() {
+	for g := range s.node.Groups() {
 		var runs []segmentRun
 		for _, segment := range segments {
 			for _, r := range segment.Runs {
@@ -474,5 +330,5 @@ func (s *relocator) relocateSegments(ctx context.Context, segments []journal.Seg
 			runs = runs[n:]
 		}
 	}
-	return unread, s.node.stores.FlushOne(storage.Bodies)
+	return unread, s.stores.FlushOne(storage.Bodies)
 }

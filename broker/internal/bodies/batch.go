@@ -1,4 +1,4 @@
-package node
+package bodies
 
 import (
 	"context"
@@ -31,7 +31,7 @@ func splitIntoBatches(gaps []gap, n int) (all [][]gap) {
 
 // fetchBatch fetches the bytes of each gap from other nodes and sends them to the gap's channel, or nil if that fails.
 // It first asks one voter for the whole batch, and then all holders for each gap that remains.
-func (g *Mail) fetchBatch(ctx context.Context, batch []gap) {
+func (g *Group) fetchBatch(ctx context.Context, batch []gap) {
 	var parts []byte
 	if len(batch) > 1 {
 		parts = g.requestParts(ctx, batch)
@@ -52,31 +52,31 @@ func (g *Mail) fetchBatch(ctx context.Context, batch []gap) {
 }
 
 // requestParts returns the unchecked parts that one voter gives. The leader has the most to do, so it is asked last.
-func (g *Mail) requestParts(ctx context.Context, batch []gap) []byte {
+func (g *Group) requestParts(ctx context.Context, batch []gap) []byte {
 	call := &peerrpc.EntryParts{Group: g.id}
 	for _, gap := range batch {
 		first, size := stretchExtent(gap.absent)
 		part := peerrpc.EntryPart{Index: first.Index, Term: first.Term, Offset: first.Offset, Size: uint32(size)}
 		call.Parts = append(call.Parts, part)
 	}
-	voters, _ := g.configuredNodes()
-	if i := slices.Index(voters, g.Leader()); i >= 0 {
+	voters := g.replica.Voters()
+	if i := slices.Index(voters, g.replica.Leader()); i >= 0 {
 		voters[i], voters[len(voters)-1] = voters[len(voters)-1], voters[i]
 	}
 	for _, node := range voters {
-		if node == g.node.o.Node || !g.node.host.Reachable(node) {
+		if node == g.o.Self || !g.o.Peers.Reachable(node) {
 			continue
 		}
-		if g.node.rpc.Call(ctx, node, call) == nil && len(call.Reply) > 0 {
+		if g.o.Peers.Call(ctx, node, call) == nil && len(call.Reply) > 0 {
 			return call.Reply
 		}
 	}
 	return nil
 }
 
-// handleEntryParts answers another node's request for the bodies in several log entries.
-func (n *Node) handleEntryParts(_ string, call *peerrpc.EntryParts) error {
-	return answerParts(call, n.o.RaftTimeout/2, n.readEntryPart)
+// HandleEntryParts answers another node's request for the bodies in several log entries.
+func (s *Service) HandleEntryParts(_ string, call *peerrpc.EntryParts) error {
+	return answerParts(call, s.o.RaftTimeout/2, s.ReadEntryPart)
 }
 
 // answerParts fills in the reply. It stops at the first part that read lacks, or after the time limit, so that a slow

@@ -1,4 +1,4 @@
-package node
+package bodies
 
 import (
 	"context"
@@ -10,14 +10,12 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// A body has the same address on all nodes: the index and term of its entry, and its place in the entry. The body is in
-// the journal or, if it was relocated, in bodies/. The message's row has a digest that tells the right body from any
-// other. So a node can take a body that is damaged here from another node, and after a snapshot it takes all those that
-// it lacks.
+// ErrBody means that a body does not match the digest that was stored with it.
+var ErrBody = errors.New("the message body does not match its stored digest")
 
-// Body returns the body record of a message from memory, from the local disk or from another node. The caller must not
+// Read returns the body record of a message from memory, from the local disk or from another node. The caller must not
 // modify it.
-func (g *Mail) Body(a storage.Address) ([]byte, error) {
+func (g *Group) Read(a storage.Address) ([]byte, error) {
 	if a.Shared.Length > 0 {
 		return g.readJoinedBody(&a)
 	}
@@ -30,7 +28,7 @@ func (g *Mail) Body(a storage.Address) ([]byte, error) {
 
 // fetchUnreadableBody fetches a body from another node after the local read has failed with err. It logs a warning,
 // unless the body is known to be missing since a snapshot.
-func (g *Mail) fetchUnreadableBody(a storage.Address, err error) ([]byte, error) {
+func (g *Group) fetchUnreadableBody(a storage.Address, err error) ([]byte, error) {
 	fetched, elsewhere := g.fetchBody(&a)
 	if elsewhere != nil {
 		return nil, errors.Join(err, elsewhere)
@@ -38,14 +36,14 @@ func (g *Mail) fetchUnreadableBody(a storage.Address, err error) ([]byte, error)
 	if a.Index < g.missingBelow.Load() {
 		return fetched, nil // known to be missing since a snapshot, so this is no damage
 	}
-	g.node.repeated.Warn("message body is missing or damaged on this node and was fetched from another node",
+	g.o.Repeated.Warn("message body is missing or damaged on this node and was fetched from another node",
 		"group", g.id,
 		"index", a.Index, "term", a.Term, "offset", a.Offset, "length", a.Length, "err", err)
 	return fetched, nil
 }
 
 // readLocalBody returns a body from the log or, if it was relocated, from bodies/.
-func (g *Mail) readLocalBody(a *storage.Address) ([]byte, error) {
+func (g *Group) readLocalBody(a *storage.Address) ([]byte, error) {
 	record, err := g.readBodyFromLog(a)
 	if err == nil {
 		return record, nil
@@ -58,32 +56,32 @@ func (g *Mail) readLocalBody(a *storage.Address) ([]byte, error) {
 }
 
 // readRelocatedBody reads a body from bodies/, and verifies its digest.
-func (g *Mail) readRelocatedBody(a *storage.Address) ([]byte, error) {
-	record, err := g.node.stores.Body(g.id, a)
+func (g *Group) readRelocatedBody(a *storage.Address) ([]byte, error) {
+	record, err := g.stores.Body(g.id, a)
 	if err == nil {
-		err = checkBody(record, a)
+		err = Verify(record, a)
 	}
 	return record, err
 }
 
 // isRelocated reports whether bodies/ has an intact copy of a body.
-func (g *Mail) isRelocated(a *storage.Address) bool {
+func (g *Group) isRelocated(a *storage.Address) bool {
 	_, err := g.readRelocatedBody(a)
 	return err == nil
 }
 
 // readBodyFromLog returns a body from the entry cache or the journal.
-func (g *Mail) readBodyFromLog(a *storage.Address) ([]byte, error) {
+func (g *Group) readBodyFromLog(a *storage.Address) ([]byte, error) {
 	record, err := g.log.Body(a.Index, a.Term, int(a.Offset), int(a.Length))
 	prefetch.Start(record)
 	if err != nil {
 		return nil, err
 	}
-	return record, checkBody(record, a)
+	return record, Verify(record, a)
 }
 
-// checkBody checks that a body record is the one that was stored at an address.
-func checkBody(record []byte, a *storage.Address) error {
+// Verify checks that a body record is the one that was stored at an address.
+func Verify(record []byte, a *storage.Address) error {
 	if len(record) == 0 || !a.Matches(machine.StoredDigest(record)) {
 		return ErrBody
 	}
@@ -91,39 +89,39 @@ func checkBody(record []byte, a *storage.Address) error {
 }
 
 // fetchBody asks the other nodes for the body record of a message.
-func (g *Mail) fetchBody(a *storage.Address) ([]byte, error) {
-	return g.fetchPart(a, int(a.Length), func(record []byte) bool { return checkBody(record, a) == nil })
+func (g *Group) fetchBody(a *storage.Address) ([]byte, error) {
+	return g.fetchPart(a, int(a.Length), func(record []byte) bool { return Verify(record, a) == nil })
 }
 
 // fetchPart asks the other nodes for size bytes of a log entry, beginning at an address, and returns a reply that good
 // accepts. It waits for at most one Raft timeout.
-func (g *Mail) fetchPart(from *storage.Address, size int, good func([]byte) bool) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), g.node.o.RaftTimeout)
+func (g *Group) fetchPart(from *storage.Address, size int, good func([]byte) bool) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), g.o.RaftTimeout)
 	defer cancel()
 	if g.losesBody(from.Index) {
 		return nil, raftlog.ErrNotFound
 	}
-	return g.log.Fetch(ctx, from.Index, from.Term, int(from.Offset), size, good)
+	return g.replica.Fetch(ctx, from.Index, from.Term, int(from.Offset), size, good)
 }
 
 // losesBody reports whether a test simulates that no other node has the bodies of an entry.
-func (g *Mail) losesBody(index uint64) bool {
-	loses := g.node.o.Testing.LosesBody
+func (g *Group) losesBody(index uint64) bool {
+	loses := g.o.LosesBody
 	return loses != nil && loses(index)
 }
 
-// readEntryPart returns a part of an entry that another node asks for. If the entry is no longer in the journal, the
+// ReadEntryPart returns a part of an entry that another node asks for. If the entry is no longer in the journal, the
 // part has the relocated bodies in their places and zeros between them. Other nodes may ask before this one has
 // started.
-func (n *Node) readEntryPart(group uint16, index, term uint64, off, size int) ([]byte, error) {
-	g, unpin := n.pinMail(group)
+func (s *Service) ReadEntryPart(group uint16, index, term uint64, off, size int) ([]byte, error) {
+	g, unpin := s.node.PinGroup(group)
 	defer unpin()
 	if g == nil {
 		return nil, raftlog.ErrNotFound
 	}
 	part, err := g.log.Body(index, term, off, size)
 	if err != nil {
-		return n.stores.RelocatedPart(group, index, term, off, size)
+		return s.stores.RelocatedPart(group, index, term, off, size)
 	}
 	return part, nil
 }

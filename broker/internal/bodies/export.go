@@ -1,4 +1,4 @@
-package node
+package bodies
 
 import (
 	"cmp"
@@ -10,10 +10,19 @@ import (
 
 // bodyExport reads bodies for a backup, wherever they are.
 type bodyExport struct {
-	group   *Mail
+	group   *Group
 	point   *storage.Hold
 	add     func(backup.Body) error
 	hasGaps bool // a body that was live at the point may have been left out
+}
+
+// Export calls add with the bodies of the entries in [from, to) that were live at a backup's point. If whole is false,
+// it may have left out some whose messages are no longer live.
+func (g *Group) Export(ctx context.Context, point *storage.Hold, from, to uint64, add func(backup.Body) error,
+) (whole bool, err error) {
+	export := bodyExport{group: g, point: point, add: add}
+	err = export.addEntries(ctx, from, to)
+	return !export.hasGaps, err
 }
 
 // addEntries adds the bodies of the entries in [from, to) that were live at the point. A body that no node can read
@@ -53,14 +62,14 @@ func (e *bodyExport) addStretch(ctx context.Context, live []storage.Placed) erro
 	first, size := stretchExtent(live)
 	part, err := g.log.Body(first.Index, first.Term, int(first.Offset), size)
 	if err != nil {
-		part, _ = g.node.stores.RelocatedPart(g.id, first.Index, first.Term, int(first.Offset), size)
+		part, _ = g.stores.RelocatedPart(g.id, first.Index, first.Term, int(first.Offset), size)
 	} else {
-		g.node.journal.Group(g.id).Uncache(first.Index)
+		g.service.journal.Group(g.id).Uncache(first.Index)
 	}
 	for i := range live {
 		m := &live[i]
 		record, wanted := sliceBody(part, first, &m.Address), true
-		if checkBody(record, &m.Address) != nil {
+		if Verify(record, &m.Address) != nil {
 			record, wanted, err = e.searchBody(m)
 			if err != nil || ctx.Err() != nil {
 				return cmp.Or(err, context.Cause(ctx))
@@ -88,21 +97,21 @@ func (e *bodyExport) searchBody(m *storage.Placed) (record []byte, wanted bool, 
 			return nil, false, err
 		}
 	}
-	record, unreadable := g.Body(m.Address)
+	record, unreadable := g.Read(m.Address)
 	if unreadable == nil {
 		return record, true, nil
 	}
 	live, err := g.isLive(m)
 	if live {
-		g.node.repeated.Error("backup omits a message body that no node can read", "group", g.id, "index", m.Index,
+		g.o.Repeated.Error("backup omits a message body that no node can read", "group", g.id, "index", m.Index,
 			"offset", m.Offset, "err", unreadable)
 	}
 	return nil, live, err
 }
 
 // isLive reports whether the group's current rows still have a message.
-func (g *Mail) isLive(m *storage.Placed) (bool, error) {
-	rows, closer, err := g.Messages()
+func (g *Group) isLive(m *storage.Placed) (bool, error) {
+	rows, closer, err := g.replica.Messages()
 	if err != nil {
 		return false, err
 	}

@@ -1,4 +1,4 @@
-package node
+package bodies
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
@@ -72,7 +73,7 @@ func (s *suspectEntries) take() (all storage.Missing) {
 
 // fetchMissingRound fetches missing bodies from other nodes for a limited time, and saves the progress. Successive
 // calls make one pass through all live messages whose bodies may be missing.
-func (g *Mail) fetchMissingRound(ctx context.Context) error {
+func (g *Group) fetchMissingRound(ctx context.Context) error {
 	m := &g.missing
 	if found := g.suspects.take(); found.From < found.To {
 		m.Missing, m.retryAt = m.Around(found), time.Time{}
@@ -82,18 +83,18 @@ func (g *Mail) fetchMissingRound(ctx context.Context) error {
 			return err
 		}
 	}
-	if !m.isDue() || g.node.space.isFull(g.node.o.Node) || !g.hasCaughtUp(ctx) {
+	if !m.isDue() || g.node.DiskFull() || !g.hasCaughtUp(ctx) {
 		return nil
 	}
 	round := relocateInterval
 	switch {
-	case !g.node.Backups().Closed():
-	case !othersGoFirst(g.node.o.Node, g.node.MemberStatuses()):
+	case !g.node.ClusterClosed():
+	case !othersGoFirst(g.o.Self, g.node.MemberStatuses()):
 		round = longRound
 	case time.Since(m.lastRoundAt) < yieldDelay:
 		return nil
 	}
-	relocation := g.node.stores.NewRelocation(g.id)
+	relocation := g.stores.NewRelocation(g.id)
 	defer relocation.Close()
 	for start := time.Now(); m.isDue() && time.Since(start) < round; {
 		m.walk.From, m.walk.To, m.walk.Limit = m.From, m.To, relocateMessages*3/4
@@ -108,7 +109,7 @@ func (g *Mail) fetchMissingRound(ctx context.Context) error {
 		m.advanceTo(next)
 	}
 	m.lastRoundAt = time.Now()
-	if m.isDue() && g.isMovingHere() && time.Since(m.savedAt) < longRound {
+	if m.isDue() && g.replica.IsMovingHere() && time.Since(m.savedAt) < longRound {
 		return nil
 	}
 	if err := g.saveMissing(); err != nil {
@@ -117,30 +118,30 @@ func (g *Mail) fetchMissingRound(ctx context.Context) error {
 	if m.From >= m.To {
 		m.walk, m.retryDelay = storage.LiveWalk{}, 0
 		g.missingBelow.Store(0)
-		g.node.log.Info("fetched all missing message bodies", "group", g.id, "fetched", m.fetched)
+		g.o.Log.Info("fetched all missing message bodies", "group", g.id, "fetched", m.fetched)
 	}
 	return nil
 }
 
 // saveMissing makes the fetched bodies durable, and then the note of those that are still missing.
-func (g *Mail) saveMissing() error {
-	if err := g.node.stores.FlushOne(storage.Bodies); err != nil {
+func (g *Group) saveMissing() error {
+	if err := g.stores.FlushOne(storage.Bodies); err != nil {
 		return err
 	}
 	g.missing.savedAt = time.Now()
-	return g.node.stores.SetMissing(g.id, g.missing.rangeToSave())
+	return g.stores.SetMissing(g.id, g.missing.rangeToSave())
 }
 
-// hasObtainableBodies reports whether this replica has all bodies that any holder of the group has. A body that is lost
+// HasObtainableBodies reports whether this replica has all bodies that any holder of the group has. A body that is lost
 // for good must not hold up a move. Two passes must agree on that, because a node that is starting denies everything.
-func (g *Mail) hasObtainableBodies() bool {
+func (g *Group) HasObtainableBodies() bool {
 	return g.missingBelow.Load() == 0 || g.missing.denials.Load() >= 2
 }
 
 // othersGoFirst reports whether a node should hold back its fetching of bodies after a restore: the members before it
 // in the list form a majority, and are still fetching. The cluster can open once a majority has everything, and all
 // fetch from one node, so that comes soonest if the rest wait.
-func othersGoFirst(node string, members []MemberStatus) bool {
+func othersGoFirst(node string, members []membership.MemberStatus) bool {
 	before, complete := 0, 0
 	for _, m := range members {
 		if m.Node == node {
@@ -148,7 +149,7 @@ func othersGoFirst(node string, members []MemberStatus) bool {
 		}
 		if m.Reachable && !m.Full {
 			before++
-			if m.Lacks == LacksNothing {
+			if m.Lacks == membership.LacksNothing {
 				complete++
 			}
 		}
@@ -201,7 +202,7 @@ type gap struct {
 
 // findGaps returns the first stretches of live whose bodies are not on this node's disk, up to about most bytes, and
 // the messages that it has not checked.
-func (g *Mail) findGaps(ctx context.Context, live []storage.Placed, most int) (gaps []gap, rest []storage.Placed) {
+func (g *Group) findGaps(ctx context.Context, live []storage.Placed, most int) (gaps []gap, rest []storage.Placed) {
 	apart := false
 	for bytes := 0; len(live) > 0 && bytes < most && ctx.Err() == nil; {
 		n := stretchLength(live)
@@ -221,7 +222,7 @@ func (g *Mail) findGaps(ctx context.Context, live []storage.Placed, most int) (g
 // fetchMissing fetches the bodies of live that are missing here, and relocates them. live must be in the order of the
 // bodies, and have all live messages of its entries, which end before upTo. It returns the entry to go on with: an
 // earlier one than upTo if more than fetchAtOnce bytes are missing.
-func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uint64, to *storage.Relocation) (
+func (g *Group) fetchMissing(ctx context.Context, live []storage.Placed, upTo uint64, to *storage.Relocation) (
 	uint64, error) {
 	rate, atOnce := g.moveRate(), int64(fetchAtOnce)
 	if rate.BytesPerSecond > 0 {
@@ -232,12 +233,12 @@ func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uin
 		upTo = rest[0].Index
 	}
 	ahead, perBatch, work := 1, 1, background.NewPace(1)
-	if g.isMovingHere() {
+	if g.replica.IsMovingHere() {
 		perBatch = peerrpc.MaxParts
 	}
-	if g.node.Backups().Closed() || g.isMovingHere() && rate.BytesPerSecond == 0 {
+	if g.node.ClusterClosed() || g.replica.IsMovingHere() && rate.BytesPerSecond == 0 {
 		ahead = fetchAhead
-	} else if g.isMovingHere() {
+	} else if g.replica.IsMovingHere() {
 		work = background.NewPace(movePart)
 	}
 	var fetching sync.WaitGroup
@@ -253,7 +254,7 @@ func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uin
 		for _, gap := range batch {
 			// Commit merges the lists of bodies that lie in between into this relocation's list, which would keep
 			// growing.
-			if gap.apart || to.Bytes() >= relocateBytes {
+			if gap.apart || to.Bytes() >= RelocateBytes {
 				if err := to.Commit(); err != nil {
 					return 0, err
 				}
@@ -276,15 +277,15 @@ func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uin
 }
 
 // moveRate returns the limit for fetching bodies. Only a move has one, because a voter's bodies count as a copy.
-func (g *Mail) moveRate() *background.Rate {
-	if !g.isMovingHere() {
+func (g *Group) moveRate() *background.Rate {
+	if !g.replica.IsMovingHere() {
 		return background.NewRate(0)
 	}
-	return background.NewRate(g.node.membership.Roster.Layout().MoveRate)
+	return background.NewRate(g.node.Layout().MoveRate)
 }
 
 // fetchStretch returns the part of an entry that a stretch spans, unchecked, or nil if no other node gives it.
-func (g *Mail) fetchStretch(stretch []storage.Placed) []byte {
+func (g *Group) fetchStretch(stretch []storage.Placed) []byte {
 	first, size := stretchExtent(stretch)
 	part, err := g.fetchPart(first, size, func([]byte) bool { return true })
 	g.missing.recordFetchResult(err)
@@ -292,12 +293,12 @@ func (g *Mail) fetchStretch(stretch []storage.Placed) []byte {
 }
 
 // putFetched adds the bodies that fetchStretch has returned to a relocation, and notes those that no node has.
-func (g *Mail) putFetched(absent []storage.Placed, part []byte, to *storage.Relocation) {
+func (g *Group) putFetched(absent []storage.Placed, part []byte, to *storage.Relocation) {
 	first := &absent[0].Address
 	for i := range absent {
 		m := &absent[i]
 		record := sliceBody(part, first, &m.Address)
-		err := checkBody(record, &m.Address)
+		err := Verify(record, &m.Address)
 		if err != nil && part != nil {
 			record, err = g.fetchBody(&m.Address) // another node may have the right one
 			g.missing.recordFetchResult(err)
@@ -306,23 +307,23 @@ func (g *Mail) putFetched(absent []storage.Placed, part []byte, to *storage.Relo
 			if g.missing.firstLost == 0 || m.Index < g.missing.firstLost {
 				g.missing.firstLost = m.Index
 			}
-			g.node.repeated.Error("message body is missing on this node and on all reachable nodes", "group", g.id,
+			g.o.Repeated.Error("message body is missing on this node and on all reachable nodes", "group", g.id,
 				"index", m.Index, "term", m.Term, "offset", m.Offset, "length", m.Length)
 			continue
 		}
 		to.Put(m, record)
 		g.relocatedBytes += int64(m.Length)
 		g.missing.fetched++
-		g.node.snapshots.Progress.DoneBytes.Add(uint64(m.Length))
+		g.o.FetchedBytes.Add(uint64(m.Length))
 	}
 }
 
 // findAbsentBodies returns the messages of a stretch whose bodies are not on this node's disk.
-func (g *Mail) findAbsentBodies(stretch []storage.Placed) (absent []storage.Placed) {
+func (g *Group) findAbsentBodies(stretch []storage.Placed) (absent []storage.Placed) {
 	first, size := stretchExtent(stretch)
 	part, damaged := g.log.DurableBody(first.Index, first.Term, int(first.Offset), size)
 	if errors.Is(damaged, raftlog.ErrNotFound) { // as after a snapshot
-		if some, err := g.node.stores.HasRelocated(g.id, first.Index, first.Index+1); err == nil && !some {
+		if some, err := g.stores.HasRelocated(g.id, first.Index, first.Index+1); err == nil && !some {
 			return stretch
 		}
 	}
@@ -332,7 +333,7 @@ func (g *Mail) findAbsentBodies(stretch []storage.Placed) (absent []storage.Plac
 		if damaged != nil { // some part of the stretch cannot be read, so read each body by itself
 			record, _ = g.log.DurableBody(a.Index, a.Term, int(a.Offset), int(a.Length))
 		}
-		if checkBody(record, a) != nil && !g.isRelocated(a) {
+		if Verify(record, a) != nil && !g.isRelocated(a) {
 			absent = append(absent, stretch[i])
 		}
 	}
