@@ -7,16 +7,16 @@ import (
 	"net"
 
 	"github.com/sealmq/sealmq/broker/internal/datadir"
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/atrest"
 )
 
 // GroupEnd describes the end of a group's log on a stopped node.
-type GroupEnd = node.GroupEnd
+type GroupEnd = restore.GroupEnd
 
 // RecoveryError means that the state of the other nodes does not allow a recovery.
-type RecoveryError = node.RecoveryError
+type RecoveryError = restore.RecoveryError
 
 // Format creates a node's data directory with key rings, an empty journal and empty stores. It writes the NODE file
 // last. The directory must be empty or not exist. If Format fails, it removes the files that it created.
@@ -54,15 +54,15 @@ func Inspect(o Options) ([]GroupEnd, error) {
 	if err := o.fillAndValidate(); err != nil {
 		return nil, err
 	}
-	return node.Inspect(o.nodeOptions())
+	return restore.Inspect(o.restoreOptions())
 }
 
 // InspectLedger compares the ledger of a stopped node with that at the backup destination.
-func InspectLedger(ctx context.Context, o Options) (node.MissedLedger, error) {
+func InspectLedger(ctx context.Context, o Options) (restore.MissedLedger, error) {
 	if err := o.fillAndValidate(); err != nil {
-		return node.MissedLedger{}, err
+		return restore.MissedLedger{}, err
 	}
-	return node.InspectLedger(ctx, o.nodeOptions())
+	return restore.InspectLedger(ctx, o.restoreOptions())
 }
 
 // Recover reconfigures a stopped node so that it runs without the other nodes after its next [Open]. Use it when the
@@ -71,11 +71,11 @@ func Recover(o Options) ([]GroupEnd, error) {
 	if err := o.fillAndValidate(); err != nil {
 		return nil, err
 	}
-	return node.Recover(o.nodeOptions())
+	return restore.Recover(o.restoreOptions())
 }
 
 // RecoverGroups finds the groups that have no quorum without the lost nodes, and if write is true recovers those that
-// this stopped node should continue. See [node.RecoverGroups].
+// this stopped node should continue. See [restore.RecoverGroups].
 func RecoverGroups(ctx context.Context, o Options, lost []string, write bool, lostGroups ...int) ([]GroupEnd, error) {
 	if err := o.fillAndValidate(); err != nil {
 		return nil, err
@@ -84,19 +84,24 @@ func RecoverGroups(ctx context.Context, o Options, lost []string, write bool, lo
 	if err != nil {
 		return nil, err
 	}
-	n := o.nodeOptions()
+	n := o.restoreOptions()
 	n.Dial = func(ctx context.Context, name, address string) (net.Conn, error) {
 		return visitPeer(ctx, &o, ids.peer, name, address)
 	}
-	return node.RecoverGroups(ctx, &n, lost, write, lostGroups...)
+	return restore.RecoverGroups(ctx, &n, lost, write, lostGroups...)
 }
 
-// Restore creates a node's data directory from a backup. See [node.Restore].
-func Restore(ctx context.Context, o Options, from node.Restoration) (*node.Restored, error) {
+// Restore creates a node's data directory from a backup. See [restore.Restore].
+func Restore(ctx context.Context, o Options, from restore.Restoration) (*restore.Restored, error) {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if err := o.fillAndValidate(); err != nil {
 		return nil, err
 	}
-	n := o.nodeOptions()
-	return node.Restore(ctx, &n, from, server.GroupOf)
+	n := o.restoreOptions()
+	return restore.Restore(ctx, &n, from, server.GroupOf)
+}
+
+// restoreOptions returns the options for package restore.
+func (o *Options) restoreOptions() restore.Options {
+	return restore.Options{Config: o.dirConfig(), MailboxCacheBytes: o.nodeMemory().Mailboxes}
 }

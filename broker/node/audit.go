@@ -107,9 +107,3 @@ func membersCommand(at machine.Applied) *machine.Audit {
 	}
 	return &machine.Audit{Act: audit.Act{Kind: audit.Members, Detail: detail}, Members: at.ConfigIndex}
 }
-
-// offlineCommand returns the audit command for an operation on a stopped node. It has no principal, because no
-// certificate shows who ran the operation.
-func offlineCommand(o *Options, kind, detail string) *machine.Audit {
-	return &machine.Audit{Act: audit.Act{Kind: kind, Subject: "node/" + o.Node, Detail: detail}}
-}

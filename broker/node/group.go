@@ -236,3 +236,6 @@ func (a resultChannel) Done(o *machine.Outcome, err error) {
 	}
 	a <- result
 }
+
+// appender is any command of a state machine.
+type appender = interface{ Append([]byte) []byte }

@@ -1,4 +1,4 @@
-package node
+package restore
 
 import (
 	"cmp"
@@ -16,10 +16,18 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
+// maxEntryBytes is the size at which an amendment applies its pending entry. A leader closes its entries there too.
+const maxEntryBytes = 1 << 20
+
+// applier is the state machine of the control group or of a mail group.
+type applier interface {
+	Apply(entries []machine.Entry, config *machine.Applied, outcomes bool) ([][]machine.Outcome, error)
+}
+
 // amending applies entries to a restored group that are in no log: other nodes get their effect with the rows.
 type amending struct {
 	group uint16
-	rules rules
+	rules applier
 	rows  storage.Reader
 	at    storage.Applied
 	entry []byte
@@ -28,7 +36,7 @@ type amending struct {
 
 // beginAmendment starts to change a restored group in a new term. It raises the feature level if the restore needs
 // that, and adds the command that marks the group as restored.
-func (r *restoring) beginAmendment(group uint16, rules rules) *amending {
+func (r *restoring) beginAmendment(group uint16, rules applier) *amending {
 	a := &amending{group: group, rules: rules, rows: r.stores.Reader(group)}
 	a.at, _, a.err = a.rows.Applied()
 	a.at.Term++
@@ -263,7 +271,7 @@ func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[ma
 
 // restoreMailboxes removes the mailboxes of a group that have no secret, and ends its leases without a failure.
 func (r *restoring) restoreMailboxes(group uint16, erased map[mailboxKey]bool) (*amending, error) {
-	mail, err := machine.OpenMail(r.stores, group, r.o.Memory.Mailboxes)
+	mail, err := machine.OpenMail(r.stores, group, r.o.MailboxCacheBytes)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package node
+package restore
 
 import (
 	"cmp"
@@ -103,11 +103,11 @@ func settingOf(e *storage.LedgerEntry) (setting storage.LedgerEntry, sets bool) 
 	return setting, e.Kind == storage.LedgerAddresses || e.Kind == storage.LedgerRecording
 }
 
-// appender is any command of a state machine.
-type appender = interface{ Append([]byte) []byte }
+// Command is any command of a state machine.
+type Command = interface{ Append([]byte) []byte }
 
 // repeatCommand returns the command that repeats an entry other than an erasure.
-func repeatCommand(e *storage.LedgerEntry, present *machine.Grants) appender {
+func repeatCommand(e *storage.LedgerEntry, present *machine.Grants) Command {
 	switch e.Kind {
 	case storage.LedgerGrant:
 		return &machine.GrantRemove{Principal: e.Principal, ID: e.Grant}

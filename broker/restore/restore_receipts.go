@@ -1,4 +1,4 @@
-package node
+package restore
 
 import (
 	"github.com/sealmq/sealmq/broker/machine"
