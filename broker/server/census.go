@@ -84,11 +84,11 @@ func (n *groupCount) scanMailboxes(ctx context.Context) (worked time.Duration, e
 	}
 	defer closer.Close()
 	for from, now := uint64(0), n.group.NowMillis(); ctx.Err() == nil; {
-		began, names := time.Now(), newNameCheck(n.group.server)
+		began, owners := time.Now(), n.group.server.names.NewCheck()
 		count := func(mb *storage.Mailbox, s *storage.MailboxState) error {
 			n.retained += s.Features.Retained.Messages
 			n.retainedBytes += s.Features.Retained.Bytes
-			c, err := n.group.assessForSurvey(rows, mb, s, now, names)
+			c, err := n.group.assessForSurvey(rows, mb, s, now, owners)
 			n.addMailbox(&c)
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/layout"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
@@ -141,6 +142,9 @@ func (s *Server) toFailure(g Group, err error) *wire.Failure {
 	}
 	if refused, ok := errors.AsType[layout.Refusal](err); ok {
 		err = refusal(wire.CodePreconditionFailed, "%s", plainText(string(refused)))
+	}
+	if refused, ok := errors.AsType[*names.Refusal](err); ok {
+		err = refusal(refused.Code, "%s", refused.Detail)
 	}
 	var r *requestError
 	switch {

@@ -225,9 +225,9 @@ func (c *conn) handleHello(request uint32, payload []byte, refused error) error 
 		},
 	}
 	if !h.Unsaved() {
-		c.server.certificates.noteSaved(c.certificate)
+		c.server.names.Certificates.NoteSaved(c.certificate)
 	}
-	if c.hasUrgentRenewal() {
+	if c.server.names.Certificates.HasUrgentRenewal(c.certificate) {
 		reply.SetUrgentRenewal()
 	}
 	rand.Read(reply.Nonce[:])

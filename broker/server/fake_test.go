@@ -34,6 +34,7 @@ type fakeNode struct {
 	restored  uint64 // the incarnation, if it is not 1
 	share     share.Percent
 	mailboxes int // the limit of the cluster
+	trusted   []pki.Life
 	control   *fakeControl
 	mail      *fakeMail
 }
@@ -73,7 +74,7 @@ func (n *fakeNode) server() *Server {
 		OutboxBytes: 1 << 20, LargeFrames: 1, Logger: slog.New(slog.DiscardHandler),
 		Metrics: NewMetrics(prometheus.NewRegistry()), Erasures: noErasures{}, Backups: opened{},
 		Describe: func() *wire.NodeInfo { return new(wire.NodeInfo) },
-		Trusted:  func() []pki.Life { return nil },
+		Trusted:  func() []pki.Life { return n.trusted },
 
 		ListCurrent: func(context.Context) []uint16 { return nil },
 	}, n, n.control, []Mail{n.mail})

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -67,10 +68,10 @@ func checkOwnName(r *request, m *wire.GrantAdd) error {
 		return err
 	}
 	var names []string
-	for _, c := range r.server.certificates.listStoredAndConnected() {
-		_, blocked := control.Grants().BlockOf(machine.Caller{Principal: c.principal, IssuedMillis: c.issuedMillis})
-		if !blocked && machine.IsService(c.principal) {
-			names = append(names, c.principal)
+	for _, c := range r.server.listCertificates() {
+		_, blocked := control.Grants().BlockOf(machine.Caller{Principal: c.Principal, IssuedMillis: c.IssuedMillis})
+		if !blocked && machine.IsService(c.Principal) {
+			names = append(names, c.Principal)
 		}
 	}
 	for g := range control.Grants().List("", [8]byte{}) {
@@ -285,9 +286,9 @@ const signerAheadMillis = 24 * 60 * 60 * 1000
 func (s *Server) blockCutoffMillis(principal string) int64 {
 	now := s.control.NowMillis()
 	latest := now
-	for _, c := range s.certificates.listStoredAndConnected() {
-		if c.principal == principal && c.issuedMillis <= now+signerAheadMillis {
-			latest = max(latest, c.issuedMillis)
+	for _, c := range s.listCertificates() {
+		if c.Principal == principal && c.IssuedMillis <= now+signerAheadMillis {
+			latest = max(latest, c.IssuedMillis)
 		}
 	}
 	return (latest/1000 + 1) * 1000
@@ -446,7 +447,7 @@ func handlePrincipalList(r *request, m *wire.PrincipalList) (wire.Message, error
 
 // listPrincipals returns a page of principals. If current is set, every mail group catches up first.
 func (s *Server) listPrincipals(ctx context.Context, m *wire.PrincipalList, current bool) (wire.Message, error) {
-	certificates := s.certificates.listStoredAndConnected()
+	certificates := s.listCertificates()
 	principals, err := s.summarizePrincipals(ctx, certificates, current)
 	if err != nil {
 		return nil, err
@@ -455,15 +456,15 @@ func (s *Server) listPrincipals(ctx context.Context, m *wire.PrincipalList, curr
 	// certificate.
 	items, certified := map[string]wire.PrincipalItem{}, map[string]bool{}
 	for _, c := range certificates {
-		item, hash := *principals[c.principal], sha256.Sum256(c.der)
-		item.IssuedMillis, item.Kept, item.Connections = c.issuedMillis, c.kept, c.connections
+		item, hash := *principals[c.Principal], sha256.Sum256(c.DER)
+		item.IssuedMillis, item.Kept, item.Connections = c.IssuedMillis, c.Kept, c.Connections
 		if m.Certificates {
-			item.Certificate = c.der
+			item.Certificate = c.DER
 		}
-		if c.held {
+		if c.Held {
 			item.SetHeld()
 		}
-		items[fmt.Sprintf("%s#%x", c.principal, hash[:16])], certified[c.principal] = item, true
+		items[fmt.Sprintf("%s#%x", c.Principal, hash[:16])], certified[c.Principal] = item, true
 	}
 	for name, item := range principals {
 		if !certified[name] {
@@ -492,7 +493,7 @@ func (s *Server) listPrincipals(ctx context.Context, m *wire.PrincipalList, curr
 
 // summarizePrincipals returns a summary of each principal that has one of the certificates, a grant, a block or a
 // mailbox.
-func (s *Server) summarizePrincipals(ctx context.Context, certificates []knownCertificate, current bool,
+func (s *Server) summarizePrincipals(ctx context.Context, certificates []names.Certificate, current bool,
 ) (map[string]*wire.PrincipalItem, error) {
 	all, byHash := map[string]*wire.PrincipalItem{}, map[[16]byte]string{}
 	named := func(name string) *wire.PrincipalItem {
@@ -503,7 +504,7 @@ func (s *Server) summarizePrincipals(ctx context.Context, certificates []knownCe
 		return all[name]
 	}
 	for _, c := range certificates {
-		named(c.principal)
+		named(c.Principal)
 	}
 	grants := s.control.Grants()
 	for g := range grants.List("", [8]byte{}) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/audit"
@@ -130,8 +131,8 @@ func handleAccountList(r *request, m *wire.AccountList) (wire.Message, error) {
 // allCertificatesBlocked reports whether a principal has a block, and no known certificate that is newer.
 func (s *Server) allCertificatesBlocked(principal string) bool {
 	block, blocked := s.control.Grants().BlockOf(machine.Caller{Principal: principal})
-	return blocked && !slices.ContainsFunc(s.certificates.listStoredAndConnected(), func(c knownCertificate) bool {
-		return c.principal == principal && c.issuedMillis >= block.BeforeMillis
+	return blocked && !slices.ContainsFunc(s.listCertificates(), func(c names.Certificate) bool {
+		return c.Principal == principal && c.IssuedMillis >= block.BeforeMillis
 	})
 }
 

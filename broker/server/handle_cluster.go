@@ -160,8 +160,8 @@ func handleNodeShow(r *request, _ *wire.NodeShow) (wire.Message, error) {
 		return nil, err
 	}
 	info := r.server.o.Describe()
-	r.server.certificates.addExpiryInfo(info)
-	info.SetSenderNames(r.server.senderNames.count())
+	r.server.names.Certificates.AddExpiryInfo(info)
+	info.SetSenderNames(r.server.names.CountSenders())
 	info.SetActivity(r.server.activity())
 	if posture := r.server.o.Posture; posture != nil && r.hasRole() {
 		info.SetPosture(posture())

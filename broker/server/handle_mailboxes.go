@@ -376,7 +376,7 @@ func (g *mailGroup) explainMailbox(mb *storage.Mailbox) (wire.MailboxCondition, 
 	if err != nil {
 		return wire.MailboxCondition{}, err
 	}
-	c, err := g.assessMailbox(rows, mb, &state, g.NowMillis(), newNameCheck(g.server))
+	c, err := g.assessMailbox(rows, mb, &state, g.NowMillis(), g.server.names.NewCheck())
 	if err == nil {
 		c.SetLastAck(g.lastAcks.find(mb, g.NowMillis()))
 		err = g.addBlockers(&c, rows, mb, &state)
@@ -415,12 +415,12 @@ func (g *mailGroup) surveyMailboxes(m *wire.MailboxSurvey) (*wire.MailboxSurveyR
 	}
 	defer closer.Close()
 	reply, now, limit := new(wire.MailboxSurveyReply), g.NowMillis(), int(m.Limit)
-	names := newNameCheck(g.server)
+	owners := g.server.names.NewCheck()
 	look := func(mb *storage.Mailbox, s *storage.MailboxState) error {
 		if !strings.HasPrefix(mb.Name, m.Prefix) || mb.Name <= m.After || m.Troubles == 0 && s.OnlyRetained() {
 			return nil
 		}
-		c, err := g.assessForSurvey(rows, mb, s, now, names)
+		c, err := g.assessForSurvey(rows, mb, s, now, owners)
 		if err != nil || m.Troubles != 0 && c.Troubles&m.Troubles == 0 {
 			return err
 		}

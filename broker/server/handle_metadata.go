@@ -137,14 +137,15 @@ func (s *metadataSearch) addAuditEvents(kind string, rows storage.Reader, head s
 func (s *metadataSearch) searchControlGroup() error {
 	control := s.server.control
 	s.addPermissions(control.Grants())
-	for _, c := range s.server.certificatesOf(s.Principal) {
-		s.addRecord(metadata.Certificates, c.issuedMillis, "issued at %s, valid until %s",
-			formatUnixMillis(c.issuedMillis),
+	for _, c := range s.server.names.Certificates.ListOf(s.Principal) {
+		s.addRecord(metadata.Certificates, c.IssuedMillis, "issued at %s, valid until %s",
+			formatUnixMillis(c.IssuedMillis),
 			formatUnixMillis(c.UntilMillis))
 	}
-	err := cmp.Or(s.addStatements(metadata.Statements, s.Principal),
-		s.addStatements(metadata.PastStatements, erasedShelf(s.Principal)), s.addWithdrawals(control.Rows()),
-		s.addAccounts(control.Rows()))
+	current, past, err := s.server.names.Statements.ListAbout(s.Principal)
+	s.addStatements(metadata.Statements, current)
+	s.addStatements(metadata.PastStatements, past)
+	err = cmp.Or(err, s.addWithdrawals(control.Rows()), s.addAccounts(control.Rows()))
 	if err != nil || s.Brief {
 		return err
 	}
@@ -189,9 +190,8 @@ func (s *metadataSearch) addPermissions(grants *machine.Grants) {
 	}
 }
 
-// addStatements adds the signed statements that are stored under a subject to the reply, as records of a kind.
-func (s *metadataSearch) addStatements(kind, shelf string) error {
-	all, err := s.server.readStatementsAbout(shelf)
+// addStatements adds signed statements to the reply, as records of a kind.
+func (s *metadataSearch) addStatements(kind string, all []*org.Statement) {
 	for _, signed := range all {
 		what := fmt.Sprintf("identity key %x", signed.Key)
 		if signed.Kind == org.Title {
@@ -200,7 +200,6 @@ func (s *metadataSearch) addStatements(kind, shelf string) error {
 		s.addRecord(kind, signed.Issued.UnixMilli(), "%s, valid until %s", what,
 			formatUnixMillis(signed.CoversUntil().UnixMilli()))
 	}
-	return err
 }
 
 // addWithdrawals adds the number of withdrawals about the principal to the reply.
@@ -259,19 +258,6 @@ func (s *metadataSearch) addLedgerEntries(rows storage.Reader) error {
 	})
 }
 
-// certificatesOf returns all stored certificates of a principal by the hash of their key, even expired ones.
-func (s *Server) certificatesOf(principal string) map[[16]byte]knownCertificate {
-	all, name := map[[16]byte]knownCertificate{}, trimRolePrefix(principal)
-	for key, row := range s.control.Renewals() {
-		if strings.Contains(string(row.DER), name) { // Parsing costs far more.
-			if c, ok := parseKnownCertificate(row.DER); ok && c.principal == principal {
-				all[key] = c
-			}
-		}
-	}
-	return all
-}
-
 // handleMetadataErase makes the control group forget a principal, and keeps its statements as past statements. It
 // admits only operators. A certificate that is forgotten gets no warning and no renewal.
 func handleMetadataErase(r *request, m *wire.MetadataErase) (wire.Message, error) {
@@ -285,14 +271,18 @@ func handleMetadataErase(r *request, m *wire.MetadataErase) (wire.Message, error
 		return nil, err
 	}
 	command := machine.Forget{Principal: r.principal, Subject: m.Principal}
-	for key := range r.server.certificatesOf(m.Principal) {
+	for key := range r.server.names.Certificates.ListOf(m.Principal) {
 		command.Certificates = append(command.Certificates, key)
 	}
 	return r.runJob(r.account.listings, func() (wire.Message, error) {
 		if err := r.catchUp([]Group{r.server.control}); err != nil {
 			return nil, err
 		}
-		if err := r.server.archiveStatements(command.Subject); err != nil {
+		archive, err := r.server.names.Statements.PrepareArchive(command.Subject)
+		if err != nil {
+			return nil, err
+		}
+		if err := commitStatements(r.server.control, archive); err != nil {
 			return nil, err
 		}
 		done := make(awaited, 1)

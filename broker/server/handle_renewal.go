@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 
+	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/audit"
@@ -59,13 +60,13 @@ func handleCertificateGet(r *request, m *wire.CertificateGet) (wire.Message, err
 		if err != nil {
 			return new(wire.CertificateGetReply), nil // It has expired, or this node does not trust its CA.
 		}
-		if needsUnexpired(renewed) && r.server.node.NowMillis() > shown.Until.UnixMilli() {
+		if names.NeedsUnexpired(renewed) && r.server.node.NowMillis() > shown.Until.UnixMilli() {
 			return nil, refusal(wire.CodeUnauthenticated, "the certificate has expired, and is not unattended")
 		}
 		reply.SetAuthority(renewed.Authority)
 	}
 	if !m.Unsaved() {
-		r.server.certificates.noteSaved(shown)
+		r.server.names.Certificates.NoteSaved(shown)
 	}
 	return reply, nil
 }
@@ -135,4 +136,14 @@ func commitAuditedCommand(r *request, act *machine.Audit, command func([]byte) [
 		done := make(awaited, 1)
 		return done.wait(r.server.control.ProposeNow(node.NewCommand(command, done)))
 	})
+}
+
+// listCertificates returns the certificates that the cluster keeps, and those with which clients are connected here.
+func (s *Server) listCertificates() []names.Certificate {
+	clients, _ := s.clients.listConns()
+	shown := make([]*pki.Certificate, len(clients))
+	for i, c := range clients {
+		shown[i] = c.certificate
+	}
+	return s.names.Certificates.List(shown)
 }

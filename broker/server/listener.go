@@ -119,14 +119,14 @@ func (l *listener) serveConn(c *conn) {
 		c.run(err, done)
 		return
 	}
-	l.server.certificates.enqueueIfNew(c.certificate)
+	l.server.names.Certificates.EnqueueIfNew(c.certificate)
 	account, disconnect, err := l.server.shares.connect(c.principal)
 	if err == nil {
 		c.account, release = account, disconnect
 		err = l.admit(c)
 	}
-	if err == nil && !l.server.storeSignedName(c.ctx, c.certificate) {
-		l.server.certificates.enqueueSignedName(c.certificate)
+	if err == nil {
+		l.server.names.Certificates.KeepSignedName(c.ctx, c.certificate)
 	}
 	c.run(err, done)
 }

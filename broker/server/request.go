@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/question"
@@ -260,4 +261,19 @@ func (a awaited) wait(proposed error) error {
 		return proposed
 	}
 	return <-a
+}
+
+// commitAll proposes all commands before it waits for them, so that they can share a write to the log.
+func commitAll[C any](control Control, commands []C, encode func(*C, []byte) []byte) (err error) {
+	done := make(awaited, len(commands))
+	for i := range commands {
+		command := node.NewCommand(func(dst []byte) []byte { return encode(&commands[i], dst) }, done)
+		if err := control.ProposeNow(command); err != nil {
+			return err
+		}
+	}
+	for range commands {
+		err = cmp.Or(err, <-done)
+	}
+	return err
 }

@@ -6,16 +6,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
-
-// A revoked TLS key is refused like a blocked certificate. A mailbox with a revoked identity key takes no messages, and
-// the signed name of that key is shown as a past statement. Clients need no rule of their own: a node that hides a
-// revocation could withhold a signed one just as well.
 
 var errRevokedOwner = &hinted{
 	refusal(wire.CodeNoKey, "the mailbox still has an identity key that was revoked"),
@@ -86,7 +82,7 @@ func checkRevocation(r *request, m *wire.KeyRevoke) error {
 		slices.Contains(m.IdentityKeys, s.Key) {
 		return refusal(wire.CodeBadRequest, "the successor is not a signed name of %s for another key", m.Subject)
 	}
-	return r.server.checkNotRevoked(s)
+	return names.CheckNotRevoked(r.server.control.Grants(), s)
 }
 
 // commitRevocations commits the revocations, and waits briefly until the reachable nodes have applied them.
@@ -97,44 +93,4 @@ func commitRevocations(r *request, commands []machine.KeyRevoke) (wire.Message, 
 	// A node that is away stops serving by itself, and a block has usually shut the keys out already.
 	propagationFor(r).wait(addWait, false)
 	return &wire.Done{}, nil
-}
-
-// findRevocation returns the revocation of a principal's identity key, or nil.
-func (s *Server) findRevocation(principal string, key [32]byte) *storage.Revocation {
-	return s.control.Grants().Revoked().Find(principal, storage.IdentityKey, key)
-}
-
-// checkNotRevoked refuses a name that was signed after its key was revoked, because it would displace the successor.
-func (s *Server) checkNotRevoked(name *org.Statement) error {
-	v := s.findRevocation(name.Subject, name.Key)
-	if v == nil || name.Kind != org.Name || !name.Ended.IsZero() || name.Since.UnixMilli() <= v.TimeMillis {
-		return nil
-	}
-	return refusal(wire.CodeBadRequest, "this identity key of %s was revoked: sign its newest key in place of it "+
-		"with sealmq org sign",
-		name.Subject)
-}
-
-// endIfRevoked turns the signed name of a revoked key into a past statement. Clients add the overlap to the end of such
-// a statement, so it is dated back by that much. The subject itself gets no grace, so that it stops sending before
-// receivers stop accepting.
-func (s *Server) endIfRevoked(name *org.Statement, asker string) {
-	v := s.findRevocation(name.Subject, name.Key)
-	if v == nil || name.Kind != org.Name {
-		return
-	}
-	last := v.LastMailMillis
-	if asker == name.Subject {
-		last = v.TimeMillis
-	}
-	if ended := time.UnixMilli(last).Add(-org.Overlap); name.Ended.IsZero() || ended.Before(name.Ended) {
-		name.Ended = ended
-	}
-}
-
-// isRevokedRecord reports whether a revoked identity key of an owner has signed a key record.
-func (s *Server) isRevokedRecord(owner string, record []byte) bool {
-	return slices.ContainsFunc(s.control.Grants().Revoked()[owner], func(v storage.Revocation) bool {
-		return v.Kind == storage.IdentityKey && lineage.SignedRecord(v.Key, record)
-	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -32,7 +33,7 @@ type sealingTerms struct {
 
 // checkUpToDate refuses a whole send if one of its messages is outdated, so that no other one overtakes that message.
 func (c *conn) checkUpToDate(u *mailboxAccess, m *wire.Send, nowMinutes uint32) error {
-	if c.server.findRevocation(u.mailbox.Owner, u.mailbox.Identity) != nil {
+	if names.FindRevocation(c.server.control.Grants(), u.mailbox.Owner, u.mailbox.Identity) != nil {
 		return errRevokedOwner
 	}
 	if mb := u.mailbox; !u.terms.loaded {
@@ -88,7 +89,7 @@ func (c *conn) findFirstEpoch(g *mailGroup, mb *storage.Mailbox) (uint32, error)
 		records[age] = record
 	}
 	first, _ := lineage.RecordEpochs(records[0])
-	if c.server.isRevokedRecord(mb.Owner, records[1]) {
+	if names.IsRevokedRecord(c.server.control.Grants(), mb.Owner, records[1]) {
 		return first, nil
 	}
 	before, count := lineage.RecordEpochs(records[1])

@@ -68,6 +68,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/internal/quotas"
 	"github.com/sealmq/sealmq/broker/machine"
@@ -246,15 +247,11 @@ type Server struct {
 	questions  question.Table
 	answering  answering
 
+	names         *names.Service
 	storageQuotas *quotas.Storage
 	mailboxQuotas *quotas.Mailboxes
 
-	certificates clientCertificates
-
-	earlyWithdrawals earlyWithdrawals
-	nameRules        nameRulesCache
-	senderNames      senderNames
-	topics           topicCache
+	topics topicCache
 
 	start      [16]byte // identifies this run of the node
 	rehearsing sync.Mutex
@@ -283,8 +280,6 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 	rand.Read(s.start[:])
 	s.answering.ctx, s.answering.cancel = context.WithCancel(context.Background())
 	s.census.server, s.census.asked = s, make(chan chan struct{})
-	s.certificates.server, s.certificates.noted = s, make(chan struct{}, 1)
-	s.senderNames.server = s
 	for _, g := range mail {
 		s.mail = append(s.mail, newMailGroup(s, g))
 	}
@@ -298,7 +293,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 // [Server.Close] is called.
 func (s *Server) Serve() {
 	s.tasks.Go(s.census.run, s.storageQuotas.Run, s.watchGrants, s.watchStalls, s.recordRefusals, s.watchBlocks,
-		s.watchSilence, s.watchCertificates, s.watchPastStatements, s.certificates.run)
+		s.watchSilence, s.watchCertificates, s.names.Run)
 	for _, g := range s.mail {
 		g.OnAsk(g.answerPeer)
 		s.unfollow = append(s.unfollow, g.Follow(g.handleLeaderChange), s.rig.Watch(rig.Nodes, g.awaitDueWork))
@@ -370,7 +365,7 @@ func (s *Server) watchCertificates(ctx context.Context) {
 			s.shares.pruneAccounts(s.rig.Now())
 			clients, _ := s.clients.listConns()
 			for _, c := range clients {
-				s.certificates.enqueueIfNew(c.certificate)
+				s.names.Certificates.EnqueueIfNew(c.certificate)
 			}
 		}
 	}

@@ -1,6 +1,10 @@
 package server
 
 import (
+	"context"
+
+	"github.com/sealmq/sealmq/broker/internal/names"
+	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/internal/quotas"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
@@ -13,12 +17,35 @@ import (
 func (s *Server) createServices() {
 	var forStorage []quotas.StorageGroup
 	var forMailboxes []quotas.MailboxGroup
+	var forNames []names.MailGroup
 	for _, g := range s.mail {
+		forNames = append(forNames, namesGroup{g})
 		forStorage = append(forStorage, quotaGroup{g})
 		forMailboxes = append(forMailboxes, g)
 	}
+	s.names = names.New(s.node, namesControl{s.control}, forNames, names.Options{
+		Self: s.o.Node, Trusted: s.o.Trusted, Log: s.log, Repeated: s.repeated,
+	})
 	s.storageQuotas = quotas.NewStorage(s.control, forStorage, s.repeated)
 	s.mailboxQuotas = quotas.NewMailboxes(forMailboxes, s.o.Mailboxes, s.o.Share)
+}
+
+// namesControl implements [names.Control].
+type namesControl struct{ Control }
+
+func (c namesControl) ConfirmedMillis() int64 { return confirmedNow(c) }
+
+func (c namesControl) ProposeStatements(command *machine.StatementPut) error {
+	return c.ProposeNow(node.NewCommand(command.Append, node.Nobody{}))
+}
+
+// namesGroup implements [names.MailGroup].
+type namesGroup struct{ *mailGroup }
+
+func (g namesGroup) FindAbsentSenders(ctx context.Context, senders [][16]byte) ([][16]byte, uint32, error) {
+	q := sendersQuestion{senders: senders}
+	err := g.AnswerOrAsk(ctx, question.Slow, &q)
+	return q.absent, q.oldestImport, err
 }
 
 // quotaGroup implements [quotas.StorageGroup].

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/storage"
@@ -21,7 +22,7 @@ const deadGrowsMillis = 3_600_000
 // assessMailbox returns the condition of a mailbox: its counts, its oldest waiting message and its troubles. rows must
 // be the snapshot that its state is from.
 func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
-	names *nameCheck,
+	owners *names.Check,
 ) (wire.MailboxCondition, error) {
 	c := wire.MailboxCondition{
 		Name: mb.Name, Ready: s.Ready(), Leased: s.Leased, Delayed: s.Delayed, Dead: s.Dead, Bytes: s.Bytes,
@@ -97,7 +98,7 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 	if s.Dead > 0 && millisBetween(max(front.DiedMillis, seen.diedAfter), now) < deadGrowsMillis {
 		c.Troubles |= wire.TroubleDeadGrowing
 	}
-	sending, err := setupTroubles(rows, mb, s, now, names)
+	sending, err := setupTroubles(rows, mb, s, now, owners)
 	c.Troubles |= sending
 	return c, err
 }
@@ -105,13 +106,13 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 // assessForSurvey returns the condition of a mailbox during a scan of many. If the mailbox has no live messages, it
 // checks only its setup, its gaps, and the quota if the mailbox uses some of it.
 func (g *mailGroup) assessForSurvey(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
-	names *nameCheck,
+	owners *names.Check,
 ) (c wire.MailboxCondition, err error) {
 	if !s.OnlyRetained() {
-		return g.assessMailbox(rows, mb, s, now, names)
+		return g.assessMailbox(rows, mb, s, now, owners)
 	}
 	c.Name = mb.Name
-	c.Troubles, err = setupTroubles(rows, mb, s, now, names)
+	c.Troubles, err = setupTroubles(rows, mb, s, now, owners)
 	if s.Bytes > 0 {
 		c.Bytes = s.Bytes
 		g.server.storageQuotas.FlagReached(&c, mb)
@@ -125,7 +126,7 @@ const firstKeysMillis = 3_600_000
 
 // setupTroubles returns the troubles that stop sends to a mailbox regardless of space, or soon will: missing or
 // expiring keys, a pause, and missing or expiring signatures.
-func setupTroubles(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64, names *nameCheck,
+func setupTroubles(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64, owners *names.Check,
 ) (wire.Troubles, error) {
 	troubles, err := keysTrouble(rows, mb, now)
 	if err != nil {
@@ -137,7 +138,7 @@ func setupTroubles(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxS
 	if machine.Paused(mb, machine.PauseSending) {
 		troubles |= wire.TroublePaused
 	}
-	unsigned, err := names.findTroubles(mb)
+	unsigned, err := owners.FindTroubles(mb)
 	return troubles | unsigned, err
 }
 

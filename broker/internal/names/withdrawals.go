@@ -1,4 +1,4 @@
-package server
+package names
 
 import (
 	"fmt"
@@ -46,33 +46,33 @@ func coveredThrough(withdrawals []storage.Withdrawal, title *org.Statement) (mil
 func areAdjacent(a, b org.Signer) bool { return a.SpeaksFor(b.Key) || b.SpeaksFor(a.Key) }
 
 // withdrawalsOf returns the withdrawals of what a statement says. None concerns a past title, which entitles nobody.
-func (s *Server) withdrawalsOf(statement *org.Statement) ([]storage.Withdrawal, error) {
+func (st *Statements) withdrawalsOf(statement *org.Statement) ([]storage.Withdrawal, error) {
 	if statement.Kind != org.Title || !statement.Ended.IsZero() {
 		return nil, nil
 	}
-	return s.control.Rows().Withdrawals(statement.Subject, statement.Resource)
+	return st.control.Rows().Withdrawals(statement.Subject, statement.Resource)
 }
 
 // isWithdrawn reports whether a stored statement must not be shown. A restore, or an upload at the moment of the
 // withdrawal, leaves the row of a withdrawn title.
-func (s *Server) isWithdrawn(statement *org.Statement) (bool, error) {
-	withdrawals, err := s.withdrawalsOf(statement)
+func (st *Statements) isWithdrawn(statement *org.Statement) (bool, error) {
+	withdrawals, err := st.withdrawalsOf(statement)
 	return coveredThrough(withdrawals, statement) > 0, err
 }
 
 // recordWithdrawal adds the withdrawal of a title to the change, unless it is among the recorded ones.
-func (c *statementChange) recordWithdrawal(title *org.Statement, recorded []storage.Withdrawal) {
+func (c *Change) recordWithdrawal(title *org.Statement, recorded []storage.Withdrawal) {
 	command := machine.TitleWithdraw{Principal: c.author, Subject: title.Subject, Withdrawal: withdrawalOf(title)}
-	if c.lasting && !slices.Contains(recorded, command.Withdrawal) && !slices.Contains(c.withdrawals, command) {
-		c.withdrawals = append(c.withdrawals, command)
+	if c.Lasting && !slices.Contains(recorded, command.Withdrawal) && !slices.Contains(c.Withdrawals, command) {
+		c.Withdrawals = append(c.Withdrawals, command)
 		c.addAuditEvent(audit.TitleWithdraw, title)
 	}
 }
 
 // withdrawName records that a signed name is not to be renewed. Only a restore reads that. Nodes go on showing the name
 // until it expires, because stored messages need it.
-func (c *statementChange) withdrawName(name *org.Statement) error {
-	recorded, err := c.server.control.Rows().Withdrawals(name.Subject, "")
+func (c *Change) withdrawName(name *org.Statement) error {
+	recorded, err := c.statements.control.Rows().Withdrawals(name.Subject, "")
 	c.recordWithdrawal(name, recorded)
 	return err
 }
@@ -89,20 +89,20 @@ func MatchWithdrawn(all []storage.Withdrawal) func(*org.Statement) bool {
 }
 
 // checkOwnWithdrawals returns an error if the author would exceed withdrawalsOfSelf.
-func (c *statementChange) checkOwnWithdrawals() error {
-	if !slices.ContainsFunc(c.withdrawals, func(w machine.TitleWithdraw) bool { return w.Subject == c.author }) {
+func (c *Change) checkOwnWithdrawals() error {
+	if !slices.ContainsFunc(c.Withdrawals, func(w machine.TitleWithdraw) bool { return w.Subject == c.author }) {
 		return nil
 	}
-	recorded, err := c.server.control.Rows().Withdrawals(c.author, "")
-	if len(recorded)+len(c.withdrawals) > withdrawalsOfSelf {
+	recorded, err := c.statements.control.Rows().Withdrawals(c.author, "")
+	if len(recorded)+len(c.Withdrawals) > withdrawalsOfSelf {
 		return refusal(wire.CodeFull, "a service can withdraw at most %d of its own titles: ask an operator to "+
 			"withdraw further ones", withdrawalsOfSelf)
 	}
 	return err
 }
 
-// earlyWithdrawalDetail is the detail of the audit event for a withdrawal below [machine.LevelWithdrawals].
-const earlyWithdrawalDetail = "resource=%s titles=%d"
+// EarlyWithdrawalDetail is the detail of the audit event for a withdrawal below [machine.LevelWithdrawals].
+const EarlyWithdrawalDetail = "resource=%s titles=%d"
 
 // earlyWithdrawals has the withdrawals from below [machine.LevelWithdrawals]. They have left only an audit event, which
 // is kept for as long as a title can last.
@@ -145,7 +145,7 @@ func (w *earlyWithdrawals) noteEvent(event []byte) error {
 	}
 	var resource string
 	var titles int
-	if _, err := fmt.Sscanf(e.Detail, earlyWithdrawalDetail, &resource, &titles); err != nil {
+	if _, err := fmt.Sscanf(e.Detail, EarlyWithdrawalDetail, &resource, &titles); err != nil {
 		return nil // This withdrawal has a row.
 	}
 	if titles > 1 {
@@ -158,34 +158,14 @@ func (w *earlyWithdrawals) noteEvent(event []byte) error {
 
 // withdrawnThrough is [coveredThrough] for an uploaded statement, and also knows the early withdrawals. Those did not
 // mean a title that is still stored. A service can store a look-alike, so its own upload needs the same organisation.
-func (c *statementChange) withdrawnThrough(s *org.Statement, recorded []storage.Withdrawal, stored []storedStatement,
+func (c *Change) withdrawnThrough(s *org.Statement, recorded []storage.Withdrawal, stored []storedStatement,
 ) (millis int64, err error) {
 	isStored := func(old storedStatement) bool {
 		return old.SaysSame(s) && old.Since.Equal(s.Since) &&
 			(s.Subject != c.author || areAdjacent(old.Signer, s.Signer))
 	}
-	if c.lasting && s.Kind == org.Title && s.Ended.IsZero() && !slices.ContainsFunc(stored, isStored) {
-		millis, err = c.server.earlyWithdrawals.coveredThrough(c.server.control, s)
+	if c.Lasting && s.Kind == org.Title && s.Ended.IsZero() && !slices.ContainsFunc(stored, isStored) {
+		millis, err = c.statements.early.coveredThrough(c.statements.control, s)
 	}
 	return max(millis, coveredThrough(recorded, s)), err
-}
-
-// reportWithdrawn returns the reply to an upload, with the titles that were refused because they are withdrawn. A
-// client that cannot read that list gets an error instead.
-func (c *statementChange) reportWithdrawn(put *statementRequest) (wire.Message, error) {
-	var all []wire.WithdrawnTitle
-	for i, s := range put.statements {
-		through, refused := c.refused[s]
-		if !refused {
-			continue
-		}
-		if !put.listsWithdrawn {
-			return nil, refusal(wire.CodeBadRequest, "the title of %s for %s was withdrawn: remove it from the "+
-				"register with sealmq org withdraw", s.Subject, s.Resource)
-		}
-		all = append(all, wire.WithdrawnTitle{Index: uint8(i), ThroughMillis: through})
-	}
-	reply := new(wire.Done)
-	reply.SetWithdrawn(all)
-	return reply, nil
 }

@@ -1,4 +1,4 @@
-package server
+package names
 
 import (
 	"bytes"
@@ -9,8 +9,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// needsUnexpired reports whether a renewal is handed out only for a certificate that has not expired.
-func needsUnexpired(renewal *pki.Certificate) bool {
+// NeedsUnexpired reports whether a renewal is handed out only for a certificate that has not expired.
+func NeedsUnexpired(renewal *pki.Certificate) bool {
 	return renewal.Name.Role != pki.Service && renewal.Name.Role != pki.Node && !renewal.IsUnattended()
 }
 
@@ -19,7 +19,7 @@ func needsUnexpired(renewal *pki.Certificate) bool {
 // fetched the renewal, it must also refuse the same names.
 func canRestartWith(shown, renewal *pki.Certificate) bool {
 	return shown.Life().Signer == renewal.Life().Signer && haveSameRules(shown, renewal) &&
-		(!needsUnexpired(renewal) || !shown.Until.Before(renewal.Until))
+		(!NeedsUnexpired(renewal) || !shown.Until.Before(renewal.Until))
 }
 
 // haveSameRules reports whether two certificates state the same rules for signed names.
@@ -29,10 +29,9 @@ func haveSameRules(shown, renewal *pki.Certificate) bool {
 	return before.SameRules(after)
 }
 
-// hasUrgentRenewal reports whether a renewal of the caller's certificate should not wait for the client's daily check.
-func (c *caller) hasUrgentRenewal() bool {
-	shown := c.certificate
-	der := c.server.control.Renewals().Waiting(shown.PublicKey(), shown.Until.UnixMilli())
+// HasUrgentRenewal reports whether a renewal of a client's certificate should not wait for the client's daily check.
+func (k *Certificates) HasUrgentRenewal(shown *pki.Certificate) bool {
+	der := k.control.Renewals().Waiting(shown.PublicKey(), shown.Until.UnixMilli())
 	if der == nil {
 		return false
 	}
@@ -40,11 +39,11 @@ func (c *caller) hasUrgentRenewal() bool {
 	return err == nil && !canRestartWith(shown, renewed)
 }
 
-// noteSaved makes sure that the cluster will know whether a client holds its renewal, given the certificate that the
+// NoteSaved makes sure that the cluster will know whether a client holds its renewal, given the certificate that the
 // client starts with. It never waits, and causes a write only if the answer has changed.
-func (k *clientCertificates) noteSaved(shown *pki.Certificate) {
-	row := k.server.control.Renewals()[storage.Hash16(string(shown.PublicKey()))]
-	if row.DER == nil || !row.IsRenewal() || k.server.control.Level() < machine.LevelHeldRenewals {
+func (k *Certificates) NoteSaved(shown *pki.Certificate) {
+	row := k.control.Renewals()[storage.Hash16(string(shown.PublicKey()))]
+	if row.DER == nil || !row.IsRenewal() || k.control.Level() < machine.LevelHeldRenewals {
 		return
 	}
 	command := machine.CertificateSeen{Key: row.Key, UntilMillis: row.UntilMillis, Certificate: row.DER}
@@ -53,7 +52,7 @@ func (k *clientCertificates) noteSaved(shown *pki.Certificate) {
 			command.UntilMillis, command.Certificate = shown.Until.UnixMilli(), shown.DER()
 		}
 	}
-	if k.server.control.Renewals().ChangesHeld(&command) {
+	if k.control.Renewals().ChangesHeld(&command) {
 		k.enqueue(command)
 	}
 }

@@ -1,4 +1,4 @@
-package server
+package names
 
 import (
 	"maps"
@@ -31,17 +31,17 @@ type nameRulesCache struct {
 }
 
 // load returns the current rules, and rebuilds the parts whose certificates or grants have changed.
-func (c *nameRulesCache) load(s *Server) nameRules {
+func (c *nameRulesCache) load(s *Service) nameRules {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var waiting []knownCertificate
+	var waiting []Certificate
 	if len(c.rules.signers) == 0 && s.control.Level() >= machine.LevelClientCerts {
-		waiting = s.certificates.listWaiting()
+		waiting = s.Certificates.listWaiting()
 	}
 	// The control group replaces its map of certificates for each change.
 	if now := s.control.Renewals(); reflect.ValueOf(now).Pointer() != reflect.ValueOf(c.certificates).Pointer() {
 		c.certificates = now
-		c.rules.signers, c.rules.enforced = readMemberships(s.certificates.listStored())
+		c.rules.signers, c.rules.enforced = readMemberships(s.Certificates.listStored())
 	}
 	if now := s.control.Grants(); now != c.grants {
 		c.grants = now
@@ -55,7 +55,7 @@ func (c *nameRulesCache) load(s *Server) nameRules {
 }
 
 // listWaiting returns the certificates that this node has seen, and that the cluster does not keep yet.
-func (k *clientCertificates) listWaiting() (all []knownCertificate) {
+func (k *Certificates) listWaiting() (all []Certificate) {
 	k.mu.Lock()
 	waiting := maps.Clone(k.waiting)
 	k.mu.Unlock()
@@ -69,7 +69,7 @@ func (k *clientCertificates) listWaiting() (all []knownCertificate) {
 
 // readMemberships returns the distinct signers of organisations that the certificates name, and whether any certificate
 // enforces signed names.
-func readMemberships(certificates []knownCertificate) (signers []org.Signer, enforced bool) {
+func readMemberships(certificates []Certificate) (signers []org.Signer, enforced bool) {
 	for _, c := range certificates {
 		m := c.membership
 		if m == nil {

@@ -1,4 +1,4 @@
-package server
+package names
 
 import (
 	"reflect"
@@ -16,25 +16,25 @@ type certificateIndex struct {
 }
 
 // isRetired reports whether the cluster knows certificates of a name, and all of them are retired or blocked.
-func (k *clientCertificates) isRetired(name string) bool {
+func (k *Certificates) isRetired(name string) bool {
 	issued, known := k.findNewest(name)
-	_, blocked := k.server.control.Grants().BlockOf(machine.Caller{Principal: name, IssuedMillis: issued})
+	_, blocked := k.control.Grants().BlockOf(machine.Caller{Principal: name, IssuedMillis: issued})
 	return known && (issued == 0 || blocked)
 }
 
 // findNewest returns the issue time of a principal's newest certificate that is not retired, or 0 if all are. known is
 // false if the cluster stores none.
-func (k *clientCertificates) findNewest(name string) (issuedMillis int64, known bool) {
+func (k *Certificates) findNewest(name string) (issuedMillis int64, known bool) {
 	index := &k.index
 	index.mu.Lock()
 	defer index.mu.Unlock()
-	if rows := k.server.control.Renewals(); reflect.ValueOf(rows).Pointer() != reflect.ValueOf(index.of).Pointer() {
+	if rows := k.control.Renewals(); reflect.ValueOf(rows).Pointer() != reflect.ValueOf(index.of).Pointer() {
 		index.of, index.issued = rows, map[string]int64{}
 		for _, c := range k.listStored() {
-			if c.kept == wire.KeptRetired {
-				c.issuedMillis = 0
+			if c.Kept == wire.KeptRetired {
+				c.IssuedMillis = 0
 			}
-			index.issued[c.principal] = max(index.issued[c.principal], c.issuedMillis)
+			index.issued[c.Principal] = max(index.issued[c.Principal], c.IssuedMillis)
 		}
 	}
 	issuedMillis, known = index.issued[name]

@@ -1,17 +1,13 @@
-package server
+package names
 
 import (
 	"context"
-	"errors"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -24,41 +20,42 @@ const (
 	pastKeptLeast = 7 * 24 * time.Hour
 	// The leader of the control group looks every pastLook whether the last sweep was pastSweep ago.
 	pastLook, pastSweep = time.Hour, 24 * time.Hour
-	// sendersAsked limits the senders in one question.
-	sendersAsked = question.Room / 16
+	// SendersAsked limits the senders in one call of [MailGroup.FindAbsentSenders].
+	SendersAsked = question.Room / 16
 )
 
 // erasedShelf returns the subject under which the past statements about a name are stored. No name has a space.
 func erasedShelf(name string) string { return "erased " + name }
 
-// archiveStatements copies the statements about a name that is about to be erased. A repeat changes nothing.
-func (s *Server) archiveStatements(name string) error {
-	if s.control.Level() < machine.LevelPastSenders {
-		return nil
+// PrepareArchive returns the command that copies the statements about a name to its past shelf, before the name is
+// erased. The command has no items if there is nothing to copy, as after a repeat.
+func (st *Statements) PrepareArchive(name string) (*machine.StatementPut, error) {
+	if st.control.Level() < machine.LevelPastSenders {
+		return new(machine.StatementPut), nil
 	}
-	all, err := s.readStatementsAbout(name)
+	all, err := st.readStatementsAbout(name)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	change, now := s.newStatementChange(), time.UnixMilli(s.control.NowMillis())
+	change, now := st.newChange(""), time.UnixMilli(st.control.NowMillis())
 	change.erases = true
 	for _, stored := range all {
-		if withdrawn, err := s.isWithdrawn(stored.Statement); err != nil {
-			return err
+		if withdrawn, err := st.isWithdrawn(stored.Statement); err != nil {
+			return nil, err
 		} else if withdrawn {
 			continue
 		}
 		stored.Ended = now
 		if err := change.add(stored.Statement); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return s.commitStatements(&change.command)
+	return &change.Command, nil
 }
 
 // archiveTitle copies a title that is being withdrawn. No limit may stop a withdrawal, so a full shelf gets no copy.
-func (c *statementChange) archiveTitle(title org.Statement) error {
-	control := c.server.control
+func (c *Change) archiveTitle(title org.Statement) error {
+	control := c.statements.control
 	if control.Level() < machine.LevelPastTitles {
 		return nil
 	}
@@ -72,10 +69,10 @@ func (c *statementChange) archiveTitle(title org.Statement) error {
 
 // addSignedAnew stores a past statement only beside one that says the same, and in that one's state. So a new key of an
 // organisation can sign its whole history, and brings back nothing that was erased or withdrawn.
-func (c *statementChange) addSignedAnew(s org.Statement) error {
+func (c *Change) addSignedAnew(s org.Statement) error {
 	s.Ended = time.Time{}
 	for _, shelf := range []string{shelfOf(&s), erasedShelf(shelfOf(&s))} {
-		stored, err := c.server.readStatementsAbout(shelf)
+		stored, err := c.statements.readStatementsAbout(shelf)
 		if err != nil {
 			return err
 		}
@@ -97,12 +94,12 @@ func rankInReply(s storedStatement) int {
 }
 
 // statementsWithPast returns the statements under a subject, and its past ones unless they were stored again since.
-func (s *Server) statementsWithPast(shelf string) ([]storedStatement, error) {
-	all, err := s.readStatementsAbout(shelf)
+func (st *Statements) statementsWithPast(shelf string) ([]storedStatement, error) {
+	all, err := st.readStatementsAbout(shelf)
 	if err != nil {
 		return nil, err
 	}
-	past, err := s.readStatementsAbout(erasedShelf(shelf))
+	past, err := st.readStatementsAbout(erasedShelf(shelf))
 	return append(all, slices.DeleteFunc(past, func(p storedStatement) bool {
 		return slices.ContainsFunc(all, func(again storedStatement) bool {
 			return again.SaysSame(p.Statement) && again.Signer.Key == p.Signer.Key
@@ -110,18 +107,9 @@ func (s *Server) statementsWithPast(shelf string) ([]storedStatement, error) {
 	})...), err
 }
 
-// commitStatements proposes a command that stores or deletes statements, unless it is empty, and waits for the result.
-func (s *Server) commitStatements(command *machine.StatementPut) error {
-	if len(command.Items) == 0 {
-		return nil
-	}
-	done := make(awaited, 1)
-	return done.wait(s.control.ProposeNow(node.NewCommand(command.Append, done)))
-}
-
 // watchPastStatements deletes unneeded past statements once a day while this node leads the control group, until ctx
 // ends.
-func (s *Server) watchPastStatements(ctx context.Context) {
+func (s *Service) watchPastStatements(ctx context.Context) {
 	look := time.NewTicker(pastLook)
 	defer look.Stop()
 	for swept := (time.Time{}); ; {
@@ -137,7 +125,7 @@ func (s *Server) watchPastStatements(ctx context.Context) {
 		if now.Sub(swept).Abs() < pastSweep {
 			continue
 		}
-		if err := s.sweepPastStatements(ctx, now); err != nil {
+		if err := s.sweepPastStatements(ctx); err != nil {
 			s.repeated.Warn("cannot delete the statements about erased names", "err", err)
 			continue
 		}
@@ -146,8 +134,8 @@ func (s *Server) watchPastStatements(ctx context.Context) {
 }
 
 // sweepPastStatements deletes the past statements that no message can need.
-func (s *Server) sweepPastStatements(ctx context.Context, now time.Time) error {
-	now = now.Add(-s.control.TimeState().Held) // Messages expire by the confirmed time.
+func (s *Service) sweepPastStatements(ctx context.Context) error {
+	now := time.UnixMilli(s.control.ConfirmedMillis()) // Messages expire by the confirmed time.
 	var outlived []machine.StatementItem
 	bySender := map[[16]byte][]machine.StatementItem{}
 	lastCovered := map[[16]byte]int64{} // in Unix minutes, with room for the length of a session and for wrong clocks
@@ -173,14 +161,14 @@ func (s *Server) sweepPastStatements(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	for some := range slices.Chunk(slices.Collect(maps.Keys(bySender)), sendersAsked) {
+	for some := range slices.Chunk(slices.Collect(maps.Keys(bySender)), SendersAsked) {
 		for i := 0; i < len(s.mail) && len(some) > 0; i++ {
-			q := sendersQuestion{senders: some}
-			if err := s.mail[i].AnswerOrAsk(ctx, question.Slow, &q); err != nil {
+			absent, oldestImport, err := s.mail[i].FindAbsentSenders(ctx, some)
+			if err != nil {
 				return err
 			}
-			some = slices.DeleteFunc(q.absent, func(sender [16]byte) bool {
-				return int64(q.oldestImport) <= lastCovered[sender]
+			some = slices.DeleteFunc(absent, func(sender [16]byte) bool {
+				return int64(oldestImport) <= lastCovered[sender]
 			})
 		}
 		var unneeded []machine.StatementItem
@@ -196,88 +184,11 @@ func (s *Server) sweepPastStatements(ctx context.Context, now time.Time) error {
 
 // deleteStatements proposes to delete statements. It does not wait for the outcome, because the next sweep finds what
 // is left.
-func (s *Server) deleteStatements(items []machine.StatementItem) error {
+func (s *Service) deleteStatements(items []machine.StatementItem) error {
 	for some := range slices.Chunk(items, machine.MaxStatementItems) {
-		command := machine.StatementPut{Items: some}
-		if err := s.control.ProposeNow(node.NewCommand(command.Append, node.Nobody{})); err != nil {
+		if err := s.control.ProposeStatements(&machine.StatementPut{Items: some}); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// sendersQuestion asks which of some principals have no session in a group.
-type sendersQuestion struct {
-	senders [][16]byte // the hashes of the principals
-
-	absent [][16]byte
-	// oldestImport is the Unix minute at which the oldest imported session ended, or the highest value. Nodes cannot
-	// tell whose such a session is.
-	oldestImport uint32
-}
-
-func (*sendersQuestion) Op() peerrpc.Op { return 16 }
-
-func (q *sendersQuestion) RequestFields(f *peerrpc.Fields) {
-	peerrpc.List(f, &q.senders, sendersAsked, f.ID)
-}
-
-func (q *sendersQuestion) ReplyFields(f *peerrpc.Fields) {
-	peerrpc.List(f, &q.absent, sendersAsked, f.ID)
-	peerrpc.Uvarint(f, &q.oldestImport)
-}
-
-// answer scans the group's sessions for the senders that have none, and for the oldest imported session.
-func (q *sendersQuestion) answer(ctx context.Context, g *mailGroup) error {
-	if err := g.CatchUp(ctx); err != nil {
-		return errNotCurrent(g)
-	}
-	rows, closer, err := g.Messages()
-	if err != nil {
-		return err
-	}
-	defer closer.Close()
-	absent := map[[16]byte]bool{}
-	for _, sender := range q.senders {
-		absent[sender] = true
-	}
-	q.oldestImport = math.MaxUint32
-	err = rows.SessionSenders(func(mailbox uint64, id, sender [16]byte) error {
-		if sender == [16]byte{} {
-			signer, ended, err := g.readSessionOrigin(rows, mailbox, id)
-			if err != nil {
-				return err
-			}
-			if signer == "" {
-				q.oldestImport = min(q.oldestImport, ended)
-			}
-			sender = storage.Hash16(signer)
-		}
-		delete(absent, sender)
-		if len(absent) == 0 {
-			return storage.ErrStop
-		}
-		return ctx.Err()
-	})
-	q.absent = slices.Collect(maps.Keys(absent))
-	return err
-}
-
-// readSessionOrigin returns the principal in a session header, which only an imported one lacks, and the Unix minute
-// at which the session ends. That is the highest value if the header or its mailbox is gone.
-func (g *mailGroup) readSessionOrigin(rows storage.Reader, mailbox uint64, id [16]byte,
-) (principal string, notAfterMinutes uint32, err error) {
-	mb, err := rows.Mailbox(mailbox)
-	if errors.Is(err, storage.ErrNotFound) {
-		return "", math.MaxUint32, nil
-	} else if err != nil {
-		return "", 0, err
-	}
-	headers, err := g.Headers(&mb, [][16]byte{id})
-	if err != nil || headers[id] == nil {
-		return "", math.MaxUint32, err
-	}
-	origin, header := cutOrigin(headers[id])
-	notAfterMinutes, err = sessionNotAfter(header)
-	return origin.Principal, notAfterMinutes, err
 }

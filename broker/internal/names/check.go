@@ -1,4 +1,4 @@
-package server
+package names
 
 import (
 	"slices"
@@ -11,14 +11,15 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// nameCheck judges the owners of mailboxes by the rules of a sender. It remembers what it has read, so it must be used
+// Check judges the owners of mailboxes by the rules of a sender. It remembers what it has read, so it must be used
 // for only one request, or one part of a scan.
 //
 // A node does not know which partner organisations a client trusts, so every signer counts unless it was replaced.
-type nameCheck struct {
+type Check struct {
 	nameRules
-	server *Server
-	now    time.Time
+	control    Control
+	statements *Statements
+	now        time.Time
 
 	shelves  map[string][]*org.Statement
 	owners   map[ownerKey]judgedOwner
@@ -35,20 +36,22 @@ type judgedOwner struct {
 	titles []*org.Statement
 }
 
-func newNameCheck(s *Server) *nameCheck {
-	return &nameCheck{
-		nameRules: s.nameRules.load(s), server: s, now: time.UnixMilli(s.node.NowMillis()),
+// NewCheck returns a check by the present rules and at the present time.
+func (s *Service) NewCheck() *Check {
+	return &Check{
+		nameRules: s.rules.load(s), control: s.control, statements: s.Statements,
+		now:     time.UnixMilli(s.node.NowMillis()),
 		shelves: map[string][]*org.Statement{}, owners: map[ownerKey]judgedOwner{}, replaced: map[[32]byte]bool{},
 	}
 }
 
-// findTroubles returns [wire.TroubleUnsigned] if a mailbox's owner lacks a valid signed name or title that senders
+// FindTroubles returns [wire.TroubleUnsigned] if a mailbox's owner lacks a valid signed name or title that senders
 // need, [wire.TroubleSignatureEnding] if one expires soon, and otherwise 0.
-func (c *nameCheck) findTroubles(mb *storage.Mailbox) (wire.Troubles, error) {
-	if c.server.findRevocation(mb.Owner, mb.Identity) != nil {
+func (c *Check) FindTroubles(mb *storage.Mailbox) (wire.Troubles, error) {
+	if FindRevocation(c.control.Grants(), mb.Owner, mb.Identity) != nil {
 		return wire.TroubleUnsigned, nil
 	}
-	if len(c.signers) == 0 || mb.KeyVersion == 0 || c.server.control.Level() < machine.LevelStatements {
+	if len(c.signers) == 0 || mb.KeyVersion == 0 || c.control.Level() < machine.LevelStatements {
 		return 0, nil
 	}
 	owner, err := c.judgeOwner(mb)
@@ -66,7 +69,7 @@ func (c *nameCheck) findTroubles(mb *storage.Mailbox) (wire.Troubles, error) {
 
 // judgeOwner returns the verdict on the signed name of a mailbox's owner, and the statements that may be its titles. It
 // caches the result.
-func (c *nameCheck) judgeOwner(mb *storage.Mailbox) (judgedOwner, error) {
+func (c *Check) judgeOwner(mb *storage.Mailbox) (judgedOwner, error) {
 	owner, known := c.owners[ownerKey{mb.Owner, mb.Identity}]
 	if known {
 		return owner, nil
@@ -96,12 +99,12 @@ func (c *nameCheck) judgeOwner(mb *storage.Mailbox) (judgedOwner, error) {
 }
 
 // readShelf returns the statements under a subject that count. Their signatures were verified when they were stored.
-func (c *nameCheck) readShelf(shelf string) ([]*org.Statement, error) {
+func (c *Check) readShelf(shelf string) ([]*org.Statement, error) {
 	all, known := c.shelves[shelf]
 	if known {
 		return all, nil
 	}
-	stored, err := c.server.readStatementsAbout(shelf)
+	stored, err := c.statements.readStatementsAbout(shelf)
 	if err != nil {
 		return nil, err
 	}
@@ -109,10 +112,10 @@ func (c *nameCheck) readShelf(shelf string) ([]*org.Statement, error) {
 		if _, known := c.replaced[s.Signer.Key]; !known {
 			c.replaced[s.Signer.Key] = c.isReplaced(s.Signer.Key)
 		}
-		if withdrawn, err := c.server.isWithdrawn(s.Statement); err != nil {
+		if withdrawn, err := c.statements.isWithdrawn(s.Statement); err != nil {
 			return nil, err
 		} else if !withdrawn && !c.replaced[s.Signer.Key] {
-			c.server.endIfRevoked(s.Statement, "")
+			endIfRevoked(c.control.Grants(), s.Statement, "")
 			all = append(all, s.Statement)
 		}
 	}

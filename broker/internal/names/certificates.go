@@ -1,4 +1,4 @@
-package server
+package names
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -34,59 +35,62 @@ const (
 	keepRetry, fullRetry = time.Second, time.Hour
 )
 
-// clientCertificates has the control group keep the certificates that clients connect with, and reads those that it
+// Certificates has the control group keep the certificates that clients connect with, and reads those that it
 // keeps. A connection costs a look into a map: only a certificate that is new to the cluster causes a write.
-type clientCertificates struct {
-	server *Server
-	noted  chan struct{} // has room for one signal, that a certificate waits
+type Certificates struct {
+	node       Node
+	control    Control
+	statements *Statements
+	o          Options
+	noted      chan struct{} // has room for one signal, that a certificate waits
 
 	mu      sync.Mutex
 	waiting map[[16]byte]machine.CertificateSeen
 	unnamed map[string]*pki.Certificate // by principal: the cluster lacks the signed names in these
 
 	parsing sync.Mutex
-	parsed  map[[16]byte]knownCertificate // the rows of the control group, as of the last look
+	parsed  map[[16]byte]Certificate // the rows of the control group, as of the last look
 
 	index certificateIndex
 }
 
-// knownCertificate is a certificate that the cluster keeps, or that a client of this node is connected with.
-type knownCertificate struct {
+// Certificate is a certificate that the cluster keeps, or that a client of this node is connected with.
+type Certificate struct {
 	pki.Life
-	der          []byte
-	principal    string
-	node         bool
-	issuedMillis int64
-	kept         wire.Kept
-	connections  uint64
-	membership   *org.Membership // nil if it names no organisation
+	DER          []byte
+	Principal    string
+	IssuedMillis int64
+	Kept         wire.Kept
+	Held         bool   // see storage.CertificateHeld
+	Connections  uint64 // to this node
 
-	held             bool // see storage.CertificateHeld
+	node             bool
+	membership       *org.Membership // nil if it names no organisation
 	needsUnexpired   bool
 	shownUntilMillis int64 // see storage.Certificate
 }
 
 // isTemporary reports whether the certificate lasts for less than a year. Early versions recorded the time of issue to
 // within an hour.
-func (c *knownCertificate) isTemporary() bool {
-	return c.UntilMillis-c.issuedMillis < (pki.LeafLifetime - time.Hour).Milliseconds()
+func (c *Certificate) isTemporary() bool {
+	return c.UntilMillis-c.IssuedMillis < (pki.LeafLifetime - time.Hour).Milliseconds()
 }
 
-// enqueueIfNew queues a client's certificate for storage in the control group, unless the cluster has it already or it
+// EnqueueIfNew queues a client's certificate for storage in the control group, unless the cluster has it already or it
 // is the short-lived one of a person. It never waits.
-func (k *clientCertificates) enqueueIfNew(shown *pki.Certificate) {
+func (k *Certificates) EnqueueIfNew(shown *pki.Certificate) {
 	command := machine.CertificateSeen{
 		Key: storage.Hash16(string(shown.PublicKey())), UntilMillis: shown.Until.UnixMilli(),
 		Certificate: shown.DER(),
 	}
-	if !k.server.control.Renewals().Has(&command) && shown.Name.Role != pki.Person {
+	if !k.control.Renewals().Has(&command) && shown.Name.Role != pki.Person {
 		k.enqueue(command)
 	}
 }
 
 // enqueue queues a certificate for storage and wakes run. It drops the certificate if that is too large, the queue is
 // full, or the queue has one for the same key that lasts at least as long.
-func (k *clientCertificates) enqueue(command machine.CertificateSeen) {
+func (k *Certificates) enqueue(command machine.CertificateSeen) {
 	if len(command.Certificate) > maxSeenCertificateBytes {
 		return
 	}
@@ -102,10 +106,10 @@ func (k *clientCertificates) enqueue(command machine.CertificateSeen) {
 }
 
 // wake tells run that there is work. It never blocks.
-func (k *clientCertificates) wake() { background.Signal(k.noted) }
+func (k *Certificates) wake() { background.Signal(k.noted) }
 
 // enqueueSignedName queues the signed name in a certificate for storage in the control group. It never waits.
-func (k *clientCertificates) enqueueSignedName(shown *pki.Certificate) {
+func (k *Certificates) enqueueSignedName(shown *pki.Certificate) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.unnamed == nil {
@@ -118,12 +122,12 @@ func (k *clientCertificates) enqueueSignedName(shown *pki.Certificate) {
 }
 
 // storeQueuedNames stores the signed names that are waiting. It reports whether it has stored all.
-func (k *clientCertificates) storeQueuedNames(ctx context.Context) bool {
+func (k *Certificates) storeQueuedNames(ctx context.Context) bool {
 	k.mu.Lock()
 	unnamed := maps.Clone(k.unnamed)
 	k.mu.Unlock()
 	for _, principal := range slices.Sorted(maps.Keys(unnamed)) {
-		if !k.server.storeSignedName(ctx, unnamed[principal]) {
+		if !k.storeSignedName(ctx, unnamed[principal]) {
 			return false
 		}
 		k.mu.Lock()
@@ -136,7 +140,7 @@ func (k *clientCertificates) storeQueuedNames(ctx context.Context) bool {
 }
 
 // run stores the queued certificates and names in the control group, with retries, until ctx ends.
-func (k *clientCertificates) run(ctx context.Context) {
+func (k *Certificates) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -151,8 +155,8 @@ func (k *clientCertificates) run(ctx context.Context) {
 
 // storeQueued stores the queued signed names and certificates in the control group. It returns how long to wait before
 // the next attempt, or 0 if none is needed.
-func (k *clientCertificates) storeQueued(ctx context.Context) (retry time.Duration) {
-	control := k.server.control
+func (k *Certificates) storeQueued(ctx context.Context) (retry time.Duration) {
+	control := k.control
 	if control.Level() < machine.LevelClientCerts || !k.storeQueuedNames(ctx) {
 		return keepRetry
 	}
@@ -168,7 +172,7 @@ func (k *clientCertificates) storeQueued(ctx context.Context) (retry time.Durati
 		all.Wait()
 		retry = max(retry, slices.Max(retries))
 		if retry == fullRetry {
-			k.server.log.Warn("the cluster cannot store more client certificates; backups will not contain new " +
+			k.o.Log.Warn("the cluster cannot store more client certificates; backups will not contain new " +
 				"certificates, so keep a current copy of ca/issued")
 			break
 		}
@@ -181,9 +185,9 @@ func (k *clientCertificates) storeQueued(ctx context.Context) (retry time.Durati
 
 // storeCertificate stores one certificate in the control group if necessary, and removes it from the queue. After a
 // failure, it returns how long to wait before the next attempt.
-func (k *clientCertificates) storeCertificate(ctx context.Context, command *machine.CertificateSeen,
+func (k *Certificates) storeCertificate(ctx context.Context, command *machine.CertificateSeen,
 ) (retry time.Duration) {
-	control := k.server.control
+	control := k.control
 	if kept := control.Renewals(); !kept.Has(command) || kept.ChangesHeld(command) {
 		switch code, err := control.KeepCertificate(ctx, command); {
 		case err == nil && code == machine.CodeFull:
@@ -201,15 +205,15 @@ func (k *clientCertificates) storeCertificate(ctx context.Context, command *mach
 }
 
 // parseKnownCertificate parses a certificate in DER form. It returns false if the certificate is malformed.
-func parseKnownCertificate(der []byte) (knownCertificate, bool) {
+func parseKnownCertificate(der []byte) (Certificate, bool) {
 	c, err := pki.ParseCertificateDER(der)
 	if err != nil {
-		return knownCertificate{}, false
+		return Certificate{}, false
 	}
 	membership, _ := org.MembershipOf(c.X509())
-	return knownCertificate{
-		Life: c.Life(), der: der, principal: c.Name.Principal(), node: c.Name.Role == pki.Node,
-		issuedMillis: c.Issued.UnixMilli(), membership: membership, needsUnexpired: needsUnexpired(c),
+	return Certificate{
+		Life: c.Life(), DER: der, Principal: c.Name.Principal(), node: c.Name.Role == pki.Node,
+		IssuedMillis: c.Issued.UnixMilli(), membership: membership, needsUnexpired: NeedsUnexpired(c),
 	}, true
 }
 
@@ -220,25 +224,25 @@ var keptAs = [...]wire.Kept{
 
 // listStored returns the certificates that the cluster keeps, without those that have expired long ago and those of
 // authorities that this node does not trust any more.
-func (k *clientCertificates) listStored() (all []knownCertificate) {
+func (k *Certificates) listStored() (all []Certificate) {
 	trusted := map[[8]byte]bool{}
-	for _, life := range k.server.o.Trusted() {
+	for _, life := range k.o.Trusted() {
 		trusted[life.Signer] = trusted[life.Signer] || life.Authority
 	}
-	ended := k.server.node.NowMillis() - machine.ExpiredKeptMillis
+	ended := k.node.NowMillis() - machine.ExpiredKeptMillis
 	k.parsing.Lock()
 	defer k.parsing.Unlock()
-	rows := k.server.control.Renewals()
-	parsed := make(map[[16]byte]knownCertificate, len(rows))
+	rows := k.control.Renewals()
+	parsed := make(map[[16]byte]Certificate, len(rows))
 	for key, row := range rows {
 		c, ok := k.parsed[key]
-		if !ok || !bytes.Equal(c.der, row.DER) {
+		if !ok || !bytes.Equal(c.DER, row.DER) {
 			if c, ok = parseKnownCertificate(row.DER); !ok {
 				continue
 			}
 		}
-		c.kept = keptAs[row.State]
-		c.held, c.shownUntilMillis = row.State == storage.CertificateHeld, row.ShownUntilMillis
+		c.Kept = keptAs[row.State]
+		c.Held, c.shownUntilMillis = row.State == storage.CertificateHeld, row.ShownUntilMillis
 		parsed[key] = c
 		if c.UntilMillis > ended && (c.node || trusted[c.Signer]) {
 			all = append(all, c)
@@ -248,22 +252,21 @@ func (k *clientCertificates) listStored() (all []knownCertificate) {
 	return all
 }
 
-// listStoredAndConnected returns the result of listStored, plus the other certificates with which clients are connected
-// to this node. Each has the number of its connections to this node.
-func (k *clientCertificates) listStoredAndConnected() []knownCertificate {
+// List returns the certificates that the cluster keeps and this node trusts, plus the others with which clients are
+// connected to this node. shown has the certificate of each connection.
+func (k *Certificates) List(shown []*pki.Certificate) []Certificate {
 	all := k.listStored()
-	clients, _ := k.server.clients.listConns()
 	connected := map[string]uint64{}
-	for _, c := range clients {
-		connected[string(c.certificate.DER())]++
+	for _, c := range shown {
+		connected[string(c.DER())]++
 	}
 	for i := range all {
-		all[i].connections = connected[string(all[i].der)]
-		delete(connected, string(all[i].der))
+		all[i].Connections = connected[string(all[i].DER)]
+		delete(connected, string(all[i].DER))
 	}
 	for der, n := range connected {
 		if c, ok := parseKnownCertificate([]byte(der)); ok {
-			c.connections = n
+			c.Connections = n
 			all = append(all, c)
 		}
 	}
@@ -272,24 +275,24 @@ func (k *clientCertificates) listStoredAndConnected() []knownCertificate {
 
 // findFirstExpiring returns the client certificate that expires first without a renewal, once for temporary
 // certificates (true) and once for the others (false). It skips blocked and retired ones, which are meant to expire.
-func (k *clientCertificates) findFirstExpiring() map[bool]wire.ExpiringCertificate {
+func (k *Certificates) findFirstExpiring() map[bool]wire.ExpiringCertificate {
 	all := map[bool]wire.ExpiringCertificate{}
-	grants, now := k.server.control.Grants(), k.server.node.NowMillis()
+	grants, now := k.control.Grants(), k.node.NowMillis()
 	for _, c := range k.listStored() {
-		_, blocked := grants.BlockOf(machine.Caller{Principal: c.principal, IssuedMillis: c.issuedMillis})
-		if blocked || c.node || c.kept == wire.KeptRetired || c.isTemporary() && c.UntilMillis < now {
+		_, blocked := grants.BlockOf(machine.Caller{Principal: c.Principal, IssuedMillis: c.IssuedMillis})
+		if blocked || c.node || c.Kept == wire.KeptRetired || c.isTemporary() && c.UntilMillis < now {
 			continue
 		}
 		// A renewal does not help a holder who can fetch it only until the present certificate expires.
 		if early := c.UntilMillis - c.shownUntilMillis; c.needsUnexpired && early > 0 &&
 			c.shownUntilMillis > now-machine.ExpiredKeptMillis {
-			c.issuedMillis -= early
+			c.IssuedMillis -= early
 			c.RenewMillis -= early
 			c.UntilMillis -= early
 		}
 		first, found := all[c.isTemporary()]
 		if !found || c.UntilMillis < first.UntilMillis {
-			first.Principal, first.RenewMillis, first.UntilMillis = c.principal, c.RenewMillis, c.UntilMillis
+			first.Principal, first.RenewMillis, first.UntilMillis = c.Principal, c.RenewMillis, c.UntilMillis
 		}
 		if c.RenewMillis <= now {
 			first.Due++
@@ -299,8 +302,8 @@ func (k *clientCertificates) findFirstExpiring() map[bool]wire.ExpiringCertifica
 	return all
 }
 
-// addExpiryInfo adds the client certificates that expire first to a node's description.
-func (k *clientCertificates) addExpiryInfo(info *wire.NodeInfo) {
+// AddExpiryInfo adds the client certificates that expire first to a node's description.
+func (k *Certificates) AddExpiryInfo(info *wire.NodeInfo) {
 	for temporary, first := range k.findFirstExpiring() {
 		info.SetExpiring(temporary, first)
 	}
@@ -309,11 +312,61 @@ func (k *clientCertificates) addExpiryInfo(info *wire.NodeInfo) {
 var expiryMetric = prometheus.NewDesc("sealmq_client_certificate_expiry_timestamp_seconds",
 	"Earliest expiry of a client certificate that has not been renewed, as Unix time.", []string{"temporary"}, nil)
 
-func (k *clientCertificates) Describe(to chan<- *prometheus.Desc) { to <- expiryMetric }
+func (k *Certificates) Describe(to chan<- *prometheus.Desc) { to <- expiryMetric }
 
-func (k *clientCertificates) Collect(to chan<- prometheus.Metric) {
+func (k *Certificates) Collect(to chan<- prometheus.Metric) {
 	for temporary, first := range k.findFirstExpiring() {
 		to <- prometheus.MustNewConstMetric(expiryMetric, prometheus.GaugeValue, float64(first.UntilMillis/1000),
 			strconv.FormatBool(temporary))
 	}
+}
+
+// ListOf returns all stored certificates of a principal by the hash of their key, even expired ones.
+func (k *Certificates) ListOf(principal string) map[[16]byte]Certificate {
+	all, name := map[[16]byte]Certificate{}, principal[strings.IndexByte(principal, '/')+1:]
+	for key, row := range k.control.Renewals() {
+		if strings.Contains(string(row.DER), name) { // Parsing costs far more.
+			if c, ok := parseKnownCertificate(row.DER); ok && c.Principal == principal {
+				all[key] = c
+			}
+		}
+	}
+	return all
+}
+
+// KeepSignedName stores the signed name in a client's certificate, unless the cluster has it. It waits for a short
+// time at most, and then leaves the name in the queue.
+func (k *Certificates) KeepSignedName(ctx context.Context, shown *pki.Certificate) {
+	done := k.storeSignedName(ctx, shown)
+	if !done {
+		k.enqueueSignedName(shown)
+	}
+}
+
+// storeSignedName stores the signed name in a client's certificate, unless the cluster has it. It reports whether it is
+// done.
+func (k *Certificates) storeSignedName(ctx context.Context, shown *pki.Certificate) (done bool) {
+	m, _ := org.MembershipOf(shown.X509())
+	if m == nil || m.Name == nil || shown.Name.Role != pki.Service {
+		return true
+	}
+	if k.control.Level() < machine.LevelStatements || k.control.Leader() == "" {
+		return false
+	}
+	change := k.statements.newChange("node/" + k.o.Self)
+	if err := change.add(m.Name); err != nil || len(change.Command.Items) == 0 {
+		return true
+	}
+	// One node may ask only 1 KiB of another. The last item is the name, and the others are deletions that can wait.
+	items := &change.Command.Items
+	*items = (*items)[max(len(*items)-8, 0):]
+	ctx, cancel := context.WithTimeout(ctx, nameWait)
+	defer cancel()
+	for i := range change.Events {
+		if code, err := k.control.Record(ctx, &change.Events[i]); err != nil || code != machine.CodeOK {
+			return false
+		}
+	}
+	code, err := k.control.KeepStatements(ctx, &change.Command)
+	return err == nil && code == machine.CodeOK
 }

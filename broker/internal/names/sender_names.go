@@ -1,4 +1,4 @@
-package server
+package names
 
 import (
 	"maps"
@@ -13,14 +13,18 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
+// After a scan, a node rests for scanRest times as long as the scan took. So it spends a third of a percent of a
+// processor on scans, however often it is asked.
+const scanRest = 300
+
 // senderNames counts the services whose signed names are missing or expire soon, in a cluster that enforces them. The
 // troubles of mailboxes do not cover a service that only sends.
 type senderNames struct {
-	server *Server
+	service *Service
 
 	mu   sync.Mutex
 	last wire.SenderNames
-	next time.Time // As after a census, the node rests until then.
+	next time.Time // The node does not scan again before then.
 }
 
 // count returns the services whose signed names are missing or expire soon. It scans again only after a rest, and
@@ -35,16 +39,16 @@ func (n *senderNames) count() wire.SenderNames {
 	if found, err := n.scan(); err == nil {
 		n.last = found
 	} else {
-		n.server.repeated.Warn("cannot check the signed names of services", "err", err)
+		n.service.repeated.Warn("cannot check the signed names of services", "err", err)
 	}
-	n.next = time.Now().Add(censusRest * min(time.Since(began), time.Second))
+	n.next = time.Now().Add(scanRest * min(time.Since(began), time.Second))
 	return n.last
 }
 
 // scan checks the signed name of each service that can connect, and counts those that are missing or expire soon. It
 // counts nothing unless signed names are enforced.
 func (n *senderNames) scan() (found wire.SenderNames, err error) {
-	check := newNameCheck(n.server)
+	check := n.service.NewCheck()
 	if !check.enforced {
 		return found, nil
 	}
@@ -70,12 +74,12 @@ func (n *senderNames) scan() (found wire.SenderNames, err error) {
 
 // listServices returns the services that can connect, and whether each has a certificate that is not temporary.
 func (n *senderNames) listServices(now time.Time) (lasting map[string]bool) {
-	lasting, grants := map[string]bool{}, n.server.control.Grants()
-	for _, c := range n.server.certificates.listStored() {
-		_, blocked := grants.BlockOf(machine.Caller{Principal: c.principal, IssuedMillis: c.issuedMillis})
-		usable := !blocked && c.kept != wire.KeptRetired && c.UntilMillis > now.UnixMilli()
-		if usable && !c.node && machine.IsService(c.principal) {
-			lasting[c.principal] = lasting[c.principal] || !c.isTemporary()
+	lasting, grants := map[string]bool{}, n.service.control.Grants()
+	for _, c := range n.service.Certificates.listStored() {
+		_, blocked := grants.BlockOf(machine.Caller{Principal: c.Principal, IssuedMillis: c.IssuedMillis})
+		usable := !blocked && c.Kept != wire.KeptRetired && c.UntilMillis > now.UnixMilli()
+		if usable && !c.node && machine.IsService(c.Principal) {
+			lasting[c.Principal] = lasting[c.Principal] || !c.isTemporary()
 		}
 	}
 	return lasting

@@ -1,0 +1,145 @@
+package names
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+const (
+	// statementsOfSubject limits the statements about one name, and also those about all patterns together.
+	statementsOfSubject = 1024
+	// statementsOfSelf is that limit for what a service stores about itself. It can sign those with any key, so it must
+	// leave room for its organisation's statements, in the cluster and in the reply to a lookup.
+	statementsOfSelf = wire.StatementItems / 2
+	// expiredKept is how long an expired name stays. It tells receivers until when the mail of that name was signed.
+	expiredKept = (machine.MaxLongTTLMillis + machine.MaxTimeToLiveMillis) * time.Millisecond
+	// nameWait is how long the first connection of a service waits until the cluster has its signed name.
+	nameWait = 2 * time.Second
+	// patternShelf is the subject under which the titles for patterns are stored.
+	patternShelf = ""
+)
+
+// Statements reads the statements that the control group stores, and prepares changes of them. It is safe for
+// concurrent use.
+type Statements struct {
+	control Control
+	early   earlyWithdrawals
+}
+
+// shelfOf returns the subject under which a statement is stored. Statements about patterns share one, and past
+// statements have their own.
+func shelfOf(s *org.Statement) string {
+	shelf := s.Subject
+	if s.ForMany() {
+		shelf = patternShelf
+	}
+	if !s.Ended.IsZero() {
+		return erasedShelf(shelf)
+	}
+	return shelf
+}
+
+type storedStatement struct {
+	id storage.StatementID
+	*org.Statement
+}
+
+// readStatementsAbout returns the statements that are stored under a subject.
+func (st *Statements) readStatementsAbout(shelf string) (all []storedStatement, err error) {
+	err = st.control.Rows().StatementsAbout(shelf, func(id storage.StatementID, b []byte) error {
+		if statement, err := org.ParseAny(b); err == nil { // A later version may have stored other kinds.
+			all = append(all, storedStatement{id, statement})
+		}
+		return nil
+	})
+	return all, err
+}
+
+// ListAbout returns the current and the past statements that are stored about a name, including withdrawn ones.
+func (st *Statements) ListAbout(name string) (current, past []*org.Statement, err error) {
+	for _, shelf := range []string{name, erasedShelf(name)} {
+		stored, err := st.readStatementsAbout(shelf)
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, s := range stored {
+			if shelf == name {
+				current = append(current, s.Statement)
+			} else {
+				past = append(past, s.Statement)
+			}
+		}
+	}
+	return current, past, nil
+}
+
+// ListPage returns a page of all stored statements, without past and withdrawn ones.
+func (st *Statements) ListPage(after []byte) (*wire.StatementListReply, error) {
+	reply := new(wire.StatementListReply)
+	return reply, st.control.Rows().Statements(after, func(id storage.StatementID, b []byte) error {
+		if org.IsPast(b) {
+			return nil
+		}
+		if statement, err := org.Parse(b); err == nil {
+			if withdrawn, err := st.isWithdrawn(statement); withdrawn || err != nil {
+				return err
+			}
+		}
+		reply.Statements = append(reply.Statements, bytes.Clone(b))
+		if len(reply.Statements) < wire.StatementItems {
+			return nil
+		}
+		reply.Next = id[:]
+		return storage.ErrStop
+	})
+}
+
+// LookUp returns the signed keys of a name, and its titles for a mailbox unless that is empty. It leaves out
+// other titles, because they name mailboxes that the client may not know.
+func (s *Service) LookUp(name, mailbox, asker string) (*wire.StatementListReply, error) {
+	all, err := s.Statements.statementsWithPast(name)
+	if err == nil && mailbox != "" {
+		var more []storedStatement
+		more, err = s.Statements.statementsWithPast(patternShelf)
+		all = append(all, more...)
+	}
+	all = slices.DeleteFunc(all, func(s storedStatement) bool {
+		return s.Kind != org.Name && (mailbox == "" || !s.Entitles(name, mailbox))
+	})
+	slices.SortFunc(all, func(a, b storedStatement) int {
+		return cmp.Or(cmp.Compare(rankInReply(a), rankInReply(b)), b.Issued.Compare(a.Issued))
+	})
+	reply := new(wire.StatementListReply)
+	fitsTwice := 2*len(all) < wire.StatementItems // A thief may have stored many names for a key that is now revoked.
+	for _, statement := range all {
+		if withdrawn, err := s.Statements.isWithdrawn(statement.Statement); err != nil {
+			return nil, err
+		} else if withdrawn {
+			// The ledger has withdrawn this title during a restore, so its receipts are older than that.
+			statement.Ended = wire.RestoredAt(s.node.Incarnation())
+			if statement.Ended.IsZero() {
+				continue
+			}
+		}
+		endIfRevoked(s.control.Grants(), statement.Statement, asker)
+		// Clients of version 0.3.0 skip past statements, so they get the name of an erased sender in its plain form.
+		if statement.Ended.IsZero() || statement.Kind == org.Name && mailbox == "" && fitsTwice {
+			reply.Statements = append(reply.Statements, statement.Marshal())
+		}
+		if !statement.Ended.IsZero() {
+			reply.Statements = append(reply.Statements, statement.MarshalPast(statement.Ended))
+		}
+	}
+	if mailbox == "" && len(all) > 0 && s.Certificates.isRetired(name) {
+		reply.Statements = append(reply.Statements, []byte(org.RetiredNote))
+	}
+	reply.Statements = reply.Statements[:min(len(reply.Statements), wire.StatementItems)]
+	return reply, err
+}
