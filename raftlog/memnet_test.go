@@ -12,6 +12,9 @@ import (
 
 // memNet is a network in memory. Connections are synchronous pipes. The path between two nodes can be cut (connections
 // break, and dialling fails) or frozen (nothing moves, and neither end notices).
+//
+// These tests need two things that the TCP of package simnet does not have: a single path that refuses connections
+// while the host accepts others, and a write that blocks until its peer has read it.
 type memNet struct {
 	dialTime atomic.Int64 // how long a dial takes, as a time.Duration
 
