@@ -234,12 +234,12 @@ USUAL_PEERS = --peers nats-r3-default,rabbitmq-quorum-3
 CLOUD = --round-trip 1ms --fsync-delay 2ms
 README_PEERS = --peers nats-r3-sync,nats-r3-default,rabbitmq-quorum-3,redis-streams
 bench-peers: build ## the same load on SealMQ and other brokers by turns, for about 10 minutes a round; PEERS='--rounds 3' instead of five
-	$(COMPARE) --out ../results/backlog.json $(PEERS) $(USUAL_PEERS) --workloads drain,drain-priorities --mailboxes 1
-	$(COMPARE) --out ../results/sizes.json $(PEERS) $(USUAL_PEERS) --workloads e2e --sizes 128,65536
-	$(COMPARE) --out ../results/receiver.json $(PEERS) --peers nats-r3-default --workloads e2e --sizes 16384 --mailboxes 1 $(CLOUD)
-	$(COMPARE) --out ../results/patterns.json $(PEERS) $(NATS) --workloads patterns --mailboxes 1000
-	$(COMPARE) --out ../results/single.json $(PEERS) $(NATS) --workloads single
-	$(COMPARE) --out ../results/cloud.json $(PEERS) $(NATS) --workloads single $(CLOUD)
+	$(COMPARE) --out $(CURDIR)/bin/peers-backlog.json $(PEERS) $(USUAL_PEERS) --workloads drain,drain-priorities --mailboxes 1
+	$(COMPARE) --out $(CURDIR)/bin/peers-sizes.json $(PEERS) $(USUAL_PEERS) --workloads e2e --sizes 128,65536
+	$(COMPARE) --out $(CURDIR)/bin/peers-receiver.json $(PEERS) --peers nats-r3-default --workloads e2e --sizes 16384 --mailboxes 1 $(CLOUD)
+	$(COMPARE) --out $(CURDIR)/bin/peers-patterns.json $(PEERS) $(NATS) --workloads patterns --mailboxes 1000
+	$(COMPARE) --out $(CURDIR)/bin/peers-single.json $(PEERS) $(NATS) --workloads single
+	$(COMPARE) --out $(CURDIR)/bin/peers-cloud.json $(PEERS) $(NATS) --workloads single $(CLOUD)
 	@$(MAKE) --no-print-directory -o build bench-readme
 
 bench-readme: build ## the part of bench-peers with the README's table and the calls of services, for about 5 minutes a round

@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -25,7 +24,7 @@ var readmePeers = []struct {
 	{"redis-streams", "Redis Streams, one server, no replica, fsync always", false},
 }
 
-// result reads a comparison that make bench-peers has written.
+// result reads a comparison that make bench-readme has written.
 func result(t *testing.T, name string) *Versus {
 	v := new(Versus)
 	b, err := os.ReadFile(filepath.Join("results", name+".json"))
@@ -36,7 +35,7 @@ func result(t *testing.T, name string) *Versus {
 		t.Fatal(err)
 	}
 	if strings.HasSuffix(v.Version, "dirty") || len(v.Missing) > 0 {
-		t.Fatalf("%s is of the version %s and lacks %v: run make bench-peers on a clean commit", name, v.Version,
+		t.Fatalf("%s is of the version %s and lacks %v: run make bench-readme on a clean commit", name, v.Version,
 			v.Missing)
 	}
 	return v
@@ -45,9 +44,7 @@ func result(t *testing.T, name string) *Versus {
 func commitOf(v *Versus) string { return v.Version[strings.LastIndex(v.Version, "-")+1:] }
 
 // originOf says on which commit and with which setup a comparison was measured.
-func originOf(v *Versus) string {
-	return fmt.Sprintf("commit %s, with %s", commitOf(v), cmp.Or(v.Setup, "one mail group and one identity"))
-}
+func originOf(v *Versus) string { return fmt.Sprintf("commit %s, with %s", commitOf(v), v.Setup) }
 
 func rowOf(t *testing.T, rows []VersusRow, peer, workload string) VersusRow {
 	i := slices.IndexFunc(rows, func(r VersusRow) bool { return r.Peer == peer && r.Workload == workload })
@@ -63,45 +60,31 @@ func ratioOf(r VersusRow) string {
 		digits = 2
 	}
 	ratio := r.medianRound().Ratio
-	if len(r.ByRound) > 0 && ratio < 2 { // Near 1, a rounded ratio could hide which side is better.
+	if ratio < 2 { // Near 1, a rounded ratio could hide which side is better.
 		return fmt.Sprintf("%.2f x (%.2f to %.2f)", ratio, r.RatioMin, r.RatioMax)
 	}
 	return fmt.Sprintf("%.1f x (%.*f to %.1f)", ratio, digits, r.RatioMin, r.RatioMax)
-}
-
-// hasCalls reports whether the results include the calls of services. They do once they come from a [Deployment].
-func hasCalls(peers *Versus) bool { return peers.Setup != "" }
-
-// labelOf names the peer of a row, and the size of the bodies unless it is the usual 1 KiB.
-func labelOf(r VersusRow) string {
-	if r.Size == 1<<10 {
-		return r.Peer
-	}
-	return r.Peer + ", " + size(r.Size)
 }
 
 // readmeFigures returns the ratios for the best-known peers.
 func readmeFigures(t *testing.T) string {
 	var b strings.Builder
 	v := result(t, "peers")
-	titles := []string{"Compared with", "Send throughput", "End-to-end throughput", "p99 latency at 2,000/s"}
-	if hasCalls(v) {
-		titles = append(titles, "Topic with ten subscribers")
-	}
-	writeHeader(&b, titles...)
+	writeHeader(&b, "Compared with", "Send throughput", "End-to-end throughput", "p99 latency at 2,000/s",
+		"Topic with ten subscribers")
 	for _, p := range readmePeers {
 		cells := []string{p.name}
 		for _, workload := range []string{"send", "e2e", "latency_p99"} {
 			cells = append(cells, ratioOf(rowOf(t, v.Rows, p.peer, workload)))
 		}
-		if hasCalls(v) && p.topics {
+		if p.topics {
 			cells = append(cells, ratioOf(rowOf(t, v.Rows, p.peer, "topic-10")))
-		} else if hasCalls(v) {
+		} else {
 			cells = append(cells, "")
 		}
 		writeCells(&b, cells...)
 	}
-	fmt.Fprintf(&b, "\n`make bench-peers` measured [these results](bench/results/peers.json) on\n%s.\n", originOf(v))
+	fmt.Fprintf(&b, "\n`make bench-readme` measured [these results](bench/results/peers.json) on\n%s.\n", originOf(v))
 	return b.String()
 }
 
@@ -149,73 +132,38 @@ func writeCalls(t *testing.T, b *strings.Builder, v *Versus) {
 	}
 }
 
-// performanceFigures returns all rows of all comparisons.
+// performanceFigures returns the rows of both comparisons, which must be from the same commit and machine.
 func performanceFigures(t *testing.T) string {
+	v, calls := result(t, "peers"), result(t, "calls")
+	if originOf(v) != originOf(calls) || v.Machine.CPU != calls.Machine.CPU {
+		t.Errorf("peers is from %s, and calls from %s: run make bench-readme", originOf(v), originOf(calls))
+	}
 	var b strings.Builder
-	v, cloud := result(t, "peers"), result(t, "cloud")
-	b.WriteString("`make bench-peers` measured [these results](../../bench/results).\n\n")
+	fmt.Fprintf(&b, "`make bench-readme` measured [these results](../../bench/results) on\n%s.\n", originOf(v))
+	fmt.Fprintf(&b, "The machine has %d cores: %s.\n", v.Machine.Cores, v.Machine.CPU)
+	b.WriteString("A row has the figures of the round with the median ratio.\n\n")
 	writeHeader(&b, "Peer", "Setup")
 	for _, r := range v.Rows {
 		if r.Workload == "send" {
 			writeCells(&b, r.Peer, r.PeerSettings)
 		}
 	}
-	var origin string
-	introduce := func(of *Versus) {
-		if originOf(of) == origin {
-			return
-		}
-		origin = originOf(of)
-		figures := "A row has the figures of the round with the median ratio."
-		if len(of.Rows[0].ByRound) == 0 {
-			figures = "Each column has its own median, so a ratio can differ from that of the two figures."
-		}
-		fmt.Fprintf(&b, "\n**The next tables are from %s.**\nThe machine has %d cores: %s.\n%s\n", origin,
-			of.Machine.Cores, of.Machine.CPU, figures)
-	}
-	if hasCalls(v) {
-		calls := result(t, "calls")
-		introduce(calls)
-		writeCalls(t, &b, calls)
-	}
-	for _, table := range []struct{ title, result, workload string }{
-		{"Sends per second", "peers", "send"},
-		{"Messages per second, end to end", "peers", "e2e"},
-		{"p99 at 2,000 sends per second, ms", "peers", "latency_p99"},
-		{"Copies per second, with ten subscribers", "peers", "topic-10"},
-		{"End to end with wildcard subscriptions on 1,000 mailboxes", "patterns", "patterns"},
-		{"End to end with other sizes, per second", "sizes", "e2e"},
-		{"End to end with one mailbox under cloud conditions, per second", "receiver", "e2e"},
-		{"Drained from a backlog, per second", "backlog", "drain"},
-		{"The same with priorities", "backlog", DrainPriorities},
-		{"p50 of one sender that waits, ms", "single", "single_p50"},
-		{"The same under cloud conditions", "cloud", "single_p50"},
+	writeCalls(t, &b, calls)
+	for _, table := range []struct{ title, workload string }{
+		{"Sends per second", "send"},
+		{"Messages per second, end to end", "e2e"},
+		{"p99 at 2,000 sends per second, ms", "latency_p99"},
+		{"Copies per second, with ten subscribers", "topic-10"},
 	} {
-		if table.workload == "topic-10" && !hasCalls(v) {
-			continue
-		}
-		of := result(t, table.result)
-		introduce(of)
 		b.WriteString("\n")
 		writeHeader(&b, table.title, "Peer", "SealMQ", "Times better")
-		for _, r := range of.Rows {
+		for _, r := range v.Rows {
 			if r.Workload == table.workload {
 				m := r.medianRound()
-				writeCells(&b, labelOf(r), r.format(m.Peer), r.format(m.Ours), ratioOf(r))
+				writeCells(&b, r.Peer, r.format(m.Peer), r.format(m.Ours), ratioOf(r))
 			}
 		}
 	}
-	single := result(t, "single")
-	if originOf(single) != originOf(cloud) {
-		t.Errorf("single is from %s, and cloud from %s", originOf(single), originOf(cloud))
-	}
-	before := rowOf(t, single.Rows, "nats-r3-sync", "single_p50")
-	after := rowOf(t, cloud.Rows, "nats-r3-sync", "single_p50")
-	trip, fsync := cloud.Machine.RoundTripP50US, cloud.Machine.FdatasyncP50US-single.Machine.FdatasyncP50US
-	fmt.Fprintf(&b, "\nUnder cloud conditions, a round trip took %.2f ms, and an fsync took %.2f ms longer.\n"+
-		"SealMQ's p50 rose by %.2f times the sum of the two, and that of nats-r3-sync by %.2f times.\n",
-		trip/1000, fsync/1000, (after.OursMedian-before.OursMedian)/(trip+fsync),
-		(after.PeerMedian-before.PeerMedian)/(trip+fsync))
 	return b.String()
 }
 
