@@ -187,6 +187,7 @@ func (s *Sender) cleanUpBatchLocked(b *batch) {
 // thenList is a list of messages whose Then functions must still be called, in the order in which their results came.
 type thenList struct{ first, last *Pending }
 
+// add appends a finished send to the list of those whose callbacks are due.
 func (r *thenList) add(p *Pending) {
 	if r.first == nil {
 		r.first = p

@@ -90,6 +90,7 @@ func (s *suspects) trackVerdict(key settleKey, op settleOp) settleOp {
 	return op
 }
 
+// forget removes a held suspect, unless another has taken its key meanwhile.
 func (s *suspects) forget(key heldKey, h *heldSuspect) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -58,6 +58,8 @@ func (c *Client) RemoveAddresses(ctx context.Context, change AddressChange) ([]n
 	return ranges, nil, err
 }
 
+// changeAddresses adds ranges to the address rule of a subject, or removes them. It returns the ranges that the rule
+// then has, and the nodes that have not confirmed the change.
 func (c *Client) changeAddresses(ctx context.Context, change AddressChange, remove bool,
 ) (ranges []netip.Prefix, late []string, err error) {
 	if err := checkPrincipal(change.Subject); err != nil {

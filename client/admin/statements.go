@@ -27,6 +27,7 @@ func (c *Client) WithdrawTitles(ctx context.Context, titles [][]byte) error {
 	return c.putStatements(ctx, titles, true)
 }
 
+// putStatements stores signed statements in the cluster, or withdraws them, in as many requests as they need.
 func (c *Client) putStatements(ctx context.Context, statements [][]byte, withdraw bool) error {
 	var withdrawn []WithdrawnTitle
 	for some := range slices.Chunk(statements, wire.StatementItems) {

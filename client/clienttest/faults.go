@@ -62,6 +62,7 @@ func (c *Cluster) Inject(f Fault) (end func() int) {
 	return c.faults.add(&activeFault{Fault: f, code: code})
 }
 
+// wireCode checks the fault, and returns the error code with which the nodes refuse the request.
 func (f Fault) wireCode() (wire.Code, error) {
 	switch {
 	case requestTypes[f.On] == nil:
@@ -96,6 +97,7 @@ type faults struct {
 	active []*activeFault
 }
 
+// add activates a fault. end deactivates it, and returns how many requests it has hit.
 func (all *faults) add(f *activeFault) (end func() int) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -108,6 +110,8 @@ func (all *faults) add(f *activeFault) (end func() int) {
 	}
 }
 
+// take finds the first active fault that applies to a request, and counts the hit. It returns the code with which
+// the request fails, and whether the node carries it out and only loses the answer.
 func (all *faults) take(principal string, request uint8) (code uint16, done bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()

@@ -37,7 +37,7 @@ func Handle(ctx context.Context, handler client.Handler, m *client.Message) Resu
 // HandleBatch is like [Handle] for a batch handler. It returns one result per message.
 func HandleBatch(ctx context.Context, handler client.BatchHandler, messages ...*client.Message) []Result {
 	for i, m := range messages {
-		fill(m, uint64(i+1))
+		fillDefaults(m, uint64(i+1))
 	}
 	end := rig.Record(messages)
 	var results []Result
@@ -53,7 +53,8 @@ func HandleBatch(ctx context.Context, handler client.BatchHandler, messages ...*
 	return results
 }
 
-func fill(m *client.Message, seq uint64) {
+// fillDefaults gives the empty fields of a test's message the values that a delivered one would have.
+func fillDefaults(m *client.Message, seq uint64) {
 	if m.ID == (client.MessageID{}) {
 		rand.Read(m.ID[:])
 	}

@@ -124,6 +124,8 @@ func (k *Keeper) publishPlan(ctx context.Context, known *View, plan keyPlan, lea
 	return next, nil
 }
 
+// signAndPublish signs a key record with the present identity and publishes it. It fails if the identity key has
+// changed since the record was planned.
 func (k *Keeper) signAndPublish(ctx context.Context, known *View, record *envelope.KeyRecord) (*View, error) {
 	id := k.host.Identity()
 	if known.Record != nil && !known.reclaims && known.Record.Owner().Key != id.PublicKey() {

@@ -72,6 +72,8 @@ func (a authority) forPins() pinstore.Authority {
 	return pinstore.Authority{Exists: a.known, Chosen: a.chosen, Joined: a.joined}
 }
 
+// authorityOf returns the organisation whose signature counts for a name: that of its longest scope, or else the one
+// in the client's certificate.
 func (d *Directory) authorityOf(name string) (authority, *errs.Error) {
 	if scope := findScope(d.host.Scopes(), name); scope != nil {
 		return authority{known: true, key: scope.Key, enforced: true, since: scope.Since, chosen: true}, nil

@@ -133,6 +133,8 @@ type signedTitle struct {
 	at   time.Time
 }
 
+// titlesFor returns the cached titles that entitle the name of a lookup to its mailbox. usable decides by the time at
+// which a title was fetched whether it is still recent enough.
 func (n *signedName) titlesFor(q lookup, usable func(at time.Time) bool) (titles []*org.Statement) {
 	for _, t := range n.titles {
 		if q.mailbox != "" && t.root == q.ofMailbox.key && usable(t.at) && t.Entitles(q.name, q.mailbox) {

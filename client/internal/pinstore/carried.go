@@ -43,7 +43,7 @@ func (p *Store) OpenCombined(file, host *Store) error {
 
 // loadEditable replaces the pins of the credentials with a fresh copy from their editable store.
 func (c *carriedPins) loadEditable() error {
-	return c.editable.view(func(all *pinned) { c.file.Store(new(all.clone())) })
+	return c.editable.readPins(func(all *pinned) { c.file.Store(new(all.clone())) })
 }
 
 // FollowCarried puts the pins of replaced credentials into use. If they are damaged, nothing changes.
@@ -92,11 +92,11 @@ func (all *pinned) forgetRevised(before, next *pinned) {
 	}
 }
 
-// decide asks a rule about the combined pins, and makes its change on the host.
-func (c *carriedPins) decide(rule func(*pinned) (pinChange, error)) error {
-	return c.host.decide(func(all *pinned) (pinChange, error) {
+// applyRule asks a rule about the combined pins, and makes its change on the host.
+func (c *carriedPins) applyRule(rule func(*pinned) (pinChange, error)) error {
+	return c.host.applyRule(func(all *pinned) (pinChange, error) {
 		file := c.file.Load()
-		defer all.overlay(file)()
+		defer all.overlayCarried(file)()
 		change, refused := rule(all)
 		if change == nil {
 			return nil, refused
@@ -105,14 +105,14 @@ func (c *carriedPins) decide(rule func(*pinned) (pinChange, error)) error {
 			c.host.warnUnwritten(errors.New("the credentials have no state directory, and names are not enforced"))
 		}
 		return func(all *pinned, w *pinWrite) {
-			defer all.overlay(file)()
+			defer all.overlayCarried(file)()
 			change(all, w)
 		}, refused
 	})
 }
 
-// overlay makes the pins of the credentials count together with these, until undo is called.
-func (all *pinned) overlay(file *pinned) (undo func()) {
+// overlayCarried makes the pins of the credentials count together with these, until undo is called.
+func (all *pinned) overlayCarried(file *pinned) (undo func()) {
 	all.file = file
 	return func() { all.file = nil }
 }
@@ -125,8 +125,8 @@ func (p *Store) editName(name string, edit func(*pinned) error) error {
 	}
 	var edited pinned
 	err := c.host.editByHand(func(all *pinned) error {
-		defer all.overlay(c.file.Load())()
-		edited = all.flatten()
+		defer all.overlayCarried(c.file.Load())()
+		edited = all.copyWithCarried()
 		if err := edit(&edited); err != nil {
 			return err
 		}
@@ -169,8 +169,8 @@ func (all *pinned) copyName(from *pinned, name string) {
 	}
 }
 
-// flatten returns a copy of the pins in which those of the credentials are included.
-func (all *pinned) flatten() pinned {
+// copyWithCarried returns a copy of the pins in which those of the credentials are included.
+func (all *pinned) copyWithCarried() pinned {
 	flat := all.clone()
 	if all.file == nil {
 		return flat
@@ -199,7 +199,7 @@ func (p *Store) MergeHost(host *Store) error {
 		return errCombined
 	}
 	var own pinned
-	if err := host.view(func(all *pinned) { own = all.flatten() }); err != nil {
+	if err := host.readPins(func(all *pinned) { own = all.copyWithCarried() }); err != nil {
 		return err
 	}
 	if own.knownOnly {
@@ -209,7 +209,7 @@ func (p *Store) MergeHost(host *Store) error {
 	}
 	return p.editByHand(func(file *pinned) error {
 		own.file = file
-		*file = own.flatten()
+		*file = own.copyWithCarried()
 		return nil
 	})
 }

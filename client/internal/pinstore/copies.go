@@ -8,7 +8,7 @@ import (
 // JudgeCopy decides about a message that the client's own identity has accepted from a sender, and sealed again at a
 // time. The copy does not name the sender's key, so it counts as one of a distrusted key if it could be.
 func (p *Store) JudgeCopy(sender string, copied time.Time) error {
-	return p.decide(func(all *pinned) (pinChange, error) {
+	return p.applyRule(func(all *pinned) (pinChange, error) {
 		k, _ := all.effectivePin(sender)
 		consents := func(d formerKey) bool {
 			until, _ := k.consentFor(d.key)

@@ -89,8 +89,8 @@ func (e *NameError) Error() string {
 	return fmt.Sprintf("%q with the key %s %s", e.Name, envelope.Fingerprint(e.Key), e.Reason)
 }
 
-// refuse returns the error for a claim. NAME in the hint stands for its name.
-func (c *Claim) refuse(reason, hint string) *errs.Error {
+// newRefusal returns the error for a claim. NAME in the hint stands for its name.
+func (c *Claim) newRefusal(reason, hint string) *errs.Error {
 	e := errs.New(errs.CodeKeyChanged, &NameError{c.Name, c.Key, c.Principal, reason}, "")
 	e.Hint = strings.ReplaceAll(hint, "NAME", advice.ShellWord(c.Name))
 	return e
@@ -98,41 +98,41 @@ func (c *Claim) refuse(reason, hint string) *errs.Error {
 
 // Unsigned returns the error for a claim that no organisation has signed. NAME in the hint stands for its name.
 func (c *Claim) Unsigned(reason, hint string) *errs.Error {
-	e := c.refuse(reason, hint)
+	e := c.newRefusal(reason, hint)
 	e.Err = markedError{e.Err.(*NameError), []error{ErrUnsigned}}
 	return e
 }
 
 // Lapsed is like Unsigned, for an owner whose title has stopped working.
 func (c *Claim) Lapsed(reason, hint string) *errs.Error {
-	e := c.refuse(reason, "If NAME has left, end its title with sealmq org withdraw. "+hint)
+	e := c.newRefusal(reason, "If NAME has left, end its title with sealmq org withdraw. "+hint)
 	e.Err = markedError{e.Err.(*NameError), []error{ErrUnsigned, ErrLapsed}}
 	return e
 }
 
 func (c *Claim) otherPrincipalError() *errs.Error {
-	return c.refuse(fmt.Sprintf("used the certificate of %q", c.Principal),
+	return c.newRefusal(fmt.Sprintf("used the certificate of %q", c.Principal),
 		"If both names belong to the same service, ask for its key, and pin it in place of any other: sealmq trust "+
 			"add NAME KEY --principal "+
 			advice.ShellWord(c.Principal))
 }
 
 func (c *Claim) unknownNameError() *errs.Error {
-	return c.refuse("is not known, and only known services are trusted",
+	return c.newRefusal("is not known, and only known services are trusted",
 		"Ask the service's owner for the output of sealmq id show --key, and pin that in place of any other key: "+
 			"sealmq trust add NAME KEY")
 }
 
 // Unverified returns the error for a named subscriber that would be a first contact.
 func (c *Claim) Unverified() *errs.Error {
-	return c.refuse("is neither signed by the organisation nor pinned",
+	return c.newRefusal("is neither signed by the organisation nor pinned",
 		"Ask the service's owner for the output of sealmq id show --key, and pin that in place of any other key: "+
 			"sealmq trust add NAME KEY")
 }
 
 // OnlyForReplies returns the error for another message than a reply; see OwnerClaim.ReplyOnly.
 func (c *Claim) OnlyForReplies() *errs.Error {
-	return c.refuse("owns a mailbox under this service's name without a title, and is accepted only for replies",
+	return c.newRefusal("owns a mailbox under this service's name without a title, and is accepted only for replies",
 		"If the message is meant for NAME, pass that name with --owner or client.Owner")
 }
 
@@ -145,17 +145,18 @@ func (k knownName) refuseBlocked(c *Claim) *errs.Error {
 	)
 	switch {
 	case k.conflict:
-		return c.refuse("is pinned differently in the credentials and on this host", accept)
+		return c.newRefusal("is pinned differently in the credentials and on this host", accept)
 	case k.Key == noKey:
-		return c.refuse("is blocked", where+"To trust the name again, remove its block and its pin: sealmq trust rm "+
-			"NAME")
+		return c.newRefusal("is blocked",
+			where+"To trust the name again, remove its block and its pin: sealmq trust rm "+
+				"NAME")
 	}
-	return c.refuse("is blocked, either manually or because one of its keys has two successors", where+accept)
+	return c.newRefusal("is blocked, either manually or because one of its keys has two successors", where+accept)
 }
 
 // Replaced returns the error for a claim whose key has a successor.
 func (c *Claim) Replaced() *errs.Error {
-	return c.refuse("has a newer key", "A host of NAME still uses the old identity.key, or that key was stolen")
+	return c.newRefusal("has a newer key", "A host of NAME still uses the old identity.key, or that key was stolen")
 }
 
 // refuseFormer is Replaced for a key that was replaced at a known time.
@@ -169,7 +170,7 @@ func (c *Claim) refuseFormer(replaced time.Time) *errs.Error {
 
 // Namesake returns the error for a claim that has the client's own name but a different key.
 func (c *Claim) Namesake() *errs.Error {
-	return c.refuse("has the same name as this identity, but a different key",
+	return c.newRefusal("has the same name as this identity, but a different key",
 		"If the identity was rekeyed, copy the new identity.key to this host and restart the program. "+
 			"If a restore has brought back a former key, run: sealmq mailbox create MAILBOX --ensure")
 }

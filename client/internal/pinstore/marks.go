@@ -57,7 +57,7 @@ func (k knownName) heedsAuthority(by Authority) bool {
 func (p *Store) NoteArrival(ctx context.Context) error {
 	return p.decideWithin(ctx, func(all *pinned) (pinChange, error) {
 		p.hostStore().sawArrival = true
-		flat := all.flatten()
+		flat := all.copyWithCarried()
 		for name := range flat.pins {
 			if flat.notes[name].marks&markOlder == 0 {
 				return markAllOlder, nil

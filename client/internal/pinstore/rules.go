@@ -211,7 +211,7 @@ func (all *pinned) judgeClaim(c *Claim, knownOnly bool) (s Standing, change pinC
 	case !found && knownOnly:
 		return s, nil, c.unknownNameError()
 	case !found && len(all.pins) >= pinsMax && c.Signed.IsZero():
-		return s, nil, c.refuse("cannot be pinned", errPinsFull.Error())
+		return s, nil, c.newRefusal("cannot be pinned", errPinsFull.Error())
 	case !found:
 		return Standing{Trust: TrustNew}, nil, nil
 	case c.Key != k.Key && !isFormer && k.Key != noKey:
@@ -349,11 +349,12 @@ func (e *Expected) Check(c *Claim) error {
 	case e == nil, e.isByName() && e.Name == c.Name:
 		return nil
 	case e.isByName():
-		return c.refuse(fmt.Sprintf("owns the mailbox, but %q was expected", e.Name), "Check the name of the mailbox")
+		return c.newRefusal(fmt.Sprintf("owns the mailbox, but %q was expected", e.Name),
+			"Check the name of the mailbox")
 	case *e.Key == c.Key, c.Lineage.Since(*e.Key) != nil:
 		return nil
 	}
-	return c.refuse(fmt.Sprintf("owns the mailbox that %q specified for the reply", e.Name),
+	return c.newRefusal(fmt.Sprintf("owns the mailbox that %q specified for the reply", e.Name),
 		"If replies are meant to go to NAME, pass that name with client.Owner when you send")
 }
 
@@ -432,7 +433,7 @@ func (all *pinned) confirmOwner(c *OwnerClaim) (pinChange, error) {
 		return nil, nil
 	}
 	if box, found := all.file.owners[c.Mailbox]; found && box.name != c.Name && box.name != c.Me {
-		return nil, c.refuse(fmt.Sprintf("owns the mailbox, but the credentials have pinned %q", box.name),
+		return nil, c.newRefusal(fmt.Sprintf("owns the mailbox, but the credentials have pinned %q", box.name),
 			"If NAME is right, remove the pin from the credentials file with sealmq trust rm MAILBOX, and deploy the "+
 				"file")
 	}

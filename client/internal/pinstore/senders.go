@@ -79,7 +79,7 @@ func (all *pinned) judgeSender(c *SenderClaim) (Acceptance, pinChange, error) {
 	case distrusted, byStatement && c.Verdict.Since.Before(timeOfMinute(k.accepted)):
 		return Acceptance{}, nil, c.distrustedError()
 	case byStatement && (!k.heedsAuthority(c.By) || c.Verdict.Since.Before(timeOfMinute(k.withMarks(c.By).accepted))):
-		return Acceptance{}, nil, c.adviseConsent(c.refuse("was once signed, but is not the pinned key",
+		return Acceptance{}, nil, c.adviseConsent(c.newRefusal("was once signed, but is not the pinned key",
 			"If this key was stolen, its messages may be forged"))
 	}
 	return a, change, err
@@ -164,19 +164,22 @@ func (c *SenderClaim) refuseUnsigned(pinned bool) *errs.Error {
 	case pinned:
 		return c.adviseConsent(c.Unsigned)
 	}
-	return c.advise(c.Unsigned, "add")
+	return c.withTrustCommand(c.Unsigned, "add")
 }
 
 func (c *Claim) distrustedError() *errs.Error {
-	return c.adviseConsent(c.refuse("is distrusted, because the name was blocked or another key was accepted for it",
+	return c.adviseConsent(c.newRefusal(
+		"is distrusted, because the name was blocked or another key was accepted for it",
 		"If this key was stolen, its messages may be forged"))
 }
 
 // adviseConsent returns a copy of e whose hint also says how to allow the key's earlier messages.
-func (c *Claim) adviseConsent(e *errs.Error) *errs.Error { return c.advise(e, "allow-earlier") }
+func (c *Claim) adviseConsent(e *errs.Error) *errs.Error {
+	return c.withTrustCommand(e, "allow-earlier")
+}
 
-// advise returns a copy of e whose hint also names a subcommand of "sealmq trust".
-func (c *Claim) advise(e *errs.Error, command string) *errs.Error {
+// withTrustCommand returns a copy of e whose hint also names a subcommand of "sealmq trust".
+func (c *Claim) withTrustCommand(e *errs.Error, command string) *errs.Error {
 	advised := *e
 	advised.Hint += fmt.Sprintf(". To open only its earlier messages, confirm the fingerprint %s with its owner, and "+
 		"run: sealmq trust %s %s %x", envelope.Fingerprint(c.Key), command, advice.ShellWord(c.Name), c.Key)

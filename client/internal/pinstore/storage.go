@@ -144,7 +144,7 @@ func (s *storedPins) load(ctx context.Context) error {
 	case len(more) > 0:
 		s.pins.changes.Add(1)
 		if _, err := s.pins.all.readAppended(more); err != nil {
-			s.undo()
+			s.discardUnsaved()
 			return damagedPins(err)
 		}
 	}
@@ -182,15 +182,15 @@ func damagedPins(err error) error {
 	return e
 }
 
-// undo goes back to what was loaded or saved last, which is known to parse.
-func (s *storedPins) undo() {
+// discardUnsaved goes back to what was loaded or saved last, which is known to parse.
+func (s *storedPins) discardUnsaved() {
 	s.pins.all, _ = s.head.parseWithBase(s.base)
 	s.pins.changes.Add(1)
 }
 
-// decide asks a rule about the newest pins, and saves its change. Unless that is saved, nothing changes. refused is
+// applyRule asks a rule about the newest pins, and saves its change. Unless that is saved, nothing changes. refused is
 // what the rule has said about the pins in memory, and stands if no newer ones can be loaded.
-func (s *storedPins) decide(rule func(*pinned) (pinChange, error), refused error) error {
+func (s *storedPins) applyRule(rule func(*pinned) (pinChange, error), refused error) error {
 	err := store.Retry(func(ctx context.Context) error {
 		if err := s.load(ctx); err != nil {
 			return err
@@ -207,7 +207,7 @@ func (s *storedPins) decide(rule func(*pinned) (pinChange, error), refused error
 		}
 		err := s.save(ctx, &w)
 		if err != nil {
-			s.undo()
+			s.discardUnsaved()
 		}
 		return err
 	})
@@ -218,7 +218,7 @@ func (s *storedPins) decide(rule func(*pinned) (pinChange, error), refused error
 }
 
 func (s *storedPins) editByHand(edit func(*pinned) error) error {
-	return s.decide(func(all *pinned) (pinChange, error) {
+	return s.applyRule(func(all *pinned) (pinChange, error) {
 		next := all.clone()
 		if err := edit(&next); err != nil {
 			return nil, err

@@ -82,7 +82,7 @@ type Store struct {
 // Open makes p use a file, and loads the pins. With an empty path they are kept in memory only.
 func (p *Store) Open(path string) error {
 	p.path, p.all = path, newPinned()
-	return p.view(func(*pinned) {})
+	return p.readPins(func(*pinned) {})
 }
 
 // LogTo sets the logger for problems that no call returns. enforced reports whether the client refuses unsigned names,
@@ -129,18 +129,18 @@ func (p *Store) Revision(now time.Time) uint64 {
 	return p.changes.Load()
 }
 
-// view calls read with the pins as they are now.
-func (p *Store) view(read func(*pinned)) error {
-	return p.decide(func(all *pinned) (pinChange, error) {
+// readPins calls read with the pins as they are now.
+func (p *Store) readPins(read func(*pinned)) error {
+	return p.applyRule(func(all *pinned) (pinChange, error) {
 		read(all)
 		return nil, nil
 	})
 }
 
-// decide makes the change that a rule asks for, and returns the rule's error. The rule may be asked again.
-func (p *Store) decide(rule func(*pinned) (pinChange, error)) error {
+// applyRule makes the change that a rule asks for, and returns the rule's error. The rule may be asked again.
+func (p *Store) applyRule(rule func(*pinned) (pinChange, error)) error {
 	if p.carried != nil {
-		return p.carried.decide(rule)
+		return p.carried.applyRule(rule)
 	}
 	p.turn.Lock()
 	defer p.turn.Unlock()
@@ -152,7 +152,7 @@ func (p *Store) decide(rule func(*pinned) (pinChange, error)) error {
 		return refused
 	}
 	if p.stored != nil {
-		return p.stored.decide(rule, refused)
+		return p.stored.applyRule(rule, refused)
 	}
 	var w pinWrite
 	apply := sync.OnceFunc(func() {
@@ -195,7 +195,7 @@ func (p *Store) decide(rule func(*pinned) (pinChange, error)) error {
 
 // decideWithin is decide with a wait for the lock of another process, until ctx ends.
 func (p *Store) decideWithin(ctx context.Context, rule func(*pinned) (pinChange, error)) error {
-	return store.RetryLocked(ctx, func() error { return p.decide(rule) })
+	return store.RetryLocked(ctx, func() error { return p.applyRule(rule) })
 }
 
 // editByHand makes a change that a person has asked for. Unless it is written, nothing changes.

@@ -15,9 +15,9 @@ import (
 
 // List returns all pins, sorted by name.
 func (p *Store) List() (list []Pin, err error) {
-	err = p.view(func(all *pinned) {
+	err = p.readPins(func(all *pinned) {
 		list = []Pin{}
-		for _, pin := range all.flatten().pins {
+		for _, pin := range all.copyWithCarried().pins {
 			list = append(list, pin.forCaller())
 		}
 	})
@@ -27,19 +27,19 @@ func (p *Store) List() (list []Pin, err error) {
 
 // Mailboxes returns the mailboxes whose owners are pinned, sorted.
 func (p *Store) Mailboxes() (names []string, err error) {
-	err = p.view(func(all *pinned) { names = slices.Sorted(maps.Keys(all.flatten().owners)) })
+	err = p.readPins(func(all *pinned) { names = slices.Sorted(maps.Keys(all.copyWithCarried().owners)) })
 	return names, err
 }
 
 // Lookup returns the pin of a name.
 func (p *Store) Lookup(name string) (pin Pin, found bool, err error) {
-	err = p.view(func(all *pinned) { pin, found = all.pinOf(name).forCaller(), all.hasPin(name) })
+	err = p.readPins(func(all *pinned) { pin, found = all.pinOf(name).forCaller(), all.hasPin(name) })
 	return pin, found, err
 }
 
 // decidePatiently is like decide, but waits while another process has the lock.
 func (p *Store) decidePatiently(rule func(*pinned) (pinChange, error)) error {
-	return p.RetryLocked(func() error { return p.decide(rule) })
+	return p.RetryLocked(func() error { return p.applyRule(rule) })
 }
 
 // Check compares a key with the pin of its name, and pins it if the name is new.
@@ -163,7 +163,7 @@ func (p *Store) Remove(name string) error {
 
 // KnownOnly reports what SetKnownOnly has set.
 func (p *Store) KnownOnly() (on bool, err error) {
-	err = p.view(func(all *pinned) { on = all.isKnownOnly() })
+	err = p.readPins(func(all *pinned) { on = all.isKnownOnly() })
 	return on, err
 }
 
@@ -189,7 +189,7 @@ func (p *Store) SetKnownOnly(on bool) error {
 
 // CopyTo copies the pins to a new store that is in memory and not in use yet.
 func (p *Store) CopyTo(scratch *Store) error {
-	return p.view(func(all *pinned) {
+	return p.readPins(func(all *pinned) {
 		scratch.all = all.clone()
 		for mailbox, records := range scratch.all.records {
 			scratch.all.records[mailbox] = slices.Clone(records)

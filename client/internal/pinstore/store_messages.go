@@ -48,7 +48,7 @@ func (p *Store) PinHeld(ctx context.Context, handles []string) error {
 
 // OwnerOf returns the name of the pinned owner of a mailbox, or "" if there is none.
 func (p *Store) OwnerOf(mailbox string) (name string, err error) {
-	err = p.view(func(all *pinned) { name = all.placeOf(mailbox).owners[mailbox].name })
+	err = p.readPins(func(all *pinned) { name = all.placeOf(mailbox).owners[mailbox].name })
 	return name, err
 }
 
@@ -57,7 +57,7 @@ func (p *Store) IntrudesAtHome(c *OwnerClaim) (intrudes bool, err error) {
 	if c.isCertain() || c.Me == "" || !isUnderName(c.Mailbox, c.Me) {
 		return false, nil
 	}
-	err = p.view(func(all *pinned) {
+	err = p.readPins(func(all *pinned) {
 		_, found := all.ownerOf(c.Mailbox)
 		intrudes = !found && all.homeOf(c.Mailbox) == c.Me || all.isPresumedOwn(c)
 	})
@@ -67,7 +67,7 @@ func (p *Store) IntrudesAtHome(c *OwnerClaim) (intrudes bool, err error) {
 // Recall returns a copy of the newest key record of a mailbox. It returns nil if there is none, or if the key of its
 // owner is neither pinned nor the client's own.
 func (p *Store) Recall(cluster, mailbox string, own func(string, [32]byte) bool) (n *Record, err error) {
-	err = p.view(func(all *pinned) {
+	err = p.readPins(func(all *pinned) {
 		if r := all.newestRecord(cluster, mailbox); r != nil &&
 			(all.pinOf(r.Owner).Key == r.Key || own(r.Owner, r.Key)) {
 			n = new(*r)
@@ -84,7 +84,7 @@ func (p *Store) PinOwner(c *OwnerClaim, record *envelope.KeyRecord, n *Record,
 ) (moved bool, unsaved, err error) {
 	var s Standing
 	var needed bool
-	err = p.decide(func(all *pinned) (change pinChange, err error) {
+	err = p.applyRule(func(all *pinned) (change pinChange, err error) {
 		if change, err = all.judgeOwner(c); err != nil {
 			return change, err
 		}
@@ -113,7 +113,7 @@ func (p *Store) PinOwner(c *OwnerClaim, record *envelope.KeyRecord, n *Record,
 
 // Repin makes me the pinned owner of a mailbox that it has created, or forgets one of its own that it has deleted.
 func (p *Store) Repin(mailbox, me string, created bool) error {
-	return p.decide(func(all *pinned) (pinChange, error) {
+	return p.applyRule(func(all *pinned) (pinChange, error) {
 		switch box, found := all.ownerOf(mailbox); {
 		case found && created && box.name != me:
 			return putOwner(mailbox, "").and(putOwner(mailbox, me)), nil
@@ -126,7 +126,7 @@ func (p *Store) Repin(mailbox, me string, created bool) error {
 
 // PinCreated pins the first key records of mailboxes that the client has created, and their owner.
 func (p *Store) PinCreated(mailboxes []string, records []*Record) error {
-	return p.decide(func(*pinned) (pinChange, error) {
+	return p.applyRule(func(*pinned) (pinChange, error) {
 		return func(all *pinned, w *pinWrite) {
 			for i, name := range mailboxes {
 				if _, found := all.owners[name]; found {
@@ -143,7 +143,7 @@ func (p *Store) PinCreated(mailboxes []string, records []*Record) error {
 // StripOrigins removes the principal from each origin. It also removes the lineage if that principal may not use the
 // name in the lineage.
 func (p *Store) StripOrigins(origins []wire.Origin) error {
-	return p.view(func(all *pinned) {
+	return p.readPins(func(all *pinned) {
 		for i, o := range origins {
 			name := lineage.NameOf(o.Lineage)
 			origins[i].Principal = ""

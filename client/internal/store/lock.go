@@ -108,6 +108,7 @@ func (l *Lock) takeTurn(patience <-chan time.Time) bool {
 	}
 }
 
+// startWaiting waits for the lock of a file in a goroutine. The channel gets the result.
 func (l *Lock) startWaiting(f files.File) <-chan error {
 	got := make(chan error, 1)
 	l.blocked.Store(true)

@@ -194,9 +194,9 @@ func (o *Certificate) renewedSince(t time.Time) bool {
 	return o.renewedAt.After(t)
 }
 
-// renew puts a renewed certificate into use, and writes it over the old file. If that is not possible, it is used all
-// the same, until the files change, and unwritten says why.
-func (o *Certificate) renew(renewed *x509.Certificate) (unwritten error) {
+// adoptRenewal puts a renewed certificate into use, and writes it over the old file. If that is not possible, it is
+// used all the same, until the files change, and unwritten says why.
+func (o *Certificate) adoptRenewal(renewed *x509.Certificate) (unwritten error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.renewedAt = time.Now()

@@ -482,8 +482,8 @@ type pingWait struct {
 	open         time.Duration
 }
 
-// advance counts the time since the last look, but no more than a running process would have taken.
-func (w *pingWait) advance(now time.Time, lookEvery time.Duration) {
+// addElapsed counts the time since the last look, but no more than a running process would have taken.
+func (w *pingWait) addElapsed(now time.Time, lookEvery time.Duration) {
 	w.open += min(now.Sub(w.looked), lookEvery+replacedTimeout)
 	w.looked = now
 }
@@ -503,7 +503,7 @@ func (c *Conn) keepAliveLoop() {
 		}
 		last, now := c.lastRead.last(), time.Now()
 		silent := now.Sub(last)
-		asked.advance(now, c.lookEvery)
+		asked.addElapsed(now, c.lookEvery)
 		switch {
 		case !last.Before(asked.sent):
 			asked = pingWait{}

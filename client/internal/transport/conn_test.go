@@ -185,7 +185,7 @@ func TestSlowDialIsNoRefusal(t *testing.T) {
 func TestSuspensionIsNotTheNodesSilence(t *testing.T) {
 	now := time.Now()
 	asked := pingWait{sent: now, looked: now}
-	asked.advance(now.Add(time.Hour), time.Second/4)
+	asked.addElapsed(now.Add(time.Hour), time.Second/4)
 	if asked.open >= AnswerTimeout-AskAfter {
 		t.Errorf("the ping counts as unanswered for %v", asked.open)
 	}

@@ -73,6 +73,7 @@ func (f *Flight[T]) join(t Runner, work func(context.Context) (T, error)) (w *fl
 	return w, joined
 }
 
+// wait returns the result of the work, or an error if ctx ends first.
 func (w *flightCall[T]) wait(ctx context.Context) (T, error) {
 	select {
 	case <-w.done:
@@ -86,6 +87,7 @@ func (w *flightCall[T]) wait(ctx context.Context) (T, error) {
 // FlightTimeout limits how long shared work runs, because all its callers may have stopped waiting.
 const FlightTimeout = 15 * time.Second
 
+// run does the work with a timeout, and gives its result to all callers that wait for it.
 func (f *Flight[T]) run(t Runner, w *flightCall[T], work func(context.Context) (T, error)) {
 	ctx, cancel := context.WithTimeout(t.Context(), cmp.Or(f.timeout, FlightTimeout))
 	defer cancel()
@@ -93,6 +95,7 @@ func (f *Flight[T]) run(t Runner, w *flightCall[T], work func(context.Context) (
 	f.finish(w)
 }
 
+// finish wakes the callers that wait for the work, and lets the next caller begin it again.
 func (f *Flight[T]) finish(w *flightCall[T]) {
 	f.mu.Lock()
 	f.now = nil

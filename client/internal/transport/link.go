@@ -8,6 +8,7 @@ type Link struct {
 	erased    func(name string, id [16]byte)
 }
 
+// linked returns the link itself. It lets [Follow] reach the link in the type that embeds it.
 func (l *Link) linked() *Link { return l }
 
 // NewLink returns the link to a client. erased is called with each mailbox that is erased through the link.

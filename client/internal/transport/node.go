@@ -134,7 +134,7 @@ func (n *Node) dial(ctx context.Context) (*Conn, error) {
 	if err == nil {
 		n.redial = redial{}
 	} else {
-		n.redial.postpone(errs.As(err))
+		n.redial.postponeDial(errs.As(err))
 	}
 	if !refused {
 		n.refusedAt = time.Time{}

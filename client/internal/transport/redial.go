@@ -31,8 +31,8 @@ type redial struct {
 	crowded time.Duration // the bound of the pause; zero unless the node seemed crowded
 }
 
-// postpone sets the earliest time of the next dial, after one has failed.
-func (r *redial) postpone(err *errs.Error) {
+// postponeDial sets the earliest time of the next dial, after one has failed.
+func (r *redial) postponeDial(err *errs.Error) {
 	now := time.Now()
 	failure, hasStep := errors.AsType[*stepError](err)
 	if hasStep && failure.suggestsCrowd() {

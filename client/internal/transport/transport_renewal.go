@@ -146,7 +146,7 @@ func (t *Transport) fetchRenewalFrom(ctx context.Context, node, address string) 
 		e.Hint = "If the CAs were replaced, copy client-ca.crt and operator-ca.crt beside the context"
 		return false, e
 	}
-	unwritten := t.Certificate.renew(renewed)
+	unwritten := t.Certificate.adoptRenewal(renewed)
 	t.Log.Info("fetched the renewed client certificate", "until", renewed.NotAfter)
 	t.OnEvent(Event{Kind: EventCertificateRenewed, Until: renewed.NotAfter})
 	if unwritten != nil && !store.IsReadOnly(unwritten) {

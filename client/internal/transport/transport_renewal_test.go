@@ -102,7 +102,7 @@ func TestRenewalIsKept(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if unwritten := own.renew(renewed); (unwritten != nil) != gone {
+		if unwritten := own.adoptRenewal(renewed); (unwritten != nil) != gone {
 			t.Errorf("gone %v: %v", gone, unwritten)
 		}
 		if !own.leaf().Equal(renewed) {
