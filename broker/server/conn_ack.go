@@ -168,7 +168,7 @@ func (d *leaseCommandDone) Done(o *machine.Outcome, err error) {
 		reply.LeaseMillis = d.group.millisLeft(o.Deadline)
 	}
 	d.conn.answer(d.request, reply)
-	d.group.wakeReceivers(o)
+	d.group.WakeReceivers(o)
 }
 
 // recordSettlement processes the outcome of a command that names messages by sequence number. It adds the results to
@@ -307,7 +307,7 @@ func (d *ackManyDone) Done(o *machine.Outcome, err error) {
 		d.group.lastAcks.recordAck(o, d.conn.profile.Load())
 		d.conn.streaks.noteAck(o.Mailbox)
 		d.group.deadlines.noteSettlement(o)
-		d.group.wakeReceivers(o)
+		d.group.WakeReceivers(o)
 	}
 	d.at++
 	d.answerIfComplete()

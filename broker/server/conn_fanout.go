@@ -162,7 +162,7 @@ func (f *fanout) Done(o *machine.Outcome, err error) {
 		if one.Deadline != 0 {
 			f.group.deadlines.push(one.Mailbox, one.Deadline)
 		}
-		f.group.wakeReceivers(one)
+		f.group.WakeReceivers(one)
 	}
 	f.conn.answer(f.request, &f.reply)
 }

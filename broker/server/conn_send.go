@@ -375,7 +375,7 @@ func (d *sendDone) Done(o *machine.Outcome, err error) {
 		d.group.deadlines.push(o.Mailbox, o.Deadline)
 	}
 	d.respond(d.buildReply(o))
-	d.group.wakeReceivers(o)
+	d.group.WakeReceivers(o)
 }
 
 // fail answers the send with the failure for err.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/sealmq/sealmq/broker/internal/receipts"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/storage"
@@ -197,7 +198,7 @@ func (c *conn) dispatch(t wire.Type, id uint32, payload []byte) error {
 		return c.fail(id, nil, refusal(wire.CodeUnsupported, "this node does not serve %s", t))
 	case h.onConn != nil:
 		err = h.onConn(c, id, payload)
-		c.decoded.receipts = receiptLookups{}
+		c.decoded.receipts = receipts.Lookups{}
 	default:
 		var m wire.Message
 		if m, err = wire.Decode(t, bytes.Clone(payload)); err == nil {
@@ -233,5 +234,5 @@ type decoded struct {
 	ranges  []machine.SeqRange
 
 	limiting []*storage.Grant
-	receipts receiptLookups
+	receipts receipts.Lookups
 }

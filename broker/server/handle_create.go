@@ -15,6 +15,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
+var errStillCached = refusal(wire.CodeUnavailable, "other nodes may not know yet that this mailbox was deleted")
+
 // createPiece is how many mailboxes go into one log entry while there is message traffic, which has to wait until the
 // entry is applied.
 const createPiece = 16
@@ -111,7 +113,7 @@ func createMailboxes(r *request, g *mailGroup, items []wire.MailboxNew, results 
 		if err != nil {
 			return err
 		}
-		if isNew && g.cached.isActive(items[i].ID) {
+		if isNew && g.cached.IsActive(items[i].ID) {
 			return errStillCached
 		}
 		results[i] = wire.MailboxCreated{Code: code, Group: g.ID()}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/receipts"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -204,7 +205,7 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 			return nil, err
 		}
 	}
-	var tried receiptLookups
+	var tried receipts.Lookups
 	for i := range m.Items {
 		item, err := importItem(r, g, mb, &m.Items[i], sessions, &tried)
 		if err != nil {
@@ -243,7 +244,7 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 	}
 	return r.proposeChange(change{
 		group: g, mailbox: mb, needs: wire.ActionSend, command: command.Append, reply: done.reply,
-		after: g.wakeReceivers,
+		after: g.WakeReceivers,
 	})
 }
 
@@ -284,7 +285,7 @@ func (g *mailGroup) openGapsOf(m *wire.Import) *machine.OpenGaps {
 
 // importItem converts an item, and rejects one that no sender could have stored here.
 func importItem(r *request, g *mailGroup, mb *storage.Mailbox, it *wire.StoredItem, sessions [][16]byte,
-	tried *receiptLookups) (machine.ImportItem, error) {
+	tried *receipts.Lookups) (machine.ImportItem, error) {
 	var none machine.ImportItem
 	header, sealed, err := wire.CutClearHeader(it.Body)
 	switch {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sealmq/sealmq/broker/internal/receipts"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/audit"
@@ -24,9 +25,9 @@ func handleMailboxShow(r *request, m *wire.MailboxShow) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	sources, asks := r.server.delayedReceiptSources(mb)
+	asks := r.server.receipts.AsksAboutDelayed(mb)
 	show := func() (wire.Message, error) {
-		delayed := findDelayedReceipts(r.ctx, sources, receiptMailbox{mb, g}.target())
+		delayed := r.server.receipts.FindDelayed(r.ctx, receipts.TargetOf(g.ID(), mb), asks)
 		if asks { // Much may have happened while other nodes answered.
 			if g, mb, err = r.mailboxByName(m.Name, wire.ActionStat); err != nil {
 				return nil, err
@@ -36,7 +37,7 @@ func handleMailboxShow(r *request, m *wire.MailboxShow) (wire.Message, error) {
 		if err != nil {
 			return nil, err
 		}
-		delayed.addTo(&info)
+		delayed.AddTo(&info)
 		info.SetDisk(r.server.node.OnDisk(info.Bytes))
 		return &info, nil
 	}
@@ -220,7 +221,7 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 	}
 	return r.proposeChange(change{
 		group: g, mailbox: mb, needs: wire.ActionManage, act: newSettingsEvent(r, mb, m.Settings),
-		command: command.Append, after: g.wakeReceivers,
+		command: command.Append, after: g.WakeReceivers,
 	})
 }
 

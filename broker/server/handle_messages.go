@@ -78,7 +78,7 @@ func prepareMessageChange(r *request, ref wire.MailboxRef, needs wire.Actions, l
 		return change{}, nil, err
 	}
 	c := change{
-		group: g, mailbox: mb, needs: needs, after: g.wakeReceivers,
+		group: g, mailbox: mb, needs: needs, after: g.WakeReceivers,
 		reply: func(o *machine.Outcome) wire.Message {
 			reply := &wire.LeaseReply{}
 			g.recordSettlement(o, reply)

@@ -223,7 +223,7 @@ func (p *purge) applyCommand(build func([]byte) []byte) (more bool, err error) {
 				p.reply.Removed += uint64(run.Count)
 			}
 			more = o.More
-			p.mail.wakeReceivers(o)
+			p.mail.WakeReceivers(o)
 		}
 		done.Done(o, err)
 	}))

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/broker/internal/question"
+	"github.com/sealmq/sealmq/broker/internal/receipts"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -62,7 +63,7 @@ func signsReceipts(mb *storage.Mailbox) bool {
 // importReceipt returns the rules of an imported message with its request for a receipt, if the request can be kept.
 // Nodes cannot verify who sent an imported message. So that an import cannot put receipts into a stranger's mailbox,
 // the importer must own the receipt mailbox or be allowed to send to it.
-func (r *request) importReceipt(rules *storage.Rules, h *wire.ClearHeader, tried *receiptLookups,
+func (r *request) importReceipt(rules *storage.Rules, h *wire.ClearHeader, tried *receipts.Lookups,
 ) (*storage.Rules, error) {
 	ref, asks := h.ReceiptTo()
 	if !asks || linkOf(h).IsPiece() {

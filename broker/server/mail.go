@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/receipts"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/storage"
@@ -27,9 +28,7 @@ type mailGroup struct {
 	writeOuts sharedWriteOut
 	deadlines *deadlines
 	outages   outages
-	carrier   *carrier
-	remote    remoteCache // used while the group is not local
-	cached    cacheLeases
+	cached    receipts.CacheLeases
 	search    search // for deadlines in the rows, when this node has begun to lead
 
 	reservations reservations
@@ -41,7 +40,7 @@ type mailGroup struct {
 func newMailGroup(s *Server, g Mail) *mailGroup {
 	m := &mailGroup{Mail: g, server: s, waits: newWaitList[*receiver](), deadlines: new(deadlines),
 		blocked: map[string]int64{}, keyless: make(chan keylessBatch, keylessWaiting)}
-	m.waits.onWake, m.carrier = m.wakePatterns, newCarrier(m)
+	m.waits.onWake = m.wakePatterns
 	g.OnFreed(m.wakeFreed)
 	return m
 }
@@ -54,8 +53,8 @@ func (g *mailGroup) handleMailboxDeleted(id [16]byte) {
 	g.followers.wake(id)
 }
 
-// wakeReceivers offers receivers the messages that a command has made ready, and tells followers of new ones.
-func (g *mailGroup) wakeReceivers(o *machine.Outcome) {
+// WakeReceivers offers receivers the messages that a command has made ready, and tells followers of new ones.
+func (g *mailGroup) WakeReceivers(o *machine.Outcome) {
 	if o.Wake {
 		g.waits.wake(o.Mailbox, o.Ready)
 	}
@@ -67,7 +66,7 @@ func (g *mailGroup) wakeReceivers(o *machine.Outcome) {
 // wakeFreed offers receivers the messages whose ordering keys a tick has freed.
 func (g *mailGroup) wakeFreed(o *machine.Outcome) {
 	for i := range o.Fanout {
-		g.wakeReceivers(&o.Fanout[i])
+		g.WakeReceivers(&o.Fanout[i])
 	}
 }
 
@@ -105,7 +104,7 @@ func confirmedNow(g Group) (unixMillis int64) {
 // here, and loads the deadlines of leases from the rows while it serves already. A former leader ends all receivers,
 // which sends their clients to the new one.
 func (g *mailGroup) handleLeaderChange(leading bool) {
-	g.carrier.setLeading(leading)
+	g.server.receipts.SetLeading(g.ID(), leading)
 	g.outages.noteLeading(leading, g.NowMillis())
 	if !leading {
 		g.waits.close(func(r *receiver) { r.fail(node.ErrNotLeader) })

@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/sealmq/sealmq/broker/internal/receipts"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -14,12 +15,12 @@ type Metrics struct {
 	sends, duplicates, deliveries, acks, nacks prometheus.Counter
 	failedBy                                   []prometheus.Counter // by wire.Code: counting costs no look-up
 	refused, expired                           prometheus.Counter
-	receipts                                   receiptMetrics
+	receipts                                   receipts.Metrics
 }
 
 // NewMetrics registers the counters, so that they report 0 before the server has started.
 func NewMetrics(to prometheus.Registerer) *Metrics {
-	m := &Metrics{to: to, receipts: newReceiptMetrics(to)}
+	m := &Metrics{to: to, receipts: receipts.NewMetrics(to)}
 	counter := func(name, help string) prometheus.Counter {
 		c := prometheus.NewCounter(prometheus.CounterOpts{Name: "sealmq_" + name, Help: help})
 		to.MustRegister(c)
@@ -86,8 +87,9 @@ func (m *Metrics) registerServerMetrics(s *Server) {
 		{"owners_over_quota", "Owners that have reached their storage quota. Reported by nodes that lead a mail group.",
 			s.storageQuotas.CountFull},
 		{"receipts_waiting", "Receipts that wait to be stored, for messages in the groups that this node leads.",
-			s.receiptsWaiting},
-		{"receipts_oldest_age_seconds", "How long the oldest of those receipts has waited.", s.receiptWaitSeconds},
+			s.receipts.CountWaiting},
+		{"receipts_oldest_age_seconds", "How long the oldest of those receipts has waited.",
+			s.receipts.LongestWaitSeconds},
 	} {
 		m.to.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "sealmq_" + g.name, Help: g.help},
 			g.value))

@@ -259,7 +259,7 @@ func (r *patternRound) Done(o *machine.Outcome, err error) {
 	}
 	g.patterns.recordLease(c.match, c.messages, o)
 	if err == nil {
-		g.wakeReceivers(o)
+		g.WakeReceivers(o)
 		g.deadlines.notePostponed(o)
 	}
 	r.completed++

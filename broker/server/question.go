@@ -22,12 +22,10 @@ func newQuestionTable(s *Server) question.Table {
 		handleQuestion(s, (*ownersQuestion).answer),
 		handleQuestion(s, (*mailboxQuestion).answer),
 		handleQuestion(s, (*resolveQuestion).answer),
-		handleQuestion(s, (*sealQuestion).answer),
-		handleQuestion(s, (*delayedQuestion).answer),
-		handleQuestion(s, (*shipment).answer),
 		handleQuestion(s, (*sendersQuestion).answer),
 	}
-	return question.NewTable(slices.Concat(rows, s.storageQuotas.Questions(), s.mailboxQuotas.Questions())...)
+	rows = slices.Concat(rows, s.storageQuotas.Questions(), s.mailboxQuotas.Questions(), s.receipts.Questions())
+	return question.NewTable(rows...)
 }
 
 // handleQuestion returns the row for a type of question whose method answer needs the server's mail group.

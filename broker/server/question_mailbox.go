@@ -53,7 +53,7 @@ func (q *mailboxQuestion) answer(ctx context.Context, g *mailGroup) (err error) 
 	if q.name == "" {
 		q.found, err = g.Lookup(q.id)
 		if err == nil {
-			g.cached.grant(q.id)
+			g.cached.Grant(q.id)
 		}
 	} else {
 		q.found = new(storage.Mailbox)

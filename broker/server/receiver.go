@@ -228,7 +228,7 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	// A receiver that cannot take the ready messages has had its turn too. A pull with messages leaves the line anyway.
 	hadTurn := len(o.Deliveries) > 0 && !r.pull || len(o.Deliveries) == 0 && o.Ready > 0
 	r.group.waits.noteLease(r.mailbox.ID, r, estimateReadyBytes(o), hadTurn)
-	r.group.wakeReceivers(o) // The command may have removed expired messages that held up others.
+	r.group.WakeReceivers(o) // The command may have removed expired messages that held up others.
 	r.group.deadlines.notePostponed(o)
 	if len(o.Deliveries) == 0 {
 		r.handleEmptyLease(o)

@@ -71,6 +71,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/internal/quotas"
+	"github.com/sealmq/sealmq/broker/internal/receipts"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -248,6 +249,7 @@ type Server struct {
 	answering  answering
 
 	names         *names.Service
+	receipts      *receipts.Service
 	storageQuotas *quotas.Storage
 	mailboxQuotas *quotas.Mailboxes
 
@@ -293,11 +295,11 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 // [Server.Close] is called.
 func (s *Server) Serve() {
 	s.tasks.Go(s.census.run, s.storageQuotas.Run, s.watchGrants, s.watchStalls, s.recordRefusals, s.watchBlocks,
-		s.watchSilence, s.watchCertificates, s.names.Run)
+		s.watchSilence, s.watchCertificates, s.names.Run, s.receipts.Run)
 	for _, g := range s.mail {
 		g.OnAsk(g.answerPeer)
 		s.unfollow = append(s.unfollow, g.Follow(g.handleLeaderChange), s.rig.Watch(rig.Nodes, g.awaitDueWork))
-		s.tasks.Go(g.runExpiry, g.announceKeyless, g.deleteErased, g.announceReceipts, g.carrier.run)
+		s.tasks.Go(g.runExpiry, g.announceKeyless, g.deleteErased)
 	}
 	s.clients.done.Add(1)
 	go s.clients.serve()

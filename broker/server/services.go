@@ -6,8 +6,10 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/internal/quotas"
+	"github.com/sealmq/sealmq/broker/internal/receipts"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/storage"
 )
 
 // The packages under broker/internal cannot import package node. The types in this file give them what they need of
@@ -18,13 +20,18 @@ func (s *Server) createServices() {
 	var forStorage []quotas.StorageGroup
 	var forMailboxes []quotas.MailboxGroup
 	var forNames []names.MailGroup
+	var forReceipts []receipts.Group
 	for _, g := range s.mail {
+		forReceipts = append(forReceipts, receiptGroup{g})
 		forNames = append(forNames, namesGroup{g})
 		forStorage = append(forStorage, quotaGroup{g})
 		forMailboxes = append(forMailboxes, g)
 	}
 	s.names = names.New(s.node, namesControl{s.control}, forNames, names.Options{
 		Self: s.o.Node, Trusted: s.o.Trusted, Log: s.log, Repeated: s.repeated,
+	})
+	s.receipts = receipts.New(s.control, forReceipts, receipts.Options{
+		TTLOf: sealedTTL, Metrics: s.metrics.receipts, Repeated: s.repeated,
 	})
 	s.storageQuotas = quotas.NewStorage(s.control, forStorage, s.repeated)
 	s.mailboxQuotas = quotas.NewMailboxes(forMailboxes, s.o.Mailboxes, s.o.Share)
@@ -55,4 +62,23 @@ func (g quotaGroup) ConfirmedMillis() int64 { return confirmedNow(g) }
 
 func (g quotaGroup) DiscardUploads(command *machine.UploadDiscard, done func()) error {
 	return g.Propose(nil, node.NewCommand(command.Append, completion(func(*machine.Outcome, error) { done() })))
+}
+
+// receiptGroup implements [receipts.Group].
+type receiptGroup struct{ *mailGroup }
+
+func (g receiptGroup) MayStore() error { return g.server.mayStore(g) }
+
+func (g receiptGroup) FetchMailbox(ctx context.Context, id [16]byte, current bool) (*storage.Mailbox, error) {
+	q := mailboxQuestion{id: id, current: current}
+	err := g.AskPeer(ctx, question.Quick, &q)
+	return q.found, err
+}
+
+func (g receiptGroup) ProposeAll(commands ...receipts.Command) error {
+	all := make([]node.Command, len(commands))
+	for i, c := range commands {
+		all[i] = node.NewCommand(c.Append, completion(c.Done))
+	}
+	return g.Propose(nil, all...)
 }

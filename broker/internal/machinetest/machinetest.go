@@ -64,7 +64,7 @@ func (r *Replica) Entries() uint64 {
 	return r.entries
 }
 
-// Commit applies a command in an entry of its own, and returns the outcome.
+// Commit applies a command in an entry of its own, and returns the outcome, which is valid until the next call.
 func (r *Replica) Commit(appendCommand func(dst []byte) []byte) *machine.Outcome {
 	r.mu.Lock()
 	defer r.mu.Unlock()

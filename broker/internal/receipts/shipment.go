@@ -1,16 +1,16 @@
-package server
+package receipts
 
 import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -61,7 +61,7 @@ func (c *carrier) dispatchShipments(ctx context.Context, queues []targetQueue) (
 		c.mu.Lock()
 		c.shipments[id] = shipmentState{underWay: true, pause: t.pause}
 		c.mu.Unlock()
-		c.sending.Go(func() { c.sendShipment(ctx, g.server.mail[id-1], p, more) })
+		c.sending.Go(func() { c.sendShipment(ctx, g.service.mail[id-1], p, more) })
 	}
 	return err
 }
@@ -151,35 +151,36 @@ func (p *shipment) ReplyFields(f *peerrpc.Fields) {
 	})
 }
 
-// answer proposes the commands that store the receipts, and waits for them. The targets' cursors make it safe to repeat
-// a shipment.
-func (p *shipment) answer(ctx context.Context, g *mailGroup) error {
-	if err := cmp.Or(g.MustLead(), g.server.mayStore(g)); err != nil {
+// answerShipment proposes the commands that store the receipts, and waits for them. The targets' cursors make it safe
+// to repeat a shipment.
+func (s *Service) answerShipment(ctx context.Context, group uint16, p *shipment) error {
+	g := s.mail[group-1]
+	if err := cmp.Or(g.MustLead(), g.MayStore()); err != nil {
 		return err
 	}
 	results, done := make([]putResult, len(p.puts)), make(chan error, len(p.puts))
-	commands := make([]node.Command, len(p.puts))
+	commands := make([]Command, len(p.puts))
 	for i := range p.puts {
 		if p.puts[i].Target.Group != g.ID() {
-			return refusal(wire.CodeBadRequest, "the receipts are for another group")
+			return fmt.Errorf("%w: the receipts are for another group", question.ErrDeclined)
 		}
 		if err := g.dateReceipts(&p.puts[i]); err != nil {
 			return err
 		}
-		commands[i] = node.NewCommand(p.puts[i].Append, completion(func(o *machine.Outcome, err error) {
+		commands[i] = Command{p.puts[i].Append, func(o *machine.Outcome, err error) {
 			if err == nil {
 				results[i] = g.handleStoredReceipts(o)
 			}
 			done <- err
-		}))
+		}}
 	}
-	if err := g.Propose(nil, commands...); err != nil {
+	if err := g.ProposeAll(commands...); err != nil {
 		return err
 	}
 	for range commands {
 		select {
 		case <-ctx.Done():
-			return node.ErrOutcomeLost
+			return fmt.Errorf("%w: the receipts were not stored in time", question.ErrDeclined)
 		case err := <-done:
 			if err != nil {
 				return err
@@ -192,11 +193,11 @@ func (p *shipment) answer(ctx context.Context, g *mailGroup) error {
 
 // dateReceipts gives the cluster's own receipts the TTL of their target, which the leader of the outbox does not know.
 func (g *mailGroup) dateReceipts(put *machine.ReceiptsPut) error {
-	to, err := g.targetMailbox(&put.Target)
-	if err != nil || to == nil || sealedTTL(to) <= timeToLive || g.Level() < machine.LevelAdmission {
+	to, err := LookUpTarget(g, &put.Target)
+	if err != nil || to == nil || g.service.o.TTLOf(to) <= defaultTTL || g.Level() < machine.LevelAdmission {
 		return err
 	}
-	notAfter := g.nowMinutes() + uint32(sealedTTL(to)/time.Minute)
+	notAfter := g.nowMinutes() + uint32(g.service.o.TTLOf(to)/time.Minute)
 	for i := range put.Items {
 		form := &put.Items[i].Cluster
 		_, body, err := wire.CutClearHeader(bytes.TrimPrefix(form.Record, []byte{machine.SchemeSealed}))
@@ -217,8 +218,8 @@ func (g *mailGroup) handleStoredReceipts(o *machine.Outcome) (result putResult) 
 	if o.Code != machine.CodeOK {
 		return putResult{gone: o.Code == machine.CodeNoMailbox, waits: o.Code != machine.CodeNoMailbox}
 	}
-	g.wakeReceivers(o)
-	metrics := &g.server.metrics.receipts
+	g.WakeReceivers(o)
+	metrics := &g.service.o.Metrics
 	for _, run := range o.Codes {
 		result.waits = machine.ReceiptWaits(run.Code)
 		if result.waits {

@@ -1,13 +1,14 @@
-package server
+package receipts
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// receiptMetrics counts what becomes of receipts.
-type receiptMetrics struct {
+// Metrics counts what becomes of receipts.
+type Metrics struct {
 	stored, gone, overdue, unwanted prometheus.Counter
 }
 
-func newReceiptMetrics(to prometheus.Registerer) receiptMetrics {
+// NewMetrics registers the counters.
+func NewMetrics(to prometheus.Registerer) Metrics {
 	stored := prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "sealmq_receipts_stored_total", Help: "Receipts stored in their receipt mailboxes.",
 	})
@@ -18,11 +19,11 @@ func newReceiptMetrics(to prometheus.Registerer) receiptMetrics {
 	}, []string{"reason"})
 	to.MustRegister(stored, dropped)
 	reason := dropped.WithLabelValues
-	return receiptMetrics{stored, reason("gone"), reason("overdue"), reason("unwanted")}
+	return Metrics{stored, reason("gone"), reason("overdue"), reason("unwanted")}
 }
 
-// receiptsWaiting returns the number of receipts in the outboxes of the groups that this node leads.
-func (s *Server) receiptsWaiting() float64 {
+// CountWaiting returns the number of receipts in the outboxes of the groups that this node leads.
+func (s *Service) CountWaiting() float64 {
 	var sum int64
 	for _, g := range s.mail {
 		sum += g.carrier.waiting.Load()
@@ -30,12 +31,13 @@ func (s *Server) receiptsWaiting() float64 {
 	return float64(sum)
 }
 
-// receiptWaitSeconds returns how long the oldest of those receipts has waited, or 0 if there is none.
-func (s *Server) receiptWaitSeconds() float64 {
-	var longest uint64
+// LongestWaitSeconds returns how long the oldest receipt in the outboxes of the groups that this node leads has waited,
+// or 0 if there is none.
+func (s *Service) LongestWaitSeconds() float64 {
+	var longest int64
 	for _, g := range s.mail {
 		if ended := g.carrier.oldestMillis.Load(); ended != 0 {
-			longest = max(longest, millisBetween(ended, g.NowMillis()))
+			longest = max(longest, g.NowMillis()-ended)
 		}
 	}
 	return float64(longest) / 1000

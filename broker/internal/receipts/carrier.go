@@ -1,4 +1,4 @@
-package server
+package receipts
 
 import (
 	"cmp"
@@ -12,7 +12,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -35,8 +34,7 @@ const (
 )
 
 // carrier moves receipts while this node leads its group. It sends the receipts in the group's outbox to the leaders of
-// their targets' groups (see [shipment]), and deletes from the outbox what the targets have taken. Package machine
-// explains why that stores each receipt once. The carrier's memory only saves work, so a new leader starts without any.
+// their targets' groups (see [shipment]), and deletes from the outbox what the targets have taken.
 type carrier struct {
 	group *mailGroup
 	wake  chan struct{} // has room for one signal
@@ -73,12 +71,6 @@ func newCarrier(g *mailGroup) *carrier {
 		group: g, wake: make(chan struct{}, 1), refused: map[storage.ReceiptTarget]backOff{},
 		taken: map[storage.ReceiptTarget]cursor{}, shipments: map[uint16]shipmentState{},
 	}
-}
-
-// setLeading records whether this node leads the group, and wakes the carrier.
-func (c *carrier) setLeading(leading bool) {
-	c.leads.Store(leading)
-	c.signal()
 }
 
 // signal asks the carrier for another round. It never blocks.
@@ -147,7 +139,7 @@ func (c *carrier) runRound(ctx context.Context) (waiting bool, worked time.Durat
 		return false, 0
 	}
 	if err != nil && !errors.Is(err, storage.ErrAbsent) {
-		g.server.repeated.Error("cannot read the receipts that wait to be stored", "group", g.ID(), "err", err)
+		g.service.o.Repeated.Error("cannot read the receipts that wait to be stored", "group", g.ID(), "err", err)
 	}
 	c.forgetAllBut(seen)
 	c.mu.Lock()
@@ -192,15 +184,15 @@ func (c *carrier) awaitCommands(ctx context.Context) bool {
 func (c *carrier) propose(command func([]byte) []byte, done func(*machine.Outcome)) {
 	c.proposed = true
 	c.commands.Add(1)
-	err := c.group.Propose(nil, node.NewCommand(command, completion(func(o *machine.Outcome, err error) {
+	err := c.group.ProposeAll(Command{command, func(o *machine.Outcome, err error) {
 		defer c.commands.Done()
-		if outcomeError(o, err) != nil {
+		if err != nil || o.Code != machine.CodeOK {
 			return
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		done(o)
-	})))
+	}})
 	if err != nil {
 		c.commands.Done()
 	}
@@ -214,7 +206,7 @@ type targetQueue struct {
 
 // receiptQueues returns the queues of the group's outbox.
 func (g *mailGroup) receiptQueues() (all []targetQueue, err error) {
-	last := uint16(len(g.server.mail))
+	last := uint16(len(g.service.mail))
 	err = g.Rows().ReceiptQueues(1, last, func(t storage.ReceiptTarget, q storage.ReceiptQueue) error {
 		all = append(all, targetQueue{t, q})
 		return nil
@@ -224,7 +216,7 @@ func (g *mailGroup) receiptQueues() (all []targetQueue, err error) {
 
 // addReceipts adds the receipts below the number end to a command, until their size reaches room.
 func (c *carrier) addReceipts(command *machine.ReceiptsPut, end uint64, room int) (size int, _ error) {
-	notAfter := c.group.nowMinutes() + uint32(timeToLive/time.Minute)
+	notAfter := c.group.nowMinutes() + uint32(defaultTTL/time.Minute)
 	for n := command.First; n < end && size < room; n++ {
 		row, err := c.group.Rows().Receipt(&command.Target, n)
 		if errors.Is(err, storage.ErrNotFound) {
@@ -356,7 +348,7 @@ func (c *carrier) dropSpentReceipts(ctx context.Context, spent []spentReceipts) 
 		c.propose(s.Append, func(o *machine.Outcome) {
 			c.again = c.again || o.More
 			if s.gone {
-				c.group.server.metrics.receipts.gone.Add(float64(o.Held))
+				c.group.service.o.Metrics.gone.Add(float64(o.Held))
 			}
 		})
 	}
@@ -368,7 +360,7 @@ func (c *carrier) dropSpentReceipts(ctx context.Context, spent []spentReceipts) 
 // The target's leader can learn of a backup before this node does. So the control group must catch up here, and the
 // answer holds only for receipts that were taken before the call.
 func (c *carrier) backupNeedsOutbox(ctx context.Context) bool {
-	control := c.group.server.control
+	control := c.group.service.control
 	if control.CatchUp(ctx) != nil {
 		return true
 	}

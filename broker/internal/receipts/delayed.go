@@ -1,4 +1,4 @@
-package server
+package receipts
 
 import (
 	"cmp"
@@ -15,37 +15,37 @@ import (
 // for an hour longer than any session with it can last.
 const delayedReceiptMillis = 10_000
 
-// delayedReceipts are the sealed receipts that wait for a mailbox in the outboxes of all groups.
-type delayedReceipts struct {
+// Delayed are the sealed receipts that wait for a mailbox in the outboxes of all groups.
+type Delayed struct {
 	groups  []delayedQuestion
 	unknown bool // some group did not answer
 }
 
-// delayedReceiptSources returns the groups whose outboxes count for a mailbox, and whether any of them is remote. A
-// mailbox with a single key record has no old key to protect, so other nodes are not asked about it.
-func (s *Server) delayedReceiptSources(mb *storage.Mailbox) (sources []*mailGroup, asks bool) {
-	local, remote := question.SplitByLocality(s.mail)
-	if mb.KeyVersion < 2 || len(remote) == 0 {
-		return local, false
-	}
-	return s.mail, true
+// AsksAboutDelayed reports whether [Service.FindDelayed] must ask other nodes about a mailbox. A mailbox with a single
+// key record has no old key to protect, so only the local outboxes count for it.
+func (s *Service) AsksAboutDelayed(mb *storage.Mailbox) bool {
+	return mb.KeyVersion >= 2 && slices.ContainsFunc(s.mail, func(g *mailGroup) bool { return !g.IsLocal() })
 }
 
-// findDelayedReceipts reads the queues of a target. Call it before reading the target's messages, so that a receipt
-// that moves in between is not missed.
-func findDelayedReceipts(ctx context.Context, sources []*mailGroup, target storage.ReceiptTarget) delayedReceipts {
+// FindDelayed reads the queues of a target in the local groups, and also in the others if ask is set. Call it before
+// reading the target's messages, so that a receipt that moves in between is not missed.
+func (s *Service) FindDelayed(ctx context.Context, target storage.ReceiptTarget, ask bool) Delayed {
+	sources := s.mail
+	if !ask {
+		sources, _ = question.SplitByLocality(s.mail)
+	}
 	groups := make([]delayedQuestion, len(sources))
 	err := question.ForEachGroup(sources, func(i int, g *mailGroup) error {
 		groups[i].target = target
 		return g.AnswerOrAsk(ctx, question.Quick, &groups[i])
 	})
-	return delayedReceipts{groups, err != nil}
+	return Delayed{groups, err != nil}
 }
 
-// addTo counts the receipts among the messages of their key epoch, so that the mailbox's owner does not destroy the key
+// AddTo counts the receipts among the messages of their key epoch, so that the mailbox's owner does not destroy the key
 // meanwhile. The counts then exceed the mailbox's messages, which makes an owner keep all its keys. For the same
 // reason, outboxes that are unknown count as one receipt without a key epoch.
-func (d delayedReceipts) addTo(info *wire.MailboxInfo) {
+func (d Delayed) AddTo(info *wire.MailboxInfo) {
 	if d.unknown {
 		info.SetClusterReceipts(info.ClusterReceipts() + 1)
 	}
@@ -80,14 +80,16 @@ func (q *delayedQuestion) ReplyFields(f *peerrpc.Fields) {
 	peerrpc.Uvarint(f, &q.receipts)
 }
 
-// answer counts the receipts in the target's queue, if the queue has sealed ones and its oldest has waited for long.
-func (q *delayedQuestion) answer(_ context.Context, g *mailGroup) error {
+// answerDelayed counts the receipts in the target's queue, if the queue has sealed ones and its oldest has waited for
+// long.
+func (s *Service) answerDelayed(_ context.Context, group uint16, q *delayedQuestion) error {
+	g := s.mail[group-1]
 	queue, err := g.Rows().ReceiptQueue(&q.target)
 	if err != nil || queue.Epoch == 0 {
 		return err
 	}
 	first, err := g.Rows().Receipt(&q.target, queue.First)
-	if err != nil || millisBetween(first.EndedMillis, g.NowMillis()) >= delayedReceiptMillis {
+	if err != nil || g.NowMillis()-first.EndedMillis >= delayedReceiptMillis {
 		q.epoch, q.receipts = queue.Epoch, queue.Len()
 	}
 	return nil
