@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -253,7 +254,7 @@ func (b *backups) restore(ctx context.Context, nodes int) (seconds float64, err 
 	if err != nil {
 		return 0, err
 	}
-	c, _, err := local.Restore(ctx, local.RestoreOptions{
+	c, _, err := rebuild.Restore(ctx, rebuild.RestoreOptions{
 		Options: local.Options{Dir: filepath.Join(lost.Dir, "restored"), Nodes: nodes,
 			RaftTimeout: local.TimeoutAcross},
 		From: from, CA: tree.CADir(lost.Dir), Inhabit: b.o.Nodes.AddOperator,

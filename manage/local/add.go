@@ -61,14 +61,14 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 	}
 	tree := Options{Members: append(n.Others[:len(n.Others):len(n.Others)], n.Member), RaftTimeout: TimeoutAcross}
 	tree.Groups, _ = strconv.Atoi(n.Settings["cluster.groups"]) // Reseed refuses 0
-	tree.incarnation, _ = strconv.ParseUint(n.Settings["cluster.incarnation"], 10, 64)
+	tree.Incarnation, _ = strconv.ParseUint(n.Settings["cluster.incarnation"], 10, 64)
 	parent := filepath.Dir(filepath.Clean(n.Dir))
 	if err := durable.MkdirAll(parent, 0o700); err != nil {
-		return o, newCannotCreateError(n.Dir, err)
+		return o, NewCannotCreateError(n.Dir, err)
 	}
 	making, err := files.MkdirTemp(parent, makingPrefix+"*")
 	if err != nil {
-		return o, newCannotCreateError(n.Dir, err)
+		return o, NewCannotCreateError(n.Dir, err)
 	}
 	defer files.RemoveAll(making) // does nothing after the rename
 	o = nodeOptions(tree, making, n.Member, cluster)

@@ -6,15 +6,14 @@
 //
 // The nodes of a production cluster get their files in the same way:
 //
-//   - [Provision] creates a tree, [Restore] creates one from a backup, and [NewNode] adds a node to one.
+//   - [Provision] creates a tree, and [NewNode] adds a node to one. Package rebuild creates one from a backup.
 //   - [PackNode] puts a node's files into a [Bundle] for its host, and [FirstStart] starts the installed nodes.
 //
-// The only mutex is that of each [Node], which guards its running instance. No code holds two of them. A restore holds
-// a file lock on its plan.
+// The only mutex is that of each [Node], which guards its running instance. No code holds two of them.
 //
 // The package maintains these invariants:
 //
-//   - A tree is created atomically, under a temporary name. [Restore] is the exception, because it must be resumable.
+//   - A tree is created atomically, under a temporary name.
 //   - data/ contains no secrets and no files of clients.
 //   - Nodes that this package starts listen on loopback addresses only.
 //   - A node never outlives its Cluster. Where the system supports it, no node outlives this process either.

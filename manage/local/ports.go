@@ -1,7 +1,6 @@
 package local
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -11,7 +10,6 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/nodeerr"
@@ -130,17 +128,6 @@ func checkFree(address, what, node string) error {
 		return &nodeerr.PortError{Port: port, What: what, Node: node}
 	}
 	return fmt.Errorf("%s port of %s: %w", what, node, err)
-}
-
-// isListening reports whether an address accepts a connection within a second.
-func isListening(ctx context.Context, address string) bool {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	conn, err := network.Dial(ctx, address)
-	if err == nil {
-		conn.Close()
-	}
-	return err == nil
 }
 
 // FreeMember returns a member with free ports on this machine.

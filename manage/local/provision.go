@@ -47,8 +47,8 @@ type Options struct {
 	Version     string
 	// Complete, if set, adds more files while the tree still has its temporary name.
 	Complete func(*Cluster) error
-
-	incarnation uint64 // of a restored cluster
+	// Incarnation is that of a restored cluster, and 0 for a new one.
+	Incarnation uint64
 }
 
 // OptionError reports an option that prevents a tree from being created.
@@ -81,7 +81,7 @@ func Provision(o Options) (c *Cluster, err error) {
 	if err := CheckEmpty(o.Dir); err != nil {
 		return nil, err
 	}
-	if err := o.applyDefaults(); err != nil {
+	if err := o.ApplyDefaults(); err != nil {
 		return nil, err
 	}
 	// A directory that exists may be a mount point, which cannot be replaced. The tree is then made inside it.
@@ -91,11 +91,11 @@ func Provision(o Options) (c *Cluster, err error) {
 		parent, prefix = filepath.Dir(filepath.Clean(o.Dir)), "."+filepath.Base(o.Dir)+makingPrefix
 	}
 	if err := durable.MkdirAll(parent, 0o777); err != nil {
-		return nil, newCannotCreateError(o.Dir, err)
+		return nil, NewCannotCreateError(o.Dir, err)
 	}
 	making, err := files.MkdirTemp(parent, prefix+"*") // mode 0700
 	if err != nil {
-		return nil, newCannotCreateError(o.Dir, err)
+		return nil, NewCannotCreateError(o.Dir, err)
 	}
 	defer func() {
 		if err != nil {
@@ -118,7 +118,7 @@ func Provision(o Options) (c *Cluster, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return o.buildCluster(cluster), nil
+	return o.BuildCluster(cluster), nil
 }
 
 // makingPrefix begins the name of the directory in which a tree is made.
@@ -140,9 +140,9 @@ func moveContentsToParent(dir string) error {
 	return files.Remove(dir)
 }
 
-// applyDefaults fills in the members, the Raft timeout and the number of groups if they are not set, and validates the
+// ApplyDefaults fills in the members, the Raft timeout and the number of groups if they are not set, and validates the
 // result.
-func (o *Options) applyDefaults() (err error) {
+func (o *Options) ApplyDefaults() (err error) {
 	if o.Members == nil {
 		if o.Members, err = newLocalMembers(o.Nodes, o.Port); err != nil {
 			return err
@@ -181,8 +181,8 @@ func CheckGroups(n int) error {
 	return nil
 }
 
-// buildCluster returns the Cluster that the options describe, given its ID. It writes no files.
-func (o Options) buildCluster(cluster [16]byte) *Cluster {
+// BuildCluster returns the Cluster that the options describe, given its ID. It writes no files.
+func (o Options) BuildCluster(cluster [16]byte) *Cluster {
 	c := &Cluster{Dir: o.Dir}
 	for _, m := range o.Members {
 		c.Nodes = append(c.Nodes, newNode(o.Dir, nodeOptions(o, tree.NodeDir(o.Dir, m.Node), m, cluster)))
@@ -190,9 +190,9 @@ func (o Options) buildCluster(cluster [16]byte) *Cluster {
 	return c
 }
 
-// newCannotCreateError returns the error for a directory that cannot be made. It leaves temporary names out of the
+// NewCannotCreateError returns the error for a directory that cannot be made. It leaves temporary names out of the
 // system's error.
-func newCannotCreateError(dir string, err error) error {
+func NewCannotCreateError(dir string, err error) error {
 	var system *fs.PathError
 	if errors.As(err, &system) {
 		err = system.Err
@@ -209,7 +209,7 @@ func CheckEmpty(dir string) error {
 		return nil
 	}
 	if err != nil {
-		return newCannotCreateError(dir, err)
+		return NewCannotCreateError(dir, err)
 	}
 	return fmt.Errorf("%s %w", dir, nodeerr.ErrExists)
 }
@@ -230,8 +230,8 @@ func newLocalMembers(n, port int) ([]broker.Member, error) {
 	return members, nil
 }
 
-// applyEnforcement makes the organisation of the tree in dir enforce names, if the options ask for that.
-func (o Options) applyEnforcement(dir string) error {
+// ApplyEnforcement makes the organisation of the tree in dir enforce names, if the options ask for that.
+func (o Options) ApplyEnforcement(dir string) error {
 	if !o.EnforceNames {
 		return nil
 	}
@@ -251,12 +251,12 @@ func makeTree(o Options, dir string, cluster [16]byte) error {
 	if err != nil {
 		return err
 	}
-	if err := o.applyEnforcement(dir); err != nil {
+	if err := o.ApplyEnforcement(dir); err != nil {
 		return err
 	}
 	for _, m := range o.Members {
 		n := nodeOptions(o, tree.NodeDir(dir, m.Node), m, cluster)
-		err := makeNode(n, dir, m, all)
+		err := WriteNode(n, dir, m, all)
 		if err == nil && !o.Unformatted {
 			err = broker.Format(n)
 		}
@@ -268,11 +268,11 @@ func makeTree(o Options, dir string, cluster [16]byte) error {
 		return nil
 	}
 	o.Dir = dir
-	return o.Complete(o.buildCluster(cluster))
+	return o.Complete(o.BuildCluster(cluster))
 }
 
-// makeNode writes all files of a node except its data into a tree, and the tree's .gitignore.
-func makeNode(o broker.Options, treeDir string, m broker.Member, a ca.Authorities) error {
+// WriteNode writes all files of a node except its data into a tree, and the tree's .gitignore.
+func WriteNode(o broker.Options, treeDir string, m broker.Member, a ca.Authorities) error {
 	// A tree has private keys, and is often made in a checkout.
 	if err := durable.ReplaceAlone(filepath.Join(treeDir, ".gitignore"), []byte("*\n")); err != nil {
 		return err
@@ -312,7 +312,7 @@ func nodeOptions(o Options, dir string, m broker.Member, cluster [16]byte) broke
 	n := broker.Options{
 		Node: m.Node, DataDir: filepath.Join(dir, "data"), RootKey: filepath.Join(dir, "root.key"),
 		Cluster: cluster, Members: o.Members, Groups: o.Groups, RaftTimeout: o.RaftTimeout, Version: o.Version,
-		JournalBytes: o.JournalBytes, Incarnation: max(o.incarnation, 1),
+		JournalBytes: o.JournalBytes, Incarnation: max(o.Incarnation, 1),
 		Client:   broker.Listen{Address: listenAddress(m.Client), TLS: tlsFiles("client")},
 		Peer:     broker.Listen{Address: listenAddress(m.Peer), TLS: tlsFiles("peer")},
 		Operator: broker.Listen{TLS: tlsFiles("operator")},

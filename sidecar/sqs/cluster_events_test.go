@@ -19,6 +19,7 @@ import (
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/rekey"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -135,7 +136,7 @@ func (w *world) backUp() (restore func()) {
 		first := netip.MustParseAddrPort(context.Nodes["n1"])
 		peer := netip.AddrPortFrom(first.Addr(), first.Port()+1)
 		members := []broker.Member{{Node: "n1", Client: first.String(), Peer: peer.String()}}
-		created, _, err := local.Restore(ctx, local.RestoreOptions{
+		created, _, err := rebuild.Restore(ctx, rebuild.RestoreOptions{
 			Options: local.Options{Dir: disk.TempDir(), Members: members}, From: from,
 			CA: tree.CADir(filepath.Dir(w.cluster.Context)),
 		})

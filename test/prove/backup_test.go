@@ -16,7 +16,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -226,7 +226,7 @@ func (v vault) restoreDespiteKills(lost *cluster, nodes string) *cluster {
 			t.Fatalf("a restore after %d kills: %v %s", kills, err, said)
 		}
 		switch _, missing := os.Stat(tree.ContextFile(out)); {
-		case missing != nil || local.Interrupted(out) > 0:
+		case missing != nil || rebuild.Interrupted(out) > 0:
 			if kills++; !killed {
 				t.Fatalf("a restore succeeds, and is not whole: %s", said)
 			}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -66,7 +66,7 @@ func TestFullDiskKeepsNoBodiesForABackup(t *testing.T) {
 		Eventually(t, "room", func() bool { return len(s.Node("n1").Relocated(t)) == 2 })
 		Check(t, goOn())
 		s.WantInexact("bodies")
-		if r := Try(local.Rehearse(t.Context(), TempDir(t), s.Newest())).In(t); r.Done != 38 {
+		if r := Try(rebuild.Rehearse(t.Context(), TempDir(t), s.Newest())).In(t); r.Done != 38 {
 			t.Errorf("the restore has left out %d messages", r.Done)
 		}
 		if made := s.BackUp(); made.Shipped == made.Bytes {

@@ -18,7 +18,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	"github.com/sealmq/sealmq/manage/undo"
 	"github.com/sealmq/sealmq/storage"
 	. "github.com/sealmq/sealmq/test/fixture"
@@ -154,7 +154,7 @@ func (f *fleet) verifyDrillAndExport(mailboxes []string, messages uint64) {
 	if len(v.Faults) > 0 || len(v.Extra) > 0 || v.Objects < 2*spreadGroups {
 		t.Errorf("the verification has found %+v", v)
 	}
-	Check(t, Try(local.Rehearse(ctx, t.TempDir(), from)).Err)
+	Check(t, Try(rebuild.Rehearse(ctx, t.TempDir(), from)).Err)
 	for _, name := range mailboxes {
 		r := Try(undo.Export(ctx, io.Discard, undo.Options{
 			Store: store, Series: series, Keys: []*backup.Key{f.Key}, Mailbox: name, Scratch: t.TempDir(),

@@ -16,7 +16,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	"github.com/sealmq/sealmq/storage"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
@@ -66,7 +66,7 @@ func testOmittedEntriesStayOmitted(t *testing.T) {
 	}
 
 	eraseAndShip(s, "kept") // It differs from the omitted erasure only in its time and its groups.
-	if got := Try(local.Rehearse(ctx, TempDir(t), s.Newest())).In(t); len(got.Mailboxes) != 0 {
+	if got := Try(rebuild.Rehearse(ctx, TempDir(t), s.Newest())).In(t); len(got.Mailboxes) != 0 {
 		t.Errorf("a new erasure is omitted too: %+v", got.Mailboxes)
 	}
 }
@@ -86,7 +86,7 @@ func TestOmittedErasureNeedsTheSecrets(t *testing.T) {
 		l := Try(series.Backup(ctx, first.Number, backup.Head{})).In(t)
 		from.Backup = Try(series.Open(ctx, l, []*backup.Key{s.Key})).In(t)
 		from.Omit = Try(node.ListLedger(ctx, from.Backup, from.Ledger)).In(t)
-		if got := Try(local.Rehearse(ctx, TempDir(t), from)).In(t); !slices.Equal(got.Deleted, []string{"gone"}) {
+		if got := Try(rebuild.Rehearse(ctx, TempDir(t), from)).In(t); !slices.Equal(got.Deleted, []string{"gone"}) {
 			t.Errorf("restored %+v", got)
 		}
 	})
@@ -103,13 +103,13 @@ func TestResumedRestoreOmitsTheSameEntries(t *testing.T) {
 		o, interrupted := s.RestoreOptions(1), errors.New("interrupted")
 		o.From.Omit = Try(node.ListLedger(t.Context(), o.From.Backup, o.From.Ledger)).In(t)
 		o.Finish = func(*node.Restored) error { return interrupted }
-		if _, _, err := local.Restore(t.Context(), o); !errors.Is(err, interrupted) {
+		if _, _, err := rebuild.Restore(t.Context(), o); !errors.Is(err, interrupted) {
 			t.Fatal(err)
 		}
 		o.Finish = nil
 		other := o
 		other.From.Omit = nil
-		if _, _, err := local.Restore(t.Context(), other); !errors.Is(err, nodeerr.ErrExists) {
+		if _, _, err := rebuild.Restore(t.Context(), other); !errors.Is(err, nodeerr.ErrExists) {
 			t.Fatalf("a restore keeps the mailbox that it should erase: %v", err)
 		}
 		s.Restore(o)

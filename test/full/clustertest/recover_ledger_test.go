@@ -14,7 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -76,7 +76,7 @@ func (s laggingSurvivor) wantLedgerApplied(ranges int) {
 		t.Fatalf("the address rules are %v: %v", rules, err)
 	}
 	s.BackUp()
-	restored := Try(local.Rehearse(ctx, TempDir(t), s.Newest())).In(t)
+	restored := Try(rebuild.Rehearse(ctx, TempDir(t), s.Newest())).In(t)
 	if got := restored.Addresses[0].Ranges; !slices.Equal(got, rules[0].Ranges) {
 		t.Errorf("a restore has the ranges %v", got)
 	}
@@ -127,7 +127,7 @@ func TestRecoverProceedsWithoutTheLedger(t *testing.T) {
 		s.wantLedgerApplied(1)
 		Try(admin.New(s.Admin).Unblock(t.Context(), "thief")).In(t)
 		s.BackUp()
-		if r := Try(local.Rehearse(t.Context(), TempDir(t), s.Newest())).In(t); len(r.Blocks) > 0 {
+		if r := Try(rebuild.Rehearse(t.Context(), TempDir(t), s.Newest())).In(t); len(r.Blocks) > 0 {
 			t.Error("a restore brings the lost block back, which the operator has repeated and lifted")
 		}
 	})

@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -207,7 +207,7 @@ func testErasuresHoldAcrossNumbersOfGroups(t *testing.T) {
 	}{{old, 2}, {old, 4}, {six, 6}, {six, 12}} {
 		from := c.from.Newest()
 		from.Groups, from.Dry = c.groups, true
-		got := Try(local.Rehearse(ctx, TempDir(t), from)).In(t)
+		got := Try(rebuild.Rehearse(ctx, TempDir(t), from)).In(t)
 		if len(got.Mailboxes) != 1 || got.Mailboxes[0].Name != kept {
 			t.Errorf("%d groups into %d: %+v", from.BackupGroups(), c.groups, got)
 		}

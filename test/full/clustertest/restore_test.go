@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	. "github.com/sealmq/sealmq/test/fixture"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -117,7 +118,7 @@ func testOldNodeMeetsRestoredOnes(t *testing.T) {
 	}
 	o := s.RestoreOptions(0)
 	o.Members = s.Nodes["n1"].Members
-	if _, _, err := local.Restore(t.Context(), o); !errors.Is(err, local.ErrRunning) ||
+	if _, _, err := rebuild.Restore(t.Context(), o); !errors.Is(err, rebuild.ErrRunning) ||
 		len(Try(files.ReadDir(o.Dir)).In(t)) > 0 {
 		t.Errorf("onto a running cluster: %v", err)
 	}
@@ -154,7 +155,7 @@ func testRestoreGoesOnWhereItWas(t *testing.T) {
 	objects := Try(files.Glob(s.Offsite + "/*/*/run/*/bodies-*")).In(t)
 	flip(objects[2])
 	o := s.RestoreOptions(1)
-	_, _, err := local.Restore(t.Context(), o)
+	_, _, err := rebuild.Restore(t.Context(), o)
 	if _, noNode := files.Stat(o.Dir + "/nodes/n1/data/NODE"); !errors.Is(err, backup.ErrDamaged) || noNode == nil {
 		t.Fatalf("with a damaged object: %v, %v", err, noNode)
 	}
@@ -162,7 +163,7 @@ func testRestoreGoesOnWhereItWas(t *testing.T) {
 	flip(objects[0]) // it is not read again
 	other := o
 	other.Nodes = 3
-	if _, _, err := local.Restore(t.Context(), other); !errors.Is(err, nodeerr.ErrExists) {
+	if _, _, err := rebuild.Restore(t.Context(), other); !errors.Is(err, nodeerr.ErrExists) {
 		t.Errorf("with other nodes: %v", err)
 	}
 	next, _ := s.Restore(o)
@@ -207,7 +208,7 @@ func testRestoreTellsMailboxesOfOneIDApart(t *testing.T) {
 	if reason := from.Backup.Series.Exactness(first).Reason(); reason != "secrets" {
 		t.Errorf("the reason for an inexact restore is %q", reason)
 	}
-	if r := Try(local.Rehearse(ctx, TempDir(t), from)).In(t); len(r.Mailboxes) != 1 ||
+	if r := Try(rebuild.Rehearse(ctx, TempDir(t), from)).In(t); len(r.Mailboxes) != 1 ||
 		r.Mailboxes[0].Name != "victim" {
 		t.Errorf("%+v", r)
 	}

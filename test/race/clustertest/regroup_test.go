@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
 
@@ -62,7 +63,7 @@ func testRestoreRefusesWrongNumbersOfGroups(t *testing.T) {
 	s.Kill()
 	o := s.RestoreOptions(1)
 	for _, o.From.Groups = range []int{-2, 1, 3, broker.MaxGroups + 1} {
-		_, _, err := local.Restore(t.Context(), o)
+		_, _, err := rebuild.Restore(t.Context(), o)
 		if err == nil || !strings.Contains(err.Error(), "multiple of 2 from 2 to 62") ||
 			len(Try(files.ReadDir(o.Dir)).In(t)) > 0 {
 			t.Errorf("%d groups: %v", o.From.Groups, err)
@@ -71,11 +72,11 @@ func testRestoreRefusesWrongNumbersOfGroups(t *testing.T) {
 	// An interrupted restore keeps its bodies, which are stored by group.
 	interrupted := errors.New("interrupted")
 	o.From.Groups, o.Inhabit = 4, func(*local.Cluster) error { return interrupted }
-	if _, _, err := local.Restore(t.Context(), o); !errors.Is(err, interrupted) {
+	if _, _, err := rebuild.Restore(t.Context(), o); !errors.Is(err, interrupted) {
 		t.Fatal(err)
 	}
 	o.From.Groups, o.Inhabit = 0, nil
-	if _, _, err := local.Restore(t.Context(), o); err == nil || !strings.Contains(err.Error(), "with --groups 4") {
+	if _, _, err := rebuild.Restore(t.Context(), o); err == nil || !strings.Contains(err.Error(), "with --groups 4") {
 		t.Errorf("resumed with other groups: %v", err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/sys/files"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	"github.com/sealmq/sealmq/test/sim/model"
 	"github.com/sealmq/sealmq/test/sim/world"
 )
@@ -277,7 +277,7 @@ func (t *turn) rehearse() (restored *node.Restored) {
 	t.must("backup drill", t.withSeries(func(_ destination.Store, series *backup.Series) error {
 		from, err := t.openBackup(series, head)
 		if err == nil {
-			restored, err = local.Rehearse(t.ctx, t.world.Scratch, from)
+			restored, err = rebuild.Rehearse(t.ctx, t.world.Scratch, from)
 		}
 		return err
 	}))

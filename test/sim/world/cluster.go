@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
 )
@@ -69,7 +70,7 @@ func (w *World) Destroy() {
 func (w *World) Restore(ctx context.Context, from node.Restoration) error {
 	dir, ca := filepath.Join(w.Scratch, "restored"), tree.CADir(w.Dir)
 	defer files.RemoveAll(dir)
-	created, restored, err := local.Restore(ctx, local.RestoreOptions{
+	created, restored, err := rebuild.Restore(ctx, rebuild.RestoreOptions{
 		Options: local.Options{Dir: dir, Members: w.Members()}, From: from, CA: ca,
 		Check: func() error { return from.Backup.Check(ctx) },
 	})

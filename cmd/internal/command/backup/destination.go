@@ -20,7 +20,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 )
 
 // offsite is the destination that a command reads, with what it is checked against.
@@ -185,7 +185,7 @@ var backupFailures = []fail.Error{
 	{Err: backup.ErrNoBackup, Exit: fail.ExitNotFound, Code: "not_found", Hint: "sealmq backup ls lists the backups"},
 	{Err: backup.ErrRecipient, Exit: fail.ExitLocked, Code: "no_key",
 		Hint: "pass the key of one of these recipients; --key may be repeated"},
-	{Err: local.ErrRunning, Exit: fail.ExitConflict, Code: "running",
+	{Err: rebuild.ErrRunning, Exit: fail.ExitConflict, Code: "running",
 		Hint: "stop the remaining nodes of the old cluster, or choose other addresses. Nothing was written"},
 	{Err: node.ErrNoRoom, Exit: fail.ExitUsage, Code: "no_room", Hint: "choose a larger disk. Nothing was written"},
 }

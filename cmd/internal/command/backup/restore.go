@@ -29,6 +29,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -83,7 +84,7 @@ func (r *restorer) open(ctx context.Context, o *offsite) (from node.Restoration,
 	if from.Backup, err = o.series.Open(ctx, l, r.opening); err != nil {
 		return from, err
 	}
-	if err := local.CheckRestoredGroups(from); err != nil {
+	if err := rebuild.CheckRestoredGroups(from); err != nil {
 		return from, provision.FlagError(err, "")
 	}
 	ignored := make([]backup.Signer, len(r.ignored))
@@ -115,7 +116,7 @@ func (r *restorer) open(ctx context.Context, o *offsite) (from node.Restoration,
 // rehearse restores into scratch space, and prints the result as a document of that kind.
 func (r *restorer) rehearse(ctx context.Context, from node.Restoration, kind string) error {
 	stop := showProgress(r.App, "reading", &from.Backup.Progress)
-	restored, err := local.Rehearse(ctx, cmp.Or(r.scratch, os.TempDir()), from)
+	restored, err := rebuild.Rehearse(ctx, cmp.Or(r.scratch, os.TempDir()), from)
 	if stop(); err != nil {
 		return provision.FlagError(err, "scratch")
 	}
@@ -284,7 +285,7 @@ func newRestore(a *cli.App) *cobra.Command {
 	}
 	return readsBackups(a, c, true, func(ctx context.Context, o *offsite) error {
 		if !dry {
-			o.number = cmp.Or(o.number, local.Interrupted(tree.Dir))
+			o.number = cmp.Or(o.number, rebuild.Interrupted(tree.Dir))
 		}
 		from, err := r.open(ctx, o)
 		if err != nil {
@@ -304,7 +305,7 @@ func newRestore(a *cli.App) *cobra.Command {
 			return o.outdatedKit(newer, newerSignerHint+"\nto restore the older backup anyway, add --signer "+
 				o.series.Signer.String())
 		}
-		options := local.RestoreOptions{Options: tree.Options, From: from, CA: r.ca}
+		options := rebuild.RestoreOptions{Options: tree.Options, From: from, CA: r.ca}
 		if o.kit != nil && !r.newCA {
 			options.CAFiles = o.kit.CA
 		}
@@ -333,7 +334,7 @@ func (r *restorer) nodesFor(kit *backup.Kit, b *backup.Opened) ([]broker.Member,
 
 // reconcile makes the register of a restored tree follow the backup. It returns the statements that it has removed, and
 // the number of those that wait for confirmation.
-func reconcile(o *local.RestoreOptions, got *node.Restored) (removed []*org.Statement, waiting int, err error) {
+func reconcile(o *rebuild.RestoreOptions, got *node.Restored) (removed []*org.Statement, waiting int, err error) {
 	if err := ca.OpenRegister(tree.CADir(o.Dir)).RetireRevoked(got.RevokesTLSKey); err != nil {
 		return nil, 0, err
 	}
@@ -357,7 +358,7 @@ func reconcile(o *local.RestoreOptions, got *node.Restored) (removed []*org.Stat
 	return removed, len(current) + len(past), err
 }
 
-func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass bool) error {
+func (r *restorer) restore(ctx context.Context, o rebuild.RestoreOptions, onePass bool) error {
 	b := o.From.Backup
 	o.Shared = true
 	o.Inhabit = func(c *local.Cluster) error {
@@ -373,9 +374,9 @@ func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass 
 		o.Check = func() error { return b.Check(ctx) }
 	}
 	stop := showProgress(r.App, "verifying and restoring", &b.Progress)
-	cluster, restored, err := local.Restore(ctx, o)
+	cluster, restored, err := rebuild.Restore(ctx, o)
 	if stop(); err != nil {
-		if local.Interrupted(o.Dir) > 0 && !errors.Is(err, nodeerr.ErrExists) {
+		if rebuild.Interrupted(o.Dir) > 0 && !errors.Is(err, nodeerr.ErrExists) {
 			r.Out.Say("%s is incomplete: run the same command again to resume the restore", o.Dir)
 		}
 		return provision.FlagError(err, "out")

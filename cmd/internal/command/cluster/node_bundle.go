@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/nodeconfig"
+	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -82,7 +83,7 @@ func sendRestoredNode(a *cli.App, ca, dir string) error {
 	switch {
 	case err != nil:
 		return err
-	case local.Interrupted(tree.OfCA(ca)) > 0:
+	case rebuild.Interrupted(tree.OfCA(ca)) > 0:
 		return fail.Exists("the restore is unfinished", "run the same sealmq backup restore again")
 	case !hasData || o.Incarnation <= 1 || len(o.Members) == 0 || o.Members[0].Node != o.Node:
 		return fail.NotFound("only the first node of a restore needs --with-data", "%s has no restored data", dir)
