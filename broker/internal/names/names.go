@@ -117,7 +117,8 @@ type Service struct {
 
 // New returns the service of a node. Certificates only wait in their queue until Run is called.
 func New(node Node, control Control, mail []MailGroup, o Options) *Service {
-	s := &Service{Statements: &Statements{control: control}, node: node, control: control, mail: mail, repeated: o.Repeated}
+	s := &Service{node: node, control: control, mail: mail, repeated: o.Repeated}
+	s.Statements = &Statements{control: control}
 	s.Certificates = &Certificates{
 		node: node, control: control, statements: s.Statements, o: o, noted: make(chan struct{}, 1),
 	}

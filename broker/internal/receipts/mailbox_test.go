@@ -64,7 +64,8 @@ func TestRemoteMailboxIsCachedButNeverRefusedByTheCache(t *testing.T) {
 		find("when an outage begins", acceptAny, nil, 1)
 		time.Sleep(remoteFresh)
 		find("during the outage", acceptAny, nil, 0)
-		find("without the current state", func(*storage.Mailbox) error { return errors.ErrUnsupported }, ErrUnavailable, 1)
+		refuse := func(*storage.Mailbox) error { return errors.ErrUnsupported }
+		find("without the current state", refuse, ErrUnavailable, 1)
 
 		n.target.Down.Store(false)
 		n.target.MustCommit(&machine.MailboxDelete{Principal: "ada", Mailbox: n.receiptBox.ID})
