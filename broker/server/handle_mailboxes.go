@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
+	"github.com/sealmq/sealmq/broker/internal/census"
 	"github.com/sealmq/sealmq/broker/internal/receipts"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
@@ -94,7 +94,7 @@ func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, num
 	info.SetExtension(mb.Extension)
 	info.SetEnded(state.Ended.Expired, state.Ended.Dropped)
 	info.Parked += state.Parked.Behind // Clients that do not know ordering keys must get the right total.
-	info.SetOrdering(orderCounts(&state))
+	info.SetOrdering(census.CountOrdering(&state))
 	addOpenGaps(&info, mb, &state.Features.Gaps)
 	info.SetPieces(state.Parked.Pieces, state.Parked.UploadBytes)
 	info.SetRetained(state.Features.Retained.Messages, state.Features.Retained.Bytes)
@@ -345,7 +345,7 @@ func handleMailboxExplain(r *request, m *wire.MailboxExplain) (wire.Message, err
 	if err != nil {
 		return nil, err
 	}
-	condition, err := g.explainMailbox(mb)
+	condition, err := r.server.census.Explain(g.ID(), mb)
 	if last := g.lastAcks.findReceiver(mb.ID); last != nil && r.mayLocate(last) {
 		condition.SetLastReceiver(last.instance, last.address)
 	}
@@ -358,35 +358,12 @@ func explainToSender(r *request, name string) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := g.explainMailbox(mb)
+	all, err := r.server.census.Explain(g.ID(), mb)
 	if r.server.mayStore(g) != nil {
 		all.Troubles |= wire.TroubleFull
 	}
 	return &wire.MailboxCondition{Name: mb.Name, Troubles: all.Troubles & wire.SendTroubles}, err
 }
-
-// explainMailbox returns the condition of a mailbox from a new snapshot, with its last ack and the messages that hold
-// up their ordering keys.
-func (g *mailGroup) explainMailbox(mb *storage.Mailbox) (wire.MailboxCondition, error) {
-	rows, closer, err := g.Messages()
-	if err != nil {
-		return wire.MailboxCondition{}, err
-	}
-	defer closer.Close()
-	state, err := rows.MailboxState(mb.Number)
-	if err != nil {
-		return wire.MailboxCondition{}, err
-	}
-	c, err := g.assessMailbox(rows, mb, &state, g.NowMillis(), g.server.names.NewCheck())
-	if err == nil {
-		c.SetLastAck(g.lastAcks.find(mb, g.NowMillis()))
-		err = g.addBlockers(&c, rows, mb, &state)
-	}
-	return c, err
-}
-
-// surveyPart is the number of mailboxes that one survey request scans.
-const surveyPart = 8 << 10
 
 // handleMailboxSurvey scans a part of one group's mailboxes for their conditions. It requires stat on all mailboxes, so
 // that no other caller can make a node scan all of them.
@@ -403,40 +380,6 @@ func handleMailboxSurvey(r *request, m *wire.MailboxSurvey) (wire.Message, error
 	}
 	return r.runJob(r.account.listings, func() (wire.Message, error) {
 		defer r.batchPace().chargeAndPause()
-		return g.surveyMailboxes(m)
+		return r.server.census.Survey(g.ID(), m)
 	})
-}
-
-// surveyMailboxes scans up to surveyPart mailboxes. It returns the first ones that match the request, in the requested
-// order, and where the scan continues.
-func (g *mailGroup) surveyMailboxes(m *wire.MailboxSurvey) (*wire.MailboxSurveyReply, error) {
-	rows, closer, err := g.Messages()
-	if err != nil {
-		return nil, err
-	}
-	defer closer.Close()
-	reply, now, limit := new(wire.MailboxSurveyReply), g.NowMillis(), int(m.Limit)
-	owners := g.server.names.NewCheck()
-	look := func(mb *storage.Mailbox, s *storage.MailboxState) error {
-		if !strings.HasPrefix(mb.Name, m.Prefix) || mb.Name <= m.After || m.Troubles == 0 && s.OnlyRetained() {
-			return nil
-		}
-		c, err := g.assessForSurvey(rows, mb, s, now, owners)
-		if err != nil || m.Troubles != 0 && c.Troubles&m.Troubles == 0 {
-			return err
-		}
-		reply.Count(c.Troubles)
-		reply.Items = append(reply.Items, c)
-		if len(reply.Items) > 2*limit {
-			reply.Items = m.By.First(reply.Items, limit)
-		}
-		return nil
-	}
-	if m.Troubles&wire.SendTroubles != 0 {
-		reply.Rest, err = rows.Surveyed(m.From, surveyPart, look)
-	} else {
-		reply.Rest, err = rows.Occupied(m.From, surveyPart, look)
-	}
-	reply.Items = m.By.First(reply.Items, limit)
-	return reply, err
 }

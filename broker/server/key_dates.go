@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/lineage"
@@ -50,4 +51,36 @@ func (g *mailGroup) latestRecordDate(mb *storage.Mailbox, next *wire.KeyRecordPu
 		return now
 	}
 	return min(max(now-g.clockHoldMillis(), dated), now)
+}
+
+// keysEndingMillis is how long before their expiry keys are a trouble. Owners renew keys with 15 days left.
+const keysEndingMillis = 10 * 24 * 60 * 60_000
+
+// keysEndingBefore returns the Unix minute before which keys expire soon.
+func keysEndingBefore(nowMillis int64) uint32 { return uint32((nowMillis + keysEndingMillis) / 60_000) }
+
+// keysTrouble returns [wire.TroubleKeysEnding] if the keys of a mailbox expire soon, or are not valid yet. It verifies
+// nothing.
+func keysTrouble(rows storage.Reader, mb *storage.Mailbox, now int64) (wire.Troubles, error) {
+	until, err := keysUntil(rows, mb)
+	if until == 0 || until >= keysEndingBefore(now) && mb.KeysUntil <= latestExpiry(now) {
+		return 0, err
+	}
+	return wire.TroubleKeysEnding, nil
+}
+
+// keysUntil returns the Unix minute at which the keys of a mailbox expire, or 0 if that is unknown.
+func keysUntil(rows storage.Reader, mb *storage.Mailbox) (uint32, error) {
+	until := mb.KeysUntil
+	if until == 0 && mb.KeyVersion > 0 {
+		record, err := rows.KeyRecord(mb.Number, mb.KeyVersion)
+		if err != nil && !errors.Is(err, storage.ErrNotFound) {
+			return 0, err
+		}
+		until = lineage.RecordExpiry(record)
+	}
+	if e, ok := lineage.ParseExtension(mb.Extension); ok && e.Record == mb.KeyHash {
+		until = max(until, e.Until)
+	}
+	return until, nil
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"math"
 
+	"github.com/sealmq/sealmq/broker/internal/census"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -44,7 +45,7 @@ func (s *logStalls) noteExpired(p *storage.Peeked) (err error) {
 func (s *logStalls) readStalledUntil(key [8]byte) (uint64, error) {
 	number := s.mailbox.Number
 	if machine.Strict(s.mailbox) {
-		passDead := passesDead(s.mailbox)
+		passDead := census.PassesDead(s.mailbox)
 		first, err := s.rows.StrictBlockers(number, s.state, passDead)
 		if s.state.Dead > s.state.Features.Order.Skipped && !passDead || len(first) > 0 && first[0].Stalls() {
 			return math.MaxUint64, err

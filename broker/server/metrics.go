@@ -75,7 +75,7 @@ func (s *Server) activity() wire.Activity {
 
 // registerServerMetrics registers the metrics that are read from a running server.
 func (m *Metrics) registerServerMetrics(s *Server) {
-	m.to.MustRegister(&s.census, voterMetrics{s})
+	m.to.MustRegister(s.census, voterMetrics{s})
 	m.to.MustRegister(s.names.Collectors()...)
 	for _, g := range []struct {
 		name, help string

@@ -68,6 +68,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/census"
 	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/internal/quotas"
@@ -243,13 +244,12 @@ type Server struct {
 
 	auditSlots chan struct{} // holds a value for each audit event that is being written
 	refusals   refusals
-	census     census
-	sightings  sightings
 	questions  question.Table
 	answering  answering
 
 	names         *names.Service
 	receipts      *receipts.Service
+	census        *census.Service
 	storageQuotas *quotas.Storage
 	mailboxQuotas *quotas.Mailboxes
 
@@ -281,7 +281,6 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 	s.auditSlots = make(chan struct{}, maxAuditWritesPerNode)
 	rand.Read(s.start[:])
 	s.answering.ctx, s.answering.cancel = context.WithCancel(context.Background())
-	s.census.server, s.census.asked = s, make(chan chan struct{})
 	for _, g := range mail {
 		s.mail = append(s.mail, newMailGroup(s, g))
 	}
@@ -294,7 +293,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 // Serve starts the server's background work and returns immediately. The server accepts clients until [Server.Stop] or
 // [Server.Close] is called.
 func (s *Server) Serve() {
-	s.tasks.Go(s.census.run, s.storageQuotas.Run, s.watchGrants, s.watchStalls, s.recordRefusals, s.watchBlocks,
+	s.tasks.Go(s.census.Run, s.storageQuotas.Run, s.watchGrants, s.watchStalls, s.recordRefusals, s.watchBlocks,
 		s.watchSilence, s.watchCertificates, s.names.Run, s.receipts.Run)
 	for _, g := range s.mail {
 		g.OnAsk(g.answerPeer)

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 
+	"github.com/sealmq/sealmq/broker/internal/census"
 	"github.com/sealmq/sealmq/broker/internal/names"
 	"github.com/sealmq/sealmq/broker/internal/question"
 	"github.com/sealmq/sealmq/broker/internal/quotas"
@@ -10,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
 )
 
 // The packages under broker/internal cannot import package node. The types in this file give them what they need of
@@ -21,7 +23,9 @@ func (s *Server) createServices() {
 	var forMailboxes []quotas.MailboxGroup
 	var forNames []names.MailGroup
 	var forReceipts []receipts.Group
+	var forCensus []census.Group
 	for _, g := range s.mail {
+		forCensus = append(forCensus, censusGroup{g})
 		forReceipts = append(forReceipts, receiptGroup{g})
 		forNames = append(forNames, namesGroup{g})
 		forStorage = append(forStorage, quotaGroup{g})
@@ -35,6 +39,10 @@ func (s *Server) createServices() {
 	})
 	s.storageQuotas = quotas.NewStorage(s.control, forStorage, s.repeated)
 	s.mailboxQuotas = quotas.NewMailboxes(forMailboxes, s.o.Mailboxes, s.o.Share)
+	s.census = census.New(forCensus, census.Options{
+		ClientSeq: s.numbers.toClient, NewOwnerCheck: func() census.OwnerCheck { return s.names.NewCheck() },
+		FindKeysTrouble: keysTrouble, FlagQuota: s.storageQuotas.FlagReached, Repeated: s.repeated,
+	})
 }
 
 // namesControl implements [names.Control].
@@ -81,4 +89,31 @@ func (g receiptGroup) ProposeAll(commands ...receipts.Command) error {
 		all[i] = node.NewCommand(c.Append, completion(c.Done))
 	}
 	return g.Propose(nil, all...)
+}
+
+// censusGroup implements [census.Group].
+type censusGroup struct{ *mailGroup }
+
+func (g censusGroup) FindLastAck(mb *storage.Mailbox, nowMillis int64) wire.LastAck {
+	return g.lastAcks.find(mb, nowMillis)
+}
+
+func (g censusGroup) ListReceivers(mb *storage.Mailbox) (all []census.Receiver) {
+	add := func(r *receiver) { all = append(all, censusReceiver{r}) }
+	for _, r := range g.patterns.matchingReceivers(mb) {
+		add(r)
+	}
+	g.waits.forEachOf(mb.ID, add)
+	return all
+}
+
+// censusReceiver implements [census.Receiver].
+type censusReceiver struct{ *receiver }
+
+func (r censusReceiver) Principal() string { return r.conn.principal }
+
+func (r censusReceiver) HasKey(epoch uint32) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return containsEpoch(r.epochs, epoch)
 }

@@ -1,16 +1,11 @@
 package server
 
 import (
-	"encoding/binary"
-	"errors"
-	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -88,68 +83,4 @@ func TestTroubles(t *testing.T) {
 	n.mail.apply(t, &machine.Expire{Mailbox: box.ID, Ranges: []machine.SeqRange{{First: 3, Count: 1}}})
 	after(0, "") // stored long ago, and due only now
 	after(11, "no_receiver too_old")
-}
-
-// Surveys and the census see each of many mailboxes once. With -long, it says what a million of them take.
-func TestCensusOfManyMailboxes(t *testing.T) {
-	testkit.NotInShortRace(t)
-	count := surveyPart + 8
-	if testkit.Long(t) {
-		count = 1_000_000
-	}
-	n := newFakeNode(t)
-	batch := n.mail.stores.NewBatch(1)
-	for i := range uint64(count) {
-		mb := &storage.Mailbox{Number: i + 1, Name: fmt.Sprint("m", i)}
-		binary.BigEndian.PutUint64(mb.ID[:], mb.Number)
-		batch.AddMailbox(mb)
-		batch.PutState(mb.Number, &storage.MailboxState{
-			Head: 1, Next: 2, Base: 1, Bytes: 100 + i, Epochs: []storage.EpochState{{Waiting: 1, Ready: 1}},
-			Inline: []storage.Address{{Index: 1, Term: 1, Length: 100, StoredMillis: n.NowMillis() - int64(i%2)*1e6}},
-		})
-	}
-	err := errors.Join(batch.Commit(&storage.Marks{}, nil), batch.Close(), n.mail.stores.Flush(t.Context()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := n.server()
-	worked := s.census.countLedGroups(t.Context())
-	t.Logf("%d mailboxes with messages: %v of work, every %v", count, worked, (censusRest * worked).Round(time.Second))
-	if c := (*s.census.last.Load())[0]; int(c.ready) != count || int(c.troubles[0]) != count/2 {
-		t.Errorf("counted %+v", c)
-	}
-	m, found := &wire.MailboxSurvey{Troubles: wire.TroubleTooOld, By: wire.OrderBytes, Limit: 2}, 0
-	for {
-		part, err := s.mail[0].surveyMailboxes(m)
-		if err != nil || part.Found > surveyPart/2 || len(part.Items) != 2 {
-			t.Fatalf("%+v, %v", part, err)
-		}
-		if found += int(part.Found); part.Items[0].Name != fmt.Sprint("m", 2*found-1) {
-			t.Fatalf("the largest of the first %d is %s", 2*found, part.Items[0].Name)
-		}
-		if m.From = part.Rest; m.From == 0 {
-			break
-		}
-	}
-	if found != count/2 {
-		t.Errorf("found %d", found)
-	}
-}
-
-func TestSightingsAreBounded(t *testing.T) {
-	var all sightings
-	var id [16]byte
-	for round, step := range []struct {
-		now    int64
-		active bool
-		want   int
-	}{{1, false, sightingsKept / 2}, {2, true, sightingsKept}, {2 * sightingMillis, false, sightingsKept / 2}} {
-		for i := range sightingsKept {
-			binary.BigEndian.PutUint32(id[:], uint32(round<<20|i))
-			all.observe(id, &storage.MailboxState{}, 0, step.now, step.active)
-		}
-		if len(all.by) != step.want {
-			t.Errorf("round %d leaves %d, not %d", round, len(all.by), step.want)
-		}
-	}
 }

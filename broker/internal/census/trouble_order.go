@@ -1,4 +1,4 @@
-package server
+package census
 
 import (
 	"github.com/sealmq/sealmq/broker/machine"
@@ -6,8 +6,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// orderCounts returns how many messages of a mailbox wait for earlier ones. A strict mailbox counts as one key.
-func orderCounts(s *storage.MailboxState) wire.Ordering {
+// CountOrdering returns how many messages of a mailbox wait for earlier ones. A strict mailbox counts as one key.
+func CountOrdering(s *storage.MailboxState) wire.Ordering {
 	order := wire.Ordering{Behind: s.Parked.Behind, HeldKeys: s.Features.Order.HeldKeys}
 	if s.Features.Order.StrictDead != 0 && countHeldInStrict(s) > 0 {
 		order.HeldKeys = 1
@@ -25,7 +25,7 @@ func countHeldInStrict(s *storage.MailboxState) uint64 {
 func (g *mailGroup) describeOrdering(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState,
 	front *storage.Front,
 ) (wire.Ordering, error) {
-	order, numbers := orderCounts(s), g.server.numbers
+	order, clientSeq := CountOrdering(s), g.service.o.ClientSeq
 	if s.Features.Order.StrictDelayed != 0 && front.Oldest.Seq > s.Features.Order.StrictDelayed {
 		front.Oldest = storage.Waiter{} // It waits for a message that is not due yet, as its sender intended.
 	}
@@ -35,12 +35,12 @@ func (g *mailGroup) describeOrdering(rows storage.Reader, mb *storage.Mailbox, s
 			return order, err
 		}
 		for _, k := range keys {
-			order.Held = append(order.Held, wire.HeldKey{Key: k.Key, Seq: numbers.toClient(k.Seq), Waiting: k.Waiting})
+			order.Held = append(order.Held, wire.HeldKey{Key: k.Key, Seq: clientSeq(k.Seq), Waiting: k.Waiting})
 			front.Oldest.KeepOlder(k.Next)
 		}
 	}
 	if dead := s.Features.Order.StrictDead; dead != 0 && order.HeldKeys > 0 {
-		order.Held = []wire.HeldKey{{Strict: true, Seq: numbers.toClient(dead), Waiting: countHeldInStrict(s)}}
+		order.Held = []wire.HeldKey{{Strict: true, Seq: clientSeq(dead), Waiting: countHeldInStrict(s)}}
 	}
 	return order, nil
 }
@@ -55,7 +55,7 @@ func (g *mailGroup) addGaps(c *wire.MailboxCondition, s *storage.MailboxState, n
 		return
 	}
 	at := int64(gaps.LastMillis)
-	c.SetGaps(wire.Gaps{Removed: gaps.Removed, LastSeq: g.server.numbers.toClient(gaps.LastSeq), LastMillis: at})
+	c.SetGaps(wire.Gaps{Removed: gaps.Removed, LastSeq: g.service.o.ClientSeq(gaps.LastSeq), LastMillis: at})
 	if max(now-at, at-now) < orderGapMillis { // The time may have been set back since.
 		c.Troubles |= wire.TroubleOrderGap
 	}
@@ -66,9 +66,9 @@ func refusedAsExpired(a *storage.Parked, now int64) bool {
 	return a != nil && a.SealedMinutes != 0 && int64(a.SealedMinutes)*60_000 <= now
 }
 
-// passesDead reports whether a mailbox continues to deliver an ordering key after one of its messages has become a dead
+// PassesDead reports whether a mailbox continues to deliver an ordering key after one of its messages has become a dead
 // letter.
-func passesDead(mb *storage.Mailbox) bool {
+func PassesDead(mb *storage.Mailbox) bool {
 	return machine.SettingsOf(mb)[machine.SettingOnDead] == machine.OnDeadContinue
 }
 
@@ -80,7 +80,7 @@ func waitsForExpired(rows storage.Reader, mb *storage.Mailbox, s *storage.Mailbo
 	switch {
 	case s.Parked.Ready+s.Parked.Leased+s.Parked.Delayed == 0:
 	case machine.Strict(mb):
-		found, err = rows.StrictBlockers(mb.Number, s, passesDead(mb))
+		found, err = rows.StrictBlockers(mb.Number, s, PassesDead(mb))
 	case s.Parked.Behind > 0:
 		found, err = rows.KeyBlockers(mb.Number, 1, refused, storage.ParkedHandedBack, storage.ParkedWaiting)
 	}
@@ -94,7 +94,7 @@ func (g *mailGroup) addBlockers(
 	var found []storage.Blocker
 	strict := machine.Strict(mb)
 	if strict {
-		found, err = rows.StrictBlockers(mb.Number, s, passesDead(mb))
+		found, err = rows.StrictBlockers(mb.Number, s, PassesDead(mb))
 	} else if s.Features.Order.Keys > 0 {
 		found, err = rows.KeyBlockers(mb.Number, wire.HeldKeyItems, func(*storage.Parked) bool { return true },
 			storage.ParkedHolding, storage.ParkedHandedBack, storage.ParkedWaiting, storage.ParkedDelayed)
@@ -117,9 +117,9 @@ func (g *mailGroup) addBlockers(
 // describeBlocker converts a message that holds up its ordering key for a reply. next is the message behind it that
 // expires first.
 func (g *mailGroup) describeBlocker(b *storage.Blocker, next *storage.Message, strict bool) wire.Blocker {
-	numbers := g.server.numbers
+	clientSeq := g.service.o.ClientSeq
 	out := wire.Blocker{
-		HeldKey: wire.HeldKey{Strict: strict, Seq: numbers.toClient(b.Seq), Waiting: b.Waiting},
+		HeldKey: wire.HeldKey{Strict: strict, Seq: clientSeq(b.Seq), Waiting: b.Waiting},
 		Cause:   wire.BlockerReturned, EndMinutes: b.NotAfterMinutes,
 	}
 	if !strict {
@@ -135,7 +135,7 @@ func (g *mailGroup) describeBlocker(b *storage.Blocker, next *storage.Message, s
 		out.EndMinutes = uint32((b.DueMillis + 59_999) / 60_000)
 	}
 	if next.Seq != 0 {
-		out.NextSeq, out.NextMinutes = numbers.toClient(next.Seq), next.NotAfterMinutes
+		out.NextSeq, out.NextMinutes = clientSeq(next.Seq), next.NotAfterMinutes
 		out.NextKept = !next.SenderTTL && (next.Attempts > 0 || b.Stalls() && g.Level() >= machine.LevelOrderGaps)
 	}
 	return out

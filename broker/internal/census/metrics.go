@@ -1,10 +1,9 @@
-package server
+package census
 
 import (
 	"context"
 	"errors"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,14 +20,9 @@ const (
 	censusEvery = 10 * time.Second
 	// censusWait is how long a reader of metrics waits for a census before it gets the last one.
 	censusWait = time.Second
+	// maxBatchCharge limits the time that one batch of mailboxes counts as work.
+	maxBatchCharge = 50 * time.Millisecond
 )
-
-// census counts the mailboxes and messages of the groups that this node leads, when somebody reads the metrics.
-type census struct {
-	server *Server
-	asked  chan chan struct{} // run receives from it when a census is due, and closes the channel afterwards
-	last   atomic.Pointer[[]groupCount]
-}
 
 type groupCount struct {
 	group                        *mailGroup
@@ -40,14 +34,14 @@ type groupCount struct {
 	waitedMillis                 uint64
 }
 
-// run takes a census whenever a reader of metrics asks for one, and rests after each, until ctx ends.
-func (c *census) run(ctx context.Context) {
+// Run takes a census whenever a reader of metrics asks for one, and rests after each, until ctx ends.
+func (s *Service) Run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case taken := <-c.asked:
-			worked := c.countLedGroups(ctx)
+		case taken := <-s.asked:
+			worked := s.countLedGroups(ctx)
 			close(taken)
 			beat.Sleep(ctx, max(censusEvery, censusRest*worked))
 		}
@@ -56,9 +50,9 @@ func (c *census) run(ctx context.Context) {
 
 // countLedGroups counts the mailboxes and messages of the groups that this node leads, and stores the result for the
 // metrics. It returns the time that it worked, without its pauses.
-func (c *census) countLedGroups(ctx context.Context) (worked time.Duration) {
+func (s *Service) countLedGroups(ctx context.Context) (worked time.Duration) {
 	var all []groupCount
-	for _, g := range c.server.mail {
+	for _, g := range s.mail {
 		if g.MustLead() != nil {
 			continue
 		}
@@ -68,10 +62,10 @@ func (c *census) countLedGroups(ctx context.Context) (worked time.Duration) {
 		if err == nil {
 			all = append(all, count)
 		} else if ctx.Err() == nil && !errors.Is(err, storage.ErrAbsent) {
-			c.server.repeated.Error("cannot scan mailboxes for metrics", "group", g.ID(), "err", err)
+			s.o.Repeated.Error("cannot scan mailboxes for metrics", "group", g.ID(), "err", err)
 		}
 	}
-	c.last.Store(&all)
+	s.last.Store(&all)
 	return worked
 }
 
@@ -84,7 +78,7 @@ func (n *groupCount) scanMailboxes(ctx context.Context) (worked time.Duration, e
 	}
 	defer closer.Close()
 	for from, now := uint64(0), n.group.NowMillis(); ctx.Err() == nil; {
-		began, owners := time.Now(), n.group.server.names.NewCheck()
+		began, owners := time.Now(), n.group.service.o.NewOwnerCheck()
 		count := func(mb *storage.Mailbox, s *storage.MailboxState) error {
 			n.retained += s.Features.Retained.Messages
 			n.retainedBytes += s.Features.Retained.Bytes
@@ -93,7 +87,7 @@ func (n *groupCount) scanMailboxes(ctx context.Context) (worked time.Duration, e
 			return err
 		}
 		from, err = rows.Surveyed(from, surveyPart/8, count)
-		took := min(time.Since(began), maxPieceCharge) // a disk that hung once must not silence alerts for hours
+		took := min(time.Since(began), maxBatchCharge) // a disk that hung once must not silence alerts for hours
 		worked += took
 		if err != nil || from == 0 {
 			return worked, err
@@ -136,7 +130,7 @@ var (
 	censusAgeMetric     = censusMetric("census_age_seconds", "Time since mailboxes and messages were last counted.")
 )
 
-func (c *census) Describe(to chan<- *prometheus.Desc) {
+func (s *Service) Describe(to chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		mailboxesMetric, messagesMetric, oldestMetric, retainedMetric, retainedBytesMetric, censusAgeMetric,
 		heldKeysMetric,
@@ -145,17 +139,17 @@ func (c *census) Describe(to chan<- *prometheus.Desc) {
 	}
 }
 
-func (c *census) Collect(to chan<- prometheus.Metric) {
+func (s *Service) Collect(to chan<- prometheus.Metric) {
 	taken := make(chan struct{})
 	select {
-	case c.asked <- taken:
+	case s.asked <- taken:
 		select {
 		case <-taken:
 		case <-time.After(censusWait):
 		}
 	default:
 	}
-	last := c.last.Load()
+	last := s.last.Load()
 	if last == nil {
 		return
 	}
