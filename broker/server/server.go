@@ -28,7 +28,20 @@
 // # Groups that the node lacks
 //
 // A node may hold only some of the mail groups. Most requests go to a group's leader and never notice that. The rest,
-// such as listings and receipts, send a question to a node that holds the group: see question.go.
+// such as listings and receipts, send a question to a node that holds the group. Package question explains that, and
+// question.go routes the questions.
+//
+// # Services
+//
+// Four subjects have their own packages, with their own state and locks. The server authorizes their requests, encodes
+// the replies and writes the audit events. services.go gives them what they need of the groups.
+//
+//   - Package [names] has signed statements, withdrawals, revocations and client certificates.
+//   - Package [quotas] limits the bytes and the mailboxes of an owner across all groups.
+//   - Package [receipts] finds receipt mailboxes, and carries receipts to them.
+//   - Package [census] works out the troubles of mailboxes, and counts them for the metrics.
+//
+// Their loops and the server's own are the tasks of one [background.Group], from [Server.Serve] to [Server.Close].
 //
 // # Locks
 //
