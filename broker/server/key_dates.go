@@ -59,9 +59,9 @@ const keysEndingMillis = 10 * 24 * 60 * 60_000
 // keysEndingBefore returns the Unix minute before which keys expire soon.
 func keysEndingBefore(nowMillis int64) uint32 { return uint32((nowMillis + keysEndingMillis) / 60_000) }
 
-// keysTrouble returns [wire.TroubleKeysEnding] if the keys of a mailbox expire soon, or are not valid yet. It verifies
-// nothing.
-func keysTrouble(rows storage.Reader, mb *storage.Mailbox, now int64) (wire.Troubles, error) {
+// findKeysTrouble returns [wire.TroubleKeysEnding] if the keys of a mailbox expire soon, or are not valid yet. It
+// verifies nothing.
+func findKeysTrouble(rows storage.Reader, mb *storage.Mailbox, now int64) (wire.Troubles, error) {
 	until, err := keysUntil(rows, mb)
 	if until == 0 || until >= keysEndingBefore(now) && mb.KeysUntil <= latestExpiry(now) {
 		return 0, err

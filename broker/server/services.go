@@ -41,7 +41,7 @@ func (s *Server) createServices() {
 	s.mailboxQuotas = quotas.NewMailboxes(forMailboxes, s.o.Mailboxes, s.o.Share)
 	s.census = census.New(forCensus, census.Options{
 		ClientSeq: s.numbers.toClient, NewOwnerCheck: func() census.OwnerCheck { return s.names.NewCheck() },
-		FindKeysTrouble: keysTrouble, FlagQuota: s.storageQuotas.FlagReached, Repeated: s.repeated,
+		FindKeysTrouble: findKeysTrouble, FlagQuota: s.storageQuotas.FlagReached, Repeated: s.repeated,
 	})
 }
 

@@ -144,7 +144,7 @@ func TestSightingsAreBounded(t *testing.T) {
 	}{{1, false, sightingsKept / 2}, {2, true, sightingsKept}, {2 * sightingMillis, false, sightingsKept / 2}} {
 		for i := range sightingsKept {
 			binary.BigEndian.PutUint32(id[:], uint32(round<<20|i))
-			all.observe(id, &storage.MailboxState{}, 0, step.now, step.active)
+			all.observeMailbox(id, &storage.MailboxState{}, 0, step.now, step.active)
 		}
 		if len(all.by) != step.want {
 			t.Errorf("round %d leaves %d, not %d", round, len(all.by), step.want)

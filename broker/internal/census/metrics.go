@@ -112,22 +112,22 @@ func (n *groupCount) addMailbox(c *wire.MailboxCondition) {
 	}
 }
 
-// censusMetric returns the description of a metric that the census reports for each group.
-func censusMetric(name, help string, labels ...string) *prometheus.Desc {
+// describeGroupMetric returns the description of a metric that the census reports for each group.
+func describeGroupMetric(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("sealmq_"+name, help+" Reported only by the "+
 		"group's leader.", append(labels, "group"), nil)
 }
 
 var (
-	mailboxesMetric = censusMetric("mailboxes",
+	mailboxesMetric = describeGroupMetric("mailboxes",
 		"Unhealthy mailboxes by kind of problem. A mailbox can have several problems.", "trouble")
-	messagesMetric = censusMetric("messages", "Live messages by state.", "state")
-	oldestMetric   = censusMetric("oldest_message_age_seconds",
+	messagesMetric = describeGroupMetric("messages", "Live messages by state.", "state")
+	oldestMetric   = describeGroupMetric("oldest_message_age_seconds",
 		"Time for which the oldest unacknowledged message has been waiting.")
-	heldKeysMetric      = censusMetric("held_keys", "Ordering keys whose messages wait for a dead letter.")
-	retainedMetric      = censusMetric("retained_messages", "Acknowledged messages that mailboxes retain.")
-	retainedBytesMetric = censusMetric("retained_bytes", "Total size of the retained messages.")
-	censusAgeMetric     = censusMetric("census_age_seconds", "Time since mailboxes and messages were last counted.")
+	heldKeysMetric      = describeGroupMetric("held_keys", "Ordering keys whose messages wait for a dead letter.")
+	retainedMetric      = describeGroupMetric("retained_messages", "Acknowledged messages that mailboxes retain.")
+	retainedBytesMetric = describeGroupMetric("retained_bytes", "Total size of the retained messages.")
+	censusAgeMetric     = describeGroupMetric("census_age_seconds", "Time since mailboxes and messages were last counted.")
 )
 
 func (s *Service) Describe(to chan<- *prometheus.Desc) {

@@ -39,7 +39,7 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 	blocked := s.Features.Order.StrictDead+s.Features.Order.StrictDelayed != 0 ||
 		order.HeldKeys > 0 && c.Ready+c.Leased == 0
 
-	seen := g.service.sightings.observe(mb.ID, s, front.Undated.Seq, now, attended || s.Parked.Any())
+	seen := g.service.sightings.observeMailbox(mb.ID, s, front.Undated.Seq, now, attended || s.Parked.Any())
 	seen.addLastAck(g.FindLastAck(mb, now), now)
 	oldest := front.Oldest
 	if front.Undated.Seq != 0 && (oldest.Seq == 0 || seen.undatedSince < oldest.SinceMillis) {
@@ -52,7 +52,7 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 		c.Attempts, c.Failures = uint64(oldest.Attempts), uint64(oldest.Failures)
 		c.HeldMillis = millisBetween(now, oldest.Lease.DeadlineMillis)
 		if c.HeldMillis > 0 {
-			c.Holder = holderName(oldest.Lease.Principal, mb.Owner, receivers)
+			c.Holder = findHolderName(oldest.Lease.Principal, mb.Owner, receivers)
 		}
 	}
 
@@ -89,7 +89,7 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 	if s.Dead > 0 && millisBetween(max(front.DiedMillis, seen.diedAfter), now) < deadGrowsMillis {
 		c.Troubles |= wire.TroubleDeadGrowing
 	}
-	sending, err := g.setupTroubles(rows, mb, s, now, owners)
+	sending, err := g.findSetupTroubles(rows, mb, s, now, owners)
 	c.Troubles |= sending
 	return c, err
 }
@@ -103,7 +103,7 @@ func (g *mailGroup) assessForSurvey(rows storage.Reader, mb *storage.Mailbox, s 
 		return g.assessMailbox(rows, mb, s, now, owners)
 	}
 	c.Name = mb.Name
-	c.Troubles, err = g.setupTroubles(rows, mb, s, now, owners)
+	c.Troubles, err = g.findSetupTroubles(rows, mb, s, now, owners)
 	if s.Bytes > 0 {
 		c.Bytes = s.Bytes
 		g.service.o.FlagQuota(&c, mb)
@@ -115,9 +115,9 @@ func (g *mailGroup) assessForSurvey(rows storage.Reader, mb *storage.Mailbox, s 
 // firstKeysMillis is how long an owner may take to publish the first keys of a mailbox.
 const firstKeysMillis = 3_600_000
 
-// setupTroubles returns the troubles that stop sends to a mailbox regardless of space, or soon will: missing or
+// findSetupTroubles returns the troubles that stop sends to a mailbox regardless of space, or soon will: missing or
 // expiring keys, a pause, and missing or expiring signatures.
-func (g *mailGroup) setupTroubles(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
+func (g *mailGroup) findSetupTroubles(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
 	owners OwnerCheck,
 ) (wire.Troubles, error) {
 	troubles, err := g.service.o.FindKeysTrouble(rows, mb, now)
@@ -160,9 +160,9 @@ func countKeyless(mb *storage.Mailbox, s *storage.MailboxState, receivers []Rece
 	return n
 }
 
-// holderName returns the principal with a hash, if it is the mailbox's owner or one of its receivers, and otherwise "".
-// A lease stores only the hash.
-func holderName(hash [16]byte, owner string, receivers []Receiver) string {
+// findHolderName returns the principal with a hash, if it is the mailbox's owner or one of its receivers, and otherwise
+// "". A lease stores only the hash.
+func findHolderName(hash [16]byte, owner string, receivers []Receiver) string {
 	if storage.Hash16(owner) == hash {
 		return owner
 	}

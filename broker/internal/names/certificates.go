@@ -22,17 +22,17 @@ import (
 )
 
 const (
-	// certificatesWaiting bounds the certificates that a node has seen and the cluster does not keep yet.
-	certificatesWaiting = 4096
-	// certificatesAtOnce is how many are proposed together. They then share an entry, after which every node copies
+	// maxQueued bounds the certificates that a node has seen and the cluster does not keep yet.
+	maxQueued = 4096
+	// certificatesPerBatch is how many are proposed together. They then share an entry, after which every node copies
 	// its table of all certificates.
-	certificatesAtOnce = 64
+	certificatesPerBatch = 64
 	// maxSeenCertificateBytes lets a certificate fit into the 1 KiB that one node may ask of another. Those that SealMQ
 	// signs for clients are smaller.
 	maxSeenCertificateBytes = 960
-	// keepRetry is how long a node waits when the cluster cannot keep them at present, and fullRetry when it has no
-	// room.
-	keepRetry, fullRetry = time.Second, time.Hour
+	// retryAfterFailure is how long a node waits when the cluster cannot keep them at present, and retryWhenFull when
+	// it has no room.
+	retryAfterFailure, retryWhenFull = time.Second, time.Hour
 )
 
 // Certificates has the control group keep the certificates that clients connect with, and reads those that it
@@ -42,11 +42,11 @@ type Certificates struct {
 	control    Control
 	statements *Statements
 	o          Options
-	noted      chan struct{} // has room for one signal, that a certificate waits
+	wakeUp     chan struct{} // has room for one signal, that a certificate waits
 
-	mu      sync.Mutex
-	waiting map[[16]byte]machine.CertificateSeen
-	unnamed map[string]*pki.Certificate // by principal: the cluster lacks the signed names in these
+	mu          sync.Mutex
+	waiting     map[[16]byte]machine.CertificateSeen
+	signedNames map[string]*pki.Certificate // by principal: the cluster lacks the signed names in these
 
 	parsing sync.Mutex
 	parsed  map[[16]byte]Certificate // the rows of the control group, as of the last look
@@ -99,24 +99,24 @@ func (k *Certificates) enqueue(command machine.CertificateSeen) {
 	if k.waiting == nil {
 		k.waiting = map[[16]byte]machine.CertificateSeen{}
 	}
-	if len(k.waiting) < certificatesWaiting && k.waiting[command.Key].UntilMillis < command.UntilMillis {
+	if len(k.waiting) < maxQueued && k.waiting[command.Key].UntilMillis < command.UntilMillis {
 		k.waiting[command.Key] = command
 	}
 	k.wake()
 }
 
 // wake tells run that there is work. It never blocks.
-func (k *Certificates) wake() { background.Signal(k.noted) }
+func (k *Certificates) wake() { background.Signal(k.wakeUp) }
 
 // enqueueSignedName queues the signed name in a certificate for storage in the control group. It never waits.
 func (k *Certificates) enqueueSignedName(shown *pki.Certificate) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.unnamed == nil {
-		k.unnamed = map[string]*pki.Certificate{}
+	if k.signedNames == nil {
+		k.signedNames = map[string]*pki.Certificate{}
 	}
-	if len(k.unnamed) < certificatesWaiting {
-		k.unnamed[shown.Name.Principal()] = shown
+	if len(k.signedNames) < maxQueued {
+		k.signedNames[shown.Name.Principal()] = shown
 	}
 	k.wake()
 }
@@ -124,15 +124,15 @@ func (k *Certificates) enqueueSignedName(shown *pki.Certificate) {
 // storeQueuedNames stores the signed names that are waiting. It reports whether it has stored all.
 func (k *Certificates) storeQueuedNames(ctx context.Context) bool {
 	k.mu.Lock()
-	unnamed := maps.Clone(k.unnamed)
+	signedNames := maps.Clone(k.signedNames)
 	k.mu.Unlock()
-	for _, principal := range slices.Sorted(maps.Keys(unnamed)) {
-		if !k.storeSignedName(ctx, unnamed[principal]) {
+	for _, principal := range slices.Sorted(maps.Keys(signedNames)) {
+		if !k.storeSignedName(ctx, signedNames[principal]) {
 			return false
 		}
 		k.mu.Lock()
-		if k.unnamed[principal] == unnamed[principal] {
-			delete(k.unnamed, principal)
+		if k.signedNames[principal] == signedNames[principal] {
+			delete(k.signedNames, principal)
 		}
 		k.mu.Unlock()
 	}
@@ -145,7 +145,7 @@ func (k *Certificates) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-k.noted:
+		case <-k.wakeUp:
 		}
 		for retry := k.storeQueued(ctx); retry > 0 && ctx.Err() == nil; retry = k.storeQueued(ctx) {
 			beat.Sleep(ctx, retry)
@@ -158,12 +158,12 @@ func (k *Certificates) run(ctx context.Context) {
 func (k *Certificates) storeQueued(ctx context.Context) (retry time.Duration) {
 	control := k.control
 	if control.Level() < machine.LevelClientCerts || !k.storeQueuedNames(ctx) {
-		return keepRetry
+		return retryAfterFailure
 	}
 	k.mu.Lock()
 	waiting := slices.Collect(maps.Values(k.waiting))
 	k.mu.Unlock()
-	for some := range slices.Chunk(waiting, certificatesAtOnce) {
+	for some := range slices.Chunk(waiting, certificatesPerBatch) {
 		retries := make([]time.Duration, len(some))
 		var all sync.WaitGroup
 		for i := range some {
@@ -171,7 +171,7 @@ func (k *Certificates) storeQueued(ctx context.Context) (retry time.Duration) {
 		}
 		all.Wait()
 		retry = max(retry, slices.Max(retries))
-		if retry == fullRetry {
+		if retry == retryWhenFull {
 			k.o.Log.Warn("the cluster cannot store more client certificates; backups will not contain new " +
 				"certificates, so keep a current copy of ca/issued")
 			break
@@ -191,9 +191,9 @@ func (k *Certificates) storeCertificate(ctx context.Context, command *machine.Ce
 	if kept := control.Renewals(); !kept.Has(command) || kept.ChangesHeld(command) {
 		switch code, err := control.KeepCertificate(ctx, command); {
 		case err == nil && code == machine.CodeFull:
-			return fullRetry
+			return retryWhenFull
 		case err != nil || code != machine.CodeOK:
-			return keepRetry
+			return retryAfterFailure
 		}
 	}
 	k.mu.Lock()
@@ -217,7 +217,7 @@ func parseKnownCertificate(der []byte) (Certificate, bool) {
 	}, true
 }
 
-var keptAs = [...]wire.Kept{
+var keptByState = [...]wire.Kept{
 	storage.CertificateRenewal: wire.KeptRenewal, storage.CertificateSeen: wire.KeptSeen,
 	storage.CertificateRetired: wire.KeptRetired, storage.CertificateHeld: wire.KeptRenewal,
 }
@@ -241,7 +241,7 @@ func (k *Certificates) listStored() (all []Certificate) {
 				continue
 			}
 		}
-		c.Kept = keptAs[row.State]
+		c.Kept = keptByState[row.State]
 		c.Held, c.shownUntilMillis = row.State == storage.CertificateHeld, row.ShownUntilMillis
 		parsed[key] = c
 		if c.UntilMillis > ended && (c.node || trusted[c.Signer]) {
@@ -354,13 +354,13 @@ func (k *Certificates) storeSignedName(ctx context.Context, shown *pki.Certifica
 		return false
 	}
 	change := k.statements.newChange("node/" + k.o.Self)
-	if err := change.add(m.Name); err != nil || len(change.Command.Items) == 0 {
+	if err := change.addStatement(m.Name); err != nil || len(change.Command.Items) == 0 {
 		return true
 	}
 	// One node may ask only 1 KiB of another. The last item is the name, and the others are deletions that can wait.
 	items := &change.Command.Items
 	*items = (*items)[max(len(*items)-8, 0):]
-	ctx, cancel := context.WithTimeout(ctx, nameWait)
+	ctx, cancel := context.WithTimeout(ctx, storeNameTimeout)
 	defer cancel()
 	for i := range change.Events {
 		if code, err := k.control.Record(ctx, &change.Events[i]); err != nil || code != machine.CodeOK {

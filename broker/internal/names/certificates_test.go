@@ -57,7 +57,7 @@ func (c *oneByOne) KeepCertificate(ctx context.Context, command *machine.Certifi
 
 // Certificates are proposed in batches. Those that a batch fails to store must be proposed again, and no others.
 func TestManyNewCertificates(t *testing.T) {
-	const services = 3 * (certificatesAtOnce + 1)
+	const services = 3 * (certificatesPerBatch + 1)
 	n := newFakeCluster(t, machine.Level)
 	control := &oneByOne{Control: n, refuses: true}
 	for i := range services {
@@ -65,7 +65,7 @@ func TestManyNewCertificates(t *testing.T) {
 	}
 	n.service.Certificates.control = control
 	before := n.Entries()
-	if retry := n.service.Certificates.storeQueued(t.Context()); retry != keepRetry {
+	if retry := n.service.Certificates.storeQueued(t.Context()); retry != retryAfterFailure {
 		t.Errorf("after failures, it retries in %v", retry)
 	}
 	control.refuses = false

@@ -51,11 +51,11 @@ func (st *Statements) PrepareChange(author string, all []*org.Statement, withdra
 		var err error
 		switch {
 		case withdraw:
-			err = change.withdraw(s)
+			err = change.withdrawStatement(s)
 		case s.Ended.IsZero():
-			err = change.add(s)
+			err = change.addStatement(s)
 		default:
-			err = change.addSignedAnew(*s)
+			err = change.addIfHistoryHasIt(*s)
 		}
 		if err != nil {
 			return nil, err
@@ -64,22 +64,23 @@ func (st *Statements) PrepareChange(author string, all []*org.Statement, withdra
 	return change, change.checkOwnWithdrawals()
 }
 
-// load returns the statements that are stored beside s, and the recorded withdrawals of what it says.
-func (c *Change) load(s *org.Statement) (stored []storedStatement, recorded []storage.Withdrawal, err error) {
+// loadShelfOf returns the shelf on which s belongs, as the change leaves it so far, and the recorded withdrawals of
+// titles with the subject and resource of s.
+func (c *Change) loadShelfOf(s *org.Statement) (stored []storedStatement, recorded []storage.Withdrawal, err error) {
 	stored, read := c.shelves[shelfOf(s)]
 	if !read {
-		if stored, err = c.statements.readStatementsAbout(shelfOf(s)); err != nil {
+		if stored, err = c.statements.readShelf(shelfOf(s)); err != nil {
 			return nil, nil, err
 		}
 		c.shelves[shelfOf(s)] = stored
 	}
-	recorded, err = c.statements.withdrawalsOf(s)
+	recorded, err = c.statements.readWithdrawals(s)
 	return stored, recorded, err
 }
 
-// deleteFrom deletes the statements of a loaded shelf that match, and those that have expired long ago.
-func (c *Change) deleteFrom(shelf string, match func(storedStatement) bool) {
-	forgotten := time.UnixMilli(c.statements.control.ConfirmedMillis()).Add(-expiredKept)
+// deleteFromShelf deletes the statements of a loaded shelf that match, and those that have expired long ago.
+func (c *Change) deleteFromShelf(shelf string, match func(storedStatement) bool) {
+	forgotten := time.UnixMilli(c.statements.control.ConfirmedMillis()).Add(-expiredRetention)
 	c.shelves[shelf] = slices.DeleteFunc(c.shelves[shelf], func(old storedStatement) bool {
 		gone := match(old) || old.Until.Before(forgotten) && len(c.Command.Items) < machine.MaxStatementItems/2
 		if gone {
@@ -89,12 +90,13 @@ func (c *Change) deleteFrom(shelf string, match func(storedStatement) bool) {
 	})
 }
 
-// withdraw withdraws a title, and those that say the same and are from its signer or that key's predecessor.
-func (c *Change) withdraw(title *org.Statement) error {
+// withdrawStatement adds the withdrawal of a signed name or a title to the change. With a title, it also withdraws,
+// archives and deletes the stored titles that say the same and are from its signer or that key's predecessor.
+func (c *Change) withdrawStatement(title *org.Statement) error {
 	if title.Kind == org.Name {
 		return c.withdrawName(title)
 	}
-	stored, recorded, err := c.load(title)
+	stored, recorded, err := c.loadShelfOf(title)
 	if err != nil {
 		return err
 	}
@@ -109,14 +111,14 @@ func (c *Change) withdraw(title *org.Statement) error {
 			return err
 		}
 	}
-	c.deleteFrom(shelfOf(title), same)
+	c.deleteFromShelf(shelfOf(title), same)
 	return nil
 }
 
-// add stores a statement, unless it was withdrawn, or the cluster has it or a renewal of it. It deletes what the
-// statement renews.
-func (c *Change) add(s *org.Statement) error {
-	stored, recorded, err := c.load(s)
+// addStatement makes the change store a statement, unless it was withdrawn, or the cluster has it or a renewal of it.
+// The change also deletes the earlier versions of the statement. A full shelf or a revoked key causes a [Refusal].
+func (c *Change) addStatement(s *org.Statement) error {
+	stored, recorded, err := c.loadShelfOf(s)
 	if err != nil {
 		return err
 	}
@@ -139,14 +141,14 @@ func (c *Change) add(s *org.Statement) error {
 		return err
 	}
 	shelf := shelfOf(s)
-	c.deleteFrom(shelf, same)
-	if s.Subject == c.author && len(c.shelves[shelf]) >= statementsOfSelf {
+	c.deleteFromShelf(shelf, same)
+	if s.Subject == c.author && len(c.shelves[shelf]) >= maxOwnStatements {
 		return refusal(wire.CodeFull, "a service can store at most %d statements about itself: ask an operator "+
-			"to store further ones", statementsOfSelf)
+			"to store further ones", maxOwnStatements)
 	}
-	if len(c.shelves[shelf]) >= statementsOfSubject && !c.erases {
+	if len(c.shelves[shelf]) >= maxShelfStatements && !c.erases {
 		return refusal(wire.CodeFull, "the cluster stores at most %d statements about %s: replace some titles "+
-			"with one for a pattern", statementsOfSubject, cmp.Or(shelf, "patterns"))
+			"with one for a pattern", maxShelfStatements, cmp.Or(shelf, "patterns"))
 	}
 	b := s.Marshal()
 	if !s.Ended.IsZero() {

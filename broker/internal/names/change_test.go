@@ -76,7 +76,7 @@ func TestWithdrawalCoversRenewalsButNoNewTitle(t *testing.T) {
 func TestServiceLeavesRoomForItsOrganisation(t *testing.T) {
 	n := newFakeCluster(t, machine.Level)
 	var all []*org.Statement
-	for i := range statementsOfSelf + 1 {
+	for i := range maxOwnStatements + 1 {
 		all = append(all, n.sign(org.Statement{Kind: org.Title, Subject: "sam", Resource: fmt.Sprint("box", i)}))
 	}
 	n.wantRefusal(wire.CodeFull, "sam", all...)

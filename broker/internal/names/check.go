@@ -39,7 +39,7 @@ type judgedOwner struct {
 // NewCheck returns a check by the present rules and at the present time.
 func (s *Service) NewCheck() *Check {
 	return &Check{
-		nameRules: s.rules.load(s), control: s.control, statements: s.Statements,
+		nameRules: s.rules.loadRules(s), control: s.control, statements: s.Statements,
 		now:     time.UnixMilli(s.node.NowMillis()),
 		shelves: map[string][]*org.Statement{}, owners: map[ownerKey]judgedOwner{}, replaced: map[[32]byte]bool{},
 	}
@@ -74,11 +74,11 @@ func (c *Check) judgeOwner(mb *storage.Mailbox) (judgedOwner, error) {
 	if known {
 		return owner, nil
 	}
-	own, err := c.readShelf(mb.Owner)
+	own, err := c.readValidStatements(mb.Owner)
 	if err != nil {
 		return owner, err
 	}
-	shared, err := c.readShelf(patternShelf)
+	shared, err := c.readValidStatements(patternShelf)
 	if err != nil {
 		return owner, err
 	}
@@ -98,13 +98,14 @@ func (c *Check) judgeOwner(mb *storage.Mailbox) (judgedOwner, error) {
 	return owner, nil
 }
 
-// readShelf returns the statements under a subject that count. Their signatures were verified when they were stored.
-func (c *Check) readShelf(shelf string) ([]*org.Statement, error) {
+// readValidStatements returns the statements of a shelf, without those that are withdrawn or whose signer was replaced.
+// Their signatures were verified when they were stored.
+func (c *Check) readValidStatements(shelf string) ([]*org.Statement, error) {
 	all, known := c.shelves[shelf]
 	if known {
 		return all, nil
 	}
-	stored, err := c.statements.readStatementsAbout(shelf)
+	stored, err := c.statements.readShelf(shelf)
 	if err != nil {
 		return nil, err
 	}

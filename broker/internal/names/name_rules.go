@@ -30,13 +30,13 @@ type nameRulesCache struct {
 	grants       *machine.Grants
 }
 
-// load returns the current rules, and rebuilds the parts whose certificates or grants have changed.
-func (c *nameRulesCache) load(s *Service) nameRules {
+// loadRules returns the current rules, and rebuilds the parts whose certificates or grants have changed.
+func (c *nameRulesCache) loadRules(s *Service) nameRules {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var waiting []Certificate
 	if len(c.rules.signers) == 0 && s.control.Level() >= machine.LevelClientCerts {
-		waiting = s.Certificates.listWaiting()
+		waiting = s.Certificates.listQueued()
 	}
 	// The control group replaces its map of certificates for each change.
 	if now := s.control.Renewals(); reflect.ValueOf(now).Pointer() != reflect.ValueOf(c.certificates).Pointer() {
@@ -54,8 +54,8 @@ func (c *nameRulesCache) load(s *Service) nameRules {
 	return rules
 }
 
-// listWaiting returns the certificates that this node has seen, and that the cluster does not keep yet.
-func (k *Certificates) listWaiting() (all []Certificate) {
+// listQueued returns the certificates that this node has seen, and that the cluster does not keep yet.
+func (k *Certificates) listQueued() (all []Certificate) {
 	k.mu.Lock()
 	waiting := maps.Clone(k.waiting)
 	k.mu.Unlock()

@@ -27,7 +27,7 @@
 //
 // # Locks
 //
-// Each queue and cache has its own lock. senderNames.mu comes before nameRulesCache.mu. That lock and
+// Each queue and cache has its own lock. senderCounter.mu comes before nameRulesCache.mu. That lock and
 // certificateIndex.mu come before Certificates.mu and Certificates.parsing. No lock is held while a command is
 // committed, and the only call on the path of messages, [FindRevocation], takes none.
 //
@@ -112,7 +112,7 @@ type Service struct {
 	repeated *throttle.Log
 
 	rules   nameRulesCache
-	senders senderNames
+	senders senderCounter
 }
 
 // New returns the service of a node. Certificates only wait in their queue until Run is called.
@@ -120,7 +120,7 @@ func New(node Node, control Control, mail []MailGroup, o Options) *Service {
 	s := &Service{node: node, control: control, mail: mail, repeated: o.Repeated}
 	s.Statements = &Statements{control: control}
 	s.Certificates = &Certificates{
-		node: node, control: control, statements: s.Statements, o: o, noted: make(chan struct{}, 1),
+		node: node, control: control, statements: s.Statements, o: o, wakeUp: make(chan struct{}, 1),
 	}
 	s.senders.service = s
 	return s
@@ -128,7 +128,7 @@ func New(node Node, control Control, mail []MailGroup, o Options) *Service {
 
 // Run stores new certificates and deletes unneeded past statements, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
-	background.Run(ctx, s.Certificates.run, s.watchPastStatements)
+	background.Run(ctx, s.Certificates.run, s.sweepDaily)
 }
 
 // Collectors returns the metrics of certificates and signed names.
@@ -138,7 +138,7 @@ func (s *Service) Collectors() []prometheus.Collector {
 
 // CountSenders returns the services whose signed names are missing or expire soon, if signed names are enforced. The
 // result may be from an earlier call.
-func (s *Service) CountSenders() wire.SenderNames { return s.senders.count() }
+func (s *Service) CountSenders() wire.SenderNames { return s.senders.countOrRepeat() }
 
 // Refusal is an error that a request has caused, with the code and the detail for its client.
 type Refusal struct {

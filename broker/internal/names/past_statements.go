@@ -16,16 +16,16 @@ import (
 // and receipts with them, and they are deleted when no such message can be left.
 
 const (
-	// pastKeptLeast covers receipts that are on their way, and deleted mailboxes that a backup can still bring back.
-	pastKeptLeast = 7 * 24 * time.Hour
-	// The leader of the control group looks every pastLook whether the last sweep was pastSweep ago.
-	pastLook, pastSweep = time.Hour, 24 * time.Hour
+	// minPastRetention covers receipts that are on their way, and deleted mailboxes that a backup can still bring back.
+	minPastRetention = 7 * 24 * time.Hour
+	// The leader of the control group checks every sweepCheckEvery whether the last sweep was sweepEvery ago.
+	sweepCheckEvery, sweepEvery = time.Hour, 24 * time.Hour
 	// SendersAsked limits the senders in one call of [MailGroup.FindAbsentSenders].
 	SendersAsked = question.Room / 16
 )
 
-// erasedShelf returns the subject under which the past statements about a name are stored. No name has a space.
-func erasedShelf(name string) string { return "erased " + name }
+// pastShelfOf returns the shelf that has the past statements of another shelf. No name has a space.
+func pastShelfOf(shelf string) string { return "erased " + shelf }
 
 // PrepareArchive returns the command that copies the statements about a name to its past shelf, before the name is
 // erased. The command has no items if there is nothing to copy, as after a repeat.
@@ -33,7 +33,7 @@ func (st *Statements) PrepareArchive(name string) (*machine.StatementPut, error)
 	if st.control.Level() < machine.LevelPastSenders {
 		return new(machine.StatementPut), nil
 	}
-	all, err := st.readStatementsAbout(name)
+	all, err := st.readShelf(name)
 	if err != nil {
 		return nil, err
 	}
@@ -46,39 +46,41 @@ func (st *Statements) PrepareArchive(name string) (*machine.StatementPut, error)
 			continue
 		}
 		stored.Ended = now
-		if err := change.add(stored.Statement); err != nil {
+		if err := change.addStatement(stored.Statement); err != nil {
 			return nil, err
 		}
 	}
 	return &change.Command, nil
 }
 
-// archiveTitle copies a title that is being withdrawn. No limit may stop a withdrawal, so a full shelf gets no copy.
+// archiveTitle adds a past statement to the change for a title that is being withdrawn. No limit may stop a withdrawal,
+// so a full shelf gets no copy.
 func (c *Change) archiveTitle(title org.Statement) error {
 	control := c.statements.control
 	if control.Level() < machine.LevelPastTitles {
 		return nil
 	}
 	title.Ended = time.UnixMilli(control.NowMillis())
-	past, _, err := c.load(&title)
-	if err != nil || len(past) >= statementsOfSubject || title.Subject == c.author && len(past) >= statementsOfSelf {
+	past, _, err := c.loadShelfOf(&title)
+	if err != nil || len(past) >= maxShelfStatements || title.Subject == c.author && len(past) >= maxOwnStatements {
 		return err
 	}
-	return c.add(&title)
+	return c.addStatement(&title)
 }
 
-// addSignedAnew stores a past statement only beside one that says the same, and in that one's state. So a new key of an
-// organisation can sign its whole history, and brings back nothing that was erased or withdrawn.
-func (c *Change) addSignedAnew(s org.Statement) error {
+// addIfHistoryHasIt adds an uploaded past statement to the change only if a stored statement says the same, and makes
+// it current or past like the stored one. So a new key of an organisation can sign its whole history, and brings back
+// nothing that was erased or withdrawn.
+func (c *Change) addIfHistoryHasIt(s org.Statement) error {
 	s.Ended = time.Time{}
-	for _, shelf := range []string{shelfOf(&s), erasedShelf(shelfOf(&s))} {
-		stored, err := c.statements.readStatementsAbout(shelf)
+	for _, shelf := range []string{shelfOf(&s), pastShelfOf(shelfOf(&s))} {
+		stored, err := c.statements.readShelf(shelf)
 		if err != nil {
 			return err
 		}
 		if i := slices.IndexFunc(stored, func(old storedStatement) bool { return old.SaysSame(&s) }); i >= 0 {
 			s.Ended = stored[i].Ended
-			return c.add(&s)
+			return c.addStatement(&s)
 		}
 	}
 	return nil
@@ -93,13 +95,13 @@ func rankInReply(s storedStatement) int {
 	return 0
 }
 
-// statementsWithPast returns the statements under a subject, and its past ones unless they were stored again since.
-func (st *Statements) statementsWithPast(shelf string) ([]storedStatement, error) {
-	all, err := st.readStatementsAbout(shelf)
+// readShelfWithPast returns the statements of a shelf, and its past ones unless they were stored again since.
+func (st *Statements) readShelfWithPast(shelf string) ([]storedStatement, error) {
+	all, err := st.readShelf(shelf)
 	if err != nil {
 		return nil, err
 	}
-	past, err := st.readStatementsAbout(erasedShelf(shelf))
+	past, err := st.readShelf(pastShelfOf(shelf))
 	return append(all, slices.DeleteFunc(past, func(p storedStatement) bool {
 		return slices.ContainsFunc(all, func(again storedStatement) bool {
 			return again.SaysSame(p.Statement) && again.Signer.Key == p.Signer.Key
@@ -107,10 +109,10 @@ func (st *Statements) statementsWithPast(shelf string) ([]storedStatement, error
 	})...), err
 }
 
-// watchPastStatements deletes unneeded past statements once a day while this node leads the control group, until ctx
+// sweepDaily deletes unneeded past statements once a day while this node leads the control group, until ctx
 // ends.
-func (s *Service) watchPastStatements(ctx context.Context) {
-	look := time.NewTicker(pastLook)
+func (s *Service) sweepDaily(ctx context.Context) {
+	look := time.NewTicker(sweepCheckEvery)
 	defer look.Stop()
 	for swept := (time.Time{}); ; {
 		select {
@@ -122,7 +124,7 @@ func (s *Service) watchPastStatements(ctx context.Context) {
 			continue
 		}
 		now := time.UnixMilli(s.control.NowMillis())
-		if now.Sub(swept).Abs() < pastSweep {
+		if now.Sub(swept).Abs() < sweepEvery {
 			continue
 		}
 		if err := s.sweepPastStatements(ctx); err != nil {
@@ -145,13 +147,13 @@ func (s *Service) sweepPastStatements(ctx context.Context) error {
 		}
 		switch past, err := org.ParseAny(b); {
 		case err != nil:
-		case now.Sub(past.CoversUntil()) > expiredKept:
+		case now.Sub(past.CoversUntil()) > expiredRetention:
 			outlived = append(outlived, machine.StatementItem{ID: id})
 		case past.ForMany(): // Sessions do not show which of their senders match a pattern.
-		case now.Sub(past.Ended) > pastKeptLeast:
+		case now.Sub(past.Ended) > minPastRetention:
 			sender := storage.Hash16(past.Subject)
 			bySender[sender] = append(bySender[sender], machine.StatementItem{ID: id})
-			lastCovered[sender] = max(lastCovered[sender], past.CoversUntil().Add(pastKeptLeast).Unix()/60)
+			lastCovered[sender] = max(lastCovered[sender], past.CoversUntil().Add(minPastRetention).Unix()/60)
 		}
 		return nil
 	})

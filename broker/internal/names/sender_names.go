@@ -17,9 +17,9 @@ import (
 // processor on scans, however often it is asked.
 const scanRest = 300
 
-// senderNames counts the services whose signed names are missing or expire soon, in a cluster that enforces them. The
+// senderCounter counts the services whose signed names are missing or expire soon, in a cluster that enforces them. The
 // troubles of mailboxes do not cover a service that only sends.
-type senderNames struct {
+type senderCounter struct {
 	service *Service
 
 	mu   sync.Mutex
@@ -27,16 +27,16 @@ type senderNames struct {
 	next time.Time // The node does not scan again before then.
 }
 
-// count returns the services whose signed names are missing or expire soon. It scans again only after a rest, and
-// otherwise returns the last result.
-func (n *senderNames) count() wire.SenderNames {
+// countOrRepeat returns the services whose signed names are missing or expire soon. It scans again only after a rest,
+// and otherwise returns the last result.
+func (n *senderCounter) countOrRepeat() wire.SenderNames {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	began := time.Now()
 	if began.Before(n.next) {
 		return n.last
 	}
-	if found, err := n.scan(); err == nil {
+	if found, err := n.scanServices(); err == nil {
 		n.last = found
 	} else {
 		n.service.repeated.Warn("cannot check the signed names of services", "err", err)
@@ -45,16 +45,16 @@ func (n *senderNames) count() wire.SenderNames {
 	return n.last
 }
 
-// scan checks the signed name of each service that can connect, and counts those that are missing or expire soon. It
-// counts nothing unless signed names are enforced.
-func (n *senderNames) scan() (found wire.SenderNames, err error) {
+// scanServices checks the signed name of each service that can connect, and counts those that are missing or expire
+// soon. It counts nothing unless signed names are enforced.
+func (n *senderCounter) scanServices() (found wire.SenderNames, err error) {
 	check := n.service.NewCheck()
 	if !check.enforced {
 		return found, nil
 	}
 	lasting := n.listServices(check.now)
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(lasting))) {
-		all, err := check.readShelf(name)
+		all, err := check.readValidStatements(name)
 		if err != nil {
 			return found, err
 		}
@@ -73,7 +73,7 @@ func (n *senderNames) scan() (found wire.SenderNames, err error) {
 }
 
 // listServices returns the services that can connect, and whether each has a certificate that is not temporary.
-func (n *senderNames) listServices(now time.Time) (lasting map[string]bool) {
+func (n *senderCounter) listServices(now time.Time) (lasting map[string]bool) {
 	lasting, grants := map[string]bool{}, n.service.control.Grants()
 	for _, c := range n.service.Certificates.listStored() {
 		_, blocked := grants.BlockOf(machine.Caller{Principal: c.Principal, IssuedMillis: c.IssuedMillis})
@@ -88,10 +88,10 @@ func (n *senderNames) listServices(now time.Time) (lasting map[string]bool) {
 var servicesMetric = prometheus.NewDesc("sealmq_services",
 	"Services whose signed name is missing or expires soon, if signed names are enforced.", []string{"trouble"}, nil)
 
-func (n *senderNames) Describe(to chan<- *prometheus.Desc) { to <- servicesMetric }
+func (n *senderCounter) Describe(to chan<- *prometheus.Desc) { to <- servicesMetric }
 
-func (n *senderNames) Collect(to chan<- prometheus.Metric) {
-	found := n.count()
+func (n *senderCounter) Collect(to chan<- prometheus.Metric) {
+	found := n.countOrRepeat()
 	for trouble, c := range map[string]wire.ServiceCount{"unsigned": found.Unsigned, "signature_ending": found.Ending} {
 		to <- prometheus.MustNewConstMetric(servicesMetric, prometheus.GaugeValue, float64(c.Count), trouble)
 	}

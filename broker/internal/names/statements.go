@@ -13,16 +13,17 @@ import (
 )
 
 const (
-	// statementsOfSubject limits the statements about one name, and also those about all patterns together.
-	statementsOfSubject = 1024
-	// statementsOfSelf is that limit for what a service stores about itself. It can sign those with any key, so it must
+	// maxShelfStatements limits the statements about one name, and also those about all patterns together.
+	maxShelfStatements = 1024
+	// maxOwnStatements is that limit for what a service stores about itself. It can sign those with any key, so it must
 	// leave room for its organisation's statements, in the cluster and in the reply to a lookup.
-	statementsOfSelf = wire.StatementItems / 2
-	// expiredKept is how long an expired name stays. It tells receivers until when the mail of that name was signed.
-	expiredKept = (machine.MaxLongTTLMillis + machine.MaxTimeToLiveMillis) * time.Millisecond
-	// nameWait is how long the first connection of a service waits until the cluster has its signed name.
-	nameWait = 2 * time.Second
-	// patternShelf is the subject under which the titles for patterns are stored.
+	maxOwnStatements = wire.StatementItems / 2
+	// expiredRetention is how long an expired name stays. It tells receivers until when the mail of that name was
+	// signed.
+	expiredRetention = (machine.MaxLongTTLMillis + machine.MaxTimeToLiveMillis) * time.Millisecond
+	// storeNameTimeout is how long the first connection of a service waits until the cluster has its signed name.
+	storeNameTimeout = 2 * time.Second
+	// patternShelf is the shelf on which the titles for patterns are stored.
 	patternShelf = ""
 )
 
@@ -33,26 +34,27 @@ type Statements struct {
 	early   earlyWithdrawals
 }
 
-// shelfOf returns the subject under which a statement is stored. Statements about patterns share one, and past
-// statements have their own.
+// shelfOf returns the name of the shelf on which a statement is stored, which is usually its subject. Statements about
+// patterns share one shelf, and past statements have their own.
 func shelfOf(s *org.Statement) string {
 	shelf := s.Subject
 	if s.ForMany() {
 		shelf = patternShelf
 	}
 	if !s.Ended.IsZero() {
-		return erasedShelf(shelf)
+		return pastShelfOf(shelf)
 	}
 	return shelf
 }
 
+// storedStatement is a statement with the ID of its row.
 type storedStatement struct {
 	id storage.StatementID
 	*org.Statement
 }
 
-// readStatementsAbout returns the statements that are stored under a subject.
-func (st *Statements) readStatementsAbout(shelf string) (all []storedStatement, err error) {
+// readShelf returns the statements that are stored on a shelf. It skips those that this version cannot parse.
+func (st *Statements) readShelf(shelf string) (all []storedStatement, err error) {
 	err = st.control.Rows().StatementsAbout(shelf, func(id storage.StatementID, b []byte) error {
 		if statement, err := org.ParseAny(b); err == nil { // A later version may have stored other kinds.
 			all = append(all, storedStatement{id, statement})
@@ -64,8 +66,8 @@ func (st *Statements) readStatementsAbout(shelf string) (all []storedStatement, 
 
 // ListAbout returns the current and the past statements that are stored about a name, including withdrawn ones.
 func (st *Statements) ListAbout(name string) (current, past []*org.Statement, err error) {
-	for _, shelf := range []string{name, erasedShelf(name)} {
-		stored, err := st.readStatementsAbout(shelf)
+	for _, shelf := range []string{name, pastShelfOf(name)} {
+		stored, err := st.readShelf(shelf)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -104,10 +106,10 @@ func (st *Statements) ListPage(after []byte) (*wire.StatementListReply, error) {
 // LookUp returns the signed keys of a name, and its titles for a mailbox unless that is empty. It leaves out
 // other titles, because they name mailboxes that the client may not know.
 func (s *Service) LookUp(name, mailbox, asker string) (*wire.StatementListReply, error) {
-	all, err := s.Statements.statementsWithPast(name)
+	all, err := s.Statements.readShelfWithPast(name)
 	if err == nil && mailbox != "" {
 		var more []storedStatement
-		more, err = s.Statements.statementsWithPast(patternShelf)
+		more, err = s.Statements.readShelfWithPast(patternShelf)
 		all = append(all, more...)
 	}
 	all = slices.DeleteFunc(all, func(s storedStatement) bool {

@@ -16,8 +16,9 @@ import (
 // issued. A renewal keeps the time at which its title was first given, so it is covered too. The organisation has
 // signed both times, and no clock is compared with another.
 
-// withdrawalsOfSelf limits what a service records about itself. It can sign titles with any key, and withdrawals stay.
-const withdrawalsOfSelf = 1024
+// maxOwnWithdrawals limits the withdrawals that a service records about itself. It can sign titles with any key, and
+// withdrawals stay.
+const maxOwnWithdrawals = 1024
 
 // withdrawalOf returns the row that records the withdrawal of a title.
 func withdrawalOf(title *org.Statement) storage.Withdrawal {
@@ -45,8 +46,9 @@ func coveredThrough(withdrawals []storage.Withdrawal, title *org.Statement) (mil
 // areAdjacent reports whether two signers are the same, or one is the successor of the other.
 func areAdjacent(a, b org.Signer) bool { return a.SpeaksFor(b.Key) || b.SpeaksFor(a.Key) }
 
-// withdrawalsOf returns the withdrawals of what a statement says. None concerns a past title, which entitles nobody.
-func (st *Statements) withdrawalsOf(statement *org.Statement) ([]storage.Withdrawal, error) {
+// readWithdrawals returns the recorded withdrawals for the subject and resource of a current title. It returns none for
+// a signed name, or for a past title, which entitles nobody.
+func (st *Statements) readWithdrawals(statement *org.Statement) ([]storage.Withdrawal, error) {
 	if statement.Kind != org.Title || !statement.Ended.IsZero() {
 		return nil, nil
 	}
@@ -56,7 +58,7 @@ func (st *Statements) withdrawalsOf(statement *org.Statement) ([]storage.Withdra
 // isWithdrawn reports whether a stored statement must not be shown. A restore, or an upload at the moment of the
 // withdrawal, leaves the row of a withdrawn title.
 func (st *Statements) isWithdrawn(statement *org.Statement) (bool, error) {
-	withdrawals, err := st.withdrawalsOf(statement)
+	withdrawals, err := st.readWithdrawals(statement)
 	return coveredThrough(withdrawals, statement) > 0, err
 }
 
@@ -88,15 +90,15 @@ func MatchWithdrawn(all []storage.Withdrawal) func(*org.Statement) bool {
 	}
 }
 
-// checkOwnWithdrawals returns an error if the author would exceed withdrawalsOfSelf.
+// checkOwnWithdrawals returns an error if the author would exceed maxOwnWithdrawals.
 func (c *Change) checkOwnWithdrawals() error {
 	if !slices.ContainsFunc(c.Withdrawals, func(w machine.TitleWithdraw) bool { return w.Subject == c.author }) {
 		return nil
 	}
 	recorded, err := c.statements.control.Rows().Withdrawals(c.author, "")
-	if len(recorded)+len(c.Withdrawals) > withdrawalsOfSelf {
+	if len(recorded)+len(c.Withdrawals) > maxOwnWithdrawals {
 		return refusal(wire.CodeFull, "a service can withdraw at most %d of its own titles: ask an operator to "+
-			"withdraw further ones", withdrawalsOfSelf)
+			"withdraw further ones", maxOwnWithdrawals)
 	}
 	return err
 }

@@ -20,25 +20,25 @@ type Mailboxes struct {
 	share  share.Percent
 
 	// These fields count the mailboxes that are proposed but not yet applied.
-	mu    sync.Mutex
-	of    map[[16]byte]int // by the hash of their owner
-	total int
+	mu       sync.Mutex
+	proposed map[[16]byte]int // by the hash of their owner
+	total    int
 }
 
 // NewMailboxes returns the mailbox quotas of a node, given all mail groups in order.
 func NewMailboxes(groups []MailboxGroup, limit int, ownerShare share.Percent) *Mailboxes {
-	return &Mailboxes{groups: groups, limit: limit, share: ownerShare, of: map[[16]byte]int{}}
+	return &Mailboxes{groups: groups, limit: limit, share: ownerShare, proposed: map[[16]byte]int{}}
 }
 
 // Questions returns the rows for the questions that mailbox quotas ask.
 func (m *Mailboxes) Questions() []question.Row { return []question.Row{question.Handle(m.answerUsage)} }
 
-// add adds n, which may be negative, to the count of an owner. The caller holds the lock.
-func (m *Mailboxes) add(owner [16]byte, n int) {
+// addProposed adds n, which may be negative, to the proposed mailboxes of an owner. The caller holds the lock.
+func (m *Mailboxes) addProposed(owner [16]byte, n int) {
 	m.total += n
-	m.of[owner] += n
-	if m.of[owner] == 0 {
-		delete(m.of, owner)
+	m.proposed[owner] += n
+	if m.proposed[owner] == 0 {
+		delete(m.proposed, owner)
 	}
 }
 
@@ -54,7 +54,7 @@ func (m *Mailboxes) Reserve(ctx context.Context, principal string, n int) (room 
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	total, own := m.total, m.of[owner]
+	total, own := m.total, m.proposed[owner]
 	for _, g := range local {
 		total += g.Mailboxes()
 		own += g.Owned(owner)
@@ -66,7 +66,7 @@ func (m *Mailboxes) Reserve(ctx context.Context, principal string, n int) (room 
 	tally := share.NewTally[[16]byte](m.limit, m.share)
 	tally.Add(owner, own)
 	if total+n > m.limit { // Otherwise it does not matter what the others have.
-		others := maps.Clone(m.of)
+		others := maps.Clone(m.proposed)
 		for _, g := range local {
 			for who, has := range g.Owners() {
 				others[who] += has
@@ -90,11 +90,11 @@ func (m *Mailboxes) Reserve(ctx context.Context, principal string, n int) (room 
 		}
 	}
 	n = min(n, tally.Room(owner))
-	m.add(owner, n)
+	m.addProposed(owner, n)
 	return n, func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.add(owner, -n)
+		m.addProposed(owner, -n)
 	}, nil
 }
 

@@ -106,8 +106,8 @@ func (o *fullOwner) pinCeiling(mailbox [16]byte, size uint64) uint64 {
 	return o.ceilings[mailbox]
 }
 
-// excess returns how many bytes must be freed to take the owner below its quota.
-func (o *fullOwner) excess() uint64 {
+// excessBytes returns how many bytes must be freed to take the owner below its quota.
+func (o *fullOwner) excessBytes() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.used - o.quota + 1

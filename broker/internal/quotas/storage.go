@@ -18,8 +18,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// quotasEvery is how often a node that leads a mail group adds up the sizes of the owners' messages.
-const quotasEvery = time.Second
+// sumEvery is how often a node that leads a mail group adds up the sizes of the owners' messages.
+const sumEvery = time.Second
 
 // Storage knows which owners have reached their storage quota. While the cluster has no quota, it does nothing. It is
 // safe for concurrent use.
@@ -74,7 +74,7 @@ func (s *Storage) CountFull() float64 {
 // RequestRecount asks Run to add up the owners' usage now. It never blocks.
 func (s *Storage) RequestRecount() { background.Signal(s.changed) }
 
-// Run adds up the owners' usage in all groups every quotasEvery, updates which owners are full and evicts their idle
+// Run adds up the owners' usage in all groups every sumEvery, updates which owners are full and evicts their idle
 // uploads, until ctx ends. It does so only while the cluster has quotas and this node leads a mail group.
 func (s *Storage) Run(ctx context.Context) {
 	known := make([]bytesQuestion, len(s.groups)) // A group that does not answer counts with its last answer.
@@ -84,7 +84,7 @@ func (s *Storage) Run(ctx context.Context) {
 		var next <-chan time.Time
 		leads := slices.ContainsFunc(s.groups, func(g StorageGroup) bool { return g.MustLead() == nil })
 		if len(s.control.Grants().Quotas()) > 0 {
-			next = time.After(beat.Until(quotasEvery))
+			next = time.After(beat.Until(sumEvery))
 		}
 		if next != nil && leads {
 			question.ForEachGroup(s.groups, func(i int, g StorageGroup) error {
@@ -203,12 +203,12 @@ func (s *Storage) ListUsage(ctx context.Context, only string) (*wire.QuotaListRe
 	if err != nil {
 		return nil, err
 	}
-	return listUsage(s.control.Grants().Quotas(), sumBytes(answers), only), nil
+	return buildUsageList(s.control.Grants().Quotas(), sumBytes(answers), only), nil
 }
 
-// listUsage builds the list of owners with their usage and quotas, the largest first. It includes owners with a quota
-// but no messages, and at most largestByBytes owners without a quota of their own.
-func listUsage(limits machine.Quotas, used map[string]uint64, only string) *wire.QuotaListReply {
+// buildUsageList builds the list of owners with their usage and quotas, the largest first. It includes owners with a
+// quota but no messages, and at most largestByBytes owners without a quota of their own.
+func buildUsageList(limits machine.Quotas, used map[string]uint64, only string) *wire.QuotaListReply {
 	named := []string{only}
 	if only == "" {
 		named = slices.Collect(maps.Keys(limits))

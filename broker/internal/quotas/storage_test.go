@@ -135,7 +135,7 @@ func TestQuotaSpansGroupsAndOutlastsTheirOutage(t *testing.T) {
 			t.Error("the owner is full at half its quota")
 		}
 		c.second.store("box", false)
-		awaitSums(quotasEvery)
+		awaitSums(sumEvery)
 		if !c.IsFull("ada") || c.CountFull() != 1 {
 			t.Error("the owner is not full at its quota")
 		}

@@ -35,7 +35,7 @@ func (s *Storage) evictUploads(ctx context.Context) {
 	}
 	var all []ownerBytes
 	for _, name := range slices.Sorted(maps.Keys(*full)) {
-		all = append(all, ownerBytes{name, (*full)[name].excess()})
+		all = append(all, ownerBytes{name, (*full)[name].excessBytes()})
 	}
 	for excess := range slices.Chunk(all, evictOwners) {
 		for i := 0; i < len(led) && len(excess) > 0; i++ {

@@ -108,7 +108,7 @@ func (c *carrier) run(ctx context.Context) {
 		case ctx.Err() != nil: // Commands of the last round may still be running.
 			return
 		case !c.leads.Load():
-			c.forgetAllBut(nil)
+			c.forgetTargetsExcept(nil)
 			c.waiting.Store(0)
 			c.oldestMillis.Store(0)
 		case c.group.MustLead() != nil:
@@ -125,7 +125,7 @@ func (c *carrier) run(ctx context.Context) {
 // whether receipts wait, and how long it took to look at them.
 func (c *carrier) runRound(ctx context.Context) (waiting bool, worked time.Duration) {
 	g, seen, began := c.group, map[storage.ReceiptTarget]bool{}, time.Now()
-	queues, err := g.receiptQueues()
+	queues, err := g.listQueues()
 	for _, q := range queues {
 		seen[q.target] = true
 	}
@@ -141,7 +141,7 @@ func (c *carrier) runRound(ctx context.Context) (waiting bool, worked time.Durat
 	if err != nil && !errors.Is(err, storage.ErrAbsent) {
 		g.service.o.Repeated.Error("cannot read the receipts that wait to be stored", "group", g.ID(), "err", err)
 	}
-	c.forgetAllBut(seen)
+	c.forgetTargetsExcept(seen)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.again {
@@ -151,8 +151,8 @@ func (c *carrier) runRound(ctx context.Context) (waiting bool, worked time.Durat
 	return err != nil || owing || len(queues) > 0, worked
 }
 
-// forgetAllBut forgets the targets that have no queue any more.
-func (c *carrier) forgetAllBut(seen map[storage.ReceiptTarget]bool) {
+// forgetTargetsExcept forgets the cursors and back-offs of all targets that are not in seen.
+func (c *carrier) forgetTargetsExcept(seen map[storage.ReceiptTarget]bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.refused, func(t storage.ReceiptTarget, _ backOff) bool { return !seen[t] })
@@ -179,9 +179,9 @@ func (c *carrier) awaitCommands(ctx context.Context) bool {
 	}
 }
 
-// propose proposes a command of the present round. If the command succeeds, done is called with the lock held. A failed
-// command needs no handling, because a later round finds the same work.
-func (c *carrier) propose(command func([]byte) []byte, done func(*machine.Outcome)) {
+// proposeInRound proposes a command of the present round. If the command succeeds, done is called with the lock held. A
+// failed command needs no handling, because a later round finds the same work.
+func (c *carrier) proposeInRound(command func([]byte) []byte, done func(*machine.Outcome)) {
 	c.proposed = true
 	c.commands.Add(1)
 	err := c.group.ProposeAll(Command{command, func(o *machine.Outcome, err error) {
@@ -204,8 +204,8 @@ type targetQueue struct {
 	storage.ReceiptQueue
 }
 
-// receiptQueues returns the queues of the group's outbox.
-func (g *mailGroup) receiptQueues() (all []targetQueue, err error) {
+// listQueues returns the queues of the group's outbox.
+func (g *mailGroup) listQueues() (all []targetQueue, err error) {
 	last := uint16(len(g.service.mail))
 	err = g.Rows().ReceiptQueues(1, last, func(t storage.ReceiptTarget, q storage.ReceiptQueue) error {
 		all = append(all, targetQueue{t, q})
@@ -214,7 +214,8 @@ func (g *mailGroup) receiptQueues() (all []targetQueue, err error) {
 	return all, err
 }
 
-// addReceipts adds the receipts below the number end to a command, until their size reaches room.
+// addReceipts adds receipts from the outbox to a command, from its first number to below end, until their size reaches
+// room. It returns that size.
 func (c *carrier) addReceipts(command *machine.ReceiptsPut, end uint64, room int) (size int, _ error) {
 	notAfter := c.group.nowMinutes() + uint32(defaultTTL/time.Minute)
 	for n := command.First; n < end && size < room; n++ {
@@ -225,7 +226,7 @@ func (c *carrier) addReceipts(command *machine.ReceiptsPut, end uint64, room int
 			return 0, err
 		}
 		item := machine.ReceiptItem{EndedMillis: row.EndedMillis}
-		item.Cluster, err = c.group.clusterReceipt(&row, notAfter)
+		item.Cluster, err = c.group.buildClusterReceipt(&row, notAfter)
 		if err != nil {
 			return 0, err
 		}
@@ -253,9 +254,9 @@ func (c *carrier) addReceipts(command *machine.ReceiptsPut, end uint64, room int
 	return size, nil
 }
 
-// clusterReceipt returns the cluster's own receipt for a row of the group's outbox. The row has no name, so that none
-// outlasts an erasure there.
-func (g *mailGroup) clusterReceipt(row *storage.Receipt, notAfterMinutes uint32) (machine.ReceiptForm, error) {
+// buildClusterReceipt returns the cluster's own receipt for a row of the group's outbox. The row has no name, so that
+// none outlasts an erasure there.
+func (g *mailGroup) buildClusterReceipt(row *storage.Receipt, notAfterMinutes uint32) (machine.ReceiptForm, error) {
 	receipt := wire.ClusterReceipt{
 		Outcome: wire.ReceiptOutcome(row.Outcome), Mailbox: row.Mailbox, Message: row.Message,
 		TimeMillis: row.EndedMillis,
@@ -303,7 +304,7 @@ func (c *carrier) sweepDeletedMailboxes() (owing bool, err error) {
 	numbers, err := c.group.Rows().MailboxesOwingReceipts()
 	for _, number := range numbers {
 		command := machine.ReceiptsSweep{Number: number}
-		c.propose(command.Append, func(*machine.Outcome) { c.again = true })
+		c.proposeInRound(command.Append, func(*machine.Outcome) { c.again = true })
 	}
 	return len(numbers) > 0, err
 }
@@ -345,7 +346,7 @@ func (c *carrier) dropSpentReceipts(ctx context.Context, spent []spentReceipts) 
 		return
 	}
 	for _, s := range spent {
-		c.propose(s.Append, func(o *machine.Outcome) {
+		c.proposeInRound(s.Append, func(o *machine.Outcome) {
 			c.again = c.again || o.More
 			if s.gone {
 				c.group.service.o.Metrics.gone.Add(float64(o.Held))

@@ -72,12 +72,12 @@ func (s *Service) FindMailbox(ctx context.Context, group uint16, ref wire.Mailbo
 		case done:
 			return nil, ErrUnavailable
 		}
-		tried.note(g, g.CatchUp(ctx) == nil)
+		tried.noteCatchUp(g, g.CatchUp(ctx) == nil)
 	}
 }
 
-// note records whether catching up with a group has succeeded.
-func (l *Lookups) note(g *mailGroup, current bool) {
+// noteCatchUp records whether catching up with a group has succeeded.
+func (l *Lookups) noteCatchUp(g *mailGroup, current bool) {
 	if l.groups == nil {
 		l.groups = map[*mailGroup]bool{}
 	}
@@ -96,21 +96,21 @@ func (g *mailGroup) findRemoteMailbox(ctx context.Context, ref wire.MailboxRef, 
 			return mb, nil
 		}
 		if failed {
-			tried.note(g, false)
+			tried.noteCatchUp(g, false)
 			return nil, ErrUnavailable
 		}
 		asked := time.Now()
 		var err error
 		mb, err = g.FetchMailbox(ctx, ref.ID, true)
 		if err != nil {
-			tried.note(g, false)
+			tried.noteCatchUp(g, false)
 			return nil, ErrUnavailable
 		}
 		if tried.remote == nil {
 			tried.remote = map[wire.MailboxRef]*storage.Mailbox{}
 		}
 		tried.remote[ref] = mb
-		g.remote.remember(ref.ID, mb, asked.Add(remoteFresh))
+		g.remote.cacheMailbox(ref.ID, mb, asked.Add(remoteFresh))
 	}
 	if mb == nil {
 		return nil, ErrNoMailbox

@@ -45,15 +45,15 @@ func (c *remoteCache) lookUpMailbox(ctx context.Context, g *mailGroup, id [16]by
 	asked := time.Now()
 	found, err := g.FetchMailbox(ctx, id, false)
 	if err != nil {
-		c.remember(id, cached.Mailbox, time.Now().Add(remoteRetry))
+		c.cacheMailbox(id, cached.Mailbox, time.Now().Add(remoteRetry))
 		return cached.Mailbox
 	}
-	c.remember(id, found, asked.Add(remoteFresh))
+	c.cacheMailbox(id, found, asked.Add(remoteFresh))
 	return found
 }
 
-// remember caches a mailbox, or forgets it if mb is nil.
-func (c *remoteCache) remember(id [16]byte, mb *storage.Mailbox, until time.Time) {
+// cacheMailbox caches a mailbox, or forgets it if mb is nil.
+func (c *remoteCache) cacheMailbox(id [16]byte, mb *storage.Mailbox, until time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if mb == nil {
