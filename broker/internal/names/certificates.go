@@ -127,7 +127,8 @@ func (k *Certificates) storeQueuedNames(ctx context.Context) bool {
 	signedNames := maps.Clone(k.signedNames)
 	k.mu.Unlock()
 	for _, principal := range slices.Sorted(maps.Keys(signedNames)) {
-		if !k.storeSignedName(ctx, signedNames[principal]) {
+		done := k.storeSignedName(ctx, signedNames[principal])
+		if !done {
 			return false
 		}
 		k.mu.Lock()
@@ -157,7 +158,11 @@ func (k *Certificates) run(ctx context.Context) {
 // the next attempt, or 0 if none is needed.
 func (k *Certificates) storeQueued(ctx context.Context) (retry time.Duration) {
 	control := k.control
-	if control.Level() < machine.LevelClientCerts || !k.storeQueuedNames(ctx) {
+	if control.Level() < machine.LevelClientCerts {
+		return retryAfterFailure
+	}
+	storedAll := k.storeQueuedNames(ctx)
+	if !storedAll {
 		return retryAfterFailure
 	}
 	k.mu.Lock()
@@ -189,7 +194,8 @@ func (k *Certificates) storeCertificate(ctx context.Context, command *machine.Ce
 ) (retry time.Duration) {
 	control := k.control
 	if kept := control.Renewals(); !kept.Has(command) || kept.ChangesHeld(command) {
-		switch code, err := control.KeepCertificate(ctx, command); {
+		code, err := control.KeepCertificate(ctx, command)
+		switch {
 		case err == nil && code == machine.CodeFull:
 			return retryWhenFull
 		case err != nil || code != machine.CodeOK:
@@ -237,7 +243,8 @@ func (k *Certificates) listStored() (all []Certificate) {
 	for key, row := range rows {
 		c, ok := k.parsed[key]
 		if !ok || !bytes.Equal(c.DER, row.DER) {
-			if c, ok = parseKnownCertificate(row.DER); !ok {
+			c, ok = parseKnownCertificate(row.DER)
+			if !ok {
 				continue
 			}
 		}
@@ -343,8 +350,8 @@ func (k *Certificates) KeepSignedName(ctx context.Context, shown *pki.Certificat
 	}
 }
 
-// storeSignedName stores the signed name in a client's certificate, unless the cluster has it. It reports whether it is
-// done.
+// storeSignedName stores the signed name in a client's certificate, unless the cluster has it. It returns false if
+// a later attempt is needed.
 func (k *Certificates) storeSignedName(ctx context.Context, shown *pki.Certificate) (done bool) {
 	m, _ := org.MembershipOf(shown.X509())
 	if m == nil || m.Name == nil || shown.Name.Role != pki.Service {
@@ -354,7 +361,8 @@ func (k *Certificates) storeSignedName(ctx context.Context, shown *pki.Certifica
 		return false
 	}
 	change := k.statements.newChange("node/" + k.o.Self)
-	if err := change.addStatement(m.Name); err != nil || len(change.Command.Items) == 0 {
+	err := change.addStatement(m.Name)
+	if err != nil || len(change.Command.Items) == 0 {
 		return true
 	}
 	// One node may ask only 1 KiB of another. The last item is the name, and the others are deletions that can wait.
@@ -363,7 +371,8 @@ func (k *Certificates) storeSignedName(ctx context.Context, shown *pki.Certifica
 	ctx, cancel := context.WithTimeout(ctx, storeNameTimeout)
 	defer cancel()
 	for i := range change.Events {
-		if code, err := k.control.Record(ctx, &change.Events[i]); err != nil || code != machine.CodeOK {
+		code, err := k.control.Record(ctx, &change.Events[i])
+		if err != nil || code != machine.CodeOK {
 			return false
 		}
 	}

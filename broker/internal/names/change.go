@@ -69,7 +69,8 @@ func (st *Statements) PrepareChange(author string, all []*org.Statement, withdra
 func (c *Change) loadShelfOf(s *org.Statement) (stored []storedStatement, recorded []storage.Withdrawal, err error) {
 	stored, read := c.shelves[shelfOf(s)]
 	if !read {
-		if stored, err = c.statements.readShelf(shelfOf(s)); err != nil {
+		stored, err = c.statements.readShelf(shelfOf(s))
+		if err != nil {
 			return nil, nil, err
 		}
 		c.shelves[shelfOf(s)] = stored
@@ -122,9 +123,11 @@ func (c *Change) addStatement(s *org.Statement) error {
 	if err != nil {
 		return err
 	}
-	if through, err := c.withdrawnThrough(s, recorded, stored); err != nil {
+	through, err := c.withdrawnThrough(s, recorded, stored)
+	if err != nil {
 		return err
-	} else if through > 0 {
+	}
+	if through > 0 {
 		c.Refused[s] = through
 		return nil
 	}

@@ -36,7 +36,8 @@ func (n *senderCounter) countOrRepeat() wire.SenderNames {
 	if began.Before(n.next) {
 		return n.last
 	}
-	if found, err := n.scanServices(); err == nil {
+	found, err := n.scanServices()
+	if err == nil {
 		n.last = found
 	} else {
 		n.service.repeated.Warn("cannot check the signed names of services", "err", err)

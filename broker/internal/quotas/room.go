@@ -142,10 +142,14 @@ func (s *Storage) AdmitSend(group uint16, send Send) (ceiling uint64, err error)
 			return ceiling, nil
 		}
 	}
-	if send.Sender == mb.Owner && owner.borrowBytes(mb.ID, send.AllBytes) {
-		return 0, nil
+	if send.Sender != mb.Owner {
+		return 0, ErrFull
 	}
-	return 0, ErrFull
+	borrowed := owner.borrowBytes(mb.ID, send.AllBytes)
+	if !borrowed {
+		return 0, ErrFull
+	}
+	return 0, nil
 }
 
 // AddTerms tells the state machine what the quota demands of an item, if the mailbox's owner has one.

@@ -88,8 +88,10 @@ func (s *Storage) Run(ctx context.Context) {
 		}
 		if next != nil && leads {
 			question.ForEachGroup(s.groups, func(i int, g StorageGroup) error {
-				if asked := new(bytesQuestion); g.AnswerOrAsk(ctx, question.Quick, asked) == nil {
-					known[i], answered[i] = *asked, true
+				var asked bytesQuestion
+				err := g.AnswerOrAsk(ctx, question.Quick, &asked)
+				if err == nil {
+					known[i], answered[i] = asked, true
 				}
 				return nil
 			})

@@ -50,7 +50,7 @@ func requestEviction(ctx context.Context, g StorageGroup, excess []ownerBytes) [
 	if g.MustLead() == nil {
 		ask = g.AnswerOrAsk
 	}
-	if ask(ctx, question.Quick, q) != nil {
+	if err := ask(ctx, question.Quick, q); err != nil {
 		return excess
 	}
 	return q.left
@@ -83,7 +83,8 @@ func (s *Storage) answerEviction(_ context.Context, group uint16, q *evictQuesti
 	for _, o := range q.excess {
 		excess[o.name] = o.bytes
 	}
-	if err := s.discardIdleUploads(g, excess); err != nil && g.MustLead() == nil {
+	err := s.discardIdleUploads(g, excess)
+	if err != nil && g.MustLead() == nil {
 		s.repeated.Warn("cannot delete idle uploads under a storage quota", "group", g.ID(), "err", err)
 	}
 	q.left = nil

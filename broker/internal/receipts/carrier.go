@@ -84,7 +84,8 @@ func (g *mailGroup) announceReceipts(ctx context.Context) {
 			return
 		case <-g.ReceiptsChanged():
 		}
-		if err := g.WriteOut(); err != nil && !errors.Is(err, storage.ErrAbsent) {
+		err := g.WriteOut()
+		if err != nil && !errors.Is(err, storage.ErrAbsent) {
 			return
 		}
 		g.carrier.signal()
@@ -114,7 +115,8 @@ func (c *carrier) run(ctx context.Context) {
 		case c.group.MustLead() != nil:
 			retry = time.After(minReceiptRetry)
 		default:
-			if waiting, worked := c.runRound(ctx); waiting {
+			waiting, worked := c.runRound(ctx)
+			if waiting {
 				retry = time.After(min(max(minReceiptRetry, receiptRest*worked), maxReceiptRetry))
 			}
 		}
@@ -135,7 +137,8 @@ func (c *carrier) runRound(ctx context.Context) (waiting bool, worked time.Durat
 	spent := c.findSpentReceipts(queues)
 	worked = time.Since(began)
 	c.dropSpentReceipts(ctx, spent)
-	if !c.awaitCommands(ctx) {
+	running := c.awaitCommands(ctx)
+	if !running {
 		return false, 0
 	}
 	if err != nil && !errors.Is(err, storage.ErrAbsent) {
@@ -342,7 +345,11 @@ func (c *carrier) findSpentReceipts(queues []targetQueue) (all []spentReceipts) 
 
 // dropSpentReceipts proposes to delete spent receipts, unless a backup needs them.
 func (c *carrier) dropSpentReceipts(ctx context.Context, spent []spentReceipts) {
-	if len(spent) == 0 || c.backupNeedsOutbox(ctx) {
+	if len(spent) == 0 {
+		return
+	}
+	needed := c.backupNeedsOutbox(ctx)
+	if needed {
 		return
 	}
 	for _, s := range spent {
@@ -362,7 +369,7 @@ func (c *carrier) dropSpentReceipts(ctx context.Context, spent []spentReceipts) 
 // answer holds only for receipts that were taken before the call.
 func (c *carrier) backupNeedsOutbox(ctx context.Context) bool {
 	control := c.group.service.control
-	if control.CatchUp(ctx) != nil {
+	if err := control.CatchUp(ctx); err != nil {
 		return true
 	}
 	row, err := control.Rows().Backups()

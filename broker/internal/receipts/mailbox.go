@@ -72,7 +72,8 @@ func (s *Service) FindMailbox(ctx context.Context, group uint16, ref wire.Mailbo
 		case done:
 			return nil, ErrUnavailable
 		}
-		tried.noteCatchUp(g, g.CatchUp(ctx) == nil)
+		err = g.CatchUp(ctx)
+		tried.noteCatchUp(g, err == nil)
 	}
 }
 

@@ -75,7 +75,8 @@ func (c *remoteCache) sealHeader(ctx context.Context, g *mailGroup, q *sealQuest
 	if q.sealed != nil {
 		return nil
 	}
-	if err := g.AskPeer(ctx, question.Quick, q); err != nil || len(q.sealed) == 0 {
+	err := g.AskPeer(ctx, question.Quick, q)
+	if err != nil || len(q.sealed) == 0 {
 		return err
 	}
 	c.mu.Lock()
