@@ -127,7 +127,8 @@ var (
 	heldKeysMetric      = describeGroupMetric("held_keys", "Ordering keys whose messages wait for a dead letter.")
 	retainedMetric      = describeGroupMetric("retained_messages", "Acknowledged messages that mailboxes retain.")
 	retainedBytesMetric = describeGroupMetric("retained_bytes", "Total size of the retained messages.")
-	censusAgeMetric     = describeGroupMetric("census_age_seconds", "Time since mailboxes and messages were last counted.")
+	censusAgeMetric     = describeGroupMetric("census_age_seconds",
+		"Time since mailboxes and messages were last counted.")
 )
 
 func (s *Service) Describe(to chan<- *prometheus.Desc) {

@@ -43,7 +43,8 @@ type sightings struct {
 // observeMailbox records the state of a mailbox, and returns the times of its last changes that follow from this and
 // earlier observations. Half of all places are kept for mailboxes that are active, because most troubles of the others
 // show at first sight.
-func (all *sightings) observeMailbox(id [16]byte, s *storage.MailboxState, undated uint64, now int64, active bool) sighting {
+func (all *sightings) observeMailbox(id [16]byte, s *storage.MailboxState, undated uint64, now int64,
+	active bool) sighting {
 	acked := s.Next - s.Waiting() + s.Features.Retained.Messages - s.Ended.Expired - s.Ended.Dropped
 	all.mu.Lock()
 	defer all.mu.Unlock()
