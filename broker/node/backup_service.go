@@ -138,13 +138,9 @@ func (g backupReplica) EachBody(ctx context.Context, at *storage.Hold, from, to 
 }
 
 func (g backupReplica) EachSecret(rows storage.Reader, fn func(backup.Secret) error) error {
-	erasures, err := g.node.erasures.All()
+	erased, err := g.node.erasures.ErasedMailboxes(g.id)
 	if err != nil {
 		return err
-	}
-	erased := map[[16]byte]bool{}
-	for _, e := range erasuresOfGroup(erasures, g.id) {
-		erased[e.Mailbox] = true
 	}
 	return rows.Mailboxes(func(mb *storage.Mailbox) error {
 		if erased[mb.ID] {
@@ -168,9 +164,5 @@ func (g backupReplica) EachSecret(rows storage.Reader, fn func(backup.Secret) er
 }
 
 func (g backupReplica) AwaitErasures(ctx context.Context) error {
-	pending, err := g.node.erasures.pending()
-	if own := erasuresOfGroup(pending, g.id); err == nil && len(own) > 0 {
-		err = g.node.erasures.awaitDeletion(ctx, g.mail, own)
-	}
-	return err
+	return g.node.erasures.AwaitDeletions(ctx, erasureReplica{g.mail})
 }

@@ -45,7 +45,7 @@ func (n bodyNode) ClusterClosed() bool                   { return n.backups.Clos
 func (n bodyNode) DiskFull() bool                        { return n.space.isFull(n.o.Node) }
 func (n bodyNode) FreeBytes() int64                      { return n.space.ownDisk().Free }
 func (n bodyNode) Idle() bool                            { return n.idle.Load() }
-func (n bodyNode) OutdatedSegment() uint64               { return n.keys.outdatedSegment.Load() }
+func (n bodyNode) OutdatedSegment() uint64               { return n.keys.OutdatedSegment() }
 
 func (n bodyNode) Groups() iter.Seq[*bodies.Group] {
 	return func(yield func(*bodies.Group) bool) {

@@ -100,14 +100,11 @@ func (n *Node) registerMetrics() {
 	m.registerGauge(nil, "data_key_age_seconds", "Age of the oldest data key that is not retired.",
 		func() float64 { return time.Since(n.keys.Status().Oldest).Seconds() })
 	m.registerGauge(nil, "erasures_pending", "Number of erased mailboxes whose keys are still on this node's disk.",
-		func() float64 {
-			pending, _ := n.erasures.pending()
-			return float64(len(pending))
-		})
+		func() float64 { return float64(n.erasures.CountPending()) })
 	m.registerGauge(nil, "backup_oldest_secrets_age_seconds",
 		"Age of the oldest mailbox secrets that the last backup found at the destination. 0 if there are none, "+
 			"several decades if unknown.",
-		n.erasures.oldestSecretsAge)
+		n.erasures.OldestSecretsAge)
 	m.registerGauge(nil, "live_bytes",
 		"Total size of the messages that have not been acknowledged, expired or deleted.",
 		func() float64 { return float64(n.bodies.LiveBytes()) })

@@ -70,12 +70,10 @@ type Node struct {
 	clock    *clock
 	metrics  *metrics
 
-	dir      *datadir.Dir
-	peers    *datadir.PeerKeys
-	keys     Keys
-	erasures Erasures
-	journal  *journal.Journal
-	stores   *storage.Stores
+	dir     *datadir.Dir
+	peers   *datadir.PeerKeys
+	journal *journal.Journal
+	stores  *storage.Stores
 	// journalLimit is how large the journal may be before its oldest segments are given up.
 	journalLimit int64
 	storeSizes   *background.Reading[[]storage.Metrics]
@@ -92,6 +90,8 @@ type Node struct {
 	membership *membership.Service
 	backups    *backups.Service
 	bodies     *bodies.Service
+	keys       *Keys
+	erasures   *Erasures
 
 	quorumReads QuorumReads
 

@@ -59,9 +59,9 @@ func Open(o Options) (*Node, error) {
 	n.quorumReads.node = n
 	n.backups = newBackups(n)
 	n.bodies = newBodies(n)
-	n.keys.init(n)
+	n.keys, n.erasures = newErasures(n)
 	n.rpc.Local = n.peerHandlers()
-	if err := errors.Join(n.space.releaseReserveIfNeeded(), n.erasures.loadProgress(n)); err != nil {
+	if err := errors.Join(n.space.releaseReserveIfNeeded(), n.erasures.LoadProgress()); err != nil {
 		n.dir.Close()
 		return nil, datadir.UnusableError(n.dir.Path, err, false)
 	}
@@ -192,7 +192,7 @@ func (n *Node) startTasks() {
 		n.snapshots.Run, n.membership.Run, n.backups.Run,
 		n.watchNodes, n.rebalanceLeaders, n.control.keepGrantsFresh, n.control.recordAuditEvents, n.checksums.run,
 		n.flushPeriodically, n.drainL0, n.bodies.Run, n.trackDiskTrend, n.watchIdle, n.watchStalls, n.watchDiskSpeed,
-		n.purgeDestroyedKeys, n.erasures.run, n.keys.finishRotations,
+		n.erasures.Run,
 	)
 }
 

@@ -58,7 +58,7 @@ func (n *Node) handleFollowLedger(_ string, call *peerrpc.FollowLedger) error {
 	if err := n.control.CatchUp(ctx); err != nil {
 		return err
 	}
-	if err := (backupReplica{&g.Group, g}).AwaitErasures(ctx); err != nil {
+	if err := n.erasures.AwaitDeletions(ctx, erasureReplica{g}); err != nil {
 		return err
 	}
 	return restore.ResumeRecordings(n.control.rows, g.rows, func(command restore.Command) error {

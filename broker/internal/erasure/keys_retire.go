@@ -1,4 +1,4 @@
-package node
+package erasure
 
 import (
 	"cmp"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/datadir"
+	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -35,15 +36,15 @@ func (k *Keys) finishRotations(ctx context.Context) {
 			// One roll is not always enough: the last entries of a quiet group move to a new segment only if the group
 			// has written nothing to the open one.
 			if rolled.IsZero() || time.Since(rolled) > patience {
-				k.node.journal.Roll()
+				k.node.Journal().Roll()
 				rolled, patience = time.Now(), min(2*patience, maxRollDelay)
 			}
 			wait, obstacle := retirePoll, ""
 			if err := k.resealOrRetire(ctx); err != nil && ctx.Err() == nil {
-				k.node.log.Warn("cannot retire the old data keys yet", "err", err)
+				k.o.Log.Warn("cannot retire the old data keys yet", "err", err)
 				wait, obstacle = retireRetry, err.Error()
 			} else if k.outdatedSegment.Load() > 0 {
-				obstacle = k.node.explainRetention()
+				obstacle = explainRetention(k.node.MemberStatuses())
 			}
 			k.updateStatus(func(s *KeyStatus) { s.Obstacle = obstacle })
 			again = time.After(wait)
@@ -60,8 +61,8 @@ func (k *Keys) finishRotations(ctx context.Context) {
 
 // explainRetention returns a sentence that names an unreachable node for which the journal may retain entries, or "" if
 // all nodes are reachable.
-func (n *Node) explainRetention() string {
-	for _, m := range n.MemberStatuses() {
+func explainRetention(members []membership.MemberStatus) string {
+	for _, m := range members {
 		if !m.Reachable {
 			return "the journal retains entries for " + m.Node + " until that node is back or journal.grace has passed"
 		}
@@ -72,20 +73,19 @@ func (n *Node) explainRetention() string {
 // resealOrRetire takes one step of a rotation. It re-encrypts the stores' files that use an old data key. Once no file
 // of the journal or the stores uses one, it retires the old keys.
 func (k *Keys) resealOrRetire(ctx context.Context) error {
-	n := k.node
 	var keep []atrest.KeyID // from before the look: there may be another rotation meanwhile
-	for _, ring := range n.dir.Rings.All() {
+	for _, ring := range k.o.Dir.Rings.All() {
 		id, _ := ring.Active()
 		keep = append(keep, id)
 	}
-	old, err := n.journal.Outdated()
+	old, err := k.node.Journal().Outdated()
 	if err != nil {
 		return err
 	}
 	k.outdatedSegment.Store(old.Through)
 	outdated := map[storage.Kind]map[string]int64{}
 	for _, kind := range storage.Kinds() {
-		outdated[kind], err = n.stores.Outdated(kind)
+		outdated[kind], err = k.node.Stores().Outdated(kind)
 		if err != nil {
 			return err
 		}
@@ -97,30 +97,30 @@ func (k *Keys) resealOrRetire(ctx context.Context) error {
 	if old.Files > 0 {
 		return k.resealStores(ctx, outdated)
 	}
-	if err := n.dir.ResealRecords(); err != nil {
+	if err := k.o.Dir.ResealRecords(); err != nil {
 		return err
 	}
 	k.ringsMu.Lock()
 	defer k.ringsMu.Unlock()
 	for _, id := range keep {
-		if err := n.dir.Rings.Retire(id, k.node.dir.WriteRings); err != nil {
+		if err := k.o.Dir.Rings.Retire(id, k.o.Dir.WriteRings); err != nil {
 			return err
 		}
 	}
-	n.log.Info("retired the old data keys")
+	k.o.Log.Info("retired the old data keys")
 	return nil
 }
 
 // resealStores re-encrypts the given files of the stores with the active data keys. It continues after a damaged file
 // and returns the first error. It stops if the disk has too little room.
 func (k *Keys) resealStores(ctx context.Context, outdated map[storage.Kind]map[string]int64) (first error) {
-	n, pace := k.node, background.NewPace(resealPart)
+	pace := background.NewPace(resealPart)
 	for kind, sizes := range outdated {
 		for path, size := range sizes {
-			if ctx.Err() != nil || n.space.isFull(n.o.Node) || size > n.space.ownDisk().Free/2 {
+			if ctx.Err() != nil || k.node.DiskFull() || size > k.node.FreeBytes()/2 {
 				return cmp.Or(ctx.Err(), datadir.ErrNearlyFull)
 			}
-			err := n.stores.Reseal(ctx, kind, path)
+			err := k.node.Stores().Reseal(ctx, kind, path)
 			first = cmp.Or(first, err)
 			if err == nil {
 				k.updateStatus(func(s *KeyStatus) { s.OldFiles, s.OldBytes = s.OldFiles-1, s.OldBytes-size })

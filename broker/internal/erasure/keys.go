@@ -1,4 +1,4 @@
-package node
+package erasure
 
 import (
 	"sync"
@@ -11,16 +11,15 @@ import (
 
 // Keys manages the encryption-at-rest keys of a running node. It is safe for concurrent use.
 type Keys struct {
-	node    *Node
+	node    Node
+	o       Options
 	ringsMu sync.Mutex    // held while the rings change
 	rotated chan struct{} // has room for one signal, that there are new data keys
 	// lastOldRoot is what old_root_key named at the last rotation of the root key, at rootRotatedAt. ringsMu guards
 	// both.
-	lastOldRoot   string
-	rootRotatedAt time.Time
-	// outdatedSegment is the newest segment that has an old data key, 0 if none has. The relocator gives such segments
-	// up.
-	outdatedSegment atomic.Uint64
+	lastOldRoot     string
+	rootRotatedAt   time.Time
+	outdatedSegment atomic.Uint64 // see OutdatedSegment
 
 	mu     sync.Mutex
 	status KeyStatus
@@ -29,7 +28,7 @@ type Keys struct {
 // KeyStatus is the state of a node's encryption-at-rest keys.
 type KeyStatus struct {
 	Root    string // ID of the root key in use
-	OldRoot bool   // the root key in use is Options.OldRootKey
+	OldRoot bool   // the root key in use is old_root_key
 	// Rotated is when the active data keys were created. Oldest is when the oldest key in the key rings was created.
 	Rotated, Oldest time.Time
 	OldKeys         int // number of data keys that are waiting to be retired
@@ -40,24 +39,27 @@ type KeyStatus struct {
 	Obstacle string
 }
 
-// Keys returns the node's encryption-at-rest keys.
-func (n *Node) Keys() *Keys { return &n.keys }
-
-// init connects the keys to their node, and warns if only the old root key has opened the data directory.
-func (k *Keys) init(n *Node) {
-	k.node, k.rotated = n, make(chan struct{}, 1)
-	k.status = KeyStatus{Root: n.dir.Rings.RootIDs()[0], OldRoot: n.dir.OldRoot}
-	if n.dir.OldRoot {
-		n.log.Warn("only old_root_key decrypts the data directory; switch to root_key with: sealmq key rotate --root")
+// NewKeys returns the keys of a node. It warns if only the old root key has opened the data directory.
+func NewKeys(node Node, o Options) *Keys {
+	if o.Dir.OldRoot {
+		o.Log.Warn("only old_root_key decrypts the data directory; switch to root_key with: sealmq key rotate --root")
+	}
+	return &Keys{
+		node: node, o: o, rotated: make(chan struct{}, 1),
+		status: KeyStatus{Root: o.Dir.Rings.RootIDs()[0], OldRoot: o.Dir.OldRoot},
 	}
 }
+
+// OutdatedSegment returns the newest journal segment that has an old data key, or 0 if none has. The rotation cannot
+// end before the node has given up all segments up to that one.
+func (k *Keys) OutdatedSegment() uint64 { return k.outdatedSegment.Load() }
 
 // Status returns the state of the keys.
 func (k *Keys) Status() KeyStatus {
 	k.mu.Lock()
 	s := k.status
 	k.mu.Unlock()
-	for _, ring := range k.node.dir.Rings.All() {
+	for _, ring := range k.o.Dir.Rings.All() {
 		keys := ring.Keys()
 		s.OldKeys += len(keys) - 1
 		s.Rotated = keys[len(keys)-1].Created
@@ -83,16 +85,13 @@ func (k *Keys) updateStatus(change func(*KeyStatus)) {
 func (k *Keys) Rotate() error {
 	k.ringsMu.Lock()
 	defer k.ringsMu.Unlock()
-	if err := k.node.dir.Rings.RotateAll(k.node.dir.WriteRings); err != nil {
+	if err := k.o.Dir.Rings.RotateAll(k.o.Dir.WriteRings); err != nil {
 		return err
 	}
-	k.node.log.Info("created new data keys; re-encrypting all files")
+	k.o.Log.Info("created new data keys; re-encrypting all files")
 	background.Signal(k.rotated)
 	return nil
 }
 
 // HistoryFiles returns the files of the history, which are encrypted with these keys.
-func (k *Keys) HistoryFiles() datadir.HistoryFiles {
-	n := k.node
-	return n.dir.History(func() bool { return n.space.isFull(n.o.Node) })
-}
+func (k *Keys) HistoryFiles() datadir.HistoryFiles { return k.o.Dir.History(k.node.DiskFull) }

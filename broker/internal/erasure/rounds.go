@@ -1,4 +1,4 @@
-package node
+package erasure
 
 import (
 	"bytes"
@@ -13,39 +13,27 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/beat"
 )
 
-// A node takes erased mailboxes off its disk in rounds, each for all erasures that it knows by then:
-//
-//  1. It waits until it has applied their deletion, and cuts the log behind that. For a group that the node does not
-//     hold, it waits until the leader has applied the deletion, and nothing of the group is left here.
-//  2. It scrubs its stores and its history.
-//  3. It rotates the data keys, and waits until the old ones are retired. Older segments go with them.
-//  4. It writes ERASED.
-//
-// Rotating any earlier would copy secrets under the new keys: in tables, and in the entries of a quiet group, which the
-// journal writes again into each new segment. After a crash, a round begins anew.
-
 const (
 	// erasurePoll is how often a node looks at what a round waits for.
 	erasurePoll = 500 * time.Millisecond
-	// maxScrubDelay bounds the pause between two attempts to scrub, which doubles: each one costs a compaction.
-	maxScrubDelay = 30 * time.Second
+	// The pause between two attempts to scrub doubles from firstScrubDelay, because each attempt costs a compaction.
+	firstScrubDelay = 20 * time.Millisecond
+	maxScrubDelay   = 30 * time.Second
 )
 
-// loadProgress reads from ERASED how far the ledger's erasures are off this disk.
-func (e *Erasures) loadProgress(n *Node) error {
-	e.node = n
-	e.known.Store(&erasureList{})
-	e.setStep("about to start")
-	through, err := n.dir.ReadErased()
+// LoadProgress reads from the data directory how far the ledger's erasures are off this disk. It must be called before
+// the node installs a snapshot.
+func (e *Service) LoadProgress() error {
+	through, err := e.o.Dir.ReadErased()
 	e.erasedThrough.Store(through)
 	return err
 }
 
-// setStep sets the description of the current step that [Erasures.Status] reports.
-func (e *Erasures) setStep(doing string) { e.step.Store(&doing) }
+// setStep sets the description of the current step that [Service.Status] reports.
+func (e *Service) setStep(doing string) { e.step.Store(&doing) }
 
-// run removes erased mailboxes from this node's disk whenever there are new ones, until ctx ends.
-func (e *Erasures) run(ctx context.Context) {
+// runRounds removes erased mailboxes from this node's disk whenever there are new ones, until ctx ends.
+func (e *Service) runRounds(ctx context.Context) {
 	for background.NextBeat(ctx, erasurePoll) == nil {
 		pending, err := e.pending()
 		if len(pending) > 0 {
@@ -53,7 +41,7 @@ func (e *Erasures) run(ctx context.Context) {
 			e.setStep("about to start")
 		}
 		if err != nil && ctx.Err() == nil {
-			e.node.log.Warn("cannot remove erased mailboxes from the disk", "err", err)
+			e.o.Log.Warn("cannot remove erased mailboxes from the disk", "err", err)
 			e.setStep(err.Error())
 			beat.Sleep(ctx, retireRetry)
 		}
@@ -62,11 +50,10 @@ func (e *Erasures) run(ctx context.Context) {
 
 // runRound removes the mailboxes of the pending erasures from the logs, the stores and the history, retires the data
 // keys that covered them, and saves the progress. It blocks until all that is done.
-func (e *Erasures) runRound(ctx context.Context, pending []Erasure) error {
-	n := e.node
-	for _, g := range n.mail {
-		for own := erasuresOfGroup(pending, g.id); len(own) > 0; {
-			if done, err := e.eraseFromGroup(ctx, g.id, own); done {
+func (e *Service) runRound(ctx context.Context, pending []Erasure) error {
+	for group := uint16(1); int(group) <= e.o.Groups; group++ {
+		for own := erasuresOfGroup(pending, group); len(own) > 0; {
+			if done, err := e.eraseFromGroup(ctx, group, own); done {
 				break
 			} else if err = cmp.Or(err, beat.Sleep(ctx, erasurePoll)); err != nil {
 				return err
@@ -75,9 +62,9 @@ func (e *Erasures) runRound(ctx context.Context, pending []Erasure) error {
 	}
 	e.setStep("scrubbing the stores, after any backup or snapshot transfer that is reading them")
 	began := time.Now()
-	patience := fastPoll
-	err := n.stores.Scrub(ctx, n.o.Groups, func() error {
-		n.backups.YieldToErasure(began)
+	patience := firstScrubDelay
+	err := e.node.Stores().Scrub(ctx, e.o.Groups, func() error {
+		e.o.YieldToErasure(began)
 		patience = min(2*patience, maxScrubDelay)
 		return beat.Sleep(ctx, patience)
 	})
@@ -85,9 +72,9 @@ func (e *Erasures) runRound(ctx context.Context, pending []Erasure) error {
 		err = e.onErase(mailboxesOf(pending))
 	}
 	if err == nil {
-		err = n.keys.Rotate()
+		err = e.keys.Rotate()
 	}
-	for s := n.keys.Status(); err == nil && s.OldKeys > 0; s = n.keys.Status() {
+	for s := e.keys.Status(); err == nil && s.OldKeys > 0; s = e.keys.Status() {
 		e.setStep(cmp.Or(s.Obstacle, "re-encrypting files with new data keys"))
 		err = beat.Sleep(ctx, erasurePoll)
 	}
@@ -99,20 +86,19 @@ func (e *Erasures) runRound(ctx context.Context, pending []Erasure) error {
 
 // eraseFromGroup gets erased mailboxes out of the rows and the log of one group. done is false if it must be called
 // again.
-func (e *Erasures) eraseFromGroup(ctx context.Context, group uint16, own []Erasure) (done bool, err error) {
-	n := e.node
-	g, unpin := n.pinMail(group)
+func (e *Service) eraseFromGroup(ctx context.Context, group uint16, own []Erasure) (done bool, err error) {
+	g, unpin := e.node.PinReplica(group)
 	defer unpin()
 	if g == nil {
 		// The order matters: a transfer that begins after the first answer cannot bring the mailboxes here.
 		e.setStep(fmt.Sprintf("waiting for the leader of group %d to confirm the deletion", group))
 		for some := range slices.Chunk(mailboxesOf(own), peerrpc.MaxErased) {
-			if _, err := n.membership.Placer.AskLeader(ctx, group, some); err != nil {
+			if _, err := e.o.Placer.AskLeader(ctx, group, some); err != nil {
 				return false, nil
 			}
 		}
 		e.setStep(fmt.Sprintf("waiting until group %d has moved to or from this node", group))
-		return n.membership.Placer.IsClear(group), nil
+		return e.o.Placer.IsClear(group), nil
 	}
 	held, release := g.WithLifetime(ctx)
 	defer release()
@@ -120,14 +106,14 @@ func (e *Erasures) eraseFromGroup(ctx context.Context, group uint16, own []Erasu
 	if err = e.awaitDeletion(held, g, own); err == nil {
 		err = e.compactLogPast(held, g, own)
 	}
-	if err != nil && g.life.Err() != nil {
+	if err != nil && g.IsStopping() {
 		return false, nil
 	}
 	return err == nil, err
 }
 
 // awaitCommitted waits until this node has applied all that a group has committed. It retries until ctx ends.
-func (e *Erasures) awaitCommitted(ctx context.Context, g *Mail) (err error) {
+func (e *Service) awaitCommitted(ctx context.Context, g Replica) (err error) {
 	for err == nil && g.CatchUp(ctx) != nil {
 		err = beat.Sleep(ctx, erasurePoll)
 	}
@@ -148,7 +134,7 @@ func erasuresOfGroup(all []Erasure, group uint16) []Erasure {
 }
 
 // awaitDeletion waits until this node's replica has deleted the erased mailboxes, and drops their cached keys.
-func (e *Erasures) awaitDeletion(ctx context.Context, g *Mail, own []Erasure) error {
+func (e *Service) awaitDeletion(ctx context.Context, g Replica, own []Erasure) error {
 	// A node that is behind may lack a mailbox only because it has not heard of it yet.
 	if err := e.awaitCommitted(ctx, g); err != nil {
 		return err
@@ -167,24 +153,22 @@ func (e *Erasures) awaitDeletion(ctx context.Context, g *Mail, own []Erasure) er
 
 // compactLogPast compacts a group's log past all entries that may concern the deleted mailboxes. It waits until no node
 // needs those entries.
-func (e *Erasures) compactLogPast(ctx context.Context, g *Mail, own []Erasure) error {
-	n, log := e.node, e.node.journal.Group(g.id)
+func (e *Service) compactLogPast(ctx context.Context, g Replica, own []Erasure) error {
 	if err := e.awaitCommitted(ctx, g); err != nil { // rows show a deletion a moment before the index does
 		return err
 	}
 	// A log keeps the last entry that was applied. If that is about one of them, the next tick has to take its place.
-	first := g.rules.Applied().Index
-	last, err := log.Entry(first)
-	named := func(of Erasure) bool { return bytes.Contains(last.Data, of.Mailbox[:]) }
+	first, last, err := g.LastApplied()
+	named := func(of Erasure) bool { return bytes.Contains(last, of.Mailbox[:]) }
 	if err != nil || slices.ContainsFunc(own, named) {
 		first++
 	}
 	for {
-		done, err := n.bodies.CompactLog(ctx, groupLog{&g.Group}, first)
+		done, err := g.CompactLog(ctx, first)
 		if done || err != nil {
 			return err
 		}
-		e.setStep(cmp.Or(n.explainRetention(), "waiting for all nodes to apply the deletion"))
+		e.setStep(cmp.Or(explainRetention(e.node.MemberStatuses()), "waiting for all nodes to apply the deletion"))
 		if err := beat.Sleep(ctx, erasurePoll); err != nil {
 			return err
 		}
@@ -192,12 +176,11 @@ func (e *Erasures) compactLogPast(ctx context.Context, g *Mail, own []Erasure) e
 }
 
 // saveProgress durably records in ERASED that the erasures up to a ledger entry are off this disk.
-func (e *Erasures) saveProgress(through uint64) error {
-	n := e.node
-	err := n.dir.WriteErased(through)
+func (e *Service) saveProgress(through uint64) error {
+	err := e.o.Dir.WriteErased(through)
 	if err == nil {
 		e.erasedThrough.Store(through)
-		n.log.Info("removed erased mailboxes from the disk", "ledger", through)
+		e.o.Log.Info("removed erased mailboxes from the disk", "ledger", through)
 	}
 	return err
 }

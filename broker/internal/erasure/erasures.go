@@ -1,10 +1,12 @@
-package node
+package erasure
 
 import (
+	"context"
 	"errors"
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/headers"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/storage"
@@ -20,10 +22,12 @@ type Erasure struct {
 	Name       storage.ErasedName
 }
 
-// Erasures tracks the cluster's erasures and this node's progress in removing the erased data from its disk. It is safe
+// Service tracks the cluster's erasures and this node's progress in removing the erased data from its disk. It is safe
 // for concurrent use.
-type Erasures struct {
-	node          *Node
+type Service struct {
+	node          Node
+	keys          *Keys
+	o             Options
 	known         atomic.Pointer[erasureList]
 	erasedThrough atomic.Uint64 // the erasures up to this entry of the ledger are off the disk
 	step          atomic.Pointer[string]
@@ -36,27 +40,38 @@ type erasureList struct {
 	all     []Erasure
 }
 
-// Erasures returns the erasures of the cluster.
-func (n *Node) Erasures() *Erasures { return &n.erasures }
+// New returns the service of a node, which rotates keys to finish an erasure.
+func New(node Node, keys *Keys, o Options) *Service {
+	e := &Service{node: node, keys: keys, o: o}
+	e.known.Store(&erasureList{})
+	e.setStep("about to start")
+	return e
+}
+
+// Run removes erased mailboxes and destroyed keys from the disk, and finishes the rotations of data keys, until ctx
+// ends. The node's groups must have started.
+func (e *Service) Run(ctx context.Context) {
+	background.Run(ctx, e.runRounds, e.purgeDestroyedKeys, e.keys.finishRotations)
+}
 
 // OnErase sets a function that removes erased mailboxes from files outside the stores. It runs after their deletion,
-// and before the data keys are rotated. OnErase must be called before [Node.Start].
-func (e *Erasures) OnErase(erase func(mailboxes [][16]byte) error) { e.onErase = erase }
+// and before the data keys are rotated. OnErase must be called before the node starts.
+func (e *Service) OnErase(erase func(mailboxes [][16]byte) error) { e.onErase = erase }
 
 // All returns the erasures that this node has applied, oldest first. The caller must not modify them.
-func (e *Erasures) All() ([]Erasure, error) {
-	control, known := e.node.control, e.known.Load()
+func (e *Service) All() ([]Erasure, error) {
+	control, known := e.node.Control(), e.known.Load()
 	if known.entries >= control.Backups().Ledger.Entries {
 		return known.all, nil
 	}
 	next := erasureList{known.entries, known.all[:len(known.all):len(known.all)]}
-	err := control.rows.Ledger(known.entries+1, func(entry *storage.LedgerEntry) error {
+	err := control.Rows().Ledger(known.entries+1, func(entry *storage.LedgerEntry) error {
 		next.entries = entry.Number
 		if entry.Kind != storage.LedgerErasure {
 			return nil
 		}
-		name, err := control.rows.ErasedName(entry.Group, entry.Mailbox)
-		for group, last := control.Backups().Ledger.Concerned(entry, e.node.o.Groups); group <= last; group++ {
+		name, err := control.Rows().ErasedName(entry.Group, entry.Mailbox)
+		for group, last := control.Backups().Ledger.Concerned(entry, e.o.Groups); group <= last; group++ {
 			next.all = append(next.all, Erasure{entry.Number, entry.TimeMillis, group, entry.Mailbox, name})
 		}
 		return err
@@ -69,7 +84,7 @@ func (e *Erasures) All() ([]Erasure, error) {
 }
 
 // pending returns the erasures that are not off this node's disk yet.
-func (e *Erasures) pending() ([]Erasure, error) {
+func (e *Service) pending() ([]Erasure, error) {
 	all, err := e.All()
 	n := len(all)
 	for n > 0 && all[n-1].Number > e.erasedThrough.Load() {
@@ -78,10 +93,38 @@ func (e *Erasures) pending() ([]Erasure, error) {
 	return all[n:], err
 }
 
+// CountPending returns the number of erasures that are not off this node's disk yet.
+func (e *Service) CountPending() int {
+	pending, _ := e.pending()
+	return len(pending)
+}
+
+// ErasedMailboxes returns the IDs of all mailboxes of a group that were ever erased.
+func (e *Service) ErasedMailboxes(group uint16) (map[[16]byte]bool, error) {
+	all, err := e.All()
+	if err != nil {
+		return nil, err
+	}
+	erased := map[[16]byte]bool{}
+	for _, of := range erasuresOfGroup(all, group) {
+		erased[of.Mailbox] = true
+	}
+	return erased, nil
+}
+
+// AwaitDeletions waits until a replica has no mailbox that the node knows to be erased.
+func (e *Service) AwaitDeletions(ctx context.Context, g Replica) error {
+	pending, err := e.pending()
+	if own := erasuresOfGroup(pending, g.ID()); err == nil && len(own) > 0 {
+		return e.awaitDeletion(ctx, g, own)
+	}
+	return err
+}
+
 // Deleted reports whether both the mailbox and its secret are gone from this node's rows. It fails with
 // [storage.ErrAbsent] if this node does not hold the group.
-func (e *Erasures) Deleted(of Erasure) (bool, error) {
-	g := e.node.mail[of.Group-1]
+func (e *Service) Deleted(of Erasure) (bool, error) {
+	g := e.node.MailGroup(of.Group)
 	_, err := g.Lookup(of.Mailbox)
 	if errors.Is(err, storage.ErrNotFound) {
 		_, err = g.Rows().Secret(of.Mailbox, headers.FirstGeneration)
@@ -109,8 +152,8 @@ type ErasureStatus struct {
 const erasedFromBackups = 7 * 24 * time.Hour
 
 // Status returns the progress of an erasure.
-func (e *Erasures) Status(of Erasure) ErasureStatus {
-	s := backupStatusOf(of, &e.node.control.Backups().Backups, e.node.Incarnation() != 1)
+func (e *Service) Status(of Erasure) ErasureStatus {
+	s := backupStatusOf(of, &e.node.Control().Backups().Backups, e.o.Dir.Incarnation() != 1)
 	s.Erased = of.Number <= e.erasedThrough.Load()
 	if !s.Erased {
 		s.Doing = *e.step.Load()
@@ -134,9 +177,9 @@ func backupStatusOf(of Erasure, b *storage.Backups, restored bool) ErasureStatus
 	return s
 }
 
-// oldestSecretsAge returns the age in seconds of the oldest secrets at the destination, 0 if there are none.
-func (e *Erasures) oldestSecretsAge() float64 {
-	oldest := e.node.control.Backups().OldestSecretsMillis
+// OldestSecretsAge returns the age in seconds of the oldest secrets at the destination, 0 if there are none.
+func (e *Service) OldestSecretsAge() float64 {
+	oldest := e.node.Control().Backups().OldestSecretsMillis
 	if oldest == 0 {
 		return 0
 	}
