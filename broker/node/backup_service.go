@@ -69,7 +69,7 @@ func (n backupNode) Control() backups.Control   { return n.control }
 func (n backupNode) Layout() *storage.Layout    { return n.membership.Roster.Layout() }
 func (n backupNode) Leader(group uint16) string { return membershipNode(n).Leader(group) }
 func (n backupNode) StateBytes() uint64         { return n.stores.Metrics()[storage.State].DiskBytes }
-func (n backupNode) FreeBytes() int64           { return n.space.ownDisk().Free }
+func (n backupNode) FreeBytes() int64           { return n.disks.Space.Usage().Free }
 
 func (n backupNode) PinReplica(group uint16) (backups.Replica, func()) {
 	if group == controlGroup {

@@ -42,8 +42,8 @@ type bodyNode struct{ *Node }
 func (n bodyNode) FlushStores(ctx context.Context) error { return n.flushStores(ctx) }
 func (n bodyNode) Layout() *storage.Layout               { return n.membership.Roster.Layout() }
 func (n bodyNode) ClusterClosed() bool                   { return n.backups.Closed() }
-func (n bodyNode) DiskFull() bool                        { return n.space.isFull(n.o.Node) }
-func (n bodyNode) FreeBytes() int64                      { return n.space.ownDisk().Free }
+func (n bodyNode) DiskFull() bool                        { return n.disks.Space.OwnIsFull() }
+func (n bodyNode) FreeBytes() int64                      { return n.disks.Space.Usage().Free }
 func (n bodyNode) Idle() bool                            { return n.idle.Load() }
 func (n bodyNode) OutdatedSegment() uint64               { return n.keys.OutdatedSegment() }
 
@@ -69,7 +69,7 @@ func (n bodyNode) PinGroup(id uint16) (*bodies.Group, func()) {
 
 func (n bodyNode) LastHealthyAt(node string) time.Time {
 	_, heard := n.host.Report(node)
-	healthy := cmp.Or(n.stalls.stalledSince(node), heard)
+	healthy := cmp.Or(n.disks.Stalls.Since(node), heard)
 	if healthy.Before(n.opened) {
 		return n.opened
 	}

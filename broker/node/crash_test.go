@@ -20,7 +20,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/bodies"
 	"github.com/sealmq/sealmq/broker/internal/datadir"
-	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -64,12 +63,12 @@ func loneOptions(t *testing.T) Options {
 func newLoneNode(t *testing.T) *Node {
 	t.Helper()
 	o := loneOptions(t)
+	o.Testing.DiskBytes = func(string) (total, free int64, err error) { return 1 << 40, 1 << 40, nil }
 	n, err := Open(o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	n.journalLimit = o.JournalBytes
-	n.space.own = disks.Usage{Total: 1 << 40, Free: 1 << 40}
 	t.Cleanup(func() {
 		if err := n.Close(context.Background(), false); err != nil {
 			t.Error(err)

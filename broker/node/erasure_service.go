@@ -42,8 +42,8 @@ func (n erasureNode) Journal() erasure.Journal               { return n.journal 
 func (n erasureNode) Stores() erasure.Stores                 { return n.stores }
 func (n erasureNode) Control() erasure.Control               { return n.control }
 func (n erasureNode) MailGroup(id uint16) erasure.MailGroup  { return n.mail[id-1] }
-func (n erasureNode) DiskFull() bool                         { return n.space.isFull(n.o.Node) }
-func (n erasureNode) FreeBytes() int64                       { return n.space.ownDisk().Free }
+func (n erasureNode) DiskFull() bool                         { return n.disks.Space.OwnIsFull() }
+func (n erasureNode) FreeBytes() int64                       { return n.disks.Space.Usage().Free }
 func (n erasureNode) ElapsedSince(t time.Time) time.Duration { return elapsedSince(t) }
 
 func (n erasureNode) PinReplica(group uint16) (erasure.Replica, func()) {

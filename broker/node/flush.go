@@ -52,7 +52,7 @@ func (n *Node) flushStores(ctx context.Context) error {
 func (n *Node) drainL0(ctx context.Context) {
 	for last := uint64(0); background.NextBeat(ctx, flushPoll) == nil; {
 		written := n.journal.Stats().FlushedBytes
-		if written == last || n.space.isFull(n.o.Node) {
+		if written == last || n.disks.Space.OwnIsFull() {
 			continue
 		}
 		last = written

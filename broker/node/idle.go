@@ -43,7 +43,7 @@ func (n *Node) watchIdle(ctx context.Context) {
 		if !idle {
 			continue
 		}
-		if !n.space.isFull(n.o.Node) { // else the spares might not be had again
+		if !n.disks.Space.OwnIsFull() { // else the spares might not be had again
 			n.journal.Rest()
 		}
 		// The relocator sweeps an idle node only after it has given up segments, which may be after the last tidy.
@@ -59,11 +59,11 @@ func (n *Node) watchIdle(ctx context.Context) {
 // releaseUnusedResources removes deleted rows and bodies from the disk, empties the caches, and gives their memory to
 // the system.
 func (n *Node) releaseUnusedResources(ctx context.Context) error {
-	if !n.space.isFull(n.o.Node) { // both take space before they give any
+	if !n.disks.Space.OwnIsFull() { // both take space before they give any
 		if err := n.flushStores(ctx); err != nil {
 			return err
 		}
-		if err := n.stores.Shrink(ctx, n.space.ownDisk().Free/4); err != nil {
+		if err := n.stores.Shrink(ctx, n.disks.Space.Usage().Free/4); err != nil {
 			return err
 		}
 	}

@@ -66,9 +66,11 @@ func (n *Node) SetAdmitsClients(admits bool) { n.noClients.Store(!admits) }
 func (n *Node) handOverIfUnfit(ctx context.Context, reports map[string]report, commits map[uint16]uint64) {
 	switch {
 	case n.noClients.Load():
-	case n.speed.slow.Load():
+	case n.disks.Speed.IsSlow():
 		reports = maps.Clone(reports)
-		maps.DeleteFunc(reports, func(_ string, r report) bool { return !r.isFarFasterThan(n.speed.writeTime()) })
+		maps.DeleteFunc(reports, func(_ string, r report) bool {
+			return !r.aboutDisk().IsFarFasterThan(n.disks.Speed.WriteTime())
+		})
 	default:
 		return
 	}
@@ -124,7 +126,7 @@ func (n *Node) HandOver(ctx context.Context) {
 func (n *Node) canLead(node string, reports map[string]report) bool {
 	r, heard := reports[node]
 	return heard && r.lacks == LacksNothing && !r.noVote && !r.declinesToLead && !r.stalled &&
-		!n.space.isFull(node) && n.host.Reachable(node)
+		!n.disks.Space.IsFull(node) && n.host.Reachable(node)
 }
 
 // transferIfCaughtUp hands leadership to a node if that node has applied the log up to index. It reports whether it has

@@ -26,7 +26,7 @@ func (n membershipNode) StartedFromSnapshot() bool           { return n.fromSnap
 func (n membershipNode) PeerKey(node string) (PeerKey, bool) { return n.peers.Of(node) }
 func (n membershipNode) HasAnyVote() bool                    { return n.anyGroup((*Group).HasVote) }
 func (n membershipNode) ReachedBy(node string) bool          { return n.host.ReachedBy(node) }
-func (n membershipNode) DiskFull() bool                      { return n.space.isFull(n.o.Node) }
+func (n membershipNode) DiskFull() bool                      { return n.disks.Space.OwnIsFull() }
 func (n membershipNode) Wiped() bool                         { return n.wiped.Load() }
 
 func (n membershipNode) MailGroup(id uint16) membership.MailGroup { return placedGroup{n.mail[id-1]} }
@@ -77,13 +77,13 @@ func (n membershipNode) LastReport(node string) (layout.Seen, time.Time) {
 	encoded, heard := n.host.Report(node)
 	r, reported := parseReport(encoded)
 	if node == n.o.Node {
-		r.disk = n.space.ownDisk()
+		r.disk = n.disks.Space.Usage()
 	}
 	return layout.Seen{
 		Answers:   node == n.o.Node || n.host.Reachable(node) && time.Since(heard) < silentAfter,
 		Outdated:  reported && r.level < n.control.Level(),
 		Key:       key.Hash,
-		Full:      n.space.isFull(node),
+		Full:      n.disks.Space.IsFull(node),
 		Seeding:   r.lacks == LacksState,
 		DiskBytes: r.disk.Total,
 		FreeBytes: r.disk.Free,

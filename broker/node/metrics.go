@@ -62,9 +62,9 @@ func (n *Node) registerMetrics() {
 	m.registerGauge(nil, "journal_bytes", "Total size of the journal segments.",
 		func() float64 { return float64(n.journal.Stats().Bytes) })
 	m.registerGauge(nil, "disk_free_bytes", "Free space on the disk of the data directory.",
-		func() float64 { return float64(n.space.ownDisk().Free) })
+		func() float64 { return float64(n.disks.Space.Usage().Free) })
 	m.registerGauge(nil, "disk_size_bytes", "Size of the disk of the data directory.",
-		func() float64 { return float64(n.space.ownDisk().Total) })
+		func() float64 { return float64(n.disks.Space.Usage().Total) })
 	m.registerGauge(nil, "disk_room_bytes", "Disk space available for new messages before the cluster refuses sends.",
 		func() float64 { return float64(n.Disk().Room) })
 	m.registerGauge(nil, "disk_reserve_bytes",
@@ -73,7 +73,7 @@ func (n *Node) registerMetrics() {
 	m.registerFlag("disk_stalled", "1 while a write to the journal has been pending for 5 seconds, otherwise 0.",
 		n.Stalled)
 	m.registerFlag("disk_slow", "1 while this node's disk is far slower than those of the other nodes, otherwise 0.",
-		n.speed.slow.Load)
+		n.disks.Speed.IsSlow)
 	m.registerGauge(nil, "peers_differing",
 		"Number of other nodes that differ from this node in a setting that must be identical.",
 		func() float64 { return float64(n.alike.count.Load()) })

@@ -52,6 +52,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/backups"
 	"github.com/sealmq/sealmq/broker/internal/bodies"
 	"github.com/sealmq/sealmq/broker/internal/datadir"
+	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/internal/snapshot"
@@ -77,14 +78,10 @@ type Node struct {
 	// journalLimit is how large the journal may be before its oldest segments are given up.
 	journalLimit int64
 	storeSizes   *background.Reading[[]storage.Metrics]
-	space        diskSpace
-	speed        diskSpeed
-	stalls       stalls
 	keyedQuota   atomic.Pointer[keyedTally] // nil while every sender has room
 	idle         atomic.Bool                // hardly anything has been written for a while
 	checksums    checksums
 	alike        settingsComparison
-	trend        atomic.Pointer[trend] // of the disk; nil until there is one
 
 	snapshots  *snapshot.Service
 	membership *membership.Service
@@ -92,6 +89,7 @@ type Node struct {
 	bodies     *bodies.Service
 	keys       *Keys
 	erasures   *Erasures
+	disks      *disks.Monitor
 
 	quorumReads QuorumReads
 

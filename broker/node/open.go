@@ -51,8 +51,7 @@ func Open(o Options) (*Node, error) {
 	for id := range uint16(o.Groups) {
 		n.mail = append(n.mail, &MailGroup{node: n, id: id + 1, receipts: make(chan struct{}, 1)})
 	}
-	n.space.node = n
-	n.stalls.steppedAside = make(chan struct{}, 1)
+	n.disks = newDiskMonitor(n)
 	n.storeSizes = background.NewReading(storeSizesTimeout, func() []storage.Metrics { return n.stores.Metrics() })
 	n.snapshots = newSnapshots(n)
 	n.checksums.init(n)
@@ -61,7 +60,7 @@ func Open(o Options) (*Node, error) {
 	n.bodies = newBodies(n)
 	n.keys, n.erasures = newErasures(n)
 	n.rpc.Local = n.peerHandlers()
-	if err := errors.Join(n.space.releaseReserveIfNeeded(), n.erasures.LoadProgress()); err != nil {
+	if err := errors.Join(n.disks.Space.ReleaseReserveIfNeeded(), n.erasures.LoadProgress()); err != nil {
 		n.dir.Close()
 		return nil, datadir.UnusableError(n.dir.Path, err, false)
 	}
@@ -107,7 +106,7 @@ func (n *Node) openJournalAndStores() (err error) {
 	}
 	n.journalLimit = n.o.JournalBytes
 	if n.journalLimit == 0 {
-		share := n.space.own.Total / 100 * int64(n.o.JournalPercent)
+		share := n.disks.Space.Usage().Total / 100 * int64(n.o.JournalPercent)
 		n.journalLimit = max(share, bodies.LeastSegments*n.o.JournalSegmentBytes)
 	}
 	return nil
@@ -189,10 +188,9 @@ func (n *Node) startTasks() {
 		n.tasks.Go(g.proposeTicks)
 	}
 	n.tasks.Go(
-		n.snapshots.Run, n.membership.Run, n.backups.Run,
+		n.snapshots.Run, n.membership.Run, n.backups.Run, n.bodies.Run, n.erasures.Run, n.disks.Run,
 		n.watchNodes, n.rebalanceLeaders, n.control.keepGrantsFresh, n.control.recordAuditEvents, n.checksums.run,
-		n.flushPeriodically, n.drainL0, n.bodies.Run, n.trackDiskTrend, n.watchIdle, n.watchStalls, n.watchDiskSpeed,
-		n.erasures.Run,
+		n.flushPeriodically, n.drainL0, n.watchIdle,
 	)
 }
 

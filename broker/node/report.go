@@ -40,7 +40,12 @@ type report struct {
 	// declinesToLead is set if the node admits no clients. A stalled or slow disk implies it.
 	declinesToLead bool
 	slowDisk       bool
-	writeTime      time.Duration // see diskSpeed; 0 if unknown
+	writeTime      time.Duration // see [disks.Speed.WriteTime]; 0 if unknown
+}
+
+// aboutDisk returns what the report says about the node's disk.
+func (r *report) aboutDisk() disks.Report {
+	return disks.Report{Usage: r.disk, WriteTime: r.writeTime, Stalled: r.stalled}
 }
 
 // append appends the report in the encoding that [parseReport] reads.
@@ -93,9 +98,9 @@ func parseReport(b []byte) (report, bool) {
 // encodeOwnReport returns the encoded report that this node sends to the others every second.
 func (n *Node) encodeOwnReport() []byte {
 	r := report{
-		n.clock.wall().UnixMilli(), n.space.ownDisk(), n.Lacks(), machine.Level, n.lacksVote(), n.Stalled(),
+		n.clock.wall().UnixMilli(), n.disks.Space.Usage(), n.Lacks(), machine.Level, n.lacksVote(), n.Stalled(),
 		n.ownSettingDigests(),
-		n.noClients.Load(), n.speed.slow.Load(), n.speed.writeTime(),
+		n.noClients.Load(), n.disks.Speed.IsSlow(), n.disks.Speed.WriteTime(),
 	}
 	return r.append(nil)
 }
@@ -158,7 +163,7 @@ func (n *Node) MemberStatuses() []MemberStatus {
 	reports := n.recentReports()
 	reports[n.o.Node] = report{
 		lacks: n.Lacks(), level: machine.Level, noVote: n.lacksVote(), stalled: n.Stalled(),
-		slowDisk: n.speed.slow.Load(),
+		slowDisk: n.disks.Speed.IsSlow(),
 	}
 	all := make([]MemberStatus, 0, len(n.Members()))
 	for _, m := range n.Members() {
@@ -167,7 +172,7 @@ func (n *Node) MemberStatuses() []MemberStatus {
 			heard = n.NowMillis() - time.Since(at).Milliseconds()
 		}
 		all = append(all, MemberStatus{
-			Member: m, Reachable: m.Node == n.o.Node || n.host.Reachable(m.Node), Full: n.space.isFull(m.Node),
+			Member: m, Reachable: m.Node == n.o.Node || n.host.Reachable(m.Node), Full: n.disks.Space.IsFull(m.Node),
 			Lacks: reports[m.Node].lacks, Level: reports[m.Node].level, NoVote: reports[m.Node].noVote,
 			Stalled: reports[m.Node].stalled, SlowDisk: reports[m.Node].slowDisk,
 			HeardMillis: heard, Zone: n.zoneOf(m.Node),
@@ -190,7 +195,7 @@ func (n *Node) watchNodes(ctx context.Context) {
 			every = fastPoll
 		}
 		if eachSecond.Due() {
-			n.space.checkDisks(ctx, reports)
+			n.disks.Space.Check(ctx)
 			n.compareSettings(reports)
 			n.enforceKeyedIDQuota()
 			n.checksums.proposeIfDue()

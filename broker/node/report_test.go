@@ -90,3 +90,12 @@ func TestWhoDiffers(t *testing.T) {
 		}
 	}
 }
+
+// A node of 0.4.0 knows only the flag for a node without clients. Without it, that node would give groups back.
+func TestEarlierVersionsGiveASickNodeNoGroups(t *testing.T) {
+	for _, sick := range []report{{slowDisk: true}, {stalled: true}} {
+		if r, _ := parseReport(sick.append(nil)); !r.declinesToLead {
+			t.Errorf("%+v arrives as %+v", sick, r)
+		}
+	}
+}

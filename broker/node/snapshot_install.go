@@ -89,12 +89,12 @@ func (n *Node) installSnapshot(ctx context.Context) (err error) {
 // salvageBodies saves the relocated bodies that are not damaged, because the other nodes may be lost before they have
 // given them again.
 func (n *Node) salvageBodies(ctx context.Context) error {
-	if err := n.space.measureOwnDisk(); err != nil {
+	if err := n.disks.Space.Measure(); err != nil {
 		return err
 	}
 	stores := n.dir.StoreOptions(n.fatal)
 	stores.Dir = n.dir.Staging().Path()
-	room := n.space.ownDisk()
+	room := n.disks.Space.Usage()
 	copied, err := 0, error(nil)
 	if n.dir.Staging().HasState() { // otherwise an earlier version has begun to put the snapshot in place
 		copied, err = storage.Salvage(ctx, stores, n.dir.Path, n.o.Groups+1, room.Free-room.MinFreeBytes())

@@ -20,8 +20,8 @@ func newSnapshots(n *Node) *snapshot.Service {
 type snapshotNode struct{ *Node }
 
 func (n snapshotNode) Log(group uint16) raftlog.Log { return n.journal.Group(group) }
-func (n snapshotNode) MeasureDisk() error           { return n.space.measureOwnDisk() }
-func (n snapshotNode) FreeBytes() int64             { return n.space.ownDisk().Free }
+func (n snapshotNode) MeasureDisk() error           { return n.disks.Space.Measure() }
+func (n snapshotNode) FreeBytes() int64             { return n.disks.Space.Usage().Free }
 
 func (n snapshotNode) TakeSnapshot(ctx context.Context) (*storage.NodeSnapshot, error) {
 	if n.joined.Load() == nil {

@@ -1,4 +1,3 @@
-// Package disks judges the disks of a cluster.
 package disks
 
 // A disk is nearly full when less than 1/lowShare of it is free, and less than maxLowBytes bytes.

@@ -1,4 +1,4 @@
-package node
+package disks
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/internal/disks"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
@@ -33,41 +32,61 @@ const (
 	reserveFile = "reserve"
 )
 
-// diskSpace watches the disks of all nodes.
-type diskSpace struct {
-	node *Node
+// Space watches the disks of all nodes.
+type Space struct {
+	node Node
+	o    Options
 
 	refusing atomic.Pointer[map[string]bool] // full, for readers that take no lock; nil if that is empty
 
 	mu            sync.Mutex
-	own           disks.Usage
+	own           Usage
 	reservedBytes int64           // bytes that the reserve takes
 	full          map[string]bool // all nodes whose disks are nearly full
 	released      bool            // the reserve was set free
 	handedOverAt  time.Time       // when leaderships were last given away because of that
 }
 
-// isFull reports whether a node's disk was nearly full at the last check.
-func (s *diskSpace) isFull(node string) bool {
+// IsFull reports whether a node's disk was nearly full at the last check.
+func (s *Space) IsFull(node string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.full[node]
 }
 
-// ownDisk returns the last measurement of this node's disk.
-func (s *diskSpace) ownDisk() disks.Usage {
+// Usage returns the last measurement of this node's disk.
+func (s *Space) Usage() Usage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.own
 }
 
-// measureOwnDisk finds out how full this node's disk is.
-func (s *diskSpace) measureOwnDisk() error {
-	ask := storage.DiskBytes
-	if s.node.o.Testing.DiskBytes != nil {
-		ask = s.node.o.Testing.DiskBytes
+// OwnIsFull reports whether this node's disk was nearly full at the last check.
+func (s *Space) OwnIsFull() bool { return s.IsFull(s.o.Self) }
+
+// FullNodes returns the nodes whose disks are nearly full, or nil if there are none. It takes no lock. The caller must
+// not modify the map.
+func (s *Space) FullNodes() map[string]bool {
+	if full := s.refusing.Load(); full != nil {
+		return *full
 	}
-	total, free, err := ask(s.node.dir.Path)
+	return nil
+}
+
+// ReservedBytes returns the size that the reserve had at the last measurement.
+func (s *Space) ReservedBytes() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.reservedBytes
+}
+
+// Measure finds out how full this node's disk is.
+func (s *Space) Measure() error {
+	ask := storage.DiskBytes
+	if s.o.DiskBytes != nil {
+		ask = s.o.DiskBytes
+	}
+	total, free, err := ask(s.o.Dir)
 	if err != nil {
 		return fmt.Errorf("reading the free disk space: %w", err)
 	}
@@ -77,50 +96,50 @@ func (s *diskSpace) measureOwnDisk() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.own, s.reservedBytes = disks.Usage{Total: total, Free: free + held}, held
+	s.own, s.reservedBytes = Usage{Total: total, Free: free + held}, held
 	return nil
 }
 
 // reserveBytes returns how large the reserve should be.
-func (s *diskSpace) reserveBytes(own disks.Usage) int64 {
-	return min(own.Total/reserveShare, reserveSegments*s.node.o.JournalSegmentBytes)
+func (s *Space) reserveBytes(own Usage) int64 {
+	return min(own.Total/reserveShare, reserveSegments*s.o.SegmentBytes)
 }
 
-func (s *diskSpace) reservePath() string { return filepath.Join(s.node.dir.Path, reserveFile) }
+func (s *Space) reservePath() string { return filepath.Join(s.o.Dir, reserveFile) }
 
-// checkDisks measures this node's disk, updates the set of nodes whose disks are nearly full, and maintains the
+// Check measures this node's disk, updates the set of nodes whose disks are nearly full, and maintains the
 // reserve. It is called every second.
-func (s *diskSpace) checkDisks(ctx context.Context, reports map[string]report) {
-	if err := s.measureOwnDisk(); err != nil {
-		s.node.repeated.Error("cannot monitor the free disk space", "err", err)
+func (s *Space) Check(ctx context.Context) {
+	if err := s.Measure(); err != nil {
+		s.o.Repeated.Error("cannot monitor the free disk space", "err", err)
 		return
 	}
-	s.updateFullNodes(reports)
+	s.updateFullNodes(s.node.Reports())
 	s.maintainReserve(ctx)
 }
 
 // updateFullNodes finds out which disks are nearly full, and logs when that changes.
-func (s *diskSpace) updateFullNodes(reports map[string]report) {
+func (s *Space) updateFullNodes(reports map[string]Report) {
 	s.mu.Lock()
 	before, own := s.full, s.own
 	s.mu.Unlock()
 	full := map[string]bool{}
 	for _, m := range s.node.Members() {
 		d, known := own, true
-		if m.Node != s.node.o.Node {
-			var r report
+		if m.Node != s.o.Self {
+			var r Report
 			r, known = reports[m.Node]
-			d = r.disk
+			d = r.Usage
 		}
 		switch {
 		case known && d.IsNearlyFull(before[m.Node]):
 			full[m.Node] = true
 			if !before[m.Node] {
-				s.node.log.Warn("disk is nearly full; sends are refused until space is freed",
+				s.o.Log.Warn("disk is nearly full; sends are refused until space is freed",
 					"node", m.Node, "free_bytes", d.Free, "needed_bytes", d.MinFreeBytes())
 			}
 		case before[m.Node] && known:
-			s.node.log.Info("disk has enough free space again", "node", m.Node, "free_bytes", d.Free)
+			s.o.Log.Info("disk has enough free space again", "node", m.Node, "free_bytes", d.Free)
 		}
 	}
 	if len(full) > 0 {
@@ -135,17 +154,17 @@ func (s *diskSpace) updateFullNodes(reports map[string]report) {
 
 // maintainReserve creates the reserve file when there is room for it, and deletes it when the disk is full. After
 // deleting it, the node hands its leaderships over, unless several disks are nearly full.
-func (s *diskSpace) maintainReserve(ctx context.Context) {
+func (s *Space) maintainReserve(ctx context.Context) {
 	s.mu.Lock()
 	own, held := s.own, s.reservedBytes
 	s.mu.Unlock()
 	switch {
 	case s.needsReserve():
 		s.releaseReserve()
-		s.node.log.Warn("disk is full; released the reserved space", "free_bytes", own.Free)
+		s.o.Log.Warn("disk is full; released the reserved space", "free_bytes", own.Free)
 	case held == 0 && !own.IsNearlyFull(true):
 		if err := makeReserve(s.reservePath(), s.reserveBytes(own)); err != nil {
-			s.node.repeated.Error("cannot reserve disk space", "err", err)
+			s.o.Repeated.Error("cannot reserve disk space", "err", err)
 			return
 		}
 		s.mu.Lock()
@@ -164,16 +183,16 @@ func (s *diskSpace) maintainReserve(ctx context.Context) {
 }
 
 // needsReserve reports whether there is a reserve, and hardly any other free space.
-func (s *diskSpace) needsReserve() bool {
+func (s *Space) needsReserve() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.reservedBytes > 0 && s.own.Free-s.reservedBytes < s.reservedBytes/2
 }
 
 // releaseReserve deletes the reserve, which sets its space free.
-func (s *diskSpace) releaseReserve() {
+func (s *Space) releaseReserve() {
 	if err := files.Remove(s.reservePath()); err != nil && !os.IsNotExist(err) {
-		s.node.repeated.Error("cannot release the reserved disk space", "err", err)
+		s.o.Repeated.Error("cannot release the reserved disk space", "err", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -192,39 +211,14 @@ func makeReserve(path string, sizeBytes int64) error {
 	return f.Close()
 }
 
-// releaseReserveIfNeeded measures the disk, and deletes the reserve file if hardly any other space is free. It must be
+// ReleaseReserveIfNeeded measures the disk, and deletes the reserve file if hardly any other space is free. It must be
 // called before the stores are opened, because opening them writes to the disk.
-func (s *diskSpace) releaseReserveIfNeeded() error {
-	if err := s.measureOwnDisk(); err != nil {
+func (s *Space) ReleaseReserveIfNeeded() error {
+	if err := s.Measure(); err != nil {
 		return err
 	}
 	if s.needsReserve() {
 		s.releaseReserve()
 	}
 	return nil
-}
-
-// FullVoter returns the name of a voter of a group whose disk is nearly full, or "" if there is none. While there is
-// such a voter, the group may not store messages.
-func (n *Node) FullVoter(group uint16) string {
-	full := n.space.refusing.Load()
-	if full == nil {
-		return ""
-	}
-	for _, node := range n.Placement(group).Voters {
-		if (*full)[node] {
-			return node
-		}
-	}
-	return ""
-}
-
-// FullMember returns the name of a node whose disk makes any mail group refuse messages, or "" if there is none.
-func (n *Node) FullMember() string {
-	for _, g := range n.mail {
-		if node := n.FullVoter(g.id); node != "" {
-			return node
-		}
-	}
-	return ""
 }

@@ -1,4 +1,4 @@
-package node
+package disks
 
 import (
 	"fmt"
@@ -25,26 +25,17 @@ func TestOnlyADiskThatStaysFarSlowerIsSlow(t *testing.T) {
 		"alone":                 {own: []uint32{400}},
 		"short of processors":   {own: []uint32{400}, others: []time.Duration{2, 2}, wait: 150},
 	} {
-		reports := map[string]report{}
+		reports := map[string]Report{}
 		for i, millis := range test.others {
-			reports[fmt.Sprint(i)] = report{writeTime: millis * time.Millisecond}
+			reports[fmt.Sprint(i)] = Report{WriteTime: millis * time.Millisecond}
 		}
-		var s diskSpeed
+		var s Speed
 		for second := range 120 {
 			s.writeMillis.Store(test.own[second%len(test.own)])
 			s.updateScore(reports, func() time.Duration { return test.wait * time.Millisecond })
 			if slow := s.slow.Load(); slow != test.slow && (slow || second > 45) {
 				t.Fatalf("%s: after %d seconds, slow is %v", name, second, slow)
 			}
-		}
-	}
-}
-
-// A node of 0.4.0 knows only the flag for a node without clients. Without it, that node would give groups back.
-func TestEarlierVersionsGiveASickNodeNoGroups(t *testing.T) {
-	for _, sick := range []report{{slowDisk: true}, {stalled: true}} {
-		if r, _ := parseReport(sick.append(nil)); !r.declinesToLead {
-			t.Errorf("%+v arrives as %+v", sick, r)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package disks
 
 import (
 	"context"
@@ -24,43 +24,48 @@ const (
 	waitsPerWrite = 4
 )
 
-// diskSpeed judges the speed of this node's disk.
-type diskSpeed struct {
+// Speed judges the speed of this node's disk.
+type Speed struct {
+	node Node
+	o    Options
+
 	writeMillis atomic.Uint32 // the mean time of the latest writes, rounded up; 0 before the first write
 	slow        atomic.Bool
 
-	// Only watchDiskSpeed uses these fields.
+	// Only run uses these fields.
 	counted journal.Writes
 	score   int
 }
 
-// watchDiskSpeed compares this node's disk with the others, as long as the node runs.
-func (n *Node) watchDiskSpeed(ctx context.Context) {
-	s := &n.speed
+// run compares this node's disk with the others, as long as the node runs.
+func (s *Speed) run(ctx context.Context) {
 	for background.NextBeat(ctx, reportInterval) == nil {
-		wrote := s.measureWrites(n.journal.Stats().Writes)
+		wrote := s.measureWrites(s.node.JournalWrites())
 		wasSlow := s.slow.Load()
-		inDoubt := s.updateScore(n.recentReports(), measureProcessorWait)
+		inDoubt := s.updateScore(s.node.Reports(), measureProcessorWait)
 		if inDoubt && !wrote {
-			n.journal.Probe()
+			s.node.ProbeJournal()
 		}
 		switch slow := s.slow.Load(); {
 		case slow && !wasSlow:
-			n.log.Warn("disk is far slower than those of the other nodes; this node hands over its groups",
-				"write_time", s.writeTime())
+			s.o.Log.Warn("disk is far slower than those of the other nodes; this node hands over its groups",
+				"write_time", s.WriteTime())
 		case wasSlow && !slow:
-			n.log.Info("disk is no longer far slower than those of the other nodes")
+			s.o.Log.Info("disk is no longer far slower than those of the other nodes")
 		}
 	}
 }
 
-// writeTime returns the mean duration of the latest journal writes, or 0 before the first.
-func (s *diskSpeed) writeTime() time.Duration {
+// IsSlow reports whether this node's disk has been far slower than those of the other nodes for a while.
+func (s *Speed) IsSlow() bool { return s.slow.Load() }
+
+// WriteTime returns the mean duration of the latest journal writes, or 0 before the first.
+func (s *Speed) WriteTime() time.Duration {
 	return time.Duration(s.writeMillis.Load()) * time.Millisecond
 }
 
 // measureWrites notes the mean time of the writes since the last call, and reports whether there were any.
-func (s *diskSpeed) measureWrites(now journal.Writes) bool {
+func (s *Speed) measureWrites(now journal.Writes) bool {
 	count := now.Count - s.counted.Count
 	if count == 0 {
 		return false
@@ -74,16 +79,16 @@ func (s *diskSpeed) measureWrites(now journal.Writes) bool {
 // updateScore compares this node's disk with the others for one second. The score rises if the disk is far slower than
 // most of those whose speed is known, and falls otherwise; at its limits, the disk becomes slow or recovers. inDoubt is
 // true while any disk stands out. An idle node must then keep writing, so that no old figure decides.
-func (s *diskSpeed) updateScore(reports map[string]report, processorWait func() time.Duration) (inDoubt bool) {
-	own, known, faster := s.writeTime(), 0, 0
+func (s *Speed) updateScore(reports map[string]Report, processorWait func() time.Duration) (inDoubt bool) {
+	own, known, faster := s.WriteTime(), 0, 0
 	for _, r := range reports {
-		if r.writeTime > 0 {
+		if r.WriteTime > 0 {
 			known++
 		}
-		if r.isFarFasterThan(own) {
+		if r.IsFarFasterThan(own) {
 			faster++
 		}
-		inDoubt = inDoubt || isFarSlower(r.writeTime, own)
+		inDoubt = inDoubt || isFarSlower(r.WriteTime, own)
 	}
 	if 2*faster > known && (s.slow.Load() || own > waitsPerWrite*processorWait()) {
 		s.score = min(s.score+1, slowScore)
@@ -99,9 +104,9 @@ func (s *diskSpeed) updateScore(reports map[string]report, processorWait func() 
 // isFarSlower reports whether a write takes at least slowFactor times as long as another, and at least minSlowWrite.
 func isFarSlower(write, than time.Duration) bool { return write >= max(minSlowWrite, slowFactor*than) }
 
-// isFarFasterThan reports whether a node is known to need far less time for a write.
-func (r *report) isFarFasterThan(write time.Duration) bool {
-	return r.writeTime > 0 && !r.stalled && isFarSlower(write, r.writeTime)
+// IsFarFasterThan reports whether a node is known to need far less time for a write.
+func (r Report) IsFarFasterThan(write time.Duration) bool {
+	return r.WriteTime > 0 && !r.Stalled && isFarSlower(write, r.WriteTime)
 }
 
 // measureProcessorWait returns how long a goroutine waits after a blocking call, first for the system and then for its
