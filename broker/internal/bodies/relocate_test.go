@@ -2,6 +2,7 @@ package bodies
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -24,5 +25,37 @@ func TestWhichSegmentsAreOld(t *testing.T) {
 		if old := s.oldSegments(closed); len(old) != test.old {
 			t.Errorf("of ages %v: %d are old, want %d", test.ages, len(old), test.old)
 		}
+	}
+}
+
+func TestOnlySparseSegmentsAreRelocated(t *testing.T) {
+	for name, test := range map[string]struct {
+		keepEvery int
+		outdated  bool
+		relocates bool
+	}{
+		"a backlog stays in the journal":          {keepEvery: 1},
+		"a few live messages are relocated":       {keepEvery: 8, relocates: true},
+		"a backlog with an old data key is moved": {keepEvery: 1, outdated: true, relocates: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := startFakeNode(t)
+				n.send(96, test.keepEvery)
+				before := n.journal.Closed()
+				if test.outdated {
+					n.outdated = before[0].Number
+				}
+				n.must(n.service.ReclaimSpace(t.Context()))
+				synctest.Wait() // The journal releases dropped segments in the background.
+				dropped := n.journal.Closed()[0].Number != before[0].Number
+				if relocated := n.group.relocatedBytes > 0; dropped != test.relocates || relocated != test.relocates {
+					t.Errorf("the oldest segment is dropped: %v; bodies are relocated: %v", dropped, relocated)
+				}
+				if found := n.checkDisk(); found.Missing > 0 || found.Messages != int64(96/test.keepEvery) {
+					t.Errorf("%d of %d bodies are missing", found.Missing, found.Messages)
+				}
+			})
+		})
 	}
 }

@@ -66,3 +66,68 @@ func TestDataOfAnother(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyOneProcessOpensADirectory(t *testing.T) {
+	d := createDir(t)
+	if _, err := Open(&d.config); !errors.Is(err, nodeerr.ErrInUse) || !InUse(d.Path) {
+		t.Errorf("opening a directory that is in use: %v", err)
+	}
+}
+
+func TestNoNodeStartsFromAnUnfinishedRestore(t *testing.T) {
+	o := newConfig(t)
+	interrupted, err := OpenForRestore(&o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	interrupted.Close()
+	if _, err := Open(&o); !errors.As(err, new(*nodeerr.DataError)) || !Restoring(o.DataDir) || Formatted(o.DataDir) {
+		t.Fatalf("opening an unfinished restore: %v", err)
+	}
+	resumed, err := OpenForRestore(&o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = resumed.FinishRestore()
+	resumed.Close()
+	if err != nil || resumed.node.bodies != interrupted.node.bodies {
+		t.Fatalf("the second attempt does not continue the first: %v", err)
+	}
+	if _, err := read(&o); err != nil {
+		t.Errorf("reading a finished restore: %v", err)
+	}
+}
+
+// A snapshot may come from a node that has not erased everything yet.
+func TestASnapshotRepeatsTheErasures(t *testing.T) {
+	d := createDir(t)
+	if err := d.WriteErased(5); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		change func() error
+		want   uint64
+	}{
+		{func() error { return nil }, 5},
+		{func() error { return d.Staging().Request(false) }, 0},
+		{d.Staging().Remove, 0},
+	} {
+		err := step.change()
+		if got, failed := d.ReadErased(); errors.Join(err, failed) != nil || got != step.want {
+			t.Fatalf("erased through %d, want %d: %v, %v", got, step.want, err, failed)
+		}
+	}
+}
+
+func TestDestroyedKeysDoNotComeBack(t *testing.T) {
+	d := createDir(t)
+	if err := d.DestroyKeys(); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.Rings.RotateAll(d.WriteRings); err == nil {
+		t.Error("a late rotation writes the keys again")
+	}
+	if _, err := ReadRings(&d.config); err == nil {
+		t.Error("the keys can still be read")
+	}
+}
