@@ -329,6 +329,7 @@ func (s *Server) Trim(most int) int { return s.clients.trim(most) }
 func (s *Server) Close(ctx context.Context, late func()) {
 	s.clients.drain(ctx, late)
 	s.closing.Do(func() {
+		s.tasks.Cancel() // The loops must not go on while an answer to another node waits for a slow disk.
 		s.answering.stop()
 		s.tasks.Stop()
 		for _, stop := range s.unfollow {

@@ -33,6 +33,9 @@ func (g *Group) Go(tasks ...Task) {
 	}
 }
 
+// Cancel cancels all tasks without waiting for them. The caller must still call Stop.
+func (g *Group) Cancel() { g.cancel() }
+
 // Stop cancels all tasks and waits until they have returned.
 func (g *Group) Stop() {
 	g.cancel()
