@@ -152,5 +152,5 @@ func (o *Options) presentScopes() []names.Scope {
 	if o.source != nil && o.Organisations == nil {
 		return o.source.Current().Scopes
 	}
-	return scopesOf(o.Organisations)
+	return o.scopes
 }

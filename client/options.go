@@ -131,6 +131,7 @@ type Options struct {
 	nodesFrom    string                   // the context file that Nodes are from, if any
 	nodesLearned string                   // the path of nodesFile, if there is a place for it
 	identityPath string                   // the identity.key that Identity is from, if any
+	scopes       []names.Scope            // Organisations, converted
 	as           string
 	reporter     *reporter
 	certificate  *transport.Certificate
@@ -179,7 +180,8 @@ func (o Options) fillDefaults() (Options, error) {
 			return o, err
 		}
 	}
-	if err := cmp.Or(o.former.CheckFiles(o.Identity), names.CheckScopes(scopesOf(o.Organisations))); err != nil {
+	o.scopes = scopesOf(o.Organisations)
+	if err := cmp.Or(o.former.CheckFiles(o.Identity), names.CheckScopes(o.scopes)); err != nil {
 		return o, err
 	}
 	if o.certificate == nil && o.Certificate != nil {
