@@ -13,6 +13,8 @@ func TestMatches(t *testing.T) {
 		{">", "a", true}, {">", "a.b.c", true}, {">", "", false}, {"a.>", "a", false}, {"a.>", "a.b", true},
 		{"a.>", "a.b.c", true}, {"a.>", "b.c", false}, {"*.>", "a", false}, {"*.>", "a.b", true},
 		{"a*", "ab", false}, {"a*", "a*", true}, {"a", "A", false},
+		// The name of an identity can have empty tokens.
+		{"a.*", "a.", false}, {"a.>", "a.", false}, {"a.>", "a..b", true}, {"a.>", "a.b.", true}, {"a", "a.", false},
 		// The name is itself a pattern.
 		{"*", "*", true}, {"*", ">", false}, {"a.>", "a.*", true}, {"a.*", "a.>", false}, {"a.b", "a.*", false},
 	}

@@ -42,6 +42,13 @@ test('what a pattern matches', async () => {
   await assert.rejects(bob.receive('a.*'), { code: 'bad_request', hint: /work or subscribe/ })
 })
 
+// An identity's name can be any printable text, and a title must cover the same names as in Go.
+test('a wildcard matches no empty token, and * does not match >', () => {
+  for (const name of ['a.', 'a.>']) assert.equal(matches('a.*', name), false, name)
+  assert.equal(matches('a.>', 'a.'), false)
+  for (const name of ['a.>', 'a.*', 'a..b', 'a.b.']) assert.equal(matches('a.>', name), true, name)
+})
+
 test('one handler serves all groups in turn, and each mailbox in order', async (t) => {
   const names = await mailboxes('turn', 4)
   await Promise.all(names.flatMap((name) => range(50).map((i) => ann.send(name, `${i}`))))

@@ -103,11 +103,15 @@ export const isName = (s: string): boolean => s.length <= 255 && /^[a-z0-9][a-z0
 export const isPattern = (s: string): boolean =>
   s.length <= 255 && s.split('.').every((t, i, all) => isName(t) || t === '*' || (t === '>' && i === all.length - 1))
 
-/** Whether a pattern matches a mailbox name. */
+/** Whether a pattern matches the name of a mailbox or an identity. A wildcard never stands for an empty text. */
 export function matches(pattern: string, name: string): boolean {
   const [wanted, tokens] = [pattern.split('.'), name.split('.')]
   const fits = wanted.at(-1) === '>' ? tokens.length >= wanted.length : tokens.length === wanted.length
-  return fits && wanted.every((token, i) => token === '*' || token === '>' || token === tokens[i])
+  const matchesToken = (token: string, i: number): boolean => {
+    if (token === '>') return tokens.slice(i).join('.') !== ''
+    return token === '*' ? tokens[i] !== '' && tokens[i] !== '>' : token === tokens[i]
+  }
+  return fits && wanted.every(matchesToken)
 }
 
 export const text = (max = 512) => string(max, 'text', isText)
