@@ -15,13 +15,13 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/clidoc"
-	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/manage/restore"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -267,9 +267,9 @@ func sampleDocuments() []api.Document {
 			Extra:  []string{"b"}, Backups: []api.BackupVerifiedItem{{Number: 17, Time: at, Objects: 6, Bytes: 9000,
 				State: "missing"}}, All: true},
 		api.BackupOpen{Kind: "BackupOpen", Rights: api.Rights{Grants: []api.Grant{}, Blocks: []api.BlockItem{}},
-			Unfinished: []api.Unfinished{}}, api.Restored{Kind: "BackupDrill", Setup: cliops.SetupOf(changingSetup())},
+			Unfinished: []api.Unfinished{}}, api.Restored{Kind: "BackupDrill", Setup: restore.SetupOf(changingSetup())},
 		api.BackupOpen{Kind: "BackupOpen", Open: true, Rights: api.Rights{Grants: []api.Grant{},
-			Blocks: []api.BlockItem{}}, Unfinished: cliops.SetupOf(nil).NotCarried},
+			Blocks: []api.BlockItem{}}, Unfinished: restore.SetupOf(nil).NotCarried},
 		api.BackupPruned{Kind: "BackupPruned", Kept: 2, Backups: 3, Files: 12, Bytes: 9000, Refused: 1, Locked: 1,
 			Secrets: 1, Leftovers: 2000, Spared: 3000,
 			Restorable: []api.Restorable{{First: 3, Last: 16, Since: at, State: api.RestoresLater, DeletedBefore: at},
@@ -280,7 +280,7 @@ func sampleDocuments() []api.Document {
 			Mailboxes: []api.RestoredMailbox{{Name: "m", Owner: "hr", Ready: 6, Delayed: 2, Dead: 1}},
 			Rights:    api.Rights{Grants: []api.Grant{}, Blocks: []api.BlockItem{}},
 			Removed:   []api.Grant{{Kind: "", ID: "17", Subject: "billing", Actions: []string{"send"}, Resource: "m"}},
-			Setup:     cliops.SetupOf(nil), Erasures: []api.Erased{}, Destination: "/mnt/vault", Signer: "0c0d",
+			Setup:     restore.SetupOf(nil), Erasures: []api.Erased{}, Destination: "/mnt/vault", Signer: "0c0d",
 			Changes: api.Changes{
 				Differences: api.RestoreDifferences[:1], OlderGroups: []api.OlderGroup{{Group: 2, Time: at}},
 				Recorded: []string{"m"}, FormerNodes: []string{"n1=a:7420"}, ClusterSettings: []string{"copies=3"},

@@ -3,8 +3,10 @@
 package parse
 
 import (
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"math/big"
 	"os"
 	"regexp"
@@ -106,4 +108,17 @@ func SmallFile(path string) ([]byte, error) {
 		return nil, fail.Usage("the file is larger than 1 MiB: is it the right one?")
 	}
 	return b, err
+}
+
+// OpenRegular opens a file, but not a device, which may never end, or a FIFO, which may never open.
+func OpenRegular(path string) (*os.File, fs.FileInfo, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, nil, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, nil, errors.New("is not a regular file")
+	}
+	f, err := os.Open(path)
+	return f, info, err
 }

@@ -80,7 +80,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*local.Cluster, *node.Resto
 	return c, restored, cmp.Or(file.Close(), files.Remove(file.Name()), durable.SyncDir(o.Dir))
 }
 
-// CheckRestoredGroups returns an [local.OptionError] unless a backup can be restored into the number of groups that is
+// CheckRestoredGroups returns a [local.OptionError] unless a backup can be restored into the number of groups that is
 // asked for.
 func CheckRestoredGroups(from node.Restoration) error {
 	old, groups := from.BackupGroups(), from.MailGroups()

@@ -11,7 +11,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/ca"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/restore"
 	"github.com/sealmq/sealmq/manage/tree"
 	. "github.com/sealmq/sealmq/test/fixture"
 )
@@ -30,7 +30,7 @@ func testBackupHasTheSetupOfEveryNode(t *testing.T) {
 		copied = append(copied, Try(pki.LivesIn(pki.CertFile(caDir, kind))).In(t)...)
 	}
 	s.BackUp()
-	if m := local.CompareAuthorities(s.Newest().Backup.Summary.Setup, copied); m != (local.AuthorityMatch{}) {
+	if m := restore.CompareAuthorities(s.Newest().Backup.Summary.Setup, copied); m != (restore.AuthorityMatch{}) {
 		t.Errorf("the present authorities: %+v", m)
 	}
 
@@ -48,7 +48,7 @@ func testBackupHasTheSetupOfEveryNode(t *testing.T) {
 			t.Errorf("%+v", n)
 		}
 	}
-	if local.CompareAuthorities(setup, copied).Outdated == "" {
+	if restore.CompareAuthorities(setup, copied).Outdated == "" {
 		t.Error("a copy without the successors is good")
 	}
 }

@@ -6,16 +6,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/internal/backup"
-	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/api"
-	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
-	"github.com/sealmq/sealmq/manage/nodes"
-	"github.com/sealmq/sealmq/manage/provision"
+	"github.com/sealmq/sealmq/manage/restore"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -46,47 +40,18 @@ func NewAuthorityRestore(a *cli.App) *cobra.Command {
 		if _, err := os.Lstat(dir); err == nil {
 			return fail.Exists(dir+" already exists", "name a new directory")
 		}
-		kit, err := readKit(file, func() (string, error) { return kitPassphrase(a, passphraseFile, false) })
+		kit, err := restore.ReadKit(file, func() (string, error) { return kitPassphrase(a, passphraseFile, false) })
 		if err != nil {
 			return err
 		}
 		if members != nil {
 			kit.Members = members
 		}
-		if err := unpackKit(kit, filepath.Clean(dir)); err != nil {
+		if err := restore.UnpackKit(kit, filepath.Clean(dir)); err != nil {
 			return err
 		}
 		a.Out.Say("the kit was created at %s. Next, see: sealmq node adopt --help", api.Time(kit.Made))
 		return a.Out.Document(api.FilesOf(tree.CADir(dir), tree.ContextFile(dir)))
 	}
 	return c
-}
-
-// unpackKit creates the tree of a CA machine, all or nothing.
-func unpackKit(kit *backup.Kit, dir string) error {
-	members, err := nodes.ParseMembers(kit.Members)
-	if err != nil {
-		return err
-	}
-	files := ca.Files(kit.CA)
-	if _, err := files.Authorities(kit.Cluster); err != nil {
-		return fail.Usage("--kit: its CAs cannot be used: %v", err)
-	}
-	scratch, err := os.MkdirTemp(filepath.Dir(dir), ".restoring-*")
-	if err != nil {
-		return fail.Usage("--out %s: %s", dir, fail.FileReason(err))
-	}
-	defer os.RemoveAll(scratch)
-	treeDir := filepath.Join(scratch, filepath.Base(dir)) // The context takes its name from the directory.
-	if err := files.Unpack(tree.CADir(treeDir)); err != nil {
-		return err
-	}
-	if err := writeWebKey(tree.CADir(treeDir), kit.WebKey); err != nil {
-		return err
-	}
-	cluster := local.Open(treeDir, []broker.Options{{Cluster: kit.Cluster, Members: members}})
-	if err := provision.AddAdmin(cluster); err != nil {
-		return err
-	}
-	return durable.Rename(treeDir, dir)
 }

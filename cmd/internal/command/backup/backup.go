@@ -3,8 +3,6 @@ package backup
 
 import (
 	"context"
-	"errors"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -14,11 +12,11 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/manage/restore"
 )
 
 const backupHelp = `Backups are encrypted, incremental snapshots of the cluster for disaster recovery. Nodes
@@ -145,7 +143,7 @@ func newInit(a *cli.App) *cobra.Command {
 		if to == "" {
 			return fail.Usage("missing --to DESTINATION: a directory, or s3://BUCKET/PREFIX")
 		}
-		if to, err = destinationAddress(to); err == nil && len(recipients) > 0 {
+		if to, err = restore.ResolveAddress(to); err == nil && len(recipients) > 0 {
 			recipients, err = readRecipients(recipients)
 		}
 		return err
@@ -162,14 +160,6 @@ func newInit(a *cli.App) *cobra.Command {
 	c.Flags().StringArrayVar(&recipients, "recipient", nil,
 		"`RECIPIENT` that can decrypt the backups; pass at least two")
 	return c
-}
-
-// destinationAddress makes a directory absolute.
-func destinationAddress(text string) (string, error) {
-	if strings.Contains(text, ":/") {
-		return text, nil
-	}
-	return filepath.Abs(text)
 }
 
 const createHelp = `Creates a backup of everything stored so far, and waits for it to finish. A node that
@@ -273,46 +263,13 @@ func newOpen(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "open", Short: "Open a restored cluster to clients", Long: openHelp, Args: cobra.NoArgs,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, _ []string) error {
-			rights, err := cliops.ListRights(ctx, c)
-			if err != nil {
-				return fail.OperatorsOnly(err)
-			}
-			b, err := admin.New(c).Backups(ctx)
-			if err == nil && a.Yes {
-				b, err = openRestored(ctx, a, c, b)
-			}
+			d, err := restore.OpenCluster(ctx, a.Env(), c, a.Yes)
 			if err != nil {
 				return err
 			}
-			left, err := cliops.LeftToSetUp(ctx, c, b)
-			if err != nil {
-				return err
-			}
-			return a.Out.Document(api.BackupOpen{Kind: "BackupOpen", Open: !b.Closed, Rights: rights,
-				Unfinished: left, Backups: b.Signer != ""})
+			return a.Out.Document(d)
 		}),
 	}
-}
-
-func openRestored(ctx context.Context, a *cli.App, c *client.Client, b *client.Backups) (_ *client.Backups, err error) {
-	until, _ := ctx.Deadline()
-	for b.Closed && b.Copies <= b.Members/2 && time.Until(until) > 2*progressEvery {
-		a.Out.Step("%d of %d nodes have all the restored data", b.Copies, b.Members)
-		time.Sleep(progressEvery)
-		if b, err = admin.New(c).Backups(ctx); err != nil {
-			return nil, err
-		}
-	}
-	// A majority of the nodes does not have to include a majority of each group's replicas.
-	b, err = admin.New(c).OpenRestored(ctx)
-	for errors.Is(err, client.CodePreconditionFailed) && time.Until(until) > 2*progressEvery {
-		a.Out.Step("waiting for more copies of some groups")
-		time.Sleep(progressEvery)
-		b, err = admin.New(c).OpenRestored(ctx)
-	}
-	return b, fail.HintOn(client.CodePreconditionFailed, err,
-		"start the other nodes, which copy the data from the first node, and try again. To wait longer, add "+
-			"--timeout 1h")
 }
 
 const dismissHelp = `A restore cannot carry over the backup destination or settings such as operator.listen

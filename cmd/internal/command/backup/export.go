@@ -20,6 +20,7 @@ import (
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/manage/restore"
 	"github.com/sealmq/sealmq/manage/undo"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -55,7 +56,7 @@ type exporter struct {
 	options            undo.Options
 	keys               []string
 	number, before, to string
-	omit               omitFlags
+	omit               restore.Omission
 	omitted            []node.LedgerItem
 }
 
@@ -73,8 +74,8 @@ func newExport(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&e.before, "before", "", "use a backup from before this `TIME`, such as \"2027-01-31 18:00\"")
 	c.Flags().StringVar(&e.options.Scratch, "scratch", "",
 		"`DIR` for temporary files (default: the system's temporary directory)")
-	e.omit.addSelectors(c)
-	e.omit.addConfirmation(c)
+	addOmitFlag(c, &e.omit)
+	addConfirmOmitFlag(c, &e.omit)
 	read := readsBackups(a, c, true, e.run).RunE
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := e.check(args[0]); err != nil {
@@ -103,27 +104,27 @@ func (e *exporter) check(mailbox string) (err error) {
 	return e.CheckExportTo(e.to)
 }
 
-func (e *exporter) run(ctx context.Context, o *offsite) (err error) {
+func (e *exporter) run(ctx context.Context, o *restore.Source) (err error) {
 	u := &e.options
-	u.Store, u.Series, u.Expect, u.Number = o.store, o.series, o.expect, o.number
+	u.Store, u.Series, u.Expect, u.Number = o.Store, o.Series, o.Expect, o.Number
 	if u.Keys, err = readBackupKeys(e.App, e.keys); err != nil {
 		return err
 	}
-	if o.lowerBound && !e.Yes {
-		return fail.WithHint(fail.Usage("%s, which could hide an erasure", o.rollback()),
+	if o.IsLowerBound && !e.Yes {
+		return fail.WithHint(fail.Usage("%s, which could hide an erasure", o.DescribeRollback()),
 			"pass a recent head with --expect, or add --yes to export anyway")
 	}
-	if newer := newerSigner(o); newer != "" {
+	if newer := o.DescribeNewerSigner(); newer != "" {
 		e.Out.Line("warning: " + newer)
 	}
-	if o.asked { // an erasure counts from when it was made, not from when it has reached the destination
-		b, err := askBackups(ctx, e.App, false)
+	if o.Asked { // an erasure counts from when it was made, not from when it has reached the destination
+		b, err := o.AskBackups(ctx, false)
 		if err != nil {
 			return err
 		}
 		u.Expect.Ledger = max(u.Expect.Ledger, b.LedgerEntries)
 	}
-	if e.omit.isUsed() {
+	if e.omit.IsUsed() {
 		u.Omit = e.chooseOmissions
 	}
 	searched := 0
@@ -142,7 +143,7 @@ func (e *exporter) run(ctx context.Context, o *offsite) (err error) {
 		return err
 	}); err != nil {
 		if err = e.explain(err); errors.Is(err, backup.ErrDamaged) || errors.Is(err, backup.ErrMissing) {
-			return o.report(ctx, e.App, nil, err)
+			return o.Report(ctx, nil, err)
 		}
 		return err
 	}
@@ -152,7 +153,7 @@ func (e *exporter) run(ctx context.Context, o *offsite) (err error) {
 		CreatedAt: api.Time(r.Created), Keys: r.Keys, Messages: r.Messages, Delayed: r.Delayed, Dead: r.Dead,
 		Retained: r.Retained,
 		Expired:  r.Expired, LeftOut: r.LeftOut, Earlier: r.Earlier, Unsearched: r.Unsearched, UndoDays: undoDays,
-		Omitted: describeEntries(e.omitted),
+		Omitted: restore.DescribeEntries(e.omitted),
 	}
 	if e.to != "-" {
 		return e.Out.Document(d)
@@ -162,10 +163,10 @@ func (e *exporter) run(ctx context.Context, o *offsite) (err error) {
 }
 
 func (e *exporter) chooseOmissions(all []node.LedgerItem) (_ []node.LedgerItem, err error) {
-	if e.omitted, err = e.omit.chooseEntries(e.App, all); err != nil {
+	if e.omitted, err = e.omit.ChooseEntries(newEnv(e.App), all); err != nil {
 		return nil, err
 	}
-	return e.omitted, e.omit.confirmEntries(e.App, e.omitted)
+	return e.omitted, e.omit.ConfirmEntries(newEnv(e.App), e.omitted)
 }
 
 // explain gives an error its exit code and advice. It does not wrap it, or the advice for a restore would replace that.

@@ -3,8 +3,6 @@ package backup
 import (
 	"context"
 	"errors"
-	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -12,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/restore"
 )
 
 const ledgerHelp = `Lists the erasures and the losses of access in the ledger at the destination, oldest
@@ -30,20 +29,20 @@ func newLedger(a *cli.App) *cobra.Command {
 		Long: ledgerHelp, Args: cobra.MaximumNArgs(1),
 	}
 	files := c.Flags().StringArray("key", nil, "`FILE` with an operator's backup key, or - for stdin")
-	return readsBackups(a, c, true, func(ctx context.Context, o *offsite) error {
+	return readsBackups(a, c, true, func(ctx context.Context, o *restore.Source) error {
 		keys, err := readBackupKeys(a, *files)
 		if err != nil {
 			return err
 		}
-		l, err := o.series.Backup(ctx, o.number, o.expect)
+		l, err := o.Series.Backup(ctx, o.Number, o.Expect)
 		if err != nil {
 			return err
 		}
-		b, err := o.series.Open(ctx, l.Only(func(o *backup.Object) bool { return o.Kind == backup.KindRows }), keys)
+		b, err := o.Series.Open(ctx, l.Only(func(o *backup.Object) bool { return o.Kind == backup.KindRows }), keys)
 		if err != nil {
 			return err
 		}
-		entries, incomplete := b.Ledger(ctx, o.expect)
+		entries, incomplete := b.Ledger(ctx, o.Expect)
 		if incomplete != nil && !errors.Is(incomplete, backup.ErrLedger) {
 			return incomplete
 		}
@@ -52,29 +51,11 @@ func newLedger(a *cli.App) *cobra.Command {
 			return err
 		}
 		d := api.BackupLedger{
-			Kind: "BackupLedger", Number: l.Number, Time: api.Time(l.Time()), Items: describeEntries(items),
+			Kind: "BackupLedger", Number: l.Number, Time: api.Time(l.Time()), Items: restore.DescribeEntries(items),
 		}
 		if err := a.Out.Document(d); err != nil {
 			return err
 		}
 		return incomplete
 	})
-}
-
-func describeEntries(items []node.LedgerItem) api.LedgerEntries {
-	all := api.LedgerEntries{}
-	for _, item := range items {
-		kind, object := item.Describe()
-		all = append(all, api.LedgerEntry{
-			Name: item.ID.Name(), Time: api.Time(time.UnixMilli(item.Entry.TimeMillis)), State: string(item.State),
-			By: escapeText(item.Entry.Principal), Type: kind, Of: escapeText(object), Mailbox: escapeText(item.Mailbox),
-		})
-	}
-	return all
-}
-
-// escapeText keeps a forged entry from adding lines to a list, or from hiding some.
-func escapeText(text string) string {
-	quoted := strconv.QuoteToASCII(text)
-	return quoted[1 : len(quoted)-1]
 }

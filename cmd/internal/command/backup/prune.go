@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
+	"github.com/sealmq/sealmq/manage/restore"
 )
 
 const pruneHelp = `Applies the retention policy to the destination, and reports what the remaining backups
@@ -57,7 +58,7 @@ func newPrune(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&p.former, "former-signer", "", "delete all backups of the former signer `KEY` instead")
 	c.Flags().BoolVar(&p.rehearsal, "rehearsal", false,
 		"the former signer belonged to a rehearsal: also delete its ledger")
-	return readsBackups(a, c, false, func(ctx context.Context, o *offsite) error {
+	return readsBackups(a, c, false, func(ctx context.Context, o *restore.Source) error {
 		keep, err := p.parseRetention()
 		former := c.Flags().Changed("former-signer")
 		switch {
@@ -71,12 +72,12 @@ func newPrune(a *cli.App) *cobra.Command {
 		case !p.dry && !a.Yes:
 			return fail.Usage("deleted backups cannot be recovered: add --yes to confirm, or --dry-run to preview")
 		}
-		if _, err := o.checkClock(ctx, time.Time{}); err != nil {
+		if _, err := o.CheckClock(ctx, time.Time{}); err != nil {
 			return err
 		}
 		var cluster *client.Backups // as it is after the destination was listed
-		if o.asked {
-			if cluster, err = askBackups(ctx, a, true); err != nil {
+		if o.Asked {
+			if cluster, err = o.AskBackups(ctx, true); err != nil {
 				return err
 			}
 		}
@@ -106,9 +107,9 @@ func newestDamaged(b *client.Backups) bool {
 	return b != nil && b.Damage.Objects > 0 && b.Damage.Backup != 0 && b.Damage.Whole == 0
 }
 
-func (p *pruner) prune(ctx context.Context, o *offsite, cluster *client.Backups, keep backup.Retention) error {
+func (p *pruner) prune(ctx context.Context, o *restore.Source, cluster *client.Backups, keep backup.Retention) error {
 	// Where lists have gone missing, all that they name would pass for unneeded.
-	if _, err := o.series.Backup(ctx, 0, o.expect); errors.Is(err, backup.ErrOlder) {
+	if _, err := o.Series.Backup(ctx, 0, o.Expect); errors.Is(err, backup.ErrOlder) {
 		return err
 	}
 	var damage error
@@ -116,14 +117,14 @@ func (p *pruner) prune(ctx context.Context, o *offsite, cluster *client.Backups,
 		keep = backup.Retention{Keep: math.MaxInt64}
 		damage = fmt.Errorf("backup %d is %w, so all older backups were kept", cluster.Newest.Number, backup.ErrDamaged)
 	}
-	pruned, err := o.series.Prune(ctx, keep, time.Now(), p.dry)
+	pruned, err := o.Series.Prune(ctx, keep, time.Now(), p.dry)
 	noBackup := errors.Is(err, backup.ErrNoBackup)
 	if err != nil && !noBackup && !errors.Is(err, backup.ErrDamaged) && !errors.Is(err, backup.ErrMissing) {
 		return err
 	}
 	// Leftovers go also if there is no whole backup: they may be why there is no room for one.
-	idle := cluster != nil && cluster.Run.Node == "" && api.BackupHead(cluster).Backup == o.expect.Backup
-	left, leftErr := o.series.RemoveLeftovers(ctx, idle, time.Now(), p.dry)
+	idle := cluster != nil && cluster.Run.Node == "" && api.BackupHead(cluster).Backup == o.Expect.Backup
+	left, leftErr := o.Series.RemoveLeftovers(ctx, idle, time.Now(), p.dry)
 	if noBackup && left.Files+left.Refused > 0 {
 		err = nil
 	}
@@ -133,8 +134,8 @@ func (p *pruner) prune(ctx context.Context, o *offsite, cluster *client.Backups,
 	pruned.Add(left.Removed)
 	d := clidoc.BackupPrunedOf(pruned, p.dry)
 	d.Leftovers, d.Spared = left.Bytes, left.Spared
-	others, err := o.series.FormerSecrets(ctx)
-	if newer, found := o.series.NewerSigner(); found && cluster == nil {
+	others, err := o.Series.FormerSecrets(ctx)
+	if newer, found := o.Series.NewerSigner(); found && cluster == nil {
 		p.Out.Line(fmt.Sprintf("warning: signer %s has newer backups, which were not pruned. If the cluster was "+
 			"restored, run this command with the new signer", newer.Signer))
 		others = slices.DeleteFunc(others, func(s backup.Signer) bool { return s == newer.Signer })
@@ -145,11 +146,11 @@ func (p *pruner) prune(ctx context.Context, o *offsite, cluster *client.Backups,
 	return cmp.Or(p.Out.Document(d), err, notPruned(pruned.Removed), damage)
 }
 
-func (p *pruner) removeFormer(ctx context.Context, o *offsite, cluster *client.Backups) error {
+func (p *pruner) removeFormer(ctx context.Context, o *restore.Source, cluster *client.Backups) error {
 	signer, err := backup.ParseSigner(p.former)
 	if err != nil {
 		return fail.Usage("--former-signer: %v", err)
-	} else if cluster == nil || cluster.Signer != o.series.Signer.String() {
+	} else if cluster == nil || cluster.Signer != o.Series.Signer.String() {
 		return fail.Usage("--former-signer must get the current signer from the running cluster: omit --signer and " +
 			"--kit")
 	}
@@ -157,7 +158,7 @@ func (p *pruner) removeFormer(ctx context.Context, o *offsite, cluster *client.B
 	if cluster.Damage.Objects > 0 || cluster.Damage.Backup >= former.Verified {
 		former.Verified = 0
 	}
-	pruned, err := o.series.RemoveFormer(ctx, former, time.Now(), p.dry)
+	pruned, err := o.Series.RemoveFormer(ctx, former, time.Now(), p.dry)
 	if refusal, ok := errors.AsType[backup.FormerRefusal](err); ok {
 		return &fail.Error{Exit: fail.ExitConflict, Code: "precondition",
 			Message: "nothing was deleted: " + string(refusal)}

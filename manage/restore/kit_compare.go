@@ -1,4 +1,4 @@
-package backup
+package restore
 
 import (
 	"cmp"
@@ -37,16 +37,16 @@ func kitChanges(kit, other *backup.Kit) string {
 	return strings.Join(changes, ", and ")
 }
 
-// checkExpected refuses a kit that differs from the flags.
-func (k *kitCommand) checkExpected(kit *backup.Kit) (err error) {
-	expected := &backup.Kit{Members: k.members}
-	if k.signer != "" {
-		if expected.Signer, err = backup.ParseSigner(k.signer); err != nil {
+// checkExpected refuses a kit that differs from what the operator expects.
+func (k *KitWriter) checkExpected(kit *backup.Kit) (err error) {
+	expected := &backup.Kit{Members: k.Members}
+	if k.Signer != "" {
+		if expected.Signer, err = backup.ParseSigner(k.Signer); err != nil {
 			return fail.Usage("--signer: %v", err)
 		}
 	}
-	if k.to != "" {
-		if expected.Destination, err = destinationAddress(k.to); err != nil {
+	if k.Destination != "" {
+		if expected.Destination, err = ResolveAddress(k.Destination); err != nil {
 			return err
 		}
 	}
@@ -60,23 +60,23 @@ func (k *kitCommand) checkExpected(kit *backup.Kit) (err error) {
 }
 
 // keepIfChanged copies the kit that is about to be replaced, if the new one may not lead to the same backups and nodes.
-func (k *kitCommand) keepIfChanged(kit, old *backup.Kit) error {
+func (k *KitWriter) keepIfChanged(kit, old *backup.Kit) error {
 	changes := kitChanges(kit, old)
 	if changes == "" {
 		return nil
 	}
-	kept := fmt.Sprintf("%s.%s-%.4s", k.file, old.Made.Format(time.DateOnly), rand.Text())
-	if err := checkKitPlace(kept, k.ca, kit); err != nil {
+	kept := fmt.Sprintf("%s.%s-%.4s", k.File, old.Made.Format(time.DateOnly), rand.Text())
+	if err := checkKitPlace(kept, k.CA, kit); err != nil {
 		return err
 	}
-	sealed, err := os.ReadFile(k.file)
+	sealed, err := os.ReadFile(k.File)
 	if err == nil {
 		err = durable.Create(kept, sealed, 0o600)
 	}
 	if err != nil {
 		return fail.Usage("--out: cannot keep a copy of the old kit: %v", err)
 	}
-	k.Out.Line(fmt.Sprintf("warning: the nodes report %s. The old kit is kept as %s. Delete it only if an operator "+
+	k.Warn(fmt.Sprintf("warning: the nodes report %s. The old kit is kept as %s. Delete it only if an operator "+
 		"has made that change", changes, kept))
 	return nil
 }

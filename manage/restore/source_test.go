@@ -1,39 +1,22 @@
-package backup
+package restore
 
 import (
+	"context"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
+	"time"
 
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/backup/destination/s3test"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/parse"
 )
-
-func TestKitPassphraseAsPeopleSaveIt(t *testing.T) {
-	const want = "b\u00e4r und katze"
-	utf16 := "\xff\xfe" + strings.Join(strings.Split("b?r und katze\r\n", ""), "\x00") + "\x00"
-	for _, raw := range []string{
-		want, want + "\r\n\r\n", "\ufeff" + want + "\n", "ba\u0308r und katze", " " + want + "\t\n",
-		strings.Replace(utf16, "?", "\xe4", 1),
-	} {
-		if got, err := parseKitPassphrase([]byte(raw), false); got != want || err != nil {
-			t.Errorf("%q: %q, %v", raw, got, err)
-		}
-	}
-	for _, raw := range []string{
-		"", "\n", "too short", want + " ", want + "\n" + want, "b\xe4r und katze", utf16[2:], strings.Repeat(want, 400),
-	} {
-		if _, err := parseKitPassphrase([]byte(raw), true); err == nil || strings.Contains(err.Error(), "katze") {
-			t.Errorf("%.30q: %v", raw, err)
-		}
-	}
-}
 
 func TestKitHeadIsALowerBound(t *testing.T) {
 	kit := &backup.Kit{Signer: backup.Signer{1}, Head: backup.Head{Backup: 17, Ledger: 4}, Destination: "/off"}
@@ -45,9 +28,9 @@ func TestKitHeadIsALowerBound(t *testing.T) {
 		{"", "16.4", "16.4", true}, {"", "20.3", "20.3", true}, {"", "0", "0", true},
 		{backup.Signer{2}.String(), "", "0.0", true}, {backup.Signer{2}.String(), "3.1", "3.1", false},
 	} {
-		o := offsite{kit: kit, signer: c.signer, head: c.expect}
-		if o.followKit(); o.head != c.want || o.lowerBound != c.lowerBound {
-			t.Errorf("%+v: %s, %v", c, o.head, o.lowerBound)
+		o := Source{Kit: kit, Signer: c.signer, Head: c.expect}
+		if o.FollowKit(); o.Head != c.want || o.IsLowerBound != c.lowerBound {
+			t.Errorf("%+v: %s, %v", c, o.Head, o.IsLowerBound)
 		}
 	}
 }
@@ -60,10 +43,10 @@ func TestKitReachesItsStoreFromABareMachine(t *testing.T) {
 	for from, trusted := range map[string]bool{
 		"": true, store + "0&ca=/etc/ca.pem": true, store: false, store + "&ca=/other.pem": false,
 	} {
-		o := offsite{kit: kit, from: from}
-		o.followKit()
-		if (o.storeCA != nil) != trusted || from == "" && destination.Shown(o.from) != store+"&ca=/etc/ca.pem" {
-			t.Errorf("--from %q: %s with %q", from, o.from, o.storeCA)
+		o := Source{Kit: kit, From: from}
+		o.FollowKit()
+		if (o.storeCA != nil) != trusted || from == "" && destination.Shown(o.From) != store+"&ca=/etc/ca.pem" {
+			t.Errorf("--from %q: %s with %q", from, o.From, o.storeCA)
 		}
 	}
 
@@ -79,9 +62,9 @@ func TestKitReachesItsStoreFromABareMachine(t *testing.T) {
 	if err = errors.Join(err, os.Remove(stray)); err != nil {
 		t.Fatal(err)
 	}
-	o := offsite{kit: kit}
-	o.followKit()
-	if err := o.with(t.Context(), nil); fail.Explain(err).Code != "kit_foreign" { // it has listed the empty bucket
+	o := Source{Kit: kit}
+	o.FollowKit()
+	if err := o.Read(t.Context(), nil); fail.Explain(err).Code != "kit_foreign" { // it has listed the empty bucket
 		t.Errorf("without the file of ca=: %v", err)
 	}
 
@@ -91,6 +74,44 @@ func TestKitReachesItsStoreFromABareMachine(t *testing.T) {
 	for _, file := range []string{stray, stray + ".missing", os.DevNull} {
 		if _, err := readStoreCA(file, store); err == nil {
 			t.Errorf("%s was taken", file)
+		}
+	}
+}
+
+type clockStore struct {
+	destination.Store
+	now time.Time
+}
+
+func (s clockStore) Now(context.Context) (time.Time, error) { return s.now, nil }
+
+func TestRestoreRefusesAClockThatIsOff(t *testing.T) {
+	now, none := time.Now(), time.Time{}
+	for _, c := range []struct {
+		there, made time.Time
+		refused     bool
+	}{
+		{now, now.Add(-parse.Day), false}, {none, now, false},
+		{now.Add(20 * time.Minute), now, true}, {now.Add(-365 * parse.Day), none, true},
+		{none, now.Add(time.Hour), true},
+	} {
+		o := Source{Store: clockStore{now: c.there}}
+		if compared, err := o.CheckClock(t.Context(), c.made); (err != nil) != c.refused ||
+			compared == c.there.IsZero() {
+			t.Errorf("%+v: %v, %v", c, compared, err)
+		}
+	}
+}
+
+func TestDamageThatNamesNoFile(t *testing.T) {
+	for outcome, want := range map[error]bool{
+		fmt.Errorf("the rows of group 1 are %w: their digest differs", backup.ErrDamaged): true,
+		&backup.Fault{Name: "run/a/rows-b", State: backup.ErrDamaged}:                     false,
+		fmt.Errorf("%w: %w", backup.ErrLedger, backup.ErrDamaged):                         false,
+		backup.ErrUnread: false,
+	} {
+		if contradictsItself(outcome) != want {
+			t.Errorf("%v: not %v", outcome, want)
 		}
 	}
 }

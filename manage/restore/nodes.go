@@ -1,4 +1,4 @@
-package backup
+package restore
 
 import (
 	"cmp"
@@ -8,12 +8,12 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/nodes"
 	"github.com/sealmq/sealmq/manage/tree"
-	"github.com/sealmq/sealmq/storage"
 )
 
 // formerNodes returns the nodes at the time of a backup, sorted. Each is NAME=HOST:PORT, or only the name if the backup
@@ -87,22 +87,29 @@ func checkMembers(shape *backup.Shape) (members []broker.Member, err error) {
 
 // adviseOnInstalling says how the nodes get to their hosts. A restore writes no bundles, because neither a backup nor a
 // kit has the variables and the allowed addresses that belong in them.
-func (r *restorer) adviseOnInstalling(c *local.Cluster) {
-	r.Out.Say("to install the nodes on their own hosts, write their bundles, and add --with-data for %s: "+
+func (j *Job) adviseOnInstalling(c *local.Cluster) {
+	j.Say("to install the nodes on their own hosts, write their bundles, and add --with-data for %s: "+
 		"sealmq node bundle NAME --ca %s --node-env FILE --allow-address RANGE", c.Nodes[0].Name, tree.CADir(c.Dir))
 }
 
-// clusterSettings returns the settings of a layout as "sealmq cluster set" takes them. l may be nil.
-func clusterSettings(l *storage.Layout) []string {
-	if l == nil {
-		return nil
+func (j *Job) nodesFor(kit *backup.Kit, b *backup.Opened) ([]broker.Member, error) {
+	members, warning, err := chooseNodes(kit, &b.Summary)
+	if warning != "" {
+		j.Warn("warning: " + warning)
 	}
-	repair, rate := "off", "off"
-	if l.RepairAfter > 0 {
-		repair = l.RepairAfter.String()
+	return members, err
+}
+
+// warnOfLostAddresses names the clients to update, unless each former node is known to have kept its address.
+func (j *Job) warnOfLostAddresses(former []string, cluster *local.Cluster, restored *node.Restored) {
+	isGone := func(entry string) bool {
+		return !slices.ContainsFunc(cluster.Nodes[0].Options.Members, func(m broker.Member) bool {
+			return m.Node+"="+m.Client == entry
+		})
 	}
-	if l.MoveRate > 0 {
-		rate = fmt.Sprintf("%dKiB", l.MoveRate>>10)
+	if j.NewCA || len(former) > 0 && !slices.ContainsFunc(former, isGone) {
+		return // With new CAs, all clients get new files anyway.
 	}
-	return []string{fmt.Sprint("copies=", l.Copies), "repair-after=" + repair, "move-rate=" + rate}
+	clients := append(nodes.ListIssued(tree.CADir(cluster.Dir)), nodes.ListHolders(restored.Certificates)...)
+	j.Say("%s", nodes.AdviseOnAddresses("an address that no restored node has", clients))
 }

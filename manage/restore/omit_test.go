@@ -1,4 +1,4 @@
-package backup
+package restore
 
 import (
 	"fmt"
@@ -30,7 +30,7 @@ func TestSelectorsMatchOnlyTheirEntries(t *testing.T) {
 			t.Errorf("%q selects %q, %v; want %q", selectors, got, err, want)
 		}
 	}
-	if text := api.Text(describeEntries(all)); strings.Count(text, "\n") != 1+len(all) {
+	if text := api.Text(DescribeEntries(all)); strings.Count(text, "\n") != 1+len(all) {
 		t.Errorf("an entry has forged a line:\n%s", text)
 	}
 }

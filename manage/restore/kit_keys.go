@@ -1,4 +1,4 @@
-package backup
+package restore
 
 import (
 	"context"
@@ -7,13 +7,11 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/sys/durable"
@@ -21,13 +19,13 @@ import (
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/storage"
-	"github.com/sealmq/sealmq/web/account"
 )
 
-// neverInKit names the keys that no kit has.
-const neverInKit = "Besides the kit, a restore needs an operator's backup key and the storage credentials.\n" +
+// NeverInKit names the keys that no kit has.
+const NeverInKit = "Besides the kit, a restore needs an operator's backup key and the storage credentials.\n" +
 	"Each service needs its identity, and its keyrings for mailboxes with keys=local."
 
 // heldKeys are the keys of a kit, or of a directory that stands in for one.
@@ -45,9 +43,9 @@ type neededKeys struct {
 }
 
 // readWebKey returns the copy of web.key in a CA directory, or "" if there is no usable one.
-func readWebKey(a *cli.App, ca string) string {
+func (e Env) readWebKey(ca string) string {
 	path := filepath.Join(ca, provision.WebKeyFile)
-	f, _, err := openRegular(path)
+	f, _, err := parse.OpenRegular(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return ""
 	}
@@ -57,11 +55,11 @@ func readWebKey(a *cli.App, ca string) string {
 		raw, err = io.ReadAll(io.LimitReader(f, 1<<10))
 	}
 	text := strings.TrimSpace(string(bom.Trim(raw)))
-	if err == nil && account.ParseKey(text) == nil {
-		err = fmt.Errorf("must have %d hexadecimal digits", 2*account.KeyBytes)
+	if err == nil {
+		err = e.WebKeys.Check(text)
 	}
 	if err != nil {
-		a.Out.Line(fmt.Sprintf("warning: skipped %s: %s", path, fail.FileReason(err)))
+		e.Warn(fmt.Sprintf("warning: skipped %s: %s", path, fail.FileReason(err)))
 		return ""
 	}
 	return text
@@ -75,11 +73,11 @@ func writeWebKey(ca, text string) error {
 	return durable.Replace(filepath.Join(ca, provision.WebKeyFile), []byte(text+"\n"))
 }
 
-func askNeededKeys(ctx context.Context, a *cli.App) (needed neededKeys, err error) {
-	if needed.rules, err = askRules(ctx, a); err != nil {
+func (e Env) askNeededKeys(ctx context.Context) (needed neededKeys, err error) {
+	if needed.rules, err = e.askRules(ctx); err != nil {
 		return needed, err
 	}
-	err = a.With(ctx, func(ctx context.Context, c *client.Client) error {
+	err = e.Ask(ctx, func(ctx context.Context, c *client.Client) error {
 		accounts, err := client.Collect(admin.New(c).Accounts(ctx, admin.AccountFilter{}))
 		needed.accounts = len(accounts) > 0
 		if errors.Is(err, client.CodeUnsupported) {
@@ -96,15 +94,15 @@ func neededKeysOf(got *node.Restored) neededKeys {
 
 // reportMissing warns about each key that is needed and not held, and returns them. Their absence is no error, because
 // they may be kept elsewhere on purpose.
-func (h heldKeys) reportMissing(a *cli.App, needed neededKeys) []api.MissingKey {
-	missing := h.findMissing(needed)
+func (h heldKeys) reportMissing(e Env, needed neededKeys) []api.MissingKey {
+	missing := h.findMissing(needed, e.WebKeys)
 	for _, k := range missing {
-		a.Out.Line(fmt.Sprintf("warning: %s lacks the cluster's %s. %s.\n  %s", h.source, k.Name, k.Why, k.Next))
+		e.Warn(fmt.Sprintf("warning: %s lacks the cluster's %s. %s.\n  %s", h.source, k.Name, k.Why, k.Next))
 	}
 	return missing
 }
 
-func (h heldKeys) findMissing(needed neededKeys) (missing []api.MissingKey) {
+func (h heldKeys) findMissing(needed neededKeys, webKeys WebKeys) (missing []api.MissingKey) {
 	own := h.files.Organisation()
 	if own != nil && !h.files.CanSign() ||
 		needed.rules != nil && (own == nil || !own.Signer.SpeaksFor(needed.rules.Signer.Key)) {
@@ -113,9 +111,7 @@ func (h heldKeys) findMissing(needed neededKeys) (missing []api.MissingKey) {
 			Next: "keep the organisation's directory off-site, or create a kit while its key is beside the CAs",
 		})
 	}
-	key := account.ParseKey(h.webKey)
-	isClosed := func(p storage.Person) bool { return !key.Opens(p.Name, p.ID, p.Sealed) }
-	if needed.accounts && (key == nil || slices.ContainsFunc(needed.enrolled, isClosed)) {
+	if needed.accounts && !webKeys.OpensAll(h.webKey, needed.enrolled) {
 		missing = append(missing, api.MissingKey{
 			Name: provision.WebKeyFile, Why: "If that is lost, every person needs a new invitation",
 			Next: "copy the web.key of sealmq-web beside the CAs, and create a new kit",

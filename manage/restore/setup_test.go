@@ -1,4 +1,4 @@
-package cliops
+package restore
 
 import (
 	"io"
@@ -84,7 +84,7 @@ func restoredConfigs(t *testing.T, d *api.Setup) (all []*nodeconfig.Config) {
 		Dir: filepath.Join(t.TempDir(), "new"), Nodes: 2, Shared: true, Unformatted: true,
 	})
 	if err == nil {
-		err = ApplySetup(d, tree)
+		err = applySetup(d, tree)
 	}
 	if err != nil {
 		t.Fatal(err)

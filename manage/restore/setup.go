@@ -1,14 +1,9 @@
-package cliops
+package restore
 
 import (
-	"context"
-	"errors"
 	"slices"
-	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/doctor"
@@ -80,56 +75,12 @@ func commonest(key string, values []nodeValue) api.SetupSetting {
 	return s
 }
 
-// ApplySetup writes the settings into the configuration of every node of a restored cluster.
-func ApplySetup(d *api.Setup, c *local.Cluster) error {
+// applySetup writes the settings into the configuration of every node of a restored cluster.
+func applySetup(d *api.Setup, c *local.Cluster) error {
 	values := map[string]string{}
 	for _, s := range d.Settings {
 		k, _ := nodeconfig.Lookup(s.Key)
 		values[s.Key] = k.TOML(s.Value)
 	}
 	return c.Configure(values)
-}
-
-// ListRights returns all grants, blocks, address rules and accounts of a cluster.
-func ListRights(ctx context.Context, c *client.Client) (api.Rights, error) {
-	d := api.Rights{Grants: []api.Grant{}, Blocks: []api.BlockItem{}}
-	grants, err := client.Collect(admin.New(c).Grants(ctx, client.GrantFilter{}))
-	if err != nil {
-		return d, err
-	}
-	for _, g := range grants {
-		d.Grants = append(d.Grants, api.GrantOf("", g))
-	}
-	blocks, err := client.Collect(admin.New(c).Blocks(ctx))
-	if d.Blocks = api.BlocksOf(blocks); err != nil {
-		return d, err
-	}
-	rules, _, err := admin.New(c).AddressRules(ctx)
-	if d.Addresses = api.AddressesOf(rules); err != nil && !errors.Is(err, client.CodeUnsupported) {
-		return d, err
-	}
-	accounts, err := client.Collect(admin.New(c).Accounts(ctx, admin.AccountFilter{}))
-	for _, a := range accounts {
-		d.Accounts = append(d.Accounts, api.AccountOf("", a, time.Now()))
-	}
-	if errors.Is(err, client.CodeUnsupported) { // The nodes are older, or the upgrade is not finished.
-		err = nil
-	}
-	return d, err
-}
-
-// LeftToSetUp returns the settings that a restore could not carry over and that have not been configured since.
-func LeftToSetUp(ctx context.Context, c *client.Client, b *client.Backups) ([]api.Unfinished, error) {
-	left := []api.Unfinished{}
-	if len(b.ToDo) == 0 {
-		return left, nil
-	}
-	s, err := admin.New(c).Status(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, f := range doctor.Unfinished(b, s.Nodes) {
-		left = append(left, api.Unfinished{Name: f.Subject, Why: f.Evidence, Next: f.Next})
-	}
-	return left, nil
 }
