@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
@@ -223,7 +223,7 @@ func (b *backups) copy(ctx context.Context) (seconds float64, err error) {
 	return seconds, cmp.Or(err, os.Remove(to.Name()))
 }
 
-func (b *backups) open(ctx context.Context, store destination.Store) (from node.Restoration, err error) {
+func (b *backups) open(ctx context.Context, store destination.Store) (from restore.Restoration, err error) {
 	series, err := backup.Find(ctx, store, b.signer)
 	if err != nil {
 		return from, err

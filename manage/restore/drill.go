@@ -5,7 +5,7 @@ import (
 	"context"
 	"os"
 
-	"github.com/sealmq/sealmq/broker/node"
+	noderestore "github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/restore/rebuild"
 )
@@ -70,7 +70,7 @@ func (j *Job) Preview(ctx context.Context) (*Result, error) {
 }
 
 // rehearse restores into scratch space, and deletes that again.
-func (j *Job) rehearse(ctx context.Context, from node.Restoration) (*Result, error) {
+func (j *Job) rehearse(ctx context.Context, from noderestore.Restoration) (*Result, error) {
 	stop := j.ShowProgress("reading", &from.Backup.Progress)
 	restored, err := rebuild.Rehearse(ctx, cmp.Or(j.Scratch, os.TempDir()), from)
 	stop()

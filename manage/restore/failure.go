@@ -3,7 +3,7 @@ package restore
 import (
 	"errors"
 
-	"github.com/sealmq/sealmq/broker/node"
+	noderestore "github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/restore/rebuild"
@@ -41,7 +41,8 @@ var backupFailures = []fail.Error{
 		Hint: "pass the key of one of these recipients; --key may be repeated"},
 	{Err: rebuild.ErrRunning, Exit: fail.ExitConflict, Code: "running",
 		Hint: "stop the remaining nodes of the old cluster, or choose other addresses. Nothing was written"},
-	{Err: node.ErrNoRoom, Exit: fail.ExitUsage, Code: "no_room", Hint: "choose a larger disk. Nothing was written"},
+	{Err: noderestore.ErrNoRoom, Exit: fail.ExitUsage, Code: "no_room",
+		Hint: "choose a larger disk. Nothing was written"},
 }
 
 // ExplainFailure gives an error about backups or a kit its exit code and advice. It returns other errors unchanged.

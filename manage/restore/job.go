@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/sealmq/sealmq/broker/node"
+	noderestore "github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/org"
@@ -34,8 +34,8 @@ type Job struct {
 
 // Result is what a [Job] has restored, or would restore.
 type Result struct {
-	From        node.Restoration
-	Restored    *node.Restored
+	From        noderestore.Restoration
+	Restored    *noderestore.Restored
 	Destination string   // as "sealmq backup init" would take it again
 	FormerNodes []string // the nodes at the time of the backup, as far as that records them
 	MissingKeys []api.MissingKey
@@ -47,7 +47,7 @@ type Result struct {
 }
 
 // openBackup opens the chosen backup with its ledger, and chooses the entries to omit.
-func (j *Job) openBackup(ctx context.Context) (from node.Restoration, err error) {
+func (j *Job) openBackup(ctx context.Context) (from noderestore.Restoration, err error) {
 	from.Groups = j.Groups
 	l, err := j.Series.Backup(ctx, j.Number, j.Expect)
 	if err != nil {
@@ -76,7 +76,7 @@ func (j *Job) openBackup(ctx context.Context) (from node.Restoration, err error)
 	if err != nil || !j.Omit.IsUsed() {
 		return from, err
 	}
-	all, err := node.ListLedger(ctx, from.Backup, from.Ledger)
+	all, err := noderestore.ListLedger(ctx, from.Backup, from.Ledger)
 	if err != nil {
 		return from, err
 	}
@@ -86,7 +86,7 @@ func (j *Job) openBackup(ctx context.Context) (from node.Restoration, err error)
 }
 
 // summarise returns the result of a restore, and warns of the mailboxes and the keys that do not come back.
-func (j *Job) summarise(from node.Restoration, got *node.Restored) *Result {
+func (j *Job) summarise(from noderestore.Restoration, got *noderestore.Restored) *Result {
 	r := &Result{From: from, Restored: got, FormerNodes: formerNodes(&from.Backup.Summary)}
 	r.Destination = destination.Shown(j.From)
 	if j.Kit != nil && j.From == withOwnCredentials(j.Kit.Destination) {

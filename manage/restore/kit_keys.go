@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/sealmq/sealmq/broker/node"
+	noderestore "github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/bom"
@@ -88,7 +88,7 @@ func (e Env) askNeededKeys(ctx context.Context) (needed neededKeys, err error) {
 	return needed, err
 }
 
-func neededKeysOf(got *node.Restored) neededKeys {
+func neededKeysOf(got *noderestore.Restored) neededKeys {
 	return neededKeys{doctor.NewestRules(got.Certificates), len(got.People) > 0, got.Enrolled}
 }
 

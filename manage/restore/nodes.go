@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/broker/node"
+	noderestore "github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
@@ -101,7 +101,7 @@ func (j *Job) nodesFor(kit *backup.Kit, b *backup.Opened) ([]broker.Member, erro
 }
 
 // warnOfLostAddresses names the clients to update, unless each former node is known to have kept its address.
-func (j *Job) warnOfLostAddresses(former []string, cluster *local.Cluster, restored *node.Restored) {
+func (j *Job) warnOfLostAddresses(former []string, cluster *local.Cluster, restored *noderestore.Restored) {
 	isGone := func(entry string) bool {
 		return !slices.ContainsFunc(cluster.Nodes[0].Options.Members, func(m broker.Member) bool {
 			return m.Node+"="+m.Client == entry

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/node"
+	noderestore "github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/storage"
@@ -25,7 +25,7 @@ func (o Omission) IsUsed() bool { return len(o.Selectors) > 0 || o.Code != "" }
 const earlierBackupHint = "choose a backup from before the first unwanted entry: sealmq backup ls"
 
 // ChooseEntries returns the selected entries that would otherwise apply.
-func (o Omission) ChooseEntries(e Env, all []node.LedgerItem) (chosen []node.LedgerItem, err error) {
+func (o Omission) ChooseEntries(e Env, all []noderestore.LedgerItem) (chosen []noderestore.LedgerItem, err error) {
 	if len(o.Selectors) == 0 {
 		return nil, fail.Usage("--confirm-omit requires --omit")
 	}
@@ -33,13 +33,13 @@ func (o Omission) ChooseEntries(e Env, all []node.LedgerItem) (chosen []node.Led
 	if err != nil {
 		return nil, fail.WithHint(err, "to list the entries, run: sealmq backup ledger --key FILE")
 	}
-	var reflected []node.LedgerItem
+	var reflected []noderestore.LedgerItem
 	for _, item := range selected {
 		switch item.State {
-		case node.LedgerApplies:
-			item.State = node.LedgerOmitted
+		case noderestore.LedgerApplies:
+			item.State = noderestore.LedgerOmitted
 			chosen = append(chosen, item)
-		case node.LedgerInBackup:
+		case noderestore.LedgerInBackup:
 			reflected = append(reflected, item)
 		}
 	}
@@ -59,14 +59,14 @@ func (o Omission) ChooseEntries(e Env, all []node.LedgerItem) (chosen []node.Led
 }
 
 // findTwins returns the other entries that have the same effect as a chosen one.
-func findTwins(all, chosen []node.LedgerItem) (twins []node.LedgerItem) {
+func findTwins(all, chosen []noderestore.LedgerItem) (twins []noderestore.LedgerItem) {
 	ids, deeds := storage.Omissions{}, map[storage.LedgerEntry]bool{}
 	for _, item := range chosen {
 		ids[item.ID] = true
 		deeds[item.Deed()] = true
 	}
 	for _, item := range all {
-		if item.State == node.LedgerApplies && deeds[item.Deed()] && !ids[item.ID] {
+		if item.State == noderestore.LedgerApplies && deeds[item.Deed()] && !ids[item.ID] {
 			twins = append(twins, item)
 		}
 	}
@@ -74,7 +74,7 @@ func findTwins(all, chosen []node.LedgerItem) (twins []node.LedgerItem) {
 }
 
 // selectEntries returns the entries that any selector matches, in their order. Each selector must match an entry.
-func selectEntries(all []node.LedgerItem, selectors []string) (selected []node.LedgerItem, err error) {
+func selectEntries(all []noderestore.LedgerItem, selectors []string) (selected []noderestore.LedgerItem, err error) {
 	positions := map[string][]int{}
 	for i, item := range all {
 		for _, key := range []string{item.ID.Name(), "by=" + escapeText(item.Entry.Principal)} {
@@ -107,7 +107,7 @@ func selectEntries(all []node.LedgerItem, selectors []string) (selected []node.L
 
 // ConfirmEntries lists the entries and returns an error, unless the operator has passed the code of exactly that list.
 // --yes would not do: a kit needs it anyway, and a selector may match more entries by the next run.
-func (o Omission) ConfirmEntries(e Env, chosen []node.LedgerItem) error {
+func (o Omission) ConfirmEntries(e Env, chosen []noderestore.LedgerItem) error {
 	digest := sha256.New()
 	for _, item := range chosen {
 		digest.Write(item.ID[:])
@@ -126,12 +126,12 @@ func (o Omission) ConfirmEntries(e Env, chosen []node.LedgerItem) error {
 		"if all of them are unwanted, add --confirm-omit %s", code)
 }
 
-func (e Env) printEntries(items []node.LedgerItem) {
+func (e Env) printEntries(items []noderestore.LedgerItem) {
 	e.Warn(strings.TrimSuffix(api.Text(DescribeEntries(items)), "\n"))
 }
 
 // DescribeEntries returns the document that lists some ledger entries.
-func DescribeEntries(items []node.LedgerItem) api.LedgerEntries {
+func DescribeEntries(items []noderestore.LedgerItem) api.LedgerEntries {
 	all := api.LedgerEntries{}
 	for _, item := range items {
 		kind, object := item.Describe()

@@ -5,16 +5,17 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sealmq/sealmq/broker/node"
+	noderestore "github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/storage"
 )
 
 func TestSelectorsMatchOnlyTheirEntries(t *testing.T) {
-	var all []node.LedgerItem
+	var all []noderestore.LedgerItem
 	var names []string
 	for i, by := range []string{"ann", "eve", "ann", "eve", "x\n\x1b[A"} {
-		all = append(all, node.LedgerItem{ID: storage.LedgerID{byte(i)}, Entry: storage.LedgerEntry{Principal: by}})
+		entry := storage.LedgerEntry{Principal: by}
+		all = append(all, noderestore.LedgerItem{ID: storage.LedgerID{byte(i)}, Entry: entry})
 		names = append(names, fmt.Sprint("#", i), all[i].ID.Name())
 	}
 	for selectors, want := range map[string]string{
@@ -36,10 +37,10 @@ func TestSelectorsMatchOnlyTheirEntries(t *testing.T) {
 }
 
 func TestRepeatedEntriesAreNamed(t *testing.T) {
-	all := make([]node.LedgerItem, 3)
+	all := make([]noderestore.LedgerItem, 3)
 	for i := range all {
 		all[i].ID[0] = byte(i)
-		all[i].State = node.LedgerApplies
+		all[i].State = noderestore.LedgerApplies
 		all[i].Entry.TimeMillis = int64(i)
 		all[i].Entry.Mailbox[0] = byte(i % 2)
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/node"
+	noderestore "github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/human"
@@ -111,7 +111,7 @@ func (j *Job) writeTree(ctx context.Context, o rebuild.RestoreOptions, onePass b
 	}
 	var removed []*org.Statement
 	var waiting int
-	o.Finish = func(got *node.Restored) (err error) {
+	o.Finish = func(got *noderestore.Restored) (err error) {
 		removed, waiting, err = reconcile(&o, got)
 		return cmp.Or(err, writeWebKey(tree.CADir(o.Dir), j.held.webKey))
 	}
@@ -140,7 +140,8 @@ func (j *Job) writeTree(ctx context.Context, o rebuild.RestoreOptions, onePass b
 
 // reconcile makes the register of a restored tree follow the backup. It returns the statements that it has removed, and
 // the number of those that wait for confirmation.
-func reconcile(o *rebuild.RestoreOptions, got *node.Restored) (removed []*org.Statement, waiting int, err error) {
+func reconcile(o *rebuild.RestoreOptions, got *noderestore.Restored,
+) (removed []*org.Statement, waiting int, err error) {
 	if err := ca.OpenRegister(tree.CADir(o.Dir)).RetireRevoked(got.RevokesTLSKey); err != nil {
 		return nil, 0, err
 	}

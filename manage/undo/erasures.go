@@ -7,7 +7,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/storage"
@@ -73,7 +73,7 @@ func (s *search) chooseOmissions(ctx context.Context, b *backup.Opened, entries 
 	}); err != nil {
 		return nil, err
 	}
-	all, err := node.ListLedger(ctx, b, entries)
+	all, err := restore.ListLedger(ctx, b, entries)
 	if err != nil {
 		return nil, err
 	}

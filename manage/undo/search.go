@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/storage"
@@ -22,7 +22,7 @@ type search struct {
 }
 
 // findExtract returns the mailbox in the backup that the options choose, unless a ledger forbids that.
-func (s *search) findExtract(ctx context.Context) (*node.Extract, error) {
+func (s *search) findExtract(ctx context.Context) (*restore.Extract, error) {
 	first, err := s.Series.Backup(ctx, s.Number, s.Expect)
 	if err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func (s *search) findExtract(ctx context.Context) (*node.Extract, error) {
 }
 
 // extractFrom returns the mailbox as one backup has it, or nil if that backup lacks it.
-func (s *search) extractFrom(ctx context.Context, l *backup.List) (*node.Extract, error) {
+func (s *search) extractFrom(ctx context.Context, l *backup.List) (*restore.Extract, error) {
 	mb, err := s.findMailboxRow(ctx, l)
 	if mb == nil || err != nil {
 		return nil, err
@@ -79,7 +79,7 @@ func (s *search) extractFrom(ctx context.Context, l *backup.List) (*node.Extract
 	if err := s.checkLedgers(ctx, b, mb); err != nil {
 		return nil, err
 	}
-	x := &node.Extract{Backup: b, Mailbox: *mb}
+	x := &restore.Extract{Backup: b, Mailbox: *mb}
 	err = b.ReadSecrets(ctx, func(secret backup.Secret) error {
 		if secret.Group == s.group && secret.Mailbox == mb.ID && secret.Number == mb.Number {
 			x.Secret = secret
@@ -128,7 +128,7 @@ func (s *search) openBackup(ctx context.Context, series *backup.Series, l *backu
 	if err != nil {
 		return nil, err
 	}
-	return b, node.CheckRestore(b, s.Scratch, 0)
+	return b, restore.CheckRestore(b, s.Scratch, 0)
 }
 
 // readRows calls fn with each page of a group's rows in a backup. fn can return [storage.ErrStop] to end early without

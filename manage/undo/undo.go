@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/backup"
@@ -50,7 +50,7 @@ type Options struct {
 	Before time.Time
 
 	// Omit, if set, chooses the ledger entries that do not apply to the selected backup.
-	Omit func(all []node.LedgerItem) ([]node.LedgerItem, error)
+	Omit func(all []restore.LedgerItem) ([]restore.LedgerItem, error)
 
 	// Scratch is the directory in which the mailbox's rows are stored temporarily, encrypted.
 	Scratch string
@@ -111,7 +111,7 @@ func Export(ctx context.Context, w io.Writer, o Options) (*Result, error) {
 
 // writeExport writes the file that the owner would have exported at the recovery point, but for its signer. So an
 // import takes both for the same source, and stores no message twice.
-func (r *Result) writeExport(ctx context.Context, w io.Writer, x *node.Extract, progress func(_, _ uint64)) error {
+func (r *Result) writeExport(ctx context.Context, w io.Writer, x *restore.Extract, progress func(_, _ uint64)) error {
 	mb := &x.Mailbox
 	info, err := server.ExtractInfo(x)
 	if err != nil {

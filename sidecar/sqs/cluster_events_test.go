@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
@@ -100,8 +100,8 @@ func (w *world) beginRekey() {
 	w.t.Cleanup(func() { finish.Stop() })
 }
 
-// backUp makes a backup. restore replaces the cluster by one node with that backup, at the address of the first node.
-func (w *world) backUp() (restore func()) {
+// backUp makes a backup. undo replaces the cluster by one node with that backup, at the address of the first node.
+func (w *world) backUp() (undo func()) {
 	ctx, operator, disk := w.t.Context(), w.cluster.Admin(), onSimulatedDisk{w.t}
 	file, recipient, err := backup.NewKey()
 	w.check(err)
@@ -126,7 +126,7 @@ func (w *world) backUp() (restore func()) {
 		w.check(err)
 		newest, err := series.Backup(ctx, 0, backup.Head{})
 		w.check(err)
-		var from node.Restoration
+		var from restore.Restoration
 		from.Backup, err = series.Open(ctx, newest, []*backup.Key{key})
 		w.check(err)
 		from.Ledger, err = from.Backup.Ledger(ctx, backup.Head{})

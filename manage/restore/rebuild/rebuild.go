@@ -16,6 +16,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/internal/sys/network"
@@ -30,7 +31,7 @@ var ErrRunning = errors.New("a process is already listening there")
 // RestoreOptions describe the tree that Restore creates. The cluster ID and the groups come from From.
 type RestoreOptions struct {
 	local.Options
-	From node.Restoration
+	From restore.Restoration
 	// CA is a directory from which the cluster's CAs are copied. If it is empty, they are taken from CAFiles. If
 	// CAFiles is nil too, new CAs are created.
 	CA      string
@@ -40,12 +41,12 @@ type RestoreOptions struct {
 	// Inhabit, if set, adds identities and a context to the tree. It may be called again after an interruption.
 	Inhabit func(*local.Cluster) error
 	// Finish, if set, is the last step. It may be called again after an interruption.
-	Finish func(*node.Restored) error
+	Finish func(*restore.Restored) error
 }
 
 // Restore creates a cluster's tree from a backup, or resumes an interrupted restore. It restores the data to the first
 // node, and the other nodes copy it from there when they start. All validation happens before the first write.
-func Restore(ctx context.Context, o RestoreOptions) (*local.Cluster, *node.Restored, error) {
+func Restore(ctx context.Context, o RestoreOptions) (*local.Cluster, *restore.Restored, error) {
 	anyPorts := o.Members == nil && o.Port == 0
 	if err := CheckRestoredGroups(o.From); err != nil {
 		return nil, nil, err
@@ -64,7 +65,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*local.Cluster, *node.Resto
 	defer file.Close()
 	c := o.BuildCluster(o.From.Backup.Series.Cluster)
 	first := c.Nodes[0].Options
-	var restored *node.Restored
+	var restored *restore.Restored
 	if node.Formatted(first.DataDir) { // only the plan was left. The node may have run since, so nothing is touched.
 		o.From.Dry = true
 		restored, err = Rehearse(ctx, o.Dir, o.From)
@@ -82,7 +83,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*local.Cluster, *node.Resto
 
 // CheckRestoredGroups returns a [local.OptionError] unless a backup can be restored into the number of groups that is
 // asked for.
-func CheckRestoredGroups(from node.Restoration) error {
+func CheckRestoredGroups(from restore.Restoration) error {
 	old, groups := from.BackupGroups(), from.MailGroups()
 	if groups >= old && groups <= broker.MaxGroups && groups%old == 0 {
 		return nil
@@ -93,7 +94,7 @@ func CheckRestoredGroups(from node.Restoration) error {
 }
 
 // checkPreconditions returns an error if the restore must not begin: the directory is neither empty nor an unfinished
-// restore, the CAs are another cluster's, a node's address is in use, or [node.CheckRestore] or o.Check objects.
+// restore, the CAs are another cluster's, a node's address is in use, or [restore.CheckRestore] or o.Check objects.
 func (o *RestoreOptions) checkPreconditions(ctx context.Context) error {
 	bytes, _ := o.From.Backup.List.Bytes()
 	_, noPlan := files.Stat(filepath.Join(o.Dir, planFile))
@@ -116,7 +117,7 @@ func (o *RestoreOptions) checkPreconditions(ctx context.Context) error {
 			return fmt.Errorf("%s, the address of %s: %w", m.Client, m.Node, ErrRunning)
 		}
 	}
-	if err := node.CheckRestore(o.From.Backup, o.Dir, bytes); err != nil || o.Check == nil {
+	if err := restore.CheckRestore(o.From.Backup, o.Dir, bytes); err != nil || o.Check == nil {
 		return err
 	}
 	return o.Check()

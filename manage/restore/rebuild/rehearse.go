@@ -5,14 +5,14 @@ import (
 	"path/filepath"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/local"
 )
 
 // Rehearse restores a backup into a temporary directory under scratch, then deletes it. It opens no listener.
-func Rehearse(ctx context.Context, scratch string, from node.Restoration) (*node.Restored, error) {
+func Rehearse(ctx context.Context, scratch string, from restore.Restoration) (*restore.Restored, error) {
 	if err := CheckRestoredGroups(from); err != nil {
 		return nil, err
 	}
@@ -20,7 +20,7 @@ func Rehearse(ctx context.Context, scratch string, from node.Restoration) (*node
 	if from.Dry {
 		bytes = 0
 	}
-	if err := node.CheckRestore(from.Backup, scratch, bytes); err != nil {
+	if err := restore.CheckRestore(from.Backup, scratch, bytes); err != nil {
 		return nil, err
 	}
 	dir, err := files.MkdirTemp(scratch, "sealmq-drill-*")

@@ -10,7 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
@@ -49,13 +49,13 @@ func testOmittedEntriesStayOmitted(t *testing.T) {
 		o.From.Groups = 4
 		o.From.Ledger = append(o.From.Ledger, forged...)
 		if first {
-			all := Try(node.ListLedger(ctx, o.From.Backup, o.From.Ledger)).In(t)
-			o.From.Omit = slices.DeleteFunc(all, func(item node.LedgerItem) bool { return item.Mailbox == "gone" })
+			all := Try(restore.ListLedger(ctx, o.From.Backup, o.From.Ledger)).In(t)
+			o.From.Omit = slices.DeleteFunc(all, func(item restore.LedgerItem) bool { return item.Mailbox == "gone" })
 		} else if level := o.From.Backup.Summary.Level; level < machine.LevelOmissions {
 			t.Errorf("a version with level %d could restore this backup, and would ignore its omissions", level)
 		}
 		s.Kill()
-		var got *node.Restored
+		var got *restore.Restored
 		if s, got = s.Restore(o); len(got.Mailboxes) != 1 || len(got.Blocks) != 0 {
 			t.Fatalf("restored %+v with %d blocks", got.Mailboxes, len(got.Blocks))
 		}
@@ -85,7 +85,7 @@ func TestOmittedErasureNeedsTheSecrets(t *testing.T) {
 		series := from.Backup.Series
 		l := Try(series.Backup(ctx, first.Number, backup.Head{})).In(t)
 		from.Backup = Try(series.Open(ctx, l, []*backup.Key{s.Key})).In(t)
-		from.Omit = Try(node.ListLedger(ctx, from.Backup, from.Ledger)).In(t)
+		from.Omit = Try(restore.ListLedger(ctx, from.Backup, from.Ledger)).In(t)
 		if got := Try(rebuild.Rehearse(ctx, TempDir(t), from)).In(t); !slices.Equal(got.Deleted, []string{"gone"}) {
 			t.Errorf("restored %+v", got)
 		}
@@ -101,8 +101,8 @@ func TestResumedRestoreOmitsTheSameEntries(t *testing.T) {
 		s.Kill()
 
 		o, interrupted := s.RestoreOptions(1), errors.New("interrupted")
-		o.From.Omit = Try(node.ListLedger(t.Context(), o.From.Backup, o.From.Ledger)).In(t)
-		o.Finish = func(*node.Restored) error { return interrupted }
+		o.From.Omit = Try(restore.ListLedger(t.Context(), o.From.Backup, o.From.Ledger)).In(t)
+		o.Finish = func(*restore.Restored) error { return interrupted }
 		if _, _, err := rebuild.Restore(t.Context(), o); !errors.Is(err, interrupted) {
 			t.Fatal(err)
 		}

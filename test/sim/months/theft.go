@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
@@ -194,7 +194,7 @@ func (r *run) installBackup(made *admin.Backups, key *backup.Key) error {
 	if err != nil {
 		return err
 	}
-	var from node.Restoration
+	var from restore.Restoration
 	if from.Backup, err = series.Open(r.ctx, list, []*backup.Key{key}); err != nil {
 		return err
 	}

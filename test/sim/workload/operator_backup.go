@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -269,7 +269,7 @@ func (t *turn) drill() {
 }
 
 // rehearse restores the latest backup into a scratch directory. It returns nil if the schedule has ended.
-func (t *turn) rehearse() (restored *node.Restored) {
+func (t *turn) rehearse() (restored *restore.Restored) {
 	_, head, ok := t.backupStatus()
 	if !ok {
 		return nil

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/test/sim/model"
 	"github.com/sealmq/sealmq/test/sim/world"
@@ -66,7 +66,9 @@ func (t *turn) passJob(from, to *mailbox) bool {
 // checkExact restores the latest backup, which calls itself exact, and requires the job of the relay in it.
 func (t *turn) checkExact(r relay) {
 	restored := t.rehearse()
-	hasJob := func(m node.RestoredMailbox) bool { return (m.Name == r[0].name || m.Name == r[1].name) && m.Ready > 0 }
+	hasJob := func(m restore.RestoredMailbox) bool {
+		return (m.Name == r[0].name || m.Name == r[1].name) && m.Ready > 0
+	}
 	switch {
 	case restored == nil:
 	case !slices.ContainsFunc(restored.Mailboxes, hasJob):

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -79,7 +79,7 @@ func (t *turn) restore() {
 }
 
 // openBackup unlocks the latest confirmed backup, and reads the ledgers of all signers.
-func (t *turn) openBackup(series *backup.Series, head backup.Head) (from node.Restoration, err error) {
+func (t *turn) openBackup(series *backup.Series, head backup.Head) (from restore.Restoration, err error) {
 	b := &t.operator.backups
 	list, err := series.Backup(t.ctx, b.latest.number, head)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
@@ -67,7 +67,7 @@ func (w *World) Destroy() {
 
 // Restore is "sealmq backup restore" after [World.Destroy]. It starts the nodes, but neither waits for them nor opens
 // the cluster.
-func (w *World) Restore(ctx context.Context, from node.Restoration) error {
+func (w *World) Restore(ctx context.Context, from restore.Restoration) error {
 	dir, ca := filepath.Join(w.Scratch, "restored"), tree.CADir(w.Dir)
 	defer files.RemoveAll(dir)
 	created, restored, err := rebuild.Restore(ctx, rebuild.RestoreOptions{

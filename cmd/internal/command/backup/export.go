@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sealmq/sealmq/broker/node"
+	noderestore "github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/human"
@@ -57,7 +57,7 @@ type exporter struct {
 	keys               []string
 	number, before, to string
 	omit               restore.Omission
-	omitted            []node.LedgerItem
+	omitted            []noderestore.LedgerItem
 }
 
 func newExport(a *cli.App) *cobra.Command {
@@ -162,7 +162,7 @@ func (e *exporter) run(ctx context.Context, o *restore.Source) (err error) {
 	return nil
 }
 
-func (e *exporter) chooseOmissions(all []node.LedgerItem) (_ []node.LedgerItem, err error) {
+func (e *exporter) chooseOmissions(all []noderestore.LedgerItem) (_ []noderestore.LedgerItem, err error) {
 	if e.omitted, err = e.omit.ChooseEntries(newEnv(e.App), all); err != nil {
 		return nil, err
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sealmq/sealmq/broker/node"
+	noderestore "github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/manage/api"
@@ -46,7 +46,7 @@ func newLedger(a *cli.App) *cobra.Command {
 		if incomplete != nil && !errors.Is(incomplete, backup.ErrLedger) {
 			return incomplete
 		}
-		items, err := node.ListLedger(ctx, b, entries)
+		items, err := noderestore.ListLedger(ctx, b, entries)
 		if err != nil {
 			return err
 		}
