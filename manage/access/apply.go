@@ -61,7 +61,8 @@ func (p *Plan) signTitle(ctx context.Context, title Scope) error {
 	return renewal.GiveStatements(ctx, p.cluster.Client, p.state.signer, statements)
 }
 
-// withdrawTitle takes a title out of the register last, so that a repeat still finds it after a failure.
+// withdrawTitle withdraws a title in the cluster, and then takes it out of the register. In that order, a repeat still
+// finds the title after a failure.
 func (p *Plan) withdrawTitle(ctx context.Context, title Scope) error {
 	forms := ca.Encode(p.state.stored[title]...)
 	if registered := p.state.registered[title]; registered != nil {
@@ -109,7 +110,7 @@ func (p *Plan) setQuota(ctx context.Context, owner string, bytes uint64) error {
 	return nil
 }
 
-// ignoreNotFound accepts that somebody else has removed a thing since the comparison.
+// ignoreNotFound returns nil if err says that the thing to remove is already gone, and otherwise err.
 func ignoreNotFound(err error) error {
 	if errors.Is(err, client.CodeNotFound) {
 		return nil

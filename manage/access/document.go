@@ -97,6 +97,7 @@ func (d *document) checkLines() bool {
 // keepLineBreaks returns only the line breaks of a text.
 func keepLineBreaks(text string) string { return strings.Repeat("\n", strings.Count(text, "\n")) }
 
+// reportProblem records a problem on a line of the document. Line 0 stands for the whole document.
 func (d *document) reportProblem(line int, format string, args ...any) {
 	d.problems = append(d.problems, fail.ConfigProblem{File: d.name, Line: line, Reason: fmt.Sprintf(format, args...)})
 }
@@ -113,7 +114,7 @@ func (d *document) decodeValue(value toml.Primitive) (decoded any) {
 	return decoded
 }
 
-// decodeTable returns nil if the value is not a table.
+// decodeTable returns the keys and values of a TOML table, or nil if the value is not a table.
 func (d *document) decodeTable(value toml.Primitive) (t table) {
 	if _, is := d.decodeValue(value).(map[string]any); is {
 		_ = d.meta.PrimitiveDecode(value, &t)

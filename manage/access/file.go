@@ -89,6 +89,7 @@ func (r *fileReader) reportKey(at toml.Primitive, part, key string, known ...str
 	r.reportAt(at, part, "unknown key %+.80q%s", key, advice)
 }
 
+// readServices adds the table of each service to the file, and records any problems.
 func (r *fileReader) readServices(value toml.Primitive) {
 	services := r.decodeTable(value)
 	if services == nil {
@@ -183,6 +184,7 @@ func (r *fileReader) readQuota(owner string, at toml.Primitive) {
 
 const grantExample = `{ actions = "send,stat", on = "billing.*" }`
 
+// readGrants adds each item of a service's list of grants to the file.
 func (r *fileReader) readGrants(subject string, at, service toml.Primitive) {
 	switch list := r.decodeValue(at).(type) {
 	case []any:

@@ -29,8 +29,8 @@ func (o organisation) hasSigned(s *org.Statement) bool {
 	return o.guessed && s.Genuine() || o.root != [32]byte{} && s.From(o.root)
 }
 
-// findOrganisation takes the key from the user, from this machine, or from a certificate that the cluster's CA has
-// signed. A node can forge none of them.
+// findOrganisation determines whose titles count. It takes the organisation's key from the user, from this machine, or
+// from a certificate that the cluster's CA has signed, because a node can forge none of them.
 func (c Cluster) findOrganisation(certificates []*pki.Certificate, statements []*org.Statement, mayGuess bool,
 ) (o organisation, err error) {
 	authorities, _ := pki.Authorities(pki.CertFile(c.CA, pki.Client)) // Most machines have no CAs.
@@ -61,14 +61,14 @@ func (c Cluster) findOrganisation(certificates []*pki.Certificate, statements []
 		o.absent = true
 	case len(statements) > 0 && mayGuess:
 		o.guessed = true
-		c.Say("warning: the titles are not verified, because the organisation's key is unknown here: %s", nameKey)
+		c.Say("warning: the titles are not verified, because the organisation's key is unknown here: %s", nameKeyHint)
 	case len(statements) > 0:
-		return o, fail.NotFound(nameKey, "cannot verify the titles, because the organisation's key is unknown here")
+		return o, fail.NotFound(nameKeyHint, "cannot verify the titles, because the organisation's key is unknown here")
 	}
 	return o, c.refuseUnusedKey(o, statements)
 }
 
-const nameKey = "run this on the CA machine, or pass --org-key with the output of sealmq org show --key"
+const nameKeyHint = "run this on the CA machine, or pass --org-key with the output of sealmq org show --key"
 
 // refuseUnusedKey refuses a key from the user that has signed none of the statements, because it would hide all titles.
 func (c Cluster) refuseUnusedKey(o organisation, statements []*org.Statement) error {

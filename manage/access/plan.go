@@ -151,8 +151,9 @@ func (p *Plan) addQuotaStep(change, owner string) {
 	s.From, s.To = api.ExactSize(p.state.quotas[owner]), api.ExactSize(p.file.quotas[owner])
 }
 
-// holdBackUnusableServices gives nothing to a missing service, because "service add" refuses a name that has a grant.
-// It gives nothing to a blocked one, because the file may be older than the removal of that service.
+// holdBackUnusableServices marks the steps for missing and blocked services as waiting, and adds a step with the
+// command that the operator must run first. "service add" refuses a name that has a grant, and the file may be older
+// than the removal of a blocked service.
 func (p *Plan) holdBackUnusableServices() {
 	granted, mentioned, gaining := map[string]bool{}, map[string]bool{}, map[string][]*step{}
 	for g := range p.state.grants {

@@ -68,7 +68,8 @@ func (c Cluster) Review(ctx context.Context, p Proposal) (r Review) {
 	return r
 }
 
-// listScopes leaves out invalid patterns, which the command itself refuses.
+// listScopes pairs the proposal's subject with each resource. It leaves out invalid patterns, which the command itself
+// refuses.
 func (p Proposal) listScopes(resources []string) (all []Scope) {
 	for _, resource := range resources {
 		if scope := (Scope{p.Subject, resource}); scope.checkResource() == nil {

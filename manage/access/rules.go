@@ -58,7 +58,7 @@ func (r rules) listGrants() []Grant {
 
 func (r rules) listTitles() []Scope { return slices.SortedFunc(maps.Keys(r.titles), compareScopes) }
 
-// listOwners returns where a title or a grant lets somebody own mailboxes.
+// listOwners returns the sorted scopes in which a title or a grant lets a service own mailboxes.
 func (r rules) listOwners() []Scope {
 	owners := maps.Clone(r.titles)
 	for g := range r.grants {
@@ -71,7 +71,7 @@ func (r rules) listOwners() []Scope {
 
 func isPattern(subject string) bool { return strings.ContainsAny(subject, "*>") }
 
-// checkSubject refuses what is neither the name of a service nor a pattern that such a name can match.
+// checkSubject returns an error unless a subject is the name of a service, or a pattern that such a name can match.
 func checkSubject(subject string) error {
 	example := strings.NewReplacer("*", "a", ">", "a").Replace(subject)
 	if wire.CheckPattern(subject) != nil || pki.CheckID(example) != nil {

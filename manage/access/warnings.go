@@ -90,11 +90,13 @@ func hasOwner(owners []Scope, resource string) bool {
 	})
 }
 
+// describeOverlap returns the warning that two services may own the same mailboxes.
 func describeOverlap(own, other Scope) string {
 	return fmt.Sprintf("the ownership of %s for %s overlaps that of %s for %s. Either can create such a mailbox, and "+
 		"then read its new messages", own.Subject, own.Resource, other.Subject, other.Resource)
 }
 
+// describeUnknown returns the warning that no service has a name, and suggests similar names.
 func describeUnknown(name string, near []string) string {
 	return "no service is known by the name " + name + fail.DidYouMean(near)
 }

@@ -279,7 +279,7 @@ type Rate struct {
 	PerSeconds uint32 `json:"per_seconds"`
 }
 
-// text returns a rate as its flag takes it. Each unit is 1,024 of the one before.
+// text formats a rate in the form that its flag takes. Each of the units is 1,024 times the one before.
 func (d Rate) text(units ...string) string {
 	if d.Count == 0 {
 		return "none"

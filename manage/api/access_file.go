@@ -48,6 +48,7 @@ func (d Access) Render(p *Page) {
 	p.Line("\n%s", AccessLastLine)
 }
 
+// render writes the service's table of an access file.
 func (s ServiceAccess) render(p *Page) {
 	if strings.ContainsAny(s.Name, ".*>") {
 		p.Line("\n[service.%q]", s.Name)
@@ -63,7 +64,8 @@ func (s ServiceAccess) render(p *Page) {
 	}
 }
 
-// renderList gives each of several items a line, so that a change of one item is a change of one line.
+// renderList writes a TOML list. Each of several items gets its own line, so that a change of one item changes one
+// line.
 func renderList[T any](p *Page, key string, items []T, format func(T) string) {
 	switch len(items) {
 	case 0:
@@ -184,6 +186,7 @@ func (d AccessChanges) Render(p *Page) {
 	}
 }
 
+// describe says in a few words which grant, title or quota changes, and how.
 func (c AccessChange) describe() string {
 	text := c.What
 	switch c.What {

@@ -54,14 +54,14 @@ func AccountOf(kind string, a admin.Account, now time.Time) Account {
 	return d
 }
 
-func (d Account) methods() string { return cmp.Or(strings.Join(d.Methods, ","), "-") }
+func (d Account) formatMethods() string { return cmp.Or(strings.Join(d.Methods, ","), "-") }
 
 func (d Account) Render(p *Page) {
 	var rows labeled
 	rows.addIf(true, "name", "%s (person/%[1]s)", d.Name)
 	rows.addIf(true, "role", "%s", d.Role)
 	rows.addIf(true, "state", "%s", d.State)
-	rows.addIf(len(d.Methods) > 0, "signs in with", "%s", d.methods())
+	rows.addIf(len(d.Methods) > 0, "signs in with", "%s", d.formatMethods())
 	rows.addIf(!time.Time(d.SignedInAt).IsZero(), "last sign-in", "%s", d.SignedInAt)
 	rows.addIf(!time.Time(d.InvitedUntil).IsZero(), "invitation until", "%s", d.InvitedUntil)
 	rows.addIf(true, "created", "%s by %s", d.At, d.By)
@@ -77,6 +77,6 @@ type AccountList struct {
 
 func (d AccountList) Render(p *Page) {
 	Tabulate(p, d.Items, "NAME, ROLE, STATE, SIGNS IN WITH, LAST SIGN-IN", func(a Account) []string {
-		return []string{a.Name, a.Role, a.State, a.methods(), a.SignedInAt.String()}
+		return []string{a.Name, a.Role, a.State, a.formatMethods(), a.SignedInAt.String()}
 	})
 }

@@ -152,4 +152,5 @@ func ErrorOf(p *fail.Problem) Error {
 	}
 }
 
+// count formats a number for people.
 func count[T int | int64 | uint64 | float64](n T) string { return human.Count(int64(n)) }

@@ -28,6 +28,7 @@ type AccessVerified struct {
 	Saved uint64 `json:"saved"`
 }
 
+// text says in one sentence which access records were verified.
 func (d AccessVerified) text() string {
 	switch {
 	case d.First > d.Last:

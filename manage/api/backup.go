@@ -38,6 +38,7 @@ type BackupAge struct {
 	AgeS   int64  `json:"age_s"`
 }
 
+// text gives a backup's number, time and age in one line.
 func (b *BackupAge) text() string {
 	return fmt.Sprintf("%d, created %s, %s old", b.Number, b.Time, human.Span(b.AgeS))
 }
@@ -236,6 +237,7 @@ type BackupMonth struct {
 // The values of [BackupMonth.Basis].
 const BasisNone, BasisFull, BasisIncremental = "none", "full", "incremental"
 
+// text gives the estimated backups, requests and uploads of a month, and what the estimate assumes.
 func (m *BackupMonth) text() string {
 	assumed := map[string]string{
 		BasisNone:        "plus the messages; run this command again after two backups",
@@ -279,7 +281,7 @@ func BackupHead(b *client.Backups) position.Head {
 	return position.Head{Backup: b.Newest.Number, Ledger: b.LedgerShipped}
 }
 
-// rateText shows a rate in the unit that it was given in.
+// rateText formats a number of bytes per second in the largest unit that divides it, so that nothing is rounded.
 func rateText(bytes int64) string {
 	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
 		if size := int64(1) << (40 - 10*i); bytes%size == 0 {

@@ -390,6 +390,7 @@ type Load struct {
 	Keep      time.Duration
 }
 
+// bytesPerSecond returns the disk space that the messages of one second take on a node.
 func (l Load) bytesPerSecond() float64 { return l.Rate * float64(doctor.MessageBytes(l.BodyBytes)) }
 
 // Bytes returns the disk space that the load takes on a node that holds every group.

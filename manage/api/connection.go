@@ -50,7 +50,8 @@ func ConnectionsOf(all []admin.ConnectionInfo) []Connection {
 	return items
 }
 
-func (c Connection) cells() []string {
+// formatCells returns the table cells that describe a connection. Without an ID, only the name is known.
+func (c Connection) formatCells() []string {
 	if c.ID == "" {
 		return []string{"-", c.Name, "-", "-", "-", "-"}
 	}
@@ -60,7 +61,7 @@ func (c Connection) cells() []string {
 func (d ConnectionList) Render(p *Page) {
 	Tabulate(p, d.Items, "ID, NAME, INSTANCE, ADDRESS, CLIENT, AGE, SUBSCRIPTIONS, LEASES, RECEIVES FROM",
 		func(c Connection) []string {
-			return append(c.cells(), count(c.Subscriptions), count(c.Leases), strings.Join(c.ReceivesFrom, ","))
+			return append(c.formatCells(), count(c.Subscriptions), count(c.Leases), strings.Join(c.ReceivesFrom, ","))
 		})
 	for _, m := range d.Missing {
 		p.Line("the connections of node %s are missing: %s", m.Node, m.Reason)
@@ -87,6 +88,7 @@ func (d *Receiving) AckTime() time.Time { return time.Time(cmp.Or(d.LastAckAt, d
 // HasAck reports whether [Receiving.AckTime] is the time of an acknowledgement.
 func (d *Receiving) HasAck() bool { return !time.Time(d.LastAckAt).IsZero() }
 
+// render prints a mailbox's last acknowledgement, and a table of its receivers.
 func (d *Receiving) render(p *Page, mailbox string) {
 	if d.LastAckAddress != "" {
 		p.Line("last acknowledgement: %s, from %q at %s", d.LastAckAt, d.LastAckInstance, d.LastAckAddress)
@@ -96,7 +98,7 @@ func (d *Receiving) render(p *Page, mailbox string) {
 		p.Line("last acknowledgement: none since %s, and unknown before", d.NoAckSince)
 	}
 	Tabulate(p, d.Connections, "CONNECTION, RECEIVER, INSTANCE, ADDRESS, CLIENT, AGE, LEASES",
-		func(c Connection) []string { return append(c.cells(), count(c.Leases)) })
+		func(c Connection) []string { return append(c.formatCells(), count(c.Leases)) })
 	if d.More > 0 {
 		p.Line("and %s more: sealmq connection ls --mailbox %s", count(d.More), mailbox)
 	}

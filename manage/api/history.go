@@ -108,8 +108,9 @@ func DescribeEvent(e admin.HistoryEvent) string {
 	return text
 }
 
-func clockTime(t Time) string { return time.Time(t).UTC().Format(time.DateTime) }
+func formatUTC(t Time) string { return time.Time(t).UTC().Format(time.DateTime) }
 
+// render prints the periods of the cluster's health, its events and its traffic.
 func (d *History) render(p *Page) {
 	p.Line("")
 	Tabulate(p, d.Periods, "FROM (UTC), UNTIL, FOR, HEALTH", func(h HealthPeriod) []string {
@@ -117,30 +118,32 @@ func (d *History) render(p *Page) {
 		if h.Health == admin.HealthUnknown {
 			health = "no record"
 		}
-		return []string{clockTime(h.From), clockTime(h.Until), human.Span(max(int64(length.Seconds()), 1)), health}
+		return []string{formatUTC(h.From), formatUTC(h.Until), human.Span(max(int64(length.Seconds()), 1)), health}
 	})
 	if len(d.Events) > 0 {
 		p.Line("")
 	}
 	Tabulate(p, d.Events, "TIME (UTC), EVENT", func(e HistoryEvent) []string {
-		return []string{clockTime(e.Time), e.Text}
+		return []string{formatUTC(e.Time), e.Text}
 	})
 	p.Line("")
 	d.renderTraffic(p)
 }
 
+// renderTraffic prints the message counts over time, and names the nodes whose records are missing.
 func (d *History) renderTraffic(p *Page) {
 	if d.Mailbox != "" {
 		p.Line("mailbox %s", d.Mailbox)
 	}
-	Tabulate(p, d.Points, "FROM (UTC), SENT, ACKED, FAILED, PEAK BACKLOG, DEAD, RECORD", HistoryPoint.row)
+	Tabulate(p, d.Points, "FROM (UTC), SENT, ACKED, FAILED, PEAK BACKLOG, DEAD, RECORD", HistoryPoint.formatRow)
 	for _, m := range d.Missing {
 		p.Line("the history lacks the records of %s: %s", m.Node, m.Reason)
 	}
 }
 
-func (h HistoryPoint) row() []string {
-	row := []string{clockTime(h.Time), "-", "-", "-", "-", "-", string(h.Coverage)}
+// formatRow returns the table row for one interval of the history, with dashes if it has no counts.
+func (h HistoryPoint) formatRow() []string {
+	row := []string{formatUTC(h.Time), "-", "-", "-", "-", "-", string(h.Coverage)}
 	if v := h.Values; v != nil {
 		for i, n := range []uint64{v.Sent, v.Acked, v.Failed, v.Backlog, v.Dead} {
 			row[1+i] = human.Count(int64(n))

@@ -63,6 +63,7 @@ type Waiting struct {
 	LeftSeconds int64  `json:"left_seconds,omitempty"`
 }
 
+// waitingOf describes what a node or a group waits for, and the progress of its transfer.
 func waitingOf(waitsFor string, t admin.Transfer) Waiting {
 	return Waiting{waitsFor, t.DoneBytes, t.TotalBytes, int64((t.Left + time.Second - 1) / time.Second)}
 }
@@ -140,6 +141,7 @@ func (d NodeList) Remaining() string {
 	return text
 }
 
+// groupNumbers converts the numbers of groups to the type that documents have.
 func groupNumbers(groups []uint16) (numbers []int) {
 	for _, g := range groups {
 		numbers = append(numbers, int(g))
@@ -147,6 +149,7 @@ func groupNumbers(groups []uint16) (numbers []int) {
 	return numbers
 }
 
+// joinNumbers joins numbers with commas, and returns a dash if there are none.
 func joinNumbers(numbers []int) string {
 	words := make([]string, len(numbers))
 	for i, n := range numbers {

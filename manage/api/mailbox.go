@@ -54,9 +54,11 @@ func MailboxOf(kind string, m client.Mailbox) Mailbox {
 
 func (d Mailbox) Render(p *Page) { renderMailboxTable(p, []Mailbox{d}) }
 
+// behind returns the number of messages that wait behind their ordering keys.
 func (d Mailbox) behind() uint64 { return d.Behind }
 
-// tabulateWithBehind adds a last column if messages wait behind their ordering keys, which no other column counts.
+// tabulateWithBehind prints a table of mailboxes. If messages wait behind their ordering keys, it adds a last column
+// for them, because no other column counts them.
 func tabulateWithBehind[T interface{ behind() uint64 }](p *Page, items []T, head string, row func(T) []string) {
 	if !slices.ContainsFunc(items, func(m T) bool { return m.behind() > 0 }) {
 		Tabulate(p, items, head, row)

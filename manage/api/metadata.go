@@ -52,6 +52,7 @@ func MetadataOf(found []admin.Metadata) []MetadataItem {
 // detailsShown is how many records of a kind the text describes. JSON has more.
 const detailsShown = 10
 
+// render prints the kind and the count of an item, and its last few details.
 func (m *MetadataItem) render(p *Page) {
 	p.Line("%s (%s): %s", m.Kind, count(m.Count), m.What)
 	shown := m.Details[max(len(m.Details)-detailsShown, 0):]

@@ -98,6 +98,7 @@ func (d Restored) Render(p *Page) {
 	}
 }
 
+// renderDryRun prints the mailboxes and the rights that a restore would bring back.
 func (d Restored) renderDryRun(p *Page) {
 	p.Line("\nThe following are restored, even if they were deleted or acknowledged after the recovery point:")
 	Tabulate(p, d.Mailboxes, "MAILBOX, OWNER, READY, DELAYED, DEAD", func(m RestoredMailbox) []string {
@@ -123,6 +124,7 @@ type Erased struct {
 	ID   string `json:"id"`
 }
 
+// erasedRows returns a table row for each mailbox that was erased after the backup.
 func erasedRows(erasures []Erased) (rows [][]string) {
 	for _, e := range erasures {
 		name := cmp.Or(e.Name, "a mailbox that is not in this backup")
@@ -214,6 +216,7 @@ func (d *Setup) Render(p *Page) {
 	p.Line("")
 }
 
+// renderSettings prints the settings that a restore carries over, and the nodes that had other values.
 func (d *Setup) renderSettings(p *Page) {
 	var lines, notes []string
 	last := ""
@@ -261,6 +264,7 @@ type Unfinished struct {
 	Next string `json:"next"`
 }
 
+// renderUnfinished prints each setting that must be set up again after a restore, with the reason and the next step.
 func renderUnfinished(p *Page, all []Unfinished) {
 	for _, u := range all {
 		p.Line("  %s: %s\n    next: %s", u.Name, strings.ReplaceAll(u.Why, "\n", "\n    "), u.Next)

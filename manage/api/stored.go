@@ -23,15 +23,15 @@ type StoredList struct {
 func (d StoredList) Render(p *Page) {
 	if !slices.ContainsFunc(d.Items, func(m StoredItem) bool { return m.Opened != nil }) {
 		Tabulate(p, d.Items, "NUMBER, STATE, ATTEMPTS, STORED, BYTES, ID", func(m StoredItem) []string {
-			return append(m.columns(), human.Bytes(m.Bytes), m.ID)
+			return append(m.formatColumns(), human.Bytes(m.Bytes), m.ID)
 		})
 		return
 	}
 	Tabulate(p, d.Items, "NUMBER, STATE, ATTEMPTS, STORED, SENDER, BODY", func(m StoredItem) []string {
 		if m.Opened == nil {
-			return append(m.columns(), "-", "(not opened: "+m.Unopened.Code+")")
+			return append(m.formatColumns(), "-", "(not opened: "+m.Unopened.Code+")")
 		}
-		return append(m.columns(), m.Sender, m.preview())
+		return append(m.formatColumns(), m.Sender, m.preview())
 	})
 }
 
@@ -72,7 +72,8 @@ func IDText(id client.MessageID) string {
 	return id.String()
 }
 
-func (m *StoredItem) columns() []string {
+// formatColumns returns the table cells with a stored message's number, state, attempts and time.
+func (m *StoredItem) formatColumns() []string {
 	attempts := strconv.Itoa(m.Attempts)
 	if m.State == string(client.StateRetained) {
 		attempts = "-" // the mailbox no longer knows

@@ -9,8 +9,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// findShutOut returns those of the principals that are blocked and have no certificate from after the block, like a
-// removed service. It leaves out those about which the cluster does not tell.
+// findShutOut returns the principals among names that are blocked and have no certificate from after the block, like a
+// removed service. It leaves out a principal about which the cluster gives no answer.
 func findShutOut(ctx context.Context, c *client.Client, names ...string) map[string]bool {
 	shutOut := map[string]bool{}
 	if len(names) == 0 {

@@ -120,7 +120,7 @@ func (d *diagnosis) findSurveyed(name string) wire.Troubles {
 	return 0
 }
 
-// describeSetup adds an example to the finding about a trouble that has nothing to do with the stored messages.
+// describeSetup adds a mailbox as an example to a finding whose trouble has nothing to do with the stored messages.
 func (d *diagnosis) describeSetup(f *Finding, mailbox string) {
 	f.Evidence += ", such as " + mailbox
 	f.advise("sealmq mailbox explain %s. To list all: sealmq mailbox ls --trouble %s", mailbox, f.Subject)

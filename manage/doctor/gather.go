@@ -116,8 +116,8 @@ func (f *Facts) askNodes(ctx context.Context, c *client.Client) {
 	}
 }
 
-// noteFailure records that the query about what has failed, unless err is nil. The error goes to f.Unchecked if asking
-// again would not help, and otherwise to f.Failed, which becomes a warning.
+// noteFailure records that a query has failed, unless err is nil. what names its subject. The error goes to f.Unchecked
+// if asking again would not help, and otherwise to f.Failed, which becomes a warning.
 func (f *Facts) noteFailure(what string, err error) {
 	_, remote := errors.AsType[*client.Error](err)
 	switch {

@@ -9,7 +9,7 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// onItsHost is the command that looks at a node that cannot speak for itself.
+// onItsHost is the command that diagnoses a node on its own host, for when the node does not answer.
 const onItsHost = "sealmq doctor --config /etc/sealmq/config.toml"
 
 // checkThisHost reports problems on the machine that runs the diagnosis: with its context, its connection to the

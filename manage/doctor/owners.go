@@ -11,6 +11,7 @@ import (
 // mostNamed is how many overlaps or unknown names get a finding each.
 const mostNamed = 5
 
+// listStatements returns the signed names and titles that the security audit has read, if any.
 func (s *Security) listStatements() []*org.Statement {
 	if s.Names == nil {
 		return nil

@@ -183,17 +183,17 @@ func OperatorsOnly(err error) error {
 
 // CannotStore maps each health state in which a cluster rejects messages to its error.
 var CannotStore = map[string]*Error{
-	client.HealthNoQuorum: unhealthy("no_quorum",
+	client.HealthNoQuorum: newUnhealthyError("no_quorum",
 		"a majority of a group's nodes is not available: the group cannot store messages until it has a quorum"),
-	client.HealthNoLeader: unhealthy("no_leader", "a group has no reachable leader and cannot store messages"),
-	client.HealthFull:     unhealthy("full", "a node's disk is nearly full: the cluster rejects new messages"),
-	client.HealthClosed:   unhealthy("closed", "the cluster was restored and is still closed to services"),
-	client.HealthTimeAhead: unhealthy("time_ahead",
+	client.HealthNoLeader: newUnhealthyError("no_leader", "a group has no reachable leader and cannot store messages"),
+	client.HealthFull:     newUnhealthyError("full", "a node's disk is nearly full: the cluster rejects new messages"),
+	client.HealthClosed:   newUnhealthyError("closed", "the cluster was restored and is still closed to services"),
+	client.HealthTimeAhead: newUnhealthyError("time_ahead",
 		"the cluster's time is more than a day ahead of the clocks of its nodes: clients refuse to send"),
 }
 
-// unhealthy returns a retryable error for a cluster in poor health, with the advice to run sealmq doctor.
-func unhealthy(code, message string) *Error {
+// newUnhealthyError returns a retryable error for a cluster in poor health, with the advice to run sealmq doctor.
+func newUnhealthyError(code, message string) *Error {
 	return &Error{
 		Exit: ExitUnreachable, Code: code, Again: true, Message: message, Hint: "run sealmq doctor for the " +
 			"cause and the fix",

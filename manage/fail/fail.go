@@ -164,7 +164,7 @@ func Explain(err error) Problem {
 	case errors.As(err, &renew):
 		p.Exit, p.Code = classifyRenewal(renew)
 		p.Hint, p.Retryable = renew.Hint, renew.Kind == ca.Unreachable
-	case errors.As(err, &config) && config.locked():
+	case errors.As(err, &config) && config.isOnlyLocked():
 		p.Exit, p.Code, p.Hint = ExitLocked, "no_key", keyHint
 	case errors.As(err, &config):
 		p.Exit, p.Code, p.Hint = ExitUsage, "config", "correct the settings above, and try again. Nothing was changed"
@@ -307,7 +307,7 @@ func Nearest(typed string, known []string) (near []string) {
 	best := min(Typos, len(typed)/2)
 	for _, word := range known {
 		d := Distance(typed, word)
-		if len(typed) > Typos && (strings.HasPrefix(word, typed) || swapped(typed, word)) {
+		if len(typed) > Typos && (strings.HasPrefix(word, typed) || hasSwappedLetters(typed, word)) {
 			d = min(d, 1)
 		}
 		if d < best {
@@ -320,8 +320,8 @@ func Nearest(typed string, known []string) (near []string) {
 	return near
 }
 
-// swapped reports whether a is b with two neighbouring letters in the wrong order.
-func swapped(a, b string) bool {
+// hasSwappedLetters reports whether a is b with two neighbouring letters in the wrong order.
+func hasSwappedLetters(a, b string) bool {
 	for i := range len(a) - 1 {
 		if a[:i]+a[i+1:i+2]+a[i:i+1]+a[i+2:] == b {
 			return true

@@ -42,8 +42,8 @@ func (e ConfigErrors) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// locked reports whether the only problem is that the root key is missing or wrong.
-func (e ConfigErrors) locked() bool {
+// isOnlyLocked reports whether the only problem is that the root key is missing or wrong.
+func (e ConfigErrors) isOnlyLocked() bool {
 	return !slices.ContainsFunc(e, func(p ConfigProblem) bool { return !p.Locked })
 }
 

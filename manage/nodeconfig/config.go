@@ -68,7 +68,7 @@ func Load(file string, environment []string, flags map[string]string) (*Config, 
 
 // Verified returns c, or an error if its settings conflict or refer to files that are missing or unprotected.
 func (c *Config) Verified() (*Config, error) {
-	if wrong := c.unsafe(); len(wrong) > 0 {
+	if wrong := c.findUnsafeSettings(); len(wrong) > 0 {
 		wrong.Sort()
 		return nil, wrong
 	}
@@ -95,7 +95,7 @@ func Read(file string, environment []string, flags map[string]string) (*Config, 
 	variables, unknown := settingVariables(environment)
 	wrong = append(wrong, unknown...)
 	for _, k := range Keys {
-		if text, ok := variables[k.variable()]; ok {
+		if text, ok := variables[k.variableName()]; ok {
 			c.settings[k.Name] = setting{key: k, text: text, origin: "environment"}
 		}
 		if text, ok := flags[k.Name]; ok {
@@ -107,7 +107,7 @@ func Read(file string, environment []string, flags map[string]string) (*Config, 
 			continue
 		}
 		s := c.settings[k.Name]
-		if s.origin == "default" && k.Default == "" && !k.optional() {
+		if s.origin == "default" && k.Default == "" && !k.isOptional() {
 			wrong = append(wrong, fail.ConfigProblem{File: file, Key: k.Name, Reason: "is missing: " + k.Help})
 		} else if s.origin != "default" && k.Kind == KindRanges && s.text == "" {
 			wrong = append(wrong, c.Problem(k.Name,
@@ -130,18 +130,18 @@ func (c *Config) Place(err error) error {
 		return nil
 	}
 	var wrong fail.ConfigErrors
-	for _, err := range separate(err) {
+	for _, err := range splitErrors(err) {
 		var option *broker.ConfigError
 		var rootKey *broker.KeyError
 		switch {
 		case errors.As(err, new(*broker.ListenError)) && errors.As(err, &option):
 			return fail.Listen(c.Problem(option.Option, option.Reason))
 		case errors.Is(err, atrest.ErrProvider) && errors.As(err, &rootKey):
-			return fail.KeyService(c.Problem("root_key", keyReason(rootKey)))
+			return fail.KeyService(c.Problem("root_key", describeKeyError(rootKey)))
 		case errors.As(err, &option):
 			wrong = append(wrong, c.Problem(option.Option, option.Reason))
 		case errors.As(err, &rootKey):
-			p := c.Problem("root_key", keyReason(rootKey))
+			p := c.Problem("root_key", describeKeyError(rootKey))
 			p.Locked = true
 			wrong = append(wrong, p)
 		default:
@@ -152,20 +152,20 @@ func (c *Config) Place(err error) error {
 	return wrong
 }
 
-// separate takes joined errors apart.
-func separate(err error) (all []error) {
+// splitErrors returns the single errors that a joined error consists of.
+func splitErrors(err error) (all []error) {
 	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {
 		return []error{err}
 	}
 	for _, err := range joined.Unwrap() {
-		all = append(all, separate(err)...)
+		all = append(all, splitErrors(err)...)
 	}
 	return all
 }
 
-// keyReason returns the reason of a root key's error, in which the name of the file appears only once.
-func keyReason(err *broker.KeyError) string {
+// describeKeyError returns the reason of a root key's error, in which the name of the file appears only once.
+func describeKeyError(err *broker.KeyError) string {
 	var file *atrest.KeyFileError
 	switch {
 	case !errors.As(err, &file):
@@ -190,7 +190,7 @@ func (c *Config) Problem(name, reason string) fail.ConfigProblem {
 	}
 	switch s.origin {
 	case "environment":
-		return fail.ConfigProblem{File: "environment", Key: s.key.variable(), Reason: reason}
+		return fail.ConfigProblem{File: "environment", Key: s.key.variableName(), Reason: reason}
 	case "flag":
 		return fail.ConfigProblem{File: "flag", Key: "--" + s.key.Flag(), Reason: reason}
 	}
@@ -212,20 +212,20 @@ func (c *Config) Notes() (notes []string) {
 			notes = append(notes, c.Problem("old_root_key", "cannot be used: "+err.Error()).Error())
 		}
 	}
-	return slices.Concat(notes, c.strayListeners(), c.lockouts(), c.mixedOwners())
+	return slices.Concat(notes, c.warnOfStrayListeners(), c.warnOfLockouts(), c.warnOfMixedOwners())
 }
 
-// ingress returns the allow-list and the proxies of a listener.
-func (c *Config) ingress(section string) (p ingress.Policy) {
+// readIngressPolicy returns the allow-list and the proxies of a listener.
+func (c *Config) readIngressPolicy(section string) (p ingress.Policy) {
 	p.Allow, _ = ingress.ParseRanges(c.Text(section + ".allow"))
 	p.Proxies, _ = ingress.ParseRanges(c.Text(section + ".proxies"))
 	return p
 }
 
-// lockouts warns of address lists that shut out other nodes, or that let any host forge its address.
-func (c *Config) lockouts() (notes []string) {
+// warnOfLockouts warns of address lists that shut out other nodes, or that let any host forge its address.
+func (c *Config) warnOfLockouts() (notes []string) {
 	members, _ := parseMembers(c.Text("cluster.members"))
-	peers := c.ingress("peer")
+	peers := c.readIngressPolicy("peer")
 	for _, m := range members {
 		if at, err := netip.ParseAddrPort(m.Peer); err == nil && m.Node != c.Text("node") && !peers.Allows(at.Addr()) {
 			notes = append(notes, c.Problem("peer.allow", fmt.Sprintf("does not include %s, so node %s cannot connect "+
@@ -233,7 +233,8 @@ func (c *Config) lockouts() (notes []string) {
 		}
 	}
 	for _, section := range []string{"client", "peer", "operator"} {
-		if slices.ContainsFunc(c.ingress(section).Proxies, func(r netip.Prefix) bool { return r.Bits() == 0 }) {
+		coversAll := func(r netip.Prefix) bool { return r.Bits() == 0 }
+		if slices.ContainsFunc(c.readIngressPolicy(section).Proxies, coversAll) {
 			notes = append(notes, c.Problem(section+".proxies", "includes every address, so any host can claim any "+
 				"address; list only the load balancers").Error())
 		}
@@ -241,9 +242,9 @@ func (c *Config) lockouts() (notes []string) {
 	return notes
 }
 
-// strayListeners warns of listeners that are bound to another IP address or port than the node's own entry in
+// warnOfStrayListeners warns of listeners that are bound to another IP address or port than the node's own entry in
 // cluster.members has. That is right behind address translation, but more often it is a move that is half done.
-func (c *Config) strayListeners() (notes []string) {
+func (c *Config) warnOfStrayListeners() (notes []string) {
 	members, _ := parseMembers(c.Text("cluster.members"))
 	for _, m := range members {
 		if m.Node != c.Text("node") {
@@ -277,8 +278,8 @@ func (c *Config) Path(name string) string {
 // Text returns the value of a key as text.
 func (c *Config) Text(name string) string { return c.settings[name].text }
 
-// unsafe lists settings that do not fit together, and files that are missing or not protected.
-func (c *Config) unsafe() (wrong fail.ConfigErrors) {
+// findUnsafeSettings lists settings that do not fit together, and files that are missing or not protected.
+func (c *Config) findUnsafeSettings() (wrong fail.ConfigErrors) {
 	refuse := func(name, format string, args ...any) {
 		wrong = append(wrong, c.Problem(name, fmt.Sprintf(format, args...)))
 	}
@@ -323,6 +324,8 @@ func (c *Config) unsafe() (wrong fail.ConfigErrors) {
 	return wrong
 }
 
+// secretFiles returns the names of the settings that refer to secret files: the root key, and the TLS key of each
+// listener in use.
 func (c *Config) secretFiles() []string {
 	names := []string{"root_key", "client.key", "peer.key"}
 	if c.Text("operator.listen") != "" {
@@ -353,7 +356,7 @@ func (c *Config) Options() broker.Options {
 	listen := func(section string) broker.Listen {
 		return broker.Listen{
 			Address: c.Text(section + ".listen"), Advertise: c.settings[section+".advertise"].text,
-			Ingress: c.ingress(section),
+			Ingress: c.readIngressPolicy(section),
 			TLS: broker.TLSFiles{
 				Cert: c.Path(section + ".cert"), Key: c.Path(section + ".key"), CA: c.Path(section + ".ca"),
 			},
@@ -437,8 +440,8 @@ func (c *Config) Owner() (uid, gid int) {
 	return uid, gid
 }
 
-// mixedOwners returns a warning if root is about to use data in a directory of another user, and else nothing.
-func (c *Config) mixedOwners() []string {
+// warnOfMixedOwners returns a warning if root is about to use data in a directory of another user, and else nothing.
+func (c *Config) warnOfMixedOwners() []string {
 	if info, err := os.Stat(c.Path("data")); err == nil && os.Geteuid() == 0 {
 		if uid, gid := process.Owner(info); uid != 0 {
 			return []string{c.Problem("data", fmt.Sprintf("contains files owned by root, so only root can run this "+

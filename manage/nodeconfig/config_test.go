@@ -226,7 +226,7 @@ func TestConfigMembers(t *testing.T) {
 }
 
 func TestTOMLLines(t *testing.T) {
-	lines := tomlLines("a = 1\n# b = 2\n[c]\n  \"d\" = 3\ne.f = { g = 4 }\n[[h]]\ni = [\n  { j = 5 },\n]\n")
+	lines := findKeyLines("a = 1\n# b = 2\n[c]\n  \"d\" = 3\ne.f = { g = 4 }\n[[h]]\ni = [\n  { j = 5 },\n]\n")
 	for name, want := range map[string]int{"a": 1, "c": 3, "c.d": 4, "c.e.f": 5, "c.e.f.g": 5, "h": 6, "h.i": 7,
 		"b": 0} {
 		if lines[name] != want {

@@ -36,6 +36,7 @@ func credentialPath(name string) (string, error) {
 	return "/proc/self/fd/" + strconv.Itoa(int(decrypted.files[name].Fd())), nil
 }
 
+// decryptCredential decrypts a stored systemd credential into a file in memory. Only root can do that.
 func decryptCredential(name string) (*os.File, error) {
 	if _, err := os.Stat(StoredCredential(name)); err != nil || os.Geteuid() != 0 {
 		advice := ""

@@ -16,7 +16,7 @@ import (
 // readConfigFile turns the file into settings. Unknown keys and values of the wrong type are returned in wrong, each
 // with its line. err means that the file is not valid TOML.
 func readConfigFile(file, data string) (found []setting, wrong fail.ConfigErrors, err error) {
-	if tomlMarks(data) > tomlMostMarks {
+	if countNestingMarks(data) > tomlMostMarks {
 		return nil, nil, fail.ConfigErrors{{File: file,
 			Reason: "has too many keys or too much nesting for a configuration: is it the right file?"}}
 	}
@@ -28,7 +28,7 @@ func readConfigFile(file, data string) (found []setting, wrong fail.ConfigErrors
 		}
 		return nil, nil, fail.ConfigErrors{{File: file, Reason: err.Error()}}
 	}
-	lines := tomlLines(data)
+	lines := findKeyLines(data)
 	var walk func(prefix string, table map[string]any)
 	walk = func(prefix string, table map[string]any) {
 		for name, v := range table {
@@ -48,7 +48,7 @@ func readConfigFile(file, data string) (found []setting, wrong fail.ConfigErrors
 				walk(name+".", inner)
 			default:
 				wrong = append(wrong, fail.ConfigProblem{File: file, Line: lines[name], Key: name,
-					Reason: unknownKey(name)})
+					Reason: explainUnknownKey(name)})
 			}
 		}
 	}
@@ -56,12 +56,13 @@ func readConfigFile(file, data string) (found []setting, wrong fail.ConfigErrors
 	return found, wrong, nil
 }
 
+// isSection reports whether a name is that of a section of the configuration, such as client.
 func isSection(name string) bool {
 	return slices.ContainsFunc(Keys, func(k Key) bool { return strings.HasPrefix(k.Name, name+".") })
 }
 
-// unknownKey says why a key is not accepted and, if one is near, which one was probably meant.
-func unknownKey(name string) string {
+// explainUnknownKey says why a key is not accepted and, if one is near, which one was probably meant.
+func explainUnknownKey(name string) string {
 	if why, ok := refused[name]; ok {
 		return "there is no such key: " + why
 	}
@@ -119,6 +120,7 @@ const rangesExample = `a list like ["10.2.0.0/16", "2001:db8::/32"]`
 
 const patternsExample = `a list like ["billing.orders", "jobs.>"]`
 
+// listText joins a TOML list of strings with commas, as flags and variables have it. Its error quotes the example.
 func listText(list []any, example string) (string, error) {
 	items := make([]string, len(list))
 	for i, item := range list {
@@ -129,6 +131,7 @@ func listText(list []any, example string) (string, error) {
 	return strings.Join(items, ","), nil
 }
 
+// membersText turns the TOML list of cluster.members into the text that parseMembers reads.
 func membersText(v any) (string, error) {
 	var tables []map[string]any
 	switch v := v.(type) {
@@ -190,10 +193,10 @@ func parseMembers(text string) ([]broker.Member, error) {
 	return members, nil
 }
 
-// tomlLines returns the line of every key and table of a TOML file, by its dotted name. The TOML library says where a
-// file does not parse, but not where a valid key is. tomlLines looks only at the start of each line, where a
+// findKeyLines returns the line of every key and table of a TOML file, by its dotted name. The TOML library says where
+// a file does not parse, but not where a valid key is. findKeyLines looks only at the start of each line, where a
 // configuration has its keys. Members of an inline list have no line but that of their list.
-func tomlLines(data string) map[string]int {
+func findKeyLines(data string) map[string]int {
 	lines := map[string]int{}
 	note := func(name string, line int) {
 		if _, seen := lines[name]; !seen {
@@ -207,7 +210,7 @@ func tomlLines(data string) map[string]int {
 		if header, ok := strings.CutPrefix(line, "["); ok {
 			header, _, ok = strings.Cut(strings.TrimPrefix(header, "["), "]")
 			if ok && !strings.ContainsAny(header, "{=") {
-				name := dotted(header)
+				name := normaliseKey(header)
 				note(name, number)
 				prefix = name + "."
 			}
@@ -217,28 +220,28 @@ func tomlLines(data string) map[string]int {
 		if !ok || line == "" || strings.ContainsAny(line[:1], "#{]") {
 			continue
 		}
-		name := prefix + dotted(left)
+		name := prefix + normaliseKey(left)
 		note(name, number)
-		noteInline(note, name, right, number)
+		noteInlineKeys(note, name, right, number)
 	}
 	return lines
 }
 
-// noteInline finds the keys of an inline table: key = { a = 1, b = 2 }.
-func noteInline(note func(string, int), name, value string, number int) {
+// noteInlineKeys finds the keys of an inline table: key = { a = 1, b = 2 }.
+func noteInlineKeys(note func(string, int), name, value string, number int) {
 	value = strings.TrimSpace(value)
 	if !strings.HasPrefix(value, "{") {
 		return
 	}
 	for part := range strings.SplitSeq(strings.Trim(value, "{} "), ",") {
 		if left, _, ok := strings.Cut(part, "="); ok {
-			note(name+"."+dotted(left), number)
+			note(name+"."+normaliseKey(left), number)
 		}
 	}
 }
 
-// dotted removes spaces and quotes from a key.
-func dotted(text string) string {
+// normaliseKey removes spaces and quotes from a key.
+func normaliseKey(text string) string {
 	parts := strings.Split(text, ".")
 	for i, p := range parts {
 		parts[i] = strings.Trim(strings.TrimSpace(p), `"'`)
@@ -249,9 +252,9 @@ func dotted(text string) string {
 // tomlMostMarks bounds [tomlMarks] for a configuration. That of five nodes has fewer than 200.
 const tomlMostMarks = 2500
 
-// tomlMarks counts the characters that can begin a key or a level of nesting, but for those in lines of comment. The
-// TOML library takes memory by the square of that number.
-func tomlMarks(data string) (marks int) {
+// countNestingMarks counts the characters outside comment lines that can begin a key or a level of nesting. The TOML
+// library takes memory by the square of that number.
+func countNestingMarks(data string) (marks int) {
 	for line := range strings.Lines(data) {
 		if strings.HasPrefix(strings.TrimSpace(line), "#") && !strings.Contains(line, `"""`) &&
 			!strings.Contains(line, "'''") { // there a string may end

@@ -149,16 +149,16 @@ func Lookup(name string) (Key, bool) {
 	return Keys[i], true
 }
 
-// optional reports whether a key without a default may be left out.
-func (k Key) optional() bool {
+// isOptional reports whether a key without a default may be left out.
+func (k Key) isOptional() bool {
 	return k.Kind == KindOptional || k.Kind == KindRanges || k.Kind == KindPatterns ||
 		k.Name == "old_root_key" || k.Name == "zone"
 }
 
 func splitPatterns(text string) []string { return strings.Fields(strings.ReplaceAll(text, ",", " ")) }
 
-// variable returns the key's name in the environment.
-func (k Key) variable() string {
+// variableName returns the key's name in the environment.
+func (k Key) variableName() string {
 	return "SEALMQ_" + strings.ToUpper(strings.NewReplacer(".", "_").Replace(k.Name))
 }
 
@@ -172,7 +172,7 @@ func (k Key) Check(text string) error {
 	var err error
 	switch k.Kind {
 	case KindSecret:
-		if text != "" || !k.optional() {
+		if text != "" || !k.isOptional() {
 			_, err = rootKeyPath(text)
 		}
 	case KindAddress:
@@ -211,11 +211,11 @@ func (k Key) Check(text string) error {
 	if err != nil {
 		return err
 	}
-	return k.within(text)
+	return k.checkRange(text)
 }
 
-// within refuses a value outside the key's range.
-func (k Key) within(text string) error {
+// checkRange refuses a value outside the key's range.
+func (k Key) checkRange(text string) error {
 	r, bounded := ranges[k.Name]
 	if !bounded {
 		return nil
@@ -243,6 +243,7 @@ func (k Key) Number(text string) int64 {
 	return int64(n)
 }
 
+// checkAddress returns an error unless text is HOST:PORT, with a port from 1 to 65535.
 func checkAddress(text string) error {
 	_, port, err := net.SplitHostPort(text)
 	if err != nil {
@@ -254,6 +255,7 @@ func checkAddress(text string) error {
 	return nil
 }
 
+// parseSwitch reads "true" or "false".
 func parseSwitch(text string) (bool, error) {
 	switch text {
 	case "true":
@@ -264,7 +266,7 @@ func parseSwitch(text string) (bool, error) {
 	return false, fmt.Errorf("%q is neither true nor false", text)
 }
 
-// parsePercent returns 0 for auto.
+// parsePercent reads a percentage such as 25%, and returns 0 for auto.
 func parsePercent(text string) (int, error) {
 	if text == "auto" {
 		return 0, nil
@@ -277,6 +279,7 @@ func parsePercent(text string) (int, error) {
 	return n, nil
 }
 
+// checkShare returns an error unless text is a size, or a percentage from 1% to 100%.
 func checkShare(text string) error {
 	digits, percent := strings.CutSuffix(text, "%")
 	if !percent {
@@ -298,9 +301,9 @@ func settingVariables(environment []string) (variables map[string]string, unknow
 		if !strings.HasPrefix(name, "SEALMQ_") {
 			continue
 		}
-		if slices.ContainsFunc(Keys, func(k Key) bool { return k.variable() == name }) {
+		if slices.ContainsFunc(Keys, func(k Key) bool { return k.variableName() == name }) {
 			variables[name] = text
-		} else if reason := misspelt(name); reason != "" {
+		} else if reason := explainMisspeltVariable(name); reason != "" {
 			unknown = append(unknown, fail.ConfigProblem{File: "environment", Key: name, Reason: reason})
 		}
 	}
@@ -311,9 +314,9 @@ func settingVariables(environment []string) (variables map[string]string, unknow
 // the like.
 var serviceVariables = regexp.MustCompile(`_SERVICE_HOST$|_SERVICE_PORT(_|$)|_PORT(_[0-9]+_(TCP|UDP|SCTP)(_|$)|$)`)
 
-// misspelt says what is wrong with a variable that is not a setting but looks like one: it begins with a section, or is
-// nearly the name of a setting. For all others it returns "".
-func misspelt(name string) string {
+// explainMisspeltVariable says what is wrong with a variable that is not a setting but looks like one: it begins with a
+// section, or is nearly the name of a setting. For all others it returns "".
+func explainMisspeltVariable(name string) string {
 	if serviceVariables.MatchString(name) {
 		return ""
 	}
@@ -325,8 +328,8 @@ func misspelt(name string) string {
 			near = 2
 			looks = looks || strings.HasPrefix(name, "SEALMQ_"+strings.ToUpper(section)+"_")
 		}
-		if fail.Distance(k.variable(), name) <= near {
-			return "there is no such setting; did you mean " + k.variable() + "?"
+		if fail.Distance(k.variableName(), name) <= near {
+			return "there is no such setting; did you mean " + k.variableName() + "?"
 		}
 	}
 	if !looks {

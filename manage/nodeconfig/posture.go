@@ -19,8 +19,8 @@ import (
 // posture collects the results of security checks.
 type posture struct{ wire.Posture }
 
-// note records the result of a check, unless it is not known.
-func (p *posture) note(risk wire.Risks, found, known bool) {
+// noteRisk records that a risk was checked, and whether it was found. It does nothing unless known is true.
+func (p *posture) noteRisk(risk wire.Risks, found, known bool) {
 	if !known {
 		return
 	}
@@ -34,10 +34,11 @@ const postureWithin = time.Second
 
 // Posture returns a function that checks the security of the configuration, of its files and of this process, which
 // must be the node.
-func (c *Config) Posture() func() wire.Posture { return bounded(c.checkPosture) }
+func (c *Config) Posture() func() wire.Posture { return limitCheckTime(c.checkPosture) }
 
-// bounded returns a function that runs one check at a time, and reports nothing as checked if that takes too long.
-func bounded(check func() wire.Posture) func() wire.Posture {
+// limitCheckTime wraps a check of the posture so that only one runs at a time. If that takes too long, the wrapper
+// reports nothing as checked.
+func limitCheckTime(check func() wire.Posture) func() wire.Posture {
 	running := make(chan struct{}, 1)
 	return func() wire.Posture {
 		result, late := make(chan wire.Posture, 1), time.After(postureWithin)
@@ -57,29 +58,30 @@ func bounded(check func() wire.Posture) func() wire.Posture {
 	}
 }
 
+// checkPosture checks the configuration and the host for the security risks that a node reports to the doctor.
 func (c *Config) checkPosture() wire.Posture {
 	o, p := c.Options(), posture{}
-	p.note(wire.RiskClassicalClients, o.ClassicalClients, true)
-	p.note(wire.RiskNamesInLog, o.LogNames, true)
+	p.noteRisk(wire.RiskClassicalClients, o.ClassicalClients, true)
+	p.noteRisk(wire.RiskNamesInLog, o.LogNames, true)
 	for risk, l := range map[wire.Risks]broker.Listen{
 		wire.RiskClientOpen: o.Client, wire.RiskPeerOpen: o.Peer, wire.RiskOperatorOpen: o.Operator,
 	} {
-		p.note(risk, isReachable(l.Address) && (len(l.Ingress.Allow) == 0 || l.Ingress.Allow.HasAll()), true)
-		p.note(wire.RiskAnyProxy, l.Ingress.Proxies.HasAll(), true)
+		p.noteRisk(risk, isReachable(l.Address) && (len(l.Ingress.Allow) == 0 || l.Ingress.Allow.HasAll()), true)
+		p.noteRisk(wire.RiskAnyProxy, l.Ingress.Proxies.HasAll(), true)
 	}
 	found, known := c.rootKeyBesideData()
-	p.note(wire.RiskRootKeyBesideData, found, known)
+	p.noteRisk(wire.RiskRootKeyBesideData, found, known)
 	certificates := filepath.Dir(c.Path("client.ca"))
 	found, known = isNear(certificates, "ca/client.key", "ca/peer.key", "ca/operator.key")
-	p.note(wire.RiskCAOnHost, found, known)
+	p.noteRisk(wire.RiskCAOnHost, found, known)
 	found, known = isNear(certificates, "sealmq-web/web.key") // as in /etc
 	copied, _ := isNear(certificates, "web/web.key")          // An unreadable web/ probably belongs to something else.
-	p.note(wire.RiskIssuerOnHost, found || copied, known || copied)
+	p.noteRisk(wire.RiskIssuerOnHost, found || copied, known || copied)
 
-	p.note(wire.RiskRunsAsRoot, os.Geteuid() == 0, os.Geteuid() >= 0)
+	p.noteRisk(wire.RiskRunsAsRoot, os.Geteuid() == 0, os.Geteuid() >= 0)
 	status, _ := os.ReadFile("/proc/self/status")
 	_, value, known := bytes.Cut(status, []byte("\nNoNewPrivs:\t"))
-	p.note(wire.RiskUnconfined, !bytes.HasPrefix(value, []byte("1")), known)
+	p.noteRisk(wire.RiskUnconfined, !bytes.HasPrefix(value, []byte("1")), known)
 	p.BuiltMillis = commitMillis()
 	return p.Posture
 }
@@ -113,8 +115,8 @@ func (c *Config) rootKeyBesideData() (found, known bool) {
 	return process.SameDevice(key, data)
 }
 
-// isNear looks for one of some files from dir and from the three directories above it. That finds them if the tree of
-// "sealmq init" was copied to a node, as a whole or into the node's own directory.
+// isNear reports whether one of some files is in dir or in one of the three directories above it. That finds them if
+// the tree of "sealmq init" was copied to a node, as a whole or into the node's own directory.
 func isNear(dir string, names ...string) (found, known bool) {
 	dir, err := filepath.Abs(dir)
 	known = err == nil

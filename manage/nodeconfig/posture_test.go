@@ -12,7 +12,7 @@ func TestHungMountDoesNotHoldStatusUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var calls atomic.Int32
 		mounted := make(chan struct{})
-		check := bounded(func() wire.Posture {
+		check := limitCheckTime(func() wire.Posture {
 			calls.Add(1)
 			<-mounted
 			return wire.Posture{Checked: wire.RiskCAOnHost}

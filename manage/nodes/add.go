@@ -24,11 +24,12 @@ import (
 // the node's name and address, and tells that directory from the one of a removed node.
 const unannouncedFile = "unannounced"
 
-func announcement(m broker.Member) string { return m.Node + "=" + m.Client + "\n" }
+// formatAnnouncement returns the content of a node's unannouncedFile.
+func formatAnnouncement(m broker.Member) string { return m.Node + "=" + m.Client + "\n" }
 
 // Add adds a node, and creates its files in dir. If c.CA is empty, it only tells the cluster.
 func (c *Change) Add(ctx context.Context, m broker.Member, zone, dir string) (d api.NodeList, err error) {
-	l, err := c.layout(ctx)
+	l, err := c.fetchLayout(ctx)
 	if err != nil {
 		return d, err
 	}
@@ -44,8 +45,8 @@ func (c *Change) Add(ctx context.Context, m broker.Member, zone, dir string) (d 
 	known := before != nil && before.State != admin.NodeRemoved
 	// A node that has connected has its files, wherever they are. New ones would have other keys.
 	needsFiles := missing != nil && (!known || before.State == admin.NodeAdded)
-	if missing == nil && !known && string(prepared) != announcement(m) {
-		return d, usedDirectory(dir)
+	if missing == nil && !known && string(prepared) != formatAnnouncement(m) {
+		return d, newUsedDirectoryError(dir)
 	}
 	create := needsFiles && c.CA != ""
 	if create {
@@ -53,7 +54,7 @@ func (c *Change) Add(ctx context.Context, m broker.Member, zone, dir string) (d 
 			return d, provision.FlagError(err, "out")
 		}
 	}
-	err = c.do(ctx, func(ctx context.Context) error {
+	err = c.sendRequest(ctx, func(ctx context.Context) error {
 		return c.Admin.AddNodeInZone(ctx, m.Node, m.Client, m.Peer, zone)
 	})
 	if err != nil {
@@ -87,8 +88,8 @@ func (c *Change) Add(ctx context.Context, m broker.Member, zone, dir string) (d 
 			return d, err
 		}
 	}
-	c.followLayout(ctx, "")
-	d, err = c.watch(ctx, m.Node, admin.NodeMember)
+	c.updateOperatorFiles(ctx, "")
+	d, err = c.watchNode(ctx, m.Node, admin.NodeMember)
 	if create {
 		d.Dir = dir
 	}
@@ -107,6 +108,7 @@ func (c *Change) writeBundle(name, dir string) error {
 	return nil
 }
 
+// warnOfRootKey warns if a new node has a plain root key, although the other nodes protect theirs.
 func (c *Change) warnOfRootKey(node *local.NewNode) {
 	if kind := node.RootKeyKind(); kind != "" {
 		c.Say("warning: the cluster uses root keys of the kind %q, but %s has a plain root.key. Install the bundle "+
@@ -114,7 +116,8 @@ func (c *Change) warnOfRootKey(node *local.NewNode) {
 	}
 }
 
-func usedDirectory(dir string) error {
+// newUsedDirectoryError returns the error for a directory that exists, and so cannot take the files of a new node.
+func newUsedDirectoryError(dir string) error {
 	return fail.Exists(dir+" already exists", "a new node needs new keys: move that directory aside, or name another "+
 		"one with --out")
 }
@@ -123,14 +126,15 @@ func usedDirectory(dir string) error {
 // it is empty, AddOffline takes the newest one in the tree of the CAs.
 func (c *Change) AddOffline(m broker.Member, zone, dir, like string) error {
 	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
-		if prepared, _ := os.ReadFile(filepath.Join(dir, unannouncedFile)); string(prepared) == announcement(m) {
+		if prepared, _ := os.ReadFile(filepath.Join(dir, unannouncedFile)); string(prepared) == formatAnnouncement(m) {
 			return c.writeBundle(m.Node, dir)
 		}
-		return usedDirectory(dir)
+		return newUsedDirectoryError(dir)
 	}
 	treeDir := tree.OfCA(c.CA)
 	if like == "" {
-		if like = newestFile(filepath.Join(tree.NodeDir(treeDir, "*"), "config.toml")); like == "" {
+		like = findNewestFile(filepath.Join(tree.NodeDir(treeDir, "*"), "config.toml"))
+		if like == "" {
 			return fail.Usage("%s has no node whose settings can be copied: name the config.toml of a node with "+
 				"--like FILE", treeDir)
 		}
@@ -155,7 +159,7 @@ func (c *Change) AddOffline(m broker.Member, zone, dir, like string) error {
 	if _, err := node.Create(); err != nil {
 		return provision.FlagError(err, "out")
 	}
-	if err := durable.Replace(filepath.Join(dir, unannouncedFile), []byte(announcement(m))); err != nil {
+	if err := durable.Replace(filepath.Join(dir, unannouncedFile), []byte(formatAnnouncement(m))); err != nil {
 		return err
 	}
 	c.editContext(tree.ContextFile(treeDir), func(nodes map[string]string) { nodes[m.Node] = m.Client })
@@ -168,8 +172,8 @@ func (c *Change) AddOffline(m broker.Member, zone, dir, like string) error {
 	return nil
 }
 
-// newestFile returns the file that matches a pattern and was changed last, or "".
-func newestFile(pattern string) (newest string) {
+// findNewestFile returns the file that matches a pattern and was changed last, or "".
+func findNewestFile(pattern string) (newest string) {
 	paths, _ := filepath.Glob(pattern) // a path that is not a valid pattern matches nothing
 	var changed time.Time
 	for _, path := range paths {

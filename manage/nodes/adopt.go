@@ -54,6 +54,7 @@ func Adopt(ctx context.Context, r *renewal.Renewal, dirs []string, confirmed boo
 	return d, nil
 }
 
+// adoptNode copies a node's configuration, certificates and TLS keys into the tree of a CA directory.
 func adoptNode(caDir string, n *ca.NodeFiles) error {
 	file := filepath.Join(n.Dir, local.BundleConfig)
 	config, err := parse.SmallFile(file)

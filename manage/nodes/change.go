@@ -29,10 +29,11 @@ const watchEvery = 500 * time.Millisecond
 
 // Cancel takes back the removal of a node.
 func (c *Change) Cancel(ctx context.Context, name string) (d api.NodeList, err error) {
-	if err := c.do(ctx, func(ctx context.Context) error { return c.Admin.CancelRemoval(ctx, name) }); err != nil {
+	err = c.sendRequest(ctx, func(ctx context.Context) error { return c.Admin.CancelRemoval(ctx, name) })
+	if err != nil {
 		return d, err
 	}
-	return c.watch(ctx, name, admin.NodeMember)
+	return c.watchNode(ctx, name, admin.NodeMember)
 }
 
 // ClusterSettings are new values for the settings of a cluster. nil leaves a setting unchanged, and 0 turns it off.
@@ -47,7 +48,7 @@ type ClusterSettings struct {
 
 // Set changes settings of the cluster. If the copies are among them, it waits until the groups have moved.
 func (c *Change) Set(ctx context.Context, s ClusterSettings) (d api.NodeList, err error) {
-	err = c.do(ctx, func(ctx context.Context) (err error) {
+	err = c.sendRequest(ctx, func(ctx context.Context) (err error) {
 		if s.MoveRate != nil { // first, so that it applies to the moves that the other settings cause
 			err = c.Admin.SetMoveRate(ctx, *s.MoveRate)
 		}
@@ -72,13 +73,13 @@ func (c *Change) Set(ctx context.Context, s ClusterSettings) (d api.NodeList, er
 		if s.Copies == nil {
 			return nil, nil
 		}
-		return cmp.Or(pendingGroup(d, func(api.GroupItem) bool { return true }), pendingVoter(d)), nil
+		return cmp.Or(findPendingGroup(d, func(api.GroupItem) bool { return true }), findPendingVoter(d)), nil
 	})
 }
 
-// pendingVoter returns a node without which the groups do not have their copies: a member that lacks a vote, or a new
-// node while a group has too few voters.
-func pendingVoter(d api.NodeList) *api.NodeItem {
+// findPendingVoter returns a node without which the groups do not have their copies: a member that lacks a vote, or a
+// new node while a group has too few voters.
+func findPendingVoter(d api.NodeList) *api.NodeItem {
 	tooFew := slices.ContainsFunc(d.Groups, func(g api.GroupItem) bool { return len(g.Voters) < d.Copies })
 	for _, n := range d.Items {
 		isNew := n.State == admin.NodeAdded || n.State == admin.NodeJoining
@@ -89,8 +90,8 @@ func pendingVoter(d api.NodeList) *api.NodeItem {
 	return nil
 }
 
-// pendingGroup describes one of the chosen groups that waits for something, preferably one that is being copied.
-func pendingGroup(d api.NodeList, chosen func(api.GroupItem) bool) (pending *api.NodeItem) {
+// findPendingGroup describes one of the chosen groups that waits for something, preferably one that is being copied.
+func findPendingGroup(d api.NodeList, chosen func(api.GroupItem) bool) (pending *api.NodeItem) {
 	for _, g := range d.Groups {
 		if g.WaitsFor != "" && chosen(g) && (pending == nil || g.TotalBytes > pending.TotalBytes) {
 			pending = &api.NodeItem{Node: fmt.Sprint("group ", g.Group), Waiting: g.Waiting}
@@ -99,20 +100,22 @@ func pendingGroup(d api.NodeList, chosen func(api.GroupItem) bool) (pending *api
 	return pending
 }
 
-func (c *Change) do(ctx context.Context, request func(context.Context) error) error {
+// sendRequest calls request with the time limit for one request to the cluster.
+func (c *Change) sendRequest(ctx context.Context, request func(context.Context) error) error {
 	ctx, cancel := c.RequestContext(ctx)
 	defer cancel()
 	return request(ctx)
 }
 
-func (c *Change) layout(ctx context.Context) (*admin.Layout, error) {
+// fetchLayout asks the cluster for its nodes, groups and settings.
+func (c *Change) fetchLayout(ctx context.Context) (*admin.Layout, error) {
 	ctx, cancel := c.RequestContext(ctx)
 	defer cancel()
 	return c.Admin.Layout(ctx)
 }
 
-// watch waits until a node has reached a state, and the moves to it are done.
-func (c *Change) watch(ctx context.Context, name, state string) (api.NodeList, error) {
+// watchNode waits until a node has reached a state, and the moves to it are done.
+func (c *Change) watchNode(ctx context.Context, name, state string) (api.NodeList, error) {
 	return c.watchUntil(ctx, func(d api.NodeList) (*api.NodeItem, error) {
 		n := api.NodeItem{State: admin.NodeRemoved}
 		if i := slices.IndexFunc(d.Items, func(n api.NodeItem) bool { return n.Node == name }); i >= 0 {
@@ -125,17 +128,18 @@ func (c *Change) watch(ctx context.Context, name, state string) (api.NodeList, e
 			return nil, fail.Exists(fmt.Sprintf("another command has changed %s meanwhile: its state is %s", name,
 				n.State), "to see who has done that, run: sealmq audit ls")
 		}
-		return pendingGroup(d, func(g api.GroupItem) bool {
+		return findPendingGroup(d, func(g api.GroupItem) bool {
 			return slices.Contains(g.Voters, name) && len(g.Leaving) > 0
 		}), nil
 	})
 }
 
-// watchUntil shows the progress of the node that pending returns, until there is none.
+// watchUntil polls the cluster and shows the progress of the node or group that pending returns, until that is nil.
+// With NoWait, it polls once.
 func (c *Change) watchUntil(ctx context.Context, pending func(api.NodeList) (*api.NodeItem, error),
 ) (d api.NodeList, err error) {
 	for {
-		l, err := c.layout(ctx)
+		l, err := c.fetchLayout(ctx)
 		if err == nil {
 			d = api.NodeListOf(l, false)
 			n, err := pending(d)

@@ -12,12 +12,11 @@ import (
 	"github.com/sealmq/sealmq/manage/local"
 )
 
-// followLayout makes the operator's context, and the Prometheus targets beside it, list the present nodes. The context
-// keeps its address of each node but the one that has moved, because the operator may reach the nodes in another way.
-//
-// A failure is only reported, because the cluster has changed in any case.
-func (c *Change) followLayout(ctx context.Context, moved string) {
-	l, err := c.layout(ctx)
+// updateOperatorFiles makes the operator's context, and the Prometheus targets beside it, list the present nodes. The
+// context keeps its address of each node but the one that has moved, because the operator may reach the nodes in
+// another way. A failure is only reported, because the cluster has changed in any case.
+func (c *Change) updateOperatorFiles(ctx context.Context, moved string) {
+	l, err := c.fetchLayout(ctx)
 	var path string
 	if err == nil {
 		path, err = filepath.EvalSymlinks(c.Context)
@@ -58,7 +57,8 @@ func (c *Change) editContext(path string, edit func(nodes map[string]string)) {
 	}
 	if err == nil && len(file.Nodes) > 0 {
 		before := maps.Clone(file.Nodes)
-		if edit(file.Nodes); !maps.Equal(file.Nodes, before) {
+		edit(file.Nodes)
+		if !maps.Equal(file.Nodes, before) {
 			err = file.Save(real)
 		}
 	}

@@ -29,7 +29,7 @@ func (c *Change) Move(ctx context.Context, m broker.Member) (d api.NodeList, err
 		return d, err
 	}
 	d = api.NodeListOf(l, false)
-	c.followLayout(ctx, m.Node)
+	c.updateOperatorFiles(ctx, m.Node)
 	c.warnOfLostAddress(ctx, m.Node)
 	if c.CA == "" {
 		c.Say("this machine has no CAs. Prometheus needs a certificate for the new address, so run this on the "+
@@ -47,10 +47,12 @@ func (c *Change) Move(ctx context.Context, m broker.Member) (d api.NodeList, err
 	return d, nil
 }
 
+// awaitAddress polls the cluster until a node has reported the client address in m, and returns the layout. With
+// NoWait, it fails instead of waiting.
 func (c *Change) awaitAddress(ctx context.Context, m broker.Member) (*admin.Layout, error) {
 	const how = "change its listen addresses and its own entry in cluster.members, and restart it"
 	for said := false; ; {
-		l, err := c.layout(ctx)
+		l, err := c.fetchLayout(ctx)
 		if err == nil {
 			n := l.Node(m.Node)
 			switch {

@@ -17,7 +17,7 @@ import (
 // empty, the node's certificates are not retired.
 func (c *Change) Remove(ctx context.Context, name string, force, destroyed bool) (d api.NodeList, err error) {
 	warn := (force || !destroyed) && c.mayHaveClients(ctx, name)
-	err = c.do(ctx, func(ctx context.Context) (err error) {
+	err = c.sendRequest(ctx, func(ctx context.Context) (err error) {
 		if force {
 			err = c.Admin.ForceOutNode(ctx, name)
 		} else if !destroyed {
@@ -34,7 +34,7 @@ func (c *Change) Remove(ctx context.Context, name string, force, destroyed bool)
 	if warn {
 		c.warnOfLostAddress(ctx, name)
 	}
-	if d, err = c.watch(ctx, name, admin.NodeRemoved); err != nil {
+	if d, err = c.watchNode(ctx, name, admin.NodeRemoved); err != nil {
 		return d, err
 	}
 	remains := func(n api.NodeItem) bool { return n.Node == name && n.State != admin.NodeRemoved }
@@ -43,11 +43,11 @@ func (c *Change) Remove(ctx context.Context, name string, force, destroyed bool)
 			"command again", name)
 		return d, nil
 	}
-	c.followLayout(ctx, "")
+	c.updateOperatorFiles(ctx, "")
 	if c.CA == "" {
 		c.Say("this machine has no CAs. To stop renewing the certificates of the removed node %s, run this on the "+
 			"machine that has them: sealmq node rm %[1]s --offline", name)
-	} else if _, err := c.retire(name); err != nil {
+	} else if _, err := c.retireCertificates(name); err != nil {
 		return d, fail.Advise(err, "%s is removed. Run this command again where you can write to the CA directory",
 			name)
 	}
@@ -57,7 +57,7 @@ func (c *Change) Remove(ctx context.Context, name string, force, destroyed bool)
 
 // mayHaveClients reports whether a node has run and is not removed. It also returns true if that is unknown.
 func (c *Change) mayHaveClients(ctx context.Context, name string) bool {
-	l, err := c.layout(ctx)
+	l, err := c.fetchLayout(ctx)
 	if err != nil {
 		return true
 	}
@@ -67,7 +67,7 @@ func (c *Change) mayHaveClients(ctx context.Context, name string) bool {
 
 // RemoveOffline retires the certificates of a removed node, and takes it out of the context beside the CAs.
 func (c *Change) RemoveOffline(name string) (api.CertificateList, error) {
-	retired, err := c.retire(name)
+	retired, err := c.retireCertificates(name)
 	if err != nil {
 		return retired, err
 	}
@@ -80,8 +80,8 @@ func (c *Change) RemoveOffline(name string) (api.CertificateList, error) {
 	return retired, nil
 }
 
-// retire stops the renewals of a node's certificates.
-func (c *Change) retire(name string) (api.CertificateList, error) {
+// retireCertificates stops the renewals of a node's certificates.
+func (c *Change) retireCertificates(name string) (api.CertificateList, error) {
 	d := api.CertificateList{Kind: "CertificateList"}
 	copies, err := ca.IssuedFor(c.CA, pki.Node, name)
 	for _, file := range copies {

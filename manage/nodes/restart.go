@@ -31,8 +31,8 @@ type RollingRestart struct {
 	doc    api.Restart
 }
 
-// choose returns the nodes to restart, in order.
-func (r *RollingRestart) choose(ctx context.Context, named []string) (chosen []string, err error) {
+// chooseNodes returns the nodes to restart, in order.
+func (r *RollingRestart) chooseNodes(ctx context.Context, named []string) (chosen []string, err error) {
 	if !fail.HasRole(r.client.Principal()) {
 		return nil, &fail.Error{Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),
 			Message: "only operators can restart nodes", Hint: advice.AsOperator}
@@ -64,15 +64,18 @@ func (r *RollingRestart) choose(ctx context.Context, named []string) (chosen []s
 	return chosen, nil
 }
 
-func (r *RollingRestart) rehearse(ctx context.Context, chosen []string) error {
-	if err := r.checkAll(ctx); err != nil {
+// rehearseRestarts checks that all nodes are healthy, and that each chosen one would start again. It lists the chosen
+// nodes in r.doc, and restarts none.
+func (r *RollingRestart) rehearseRestarts(ctx context.Context, chosen []string) error {
+	if err := r.checkAllNodes(ctx); err != nil {
 		return err
 	}
 	for _, node := range chosen {
 		request, cancel := r.RequestContext(ctx)
 		start, err := admin.New(r.client).RehearseRestart(request, node)
-		if cancel(); err != nil {
-			return aboutNode(node, err)
+		cancel()
+		if err != nil {
+			return addNodeToError(node, err)
 		}
 		from, to := human.Version(start.Running), human.Version(start.Installed)
 		r.doc.Items = append(r.doc.Items, api.RestartItem{Node: node, State: "untouched", From: from, To: to})
@@ -84,16 +87,16 @@ func (r *RollingRestart) rehearse(ctx context.Context, chosen []string) error {
 // failure came before any node was restarted.
 func (r *RollingRestart) Run(ctx context.Context, c *client.Client, named []string) (*api.Restart, error) {
 	r.client, r.starts, r.doc.Kind = c, map[string]client.NodeStart{}, "Restart"
-	chosen, err := r.choose(ctx, named)
+	chosen, err := r.chooseNodes(ctx, named)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.rehearse(ctx, chosen); err != nil {
-		return nil, fail.Advise(err, "no node was restarted. %s", restartAdvice(err))
+	if err := r.rehearseRestarts(ctx, chosen); err != nil {
+		return nil, fail.Advise(err, "no node was restarted. %s", adviseOnRestartError(err))
 	}
 	for i := 0; i < len(chosen) && !r.DryRun; i++ {
 		item := &r.doc.Items[i]
-		err := r.restart(ctx, item)
+		err := r.restartNode(ctx, item)
 		if err == nil {
 			continue
 		}
@@ -101,9 +104,9 @@ func (r *RollingRestart) Run(ctx context.Context, c *client.Client, named []stri
 			i++
 		}
 		if i == 0 {
-			return nil, fail.Advise(err, "no node was restarted. %s", restartAdvice(err))
+			return nil, fail.Advise(err, "no node was restarted. %s", adviseOnRestartError(err))
 		}
-		hint := restartAdvice(err)
+		hint := adviseOnRestartError(err)
 		if i < len(chosen) {
 			hint += "\nThen continue with: sealmq node restart-all " + strings.Join(chosen[i:], " ")
 		}
@@ -113,22 +116,25 @@ func (r *RollingRestart) Run(ctx context.Context, c *client.Client, named []stri
 	return &r.doc, nil
 }
 
-// restart restarts one node, and returns when the cluster can do without the next.
-func (r *RollingRestart) restart(ctx context.Context, item *api.RestartItem) error {
+// restartNode restarts one node, and waits until it has caught up and all nodes have stayed healthy for r.Pause. It
+// records its progress in item.
+func (r *RollingRestart) restartNode(ctx context.Context, item *api.RestartItem) error {
 	node, before := item.Node, r.starts[item.Node]
 	r.Say("restarting %s", node)
 	request, cancel := r.RequestContext(ctx)
 	err := admin.New(r.client).RestartNode(request, before)
-	if cancel(); err != nil && fail.Explain(err).Exit != fail.ExitUnknown { // what follows shows whether it has
-		return aboutNode(node, err)
+	cancel()
+	// After an unknown outcome, the wait below shows whether the node has restarted.
+	if err != nil && fail.Explain(err).Exit != fail.ExitUnknown {
+		return addNodeToError(node, err)
 	}
 	item.State = "in_doubt"
-	if r.starts[node], err = r.await(ctx, node, r.Wait, before.ID); err != nil {
+	if r.starts[node], err = r.awaitFullCopy(ctx, node, r.Wait, before.ID); err != nil {
 		return err
 	}
 	item.To = human.Version(r.starts[node].Running)
-	for until := time.Now().Add(r.Pause); ; time.Sleep(restartLook) {
-		if err := r.checkAll(ctx); err != nil {
+	for until := time.Now().Add(r.Pause); ; time.Sleep(checkEvery) {
+		if err := r.checkAllNodes(ctx); err != nil {
 			return err
 		}
 		if time.Now().After(until) {
@@ -138,28 +144,30 @@ func (r *RollingRestart) restart(ctx context.Context, item *api.RestartItem) err
 	}
 }
 
-// checkAll returns an error unless all nodes have full copies, and none has started again unasked.
-func (r *RollingRestart) checkAll(ctx context.Context) error {
+// checkAllNodes returns an error unless all nodes have full copies, and none has started again unasked.
+func (r *RollingRestart) checkAllNodes(ctx context.Context) error {
 	for _, node := range r.all {
-		start, err := r.await(ctx, node, min(hiccup, r.Wait), [16]byte{})
+		start, err := r.awaitFullCopy(ctx, node, min(toleratedDoubt, r.Wait), [16]byte{})
 		if err != nil {
 			return err
 		}
 		if before, seen := r.starts[node]; seen && before.ID != start.ID {
-			return aboutNode(node, errors.New("the node restarted unexpectedly while this command was running"))
+			return addNodeToError(node, errors.New("the node restarted unexpectedly while this command was running"))
 		}
 		r.starts[node] = start
 	}
 	return nil
 }
 
-// await waits for a node to have a full copy, in another start than the one that is over.
-func (r *RollingRestart) await(ctx context.Context, node string, limit time.Duration, over [16]byte,
+// awaitFullCopy waits until a node has a full copy of its groups, for at most limit. It returns the node's present
+// start, whose ID must differ from over.
+func (r *RollingRestart) awaitFullCopy(ctx context.Context, node string, limit time.Duration, over [16]byte,
 ) (client.NodeStart, error) {
-	for until := time.Now().Add(limit); ; time.Sleep(restartLook) {
+	for until := time.Now().Add(limit); ; time.Sleep(checkEvery) {
 		request, cancel := r.RequestContext(ctx)
 		start, err := admin.New(r.client).CheckNode(request, node)
-		if cancel(); err == nil && start.ID == over {
+		cancel()
+		if err == nil && start.ID == over {
 			err = errors.New("the node has not restarted")
 		}
 		switch {
@@ -168,26 +176,28 @@ func (r *RollingRestart) await(ctx context.Context, node string, limit time.Dura
 		case err == nil:
 			return start, nil
 		case time.Now().After(until):
-			return start, aboutNode(node, err)
+			return start, addNodeToError(node, err)
 		}
-		r.Step("waiting for %v", aboutNode(node, err))
+		r.Step("waiting for %v", addNodeToError(node, err))
 	}
 }
 
 const (
-	// restartLook is how often nodes are asked how they are.
-	restartLook = 200 * time.Millisecond
+	// restartLook is how often a rolling restart checks a node.
+	checkEvery = 200 * time.Millisecond
 	// hiccup is how long a node that is not being restarted may be in doubt, as it is when a leader changes.
-	hiccup = 5 * time.Second
+	toleratedDoubt = 5 * time.Second
 )
 
-func aboutNode(node string, err error) error {
+// addNodeToError puts a node's name before the message of an error, and keeps its codes.
+func addNodeToError(node string, err error) error {
 	p := fail.Explain(err)
 	message := strings.TrimPrefix(p.Message, p.Code+": ")
 	return &fail.Error{Exit: p.Exit, Code: p.Code, Message: fmt.Sprintf("node %s: %s", node, message), Err: err}
 }
 
-func restartAdvice(err error) string {
+// adviseOnRestartError returns what an operator should do after a rolling restart has stopped with err.
+func adviseOnRestartError(err error) string {
 	if fail.Explain(err).Code == string(client.CodeUnsupported) {
 		return "That node runs an older version: restart the nodes manually this time, one at a time"
 	}

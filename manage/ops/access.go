@@ -27,7 +27,7 @@ type Access struct {
 	Issued func() map[string]time.Time
 }
 
-// sayLate names the nodes that have not confirmed a change.
+// sayLate names the nodes that have not confirmed a change, and says what follows from that.
 func (a Access) sayLate(late []string, consequence string) {
 	if len(late) > 0 {
 		a.Say("%s did not respond, and %s", strings.Join(late, ", "), consequence)
@@ -77,7 +77,7 @@ func ParseAddressChange(subject string, texts []string) (admin.AddressChange, er
 	return change, nil
 }
 
-const catchesUp = "will apply the change on catching up"
+const appliesLater = "will apply the change on catching up"
 
 // AddAddresses adds ranges to an address rule, and returns all ranges of the rule.
 func (a Access) AddAddresses(ctx context.Context, change admin.AddressChange) ([]netip.Prefix, error) {
@@ -89,14 +89,14 @@ func (a Access) AddAddresses(ctx context.Context, change admin.AddressChange) ([
 		a.WarnIfUnknown(ctx, change.Subject)
 		a.sayOtherRules(ctx, change.Subject)
 	}
-	a.sayLate(late, catchesUp)
+	a.sayLate(late, appliesLater)
 	return ranges, nil
 }
 
 // RemoveAddresses removes ranges from an address rule, or the whole rule. It returns the ranges that are left.
 func (a Access) RemoveAddresses(ctx context.Context, change admin.AddressChange) ([]netip.Prefix, error) {
 	ranges, late, err := admin.New(a.Client).RemoveAddresses(ctx, change)
-	a.sayLate(late, catchesUp)
+	a.sayLate(late, appliesLater)
 	return ranges, fail.NeedsAdmin(a.Client, fail.HintOn(client.CodeNotFound, err, "sealmq address ls lists the rules"))
 }
 
@@ -111,7 +111,7 @@ func (a Access) sayOtherRules(ctx context.Context, subject string) {
 }
 
 // renewer is the operator as which "sealmq renew" connects, with a certificate that it issues itself.
-const renewer = "operator/signer"
+const renewalPrincipal = "operator/signer"
 
 // WarnIfUnknown warns if a subject matches no known principal, because a mistyped name would seem to be restricted.
 func (a Access) WarnIfUnknown(ctx context.Context, subject string) {
@@ -120,7 +120,7 @@ func (a Access) WarnIfUnknown(ctx context.Context, subject string) {
 		return
 	}
 	names := slices.AppendSeq(slices.Collect(maps.Keys(a.Issued())), maps.Keys(known.ByName))
-	names = append(names, renewer)
+	names = append(names, renewalPrincipal)
 	if !slices.ContainsFunc(names, admin.AddressRule{Subject: subject}.Covers) {
 		a.Say("warning: %s matches no name that has a grant, mailbox, connection or certificate here%s", subject,
 			fail.DidYouMean(NearPrincipals(subject, names)))

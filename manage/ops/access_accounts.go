@@ -99,7 +99,8 @@ func (a Access) compareAccounts(ctx context.Context, principal string, change fu
 	return nil
 }
 
-// listAccountsBriefly gives up if the nodes are slow, because ending access may be urgent.
+// listAccountsBriefly calls list with a short time limit, because ending access may be urgent. It reports whether that
+// limit has passed.
 func listAccountsBriefly(ctx context.Context, list accountLister) (_ []admin.Account, timedOut bool) {
 	within := 10 * time.Second
 	if deadline, ok := ctx.Deadline(); ok {

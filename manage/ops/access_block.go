@@ -117,7 +117,8 @@ func (b *Blocking) sayDoubts() {
 	}
 }
 
-// sayWhatStays says what a block has not ended, or has ended beyond what was asked for.
+// sayWhatStays tells the user which nodes have not applied a block, which grants remain in effect, and whether the
+// block extends into the future.
 func (b *Blocking) sayWhatStays(before time.Time, late []string) {
 	a := b.access
 	a.sayLate(late, "will not serve clients until the block is applied there")

@@ -100,7 +100,7 @@ func (v *AuditVerifier) VerifyExport(file io.Reader) error {
 	if err := lines.Err(); err != nil && !errors.Is(err, bufio.ErrTooLong) {
 		return err
 	} else if err != nil || len(v.chains) == 0 || v.torn > 0 || !v.isComplete() {
-		return newBrokenChainError(asWritten+". For a copy without the AuditHead lines, add --events-only",
+		return newBrokenChainError(unmodifiedHint+". For a copy without the AuditHead lines, add --events-only",
 			"the file does not end with a head: it is truncated or is not an audit log export")
 	}
 	return v.checkSavedHeads()
@@ -116,10 +116,10 @@ func (v *AuditVerifier) isComplete() bool {
 	return true
 }
 
-// repeatable is how far back an export can repeat events. No line of an event is shorter than 128 bytes.
-const repeatable = sink.RepeatBytes / 128
+// maxRepeatedEvents is how far back an export can repeat events. No line of an event is shorter than 128 bytes.
+const maxRepeatedEvents = sink.RepeatBytes / 128
 
-const asWritten = "verify the unmodified output of \"sealmq audit export\""
+const unmodifiedHint = "verify the unmodified output of \"sealmq audit export\""
 
 // verifyLine checks line n of an export, and adds its event or head to the chain of its group. It tolerates a line that
 // was cut off if a resumed export follows.
@@ -132,7 +132,7 @@ func (v *AuditVerifier) verifyLine(n int, line []byte) error {
 		v.torn = n
 		return nil
 	case isHead && end.Version == api.AuditFileVersion && v.torn > 0:
-		return newBrokenChainError(asWritten, "line %d is not a valid line of an audit log export", v.torn)
+		return newBrokenChainError(unmodifiedHint, "line %d is not a valid line of an audit log export", v.torn)
 	case end.Kind == api.AuditEventKind, end.Kind == api.AccessRecordKind:
 		e, ok := parseAuditEvent(line)
 		if !ok {
@@ -143,20 +143,20 @@ func (v *AuditVerifier) verifyLine(n int, line []byte) error {
 		return newBrokenChainError("use a newer version of sealmq",
 			"the export has the unsupported format version %d", end.Version)
 	case err != nil, !isHead, head.Set(end.Head) != nil, !isLineOf(line, end), end.Version < api.AuditFileVersion:
-		return newBrokenChainError(asWritten, "line %d is not a valid line of an audit log export", n)
+		return newBrokenChainError(unmodifiedHint, "line %d is not a valid line of an audit log export", n)
 	}
 	v.torn = 0
 	return addGroupToError(end.Group, v.ensureChain(end.Group).endBlock(&end, head))
 }
 
-// isTorn reports whether a line is the beginning of an object, as a crash or a full disk leaves it. It counts for
-// nothing, so the chain is broken unless the export has repeated it.
+// isTorn reports whether a line is an incomplete JSON object, as a crash or a full disk leaves it. Such a line is
+// skipped, so the chain is broken unless the export has repeated it.
 func isTorn(line []byte) bool {
 	return line[0] == '{' &&
 		json.NewDecoder(bytes.NewReader(line)).Decode(new(json.RawMessage)) == io.ErrUnexpectedEOF
 }
 
-// hasRecentEvent reports whether the chain has recently had an event.
+// hasRecentEvent reports whether the event with this number and hash is among the latest ones of the chain.
 func (c *exportedChain) hasRecentEvent(h AuditHead) bool {
 	back := c.last.number - h.number
 	return h.number <= c.last.number && back < uint64(len(c.recent)) && c.recent[len(c.recent)-1-int(back)] == h.hash
@@ -178,8 +178,8 @@ func (c *exportedChain) addEvent(e *client.AuditEvent) error {
 		c.recent = append(c.recent, e.Previous) // An empty block may have this head.
 	}
 	c.recent = append(c.recent, e.Hash)
-	if len(c.recent) > 2*repeatable {
-		c.recent = c.recent[repeatable:]
+	if len(c.recent) > 2*maxRepeatedEvents {
+		c.recent = c.recent[maxRepeatedEvents:]
 	}
 	return c.appendEvent(e)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// searchPages limits the requests of one call of [AuditReader.before].
+// searchPages limits the requests of one call of [AuditReader.findEventsBefore].
 const searchPages = 8
 
 // GroupEvent is an event with the group whose chain has it.

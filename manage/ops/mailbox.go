@@ -66,8 +66,9 @@ func SurveyMailboxes(ctx context.Context, c *client.Client, o client.SurveyOptio
 	return d, nil
 }
 
-// findClusterObstacles returns what keeps the whole cluster from storing, to operators: others may not ask. If the
-// mailbox's group has no quorum, that is an error, because no leader can be asked about the mailbox.
+// findClusterObstacles returns the problems that keep the whole cluster from storing messages. It returns none to a
+// service, which may not ask. If the mailbox's group has no quorum, that is an error, because no leader can be asked
+// about the mailbox.
 func findClusterObstacles(ctx context.Context, c *client.Client, mailbox string) ([]doctor.Finding, error) {
 	if !fail.HasRole(c.Principal()) {
 		return nil, nil

@@ -23,20 +23,21 @@ func ShowMetadata(ctx context.Context, e Env, c *client.Client, name string) (ap
 	return api.Metadata{Kind: "Metadata", Name: name, Items: api.MetadataOf(found)}, err
 }
 
+// readMetadata asks the cluster what it holds about a principal, including the grants of others that mention it.
 func readMetadata(ctx context.Context, e Env, c *client.Client, q admin.MetadataQuery) ([]admin.Metadata, error) {
 	ctx, cancel := e.RequestContext(ctx)
 	defer cancel()
 	found, err := admin.New(c).Metadata(ctx, q)
 	if err == nil {
-		found, err = withMailboxGrants(ctx, c, q.Principal, found)
+		found, err = addMailboxGrants(ctx, c, q.Principal, found)
 	}
 	return found, fail.NeedsAdmin(c, fail.HintOn(client.CodeTimeout, err,
 		"the nodes search all their rows, and do that slowly while messages flow: raise --timeout"))
 }
 
-// withMailboxGrants adds the grants of others that name one of a principal's mailboxes or contain its name, as far as
+// addMailboxGrants adds the grants of others that name one of a principal's mailboxes or contain its name, as far as
 // the client may list them. No single group can find those.
-func withMailboxGrants(ctx context.Context, c *client.Client, name string, found []admin.Metadata,
+func addMailboxGrants(ctx context.Context, c *client.Client, name string, found []admin.Metadata,
 ) ([]admin.Metadata, error) {
 	at := func(kind string) int {
 		return slices.IndexFunc(found, func(m admin.Metadata) bool { return m.Kind == kind })
@@ -87,16 +88,18 @@ func (m *MetadataErasure) Plan(ctx context.Context) (api.MetadataErased, error) 
 	}
 	found, err := readMetadata(ctx, m.Env, m.Client, admin.MetadataQuery{Principal: m.Name})
 	d := api.MetadataErasedOf(m.Name, found)
-	d.DryRun, d.Blocked = true, m.blocks(found)
+	d.DryRun, d.Blocked = true, m.needsBlock(found)
 	return d, err
 }
 
+// hasKind reports whether the metadata includes an item of a kind.
 func hasKind(found []admin.Metadata, kind string) bool {
 	return slices.ContainsFunc(found, func(m admin.Metadata) bool { return m.Kind == kind })
 }
 
-// blocks reports whether the erasure adds a block. A person needs none, because no certificate outlasts the account.
-func (m *MetadataErasure) blocks(found []admin.Metadata) bool {
+// needsBlock reports whether the erasure adds a block. A person needs none, because no certificate outlasts the
+// account.
+func (m *MetadataErasure) needsBlock(found []admin.Metadata) bool {
 	return len(found) > 0 && !strings.HasPrefix(m.Name, fail.PersonPrefix) &&
 		(!hasKind(found, metadata.Block) || hasKind(found, metadata.Certificates))
 }
@@ -112,15 +115,15 @@ func (m *MetadataErasure) Run(ctx context.Context, plan api.MetadataErased) (api
 		}
 	}
 	// Access ends first. The principal could otherwise create more, and its certificate would work from any address.
-	err := m.step(ctx, plan.Blocked, func(ctx context.Context) error {
+	err := m.requestIfNeeded(ctx, plan.Blocked, func(ctx context.Context) error {
 		_, _, err := operator.Block(ctx, m.Name)
 		return err
 	})
 	for more := true; more && err == nil; {
-		more, err = m.removeSome(ctx)
+		more, err = m.removeListed(ctx)
 	}
 	if err == nil {
-		err = m.step(ctx, len(plan.Removed) > 0 || plan.Blocked, func(ctx context.Context) error {
+		err = m.requestIfNeeded(ctx, len(plan.Removed) > 0 || plan.Blocked, func(ctx context.Context) error {
 			return operator.ForgetCertificates(ctx, m.Name)
 		})
 	}
@@ -135,8 +138,9 @@ func (m *MetadataErasure) Run(ctx context.Context, plan api.MetadataErased) (api
 	return plan, err
 }
 
-// step makes a request if it is needed. What is gone already is no error.
-func (m *MetadataErasure) step(ctx context.Context, needed bool, do func(context.Context) error) error {
+// requestIfNeeded calls do with the time limit for one request, if needed is true. It ignores the error that the item
+// to remove is already gone.
+func (m *MetadataErasure) requestIfNeeded(ctx context.Context, needed bool, do func(context.Context) error) error {
 	if !needed {
 		return nil
 	}
@@ -148,9 +152,9 @@ func (m *MetadataErasure) step(ctx context.Context, needed bool, do func(context
 	return nil
 }
 
-// removeSome removes what a listing names, and reports whether there was anything. A listing has only some of the
-// grants and mailboxes if there are many.
-func (m *MetadataErasure) removeSome(ctx context.Context) (some bool, _ error) {
+// removeListed lists the principal's account, grants, mailboxes, quota and address rule, and removes them. It reports
+// whether there was anything, because a listing has only some of the grants and mailboxes if there are many.
+func (m *MetadataErasure) removeListed(ctx context.Context) (some bool, _ error) {
 	found, err := readMetadata(ctx, m.Env, m.Client, admin.MetadataQuery{Principal: m.Name, Brief: true})
 	if err != nil {
 		return false, err
@@ -187,7 +191,7 @@ func (m *MetadataErasure) removeSome(ctx context.Context) (some bool, _ error) {
 				continue
 			}
 			m.Step("removing %s: %d", item.Kind, item.Count)
-			if err := m.forEach(ctx, item.Details, step.do); err != nil {
+			if err := m.requestForEach(ctx, item.Details, step.do); err != nil {
 				return false, err
 			}
 			some = true
@@ -196,19 +200,21 @@ func (m *MetadataErasure) removeSome(ctx context.Context) (some bool, _ error) {
 	return some, nil
 }
 
-// forEach takes a step for each detail, several at a time, because each waits for all nodes.
-func (m *MetadataErasure) forEach(ctx context.Context, details []string, do func(context.Context, string) error) error {
+// requestForEach calls do for each detail, several at a time, because each request waits for all nodes.
+func (m *MetadataErasure) requestForEach(ctx context.Context, details []string,
+	do func(context.Context, string) error) error {
 	const atOnce = 32
 	for some := range slices.Chunk(details, atOnce) {
 		failures := make([]error, len(some))
 		var all sync.WaitGroup
 		for i, detail := range some {
 			all.Go(func() {
-				failures[i] = m.step(ctx, true, func(ctx context.Context) error { return do(ctx, detail) })
+				failures[i] = m.requestIfNeeded(ctx, true, func(ctx context.Context) error { return do(ctx, detail) })
 			})
 		}
-		if all.Wait(); cmp.Or(failures...) != nil {
-			return cmp.Or(failures...)
+		all.Wait()
+		if err := cmp.Or(failures...); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -39,14 +39,14 @@ func AnyDuration(text string) (time.Duration, error) {
 	if match := leadingDays.FindStringSubmatch(compact); match != nil {
 		asHours, err := time.ParseDuration(match[1] + "h")
 		if err != nil || asHours > maxDays*time.Hour {
-			return 0, notDuration(text)
+			return 0, newDurationError(text)
 		}
 		days = 24 * asHours
 		compact = cmp.Or(match[2], "0")
 	}
 	rest, err := time.ParseDuration(compact)
 	if err != nil || rest < 0 || rest > math.MaxInt64-days {
-		return 0, notDuration(text)
+		return 0, newDurationError(text)
 	}
 	return days + rest, nil
 }
@@ -74,6 +74,6 @@ func durationFrom(shortest time.Duration, text string) (time.Duration, error) {
 	return d, err
 }
 
-func notDuration(text string) error {
+func newDurationError(text string) error {
 	return fmt.Errorf("%q is not a duration like 30s, 12h or 7d", text)
 }

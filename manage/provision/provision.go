@@ -108,6 +108,7 @@ func saveContext(path, name, identity string, c *local.Cluster) error {
 	return ctx.Save(path)
 }
 
+// clientAddresses returns the client address of each node of a cluster, by its name.
 func clientAddresses(c *local.Cluster) map[string]string {
 	nodes := map[string]string{}
 	for _, m := range c.Nodes[0].Options.Members {

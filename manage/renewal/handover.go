@@ -89,7 +89,7 @@ func (h *clusterLink) setNodes(reply *wire.SlotMapReply) {
 const handOverTimeout = 5 * time.Second
 
 // errAway means that no node took a certificate in time.
-var errAway = errors.New("the cluster is unreachable")
+var errUnreachable = errors.New("the cluster is unreachable")
 
 // errBlocked means that the holder of a certificate was blocked since it was issued.
 var errBlocked = errors.New("blocked")
@@ -110,7 +110,7 @@ func (h *clusterLink) retireCertificate(ctx context.Context, c *pki.Certificate)
 }
 
 // principalsMost is more items than the list of an honest node has.
-const principalsMost = 1 << 19
+const maxPrincipals = 1 << 19
 
 // listPrincipals returns all pages of the cluster's principals as one, with their certificates.
 func (h *clusterLink) listPrincipals(ctx context.Context) (*wire.PrincipalListReply, error) {
@@ -136,7 +136,7 @@ func (h *clusterLink) listPrincipals(ctx context.Context) (*wire.PrincipalListRe
 		if page.Next == "" {
 			return all, nil
 		}
-		if page.Next <= m.After || len(page.Items) == 0 || len(all.Items) > principalsMost || size > 128<<20 {
+		if page.Next <= m.After || len(page.Items) == 0 || len(all.Items) > maxPrincipals || size > 128<<20 {
 			return nil, fmt.Errorf("node %s returned an invalid or oversized list of principals", h.node)
 		}
 		m.After = page.Next
@@ -175,7 +175,7 @@ func (h *clusterLink) call(ctx context.Context, m, reply wire.Message) error {
 		select {
 		case <-ctx.Done():
 			return &ca.Error{
-				Kind: ca.Unreachable, Err: errAway,
+				Kind: ca.Unreachable, Err: errUnreachable,
 				Message: "the cluster is unreachable: " + strings.ReplaceAll(failed.Error(), "\n", "; "),
 				Hint:    "run this command again when the cluster is up. To write local files only, add --offline",
 			}

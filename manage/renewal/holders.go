@@ -18,7 +18,7 @@ const UploadAdvice = "the cluster needs the signed names and titles too, or send
 // canUpload reports whether the cluster may be given the renewal of a certificate. Before its upgrade is finished, a
 // node might hand that of an operator to whoever has an expired one.
 func (r *Renewal) canUpload(c *ca.Certificate) bool {
-	return !slices.Contains(copied, c.Name.Role) || r.surveyed != nil && r.surveyed.tracks
+	return !slices.Contains(manuallyCopiedRoles, c.Name.Role) || r.surveyed != nil && r.surveyed.tracks
 }
 
 // setUnattended gives the renewals the mark that r.Unattended asks for.
@@ -27,7 +27,7 @@ func (r *Renewal) setUnattended(wanted []*ca.Certificate) error {
 		return nil
 	}
 	for _, c := range wanted {
-		if !slices.Contains(copied, c.Name.Role) {
+		if !slices.Contains(manuallyCopiedRoles, c.Name.Role) {
 			return newRefusal("%s: services and nodes are always unattended", c.Name.Principal())
 		}
 		c.Certificate = c.AsUnattended(*r.Unattended)

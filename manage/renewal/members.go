@@ -63,7 +63,7 @@ func (r *Renewal) CheckMembers(ctx context.Context, nodes []*ca.NodeFiles) error
 	defer cluster.close()
 	listing, cancel := r.withRequestTimeout(ctx)
 	defer cancel()
-	if err := cluster.awaitNodes(listing); errors.Is(err, errAway) {
+	if err := cluster.awaitNodes(listing); errors.Is(err, errUnreachable) {
 		return &ca.Error{Kind: ca.Unreachable, Message: err.Error(),
 			Hint: "the nodes must be running, be at the addresses in the context, and trust these CAs"}
 	} else if err != nil {

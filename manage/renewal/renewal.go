@@ -264,14 +264,14 @@ func (r *Renewal) loadSurvey(ctx context.Context, args []string) (err error) {
 	needed := len(args) == 0 || r.Retire || slices.ContainsFunc(args, func(arg string) bool {
 		if strings.HasSuffix(arg, ".crt") {
 			c, err := ca.ReadCertificate(arg)
-			return err == nil && !slices.Contains(copied, c.Name.Role)
+			return err == nil && !slices.Contains(manuallyCopiedRoles, c.Name.Role)
 		}
 		role, _, named := strings.Cut(arg, "/")
-		return !named || !slices.Contains(copied, pki.Role(role))
+		return !named || !slices.Contains(manuallyCopiedRoles, pki.Role(role))
 	})
 	if r.cluster != nil && (needed || r.cluster.isReachable(ctx)) {
 		r.surveyed, err = r.surveyCluster(ctx)
-		if needed || !errors.Is(err, errAway) {
+		if needed || !errors.Is(err, errUnreachable) {
 			return err
 		}
 	}
@@ -290,7 +290,7 @@ func (r *Renewal) renewAll(ctx context.Context, wanted []*ca.Certificate, named 
 		r.report.addOutcome(strings.Join(append([]string{c.Name.Principal()}, c.Files...), " "), err)
 		if err == nil || item.Unconfirmed || item.Temporary {
 			items = append(items, item)
-		} else if errors.Is(err, errAway) {
+		} else if errors.Is(err, errUnreachable) {
 			return items // the others would fail, too
 		}
 	}
@@ -564,7 +564,7 @@ func (r *Renewal) sendRetirements(ctx context.Context) {
 		if err != nil {
 			r.report.addOutcome(c.Name.Principal()+" "+c.Copy, err)
 		}
-		if errors.Is(err, errAway) {
+		if errors.Is(err, errUnreachable) {
 			return
 		}
 	}
@@ -614,7 +614,7 @@ func checkClock(all []*ca.Certificate) error {
 }
 
 // copied are the roles whose renewed certificates somebody has to copy, unless an upgraded cluster takes them.
-var copied = []pki.Role{pki.Human, pki.Viewer, pki.Monitor, pki.Issuing}
+var manuallyCopiedRoles = []pki.Role{pki.Human, pki.Viewer, pki.Monitor, pki.Issuing}
 
 // listCertificateFiles returns the paths of a certificate's files, including its copy in the CA directory.
 func listCertificateFiles(c *ca.Certificate) []string {

@@ -104,7 +104,7 @@ func (r *Renewal) RevokeReplaced(ctx context.Context, principal string) (keys wi
 	}
 	defer r.cluster.close()
 	if !r.cluster.isReachable(ctx) {
-		return keys, errAway
+		return keys, errUnreachable
 	}
 	ctx, cancel := r.withRequestTimeout(ctx)
 	defer cancel()
@@ -138,7 +138,7 @@ func (r *Renewal) revokeAllReplaced(ctx context.Context) {
 		if err != nil && !errors.Is(err, ErrCannotRevoke) {
 			r.report.addOutcome("the replaced keys of "+principal, err)
 		}
-		if errors.Is(err, errAway) || errors.Is(err, ErrCannotRevoke) {
+		if errors.Is(err, errUnreachable) || errors.Is(err, ErrCannotRevoke) {
 			return
 		}
 	}

@@ -118,6 +118,7 @@ func newReportFromFacts(f *doctor.Facts) *Report {
 	return r
 }
 
+// nodeOf describes a node with its version, its keys and the first expiry of its certificates.
 func nodeOf(n client.NodeStatus, keys []client.NodeKeys) Node {
 	d := Node{Name: n.Node, State: n.State, Version: human.Version(n.Version), Zone: n.Zone}
 	if i := slices.IndexFunc(keys, func(k client.NodeKeys) bool { return k.Node == n.Node }); i >= 0 {
@@ -182,6 +183,7 @@ func (r *Report) addIssued(issued map[string]time.Time) {
 	slices.SortFunc(r.Principals, func(a, b Principal) int { return strings.Compare(a.Name, b.Name) })
 }
 
+// readPeople adds the accounts of the cluster to the report.
 func (r *Report) readPeople(ctx context.Context, c *client.Client) error {
 	for a, err := range admin.New(c).Accounts(ctx, admin.AccountFilter{}) {
 		if errors.Is(err, client.CodeUnsupported) { // The cluster cannot have accounts yet.
@@ -298,7 +300,8 @@ func (a *Audit) addEvent(e *client.AuditEvent) {
 	}
 }
 
-// noteEvent takes an event into account, and reports whether it is newer than the previous report.
+// noteEvent notes whether an audit event records the previous report or is its head, and counts the event if it is
+// newer than that report. It reports whether it is newer.
 func (p *Previous) noteEvent(e *client.AuditEvent, saved *Saved) (isNew bool) {
 	if saved.isRecordedBy(e) {
 		p.Recorded = true

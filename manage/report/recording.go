@@ -16,7 +16,8 @@ import (
 // recordsKept is how long a cluster keeps access records.
 const recordsKept = 90 * 24 * time.Hour
 
-// mailboxCode stands for a mailbox in a report. It is the beginning of the hash that the audit log has of its name.
+// mailboxCode returns the text that stands for a mailbox in a report: the beginning of the hash that the audit log has
+// of its name.
 func mailboxCode(hash [16]byte) string { return "#" + hex.EncodeToString(hash[:8]) }
 
 // recording finds the mailboxes whose access records were turned off since the previous report, even if only for a
@@ -45,7 +46,7 @@ func (r *recording) noteUnrecorded(code string) {
 	}
 }
 
-// noteEvent notes an event from after the previous report.
+// noteEvent notes if an event from after the previous report turns the access records of a mailbox on or off.
 func (r *recording) noteEvent(e *client.AuditEvent) {
 	if e.Act != audit.MailboxSet {
 		return

@@ -19,7 +19,7 @@ import (
 // another name, does not make it an original.
 const recordWithin = 24 * time.Hour
 
-// isRecordedBy reports whether an event is the record of the report.
+// isRecordedBy reports whether an audit event has recorded this report's hash, in time and by its author.
 func (s *Saved) isRecordedBy(e *client.AuditEvent) bool {
 	return e.Act == audit.Report && e.Detail == fmt.Sprintf("sha256=%x", s.Hash) && e.By == s.By &&
 		e.Time.Sub(time.Time(s.At)) <= recordWithin

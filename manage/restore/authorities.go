@@ -13,8 +13,8 @@ import (
 	"github.com/sealmq/sealmq/manage/fail"
 )
 
-// checkAuthorities refuses authorities, of --ca or of the kit, with which services would be locked out or a retired
-// authority would be trusted again.
+// checkAuthorities refuses the CAs of j.CA or of the kit if they would lock services out, or make the cluster trust a
+// retired CA again. It sets j.held.
 func (j *Job) checkAuthorities(ctx context.Context, b *backup.Opened) (err error) {
 	var files ca.Files
 	if j.Kit != nil {
@@ -34,7 +34,7 @@ func (j *Job) checkAuthorities(ctx context.Context, b *backup.Opened) (err error
 	}
 	held, err := files.Authorities(b.Series.Cluster)
 	if err != nil && j.CA == "" {
-		return j.uselessKit(err)
+		return j.newUnusableKitError(err)
 	} else if err != nil {
 		return fail.Usage("--ca %s: %v", j.CA, err)
 	}
@@ -44,21 +44,21 @@ func (j *Job) checkAuthorities(ctx context.Context, b *backup.Opened) (err error
 			hint += midwayHint
 		}
 		if j.CA == "" {
-			return j.outdatedKit(because, hint)
+			return j.newOutdatedKitError(because, hint)
 		}
 		return &fail.Error{Exit: fail.ExitIntegrity, Code: "authorities", Hint: hint,
 			Message: fmt.Sprintf("the CAs in %s are outdated because %s", j.CA, because)}
 	}
-	if j.Asked { // the running cluster knows better than any backup
-		if now, err := j.askLiving(ctx); err != nil {
+	if j.Asked { // The running cluster is more current than any backup.
+		if now, err := j.askStatus(ctx); err != nil {
 			j.Warn(fmt.Sprintf("warning: could not compare the CAs with the running cluster: %v", err))
-		} else if because := trustsOthers(now, held); because != "" {
+		} else if because := explainTrustMismatch(now, held); because != "" {
 			return outdated(because)
 		} else {
 			return nil
 		}
 	}
-	newest, err := j.newest(ctx, b)
+	newest, err := j.openNewestBackup(ctx, b)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (j *Job) checkAuthorities(ctx context.Context, b *backup.Opened) (err error
 		j.Warn(fmt.Sprintf("warning: cannot check that the nodes trusted these CAs, because backup %d does not "+
 			"record them. Backups record the CAs only after sealmq upgrade finish", newest.List.Number))
 	}
-	switch match := CompareAuthorities(newest.Summary.Setup, livesOf(held)); {
+	switch match := CompareAuthorities(newest.Summary.Setup, listLives(held)); {
 	case match.Outdated != "":
 		return outdated(match.Outdated)
 	case match.Newer:
@@ -84,16 +84,17 @@ const authoritiesHint = "if the cluster is running, create a new kit. Otherwise,
 const midwayHint = "\nthese CAs were saved during a rotation and may include the new keys. To update them, see " +
 	"\"The recovery kit\" in docs/operating/backups.md"
 
-func livesOf(held []pki.Held) (lives []pki.Life) {
+// listLives returns the kind, the key and the validity period of each CA.
+func listLives(held []pki.Held) (lives []pki.Life) {
 	for _, a := range held {
 		lives = append(lives, a.Life)
 	}
 	return lives
 }
 
-// newest returns the newest backup that opens, and b if no later one does. Services have the certificates of the
-// cluster's last day, whichever backup is restored.
-func (j *Job) newest(ctx context.Context, b *backup.Opened) (*backup.Opened, error) {
+// openNewestBackup returns the newest backup, or b if that cannot be opened. The CAs are compared with the newest one,
+// because services have the certificates of the cluster's last day, whichever backup is restored.
+func (j *Job) openNewestBackup(ctx context.Context, b *backup.Opened) (*backup.Opened, error) {
 	l, err := j.Series.Backup(ctx, 0, backup.Head{})
 	if err == nil && l.Number == b.List.Number {
 		return b, nil

@@ -46,7 +46,7 @@ func CompareAuthorities(setup *backup.Setup, have []pki.Life) (m AuthorityMatch)
 			notNewer := func(c backup.Authority) bool { return c.FromMillis <= a.FromMillis }
 			if !slices.Contains(copied, a) && (copied == nil || slices.ContainsFunc(copied, notNewer)) {
 				return AuthorityMatch{Outdated: fmt.Sprintf("it lacks the %s, which the nodes trusted, so holders of "+
-					"that CA's certificates could not connect", authorityText(a))}
+					"that CA's certificates could not connect", describeAuthority(a))}
 			}
 		}
 		for _, c := range copied {
@@ -54,7 +54,7 @@ func CompareAuthorities(setup *backup.Setup, have []pki.Life) (m AuthorityMatch)
 			case trusted == nil || slices.Contains(trusted, c):
 			case slices.ContainsFunc(trusted, func(a backup.Authority) bool { return a.FromMillis >= c.FromMillis }):
 				return AuthorityMatch{Outdated: fmt.Sprintf("it contains the %s, which the nodes no longer trusted, "+
-					"so a restored cluster would trust that key again", authorityText(c))}
+					"so a restored cluster would trust that key again", describeAuthority(c))}
 			default:
 				m.Newer = true
 			}
@@ -63,8 +63,8 @@ func CompareAuthorities(setup *backup.Setup, have []pki.Life) (m AuthorityMatch)
 	return m
 }
 
-// authorityText describes a CA by its kind, key and start date, for messages.
-func authorityText(a backup.Authority) string {
+// describeAuthority describes a CA by its kind, key and start date, for messages.
+func describeAuthority(a backup.Authority) string {
 	return fmt.Sprintf("%s CA %x (valid from %s)", a.Kind, a.Key,
 		time.UnixMilli(a.FromMillis).UTC().Format(time.DateOnly))
 }

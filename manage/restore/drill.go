@@ -17,7 +17,7 @@ func (j *Job) Drill(ctx context.Context, show func(*Result) error) error {
 		return j.Report(ctx, nil, err)
 	}
 	if newer := j.DescribeNewerSigner(); newer != "" && j.HasKitSigner() && !j.Asked {
-		return j.outdatedKit(newer, newerSignerHint)
+		return j.newOutdatedKitError(newer, newerSignerHint)
 	} else if newer != "" {
 		j.Warn("warning: " + newer)
 	}
@@ -35,7 +35,7 @@ func (j *Job) Drill(ctx context.Context, show func(*Result) error) error {
 		j.Say("a restore also needs the cluster's CAs: check your copy of them with --kit or --ca")
 	} else if j.Kit != nil {
 		j.Say(NeverInKit)
-		if _, err := j.nodesFor(j.Kit, from.Backup); err != nil {
+		if _, err := j.chooseNodesAndWarn(j.Kit, from.Backup); err != nil {
 			j.Warn("warning: a restore needs --member, because " + err.Error())
 		}
 	}
@@ -45,7 +45,7 @@ func (j *Job) Drill(ctx context.Context, show func(*Result) error) error {
 		}
 	}
 	if j.Kit != nil && j.Asked {
-		j.noteKit(ctx, j.Kit)
+		j.registerKit(ctx, j.Kit)
 	}
 	if err == nil {
 		j.Say("the drill passed, and changed no data or settings. Any next steps above are for a real restore only")

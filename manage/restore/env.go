@@ -48,8 +48,9 @@ func (e Env) AskBackups(ctx context.Context, current bool) (b *client.Backups, e
 	return b, err
 }
 
-// askLiving returns how the cluster stands, with the backups as their leader knows them.
-func (e Env) askLiving(ctx context.Context) (s *client.Status, err error) {
+// askStatus returns the running cluster's status, with the state of the backups from their leader. It fails unless the
+// caller is an operator, and some node reports which CAs it trusts.
+func (e Env) askStatus(ctx context.Context) (s *client.Status, err error) {
 	err = e.Ask(ctx, func(ctx context.Context, c *client.Client) error {
 		b, err := admin.New(c).Backups(ctx)
 		if err == nil {
@@ -72,8 +73,8 @@ func (e Env) askLiving(ctx context.Context) (s *client.Status, err error) {
 	return s, err
 }
 
-// askRules returns what the newest certificate of a service says about its organisation, or nil.
-func (e Env) askRules(ctx context.Context) (rules *org.Membership, err error) {
+// askMembership returns the organisation that the newest certificate of a service in the running cluster names, or nil.
+func (e Env) askMembership(ctx context.Context) (rules *org.Membership, err error) {
 	err = e.Ask(ctx, func(ctx context.Context, c *client.Client) error {
 		certificates, err := admin.New(c).Certificates(ctx)
 		if rules = doctor.NewestRules(certificates); errors.Is(err, client.CodeUnsupported) {

@@ -69,7 +69,8 @@ func (j *Job) openBackup(ctx context.Context) (from noderestore.Restoration, err
 		j.Say("the ledger of another incarnation of the cluster is also applied. Only if that incarnation was a "+
 			"rehearsal that never served clients, add --ignore-signer %s", other)
 	}
-	if from.Ledger, err = from.Backup.Ledger(ctx, j.Expect); errors.Is(err, backup.ErrLedger) && j.DespiteLedger {
+	from.Ledger, err = from.Backup.Ledger(ctx, j.Expect)
+	if errors.Is(err, backup.ErrLedger) && j.DespiteLedger {
 		j.Warn("warning: " + err.Error())
 		err = nil
 	}
@@ -87,7 +88,7 @@ func (j *Job) openBackup(ctx context.Context) (from noderestore.Restoration, err
 
 // summarise returns the result of a restore, and warns of the mailboxes and the keys that do not come back.
 func (j *Job) summarise(from noderestore.Restoration, got *noderestore.Restored) *Result {
-	r := &Result{From: from, Restored: got, FormerNodes: formerNodes(&from.Backup.Summary)}
+	r := &Result{From: from, Restored: got, FormerNodes: listFormerNodes(&from.Backup.Summary)}
 	r.Destination = destination.Shown(j.From)
 	if j.Kit != nil && j.From == withOwnCredentials(j.Kit.Destination) {
 		r.Destination = destination.Shown(j.Kit.Destination)

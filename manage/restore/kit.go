@@ -41,7 +41,7 @@ type KitWriter struct {
 
 // Write creates the kit, tells the cluster of it, and warns of the keys that it lacks.
 func (k *KitWriter) Write(ctx context.Context) (api.BackupKit, error) {
-	kit, d, err := k.gather(ctx)
+	kit, d, err := k.assembleKit(ctx)
 	if err != nil {
 		return d, err
 	}
@@ -58,14 +58,14 @@ func (k *KitWriter) Write(ctx context.Context) (api.BackupKit, error) {
 			return d, fail.Exists(k.File+" is not a kit of this cluster with this passphrase",
 				"choose another name: the existing file may be the only copy")
 		}
-		if err := k.keepIfChanged(kit, old); err != nil {
+		if err := k.keepOldKitIfChanged(kit, old); err != nil {
 			return d, err
 		}
 	}
 	if err := writeKit(k.File, kit, passphrase, k.Replaces); err != nil {
 		return d, err
 	}
-	k.noteKit(ctx, kit)
+	k.registerKit(ctx, kit)
 	needed, err := k.askNeededKeys(ctx)
 	if err != nil {
 		k.Warn(fmt.Sprintf("warning: could not ask the cluster which keys it needs; a drill will tell: %v", err))
@@ -74,14 +74,15 @@ func (k *KitWriter) Write(ctx context.Context) (api.BackupKit, error) {
 	return d, nil
 }
 
-// gather makes a kit of the authorities here and of what the cluster says, if the two belong together.
-func (k *KitWriter) gather(ctx context.Context) (_ *backup.Kit, d api.BackupKit, err error) {
+// assembleKit builds a kit from the CAs on this machine and from the running cluster's backup settings and nodes. It
+// refuses CAs that the nodes do not trust, and writes no file.
+func (k *KitWriter) assembleKit(ctx context.Context) (_ *backup.Kit, d api.BackupKit, err error) {
 	files, err := ca.ReadFiles(k.CA)
 	if err != nil {
 		return nil, d, fail.WithHint(fail.Usage("--ca %s: %v", k.CA, err),
 			"run this command on the host that has the CAs, and pass their directory with --ca DIR")
 	}
-	now, err := k.askLiving(ctx)
+	now, err := k.askStatus(ctx)
 	switch {
 	case err != nil:
 		return nil, d, err
@@ -102,7 +103,7 @@ func (k *KitWriter) gather(ctx context.Context) (_ *backup.Kit, d api.BackupKit,
 	if err != nil {
 		return nil, d, fail.Usage("--ca %s: %v", k.CA, err)
 	}
-	if why := trustsOthers(now, held); why != "" {
+	if why := explainTrustMismatch(now, held); why != "" {
 		return nil, d, &fail.Error{
 			Exit: fail.ExitIntegrity, Code: "authorities",
 			Message: k.CA + " does not match the CAs that the nodes trust: " + why,
@@ -161,20 +162,24 @@ func readStoreCA(flag, address string) (text []byte, err error) {
 	return text, nil
 }
 
-// trustsOthers says so if the nodes do not trust exactly these authorities, and returns "" otherwise.
-func trustsOthers(s *client.Status, held []pki.Held) string {
-	return doctor.KitOutdated(doctor.KitDigest(s.Backups.Signer, s.Backups.Destination, livesOf(held), nil), s, nil)
+// explainTrustMismatch says how the CAs that the nodes trust differ from the held ones, or returns "" if they are the
+// same.
+func explainTrustMismatch(s *client.Status, held []pki.Held) string {
+	return doctor.KitOutdated(doctor.KitDigest(s.Backups.Signer, s.Backups.Destination, listLives(held), nil), s, nil)
 }
 
-func kitDigest(kit *backup.Kit) ([32]byte, error) {
+// digestKit returns the digest by which a cluster recognises that a kit is outdated. It fails if the kit's CAs are
+// unusable.
+func digestKit(kit *backup.Kit) ([32]byte, error) {
 	files := ca.Files(kit.CA)
 	held, err := files.Authorities(kit.Cluster)
-	return doctor.KitDigest(kit.Signer.String(), kit.Destination, livesOf(held), files.Organisation()), err
+	return doctor.KitDigest(kit.Signer.String(), kit.Destination, listLives(held), files.Organisation()), err
 }
 
-// noteKit tells the cluster of a kit that fits it.
-func (e Env) noteKit(ctx context.Context, kit *backup.Kit) {
-	digest, err := kitDigest(kit)
+// registerKit stores the digest of a kit in the running cluster, which can then tell when the kit is outdated. A
+// failure is only a warning.
+func (e Env) registerKit(ctx context.Context, kit *backup.Kit) {
+	digest, err := digestKit(kit)
 	if err == nil {
 		err = e.Ask(ctx, func(ctx context.Context, c *client.Client) error {
 			_, err := admin.New(c).NoteKit(ctx, admin.BackupKit{Made: kit.Made, Digest: digest})

@@ -17,8 +17,8 @@ import (
 // The signer, the destination, the head and the members of a new kit are the word of the nodes. They are compared with
 // what the operator expects, and with the kit that the new one replaces.
 
-// kitChanges describes where a kit differs from another, or returns "". It skips what the other leaves empty.
-func kitChanges(kit, other *backup.Kit) string {
+// describeKitChanges describes where a kit differs from another, or returns "". It skips what the other leaves empty.
+func describeKitChanges(kit, other *backup.Kit) string {
 	var changes []string
 	compare := func(what, got, want string) {
 		if want != "" && got != want {
@@ -50,7 +50,7 @@ func (k *KitWriter) checkExpected(kit *backup.Kit) (err error) {
 			return err
 		}
 	}
-	if changes := kitChanges(kit, expected); changes != "" {
+	if changes := describeKitChanges(kit, expected); changes != "" {
 		return &fail.Error{
 			Exit: fail.ExitIntegrity, Code: "kit_foreign", Message: "the nodes report " + changes,
 			Hint: "find out whether an operator has changed that. Nothing was written",
@@ -59,9 +59,10 @@ func (k *KitWriter) checkExpected(kit *backup.Kit) (err error) {
 	return nil
 }
 
-// keepIfChanged copies the kit that is about to be replaced, if the new one may not lead to the same backups and nodes.
-func (k *KitWriter) keepIfChanged(kit, old *backup.Kit) error {
-	changes := kitChanges(kit, old)
+// keepOldKitIfChanged copies the kit that is about to be replaced, if the new one may not lead to the same backups and
+// nodes.
+func (k *KitWriter) keepOldKitIfChanged(kit, old *backup.Kit) error {
+	changes := describeKitChanges(kit, old)
 	if changes == "" {
 		return nil
 	}

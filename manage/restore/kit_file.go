@@ -71,8 +71,8 @@ func writeKit(file string, kit *backup.Kit, passphrase string, replace bool) err
 	return err
 }
 
-// checkKitPlace refuses a file in the destination, under whatever path this machine has that, and in the directories
-// that are copied to the nodes.
+// checkKitPlace returns an error if a kit's file would lie in the destination of the backups, under any path, or in the
+// directories that are copied to the nodes.
 func checkKitPlace(file, ca string, kit *backup.Kit) error {
 	if target, err := filepath.EvalSymlinks(file); err == nil {
 		file = target

@@ -24,7 +24,7 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// NeverInKit names the keys that no kit has.
+// NeverInKit tells the operator which keys no kit has.
 const NeverInKit = "Besides the kit, a restore needs an operator's backup key and the storage credentials.\n" +
 	"Each service needs its identity, and its keyrings for mailboxes with keys=local."
 
@@ -73,8 +73,9 @@ func writeWebKey(ca, text string) error {
 	return durable.Replace(filepath.Join(ca, provision.WebKeyFile), []byte(text+"\n"))
 }
 
+// askNeededKeys asks the running cluster whether it has an organisation and accounts, whose keys belong in a kit.
 func (e Env) askNeededKeys(ctx context.Context) (needed neededKeys, err error) {
-	if needed.rules, err = e.askRules(ctx); err != nil {
+	if needed.rules, err = e.askMembership(ctx); err != nil {
 		return needed, err
 	}
 	err = e.Ask(ctx, func(ctx context.Context, c *client.Client) error {
@@ -88,6 +89,7 @@ func (e Env) askNeededKeys(ctx context.Context) (needed neededKeys, err error) {
 	return needed, err
 }
 
+// neededKeysOf returns which keys a restored cluster needs for its organisation and its accounts.
 func neededKeysOf(got *noderestore.Restored) neededKeys {
 	return neededKeys{doctor.NewestRules(got.Certificates), len(got.People) > 0, got.Enrolled}
 }
@@ -102,6 +104,7 @@ func (h heldKeys) reportMissing(e Env, needed neededKeys) []api.MissingKey {
 	return missing
 }
 
+// findMissing returns org.key and web.key, as far as the cluster needs them and h lacks them.
 func (h heldKeys) findMissing(needed neededKeys, webKeys WebKeys) (missing []api.MissingKey) {
 	own := h.files.Organisation()
 	if own != nil && !h.files.CanSign() ||

@@ -16,9 +16,9 @@ import (
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
-// formerNodes returns the nodes at the time of a backup, sorted. Each is NAME=HOST:PORT, or only the name if the backup
-// is from feature level 4. Earlier backups have none.
-func formerNodes(s *backup.Summary) (nodes []string) {
+// listFormerNodes returns the nodes at the time of a backup, sorted. Each is NAME=HOST:PORT, or only the name if the
+// backup is from feature level 4. Earlier backups have none.
+func listFormerNodes(s *backup.Summary) (nodes []string) {
 	if shape := s.Shape(); shape != nil {
 		for _, m := range shape.Members {
 			quoted := strconv.QuoteToASCII(m.Node + "=" + m.Client)
@@ -41,7 +41,7 @@ func chooseNodes(kit *backup.Kit, s *backup.Summary) (members []broker.Member, w
 		return fail.WithHint(fail.Usage("the nodes listed in the %s cannot be used: %v", source, err),
 			"specify the nodes with --member")
 	}
-	former := formerNodes(s)
+	former := listFormerNodes(s)
 	if shape := s.Shape(); shape != nil {
 		if members, err = checkMembers(shape); err != nil {
 			return nil, "", unusable("backup", err)
@@ -92,7 +92,8 @@ func (j *Job) adviseOnInstalling(c *local.Cluster) {
 		"sealmq node bundle NAME --ca %s --node-env FILE --allow-address RANGE", c.Nodes[0].Name, tree.CADir(c.Dir))
 }
 
-func (j *Job) nodesFor(kit *backup.Kit, b *backup.Opened) ([]broker.Member, error) {
+// chooseNodesAndWarn calls chooseNodes for a backup, and passes its warning on to the operator.
+func (j *Job) chooseNodesAndWarn(kit *backup.Kit, b *backup.Opened) ([]broker.Member, error) {
 	members, warning, err := chooseNodes(kit, &b.Summary)
 	if warning != "" {
 		j.Warn("warning: " + warning)

@@ -51,15 +51,15 @@ func (o Omission) ChooseEntries(e Env, all []noderestore.LedgerItem) (chosen []n
 			earlierBackupHint)
 		e.printEntries(reflected)
 	}
-	if twins := findTwins(all, chosen); len(twins) > 0 {
+	if twins := findRepeatedEntries(all, chosen); len(twins) > 0 {
 		e.Warn("warning: these entries repeat omitted ones, and still apply unless you add them to --omit")
 		e.printEntries(twins)
 	}
 	return chosen, nil
 }
 
-// findTwins returns the other entries that have the same effect as a chosen one.
-func findTwins(all, chosen []noderestore.LedgerItem) (twins []noderestore.LedgerItem) {
+// findRepeatedEntries returns the other entries that have the same effect as a chosen one.
+func findRepeatedEntries(all, chosen []noderestore.LedgerItem) (twins []noderestore.LedgerItem) {
 	ids, deeds := storage.Omissions{}, map[storage.LedgerEntry]bool{}
 	for _, item := range chosen {
 		ids[item.ID] = true
@@ -126,6 +126,7 @@ func (o Omission) ConfirmEntries(e Env, chosen []noderestore.LedgerItem) error {
 		"if all of them are unwanted, add --confirm-omit %s", code)
 }
 
+// printEntries shows ledger entries to the operator as a table, even in quiet mode.
 func (e Env) printEntries(items []noderestore.LedgerItem) {
 	e.Warn(strings.TrimSuffix(api.Text(DescribeEntries(items)), "\n"))
 }
@@ -143,7 +144,8 @@ func DescribeEntries(items []noderestore.LedgerItem) api.LedgerEntries {
 	return all
 }
 
-// escapeText keeps a forged entry from adding lines to a list, or from hiding some.
+// escapeText escapes the characters outside printable ASCII, so that a forged entry can neither add lines to a list nor
+// hide some.
 func escapeText(text string) string {
 	quoted := strconv.QuoteToASCII(text)
 	return quoted[1 : len(quoted)-1]

@@ -44,7 +44,7 @@ func TestRepeatedEntriesAreNamed(t *testing.T) {
 		all[i].Entry.TimeMillis = int64(i)
 		all[i].Entry.Mailbox[0] = byte(i % 2)
 	}
-	if twins := findTwins(all, all[:1]); len(twins) != 1 || twins[0] != all[2] {
+	if twins := findRepeatedEntries(all, all[:1]); len(twins) != 1 || twins[0] != all[2] {
 		t.Errorf("%+v", twins)
 	}
 }

@@ -72,11 +72,13 @@ func listRights(ctx context.Context, c *client.Client) (api.Rights, error) {
 		d.Grants = append(d.Grants, api.GrantOf("", g))
 	}
 	blocks, err := client.Collect(admin.New(c).Blocks(ctx))
-	if d.Blocks = api.BlocksOf(blocks); err != nil {
+	d.Blocks = api.BlocksOf(blocks)
+	if err != nil {
 		return d, err
 	}
 	rules, _, err := admin.New(c).AddressRules(ctx)
-	if d.Addresses = api.AddressesOf(rules); err != nil && !errors.Is(err, client.CodeUnsupported) {
+	d.Addresses = api.AddressesOf(rules)
+	if err != nil && !errors.Is(err, client.CodeUnsupported) {
 		return d, err
 	}
 	accounts, err := client.Collect(admin.New(c).Accounts(ctx, admin.AccountFilter{}))

@@ -19,13 +19,14 @@ func (s *Source) Verify(ctx context.Context, l *backup.List, all bool) (*backup.
 	return s.Series.Verify(ctx, l, s.Expect, all, &progress)
 }
 
-// Report tells the cluster how reading a backup has ended, and returns the error that the command should end with. l is
-// nil if the backup's list was not read. An error that says nothing about the backup is only passed on.
+// Report tells the cluster whether a backup was intact, and returns the error that the command should end with. outcome
+// is the result of reading the backup, and l is nil if its list was not read. An error that says nothing about the
+// backup is only passed on.
 func (s *Source) Report(ctx context.Context, l *backup.List, outcome error) error {
 	switch {
 	case outcome == nil:
 		return s.reportVerified(ctx, l)
-	case !s.tells():
+	case !s.hasClusterToTell():
 		return outcome
 	case errors.Is(outcome, backup.ErrOlder):
 		return s.reportOlder(ctx, outcome)
@@ -47,30 +48,33 @@ func (s *Source) Report(ctx context.Context, l *backup.List, outcome error) erro
 		}
 	}
 	if first, ok := errors.AsType[*backup.Fault](outcome); ok && len(faults) == 0 {
-		if faults = append(faults, first); l != nil && !errors.Is(outcome, backup.ErrLedger) {
+		faults = append(faults, first)
+		if l != nil && !errors.Is(outcome, backup.ErrLedger) {
 			number = l.Number
 		}
 	}
-	if len(faults) == 0 && l != nil && contradictsItself(outcome) {
+	if len(faults) == 0 && l != nil && isUnlocatedDamage(outcome) {
 		return s.ReportDamage(ctx, backup.MissingBackup(l.Number), outcome) // nothing may build on it
 	}
 	return s.ReportDamage(ctx, s.Series.Damage(ctx, number, faults), outcome)
 }
 
-// contradictsItself reports whether a drill has failed on what the files of a backup say, and can blame none of them.
-func contradictsItself(outcome error) bool {
+// isUnlocatedDamage reports whether an error says that a backup is damaged, but names neither a file nor the ledger.
+// The files are then intact, and their contents contradict each other.
+func isUnlocatedDamage(outcome error) bool {
 	_, named := errors.AsType[*backup.Fault](outcome)
 	return !named && errors.Is(outcome, backup.ErrDamaged) && !errors.Is(outcome, backup.ErrLedger)
 }
 
-// tells reports whether there is a cluster to tell. A default context does not count when the command line names the
-// backups itself: it may be about a copy, or about another cluster.
-func (s *Source) tells() bool { return s.Asked || s.NamesCluster }
+// hasClusterToTell reports whether results should go to a running cluster. A default context does not count if the
+// operator has named the backups, because they may be a copy, or those of another cluster.
+func (s *Source) hasClusterToTell() bool { return s.Asked || s.NamesCluster }
 
 var errOtherSigner = errors.New("the cluster has a different signer")
 
-// tell calls note if the cluster has the signer whose backups were read.
-func (s *Source) tell(ctx context.Context,
+// tellCluster connects to the running cluster, and calls note if that has the signer whose backups were read. Otherwise
+// it returns errOtherSigner.
+func (s *Source) tellCluster(ctx context.Context,
 	note func(context.Context, *client.Client, *client.Backups) error) error {
 	return s.Ask(ctx, func(ctx context.Context, c *client.Client) error {
 		b, err := admin.New(c).Backups(ctx)
@@ -84,11 +88,13 @@ func (s *Source) tell(ctx context.Context,
 	})
 }
 
+// reportVerified records in the cluster that a backup is intact. It returns an error only if the cluster has named the
+// backups itself, and now does not answer.
 func (s *Source) reportVerified(ctx context.Context, l *backup.List) error {
-	if !s.tells() {
+	if !s.hasClusterToTell() {
 		return nil
 	}
-	err := s.tell(ctx, func(ctx context.Context, c *client.Client, _ *client.Backups) error {
+	err := s.tellCluster(ctx, func(ctx context.Context, c *client.Client, _ *client.Backups) error {
 		b, err := admin.New(c).NoteVerified(ctx, client.Backup{Number: l.Number, Time: l.Time()})
 		if err == nil && !b.Damage.Found.IsZero() {
 			s.Say("damage was reported, and backups from before its repair do not count as verified: see sealmq " +
@@ -117,10 +123,10 @@ func (s *Source) reportVerified(ctx context.Context, l *backup.List) error {
 
 // reportDrill records a passed drill in the audit log, for security reports. The drill has passed even if that fails.
 func (s *Source) reportDrill(ctx context.Context, l *backup.List) {
-	if !s.tells() {
+	if !s.hasClusterToTell() {
 		return
 	}
-	err := s.tell(ctx, func(ctx context.Context, c *client.Client, _ *client.Backups) error {
+	err := s.tellCluster(ctx, func(ctx context.Context, c *client.Client, _ *client.Backups) error {
 		return admin.New(c).NoteDrill(ctx, l.Number)
 	})
 	if err != nil && !errors.Is(err, errOtherSigner) {
@@ -128,11 +134,11 @@ func (s *Source) reportDrill(ctx context.Context, l *backup.List) {
 	}
 }
 
-// reportOlder reports a destination that has lost the cluster's newest backup. Another address may be that of a copy
-// that is behind.
+// reportOlder tells the cluster if its own destination has lost the newest backup. It ignores any other address, which
+// may be that of a copy that is behind.
 func (s *Source) reportOlder(ctx context.Context, outcome error) error {
 	var lost uint64
-	err := s.tell(ctx, func(_ context.Context, _ *client.Client, b *client.Backups) error {
+	err := s.tellCluster(ctx, func(_ context.Context, _ *client.Client, b *client.Backups) error {
 		if b.Destination == s.From {
 			lost = min(api.BackupHead(b).Backup, s.Expect.Backup) // a later one may have been made since the listing
 		}
@@ -150,11 +156,11 @@ func (s *Source) reportOlder(ctx context.Context, outcome error) error {
 // ReportDamage tells the cluster of damaged files, so that it writes them again. It returns outcome, the error that
 // has shown the damage, with advice on what follows.
 func (s *Source) ReportDamage(ctx context.Context, d backup.Damage, outcome error) error {
-	if !s.tells() || len(d.Names) == 0 {
+	if !s.hasClusterToTell() || len(d.Names) == 0 {
 		return outcome
 	}
 	var after *client.Backups
-	err := s.tell(ctx, func(ctx context.Context, c *client.Client, _ *client.Backups) (err error) {
+	err := s.tellCluster(ctx, func(ctx context.Context, c *client.Client, _ *client.Backups) (err error) {
 		after, err = admin.New(c).NoteDamage(ctx, admin.BackupDamage{Backup: d.Backup, Whole: d.Whole, Names: d.Names})
 		return err
 	})
@@ -188,7 +194,7 @@ func (s *Source) ReportDamage(ctx context.Context, d backup.Damage, outcome erro
 func (s *Source) ReportFailedDrill(ctx context.Context, outcome error, hasFrom bool) {
 	exit := fail.Explain(ExplainFailure(outcome)).Exit
 	mistyped := exit == fail.ExitUsage || s.Number != 0 && errors.Is(outcome, backup.ErrNoBackup)
-	if !s.tells() || s.Signer == "" || mistyped || hasFrom && exit == fail.ExitUnreachable {
+	if !s.hasClusterToTell() || s.Signer == "" || mistyped || hasFrom && exit == fail.ExitUnreachable {
 		return
 	}
 	err := s.Ask(ctx, func(ctx context.Context, c *client.Client) error {

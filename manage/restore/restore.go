@@ -44,7 +44,7 @@ func (j *Job) Restore(ctx context.Context, t Target) (*Result, error) {
 	}
 	// A kit alone always needs a confirmation, so that cannot also stand for this.
 	if newer := j.DescribeNewerSigner(); newer != "" && !t.SignerChosen && j.Kit != nil {
-		return nil, j.outdatedKit(newer, newerSignerHint+"\nto restore the older backup anyway, add --signer "+
+		return nil, j.newOutdatedKitError(newer, newerSignerHint+"\nto restore the older backup anyway, add --signer "+
 			j.Series.Signer.String())
 	}
 	options := rebuild.RestoreOptions{Options: t.Options, From: from, CA: j.CA}
@@ -52,11 +52,11 @@ func (j *Job) Restore(ctx context.Context, t Target) (*Result, error) {
 		options.CAFiles = j.Kit.CA
 	}
 	if j.Kit != nil && !t.NodesChosen {
-		if options.Members, err = j.nodesFor(j.Kit, from.Backup); err != nil {
+		if options.Members, err = j.chooseNodesAndWarn(j.Kit, from.Backup); err != nil {
 			return nil, err
 		}
 	}
-	if err := j.confirm(ctx, from.Backup.List, t.Confirmed); err != nil {
+	if err := j.checkDoubts(ctx, from.Backup.List, t.Confirmed); err != nil {
 		return nil, err
 	}
 	if err := j.Omit.ConfirmEntries(j.Env, from.Omit); err != nil {
@@ -65,13 +65,13 @@ func (j *Job) Restore(ctx context.Context, t Target) (*Result, error) {
 	return j.writeTree(ctx, options, t.OnePass)
 }
 
-// doubtedAge is the age of a backup from which on a restore asks whether the clock is right, if it has no other to
-// compare it with.
+// doubtedAge is the age of a backup from which a restore asks whether this machine's clock is right, unless the
+// destination has a clock.
 const doubtedAge = 24 * time.Hour
 
-// confirm refuses a restore that may not be what the operator wants, unless --yes is given. It names all reasons at
+// checkDoubts refuses a restore that may not be what the operator wants, unless --yes is given. It names all reasons at
 // once, because one --yes accepts them all.
-func (j *Job) confirm(ctx context.Context, l *backup.List, confirmed bool) error {
+func (j *Job) checkDoubts(ctx context.Context, l *backup.List, confirmed bool) error {
 	compared, err := j.CheckClock(ctx, l.Time())
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func (j *Job) writeTree(ctx context.Context, o rebuild.RestoreOptions, onePass b
 	var removed []*org.Statement
 	var waiting int
 	o.Finish = func(got *noderestore.Restored) (err error) {
-		removed, waiting, err = reconcile(&o, got)
+		removed, waiting, err = reconcileRegisters(&o, got)
 		return cmp.Or(err, writeWebKey(tree.CADir(o.Dir), j.held.webKey))
 	}
 	if !onePass {
@@ -138,9 +138,9 @@ func (j *Job) writeTree(ctx context.Context, o rebuild.RestoreOptions, onePass b
 	return r, nil
 }
 
-// reconcile makes the register of a restored tree follow the backup. It returns the statements that it has removed, and
-// the number of those that wait for confirmation.
-func reconcile(o *rebuild.RestoreOptions, got *noderestore.Restored,
+// reconcileRegisters makes the register of a restored tree follow the backup. It returns the statements that it has
+// removed, and the number of those that wait for confirmation.
+func reconcileRegisters(o *rebuild.RestoreOptions, got *noderestore.Restored,
 ) (removed []*org.Statement, waiting int, err error) {
 	if err := ca.OpenRegister(tree.CADir(o.Dir)).RetireRevoked(got.RevokesTLSKey); err != nil {
 		return nil, 0, err

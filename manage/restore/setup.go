@@ -46,7 +46,7 @@ func SetupOf(setup *backup.Setup) *api.Setup {
 	}
 	for _, k := range nodeconfig.Keys {
 		if values := allowed[k.Name]; values != nil {
-			s := commonest(k.Name, values)
+			s := findCommonestValue(k.Name, values)
 			s.MoreMemory = k.Name == "limits.memory" && k.Number(s.Value) > k.Number(k.Default)
 			d.Settings = append(d.Settings, s)
 		}
@@ -56,8 +56,8 @@ func SetupOf(setup *backup.Setup) *api.Setup {
 
 type nodeValue struct{ node, value string }
 
-// commonest returns the value that most nodes had. Among equally common ones, it is the first.
-func commonest(key string, values []nodeValue) api.SetupSetting {
+// findCommonestValue returns the value that most nodes had. Among equally common ones, it is the first.
+func findCommonestValue(key string, values []nodeValue) api.SetupSetting {
 	s, nodes := api.SetupSetting{Key: key, Others: map[string]string{}}, map[string]int{}
 	for _, v := range values {
 		nodes[v.value]++

@@ -72,7 +72,8 @@ func (s *Source) Read(ctx context.Context, run func(context.Context, *Source) er
 		return &backup.Fault{Name: "the destination", State: backup.ErrUnread, Cause: err}
 	}
 	defer s.Store.Close()
-	if s.Series, err = backup.Find(ctx, s.Store, signer); s.Kit != nil {
+	s.Series, err = backup.Find(ctx, s.Store, signer)
+	if s.Kit != nil {
 		err = s.checkKitFits(err)
 	}
 	if err != nil {
@@ -81,13 +82,13 @@ func (s *Source) Read(ctx context.Context, run func(context.Context, *Source) er
 	err = run(ctx, s)
 	if newer := s.DescribeNewerSigner(); newer != "" && !s.Asked &&
 		(errors.Is(err, backup.ErrOlder) || errors.Is(err, backup.ErrNoBackup) && s.Number == 0) {
-		p := fail.Explain(ExplainFailure(err)) // the backups of a former signer are deleted in the end
+		p := fail.Explain(ExplainFailure(err)) // The backups of a former signer are deleted in the end.
 		return &fail.Error{Exit: p.Exit, Code: p.Code, Message: p.Message + "; " + newer, Hint: newerSignerHint}
 	}
 	return err
 }
 
-// ResolveAddress makes a directory absolute.
+// ResolveAddress returns the address of a destination: a URL unchanged, and a directory as an absolute path.
 func ResolveAddress(text string) (string, error) {
 	if strings.Contains(text, ":/") {
 		return text, nil
@@ -99,7 +100,7 @@ const newerSignerHint = "the cluster has since been restored. Use the kit that w
 	"pass the newer signer with --signer if you know that it is yours\nif that restore was a rehearsal, pass the " +
 	"newer signer with --ignore-signer"
 
-// DescribeNewerSigner says so if another incarnation of the cluster has a newer backup, and returns "" otherwise.
+// DescribeNewerSigner names another incarnation of the cluster that has a newer backup, or returns "" if there is none.
 func (s *Source) DescribeNewerSigner() string {
 	other, newer := s.Series.NewerSigner()
 	if !newer {
@@ -108,7 +109,7 @@ func (s *Source) DescribeNewerSigner() string {
 	return fmt.Sprintf("signer %s has a newer backup, created at %s", other.Signer, api.Time(other.Time))
 }
 
-// DescribeRollback says what a head that is only a lower bound leaves open.
+// DescribeRollback returns the warning that the head is only a lower bound, so that a rollback would go unnoticed.
 func (s *Source) DescribeRollback() string {
 	return fmt.Sprintf("the head %s is only a lower bound, so this command cannot rule out a rollback of the "+
 		"destination", s.Expect)
@@ -117,7 +118,8 @@ func (s *Source) DescribeRollback() string {
 // clockSlack is how far this machine's clock may be from that of the destination, or behind a backup.
 const clockSlack = 5 * time.Minute
 
-// CheckClock refuses a clock that is off, and reports whether the destination has one to compare it with.
+// CheckClock returns an error if this machine's clock differs from the destination's, or is behind the time at which a
+// backup was made. It reports whether the destination has a clock.
 func (s *Source) CheckClock(ctx context.Context, made time.Time) (compared bool, err error) {
 	there, err := s.Store.Now(ctx)
 	wrong := func(other string, at time.Time) error {

@@ -41,7 +41,8 @@ func (s *Source) FollowKit() {
 	s.IsLowerBound = given.Backup < max(least.Backup, 1) || given.Ledger < least.Ledger
 }
 
-// withOwnCredentials removes from an address how the nodes found their credentials, if the environment here has some.
+// withOwnCredentials removes the nodes' source of credentials from an S3 address, if this process has credentials in
+// its environment.
 func withOwnCredentials(address string) string {
 	u, err := url.Parse(address)
 	if err != nil || u.Scheme != "s3" || os.Getenv("AWS_ACCESS_KEY_ID") == "" {
@@ -68,13 +69,13 @@ func (s *Source) HasKitSigner() bool {
 // to another cluster, unless the operator has named it.
 func (s *Source) CheckKitIsCurrent(ctx context.Context, loadContext func() (*client.Context, error),
 	named, keepHead bool) error {
-	digest, err := kitDigest(s.Kit)
+	digest, err := digestKit(s.Kit)
 	if err != nil {
-		return s.uselessKit(err)
+		return s.newUnusableKitError(err)
 	}
 	c, err := loadContext()
 	if err == nil && c.Cluster != fmt.Sprintf("%x", s.Kit.Cluster) {
-		err = s.foreignKit("the context belongs to", c.Cluster,
+		err = s.newForeignKitError("the context belongs to", c.Cluster,
 			"use the kit of that cluster, or do not specify a context")
 	}
 	if err != nil && named {
@@ -82,11 +83,11 @@ func (s *Source) CheckKitIsCurrent(ctx context.Context, loadContext func() (*cli
 	}
 	var now *client.Status
 	if err == nil {
-		now, err = s.askLiving(ctx)
+		now, err = s.askStatus(ctx)
 	}
 	var rules *org.Membership
 	if err == nil {
-		rules, err = s.askRules(ctx)
+		rules, err = s.askMembership(ctx)
 	}
 	const hint = "replace the kit on the host that has the CAs: sealmq backup kit --out FILE --yes"
 	switch {
@@ -94,11 +95,11 @@ func (s *Source) CheckKitIsCurrent(ctx context.Context, loadContext func() (*cli
 		s.Warn(fmt.Sprintf("warning: could not compare the kit with the running cluster: %v", err))
 		return ctx.Err()
 	case now.Backups.Signer == "":
-		return s.outdatedKit("the cluster has since been restored and has no backups",
+		return s.newOutdatedKitError("the cluster has since been restored and has no backups",
 			"configure backups with sealmq backup init, then "+hint)
 	}
 	if because := doctor.KitOutdated(digest, now, rules); because != "" {
-		return s.outdatedKit(because, hint)
+		return s.newOutdatedKitError(because, hint)
 	}
 	s.Asked = true
 	if !keepHead {
@@ -107,7 +108,8 @@ func (s *Source) CheckKitIsCurrent(ctx context.Context, loadContext func() (*cli
 	return nil
 }
 
-// checkKitFits refuses a kit that is not about the backups that were found. found is the result of looking for them.
+// checkKitFits returns an error if the kit belongs to other backups than those at the destination. found is the error
+// of the search for them, and is returned if it says nothing about the kit.
 func (s *Source) checkKitFits(found error) error {
 	switch {
 	case errors.Is(found, backup.ErrForeign) && s.HasKitSigner():
@@ -122,24 +124,28 @@ func (s *Source) checkKitFits(found error) error {
 	case found != nil:
 		return found
 	case s.Series.Cluster != s.Kit.Cluster:
-		return s.foreignKit("the backups belong to", fmt.Sprintf("%x", s.Series.Cluster), "use the kit of that cluster")
+		return s.newForeignKitError("the backups belong to", fmt.Sprintf("%x", s.Series.Cluster),
+			"use the kit of that cluster")
 	}
 	return nil
 }
 
-func (s *Source) foreignKit(other, cluster, hint string) error {
+// newForeignKitError returns the error for a kit of the wrong cluster. other says what belongs to cluster instead, such
+// as "the backups belong to".
+func (s *Source) newForeignKitError(other, cluster, hint string) error {
 	return &fail.Error{Exit: fail.ExitIntegrity, Code: "kit_foreign", Hint: hint,
 		Message: fmt.Sprintf("%s belongs to cluster %x, but %s %s", s.KitFile, s.Kit.Cluster, other, cluster)}
 }
 
-func (s *Source) outdatedKit(because, hint string) error {
+// newOutdatedKitError returns the error for a kit that no longer matches its cluster, with the reason and a hint.
+func (s *Source) newOutdatedKitError(because, hint string) error {
 	return &fail.Error{Exit: fail.ExitIntegrity, Code: "kit_outdated", Hint: hint,
 		Message: fmt.Sprintf("the kit %s, created at %s, is outdated because %s", s.KitFile, api.Time(s.Kit.Made),
 			because)}
 }
 
-// uselessKit is the error for a kit that opens, and whose authorities cannot sign for its cluster.
-func (s *Source) uselessKit(err error) error {
+// newUnusableKitError returns the error for a kit that opens, but whose CAs cannot sign for its cluster.
+func (s *Source) newUnusableKitError(err error) error {
 	return &fail.Error{Exit: fail.ExitIntegrity, Code: "kit_damaged", Hint: kitHint,
 		Message: fmt.Sprintf("the CAs in %s cannot be used: %v", s.KitFile, err)}
 }

@@ -110,7 +110,7 @@ func TestDamageThatNamesNoFile(t *testing.T) {
 		fmt.Errorf("%w: %w", backup.ErrLedger, backup.ErrDamaged):                         false,
 		backup.ErrUnread: false,
 	} {
-		if contradictsItself(outcome) != want {
+		if isUnlocatedDamage(outcome) != want {
 			t.Errorf("%v: not %v", outcome, want)
 		}
 	}

@@ -94,6 +94,7 @@ func checkName(name string) error {
 	return nil
 }
 
+// clusterID formats the ID of a cluster as a context has it.
 func clusterID(id [16]byte) string { return hex.EncodeToString(id[:]) }
 
 const reissueHint = "if its CAs are gone, and the file is really that service's: sealmq service add NAME --reissue"
@@ -201,6 +202,7 @@ func (a *addition) inheritIdentity() error {
 	return a.file.refuseDowngrade(a.enforcesNames(), a.Confirmed)
 }
 
+// enforcesNames reports whether the cluster has an organisation that makes clients refuse unsigned names.
 func (a *addition) enforcesNames() bool {
 	return a.organisation != nil && !a.organisation.Enforced.IsZero()
 }
@@ -213,14 +215,14 @@ func (a *addition) findKeys() (keys publicKeys, err error) {
 		case err != nil:
 			return keys, err
 		case keys.name != a.Name:
-			return keys, a.file.errForeign("the credentials of " + keys.name)
+			return keys, a.file.newOccupiedError("the credentials of " + keys.name)
 		case keys.certificate != nil && keys.certificate.Name.Cluster != a.authority.Cluster():
 			return keys, fail.Exists(a.Out.Path+" has credentials for another cluster",
 				"it is unchanged; choose another file. To move the service here, also pass this one as --from")
 		case a.Request == nil && a.file.Parts[credentials.Identity] == nil:
-			return keys, a.file.errForeign("the answer to a request")
+			return keys, a.file.newOccupiedError("the answer to a request")
 		case a.Request != nil && a.file.Parts[credentials.Identity] != nil:
-			return keys, a.file.errForeign("private keys")
+			return keys, a.file.newOccupiedError("private keys")
 		}
 	}
 	if a.Reissue && a.Request == nil && a.file.Parts[credentials.Identity] == nil {
@@ -376,7 +378,7 @@ func (a *addition) signTitles(ctx context.Context, keys publicKeys) error {
 	}
 	for _, pattern := range a.Owns {
 		if !a.organisation.CanSign() {
-			a.Say(elsewhere+"%s", ops.TitleCommand(a.Name, pattern))
+			a.Say(whereKeyIs+"%s", ops.TitleCommand(a.Name, pattern))
 			continue
 		}
 		title, err := a.organisation.SignTitle(a.Name, pattern, 0)

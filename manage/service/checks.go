@@ -104,7 +104,7 @@ func findWaitingName(signer *ca.Organisation, name string) (*org.Statement, erro
 	return nil, err
 }
 
-const elsewhere = "run this where the organisation's key is: "
+const whereKeyIs = "run this where the organisation's key is: "
 
 // adviseSigning says how a name gets into the organisation's register.
 func adviseSigning(signer *ca.Organisation, name string, key [32]byte) string {
@@ -115,5 +115,5 @@ func adviseSigning(signer *ca.Organisation, name string, key [32]byte) string {
 	case signer.CanSign():
 		return "if this is the newest key of " + name + ", sign it in place of any other: " + sign
 	}
-	return "to sign this key in place of any other, " + elsewhere + sign
+	return "to sign this key in place of any other, " + whereKeyIs + sign
 }

@@ -90,7 +90,7 @@ func (o Output) openFile() (*File, error) {
 	return f, nil
 }
 
-// lockBeside keeps other commands away from a path, with a file that exists only meanwhile.
+// lockBeside locks a path against other commands, with a hidden lock file next to it. unlock removes that file.
 func lockBeside(path string) (unlock func(), err error) {
 	name := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".lock")
 	f, err := files.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
@@ -137,8 +137,8 @@ func (f *File) Save() (err error) {
 	return err
 }
 
-// errForeign returns the error for an output file that already has something else, which what describes.
-func (f *File) errForeign(what string) error {
+// newOccupiedError returns the error for an output file that already has other content. what describes that content.
+func (f *File) newOccupiedError(what string) error {
 	return fail.Exists(f.out.Path+" has "+what, "it is unchanged; choose another file")
 }
 

@@ -38,7 +38,7 @@ func readOrigin(path, name string) (o *origin, err error) {
 		return nil, fail.Usage("%s has the credentials of %q, not of %q", path, o.keys.name, name)
 	}
 	if o.parts[credentials.NextIdentity] != nil {
-		return nil, errInterruptedRekey(path)
+		return nil, newInterruptedRekeyError(path)
 	}
 	return o, nil
 }
@@ -53,7 +53,7 @@ func (f *File) inheritIdentity(path, name string) (*origin, error) {
 	case len(f.Parts) == 0:
 		return o, f.copyIdentity(o)
 	case !slices.Contains(ca.ListIdentityKeys(f.Parts), o.keys.identity):
-		return nil, f.errForeign("another identity key than " + path)
+		return nil, f.newOccupiedError("another identity key than " + path)
 	}
 	return o, nil
 }

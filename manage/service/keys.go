@@ -127,7 +127,7 @@ func Request(name, from string, out Output) (d api.Identity, err error) {
 		return d, err
 	}
 	if keys.name != name || keys.request == nil {
-		return d, f.errForeign("the credentials of " + keys.name)
+		return d, f.newOccupiedError("the credentials of " + keys.name)
 	}
 	d = api.IdentityOf(name, keys.identity)
 	d.Request = string(keys.request)

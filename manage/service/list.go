@@ -26,7 +26,8 @@ type survey struct {
 	titles       []*org.Statement
 }
 
-// readBlocks waits for a quorum. Call it before [admin.Client.Principals], which asks each node only once.
+// readBlocks returns the time of each principal's block. It waits for a quorum, so call it before
+// [admin.Client.Principals], which asks each node only once.
 func (o Operator) readBlocks(ctx context.Context) (map[string]time.Time, error) {
 	before := map[string]time.Time{}
 	for b, err := range admin.New(o.Client).Blocks(ctx) {

@@ -58,10 +58,10 @@ func (o Output) Write(parts credentials.Files) error {
 	kept := ca.ListIdentityKeys(parts)
 	isLost := func(key [32]byte) bool { return !slices.Contains(kept, key) }
 	if slices.ContainsFunc(ca.ListIdentityKeys(f.Parts), isLost) {
-		return f.errForeign("another identity key")
+		return f.newOccupiedError("another identity key")
 	}
 	if before := f.Parts[credentials.TLSKey]; before != nil && !bytes.Equal(before, parts[credentials.TLSKey]) {
-		return f.errForeign("another TLS key")
+		return f.newOccupiedError("another TLS key")
 	}
 	f.Parts = parts
 	return f.Save()

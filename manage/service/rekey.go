@@ -89,12 +89,13 @@ func (f *File) openIdentity() (*envelope.Identity, error) {
 // openSettledIdentity is like openIdentity, but fails if a rekey of the file was interrupted.
 func (f *File) openSettledIdentity() (*envelope.Identity, error) {
 	if f.Parts[credentials.NextIdentity] != nil {
-		return nil, errInterruptedRekey(f.out.Path)
+		return nil, newInterruptedRekeyError(f.out.Path)
 	}
 	return f.openIdentity()
 }
 
-func errInterruptedRekey(path string) error {
+// newInterruptedRekeyError returns the error for a credentials file that still has the next key of an unfinished rekey.
+func newInterruptedRekeyError(path string) error {
 	return fail.Usage("a rekey of %s was interrupted: finish replacing the key with sealmq --context FILE id "+
 		"rekey", path)
 }

@@ -24,7 +24,7 @@ import (
 // follow as after a rekey. The certificate names it as a replacement, so that it can also take the mailboxes from a
 // successor that the thief has made.
 
-// theft is one run of [Update.ReplaceStolen].
+// stolenKeyReplacement is one run of [Update.ReplaceStolen].
 type stolenKeyReplacement struct {
 	Update
 	ca       string
@@ -148,7 +148,8 @@ func (t *stolenKeyReplacement) replaceKeys(ctx context.Context) (*envelope.Ident
 	return next, t.revokeKeys(ctx)
 }
 
-// listMailboxKeys notes the identity keys of the service's mailboxes, among which are those that the thief has made.
+// listMailboxKeys adds the identity keys of the service's mailboxes to t.stolen, because the thief may have made some
+// of them. It also sets t.localKeys.
 func (t *stolenKeyReplacement) listMailboxKeys(ctx context.Context) error {
 	for box, err := range t.operator.Mailboxes(ctx, client.MailboxFilter{}) {
 		if err != nil {

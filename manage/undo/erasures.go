@@ -91,8 +91,9 @@ func (s *search) inGroupOf(e *storage.LedgerEntry, l *storage.Ledger, b *backup.
 	return e.Group == server.GroupOf(s.Mailbox, l.GroupsOf(e, len(b.Summary.Digests)-1))
 }
 
-// checkNames returns an error unless all these erasures were of other names. The ledger has only ids. The newest backup
-// of a signer has the rest: a hash of the name if the erasure came before it, and otherwise the mailbox itself.
+// checkNames returns an error unless all the erasures in unnamed were of mailboxes with other names than the wanted
+// one. The ledger has only IDs. The newest backup of a signer has the rest: a hash of the name if the erasure came
+// before it, and otherwise the mailbox itself.
 func (s *search) checkNames(ctx context.Context, b *backup.Opened, unnamed map[[16]byte]time.Time) error {
 	var unread error
 	for _, signer := range append([]backup.Signer{s.Series.Signer}, s.Series.Others(nil)...) {

@@ -121,7 +121,7 @@ func (s *search) findMailboxRow(ctx context.Context, l *backup.List) (*storage.M
 	return named.Found, err
 }
 
-// openBackup opens a part of a backup.
+// openBackup opens the objects of a backup that keep selects, and checks that this program can read their format.
 func (s *search) openBackup(ctx context.Context, series *backup.Series, l *backup.List, keep func(*backup.Object) bool,
 ) (*backup.Opened, error) {
 	b, err := series.Open(ctx, l.Only(keep), s.Keys)

@@ -109,8 +109,8 @@ func Export(ctx context.Context, w io.Writer, o Options) (*Result, error) {
 	return r, nil
 }
 
-// writeExport writes the file that the owner would have exported at the recovery point, but for its signer. So an
-// import takes both for the same source, and stores no message twice.
+// writeExport writes the export file that the owner would have written at the recovery point, except for its signer. An
+// import therefore takes both for the same source, and stores no message twice.
 func (r *Result) writeExport(ctx context.Context, w io.Writer, x *restore.Extract, progress func(_, _ uint64)) error {
 	mb := &x.Mailbox
 	info, err := server.ExtractInfo(x)
