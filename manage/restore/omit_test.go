@@ -7,6 +7,7 @@ import (
 
 	noderestore "github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -46,5 +47,21 @@ func TestRepeatedEntriesAreNamed(t *testing.T) {
 	}
 	if twins := findRepeatedEntries(all, all[:1]); len(twins) != 1 || twins[0] != all[2] {
 		t.Errorf("%+v", twins)
+	}
+}
+
+func TestOmissionNeedsTheCodeOfItsList(t *testing.T) {
+	env := Env{Warn: func(string) {}}
+	entries := []noderestore.LedgerItem{{ID: storage.LedgerID{1}}, {ID: storage.LedgerID{2}}}
+	unconfirmed := Omission{}.ConfirmEntries(env, entries[:1])
+	if unconfirmed == nil {
+		t.Fatal("an entry is omitted without a code")
+	}
+	_, code, _ := strings.Cut(fail.Explain(unconfirmed).Hint, "--confirm-omit ")
+	if err := (Omission{Code: code}).ConfirmEntries(env, entries[:1]); err != nil {
+		t.Errorf("the printed code is refused: %v", err)
+	}
+	if (Omission{Code: code}).ConfirmEntries(env, entries) == nil {
+		t.Error("the code also confirms an entry that has come since")
 	}
 }
