@@ -166,7 +166,7 @@ func (r Reader) AddressRules() (all []AddressRule, err error) {
 	return all, err
 }
 
-// Quota limits the total size of the messages in the mailboxes of an owner. Package broker/server enforces it.
+// Quota limits the total size of the messages in the mailboxes of an owner. Package quotas enforces it.
 type Quota struct {
 	Owner string // the row's key contains its hash
 	Bytes uint64

@@ -94,7 +94,7 @@ func TestSocketsComeFromPackageNetwork(t *testing.T) {
 // realFiles lists the only calls, file by file, that use the real disk directly.
 var realFiles = map[string][]string{
 	"client/context.go":                      {"Readlink"},                       // Only real files are links.
-	"client/export_file.go":                  {"CreateTemp", "Remove", "Remove"}, // the system's temporary directory
+	"internal/export/spool.go":               {"CreateTemp", "Remove", "Remove"}, // the system's temporary directory
 	"internal/atrest/root_program.go":        {"Stat"},                           // a program to execute
 	"internal/backup/destination/files.go":   {"OpenFile", "Stat"},               // S3 credentials, possibly a pipe
 	"internal/backup/destination/profile.go": {"Stat"},                           // the AWS configuration

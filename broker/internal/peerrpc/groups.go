@@ -22,8 +22,8 @@ func (c *Digest) ReplyFields(f *Fields) {
 	f.End()
 }
 
-// GroupQuestion carries a call of package server to a node that holds a mail group. Those calls are declared in package
-// server, because they contain messages of the client protocol.
+// GroupQuestion carries a question to a node that holds a mail group; see package question. The questions are declared
+// beside their users, because some contain messages of the client protocol.
 type GroupQuestion struct {
 	Group    uint16
 	Question []byte // see [AppendRequest]

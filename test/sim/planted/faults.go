@@ -58,7 +58,7 @@ var faults = []fault{
 		// A reseed deletes the node's relocated bodies before another node has given them back.
 		name: "only-copy-reseed", fixedIn: "6a935735",
 		symptom: "that it had before",
-		edits:   replace("broker/node/snapshot_install.go", "if n.dir.staging().NeedsSalvage() {", "if false {"),
+		edits:   replace("broker/node/snapshot_install.go", "if n.dir.Staging().NeedsSalvage() {", "if false {"),
 	},
 	{
 		// Relocation deletes the bodies that are relocated already, and then copies them again.
@@ -66,7 +66,7 @@ var faults = []fault{
 		elusive: "the copy is missing only for a moment, and only after a rare kind of snapshot transfer",
 		symptom: "that it had before|lacks \\d+ bodies|body is (missing|unreadable)",
 		edits: []overlay.Edit{
-			{File: "broker/node/relocate_copy.go", Old: "some := g.hasAnyRelocated(live)", New: `
+			{File: "broker/internal/bodies/relocate_copy.go", Old: "some := g.hasAnyRelocated(live)", New: `
 				some := g.hasAnyRelocated(live)
 				for i := 0; some && i < len(live); i++ {
 					if _, err := g.readBodyFromLog(&live[i].Address); err == nil {
@@ -78,7 +78,7 @@ var faults = []fault{
 				}
 				if some {
 					some = false
-					if err := g.node.stores.DropBodies(g.id, live); err != nil {
+					if err := g.stores.DropBodies(g.id, live); err != nil {
 						return nil, err
 					}
 				}`},
@@ -188,7 +188,7 @@ var faults = []fault{
 	{
 		// A backup reads the bodies that are live by then, instead of those of its point, and calls itself exact.
 		name: "backup-late-bodies", symptom: "an exact backup lacks",
-		edits: replace("broker/node/backup_bodies.go", "return walk.Next(rows)",
+		edits: replace("broker/internal/bodies/export.go", "return walk.Next(rows)",
 			"_ = rows; return e.group.nextLive(walk)"),
 	},
 	{
@@ -204,7 +204,7 @@ var faults = []fault{
 	{
 		// A new replica gets its vote when it has the rows, while it still fetches the bodies.
 		name: "vote-before-bodies", symptom: "before it has all bodies",
-		edits: replace("broker/node/replica_status.go", "hasBodies = mail.hasObtainableBodies", ""),
+		edits: replace("broker/node/replica_status.go", "hasBodies = mail.bodies.HasObtainableBodies", ""),
 	},
 	{
 		// After an owner was replaced, running senders go on sealing to the keys that it has lost.
@@ -252,7 +252,7 @@ var faults = []fault{
 		// The withdrawal of a title makes the receipts that its holder has signed look forged.
 		name: "receipts-look-forged", fixedIn: "ab28c52c", profile: "months",
 		symptom: "lacks the receipt.*not known to own",
-		edits: replace("broker/server/past_statements.go", "if control.Level() < machine.LevelPastTitles {",
+		edits: replace("broker/internal/names/past_statements.go", "if control.Level() < machine.LevelPastTitles {",
 			"if true || control.Level() < machine.LevelPastTitles {"),
 	},
 }
