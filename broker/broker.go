@@ -2,7 +2,7 @@
 // the listeners, serves the health probes and metrics, and starts and stops the node. It also has the operations on a
 // stopped node, such as [Format], [Reseed] and [Restore].
 //
-// The package connects two others. Package node owns the replicated state: the Raft logs, the stores, message bodies
+// The package connects two others. Package node runs the replicated state: the Raft logs, the stores, message bodies
 // and time. Package server handles client connections, authorization and message delivery. The deterministic rules that
 // every replica applies are in package machine.
 //

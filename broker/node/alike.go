@@ -3,6 +3,7 @@ package node
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -30,16 +31,23 @@ func digestsOf(settings []Setting) (d settingDigests) {
 // settingsComparison compares the settings of this node with those of the others. A difference stops nothing, because a
 // setting is changed on one node after the other.
 type settingsComparison struct {
+	settings  []Setting
+	log       *slog.Logger
 	own       settingDigests
 	differing map[string][]string // keys, by node; watchNodes' own
 	count     atomic.Int64        // of the nodes that differ
 }
 
-// ownSettingDigests returns the digests of this node. The first setting is the list of members, which the layout
-// replaces.
-func (n *Node) ownSettingDigests() settingDigests {
-	own := n.alike.own
-	if n.LayoutVersion() > 0 {
+// newSettingsComparison returns a comparison for a node with these settings.
+func newSettingsComparison(settings []Setting, log *slog.Logger) *settingsComparison {
+	return &settingsComparison{settings: settings, log: log, own: digestsOf(settings), differing: map[string][]string{}}
+}
+
+// ownDigests returns the digests of this node's settings. The first setting is the list of members, which no longer
+// counts once the cluster has a layout.
+func (a *settingsComparison) ownDigests(hasLayout bool) settingDigests {
+	own := a.own
+	if hasLayout {
 		own[0] = 0
 	}
 	return own
@@ -47,11 +55,11 @@ func (n *Node) ownSettingDigests() settingDigests {
 
 // compareSettings compares the settings in the other nodes' reports with this node's. It logs each change, and counts
 // the nodes that differ.
-func (n *Node) compareSettings(reports map[string]report) {
-	a, own, count := &n.alike, n.ownSettingDigests(), int64(0)
+func (a *settingsComparison) compareSettings(reports map[string]report, hasLayout bool) {
+	own, count := a.ownDigests(hasLayout), int64(0)
 	for node, r := range reports {
 		var keys []string
-		for i, s := range n.o.Alike {
+		for i, s := range a.settings {
 			if r.settings[i] != 0 && own[i] != 0 && r.settings[i] != own[i] {
 				keys = append(keys, s.Key)
 			}
@@ -59,9 +67,9 @@ func (n *Node) compareSettings(reports map[string]report) {
 		switch {
 		case slices.Equal(keys, a.differing[node]):
 		case keys == nil:
-			n.log.Info("peer configuration matches this node again", "node", node)
+			a.log.Info("peer configuration matches this node again", "node", node)
 		default:
-			n.log.Warn("peer configuration differs from this node; to see the values, run: sealmq doctor",
+			a.log.Warn("peer configuration differs from this node; to see the values, run: sealmq doctor",
 				"node", node, "keys", strings.Join(keys, ","))
 		}
 		a.differing[node] = keys

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -34,24 +33,6 @@ func (c *Control) Record(ctx context.Context, command *machine.Audit) (machine.C
 	call := &peerrpc.RecordAudit{Command: *command}
 	err := c.node.rpc.Call(ctx, c.Leader(), call)
 	return call.Code, err
-}
-
-// recordAdmission writes to the audit log that a replica has asked to join a group. The replica is admitted even if its
-// node has used up its allowance of audit events, because the cluster needs its copy.
-func (n *Node) recordAdmission(group uint16, node, replica string) error {
-	if n.joined.Load() == nil {
-		return raftlog.ErrNotFound
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), n.o.RaftTimeout)
-	defer cancel()
-	if audits, err := n.control.Audits(ctx); !audits {
-		return err
-	}
-	_, err := n.control.Record(ctx, &machine.Audit{Act: audit.Act{
-		Principal: "node/" + node, Kind: audit.NodeAdmit, Subject: "node/" + node,
-		Detail: fmt.Sprintf("replica=%s group=%d", replica, group),
-	}})
-	return err
 }
 
 // memberships are the configurations of the control group that the audit log may still lack. Every node keeps them, as

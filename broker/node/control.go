@@ -27,7 +27,7 @@ type Control struct {
 }
 
 // newControl creates this node's replica of the control group, without starting it.
-func (n *Node) newControl(rules *machine.Control) *Control {
+func newControl(n *Node, rules *machine.Control) *Control {
 	return &Control{
 		machine: rules, Group: n.newGroup(controlGroup, rules), leaderChanged: make(chan struct{}, 1),
 		grantsChanged: make(chan struct{}, 1), grantsVersion: rules.Grants().Version(),
@@ -57,6 +57,9 @@ func (c *Control) publishLayout() {
 	}
 }
 
+// appliedIndex returns how far this node has applied the control group, and so which grants it decides by.
+func (c *Control) appliedIndex() uint64 { return c.machine.Applied().Index }
+
 // Grants returns this node's copy of the grants. Use it for authorization only while [Control.Fresh] is true.
 func (c *Control) Grants() *machine.Grants { return c.machine.Grants() }
 
@@ -75,17 +78,6 @@ func (c *Control) KeepStatements(ctx context.Context, command *machine.Statement
 	call := &peerrpc.KeepStatements{Command: *command}
 	err := c.node.rpc.Call(ctx, c.Leader(), call)
 	return call.Code, err
-}
-
-// proposeForPeer proposes a command that a node has sent to this one as the leader of the control group.
-func (n *Node) proposeForPeer(command interface{ Append([]byte) []byte }, reply *peerrpc.Outcome) (err error) {
-	if n.joined.Load() == nil || n.control.MustLead() != nil {
-		return peerrpc.ErrRefused
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), FreshFor)
-	defer cancel()
-	reply.Code, err = n.control.Commit(ctx, command)
-	return err
 }
 
 // Layout returns the layout that this node has applied. The caller must not modify it.

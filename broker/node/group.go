@@ -110,16 +110,13 @@ func (g *Group) start(follow func(raftlog.LeaderState), applied func()) error {
 	g.log = log
 	g.proposer = newProposer(proposerOptions{
 		propose: func(data []byte) proposal { return log.Propose(data) }, awaitedEntries: &g.awaitedEntries,
-		controlIndex: g.node.controlAppliedIndex, stamp: g.time.stampEntry, commitLatency: g.node.metrics.commit,
+		controlIndex: g.node.control.appliedIndex, stamp: g.time.stampEntry, commitLatency: g.node.metrics.commit,
 		onFreed:    g.onFreed,
 		limitBytes: max(int(g.node.o.Memory.Proposals), maxEntryBytes), // never less than one full entry
 	})
 	close(g.ready)
 	return nil
 }
-
-// controlAppliedIndex returns how far this node has applied the control group, and so which grants it decides by.
-func (n *Node) controlAppliedIndex() uint64 { return n.control.machine.Applied().Index }
 
 // compactLog removes the entries below first from the log. The relocator and erasures both do that.
 func (g *Group) compactLog(first uint64) error {

@@ -1,6 +1,10 @@
 package node
 
 import (
+	"iter"
+	"log/slog"
+	"sync/atomic"
+
 	"github.com/sealmq/sealmq/internal/sys/share"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -11,17 +15,24 @@ const keyedIDBytes = 8
 // keyedTally counts the keyed ids that a node remembers, by the hash of their sender.
 type keyedTally = share.Tally[[16]byte]
 
-// enforceKeyedIDQuota determines which senders have used up their quota of remembered idempotency keys. Their messages
+// keyedQuota limits the idempotency keys that a node remembers for each sender.
+type keyedQuota struct {
+	memory Memory
+	log    *slog.Logger
+	full   atomic.Pointer[keyedTally] // nil while every sender has room
+}
+
+// recountIDs determines which senders have used up their quota of remembered idempotency keys. Their messages
 // with new keys are refused until some keys are forgotten. A message that is sent again still gets its first answer.
-func (n *Node) enforceKeyedIDQuota() {
-	ids, most := 0, int(n.o.Memory.KeyedIDs/keyedIDBytes)
-	for g := range n.heldReplicas() {
+func (q *keyedQuota) recountIDs(replicas iter.Seq[*Mail]) {
+	ids, most := 0, int(q.memory.KeyedIDs/keyedIDBytes)
+	for g := range replicas {
 		ids += int(g.machine.KeyedIDs())
 	}
 	var full *keyedTally
-	if ids >= n.o.Memory.KeyedShare.Of(most) {
-		tally := share.NewTally[[16]byte](most, n.o.Memory.KeyedShare)
-		for g := range n.heldReplicas() {
+	if ids >= q.memory.KeyedShare.Of(most) {
+		tally := share.NewTally[[16]byte](most, q.memory.KeyedShare)
+		for g := range replicas {
 			for sender, has := range g.machine.KeyedSenders() {
 				tally.Add(sender, has)
 			}
@@ -30,26 +41,26 @@ func (n *Node) enforceKeyedIDQuota() {
 			full = tally
 		}
 	}
-	before := n.keyedQuota.Swap(full)
+	before := q.full.Swap(full)
 	switch {
 	case full != nil && before == nil:
-		n.log.Warn("refusing messages with idempotency keys from senders that have reached the quota set by "+
+		q.log.Warn("refusing messages with idempotency keys from senders that have reached the quota set by "+
 			"limits.memory and limits.share", "ids", ids)
 	case before != nil && full == nil:
-		n.log.Info("accepting messages with idempotency keys again", "ids", ids)
+		q.log.Info("accepting messages with idempotency keys again", "ids", ids)
 	}
 }
 
 // MayRemember reports whether a message with an idempotency key can be accepted. It can if there is capacity to
 // remember the key, or if the key is already known.
 func (g *Mail) MayRemember(mb *storage.Mailbox, principal string, id [16]byte) bool {
-	full := g.node.keyedQuota.Load()
+	full := g.node.keyedQuota.full.Load()
 	return full == nil || full.Room(storage.Hash16(principal)) > 0 || g.Remembers(mb, principal, id)
 }
 
 // MayRememberDedupID is like [Mail.MayRemember] for a deduplication ID.
 func (g *Mail) MayRememberDedupID(mb *storage.Mailbox, principal string, id [16]byte) bool {
-	full := g.node.keyedQuota.Load()
+	full := g.node.keyedQuota.full.Load()
 	return full == nil || full.Room(storage.Hash16(principal)) > 0 || g.RemembersDedupID(mb, principal, id)
 }
 

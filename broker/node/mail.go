@@ -31,7 +31,7 @@ type Mail struct {
 }
 
 // newMail opens the state machine of a mail group, and returns a replica that has not started yet.
-func (n *Node) newMail(id uint16) (*Mail, error) {
+func newMail(n *Node, id uint16) (*Mail, error) {
 	rules, err := machine.OpenMail(n.stores, id, n.o.Memory.Mailboxes)
 	if err != nil {
 		return nil, err

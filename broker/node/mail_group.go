@@ -43,7 +43,7 @@ type MailGroup struct {
 // startReplica opens the group's rows and starts a replica on them.
 func (g *MailGroup) startReplica() (*Mail, error) {
 	n := g.node
-	r, err := n.newMail(g.id)
+	r, err := newMail(n, g.id)
 	if err != nil {
 		return nil, datadir.StoresError(n.dir.Path, err, true)
 	}
@@ -169,20 +169,6 @@ func (g *MailGroup) Ask(ctx context.Context, question []byte) ([]byte, error) {
 // OnAsk sets the function that answers [MailGroup.Ask] while this node holds the group. Several calls may run at once.
 // After an error, the other node tries another holder.
 func (g *MailGroup) OnAsk(f func(from string, question []byte) ([]byte, error)) { g.onAsk.Store(&f) }
-
-// handleGroupQuestion passes a question to the function that [MailGroup.OnAsk] has set.
-func (n *Node) handleGroupQuestion(from string, call *peerrpc.GroupQuestion) (err error) {
-	if call.Group == controlGroup || int(call.Group) > len(n.mail) {
-		return peerrpc.ErrRefused
-	}
-	g := n.mail[call.Group-1]
-	answer := g.onAsk.Load()
-	if answer == nil || !g.Held() {
-		return peerrpc.ErrRefused
-	}
-	call.Reply, err = (*answer)(from, call.Question)
-	return err
-}
 
 // bestReport returns what other nodes have said about the group.
 func (g *MailGroup) bestReport() *Holding { return g.node.membership.Holdings.BestReport(g.id) }

@@ -1,22 +1,22 @@
-// Package node manages the replicated state of one cluster member: its data directory, the Raft logs of its groups, the
-// rows that the state machines derive from those logs, and the message bodies. It proposes commands, keeps the
-// cluster's time, monitors disks, rotates keys, restores backups, and repairs local data from other nodes.
+// Package node runs the Raft groups of one cluster member. It connects each group's log to its state machine, proposes
+// commands, keeps the cluster's time, balances the leaderships, and compares its state with the other nodes.
 //
-// Snapshot transfer, membership and backups are services in broker/internal. Each sees the node through an interface,
-// which a file named *_service.go implements. peer_requests.go routes the requests of other nodes.
+// The node's other subjects are packages in broker/internal. Package datadir has the data directory, and headers
+// encrypts stored session headers. The packages backups, bodies, disks, erasure, membership and snapshot are services.
+// Each sees the node through an interface, which a file named *_service.go implements. peer_requests.go routes the
+// requests of other nodes. Package broker/restore works on a node that is stopped.
 //
 // The package must not depend on client connections, requests or authorization. Those belong to package server, which
 // is built on this package.
 //
 // # Flow
 //
-// [Open] locks the data directory and decrypts its keys. [Node.Start] installs a snapshot if one is needed, opens the
-// journal and the stores, starts the groups, and then starts the background tasks, which startTasks lists.
+// [Open] locks the data directory and creates the services. [Node.Start] installs a snapshot if one is needed, opens
+// the journal and the stores, starts the groups, and then starts the background tasks, which startTasks lists.
 //
 // A command goes from [Group.Propose] to the group's proposer, which batches commands into entries and stamps each
 // entry with the time. Raft commits the entry, every replica applies it to its state machine, and the proposer passes
-// each outcome to its [Completion]. A message's body stays in the journal, inside its entry. The relocator copies it to
-// bodies/ only if its segment is to be dropped. A body that cannot be read here is fetched from another node.
+// each outcome to its [Completion]. A message's body stays inside its entry, from which [Mail.Body] reads it.
 //
 // A [MailGroup] exists for every mail group. It has a replica, a [Mail], only while this node holds the group.
 //
@@ -24,7 +24,6 @@
 //
 // There is no lock for the whole node. Most mutexes guard only the fields beside them. These have further rules:
 //
-//   - Keys.ringsMu and PeerKeys.mu are each taken before Keys.writing.
 //   - proposer.mu is held while a command is encoded and its precondition is checked, and is taken before clock.mu.
 //     Completions run without it.
 //   - MailGroup.mu is held while the function of [MailGroup.Follow] runs.
@@ -32,12 +31,10 @@
 //
 // # Invariants
 //
-//   - The stores may lag behind the journal, whose entries a start replays. A log is therefore compacted only up to
-//     what the stores have durably applied.
-//   - A segment is dropped only after no log has entries in it, and its live bodies are durable in bodies/.
-//   - A body is checked against the digest in its message's row before it is delivered or relocated.
+//   - The stores may lag behind the journal, whose entries a start replays.
+//   - Other nodes can call before the groups have started. A handler that needs the groups checks Node.joined first.
 //   - [Group.MustLead] fails until the node has compared its clock with the other nodes.
-//   - A data key is retired only when no file of the journal or the stores needs it.
+//   - All background tasks have returned before the logs and the stores are closed.
 package node
 
 import (
@@ -78,10 +75,10 @@ type Node struct {
 	// journalLimit is how large the journal may be before its oldest segments are given up.
 	journalLimit int64
 	storeSizes   *background.Reading[[]storage.Metrics]
-	keyedQuota   atomic.Pointer[keyedTally] // nil while every sender has room
-	idle         atomic.Bool                // hardly anything has been written for a while
+	keyedQuota   keyedQuota
+	idle         atomic.Bool // hardly anything has been written for a while
 	checksums    checksums
-	alike        settingsComparison
+	alike        *settingsComparison
 
 	snapshots  *snapshot.Service
 	membership *membership.Service

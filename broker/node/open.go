@@ -28,7 +28,7 @@ func Open(o Options) (*Node, error) {
 	n := &Node{
 		o: o, log: o.Logger, repeated: throttle.New(o.Logger, repeatedEvery), opened: time.Now(),
 		clock: newClock(o.Testing.Wall, rig.OfCluster(o.Cluster)), metrics: newMetrics(o.Metrics, o.DataDir),
-		alike: settingsComparison{own: digestsOf(o.Alike), differing: map[string][]string{}},
+		alike: newSettingsComparison(o.Alike, o.Logger), keyedQuota: keyedQuota{memory: o.Memory, log: o.Logger},
 	}
 	n.clock.confirmAfter = cmp.Or(o.Testing.ConfirmAfter, confirmAfter)
 	var err error
@@ -146,7 +146,7 @@ func (n *Node) joinGroups() (err error) {
 	if err != nil {
 		return datadir.StoresError(n.dir.Path, err, true)
 	}
-	n.control = n.newControl(rights)
+	n.control = newControl(n, rights)
 	n.control.publishLayout()
 	if err := n.control.start(n.control.onLeaderChange, n.control.onApplied); err != nil {
 		return datadir.UnusableError(n.dir.Path, err, true)

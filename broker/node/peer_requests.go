@@ -2,8 +2,12 @@ package node
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/raftlog"
 )
 
 // peerHandlers returns the handlers for the requests of other nodes. Requests can arrive before this node's groups have
@@ -56,4 +60,47 @@ func newPeerClient(n *Node) *peerrpc.Client {
 			return n.host.CallPeer(ctx, node, request)
 		},
 	}
+}
+
+// proposeForPeer proposes a command that a node has sent to this one as the leader of the control group.
+func (n *Node) proposeForPeer(command interface{ Append([]byte) []byte }, reply *peerrpc.Outcome) (err error) {
+	if n.joined.Load() == nil || n.control.MustLead() != nil {
+		return peerrpc.ErrRefused
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), FreshFor)
+	defer cancel()
+	reply.Code, err = n.control.Commit(ctx, command)
+	return err
+}
+
+// handleGroupQuestion passes a question to the function that [MailGroup.OnAsk] has set.
+func (n *Node) handleGroupQuestion(from string, call *peerrpc.GroupQuestion) (err error) {
+	if call.Group == controlGroup || int(call.Group) > len(n.mail) {
+		return peerrpc.ErrRefused
+	}
+	g := n.mail[call.Group-1]
+	answer := g.onAsk.Load()
+	if answer == nil || !g.Held() {
+		return peerrpc.ErrRefused
+	}
+	call.Reply, err = (*answer)(from, call.Question)
+	return err
+}
+
+// recordAdmission writes to the audit log that a replica has asked to join a group. The replica is admitted even if its
+// node has used up its allowance of audit events, because the cluster needs its copy.
+func (n *Node) recordAdmission(group uint16, node, replica string) error {
+	if n.joined.Load() == nil {
+		return raftlog.ErrNotFound
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), n.o.RaftTimeout)
+	defer cancel()
+	if audits, err := n.control.Audits(ctx); !audits {
+		return err
+	}
+	_, err := n.control.Record(ctx, &machine.Audit{Act: audit.Act{
+		Principal: "node/" + node, Kind: audit.NodeAdmit, Subject: "node/" + node,
+		Detail: fmt.Sprintf("replica=%s group=%d", replica, group),
+	}})
+	return err
 }

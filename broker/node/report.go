@@ -99,7 +99,7 @@ func parseReport(b []byte) (report, bool) {
 func (n *Node) encodeOwnReport() []byte {
 	r := report{
 		n.clock.wall().UnixMilli(), n.disks.Space.Usage(), n.Lacks(), machine.Level, n.lacksVote(), n.Stalled(),
-		n.ownSettingDigests(),
+		n.alike.ownDigests(n.LayoutVersion() > 0),
 		n.noClients.Load(), n.disks.Speed.IsSlow(), n.disks.Speed.WriteTime(),
 	}
 	return r.append(nil)
@@ -196,8 +196,8 @@ func (n *Node) watchNodes(ctx context.Context) {
 		}
 		if eachSecond.Due() {
 			n.disks.Space.Check(ctx)
-			n.compareSettings(reports)
-			n.enforceKeyedIDQuota()
+			n.alike.compareSettings(reports, n.LayoutVersion() > 0)
+			n.keyedQuota.recountIDs(n.heldReplicas())
 			n.checksums.proposeIfDue()
 		}
 		if background.NextBeat(ctx, every) != nil {
