@@ -69,7 +69,7 @@ func (n bodyNode) PinGroup(id uint16) (*bodies.Group, func()) {
 
 func (n bodyNode) LastHealthyAt(node string) time.Time {
 	_, heard := n.host.Report(node)
-	healthy := cmp.Or(n.disks.Stalls.Since(node), heard)
+	healthy := cmp.Or(n.disks.Stalls.HangsSince(node), heard)
 	if healthy.Before(n.opened) {
 		return n.opened
 	}

@@ -160,8 +160,8 @@ func (c *checksums) handleDigest(_ string, call *peerrpc.Digest) error {
 	return peerrpc.ErrRefused
 }
 
-// holders returns the nodes that have a group, by the configuration that this node has applied.
-func (c *checksums) holders(group uint16) (voters, learners []string) {
+// listHolders returns the nodes that have a group, by the configuration that this node has applied.
+func (c *checksums) listHolders(group uint16) (voters, learners []string) {
 	g, unpin := c.node.pinGroup(group)
 	defer unpin()
 	if g == nil {
@@ -170,17 +170,17 @@ func (c *checksums) holders(group uint16) (voters, learners []string) {
 	return g.configuredNodes()
 }
 
-// collectDigests asks each node that is not in said yet for its digest of a group at an index, and adds the replies to
-// said.
+// collectDigests asks each node that is not in digests yet for its digest of a group at an index, and adds the replies
+// to digests.
 func (c *checksums) collectDigests(ctx context.Context, nodes []string, group uint16, index uint64,
-	said map[string][32]byte) {
+	digests map[string][32]byte) {
 	for _, node := range nodes {
-		if _, ok := said[node]; ok {
+		if _, ok := digests[node]; ok {
 			continue
 		}
 		call := &peerrpc.Digest{Group: group, Index: index}
 		if c.node.rpc.Call(ctx, node, call) == nil {
-			said[node] = call.Reply
+			digests[node] = call.Reply
 		}
 	}
 }
@@ -189,16 +189,16 @@ func (c *checksums) collectDigests(ctx context.Context, nodes []string, group ui
 // them. It logs and counts the result. If this node differs from a majority, it stops so that it copies a snapshot.
 func (c *checksums) compareWithVoters(ctx context.Context, group uint16, own checksum) {
 	n := c.node
-	said := map[string][32]byte{}
-	voters, _ := c.holders(group)
+	digests := map[string][32]byte{}
+	voters, _ := c.listHolders(group)
 	if slices.Contains(voters, n.o.Node) {
-		said[n.o.Node] = own.digest
+		digests[n.o.Node] = own.digest
 	}
 	found := differsUnknown
 	for until := time.Now().Add(checksumTimeout); time.Now().Before(until); beat.Sleep(ctx, time.Second) {
-		c.collectDigests(ctx, voters, group, own.index, said)
-		found = compareDigests(own.digest, said, len(voters))
-		if found == differsHere || len(said) == len(voters) {
+		c.collectDigests(ctx, voters, group, own.index, digests)
+		found = compareDigests(own.digest, digests, len(voters))
+		if found == differsHere || len(digests) == len(voters) {
 			break
 		}
 		if ctx.Err() != nil {
@@ -238,9 +238,9 @@ func (d comparisonResult) String() string {
 
 // compareDigests judges this node's digest against those that the voters of a group have given. The correct digest is
 // that of a majority.
-func compareDigests(own [32]byte, said map[string][32]byte, voters int) comparisonResult {
+func compareDigests(own [32]byte, digests map[string][32]byte, voters int) comparisonResult {
 	count := map[[32]byte]int{}
-	for _, digest := range said {
+	for _, digest := range digests {
 		count[digest]++
 	}
 	for digest, n := range count {
@@ -248,7 +248,7 @@ func compareDigests(own [32]byte, said map[string][32]byte, voters int) comparis
 		case n <= voters/2:
 		case digest != own:
 			return differsHere
-		case n == len(said):
+		case n == len(digests):
 			return differsNobody
 		default:
 			return differsThere

@@ -189,16 +189,16 @@ func (g *Group) HasVote() bool { return g.log.HasVote() }
 // Propose proposes commands as one contiguous sequence. If too many proposals are in flight, it waits for capacity and
 // eventually fails with [ErrBusy]. If Propose returns nil, the completion of every command is called exactly once.
 //
-// stands, if not nil, rechecks the caller's precondition after the wait. If it returns false, nothing is proposed and
-// Propose returns [ErrMoved]. stands must not block or take locks.
-func (g *Group) Propose(stands func() bool, commands ...Command) error {
-	return g.proposer.add(stands, commands...)
+// precondition, if not nil, rechecks the caller's precondition after the wait. If it returns false, nothing is proposed
+// and Propose returns [ErrMoved]. precondition must not block or take locks.
+func (g *Group) Propose(precondition func() bool, commands ...Command) error {
+	return g.proposer.add(precondition, commands...)
 }
 
 // ProposeRelief is like [Group.Propose], for commands that reduce the group's load, such as acks. These commands may
 // use twice the normal capacity, so they make progress while other commands wait.
-func (g *Group) ProposeRelief(stands func() bool, commands ...Command) error {
-	return g.proposer.addRelief(stands, commands...)
+func (g *Group) ProposeRelief(precondition func() bool, commands ...Command) error {
+	return g.proposer.addRelief(precondition, commands...)
 }
 
 // ProposeNow is like [Group.Propose], for a caller that must not block. It ignores the capacity limit, so each caller

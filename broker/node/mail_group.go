@@ -263,17 +263,17 @@ func (g *MailGroup) ConfirmTime() error {
 }
 
 // Propose is [Group.Propose].
-func (g *MailGroup) Propose(stands func() bool, commands ...Command) error {
+func (g *MailGroup) Propose(precondition func() bool, commands ...Command) error {
 	if r := g.replica.Load(); r != nil {
-		return r.Propose(stands, commands...)
+		return r.Propose(precondition, commands...)
 	}
 	return ErrNotLeader
 }
 
 // ProposeRelief is [Group.ProposeRelief].
-func (g *MailGroup) ProposeRelief(stands func() bool, commands ...Command) error {
+func (g *MailGroup) ProposeRelief(precondition func() bool, commands ...Command) error {
 	if r := g.replica.Load(); r != nil {
-		return r.ProposeRelief(stands, commands...)
+		return r.ProposeRelief(precondition, commands...)
 	}
 	return ErrNotLeader
 }

@@ -159,24 +159,24 @@ func newProposer(o proposerOptions) *proposer {
 }
 
 // add queues commands, after waiting for capacity if necessary: see [Group.Propose].
-func (p *proposer) add(stands func() bool, commands ...Command) error {
-	return p.addWithLimit(p.limitBytes, stands, commands...)
+func (p *proposer) add(precondition func() bool, commands ...Command) error {
+	return p.addWithLimit(p.limitBytes, precondition, commands...)
 }
 
 // addRelief is add with twice the room: see [Group.ProposeRelief].
-func (p *proposer) addRelief(stands func() bool, commands ...Command) error {
-	return p.addWithLimit(2*p.limitBytes, stands, commands...)
+func (p *proposer) addRelief(precondition func() bool, commands ...Command) error {
+	return p.addWithLimit(2*p.limitBytes, precondition, commands...)
 }
 
 // addWithLimit waits until fewer than limit bytes are pending, and then queues commands. It returns [ErrMoved] if
-// stands is set and reports that the caller's precondition no longer holds.
-func (p *proposer) addWithLimit(limit int, stands func() bool, commands ...Command) error {
+// precondition is set and reports that the caller's precondition no longer holds.
+func (p *proposer) addWithLimit(limit int, precondition func() bool, commands ...Command) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.awaitCapacity(limit); err != nil {
 		return err
 	}
-	if stands != nil && !stands() {
+	if precondition != nil && !precondition() {
 		return ErrMoved
 	}
 	return p.addLocked(commands...)

@@ -12,8 +12,8 @@ import (
 
 // A restore and a recovery both repeat the entries that the ledger at the destination has beyond their rows.
 
-// repeatable are the kinds of ledger entries whose actions can be undone, and then done again in the same words.
-var repeatable = []storage.LedgerKind{storage.LedgerBlock, storage.LedgerAddresses, storage.LedgerRecording}
+// repeatableKinds are the kinds of ledger entries whose actions can be undone, and then done again in the same words.
+var repeatableKinds = []storage.LedgerKind{storage.LedgerBlock, storage.LedgerAddresses, storage.LedgerRecording}
 
 // ledgerActions records which actions a ledger contains. Entry numbers do not identify actions, because they repeat
 // after a restore.
@@ -38,27 +38,27 @@ func actionOf(e storage.LedgerEntry) storage.LedgerEntry {
 }
 
 // addEntry records an entry's action with its latest time.
-func (d ledgerActions) addEntry(e storage.LedgerEntry) {
-	d.latestMillis[actionOf(e)] = max(d.latestMillis[actionOf(e)], e.TimeMillis)
+func (a ledgerActions) addEntry(e storage.LedgerEntry) {
+	a.latestMillis[actionOf(e)] = max(a.latestMillis[actionOf(e)], e.TimeMillis)
 }
 
 // addRow is addEntry for an entry of the rows, which has had its effect.
-func (d ledgerActions) addRow(e storage.LedgerEntry) {
-	d.addEntry(e)
-	if setting, _ := settingOf(&e); slices.Contains(repeatable, e.Kind) && e.TimeMillis <= d.nowMillis {
-		d.inRows[setting] = e
+func (a ledgerActions) addRow(e storage.LedgerEntry) {
+	a.addEntry(e)
+	if setting, _ := settingOf(&e); slices.Contains(repeatableKinds, e.Kind) && e.TimeMillis <= a.nowMillis {
+		a.inRows[setting] = e
 	}
 }
 
 // lacksEntry reports whether an entry is new. It is not if an operator has since set the same setting or block, as
 // happens after a recovery has lost the entry.
-func (d ledgerActions) lacksEntry(e storage.LedgerEntry) bool {
+func (a ledgerActions) lacksEntry(e storage.LedgerEntry) bool {
 	setting, _ := settingOf(&e)
-	if since := d.inRows[setting]; since.TimeMillis > e.TimeMillis && since.BeforeMillis >= e.BeforeMillis {
+	if since := a.inRows[setting]; since.TimeMillis > e.TimeMillis && since.BeforeMillis >= e.BeforeMillis {
 		return false
 	}
-	last, seen := d.latestMillis[actionOf(e)]
-	return !seen || slices.Contains(repeatable, e.Kind) && e.TimeMillis > last
+	last, seen := a.latestMillis[actionOf(e)]
+	return !seen || slices.Contains(repeatableKinds, e.Kind) && e.TimeMillis > last
 }
 
 // laterEntries returns the entries of a ledger that the rows neither have nor omit, each once, the oldest first.

@@ -35,16 +35,16 @@ type GroupEnd struct {
 }
 
 // Inspect returns the end of each group's log on a stopped node.
-func Inspect(o Options) ([]GroupEnd, error) { return recoverLogs(&o, false) }
+func Inspect(o Options) ([]GroupEnd, error) { return inspectOrRecoverLogs(&o, false) }
 
 // Recover reconfigures a stopped node so that it runs without the other nodes after its next start. It returns the end
 // of each group's log. If the node does not hold every group, Recover changes nothing and returns a
 // [nodeerr.DataError].
-func Recover(o Options) ([]GroupEnd, error) { return recoverLogs(&o, true) }
+func Recover(o Options) ([]GroupEnd, error) { return inspectOrRecoverLogs(&o, true) }
 
-// recoverLogs returns the end of each group's log on a stopped node. If alone is true, it also reconfigures every group
-// to run without the other nodes.
-func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
+// inspectOrRecoverLogs returns the end of each group's log on a stopped node. If alone is true, it also reconfigures
+// every group to run without the other nodes.
+func inspectOrRecoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 	d, err := datadir.Open(&o.Config)
 	if err != nil {
 		return nil, err

@@ -135,7 +135,7 @@ func (r *recovery) surveySelf() error {
 func (r *recovery) planRecovery(ctx context.Context, floors *storage.Layout) error {
 	unanswered := r.surveyOthers(ctx, floors)
 	// A mistyped name is reported first, because it explains why some other node is silent.
-	if err := cmp.Or(context.Cause(ctx), r.checkNames(), unanswered); err != nil {
+	if err := cmp.Or(context.Cause(ctx), r.checkLostNames(), unanswered); err != nil {
 		return err
 	}
 	for id := range r.ends {
@@ -144,7 +144,7 @@ func (r *recovery) planRecovery(ctx context.Context, floors *storage.Layout) err
 		if canElect(r.survivors, id) {
 			continue
 		}
-		best := mostRecent(r.survivors, id, r.layout.Groups[id].Voters)
+		best := findMostRecent(r.survivors, id, r.layout.Groups[id].Voters)
 		if best == nil && id != controlGroup && slices.Contains(r.lostGroups, id) {
 			continue
 		} else if best == nil {
@@ -154,7 +154,7 @@ func (r *recovery) planRecovery(ctx context.Context, floors *storage.Layout) err
 		}
 		end.RecoverOn = best.Node()
 		if r.recoversHere(*end) {
-			if err := r.checkApplied(end.Group); err != nil {
+			if err := r.checkLogHasApplied(end.Group); err != nil {
 				return err
 			}
 		}
@@ -162,9 +162,9 @@ func (r *recovery) planRecovery(ctx context.Context, floors *storage.Layout) err
 	return nil
 }
 
-// checkNames returns an error if the cluster has no layout yet, or if the lost nodes include this one or an unknown
+// checkLostNames returns an error if the cluster has no layout yet, or if the lost nodes include this one or an unknown
 // name.
-func (r *recovery) checkNames() error {
+func (r *recovery) checkLostNames() error {
 	if r.layout.Version == 0 {
 		return &RecoveryError{"--lost needs a cluster whose upgrade is finished",
 			"every node holds every group, so recover without --lost: see sealmq recover --help"}
@@ -268,9 +268,10 @@ func canElect(survivors []*peerrpc.NodeSurvey, group int) bool {
 	})
 }
 
-// mostRecent returns the first of the survivors that have the latest entries of a group. That may be the target of a
-// move, which then fetches its remaining bodies from the others. It returns nil if only such unfinished copies survive.
-func mostRecent(survivors []*peerrpc.NodeSurvey, group int, voters []string) (best *peerrpc.NodeSurvey) {
+// findMostRecent returns the first of the survivors that have the latest entries of a group. That may be the target of
+// a move, which then fetches its remaining bodies from the others. It returns nil if only such unfinished copies
+// survive.
+func findMostRecent(survivors []*peerrpc.NodeSurvey, group int, voters []string) (best *peerrpc.NodeSurvey) {
 	complete := false
 	for _, s := range survivors {
 		if l := s.Logs[group]; l.Held {
@@ -286,9 +287,9 @@ func mostRecent(survivors []*peerrpc.NodeSurvey, group int, voters []string) (be
 	return best
 }
 
-// checkApplied refuses a log that lacks an entry which another survivor has applied. Without a majority, even the most
-// recent log can, if it ends with uncommitted entries of a deposed leader.
-func (r *recovery) checkApplied(group uint16) error {
+// checkLogHasApplied refuses a log that lacks an entry which another survivor has applied. Without a majority, even the
+// most recent log can, if it ends with uncommitted entries of a deposed leader.
+func (r *recovery) checkLogHasApplied(group uint16) error {
 	log := r.logs.Group(group)
 	for _, s := range r.survivors[1:] {
 		at := s.Logs[group].Applied

@@ -29,7 +29,7 @@ func TestChoiceOfSurvivor(t *testing.T) {
 	} {
 		got := ""
 		if survivors := []*peerrpc.NodeSurvey{c.a, c.b}; !canElect(survivors, 0) {
-			got = mostRecent(survivors, 0, nil).Node()
+			got = findMostRecent(survivors, 0, nil).Node()
 		}
 		if got != c.want {
 			t.Errorf("%s: recovered on %q, want %q", c.name, got, c.want)

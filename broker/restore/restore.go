@@ -115,7 +115,7 @@ func Restore(ctx context.Context, o *Options, from Restoration, groupOf func(nam
 	if err != nil {
 		return nil, err
 	}
-	r := &restoring{Restoration: from, o: o, dir: d, now: time.Now(), heirs: heirs, groupOf: groupOf}
+	r := &restorer{Restoration: from, o: o, dir: d, now: time.Now(), heirs: heirs, groupOf: groupOf}
 	err = runUntilFatal(ctx, func(ctx context.Context, fatal func(error)) error {
 		defer d.Close()
 		return r.run(ctx, fatal)
@@ -148,8 +148,8 @@ type mailboxKey struct {
 	id    [16]byte
 }
 
-// restoring is the state of a restore.
-type restoring struct {
+// restorer is the state of a restore.
+type restorer struct {
 	Restoration
 	o      *Options
 	dir    *datadir.Dir
@@ -165,7 +165,7 @@ type restoring struct {
 
 // run carries out the restore: it fills new stores from the backup, creates the logs, and then renames RESTORING to
 // NODE. A dry run stops after the stores.
-func (r *restoring) run(ctx context.Context, fatal func(error)) (err error) {
+func (r *restorer) run(ctx context.Context, fatal func(error)) (err error) {
 	stores := r.dir.StoreOptions(fatal)
 	if err := r.resetStores(stores); err != nil {
 		return err
@@ -188,7 +188,7 @@ func (r *restoring) run(ctx context.Context, fatal func(error)) (err error) {
 }
 
 // saveLayout leaves the former cluster's settings for the first layout, which this node stores when it starts.
-func (r *restoring) saveLayout() error {
+func (r *restorer) saveLayout() error {
 	shape := r.Backup.Summary.Shape()
 	if shape == nil {
 		return r.dir.SaveInitialCopies()
@@ -199,11 +199,11 @@ func (r *restoring) saveLayout() error {
 }
 
 // resetStores replaces state/ and keys/ with empty stores. It keeps the bodies of an earlier try.
-func (r *restoring) resetStores(stores storage.Options) error {
+func (r *restorer) resetStores(stores storage.Options) error {
 	_, noBodies := files.Stat(filepath.Join(r.dir.Path, storage.Bodies.String()))
-	beside := stores
-	beside.Dir = r.dir.Staging().Path()
-	staged, err := storage.Stage(beside, errors.Is(noBodies, fs.ErrNotExist))
+	staging := stores
+	staging.Dir = r.dir.Staging().Path()
+	staged, err := storage.Stage(staging, errors.Is(noBodies, fs.ErrNotExist))
 	if err != nil {
 		return err
 	}
@@ -211,7 +211,7 @@ func (r *restoring) resetStores(stores storage.Options) error {
 	if err := staged.Finish(); err != nil {
 		return err
 	}
-	if err := storage.InstallStaged(stores, beside.Dir); err != nil {
+	if err := storage.InstallStaged(stores, staging.Dir); err != nil {
 		return err
 	}
 	return r.dir.Staging().Remove()
@@ -219,7 +219,7 @@ func (r *restoring) resetStores(stores storage.Options) error {
 
 // restoreRows writes the rows of a group of the backup to its heirs, which are the groups that replace it, and checks
 // their digest.
-func (r *restoring) restoreRows(ctx context.Context, group uint16) error {
+func (r *restorer) restoreRows(ctx context.Context, group uint16) error {
 	split := r.stores.Split(group, r.heirs, func(name string) uint16 { return r.groupOf(name, r.o.Groups) })
 	defer split.Close()
 	digest := sha256.New()
@@ -235,7 +235,7 @@ func (r *restoring) restoreRows(ctx context.Context, group uint16) error {
 
 // fillStores writes the backup's rows, secrets and bodies to the stores, and applies the later entries of the ledger.
 // It returns the entry after which each group's log must begin.
-func (r *restoring) fillStores(ctx context.Context) (ends []storage.Applied, err error) {
+func (r *restorer) fillStores(ctx context.Context) (ends []storage.Applied, err error) {
 	for group := range uint16(r.BackupGroups() + 1) {
 		if err := r.restoreRows(ctx, group); err != nil {
 			return nil, err
@@ -264,7 +264,7 @@ func (r *restoring) fillStores(ctx context.Context) (ends []storage.Applied, err
 }
 
 // recordGroupCount records a new number of groups in the ledger, whose entries name groups by their numbers.
-func (r *restoring) recordGroupCount() error {
+func (r *restorer) recordGroupCount() error {
 	head, err := r.stores.Reader(controlGroup).LedgerHead()
 	if err != nil || r.heirs == 1 {
 		return err
@@ -274,7 +274,7 @@ func (r *restoring) recordGroupCount() error {
 }
 
 // restoreSecrets writes the secrets of the mailboxes that have rows and were not erased.
-func (r *restoring) restoreSecrets(ctx context.Context, erased map[mailboxKey]bool) error {
+func (r *restorer) restoreSecrets(ctx context.Context, erased map[mailboxKey]bool) error {
 	return r.Backup.ReadSecrets(ctx, func(s backup.Secret) error {
 		group, mb, err := r.stores.HeirWith(s.Group, r.heirs, s.Mailbox)
 		if errors.Is(err, storage.ErrNotFound) || err == nil && mb.Number != s.Number ||
@@ -293,7 +293,7 @@ func (r *restoring) restoreSecrets(ctx context.Context, erased map[mailboxKey]bo
 }
 
 // createLogs creates a new journal, in which each group's log begins after its entry in ends.
-func (r *restoring) createLogs(ends []storage.Applied, fatal func(error)) error {
+func (r *restorer) createLogs(ends []storage.Applied, fatal func(error)) error {
 	o := r.dir.JournalOptions(fatal)
 	if err := files.RemoveAll(o.Dir); err != nil {
 		return err
@@ -314,7 +314,7 @@ func (r *restoring) createLogs(ends []storage.Applied, fatal func(error)) error 
 
 // restoreSetup writes the row about backups, with what is left to set up. The row has no destination and no secret, so
 // its recipients and its schedule have no effect until an operator names a destination.
-func (r *restoring) restoreSetup() error {
+func (r *restorer) restoreSetup() error {
 	s := r.Backup.Summary.Setup
 	if s == nil {
 		return nil

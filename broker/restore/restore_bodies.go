@@ -17,7 +17,7 @@ const restoreMessages = 256 << 10
 
 // restoreBodies goes through the bodies of a group in the backup and the live messages of its heirs, which are in the
 // same order. It relocates the bodies that have a message, and discards the messages that have no body.
-func (r *restoring) restoreBodies(ctx context.Context, group uint16, heirs []*amending) error {
+func (r *restorer) restoreBodies(ctx context.Context, group uint16, heirs []*amendment) error {
 	var walks []*bodyWalk
 	from := uint64(math.MaxUint64) // an earlier try has come this far in all heirs
 	for _, a := range heirs {
@@ -30,7 +30,7 @@ func (r *restoring) restoreBodies(ctx context.Context, group uint16, heirs []*am
 			}
 			continue
 		}
-		w := &bodyWalk{restoring: r, rows: rows, amending: a, relocation: r.stores.NewRelocation(a.group)}
+		w := &bodyWalk{restorer: r, rows: rows, amendment: a, relocation: r.stores.NewRelocation(a.group)}
 		defer w.relocation.Close()
 		w.walk = storage.LiveWalk{To: math.MaxUint64, Limit: restoreMessages / len(heirs)}
 		last, err := r.stores.Relocated(a.group, math.MaxUint64, math.MaxUint64)
@@ -65,7 +65,7 @@ func (r *restoring) restoreBodies(ctx context.Context, group uint16, heirs []*am
 }
 
 // countIfExpired counts a restored message in the result if it was still to be delivered and its TTL has passed.
-func (r *restoring) countIfExpired(rows storage.Reader, m *storage.Placed) {
+func (r *restorer) countIfExpired(rows storage.Reader, m *storage.Placed) {
 	if m.IsShared() || int64(m.NotAfterMinutes)*60 > r.now.Unix() {
 		return
 	}
@@ -76,14 +76,14 @@ func (r *restoring) countIfExpired(rows storage.Reader, m *storage.Placed) {
 
 // bodyWalk goes through the live messages of a group in the order of their bodies.
 type bodyWalk struct {
-	*restoring
+	*restorer
 	rows       storage.Reader
-	amending   *amending
+	amendment  *amendment
 	relocation *storage.Relocation
 
-	live, have []storage.Placed // the next messages, and those of them whose bodies an earlier try has relocated
-	walk       storage.LiveWalk
-	lacking    storage.Address // the last shared body that the backup does not have; its messages come right behind it
+	live, relocated []storage.Placed // the next messages, and those whose bodies an earlier try has relocated
+	walk            storage.LiveWalk
+	lacking         storage.Address // the last shared body that the backup lacks; its messages come right behind it
 }
 
 // compareAddresses orders bodies by their entry, and then by their offset in it.
@@ -98,7 +98,7 @@ func (w *bodyWalk) relocateIfNeeded(b *backup.Body) error {
 		return err
 	}
 	if bodies.Verify(b.Record, &m.Address) != nil {
-		return fmt.Errorf("a message body of group %d is %w: it does not match its stored digest", w.amending.group,
+		return fmt.Errorf("a message body of group %d is %w: it does not match its stored digest", w.amendment.group,
 			backup.ErrDamaged)
 	}
 	w.relocation.Put(m, b.Record)
@@ -121,7 +121,7 @@ func (w *bodyWalk) advanceTo(address storage.Address) (_ *storage.Placed, err er
 			if err != nil {
 				return nil, err
 			}
-			w.have, err = w.stores.Relocated(w.amending.group, from, w.walk.From)
+			w.relocated, err = w.stores.Relocated(w.amendment.group, from, w.walk.From)
 			if err != nil {
 				return nil, err
 			}
@@ -132,11 +132,11 @@ func (w *bodyWalk) advanceTo(address storage.Address) (_ *storage.Placed, err er
 			return nil, nil
 		}
 		w.live = w.live[1:]
-		for len(w.have) > 0 && compareAddresses(&w.have[0].Address, &m.Address) < 0 {
-			w.have = w.have[1:]
+		for len(w.relocated) > 0 && compareAddresses(&w.relocated[0].Address, &m.Address) < 0 {
+			w.relocated = w.relocated[1:]
 		}
 		switch whole := !m.Needs(&w.lacking); {
-		case whole && len(w.have) > 0 && compareAddresses(&w.have[0].Address, &m.Address) == 0:
+		case whole && len(w.relocated) > 0 && compareAddresses(&w.relocated[0].Address, &m.Address) == 0:
 			w.countIfExpired(w.rows, m)
 		case whole && order == 0:
 			w.countIfExpired(w.rows, m)
@@ -150,7 +150,7 @@ func (w *bodyWalk) advanceTo(address storage.Address) (_ *storage.Placed, err er
 			}
 			w.result.Done++
 			discard := machine.Discard{Mailbox: mb.ID, Ranges: []machine.SeqRange{{First: m.Seq, Count: 1}}}
-			w.amending.addCommand(discard.Append)
+			w.amendment.addCommand(discard.Append)
 		}
 	}
 }

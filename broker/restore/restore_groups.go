@@ -24,8 +24,8 @@ type applier interface {
 	Apply(entries []machine.Entry, config *machine.Applied, outcomes bool) ([][]machine.Outcome, error)
 }
 
-// amending applies entries to a restored group that are in no log: other nodes get their effect with the rows.
-type amending struct {
+// amendment applies entries to a restored group that are in no log: other nodes get their effect with the rows.
+type amendment struct {
 	group uint16
 	rules applier
 	rows  storage.Reader
@@ -36,8 +36,8 @@ type amending struct {
 
 // beginAmendment starts to change a restored group in a new term. It raises the feature level if the restore needs
 // that, and adds the command that marks the group as restored.
-func (r *restoring) beginAmendment(group uint16, rules applier) *amending {
-	a := &amending{group: group, rules: rules, rows: r.stores.Reader(group)}
+func (r *restorer) beginAmendment(group uint16, rules applier) *amendment {
+	a := &amendment{group: group, rules: rules, rows: r.stores.Reader(group)}
 	a.at, _, a.err = a.rows.Applied()
 	a.at.Term++
 	level := machine.LedgerLevel(r.Ledger)
@@ -57,7 +57,7 @@ func (r *restoring) beginAmendment(group uint16, rules applier) *amending {
 
 // addCommand appends a command to the pending entry, and applies the entry once it is full. Replicated time stays that
 // of the backup.
-func (a *amending) addCommand(command func([]byte) []byte) {
+func (a *amendment) addCommand(command func([]byte) []byte) {
 	if len(a.entry) == 0 {
 		a.entry = machine.AppendEntryHeader(nil, 0, 0)
 	}
@@ -69,7 +69,7 @@ func (a *amending) addCommand(command func([]byte) []byte) {
 
 // applyEntry applies the pending entry to the state machine. It returns the first error of the amendment, after which
 // nothing more is applied.
-func (a *amending) applyEntry() error {
+func (a *amendment) applyEntry() error {
 	if a.err == nil {
 		a.at.Index++
 		_, a.err = a.rules.Apply([]machine.Entry{{Index: a.at.Index, Term: a.at.Term, Data: a.entry}}, nil, false)
@@ -80,7 +80,7 @@ func (a *amending) applyEntry() error {
 
 // finish applies the pending entry, and then a configuration with this node as the only member. It returns the last
 // applied position. The other nodes are admitted when they have a snapshot.
-func (a *amending) finish(o *Options) (storage.Applied, error) {
+func (a *amendment) finish(o *Options) (storage.Applied, error) {
 	if a.applyEntry() != nil {
 		return a.at, a.err
 	}
@@ -93,7 +93,7 @@ func (a *amending) finish(o *Options) (storage.Applied, error) {
 }
 
 // restoreControl applies what the ledger has beyond the backup. It returns the mailboxes that were ever erased.
-func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxKey]bool, err error) {
+func (r *restorer) restoreControl() (end storage.Applied, erased map[mailboxKey]bool, err error) {
 	control, err := machine.OpenControl(r.stores)
 	if err != nil {
 		return end, nil, err
@@ -214,7 +214,7 @@ type RestoredErasure struct {
 
 // repeatErasure applies an erasure of the ledger to each group that it concerns, and adds it to erased. The erasure may
 // come from an incarnation with more or fewer groups. It has only the mailbox's id, so the name comes from the backup.
-func (r *restoring) repeatErasure(a *amending, head *storage.Ledger, e *storage.LedgerEntry, erased map[mailboxKey]bool,
+func (r *restorer) repeatErasure(a *amendment, head *storage.Ledger, e *storage.LedgerEntry, erased map[mailboxKey]bool,
 ) error {
 	applied, name := false, ""
 	for group, last := head.Concerned(e, r.o.Groups); group <= last; group++ {
@@ -246,9 +246,9 @@ func (r *restoring) repeatErasure(a *amending, head *storage.Ledger, e *storage.
 
 // restoreMail restores the heirs of a group of the backup, and returns where their logs begin. It restores them
 // together, so that it reads the bodies only once.
-func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[mailboxKey]bool,
+func (r *restorer) restoreMail(ctx context.Context, group uint16, erased map[mailboxKey]bool,
 ) (ends []storage.Applied, err error) {
-	var heirs []*amending
+	var heirs []*amendment
 	for id, last := r.heirs.Of(group); id <= last; id++ {
 		a, err := r.restoreMailboxes(id, erased)
 		if err != nil {
@@ -270,7 +270,7 @@ func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[ma
 }
 
 // restoreMailboxes removes the mailboxes of a group that have no secret, and ends its leases without a failure.
-func (r *restoring) restoreMailboxes(group uint16, erased map[mailboxKey]bool) (*amending, error) {
+func (r *restorer) restoreMailboxes(group uint16, erased map[mailboxKey]bool) (*amendment, error) {
 	mail, err := machine.OpenMail(r.stores, group, r.o.MailboxCacheBytes)
 	if err != nil {
 		return nil, err
@@ -286,20 +286,20 @@ func (r *restoring) restoreMailboxes(group uint16, erased map[mailboxKey]bool) (
 }
 
 // listMailboxes adds each mailbox in a group's rows to the result, with its message counts.
-func (r *restoring) listMailboxes(rows storage.Reader) error {
+func (r *restorer) listMailboxes(rows storage.Reader) error {
 	return rows.Mailboxes(func(mb *storage.Mailbox) error {
 		s, err := rows.MailboxState(mb.Number)
-		back := RestoredMailbox{Name: mb.Name, Owner: mb.Owner, Delayed: s.Delayed, Dead: s.Dead}
-		back.Retained = s.Features.Retained.Messages
-		back.Ready = s.Ready() + s.Parked.Behind
-		r.result.Mailboxes = append(r.result.Mailboxes, back)
+		restored := RestoredMailbox{Name: mb.Name, Owner: mb.Owner, Delayed: s.Delayed, Dead: s.Dead}
+		restored.Retained = s.Features.Retained.Messages
+		restored.Ready = s.Ready() + s.Parked.Behind
+		r.result.Mailboxes = append(r.result.Mailboxes, restored)
 		return err
 	})
 }
 
 // restoreMailbox deletes a restored mailbox if it has no secret. Otherwise it releases its leases, and turns its access
 // records on if the ledger says so.
-func (r *restoring) restoreMailbox(a *amending, mb *storage.Mailbox, erased bool) error {
+func (r *restorer) restoreMailbox(a *amendment, mb *storage.Mailbox, erased bool) error {
 	if _, err := a.rows.Secret(mb.ID, headers.FirstGeneration); errors.Is(err, storage.ErrNotFound) {
 		a.addCommand((&machine.MailboxDelete{Mailbox: mb.ID}).Append)
 		if erased {

@@ -119,7 +119,7 @@ func nameMailboxes(ctx context.Context, b *backup.Opened, head *storage.Ledger, 
 }
 
 // recordOmissions writes a row and an audit event for each entry that the operator omits.
-func (r *restoring) recordOmissions(a *amending) error {
+func (r *restorer) recordOmissions(a *amendment) error {
 	if len(r.Omit) == 0 {
 		return nil
 	}

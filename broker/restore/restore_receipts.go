@@ -8,7 +8,7 @@ import (
 // resumeReceipts makes the outbox of a group agree with the cursors of its targets. An inexact backup has the groups
 // at different times, so a target may have taken receipts that the restored outbox never had. New receipts would
 // get the same numbers, and the target would skip them.
-func (r *restoring) resumeReceipts(a *amending, group uint16) error {
+func (r *restorer) resumeReceipts(a *amendment, group uint16) error {
 	for in := uint16(1); int(in) <= r.o.Groups; in++ {
 		rows := r.stores.Reader(in)
 		err := rows.EachReceiptsTaken(func(number uint64, taken *storage.ReceiptsTaken) error {

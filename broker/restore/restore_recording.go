@@ -50,7 +50,7 @@ func startRecording(mb *storage.Mailbox) *machine.MailboxSet {
 
 // resumeRecording turns a restored mailbox's access records on if the ledger has them as on, and lists the mailbox in
 // the result.
-func (r *restoring) resumeRecording(a *amending, mb *storage.Mailbox) {
+func (r *restorer) resumeRecording(a *amendment, mb *storage.Mailbox) {
 	if r.recorded.needsTurningOn(mb) {
 		a.addCommand(startRecording(mb).Append)
 		r.result.Recorded = append(r.result.Recorded, mb.Name)

@@ -141,7 +141,7 @@ type Group struct {
 	// Only [Service.Run] changes these fields.
 	relocatedBytes int64 // size of the group's bodies in bodies/
 	missing        missingBodies
-	retainedPoint  *storage.Hold // the first point for which bodies that are not live may have been kept
+	retainedRows   *storage.Hold // the first point for which bodies that are not live may have been kept
 
 	commitAtStart atomic.Uint64 // index that was committed when the replica started; 0 until it is known
 	suspects      suspectEntries

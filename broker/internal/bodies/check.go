@@ -16,9 +16,9 @@ import (
 // Those that it lacks it then takes from other nodes, as after a snapshot.
 
 const (
-	// A check works for at most 1/bodyCheckPart of the time. bodyCheckPiece is how long it works before it rests.
-	bodyCheckPart  = 2
-	bodyCheckPiece = 10 * time.Millisecond
+	// A check works for at most 1/checkPart of the time. checkPiece is how long it works before it rests.
+	checkPart  = 2
+	checkPiece = 10 * time.Millisecond
 	// catchUpPoll is how often a check looks whether a replica has caught up.
 	catchUpPoll = 20 * time.Millisecond
 	// maxPlaces is how many missing bodies are listed at most.
@@ -97,7 +97,7 @@ func (g *Group) checkBodies(ctx context.Context, found *Check) error {
 		}
 		beat.Sleep(ctx, catchUpPoll)
 	}
-	pace := background.NewPace(bodyCheckPart)
+	pace := background.NewPace(checkPart)
 	for from := uint64(0); from < math.MaxUint64; {
 		live, next, err := g.listLive(from, math.MaxUint64)
 		if err != nil {
@@ -114,7 +114,7 @@ func (g *Group) checkBodies(ctx context.Context, found *Check) error {
 				found.Bytes += int64(live[i].Length)
 			}
 			live = live[n:]
-			if pace.Elapsed() > bodyCheckPiece {
+			if pace.Elapsed() > checkPiece {
 				pace.Rest(ctx)
 			}
 			if err := g.service.checkNotStopping(ctx); err != nil {

@@ -72,12 +72,12 @@ func (s *relocator) retentionRule(old []journal.Segment) func(node string) bool 
 }
 
 // retentionRuleFor is retentionRule for a caller that knows whether the old segments that logs still need are larger
-// than the journal's size, which much says.
-func (s *Service) retentionRuleFor(much bool) func(node string) bool {
+// than the journal's size, which overLimit says.
+func (s *Service) retentionRuleFor(overLimit bool) func(node string) bool {
 	full := s.node.DiskFull()
 	return func(node string) bool {
 		away := time.Since(s.node.LastHealthyAt(node))
-		return away < missedAfter && !(full && much) || away < s.o.JournalGrace && !full && !much
+		return away < awayAfter && !(full && overLimit) || away < s.o.JournalGrace && !full && !overLimit
 	}
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// bodyExport reads bodies for a backup, wherever they are.
-type bodyExport struct {
+// export reads bodies for a backup, wherever they are.
+type export struct {
 	group   *Group
 	point   *storage.Hold
 	add     func(backup.Body) error
@@ -20,14 +20,14 @@ type bodyExport struct {
 // it may have left out some whose messages are no longer live.
 func (g *Group) Export(ctx context.Context, point *storage.Hold, from, to uint64, add func(backup.Body) error,
 ) (whole bool, err error) {
-	export := bodyExport{group: g, point: point, add: add}
-	err = export.addEntries(ctx, from, to)
-	return !export.hasGaps, err
+	e := export{group: g, point: point, add: add}
+	err = e.addEntries(ctx, from, to)
+	return !e.hasGaps, err
 }
 
 // addEntries adds the bodies of the entries in [from, to) that were live at the point. A body that no node can read
 // comes without its record if its message is still live, and is left out otherwise.
-func (e *bodyExport) addEntries(ctx context.Context, from, to uint64) error {
+func (e *export) addEntries(ctx context.Context, from, to uint64) error {
 	walk := storage.LiveWalk{From: from, To: to, Limit: relocateMessages}
 	for walk.From < to {
 		live, err := e.nextLive(&walk)
@@ -45,7 +45,7 @@ func (e *bodyExport) addEntries(ctx context.Context, from, to uint64) error {
 
 // nextLive returns the next batch of live messages from the rows at the backup's point. If those rows have been
 // released, it reads the current rows, and records that the export may have gaps.
-func (e *bodyExport) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) {
+func (e *export) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) {
 	rows, done, ok := e.point.Use()
 	if !ok {
 		e.hasGaps = true
@@ -57,7 +57,7 @@ func (e *bodyExport) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) 
 
 // addStretch adds the bodies of one stretch of messages to the backup. It reads the log before bodies/, because a body
 // moves only in that direction.
-func (e *bodyExport) addStretch(ctx context.Context, live []storage.Placed) error {
+func (e *export) addStretch(ctx context.Context, live []storage.Placed) error {
 	g := e.group
 	first, size := stretchExtent(live)
 	part, err := g.log.Body(first.Index, first.Term, int(first.Offset), size)
@@ -90,7 +90,7 @@ func (e *bodyExport) addStretch(ctx context.Context, live []storage.Placed) erro
 // searchBody looks on this node and on the others for a body that was not where it was expected. If none can read it,
 // wanted says whether its message is still live. Once the export has a gap, it no longer searches for messages that are
 // not live.
-func (e *bodyExport) searchBody(m *storage.Placed) (record []byte, wanted bool, err error) {
+func (e *export) searchBody(m *storage.Placed) (record []byte, wanted bool, err error) {
 	g := e.group
 	if e.hasGaps {
 		if live, err := g.isLive(m); !live {

@@ -17,8 +17,8 @@ import (
 // After a snapshot, or when a check has found damage, a node takes the bodies that it lacks from the others.
 
 const (
-	// fetchAtOnce is how many bytes are fetched between two looks at the time.
-	fetchAtOnce = 64 << 20
+	// maxFetchBytes is how many bytes are fetched between two looks at the time.
+	maxFetchBytes = 64 << 20
 	// fetchAhead is how many questions for bodies are on their way at once while a restored cluster waits for them,
 	// and in a move without a rate limit. Otherwise it is one, which leaves the other nodes' disks to the messages.
 	fetchAhead = 16
@@ -89,7 +89,7 @@ func (g *Group) fetchMissingRound(ctx context.Context) error {
 	round := relocateInterval
 	switch {
 	case !g.node.ClusterClosed():
-	case !othersGoFirst(g.o.Self, g.node.MemberStatuses()):
+	case !mustYieldToOthers(g.o.Self, g.node.MemberStatuses()):
 		round = longRound
 	case time.Since(m.lastRoundAt) < yieldDelay:
 		return nil
@@ -138,10 +138,10 @@ func (g *Group) HasObtainableBodies() bool {
 	return g.missingBelow.Load() == 0 || g.missing.denials.Load() >= 2
 }
 
-// othersGoFirst reports whether a node should hold back its fetching of bodies after a restore: the members before it
-// in the list form a majority, and are still fetching. The cluster can open once a majority has everything, and all
+// mustYieldToOthers reports whether a node should hold back its fetching of bodies after a restore: the members before
+// it in the list form a majority, and are still fetching. The cluster can open once a majority has everything, and all
 // fetch from one node, so that comes soonest if the rest wait.
-func othersGoFirst(node string, members []membership.MemberStatus) bool {
+func mustYieldToOthers(node string, members []membership.MemberStatus) bool {
 	before, complete := 0, 0
 	for _, m := range members {
 		if m.Node == node {
@@ -221,10 +221,10 @@ func (g *Group) findGaps(ctx context.Context, live []storage.Placed, most int) (
 
 // fetchMissing fetches the bodies of live that are missing here, and relocates them. live must be in the order of the
 // bodies, and have all live messages of its entries, which end before upTo. It returns the entry to go on with: an
-// earlier one than upTo if more than fetchAtOnce bytes are missing.
+// earlier one than upTo if more than maxFetchBytes bytes are missing.
 func (g *Group) fetchMissing(ctx context.Context, live []storage.Placed, upTo uint64, to *storage.Relocation) (
 	uint64, error) {
-	rate, atOnce := g.moveRate(), int64(fetchAtOnce)
+	rate, atOnce := g.moveRate(), int64(maxFetchBytes)
 	if rate.BytesPerSecond > 0 {
 		atOnce = min(atOnce, rate.BytesPerSecond) // the relocator has other work too
 	}

@@ -25,7 +25,7 @@ func TestOthersGoFirst(t *testing.T) {
 			}
 			all = append(all, m)
 		}
-		if got := othersGoFirst("*", all); got != want {
+		if got := mustYieldToOthers("*", all); got != want {
 			t.Errorf("%s: got %v", members, got)
 		}
 	}

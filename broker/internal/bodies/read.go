@@ -29,9 +29,9 @@ func (g *Group) Read(a storage.Address) ([]byte, error) {
 // fetchUnreadableBody fetches a body from another node after the local read has failed with err. It logs a warning,
 // unless the body is known to be missing since a snapshot.
 func (g *Group) fetchUnreadableBody(a storage.Address, err error) ([]byte, error) {
-	fetched, elsewhere := g.fetchBody(&a)
-	if elsewhere != nil {
-		return nil, errors.Join(err, elsewhere)
+	fetched, fetchErr := g.fetchBody(&a)
+	if fetchErr != nil {
+		return nil, errors.Join(err, fetchErr)
 	}
 	if a.Index < g.missingBelow.Load() {
 		return fetched, nil // known to be missing since a snapshot, so this is no damage

@@ -39,12 +39,13 @@ const (
 	// agedShare says how soon the relocator looks again at segments that are too old, because some may have had to
 	// stay: after 1/agedShare of segmentAge.
 	agedShare = 1000
-	// relocateAtOnce bounds how many bytes are written to bodies/ before the segments that they came from are dropped.
-	relocateAtOnce = 256 << 20
+	// maxRelocateBytes bounds how many bytes are written to bodies/ before the segments that they came from are
+	// dropped.
+	maxRelocateBytes = 256 << 20
 	// warnEvery is how often the log says, at most, that the journal keeps what another node lacks.
 	warnEvery = time.Minute
-	// missedAfter is how long a node may be silent before it counts as away. That is the time of a few reports.
-	missedAfter = 4 * time.Second
+	// awayAfter is how long a node may be silent before it counts as away. That is the time of a few reports.
+	awayAfter = 4 * time.Second
 	// retryEvery is how often the node tries again to read bodies that no node could give. Other nodes may be back by
 	// then.
 	retryEvery = 5 * time.Minute
@@ -53,18 +54,18 @@ const (
 // relocator keeps the journal and the relocated bodies within their sizes.
 type relocator struct {
 	*Service
-	placerChanges uint64 // of the placer, when the kept segments were weighed
-	outdated      uint64 // segments up to this one have a data key that is to be retired
+	placerChanges   uint64 // of the placer, when the kept segments were weighed
+	outdatedSegment uint64 // segments up to this one have a data key that is to be retired
 	// journalLimit is how much of the journal does not count as old. It is less than usual while the disk is nearly
 	// full.
 	journalLimit int64
 	// kept are old segments that were weighed and stay, and keptBytes is their size.
-	kept      map[uint64]keepReason
-	keptBytes int64
-	deadBytes int64 // the lowest result of excessBytes since the last sweep
-	// wasteBytes is the same for excessWhenIdle, and weighedLive is how much was live when shrinkIdleJournal last
+	kept         map[uint64]keepReason
+	keptBytes    int64
+	lowestExcess int64 // the lowest result of excessBytes since the last sweep
+	// lowestIdleExcess is the same for excessWhenIdle, and weighedLive is how much was live when shrinkIdleJournal last
 	// weighed.
-	wasteBytes, weighedLive int64
+	lowestIdleExcess, weighedLive int64
 	// When the relocator last looked at segments that are too old, when it last tried unreadable ones again, and when
 	// it last logged that the journal keeps what another node lacks.
 	agedAt, retriedAt, warnedAt time.Time
@@ -93,7 +94,7 @@ func (s *Service) ReclaimSpace(ctx context.Context) error {
 // runRound does the work of [Service.ReclaimSpace]. The caller keeps all replicas from stopping.
 func (s *relocator) runRound(ctx context.Context) error {
 	if changes := s.o.Placer.Changes(); changes != s.placerChanges {
-		s.placerChanges, s.kept, s.keptBytes, s.wasteBytes = changes, nil, 0, 0
+		s.placerChanges, s.kept, s.keptBytes, s.lowestIdleExcess = changes, nil, 0, 0
 	}
 	s.forgetReleasedPoints()
 	if err := s.enforceJournalLimit(ctx); err != nil || !s.node.Idle() {
@@ -114,19 +115,19 @@ func (s *relocator) enforceJournalLimit(ctx context.Context) error {
 	if s.node.DiskFull() {
 		s.journalLimit = LeastSegments * s.o.SegmentBytes // so that dead segments are dropped soon
 	}
-	s.outdated = s.node.OutdatedSegment()
+	s.outdatedSegment = s.node.OutdatedSegment()
 	stats := s.journal.Stats()
 	fresh := stats.Bytes - s.keptBytes - s.journalLimit // in old segments that were not weighed yet
 	dead := s.excessBytes()
-	s.deadBytes = min(s.deadBytes, dead)
+	s.lowestExcess = min(s.lowestExcess, dead)
 	step := s.journalLimit / relocateShare
-	stale := dead > s.deadBytes+step
+	stale := dead > s.lowestExcess+step
 	aged := !stats.Oldest.IsZero() && time.Since(stats.Oldest) > s.o.SegmentAge &&
 		time.Since(s.agedAt) > s.o.SegmentAge/agedShare
 	if aged {
 		s.agedAt = time.Now()
 	}
-	if fresh < step && !stale && !aged && s.outdated == 0 {
+	if fresh < step && !stale && !aged && s.outdatedSegment == 0 {
 		return nil
 	}
 	retry := time.Since(s.retriedAt) > retryEvery
@@ -148,7 +149,7 @@ func (s *relocator) enforceJournalLimit(ctx context.Context) error {
 			return err
 		}
 	}
-	s.deadBytes = s.excessBytes()
+	s.lowestExcess = s.excessBytes()
 	return nil
 }
 
@@ -175,7 +176,7 @@ func (s *relocator) oldSegments(closed []journal.Segment) []journal.Segment {
 // isTooOld reports whether a segment must be dropped however much of it is live, because of its age or because its data
 // key is to be retired.
 func (s *relocator) isTooOld(segment *journal.Segment) bool {
-	return s.outdated > 0 && segment.Number <= s.outdated || time.Since(segment.Made) > s.o.SegmentAge
+	return s.outdatedSegment > 0 && segment.Number <= s.outdatedSegment || time.Since(segment.Made) > s.o.SegmentAge
 }
 
 // relocateAndDrop drops those segments of which less than half is live, or that are too old, after relocating their
@@ -251,9 +252,9 @@ type weighedSegment struct {
 }
 
 // countFitting returns how many of the first segments have live bytes that fit into roomBytes together, within
-// relocateAtOnce. Relocating a segment takes disk space, and only dropping it gives more back.
+// maxRelocateBytes. Relocating a segment takes disk space, and only dropping it gives more back.
 func countFitting(sparse []weighedSegment, roomBytes int64) (n int) {
-	left := min(roomBytes, relocateAtOnce)
+	left := min(roomBytes, maxRelocateBytes)
 	for n < len(sparse) && sparse[n].live <= left {
 		left -= sparse[n].live
 		n++
@@ -292,7 +293,7 @@ func (s *relocator) measureLiveBytes(segments []journal.Segment) (live []int64, 
 	}
 	for g := range s.node.Groups() {
 		of := parts[g.id]
-		if len(of) == 0 || g.replica.LiveBytes() == 0 && g.heldPoint() == nil {
+		if len(of) == 0 || g.replica.LiveBytes() == 0 && g.backupRows() == nil {
 			continue
 		}
 		err := g.eachNeeded(of[0].First, of[len(of)-1].Last+1, func(m *storage.Placed) {

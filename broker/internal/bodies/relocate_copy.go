@@ -167,7 +167,7 @@ func (g *Group) sweepRelocated(ctx context.Context) error {
 	if err := g.replica.WriteOut(); err != nil {
 		return err
 	}
-	left, err := g.stores.SweepExcept(ctx, g.id, g.retainPoint)
+	left, err := g.stores.SweepExcept(ctx, g.id, g.retainBackupRows)
 	if err == nil && ctx.Err() == nil {
 		g.relocatedBytes = left
 	}

@@ -7,21 +7,21 @@ import "github.com/sealmq/sealmq/storage"
 // has applied nothing since, so it loses no body that is live now. Segments are still given up and data keys retired,
 // however closely backups follow each other.
 
-// heldPoint returns the rows whose live bodies must stay for a backup, or nil. A nearly full disk keeps none, because
+// backupRows returns the rows whose live bodies must stay for a backup, or nil. A nearly full disk keeps none, because
 // consuming messages must make room there.
-func (g *Group) heldPoint() *storage.Hold {
+func (g *Group) backupRows() *storage.Hold {
 	if g.node.DiskFull() {
 		return nil
 	}
 	return g.replica.HeldPoint()
 }
 
-// retainPoint is heldPoint for a caller that keeps bodies because of the result. The caller must already have its
+// retainBackupRows is backupRows for a caller that keeps bodies because of the result. The caller must already have its
 // snapshot of the present rows: a point that comes later then has no older live body that the snapshot lacks.
-func (g *Group) retainPoint() *storage.Hold {
-	held := g.heldPoint()
-	if g.retainedPoint == nil {
-		g.retainedPoint = held
+func (g *Group) retainBackupRows() *storage.Hold {
+	held := g.backupRows()
+	if g.retainedRows == nil {
+		g.retainedRows = held
 	}
 	return held
 }
@@ -34,7 +34,7 @@ func (g *Group) withNeededRows(from, to uint64, read func(rows storage.Reader, e
 		return err
 	}
 	defer closer.Close()
-	if held := g.retainPoint(); held != nil && from <= held.Index {
+	if held := g.retainBackupRows(); held != nil && from <= held.Index {
 		if rows, done, ok := held.Use(); ok {
 			defer done()
 			return read(rows, min(to, held.Index+1))
@@ -68,10 +68,10 @@ func (g *Group) listNeeded(from, to uint64) (needed []storage.Placed, upTo uint6
 // them.
 func (s *relocator) forgetReleasedPoints() {
 	for g := range s.node.Groups() {
-		if g.retainedPoint != nil && g.retainedPoint != g.heldPoint() {
-			g.retainedPoint = nil
-			s.deadBytes = 0
-			s.wasteBytes = 0
+		if g.retainedRows != nil && g.retainedRows != g.backupRows() {
+			g.retainedRows = nil
+			s.lowestExcess = 0
+			s.lowestIdleExcess = 0
 			s.weighedLive = -1
 		}
 	}

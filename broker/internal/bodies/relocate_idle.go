@@ -14,8 +14,8 @@ const shrinkShare = 8
 // a member lacks, however long that member has been away, because space that nobody needs is not worth a snapshot.
 func (s *relocator) shrinkIdleJournal(ctx context.Context) error {
 	waste := s.excessWhenIdle()
-	s.wasteBytes = min(s.wasteBytes, waste)
-	if waste < s.wasteBytes+s.o.SegmentBytes/shrinkShare || !s.allMembersComplete() {
+	s.lowestIdleExcess = min(s.lowestIdleExcess, waste)
+	if waste < s.lowestIdleExcess+s.o.SegmentBytes/shrinkShare || !s.allMembersComplete() {
 		return nil
 	}
 	closed := s.journal.Closed()
@@ -37,7 +37,7 @@ func (s *relocator) shrinkIdleJournal(ctx context.Context) error {
 			return err
 		}
 	}
-	s.wasteBytes = s.excessWhenIdle()
+	s.lowestIdleExcess = s.excessWhenIdle()
 	return nil
 }
 

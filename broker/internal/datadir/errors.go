@@ -19,7 +19,7 @@ var ErrNearlyFull = errors.New("the disk is nearly full; free some space")
 // advice says what to do about errors of the operating system.
 var advice = []struct {
 	err  error
-	does string
+	text string
 }{
 	{syscall.ENOSPC, "free some space on that disk and start the node again"},
 	{syscall.EDQUOT, "raise the disk quota or free some space, and start the node again"},
@@ -36,7 +36,7 @@ var advice = []struct {
 func UnusableError(path string, err error, begun bool) error {
 	for _, a := range advice {
 		if errors.Is(err, a.err) {
-			return &nodeerr.SystemError{Path: path, Advice: a.does, Err: err}
+			return &nodeerr.SystemError{Path: path, Advice: a.text, Err: err}
 		}
 	}
 	switch {

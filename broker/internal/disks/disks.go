@@ -8,8 +8,8 @@
 //
 // # Locks
 //
-// Space.mu guards the measurements, and is never held while the disk is used. All other shared state is atomic, so that
-// sends and reports wait neither for a lock nor for the disk.
+// Space.mu guards the measurements, and is never held while the disk is used. All other shared state is atomic, so
+// that sends and reports wait neither for a lock nor for the disk.
 //
 // # Invariants
 //

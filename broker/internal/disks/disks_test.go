@@ -90,7 +90,7 @@ func TestAStalledNodeStandsAsideOnlyIfOthersCanServe(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*reportInterval)
 			defer cancel()
 			stalls.run(ctx)
-			signalled, otherSince := len(stalls.SteppedAside()) > 0, stalls.Since("b")
+			signalled, otherSince := len(stalls.SteppedAside()) > 0, stalls.HangsSince("b")
 			if n.StandsAside() != test.aside || signalled != test.aside || otherSince.IsZero() == test.otherHangs {
 				t.Errorf("%s: aside %v, signalled %v, b hangs since %v", name, n.StandsAside(), signalled, otherSince)
 			}

@@ -37,7 +37,7 @@ type Space struct {
 	node Node
 	o    Options
 
-	refusing atomic.Pointer[map[string]bool] // full, for readers that take no lock; nil if that is empty
+	publishedFull atomic.Pointer[map[string]bool] // full, for readers that take no lock; nil if that is empty
 
 	mu            sync.Mutex
 	own           Usage
@@ -67,7 +67,7 @@ func (s *Space) OwnIsFull() bool { return s.IsFull(s.o.Self) }
 // FullNodes returns the nodes whose disks are nearly full, or nil if there are none. It takes no lock. The caller must
 // not modify the map.
 func (s *Space) FullNodes() map[string]bool {
-	if full := s.refusing.Load(); full != nil {
+	if full := s.publishedFull.Load(); full != nil {
 		return *full
 	}
 	return nil
@@ -90,13 +90,13 @@ func (s *Space) Measure() error {
 	if err != nil {
 		return fmt.Errorf("reading the free disk space: %w", err)
 	}
-	held := int64(0)
+	reserved := int64(0)
 	if info, err := files.Lstat(s.reservePath()); err == nil {
-		held = info.Size()
+		reserved = info.Size()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.own, s.reservedBytes = Usage{Total: total, Free: free + held}, held
+	s.own, s.reservedBytes = Usage{Total: total, Free: free + reserved}, reserved
 	return nil
 }
 
@@ -143,9 +143,9 @@ func (s *Space) updateFullNodes(reports map[string]Report) {
 		}
 	}
 	if len(full) > 0 {
-		s.refusing.Store(&full)
+		s.publishedFull.Store(&full)
 	} else {
-		s.refusing.Store(nil)
+		s.publishedFull.Store(nil)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,13 +156,13 @@ func (s *Space) updateFullNodes(reports map[string]Report) {
 // deleting it, the node hands its leaderships over, unless several disks are nearly full.
 func (s *Space) maintainReserve(ctx context.Context) {
 	s.mu.Lock()
-	own, held := s.own, s.reservedBytes
+	own, reserved := s.own, s.reservedBytes
 	s.mu.Unlock()
 	switch {
 	case s.needsReserve():
 		s.releaseReserve()
 		s.o.Log.Warn("disk is full; released the reserved space", "free_bytes", own.Free)
-	case held == 0 && !own.IsNearlyFull(true):
+	case reserved == 0 && !own.IsNearlyFull(true):
 		if err := makeReserve(s.reservePath(), s.reserveBytes(own)); err != nil {
 			s.o.Repeated.Error("cannot reserve disk space", "err", err)
 			return
@@ -172,12 +172,13 @@ func (s *Space) maintainReserve(ctx context.Context) {
 		s.mu.Unlock()
 	}
 	s.mu.Lock()
-	leave := s.released && len(s.full) <= 1 && len(s.node.Members()) > 1 && time.Since(s.handedOverAt) > handOverEvery
-	if leave {
+	handOver := s.released && len(s.full) <= 1 && len(s.node.Members()) > 1 &&
+		time.Since(s.handedOverAt) > handOverEvery
+	if handOver {
 		s.handedOverAt = time.Now()
 	}
 	s.mu.Unlock()
-	if leave {
+	if handOver {
 		s.node.HandOver(ctx)
 	}
 }

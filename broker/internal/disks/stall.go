@@ -67,14 +67,14 @@ func (s *Stalls) noteReports(reports map[string]Report) {
 	since := map[string]time.Time{}
 	for node, r := range reports {
 		if r.Stalled {
-			since[node] = cmp.Or(s.Since(node), time.Now())
+			since[node] = cmp.Or(s.HangsSince(node), time.Now())
 		}
 	}
 	s.since.Store(&since)
 }
 
-// Since returns since when the disk of another node hangs, or the zero time if it does not.
-func (s *Stalls) Since(node string) time.Time {
+// HangsSince returns since when the disk of another node hangs, or the zero time if it does not.
+func (s *Stalls) HangsSince(node string) time.Time {
 	if since := s.since.Load(); since != nil {
 		return (*since)[node]
 	}

@@ -83,8 +83,8 @@ func (e *Service) All() ([]Erasure, error) {
 	return next.all, nil
 }
 
-// pending returns the erasures that are not off this node's disk yet.
-func (e *Service) pending() ([]Erasure, error) {
+// listPending returns the erasures that are not off this node's disk yet.
+func (e *Service) listPending() ([]Erasure, error) {
 	all, err := e.All()
 	n := len(all)
 	for n > 0 && all[n-1].Number > e.erasedThrough.Load() {
@@ -95,7 +95,7 @@ func (e *Service) pending() ([]Erasure, error) {
 
 // CountPending returns the number of erasures that are not off this node's disk yet.
 func (e *Service) CountPending() int {
-	pending, _ := e.pending()
+	pending, _ := e.listPending()
 	return len(pending)
 }
 
@@ -114,7 +114,7 @@ func (e *Service) ErasedMailboxes(group uint16) (map[[16]byte]bool, error) {
 
 // AwaitDeletions waits until a replica has no mailbox that the node knows to be erased.
 func (e *Service) AwaitDeletions(ctx context.Context, g Replica) error {
-	pending, err := e.pending()
+	pending, err := e.listPending()
 	if own := erasuresOfGroup(pending, g.ID()); err == nil && len(own) > 0 {
 		return e.awaitDeletion(ctx, g, own)
 	}

@@ -30,14 +30,14 @@ const (
 // ctx ends.
 func (k *Keys) finishRotations(ctx context.Context) {
 	var rolled time.Time
-	for patience := firstRollDelay; ; {
+	for delay := firstRollDelay; ; {
 		var again <-chan time.Time
 		if k.Status().OldKeys > 0 {
 			// One roll is not always enough: the last entries of a quiet group move to a new segment only if the group
 			// has written nothing to the open one.
-			if rolled.IsZero() || time.Since(rolled) > patience {
+			if rolled.IsZero() || time.Since(rolled) > delay {
 				k.node.Journal().Roll()
-				rolled, patience = time.Now(), min(2*patience, maxRollDelay)
+				rolled, delay = time.Now(), min(2*delay, maxRollDelay)
 			}
 			wait, obstacle := retirePoll, ""
 			if err := k.resealOrRetire(ctx); err != nil && ctx.Err() == nil {
@@ -54,7 +54,7 @@ func (k *Keys) finishRotations(ctx context.Context) {
 			return
 		case <-again:
 		case <-k.rotated:
-			rolled, patience = time.Time{}, firstRollDelay
+			rolled, delay = time.Time{}, firstRollDelay
 		}
 	}
 }

@@ -52,7 +52,7 @@ func TestRotateRootRefusesTheKeyInUse(t *testing.T) {
 			t.Error("the former root key still decrypts the data keys")
 		}
 		n.must(n.keys.RotateRoot())
-		n.keys.rootRotatedAt = time.Now().Add(-repeatedWithin)
+		n.keys.rootRotatedAt = time.Now().Add(-rootRetryWindow)
 		if n.keys.RotateRoot() == nil {
 			t.Error("the rotation can still be repeated a day later")
 		}

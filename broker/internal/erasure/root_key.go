@@ -7,9 +7,9 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 )
 
-// repeatedWithin is how long a node takes a rotation of the root key for the one that it has done, as when another node
-// has failed. Later it is more likely that the operator has forgotten to configure a new key.
-const repeatedWithin = 24 * time.Hour
+// rootRetryWindow is how long a node takes a rotation of the root key for the one that it has done, as when another
+// node has failed. Later it is more likely that the operator has forgotten to configure a new key.
+const rootRetryWindow = 24 * time.Hour
 
 // RotateRoot re-encrypts the data keys so that only the currently configured root key decrypts them. It may block on an
 // external key service.
@@ -26,7 +26,8 @@ func (k *Keys) RotateRoot() (err error) {
 	defer k.ringsMu.Unlock()
 	// Success would tell the operator to destroy this very key. A key service may have a new key behind the same name.
 	if prefix, _ := atrest.SplitSource(source); prefix != atrest.FromProgram && k.o.Dir.Rings.SealedFor(root) {
-		if old != "" && old != source && old == k.lastOldRoot && k.node.ElapsedSince(k.rootRotatedAt) < repeatedWithin {
+		isRetry := old != "" && old != source && old == k.lastOldRoot
+		if isRetry && k.node.ElapsedSince(k.rootRotatedAt) < rootRetryWindow {
 			return nil
 		}
 		return errors.New("the node already uses the key in root_key; see: sealmq help key rotate")

@@ -35,7 +35,7 @@ func (e *Service) setStep(doing string) { e.step.Store(&doing) }
 // runRounds removes erased mailboxes from this node's disk whenever there are new ones, until ctx ends.
 func (e *Service) runRounds(ctx context.Context) {
 	for background.NextBeat(ctx, erasurePoll) == nil {
-		pending, err := e.pending()
+		pending, err := e.listPending()
 		if len(pending) > 0 {
 			err = e.runRound(ctx, pending)
 			e.setStep("about to start")
@@ -62,11 +62,11 @@ func (e *Service) runRound(ctx context.Context, pending []Erasure) error {
 	}
 	e.setStep("scrubbing the stores, after any backup or snapshot transfer that is reading them")
 	began := time.Now()
-	patience := firstScrubDelay
+	delay := firstScrubDelay
 	err := e.node.Stores().Scrub(ctx, e.o.Groups, func() error {
 		e.o.YieldToErasure(began)
-		patience = min(2*patience, maxScrubDelay)
-		return beat.Sleep(ctx, patience)
+		delay = min(2*delay, maxScrubDelay)
+		return beat.Sleep(ctx, delay)
 	})
 	if err == nil && e.onErase != nil {
 		err = e.onErase(mailboxesOf(pending))

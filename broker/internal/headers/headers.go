@@ -82,7 +82,7 @@ func (s *Sealer) Seal(mailbox, session [16]byte, header []byte) ([]byte, error) 
 // subKeyFor returns the current sub-key of a mailbox and its salt.
 func (s *Sealer) subKeyFor(mailbox [16]byte) (*atrest.SubKey, [16]byte, error) {
 	for {
-		key, salt, gone := s.cachedKey(mailbox)
+		key, salt, deletions := s.cachedKey(mailbox)
 		if key != nil {
 			return key, salt, nil
 		}
@@ -93,7 +93,7 @@ func (s *Sealer) subKeyFor(mailbox [16]byte) (*atrest.SubKey, [16]byte, error) {
 		if key, err = atrest.NewSubKey(from, salt, headerPurpose); err != nil {
 			return nil, salt, err
 		}
-		if s.cacheKey(mailbox, key, salt, gone) {
+		if s.cacheKey(mailbox, key, salt, deletions) {
 			return key, salt, nil
 		}
 	}
@@ -101,7 +101,7 @@ func (s *Sealer) subKeyFor(mailbox [16]byte) (*atrest.SubKey, [16]byte, error) {
 
 // cachedKey counts one use of the salt, and draws a new salt if necessary. It returns the mailbox's cached sub-key or
 // nil, the salt, and the number of deleted mailboxes, which cacheKey needs.
-func (s *Sealer) cachedKey(mailbox [16]byte) (key *atrest.SubKey, salt [16]byte, gone int) {
+func (s *Sealer) cachedKey(mailbox [16]byte) (key *atrest.SubKey, salt [16]byte, deletions int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.keys == nil || s.used >= saltSeals {
@@ -114,10 +114,10 @@ func (s *Sealer) cachedKey(mailbox [16]byte) (key *atrest.SubKey, salt [16]byte,
 
 // cacheKey keeps a derived key. It returns false if the salt has changed or a mailbox was deleted since the call of
 // cachedKey.
-func (s *Sealer) cacheKey(mailbox [16]byte, key *atrest.SubKey, salt [16]byte, gone int) bool {
+func (s *Sealer) cacheKey(mailbox [16]byte, key *atrest.SubKey, salt [16]byte, deletions int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.keys == nil || s.salt != salt || s.deletions != gone {
+	if s.keys == nil || s.salt != salt || s.deletions != deletions {
 		return false
 	}
 	if len(s.keys) >= headerKeys {
