@@ -157,7 +157,8 @@ func (ids *identities) clientTLS(o *Options) *tls.Config {
 // trusts has signed it.
 func (ids *identities) checkRenewal(der []byte) (renewed *pki.Certificate, err error) {
 	for _, id := range ids.all() {
-		if renewed, err = id.CheckRenewal(der); err == nil {
+		renewed, err = id.CheckRenewal(der)
+		if err == nil {
 			return renewed, nil
 		}
 	}

@@ -27,10 +27,10 @@ func (o *Options) rowCacheBytes() int64 { return o.MemoryBytes / 8 }
 // outboxBytes returns the share of the memory for data that waits to be written to clients.
 func (o *Options) outboxBytes() int64 { return o.MemoryBytes / 8 }
 
-// maxLargeFrames is how many connections may read a large frame at the same time.
+// maxLargeFrames returns how many connections may read a large frame at the same time.
 func (o *Options) maxLargeFrames() int { return int(o.MemoryBytes/8) / wire.FrameBytes }
 
-// maxSubscriptions is how many subscriptions and waiting pulls a node takes. Each needs about 1 KiB on top of
+// maxSubscriptions returns how many subscriptions and waiting pulls a node takes. Each needs about 1 KiB on top of
 // MemoryBytes. A quarter of them is never less than one connection may have.
 func (o *Options) maxSubscriptions() int { return int(max(o.MemoryBytes/(2<<10), 64<<10)) }
 

@@ -125,7 +125,8 @@ func visitPeer(ctx context.Context, o *Options, own *identity, name, address str
 		}
 		return nil
 	}, peerProtocol, visitorMark))
-	if err = c.HandshakeContext(ctx); err == nil {
+	err = c.HandshakeContext(ctx)
+	if err == nil {
 		err = c.SetDeadline(deadline)
 	}
 	if err != nil {

@@ -99,7 +99,8 @@ func replaceRoot(path string, from, to atrest.Root) error {
 	if err := rings.SetRoots(to); err != nil {
 		return err
 	}
-	if sealed, err = rings.Marshal(); err != nil {
+	sealed, err = rings.Marshal()
+	if err != nil {
 		return err
 	}
 	if _, err := atrest.OpenRings(sealed, to); err != nil { // A key service may let a node wrap and not unwrap.

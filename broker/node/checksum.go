@@ -118,7 +118,8 @@ func (c *checksums) run(ctx context.Context) {
 				err = g.countDead(at.rows)
 			}
 			unpin()
-			if err = errors.Join(err, at.done.Close()); err != nil {
+			err = errors.Join(err, at.done.Close())
+			if err != nil {
 				if ctx.Err() == nil {
 					c.node.fatal(fmt.Errorf("reading the rows of group %d: %w", at.group, err))
 				}

@@ -189,7 +189,7 @@ func (g *Group) HasVote() bool { return g.log.HasVote() }
 // Propose proposes commands as one contiguous sequence. If too many proposals are in flight, it waits for capacity and
 // eventually fails with [ErrBusy]. If Propose returns nil, the completion of every command is called exactly once.
 //
-// precondition, if not nil, rechecks the caller's precondition after the wait. If it returns false, nothing is proposed
+// precondition, if not nil, is checked after the wait. If it returns false, nothing is proposed
 // and Propose returns [ErrMoved]. precondition must not block or take locks.
 func (g *Group) Propose(precondition func() bool, commands ...Command) error {
 	return g.proposer.add(precondition, commands...)

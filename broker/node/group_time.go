@@ -137,10 +137,15 @@ func (g *Group) tickIfTimeNeedsSetting() {
 	}
 	now, set := g.time.chooseTime()
 	stale := g.id == controlGroup && now-g.TimeMillis() > controlTickMillis
-	if (set != nil || stale) && g.time.ticking.CompareAndSwap(false, true) {
-		if g.ProposeNow(Command{new(machine.Tick).Append, g.time}) != nil {
-			g.time.ticking.Store(false)
-		}
+	if set == nil && !stale {
+		return
+	}
+	wasTicking := g.time.ticking.Swap(true)
+	if wasTicking {
+		return
+	}
+	if err := g.ProposeNow(Command{new(machine.Tick).Append, g.time}); err != nil {
+		g.time.ticking.Store(false)
 	}
 }
 

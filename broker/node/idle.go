@@ -37,7 +37,8 @@ func (n *Node) watchIdle(ctx context.Context) {
 		untidy += int64(writtenNow-written) + max(live-liveNow, 0)
 		written, live = writtenNow, liveNow
 		idle := time.Since(busy) >= after
-		if n.idle.Swap(idle) != idle {
+		wasIdle := n.idle.Swap(idle)
+		if wasIdle != idle {
 			process.PauseHugePages(idle)
 		}
 		if !idle {

@@ -163,13 +163,13 @@ func (p *proposer) add(precondition func() bool, commands ...Command) error {
 	return p.addWithLimit(p.limitBytes, precondition, commands...)
 }
 
-// addRelief is add with twice the room: see [Group.ProposeRelief].
+// addRelief queues commands that reduce the group's load, with twice the normal capacity: see [Group.ProposeRelief].
 func (p *proposer) addRelief(precondition func() bool, commands ...Command) error {
 	return p.addWithLimit(2*p.limitBytes, precondition, commands...)
 }
 
 // addWithLimit waits until fewer than limit bytes are pending, and then queues commands. It returns [ErrMoved] if
-// precondition is set and reports that the caller's precondition no longer holds.
+// precondition is set and returns false.
 func (p *proposer) addWithLimit(limit int, precondition func() bool, commands ...Command) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -182,7 +182,7 @@ func (p *proposer) addWithLimit(limit int, precondition func() bool, commands ..
 	return p.addLocked(commands...)
 }
 
-// addNow is add without a wait: see [Group.ProposeNow].
+// addNow queues a command without waiting for capacity: see [Group.ProposeNow].
 func (p *proposer) addNow(c Command) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -70,7 +70,8 @@ func (n *Node) lacksAnyGroup() bool {
 // Leave returns nil if this node can stop safely, because all other nodes have complete copies and are not about to
 // stop. The node marks itself as leaving before it asks the others, so two nodes can never both succeed.
 func (n *Node) Leave(ctx context.Context) error {
-	if n.leaving.Swap(true) {
+	wasLeaving := n.leaving.Swap(true)
+	if wasLeaving {
 		return errLeaving
 	}
 	for _, m := range n.Members() {

@@ -42,7 +42,8 @@ func (a ledgerActions) addEntry(e storage.LedgerEntry) {
 	a.latestMillis[actionOf(e)] = max(a.latestMillis[actionOf(e)], e.TimeMillis)
 }
 
-// addRow is addEntry for an entry of the rows, which has had its effect.
+// addRow records an entry that the rows have already applied. If the entry concerns a setting or a block, it also
+// becomes the latest state of that subject.
 func (a ledgerActions) addRow(e storage.LedgerEntry) {
 	a.addEntry(e)
 	if setting, _ := settingOf(&e); slices.Contains(repeatableKinds, e.Kind) && e.TimeMillis <= a.nowMillis {
@@ -96,7 +97,8 @@ func laterEntries(rows storage.Reader, ledger [][]byte) (later []storage.LedgerE
 	return later, nil
 }
 
-// settingOf returns what all entries about the same setting or block have in common, and whether e replaces a value.
+// settingOf returns a key that all ledger entries about the same setting or block share. sets reports whether the entry
+// replaces a former value.
 func settingOf(e *storage.LedgerEntry) (setting storage.LedgerEntry, sets bool) {
 	setting = storage.LedgerEntry{Kind: e.Kind, Subject: e.Subject, Recording: e.Recording}
 	setting.Recording.On = false

@@ -78,6 +78,7 @@ func RecoverGroups(ctx context.Context, o *Options, lost []string, write bool, l
 	return r.ends, nil
 }
 
+// recovery is the state of a recovery of single groups.
 type recovery struct {
 	o          *Options
 	dir        *datadir.Dir
@@ -306,7 +307,8 @@ func (r *recovery) checkLogHasApplied(group uint16) error {
 	return nil
 }
 
-// fenceLostReplicas makes all survivors refuse the lost replicas, and then decides again.
+// fenceLostReplicas makes all survivors durably refuse the lost replicas, and then chooses again on which node each
+// group is recovered.
 func (r *recovery) fenceLostReplicas(ctx context.Context) error {
 	var floors []layout.Node
 	for _, s := range r.survivors { // a group without a quorum may still count on the replica before a reseed

@@ -187,7 +187,8 @@ func (r *restorer) run(ctx context.Context, fatal func(error)) (err error) {
 	return r.dir.FinishRestore()
 }
 
-// saveLayout leaves the former cluster's settings for the first layout, which this node stores when it starts.
+// saveLayout writes the former cluster's settings to LAYOUT, from which the node takes them when it stores the first
+// layout.
 func (r *restorer) saveLayout() error {
 	shape := r.Backup.Summary.Shape()
 	if shape == nil {

@@ -24,7 +24,8 @@ type applier interface {
 	Apply(entries []machine.Entry, config *machine.Applied, outcomes bool) ([][]machine.Outcome, error)
 }
 
-// amendment applies entries to a restored group that are in no log: other nodes get their effect with the rows.
+// amendment changes a restored group by applying entries that are in no log. Other nodes get their effect with the
+// rows.
 type amendment struct {
 	group uint16
 	rules applier
@@ -92,7 +93,8 @@ func (a *amendment) finish(o *Options) (storage.Applied, error) {
 	return a.at, err
 }
 
-// restoreControl applies what the ledger has beyond the backup. It returns the mailboxes that were ever erased.
+// restoreControl applies to the restored control group the ledger entries that are newer than the backup. It returns
+// the entry after which the group's log must begin, and all mailboxes that were ever erased.
 func (r *restorer) restoreControl() (end storage.Applied, erased map[mailboxKey]bool, err error) {
 	control, err := machine.OpenControl(r.stores)
 	if err != nil {
@@ -135,7 +137,8 @@ func (r *restorer) restoreControl() (end storage.Applied, erased map[mailboxKey]
 			return end, nil, err
 		}
 	}
-	if end, err = a.finish(r.o); err != nil {
+	end, err = a.finish(r.o)
+	if err != nil {
 		return end, nil, err
 	}
 	r.result.Addresses = control.Grants().Addresses().Sorted()
@@ -144,7 +147,8 @@ func (r *restorer) restoreControl() (end storage.Applied, erased map[mailboxKey]
 	return end, erased, cmp.Or(err, r.result.listRights(a.rows, before), r.result.listSigned(a.rows))
 }
 
-// listRights lists the grants, blocks and accounts. grants are those of the backup.
+// listRights fills in the result's grants, blocks and accounts from the restored rows. It divides the backup's grants
+// into those that stay and those that the ledger removes.
 func (r *Restored) listRights(rows storage.Reader, grants []storage.Grant) error {
 	removed := map[[8]byte]bool{}
 	err := rows.Ledger(1, func(e *storage.LedgerEntry) error {
@@ -177,7 +181,7 @@ func (r *Restored) listRights(rows storage.Reader, grants []storage.Grant) error
 	})
 }
 
-// listSigned lists what the CAs and the organisations have signed or withdrawn.
+// listSigned fills in the result's certificates, statements and withdrawals from the restored rows.
 func (r *Restored) listSigned(rows storage.Reader) error {
 	certificates, err := rows.Certificates()
 	if err != nil {

@@ -22,7 +22,8 @@ func repeatRecording(e *storage.LedgerEntry) *machine.Audit {
 	}}
 }
 
-// recordings says for each mailbox whether the last entry about its access records turns them on. Its keys are off.
+// recordings says for each mailbox whether the last ledger entry about its access records turns them on. The field On
+// of every key is false.
 type recordings map[storage.Recording]bool
 
 // readRecordings reads the whole ledger, because a mail group can be from an earlier moment than the control group.

@@ -92,8 +92,10 @@ func (w *writer) cutGroups(ctx context.Context) (indexes []uint64, err error) {
 		round := cutRound{writer: w, number: number, leaders: w.findLeaders(), indexes: make([]uint64, w.o.Groups+1)}
 		rest := fastPoll
 		// The first step keeps a leader that is dead, slow or not informed yet from making the others pause.
-		if err = round.askLeaders(ctx, peerrpc.CutCheck); err == nil {
-			if err = round.askLeaders(ctx, peerrpc.CutPause); err == nil {
+		err = round.askLeaders(ctx, peerrpc.CutCheck)
+		if err == nil {
+			err = round.askLeaders(ctx, peerrpc.CutPause)
+			if err == nil {
 				return round.indexes, round.askLeaders(ctx, peerrpc.CutMark)
 			}
 			round.askLeaders(ctx, peerrpc.CutResume) // After an error, the pause times out.

@@ -135,7 +135,8 @@ func (c *checker) watchDestination(ctx context.Context, address string, signer b
 		var err error
 		if w == nil {
 			var store destination.Store
-			if store, err = c.openDestination(address); err == nil {
+			store, err = c.openDestination(address)
+			if err == nil {
 				defer store.Close()
 				w = backup.NewWatch(store, c.o.Cluster, signer, c.o.Self)
 			}
@@ -147,7 +148,8 @@ func (c *checker) watchDestination(ctx context.Context, address string, signer b
 		}
 		if err == nil && (runErr != nil || c.ownResult(address).fails() || time.Since(written) >= backup.WriteCheck) {
 			newest := newestAtDestination(c.node.Control().Backups())
-			if err = w.Sees(check, min(settled, newest)); err == nil {
+			err = w.Sees(check, min(settled, newest))
+			if err == nil {
 				err = w.Write(check, insist)
 				settled = newest
 				written = time.Now()

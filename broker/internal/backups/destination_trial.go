@@ -121,7 +121,8 @@ func (b *Service) tryDestination(ctx context.Context, address string, signer bac
 	found destination.Findings, newest uint64, err error) {
 	t := &trial{Trial: backup.Trial{Cluster: b.o.Cluster, Signer: signer, ID: backup.NewID(time.Now())}}
 	var store destination.Store
-	if found, newest, err = t.Begin(ctx, address, least); err == nil {
+	found, newest, err = t.Begin(ctx, address, least)
+	if err == nil {
 		store, err = b.openDestination(found.Address)
 	}
 	if err != nil {

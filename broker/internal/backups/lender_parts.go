@@ -23,7 +23,7 @@ var loanParts = peerrpc.NewTable(
 	peerrpc.Handle((*loan).addExactness),
 )
 
-// beforeRelease guards a handler that reads the rows at the point.
+// beforeRelease wraps a handler that reads the rows at the point, so that it fails once those rows are released.
 func beforeRelease[P any](handler func(*loan, P) error) func(*loan, P) error {
 	return func(l *loan, part P) error {
 		if l.released {

@@ -100,6 +100,7 @@ func (l *loanReader) fetchPage(part peerrpc.Request) (*peerrpc.LoanPage, error) 
 	}
 }
 
+// eachRow calls fn with each row of the group at the run's point. It asks the lending node.
 func (l *loanReader) eachRow(fn func(key, row []byte) error) error {
 	return l.readPart(&peerrpc.LoanRows{}, func(r *codec.Reader) error {
 		key := r.Bytes(r.Len())
@@ -110,6 +111,7 @@ func (l *loanReader) eachRow(fn func(key, row []byte) error) error {
 	})
 }
 
+// hasPoint reports whether the rows contain the point of an earlier backup. It asks the lending node.
 func (l *loanReader) hasPoint(point [16]byte) (bool, error) {
 	if has, known := l.points[point]; known {
 		return has, nil
@@ -121,6 +123,8 @@ func (l *loanReader) hasPoint(point [16]byte) (bool, error) {
 	return l.points[point], err
 }
 
+// weighEntries returns the live bytes between each two of the ascending log indexes in bounds, and the number of live
+// messages. It asks the lending node.
 func (l *loanReader) weighEntries(bounds []uint64) (liveBytes []int64, messages int64, err error) {
 	for len(bounds) > 1 {
 		some := bounds[:min(len(bounds), peerrpc.MaxLoanBounds)]
@@ -141,8 +145,11 @@ func (l *loanReader) weighEntries(bounds []uint64) (liveBytes []int64, messages 
 	return liveBytes, messages, nil
 }
 
+// releaseRows ends the reading of the rows at the run's point. It asks the lending node.
 func (l *loanReader) releaseRows() error { return l.readPart(&peerrpc.LoanRelease{}, nil) }
 
+// eachBody calls fn with the bodies of the entries in [from, to) that were live at the run's point. It asks the lending
+// node.
 func (l *loanReader) eachBody(from, to uint64, fn func(backup.Body) error) error {
 	return l.readPart(&peerrpc.LoanBodies{From: from, To: to}, func(r *codec.Reader) error {
 		b := backup.ReadBody(r)
@@ -156,6 +163,7 @@ func (l *loanReader) eachBody(from, to uint64, fn func(backup.Body) error) error
 	})
 }
 
+// eachSecret calls fn with the secret of each mailbox that is not erased. It asks the lending node.
 func (l *loanReader) eachSecret(ledgerEntries uint64, fn func(backup.Secret) error) error {
 	return l.readPart(&peerrpc.LoanSecrets{LedgerEntries: ledgerEntries}, func(r *codec.Reader) error {
 		if s := backup.ReadSecret(r); r.Err() == nil {
@@ -165,6 +173,8 @@ func (l *loanReader) eachSecret(ledgerEntries uint64, fn func(backup.Secret) err
 	})
 }
 
+// reportExactness returns whether the bodies and secrets that were read are exactly those at the run's point. It asks
+// the lending node.
 func (l *loanReader) reportExactness() (code exactness.Code, err error) {
 	err = l.readPart(&peerrpc.LoanExactness{}, func(r *codec.Reader) error {
 		code = exactness.Code(r.U8())
@@ -173,6 +183,7 @@ func (l *loanReader) reportExactness() (code exactness.Code, err error) {
 	return code, err
 }
 
+// checkReplica asks the lending node whether its replica still runs, and returns an error if it does not.
 func (l *loanReader) checkReplica() error { return l.readPart(&peerrpc.LoanCheck{}, nil) }
 
 func (l *loanReader) close() {}

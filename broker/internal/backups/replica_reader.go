@@ -90,6 +90,7 @@ func (s *replicaReader) close() {
 	s.unpin()
 }
 
+// checkReplica returns an error if the replica that is being read has stopped.
 func (s *replicaReader) checkReplica() error {
 	if s.replica.Lifetime().Err() != nil {
 		return fmt.Errorf("the node's replica of group %d was moved or stopped during the backup", s.replica.ID())
@@ -144,12 +145,16 @@ func (s *replicaReader) watchDisk(stateBytes func() uint64) {
 	}
 }
 
+// eachRow calls fn with each row of the group at the run's point.
 func (s *replicaReader) eachRow(fn func(key, row []byte) error) error {
 	return cmp.Or(s.rows.BackupRows(fn), s.checkReplica())
 }
 
+// hasPoint reports whether the rows contain the point of an earlier backup.
 func (s *replicaReader) hasPoint(point [16]byte) (bool, error) { return s.rows.HasPoint(point) }
 
+// weighEntries returns the live bytes between each two of the ascending log indexes in bounds, and the number of live
+// messages.
 func (s *replicaReader) weighEntries(bounds []uint64) (liveBytes []int64, messages int64, err error) {
 	liveBytes = make([]int64, len(bounds)-1)
 	i := 0
@@ -169,6 +174,7 @@ func (s *replicaReader) weighEntries(bounds []uint64) (liveBytes []int64, messag
 	return liveBytes, messages, cmp.Or(err, s.checkReplica())
 }
 
+// releaseRows ends the reading of the rows at the run's point.
 func (s *replicaReader) releaseRows() error {
 	if s.replica.ID() == controlGroup { // It has neither bodies nor secrets.
 		s.at.Release()
@@ -186,6 +192,7 @@ func (s *replicaReader) checkPoint() error {
 	return nil
 }
 
+// eachBody calls fn with the bodies of the entries in [from, to) that were live at the run's point.
 func (s *replicaReader) eachBody(from, to uint64, fn func(backup.Body) error) error {
 	whole, err := s.replica.EachBody(s.ctx, s.at.Hold, from, to, func(b backup.Body) error {
 		if err := s.checkPoint(); err != nil {
@@ -201,6 +208,7 @@ func (s *replicaReader) eachBody(from, to uint64, fn func(backup.Body) error) er
 	return cmp.Or(err, s.checkPoint(), s.checkReplica())
 }
 
+// eachSecret calls fn with the secret of each mailbox that is not erased.
 func (s *replicaReader) eachSecret(ledgerEntries uint64, fn func(backup.Secret) error) error {
 	if err := s.awaitErasures(ledgerEntries); err != nil {
 		return err
@@ -211,6 +219,7 @@ func (s *replicaReader) eachSecret(ledgerEntries uint64, fn func(backup.Secret) 
 	return cmp.Or(s.replica.EachSecret(s.rows, fn), s.checkPoint(), s.checkReplica())
 }
 
+// reportExactness returns whether the bodies and secrets that were read are exactly those at the run's point.
 func (s *replicaReader) reportExactness() (exactness.Code, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -105,8 +105,9 @@ func (w *writer) beginBackup(ctx context.Context, store destination.Store) error
 	return err
 }
 
-// lastChecked returns [backup.Options.Checked]. A backup that somebody has asked for checks everything. So does a
-// node's first one after "backup init", because the destination may be an incomplete copy of the former one.
+// lastChecked returns the time since which checks of the destination may have become due, or the zero time if the run
+// must check everything. A backup that somebody has asked for checks everything. So does a node's first one after
+// "backup init", because the destination may be an incomplete copy of the former one.
 func (w *writer) lastChecked() time.Time {
 	newest := w.row.Newest.TimeMillis
 	if w.row.AskedMillis > newest || newest == 0 || w.runner.checkedSetup.Load() != w.setup {

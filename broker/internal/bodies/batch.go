@@ -51,7 +51,8 @@ func (g *Group) fetchBatch(ctx context.Context, batch []gap) {
 	}
 }
 
-// requestParts returns the unchecked parts that one voter gives. The leader has the most to do, so it is asked last.
+// requestParts asks one voter after the other for the bytes of all gaps in a batch, and returns the first reply
+// unchecked, or nil. The leader has the most to do, so it is asked last.
 func (g *Group) requestParts(ctx context.Context, batch []gap) []byte {
 	call := &peerrpc.EntryParts{Group: g.id}
 	for _, gap := range batch {
@@ -79,8 +80,8 @@ func (s *Service) HandleEntryParts(_ string, call *peerrpc.EntryParts) error {
 	return answerParts(call, s.o.RaftTimeout/2, s.ReadEntryPart)
 }
 
-// answerParts fills in the reply. It stops at the first part that read lacks, or after the time limit, so that a slow
-// disk does not make the whole reply late.
+// answerParts reads the parts of log entries that another node asks for, and puts them into the reply. It stops at the
+// first part that read lacks, or after the time limit, so that a slow disk does not make the whole reply late.
 func answerParts(call *peerrpc.EntryParts, limit time.Duration,
 	read func(group uint16, index, term uint64, off, size int) ([]byte, error)) error {
 	var parts [][]byte

@@ -21,8 +21,8 @@ func (s *relocator) compactLogs(ctx context.Context, old []journal.Segment) erro
 	return err
 }
 
-// compactLogsFor is compactLogs for the nodes that waitFor names. It returns one that lacks entries of the segments, if
-// there is any.
+// compactLogsFor removes the entries in old segments from the logs of all groups, except those that this node or a node
+// accepted by waitFor still needs. It returns the name of another node that needs some of them, or "".
 func (s *relocator) compactLogsFor(
 	ctx context.Context, old []journal.Segment, waitFor func(node string) bool,
 ) (lacking string, err error) {
@@ -71,8 +71,8 @@ func (s *relocator) retentionRule(old []journal.Segment) func(node string) bool 
 	return s.retentionRuleFor(held > s.maxJournalBytes)
 }
 
-// retentionRuleFor is retentionRule for a caller that knows whether the old segments that logs still need are larger
-// than the journal's size, which overLimit says.
+// retentionRuleFor returns a function that says for which nodes log entries are kept, by the rules of retentionRule.
+// overLimit says whether the old segments that logs still need are larger than the journal's size.
 func (s *Service) retentionRuleFor(overLimit bool) func(node string) bool {
 	full := s.node.DiskFull()
 	return func(node string) bool {

@@ -182,7 +182,8 @@ func (m *missingBodies) advanceTo(next uint64) {
 	m.From = next
 	if m.firstLost > 0 && next >= m.To {
 		m.denials.Add(1)
-		if m.unsure.Swap(false) {
+		wasUnsure := m.unsure.Swap(false)
+		if wasUnsure {
 			m.denials.Store(0)
 		}
 		m.retryDelay = min(max(2*m.retryDelay, firstRetry), retryEvery)
@@ -200,8 +201,8 @@ type gap struct {
 	part  chan []byte // what another node has given, nil if none has
 }
 
-// findGaps returns the first stretches of live whose bodies are not on this node's disk, up to about most bytes, and
-// the messages that it has not checked.
+// findGaps looks for the messages in live whose bodies are not on this node's disk, until it has found about most
+// bytes. It returns them grouped by stretch, and the messages that it has not looked at.
 func (g *Group) findGaps(ctx context.Context, live []storage.Placed, most int) (gaps []gap, rest []storage.Placed) {
 	apart := false
 	for bytes := 0; len(live) > 0 && bytes < most && ctx.Err() == nil; {
@@ -284,7 +285,8 @@ func (g *Group) moveRate() *background.Rate {
 	return background.NewRate(g.node.Layout().MoveRate)
 }
 
-// fetchStretch returns the part of an entry that a stretch spans, unchecked, or nil if no other node gives it.
+// fetchStretch asks the other nodes for the bytes of a log entry that the bodies of neighbouring messages span. It
+// returns them unchecked, or nil if no node gives them.
 func (g *Group) fetchStretch(stretch []storage.Placed) []byte {
 	first, size := stretchExtent(stretch)
 	part, err := g.fetchPart(first, size, func([]byte) bool { return true })
@@ -292,7 +294,8 @@ func (g *Group) fetchStretch(stretch []storage.Placed) []byte {
 	return part
 }
 
-// putFetched adds the bodies that fetchStretch has returned to a relocation, and notes those that no node has.
+// putFetched verifies the bodies of the absent messages in part, which another node has sent, and adds them to a
+// relocation. It asks again for a body that is wrong, and records one that no node gives as lost.
 func (g *Group) putFetched(absent []storage.Placed, part []byte, to *storage.Relocation) {
 	first := &absent[0].Address
 	for i := range absent {

@@ -80,7 +80,7 @@ func (g *Group) readBodyFromLog(a *storage.Address) ([]byte, error) {
 	return record, Verify(record, a)
 }
 
-// Verify checks that a body record is the one that was stored at an address.
+// Verify returns [ErrBody] unless a body record matches the digest in an address.
 func Verify(record []byte, a *storage.Address) error {
 	if len(record) == 0 || !a.Matches(machine.StoredDigest(record)) {
 		return ErrBody
@@ -127,7 +127,7 @@ func (s *Service) ReadEntryPart(group uint16, index, term uint64, off, size int)
 }
 
 // stretchExtent returns the address of the first body of a stretch, and the number of bytes from there to the end of
-// the last one.
+// the last one. A stretch is a list of messages whose bodies lie close together in one log entry.
 func stretchExtent(stretch []storage.Placed) (first *storage.Address, size int) {
 	first, last := &stretch[0].Address, &stretch[len(stretch)-1].Address
 	return first, int(last.Offset + last.Length - first.Offset)

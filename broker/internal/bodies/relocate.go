@@ -91,7 +91,8 @@ func (s *Service) ReclaimSpace(ctx context.Context) error {
 	return s.relocator.runRound(ctx)
 }
 
-// runRound does the work of [Service.ReclaimSpace]. The caller keeps all replicas from stopping.
+// runRound brings the journal back within its size limit, and shrinks it further if the node is idle. The caller keeps
+// all replicas from stopping.
 func (s *relocator) runRound(ctx context.Context) error {
 	if changes := s.o.Placer.Changes(); changes != s.placerChanges {
 		s.placerChanges, s.kept, s.keptBytes, s.lowestIdleExcess = changes, nil, 0, 0

@@ -104,7 +104,8 @@ func (g *Group) copyBodies(ctx context.Context, live []storage.Placed, to *stora
 			}
 			record := sliceBody(part, first, &m.Address)
 			if Verify(record, &m.Address) != nil {
-				if record, err = g.Read(m.Address); err != nil {
+				record, err = g.Read(m.Address)
+				if err != nil {
 					if live, err := g.isLive(m); !live && err == nil {
 						continue // At most a backup needs the body, and it will notice the loss.
 					}

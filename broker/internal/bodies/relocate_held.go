@@ -7,8 +7,8 @@ import "github.com/sealmq/sealmq/storage"
 // has applied nothing since, so it loses no body that is live now. Segments are still given up and data keys retired,
 // however closely backups follow each other.
 
-// backupRows returns the rows whose live bodies must stay for a backup, or nil. A nearly full disk keeps none, because
-// consuming messages must make room there.
+// backupRows returns the rows at a running backup's point, whose live bodies must stay, or nil if there are none. It
+// also returns nil while the disk is nearly full, because consuming messages must make room there.
 func (g *Group) backupRows() *storage.Hold {
 	if g.node.DiskFull() {
 		return nil
@@ -16,8 +16,9 @@ func (g *Group) backupRows() *storage.Hold {
 	return g.replica.HeldPoint()
 }
 
-// retainBackupRows is backupRows for a caller that keeps bodies because of the result. The caller must already have its
-// snapshot of the present rows: a point that comes later then has no older live body that the snapshot lacks.
+// retainBackupRows returns the rows at a running backup's point, or nil, and notes that bodies are kept for them. The
+// caller must already have its snapshot of the present rows: a point that comes later then has no older live body that
+// the snapshot lacks.
 func (g *Group) retainBackupRows() *storage.Hold {
 	held := g.backupRows()
 	if g.retainedRows == nil {
@@ -43,7 +44,8 @@ func (g *Group) withNeededRows(from, to uint64, read func(rows storage.Reader, e
 	return read(present, to)
 }
 
-// eachNeeded is [storage.Reader.EachLive] for the bodies that must stay.
+// eachNeeded calls fn for each message whose body is in the entries [from, to) and must stay, because the message is
+// live or a running backup needs it.
 func (g *Group) eachNeeded(from, to uint64, fn func(*storage.Placed)) (err error) {
 	for from < to && err == nil {
 		err = g.withNeededRows(from, to, func(rows storage.Reader, end uint64) error {
@@ -55,7 +57,8 @@ func (g *Group) eachNeeded(from, to uint64, fn func(*storage.Placed)) (err error
 	return err
 }
 
-// listNeeded is [storage.Reader.Live] for the bodies that must stay.
+// listNeeded returns the first batch of messages whose bodies are in the entries [from, to) and must stay, because they
+// are live or a running backup needs them. upTo is the entry at which the next batch begins.
 func (g *Group) listNeeded(from, to uint64) (needed []storage.Placed, upTo uint64, err error) {
 	err = g.withNeededRows(from, to, func(rows storage.Reader, end uint64) (err error) {
 		needed, upTo, err = rows.Live(from, end, relocateMessages)

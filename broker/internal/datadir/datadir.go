@@ -166,7 +166,8 @@ func (d *Dir) discard() {
 	}
 }
 
-// read checks that a directory is this node's. It does not lock it.
+// read decrypts the keys and the identity of a data directory, and checks that it belongs to the configured node. It
+// does not lock the directory.
 func read(o *Config) (*Dir, error) {
 	path := filepath.Join(o.DataDir, nodeFile)
 	sealed, err := files.ReadFile(path)

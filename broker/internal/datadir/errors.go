@@ -50,7 +50,7 @@ func UnusableError(path string, err error, begun bool) error {
 	return &nodeerr.DataError{Path: path, Err: err, Begun: begun, Reason: "cannot be used", Cure: nodeerr.CureReplace}
 }
 
-// StoresError is UnusableError for errors of the stores alone, whose rows the node can get from other nodes.
+// StoresError is [UnusableError] for errors of the stores alone, whose rows the node can get from other nodes.
 func StoresError(path string, err error, begun bool) error {
 	err = UnusableError(path, err, begun)
 	var data *nodeerr.DataError

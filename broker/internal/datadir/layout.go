@@ -34,7 +34,8 @@ func (d *Dir) readLayout() error {
 		return UnusableError(path, err, false)
 	}
 	d.Layout = new(storage.Layout)
-	if record, err = d.Rings.Ring(atrest.RingMessages).OpenRecord(layoutStore, layoutFile, record); err == nil {
+	record, err = d.Rings.Ring(atrest.RingMessages).OpenRecord(layoutStore, layoutFile, record)
+	if err == nil {
 		r := codec.NewReader(record)
 		d.recovered.Store(int64(r.U64()))
 		err = d.Layout.Decode(r.Rest())

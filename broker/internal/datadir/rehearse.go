@@ -32,7 +32,8 @@ func Rehearse(o Config) error {
 	d.config.JournalFS = func(disk journal.FS) journal.FS { return readOnlyFS{disk} }
 	var j *journal.Journal
 	if d.Staging().Pending() { // the stores are about to be replaced
-		if j, err = journal.Open(d.JournalOptions(nil)); err != nil {
+		j, err = journal.Open(d.JournalOptions(nil))
+		if err != nil {
 			err = UnusableError(filepath.Join(d.Path, journalDir), err, false)
 		}
 	} else {
@@ -47,7 +48,7 @@ func Rehearse(o Config) error {
 	return err
 }
 
-// checkAccess finds a file that this user may not read and write.
+// checkAccess returns an error if the directory has a file that this user may not read and write.
 func (d *Dir) checkAccess() error {
 	return fs.WalkDir(files.DirFS(d.Path), ".", func(name string, e fs.DirEntry, err error) error {
 		if durable.IsLostAndFound(e) {

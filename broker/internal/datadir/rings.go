@@ -56,7 +56,8 @@ func (d *Dir) openRingsWith(source string) error {
 	return nil
 }
 
-// WriteRings replaces RINGS. What a crash left of an earlier attempt goes too: it may have keys that are retired now.
+// WriteRings replaces RINGS. It also removes what a crash has left of an earlier attempt, which may have keys that are
+// retired now.
 func (d *Dir) WriteRings(file []byte) error {
 	d.writing.Lock()
 	defer d.writing.Unlock()

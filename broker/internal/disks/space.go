@@ -100,11 +100,12 @@ func (s *Space) Measure() error {
 	return nil
 }
 
-// reserveBytes returns how large the reserve should be.
+// reserveBytes returns how much disk space the reserve file should hold.
 func (s *Space) reserveBytes(own Usage) int64 {
 	return min(own.Total/reserveShare, reserveSegments*s.o.SegmentBytes)
 }
 
+// reservePath returns the path of the file that holds the reserved disk space.
 func (s *Space) reservePath() string { return filepath.Join(s.o.Dir, reserveFile) }
 
 // Check measures this node's disk, updates the set of nodes whose disks are nearly full, and maintains the

@@ -25,8 +25,8 @@ type Stalls struct {
 // SteppedAside returns a channel that becomes ready after the node has begun to stand aside.
 func (s *Stalls) SteppedAside() <-chan struct{} { return s.steppedAside }
 
-// run makes this node stand aside while its disk hangs. It must not use that disk. The log may be there too,
-// so it is written last.
+// run makes this node stand aside while its disk hangs, until ctx ends. It must not use that disk. The log may be there
+// too, so it is written last.
 func (s *Stalls) run(ctx context.Context) {
 	for background.NextBeat(ctx, reportInterval) == nil {
 		reports := s.node.Reports()

@@ -7,8 +7,9 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 )
 
-// rootRetryWindow is how long a node takes a rotation of the root key for the one that it has done, as when another
-// node has failed. Later it is more likely that the operator has forgotten to configure a new key.
+// rootRetryWindow is how long a node accepts a repeated rotation to the root key that it already uses, as happens when
+// another node has failed the first time. Later it is more likely that the operator has forgotten to configure a new
+// key.
 const rootRetryWindow = 24 * time.Hour
 
 // RotateRoot re-encrypts the data keys so that only the currently configured root key decrypts them. It may block on an

@@ -53,9 +53,11 @@ func (e *Service) runRounds(ctx context.Context) {
 func (e *Service) runRound(ctx context.Context, pending []Erasure) error {
 	for group := uint16(1); int(group) <= e.o.Groups; group++ {
 		for own := erasuresOfGroup(pending, group); len(own) > 0; {
-			if done, err := e.eraseFromGroup(ctx, group, own); done {
+			done, err := e.eraseFromGroup(ctx, group, own)
+			if done {
 				break
-			} else if err = cmp.Or(err, beat.Sleep(ctx, erasurePoll)); err != nil {
+			}
+			if err := cmp.Or(err, beat.Sleep(ctx, erasurePoll)); err != nil {
 				return err
 			}
 		}
@@ -103,7 +105,8 @@ func (e *Service) eraseFromGroup(ctx context.Context, group uint16, own []Erasur
 	held, release := g.WithLifetime(ctx)
 	defer release()
 	e.setStep("waiting to apply the deletion")
-	if err = e.awaitDeletion(held, g, own); err == nil {
+	err = e.awaitDeletion(held, g, own)
+	if err == nil {
 		err = e.compactLogPast(held, g, own)
 	}
 	if err != nil && g.IsStopping() {
@@ -144,7 +147,9 @@ func (e *Service) awaitDeletion(ctx context.Context, g Replica, own []Erasure) e
 		if deleted {
 			g.ForgetKey(own[0].Mailbox)
 			own = own[1:]
-		} else if err = cmp.Or(err, beat.Sleep(ctx, erasurePoll)); err != nil {
+			continue
+		}
+		if err := cmp.Or(err, beat.Sleep(ctx, erasurePoll)); err != nil {
 			return err
 		}
 	}

@@ -90,7 +90,8 @@ func (s *Sealer) subKeyFor(mailbox [16]byte) (*atrest.SubKey, [16]byte, error) {
 		if err != nil {
 			return nil, salt, fmt.Errorf("reading a mailbox key: %w", err)
 		}
-		if key, err = atrest.NewSubKey(from, salt, headerPurpose); err != nil {
+		key, err = atrest.NewSubKey(from, salt, headerPurpose)
+		if err != nil {
 			return nil, salt, err
 		}
 		if s.cacheKey(mailbox, key, salt, deletions) {
@@ -127,7 +128,7 @@ func (s *Sealer) cacheKey(mailbox [16]byte, key *atrest.SubKey, salt [16]byte, d
 	return true
 }
 
-// open returns a session's header from what Seal has made of it, on any node and in any term.
+// open decrypts a session's header that [Sealer.Seal] has encrypted, on any node and in any term.
 func (s *Sealer) open(mailbox, session [16]byte, stored []byte) ([]byte, error) {
 	r := codec.NewReader(stored)
 	generation, salt, sealed := r.U32(), r.Array16(), r.Rest()
