@@ -68,7 +68,7 @@ func (s *Service) CheckDisk(ctx context.Context) (*Check, error) {
 		release()
 		if err != nil && g.replica.IsStopping() && s.checkNotStopping(ctx) == nil {
 			// The group is leaving this node, or is being copied again.
-			found.Seeding = found.Seeding || s.node.Layout().Groups[g.id].Has(s.o.Self)
+			found.Seeding = found.Seeding || s.node.Placement(g.id).Has(s.o.Self)
 		} else if err != nil {
 			return nil, err
 		}

@@ -23,6 +23,8 @@ type Node interface {
 	FlushStores(context.Context) error
 
 	Layout() *storage.Layout
+	// Placement returns the nodes that should hold a group.
+	Placement(group uint16) storage.Placement
 	MemberStatuses() []membership.MemberStatus
 	// LastHealthyAt returns when another node was last known to run with a disk that responds, or when this node was
 	// opened if that is later.
