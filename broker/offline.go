@@ -32,6 +32,12 @@ func Format(o Options) error {
 // immediately; only [Open] takes the lock.
 func InUse(dataDir string) bool { return datadir.InUse(dataDir) }
 
+// Formatted reports whether a directory is the complete data directory of a node.
+func Formatted(dataDir string) bool { return datadir.Formatted(dataDir) }
+
+// Restoring reports whether a data directory holds a restore that has not finished.
+func Restoring(dataDir string) bool { return datadir.Restoring(dataDir) }
+
 // ReadRings returns the data keys of a node, for tools that inspect its files.
 func ReadRings(o Options) (*atrest.Rings, error) {
 	dir := o.dirConfig()

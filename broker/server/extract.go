@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -15,20 +15,20 @@ import (
 func GroupOf(name string, groups int) uint16 { return slotGroup(wire.SlotOf(name), groups) }
 
 // extractNumbering returns the numbering that clients saw when a backup was taken.
-func extractNumbering(x *node.Extract) numbering {
+func extractNumbering(x *restore.Extract) numbering {
 	return numbering(wire.SeqBase(x.Backup.Summary.Incarnation))
 }
 
 // ExtractInfo returns the reply to a [wire.MailboxShow] for a mailbox in a backup.
-func ExtractInfo(x *node.Extract) (wire.MailboxInfo, error) {
+func ExtractInfo(x *restore.Extract) (wire.MailboxInfo, error) {
 	return mailboxInfo(x.Rows, &x.Mailbox, x.Secret.Group, extractNumbering(x))
 }
 
 // ExtractPages calls fn with [wire.Peek] replies that together contain all messages of a mailbox in a backup. It
 // returns the number of messages and pieces that it skipped because the backup lacks their body or session header.
-func ExtractPages(ctx context.Context, x *node.Extract, fn func(*wire.PeekReply) error) (leftOut uint64, err error) {
+func ExtractPages(ctx context.Context, x *restore.Extract, fn func(*wire.PeekReply) error) (leftOut uint64, err error) {
 	page, numbers := new(peekPage), extractNumbering(x)
-	err = x.Each(ctx, func(m *node.ExtractedMessage) error {
+	err = x.Each(ctx, func(m *restore.ExtractedMessage) error {
 		header := func(session [16]byte) ([]byte, error) { return x.Header(m, session) }
 		for m.Record != nil {
 			if page.hasRoom(&m.Peeked) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
@@ -92,7 +92,7 @@ func StoredAddressesOf(rules []*storage.AddressRule) (items []api.AddressItem) {
 }
 
 // ErasedOf describes the erasures that a restore applied.
-func ErasedOf(erasures []node.RestoredErasure) []api.Erased {
+func ErasedOf(erasures []restore.RestoredErasure) []api.Erased {
 	docs := []api.Erased{}
 	for _, e := range erasures {
 		docs = append(docs, api.Erased{Name: e.Name, ID: hex.EncodeToString(e.ID[:])})

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
@@ -66,7 +65,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*local.Cluster, *restore.Re
 	c := o.BuildCluster(o.From.Backup.Series.Cluster)
 	first := c.Nodes[0].Options
 	var restored *restore.Restored
-	if node.Formatted(first.DataDir) { // only the plan was left. The node may have run since, so nothing is touched.
+	if broker.Formatted(first.DataDir) { // only the plan was left. The node may have run since, so nothing is touched.
 		o.From.Dry = true
 		restored, err = Rehearse(ctx, o.Dir, o.From)
 	} else if err = o.makeFiles(c); err == nil {
@@ -127,7 +126,7 @@ func (o *RestoreOptions) checkPreconditions(ctx context.Context) error {
 // already begun to restore that data.
 func (o *RestoreOptions) makeFiles(c *local.Cluster) error {
 	first := c.Nodes[0].Options
-	if node.Restoring(first.DataDir) {
+	if broker.Restoring(first.DataDir) {
 		return o.ApplyEnforcement(o.Dir)
 	}
 	for _, dir := range []string{tree.CADir(o.Dir), tree.NodeDir(o.Dir, ""), tree.IdentityDir(o.Dir, "")} {
