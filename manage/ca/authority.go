@@ -140,3 +140,9 @@ func NoAuthority(caDir string, role pki.Role, err error) error {
 	}
 	return &NoAuthorityError{CA: caDir, Kind: pki.Operator}
 }
+
+// HasAuthorities reports whether a directory has the CAs with their keys.
+func HasAuthorities(dir string) bool {
+	_, err := files.Stat(pki.KeyFile(dir, pki.Client))
+	return err == nil
+}

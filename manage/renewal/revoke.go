@@ -116,6 +116,17 @@ func (r *Renewal) RevokeReplaced(ctx context.Context, principal string) (keys wi
 	return r.revokeUnder(ctx, page.Items[0].BlockedMillis, principal)
 }
 
+// FinishReplacement revokes the keys of a plan that a command has replaced under a block, or tells the operator that
+// they still work.
+func (r *Renewal) FinishReplacement(ctx context.Context, plan Replacement) {
+	plan = plan.WithoutKept(r.CA)
+	if plan.IsEmpty() {
+		return
+	}
+	revoked, err := r.RevokeReplaced(ctx, plan.Principal)
+	plan.Report(r.Say, revoked, err)
+}
+
 // revokeFormerKeys revokes the keys that a run with new keys has retired, if they were replaced under a block. It tells
 // the operator which of them still work.
 func (r *Renewal) revokeFormerKeys(ctx context.Context, former []*ca.Certificate) {

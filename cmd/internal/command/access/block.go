@@ -66,7 +66,7 @@ func block(ctx context.Context, a *cli.App, c *client.Client, name, caDir string
 
 // noteHere changes the register if the CAs are on this machine, so that renewals need no node's word for the change.
 func noteHere(a *cli.App, caDir string, note func(*ca.Register) error) {
-	if caDir, err := a.CADir(caDir); err == nil && hasCAs(caDir) {
+	if caDir, err := a.CADir(caDir); err == nil && ca.HasAuthorities(caDir) {
 		if err := note(ca.OpenRegister(caDir)); err != nil {
 			a.Out.Line("warning: could not note the change beside the CAs: " + err.Error())
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -68,7 +67,7 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 				return fail.Usage("%v", err)
 			}
 			if err := signerHere(a).CheckTitle(args[0], args[2]); err != nil {
-				return orgError(err)
+				return fail.Signing(err)
 			}
 			limits, err := parseLimits(rate, bytes)
 			if err != nil {
@@ -133,7 +132,7 @@ func signTitle(ctx context.Context, a *cli.App, c *client.Client, subject, resou
 	if signer.CanSign() {
 		var statements [][]byte
 		if statements, err = signer.SignGrant(subject, wire.ActionManage, resource); err == nil {
-			if err := uploadSoon(ctx, c, signer, statements); err != nil {
+			if err := renewal.GiveStatementsSoon(ctx, c, signer, statements); err != nil {
 				a.Out.Say("the title is signed, but not uploaded: %s. Upload it with: sealmq org renew",
 					fail.Explain(err).Message)
 			}
@@ -145,17 +144,6 @@ func signTitle(ctx context.Context, a *cli.App, c *client.Client, subject, resou
 	}
 	a.Out.Say("to sign the ownership, run this where the organisation's key is: %s",
 		ops.TitleCommand(subject, resource))
-}
-
-// uploadSoon uploads statements. While nothing is refused for lack of them, it does not wait long for a new cluster
-// whose nodes are not all up yet.
-func uploadSoon(ctx context.Context, c *client.Client, signer *ca.Organisation, statements [][]byte) error {
-	if signer.Enforced.IsZero() {
-		var stop context.CancelFunc
-		ctx, stop = context.WithTimeout(ctx, 3*time.Second)
-		defer stop()
-	}
-	return renewal.GiveStatements(ctx, c, signer, statements)
 }
 
 // warnNoService says so if the identity of a name on this machine is one that grants do nothing for.

@@ -4,7 +4,6 @@ package access
 import (
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -13,12 +12,11 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/internal/lineage"
-	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/identity"
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/rekey"
@@ -87,125 +85,48 @@ have been stolen, revoke it first with "sealmq block NAME".`
 
 func (i *idCommand) create() *cobra.Command {
 	var roles roleFlags
-	var replace bool
-	var life lifetime
+	var n identity.Creation
 	c := &cobra.Command{Use: "new NAME", Short: "Create an identity", Long: idNewHelp, Args: cobra.ExactArgs(1)}
 	c.Flags().StringVar(&i.ca, "ca", "", "`DIR` with the cluster's CAs")
 	roles.addTo(c)
-	c.Flags().BoolVar(&replace, "replace", false, "take over the mailboxes of a lost identity with the same name")
-	c.Flags().Var(&life, "lifetime", lifetimeUsage)
-	unattended := c.Flags().Bool("unattended", false, unattendedUsage)
+	c.Flags().BoolVar(&n.Replace, "replace", false, "take over the mailboxes of a lost identity with the same name")
+	c.Flags().Var((*lifetime)(&n.Lifetime), "lifetime", lifetimeUsage)
+	c.Flags().BoolVar(&n.Unattended, "unattended", false, unattendedUsage)
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		name := args[0]
 		parent, ctx, err := i.parent()
 		if err != nil {
 			return err
 		}
-		caDir := i.authorityDir(ctx)
-		role, err := roles.chosen()
-		if err != nil {
+		n.Name, n.Dir, n.CA = args[0], filepath.Join(parent, args[0]), i.authorityDir(ctx)
+		n.Role, err = roles.chosen()
+		switch {
+		case err != nil:
 			return err
-		}
-		if replace && (ctx == nil || caDir == "" || role != pki.Service) {
+		case n.Replace && (ctx == nil || n.CA == "" || n.Role != pki.Service):
 			return fail.Usage("--replace works only for services, and requires a context and the cluster's CAs")
+		case n.Role != pki.Service && n.CA == "":
+			return fail.Usage("--%s requires the cluster's CAs: add --ca DIR", n.Role)
 		}
-		if role != pki.Service && caDir == "" {
-			return fail.Usage("--%s requires the cluster's CAs: add --ca DIR", role)
+		n.AnnounceCA = n.CA != "" && i.ca == "" && i.dir != ""
+		n.Say, n.Warn, n.Ask, n.AskAsNew = i.Out.Say, i.Out.Line, i.With, i.actAs(n.Name).With
+		n.Renewal = withApp(&renewal.Renewal{CA: n.CA}, i.App)
+		if !i.Yes && cli.IsTerminal(i.Stdin) { // Scripts are not asked, because they rely on the exit code.
+			n.Confirm = i.AskToContinue
 		}
-		if role == pki.Service && caDir != "" {
-			if _, err := ca.OpenRegister(caDir).PrepareIssue(); err != nil {
-				return err
-			}
-		}
-		dir := filepath.Join(parent, name)
-		replacing, taken := replacement{App: i.App, name: name}, false
-		switch _, missing := os.Stat(filepath.Join(dir, provision.IdentityFile)); {
-		case missing == nil:
-		case replace:
-			err = replacing.confirm(cmd.Context())
-		case role == pki.Service && caDir != "":
-			taken, err = confirmSecondIdentity(cmd.Context(), i.App, caDir, name)
-		}
+		d, err := n.Run(cmd.Context())
 		if err != nil {
 			return err
-		}
-		var before ca.Copies
-		var plan renewal.Replacement
-		if replace {
-			plan = renewal.PlanReplacement(caDir, name)
-			if before, err = ca.IssuedFor(caDir, role, name); err != nil {
-				return err
-			}
-		}
-		order := certificateOrder{
-			name: name, role: role, ca: caDir, lifetime: time.Duration(life), unattended: *unattended, replace: replace,
-		}
-		id, err := provision.MakeIdentity(dir, name, order.writeFiles)
-		if err != nil {
-			return orgError(err)
-		}
-		if signer, _ := ca.OpenOrganisation(caDir); caDir != "" && role == pki.Service && !taken {
-			warnUnsigned(i.App, signer, name, id.PublicKey())
-		}
-		d := api.IdentityOf(name, id.PublicKey())
-		d.Request = string(order.request)
-		if caDir != "" && i.ca == "" && i.dir != "" {
-			i.Out.Say("signed by the CA in %s, next to the context file; use --ca to select another CA", caDir)
-		}
-		if order.request != nil {
-			i.Out.Say("sign this request with `sealmq id sign`, and save the certificate as %s",
-				filepath.Join(dir, "client.crt"))
-		}
-		if replace {
-			i.Out.Say("the new identity has no pins and trusts no other organisation. If the lost one did, repeat " +
-				"sealmq trust add and sealmq trust org add")
-			if err := before.Retire(caDir); err != nil {
-				return err
-			}
-			finishReplacement(cmd.Context(), i.App, caDir, plan)
-			if d.Reclaimed, err = replacing.reclaimMailboxes(cmd.Context()); err != nil {
-				return fail.WithHint(err,
-					"the identity was created. When the cluster is up, take over the mailboxes: sealmq --as %s "+
-						"mailbox reclaim --yes", name)
-			}
 		}
 		return i.Out.Document(d)
 	}
 	return c
 }
 
-// certificateOrder describes the certificate of a new identity.
-type certificateOrder struct {
-	name                string
-	role                pki.Role
-	ca                  string // empty if the CAs are elsewhere
-	lifetime            time.Duration
-	unattended, replace bool
-
-	request []byte // set by writeFiles if it cannot issue the certificate
-}
-
-// writeFiles adds the TLS key and, if possible, its certificate to the directory of an identity.
-func (o *certificateOrder) writeFiles(dir string) error {
-	_, public, _, err := client.PublicIdentity(filepath.Join(dir, provision.IdentityFile))
-	if err != nil {
-		return err
-	}
-	if o.unattended && o.role != pki.Service { // A service needs no mark.
-		return ca.NoAuthority(o.ca, o.role, ca.IssueUnattended(o.ca, dir, o.name, o.role, o.lifetime))
-	}
-	if o.ca != "" {
-		var r pki.Replacement
-		if o.replace {
-			r = pki.Replacement{Key: public, Millis: time.Now().UnixMilli()}
-		}
-		return ca.NoAuthority(o.ca, o.role, ca.IssueReplacing(o.ca, dir, o.name, o.role, o.lifetime, r))
-	}
-	var key []byte
-	if o.request, key, err = pki.NewRequest(o.name, org.RequestUnit(public)); err != nil {
-		return err
-	}
-	return pki.Leaf{KeyPEM: key}.Save("", filepath.Join(dir, provision.ClientKeyFile))
+// actAs returns a copy of this invocation that acts as the identity with a name.
+func (i *idCommand) actAs(name string) *cli.App {
+	a := *i.App
+	a.As = name
+	return &a
 }
 
 // lifetime is how long a certificate lasts, 0 for a year.
@@ -231,7 +152,7 @@ func (i *idCommand) authorityDir(ctx *client.Context) string {
 		return i.ca
 	}
 	beside := tree.CABeside(ctx.CAFile())
-	if _, err := os.Stat(pki.KeyFile(beside, pki.Client)); err != nil {
+	if !ca.HasAuthorities(beside) {
 		return ""
 	}
 	return beside
@@ -473,44 +394,19 @@ func (i *idCommand) rekey() *cobra.Command {
 	return c
 }
 
-// signSuccessor has the organisation sign the new key of an identity, or says how to. The key works without that, but
-// the old one stays signed.
+// signSuccessor has the organisation sign the new key of the identity in dir, or says how to.
 func (i *idCommand) signSuccessor(ctx context.Context, dir string, id *envelope.Identity) {
-	certificate, err := pki.ReadCertificate(filepath.Join(dir, "client.crt"))
-	if err != nil {
-		return
-	}
-	m, _ := org.MembershipOf(certificate.X509())
-	if m == nil {
-		return
-	}
-	a := *i.App
-	a.As = filepath.Base(dir)
-	if signer := signerHere(&a); signer.CanSign() && signer.Signer.SpeaksFor(m.Signer.Key) {
-		// Only a successor of the signed key is signed. Another identity may have the same name.
-		signed, _ := signer.Name(id.Name())
-		if l, _ := lineage.Verify(id.Lineage(), id.PublicKey()); signed != nil && l.Since(signed.Key) != nil {
-			if caDir, _ := a.CADir(""); hasCAs(caDir) {
-				defer finishReplacement(ctx, i.App, caDir, renewal.PlanReplacement(caDir, id.Name()))
-			}
-			if signed, err = signer.SignName(id.Name(), id.PublicKey(), signed.Until.Sub(signed.Issued)); err == nil {
-				err = a.With(ctx, func(ctx context.Context, c *client.Client) error {
-					return uploadSoon(ctx, c, signer, ca.Encode(signed))
-				})
-			}
-			if err == nil {
-				return
-			}
-		}
-	}
-	i.Out.Say("the old key stays signed until you replace it, where the organisation's key is: sealmq org sign %s %x",
-		id.Name(), id.PublicKey())
+	a := i.actAs(filepath.Base(dir))
+	caDir, _ := a.CADir("") // Without a context, there is no organisation here either.
+	identity.Successor{
+		Dir: dir, Identity: id, Signer: signerHere(a), Say: i.Out.Say, Ask: a.With,
+		Renewal: withApp(&renewal.Renewal{CA: caDir}, i.App),
+	}.Sign(ctx)
 }
 
 // handOver gives the mailboxes of an identity to its next key.
 func (i *idCommand) handOver(ctx context.Context, name string, next *envelope.Identity) (names []string, err error) {
-	a := *i.App
-	a.As = name
+	a := i.actAs(name)
 	file, err := a.ContextFile()
 	if err != nil {
 		return nil, err

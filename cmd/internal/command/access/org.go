@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -95,19 +94,9 @@ func (o *orgCommand) with(c *cobra.Command, run func(context.Context, *ca.Organi
 		if err != nil {
 			return err
 		}
-		return orgError(run(cmd.Context(), found, args))
+		return fail.Signing(run(cmd.Context(), found, args))
 	}
 	return c
-}
-
-func orgError(err error) error {
-	switch {
-	case errors.Is(err, ca.ErrNoOrgKey):
-		return fail.NotFound("run the command where the key is, or pass its directory with --ca DIR", "%v", err)
-	case errors.As(err, new(*ca.NestedError)):
-		return fail.WithHint(fail.Usage("%v", err), "choose a name that lies below no other")
-	}
-	return err
 }
 
 func (o *orgCommand) offlineFlag(c *cobra.Command) *cobra.Command {
@@ -158,9 +147,9 @@ func (o *orgCommand) init() *cobra.Command {
 			} else if found == nil && err == nil {
 				_, err = o.open()
 			}
-		case hasCAs(tree.CADir(o.ca)):
+		case ca.HasAuthorities(tree.CADir(o.ca)):
 			return fail.Usage("%s is the directory of a cluster: pass --ca %s", o.ca, tree.CADir(o.ca))
-		case !named && !hasCAs(o.ca):
+		case !named && !ca.HasAuthorities(o.ca):
 			return fail.NotFound("run this where the CAs are, or pass their directory with --ca DIR",
 				"there are no CAs in %s", o.ca)
 		default:
@@ -178,7 +167,7 @@ func (o *orgCommand) init() *cobra.Command {
 		if found.CanSign() {
 			signed, err := found.SignLocal(ca.OpenRegister(o.ca))
 			if err != nil {
-				return orgError(err)
+				return fail.Signing(err)
 			}
 			for _, s := range signed {
 				o.Out.Say("signed %s", s.Subject)
@@ -187,7 +176,7 @@ func (o *orgCommand) init() *cobra.Command {
 		if err := o.spread(cmd.Context(), found); err != nil {
 			return err
 		}
-		if hasCAs(o.ca) {
+		if ca.HasAuthorities(o.ca) {
 			o.Out.Say("create a new recovery kit. To see what is left to sign, run: sealmq org status")
 		} else {
 			if replace {
@@ -206,7 +195,7 @@ func (o *orgCommand) init() *cobra.Command {
 
 // create refuses to give a cluster a second organisation. hasFiles says that only the public file is missing.
 func (o *orgCommand) create(ctx context.Context, hasFiles bool) (*ca.Organisation, error) {
-	if !hasCAs(o.ca) {
+	if !ca.HasAuthorities(o.ca) {
 		return ca.CreateOrganisation(o.ca)
 	}
 	if err := ca.OpenRegister(o.ca).CheckCreation(); err != nil {
@@ -223,18 +212,13 @@ func (o *orgCommand) create(ctx context.Context, hasFiles bool) (*ca.Organisatio
 
 func (o *orgCommand) describe(found *ca.Organisation) api.Organisation {
 	d := api.OrganisationOf(found.Signer.Key, found.Enforced)
-	d.HasCAs = hasCAs(o.ca)
+	d.HasCAs = ca.HasAuthorities(o.ca)
 	return d
-}
-
-func hasCAs(dir string) bool {
-	_, err := os.Stat(pki.KeyFile(dir, pki.Client))
-	return err == nil
 }
 
 // spread renews the certificates that lack the organisation's key or its enforcement, and uploads the register.
 func (o *orgCommand) spread(ctx context.Context, found *ca.Organisation) error {
-	if !hasCAs(o.ca) {
+	if !ca.HasAuthorities(o.ca) {
 		valid, _, err := found.Renew(ca.OpenRegister(o.ca))
 		if err != nil {
 			return err
@@ -584,7 +568,7 @@ func (o *orgCommand) enforce() *cobra.Command {
 	}
 	c.Flags().BoolVar(&o.force, "force", false, "enforce even if some services or mailboxes are not signed")
 	return o.with(c, func(ctx context.Context, found *ca.Organisation, _ []string) error {
-		if !hasCAs(o.ca) {
+		if !ca.HasAuthorities(o.ca) {
 			return fail.NotFound("run this where the CAs are. Names that you add with sealmq trust org add are always "+
 				"enforced", "there are no CAs in %s", o.ca)
 		}

@@ -6,26 +6,18 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/renewal"
 )
 
-// finishReplacement revokes the keys that a command has replaced under a block, or says that they still work.
-func finishReplacement(ctx context.Context, a *cli.App, ca string, plan renewal.Replacement) {
-	if plan = plan.WithoutKept(ca); plan.IsEmpty() {
-		return
-	}
-	revoked, err := withApp(&renewal.Renewal{CA: ca}, a).RevokeReplaced(ctx, plan.Principal)
-	plan.Report(a.Out.Say, revoked, err)
-}
-
 // revokeMissed revokes the keys that this machine has replaced offline under a block. It must precede a change of that
 // block, after which nothing shows when they were replaced.
-func revokeMissed(ctx context.Context, a *cli.App, c *client.Client, ca, name string) error {
-	if ca, _ = a.CADir(ca); ca == "" || !hasCAs(ca) {
+func revokeMissed(ctx context.Context, a *cli.App, c *client.Client, caDir, name string) error {
+	if caDir, _ = a.CADir(caDir); caDir == "" || !ca.HasAuthorities(caDir) {
 		return nil
 	}
-	_, err := renewal.RevokeReplaced(ctx, c, ca, name)
+	_, err := renewal.RevokeReplaced(ctx, c, caDir, name)
 	return err
 }
 
@@ -48,11 +40,11 @@ func tryRevokeMissed(ctx context.Context, a *cli.App, c *client.Client, ca, name
 }
 
 // tryNoteBlockedKeys notes the identity keys that a new block covers, if the CAs are on this machine.
-func tryNoteBlockedKeys(ctx context.Context, a *cli.App, c *client.Client, ca, name string, block time.Time) {
-	if ca, _ = a.CADir(ca); ca == "" || !hasCAs(ca) {
+func tryNoteBlockedKeys(ctx context.Context, a *cli.App, c *client.Client, caDir, name string, block time.Time) {
+	if caDir, _ = a.CADir(caDir); caDir == "" || !ca.HasAuthorities(caDir) {
 		return
 	}
-	if err := renewal.NoteBlockedKeys(ctx, c, ca, name, block); err != nil {
+	if err := renewal.NoteBlockedKeys(ctx, c, caDir, name, block); err != nil {
 		a.Out.Line("warning: could not note the keys of the blocked service's mailboxes: " + err.Error())
 	}
 }

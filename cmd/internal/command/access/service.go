@@ -68,7 +68,7 @@ func (s *serviceCommand) asOperator(c *cobra.Command,
 		}
 		d, err := do(ctx, o, args)
 		if err != nil {
-			return orgError(err)
+			return fail.Signing(err)
 		}
 		return s.Out.Document(d)
 	})
@@ -172,7 +172,7 @@ func (s *serviceCommand) addService(ctx context.Context, c *client.Client, spec 
 	ctx, cancel := s.Request(ctx)
 	defer cancel()
 	if err := o.Add(ctx, spec); err != nil {
-		return orgError(err)
+		return fail.Signing(err)
 	}
 	for _, kept := range review.Kept {
 		s.Out.Say("%s", kept)

@@ -52,7 +52,7 @@ func (f *accessFileCommand) addFlags(c *cobra.Command) {
 }
 
 func (f *accessFileCommand) withCluster(ctx context.Context, do func(context.Context, access.Cluster) error) error {
-	if f.ca != "" && !hasCAs(f.ca) {
+	if f.ca != "" && !ca.HasAuthorities(f.ca) {
 		if found, err := ca.OpenOrganisation(f.ca); found == nil {
 			return cmp.Or(err, fail.NotFound("pass the directory that has org.pem", "there is no organisation in %s",
 				f.ca))
@@ -64,7 +64,7 @@ func (f *accessFileCommand) withCluster(ctx context.Context, do func(context.Con
 			return err
 		}
 		cluster.Key = f.key
-		return orgError(do(ctx, cluster))
+		return fail.Signing(do(ctx, cluster))
 	})
 }
 

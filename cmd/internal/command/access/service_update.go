@@ -8,6 +8,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/manage/service"
@@ -100,17 +101,17 @@ func (s *serviceUpdate) refresh(ctx context.Context) error {
 	if err := s.update.Parts.CheckComplete(); err != nil {
 		return fail.Usage("%v", err)
 	}
-	ca, err := s.CADir(s.ca)
-	switch here := err == nil && hasCAs(ca); {
+	caDir, err := s.CADir(s.ca)
+	switch here := err == nil && ca.HasAuthorities(caDir); {
 	case err != nil && s.ContextPath != "":
 		return err
 	case here && s.stolen:
-		return s.replaceStolen(ctx, ca)
+		return s.replaceStolen(ctx, caDir)
 	case here && s.offline:
-		return s.update.FromCA(ctx, ca, nil, s.newKey)
+		return s.update.FromCA(ctx, caDir, nil, s.newKey)
 	case here:
 		return s.With(ctx, func(ctx context.Context, c *client.Client) error {
-			return s.update.FromCA(ctx, ca, c, s.newKey)
+			return s.update.FromCA(ctx, caDir, c, s.newKey)
 		})
 	case s.ca != "" || s.offline || s.newKey || s.stolen:
 		return fail.NotFound("run this where the CAs are, or pass their directory with --ca DIR", "found no CAs")

@@ -1,0 +1,80 @@
+package identity
+
+import (
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/ca"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// RequestSigner issues the certificates of services for their requests. Call [RequestSigner.Open] first.
+type RequestSigner struct {
+	CA       string        // the directory of the CAs
+	Lifetime time.Duration // of the certificates; 0 for a year
+	// Name is the only name that a request may have, and Names a pattern that it must match, unless they are empty.
+	// Without Name, a request is refused if its name has a certificate for another key.
+	Name, Names string
+	Say         func(format string, args ...any) // reports something that the operator should know
+
+	replacement  *[32]byte // the identity key that may take over the service's mailboxes
+	authority    *pki.Authority
+	organisation *ca.Organisation // may be nil
+	issued       *ca.Register
+	batch        map[string]string // the TLS key of each name that this value has signed
+}
+
+// Open loads the client CA, the register and the organisation.
+func (s *RequestSigner) Open() (err error) {
+	s.authority, err = pki.LoadAuthority(s.CA, pki.Client)
+	if err != nil {
+		return ca.NoAuthority(s.CA, pki.Service, err)
+	}
+	s.batch, s.issued = map[string]string{}, ca.OpenRegister(s.CA)
+	s.organisation, err = s.issued.PrepareIssue()
+	return err
+}
+
+// AllowReplacement lets the identity with a public key take over the mailboxes of the service whose request follows.
+func (s *RequestSigner) AllowReplacement(key [32]byte) {
+	s.replacement = &key
+	s.authority = s.authority.Replacing(pki.Replacement{Key: key, Millis: time.Now().UnixMilli()})
+}
+
+// Sign issues the certificate for a request, and returns it with the name of its service. It checks the request before
+// the organisation signs anything.
+func (s *RequestSigner) Sign(text []byte) (certificate []byte, name string, err error) {
+	request, err := pki.ParseRequest(text)
+	if err != nil {
+		return nil, "", fail.Usage("%v", err)
+	}
+	name, tlsKey := request.Subject.CommonName, string(request.RawSubjectPublicKeyInfo)
+	before := slices.DeleteFunc(slices.Clone(s.issued.Of(name)), func(c *ca.Certificate) bool { return c.Retired })
+	sameKey := func(c *ca.Certificate) bool { return string(c.PublicKey()) == tlsKey }
+	switch earlier, again := s.batch[name]; {
+	case s.Name != "" && s.Name != name:
+		return nil, "", fail.Usage("the request is for %q, not for %q: no certificate was issued", name, s.Name)
+	case s.Names != "" && (wire.CheckName(name) != nil || !wire.Matches(s.Names, name)):
+		return nil, "", fail.Usage("the request is for %q, which does not match --names", name)
+	case s.Name == "" && (len(before) > 0 && !slices.ContainsFunc(before, sameKey) || again && earlier != tlsKey):
+		return nil, "", fail.Usage("the request is for %q, which already has a certificate for another key. If the "+
+			"request really comes from that service, add --name %[1]s", name)
+	}
+	key, _ := org.RequestedKey(request)
+	if s.replacement != nil {
+		key = *s.replacement
+	}
+	authority, err := s.organisation.PrepareAuthority(s.authority, name, key, s.replacement != nil, s.Lifetime)
+	if err != nil {
+		return nil, "", fail.Signing(err)
+	}
+	if certificate, _, err = authority.IssueRequest(text, s.Lifetime); err != nil {
+		return nil, "", fail.Usage("%v", err)
+	}
+	s.batch[name] = tlsKey
+	warnUnsigned(s.Say, s.organisation, name, key)
+	return certificate, name, ca.KeepIssued(s.CA, certificate)
+}
