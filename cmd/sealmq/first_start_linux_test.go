@@ -8,7 +8,9 @@ import (
 
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/bundle"
+	"github.com/sealmq/sealmq/manage/nodes"
+	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -16,7 +18,7 @@ import (
 func TestInterruptedFirstStartIsFinished(t *testing.T) {
 	h := clitest.NewHost(t, "1")
 	dir := t.TempDir()
-	h.Exits(0, "waits", "node", "install", local.BundleFile(h.Dir, "n1"), "--dir", dir)
+	h.Exits(0, "waits", "node", "install", bundle.Path(h.Dir, "n1"), "--dir", dir)
 	h.Config = filepath.Join(dir, "config.toml")
 	h.Start()
 	h.Says("has an empty disk")
@@ -29,7 +31,7 @@ func TestInterruptedFirstStartIsFinished(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	permit := interruptingPermit{cli.StartPermitOf(file), interrupt}
-	first := local.FirstStart{Operator: operator, Address: file.Nodes["n1"], Permit: permit}
+	first := nodes.FirstStart{Operator: operator, Address: file.Nodes["n1"], Permit: permit}
 	if _, err := first.Run(ctx); err == nil {
 		t.Fatal("the start was not interrupted")
 	}
@@ -45,7 +47,7 @@ func TestInterruptedFirstStartIsFinished(t *testing.T) {
 
 // interruptingPermit ends the operator's command when it is spent.
 type interruptingPermit struct {
-	local.StartPermit
+	provision.StartPermit
 	interrupt func()
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/internal/sys/ingress"
 	"github.com/sealmq/sealmq/manage/ca"
+	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // NewNode describes a node that joins a running cluster.
@@ -59,9 +60,9 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 	if err != nil {
 		return o, err
 	}
-	tree := Options{Members: append(n.Others[:len(n.Others):len(n.Others)], n.Member), RaftTimeout: TimeoutAcross}
-	tree.Groups, _ = strconv.Atoi(n.Settings["cluster.groups"]) // Reseed refuses 0
-	tree.Incarnation, _ = strconv.ParseUint(n.Settings["cluster.incarnation"], 10, 64)
+	options := Options{Members: append(n.Others[:len(n.Others):len(n.Others)], n.Member), RaftTimeout: TimeoutAcross}
+	options.Groups, _ = strconv.Atoi(n.Settings["cluster.groups"]) // Reseed refuses 0
+	options.Incarnation, _ = strconv.ParseUint(n.Settings["cluster.incarnation"], 10, 64)
 	parent := filepath.Dir(filepath.Clean(n.Dir))
 	if err := durable.MkdirAll(parent, 0o700); err != nil {
 		return o, NewCannotCreateError(n.Dir, err)
@@ -71,7 +72,7 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 		return o, NewCannotCreateError(n.Dir, err)
 	}
 	defer files.RemoveAll(making) // does nothing after the rename
-	o = nodeOptions(tree, making, n.Member, cluster)
+	o = nodeOptions(options, making, n.Member, cluster)
 	o.Operator.Address, o.Zone = n.operatorListenAddress(), n.Zone
 	text := configText(o, making)
 	values, err := n.settingsAsTOML()
@@ -82,7 +83,7 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 		err = writeNodeFiles(all, n.CA, making, o, n.Member, text)
 	}
 	if kind := n.RootKeyKind(); err == nil && kind != "" {
-		err = durable.Replace(filepath.Join(making, rootKeyKindFile), []byte(kind))
+		err = durable.Replace(filepath.Join(making, tree.RootKeyKindFile), []byte(kind))
 	}
 	if err == nil {
 		_, err = broker.Reseed(o)
@@ -90,22 +91,18 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 	if err == nil {
 		err = durable.Rename(making, n.Dir)
 	}
-	o = nodeOptions(tree, n.Dir, n.Member, cluster)
+	o = nodeOptions(options, n.Dir, n.Member, cluster)
 	o.Operator.Address, o.Zone = n.operatorListenAddress(), n.Zone
 	return o, err
 }
 
 // RootKeyKind returns "passphrase" or "exec" if the other nodes get their root keys in that way, and otherwise "".
 func (n *NewNode) RootKeyKind() string {
-	if kind := n.Settings["root_key.kind"]; isOperatorProvidedKind(kind) {
+	if kind := n.Settings["root_key.kind"]; tree.IsOperatorProvidedKind(kind) {
 		return kind
 	}
 	return ""
 }
-
-// isOperatorProvidedKind reports whether an operator has to provide a root key of a kind, because an installation
-// cannot.
-func isOperatorProvidedKind(kind string) bool { return kind == "passphrase" || kind == "exec" }
 
 // operatorListenAddress returns the address of an operator listener like that of the node that has given the settings.
 // It is empty if that node has none, or has it on a separate network in which the new node's address is unknown.

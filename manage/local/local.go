@@ -4,10 +4,8 @@
 // The package must not depend on clients or messages. Other code creates the identities and adds them to the tree,
 // whose layout package tree describes. Package ca issues the certificates.
 //
-// The nodes of a production cluster get their files in the same way:
-//
-//   - [Provision] creates a tree, and [NewNode] adds a node to one. Package rebuild creates one from a backup.
-//   - [PackNode] puts a node's files into a [Bundle] for its host, and [FirstStart] starts the installed nodes.
+// The nodes of a production cluster get their files in the same way: [Provision] creates a tree, and [NewNode] adds a
+// node to one. Package rebuild creates one from a backup.
 //
 // The only mutex is that of each [Node], which guards its running instance. No code holds two of them.
 //

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/nodeconfig"
@@ -98,12 +99,12 @@ func (c *Change) Add(ctx context.Context, m broker.Member, zone, dir string) (d 
 
 // writeBundle writes the bundle of the new node in dir, and says what to do with it.
 func (c *Change) writeBundle(name, dir string) error {
-	bundle, err := local.WriteBundle(c.CA, dir)
+	file, err := bundle.Write(c.CA, dir)
 	if err != nil {
 		return fail.Advise(err, "%s has no bundle yet: run this command again", name)
 	}
 	c.Say("created %s and the bundle %s. Install it on the host of %s with: sealmq node install FILE\n"+
-		"or copy the directory there, and run: sealmq server --config %s", dir, bundle, name,
+		"or copy the directory there, and run: sealmq server --config %s", dir, file, name,
 		filepath.Join(dir, "config.toml"))
 	return nil
 }

@@ -7,9 +7,9 @@ import (
 
 	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/nodeconfig"
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/manage/renewal"
@@ -22,7 +22,7 @@ func Adopt(ctx context.Context, r *renewal.Renewal, dirs []string, confirmed boo
 	var nodes []*ca.NodeFiles
 	for _, dir := range dirs {
 		withoutKeys := map[string]string{"root_key": "file:-", "old_root_key": ""}
-		config, err := nodeconfig.Read(filepath.Join(dir, local.BundleConfig), nil, withoutKeys)
+		config, err := nodeconfig.Read(filepath.Join(dir, bundle.ConfigFile), nil, withoutKeys)
 		if err != nil {
 			return nil, err
 		}
@@ -56,10 +56,10 @@ func Adopt(ctx context.Context, r *renewal.Renewal, dirs []string, confirmed boo
 
 // adoptNode copies a node's configuration, certificates and TLS keys into the tree of a CA directory.
 func adoptNode(caDir string, n *ca.NodeFiles) error {
-	file := filepath.Join(n.Dir, local.BundleConfig)
+	file := filepath.Join(n.Dir, bundle.ConfigFile)
 	config, err := parse.SmallFile(file)
 	if err != nil {
 		return err
 	}
-	return local.AdoptNode(caDir, n, string(bom.Trim(config)), nodeconfig.RootKeyKind(file))
+	return bundle.AdoptNode(caDir, n, string(bom.Trim(config)), nodeconfig.RootKeyKind(file))
 }

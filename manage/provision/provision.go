@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
@@ -174,17 +175,17 @@ func ensureMailbox(ctx context.Context, contextFile, name string) error {
 func AddAdmin(c *local.Cluster) error { return addAdmin(c, filepath.Base(c.Dir)) }
 
 // InitCluster creates the files of a cluster with its first operator and the bundles of its nodes, all or nothing.
-func InitCluster(o local.Options, hosts local.HostSettings) (*local.Cluster, error) {
+func InitCluster(o local.Options, hosts bundle.HostSettings) (*local.Cluster, error) {
 	o.Complete = func(c *local.Cluster) error {
 		if err := hosts.Save(c.Dir); err != nil {
 			return err
 		}
 		for _, n := range c.Nodes {
-			if _, err := local.WriteBundle(tree.CADir(c.Dir), n.Dir); err != nil {
+			if _, err := bundle.Write(tree.CADir(c.Dir), n.Dir); err != nil {
 				return err
 			}
 		}
-		if err := local.WriteStartPermit(c, o.Dir); err != nil {
+		if err := writeStartPermit(c, o.Dir); err != nil {
 			return err
 		}
 		return addAdmin(c, filepath.Base(o.Dir))

@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/cmd/internal/install"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/bundle"
 )
 
 // HostFlags are the flags for the settings that all bundles of a cluster share.
@@ -22,6 +22,6 @@ func (f *HostFlags) Add(c *cobra.Command) {
 }
 
 // Read returns the settings that the flags name.
-func (f *HostFlags) Read() (local.HostSettings, error) {
+func (f *HostFlags) Read() (bundle.HostSettings, error) {
 	return install.ReadHostSettings(f.environment, f.allow)
 }

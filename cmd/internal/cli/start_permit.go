@@ -7,13 +7,13 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
 // StartPermitOf returns the permit in the tree that a context belongs to.
-func StartPermitOf(c *client.Context) local.StartPermit {
-	return local.StartPermit{Tree: filepath.Join(tree.CABeside(c.CAFile()), ".."), Cluster: c.Cluster}
+func StartPermitOf(c *client.Context) provision.StartPermit {
+	return provision.StartPermit{Tree: filepath.Join(tree.CABeside(c.CAFile()), ".."), Cluster: c.Cluster}
 }
 
 // voidStartPermit is for a command that has reached a running node. A cluster that was started from its nodes'

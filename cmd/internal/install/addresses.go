@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/nodeconfig"
 )
 
@@ -15,7 +15,7 @@ const addressesDropIn = "sealmq-addresses"
 
 // checkRanges checks the values of --allow-address.
 func checkRanges(ranges []string) error {
-	if err := local.CheckAllowed(ranges); err != nil {
+	if err := bundle.CheckAllowed(ranges); err != nil {
 		return fail.Usage("--allow-address %v", err)
 	}
 	return nil

@@ -13,9 +13,9 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/tree"
 )
@@ -52,7 +52,7 @@ func (j *Job) Install() (err error) {
 	if j.user, err = findAccount(j.unit()); err != nil {
 		return err
 	}
-	if exists(filepath.Join(nodeConfigDir, local.BundleConfig)) {
+	if exists(filepath.Join(nodeConfigDir, bundle.ConfigFile)) {
 		return fail.Usage("this is the host of a node, which must not have the credentials of a job")
 	}
 	switch j.Name {

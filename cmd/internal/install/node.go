@@ -15,8 +15,8 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/nodeconfig"
 )
 
@@ -25,7 +25,7 @@ const nodeUnit, nodeConfigDir, nodeStateDir = "sealmq", "/etc/sealmq", "/var/lib
 
 // Node installs a bundle.
 type Node struct {
-	Bundle  *local.Bundle
+	Bundle  *bundle.Bundle
 	Dir     string   // if set, everything goes there, and neither owners nor systemd are involved
 	RootKey string   // the setting root_key; by default a new key is created
 	Allow   []string // public addresses that the unit may reach, in place of the bundle's
@@ -50,12 +50,12 @@ func (n *Node) Install(ctx context.Context) (*nodeconfig.Config, error) {
 	if err := n.writeFiles(); err != nil {
 		return nil, err
 	}
-	if file := n.path(local.BundleConfig); !exists(file) {
+	if file := n.path(bundle.ConfigFile); !exists(file) {
 		if err := durable.Replace(file, []byte(config)); err != nil {
 			return nil, err
 		}
 	}
-	c, err := nodeconfig.Load(n.path(local.BundleConfig), os.Environ(), nil)
+	c, err := nodeconfig.Load(n.path(bundle.ConfigFile), os.Environ(), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func (n *Node) Install(ctx context.Context) (*nodeconfig.Config, error) {
 	if err := cmp.Or(loadCredential(credential), n.allowAddresses(c.Options().Members)); err != nil {
 		return nil, err
 	}
-	if file := n.path(local.BundleEnv); exists(file) {
+	if file := n.path(bundle.EnvFile); exists(file) {
 		if err := writeDropIn(nodeUnit, "sealmq-environment", "EnvironmentFile=-"+file); err != nil {
 			return nil, err
 		}
@@ -87,13 +87,13 @@ func (n *Node) prepareEmptyDisk(data string) error {
 	if err := broker.MarkWaiting(data); err != nil || !broker.IsWaiting(data) {
 		return err
 	}
-	before, err := os.ReadFile(n.path(local.BundleConfig))
+	before, err := os.ReadFile(n.path(bundle.ConfigFile))
 	after := n.Bundle.AddMembersTo(string(before))
 	if err != nil || after == string(before) {
 		return err
 	}
 	n.Say("the bundle's nodes were added to cluster.members. If the node is already waiting, restart it")
-	return durable.Replace(n.path(local.BundleConfig), []byte(after))
+	return durable.Replace(n.path(bundle.ConfigFile), []byte(after))
 }
 
 func (n *Node) makeDirs() error {
@@ -126,13 +126,13 @@ func (n *Node) checkBundle(ctx context.Context) (config string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if err := n.checkInstalled(bundled.Options()); err != nil || exists(n.path(local.BundleConfig)) {
+	if err := n.checkInstalled(bundled.Options()); err != nil || exists(n.path(bundle.ConfigFile)) {
 		return "", err
 	}
 	if err := broker.CheckNewHost(ctx, bundled.Options()); err != nil {
 		return "", n.refuse(err.Error())
 	}
-	config, data := n.Bundle.Files[local.BundleConfig], bundled.Text("data")
+	config, data := n.Bundle.Files[bundle.ConfigFile], bundled.Text("data")
 	if n.Dir == "" && !filepath.IsAbs(data) {
 		data = filepath.Join(nodeStateDir, data)
 		config = withSetting(config, "data", data)
@@ -142,7 +142,7 @@ func (n *Node) checkBundle(ctx context.Context) (config string, err error) {
 	if has, err := broker.HasData(data); err != nil {
 		return "", err
 	} else if has {
-		return "", fail.Exists(data+" has data, but there is no "+n.path(local.BundleConfig),
+		return "", fail.Exists(data+" has data, but there is no "+n.path(bundle.ConfigFile),
 			"put the configuration of that data back, or move the data aside")
 	}
 	return n.provideRootKey(config)
@@ -158,7 +158,7 @@ func (n *Node) unpack(dir string) (*nodeconfig.Config, error) {
 			return nil, err
 		}
 	}
-	return readWithoutKeys(filepath.Join(dir, local.BundleConfig), os.Environ())
+	return readWithoutKeys(filepath.Join(dir, bundle.ConfigFile), os.Environ())
 }
 
 func readWithoutKeys(file string, environment []string) (*nodeconfig.Config, error) {
@@ -167,7 +167,7 @@ func readWithoutKeys(file string, environment []string) (*nodeconfig.Config, err
 
 // checkInstalled returns an error if the host has the configuration or a key of another node.
 func (n *Node) checkInstalled(bundled broker.Options) error {
-	if file := n.path(local.BundleConfig); exists(file) {
+	if file := n.path(bundle.ConfigFile); exists(file) {
 		c, err := readWithoutKeys(file, nil)
 		if err != nil {
 			return err
@@ -205,11 +205,11 @@ func (n *Node) writeFiles() error {
 		return err
 	}
 	for name, text := range n.Bundle.Files {
-		if name == local.BundleConfig || name == local.BundleEnv && n.Dir != "" || !n.isOutdated(name) {
+		if name == bundle.ConfigFile || name == bundle.EnvFile && n.Dir != "" || !n.isOutdated(name) {
 			continue
 		}
-		if before, _ := os.ReadFile(n.path(name)); name == local.BundleEnv && string(before) != text &&
-			exists(n.path(local.BundleConfig)) {
+		if before, _ := os.ReadFile(n.path(name)); name == bundle.EnvFile && string(before) != text &&
+			exists(n.path(bundle.ConfigFile)) {
 			n.Say("the new environment variables take effect with: systemctl restart sealmq")
 		}
 		if err := durable.Replace(n.path(name), []byte(text)); err != nil {
@@ -231,7 +231,7 @@ func (n *Node) isOutdated(name string) bool {
 		return os.IsNotExist(err)
 	case strings.HasSuffix(name, ".key"):
 		return false
-	case name == local.BundleEnv || strings.HasSuffix(name, "-ca.crt"):
+	case name == bundle.EnvFile || strings.HasSuffix(name, "-ca.crt"):
 		return info.ModTime().Before(n.Bundle.Created)
 	}
 	have, unread := pki.ReadCertificate(n.path(name))

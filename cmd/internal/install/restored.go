@@ -7,8 +7,8 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/nodeconfig"
 )
 
@@ -38,8 +38,8 @@ func (n *Node) takeRestoredData(ctx context.Context, c *nodeconfig.Config) error
 	case errors.Is(err, broker.ErrHasRun):
 		return fail.Exists(err.Error(), "install the bundle without data, and the node copies it from the others. "+
 			"Only if the restored data has never run, stop all nodes, empty "+c.Path("data")+", and try again")
-	case errors.Is(err, local.ErrBundleData):
-		return fail.WithHint(fail.Usage("%v", local.ErrBundleData), "the node has no data yet: send it again")
+	case errors.Is(err, bundle.ErrData):
+		return fail.WithHint(fail.Usage("%v", bundle.ErrData), "the node has no data yet: send it again")
 	case err != nil:
 		return c.Place(err)
 	}

@@ -16,8 +16,8 @@ import (
 
 	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/parse"
 )
 
@@ -89,9 +89,9 @@ func writeDropIn(unit, name string, settings ...string) error {
 }
 
 // ReadHostSettings checks the values of --node-env and --allow-address, and reads the file of the former.
-func ReadHostSettings(environment string, allow []string) (local.HostSettings, error) {
+func ReadHostSettings(environment string, allow []string) (bundle.HostSettings, error) {
 	variables, err := ReadEnvironment(environment)
-	return local.HostSettings{Environment: variables, Allow: allow}, cmp.Or(err, checkRanges(allow))
+	return bundle.HostSettings{Environment: variables, Allow: allow}, cmp.Or(err, checkRanges(allow))
 }
 
 var assignment = regexp.MustCompile(`^[A-Za-z_]\w*=[^\x00-\x08\x0a-\x1f\x{fffd}]*$`)

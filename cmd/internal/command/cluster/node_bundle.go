@@ -10,8 +10,8 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/nodeconfig"
 	"github.com/sealmq/sealmq/manage/restore/rebuild"
 	"github.com/sealmq/sealmq/manage/tree"
@@ -61,7 +61,7 @@ func newNodeBundle(a *cli.App) *cobra.Command {
 		}
 		paths := make([]string, len(names))
 		for i, name := range names {
-			if paths[i], err = local.WriteBundle(ca, tree.NodeDir(treeDir, name)); err != nil {
+			if paths[i], err = bundle.Write(ca, tree.NodeDir(treeDir, name)); err != nil {
 				return err
 			}
 		}
@@ -74,7 +74,7 @@ func newNodeBundle(a *cli.App) *cobra.Command {
 func sendRestoredNode(a *cli.App, ca, dir string) error {
 	// The configuration may already name the paths on the node's host.
 	restored := map[string]string{"data": "data", "root_key": "file:root.key", "old_root_key": ""}
-	c, err := nodeconfig.Read(filepath.Join(dir, local.BundleConfig), nil, restored)
+	c, err := nodeconfig.Read(filepath.Join(dir, bundle.ConfigFile), nil, restored)
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func sendRestoredNode(a *cli.App, ca, dir string) error {
 	if _, err := broker.ReadRings(o); err != nil {
 		return err
 	}
-	b, err := local.PackNode(ca, dir)
+	b, err := bundle.PackNode(ca, dir)
 	if err != nil {
 		return err
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/install"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
 )
 
 const nodeInstallHelp = `Installs a node's bundle on this host, and starts the node. Run it as root, after you
@@ -84,8 +84,8 @@ func newNodeInstall(a *cli.App) *cobra.Command {
 	return c
 }
 
-func readBundle(r io.Reader, file string) (*local.Bundle, error) {
-	b, err := local.ReadBundle(r)
+func readBundle(r io.Reader, file string) (*bundle.Bundle, error) {
+	b, err := bundle.Read(r)
 	if _, unread := errors.AsType[*os.PathError](err); unread {
 		return nil, fail.Usage("%s: %s", file, fail.FileReason(err))
 	} else if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/nodes"
 )
 
 const clusterStartHelp = `Starts a new cluster after "sealmq node install" has run on all of its hosts, and waits
@@ -72,7 +72,7 @@ func startNodes(ctx context.Context, a *cli.App, file *client.Context, neverRan 
 	}
 	permit := cli.StartPermitOf(file)
 	permit.NeverRan = neverRan
-	s := local.FirstStart{Operator: operator, Nodes: file.Nodes, Address: file.Address, Permit: permit}
+	s := nodes.FirstStart{Operator: operator, Nodes: file.Nodes, Address: file.Address, Permit: permit}
 	s.AskMembers = func(ctx context.Context) (members map[string]string, err error) {
 		err = a.With(ctx, func(ctx context.Context, c *client.Client) error {
 			members, err = admin.New(c).NodeAddresses(ctx)

@@ -23,6 +23,7 @@ import (
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/nodeconfig"
@@ -415,7 +416,7 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 			}
 			d := clidoc.InitOf(cluster, tree.ContextFile(cluster.Dir))
 			for i := range o.Members {
-				d.Nodes[i].Bundle = local.BundleFile(cluster.Dir, d.Nodes[i].Node)
+				d.Nodes[i].Bundle = bundle.Path(cluster.Dir, d.Nodes[i].Node)
 			}
 			return a.Out.Document(d)
 		},

@@ -8,9 +8,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/kube"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
 )
 
@@ -76,7 +76,7 @@ func (s secretStore) checkUnidentified(secrets []kube.Secret, stored []storedSec
 		for node, own := range secret.Data {
 			switch theirs := stored[i].Data[node]; secret.Name {
 			case bundlesSecret:
-				_, err := local.ParseBundle(theirs)
+				_, err := bundle.Parse(theirs)
 				identified = identified || err == nil // mergeBundles compares the clusters.
 			case rootKeysSecret:
 				inUse = len(stored[i].Data) > 0
@@ -122,11 +122,11 @@ func (s secretStore) mergeSecret(secret kube.Secret, stored files) error {
 func (s secretStore) mergeBundles(secret kube.Secret, stored files) error {
 	newCAs := false
 	for node, text := range secret.Data {
-		old, err := local.ParseBundle(stored[node])
+		old, err := bundle.Parse(stored[node])
 		if err != nil {
 			continue // The node is new, or its bundle needs the repair.
 		}
-		b, err := local.ParseBundle(text)
+		b, err := bundle.Parse(text)
 		if err != nil {
 			return err
 		}

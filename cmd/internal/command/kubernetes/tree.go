@@ -14,10 +14,10 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/install"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/kube"
-	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/manage/tree"
 )
@@ -83,7 +83,7 @@ func (t *treeReader) addBundles() error {
 	bundles := files{}
 	for _, node := range slices.Sorted(maps.Keys(t.context.Nodes)) {
 		dir := tree.NodeDir(t.dir, node)
-		b, err := local.PackNode(t.ca, dir)
+		b, err := bundle.PackNode(t.ca, dir)
 		if err != nil {
 			return fail.Advise(fail.Usage("no bundle can be made for %s: %v", node, err),
 				"%s needs the node's config.toml and tls/, which are also on its volume", dir)
@@ -91,7 +91,7 @@ func (t *treeReader) addBundles() error {
 		if b.Name.ID != node || hex.EncodeToString(b.Name.Cluster[:]) != t.context.Cluster {
 			return fail.Usage("%s has the files of node %s of cluster %x", dir, b.Name.ID, b.Name.Cluster)
 		}
-		delete(b.Files, local.BundleEnv) // A pod gets its variables from another Secret.
+		delete(b.Files, bundle.EnvFile) // A pod gets its variables from another Secret.
 		b.Created = changed
 		bundles[node] = b.Marshal()
 	}

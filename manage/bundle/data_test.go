@@ -1,4 +1,4 @@
-package local
+package bundle
 
 import (
 	"archive/tar"
@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -34,7 +35,7 @@ func TestBundleDataIsWholeAndStaysInItsDirectory(t *testing.T) {
 	} {
 		parent := t.TempDir()
 		err := (&Bundle{data: bytes.NewReader(data)}).UnpackData(filepath.Join(parent, "data"))
-		want := ErrBundleData
+		want := ErrData
 		if name == "whole" {
 			want = nil
 		}
@@ -45,7 +46,7 @@ func TestBundleDataIsWholeAndStaysInItsDirectory(t *testing.T) {
 }
 
 func TestBundleCannotAddSettingsToTheUnit(t *testing.T) {
-	c, err := Provision(Options{Dir: t.TempDir(), Nodes: 1, Unformatted: true})
+	c, err := local.Provision(local.Options{Dir: t.TempDir(), Nodes: 1, Unformatted: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +56,7 @@ func TestBundleCannotAddSettingsToTheUnit(t *testing.T) {
 	}
 	for allow, valid := range map[string]bool{"any": true, "any\nUser=root": false, "::1%\nUser=root": false} {
 		b.Allow = []string{allow}
-		if _, err := ParseBundle(b.Marshal()); (err == nil) != valid {
+		if _, err := Parse(b.Marshal()); (err == nil) != valid {
 			t.Errorf("%q: %v", allow, err)
 		}
 	}

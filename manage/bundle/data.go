@@ -1,4 +1,4 @@
-package local
+package bundle
 
 import (
 	"archive/tar"
@@ -39,13 +39,13 @@ func (b Bundle) WriteWithData(w io.Writer, dataDir, keyFile string) (err error) 
 	return cmp.Or(archive.Close(), packed.Close(), buffer.Flush())
 }
 
-// ReadBundle is like [ParseBundle] for a stream. If data follows, it leaves that for [Bundle.UnpackData].
-func ReadBundle(r io.Reader) (*Bundle, error) {
+// Read is like [Parse] for a stream. If data follows, it leaves that for [Bundle.UnpackData].
+func Read(r io.Reader) (*Bundle, error) {
 	text, err := io.ReadAll(io.LimitReader(r, maxBundleBytes))
 	if err != nil {
 		return nil, err
 	}
-	b, err := ParseBundle(text)
+	b, err := Parse(text)
 	if err == nil && b.HasData() {
 		_, rest, _ := bytes.Cut(text, []byte(bundleEnd+"\n"))
 		b.data = io.MultiReader(bytes.NewReader(rest), r)
@@ -62,14 +62,14 @@ func (b *Bundle) SkipData() error {
 	return err
 }
 
-// ErrBundleData is the error for data that [Bundle.WriteWithData] has not written like that.
-var ErrBundleData = errors.New("the data after the bundle is damaged or cut off")
+// ErrData is the error for data that [Bundle.WriteWithData] has not written like that.
+var ErrData = errors.New("the data after the bundle is damaged or cut off")
 
 // UnpackData writes the data into a new directory. The files get the owner of its parent.
 func (b *Bundle) UnpackData(dir string) error {
 	packed, err := gzip.NewReader(b.data)
 	if err != nil {
-		return ErrBundleData
+		return ErrData
 	}
 	if err := durable.MakeDir(dir); err != nil {
 		return err
@@ -82,13 +82,13 @@ func (b *Bundle) UnpackData(dir string) error {
 			_, err := io.Copy(io.Discard, dataReader{packed}) // The checksum comes last.
 			return err
 		case err != nil || !filepath.IsLocal(entry.Name):
-			return ErrBundleData
+			return ErrData
 		case entry.Typeflag == tar.TypeDir:
 			err = durable.MakeDir(filepath.Join(dir, entry.Name))
 		case entry.Typeflag == tar.TypeReg:
 			err = durable.ReplaceFrom(filepath.Join(dir, entry.Name), dataReader{archive})
 		default:
-			return ErrBundleData
+			return ErrData
 		}
 		if err != nil {
 			return err
@@ -96,13 +96,13 @@ func (b *Bundle) UnpackData(dir string) error {
 	}
 }
 
-// dataReader turns read errors into [ErrBundleData], so that a damaged stream can be told from a failing disk.
+// dataReader turns read errors into [ErrData], so that a damaged stream can be told from a failing disk.
 type dataReader struct{ io.Reader }
 
 func (r dataReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
 	if err != nil && err != io.EOF {
-		err = ErrBundleData
+		err = ErrData
 	}
 	return n, err
 }

@@ -1,4 +1,4 @@
-package local
+package provision
 
 import (
 	"encoding/json"

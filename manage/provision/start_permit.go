@@ -1,4 +1,4 @@
-package local
+package provision
 
 import (
 	"encoding/hex"
@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/ca"
+	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -40,8 +41,8 @@ type permitRecord struct {
 
 func (p StartPermit) path() string { return filepath.Join(p.Tree, "start-permit") }
 
-// WriteStartPermit gives a new cluster its permit. tree is the final name of the cluster's directory.
-func WriteStartPermit(c *Cluster, tree string) (err error) {
+// writeStartPermit gives a new cluster its permit. tree is the final name of the cluster's directory.
+func writeStartPermit(c *local.Cluster, tree string) (err error) {
 	r := permitRecord{Cluster: hex.EncodeToString(c.Nodes[0].Options.Cluster[:]), Created: time.Now().UTC()}
 	r.Host, _ = os.Hostname()
 	if r.Tree, err = filepath.Abs(tree); err != nil {
@@ -64,17 +65,18 @@ func (p StartPermit) Check() error {
 	if !ok {
 		return &ca.Error{Kind: ca.Conflict,
 			Message: p.path() + " is missing: this cluster has been started before, or was created elsewhere",
-			Hint:    "start a new cluster with the context that sealmq init has written. Otherwise: " + rejoinHint}
+			Hint:    "start a new cluster with the context that sealmq init has written. Otherwise: " + RejoinHint}
 	}
 	if doubt := p.findDoubt(r); doubt != "" && !p.NeverRan {
 		return &ca.Error{Kind: ca.Conflict,
 			Message: fmt.Sprintf("%s %s, so it may be a copy from before this cluster was started", p.path(), doubt),
-			Hint:    "only if no node of this cluster has ever run, add --never-ran. Otherwise: " + rejoinHint}
+			Hint:    "only if no node of this cluster has ever run, add --never-ran. Otherwise: " + RejoinHint}
 	}
 	return nil
 }
 
-const rejoinHint = "if other nodes have data, give the empty ones current bundles with sealmq node bundle. If none " +
+// RejoinHint is the advice for empty nodes of a cluster that has run before.
+const RejoinHint = "if other nodes have data, give the empty ones current bundles with sealmq node bundle. If none " +
 	"has, run sealmq backup restore"
 
 // findDoubt says why the permit may be a copy of a spent one: it has moved, or it is old. It returns "" if there is no

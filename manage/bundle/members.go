@@ -1,4 +1,4 @@
-package local
+package bundle
 
 import (
 	"path/filepath"
@@ -25,23 +25,23 @@ func (b *Bundle) addLaterMembers(treeDir string, register *ca.Register) {
 		if newest := register.ForKey(c); newest != nil && newest.Retired {
 			continue
 		}
-		other, _ := files.ReadFile(filepath.Join(dir, BundleConfig))
+		other, _ := files.ReadFile(filepath.Join(dir, ConfigFile))
 		if member := findMember(string(other), e.Name()); member != nil {
-			b.Files[BundleConfig] = addMember(b.Files[BundleConfig], member)
+			b.Files[ConfigFile] = addMember(b.Files[ConfigFile], member)
 		}
 	}
 }
 
 // AddMembersTo returns a configuration whose cluster.members also has the nodes that the bundle names.
 func (b *Bundle) AddMembersTo(config string) string {
-	for _, member := range memberLine.FindAllStringSubmatch(b.Files[BundleConfig], -1) {
+	for _, member := range memberLine.FindAllStringSubmatch(b.Files[ConfigFile], -1) {
 		config = addMember(config, member)
 	}
 	return config
 }
 
-// memberLine matches a line of cluster.members as [configText] writes it, with the line break before it. Its groups are
-// the node's name and addresses.
+// memberLine matches a line of cluster.members as package local writes it, with the line break before it. Its groups
+// are the node's name and addresses.
 var memberLine = regexp.MustCompile(`\n  \{ node = "([^"]+)", peer = "([^"]+)", client = "([^"]+)" \},`)
 
 // addMember adds a match of memberLine after the last such line of a configuration, if there is one. A node would

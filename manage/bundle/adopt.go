@@ -1,4 +1,4 @@
-package local
+package bundle
 
 import (
 	"path/filepath"
@@ -20,12 +20,12 @@ func AdoptNode(caDir string, n *ca.NodeFiles, config, rootKeyKind string) error 
 	if err != nil {
 		return err
 	}
-	contents[BundleConfig] = []byte("root_key = \"file:root.key\"\n" + rootKeyLines.ReplaceAllString(config, ""))
-	if isOperatorProvidedKind(rootKeyKind) {
-		contents[rootKeyKindFile] = []byte(rootKeyKind)
+	contents[ConfigFile] = []byte("root_key = \"file:root.key\"\n" + rootKeyLines.ReplaceAllString(config, ""))
+	if tree.IsOperatorProvidedKind(rootKeyKind) {
+		contents[tree.RootKeyKindFile] = []byte(rootKeyKind)
 	}
-	if _, err := files.Stat(filepath.Join(dir, BundleConfig)); err == nil {
-		delete(contents, BundleConfig) // An operator may have edited it, or a node may run from it.
+	if _, err := files.Stat(filepath.Join(dir, ConfigFile)); err == nil {
+		delete(contents, ConfigFile) // An operator may have edited it, or a node may run from it.
 	}
 	if err := durable.MakeDir(filepath.Join(dir, "tls")); err != nil {
 		return err

@@ -1,4 +1,7 @@
-package local
+// Package bundle packs the files of a node into one text for its host, and reads that text there. A bundle has the
+// node's configuration, certificates and TLS keys. It has no root key and no data, except for the first node of a
+// restore. [AdoptNode] goes the other way, and takes the files of a running node into a tree.
+package bundle
 
 import (
 	"bytes"
@@ -39,8 +42,8 @@ type Bundle struct {
 
 // Files of a bundle, beside those in tls/.
 const (
-	BundleConfig = "config.toml"
-	BundleEnv    = "env" // optional
+	ConfigFile = "config.toml"
+	EnvFile    = "env" // optional
 )
 
 const (
@@ -48,19 +51,17 @@ const (
 	bundleEnd   = "-----END " + bundleBlock + "-----"
 	// A bundle with data has its own version, so that no earlier program installs it without the data.
 	bundleVersion, dataBundleVersion = 1, 2
-	// rootKeyKindFile has [Bundle.RootKeyKind] in a node's directory.
-	rootKeyKindFile = "root-key-kind"
 )
 
-// BundleFile returns the path of a node's bundle in a tree.
-func BundleFile(tree, node string) string { return filepath.Join(tree, "bundles", node+".bundle") }
+// Path returns the path of a node's bundle in a tree.
+func Path(tree, node string) string { return filepath.Join(tree, "bundles", node+".bundle") }
 
 // PackNode returns the bundle of the node in dir, with the present CAs and the newest certificates in caDir.
 func PackNode(caDir, dir string) (*Bundle, error) {
 	b := &Bundle{Version: bundleVersion, Created: time.Now().UTC(), Files: map[string]string{}}
 	treeDir := tree.OfCA(caDir)
 	sources := map[string]string{
-		BundleConfig: filepath.Join(dir, BundleConfig), BundleEnv: filepath.Join(treeDir, nodeEnvFile),
+		ConfigFile: filepath.Join(dir, ConfigFile), EnvFile: filepath.Join(treeDir, nodeEnvFile),
 	}
 	register := ca.OpenRegister(caDir)
 	for _, kind := range ca.Kinds {
@@ -81,11 +82,11 @@ func PackNode(caDir, dir string) (*Bundle, error) {
 	for name, path := range sources {
 		if text, err := files.ReadFile(path); err == nil {
 			b.Files[name] = string(text)
-		} else if name != BundleEnv || !errors.Is(err, fs.ErrNotExist) {
+		} else if name != EnvFile || !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
 	}
-	kind, err := files.ReadFile(filepath.Join(dir, rootKeyKindFile))
+	kind, err := files.ReadFile(filepath.Join(dir, tree.RootKeyKindFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
@@ -100,13 +101,13 @@ func PackNode(caDir, dir string) (*Bundle, error) {
 	return b, nil
 }
 
-// WriteBundle writes the [BundleFile] of the node in dir into the tree of caDir, and returns its path.
-func WriteBundle(ca, dir string) (string, error) {
+// Write writes the [Path] of the node in dir into the tree of caDir, and returns its path.
+func Write(ca, dir string) (string, error) {
 	b, err := PackNode(ca, dir)
 	if err != nil {
 		return "", err
 	}
-	path := BundleFile(tree.OfCA(ca), b.Name.ID)
+	path := Path(tree.OfCA(ca), b.Name.ID)
 	if err := durable.MakeDir(filepath.Dir(path)); err != nil {
 		return "", err
 	}
@@ -122,8 +123,8 @@ func (b *Bundle) Marshal() []byte {
 	return append(head, pem.EncodeToMemory(&pem.Block{Type: bundleBlock, Bytes: append(sum[:], content...)})...)
 }
 
-// ParseBundle reads the result of [Bundle.Marshal]. It ignores white space, and its errors show nothing of the text.
-func ParseBundle(text []byte) (*Bundle, error) {
+// Parse reads the result of [Bundle.Marshal]. It ignores white space, and its errors show nothing of the text.
+func Parse(text []byte) (*Bundle, error) {
 	begin := []byte("-----BEGIN " + bundleBlock + "-----")
 	_, text, found := bytes.Cut(text, begin)
 	if !found {
@@ -152,7 +153,7 @@ func ParseBundle(text []byte) (*Bundle, error) {
 
 // checkFilesAndSetName checks that the bundle has exactly the files of a node, and sets its name.
 func (b *Bundle) checkFilesAndSetName() error {
-	needed := []string{BundleConfig}
+	needed := []string{ConfigFile}
 	for _, kind := range ca.Kinds {
 		name := "tls/" + string(kind)
 		needed = append(needed, name+".key", name+".crt", name+"-ca.crt")
@@ -163,7 +164,7 @@ func (b *Bundle) checkFilesAndSetName() error {
 		}
 	}
 	for name := range b.Files {
-		if name != BundleEnv && !slices.Contains(needed, name) {
+		if name != EnvFile && !slices.Contains(needed, name) {
 			return errors.New("contains an unknown file")
 		}
 	}

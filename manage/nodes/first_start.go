@@ -1,4 +1,4 @@
-package local
+package nodes
 
 import (
 	"cmp"
@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/manage/ca"
+	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -27,7 +28,7 @@ type FirstStart struct {
 	Nodes    map[string]string // client addresses by node; the nodes name those that are missing
 	Address  string            // leads to any node; used if Nodes is empty
 
-	// Permit is a [StartPermit]. It is spent after all nodes are prepared, and before the first one may run.
+	// Permit is a [provision.StartPermit]. It is spent after all nodes are prepared, and before the first one may run.
 	Permit interface {
 		Check() error
 		Spend(nodes []string) error
@@ -153,7 +154,7 @@ func (s *FirstStart) prepareAll(ctx context.Context, addresses map[string]string
 	for _, name := range names {
 		if replies[name].HasRun {
 			return &ca.Error{Kind: ca.Conflict,
-				Message: name + " has seen this cluster running", Hint: rejoinHint}
+				Message: name + " has seen this cluster running", Hint: provision.RejoinHint}
 		}
 		if err := s.Permit.Check(); err != nil && !replies[name].Prepared {
 			return err
