@@ -78,7 +78,7 @@ var (
 // forDirectories lists the files whose texts are shown only to users of a directory of identities, or explain it.
 var forDirectories = regexp.MustCompile(`^cmd/internal/cli/(app|hint|credentials)\.go$|` +
 	`^cmd/internal/command/(access/(id\w*|login)|console/console)\.go$|` +
-	`^manage/provision/provision\.go$|^client/(typescript/src/testing/|python/sealmq/testing\.py$)`)
+	`^manage/(provision/provision|identity/replace)\.go$|^client/(typescript/src/testing/|python/sealmq/testing\.py$)`)
 
 // builtCommands has the dangerous commands that a file returns without any text. Their callers put the warning first.
 var builtCommands = map[string]string{
