@@ -13,7 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/ca"
 )
 
 func must(t *testing.T, err error) {
@@ -41,12 +41,12 @@ type party struct {
 	t       *testing.T
 	cluster *clienttest.Cluster
 	name    string
-	org     *local.Organisation
+	org     *ca.Organisation
 }
 
 // newParty does what "sealmq org init", "org sign" and "org title" do for a partner.
 func newParty(t *testing.T, cluster *clienttest.Cluster, name string) *party {
-	org, err := local.CreateOrganisation(t.TempDir())
+	org, err := ca.CreateOrganisation(t.TempDir())
 	must(t, err)
 	p := &party{t: t, cluster: cluster, org: org}
 	p = p.as(name)
@@ -65,12 +65,12 @@ func (p *party) as(name string) *party {
 }
 
 // signedBy uploads the party's name and title with the signature of an organisation. That needs no permission.
-func (p *party) signedBy(org *local.Organisation) {
+func (p *party) signedBy(org *ca.Organisation) {
 	name, err := org.SignName(p.name, p.Identity.PublicKey(), 0)
 	must(p.t, err)
 	title, err := org.SignTitle(p.name, p.name+".>", 0)
 	must(p.t, err)
-	must(p.t, admin.New(p.cluster.Connect(p.Options)).PutStatements(p.t.Context(), local.Encode(name, title)))
+	must(p.t, admin.New(p.cluster.Connect(p.Options)).PutStatements(p.t.Context(), ca.Encode(name, title)))
 }
 
 // trust does what the flag -partner does.

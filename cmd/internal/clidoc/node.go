@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/raftlog/journal"
 )
 
@@ -16,7 +17,7 @@ func InitOf(c *local.Cluster, context string) api.Init {
 	id := c.Nodes[0].Options.Cluster
 	d := api.Init{Kind: "Init", Cluster: hex.EncodeToString(id[:]), Data: c.Dir, Context: context}
 	for _, m := range c.Nodes[0].Options.Members {
-		config := filepath.Join(local.NodeDir(c.Dir, m.Node), "config.toml")
+		config := filepath.Join(tree.NodeDir(c.Dir, m.Node), "config.toml")
 		d.Nodes = append(d.Nodes, api.InitNode{Node: m.Node, Client: m.Client, Peer: m.Peer, Config: config})
 	}
 	return d
