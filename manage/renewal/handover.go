@@ -14,6 +14,8 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/roundtrip"
+	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/wire"
@@ -22,6 +24,8 @@ import (
 // clusterLink is a connection to a cluster that is authenticated with the CAs' keys. It uploads renewed certificates,
 // which their holders then fetch, and lists those that the cluster keeps. Only the leader of the control group takes
 // uploads, so it tries the nodes in turn.
+//
+// It cannot be a [client.Client], because it must accept nodes whose certificates have expired.
 type clusterLink struct {
 	signer *pki.Credentials
 	nodes  map[string][]string // addresses by node, or under anyNode
@@ -172,14 +176,12 @@ func (h *clusterLink) call(ctx context.Context, m, reply wire.Message) error {
 				return &ca.Error{Kind: ca.Denied, Code: refused.Code, Message: refused.Detail}
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if beat.Sleep(ctx, 200*time.Millisecond) != nil {
 			return &ca.Error{
 				Kind: ca.Unreachable, Err: errUnreachable,
 				Message: "the cluster is unreachable: " + strings.ReplaceAll(failed.Error(), "\n", "; "),
 				Hint:    "run this command again when the cluster is up. To write local files only, add --offline",
 			}
-		case <-time.After(200 * time.Millisecond):
 		}
 	}
 }
@@ -194,20 +196,7 @@ func (h *clusterLink) callNode(ctx context.Context, node string, m, reply wire.M
 		}
 	}
 	h.conn.SetDeadline(time.Now().Add(handOverTimeout))
-	if _, err := h.conn.Write(wire.AppendFrame(nil, 1, m)); err != nil {
-		return nil, err
-	}
-	typ, _, payload, err := h.frames.Next()
-	switch {
-	case err != nil:
-		return nil, err
-	case typ == reply.Type():
-		return nil, reply.Decode(payload)
-	case typ != wire.TypeFailure:
-		return nil, fmt.Errorf("unexpected reply of type %v from the node", typ)
-	}
-	refused = &wire.Failure{}
-	return refused, refused.Decode(payload)
+	return roundtrip.Call(h.conn, h.frames, m, reply)
 }
 
 // dial connects to a node at the first of its addresses that works.

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/roundtrip"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -188,25 +189,15 @@ func (t *Transport) requestRenewal(conn *tlsConn) (*wire.CertificateGetReply, er
 	if t.Certificate.savedIfOlder() != nil {
 		request.SetUnsaved()
 	}
-	if _, err := conn.Write(wire.AppendFrame(nil, 1, request)); err != nil {
+	reply := new(wire.CertificateGetReply)
+	refused, err := roundtrip.Call(conn, wire.NewFrameReader(conn), request, reply)
+	switch {
+	case err != nil:
 		return nil, err
+	case refused != nil:
+		return nil, errs.FromFailure(refused)
 	}
-	typ, _, payload, err := wire.NewFrameReader(conn).Next()
-	if err != nil {
-		return nil, err
-	}
-	switch typ {
-	case wire.TypeCertificateGetReply:
-		reply := new(wire.CertificateGetReply)
-		return reply, reply.Decode(payload)
-	case wire.TypeFailure:
-		var f wire.Failure
-		if err := f.Decode(payload); err != nil {
-			return nil, err
-		}
-		return nil, errs.FromFailure(&f)
-	}
-	return nil, fmt.Errorf("the node replied with %v", typ)
+	return reply, nil
 }
 
 // checkRenewal refuses a certificate that is not from the authority that the client trusts, is not for the client's key
