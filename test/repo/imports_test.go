@@ -60,236 +60,291 @@ func goList(t *testing.T, deps bool, patterns ...string) map[string]pkg {
 // arrows are the imports that the design allows: a package may import the packages listed here, and what those may
 // import. Any other import inside the module is refused. docs/internals/architecture.md explains the arrows.
 var arrows = map[string][]string{
-	"cmd/sealmq": {"cmd/internal/command/access", "cmd/internal/command/backup", "cmd/internal/command/bench",
-		"cmd/internal/command/cluster", "cmd/internal/command/dev", "cmd/internal/command/mailbox",
-		"cmd/internal/command/message", "cmd/internal/command/node", "cmd/internal/command/sidecar",
-		"cmd/internal/command/console", "cmd/internal/command/kubernetes"},
-	"cmd/internal/command/console": {"cmd/internal/cli", "web/console"},
-	"web/console": {"web/page", "manage/report",
-		"internal/sys/ingress"},
-	"cmd/internal/command/access":  {"cmd/internal/cli", "manage/service", "manage/access"},
-	"cmd/internal/command/backup":  {"cmd/internal/cli", "manage/undo", "web/account"},
-	"cmd/internal/command/bench":   {"cmd/internal/command/node", "cmd/internal/command/sidecar"},
-	"cmd/internal/command/cluster": {"cmd/internal/cli", "manage/report"},
-	"cmd/internal/command/dev":     {"cmd/internal/command/node", "sidecar"},
-	"cmd/internal/command/mailbox": {"cmd/internal/cli"},
-	"cmd/internal/command/message": {"cmd/internal/cli", "cmd/internal/program"},
-	"cmd/internal/command/node":    {"cmd/internal/cli"},
-	"cmd/internal/command/sidecar": {"cmd/internal/cli", "cmd/internal/program", "sidecar"},
-	"cmd/internal/program":         {"manage/fail"},
-	"cmd/internal/clitest":         {}, // only tests import it
-	"cmd/internal/install":         {"cmd/internal/nodeconfig", "manage/provision"},
-	"cmd/internal/cliops":          {"manage/ops", "cmd/internal/nodeconfig", "manage/provision"},
-	"cmd/internal/clidoc":          {"manage/api", "bench"},
-	"manage/provision":             {"manage/api", "internal/login", "manage/renewal"},
-	"manage/report":                {"manage/ops"},
-	"manage/ops":                   {"manage/api", "manage/parse", "internal/sys/sink"},
-	"cmd/internal/nodeconfig":      {"manage/api", "manage/parse", "broker"},
-	"manage/api": {"manage/fail", "manage/doctor", "internal/metadata",
-		"internal/backup/position"},
-	"manage/parse": {"manage/fail"},
-	"manage/fail":  {"client", "internal/nodeerr", "internal/caerr"},
-
-	"sidecar": {"sidecar/rest", "sidecar/sqs", "sidecar/push",
-		"sidecar/backend", "sidecar/token", "sidecar/route", "internal/sys/throttle",
-		"internal/sys/ingress"},
-
-	"sidecar/sqs": {"sidecar/backend", "sidecar/token",
-		"sidecar/sqs/sigv4", "internal/sys/throttle"},
-	"sidecar/sqs/sigv4": {},
-
-	"sidecar/backend": {"client"},
-	"sidecar/push": {"sidecar/backend", "manage/api", "manage/parse",
-		"internal/atrest", "internal/sys/throttle"},
-	"sidecar/token": {"internal/sys/durable"},
-
-	"sidecar/rest": {"sidecar/route", "sidecar/backend", "sidecar/token",
-		"manage/ops"},
-	"sidecar/sidecartest": {"sidecar", "client/clienttest", // only tests import it
-		"sidecar/route/routetest"},
-
-	"internal/sys/sink": {"internal/sys/durable"},
-
-	"cmd/internal/cli": {"cmd/internal/cliops", "cmd/internal/clidoc", "cmd/internal/install", "cmd/internal/kubectl"},
-
-	"cmd/internal/command/kubernetes": {"cmd/internal/cli", "manage/kube"},
-	"cmd/internal/kubectl":            {"manage/fail", "manage/local"},
-	"test/testkit/clockbuild":         {}, // only tests import it
-
-	"web/firewall": {"internal/sys/ingress", "internal/sys/throttle"},
-
-	"cmd/sealmq-web": {"web"},
-	"web":            {"web/signin"},
-	"web/signin": {"web/console", "web/page", "web/firewall",
-		"web/issuer", "web/passkey", "web/password", "web/provider",
-		"web/session", "web/ticket"},
-	"web/session":    {"web/account", "internal/login"},
-	"web/passkey":    {"web/account"},
-	"web/provider":   {"web/account"},
-	"web/account":    {"client", "internal/pki"},
-	"web/issuer":     {"client", "internal/pki", "internal/login"},
-	"internal/login": {},
-	"web/password":   {},
-	"web/ticket":     {},
-
-	"manage/renewal": {"client", "manage/local"},
-	"manage/rekey":   {"client"},
-	"manage/service": {"manage/provision", "manage/ops", "manage/rekey", "manage/kube"},
-	"manage/access":  {"manage/ops", "manage/renewal"},
-	"manage/kube":    {},
-
-	"internal/credentials": {"internal/codec", "internal/sys/durable"},
-
-	"bench": {"client", "manage/local", "internal/sys/process"},
-	"manage/local": {"broker", "internal/pki", "envelope", "internal/credentials",
-		"internal/caerr"},
-	"broker": {"broker/server", "broker/node", "internal/sys/network", "internal/sys/ingress",
-		"broker/internal/history"},
-	"broker/server": {"broker/node", "internal/org", "internal/metadata", "internal/pki", "internal/sys/ingress",
-		"internal/advice"},
-	"broker/layout": {"storage", "internal/human"},
-	"broker/node": {"broker/machine", "broker/layout", "raftlog", "internal/backup", "internal/sys/throttle",
-		"internal/sys/filelock", "internal/rig", "broker/internal/backups"},
-	"broker/machine": {"storage", "internal/audit", "internal/lineage", "internal/sys/idmap", "internal/schema"},
-	"raftlog": {"raftlog/journal", "internal/codec", "internal/sys/throttle", "internal/sys/share", "internal/sys/beat",
-		"internal/nodeerr"},
-	"raftlog/journal":  {"internal/atrest", "internal/codec"},
-	"storage":          {"storage/sealedfs", "storage/diskfs", "internal/codec", "internal/backup/exactness"},
-	"storage/diskfs":   {"internal/sys/files"},
-	"storage/sealedfs": {"internal/atrest"},
-
-	"storage/sealedfs/metamorphictest": {"storage/sealedfs"}, // tests only: Pebble's own test runner on our files
-	"client": {"client/admin", "client/internal/mailboxkeys", "client/internal/pinstore", "internal/sys/idmap",
-		"internal/release", "internal/export", "internal/tracecontext", "client/internal/names",
-		"internal/sys/throttle"},
-	"client/internal/mailboxkeys": {"client/internal/keystore", "client/internal/pinstore", "client/internal/transport",
-		"client/internal/settinglist"},
-	"client/internal/settinglist": {"client/internal/errs"},
-	"client/admin":                {"client/internal/transport", "internal/audit", "internal/backup/exactness"},
-	"client/internal/transport": {"client/internal/store", "internal/sys/network", "internal/rig", "internal/org",
-		"internal/bom"},
-	"client/internal/names": {"client/internal/pinstore"},
-	"client/internal/pinstore": {"client/internal/store", "client/internal/minitoml", "envelope", "internal/org",
-		"internal/credentials"},
-	"client/internal/keystore": {"client/internal/store", "envelope"},
-	"client/internal/store": {"client/internal/errs", "client/internal/pace", "internal/sys/durable",
-		"internal/sys/filelock"},
-	"client/internal/errs":     {"internal/advice"},
-	"client/internal/pace":     {},
-	"client/internal/minitoml": {},
-	"client/internal/fixture":  {"client/internal/store"}, // only tests import it
-
-	"client/otelsealmq":     {"client"},
-	"internal/tracecontext": {"envelope"},
-
-	"client/handlertest":    {"client"},
-	"client/clienttest":     {"test/harness", "client/handlertest"},
-	"test/harness":          {"manage/renewal"},
-	"envelope":              {"internal/lineage", "internal/schema"},
-	"internal/org":          {"wire"},
-	"internal/lineage":      {"internal/codec"},
-	"wire":                  {"internal/codec", "internal/schema"},
-	"internal/atrest":       {"internal/codec", "internal/sys/durable"},
-	"internal/pki":          {"internal/sys/durable", "internal/bom"},
-	"internal/bom":          {},
-	"internal/advice":       {"wire"},
-	"internal/audit":        {"internal/codec"},
-	"internal/nodeerr":      {},
-	"internal/caerr":        {"wire", "internal/pki"},
-	"internal/codec":        {},
-	"internal/sys/durable":  {"internal/sys/files"},
-	"internal/sys/filelock": {"internal/sys/files"},
-	"internal/sys/files":    {},
-	"internal/sys/process":  {},
-	"internal/sys/throttle": {},
-	"internal/sys/idmap":    {"internal/sys/prefetch"},
-	"internal/sys/prefetch": {},
-	"internal/sys/beat":     {},
-	"internal/rig":          {},
-	"internal/metadata":     {},
-	"internal/sys/share":    {},
-	"internal/sys/ingress":  {"internal/sys/share"},
-	"internal/sys/network":  {},
-	"test/testkit":          {"raftlog/journal", "storage/diskfs", "test/sim/simdisk"},
-
-	"test/testkit/released": {},
-
-	"test/repo":  {}, // tests only
-	"test/prove": {}, // tests only: they take a real cluster apart
-
-	"internal/backup": {"internal/backup/destination", "internal/atrest", "internal/sys/process",
-		"internal/backup/position", "internal/backup/exactness"},
-	"internal/backup/exactness":   {},
-	"internal/backup/position":    {},
-	"internal/backup/destination": {"internal/sys/network", "internal/sys/durable"},
-
-	"broker/internal/background": {"internal/sys/beat"},
-	"broker/internal/peerrpc":    {"broker/machine", "broker/layout", "raftlog", "internal/backup"},
-	"broker/internal/snapshot":   {"broker/internal/peerrpc", "broker/internal/background"},
-	"broker/internal/membership": {"broker/internal/snapshot"},
-	"broker/internal/history":    {"broker/internal/background", "broker/machine", "wire"},
-	"broker/internal/backups":    {"broker/internal/membership"},
-
-	"test/fixture": {"test/harness", "manage/rekey", "manage/ops", "test/sim/simdisk", "test/sim/simnet"},
-
-	"test/sim/exact":   {"test/sim/overlay"},
-	"test/sim/planted": {"test/sim/overlay"},
-	"test/sim/overlay": {},
-
-	"test/sim/bubble": {"envelope"},
-	"test/sim/simnet": {"test/sim/bubble", "internal/sys/network"},
-
-	"wire/internal/codecgen": {},
-
-	"test/sim/simdisk": {"internal/sys/files"},
-
-	"test/sim": {"test/sim/workload", "test/sim/months"},
-	"test/sim/world": {
-		"test/harness", "manage/rekey", "test/sim/simdisk", "test/sim/simnet",
+	"test/fixture": {
+		"manage/ops", "manage/rekey", "manage/restore/rebuild", "test/harness", "test/sim/simdisk",
+		"test/sim/simnet",
 	},
+	"test/harness":       {"manage/renewal"},
+	"test/prove":         {}, // tests only: they take a real cluster apart
+	"test/repo":          {}, // tests only
+	"test/sim":           {"test/sim/months", "test/sim/workload"},
+	"test/sim/bubble":    {"envelope"},
+	"test/sim/checkup":   {"manage/ops"},
+	"test/sim/exact":     {"test/sim/overlay"},
+	"test/sim/lifetimes": {}, // like the model
+	"test/sim/model":     {}, // it must not share a mistake with the product
+	"test/sim/months": {
+		"manage/renewal", "manage/service", "test/sim/checkup", "test/sim/lifetimes", "test/sim/world",
+	},
+	"test/sim/overlay":     {},
+	"test/sim/planted":     {"test/sim/overlay"},
+	"test/sim/plantedlies": {"test/sim/overlay"},
+	"test/sim/simdisk":     {"internal/sys/files"},
+	"test/sim/simnet":      {"internal/sys/network", "test/sim/bubble"},
+	"test/sim/workload": {
+		"manage/rekey", "manage/renewal", "manage/undo", "test/sim/model", "test/sim/world",
+	},
+	"test/sim/world": {
+		"manage/rekey", "manage/restore/rebuild", "test/harness", "test/sim/simdisk", "test/sim/simnet",
+	},
+	"test/testkit":            {"raftlog/journal", "storage/diskfs", "test/sim/simdisk"},
+	"test/testkit/clockbuild": {}, // only tests import it
+	"test/testkit/doctable":   {},
+	"test/testkit/released":   {},
 
-	"test/sim/lifetimes":    {}, // like the model
-	"test/testkit/doctable": {},
+	"cmd/internal/cli": {
+		"cmd/internal/clidoc", "cmd/internal/install", "cmd/internal/kubectl", "manage/nodes",
+	},
+	"cmd/internal/clidoc":  {"bench", "manage/api"},
+	"cmd/internal/clitest": {}, // only tests import it
+	"cmd/internal/command/access": {
+		"cmd/internal/cli", "manage/access", "manage/identity", "manage/organisation", "manage/service",
+	},
+	"cmd/internal/command/backup":     {"cmd/internal/cli", "manage/restore", "manage/undo", "web/account"},
+	"cmd/internal/command/bench":      {"cmd/internal/command/node", "cmd/internal/command/sidecar"},
+	"cmd/internal/command/cluster":    {"cmd/internal/cli", "manage/report"},
+	"cmd/internal/command/console":    {"cmd/internal/cli", "web/console"},
+	"cmd/internal/command/dev":        {"cmd/internal/command/node", "sidecar"},
+	"cmd/internal/command/kubernetes": {"cmd/internal/cli", "manage/kube"},
+	"cmd/internal/command/mailbox":    {"cmd/internal/cli"},
+	"cmd/internal/command/message":    {"cmd/internal/cli", "cmd/internal/program"},
+	"cmd/internal/command/node":       {"cmd/internal/cli"},
+	"cmd/internal/command/sidecar":    {"cmd/internal/cli", "cmd/internal/program", "sidecar"},
+	"cmd/internal/install":            {"manage/nodeconfig", "manage/provision"},
+	"cmd/internal/kubectl":            {"manage/fail", "manage/local"},
+	"cmd/internal/program":            {"manage/fail"},
+	"cmd/sealmq": {
+		"cmd/internal/command/access", "cmd/internal/command/backup", "cmd/internal/command/bench",
+		"cmd/internal/command/cluster", "cmd/internal/command/console", "cmd/internal/command/dev",
+		"cmd/internal/command/kubernetes", "cmd/internal/command/mailbox", "cmd/internal/command/message",
+		"cmd/internal/command/node", "cmd/internal/command/sidecar",
+	},
+	"cmd/sealmq-web": {"web"},
 
-	"test/sim/checkup": {"manage/ops"},
-	"test/sim/months": {"test/sim/lifetimes", "test/sim/checkup", "test/sim/world", "manage/renewal",
-		"manage/service"},
-
-	"test/sim/model": {}, // it must not share a mistake with the product
-	"test/sim/workload": {"test/sim/model", "test/sim/world", "manage/rekey", "manage/renewal",
-		"manage/undo"},
-
-	"internal/export": {"wire", "envelope"},
-	"manage/undo":     {"broker/server", "internal/export"},
-
-	"manage/doctor":   {"client", "internal/pki", "internal/sys/process", "internal/human", "internal/sys/ingress"},
-	"internal/human":  {},
-	"internal/schema": {},
-
-	"internal/release": {},
-
-	"client/conformance": {"client/conformance/internal/godriver", "client/conformance/internal/httpdriver",
-		"client/conformance/internal/liar", "client/conformance/internal/witness", "test/harness"},
-
-	"client/conformance/internal/godriver":   {"client/conformance/internal/protocol", "client"},
-	"client/conformance/internal/httpdriver": {"client/conformance/internal/protocol"},
-	"client/conformance/internal/protocol":   {},
-	"client/conformance/internal/fields":     {"wire"},
-	"client/conformance/internal/liar":       {"client/conformance/internal/fields", "internal/pki"},
-	"client/conformance/internal/witness":    {"client/internal/keystore"},
-	"test/sim/plantedlies":                   {"test/sim/overlay"},
-
-	"client/examples/exchange": {"client"},
-	"client/examples/inbox":    {"client"},
-	"client/examples/jobqueue": {"client"},
-	"client/examples/orders":   {"client"},
-	"client/examples/webhook":  {"client"},
-
-	"internal/backup/destination/s3test": {}, // only tests import it
-
-	"web/page":                {},
+	"sidecar": {
+		"internal/sys/ingress", "internal/sys/throttle", "sidecar/backend", "sidecar/push", "sidecar/rest",
+		"sidecar/route", "sidecar/sqs", "sidecar/token",
+	},
+	"sidecar/backend": {"client"},
+	"sidecar/push": {
+		"internal/atrest", "internal/sys/throttle", "manage/api", "manage/parse", "sidecar/backend",
+	},
+	"sidecar/rest":            {"manage/ops", "sidecar/backend", "sidecar/route", "sidecar/token"},
 	"sidecar/route":           {},
 	"sidecar/route/routetest": {}, // only tests import it
+	"sidecar/sidecartest": { // only tests import it
+		"client/clienttest", "sidecar", "sidecar/route/routetest",
+	},
+	"sidecar/sqs": {
+		"internal/sys/throttle", "sidecar/backend", "sidecar/sqs/sigv4", "sidecar/token",
+	},
+	"sidecar/sqs/sigv4": {},
+	"sidecar/token":     {"internal/sys/durable"},
+
+	"web":          {"web/signin"},
+	"web/account":  {"client", "internal/pki"},
+	"web/console":  {"internal/sys/ingress", "manage/report", "web/page"},
+	"web/firewall": {"internal/sys/ingress", "internal/sys/throttle"},
+	"web/issuer":   {"client", "internal/login", "internal/pki"},
+	"web/page":     {},
+	"web/passkey":  {"web/account"},
+	"web/password": {},
+	"web/provider": {"web/account"},
+	"web/session":  {"internal/login", "web/account"},
+	"web/signin": {
+		"web/console", "web/firewall", "web/issuer", "web/page", "web/passkey", "web/password", "web/provider",
+		"web/session", "web/ticket",
+	},
+	"web/ticket": {},
+
+	"bench": {
+		"client", "internal/sys/process", "manage/local", "manage/restore/rebuild",
+	},
+
+	"manage/access": {"manage/ops", "manage/renewal"},
+	"manage/api": {
+		"internal/backup/position", "internal/metadata", "manage/doctor", "manage/fail",
+	},
+	"manage/bundle": {"manage/ca"},
+	"manage/ca":     {"envelope", "internal/credentials", "internal/org", "manage/tree"},
+	"manage/doctor": {
+		"client", "internal/human", "internal/pki", "internal/sys/ingress", "internal/sys/process",
+	},
+	"manage/fail":     {"client", "internal/nodeerr", "manage/ca"},
+	"manage/identity": {"manage/provision"},
+	"manage/kube":     {},
+	"manage/local": {
+		"broker", "envelope", "internal/credentials", "internal/pki", "manage/ca",
+	},
+	"manage/nodeconfig":      {"broker", "manage/api", "manage/parse"},
+	"manage/nodes":           {"manage/nodeconfig", "manage/ops", "manage/provision"},
+	"manage/ops":             {"internal/sys/sink", "manage/api", "manage/parse"},
+	"manage/organisation":    {"manage/provision"},
+	"manage/parse":           {"manage/fail"},
+	"manage/provision":       {"internal/login", "manage/api", "manage/bundle", "manage/renewal"},
+	"manage/rekey":           {"client"},
+	"manage/renewal":         {"client", "manage/local"},
+	"manage/report":          {"manage/ops"},
+	"manage/restore":         {"manage/nodes", "manage/restore/rebuild"},
+	"manage/restore/rebuild": {"manage/local"},
+	"manage/service":         {"manage/kube", "manage/ops", "manage/provision", "manage/rekey"},
+	"manage/tree":            {"internal/pki"},
+	"manage/undo":            {"broker/server", "internal/export"},
+
+	"client": {
+		"client/admin", "client/internal/identity", "client/internal/mailboxkeys", "client/internal/names",
+		"client/internal/pinstore", "internal/export", "internal/release", "internal/sys/idmap",
+		"internal/sys/throttle", "internal/tracecontext",
+	},
+	"client/admin": {
+		"client/internal/transport", "internal/audit", "internal/backup/exactness",
+	},
+	"client/clienttest": {"client/handlertest", "test/harness"},
+	"client/conformance": {
+		"client/conformance/internal/godriver", "client/conformance/internal/httpdriver",
+		"client/conformance/internal/liar", "client/conformance/internal/witness", "test/harness",
+	},
+	"client/conformance/internal/fields":     {"wire"},
+	"client/conformance/internal/godriver":   {"client", "client/conformance/internal/protocol"},
+	"client/conformance/internal/httpdriver": {"client/conformance/internal/protocol"},
+	"client/conformance/internal/liar":       {"client/conformance/internal/fields", "internal/pki"},
+	"client/conformance/internal/protocol":   {},
+	"client/conformance/internal/witness":    {"client/internal/keystore"},
+	"client/examples/exchange":               {"client"},
+	"client/examples/inbox":                  {"client"},
+	"client/examples/jobqueue":               {"client"},
+	"client/examples/orders":                 {"client"},
+	"client/examples/webhook":                {"client"},
+	"client/handlertest":                     {"client"},
+	"client/internal/errs":                   {"internal/advice"},
+	"client/internal/fixture":                {"client/internal/store"}, // only tests import it
+	"client/internal/identity": {
+		"client/internal/keystore", "client/internal/names", "client/internal/transport",
+	},
+	"client/internal/keystore": {"client/internal/store", "envelope"},
+	"client/internal/mailboxkeys": {
+		"client/internal/keystore", "client/internal/pinstore", "client/internal/settinglist",
+		"client/internal/transport",
+	},
+	"client/internal/minitoml": {},
+	"client/internal/names":    {"client/internal/pinstore"},
+	"client/internal/pace":     {},
+	"client/internal/pinstore": {
+		"client/internal/minitoml", "client/internal/store", "envelope", "internal/credentials", "internal/org",
+	},
+	"client/internal/settinglist": {"client/internal/errs"},
+	"client/internal/store": {
+		"client/internal/errs", "client/internal/pace", "internal/sys/beat", "internal/sys/durable",
+		"internal/sys/filelock",
+	},
+	"client/internal/transport": {
+		"client/internal/store", "internal/bom", "internal/org", "internal/rig", "internal/roundtrip",
+		"internal/sys/network",
+	},
+	"client/otelsealmq": {"client"},
+
+	"broker": {
+		"broker/internal/history", "broker/node", "broker/server", "internal/sys/ingress", "internal/sys/network",
+	},
+	"broker/internal/background": {"internal/sys/beat"},
+	"broker/internal/backups":    {"broker/internal/membership"},
+	"broker/internal/bodies":     {"broker/internal/membership"},
+	"broker/internal/census": {
+		"broker/machine", "internal/sys/beat", "internal/sys/throttle", "wire",
+	},
+	"broker/internal/datadir":     {"broker/internal/membership", "internal/sys/filelock"},
+	"broker/internal/disks":       {"broker/internal/membership"},
+	"broker/internal/erasure":     {"broker/internal/datadir", "broker/internal/headers"},
+	"broker/internal/headers":     {"storage"},
+	"broker/internal/history":     {"broker/internal/background", "broker/machine", "wire"},
+	"broker/internal/machinetest": {"broker/machine"}, // only tests import it
+	"broker/internal/membership":  {"broker/internal/snapshot"},
+	"broker/internal/names": {
+		"broker/internal/background", "broker/internal/question", "internal/org", "internal/pki",
+	},
+	"broker/internal/peerrpc":               {"broker/layout", "broker/machine", "internal/backup", "raftlog"},
+	"broker/internal/question":              {"broker/internal/peerrpc"},
+	"broker/internal/question/questiontest": {"broker/internal/question"}, // only tests import it
+	"broker/internal/quotas":                {"broker/internal/background", "broker/internal/question", "wire"},
+	"broker/internal/receipts":              {"broker/internal/background", "broker/internal/question", "wire"},
+	"broker/internal/snapshot":              {"broker/internal/background", "broker/internal/peerrpc"},
+	"broker/layout":                         {"internal/human", "storage"},
+	"broker/machine": {
+		"internal/audit", "internal/lineage", "internal/schema", "internal/sys/idmap", "storage",
+	},
+	"broker/node": {
+		"broker/internal/backups", "broker/internal/erasure", "broker/layout", "broker/machine", "broker/restore",
+		"internal/backup", "internal/rig", "internal/sys/filelock", "internal/sys/throttle", "raftlog",
+	},
+	"broker/restore": {
+		"broker/internal/backups", "broker/internal/bodies", "broker/internal/datadir", "broker/internal/disks",
+		"broker/internal/headers",
+	},
+	"broker/server": {
+		"broker/internal/census", "broker/internal/names", "broker/internal/quotas", "broker/internal/receipts",
+		"broker/node", "internal/advice", "internal/metadata", "internal/org", "internal/pki",
+		"internal/sys/ingress",
+	},
+
+	"raftlog": {
+		"internal/codec", "internal/nodeerr", "internal/sys/beat", "internal/sys/share", "internal/sys/throttle",
+		"raftlog/journal",
+	},
+	"raftlog/journal": {"internal/atrest", "internal/codec"},
+
+	"storage": {
+		"internal/backup/exactness", "internal/codec", "storage/diskfs", "storage/sealedfs",
+	},
+	"storage/diskfs":   {"internal/sys/files"},
+	"storage/sealedfs": {"internal/atrest"},
+	"storage/sealedfs/metamorphictest": { // tests only: Pebble's own test runner on our files
+		"storage/sealedfs",
+	},
+
+	"wire":                   {"internal/codec", "internal/schema"},
+	"wire/internal/codecgen": {},
+
+	"envelope": {"internal/lineage", "internal/schema"},
+
+	"internal/advice": {"wire"},
+	"internal/atrest": {"internal/codec", "internal/sys/durable"},
+	"internal/audit":  {"internal/codec"},
+	"internal/backup": {
+		"internal/atrest", "internal/backup/destination", "internal/backup/exactness", "internal/backup/position",
+		"internal/sys/process",
+	},
+	"internal/backup/destination":        {"internal/sys/durable", "internal/sys/network"},
+	"internal/backup/destination/s3test": {}, // only tests import it
+	"internal/backup/exactness":          {},
+	"internal/backup/position":           {},
+	"internal/bom":                       {},
+	"internal/codec":                     {},
+	"internal/credentials":               {"internal/codec", "internal/sys/durable"},
+	"internal/export":                    {"envelope", "wire"},
+	"internal/human":                     {},
+	"internal/lineage":                   {"internal/codec"},
+	"internal/login":                     {},
+	"internal/metadata":                  {},
+	"internal/nodeerr":                   {},
+	"internal/org":                       {"wire"},
+	"internal/pki":                       {"internal/bom", "internal/sys/durable"},
+	"internal/release":                   {},
+	"internal/rig":                       {},
+	"internal/roundtrip":                 {"wire"},
+	"internal/schema":                    {},
+	"internal/sys/beat":                  {},
+	"internal/sys/durable":               {"internal/sys/files"},
+	"internal/sys/filelock":              {"internal/sys/files"},
+	"internal/sys/files":                 {},
+	"internal/sys/idmap":                 {"internal/sys/prefetch"},
+	"internal/sys/ingress":               {"internal/sys/share"},
+	"internal/sys/network":               {},
+	"internal/sys/prefetch":              {},
+	"internal/sys/process":               {},
+	"internal/sys/share":                 {},
+	"internal/sys/sink":                  {"internal/sys/durable"},
+	"internal/sys/throttle":              {},
+	"internal/tracecontext":              {"envelope"},
 }
 
 // never has the borders that the product's promises rest on, and the reason for each.
@@ -307,6 +362,8 @@ var never = []struct {
 	{"broker/node", "broker/server", "what a node holds does not depend on who asks for it"},
 	{"broker/node", "wire", "what a node holds does not depend on who asks for it"},
 	{"broker/internal", "broker/node", "a service sees its node through an interface, so its tests need no cluster"},
+	{"broker/restore", "broker/node", "a restore writes a data directory, and needs no running node"},
+	{"manage/ca", "broker", "the machine with the CA keys runs no node"},
 	{"client", "broker", "a client carries no server"},
 	{"client", "raftlog", "a client carries no server"},
 	{"client", "storage", "a client carries no server"},
@@ -324,12 +381,14 @@ var owners = []struct {
 	owners  []string
 }{
 	{"github.com/cockroachdb/pebble", []string{"storage", "storage/sealedfs", "storage/diskfs", "test/testkit",
-		"cmd/internal/command/node"}},
+		"cmd/internal/command/node", "broker/internal/machinetest"}},
 	{"github.com/hashicorp/raft", []string{"raftlog"}},
 	// What clients see is built on package node, which has the log. The others know the files of the journal.
 	{module + "/raftlog", []string{"raftlog", "broker/node", "broker", "bench", "cmd/internal/clidoc",
 		"cmd/internal/command/node", "test/testkit",
-		"broker/internal/peerrpc", "broker/internal/snapshot", "broker/internal/membership"}},
+		"broker/internal/peerrpc", "broker/internal/snapshot", "broker/internal/membership",
+		"broker/internal/bodies", "broker/internal/datadir", "broker/internal/disks", "broker/internal/erasure",
+		"broker/restore"}},
 	{"github.com/hashicorp/go-hclog", []string{"raftlog"}},
 	{"crypto/cipher", []string{"envelope", "internal/atrest", "bench", // bench measures what encryption costs
 		"web/account", "web/ticket"}},
@@ -337,12 +396,13 @@ var owners = []struct {
 	{"crypto/mlkem", []string{"envelope"}},
 	{"golang.org/x/crypto/chacha20poly1305", []string{"envelope", "internal/atrest"}},
 	{"crypto/tls", []string{"internal/pki", "client", "client/internal/transport", "client/internal/fixture", "broker",
-		"broker/server", "manage/local", "manage/renewal", "test/sim/workload",
+		"client/internal/identity", "broker/server", "manage/ca", "manage/nodes", "manage/renewal", "test/sim/workload",
 		"bench", "internal/backup/destination", "sidecar", "sidecar/push",
 		"web", "web/issuer", "client/conformance/internal/godriver",
 		"client/conformance/internal/liar", "test/fixture"}},
 	{"crypto/x509", []string{"internal/pki", "client", "client/admin", "client/internal/transport",
-		"client/internal/fixture", "broker", "cmd/internal/command/backup", "cmd/internal/command/mailbox",
+		"client/internal/fixture", "client/internal/identity", "broker", "manage/restore",
+		"cmd/internal/command/mailbox",
 		"internal/backup/destination", "test/sim/workload", "sidecar/push", "bench",
 		"web/issuer", "internal/login", "internal/org", "client/conformance/internal/godriver", "test/fixture"}},
 	{"github.com/corazawaf", []string{"web/firewall"}},

@@ -105,7 +105,8 @@ var realFiles = map[string][]string{
 
 // A file that a node or a client opened directly would be missing from a simulated disk, and never lose power.
 func TestFilesComeFromPackageFiles(t *testing.T) {
-	all := goList(t, true, module+"/client/clienttest", module+"/manage/undo", module+"/manage/renewal")
+	all := goList(t, true, module+"/client/clienttest", module+"/manage/undo", module+"/manage/renewal",
+		module+"/manage/restore/rebuild", module+"/manage/bundle")
 	delete(all, module+"/internal/sys/files")
 	delete(all, module+"/internal/sys/process") // It reads /proc and the running executable.
 	delete(all, module+"/storage/diskfs")
