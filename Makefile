@@ -31,7 +31,7 @@ FULL = $(filter-out $(CORE) $(SMOKE) ./test/race/%,$(PLAIN))
 RACED_INDIRECTLY = $(if $(SHORT),./broker/machine ./envelope ./storage ./storage/sealedfs ./test/sim/%)
 UNRACED = ./broker/layout ./cmd/% ./wire% ./test/sim ./test/testkit% $(if $(SHORT),./test/full/%) %/metamorphictest \
   $(addprefix ./manage/,api fail ops parse provision report) $(RACED_INDIRECTLY) ./client/internal/minitoml \
-  $(addprefix ./internal/,audit codec credentials org schema sys/idmap sys/prefetch tracecontext)
+  $(addprefix ./internal/,audit codec credentials org schema sys/prefetch tracecontext)
 RACED = $(filter-out $(UNRACED),$(PLAIN))
 # Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
 RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/... ./wire

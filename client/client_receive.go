@@ -230,15 +230,10 @@ func (c *Client) prefetchIncoming(next []*incoming) {
 		prefetch.Value(in.from.reader.Load())
 		prefetch.Value(&in.d.Items[in.i])
 	}
-	var keys [warmAtOnce][32]byte
 	var sessions [warmAtOnce]*acceptedSession
 	c.accepted.mu.Lock()
 	for i, in := range next {
-		keys[i] = sessionKey{in.d.Mailbox.ID, in.d.Items[in.i].Header.Session}.bytes()
-		c.accepted.young.Prefetch(keys[i])
-	}
-	for i := range next {
-		sessions[i] = c.accepted.young.Get(keys[i])
+		sessions[i] = c.accepted.young[sessionKey{in.d.Mailbox.ID, in.d.Items[in.i].Header.Session}]
 		prefetch.Value(sessions[i])
 	}
 	c.accepted.mu.Unlock()

@@ -203,7 +203,7 @@ func (c *Client) subscribe(
 	s := &subscription{
 		c: c, box: box, pattern: name, handle: one, handleBatch: batch, opts: o, receiver: newID(),
 		terminated: make(chan error, 1), shorter: make(chan struct{}, 1), stuck: make(chan struct{}, 1),
-		gathering: make(chan struct{}, 1), window: newWindow(&o),
+		gathering: make(chan struct{}, 1), window: newWindow(&o), held: map[heldKey]*incoming{},
 	}
 	s.wake.L, s.settled.L = &s.mu, &s.mu
 	return s.run(ctx)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -66,8 +67,6 @@ type feed struct {
 
 // A sink takes what a feed brings. All methods but handleChanges are called under the lock.
 type sink interface {
-	// prefetchHeld prefetches what addDelivery will need for some deliveries.
-	prefetchHeld(next []delivery)
 	// addDelivery accepts the messages of a delivery. all is memory for its messages.
 	addDelivery(from *inbox, d *delivery, all []incoming)
 	holds(message heldKey, lease [8]byte) bool
@@ -338,7 +337,7 @@ func (f *feed) refreshReaders() {
 	f.mu.Lock()
 	for _, a := range f.streams {
 		if a != nil {
-			all = slices.AppendSeq(all, a.members.Values())
+			all = slices.AppendSeq(all, maps.Values(a.members))
 		}
 	}
 	f.mu.Unlock()
@@ -501,8 +500,6 @@ func (p *patternPull) snapshotState() pullState {
 	}
 	return s
 }
-
-func (p *patternPull) prefetchHeld([]delivery) {}
 
 // addDelivery keeps the messages of a delivery for the current call, and sets aside for release those that exceed its
 // limits.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/transport"
-	"github.com/sealmq/sealmq/internal/sys/idmap"
 	"github.com/sealmq/sealmq/internal/sys/prefetch"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -30,7 +29,7 @@ type patternStream struct {
 	creditScheduled bool               // next waits for the connection's writer
 	waiting         int                // mailboxes that have messages for more credit
 	answered        uint32             // the last probe
-	members         idmap.Map[[16]byte, *member]
+	members         map[[16]byte]*member
 	strays          map[[16]byte][]stray // of mailboxes that are about to join
 	joining         []*member
 	joiners         int
@@ -133,15 +132,11 @@ func (a *patternStream) deliver(payload []byte) error {
 		return nil // the next stream hears of these messages, and gives them back
 	}
 	for i := range n {
-		a.members.Prefetch(m.parts[i].Mailbox.ID)
+		prefetch.Value(a.members[m.parts[i].Mailbox.ID])
 	}
-	for i := range n {
-		prefetch.Value(a.members.Get(m.parts[i].Mailbox.ID))
-	}
-	f.sink.prefetchHeld(m.parts[:n])
 	for i := range n {
 		d := &m.parts[i]
-		from := a.members.Get(d.Mailbox.ID)
+		from := a.members[d.Mailbox.ID]
 		if from == nil || from.reader.Load() == nil {
 			return errNotJoined
 		}
@@ -233,7 +228,7 @@ func (a *patternStream) handleMatches(payload []byte) error {
 	a.f.mu.Lock()
 	defer a.f.mu.Unlock()
 	for _, id := range m.Left {
-		a.members.Delete(id)
+		delete(a.members, id)
 		delete(a.strays, id)
 	}
 	for _, held := range m.Held {
@@ -243,10 +238,13 @@ func (a *patternStream) handleMatches(payload []byte) error {
 		if !wire.Matches(a.first.Pattern, found.Name) {
 			return errors.New("the node reported a mailbox that does not match the pattern")
 		}
-		b := a.members.Get(found.ID)
+		b := a.members[found.ID]
 		if b == nil {
 			b = &member{inbox: inbox{name: found.Name}, id: found.ID}
-			a.members.Put(found.ID, b)
+			if a.members == nil {
+				a.members = map[[16]byte]*member{}
+			}
+			a.members[found.ID] = b
 		}
 		if !b.busy {
 			b.lacks, b.busy = b.reader.Load() != nil, true
@@ -271,7 +269,7 @@ func (a *patternStream) noteStrays(held wire.Leased) {
 // queueJoin queues a mailbox for joinNext, and starts a goroutine for that unless enough are running. The caller holds
 // the lock.
 func (a *patternStream) queueJoin(b *member) {
-	if a.over || a.members.Get(b.id) != b {
+	if a.over || a.members[b.id] != b {
 		return
 	}
 	a.joining = append(a.joining, b)
@@ -314,7 +312,7 @@ func (a *patternStream) joinNext() bool {
 func (a *patternStream) finishJoin(b *member, r *reader, err error) error {
 	a.f.mu.Lock()
 	defer a.f.mu.Unlock()
-	if a.members.Get(b.id) != b {
+	if a.members[b.id] != b {
 		return nil
 	}
 	join := wire.Join{ID: b.id}

@@ -106,9 +106,9 @@ func TestAcksOfManyLeases(t *testing.T) {
 }
 
 func TestPatternDistrustsTheNode(t *testing.T) {
-	s := &subscription{}
-	s.held.Put((&heldKey{seq: 2}).id(), &incoming{lease: &lease{}})
-	s.held.Put((&heldKey{seq: 3}).id(), &incoming{lease: &lease{id: [8]byte{1}}})
+	s := &subscription{held: map[heldKey]*incoming{}}
+	s.held[heldKey{seq: 2}] = &incoming{lease: &lease{}}
+	s.held[heldKey{seq: 3}] = &incoming{lease: &lease{id: [8]byte{1}}}
 	a := &patternStream{
 		f: &feed{mu: &s.mu, sink: s}, first: wire.PatternSubscribe{Pattern: "a.>"}, strays: map[[16]byte][]stray{},
 	}
@@ -135,7 +135,7 @@ func TestClosingIsNoTroubleOfAPattern(t *testing.T) {
 		}
 		f.renewKeys()
 		a := &patternStream{f: f, ctx: f.ctx, joining: []*member{b}, over: true}
-		a.members.Put(b.id, b)
+		a.members = map[[16]byte]*member{b.id: b}
 		a.joinNext()
 	})
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/export"
-	"github.com/sealmq/sealmq/internal/sys/idmap"
 	"github.com/sealmq/sealmq/internal/sys/prefetch"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -457,12 +456,7 @@ type sessionKey struct {
 	mailbox, id [16]byte
 }
 
-type sessionMap = idmap.Map[[32]byte, *acceptedSession]
-
-func (k sessionKey) bytes() (b [32]byte) {
-	*(*[16]byte)(b[:]), *(*[16]byte)(b[16:]) = k.mailbox, k.id
-	return b
-}
+type sessionMap = map[sessionKey]*acceptedSession
 
 // acceptedSession is one session: its header, or what it opened to.
 type acceptedSession struct {
@@ -483,16 +477,16 @@ type acceptedSession struct {
 }
 
 func newAcceptedSessions() *acceptedSessions {
-	return &acceptedSessions{maxEach: maxAccepted / 2}
+	return &acceptedSessions{young: sessionMap{}, maxEach: maxAccepted / 2}
 }
 
 // get returns a session, or nil if its header is not known.
 func (a *acceptedSessions) get(key sessionKey) *acceptedSession {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s := a.young.Get(key.bytes())
+	s := a.young[key]
 	if s == nil {
-		s = a.old.Get(key.bytes())
+		s = a.old[key]
 		if s != nil {
 			a.putLocked(key, s)
 		}
@@ -512,10 +506,10 @@ func (a *acceptedSessions) addHeader(key sessionKey, init []byte, origin wire.Or
 }
 
 func (a *acceptedSessions) putLocked(key sessionKey, s *acceptedSession) {
-	if a.young.Len() >= a.maxEach {
+	if len(a.young) >= a.maxEach {
 		a.young, a.old = sessionMap{}, a.young
 	}
-	a.young.Put(key.bytes(), s)
+	a.young[key] = s
 }
 
 // open accepts the session, once. birth is the id of the mailbox that it was sealed for, according to the nodes.

@@ -14,7 +14,6 @@ import (
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/internal/rig"
-	"github.com/sealmq/sealmq/internal/sys/idmap"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -43,13 +42,13 @@ type subscription struct {
 	gathering  chan struct{} // full while a worker gathers a batch
 
 	mu        sync.Mutex
-	wake      sync.Cond                      // wakes the workers
-	settled   sync.Cond                      // no verdict is on its way any more
-	verdicts  int                            // number of verdicts on their way
-	queue     []*incoming                    // delivered, waiting for a worker, oldest first
-	held      idmap.Map[[24]byte, *incoming] // by heldKey: waiting, handled, or with a verdict on its way
-	handled   []*incoming                    // have come again, and only need another ack
-	shortest  time.Duration                  // the lease that keepLeases is prepared for
+	wake      sync.Cond             // wakes the workers
+	settled   sync.Cond             // no verdict is on its way any more
+	verdicts  int                   // number of verdicts on their way
+	queue     []*incoming           // delivered, waiting for a worker, oldest first
+	held      map[heldKey]*incoming // waiting, handled, or with a verdict on its way
+	handled   []*incoming           // have come again, and only need another ack
+	shortest  time.Duration         // the lease that keepLeases is prepared for
 	window    window
 	lanes     lanes
 	begun     int  // messages that workers have taken from the queue and are not done with
@@ -240,7 +239,7 @@ func (s *subscription) awaitFeed(ctx context.Context, f *feed) error {
 
 // holds reports whether a message has come under a lease, and is not done with. The caller holds the lock.
 func (s *subscription) holds(message heldKey, lease [8]byte) bool {
-	in := s.held.Get(message.id())
+	in := s.held[message]
 	return in != nil && in.lease.id == lease
 }
 
@@ -304,7 +303,7 @@ func (s *subscription) abandonHandlers() (begun int) {
 	s.abandoned.Store(true)
 	left := map[*incoming]verdict{}
 	s.mu.Lock()
-	for in := range s.held.Values() {
+	for _, in := range s.held {
 		if !in.isUnsettled() {
 			continue
 		}
@@ -374,7 +373,7 @@ func (s *subscription) untilExtension() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	shortest := 30 * time.Second
-	for in := range s.held.Values() {
+	for _, in := range s.held {
 		shortest = min(shortest, in.ownLease().duration())
 	}
 	if s.opts.lease > 0 {
@@ -390,7 +389,7 @@ func (s *subscription) extendAll() (answered *sync.WaitGroup) {
 	var due []*incoming
 	s.mu.Lock()
 	s.sweepLanes(now)
-	for in := range s.held.Values() {
+	for _, in := range s.held {
 		if l := in.ownLease(); in.isUnsettled() && l.deadline().Sub(now) < l.duration()*2/3 {
 			due = append(due, in)
 		}

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/binary"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,12 +20,6 @@ type inbox struct {
 type heldKey struct {
 	mailbox [16]byte
 	seq     uint64
-}
-
-func (k *heldKey) id() (id [24]byte) {
-	*(*[16]byte)(id[:]) = k.mailbox
-	binary.LittleEndian.PutUint64(id[16:], k.seq)
-	return id
 }
 
 // sentAs is what a sender has named a message. Unlike its number, opening the message verifies it.
@@ -96,7 +89,7 @@ func (s *subscription) addDelivery(from *inbox, d *delivery, all []incoming) {
 			period: s.window.period, lease: l, suspect: history.Suspect,
 			sentAs: sentAs{item.Header.Session, item.Header.ID},
 		}
-		known := s.held.Get(in.id())
+		known := s.held[in.heldKey]
 		if known != nil && known.sentAs != in.sentAs { // An import gives the numbers of a mailbox to other messages.
 			known = nil
 		}
@@ -108,7 +101,7 @@ func (s *subscription) addDelivery(from *inbox, d *delivery, all []incoming) {
 		}
 		switch {
 		case known == nil || known.wasNacked() && known.lease.id != l.id:
-			s.held.Put(in.id(), in)
+			s.held[in.heldKey] = in
 			s.window.taken = s.window.taken.plus(credit{1, in.bytes})
 			if in.lane == nil || s.addToLane(in) {
 				s.queue = append(s.queue, in)
@@ -117,7 +110,7 @@ func (s *subscription) addDelivery(from *inbox, d *delivery, all []incoming) {
 			continue
 		case known.acked && known.lease.id != l.id:
 			// The message was handled, but its ack did not arrive under the previous lease. Ack it again.
-			s.held.Put(in.id(), in)
+			s.held[in.heldKey] = in
 			s.handled = append(s.handled, in)
 			if known.message.signedReceipt() != nil {
 				in.message = known.message
@@ -290,8 +283,8 @@ func (s *subscription) isKnownLoss(in *incoming) bool {
 
 // forget forgets a message. The node may deliver it again. The caller holds the lock.
 func (s *subscription) forget(in *incoming) {
-	if s.held.Get(in.id()) == in {
-		s.held.Delete(in.id())
+	if s.held[in.heldKey] == in {
+		delete(s.held, in.heldKey)
 	}
 }
 

@@ -123,7 +123,7 @@ func (s *subscription) advanceLanes(done []*incoming) {
 		}
 		if s.lanes.wary > 0 && len(in.lane.waiting) > 0 {
 			s.lanes.wary--
-			for in.acked && s.held.Get(in.id()) == in {
+			for in.acked && s.held[in.heldKey] == in {
 				s.settled.Wait()
 			}
 		}

@@ -371,7 +371,7 @@ func TestLostAckIsRepeated(t *testing.T) {
 // A message that comes again under the same lease while its ack is on the way gets no second one. Nodes may have
 // forgotten the first by then, and would say that the lease was lost.
 func TestAckOnItsWayIsNotDoubled(t *testing.T) {
-	s := &subscription{}
+	s := &subscription{held: map[heldKey]*incoming{}}
 	comes := func(under byte) {
 		d := &delivery{lease: &lease{id: [8]byte{under}}}
 		d.Items = []wire.DeliverItem{{Seq: 1}}

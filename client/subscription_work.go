@@ -346,7 +346,7 @@ func (s *subscription) callBatch(ctx context.Context, batch []*incoming, began t
 	each := errorsOf(messages, err)
 	for i, in := range batch {
 		if i%warmAtOnce == 0 {
-			s.prefetchForSettling(batch[i:])
+			prefetchForSettling(batch[i:])
 		}
 		switch {
 		case s.isSkipped(in):
@@ -420,22 +420,9 @@ func (s *subscription) announceAlone(in *incoming) bool {
 	}
 }
 
-// prefetchHeld loads the entries of s.held for some deliveries into the processor's cache.
-func (s *subscription) prefetchHeld(next []delivery) {
-	for i := range next {
-		for j := range next[i].Items {
-			key := heldKey{next[i].Mailbox.ID, next[i].Items[j].Seq}
-			s.held.Prefetch(key.id())
-		}
-	}
-}
-
 // prefetchForSettling prefetches what it takes to settle the first messages.
-func (s *subscription) prefetchForSettling(next []*incoming) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func prefetchForSettling(next []*incoming) {
 	for _, in := range next[:min(len(next), warmAtOnce)] {
-		s.held.Prefetch(in.id())
 		prefetch.Value(&in.message.decided)
 	}
 }

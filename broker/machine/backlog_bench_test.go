@@ -51,5 +51,5 @@ func BenchmarkBacklog(b *testing.B) {
 		s.timed(entries)
 	}
 	b.ReportMetric(float64(s.m.cache.cost)/mailboxes, "cache-B/mailbox")
-	b.ReportMetric(float64(s.m.cache.byID.Len()), "cached")
+	b.ReportMetric(float64(len(s.m.cache.byID)), "cached")
 }

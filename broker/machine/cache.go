@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"unique"
 
-	"github.com/sealmq/sealmq/internal/sys/idmap"
 	"github.com/sealmq/sealmq/internal/sys/prefetch"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -24,7 +23,7 @@ const (
 // cache holds the most recently used mailboxes. A mailbox that was touched since the last write is never evicted, so
 // pending changes are always found here.
 type cache struct {
-	byID     idmap.Map[[16]byte, *mailbox]
+	byID     map[[16]byte]*mailbox
 	byNumber map[uint64]*mailbox
 	newest   *mailbox
 	oldest   *mailbox
@@ -37,11 +36,13 @@ func newCache(limit int64) cache {
 	if limit <= 0 {
 		limit = defaultCacheBytes
 	}
-	return cache{byNumber: map[uint64]*mailbox{}, limit: int(limit), leased: receivingWrites}
+	return cache{
+		byID: map[[16]byte]*mailbox{}, byNumber: map[uint64]*mailbox{}, limit: int(limit), leased: receivingWrites,
+	}
 }
 
 func (c *cache) insert(mb *mailbox) {
-	c.byID.Put(mb.row.ID, mb)
+	c.byID[mb.row.ID] = mb
 	c.byNumber[mb.number] = mb
 	mb.cost = mb.estimateMemory()
 	c.cost += mb.cost
@@ -49,8 +50,8 @@ func (c *cache) insert(mb *mailbox) {
 }
 
 func (c *cache) remove(mb *mailbox) {
-	if c.byID.Get(mb.row.ID) == mb {
-		c.byID.Delete(mb.row.ID)
+	if c.byID[mb.row.ID] == mb {
+		delete(c.byID, mb.row.ID)
 	}
 	delete(c.byNumber, mb.number)
 	c.cost -= mb.cost
@@ -102,7 +103,7 @@ func (c *cache) afterWrite(mb *mailbox) {
 
 // mailboxByID returns a mailbox by its id, or nil if there is none.
 func (m *Mail) mailboxByID(id [16]byte) *mailbox {
-	if mb := m.cache.byID.Get(id); mb != nil {
+	if mb := m.cache.byID[id]; mb != nil {
 		m.touchMailbox(mb)
 		return mb
 	}
@@ -279,7 +280,7 @@ const lookupBytes = 256
 // lookup remembers the rows of mailboxes for the many goroutines that need a mailbox's name or owner.
 type lookup struct {
 	mu      sync.RWMutex
-	rows    idmap.Map[[16]byte, *storage.Mailbox]
+	rows    map[[16]byte]*storage.Mailbox
 	maxRows int
 	// changes counts the changes passed to invalidateRows. If it has changed since Lookup began to read a row, Lookup
 	// does not remember that row.
@@ -287,14 +288,14 @@ type lookup struct {
 }
 
 func newLookup(cacheBytes int) lookup {
-	return lookup{maxRows: cacheBytes / lookupBytes}
+	return lookup{rows: map[[16]byte]*storage.Mailbox{}, maxRows: cacheBytes / lookupBytes}
 }
 
 // Lookup returns a mailbox by its id, or [storage.ErrNotFound]. The result is shared and must not be changed.
 func (m *Mail) Lookup(id [16]byte) (*storage.Mailbox, error) {
 	l := &m.lookup
 	l.mu.RLock()
-	row := l.rows.Get(id)
+	row := l.rows[id]
 	changes := l.changes.Load()
 	l.mu.RUnlock()
 	if row != nil {
@@ -307,10 +308,13 @@ func (m *Mail) Lookup(id [16]byte) (*storage.Mailbox, error) {
 	read.Owner = unique.Make(read.Owner).Value() // every decision compares it, and few owners have many mailboxes
 	l.mu.Lock()
 	if l.changes.Load() == changes {
-		if l.rows.Len() >= l.maxRows {
-			l.rows.DeleteAny() // rows that are used often are soon back
+		if len(l.rows) >= l.maxRows {
+			for other := range l.rows { // Any row may go, because those that are used often are soon back.
+				delete(l.rows, other)
+				break
+			}
 		}
-		l.rows.Put(id, &read)
+		l.rows[id] = &read
 	}
 	l.mu.Unlock()
 	return &read, nil
@@ -322,11 +326,8 @@ func (m *Mail) LookupKnown(rows []*storage.Mailbox, ids [][16]byte) {
 	l := &m.lookup
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	for _, id := range ids {
-		l.rows.Prefetch(id)
-	}
 	for i, id := range ids {
-		rows[i] = l.rows.Get(id)
+		rows[i] = l.rows[id]
 		if rows[i] != nil {
 			prefetch.Between(rows[i], &rows[i].CreatedMillis)
 		}
@@ -345,7 +346,7 @@ func (l *lookup) invalidateRows(ids [][16]byte) {
 	l.mu.Lock()
 	l.changes.Add(1)
 	for _, id := range ids {
-		l.rows.Delete(id)
+		delete(l.rows, id)
 	}
 	l.mu.Unlock()
 }

@@ -29,8 +29,8 @@ func TestPackedMailboxes(t *testing.T) {
 	m.cache.limit = m.cache.cost / 2
 	m.shrinkCache()
 	packed := len(m.packed.rows)
-	if packed < boxes/3 || m.cache.byID.Len() != boxes-packed || m.cache.cost > m.cache.limit {
-		t.Fatalf("%d mailboxes are packed, %d in the cache", packed, m.cache.byID.Len())
+	if packed < boxes/3 || len(m.cache.byID) != boxes-packed || m.cache.cost > m.cache.limit {
+		t.Fatalf("%d mailboxes are packed, %d in the cache", packed, len(m.cache.byID))
 	}
 	for id, rows := range m.packed.rows {
 		row, state, err := storage.ReadPacked(rows[1+knownBytes:])
@@ -56,7 +56,7 @@ func TestPackedMailboxes(t *testing.T) {
 		if s, ok := mb.sessions.findCached(sessionID(i)); !ok || s.sender != m.names.hash("sender") {
 			t.Errorf("the session of mailbox %d is not known: %+v", i, s)
 		}
-		if m.packed.rows[boxID(i)] != nil || m.cache.byID.Get(boxID(i)) != mb {
+		if m.packed.rows[boxID(i)] != nil || m.cache.byID[boxID(i)] != mb {
 			t.Errorf("mailbox %d is used and still packed", i)
 		}
 	}
@@ -70,8 +70,8 @@ func TestLookupIsBounded(t *testing.T) {
 	for i := range uint64(10) {
 		apply(t, m, log.entry(&MailboxCreate{Principal: "owner", Items: []MailboxCreateItem{{fmt.Sprintf("box.%d", i),
 			boxID(i)}}}))
-		if mb, err := m.Lookup(boxID(i)); err != nil || mb.ID != boxID(i) || m.lookup.rows.Len() > 3 {
-			t.Errorf("%v, %v, and %d are remembered", mb, err, m.lookup.rows.Len())
+		if mb, err := m.Lookup(boxID(i)); err != nil || mb.ID != boxID(i) || len(m.lookup.rows) > 3 {
+			t.Errorf("%v, %v, and %d are remembered", mb, err, len(m.lookup.rows))
 		}
 	}
 }

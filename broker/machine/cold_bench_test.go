@@ -45,8 +45,8 @@ func BenchmarkCold(b *testing.B) {
 	b.ResetTimer()
 	b.StopTimer()
 	send(b.N)
-	b.ReportMetric(float64(s.m.cache.cost)/float64(s.m.cache.byID.Len()), "cache-B/mailbox")
-	b.ReportMetric(float64(s.m.cache.byID.Len()), "cached")
+	b.ReportMetric(float64(s.m.cache.cost)/float64(len(s.m.cache.byID)), "cache-B/mailbox")
+	b.ReportMetric(float64(len(s.m.cache.byID)), "cached")
 	b.ReportMetric(float64(s.m.packed.bytes)/float64(max(1, len(s.m.packed.rows))), "packed-B/mailbox")
 	b.ReportMetric(float64(len(s.m.packed.rows)), "packed")
 }

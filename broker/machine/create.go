@@ -76,7 +76,7 @@ func (m *Mail) areUnstored(n int, item func(int) MailboxCreateItem) bool {
 // addMailbox creates a mailbox unless its ID or name is taken, and sets the row's number and creation time. If unstored
 // is set, the store is known to have neither, so only pending changes are checked.
 func (m *Mail) addMailbox(row *storage.Mailbox, unstored bool) (code Code, added bool) {
-	mb := m.cache.byID.Get(row.ID)
+	mb := m.cache.byID[row.ID]
 	if !unstored {
 		mb = m.mailboxByID(row.ID)
 	}

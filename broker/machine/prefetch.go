@@ -41,7 +41,7 @@ func (m *Mail) prefetchCommands(commands []byte, i, count int) {
 	if i == 0 {
 		*p = prefetching{}
 	}
-	if count == 1 || m.cache.byID.Len() < prefetchFrom {
+	if count == 1 || len(m.cache.byID) < prefetchFrom {
 		return
 	}
 	if i == 0 {
@@ -70,7 +70,7 @@ func (m *Mail) prefetchStep(commands []byte, step uint) {
 		}
 	}
 	if a := &p.commands[(step-linkAhead)%ring]; a.kind != 0 {
-		a.mailbox = m.cache.byID.Get([16]byte(commands[a.id:]))
+		a.mailbox = m.cache.byID[[16]byte(commands[a.id:])]
 		switch {
 		case a.mailbox == nil:
 		case a.kind == KindSend:
@@ -94,7 +94,6 @@ func (m *Mail) prefetchStep(commands []byte, step uint) {
 	a.id = a.sender + 1 + int(commands[a.sender])
 	if a.id+16 <= a.end {
 		a.kind = Kind(commands[start])
-		m.cache.byID.Prefetch([16]byte(commands[a.id:]))
 	}
 	if length > commandHead { // shorter ones follow each other so closely that the processor notices by itself
 		prefetch.Slice(commands[a.end:min(a.end+commandHead, len(commands))])

@@ -55,7 +55,7 @@ func TestPrefetchTakesAnyCommands(t *testing.T) {
 		}
 		apply(t, m, e)
 	}
-	if m.cache.byID.Len() < prefetchFrom-1 || m.ids.len() == 0 {
-		t.Errorf("only %d mailboxes and %d keyed ids are in use", m.cache.byID.Len(), m.ids.len())
+	if len(m.cache.byID) < prefetchFrom-1 || m.ids.len() == 0 {
+		t.Errorf("only %d mailboxes and %d keyed ids are in use", len(m.cache.byID), m.ids.len())
 	}
 }

@@ -62,7 +62,7 @@ func TestOnlyTheLastPageHasRoom(t *testing.T) {
 		apply(t, s.m, sends...)
 		written(t, s.m)
 	}
-	mb := s.m.cache.byID.Get(boxID(0))
+	mb := s.m.cache.byID[boxID(0)]
 	if len(mb.queue.pages) != 3 {
 		t.Fatalf("%d messages are in %d pages", mb.queue.next-1, len(mb.queue.pages))
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/internal/sys/idmap"
 	"github.com/sealmq/sealmq/internal/sys/prefetch"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -34,7 +33,7 @@ const monitorPrefix = "monitor/"
 type rightsCache struct {
 	mu      sync.Mutex
 	version uint64
-	by      idmap.Map[[16]byte, right]
+	by      map[[16]byte]right
 }
 
 // right is a mailbox with the authorization decisions that have been made for it.
@@ -90,7 +89,7 @@ type mailboxAccess struct {
 func (c *caller) lookUpAccess(g *mailGroup, id [16]byte) (mailboxAccess, error) {
 	lookups := g.LookupVersion()
 	c.rights.mu.Lock()
-	u := mailboxAccess{c, c.rights.by.Get(id), c.rights.version}
+	u := mailboxAccess{c, c.rights.by[id], c.rights.version}
 	c.rights.mu.Unlock()
 	if u.mailbox != nil && u.group == g && u.lookups == lookups {
 		return u, nil
@@ -176,15 +175,12 @@ func (u *mailboxAccess) isAllowed(actions machine.Actions) bool {
 	return allowed
 }
 
-// prefetch loads the cache entries of some mailboxes into the CPU cache.
+// prefetch loads the cached rows of some mailboxes into the CPU cache.
 func (r *rightsCache) prefetch(ids [][16]byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, id := range ids {
-		r.by.Prefetch(id)
-	}
-	for _, id := range ids {
-		prefetch.Value(r.by.Get(id).mailbox)
+		prefetch.Value(r.by[id].mailbox)
 	}
 }
 
@@ -192,21 +188,24 @@ func (r *rightsCache) prefetch(ids [][16]byte) {
 func (r *rightsCache) store(u *mailboxAccess) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.version < u.version {
-		r.by, r.version = idmap.Map[[16]byte, right]{}, u.version
+	if r.by == nil || r.version < u.version {
+		r.by, r.version = map[[16]byte]right{}, u.version
 	}
-	if r.by.Len() >= rightsCached {
-		r.by.DeleteAny()
+	if len(r.by) >= rightsCached {
+		for other := range r.by {
+			delete(r.by, other)
+			break
+		}
 	}
 	if r.version == u.version {
-		r.by.Put(u.mailbox.ID, u.right)
+		r.by[u.mailbox.ID] = u.right
 	}
 }
 
 // cachedAccess returns the caller's cached permissions on a mailbox that was looked up before.
 func (c *caller) cachedAccess(mb *storage.Mailbox) mailboxAccess {
 	c.rights.mu.Lock()
-	u := mailboxAccess{c, c.rights.by.Get(mb.ID), c.rights.version}
+	u := mailboxAccess{c, c.rights.by[mb.ID], c.rights.version}
 	c.rights.mu.Unlock()
 	if u.mailbox != mb {
 		u.right = right{mailbox: mb} // its group is unknown here; the next request for the mailbox looks it up

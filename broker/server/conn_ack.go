@@ -291,8 +291,6 @@ func (d *ackManyDone) authorizeAcks(acks []wire.Leased) error {
 
 func (d *ackManyDone) Done(o *machine.Outcome, err error) {
 	d.addRefused()
-	d.group.deadlines.prefetch(prefetchBatchAt(d.mailboxIDs, d.at))
-	d.group.lastAcks.prefetch(prefetchBatchAt(d.mailboxIDs, d.at))
 	switch {
 	case err != nil && d.at > 0 && d.err == nil:
 		d.err = node.ErrOutcomeLost // the preceding acks may have been in an earlier entry

@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/internal/sys/idmap"
 )
 
 // deadlines is how a leader remembers when messages in the mailboxes of one group come free: when a lease ends, or the
@@ -20,7 +19,7 @@ import (
 type deadlines struct {
 	mu      sync.Mutex
 	heap    deadlineHeap
-	nearest idmap.Map[[16]byte, nearest]
+	nearest map[[16]byte]nearest
 	first   chan struct{} // closed by the next push; nil if nobody waits for that
 }
 
@@ -41,34 +40,21 @@ type deadline struct {
 func (h *deadlines) push(mailbox [16]byte, dueMillis int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	known := h.nearest.At(mailbox)
-	if known == nil {
-		h.nearest.Put(mailbox, nearest{placedMillis: dueMillis})
-		heap.Push(&h.heap, deadline{dueMillis, mailbox})
-		known = h.nearest.At(mailbox)
-	}
+	known, found := h.nearest[mailbox]
 	if !known.holds || dueMillis < known.dueMillis {
 		known.holds, known.dueMillis = true, dueMillis
 	}
-	if dueMillis < known.placedMillis {
+	if !found || dueMillis < known.placedMillis {
 		known.placedMillis = dueMillis
 		heap.Push(&h.heap, deadline{dueMillis, mailbox})
 	}
+	if h.nearest == nil {
+		h.nearest = map[[16]byte]nearest{}
+	}
+	h.nearest[mailbox] = known
 	if h.first != nil {
 		close(h.first)
 		h.first = nil
-	}
-}
-
-// prefetch loads the entries of some mailboxes into the CPU cache.
-func (h *deadlines) prefetch(mailboxes [][16]byte) {
-	if len(mailboxes) == 0 {
-		return
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, id := range mailboxes {
-		h.nearest.Prefetch(id)
 	}
 }
 
@@ -108,8 +94,9 @@ func (h *deadlines) notePostponed(o *machine.Outcome) {
 func (h *deadlines) markIdle(mailbox [16]byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if known := h.nearest.At(mailbox); known != nil {
+	if known, found := h.nearest[mailbox]; found {
 		known.holds = false // its element of the heap stays, and serves the next deadline
+		h.nearest[mailbox] = known
 	}
 }
 
@@ -119,16 +106,17 @@ func (h *deadlines) popDue(nowMillis int64, limit int) (mailboxes [][16]byte) {
 	defer h.mu.Unlock()
 	for len(h.heap) > 0 && h.heap[0].dueMillis <= nowMillis && len(mailboxes) < limit {
 		x := heap.Pop(&h.heap).(deadline)
-		switch known := h.nearest.At(x.mailbox); {
-		case known == nil || known.placedMillis != x.dueMillis: // outdated
+		switch known, found := h.nearest[x.mailbox]; {
+		case !found || known.placedMillis != x.dueMillis: // outdated
 		case known.holds && known.dueMillis > nowMillis:
 			known.placedMillis = known.dueMillis
+			h.nearest[x.mailbox] = known
 			heap.Push(&h.heap, deadline{known.dueMillis, x.mailbox})
 		default:
 			if known.holds {
 				mailboxes = append(mailboxes, x.mailbox)
 			}
-			h.nearest.Delete(x.mailbox)
+			delete(h.nearest, x.mailbox)
 		}
 	}
 	return mailboxes
@@ -138,7 +126,7 @@ func (h *deadlines) popDue(nowMillis int64, limit int) (mailboxes [][16]byte) {
 func (h *deadlines) listActiveMailboxes() (mailboxes [][16]byte) {
 	h.mu.Lock()
 	for _, x := range h.heap {
-		if h.nearest.Get(x.mailbox).holds {
+		if h.nearest[x.mailbox].holds {
 			mailboxes = append(mailboxes, x.mailbox)
 		}
 	}
@@ -151,7 +139,7 @@ func (h *deadlines) listActiveMailboxes() (mailboxes [][16]byte) {
 func (h *deadlines) clear() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.heap, h.nearest = nil, idmap.Map[[16]byte, nearest]{}
+	h.heap, h.nearest = nil, nil
 }
 
 // deadlineHeap orders deadlines by time, for container/heap.

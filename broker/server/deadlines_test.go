@@ -53,7 +53,7 @@ func TestHoldsOfMailboxesThatHoldNothing(t *testing.T) {
 	if got := h.popDue(200, 10); !slices.Equal(got, [][16]byte{b}) {
 		t.Fatalf("due at 200: %v, want b", got)
 	}
-	if len(h.heap) != 0 || h.nearest.Len() != 0 {
+	if len(h.heap) != 0 || len(h.nearest) != 0 {
 		t.Errorf("left: %v, %v", h.heap, h.nearest)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/internal/sys/idmap"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -23,7 +22,7 @@ type lastAcks struct {
 
 type ackGeneration struct {
 	sinceMillis int64
-	byMailbox   idmap.Map[[16]byte, lastAck]
+	byMailbox   map[[16]byte]lastAck
 }
 
 type lastAck struct {
@@ -46,35 +45,26 @@ func (a *lastAcks) recordAck(o *machine.Outcome, by *profile) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.newer.byMailbox.Len() >= lastAcksKept {
+	if len(a.newer.byMailbox) >= lastAcksKept {
 		a.older = a.newer
 		a.newer = ackGeneration{sinceMillis: o.TimeMillis}
 	}
-	a.newer.byMailbox.Put(o.Mailbox, lastAck{o.TimeMillis, by})
-}
-
-// prefetch loads the entries of some mailboxes into the CPU cache.
-func (a *lastAcks) prefetch(mailboxes [][16]byte) {
-	if len(mailboxes) == 0 {
-		return
+	if a.newer.byMailbox == nil {
+		a.newer.byMailbox = map[[16]byte]lastAck{}
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, id := range mailboxes {
-		a.newer.byMailbox.Prefetch(id)
-	}
+	a.newer.byMailbox[o.Mailbox] = lastAck{o.TimeMillis, by}
 }
 
 func (a *lastAcks) forget(mailbox [16]byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.newer.byMailbox.Delete(mailbox)
-	a.older.byMailbox.Delete(mailbox)
+	delete(a.newer.byMailbox, mailbox)
+	delete(a.older.byMailbox, mailbox)
 }
 
 // getLocked returns the last ack of a mailbox, or the zero value. The caller holds the lock.
 func (a *lastAcks) getLocked(mailbox [16]byte) lastAck {
-	return cmp.Or(a.newer.byMailbox.Get(mailbox), a.older.byMailbox.Get(mailbox))
+	return cmp.Or(a.newer.byMailbox[mailbox], a.older.byMailbox[mailbox])
 }
 
 // findReceiver returns the connection that sent the last ack, or nil if that is not known.

@@ -24,14 +24,14 @@ const (
 // patternRound leases messages of many mailboxes in one proposal, all under one id, and delivers them. It builds and
 // completes all the commands, which it tells apart by their order.
 type patternRound struct {
-	receiver   *patternReceiver
-	claims     []claim
-	command    machine.Lease
-	commands   []node.Command
-	mailboxIDs [][16]byte // the mailboxes of the commands, which are all appended before the first is done
-	completed  int
-	err        error
-	complete   chan struct{}
+	receiver  *patternReceiver
+	claims    []claim
+	command   machine.Lease
+	commands  []node.Command
+	appended  int // how many commands were appended; all are before the first is done
+	completed int
+	err       error
+	complete  chan struct{}
 
 	grants    *machine.Grants // that the last decisions were made by
 	lookups   uint64          // the LookupVersion before the leases: while it stays, their mailboxes exist
@@ -233,8 +233,8 @@ func (r *patternRound) authorizeClaims() error {
 
 // appendNextLease appends the lease command of the next claim to a log entry.
 func (r *patternRound) appendNextLease(dst []byte) []byte {
-	c, l := &r.claims[len(r.mailboxIDs)], &r.command
-	r.mailboxIDs = append(r.mailboxIDs, c.box.ref.ID)
+	c, l := &r.claims[r.appended], &r.command
+	r.appended++
 	l.Mailbox = c.box.ref.ID
 	l.MaxMessages = c.messages + c.extra
 	l.MaxBytes = uint64(c.bytes)
@@ -245,9 +245,6 @@ func (r *patternRound) appendNextLease(dst []byte) []byte {
 func (r *patternRound) Done(o *machine.Outcome, err error) {
 	g, c := r.receiver.group, &r.claims[r.completed]
 	r.prefetchClaim(r.completed)
-	if err == nil {
-		g.deadlines.prefetch(prefetchBatchAt(r.mailboxIDs, r.completed))
-	}
 	if err == nil && o.Code != machine.CodeOK && o.Code != machine.CodeNoMailbox {
 		o, err = nil, codeError(o.Code)
 	}
@@ -455,7 +452,7 @@ func (r *patternRound) releaseAndRecycle() {
 	clear(r.claims)
 	clear(r.items)
 	*r = patternRound{
-		claims: r.claims[:0], commands: r.commands[:0], mailboxIDs: r.mailboxIDs[:0], items: r.items[:0],
+		claims: r.claims[:0], commands: r.commands[:0], items: r.items[:0],
 		framed: r.framed[:0],
 		frame:  wire.DeliverMany{Deliveries: r.frame.Deliveries[:0]},
 	}

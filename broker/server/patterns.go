@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/internal/sys/idmap"
 	"github.com/sealmq/sealmq/internal/sys/prefetch"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -24,7 +23,7 @@ type patterns struct {
 	all     []*patternReceiver // replaced, never changed
 	version uint64             // grows whenever a mailbox may match more receivers than before
 	turns   uint64             // counts the leases that have brought messages
-	boxes   idmap.Map[[16]byte, *watchedMailbox]
+	boxes   map[[16]byte]*watchedMailbox
 	others  map[[16]byte]struct{} // mailboxes that match no receiver
 }
 
@@ -107,7 +106,7 @@ func (w *patterns) remove(p *patternReceiver) {
 	w.all = slices.DeleteFunc(slices.Clone(w.all), func(other *patternReceiver) bool { return other == p })
 	if len(w.all) == 0 {
 		w.nonEmpty.Store(false)
-		w.boxes, w.others = idmap.Map[[16]byte, *watchedMailbox]{}, nil
+		w.boxes, w.others = nil, nil
 	}
 }
 
@@ -124,7 +123,7 @@ func (w *patterns) countMatches(id [16]byte) int {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if b := w.boxes.Get(id); b != nil {
+	if b := w.boxes[id]; b != nil {
 		return len(b.matches)
 	}
 	return 0
@@ -134,7 +133,7 @@ func (w *patterns) countMatches(id [16]byte) int {
 func (w *patterns) forEachMatch(id [16]byte, f func(*match)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if b := w.boxes.Get(id); b != nil {
+	if b := w.boxes[id]; b != nil {
 		for _, m := range b.matches {
 			f(m)
 		}
@@ -150,7 +149,7 @@ func (w *patterns) dropMatch(m *match) {
 	m.dropped, b.version = true, 0
 	b.matches = slices.DeleteFunc(b.matches, func(other *match) bool { return other == m })
 	if len(b.matches) == 0 {
-		w.boxes.Delete(b.ref.ID)
+		delete(w.boxes, b.ref.ID)
 	}
 	delete(p.matches, b.ref.ID)
 	p.left = append(p.left, b.ref.ID)
@@ -161,8 +160,8 @@ func (w *patterns) dropMatch(m *match) {
 func (w *patterns) dropMailbox(id [16]byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for w.boxes.Get(id) != nil {
-		w.dropMatch(w.boxes.Get(id).matches[0])
+	for w.boxes[id] != nil {
+		w.dropMatch(w.boxes[id].matches[0])
 	}
 }
 
@@ -174,10 +173,7 @@ func (w *patterns) prefetch(ids [][16]byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, id := range ids {
-		w.boxes.Prefetch(id)
-	}
-	for _, id := range ids {
-		prefetch.Value(w.boxes.Get(id))
+		prefetch.Value(w.boxes[id])
 	}
 }
 
@@ -188,7 +184,7 @@ func (g *mailGroup) wakePatterns(id [16]byte, ready uint64) {
 		return
 	}
 	w.mu.Lock()
-	b, all, version := w.boxes.Get(id), w.all, w.version
+	b, all, version := w.boxes[id], w.all, w.version
 	known := b != nil && b.version == version
 	if known {
 		b.wake(ready)
@@ -224,7 +220,7 @@ func (w *patterns) addMatches(b *watchedMailbox, takers []*patternReceiver, vers
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	id := b.ref.ID
-	if known := w.boxes.Get(id); known != nil {
+	if known := w.boxes[id]; known != nil {
 		b = known
 	}
 	for _, p := range takers {
@@ -248,7 +244,10 @@ func (w *patterns) addMatches(b *watchedMailbox, takers []*patternReceiver, vers
 		}
 	}
 	if len(b.matches) > 0 {
-		w.boxes.Put(id, b)
+		if w.boxes == nil {
+			w.boxes = map[[16]byte]*watchedMailbox{}
+		}
+		w.boxes[id] = b
 		b.version = version
 		b.wake(ready)
 	} else if version == w.version && len(w.all) > 0 {

@@ -41,8 +41,8 @@ func TestPatternKeepsToItsShare(t *testing.T) {
 	if end := all[0].final.(*wire.SubscriptionEnd); !strings.Contains(end.Detail, "limits.share") {
 		t.Errorf("%+v", end)
 	}
-	if room := s.shares.subscriptions.Room(c.account); room != patternCost+1 || g.patterns.boxes.Len() > 0 {
-		t.Errorf("it has left room for %d, and %d mailboxes", room, g.patterns.boxes.Len())
+	if room := s.shares.subscriptions.Room(c.account); room != patternCost+1 || len(g.patterns.boxes) > 0 {
+		t.Errorf("it has left room for %d, and %d mailboxes", room, len(g.patterns.boxes))
 	}
 }
 

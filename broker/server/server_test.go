@@ -186,7 +186,7 @@ func TestDeadlinesAreFoundBesideServing(t *testing.T) {
 	if due := g.deadlines.popDue(now+5000, 10); len(due) != 1 || due[0] != box {
 		t.Errorf("due are %x", due)
 	}
-	if g.loadDeadlines(func() bool { return true }); g.deadlines.nearest.Len() != 0 {
+	if g.loadDeadlines(func() bool { return true }); len(g.deadlines.nearest) != 0 {
 		t.Error("a search that is over goes on")
 	}
 }

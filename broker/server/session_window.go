@@ -3,7 +3,6 @@ package server
 import (
 	"sync"
 
-	"github.com/sealmq/sealmq/internal/sys/idmap"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -15,7 +14,7 @@ import (
 type sessionWindow struct {
 	mu    sync.Mutex
 	most  int
-	known idmap.Map[[8]byte, struct{}]
+	known map[[8]byte]bool
 	order [][8]byte // a ring once it is full
 	next  int
 }
@@ -34,7 +33,7 @@ func (w *sessionWindow) setCapacity(most int) {
 func (w *sessionWindow) hasHeader(session [16]byte) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.known.At(sessionHalf(session)) != nil
+	return w.known[sessionHalf(session)]
 }
 
 // recordDelivery notes the session headers in a delivery that is about to be sent, or was sent.
@@ -51,22 +50,25 @@ func (w *sessionWindow) recordHeader(session [16]byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	id := sessionHalf(session)
-	if w.known.At(id) != nil || w.most == 0 {
+	if w.known[id] || w.most == 0 {
 		return
 	}
 	if len(w.order) < w.most {
 		w.order = append(w.order, id)
 	} else {
-		w.known.Delete(w.order[w.next])
+		delete(w.known, w.order[w.next])
 		w.order[w.next] = id
 		w.next = (w.next + 1) % len(w.order)
 	}
-	w.known.Put(id, struct{}{})
+	if w.known == nil {
+		w.known = map[[8]byte]bool{}
+	}
+	w.known[id] = true
 }
 
 // clear makes the node send every header again, because the client says that one is missing.
 func (w *sessionWindow) clear() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.known, w.order, w.next = idmap.Map[[8]byte, struct{}]{}, nil, 0
+	w.known, w.order, w.next = nil, nil, 0
 }

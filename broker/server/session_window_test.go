@@ -31,8 +31,8 @@ func TestSessionWindowForgetsTheOldest(t *testing.T) {
 	for i := range 10 * wire.SessionWindow {
 		w.recordHeader(id(i))
 	}
-	if w.known.Len() != wire.SessionWindow || len(w.order) != wire.SessionWindow {
-		t.Errorf("%d are known, %d in order", w.known.Len(), len(w.order))
+	if len(w.known) != wire.SessionWindow || len(w.order) != wire.SessionWindow {
+		t.Errorf("%d are known, %d in order", len(w.known), len(w.order))
 	}
 	w.clear()
 	if w.hasHeader(id(10*wire.SessionWindow - 1)) {

@@ -193,7 +193,7 @@ var arrows = map[string][]string{
 
 	"client": {
 		"client/admin", "client/internal/identity", "client/internal/mailboxkeys", "client/internal/names",
-		"client/internal/pinstore", "internal/export", "internal/release", "internal/sys/idmap",
+		"client/internal/pinstore", "internal/export", "internal/release", "internal/sys/prefetch",
 		"internal/sys/throttle", "internal/tracecontext",
 	},
 	"client/admin": {
@@ -270,7 +270,7 @@ var arrows = map[string][]string{
 	"broker/internal/snapshot":              {"broker/internal/background", "broker/internal/peerrpc"},
 	"broker/layout":                         {"internal/human", "storage"},
 	"broker/machine": {
-		"internal/audit", "internal/lineage", "internal/schema", "internal/sys/idmap", "storage",
+		"internal/audit", "internal/lineage", "internal/schema", "internal/sys/prefetch", "storage",
 	},
 	"broker/node": {
 		"broker/internal/backups", "broker/internal/erasure", "broker/layout", "broker/machine", "broker/restore",
@@ -336,7 +336,6 @@ var arrows = map[string][]string{
 	"internal/sys/durable":               {"internal/sys/files"},
 	"internal/sys/filelock":              {"internal/sys/files"},
 	"internal/sys/files":                 {},
-	"internal/sys/idmap":                 {"internal/sys/prefetch"},
 	"internal/sys/ingress":               {"internal/sys/share"},
 	"internal/sys/network":               {},
 	"internal/sys/prefetch":              {},

@@ -3,6 +3,8 @@
 // With thousands of mailboxes, most of the time per message goes to a chain of cache misses. Code that processes a
 // batch first prefetches the memory of all its messages, so that these misses overlap. A prefetch has no visible effect
 // and never faults, so it needs no lock. On architectures other than amd64 it does nothing.
+//
+// BenchmarkSpread in package machine measures the gain.
 package prefetch
 
 import "unsafe"
