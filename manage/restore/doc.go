@@ -3,7 +3,8 @@
 //   - A [KitWriter] puts the CAs of this machine and the cluster's word on its backups into a kit. [UnpackKit] turns a
 //     kit into a CA machine again.
 //   - A [Source] opens the backups at a destination. A kit, the operator or the running cluster names their signer,
-//     and the head that they must have reached. The Source reports damage and verifications back to the cluster.
+//     and the head that they must have reached. The Source reports damage and verifications back to the cluster,
+//     and prunes the backups.
 //   - A [Job] chooses a backup of a Source and the ledger entries to omit, and checks the CAs. Package rebuild then
 //     writes the tree of the restored cluster, or that of a drill. The Job brings the CA directory up to date last.
 //   - [OpenCluster] lets clients into a restored cluster.

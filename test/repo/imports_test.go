@@ -102,7 +102,7 @@ var arrows = map[string][]string{
 	},
 	"cmd/internal/command/backup":     {"cmd/internal/cli", "manage/restore", "manage/undo", "web/account"},
 	"cmd/internal/command/bench":      {"cmd/internal/command/node", "cmd/internal/command/sidecar"},
-	"cmd/internal/command/cluster":    {"cmd/internal/cli", "manage/report"},
+	"cmd/internal/command/cluster":    {"cmd/internal/cli", "manage/report", "manage/restore"},
 	"cmd/internal/command/console":    {"cmd/internal/cli", "web/console"},
 	"cmd/internal/command/dev":        {"cmd/internal/command/node", "sidecar"},
 	"cmd/internal/command/kubernetes": {"cmd/internal/cli", "manage/kube"},

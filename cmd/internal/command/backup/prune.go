@@ -3,19 +3,12 @@ package backup
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"math"
-	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/internal/backup"
-	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/manage/restore"
@@ -72,19 +65,10 @@ func newPrune(a *cli.App) *cobra.Command {
 		case !p.dry && !a.Yes:
 			return fail.Usage("deleted backups cannot be recovered: add --yes to confirm, or --dry-run to preview")
 		}
-		if _, err := o.CheckClock(ctx, time.Time{}); err != nil {
-			return err
-		}
-		var cluster *client.Backups // as it is after the destination was listed
-		if o.Asked {
-			if cluster, err = o.AskBackups(ctx, true); err != nil {
-				return err
-			}
-		}
 		if former {
-			return p.removeFormer(ctx, o, cluster)
+			return p.removeFormer(ctx, o)
 		}
-		return p.prune(ctx, o, cluster, keep)
+		return p.prune(ctx, o, keep)
 	})
 }
 
@@ -101,75 +85,28 @@ func (p *pruner) parseRetention() (r backup.Retention, err error) {
 	return r, nil
 }
 
-// newestDamaged reports whether a cluster knows of damaged files, and of no backup that is free of them. They may have
-// been found in an older backup, on which the newest builds. Damage to the ledger alone names no backup.
-func newestDamaged(b *client.Backups) bool {
-	return b != nil && b.Damage.Objects > 0 && b.Damage.Backup != 0 && b.Damage.Whole == 0
-}
-
-func (p *pruner) prune(ctx context.Context, o *restore.Source, cluster *client.Backups, keep backup.Retention) error {
-	// Where lists have gone missing, all that they name would pass for unneeded.
-	if _, err := o.Series.Backup(ctx, 0, o.Expect); errors.Is(err, backup.ErrOlder) {
+// prune applies the retention policy, and prints the result.
+func (p *pruner) prune(ctx context.Context, o *restore.Source, keep backup.Retention) error {
+	result, err := o.Prune(ctx, keep, p.dry)
+	if err != nil {
 		return err
 	}
-	var damage error
-	if newestDamaged(cluster) {
-		keep = backup.Retention{Keep: math.MaxInt64}
-		damage = fmt.Errorf("backup %d is %w, so all older backups were kept", cluster.Newest.Number, backup.ErrDamaged)
-	}
-	pruned, err := o.Series.Prune(ctx, keep, time.Now(), p.dry)
-	noBackup := errors.Is(err, backup.ErrNoBackup)
-	if err != nil && !noBackup && !errors.Is(err, backup.ErrDamaged) && !errors.Is(err, backup.ErrMissing) {
-		return err
-	}
-	// Leftovers go also if there is no whole backup: they may be why there is no room for one.
-	idle := cluster != nil && cluster.Run.Node == "" && api.BackupHead(cluster).Backup == o.Expect.Backup
-	left, leftErr := o.Series.RemoveLeftovers(ctx, idle, time.Now(), p.dry)
-	if noBackup && left.Files+left.Refused > 0 {
-		err = nil
-	}
-	if err = cmp.Or(err, leftErr); err != nil {
-		return err
-	}
-	pruned.Add(left.Removed)
-	d := clidoc.BackupPrunedOf(pruned, p.dry)
-	d.Leftovers, d.Spared = left.Bytes, left.Spared
-	others, err := o.Series.FormerSecrets(ctx)
-	if newer, found := o.Series.NewerSigner(); found && cluster == nil {
-		p.Out.Line(fmt.Sprintf("warning: signer %s has newer backups, which were not pruned. If the cluster was "+
-			"restored, run this command with the new signer", newer.Signer))
-		others = slices.DeleteFunc(others, func(s backup.Signer) bool { return s == newer.Signer })
-	}
-	for _, signer := range others {
+	d := clidoc.BackupPrunedOf(result.Pruned, p.dry)
+	d.Leftovers, d.Spared = result.Leftovers.Bytes, result.Leftovers.Spared
+	for _, signer := range result.FormerSigners {
 		d.FormerSigners = append(d.FormerSigners, signer.String())
 	}
-	return cmp.Or(p.Out.Document(d), err, notPruned(pruned.Removed), damage)
+	return cmp.Or(p.Out.Document(d), result.Incomplete)
 }
 
-func (p *pruner) removeFormer(ctx context.Context, o *restore.Source, cluster *client.Backups) error {
-	signer, err := backup.ParseSigner(p.former)
+// removeFormer deletes the backups of the signer in --former-signer, and prints the result.
+func (p *pruner) removeFormer(ctx context.Context, o *restore.Source) error {
+	result, err := o.RemoveFormerSigner(ctx, p.former, p.rehearsal, p.dry)
 	if err != nil {
-		return fail.Usage("--former-signer: %v", err)
-	} else if cluster == nil || cluster.Signer != o.Series.Signer.String() {
-		return fail.Usage("--former-signer must get the current signer from the running cluster: omit --signer and " +
-			"--kit")
-	}
-	former := backup.Former{Signer: signer, Rehearsal: p.rehearsal, Verified: cluster.Verified.Number}
-	if cluster.Damage.Objects > 0 || cluster.Damage.Backup >= former.Verified {
-		former.Verified = 0
-	}
-	pruned, err := o.Series.RemoveFormer(ctx, former, time.Now(), p.dry)
-	if refusal, ok := errors.AsType[backup.FormerRefusal](err); ok {
-		return &fail.Error{Exit: fail.ExitConflict, Code: "precondition",
-			Message: "nothing was deleted: " + string(refusal)}
-	} else if errors.Is(err, backup.ErrForeign) {
-		return fail.NotFound("sealmq backup ls --signers lists them",
-			"this cluster has no signer %s at the destination", signer)
-	} else if err != nil {
 		return err
 	}
-	if err := cmp.Or(p.Out.Document(clidoc.BackupPrunedOf(pruned, p.dry)), notPruned(pruned.Removed)); err != nil ||
-		p.dry {
+	err = cmp.Or(p.Out.Document(clidoc.BackupPrunedOf(result.Pruned, p.dry)), result.Incomplete)
+	if err != nil || p.dry {
 		return err
 	}
 	if !p.rehearsal {
@@ -177,20 +114,4 @@ func (p *pruner) removeFormer(ctx context.Context, o *restore.Source, cluster *c
 	}
 	p.Out.Say("doctor and erasure certificates reflect this after the next backup: sealmq backup create")
 	return nil
-}
-
-// notPruned returns an error if something stays, or may stay, that no object lock explains.
-func notPruned(r backup.Removed) error {
-	if r.Failure == nil {
-		return nil
-	}
-	what := "expired secrets may remain behind delete markers"
-	if r.Refused > r.Locked {
-		what = fmt.Sprintf("%d file(s) could not be deleted", r.Refused-r.Locked)
-	}
-	return &fail.Error{
-		Exit: fail.ExitPartial, Code: "not_pruned", Message: fmt.Sprintf("%s: %v", what, r.Failure),
-		Hint: "prune with credentials that can delete objects and list versions. Until then, erased mailboxes remain " +
-			"in the backups",
-	}
 }

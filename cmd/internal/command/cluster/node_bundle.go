@@ -2,18 +2,15 @@ package cluster
 
 import (
 	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
-	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
-	"github.com/sealmq/sealmq/manage/nodeconfig"
-	"github.com/sealmq/sealmq/manage/restore/rebuild"
+	"github.com/sealmq/sealmq/manage/restore"
 	"github.com/sealmq/sealmq/manage/tree"
 )
 
@@ -57,7 +54,7 @@ func newNodeBundle(a *cli.App) *cobra.Command {
 			return err
 		}
 		if withData {
-			return sendRestoredNode(a, ca, tree.NodeDir(treeDir, names[0]))
+			return restore.WriteFirstNode(a.Out.Stdout, ca, tree.NodeDir(treeDir, names[0]))
 		}
 		paths := make([]string, len(names))
 		for i, name := range names {
@@ -68,34 +65,4 @@ func newNodeBundle(a *cli.App) *cobra.Command {
 		return a.Out.Document(api.FilesOf(paths...))
 	}
 	return c
-}
-
-// sendRestoredNode writes the bundle and the data of the node in dir to stdout.
-func sendRestoredNode(a *cli.App, ca, dir string) error {
-	// The configuration may already name the paths on the node's host.
-	restored := map[string]string{"data": "data", "root_key": "file:root.key", "old_root_key": ""}
-	c, err := nodeconfig.Read(filepath.Join(dir, bundle.ConfigFile), nil, restored)
-	if err != nil {
-		return err
-	}
-	o := c.Options()
-	hasData, err := broker.HasData(o.DataDir)
-	switch {
-	case err != nil:
-		return err
-	case rebuild.Interrupted(tree.OfCA(ca)) > 0:
-		return fail.Exists("the restore is unfinished", "run the same sealmq backup restore again")
-	case !hasData || o.Incarnation <= 1 || len(o.Members) == 0 || o.Members[0].Node != o.Node:
-		return fail.NotFound("only the first node of a restore needs --with-data", "%s has no restored data", dir)
-	case broker.InUse(o.DataDir):
-		return fail.Exists("a node is running from "+o.DataDir, "stop it, and do not start it here again")
-	}
-	if _, err := broker.ReadRings(o); err != nil {
-		return err
-	}
-	b, err := bundle.PackNode(ca, dir)
-	if err != nil {
-		return err
-	}
-	return b.WriteWithData(a.Out.Stdout, o.DataDir, c.Path("root_key"))
 }
