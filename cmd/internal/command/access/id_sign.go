@@ -73,11 +73,14 @@ func (s *signCommand) open() (err error) {
 	if s.signer.CA, err = s.CADir(s.signer.CA); err != nil {
 		return err
 	}
-	if err := s.signer.Open(); err != nil || s.replace == "" {
+	if s.replace == "" {
+		return s.signer.Open()
+	}
+	key, err := parseIdentityKey(s.replace) // A mistyped key is refused before Open changes anything.
+	if err != nil {
 		return err
 	}
-	key, err := parseIdentityKey(s.replace)
-	if err != nil {
+	if err := s.signer.Open(); err != nil {
 		return err
 	}
 	s.signer.AllowReplacement(key)
