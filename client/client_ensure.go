@@ -122,7 +122,7 @@ func (s *MailboxSpec) check() error {
 
 func (s *MailboxSpec) policy() envelope.Policy { return s.Policy | envelope.PolicySealed }
 
-// settings returns the settings in order, without one that leaves open where the keys are.
+// settings returns the settings in the order of their numbers. It leaves out the setting keys if that has no value.
 func (s *MailboxSpec) settings() []Setting {
 	open := func(v Setting) bool { return v.Setting == wire.SettingKeys && v.Value == wire.KeysUnset }
 	return slices.DeleteFunc(settinglist.Ordered(s.Settings), open)

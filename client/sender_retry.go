@@ -35,7 +35,7 @@ func (s *Sender) handleReply(c *transport.Conn, b *batch, reply *wire.SendReply)
 	})
 }
 
-// handleBatchError handles a batch that failed as a whole.
+// handleBatchError gives each message of a batch that failed as a whole the same error, so that it is retried or fails.
 func (s *Sender) handleBatchError(c *transport.Conn, b *batch, e *Error) {
 	if errs.Failure(e) != nil {
 		s.c.transport.NoteMinute(errs.Failure(e).TimeMinutes)

@@ -181,8 +181,9 @@ func (c *Conn) Enqueue(s Source) bool {
 	return true
 }
 
-// refusesLocked reports whether it is too late for a source or a waiter. Pings continue after a GoAway, because the
-// node's host may disappear before it has answered the remaining requests.
+// refusesLocked reports whether the connection takes no new request, because it has failed or the node has sent a
+// GoAway. Pings continue after a GoAway, because the node's host may disappear before it has answered the
+// remaining requests.
 func (c *Conn) refusesLocked(request any) bool {
 	_, isPing := request.(ping)
 	return c.err != nil || c.draining && !isPing
