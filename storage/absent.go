@@ -21,6 +21,7 @@ var ErrAbsent = errors.New("this node does not store the group")
 // maxGroups is the number of groups that the stores can hold, including the control group.
 const maxGroups = 64
 
+// absentKey returns the key of the row that marks a group as absent.
 func absentKey(group uint16) []byte { return newKey(nil, formatGroup, tableAbsent).u16(group) }
 
 // readAbsent reports whether state/ has the row that marks a group as absent.

@@ -2,4 +2,5 @@
 
 package storage
 
+// uncache does nothing on this system. On Linux, it drops a file's synced pages from the system's cache.
 func uncache(uintptr) {}

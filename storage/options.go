@@ -205,6 +205,7 @@ func (o Options) cacheBytes() int64 {
 	return total
 }
 
+// openTables returns the configured limit on open table files, or the default if none is set.
 func (o Options) openTables() int { return cmp.Or(o.OpenTables, OpenTables) }
 
 func (o Options) path(k Kind) string { return filepath.Join(o.Dir, k.String()) }

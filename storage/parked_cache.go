@@ -251,6 +251,7 @@ func (c *ParkedCache) listKeys(id runID, run *parkedRun) error {
 	return err
 }
 
+// ignoreStop returns nil for [ErrStop], and any other error unchanged.
 func ignoreStop(err error) error {
 	if errors.Is(err, ErrStop) {
 		return nil

@@ -52,6 +52,7 @@ func (a *Address) Matches(digest [16]byte) bool {
 	return digest == a.Digest
 }
 
+// ownLength returns the length of a body record without its shared body.
 func (a *Address) ownLength() uint32 { return a.Length - a.Shared.Length }
 
 const (

@@ -94,6 +94,7 @@ func (s *keyedHash) partition(id *KeyedID) uint16 {
 	return uint16(h >> (64 - keyedPartitionLog2))
 }
 
+// keyedKey builds, in buf, the key of the row with the keyed IDs of one window, section and partition.
 func keyedKey(buf []byte, group uint16, window uint32, section uint8, partition uint16) key {
 	return newKey(buf, group, tableKeyed).u8(DedupClass).u32(window).u8(section).u16(partition)
 }
@@ -302,6 +303,7 @@ func (k *Keyed) decode(row []byte) error {
 	return wrapDamaged("retained keyed id", r.Done())
 }
 
+// keptID appends the day, the mailbox number and the ID that complete the key of a kept deduplication ID.
 func (k key) keptID(day uint32, number uint64, id [16]byte) key {
 	return k.u32(day).u64(number).bytes(id[:])
 }

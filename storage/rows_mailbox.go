@@ -175,6 +175,7 @@ func appendNumber(dst []byte, number uint64) []byte {
 	return codec.AppendU64(append(dst, rowVersion), number)
 }
 
+// decodeNumber returns the mailbox number in an index row that appendNumber wrote.
 func decodeNumber(row []byte) (uint64, error) {
 	r := codec.NewReader(row)
 	expectRowVersion(&r)
@@ -395,6 +396,7 @@ func (r Reader) ByIdentity(identity [32]byte, afterName string, limit int) ([]Ma
 	return r.listNames(SignedBy(identity), "", afterName, limit)
 }
 
+// listNames returns up to limit mailboxes of an index whose names have the prefix and follow afterName, in name order.
 func (r Reader) listNames(in Index, prefix, afterName string, limit int) (out []Mailbox, err error) {
 	names, err := r.Names(in)
 	if err != nil {

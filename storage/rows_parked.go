@@ -279,6 +279,7 @@ func (a *Parked) decode(row []byte) error {
 	return wrapDamaged("parked message", r.Done())
 }
 
+// parked appends a mailbox number and the fields of a, which complete the key of a row about a parked message.
 func (k key) parked(number uint64, a ParkedKey) key {
 	return k.u64(number).u8(byte(a.Order)).u64(a.By).u64(a.Seq)
 }

@@ -259,6 +259,7 @@ func (c *Receipt) decode(row []byte) error {
 	return wrapDamaged("receipt", r.Done())
 }
 
+// target appends the encoding of a receipt's target to the key.
 func (k key) target(t *ReceiptTarget) key { return t.Append(k) }
 
 // PutReceipt writes the receipt with the number n in the queue of a target.

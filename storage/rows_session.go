@@ -89,6 +89,7 @@ func (u *HeaderUse) decode(row []byte) error {
 	return wrapDamaged("use of a session header", r.Done())
 }
 
+// headerCheck appends the minute, the mailbox and the session ID that complete the key of a scheduled header check.
 func (k key) headerCheck(l HeaderCheck) key { return k.u32(l.Minute).u64(l.Mailbox).bytes(l.ID[:]) }
 
 // PutHeader writes a session header that is kept for as long as it is needed.

@@ -187,6 +187,7 @@ func (m Missing) Around(other Missing) Missing {
 	return Missing{min(m.From, other.From), max(m.To, other.To)}
 }
 
+// missingKey returns the key of the row with the range of a group's entries whose bodies this node may lack.
 func missingKey(group uint16) []byte { return newKey(nil, formatGroup, tableMissing).u16(group) }
 
 // Missing returns the entries of a group whose bodies this node may lack, an empty range if it has all bodies.

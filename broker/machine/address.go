@@ -50,6 +50,8 @@ func (c *AddressPut) acts() (all []audit.Act) {
 	return all
 }
 
+// putAddressRule replaces the IP ranges of a subject, and records that in the audit log and the ledger. It refuses if
+// the present ranges are not cmd.Former, a new rule would exceed MaxAddressRules, or the audit allowance is used up.
 func (c *Control) putAddressRule(cmd *AddressPut, o *Outcome) {
 	former := c.addresses.Ranges(cmd.Subject)
 	acts := cmd.acts()
@@ -101,6 +103,7 @@ func newAddressRules(rows []storage.AddressRule) AddressRules {
 	return indexAddressRules(bySubject)
 }
 
+// indexAddressRules returns the rules together with a tree of those whose subject is a pattern, one level per token.
 func indexAddressRules(bySubject map[string]*storage.AddressRule) AddressRules {
 	a := AddressRules{bySubject, &patternTree{}}
 	for subject, rule := range bySubject {

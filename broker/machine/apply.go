@@ -95,6 +95,8 @@ func (b *base) Applied() Applied { return *b.applied.Load() }
 // TimeMillis returns the replicated time. Only [SetTime] can move it backwards.
 func (b *base) TimeMillis() int64 { return b.timeMillis.Load() }
 
+// publishApplied shows other goroutines the lower of the two stores' applied positions, the replicated time and the
+// record of clock jumps.
 func (b *base) publishApplied() {
 	lower := b.inState
 	if b.inKeys.Index < lower.Index {
@@ -172,6 +174,8 @@ func (b *base) writeAtBarrier(last Applied, rules rules) error {
 	return err
 }
 
+// advanceStores moves the applied positions of state/ and keys/ to the end of a run, and schedules each position that
+// has changed for the next write.
 func (b *base) advanceStores(last Applied, config *Applied) {
 	if b.advanceStore(&b.inState, last, config) {
 		b.toWrite.state = true
@@ -217,6 +221,7 @@ func (b *base) writeOut(rules rules) error {
 	return nil
 }
 
+// marksFor returns the applied position and time to commit with a store's batch, or nil if the position has not moved.
 func (b *base) marksFor(moved bool, have Applied) *storage.Marks {
 	if !moved {
 		return nil

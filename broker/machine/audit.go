@@ -77,6 +77,8 @@ func (c *Audit) ReadFields(r *codec.Reader) {
 
 func (c *Audit) decode(r *codec.Reader, _ *names) { c.ReadFields(r) }
 
+// applyAudit passes an act to the audit log, which may refuse it. It also requests a replay of the ledger after a
+// recovery of the control group, and enters an accepted cmd.Recording in the ledger.
 func (c *Control) applyAudit(cmd *Audit, o *Outcome) {
 	if cmd.Recording != nil && c.level < LevelRestore {
 		o.Code = CodeMalformed // as on a replica that does not know the flag
@@ -136,6 +138,7 @@ func (l *auditLog) open(t *transaction) (err error) {
 	return err
 }
 
+// publishState shows other goroutines the head of the audit log, and when its counts are due to become events.
 func (l *auditLog) publishState() {
 	s := &AuditState{AuditHead: l.head}
 	if l.counting {
@@ -144,6 +147,8 @@ func (l *auditLog) publishState() {
 	l.shown.Store(s)
 }
 
+// applyAudit records an act as an event, or refuses it if the principal's allowance is used up. Repeated refusals, and
+// routine acts above their limit, are only counted. A change of members is recorded only if it is newer than the last.
 func (l *auditLog) applyAudit(c *Audit, o *Outcome) {
 	who := c.Act.Principal
 	account := l.accounts[who]
@@ -175,6 +180,7 @@ func (l *auditLog) putAccount(principal string, account storage.AuditAccount) {
 	l.batch.PutAuditAccount(principal, &account)
 }
 
+// hasUsed reports whether a principal has used up an allowance of that many events, which refills by one a minute.
 func (l *auditLog) hasUsed(principal string, events int64) bool {
 	return l.accounts[principal].FreeMillis-l.now > (events-1)*minuteMillis
 }
@@ -288,6 +294,7 @@ func (l *eventChain) writeHead() {
 	}
 }
 
+// appendEvent adds an act to the hash chain under the next number, and deletes the oldest events if there are too many.
 func (l *eventChain) appendEvent(act audit.Act, timeMillis int64) {
 	l.head.Last++
 	event := (&audit.Event{Number: l.head.Last, TimeMillis: timeMillis, Previous: l.head.Hash, Act: act}).Append(nil)
@@ -299,6 +306,7 @@ func (l *eventChain) appendEvent(act audit.Act, timeMillis int64) {
 	}
 }
 
+// dropEvents deletes the events up to and including the number through.
 func (l *eventChain) dropEvents(through uint64) {
 	if l.head.Dropped < through {
 		l.batch.DeleteAuditEvents(l.head.Dropped+1, through)
@@ -361,6 +369,8 @@ func (c *Access) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// recordReading writes to the access log that a principal has read some messages, if their mailbox is audited. It
+// refuses if the mailbox does not exist.
 func (m *Mail) recordReading(c *Access, o *Outcome) {
 	if mb, _ := m.findMailbox(c.Mailbox, o); mb != nil && mb.settings.audited {
 		for _, r := range c.Ranges {
@@ -382,6 +392,7 @@ type accessLog struct {
 	noted []seqSpan
 }
 
+// noteMessages adds sequence numbers to those that recordNoted will write into the next access record.
 func (l *accessLog) noteMessages(s seqSpan) {
 	if n := len(l.noted) - 1; n >= 0 && l.noted[n].last+1 == s.first {
 		l.noted[n].last = s.last

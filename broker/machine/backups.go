@@ -20,6 +20,7 @@ type Backups struct {
 // Backups returns the backup state after the last applied entry.
 func (c *Control) Backups() *Backups { return c.shown.Load() }
 
+// publishBackups shows other goroutines the backups row, the ledger row, and whether the cluster is closed.
 func (c *Control) publishBackups() { c.shown.Store(&Backups{c.backups, c.ledger, c.restored.Closed}) }
 
 // BackupsPut replaces the [storage.Backups] row. Row.Version must be the current version plus one, so that a leader
@@ -42,6 +43,8 @@ func (c *BackupsPut) decode(r *codec.Reader, _ *names) {
 	}
 }
 
+// putBackups replaces the cluster's row about backups, and sets the ledger's key if it has none. It refuses a row that
+// is not the next version, or that has fields above the group's feature level.
 func (c *Control) putBackups(cmd *BackupsPut, o *Outcome) {
 	if cmd.Row.Extended() && c.level < LevelBackupNotes || cmd.Row.Run.Lost != 0 && c.level < LevelRestore ||
 		cmd.Row.HasExactness() && c.level < LevelExactBackups || cmd.Row.Replay.Due && c.level < LevelLedgerReplay {
@@ -112,12 +115,16 @@ func (c *PointAfter) decode(r *codec.Reader, n *names) {
 	c.BackupMillis = int64(r.U64())
 }
 
+// recordPoint stores a backup point, and forgets only the points that are older than pointMillis.
 func (b *base) recordPoint(c *Point, _ rules) { b.putPoint(c, 0) }
 
+// recordPointAfter stores a backup point, and also forgets the points from well before the command's finished backup.
 func (b *base) recordPointAfter(c *PointAfter, _ rules) {
 	b.putPoint(&c.Point, (min(c.BackupMillis, b.confirmedMillis())/pointStepMillis-1)*pointStepMillis)
 }
 
+// putPoint stores a backup point unless it is known, and forgets the points before keepFromMillis or older than
+// pointMillis. If neither store has applied the entry yet, it requests a snapshot of the rows at that entry.
 func (b *base) putPoint(c *Point, keepFromMillis int64) {
 	if has, err := b.reader.HasPoint(c.ID); b.recordError(err) || has {
 		return
@@ -151,6 +158,8 @@ func (b *base) OnChecksum(fn func(index uint64, rows storage.Reader, done io.Clo
 	b.onChecksum = fn
 }
 
+// requestChecksum requests a snapshot of the rows at the current entry for a checksum, unless a store has applied that
+// entry before.
 func (b *base) requestChecksum(*Checksum, rules) {
 	if b.isNewToBothStores() {
 		b.barrier = true
@@ -168,6 +177,7 @@ func (c *Restored) Append(dst []byte) []byte { return frame(begin(dst, KindResto
 
 func (c *Restored) decode(*codec.Reader, *names) {}
 
+// closeGroup marks the group as closed after a restore, which stops the time of its deduplication windows.
 func (b *base) closeGroup(*Restored, rules) { b.setClosed(true) }
 
 // Open opens a restored cluster to clients.
@@ -180,6 +190,7 @@ func (c *Open) Append(dst []byte) []byte {
 
 func (c *Open) decode(r *codec.Reader, n *names) { c.Principal = n.read(r) }
 
+// openCluster ends the closed state of a restored cluster, and audits that. It does nothing if the cluster is open.
 func (c *Control) openCluster(cmd *Open, _ *Outcome) {
 	if c.restored.Closed {
 		c.audit.recordAct(audit.Act{Principal: cmd.Principal, Kind: audit.BackupOpen})
@@ -212,6 +223,8 @@ func (c *Discard) decode(r *codec.Reader, _ *names) {
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
+// discardMessages removes messages in any state, and their retained copies, without sending receipts. An unfinished
+// upload that loses a piece is removed too. Numbers without a live message get CodeNotFound.
 func (m *Mail) discardMessages(c *Discard, o *Outcome) {
 	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {

@@ -58,6 +58,7 @@ func (c *cache) remove(mb *mailbox) {
 	c.unlink(mb)
 }
 
+// pushNewest puts a mailbox at the most recently used end of the cache's list.
 func (c *cache) pushNewest(mb *mailbox) {
 	mb.older = c.newest
 	mb.newer = nil
@@ -69,6 +70,7 @@ func (c *cache) pushNewest(mb *mailbox) {
 	c.newest = mb
 }
 
+// unlink takes a mailbox out of the cache's list by last use, but leaves it in the maps.
 func (c *cache) unlink(mb *mailbox) {
 	if mb.newer != nil {
 		mb.newer.older = mb.older
@@ -84,7 +86,8 @@ func (c *cache) unlink(mb *mailbox) {
 	mb.older = nil
 }
 
-// afterWrite is called for each mailbox that was touched, after its rows were written.
+// afterWrite frees the memory that a mailbox no longer needs once its rows are written, and updates its cost in the
+// cache. It evicts a mailbox that has never had a message.
 func (c *cache) afterWrite(mb *mailbox) {
 	mb.touched = false
 	mb.parked.afterWrite(mb.queue.next)
@@ -130,6 +133,8 @@ func (m *Mail) mailboxByNumber(number uint64) *mailbox {
 	return m.loadMailbox(row, err)
 }
 
+// loadMailbox takes the result of reading a mailbox's row, builds the mailbox from its packed copy or the store, and
+// caches it. It returns nil if the row was not found or a read failed.
 func (m *Mail) loadMailbox(row storage.Mailbox, err error) *mailbox {
 	if errors.Is(err, storage.ErrNotFound) || m.recordError(err) {
 		return nil

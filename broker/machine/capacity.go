@@ -193,6 +193,7 @@ type leasedSum struct {
 	bytes uint64
 }
 
+// add increases the sum of leased bytes, unless that sum has not been computed yet.
 func (l *leasedSum) add(bytes uint64) {
 	if l.known {
 		l.bytes += bytes

@@ -109,11 +109,14 @@ func (r Renewals) ChangesHeld(c *CertificateSeen) bool {
 // Renewals returns the certificates after the last applied entry.
 func (c *Control) Renewals() Renewals { return *c.renewals.Load() }
 
+// publishRenewals shows other goroutines a copy of all stored certificates.
 func (c *Control) publishRenewals() {
 	all := Renewals(maps.Clone(c.certificates))
 	c.renewals.Store(&all)
 }
 
+// putRenewal stores a renewed certificate in place of the earlier one for its key. It refuses a new key if
+// MaxCertificates unexpired certificates are stored.
 func (c *Control) putRenewal(cmd *CertificatePut, o *Outcome) {
 	row := storage.Certificate{Key: cmd.Key, UntilMillis: cmd.UntilMillis, DER: cmd.Certificate}
 	if before := c.certificates[cmd.Key]; c.level >= LevelHeldRenewals {
@@ -129,6 +132,8 @@ func (c *Control) putRenewal(cmd *CertificatePut, o *Outcome) {
 	c.keepCertificate(row, MaxCertificates, o)
 }
 
+// recordSeenCertificate updates whether a client holds its renewal, and stores the certificate that it connected with
+// unless that adds nothing new. It refuses a new key if MaxCertificatesSeen unexpired certificates are stored.
 func (c *Control) recordSeenCertificate(cmd *CertificateSeen, o *Outcome) {
 	if c.level >= LevelHeldRenewals && Renewals(c.certificates).ChangesHeld(cmd) {
 		row := c.certificates[cmd.Key]
@@ -148,6 +153,7 @@ func (c *Control) recordSeenCertificate(cmd *CertificateSeen, o *Outcome) {
 	c.keepCertificate(row, MaxCertificatesSeen, o)
 }
 
+// retireCertificate marks the certificate of a key as not to be renewed. It refuses if the key has no certificate.
 func (c *Control) retireCertificate(cmd *Retire, o *Outcome) {
 	row, known := c.certificates[cmd.Key]
 	if !known {
@@ -234,6 +240,8 @@ func (c *Unblock) decode(r *codec.Reader, n *names) {
 	c.Subject = string(r.Bytes8())
 }
 
+// blockPrincipal blocks a subject or moves its block to a later time, ends the invitations that it has issued, and
+// enters the block in the ledger. It refuses a new block above MaxBlocks, and a move if the audit allowance is used up.
 func (c *Control) blockPrincipal(cmd *Block, o *Outcome) {
 	row, blocked := c.blocks[cmd.Subject]
 	switch {
@@ -261,6 +269,7 @@ func (c *Control) blockPrincipal(cmd *Block, o *Outcome) {
 	})
 }
 
+// unblockPrincipal removes a subject's block. It refuses if there is none, or the audit allowance is used up.
 func (c *Control) unblockPrincipal(cmd *Unblock, o *Outcome) {
 	if _, blocked := c.blocks[cmd.Subject]; !blocked {
 		o.Code = CodeNotFound

@@ -48,6 +48,8 @@ func (c *SetTime) decode(r *codec.Reader, _ *names) {
 // is updated. Clock is safe to call from any goroutine.
 func (b *base) Clock() *storage.Clock { return b.shownClock.Load() }
 
+// setTime moves replicated time to c.ToMillis, and moves deadlines back if the time goes back. A step above
+// MaxStepMillis is held until it is confirmed, and an unconfirmed command can go back only by the held amount.
 func (b *base) setTime(c *SetTime, rules rules) {
 	from, clock := b.now, b.clock
 	step := c.ToMillis - from

@@ -75,6 +75,7 @@ type SeqRange struct {
 // its length in front.
 func begin(dst []byte, kind Kind) []byte { return append(dst, byte(kind), commandVersion) }
 
+// frame inserts the length of the command in dst[start:] in front of it, as a uvarint, and returns the longer slice.
 func frame(dst []byte, start int) []byte {
 	n := len(dst) - start
 	var prefix [binary.MaxVarintLen64]byte
@@ -175,7 +176,7 @@ type hashedName struct {
 // maxNames bounds the table. A full table is emptied: active principals are soon back in it.
 const maxNames = 16_384
 
-// read reads a name. n may be nil.
+// read decodes a principal's name, and reuses the cached string if it has seen that name before. n may be nil.
 func (n *names) read(r *codec.Reader) string {
 	b := r.Bytes8()
 	if n == nil {
@@ -203,6 +204,7 @@ func (n *names) hash(name string) [16]byte {
 	return n.last.hash
 }
 
+// add caches a name with its hash, as the one used last. It first empties the cache if that is full.
 func (n *names) add(name string) {
 	if n.known == nil || len(n.known) >= maxNames {
 		n.known = map[string]hashedName{}

@@ -104,6 +104,7 @@ func OpenControl(stores *storage.Stores) (*Control, error) {
 	return c, err
 }
 
+// publishGrants shows other goroutines the current grants, blocks, address rules, quotas, people and revocations.
 func (c *Control) publishGrants() {
 	c.compiled.Store(&Grants{c.inState.Index, c.grants, c.blocks, c.addresses, c.quotas, c.people, c.revoked})
 }
@@ -117,6 +118,7 @@ func (c *Control) Apply(entries []Entry, config *Applied, outcomes bool) ([][]Ou
 // grants, and compare versions to detect a change.
 func (c *Control) Grants() *Grants { return c.compiled.Load() }
 
+// applyCommand decodes a command and runs its handler. It refuses a kind that the control group has no handler for.
 func (c *Control) applyCommand(kind Kind, r *codec.Reader, o *Outcome) {
 	c.beginAudit()
 	apply := commandTable[kind].control
@@ -137,6 +139,7 @@ func (c *Control) mayDeferWrite() bool { return false }
 
 func (c *Control) writeRows() { c.audit.writeHead() }
 
+// afterWrite shows other goroutines the control state that was just committed, and forgets the pending accounts.
 func (c *Control) afterWrite() {
 	clear(c.unwritten)
 	c.audit.publishState()

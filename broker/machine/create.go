@@ -51,6 +51,8 @@ func (c *MailboxCreate) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// createMailboxes creates mailboxes that the command's principal owns, and adds a code for each to the outcome. It
+// refuses an item whose name or ID is taken.
 func (m *Mail) createMailboxes(c *MailboxCreate, o *Outcome) {
 	unstored := m.areUnstored(len(c.Items), func(i int) MailboxCreateItem { return c.Items[i] })
 	for _, item := range c.Items {
@@ -178,6 +180,8 @@ func (c *CreateWithKeys) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// createWithKeys creates mailboxes together with their settings, first key record and keyring. It refuses an item whose
+// name or ID is taken, and the whole command if a setting is above the group's feature level.
 func (m *Mail) createWithKeys(c *CreateWithKeys, o *Outcome) {
 	for i := range c.Items {
 		if SettingsLevel(c.Items[i].Settings) > m.level {
@@ -233,6 +237,8 @@ func (c *MailboxDelete) decode(r *codec.Reader, n *names) {
 	c.Mailbox = r.Array16()
 }
 
+// deleteMailbox deletes a mailbox with its messages, and leaves the receipts that they owe to a [ReceiptsSweep]. It
+// refuses if the mailbox does not exist.
 func (m *Mail) deleteMailbox(c *MailboxDelete, o *Outcome) {
 	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {

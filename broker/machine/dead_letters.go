@@ -80,6 +80,7 @@ func (c *Requeue) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// moveDead removes dead letters or makes them ready again, as c.To says. Other messages get CodeNotFound.
 func (m *Mail) moveDead(c *Move, o *Outcome) {
 	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
@@ -101,6 +102,8 @@ func (m *Mail) moveDead(c *Move, o *Outcome) {
 	})
 }
 
+// requeueDead makes dead letters ready again, and extends the life of parked ones up to their sealed expiry time. A
+// message gets CodeNotFound if it is not dead, has expired, or is parked and the command has no expiry time for it.
 func (m *Mail) requeueDead(c *Requeue, o *Outcome) {
 	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {

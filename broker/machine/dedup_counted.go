@@ -114,6 +114,7 @@ func (ps *producers) recordSend(rows mailboxRows, p *producer) (inline bool) {
 	return inline
 }
 
+// anySilent reports whether a producer in the state row has been idle for so long that its counters are forgotten.
 func (ps *producers) anySilent(window uint32) bool {
 	for i := range ps.inline {
 		if ps.inline[i].isSilent(window) {
@@ -195,6 +196,7 @@ func (p *producer) add(counter, seq uint64) {
 // isFull reports whether the producer has as many runs as it may have.
 func (p *producer) isFull() bool { return len(p.Runs) >= MaxProducerRuns }
 
+// continuesRun reports whether both a counter and its sequence number directly follow the last ones of a run.
 func continuesRun(r storage.ProducerRun, counter, seq uint64) bool {
 	return r.Counter+r.Count == counter && r.Seq+r.Count == seq
 }

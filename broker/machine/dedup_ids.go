@@ -42,6 +42,7 @@ type dedupUse struct {
 	slot    [16]byte // for the next use of a free ID
 }
 
+// dedupSlot hashes a deduplication ID, a period and the number of the ID's use into one 16-byte lookup key.
 func dedupSlot(id [16]byte, period int64, use uint32) [16]byte {
 	var b [28]byte
 	copy(b[:], id[:])
@@ -120,6 +121,8 @@ func (c *ForgetDedup) decode(r *codec.Reader, _ *names) {
 	c.Before = r.Uvarint()
 }
 
+// forgetDedupIDs makes a mailbox ignore the deduplication IDs of its messages below c.Before, so that these IDs can be
+// used again. It refuses if the mailbox does not exist.
 func (m *Mail) forgetDedupIDs(c *ForgetDedup, o *Outcome) {
 	if mb, _ := m.findMailbox(c.Mailbox, o); mb != nil {
 		mb.features.PurgedBefore = max(mb.features.PurgedBefore, min(c.Before, mb.queue.next))

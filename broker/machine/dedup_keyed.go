@@ -92,7 +92,8 @@ func (k *keyedIDs) beginWindow(window uint32) {
 	k.filters[0] = filter{window: window}
 }
 
-// afterWrite is called when the store has all ids.
+// afterWrite drops the keyed IDs that a write has just stored from memory, and closes the current section if it is
+// large enough.
 func (k *keyedIDs) afterWrite() {
 	k.recent.reset()
 	k.filters[0].afterWrite()
@@ -120,6 +121,7 @@ func (r mailboxRows) findKeyed(sender, id [16]byte) (storage.Keyed, bool) {
 	return storage.Keyed{}, false
 }
 
+// addKeyed remembers a sender's keyed ID in the current deduplication window, so that a repeated send is recognized.
 func (r mailboxRows) addKeyed(sender, id [16]byte, k storage.Keyed) {
 	f := &r.ids.filters[0]
 	at := storage.KeyedID{Window: f.window, Section: f.section, Mailbox: r.mailbox, Sender: sender, ID: id}
@@ -187,6 +189,7 @@ type senderCounts struct {
 	run  int // ids of last that are not in of yet
 }
 
+// add counts one ID for a sender. Consecutive IDs of one sender reach s.of only when endRun is called.
 func (s *senderCounts) add(sender [16]byte) {
 	if sender != s.last {
 		s.endRun()
@@ -195,6 +198,7 @@ func (s *senderCounts) add(sender [16]byte) {
 	s.run++
 }
 
+// endRun adds the consecutive IDs that were counted for the latest sender to its total in s.of.
 func (s *senderCounts) endRun() {
 	if s.run == 0 {
 		return
@@ -264,6 +268,7 @@ func (f *filter) afterWrite() {
 	}
 }
 
+// closeSection makes later IDs go into a new section, unless the filter has reached lastSection.
 func (f *filter) closeSection() {
 	if f.section < lastSection {
 		f.section++

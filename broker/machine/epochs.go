@@ -101,6 +101,7 @@ func (es *keyEpochs) countFresh(e *storage.EpochState) uint64 {
 	return e.Ready - e.Parked
 }
 
+// index returns the position that an epoch has or would have in es.list, and whether it is there.
 func (es *keyEpochs) index(epoch uint32) (int, bool) {
 	if len(es.list) == 1 && es.list[0].Epoch == epoch {
 		return 0, true
@@ -155,6 +156,7 @@ func (es *keyEpochs) drop(epoch uint32) {
 	es.returned = slices.DeleteFunc(es.returned, func(r returned) bool { return r.epoch == epoch })
 }
 
+// returnedOf returns the set of an epoch's returned messages, and adds an empty one if the epoch has none.
 func (es *keyEpochs) returnedOf(epoch uint32) *returned {
 	i := sort.Search(len(es.returned), func(i int) bool { return es.returned[i].epoch >= epoch })
 	if i == len(es.returned) || es.returned[i].epoch != epoch {

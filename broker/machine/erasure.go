@@ -36,6 +36,7 @@ func (c *Erase) act() audit.Act {
 	return audit.Act{Principal: c.Principal, Kind: audit.MailboxErase, Detail: fmt.Sprintf("id=%x", c.Mailbox)}
 }
 
+// eraseMailbox records the erasure of a mailbox in the audit log and the ledger. It deletes nothing, and never refuses.
 func (c *Control) eraseMailbox(cmd *Erase, _ *Outcome) {
 	c.audit.recordAct(cmd.act())
 	c.recordErasure(cmd)
@@ -102,6 +103,8 @@ func (c *EraseNamed) decode(r *codec.Reader, n *names) {
 	c.Audited = r.Array16()
 }
 
+// eraseNamedMailbox records the erasure of a mailbox in the audit log and the ledger, and stores the hash of its name.
+// It refuses if the audit allowance is used up.
 func (c *Control) eraseNamedMailbox(cmd *EraseNamed, o *Outcome) {
 	act := cmd.act()
 	act.Mailbox = cmd.Audited
@@ -138,6 +141,8 @@ func (c *Forget) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// forgetPrincipal deletes a subject's statements and the listed certificates, and clears its row if it is an issuer. It
+// refuses if the audit allowance is used up.
 func (c *Control) forgetPrincipal(cmd *Forget, o *Outcome) {
 	if !c.audit.admitAct(audit.Act{Principal: cmd.Principal, Kind: audit.MetadataErase, Subject: cmd.Subject}, o) {
 		return

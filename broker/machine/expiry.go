@@ -29,7 +29,8 @@ type expiryBucket struct {
 	first, last uint64
 }
 
-// addMessage notes when a message expires.
+// addMessage enters the newest message in the expiry bucket of its expiry time, so that a tick finds it. If that is not
+// the open bucket, it closes the open one first.
 func (d *expiryBucket) addMessage(rows mailboxRows, notAfterMinutes uint32, seq uint64) {
 	bucket := bucketOf(notAfterMinutes)
 	if d.bucket == bucket {
@@ -152,6 +153,8 @@ func (c *Tick) Append(dst []byte) []byte {
 
 func (c *Tick) decode(*codec.Reader, *names) {}
 
+// applyTick deletes old deduplication windows, and a limited number of expired messages and unused session headers. It
+// sets o.More if work is left for another tick.
 func (m *Mail) applyTick(_ *Tick, o *Outcome) {
 	m.dropWindows()
 	o.More = !m.expireDue(TickMessages) || !m.dropHeaders(TickMessages) || !m.dropSessionDays(TickMessages)

@@ -62,6 +62,8 @@ func (c *Fanout) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// sendFanout applies several sends whose messages share one body, each with an outcome of its own in o.Fanout. It
+// refuses all of them if one needs a higher feature level.
 func (m *Mail) sendFanout(c *Fanout, o *Outcome) {
 	for i := range c.Sends {
 		if !m.supportsSend(&c.Sends[i], o) {

@@ -93,8 +93,11 @@ func (c *GrantRemove) decode(r *codec.Reader, n *names) {
 	c.ID = r.Array8()
 }
 
+// addGrant adds a grant without limits, unless the same grant exists. It refuses as ensureGrant does.
 func (c *Control) addGrant(cmd *GrantAdd, o *Outcome) { c.ensureGrant(cmd, storage.GrantLimits{}, o) }
 
+// ensureGrant adds a grant unless the same one exists, and sets o.Grant to the ID of either. It refuses if another
+// grant has the ID, MaxGrants is reached, or the audit allowance is used up.
 func (c *Control) ensureGrant(cmd *GrantAdd, limits storage.GrantLimits, o *Outcome) {
 	row := storage.Grant{
 		ID: cmd.ID, Subject: cmd.Subject, Resource: cmd.Resource, Grantor: cmd.Principal,
@@ -124,6 +127,7 @@ func (c *Control) putGrant(row storage.Grant) {
 	c.batch.PutGrant(&row)
 }
 
+// removeGrant deletes a grant, and records that in the audit log and the ledger. It refuses an unknown ID.
 func (c *Control) removeGrant(cmd *GrantRemove, o *Outcome) {
 	row := c.grants.ByID(cmd.ID)
 	if row == nil {
@@ -157,6 +161,8 @@ func (c *GrantLimited) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// addLimitedGrant adds a grant with limits, or replaces the limits if the same grant exists. It refuses as ensureGrant
+// does.
 func (c *Control) addLimitedGrant(cmd *GrantLimited, o *Outcome) {
 	c.ensureGrant(&cmd.GrantAdd, cmd.Limits, o)
 	if o.Code != CodeOK {
@@ -181,6 +187,7 @@ type rule struct {
 // anySubject is the key of all rules whose subject is a pattern.
 const anySubject = ""
 
+// keyOf returns the key under which a subject's grants are indexed: the subject itself, or anySubject for a pattern.
 func keyOf(subject string) string {
 	if isPattern(subject) {
 		return anySubject

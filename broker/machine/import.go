@@ -77,6 +77,7 @@ func (it *ImportItem) flags() (flags byte) {
 	return flags
 }
 
+// appendFlagged appends a byte of flags, and then those optional fields of the item that are set.
 func (it *ImportItem) appendFlagged(dst []byte) []byte {
 	dst = append(dst, it.flags())
 	if it.Rules != nil {
@@ -94,6 +95,7 @@ func (it *ImportItem) appendFlagged(dst []byte) []byte {
 	return dst
 }
 
+// readFlagged reads the optional fields that appendFlagged wrote, and fails r if their combination is invalid.
 func (it *ImportItem) readFlagged(r *codec.Reader) {
 	flags := r.U8()
 	if flags&importRules != 0 {
@@ -220,6 +222,8 @@ func (c *Import) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// importMessages stores exported messages in a mailbox, and records how far the import has come. It refuses anyone but
+// the owner, a mailbox that has had messages from elsewhere, and a command that starts beyond the recorded progress.
 func (m *Mail) importMessages(c *Import, o *Outcome) {
 	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {

@@ -50,6 +50,7 @@ func (c *KeyDelete) Append(dst []byte) []byte {
 
 func (c *KeyDelete) decode(r *codec.Reader, _ *names) { c.Mailbox = r.Array16() }
 
+// putSecret stores a mailbox's key of one generation in keys/. A key that is already stored is never replaced.
 func (m *Mail) putSecret(c *KeyPut, o *Outcome) {
 	o.Mailbox = c.Mailbox
 	slot := secretID{c.Mailbox, c.Generation}
@@ -70,6 +71,7 @@ func (m *Mail) putSecret(c *KeyPut, o *Outcome) {
 	m.secrets[slot] = true
 }
 
+// deleteSecrets deletes all generations of a mailbox's key from keys/. It never refuses.
 func (m *Mail) deleteSecrets(c *KeyDelete, o *Outcome) {
 	o.Mailbox = c.Mailbox
 	m.batch.DeleteSecrets(c.Mailbox)
@@ -122,6 +124,8 @@ func (c *KeyringPut) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// replaceKeyring stores the next version of a mailbox's sealed keyring. It refuses anyone but the owner, a mailbox
+// whose keys the cluster does not keep, and any other version unless the command repeats the stored keyring.
 func (m *Mail) replaceKeyring(c *KeyringPut, o *Outcome) {
 	mb, _ := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
@@ -151,6 +155,7 @@ func (m *Mail) replaceKeyring(c *KeyringPut, o *Outcome) {
 	}
 }
 
+// putKeyring writes a mailbox's keyring, or deletes it if k has version 0.
 func (m *Mail) putKeyring(number uint64, k storage.Keyring) {
 	m.keyrings[number] = k
 	if k.Version > 0 {
@@ -209,15 +214,21 @@ func (c *KeyRecordPublish) decode(r *codec.Reader, n *names) {
 // a thief of the owner's certificate could use up all versions.
 const versionAheadMillis = 2 * dayMillis
 
+// maySkipVersions reports whether a key record may jump ahead to the version to. That needs a restored group or an
+// imported mailbox, which may lack records, and a version at most versionAheadMillis above the time in milliseconds.
 func (m *Mail) maySkipVersions(row *storage.Mailbox, to uint64) bool {
 	lacks := m.restored != storage.Restored{} || row.Imported != storage.Imported{}
 	return lacks && to > row.KeyVersion && to <= uint64(m.now+versionAheadMillis)
 }
 
+// publishUnprovenRecord is publishKeyRecord for a command that has no proof for its identity key.
 func (m *Mail) publishUnprovenRecord(c *KeyRecordPublish, o *Outcome) {
 	m.publishKeyRecord(c, IdentityProof{}, o)
 }
 
+// publishKeyRecord makes a key record the mailbox's current one, and deletes records that are too old. It refuses
+// anyone but the owner, a record that does not follow the current one, and an identity key that the proof does not
+// allow.
 func (m *Mail) publishKeyRecord(c *KeyRecordPublish, proof IdentityProof, o *Outcome) {
 	mb, _ := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
@@ -256,7 +267,7 @@ func (m *Mail) publishKeyRecord(c *KeyRecordPublish, proof IdentityProof, o *Out
 	m.staleLookups = append(m.staleLookups, row.ID)
 }
 
-// expiryOf returns the value of [storage.Mailbox.KeysUntil] for a key record.
+// expiryOf returns when a key record expires, for [storage.Mailbox.KeysUntil]. It returns 0 below LevelKeysLast.
 func (m *Mail) expiryOf(record []byte) uint32 {
 	if m.level < LevelKeysLast {
 		return 0
@@ -305,6 +316,7 @@ func (c *KeyRecordProven) decode(r *codec.Reader, n *names) {
 	c.ReplacesMillis = int64(r.U64())
 }
 
+// publishProvenRecord is publishKeyRecord for a command that brings a proof for its identity key.
 func (m *Mail) publishProvenRecord(c *KeyRecordProven, o *Outcome) {
 	m.publishKeyRecord(&c.KeyRecordPublish, c.IdentityProof, o)
 }

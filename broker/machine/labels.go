@@ -39,6 +39,8 @@ func (c *LabelsPut) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// replaceLabels stores a mailbox's labels. It refuses anyone but the owner, an identity key other than the mailbox's,
+// and a c.Previous that is not the hash of the stored labels. A retry succeeds without a change.
 func (m *Mail) replaceLabels(c *LabelsPut, o *Outcome) {
 	mb, _ := m.findMailbox(c.Mailbox, o)
 	switch {

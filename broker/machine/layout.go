@@ -23,6 +23,8 @@ func (c *LayoutPut) decode(r *codec.Reader, _ *names) {
 	}
 }
 
+// putLayout replaces the cluster's layout. It refuses a row that is not the next version, or that has fields above the
+// group's feature level.
 func (c *Control) putLayout(cmd *LayoutPut, o *Outcome) {
 	if cmd.Row.LeaderZone != "" && c.level < LevelLeaderZone {
 		o.Code = CodeMalformed // as on a replica that does not know the field

@@ -137,7 +137,8 @@ func (c *Lease) decode(r *codec.Reader, n *names) {
 	}
 }
 
-// leaseMessages applies a lease command. reserved is nil unless that is a [LeaseReserved].
+// leaseMessages leases ready messages to a receiver, and refuses if the mailbox does not exist. reserved is nil unless
+// the command is a [LeaseReserved].
 func (m *Mail) leaseMessages(c *Lease, reserved []MessageKey, o *Outcome) {
 	if mb, rows := m.findMailbox(c.Mailbox, o); mb != nil {
 		mb.receiving = m.cache.leased
@@ -304,6 +305,7 @@ func (op *leasing) pickMessages() {
 	}
 }
 
+// pickOldest leases ready messages in the order of their numbers, until the command has enough or none is left.
 func (op *leasing) pickOldest() {
 	for op.left > 0 && !op.full && op.rows.err == nil {
 		p, seqs := op.nextReady(op.left)

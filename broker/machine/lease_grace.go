@@ -36,6 +36,8 @@ func (c *ExpireGrace) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// expireAfterOutage ends the given leases and delays that are due, except for leases that get a grace after the outage
+// that ended at c.ResumedMillis. It refuses if the mailbox does not exist.
 func (m *Mail) expireAfterOutage(c *ExpireGrace, o *Outcome) {
 	if mb, rows := m.findMailbox(c.Mailbox, o); mb != nil {
 		mb.expireDeadlines(rows, o, c.Ranges, c.ResumedMillis)

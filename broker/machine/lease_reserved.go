@@ -53,6 +53,7 @@ func (c *LeaseReserved) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// leaseReserved applies a lease command that may also take the delayed messages that it names as reserved.
 func (m *Mail) leaseReserved(c *LeaseReserved, o *Outcome) { m.leaseMessages(&c.Lease, c.Reserved, o) }
 
 // pickReserved ends the delays of reserved messages and leases them, until the command has enough.

@@ -22,6 +22,8 @@ const (
 
 const repeatMillis = 5 * minuteMillis
 
+// selectSQSRules makes the command lease by the SQS rules: several messages of a key may be settled in any order,
+// except in a strict mailbox. With RulesSQSNamed, the attempt can be repeated for repeatMillis.
 func (op *leasing) selectSQSRules(rules LeaseRules) {
 	op.sqs = true
 	op.receivedAt = op.rows.now

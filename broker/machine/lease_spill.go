@@ -27,6 +27,7 @@ func (t *transaction) maxLeased() uint64 {
 	return MaxInFlight
 }
 
+// countResident counts the leased messages that are tracked in memory, which are those that are not spilled.
 func (mb *mailbox) countResident() uint64 { return mb.counts.leased - mb.features.Spilled.Messages }
 
 // mustSpill reports whether n more leased messages do not fit into memory.

@@ -133,6 +133,8 @@ func (b *base) levelAt(index uint64) uint8 {
 // Level returns the feature level of the group. It may be called from any goroutine.
 func (b *base) Level() uint8 { return uint8(b.newest.Load()) }
 
+// raiseLevel raises the group's feature level, and records the entry at which that happened. It ignores a level that
+// the group has reached, and fails the machine with [ErrLevel] if this program does not know the level.
 func (b *base) raiseLevel(c *Raise, _ rules) {
 	if c.Level > Level {
 		b.recordError(ErrLevel)

@@ -146,6 +146,8 @@ func (m *Mail) KeyedIDs() int64 { return m.keyedIDs.Load() }
 // LiveBytes returns the size of the body records of all live messages of the group, without shared bodies.
 func (m *Mail) LiveBytes() uint64 { return m.liveBytes.Load() }
 
+// applyCommand decodes and applies one command, and then lets ordered messages whose turn has come become ready. Sends,
+// leases and acks bypass commandTable.
 func (m *Mail) applyCommand(kind Kind, r *codec.Reader, o *Outcome) {
 	c := &m.commands
 	m.pending.countCommand(kind)
@@ -228,6 +230,7 @@ func (m *Mail) afterTimeAdvanced(from int64) {
 	m.ids.beginWindow(window)
 }
 
+// writeRows puts the pending changes of all touched mailboxes, and of the group itself, into the batch.
 func (m *Mail) writeRows() {
 	slices.SortFunc(m.touched, func(a, b *mailbox) int { return cmp.Compare(a.number, b.number) })
 	for _, mb := range m.touched {
@@ -247,6 +250,8 @@ func (m *Mail) writeRows() {
 	}
 }
 
+// afterWrite forgets the pending changes that were just committed, invalidates stale lookups, reports traffic, and
+// shrinks the cache to its limit.
 func (m *Mail) afterWrite() {
 	m.parkedRows.Clear()
 	if len(m.byName) > 0 || len(m.staleLookups) > 0 {

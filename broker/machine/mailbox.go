@@ -149,6 +149,7 @@ func (mb *mailbox) loadLeases(rows mailboxRows) {
 	})
 }
 
+// indexPage adds a page's leased messages to the index of leases, and its returned ones to those of their key epochs.
 func (mb *mailbox) indexPage(rows mailboxRows, p *page) {
 	for _, span := range p.Spans {
 		numbers := seqSpan{p.seq(span.First), p.seq(span.Last)}

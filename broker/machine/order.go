@@ -63,6 +63,7 @@ func (mb *mailbox) touchOrder(rows mailboxRows) *ordering {
 	return order
 }
 
+// orderState returns the mailbox's state for ordered delivery, and creates it on first use.
 func (mb *mailbox) orderState() *ordering {
 	if mb.order == nil {
 		mb.order = &ordering{keys: map[[8]byte]*keyQueue{}}
@@ -158,6 +159,7 @@ func (mb *mailbox) updateKeyQueue(rows mailboxRows, m *parkedMessage, from, to s
 	return to
 }
 
+// addToKey adds a message to the queue of an ordering key, and counts the key if its queue was empty.
 func (mb *mailbox) addToKey(q *keyQueue, seq uint64) {
 	if q.count == 0 {
 		mb.features.Order.Keys++
@@ -167,6 +169,7 @@ func (mb *mailbox) addToKey(q *keyQueue, seq uint64) {
 	mb.order.noteChanged(q)
 }
 
+// removeFromKey takes a message out of the queue of an ordering key, and resets the key if it is then empty.
 func (mb *mailbox) removeFromKey(q *keyQueue, seq uint64) {
 	q.remove(seq)
 	if q.count == 0 {
@@ -178,6 +181,7 @@ func (mb *mailbox) removeFromKey(q *keyQueue, seq uint64) {
 	mb.order.noteChanged(q)
 }
 
+// noteChanged lists a key's queue, once, among those that the next write stores.
 func (order *ordering) noteChanged(q *keyQueue) {
 	if !q.changed {
 		q.changed = true
@@ -185,7 +189,8 @@ func (order *ordering) noteChanged(q *keyQueue) {
 	}
 }
 
-// setTurn changes the relation between a dead letter and its queue. The caller updates the queue.
+// setTurn sets whether a dead letter holds up its ordering key, and updates the count of held keys. The caller updates
+// the key's queue.
 func (mb *mailbox) setTurn(rows mailboxRows, m *parkedMessage, turn storage.DeadTurn) {
 	if m.turn == turn {
 		return
@@ -307,7 +312,7 @@ func outcomeFor(o *Outcome, mailbox [16]byte) *Outcome {
 	return nil
 }
 
-// countBehind returns the value of [Outcome.Behind].
+// countBehind returns how many messages wait for an earlier one of their key, capped to fit [Outcome.Behind].
 func (mb *mailbox) countBehind() uint16 { return uint16(min(mb.counts.parked.Behind, math.MaxUint16)) }
 
 // resumeOrder applies the consequences of what the command has done to ordered messages. It may be called more than
@@ -469,7 +474,8 @@ type ackOrder struct {
 	strict []seqSpan // what is left of a lease that was given in strict order, ascending
 }
 
-// ackOrderOf begins the acks under a lease.
+// ackOrderOf returns the state with which admitAck checks the order of acks under a lease. While a strict lease is
+// running, that state lists the lease's messages. Otherwise it is empty.
 func (mb *mailbox) ackOrderOf(rows mailboxRows, lease [8]byte) (a ackOrder) {
 	if mb.features.Order.StrictRun == 0 {
 		return a

@@ -54,6 +54,8 @@ func (op *leasing) pickFollowers(first *parkedMessage) {
 	op.highest = highest // Messages that overtake a backlog are no reason to park the backlog.
 }
 
+// mayFollow reports whether a message that waits behind another of its key may join the lease: it is no suspect, the
+// receiver has the key of its epoch, and its time is not over.
 func (op *leasing) mayFollow(m *parkedMessage) bool {
 	s, a := m.span(), &m.address[0]
 	return s.State == storage.SpanBehind && op.mailbox.stageOf(s) == StageNone && op.keys.has(a.Epoch) &&

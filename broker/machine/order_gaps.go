@@ -71,8 +71,9 @@ func (p *page) orderRules() *storage.Rules {
 	return &p.parked.rules
 }
 
-// noteLeaving ends the stall and hands on the gap mark of messages that are about to be removed, or passed as dead
-// letters.
+// noteLeaving updates the ordering key of messages that are about to be removed, or passed as dead letters. If they
+// stalled the key, it records that the stall ends now. If a message was marked as following a gap and leaves neither
+// acknowledged nor skipped, it adds a gap there, so that the next message of the key gets the mark.
 func (mb *mailbox) noteLeaving(rows mailboxRows, p *page, span storage.Span, acked bool) {
 	if rows.level < LevelOrderGaps {
 		return
@@ -181,6 +182,7 @@ func (mb *mailbox) markInStrictOrder(rows mailboxRows, after uint64) uint64 {
 	return seq
 }
 
+// markMessage marks a parked message as following a gap, which means that an earlier message of its key is missing.
 func (mb *mailbox) markMessage(rows mailboxRows, seq uint64) {
 	if m := mb.getOrdered(rows, seq); m != nil {
 		m.afterGap = true

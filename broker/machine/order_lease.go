@@ -32,8 +32,8 @@ func (op *leasing) pickOrdered() {
 	}
 }
 
-// expireSpan deals with expired messages that the command has found. It ends the command if one of them then holds a
-// strict mailbox as a dead letter.
+// expireSpan removes or dead-letters expired messages that the lease command has found. It ends the command if one of
+// them then holds up a strict mailbox as a dead letter.
 func (op *leasing) expireSpan(p *page, span storage.Span) {
 	mb, dead := op.mailbox, op.mailbox.counts.dead
 	mb.expireSpan(op.rows, p, span)
@@ -121,7 +121,8 @@ func (op *leasing) pickStrict(limit uint64) {
 	}
 }
 
-// tagOf returns the value of [Delivery.Key] for the messages of a page.
+// tagOf returns the tag of the ordering key of a page's messages, for [Delivery.Key]. All messages of a strict mailbox
+// have storage.StrictTag, and other queued messages have 0.
 func (mb *mailbox) tagOf(p *page) storage.KeyTag {
 	switch {
 	case mb.settings.strict:

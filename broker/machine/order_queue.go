@@ -133,7 +133,8 @@ func (q *keyQueue) readAhead(rows mailboxRows, ps *parkedSet) {
 	}
 }
 
-// afterWrite is called when the store has the whole queue.
+// afterWrite forgets the queue's pending changes once the store has them, and keeps at most keyReadAhead numbers in
+// memory.
 func (q *keyQueue) afterWrite() {
 	q.changed = false
 	q.added = nil

@@ -283,6 +283,7 @@ type arena[T any] struct {
 	kept []T
 }
 
+// keepCopy returns a copy of from that the arena never overwrites, and keeps the memory of from for reuse.
 func (p *arena[T]) keepCopy(from []T) []T {
 	p.open = from[:0]
 	if len(from) == 0 {

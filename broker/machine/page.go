@@ -54,16 +54,19 @@ func (p *page) withoutAddresses() *page {
 	return &b
 }
 
+// start returns the sequence number at offset 0 of the page.
 func (p *page) start() uint64 { return p.number * storage.PageSeqs }
 
 // first returns the lowest number of the page: numbers begin at 1.
 func (p *page) first() uint64 { return max(p.start(), 1) }
 
+// end returns the last sequence number that belongs to the page.
 func (p *page) end() uint64 { return p.start() + storage.PageSeqs - 1 }
 
 // offset returns the place of a sequence number in this page, as spans count it.
 func (p *page) offset(seq uint64) uint8 { return uint8(seq - p.start()) }
 
+// seq returns the sequence number at an offset in the page.
 func (p *page) seq(offset uint8) uint64 { return p.start() + uint64(offset) }
 
 // spanFrom returns the index of the first span that ends at or after offset, len(p.Spans) if there is none.

@@ -88,7 +88,9 @@ func parkedFromRow(a *storage.Parked) *parkedMessage {
 	return m
 }
 
-func (m *parkedMessage) seq() uint64         { return m.known }
+func (m *parkedMessage) seq() uint64 { return m.known }
+
+// span returns the message's delivery state, which is the only span of its page. The caller can change it in place.
 func (m *parkedMessage) span() *storage.Span { return &m.Spans[0] }
 func (m *parkedMessage) isDone() bool        { return m.span().State == storage.SpanDone }
 
@@ -145,6 +147,7 @@ func (ps *parkedSet) get(rows mailboxRows, seq uint64) *parkedMessage {
 	return ps.fromStoredRow(row)
 }
 
+// fromStoredRow builds a parked message from a row that was read from the store, and remembers which rows it has there.
 func (ps *parkedSet) fromStoredRow(row *storage.Parked) *parkedMessage {
 	m := parkedFromRow(row)
 	m.stored = row.Rows()
@@ -463,6 +466,7 @@ func compareParkedKeys(a, b storage.ParkedKey) int {
 	return cmp.Or(cmp.Compare(a.By, b.By), cmp.Compare(a.Seq, b.Seq))
 }
 
+// addKey inserts the index key of a changed message into the sorted list q.changed, unless it is there.
 func (q *parkedCursor) addKey(k storage.ParkedKey) {
 	if n := len(q.changed); n == 0 || compareParkedKeys(q.changed[n-1], k) < 0 {
 		q.changed = append(q.changed, k)
@@ -471,6 +475,8 @@ func (q *parkedCursor) addKey(k storage.ParkedKey) {
 	}
 }
 
+// firstKey returns the lowest key of the cursor's index, including changes that are not written yet. ok is false if the
+// index is empty.
 func (q *parkedCursor) firstKey(rows mailboxRows, ps *parkedSet) (first storage.ParkedKey, ok bool) {
 	for len(q.changed) > 0 && !q.isCurrent(ps, q.changed[0]) {
 		q.changed = q.changed[1:]
@@ -493,6 +499,8 @@ func (q *parkedCursor) firstKey(rows mailboxRows, ps *parkedSet) (first storage.
 	return q.stored[0], true
 }
 
+// readAhead replaces q.stored with the next keys of the index from the store. Each call reads twice as many as the one
+// before, up to a limit.
 func (q *parkedCursor) readAhead(rows mailboxRows) {
 	limit := parkedReadAhead << min(q.scans, maxDoublings)
 	q.scans++

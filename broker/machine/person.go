@@ -54,6 +54,9 @@ func (c *PersonPut) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// changePerson adds, removes, resets or revokes a person's account, or changes its role. It refuses to add an existing
+// account or to exceed MaxPeople, and to change a missing one. Additions, resets and changes of role also need audit
+// allowance.
 func (c *Control) changePerson(cmd *PersonPut, o *Outcome) {
 	p, exists := c.readPerson(cmd.Name)
 	act := audit.Act{Principal: cmd.Principal, Subject: PersonPrefix + cmd.Name}
@@ -104,6 +107,8 @@ func (c *Control) changePerson(cmd *PersonPut, o *Outcome) {
 	}
 }
 
+// revokePerson repeats a loss of access after a restore, and enters it in the ledger. It removes the account if
+// cmd.Role is RoleNone. Otherwise it deletes the credentials, and lowers the role to at most cmd.Role.
 func (c *Control) revokePerson(cmd *PersonPut, p storage.Person, exists bool) {
 	c.recordAccessLoss(cmd.Principal, &storage.Person{Name: cmd.Name, ID: cmd.ID, Version: cmd.Version}, cmd.Role)
 	act := audit.Act{Principal: cmd.Principal, Subject: PersonPrefix + cmd.Name, Detail: "repeated by a restore"}
@@ -182,6 +187,9 @@ func (c *PersonStore) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// storeCredentials replaces a person's sealed credentials, and ends the invitation. It refuses if the account is
+// missing or has changed, or an audited event finds no allowance. An enrolment needs an unexpired invitation and no
+// credentials, and every other event needs credentials.
 func (c *Control) storeCredentials(cmd *PersonStore, o *Outcome) {
 	p, exists := c.readPerson(cmd.Name)
 	enrols, principal := cmd.Event == EventEnrol, PersonPrefix+cmd.Name
@@ -220,6 +228,7 @@ func (c *Control) readPerson(name string) (p storage.Person, exists bool) {
 	return p, !errors.Is(err, storage.ErrNotFound) && !c.recordError(err)
 }
 
+// putPerson writes an account as its next version, and updates the indexes of roles and invitations.
 func (c *Control) putPerson(p storage.Person) {
 	p.Version++
 	c.unwritten[p.Name] = p
@@ -273,6 +282,7 @@ func (c *IssuerPut) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// putIssuer stores the row of an identity issuer, and audits that. It refuses if the audit allowance is used up.
 func (c *Control) putIssuer(cmd *IssuerPut, o *Outcome) {
 	if c.audit.admitAct(audit.Act{Principal: cmd.Principal, Kind: audit.IssuerSet, Detail: "url=" + cmd.URL}, o) {
 		c.batch.PutIssuer(&cmd.Issuer)

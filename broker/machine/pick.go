@@ -15,6 +15,7 @@ type picking struct {
 	fresh   uint64     // every ready message of these epochs below it was leased before
 }
 
+// startPicking begins a search for the ready messages of some key epochs, from the lowest number that may be fresh.
 func (mb *mailbox) startPicking(rows mailboxRows, keys epochRange) picking {
 	return picking{mb, rows, keys, max(mb.epochs.firstFresh(keys), mb.queue.head)}
 }
@@ -38,6 +39,8 @@ func (p *picking) chooseEarlier(m *parkedMessage, s seqSpan, ok bool) (*page, se
 	return p.mailbox.queue.loadPage(p.rows, pageOf(s.first)), s
 }
 
+// nextInQueue returns the lowest range of ready messages in the queue, all returned or all fresh and within one page,
+// and whether there is one. limit bounds the number of fresh messages.
 func (p *picking) nextInQueue(limit uint64) (seqSpan, bool) {
 	back, hasBack := p.mailbox.epochs.firstReturned(p.keys)
 	fresh, hasFresh := p.nextFresh(limit)

@@ -66,6 +66,7 @@ func (op *leasing) nextInMainLane(priority storage.Priority) candidate {
 	return candidate{}
 }
 
+// nextRetry returns the next ready message in the retry lanes of a priority, or nil. The lane being emptied goes first.
 func (op *leasing) nextRetry(priority storage.Priority) *parkedMessage {
 	mb := op.mailbox
 	if mb.features.Retries.Messages == 0 {
@@ -93,7 +94,7 @@ func (mb *mailbox) enterRetryLane(rows mailboxRows, c *candidate, span storage.S
 	mb.dirty = true
 }
 
-// leaveRetryLane is called when a message in a retry lane changes its state.
+// leaveRetryLane moves a message from its retry lane back to the main lane, and resets the lanes if it was their last.
 func (mb *mailbox) leaveRetryLane(m *parkedMessage) {
 	m.lane = storage.LaneMain
 	mb.features.Retries.Messages--

@@ -71,6 +71,7 @@ func StageOf(crashes uint8, failures uint64) Stage {
 	return StageFailing
 }
 
+// stageOf returns how far a span's messages are suspected of being poison, by their crashes and the mailbox's limit.
 func (mb *mailbox) stageOf(s *storage.Span) Stage {
 	return StageOf(s.Crashes, uint64(mb.settings.failures))
 }
@@ -106,6 +107,7 @@ type leasedSuspects struct {
 	postponed uint16 // by this command
 }
 
+// add counts the messages of a leased span as suspects and notes their stage, unless that is StageNone.
 func (s *leasedSuspects) add(stage Stage, span storage.Span) {
 	if stage != StageNone {
 		s.stages |= 1 << stage
@@ -184,6 +186,7 @@ type lostReceivers struct {
 
 type party struct{ principal, receiver [16]byte }
 
+// partyOf returns the principal and the receiver that hold a lease.
 func partyOf(l *storage.PageLease) party { return party{l.Principal, l.Receiver} }
 
 // blameOf returns how the expiry of a lease counts in this mailbox.

@@ -35,7 +35,8 @@ type mailboxAhead struct {
 	id, end  int  // where it has the mailbox's id, and where it ends
 }
 
-// prefetchCommands is called before command i of an entry that has count of them. Their framing has been checked.
+// prefetchCommands asks the CPU to load what the commands after command i of an entry will need, if many mailboxes are
+// cached. The entry has count commands, whose framing has been checked.
 func (m *Mail) prefetchCommands(commands []byte, i, count int) {
 	p := &m.prefetching
 	if i == 0 {
@@ -100,7 +101,8 @@ func (m *Mail) prefetchStep(commands []byte, step uint) {
 	}
 }
 
-// prefetchParts asks for what the mailbox points to. rest is the command behind the mailbox's id.
+// prefetchParts asks the CPU to load a mailbox's settings, its last page in memory and, for a send, the producer's
+// runs. rest is the command behind the mailbox's id.
 func (a *mailboxAhead) prefetchParts(rest []byte) {
 	if a.settings != defaultSettings {
 		prefetch.Value(a.settings)
@@ -118,7 +120,7 @@ func (a *mailboxAhead) prefetchParts(rest []byte) {
 	}
 }
 
-// prefetchPage asks for what a page has of its newest messages.
+// prefetchPage asks the CPU to load the parts of a page that describe its newest messages.
 func (a *mailboxAhead) prefetchPage(p *page) {
 	if a.kind == KindSend {
 		prefetch.End(p.addresses, 0)

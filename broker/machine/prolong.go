@@ -51,6 +51,8 @@ func (c *Prolong) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// prolongMessages gives waiting messages a later expiry time, and adds a CodeOK for each that has got one. It skips the
+// other items, and refuses if the mailbox does not exist.
 func (m *Mail) prolongMessages(c *Prolong, o *Outcome) {
 	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {

@@ -61,6 +61,8 @@ func (c *Purge) decode(r *codec.Reader, n *names) {
 	c.RetainedBefore = r.Uvarint()
 }
 
+// purgeMessages removes those of the given queued, parked and retained messages that are in one of c.States, and adds a
+// CodeOK for each. It sets o.More if retained ones are left to remove, and refuses if the mailbox does not exist.
 func (m *Mail) purgeMessages(c *Purge, o *Outcome) {
 	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
@@ -147,6 +149,8 @@ func (c *Cancel) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// cancelMessages removes delayed messages that have had no attempt, named by number or by their sender's ID. An ID may
+// also name an unfinished upload, which is removed. Anything else gets CodeNotFound.
 func (m *Mail) cancelMessages(c *Cancel, o *Outcome) {
 	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {

@@ -139,6 +139,7 @@ func (l *queue) finishAppend(rows mailboxRows) {
 	}
 }
 
+// putAddresses moves the addresses that were inline in the state row to a row of their own in page p.
 func (l *queue) putAddresses(rows mailboxRows, p *page) {
 	n := len(p.addresses) - l.inlineAddresses
 	first := p.known + uint64(n)

@@ -36,6 +36,8 @@ func (c *QuotaPut) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// putQuota sets an owner's quota in bytes, or removes it if cmd.Bytes is 0. It refuses to remove a missing quota or to
+// exceed MaxQuotas, and any change if the audit allowance is used up.
 func (c *Control) putQuota(cmd *QuotaPut, o *Outcome) {
 	act := audit.Act{Principal: cmd.Principal, Kind: audit.QuotaRemove, Subject: cmd.Owner}
 	if cmd.Bytes > 0 {
@@ -141,7 +143,8 @@ func addBytes(sums map[string]int64, owner string, bytes int64) {
 	}
 }
 
-// afterWrite is called for each mailbox that may have changed, after a write.
+// afterWrite adds the change in a mailbox's size that was just written to its owner's sum, and notes whether the
+// mailbox has unfinished uploads. Before the sums are started, it only remembers the stored size.
 func (u *ownerBytes) afterWrite(mb *mailbox) {
 	if u.started {
 		addBytes(u.stored, mb.row.Owner, mb.unwrittenBytes())
@@ -150,6 +153,8 @@ func (u *ownerBytes) afterWrite(mb *mailbox) {
 	mb.storedBytes = mb.counts.bytes
 }
 
+// noteUploads lists a mailbox and its owner in u.uploading if it has unfinished uploads. It unlists a mailbox that has
+// none or was deleted.
 func (u *ownerBytes) noteUploads(mb *mailbox) {
 	if mb.counts.parked.UploadBytes > 0 && !mb.deleted {
 		u.uploading[mb.number] = mb.row.Owner
@@ -201,6 +206,8 @@ func (m *Mail) OwnerBytes() (map[string]int64, error) {
 	return sums, nil
 }
 
+// startOwnerBytes reads each owner's stored bytes, and the mailboxes with uploads, from a snapshot. Writes keep them up
+// to date from then on, so it does nothing after its first success.
 func (m *Mail) startOwnerBytes() error {
 	u := &m.ownerBytes
 	m.mu.Lock()
@@ -240,6 +247,7 @@ type owners struct {
 	total int
 }
 
+// add changes the number of an owner's mailboxes, and the total, by n.
 func (o *owners) add(owner [16]byte, n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -250,6 +258,7 @@ func (o *owners) add(owner [16]byte, n int) {
 	}
 }
 
+// readOwners loads from the store how many mailboxes each owner has, and their total.
 func (m *Mail) readOwners() (err error) {
 	m.owners.of, err = m.reader.Owners()
 	for _, n := range m.owners.of {

@@ -91,6 +91,7 @@ func (m *Mail) ReceiptsChanged() <-chan struct{} { return m.receipts.changed }
 // before the first Apply.
 func (m *Mail) AnnounceReceiptsOn(changed chan struct{}) { m.receipts.changed = changed }
 
+// receiptQueue returns the bounds of a target's queue of receipts, including changes that are not written yet.
 func (r mailboxRows) receiptQueue(t *storage.ReceiptTarget) storage.ReceiptQueue {
 	q, ok := r.receipts.queues[*t]
 	if !ok {
@@ -132,6 +133,7 @@ func (r mailboxRows) receiptsTaken() storage.ReceiptsTaken {
 	return t
 }
 
+// putReceiptsTaken replaces the cursors that say which receipts the mailbox has taken. The next write stores them.
 func (r mailboxRows) putReceiptsTaken(t storage.ReceiptsTaken) {
 	r.receipts.taken[r.mailbox] = t
 	r.receipts.news = true
@@ -266,6 +268,7 @@ func (c *AckReceipts) findSealed(seq uint64, target *storage.ReceiptTarget) *sto
 	}
 }
 
+// ackWithReceipts applies an ack that brings sealed receipts for the senders of its messages.
 func (m *Mail) ackWithReceipts(c *AckReceipts, o *Outcome) {
 	m.receipts.acking = c
 	m.ackMessages(&c.Ack, o)
@@ -298,6 +301,8 @@ func (c *ReceiptsDrop) decode(r *codec.Reader, _ *names) {
 	}
 }
 
+// dropReceipts deletes a target's receipts up to c.Through from the outbox, at most ReceiptsAtOnce of them. It sets
+// o.Held to their number, and o.More if some are left.
 func (m *Mail) dropReceipts(c *ReceiptsDrop, o *Outcome) {
 	rs := &m.receipts
 	q := m.rowsOf(0).receiptQueue(&c.Target)
@@ -348,6 +353,8 @@ func (m *Mail) recordOwedReceipts(mb *mailbox, rows mailboxRows) {
 	}
 }
 
+// sweepReceipts turns up to ReceiptsAtOnce receipt requests of a deleted mailbox into receipts that say that the
+// message was removed. It sets o.More if the command must be repeated.
 func (m *Mail) sweepReceipts(c *ReceiptsSweep, o *Outcome) {
 	owed, ok := m.receipts.owed[c.Number]
 	if !ok {

@@ -102,6 +102,8 @@ func (c *ReceiptsPut) decode(r *codec.Reader, _ *names) {
 	}
 }
 
+// putReceipts stores receipts from a group's outbox in their target mailbox, and advances its cursor for that group. It
+// skips receipts that were taken before, stops at one that must wait, and refuses if the target no longer exists.
 func (m *Mail) putReceipts(c *ReceiptsPut, o *Outcome) {
 	mb, rows := m.findMailbox(c.Target.ID, o)
 	if mb == nil || mb.number != c.Target.Number {

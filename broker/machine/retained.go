@@ -33,6 +33,7 @@ func RetainsMore(row *storage.Mailbox, changes []storage.Setting) bool {
 
 var errRetainedCount = fmt.Errorf("%w: a mailbox counts retained messages that have no row", storage.ErrDamaged)
 
+// minutesUp converts milliseconds to minutes, rounding up.
 func minutesUp(millis int64) uint32 { return uint32((millis + minuteMillis - 1) / minuteMillis) }
 
 // retainSpan copies messages that are about to be acknowledged. The caller must call limitRetained before the command
@@ -160,8 +161,8 @@ func (mb *mailbox) noteTrimmed(rows mailboxRows, m *storage.Retained) {
 	}
 }
 
-// trimUnread is called for unacknowledged messages that are about to expire or be dropped. In a log without a consumer,
-// all messages end that way.
+// trimUnread records that readers who have not reached some unacknowledged messages will miss them, because these are
+// about to expire or be dropped. In a log without a consumer, all messages end that way.
 func (mb *mailbox) trimUnread(rows mailboxRows, p *page, span storage.Span) {
 	dead := span.State == storage.SpanDead
 	mb.queue.readAddresses(rows, p)

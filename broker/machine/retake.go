@@ -37,6 +37,8 @@ func (c *Retake) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// retakeMessages puts messages that were delivered before under the command's lease, with a new deadline. Only the
+// owner may do so. Messages that it may not take get CodeLeaseLost, or CodeFull if too many are leased.
 func (m *Mail) retakeMessages(c *Retake, o *Outcome) {
 	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {

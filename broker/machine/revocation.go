@@ -60,6 +60,8 @@ func (all Revocations) countKeys() (n int) {
 	return n
 }
 
+// revokeKey records a subject's key as revoked, also in the audit log and the ledger. It retires the certificate of a
+// TLS key, and stores the successor's statement if there is one. It refuses a new revocation above MaxRevocations.
 func (c *Control) revokeKey(cmd *KeyRevoke, o *Outcome) {
 	row := cmd.Revocation
 	if slices.Contains(c.revoked[row.Subject], row) {

@@ -72,6 +72,7 @@ func RecordDigest(header, sealed []byte) (digest [16]byte) {
 // StoredDigest returns the [RecordDigest] of a whole body record as it is stored.
 func StoredDigest(record []byte) (digest [16]byte) { return finishDigest(xxhash.Sum64(record), record) }
 
+// finishDigest returns a body record's digest: the checksum sum, followed by the last 8 bytes of the record.
 func finishDigest(sum uint64, record []byte) (digest [16]byte) {
 	binary.BigEndian.PutUint64(digest[:], sum)
 	copy(digest[8:], record[max(0, len(record)-8):])
@@ -331,6 +332,8 @@ func findOption(options []byte, tag uint8) []byte {
 	return nil
 }
 
+// sendMessages stores the messages of a send, and refuses if the mailbox does not exist. Any send also opens a group
+// that a restore has closed.
 func (m *Mail) sendMessages(c *Send, o *Outcome) {
 	m.setClosed(false)
 	if mb, rows := m.findMailbox(c.Mailbox, o); mb != nil {

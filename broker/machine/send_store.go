@@ -307,6 +307,8 @@ func (s *sending) checkOrder(it *SendItem) Code {
 	return CodeOK
 }
 
+// noteRefused remembers the ordering key of a refused message, so that later items of the send cannot overtake it. It
+// ignores pieces.
 func (s *sending) noteRefused(it *SendItem) {
 	switch strict := s.mailbox.settings.strict; {
 	case it.Link.IsPiece():

@@ -70,6 +70,8 @@ func (c *SessionPut) decode(r *codec.Reader, n *names) {
 	}
 }
 
+// putSessions stores a sender's session headers in a mailbox, and adds a code for each to the outcome. It refuses if
+// the mailbox does not exist.
 func (m *Mail) putSessions(c *SessionPut, o *Outcome) {
 	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
@@ -312,6 +314,7 @@ func (h *headers) afterWrite() {
 	clear(h.deleted)
 }
 
+// scheduleHeaderCheck stores when a tick must check whether any message still needs a session header.
 func (r mailboxRows) scheduleHeaderCheck(at storage.HeaderCheck, use storage.HeaderUse) {
 	r.headers.changed[at] = use
 	r.batch.PutHeaderCheck(at, &use)

@@ -107,6 +107,9 @@ func HasSettings(row *storage.Mailbox, settings []storage.Setting) bool {
 	return slices.Equal(changed(row.Settings, settings), row.Settings)
 }
 
+// changeSettings changes a mailbox's settings, and applies them to its retained and ordered messages. It refuses
+// settings above the feature level, more retention from anyone but the owner, a service that turns auditing off, and an
+// end to keeping the keys in the cluster once a key record exists.
 func (m *Mail) changeSettings(c *MailboxSet, o *Outcome) {
 	if SettingsLevel(c.Settings) > m.level {
 		o.Code = CodeUnsupported

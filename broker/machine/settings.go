@@ -79,6 +79,7 @@ func (s *settings) epochs() int {
 // defaultSettings are shared by all mailboxes for which nothing was set.
 var defaultSettings = newSettings(&storage.Mailbox{})
 
+// settingsOf returns the settings that a mailbox's row implies. Mailboxes with the defaults all share one value.
 func settingsOf(row *storage.Mailbox) *settings {
 	if len(row.Settings) == 0 {
 		return defaultSettings

@@ -275,6 +275,7 @@ func (mb *mailbox) changeParkedIn(
 // occupancy is how many messages of a mailbox were ready, and how many were leased, before a command.
 type occupancy struct{ ready, leased uint64 }
 
+// measureOccupancy returns how many of the mailbox's messages are ready, and how many are leased.
 func (mb *mailbox) measureOccupancy() occupancy { return occupancy{mb.countReady(), mb.counts.leased} }
 
 // finishChange advances the head and sets the outcome's counts. It wakes receivers if more messages can be leased than

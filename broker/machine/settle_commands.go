@@ -33,6 +33,8 @@ func (c *Ack) decode(r *codec.Reader, n *names) {
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
+// ackMessages marks leased messages as done. It refuses those that the command's lease and principal do not hold,
+// unless it repeats an ack that is still remembered, and those whose order requires an earlier ack first.
 func (m *Mail) ackMessages(c *Ack, o *Outcome) {
 	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
@@ -104,6 +106,8 @@ func (c *Nack) decode(r *codec.Reader, n *names) {
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
+// nackMessages hands leased messages back, to become ready, delayed or dead as the reason and the delay imply. It
+// refuses messages that the lease does not hold, and NackFinal below LevelFinalNack.
 func (m *Mail) nackMessages(c *Nack, o *Outcome) {
 	if c.Reason == NackFinal && m.levelAt(m.index) < LevelFinalNack {
 		o.Code = CodeUnsupported
@@ -148,6 +152,7 @@ func (c *NackError) decode(r *codec.Reader, n *names) {
 	c.Sealed = r.Bytes(storage.MaxSealedError)
 }
 
+// nackWithError applies a nack, and stores the receiver's error as the last error of each message that it has returned.
 func (m *Mail) nackWithError(c *NackError, o *Outcome) {
 	m.nackMessages(&c.Nack, o)
 	if o.Code != CodeOK {
@@ -245,6 +250,8 @@ func (c *Extend) decode(r *codec.Reader, n *names) {
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
+// extendLease sets a new deadline, counted from now, for those of the given messages that the lease holds. It refuses
+// if the mailbox does not exist.
 func (m *Mail) extendLease(c *Extend, o *Outcome) {
 	if mb, rows := m.findMailbox(c.Mailbox, o); mb != nil {
 		mb.extendLease(rows, o, holder{c.Lease, m.names.hash(c.Principal)}, c, m.now+mb.leaseMillis(c.LeaseMillis))
@@ -276,6 +283,8 @@ func (c *Release) decode(r *codec.Reader, n *names) {
 	c.Receiver = r.Array16()
 }
 
+// releaseLeases hands back all messages that a receiver holds under the command's principal, or under any if that is
+// empty. It refuses if the mailbox does not exist.
 func (m *Mail) releaseLeases(c *Release, o *Outcome) {
 	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
@@ -310,6 +319,8 @@ func (c *Expire) decode(r *codec.Reader, _ *names) {
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
+// expireDeadlines ends those leases and delays of the given messages that are due. It refuses if the mailbox does not
+// exist.
 func (m *Mail) expireDeadlines(c *Expire, o *Outcome) {
 	if mb, rows := m.findMailbox(c.Mailbox, o); mb != nil {
 		mb.expireDeadlines(rows, o, c.Ranges, 0)

@@ -40,6 +40,7 @@ func (c *StatementPut) ReadFields(r *codec.Reader) {
 
 func (c *StatementPut) decode(r *codec.Reader, _ *names) { c.ReadFields(r) }
 
+// putStatements stores each of the command's statements under its ID. It never refuses.
 func (c *Control) putStatements(cmd *StatementPut, _ *Outcome) {
 	for _, item := range cmd.Items {
 		c.batch.PutStatement(item.ID, item.Statement)
@@ -65,6 +66,7 @@ func (c *TitleWithdraw) decode(r *codec.Reader, n *names) {
 	*c = TitleWithdraw{n.read(r), string(r.Bytes8()), storage.ReadWithdrawal(r)}
 }
 
+// withdrawTitle stores the withdrawal of a subject's title, and enters it in the ledger. It never refuses.
 func (c *Control) withdrawTitle(cmd *TitleWithdraw, _ *Outcome) {
 	c.batch.PutWithdrawal(cmd.Subject, &cmd.Withdrawal)
 	c.appendToLedger(storage.LedgerEntry{

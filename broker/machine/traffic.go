@@ -38,6 +38,7 @@ func (mb *mailbox) countFailed(rows mailboxRows, span *storage.Span, how settlem
 // before the first Apply. report must not block or call the machine.
 func (m *Mail) OnTraffic(report func(*storage.Mailbox, Traffic)) { m.onTraffic = report }
 
+// reportTraffic passes a mailbox's counts of sent, acked and failed messages to the traffic callback, and resets them.
 func (m *Mail) reportTraffic(mb *mailbox) {
 	if t := mb.traffic; t != (pendingTraffic{}) && m.onTraffic != nil {
 		m.onTraffic(mb.row, Traffic{uint64(t.sent), uint64(t.acked), uint64(t.failed)})

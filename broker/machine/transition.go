@@ -324,7 +324,7 @@ func (mb *mailbox) enterState(state storage.SpanState, epoch uint32, s seqSpan, 
 	}
 }
 
-// noteWaiting notes that a message has become delayed or dead, or waits for its ordering key.
+// noteWaiting makes the next search of firstWaiting include a message that has become delayed, dead or behind.
 func (mb *mailbox) noteWaiting(seq uint64) {
 	mb.noneWaits = min(mb.noneWaits, seq)
 	if ahead := mb.parked.ahead; len(ahead) > 0 && seq <= ahead[len(ahead)-1] {

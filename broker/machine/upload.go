@@ -20,6 +20,8 @@ var piecesAtOnce = 4_096
 const longAgo = 1
 
 func (m *parkedMessage) isPiece() bool { return m.span().State == storage.SpanPiece }
+
+// isBound reports whether the message is a piece with a successor, and so has no expiry time of its own.
 func (m *parkedMessage) isBound() bool { return m.address[0].NotAfterMinutes == storage.Endless }
 
 // newestPiece returns the newest piece of an upload, or nil if it has none or has ended.
@@ -381,6 +383,8 @@ func (c *UploadDiscard) decode(r *codec.Reader, n *names) {
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
+// discardUploads removes unfinished uploads, each named by the sequence number of its first piece. An unknown or
+// expired upload gets CodeNotFound.
 func (m *Mail) discardUploads(c *UploadDiscard, o *Outcome) {
 	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {

@@ -28,6 +28,7 @@ const (
 	minPending          = 1 << 10
 )
 
+// pendingWithin returns the limits on unwritten changes for a cache of this size, between minPending and maxPending.
 func pendingWithin(cacheBytes int) pendingLimits {
 	within := func(limit, bytes int) int { return max(minPending, min(limit, cacheBytes/bytes)) }
 	return pendingLimits{
