@@ -35,7 +35,7 @@ UNRACED = ./broker/layout ./cmd/% ./wire% ./test/sim ./test/testkit% $(if $(SHOR
 RACED = $(filter-out $(UNRACED),$(PLAIN))
 # Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
 RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/... ./wire
-SOAK = $(RANDOM) ./client/clienttest ./test/race/... ./test/full/... ./broker/server ./test/prove
+SOAK = $(RANDOM) ./client/clienttest ./test/race/... ./test/full/... ./broker/server ./broker/internal/census ./test/prove
 
 # SIM builds the simulator and starts it. If EXACT is not possible with this Go, it says so and runs without.
 SIM_BUILD = $(GO) test -vet=off -c ./test/sim
