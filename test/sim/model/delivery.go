@@ -74,7 +74,8 @@ func (r *Receiver) mayHideLeases(skew Skew) bool {
 	return r.blind() || r.end.Sub(r.begin)+skew.Ahead+skew.Behind >= time.Second
 }
 
-// Missed records that r has leased a message that it cannot identify, because it could not read the body.
+// Missed records that r has leased a message that it cannot identify, because it could not open it or read its
+// body.
 func (r *Receiver) Missed() {
 	r.model.mu.Lock()
 	defer r.model.mu.Unlock()

@@ -87,7 +87,11 @@ func (t *turn) pull(owner *service, q model.Request, wait time.Duration) (all []
 	}
 	q.Principal = owner.name
 	r := t.model.Receive(q)
+	unopened := t.world.Unopened(owner.name)
 	messages, err := owner.client().Receive(ctx, q.From, options...)
+	if t.world.Unopened(owner.name) > unopened {
+		r.Missed()
+	}
 	for _, m := range messages {
 		if d := t.got(t.ctx, r, m); d != nil {
 			all = append(all, d)

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 )
 
 // logHandler writes a log into the trace. If the log is a node's, the handler also learns from it what the node does.
@@ -41,7 +42,29 @@ func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 		}
 		p.observeLog(r.Message, attrs)
 	}
+	if r.Message == logRefused && slices.ContainsFunc(attrs, slog.String("nack", "release").Equal) {
+		h.world.countUnopened(h.source)
+	}
 	return nil
+}
+
+// logRefused is what a client logs about a message that it withholds from the program.
+const logRefused = "refused a message and returned it to the mailbox"
+
+// countUnopened adds one to the result of [World.Unopened].
+func (w *World) countUnopened(identity string) {
+	count, _ := w.unopened.LoadOrStore(identity, new(atomic.Int64))
+	count.(*atomic.Int64).Add(1)
+}
+
+// Unopened returns how many messages the clients of an identity have leased and then released, because they could not
+// open them at that moment. Receive does not report these if it returns other messages.
+func (w *World) Unopened(identity string) int64 {
+	count, found := w.unopened.Load(identity)
+	if !found {
+		return 0
+	}
+	return count.(*atomic.Int64).Load()
 }
 
 // Messages in the log of a node that faults wait for.

@@ -89,6 +89,8 @@ type World struct {
 	watches     []*watch
 	ambushes    []*Ambush
 	stepWatches []*stepWatch
+
+	unopened sync.Map // *atomic.Int64 by identity; see Unopened
 }
 
 // New provisions a cluster with the operator "admin", starts its nodes and waits until they are healthy. It must be
