@@ -181,7 +181,8 @@ func (c *cluster) logs() (lines []string) {
 	for _, n := range slices.Concat(c.Nodes, c.former) {
 		text, _ := os.ReadFile(n.LogFile())
 		for line := range strings.Lines(string(text)) {
-			if strings.Contains(line, "input/output error") {
+			// A file system that has lost its disk refuses some calls as read-only.
+			if strings.Contains(line, "input/output error") || strings.Contains(line, "read-only file system") {
 				continue
 			}
 			if strings.Contains(line, "cannot be") || strings.Contains(line, "panic") ||
