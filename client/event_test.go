@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"net"
 	"slices"
 	"sync"
 	"testing"
@@ -65,6 +66,39 @@ func TestHealthAndEventsFollowTheCluster(t *testing.T) {
 		c.Close()
 		after(0, CodeClosed, 3, 2)
 	})
+}
+
+// A dial of a host that hangs takes as long as an outage must last. The election has ended by then.
+func TestElectionBesideHangingNodesIsNoOutage(t *testing.T) {
+	for _, election := range []time.Duration{time.Second, 3 * time.Second, 4500 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFake(t, 3)
+			f.lead("n1")
+			o := f.options(t, "alice")
+			o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				if address == o.Nodes["n1"] {
+					return f.dial(ctx, address)
+				}
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			count := watched(&o)
+			c := connect(t, o)
+			time.Sleep(9 * time.Second) // The regular check comes a second later.
+			f.lead("")
+			time.Sleep(time.Second + election)
+			f.lead("n1")
+			time.Sleep(time.Minute)
+			if h := c.Health(); h.Err != nil || count(EventOutage) != 0 {
+				t.Errorf("after an election of %v: %+v, %d outages", election, h, count(EventOutage))
+			}
+			f.lead("")
+			time.Sleep(time.Minute)
+			if h := c.Health(); !errors.Is(h.Err, CodeNotLeader) || count(EventOutage) != 1 {
+				t.Errorf("without a leader: %+v, %d outages", h, count(EventOutage))
+			}
+		})
+	}
 }
 
 func TestSlowOnEventHoldsNothingUp(t *testing.T) {

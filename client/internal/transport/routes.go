@@ -498,9 +498,24 @@ type urgentCall struct{ *Call }
 
 func (urgentCall) urgent() {}
 
-// probeNode returns nil if a node names a leader for every group, and the leaders that the client has lost can be
-// reached again.
+// probeNode calls checkLeaders for a node. If that takes long to fail, it also asks a connected node again, because an
+// election may have ended meanwhile.
 func (r *routes) probeNode(ctx context.Context, n *Node) error {
+	began := time.Now()
+	err := checkLeaders(ctx, n)
+	if err == nil || time.Since(began) < widenEvery {
+		return err
+	}
+	if nodes := r.KnownNodes(); len(nodes) > 0 && nodes[0].liveConn() != nil && checkLeaders(ctx, nodes[0]) == nil {
+		return nil
+	}
+	return err
+}
+
+// checkLeaders returns nil if a node names a leader for every group, and the leaders that the client has lost can be
+// reached again.
+func checkLeaders(ctx context.Context, n *Node) error {
+	r := n.t.routes
 	ctx, stop := context.WithTimeout(ctx, AnswerTimeout)
 	defer stop()
 	conn, err := n.Connect(ctx)
