@@ -25,6 +25,10 @@ const (
 	// bodiesFloor is what bodies/ may take without live bodies: its own files, and too few dead bodies for a
 	// compaction.
 	bodiesFloor = 320 << 10
+	// stateFloor is what state/ may take without mailboxes: the audit log, the grants, and its own files.
+	stateFloor = 1 << 20
+	// deletedRowBytes is how much of state/ may be deleted rows before an idle node compacts it.
+	deletedRowBytes = 4 << 20
 )
 
 // awaitAll waits until problem returns "" for all nodes at once, and fails the run if that takes longer than limit.
@@ -200,10 +204,9 @@ func (p *process) checkUnswept(ctx context.Context, group uint16) {
 // does.
 func (n *Node) aboveFloor() string {
 	// The journal keeps its open segment, its durability mark, a few nearly empty segments, and four spares if segments
-	// are this small. The stores keep the audit log, the grants, and deleted rows that are too few to be worth a
-	// compaction.
+	// are this small.
 	floor := map[string]int64{
-		"journal": 5*SegmentBytes + 32<<10, "reserve": 8 * SegmentBytes, "bodies": bodiesFloor, "state": 1 << 20,
+		"journal": 5*SegmentBytes + 32<<10, "reserve": 8 * SegmentBytes, "bodies": bodiesFloor, "state": stateFloor,
 		"keys": 256 << 10, "NODE": 4 << 10, "RINGS": 4 << 10, "PEERS": 4 << 10, "ERASED": 4 << 10,
 		"LAYOUT": 4 << 10, "history": 256 << 10,
 		".RINGS.new": 4 << 10, ".PEERS.new": 4 << 10, ".ERASED.new": 4 << 10, // The next write removes these.
@@ -212,6 +215,10 @@ func (n *Node) aboveFloor() string {
 	// Each flush adds a small file for each kind of row. Even one with a single row takes more than 1 KiB, and Pebble
 	// leaves up to 500 of them uncompacted.
 	floor["state"] += int64(min(len(names["state"]), 500)) << 10
+	// Deleted rows may be too few to be worth a compaction, but that does not excuse rows that were never deleted.
+	if p := n.serving(); p != nil && used["state"] > floor["state"] && p.countRowBytes() <= stateFloor {
+		floor["state"] += deletedRowBytes
+	}
 	var above []string
 	for top, bytes := range used {
 		if bytes > floor[top] {
@@ -220,6 +227,24 @@ func (n *Node) aboveFloor() string {
 	}
 	slices.Sort(above)
 	return strings.Join(above, " and ")
+}
+
+// countRowBytes returns the size of the rows of all groups in state/, without the deleted ones.
+func (p *process) countRowBytes() (total int) {
+	for group := range uint16(p.node.world.Groups() + 1) {
+		if p.opened.Stores.Absent(group) {
+			continue
+		}
+		reader, closer := p.opened.Stores.Snapshot(group)
+		err := reader.Rows(func(k, row []byte) error {
+			total += len(k) + len(row)
+			return nil
+		})
+		if err = errors.Join(err, closer.Close()); err != nil {
+			p.node.world.Failf("%s cannot read the rows of group %d: %v", p.node.Name, group, err)
+		}
+	}
+	return total
 }
 
 // usage returns the bytes and the files below each entry of the node's data directory.
