@@ -201,6 +201,10 @@ func (r *run) prepare(f fault) bool {
 
 // checkProgress fails the run unless all groups serve clients within the bound.
 func (r *run) checkProgress() bool {
+	// Between these checks, the clients must find new nodes by themselves.
+	if err := r.world.UpdateStaleAddresses(); err != nil {
+		r.world.Failf("updating the addresses of clients: %v", err)
+	}
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(r.world.Context(), progressWithin)
 	defer cancel()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/credentials"
@@ -21,9 +22,7 @@ func DrawCredentials(seed uint64) bool { return seed%4 != 2 }
 // Pack returns the text of a credentials file with the present keys, certificates and nodes, and without pins.
 func (id *Identity) Pack() ([]byte, error) {
 	w := id.world
-	cluster := harness.NewContext(w.Nodes()[0].Options().Cluster, w.Members(), id.Name)
-	cluster.CA, cluster.Identity = credentials.CA, "."
-	context, invalid := cluster.Marshal()
+	context, invalid := id.packContext()
 	roots, unread := files.ReadFile(pki.CertFile(tree.CADir(w.Dir), pki.Client))
 	entries, unlisted := files.ReadDir(id.Dir)
 	names := []string{credentials.Certificate, credentials.TLSKey}
@@ -37,6 +36,14 @@ func (id *Identity) Pack() ([]byte, error) {
 		return nil, fmt.Errorf("packing the credentials of %s: %w", id.Name, err)
 	}
 	return parts.Marshal(), nil
+}
+
+// packContext returns the context of a credentials file, with the present nodes.
+func (id *Identity) packContext() ([]byte, error) {
+	w := id.world
+	cluster := harness.NewContext(w.Nodes()[0].Options().Cluster, w.Members(), id.Name)
+	cluster.CA, cluster.Identity = credentials.CA, "."
+	return cluster.Marshal()
 }
 
 func isIdentityPart(name string) bool {
@@ -62,12 +69,18 @@ func (id *Identity) Unpack(parts credentials.Files) error {
 
 // DeployTo writes a credentials file to a directory, and returns the options that load it.
 func (id *Identity) DeployTo(dir string, text []byte) (o client.Options, err error) {
-	path := filepath.Join(dir, id.Name+".creds")
+	path := id.credentialsIn(dir)
 	if present, _ := files.ReadFile(path); !bytes.Equal(present, text) {
 		err = errors.Join(durable.MakeDir(dir), durable.Replace(path, text))
 	}
 	return id.OnHost(client.FromContext(path)), err
 }
+
+// credentialsIn returns the path of the identity's credentials file in a directory.
+func (id *Identity) credentialsIn(dir string) string { return filepath.Join(dir, id.Name+".creds") }
+
+// hostDir returns the directory from which the identity's programs load their credentials file.
+func (id *Identity) hostDir() string { return filepath.Join(id.world.Scratch, "host-"+id.Name) }
 
 // Deploy brings the identity's host up to date, and returns the options with which programs start there.
 func (id *Identity) Deploy() (client.Options, error) {
@@ -80,7 +93,7 @@ func (id *Identity) Deploy() (client.Options, error) {
 	if err != nil {
 		return client.Options{}, err
 	}
-	return id.DeployTo(filepath.Join(id.world.Scratch, "host-"+id.Name), text)
+	return id.DeployTo(id.hostDir(), text)
 }
 
 // DeployAll brings all hosts up to date. Their programs keep running.
@@ -93,4 +106,44 @@ func (w *World) DeployAll() (all error) {
 		all = errors.Join(all, err)
 	}
 	return all
+}
+
+// UpdateStaleAddresses writes the present nodes into each deployed credentials file whose nodes have all moved or are
+// being removed. An operator must do that unless the clients get ten minutes to learn of the new nodes
+// (docs/operating/nodes.md).
+func (w *World) UpdateStaleAddresses() (all error) {
+	w.mu.Lock()
+	identities := w.identities
+	w.mu.Unlock()
+	for _, id := range identities {
+		all = errors.Join(all, id.updateStaleAddresses())
+	}
+	return all
+}
+
+// updateStaleAddresses is [World.UpdateStaleAddresses] for one identity. The keys in its file stay as they are.
+func (id *Identity) updateStaleAddresses() error {
+	id.deploying.Lock()
+	defer id.deploying.Unlock()
+	path := id.credentialsIn(id.hostDir())
+	if !credentials.AreAt(path) {
+		return nil
+	}
+	known, err := client.LoadContext(path)
+	if err != nil {
+		return err
+	}
+	isKnown := func(n *Node) bool { return !n.Dismissed() && known.Nodes[n.Name] == n.Member().Client }
+	if slices.ContainsFunc(id.world.Nodes(), isKnown) {
+		return nil
+	}
+	parts, _, err := credentials.Read(path)
+	if err != nil {
+		return err
+	}
+	if parts[credentials.Context], err = id.packContext(); err != nil {
+		return err
+	}
+	id.world.Logf("operator: service update %s.creds", id.Name)
+	return durable.Replace(path, parts.Marshal())
 }
