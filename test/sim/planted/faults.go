@@ -204,7 +204,8 @@ var faults = []fault{
 	{
 		// A new replica gets its vote when it has the rows, while it still fetches the bodies.
 		name: "vote-before-bodies", symptom: "before it has all bodies",
-		edits: replace("broker/node/replica_status.go", "hasBodies = mail.bodies.HasObtainableBodies", ""),
+		elusive: "it shows only while a new replica has its rows and still lacks bodies",
+		edits:   replace("broker/node/replica_status.go", "hasBodies = mail.bodies.HasObtainableBodies", ""),
 	},
 	{
 		// After an owner was replaced, running senders go on sealing to the keys that it has lost.
