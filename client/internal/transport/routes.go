@@ -498,12 +498,12 @@ type urgentCall struct{ *Call }
 
 func (urgentCall) urgent() {}
 
-// probeNode calls checkLeaders for a node. If that takes long to fail, it also asks a connected node again, because an
-// election may have ended meanwhile.
+// probeNode calls checkLeaders for a node. If that fails after answerStaleAfter, it also asks a connected node again,
+// because an election may have ended meanwhile.
 func (r *routes) probeNode(ctx context.Context, n *Node) error {
 	began := time.Now()
 	err := checkLeaders(ctx, n)
-	if err == nil || time.Since(began) < widenEvery {
+	if err == nil || time.Since(began) < answerStaleAfter {
 		return err
 	}
 	if nodes := r.KnownNodes(); len(nodes) > 0 && nodes[0].liveConn() != nil && checkLeaders(ctx, nodes[0]) == nil {
@@ -545,3 +545,7 @@ func checkLeaders(ctx context.Context, n *Node) error {
 	}
 	return nil
 }
+
+// answerStaleAfter is for how long a health check relies on a node's answer that a group has no leader. It must be
+// shorter than outageAfter, or an election could count as an outage.
+const answerStaleAfter = 2 * time.Second
