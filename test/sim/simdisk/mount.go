@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -33,6 +34,9 @@ var tempDirs atomic.Uint64
 
 // TempDir returns an empty directory on a new disk, which stays mounted until the test ends. The path cannot exist on
 // the real disk, so a call that bypasses package files fails.
+//
+// As with [testing.T.TempDir], all directories of a test go in the cleanup that its first call registers. So a cluster
+// that was started in the first directory can stop a node that it has added in a later one.
 func TempDir(t testing.TB) (dir string, d *Disk) {
 	t.Helper()
 	top, err := filepath.Abs(fmt.Sprintf("/dev/null/disk%d", tempDirs.Add(1)))
@@ -40,9 +44,35 @@ func TempDir(t testing.TB) (dir string, d *Disk) {
 		t.Fatal(err)
 	}
 	dir, d = filepath.Join(top, "tmp"), New()
-	t.Cleanup(d.Mount(top)) // A caller may sync the parent of its directory.
-	t.Cleanup(d.Mount(dir))
+	unmountAtEnd(t, d.Mount(top)) // A caller may sync the parent of its directory.
+	unmountAtEnd(t, d.Mount(dir))
 	return dir, d
+}
+
+var (
+	unmountsMu sync.Mutex
+	unmounts   = map[testing.TB][]func(){} // what each running test has to unmount
+)
+
+// unmountAtEnd adds unmount to the one cleanup that unmounts all disks of a test.
+func unmountAtEnd(t testing.TB, unmount func()) {
+	unmountsMu.Lock()
+	defer unmountsMu.Unlock()
+	if unmounts[t] == nil {
+		t.Cleanup(func() { unmountAll(t) })
+	}
+	unmounts[t] = append(unmounts[t], unmount)
+}
+
+// unmountAll unmounts the disks that TempDir has given to a test.
+func unmountAll(t testing.TB) {
+	unmountsMu.Lock()
+	all := unmounts[t]
+	delete(unmounts, t)
+	unmountsMu.Unlock()
+	for _, unmount := range all {
+		unmount()
+	}
 }
 
 // Import copies the tree at dir, from the disk on which package files finds it now, to the same path on d. The copy is
