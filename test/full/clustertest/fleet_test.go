@@ -3,12 +3,14 @@ package clustertest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -54,7 +56,7 @@ func newFleetOf(t *testing.T, nodes, groups int, changes ...func(*broker.Options
 		name := o.Node
 		o.JournalSegmentBytes, o.MemoryBytes, o.RaftTimeout = 1<<20, 32<<20, time.Second
 		o.Version = "test"
-		o.Fatal = func(err error) { f.ended.Store(name, err) }
+		o.Fatal = func(err error) { f.recordEnd(name, err) }
 		for _, change := range changes {
 			change(o)
 		}
@@ -90,6 +92,15 @@ func newFleetOf(t *testing.T, nodes, groups int, changes ...func(*broker.Options
 	}
 	t.Cleanup(f.stopLoad)
 	return f
+}
+
+// recordEnd notes the error that has ended a node. A failed disk ends the process instead, as it would end a real node:
+// Pebble repeats a failed flush without a pause, so the virtual clock would stop and the test would hang.
+func (f *fleet) recordEnd(name string, err error) {
+	if errors.As(err, new(syscall.Errno)) {
+		panic(fmt.Sprintf("the disk of %s has failed: %v", name, err))
+	}
+	f.ended.Store(name, err)
 }
 
 // announce does what "sealmq node add" does, and does not start the node.
