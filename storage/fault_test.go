@@ -30,7 +30,7 @@ func TestFaultAtEveryCall(t *testing.T) {
 	if os.Getenv(own) == "" {
 		c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=20m",
 			fmt.Sprint("-long=", testkit.Long(t)), fmt.Sprint("-test.short=", testing.Short()))
-		c.Env = append(os.Environ(), own+"=1")
+		c.Env = append(os.Environ(), own+"=1", "TMPDIR="+t.TempDir()) // The process ends without its cleanups.
 		out, err := c.CombinedOutput()
 		if t.Logf("%s", out); err != nil {
 			t.Error(err)
