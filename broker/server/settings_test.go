@@ -106,7 +106,10 @@ func TestPausedMailbox(t *testing.T) {
 		later.Receiver, later.WaitMillis = [16]byte{2}, wire.WaitMillis
 		waiting <- answer[*wire.Deliver](known, &later)
 	}()
-	for waits := false; !waits; {
+	for waits, began := false, time.Now(); !waits; time.Sleep(time.Millisecond) {
+		if time.Since(began) > time.Minute {
+			t.Fatal("the pull does not wait")
+		}
 		s.mail[0].waits.forEachOf(box.ID, func(r *receiver) {
 			r.mu.Lock()
 			defer r.mu.Unlock()

@@ -333,6 +333,7 @@ func poisonCostsFewCrashes(t *testing.T, cluster *clienttest.Cluster) {
 		for ctx.Err() == nil {
 			c, err := client.Connect(ctx, identity)
 			if err != nil {
+				time.Sleep(10 * time.Millisecond) // A loop that never waits would stop the virtual clock.
 				continue
 			}
 			c.Work(ctx, b.name, h.handler(func(_ context.Context, _ *client.Message, n int) error {

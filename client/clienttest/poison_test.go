@@ -30,6 +30,7 @@ func (p *crashing) run(ctx context.Context, identity client.Options) {
 	for ctx.Err() == nil {
 		c, err := client.Connect(ctx, identity)
 		if err != nil {
+			time.Sleep(10 * time.Millisecond) // A loop that never waits would stop the virtual clock.
 			continue
 		}
 		crashed := make(chan struct{})

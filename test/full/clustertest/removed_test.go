@@ -18,7 +18,7 @@ func testRemovedNodeIsTold(t *testing.T) {
 	areTold := func() {
 		t.Helper()
 		for _, o := range former {
-			o.Fatal = func(err error) { f.ended.Store("former", err) }
+			o.Fatal = func(err error) { f.recordEnd("former", err) }
 			f.Nodes["former"] = o
 			f.launch("former")
 			f.isTold("former")
