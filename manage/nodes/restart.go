@@ -183,9 +183,9 @@ func (r *RollingRestart) awaitFullCopy(ctx context.Context, node string, limit t
 }
 
 const (
-	// restartLook is how often a rolling restart checks a node.
+	// checkEvery is how often a rolling restart checks a node.
 	checkEvery = 200 * time.Millisecond
-	// hiccup is how long a node that is not being restarted may be in doubt, as it is when a leader changes.
+	// toleratedDoubt is how long a node that is not being restarted may be in doubt, as it is when a leader changes.
 	toleratedDoubt = 5 * time.Second
 )
 
