@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -310,7 +309,7 @@ func TestEnsureInOlderClusters(t *testing.T) {
 				mustSend(t, alice, r.Name, "x")
 			}
 		}
-		if rings, _ := files.Glob(filepath.Join(dirOf(bob.opts.KeyStore), "*.keys")); len(rings) != 4 {
+		if rings, _ := files.Glob(dirOf(bob.opts.KeyStore), "*.keys"); len(rings) != 4 {
 			t.Errorf("%d keyrings", len(rings))
 		}
 	}

@@ -83,7 +83,7 @@ func TestReceiptsAndReplacedKeys(t *testing.T) {
 		keyringBytes := func(after time.Duration) int {
 			cluster.Advance(after)
 			sure(sam.Receive(ctx, "told")) // A receiving owner renews and destroys its keys.
-			return len(sure(files.ReadFile(sure(files.Glob(sam.file("keyring/*.keys")))[0])))
+			return len(sure(files.ReadFile(sure(files.Glob(sam.file("keyring"), "*.keys"))[0])))
 		}
 		cluster.Advance(5 * oneDay)
 		sam.asks("expires", client.TTL(time.Minute))

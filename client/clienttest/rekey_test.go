@@ -110,7 +110,8 @@ var keyChanges = map[string]func(owner, sender *service){
 func (s *service) in(cluster *clienttest.Cluster) *service {
 	moved := serviceOf(s.t, cluster, s.name)
 	s.restart() // writes the pins
-	for _, path := range append(sure(files.Glob(s.file("identity.*"))), sure(files.Glob(s.file("pins.*")))...) {
+	dir := s.file("")
+	for _, path := range append(sure(files.Glob(dir, "identity.*")), sure(files.Glob(dir, "pins.*"))...) {
 		sure(0, files.WriteFile(moved.file(filepath.Base(path)), sure(files.ReadFile(path)), 0o600))
 	}
 	moved.remove("keyring")

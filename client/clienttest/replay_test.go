@@ -74,7 +74,7 @@ func TestReplayStopsAtAKeyOfAnotherHost(t *testing.T) {
 		sam.send("before")
 		o, dir := cluster.Identity("ann"), filepath.Join(t.TempDir(), "keyring")
 		o.KeyStore = sure(client.OpenKeyStore(dir))
-		for _, path := range sure(files.Glob(ann.file("keyring/*.keys"))) {
+		for _, path := range sure(files.Glob(ann.file("keyring"), "*.keys")) {
 			sure(0, files.WriteFile(filepath.Join(dir, filepath.Base(path)), sure(files.ReadFile(path)), 0o600))
 		}
 		cluster.Advance(35 * oneDay)

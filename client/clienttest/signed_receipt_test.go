@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -361,7 +360,7 @@ func TestReceiptTracker(t *testing.T) {
 		sure(0, errors.Join(tracker.Forget(ctx, all[3]), tracker.Forget(ctx, all[3])))
 		want("expires:expired waits:removed ")
 
-		path := sure(files.Glob(filepath.Join(dir, "receipts-*")))[0]
+		path := sure(files.Glob(dir, "receipts-*"))[0]
 		sure(0, files.WriteFile(path, bytes.ToUpper(sure(files.ReadFile(path))), 0o600))
 		_, err := tracker.Unconfirmed(ctx)
 		wantCode(t, err, client.CodeConfig)

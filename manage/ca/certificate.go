@@ -53,16 +53,19 @@ func (c *Certificate) Lifetime(ca string) (lifetime time.Duration, temporary boo
 func Certificates(ca string) (all []Certificate, unread []error) {
 	treeDir := tree.OfCA(ca)
 	newest := map[[sha256.Size]byte]Certificate{}
-	for place, isCopy := range map[string]bool{
-		filepath.Join(issuedDir(ca), string(foundFolder), "*.crt"):             true,
-		filepath.Join(issuedDir(ca), string(retiredFolder), "*.crt"):           true,
-		filepath.Join(issuedDir(ca), "*.crt"):                                  true,
-		filepath.Join(treeDir, filepath.FromSlash("id/*/client.crt")):          false,
-		filepath.Join(treeDir, filepath.FromSlash("nodes/*/tls/client.crt")):   false,
-		filepath.Join(treeDir, filepath.FromSlash("nodes/*/tls/peer.crt")):     false,
-		filepath.Join(treeDir, filepath.FromSlash("nodes/*/tls/operator.crt")): false,
+	for _, place := range []struct {
+		dir, pattern string
+		isCopy       bool
+	}{
+		{issuedDir(ca), string(foundFolder) + "/*.crt", true},
+		{issuedDir(ca), string(retiredFolder) + "/*.crt", true},
+		{issuedDir(ca), "*.crt", true},
+		{treeDir, "id/*/client.crt", false},
+		{treeDir, "nodes/*/tls/client.crt", false},
+		{treeDir, "nodes/*/tls/peer.crt", false},
+		{treeDir, "nodes/*/tls/operator.crt", false},
 	} {
-		paths, err := files.Glob(place)
+		paths, err := files.Glob(place.dir, place.pattern)
 		if err != nil {
 			unread = append(unread, err)
 		}
@@ -72,7 +75,7 @@ func Certificates(ca string) (all []Certificate, unread []error) {
 				unread = append(unread, err)
 				continue
 			}
-			if isCopy {
+			if place.isCopy {
 				on := issuedFolder(filepath.Base(filepath.Dir(file)))
 				c.Files, c.Copy, c.Found, c.Retired = nil, file, on == foundFolder, on == retiredFolder
 			}

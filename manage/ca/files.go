@@ -52,7 +52,7 @@ func (f Files) addOrganisation(dir string) error {
 	if o.CanSign() {
 		paths = append(paths, filepath.Join(dir, orgKeyFile))
 	}
-	withdrawn, _ := files.Glob(o.withdrawalFileOf("*"))
+	withdrawn, _ := files.Glob(dir, withdrawnNames+"/*.pem")
 	paths = append(paths, withdrawn...)
 	history, unread := o.History()
 	err = cmp.Or(err, unread)

@@ -1,6 +1,7 @@
 package ca
 
 import (
+	"bytes"
 	"cmp"
 	"maps"
 	"os"
@@ -62,5 +63,34 @@ func TestFilesKeepTheirPlaces(t *testing.T) {
 	}
 	if err := (Files{"../outside": nil}).WriteDir(copied); err == nil {
 		t.Error("a name has left the directory")
+	}
+}
+
+// The name of a directory may have characters that mean something in a glob pattern.
+func TestTreeWithAPatternAsItsName(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "prod[eu]")
+	caDir, tlsDir := tree.CADir(dir), filepath.Join(tree.NodeDir(dir, "n1"), "tls")
+	orPanic(0, os.MkdirAll(tlsDir, 0o700))
+	orPanic(0, orPanic(CreateAuthorities(caDir, [16]byte{1})).IssueNode(caDir, tlsDir, "n1", nil))
+	orPanic(0, Issue(caDir, tree.IdentityDir(dir, "shop"), "shop", pki.Service, 0))
+
+	if all, unread := Certificates(caDir); len(all) != 4 || unread != nil {
+		t.Errorf("the tree has %d of 4 certificates: %v", len(all), unread)
+	}
+	if copies, err := IssuedFor(caDir, pki.Service, "shop"); len(copies) != 1 {
+		t.Errorf("the service has the copies %v: %v", copies, err)
+	}
+
+	o := orPanic(CreateOrganisation(caDir))
+	orPanic(0, os.MkdirAll(filepath.Dir(o.withdrawalFileOf("shop")), 0o700))
+	orPanic(0, os.WriteFile(o.withdrawalFileOf("shop"), nil, 0o600))
+	if _, ok := orPanic(ReadFiles(caDir))[withdrawnNames+"/shop.pem"]; !ok {
+		t.Error("a kit would forget that a name is withdrawn")
+	}
+
+	orPanic(0, AddAuthorities(caDir))
+	trusted := orPanic(os.ReadFile(filepath.Join(tlsDir, "peer-ca.crt")))
+	if !bytes.Equal(trusted, orPanic(os.ReadFile(pki.CertFile(caDir, pki.Peer)))) {
+		t.Error("the node does not trust the successor")
 	}
 }

@@ -172,7 +172,7 @@ type Copies []string
 func IssuedFor(ca string, role pki.Role, name string) (Copies, error) {
 	var all Copies
 	for _, s := range []issuedFolder{signedHereFolder, foundFolder} {
-		paths, err := files.Glob(filepath.Join(issuedDir(ca), string(s), "*.crt"))
+		paths, err := files.Glob(filepath.Join(issuedDir(ca), string(s)), "*.crt")
 		if err != nil {
 			return nil, err
 		}

@@ -2,7 +2,6 @@ package ca
 
 import (
 	"errors"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -119,7 +118,7 @@ func distributeTrustedCAs(ca string, kind pki.Kind) error {
 		return err
 	}
 	treeDir := tree.OfCA(ca)
-	paths, err := files.Glob(filepath.Join(treeDir, "nodes", "*", "tls", string(kind)+"-ca.crt"))
+	paths, err := files.Glob(treeDir, "nodes/*/tls/"+string(kind)+"-ca.crt")
 	if _, missing := files.Stat(tree.TrustFile(treeDir, kind)); missing == nil {
 		paths = append(paths, tree.TrustFile(treeDir, kind))
 	}

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/sealmq/sealmq/internal/sys/files"
 )
 
 // Unit is a systemd service, as described by its unit file and drop-ins.
@@ -45,11 +47,11 @@ func ReadUnit(root, name string) (*Unit, error) {
 			if _, err := os.Lstat(path); err == nil {
 				u.Path = path
 			}
-			for _, file := range globPaths(path+".d", "*.conf") {
+			found, _ := files.Glob(path+".d", "*.conf")
+			for _, file := range found {
 				dropIns[filepath.Base(file)] = file
 			}
-			links := append(globPaths(root, dir, "*.wants", u.Name), globPaths(root, dir, "*.requires", u.Name)...)
-			u.Enabled = u.Enabled || len(links) > 0
+			u.Enabled = u.Enabled || isEnabledIn(filepath.Join(root, dir), u.Name)
 		}
 	}
 	if u.Path == "" {
@@ -90,10 +92,12 @@ func (u *Unit) findLostCredentials(root string) (lost []string) {
 	return lost
 }
 
-// globPaths returns the files that match a pattern, which is given as path elements.
-func globPaths(pattern ...string) []string {
-	found, _ := filepath.Glob(filepath.Join(pattern...))
-	return found
+// isEnabledIn reports whether a directory of units has a link by which another unit wants or requires the named one.
+func isEnabledIn(dir, name string) bool {
+	wants, _ := files.Glob(dir, "*.wants/*")
+	requires, _ := files.Glob(dir, "*.requires/*")
+	links := slices.Concat(wants, requires)
+	return slices.ContainsFunc(links, func(link string) bool { return filepath.Base(link) == name })
 }
 
 // isMasked reports whether a systemd file is masked, that is, a link to /dev/null.

@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -134,7 +135,7 @@ func (c *Change) AddOffline(m broker.Member, zone, dir, like string) error {
 	}
 	treeDir := tree.OfCA(c.CA)
 	if like == "" {
-		like = findNewestFile(filepath.Join(tree.NodeDir(treeDir, "*"), "config.toml"))
+		like = findNewestConfig(treeDir)
 		if like == "" {
 			return fail.Usage("%s has no node whose settings can be copied: name the config.toml of a node with "+
 				"--like FILE", treeDir)
@@ -173,9 +174,9 @@ func (c *Change) AddOffline(m broker.Member, zone, dir, like string) error {
 	return nil
 }
 
-// findNewestFile returns the file that matches a pattern and was changed last, or "".
-func findNewestFile(pattern string) (newest string) {
-	paths, _ := filepath.Glob(pattern) // a path that is not a valid pattern matches nothing
+// findNewestConfig returns the node configuration in a tree that was changed last, or "".
+func findNewestConfig(treeDir string) (newest string) {
+	paths, _ := files.Glob(treeDir, "nodes/*/config.toml") // Only an invalid pattern is an error.
 	var changed time.Time
 	for _, path := range paths {
 		if info, err := os.Stat(path); err == nil && info.ModTime().After(changed) {

@@ -26,7 +26,7 @@ func memberAt(name, host string) broker.Member {
 	return broker.Member{Node: name, Client: host + ":7420", Peer: host + ":7421"}
 }
 
-// offlineTree is the tree of the nodes n1 and n2, which never run.
+// offlineTree is the tree of the nodes n1 and n2, which never run. Its name must not be taken for a glob pattern.
 type offlineTree struct {
 	Change
 	t         *testing.T
@@ -34,7 +34,7 @@ type offlineTree struct {
 }
 
 func newOfflineTree(t *testing.T) *offlineTree {
-	o := &offlineTree{t: t, dir: t.TempDir()}
+	o := &offlineTree{t: t, dir: filepath.Join(t.TempDir(), "prod[eu]")}
 	o.CA, o.Context = tree.CADir(o.dir), tree.ContextFile(o.dir)
 	o.Say = func(format string, args ...any) { o.said += fmt.Sprintf(format+"\n", args...) }
 	_, err := local.Provision(local.Options{Dir: o.dir, Members: []broker.Member{n1, n2}, Groups: 2, Unformatted: true})

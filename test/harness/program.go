@@ -82,8 +82,7 @@ func (p *Program) KillNodes() {
 // ReadLogs returns the end of each node's log.
 func (p *Program) ReadLogs() string {
 	const maxBytes = 4096
-	every := local.Node{Dir: tree.NodeDir(p.Tree, "*")}
-	paths, _ := files.Glob(every.LogFile())
+	paths, _ := files.Glob(p.Tree, "nodes/*/log")
 	var logs strings.Builder
 	for _, path := range paths {
 		if text, err := files.ReadFile(path); err == nil {

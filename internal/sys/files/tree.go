@@ -32,16 +32,12 @@ func WalkDir(root string, visit fs.WalkDirFunc) error {
 	})
 }
 
-// Glob is [filepath.Glob].
-func Glob(pattern string) ([]string, error) {
-	if !Simulated(pattern) {
-		return filepath.Glob(pattern)
-	}
-	pattern = filepath.Clean(pattern)
-	top := pattern[:len(filepath.VolumeName(pattern))+1]
-	names, err := fs.Glob(dirFS(top), filepath.ToSlash(pattern[len(top):]))
+// Glob returns the paths below dir that match a pattern of [fs.Glob]. Unlike [filepath.Glob], it takes dir literally,
+// because a user may have chosen a name such as "prod[eu]".
+func Glob(dir, pattern string) ([]string, error) {
+	names, err := fs.Glob(DirFS(filepath.Clean(dir)), pattern)
 	for i, name := range names {
-		names[i] = filepath.Join(top, name)
+		names[i] = filepath.Join(dir, name)
 	}
 	return names, err
 }

@@ -194,7 +194,7 @@ func testBackupRepairsDamageThatIsReportedDuringARun(t *testing.T) {
 	Try(admin.New(s.Admin).NoteVerified(ctx, s.BackUp())).In(t)
 	var names []string
 	for _, pattern := range []string{"ledger/*", "run/*/bodies-*"} {
-		path := Try(files.Glob(filepath.Join(s.Offsite, "*/*", pattern))).In(t)[0]
+		path := Try(files.Glob(s.Offsite, "*/*/"+pattern)).In(t)[0]
 		file := Try(files.ReadFile(path)).In(t)
 		file[len(file)/2] ^= 1
 		Check(t, files.WriteFile(path, file, 0o600))

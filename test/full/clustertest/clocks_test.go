@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"errors"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -63,7 +62,7 @@ func TestBackupDuringAHold(t *testing.T) { Simulate(t, testBackupDuringAHold) }
 func testBackupDuringAHold(t *testing.T) {
 	w := NewWallClocks(t, 0, time.Hour)
 	w.Create("box")
-	secrets := func() []string { return Try(files.Glob(filepath.Join(w.Offsite, "*/*/secrets/*"))).In(t) }
+	secrets := func() []string { return Try(files.Glob(w.Offsite, "*/*/secrets/*")).In(t) }
 	w.BackUp()
 	before := secrets()
 	w.Restart(30*24*time.Hour, w.Names...)

@@ -182,7 +182,7 @@ func testDamagedStoreIsRefused(t *testing.T) {
 	for _, pattern := range []string{"journal/mark", "journal/*.seg", "state/MANIFEST-*", "keys/MANIFEST-*",
 		"bodies/MANIFEST-*", "bodies/OPTIONS-*", "keys/OPTIONS-*", "state/marker.manifest.*", "state/*.sst",
 		"keys/*.sst"} {
-		paths, err := files.Glob(filepath.Join(data, pattern))
+		paths, err := files.Glob(data, pattern)
 		if err != nil || len(paths) == 0 {
 			t.Fatalf("%s: %v, %v", pattern, paths, err)
 		}

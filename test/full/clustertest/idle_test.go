@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -48,7 +47,7 @@ func testIdleNodeKeepsOneSpare(t *testing.T) {
 	})
 	NewBoxes(t, c)
 	Eventually(t, "one spare segment", func() bool {
-		spares, _ := files.Glob(filepath.Join(c.Nodes["n1"].DataDir, "journal", "*.spare"))
+		spares, _ := files.Glob(c.Nodes["n1"].DataDir, "journal/*.spare")
 		return len(spares) == 1
 	})
 }

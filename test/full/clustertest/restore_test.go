@@ -152,7 +152,7 @@ func testRestoreGoesOnWhereItWas(t *testing.T) {
 		file[200] ^= 1
 		Check(t, files.WriteFile(path, file, 0o600))
 	}
-	objects := Try(files.Glob(s.Offsite + "/*/*/run/*/bodies-*")).In(t)
+	objects := Try(files.Glob(s.Offsite, "*/*/run/*/bodies-*")).In(t)
 	flip(objects[2])
 	o := s.RestoreOptions(1)
 	_, _, err := rebuild.Restore(t.Context(), o)
@@ -196,7 +196,7 @@ func testRestoreTellsMailboxesOfOneIDApart(t *testing.T) {
 	s.BackUp()
 	Check(t, s.Owner.DeleteMailbox(ctx, "again"))
 	createAs("again", again) // with another secret
-	first, expired := s.Newest().Backup.List, Try(files.Glob(s.Offsite + "/*/*/secrets/*")).In(t)[0]
+	first, expired := s.Newest().Backup.List, Try(files.Glob(s.Offsite, "*/*/secrets/*")).In(t)[0]
 	s.BackUp()
 	s.Admin.Close()
 	s.Owner.Close()

@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"path/filepath"
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/sys/files"
@@ -16,7 +15,7 @@ func TestTruncatedOrMovedFilesAreRefused(t *testing.T) {
 		Check(t, c.Stop())
 		data := c.Nodes["n1"].DataDir
 		newest := func(pattern string) (path string, content []byte) {
-			paths := Try(files.Glob(filepath.Join(data, pattern))).In(t)
+			paths := Try(files.Glob(data, pattern)).In(t)
 			path = paths[len(paths)-1]
 			return path, Try(files.ReadFile(path)).In(t)
 		}

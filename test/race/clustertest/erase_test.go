@@ -50,7 +50,7 @@ func traces(c *Cluster, t *testing.T, name string, index uint64, secrets ...[]by
 		}
 		return nil
 	}))
-	tables, _ := files.Glob(filepath.Join(c.Nodes[name].DataDir, "*", "*.sst"))
+	tables, _ := files.Glob(c.Nodes[name].DataDir, "*/*.sst")
 	for _, path := range tables {
 		ring, store := keyOf(path)
 		f, err := sealedfs.New(diskfs.Default, ring, store, sealedfs.Options{}).Open(path)

@@ -116,7 +116,7 @@ func testHistoryIsErasedWithItsMailbox(t *testing.T) {
 	}
 	s.Kill(leader)
 	keys := dataKeys(s.Cluster, t, leader)
-	file := Try(files.ReadFile(Try(files.Glob(filepath.Join(dir, "*"))).In(t)[0])).In(t)
+	file := Try(files.ReadFile(Try(files.Glob(dir, "*")).In(t)[0])).In(t)
 	for name, content := range map[string][]byte{"1": nil, "2": file[:len(file)-1], ".3.new": file} {
 		Write(t, filepath.Join(dir, name), content)
 	}

@@ -99,7 +99,7 @@ func TestReceivingByPattern(t *testing.T) {
 		}
 		PrintsAs(t, "1 0", fmt.Sprint(s.Totals(bad)))
 		Try(s.Owner.Receive(t.Context(), "mixed.0")).In(t)[0].Nack(t.Context(), client.Release())
-		for _, file := range Try(files.Glob(filepath.Join(s.IDs, SiteOwner, "keyring", "*.keys"))).In(t) {
+		for _, file := range Try(files.Glob(filepath.Join(s.IDs, SiteOwner), "keyring/*.keys")).In(t) {
 			Check(t, files.Link(file, filepath.Join(s.IDs, "guest", "keyring", filepath.Base(file))))
 		}
 		PrintsAs(t, "mixed.0", NextOf(t, l.Messages).Mailbox)

@@ -165,7 +165,7 @@ func (c *caller) call() (name, result string, err error) {
 		other, _ := files.Lstat(c.path())
 		return "Stat", fmt.Sprint(summary(one), files.SameFile(one, other)), err
 	case 12:
-		matches, err := files.Glob(filepath.Join(filepath.Dir(path), "*", "[ab]"))
+		matches, err := files.Glob(filepath.Dir(path), "*/[ab]")
 		for _, m := range matches {
 			result += m[len(c.dir):]
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/command/node"
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -195,7 +196,7 @@ func (d *dev) cluster() (c *local.Cluster, fresh bool, err error) {
 	if !errors.Is(err, nodeerr.ErrExists) {
 		return nil, false, provision.FlagError(err, "data")
 	}
-	configs, err := filepath.Glob(filepath.Join(d.dir, "nodes", "*", "config.toml"))
+	configs, err := files.Glob(d.dir, "nodes/*/config.toml")
 	if err != nil || len(configs) == 0 {
 		return nil, false, fmt.Errorf("%s %w, and contains no cluster", d.dir, nodeerr.ErrExists)
 	}
