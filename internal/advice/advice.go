@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -26,13 +27,13 @@ const (
 // ForMissingMailbox returns the hint for a mailbox that does not exist.
 func ForMissingMailbox(mailbox string) string {
 	return "Check the name. A mailbox exists only after the service that receives from it has created it, in its " +
-		"program or with: sealmq mailbox create " + ShellWord(mailbox)
+		"program or with: sealmq mailbox create " + shell.Quote(mailbox)
 }
 
 // ForMissingGrant returns the hint for a service that lacks a permission. It never leads a sender to own a mailbox,
 // and never offers a grant to receive, because only the owner can open messages.
 func ForMissingGrant(service string, actions wire.Actions, mailbox string) string {
-	service, mailbox = ShellWord(service), ShellWord(mailbox)
+	service, mailbox = shell.Quote(service), shell.Quote(mailbox)
 	if actions&(wire.ActionReceive|wire.ActionManage) == 0 {
 		return fmt.Sprintf("Ask an operator to run: sealmq grant add %s %s %s", service, actions, mailbox)
 	}
@@ -46,23 +47,12 @@ func ForMissingGrant(service string, actions wire.Actions, mailbox string) strin
 func ForEmptyTopic(service, topic string, granted bool) string {
 	if !strings.ContainsAny(topic, "*>") {
 		return "A topic without a wildcard matches only the mailbox of that name. To reach the mailboxes below it, " +
-			"publish to " + ShellWord(topic+".>")
+			"publish to " + shell.Quote(topic+".>")
 	}
 	hint := "A service subscribes by creating a mailbox that matches the topic: sealmq mailbox create NAME"
 	if granted {
 		return hint
 	}
 	return fmt.Sprintf("%s. If there is one, the publisher lacks a grant. Then ask an operator to run: "+
-		"sealmq grant add %s send %s", hint, ShellWord(service), ShellWord(topic))
-}
-
-// ShellWord quotes a name for a command line if necessary.
-func ShellWord(s string) string {
-	safe := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:@", r)
-	}
-	if s != "" && s[0] != '-' && !strings.ContainsFunc(s, func(r rune) bool { return !safe(r) }) {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+		"sealmq grant add %s send %s", hint, shell.Quote(service), shell.Quote(topic))
 }

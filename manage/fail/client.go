@@ -7,6 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/advice"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -209,7 +210,7 @@ func Send(mailbox string, keyed bool, err error) error {
 		return err
 	case errors.Is(e, wire.ErrName) && client.IsPattern(mailbox) && wire.CheckPattern(mailbox) == nil:
 		return Advise(err, "name a single mailbox. To reach every mailbox that matches the pattern: "+
-			"sealmq publish %s ...", advice.ShellWord(mailbox))
+			"sealmq publish %s ...", shell.Quote(mailbox))
 	case e.Outcome != client.Unknown && e.Code == client.CodeFull:
 		message := "full: " + mailbox + " has no space for the message"
 		if e.Detail != "" {

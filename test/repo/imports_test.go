@@ -306,7 +306,7 @@ var arrows = map[string][]string{
 
 	"envelope": {"internal/lineage", "internal/schema"},
 
-	"internal/advice": {"wire"},
+	"internal/advice": {"internal/sys/shell", "wire"},
 	"internal/atrest": {"internal/codec", "internal/sys/durable"},
 	"internal/audit":  {"internal/codec"},
 	"internal/backup": {
@@ -341,6 +341,7 @@ var arrows = map[string][]string{
 	"internal/sys/prefetch":              {},
 	"internal/sys/process":               {},
 	"internal/sys/share":                 {},
+	"internal/sys/shell":                 {},
 	"internal/sys/sink":                  {"internal/sys/durable"},
 	"internal/sys/throttle":              {},
 	"internal/tracecontext":              {"envelope"},

@@ -8,7 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/internal/advice"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 )
 
 // Errors that package client exports and documents.
@@ -39,7 +39,7 @@ func (e *KeyChangedError) Error() string {
 func (e *KeyChangedError) Advice() string {
 	return fmt.Sprintf("Ask %q for its fingerprint, and replace the pinned key: sealmq trust accept %s "+
 		"FINGERPRINT", e.Name,
-		advice.ShellWord(e.Name))
+		shell.Quote(e.Name))
 }
 
 // OwnerChangedError means that a mailbox has a different owner than the pinned one. It is part of the public API, with
@@ -62,7 +62,7 @@ func (e underOwnNameError) Unwrap() error { return e.OwnerChangedError }
 func (e underOwnNameError) Error() string {
 	return fmt.Sprintf("the mailbox is under this service's name, but %q owns it without a title. If that is right, "+
 		"send with --owner %s or client.Owner, or run this where the organisation's key is: sealmq org title %[2]s "+
-		"MAILBOX", e.Offered, advice.ShellWord(e.Offered))
+		"MAILBOX", e.Offered, shell.Quote(e.Offered))
 }
 
 // NameError means that an identity is rejected for any other reason. It is part of the public API, with all its
@@ -92,7 +92,7 @@ func (e *NameError) Error() string {
 // newRefusal returns the error for a claim. NAME in the hint stands for its name.
 func (c *Claim) newRefusal(reason, hint string) *errs.Error {
 	e := errs.New(errs.CodeKeyChanged, &NameError{c.Name, c.Key, c.Principal, reason}, "")
-	e.Hint = strings.ReplaceAll(hint, "NAME", advice.ShellWord(c.Name))
+	e.Hint = strings.ReplaceAll(hint, "NAME", shell.Quote(c.Name))
 	return e
 }
 
@@ -114,7 +114,7 @@ func (c *Claim) otherPrincipalError() *errs.Error {
 	return c.newRefusal(fmt.Sprintf("used the certificate of %q", c.Principal),
 		"If both names belong to the same service, ask for its key, and pin it in place of any other: sealmq trust "+
 			"add NAME KEY --principal "+
-			advice.ShellWord(c.Principal))
+			shell.Quote(c.Principal))
 }
 
 func (c *Claim) unknownNameError() *errs.Error {

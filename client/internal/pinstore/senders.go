@@ -9,8 +9,8 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 )
 
 // This file has the rule that decides which messages of a sender are accepted. It judges a message by what was true
@@ -182,6 +182,6 @@ func (c *Claim) adviseConsent(e *errs.Error) *errs.Error {
 func (c *Claim) withTrustCommand(e *errs.Error, command string) *errs.Error {
 	advised := *e
 	advised.Hint += fmt.Sprintf(". To open only its earlier messages, confirm the fingerprint %s with its owner, and "+
-		"run: sealmq trust %s %s %x", envelope.Fingerprint(c.Key), command, advice.ShellWord(c.Name), c.Key)
+		"run: sealmq trust %s %s %x", envelope.Fingerprint(c.Key), command, shell.Quote(c.Name), c.Key)
 	return &advised
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/fail"
 )
 
@@ -29,7 +30,7 @@ func (a *App) FitHint(hint string) string {
 	for _, name := range a.identityNames() {
 		principal := readPrincipal(c, name)
 		if strings.HasPrefix(principal, fail.OperatorPrefix) && (name == "admin" || !hasAdmin(c)) {
-			hint = strings.ReplaceAll(hint, advice.OperatorFlag, "--as "+advice.ShellWord(name))
+			hint = strings.ReplaceAll(hint, advice.OperatorFlag, "--as "+shell.Quote(name))
 		}
 		hasService = hasService || principal != "" && !strings.Contains(principal, "/")
 	}
