@@ -1,5 +1,7 @@
 package api
 
+import "github.com/sealmq/sealmq/internal/sys/shell"
+
 // Login is the result of "sealmq login".
 type Login struct {
 	Kind      string `json:"kind"`
@@ -13,6 +15,6 @@ type Login struct {
 func (d Login) Render(p *Page) {
 	p.Line("signed in as %s (%s) until %s", d.Principal, d.Role, d.Until)
 	if !d.Default {
-		p.Line("commands still use another context. To use this one: export SEALMQ_CONTEXT=%s", d.Context)
+		p.Line("commands still use another context. To use this one: export SEALMQ_CONTEXT=%s", shell.Quote(d.Context))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 )
 
 // Config is the result of "config check" and "config show".
@@ -233,7 +234,7 @@ func (d Dev) Render(p *Page) {
 	}
 	nodes := fmt.Sprintf("%s in this process, ready in %.1f s", NodeCount(len(d.Nodes)), d.ReadyMS/1000)
 	rows := [][]string{
-		{"  data", fmt.Sprintf("%s (%s, encrypted; to start over: rm -r %s)", d.Data, made, d.Data)},
+		{"  data", fmt.Sprintf("%s (%s, encrypted; to start over: rm -r %s)", d.Data, made, shell.Quote(d.Data))},
 		{"  TLS 1.3", "client and server certificates; CAs in " + filepath.Join(d.Data, "ca")},
 		{"  identities", strings.Join(d.Identities, ", ") + " (end-to-end keys: ML-KEM-768 + X25519, Ed25519)"},
 		{"  cluster", nodes + ": " + strings.Join(d.Nodes, " ")},
@@ -288,11 +289,11 @@ func (d Init) Render(p *Page) {
 	Tabulate(p, d.Nodes, "NODE, CLIENTS, PEERS, START IT WITH", func(n InitNode) []string {
 		if n.Bundle != "" {
 			next = "cluster start"
-			return []string{n.Node, n.Client, n.Peer, "sealmq node install " + n.Bundle}
+			return []string{n.Node, n.Client, n.Peer, "sealmq node install " + shell.Quote(n.Bundle)}
 		}
-		return []string{n.Node, n.Client, n.Peer, fmt.Sprintf("sealmq server --config %s", n.Config)}
+		return []string{n.Node, n.Client, n.Peer, fmt.Sprintf("sealmq server --config %s", shell.Quote(n.Config))}
 	})
-	p.Line("then:  sealmq --context %s %s", d.Context, next)
+	p.Line("then:  sealmq --context %s %s", shell.Quote(d.Context), next)
 }
 
 // InitNode is one node of a new cluster.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/doctor"
 )
 
@@ -90,7 +91,7 @@ func (d Restored) Render(p *Page) {
 	}
 	if d.Cluster != nil {
 		d.Cluster.Render(p)
-		p.Line("and:   sealmq --context %s backup open", d.Cluster.Context)
+		p.Line("and:   sealmq --context %s backup open", shell.Quote(d.Cluster.Context))
 	}
 	if d.Cluster != nil && d.Groups != d.BackupGroups {
 		p.Line("\nThe number of groups has changed. Restart all receivers and sidecars of version 0.2.0 or older\n" +
@@ -320,8 +321,8 @@ func (d BackupExported) Render(p *Page) {
 	d.Omitted.renderOmitted(p)
 	p.Line("\nGive the file to the owner, and send the fingerprint over a trusted channel. With its own credentials, " +
 		"the owner runs one of:")
-	p.Line("  sealmq import %s --signer %s", d.File, d.Signer)
-	p.Line("  sealmq unpack %s --signer %s --out DIR", d.File, d.Signer)
+	p.Line("  sealmq import %s --signer %s", shell.Quote(d.File), d.Signer)
+	p.Line("  sealmq unpack %s --signer %s --out DIR", shell.Quote(d.File), d.Signer)
 	p.Line("Later erasures do not affect this file, so delete it after use.")
 	p.Line("A deletion can be undone for %d days after the last backup that precedes it.", d.UndoDays)
 }

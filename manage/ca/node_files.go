@@ -6,6 +6,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 )
 
 // NodeFiles are the certificates and TLS keys of a node, as they were copied from its host.
@@ -46,7 +47,7 @@ func (r *Register) explainUnfit(c *Certificate, kind pki.Kind, node string) stri
 		return err.Error()
 	}
 	if known := r.ForKey(c.Certificate); known != nil && known.Retired {
-		return "is retired. If that is a mistake, run: sealmq renew " + known.Copy
+		return "is retired. If that is a mistake, run: sealmq renew " + shell.Quote(known.Copy)
 	}
 	return ""
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -29,7 +30,7 @@ func (d *diagnosis) checkThisHost() {
 	for _, f := range d.Foreign {
 		d.add(foreignFiles, f.Dir, "user %s cannot use %d of the files; for example, %s belongs to %s",
 			f.User, f.Count, f.First, f.Owner).
-			advise("chown -RH %s %s", f.User, f.Dir)
+			advise("chown -RH %s %s", f.User, shell.Quote(f.Dir))
 	}
 	for path, lives := range d.Certificates {
 		for _, life := range lives {
@@ -42,13 +43,13 @@ func (d *diagnosis) checkThisHost() {
 	}
 	unit := "sealmq"
 	if h.Unit != nil {
-		unit = h.Unit.Name
+		unit = shell.Quote(h.Unit.Name)
 		d.checkUnit(h.Unit)
 		d.checkRequiredPaths(h)
 	}
 	if h.Refusal != nil {
 		d.add(wouldNotStart, h.Config, "%v", h.Refusal).
-			advise("%s. Then: sealmq config check %s", cmp.Or(h.Advice, "fix this error"), h.Config)
+			advise("%s. Then: sealmq config check %s", cmp.Or(h.Advice, "fix this error"), shell.Quote(h.Config))
 	}
 	for _, err := range h.Late {
 		d.add(addressMissing, h.Node, "%v", err).
@@ -71,7 +72,8 @@ func (d *diagnosis) checkMembership(h *Host, unit string) {
 	case h.Cluster != d.Status.Cluster:
 		d.add(notAMember, h.Node, "the node's cluster.id is %s, but the running cluster's is %s",
 			h.Cluster, d.Status.Cluster).
-			advise("install the files that were generated for this cluster, then: sealmq config check %s", h.Config)
+			advise("install the files that were generated for this cluster, then: sealmq config check %s",
+				shell.Quote(h.Config))
 	case i < 0:
 		d.add(notAMember, h.Node, "the node has not been added, has never connected, or was removed").
 			advise("unless sealmq node ls --all lists it: sealmq node add %s=HOST:PORT", h.Node)
@@ -92,34 +94,35 @@ func (d *diagnosis) checkMembership(h *Host, unit string) {
 // checkUnit reports why a systemd unit would not start the node at boot, restart it after a failure, or wait for the
 // network.
 func (d *diagnosis) checkUnit(u *Unit) {
+	quoted := shell.Quote(u.Name)
 	for _, path := range u.LostCredentials {
 		d.add(wouldNotStart, u.Name, "the unit loads the credential %s, which does not exist", path).
 			advise("put the file back. If it was a former root key, remove its line from the drop-in that systemctl "+
-				"cat %s shows, then: systemctl daemon-reload", u.Name)
+				"cat %s shows, then: systemctl daemon-reload", quoted)
 	}
 	switch {
 	case u.Masked:
 		d.add(unitNotEnabled, u.Name,
-			"the unit is masked").advise("systemctl unmask %s && systemctl enable %[1]s", u.Name)
+			"the unit is masked").advise("systemctl unmask %s && systemctl enable %[1]s", quoted)
 		return
 	case u.Enabled:
 	case u.Last("WantedBy") == "" && u.Last("RequiredBy") == "":
 		d.add(unitNotEnabled, u.Name, "%s has no [Install] section, so enabling it does nothing", u.Path).
-			advise("systemctl add-wants multi-user.target %s", u.Name)
+			advise("systemctl add-wants multi-user.target %s", quoted)
 	default:
-		d.add(unitNotEnabled, u.Name, "the unit is not enabled").advise("systemctl enable %s", u.Name)
+		d.add(unitNotEnabled, u.Name, "the unit is not enabled").advise("systemctl enable %s", quoted)
 	}
 	switch restart := cmp.Or(u.Last("Restart"), "no"); {
 	case restart != "on-failure" && restart != "always":
 		d.add(unitGivesUp, u.Name, "the unit has Restart=%s", restart).
-			advise("set Restart=on-failure and RestartSec=5 under [Service]: systemctl edit %s", u.Name)
+			advise("set Restart=on-failure and RestartSec=5 under [Service]: systemctl edit %s", quoted)
 	case u.Last("StartLimitIntervalSec") != "0" && u.Last("RestartSec") == "":
 		d.add(unitGivesUp, u.Name,
 			"systemd gives up after five failed starts in a row, for example before the clock is set").
-			advise("set RestartSec=5 under [Service]: systemctl edit %s", u.Name)
+			advise("set RestartSec=5 under [Service]: systemctl edit %s", quoted)
 	}
 	if !slices.Contains(u.Values["After"], "network-online.target") {
 		d.add(unitStartsEarly, u.Name, "After= does not include network-online.target").
-			advise("add it to Wants= and After= under [Unit]: systemctl edit %s", u.Name)
+			advise("add it to Wants= and After= under [Unit]: systemctl edit %s", quoted)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/sealmq/sealmq/internal/sys/shell"
 )
 
 // checkRequiredPaths finds paths without which systemd does not start a node, although the node needs nothing in them.
@@ -36,7 +38,7 @@ func (d *diagnosis) checkRequiredPaths(h *Host) {
 			if path := requiredPath(word); path != "" && !pathsOverlap(withLinkTargets(path), needed) {
 				d.add(unitNeedsShare, h.Unit.Name, "%s=%s prevents the node from starting while %s is unavailable",
 					setting.key, word,
-					path).advise("%s: systemctl edit %s", setting.cure, h.Unit.Name)
+					path).advise("%s: systemctl edit %s", setting.cure, shell.Quote(h.Unit.Name))
 			}
 		}
 	}

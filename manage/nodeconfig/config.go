@@ -20,6 +20,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/ingress"
 	"github.com/sealmq/sealmq/internal/sys/process"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
@@ -445,7 +446,7 @@ func (c *Config) warnOfMixedOwners() []string {
 	if info, err := os.Stat(c.Path("data")); err == nil && os.Geteuid() == 0 {
 		if uid, gid := process.Owner(info); uid != 0 {
 			return []string{c.Problem("data", fmt.Sprintf("contains files owned by root, so only root can run this "+
-				"node; stop it and run: chown -R %d:%d %s", uid, gid, c.Path("data"))).Error()}
+				"node; stop it and run: chown -R %d:%d %s", uid, gid, shell.Quote(c.Path("data")))).Error()}
 		}
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -106,7 +107,7 @@ func (c *Change) writeBundle(name, dir string) error {
 	}
 	c.Say("created %s and the bundle %s. Install it on the host of %s with: sealmq node install FILE\n"+
 		"or copy the directory there, and run: sealmq server --config %s", dir, file, name,
-		filepath.Join(dir, "config.toml"))
+		shell.Quote(filepath.Join(dir, "config.toml")))
 	return nil
 }
 

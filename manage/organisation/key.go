@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/tree"
@@ -16,7 +17,7 @@ import (
 func (o *Operator) Create(ctx context.Context, dirIsNamed bool) (*ca.Organisation, error) {
 	switch {
 	case ca.HasAuthorities(tree.CADir(o.Dir)):
-		return nil, fail.Usage("%s is the directory of a cluster: pass --ca %s", o.Dir, tree.CADir(o.Dir))
+		return nil, fail.Usage("%s is the directory of a cluster: pass --ca %s", o.Dir, shell.Quote(tree.CADir(o.Dir)))
 	case !dirIsNamed && !ca.HasAuthorities(o.Dir):
 		return nil, fail.NotFound("run this where the CAs are, or pass their directory with --ca DIR",
 			"there are no CAs in %s", o.Dir)

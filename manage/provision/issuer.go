@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/internal/login"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/tree"
@@ -84,7 +85,8 @@ func NewIssuer(i Issuer) (paths []string, err error) {
 	for _, path := range paths {
 		if _, err := os.Lstat(path); err == nil {
 			return nil, fail.Exists(path+" already exists",
-				"choose another directory. To renew the certificate of an issuer, run: sealmq renew "+in("client.crt"))
+				"choose another directory. To renew the certificate of an issuer, run: sealmq renew "+
+					shell.Quote(in("client.crt")))
 		}
 	}
 	if err := durable.MkdirAll(i.Out, 0o700); err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/ca"
 )
 
@@ -134,7 +135,7 @@ func (r *Renewal) readCertificate(file string) (c ca.Certificate, err error) {
 	}
 	if !r.Retire {
 		r.Say("%s stays unchanged, and its holder fetches renewals. To put one into the file: "+
-			"sealmq service update %[1]s", file)
+			"sealmq service update %s", file, shell.Quote(file))
 	}
 	return c, nil
 }

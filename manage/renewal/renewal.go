@@ -24,6 +24,7 @@ import (
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
@@ -310,7 +311,7 @@ func (r *Renewal) renewCertificate(ctx context.Context, c *ca.Certificate, named
 	item.Retired, item.Blocked = c.Retired, !c.Retired && r.isBlocked(c)
 	if item.Retired || item.Blocked {
 		if item.Blocked && r.cluster != nil && r.surveyed == nil {
-			r.Say("if an operator has unblocked %s, run: sealmq renew %s", item.Name, c.BlockNote(r.CA))
+			r.Say("if an operator has unblocked %s, run: sealmq renew %s", item.Name, shell.Quote(c.BlockNote(r.CA)))
 		}
 		return item, nil
 	}
@@ -354,7 +355,7 @@ func (r *Renewal) renewCertificate(ctx context.Context, c *ca.Certificate, named
 		item.Unconfirmed = true
 		return item, &ca.Error{Kind: ca.Unconfirmed,
 			Message: fmt.Sprintf("this certificate was found only in the cluster, and %s. If you recognize it, run: "+
-				"sealmq renew %s. Otherwise, add --retire to that command", doubt, c.Copy)}
+				"sealmq renew %s. Otherwise, add --retire to that command", doubt, shell.Quote(c.Copy))}
 	}
 	next := c.AsRenewal()
 	// A holder takes only a renewal that expires later, and certificates count in seconds.
@@ -411,7 +412,7 @@ func newShortLivedError(c *ca.Certificate) error {
 		Message: fmt.Sprintf("this certificate lasts for less than a year, until %s, and "+
 			"may be from SealMQ 0.2.0, which would have renewed it. To keep renewing it, run once: sealmq renew %s "+
 			"--lifetime 365d. To let it expire: sealmq renew --retire %[2]s", c.Until.UTC().Format(time.DateOnly),
-			cmp.Or(c.Copy, listCertificateFiles(c)[0]))}
+			shell.Quote(cmp.Or(c.Copy, listCertificateFiles(c)[0])))}
 }
 
 // isBlocked reports whether a certificate is known to be blocked, so that a renewal would give the access back.
@@ -434,7 +435,7 @@ func (r *Renewal) checkBlockKept(c *ca.Certificate) error {
 	return &ca.Error{Kind: ca.Unconfirmed,
 		Message: fmt.Sprintf("this certificate of %s was blocked, but the cluster reports no block. If an operator "+
 			"has unblocked it, run: sealmq renew %s. Otherwise end its access: sealmq block %[1]s",
-			c.Name.Principal(), c.BlockNote(r.CA))}
+			c.Name.Principal(), shell.Quote(c.BlockNote(r.CA)))}
 }
 
 // hasDueStatement reports whether the signed name or a title of a principal should be renewed, or cannot be read.
@@ -540,7 +541,7 @@ func (r *Renewal) registerReported(c *pki.Certificate, retired bool) error {
 	known = r.register.ForKey(c)
 	if news && known != nil && known.Retired {
 		r.Say("the cluster reports a certificate of %s as retired. If that is wrong, run: sealmq renew %s",
-			c.Name.Principal(), known.Copy)
+			c.Name.Principal(), shell.Quote(known.Copy))
 	}
 	if errors.Is(err, ca.ErrDisputed) {
 		return nil // The renewal of the certificate reports it.

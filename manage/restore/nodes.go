@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	noderestore "github.com/sealmq/sealmq/broker/restore"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/nodes"
@@ -89,7 +90,8 @@ func checkMembers(shape *backup.Shape) (members []broker.Member, err error) {
 // kit has the variables and the allowed addresses that belong in them.
 func (j *Job) adviseOnInstalling(c *local.Cluster) {
 	j.Say("to install the nodes on their own hosts, write their bundles, and add --with-data for %s: "+
-		"sealmq node bundle NAME --ca %s --node-env FILE --allow-address RANGE", c.Nodes[0].Name, tree.CADir(c.Dir))
+		"sealmq node bundle NAME --ca %s --node-env FILE --allow-address RANGE", c.Nodes[0].Name,
+		shell.Quote(tree.CADir(c.Dir)))
 }
 
 // chooseNodesAndWarn calls chooseNodes for a backup, and passes its warning on to the operator.

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/renewal"
@@ -100,7 +101,7 @@ func (t *stolenKeyReplacement) openIdentity(holder string) (*envelope.Identity, 
 		return nil, err
 	case sealed:
 		return nil, fail.Usage("cannot replace an identity key that has a passphrase. Remove that first: "+
-			"sealmq --context %s id passphrase --remove", t.out.Path)
+			"sealmq --context %s id passphrase --remove", shell.Quote(t.out.Path))
 	case name != holder: // Otherwise the file's author could have a key signed for another service.
 		return nil, fail.Usage("the identity in %s has another name than its certificate", t.out.Path)
 	}
@@ -259,8 +260,7 @@ func (t *stolenKeyReplacement) reclaimMailboxes(ctx context.Context,
 		return &fail.Error{Exit: fail.ExitPartial, Code: "partial",
 			Message: fmt.Sprintf("the keys are replaced, but the mailboxes take no messages yet: %v", reason),
 			Hint: "deploy the file, and take the mailboxes back on a host of the service: sealmq " +
-				"--context " + t.out.Path +
-				" mailbox reclaim --yes"}
+				"--context " + shell.Quote(t.out.Path) + " mailbox reclaim --yes"}
 	}
 	if t.localKeys {
 		return unclaimed("some keep their keys on the service's hosts")

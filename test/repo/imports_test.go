@@ -333,7 +333,7 @@ var arrows = map[string][]string{
 	"internal/roundtrip":                 {"wire"},
 	"internal/schema":                    {},
 	"internal/sys/beat":                  {},
-	"internal/sys/durable":               {"internal/sys/files"},
+	"internal/sys/durable":               {"internal/sys/files", "internal/sys/shell"},
 	"internal/sys/filelock":              {"internal/sys/files"},
 	"internal/sys/files":                 {},
 	"internal/sys/ingress":               {"internal/sys/share"},

@@ -255,10 +255,10 @@ test('which keys are destroyed', () => {
 })
 
 test('the group may read a key on a read-only mount', { skip: !process.geteuid }, (t) => {
-  const path = join(scratch(), 'client.key')
+  const path = join(scratch(), 'my client.key')
   writeFileSync(path, 'key')
   fs.chmodSync(path, 0o640)
-  assert.throws(() => readSecret(path), /chmod 600/)
+  assert.throws(() => readSecret(path), /chmod 600 '.*my client\.key'/)
 
   const access = t.mock.method(fs, 'accessSync', () => {
     throw Object.assign(new Error('read-only file system'), { code: 'EROFS' })

@@ -23,6 +23,7 @@ import (
 	"github.com/sealmq/sealmq/internal/advice"
 	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/process"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/nodeconfig"
@@ -174,7 +175,8 @@ func (a *App) LoadContext() (*client.Context, error) {
 	if err != nil {
 		e := &fail.Error{Exit: fail.ExitUsage, Code: "context", Message: err.Error(), Err: err}
 		if info, err := os.Stat(path); err == nil && info.IsDir() {
-			e.Hint = "a context is a file, not a directory. Try: --context " + filepath.Join(path, "context.toml")
+			e.Hint = "a context is a file, not a directory. Try: --context " +
+				shell.Quote(filepath.Join(path, "context.toml"))
 		}
 		return nil, e
 	}

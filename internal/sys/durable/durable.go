@@ -16,6 +16,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 )
 
 // Create creates a file that contains b, and fails if path exists. On error, it leaves no file behind.
@@ -126,7 +127,7 @@ func HowToProtect(path string, mode fs.FileMode) string {
 		return "mount it so that only its owner and its group can read it (in Kubernetes: defaultMode: 0440; " +
 			"with Docker or Compose: chmod o-rwx on the host)"
 	}
-	return fmt.Sprintf("run: chmod %o %s", mode, path)
+	return fmt.Sprintf("run: chmod %o %s", mode, shell.Quote(path))
 }
 
 // IsLostAndFound reports whether an entry is the lost+found directory that ext4 and other file systems keep at the top

@@ -141,7 +141,10 @@ export function ranOut(last: SealMQError | undefined, signal?: AbortSignal): Sea
     : new SealMQError(last.code, `the error persisted until the call timed out${more}`, parts)
 }
 
-export const shellWord = (s: string): string => (/^(?!-)[\w./:@-]+$/.test(s) ? s : `'${s.replaceAll("'", `'\\''`)}'`)
+const plainWord = process.platform === 'win32' ? /^(?!-)[\w./:@\\-]+$/ : /^(?!-)[\w./:@-]+$/
+
+/** Returns a name or a path as one word of a command line. */
+export const shellWord = (s: string): string => (plainWord.test(s) ? s : `'${s.replaceAll("'", `'\\''`)}'`)
 
 /** Makes a refusal name the grant that the call needs, unless the node has advice of its own. */
 export function lacking(e: SealMQError, principal: string, action: string, mailbox: string): SealMQError {

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -233,7 +234,7 @@ func (s *succession) step(use, short, risk string, do func(caDir string) error) 
 				return err
 			}
 			s.Out.Say("the recovery kit and every off-site copy of ca/ are outdated now. Replace them: "+
-				"sealmq backup kit --ca %s --out FILE", caDir)
+				"sealmq backup kit --ca %s --out FILE", shell.Quote(caDir))
 			return s.show(caDir)
 		},
 	}

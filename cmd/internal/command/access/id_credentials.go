@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/provision"
@@ -144,9 +145,8 @@ func (i *idCommand) prepareRekey(path string, present api.Identity) error {
 	if err := f.PrepareRekey(); err != nil {
 		return err
 	}
-	i.Out.Say("deploy %s to all hosts of the service, and then replace the key: sealmq --context %[1]s id rekey "+
-		"--switch --yes",
-		path)
+	i.Out.Say("deploy %s to all hosts of the service, and then replace the key: sealmq --context %s id rekey "+
+		"--switch --yes", path, shell.Quote(path))
 	return i.Out.Document(present)
 }
 
@@ -180,7 +180,7 @@ func (i *idCommand) switchKey(ctx context.Context, path string) error {
 	}
 	d.Reclaimed, d.FormerKeyFile = mailboxes, path
 	i.Out.Say("now have the new key signed in place of the old one, on the CA machine: sealmq service update %s, or "+
-		"sealmq org sign %s %s --routine", path, d.Name, d.Key)
+		"sealmq org sign %s %s --routine", shell.Quote(path), d.Name, d.Key)
 	i.Out.Say("after that, deploy the file at any time, and create a new backup. The prepared file keeps working")
 	return i.Out.Document(d)
 }

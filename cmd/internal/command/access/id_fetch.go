@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 )
@@ -30,7 +31,8 @@ func newIDFetch(a *cli.App) *cobra.Command {
 			return fail.Usage("--dir does not apply here: choose the identity with --context and --as")
 		}
 		if file := a.CredentialsFile(); file != "" {
-			return fail.Usage("this command does not write credentials files. Run: sealmq service update %s", file)
+			return fail.Usage("this command does not write credentials files. Run: sealmq service update %s",
+				shell.Quote(file))
 		}
 		dir, err := a.IdentityDir()
 		if err != nil {

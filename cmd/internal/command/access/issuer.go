@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/provision"
@@ -55,8 +56,8 @@ func NewIssuerCommand(a *cli.App) *cobra.Command {
 			}
 			a.Out.Say("keep a copy of %s with ca/: without it, everybody needs a new invitation",
 				filepath.Join(i.Out, provision.WebKeyFile))
-			a.Out.Say("check %s, and then run: sealmq-web --config %[1]s",
-				filepath.Join(i.Out, provision.WebConfigFile))
+			config := filepath.Join(i.Out, provision.WebConfigFile)
+			a.Out.Say("check %s, and then run: sealmq-web --config %s", config, shell.Quote(config))
 			return a.Out.Document(api.FilesOf(paths...))
 		},
 	}

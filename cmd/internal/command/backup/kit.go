@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/restore"
 )
@@ -78,7 +79,7 @@ func (k *kitCommand) run(ctx context.Context) (err error) {
 		return err
 	}
 	k.Out.Say("\nKeep the kit off-site, separate from its passphrase.\n%s\n"+
-		"next:  sealmq backup drill --kit %s --key FILE", restore.NeverInKit, w.File)
+		"next:  sealmq backup drill --kit %s --key FILE", restore.NeverInKit, shell.Quote(w.File))
 	return nil
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/files"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/bundle"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -204,7 +205,7 @@ func (d *dev) cluster() (c *local.Cluster, fresh bool, err error) {
 		return nil, false, &fail.Error{Exit: fail.ExitConflict, Code: "exists",
 			Message: d.dir + " contains a cluster that `sealmq dev` did not create",
 			Hint: "choose another directory with --data. To start that cluster: sealmq server --config " +
-				configs[0]}
+				shell.Quote(configs[0])}
 	}
 	if d.nodesGiven && d.nodes != len(configs) {
 		return nil, false, fail.Usage("%s contains a cluster of %s: omit --nodes, or choose another --data",
@@ -255,7 +256,7 @@ func (d *dev) idle(c *local.Cluster) error {
 		return &fail.Error{Exit: fail.ExitConflict, Code: "in_use", Err: err,
 			Message: "the cluster in " + d.dir + " is already running",
 			Hint: fmt.Sprintf("use it: sealmq --context %s status\nor stop it first. For a second cluster, add "+
-				"--data DIR --port 0", tree.ContextFile(d.dir))}
+				"--data DIR --port 0", shell.Quote(tree.ContextFile(d.dir)))}
 	case errors.As(err, &port):
 		return &fail.Error{Exit: fail.ExitUsage, Code: "port_taken", Err: err, Message: port.Error(),
 			Hint: fmt.Sprintf("the ports of the cluster in %s are fixed: stop the other program, "+
@@ -291,8 +292,8 @@ func (d *dev) describe(home *provision.RunningCluster, fresh, linked bool, took 
 		doc.Nodes = append(doc.Nodes, n.Options.Client.Address)
 	}
 	if doc.Link, _ = cli.HomeContext(); !linked {
-		doc.Next = `sealmq --context ` + doc.Context + ` send echo "hello" --reply`
-		doc.Console = "sealmq --context " + doc.Context + " console"
+		doc.Next = `sealmq --context ` + shell.Quote(doc.Context) + ` send echo "hello" --reply`
+		doc.Console = "sealmq --context " + shell.Quote(doc.Context) + " console"
 	}
 	return doc
 }

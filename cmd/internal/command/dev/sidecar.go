@@ -6,11 +6,11 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/internal/sys/durable"
+	"github.com/sealmq/sealmq/internal/sys/shell"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/provision"
@@ -77,12 +77,12 @@ func (d *dev) startSidecar(address, contextFile string) (*sidecar.Sidecar, *api.
 
 // describeSidecar returns commands that can be pasted. They read the token from its file, so that it is not printed.
 func describeSidecar(url, name, tokenFile, urlTokenFile string) *api.DevSidecar {
-	curl := fmt.Sprintf(`curl -H "Authorization: Bearer $(head -n1 %s)"`, shellWord(tokenFile))
+	curl := fmt.Sprintf(`curl -H "Authorization: Bearer $(head -n1 %s)"`, shell.Quote(tokenFile))
 	mailbox, queue := url+"/v1/mailboxes/"+name, url+"/000000000000/"+name
 	return &api.DevSidecar{
 		URL: url, Identity: name, TokenFile: tokenFile, Mailbox: name, QueueURL: queue,
 		Export: fmt.Sprintf(`export AWS_ENDPOINT_URL_SQS="%s$(head -n1 %s)"`, sqs.EndpointFor(url, ""),
-			shellWord(urlTokenFile)),
+			shell.Quote(urlTokenFile)),
 		Curl: []string{
 			curl + " -H 'Content-Type: text/plain' -d hello " + mailbox + "/messages",
 			curl + " -X POST " + mailbox + "/receive",
@@ -95,6 +95,3 @@ func describeSidecar(url, name, tokenFile, urlTokenFile string) *api.DevSidecar 
 		},
 	}
 }
-
-// shellWord quotes text for a POSIX shell.
-func shellWord(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }

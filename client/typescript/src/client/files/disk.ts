@@ -20,6 +20,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
+import { shellWord } from '../error.js'
 
 export const errno = (e: unknown): string => (e as NodeJS.ErrnoException | undefined)?.code ?? ''
 
@@ -73,7 +74,7 @@ export const howToProtect = (path: string, mode: string): string =>
   mountedReadOnly(path)
     ? 'mount it so that only its owner and its group can read it (in Kubernetes: defaultMode: 0440; ' +
         'with Docker or Compose: chmod o-rwx on the host)'
-    : `run: chmod ${mode} ${path}`
+    : `run: chmod ${mode} ${shellWord(path)}`
 
 export function readSecret(path: string, limit = 1 << 20): Buffer {
   const fd = openSync(path, 'r')
