@@ -11,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -70,7 +71,7 @@ func (b *Broker) describeNode() *wire.NodeInfo {
 	info := &wire.NodeInfo{
 		Zone: b.o.Zone, StartedMillis: b.node.Opened().UnixMilli(), AheadMillis: b.node.ClockAhead().Milliseconds(),
 		FsyncMicros: b.node.SlowFsync().Microseconds(), Disk: wire.DiskInfo(b.node.Disk()),
-		MemoryBytes: memoryHeld(), MemoryMost: b.o.MemoryBytes + b.o.keyedBytes() + memoryOverhead,
+		MemoryBytes: memoryHeld(), MemoryMost: b.maxMemoryBytes(),
 		ScrapedMillis: b.scrapedMillis.Load(), Settings: b.o.Alike(),
 	}
 	if b.node.LayoutVersion() > 0 {
@@ -113,8 +114,17 @@ func (b *Broker) uncertifiedHost() string {
 	return host
 }
 
-// memoryOverhead is the memory that a node may use in addition to limits.memory and the idempotency keys.
-const memoryOverhead = 160 << 20
+// maxMemoryBytes returns how much memory the node may use with its settings and its present load.
+func (b *Broker) maxMemoryBytes() int64 {
+	load := schema.NodeLoad{
+		LimitBytes: b.o.MemoryBytes, KeyedBytes: b.o.keyedBytes(),
+		Connections: b.server.Connections(), Subscriptions: b.server.Subscriptions(),
+	}
+	for _, g := range b.node.Mail() {
+		load.Mailboxes += g.Mailboxes()
+	}
+	return load.MaxMemoryBytes()
+}
 
 // memoryHeld returns how much memory Go has from the system, and has not given back.
 func memoryHeld() int64 {

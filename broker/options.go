@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/internal/sys/files"
 	"github.com/sealmq/sealmq/internal/sys/ingress"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -136,7 +137,7 @@ const (
 	defaultGrace        = 10 * time.Minute
 	minGrace            = time.Second
 	minSegmentBytes     = 64 << 10
-	maxSegmentBytes     = 1 << 30
+	maxSegmentBytes     = schema.MaxSegmentBytes
 	// minMemoryBytes is what a node needs for one entry of each group, a few large frames and its caches.
 	minMemoryBytes = 32 << 20
 	minRaftTimeout = 20 * time.Millisecond

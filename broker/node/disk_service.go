@@ -6,6 +6,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/bodies"
 	"github.com/sealmq/sealmq/broker/internal/disks"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -133,8 +134,5 @@ func (n *Node) OnDisk(live uint64) uint64 {
 		return live
 	}
 	files := uint64(n.journal.Stats().Bytes) + n.storeBytes(storage.Bodies)
-	return uint64(float64(live) * min(max(float64(files)/float64(all), 1), maxDiskPerLiveByte))
+	return uint64(float64(live) * min(max(float64(files)/float64(all), 1), schema.MaxDiskPerLiveByte))
 }
-
-// maxDiskPerLiveByte is how many bytes journal and bodies take at most for a live one, beside the journal's own limit.
-const maxDiskPerLiveByte = 2.3

@@ -162,6 +162,13 @@ func (s *shares) unsubscribe(a *account) {
 	s.subscriptions.Add(a, -1)
 }
 
+// Subscriptions returns the number of subscriptions and waiting pulls, as they count against the node's limit.
+func (s *Server) Subscriptions() int {
+	s.shares.mu.Lock()
+	defer s.shares.mu.Unlock()
+	return s.shares.subscriptions.Total()
+}
+
 // pruneAccounts drops the accounts that are equal to a new account. Other accounts outlive their connections, so that
 // reconnecting does not reset a quota.
 func (s *shares) pruneAccounts(now time.Time) {

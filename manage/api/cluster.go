@@ -11,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/manage/doctor"
 	"github.com/sealmq/sealmq/manage/fail"
 )
@@ -464,7 +465,7 @@ func CapacityOf(s *client.Status, l Load) Capacity {
 	}
 	d.RoomMessages = int64(room / float64(d.MessageBytes))
 	if l.Rate > 0 {
-		most := l.Bytes() * doctor.Scattered
+		most := l.Bytes() * schema.MaxDiskPerLiveByte
 		d.Plan = &CapacityPlan{Bytes: int64(l.Bytes() * share), MostBytes: int64(most * share), Fits: most <= room,
 			FullSeconds: int64(room / l.bytesPerSecond()), fitsInOrder: l.Bytes() <= room}
 	}

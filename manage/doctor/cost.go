@@ -8,8 +8,6 @@ import (
 const (
 	// MailboxBytes is the approximate disk space that a new mailbox and its keys use on a node.
 	MailboxBytes = 3600
-	// Scattered is the maximum ratio of disk space to message size once the messages in between have been deleted.
-	Scattered = 2.3
 
 	insideSeal = 16  // beside the body
 	besideSeal = 120 // header, command and row

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -73,7 +74,9 @@ func (d *diagnosis) checkDisk(node string, disk wire.DiskInfo) {
 		d.add(diskFilling, node, "%s are left until sends are refused", human.Bytes(disk.Room)).
 			advise("sealmq capacity")
 	}
-	if disk.Journal > disk.JournalMost*3/2+2*disk.Live {
+	// A node does not report journal.segment, so this is the largest value that its journal.max allows.
+	segment := min(disk.JournalMost/schema.MinJournalSegments, schema.MaxSegmentBytes)
+	if disk.Journal > schema.MaxJournalBytes(disk.JournalMost, segment, disk.Live) {
 		d.add(journalLarge, node, "the journal uses %s, with %s of live messages and a journal.max of %s",
 			human.Bytes(disk.Journal), human.Bytes(disk.Live), human.Bytes(disk.JournalMost)).
 			advise("the journal keeps entries that a lagging node still needs. To find that node: sealmq status")

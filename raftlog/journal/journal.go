@@ -39,12 +39,14 @@ type Options struct {
 	Logger *slog.Logger
 }
 
+// DefaultSpareSegments is how many segments a journal preallocates, unless its options say otherwise.
+const DefaultSpareSegments = 4
+
 const (
-	defaultSegmentBytes  = 32 << 20 // 8 MiB and 128 MiB are just as fast
-	minSegmentBytes      = 64 << 10
-	maxSegmentBytes      = 1 << 30
-	defaultSpareSegments = 4
-	defaultVerifyBytes   = 256 << 20
+	defaultSegmentBytes = 32 << 20 // 8 MiB and 128 MiB are just as fast
+	minSegmentBytes     = 64 << 10
+	maxSegmentBytes     = 1 << 30
+	defaultVerifyBytes  = 256 << 20
 )
 
 // applyDefaults fills in the defaults, and returns an error if a required option is missing or the segment size is out
@@ -60,7 +62,7 @@ func (o *Options) applyDefaults() error {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	o.SegmentBytes = cmp.Or(o.SegmentBytes, defaultSegmentBytes)
-	o.SpareSegments = max(cmp.Or(o.SpareSegments, defaultSpareSegments), 0)
+	o.SpareSegments = max(cmp.Or(o.SpareSegments, DefaultSpareSegments), 0)
 	o.VerifyBytes = cmp.Or(o.VerifyBytes, defaultVerifyBytes)
 	if o.SegmentBytes < minSegmentBytes || o.SegmentBytes > maxSegmentBytes {
 		return fmt.Errorf("journal: segment size %d must be from %d to %d bytes", o.SegmentBytes, minSegmentBytes,

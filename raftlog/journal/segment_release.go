@@ -94,7 +94,7 @@ func (j *Journal) releaseUnusedSegments(leftovers []uint64) {
 		}
 		return !used[c.number]
 	})
-	keep := j.o.SpareSegments + len(j.closed)/reusedShare
+	keep := j.o.SpareSegments + len(j.closed)/ReusedShare
 	j.mu.Unlock()
 	slices.Sort(gone)
 	gone = slices.Compact(gone)

@@ -107,10 +107,10 @@ func reserveSpare(o *Options, number uint64, sizeBytes int64) (string, error) {
 	return name, nil
 }
 
-// reusedShare limits the given-up segments that are kept as spares, besides those that are always reserved, to one for
-// each reusedShare closed segments. As the journal is cut step by step, its next segments then need no new space, and
+// ReusedShare limits the given-up segments that are kept as spares, besides those that are always reserved, to one for
+// each ReusedShare closed segments. As the journal is cut step by step, its next segments then need no new space, and
 // space that was written before is faster to sync.
-const reusedShare = 8
+const ReusedShare = 8
 
 // queueForReuse hands released segments to the goroutine that manages spares. They become spares until there are keep
 // spares. The rest are deleted, and so are any spares beyond that number, which a longer journal has left.

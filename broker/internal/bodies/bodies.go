@@ -37,14 +37,15 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 )
 
-// LeastSegments is the minimum size of the journal in segments. Some segments are always in use.
-const LeastSegments = 4
+// LeastSegments is the minimum size of the journal in segments.
+const LeastSegments = schema.MinJournalSegments
 
 // Options is the configuration of a [Service].
 type Options struct {

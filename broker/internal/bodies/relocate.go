@@ -8,6 +8,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -25,8 +26,8 @@ const (
 	// relocateInterval is how often the relocator looks whether there is something to do.
 	relocateInterval = time.Second
 	// relocateShare keeps the relocator from working for little: 1/relocateShare of the journal's size must have become
-	// old or died first. Each time costs a look at every mailbox.
-	relocateShare = 16
+	// old or died first. Each time costs a look at every mailbox. Old and dead bytes get half of the slack each.
+	relocateShare = 2 * schema.JournalSlackShare
 	// relocateMessages bounds how many messages are looked up at once.
 	relocateMessages = 64 << 10
 	// RelocateBytes is how much is written at once. The more that is, the longer sends have to wait for the disk.

@@ -58,6 +58,9 @@ func (t *Tally[K]) Add(who K, n int) {
 	}
 }
 
+// Total returns how many units all holders have.
+func (t *Tally[K]) Total() int { return t.total }
+
 // Room returns how many more units a holder may take.
 func (t *Tally[K]) Room(who K) int {
 	own, free := t.share-t.held[who], t.limit-t.total

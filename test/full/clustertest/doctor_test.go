@@ -137,8 +137,8 @@ func testDoctorSlowDiskAndHighMemory(t *testing.T) {
 	slow.Store(false)
 	s.Finds("disk_slow n1.*1 in 100 fsyncs.*journalctl -k")
 
-	leak := make([]byte, 224<<20) // the node is in this process
-	s.Finds("memory_high n1.*should need at most 23.*systemctl restart")
+	leak := make([]byte, 352<<20) // the node is in this process
+	s.Finds("memory_high n1.*should need at most 33.*systemctl restart")
 	runtime.KeepAlive(leak)
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/process"
 	"github.com/sealmq/sealmq/manage/api"
@@ -107,13 +108,13 @@ func Serve(ctx context.Context, a *cli.App, file string, change func(*broker.Opt
 		change: change}).run(ctx)
 }
 
-// besideMemoryBytes is how much memory Go may take beside limits.memory. docs/operating/deploy.md promises that the
-// whole process takes at most 128 MiB beside it. The difference is for the program itself.
-const besideMemoryBytes = 96 << 20
+// besideMemoryBytes is how much memory Go aims to stay within beside limits.memory. The rest of the process's bound is
+// for the program's own pages, and for the times when [process.LimitMemory] has to raise the limit.
+const besideMemoryBytes = schema.ProcessMemoryBytes * 3 / 8
 
-// connectionMemoryBytes is Go's part of the 60 kB that the same page allows for each client connection. About half is
-// room for garbage. Every connection makes a collection longer, and the room makes collections rarer in return.
-const connectionMemoryBytes = 55_000
+// connectionMemoryBytes is Go's part of the memory for each client connection. About half is room for garbage. Every
+// connection makes a collection longer, and the room makes collections rarer in return.
+const connectionMemoryBytes = schema.ConnectionMemoryBytes * 11 / 12
 
 // memoryLimit returns a function that says how much memory Go may take at present, given limits.memory.
 func (s *server) memoryLimit(configured int64) func() int64 {
