@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // plainRoot is a root key that does not encrypt.
@@ -25,15 +26,15 @@ func (plainRoot) Unwrap(wrapped, _ []byte) ([]byte, error) {
 type disks struct {
 	c    *testNet
 	ring *atrest.Ring
-	fs   map[string]*testkit.CrashFS
+	fs   map[string]*crashfs.FS
 }
 
 func newDisks(t *testing.T, c *testNet) *disks {
 	rings, err := atrest.NewRings(plainRoot{})
 	must(t, err)
-	d := &disks{c: c, ring: rings.Ring(atrest.RingJournal), fs: make(map[string]*testkit.CrashFS)}
+	d := &disks{c: c, ring: rings.Ring(atrest.RingJournal), fs: make(map[string]*crashfs.FS)}
 	for _, name := range testNodes {
-		d.fs[name] = testkit.NewCrashFS()
+		d.fs[name] = crashfs.New()
 		must(t, journal.Create(d.options(name)))
 		d.open(name)
 	}
@@ -58,7 +59,7 @@ func (d *disks) powerCut(names ...string) {
 	for _, name := range names {
 		d.c.net.cut(name, testNodes...)
 	}
-	after := make(map[string]*testkit.CrashFS)
+	after := make(map[string]*crashfs.FS)
 	for _, name := range names {
 		after[name] = d.fs[name].PowerCut(rand.New(rand.NewPCG(rand.Uint64(), 1)), rand.IntN(101))
 	}
@@ -151,7 +152,7 @@ func TestNeighbouringBodiesShareARead(t *testing.T) {
 	}
 	rings, err := atrest.NewRings(plainRoot{})
 	must(t, err)
-	d := &disks{ring: rings.Ring(atrest.RingJournal), fs: map[string]*testkit.CrashFS{"a": testkit.NewCrashFS()}}
+	d := &disks{ring: rings.Ring(atrest.RingJournal), fs: map[string]*crashfs.FS{"a": crashfs.New()}}
 	o := d.options("a")
 	must(t, journal.Create(o))
 	j, err := journal.Open(o)

@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/storage/sealedfs"
 	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // history notes what was done to stores. The changes of each store are numbered, and what a change writes follows from
@@ -284,7 +285,7 @@ func TestCrashes(t *testing.T) {
 	sealed, cuts := seals(t), 0
 	for seed := range seeds {
 		rng := rand.New(rand.NewPCG(uint64(seed), 1))
-		files, h := testkit.NewCrashFS(), new(history)
+		files, h := crashfs.New(), new(history)
 		closeStores(t, openOn(t, sealed(files.VFS()), true))
 		for range inTurn {
 			next := new(history)
@@ -323,7 +324,7 @@ func digests(t *testing.T, s *Stores) (of [2][32]byte) {
 }
 
 // there reports whether a disk has a file.
-func there(files *testkit.CrashFS, name string) bool {
+func there(files *crashfs.FS, name string) bool {
 	_, err := files.VFS().Stat(name)
 	return err == nil
 }
@@ -353,7 +354,7 @@ func TestCrashesWhileSeeding(t *testing.T) {
 		donor := openOn(t, vfs.NewMem(), true)
 		fillGroups(t, donor, 7)
 
-		files, h := testkit.NewCrashFS(), new(history)
+		files, h := crashfs.New(), new(history)
 		s := openOn(t, sealed(files.VFS()), true)
 		fillGroups(t, s, 3)
 		err := errors.Join(h.relocate(s, 0), s.Flush(t.Context()), files.MkdirAll("data/seed"), files.SyncDir("data"))
@@ -407,7 +408,7 @@ func TestCrashesWhileSeeding(t *testing.T) {
 // TestMarkerComesAfterItsManifest: a power cut may keep any of the names that were created in a directory since its
 // last sync. It must never keep the marker that names the newest manifest without that manifest.
 func TestMarkerComesAfterItsManifest(t *testing.T) {
-	mem, sealed, rng := testkit.NewStoreFS(), seals(t), rand.New(rand.NewPCG(1, 1))
+	mem, sealed, rng := crashfs.NewStoreFS(), seals(t), rand.New(rand.NewPCG(1, 1))
 	closeStores(t, openOn(t, sealed(mem), true))
 	closeStores(t, openOn(t, sealed(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		for i := 0; i < 20 && op.Kind == errorfs.OpFileSync && op.Path == "data/state" && !t.Failed(); i++ {

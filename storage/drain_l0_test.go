@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 func TestIsolatedFiles(t *testing.T) {
@@ -28,7 +28,7 @@ func TestIsolatedFiles(t *testing.T) {
 }
 
 func TestTinyFilesOfASmallStoreAreMerged(t *testing.T) {
-	fs := testkit.NewStoreFS()
+	fs := crashfs.NewStoreFS()
 	if err := fs.MkdirAll("data", 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestTinyFilesOfASmallStoreAreMerged(t *testing.T) {
 // However many key records were appended, the other rows must be compacted only when many of their files overlap.
 func TestAppendedRowsCauseNoCompactions(t *testing.T) {
 	const flushes = l0Files // of two appended files each
-	fs := testkit.NewStoreFS()
+	fs := crashfs.NewStoreFS()
 	if err := fs.MkdirAll("data", 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // TestFaultAtEveryCall makes each call fail in turn, or every few, that changes what a store has on the disk or makes
@@ -41,7 +42,7 @@ func TestFaultAtEveryCall(t *testing.T) {
 	if testkit.Race && step > 1 {
 		step = 20
 	}
-	faults := []testkit.Fault{{Err: syscall.EIO}, {Err: syscall.ENOSPC}, {Short: true}}
+	faults := []crashfs.Fault{{Err: syscall.EIO}, {Err: syscall.ENOSPC}, {Short: true}}
 	sealed := seals(t)
 	t.Run("create", func(t *testing.T) { createFails(t, sealed, step) })
 	for _, k := range Kinds() {
@@ -68,7 +69,7 @@ func TestFaultAtEveryCall(t *testing.T) {
 // hitter makes one of the calls fail that change a store's files.
 type hitter struct {
 	store Kind
-	fault testkit.Fault
+	fault crashfs.Fault
 	at    int
 
 	mu     sync.Mutex
@@ -77,20 +78,20 @@ type hitter struct {
 	what   string // the call that failed
 }
 
-func (h *hitter) hook(op testkit.Op, name string) testkit.Fault {
+func (h *hitter) hook(op crashfs.Op, name string) crashfs.Fault {
 	if !op.Changes() || !strings.HasPrefix(name, filepath.Join("data", h.store.String())) {
-		return testkit.Fault{}
+		return crashfs.Fault{}
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	// Pebble ends the process if it cannot sync the directory after it has moved a marker, so that call must not fail.
 	marked := h.marked
-	h.marked = op == testkit.OpRemove && strings.HasPrefix(filepath.Base(name), "marker.")
-	if op == testkit.OpRemove || op == testkit.OpSyncDir && marked || op != testkit.OpWrite && h.fault.Short {
-		return testkit.Fault{}
+	h.marked = op == crashfs.OpRemove && strings.HasPrefix(filepath.Base(name), "marker.")
+	if op == crashfs.OpRemove || op == crashfs.OpSyncDir && marked || op != crashfs.OpWrite && h.fault.Short {
+		return crashfs.Fault{}
 	}
 	if h.calls++; h.calls != h.at {
-		return testkit.Fault{}
+		return crashfs.Fault{}
 	}
 	h.what = fmt.Sprintf("%s of %s, call %d", op, name, h.at)
 	return h.fault
@@ -105,7 +106,7 @@ func (h *hitter) hit() string {
 // faultRun opens stores, works with them and closes them. It reports whether a call failed.
 func faultRun(t *testing.T, sealed func(vfs.FS) vfs.FS, hit *hitter) bool {
 	t.Helper()
-	files, h := testkit.NewCrashFS(), new(history)
+	files, h := crashfs.New(), new(history)
 	rng := rand.New(rand.NewPCG(uint64(hit.at), 3))
 	closeStores(t, openOn(t, sealed(files.VFS()), true))
 	files.Hook(hit.hook)
@@ -152,17 +153,17 @@ func faultRun(t *testing.T, sealed func(vfs.FS) vfs.FS, hit *hitter) bool {
 // process.
 func createFails(t *testing.T, sealed func(vfs.FS) vfs.FS, step int) {
 	for at, failed := 1, true; failed; at += step {
-		files, calls := testkit.NewCrashFS(), 0
+		files, calls := crashfs.New(), 0
 		failed = false
-		files.Hook(func(op testkit.Op, _ string) testkit.Fault {
-			if !op.Changes() || op == testkit.OpRemove {
-				return testkit.Fault{}
+		files.Hook(func(op crashfs.Op, _ string) crashfs.Fault {
+			if !op.Changes() || op == crashfs.OpRemove {
+				return crashfs.Fault{}
 			}
 			if calls++; calls != at {
-				return testkit.Fault{}
+				return crashfs.Fault{}
 			}
 			failed = true
-			return testkit.Fault{Err: syscall.ENOSPC}
+			return crashfs.Fault{Err: syscall.ENOSPC}
 		})
 		o := optionsOn(t, sealed(files.VFS()))
 		o.Fatal = nil

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 func digestOf(t *testing.T, s *Stores, group uint16) [32]byte {
@@ -49,7 +50,7 @@ func TestGraftIsAllOrNothingAfterAPowerCut(t *testing.T) {
 	fillGroups(t, donor, 7)
 	seed := donor.SnapshotNode()
 	defer seed.Close()
-	fs := testkit.NewStoreFS()
+	fs := crashfs.NewStoreFS()
 	s := openOn(t, fs, true)
 	defer closeStores(t, s)
 	fillGroups(t, s, 3)

@@ -19,7 +19,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/storage/sealedfs"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 func noError(t *testing.T, errs ...error) {
@@ -75,8 +75,8 @@ func TestResealThroughPowerCuts(t *testing.T) {
 	sealed := func(fs vfs.FS) vfs.FS { return sealedfs.New(fs, ring, atrest.StoreID{}, sealedfs.Options{}) }
 
 	var durable atomic.Uint64
-	mem, random := testkit.NewStoreFS(), rand.New(rand.NewPCG(1, 2))
-	cuts := map[*testkit.StoreFS]uint64{} // with the mailboxes that were durable
+	mem, random := crashfs.NewStoreFS(), rand.New(rand.NewPCG(1, 2))
+	cuts := map[*crashfs.StoreFS]uint64{} // with the mailboxes that were durable
 	cut := func() {
 		n := durable.Load()
 		cuts[mem.PowerCut(random, 50*random.IntN(3))] = n
@@ -141,11 +141,11 @@ func TestResealAfterATornManifest(t *testing.T) {
 	sealed := func(fs vfs.FS) vfs.FS {
 		return sealedfs.New(fs, rings.Ring(atrest.RingKeys), atrest.StoreID{}, sealedfs.Options{})
 	}
-	mem, random := testkit.NewStoreFS(), rand.New(rand.NewPCG(1, 2))
+	mem, random := crashfs.NewStoreFS(), rand.New(rand.NewPCG(1, 2))
 	s := openOn(t, sealed(mem), true)
 	keepKeys(t, s, 0)
 	closeStores(t, s)
-	var cuts []*testkit.StoreFS
+	var cuts []*crashfs.StoreFS
 	closeStores(t, openOn(t, sealed(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if strings.Contains(op.Path, "MANIFEST") && op.Kind == errorfs.OpFileSync {
 			for range 8 {

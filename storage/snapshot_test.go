@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // fillGroups writes rows of several kinds to two groups.
@@ -96,7 +96,7 @@ func TestSeed(t *testing.T) {
 			for group := range want {
 				want[group], _ = donor.Reader(uint16(group)).Digest()
 			}
-			fs := testkit.NewStoreFS()
+			fs := crashfs.NewStoreFS()
 			var left atomic.Int64
 			left.Store(1 << 40)
 			breaks := errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {

@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"go.uber.org/goleak"
 
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 func TestMain(m *testing.M) {
@@ -92,7 +92,7 @@ func TestCreateAndOpen(t *testing.T) {
 
 // TestCreateIsDurable: a store that was created must be there after a power cut.
 func TestCreateIsDurable(t *testing.T) {
-	fs := testkit.NewStoreFS()
+	fs := crashfs.NewStoreFS()
 	if err := fs.MkdirAll("data", 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -179,7 +179,7 @@ func mark(index uint64) *Marks {
 // TestDurableApplied: a crash must keep a whole number of batches, and DurableApplied must return how many. The lower
 // of the two stores counts.
 func TestDurableApplied(t *testing.T) {
-	fs := testkit.NewStoreFS()
+	fs := crashfs.NewStoreFS()
 	s := openOn(t, fs, true)
 	b := s.NewBatch(1)
 	commit := func(index uint64, key bool) {
@@ -254,7 +254,7 @@ func TestDurableApplied(t *testing.T) {
 // TestFlushDuringReplay: after a crash that kept more of state/ than of keys/, the log is applied again. A flush
 // meanwhile must claim for keys/ only what was applied to it.
 func TestFlushDuringReplay(t *testing.T) {
-	fs := testkit.NewStoreFS()
+	fs := crashfs.NewStoreFS()
 	s := openOn(t, fs, true)
 	b := s.NewBatch(1)
 	for index := uint64(1); index <= 9; index++ {

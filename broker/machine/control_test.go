@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/sealmq/sealmq/storage"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // TestControl runs the text in testdata/control.
@@ -22,7 +22,7 @@ func TestControl(t *testing.T) {
 
 type controlHistory struct {
 	t      *testing.T
-	fs     *testkit.StoreFS
+	fs     *crashfs.StoreFS
 	stores *storage.Stores
 	c      *Control
 	log    testLog
@@ -30,7 +30,7 @@ type controlHistory struct {
 }
 
 func newControlHistory(t *testing.T) *controlHistory {
-	h := &controlHistory{t: t, fs: testkit.NewStoreFS(), log: testLog{now: testNow}}
+	h := &controlHistory{t: t, fs: crashfs.NewStoreFS(), log: testLog{now: testNow}}
 	h.stores = storesOn(t, h.fs, true)
 	h.open()
 	t.Cleanup(func() { h.stores.Close() })

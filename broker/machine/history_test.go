@@ -14,6 +14,7 @@ import (
 
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // TestHistories runs the texts in testdata/mail, which have commands and their outcomes. Times in them are relative.
@@ -93,7 +94,7 @@ func applyIn(t *testing.T, s *storage.Stores, group uint16, entries []Entry, siz
 
 type history struct {
 	t      *testing.T
-	fs     *testkit.StoreFS
+	fs     *crashfs.StoreFS
 	stores *storage.Stores
 	m      *Mail
 	log    testLog
@@ -101,7 +102,7 @@ type history struct {
 }
 
 func newHistory(t *testing.T) *history {
-	h := &history{t: t, fs: testkit.NewStoreFS(), log: testLog{now: testNow}}
+	h := &history{t: t, fs: crashfs.NewStoreFS(), log: testLog{now: testNow}}
 	h.stores = storesOn(t, h.fs, true)
 	h.open()
 	return h

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // generator makes random commands. Most of them make sense, because it looks at the twin, for example to name leases
@@ -930,7 +931,7 @@ func newCommand(k Kind) command {
 // memory. With crashes, it also flushes one store or all, restarts, or loses power. It then continues from what was
 // durable, as Raft would.
 func replay(t *testing.T, log recorded, r *rand.Rand, longest int, crashes bool) {
-	fs := testkit.NewStoreFS()
+	fs := crashfs.NewStoreFS()
 	stores := storesOn(t, fs, true)
 	defer func() { stores.Close() }()
 	open := func() *Mail {

@@ -26,6 +26,7 @@ import (
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/storage/sealedfs"
 	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // loneOptions creates a data directory, and returns the options of its node, which is the
@@ -89,12 +90,12 @@ type loneNode struct {
 // How many mailboxes a loneNode has, and how many messages are in each.
 const loneBoxes, messagesInBox = 5, 8
 
-func startLoneNode(t *testing.T, files *testkit.CrashFS) *loneNode {
+func startLoneNode(t *testing.T, files *crashfs.FS) *loneNode {
 	t.Helper()
 	return startOn(t, newLoneNode(t), files)
 }
 
-func startOn(t *testing.T, n *Node, files *testkit.CrashFS) *loneNode {
+func startOn(t *testing.T, n *Node, files *crashfs.FS) *loneNode {
 	t.Helper()
 	log, stores := n.onDisk(files)
 	err := errors.Join(journal.Create(log), storage.Create(stores))
@@ -117,7 +118,7 @@ func startOn(t *testing.T, n *Node, files *testkit.CrashFS) *loneNode {
 }
 
 // onDisk returns the options of the node's journal and stores on another disk.
-func (n *Node) onDisk(files *testkit.CrashFS) (journal.Options, storage.Options) {
+func (n *Node) onDisk(files *crashfs.FS) (journal.Options, storage.Options) {
 	log, stores := n.dir.JournalOptions(n.fatal), n.dir.StoreOptions(n.fatal)
 	fs := sealedfs.New(files.VFS(), n.dir.Rings.Ring(atrest.RingMessages), atrest.StoreID{2}, sealedfs.Options{})
 	log.Dir, log.FS = "/data/journal", files
@@ -172,7 +173,7 @@ func (n *loneNode) fill(ctx context.Context, rng *rand.Rand) error {
 
 // check opens the journal and the stores on a copy of the disk, and applies what the stores lack. All messages in boxes
 // must be there. It returns how many bodies it has read from the journal, and how many from bodies/.
-func (n *loneNode) check(files *testkit.CrashFS, boxes [][16]byte) (inLog, relocated int, err error) {
+func (n *loneNode) check(files *crashfs.FS, boxes [][16]byte) (inLog, relocated int, err error) {
 	logOptions, storeOptions := n.onDisk(files)
 	applied, err := storage.Inspect(storeOptions, 2)
 	if err != nil {
@@ -242,7 +243,7 @@ func TestCrashesWhileRelocating(t *testing.T) {
 	if testkit.Race {
 		cuts = 40
 	}
-	rng, files := rand.New(rand.NewPCG(1, 1)), testkit.NewCrashFS()
+	rng, files := rand.New(rand.NewPCG(1, 1)), crashfs.New()
 	n := startLoneNode(t, files)
 	inLog, relocated := 0, 0
 	for cut := range cuts {

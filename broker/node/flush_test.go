@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/storage"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // cancelOn is a log that cancels a context when it gets a message.
@@ -33,7 +33,7 @@ func TestBusyNodeDrainsL0(t *testing.T) {
 	defer cancel()
 	stopped := newLoneNode(t)
 	stopped.log = slog.New(cancelOn{slog.DiscardHandler, "moved files out of L0", cancel})
-	n := startOn(t, stopped, testkit.NewCrashFS())
+	n := startOn(t, stopped, crashfs.New())
 	const unusedGroup = 2
 	b := n.stores.NewBatch(unusedGroup)
 	defer b.Close()

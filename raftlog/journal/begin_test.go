@@ -7,13 +7,13 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/raftlog/journal"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // openRoomy opens a new journal that has enough spare segments for Begin.
-func openRoomy(t *testing.T) (*journal.Journal, *testkit.CrashFS, journal.Options) {
+func openRoomy(t *testing.T) (*journal.Journal, *crashfs.FS, journal.Options) {
 	t.Helper()
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	o := options(t, files)
 	o.SegmentBytes, o.SpareSegments, o.Fatal = 1<<20, 4, nil
 	j := openNew(t, o)
@@ -82,11 +82,11 @@ func TestBegin(t *testing.T) {
 func TestBeginTakesOnlyWhatFindsRoom(t *testing.T) {
 	j, files, o := openRoomy(t)
 	g := j.Group(1)
-	files.Hook(func(op testkit.Op, _ string) testkit.Fault {
-		if op == testkit.OpCreate {
-			return testkit.Fault{Err: syscall.ENOSPC}
+	files.Hook(func(op crashfs.Op, _ string) crashfs.Fault {
+		if op == crashfs.OpCreate {
+			return crashfs.Fault{Err: syscall.ENOSPC}
 		}
-		return testkit.Fault{}
+		return crashfs.Fault{}
 	})
 	data, index := make([]byte, int(o.SegmentBytes)/8), uint64(0)
 	results := make(chan error, 1000)
@@ -116,11 +116,11 @@ fill:
 // The caller of Begin is told of a failed write.
 func TestBeginFails(t *testing.T) {
 	j, files, _ := openRoomy(t)
-	files.Hook(func(op testkit.Op, _ string) testkit.Fault {
-		if op == testkit.OpSync {
-			return testkit.Fault{Err: syscall.EIO}
+	files.Hook(func(op crashfs.Op, _ string) crashfs.Fault {
+		if op == crashfs.OpSync {
+			return crashfs.Fault{Err: syscall.EIO}
 		}
-		return testkit.Fault{}
+		return crashfs.Fault{}
 	})
 	defer files.Hook(nil)
 	if err := <-begin(t, j.Group(1), journal.Entry{Index: 1, Term: 1}); !errors.Is(err, syscall.EIO) {
@@ -133,7 +133,7 @@ func TestBeginFails(t *testing.T) {
 
 // A resting journal keeps one spare, still takes entries without making anybody wait, and wakes with its next segment.
 func TestRest(t *testing.T) {
-	o := options(t, testkit.NewCrashFS())
+	o := options(t, crashfs.New())
 	o.FS, o.Dir, o.SegmentBytes, o.SpareSegments = nil, t.TempDir()+"/journal", 0, 0
 	j := openNew(t, o)
 	defer j.Close()

@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // world makes calls on several groups of one journal at once, and always knows what each group must hold.
@@ -133,7 +134,7 @@ func TestCrashes(t *testing.T) {
 	}
 	for seed := range seeds {
 		rng := rand.New(rand.NewPCG(uint64(seed), 1))
-		files := testkit.NewCrashFS()
+		files := crashfs.New()
 		o := options(t, files)
 		if err := journal.Create(o); err != nil {
 			t.Fatal(err)
@@ -154,20 +155,20 @@ type crash struct {
 	left  int // calls until the crash
 	kill  bool
 	world *world
-	files *testkit.CrashFS
+	files *crashfs.FS
 }
 
-func (c *crash) hook(w *world, files *testkit.CrashFS, rng *rand.Rand) func(testkit.Op, string) testkit.Fault {
+func (c *crash) hook(w *world, files *crashfs.FS, rng *rand.Rand) func(crashfs.Op, string) crashfs.Fault {
 	percent := []int{0, 10, 50, 90, 100}[rng.IntN(5)]
 	cutRng := rand.New(rand.NewPCG(rng.Uint64(), 2))
-	return func(op testkit.Op, _ string) testkit.Fault {
+	return func(op crashfs.Op, _ string) crashfs.Fault {
 		if !op.Changes() {
-			return testkit.Fault{}
+			return crashfs.Fault{}
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.left--; c.left >= 0 || c.files != nil {
-			return testkit.Fault{}
+			return crashfs.Fault{}
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -177,13 +178,13 @@ func (c *crash) hook(w *world, files *testkit.CrashFS, rng *rand.Rand) func(test
 		} else {
 			c.files = files.PowerCut(cutRng, percent)
 		}
-		return testkit.Fault{}
+		return crashfs.Fault{}
 	}
 }
 
 // crashRound opens the journal, checks it, works with it and closes it. It returns the file system as a crash at a
 // random call has left it, with what must be on it.
-func crashRound(o journal.Options, w *world, files *testkit.CrashFS, rng *rand.Rand) (*world, *testkit.CrashFS, error) {
+func crashRound(o journal.Options, w *world, files *crashfs.FS, rng *rand.Rand) (*world, *crashfs.FS, error) {
 	c := crash{left: rng.IntN(400), kill: rng.IntN(3) == 0}
 	files.Hook(c.hook(w, files, rng))
 	o.FS = files
@@ -194,7 +195,7 @@ func crashRound(o journal.Options, w *world, files *testkit.CrashFS, rng *rand.R
 	files.Hook(nil)
 	if c.files == nil {
 		c.world, c.files = w, files.PowerCut(nil, 0)
-	} else if errors.Is(err, testkit.ErrKilled) {
+	} else if errors.Is(err, crashfs.ErrKilled) {
 		err = nil
 	}
 	return c.world, c.files, err

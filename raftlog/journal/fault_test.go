@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // The k-th call that changes the disk fails, for every k: with EIO, with ENOSPC or as a short write, alone or with all
@@ -20,10 +21,10 @@ import (
 // journal works on.
 func TestFaultAtEveryCall(t *testing.T) {
 	faults := map[string]*hitter{
-		"EIO":          {fault: testkit.Fault{Err: syscall.EIO}},
-		"EIO for good": {fault: testkit.Fault{Err: syscall.EIO}, forGood: true},
-		"ENOSPC":       {fault: testkit.Fault{Err: syscall.ENOSPC}},
-		"short write":  {fault: testkit.Fault{Short: true}},
+		"EIO":          {fault: crashfs.Fault{Err: syscall.EIO}},
+		"EIO for good": {fault: crashfs.Fault{Err: syscall.EIO}, forGood: true},
+		"ENOSPC":       {fault: crashfs.Fault{Err: syscall.ENOSPC}},
+		"short write":  {fault: crashfs.Fault{Short: true}},
 	}
 	for name, hit := range faults {
 		t.Run(name, func(t *testing.T) {
@@ -51,7 +52,7 @@ func TestFaultAtEveryCall(t *testing.T) {
 func faultRun(t *testing.T, hit *hitter, k int) bool {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(uint64(k), 3))
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	o := options(t, files)
 	var fatal atomic.Int32
 	o.Fatal = func(error) { fatal.Add(1) }
@@ -65,7 +66,7 @@ func faultRun(t *testing.T, hit *hitter, k int) bool {
 	if err == nil {
 		err = w.run(j, rng, 25)
 		op, name := hit.hit()
-		alive := (op == testkit.OpCreate && errors.Is(hit.fault.Err, syscall.ENOSPC)) || op == ""
+		alive := (op == crashfs.OpCreate && errors.Is(hit.fault.Err, syscall.ENOSPC)) || op == ""
 		checkPoison(t, j, w, fatal.Load(), alive, fmt.Sprintf("%s of %s at call %d: %v", op, name, k, err))
 		if err := j.Close(); err == nil == (fatal.Load() > 0) {
 			t.Errorf("call %d: Close returned %v after %d failures", k, err, fatal.Load())
@@ -113,25 +114,25 @@ func checkPoison(t *testing.T, j *journal.Journal, w *world, fatal int32, alive 
 
 // hitter makes the k-th call that changes the disk fail, and with forGood all later ones too.
 type hitter struct {
-	fault   testkit.Fault
+	fault   crashfs.Fault
 	forGood bool
 	k       int
 
 	mu    sync.Mutex
 	calls int
-	op    testkit.Op // the call that failed first
+	op    crashfs.Op // the call that failed first
 	name  string
 }
 
-func (h *hitter) hit() (op testkit.Op, name string) {
+func (h *hitter) hit() (op crashfs.Op, name string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.op, h.name
 }
 
-func (h *hitter) hook(op testkit.Op, name string) testkit.Fault {
-	if !op.Changes() || (h.fault.Short && op != testkit.OpWrite) {
-		return testkit.Fault{}
+func (h *hitter) hook(op crashfs.Op, name string) crashfs.Fault {
+	if !op.Changes() || (h.fault.Short && op != crashfs.OpWrite) {
+		return crashfs.Fault{}
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -140,22 +141,22 @@ func (h *hitter) hook(op testkit.Op, name string) testkit.Fault {
 	case h.calls == h.k+1:
 		h.op, h.name = op, name
 	case h.calls <= h.k || !h.forGood:
-		return testkit.Fault{}
+		return crashfs.Fault{}
 	}
 	return h.fault
 }
 
 // A full disk refuses only entries, and takes them again when there is space. Terms and votes can still be written.
 func TestNoSpaceIsAState(t *testing.T) {
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	o := options(t, files)
 	j := openNew(t, o)
 	var full atomic.Bool
-	files.Hook(func(op testkit.Op, _ string) testkit.Fault {
-		if op == testkit.OpCreate && full.Load() {
-			return testkit.Fault{Err: syscall.ENOSPC}
+	files.Hook(func(op crashfs.Op, _ string) crashfs.Fault {
+		if op == crashfs.OpCreate && full.Load() {
+			return crashfs.Fault{Err: syscall.ENOSPC}
 		}
-		return testkit.Fault{}
+		return crashfs.Fault{}
 	})
 	full.Store(true)
 	g := j.Group(1)
@@ -201,7 +202,7 @@ func TestNoSpaceIsAState(t *testing.T) {
 
 // If the first part of a long append is refused, so is the rest, even if there is space by then. So the log has no gap.
 func TestRefusedPartRefusesTheRest(t *testing.T) {
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	o := options(t, files)
 	o.SpareSegments = -1
 	j := openNew(t, o)
@@ -211,8 +212,8 @@ func TestRefusedPartRefusesTheRest(t *testing.T) {
 		t.Fatal(err)
 	}
 	var once sync.Once
-	files.Hook(func(op testkit.Op, _ string) (f testkit.Fault) {
-		if op == testkit.OpCreate {
+	files.Hook(func(op crashfs.Op, _ string) (f crashfs.Fault) {
+		if op == crashfs.OpCreate {
 			once.Do(func() { f.Err = syscall.ENOSPC })
 		}
 		return f
@@ -236,7 +237,7 @@ func TestRefusedPartRefusesTheRest(t *testing.T) {
 // On a full disk the journal uses up the reserved segments. As long as there are any, it can also be opened again.
 func TestFullDiskUsesSpares(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		files := testkit.NewCrashFS()
+		files := crashfs.New()
 		o := options(t, files)
 		o.SpareSegments, o.SegmentBytes = 0, 192<<10 // 0 stands for the default of 4; one entry fits in each
 		j := openNew(t, o)
@@ -244,11 +245,11 @@ func TestFullDiskUsesSpares(t *testing.T) {
 		if n := j.Stats().SpareSegments; n != 4 {
 			t.Fatalf("%d spares, want 4", n)
 		}
-		full := func(op testkit.Op, _ string) testkit.Fault {
-			if op == testkit.OpCreate {
-				return testkit.Fault{Err: syscall.ENOSPC}
+		full := func(op crashfs.Op, _ string) crashfs.Fault {
+			if op == crashfs.OpCreate {
+				return crashfs.Fault{Err: syscall.ENOSPC}
 			}
-			return testkit.Fault{}
+			return crashfs.Fault{}
 		}
 		files.Hook(full)
 		appendOne(t, j, 1, specimenData)

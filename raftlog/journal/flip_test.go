@@ -8,11 +8,12 @@ import (
 
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // Whichever byte of a journal is flipped, the journal either does not open or holds what it held.
 func TestEveryByteFlipped(t *testing.T) {
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	o := options(t, files)
 	o.SpareSegments = -1
 	j := openNew(t, o)
@@ -76,7 +77,7 @@ func TestEveryByteFlipped(t *testing.T) {
 	}
 }
 
-func flipByte(t *testing.T, files *testkit.CrashFS, path string, at int64) {
+func flipByte(t *testing.T, files *crashfs.FS, path string, at int64) {
 	t.Helper()
 	b, err := files.ReadFile(path)
 	if err != nil {

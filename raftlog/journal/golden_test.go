@@ -16,7 +16,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/raftlog/journal"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -55,7 +55,7 @@ func makeGolden(t *testing.T) golden {
 	if err != nil {
 		t.Fatal(err)
 	}
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	o := journal.Options{Dir: "/j", FS: files, Ring: rings.Ring(atrest.RingJournal), Store: goldenStore,
 		SegmentBytes: 64 << 10, SpareSegments: -1}
 	j := openNew(t, o)
@@ -127,7 +127,7 @@ func TestGoldenOpens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	if err := files.MkdirAll("/j"); err != nil {
 		t.Fatal(err)
 	}

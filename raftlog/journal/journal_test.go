@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/raftlog/journal"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // Random calls on real files are compared with the model, with a restart now and then.
@@ -47,7 +47,7 @@ func TestModelOnFiles(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	o := options(t, files)
 	j := openNew(t, o)
 	g := j.Group(1)
@@ -114,7 +114,7 @@ var errAny = errors.New("any error")
 func second[T any](_ T, err error) error { return err }
 
 func TestGroupLimit(t *testing.T) {
-	j := openNew(t, options(t, testkit.NewCrashFS()))
+	j := openNew(t, options(t, crashfs.New()))
 	defer j.Close()
 	for id := range journal.MaxGroups {
 		if err := j.Group(uint16(id)).SetTerm(2); err != nil {
@@ -144,7 +144,7 @@ func TestGroupLimit(t *testing.T) {
 }
 
 func TestAppliedIsReached(t *testing.T) {
-	fs := testkit.NewCrashFS()
+	fs := crashfs.New()
 	o := options(t, fs)
 	j := openNew(t, o)
 	// check closes the journal and opens it again, with a store that has applied a group up to an index.
@@ -199,7 +199,7 @@ func TestAppliedIsReached(t *testing.T) {
 }
 
 // contents lists the files of a directory with their digests.
-func contents(t *testing.T, fs *testkit.CrashFS, dir string) string {
+func contents(t *testing.T, fs *crashfs.FS, dir string) string {
 	t.Helper()
 	names, err := fs.List(dir)
 	if err != nil {

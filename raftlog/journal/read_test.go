@@ -12,12 +12,12 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/raftlog/journal"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // The entries of one call may take more than one flush, and one entry may be larger than a segment.
 func TestLargeAppends(t *testing.T) {
-	o := options(t, testkit.NewCrashFS())
+	o := options(t, crashfs.New())
 	j := openNew(t, o)
 	g := j.Group(1)
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -56,15 +56,15 @@ func TestLargeAppends(t *testing.T) {
 
 // Several readers use more closed segments than the journal keeps open, while a writer appends.
 func TestReadersOfManySegments(t *testing.T) {
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	var open atomic.Int64
-	files.Hook(func(op testkit.Op, name string) testkit.Fault {
-		if strings.HasSuffix(name, ".seg") && op == testkit.OpOpen {
+	files.Hook(func(op crashfs.Op, name string) crashfs.Fault {
+		if strings.HasSuffix(name, ".seg") && op == crashfs.OpOpen {
 			open.Add(1)
-		} else if strings.HasSuffix(name, ".seg") && op == testkit.OpClose {
+		} else if strings.HasSuffix(name, ".seg") && op == crashfs.OpClose {
 			open.Add(-1)
 		}
-		return testkit.Fault{}
+		return crashfs.Fault{}
 	})
 	o := options(t, files)
 	j := openNew(t, o)
@@ -118,7 +118,7 @@ func TestReadersOfManySegments(t *testing.T) {
 
 // Damage in a closed segment that Open did not read in full is found when it is read. It does not affect other entries.
 func TestDamageFoundByReading(t *testing.T) {
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	o := options(t, files)
 	o.VerifyBytes = -1
 	j := openNew(t, o)
@@ -168,13 +168,13 @@ func TestDamageFoundByReading(t *testing.T) {
 
 // After a failure and Close, reads return ErrClosed.
 func TestReadingAfterAFailureAndClose(t *testing.T) {
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	o := options(t, files)
 	o.Fatal = nil
 	j := openNew(t, o)
 	appendOne(t, j, 1, []byte("a"))
-	files.Hook(func(op testkit.Op, _ string) (f testkit.Fault) {
-		if op == testkit.OpSync {
+	files.Hook(func(op crashfs.Op, _ string) (f crashfs.Fault) {
+		if op == crashfs.OpSync {
 			f.Err = syscall.EIO
 		}
 		return f
@@ -193,7 +193,7 @@ func TestReadingAfterAFailureAndClose(t *testing.T) {
 // File systems are slow where a write begins or ends inside a block that was never written. So a long flush ends at the
 // end of a block. A short one does not, because it would become many times as long.
 func TestLongFlushesEndWithTheirBlock(t *testing.T) {
-	o := options(t, testkit.NewCrashFS())
+	o := options(t, crashfs.New())
 	o.SegmentBytes = 1 << 20
 	j := openNew(t, o)
 	for i, size := range []int{100 << 10, 70_001, 10, 10, 100 << 10, 10} {

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/raftlog/journal"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // files counts the segments and spares in a journal's directory.
-func files(t *testing.T, fs *testkit.CrashFS, o journal.Options) (segments, spares int) {
+func files(t *testing.T, fs *crashfs.FS, o journal.Options) (segments, spares int) {
 	t.Helper()
 	names, err := fs.List(o.Dir)
 	if err != nil {
@@ -47,7 +47,7 @@ func dropAll(t *testing.T, j *journal.Journal) {
 // no segments from being dropped.
 func TestCutsGiveSegmentsUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := testkit.NewCrashFS()
+		fs := crashfs.New()
 		o := options(t, fs)
 		j := openNew(t, o)
 		idle, busy := j.Group(2), j.Group(1)
@@ -113,7 +113,7 @@ func TestCutsGiveSegmentsUp(t *testing.T) {
 // Idle groups have entries in old segments, and no group writes any more. After Unpin, these segments can be dropped.
 func TestIdleGroupsHoldNoSegments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := testkit.NewCrashFS()
+		fs := crashfs.New()
 		o := options(t, fs)
 		j := openNew(t, o)
 		for id := uint16(2); id < 5; id++ {
@@ -149,7 +149,7 @@ func TestIdleGroupsHoldNoSegments(t *testing.T) {
 // one segment after the other in vain.
 func TestUnpinWithoutProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := openNew(t, options(t, testkit.NewCrashFS()))
+		j := openNew(t, options(t, crashfs.New()))
 		for i := range uint64(12) {
 			entry := journal.Entry{Index: i + 1, Term: 1, Data: make([]byte, 1<<20)}
 			if err := j.Group(2).Append([]journal.Entry{entry}); err != nil {
@@ -180,7 +180,7 @@ func TestUnpinWithoutProgress(t *testing.T) {
 // after a drop and before the next flush.
 func TestPowerCutAfterGivingUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := testkit.NewCrashFS()
+		fs := crashfs.New()
 		o := options(t, fs)
 		o.SpareSegments = -1
 		j := openNew(t, o)
@@ -223,7 +223,7 @@ func TestPowerCutAfterGivingUp(t *testing.T) {
 // then.
 func TestReadingWhatIsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := testkit.NewCrashFS()
+		fs := crashfs.New()
 		j := openNew(t, options(t, fs))
 		cut := j.Group(1)
 		next := uint64(1)
@@ -239,8 +239,8 @@ func TestReadingWhatIsGivenUp(t *testing.T) {
 			func() error { return second(cut.Entry(next - 10)) },
 		} {
 			var once sync.Once
-			fs.Hook(func(op testkit.Op, name string) (f testkit.Fault) {
-				if op == testkit.OpRead && strings.HasSuffix(name, ".seg") {
+			fs.Hook(func(op crashfs.Op, name string) (f crashfs.Fault) {
+				if op == crashfs.OpRead && strings.HasSuffix(name, ".seg") {
 					once.Do(func() {
 						fs.Hook(nil)
 						more()
@@ -266,7 +266,7 @@ func TestReadingWhatIsGivenUp(t *testing.T) {
 // Entries that were cut from a log no longer belong to it, but can be read until their segment is dropped, even after a
 // restart.
 func TestCutEntriesAreReadUntilTheyAreDropped(t *testing.T) {
-	o := options(t, testkit.NewCrashFS())
+	o := options(t, crashfs.New())
 	j := openNew(t, o)
 	for i := uint64(1); i <= 12; i++ {
 		appendOne(t, j, i, specimenData[i:20<<10]) // two fit in a segment

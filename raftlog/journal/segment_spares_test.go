@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // Zeros are written over a spare if flushes are short. If they are long, that would double what the disk has to write.
@@ -24,18 +24,18 @@ func TestSparesAreFilledForShortFlushes(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				files := testkit.NewCrashFS()
+				files := crashfs.New()
 				o := options(t, files)
 				o.SegmentBytes, o.SpareSegments = 1<<20, 2
 				j := openNew(t, o)
 				defer j.Close()
 				synctest.Wait()
 				var writes atomic.Int64
-				files.Hook(func(op testkit.Op, name string) testkit.Fault {
-					if op == testkit.OpWrite && strings.HasSuffix(name, ".spare") {
+				files.Hook(func(op crashfs.Op, name string) crashfs.Fault {
+					if op == crashfs.OpWrite && strings.HasSuffix(name, ".spare") {
 						writes.Add(1)
 					}
-					return testkit.Fault{}
+					return crashfs.Fault{}
 				})
 				for i := range test.appends {
 					appendOne(t, j, uint64(i+1), make([]byte, test.len))
@@ -55,7 +55,7 @@ func TestSparesAreFilledForShortFlushes(t *testing.T) {
 // A long journal keeps more spares than a short one. They go when it becomes short, even if it does not rest.
 func TestSparesShrinkWithTheJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := options(t, testkit.NewCrashFS())
+		o := options(t, crashfs.New())
 		o.SegmentBytes = 256 << 10 // Smaller segments are trimmed when they are closed, and never become spares.
 		j := openNew(t, o)
 		defer j.Close()
@@ -91,19 +91,19 @@ func TestFillingASpareFollowsTheLoad(t *testing.T) {
 		{time.Second, time.Second, 2 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			files := testkit.NewCrashFS()
+			files := crashfs.New()
 			o := options(t, files)
 			o.SegmentBytes, o.SpareSegments = 4<<20, 2
 			j := openNew(t, o)
 			defer j.Close()
 			synctest.Wait()
 			var first, last atomic.Pointer[time.Time]
-			files.Hook(func(op testkit.Op, name string) testkit.Fault {
-				if op == testkit.OpWrite && strings.HasSuffix(name, ".spare") {
+			files.Hook(func(op crashfs.Op, name string) crashfs.Fault {
+				if op == crashfs.OpWrite && strings.HasSuffix(name, ".spare") {
 					last.Store(new(time.Now()))
 					first.CompareAndSwap(nil, last.Load())
 				}
-				return testkit.Fault{}
+				return crashfs.Fault{}
 			})
 			for i := range 260 {
 				appendOne(t, j, uint64(i+1), make([]byte, 4<<10))
@@ -121,7 +121,7 @@ func TestFillingASpareFollowsTheLoad(t *testing.T) {
 // A slow fill holds a spare back. If a burst takes another one meanwhile, that one is replaced before the fill ends.
 func TestSparesAreReplacedDuringAFill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		files := testkit.NewCrashFS()
+		files := crashfs.New()
 		o := options(t, files)
 		o.SegmentBytes, o.SpareSegments = 16<<20, 4
 		j := openNew(t, o)

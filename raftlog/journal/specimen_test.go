@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/raftlog/journal"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // specimen is a journal that a crash has left. Its newest segment has three flushes with one entry each, and the mark
@@ -15,7 +15,7 @@ import (
 // segment.
 type specimen struct {
 	o      journal.Options
-	files  *testkit.CrashFS
+	files  *crashfs.FS
 	last   string         // the newest segment
 	chunks []journal.Item // of the newest segment: the state block, flush A (1 chunk), flush B (5), flush C (5)
 	end    int64          // of the last flush
@@ -26,7 +26,7 @@ var specimenData = bytes.Repeat([]byte("0123456789abcdef"), 100<<10/16)
 // newSpecimen must run in a synctest bubble, where time stands still: otherwise the mark could be written in between.
 func newSpecimen(t *testing.T) *specimen {
 	t.Helper()
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	s := &specimen{o: options(t, files)}
 	s.o.SegmentBytes = 1 << 20
 	j := openNew(t, s.o)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/raftlog/journal"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // tailTests are tests that each get a specimen of their own. Time stands still meanwhile.
@@ -196,7 +196,7 @@ func TestOlderSegments(t *testing.T) {
 		},
 		"older segment of another life of this journal": func(t *testing.T, s *specimen) {
 			// Two copies of one journal are used separately, and write segments with the same number, name and shape.
-			live := func(data []byte) *testkit.CrashFS {
+			live := func(data []byte) *crashfs.FS {
 				files := s.files.PowerCut(nil, 0)
 				o := s.o
 				o.FS = files
@@ -374,7 +374,7 @@ func TestMarkEndsTheTornTail(t *testing.T) {
 
 // A torn write of the mark leaves the earlier mark, which has the last vote that was acknowledged.
 func TestTornMarkLeavesTheOneBefore(t *testing.T) {
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	o := options(t, files)
 	o.Fatal = nil
 	j := openNew(t, o)
@@ -383,8 +383,8 @@ func TestTornMarkLeavesTheOneBefore(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	files.Hook(func(op testkit.Op, name string) testkit.Fault {
-		return testkit.Fault{Short: op == testkit.OpWrite && filepath.Base(name) == "mark"}
+	files.Hook(func(op crashfs.Op, name string) crashfs.Fault {
+		return crashfs.Fault{Short: op == crashfs.OpWrite && filepath.Base(name) == "mark"}
 	})
 	if err := j.Group(1).SetVote(4, "n2"); !errors.Is(err, journal.ErrFailed) {
 		t.Errorf("a vote that the mark does not have: %v", err)

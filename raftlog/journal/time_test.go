@@ -9,13 +9,13 @@ import (
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/raftlog/journal"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // A segment is ended after 24 hours, even if it has room. The mark then gets a fresh key too.
 func TestSegmentAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		files := testkit.NewCrashFS()
+		files := crashfs.New()
 		o := options(t, files)
 		j := openNew(t, o)
 		appendOne(t, j, 1, []byte("one"))
@@ -50,7 +50,7 @@ func TestSegmentAge(t *testing.T) {
 // Terms and votes are in the mark before the call returns. An idle journal writes nothing.
 func TestMarkHasVotesAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		files := testkit.NewCrashFS()
+		files := crashfs.New()
 		o := options(t, files)
 		o.SpareSegments = -1
 		j := openNew(t, o)
@@ -69,11 +69,11 @@ func TestMarkHasVotesAtOnce(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		writes := 0
-		files.Hook(func(op testkit.Op, _ string) testkit.Fault {
+		files.Hook(func(op crashfs.Op, _ string) crashfs.Fault {
 			if op.Changes() {
 				writes++
 			}
-			return testkit.Fault{}
+			return crashfs.Fault{}
 		})
 		time.Sleep(time.Hour)
 		files.Hook(nil)
@@ -89,16 +89,16 @@ func TestMarkHasVotesAtOnce(t *testing.T) {
 // Appends that wait while a flush is being synced share the next flush.
 func TestGroupCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		files := testkit.NewCrashFS()
+		files := crashfs.New()
 		o := options(t, files)
 		o.SpareSegments = -1
 		j := openNew(t, o)
 		gate := make(chan struct{})
-		files.Hook(func(op testkit.Op, name string) testkit.Fault {
-			if op == testkit.OpSync && strings.HasSuffix(name, ".seg") {
+		files.Hook(func(op crashfs.Op, name string) crashfs.Fault {
+			if op == crashfs.OpSync && strings.HasSuffix(name, ".seg") {
 				<-gate
 			}
-			return testkit.Fault{}
+			return crashfs.Fault{}
 		})
 		before := j.Stats().Flushes
 		done := make(chan error, 20)
@@ -131,7 +131,7 @@ func TestGroupCommit(t *testing.T) {
 // Stats and Walk agree on the size of the journal.
 func TestStats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := options(t, testkit.NewCrashFS())
+		o := options(t, crashfs.New())
 		j := openNew(t, o)
 		defer j.Close()
 		for i := range uint64(20) {

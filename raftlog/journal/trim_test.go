@@ -7,13 +7,13 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/raftlog/journal"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // The journal counts only the used bytes of a closed segment, so the file must not keep its unused end, even if a power
 // cut has undone the truncation.
 func TestLostTrimIsRepeated(t *testing.T) {
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	o := options(t, files)
 	reopen := func(j *journal.Journal) *journal.Journal {
 		err := j.Close()
@@ -46,7 +46,7 @@ func TestLostTrimIsRepeated(t *testing.T) {
 // A segment behind the start of every log holds only bodies, which other nodes can supply. Its loss must not keep the
 // journal from opening.
 func TestTrimSkipsAMissingSegment(t *testing.T) {
-	o := options(t, testkit.NewCrashFS())
+	o := options(t, crashfs.New())
 	j := openNew(t, o)
 	g := j.Group(1)
 	if err := g.Append([]journal.Entry{{Index: 1, Term: 1, Data: []byte("body")}}); err != nil {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/storage/sealedfs"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 const uncategorized = vfs.WriteCategoryUnspecified
@@ -40,19 +40,19 @@ func newRing(t testing.TB) *atrest.Ring {
 // several.
 type sealedMem struct {
 	vfs.FS
-	mem   *testkit.StoreFS
+	mem   *crashfs.StoreFS
 	ring  *atrest.Ring
 	store atrest.StoreID
 	torn  map[string]int64
 }
 
 func newSealedMem(t testing.TB) *sealedMem {
-	s := &sealedMem{mem: testkit.NewStoreFS(), ring: newRing(t), store: atrest.NewStoreID(atrest.StoreState)}
+	s := &sealedMem{mem: crashfs.NewStoreFS(), ring: newRing(t), store: atrest.NewStoreID(atrest.StoreState)}
 	return s.over(s.mem)
 }
 
 // over returns a sealed file system with the same keys over another one in memory.
-func (s *sealedMem) over(mem *testkit.StoreFS) *sealedMem {
+func (s *sealedMem) over(mem *crashfs.StoreFS) *sealedMem {
 	c := &sealedMem{mem: mem, ring: s.ring, store: s.store, torn: map[string]int64{}}
 	c.FS = sealedfs.New(mem, s.ring, s.store, sealedfs.Options{
 		ChunkLog2: 9,

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 func key(i int) []byte { return fmt.Appendf(nil, "mailbox/%06d", i) }
@@ -69,7 +69,7 @@ func crashOften(t *testing.T, wal bool, percent int) {
 			t.Fatalf("round %d: opening after a crash: %v", round, err)
 		}
 		written = checkPrefix(t, db, durable)
-		var crashed *testkit.StoreFS
+		var crashed *crashfs.StoreFS
 		steps := 20 + rng.IntN(200)
 		crashAt := rng.IntN(steps)
 		for step := range steps {

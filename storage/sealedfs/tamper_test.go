@@ -14,7 +14,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/storage/sealedfs"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 // fileKind groups the files of a store for the tables below.
@@ -52,7 +52,7 @@ func tampered(t *testing.T, s *sealedMem, files map[string][]byte, edit func(map
 	t.Helper()
 	changed := maps.Clone(files)
 	edit(changed)
-	mem := testkit.NewStoreFS()
+	mem := crashfs.NewStoreFS()
 	restore(t, mem, changed)
 	fs := s.over(mem)
 	for name, content := range files {

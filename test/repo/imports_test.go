@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -13,12 +14,12 @@ import (
 
 const module = "github.com/sealmq/sealmq"
 
-// pkg is what `go list -json` prints about a package, without its test files.
+// pkg is what `go list -json` prints about a package.
 type pkg struct {
-	ImportPath string
-	Imports    []string
-	GoFiles    []string
-	Standard   bool
+	ImportPath, Name                   string
+	Imports, TestImports, XTestImports []string
+	GoFiles                            []string
+	Standard                           bool
 }
 
 // goOutputs has the results of goOutput by their arguments.
@@ -33,7 +34,7 @@ func goOutput(args []string) ([]byte, error) {
 // goList returns the packages that match patterns. With deps it adds all packages that they need.
 func goList(t *testing.T, deps bool, patterns ...string) map[string]pkg {
 	t.Helper()
-	args := []string{"list", "-json=ImportPath,Imports,GoFiles,Standard"}
+	args := []string{"list", "-json=ImportPath,Name,Imports,TestImports,XTestImports,GoFiles,Standard"}
 	if deps {
 		args = append(args, "-deps")
 	}
@@ -87,8 +88,9 @@ var arrows = map[string][]string{
 	"test/sim/world": {
 		"manage/rekey", "manage/restore/rebuild", "test/harness", "test/sim/simdisk", "test/sim/simnet",
 	},
-	"test/testkit":            {"raftlog/journal", "storage/diskfs", "test/sim/simdisk"},
+	"test/testkit":            {"test/sim/simdisk"},
 	"test/testkit/clockbuild": {}, // only tests import it
+	"test/testkit/crashfs":    {"raftlog/journal", "storage/diskfs", "test/sim/simdisk"},
 	"test/testkit/doctable":   {},
 	"test/testkit/released":   {},
 
@@ -380,12 +382,12 @@ var owners = []struct {
 	library string
 	owners  []string
 }{
-	{"github.com/cockroachdb/pebble", []string{"storage", "storage/sealedfs", "storage/diskfs", "test/testkit",
+	{"github.com/cockroachdb/pebble", []string{"storage", "storage/sealedfs", "storage/diskfs", "test/testkit/crashfs",
 		"cmd/internal/command/node", "broker/internal/machinetest"}},
 	{"github.com/hashicorp/raft", []string{"raftlog"}},
 	// What clients see is built on package node, which has the log. The others know the files of the journal.
 	{module + "/raftlog", []string{"raftlog", "broker/node", "broker", "bench", "cmd/internal/clidoc",
-		"cmd/internal/command/node", "test/testkit",
+		"cmd/internal/command/node", "test/testkit/crashfs",
 		"broker/internal/peerrpc", "broker/internal/snapshot", "broker/internal/membership",
 		"broker/internal/bodies", "broker/internal/datadir", "broker/internal/disks", "broker/internal/erasure",
 		"broker/restore"}},
@@ -520,20 +522,74 @@ func TestServersCarryNoNode(t *testing.T) {
 	}
 }
 
+// listApplicationPackages returns the packages that applications import in production.
+func listApplicationPackages(t *testing.T) (paths []string) {
+	for path, p := range goList(t, false, module+"/client/...", module+"/envelope/...", module+"/wire/...") {
+		if len(p.GoFiles) > 0 && p.Name != "main" && !strings.Contains(path, "/internal/") && !startsClusters(path) {
+			paths = append(paths, path)
+		}
+	}
+	if !slices.Contains(paths, module+"/client") {
+		t.Fatalf("the client is not among %q", paths)
+	}
+	return paths
+}
+
+// isLight reports whether a package of the application may bring the package dep with it. What OpenTelemetry needs is
+// its own matter, so only the direct imports of this module's packages are judged.
+func isLight(root, dep string) bool {
+	host, _, _ := strings.Cut(dep, "/")
+	if isStandard := !strings.Contains(host, "."); isStandard || within(dep, module) {
+		return true
+	}
+	return slices.ContainsFunc(light, func(l string) bool { return within(dep, l) }) ||
+		root == module+"/client/otelsealmq" && within(dep, "go.opentelemetry.io")
+}
+
+// listOwnPackages returns the packages of this module among roots and all that they import.
+func listOwnPackages(all map[string]pkg, roots ...string) (own []string) {
+	for _, root := range roots {
+		own = append(append(own, root), reached(all, root)...)
+	}
+	slices.Sort(own)
+	return slices.DeleteFunc(slices.Compact(own), func(path string) bool { return !within(path, module) })
+}
+
 func TestLightClient(t *testing.T) {
 	all := goList(t, true, module+"/...")
-	for _, root := range []string{"client", "wire", "envelope"} {
-		path := module + "/" + root
-		if _, exists := all[path]; !exists {
-			continue
+	for _, root := range listApplicationPackages(t) {
+		for _, path := range listOwnPackages(all, root) {
+			for _, dep := range all[path].Imports {
+				if !isLight(root, dep) {
+					t.Errorf("%s reaches %s through %s, which is not light", root, dep, path)
+				}
+			}
 		}
-		for _, dep := range reached(all, path) {
-			if all[dep].Standard || dep == "C" || within(dep, module) || strings.HasPrefix(dep, "vendor/") {
-				continue
+	}
+}
+
+// An application's go mod tidy also downloads what the tests of its imports need.
+func TestUsersOfTheClientDownloadNoServer(t *testing.T) {
+	all := goList(t, true, module+"/...")
+	for _, root := range listApplicationPackages(t) {
+		for _, tested := range listOwnPackages(all, root) {
+			needed := slices.Concat(all[tested].TestImports, all[tested].XTestImports)
+			for _, helper := range listOwnPackages(all, needed...) {
+				needed = append(needed, all[helper].Imports...)
 			}
-			if !slices.ContainsFunc(light, func(l string) bool { return within(dep, l) }) {
-				t.Errorf("%s reaches %s, which is not light", root, dep)
+			i := slices.IndexFunc(needed, func(dep string) bool { return !isLight(root, dep) && dep != "go.uber.org/goleak" })
+			if i >= 0 {
+				t.Errorf("the tests of %s need %s, so a user of %s downloads it", tested, needed[i], root)
 			}
+		}
+	}
+}
+
+// A directory with a go.mod is left out of the module's zip file.
+func TestDataOfReleasesIsNotDownloaded(t *testing.T) {
+	for _, dir := range []string{"broker/machine", "test/prove"} {
+		if _, err := os.Stat("../../" + dir + "/testdata/released/go.mod"); err != nil {
+			t.Error(err)
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Package testkit contains test helpers that several packages share: the -long flag, allocation measurement, and file
-// systems that simulate power cuts and failures. Only tests import it.
+// Package testkit contains test helpers that several packages share: the -long flag, allocation measurement, and real
+// disks that can lose power. Only tests import it.
 package testkit
 
 import (

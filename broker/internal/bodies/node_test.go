@@ -25,7 +25,7 @@ import (
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 const testSegmentBytes = 64 << 10
@@ -88,7 +88,7 @@ func (n *fakeNode) openFiles() {
 	n.must(err)
 	rings, err := atrest.NewRings(root)
 	n.must(err)
-	disk, fatal := testkit.NewCrashFS(), func(err error) { n.t.Error(err) }
+	disk, fatal := crashfs.New(), func(err error) { n.t.Error(err) }
 	log := journal.Options{
 		Dir: "/data/journal", FS: disk, Ring: rings.Ring(atrest.RingJournal), Store: atrest.StoreID{1},
 		SegmentBytes: testSegmentBytes, Fatal: fatal,

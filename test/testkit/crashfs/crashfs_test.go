@@ -1,4 +1,4 @@
-package testkit_test
+package crashfs_test
 
 import (
 	"bytes"
@@ -9,11 +9,11 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
 func TestPowerCutKeepsWhatWasSynced(t *testing.T) {
-	c := testkit.NewCrashFS()
+	c := crashfs.New()
 	if err := c.MkdirAll("/d"); err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func TestPowerCutKeepsWhatWasSynced(t *testing.T) {
 }
 
 func TestFaults(t *testing.T) {
-	c := testkit.NewCrashFS()
+	c := crashfs.New()
 	f, err := c.Create("/a", 0)
 	if err != nil {
 		t.Fatal(err)
@@ -75,32 +75,32 @@ func TestFaults(t *testing.T) {
 	if _, err := c.OpenWrite("/b"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("opening a file that is not there: %v", err)
 	}
-	var fault testkit.Fault
-	c.Hook(func(op testkit.Op, name string) testkit.Fault {
-		if op == testkit.OpWrite && name == "/a" {
+	var fault crashfs.Fault
+	c.Hook(func(op crashfs.Op, name string) crashfs.Fault {
+		if op == crashfs.OpWrite && name == "/a" {
 			return fault
 		}
-		return testkit.Fault{}
+		return crashfs.Fault{}
 	})
-	fault = testkit.Fault{Err: syscall.EIO}
+	fault = crashfs.Fault{Err: syscall.EIO}
 	if n, err := f.WriteAt([]byte("abcd"), 0); n != 0 || !errors.Is(err, syscall.EIO) {
 		t.Errorf("failed write: %d, %v", n, err)
 	}
-	fault = testkit.Fault{Short: true}
+	fault = crashfs.Fault{Short: true}
 	if n, err := f.WriteAt([]byte("abcd"), 0); n != 2 || err != nil {
 		t.Errorf("short write: %d, %v", n, err)
 	}
 	if size, err := f.Size(); size != 2 || err != nil {
 		t.Errorf("size after a short write: %d, %v", size, err)
 	}
-	fault = testkit.Fault{}
+	fault = crashfs.Fault{}
 	if n, err := f.WriteAt([]byte("abcd"), 0); n != 4 || err != nil {
 		t.Errorf("write: %d, %v", n, err)
 	}
 }
 
 func TestKillKeepsWhatWasNotSyncedUnsynced(t *testing.T) {
-	c := testkit.NewCrashFS()
+	c := crashfs.New()
 	f, err := c.Create("/a", 4)
 	if err != nil {
 		t.Fatal(err)
@@ -128,23 +128,23 @@ func TestKillKeepsWhatWasNotSyncedUnsynced(t *testing.T) {
 
 // Pebble and the journal use the same disk, and the hook is asked about the calls of both.
 func TestFaultsForPebble(t *testing.T) {
-	c := testkit.NewCrashFS()
-	var fault testkit.Fault
-	c.Hook(func(op testkit.Op, name string) testkit.Fault {
-		if op == testkit.OpWrite && name == "/a" {
+	c := crashfs.New()
+	var fault crashfs.Fault
+	c.Hook(func(op crashfs.Op, name string) crashfs.Fault {
+		if op == crashfs.OpWrite && name == "/a" {
 			return fault
 		}
-		return testkit.Fault{}
+		return crashfs.Fault{}
 	})
 	f, err := c.VFS().Create("/a", "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	fault = testkit.Fault{Err: syscall.EIO}
+	fault = crashfs.Fault{Err: syscall.EIO}
 	if n, err := f.Write([]byte("abcd")); n != 0 || !errors.Is(err, syscall.EIO) {
 		t.Errorf("failed write: %d, %v", n, err)
 	}
-	fault = testkit.Fault{Short: true}
+	fault = crashfs.Fault{Short: true}
 	if n, err := f.Write([]byte("abcd")); n != 2 || !errors.Is(err, io.ErrShortWrite) {
 		t.Errorf("short write: %d, %v", n, err)
 	}
@@ -157,7 +157,7 @@ func TestFaultsForPebble(t *testing.T) {
 func TestPowerCutDuring(t *testing.T) {
 	var found [3]int
 	for seed := range uint64(100) {
-		c, made := testkit.NewCrashFS(), 0
+		c, made := crashfs.New(), 0
 		c.PowerCutDuring(func() {
 			for range 2 {
 				if err := c.MkdirAll("/d"); err != nil {
@@ -174,7 +174,7 @@ func TestPowerCutDuring(t *testing.T) {
 
 // The power may go while a store takes the lock of its directory.
 func TestPowerCutWhileLocking(t *testing.T) {
-	files := testkit.NewCrashFS()
+	files := crashfs.New()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -1,4 +1,6 @@
-package otelsealmq_test
+// Package clustertest tests package otelsealmq with a cluster. An application downloads whatever the tests of its imports
+// need, so these tests stay out of that package.
+package clustertest
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package testkit
+package crashfs
 
 import (
 	"math/rand/v2"
@@ -6,16 +6,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// StoreFS is a [CrashFS] as Pebble sees it.
+// StoreFS is an [FS] as Pebble sees it.
 type StoreFS struct {
 	vfs.FS
-	files *CrashFS
+	files *FS
 }
 
 // NewStoreFS returns an empty file system.
-func NewStoreFS() *StoreFS { return NewCrashFS().VFS() }
+func NewStoreFS() *StoreFS { return New().VFS() }
 
-// PowerCut is [CrashFS.PowerCut].
+// PowerCut is [FS.PowerCut].
 func (s *StoreFS) PowerCut(rng *rand.Rand, unsyncedPercent int) *StoreFS {
 	return s.files.PowerCut(rng, unsyncedPercent).VFS()
 }

@@ -1,4 +1,6 @@
-package testkit
+// Package crashfs has file systems for the journal and the stores that simulate power cuts and failures. It is apart
+// from package testkit because it needs Pebble, which the users of the client must not have to download.
+package crashfs
 
 import (
 	"errors"
@@ -15,7 +17,7 @@ import (
 )
 
 type (
-	// Op is a kind of call that a CrashFS can be told to fail.
+	// Op is a kind of call that an FS can be told to fail.
 	Op = simdisk.Op
 	// Fault is an injected failure of a call.
 	Fault = simdisk.Fault
@@ -33,30 +35,30 @@ const (
 	OpClose   = simdisk.OpClose
 )
 
-// CrashFS gives the journal and Pebble a simulated disk without mounting it, so that a test can use many states of one
+// FS gives the journal and Pebble a simulated disk without mounting it, so that a test can use many states of one
 // disk at once, all under the same paths. Package simdisk describes what a power cut keeps.
-type CrashFS struct {
+type FS struct {
 	disk   *simdisk.Disk
 	hook   atomic.Pointer[func(op Op, name string) Fault]
 	killed atomic.Bool
 }
 
-var _ journal.FS = (*CrashFS)(nil)
+var _ journal.FS = (*FS)(nil)
 
-// NewCrashFS returns an empty file system.
-func NewCrashFS() *CrashFS { return crashFSOn(simdisk.New()) }
+// New returns an empty file system.
+func New() *FS { return newOn(simdisk.New()) }
 
-func crashFSOn(disk *simdisk.Disk) *CrashFS {
-	c := &CrashFS{disk: disk}
+func newOn(disk *simdisk.Disk) *FS {
+	c := &FS{disk: disk}
 	disk.SetHook(c.ask)
 	return c
 }
 
 // Hook sets a function that is called before every call and may make it fail. nil removes it.
-func (c *CrashFS) Hook(hook func(op Op, name string) Fault) { c.hook.Store(&hook) }
+func (c *FS) Hook(hook func(op Op, name string) Fault) { c.hook.Store(&hook) }
 
 // ask consults the hook. For the journal, allocating a file is part of creating it.
-func (c *CrashFS) ask(call simdisk.Call) (fault Fault) {
+func (c *FS) ask(call simdisk.Call) (fault Fault) {
 	if hook := c.hook.Load(); hook != nil && *hook != nil && call.Op != simdisk.OpAllocate {
 		fault = (*hook)(call.Op, call.Path)
 	}
@@ -66,20 +68,20 @@ func (c *CrashFS) ask(call simdisk.Call) (fault Fault) {
 	return fault
 }
 
-// CutsInMemory is the name under which [CrashFS.PowerCut] tallies its calls.
+// CutsInMemory is the name under which [FS.PowerCut] tallies its calls.
 const CutsInMemory = "power cuts in memory"
 
 // PowerCut returns a state that the file system could have after a power cut now: all synced data, and about
 // unsyncedPercent of the rest. The original file system is unaffected.
-func (c *CrashFS) PowerCut(rng *rand.Rand, unsyncedPercent int) *CrashFS {
+func (c *FS) PowerCut(rng *rand.Rand, unsyncedPercent int) *FS {
 	Tally(CutsInMemory)
-	return crashFSOn(c.disk.PowerCut(rng, unsyncedPercent))
+	return newOn(c.disk.PowerCut(rng, unsyncedPercent))
 }
 
 // PowerCutDuring runs work and cuts the power just before a disk-changing call, chosen at random from the first calls
 // of them. If work makes fewer such calls, the cut comes after work. It returns the resulting file system, with a
 // random part of the unsynced data. note is called just before the cut. PowerCutDuring replaces the hook.
-func (c *CrashFS) PowerCutDuring(work, note func(), rng *rand.Rand, calls int) (left *CrashFS) {
+func (c *FS) PowerCutDuring(work, note func(), rng *rand.Rand, calls int) (left *FS) {
 	at, percent, cutRng := 1+rng.Int64N(int64(calls)), 25*rng.IntN(5), rand.New(rand.NewPCG(rng.Uint64(), 0))
 	var made atomic.Int64
 	var once sync.Once
@@ -101,25 +103,25 @@ func (c *CrashFS) PowerCutDuring(work, note func(), rng *rand.Rand, calls int) (
 
 // Kill simulates the death of the process that uses the file system, and returns the disk for the next process.
 // Unsynced writes remain readable, and can still be lost at a power cut. All later calls on c fail.
-func (c *CrashFS) Kill() *CrashFS {
+func (c *FS) Kill() *FS {
 	c.killed.Store(true)
-	return crashFSOn(c.disk.Clone())
+	return newOn(c.disk.Clone())
 }
 
 // ErrKilled is the error of every call that a killed process makes.
 var ErrKilled = errors.New("this process was killed")
 
 // ReadFile returns a file's bytes. It does not call the hook.
-func (c *CrashFS) ReadFile(name string) ([]byte, error) { return c.disk.Clone().ReadFile(name) }
+func (c *FS) ReadFile(name string) ([]byte, error) { return c.disk.Clone().ReadFile(name) }
 
 // WriteFile replaces a file and syncs it. It does not call the hook.
-func (c *CrashFS) WriteFile(name string, b []byte) error { return c.disk.Put(name, b, 0o600) }
+func (c *FS) WriteFile(name string, b []byte) error { return c.disk.Put(name, b, 0o600) }
 
 // VFS returns the same disk for Pebble.
-func (c *CrashFS) VFS() *StoreFS { return &StoreFS{diskfs.On(c.disk), c} }
+func (c *FS) VFS() *StoreFS { return &StoreFS{diskfs.On(c.disk), c} }
 
 // Create implements journal.FS.
-func (c *CrashFS) Create(name string, sizeBytes int64) (journal.File, error) {
+func (c *FS) Create(name string, sizeBytes int64) (journal.File, error) {
 	f, err := c.disk.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		err = f.Allocate(sizeBytes)
@@ -128,29 +130,29 @@ func (c *CrashFS) Create(name string, sizeBytes int64) (journal.File, error) {
 }
 
 // Open implements journal.FS.
-func (c *CrashFS) Open(name string) (journal.File, error) {
+func (c *FS) Open(name string) (journal.File, error) {
 	return journalFileOf(c.disk.OpenFile(name, os.O_RDONLY, 0))
 }
 
 // OpenWrite implements journal.FS.
-func (c *CrashFS) OpenWrite(name string) (journal.File, error) {
+func (c *FS) OpenWrite(name string) (journal.File, error) {
 	return journalFileOf(c.disk.OpenFile(name, os.O_RDWR, 0))
 }
 
 // Rename implements journal.FS.
-func (c *CrashFS) Rename(from, to string) error { return c.disk.Rename(from, to) }
+func (c *FS) Rename(from, to string) error { return c.disk.Rename(from, to) }
 
 // Remove implements journal.FS.
-func (c *CrashFS) Remove(name string) error { return c.disk.Remove(name) }
+func (c *FS) Remove(name string) error { return c.disk.Remove(name) }
 
 // List implements journal.FS.
-func (c *CrashFS) List(dir string) ([]string, error) { return c.VFS().List(dir) }
+func (c *FS) List(dir string) ([]string, error) { return c.VFS().List(dir) }
 
 // MkdirAll implements journal.FS.
-func (c *CrashFS) MkdirAll(dir string) error { return c.disk.MkdirAll(dir, 0o700) }
+func (c *FS) MkdirAll(dir string) error { return c.disk.MkdirAll(dir, 0o700) }
 
 // SyncDir implements journal.FS.
-func (c *CrashFS) SyncDir(dir string) error {
+func (c *FS) SyncDir(dir string) error {
 	d, err := c.disk.OpenFile(dir, os.O_RDONLY, 0)
 	if err != nil {
 		return err

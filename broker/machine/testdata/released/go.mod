@@ -1,0 +1,2 @@
+// This file keeps the data of the releases out of the zip file that users of the module download.
+module github.com/sealmq/sealmq/broker/machine/testdata/released
