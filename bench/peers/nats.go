@@ -31,7 +31,7 @@ func startNATS(o natsOptions) func(context.Context, *servers) (bench.Target, err
 		if err != nil {
 			return nil, err
 		}
-		if out, err := exec.CommandContext(ctx, "go", "build", "-o", binary,
+		if out, err := exec.CommandContext(ctx, "go", "build", "-C", "natsserver", "-o", binary,
 			"github.com/nats-io/nats-server/v2").CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("building nats-server: %w\n%s", err, out)
 		}
