@@ -2,9 +2,7 @@ package main
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -33,9 +31,6 @@ func TestCLIDocument(t *testing.T) {
 		return
 	}
 	want, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		t.Skip("docs/reference/cli.md is not there; go test ./cmd/sealmq -run TestCLIDocument -update writes it")
-	}
 	if err != nil {
 		t.Fatal(err)
 	}

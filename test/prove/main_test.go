@@ -49,11 +49,11 @@ func noteSkip(t *testing.T) {
 	})
 }
 
-// leaveOut skips a test that this machine cannot run, and adds it to that line.
+// leaveOut ends a test that this machine cannot run, as [testkit.CannotRun] does, and adds it to that line.
 func leaveOut(t *testing.T, why string) {
 	t.Helper()
 	noteNotRun(t, why)
-	t.Skip("not run: " + why)
+	testkit.CannotRun(t, why)
 }
 
 func noteNotRun(t *testing.T, why string) {

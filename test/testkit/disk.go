@@ -29,7 +29,7 @@ func WhyNoDisk() string {
 	return ""
 }
 
-// NewDisk creates and mounts a disk. If the system does not allow that, it skips the test and logs why.
+// NewDisk creates and mounts a disk. If the system does not allow that, it ends the test with [CannotRun].
 func NewDisk(t testing.TB, sizeBytes int64) *Disk {
 	t.Helper()
 	d := &Disk{Dir: filepath.Join(t.TempDir(), "mnt"), image: filepath.Join(t.TempDir(), "disk"), t: t}
@@ -45,7 +45,7 @@ func NewDisk(t testing.TB, sizeBytes int64) *Disk {
 			why := fmt.Sprintf("this needs a disk of its own, and %s says: %v %s", command[0], err,
 				bytes.TrimSpace(out))
 			whyNoDisk.Store(&why)
-			t.Skip("not run: " + why)
+			CannotRun(t, why)
 		}
 	}
 	t.Cleanup(func() { d.run("umount", d.Dir) })

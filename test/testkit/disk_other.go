@@ -3,4 +3,4 @@
 package testkit
 
 // CutPower skips the test: it can cut the power on Linux only.
-func (d *Disk) CutPower() { d.t.Skip("not run: power cuts need Linux") }
+func (d *Disk) CutPower() { CannotRun(d.t, "power cuts need Linux") }

@@ -98,7 +98,7 @@ func TestEveryThreadOfANodeHasItsTimerSlack(t *testing.T) {
 	for _, thread := range threads {
 		slack, err := os.ReadFile("/proc/" + thread.Name() + "/timerslack_ns")
 		if os.IsPermission(err) {
-			t.Skip("this test needs CAP_SYS_NICE")
+			testkit.CannotRun(t, "this test needs CAP_SYS_NICE")
 		}
 		ended := os.IsNotExist(err) && thread.Name() != fmt.Sprint(h.Server.Process.Pid) // The first thread stays.
 		if string(slack) != "250000\n" && !ended {

@@ -19,7 +19,7 @@ func flagsAt(t *testing.T, address uintptr) []string {
 	t.Helper()
 	f, err := os.Open("/proc/self/smaps")
 	if err != nil {
-		t.Skip("no list of mappings: ", err)
+		testkit.CannotRun(t, "no list of mappings: "+err.Error())
 	}
 	defer f.Close()
 	within := false
@@ -32,7 +32,7 @@ func flagsAt(t *testing.T, address uintptr) []string {
 			return strings.Fields(flags)
 		}
 	}
-	t.Skip("the kernel shows no flags of mappings")
+	testkit.CannotRun(t, "the kernel shows no flags of mappings")
 	return nil
 }
 
@@ -41,10 +41,10 @@ func peakBytes(t *testing.T) int {
 	t.Helper()
 	status, err := os.ReadFile("/proc/self/status")
 	if err != nil {
-		t.Skip("no state of this process: ", err)
+		testkit.CannotRun(t, "no state of this process: "+err.Error())
 	}
 	if err := os.WriteFile("/proc/self/clear_refs", []byte("5"), 0); err != nil {
-		t.Skip("the kernel does not forget a peak: ", err)
+		testkit.CannotRun(t, "the kernel does not forget a peak: "+err.Error())
 	}
 	_, peak, _ := strings.Cut(string(status), "VmHWM:")
 	var kib int
@@ -56,7 +56,7 @@ func peakBytes(t *testing.T) int {
 
 func TestTheHeapIsOnHugePages(t *testing.T) {
 	if _, err := os.Stat("/sys/kernel/mm/transparent_hugepage"); err != nil {
-		t.Skip("a kernel without huge pages")
+		testkit.CannotRun(t, "a kernel without huge pages")
 	}
 	const heapBytes = 512 << 20
 	// The heap now ends in memory that was used and is free again. Go would clear an allocation that begins there.
@@ -67,7 +67,7 @@ func TestTheHeapIsOnHugePages(t *testing.T) {
 	peakBytes(t)
 	before := peakBytes(t)
 	if err := thereIsRoom(heapBytes); err != nil {
-		t.Skip(err)
+		testkit.CannotRun(t, err.Error())
 	}
 	if err := HeapOnHugePages(heapBytes); err != nil {
 		t.Fatal(err)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 func policies(t *testing.T) map[uint32]int {
@@ -47,7 +49,7 @@ func TestScheduleAsBatch(t *testing.T) {
 		}
 	})
 	if err := ScheduleAsBatch(); err == unix.EPERM || err == unix.ENOSYS {
-		t.Skip("this system does not let a process choose: ", err)
+		testkit.CannotRun(t, "this system does not let a process choose: "+err.Error())
 	} else if err != nil {
 		t.Fatal(err)
 	}
@@ -101,13 +103,13 @@ func TestStayOn(t *testing.T) {
 	}
 	other := exec.Command("sleep", "600")
 	if err := other.Start(); err != nil {
-		t.Skip("no other process to try it on: ", err)
+		testkit.CannotRun(t, "no other process to try it on: "+err.Error())
 	}
 	defer other.Wait()
 	defer other.Process.Kill()
 	for _, processor := range free {
 		if err := StayOn(other.Process.Pid, processor); err == unix.EPERM || err == unix.ENOSYS {
-			t.Skip("this system does not let a process choose: ", err)
+			testkit.CannotRun(t, "this system does not let a process choose: "+err.Error())
 		} else if err != nil {
 			t.Fatal(err)
 		}

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // relaxingProcess prints its starts, the slack of a thread that it had at its start, its input, and whether it has kept
@@ -52,7 +54,7 @@ func TestRelaxTimers(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := unix.Prctl(unix.PR_SET_TIMERSLACK, test.slack, 0, 0, 0); err != nil {
-			t.Skipf("this kernel has no timer slack: %v", err)
+			testkit.CannotRun(t, "this kernel has no timer slack: "+err.Error())
 		}
 		child := exec.Command("sh", "-c", `ulimit -Sn 100 && exec "$0" -test.run=TestRelaxTimers`, program)
 		child.Env, child.Stdin = append(os.Environ(), variable+"="+name), strings.NewReader("input")

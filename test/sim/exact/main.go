@@ -8,7 +8,7 @@
 //	go run ./test/sim/exact DIR
 //
 // It writes the overlay to DIR and prints the path to pass to `-overlay`. If the Go installation is not supported, it
-// says why on standard error, prints no path and succeeds.
+// says why on standard error and prints no path. It then fails only if the environment variable CI is set.
 package main
 
 import (
@@ -44,6 +44,9 @@ func run(args []string) error {
 		return err
 	}
 	if err := g.check(); err != nil {
+		if os.Getenv("CI") != "" {
+			return fmt.Errorf("CI is set, and exact replay is not possible: %w", err)
+		}
 		fmt.Fprintf(os.Stderr, "Exact replay is skipped: %v.\n", err)
 		return nil
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/test/sim/overlay"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // TestEditsApply notices without a build when a patch release of Go has changed the edited code.
@@ -14,7 +15,7 @@ func TestEditsApply(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := g.check(); err != nil {
-		t.Skipf("exact replay is not available: %v", err)
+		testkit.CannotRun(t, "exact replay is not available: "+err.Error())
 	}
 	if _, err := overlay.Apply(g.sources(), edits); err != nil {
 		t.Fatal(err)
@@ -33,5 +34,17 @@ func TestUnsupportedInstallations(t *testing.T) {
 	}
 	if err := (installation{knownGo + ".1", "arm64", "/modern", "/mod"}).check(); err != nil {
 		t.Errorf("a supported installation was refused: %v", err)
+	}
+}
+
+func TestUnsupportedGoFailsOnlyInCI(t *testing.T) {
+	t.Setenv("GOARCH", "riscv64")
+	t.Setenv("CI", "")
+	if err := run([]string{t.TempDir()}); err != nil {
+		t.Error(err)
+	}
+	t.Setenv("CI", "true")
+	if run([]string{t.TempDir()}) == nil {
+		t.Error("the simulator would run without exact replay, and pass")
 	}
 }

@@ -52,7 +52,8 @@ func Arguments(t *testing.T, source string, others ...string) []string {
 	goroot, err := root.Output()
 	must(t, err)
 	files := map[string]string{filepath.Join(source, "cmd", "sealmq", "clock_overlay.go"): followClock}
-	arguments := []string{"-overlay", filepath.Join(dir, "overlay.json")}
+	// Another runtime makes Go compile every package again, which takes half as long without inlining and DWARF.
+	arguments := []string{"-overlay", filepath.Join(dir, "overlay.json"), "-gcflags=all=-l -dwarf=false"}
 	for _, name := range others {
 		files[filepath.Join(source, "cmd", name, "clock_overlay.go")] = followClock
 		arguments = append(arguments, "./cmd/"+name)
