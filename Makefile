@@ -3,15 +3,18 @@ GO ?= go
 # Tests and checks compile as make build does, so that they share its packages in the build cache.
 export CGO_ENABLED = 0
 export GOFLAGS += -trimpath
-STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
+# The modules that import SealMQ are built in a workspace, in which they share its packages too.
+WORKSPACE = GOWORK='$(CURDIR)/tools/modules.work'
 GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.10.0
 SYSTEMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 # What make prove does with whole clusters, and may not leave out.
 PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -restores 6 -reshaping 3 -ended 10000000 -skips 0
 # CI replaces GOTEST with a program that also records the time of each test.
 GOTEST = $(GO) test
-# Tests of clusters wait more than they work, and make check runs vet.
-TEST = $(GOTEST) -vet=off -p 4 -parallel 8 -timeout 1h
+# After this time, the tests of a package count as hung and print their stacks. CI lowers it.
+TIMEOUT_MINUTES = 60
+# Tests of clusters wait more than they work, and make lint runs vet.
+TEST = $(GOTEST) -vet=off -p 4 -parallel 8 -timeout $(TIMEOUT_MINUTES)m
 # The race detector, but not inside the arithmetic of libraries, which it makes many times slower.
 # The tag keeps Pebble to the compression in Go that the binary has.
 RACE = -race -tags pebblegozstd $(foreach p,crypto/internal github.com/klauspost golang.org/x/crypto,-gcflags='$p/...=-race=false')
@@ -29,15 +32,25 @@ FULL = $(filter-out $(CORE) $(SMOKE) ./test/race/%,$(PLAIN))
 # With SHORT, these packages meet the race detector only inside clusters and clients: their own tests are slow under
 # it, and nearly all run in one goroutine.
 RACED_INDIRECTLY = $(if $(SHORT),./broker/machine ./envelope ./storage ./storage/sealedfs ./test/sim/%)
-UNRACED = ./broker/layout ./cmd/% ./wire% ./test/sim ./test/testkit% $(if $(SHORT),./test/full/%) %/metamorphictest \
+# With SHORT, these do not meet it at all. make release-check races them.
+RACED_FOR_A_RELEASE = $(if $(SHORT),./test/full/% ./web% ./bench ./client/examples/% ./client/conformance%)
+UNRACED = ./broker/layout ./cmd/% ./wire% ./test/sim ./test/testkit% $(RACED_FOR_A_RELEASE) %/metamorphictest \
   $(addprefix ./manage/,api fail ops parse provision report) $(RACED_INDIRECTLY) ./client/internal/minitoml \
   $(addprefix ./internal/,audit codec credentials org schema sys/prefetch tracecontext)
 RACED = $(filter-out $(UNRACED),$(PLAIN))
+# With SHORT, make test-full runs only those tests of these packages that the race detector skips. A skip outside a test
+# function gives the pattern .*, which selects all.
+MOSTLY_RACED = $(filter ./sidecar% ./client/clienttest,$(RACED))
+RACE_SKIPS = testkit\.(Not(InShort|Under))?Race
+MOSTLY_RACED_FILES = $(shell grep -lE '$(RACE_SKIPS)' $(wildcard $(MOSTLY_RACED:=/*_test.go)))
+SKIPPED_BY_RACE = awk -F'[ \050]' '/^func / { name = $$2 ~ /^Test/ ? $$2 : ".*" } /$(RACE_SKIPS)/ { print name }' \
+  $(MOSTLY_RACED_FILES) | paste -sd'|' -
 # Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
 RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/... ./wire
 SOAK = $(RANDOM) ./client/clienttest ./test/race/... ./test/full/... ./broker/server ./broker/internal/census ./test/prove
 
-# SIM builds the simulator and starts it. If EXACT is not possible with this Go, it says so and runs without.
+# SIM builds the simulator and starts it. If EXACT is not possible with this Go, it says so and runs without, or fails
+# if CI is set.
 SIM_BUILD = $(GO) test -vet=off -c ./test/sim
 SIM_EXACT = overlay=$$($(GO) run ./test/sim/exact bin/exact) && \
   $(SIM_BUILD) -overlay "$$overlay" -o bin/exact/sim.test && bin/exact/sim.test $${overlay:+-exact}
@@ -82,8 +95,14 @@ help: ## list the targets
 build: ## build the static binaries into bin/
 	$(GO) build -buildvcs=true -o bin/ ./cmd/sealmq ./cmd/sealmq-web
 
-packages: python-tools ## deb, rpm, archives, wheels, SBOMs and checksums into dist/; KEY= an SSH key that signs them, SYSTEMS= for fewer
-	cd tools/release && GOTOOLCHAIN=$(shell sed -n 's/^toolchain //p' go.mod) $(GO) run . -python '$(PACKAGE_ENV)/bin/python' -key '$(abspath $(or $(wildcard $(KEY)),$(KEY)))' $(SYSTEMS)
+packages: python-tools ## deb, rpm, archives, wheels, the npm tarball, SBOMs and checksums into dist/; KEY= an SSH key that signs them, SYSTEMS= for fewer
+	cd tools/release && GOTOOLCHAIN=$(shell sed -n 's/^toolchain //p' go.mod) $(GO) run . -python '$(PACKAGE_ENV)/bin/python' -npm '$(shell command -v npm)' -key '$(abspath $(or $(wildcard $(KEY)),$(KEY)))' $(SYSTEMS)
+
+test-packages: python-tools ## install what make packages has built, and pass messages with it; needs root, dpkg, rpm, systemd and Node.js 24
+	PATH='$(PACKAGE_ENV)/bin':"$$PATH" $(GOTEST) -C tools/release -count=1 -vet=off -timeout $(TIMEOUT_MINUTES)m -run '^TestDist' -dist
+
+release-check: ## all that a release must pass beyond CI, for hours; needs root on Debian; PARTS= for some
+	@.ci/release $(PARTS)
 
 # govulncheck would pass with an empty directory as its database, and so would npm audit in its offline mode.
 vulns: build ## known vulnerabilities in both programs and the npm package; asks npm's registry, and Go's database or VULNDB=file:///DIR
@@ -102,14 +121,15 @@ demo: ## three nodes, two services; seals, sends and verifies every file up to t
 	$(GO) build -buildvcs=true -o bin/ ./cmd/sealmq
 	bin/sealmq demo .
 
-# Most of this time goes to the compiler, which needs a fifth less with one thread and fewer garbage collections.
-test: export GOFLAGS += '-toolexec=/usr/bin/env GOMAXPROCS=1 GOGC=400'
+# Most of this time goes to the compiler, which needs less with one thread and fewer garbage collections.
+test: export GOFLAGS += '-toolexec=/usr/bin/env GOMAXPROCS=1 GOGC=off GOMEMLIMIT=1GiB'
 test: ## the core packages, and a failover and a restore with real nodes; 4 minutes on two cores, 16 seconds if nothing has changed
 	$(TEST) -short $(QUICK)
 	$(TEST) -count=1 $(SMOKE)
 
 test-full: ## all tests that need only Go, with more seeds; SHORT=-short for CI's share; RUN= for some
-	$(TEST) -count=1 $(if $(RUN),-run '$(RUN)') $(SHORT) $(if $(SHORT),$(FULL),$(PLAIN))
+	$(TEST) -count=1 $(if $(RUN),-run '$(RUN)') $(SHORT) $(if $(SHORT),$(filter-out $(if $(RUN),,$(MOSTLY_RACED)),$(FULL)),$(PLAIN))
+	$(if $(RUN),,$(if $(SHORT),$(TEST) -count=1 -short -run "^($$($(SKIPPED_BY_RACE)))$$" $(sort $(dir $(MOSTLY_RACED_FILES)))))
 
 test-race: export CGO_ENABLED = 1
 test-race: ## concurrent code under the race detector; needs a C compiler; SHORT=-short for CI's share
@@ -121,7 +141,7 @@ ci: ## all that CI runs; needs root on Debian, and installs packages; PARTS= for
 
 test-tools: ## the tests that need root, systemd, curl, jq, HAProxy or promtool
 	$(TEST) -count=1 $(TOOLS)
-	$(GO) test -C tools/release -count=1 .
+	$(GO) test -C tools/release -count=1 -vet=off .
 
 test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client and its package; needs Node.js 20.19 or later
 	cd client/typescript && npm test && npm run test:package
@@ -136,7 +156,8 @@ python-package: build python-tools
 test-python: python-package ## the Python package as an installed wheel, and its linters; needs micromamba; RUN= for some tests
 	cd client/python && '$(PACKAGE_ENV)/bin/ruff' check --no-cache && '$(PACKAGE_ENV)/bin/ruff' format --no-cache --diff
 	cd client/python && '$(PACKAGE_ENV)/bin/mypy' --cache-dir '$(PACKAGE_ENV)/mypy'
-	cd client/python && '$(VENV)/bin/python' -I -m pytest -q -p no:cacheprovider $(if $(RUN),-k '$(RUN)')
+	cd client/python && '$(VENV)/bin/python' -I -m pytest -q -p no:cacheprovider \
+	  -o faulthandler_timeout=600 -o faulthandler_exit_on_timeout=true $(if $(RUN),-k '$(RUN)')
 
 bench-python: python-package client/typescript/node_modules/.package-lock.json ## the Python package beside boto3 and the Node.js client, in about ten minutes
 	cd client/typescript && npx tsc
@@ -165,7 +186,7 @@ interop: ## the sidecar with Amazon's SDKs, Celery, sqs-consumer and curl; needs
 	'$(PYTHON_ENV)/bin/ruff' check --no-cache --config $(INTEROP)/python/ruff.toml $(PYTHON_SOURCE)
 	'$(PYTHON_ENV)/bin/ruff' format --no-cache --config $(INTEROP)/python/ruff.toml --diff $(PYTHON_SOURCE)
 	'$(PYTHON_ENV)/bin/mypy' --cache-dir '$(PYTHON_ENV)/mypy' --config-file $(INTEROP)/python/mypy.ini $(PYTHON_SOURCE)
-	cd $(INTEROP) && $(GO) test -count=1 -vet=off -parallel 16 -timeout 30m -v $(if $(RUN),-run '$(RUN)') \
+	cd $(INTEROP) && $(WORKSPACE) $(GO) test -count=1 -vet=off -parallel 16 -timeout $(TIMEOUT_MINUTES)m -v $(if $(RUN),-run '$(RUN)') \
 	  -sealmq '$(CURDIR)/bin/sealmq' -python '$(PYTHON_ENV)'
 	$(if $(RUN),,@$(MAKE) --no-print-directory browser)
 
@@ -173,7 +194,8 @@ browser: ## the tests of the pages in make interop; needs Node.js, Chromium and 
 	@$(MAKE) --no-print-directory -j3 build $(INTEROP)/node/node_modules/.package-lock.json $(BROWSER)/node_modules/.package-lock.json
 	cd $(BROWSER) && ../node/node_modules/.bin/biome ci --error-on-warnings . $$(find ../../../web -name '*.js')
 	$(BROWSER)/node_modules/.bin/tsc -p $(BROWSER)
-	cd $(BROWSER) && SEALMQ='$(CURDIR)/bin/sealmq' SEALMQ_WEB='$(CURDIR)/bin/sealmq-web' node --test --test-reporter=spec
+	cd $(BROWSER) && SEALMQ='$(CURDIR)/bin/sealmq' SEALMQ_WEB='$(CURDIR)/bin/sealmq-web' \
+	  node --test --test-timeout=$$(($(TIMEOUT_MINUTES) * 60000)) --test-reporter=spec
 
 interop-python:
 	@$(call conda,$(PYTHON_ENV),$(INTEROP)/python/packages.txt)
@@ -185,7 +207,7 @@ docs: tools/docs/node_modules/.package-lock.json ## the manual as a static site 
 
 chart: ## lint and render the Helm chart, and check the manifests made from it; UPDATE=1 writes them; needs micromamba
 	@$(call conda,$(HELM_ENV),$(DEPLOY)/helm.txt)
-	cd $(DEPLOY) && PATH='$(HELM_ENV)/bin':"$$PATH" $(GO) test -count=1 -vet=off -run '^TestChart' $(if $(UPDATE),-update)
+	cd $(DEPLOY) && PATH='$(HELM_ENV)/bin':"$$PATH" $(WORKSPACE) $(GO) test -count=1 -vet=off -run '^TestChart' $(if $(UPDATE),-update)
 
 test-deploy: $(if $(filter Systemd,$(RUN)),,chart) ## the package under systemd, the chart on Kubernetes' control plane, the image and the Compose file; needs root, qemu, mmdebstrap, buildah and debootstrap; RUN= for some, such as Systemd; RELEASED= a sealmq of 0.3.0
 ifeq ($(filter-out Systemd,$(RUN)),)
@@ -197,16 +219,20 @@ ifneq ($(RUN),Systemd)
 	  -run '^TestDeploy$$/$(RUN)' -cache '$(CACHE)' -released '$(abspath $(RELEASED))'
 endif
 
-check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS mode, other systems
+check: lint test-repo ## formatting, vet, staticcheck, borders, links, the released API, FIPS mode, other systems
+
+lint: ## the part of make check with formatting, vet and staticcheck, for all modules
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "gofmt would change the files above"; exit 1; }
-	$(GO) vet ./...
-	$(GO) run $(STATICCHECK) ./...
-	cd bench/peers && $(GO) vet . && $(GO) test -short .
-	cd tools/release && $(GO) vet .
-	cd $(DEPLOY) && $(GO) vet .
-	cd $(INTEROP) && $(GO) vet . && $(GO) run $(STATICCHECK) .
+	$(GO) build -C tools/lint -buildvcs=false -o '$(CURDIR)/bin/lint'
+	$(WORKSPACE) bin/lint work
+	cd tools/release && ../../bin/lint .
+	cd tools/lint && ../../bin/lint .
+
+test-repo: ## the rest of make check
 	$(GO) test -count=1 -vet=off ./test/repo -systems '$(filter-out linux/amd64,$(SYSTEMS))'
-	GODEBUG=fips140=only $(GO) test ./envelope ./internal/atrest
+	GODEBUG=fips140=only $(GO) test -vet=off ./envelope ./internal/atrest
+	$(WORKSPACE) $(GO) test -vet=off -short ./bench/peers
+	$(GO) test -C tools/lint -vet=off .
 
 promises: client/typescript/node_modules/.package-lock.json ## for a release: add what is new to the lists of what programs can rely on
 	SEALMQ_RELEASE=1 $(GO) test -count=1 -run '^TestReleasedAPI' ./test/repo ./cmd/sealmq ./sidecar/... ./web
@@ -263,7 +289,7 @@ prove: ## power cuts, kills, partitions, damaged files, upgrades and checked his
 	$(GO) test -count=1 -timeout 0 -v ./test/prove $(PROOF) $(LONG)
 
 prove-sample: ## CI's share of the proof: a few faults of each kind, the data of all releases, and an upgrade from the last
-	$(GOTEST) -count=1 -vet=off -timeout 1h ./test/prove -cuts 5 -faults 3 -operations 50000 -last-release \
+	$(GOTEST) -count=1 -vet=off -timeout $(TIMEOUT_MINUTES)m ./test/prove -cuts 5 -faults 3 -operations 50000 -last-release \
 	  -run 'PowerCuts|Kills|Histories|Partitions|Damaged|Backups|ReleasedData|EveryListing|RollingUpgrade'
 
 sim: ## whole clusters through faults in simulated time, for two or three CPU minutes; SEED= repeats one; SEEDS=, FOR= or CUTS= for more; EXACT=1 for exact replay
@@ -290,12 +316,13 @@ stores: ## the cycle of backups against real stores on loopback; STORES= for oth
 soak: ## the tests that take minutes or hours, at their full size
 	$(GO) test -timeout 0 $(SOAK) -long
 
-fuzz: ## every fuzz target for ten seconds
-	@grep -rho --include=*_test.go '^func Fuzz[A-Za-z0-9_]*' . | sort -u >/dev/null; \
-	for f in $$(grep -rl --include=*_test.go '^func Fuzz' .); do \
-	  for t in $$(grep -o '^func Fuzz[A-Za-z0-9_]*' $$f | cut -c6-); do \
-	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
-	  done; done
+FUZZTIME ?= 10s
+fuzz: ## every fuzz target for ten seconds; FUZZTIME= for another time
+	@failed=; for file in $$(grep -rl --include=*_test.go '^func Fuzz' .); do \
+	  for name in $$(grep -o '^func Fuzz[A-Za-z0-9_]*' $$file | cut -c6-); do \
+	    $(GO) test -vet=off -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) $$(dirname $$file) || failed="$$failed $$name"; \
+	  done; done; \
+	test -z "$$failed" || { echo "these fuzz targets have failed:$$failed" >&2; exit 1; }
 
-.PHONY: help ci build packages vulns demo test test-race test-full test-tools test-js python-tools python-package test-python bench-python conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-js python-tools python-package test-python bench-python conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

@@ -1,4 +1,4 @@
-# Runs each part of .ci/run on a machine of its own, and the long proofs once a week.
+# Runs each part of .ci/run on a machine of its own, and the parts of a release once a week.
 name: CI
 
 on:
@@ -9,8 +9,8 @@ on:
     - cron: '17 2 * * 0'
   workflow_dispatch:
     inputs:
-      weekly:
-        description: Run the weekly parts, as before a release
+      release:
+        description: Run the parts of make release-check
         type: boolean
 
 permissions:
@@ -35,7 +35,7 @@ jobs:
           persist-credentials: false
       - id: list
         env:
-          LIST: ${{ (github.event_name == 'schedule' || inputs.weekly) && '--list-weekly' || '--list' }}
+          LIST: ${{ (github.event_name == 'schedule' || inputs.release) && '--list-release' || '--list' }}
         run: |
           parts=$(.ci/run "$LIST" | jq -cRn '[inputs]')
           echo "parts=$parts" >>"$GITHUB_OUTPUT"
@@ -48,7 +48,7 @@ jobs:
       matrix:
         part: ${{ fromJSON(needs.list.outputs.parts) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ (github.event_name == 'schedule' || inputs.weekly) && 300 || 45 }}
+    timeout-minutes: ${{ (github.event_name == 'schedule' || inputs.release) && 300 || 45 }}
     container:
       # .ci/install needs Debian's packages. The tests create network namespaces and loop devices, leave orphans to be
       # reaped, and need a real file system for their temporary files.

@@ -22,9 +22,7 @@ func readMonitoring(t *testing.T, name string, into any) {
 
 func promtool(t *testing.T, args ...string) {
 	t.Helper()
-	if _, err := exec.LookPath("promtool"); err != nil && os.Getenv("CI") == "" {
-		t.Skip("the rules are not evaluated without promtool, which Debian's package prometheus installs")
-	}
+	needs(t, "promtool") // Debian's package prometheus has it.
 	c := exec.Command("promtool", args...)
 	c.Dir = monitoring
 	if out, err := c.CombinedOutput(); err != nil {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -42,9 +41,7 @@ func TestSignedChecksums(t *testing.T) {
 // The block installs into a root directory of its own.
 func TestInstallFromAnArchive(t *testing.T) {
 	needs(t, "git", "systemctl", "systemd-sysusers", "systemd-tmpfiles")
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	needsRoot(t)
 	dir, unpacked := t.TempDir(), files{"sealmq": sample["sealmq"], "sealmq-web": sample["sealmq"]}
 	must(t, unpacked.readDocuments())
 	must(t, unpacked.write(dir, date))

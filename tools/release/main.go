@@ -1,5 +1,6 @@
-// Command release implements "make packages". It writes archives, deb and rpm packages, wheels, SBOMs and signed
-// checksums into dist/. It runs in its own directory, a separate module that keeps its dependencies out of SealMQ.
+// Command release implements "make packages". It writes archives, deb and rpm packages, wheels, an npm tarball, SBOMs
+// and signed checksums into dist/. It runs in its own directory, a separate module that keeps its dependencies out of
+// SealMQ.
 //
 // Builds must be reproducible: the output must not depend on the time, the paths, the user or the host.
 package main
@@ -38,8 +39,10 @@ func main() {
 	key := flag.String("key", "", "SSH key `FILE` that signs the checksums")
 	out := flag.String("out", "", "`DIR` to add the files to, instead of replacing dist/")
 	python := flag.String("python", "", "the `PROGRAM` of a Python with hatchling; without it, no wheels are built")
+	npm := flag.String("npm", "", "the `PROGRAM` npm; without it, no npm tarball is built")
 	flag.Parse()
-	if err := run(*out, *key, *python, flag.Args()); err != nil {
+	r := &release{common: files{}, python: *python, npm: *npm}
+	if err := r.run(*out, *key, flag.Args()); err != nil {
 		log.Fatal("make packages: ", err)
 	}
 }
@@ -51,16 +54,16 @@ type release struct {
 	date    time.Time // of the commit
 	common  files
 	python  string // empty if no wheels are built
+	npm     string // empty if no npm tarball is built
 }
 
-func run(out, key, python string, systems []string) (err error) {
+func (r *release) run(out, key string, systems []string) (err error) {
 	if len(systems) == 0 {
 		return errors.New("specify at least one system, such as SYSTEMS=linux/amd64")
 	}
 	if _, err := os.Stat(key); key != "" && err != nil {
 		return fmt.Errorf("KEY: %w", err)
 	}
-	r := &release{common: files{}, python: python}
 	if r.work, err = os.MkdirTemp("", "sealmq-release-"); err != nil {
 		return err
 	}
@@ -74,6 +77,11 @@ func run(out, key, python string, systems []string) (err error) {
 		if err := r.pack(system, made); err != nil {
 			return fmt.Errorf("%s: %w", system, err)
 		}
+	}
+	if r.npm == "" {
+		log.Print("npm is not installed, so the Node.js client is NOT packed")
+	} else if err := r.packNodeClient(made); err != nil {
+		return err
 	}
 	made[sumsFile] = made.sums()
 	if out == "" {
@@ -253,6 +261,31 @@ func (r *release) packWheel(system string, all, made files) error {
 	}
 	wheels, _ := fs.Glob(os.DirFS(stage), "*.whl")
 	return made.read(stage, wheels...)
+}
+
+// packNodeClient adds the npm tarball to made. It packs a copy, because the checkout may hold stale compiled files.
+func (r *release) packNodeClient(made files) error {
+	const source = repository + "/client/typescript"
+	names, err := output(source, nil, "git", "ls-files")
+	if err != nil {
+		return err
+	}
+	stage, sources := filepath.Join(r.work, "npm"), files{}
+	err = errors.Join(sources.read(source, strings.Fields(names)...), sources.read(repository, "LICENSE"))
+	if err != nil {
+		return err
+	}
+	if err := sources.write(stage, r.date); err != nil {
+		return err
+	}
+	if _, err := output(stage, nil, r.npm, "ci", "--include=dev", "--ignore-scripts", "--no-audit"); err != nil {
+		return err
+	}
+	if _, err := output(stage, nil, r.npm, "pack", "--silent", "--ignore-scripts=false"); err != nil {
+		return err
+	}
+	tarballs, _ := fs.Glob(os.DirFS(stage), "*.tgz")
+	return made.read(stage, tarballs...)
 }
 
 // packLinux adds a deb and an rpm with the files of an archive to made.

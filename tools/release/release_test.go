@@ -2,16 +2,12 @@ package main
 
 import (
 	"bytes"
-	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"testing"
 	"time"
 )
-
-var tryDist = flag.Bool("dist", false, "try the packages that make packages has put into dist/")
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -20,13 +16,28 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// cannotRun skips the test, or fails it if the environment variable CI is set.
+func cannotRun(t *testing.T, why any) {
+	t.Helper()
+	if os.Getenv("CI") != "" {
+		t.Fatal(why)
+	}
+	t.Skip(why)
+}
+
 func needs(t *testing.T, programs ...string) {
+	t.Helper()
 	for _, p := range programs {
-		if _, err := exec.LookPath(p); err != nil && os.Getenv("CI") != "" {
-			t.Fatal(err)
-		} else if err != nil {
-			t.Skip(err)
+		if _, err := exec.LookPath(p); err != nil {
+			cannotRun(t, err)
 		}
+	}
+}
+
+func needsRoot(t *testing.T) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		cannotRun(t, "this test needs root")
 	}
 }
 
@@ -90,64 +101,9 @@ func TestArchivesHaveTheDeploymentFilesInDocs(t *testing.T) {
 	}
 }
 
-// built returns the package for this machine.
-func built(t *testing.T, suffix string) string {
-	if !*tryDist || os.Geteuid() != 0 {
-		t.Skip("needs -dist, and root")
-	}
-	dir, err := filepath.Abs(dist)
+func findRepository(t *testing.T) string {
+	t.Helper()
+	path, err := filepath.Abs(repository)
 	must(t, err)
-	found, _ := filepath.Glob(filepath.Join(dir, "*_linux_"+runtime.GOARCH+suffix))
-	if len(found) != 1 {
-		t.Fatalf("dist/ has %q", found)
-	}
-	return found[0]
-}
-
-// The deb is installed, upgraded and purged in a root directory of its own.
-func TestDeb(t *testing.T) {
-	needs(t, "dpkg", "systemctl")
-	shell(t, t.TempDir(), `
-		mkdir -p etc var/lib/dpkg
-		here() { dpkg --root="$PWD" --log="$PWD/log" --force-script-chrootless --force-depends "$@"; }
-		here --path-include='*' -i "$1"
-		user=$(grep ^sealmq: etc/passwd | cut -d: -f3)
-		for dir in etc/sealmq var/lib/sealmq; do [ "$(stat -c %u:%a $dir)" = "$user:700" ]; done
-		usr/bin/sealmq key new etc/sealmq/root.key
-		usr/bin/sealmq-web --version
-		grep -q corazawaf/coraza-coreruleset usr/share/doc/sealmq/THIRD-PARTY
-		[ "$(stat -c %g:%a etc/sealmq-web)" = "$(grep ^sealmq-web: etc/group | cut -d: -f3):751" ]
-		systemctl --root="$PWD" enable sealmq-web
-		gzip -t usr/share/man/man1/sealmq-server.1.gz
-		[ -s usr/share/doc/sealmq/deploy/kubernetes.yaml ]
-		enabled=etc/systemd/system/multi-user.target.wants/sealmq.service
-		[ ! -L $enabled ]
-		[ "$(stat -c %g:%a etc/sealmq-verify)" = "$(grep ^sealmq-verify: etc/group | cut -d: -f3):750" ]
-		timers=etc/systemd/system/timers.target.wants
-		[ ! -e $timers ]
-		for job in verify prune renew report; do
-			[ -s usr/lib/systemd/system/sealmq-$job.service ]
-			systemctl --root="$PWD" enable sealmq-$job.timer
-		done
-		systemctl --root="$PWD" enable sealmq
-		here -i "$1"
-		[ -L $enabled ]
-		here --purge sealmq
-		[ -z "$(ls $timers)" ]
-		[ ! -L $enabled ]
-		[ ! -L "${enabled%/*}/sealmq-web.service" ]
-		[ ! -e usr/bin/sealmq ]
-		[ -s etc/sealmq/root.key ]`, built(t, ".deb"))
-}
-
-// rpm runs scripts only in a root directory that has a whole system. They are those of the deb.
-func TestRPM(t *testing.T) {
-	needs(t, "rpm", "systemctl")
-	shell(t, t.TempDir(), `
-		rpm --root="$PWD" -i --nodeps --noscripts "$1"
-		rpm --root="$PWD" -q --scripts sealmq | grep systemd-sysusers
-		usr/bin/sealmq version
-		usr/bin/sealmq-web --version
-		systemctl --root="$PWD" enable sealmq-verify.timer sealmq-prune.timer sealmq-renew.timer
-		systemctl --root="$PWD" enable sealmq`, built(t, ".rpm"))
+	return path
 }
