@@ -90,7 +90,7 @@ var arrows = map[string][]string{
 	},
 	"test/testkit":            {"test/sim/simdisk"},
 	"test/testkit/clockbuild": {}, // only tests import it
-	"test/testkit/crashfs":    {"raftlog/journal", "storage/diskfs", "test/sim/simdisk"},
+	"test/testkit/crashfs":    {"raftlog/journal", "storage/diskfs", "test/testkit"},
 	"test/testkit/doctable":   {},
 	"test/testkit/released":   {},
 

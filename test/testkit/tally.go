@@ -8,6 +8,9 @@ import (
 // TallyDir is the environment variable with the directory for [Tally]. If it is not set, nothing is counted.
 const TallyDir = "SEALMQ_TALLY"
 
+// CutsInMemory is the name under which package crashfs tallies its power cuts.
+const CutsInMemory = "power cuts in memory"
+
 // Tally counts an event across the tests of several packages, for "make prove". Each call appends one byte to the file
 // with the given name.
 func Tally(what string) {

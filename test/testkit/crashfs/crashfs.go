@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage/diskfs"
 	"github.com/sealmq/sealmq/test/sim/simdisk"
+	"github.com/sealmq/sealmq/test/testkit"
 )
 
 type (
@@ -68,13 +69,10 @@ func (c *FS) ask(call simdisk.Call) (fault Fault) {
 	return fault
 }
 
-// CutsInMemory is the name under which [FS.PowerCut] tallies its calls.
-const CutsInMemory = "power cuts in memory"
-
 // PowerCut returns a state that the file system could have after a power cut now: all synced data, and about
 // unsyncedPercent of the rest. The original file system is unaffected.
 func (c *FS) PowerCut(rng *rand.Rand, unsyncedPercent int) *FS {
-	Tally(CutsInMemory)
+	testkit.Tally(testkit.CutsInMemory)
 	return newOn(c.disk.PowerCut(rng, unsyncedPercent))
 }
 
