@@ -234,9 +234,10 @@ test-repo: ## the rest of make check
 	$(WORKSPACE) $(GO) test -vet=off -short ./bench/peers
 	$(GO) test -C tools/lint -vet=off .
 
-promises: client/typescript/node_modules/.package-lock.json ## for a release: add what is new to the lists of what programs can rely on
-	SEALMQ_RELEASE=1 $(GO) test -count=1 -run '^TestReleasedAPI' ./test/repo ./cmd/sealmq ./sidecar/... ./web
+promises: python-tools client/typescript/node_modules/.package-lock.json ## for a release: add what is new to the lists of what programs can rely on
+	SEALMQ_RELEASE=1 $(GO) test -count=1 -vet=off -run '^TestReleasedAPI' ./test/repo ./cmd/sealmq ./manage/access ./sidecar/... ./web
 	cd client/typescript && npx tsc && SEALMQ_RELEASE=1 node --test test/released.test.js
+	cd client/python && SEALMQ_RELEASE=1 '$(PACKAGE_ENV)/bin/python' -B -m pytest -q -p no:cacheprovider --noconftest tests/test_released.py
 
 claims: ## the tests of everything that docs/reference/threat-model.md says an adversary cannot do
 	@$(GO) test -count=1 -timeout 30m -v -run '^TestClaims$$' ./test/repo -claims

@@ -1,22 +1,37 @@
 import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { test } from 'node:test'
+import { listTypes } from './released-types.js'
 
-// The file lists what the last release exported. "make promises" adds what is new, and takes nothing away.
-const file = new URL('testdata/released.txt', import.meta.url)
+const modules = {}
+for (const entry of ['client', 'envelope', 'opentelemetry', 'testing', 'wire'])
+  modules[entry] = await import(`../dist/${entry}/index.js`)
 
-test('the package keeps its released exports and the methods of their classes', async () => {
+/**
+ * Checks that each line of a file is present. "make promises" adds what is new to the file, and takes nothing away.
+ * @param {string} name
+ * @param {string[]} lines
+ */
+function checkReleased(name, lines) {
+  const file = new URL(`testdata/${name}`, import.meta.url)
+  const present = new Set(lines)
+  const promised = readFileSync(file, 'utf8').split(/\r?\n/).filter(Boolean)
+  const missing = promised.filter((line) => !present.has(line))
+  assert.deepEqual(missing, [])
+  if (process.env.SEALMQ_RELEASE) writeFileSync(file, `${[...present].sort().join('\n')}\n`)
+  else assert.ok(promised.length > 0)
+}
+
+test('the package keeps its released exports and the methods of their classes', () => {
   const present = []
-  for (const entry of ['client', 'envelope', 'opentelemetry', 'testing', 'wire']) {
-    for (const [name, value] of Object.entries(await import(`../dist/${entry}/index.js`))) {
+  for (const [entry, exports] of Object.entries(modules)) {
+    for (const [name, value] of Object.entries(exports)) {
       present.push(`${entry}: ${typeof value} ${name}`)
       for (const member of Object.getOwnPropertyNames(value?.prototype ?? {}))
         if (member !== 'constructor') present.push(`${entry}: ${name}.${member}`)
     }
   }
-  const promised = readFileSync(file, 'utf8').split(/\r?\n/).filter(Boolean)
-  const missing = promised.filter((line) => !present.includes(line))
-  assert.deepEqual(missing, [])
-  if (process.env.SEALMQ_RELEASE) writeFileSync(file, `${present.sort().join('\n')}\n`)
-  else assert.ok(promised.length > 0)
+  checkReleased('released.txt', present)
 })
+
+test('the package keeps its released types', () => checkReleased('released-types.txt', listTypes(modules)))
