@@ -10,11 +10,11 @@ import (
 // Level is the highest feature level that this build supports. Any command, row or effect that an earlier release does
 // not support belongs to a higher level than that release's. Until the group is raised to that level, every replica
 // rejects the new command and keeps the old behaviour, even if it supports the new one.
-const Level = 6
+const Level = 7
 
 // The feature level that introduces each feature. Features that are not listed belong to level 1.
 //
-// Levels 2 to 5 are released and frozen, so the behaviour of their commands never changes.
+// Levels 2 to 6 are released and frozen, so the behaviour of their commands never changes.
 const (
 	LevelChecksums = 2 // replicas compare their rows
 

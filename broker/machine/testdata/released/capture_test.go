@@ -70,8 +70,12 @@ func TestCapture(t *testing.T) {
 			logs = append(logs, l)
 		}
 	}
-	if len(logs) == 0 {
-		t.Fatalf("%s has no log at level %d", os.Getenv("RECORD_AS"), Level)
+	if len(captured) == 0 {
+		t.Fatalf("%s does not exist, or applies no log", os.Getenv("RECORD_AS"))
+	}
+	if len(logs) == 0 { // The histories of earlier releases have the lower levels.
+		fmt.Printf("%s is left out, because it stays below level %d\n", os.Getenv("RECORD_AS"), Level)
+		return
 	}
 	name := fmt.Sprintf("%s-%s.gz", logs[0].kind, os.Getenv("RECORD_AS"))
 	var file bytes.Buffer

@@ -26,6 +26,11 @@ for name in OrderRandom RetentionAgainstItsModel PiecesAtRandom EveryMessageIsTo
   RetryLanesStarveNothing AGapOutlastsAnAckInAnyOrder OnlyTheOwnerRetakesDeliveredMessages \
   OnlyRetainedMessagesGiveWayToAQuota UploadAboveTheWholeQuotaIsDeleted ImportLeavesRetainedMessagesAlone \
   ReceiptsGetTheTTLOfTheirMailboxFromItsLevel LowerTTLDoesNotShortenRetention RetentionRecordsTheGapsOfDeadLetters \
-  RestoreFeaturesNeedTheirLevel RenewalIsHeldFromItsLevelOn InvitationsEndWithTheirInviter; do
+  RestoreFeaturesNeedTheirLevel RenewalIsHeldFromItsLevelOn InvitationsEndWithTheirInviter \
+  ExactnessNeedsItsLevel ReplayAfterARecoveryNeedsItsLevel PointsBeforeTheNewestBackupAreForgotten \
+  LeaseGetsOneGraceForEachExtension LostLeaseCountsEveryAttempt OnlyItsLeaseTakesAReservedMessage \
+  ReservationKeepsAStrictOrder OneFailureHoldsAKeyForABoundedTime OnlyUnseenDeadLettersAfterAGapAreSkipped \
+  KeyThatWasStuckBeforeTheUpgradeResumes TicksSkipALongKeyInSteps ImportSkipsDeadLettersAgain \
+  OneIsolatingReceiverHoldsSuspects ProlongChangesOnlyWaitingMessages; do
   RECORD_AS=$name ./recorder -test.short -test.run "^Test($name|Capture)\$"
 done
