@@ -26,12 +26,14 @@ func TestGeneratedFiles(t *testing.T) {
 		"wrap":     func(text string) []string { return human.Wrap(text, 112) },
 		"join":     strings.Join,
 		"camel":    camelCase,
+		"snake":    func(name string) string { return strings.ReplaceAll(name, "-", "_") },
 		"upper":    func(name string) string { return strings.ToUpper(strings.ReplaceAll(name, "-", "_")) },
 	}).ParseGlob("testdata/*.tmpl"))
 	for _, file := range []struct{ path, template, goPackage string }{
 		{"wire/setting_gen.go", "go.tmpl", "wire"},
 		{"broker/machine/settings_gen.go", "go.tmpl", "machine"},
 		{"client/typescript/src/internal/schema.ts", "typescript.tmpl", ""},
+		{"client/python/sealmq/_settings.py", "python.tmpl", ""},
 		{"docs/reference/settings.md", "reference.tmpl", ""},
 	} {
 		var text strings.Builder

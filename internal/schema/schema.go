@@ -1,8 +1,8 @@
 // Package schema declares the mailbox settings, and the limits and name patterns that clients and nodes share.
 //
 // A setting is one row of [Settings]. The parser, the help, the console, the HTTP API and the nodes read that row at
-// run time. "make generate" derives the rest: the constants of packages wire and machine, the table of the Node.js
-// client, and the reference pages.
+// run time. "make generate" derives the rest: the constants of packages wire and machine, the tables of the Node.js
+// client and the Python package, and the reference pages.
 //
 // The package imports only the standard library, so that every other package can use it.
 package schema

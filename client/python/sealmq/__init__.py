@@ -29,7 +29,8 @@ from ._errors import (
 )
 from ._message import Message
 from ._models import Contents, Copy, Mailbox, Published, Requeued, Sent, StoredMessage
-from ._options import ConnectOptions, Duration, MailboxSettings, Outgoing, SendOptions, WorkOptions
+from ._options import ConnectOptions, Duration, Outgoing, SendOptions, WorkOptions
+from ._settings import MailboxSettings
 from ._version import __version__
 
 __all__ = [

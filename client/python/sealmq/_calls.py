@@ -15,7 +15,6 @@ from ._models import Contents, Copy, Delivery, Document, Mailbox, Published, Req
 from ._options import (
     Body,
     Duration,
-    MailboxSettings,
     MessageOptions,
     Outgoing,
     ReceiveOptions,
@@ -29,6 +28,7 @@ from ._options import (
     to_bytes,
     to_seconds,
 )
+from ._settings import MailboxSettings
 
 T = TypeVar("T")
 

@@ -18,7 +18,6 @@ from ._options import (
     Body,
     ConnectOptions,
     Duration,
-    MailboxSettings,
     MessageOptions,
     Outgoing,
     ReceiveOptions,
@@ -29,6 +28,7 @@ from ._options import (
     to_bytes,
     to_seconds,
 )
+from ._settings import MailboxSettings
 from ._tracing import make_tracer
 from ._transport import Transport
 from ._upload import Stream, Upload

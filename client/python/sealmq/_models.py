@@ -11,6 +11,7 @@ from typing import Any, TypeAlias
 
 from ._errors import InvalidRequestError, SealMQError, parse_problem
 from ._options import Priority, State
+from ._settings import SETTING_BY_OLD_NAME
 
 Document: TypeAlias = dict[str, Any]
 
@@ -84,8 +85,8 @@ class Mailbox:
 
     @classmethod
     def _parse(cls, d: Document, created: bool = False) -> Mailbox:
-        renamed = {"life": "ttl", "backoff-most": "backoff_max"}
-        settings = {renamed.get(name, name.replace("-", "_")): text for name, text in d.get("settings", {}).items()}
+        reported = d.get("settings", {})
+        settings = {SETTING_BY_OLD_NAME.get(name, name.replace("-", "_")): text for name, text in reported.items()}
         counts = d["ready"], d["leased"], d["delayed"], d["dead"], d["bytes"]
         return cls(d["name"], d.get("owner", ""), *counts, _parse_optional_time(d["oldest_at"]), settings, created)
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypedDict
 from urllib.parse import quote
 
 from ._errors import make_argument_error
+from ._settings import DURATION_SETTINGS
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -118,34 +119,6 @@ class WorkOptions(ReceiveOptions, total=False):
     """How long running handlers may take after a stop. The default is 20 seconds."""
 
 
-class MailboxSettings(TypedDict, total=False):
-    """The settings of a mailbox. `sealmq help mailbox set` describes them."""
-
-    lease: Duration | None
-    pause: Literal["none", "send", "receive", "both"] | None
-    dedup_window: Duration | None
-    target_age: Duration | None
-    order: Literal["key", "strict"] | None
-    failures: int | None
-    backoff: Duration | None
-    backoff_max: Duration | None
-    dead_keep: Duration | None
-    on_dead: Literal["hold", "continue"] | None
-    lease_expiry: Literal["crash", "failure"] | None
-    ttl: Duration | None
-    max_messages: int | Literal["none"] | None
-    max_bytes: int | str | None
-    overflow: Literal["reject", "drop-oldest"] | None
-    keep: Duration | Literal["none"] | None
-    keep_messages: int | Literal["none"] | None
-    keep_bytes: int | str | None
-    keys: Literal["cluster", "local"] | None
-    keys_last: str | None
-    opens: str | None
-    receipts: Literal["unsigned", "signed"] | None
-    audit: Literal["none", "access"] | None
-
-
 class Outgoing:
     """A message of a batch that has options."""
 
@@ -155,10 +128,7 @@ class Outgoing:
         self.options = options
 
 
-_DURATIONS = frozenset(
-    ["backoff", "backoff_max", "dead_keep", "dedup_window", "delay", "grace", "keep", "lease", "target_age", "ttl"]
-    + ["timeout", "wait"]
-)
+_DURATIONS = DURATION_SETTINGS | {"delay", "grace", "lease", "timeout", "ttl", "wait"}
 
 _HEADER_BY_OPTION = {
     "compress": "Sealmq-Compress",
