@@ -39,7 +39,7 @@ func Span(seconds int64) string {
 	return fmt.Sprintf("%d days", seconds/(24*3600))
 }
 
-// Version formats the version that a node reports. The releases up to 0.4.0 report their commit, which Version
+// Version formats the version that a node reports. The releases up to 0.5.0 report their commit, which Version
 // translates to the release number.
 func Version(reported string) string {
 	switch reported {
@@ -51,6 +51,8 @@ func Version(reported string) string {
 		return "v0.3.0"
 	case "v0.4.0-dev.20270101200112-ef7d85e69295":
 		return "v0.4.0"
+	case "v0.5.0-dev.20270103021851-cd9466f33470":
+		return "v0.5.0"
 	}
 	return reported
 }

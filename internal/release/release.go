@@ -1,6 +1,6 @@
 // Package release names the version of this source tree.
 package release
 
-// Version is the version of the programs, both clients and the Helm chart. Between releases it names the next one, and
+// Version is the version of the programs, the clients and the Helm chart. Between releases it names the next one, and
 // ends in "-dev". After a change, "make generate" copies it into the files that cannot import it.
-const Version = "v0.5.0-dev"
+const Version = "v0.6.0-dev"

@@ -18,16 +18,23 @@ var versionCopies = []struct{ file, before string }{
 	{"client/typescript/package.json", npmVersion},
 	{"client/typescript/package-lock.json", npmVersion},
 	{"client/typescript/src/client/conn/software.ts", `const VERSION = '`},
+	{"client/python/sealmq/_version.py", `__version__ = "`},
 	{"deploy/helm/sealmq/Chart.yaml", `\nversion: `},
 	{"deploy/helm/sealmq/Chart.yaml", `\nappVersion: `},
 	{"README.md", `this\ssource\sis\s`},
 	{"docs/reference/compatibility.md", `this\ssource\stree,\s`},
 }
 
+// pythonSpelling translates a version into the form that PEP 440 requires.
+var pythonSpelling = strings.NewReplacer("-dev", ".dev0", "-rc.", "rc")
+
 // Every copy of the version is up to date. With -update, the test writes the copies.
 func TestGeneratedFilesStateTheVersion(t *testing.T) {
-	version := strings.TrimPrefix(release.Version, "v")
 	for _, c := range versionCopies {
+		version := strings.TrimPrefix(release.Version, "v")
+		if strings.HasSuffix(c.file, ".py") {
+			version = pythonSpelling.Replace(version)
+		}
 		path := "../../" + c.file
 		text, err := os.ReadFile(path)
 		if err != nil {

@@ -1,1 +1,1 @@
-__version__ = "0.5.0.dev0"
+__version__ = "0.6.0.dev0"

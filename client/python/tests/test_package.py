@@ -31,11 +31,6 @@ def test_the_tests_use_an_installed_wheel():
     assert not Path(sealmq.__file__).is_relative_to(REPOSITORY / "client")
 
 
-def test_the_version_is_that_of_the_program():
-    source = (REPOSITORY / "internal/release/release.go").read_text()
-    assert f'"v{sealmq.__version__.replace(".dev0", "-dev")}"' in source
-
-
 def test_both_project_files_agree():
     top, own = (tomli.loads((REPOSITORY / path / "pyproject.toml").read_text()) for path in ("", "client/python"))
     assert (top["project"], top["build-system"]) == (own["project"], own["build-system"])
