@@ -12,24 +12,30 @@ let updated = new Date()
 let aimed
 
 /** @type {Intl.DateTimeFormatOptions} */
-const minute = { hour: '2-digit', minute: '2-digit', hourCycle: 'h23', timeZoneName: 'short' }
+const minute = { hour: '2-digit', minute: '2-digit', hourCycle: 'h23' }
+/** @type {Intl.DateTimeFormatOptions} */
+const second = { ...minute, second: '2-digit', timeZoneName: 'short' }
 /** @type {Record<string, Intl.DateTimeFormatOptions>} */
 const timeFormats = {
   minute,
-  second: { ...minute, second: '2-digit' },
-  day: { ...minute, second: '2-digit', month: 'short', day: 'numeric' },
-  year: { ...minute, second: '2-digit', month: 'short', day: 'numeric', year: 'numeric' },
+  second,
+  day: { ...second, month: 'short', day: 'numeric' },
+  year: { ...second, month: 'short', day: 'numeric', year: 'numeric' },
 }
 
 /**
- * Shows the times of a page in the browser's zone. Each keeps its time in UTC as a tooltip.
+ * Shows the times of a page in the browser's zone. Each keeps its time in UTC as a tooltip. The labels of an axis
+ * have no room for the zone, so an element with data-zone names it for them.
  * @param {Document} page
  */
 function localizeTimes(page) {
+  for (const element of page.querySelectorAll('[data-zone]')) {
+    element.textContent = Intl.DateTimeFormat().resolvedOptions().timeZone ?? 'your time zone'
+  }
   for (const element of page.querySelectorAll('time')) {
     const time = new Date(element.dateTime)
     if (!time.getTimezoneOffset()) continue
-    element.title = element.textContent ?? ''
+    element.title ||= element.textContent ?? ''
     element.textContent = time.toLocaleString('en-US', timeFormats[element.dataset.format ?? 'year'])
   }
 }
