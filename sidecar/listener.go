@@ -20,6 +20,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/network"
 	"github.com/sealmq/sealmq/internal/sys/share"
 	"github.com/sealmq/sealmq/internal/sys/throttle"
+	"github.com/sealmq/sealmq/manage/parse"
 )
 
 const (
@@ -209,8 +210,8 @@ func (c *certificate) load() error {
 		return fmt.Errorf("other users can access the TLS key %s: %s", c.keyFile,
 			durable.HowToProtect(c.keyFile, 0o600))
 	}
-	chain, noChain := os.ReadFile(c.certFile)
-	key, noKey := os.ReadFile(c.keyFile)
+	chain, noChain := parse.SmallFile(c.certFile)
+	key, noKey := parse.SmallFile(c.keyFile)
 	pair, err := tls.X509KeyPair(bom.Trim(chain), bom.Trim(key))
 	if err := cmp.Or(noChain, noKey, err); err != nil {
 		return fmt.Errorf("cannot load --tls-cert and --tls-key: %w", err)

@@ -86,7 +86,7 @@ func TestEachFailureHasAnIDAndACause(t *testing.T) {
 	b := s.browser()
 	s.invite("ann")
 	s.explains(b.with("Host", "127.0.0.1:8080").get("/").is(http.StatusMisdirectedRequest, "127.0.0.1:8080"),
-		"must be "+s.config.site.Host)
+		"must be "+s.config.Site().Host)
 	s.explains(b.get("/oidc/callback?error=access_denied&error_description=Not%0Aassigned"), "assigned")
 	_, back := p.visit(b, "", "1001", nil)
 	s.explains(b.get(strings.Replace(back, "code=", "code=x", 1)), "No code … for …")
@@ -110,7 +110,7 @@ func TestOrdinaryRequestsAreAccepted(t *testing.T) {
 	for range 30 {
 		p.visit(b, "", "1001", nil)
 	}
-	if n := len(b.client.Jar.Cookies(s.config.site)); n > 15 {
+	if n := len(b.client.Jar.Cookies(s.config.Site())); n > 15 {
 		t.Errorf("abandoned trips have left %d cookies", n)
 	}
 	_, firstTab := p.visit(b, s.invite("ann"), "1001", nil)

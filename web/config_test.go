@@ -28,6 +28,7 @@ import (
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/web/issuer"
+	"github.com/sealmq/sealmq/web/webconfig"
 )
 
 func isConfigError(err error, text string) bool {
@@ -43,34 +44,45 @@ func TestConfigErrorsNameTheSetting(t *testing.T) {
 		trial: "",
 		"\ufeff" + strings.ReplaceAll(trial, "\n", "\r\n"):                      "",
 		public + "proxies = [\"10.0.0.1\"]\nproxy_header = \"X-Forwarded-For\"": "",
-		"":                                     "url must look like",
-		"url = 1":                              "line 1",
-		`url = "https://192.0.2.1"`:            "url must have a host name, because passkeys",
-		`url = "https://[2001:db8::1]"`:        "url must have a host name, because passkeys",
-		`url = "https://müller.example"`:       "url must have a host name of ASCII",
-		`url = "https://mq.example.com:0"`:     "url must have a port from",
-		`url = "https://mq.example.com/a"`:     "url must have only",
-		`url = "http://mq.example.com"`:        "url must begin with https://",
-		`url = "https://mq.example.com"`:       "listen must be an address",
-		public:                                 "set tls_cert and tls_key",
-		public + `proxies = ["10.0.0.1"]`:      "set tls_cert and tls_key",
-		public + `tls_cert = "a"`:              "must be set together",
-		trial + "tls_cert='a'\ntls_key='b'":    "because tls_cert is set",
-		"url='http://localhost'\nlisten=':80'": "listen must be a loopback address",
-		trial + `previous_url = "x"`:           "previous_url must",
-		trial + `urll = "x"`:                   "there is no setting urll",
-		trial + `methods = []`:                 "methods is empty",
-		trial + `methods = ["totp"]`:           `methods has "totp"`,
-		trial + `methods = ["provider"]`:       "a table [provider]",
-		trial + provider:                       "provider.client_id is missing",
-		trial + provider + "rate_limit = 5":    "must stand above [provider]",
+		"":                                                        "url is missing",
+		"url = 1":                                                 "line 1",
+		`url = "https://192.0.2.1"`:                               "url must have a host name, because passkeys",
+		`url = "https://[2001:db8::1]"`:                           "url must have a host name, because passkeys",
+		`url = "https://müller.example"`:                          "url must have a host name of ASCII",
+		`url = "https://mq.example.com:0"`:                        "url must have a port from",
+		`url = "https://mq.example.com/a"`:                        "url must have only",
+		`url = "http://mq.example.com"`:                           "url must begin with https://",
+		`url = "https://mq.example.com"`:                          "listen must be an address",
+		public:                                                    "set tls_cert and tls_key",
+		public + `proxies = ["10.0.0.1"]`:                         "set tls_cert and tls_key",
+		public + `tls_cert = "a"`:                                 "must be set together",
+		trial + "tls_cert='a'\ntls_key='b'":                       "because tls_cert is set",
+		"url='http://localhost'\nlisten=':80'":                    "listen must be a loopback address",
+		trial + `previous_url = "x"`:                              "previous_url must",
+		`url = "https://intranet"`:                                "url must have localhost or a full host name",
+		"url='http://localhost'\nlisten='localhost:65536'":        "listen must be an address",
+		trial + `allow = ["10.0.0.1/8"]`:                          `allow: "10.0.0.1/8" is ambiguous`,
+		trial + `allow = [""]`:                                    "allow has an empty entry",
+		trial + `proxies = ["lb"]`:                                `proxies: "lb" is neither`,
+		trial + `proxy_header = "X-Real-IP"`:                      "proxy_header must be",
+		trial + `proxy_header = "PROXY"`:                          "proxy_header needs proxies",
+		trial + `rate_limit = -1`:                                 "rate_limit must be",
+		trial + `firewall = "off"`:                                "firewall must be",
+		trial + `firewall_skip = [7]`:                             "firewall_skip: 7 is not",
+		trial + strings.Repeat("a.", 20_000) + "a = 1":            "too much nesting",
+		trial + `urll = "x"`:                                      "there is no setting urll",
+		trial + `methods = []`:                                    "methods is empty",
+		trial + `methods = ["totp"]`:                              `methods has "totp"`,
+		trial + `methods = ["provider"]`:                          "a table [provider]",
+		trial + provider:                                          "provider.client_id is missing",
+		trial + provider + "rate_limit = 5":                       "must stand above [provider]",
 		trial + "[provider]\nissuer = 'http://login.example.com'": "provider.issuer must begin with https://",
 	} {
 		path := filepath.Join(t.TempDir(), "web.toml")
 		must(os.WriteFile(path, []byte(text), 0o600))
 		_, err := LoadConfig(path)
 		if want == "" && err != nil || want != "" && !isConfigError(err, want) {
-			t.Errorf("%q: got %v, want %q", text, err, want)
+			t.Errorf("%.200q: got %v, want %q", text, err, want)
 		}
 	}
 }
@@ -79,7 +91,7 @@ func TestManualHasEverySetting(t *testing.T) {
 	t.Parallel()
 	manual := string(get(os.ReadFile("../docs/reference/web.md")))
 	for prefix, kind := range map[string]reflect.Type{
-		"": reflect.TypeFor[Config](), "provider.": reflect.TypeFor[ProviderConfig](),
+		"": reflect.TypeFor[webconfig.Config](), "provider.": reflect.TypeFor[webconfig.Provider](),
 	} {
 		for field := range kind.Fields() {
 			name := field.Tag.Get("toml")
@@ -99,11 +111,15 @@ func TestBadFilesAreRefused(t *testing.T) {
 	cases := map[string]string{
 		`key_file = "short.key"`:                           "64 hexadecimal digits",
 		`key_file = "none.key"`:                            "key_file: ",
-		`firewall = "off"`:                                 "firewall",
 		"context = '" + f.cluster.ContextOf("admin") + "'": "is not the certificate of an issuer",
 	}
 	if runtime.GOOS != "windows" {
 		cases[`key_file = "open.key"`] = "other users can access"
+	}
+	secret := strings.Repeat("cd", 32)
+	_, err := f.tryStart("http://localhost:PORT", "key_file = '"+secret+"'")
+	if err == nil || isConfigError(err, secret) {
+		t.Errorf("a key in place of its path: got %v", err)
 	}
 	for setting, want := range cases {
 		_, err := f.tryStart("http://localhost:PORT", setting)
@@ -212,7 +228,7 @@ func TestIssuerKeepsAnAddressWhileItWorks(t *testing.T) {
 	go forward(proxy, reported)
 	file.Nodes["n1"] = proxy.Addr().String()
 	must(file.Save(f.path("context.toml")))
-	i := get(issuer.Open(f.path("context.toml"), "test"))
+	i := get(issuer.Open(get(issuer.ReadFiles(f.path("context.toml"))), "test"))
 	defer i.Close()
 
 	key := get(x509.MarshalPKIXPublicKey(get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)).Public()))

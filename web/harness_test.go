@@ -28,6 +28,7 @@ import (
 	"github.com/sealmq/sealmq/web/account"
 	"github.com/sealmq/sealmq/web/firewall"
 	"github.com/sealmq/sealmq/web/password"
+	"github.com/sealmq/sealmq/web/webconfig"
 )
 
 // fixture is a real cluster with the files of an issuer, and a clock that moves only when a test moves it.
@@ -120,7 +121,7 @@ func (f *fixture) start(settings string) *site {
 
 // proxiedFirewall is shared, because compiling its rules costs more than most tests.
 var proxiedFirewall = sync.OnceValue(func() *firewall.Firewall {
-	c := firewall.Config{Proxies: []string{"127.0.0.1"}, ProxyHeader: "X-Forwarded-For", RateLimit: 10000}
+	c := webconfig.Firewall{Proxies: []string{"127.0.0.1"}, ProxyHeader: "X-Forwarded-For", RateLimit: 10000}
 	return get(firewall.New(c, slog.New(slog.DiscardHandler)))
 })
 

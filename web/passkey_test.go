@@ -56,7 +56,7 @@ func (b *browser) passkeyOptions(path string, fields ...string) (o passkeyOption
 }
 
 func (a *authenticator) data(b *browser, kind, challenge string) (client, own []byte) {
-	origin, host := b.url, sha256.Sum256([]byte(b.config.site.Hostname()))
+	origin, host := b.url, sha256.Sum256([]byte(b.config.Site().Hostname()))
 	if a.origin != "" {
 		origin = a.origin
 	}

@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/test/testkit/released"
+	"github.com/sealmq/sealmq/web/webconfig"
 )
 
 // The configuration file keeps its settings.
 func TestReleasedAPI(t *testing.T) {
-	released.Check(t, "testdata/released.txt", listSettings("", reflect.TypeFor[Config]()))
+	released.Check(t, "testdata/released.txt", listSettings("", reflect.TypeFor[webconfig.Config]()))
 }
 
 func listSettings(prefix string, table reflect.Type) (lines []string) {

@@ -12,13 +12,13 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/sys/throttle"
+	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/web/account"
 	"github.com/sealmq/sealmq/web/console"
 	"github.com/sealmq/sealmq/web/firewall"
@@ -28,6 +28,7 @@ import (
 	"github.com/sealmq/sealmq/web/provider"
 	"github.com/sealmq/sealmq/web/session"
 	"github.com/sealmq/sealmq/web/signin"
+	"github.com/sealmq/sealmq/web/webconfig"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -44,7 +45,7 @@ type Options struct {
 
 // Server is a sealmq-web.
 type Server struct {
-	config      *Config
+	config      *webconfig.Config
 	log         *slog.Logger
 	repeated    *throttle.Log
 	pages       *signin.Pages
@@ -53,44 +54,62 @@ type Server struct {
 	certificate atomic.Pointer[tls.Certificate] // nil without TLS
 }
 
+// A ConfigError is a reason not to run that a restart does not cure.
+type ConfigError struct{ error }
+
+func (e ConfigError) Unwrap() error { return e.error }
+
+// LoadConfig reads and checks a web.toml. Its errors are a [ConfigError].
+func LoadConfig(path string) (*webconfig.Config, error) {
+	text, err := parse.SmallFile(path)
+	if err != nil {
+		return nil, ConfigError{fmt.Errorf("%s: %s. Create the configuration with: sealmq issuer new NAME --people "+
+			"--out DIR --url URL", path, fail.FileReason(err))}
+	}
+	c, err := webconfig.Parse(path, text)
+	if err == nil {
+		err = c.Check()
+	}
+	if err != nil {
+		return nil, ConfigError{fmt.Errorf("%s: %w", path, err)}
+	}
+	return c, nil
+}
+
 // New reads the files that a configuration names. It does not wait for the cluster. Its errors are a [ConfigError].
-func New(c *Config, o Options) (*Server, error) {
+func New(c *webconfig.Config, o Options) (*Server, error) {
 	s := &Server{config: c, log: o.Log, repeated: throttle.New(o.Log, time.Minute)}
 	if o.now == nil {
 		o.now = time.Now
 	}
-	own, err := issuer.Open(c.Context, o.Software)
+	files, err := c.ReadFiles()
 	if err != nil {
 		return nil, ConfigError{err}
 	}
-	if err := s.assemble(own, o); err != nil {
+	own, err := issuer.Open(files.Issuer, o.Software)
+	if err != nil {
+		return nil, ConfigError{err}
+	}
+	if err := s.assemble(own, files, o); err != nil {
 		own.Close()
 		return nil, ConfigError{err}
 	}
 	return s, nil
 }
 
-func (s *Server) assemble(own *issuer.Issuer, o Options) error {
+func (s *Server) assemble(own *issuer.Issuer, files webconfig.Files, o Options) (err error) {
 	c := s.config
-	key, err := c.readKey()
-	if err := cmp.Or(err, s.loadCertificate()); err != nil {
-		return err
-	}
+	s.certificate.Store(files.Certificate)
 	parts := signin.Config{
-		URL: c.site, Methods: c.methods, Issuer: own, Accounts: &account.Store{Cluster: own, Key: key},
+		URL: c.Site(), Methods: c.SignInMethods(), Issuer: own,
+		Accounts: &account.Store{Cluster: own, Key: files.Key},
 		Sessions: session.NewStore(own.Connect, o.now),
 		Hasher:   password.NewHasher(cmp.Or(o.cost, password.DefaultCost)),
 		Delays:   password.NewDelays(), Log: s.log, Now: o.now,
 	}
 	if p := c.Provider; p != nil {
-		var secret []byte
-		if p.ClientSecretFile != "" {
-			if secret, err = readSecret("provider.client_secret_file", p.ClientSecretFile); err != nil {
-				return err
-			}
-		}
 		parts.ProviderName, parts.Provider = p.Name, provider.New(provider.Config{
-			Issuer: p.Issuer, ClientID: p.ClientID, ClientSecret: string(secret),
+			Issuer: p.Issuer, ClientID: p.ClientID, ClientSecret: files.ProviderSecret,
 			RedirectURL: c.URL + signin.CallbackPath, MaxAge: session.Life, Recent: session.Recent, Now: o.now,
 			RequireAuthTime: c.RequireAuthTime, RequireAMR: p.RequireAMR, RequireACR: p.RequireACR,
 			Parameters: p.Parameters,
@@ -100,12 +119,12 @@ func (s *Server) assemble(own *issuer.Issuer, o Options) error {
 		return fmt.Errorf("url: %w", err)
 	}
 	if s.firewall = o.firewall; s.firewall == nil {
-		if s.firewall, err = firewall.New(c.Config, s.log); err != nil {
+		if s.firewall, err = firewall.New(c.Firewall, s.log); err != nil {
 			return err
 		}
 	}
 	s.site, err = page.New(page.Config{
-		Hosts: []string{c.site.Host}, HTTPS: c.site.Scheme == "https", Inspect: s.firewall.Inspect, Log: s.log,
+		Hosts: []string{c.Site().Host}, HTTPS: c.Site().Scheme == "https", Inspect: s.firewall.Inspect, Log: s.log,
 		Visitor: func(r *http.Request) (netip.Addr, netip.Prefix) {
 			address := firewall.Address(r)
 			return address, firewall.Network(address)
@@ -114,25 +133,12 @@ func (s *Server) assemble(own *issuer.Issuer, o Options) error {
 	return err
 }
 
-func (s *Server) loadCertificate() error {
-	if s.config.TLSCert == "" {
-		return nil
+func (s *Server) reloadCertificate() error {
+	pair, err := s.config.ReadCertificate()
+	if err == nil {
+		s.certificate.Store(pair)
 	}
-	chain, err := os.ReadFile(s.config.TLSCert)
-	if err != nil {
-		return fmt.Errorf("tls_cert: %w. It needs a certificate for %s that browsers trust", err,
-			s.config.site.Hostname())
-	}
-	key, err := readSecret("tls_key", s.config.TLSKey)
-	if err != nil {
-		return err
-	}
-	pair, err := tls.X509KeyPair(bom.Trim(chain), bom.Trim(key))
-	if err != nil {
-		return fmt.Errorf("tls_cert and tls_key: %w", err)
-	}
-	s.certificate.Store(&pair)
-	return nil
+	return err
 }
 
 // Handler returns all routes behind the firewall, and the probe in front of it.

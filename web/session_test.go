@@ -207,12 +207,12 @@ func TestLoginCodeWorksOnceAndOnlyForItsKey(t *testing.T) {
 	public, private, err := login.NewKey()
 	must(err)
 	code := func(key []byte) string {
-		b.get(strings.TrimPrefix(login.Link(s.config.site, key), s.url)).is(http.StatusOK, "Show the code")
+		b.get(strings.TrimPrefix(login.Link(s.config.Site(), key), s.url)).is(http.StatusOK, "Show the code")
 		return b.post("/login", "key", login.Fingerprint(key)).find(`id="code">([^<]+)`)
 	}
 	refused := func(what, code string, key []byte) {
 		t.Helper()
-		_, err := login.Exchange(t.Context(), s.config.site, code, key)
+		_, err := login.Exchange(t.Context(), s.config.Site(), code, key)
 		if refusal, ok := errors.AsType[*login.Refusal](err); !ok || !strings.Contains(refusal.Title, "code is wrong") {
 			t.Errorf("%s: %v", what, err)
 		}
@@ -221,7 +221,7 @@ func TestLoginCodeWorksOnceAndOnlyForItsKey(t *testing.T) {
 	other, _, _ := login.NewKey()
 	refused("a click without the code", login.NewCode(), public)
 	refused("another key", typed, other)
-	grant := get(login.Exchange(t.Context(), s.config.site, strings.ToLower(typed), public))
+	grant := get(login.Exchange(t.Context(), s.config.Site(), strings.ToLower(typed), public))
 	refused("a second use", typed, public)
 	life := time.Until(grant.Until)
 	if life > session.Life || life < session.Life-time.Hour || grant.Role != "operator" {
@@ -232,14 +232,14 @@ func TestLoginCodeWorksOnceAndOnlyForItsKey(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "login")
 	for range 2 { // the second login replaces the first
 		must(provision.CheckLoginDir(dir))
-		file := get(provision.SaveLogin(dir, s.config.site, grant, private))
+		file := get(provision.SaveLogin(dir, s.config.Site(), grant, private))
 		c := s.cluster.Connect(client.FromContext(file))
 		if c.Principal() != "person/ann" || provision.LoginURL(file) != s.url {
 			t.Errorf("the context acts as %q, and is from %q", c.Principal(), provision.LoginURL(file))
 		}
 	}
 
-	_, err = login.Exchange(t.Context(), s.config.site, code([]byte("no key")), []byte("no key"))
+	_, err = login.Exchange(t.Context(), s.config.Site(), code([]byte("no key")), []byte("no key"))
 	if err == nil || !strings.Contains(err.Error(), "The key is not valid") {
 		t.Errorf("a key that is none: %v", err)
 	}

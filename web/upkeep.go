@@ -88,7 +88,7 @@ func (s *Server) announce(ctx context.Context) error {
 
 // checkMove refuses a new host name that would end passkeys, unless the configuration confirms the change.
 func (s *Server) checkMove(ctx context.Context, previous string) error {
-	if u, err := url.Parse(previous); err == nil && u.Hostname() == s.config.site.Hostname() {
+	if u, err := url.Parse(previous); err == nil && u.Hostname() == s.config.Site().Hostname() {
 		return nil
 	}
 	const named = 50
@@ -130,7 +130,7 @@ func (s *Server) review(ctx context.Context) {
 
 func (s *Server) reload(ctx context.Context) {
 	s.pages.Delays.Forget(s.pages.Now())
-	if err := errors.Join(s.loadCertificate(), s.pages.Issuer.Reload()); err != nil {
+	if err := errors.Join(s.reloadCertificate(), s.pages.Issuer.Reload()); err != nil {
 		s.repeated.Warn("cannot read a file again, so its previous content stays in use", "error", err)
 	}
 	if err := s.pages.Issuer.FetchRenewal(ctx); err != nil && ctx.Err() == nil {

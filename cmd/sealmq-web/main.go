@@ -13,7 +13,9 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
+	"unicode"
 
 	"github.com/sealmq/sealmq/internal/sys/process"
 	"github.com/sealmq/sealmq/manage/api"
@@ -65,11 +67,19 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if err == nil {
 		return fail.ExitOK
 	}
-	fmt.Fprintf(stderr, "sealmq-web: %v\n", err)
+	fmt.Fprintf(stderr, "sealmq-web: %s\n", strings.Map(hideControl, err.Error()))
 	if errors.As(err, new(web.ConfigError)) {
 		return fail.ExitUsage
 	}
 	return fail.ExitFailure
+}
+
+// hideControl keeps an error on one line, whatever the values that it quotes contain.
+func hideControl(r rune) rune {
+	if unicode.IsControl(r) {
+		return unicode.ReplacementChar
+	}
+	return r
 }
 
 func serve(ctx context.Context, file string, stdout io.Writer, log *slog.Logger) error {

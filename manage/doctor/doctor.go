@@ -107,6 +107,7 @@ func Diagnose(f *Facts) []Finding {
 		d.checkSecurity()
 	}
 	if f.Web != nil {
+		d.checkWebStart(f.Web)
 		d.checkFirewall(f.Web)
 		d.checkSignInProvider(f.Web)
 	}

@@ -62,6 +62,8 @@ var (
 	caOnNode            = kind(Problem, "ca_on_node", "the private key of a CA is on a node's host")
 	issuerOnNode        = kind(Problem, "issuer_on_node", "the private key of an issuer is on a node's host")
 	anyProxy            = kind(Problem, "any_proxy", "anybody can forge a client address")
+	webWouldNotStart    = kind(Problem, "web_would_not_start", "sealmq-web would fail to start")
+	webSecretExposed    = kind(Problem, "web_secret_exposed", "other users can access a secret of sealmq-web")
 
 	nodeSeeding         = kind(Warning, "node_seeding", "a node is receiving a snapshot transfer")
 	nodeStarting        = kind(Warning, "node_starting", "a node is not ready")
@@ -122,6 +124,7 @@ var (
 	jobIsOperator       = kind(Warning, "verify_job_is_operator", "the verify job has the rights of an operator")
 	operatorUnattended  = kind(Note, "operator_unattended", "a program has the rights of an operator")
 	accountUnused       = kind(Warning, "account_unused", "an account has not been used for a long time")
+	webFileUnusable     = kind(Warning, "web_file_unusable", "sealmq-web cannot use one of its files")
 	firewallDetects     = kind(Warning, "firewall_detects_only", "the firewall of sealmq-web only logs attacks")
 	firewallSkips       = kind(Warning, "firewall_skips_rules", "rules of the firewall of sealmq-web are switched off")
 	providerUnconfirmed = kind(Warning, "provider_unconfirmed", "a provider need not prove a recent sign-in")

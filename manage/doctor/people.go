@@ -5,29 +5,31 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/ingress"
 )
 
 // unusedAfter is how long an account may go without a sign-in.
 const unusedAfter = 90 * 24 * time.Hour
 
-// Web has the settings of sealmq-web that weaken its firewall or its sign-in. The cluster does not know them.
+// Web has what is wrong with the files of sealmq-web, and the settings that weaken its firewall or its sign-in. The
+// cluster does not know them.
 type Web struct {
-	File string `toml:"-"`
-	Mode string `toml:"firewall"`
-	Skip []int  `toml:"firewall_skip"`
+	File     string
+	Refusal  error    // a setting that sealmq-web refuses on every host
+	Exposed  []string // the paths of the secrets that it refuses, whichever user runs it
+	Unusable error    // a file that it refuses on this host, as the user that the check has assumed
 
-	Proxies []string `toml:"proxies"`
+	Mode    string
+	Skip    []int
+	Proxies ingress.Ranges
 
-	RequireAuthTime bool         `toml:"require_auth_time"`
-	Provider        *WebProvider `toml:"provider"`
+	RequireAuthTime bool
+	Provider        *WebProvider
 }
 
 // WebProvider has the settings with which sealmq-web demands a second factor from its provider.
-type WebProvider struct {
-	RequireAMR []string `toml:"require_amr"`
-	RequireACR []string `toml:"require_acr"`
-}
+type WebProvider struct{ RequireAMR, RequireACR []string }
 
 // checkAccounts reports the accounts that have not been used for a long time. If there are accounts, it also notes when
 // the settings of sealmq-web were not checked.
@@ -48,11 +50,25 @@ func (d *diagnosis) checkAccounts(s *Security) {
 	}
 }
 
+// checkWebStart reports why sealmq-web would not start.
+func (d *diagnosis) checkWebStart(w *Web) {
+	if w.Refusal != nil {
+		d.add(webWouldNotStart, w.File, "%v", w.Refusal).advise("correct the setting before you restart sealmq-web")
+	}
+	for _, path := range w.Exposed {
+		d.add(webSecretExposed, path, "other users can access this file, so sealmq-web would fail to start").
+			advise("%s. If sealmq-web reads it through its group, use the mode 640. If somebody may have read it, "+
+				"replace it", durable.HowToProtect(path, 0o600))
+	}
+	if w.Unusable != nil {
+		d.add(webFileUnusable, w.File, "%v", w.Unusable).
+			advise("unless sealmq-web sees other files or runs as another user, correct this before you restart it")
+	}
+}
+
 // checkFirewall reports settings of sealmq-web that weaken its firewall or trust any proxy.
 func (d *diagnosis) checkFirewall(w *Web) {
-	if proxies, err := ingress.ParseRanges(strings.Join(w.Proxies, ",")); err != nil {
-		d.add(securityUnchecked, w.File, "proxies: %v", err).advise("correct the setting, or sealmq-web will not start")
-	} else if proxies.HasAll() {
+	if w.Proxies.HasAll() {
 		d.add(anyProxy, w.File, "proxies includes every address, so a browser can choose its own address").
 			advise("list only your proxies in the setting, and restart sealmq-web")
 	}

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"errors"
+	"io/fs"
 	"net/netip"
 	"strings"
 	"testing"
@@ -134,6 +135,9 @@ func TestSecurityFindings(t *testing.T) {
 		{"", account(admin.Account{Created: old, Blocked: true})},
 		{"not_checked", func() { active(); f.Web = nil }},
 		{"", func() { f.Web = &Web{Mode: "block"} }},
+		{"web_would_not_start", func() { f.Web = &Web{Refusal: fs.ErrInvalid} }},
+		{"web_secret_exposed", func() { f.Web = &Web{Exposed: []string{"web.key"}} }},
+		{"web_file_unusable", func() { f.Web = &Web{Unusable: fs.ErrNotExist} }},
 		{"firewall_detects_only", func() { f.Web = &Web{Mode: "detect"} }},
 		{"firewall_skips_rules", func() { f.Web = &Web{Skip: []int{942100}} }},
 		{"provider_unconfirmed", func() { f.Web = &Web{Provider: &WebProvider{RequireAMR: []string{"mfa"}}} }},

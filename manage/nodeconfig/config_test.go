@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/local"
+	"github.com/sealmq/sealmq/manage/parse"
 )
 
 func provisioned(t *testing.T) *local.Cluster {
@@ -445,7 +446,7 @@ func TestConfigThatIsNestedOrHuge(t *testing.T) {
 		"tables":          "a = " + strings.Repeat("{a=", 10_000) + "1" + strings.Repeat("}", 10_000),
 		"behind a string": "a = ['''\n# ''', " + strings.Repeat("[", 20_000),
 		"keys":            many.String(),
-		"just allowed":    deep(tomlMostMarks-1) + " = 1",
+		"just allowed":    deep(parse.MostNestingMarks-1) + " = 1",
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)

@@ -11,14 +11,14 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/manage/fail"
+	"github.com/sealmq/sealmq/manage/parse"
 )
 
 // readConfigFile turns the file into settings. Unknown keys and values of the wrong type are returned in wrong, each
 // with its line. err means that the file is not valid TOML.
 func readConfigFile(file, data string) (found []setting, wrong fail.ConfigErrors, err error) {
-	if countNestingMarks(data) > tomlMostMarks {
-		return nil, nil, fail.ConfigErrors{{File: file,
-			Reason: "has too many keys or too much nesting for a configuration: is it the right file?"}}
+	if err := parse.CheckNesting(data); err != nil {
+		return nil, nil, fail.ConfigErrors{{File: file, Reason: err.Error()}}
 	}
 	var tree map[string]any
 	if _, err := toml.Decode(data, &tree); err != nil {
@@ -247,22 +247,4 @@ func normaliseKey(text string) string {
 		parts[i] = strings.Trim(strings.TrimSpace(p), `"'`)
 	}
 	return strings.Join(parts, ".")
-}
-
-// tomlMostMarks bounds [tomlMarks] for a configuration. That of five nodes has fewer than 200.
-const tomlMostMarks = 2500
-
-// countNestingMarks counts the characters outside comment lines that can begin a key or a level of nesting. The TOML
-// library takes memory by the square of that number.
-func countNestingMarks(data string) (marks int) {
-	for line := range strings.Lines(data) {
-		if strings.HasPrefix(strings.TrimSpace(line), "#") && !strings.Contains(line, `"""`) &&
-			!strings.Contains(line, "'''") { // there a string may end
-			continue
-		}
-		for _, mark := range []string{".", "[", "{", "="} {
-			marks += strings.Count(line, mark)
-		}
-	}
-	return marks
 }

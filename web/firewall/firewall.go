@@ -9,7 +9,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -22,31 +21,15 @@ import (
 	"github.com/sealmq/sealmq/internal/sys/ingress"
 	"github.com/sealmq/sealmq/internal/sys/share"
 	"github.com/sealmq/sealmq/internal/sys/throttle"
+	"github.com/sealmq/sealmq/web/webconfig"
 )
 
 const (
 	maxConnections  = 2048
 	maxProxyHeaders = 256 // connections that wait for their PROXY header
 	defaultRate     = 20
-	maxRate         = 1_000_000
 	burstSeconds    = 10
 )
-
-// Config has the firewall's settings, which are top-level keys of web.toml. The zero value is the default.
-type Config struct {
-	// Allow has the address ranges of the clients. If it is empty, every address is allowed.
-	Allow []string `toml:"allow"`
-	// Proxies has the address ranges of the proxies that name their clients.
-	Proxies []string `toml:"proxies"`
-	// ProxyHeader is how they do so: "PROXY" (the default) or "X-Forwarded-For".
-	ProxyHeader string `toml:"proxy_header"`
-	// RateLimit is the number of requests a second that one address may sustain.
-	RateLimit int `toml:"rate_limit"`
-	// Mode is "block" (the default), or "detect" to only log what the rule set would refuse.
-	Mode string `toml:"firewall"`
-	// Skip has the ids of rules that are switched off.
-	Skip []int `toml:"firewall_skip"`
-}
 
 // Firewall is safe for concurrent use.
 type Firewall struct {
@@ -58,44 +41,20 @@ type Firewall struct {
 	log       *slog.Logger
 }
 
-// New checks the settings and compiles the rule set. An error names the setting that is wrong.
-func New(c Config, log *slog.Logger) (*Firewall, error) {
-	f := &Firewall{
-		forwarded: strings.EqualFold(c.ProxyHeader, forwardedFor), detect: c.Mode == "detect", log: log,
-		visitors: newVisitors(rate.Limit(cmp.Or(c.RateLimit, defaultRate))),
-	}
-	var err error
-	if f.policy.Allow, err = parseRanges("allow", c.Allow); err != nil {
-		return nil, err
-	}
-	if f.policy.Proxies, err = parseRanges("proxies", c.Proxies); err != nil {
-		return nil, err
-	}
-	switch {
-	case c.ProxyHeader != "" && !f.forwarded && !strings.EqualFold(c.ProxyHeader, "PROXY"):
-		return nil, fmt.Errorf(`proxy_header must be "PROXY" or %q, not %.40q`, forwardedFor, c.ProxyHeader)
-	case c.ProxyHeader != "" && len(c.Proxies) == 0:
-		return nil, fmt.Errorf("proxy_header needs proxies: list the addresses that may send %s", c.ProxyHeader)
-	case c.RateLimit < 0 || c.RateLimit > maxRate:
-		return nil, fmt.Errorf("rate_limit must be between 1 and %d requests a second, not %d", maxRate, c.RateLimit)
-	case c.Mode != "" && c.Mode != "block" && !f.detect:
-		return nil, fmt.Errorf(`firewall must be "block" or "detect", not %.40q`, c.Mode)
-	}
-	if f.rules, err = newRuleSet(c.Skip); err != nil {
-		return nil, err
-	}
-	return f, nil
-}
-
-func parseRanges(setting string, items []string) (ingress.Ranges, error) {
-	if len(items) == 1 && items[0] == "" { // It would be an empty list, which allows everybody.
-		return nil, fmt.Errorf("%s has an empty entry: name a range such as 10.2.0.0/16", setting)
-	}
-	ranges, err := ingress.ParseRanges(strings.Join(items, ","))
+// New compiles the rule set for settings that were checked. It fails if they skip a rule that it lacks.
+func New(c webconfig.Firewall, log *slog.Logger) (*Firewall, error) {
+	policy, err := c.Policy()
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", setting, err)
+		return nil, err
 	}
-	return ranges, nil
+	rules, err := newRuleSet(c.Skip)
+	if err != nil {
+		return nil, err
+	}
+	return &Firewall{
+		policy: policy, forwarded: c.IsForwarded(), detect: c.Mode == "detect", rules: rules, log: log,
+		visitors: newVisitors(rate.Limit(cmp.Or(c.RateLimit, defaultRate))),
+	}, nil
 }
 
 // Listen wraps the listener below TLS. It reads PROXY headers, applies the allow-list and limits the number of

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/sys/share"
+	"github.com/sealmq/sealmq/web/webconfig"
 )
 
 type logBuffer struct {
@@ -46,7 +47,7 @@ type site struct {
 	logged logBuffer
 }
 
-func newSite(t testing.TB, c Config) *site {
+func newSite(t testing.TB, c webconfig.Firewall) *site {
 	t.Helper()
 	s := new(site)
 	var err error
@@ -80,27 +81,17 @@ func (s *site) get(remote string, forwarded ...string) (status int, body string)
 	return s.do(r)
 }
 
-func TestBadSettings(t *testing.T) {
-	proxies := []string{"10.0.0.1"}
-	for want, c := range map[string]Config{
-		`allow: "10.0.0.1/8" is ambiguous`: {Allow: []string{"10.0.0.1/8"}},
-		"allow has an empty entry":         {Allow: []string{""}},
-		`proxies: "lb" is neither`:         {Proxies: []string{"lb"}},
-		"proxy_header must be":             {Proxies: proxies, ProxyHeader: "X-Real-IP"},
-		"proxy_header needs proxies":       {ProxyHeader: forwardedFor},
-		"rate_limit must be":               {RateLimit: -1},
-		"firewall must be":                 {Mode: "off"},
-		"firewall_skip: 7 is not":          {Skip: []int{7}},
-		"firewall_skip: 949110 is not":     {Skip: []int{949110}}, // the rule that blocks
-	} {
-		if _, err := New(c, slog.Default()); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%+v: got %v, want %q", c, err, want)
+func TestOnlyRulesThatDetectCanBeSkipped(t *testing.T) {
+	for _, id := range []int{900777, 949110} { // The second is the rule that blocks.
+		_, err := New(webconfig.Firewall{Skip: []int{id}}, slog.Default())
+		if err == nil || !strings.Contains(err.Error(), fmt.Sprint("firewall_skip: ", id)) {
+			t.Errorf("%d: got %v", id, err)
 		}
 	}
 }
 
 func TestForwardedForCannotBeForged(t *testing.T) {
-	s := newSite(t, Config{
+	s := newSite(t, webconfig.Firewall{
 		Allow: []string{"192.0.2.0/24", "2001:db8::/32", "10.0.0.9"}, Proxies: []string{"10.0.0.0/24"},
 		ProxyHeader: forwardedFor,
 	})
@@ -163,24 +154,24 @@ func TestListener(t *testing.T) {
 	const header = "PROXY TCP4 192.0.2.7 127.0.0.1 1 2\r\n"
 	here, clients := []string{"127.0.0.1"}, []string{"192.0.2.0/24"}
 	for _, c := range []struct {
-		Config
+		webconfig.Firewall
 		answers map[string]string
 	}{
-		{Config{}, map[string]string{"": "127.0.0.1", header: "refused"}},
-		{Config{Allow: clients}, map[string]string{"": "refused", header: "refused"}},
-		{Config{Allow: clients, Proxies: here}, map[string]string{
+		{webconfig.Firewall{}, map[string]string{"": "127.0.0.1", header: "refused"}},
+		{webconfig.Firewall{Allow: clients}, map[string]string{"": "refused", header: "refused"}},
+		{webconfig.Firewall{Allow: clients, Proxies: here}, map[string]string{
 			"": "refused", header: "192.0.2.7", "PROXY TCP4 198.51.100.1 127.0.0.1 1 2\r\n": "refused",
 		}},
-		{Config{Allow: clients, Proxies: here, ProxyHeader: forwardedFor}, map[string]string{
+		{webconfig.Firewall{Allow: clients, Proxies: here, ProxyHeader: forwardedFor}, map[string]string{
 			"": "192.0.2.66", header: "refused",
 		}},
 	} {
-		s, l := newSite(t, c.Config), listen(t)
+		s, l := newSite(t, c.Firewall), listen(t)
 		server := &http.Server{Handler: s}
 		go server.Serve(s.Listen(l))
 		for prefix, want := range c.answers {
 			if got := exchange(t, l, prefix); got != want {
-				t.Errorf("%+v after %q: got %s, want %s", c.Config, prefix, got, want)
+				t.Errorf("%+v after %q: got %s, want %s", c.Firewall, prefix, got, want)
 			}
 		}
 		server.Close()
@@ -237,7 +228,7 @@ func TestOneHostCannotTakeAllConnections(t *testing.T) {
 }
 
 func TestRateLimit(t *testing.T) {
-	s := newSite(t, Config{RateLimit: 2})
+	s := newSite(t, webconfig.Firewall{RateLimit: 2})
 	synctest.Test(t, func(t *testing.T) {
 		ids := map[string]bool{}
 		flood := func() (passed int) {
@@ -276,7 +267,7 @@ func TestRateLimit(t *testing.T) {
 }
 
 func TestLargeHeadersUseUpTheRateSooner(t *testing.T) {
-	s := newSite(t, Config{RateLimit: 1})
+	s := newSite(t, webconfig.Firewall{RateLimit: 1})
 	synctest.Test(t, func(t *testing.T) {
 		r := form("")
 		r.Header.Set("X-Padding", strings.Repeat("a", 12<<10))

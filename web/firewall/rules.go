@@ -12,6 +12,8 @@ import (
 	"github.com/corazawaf/coraza/v3"
 	"github.com/corazawaf/coraza/v3/experimental"
 	"github.com/corazawaf/coraza/v3/types"
+
+	"github.com/sealmq/sealmq/web/webconfig"
 )
 
 // directives load the rules for requests at paranoia level 1. Coraza reads no body and keeps no log of its own.
@@ -33,6 +35,13 @@ var hiddenHeaders = []string{
 	"X-Envoy-Original-Path", "X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url", "X-Replaced-Path",
 }
 
+// isHidden reports whether a header is kept from the rule set. That includes those in which a proxy passes on a client
+// certificate, whose encoded line breaks look like an attack. Operators choose their names. No page reads them.
+func isHidden(name string) bool {
+	lower := strings.ToLower(name)
+	return slices.Contains(hiddenHeaders, name) || strings.Contains(lower, "cert") || strings.Contains(lower, "ssl")
+}
+
 // weight returns how many requests r counts as. The rule set's work grows with the size and number of the headers.
 func weight(r *http.Request) int {
 	const perHeader, perRequest = 32, 2048 // bytes
@@ -46,8 +55,11 @@ func weight(r *http.Request) int {
 func inspectedHeaders(r *http.Request) iter.Seq2[string, string] {
 	return func(yield func(name, value string) bool) {
 		for name, values := range r.Header {
+			if isHidden(name) {
+				continue
+			}
 			for _, value := range values {
-				if !slices.Contains(hiddenHeaders, name) && !yield(name, value) {
+				if !yield(name, value) {
 					return
 				}
 			}
@@ -72,8 +84,7 @@ func newRuleSet(skip []int) (*ruleSet, error) {
 	}
 	for _, id := range skip {
 		if !skippable[id] {
-			return nil, fmt.Errorf("firewall_skip: %d is not a rule that detects attacks; "+
-				"take the id from the log's line about a refusal", id)
+			return nil, webconfig.UnknownRuleError(id)
 		}
 	}
 	return &ruleSet{waf}, nil

@@ -1,6 +1,7 @@
 package firewall
 
 import (
+	"encoding/pem"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/test/testkit"
+	"github.com/sealmq/sealmq/web/webconfig"
 )
 
 // form returns a request with the headers that Chromium sends.
@@ -38,7 +40,7 @@ var injections = map[string]string{
 }
 
 func TestInjectionsAreRefusedAndExplained(t *testing.T) {
-	s := newSite(t, Config{})
+	s := newSite(t, webconfig.Firewall{})
 	for text, kind := range injections {
 		status, id := s.do(form(text + " hunter2"))
 		logged := s.logged.take()
@@ -58,7 +60,7 @@ func TestInjectionsAreRefusedAndExplained(t *testing.T) {
 
 func TestOrdinaryRequestsPass(t *testing.T) {
 	testkit.NotInShortRace(t)
-	s := newSite(t, Config{RateLimit: maxRate})
+	s := newSite(t, webconfig.Firewall{RateLimit: webconfig.MaxRate})
 	passes := func(r *http.Request) {
 		t.Helper()
 		if status, _ := s.do(r); status != http.StatusOK {
@@ -84,7 +86,7 @@ func TestOrdinaryRequestsPass(t *testing.T) {
 }
 
 func TestRuleSetSeesNoSecretOrName(t *testing.T) {
-	s := newSite(t, Config{})
+	s := newSite(t, webconfig.Firewall{})
 	const suspect = "/mailboxes/user.profile/../../etc/passwd/billing.log"
 	r := form("")
 	r.Header.Set("X-Other", suspect)
@@ -101,8 +103,25 @@ func TestRuleSetSeesNoSecretOrName(t *testing.T) {
 	}
 }
 
+func TestForwardedClientCertificatesPass(t *testing.T) {
+	s := newSite(t, webconfig.Firewall{})
+	der := []byte(strings.Repeat("a certificate", 100))
+	encoded := url.PathEscape(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
+	for name, want := range map[string]int{
+		"Ssl-Client-Cert": 200, "X-Amzn-Mtls-Clientcert-Leaf": 200, "X-Amzn-Mtls-Clientcert": 200,
+		"X-Forwarded-Client-Cert": 200, "X-Forwarded-Tls-Client-Cert": 200, "X-Client-Certificate": 200,
+		"X-SSL-CERT": 200, "SSL_CLIENT_CERT": 200, "X-SSL-Client-Chain": 200, "X-Other": 403,
+	} {
+		r := form("")
+		r.Header.Set(name, encoded)
+		if status, _ := s.do(r); status != want {
+			t.Errorf("%s: got %d: %s", name, status, s.logged.take())
+		}
+	}
+}
+
 func TestDetectOnlyLogs(t *testing.T) {
-	s := newSite(t, Config{Mode: "detect"})
+	s := newSite(t, webconfig.Firewall{Mode: "detect"})
 	status, _ := s.do(form("' OR 1=1 --"))
 	if logged := s.logged.take(); status != http.StatusOK || !strings.Contains(logged, "942100 attack-sqli") ||
 		strings.Contains(logged, "refused") {
@@ -111,7 +130,7 @@ func TestDetectOnlyLogs(t *testing.T) {
 }
 
 func TestSkipSwitchesOffOneRule(t *testing.T) {
-	s := newSite(t, Config{Skip: []int{942100}})
+	s := newSite(t, webconfig.Firewall{Skip: []int{942100}})
 	for text, want := range map[string]int{"' OR 1=1 --": 200, "<script>alert(1)</script>": 403} {
 		if status, _ := s.do(form(text)); status != want {
 			t.Errorf("%q: got %d: %s", text, status, s.logged.take())
@@ -120,7 +139,7 @@ func TestSkipSwitchesOffOneRule(t *testing.T) {
 }
 
 func BenchmarkInspect(b *testing.B) {
-	s := newSite(b, Config{})
+	s := newSite(b, webconfig.Firewall{})
 	prose := strings.Repeat("The quick brown fox. ", 800)
 	for _, c := range []struct {
 		name         string

@@ -13,10 +13,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
-	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -24,7 +21,6 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/login"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
@@ -44,37 +40,25 @@ var ErrKey = errors.New("the key is not an ECDSA key on the curve P-256")
 
 // Issuer is one issuer. It follows its files when [Issuer.Reload] is called, and writes none.
 type Issuer struct {
-	contextFile, software string
-	credentials           *pki.Credentials
-	signer                *pki.Issuer
-	reads                 chan struct{}
-	link                  atomic.Pointer[link]
-	nextLook              atomic.Int64 // when to ask for a renewal, in Unix seconds
+	*Files
+	software string
+	reads    chan struct{}
+	link     atomic.Pointer[link]
+	nextLook atomic.Int64 // when to ask for a renewal, in Unix seconds
 }
 
 // link is how the cluster is reached. It is never changed.
 type link struct {
 	context *client.Context
 	ca      []byte
+	roots   *x509.CertPool
 	nodes   map[string]string // those that the cluster has reported, or else those of the context
 	own     *client.Client
 }
 
-// Open reads an issuer's context, certificate and key. It does not wait for the cluster.
-func Open(contextFile, software string) (*Issuer, error) {
-	c, err := client.LoadContext(contextFile)
-	if err != nil {
-		return nil, err
-	}
-	i := &Issuer{contextFile: contextFile, software: software, reads: make(chan struct{}, maxReads)}
-	dir := c.IdentityDir("")
-	files := pki.Files{Cert: filepath.Join(dir, "client.crt"), Key: filepath.Join(dir, "client.key")}
-	if i.credentials, err = pki.LoadCredentials(files); err != nil {
-		return nil, err
-	}
-	if i.signer, err = pki.NewIssuer(i.credentials); err != nil {
-		return nil, fmt.Errorf("%w. Create one with: sealmq issuer new NAME --people --out DIR --url URL", err)
-	}
+// Open returns the issuer of some files. It does not wait for the cluster.
+func Open(files *Files, software string) (*Issuer, error) {
+	i := &Issuer{Files: files, software: software, reads: make(chan struct{}, maxReads)}
 	if err := i.Reload(); err != nil {
 		return nil, err
 	}
@@ -83,28 +67,22 @@ func Open(contextFile, software string) (*Issuer, error) {
 
 // Reload reads the files again, and connects anew if the context or the CAs have changed. After an error, what was read
 // before stays in use.
-func (i *Issuer) Reload() (err error) {
+func (i *Issuer) Reload() error {
 	if err := i.credentials.Reload(); err != nil {
 		return err
 	}
-	next, old := new(link), i.link.Load()
-	if next.context, err = client.LoadContext(i.contextFile); err != nil {
+	next, err := readLink(i.contextFile)
+	if err != nil {
 		return err
 	}
-	if next.ca, err = os.ReadFile(next.context.CAFile()); err != nil {
-		return err
-	}
-	next.nodes = next.context.Nodes
+	old := i.link.Load()
 	if old != nil && old.context.Address == next.context.Address && maps.Equal(old.context.Nodes, next.context.Nodes) {
 		if bytes.Equal(old.ca, next.ca) {
 			return nil
 		}
 		next.nodes = old.nodes
 	}
-	o, err := i.options(next)
-	if err != nil {
-		return err
-	}
+	o := i.options(next)
 	o.Lazy, o.GetCertificate = true, i.getCertificate
 	if next.own, err = client.Connect(context.Background(), o); err != nil {
 		return err
@@ -115,15 +93,10 @@ func (i *Issuer) Reload() (err error) {
 	return nil
 }
 
-func (i *Issuer) options(l *link) (client.Options, error) {
-	o := client.Options{
-		Nodes: l.nodes, Address: l.context.Address, Cluster: l.context.Cluster,
-		CA: x509.NewCertPool(), Name: i.software,
+func (i *Issuer) options(l *link) client.Options {
+	return client.Options{
+		Nodes: l.nodes, Address: l.context.Address, Cluster: l.context.Cluster, CA: l.roots, Name: i.software,
 	}
-	if !o.CA.AppendCertsFromPEM(bom.Trim(l.ca)) {
-		return o, fmt.Errorf("%s contains no PEM certificate", l.context.CAFile())
-	}
-	return o, nil
 }
 
 // LearnNodes asks which nodes the cluster has, so that people can connect after those of the context are replaced.
@@ -170,10 +143,7 @@ func (i *Issuer) chooseAddress(ctx context.Context, l *link, node, reported stri
 func (i *Issuer) canConnect(ctx context.Context, l *link, node, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeWithin)
 	defer cancel()
-	o, err := i.options(l)
-	if err != nil {
-		return false
-	}
+	o := i.options(l)
 	o.Nodes, o.Address = map[string]string{node: address}, ""
 	o.GetCertificate, o.GiveUpRefused = i.getCertificate, time.Millisecond
 	c, err := client.Connect(ctx, o)
@@ -236,10 +206,7 @@ func (i *Issuer) Connect(ctx context.Context, who pki.SignIn, life time.Duration
 	if err != nil {
 		return nil, err
 	}
-	o, err := i.options(i.link.Load())
-	if err != nil {
-		return nil, err
-	}
+	o := i.options(i.link.Load())
 	o.Certificate = &tls.Certificate{Certificate: chain, PrivateKey: key}
 	return client.Connect(ctx, o)
 }

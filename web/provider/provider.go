@@ -9,9 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/netip"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,6 +19,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/sealmq/sealmq/web/account"
+	"github.com/sealmq/sealmq/web/webconfig"
 )
 
 const (
@@ -53,7 +52,7 @@ type Config struct {
 	RequireAuthTime bool
 	// Unless such a list is empty, the claim of that name must have one of its values.
 	RequireAMR, RequireACR []string
-	// Parameters are added to the authorization request; see [CheckParameter].
+	// Parameters are added to the authorization request.
 	Parameters map[string]string
 	Now        func() time.Time
 }
@@ -77,35 +76,6 @@ func New(c Config) *Provider {
 	}
 }
 
-// CheckURL returns an error unless a URL uses TLS or stays on this host.
-func CheckURL(text string) error {
-	u, err := url.Parse(text)
-	if err != nil || u.Host == "" {
-		return errors.New("must look like https://login.example.com")
-	}
-	ip, _ := netip.ParseAddr(u.Hostname())
-	if u.Scheme != "https" && (u.Scheme != "http" || u.Hostname() != "localhost" && !ip.IsLoopback()) {
-		return errors.New("must begin with https://, unless the provider runs on this host")
-	}
-	return nil
-}
-
-// CheckParameter returns an error if the flow would break with this parameter in the authorization request.
-func CheckParameter(name, value string) error {
-	switch name {
-	case "client_id", "redirect_uri", "response_type", "response_mode", "state", "nonce", "code_challenge",
-		"code_challenge_method", "max_age":
-		return errors.New("cannot be changed")
-	case "acr_values":
-		return errors.New("would not be checked: set provider.require_acr instead")
-	case "scope":
-		if !slices.Contains(strings.Fields(value), oidc.ScopeOpenID) {
-			return errors.New("must include openid")
-		}
-	}
-	return nil
-}
-
 // DescribeError returns the provider's own account of an error for the log. Some providers quote the request in it, so
 // the secrets are taken out.
 func DescribeError(code, description string, secrets ...string) string {
@@ -121,7 +91,7 @@ func DescribeError(code, description string, secrets ...string) string {
 type guarded struct{}
 
 func (guarded) RoundTrip(r *http.Request) (*http.Response, error) {
-	if err := CheckURL(r.URL.String()); err != nil {
+	if err := webconfig.CheckProviderURL(r.URL.String()); err != nil {
 		return nil, fmt.Errorf("the URL %w", err)
 	}
 	response, err := http.DefaultTransport.RoundTrip(r)
@@ -146,7 +116,7 @@ func (p *Provider) discover() (*oidc.Provider, error) {
 func (p *Provider) fetch() (*oidc.Provider, error) {
 	found, err := oidc.NewProvider(oidc.ClientContext(context.Background(), p.http), p.c.Issuer)
 	if err == nil {
-		if err = CheckURL(found.Endpoint().AuthURL); err == nil {
+		if err = webconfig.CheckProviderURL(found.Endpoint().AuthURL); err == nil {
 			return found, nil
 		}
 		err = fmt.Errorf("its authorization endpoint %w", err)

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/BurntSushi/toml"
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/broker"
@@ -34,8 +33,8 @@ systemd unit. These checks work without a context and while the node is down.
 
 With --security, it also audits the security of the running nodes and their hosts, the
 keys, the backups, the grants, the accounts and the address rules. That needs an operator.
-A part that cannot be audited is a warning. On the host of sealmq-web, --web-config audits
-the settings of its firewall, which needs no context.
+A part that cannot be audited is a warning. On the host of sealmq-web, --web-config checks
+its settings and files as it does at its start, and audits them. That needs no context.
 
   problem   something is broken, or will be after the next restart: exit code 11
   warning   something works but needs attention: exit code 11 with --strict
@@ -58,7 +57,7 @@ func NewDoctorCommand(a *cli.App) *cobra.Command {
   sealmq doctor --security --strict
   sudo sealmq doctor --config /etc/sealmq/config.toml`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if e.config == "" && (cmd.Flags().Changed("unit") || cmd.Flags().Changed("root")) {
+			if e.config == "" && (cmd.Flags().Changed("unit") || cmd.Flags().Changed("root") && e.webConfig == "") {
 				return fail.ErrNoConfig
 			}
 			return e.run(cmd.Context())
@@ -84,10 +83,9 @@ func (e *examination) run(ctx context.Context) error {
 	if e.security {
 		facts.Security = &doctor.Security{}
 	}
-	if e.webConfig != "" {
-		if err := e.lookAtWeb(facts); err != nil {
-			return err
-		}
+	web, err := e.lookAtWebSettings(facts)
+	if err != nil {
+		return err
 	}
 	if err := e.lookAtCluster(ctx, facts); err != nil {
 		return err
@@ -96,6 +94,9 @@ func (e *examination) run(ctx context.Context) error {
 		if err := e.lookAtNode(facts); err != nil {
 			return err
 		}
+	}
+	if web != nil {
+		e.lookAtWebFiles(facts, web)
 	}
 	skipped := func(f doctor.Finding) bool { return slices.Contains(e.skip, f.ID) }
 	d := api.DiagnosisOf(slices.DeleteFunc(doctor.Diagnose(facts), skipped))
@@ -154,24 +155,7 @@ func (e *examination) lookAtCluster(ctx context.Context, f *doctor.Facts) error 
 	return nil
 }
 
-// lookAtWeb adds the settings of sealmq-web.
-func (e *examination) lookAtWeb(f *doctor.Facts) error {
-	text, err := parse.SmallFile(e.webConfig)
-	if err != nil {
-		return fail.Usage("--web-config %s: %s", e.webConfig, fail.FileReason(err))
-	}
-	f.Web = &doctor.Web{File: e.webConfig}
-	keys, err := toml.Decode(string(text), f.Web)
-	if err == nil && !keys.IsDefined("url") {
-		err = errors.New("it has no url")
-	}
-	if err != nil {
-		return fail.Usage("--web-config %s: this is not a valid configuration of sealmq-web: %v", e.webConfig, err)
-	}
-	return nil
-}
-
-// lookAtNode adds what the files of a node say. It comes last, because root goes on as the node's user.
+// lookAtNode adds what the files of a node say. It follows the cluster, because root goes on as the node's user.
 func (e *examination) lookAtNode(f *doctor.Facts) (err error) {
 	if _, err := parse.SmallFile(e.config); err != nil {
 		return fail.Usage("--config %s: %s", e.config, fail.FileReason(err))
