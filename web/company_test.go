@@ -71,7 +71,7 @@ func TestProviderMustProveTimeAndSecondFactor(t *testing.T) {
 	p.signIn(b, invitation, "1001", with("auth_time", nil)).leadsTo("/")
 	for _, value := range []any{nil, "now", s.now().UnixMilli()} {
 		s.explains(p.signIn(b, "", "1001", with("auth_time", value)), "no valid auth_time")
-		b.post("/me/clear").leadsTo("/signin?next=%2Fme")
+		b.post("/me/clear").leadsTo("/signin?next=%2Fme%2Fclear")
 	}
 	asked, back := p.visit(b, "", "1001", with("amr", "hwk"))
 	if asked.Get("acr_values") != "2 3" || asked.Get("scope") != "openid email" {

@@ -94,9 +94,15 @@ func (p *fakeProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // visit goes to the provider, which confirms a subject. It returns the request and the path of the way back.
-func (p *fakeProvider) visit(b *browser, invitation, subject string, claims map[string]any) (url.Values, string) {
+func (p *fakeProvider) visit(
+	b *browser, invitation, subject string, claims map[string]any, fields ...string,
+) (url.Values, string) {
 	b.t.Helper()
-	page := b.post("/signin/provider", "invitation", invitation).is(http.StatusOK, "Continue to Acme")
+	fields = append(fields, "invitation", invitation)
+	page := b.post("/signin/provider", fields...).is(http.StatusOK, "Continue to Acme")
+	if size := len(page.Header.Get("Set-Cookie")); size > 4096 {
+		b.t.Errorf("browsers drop a cookie of %d bytes", size)
+	}
 	asked := get(url.Parse(strings.TrimPrefix(page.Header.Get("Refresh"), "0; url="))).Query()
 	code, now := rand.Text(), b.now().Unix()
 	g := grant{asked.Get("code_challenge"), map[string]any{
@@ -212,7 +218,7 @@ func TestSessionAtTheProviderIsNotARecentSignIn(t *testing.T) {
 	s, p := startWithProvider(t, "")
 	b, earlier := s.browser(), map[string]any{"auth_time": s.now().Unix() - 3600}
 	p.signIn(b, s.invite("ann"), "1001", earlier).leadsTo("/")
-	b.post("/me/clear").leadsTo("/signin?next=%2Fme")
+	b.post("/me/clear").leadsTo("/signin?next=%2Fme%2Fclear")
 	asked, back := p.visit(b, "", "1001", earlier)
 	if asked.Get("prompt") != "login" || asked.Get("max_age") != "300" {
 		t.Errorf("the provider was not told to ask again: %v", asked)
@@ -224,7 +230,7 @@ func TestSessionAtTheProviderIsNotARecentSignIn(t *testing.T) {
 	// Some providers never say when they have authenticated somebody.
 	b, silent := s.browser(), map[string]any{"auth_time": nil}
 	p.signIn(b, "", "1001", silent).leadsTo("/")
-	b.post("/me/clear").leadsTo("/signin?next=%2Fme")
+	b.post("/me/clear").leadsTo("/signin?next=%2Fme%2Fclear")
 	p.signIn(b, "", "1001", silent).leadsTo("/")
 	b.post("/me/clear").leadsTo("/me?done=cleared")
 }

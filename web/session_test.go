@@ -83,11 +83,12 @@ func TestDangerousActionsNeedARecentSignIn(t *testing.T) {
 
 	b.get("/me").is(http.StatusOK, "confirm that it is you")
 	const again = "/signin?next=%2Fme"
-	submit("another password", newSeed.Code(s.now())).leadsTo(again)
-	b.post("/new/password/form").leadsTo(again)
-	b.post("/new/passkey/options").leadsTo(again)
-	b.post("/new/passkey", "ticket", "x", "response", "x").leadsTo(again)
-	b.post("/me/remove", "credential", "password").leadsTo(again)
+	submit("another password", newSeed.Code(s.now())).leadsTo(signInFor("/new/password"))
+	b.post("/new/password/form").leadsTo(signInFor("/new/password"))
+	b.get("/new/password").leadsTo(signInFor("/new/password"))
+	b.post("/new/passkey/options").leadsTo(signInFor("/new/passkey"))
+	b.post("/new/passkey", "ticket", "x", "response", "x").leadsTo(signInFor("/new/passkey"))
+	b.post("/me/remove", "credential", "password").leadsTo(signInFor("/me/remove?credential=password"))
 	b.get("/login?key=" + key).leadsTo("/signin?next=%2Flogin%3Fkey%3D" + key)
 	b.post("/login", "key", key).leadsTo("/signin?next=%2Flogin%3Fkey%3D" + key)
 	if b.blocks("shop") {

@@ -82,7 +82,7 @@ func (a action) prepare(v *visit) (*plan, error) {
 		if strings.Contains(v.SignInAgain, "?") {
 			separator = "&"
 		}
-		return nil, v.Redirect(v.SignInAgain + separator + "next=" + url.QueryEscape(a.question(v)))
+		return nil, v.Redirect(v.SignInAgain + separator + "next=" + url.QueryEscape(v.Destination(v.Path())))
 	}
 	return p, nil
 }

@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/cookiejar"
+	"net/http/httputil"
 	"net/url"
 	"regexp"
 	"slices"
@@ -119,10 +121,11 @@ func TestActions(t *testing.T) {
 			t.Errorf("%s is not refused to a viewer", e.action)
 		}
 		s.as = &stale
-		if e.recent && s.post(path, confirmed).location != "/signin?again=1&next="+url.QueryEscape(question) {
-			t.Errorf("%s does not ask for a new sign-in", e.action)
-		}
 		if e.recent {
+			next, _ := url.QueryUnescape(strings.TrimPrefix(s.post(path, confirmed).location, "/signin?again=1&next="))
+			if u, err := url.Parse(next); err != nil || u.Path+"?"+u.Query().Encode() != question {
+				t.Errorf("%s does not ask for a new sign-in", e.action)
+			}
 			s.as = ann
 		}
 		if e.asks && s.post(path, e.form).location != question {
@@ -406,6 +409,63 @@ func TestLocalAdmitsOnlyItsBrowser(t *testing.T) {
 	if _, body := get(base+"/access", "", cookie); !strings.Contains(body, "Add a grant") {
 		t.Errorf("a service with the admin permission gets %s", content(body))
 	}
+}
+
+func TestLocalLinkLeadsToTheRefusedStep(t *testing.T) {
+	t.Parallel()
+	c, links := startCluster(t, local.Options{Nodes: 1}, ""), make(chan string, 4)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	l := &Local{Client: c.shop, Log: slog.Default(), OnLink: func(link string) { links <- link }}
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() { ended <- l.Serve(ctx, listener) }()
+	defer func() { stop(); check(t, <-ended) }()
+
+	link := <-links
+	base, _, _ := strings.Cut(link, "/open")
+	origin, secret := base[:len(base)-26], base[len(base)-26:]
+	earlier := origin + strings.Repeat("A", 26)
+	const pause, question = "mailbox=shop&pause=both&confirm=yes", "/do/pause?mailbox=shop&pause=both"
+	for _, step := range []struct{ url, form, header, want string }{
+		{base + "/mailboxes?q=sh", "", "", "/mailboxes?q=sh"},
+		{base + "/do/pause", pause, "", question},
+		{base + "/inbox/new", "to=shop&key=A&body=private", "", "/inbox/new?to=shop"},
+		{earlier + "/mailboxes/shop?period=6h", "", "", "/mailboxes/shop?period=6h"},
+		{earlier + "/do/pause", pause, "", question},
+		{earlier + question, "", "Sec-Fetch-Site", "/"},
+		{earlier + "/nodes", "", "Sealmq-Refresh", "/"},
+	} {
+		jar, _ := cookiejar.New(nil)
+		browser := http.Client{Jar: jar}
+		r, err := http.NewRequest(http.MethodGet, step.url, strings.NewReader(step.form))
+		check(t, err)
+		if step.form != "" {
+			r.Method = http.MethodPost
+			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		}
+		if step.header != "" {
+			r.Header.Set(step.header, "cross-site")
+		}
+		refusal, err := browser.Do(r)
+		check(t, err)
+		whole, _ := httputil.DumpResponse(refusal, true)
+		leaks := strings.HasPrefix(step.url, earlier) && strings.Contains(string(whole), secret)
+		if refusal.StatusCode != http.StatusForbidden || leaks {
+			t.Errorf("%s gets %s", step.url, whole)
+		}
+		for _, want := range []string{step.want, "/"} { // The second link finds nothing left to resume.
+			shown, err := browser.Get(link)
+			check(t, err)
+			shown.Body.Close()
+			if got := shown.Request.URL.String(); got != base+want || shown.StatusCode != http.StatusOK {
+				t.Errorf("after %s, the link leads to %s with %s", step.url, got, shown.Status)
+			}
+			link = <-links
+		}
+	}
+	_, err = c.shop.Send(ctx, "shop", nil, client.FailFast())
+	check(t, err) // The mailbox is not paused.
 }
 
 func TestEverySettingHasAField(t *testing.T) {

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
@@ -9,6 +10,7 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -33,22 +35,37 @@ type Local struct {
 
 	origin, cookie string
 	site           *page.Site
+	earlier        *page.Site // answers the pages that an earlier run on this port has left open
 
 	mu   sync.Mutex
 	code string // of the unused link
 	role Role
+	// refused is the last request that was refused for want of a link. The next link leads its browser there.
+	refused struct{ id, destination string }
 }
 
-const cookieName = "sealmq-console"
+const (
+	cookieName = "sealmq-console"
+	// resumeCookie has the id of a refused request. All ports of the host get it, so it says nothing about the request.
+	resumeCookie = "sealmq-console-resume"
+	resumeWithin = 10 * time.Minute
+)
+
+// anyBase matches the random path of any run of the console.
+var anyBase = regexp.MustCompile(`^/[A-Z2-7]{26}/`)
 
 // Serve serves the console on a listener of 127.0.0.1 until ctx ends. It closes the listener.
 func (l *Local) Serve(ctx context.Context, listener net.Listener) (err error) {
 	defer listener.Close()
 	console, port := New(l.session), strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
 	l.origin, l.cookie = "http://127.0.0.1:"+port, rand.Text()
-	l.site, err = page.New(
-		page.Config{Hosts: []string{"127.0.0.1:" + port, "localhost:" + port}, Base: "/" + rand.Text(), Log: l.Log},
+	hosts := []string{"127.0.0.1:" + port, "localhost:" + port}
+	l.site, err = page.New(page.Config{Hosts: hosts, Base: "/" + rand.Text(), Log: l.Log},
 		console.Part(), page.Part{Routes: []page.Route{page.Get("/open", l.open, page.Secret("code", 64))}})
+	if err != nil {
+		return err
+	}
+	l.earlier, err = page.New(page.Config{Hosts: hosts, Log: l.Log}, New(l.refuseEarlierRun).Part())
 	if err != nil {
 		return err
 	}
@@ -58,7 +75,7 @@ func (l *Local) Serve(ctx context.Context, listener net.Listener) (err error) {
 	defer stop()
 	l.learnRole(ctx)
 	background.Go(func() { l.followRole(ctx) })
-	server := &http.Server{Handler: l.site, ReadTimeout: time.Minute, MaxHeaderBytes: 1 << 17,
+	server := &http.Server{Handler: http.HandlerFunc(l.route), ReadTimeout: time.Minute, MaxHeaderBytes: 1 << 17,
 		ErrorLog: slog.NewLogLogger(l.Log.Handler(), slog.LevelDebug)}
 	context.AfterFunc(ctx, func() { server.Close() })
 	l.newLink()
@@ -66,6 +83,15 @@ func (l *Local) Serve(ctx context.Context, listener net.Listener) (err error) {
 		return err
 	}
 	return nil
+}
+
+func (l *Local) route(w http.ResponseWriter, r *http.Request) {
+	base := anyBase.FindString(r.URL.Path)
+	if base == "" || same(base, l.site.Link("/")) {
+		l.site.ServeHTTP(w, r)
+		return
+	}
+	http.StripPrefix(strings.TrimSuffix(base, "/"), l.earlier).ServeHTTP(w, r)
 }
 
 // newLink replaces the link. The caller holds mu, unless nothing is served yet.
@@ -86,7 +112,39 @@ func (l *Local) admitted(r *page.Request) bool {
 }
 
 var errNotAdmitted = &page.Error{Status: http.StatusForbidden, Title: "This browser needs a new link",
-	Text: "Each link to the console works once.", Hint: "Open the newest link that “sealmq console” has printed."}
+	Text: "Each link to the console works once. Nothing was changed.", Hint: openNewestLink}
+
+const openNewestLink = "Open the newest link that “sealmq console” has printed, and go on from there."
+
+// refuseEarlierRun answers in plain text, because the styles and links of a page would need the present random path.
+func (l *Local) refuseEarlierRun(r *page.Request) (*Session, error) {
+	l.keepDestination(r)
+	text := "The console has been restarted. Nothing was changed.\n" + openNewestLink + "\n"
+	return nil, r.Send(http.StatusForbidden, "text/plain; charset=utf-8", []byte(text))
+}
+
+// keepDestination remembers a refused click or link. Another site must not choose what the next link shows.
+func (l *Local) keepDestination(r *page.Request) {
+	from := r.Header.Get("Sec-Fetch-Site")
+	if IsRefresh(r) || from == "cross-site" || from == "same-site" {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.refused.id, l.refused.destination = rand.Text(), r.Destination(r.Path())
+	http.SetCookie(r.Writer, &http.Cookie{
+		Name: resumeCookie, Value: l.refused.id, Path: "/", MaxAge: int(resumeWithin.Seconds()), HttpOnly: true,
+		SameSite: http.SameSiteLaxMode,
+	})
+}
+
+// takeDestination returns once what was refused to this browser, or else "". The caller holds mu.
+func (l *Local) takeDestination(r *page.Request) (destination string) {
+	if cookie, err := r.Cookie(resumeCookie); err == nil && same(cookie.Value, l.refused.id) {
+		destination, l.refused.destination = l.refused.destination, ""
+	}
+	return destination
+}
 
 // open exchanges the link for the cookie.
 func (l *Local) open(r *page.Request) error {
@@ -100,11 +158,12 @@ func (l *Local) open(r *page.Request) error {
 	} else if !l.admitted(r) {
 		return errNotAdmitted
 	}
-	return r.Redirect(l.site.Link("/"))
+	return r.Redirect(l.site.Link("") + cmp.Or(l.takeDestination(r), "/"))
 }
 
 func (l *Local) session(r *page.Request) (*Session, error) {
 	if !l.admitted(r) {
+		l.keepDestination(r)
 		return nil, errNotAdmitted
 	}
 	l.mu.Lock()

@@ -104,7 +104,7 @@ func planSettings(v *visit) (*plan, error) {
 	}
 	p := &plan{Verb: "Change", Object: "the settings of " + name, Asks: true}
 	var changes []string
-	// Only the changes stay in the form, so that its URL is short enough to come back to after a new sign-in.
+	// Only the changes stay in the form, so that its URL stays short.
 	v.Values.Del("was")
 	for _, g := range settingGroups {
 		for _, s := range g.Settings {

@@ -126,7 +126,7 @@ func (v *visit) With(name string, value any, without ...string) string {
 	for other, value := range v.Query(append(without, name)...) {
 		query = append(query, other, value)
 	}
-	return v.Site.Link(strings.TrimPrefix(v.URL.Path, v.Site.Link("")), query...)
+	return v.Site.Link(v.Path(), query...)
 }
 
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_.,:/=@+-]+$`)

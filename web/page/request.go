@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 )
 
 // A Request is a request that the table allows, with the means to answer it. Its body has been read.
@@ -73,6 +74,32 @@ func (r *Request) Redirect(url string) error {
 	http.Redirect(r.Writer, r.Request, url, http.StatusSeeOther)
 	return nil
 }
+
+// Destination returns the path and query with which a browser can come back to this request after a sign-in. That is
+// the page at the given path, which changes nothing, with those of its fields that have a grammar. It never has a
+// secret or prose. If there is no such page, it is the start page. The paths do not have [Config.Base].
+func (r *Request) Destination(path string) string {
+	for _, route := range r.Site.routes {
+		inPath, matches := route.match(path)
+		if !matches || route.Method != http.MethodGet {
+			continue
+		}
+		query := url.Values{}
+		for _, f := range route.Fields {
+			if f.Kind == Closed && !inPath.Has(f.Name) && r.Values.Has(f.Name) {
+				query[f.Name] = r.Values[f.Name]
+			}
+		}
+		return (&url.URL{Path: path, RawQuery: needlessEscapes.Replace(query.Encode())}).String()
+	}
+	return "/"
+}
+
+// needlessEscapes would make a list of address ranges twice as long.
+var needlessEscapes = strings.NewReplacer("%2C", ",", "%2F", "/", "%3A", ":")
+
+// Path returns the path of the request without [Config.Base].
+func (r *Request) Path() string { return strings.TrimPrefix(r.URL.Path, r.Site.config.Base) }
 
 // refuse logs why the table does not allow a request.
 func (r *Request) refuse(e *Error) *Error {

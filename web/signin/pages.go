@@ -72,10 +72,15 @@ func New(c Config) (*Pages, error) {
 	}, err
 }
 
+// maxDestination has room for the longest form of the console. It leaves room for a ticket in the cookie of a [trip].
+const maxDestination = 3 << 10
+
 // No field is free text, so the firewall's rules never see a name, a password or a code.
 var (
-	nextField = page.Match("next", 1024, `/[A-Za-z0-9._~%!$&'()*+,;=:@/?-]*`, "a path of this site")
+	nextField = page.Match("next", maxDestination, `/[A-Za-z0-9._~%!$&'()*+,;=:@/?-]*`, "a path of this site")
 	keyField  = page.Match("key", 43, `[A-Za-z0-9_-]{43}`, "complete, as sealmq login has printed it").Required()
+
+	credentialField = page.Match("credential", 43, `[A-Za-z0-9_-]+`, "one of your credentials").Required()
 
 	nameField       = page.Secret("name", 256) // people also type their password into it
 	passwordField   = page.Secret("password", password.MaxBytes).Required()
@@ -94,8 +99,9 @@ func (p *Pages) Part() page.Part {
 		// At /invite itself, a second link would differ only in its fragment, and the browser would not load it.
 		page.Post("/invite/open", p.chooseMethod, invitationField.Required()),
 		page.Get("/me", p.showAccount, page.Enum("done", "added", "removed", "replaced", "cleared")),
-		page.Post("/me/remove", p.removeCredential,
-			page.Match("credential", 43, `[A-Za-z0-9_-]+`, "one of your credentials").Required()),
+		page.Get("/me/remove", p.askToRemoveCredential, credentialField),
+		page.Post("/me/remove", p.removeCredential, credentialField),
+		page.Get("/me/clear", p.askToClearSignIns),
 		page.Post("/me/clear", p.clearSignIns),
 		page.Get(login.PagePath, p.showLogin, keyField),
 		page.Post(login.PagePath, p.showLoginCode, keyField),
@@ -106,12 +112,14 @@ func (p *Pages) Part() page.Part {
 		routes = append(routes,
 			page.Post("/signin/passkey/options", p.beginPasskeySignIn, nameField, nextField),
 			page.Post("/signin/passkey", p.signInWithPasskey, nameField, nextField, ticketField, responseField),
+			page.Get("/new/passkey", p.askToAddPasskey, label),
 			page.Post("/new/passkey/options", p.beginNewPasskey, invitationField, label),
 			page.Post("/new/passkey", p.addPasskey, invitationField, label, ticketField, responseField))
 	}
 	if p.allows(wire.MethodPassword) {
 		routes = append(routes,
 			page.Post("/signin/password", p.signInWithPassword, nameField, passwordField, codeField, nextField),
+			page.Get("/new/password", p.beginNewPassword),
 			page.Post("/new/password/form", p.beginNewPassword, invitationField),
 			page.Post("/new/password", p.setPassword, invitationField, ticketField, passwordField, codeField,
 				page.Secret("repeated", password.MaxBytes)))

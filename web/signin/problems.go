@@ -1,13 +1,14 @@
 package signin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"net/http"
+	"strings"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/internal/login"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/web/account"
 	"github.com/sealmq/sealmq/web/console"
@@ -98,13 +99,14 @@ func (p *Pages) explain(r *page.Request, err error) error {
 	if e, ok := errors.AsType[*page.Error](err); ok {
 		shown := *e
 		shown.ID = logFailure(r, err)
+		shown.Next = cmp.Or(shown.Next, p.nextTry(r))
 		return &shown
 	}
 	for _, problem := range problems {
 		if errors.Is(err, problem.err) {
 			return &page.Error{
 				Status: problem.status, Title: problem.title, Text: problem.text, Hint: problem.hint,
-				Next: p.wayBack(r), ID: logFailure(r, err),
+				Next: cmp.Or(p.nextTry(r), p.wayBack(r)), ID: logFailure(r, err),
 			}
 		}
 	}
@@ -114,16 +116,24 @@ func (p *Pages) explain(r *page.Request, err error) error {
 	case expired, fromCluster && e.Code == client.CodeUnauthenticated:
 		id := r.LogFailure(slog.LevelError, "the cluster does not accept this issuer", err)
 		return &page.Error{Status: http.StatusServiceUnavailable, Title: "Nobody can sign in here", ID: id,
-			Text: "The cluster does not accept the certificate of this site.",
+			Text: "The cluster does not accept the certificate of this site.", Next: p.nextTry(r),
 			Hint: "Tell an operator. The log of sealmq-web has the cause."}
 	case fromCluster, errors.Is(err, context.DeadlineExceeded):
 		id := r.LogFailure(slog.LevelWarn, "the cluster does not answer", err)
 		return &page.Error{Status: http.StatusServiceUnavailable, Title: "The cluster is not available", ID: id,
-			Text: "Signing in and changing credentials need a majority of its nodes.",
+			Text: "Signing in and changing credentials need a majority of its nodes.", Next: p.nextTry(r),
 			Hint: "Try again in a moment. With the certificate of an operator, sealmq status and sealmq console " +
 				"still work."}
 	}
 	return err
+}
+
+// nextTry returns a link that keeps the destination of a failed sign-in. Without a destination, the link is empty.
+func (p *Pages) nextTry(r *page.Request) page.Link {
+	if r.Get("next") == "" {
+		return page.Link{}
+	}
+	return page.Link{Text: "Go to the sign-in page", URL: r.Site.Link("/signin", "next", r.Get("next"))}
 }
 
 func (p *Pages) wayBack(r *page.Request) page.Link {
@@ -133,20 +143,19 @@ func (p *Pages) wayBack(r *page.Request) page.Link {
 	return page.Link{Text: "Go to the sign-in page", URL: r.Site.Link("/signin")}
 }
 
-// askToSignIn sends the browser to the sign-in page, which afterwards leads back to the page that it was on.
+// askToSignIn sends the browser to the sign-in page, which afterwards leads to the page that it asked for. A form leads
+// to the page at its own path, which asks for confirmation.
 func (p *Pages) askToSignIn(r *page.Request) error {
-	var next string
-	switch uri := r.URL.RequestURI(); {
-	case console.IsRefresh(r):
+	if console.IsRefresh(r) {
 		return &page.Error{Status: http.StatusUnauthorized, Title: "You are signed out", Hint: "Sign in again."}
-	case r.Method != http.MethodPost:
-		if uri != "/" && len(uri) <= nextField.Max && nextField.Valid(uri) {
-			next = uri
-		}
-	case r.URL.Path == login.PagePath:
-		next = r.Site.Link(login.PagePath, "key", r.Get("key"))
-	case p.session(r) != nil:
-		next = "/me"
+	}
+	path := r.Path()
+	if strings.HasPrefix(path, "/new/") && strings.Count(path, "/") > 2 { // All steps to a credential share one page.
+		path = path[:strings.LastIndexByte(path, '/')]
+	}
+	next := r.Destination(path)
+	if next == "/" {
+		next = ""
 	}
 	return p.goTo(r, r.Site.Link("/signin", "next", next))
 }

@@ -12,16 +12,15 @@ import (
 	"github.com/sealmq/sealmq/web/page"
 	"github.com/sealmq/sealmq/web/provider"
 	"github.com/sealmq/sealmq/web/session"
-	"github.com/sealmq/sealmq/web/ticket"
 	"github.com/sealmq/sealmq/wire"
 )
 
-// trip is what the browser keeps in a cookie while it visits the provider.
+// trip is what the browser keeps in a cookie while it visits the provider. The cookie has a ticket with the trip, and
+// then the destination in the clear, so that the destination outlasts the ticket and this process.
 type trip struct {
 	provider.Flow
 	Invitation string
-	Next       []byte // JSON would make a string up to six times as long
-	Confirms   bool   // the person is signed in, and needs a more recent sign-in
+	Confirms   bool // the person is signed in, and needs a more recent sign-in
 }
 
 // tripCookie returns the kind of the cookie of one trip, so that each tab of a browser can make its own.
@@ -33,7 +32,8 @@ const tripCookieBytes = 4 << 10
 // keepTrip sets the cookie of a trip, and deletes the oldest ones for which there is no room.
 func (p *Pages) keepTrip(r *page.Request, t trip) {
 	c := p.cookie(tripCookie(t.State))
-	c.Value, c.MaxAge = p.tickets.Seal("provider", t), int(ticket.Life.Seconds())
+	c.Value = p.tickets.Seal("provider", t) + strings.ReplaceAll(r.Get("next"), ";", "%3B")
+	c.MaxAge = int(session.Life.Seconds())
 	http.SetCookie(r.Writer, c)
 	size := len(c.Value)
 	for _, other := range slices.Backward(r.Cookies()) { // Browsers send the oldest first.
@@ -48,15 +48,25 @@ func (p *Pages) keepTrip(r *page.Request, t trip) {
 	}
 }
 
+// resumeTrip returns the ticket in the cookie of a trip, and puts its destination into the request's field next.
+func (p *Pages) resumeTrip(r *page.Request, cookie string) (ticket string) {
+	ticket, path, found := strings.Cut(p.cookieValue(r, cookie), "/")
+	if next := "/" + path; found && len(next) <= nextField.Max && nextField.Valid(next) {
+		r.Values.Set("next", next)
+	}
+	return ticket
+}
+
 // isProtectedStep reports whether a path may need a recent sign-in. Asking for one at once saves a second trip.
 func isProtectedStep(path string) bool {
-	return strings.HasPrefix(path, "/do/") || strings.HasPrefix(path, login.PagePath+"?")
+	prefixes := []string{"/do/", "/me/", "/new/", login.PagePath + "?"}
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
 }
 
 // leaveForProvider answers with a page that refreshes to it. The Content-Security-Policy would apply to a redirect,
 // and to all of the provider's own redirects, whose targets are unknown here.
 func (p *Pages) leaveForProvider(r *page.Request) error {
-	t := trip{Next: []byte(r.Get("next"))}
+	var t trip
 	if code := r.Get("invitation"); code != "" {
 		o, err := p.invited(r, code)
 		if err != nil {
@@ -76,13 +86,14 @@ func (p *Pages) leaveForProvider(r *page.Request) error {
 }
 
 func (p *Pages) returnFromProvider(r *page.Request) error {
+	cookie := tripCookie(r.Get("state"))
+	ticket := p.resumeTrip(r, cookie)
 	if r.Get("error") != "" || r.Get("code") == "" { // Some providers omit the state from an error.
 		answer := provider.DescribeError(r.Get("error"), r.Get("error_description"))
 		return p.refuse("", fmt.Errorf("%w: the browser has returned with %s", provider.ErrRefused, answer))
 	}
 	var t trip
-	cookie := tripCookie(r.Get("state"))
-	opened, err := p.tickets.Open("provider", p.cookieValue(r, cookie), &t)
+	opened, err := p.tickets.Open("provider", ticket, &t)
 	if err != nil {
 		return p.refuse("", fmt.Errorf("%w: its cookie is missing, has expired, or is from another process", err))
 	}
@@ -124,5 +135,5 @@ func (p *Pages) returnFromProvider(r *page.Request) error {
 	if err := p.admit(r, in); err != nil {
 		return err
 	}
-	return p.goTo(r, string(t.Next))
+	return p.goTo(r, r.Get("next"))
 }

@@ -162,6 +162,7 @@ func refusedByNodes(err error) error {
 type signInForm struct {
 	Next, Name, Problem string
 	SignedOut           bool
+	Pending             bool // Next asks to confirm a step
 	Again               bool // Name is signed in, and has to authenticate again
 	// The ways that are offered.
 	Passkey, Password, Provider bool
@@ -178,6 +179,7 @@ func (p *Pages) renderSignIn(r *page.Request, status int, f signInForm) error {
 		offered &= p.Sessions.Standing(s).Methods
 	}
 	f.Next, f.Passkey = r.Get("next"), offered&wire.MethodPasskey != 0
+	f.Pending = isProtectedStep(f.Next)
 	f.Password, f.Provider = offered&wire.MethodPassword != 0, offered&wire.MethodProvider != 0
 	return render(r, status, "signin", title, f)
 }

@@ -153,7 +153,7 @@ test('a link works once, and the console prints another', async () => {
   await inspect(page, 'used-link')
   const [, next] = await admin.program.line(/another browser:\s+(http:\S+)\n/)
   await page.goto(next)
-  await shows(page, 'The cluster is healthy')
+  await shows(page, 'Add a grant') // The link leads to the page that was refused.
   await page.context().close()
 })
 
@@ -238,6 +238,40 @@ test('every page is accessible in light and dark, fits a phone, and shows hostil
   await admin.page.getByText('<img src=x>').first().waitFor()
   assert.equal(await admin.page.locator('img').count(), 0)
   assert.deepEqual(admin.page.problems, [])
+})
+
+test('the times of the charts are legible in every time zone', async (t) => {
+  const storageState = await admin.page.context().storageState()
+  for (const timezoneId of ['UTC', 'Europe/Berlin', 'Asia/Kolkata', 'Asia/Kathmandu']) {
+    const page = await openPage(browser, { timezoneId, storageState })
+    t.after(() => page.context().close())
+    await page.goto(`${admin.base}/`)
+    for (const width of [1280, 1160, 320]) {
+      await page.setViewportSize({ width, height: 900 })
+      await screenshot(page, `charts-${timezoneId.replace('/', '-')}-${width}`)
+      const axes = await page.locator('.times').evaluateAll((axes) =>
+        axes.map((axis) => {
+          const [a, b, c] = [...axis.children].map((label) => label.getBoundingClientRect())
+          return { gap: Math.min(b.left - a.right, c.left - b.right), beyond: axis.scrollWidth - axis.clientWidth }
+        }),
+      )
+      assert.equal(axes.length, 4)
+      for (const { gap, beyond } of axes) {
+        assert.ok(gap >= 8 && beyond <= 0, `${timezoneId} at ${width}: a gap of ${gap}, and ${beyond} pixels too wide`)
+      }
+    }
+    await checkPage(page, ['color-contrast'])
+    // The browser may know the zone by an older name, so the test compares the times that the name gives.
+    const { at, label, zones } = await page.locator('main').evaluate((main) => ({
+      at: main.querySelector('.times time').dateTime,
+      label: main.querySelector('.times time').textContent,
+      zones: [...main.querySelectorAll('[data-zone]')].map((zone) => zone.textContent),
+    }))
+    assert.equal(zones.length, 2)
+    for (const timeZone of [timezoneId, ...zones]) {
+      assert.equal(label, new Date(at).toLocaleTimeString('en-GB', { timeZone, timeStyle: 'short' }))
+    }
+  }
 })
 
 test('an address stays on one line on a phone', async (t) => {

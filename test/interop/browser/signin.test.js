@@ -38,10 +38,14 @@ before(async () => {
     require_amr = ["mfa"]
     require_acr = ["2"]`,
   )
-  web = cluster.start(process.env.SEALMQ_WEB, ['--config', join(dir, 'web.toml')])
-  await web.line(/is ready at/)
+  await startWeb()
   browser = await startBrowser([nginx.trust])
 })
+
+async function startWeb() {
+  web = cluster.start(process.env.SEALMQ_WEB, ['--config', join(cluster.home, 'web', 'web.toml')])
+  await web.line(/is ready at/)
+}
 
 after(() => Promise.all([browser?.close(), provider?.stop(), cluster?.stop()]))
 
@@ -332,6 +336,52 @@ test('she signs in through a provider, which then restarts with a new key', asyn
   await page.goto(url)
   await logIn('u-1001')
   await signedIn(page, 'eve')
+})
+
+test('a click after a restart leads through the sign-in to its confirmation', async (t) => {
+  await cluster.sealmq('id', 'new', 'shop')
+  await cluster.sealmq('grant', 'add', 'shop', 'manage', 'shop')
+  await cluster.sealmq('--as', 'shop', 'mailbox', 'create', 'shop')
+  const [fay, gil] = [await open(t), await open(t)]
+  const logIn = async () => {
+    await press(gil, 'Continue with Acme')
+    await gil.getByLabel('User').fill('u-2001')
+    await press(gil, 'Log in')
+  }
+  await plugIn(fay)
+  await enrolPasskey(fay, 'fay')
+  await fay.goto(`${url}/mailboxes/shop`)
+  await gil.goto(await invite('gil'))
+  await logIn()
+  await signedIn(gil, 'gil')
+  await gil.goto(`${url}/mailboxes/shop/settings`)
+  await web.stop()
+  await startWeb()
+
+  await press(fay, 'Pause receiving')
+  await fay.getByText('Nothing was changed').waitFor()
+  await check(fay, 'pending')
+  await usePasskey(fay, 'fay')
+  await heading(fay, 'Set pause=receive on shop?')
+  assert.doesNotMatch(await cluster.sealmq('audit', 'ls', '--by', 'person/fay'), /pause/)
+  await press(fay, 'Set')
+  await fay.getByText('Receiving is paused.').first().waitFor()
+
+  // The form of the settings is the longest, and it has to fit into a cookie and through nginx.
+  await gil.locator('[name=lease]').fill('7m')
+  await press(gil, 'Review changes')
+  await logIn()
+  await gil.getByText('lease changes from 30s to 7m').waitFor()
+
+  await fay.goto(`${url}/me`)
+  await fay.context().clearCookies()
+  await fay.getByLabel('Name of a new passkey').fill('Spare')
+  await press(fay, 'Add a passkey')
+  await fay.waitForURL(/signin/)
+  await press(fay, 'Sign in with a passkey')
+  await heading(fay, 'Add a passkey?')
+  assert.equal(await fay.getByLabel('Name of the passkey').inputValue(), 'Spare')
+  await check(fay, 'question')
 })
 
 test('sealmq login gives her terminal her access, and overwrites no context', async (t) => {
