@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/bodies"
 	"github.com/sealmq/sealmq/broker/internal/headers"
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -25,6 +26,7 @@ type Mail struct {
 	headers *headers.Sealer
 	bodies  *bodies.Group
 	dead    atomic.Pointer[storage.DeadCounts] // when they were counted last; nil before
+	hourly  *throttle.Log                      // for the warning of dead letters, which every backup would repeat
 
 	endedBefore storage.Ended // what the group had counted when this replica started
 	generation  uint64        // how many replicas of the group this node has started before
@@ -36,7 +38,7 @@ func newMail(n *Node, id uint16) (*Mail, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &Mail{machine: rules, Group: n.newGroup(id, rules)}
+	g := &Mail{machine: rules, Group: n.newGroup(id, rules), hourly: throttle.New(n.log, time.Hour)}
 	g.headers, g.endedBefore = headers.NewSealer(g.rows), rules.Ended()
 	g.bodies, err = n.bodies.OpenGroup(id, bodyReplica{g})
 	return g, err
@@ -115,19 +117,23 @@ func (g *Mail) logRemovedMessages(before storage.Ended) (now storage.Ended) {
 // deadWarning is how long before dead messages are removed the log says so.
 const deadWarning = 24 * time.Hour
 
-// countDead counts the dead messages of the group for the metrics. On the leader, it warns of those that are removed
-// soon.
+// countDead counts the dead messages of the group for the metrics.
 func (g *Mail) countDead(rows storage.Reader) error {
 	dead, err := rows.CountDead(uint32(g.Clock().Confirmed(g.NowMillis())/60_000) + uint32(deadWarning/time.Minute))
 	if err != nil {
 		return err
 	}
 	g.dead.Store(&dead)
+	g.warnOfDead(dead)
+	return nil
+}
+
+// warnOfDead warns of the dead messages that are removed soon, at most hourly, if this node leads the group.
+func (g *Mail) warnOfDead(dead storage.DeadCounts) {
 	if dead.Soon > 0 && g.MustLead() == nil {
-		g.node.log.Warn("dead letters will expire within a day; list them with: sealmq dead ls MAILBOX",
+		g.hourly.Warn("dead letters will expire within a day; list them with: sealmq dead ls MAILBOX",
 			"group", g.id, "messages", dead.Soon, "mailboxes", dead.MailboxesSoon)
 	}
-	return nil
 }
 
 // proposeTick proposes a tick, and another one as long as the machine has not removed everything that has expired.

@@ -27,6 +27,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/sys/throttle"
 )
 
 const (
@@ -72,7 +73,7 @@ type Service struct {
 func New(node Node, o Options) *Service {
 	o.PointTimeout = cmp.Or(o.PointTimeout, pointTimeout)
 	o.ErasureDelay = cmp.Or(o.ErasureDelay, erasureDelay)
-	e := &env{node, o}
+	e := &env{node: node, o: o, hourly: throttle.New(o.Log, time.Hour)}
 	c := &checker{env: e, trials: make(chan *trial, 1)}
 	r := &runner{
 		env: e, checker: c, pauser: &pauser{env: e},
@@ -94,8 +95,9 @@ func (b *Service) Close() { b.runner.releasePoints(func(*pointRows) bool { retur
 
 // env is what all parts of the service share.
 type env struct {
-	node Node
-	o    Options
+	node   Node
+	o      Options
+	hourly *throttle.Log // for the lines that every backup would repeat while a condition lasts
 }
 
 // pollInterval returns how often to read the backup row.

@@ -31,6 +31,15 @@ type testSite struct {
 	diverged atomic.Bool // every node has a different digest
 	pauses   testPauses
 	held     atomic.Int32 // replicas that are pinned
+	warnings lineCounter  // of node a
+}
+
+// lineCounter counts the lines of a log that have the level WARN.
+type lineCounter struct{ atomic.Int32 }
+
+func (c *lineCounter) Write(line []byte) (int, error) {
+	c.Add(int32(bytes.Count(line, []byte("level=WARN"))))
+	return len(line), nil
 }
 
 // testNode implements [Node] and [Control].
@@ -149,6 +158,10 @@ func startSite(t *testing.T) *testSite {
 		peers.Remote = func(_ context.Context, to string, request []byte) ([]byte, error) {
 			return s.handlers(to).Serve(name, request)
 		}
+		log := log
+		if name == "a" {
+			log = slog.New(slog.NewTextHandler(&s.warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		}
 		s.nodes[name] = New(testNode{s, name}, Options{
 			Self: name, Groups: 1, RaftTimeout: time.Second, DigestTimeout: time.Minute, Peers: peers, Log: log,
 		})
@@ -203,6 +216,11 @@ func TestScheduleMakesBackupsWhileReplicasAgree(t *testing.T) {
 		want := "node b: comparing the rows of group 0"
 		if row := s.row.Load(); row.Newest.Number != 2 || !strings.HasPrefix(row.Failure, want) {
 			t.Errorf("with replicas that differ: %+v", row)
+		}
+		warnings := s.warnings.Load()
+		time.Sleep(time.Minute)
+		if later := s.warnings.Load(); warnings == 0 || later != warnings {
+			t.Errorf("one failed backup has %d warnings, and those of a minute have %d", warnings, later)
 		}
 	})
 }

@@ -71,7 +71,7 @@ func (w *writer) writeBackup(ctx context.Context) (end peerrpc.BackupReport, err
 	end.Backup.Bytes, end.Backup.ShippedBytes = list.Bytes()
 	oldest, err := w.run.EndSecrets(ctx, time.UnixMilli(w.node.Control().Clock().Confirmed(w.node.NowMillis())))
 	if err != nil {
-		w.o.Log.Info("old mailbox secrets remain at the backup destination; to delete them, run: sealmq backup prune",
+		w.hourly.Info("old mailbox secrets remain at the backup destination; to delete them, run: sealmq backup prune",
 			"err", err)
 	}
 	end.OldestSecretsMillis = oldest.UnixMilli()

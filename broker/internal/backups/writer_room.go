@@ -28,7 +28,7 @@ func (w *writer) makeRoom(ctx context.Context, failure error) error {
 	}
 	err = errors.Join(err, left.Failure)
 	if err != nil || left.Refused > 0 || left.Spared > 0 {
-		w.o.Log.Info("files from failed backups remain at the backup destination", "files", left.Refused, "err", err)
+		w.hourly.Info("files from failed backups remain at the backup destination", "files", left.Refused, "err", err)
 		return fmt.Errorf("%w; to delete the files of failed backups, run sealmq backup prune", failure)
 	}
 	return fmt.Errorf("%w; add space to the destination, or delete older backups with sealmq backup prune --keep TIME",
