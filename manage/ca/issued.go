@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
@@ -39,8 +40,8 @@ func issuedFile(ca string, c *Certificate) string {
 	return filepath.Join(issuedDir(ca), fmt.Sprintf("%s-%s-%x.crt", c.Name.Kind, c.Name.ID, key[:4]))
 }
 
-// traceFile returns the path of an empty marker file, which shows that a certificate had a copy here even after
-// somebody has deleted that copy.
+// traceFile returns the path of a note, which shows that a certificate had a copy here even after somebody has deleted
+// that copy. It says when the key got its first certificate, because renewals replace the copy.
 func traceFile(ca string, c *Certificate) string {
 	return filepath.Join(issuedDir(ca), "traces", strings.TrimSuffix(filepath.Base(issuedFile(ca, c)), ".crt"))
 }
@@ -48,13 +49,27 @@ func traceFile(ca string, c *Certificate) string {
 // ensureTraceFile creates the traceFile of a service. It is not synced, because every renewal creates a missing one.
 func (c *Certificate) ensureTraceFile(ca string) error {
 	file := traceFile(ca, c)
-	if _, err := files.Stat(file); err == nil || c.Name.Role != pki.Service {
+	if c.Name.Role != pki.Service || !readNote(file).IsZero() {
 		return nil
 	}
 	if err := durable.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		return err
 	}
-	return files.WriteFile(file, nil, 0o600)
+	return files.WriteFile(file, formatNote(c.findFirstIssued(ca)), 0o600)
+}
+
+// findFirstIssued returns the earliest time at which the certificate's key is known to have had a certificate.
+func (c *Certificate) findFirstIssued(ca string) time.Time {
+	file := traceFile(ca, c)
+	first := readNote(file)
+	if info, err := files.Stat(file); err == nil && first.IsZero() {
+		// Versions up to 0.5.0 created the file empty, and never changed it. A file system's clock may lag a little.
+		first = info.ModTime().Round(time.Second)
+	}
+	if first.IsZero() || c.Issued.Before(first) {
+		return c.Issued
+	}
+	return first
 }
 
 // copyPath returns the path that the copy of a certificate has in this folder.

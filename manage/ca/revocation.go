@@ -13,7 +13,6 @@ import (
 
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/credentials"
-	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/files"
@@ -40,8 +39,9 @@ func (r *Register) FindReplacedUnder(block time.Time, principal string, signer *
 		return keys, err
 	}
 	older, err := signer.findKeysBefore(block, principal)
+	isLeftOver := r.wasLeftOver(block, present, signer)
 	for _, key := range older {
-		if key != present.Key && readNote(signer.routineFileOf(principal, key)).Before(block) {
+		if key != present.Key && !isLeftOver && readNote(signer.routineFileOf(principal, key)).Before(block) {
 			keys.IdentityKeys = append(keys.IdentityKeys, key)
 		}
 	}
@@ -154,45 +154,15 @@ func ListIdentityKeys(parts credentials.Files) (keys [][32]byte) {
 	return keys
 }
 
-// routineFileOf returns the path of the note that says when a routine rekey replaced a key of a name.
-func (o *Organisation) routineFileOf(name string, key [32]byte) string {
-	return filepath.Join(o.dir, "signed", "routine", fmt.Sprintf("%s.%x", name, key[:8]))
-}
-
-// NoteRoutineRekey notes that the keys of a name are about to give way to next in a routine rekey. A block that is left
-// from earlier, as from a stolen certificate, then does not get them revoked.
-func (o *Organisation) NoteRoutineRekey(name string, next [32]byte) error {
-	signed, err := o.Name(name)
-	if signed == nil || signed.Key == next {
-		return err
-	}
-	history, err := o.History()
-	if err != nil {
-		return err
-	}
-	noted, err := o.listNotedKeys(name)
-	if err != nil {
-		return err
-	}
-	// Between the signed key and next, there may be keys from rekeys that were never signed.
-	skipped := slices.DeleteFunc(noted, func(key [32]byte) bool {
-		return key == next || slices.ContainsFunc(history, func(s *org.Statement) bool { return s.Key == key })
-	})
-	for _, key := range append(skipped, signed.Key) {
-		if err := writeNote(o.routineFileOf(name, key), time.Now()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // writeNote writes a time into a file, and creates its directory.
 func writeNote(path string, at time.Time) error {
 	if err := durable.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return durable.Replace(path, []byte(at.UTC().Format(time.RFC3339Nano)))
+	return durable.Replace(path, formatNote(at))
 }
+
+func formatNote(at time.Time) []byte { return []byte(at.UTC().Format(time.RFC3339Nano)) }
 
 // readNote returns the time in a note. Without a readable note, it returns zero, which is older than every block.
 func readNote(path string) time.Time {

@@ -1,6 +1,8 @@
 package ca
 
 import (
+	"errors"
+	"os"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -45,7 +47,7 @@ func TestRoutineRekeyIsNotRevokedByAnEarlierBlock(t *testing.T) {
 			block := markTime()
 			want := [][32]byte{former}
 			if routine {
-				orPanic(0, o.NoteRoutineRekey("shop", next))
+				orPanic(0, o.NoteRekey(Rekey{Name: "shop", Next: next, Routine: true}))
 				want = nil
 			}
 			orPanic(o.SignName("shop", next, 0))
@@ -53,6 +55,52 @@ func TestRoutineRekeyIsNotRevokedByAnEarlierBlock(t *testing.T) {
 			revoked := orPanic(OpenRegister(o.dir).FindReplacedUnder(block, "shop", o))
 			if !slices.Equal(revoked.IdentityKeys, want) {
 				t.Errorf("routine=%t: %x are revoked", routine, revoked.IdentityKeys)
+			}
+		})
+	}
+}
+
+func TestOldBlockRevokesNoKeyOfARekey(t *testing.T) {
+	const day = 24 * time.Hour
+	for name, c := range map[string]struct {
+		newKeyAfter, rekeyAfter time.Duration
+		byOldVersion, blockAnew bool
+		isRevoked               bool
+	}{
+		"within the period":        {rekeyAfter: 30*day - time.Hour, isRevoked: true},
+		"after the period":         {rekeyAfter: 30*day + time.Hour},
+		"a late new TLS key":       {newKeyAfter: 100 * day, rekeyAfter: day, isRevoked: true},
+		"a directory of 0.5.0":     {rekeyAfter: 100 * day, byOldVersion: true},
+		"a young one of 0.5.0":     {rekeyAfter: day, byOldVersion: true, isRevoked: true},
+		"a new block after an old": {rekeyAfter: 100 * day, blockAnew: true, isRevoked: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			dir, caDir := newTree(t)
+			o, former, next := orPanic(CreateOrganisation(caDir)), newIdentityKey(), newIdentityKey()
+			stolen := issueService(dir, "shop")
+			orPanic(o.SignName("shop", former, 0))
+			block := markTime()
+			time.Sleep(c.newKeyAfter)
+			fresh := orPanic(stolen.Renew(caDir, true, 0))
+			orPanic(0, fresh.Write(caDir))
+			time.Sleep(c.rekeyAfter)
+			orPanic(0, orPanic(fresh.Renew(caDir, false, 0)).Write(caDir))
+			if trace := traceFile(caDir, &fresh.Certificate); c.byOldVersion {
+				orPanic(0, errors.Join(os.Truncate(trace, 0), os.Chtimes(trace, fresh.Issued, fresh.Issued)))
+			}
+			if c.blockAnew {
+				block = markTime()
+			}
+			orPanic(0, o.NoteRekey(Rekey{Name: "shop", Next: next}))
+			orPanic(o.SignName("shop", next, 0))
+
+			if readNote(o.routineFileOf("shop", former)).Before(block) != c.isRevoked {
+				t.Errorf("%s: version 0.5.0, which reads only the note, would disagree", name)
+			}
+			time.Sleep(100 * day)
+			keys := orPanic(OpenRegister(caDir).FindReplacedUnder(block, "shop", o))
+			if slices.Contains(keys.IdentityKeys, former) != c.isRevoked {
+				t.Errorf("%s: %x are revoked", name, keys.IdentityKeys)
 			}
 		})
 	}

@@ -66,6 +66,9 @@ func (s Successor) findSignedPredecessor(m *org.Membership) *org.Statement {
 
 // signAndUpload signs the name for the new key, and gives the statement to the cluster.
 func (s Successor) signAndUpload(ctx context.Context, lifetime time.Duration) error {
+	if err := s.Signer.NoteRekey(ca.Rekey{Name: s.Identity.Name(), Next: s.Identity.PublicKey()}); err != nil {
+		return err
+	}
 	signed, err := s.Signer.SignName(s.Identity.Name(), s.Identity.PublicKey(), lifetime)
 	if err != nil {
 		return err

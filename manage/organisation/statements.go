@@ -18,10 +18,12 @@ import (
 // covers it, unless the rekey is routine.
 func (o *Operator) SignName(ctx context.Context, found *ca.Organisation, name string, key [32]byte,
 	lifetime time.Duration, routine bool) (*org.Statement, error) {
-	if routine {
-		if err := found.NoteRoutineRekey(name, key); err != nil {
-			return nil, err
-		}
+	rekey := ca.Rekey{Name: name, Next: key, Routine: routine}
+	if former, _ := found.Name(name); former != nil && !routine && !o.Offline && !ca.HasAuthorities(o.Dir) {
+		rekey.Certified = o.fetchCertificateDates(ctx, name)
+	}
+	if err := found.NoteRekey(rekey); err != nil {
+		return nil, err
 	}
 	plan := renewal.PlanReplacement(o.Dir, name)
 	s, err := found.SignName(name, key, lifetime)
@@ -29,6 +31,22 @@ func (o *Operator) SignName(ctx context.Context, found *ca.Organisation, name st
 		return nil, err
 	}
 	return s, o.uploadSigned(ctx, found, s, plan.WithoutKept(o.Dir))
+}
+
+// fetchCertificateDates returns when the certificates of a name were issued, as far as the cluster tells. A node gains
+// nothing by false dates: they can only prevent a revocation, which it can also do by hiding the block.
+func (o *Operator) fetchCertificateDates(ctx context.Context, name string) (dates []time.Time) {
+	_ = o.WithClient(ctx, func(ctx context.Context, c *client.Client) error { // The upload reports a failure.
+		known, err := admin.New(c).Principals(ctx, name)
+		if err != nil || known.ByName[name] == nil {
+			return err
+		}
+		for _, certificate := range known.ByName[name].Certificates {
+			dates = append(dates, certificate.Issued)
+		}
+		return nil
+	})
+	return dates
 }
 
 // SignTitle signs that the names which match subject may own the mailboxes that match resource, and uploads that.

@@ -182,11 +182,17 @@ type Replacement struct {
 	IdentityKey [32]byte // zero if no signed identity key was replaced
 }
 
+const stolenAdvice = "if a credentials file was stolen, replace and revoke all its keys: " +
+	"sealmq service update FILE --stolen"
+
 // Report tells the operator which of the keys still work, given the results of [RevokeReplaced].
 func (p Replacement) Report(say func(format string, args ...any), revoked wire.KeyRevoke, err error) {
 	if err != nil {
 		say("no key was revoked: %v. The earlier files of %s work unless they are blocked. If they are, run sealmq "+
 			"renew here before any unblock", err, p.Principal)
+		if p.IdentityKey != [32]byte{} {
+			say(stolenAdvice)
+		}
 		return
 	}
 	if slices.Contains(revoked.TLSKeys, p.TLSKey) {
@@ -198,7 +204,9 @@ func (p Replacement) Report(say func(format string, args ...any), revoked wire.K
 	if slices.Contains(revoked.IdentityKeys, p.IdentityKey) {
 		say("the former identity key of %s was replaced under a block, and is revoked for good", p.Principal)
 	} else if p.IdentityKey != [32]byte{} {
-		say("the earlier files of %s can still send with the former identity key for a day", p.Principal)
+		say("nothing was revoked for the change of the identity key: the earlier files of %s can still send with the "+
+			"former identity key for a day", p.Principal)
+		say(stolenAdvice)
 	}
 }
 

@@ -290,10 +290,9 @@ func (u Update) signSuccessor(ctx context.Context, caDir, holder string, operato
 				Hint: fmt.Sprintf("if this file has the newest key, sign it in place of the other: sealmq org "+
 					"sign %s %x", name, key)}
 		}
-		if !newKey && bytes.Equal(u.Parts[credentials.LastSwitch], encodeSwitch(signed.Key, key)) {
-			if err := signer.NoteRoutineRekey(name, key); err != nil {
-				return err
-			}
+		routine := !newKey && bytes.Equal(u.Parts[credentials.LastSwitch], encodeSwitch(signed.Key, key))
+		if err := signer.NoteRekey(ca.Rekey{Name: name, Next: key, Routine: routine}); err != nil {
+			return err
 		}
 		if signed, err = signer.SignName(name, key, signed.Until.Sub(signed.Issued)); err != nil {
 			return err
