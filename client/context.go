@@ -47,7 +47,7 @@ func LoadContext(path string) (*Context, error) {
 }
 
 func loadContext(path string) (*Context, error) {
-	if path == credentials.InVariable || credentials.CheckPath(path) != nil {
+	if path == credentials.InVariable || credentials.CheckInputPath(path) != nil {
 		return loadCredentials(path)
 	}
 	b, err := readLimited(path)
@@ -140,6 +140,8 @@ func (f contextField) check() error {
 		}
 	case v == "":
 		return fmt.Errorf("%s is empty: it must be a path", f.key)
+	case credentials.IsSecret(v):
+		return fmt.Errorf("%s must be a path, and not the content of a file", f.key)
 	case strings.ContainsAny(v, "\t\n\r"):
 		return fmt.Errorf(`%s contains \t, \n or \r: in a path, write / or \\ instead of \`, f.key)
 	case v != strings.TrimSpace(v):

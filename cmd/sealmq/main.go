@@ -67,7 +67,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		p.Hint = a.FitHint(p.Hint)
 	}
 	if !p.Silent {
-		a.Out.Problem(p)
+		a.Out.Problem(cli.HideSecrets(command, args, p))
 	}
 	return p.Exit
 }

@@ -19,14 +19,6 @@ const (
 	InVariable = "$" + Variable
 )
 
-// CheckPath refuses the text of credentials in place of a path, which the error of a file operation would print.
-func CheckPath(path string) error {
-	if Recognize([]byte(path)) {
-		return errors.New("got the text of credentials in place of a path: pass that text in " + Variable)
-	}
-	return nil
-}
-
 // Read returns the credentials at a path, and their whole text. It refuses private keys that other users can read.
 func Read(path string) (f Files, text []byte, err error) {
 	text, exposed, err := readText(path)
@@ -57,7 +49,7 @@ func readText(path string) (text []byte, exposed bool, err error) {
 	if path == InVariable {
 		return []byte(os.Getenv(Variable)), false, nil
 	}
-	if err := CheckPath(path); err != nil {
+	if err := CheckInputPath(path); err != nil {
 		return nil, false, err
 	}
 	info, err := files.Stat(path)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/ingress"
 	"github.com/sealmq/sealmq/internal/sys/process"
@@ -209,7 +210,10 @@ func (c *Config) Notes() (notes []string) {
 			"has no effect: other nodes connect to the address in cluster.members").Error())
 	}
 	if old := c.RootKey("old_root_key"); old != "" {
-		if _, err := atrest.OpenRoot(old); err != nil {
+		if _, err := os.Stat(c.Path("old_root_key")); err != nil {
+			reason := c.describeFileError("old_root_key", err)
+			notes = append(notes, c.Problem("old_root_key", "cannot be used: "+reason).Error())
+		} else if _, err := atrest.OpenRoot(old); err != nil {
 			notes = append(notes, c.Problem("old_root_key", "cannot be used: "+err.Error()).Error())
 		}
 	}
@@ -310,7 +314,7 @@ func (c *Config) findUnsafeSettings() (wrong fail.ConfigErrors) {
 		}
 		info, err := os.Stat(path)
 		if err != nil {
-			refuse(name, "%s: %s", c.Path(name), fail.FileReason(err))
+			refuse(name, "%s", c.describeFileError(name, err))
 			wrong[len(wrong)-1].Locked = name == "root_key"
 		} else if mode := info.Mode().Perm(); atrest.Exposed(path, info) && !c.isProgram(name) {
 			refuse(name, "%s is readable by others (mode %04o); %s", c.Path(name), mode,
@@ -319,10 +323,20 @@ func (c *Config) findUnsafeSettings() (wrong fail.ConfigErrors) {
 	}
 	for _, name := range c.PublicFiles() {
 		if _, err := os.Stat(c.Path(name)); err != nil {
-			refuse(name, "%s: %s", c.Path(name), fail.FileReason(err))
+			refuse(name, "%s", c.describeFileError(name, err))
 		}
 	}
 	return wrong
+}
+
+// describeFileError says why the file of a setting cannot be found. It leaves out a path that may be the secret itself.
+func (c *Config) describeFileError(name string, err error) string {
+	isPassphrase := c.settings[name].key.Kind == KindSecret && strings.HasPrefix(c.Text(name), atrest.FromPassphrase)
+	failed, is := errors.AsType[*fs.PathError](err)
+	if is && (isPassphrase || credentials.MayBeSecret(c.Path(name))) {
+		return fail.FileReason(failed.Err) + ". The path is not shown, because it may be a secret"
+	}
+	return c.Path(name) + ": " + fail.FileReason(err)
 }
 
 // secretFiles returns the names of the settings that refer to secret files: the root key, and the TLS key of each
@@ -509,6 +523,9 @@ func secretPath(text string) (string, error) {
 	}
 	name, ok := strings.CutPrefix(text, "cred:")
 	if !ok || name == "" {
+		return "", errRootKey
+	}
+	if credentials.IsSecret(name) || strings.Contains(name, "/") && credentials.MayBeSecret(name) {
 		return "", errRootKey
 	}
 	if name == "." || name == ".." || strings.ContainsAny(name, `/\`) {

@@ -114,6 +114,9 @@ func ReadPublic(path string) (name string, key [32]byte, sealed bool, err error)
 
 // readKeyBytes returns the bytes of the identity key in a key file or a credentials file.
 func readKeyBytes(path string) ([]byte, error) {
+	if err := credentials.CheckInputPath(path); err != nil {
+		return nil, err
+	}
 	if credentials.AreAt(path) {
 		parts, _, err := credentials.Read(path)
 		return parts[credentials.Identity], err

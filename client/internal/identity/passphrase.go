@@ -3,7 +3,9 @@ package identity
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -56,12 +58,19 @@ func readPassphraseFile() ([]byte, error) {
 		e.Hint = "Set the environment variable " + PassphraseFile + " to the path of a file with the passphrase"
 		return nil, e
 	}
-	return ReadPassphrase(path)
+	passphrase, err := ReadPassphrase(path)
+	if err != nil {
+		return nil, fmt.Errorf("$%s: %w", PassphraseFile, err)
+	}
+	return passphrase, nil
 }
 
 // ReadPassphrase reads a passphrase from a file, without a byte order mark and trailing newlines.
 func ReadPassphrase(path string) ([]byte, error) {
 	b, _, err := store.ReadSecret(path, passphraseBytes)
+	if failed, is := errors.AsType[*fs.PathError](err); is { // Nothing tells a passphrase from a path.
+		err = &fs.PathError{Op: failed.Op, Path: "its file, whose path is not shown", Err: failed.Err}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("passphrase: %w", err)
 	}

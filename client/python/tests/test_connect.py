@@ -1,10 +1,12 @@
 """Where a client gets its sidecar from, and what it says if it cannot."""
 
 import asyncio
+import base64
 import gc
 import io
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -48,6 +50,9 @@ def test_bad_credentials(connect, billing_file, programs, tmp_path):
         refuse(connect, "cut off|damaged", credentials=text[: len(text) // 2], **place),
         refuse(connect, "=", text),
     ]
+    encoded = base64.b64encode(text.encode()).decode()
+    for secret in (encoded, encoded[100:], "q0Zx8KdVn3RtYw1LpBe7HsUj5Ma2CfGi4ONo6TkXE"):
+        assert not re.search(r"[A-Za-z0-9]{20}", refuse(connect, "path", secret, **place))
     assert not any(line in error for error in errors for line in text.splitlines() if len(line) == 64)
 
 

@@ -70,6 +70,10 @@ test('the text survives editors, and an error shows none of it', async () => {
     [{ credentialsText: text, context: cluster.context }, /replaces/],
     [{ credentials: text, context: cluster.context }, /bad_request/],
     [text, /in place of a path/],
+    [btoa(text), /in place of a path/],
+    [btoa(text).slice(100).replace(/.{76}/g, '$&\n'), /in place of a path/],
+    ['q0Zx/8Kd+Vn3RtYw1LpBe7HsUj5Ma2CfGi4ONo6TkXE=', /in place of a path/],
+    ['/run/secrets/SealMQ/missing', /no context at \/run/],
   ]) {
     const { message } = await connect(options).catch((e) => e)
     assert.match(message, reason)

@@ -248,6 +248,11 @@ test('with a passphrase, keyrings are sealed for both languages', async () => {
   writeFileSync(cluster.path('phrase'), 'a long enough phrase\r\n', { mode: 0o600 })
   await cluster.go('--as kim id passphrase --new phrase')
   await assert.rejects(cluster.client('kim'), { code: 'config', hint: /SEALMQ_PASSPHRASE_FILE/ })
+  process.env.SEALMQ_PASSPHRASE_FILE = 'a long enough phrase'
+  const misplaced = await cluster.client('kim').catch((e) => e)
+  delete process.env.SEALMQ_PASSPHRASE_FILE
+  assert.equal(misplaced.code, 'config')
+  assert.doesNotMatch(`${misplaced.stack} ${misplaced.cause}`, /long enough/)
 
   // The mark alone decides about keyrings, and stretching a passphrase takes seconds.
   const lee = await cluster.client('lee')

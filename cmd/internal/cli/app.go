@@ -80,7 +80,7 @@ func (a *App) Begin(cmd *cobra.Command) error {
 	}
 	_, a.command, _ = strings.Cut(cmd.CommandPath(), " ")
 	a.Began = true
-	return nil
+	return refuseSecrets(cmd)
 }
 
 // UntilSignal returns a context that is cancelled by SIGINT, SIGTERM or, unless it is ignored, SIGHUP.
@@ -113,6 +113,10 @@ func (a *App) ContextFile() (string, error) {
 	}
 	if err := credentials.CheckPath(path); err != nil {
 		return "", fail.Usage("%v", err)
+	}
+	if credentials.MayBeSecret(path) {
+		return "", &fail.Error{Exit: fail.ExitUsage, Code: "no_context", Hint: hint,
+			Message: "no context: " + credentials.ErrHiddenPath.Error()}
 	}
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return "", &fail.Error{

@@ -20,6 +20,9 @@ const (
 // readSettings reads a file that the address or the environment names, whatever kind of file that turns out to be.
 func readSettings(path string) ([]byte, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe would wait for a writer
+	if errors.Is(err, syscall.ENAMETOOLONG) {                      // The path may be the content of a file with keys.
+		return nil, fmt.Errorf("got a text in place of a path: %w", syscall.ENAMETOOLONG)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -47,6 +50,9 @@ func checkTokenFile(variable string) error {
 		return nil
 	}
 	info, err := os.Stat(path)
+	if failed, is := errors.AsType[*fs.PathError](err); is { // The path may be the token.
+		err = failed.Err
+	}
 	if err == nil && (!info.Mode().IsRegular() || info.Size() > maxSettings) {
 		err = fmt.Errorf("%s is not a regular file of at most %d MiB", path, maxSettings>>20)
 	}

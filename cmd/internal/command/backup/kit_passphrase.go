@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"strings"
 	"unicode/utf8"
 
@@ -72,8 +73,11 @@ func readKitPassphrase(a *cli.App, file string) (raw []byte, err error) {
 	from := a.Stdin
 	if file != "-" {
 		f, info, err := parse.OpenRegular(file)
+		if failed, is := errors.AsType[*fs.PathError](err); is { // The path may be the passphrase.
+			err = failed.Err
+		}
 		if err != nil {
-			return nil, fail.WithHint(fail.Usage("--passphrase-file %s: %s", file, fail.FileReason(err)),
+			return nil, fail.WithHint(fail.Usage("--passphrase-file: %s", fail.FileReason(err)),
 				"pass a file that contains the passphrase, or pipe the passphrase into --passphrase-file -")
 		}
 		defer f.Close()

@@ -151,6 +151,9 @@ func (s *command) configure() (err error) {
 	if err := checkAnyToken(cfg); err != nil {
 		return err
 	}
+	if err := s.checkSecretPaths(); err != nil {
+		return err
+	}
 	if cfg.ProbeAllow != nil && cfg.ProbeListen == "" {
 		return fail.Usage("--probe-allow needs --probe-listen")
 	}

@@ -2,7 +2,10 @@ package sidecar
 
 import (
 	"os"
+	"path/filepath"
+	"strings"
 
+	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/sidecar"
 	"github.com/sealmq/sealmq/sidecar/token"
@@ -47,4 +50,21 @@ func checkAnyToken(cfg *sidecar.Config) error {
 	return fail.WithHint(fail.Usage("the sidecar needs a program or a token"),
 		"let it run your application: sealmq sidecar -- PROGRAM\n"+
 			"or name any path, and it creates a token there: --token-file sidecar.token")
+}
+
+// checkSecretPaths refuses a token in place of the path of its file. The sidecar would create a file with that name and
+// another token, and log the name. A path with a directory passes, because scripts give files random names.
+func (s *command) checkSecretPaths() error {
+	paths := []string{s.config.TokenFile, s.config.DeployTokenFile, s.config.SQSURLTokenFile, s.push.SecretFile}
+	for _, pair := range s.push.SecretFor {
+		_, path, _ := strings.Cut(pair, "=")
+		paths = append(paths, path)
+	}
+	for _, path := range paths {
+		if filepath.Base(path) == path && credentials.MayBeSecret(path) {
+			return fail.WithHint(fail.Usage("got what looks like a token or a secret in place of the path of its file"),
+				"save it in a file, and pass the path. If it is the name of a file to create, put ./ before it")
+		}
+	}
+	return nil
 }

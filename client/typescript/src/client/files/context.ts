@@ -1,5 +1,5 @@
 // context.toml, and the identity that it names.
-import { lstatSync, readFileSync, readlinkSync, realpathSync } from 'node:fs'
+import { existsSync, lstatSync, readFileSync, readlinkSync, realpathSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, isAbsolute, join, resolve } from 'node:path'
 import { Identity } from '../../envelope/index.js'
@@ -14,6 +14,7 @@ import {
   readCredentialsText,
 } from './credentials.js'
 import { readIfThere, readSecret, stamp } from './disk.js'
+import { isSecret, mayBeSecret } from './misplaced.js'
 import { parseTOML } from './toml.js'
 
 export interface Context {
@@ -47,6 +48,10 @@ export function readContext(path: string): Context {
     const hint = 'Pass that text as the option credentialsText, or in SEALMQ_CREDENTIALS'
     throw new SealMQError('config', 'got the text of credentials in place of a path', { hint })
   }
+  if (mayBeSecret(path)) {
+    const hint = 'Pass the path of an existing file. Credentials in base64 must be decoded, as for credentialsText'
+    throw new SealMQError('config', 'got what looks like a secret in place of a path', { hint })
+  }
   if (!stamp(path)) {
     const hint = 'Set the option context or SEALMQ_CONTEXT. To start a development cluster, run: sealmq dev'
     throw new SealMQError('config', `there is no context at ${path}`, { hint })
@@ -70,6 +75,7 @@ export function contextInCredentials(label: string, text: string): Context {
  * updates a Secret, so the result keeps such links if it can.
  */
 function resolveBeside(context: string, named: string): string {
+  if (isSecret(named)) throw new SealMQError('config', `${context} has the content of a file in place of a path`)
   const real = resolve(dirname(realpathSync(context)), named)
   let file = context
   try {
@@ -135,6 +141,10 @@ function givenPassphrase(): Buffer {
   if (!path) {
     const hint = 'Set SEALMQ_PASSPHRASE_FILE to the path of a file that contains the passphrase'
     throw new SealMQError('config', 'the identity is protected by a passphrase', { hint })
+  }
+  if (!existsSync(path)) {
+    const hint = 'Set it to the path of a file, and not to the passphrase' // Nothing tells one from the other.
+    throw new SealMQError('config', 'cannot find the file that SEALMQ_PASSPHRASE_FILE names', { hint })
   }
   const text = readSecret(path, 4096).toString('latin1')
   return Buffer.from(text.replace(/^\xef\xbb\xbf|[\r\n]+$/g, ''), 'latin1')
