@@ -84,8 +84,12 @@ func exitCodesHelp() string {
 	for _, c := range fail.ExitCodes {
 		rows = append(rows, []string{fmt.Sprint(c.Code), c.Meaning, c.Again})
 	}
-	return api.Columns(rows)
+	return api.Columns(rows) + "\n" + questionsHelp
 }
+
+const questionsHelp = `A command asks for a confirmation only if standard input and standard error are both
+terminals. Otherwise it acts as in a script: where it needs --yes or --confirm, it exits
+with 2. A passphrase is read from the controlling terminal, whatever is redirected.`
 
 const configurationIntro = `A node reads its settings from a TOML file, which "sealmq init" creates. A name such as
 client.listen means the key "listen" in the section [client]. Relative paths are resolved

@@ -110,7 +110,7 @@ func (i *idCommand) create() *cobra.Command {
 		n.AnnounceCA = n.CA != "" && i.ca == "" && i.dir != ""
 		n.Say, n.Warn, n.Ask, n.AskAsNew = i.Out.Say, i.Out.Line, i.With, i.actAs(n.Name).With
 		n.Renewal = withApp(&renewal.Renewal{CA: n.CA}, i.App)
-		if !i.Yes && cli.IsTerminal(i.Stdin) { // Scripts are not asked, because they rely on the exit code.
+		if !i.Yes && i.CanAsk() { // Scripts are not asked, because they rely on the exit code.
 			n.Confirm = i.AskToContinue
 		}
 		d, err := n.Run(cmd.Context())

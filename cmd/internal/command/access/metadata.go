@@ -1,9 +1,7 @@
 package access
 
 import (
-	"bufio"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -107,17 +105,10 @@ func newMetadataErase(a *cli.App) *cobra.Command {
 }
 
 func confirmErasure(ctx context.Context, a *cli.App, plan api.MetadataErased, again string) error {
-	if again == "" && cli.IsTerminal(a.Stdin) {
+	if again == "" && a.CanAsk() {
 		a.Out.Line(api.Text(plan))
-		fmt.Fprintf(a.Out.Stderr, "This cannot be undone, not even by a restore. Type the name to confirm: ")
-		typed := make(chan string, 1)
-		go func() {
-			line, _ := bufio.NewReader(a.Stdin).ReadString('\n')
-			typed <- line
-		}()
-		select {
-		case again = <-typed:
-		case <-ctx.Done():
+		again = a.AskForLine(ctx, "This cannot be undone, not even by a restore. Type the name to confirm: ")
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}

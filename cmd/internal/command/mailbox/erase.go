@@ -1,13 +1,11 @@
 package mailbox
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -48,10 +46,9 @@ func newErase(a *cli.App) *cobra.Command {
 			if err := e.checkOut(); err != nil {
 				return err
 			}
-			if again == "" && cli.IsTerminal(a.Stdin) {
-				fmt.Fprintf(a.Out.Stderr,
+			if again == "" {
+				again = a.AskForLine(cmd.Context(),
 					"This erases %s permanently, including in backups. Type its name to confirm: ", name)
-				again, _ = bufio.NewReader(a.Stdin).ReadString('\n')
 			}
 			if again = strings.TrimSpace(again); again == "" {
 				return fail.Usage("this erases %s permanently, including in backups: add --confirm with its name", name)

@@ -92,7 +92,7 @@ func (p *purge) confirm(ctx context.Context, d api.Purged) error {
 	case p.Yes:
 		p.Out.Say("removing %s from %s", d.Selection(), d.Mailbox)
 		return nil
-	case !cli.IsTerminal(p.Stdin):
+	case !p.CanAsk():
 		return fail.Usage("this permanently removes %s from %s: add --yes to confirm", d.Selection(), d.Mailbox)
 	}
 	if p.AskToContinue(ctx, "This permanently removes %s from %s.", d.Selection(), d.Mailbox) {
