@@ -1,10 +1,10 @@
 package access
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -13,44 +13,40 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/credentials"
+	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 )
 
-const (
-	// mostProblems is how many problems of a file are reported. Finding the line of each takes a pass over the file.
-	mostProblems = 20
-	// mostDepth bounds the nesting and the parts of a key, because the TOML library takes memory by their square.
-	mostDepth = 16
-)
+// mostProblems is how many problems of a file are reported. Finding the line of each takes a pass over the file.
+const mostProblems = 20
 
 // A document is a TOML text that collects its problems, each with its line.
 type document struct {
-	name, text string
-	meta       toml.MetaData
-	problems   fail.ConfigErrors
+	name, text  string
+	hasLastLine bool // the file ends as an export does
+	meta        toml.MetaData
+	problems    fail.ConfigErrors
 }
 
 // A table has values that remember their place in the document.
 type table = map[string]toml.Primitive
 
-// stringOrComment matches the parts of a TOML text in which brackets and dots have no meaning.
-var stringOrComment = regexp.MustCompile(`(?s)"""(?:[^\\]|\\.)*?"{3,5}|'''.*?'{3,5}|` +
-	`"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|#[^\n]*`)
-
 // parse returns the root table, or nil after it has noted why the text is not TOML.
-func (d *document) parse(raw []byte) (root table) {
-	decoded, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), raw) // PowerShell redirects as UTF-16.
-	d.text = string(decoded)
+func (d *document) parse(text []byte) (root table) {
+	text, err := decodeText(text)
 	switch {
-	case credentials.Recognize(decoded) || strings.Contains(d.text, "PRIVATE KEY-----"):
+	case credentials.Recognize(text) || bytes.Contains(text, []byte("PRIVATE KEY-----")):
 		d.reportProblem(0, "this is not an access file, and it may contain keys: keep it out of Git")
 		return nil
-	case err != nil || strings.Contains(d.text, "\x00"):
+	case err != nil || bytes.IndexByte(text, 0) >= 0:
 		d.reportProblem(0, "this is not plain text: save the file as UTF-8")
 		return nil
 	}
-	if !d.checkLines() {
+	d.text = string(text)
+	d.hasLastLine = strings.HasSuffix(strings.TrimSpace(d.text), api.AccessLastLine)
+	if !d.checkLines() || !d.dropComments() || !d.checkLimits() {
 		return nil
 	}
 	d.meta, err = toml.Decode(d.text, &root)
@@ -64,47 +60,70 @@ func (d *document) parse(raw []byte) (root table) {
 	return root
 }
 
-// checkLines reports whether the text is UTF-8, and shallow enough to parse.
-func (d *document) checkLines() bool {
-	for i, line := range strings.Split(d.text, "\n") {
-		if !utf8.ValidString(line) {
-			d.reportProblem(i+1, "this is not UTF-8: save the file as UTF-8")
-			return false
-		}
-		if strings.Contains(strings.TrimSuffix(line, "\r"), "\r") {
-			d.reportProblem(i+1, "a carriage return stands alone: save the file with lines that end in LF or CRLF")
-			return false
-		}
+// decodeText returns a text without its byte order mark, and as UTF-8 if it is UTF-16, in which PowerShell redirects.
+func decodeText(raw []byte) ([]byte, error) {
+	if !bytes.HasPrefix(raw, []byte{0xff, 0xfe}) && !bytes.HasPrefix(raw, []byte{0xfe, 0xff}) {
+		return bom.Trim(raw), nil
 	}
-	bare := stringOrComment.ReplaceAllStringFunc(d.text, keepLineBreaks)
-	depth := 0
-	for i, line := range strings.Split(bare, "\n") {
-		for _, c := range line {
-			if c == '[' || c == '{' {
-				depth++
-			} else if (c == ']' || c == '}') && depth <= mostDepth {
-				depth--
-			}
+	decoded, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), raw)
+	return decoded, err
+}
+
+// dropComments takes the comments and repeated spaces out of the text, and reports whether the rest is small enough.
+// The lines keep their numbers.
+func (d *document) dropComments() bool {
+	var content strings.Builder
+	for t := range scanTokens(d.text) {
+		if t.isSpaced && t.text != "\n" {
+			content.WriteByte(' ')
 		}
-		if depth > mostDepth || strings.Count(line, ".") > mostDepth {
-			d.reportProblem(i+1, "this is nested too deeply, or lacks quotes")
+		if len(t.text) > mostValueBytes {
+			d.reportProblem(t.line, "a name or a value is longer than %d bytes, or lacks its closing quote",
+				mostValueBytes)
+			return false
+		}
+		if content.Len()+len(t.text) > mostContentBytes {
+			d.reportProblem(t.line, "the file is larger than %d MiB without its comments", mostContentBytes>>20)
+			return false
+		}
+		content.WriteString(t.text)
+	}
+	d.text = content.String()
+	return true
+}
+
+// checkLines reports whether the text is UTF-8, and has lines that the TOML library can count.
+func (d *document) checkLines() bool {
+	number := 0
+	for line := range strings.Lines(d.text) {
+		number++
+		if number > mostLines {
+			d.reportProblem(number, "the file has more than %d lines", mostLines)
+			return false
+		}
+		if !utf8.ValidString(line) {
+			d.reportProblem(number, "this is not UTF-8: save the file as UTF-8")
+			return false
+		}
+		if strings.Contains(strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\r"), "\r") {
+			d.reportProblem(number, "a carriage return stands alone: save the file with lines that end in LF or CRLF")
 			return false
 		}
 	}
 	return true
 }
 
-// keepLineBreaks returns only the line breaks of a text.
-func keepLineBreaks(text string) string { return strings.Repeat("\n", strings.Count(text, "\n")) }
-
 // reportProblem records a problem on a line of the document. Line 0 stands for the whole document.
 func (d *document) reportProblem(line int, format string, args ...any) {
 	d.problems = append(d.problems, fail.ConfigProblem{File: d.name, Line: line, Reason: fmt.Sprintf(format, args...)})
 }
 
+// isFull reports whether further problems would not be reported.
+func (d *document) isFull() bool { return len(d.problems) >= mostProblems }
+
 // reportAt notes a problem of a value. If part is not empty, the problem is where the value has that key or string.
 func (d *document) reportAt(value toml.Primitive, part, format string, args ...any) {
-	if len(d.problems) < mostProblems {
+	if !d.isFull() {
 		d.reportProblem(d.findPart(d.findLine(value), part), format, args...)
 	}
 }
@@ -146,21 +165,15 @@ func (d *document) findPart(start int, part string) int {
 	if part == "" || start == 0 {
 		return start
 	}
-	quoted := regexp.QuoteMeta(part)
-	pattern, err := regexp.Compile(`["']` + quoted + `["']|(^|[\s{,])` + quoted + `\s*=`)
-	if err != nil {
-		return start
-	}
-	dropComment := func(text string) string {
-		if text[0] == '#' {
-			return ""
+	var previous token
+	for t := range scanTokens(d.text) {
+		if t.line >= start && len(t.text) > len(part) && t.unquote() == part {
+			return t.line
 		}
-		return text
-	}
-	for i, line := range strings.Split(d.text, "\n") {
-		if i+1 >= start && pattern.MatchString(stringOrComment.ReplaceAllStringFunc(line, dropComment)) {
-			return i + 1
+		if t.text == "=" && previous.text == part && previous.line >= start {
+			return previous.line
 		}
+		previous = t
 	}
 	return start
 }

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"io"
@@ -15,13 +16,10 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/schema"
-	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/wire"
 )
-
-const mostFileBytes = 16 << 20
 
 // File is an access file.
 type File struct {
@@ -52,18 +50,24 @@ func readLimited(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, mostFileBytes+1))
+	var text bytes.Buffer
+	if info, err := f.Stat(); err == nil {
+		text.Grow(int(min(info.Size(), mostFileBytes)) + bytes.MinRead)
+	}
+	_, err = text.ReadFrom(io.LimitReader(f, mostFileBytes+1))
+	return text.Bytes(), err
 }
 
 // A fileReader turns a document into a [File].
 type fileReader struct {
 	document
-	file *File
+	file       *File
+	isTooLarge bool // it has too many grants or titles
 }
 
 // parseFile parses the text of an access file. Its error lists all problems, sorted by line.
 func parseFile(name string, text []byte) (*File, error) {
-	r := &fileReader{document{name: name}, &File{rules: newRules(), subjects: map[string]bool{}}}
+	r := &fileReader{document: document{name: name}, file: &File{rules: newRules(), subjects: map[string]bool{}}}
 	root := r.parse(text)
 	for _, key := range slices.Sorted(maps.Keys(root)) {
 		switch key {
@@ -79,12 +83,15 @@ func parseFile(name string, text []byte) (*File, error) {
 		slices.SortStableFunc(r.problems, func(a, b fail.ConfigProblem) int { return cmp.Compare(a.Line, b.Line) })
 		return nil, r.problems
 	}
-	r.file.MayBeCutOff = !strings.HasSuffix(strings.TrimSpace(r.text), api.AccessLastLine)
+	r.file.MayBeCutOff = !r.hasLastLine
 	return r.file, nil
 }
 
 // reportKey records a problem for an unknown key, and suggests one of the known keys.
 func (r *fileReader) reportKey(at toml.Primitive, part, key string, known ...string) {
+	if r.isFull() {
+		return
+	}
 	advice := cmp.Or(fail.DidYouMean(fail.Nearest(key, known)), "; the keys here are "+strings.Join(known, ", "))
 	r.reportAt(at, part, "unknown key %+.80q%s", key, advice)
 }
@@ -119,7 +126,7 @@ func (r *fileReader) readService(subject string, value toml.Primitive) {
 		case key == "owns":
 			for _, scope := range r.readScopes(subject, key, at) {
 				r.addGrant(Grant{scope, wire.ActionManage}, client.GrantLimits{}, at)
-				r.file.titles[scope] = true
+				r.addTitle(scope, at)
 			}
 		case key == "sends":
 			for _, scope := range r.readScopes(subject, key, at) {
@@ -127,7 +134,7 @@ func (r *fileReader) readService(subject string, value toml.Primitive) {
 			}
 		case key == "titles":
 			for _, scope := range r.readScopes(subject, key, at) {
-				r.file.titles[scope] = true
+				r.addTitle(scope, at)
 			}
 		case key == "grants":
 			r.readGrants(subject, at, value)
@@ -239,9 +246,32 @@ func (r *fileReader) readGrant(subject string, fields map[string]any, at toml.Pr
 
 // addGrant adds a grant to the file. It records a problem if the file has the grant already with other rate limits.
 func (r *fileReader) addGrant(g Grant, limits client.GrantLimits, at toml.Primitive) {
-	if earlier, exists := r.file.grants[g]; exists && earlier != limits {
+	earlier, exists := r.file.grants[g]
+	if !exists && len(r.file.grants) == mostRules {
+		r.reportExcess(at, g.Resource, "grants")
+		return
+	}
+	if exists && earlier != limits {
 		r.reportAt(at, g.Resource, "%s has %s on %s twice, with different rate limits", g.Subject, g.Actions,
 			g.Resource)
 	}
 	r.file.grants[g] = limits
+}
+
+// addTitle adds a title to the file.
+func (r *fileReader) addTitle(title Scope, at toml.Primitive) {
+	if !r.file.titles[title] && len(r.file.titles) == mostRules {
+		r.reportExcess(at, title.Resource, "titles")
+		return
+	}
+	r.file.titles[title] = true
+}
+
+// reportExcess records a problem for the first grant or title beyond their limit.
+func (r *fileReader) reportExcess(at toml.Primitive, resource, what string) {
+	if !r.isTooLarge {
+		r.reportAt(at, resource, "the file has more than %d %s: use patterns for services and mailboxes", mostRules,
+			what)
+	}
+	r.isTooLarge = true
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ca"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -27,17 +28,17 @@ const (
 
 // Plan is the difference between a file and a cluster.
 type Plan struct {
-	// Warnings are the likely mistakes. Doubtful is true if the plan itself makes owners overlap.
-	Warnings []string
-	Doubtful bool
+	Warnings []string // the likely mistakes
 
 	cluster Cluster
 	file    *File
 	state   *state
 	mode    Mode
 	// steps has titles before their grants, and additions before removals. An interrupted run therefore leaves every
-	// service the access that the cluster and the file agree on.
+	// service the access that the cluster and the file agree on. Only withdrawals that make room for titles come first.
 	steps []*step
+	// noRoom is the refusal of the plan if the cluster cannot store all its titles.
+	noRoom error
 }
 
 type step struct {
@@ -70,6 +71,7 @@ func (c Cluster) buildPlan(f *File, s *state, mode Mode) *Plan {
 			step.State = api.AccessKept
 		}
 	}
+	p.makeRoomForTitles()
 	p.warnOfOverlaps()
 	for _, name := range s.listUncovered(f.subjects) {
 		p.warn("%s is not in the file, but can connect and use the %d mailbox(es) that it owns. This blocks it, and "+
@@ -165,12 +167,16 @@ func (p *Plan) holdBackUnusableServices() {
 	for _, s := range p.steps {
 		gaining[s.Subject] = append(gaining[s.Subject], s)
 	}
+	wanted := map[string][]Grant{}
+	for _, g := range p.file.listGrants() {
+		wanted[g.Subject] = append(wanted[g.Subject], g)
+	}
 	for _, name := range slices.Sorted(maps.Keys(p.file.subjects)) {
 		found, change, command := p.state.services[name], api.AccessAdd, ""
 		isComplete := len(gaining[name]) == 0 && (mentioned[name] || p.state.quotas[name] > 0)
 		switch {
 		case found == nil && !isPattern(name) && !granted[name] && !isComplete:
-			command = p.file.composeAdd(name)
+			command = p.file.composeAdd(name, wanted[name])
 		case found != nil && found.blocked && len(gaining[name]) > 0:
 			change, command = api.AccessUnblock, "sealmq unblock "+name
 		default:
@@ -184,17 +190,17 @@ func (p *Plan) holdBackUnusableServices() {
 	}
 }
 
-// composeAdd returns the command that creates a service. Names and patterns cannot contain a quote.
-func (f *File) composeAdd(name string) string {
-	command := "sealmq service add " + name
-	for _, g := range f.listGrants() {
-		if g.Subject == name && g.Actions == wire.ActionManage && f.titles[g.Scope] {
-			command += " --owns '" + g.Resource + "'"
-		} else if g.Subject == name && g.Actions == wire.ActionSend && f.grants[g] == (client.GrantLimits{}) {
-			command += " --sends '" + g.Resource + "'"
+// composeAdd returns the command that creates a service with some grants. Names and patterns cannot contain a quote.
+func (f *File) composeAdd(name string, grants []Grant) string {
+	words := []string{"sealmq service add", name}
+	for _, g := range grants {
+		if g.Actions == wire.ActionManage && f.titles[g.Scope] {
+			words = append(words, "--owns '"+g.Resource+"'")
+		} else if g.Actions == wire.ActionSend && f.grants[g] == (client.GrantLimits{}) {
+			words = append(words, "--sends '"+g.Resource+"'")
 		}
 	}
-	return command + " --out " + name + ".creds"
+	return strings.Join(append(words, "--out", name+".creds"), " ")
 }
 
 // planRemovals adds a step for each grant, title and quota of the cluster that the file lacks.
@@ -218,6 +224,44 @@ func (p *Plan) planRemovals() {
 	}
 }
 
+// makeRoomForTitles moves as many withdrawals to the front as the new titles need. If they are too few, it sets
+// p.noRoom and warns.
+func (p *Plan) makeRoomForTitles() {
+	counts, present, growing := map[string]int{}, map[Scope]bool{}, map[string]bool{}
+	for _, title := range p.state.listAllTitles() {
+		counts[title.asTitle().Shelf()]++
+		present[title] = true
+	}
+	isPendingTitle := func(s *step) bool { return s.What == "title" && s.State == api.AccessPending }
+	for _, s := range p.steps {
+		title := Scope{s.Subject, s.Resource}
+		if !isPendingTitle(s) || s.removes {
+			continue
+		}
+		growing[title.asTitle().Shelf()] = true
+		if !present[title] {
+			counts[title.asTitle().Shelf()]++
+		}
+	}
+	var first, rest []*step
+	for _, s := range p.steps {
+		shelf := Scope{s.Subject, s.Resource}.asTitle().Shelf()
+		if isPendingTitle(s) && s.removes && growing[shelf] && counts[shelf] > org.MaxTitles(shelf) {
+			counts[shelf]--
+			first = append(first, s)
+		} else {
+			rest = append(rest, s)
+		}
+	}
+	p.steps = append(first, rest...)
+	for _, shelf := range slices.Sorted(maps.Keys(growing)) {
+		if counts[shelf] > org.MaxTitles(shelf) {
+			p.noRoom = ca.NewTooManyTitlesError(shelf)
+			p.warn("%v", p.noRoom)
+		}
+	}
+}
+
 // warnOfOverlaps adds the overlaps between new owners and those that are kept although the file lacks them.
 func (p *Plan) warnOfOverlaps() {
 	owners, inFile, inCluster := p.file.listOwners(), map[Scope]bool{}, map[Scope]bool{}
@@ -230,17 +274,19 @@ func (p *Plan) warnOfOverlaps() {
 			owners = append(owners, owner)
 		}
 	}
-	for _, pair := range p.state.listOverlaps(owners) {
-		isNew := !inCluster[pair[0]] || !inCluster[pair[1]]
-		p.Doubtful = p.Doubtful || isNew
-		if isNew && (!inFile[pair[0]] || !inFile[pair[1]]) {
-			p.warn("%s", describeOverlap(pair[1], pair[0]))
-		}
+	if len(owners) == len(inFile) {
+		return
 	}
+	p.Warnings = append(p.Warnings, p.state.describeOverlaps(owners, func(a, b Scope) bool {
+		return (!inCluster[a] || !inCluster[b]) && (!inFile[a] || !inFile[b])
+	})...)
 }
 
 // CheckSigning returns an error if this machine cannot sign all that the plan needs.
 func (p *Plan) CheckSigning() error {
+	if p.noRoom != nil {
+		return p.noRoom
+	}
 	var growing []string
 	for _, s := range p.steps {
 		if !s.needsKey || s.State != api.AccessPending {
@@ -271,7 +317,7 @@ func (p *Plan) Describe() api.AccessChanges { return p.describeSteps(func(*step)
 
 // describeSteps returns the selected steps as a document, sorted by subject.
 func (p *Plan) describeSteps(selects func(*step) bool) api.AccessChanges {
-	d := api.AccessChanges{Kind: "AccessChanges", Items: []api.AccessChange{}}
+	d := api.AccessChanges{Kind: "AccessChanges", Items: make([]api.AccessChange, 0, len(p.steps))}
 	for _, s := range p.steps {
 		if selects(s) {
 			d.Items = append(d.Items, s.AccessChange)

@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/manage/ca"
+	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/ops"
 	"github.com/sealmq/sealmq/manage/tree"
 	"github.com/sealmq/sealmq/wire"
@@ -28,8 +29,6 @@ type Proposal struct {
 // Review is what the user should know about a [Proposal].
 type Review struct {
 	Warnings []string
-	// Doubtful is true if the proposal has an unknown name, or makes owners overlap that did not before.
-	Doubtful bool
 	// Kept has a sentence for each grant of a service that a repeated creation does not name.
 	Kept []string
 }
@@ -45,7 +44,7 @@ func (c Cluster) Review(ctx context.Context, p Proposal) (r Review) {
 	v := c.surveyAccess(ctx)
 	if !p.Creates && !isPattern(p.Subject) {
 		if names, complete := c.listNames(ctx, v, p.Subject); complete && !slices.Contains(names, p.Subject) {
-			r.Warnings, r.Doubtful = []string{describeUnknown(p.Subject, ops.NearPrincipals(p.Subject, names))}, true
+			r.Warnings = []string{describeUnknown(p.Subject, ops.NearPrincipals(p.Subject, names))}
 		}
 	}
 	development := tree.IsDevelopment(c.CA)
@@ -53,13 +52,12 @@ func (c Cluster) Review(ctx context.Context, p Proposal) (r Review) {
 	for _, scope := range p.listScopes(p.Owns) {
 		if i := slices.IndexFunc(owners, func(o Scope) bool { return o.asTitle().Rivals(scope.asTitle()) }); i >= 0 {
 			r.Warnings = append(r.Warnings, describeOverlap(scope, owners[i]))
-			r.Doubtful = r.Doubtful || !slices.Contains(owners, scope)
 		}
 	}
 	owners = append(v.listOwners(), p.listScopes(p.Owns)...)
 	for _, scope := range p.listScopes(p.Sends) {
 		if v.seesAll && !hasOwner(owners, scope.Resource) {
-			r.Warnings = append(r.Warnings, describeUnowned(scope, owners))
+			r.Warnings = append(r.Warnings, describeUnowned(scope, fail.Nearest(scope.Resource, listResources(owners))))
 		}
 	}
 	if p.Creates && len(p.Owns)+len(p.Sends) > 0 {

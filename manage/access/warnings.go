@@ -11,16 +11,34 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
+const (
+	// mostOverlaps limits the warnings about pairs of owners, whose number can be the square of that of the owners.
+	mostOverlaps = 1000
+	// mostComparisons limits the pairs of characters that the suggestions for one file compare.
+	mostComparisons = 1 << 28
+)
+
+// A suggester finds similar words for the warnings about one file, until that has taken too long.
+type suggester struct{ compared int }
+
+func (s *suggester) findNearest(typed string, known []string) []string {
+	for _, word := range known {
+		s.compared += len(typed) * (len(typed) + len(word))
+		if s.compared > mostComparisons {
+			return nil
+		}
+	}
+	return fail.Nearest(typed, known)
+}
+
 // listWarnings returns the likely mistakes in a file.
 func (s *state) listWarnings(f *File) (all []string) {
 	owners := f.listOwners()
-	for _, pair := range s.listOverlaps(owners) {
-		all = append(all, describeOverlap(pair[1], pair[0]))
-	}
-	names := slices.Sorted(maps.Keys(s.services))
+	all = s.describeOverlaps(owners, func(_, _ Scope) bool { return true })
+	names, owned, similar := slices.Sorted(maps.Keys(s.services)), listResources(owners), new(suggester)
 	for _, subject := range slices.Sorted(maps.Keys(f.subjects)) {
 		if found := s.services[subject]; found == nil && !isPattern(subject) {
-			all = append(all, describeUnknown(subject, fail.Nearest(subject, names)))
+			all = append(all, describeUnknown(subject, similar.findNearest(subject, names)))
 		} else if found != nil && found.blocked {
 			all = append(all, subject+" is blocked or removed, so it cannot connect")
 		}
@@ -32,15 +50,15 @@ func (s *state) listWarnings(f *File) (all []string) {
 				"mailboxes, list them under owns or titles", g.Subject, g.Actions, g.Resource))
 		}
 		if g.Actions&wire.ActionSend != 0 && !checked[g.Resource] && !hasOwner(owners, g.Resource) {
-			all = append(all, describeUnowned(g.Scope, owners))
+			all = append(all, describeUnowned(g.Scope, similar.findNearest(g.Resource, owned)))
 		}
 		checked[g.Resource] = checked[g.Resource] || g.Actions&wire.ActionSend != 0
 	}
 	return all
 }
 
-// listOverlaps returns the pairs of different owners that may own the same mailbox.
-func (s *state) listOverlaps(owners []Scope) (pairs [][2]Scope) {
+// describeOverlaps returns a warning for each selected pair of different owners that may own the same mailbox.
+func (s *state) describeOverlaps(owners []Scope, selects func(a, b Scope) bool) (all []string) {
 	var titles []*org.Statement
 	for _, owner := range owners {
 		if !owner.isDeveloper(s.development) {
@@ -49,11 +67,17 @@ func (s *state) listOverlaps(owners []Scope) (pairs [][2]Scope) {
 	}
 	seen := map[[2]Scope]bool{}
 	for wider, other := range org.AllRivals(titles) {
-		if pair := [2]Scope{scopeOf(wider), scopeOf(other)}; !seen[[2]Scope{pair[1], pair[0]}] {
-			pairs, seen[pair] = append(pairs, pair), true
+		a, b := scopeOf(wider), scopeOf(other)
+		if seen[[2]Scope{b, a}] || !selects(a, b) {
+			continue
 		}
+		if len(all) == mostOverlaps {
+			return append(all, "further owners overlap, and are not listed")
+		}
+		seen[[2]Scope{a, b}] = true
+		all = append(all, describeOverlap(b, a))
 	}
-	return pairs
+	return all
 }
 
 // isDeveloper reports whether an owner is the first identity of "sealmq dev". That may own everything, so that the
@@ -103,12 +127,16 @@ func describeUnknown(name string, near []string) string {
 
 // describeUnowned returns the warning that a service may send to mailboxes that nobody may create, and suggests similar
 // patterns.
-func describeUnowned(sender Scope, owners []Scope) string {
-	var owned []string
-	for _, owner := range owners {
-		owned = append(owned, owner.Resource)
-	}
-	slices.Sort(owned)
+func describeUnowned(sender Scope, near []string) string {
 	return fmt.Sprintf("%s may send to %s, but no service may create such a mailbox yet%s", sender.Subject,
-		sender.Resource, fail.DidYouMean(fail.Nearest(sender.Resource, slices.Compact(owned))))
+		sender.Resource, fail.DidYouMean(near))
+}
+
+// listResources returns the sorted resources of some scopes, each once.
+func listResources(scopes []Scope) (resources []string) {
+	for _, scope := range scopes {
+		resources = append(resources, scope.Resource)
+	}
+	slices.Sort(resources)
+	return slices.Compact(resources)
 }

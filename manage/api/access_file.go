@@ -1,8 +1,10 @@
 package api
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 
@@ -170,20 +172,43 @@ func (d AccessChanges) Count(state string) (n int) {
 	return n
 }
 
-func (d AccessChanges) Render(p *Page) {
+func (d AccessChanges) Render(p *Page) { d.WriteText(&p.b) }
+
+// WriteText writes the document for people line by line, because that of a large file would fill the memory.
+func (d AccessChanges) WriteText(to io.Writer) {
 	if len(d.Items) == 0 {
-		p.Line("the cluster matches the file")
+		fmt.Fprintln(to, "the cluster matches the file")
+		return
 	}
-	Tabulate(p, d.Items, "SERVICE, CHANGE, WHAT, STATE", func(c AccessChange) []string {
-		return []string{c.Subject, c.Change, c.describe(), c.State}
-	})
+	subject, change, what := len("SERVICE"), len("CHANGE"), len("WHAT")
+	for _, c := range d.Items {
+		subject, change, what = max(subject, len(c.Subject)), max(change, len(c.Change)), max(what, len(c.describe()))
+	}
+	const row = "%-*s  %-*s  %-*s  %s\n"
+	fmt.Fprintf(to, row, subject, "SERVICE", change, "CHANGE", what, "WHAT", "STATE")
+	for _, c := range d.Items {
+		fmt.Fprintf(to, row, subject, c.Subject, change, c.Change, what, c.describe(), c.State)
+	}
 	heading := "\nTo let these services connect and own what the file lists, run this on the CA machine:\n"
 	for _, c := range d.Items {
 		if c.Command != "" {
-			p.Line("%s  %s", heading, c.Command)
+			fmt.Fprintf(to, "%s  %s\n", heading, c.Command)
 			heading = ""
 		}
 	}
+}
+
+// WriteJSON writes the result of [Marshal] item by item.
+func (d AccessChanges) WriteJSON(to io.Writer) {
+	const end = "]}\n"
+	to.Write(bytes.TrimSuffix(Marshal(AccessChanges{Kind: d.Kind, Items: []AccessChange{}}), []byte(end)))
+	for i, c := range d.Items {
+		if i > 0 {
+			io.WriteString(to, ",")
+		}
+		to.Write(bytes.TrimSpace(Marshal(c)))
+	}
+	io.WriteString(to, end)
 }
 
 // describe says in a few words which grant, title or quota changes, and how.

@@ -53,6 +53,8 @@ type Organisation struct {
 	key     ed25519.PrivateKey // nil if it is kept elsewhere
 	parents []string           // the subjects of the titles for wire.OwnName; nil until they are read
 	others  []org.Signer       // whose statements also count, while the key is being replaced
+
+	titleCounts map[string]int // the register's titles by shelf; nil until they are read
 }
 
 // CreateOrganisation creates an organisation in a directory. If the directory has a key, it uses that.
@@ -379,6 +381,9 @@ func (o *Organisation) issueStatement(s *org.Statement, lifetime time.Duration) 
 	if before != nil && !s.Issued.After(before.Issued.Add(time.Millisecond)) { // The later statement must win.
 		s.Issued = before.Issued.Add(time.Millisecond)
 	}
+	if before == nil && s.Kind == org.Title && o.titleCounts != nil {
+		o.titleCounts[s.Shelf()]++
+	}
 	s.Since = s.Issued
 	if before != nil && before.SaysSame(s) {
 		s.Since = before.Since
@@ -447,6 +452,9 @@ func (o *Organisation) SignTitle(subject, resource string, lifetime time.Duratio
 	if err := o.CheckTitle(subject, resource); err != nil {
 		return nil, err
 	}
+	if err := o.CheckRoom(subject, resource); err != nil {
+		return nil, err
+	}
 	o.parents = nil
 	return o.issueStatement(&org.Statement{Kind: org.Title, Subject: subject, Resource: resource}, lifetime)
 }
@@ -492,6 +500,9 @@ func Encode(all ...*org.Statement) (encoded [][]byte) {
 
 // Remove takes a statement out of the register, or out of those that wait for confirmation, so that it is not renewed.
 func (o *Organisation) Remove(s *org.Statement) error {
+	if known, _ := o.Registered(s); known != nil && s.Kind == org.Title && o.titleCounts != nil {
+		o.titleCounts[s.Shelf()]--
+	}
 	if s.Kind == org.Name {
 		known, err := o.Registered(s)
 		if known != nil {

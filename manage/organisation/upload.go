@@ -77,20 +77,26 @@ func (o *Operator) renewAndUpload(ctx context.Context, found *ca.Organisation, a
 
 // uploadRegister uploads the valid statements, and all others as past ones.
 func (o *Operator) uploadRegister(ctx context.Context, found *ca.Organisation, valid []*org.Statement) error {
-	withdrawn := new(admin.WithdrawnError)
+	var withdrawn []admin.WithdrawnTitle
+	var unfit []*org.Statement
 	if len(valid) > 0 {
 		valid = o.withoutBlocked(ctx, valid)
-		err := o.putUnlessOffline(ctx, func(ctx context.Context, c *client.Client) error {
-			if err := admin.New(c).PutStatements(ctx, ca.Encode(valid...)); !errors.As(err, &withdrawn) {
+		err := o.putUnlessOffline(ctx, func(ctx context.Context, c *client.Client) (err error) {
+			unfit, err = renewal.PutWhatFits(ca.Encode(valid...), func(batch [][]byte) error {
+				err := admin.New(c).PutStatements(ctx, batch)
+				if refused, is := errors.AsType[*admin.WithdrawnError](err); is {
+					withdrawn = append(withdrawn, refused.Titles...)
+					return nil
+				}
 				return err
-			}
-			return nil
+			})
+			return err
 		})
 		if err != nil {
 			return err
 		}
 	}
-	return cmp.Or(o.uploadPast(ctx, found, valid), renewal.ExplainWithdrawn(withdrawn.Titles))
+	return cmp.Or(o.uploadPast(ctx, found, valid), renewal.ExplainWithdrawn(withdrawn), renewal.ExplainUnfit(unfit))
 }
 
 // uploadPast uploads the history, and the statements of the register that are not in valid, as past statements.
@@ -146,9 +152,9 @@ func (o *Operator) putUnlessOffline(ctx context.Context, put func(context.Contex
 	err := o.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		return fail.NeedsAdmin(c, put(ctx, c))
 	})
-	if err != nil {
-		return fail.Advise(err, "%s; the signatures are saved. To upload them later: sealmq org upload",
-			fail.Explain(err).Hint)
+	if err == nil || errors.As(err, new(*ca.Error)) { // The cluster has no room, and the error says what to do.
+		return err
 	}
-	return nil
+	return fail.Advise(err, "%s; the signatures are saved. To upload them later: sealmq org upload",
+		fail.Explain(err).Hint)
 }

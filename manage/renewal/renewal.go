@@ -212,7 +212,12 @@ func (r *Renewal) renewStatements(ctx context.Context) error {
 	if err != nil || r.surveyed == nil || !r.surveyed.complete {
 		return err
 	}
-	withdrawn, err := r.putStatements(ctx, ca.Encode(valid...))
+	var withdrawn []admin.WithdrawnTitle
+	unfit, err := PutWhatFits(ca.Encode(valid...), func(batch [][]byte) error {
+		refused, err := r.putStatements(ctx, batch)
+		withdrawn = append(withdrawn, refused...)
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -223,7 +228,7 @@ func (r *Renewal) renewStatements(ctx context.Context) error {
 	if e, is := errors.AsType[*ca.Error](err); is && e.Code == wire.CodeBadRequest {
 		err = nil // The node knows no past statements. The first renewal after its upgrade brings them.
 	}
-	return cmp.Or(err, ExplainWithdrawn(withdrawn))
+	return cmp.Or(err, ExplainWithdrawn(withdrawn), ExplainUnfit(unfit))
 }
 
 // putStatements uploads encoded statements in batches, and returns the titles that the cluster reports as withdrawn.

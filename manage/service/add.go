@@ -140,6 +140,9 @@ func (o Operator) Add(ctx context.Context, spec Spec) (err error) {
 	if err := a.checkNesting(); err != nil {
 		return err
 	}
+	if err := a.organisation.CheckRoom(a.Name, a.Owns...); err != nil {
+		return err
+	}
 	if err := a.inheritIdentity(); err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package names
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -149,9 +148,8 @@ func (c *Change) addStatement(s *org.Statement) error {
 		return refusal(wire.CodeFull, "a service can store at most %d statements about itself: ask an operator "+
 			"to store further ones", maxOwnStatements)
 	}
-	if len(c.shelves[shelf]) >= maxShelfStatements && !c.erases {
-		return refusal(wire.CodeFull, "the cluster stores at most %d statements about %s: replace some titles "+
-			"with one for a pattern", maxShelfStatements, cmp.Or(shelf, "patterns"))
+	if len(c.shelves[shelf]) >= org.MaxShelfStatements && !c.erases {
+		return refusal(wire.CodeFull, "%s: replace some titles with one for a pattern", org.DescribeFullShelf(shelf))
 	}
 	b := s.Marshal()
 	if !s.Ended.IsZero() {

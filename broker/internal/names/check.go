@@ -78,7 +78,7 @@ func (c *Check) judgeOwner(mb *storage.Mailbox) (judgedOwner, error) {
 	if err != nil {
 		return owner, err
 	}
-	shared, err := c.readValidStatements(patternShelf)
+	shared, err := c.readValidStatements(org.PatternShelf)
 	if err != nil {
 		return owner, err
 	}

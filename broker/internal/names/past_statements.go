@@ -62,7 +62,7 @@ func (c *Change) archiveTitle(title org.Statement) error {
 	}
 	title.Ended = time.UnixMilli(control.NowMillis())
 	past, _, err := c.loadShelfOf(&title)
-	if err != nil || len(past) >= maxShelfStatements || title.Subject == c.author && len(past) >= maxOwnStatements {
+	if err != nil || len(past) >= org.MaxShelfStatements || title.Subject == c.author && len(past) >= maxOwnStatements {
 		return err
 	}
 	return c.addStatement(&title)

@@ -13,18 +13,14 @@ import (
 )
 
 const (
-	// maxShelfStatements limits the statements about one name, and also those about all patterns together.
-	maxShelfStatements = 1024
-	// maxOwnStatements is that limit for what a service stores about itself. It can sign those with any key, so it must
-	// leave room for its organisation's statements, in the cluster and in the reply to a lookup.
+	// maxOwnStatements limits the statements that a service stores about itself. It can sign those with any key, so it
+	// must leave room for its organisation's statements, in the cluster and in the reply to a lookup.
 	maxOwnStatements = wire.StatementItems / 2
 	// expiredRetention is how long an expired name stays. It tells receivers until when the mail of that name was
 	// signed.
 	expiredRetention = (machine.MaxLongTTLMillis + machine.MaxTimeToLiveMillis) * time.Millisecond
 	// storeNameTimeout is how long the first connection of a service waits until the cluster has its signed name.
 	storeNameTimeout = 2 * time.Second
-	// patternShelf is the shelf on which the titles for patterns are stored.
-	patternShelf = ""
 )
 
 // Statements reads the statements that the control group stores, and prepares changes of them. It is safe for
@@ -37,14 +33,10 @@ type Statements struct {
 // shelfOf returns the name of the shelf on which a statement is stored, which is usually its subject. Statements about
 // patterns share one shelf, and past statements have their own.
 func shelfOf(s *org.Statement) string {
-	shelf := s.Subject
-	if s.ForMany() {
-		shelf = patternShelf
-	}
 	if !s.Ended.IsZero() {
-		return pastShelfOf(shelf)
+		return pastShelfOf(s.Shelf())
 	}
-	return shelf
+	return s.Shelf()
 }
 
 // storedStatement is a statement with the ID of its row.
@@ -109,7 +101,7 @@ func (s *Service) LookUp(name, mailbox, asker string) (*wire.StatementListReply,
 	all, err := s.Statements.readShelfWithPast(name)
 	if err == nil && mailbox != "" {
 		var more []storedStatement
-		more, err = s.Statements.readShelfWithPast(patternShelf)
+		more, err = s.Statements.readShelfWithPast(org.PatternShelf)
 		all = append(all, more...)
 	}
 	all = slices.DeleteFunc(all, func(s storedStatement) bool {

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/internal/advice"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -116,6 +117,11 @@ func (t *Transport) ToGroup(ctx context.Context, group uint16, m, reply wire.Mes
 				e.Retryable, e.Hint = false, "Some messages may have been deleted. Count the rest, and purge again"
 				return &e
 			}
+		}
+		if _, ok := m.(*wire.StatementPut); ok && org.IsFullShelf(err) {
+			e := *errs.As(err)
+			e.Retryable, e.Hint = false, "Withdraw some of the titles first"
+			return &e
 		}
 		return err
 	})

@@ -82,6 +82,27 @@ func (o *Output) Document(d api.Document) error {
 	return o.Body([]byte(api.Text(d)))
 }
 
+// Changes is [Output.Document] for the difference between an access file and a cluster, which it writes in pieces.
+func (o *Output) Changes(d api.AccessChanges) error {
+	w := bufio.NewWriterSize(bodyWriter{o}, 64<<10) // which keeps its first error
+	if o.JSON {
+		d.WriteJSON(w)
+	} else {
+		d.WriteText(w)
+	}
+	return w.Flush()
+}
+
+// A bodyWriter writes with [Output.Body].
+type bodyWriter struct{ out *Output }
+
+func (w bodyWriter) Write(b []byte) (int, error) {
+	if err := w.out.Body(b); err != nil {
+		return 0, err
+	}
+	return len(b), nil
+}
+
 // Page writes one page of a list. If more pages follow, it tells people the value of --after for the next one.
 func (o *Output) Page(d api.Document, more bool, after any) error {
 	err := o.Document(d)

@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 
@@ -132,12 +133,20 @@ func signTitle(ctx context.Context, a *cli.App, c *client.Client, subject, resou
 	if signer.CanSign() {
 		var statements [][]byte
 		if statements, err = signer.SignGrant(subject, wire.ActionManage, resource); err == nil {
-			if err := renewal.GiveStatementsSoon(ctx, c, signer, statements); err != nil {
+			err = renewal.GiveStatementsSoon(ctx, c, signer, statements)
+			if err == nil {
+				return
+			}
+			if !errors.Is(err, ca.ErrTooManyTitles) {
 				a.Out.Say("the title is signed, but not uploaded: %s. Upload it with: sealmq org renew",
 					fail.Explain(err).Message)
+				return
 			}
-			return
 		}
+	}
+	if errors.Is(err, ca.ErrTooManyTitles) {
+		a.Out.Say("warning: the grant has no title: %v\n  %s", err, fail.Explain(err).Hint)
+		return
 	}
 	if err != nil {
 		a.Out.Say("cannot sign the title: %v", err)

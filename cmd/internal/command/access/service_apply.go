@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime/debug"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -94,6 +95,9 @@ type serviceApply struct {
 	file         *access.File
 }
 
+// applyGarbagePercent keeps the heap close to what is in use, because reading the largest access files takes much.
+const applyGarbagePercent = 20
+
 func newServiceApply(a *cli.App) *cobra.Command {
 	s := &serviceApply{accessFileCommand: accessFileCommand{App: a}}
 	c := &cobra.Command{
@@ -102,6 +106,7 @@ func newServiceApply(a *cli.App) *cobra.Command {
 		Example: `  sealmq service apply access.toml --check
   sealmq service apply access.toml`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			defer debug.SetGCPercent(debug.SetGCPercent(applyGarbagePercent))
 			s.path = args[0]
 			if s.file, err = access.ReadFile(s.path); err != nil {
 				return err
@@ -136,7 +141,7 @@ func (s *serviceApply) checkFile(ctx context.Context, cluster access.Cluster) er
 	}
 	sayWarnings(s.App, plan.Warnings)
 	d := plan.Describe()
-	if err := s.Out.Document(d); err != nil || len(d.Items) == 0 {
+	if err := s.Out.Changes(d); err != nil || len(d.Items) == 0 {
 		return err
 	}
 	return &fail.Error{Exit: fail.ExitFindings, Code: "drift",
@@ -161,15 +166,13 @@ func (s *serviceApply) applyFile(ctx context.Context, cluster access.Cluster) er
 	if err := plan.CheckSigning(); err != nil {
 		return err
 	}
-	if err := confirmWarnings(ctx, s.App, plan.Warnings, plan.Doubtful); err != nil {
-		return err
-	}
+	sayWarnings(s.App, plan.Warnings)
 	if err := s.confirmRemovals(ctx, plan.ListRemovals()); err != nil {
 		return err
 	}
 	failed := plan.Apply(ctx)
 	d := plan.Describe()
-	if err := cmp.Or(failed, s.Out.Document(d)); err != nil {
+	if err := cmp.Or(failed, s.Out.Changes(d)); err != nil {
 		return err
 	}
 	if kept := d.Count(api.AccessKept); kept > 0 {
@@ -189,7 +192,7 @@ func (s *serviceApply) confirmRemovals(ctx context.Context, removals api.AccessC
 		return nil
 	}
 	list := strings.TrimSuffix(api.Text(removals), "\n")
-	if !cli.IsTerminal(s.Stdin) {
+	if !s.CanAsk() {
 		hint := "add --yes to confirm"
 		if s.file.MayBeCutOff {
 			hint = "the file is empty or may be cut off, so --yes is not enough. Confirm on a terminal. Or, if the " +
@@ -200,7 +203,7 @@ func (s *serviceApply) confirmRemovals(ctx context.Context, removals api.AccessC
 	}
 	s.Out.Line(list)
 	if !s.AskToContinue(ctx, "These %d removal(s) delete no message.", len(removals.Items)) {
-		return errNotConfirmed
+		return fail.Usage("the change was not confirmed: nothing was changed")
 	}
 	return nil
 }
