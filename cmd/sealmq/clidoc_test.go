@@ -63,6 +63,7 @@ func cliDocument() []byte {
 		exits = append(exits, []string{strconv.Itoa(c.Code), c.Meaning, c.Again})
 	}
 	d.table([]string{"code", "meaning", "try again"}, exits)
+	d.text(questionsHelp)
 	d.text("## Environment")
 	var environment [][]string
 	for _, v := range variables {

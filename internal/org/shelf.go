@@ -14,7 +14,7 @@ const (
 	// PatternShelf is the shelf of the titles for patterns.
 	PatternShelf = ""
 
-	// fullShelf begins the detail of a node's refusal. It must not change, because the code is also that of a full disk.
+	// fullShelf begins the detail of a node's refusal. It must not change, because a full disk has the same code.
 	fullShelf = "the cluster stores at most "
 )
 
