@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/test/testkit/crashfs"
@@ -32,9 +31,8 @@ func TestEndingDeadLettersAreNotLoggedAtEveryCount(t *testing.T) {
 	n.log = slog.New(warnings)
 	g := startOn(t, n, crashfs.New()).Mail()[0]
 	ending := storage.DeadCounts{All: 1, Soon: 1, MailboxesSoon: 1}
-	for ; warnings.count.Load() == 0; time.Sleep(time.Millisecond) { // Only an established leader warns.
-		g.warnOfDead(ending)
-	}
+	n.clock.compared.Store(true) // A leader acts only after that.
+	g.warnOfDead(ending)
 	g.warnOfDead(ending)
 	if count := warnings.count.Load(); count != 1 {
 		t.Errorf("got %d warnings", count)
