@@ -91,10 +91,10 @@ func TestNewReleaseWithCredentials(t *testing.T) {
 }
 
 // startFromBundle is like startSmallCluster, but installs the node as on a host of its own.
-func startFromBundle(t *testing.T) *cluster {
+func startFromBundle(t *testing.T, flags ...string) *cluster {
 	binary := buildWithClock(t, sourceOf(t, *release))
 	dir := filepath.Join(t.TempDir(), "cluster")
-	initialize(t, binary, dir, 1, "--enforce-names", "--port", fixedPort)
+	initialize(t, binary, dir, 1, append(flags, "--enforce-names", "--port", fixedPort)...)
 	c := openCluster(t, binary, dir)
 	c.awaitFreePorts()
 	must(t, os.RemoveAll(c.Nodes[0].Dir))

@@ -32,6 +32,8 @@ const (
 	putOffFor, shortlyAfter = "1m", 2 * time.Minute
 	// failures is the number of failures after which a message is dead.
 	failures = 20
+	// mostArchiveBytes is the size that no file of the repository exceeds.
+	mostArchiveBytes = 1_000_000
 )
 
 // asked lists the commands whose answers a release must give for ever. It takes the handle of a leased message,
@@ -153,6 +155,9 @@ func (c *cluster) saveRelease(prefix string, now time.Time, commands string) {
 	pack := exec.Command("tar", "-czf", archive, "--owner=0", "--group=0", "--exclude=log", "-C", c.Dir, ".")
 	if out, err := pack.CombinedOutput(); err != nil {
 		t.Fatalf("packing: %v %s", err, out)
+	}
+	if size := len(read(archive)); size > mostArchiveBytes {
+		t.Errorf("%s has %d bytes, which is too much for the repository", archive, size)
 	}
 	must(t, os.RemoveAll(c.Dir)) // No answer may depend on files outside the archive.
 	day := now.Add(shortlyAfter).UTC().Truncate(time.Second)

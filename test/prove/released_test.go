@@ -32,6 +32,8 @@ const (
 	treeName = "$TREE"
 	// passphraseFile is in that directory if an identity has a passphrase.
 	passphraseFile = "pass"
+	// restoredBundle is in that directory if the node has yet to be installed from a bundle with restored data.
+	restoredBundle = "restored.bundle"
 )
 
 // The present build opens what a release has left on disk, with the clock at the same day, and commands give the same
@@ -133,7 +135,14 @@ func openPast(t *testing.T, binary, archive string, day time.Time) *cluster {
 	c := openCluster(t, binary, dir)
 	c.awaitFreePorts()
 	setClock(t, day)
+	restored := len(read(filepath.Join(dir, restoredBundle))) > 0
+	if restored {
+		c.command("node install $TREE/" + restoredBundle + " --dir $TREE/nodes/n1")
+	}
 	c.start()
+	if restored {
+		c.command("backup open --yes")
+	}
 	if len(c.Nodes) > 1 {
 		c.awaitNewPorts()
 	}
@@ -210,6 +219,9 @@ func leaveOutChance(document any) {
 		if d["kind"] == "NodeList" {
 			keepLayout(d)
 		}
+		if d["kind"] == "BackupLedger" {
+			delete(d, "time") // It is that of the backup, which an earlier command may have created.
+		}
 		if d["name"] != nil {
 			// These sentences explain the name, and may be reworded.
 			delete(d, "why")
@@ -245,7 +257,7 @@ func keepLayout(list map[string]any) {
 		unwanted := func(name string, _ any) bool { return !slices.Contains(names, name) }
 		maps.DeleteFunc(document.(map[string]any), unwanted)
 	}
-	keep(list, "kind", "copies", "items")
+	keep(list, "kind", "copies", "leader_zone", "items")
 	for _, node := range list["items"].([]any) {
 		keep(node, "node", "state", "groups")
 	}

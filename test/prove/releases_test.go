@@ -17,9 +17,11 @@ const (
 	thirdRelease = "4fd92e21"
 	// fourthRelease is 0.4.0, the first one with credentials files.
 	fourthRelease = "ef7d85e6"
+	// fifthRelease is 0.5.0, the first one with exact backups.
+	fifthRelease = "cd9466f3"
 )
 
-var allReleases = []string{firstRelease, secondRelease, thirdRelease, fourthRelease}
+var allReleases = []string{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease}
 
 var lastRelease = flag.Bool("last-release", false, "tests that build each release build only the last one")
 

@@ -18,6 +18,12 @@ const sidecarToken = "a-token-for-tests-only-0123456789abcdefghijklmn"
 // startSidecar starts a sidecar of the service shop. With a credentials file, it also has the flags of 0.4.0.
 func (c *cluster) startSidecar() (stop func()) {
 	c.t.Helper()
+	return c.startSidecarWith("--token-file")
+}
+
+// startSidecarWith is like startSidecar. The flag says which kind of token callSQS has.
+func (c *cluster) startSidecarWith(tokenFlag string) (stop func()) {
+	c.t.Helper()
 	tokenFile := filepath.Join(c.t.TempDir(), "token")
 	must(c.t, os.WriteFile(tokenFile, []byte(sidecarToken+"\n"), 0o600))
 	flags := "--as shop"
@@ -25,7 +31,7 @@ func (c *cluster) startSidecar() (stop func()) {
 		flags = "--context $TREE/shop.creds --sqs-keep-open --sqs-group-batches"
 	}
 	sidecar := c.prepareCommand(c.t.Context(),
-		"sidecar --listen 127.0.0.1:0 --sqs-prefix shop. --token-file "+tokenFile+" "+flags)
+		"sidecar --listen 127.0.0.1:0 --sqs-prefix shop. "+tokenFlag+" "+tokenFile+" "+flags)
 	stdout, err := sidecar.StdoutPipe()
 	must(c.t, err)
 	must(c.t, sidecar.Start())

@@ -41,7 +41,7 @@ func TestRollingUpgrade(t *testing.T) {
 			program.commands("id new prove", "grant add prove manage prove.>", "--as prove mailbox create prove.old")
 			newer, level3 := openCluster(t, present, dir), commit != firstRelease
 			level := newer.level()
-			level4, level5 := level >= 4, level >= 5
+			level4, level5, level6 := level >= 4, level >= 5, level >= 6
 			c.checkFinalNack("prove.old", level3)
 			if level3 {
 				program.newVault()
@@ -62,6 +62,12 @@ func TestRollingUpgrade(t *testing.T) {
 				// A new node asks the leader, which may be an old one, whether a deletion has to be audited.
 				gone := "prove.gone." + n.Name
 				program.commands("--as prove mailbox create "+gone, "--as prove mailbox rm "+gone+" --yes")
+				if level6 && i == 0 {
+					c.spillLeases("prove.spilled")
+				}
+				if level6 && i < len(c.Nodes)-1 {
+					program.useLevel6("prove." + n.Name)
+				}
 				if level5 && i < len(c.Nodes)-1 {
 					program.useLevel5("prove." + n.Name)
 				}
@@ -80,6 +86,9 @@ func TestRollingUpgrade(t *testing.T) {
 				c.start()
 				program.commands("--as prove send prove.old message", "--as prove recv prove.old --exit-empty")
 				tr.await(200)
+				if level6 && binary == released {
+					newer.useLevel6("prove.newer")
+				}
 				if level5 && binary == released {
 					newer.useLevel5("prove.newer")
 				}
@@ -117,7 +126,13 @@ func TestRollingUpgrade(t *testing.T) {
 					if level5 {
 						program.drainLevel5(prefix)
 					}
+					if level6 {
+						program.drainLevel6(prefix)
+					}
 				}
+			}
+			if level6 {
+				c.checkSpilledLeases("prove.spilled")
 			}
 			c.checkReleasedReceiverKeepsOrder(program, "prove.ordered")
 			c.checkBodies()
@@ -236,6 +251,69 @@ func (c *cluster) drainLevel5(prefix string) {
 		`{"QueueUrl":"$QUEUES/`+owner+`.fifo","MaxNumberOfMessages":10,"WaitTimeSeconds":20}`)
 	if !includes(got, document(c.t, `{"Messages":[{"Body":"once"}]}`)) {
 		c.t.Errorf("%s.fifo does not have its message once: %v", owner, got)
+	}
+}
+
+// useLevel6 is like useLevel5. It leaves prolonged messages, a revoked key, a kept keyring and a reply that was
+// reserved for its caller.
+func (c *cluster) useLevel6(prefix string) {
+	c.t.Helper()
+	stolen, lost := servicesAtLevel6(prefix)
+	for _, name := range []string{stolen, lost} {
+		c.addService(name, "--owns "+name)
+		c.commandAs(name, "mailbox create "+name+" --set ttl=1h", "send "+name+" waiting",
+			"mailbox set "+name+" ttl=14d --prolong")
+	}
+	c.replaceStolenKeys(stolen)
+	c.commands("id new "+lost+" --replace", "--as "+lost+" mailbox create --ensure "+lost)
+
+	questions, answers := prefix+".questions", prefix+".answers"
+	c.command("--as prove mailbox create " + questions + " " + answers)
+	c.background("--as", "prove", "work", questions, "--reply", "--", "cat")
+	c.command("--as prove send " + questions + " echo --reply --reply-to " + answers)
+}
+
+func servicesAtLevel6(prefix string) (stolen, lost string) {
+	name := strings.ReplaceAll(prefix, ".", "-")
+	return name + "-stolen", name + "-lost"
+}
+
+// drainLevel6 receives the messages that useLevel6 has left, and checks that the stolen file stays shut out.
+func (c *cluster) drainLevel6(prefix string) {
+	c.t.Helper()
+	stolen, lost := servicesAtLevel6(prefix)
+	if exit := c.command("exit-code --context $TREE/" + stolen + "-before.creds mailbox ls")[0]; exit != 4.0 {
+		c.t.Errorf("with the revoked key of %s, a command exits with %v", stolen, exit)
+	}
+	c.commandAs(stolen, "recv --exit-empty --wait 30s "+stolen)
+	c.commands("--as "+lost+" mailbox reclaim --yes --former-key $TREE/"+lost+".creds",
+		"--as "+lost+" recv --exit-empty --wait 30s "+lost)
+}
+
+// manyLeases is more than a mailbox keeps in memory.
+const manyLeases = machine.MaxResident + 100
+
+// spillLeases leases manyLeases messages of a new mailbox.
+func (c *cluster) spillLeases(box string) {
+	c.t.Helper()
+	c.writeFile("lines", []byte(strings.Repeat("x\n", manyLeases)))
+	c.commands("--as prove mailbox create "+box, "--as prove send "+box+` --delimiter \n -f $TREE/lines`)
+	receiver := c.connect("prove")
+	for leased := 0; leased < manyLeases; {
+		messages, err := receiver.Receive(c.t.Context(), box, client.Max(1000), client.Lease(time.Hour),
+			client.Wait(readyWithin))
+		if must(c.t, err); len(messages) == 0 {
+			c.t.Fatalf("only %d messages can be leased", leased)
+		}
+		leased += len(messages)
+	}
+}
+
+func (c *cluster) checkSpilledLeases(box string) {
+	c.t.Helper()
+	mailbox := c.command("--as prove mailbox show " + box)[0].(map[string]any)
+	if mailbox["leased"] != float64(manyLeases) {
+		c.t.Errorf("%s does not have %d leased messages: %v", box, manyLeases, mailbox)
 	}
 }
 
