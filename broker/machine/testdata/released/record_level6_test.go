@@ -40,7 +40,9 @@ func (r *recorder) spillingCommands() []command {
 	case n < 3:
 		r.source += 300
 		w := &orderWorld{Rand: r.Rand, entries: testLog{now: r.log.now}, ids: r.source, sqs: true}
-		return []command{w.send(box, 1+r.IntN(6)), w.lease(box)}
+		send := w.send(box, 1+r.IntN(6))
+		send.Producer[0] = 2 // Its high counters would turn the other sends into duplicates.
+		return []command{send, w.lease(box)}
 	}
 	return r.backlogCommands()
 }
@@ -50,7 +52,7 @@ func (r *recorder) sendPlain(count uint64) *Send {
 	session := r.newSession()
 	c := &Send{
 		Principal: "ada", Mailbox: boxID(0), NewSessions: []SessionItem{session}, Sessions: [][16]byte{session.ID},
-		Lowest: r.source,
+		Producer: [8]byte{1}, Lowest: r.source,
 	}
 	for range count {
 		c.Items = append(c.Items, SendItem{Counter: r.source, Epoch: 3, NotAfterMinutes: minutes(r.log.now) + 1440})
