@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -19,7 +20,6 @@ type pkg struct {
 	ImportPath, Name                   string
 	Imports, TestImports, XTestImports []string
 	GoFiles                            []string
-	Standard                           bool
 }
 
 // goOutputs has the results of goOutput by their arguments.
@@ -34,7 +34,7 @@ func goOutput(args []string) ([]byte, error) {
 // goList returns the packages that match patterns. With deps it adds all packages that they need.
 func goList(t *testing.T, deps bool, patterns ...string) map[string]pkg {
 	t.Helper()
-	args := []string{"list", "-json=ImportPath,Name,Imports,TestImports,XTestImports,GoFiles,Standard"}
+	args := []string{"list", "-json=ImportPath,Name,Imports,TestImports,XTestImports,GoFiles"}
 	if deps {
 		args = append(args, "-deps")
 	}
@@ -578,8 +578,8 @@ func TestUsersOfTheClientDownloadNoServer(t *testing.T) {
 			for _, helper := range listOwnPackages(all, needed...) {
 				needed = append(needed, all[helper].Imports...)
 			}
-			i := slices.IndexFunc(needed, func(dep string) bool { return !isLight(root, dep) && dep != "go.uber.org/goleak" })
-			if i >= 0 {
+			isHeavy := func(dep string) bool { return !isLight(root, dep) && dep != "go.uber.org/goleak" }
+			if i := slices.IndexFunc(needed, isHeavy); i >= 0 {
 				t.Errorf("the tests of %s need %s, so a user of %s downloads it", tested, needed[i], root)
 			}
 		}
@@ -645,4 +645,28 @@ func reached(all map[string]pkg, path string) []string {
 	}
 	slices.Sort(out)
 	return out
+}
+
+// A newer library in one module of the workspace would make CI compile SealMQ again, and the benchmarks measure it with
+// other libraries than the program has.
+func TestWorkspaceKeepsTheVersionsOfLibraries(t *testing.T) {
+	workspace, err := filepath.Abs("../../tools/modules.work")
+	if err != nil {
+		t.Fatal(err)
+	}
+	listModules := func(workspace string) []string {
+		list := exec.Command("go", "list", "-deps", "-f", "{{with .Module}}{{.Path}}@{{.Version}}{{end}}", "./cmd/...")
+		list.Dir, list.Env, list.Stderr = "../..", append(os.Environ(), "GOWORK="+workspace), os.Stderr
+		out, err := list.Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return slices.Compact(slices.Sorted(strings.FieldsSeq(string(out))))
+	}
+	own := listModules("off")
+	for _, library := range listModules(workspace) {
+		if !slices.Contains(own, library) {
+			t.Errorf("the workspace selects %s, and go.mod another version", library)
+		}
+	}
 }

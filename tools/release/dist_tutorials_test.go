@@ -182,7 +182,8 @@ func TestDistTutorials(t *testing.T) {
 			n := welcomeNewcomer(t)
 			n.variables = append(n.variables, "WHEEL="+wheel, "TARBALL="+tarball)
 			if way.install == installGoClient {
-				n.variables = append(n.variables, "GOMODCACHE="+t.TempDir(), "GOFLAGS=-modcacherw "+os.Getenv("GOFLAGS"))
+				n.variables = append(n.variables,
+					"GOMODCACHE="+t.TempDir(), "GOFLAGS=-modcacherw "+os.Getenv("GOFLAGS"))
 			}
 			n.startCluster()
 			n.run(way.install)

@@ -1,5 +1,5 @@
-// Package clustertest tests package otelsealmq with a cluster. An application downloads whatever the tests of its imports
-// need, so these tests stay out of that package.
+// Package clustertest tests package otelsealmq with a cluster. An application downloads whatever the tests of its
+// imports need, so these tests stay out of that package.
 package clustertest
 
 import (
