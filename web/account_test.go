@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/web/account"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -111,7 +110,6 @@ func TestUpdateKeepsTheRulesAndHappensOnce(t *testing.T) {
 }
 
 func TestAddressesAreKeptOnlyInTheLastSignIns(t *testing.T) {
-	testkit.NotInShortRace(t)
 	s := start(t)
 	b, key := s.browser().at("198.51.100.200"), newAuthenticator()
 	b.createPasskey(key, s.invite("ann")).leadsTo("/")

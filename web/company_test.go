@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/web/session"
 )
 
@@ -48,7 +47,6 @@ func TestNewConfigurationDemandsAuthTime(t *testing.T) {
 const demandAuthTime = "require_auth_time = true"
 
 func TestProviderMustProveTimeAndSecondFactor(t *testing.T) {
-	testkit.NotInShortRace(t)
 	s, p := startWithProvider(t, demandAuthTime, `require_amr = ["mfa", "hwk"]`, `require_acr = ["2", "3"]`,
 		`parameters.scope = "openid email"`)
 	with := func(name string, value any) map[string]any {
@@ -99,7 +97,6 @@ func TestEachFailureHasAnIDAndACause(t *testing.T) {
 }
 
 func TestOrdinaryRequestsAreAccepted(t *testing.T) {
-	testkit.NotInShortRace(t)
 	s, p := startWithProvider(t, "")
 	b := s.browser()
 	b.get("/invite?utm_source=mail").is(http.StatusOK, "")

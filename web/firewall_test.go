@@ -8,8 +8,6 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // generator makes up what people choose. Half of its words are ones that rules look for.
@@ -58,7 +56,6 @@ func (g generator) password() string {
 
 // The routes check the session after the firewall, so a request without one shows whether it would have passed.
 func TestFirewallPassesPasswordsNamesAndPatterns(t *testing.T) {
-	testkit.NotInShortRace(t)
 	s := start(t)
 	b, g := s.browser(), generator{rand.New(rand.NewPCG(1, 2))}
 	passes := func(a answer, values ...string) {

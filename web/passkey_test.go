@@ -17,7 +17,6 @@ import (
 	"github.com/go-webauthn/webauthn/protocol/webauthncbor"
 
 	"github.com/sealmq/sealmq/test/harness"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/web/account"
 	"github.com/sealmq/sealmq/web/ticket"
 )
@@ -103,7 +102,6 @@ func (b *browser) usePasskey(a *authenticator, name string) answer {
 }
 
 func TestPasskeyMustProveItsUser(t *testing.T) {
-	testkit.NotInShortRace(t)
 	s := start(t)
 	b, key, invitation := s.browser(), newAuthenticator(), s.invite("ann")
 	unverified, elsewhere := *key, *key
@@ -136,7 +134,6 @@ func TestPasskeyMustProveItsUser(t *testing.T) {
 }
 
 func TestAuthenticatorsDifferAndChange(t *testing.T) {
-	testkit.NotInShortRace(t)
 	s := start(t)
 	b, key := s.browser(), newAuthenticator()
 	b.createPasskey(key, s.invite("ann")).leadsTo("/")
@@ -183,7 +180,6 @@ func TestAuthenticatorsDifferAndChange(t *testing.T) {
 }
 
 func TestManagingCredentials(t *testing.T) {
-	testkit.NotInShortRace(t)
 	s := start(t)
 	laptop, phone, first, second := s.browser(), s.browser(), newAuthenticator(), newAuthenticator()
 	laptop.createPasskey(first, s.invite("ann")).leadsTo("/")

@@ -15,8 +15,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/sealmq/sealmq/test/testkit"
 )
 
 // fakeProvider is a provider that can misbehave. The browser tests use a real one.
@@ -214,7 +212,6 @@ func TestProviderIsDownOrRotatesItsKeys(t *testing.T) {
 }
 
 func TestSessionAtTheProviderIsNotARecentSignIn(t *testing.T) {
-	testkit.NotInShortRace(t)
 	s, p := startWithProvider(t, "")
 	b, earlier := s.browser(), map[string]any{"auth_time": s.now().Unix() - 3600}
 	p.signIn(b, s.invite("ann"), "1001", earlier).leadsTo("/")

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/web/page"
 	"github.com/sealmq/sealmq/web/session"
 )
@@ -44,7 +43,6 @@ func sampleOf(t *testing.T, f page.Field) string {
 }
 
 func TestEveryRouteKeepsItsDestination(t *testing.T) {
-	testkit.NotInShortRace(t)
 	s := start(t)
 	b := s.browser()
 	public := regexp.MustCompile(`^/(assets/|signin|signout|invite|login/|api/)`)
@@ -81,7 +79,6 @@ func TestEveryRouteKeepsItsDestination(t *testing.T) {
 }
 
 func TestClickIsConfirmedAfterEachWayOfSigningIn(t *testing.T) {
-	testkit.NotInShortRace(t)
 	s, p := startWithProvider(t, "")
 	seed, key := s.browser().enrol("ann"), newAuthenticator()
 	s.browser().createPasskey(key, s.invite("bob")).leadsTo("/")

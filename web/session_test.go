@@ -17,7 +17,6 @@ import (
 	"github.com/sealmq/sealmq/internal/login"
 	"github.com/sealmq/sealmq/manage/provision"
 	"github.com/sealmq/sealmq/test/harness"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/web/session"
 )
 
@@ -73,7 +72,6 @@ func TestSessionEnds(t *testing.T) {
 }
 
 func TestDangerousActionsNeedARecentSignIn(t *testing.T) {
-	testkit.NotInShortRace(t)
 	s := start(t)
 	b := s.browser()
 	seed := b.enrol("ann")

@@ -22,7 +22,6 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/manage/local"
 	"github.com/sealmq/sealmq/manage/ops"
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/web/page"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -160,7 +159,6 @@ func TestActions(t *testing.T) {
 }
 
 func TestViewerSeesEverythingAndNoButtons(t *testing.T) {
-	testkit.NotInShortRace(t)
 	t.Parallel()
 	c := startShop(t)
 	ann, vic := c.person("ann", Operator), c.person("vic", Viewer)
@@ -285,7 +283,6 @@ func (s *testSite) rows(path, pattern string) (all []string, pages int) {
 }
 
 func TestPaging(t *testing.T) {
-	testkit.NotInShortRace(t)
 	t.Parallel()
 	c, ctx := startCluster(t, local.Options{Nodes: 1}, ""), t.Context()
 	var names []string

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sealmq/sealmq/test/testkit"
 	"github.com/sealmq/sealmq/web/webconfig"
 )
 
@@ -59,7 +58,6 @@ func TestInjectionsAreRefusedAndExplained(t *testing.T) {
 }
 
 func TestOrdinaryRequestsPass(t *testing.T) {
-	testkit.NotInShortRace(t)
 	s := newSite(t, webconfig.Firewall{RateLimit: webconfig.MaxRate})
 	passes := func(r *http.Request) {
 		t.Helper()
