@@ -231,6 +231,7 @@ lint: ## the part of make check with formatting, vet and staticcheck, for all mo
 test-repo: ## the rest of make check
 	$(GO) test -count=1 -vet=off ./test/repo -systems '$(filter-out linux/amd64,$(SYSTEMS))'
 	GODEBUG=fips140=only $(GO) test -vet=off ./envelope ./internal/atrest
+	for module in bench/peers $(DEPLOY) $(INTEROP); do $(GO) list -C $$module -deps -test . >/dev/null || exit; done
 	$(WORKSPACE) $(GO) test -vet=off -short ./bench/peers
 	$(GO) test -C tools/lint -vet=off .
 

@@ -40,6 +40,7 @@ func TestReleaseCheckSucceedsOnlyIfEveryPartPassedOnTheCommit(t *testing.T) {
 		"an interruption":         `expect 0 passed,passed; slow='kill $PPID'; expect 1 'passed,not run' slow`,
 		"uncommitted changes":     `touch new; expect 2 ''`,
 		"a change meanwhile":      `slow='touch new'; expect 1 'passed,not run'`,
+		"a finding of the fuzzer": `quick='touch new; false'; expect 1 'failed,not run'`,
 		"a mistyped part":         `expect 2 '' quick slwo; expect 1 'not run,passed' slow`,
 	} {
 		t.Run(name, func(t *testing.T) { shell(t, t.TempDir(), releaseCheckPrelude+script, findRepository(t)) })

@@ -1,6 +1,7 @@
 package clitest
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -26,6 +27,13 @@ func RunScripts(t *testing.T, p testscript.Params) {
 	maps.Copy(commands, p.Cmds)
 	setup := p.Setup
 	p.Cmds, p.RequireExplicitExec = commands, true
+	// A script skips for lack of a program only under [!ci].
+	p.Condition = func(name string) (bool, error) {
+		if name != "ci" {
+			return false, fmt.Errorf("there is no condition %q", name)
+		}
+		return os.Getenv("CI") != "", nil
+	}
 	p.Setup = func(e *testscript.Env) error {
 		first, second := reservePorts(e.T().(testing.TB))
 		e.Setenv("PORT", first)

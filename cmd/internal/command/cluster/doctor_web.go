@@ -80,6 +80,8 @@ func (e *examination) lookAtWebFiles(f *doctor.Facts, c *webconfig.Config) {
 	switch {
 	case err != nil && name != "":
 		f.Web.Unusable = fmt.Errorf("as %s: %w", name, err)
+	case errors.Is(err, fs.ErrPermission) && e.config != "": // Root has become the node's user.
+		f.Unchecked[subject] = "the current user cannot read them; run the command as root, without --config"
 	case errors.Is(err, fs.ErrPermission):
 		f.Unchecked[subject] = "the current user cannot read them; run the command as root"
 	default:
