@@ -45,3 +45,13 @@ func TestNoErrorShowsASecretInPlaceOfAPath(t *testing.T) {
 		}
 	}
 }
+
+func TestErrorKeepsItsReasonBesideAPathThatLooksLikeAToken(t *testing.T) {
+	const name = "0b1f6a52-7c3e-4d09-9e21-5a8c4f7d3b60"
+	t.Chdir(t.TempDir())
+	var output strings.Builder
+	run(t.Context(), []string{"export", "verify", "exports/" + name}, strings.NewReader(""), &output, &output)
+	if said := output.String(); strings.Contains(said, name) || !strings.Contains(said, "<"+credentials.HiddenPath) {
+		t.Error(said)
+	}
+}

@@ -29,9 +29,9 @@ var secretMark = sync.OnceValue(func() *regexp.Regexp {
 		`IyBTZWFsTVEgY3JlZ|LS0tLS1CRUdJT|QUdFLVNFQ1JFVC1LRVkt|IyBjcmVhdGVkOi`)
 })
 
-// singleCaseToken matches the end of a text that is a token in base32 or in hexadecimal.
+// singleCaseToken matches the end of a text that is a token in base32, in hexadecimal, or a UUID.
 var singleCaseToken = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`(^|[/\\:])([A-Z2-7]{26,}=*|[0-9a-fA-F]{32,})$`)
+	return regexp.MustCompile(`(^|[/\\:])([A-Z2-7]{26,}=*|[0-9a-fA-F]{32,}|[0-9a-fA-F]{8}(-?[0-9a-fA-F]{4}){6})$`)
 })
 
 // IsSecret reports whether a text has credentials, a key or another encoded file, and so is not meant as a path.
@@ -103,10 +103,19 @@ func CheckPath(path string) error {
 	return nil
 }
 
-// ErrHiddenPath is the error for a missing file whose path [MayBeSecret]. It matches [fs.ErrNotExist].
-var ErrHiddenPath error = &fs.PathError{
-	Op: "open", Path: "a path that looks like a secret, and is not shown", Err: fs.ErrNotExist,
+// HiddenPath stands for a path that [MayBeSecret].
+const HiddenPath = "a path that looks like a secret, and is not shown"
+
+// ShowPath returns a path as an error or a log may show it. Call it before the file is created.
+func ShowPath(path string) string {
+	if MayBeSecret(path) {
+		return HiddenPath
+	}
+	return path
 }
+
+// ErrHiddenPath is the error for a missing file whose path [MayBeSecret]. It matches [fs.ErrNotExist].
+var ErrHiddenPath error = &fs.PathError{Op: "open", Path: HiddenPath, Err: fs.ErrNotExist}
 
 // CheckInputPath is [CheckPath] for a file that must exist. It also refuses a missing file whose path may be a secret.
 func CheckInputPath(path string) error {

@@ -28,6 +28,7 @@ func TestSecretsAreToldFromPaths(t *testing.T) {
 		}
 		for _, token := range []string{
 			"N4ZQ7XK2MJ5WRT3BHD6YFCV2LA", strings.Repeat("9f3a", 16), "q0Zx/8Kd+Vn3RtYw1LpBe7HsUj5Ma2CfGi4ONo6TkXE=\n",
+			"0b1f6a52-7c3e-4d09-9e21-5a8c4f7d3b60",
 		} {
 			err := CheckInputPath(prefix + token)
 			if !errors.Is(err, fs.ErrNotExist) || CheckPath(prefix+token) != nil {

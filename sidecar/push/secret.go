@@ -15,6 +15,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/bom"
+	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/beat"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/internal/sys/throttle"
@@ -47,8 +48,9 @@ func openSecretFile(path string, log *slog.Logger) (*secretFile, error) {
 		key := make([]byte, newSecretBytes)
 		rand.Read(key)
 		line := secretPrefix + base64.StdEncoding.EncodeToString(key) + "\n"
+		shown := credentials.ShowPath(path)
 		if err := durable.Create(path, []byte(line), 0o600); err == nil {
-			log.Info("created a secret for webhooks", "file", path)
+			log.Info("created a secret for webhooks", "file", shown)
 		} else if !errors.Is(err, fs.ErrExist) { // another sidecar may have just created it
 			return nil, fail.Usage("--push-secret: cannot create the file: %v", err)
 		}

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 )
 
@@ -59,8 +60,9 @@ func newContent(tokens []string) *content {
 func Open(path string, log *slog.Logger) (*File, error) {
 	tokens, err := read(path)
 	if errors.Is(err, fs.ErrNotExist) {
+		shown := credentials.ShowPath(path)
 		if err := durable.Create(path, []byte(rand.Text()+"\n"), 0o600); err == nil {
-			log.Info("created a token for the application", "file", path)
+			log.Info("created a token for the application", "file", shown)
 		} else if !errors.Is(err, fs.ErrExist) {
 			return nil, fmt.Errorf("cannot create the token file: %w", err)
 		}

@@ -86,3 +86,14 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestLogOmitsAPathThatLooksLikeAToken(t *testing.T) {
+	const name = "N4ZQ7XK2MJ5WRT3BHD6YFCV2LA"
+	var log strings.Builder
+	if _, err := Open(filepath.Join(t.TempDir(), name), slog.New(slog.NewTextHandler(&log, nil))); err != nil {
+		t.Fatal(err)
+	}
+	if log.Len() == 0 || strings.Contains(log.String(), name) {
+		t.Errorf("the log has: %s", &log)
+	}
+}

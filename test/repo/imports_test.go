@@ -141,7 +141,7 @@ var arrows = map[string][]string{
 		"internal/sys/throttle", "sidecar/backend", "sidecar/sqs/sigv4", "sidecar/token",
 	},
 	"sidecar/sqs/sigv4": {},
-	"sidecar/token":     {"internal/sys/durable"},
+	"sidecar/token":     {"internal/credentials"},
 
 	"web":          {"web/signin"},
 	"web/account":  {"client", "internal/pki"},

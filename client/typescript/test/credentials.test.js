@@ -73,6 +73,7 @@ test('the text survives editors, and an error shows none of it', async () => {
     [btoa(text), /in place of a path/],
     [btoa(text).slice(100).replace(/.{76}/g, '$&\n'), /in place of a path/],
     ['q0Zx/8Kd+Vn3RtYw1LpBe7HsUj5Ma2CfGi4ONo6TkXE=', /in place of a path/],
+    ['0b1f6a52-7c3e-4d09-9e21-5a8c4f7d3b60', /in place of a path/],
     ['/run/secrets/SealMQ/missing', /no context at \/run/],
   ]) {
     const { message } = await connect(options).catch((e) => e)

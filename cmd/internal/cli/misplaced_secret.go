@@ -59,8 +59,8 @@ func refuseSecrets(cmd *cobra.Command) error {
 	return nil
 }
 
-// HideSecrets replaces the texts of a command's error if they show a secret from the command line, or a path that may
-// be one. args is the command line, which need not be valid.
+// HideSecrets removes a secret of the command line from a command's error, and also a path that may be one. It replaces
+// the whole texts only if they show the value in another form. args is the command line, which need not be valid.
 func HideSecrets(cmd *cobra.Command, args []string, p fail.Problem) fail.Problem {
 	inputs := listPathInputs(cmd)
 	for _, variable := range os.Environ() {
@@ -74,7 +74,12 @@ func HideSecrets(cmd *cobra.Command, args []string, p fail.Problem) fail.Problem
 		}
 	}
 	for _, in := range inputs {
-		if credentials.MayBeSecret(in.value) && showsPieceOf(p.Message+"\n"+p.Hint, in.value) {
+		if !credentials.MayBeSecret(in.value) {
+			continue
+		}
+		hide := strings.NewReplacer(in.value, "<"+credentials.HiddenPath+">").Replace
+		p.Message, p.Hint = hide(p.Message), hide(p.Hint)
+		if showsPieceOf(p.Message+"\n"+p.Hint, in.value) {
 			p.Message = in.source + " cannot be used. The details are not shown, because its value looks like a secret"
 			p.Hint = "pass the path of an existing file, and not its content"
 			break

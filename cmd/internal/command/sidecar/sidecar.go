@@ -151,9 +151,6 @@ func (s *command) configure() (err error) {
 	if err := checkAnyToken(cfg); err != nil {
 		return err
 	}
-	if err := s.checkSecretPaths(); err != nil {
-		return err
-	}
 	if cfg.ProbeAllow != nil && cfg.ProbeListen == "" {
 		return fail.Usage("--probe-allow needs --probe-listen")
 	}
@@ -186,6 +183,7 @@ func (s *command) configure() (err error) {
 				"sealmq service add NAME --out NAME.creds")
 	}
 	cfg.IdentityFile, cfg.Timeout, cfg.Log = file, s.Timeout, cli.NewLogger(s.Out.Stderr, "auto", s.logLevel())
+	s.warnOfMisplacedTokens()
 	return nil
 }
 

@@ -52,9 +52,9 @@ func checkAnyToken(cfg *sidecar.Config) error {
 			"or name any path, and it creates a token there: --token-file sidecar.token")
 }
 
-// checkSecretPaths refuses a token in place of the path of its file. The sidecar would create a file with that name and
-// another token, and log the name. A path with a directory passes, because scripts give files random names.
-func (s *command) checkSecretPaths() error {
+// warnOfMisplacedTokens warns if a token seems to stand in place of the path of its file. It refuses nothing, because a
+// file can have such a name. Scripts give files random names, so a path with a directory gets no warning.
+func (s *command) warnOfMisplacedTokens() {
 	paths := []string{s.config.TokenFile, s.config.DeployTokenFile, s.config.SQSURLTokenFile, s.push.SecretFile}
 	for _, pair := range s.push.SecretFor {
 		_, path, _ := strings.Cut(pair, "=")
@@ -62,9 +62,8 @@ func (s *command) checkSecretPaths() error {
 	}
 	for _, path := range paths {
 		if filepath.Base(path) == path && credentials.MayBeSecret(path) {
-			return fail.WithHint(fail.Usage("got what looks like a token or a secret in place of the path of its file"),
-				"save it in a file, and pass the path. If it is the name of a file to create, put ./ before it")
+			s.config.Log.Warn("the path of a token file looks like a token; a file with that name and another token " +
+				"is created. To use your own token, save it in a file, and pass the path")
 		}
 	}
-	return nil
 }

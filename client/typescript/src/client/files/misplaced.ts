@@ -14,6 +14,9 @@ const MARKS: readonly RegExp[] = [
   /IyBTZWFsTVEgY3JlZ|LS0tLS1CRUdJT|QUdFLVNFQ1JFVC1LRVkt|IyBjcmVhdGVkOi/,
 ]
 
+/** A token in base32, in hexadecimal, or a UUID. */
+const SINGLE_CASE_TOKEN = /^([A-Z2-7]{26,}=*|[0-9a-fA-F]{32,}|[0-9a-fA-F]{8}(-?[0-9a-fA-F]{4}){6})$/
+
 /** Whether a text has credentials, a key or another encoded file, and so is not meant as a path. */
 export function isSecret(text: string): boolean {
   const encoded = trimToBase64(text.replace(/\s/g, ''))
@@ -28,7 +31,7 @@ export const mayBeSecret = (text: string): boolean =>
 function endsInToken(text: string): boolean {
   const parts = trimToBase64(text).slice(-LEAST_ENCODED_FILE).split('/')
   const ends = parts.map((_, i) => parts.slice(i).join('/'))
-  const isToken = (end: string): boolean => /^([A-Z2-7]{26,}=*|[0-9a-fA-F]{32,})$/.test(end) || mixesCases(end)
+  const isToken = (end: string): boolean => SINGLE_CASE_TOKEN.test(end) || mixesCases(end)
   return ends.some((end) => end.length >= LEAST_TOKEN && isToken(end))
 }
 
