@@ -263,10 +263,3 @@ func forward(from net.Listener, to string) {
 		go pass(out, in)
 	}
 }
-
-func TestSecretInPlaceOfTheConfigurationIsNotShown(t *testing.T) {
-	secret := strings.Repeat("cd", 32)
-	if _, err := LoadConfig(secret); err == nil || strings.Contains(err.Error(), secret) {
-		t.Errorf("got %v", err)
-	}
-}

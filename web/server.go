@@ -16,7 +16,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/throttle"
 	"github.com/sealmq/sealmq/manage/fail"
 	"github.com/sealmq/sealmq/manage/parse"
@@ -62,9 +61,6 @@ func (e ConfigError) Unwrap() error { return e.error }
 
 // LoadConfig reads and checks a web.toml. Its errors are a [ConfigError].
 func LoadConfig(path string) (*webconfig.Config, error) {
-	if err := credentials.CheckInputPath(path); err != nil {
-		return nil, ConfigError{fmt.Errorf("--config: %w", err)}
-	}
 	text, err := parse.SmallFile(path)
 	if err != nil {
 		return nil, ConfigError{fmt.Errorf("%s: %s. Create the configuration with: sealmq issuer new NAME --people "+

@@ -63,7 +63,7 @@ func TestOnlyTheSimulatorReachesTheSeams(t *testing.T) {
 	}
 	for path := range all {
 		name := strings.TrimPrefix(path, module+"/")
-		if within(name, "test/sim") || name == "test/testkit" || name == "test/fixture" {
+		if within(name, "test/sim") || within(name, "test/testkit") || name == "test/fixture" {
 			continue
 		}
 		for _, to := range reached(all, path) {

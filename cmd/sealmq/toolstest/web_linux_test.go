@@ -139,7 +139,9 @@ func TestDevWithWeb(t *testing.T) {
 	if second.URL != first.URL || !opens(h, browser, second.Invitation) || opens(h, browser, first.Invitation) {
 		t.Errorf("%+v does not replace %+v", second, first)
 	}
-	web, err := issuer.Open(filepath.Join(h.Dir, "web", "context.toml"), "test")
+	issuerFiles, err := issuer.ReadFiles(filepath.Join(h.Dir, "web", "context.toml"))
+	h.OK(err)
+	web, err := issuer.Open(issuerFiles, "test")
 	h.OK(err)
 	accounts, err := web.Accounts(t.Context(), &wire.AccountList{Only: second.Account, Limit: 1})
 	h.OK(err)
