@@ -102,3 +102,14 @@ func TestWrongValuesAreRefusedWithOneLine(t *testing.T) {
 		t.Errorf("the complete files give %d: %s", code, &stderr)
 	}
 }
+
+func TestSecretInPlaceOfTheConfigurationIsNotShown(t *testing.T) {
+	const key = "q0Zx8KdVn3RtYw1LpBe7HsUj5Ma2CfGi4ONo6TkXE"
+	for _, args := range [][]string{{"--config", key}, {"-----BEGIN PRIVATE KEY-----\n" + key}} {
+		var output strings.Builder
+		if code := run(t.Context(), args, &output, &output); code != fail.ExitUsage ||
+			strings.Contains(output.String(), key) {
+			t.Errorf("got %d: %s", code, &output)
+		}
+	}
+}

@@ -13,10 +13,12 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"unicode"
 
+	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/process"
 	"github.com/sealmq/sealmq/manage/api"
 	"github.com/sealmq/sealmq/manage/fail"
@@ -49,6 +51,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	flags.SetOutput(io.Discard)
 	config, version := flags.String("config", "", ""), flags.Bool("version", false, "")
 	switch err := flags.Parse(args); {
+	case slices.ContainsFunc(args, credentials.IsSecret), credentials.MayBeSecret(*config):
+		fmt.Fprintln(stderr, "sealmq-web: got what looks like a secret. Pass the path of web.toml with --config")
+		return fail.ExitUsage
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(stdout, help)
 		return fail.ExitOK

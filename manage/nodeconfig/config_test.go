@@ -445,8 +445,10 @@ func TestConfigThatIsNestedOrHuge(t *testing.T) {
 		"brackets":        "a = " + strings.Repeat("[", 20_000) + strings.Repeat("]", 20_000),
 		"tables":          "a = " + strings.Repeat("{a=", 10_000) + "1" + strings.Repeat("}", 10_000),
 		"behind a string": "a = ['''\n# ''', " + strings.Repeat("[", 20_000),
-		"keys":            many.String(),
-		"just allowed":    deep(parse.MostNestingMarks-1) + " = 1",
+		"a long name": "[" + strings.Repeat("a", 500_000) + "]\n" +
+			strings.Join(strings.SplitAfter(many.String(), "\n")[:1000], ""),
+		"keys":         many.String(),
+		"just allowed": deep(parse.MostNestingMarks-1) + " = 1",
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
