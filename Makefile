@@ -318,13 +318,12 @@ stores: ## the cycle of backups against real stores on loopback; STORES= for oth
 soak: ## the tests that take minutes or hours, at their full size
 	$(GO) test -timeout 0 $(SOAK) -long
 
+# Most targets are tiny, so each gets one CPU, and several run at a time. A failure does not stop the others.
 FUZZTIME ?= 10s
-fuzz: ## every fuzz target for ten seconds; FUZZTIME= for another time
-	@failed=; for file in $$(grep -rl --include=*_test.go '^func Fuzz' .); do \
-	  for name in $$(grep -o '^func Fuzz[A-Za-z0-9_]*' $$file | cut -c6-); do \
-	    $(GO) test -vet=off -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) $$(dirname $$file) || failed="$$failed $$name"; \
-	  done; done; \
-	test -z "$$failed" || { echo "these fuzz targets have failed:$$failed" >&2; exit 1; }
+fuzz: ## every fuzz target for ten seconds on one CPU; FUZZTIME= for another time
+	@grep -ro --include='*_test.go' '^func Fuzz[A-Za-z0-9_]*' . | sed 's|/[^/]*:func | |' | \
+	  xargs -n 2 -P "$$(getconf _NPROCESSORS_ONLN)" sh -c \
+	  '$(GO) test -vet=off -run "^$$" -fuzz "^$$1$$" -fuzztime $(FUZZTIME) -parallel 1 "$$0" || { echo "$$1 has failed" >&2; exit 1; }'
 
 .PHONY: help ci release-check lint test-repo build packages test-packages vulns demo test test-race test-full test-tools test-js python-tools python-package test-python bench-python conformance lies lies-planted interop interop-python docs chart test-deploy browser check promises claims bench bench-peers bench-readme generate prove prove-sample sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help
