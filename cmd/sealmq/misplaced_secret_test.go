@@ -24,7 +24,7 @@ func TestNoErrorShowsASecretInPlaceOfAPath(t *testing.T) {
 	for _, line := range []string{
 		"--context @ status", "$SEALMQ_CONTEXT status -o json", "service apply @", "server --config @",
 		"sidecar --token-file @", "backup drill --key @ --kit missing", "backup drill --kit @ --key missing",
-		"export verify @", "service update missing --from @",
+		"erasure verify @", "service update missing --from @",
 	} {
 		for _, secret := range secrets {
 			args := strings.Fields(line)
@@ -50,7 +50,7 @@ func TestErrorKeepsItsReasonBesideAPathThatLooksLikeAToken(t *testing.T) {
 	const name = "0b1f6a52-7c3e-4d09-9e21-5a8c4f7d3b60"
 	t.Chdir(t.TempDir())
 	var output strings.Builder
-	run(t.Context(), []string{"export", "verify", "exports/" + name}, strings.NewReader(""), &output, &output)
+	run(t.Context(), []string{"service", "apply", "files/" + name}, strings.NewReader(""), &output, &output)
 	if said := output.String(); strings.Contains(said, name) || !strings.Contains(said, "<"+credentials.HiddenPath) {
 		t.Error(said)
 	}

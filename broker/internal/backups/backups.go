@@ -100,6 +100,11 @@ type env struct {
 	hourly *throttle.Log // for the lines that every backup would repeat while a condition lasts
 }
 
+// warnHourly logs a warning at most hourly for each cause, so that a lasting trouble hides no new one.
+func (e *env) warnHourly(cause, message string, args ...any) {
+	e.hourly.Write(slog.LevelWarn, message+cause, message, args...)
+}
+
 // pollInterval returns how often to read the backup row.
 func (e *env) pollInterval() time.Duration {
 	if e.node.Control().Backups().Destination == "" {

@@ -77,7 +77,7 @@ func (w *writer) openAtCut(ctx context.Context) error {
 	case insists:
 		return fmt.Errorf("capturing all groups at one instant: %w", failure)
 	default:
-		w.hourly.Warn("backup cannot capture all groups at one instant", "err", failure)
+		w.warnHourly(failure.Error(), "backup cannot capture all groups at one instant", "err", failure)
 		w.exactness = exactness.Leaders
 	}
 	return nil

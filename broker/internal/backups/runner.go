@@ -115,7 +115,7 @@ func (r *runner) runWriter(ctx context.Context, w *writer) *peerrpc.BackupReport
 		r.o.Log.Info("backup completed", "number", end.Backup.Number, "messages", end.Backup.Messages,
 			"shipped_bytes", end.Backup.ShippedBytes, "took", time.Since(w.began).Round(time.Millisecond))
 		if code := end.Backup.Exactness; code != exactness.Exact && code != exactness.Level {
-			r.hourly.Warn("backup is inexact", "number", end.Backup.Number, "reason", code.Reason())
+			r.warnHourly(code.Reason(), "backup is inexact", "number", end.Backup.Number, "reason", code.Reason())
 		}
 		return &end
 	}
@@ -125,7 +125,7 @@ func (r *runner) runWriter(ctx context.Context, w *writer) *peerrpc.BackupReport
 	}
 	end.Failure = err.Error()
 	if !errors.Is(err, errOvertaken) && !r.node.Stopping() {
-		r.hourly.Warn("backup attempt failed on this node", "err", err)
+		r.warnHourly(end.Failure, "backup attempt failed on this node", "err", err)
 		r.checker.requestCheck(err)
 	}
 	return &end
