@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/internal/bom"
+	"github.com/sealmq/sealmq/internal/credentials"
 	"github.com/sealmq/sealmq/internal/sys/durable"
 	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/web/account"
@@ -35,7 +36,7 @@ func (c *Config) ReadFiles() (f Files, err error) {
 		return f, err
 	}
 	if p := c.Provider; p != nil && p.ClientSecretFile != "" {
-		secret, err := c.readSecret("provider.client_secret_file", p.ClientSecretFile)
+		secret, err := c.readSecret(providerSecretSetting, p.ClientSecretFile)
 		if err != nil {
 			return f, err
 		}
@@ -109,12 +110,18 @@ func (c *Config) readSecret(setting, path string) ([]byte, error) {
 	return bytes.TrimSpace(bom.Trim(text)), nil
 }
 
-// findFile returns an error unless the file of a setting exists. The error does not repeat the path, because that may
-// be a secret that was written in place of a path.
+// providerSecretSetting names the file of a secret that can be any text.
+const providerSecretSetting = "provider.client_secret_file"
+
+// findFile returns an error unless the file of a setting exists. The error leaves out a path that may be a secret.
 func (c *Config) findFile(setting, path string) (fs.FileInfo, error) {
 	info, err := os.Stat(path)
 	if failure, ok := errors.AsType[*fs.PathError](err); ok {
-		return nil, fmt.Errorf("%s: %w. The setting must be the path of a file, absolute or relative to %s", setting,
+		subject := setting
+		if setting != providerSecretSetting {
+			subject += ": " + credentials.ShowPath(path)
+		}
+		return nil, fmt.Errorf("%s: %w. The setting must be the path of a file, absolute or relative to %s", subject,
 			failure.Err, c.dir)
 	}
 	return info, err
