@@ -195,7 +195,7 @@ browser: ## the tests of the pages in make interop; needs Node.js, Chromium and 
 	cd $(BROWSER) && ../node/node_modules/.bin/biome ci --error-on-warnings . $$(find ../../../web -name '*.js')
 	$(BROWSER)/node_modules/.bin/tsc -p $(BROWSER)
 	cd $(BROWSER) && SEALMQ='$(CURDIR)/bin/sealmq' SEALMQ_WEB='$(CURDIR)/bin/sealmq-web' \
-	  node --test --test-timeout=$$(($(TIMEOUT_MINUTES) * 60000)) --test-reporter=spec
+	  node --test --test-timeout=1200000 --test-reporter=spec
 
 interop-python:
 	@$(call conda,$(PYTHON_ENV),$(INTEROP)/python/packages.txt)
