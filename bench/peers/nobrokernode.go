@@ -144,7 +144,6 @@ func follow(l *link, queue chan *frame) {
 type copies struct {
 	mu      sync.Mutex
 	durable []uint32
-	closed  bool
 	changed chan struct{}
 }
 

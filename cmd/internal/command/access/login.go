@@ -127,5 +127,8 @@ func askForGrant(ctx context.Context, a *cli.App, site *url.URL, publicKey []byt
 		problem = &fail.Error{Exit: fail.ExitDenied, Code: "unauthenticated", Message: err.Error(), Hint: refusal.Hint}
 		a.Out.Say("%v", err)
 	}
+	if err := lines.Err(); err != nil {
+		return nil, fail.Usage("the code cannot be read: %v", err)
+	}
 	return nil, problem
 }
