@@ -248,9 +248,11 @@ func TestWhoMayStoreStatements(t *testing.T) {
 		t.Fatal("the title is still there")
 	}
 
+	// One organisation refuses to sign more titles than a cluster stores, so two share them.
+	signers := []*ca.Organisation{partner, sure(ca.CreateOrganisation(filepath.Join(caOf(ann.cluster), "..", "other")))}
 	many := make([]*org.Statement, 1024)
 	for i := range many {
-		many[i] = sure(partner.SignTitle("sam", fmt.Sprint("box-", i), 0))
+		many[i] = sure(signers[i%2].SignTitle("sam", fmt.Sprint("box-", i), 0))
 	}
 	wantCode(t, operator.PutStatements(ctx, ca.Encode(many...)), client.CodeFull)
 	if n := len(sure(operator.Statements(ctx))); n <= 3*wire.StatementItems {
