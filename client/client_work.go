@@ -19,7 +19,8 @@ import (
 // the message is retried after a backoff; see [Client.Subscribe]. A handler can also return [NotNow] to postpone the
 // message or [NeverAgain] to dead-letter it, or call [Message.Ack] or [Message.Nack] directly.
 //
-// ctx is canceled when the subscription stops and its [Grace] period is over, or when the message's lease is lost.
+// ctx is canceled at the [TimeLimit], when the message's lease is lost, and when the subscription stops and its [Grace]
+// period is over.
 type Handler func(ctx context.Context, m *Message) error
 
 // Work runs a worker: it calls handle for each message of a mailbox until ctx is done. mailbox may be a wildcard
@@ -29,7 +30,7 @@ type Handler func(ctx context.Context, m *Message) error
 // A handler returns nil to acknowledge its message, an error to retry it with backoff, [NotNow] to postpone it, or
 // [NeverAgain] to move it to the dead-letter queue. Failures, panics and dead letters are reported to [Options.OnEvent]
 // and to the logger, or else on standard error; see [Options.Quiet]. Delivery is at least once, so handlers must be
-// idempotent; see [Once].
+// idempotent; see [Once]. Set a [TimeLimit], or a handler that hangs keeps its message for as long as the worker runs.
 //
 // Work takes the same options as [Client.Subscribe], but its defaults suit a pool of competing workers:
 //
@@ -60,8 +61,8 @@ func workDefaults() subscribeOptions {
 type Middleware func(next Handler) Handler
 
 // Hooks are called before and after a handler processes each message, for example to record metrics. Either hook may be
-// nil. Hooks run in the handler's goroutine, so they must be fast and safe for concurrent use. Panics in hooks are not
-// recovered. See [Observe].
+// nil. Hooks hold up the handler's next message, so they must be fast and safe for concurrent use. Panics in hooks are
+// not recovered. See [Observe].
 type Hooks struct {
 	Begin func(*Message)
 	End   func(Handled) // called once for each Begin, even after a panic

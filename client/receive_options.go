@@ -107,7 +107,8 @@ type subscribeOptions struct {
 	hooks       []Hooks
 	batch       int // 0 unless handlers take batches
 	batchWait   time.Duration
-	perKey      int // 0 unless PerKey was given
+	perKey      int           // 0 unless PerKey was given
+	timeLimit   time.Duration // 0 for none
 
 	graceful      bool // the handlers' context outlasts that of the call
 	grace, within *time.Duration
@@ -141,7 +142,8 @@ func FairShare() SubscribeOption {
 
 // Grace sets the grace period for shutdown. After the call's context is done, running handlers may continue for d
 // before their own context is canceled. If a handler then abandons its message, the message is released without
-// counting a failure. The default for [Client.Work] is 20 s, or four fifths of [StopWithin] if that is set.
+// counting a failure. The default for [Client.Work] is 20 s, or four fifths of [StopWithin] if that is set. A handler
+// also has this long to return after its [TimeLimit].
 func Grace(d time.Duration) SubscribeOption {
 	return subscribeFunc(func(o *subscribeOptions) { o.graceful, o.grace = true, new(min(max(d, 0), stopMost)) })
 }
@@ -201,6 +203,8 @@ func (o *subscribeOptions) check(batches bool) error {
 	case o.prefetch.messages > 0 && o.prefetch.messages < o.batch:
 		return errs.New(CodeConfig, nil,
 			"Prefetch (%d) must not be smaller than Batch (%d)", o.prefetch.messages, o.batch)
+	case o.timeLimit < 0:
+		return errs.New(CodeConfig, nil, "TimeLimit (%v) must not be negative: use 0 for no limit", o.timeLimit)
 	case within <= grace:
 		return errs.New(CodeConfig, nil, "StopWithin (%v) must be longer than Grace (%v)", within, grace)
 	}

@@ -282,7 +282,7 @@ func (s *subscription) drain() error {
 	}
 	if hanging > 0 {
 		e := errs.New(CodeTimeout, context.DeadlineExceeded,
-			"stopped while handlers were still running, and released their messages (%d)", hanging)
+			"stopped while handlers were still running, and returned their messages (%d)", hanging)
 		e.Hint = "Make handlers return when their context is canceled"
 		return e
 	}
@@ -298,22 +298,33 @@ func (s *subscription) stopDispatch() {
 	s.wake.Broadcast()
 }
 
-// abandonHandlers releases the messages that workers still have, and returns how many of them are opened.
+// abandonHandlers gives back the messages that workers still have, and returns how many of them are opened. A message
+// fails if its handler is past the time limit, or a job that hangs would outlast every restart.
 func (s *subscription) abandonHandlers() (begun int) {
 	s.abandoned.Store(true)
 	left := map[*incoming]verdict{}
+	var overdue []*incoming
 	s.mu.Lock()
 	for _, in := range s.held {
 		if !in.isUnsettled() {
 			continue
 		}
-		left[in] = released
-		if in.message != nil {
+		switch {
+		case in.message == nil:
+			left[in] = released
+			continue
+		case in.overdue:
+			overdue = append(overdue, in)
+		default:
 			left[in] = interrupted
-			begun++
 		}
+		begun++
 	}
 	s.mu.Unlock()
+	for _, in := range overdue {
+		err := s.judgeOverdue(errStillRunning)
+		s.settleOnce(in, s.verdictForError(s.handling, in, false, err), err)
+	}
 	for in, v := range left {
 		s.settleOnce(in, v, nil)
 	}

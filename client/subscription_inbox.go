@@ -45,6 +45,7 @@ type incoming struct {
 	lost    bool                    // another receiver has it, or will
 	skipped bool                    // it is ordered, and goes back without a result
 	lastTry bool                    // see mayRepeat
+	overdue bool                    // its handler is past the time limit
 
 	suspect bool // see isolate
 }

@@ -58,8 +58,13 @@ func (s *subscription) handleOne(in *incoming) {
 		return
 	}
 	began := s.callBeginHooks(in.message)
-	panicked, err := callRecovering(func() error { return s.handle(ctx, in.message) })
-	if s.settleHandled(ctx, in, began, panicked, err) {
+	var result handlerResult
+	if s.opts.timeLimit == 0 {
+		result = callRecovering(func() error { return s.handle(ctx, in.message) })
+	} else {
+		result = s.callLimited(ctx, func(ctx context.Context) error { return s.handle(ctx, in.message) }, in)
+	}
+	if s.settleHandled(ctx, in, began, result) {
 		beat.Sleep(s.running, releasePause)
 	}
 }
@@ -121,13 +126,16 @@ func (s *subscription) callBeginHooks(m *Message) (now time.Time) {
 
 // settleHandled acks or nacks a message according to its handler's result, and calls the End hooks. It reports whether
 // the message was released, and so may be back at once.
-func (s *subscription) settleHandled(ctx context.Context, in *incoming, began time.Time, panicked bool, err error,
-) bool {
+func (s *subscription) settleHandled(ctx context.Context, in *incoming, began time.Time, result handlerResult) bool {
 	m, v := in.message, verdict{kind: verdictAck}
+	panicked, err := result.panicked, result.err
 	if panicked && (s.opts.recover || s.running.Err() != nil) { // a call that is ending has its result already
 		s.logAndReport("a handler panicked", in, m, err)
 	} else if panicked {
 		s.terminate(err)
+	}
+	if result.overdue {
+		err = s.judgeOverdue(err)
 	}
 	switch {
 	case m.decided.Load():
@@ -177,9 +185,10 @@ func (s *subscription) verdictForError(ctx context.Context, in *incoming, panick
 	// Handlers do not always pass on the error of their context, and some watch that of the whole call.
 	gaveUp := errors.Is(err, context.Canceled) || ctx.Err() != nil && !explicit
 	cancelled := s.opts.graceful && s.running.Err() != nil || context.Cause(ctx) == errLeaseLost
+	_, overdue := errors.AsType[overdueError](err)
 	switch {
 	case panicked:
-	case cancelled && gaveUp:
+	case cancelled && gaveUp && !overdue:
 		return interrupted
 	case !explicit || with.Err != nil:
 		s.logAndReport("a handler failed", in, in.message, err)
@@ -202,15 +211,16 @@ func (s *subscription) forgetLost(in *incoming) bool {
 }
 
 // callRecovering calls a handler, and turns its panic into an error.
-func callRecovering(handle func() error) (panicked bool, err error) {
+func callRecovering(handle func() error) (result handlerResult) {
 	defer func() {
 		if v := recover(); v != nil {
 			callers := make([]uintptr, 64)
 			callers = callers[:runtime.Callers(2, callers)]
-			panicked, err = true, errs.New(CodePanic, &panicError{v, debug.Stack(), callers}, "the handler panicked")
+			result.panicked = true
+			result.err = errs.New(CodePanic, &panicError{v, debug.Stack(), callers}, "the handler panicked")
 		}
 	}()
-	return false, handle()
+	return handlerResult{err: handle()}
 }
 
 // panicError holds the value that a handler panicked with.
@@ -338,29 +348,35 @@ func (s *subscription) callBatch(ctx context.Context, batch []*incoming, began t
 	for i, in := range batch {
 		messages[i] = in.message
 	}
-	panicked, err := callRecovering(func() error { return s.handleBatch(ctx, slices.Clone(messages)) })
-	singly := panicked && s.opts.recover && len(batch) > 1
-	if singly {
-		s.logAndReport("a batch handler panicked", batch[0], nil, err)
+	handle := func(ctx context.Context) error { return s.handleBatch(ctx, slices.Clone(messages)) }
+	var result handlerResult
+	if s.opts.timeLimit == 0 {
+		result = callRecovering(func() error { return handle(ctx) })
+	} else {
+		result = s.callLimited(ctx, handle, batch...)
 	}
-	each := errorsOf(messages, err)
+	singly := result.panicked && s.opts.recover && len(batch) > 1
+	if singly {
+		s.logAndReport("a batch handler panicked", batch[0], nil, result.err)
+	}
+	each := errorsOf(messages, result.err)
 	for i, in := range batch {
 		if i%warmAtOnce == 0 {
 			prefetchForSettling(batch[i:])
 		}
 		switch {
 		case s.isSkipped(in):
-			s.settleHandled(ctx, in, began, false, NackWith(nil, Release()))
+			s.settleHandled(ctx, in, began, handlerResult{err: NackWith(nil, Release())})
 		case singly && in.message.decided.Load():
-			pause = s.settleHandled(ctx, in, began, false, nil) || pause
+			pause = s.settleHandled(ctx, in, began, handlerResult{}) || pause
 		case singly && s.running.Err() != nil:
-			s.settleHandled(ctx, in, began, false, NackWith(nil, Interrupted()))
+			s.settleHandled(ctx, in, began, handlerResult{err: NackWith(nil, Interrupted())})
 		case singly:
 			pause = s.callBatch(ctx, batch[i:i+1], began) || pause
-		case panicked:
-			pause = s.settleHandled(ctx, in, began, true, err) || pause
+		case result.panicked:
+			pause = s.settleHandled(ctx, in, began, result) || pause
 		default:
-			pause = s.settleHandled(ctx, in, began, false, each[i]) || pause
+			pause = s.settleHandled(ctx, in, began, handlerResult{err: each[i], overdue: result.overdue}) || pause
 		}
 		s.skipBehind(in)
 	}
