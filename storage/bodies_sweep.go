@@ -22,12 +22,44 @@ func (s *Stores) Sweep(ctx context.Context, group uint16) (left int64, err error
 // SweepExcept is like [Stores.Sweep], but also keeps the bodies that are live in earlier rows. It calls held for those
 // after it has taken its snapshot of the present rows. held may return nil.
 func (s *Stores) SweepExcept(ctx context.Context, group uint16, held func() *Hold) (left int64, err error) {
+	err = s.withSweep(group, held, func(w *sweep, iter *pebble.Iterator, rows Reader) (err error) {
+		defer func() {
+			left = w.remainingBytes
+			s.swept.Add(w.deleted)
+		}()
+		for there := iter.First(); there; {
+			if ctx.Err() != nil {
+				return nil
+			}
+			there, err = w.readRelocation(iter)
+			if err != nil {
+				return err
+			}
+			var next []byte
+			if there {
+				next = iter.Key()
+			}
+			if err := w.sweepRelocation(next); err != nil {
+				return err
+			}
+		}
+		return errors.Join(iter.Error(), w.dropDeadRelocations(rows))
+	})
+	if err != nil {
+		return 0, fmt.Errorf("sweeping the bodies store: %w", err)
+	}
+	return left, nil
+}
+
+// withSweep calls run with a new sweep, an iterator over a group's relocations, and the rows that the sweep goes by.
+func (s *Stores) withSweep(group uint16, held func() *Hold, run func(*sweep, *pebble.Iterator, Reader) error) (
+	err error) {
 	lower, upper := newKey(nil, group, tableRelocation), newKey(nil, group, tableRelocation+1)
 	// This iterator must be older than the snapshot of state/. Otherwise a body that is relocated in between would be
 	// looked up in a snapshot that may not have its message yet.
 	iter, err := s.dbs[Bodies].NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
-		return 0, fmt.Errorf("sweeping the bodies store: %w", err)
+		return err
 	}
 	defer func() { err = errors.Join(err, iter.Close()) }()
 	rows, closer := s.Snapshot(group)
@@ -39,27 +71,7 @@ func (s *Stores) SweepExcept(ctx context.Context, group uint16, held func() *Hol
 		w.held = newLiveness(earlier)
 		w.heldBelow = hold.Index + 1
 	}
-	defer func() { s.swept.Add(w.deleted) }()
-	for there := iter.First(); there; {
-		if ctx.Err() != nil {
-			return w.remainingBytes, nil
-		}
-		there, err = w.readRelocation(iter)
-		if err == nil {
-			var next []byte
-			if there {
-				next = iter.Key()
-			}
-			err = w.sweepRelocation(next)
-		}
-		if err != nil {
-			return 0, fmt.Errorf("sweeping the bodies store: %w", err)
-		}
-	}
-	if err := errors.Join(iter.Error(), w.dropDeadRelocations(rows)); err != nil {
-		return 0, fmt.Errorf("sweeping the bodies store: %w", err)
-	}
-	return w.remainingBytes, nil
+	return run(&w, iter, rows)
 }
 
 // sweep is the state of a Sweep.
@@ -110,12 +122,9 @@ func (w *sweep) readRelocation(iter *pebble.Iterator) (there bool, err error) {
 	return false, iter.Error()
 }
 
-// sweepRelocation deletes the bodies of the current relocation whose messages are done, if these are at least half of
-// its bytes or if it has several lists to merge. If no live body is left, it only adds the relocation to w.deadRanges.
-// next is the key of the relocation that follows, or nil if there is none.
-func (w *sweep) sweepRelocation(next []byte) error {
+// markDeadBodies records in w.dead which bodies of the current relocation no message needs.
+func (w *sweep) markDeadBodies() error {
 	w.dead = w.dead[:0]
-	var all, dead int64
 	for i := range w.list {
 		m := &w.list[i]
 		live, err := w.liveness.isBodyLive(m)
@@ -126,9 +135,22 @@ func (w *sweep) sweepRelocation(next []byte) error {
 			return err
 		}
 		w.dead = append(w.dead, !live)
-		all += int64(m.Length)
-		if !live {
-			dead += int64(m.Length)
+	}
+	return nil
+}
+
+// sweepRelocation deletes the bodies of the current relocation whose messages are done, if these are at least half of
+// its bytes or if it has several lists to merge. If no live body is left, it only adds the relocation to w.deadRanges.
+// next is the key of the relocation that follows, or nil if there is none.
+func (w *sweep) sweepRelocation(next []byte) error {
+	if err := w.markDeadBodies(); err != nil {
+		return err
+	}
+	var all, dead int64
+	for i := range w.list {
+		all += int64(w.list[i].Length)
+		if w.dead[i] {
+			dead += int64(w.list[i].Length)
 		}
 	}
 	if dead == all {
@@ -243,8 +265,11 @@ func (w *sweep) deleteDeadBodies() error {
 			return err
 		}
 	}
-	if err := batch.Set(bodyKey(k[:], w.group, tableRelocation, &left[0].Address), left.append(nil), nil); err != nil {
-		return err
+	if len(left) > 0 {
+		at := bodyKey(k[:], w.group, tableRelocation, &left[0].Address)
+		if err := batch.Set(at, left.append(nil), nil); err != nil {
+			return err
+		}
 	}
 	return batch.Commit(pebble.NoSync)
 }

@@ -43,7 +43,9 @@ func (n bodyNode) FlushStores(ctx context.Context) error { return n.flushStores(
 func (n bodyNode) Layout() *storage.Layout               { return n.membership.Roster.Layout() }
 func (n bodyNode) ClusterClosed() bool                   { return n.backups.Closed() }
 func (n bodyNode) DiskFull() bool                        { return n.disks.Space.OwnIsFull() }
-func (n bodyNode) FreeBytes() int64                      { return n.disks.Space.Usage().Free }
+func (n bodyNode) FreeBytes() int64                      { return n.disks.Space.FreshUsage().Free }
+func (n bodyNode) MissingBytes() int64                   { return n.disks.Space.FreshUsage().MissingBytes() }
+func (n bodyNode) ReleaseReserveFor(bytes int64)         { n.disks.Space.ReleaseReserveFor(bytes) }
 func (n bodyNode) Idle() bool                            { return n.idle.Load() }
 func (n bodyNode) OutdatedSegment() uint64               { return n.keys.OutdatedSegment() }
 

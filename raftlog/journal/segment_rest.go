@@ -24,6 +24,27 @@ func (j *Journal) Rest() {
 	}
 }
 
+// SetDiskFull says whether the disk is nearly full. While it is, the journal keeps no more spares than it always
+// reserves, so that dropping a segment frees its space.
+func (j *Journal) SetDiskFull(full bool) {
+	s := j.spares
+	s.mu.Lock()
+	begins := full && !s.diskFull
+	s.diskFull = full
+	s.mu.Unlock()
+	if begins {
+		s.signal()
+	}
+}
+
+// maxCount returns how many spares there may be. The caller holds the lock.
+func (s *spares) maxCount() int {
+	if s.diskFull {
+		return s.targetCount()
+	}
+	return s.keep
+}
+
 // targetCount returns how many spares there should be. The caller holds the lock.
 func (s *spares) targetCount() int {
 	if s.resting {
@@ -47,7 +68,7 @@ func (s *spares) enoughForBegin() bool {
 func (s *spares) removeSurplus() error {
 	for {
 		s.mu.Lock()
-		if len(s.ready) <= s.targetCount() || !s.resting && len(s.ready) <= s.keep {
+		if len(s.ready) <= s.targetCount() || !s.resting && len(s.ready) <= s.maxCount() {
 			s.mu.Unlock()
 			return nil
 		}

@@ -27,11 +27,12 @@ const (
 type spares struct {
 	o *Options
 
-	mu      sync.Mutex
-	ready   []spare
-	number  uint64 // of the newest spare's name
-	noSpace bool
-	resting bool // see Journal.Rest
+	mu       sync.Mutex
+	ready    []spare
+	number   uint64 // of the newest spare's name
+	noSpace  bool
+	resting  bool // see Journal.Rest
+	diskFull bool // see Journal.SetDiskFull
 
 	released []uint64 // segments that were given up and may become spares
 	keep     int      // the most spares that there may be; given-up segments become spares until then
@@ -156,7 +157,7 @@ func (s *spares) recycleReleased() error {
 // spares or the file was trimmed.
 func (s *spares) recycleSegment(segment string) error {
 	s.mu.Lock()
-	enough := len(s.ready) >= s.keep
+	enough := len(s.ready) >= s.maxCount()
 	s.number++
 	name := spareName(s.number)
 	s.mu.Unlock()

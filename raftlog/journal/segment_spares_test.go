@@ -52,7 +52,8 @@ func TestSparesAreFilledForShortFlushes(t *testing.T) {
 	}
 }
 
-// A long journal keeps more spares than a short one. They go when it becomes short, even if it does not rest.
+// A long journal keeps more spares than a short one. They go when it becomes short, even if it does not rest, and
+// while the disk is nearly full.
 func TestSparesShrinkWithTheJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := options(t, crashfs.New())
@@ -62,7 +63,11 @@ func TestSparesShrinkWithTheJournal(t *testing.T) {
 		for index := uint64(1); len(j.Closed()) < 48; index++ {
 			appendOne(t, j, index, make([]byte, 10<<10))
 		}
-		for _, tt := range []struct{ left, extra int }{{40, 5}, {1, 0}} {
+		for _, tt := range []struct {
+			left, extra int
+			full        bool
+		}{{40, 5, false}, {32, 0, true}, {24, 3, false}, {1, 0, false}} {
+			j.SetDiskFull(tt.full)
 			closed := j.Closed()
 			gone := closed[:len(closed)-tt.left]
 			if err := j.Group(1).SetBase(closed[len(gone)].Runs[0].First, 1); err != nil {

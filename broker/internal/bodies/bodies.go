@@ -79,14 +79,15 @@ type Service struct {
 	maxJournalBytes int64
 
 	relocator relocator
-	checkMu   sync.Mutex // held while the bodies on the disk are checked
+	progress  atomic.Pointer[Progress] // nil while the disk has room
+	checkMu   sync.Mutex               // held while the bodies on the disk are checked
 }
 
 // New returns the service of a node. Until the node holds a group, it only answers other nodes that it has no bodies.
 func New(node Node, o Options) *Service {
 	o.SegmentAge = cmp.Or(o.SegmentAge, segmentAge)
 	s := &Service{node: node, o: o}
-	s.relocator.Service = s
+	s.relocator = relocator{Service: s, kept: map[uint64]keepReason{}}
 	return s
 }
 

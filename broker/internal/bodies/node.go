@@ -33,7 +33,12 @@ type Node interface {
 	ClusterClosed() bool
 
 	DiskFull() bool
+	// FreeBytes measures the free disk space, including the reserve. MissingBytes measures how much more a disk that is
+	// nearly full needs until sends resume.
 	FreeBytes() int64
+	MissingBytes() int64
+	// ReleaseReserveFor releases the disk's reserve if so many bytes cannot be written safely without it.
+	ReleaseReserveFor(bytes int64)
 	// Idle reports whether hardly anything has been written for a while.
 	Idle() bool
 	Stopping() bool

@@ -25,6 +25,7 @@ import (
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/test/sim/simdisk"
 	"github.com/sealmq/sealmq/test/testkit/crashfs"
 )
 
@@ -37,6 +38,7 @@ type fakeNode struct {
 	*machine.Mail
 
 	t       *testing.T
+	disk    *simdisk.Disk
 	journal *journal.Journal
 	stores  *storage.Stores
 	host    *raftlog.Host
@@ -48,6 +50,8 @@ type fakeNode struct {
 	fetchErr error             // if set, the other nodes give nothing
 	outdated uint64
 	boxes    byte // the number of mailboxes that were created
+
+	enoughBytes int64 // the disk counts as full while less than this is free
 }
 
 // startFakeNode returns a node whose journal has the smallest possible size. It must be called in a synctest bubble.
@@ -89,6 +93,7 @@ func (n *fakeNode) openFiles() {
 	rings, err := atrest.NewRings(root)
 	n.must(err)
 	disk, fatal := crashfs.New(), func(err error) { n.t.Error(err) }
+	n.disk = disk.Disk()
 	log := journal.Options{
 		Dir: "/data/journal", FS: disk, Ring: rings.Ring(atrest.RingJournal), Store: atrest.StoreID{1},
 		SegmentBytes: testSegmentBytes, Fatal: fatal,
@@ -180,8 +185,9 @@ func (n *fakeNode) Logs() iter.Seq[Log]                          { return slices
 func (n *fakeNode) PinGroup(uint16) (*Group, func())             { return n.group, func() {} }
 func (n *fakeNode) LastHealthyAt(string) time.Time               { return time.Now() }
 func (n *fakeNode) ClusterClosed() bool                          { return false }
-func (n *fakeNode) DiskFull() bool                               { return false }
-func (n *fakeNode) FreeBytes() int64                             { return 1 << 40 }
+func (n *fakeNode) DiskFull() bool                               { return n.MissingBytes() > 0 }
+func (n *fakeNode) MissingBytes() int64                          { return max(n.enoughBytes-n.FreeBytes(), 0) }
+func (n *fakeNode) ReleaseReserveFor(int64)                      {}
 func (n *fakeNode) Idle() bool                                   { return false }
 func (n *fakeNode) Stopping() bool                               { return false }
 func (n *fakeNode) OutdatedSegment() uint64                      { return n.outdated }
@@ -197,6 +203,11 @@ func (n *fakeNode) IsMovingHere() bool                           { return false 
 func (n *fakeNode) IsStopping() bool                             { return false }
 
 func (n *fakeNode) WithLifetime(ctx context.Context) (context.Context, func()) { return ctx, func() {} }
+
+func (n *fakeNode) FreeBytes() int64 {
+	_, free := n.disk.Space()
+	return free
+}
 
 func (n *fakeNode) FlushStores(ctx context.Context) error {
 	return errors.Join(n.WriteOut(), n.stores.Flush(ctx))

@@ -3,8 +3,6 @@ package bodies
 import (
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"sort"
 	"time"
 
@@ -70,6 +68,9 @@ type relocator struct {
 	// When the relocator last looked at segments that are too old, when it last tried unreadable ones again, and when
 	// it last logged that the journal keeps what another node lacks.
 	agedAt, retriedAt, warnedAt time.Time
+
+	deadSearch deadSearch
+	shortage   shortage
 }
 
 // keepReason says why an old segment stays.
@@ -92,53 +93,62 @@ func (s *Service) ReclaimSpace(ctx context.Context) error {
 	return s.relocator.runRound(ctx)
 }
 
-// runRound brings the journal back within its size limit, and shrinks it further if the node is idle. The caller keeps
-// all replicas from stopping.
+// runRound makes room on a disk that is nearly full. Otherwise it brings the journal back within its size limit, and
+// shrinks it further if the node is idle. The caller keeps all replicas from stopping.
 func (s *relocator) runRound(ctx context.Context) error {
 	if changes := s.o.Placer.Changes(); changes != s.placerChanges {
-		s.placerChanges, s.kept, s.keptBytes, s.lowestIdleExcess = changes, nil, 0, 0
+		s.placerChanges, s.kept, s.keptBytes, s.lowestIdleExcess = changes, map[uint64]keepReason{}, 0, 0
+		s.shortage.plan, s.shortage.plannedLive = nil, -1
 	}
 	s.forgetReleasedPoints()
-	if err := s.enforceJournalLimit(ctx); err != nil || !s.node.Idle() {
+	for g := range s.node.Groups() {
+		if err := g.measureSharedBodies(); err != nil {
+			return err
+		}
+	}
+	full := s.node.DiskFull()
+	s.journal.SetDiskFull(full)
+	s.outdatedSegment = s.node.OutdatedSegment()
+	if full {
+		s.journalLimit = LeastSegments * s.o.SegmentBytes
+		if busy, err := s.makeRoom(ctx); busy || err != nil {
+			return err
+		}
+		return s.enforceJournalLimit(ctx, full)
+	}
+	s.journalLimit = s.maxJournalBytes
+	s.endShortage()
+	if err := s.enforceJournalLimit(ctx, full); err != nil {
+		return err
+	}
+	if err := s.dropDeadSegments(); err != nil || !s.node.Idle() {
 		return err
 	}
 	return s.shrinkIdleJournal(ctx)
 }
 
 // enforceJournalLimit compacts the logs past the old segments, relocates the live bodies of sparse segments, drops
-// those segments, and deletes dead relocated bodies. It does nothing until enough has accumulated.
-func (s *relocator) enforceJournalLimit(ctx context.Context) error {
-	for g := range s.node.Groups() {
-		if err := g.measureSharedBodies(); err != nil {
-			return err
-		}
-	}
-	s.journalLimit = s.maxJournalBytes
-	if s.node.DiskFull() {
-		s.journalLimit = LeastSegments * s.o.SegmentBytes // so that dead segments are dropped soon
-	}
-	s.outdatedSegment = s.node.OutdatedSegment()
+// those segments, and deletes dead relocated bodies. It does nothing until enough has accumulated. On a disk that is
+// nearly full, it acts only for the sake of segments that are too old.
+func (s *relocator) enforceJournalLimit(ctx context.Context, full bool) error {
 	stats := s.journal.Stats()
 	fresh := stats.Bytes - s.keptBytes - s.journalLimit // in old segments that were not weighed yet
 	dead := s.excessBytes()
 	s.lowestExcess = min(s.lowestExcess, dead)
 	step := s.journalLimit / relocateShare
-	stale := dead > s.lowestExcess+step
+	stale := !full && dead > s.lowestExcess+step
 	aged := !stats.Oldest.IsZero() && time.Since(stats.Oldest) > s.o.SegmentAge &&
 		time.Since(s.agedAt) > s.o.SegmentAge/agedShare
 	if aged {
 		s.agedAt = time.Now()
 	}
-	if fresh < step && !stale && !aged && s.outdatedSegment == 0 {
+	if (full || fresh < step) && !stale && !aged && s.outdatedSegment == 0 {
 		return nil
 	}
-	retry := time.Since(s.retriedAt) > retryEvery
-	if retry {
-		s.retriedAt = time.Now()
+	s.retryUnreadableIfDue()
+	if stale {
+		s.forgetKept(halfLive)
 	}
-	maps.DeleteFunc(s.kept, func(_ uint64, v keepReason) bool {
-		return v == halfLive && stale || v == unreadable && retry
-	})
 	if err := s.compactLogs(ctx, s.oldSegments(s.journal.Closed())); err != nil || ctx.Err() != nil {
 		return err
 	}
@@ -153,6 +163,38 @@ func (s *relocator) enforceJournalLimit(ctx context.Context) error {
 	}
 	s.lowestExcess = s.excessBytes()
 	return nil
+}
+
+// retryUnreadableIfDue forgets, every retryEvery, which segments had a body that could not be read.
+func (s *relocator) retryUnreadableIfDue() {
+	if time.Since(s.retriedAt) > retryEvery {
+		s.retriedAt = time.Now()
+		s.forgetKept(unreadable)
+	}
+}
+
+// forgetKept makes the relocator weigh the segments again that it has kept for a given reason.
+func (s *relocator) forgetKept(why keepReason) {
+	for _, segment := range s.journal.Closed() {
+		if s.kept[segment.Number] == why {
+			s.forgetSegment(&segment)
+		}
+	}
+}
+
+// keepSegment records that a segment stays.
+func (s *relocator) keepSegment(segment *journal.Segment, why keepReason) {
+	s.forgetSegment(segment)
+	s.kept[segment.Number] = why
+	s.keptBytes += segment.Bytes
+}
+
+// forgetSegment removes a segment from the kept ones, if it is among them.
+func (s *relocator) forgetSegment(segment *journal.Segment) {
+	if s.kept[segment.Number] != 0 {
+		delete(s.kept, segment.Number)
+		s.keptBytes -= segment.Bytes
+	}
 }
 
 // excessBytes returns by how much old segments and relocated bodies exceed twice the live bytes. An eighth of their
@@ -186,38 +228,34 @@ func (s *relocator) isTooOld(segment *journal.Segment) bool {
 func (s *relocator) relocateAndDrop(ctx context.Context, free []journal.Segment) error {
 	before := s.kept
 	s.kept, s.keptBytes = map[uint64]keepReason{}, 0
-	keep := func(segment *journal.Segment, why keepReason) {
-		s.kept[segment.Number] = why
-		s.keptBytes += segment.Bytes
-	}
 	var fresh, dead []journal.Segment
 	for _, segment := range free {
 		switch why := before[segment.Number]; {
 		case why == unneeded:
 			dead = append(dead, segment)
 		case why == unreadable || why == halfLive && !s.isTooOld(&segment):
-			keep(&segment, why)
+			s.keepSegment(&segment, why)
 		default:
 			fresh = append(fresh, segment)
 		}
 	}
-	live, err := s.measureLiveBytes(fresh)
+	weighed, err := s.weighSegments(fresh)
 	if err != nil {
 		return err
 	}
 	var sparse []weighedSegment
-	for i, segment := range fresh {
+	for _, w := range weighed {
 		switch {
-		case live[i] == 0:
-			dead = append(dead, segment)
-		case 2*live[i] < segment.Bytes || s.isTooOld(&segment):
-			sparse = append(sparse, weighedSegment{segment, live[i]})
+		case w.live == 0:
+			dead = append(dead, w.Segment)
+		case 2*w.live < w.Bytes || s.isTooOld(&w.Segment):
+			sparse = append(sparse, w)
 		default:
-			keep(&segment, halfLive)
+			s.keepSegment(&w.Segment, halfLive)
 		}
 	}
 	// Drop the dead ones first, because relocating takes disk space.
-	if err := s.dropSegments(dead, keep); err != nil {
+	if err := s.dropSegments(dead); err != nil {
 		return err
 	}
 	for len(sparse) > 0 && ctx.Err() == nil {
@@ -230,27 +268,34 @@ func (s *relocator) relocateAndDrop(ctx context.Context, free []journal.Segment)
 			segments[i] = sparse[i].Segment
 		}
 		sparse = sparse[n:]
-		unread, err := s.relocateSegments(ctx, segments)
-		if err != nil || ctx.Err() != nil {
-			return err
-		}
-		gone := slices.DeleteFunc(segments, func(segment journal.Segment) bool {
-			if unread[segment.Number] {
-				keep(&segment, unreadable)
-			}
-			return unread[segment.Number]
-		})
-		if err := s.dropSegments(gone, keep); err != nil {
+		if err := s.relocateThenDrop(ctx, segments); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// weighedSegment is a segment with its live bytes.
+// relocateThenDrop relocates the live bodies of segments, and drops those whose bodies could all be read.
+func (s *relocator) relocateThenDrop(ctx context.Context, segments []journal.Segment) error {
+	unread, err := s.relocateSegments(ctx, segments)
+	if err != nil || ctx.Err() != nil {
+		return err
+	}
+	var gone []journal.Segment
+	for _, segment := range segments {
+		if unread[segment.Number] {
+			s.keepSegment(&segment, unreadable)
+		} else {
+			gone = append(gone, segment)
+		}
+	}
+	return s.dropSegments(gone)
+}
+
+// weighedSegment is a segment with the size of its live bodies, and the disk space that these would take in bodies/.
 type weighedSegment struct {
 	journal.Segment
-	live int64
+	live, relocatedBytes int64
 }
 
 // countFitting returns how many of the first segments have live bytes that fit into roomBytes together, within
@@ -265,30 +310,32 @@ func countFitting(sparse []weighedSegment, roomBytes int64) (n int) {
 }
 
 // dropSegments drops segments. If there is no disk space to record that, they are dropped at the next look.
-func (s *relocator) dropSegments(segments []journal.Segment, keep func(*journal.Segment, keepReason)) error {
+func (s *relocator) dropSegments(segments []journal.Segment) error {
 	numbers := make([]uint64, len(segments))
 	for i := range segments {
 		numbers[i] = segments[i].Number
+		s.forgetSegment(&segments[i])
 	}
 	err := s.journal.Drop(numbers...)
 	if !errors.Is(err, journal.ErrNoSpace) {
 		return err
 	}
 	for i := range segments {
-		keep(&segments[i], unneeded)
+		s.keepSegment(&segments[i], unneeded)
 	}
 	return nil
 }
 
-// measureLiveBytes returns how many live bytes are in each segment.
-func (s *relocator) measureLiveBytes(segments []journal.Segment) (live []int64, err error) {
-	live = make([]int64, len(segments))
+// weighSegments measures the live bodies in each segment.
+func (s *relocator) weighSegments(segments []journal.Segment) ([]weighedSegment, error) {
+	weighed := make([]weighedSegment, len(segments))
 	type part struct {
 		journal.Run
 		segment int
 	}
 	parts := map[uint16][]part{}
 	for i := range segments {
+		weighed[i].Segment = segments[i]
 		for _, r := range segments[i].Runs {
 			parts[r.Group] = append(parts[r.Group], part{r, i})
 		}
@@ -301,14 +348,16 @@ func (s *relocator) measureLiveBytes(segments []journal.Segment) (live []int64, 
 		err := g.eachNeeded(of[0].First, of[len(of)-1].Last+1, func(m *storage.Placed) {
 			i := sort.Search(len(of), func(i int) bool { return of[i].Last >= m.Index })
 			if of[i].First <= m.Index {
-				live[of[i].segment] += int64(m.Length)
+				w := &weighed[of[i].segment]
+				w.live += int64(m.Length)
+				w.relocatedBytes += storage.RelocatedSize(m.Length)
 			}
 		})
 		if err != nil {
 			return nil, err
 		}
 	}
-	return live, nil
+	return weighed, nil
 }
 
 // relocateSegments writes the live bodies of segments to bodies/ and makes them durable. It returns the segments with a

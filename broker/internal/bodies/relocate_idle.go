@@ -2,7 +2,6 @@ package bodies
 
 import (
 	"context"
-	"maps"
 
 	"github.com/sealmq/sealmq/broker/internal/membership"
 )
@@ -24,7 +23,7 @@ func (s *relocator) shrinkIdleJournal(ctx context.Context) error {
 	}
 	if live := s.LiveBytes(); live != s.weighedLive {
 		s.weighedLive = live
-		maps.DeleteFunc(s.kept, func(_ uint64, why keepReason) bool { return why == halfLive })
+		s.forgetKept(halfLive)
 	}
 	if err := s.relocateAndDrop(ctx, s.unreferencedSegments(s.journal.Closed())); err != nil {
 		return err

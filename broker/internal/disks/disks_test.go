@@ -77,6 +77,21 @@ func TestAFullDiskReleasesItsReserveAndItsGroups(t *testing.T) {
 	}
 }
 
+func TestReserveIsReleasedOnlyForAWriteThatNeedsIt(t *testing.T) {
+	o, free := testOptions(), int64(1<<19)
+	o.Dir = t.TempDir()
+	o.DiskBytes = func(string) (int64, int64, error) { return 1 << 20, free, nil }
+	space := New(new(fakeNode), o).Space
+	space.Check(t.Context())
+	free = 6000
+	for _, step := range []struct{ bytes, reserved int64 }{{3000, reserveSegments << 10}, {3001, 0}} {
+		space.ReleaseReserveFor(step.bytes)
+		if reserved := space.FreshUsage().Free - free; reserved != step.reserved {
+			t.Errorf("%d bytes are reserved before a write of %d", reserved, step.bytes)
+		}
+	}
+}
+
 func TestAStalledNodeStandsAsideOnlyIfOthersCanServe(t *testing.T) {
 	for name, test := range map[string]struct{ hangs, otherHangs, aside bool }{
 		"no disk hangs":      {},

@@ -17,7 +17,7 @@ import (
 // A group has no more room than the fullest disk of its voters. Every node tells the others how much of its disk is
 // free. While that is too little on any voter, the group refuses sends before anything is written, so clients know for
 // certain that the messages are not stored. Whatever makes room goes on: receiving, acknowledging, deleting and expiry.
-// Journal segments are given up as soon as they are dead.
+// Package bodies frees the space of the messages that have gone.
 //
 // Other programs may take even the space that is left. Then the node sets a reserve free, and leads no group as long as
 // another node can.
@@ -29,7 +29,8 @@ const (
 	// handOverEvery is how often a node without its reserve gives its leaderships away.
 	handOverEvery = time.Minute
 
-	reserveFile = "reserve"
+	reserveFile     = "reserve"
+	releasedMessage = "disk is full; released the reserved space"
 )
 
 // Space watches the disks of all nodes.
@@ -82,22 +83,40 @@ func (s *Space) ReservedBytes() int64 {
 
 // Measure finds out how full this node's disk is.
 func (s *Space) Measure() error {
+	own, reserved, err := s.readUsage()
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.own, s.reservedBytes = own, reserved
+	return nil
+}
+
+// FreshUsage returns the usage of this node's disk at this moment. If that cannot be read, which [Space.Check] logs, it
+// returns the last measurement.
+func (s *Space) FreshUsage() Usage {
+	own, _, err := s.readUsage()
+	if err != nil {
+		return s.Usage()
+	}
+	return own
+}
+
+// readUsage asks the system for the usage of this node's disk, and for the size of the reserve.
+func (s *Space) readUsage() (own Usage, reservedBytes int64, err error) {
 	ask := storage.DiskBytes
 	if s.o.DiskBytes != nil {
 		ask = s.o.DiskBytes
 	}
 	total, free, err := ask(s.o.Dir)
 	if err != nil {
-		return fmt.Errorf("reading the free disk space: %w", err)
+		return Usage{}, 0, fmt.Errorf("reading the free disk space: %w", err)
 	}
-	reserved := int64(0)
 	if info, err := files.Lstat(s.reservePath()); err == nil {
-		reserved = info.Size()
+		reservedBytes = info.Size()
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.own, s.reservedBytes = Usage{Total: total, Free: free + reserved}, reserved
-	return nil
+	return Usage{Total: total, Free: free + reservedBytes}, reservedBytes, nil
 }
 
 // reserveBytes returns how much disk space the reserve file should hold.
@@ -162,7 +181,7 @@ func (s *Space) maintainReserve(ctx context.Context) {
 	switch {
 	case s.needsReserve():
 		s.releaseReserve()
-		s.o.Log.Warn("disk is full; released the reserved space", "free_bytes", own.Free)
+		s.o.Log.Warn(releasedMessage, "free_bytes", own.Free)
 	case reserved == 0 && !own.IsNearlyFull(true):
 		if err := makeReserve(s.reservePath(), s.reserveBytes(own)); err != nil {
 			s.o.Repeated.Error("cannot reserve disk space", "err", err)
@@ -189,6 +208,15 @@ func (s *Space) needsReserve() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.reservedBytes > 0 && s.own.Free-s.reservedBytes < s.reservedBytes/2
+}
+
+// ReleaseReserveFor deletes the reserve if writing so many bytes would take more than half of the other free space.
+func (s *Space) ReleaseReserveFor(bytes int64) {
+	own, reserved, err := s.readUsage()
+	if err == nil && reserved > 0 && own.Free-reserved < 2*bytes {
+		s.releaseReserve()
+		s.o.Log.Warn(releasedMessage, "free_bytes", own.Free)
+	}
 }
 
 // releaseReserve deletes the reserve, which sets its space free.

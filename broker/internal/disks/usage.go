@@ -12,9 +12,14 @@ func (d Usage) MinFreeBytes() int64 { return min(d.Total/lowShare, maxLowBytes) 
 // IsNearlyFull reports whether too little space is free. was is the previous result: a disk that was nearly full stays
 // so until clearly more is free.
 func (d Usage) IsNearlyFull(was bool) bool {
-	enough := d.MinFreeBytes()
 	if was {
-		enough += enough / 8
+		return d.MissingBytes() > 0
 	}
-	return d.Free < enough
+	return d.Free < d.MinFreeBytes()
+}
+
+// MissingBytes returns how much more space must be free until a disk that was nearly full has recovered.
+func (d Usage) MissingBytes() int64 {
+	least := d.MinFreeBytes()
+	return max(least+least/8-d.Free, 0)
 }

@@ -55,6 +55,9 @@ func newOn(disk *simdisk.Disk) *FS {
 	return c
 }
 
+// Disk returns the simulated disk, whose space a test can measure and limit.
+func (c *FS) Disk() *simdisk.Disk { return c.disk }
+
 // Hook sets a function that is called before every call and may make it fail. nil removes it.
 func (c *FS) Hook(hook func(op Op, name string) Fault) { c.hook.Store(&hook) }
 
