@@ -96,6 +96,9 @@ func (b *Broker) describeNode() *wire.NodeInfo {
 	if omitted := b.node.Setup().Omitted; len(omitted) > 0 {
 		info.SetOmitted(omitted)
 	}
+	if progress := b.node.Reclaiming(); progress != nil {
+		info.SetReclaiming(wire.Reclaiming(*progress))
+	}
 	if host := b.uncertifiedHost(); host != "" {
 		info.SetUncertifiedHost(host)
 	}

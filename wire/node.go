@@ -77,6 +77,37 @@ func (m *NodeInfo) Omitted() (names []string) {
 	return names
 }
 
+// Reclaiming describes how a node frees space on a disk that is nearly full. Sizes are in bytes.
+type Reclaiming struct {
+	Freed   int64 // since the disk became full
+	Pending int64 // space that the node is going to free, if it is needed
+	// Consume is the size of the messages whose removal lets sends resume, even if they are spread evenly among the
+	// others. It is 0 if Pending is enough.
+	Consume int64
+}
+
+// nodeReclaiming is an option of a NodeInfo: an i64 for each field of a Reclaiming.
+const nodeReclaiming = 45
+
+// SetReclaiming adds the progress of freeing space.
+func (m *NodeInfo) SetReclaiming(p Reclaiming) {
+	var value []byte
+	for _, bytes := range []int64{p.Freed, p.Pending, p.Consume} {
+		value = codec.AppendU64(value, uint64(bytes))
+	}
+	m.Options = m.Options.Set(nodeReclaiming, value)
+}
+
+// Reclaiming returns the value of [NodeInfo.SetReclaiming]. ok is false if there is none, or if it is malformed.
+func (m *NodeInfo) Reclaiming() (p Reclaiming, ok bool) {
+	r := codec.NewReader(m.Options.value(nodeReclaiming))
+	p = Reclaiming{int64(r.U64()), int64(r.U64()), int64(r.U64())}
+	if r.Err() != nil || min(p.Freed, p.Pending, p.Consume) < 0 {
+		return Reclaiming{}, false
+	}
+	return p, true
+}
+
 // nodeUncertifiedHost is the number of an option of NodeInfo.
 const nodeUncertifiedHost = 32
 

@@ -113,6 +113,9 @@ func (n *Node) Disk() DiskStatus {
 	return d
 }
 
+// Reclaiming is [bodies.Service.Progress].
+func (n *Node) Reclaiming() *bodies.Progress { return n.bodies.Progress() }
+
 // SlowFsync returns the 99th percentile of the journal's fsync latency, or 0 before the first 100 fsyncs.
 func (n *Node) SlowFsync() time.Duration {
 	stats, slower := n.journal.Stats(), uint64(0)

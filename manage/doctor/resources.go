@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/human"
@@ -13,6 +14,9 @@ const (
 	fillingDays  = 14
 	fillingTrend = time.Hour
 	slowFsync    = 800 * time.Millisecond
+
+	findAndPurge = "sealmq mailbox ls --sort bytes, and then sealmq mailbox purge NAME"
+	makeRoom     = "enlarge the disk, or consume or purge messages: " + findAndPurge
 )
 
 // DaysLeft estimates the days until a disk is so full that the cluster refuses sends. filling is false if the disk's
@@ -26,7 +30,6 @@ func DaysLeft(disk wire.DiskInfo) (days float64, filling bool) {
 
 // checkResources reports nodes whose disks are full, filling or slow, or that use too much memory.
 func (d *diagnosis) checkResources() {
-	const makeRoom = "enlarge the disk, or consume messages: sealmq mailbox ls --sort bytes"
 	for _, n := range d.Status.Nodes {
 		if n.SlowDisk {
 			d.add(diskSlow, n.Node, "its writes take far longer than those of the other nodes, so it leaves its "+
@@ -37,14 +40,7 @@ func (d *diagnosis) checkResources() {
 		case full && n.Info == nil:
 			d.add(diskFull, n.Node, "the node has reported a full disk to the other nodes").advise(makeRoom)
 		case full:
-			disk := n.Info.Disk
-			d.add(diskFull, n.Node, "%s of %s are free, and sends resume when %s are free; live messages use %s",
-				human.Bytes(disk.Free), human.Bytes(disk.Total), human.Bytes(disk.Least+disk.Least/8),
-				human.Bytes(disk.Live)).advise(makeRoom)
-			if disk.Reserve == 0 {
-				d.add(reserveSpent, n.Node, "the node stops when the last %s are used", human.Bytes(disk.Free)).
-					advise("on the node's host, find what else is using the disk: du -xh -d 2 MOUNT-POINT")
-			}
+			d.reportFullDisk(n.Node, n.Info)
 		case n.Info != nil:
 			d.checkDisk(n.Node, n.Info.Disk)
 		}
@@ -59,6 +55,36 @@ func (d *diagnosis) checkResources() {
 				human.Bytes(n.Info.MemoryMost)).
 				advise("if this persists, restart the node on its host: systemctl restart sealmq")
 		}
+	}
+}
+
+// reportFullDisk reports how much space a node's disk lacks, how much the node is freeing, and what else it takes.
+func (d *diagnosis) reportFullDisk(node string, info *wire.NodeInfo) {
+	disk, enough := info.Disk, info.Disk.Least+info.Disk.Least/8
+	missing := human.Bytes(max(enough-disk.Free, 0))
+	f := d.add(diskFull, node, "%s of %s are free, and sends resume when %s are free, so %s are missing; "+
+		"live messages use %s", human.Bytes(disk.Free), human.Bytes(disk.Total), human.Bytes(enough), missing,
+		human.Bytes(disk.Live))
+	progress, known := info.Reclaiming()
+	if known {
+		f.Evidence += fmt.Sprintf("; the node has freed %s, and can free %s more", human.Bytes(progress.Freed),
+			human.Bytes(progress.Pending))
+	}
+	switch {
+	case !known:
+		f.advise(makeRoom)
+	case progress.Consume == 0:
+		f.advise("wait, because the node is freeing enough space. To see its progress: sealmq doctor")
+	case progress.Consume <= disk.Live:
+		f.advise("enlarge the disk, or consume or purge %s of this node's messages (less if they arrived together): %s",
+			human.Bytes(progress.Consume), findAndPurge)
+	default:
+		f.advise("enlarge the disk, or delete %s of other programs' files from it. Removing messages may not be "+
+			"enough: %s", missing, findAndPurge)
+	}
+	if disk.Reserve == 0 {
+		d.add(reserveSpent, node, "the node stops when the last %s are used", human.Bytes(disk.Free)).
+			advise("on the node's host, find what else is using the disk: du -xh -d 2 MOUNT-POINT")
 	}
 }
 
