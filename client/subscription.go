@@ -51,6 +51,7 @@ type subscription struct {
 	shortest  time.Duration         // the lease that keepLeases is prepared for
 	window    window
 	lanes     lanes
+	isolation isolation
 	begun     int  // messages that workers have taken from the queue and are not done with
 	isolating bool // one of them is a suspect, and workers take no others
 	closing   bool
@@ -87,13 +88,10 @@ func (s *subscription) run(ctx context.Context) error {
 	if err := s.keepSubscribed(s.running); err != nil {
 		s.terminate(err)
 	}
-	var err error
+	err := s.drain()
 	select {
 	case err = <-s.terminated:
 	default:
-	}
-	if late := s.drain(); err == nil {
-		err = late
 	}
 	close(leases)
 	keeping.Wait()

@@ -34,6 +34,7 @@ type incoming struct {
 	i      int
 	bytes  int
 	period int   // of the window, when it came
+	round  int   // of the isolation, when a worker took it
 	lane   *lane // nil unless the message is ordered
 
 	// The subscription's lock guards these.
@@ -160,6 +161,7 @@ func (s *subscription) finishHandling(all ...*incoming) {
 	}
 	for _, in := range all {
 		s.window.finish(credit{1, in.bytes})
+		s.isolation.noteFinished(in)
 	}
 	s.begun -= len(all)
 	if s.isolating {

@@ -67,10 +67,10 @@ func TestResultsAfterTheTimeLimit(t *testing.T) {
 
 // The limit counts from the start of each handler, so the time in the prefetch is free.
 func TestTimeLimitLetsGoodJobsPass(t *testing.T) {
-	options := []SubscribeOption{TimeLimit(time.Minute), Prefetch(10, 1<<20)}
+	opts := []SubscribeOption{TimeLimit(time.Minute), Prefetch(10, 1<<20)}
 	for name, call := range map[string]func(context.Context, *Client) error{
-		"Work":      func(ctx context.Context, c *Client) error { return c.Work(ctx, "box", takeTime, options...) },
-		"Subscribe": func(ctx context.Context, c *Client) error { return c.Subscribe(ctx, "box", takeTime, options...) },
+		"Work":      func(ctx context.Context, c *Client) error { return c.Work(ctx, "box", takeTime, opts...) },
+		"Subscribe": func(ctx context.Context, c *Client) error { return c.Subscribe(ctx, "box", takeTime, opts...) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorkshop(t, func(w *workshop) {
@@ -169,6 +169,18 @@ func TestStopFailsOnlyOverdueJobs(t *testing.T) {
 		w.stopsAfter(stop, 23*time.Second, CodeTimeout)
 		w.expect(1, stateDelayed, 1, 1)
 		w.expect(2, stateReady, 1, 0)
+		time.Sleep(5 * time.Minute)
+	})
+}
+
+// The program must learn that a handler is left running, even if nothing is left to settle.
+func TestIgnoredTimeLimitFailsAStop(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("5m")
+		stop := w.work(ignoreContext, TimeLimit(time.Minute))
+		time.Sleep(70 * time.Second)
+		w.stopsAfter(stop, 10*time.Second, CodeTimeout)
+		w.expect(1, stateDelayed, 1, 1)
 		time.Sleep(5 * time.Minute)
 	})
 }

@@ -263,7 +263,9 @@ func (s *subscription) failOrderedVerdict(in *incoming, err error) bool {
 func (s *subscription) extendBatch(batch []*incoming, l *lane) []*incoming {
 	for l != nil && len(l.waiting) > 0 && len(batch) < s.opts.batch && len(l.active) < s.opts.perKey &&
 		s.lanes.wary == 0 && !l.waiting[0].suspect && l.active[0].lease.id == l.lease {
-		batch = append(batch, s.activateNext(l))
+		in := s.activateNext(l)
+		in.round = s.isolation.round
+		batch = append(batch, in)
 		s.begun++
 	}
 	return batch

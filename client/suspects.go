@@ -100,16 +100,34 @@ func (s *suspects) forget(key heldKey, h *heldSuspect) {
 	}
 }
 
-// awaitNone waits until calls of Receive hold no suspect, or until ctx ends. The caller has filled isolating.
-func (s *suspects) awaitNone(ctx context.Context) {
-	for {
-		s.mu.Lock()
-		n, _ := s.pruneAndCount()
-		s.mu.Unlock()
-		if n == 0 || beat.Sleep(ctx, releasePause) != nil {
-			return
+// awaitTurn waits until no subscription handles a suspect and calls of Receive hold none. It reports false if ctx ends
+// first. Otherwise the client takes no other suspect until endTurn.
+func (s *suspects) awaitTurn(ctx context.Context) bool {
+	select {
+	case s.isolating <- struct{}{}:
+	case <-ctx.Done():
+		return false
+	}
+	for s.countHeld() > 0 {
+		if beat.Sleep(ctx, releasePause) != nil {
+			s.endTurn()
+			return false
 		}
 	}
+	return true
+}
+
+func (s *suspects) endTurn() { <-s.isolating }
+
+// isTaken reports whether awaitTurn would have to wait.
+func (s *suspects) isTaken() bool { return len(s.isolating) > 0 || s.countHeld() > 0 }
+
+// countHeld returns how many suspects calls of Receive hold.
+func (s *suspects) countHeld() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n, _ := s.pruneAndCount()
+	return n
 }
 
 // postponeSuspect releases message i of a delivery with a delay, if it is a suspect that the client cannot take now.
@@ -119,9 +137,14 @@ func (c *Client) postponeSuspect(d *delivery, i int) bool {
 	if h.Stage == wire.StageNone || c.suspects.admit(d.lease, item.Seq, h.Stage) {
 		return false
 	}
-	// There are only a few different delays, so that the releases share frames.
-	delay := min(d.lease.duration(), maxSuspectDelay) * time.Duration(1+rand.IntN(8)) / 8
-	v := verdict{kind: verdictNack, nack: wire.NackRelease, delayMillis: uint32(delay.Milliseconds())}
+	v := postponeVerdict(d.lease)
 	c.queueVerdict(settleKey{d.lease.mailbox, d.lease.id, v}, settleOp{seq: item.Seq, then: func(error) {}})
 	return true
+}
+
+// postponeVerdict returns a release with a delay for a suspect. There are only a few different delays, so that the
+// releases share frames.
+func postponeVerdict(l *lease) verdict {
+	delay := min(l.duration(), maxSuspectDelay) * time.Duration(1+rand.IntN(8)) / 8
+	return verdict{kind: verdictNack, nack: wire.NackRelease, delayMillis: uint32(delay.Milliseconds())}
 }
