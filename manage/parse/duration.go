@@ -57,6 +57,14 @@ func Duration(text string) (time.Duration, error) { return durationFrom(time.Nan
 // Span reads a duration of at least 1 ms, which is the resolution of the protocol.
 func Span(text string) (time.Duration, error) { return durationFrom(time.Millisecond, text) }
 
+// TimeLimit reads the time limit of a job. It is like [Delay], and also accepts "none" for zero, which means no limit.
+func TimeLimit(text string) (time.Duration, error) {
+	if text == "none" {
+		return 0, nil
+	}
+	return Delay(text)
+}
+
 // Delay is like [Span], but also accepts zero.
 func Delay(text string) (time.Duration, error) {
 	if d, err := AnyDuration(text); err != nil || d == 0 {

@@ -25,16 +25,18 @@ type Worker struct {
 	gone    <-chan struct{}    // closed when the application no longer listens
 	ended   chan struct{}      // closed when err is set
 	err     error
+	stuck   bool // a job has ignored its time limit
 
 	mu   sync.Mutex
 	jobs map[string]chan error // by handle; each channel takes the job's result
 }
 
-// A Notice tells the application to start a job. If it has no message, it says that the job should give up, because its
-// lease is lost or the grace period is over.
+// A Notice tells the application to start a job. If it has no message, it says that the job should give up, because it
+// has exceeded its time limit, its lease is lost or the grace period is over.
 type Notice struct {
 	Handle  string
 	Message *client.Message
+	Overdue bool // the cause is the time limit
 }
 
 // workers has the workers that are running.
@@ -70,6 +72,7 @@ func (w *Worker) run(taking context.Context, mailbox string, opts []client.Subsc
 	defer w.stop()
 	defer context.AfterFunc(w.b.serving, w.stop)()
 	w.err = w.b.conn.Work(taking, mailbox, w.passJob, opts...)
+	w.stuck = taking.Err() == nil && errors.Is(w.err, client.CodeTimeout) // Only a stop has other timeouts.
 	if w.err == nil && w.b.serving.Err() != nil {
 		w.err = errDraining()
 	}
@@ -85,14 +88,14 @@ func (w *Worker) passJob(ctx context.Context, m *client.Message) error {
 	result := w.addJob(handle, m)
 	defer w.removeJob(handle)
 	w.b.metrics.received.Inc()
-	w.notify(Notice{handle, m})
+	w.notify(Notice{Handle: handle, Message: m})
 	for cancelled := ctx.Done(); ; {
 		select {
 		case err := <-result:
 			return w.noteResult(ctx, err)
 		case <-cancelled:
 			cancelled = nil
-			w.notify(Notice{Handle: handle})
+			w.notify(Notice{Handle: handle, Overdue: errors.Is(ctx.Err(), context.DeadlineExceeded)})
 		case <-w.gone:
 			if len(result) == 0 {
 				return w.b.workers.judgeLostJob()
@@ -101,14 +104,15 @@ func (w *Worker) passJob(ctx context.Context, m *client.Message) error {
 	}
 }
 
-// noteResult counts the result of a job. A job that fails after it was told to give up has not failed by itself.
+// noteResult counts the result of a job. A job that fails after it was told to give up has not failed by itself,
+// unless it has exceeded its time limit.
 func (w *Worker) noteResult(ctx context.Context, result error) error {
 	if result == nil {
 		w.b.metrics.acked.Inc()
 		return nil
 	}
 	w.b.metrics.nacked.Inc()
-	if ctx.Err() != nil && client.VerdictOf(result) == client.VerdictFailed {
+	if errors.Is(ctx.Err(), context.Canceled) && client.VerdictOf(result) == client.VerdictFailed {
 		return ctx.Err()
 	}
 	return result
@@ -157,6 +161,9 @@ func (w *Worker) Wait() error {
 	<-w.ended
 	return w.err
 }
+
+// IsStuck reports whether a worker that has ended did so because a job ignored its time limit.
+func (w *Worker) IsStuck() bool { return w.stuck }
 
 // Stop begins a graceful stop; see [client.Grace].
 func (w *Worker) Stop() { w.stop() }

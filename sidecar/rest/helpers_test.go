@@ -41,7 +41,7 @@ type document struct {
 	Empty, Next, State  string
 	Kind, Name, Worker  string
 	Cursor              string
-	More                bool
+	More, Overdue       bool
 	Message             *document
 	Messages, Missing   int
 	Removed, Ignored    int

@@ -4,10 +4,12 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/manage/parse"
 	"github.com/sealmq/sealmq/sidecar/backend"
 	"github.com/sealmq/sealmq/sidecar/route"
 )
@@ -18,13 +20,27 @@ const (
 	maxResultBytes = 1 << 20
 	// lastLinesWithin is how long an application has to read the rest of a stream whose worker has ended.
 	lastLinesWithin = 10 * time.Second
+	// heartbeatEvery keeps a proxy from closing the stream of a worker that is idle or has a long job.
+	heartbeatEvery = 10 * time.Second
 )
+
+var timeLimitType = &route.Type{Kind: route.String, Min: 1, Max: 32, Parse: func(text string) (int64, error) {
+	limit, err := parse.TimeLimit(text)
+	if err != nil {
+		return 0, errors.New("must be a duration of at least 1ms with its unit, or none")
+	}
+	return int64(limit), nil
+}}
 
 var workParams = fields(
 	optional("concurrency", integer(1, maxConcurrency), "How many jobs run at a time. The default is 1."),
 	optional("lease", leaseField.Type, "The length of each lease, from 1s to 12h. The sidecar extends it while the "+
 		"job runs. The default is the mailbox's lease setting."),
-	optional("grace", duration(0, client.MaxLease), "How long running jobs may take after a stop. The default is 20s."),
+	optional("time_limit", timeLimitType, "How long a job may take, such as 5m. It is then cancelled, and fails "+
+		"unless its verdict is done, not_now or never_again. If it has no result after the grace period, it fails, "+
+		"and the worker ends with the error timeout. The default is none."),
+	optional("grace", duration(0, client.MaxLease), "How long running jobs may take after a stop, or after their "+
+		"time limit. The default is 20s."),
 	optional("per_key", integer(1, 1024), "How many messages of one ordering key the worker may prefetch. They still "+
 		"run one after another. With 1, a crash repeats only the last job of a key."),
 	expiredParam,
@@ -54,11 +70,13 @@ var jobResultsBody = &route.Body{
 var (
 	workEventType = object("WorkEvent", "One line of a worker's stream. Ignore a line of another kind.",
 		required("kind", anyString, "WorkerStarted is the first line. Job starts a job. JobCancelled asks a job to "+
-			"give up, because its lease is lost or the grace period is over; the job still needs its result. "+
-			"WorkerEnded is the last line."),
+			"give up, because it has exceeded its time limit, its lease is lost or the grace period is over; the job "+
+			"still needs its result. Heartbeat comes every 10 seconds, and needs no answer. WorkerEnded is the last "+
+			"line."),
 		optional("worker", anyString, "With WorkerStarted, the ID of the worker."),
 		optional("message", messageType, ""),
 		optional("handle", anyString, "With JobCancelled, the handle of the job's message."),
+		optional("overdue", route.Bool, "With JobCancelled, true if the cause is the time limit."),
 		errorField,
 	)
 	workerType = object("Worker", "A worker.",
@@ -73,6 +91,7 @@ type workEvent struct {
 	Worker  string         `json:"worker,omitempty"`
 	Message *jobMessage    `json:"message,omitempty"`
 	Handle  string         `json:"handle,omitempty"`
+	Overdue bool           `json:"overdue,omitempty"`
 	Error   *route.Problem `json:"error,omitempty"`
 }
 
@@ -109,6 +128,9 @@ func workOptions(params *route.Value) (opts []client.SubscribeOption) {
 	if v := params.Get("lease"); v != nil {
 		opts = append(opts, client.Lease(v.Duration()))
 	}
+	if v := params.Get("time_limit"); v != nil {
+		opts = append(opts, client.TimeLimit(v.Duration()))
+	}
 	if v := params.Get("grace"); v != nil {
 		opts = append(opts, client.Grace(v.Duration()))
 	}
@@ -144,6 +166,8 @@ func writeEvents(ctx context.Context, stream *route.Stream, worker *backend.Work
 	out := bufio.NewWriterSize(stream, 32<<10)
 	lines := json.NewEncoder(out)
 	lines.SetEscapeHTML(false)
+	heartbeat := time.NewTicker(heartbeatEvery)
+	defer heartbeat.Stop()
 	for event := (workEvent{Kind: "WorkerStarted", Worker: worker.ID}); ; {
 		isLast := event.Kind == "WorkerEnded"
 		err := lines.Encode(&event)
@@ -156,20 +180,32 @@ func writeEvents(ctx context.Context, stream *route.Stream, worker *backend.Work
 		select {
 		case notice := <-worker.Notices():
 			event = eventOf(notice)
+		case <-heartbeat.C:
+			event = workEvent{Kind: "Heartbeat"}
 		case <-worker.Ended():
-			event = workEvent{Kind: "WorkerEnded"}
-			if err := worker.Wait(); err != nil {
-				event.Error = explain(err)
-			}
+			event = workEvent{Kind: "WorkerEnded", Error: explainEnding(worker)}
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
+// explainEnding returns why a worker has ended, or nil after a complete stop.
+func explainEnding(worker *backend.Worker) *route.Problem {
+	err := worker.Wait()
+	if err == nil {
+		return nil
+	}
+	p := explain(err)
+	if worker.IsStuck() { // A new worker in the same process would run beside the handler that hangs.
+		p.Retryable, p.RetryAfter = false, 0
+	}
+	return p
+}
+
 func eventOf(n backend.Notice) workEvent {
 	if n.Message == nil {
-		return workEvent{Kind: "JobCancelled", Handle: n.Handle}
+		return workEvent{Kind: "JobCancelled", Handle: n.Handle, Overdue: n.Overdue}
 	}
 	m := &jobMessage{messageOf(n.Message, n.Handle), n.Message.Body}
 	if m.Body == nil && !n.Message.IsLarge() { // In JSON, null stands for a large body.

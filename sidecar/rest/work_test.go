@@ -16,6 +16,7 @@ import (
 func TestWork(t *testing.T) {
 	run(t, map[string]func(*testing.T, fixture){
 		"verdicts": testVerdicts, "crash": testCrash, "grace": testGrace, "sidecar stops": testSidecarStops,
+		"time limit": testTimeLimit, "ignored time limit": testIgnoredTimeLimit,
 	})
 }
 
@@ -46,11 +47,24 @@ func (s service) work(mailbox, query string) *worker {
 	return w
 }
 
-func (w *worker) next(kind string) (event document) {
+// next returns the next line that is not a heartbeat.
+func (w *worker) next(kind string) document {
+	w.t.Helper()
+	event := w.readLine()
+	for event.Kind == "Heartbeat" {
+		event = w.readLine()
+	}
+	if event.Kind != kind {
+		w.t.Fatalf("got %q, want a line of the kind %s", w.lines.Text(), kind)
+	}
+	return event
+}
+
+func (w *worker) readLine() (event document) {
 	w.t.Helper()
 	var value any
-	if !w.lines.Scan() || json.Unmarshal(w.lines.Bytes(), &event) != nil || event.Kind != kind {
-		w.t.Fatalf("got %q (%v), want a line of the kind %s", w.lines.Text(), w.lines.Err(), kind)
+	if !w.lines.Scan() || json.Unmarshal(w.lines.Bytes(), &event) != nil {
+		w.t.Fatalf("got %q (%v), want a line of JSON", w.lines.Text(), w.lines.Err())
 	}
 	json.Unmarshal(w.lines.Bytes(), &value)
 	if err := w.schema.VisitJSON(value); err != nil {
@@ -120,6 +134,51 @@ func testGrace(t *testing.T, f fixture) {
 	w.next("WorkerEnded")
 	m := s.receive("grace", 1)[0]
 	equal(t, "the attempt and the failures", list(m.Attempt, m.Failures), "[2 0]")
+}
+
+func testTimeLimit(t *testing.T, f fixture) {
+	s := f.billing
+	s.create("limit.a", `"failures":"1"`)
+	for _, wrong := range []string{"-1s", "5", "soon", "1us"} {
+		says(t, s.call(400, "POST /v1/mailboxes/limit.a/work?time_limit="+wrong, ""), "bad_request", "time_limit")
+	}
+	w := s.work("limit.*", "?time_limit=500ms&grace=1h")
+	for _, fields := range []string{
+		`"verdict":"done"`, `"verdict":"not_now","delay":"1h"`, `"verdict":"failed","reason":"` + secret + `"`,
+		`"verdict":"interrupted"`,
+	} {
+		s.send("limit.a", "")
+		job := w.next("Job")
+		cancelled := w.next("JobCancelled")
+		equal(t, "the cancelled job", list(cancelled.Handle, cancelled.Overdue), list(job.Message.Handle, true))
+		w.finish(200, job, fields)
+	}
+	w.call(200, w.path+"/stop", "")
+	equal(t, "the error", w.next("WorkerEnded").Error, nil)
+	var left []string
+	for _, m := range s.call(200, "GET /v1/mailboxes/limit.a/messages?state=ready,leased,delayed,dead", "").Items {
+		left = append(left, fmt.Sprint(m.Seq, " ", m.State))
+		if m.State == "dead" {
+			text := m.LastError.Text
+			equal(t, "the limit and the reason in "+text,
+				list(strings.Contains(text, "500ms"), strings.Contains(text, secret)), list(true, m.Seq == "3"))
+		}
+	}
+	equal(t, "the messages", left, "[2 delayed 3 dead 4 dead]")
+	equal(t, "the reason in the log", strings.Contains(s.Log(), secret), false)
+	s.work("limit.a", "?time_limit=none")
+}
+
+func testIgnoredTimeLimit(t *testing.T, f fixture) {
+	s := f.billing
+	s.create("ignored", `"failures":"1"`)
+	s.send("ignored", "")
+	w := s.work("ignored", "?time_limit=500ms&grace=2s")
+	w.next("Job")
+	w.next("JobCancelled")
+	ending := w.next("WorkerEnded").Error
+	equal(t, "the code, and whether to start again", list(ending.Code, ending.Retryable), "[timeout false]")
+	equal(t, "the dead letters", s.show("ignored").Dead, 1)
 }
 
 func testSidecarStops(t *testing.T, f fixture) {
