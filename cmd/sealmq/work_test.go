@@ -94,6 +94,47 @@ func TestWorkVerdicts(t *testing.T) {
 	}
 }
 
+func TestWorkTimeLimit(t *testing.T) {
+	j := startJobs(t, "failures=1")
+	for _, wrong := range []string{"-1s", "5", "soon"} {
+		stderr := j.exits(j.work("true", "--time-limit", wrong), fail.ExitUsage)
+		if !strings.Contains(stderr, "--time-limit") {
+			t.Errorf("%s: %s", wrong, stderr)
+		}
+	}
+	const hang = `; sleep 600 & wait`
+	want := map[uint64]string{}
+	for _, tt := range [][2]string{
+		{`echo hung >&2` + hang, "time limit of 2s: signal: terminated: hung"},
+		{`trap "" TERM` + hang, "time limit of 2s: signal: killed"},
+		{`trap "exit 3" TERM` + hang, "time limit of 2s: exit status 3"},
+		{`trap "exit 65" TERM` + hang, "exit status 65"},
+		{`trap "exit 75" TERM` + hang, ""},
+		{`trap "sleep 0.2; exit 0" TERM` + hang, ""},
+	} {
+		if sent := j.send(tt[0]); tt[1] != "" {
+			want[sent.Seq] = tt[1]
+		}
+	}
+	w := j.spawn(`eval "$(cat)"`, "--time-limit", "2s", "--grace", "3s", "--concurrency", "6", "--later", "1h",
+		"--record-stderr")
+	if box := j.WaitIdle("jobs"); box.Parked != 1 || box.Dead != 4 {
+		t.Errorf("%+v", box)
+	}
+	for m, err := range j.owner.Peek(t.Context(), client.PeekFilter{Mailbox: "jobs"}) {
+		if j.must(err); m.LastError != nil && strings.HasSuffix(m.LastError.Text, want[m.Seq]) {
+			delete(want, m.Seq)
+		}
+	}
+	if len(want) > 0 {
+		t.Errorf("these last errors are missing: %v", want)
+	}
+	j.send("touch continued")
+	j.await("continued")
+	j.must(w.Process.Signal(syscall.SIGTERM))
+	j.awaitGone(w)
+}
+
 func TestWorkAcknowledgesDespiteChildren(t *testing.T) {
 	j := startJobs(t, "failures=1")
 	j.create("answers")

@@ -56,6 +56,11 @@ The lease (visibility timeout) is extended automatically while the program runs.
 is at least once, so make the program idempotent. When the program exits, any processes
 that it left running are killed.
 
+A program that exceeds --time-limit is terminated with its child processes, and killed if
+it still runs after the --grace period. The exit codes 0, 65 and 75 keep their meaning, so
+a program that gives up must not exit with 0. Any other end is a failure, and the worker
+continues. Without a limit, a program that hangs keeps its message.
+
 Messages with the same ordering key (send --order-key) run one after another, whatever
 --concurrency is and however many workers there are. A message that is retried holds up
 the later messages of its key, and no others.
@@ -71,7 +76,7 @@ reply-to mailbox is itself a reply. It is processed, but gets no reply.`
 
 const workExample = `  sealmq work jobs -- ./handle-job
   sealmq work 'billing.>' --concurrency 8 -- python3 bill.py
-  sealmq work jobs -- timeout 5m ./handle-job
+  sealmq work jobs --time-limit 5m -- ./handle-job
   sealmq work shout --reply -- tr a-z A-Z`
 
 // The exit codes by which a program gives a verdict. They are EX_DATAERR and EX_TEMPFAIL of sysexits.h, and part of
@@ -110,7 +115,9 @@ func NewWorkCommand(a *cli.App) *cobra.Command {
 	f := c.Flags()
 	f.IntVar(&w.concurrency, "concurrency", 1, "run up to `N` programs concurrently")
 	f.BoolVar(&w.reply, "reply", false, "send the program's standard output as the reply")
-	f.DurationVar(&w.grace, "grace", 20*time.Second, "how long running programs may continue after an interrupt")
+	f.StringVar(&w.timeLimit, "time-limit", "none", "terminate a program that runs for longer than this `TIME`")
+	f.DurationVar(&w.grace, "grace", 20*time.Second,
+		"how long programs may continue after an interrupt, or after their time limit")
 	f.DurationVar(&w.later, "later", 30*time.Second, "retry delay after exit code 75, 100ms to 12h")
 	f.DurationVar(&w.lease, "lease", 0,
 		"visibility timeout: how long a crashed worker's messages stay leased, 1s to 12h (default: "+
@@ -127,13 +134,15 @@ type work struct {
 	*cli.App
 	concurrency         int
 	grace, later, lease time.Duration
+	timeLimit           string
 	reply, expired      bool
 	passCredentials     bool
 	recordStderr        bool
 
-	path string   // of the program
-	args []string // its name as it was given, and its arguments
-	env  []string // what it inherits
+	path  string   // of the program
+	args  []string // its name as it was given, and its arguments
+	env   []string // what it inherits
+	limit runLimit
 
 	client   *client.Client
 	programs *program.Set
@@ -149,6 +158,11 @@ func (w *work) check() (err error) {
 		return fail.Usage("--grace must not be negative")
 	case w.later < 100*time.Millisecond || w.later > client.DelayMost:
 		return fail.Usage("--later %v: must be from 100ms to %v", w.later, client.DelayMost)
+	}
+	w.limit.grace = max(w.grace, killAfter)
+	if w.limit.time, err = parse.TimeLimit(w.timeLimit); err != nil {
+		return fail.Usage("--time-limit %q: must be a duration of at least 1ms with its unit, such as 5m, or none",
+			w.timeLimit)
 	}
 	if w.path, err = exec.LookPath(w.args[0]); err != nil {
 		return w.cannotStart(err)
@@ -236,10 +250,14 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 	if err != nil {
 		return w.notStarted(err)
 	}
-	exit, err := p.finish(ctx, m.Open(ctx), reply)
+	exit, err := p.finish(ctx, m.Open(ctx), reply, w.limit)
 	p.stdout.redirect(io.Discard)
 	p.stderr.redirect(w.Out.Stderr)
 	switch {
+	case p.overdue && err != nil:
+		return client.NackWith(fmt.Errorf("the program exceeded its time limit of %v", w.limit.time))
+	case p.overdue && exit != nil:
+		return w.verdictOf(exit, &stderr, true)
 	case ctx.Err() != nil && (err != nil || exit != nil):
 		return ctx.Err()
 	case errors.Is(err, errStreamOpen):
@@ -251,7 +269,7 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 		return errors.New(
 			"the program's reply is larger than 1 MiB: make it write less, or make it send the result itself")
 	case exit != nil:
-		return w.verdictOf(exit, &stderr)
+		return w.verdictOf(exit, &stderr, false)
 	case !reply:
 		return nil
 	}
@@ -278,8 +296,8 @@ func (w *work) sendReply(ctx context.Context, m *client.Message, body []byte) er
 	}
 }
 
-// verdictOf returns the verdict for a program that has not succeeded.
-func (w *work) verdictOf(err error, stderr *stderrTail) error {
+// verdictOf returns the verdict for a program that has not succeeded. overdue says that it has exceeded its time limit.
+func (w *work) verdictOf(err error, stderr *stderrTail, overdue bool) error {
 	exit, exited := errors.AsType[*exec.ExitError](err)
 	switch {
 	case !exited:
@@ -288,6 +306,8 @@ func (w *work) verdictOf(err error, stderr *stderrTail) error {
 		return client.NotNow(w.later)
 	case exit.ExitCode() == programNever:
 		return stderr.failure(fmt.Errorf("the program reported a permanent failure: %w", err), exit, client.Final())
+	case overdue:
+		return stderr.failure(fmt.Errorf("the program exceeded its time limit of %v: %w", w.limit.time, err), exit)
 	case !w.reply && program.HasNoReader(w.Out.Stdout), program.HasNoReader(w.Out.Stderr):
 		// Every program that prints would fail. Ctrl-C causes this too, by ending the rest of a pipeline.
 		w.giveUp(&fail.Error{Exit: fail.ExitFailure, Code: "closed_stdout",

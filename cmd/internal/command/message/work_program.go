@@ -27,6 +27,14 @@ type job struct {
 	*program.Run
 	stdin          *os.File
 	stdout, stderr *relay
+	overdue        bool // the program has exceeded its time limit
+}
+
+// runLimit says when a program is terminated, and how much later it is killed. It takes the place of client.TimeLimit,
+// which would stop the worker instead of the program, and would also cut short the sending of a reply.
+type runLimit struct {
+	time  time.Duration // 0 for no limit
+	grace time.Duration
 }
 
 func startJob(programs *program.Set, cmd *exec.Cmd) (*job, error) {
@@ -57,7 +65,7 @@ func startJob(programs *program.Set, cmd *exec.Cmd) (*job, error) {
 // finish gives the program its input, and returns when none of its processes is left. exit is the result of
 // exec.Cmd.Wait. err says that exit means nothing: the body could not be read to its end, the reply has no end,
 // or ctx has ended. reply says that standard output is a reply, which may still be on its way through a filter.
-func (p *job) finish(ctx context.Context, body io.ReadCloser, reply bool) (exit, err error) {
+func (p *job) finish(ctx context.Context, body io.ReadCloser, reply bool, limit runLimit) (exit, err error) {
 	defer body.Close()
 	input := &watchedReader{from: body}
 	fed, broken := make(chan struct{}), make(chan struct{})
@@ -70,12 +78,22 @@ func (p *job) finish(ctx context.Context, body io.ReadCloser, reply bool) (exit,
 			p.stdin.Close()
 		}
 	}()
-	select {
-	case exit = <-p.Exited:
-	case <-broken:
-		err = input.err
-	case <-ctx.Done():
-		err = ctx.Err()
+	var expired <-chan time.Time
+	if limit.time > 0 {
+		expired = time.After(limit.time)
+	}
+	for {
+		select {
+		case exit = <-p.Exited:
+		case <-broken:
+			err = input.err
+		case <-ctx.Done():
+			err = ctx.Err()
+		case <-expired:
+			expired = p.enforceLimit(limit)
+			continue
+		}
+		break
 	}
 	if err != nil {
 		p.end(ctx.Err() != nil)
@@ -96,6 +114,17 @@ func (p *job) finish(ctx context.Context, body io.ReadCloser, reply bool) (exit,
 		err = input.err
 	}
 	return exit, err
+}
+
+// enforceLimit terminates the program the first time, and kills it the second. It returns when to call it again.
+func (p *job) enforceLimit(limit runLimit) <-chan time.Time {
+	if p.overdue {
+		p.Kill()
+		return nil
+	}
+	p.overdue = true
+	p.Terminate()
+	return time.After(limit.grace)
 }
 
 // end ends a program that is still running. If gently is set, the program has a moment to clean up.
