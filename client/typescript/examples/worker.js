@@ -23,5 +23,5 @@ async function ship(message) {
 
 await client.ensureMailbox('billing.orders')
 console.log('waiting for orders')
-await client.work('billing.orders', ship, { concurrency: 8, signal: stop.signal, grace: 10_000 })
+await client.work('billing.orders', ship, { concurrency: 8, timeLimit: 60_000, signal: stop.signal, grace: 10_000 })
 await client.close()

@@ -125,15 +125,16 @@ const operations = {
     } while (all.length < count)
     return all
   },
-  async work({ mailbox, count, reason, kind, delay }) {
+  async work({ mailbox, count, reason, kind, delay, time_limit: timeLimit }) {
     const [all, stop] = [[], new AbortController()]
     patient.signal.addEventListener('abort', () => stop.abort())
     const handler = async (m) => {
       if (all.push(await describe(m)) === count) stop.abort()
+      if (timeLimit && !m.signal.aborted) await new Promise((resolve) => m.signal.addEventListener('abort', resolve))
       if (kind) await operations.nack({ ref: all.at(-1).ref, kind, delay, reason }).catch(() => {})
       else if (reason && m.attempt === 1) throw new Error(reason)
     }
-    await client.work(mailbox, handler, { signal: stop.signal })
+    await client.work(mailbox, handler, { signal: stop.signal, timeLimit })
     return all
   },
   async receipt({ mailbox, body }) {

@@ -282,3 +282,77 @@ test('a message that fails without end is reported', async () => {
   for (const _ of range(102)) await (await worker.receive(box, { wait: 30_000 }))[0].reject({ delay: 0 })
   assert.equal(warnings.filter((text) => text.includes('has failed many times')).length, 1)
 })
+
+const stored = async (box) => {
+  const all = []
+  for await (const m of bob.peek(box)) all.push(m)
+  return all
+}
+
+test('after the time limit, throwing is a failure that names it, and other results keep their meaning', async (t) => {
+  const [box, failed] = [await mailbox(6), []]
+  await bob.ensureMailbox(box, { settings: { failures: 1 } })
+  const listener = (error) => failed.push(error.code)
+  bob.on('failed', listener)
+  t.after(() => bob.off('failed', listener))
+  const worker = start(bob, box, { timeLimit: 50, concurrency: 6 })
+  await until(() => worker.jobs.length === 6 && worker.jobs.every(({ m }) => m.signal.aborted))
+  const stopped = worker.stop() // A stop does not excuse a job.
+  const [late, postponed, final, broken, aborted, silent] = worker.jobs
+  late.resolve()
+  postponed.resolve(postponed.m.retry({ delay: HOUR }))
+  final.resolve(final.m.reject({ final: true, cause: 'invalid' }))
+  broken.reject(new Error('broken'))
+  aborted.reject(aborted.m.signal.reason)
+  silent.reject()
+  await stopped
+  const limit = 'timeout: the job exceeded its time limit of 50ms'
+  assert.deepEqual(
+    (await stored(box)).map((m) => [m.state, m.lastError?.text]),
+    [['delayed', undefined], ...['invalid', `${limit}: broken`, limit, limit].map((text) => ['dead', text])],
+  )
+  assert.deepEqual(failed, Array(3).fill('timeout'))
+})
+
+test('a handler that blocks the event loop beyond its time limit is overdue too', async () => {
+  const [box, stop] = [await mailbox(1), new AbortController()]
+  const handler = () => {
+    stop.abort()
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30)
+    throw stop.signal.reason
+  }
+  await bob.work(box, handler, { signal: stop.signal, timeLimit: 10, stopWithin: HOUR })
+  assert.match((await stored(box))[0].lastError.text, /10ms/)
+})
+
+test('a handler that ignores its time limit fails its message, and stops the worker', async () => {
+  const box = await mailbox(2)
+  const worker = start(bob, box, { timeLimit: 50, grace: 0, stopWithin: HOUR })
+  await assert.rejects(worker.done, { code: 'timeout' })
+  const [hung, waiting] = await stored(box)
+  assert.deepEqual([hung.failures, waiting.attempts], [1, 0])
+  assert.match(hung.lastError.text, /50ms/)
+})
+
+test('a stop fails the message of a handler that hangs beyond its time limit', async () => {
+  const box = await mailbox(1)
+  const worker = start(bob, box, { timeLimit: 1, grace: 0, stopWithin: 600 })
+  await until(() => worker.jobs[0]?.m.signal.aborted)
+  await assert.rejects(worker.stop(), { code: 'timeout' })
+  await until(async () => (await stored(box))[0].failures === 1)
+})
+
+test('a time limit is checked, and only work has one', async () => {
+  const box = await mailbox(2)
+  for (const timeLimit of [-1, NaN, '5m', null, 2 ** 31])
+    await assert.rejects(start(bob, box, { timeLimit }).done, { code: 'bad_request', message: /timeLimit/ })
+  await assert.rejects(bob.subscribe(box, { timeLimit: 1 }).next(), { code: 'bad_request' })
+  await assert.rejects(bob.receive(box, { timeLimit: 1 }), { code: 'bad_request' })
+  for (const timeLimit of [0, Infinity]) {
+    const worker = start(bob, box, { timeLimit })
+    await worker.begun(1)
+    await counts(bob, box)
+    assert.equal(worker.jobs[0].m.signal.aborted, false)
+    await worker.finish()
+  }
+})

@@ -40,6 +40,7 @@ import { Settler } from './recv/settler.js'
 import type { StoredMessage } from './recv/stored.js'
 import { SUBSCRIBE_OPTIONS, type SubscribeOptions, Subscription } from './recv/subscription.js'
 import { Suspects } from './recv/suspects.js'
+import { timeLimitOf } from './recv/limit.js'
 import { type TraceHandler, traceHandlers } from './recv/traced.js'
 import { type Handler, type Settleable, stopTimes, work, type WorkOptions } from './recv/work.js'
 import { Reporter } from './reporter.js'
@@ -357,12 +358,13 @@ export class Client extends EventEmitter<Events> {
     options: WorkOptions,
     trace?: TraceHandler<T>,
   ): Promise<void> {
-    only(options, ['concurrency', 'grace', 'stopWithin', ...SUBSCRIBE_OPTIONS])
+    only(options, ['concurrency', 'timeLimit', 'grace', 'stopWithin', ...SUBSCRIBE_OPTIONS])
     if (typeof handler !== 'function') throw usual('bad_request', 'the handler must be a function')
     const [workers, times] = [inRange('concurrency', options.concurrency ?? 1, 1, 10_000), stopTimes(options)]
+    const limit = timeLimitOf(options.timeLimit, times.grace)
     const subscription = this.#subscribe(kind, mailbox, options, workers, options.credit === undefined)
     const failed = (error: unknown, item: T) => this.#emit(event, error, item)
-    const working = work(subscription, handler, times, failed, trace)
+    const working = work(subscription, handler, times, limit, failed, trace)
     const done = working.finally(() => this.#subscriptions.delete(subscription))
     this.#subscriptions.set(subscription, () => done)
     return done

@@ -57,7 +57,7 @@ export class Message extends Opened {
 
   /**
    * A signal that is aborted when the client finds that the lease is lost, so that another receiver may have the
-   * message. In `work`, it is also aborted when the grace period of a shutdown ends.
+   * message. In `work`, it is also aborted at the time limit, and when the grace period of a shutdown ends.
    */
   get signal(): AbortSignal {
     return this.#held.signal

@@ -3,13 +3,14 @@ import { Aborted, asError, closed, inRange, SealMQError, usual } from '../error.
 import { Bell, ignore, sleep, within } from '../wait.js'
 import type { Held } from './held.js'
 import type { Delivered } from './inbox.js'
+import { stillRunning, type TimeLimit } from './limit.js'
 import type { Message } from './message.js'
 import type { SubscribeOptions, Subscription } from './subscription.js'
 import type { TraceHandler } from './traced.js'
 
 /**
  * Handles one message. Unless the handler settles the message itself, returning acknowledges it and throwing rejects
- * it. When `message.signal` is aborted, throw to give up. That does not count as a failure.
+ * it. When `message.signal` is aborted, throw to give up. That counts as a failure only after `timeLimit`.
  */
 export type Handler = (message: Message) => unknown
 
@@ -18,6 +19,13 @@ export type Settleable = Pick<Message, 'ack' | 'reject'>
 export interface WorkOptions extends SubscribeOptions {
   /** The number of concurrent handlers. Defaults to 1, which handles messages in the order of delivery. */
   concurrency?: number
+  /**
+   * How long a handler may take, in ms, up to 24 days. By default, and with 0 or `Infinity`, there is no limit. At the
+   * limit, `message.signal` is aborted. Returning still acknowledges the message. Throwing is a failure, whose last
+   * error names the limit. If the handler still runs after `grace`, or after a second if that is longer, its message
+   * fails, and `work` stops and fails with `timeout`. The process should then exit.
+   */
+  timeLimit?: number
   /**
    * Starts a graceful shutdown. No new handler starts, prefetched messages are released, and running handlers have
    * `grace` ms to finish.
@@ -80,6 +88,7 @@ export async function work<T extends Settleable>(
   subscription: Subscription<T>,
   handler: (message: T) => unknown,
   times: StopTimes,
+  limit: TimeLimit | undefined,
   onFailed: (error: unknown, message: T) => void,
   trace?: TraceHandler<T>,
 ): Promise<void> {
@@ -87,25 +96,37 @@ export async function work<T extends Settleable>(
   const { stopping, abandoned, options } = subscription
   const warn = (e: unknown) => abandoned.aborted || emit('warning', asError(e))
   const finished = new Bell()
-  const running = new Set<Held>()
+  const running = new Map<Held, T>()
 
   // Handlers do not always pass on the reason of their signal, and some watch that of the whole call.
   const gaveUp = (held: Held, e: unknown) =>
-    held.signal.aborted ||
-    (stopping.aborted && ((e as Error)?.name === 'AbortError' || (e !== undefined && e === options.signal?.reason)))
+    !limit?.isOverdue(held) &&
+    (held.signal.aborted ||
+      (stopping.aborted && ((e as Error)?.name === 'AbortError' || (e !== undefined && e === options.signal?.reason))))
+
+  const fail = (held: Held, message: T, thrown: unknown) => {
+    const cause = limit?.isOverdue(held) ? limit.explain(thrown === held.signal.reason ? undefined : thrown) : thrown
+    onFailed(cause, message)
+    if (!held.lost) sendIntended(held)
+    if (!held.verdict && !held.lost) message.reject({ cause }).catch(ignore)
+  }
 
   // The next handler does not wait for the answer to a verdict.
   const handle = async ({ message, held }: Delivered<T>) => {
-    running.add(held)
+    running.set(held, message)
+    const call = limit ? () => limit.call(held, () => handler(message), abandoned) : handler
     try {
-      await (trace ? trace(message, held, handler, gaveUp) : handler(message))
+      await (trace ? trace(message, held, call, gaveUp) : call(message))
       sendIntended(held)
       if (!held.verdict) void message.ack()
     } catch (e) {
-      const failed = !gaveUp(held, e)
-      if (failed) onFailed(e, message)
-      if (!held.lost) sendIntended(held)
-      if (!held.verdict && !held.lost) (failed ? message.reject({ cause: e }) : held.giveUp()).catch(ignore)
+      if (limit?.error) subscription.stop(limit.error)
+      if (!gaveUp(held, e)) {
+        fail(held, message, e)
+      } else if (!held.lost) {
+        sendIntended(held)
+        if (!held.verdict) held.giveUp()
+      }
     }
     held.answer?.catch(warn)
     running.delete(held)
@@ -131,15 +152,20 @@ export async function work<T extends Settleable>(
   const why = life.aborted
     ? closed()
     : new SealMQError('timeout', 'the grace period is over', { cause: new Aborted(stopping) })
-  for (const held of running) held.interrupt(why)
+  for (const held of running.keys()) held.interrupt(why)
   await within(idle, times.givingUp, life)
   const hanging = running.size
-  for (const held of running) held.giveUp()
+  for (const [held, message] of running) {
+    // Otherwise a job that hangs would outlast every restart.
+    if (limit?.isOverdue(held)) fail(held, message, stillRunning())
+    else held.giveUp()
+  }
   // Verdicts get their time even if a handler has blocked the event loop until the deadline.
   await within(subscription.end(), Math.max(deadline - performance.now(), times.verdicts), life)
   const unsettled = subscription.abandon(why)
 
   if (subscription.error) throw subscription.error
+  if (limit?.error) throw limit.error
   if (unsettled) {
     const hint = 'Unsettled messages are redelivered when their leases expire'
     const detail = 'stopped before the cluster confirmed the last acks and nacks'
@@ -148,7 +174,7 @@ export async function work<T extends Settleable>(
   if (hanging && life.aborted) throw closed()
   if (hanging) {
     const hint = 'Make handlers throw when message.signal is aborted'
-    const detail = `stopped while handlers were still running (${hanging}), and released their messages`
+    const detail = `stopped while handlers were still running (${hanging}), and returned their messages`
     throw new SealMQError('timeout', detail, { hint })
   }
 }
