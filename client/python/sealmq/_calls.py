@@ -32,7 +32,8 @@ from ._settings import MailboxSettings
 
 T = TypeVar("T")
 
-MAX_WAIT = 60.0
+MAX_WAIT = 20.0
+"""The longest poll. A longer wait is made of several, because a proxy may close a connection that is silent."""
 """The longest wait of one request, in seconds."""
 MAX_LIST = 1000
 """The most handles or sequence numbers in one request."""

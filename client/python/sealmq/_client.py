@@ -169,6 +169,10 @@ class Client:
         backoff, and finally becomes a dead letter. It can also raise `NotNow` or `NeverAgain`. The lease lasts for as
         long as the handler runs.
 
+        After `time_limit`, `message.cancelled` is true, and an exception is a failure whose last error names the limit.
+        Python cannot interrupt a thread. If the handler still runs after `grace`, its message fails, and the worker
+        stops and raises an error with the code `timeout`. The process should then exit.
+
         The worker continues through outages. It stops gracefully when `stop` is set or the client is closed, and in the
         main thread at SIGTERM and Ctrl-C. After Ctrl-C, it raises KeyboardInterrupt.
         """

@@ -9,6 +9,7 @@ from __future__ import annotations
 import inspect
 import json
 import logging
+import math
 import os
 import threading
 import time
@@ -29,6 +30,11 @@ MAX_RESULTS = 250
 _DEFAULT_GRACE = 20.0
 _AFTER_GRACE = 7.0
 """The sidecar ends a worker five seconds after its grace period. This leaves it the time to say so."""
+_MIN_OVERRUN = 1.0
+"""The least time that a handler has to end after its time limit, as in the sidecar."""
+HEARTBEAT_EVERY = 10.0
+MAX_MISSED_HEARTBEATS = 6
+"""A stream that has had a heartbeat counts as broken once it misses so many. Older sidecars send none."""
 _MIN_DELAY = 0.1
 _REPORT_EVERY = 10.0
 
@@ -41,6 +47,10 @@ class WorkPlan:
     start: Call[None]
     concurrency: int
     stop_within: float
+    time_limit: float
+    """Infinite if there is none. The sidecar enforces it, except for the jobs of a stream that has broken."""
+    overrun: float
+    """How long a handler may go on after its time limit."""
 
 
 def plan_work(mailbox: str, handler: object, options: WorkOptions) -> WorkPlan:
@@ -53,8 +63,11 @@ def plan_work(mailbox: str, handler: object, options: WorkOptions) -> WorkPlan:
         raise make_argument_error("concurrency must be an integer from 1 to 1000")
     path = build_mailbox_path(mailbox, "/work", **options)
     start = Call("POST", path, lambda _: None, repeatable=True, harmless=True)
-    stop_within = (_DEFAULT_GRACE if grace is None else to_seconds("grace", grace)) + _AFTER_GRACE
-    return WorkPlan(mailbox, start, concurrency or 1, stop_within)
+    grace_seconds = _DEFAULT_GRACE if grace is None else to_seconds("grace", grace)
+    limit = options.get("time_limit")
+    limit_seconds = 0 if limit is None else to_seconds("time_limit", limit)
+    overrun = max(grace_seconds, _MIN_OVERRUN)
+    return WorkPlan(mailbox, start, concurrency or 1, grace_seconds + _AFTER_GRACE, limit_seconds or math.inf, overrun)
 
 
 def finish_jobs(worker: str, results: Sequence[Document]) -> Call[None]:
@@ -96,6 +109,18 @@ def make_late_error() -> SealMQError:
     )
 
 
+def make_stuck_error(plan: WorkPlan) -> SealMQError:
+    detail = (
+        f"stopped because a handler was still running {plan.overrun:g}s after its time limit of {plan.time_limit:g}s"
+    )
+    return UnavailableError("timeout", detail, "Exit the process to end the handler")
+
+
+def cancel_job(message: Delivery, event: Document) -> None:
+    message._is_overdue = event.get("overdue", False)
+    message._cancelled = True
+
+
 def choose_pause(failures: int) -> float:
     """Return how long to wait before connecting a worker again."""
     return min(0.05 * 2.0 ** min(failures, 10), 5.0)
@@ -121,7 +146,7 @@ class Judge:
             delay = max(clamp_delay(error.seconds), _MIN_DELAY)
             return {"handle": message.handle, "verdict": "not_now", **encode_fields({"delay": delay})}
         is_final = isinstance(error, NeverAgain)
-        if isinstance(error, KeyboardInterrupt) or (message.cancelled and not is_final):
+        if isinstance(error, KeyboardInterrupt) or (message.cancelled and not message._is_overdue and not is_final):
             return make_interrupted_result(message)
         self._report_failure(message, error, is_final or message.last_try)
         verdict = "never_again" if is_final else "failed"

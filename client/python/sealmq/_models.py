@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 from binascii import a2b_base64
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -234,6 +235,8 @@ class Delivery(Contents):
     """A message that is leased. The cluster reports the properties that this class adds."""
 
     _cancelled = False
+    _is_overdue = False  # The cause of the cancellation is the time limit.
+    _deadline = math.inf  # The end of its time limit, by time.monotonic.
     _has_failed_nack = False  # A worker must not acknowledge the message then.
 
     @property
@@ -267,5 +270,8 @@ class Delivery(Contents):
 
     @property
     def cancelled(self) -> bool:
-        """Whether the handler should give up and raise an exception, because its lease or the grace period is over."""
+        """Whether the handler should give up and raise an exception, because its time or its lease is over.
+
+        Its time ends at the time limit, and with the grace period of a stop.
+        """
         return self._cancelled

@@ -115,8 +115,10 @@ class WorkOptions(ReceiveOptions, total=False):
 
     concurrency: int | None
     """How many handlers run at a time. The default is 1."""
+    time_limit: Duration | None
+    """How long a handler may take before it is cancelled. By default, and with 0, there is no limit."""
     grace: Duration | None
-    """How long running handlers may take after a stop. The default is 20 seconds."""
+    """How long running handlers may take after a stop, or after their time limit. The default is 20 seconds."""
 
 
 class Outgoing:
@@ -128,7 +130,7 @@ class Outgoing:
         self.options = options
 
 
-_DURATIONS = DURATION_SETTINGS | {"delay", "grace", "lease", "timeout", "ttl", "wait"}
+_DURATIONS = DURATION_SETTINGS | {"delay", "grace", "lease", "time_limit", "timeout", "ttl", "wait"}
 
 _HEADER_BY_OPTION = {
     "compress": "Sealmq-Compress",

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextvars
 import inspect
+import math
 import queue
 import socket
 import threading
@@ -104,6 +105,14 @@ class Worker:
                 return
             if stop is not None and stop.is_set():
                 self.stop()
+            if self._has_stuck_orphan():
+                self._end_with(_jobs.make_stuck_error(self._plan))
+
+    def _has_stuck_orphan(self) -> bool:
+        """Whether a job whose stream has ended ignores its time limit. No sidecar watches such a job."""
+        due = time.monotonic() - self._plan.overrun
+        ended = [stream for stream in self._streams if stream.has_ended]
+        return any(message._deadline < due for stream in ended for message in list(stream.running.values()))
 
     def _stop_after_exception(self) -> None:
         """Stop gracefully, unless a stop was already under way or another exception follows."""
@@ -241,7 +250,9 @@ class Worker:
             self._jobs.put((stream, message))
         elif event["kind"] == "JobCancelled":
             with suppress(KeyError):
-                stream.running[event["handle"]]._cancelled = True
+                _jobs.cancel_job(stream.running[event["handle"]], event)
+        elif event["kind"] == "Heartbeat":
+            stream.socket.settimeout(_jobs.HEARTBEAT_EVERY * _jobs.MAX_MISSED_HEARTBEATS)
         elif event["kind"] == "WorkerStarted":
             stream.worker_id = event["worker"]
             self._results.put(None)
@@ -251,9 +262,11 @@ class Worker:
     def _handle_jobs(self) -> None:
         for stream, message in iter(self._jobs.get, None):
             result = _jobs.make_interrupted_result(message) if message.cancelled else self._call_handler(message)
+            message._deadline = math.inf
             self._results.put((stream, result))
 
     def _call_handler(self, message: Message) -> Document:
+        message._deadline = time.monotonic() + self._plan.time_limit
         try:
             with self._tracer.trace_handler(self._plan.mailbox, message):
                 returned = self._handler(message)

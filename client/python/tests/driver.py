@@ -7,6 +7,7 @@ import json
 import re
 import sys
 import threading
+import time
 
 import sealmq
 
@@ -122,18 +123,21 @@ class Driver:
 
     def work(self, r):
         found, stop = [], threading.Event()
+        time_limit = r["time_limit"] / 1000 if r.get("time_limit") else None
 
         def handle(m):
             found.append(self.describe(m))
             if len(found) == r["count"]:
                 stop.set()
+            while time_limit and not m.cancelled:
+                time.sleep(0.01)
             if r.get("kind"):
                 with contextlib.suppress(sealmq.SealMQError):
                     self.nack(r | {"ref": found[-1]["ref"]})
             elif r.get("reason") and m.attempt == 1:
                 raise RuntimeError(r["reason"])
 
-        self.mq.work(r["mailbox"], handle, stop=stop)
+        self.mq.work(r["mailbox"], handle, stop=stop, time_limit=time_limit)
         return found
 
     def ack(self, r):

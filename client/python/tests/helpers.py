@@ -95,7 +95,8 @@ class Blocking:
 
             passing = asyncio.ensure_future(pass_stop_on())
             try:
-                await self.wrapped.work(mailbox, handle, stop=stopping, **options)
+                chosen = handler if inspect.iscoroutinefunction(handler) else handle
+                await self.wrapped.work(mailbox, chosen, stop=stopping, **options)
             finally:
                 passing.cancel()
 

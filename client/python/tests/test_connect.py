@@ -2,25 +2,30 @@
 
 import asyncio
 import base64
+import contextlib
 import gc
 import io
 import json
 import os
 import re
+import select
 import signal
 import socket
 import subprocess
 import sys
 import sysconfig
+import threading
 import time
+from pathlib import Path
 
 import pytest
-from helpers import PATIENCE, eventually, find_sidecars, is_empty, working
+from helpers import PATIENCE, Program, eventually, find_sidecars, is_empty, working
 
 import sealmq
 import sealmq.aio
 from sealmq import _program
 
+REPOSITORY = Path(__file__).parents[3]
 TOKEN = "t" * 40
 
 
@@ -149,6 +154,107 @@ def test_a_running_sidecar(connect, billing_file, box, monkeypatch):
     finally:
         sidecar.kill()
         sidecar.wait()
+
+
+@contextlib.contextmanager
+def serving(serve):
+    """Call a function in a thread for each connection to a URL."""
+
+    def serve_and_close(connection):
+        with connection, contextlib.suppress(OSError):
+            serve(connection)
+
+    def accept_all():
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=serve_and_close, args=(listener.accept()[0],), daemon=True).start()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=accept_all, daemon=True).start()
+        yield f"http://127.0.0.1:{listener.getsockname()[1]}"
+
+
+def relay_until_silent(front, url, seconds):
+    with socket.create_connection(("127.0.0.1", int(url.rpartition(":")[2]))) as back:
+        while ready := select.select([front, back], [], [], seconds)[0]:
+            if not (data := ready[0].recv(65536)):
+                return
+            (back if ready[0] is front else front).sendall(data)
+
+
+LONG_JOBS = """
+import asyncio, os, threading, time, sealmq, sealmq.aio
+stop = threading.Event()
+
+def handle(m):
+    stop.set()
+    time.sleep(17)
+    print(sealmq.__version__, m.attempt, m.cancelled, flush=True)
+
+async def work():
+    stopping = asyncio.Event()
+
+    async def handle_async(m):
+        stopping.set()
+        await asyncio.to_thread(handle, m)
+
+    async with sealmq.aio.connect() as mq:
+        await mq.work(os.environ["BOX"], handle_async, stop=stopping, grace=60)
+
+if os.environ["CLIENT"] == "asyncio":
+    asyncio.run(work())
+else:
+    with sealmq.connect() as mq:
+        mq.work(os.environ["BOX"], handle, stop=stop, grace=60)
+"""
+
+
+def test_long_jobs_survive_a_proxy_that_closes_silent_connections(owner, billing_file, box, tmp_path):
+    """This package and that of 0.5.0, with both clients. They run side by side, because heartbeats take real time."""
+    archive = subprocess.check_output(["git", "archive", "cd9466f3:client/python", "sealmq"], cwd=REPOSITORY)
+    subprocess.run(["tar", "x"], input=archive, cwd=tmp_path, check=True)
+    sidecar, url = start_sidecar(billing_file, "127.0.0.1:0")
+    workers = []
+    try:
+        with serving(lambda front: relay_until_silent(front, url, 15)) as proxy:
+            for path, version in ((str(tmp_path), "0.5.0.dev0"), ("", sealmq.__version__)):
+                for client in ("blocking", "asyncio"):
+                    mailbox = owner.ensure_mailbox(f"{box}.{len(workers)}").name
+                    owner.send(mailbox, b"")
+                    variables = {"SEALMQ_SIDECAR_URL": proxy, "SEALMQ_SIDECAR_TOKEN": TOKEN, "PYTHONPATH": path}
+                    variables |= {"BOX": mailbox, "CLIENT": client}
+                    workers.append(
+                        (Program([sys.executable, "-c", LONG_JOBS], env=variables, cwd="/"), version, mailbox)
+                    )
+            for program, version, mailbox in workers:
+                assert program.read() == f"{version} 1 False"
+                assert program.wait(PATIENCE) == 0
+                assert is_empty(owner, mailbox)
+    finally:
+        for process in (sidecar, *(program for program, _, _ in workers)):
+            process.kill()
+            process.wait()
+
+
+def test_a_worker_leaves_a_stream_whose_heartbeats_have_stopped(connect, monkeypatch):
+    monkeypatch.setattr(sealmq._jobs, "HEARTBEAT_EVERY", 0.02)
+    requests = []
+
+    def serve(connection):
+        requests.append(connection.recv(65536))
+        if len(requests) == 1:
+            line = b'{"kind":"Heartbeat"}\n'
+            connection.sendall(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n" % (len(line), line))
+            connection.recv(1)
+        else:
+            problem = {"status": 400, "code": "bad_request", "detail": "the end", "hint": ""}
+            refusal = json.dumps(problem | {"outcome": "definite", "retryable": False}).encode()
+            connection.sendall(b"HTTP/1.1 400 Bad Request\r\nContent-Length: %d\r\n\r\n%s" % (len(refusal), refusal))
+
+    with serving(serve) as url, connect(url=url, token=TOKEN) as mq, pytest.raises(sealmq.SealMQError, match="the end"):
+        mq.work("box", print)
+    # An older sidecar would refuse the parameter.
+    assert [b"time_limit" in request for request in requests] == [False, False]
 
 
 @pytest.mark.parametrize("wrap", [bytes, io.BytesIO])

@@ -6,11 +6,13 @@ import contextlib
 import os
 import queue
 import signal
+import tempfile
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from helpers import PATIENCE, eventually, find_sidecars, is_empty, kill_sidecar, working
+from helpers import PATIENCE, Blocking, eventually, find_sidecars, is_empty, kill_sidecar, working
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
@@ -273,3 +275,82 @@ def test_spans(billing_file, box):
     assert (send.name, process.name, process.parent.span_id) == (f"send {box}", f"process {box}", send.context.span_id)
     assert process.attributes["error.type"] == "failed"
     assert "secret" not in process.to_json()
+
+
+def test_results_after_the_time_limit(billing, box, caplog):
+    billing.ensure_mailbox(box, failures=1)
+    billing.send_batch(box, ["late", "fails", "later", "never"])
+    errors = {"fails": ValueError("gave up"), "later": sealmq.NotNow(3600), "never": sealmq.NeverAgain("invalid")}
+
+    def handle(m):
+        eventually(lambda: m.cancelled)
+        if m.text() in errors:
+            raise errors[m.text()]
+
+    async def handle_async(m):
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(3600)
+        handle(m)
+
+    def list_states():
+        return [(m.message.text(), m.state) for m in billing.peek(box, states=["leased", "ready", "delayed", "dead"])]
+
+    with working(billing, box, either(billing, handle, handle_async), time_limit=0.5, grace=60, concurrency=4):
+        eventually(lambda: list_states() == [("fails", "dead"), ("later", "delayed"), ("never", "dead")])
+    failed, final = (m.last_error for m in billing.dead_letters(box))
+    assert failed.endswith("time limit of 500ms: ValueError: gave up") and final == "invalid"
+    assert sum(record.exc_info is not None for record in caplog.records) == 2
+
+
+def either(mq, blocking, asynchronous):
+    """Return the handler that suits a client."""
+    return asynchronous if isinstance(mq, Blocking) else blocking
+
+
+def ignoring_cancellation(mq, started, go_on):
+    async def handle_async(m):
+        started.set()
+        while not go_on.is_set():
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(0.02)
+
+    return either(mq, lambda m: started.set() or go_on.wait(), handle_async)
+
+
+def test_a_handler_that_ignores_its_time_limit_ends_the_worker(billing, box, caplog):
+    billing.ensure_mailbox(box, failures=1)
+    billing.send(box, b"")
+    go_on = threading.Event()
+    with pytest.raises(sealmq.SealMQError) as caught:
+        billing.work(box, ignoring_cancellation(billing, threading.Event(), go_on), time_limit=0.5, grace=0)
+    go_on.set()
+    assert (caught.value.code, caught.value.retryable) == ("timeout", False)
+    assert not [record for record in caplog.records if record.name == "sealmq"]  # It has not connected again.
+    assert ["500ms" in m.last_error for m in billing.dead_letters(box)] == [True]
+
+
+def test_the_time_limit_outlasts_the_sidecar(connect, billing_file, box, monkeypatch):
+    monkeypatch.setattr(sealmq._jobs, "_AFTER_GRACE", 0.5)
+    started, go_on = threading.Event(), threading.Event()
+    with tempfile.TemporaryDirectory(dir="/tmp") as run, connect(billing_file, runtime_dir=run) as mq:
+        mq.send(box, b"")
+        handle = ignoring_cancellation(mq, started, go_on)
+        with ThreadPoolExecutor(1) as pool:
+            running = pool.submit(mq.work, box, handle, time_limit=2, grace=0, lease=3600)
+            try:
+                assert started.wait(PATIENCE)
+                kill_sidecar(run)
+                assert running.exception(PATIENCE).code == "timeout"
+            finally:
+                go_on.set()
+                mq.close()
+
+
+@pytest.mark.parametrize(
+    ("limit", "kind"), [(-1, sealmq.InvalidRequestError), (float("nan"), sealmq.InvalidRequestError), ("x", TypeError)]
+)
+def test_a_wrong_time_limit_is_refused(billing, box, limit, kind):
+    with pytest.raises(kind, match="time_limit"):
+        billing.work(box, print, time_limit=limit)
+    with pytest.raises(TypeError, match="time_limit"):
+        billing.receive(box, time_limit=1)

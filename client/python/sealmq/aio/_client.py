@@ -141,7 +141,7 @@ class Client:
     ) -> None:
         """Run a task with the handler for each message. Cancelling the call stops the worker gracefully too.
 
-        A handler is cancelled when its lease is lost, or when the grace period is over.
+        A handler is cancelled at its `time_limit`, when its lease is lost, or when the grace period is over.
         """
         if stop is not None and not inspect.iscoroutinefunction(stop.wait):
             raise TypeError("stop must be an asyncio.Event")

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import json
+import math
 import socket
 import time
 from collections.abc import Awaitable, Callable
@@ -36,10 +37,20 @@ class _Stream:
         self.results: list[Document] = []
         self.has_news = asyncio.Event()
         self.has_ended = False
+        self.missed_heartbeats = 0
+        self.watchdog: asyncio.TimerHandle | None = None
         transport = answer.connection and answer.connection.transport
         self._socket = transport and _SocketNumber(transport.get_extra_info("socket"))
         if self._socket:
             keep_from_forks(self._socket)
+
+    def watch_heartbeats(self) -> None:
+        """Close the stream once it has fallen silent. A blocked event loop counts as one missed heartbeat at most."""
+        if self.missed_heartbeats >= _jobs.MAX_MISSED_HEARTBEATS:
+            self.answer.close()
+            return
+        self.missed_heartbeats += 1
+        self.watchdog = asyncio.get_running_loop().call_later(_jobs.HEARTBEAT_EVERY, self.watch_heartbeats)
 
 
 class _SocketNumber:
@@ -129,6 +140,7 @@ class Worker:
         splitter = _jobs.LineSplitter()
         try:
             async for chunk in stream.answer.content.iter_any():
+                stream.missed_heartbeats = 0
                 for event in splitter.feed(chunk):
                     if event["kind"] == "WorkerEnded":
                         return _raise_ending(event)
@@ -139,9 +151,23 @@ class Worker:
             stream.has_ended = True
             stream.has_news.set()
             stream.answer.close()
+            if stream.watchdog:
+                stream.watchdog.cancel()
             for message in stream.running.values():
                 message._cancelled = True
+                if message in self._handling and message._deadline < math.inf and not self.has_ended.is_set():
+                    self._start_task(self._limit_orphan(message, self._handling[message]))
         raise _jobs.make_lost_error()
+
+    async def _limit_orphan(self, message: Message, handling: asyncio.Task[None]) -> None:
+        """Enforce the time limit of a job whose stream has ended. No sidecar watches such a job."""
+        await asyncio.wait([handling], timeout=max(message._deadline - time.monotonic(), 0))
+        if not message._is_overdue:
+            handling.cancel()
+        await asyncio.wait([handling], timeout=self._plan.overrun)
+        if not handling.done():
+            self._raised = self._raised or _jobs.make_stuck_error(self._plan)
+            self.stop()
 
     def _follow_event(self, stream: _Stream, event: Document) -> None:
         if event["kind"] == "Job":
@@ -150,9 +176,11 @@ class Worker:
             self._start_task(self._handle_job(stream, message))
         elif event["kind"] == "JobCancelled" and event["handle"] in stream.running:
             message = stream.running[event["handle"]]
-            message._cancelled = True
+            _jobs.cancel_job(message, event)
             if message in self._handling:
                 self._handling[message].cancel()
+        elif event["kind"] == "Heartbeat" and not stream.watchdog:
+            stream.watch_heartbeats()
         elif event["kind"] == "WorkerStarted":
             stream.worker_id = event["worker"]
             stream.has_news.set()
@@ -206,6 +234,7 @@ class Worker:
         task = asyncio.current_task()
         assert task
         self._handling[message] = task
+        message._deadline = time.monotonic() + self._plan.time_limit
         try:
             with self._tracer.trace_handler(self._plan.mailbox, message):
                 returned = self._handler(message)
