@@ -95,7 +95,9 @@ func TestBadJobsAreNotTriedAgain(t *testing.T) {
 
 func TestInterruptedJobLeavesNothing(t *testing.T) {
 	dir := directory(t, "a")
-	r := clienttest.Handle(t.Context(), timeout(0)(handler(dir)), &client.Message{Body: []byte(`{"file":"a"}`)})
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	r := clienttest.Handle(ctx, handler(dir), &client.Message{Body: []byte(`{"file":"a"}`)})
 	if files, _ := os.ReadDir(dir.Name()); !errors.Is(r.Err, context.DeadlineExceeded) || len(files) != 1 {
 		t.Errorf("%v, and it left %v", r.Err, files)
 	}

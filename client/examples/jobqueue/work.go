@@ -34,7 +34,7 @@ func work(ctx context.Context, c *client.Client, directory string, workers int) 
 	defer log.Print("stopped: ", metrics)
 	return c.Work(ctx, mailbox, handler(dir),
 		client.Concurrency(workers),
-		client.Use(timeout(time.Hour)),
+		client.TimeLimit(time.Hour),
 		client.Observe(client.Hooks{End: func(h client.Handled) {
 			metrics.Add(string(h.Verdict), 1)
 			metrics.AddFloat("seconds", h.Took.Seconds())
@@ -49,16 +49,5 @@ func handler(dir *os.Root) client.Handler {
 			return client.NeverAgain(err)
 		}
 		return j.run(ctx, dir)
-	}
-}
-
-// timeout fails jobs that take too long. Without it, Work would extend their leases indefinitely.
-func timeout(d time.Duration) client.Middleware {
-	return func(next client.Handler) client.Handler {
-		return func(ctx context.Context, m *client.Message) error {
-			ctx, cancel := context.WithTimeout(ctx, d)
-			defer cancel()
-			return next(ctx, m)
-		}
 	}
 }

@@ -326,10 +326,13 @@ func (d *driver) work(r *request) (any, error) {
 	ctx, stop := context.WithCancel(d.ctx)
 	defer stop()
 	var all []object
-	err := d.c.Work(ctx, r.Mailbox, func(_ context.Context, m *client.Message) error {
+	err := d.c.Work(ctx, r.Mailbox, func(handling context.Context, m *client.Message) error {
 		described, err := d.describe(m)
 		if all = append(all, described); len(all) == r.Count {
 			stop()
+		}
+		if r.TimeLimit != 0 {
+			<-handling.Done()
 		}
 		if r.Kind != "" {
 			_ = d.nack(m, r) // The handler stands for one that only logs this error.
@@ -337,7 +340,7 @@ func (d *driver) work(r *request) (any, error) {
 			return errors.New(r.Reason)
 		}
 		return err
-	})
+	}, client.TimeLimit(millis(r.TimeLimit)))
 	return all, err
 }
 

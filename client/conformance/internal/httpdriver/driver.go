@@ -296,7 +296,11 @@ func (d *driver) completeMessage(m object) (err error) {
 }
 
 func (d *driver) work(r *request) (any, error) {
-	answer, err := d.open(http.MethodPost, mailboxPath(r)+"/work", nil, nil)
+	path, resultAfter := mailboxPath(r)+"/work", "Job"
+	if r.TimeLimit != 0 {
+		path, resultAfter = fmt.Sprintf("%s?time_limit=%dms", path, r.TimeLimit), "JobCancelled"
+	}
+	answer, err := d.open(http.MethodPost, path, nil, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -321,7 +325,9 @@ func (d *driver) work(r *request) (any, error) {
 			worker = "/v1/workers/" + event.Worker
 		case event.Kind == "Job":
 			all = append(all, event.Message)
-			if err := d.handleJob(r, worker, event.Message, len(all) == r.Count); err != nil {
+		}
+		if event.Kind == resultAfter {
+			if err := d.handleJob(r, worker, all[len(all)-1], len(all) == r.Count); err != nil {
 				return nil, err
 			}
 		}

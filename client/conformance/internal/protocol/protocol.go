@@ -54,6 +54,8 @@ type Request struct {
 	Reason string   `json:"reason"`
 	States []string `json:"states"`
 	Seq    string   `json:"seq"`
+
+	TimeLimit int64 `json:"time_limit"`
 }
 
 // Limit returns the time limit of the operation. Without a timeout, it leaves the limit to the runner.
