@@ -2,12 +2,14 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/settinglist"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -119,6 +121,35 @@ func FirstBackOffSetting(d time.Duration) Setting { return millisSetting(wire.Se
 // MaxBackOffSetting sets the maximum delay after a failure (backoff-max); see [BackOffSetting].
 func MaxBackOffSetting(d time.Duration) Setting { return millisSetting(wire.SettingBackOffMost, d) }
 
+// RetryInTurnsSetting sets whether messages that keep coming back take turns with the others (retry-order=turns), or go
+// first because they are older (retry-order=oldest, the default). With turns, jobs that are postponed with [NotNow] or
+// keep failing cannot starve the jobs behind them. It needs feature level 7.
+func RetryInTurnsSetting(turns bool) Setting {
+	if turns {
+		return Setting{Setting: wire.SettingRetryOrder, Value: wire.RetryOrderTurns}
+	}
+	return Setting{Setting: wire.SettingRetryOrder, Value: wire.RetryOrderOldest}
+}
+
+// MaxLeasedSetting limits how many messages all receivers of the mailbox have leased at a time, and 0 removes the
+// limit. It is no lock, because a worker that is cut off can continue after its lease. It needs feature level 7.
+func MaxLeasedSetting(n uint64) Setting { return Setting{Setting: wire.SettingMaxLeased, Value: n} }
+
+// DeliveryRateSetting limits the deliveries to all receivers of the mailbox to n in each period, and an n of 0 removes
+// the limit. Retries count too. The rate is rounded down to a whole number per hour, and the range is from one an hour
+// to a million a second. A burst is at most a tenth of a second's deliveries, or one. It needs feature level 7.
+func DeliveryRateSetting(n uint64, period time.Duration) Setting {
+	s := Setting{Setting: wire.SettingDeliveryRate}
+	if n == 0 {
+		return s
+	}
+	s.Value = schema.MaxAmount // The cluster refuses that, and names the range.
+	if perHour := float64(n) * float64(time.Hour) / float64(period); 1 <= perHour && perHour < schema.MaxAmount {
+		s.Value = uint64(perHour)
+	}
+	return s
+}
+
 // DeadKeepSetting sets how long messages are retained in the dead-letter queue. The minimum is 1 minute.
 func DeadKeepSetting(d time.Duration) Setting { return millisSetting(wire.SettingDeadKeep, d) }
 
@@ -225,7 +256,22 @@ func (c *Client) SetMailbox(ctx context.Context, name string, settings ...Settin
 	if errs.Is(err, CodePermissionDenied) {
 		return Mailbox{Name: name, ID: known.ID, Group: known.Group, Owner: known.Owner}, nil
 	}
+	if tooLow := shown.CheckDeliveryRate(); tooLow != nil {
+		c.warn(name, "%v", tooLow)
+	}
 	return shown, err
+}
+
+// CheckDeliveryRate returns an error if messages may expire before the mailbox's delivery rate lets them be delivered.
+// [Client.SetMailbox] reports it as an [EventWarning].
+func (m Mailbox) CheckDeliveryRate() error {
+	rate := Setting{Setting: wire.SettingDeliveryRate, Value: settinglist.ValueOf(m.Settings, wire.SettingDeliveryRate)}
+	backlog := m.Ready + m.Parked + m.Behind
+	if !schema.OutlastsTTL(backlog, rate.Value, m.TTL, time.Since(m.Oldest)) {
+		return nil
+	}
+	return fmt.Errorf("at %v, the %d waiting messages take %s, so some may expire unread: raise the rate, or raise "+
+		"the TTL and prolong them", rate, backlog, schema.DrainTime(backlog, rate.Value).Round(time.Second))
 }
 
 // Opens is a bit set of optional message formats, which older receivers and clients in other languages may not support.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -13,13 +14,20 @@ func (b *mailbox) discardEpoch(ctx context.Context, epoch uint32) (n int, err er
 	known := b.cachedView()
 	attempt := newID()
 	var parts []*delivery
+	var why Empty
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
-		parts, _, err = b.pullOnce(ctx, known, &wire.Pull{
+		parts, why, err = b.pullOnce(ctx, known, &wire.Pull{
 			Mailbox: known.Ref, Attempt: attempt, Receiver: b.c.receiver, EpochLow: epoch, EpochHigh: epoch,
 			MaxMessages: wire.BatchItems, MaxBytes: 8 << 20,
 		})
 		return err
 	})
+	if why == wire.EmptyMaxLeased || why == wire.EmptyRate {
+		e := errs.New(CodePreconditionFailed, nil, "the mailbox's limit on deliveries also limits discarding")
+		e.Hint = "Note the limits, and remove them meanwhile: sealmq mailbox set " + b.name +
+			" max-leased=none delivery-rate=none"
+		return 0, e
+	}
 	if err != nil || len(parts) == 0 {
 		return 0, err
 	}

@@ -1,13 +1,13 @@
 package storage
 
 // CountLeased calls add for each run of leased messages in a mailbox. It reads no addresses. Use it on a snapshot.
-func (r Reader) CountLeased(number uint64, add func(lease *PageLease, messages uint64)) error {
+func (r Reader) CountLeased(number uint64, add func(lease *PageLease, span *Span)) error {
 	s, err := r.MailboxState(number)
 	if err != nil {
 		return err
 	}
 	addParked := func(a *Parked) error {
-		add(&a.Page.Leases[a.Page.Spans[0].Ref], 1)
+		add(&a.Page.Leases[a.Page.Spans[0].Ref], &a.Page.Spans[0])
 		return nil
 	}
 	if s.Parked.Leased > 0 {
@@ -20,9 +20,9 @@ func (r Reader) CountLeased(number uint64, add func(lease *PageLease, messages u
 		return err
 	}
 	return r.Pages(number, &s, func(_ uint64, p *Page) error {
-		for _, span := range p.Spans {
-			if span.State == SpanLeased {
-				add(&p.Leases[span.Ref], uint64(span.Last-span.First)+1)
+		for i := range p.Spans {
+			if span := &p.Spans[i]; span.State == SpanLeased {
+				add(&p.Leases[span.Ref], span)
 			}
 		}
 		return nil

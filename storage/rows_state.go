@@ -296,7 +296,7 @@ func ReadPacked(packed []byte) (m Mailbox, s MailboxState, err error) {
 }
 
 // FeatureCounts contains the counts of features that most mailboxes do not use. In a mailbox that stores nothing,
-// all are zero except for the [Trim], the [Gaps] and PurgedBefore.
+// all are zero except for the [Trim], the [Gaps], PurgedBefore and PaidNanos.
 type FeatureCounts struct {
 	// Low, High and Urgent count the ready messages of each priority. [ParkedCounts.Ready] includes them.
 	Low, High, Urgent uint64
@@ -312,6 +312,8 @@ type FeatureCounts struct {
 	PurgedBefore uint64
 
 	Spilled SpilledCounts
+	// PaidNanos is the Unix time up to which deliveries have used the mailbox's delivery rate, or 0.
+	PaidNanos uint64
 }
 
 // taggedVersion begins a state row that has tagged counts. A row of an earlier version follows the counts.
@@ -381,6 +383,9 @@ func (s *MailboxState) updateTaggedCounts(fn func(tag uint8, count uint64) uint6
 		{60, &s.Features.Spilled.Messages},
 		{61, &s.Features.Spilled.Bytes},
 		{62, &s.Features.Spilled.PieceBytes},
+
+		// Delivery limits have the tags 70 to 79.
+		{70, &s.Features.PaidNanos},
 	} {
 		if v := fn(c.tag, *c.count); v != *c.count {
 			*c.count = v

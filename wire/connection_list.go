@@ -76,39 +76,58 @@ type ReceiverState struct {
 	Failures  uint64 // since its last acknowledgement; 0 if none was recent
 	Silent    bool   // it has not answered the node's ping
 	Isolating bool   // it is handling a suspected poison message alone
+	// HasSuspect means that it holds a suspected poison message, which it handles alone when its other jobs have ended.
+	HasSuspect bool
+	// Spared means that its rejects of late tries do not count as failures, because a healthier worker subscribes.
+	Spared bool
+	// HoldingMillis is how long ago a worker that holds messages has got the last of them. Its jobs are at least that
+	// old.
+	HoldingMillis uint64
 }
 
+// The options of a ConnectionItem.
 const (
-	// connectionReceiver is an option of a ConnectionItem: a u8 with the flags below, and a u64 for Failures.
-	connectionReceiver = 1
+	connectionReceiver = 1 // a u8 with the flags below, and a u64 for Failures
+	connectionHolding  = 2 // a varint
+)
 
-	receiverSilent    = 1 << 0
-	receiverIsolating = 1 << 1
+const (
+	receiverSilent = 1 << iota
+	receiverIsolating
+	receiverHasSuspect
+	receiverSpared
 )
 
 // SetReceiverState adds the state of a receiver, unless it is the zero value.
 func (m *ConnectionItem) SetReceiverState(s ReceiverState) {
-	if s == (ReceiverState{}) {
-		return
-	}
 	var flags byte
-	if s.Silent {
-		flags |= receiverSilent
+	for bit, isSet := range [...]bool{s.Silent, s.Isolating, s.HasSuspect, s.Spared} {
+		if isSet {
+			flags |= 1 << bit
+		}
 	}
-	if s.Isolating {
-		flags |= receiverIsolating
+	if flags != 0 || s.Failures != 0 {
+		m.Options = m.Options.Set(connectionReceiver, codec.AppendU64([]byte{flags}, s.Failures))
 	}
-	m.Options = m.Options.Set(connectionReceiver, codec.AppendU64([]byte{flags}, s.Failures))
+	if s.HoldingMillis != 0 {
+		m.Options = m.Options.Set(connectionHolding, codec.AppendUvarint(nil, s.HoldingMillis))
+	}
 }
 
-// ReceiverState returns the value of [ConnectionItem.SetReceiverState], or zero if there is none or it is malformed.
-func (m *ConnectionItem) ReceiverState() ReceiverState {
+// ReceiverState returns the value of [ConnectionItem.SetReceiverState], without the parts that are malformed.
+func (m *ConnectionItem) ReceiverState() (s ReceiverState) {
 	var flags byte
-	var failures uint64
-	if !readOption(m.Options, connectionReceiver, func(r *codec.Reader) { flags, failures = r.U8(), r.U64() }) {
-		return ReceiverState{}
+	var failures, holding uint64
+	if readOption(m.Options, connectionReceiver, func(r *codec.Reader) { flags, failures = r.U8(), r.U64() }) {
+		s = ReceiverState{
+			Failures: failures, Silent: flags&receiverSilent != 0, Isolating: flags&receiverIsolating != 0,
+			HasSuspect: flags&receiverHasSuspect != 0, Spared: flags&receiverSpared != 0,
+		}
 	}
-	return ReceiverState{failures, flags&receiverSilent != 0, flags&receiverIsolating != 0}
+	if readOption(m.Options, connectionHolding, func(r *codec.Reader) { holding = r.Uvarint() }) {
+		s.HoldingMillis = holding
+	}
+	return s
 }
 
 // ConnectionClose makes a node close one of its client connections. The reply is [Done].

@@ -318,11 +318,16 @@ const (
 	EmptyDead    Empty = 6 // all messages are dead letters
 	EmptyNothing Empty = 7 // the mailbox has no messages
 	EmptyHeld    Empty = 8 // replaces EmptyDead if messages wait behind a dead letter with the same ordering key
+
+	// These two take precedence over EmptyNoKey and the reasons after it.
+	EmptyMaxLeased Empty = 9  // messages are ready, but as many are leased as SettingMaxLeased allows
+	EmptyRate      Empty = 10 // messages are ready, but SettingDeliveryRate allows no delivery yet
 )
 
 var emptyNames = [...]string{
 	EmptyNotSaid: "", EmptyPaused: "paused", EmptyLimit: "limit", EmptyNoKey: "no_key", EmptyLeased: "leased",
 	EmptyDelayed: "delayed", EmptyDead: "dead", EmptyNothing: "nothing", EmptyHeld: "held",
+	EmptyMaxLeased: "max_leased", EmptyRate: "delivery_rate",
 }
 
 // String returns the reason's name, or "" for [EmptyNotSaid].

@@ -3,7 +3,6 @@ package wire
 import (
 	"cmp"
 	"slices"
-	"strconv"
 
 	"github.com/sealmq/sealmq/internal/codec"
 )
@@ -39,6 +38,10 @@ const (
 	TroubleNoKeyRecord
 	// TroublePaused means that sending is paused.
 	TroublePaused
+	// TroubleFailing means that deliveries have been failing for over a minute, and none was acknowledged in that time.
+	TroubleFailing
+	// TroubleRateTooLow means that messages may expire before [SettingDeliveryRate] lets them be delivered.
+	TroubleRateTooLow
 
 	// KnownTroubles contains all conditions that this version defines.
 	KnownTroubles Troubles = 1<<iota - 1
@@ -49,20 +52,17 @@ const (
 		TroublePaused
 )
 
-var troubleNames = [...]string{
+// troubleNames has a name for each bit, so a further condition needs an option.
+var troubleNames = [16]string{
 	"no_receiver", "no_progress", "no_key", "too_old", "full", "dead_growing", "handed_back", "held_key",
-	"keys_ending", "order_gap", "unsigned", "signature_ending", "no_key_record", "paused",
+	"keys_ending", "order_gap", "unsigned", "signature_ending", "no_key_record", "paused", "failing", "rate_too_low",
 }
 
 // Names returns the names of the conditions, lowest bit first.
 func (t Troubles) Names() (names []string) {
-	for bit := range 16 {
-		switch {
-		case t&(1<<bit) == 0:
-		case bit < len(troubleNames):
-			names = append(names, troubleNames[bit])
-		default:
-			names = append(names, "trouble_"+strconv.Itoa(bit))
+	for bit, name := range troubleNames {
+		if t&(1<<bit) != 0 {
+			names = append(names, name)
 		}
 	}
 	return names
@@ -123,6 +123,15 @@ func (m *MailboxCondition) HandedBack() (seq, waitedMillis, attempts uint64) {
 	}
 	return seq, waitedMillis, attempts
 }
+
+// conditionWholeRate is an option of a MailboxCondition, without a value.
+const conditionWholeRate = 23
+
+// SetUsesWholeRate records that receivers take messages as fast as [SettingDeliveryRate] allows.
+func (m *MailboxCondition) SetUsesWholeRate() { m.Options = m.Options.Set(conditionWholeRate, nil) }
+
+// UsesWholeRate reports whether [MailboxCondition.SetUsesWholeRate] was called.
+func (m *MailboxCondition) UsesWholeRate() bool { return m.Options.has(conditionWholeRate) }
 
 // Order is the sort order of a [MailboxSurvey].
 type Order uint8

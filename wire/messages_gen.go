@@ -54,6 +54,8 @@ const (
 	TypeMailboxEnsureReply   Type = 191
 	TypeMailboxProlong       Type = 230
 	TypeMailboxProlongReply  Type = 231
+	TypeMailboxRetry         Type = 234
+	TypeMailboxRetryReply    Type = 235
 	TypeMailboxExplain       Type = 152
 	TypeMailboxCondition     Type = 153
 	TypeMailboxSurvey        Type = 154
@@ -212,6 +214,8 @@ var types = [...]typeInfo{
 	TypeMailboxEnsureReply:   message[MailboxEnsureReply]("mailbox_ensure_reply", fromServer),
 	TypeMailboxProlong:       message[MailboxProlong]("mailbox_prolong", fromClient),
 	TypeMailboxProlongReply:  message[MailboxProlongReply]("mailbox_prolong_reply", fromServer),
+	TypeMailboxRetry:         message[MailboxRetry]("mailbox_retry", fromClient),
+	TypeMailboxRetryReply:    message[MailboxRetryReply]("mailbox_retry_reply", fromServer),
 	TypeMailboxExplain:       message[MailboxExplain]("mailbox_explain", fromClient),
 	TypeMailboxCondition:     message[MailboxCondition]("mailbox_condition", fromServer),
 	TypeMailboxSurvey:        message[MailboxSurvey]("mailbox_survey", fromClient),
@@ -1295,6 +1299,56 @@ func (m *MailboxProlongReply) Append(dst []byte) []byte {
 func (m *MailboxProlongReply) read(r *codec.Reader) {
 	m.Prolonged = r.Uvarint()
 	m.Earlier = r.Uvarint()
+	m.Next = r.Uvarint()
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeMailboxRetry].
+func (m *MailboxRetry) Type() Type { return TypeMailboxRetry }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *MailboxRetry) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeMailboxRetry)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *MailboxRetry) Append(dst []byte) []byte {
+	dst = appendMailbox(dst, &m.Mailbox)
+	dst = appendRanges(dst, m.Seqs)
+	dst = codec.AppendUvarint(dst, m.From)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *MailboxRetry) read(r *codec.Reader) {
+	m.Mailbox = readMailbox(r)
+	m.Seqs = readSomeRanges(r, m.Seqs)
+	m.From = r.Uvarint()
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeMailboxRetryReply].
+func (m *MailboxRetryReply) Type() Type { return TypeMailboxRetryReply }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *MailboxRetryReply) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeMailboxRetryReply)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *MailboxRetryReply) Append(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, m.Retried)
+	dst = codec.AppendUvarint(dst, m.Next)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *MailboxRetryReply) read(r *codec.Reader) {
+	m.Retried = r.Uvarint()
 	m.Next = r.Uvarint()
 	m.Options = readOptions(r, m.Options)
 }

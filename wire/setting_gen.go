@@ -74,6 +74,15 @@ const (
 	// SettingLeaseExpiry is the setting lease-expiry.
 	// What an expired lease counts as. With crash, poison messages are isolated before they fail.
 	SettingLeaseExpiry Setting = 26
+	// SettingMaxLeased is the setting max-leased.
+	// The maximum number of messages that all receivers together have leased at a time.
+	SettingMaxLeased Setting = 27
+	// SettingDeliveryRate is the setting delivery-rate, per hour.
+	// The maximum rate of deliveries to all receivers together, including retries.
+	SettingDeliveryRate Setting = 28
+	// SettingRetryOrder is the setting retry-order.
+	// Whether messages that keep coming back go first, or take turns with the others.
+	SettingRetryOrder Setting = 29
 )
 
 // The values of [SettingOverflow].
@@ -138,4 +147,10 @@ const (
 const (
 	LeaseExpiryCrash   = 0 // a failure only for a message that was isolated
 	LeaseExpiryFailure = 1 // a failure of each message that was being handled
+)
+
+// The values of [SettingRetryOrder].
+const (
+	RetryOrderOldest = 0 // a message that comes back goes before newer ones
+	RetryOrderTurns  = 1 // messages that keep coming back take turns with the others
 )

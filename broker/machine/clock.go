@@ -166,8 +166,7 @@ func (mb *mailbox) setParkedBack(rows mailboxRows, byMillis, fromMillis int64) {
 		for _, m := range some {
 			next = m.seq() + 1
 			to := *m.span()
-			scheduled := to.Attempts == 0 && m.wait.SinceMillis == 0
-			if to.State == storage.SpanDelayed && to.Due >= fromMillis && !scheduled {
+			if to.State == storage.SpanDelayed && to.Due >= fromMillis && !m.isScheduled() {
 				to.Due -= byMillis
 				mb.moveSpan(rows, &m.page, *m.span(), to)
 			} else if m.IsSpilled(to) && m.Leases[to.Ref].DeadlineMillis >= fromMillis {

@@ -65,6 +65,7 @@ const (
 	KindPurge            Kind = 146
 	KindForgetDedup      Kind = 147
 	KindProlong          Kind = 148
+	KindRetryNow         Kind = 149
 	KindNackError        Kind = 155
 	KindAckReceipts      Kind = 160
 	KindReceiptsPut      Kind = 161
@@ -137,6 +138,7 @@ var commandTable = [256]commandSpec{
 	KindCancel:        {LevelDelays, onMail((*Mail).cancelMessages), deferWrite | reuseValue},
 	KindPurge:         {LevelPurge, onMail((*Mail).purgeMessages), 0},
 	KindProlong:       {LevelProlong, onMail((*Mail).prolongMessages), 0},
+	KindRetryNow:      {LevelRetryNow, onMail((*Mail).retryNow), deferWrite},
 	KindForgetDedup:   {LevelSQSRules, onMail((*Mail).forgetDedupIDs), 0},
 	KindDiscard:       {LevelClusterKeys, onMail((*Mail).discardMessages), 0},
 	KindUploadDiscard: {LevelUploads, onMail((*Mail).discardUploads), 0},

@@ -44,7 +44,7 @@
 //	leased           returned  Nack, Release, or Expire of the lease
 //	leased           delayed   Nack with a delay; Expire of a suspect's lease
 //	leased           dead      too many failures, NackFinal or NackBadSeal
-//	delayed          returned  Expire of the delay; LeaseReserved, which then leases the message
+//	delayed          returned  Expire of the delay; RetryNow; LeaseReserved, which then leases the message
 //	delayed          done      Cancel, before the first delivery
 //	behind           returned  the message is first in its key, and none of that key is leased
 //	behind           leased    Lease takes several messages of one key

@@ -174,6 +174,7 @@ type leasing struct {
 	suspects leasedSuspects
 
 	sqs        bool  // the command follows the SQS rules
+	lanes      bool  // it uses the retry lanes
 	sidelined  int   // how many messages it has moved to a retry lane
 	receivedAt int64 // the FirstReceived of messages that have none yet
 }
@@ -183,7 +184,7 @@ type leasing struct {
 func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, reserved []MessageKey, principal [16]byte) {
 	op := leasing{
 		picking: picking{mailbox: mb, rows: rows, keys: epochRange{c.EpochLow, c.EpochHigh}},
-		outcome: o, bytesLeft: c.MaxBytes, perKey: c.PerKey,
+		outcome: o, bytesLeft: c.MaxBytes, perKey: c.PerKey, lanes: mb.settings.takeTurns,
 		lease: storage.PageLease{
 			ID: c.Lease, Principal: principal, Receiver: c.Receiver, Attempt: c.Attempt,
 			Workers: c.Workers, Blame: c.Blame,
@@ -207,7 +208,8 @@ func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, reserve
 		o.Code = CodeLeaseConflict
 	case mb.settings.paused&PauseReceiving != 0:
 	default:
-		op.left = min(uint64(c.MaxMessages), MaxResident, rows.maxLeased()-min(rows.maxLeased(), mb.counts.leased))
+		op.left = min(uint64(c.MaxMessages), MaxResident, rows.maxLeased()-min(rows.maxLeased(), mb.counts.leased),
+			mb.countFreePlaces(), mb.bucket().countAllowed(rows.now))
 		op.pickReserved(reserved)
 		if mb.settings.strict || mb.counts.parked.Ready > 0 && mb.features.Order.Keys > 0 {
 			op.pickOrdered()
@@ -216,6 +218,9 @@ func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, reserve
 		}
 	}
 	o.Ready = mb.countReady()
+	if mb.settings.deliveryNanos != 0 {
+		op.payForDeliveries()
+	}
 	if mb.settings.audited {
 		rows.access.recordNoted(mb.row, c.Principal, audit.Receive)
 	}
@@ -291,7 +296,7 @@ func (op *leasing) pickMessages() {
 	mb := op.mailbox
 	if !op.pickNewest() {
 		op.picking = mb.startPicking(op.rows, op.keys)
-		if op.sqs || mb.hasPriorities() {
+		if op.lanes || mb.hasPriorities() {
 			op.pickByPriority()
 		} else {
 			op.pickOldest()
@@ -477,6 +482,10 @@ const (
 	EmptyDead                 // all messages are dead letters
 	EmptyNothing              // there is no message
 	EmptyHeld                 // replaces EmptyDead if messages wait for a dead letter
+
+	// These two are reported if there are messages that the receiver could get otherwise.
+	EmptyMaxLeased
+	EmptyRate
 )
 
 // explainEmpty returns the reason why a receiver with the keys of the given epochs gets no message.
@@ -500,6 +509,10 @@ func (mb *mailbox) explainEmpty(rows mailboxRows, keys epochRange) Empty {
 		others = false
 	}
 	switch {
+	case ready && mb.countFreePlaces() == 0:
+		return EmptyMaxLeased
+	case ready && mb.bucket().countAllowed(rows.now) == 0:
+		return EmptyRate
 	case ready:
 		return EmptyNotSaid
 	case others:

@@ -10,7 +10,7 @@ import (
 type LeaseRules uint8
 
 const (
-	// RulesNative delivers the oldest ready message first, and settles the messages of a key in their order.
+	// RulesNative delivers as SettingRetryOrder says, and settles the messages of a key in their order.
 	RulesNative LeaseRules = iota
 	// RulesSQS delivers as Amazon SQS does: see pick_lanes.go and order_any.go. The lease also records the time of a
 	// message's first receive, and does not round up the mailbox's TTL.
@@ -26,6 +26,7 @@ const repeatMillis = 5 * minuteMillis
 // except in a strict mailbox. With RulesSQSNamed, the attempt can be repeated for repeatMillis.
 func (op *leasing) selectSQSRules(rules LeaseRules) {
 	op.sqs = true
+	op.lanes = true
 	op.receivedAt = op.rows.now
 	if op.mailbox.settings.strict { // Its messages cannot be settled in any order.
 		op.perKey = 0

@@ -36,24 +36,52 @@ func TestSQSRulesNeedTheirLevel(t *testing.T) {
 // Three messages always come back, and the backlog behind them never ends.
 func TestRetryLanesStarveNothing(t *testing.T) {
 	for _, rules := range []*storage.Rules{nil, {Priority: storage.PriorityHigh}} {
-		b := newLimitBox(t)
-		b.run(&Raise{LevelSQSRules})
-		send := b.send(200, 1, 60)
-		for i := range send.Items {
-			send.Items[i].Rules = rules
-		}
-		b.run(send)
-		var retried []uint64
-		for range 9 + 6*(retryEvery+1) {
-			c := b.leaseSQS(1)
-			if seq := b.run(c)[0].Deliveries[0].Seq; seq <= 3 {
-				retried = append(retried, seq)
-				b.retry(c, seq)
+		for _, native := range []bool{false, true} {
+			b := newLimitBox(t)
+			b.run(&Raise{LevelSQSRules})
+			lease := b.leaseSQS
+			if native {
+				b.run(&Raise{Level})
+				b.setOne(SettingRetryOrder, RetryOrderTurns)
+				lease = b.lease
 			}
+			send := b.send(200, 1, 60)
+			for i := range send.Items {
+				send.Items[i].Rules = rules
+			}
+			b.run(send)
+			var retried []uint64
+			for range 9 + 6*(retryEvery+1) {
+				c := lease(1)
+				if seq := b.run(c)[0].Deliveries[0].Seq; seq <= 3 {
+					retried = append(retried, seq)
+					b.retry(c, seq)
+				}
+			}
+			mustEqual(t, "the retries", retried, []uint64{1, 1, 1, 2, 2, 2, 3, 3, 3, 1, 2, 3, 1, 2, 3})
+			if native {
+				b.setOne(SettingRetryOrder, RetryOrderOldest)
+			}
+			mustEqual(t, "oldest first", b.run(b.lease(1))[0].Deliveries[0].Seq, uint64(1))
 		}
-		mustEqual(t, "the retries", retried, []uint64{1, 1, 1, 2, 2, 2, 3, 3, 3, 1, 2, 3, 1, 2, 3})
-		mustEqual(t, "a native lease", b.run(b.lease(1))[0].Deliveries[0].Seq, uint64(1))
 	}
+}
+
+// The worker has begun the new message and not the older one from the retry lane, so age cannot say which has crashed.
+func TestCrashBesideARetryLaneSparesNoMessage(t *testing.T) {
+	b := newLimitBox(t)
+	b.run(&Raise{Level})
+	b.setOne(SettingRetryOrder, RetryOrderTurns)
+	b.setOne(SettingLeaseExpiry, LeaseExpiryFailure)
+	first := b.lease(1)
+	b.run(b.send(2, 1, 60), first, &Nack{"ada", boxID(1), first.Lease, NackRetry, 1, everyMessage})
+	b.log.now++
+	both := b.lease(2)
+	both.Workers = 1
+	mustEqual(t, "the first delivery", b.run(&Expire{boxID(1), everyMessage}, both)[1].Deliveries[0].Seq, uint64(2))
+	b.log.now += minuteMillis
+	d := b.run(&Expire{boxID(1), everyMessage}, b.lease(2))[1].Deliveries[1]
+	mustEqual(t, "the number and the failures", []uint64{d.Seq, uint64(d.Failures)}, []uint64{2, 1})
 }
 
 func TestAGapOutlastsAnAckInAnyOrder(t *testing.T) {

@@ -165,9 +165,9 @@ func (q *keyQueue) loadSpilled(rows mailboxRows) {
 func PlanReleases(rows storage.Reader, mb *storage.Mailbox, principal string) (all []Release, err error) {
 	who := storage.Hash16(principal)
 	held := map[[16]byte]int{}
-	err = rows.CountLeased(mb.Number, func(l *storage.PageLease, messages uint64) {
+	err = rows.CountLeased(mb.Number, func(l *storage.PageLease, span *storage.Span) {
 		if principal == "" || l.Principal == who {
-			held[l.Receiver] += int(messages)
+			held[l.Receiver] += int(span.Last-span.First) + 1
 		}
 	})
 	compare := func(a, b [16]byte) int { return bytes.Compare(a[:], b[:]) }

@@ -95,6 +95,9 @@ const (
 	LevelReservations = 6 // a lease can take the replies that are reserved for its receiver
 	LevelRevocations  = 6 // a key can be revoked for good
 	LevelSpill        = 6 // a mailbox can have more leased messages than it keeps in memory
+
+	LevelRetryNow      = 7 // the delay of a retry can be ended
+	LevelSkipAttempted = 7 // after a gap, a key also skips the expired dead letters that have had an attempt
 )
 
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject

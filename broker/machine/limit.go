@@ -18,7 +18,7 @@ const (
 	MaxFailures     = schema.DefaultFailures
 	MaxFailureLimit = schema.MaxFailures
 	// MaxInFlight is how many messages of one mailbox may be leased at a time.
-	MaxInFlight = 120_000
+	MaxInFlight = schema.MaxInFlight
 	// MaxResident is how many of them have their leases in memory, and how many one command leases. Below LevelSpill,
 	// no others can be leased.
 	MaxResident = 10_000

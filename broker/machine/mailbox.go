@@ -75,9 +75,13 @@ func (mb *mailbox) setRow(row *storage.Mailbox) {
 	mb.settings = settingsOf(row)
 }
 
-// countReady counts the messages that a receiver could get now: none while receiving is paused, or while the first
-// message of a strict mailbox holds up the others.
-func (mb *mailbox) countReady() uint64 {
+// countReady counts the messages that a receiver could get now, as far as SettingMaxLeased allows. Only lease commands
+// also apply the delivery rate.
+func (mb *mailbox) countReady() uint64 { return min(mb.countDue(), mb.countFreePlaces()) }
+
+// countDue counts the messages whose turn has come: none while receiving is paused, or while the first message of a
+// strict mailbox holds up the others.
+func (mb *mailbox) countDue() uint64 {
 	if mb.settings.paused&PauseReceiving != 0 || mb.settings.strict && mb.strictlyBlocked() {
 		return 0
 	}

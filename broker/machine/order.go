@@ -284,8 +284,11 @@ func (m *Mail) resumeOrder(o *Outcome) {
 			more := ready > 0 &&
 				(order.freed || ready > order.readyBefore || mb.settings.strict && ready < order.readyBefore)
 			if of := outcomeFor(o, mb.row.ID); of != nil {
+				if of.Pace.Exhausted {
+					ready = 0
+				}
 				of.Ready = ready
-				of.Wake = more || of.Wake && ready > 0
+				of.Wake = ready > 0 && (more || of.Wake)
 				of.Held = mb.counts.leased + mb.counts.delayed
 				of.Behind = mb.countBehind()
 			} else if more {

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -62,6 +63,7 @@ type orderWorld struct {
 // orderView is a mailbox as its rows describe it.
 type orderView struct {
 	strict, passDead, paused bool
+	maxLeased                uint64
 	state                    storage.MailboxState
 	messages                 []orderMessage // ascending
 }
@@ -135,6 +137,8 @@ func (w *orderWorld) command() command {
 		return &Extend{Principal: "ada", Mailbox: box, Lease: lease, Ranges: leased, LeaseMillis: w.Uint32N(20_000)}
 	case c < 157:
 		return &Release{Mailbox: box, Receiver: [16]byte{1 + byte(w.IntN(2))}}
+	case c < 160:
+		return &RetryNow{"ada", box, everyMessage}
 	case c < 172:
 		if _, some := w.pick(n, func(*orderMessage) bool { return true }); w.IntN(3) == 0 {
 			return &Expire{Mailbox: box, Ranges: some}
@@ -253,9 +257,12 @@ func (w *orderWorld) set(box [16]byte) command {
 		{Number: SettingOverflow, Value: OverflowDropOldest}, {Number: SettingPause, Value: PauseReceiving},
 		{Number: SettingDeadKeep, Value: minuteMillis}, {Number: SettingOrder, Value: OrderStrict},
 		{Number: SettingOnDead, Value: OnDeadContinue}, {Number: SettingKeep, Value: 5 * minuteMillis},
+		{Number: SettingMaxLeased, Value: 1 + w.Uint64N(8)}, {Number: SettingDeliveryRate, Value: 3600 << w.IntN(7)},
+		{Number: SettingRetryOrder, Value: RetryOrderTurns},
 	}
 	for i := range all {
-		if w.IntN(2) == 0 || all[i].Number == SettingPause && w.IntN(6) > 0 {
+		rare := all[i].Number == SettingPause || all[i].Number == SettingDeliveryRate
+		if w.IntN(2) == 0 || rare && w.IntN(6) > 0 {
 			all[i].Value = 0
 		}
 	}
@@ -345,6 +352,7 @@ func (w *orderWorld) read(r storage.Reader, box uint64) (v orderView) {
 	must(err)
 	v.strict, v.paused = Strict(&row), Paused(&row, PauseReceiving)
 	v.passDead = SettingsOf(&row)[SettingOnDead] == OnDeadContinue
+	v.maxLeased = cmp.Or(SettingsOf(&row)[SettingMaxLeased], MaxInFlight)
 	v.state, err = r.MailboxState(row.Number)
 	must(err)
 	all, err := r.Peek(row.Number, 0, 10_000, storage.Retention{})
@@ -408,7 +416,7 @@ func (v *orderView) locks(m *orderMessage) bool { return m.leased() && (v.strict
 func (v *orderView) due() (all []*orderMessage) {
 	for i := range v.messages {
 		m := &v.messages[i]
-		if !v.paused && m.free() && !slices.ContainsFunc(v.messages, func(o orderMessage) bool {
+		if !v.paused && v.state.Leased < v.maxLeased && m.free() && !slices.ContainsFunc(v.messages, func(o orderMessage) bool {
 			return v.related(m, &o) && (v.locks(&o) || o.Seq < m.Seq && !v.passed(&o))
 		}) {
 			all = append(all, m)
@@ -481,7 +489,7 @@ func (c *orderCheck) wakes(o *Outcome, box [16]byte) {
 	}
 	for _, m := range due {
 		known := slices.ContainsFunc(was, func(o *orderMessage) bool { return o.Seq == m.Seq })
-		c.that(known || woken, "nobody was woken for %d", m.Seq)
+		c.that(known || woken || o.Pace.Exhausted, "nobody was woken for %d", m.Seq)
 	}
 }
 
@@ -511,9 +519,10 @@ func (c *orderCheck) leased(command *Lease, o *Outcome) {
 	}
 	for _, m := range c.before.due() {
 		if command.EpochLow <= m.Epoch && m.Epoch <= command.EpochHigh && !c.past(m.NotAfterMinutes) && !m.behind {
-			c.that(len(given) > 0, "%d was not leased", m.Seq)
+			c.that(len(given) > 0 || o.Pace.Exhausted, "%d was not leased", m.Seq)
 		}
 	}
+	c.that(len(given) == 0 || c.now.state.Leased <= c.now.maxLeased, "too many messages are leased")
 	c.that(len(given) > 0 || o.Empty != EmptyNotSaid || o.Wake, "a receiver would ask again without end")
 }
 
@@ -628,7 +637,7 @@ func (c *orderCheck) marks(by command) {
 func (c *orderCheck) skips() {
 	counts, skipped := c.now.state.Features.Order, uint64(0)
 	for _, m := range c.now.messages {
-		skippable := m.Dead == storage.DeadExpired && m.Attempts == 0 && m.AfterGap
+		skippable := m.Dead == storage.DeadExpired && m.AfterGap
 		if m.skipped {
 			c.that(skippable, "%d was skipped", m.Seq)
 			skipped++

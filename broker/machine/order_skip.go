@@ -13,16 +13,18 @@ import (
 // A skipped message stays a dead letter. It passes its gap mark to the next message, so the key skips all consecutive
 // ones. It also keeps the mark, which warns the receiver if it is requeued, and lets an import skip it again.
 
-// isSkippable reports whether a message is an unseen dead letter that follows a gap, and is not skipped yet.
-func (m *parkedMessage) isSkippable() bool {
+// isSkippable reports whether a message is an unseen dead letter that follows a gap, and is not skipped yet. From
+// LevelSkipAttempted on, an attempt does not make it seen, because a lost lease counts one for prefetched messages too.
+func (m *parkedMessage) isSkippable(level uint8) bool {
 	s := m.span()
-	return m.afterGap && !m.skipped && s.State == storage.SpanDead && s.Reason == storage.DeadExpired && s.Attempts == 0
+	return m.afterGap && !m.skipped && s.State == storage.SpanDead && s.Reason == storage.DeadExpired &&
+		(s.Attempts == 0 || level >= LevelSkipAttempted)
 }
 
 // noteSkippable lets skipUnseen examine a message that may have become the first of its key, or has got a mark. m may
 // be nil.
 func (mb *mailbox) noteSkippable(rows mailboxRows, m *parkedMessage) {
-	if m != nil && m.isSkippable() && rows.level >= LevelBoundedHolds && !mb.settings.passDead {
+	if m != nil && m.isSkippable(rows.level) && rows.level >= LevelBoundedHolds && !mb.settings.passDead {
 		mb.order.skippable = append(mb.order.skippable, m.seq())
 	}
 }
@@ -38,7 +40,7 @@ func (mb *mailbox) skipUnseen(rows mailboxRows, budget *int) {
 	left := resumeBudget
 	for i := 0; i < len(order.skippable) && rows.err == nil; i++ {
 		switch m := mb.parked.get(rows, order.skippable[i]); {
-		case m == nil || !m.isSkippable() || !mb.isFirstDead(rows, m):
+		case m == nil || !m.isSkippable(rows.level) || !mb.isFirstDead(rows, m):
 		case left == 0:
 			*from = min(cmp.Or(*from, m.seq()), m.seq())
 		default:

@@ -36,6 +36,24 @@ func TestOneFailureHoldsAKeyForABoundedTime(t *testing.T) {
 	}
 }
 
+// A crash counts an attempt of every message that the worker had fetched, although it has begun only the first.
+func TestCrashDoesNotLengthenAHold(t *testing.T) {
+	for level, want := range map[uint8]string{6: "R !2 3 4", 7: "!4 R !2 !3"} {
+		inEachOrder(t, level, func(b gapBox) {
+			b.store(30, 30, 30, 500)
+			c := b.lease(3)
+			c.PerKey, c.Workers, c.Blame = 3, 1, storage.BlameNone
+			b.run(c)
+			b.wait(1)
+			b.run(&Expire{boxID(1), everyMessage})
+			b.nackFirst(NackFinal)
+			b.wait(45)
+			b.wait(35)
+			mustEqual(b.t, "the deliveries", b.drain(), want)
+		})
+	}
+}
+
 func TestOnlyUnseenDeadLettersAfterAGapAreSkipped(t *testing.T) {
 	move := func(b gapBox, to MoveTo, seq uint64) { b.run(&Move{"ada", boxID(1), to, []SeqRange{{seq, 1}}}) }
 	for name, x := range map[string]struct {

@@ -152,6 +152,10 @@ type Outcome struct {
 	Deadline int64
 	// Lease is the lease that holds the messages in Deliveries. A retried attempt gets the original lease.
 	Lease [8]byte
+	// Receiver held the messages that an ack or a nack has settled. It is zero if there were none.
+	Receiver [16]byte
+	// Pace is set by a lease command in a mailbox with a delivery rate.
+	Pace Pace
 	// Grant is the ID of the grant that was added, or of the identical grant that already existed.
 	Grant [8]byte
 	// Deliveries are the messages that a lease command got, in order.

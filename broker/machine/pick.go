@@ -218,7 +218,7 @@ func (op *leasing) pickByPriority() {
 			for _, c := range lower {
 				mb.passed[c.priority] += uint8(n)
 			}
-			if op.sqs {
+			if op.lanes {
 				mb.countLaneTurn(&chosen, n)
 				op.pickFollowers(chosen.page.parked)
 			}
@@ -228,7 +228,7 @@ func (op *leasing) pickByPriority() {
 
 // nextOf returns the next messages of one priority. The candidate's page is nil if there are none.
 func (op *leasing) nextOf(priority storage.Priority) candidate {
-	if op.sqs {
+	if op.lanes {
 		return op.nextByLanes(priority)
 	}
 	return op.candidateWith(priority, op.mailbox.nextParkedOf(op.rows, op.keys, priority))

@@ -2,12 +2,13 @@ package machine
 
 import "github.com/sealmq/sealmq/storage"
 
-// Under the SQS rules, messages that keep coming back do not stay ahead of the others. A lease command that finds such
-// a message first in the main lane moves it to a retry lane, so it does not matter how the message came back.
+// Under the SQS rules and with RetryOrderTurns, messages that keep coming back do not stay ahead of the others. A lease
+// command that finds such a message first in the main lane moves it to a retry lane, so it does not matter how or when
+// the message came back.
 //
 // Nothing starves. The retry lanes get one turn after retryEvery messages of the main lane, and every turn while that
 // is empty. One of them is emptied while the other fills, so their messages take turns too. Each priority has its own
-// lanes. Native leases ignore the lanes, and take the oldest message.
+// lanes. Other leases ignore the lanes, and take the oldest message.
 
 const (
 	// mainLaneAttempts is the number of attempts after which a message without an ordering key leaves the main lane.
@@ -32,7 +33,7 @@ func (mb *mailbox) retryLanes(priority storage.Priority) (emptying, filling stor
 	return storage.LaneEven, storage.LaneOdd
 }
 
-// nextByLanes is [leasing.nextOf] under the SQS rules.
+// nextByLanes is [leasing.nextOf] with retry lanes.
 func (op *leasing) nextByLanes(priority storage.Priority) candidate {
 	main, retry := op.nextInMainLane(priority), op.nextRetry(priority)
 	if retry == nil {

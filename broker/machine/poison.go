@@ -330,8 +330,9 @@ func (l *lostReceivers) eachHeld(mb *mailbox, rows mailboxRows, who party, fn fu
 	mb.eachLeasedSpan(rows, first, last, parked, same, fn)
 }
 
-// forgetWorkOrder is called when a lease expires. A receiver that holds messages of different priorities did not get
-// them oldest first, so nobody knows which ones it was handling. All of them then count as being handled.
+// forgetWorkOrder is called when a lease expires. A receiver that holds messages of different priorities, or one from a
+// retry lane, did not get them oldest first, so nobody knows which ones it was handling. All of them then count as
+// being handled.
 func (l *lostReceivers) forgetWorkOrder(mb *mailbox, rows mailboxRows, lease storage.PageLease) {
 	who := partyOf(&lease)
 	if lease.Workers == 0 || lease.Workers == storage.NoneAtWork || mb.counts.parked.Leased == 0 || l.compared[who] {
@@ -342,14 +343,17 @@ func (l *lostReceivers) forgetWorkOrder(mb *mailbox, rows mailboxRows, lease sto
 	}
 	l.compared[who] = true
 	var held uint // a bit for each priority
-	l.eachHeld(mb, rows, who, func(p *page, _ storage.Span) {
+	fromLane := false
+	l.eachHeld(mb, rows, who, func(p *page, s storage.Span) {
 		priority := storage.PriorityNormal
 		if p.parked != nil {
 			priority = p.parked.rules.Priority
+			s.Attempts-- // This is the count that the lease has found.
+			fromLane = fromLane || mb.settings.takeTurns && keepsComingBack(p, s)
 		}
 		held |= 1 << priority
 	})
-	if held&(held-1) == 0 {
+	if held&(held-1) == 0 && !fromLane {
 		return
 	}
 	l.eachHeld(mb, rows, who, func(p *page, s storage.Span) {

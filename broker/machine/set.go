@@ -150,6 +150,10 @@ func (m *Mail) changeSettings(c *MailboxSet, o *Outcome) {
 	m.batch.PutMailbox(&row)
 	wasStrict := mb.settings.strict
 	mb.setRow(&row)
+	if mb.settings.deliveryNanos == 0 && mb.features.PaidNanos != 0 {
+		mb.features.PaidNanos = 0
+		mb.dirty = true
+	}
 	mb.retentionChanged(rows, old)
 	if wasStrict || mb.settings.strict || mb.features.Order.HeldKeys > 0 {
 		order := mb.touchOrder(rows)
@@ -159,5 +163,5 @@ func (m *Mail) changeSettings(c *MailboxSet, o *Outcome) {
 	}
 	m.staleLookups = append(m.staleLookups, row.ID)
 	o.Ready = mb.countReady()
-	o.Wake = o.Ready > before // receiving is no longer paused
+	o.Wake = o.Ready > before // Receiving is no longer paused, or more messages may be leased.
 }

@@ -59,7 +59,11 @@ type settings struct {
 	passDead     bool // a dead letter does not hold the messages behind it
 	audited      bool // sends and reads get access records
 	expiryFails  bool // an expired lease is a failure, and no crash
+	takeTurns    bool // native leases use the retry lanes
 	paused       uint64
+
+	maxLeased     uint64 // 0 if the mailbox has no limit of its own
+	deliveryNanos int64  // the time that one delivery uses of the delivery rate; 0 if there is none
 
 	keepMinutes             uint32 // how long acknowledged messages are retained; 0: not at all
 	keepMessages, keepBytes uint64 // limits of the retained messages; math.MaxUint64 if there is none
@@ -99,6 +103,8 @@ func newSettings(row *storage.Mailbox) *settings {
 		dropOldest: v[SettingOverflow] == OverflowDropOldest, paused: v[SettingPause],
 		strict: v[SettingOrder] == OrderStrict, passDead: v[SettingOnDead] == OnDeadContinue,
 		audited: v[SettingAudit] == AuditAccess, expiryFails: v[SettingLeaseExpiry] == LeaseExpiryFailure,
+		takeTurns: v[SettingRetryOrder] == RetryOrderTurns, maxLeased: v[SettingMaxLeased],
+		deliveryNanos: deliveryNanos(v[SettingDeliveryRate]),
 	}
 	s.keepMinutes = minutesUp(int64(v[SettingKeep]))
 	s.keepMessages = cmp.Or(v[SettingKeepMessages], math.MaxUint64)

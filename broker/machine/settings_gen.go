@@ -74,10 +74,19 @@ const (
 	// SettingLeaseExpiry is the setting lease-expiry.
 	// What an expired lease counts as. With crash, poison messages are isolated before they fail.
 	SettingLeaseExpiry = 26
+	// SettingMaxLeased is the setting max-leased.
+	// The maximum number of messages that all receivers together have leased at a time.
+	SettingMaxLeased = 27
+	// SettingDeliveryRate is the setting delivery-rate, per hour.
+	// The maximum rate of deliveries to all receivers together, including retries.
+	SettingDeliveryRate = 28
+	// SettingRetryOrder is the setting retry-order.
+	// Whether messages that keep coming back go first, or take turns with the others.
+	SettingRetryOrder = 29
 )
 
 // maxSetting is the highest number of a setting.
-const maxSetting = SettingLeaseExpiry
+const maxSetting = SettingRetryOrder
 
 // The values of [SettingOverflow].
 const (
@@ -141,4 +150,10 @@ const (
 const (
 	LeaseExpiryCrash   = 0 // a failure only for a message that was isolated
 	LeaseExpiryFailure = 1 // a failure of each message that was being handled
+)
+
+// The values of [SettingRetryOrder].
+const (
+	RetryOrderOldest = 0 // a message that comes back goes before newer ones
+	RetryOrderTurns  = 1 // messages that keep coming back take turns with the others
 )

@@ -91,12 +91,14 @@ func (mb *mailbox) settleMessages(rows mailboxRows, o *Outcome, by holder, range
 		case how.done && !order.admitAck(mb, rows, p, span):
 			return CodePredecessor
 		case how.done:
+			o.Receiver = p.Leases[span.Ref].Receiver
 			mb.countAcked(rows, &span)
 			if mb.settings.keepMinutes > 0 {
 				mb.retainSpan(rows, p, span, minutesUp(rows.now))
 			}
 			mb.moveSpan(rows, p, span, storage.Span{State: storage.SpanDone, Ref: p.ackRef(by.lease)})
 		default:
+			o.Receiver = p.Leases[span.Ref].Receiver
 			mb.countFailed(rows, &span, how)
 			to := mb.stateAfter(rows, span, how)
 			if p.Leases[span.Ref].Blame == storage.BlameAlone && !how.unattempted {
@@ -272,11 +274,11 @@ func (mb *mailbox) changeParkedIn(
 	}
 }
 
-// occupancy is how many messages of a mailbox were ready, and how many were leased, before a command.
-type occupancy struct{ ready, leased uint64 }
+// occupancy is how many messages of a mailbox were due, and how many were leased, before a command.
+type occupancy struct{ due, leased uint64 }
 
-// measureOccupancy returns how many of the mailbox's messages are ready, and how many are leased.
-func (mb *mailbox) measureOccupancy() occupancy { return occupancy{mb.countReady(), mb.counts.leased} }
+// measureOccupancy returns how many of the mailbox's messages are due, and how many are leased.
+func (mb *mailbox) measureOccupancy() occupancy { return occupancy{mb.countDue(), mb.counts.leased} }
 
 // finishChange advances the head and sets the outcome's counts. It wakes receivers if more messages can be leased than
 // before.
@@ -285,10 +287,12 @@ func (mb *mailbox) finishChange(rows mailboxRows, o *Outcome, before occupancy) 
 		return
 	}
 	mb.queue.advanceHead(rows)
-	o.Ready = mb.countReady()
+	due, places := mb.countDue(), mb.countFreePlaces()
+	o.Ready = min(due, places)
 	o.Held = mb.counts.leased + mb.counts.delayed
-	more := o.Ready > before.ready
-	room := before.leased >= rows.maxLeased() && mb.counts.leased < rows.maxLeased()
+	more := due > before.due
+	room := before.leased >= rows.maxLeased() && mb.counts.leased < rows.maxLeased() ||
+		mb.counts.leased < before.leased && places-min(places, before.leased-mb.counts.leased) < due
 	o.Wake = o.Ready > 0 && (more || room)
 }
 

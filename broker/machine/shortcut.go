@@ -109,6 +109,7 @@ func (mb *mailbox) ackNewest(rows mailboxRows, o *Outcome, by *holder, r SeqRang
 	for i := range addresses {
 		size += uint64(addresses[i].Length)
 	}
+	o.Receiver = p.Leases[s.Ref].Receiver
 	*s = storage.Span{First: s.First, Last: s.Last, State: storage.SpanDone, Ref: uint16(len(p.Acked))}
 	p.Acked = append(p.Acked, by.lease)
 	p.dirty = true

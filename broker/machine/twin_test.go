@@ -424,7 +424,7 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 		t.each(b, c.Ranges, CodeLeaseLost, o, func(m *twinMessage) Code {
 			switch {
 			case m.heldBy(c.Lease, c.Principal):
-				m.state, m.ackedBy = twinDone, c.Lease
+				m.state, m.ackedBy, o.Receiver = twinDone, c.Lease, m.receiver
 			case m.state != twinDone || m.ackedBy != c.Lease || m.ackedBy == [8]byte{}:
 				return CodeLeaseLost
 			}
@@ -1167,6 +1167,7 @@ func (t *twin) nack(b *twinBox, c *Nack, o *Outcome) {
 		if !m.heldBy(c.Lease, c.Principal) {
 			return CodeLeaseLost
 		}
+		o.Receiver = m.receiver
 		to, until := twinReady, int64(0)
 		if c.DelayMillis > 0 {
 			to, until = twinDelayed, t.now+min(int64(c.DelayMillis), 12*3_600_000)

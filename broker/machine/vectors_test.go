@@ -91,6 +91,7 @@ func samples() []command {
 		&Purge{"ada", id16(1), PurgeStates, SeqRange{7, 300}, []uint64{400, 5}, 6},
 		&ExpireGrace{Expire{id16(1), []SeqRange{{7, 2}}}, 1_800_000_000_000},
 		&Prolong{"ada", id16(1), []ProlongItem{{7, 30_000_000}, {300, 30_000_001}}},
+		&RetryNow{"ada", id16(1), []SeqRange{{7, 2}}},
 		&UploadDiscard{"ada", id16(1), []SeqRange{{7, 2}}},
 		&Ack{"ada", id16(1), id8(2), []SeqRange{{1, 64}, {300, 1}}},
 		&Nack{"ada", id16(1), id8(2), NackReject, 1_000, []SeqRange{{7, 1}}},

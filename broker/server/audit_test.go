@@ -23,6 +23,7 @@ func TestNothingIsDoneThatTheAuditLogLacks(t *testing.T) {
 		&wire.UploadDiscard{Mailbox: box, Seqs: one},
 		&wire.MailboxPurge{Mailbox: box, States: 1 << wire.StateDead, Before: 1},
 		&wire.MailboxProlong{Mailbox: box},
+		&wire.MailboxRetry{Mailbox: box},
 		&wire.UpgradeFinish{Group: 1, Level: machine.Level},
 		&wire.MailboxDelete{Name: "a.box", ID: box.ID},
 	} {

@@ -63,6 +63,9 @@ func (c *conn) handleNack(request uint32, payload []byte) error {
 		command.Reason, command.DelayMillis = machine.NackReject, m.DelayMillis
 		if m.Final() && g.Level() >= machine.LevelFinalNack {
 			command.Reason = machine.NackFinal
+		} else if !m.Final() && g.spared.hasAny(mb.ID, m.Lease, command.Ranges...) {
+			command.Reason = machine.NackRetry
+			command.DelayMillis = max(m.DelayMillis, uint32(machine.SettingsOf(mb)[machine.SettingBackOff]))
 		}
 	case wire.NackRelease:
 		command.Reason, command.DelayMillis = machine.NackRelease, m.DelayMillis
@@ -134,7 +137,7 @@ type leaseVerb uint8
 const (
 	leaseAck leaseVerb = iota
 	leaseNack
-	leaseFail // a nack that counts a failure and asks for a retry
+	leaseFail // a nack that reports a failure and asks for a retry
 	leaseExtend
 )
 
@@ -152,19 +155,20 @@ func (d *leaseCommandDone) Done(o *machine.Outcome, err error) {
 		return
 	}
 	d.conn.settled.Add(1)
-	reply := &wire.LeaseReply{}
+	reply, by := &wire.LeaseReply{}, workerKey{o.Mailbox, o.Receiver}
 	switch n, m := d.group.recordSettlement(o, reply), d.conn.server.metrics; {
 	case d.verb == leaseAck:
 		m.acks.Add(float64(n))
 		d.group.lastAcks.recordAck(o, d.conn.profile.Load())
-		d.conn.streaks.noteAck(o.Mailbox)
+		d.conn.streaks.noteAck(by)
 	case d.verb == leaseNack:
 		m.nacks.Add(float64(n))
-		d.conn.streaks.noteReturned(o.Mailbox, n)
-	case d.verb == leaseFail:
+		d.conn.streaks.noteReturned(by, n)
+	case d.verb == leaseFail && n > 0:
 		m.nacks.Add(float64(n))
-		d.conn.streaks.noteFailures(o.Mailbox, n)
-	case o.Deadline != 0:
+		d.group.lastAcks.recordFailures(o, n)
+		d.conn.streaks.noteFailures(by, n)
+	case d.verb == leaseExtend && o.Deadline != 0:
 		reply.LeaseMillis = d.group.millisLeft(o.Deadline)
 	}
 	d.conn.answer(d.request, reply)
@@ -303,7 +307,7 @@ func (d *ackManyDone) Done(o *machine.Outcome, err error) {
 			d.reply.Add(wireCode(run.Code), run.Count)
 		}
 		d.group.lastAcks.recordAck(o, d.conn.profile.Load())
-		d.conn.streaks.noteAck(o.Mailbox)
+		d.conn.streaks.noteAck(workerKey{o.Mailbox, o.Receiver})
 		d.group.deadlines.noteSettlement(o)
 		d.group.WakeReceivers(o)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -48,6 +49,26 @@ type listedConn struct {
 	subscriptions, leases uint64
 	sources               []string
 	state                 wire.ReceiverState // only in the list of one mailbox
+	leasedMillis          map[[16]byte]int64 // likewise: when each worker last got messages, by its receiver id
+}
+
+// addLeased counts messages that the connection holds, and notes what they say about their worker.
+func (l *listedConn) addLeased(lease *storage.PageLease, span *storage.Span, nowMillis int64) {
+	l.leases += uint64(span.Last-span.First) + 1
+	s := &l.state
+	s.Isolating = s.Isolating || lease.Blame == storage.BlameAlone
+	if at, isWorker := l.leasedMillis[lease.Receiver]; isWorker {
+		s.HoldingMillis = max(s.HoldingMillis, uint64(max(nowMillis-at, 0)))
+		s.HasSuspect = s.HasSuspect || lease.Blame == storage.BlameNone && span.Crashes >= machine.SuspectCrashes
+	}
+}
+
+// addWorker notes when a subscription last got messages.
+func (l *listedConn) addWorker(receiver [16]byte, leasedMillis int64) {
+	if l.leasedMillis == nil {
+		l.leasedMillis = map[[16]byte]int64{}
+	}
+	l.leasedMillis[receiver] = leasedMillis
 }
 
 // addSource keeps the name of a mailbox or a pattern, if it is among the first in alphabetical order.
@@ -70,6 +91,9 @@ func (l *listedConn) countReceivers(ids [][16]byte, only *located) [][16]byte {
 			l.subscriptions++
 			l.addSource(r.row.Name)
 		}
+		if only != nil && r.covers(only.ID) && r.workers > 0 {
+			l.addWorker(r.id, r.leasedMillis.Load())
+		}
 	}
 	for _, p := range c.patterns {
 		patterns = append(patterns, p)
@@ -82,6 +106,9 @@ func (l *listedConn) countReceivers(ids [][16]byte, only *located) [][16]byte {
 			ids = append(ids, p.id)
 			l.subscriptions++
 			l.addSource(p.pattern)
+			if only != nil && p.workers > 0 {
+				l.addWorker(p.id, p.findLeasedMillis(only.ID))
+			}
 		}
 	}
 	return ids

@@ -65,6 +65,8 @@ func (c *conn) handleSubscribe(request uint32, payload []byte) error {
 		receipts: m.Receipts(), perKey: uint16(m.PerKey()),
 		epochs: withReceipts(epochsWithout(m.EpochLow, m.EpochHigh, c.excludedEpochs(m.Mailbox.ID)), m.Receipts()),
 	}
+	r.leasedMillis.Store(g.NowMillis())
+	c.streaks.inherit(r.id, r.covers)
 	if err := c.addReceiver(r, !c.hasSubscription(r.mailbox.ID, r.id)); err != nil {
 		return c.fail(request, g, err)
 	}
@@ -219,7 +221,7 @@ func (c *conn) handlePatternSubscribe(request uint32, payload []byte) error {
 		conn: c, group: g, request: request, pattern: m.Pattern, id: m.Receiver, lease: m.LeaseMillis,
 		workers: uint16(m.Workers), resumes: m.Resumes, matches: map[[16]byte]*match{}, leasing: closedChannel,
 		wake: make(chan struct{}, 1), over: make(chan struct{}), blame: storage.BlameShared,
-		perKey: uint16(m.PerKey()), receipts: m.Receipts(),
+		perKey: uint16(m.PerKey()), receipts: m.Receipts(), beganMillis: g.NowMillis(),
 	}
 	if m.Isolates() {
 		p.blame = storage.BlameNone
@@ -234,6 +236,7 @@ func (c *conn) handlePatternSubscribe(request uint32, payload []byte) error {
 	}
 	c.patterns[request] = p
 	c.mu.Unlock()
+	c.streaks.inherit(p.id, p.covers)
 	before := g.patterns.add(p)
 	// From here on, this receiver is stopped together with the other receivers of the group or the connection.
 	if err := g.MustLead(); err != nil {

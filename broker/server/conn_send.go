@@ -108,7 +108,7 @@ func (c *conn) proposeSend(m *wire.Send, in *intake, done *sendDone) error {
 	if busy && !g.waits.hasTakers(mb.ID) {
 		return nil
 	}
-	if ready := countUndelayed(command); ready > 0 && !machine.Paused(mb, machine.PauseReceiving) {
+	if ready := countUndelayed(command); ready > 0 && machine.DeliversFreely(mb) {
 		if busy {
 			g.waits.wakeListed(mb.ID, ready)
 		} else {

@@ -191,18 +191,22 @@ func (g *mailGroup) releaseMessages(principal string, mailbox [16]byte, lease [8
 	on pending) {
 	command := machine.Nack{Principal: principal, Mailbox: mailbox, Lease: lease, Reason: machine.NackRelease}
 	for i := range messages {
-		seq := messages[i].Seq
-		if n := len(command.Ranges); n > 0 && command.Ranges[n-1].First+uint64(command.Ranges[n-1].Count) == seq {
-			command.Ranges[n-1].Count++
-		} else {
-			command.Ranges = append(command.Ranges, machine.SeqRange{First: seq, Count: 1})
-		}
+		command.Ranges = appendSeq(command.Ranges, messages[i].Seq)
 	}
 	// An error means that this node no longer leads the group, or is stopping. The messages then come free when the
 	// lease ends.
 	if g.ProposeNow(node.NewCommand(command.Append, releaseDone{g, on})) != nil {
 		on.done()
 	}
+}
+
+// appendSeq adds a sequence number to the last of some ranges if it follows that, and otherwise as a new range.
+func appendSeq(ranges []machine.SeqRange, seq uint64) []machine.SeqRange {
+	if n := len(ranges); n > 0 && ranges[n-1].First+uint64(ranges[n-1].Count) == seq {
+		ranges[n-1].Count++
+		return ranges
+	}
+	return append(ranges, machine.SeqRange{First: seq, Count: 1})
 }
 
 // releaseDone is told when a release is complete, and wakes receivers for its messages.
@@ -213,8 +217,8 @@ type releaseDone struct {
 
 func (d releaseDone) Done(o *machine.Outcome, err error) {
 	d.on.done()
-	if err == nil && o.Wake {
-		d.group.waits.wake(o.Mailbox, o.Ready)
+	if err == nil {
+		d.group.WakeReceivers(o)
 	}
 }
 
@@ -251,11 +255,12 @@ func (g *mailGroup) describeHeld(mb *storage.Mailbox, leases []storage.Leased,
 			if machine.Strict(mb) {
 				m.Key = storage.StrictTag
 			}
+			spared := g.spared.hasAny(mb.ID, l.Lease, machine.SeqRange{First: m.Seq, Count: 1})
 			o.Deliveries = append(o.Deliveries, machine.Delivery{
 				Seq: m.Seq, Index: m.Index, Term: m.Term, Offset: m.Offset, Length: m.Length, Digest: m.Digest,
 				StoredMillis: m.StoredMillis, Epoch: m.Epoch, NotAfterMinutes: m.NotAfterMinutes,
 				Attempts: m.Attempts, Failures: m.Failures, Shared: m.Shared, Crashes: m.Crashes,
-				LastTry: uint64(m.Failures)+1 >= failures, Key: m.Key,
+				LastTry: uint64(m.Failures)+1 >= failures && !spared, Key: m.Key,
 				Stage: machine.StageOf(m.Crashes, failures), AfterGap: m.AfterGap,
 			})
 		}

@@ -55,6 +55,7 @@ var handlers = newTable(
 	unary(handleImport, servicesOnly),
 	unary(handleMailboxPurge, audits(audit.MailboxPurge)),
 	unary(handleMailboxProlong, audits(audit.MailboxProlong)),
+	unary(handleMailboxRetry, audits(audit.MailboxRetry)),
 	unary(handleDeadList, readsOnly),
 	unary(handleDeadMove, audits(audit.DeadRequeue, audit.DeadDiscard)),
 	unary(handleScheduledList, readsOnly),

@@ -110,6 +110,7 @@ func (g *mailGroup) expireMailbox(id [16]byte, now int64) error {
 			return storage.ErrStop
 		}
 		messages += int(h.Count)
+		done.leased = uint32(leased)
 		if n := len(command.Ranges); n > 0 && command.Ranges[n-1].First+uint64(command.Ranges[n-1].Count) == h.First {
 			command.Ranges[n-1].Count += h.Count
 		} else {
@@ -139,7 +140,8 @@ func (g *mailGroup) expireMailbox(id [16]byte, now int64) error {
 type expireDone struct {
 	group   *mailGroup
 	mailbox [16]byte
-	more    bool // messages are due that the command has no room for
+	more    bool   // messages are due that the command has no room for
+	leased  uint32 // how many of the command's messages are leased
 }
 
 func (d *expireDone) Done(o *machine.Outcome, err error) {
@@ -161,7 +163,10 @@ func (d *expireDone) Done(o *machine.Outcome, err error) {
 	if err == nil && o.Deadline != 0 { // of messages that are delayed after a crash
 		d.group.deadlines.push(d.mailbox, o.Deadline)
 	}
-	if err == nil && o.Wake {
-		d.group.waits.wake(o.Mailbox, o.Ready)
+	if err == nil && !left && d.leased > 0 {
+		d.group.lastAcks.recordFailures(o, d.leased)
+	}
+	if err == nil {
+		d.group.WakeReceivers(o)
 	}
 }

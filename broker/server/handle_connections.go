@@ -99,7 +99,7 @@ func (list *connectionList) readPage(after uint64) (*wire.ConnectionListReply, e
 		}
 		item := l.describe(!list.ownOnly || l.conn.principal == list.caller.principal)
 		if list.mailbox != nil {
-			l.state.Failures = l.conn.streaks.countRecent(list.mailbox.ID)
+			l.conn.streaks.describe(list.mailbox.ID, &l.state)
 			l.state.Silent = l.conn.isSilent()
 			item.SetReceiverState(l.state)
 		}
@@ -111,7 +111,7 @@ func (list *connectionList) readPage(after uint64) (*wire.ConnectionListReply, e
 
 // connectionItemBytes returns an upper bound for the size of an encoded item.
 func connectionItemBytes(item *wire.ConnectionItem) int {
-	const numbersAndLengths = 72
+	const numbersAndLengths = 84
 	n := numbersAndLengths + len(item.Principal) + len(item.Address) + len(item.Client) + len(item.Instance)
 	for _, name := range item.Sources {
 		n += len(name)
@@ -159,10 +159,10 @@ func (list *connectionList) countLeases(g *mailGroup) error {
 		}
 		mb, err := g.Lookup(id)
 		if err == nil {
-			err = rows.CountLeased(mb.Number, func(lease *storage.PageLease, messages uint64) {
+			now := g.NowMillis()
+			err = rows.CountLeased(mb.Number, func(lease *storage.PageLease, span *storage.Span) {
 				if l := list.holders[leaseHolder{lease.Principal, lease.Receiver}]; l != nil {
-					l.leases += messages
-					l.state.Isolating = l.state.Isolating || lease.Blame == storage.BlameAlone
+					l.addLeased(lease, span, now)
 					l.addSource(mb.Name)
 				}
 			})

@@ -346,7 +346,7 @@ func (e *ensureJob) checkForm(item *wire.MailboxWanted) error {
 			return err
 		}
 	}
-	if err := needsLevel(e.group, machine.SettingsLevel(storedSettings(item.Settings))); err != nil {
+	if err := checkSettingsLevel(e.group, item.Settings); err != nil {
 		return err
 	}
 	keeps := slices.Contains(item.Settings, wire.SettingValue{Setting: wire.SettingKeys, Value: wire.KeysCluster})

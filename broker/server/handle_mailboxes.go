@@ -195,7 +195,7 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 		err = r.mayEndAudit(mb)
 	}
 	if err == nil {
-		err = needsLevel(g, machine.SettingsLevel(storedSettings(m.Settings)))
+		err = checkSettingsLevel(g, m.Settings)
 	}
 	command := machine.MailboxSet{Principal: r.principal, Mailbox: m.ID, SignedTTL: m.SignedLife()}
 	for _, v := range m.Settings {
@@ -221,8 +221,23 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 	}
 	return r.proposeChange(change{
 		group: g, mailbox: mb, needs: wire.ActionManage, act: newSettingsEvent(r, mb, m.Settings),
-		command: command.Append, after: g.WakeReceivers,
+		command: command.Append, after: func(o *machine.Outcome) {
+			g.endPace(o.Mailbox) // The delivery rate may have changed.
+			g.WakeReceivers(o)
+		},
 	})
+}
+
+// checkSettingsLevel returns an error that names the first setting for which a group's feature level is too low.
+func checkSettingsLevel(g Group, settings []wire.SettingValue) error {
+	for i, v := range settings {
+		level := machine.SettingsLevel(storedSettings(settings[i : i+1]))
+		if g.Level() >= machine.LevelSettings && g.Level() < level {
+			return refusal(wire.CodeUnsupported, "the cluster's upgrade is not finished: %s needs feature level %d",
+				v.Setting, level)
+		}
+	}
+	return needsLevel(g, machine.LevelSettings)
 }
 
 // storedSettings converts the settings of a request into their stored form.
@@ -330,7 +345,7 @@ func checkSetting(v wire.SettingValue) error {
 		return nil
 	}
 	s, _ := schema.ByNumber(uint8(v.Setting))
-	if s.Kind == schema.Duration {
+	if s.Kind == schema.Duration || s.Kind == schema.Rate {
 		return refusal(wire.CodeBadRequest, "%s must be from %s to %s", s.Label(), s.Format(least), s.Format(most))
 	}
 	return refusal(wire.CodeBadRequest, "%s must be from %d to %d", s.Label(), least, most)

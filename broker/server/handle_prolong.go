@@ -70,7 +70,9 @@ func (p *prolongJob) mustStop() bool { return !time.Now().Before(p.stopAt) || p.
 // prolongNextBatch examines the next batch of waiting messages. Unless the request only counts, it prolongs those that
 // expire early. After a failure, the position and the counts are unchanged.
 func (p *prolongJob) prolongNextBatch() error {
-	found, next, err := p.listWaiting()
+	found, next, err := p.mail.browse(p.mailbox, storage.Query{
+		From: p.from, Limit: machine.MaxProlongItems, States: machine.ProlongStates,
+	})
 	if err != nil {
 		return err
 	}
@@ -104,25 +106,6 @@ func (p *prolongJob) prolongNextBatch() error {
 	p.reply.Earlier += earlier
 	p.from = next
 	return nil
-}
-
-// listWaiting returns the next waiting messages, and the number at which the search continues, or 0.
-func (p *prolongJob) listWaiting() (found []storage.Peeked, next uint64, err error) {
-	rows, closer, err := p.mail.Messages()
-	if err != nil {
-		return nil, 0, err
-	}
-	defer closer.Close()
-	state, err := rows.MailboxState(p.mailbox.Number)
-	if err != nil {
-		return nil, 0, err
-	}
-	q := storage.Query{From: p.from, Limit: machine.MaxProlongItems, States: machine.ProlongStates}
-	found, next, err = rows.Browse(p.mailbox.Number, q)
-	if next >= state.Next {
-		next = 0
-	}
-	return found, next, err
 }
 
 // expiresEarly reports whether a message expires before the mailbox's TTL has passed. A sealed expiry time is rounded

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/sealmq/sealmq/broker/internal/census"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -13,8 +14,8 @@ import (
 // lastAcksKept is the number of mailboxes in each of the two generations of a lastAcks.
 const lastAcksKept = 30_000
 
-// lastAcks remembers when the mailboxes of a group last had an acknowledgement, while this node leads the group. When
-// the newer generation is full, the older one is forgotten.
+// lastAcks remembers when the mailboxes of a group last had an acknowledgement, and what has failed since, while this
+// node leads the group. When the newer generation is full, the older one is forgotten.
 type lastAcks struct {
 	mu           sync.Mutex
 	newer, older ackGeneration
@@ -28,6 +29,7 @@ type ackGeneration struct {
 type lastAck struct {
 	millis int64
 	by     *profile // outlasts its connection, so that a worker that has died can be found
+	failed census.Failures
 }
 
 // reset forgets everything. sinceMillis is the time at which this node began to lead, or 0 if it has ceased to.
@@ -45,6 +47,27 @@ func (a *lastAcks) recordAck(o *machine.Outcome, by *profile) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.putLocked(o, lastAck{millis: o.TimeMillis, by: by})
+}
+
+// recordFailures records that a command has returned n messages that were rejected, or whose leases had expired.
+func (a *lastAcks) recordFailures(o *machine.Outcome, n uint32) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	last := a.getLocked(o.Mailbox)
+	last.failed.Add(n, o.TimeMillis)
+	a.putLocked(o, last)
+}
+
+// findFailures returns the failed deliveries of a mailbox since its last ack.
+func (a *lastAcks) findFailures(mailbox [16]byte) census.Failures {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.getLocked(mailbox).failed
+}
+
+// putLocked replaces what is known of a command's mailbox. The caller holds the lock.
+func (a *lastAcks) putLocked(o *machine.Outcome, last lastAck) {
 	if len(a.newer.byMailbox) >= lastAcksKept {
 		a.older = a.newer
 		a.newer = ackGeneration{sinceMillis: o.TimeMillis}
@@ -52,7 +75,7 @@ func (a *lastAcks) recordAck(o *machine.Outcome, by *profile) {
 	if a.newer.byMailbox == nil {
 		a.newer.byMailbox = map[[16]byte]lastAck{}
 	}
-	a.newer.byMailbox[o.Mailbox] = lastAck{o.TimeMillis, by}
+	a.newer.byMailbox[o.Mailbox] = last
 }
 
 func (a *lastAcks) forget(mailbox [16]byte) {

@@ -25,6 +25,8 @@ type mailGroup struct {
 	takeovers takeovers
 	followers followers
 	lastAcks  lastAcks
+	spared    sparedTries
+	pacing    pacing
 	writeOuts sharedWriteOut
 	deadlines *deadlines
 	outages   outages
@@ -50,12 +52,13 @@ func (g *mailGroup) handleMailboxDeleted(id [16]byte) {
 	g.waits.forEachOf(id, func(r *receiver) { r.fail(errNoMailbox) })
 	g.patterns.dropMailbox(id)
 	g.lastAcks.forget(id)
+	g.pacing.remove(id)
 	g.followers.wake(id)
 }
 
 // WakeReceivers offers receivers the messages that a command has made ready, and tells followers of new ones.
 func (g *mailGroup) WakeReceivers(o *machine.Outcome) {
-	if o.Wake {
+	if o.Wake && !g.pacing.isExhausted(o.Mailbox) {
 		g.waits.wake(o.Mailbox, o.Ready)
 	}
 	if len(o.Sends) > 0 {
@@ -76,6 +79,24 @@ func (g *mailGroup) leasePerKey(n uint16) uint16 {
 		return 0
 	}
 	return n
+}
+
+// browse returns some messages of a mailbox from a new snapshot, and the number at which the search continues, or 0.
+func (g *mailGroup) browse(mb *storage.Mailbox, q storage.Query) (found []storage.Peeked, next uint64, err error) {
+	rows, closer, err := g.Messages()
+	if err != nil {
+		return nil, 0, err
+	}
+	defer closer.Close()
+	state, err := rows.MailboxState(mb.Number)
+	if err != nil {
+		return nil, 0, err
+	}
+	found, next, err = rows.Browse(mb.Number, q)
+	if next >= state.Next {
+		next = 0
+	}
+	return found, next, err
 }
 
 // slotGroup returns the mail group of a slot. Each group has one run of slots, and all runs are about equally long.
@@ -116,6 +137,8 @@ func (g *mailGroup) handleLeaderChange(leading bool) {
 		g.search.end()
 		g.deadlines.clear()
 		g.lastAcks.reset(0)
+		g.spared.clear()
+		g.pacing.clear()
 		return
 	}
 	g.lastAcks.reset(g.NowMillis())

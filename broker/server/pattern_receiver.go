@@ -35,7 +35,8 @@ type patternReceiver struct {
 	wake    chan struct{} // has room for one signal
 	over    chan struct{} // closed when final is set
 
-	receipts bool // it also gets the cluster's receipts
+	receipts    bool  // it also gets the cluster's receipts
+	beganMillis int64 // in the group's time
 
 	// The lock of the group's patterns guards these.
 	matches   map[[16]byte]*match
@@ -70,6 +71,26 @@ func (p *patternReceiver) signal() { background.Signal(p.wake) }
 func (p *patternReceiver) wantsMailbox(mb *storage.Mailbox) bool {
 	return wire.Matches(p.pattern, mb.Name) &&
 		p.conn.isAllowed(p.conn.server.control.Grants(), machine.ActionReceive, mb.Name, mb.Owner)
+}
+
+// covers is wantsMailbox for an id, which may be that of another group's mailbox.
+func (p *patternReceiver) covers(mailbox [16]byte) bool {
+	mb, err := p.group.Lookup(mailbox)
+	return err == nil && p.wantsMailbox(mb)
+}
+
+func (p *patternReceiver) asWorkerOf(mailbox [16]byte) worker {
+	return worker{workerKey{mailbox, p.id}, p.conn, p.group, p.workers}
+}
+
+// findLeasedMillis returns the group's time at which the subscription last got messages of a mailbox, or began.
+func (p *patternReceiver) findLeasedMillis(mailbox [16]byte) int64 {
+	p.group.patterns.mu.Lock()
+	defer p.group.patterns.mu.Unlock()
+	if m := p.matches[mailbox]; m != nil {
+		return max(m.leasedMillis, p.beganMillis)
+	}
+	return p.beganMillis
 }
 
 // run serves the subscription until it ends. before are the group's earlier ones.
@@ -342,6 +363,13 @@ func (p *patternReceiver) hasEnded() bool {
 	}
 }
 
+// hasSuccessor reports whether the connection has another subscription with the same receiver id in the group.
+func (p *patternReceiver) hasSuccessor() bool {
+	return slices.ContainsFunc(p.conn.patternReceivers(), func(other *patternReceiver) bool {
+		return other != p && other.id == p.id && other.group == p.group
+	})
+}
+
 // close forgets a subscription that has ended, and sends its last answer.
 func (p *patternReceiver) close() {
 	c := p.conn
@@ -351,5 +379,8 @@ func (p *patternReceiver) close() {
 	delete(c.patterns, p.request)
 	c.ended.add(p.id)
 	c.mu.Unlock()
+	if !p.hasSuccessor() {
+		c.streaks.abandon(p.id, p.covers)
+	}
 	c.answer(p.request, p.final)
 }

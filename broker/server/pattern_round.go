@@ -48,7 +48,6 @@ type claim struct {
 	match    *match
 	box      *watchedMailbox
 	messages uint32
-	extra    uint32 // see [streaks.limitLease]
 	bytes    int64
 	epochs   epochRange
 	workers  uint16
@@ -93,18 +92,12 @@ func (p *patternReceiver) runRound(probe uint32) error {
 	return r.deliver(probe)
 }
 
-// screenLeases releases the messages that a failing worker must not get.
+// screenLeases applies the restraints of a failing worker.
 func (r *patternRound) screenLeases() {
 	p := r.receiver
 	for i := range r.claims {
-		c := &r.claims[i]
-		if p.workers == 0 || len(c.leased) == 0 || c.extra == 0 && !p.conn.streaks.nonEmpty.Load() {
-			continue
-		}
-		var release []machine.Delivery
-		c.leased, release = worker{p.conn, p.group, c.box.ref.ID, p.workers}.screenLease(c.leased, c.messages)
-		if len(release) > 0 {
-			p.group.releaseMessages(p.conn.principal, c.box.ref.ID, r.command.Lease, release, pending{})
+		if c := &r.claims[i]; p.workers > 0 && len(c.leased) > 0 {
+			c.leased = p.asWorkerOf(c.box.ref.ID).screenLease(r.command.Lease, c.leased)
 		}
 	}
 }
@@ -141,9 +134,9 @@ func (r *patternRound) planClaims() {
 			p.yieldTurn(m)
 			continue
 		}
-		allowed, extra := uint32(leaseMessages), uint32(0)
+		allowed := uint32(leaseMessages)
 		if p.workers > 0 {
-			allowed, extra = p.conn.streaks.limitLease(m.box.ref.ID, allowed)
+			allowed = p.asWorkerOf(m.box.ref.ID).limitLease(allowed)
 		}
 		if allowed == 0 {
 			continue
@@ -160,7 +153,6 @@ func (r *patternRound) planClaims() {
 		messages, bytes = messages-take, bytes-take*size
 		r.claims = append(r.claims, claim{
 			match: m, box: m.box, messages: uint32(take), bytes: share, epochs: m.epochs[m.turn%len(m.epochs)],
-			extra: extra,
 		})
 	}
 	clear(p.queue[:n])
@@ -236,7 +228,7 @@ func (r *patternRound) appendNextLease(dst []byte) []byte {
 	c, l := &r.claims[r.appended], &r.command
 	r.appended++
 	l.Mailbox = c.box.ref.ID
-	l.MaxMessages = c.messages + c.extra
+	l.MaxMessages = c.messages
 	l.MaxBytes = uint64(c.bytes)
 	l.EpochLow, l.EpochHigh, l.Workers, l.Blame = c.epochs.low, c.epochs.high, c.workers, c.blame
 	return l.Append(dst)
@@ -256,6 +248,7 @@ func (r *patternRound) Done(o *machine.Outcome, err error) {
 	}
 	g.patterns.recordLease(c.match, c.messages, o)
 	if err == nil {
+		g.notePace(o)
 		g.WakeReceivers(o)
 		g.deadlines.notePostponed(o)
 	}

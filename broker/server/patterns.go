@@ -59,6 +59,8 @@ type match struct {
 	queued   bool
 	used     bool // since the last look for idle ones
 	dropped  bool
+
+	leasedMillis int64 // the group's time at which the receiver last got messages
 }
 
 // unclaimed returns how many ready messages no lease command in flight has asked for.
@@ -312,6 +314,7 @@ func (w *patterns) recordLease(m *match, claimed uint32, o *machine.Outcome) {
 		b.ready, b.behind, m.misses, m.used = o.Ready, o.Behind, 0, true
 		if len(o.Deliveries) > 0 {
 			w.turns++
+			m.leasedMillis = o.TimeMillis
 			m.receiver.turn.served = w.turns
 			b.size = totalBodyBytes(o.Deliveries) / int64(len(o.Deliveries))
 		}

@@ -3,6 +3,7 @@ package server
 import (
 	"crypto/rand"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
@@ -31,9 +32,10 @@ type receiver struct {
 	isolates bool     // the client handles suspects alone
 	places   []place  // its places in successions, guarded by the lock of the takeovers
 	leasing  pending  // the lease command of the round that is on its way
-	allowed  uint32   // how many messages of that command may be delivered
 	rules    machine.LeaseRules
 	route    wire.ReplyRoute // of a pull that waits for replies
+	// leasedMillis is the group's time at which a subscription began, or last got messages.
+	leasedMillis atomic.Int64
 
 	mu          sync.Mutex
 	messages    uint32 // credit left, in messages
@@ -98,7 +100,7 @@ func (r *receiver) startRound(round, share uint64) uint64 {
 	if command == nil {
 		return 0
 	}
-	asked := uint64(r.allowed)
+	asked := uint64(command.MaxMessages)
 	command.MaxBytes = min(command.MaxBytes, uint64(r.limitLease()))
 	rand.Read(command.Lease[:])
 	if !r.pull {
@@ -161,17 +163,17 @@ func (r *receiver) prepareRound(round, share uint64) (command *machine.Lease, he
 		r.again = true
 		return nil, nil
 	}
-	allowed, extra := min(r.messages, leaseMessages), uint32(0)
+	allowed := min(r.messages, leaseMessages)
 	if !isPrefetching(r.messages, r.workers) && !r.behind {
 		allowed = uint32(min(uint64(allowed), share))
 	}
 	if r.workers > 0 {
-		allowed, extra = r.conn.streaks.limitLease(r.mailbox.ID, allowed)
+		allowed = r.asWorker().limitLease(allowed)
 	}
-	if allowed == 0 {
+	// A pull may repeat an attempt, and is told why it gets nothing.
+	if allowed == 0 || !r.pull && len(r.held) == 0 && r.group.pacing.isExhausted(r.mailbox.ID) {
 		return nil, nil
 	}
-	r.allowed = allowed
 	r.busy, r.again = true, false
 	r.conn.out.meter.rounds.Add(1)
 	if len(r.held) > 0 {
@@ -183,11 +185,18 @@ func (r *receiver) prepareRound(round, share uint64) (command *machine.Lease, he
 	}
 	return &machine.Lease{
 		Mailbox: r.mailbox.ID, Principal: r.conn.principal, Receiver: r.id, Attempt: r.attempt,
-		MaxMessages: allowed + extra, MaxBytes: uint64(r.bytes),
+		MaxMessages: allowed, MaxBytes: uint64(r.bytes),
 		EpochLow: epochs.low, EpochHigh: epochs.high, LeaseMillis: r.lease, Workers: workers,
 		PerKey: r.group.leasePerKey(r.perKey), Rules: r.rules,
 	}, nil
 }
+
+func (r *receiver) asWorker() worker {
+	return worker{workerKey{r.mailbox.ID, r.id}, r.conn, r.group, r.workers}
+}
+
+// covers reports whether the receiver is for a mailbox.
+func (r *receiver) covers(mailbox [16]byte) bool { return mailbox == r.mailbox.ID }
 
 // takeHeldBatch takes the next held messages, as many as the credit allows. The caller holds the lock.
 func (r *receiver) takeHeldBatch() *leasedMessages {
@@ -228,6 +237,7 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	// A receiver that cannot take the ready messages has had its turn too. A pull with messages leaves the line anyway.
 	hadTurn := len(o.Deliveries) > 0 && !r.pull || len(o.Deliveries) == 0 && o.Ready > 0
 	r.group.waits.noteLease(r.mailbox.ID, r, estimateReadyBytes(o), hadTurn)
+	r.group.notePace(o)
 	r.group.WakeReceivers(o) // The command may have removed expired messages that held up others.
 	r.group.deadlines.notePostponed(o)
 	if len(o.Deliveries) == 0 {
@@ -237,10 +247,8 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	r.group.deadlines.push(o.Mailbox, o.Deadline)
 	leased := &leasedMessages{Outcome: new(*o)}
 	if r.workers > 0 {
-		var release []machine.Delivery
-		w := worker{r.conn, r.group, r.mailbox.ID, r.workers}
-		leased.Deliveries, release = w.screenLease(o.Deliveries, r.allowed)
-		r.releaseUndelivered(leased, release)
+		r.leasedMillis.Store(o.TimeMillis)
+		leased.Deliveries = r.asWorker().screenLease(o.Lease, o.Deliveries)
 	}
 	// Bodies may have to be read from the disk, and other commands must not wait for that.
 	r.enqueueDelivery(leased)
@@ -553,5 +561,8 @@ func (r *receiver) closeIfDone() {
 	r.group.waits.leave(r.mailbox.ID, r)
 	r.group.takeovers.leave(r)
 	r.conn.forgetReceiver(r)
+	if !r.pull && !r.conn.hasSubscription(r.mailbox.ID, r.id) {
+		r.conn.streaks.abandon(r.id, r.covers)
+	}
 	r.conn.answer(r.request, answer)
 }

@@ -49,7 +49,7 @@
 //
 //   - conn.delivering comes first. It is held while a wildcard subscription reads bodies and waits for the outbox.
 //   - patterns.mu guards all wildcard subscriptions of a group. It comes before waitList.mu, streaks.mu and shares.mu.
-//   - receiver.mu comes before streaks.mu and reservations.mu. It is never held together with patterns.mu.
+//   - receiver.mu comes before streaks.mu, pacing.mu and reservations.mu. It is never held together with patterns.mu.
 //   - shares.mu comes before account.mu.
 //
 // No other lock of this package is taken while conn.mu, outbox.mu, waitList.mu, takeovers.mu, deadlines.mu or

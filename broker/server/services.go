@@ -98,6 +98,10 @@ func (g censusGroup) FindLastAck(mb *storage.Mailbox, nowMillis int64) wire.Last
 	return g.lastAcks.find(mb, nowMillis)
 }
 
+func (g censusGroup) FindFailures(mb *storage.Mailbox) census.Failures {
+	return g.lastAcks.findFailures(mb.ID)
+}
+
 func (g censusGroup) ListReceivers(mb *storage.Mailbox) (all []census.Receiver) {
 	add := func(r *receiver) { all = append(all, censusReceiver{r}) }
 	for _, r := range g.patterns.matchingReceivers(mb) {

@@ -23,6 +23,8 @@ type fleet struct {
 	from    string // the mailbox or a pattern
 }
 
+func failingJob(*client.Message) error { return errJob }
+
 // withFleets runs a test for workers that name the mailbox, and for workers with a wildcard.
 func withFleets(t *testing.T, failures uint64, test func(*testing.T, fleet)) {
 	for _, from := range []string{"shop.jobs", "shop.*"} {
@@ -37,26 +39,51 @@ func withFleets(t *testing.T, failures uint64, test func(*testing.T, fleet)) {
 // start starts a worker, and returns the count of its deliveries. A job that does not fail takes some time.
 func (f fleet) start(instance string, handlers int, takes time.Duration, job func(*client.Message) error,
 ) *atomic.Int32 {
+	got, _ := f.startOn(f.connect(instance), handlers, takes, job)
+	return got
+}
+
+func (f fleet) connect(instance string) *client.Client {
 	o := f.cluster.Identity("billing")
-	o.Instance = instance
-	c, got := f.cluster.Connect(o), new(atomic.Int32)
+	o.Instance, o.Quiet = instance, true
+	return f.cluster.Connect(o)
+}
+
+// startOn is like start for a client that may have other workers, as a sidecar has.
+func (f fleet) startOn(c *client.Client, handlers int, takes time.Duration, job func(*client.Message) error,
+) (got *atomic.Int32, stop func()) {
+	return f.startHandler(c, handlers, func(*client.Message) time.Duration { return takes }, job)
+}
+
+// startHandler is like startOn for jobs of different lengths.
+func (f fleet) startHandler(c *client.Client, handlers int, takes func(*client.Message) time.Duration,
+	job func(*client.Message) error, opts ...client.SubscribeOption,
+) (got *atomic.Int32, stop func()) {
+	got = new(atomic.Int32)
+	ctx, cancel := context.WithCancel(f.t.Context())
 	var worker sync.WaitGroup
 	f.t.Cleanup(worker.Wait)
 	worker.Go(func() {
-		c.Work(f.t.Context(), f.from, func(_ context.Context, m *client.Message) error {
+		c.Work(ctx, f.from, func(handling context.Context, m *client.Message) error {
 			got.Add(1)
 			if err := job(m); err != nil {
 				return err
 			}
 			select {
-			case <-time.After(takes):
-			case <-f.t.Context().Done():
+			case <-time.After(takes(m)):
+			case <-ctx.Done():
+				return client.NackWith(nil, client.Interrupted())
+			case <-handling.Done():
+				return handling.Err()
 			}
 			return nil
-		}, client.Concurrency(handlers))
+		}, append(opts, client.Concurrency(handlers))...)
 	})
 	time.Sleep(100 * time.Millisecond)
-	return got
+	return got, func() {
+		cancel()
+		worker.Wait()
+	}
 }
 
 func goodJob(*client.Message) error { return nil }
@@ -68,12 +95,37 @@ func (f fleet) sendJobs(n int, apart time.Duration) {
 	}
 }
 
-func (f fleet) countDead() uint64 {
-	m, err := f.owner.ShowMailbox(f.t.Context(), f.name)
-	if err != nil {
-		f.t.Fatal(err)
+// sendKeyed sends jobs with some ordering keys in turn, or with none.
+func (f fleet) sendKeyed(n, keys int) {
+	for i := range n {
+		if keys == 0 {
+			f.send()
+		} else {
+			f.send(client.OrderKey(fmt.Sprint(i % keys)))
+		}
 	}
-	return m.Dead
+}
+
+func (b box) show() client.Mailbox {
+	m, err := b.owner.ShowMailbox(b.t.Context(), b.name)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	return m
+}
+
+func (f fleet) countDead() uint64 { return f.show().Dead }
+
+// countUndone counts the messages that nobody has acknowledged.
+func (b box) countUndone() uint64 {
+	m := b.show()
+	return m.Ready + m.Leased + m.Parked + m.Behind + m.Dead
+}
+
+func (b box) set(settings ...client.Setting) {
+	b.t.Helper()
+	_, err := b.owner.SetMailbox(b.t.Context(), b.name, settings...)
+	noError(b.t, err)
 }
 
 func TestEqualWorkersGetEqualShares(t *testing.T) {
@@ -109,16 +161,19 @@ func TestBrokenWorkerKillsNoGoodJob(t *testing.T) {
 			f.start("healthy", 1, 3*time.Second, goodJob)
 		}
 		var repaired atomic.Bool
-		got := f.start("broken", 1, 0, func(*client.Message) error {
+		var early atomic.Int32
+		f.start("broken", 1, 0, func(m *client.Message) error {
 			if repaired.Load() {
 				return nil
+			} else if m.Failures < 2 { // Late tries are not paced, because they do not count.
+				early.Add(1)
 			}
 			return errJob
 		})
 		f.sendJobs(60, 0)
 		time.Sleep(30 * time.Second)
-		if n := got.Load(); n > 60+10 {
-			t.Errorf("the broken worker got %d deliveries", n)
+		if n := early.Load(); n > 60+20 {
+			t.Errorf("the broken worker got %d early tries", n)
 		}
 		list, err := admin.New(f.owner).Connections(t.Context(), admin.ConnectionFilter{Mailbox: f.name})
 		if err != nil || len(list.Items) != 4 {
@@ -138,7 +193,7 @@ func TestBrokenWorkerKillsNoGoodJob(t *testing.T) {
 }
 
 // No pace could save a job that waits behind a long one.
-func TestLastTryWaitsForAHealthyWorker(t *testing.T) {
+func TestOnlyAHealthyWorkerEndsALastTry(t *testing.T) {
 	withFleets(t, 3, func(t *testing.T, f fleet) {
 		const bad = 2
 		f.start("healthy", 1, 12*time.Second, func(m *client.Message) error {
@@ -148,14 +203,14 @@ func TestLastTryWaitsForAHealthyWorker(t *testing.T) {
 			return nil
 		})
 		f.sendJobs(1, time.Second)
-		got := f.start("broken", 1, 0, func(*client.Message) error { return errJob })
-		f.sendJobs(2, 5*time.Second) // The second job must get past the last try of the first.
-		if dead := f.countDead(); dead != 0 || got.Load() != 4 {
+		got := f.start("broken", 1, 0, failingJob)
+		f.sendJobs(2, 5*time.Second)
+		if dead := f.countDead(); dead != 0 || got.Load() <= 4 {
 			t.Errorf("%d are dead after %d deliveries to the broken worker", dead, got.Load())
 		}
-		time.Sleep(3 * time.Second)
-		if dead := f.countDead(); dead != 1 {
-			t.Errorf("%d are dead instead of the bad message", dead)
+		time.Sleep(time.Minute)
+		if f.countDead() != 1 || f.countUndone() != 1 {
+			t.Errorf("not only the bad message is left, as a dead letter: %+v", f.show())
 		}
 	})
 }
@@ -166,7 +221,7 @@ func TestWaitingJobsSurviveNewConnectionsOfABrokenWorker(t *testing.T) {
 		f.start("healthy", 1, time.Hour, goodJob)
 		f.sendJobs(6, 0)
 		for range 3 {
-			f.start("broken", 1, 0, func(*client.Message) error { return errJob })
+			f.start("broken", 1, 0, failingJob)
 			time.Sleep(20 * time.Second)
 		}
 		if dead := f.countDead(); dead != 0 {
@@ -205,7 +260,7 @@ func TestBadMessagesSlowNoWorker(t *testing.T) {
 func TestFleetThatFailsAlikeIsNotRestrained(t *testing.T) {
 	withFleets(t, 2, func(t *testing.T, f fleet) {
 		for range 2 {
-			f.start("failing", 1, 0, func(*client.Message) error { return errJob })
+			f.start("failing", 1, 0, failingJob)
 		}
 		f.sendJobs(50, 10*time.Millisecond)
 		time.Sleep(2 * time.Second)
@@ -238,6 +293,99 @@ func TestFleetRecoversFromASharedOutage(t *testing.T) {
 			if n := done[i].Load(); n < 5 {
 				t.Errorf("worker %d has done %d of 40 jobs", i, n)
 			}
+		}
+	})
+}
+
+// A worker that hangs or only postpones has no failures, so it seems healthier than any other.
+func TestFleetRecoversBesideAWorkerThatFinishesNothing(t *testing.T) {
+	for name, keys := range map[string]int{"plain": 0, "ordered": 3} {
+		for other, job := range map[string]func(*client.Message) error{
+			"stuck": goodJob, "postponing": func(*client.Message) error { return client.NotNow(time.Second) },
+		} {
+			t.Run(name+" "+other, func(t *testing.T) {
+				withFleets(t, 5, func(t *testing.T, f fleet) {
+					f.set(client.MaxBackOffSetting(2 * time.Second))
+					f.start(other, 1, time.Hour, job)
+					f.sendJobs(1, time.Second)
+					var recovered atomic.Bool
+					for range 2 {
+						f.start("worker", 4, 0, func(m *client.Message) error {
+							if recovered.Load() {
+								return nil
+							} else if m.LastTry {
+								t.Errorf("a failing worker got the last try of message %d", m.Seq)
+							}
+							return errJob
+						})
+					}
+					f.sendKeyed(18, keys)
+					time.Sleep(45 * time.Second)
+					recovered.Store(true)
+					f.sendKeyed(10, keys)
+					time.Sleep(10 * time.Second)
+					if n := f.countUndone(); n > 1 {
+						t.Errorf("%d jobs are not done: %+v", n, f.show())
+					}
+				})
+			})
+		}
+	}
+}
+
+// The workers of a sidecar share its connection. The broken one also subscribes again and again.
+func TestBrokenWorkerKillsNoGoodJobOnASharedConnection(t *testing.T) {
+	withFleets(t, 5, func(t *testing.T, f fleet) {
+		f.set(client.FirstBackOffSetting(200 * time.Millisecond))
+		sidecar := f.connect("sidecar")
+		for range 3 {
+			f.startOn(sidecar, 1, 500*time.Millisecond, goodJob)
+		}
+		f.sendJobs(60, 0)
+		for range 10 {
+			_, stop := f.startOn(sidecar, 1, 0, failingJob)
+			time.Sleep(2 * time.Second)
+			stop()
+		}
+		time.Sleep(10 * time.Second)
+		if m := f.show(); f.countUndone() > 0 {
+			t.Errorf("good jobs are left: %+v", m)
+		}
+		list, err := admin.New(f.owner).Connections(t.Context(), admin.ConnectionFilter{Mailbox: f.name})
+		if err != nil || len(list.Items) != 1 || list.Items[0].Receiver.Failures > 0 {
+			t.Errorf("after the broken worker has stopped, the receivers are %+v, %v", list, err)
+		}
+	})
+}
+
+// Beside a healthier worker, a reject without a delay must not come back at once, and NeverAgain still counts.
+func TestLateTryOfAFailingWorker(t *testing.T) {
+	withFleets(t, 4, func(t *testing.T, f fleet) {
+		f.start("busy", 1, time.Hour, goodJob)
+		f.sendJobs(1, time.Second)
+		var final atomic.Bool
+		got := f.start("failing", 1, 0, func(m *client.Message) error {
+			switch {
+			case final.Load():
+				return client.NeverAgain(errJob)
+			case m.Failures < 2:
+				return errJob
+			}
+			return m.Nack(t.Context(), client.Fail(402), client.Cause(errJob))
+		})
+		f.sendJobs(1, 20*time.Second)
+		if n := got.Load(); n < 10 || n > 22 || f.countDead() > 0 {
+			t.Errorf("%d deliveries in 20 seconds, and %d dead letters", n, f.countDead())
+		}
+		final.Store(true)
+		time.Sleep(2 * time.Second)
+		for m, err := range f.owner.DeadMessages(t.Context(), client.DeadFilter{Mailbox: f.name}) {
+			if err != nil || m.Failures != 3 {
+				t.Errorf("the dead letter is %+v, %v", m, err)
+			}
+		}
+		if f.countDead() != 1 {
+			t.Error("NeverAgain has made no dead letter")
 		}
 	})
 }

@@ -32,6 +32,7 @@ const (
 	MailboxErase    = "mailbox_erase"
 	MailboxPurge    = "mailbox_purge"
 	MailboxProlong  = "mailbox_prolong"
+	MailboxRetry    = "mailbox_retry"
 	MailboxRekey    = "mailbox_rekey"
 	DeadDiscard     = "dead_discard"
 	DeadRequeue     = "dead_requeue"
@@ -112,7 +113,7 @@ var Kinds = []string{
 	MailboxPurge, RetainedDiscard, NodeAdd, NodeRemove, NodeCancel, NodeMove, ClusterSet, AddressAdd, AddressRemove,
 	BackupDrill, Report, QuotaSet, QuotaRemove, MetadataErase, IssuerSet, AccountAdd, AccountSet, AccountReset,
 	AccountRemove, Enrol, SignIn, CredentialAdd, CredentialRemove, CredentialReplace, TitleWithdraw, DeadRequeue,
-	BackupCreate, StatementPut, ConnectionClose, BackupOmit, MailboxProlong, KeyRevoke,
+	BackupCreate, StatementPut, ConnectionClose, BackupOmit, MailboxProlong, KeyRevoke, MailboxRetry,
 	MailboxCreate, BackupVerify, BackupDamage, BackupKit, BackupTask, BackupDrillFailed, SignInsClear,
 }
 

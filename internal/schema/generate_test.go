@@ -55,7 +55,9 @@ func TestGeneratedFiles(t *testing.T) {
 	}
 }
 
-var kindNames = map[Kind]string{Duration: "duration", Count: "count", Size: "size", Choice: "choice", Flags: "flags"}
+var kindNames = map[Kind]string{
+	Duration: "duration", Count: "count", Size: "size", Choice: "choice", Flags: "flags", Rate: "rate",
+}
 
 func camelCase(name string) string {
 	words := strings.Split(name, "-")

@@ -30,6 +30,11 @@ const (
 	DefaultFailures = 20
 	MaxFailures     = 1_000_000
 
+	// MaxInFlight is how many messages of one mailbox may be leased at a time.
+	MaxInFlight = 120_000
+	// MaxDeliveriesPerHour is the highest delivery rate that a mailbox can set, which is a million a second.
+	MaxDeliveriesPerHour = 3_600_000_000
+
 	// ManyFailures is the number of failures of a message from which workers warn that its mailbox never gives up.
 	ManyFailures = 100
 	// MaxSuspects is the number of suspected poison messages that a mailbox leases, and a client holds, at once. It is

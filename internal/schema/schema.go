@@ -21,8 +21,8 @@ type Setting struct {
 	Level   uint8  // the feature level that a cluster needs for it
 
 	Kind     Kind
-	Min, Max uint64  // the range of a Duration, a Count or a Size
-	Default  uint64  // for these three kinds, a default of 0 is spelled "none"
+	Min, Max uint64  // the range of a Duration, a Count, a Size or a Rate
+	Default  uint64  // for these kinds, a default of 0 is spelled "none"
 	Values   []Value // of a Choice by number, or of Flags by bit
 	// ClientDefault is what clients choose for a new mailbox, if that differs from Default.
 	ClientDefault uint64
@@ -45,6 +45,7 @@ const (
 	Size                     // bytes
 	Choice                   // one of Values; the first is the default
 	Flags                    // any of Values
+	Rate                     // messages per hour
 )
 
 // A Value is a named value of a setting.

@@ -183,4 +183,24 @@ var Settings = []Setting{
 		},
 		Help: "What an expired lease counts as. With crash, poison messages are isolated before they fail.",
 	},
+	{
+		Number: 27, Const: "SettingMaxLeased", Name: "max-leased", Level: 7, Group: groupDelivery,
+		Kind: Count, Min: 1, Max: MaxInFlight,
+		Help: "The maximum number of messages that all receivers together have leased at a time.",
+	},
+	{
+		Number: 28, Const: "SettingDeliveryRate", Name: "delivery-rate", Level: 7, Group: groupDelivery,
+		Kind: Rate, Min: 1, Max: MaxDeliveriesPerHour,
+		Help:    "The maximum rate of deliveries to all receivers together, including retries.",
+		Details: "A backlog that takes longer than the TTL at this rate expires unread.",
+	},
+	{
+		Number: 29, Const: "SettingRetryOrder", Name: "retry-order", Level: 7, Group: groupFailures,
+		Kind: Choice, Values: []Value{
+			{Word: "oldest", Const: "RetryOrderOldest", Doc: "a message that comes back goes before newer ones"},
+			{Word: "turns", Const: "RetryOrderTurns", Doc: "messages that keep coming back take turns with the others"},
+		},
+		Help:    "Whether messages that keep coming back go first, or take turns with the others.",
+		Details: "With turns, they get one delivery in eleven while others are ready.",
+	},
 }

@@ -47,6 +47,8 @@ func (s Setting) Format(value uint64) string {
 		return formatDuration(DurationOf(value))
 	case s.Kind == Flags:
 		return s.formatFlags(value)
+	case s.Kind == Rate:
+		return formatRate(value)
 	}
 	return strconv.FormatUint(value, 10)
 }
@@ -120,6 +122,8 @@ func (s Setting) RangeText() string {
 		text = "a size such as 500MiB"
 	case s.Kind == Count && unbounded:
 		text = "a number"
+	case s.Kind == Rate:
+		text = "a rate such as 50/s, 10/m or 5/h"
 	}
 	if s.AllowsNone() {
 		text += ", or none"

@@ -54,7 +54,7 @@ func unknownSetting(name string) error {
 
 // settingValue reads the value of a setting. The nodes check its range.
 func settingValue(s schema.Setting, text string) (uint64, error) {
-	isLimit := s.Kind == schema.Count || s.Kind == schema.Size
+	isLimit := s.Kind == schema.Count || s.Kind == schema.Size || s.Kind == schema.Rate
 	switch {
 	case text == "default":
 		return s.ClientDefault, nil
@@ -72,6 +72,8 @@ func settingValue(s schema.Setting, text string) (uint64, error) {
 	case schema.Duration:
 		d, err := Span(text)
 		return uint64(d.Milliseconds()), err
+	case schema.Rate:
+		return schema.ParseRate(text)
 	case schema.Size:
 		n, err := Size(text)
 		return uint64(n), err

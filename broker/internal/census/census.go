@@ -1,8 +1,8 @@
 // Package census works out the condition of mailboxes: their counts, their oldest waiting message and their troubles.
 //
 // Nothing is tracked on the path of messages. A condition is worked out on the group's leader when somebody asks: from
-// a snapshot of the rows, from the mailbox's last ack, from the receivers that wait on this node, and from the
-// sightings, which are what was seen when somebody asked before.
+// a snapshot of the rows, from the mailbox's last ack and the failures since, from the receivers that wait on this
+// node, and from the sightings, which are what was seen when somebody asked before.
 //
 // # Flow
 //
@@ -42,6 +42,8 @@ type Group interface {
 	ListReceivers(*storage.Mailbox) []Receiver
 	// FindLastAck returns what this node knows about the last ack in a mailbox.
 	FindLastAck(mb *storage.Mailbox, nowMillis int64) wire.LastAck
+	// FindFailures returns the failed deliveries that this node has seen in a mailbox since its last ack.
+	FindFailures(*storage.Mailbox) Failures
 }
 
 // Receiver is a pull or a subscription that waits for the messages of a mailbox.

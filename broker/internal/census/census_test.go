@@ -47,6 +47,7 @@ func (g *fakeGroup) Level() uint8     { return machine.Level }
 func (g *fakeGroup) NowMillis() int64 { return 1_800_000_000_000 }
 
 func (g *fakeGroup) ListReceivers(*storage.Mailbox) []Receiver            { return nil }
+func (g *fakeGroup) FindFailures(*storage.Mailbox) Failures               { return Failures{} }
 func (g *fakeGroup) FindLastAck(*storage.Mailbox, int64) wire.LastAck     { return wire.LastAck{} }
 func (g *fakeGroup) FindTroubles(*storage.Mailbox) (wire.Troubles, error) { return 0, nil }
 

@@ -3,6 +3,7 @@ package census
 import (
 	"strings"
 
+	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -21,6 +22,9 @@ func (s *Service) Explain(group uint16, mb *storage.Mailbox) (wire.MailboxCondit
 		return wire.MailboxCondition{}, err
 	}
 	c, err := g.assessMailbox(rows, mb, &state, g.NowMillis(), s.o.NewOwnerCheck())
+	if machine.UsesWholeRate(mb, &state, g.NowMillis()) {
+		c.SetUsesWholeRate()
+	}
 	if err == nil {
 		c.SetLastAck(g.FindLastAck(mb, g.NowMillis()))
 		err = g.addBlockers(&c, rows, mb, &state)

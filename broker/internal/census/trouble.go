@@ -35,9 +35,9 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 	if err != nil {
 		return c, err
 	}
-	// Receivers are not at fault if the order of the messages leaves nothing for them.
+	// Receivers are not at fault if the order of the messages or the delivery rate leaves nothing for them.
 	blocked := s.Features.Order.StrictDead+s.Features.Order.StrictDelayed != 0 ||
-		order.HeldKeys > 0 && c.Ready+c.Leased == 0
+		order.HeldKeys > 0 && c.Ready+c.Leased == 0 || c.Leased == 0 && machine.UsesWholeRate(mb, s, now)
 
 	seen := g.service.sightings.observeMailbox(mb.ID, s, front.Undated.Seq, now, attended || s.Parked.Any())
 	seen.addLastAck(g.FindLastAck(mb, now), now)
@@ -78,6 +78,7 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 			c.Troubles |= wire.TroubleHandedBack
 		}
 	}
+	c.Troubles |= g.findDeliveryTroubles(mb, &c, now)
 	g.addGaps(&c, s, now)
 	if order.HeldKeys > 0 || refused {
 		c.Troubles |= wire.TroubleHeldKey

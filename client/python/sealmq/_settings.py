@@ -84,6 +84,17 @@ class MailboxSettings(TypedDict, total=False):
     lease_expiry: Literal["crash", "failure"] | None
     """What an expired lease counts as. With crash, poison messages are isolated before they fail.
     Values: crash, failure. Default: crash."""
+    max_leased: int | Literal["none"] | None
+    """The maximum number of messages that all receivers together have leased at a time.
+    Values: 1 to 120000, or none. Default: none."""
+    delivery_rate: str | None
+    """The maximum rate of deliveries to all receivers together, including retries. A backlog that takes longer than
+    the TTL at this rate expires unread.
+    Values: a rate such as 50/s, 10/m or 5/h, or none. Default: none."""
+    retry_order: Literal["oldest", "turns"] | None
+    """Whether messages that keep coming back go first, or take turns with the others. With turns, they get one
+    delivery in eleven while others are ready.
+    Values: oldest, turns. Default: oldest."""
 
 
 DURATION_SETTINGS = {

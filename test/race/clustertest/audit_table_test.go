@@ -131,6 +131,7 @@ func (a *auditTable) changeMailbox() {
 	a.expect(audit.DeadRequeue, &wire.DeadMove{Mailbox: box, Seqs: Ranges(1)})
 	a.expect(audit.DeadDiscard, &wire.DeadMove{Mailbox: box, Seqs: Ranges(1), Remove: true})
 	a.expect(audit.MailboxProlong, &wire.MailboxProlong{Mailbox: box})
+	a.expect(audit.MailboxRetry, &wire.MailboxRetry{Mailbox: box})
 	a.expect(audit.MailboxPurge, &wire.MailboxPurge{Mailbox: box, States: 1 << wire.StateDead, Before: 1})
 	a.expect(audit.UploadDiscard, &wire.UploadDiscard{Mailbox: box, Seqs: Ranges(1)})
 	a.expect(audit.ScheduledCancel, &wire.ScheduledCancel{Mailbox: box, Seqs: Ranges(1)})

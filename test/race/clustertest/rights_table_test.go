@@ -81,6 +81,7 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.DeadList{Name: name, Limit: 1}, onBox(stat)},
 		{&wire.DeadMove{Mailbox: box, Seqs: Ranges(1), Remove: true}, onBox(manage)},
 		{&wire.MailboxProlong{Mailbox: box}, onBox(manage)},
+		{&wire.MailboxRetry{Mailbox: box}, onBox(manage)},
 		{&wire.MailboxPurge{Mailbox: box, States: 1 << wire.StateDead, Before: 1}, onBox(manage)},
 		{&wire.UploadList{Name: name, Limit: 1}, onBox(stat)},
 		{&wire.UploadDiscard{Mailbox: box, Seqs: Ranges(1)}, onBox(manage)},

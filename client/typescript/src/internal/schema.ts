@@ -125,6 +125,23 @@ export interface MailboxSettings {
    * Default: crash. Nodes report only other values.
    */
   leaseExpiry?: 'crash' | 'failure'
+  /**
+   * The maximum number of messages that all receivers together have leased at a time.
+   * Default: none. Nodes report only other values.
+   */
+  maxLeased?: number
+  /**
+   * The maximum rate of deliveries to all receivers together, including retries. A backlog that takes longer than
+   * the TTL at this rate expires unread.
+   * Default: none. Nodes report only other values.
+   */
+  deliveryRate?: `${number}/${'s' | 'm' | 'h'}` | 'none'
+  /**
+   * Whether messages that keep coming back go first, or take turns with the others. With turns, they get one
+   * delivery in eleven while others are ready.
+   * Default: oldest. Nodes report only other values.
+   */
+  retryOrder?: 'oldest' | 'turns'
 }
 
 /** The bits of the setting `opens`. */
@@ -141,6 +158,8 @@ export interface SettingRow {
   words?: (string | undefined)[]
   /** The bit for each word, if the value is a set. */
   bits?: Record<string, number>
+  /** The value is a number of messages per hour. */
+  rate?: true
 }
 
 /** All settings, in the order of their numbers. */
@@ -168,4 +187,7 @@ export const SETTINGS: Record<keyof MailboxSettings, SettingRow> = {
   audit: { number: 24, words: ['none', 'access'] },
   keysLast: { number: 25, words: ['30d', 'ttl', '1y'] },
   leaseExpiry: { number: 26, words: ['crash', 'failure'] },
+  maxLeased: { number: 27 },
+  deliveryRate: { number: 28, rate: true },
+  retryOrder: { number: 29, words: ['oldest', 'turns'] },
 }
