@@ -129,6 +129,7 @@ func sampleDocuments() []api.Document {
 		api.DeadMoved{Kind: "DeadMoved", Mailbox: "m", Messages: 1234, DryRun: true},
 		api.DeadMoved{Kind: "DeadMoved", Mailbox: "m", Messages: 1, Missing: 1, Discarded: true},
 		api.DeadMoved{Kind: "DeadMoved", Mailbox: "m", Messages: 9, Expired: 2, Shortened: 3},
+		api.Retried{Kind: "Retried", Mailbox: "m", Messages: 1234, Missing: 1},
 		api.Identity{Kind: "Identity", Name: "you", Key: "0a0b", Fingerprint: "fp", Passphrase: true},
 		api.Identity{Kind: "Identity", Name: "hr", Key: "0a0b", Fingerprint: "fp", Reclaimed: []string{"hr.inbox"},
 			FormerKeyFile: "id/hr/identity.former-0c0d.key"},

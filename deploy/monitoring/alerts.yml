@@ -379,6 +379,23 @@ groups:
           summary: "{{ $value }} mailbox(es) have new dead letters"
           command: sealmq mailbox ls --trouble dead_growing
 
+      # The range covers leader failovers.
+      - alert: SealMQMailboxFailing
+        expr: sum by (job) (max by (job, group) (max_over_time(sealmq_mailboxes{trouble="failing"}[3m]))) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} mailbox(es) have only failed deliveries"
+          command: sealmq mailbox ls --trouble failing
+
+      - alert: SealMQMailboxRateTooLow
+        expr: sum by (job) (max by (job, group) (max_over_time(sealmq_mailboxes{trouble="rate_too_low"}[3m]))) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} mailbox(es) have a backlog that may expire under their delivery rate"
+          command: sealmq mailbox ls --trouble rate_too_low
+
       # Only the leader of a group counts its mailboxes. Group 0 has none.
       - alert: SealMQMailboxesNotCounted
         expr: max by (job, group) (sealmq_group_leading{group!="0"})

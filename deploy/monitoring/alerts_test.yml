@@ -961,6 +961,34 @@ tests:
               summary: "2 mailbox(es) are paused, and refuse messages"
               command: sealmq mailbox ls --trouble paused
 
+  - name: Every delivery of two mailboxes fails
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", node="n1", trouble="failing"}', values: '0 2x15'}
+    alert_rule_test:
+      - {alertname: SealMQMailboxFailing, eval_time: 10m}
+      - alertname: SealMQMailboxFailing
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "2 mailbox(es) have only failed deliveries"
+              command: sealmq mailbox ls --trouble failing
+
+  - name: The rates of two mailboxes are too low
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", node="n1", trouble="rate_too_low"}', values: '0 2x15'}
+    alert_rule_test:
+      - {alertname: SealMQMailboxRateTooLow, eval_time: 5m}
+      - alertname: SealMQMailboxRateTooLow
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "2 mailbox(es) have a backlog that may expire under their delivery rate"
+              command: sealmq mailbox ls --trouble rate_too_low
+
   - name: A backup lacks messages
     interval: 1m
     input_series:

@@ -279,6 +279,21 @@ func (d DeadMoved) Render(p *Page) {
 	}
 }
 
+// Retried is the result of "mailbox retry".
+type Retried struct {
+	Kind     string `json:"kind"`
+	Mailbox  string `json:"mailbox"`
+	Messages int    `json:"messages"`
+	Missing  int    `json:"missing"` // given numbers whose messages do not wait for a retry
+}
+
+func (d Retried) Render(p *Page) {
+	p.Line("ready for their retry: %s", count(d.Messages))
+	if d.Missing > 0 {
+		p.Line("not waiting for a retry: %s", count(d.Missing))
+	}
+}
+
 // ScheduledList is one page of "scheduled ls".
 type ScheduledList struct {
 	Kind    string          `json:"kind"`

@@ -49,6 +49,11 @@ func (d *diagnosis) checkMailboxes() {
 			f.advise("sealmq mailbox explain %s", c.Name)
 			continue
 		}
+		if trouble == wire.TroubleRateTooLow {
+			f.Evidence += "; the backlog of " + c.Name + " may expire before its delivery-rate lets it be delivered"
+			f.advise("sealmq mailbox explain %s", c.Name)
+			continue
+		}
 		if trouble == wire.TroubleKeysEnding {
 			f.Evidence += "; the keys of " + c.Name + " expire soon or are not valid, and then it refuses all sends"
 			continue
@@ -110,15 +115,18 @@ type explanation struct {
 }
 
 // Explain returns findings that explain why a mailbox's messages are waiting, why sends are refused, and why messages
-// were deleted.
+// were deleted. A cause comes before its consequences.
 func Explain(m *Mailbox) []Finding {
 	e := &explanation{Mailbox: m}
+	e.explainStuckWorkers()
+	e.explainFailingReceivers()
+	e.explainDeliveryLimits()
 	e.explainHandedBack()
 	e.explainHeldKeys()
 	e.explainBlockers()
 	e.explainGaps()
 	e.explainFullOfHeld()
-	e.explainUnhealthyReceivers()
+	e.explainIdledReceivers()
 	e.explainReadyMessages()
 	e.explainWaitingInOrder()
 	e.explainUnreadyMessages()
@@ -158,14 +166,16 @@ func (e *explanation) setting(which wire.Setting) uint64 {
 // cannot tell why they do.
 func (e *explanation) explainHandedBack() {
 	seq, waited, attempts := e.HandedBack()
-	if seq == 0 {
+	if seq == 0 || e.sparesWorker() { // The leader hands back what that worker rejects.
 		return
 	}
 	advice := "check the receiver's log. The receiver may be unable to open large, compressed or shared bodies, or " +
-		"expired messages. To look at the messages without consuming them: sealmq peek %[1]s"
+		"expired messages. To look at the messages without consuming them: sealmq peek %[1]s%[2]s"
+	retries := e.adviseOnRetries()
 	if e.takesReceipts() {
+		retries = ""
 		advice = "consume receipts with sealmq receipt recv %[1]s, and other messages with sealmq recv %[1]s. Each " +
-			"returns the other kind, so use this mailbox only for receipts"
+			"returns the other kind, so use this mailbox only for receipts%[2]s"
 	}
 	deliveries := ""
 	if attempts > 0 { // A refusal of an expired message is not counted.
@@ -174,7 +184,7 @@ func (e *explanation) explainHandedBack() {
 	e.addCause("handed_back", e.Troubles&wire.TroubleHandedBack != 0,
 		"a receiver cannot open a message, or its handler keeps postponing it",
 		"message %d has waited for %s and is still being returned%s", seq, formatSpan(waited), deliveries).
-		advise(advice, e.Name)
+		advise(advice, e.Name, retries)
 }
 
 // takesReceipts reports whether the mailbox is set up for receipts, which ordinary receivers do not read.
@@ -210,8 +220,9 @@ func (e *explanation) explainReadyMessages() {
 	case e.Troubles&wire.TroubleNoProgress != 0:
 		e.addCause("no_progress", true, "receivers get messages but acknowledge none", "no ack for %s; %s",
 			formatSpan(e.QuietMillis), waits).
-			advise("check the log of the receiving service, or restart it%s", locateReceivers(e.Connections))
-	case e.Ready == 0, e.waitsInStrictOrder():
+			advise("check the log of the receiving service%s. If its jobs hang, a restart alone repeats them: %s",
+				locateReceivers(e.Connections), adviceOnHangs)
+	case e.Ready == 0, e.waitsInStrictOrder(), e.isAtMaxLeased(), e.UsesWholeRate():
 	case e.isAtLeaseLimit():
 		e.addCause("lease_limit", late, "the mailbox has reached its limit of leased messages", "%s", waits).
 			advise("make receivers acknowledge sooner, or reduce their prefetch")
@@ -254,34 +265,41 @@ func (e *explanation) explainUnreadyMessages() {
 			e.setting(wire.SettingFailures)).
 			advise("as %s, read the message's last error: sealmq peek %s %d. "+
 				"If it has none, check the receiver's log, "+
-				"also for a refused sender. If the handler needs more time: sealmq mailbox set %[2]s lease=TIME",
-				e.Shown.Owner, e.Name, e.Seq)
+				"also for a refused sender. If the handler needs more time: sealmq mailbox set %[2]s lease=TIME%[4]s",
+				e.Shown.Owner, e.Name, e.Seq, e.adviseOnRetries())
 	}
 	if e.Leased > 0 {
 		late := e.Troubles&wire.TroubleTooOld != 0 && e.HeldMillis > 0
 		f := e.addCause("leased", late, "messages are leased to receivers", "%s leased", formatCount(e.Leased))
-		f.advise("they are redelivered when their leases expire. If a receiver hangs and keeps extending them, " +
-			"restart it")
+		f.advise("they are redelivered when their leases expire. If a worker's jobs hang, it keeps extending "+
+			"them: %s", adviceOnHangs)
 		if e.HeldMillis > 0 {
 			f.Evidence += fmt.Sprintf("; %s holds message %d for another %s",
 				cmp.Or(e.Holder, "a receiver that is not requesting more messages"), e.Seq, formatSpan(e.HeldMillis))
 		}
 	}
 	if e.Delayed > 0 {
-		f := e.addCause("delayed", false, "messages were sent with a delay or postponed by a receiver", "%s delayed",
+		f := e.addCause("delayed", false, "messages wait for a retry, or were sent with a delay", "%s delayed",
 			formatCount(e.Delayed))
-		f.advise("receivers postponed these messages, which are redelivered when they are due")
+		f.advise("they wait for the backoff after a failure, or a receiver has postponed them. To retry them now: "+
+			"sealmq mailbox retry %s --all", e.Name)
 		if e.Scheduled {
-			f.advise("sealmq scheduled ls %s lists the messages that were sent with a delay", e.Name)
+			f.advise("sealmq scheduled ls %s lists the messages that were sent with a delay. To retry any others now: "+
+				"sealmq mailbox retry %[1]s --all", e.Name)
 		}
 		if e.DueMillis > 0 {
 			f.Evidence += "; the next is due in " + formatSpan(e.DueMillis)
 		}
 	}
 	if e.Dead > 0 {
+		advice := "sealmq dead ls %s. As %s, read the last error of one: sealmq dead show %[1]s NUMBER. " +
+			"When its cause is fixed: sealmq dead requeue %[1]s --all"
+		if e.Gaps().Removed > 0 {
+			advice += ". A requeued message that is past its TTL stops its ordering key again, so take those at " +
+				"once: sealmq recv %[1]s --expired"
+		}
 		e.addCause("dead", true, "messages are in the dead-letter queue", "%s dead letter(s)", formatCount(e.Dead)).
-			advise("sealmq dead ls %s. As %s, read the last error of one: sealmq dead show %[1]s NUMBER. "+
-				"When its cause is fixed: sealmq dead requeue %[1]s --all", e.Name, e.Shown.Owner)
+			advise(advice, e.Name, e.Shown.Owner)
 	}
 }
 

@@ -37,9 +37,10 @@ func describeDeadlines(b wire.Blocker) string {
 		formatUnixMinutes(b.NextMinutes), result)
 }
 
-// explainBlockers adds a finding for each expired, returned or delayed message that holds up its ordering key.
-// explainHeldKeys covers dead letters.
+// explainBlockers adds a finding for each expired or delayed message that holds up its ordering key, and one for all
+// returned ones. explainHeldKeys covers dead letters.
 func (e *explanation) explainBlockers() {
+	var retried []string
 	for _, b := range e.Blockers() {
 		evidence := "message " + describeHold(b.HeldKey) + describeDeadlines(b)
 		switch b.Cause {
@@ -49,14 +50,21 @@ func (e *explanation) explainBlockers() {
 				advise("run its worker with the option expired, or consume it yourself: sealmq recv %s --expired",
 					e.Name)
 		case wire.BlockerReturned:
-			e.addCause("order_retry", e.Troubles&wire.TroubleTooOld != 0,
-				"messages wait for the retry of an earlier one",
-				"%s", evidence).advise("check the receiver's log")
+			retried = append(retried, evidence)
 		case wire.BlockerDelayed:
 			e.addCause("order_delay", b.Strict || b.NextSeq != 0 && b.NextMinutes <= b.EndMinutes,
 				"messages wait for an earlier one that was sent with a delay", "%s", evidence).
 				advise("wait, or delete it: sealmq scheduled cancel %s %d", e.Name, b.Seq)
 		}
+	}
+	if len(retried) == 0 {
+		return
+	}
+	f := e.addCause("order_retry", e.Troubles&wire.TroubleTooOld != 0, "messages wait for the retry of an earlier one",
+		"%s", retried[0])
+	f.advise("check the receiver's log%s", e.adviseOnRetries())
+	if len(retried) > 1 {
+		f.Evidence += fmt.Sprintf("; at least %d more key(s) wait likewise", len(retried)-1)
 	}
 }
 

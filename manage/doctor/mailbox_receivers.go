@@ -6,31 +6,90 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/wire"
 )
 
-// namedFromFailures is the number of failures in a row from which a receiver is named.
-const namedFromFailures = 3
+const (
+	// namedFromFailures is the number of failures in a row from which a receiver is named.
+	namedFromFailures = 3
+	// stuckMillis is how long a worker holds its messages without getting others before it is named.
+	stuckMillis = 30_000
 
-// explainUnhealthyReceivers names the receivers that keep failing, are silent, or are occupied by a suspect.
-func (e *explanation) explainUnhealthyReceivers() {
-	var failing, silent, isolating []admin.ConnectionInfo
+	adviceOnHangs = "restart it with a time limit for its jobs, which is --time-limit for sealmq work, TimeLimit in " +
+		"Go, timeLimit in Node.js, and time_limit in Python and HTTP"
+)
+
+// selectReceivers returns the connections that answer pings and have at least some rank, the highest first.
+func (m *Mailbox) selectReceivers(rank func(wire.ReceiverState) uint64, from uint64) (all []admin.ConnectionInfo) {
+	for _, c := range m.Connections {
+		if !c.Receiver.Silent && rank(c.Receiver) >= from {
+			all = append(all, c)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b admin.ConnectionInfo) int {
+		return cmp.Compare(rank(b.Receiver), rank(a.Receiver))
+	})
+	return all
+}
+
+// sparesWorker reports whether the rejects of some worker do not count, because another one seems healthier.
+func (m *Mailbox) sparesWorker() bool {
+	return slices.ContainsFunc(m.Connections, func(c admin.ConnectionInfo) bool { return c.Receiver.Spared })
+}
+
+// explainStuckWorkers names the workers whose jobs do not end, if that affects other messages. Nodes cannot tell a job
+// that hangs from a long one.
+func (e *explanation) explainStuckWorkers() {
+	stuck := e.selectReceivers(func(s wire.ReceiverState) uint64 { return s.HoldingMillis }, stuckMillis)
+	if len(stuck) == 0 || e.setting(wire.SettingPause)&wire.PauseReceiving != 0 {
+		return
+	}
+	late := e.Troubles&wire.TroubleTooOld != 0
+	waiting := slices.DeleteFunc(slices.Clone(stuck), func(c admin.ConnectionInfo) bool {
+		return !c.Receiver.HasSuspect || c.Receiver.Isolating
+	})
+	var f *Finding
+	switch {
+	case len(waiting) > 0:
+		stuck = waiting
+		f = e.addCause("suspect_waits", true, "a worker waits for its jobs to end, to handle a suspect alone", "")
+	case e.sparesWorker():
+		f = e.addCause("receiver_stuck", true, "a worker finishes no job, and seems healthier than a failing one", "")
+	case e.Ready+e.Ordering().Behind > 0 && !e.UsesWholeRate():
+		f = e.addCause("receiver_stuck", late, "a worker's jobs do not end, and other messages wait", "")
+	default:
+		return
+	}
+	f.Evidence = fmt.Sprintf("its jobs have run for at least %s%s", formatSpan(stuck[0].Receiver.HoldingMillis),
+		locateReceivers(stuck))
+	f.advise("if they hang, %s. A restart alone repeats them%s", adviceOnHangs, e.adviseTurns())
+}
+
+// explainFailingReceivers names the receivers that keep failing.
+func (e *explanation) explainFailingReceivers() {
+	failing := e.selectReceivers(func(s wire.ReceiverState) uint64 { return s.Failures }, namedFromFailures)
+	if len(failing) == 0 {
+		return
+	}
+	f := e.addCause("receiver_failing", true, "a receiver keeps failing", "%s failures without an acknowledgement%s",
+		formatCount(failing[0].Receiver.Failures), locateReceivers(failing))
+	f.advise("check its log. If other receivers handle the same messages, repair or stop it%s", e.adviseOnRetries())
+	if e.sparesWorker() {
+		f.Evidence += "; its rejects of late tries do not count while a healthier worker subscribes, so a bad job " +
+			"can be retried until its TTL ends"
+	}
+}
+
+// explainIdledReceivers names the receivers that get no messages, because they are silent or occupied by a suspect.
+func (e *explanation) explainIdledReceivers() {
+	var silent, isolating []admin.ConnectionInfo
 	for _, c := range e.Connections {
 		switch {
 		case c.Receiver.Silent:
 			silent = append(silent, c)
 		case c.Receiver.Isolating:
 			isolating = append(isolating, c)
-		case c.Receiver.Failures >= namedFromFailures:
-			failing = append(failing, c)
 		}
-	}
-	slices.SortStableFunc(failing, func(a, b admin.ConnectionInfo) int {
-		return cmp.Compare(b.Receiver.Failures, a.Receiver.Failures)
-	})
-	if len(failing) > 0 {
-		e.addCause("receiver_failing", true, "a receiver keeps failing", "%s failures without an acknowledgement%s",
-			formatCount(failing[0].Receiver.Failures), locateReceivers(failing)).
-			advise("check its log. If other receivers handle the same messages, repair or stop it")
 	}
 	if len(silent) > 0 {
 		e.addCause("receiver_silent", true, "a receiver is frozen or cut off, and gets no new messages",

@@ -135,7 +135,7 @@ var replyType = object("Reply", "The reply to a request.", append(fields(
 var messageListType = object("MessageList", "The result of a receive.",
 	kind("MessageList"), items(messageType, "The messages."),
 	optional("empty", anyString, "Why there are no messages, if the cluster has said so: nothing, leased, delayed, "+
-		"dead, held, paused, limit or no_key."),
+		"dead, held, paused, limit, max_leased, delivery_rate or no_key."),
 )
 
 var unopenedType = object("Unopened", "Why something cannot be decrypted.",

@@ -8,11 +8,12 @@ import (
 	"github.com/sealmq/sealmq/sidecar/route"
 )
 
-const maxDeadLetters = 1000
+// maxSeqs limits the sequence numbers of one request.
+const maxSeqs = 1000
 
 var deadLettersBody = &route.Body{
 	Type: &route.Type{Kind: route.Object, Name: "DeadLettersRequest", Fields: fields(
-		required("seqs", &route.Type{Kind: route.List, Elem: seqText, Min: 1, Max: maxDeadLetters},
+		required("seqs", &route.Type{Kind: route.List, Elem: seqText, Min: 1, Max: maxSeqs},
 			`The sequence numbers of 1 to 1,000 dead letters, as strings, such as ["17"].`),
 	)},
 	MaxBytes: 32 << 10,

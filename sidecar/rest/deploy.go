@@ -22,6 +22,7 @@ var deploySettings = []wire.Setting{
 	wire.SettingLife, wire.SettingLease, wire.SettingFailures, wire.SettingMaxMessages, wire.SettingMaxBytes,
 	wire.SettingOverflow, wire.SettingPause, wire.SettingBackOff, wire.SettingBackOffMost, wire.SettingDedupWindow,
 	wire.SettingDeadKeep, wire.SettingTargetAge, wire.SettingOrder, wire.SettingOnDead, wire.SettingLeaseExpiry,
+	wire.SettingMaxLeased, wire.SettingDeliveryRate, wire.SettingRetryOrder,
 }
 
 func deployDenied(what string) error {

@@ -69,6 +69,7 @@ func TestAnswerTypes(t *testing.T) {
 		{workerType, workerStatus{}, nil},
 		{replayedType, replayed{}, nil},
 		{deadMovedType, api.DeadMoved{}, nil},
+		{retriedType, api.Retried{}, nil},
 		{purgedType, api.Purged{}, nil},
 		{doneType, api.Done{}, nil},
 	} {

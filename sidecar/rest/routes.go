@@ -135,6 +135,12 @@ func (s *server) routes() []route.Route {
 		Summary: "Delete dead letters",
 		InPath:  fields(mailboxName), Body: deadLettersBody, Answers: ok(deadMovedType, "They are deleted."),
 	}, {
+		ID: "retryNow", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/retry", Handle: s.retryNow,
+		Summary: "Retry messages now that wait for a backoff",
+		Doc: "It also ends the delay of a nack, but not one that the sender has chosen. The messages keep their " +
+			"attempts and failures. It needs feature level 7.",
+		InPath: fields(mailboxName), Body: retryBody, Answers: ok(retriedType, "They are ready."),
+	}, {
 		ID: "ensureMailbox", Method: http.MethodPut, Path: "/v1/mailboxes/{name}", Handle: s.ensureMailbox,
 		Summary: "Create a mailbox, or change its settings",
 		Doc:     "The request is idempotent. Settings that it does not name keep their values.",

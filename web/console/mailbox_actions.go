@@ -22,6 +22,7 @@ var mailboxActions = []action{
 		toMailbox, planPause},
 	{"purge", manage, []page.Field{mailboxField, stateField}, toMailbox, planPurge},
 	{"requeue", manage, []page.Field{mailboxField, seqField}, toMailbox, planRequeue},
+	{"retry", manage, []page.Field{mailboxField, seqField}, toMailbox, planRetry},
 	{"discard", manage, []page.Field{mailboxField, seqField.Required()}, toMailbox, planDiscard},
 	{"cancel", manage, []page.Field{mailboxField, seqField.Required()}, toMailbox, planCancel},
 	{"set", manage, settingFields(), func(v *visit) string { return toMailbox(v) + "/settings" }, planSettings},
@@ -111,6 +112,27 @@ func requeueAll(ctx context.Context, c *client.Client, name string) (sum client.
 			return sum, err
 		}
 	}
+}
+
+func planRetry(v *visit) (*plan, error) {
+	name := v.Get("mailbox")
+	p := &plan{Verb: "Retry", Object: "all messages of " + name + " that wait for a backoff", Asks: true,
+		Args: []string{"mailbox", "retry", name, "--all"},
+		Effects: []string{
+			"They are delivered again at once, and keep their failure counts.",
+			"Messages that were sent with a delay keep waiting.",
+		}}
+	var seqs []uint64
+	if v.Get("seq") != "" {
+		seqs = append(seqs, v.Number("seq"))
+		p.Object, p.Args[3], p.Asks = "message "+v.Get("seq")+" of "+name, v.Get("seq"), false
+	}
+	p.run = func(ctx context.Context) (*notice, error) {
+		defer v.console.survey.expire()
+		d, err := ops.RetryNow(ctx, v.Client, name, seqs)
+		return done("Retried "+plural(d.Messages, "message")+".", err)
+	}
+	return p, nil
 }
 
 func planDiscard(v *visit) (*plan, error) {

@@ -62,10 +62,11 @@ func settingFields() []page.Field {
 	fields := []page.Field{mailboxField}
 	for _, g := range settingGroups {
 		for _, s := range g.Settings {
-			fields = append(fields, page.Match(s.Name, 64, `[A-Za-z0-9 .,-]+`, "a word, number, size or duration"))
+			fields = append(fields, page.Match(s.Name, 64, `[A-Za-z0-9 .,/-]+`,
+				"a word, number, size, rate or duration"))
 		}
 	}
-	return append(fields, page.Match("was", 80, `[a-z-]+=[A-Za-z0-9.,-]+`, "a setting").Times(len(fields)))
+	return append(fields, page.Match("was", 80, `[a-z-]+=[A-Za-z0-9.,/-]+`, "a setting").Times(len(fields)))
 }
 
 func showSettings(v *visit) (err error) {
@@ -139,6 +140,9 @@ func (v *visit) setMailbox(ctx context.Context, name string, settings []client.S
 		warnings := ops.Env{Timeout: env.Timeout, Say: v.warn, Step: env.Step}
 		ops.WarnOfSettings(warnings, box)
 		ops.WarnOfBacklog(ctx, warnings, v.Client, name, settings)
+		if tooLow := box.CheckDeliveryRate(); tooLow != nil {
+			v.warn("%v", tooLow)
+		}
 	}
 	return err
 }

@@ -16,6 +16,7 @@ var troubleWords = map[string]string{
 	"dead_growing": "new dead letters", "handed_back": "retried for too long", "held_key": "held by a dead letter",
 	"keys_ending": "keys expire", "order_gap": "gap in the order", "unsigned": "owner not signed",
 	"signature_ending": "signature expires", "no_key_record": "no keys published", "paused": "sending paused",
+	"failing": "all deliveries fail",
 }
 
 // reasonWords says why a message is a dead letter.

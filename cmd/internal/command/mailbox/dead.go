@@ -66,7 +66,7 @@ func newDeadShow(a *cli.App) *cobra.Command {
 		Use: "show MAILBOX NUMBER", Short: "Show a dead letter, with its body and last error", Long: deadShowHelp,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			seq, err := messageNumber(args[1])
+			seq, err := messageNumber(args[1], "sealmq dead ls")
 			if err != nil {
 				return err
 			}
@@ -134,10 +134,26 @@ func deadPage(ctx context.Context, c *client.Client, mailbox string, after uint6
 	return page, next, err
 }
 
-func messageNumber(text string) (uint64, error) {
+// selectNumbers reads the message numbers of a command that takes either some or --all. lister is the command that
+// shows them.
+func selectNumbers(texts []string, all bool, lister string) (seqs []uint64, err error) {
+	for _, text := range texts {
+		seq, err := messageNumber(text, lister)
+		if err != nil {
+			return nil, err
+		}
+		seqs = append(seqs, seq)
+	}
+	if all == (len(seqs) > 0) {
+		return nil, fail.Usage("give either message numbers or --all")
+	}
+	return seqs, nil
+}
+
+func messageNumber(text, lister string) (uint64, error) {
 	seq, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || seq == 0 {
-		return 0, fail.Usage("%q is not a message number; sealmq dead ls lists the numbers", text)
+		return 0, fail.Usage("%q is not a message number; %s lists the numbers", text, lister)
 	}
 	return seq, nil
 }
@@ -194,20 +210,14 @@ func newDeadMove(a *cli.App, remove bool) *cobra.Command {
 }
 
 func (d *deadMove) run(ctx context.Context, mailbox string, numbers []string) error {
-	var seqs []uint64
-	for _, text := range numbers {
-		seq, err := messageNumber(text)
-		if err != nil {
-			return err
-		}
-		seqs = append(seqs, seq)
+	seqs, err := selectNumbers(numbers, d.all, "sealmq dead ls")
+	if err != nil {
+		return err
 	}
 	reasons := []string{
 		"", wire.DeadFailures.String(), wire.DeadVerdict.String(), wire.DeadBadSeal.String(), wire.DeadExpired.String(),
 	}
 	switch {
-	case d.all == (len(seqs) > 0):
-		return fail.Usage("give either message numbers or --all")
 	case !slices.Contains(reasons, d.reason):
 		return fail.Usage("--reason %s: the reasons are failures, verdict, bad_seal and expired", d.reason)
 	case !d.all && (d.reason != "" || d.dryRun || d.rate != 0):

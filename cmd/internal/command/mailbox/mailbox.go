@@ -30,7 +30,7 @@ import (
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.Group("mailbox", "Create, show, change and delete mailboxes", mailboxHelp,
 		newCreate(a), newSet(a), newLabel(a), newList(a), newShow(a), newExplain(a),
-		newPurge(a), newRemove(a), newErase(a), newDiscard(a), newReclaim(a))
+		newRetry(a), newPurge(a), newRemove(a), newErase(a), newDiscard(a), newReclaim(a))
 }
 
 const mailboxHelp = `A mailbox is a queue with one owner, who receives its messages. Other services can send to
@@ -259,6 +259,8 @@ mailboxes by these conditions:
   no_key         too_old, and no receiver has the key
   handed_back    too_old, and receivers return the message without a failure, because they
                  cannot open it or their handler asks for a later retry
+  failing        deliveries have been failing for over a minute, and none was acknowledged
+  rate_too_low   messages may expire before delivery-rate lets them be delivered
   full           the mailbox rejects messages because of max-messages or max-bytes
   dead_growing   a message was dead-lettered within the last hour
   held_key       messages wait for a dead letter with the same ordering key, or for a

@@ -136,13 +136,15 @@ type recv struct {
 
 // emptyTexts say why there is no message though the mailbox is not empty.
 var emptyTexts = map[client.Empty]string{
-	wire.EmptyPaused:  "receiving is paused; see sealmq mailbox show MAILBOX",
-	wire.EmptyLimit:   "the mailbox has reached its limit of leased (in-flight) messages",
-	wire.EmptyNoKey:   "the waiting messages are sealed to keys that are not in this identity's keyring",
-	wire.EmptyLeased:  "the remaining messages are leased to other receivers",
-	wire.EmptyDelayed: "the remaining messages are not due yet, or are waiting for a retry",
-	wire.EmptyDead:    "the remaining messages are dead letters; see sealmq dead ls MAILBOX",
-	wire.EmptyHeld:    "the remaining messages wait behind dead letters; see sealmq mailbox explain MAILBOX",
+	wire.EmptyPaused:    "receiving is paused; see sealmq mailbox show MAILBOX",
+	wire.EmptyLimit:     "the mailbox has reached its limit of leased (in-flight) messages",
+	wire.EmptyNoKey:     "the waiting messages are sealed to keys that are not in this identity's keyring",
+	wire.EmptyLeased:    "the remaining messages are leased to other receivers",
+	wire.EmptyDelayed:   "the remaining messages are not due yet, or are waiting for a retry",
+	wire.EmptyDead:      "the remaining messages are dead letters; see sealmq dead ls MAILBOX",
+	wire.EmptyMaxLeased: "as many messages are leased as the mailbox's max-leased allows",
+	wire.EmptyRate:      "the mailbox's delivery-rate allows no delivery yet",
+	wire.EmptyHeld:      "the remaining messages wait behind dead letters; see sealmq mailbox explain MAILBOX",
 }
 
 // followPoll is how long one request of --follow waits for messages. Nodes answer at once when a message comes.

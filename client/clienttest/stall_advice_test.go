@@ -1,0 +1,190 @@
+package clienttest_test
+
+import (
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/manage/api"
+	"github.com/sealmq/sealmq/manage/ops"
+	"github.com/sealmq/sealmq/manage/parse"
+)
+
+// Each test here stalls a mailbox, does what the first cause in its explanation says, and expects the good jobs to end.
+
+var advisedCommand = regexp.MustCompile(`sealmq mailbox (set|retry) shop\.jobs (\S+?)\.?(?: |$)`)
+
+func (f fleet) explain() []api.Finding {
+	f.t.Helper()
+	d, err := ops.ExplainMailbox(f.t.Context(), f.owner, f.name)
+	noError(f.t, err)
+	return d.Causes
+}
+
+// followAdvice checks the first cause, and runs the commands of its advice, with more in place of MORE. It returns the
+// options with which the advice has a worker restarted.
+func (f fleet) followAdvice(cause, more string) (restartWith []client.SubscribeOption) {
+	f.t.Helper()
+	causes := f.explain()
+	if len(causes) == 0 || causes[0].ID != cause {
+		f.t.Fatalf("the first cause is not %s: %+v", cause, causes)
+	}
+	for _, command := range advisedCommand.FindAllStringSubmatch(causes[0].Next, -1) {
+		if command[1] == "retry" {
+			_, err := ops.RetryNow(f.t.Context(), f.owner, f.name, nil)
+			noError(f.t, err)
+		} else if !strings.HasSuffix(command[2], "=TIME") {
+			settings, err := parse.Settings([]string{strings.Replace(command[2], "MORE", more, 1)})
+			noError(f.t, err)
+			f.set(settings...)
+		}
+	}
+	if strings.Contains(causes[0].Next, "TimeLimit") {
+		restartWith = append(restartWith, client.TimeLimit(5*time.Second))
+	}
+	return restartWith
+}
+
+func (f fleet) wantUndoneAfter(d time.Duration, want uint64) {
+	f.t.Helper()
+	if time.Sleep(d); f.countUndone() != want {
+		f.t.Fatalf("%d jobs are not done, want %d: %+v", f.countUndone(), want, f.explain())
+	}
+}
+
+// startHanging starts a worker whose first jobs run until they are cancelled.
+func (f fleet) startHanging(handlers int, hanging uint64, opts ...client.SubscribeOption) (stop func()) {
+	_, stop = f.startHandler(f.connect("hanging"), handlers, func(m *client.Message) time.Duration {
+		if m.Seq <= hanging {
+			return time.Hour
+		}
+		return 0
+	}, goodJob, opts...)
+	return stop
+}
+
+func TestAdviceOnJobsThatHang(t *testing.T) {
+	withFleets(t, 20, func(t *testing.T, f fleet) {
+		stop := f.startHanging(2, 4)
+		f.sendJobs(4+20, 0)
+		f.wantUndoneAfter(time.Minute, 24)
+		opts := f.followAdvice("receiver_stuck", "")
+		stop()
+		f.startHanging(2, 4, opts...)
+		f.wantUndoneAfter(time.Minute, 4)
+	})
+}
+
+func TestAdviceOnABadJobBesideAStuckWorker(t *testing.T) {
+	withFleets(t, 4, func(t *testing.T, f fleet) {
+		stop := f.startHanging(1, 1)
+		f.sendJobs(1, time.Second)
+		f.start("failing", 1, 0, failingJob)
+		f.sendJobs(1, time.Minute)
+		if causes := f.explain(); len(causes) < 2 || !strings.Contains(causes[1].Evidence, "until its TTL") {
+			t.Errorf("nothing says that the bad job is retried: %+v", causes)
+		}
+		f.followAdvice("receiver_stuck", "")
+		stop()
+		if time.Sleep(30 * time.Second); f.countDead() != 2 {
+			t.Errorf("%d jobs are dead: %+v", f.countDead(), f.explain())
+		}
+	})
+}
+
+func TestAdviceOnAWorkerThatWaitsToIsolate(t *testing.T) {
+	withFleets(t, 20, func(t *testing.T, f fleet) {
+		f.send(client.After(20 * time.Second))
+		f.send()
+		for range 2 {
+			f.receive(1, client.Lease(time.Second))
+			time.Sleep(6 * time.Second)
+		}
+		noError(t, f.receive(1)[0].Nack(t.Context(), client.Delay(20*time.Second)))
+		stop := f.startHanging(2, 1)
+		time.Sleep(25 * time.Second)
+		f.sendJobs(5, 0)
+		f.wantUndoneAfter(30*time.Second, 7)
+		opts := f.followAdvice("suspect_waits", "")
+		stop()
+		f.startHanging(2, 1, opts...)
+		f.wantUndoneAfter(30*time.Second, 1)
+	})
+}
+
+func TestAdviceOnJobsThatKeepComingBack(t *testing.T) {
+	for cause, result := range map[string]error{"handed_back": client.NotNow(time.Second), "receiver_failing": errJob} {
+		t.Run(cause, func(t *testing.T) {
+			withFleets(t, 1000, func(t *testing.T, f fleet) {
+				f.set(client.MaxBackOffSetting(time.Second))
+				f.start("worker", 1, 0, func(m *client.Message) error {
+					if time.Sleep(time.Second); m.Seq <= 5 {
+						return result
+					}
+					return nil
+				})
+				f.sendJobs(5+10, 0)
+				f.wantUndoneAfter(40*time.Second, 15)
+				f.followAdvice(cause, "")
+				f.wantUndoneAfter(30*time.Second, 5)
+			})
+		})
+	}
+}
+
+func TestAdviceOnABackoffWhoseCauseIsGone(t *testing.T) {
+	for cause, x := range map[string]struct {
+		keys     int
+		recovers bool // The worker has acknowledged another job since.
+	}{"receiver_failing": {3, false}, "order_retry": {3, true}, "failing": {0, true}} {
+		t.Run(cause, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+				f := fleet{newBox(t, cluster, "shop.jobs", client.FirstBackOffSetting(time.Hour)), cluster, "shop.jobs"}
+				var repaired atomic.Bool
+				f.start("worker", 1, 0, func(*client.Message) error {
+					if repaired.Load() {
+						return nil
+					}
+					return errJob
+				})
+				f.sendKeyed(9, x.keys)
+				time.Sleep(10 * time.Second)
+				repaired.Store(true)
+				if x.recovers {
+					f.send()
+				}
+				f.wantUndoneAfter(time.Second, 9)
+				if causes := f.explain(); cause == "order_retry" && causes[1].ID == cause {
+					t.Errorf("each key has a finding: %+v", causes)
+				}
+				f.followAdvice(cause, "")
+				f.wantUndoneAfter(time.Second, 0)
+			})
+		})
+	}
+}
+
+func TestAdviceOnLimits(t *testing.T) {
+	for cause, x := range map[string]struct {
+		limit client.Setting
+		more  string
+	}{
+		"max_leased":    {client.MaxLeasedSetting(1), "20"},
+		"delivery_rate": {client.DeliveryRateSetting(1, time.Minute), "20/s"},
+	} {
+		t.Run(cause, func(t *testing.T) {
+			withFleets(t, 5, func(t *testing.T, f fleet) {
+				f.set(x.limit)
+				f.start("worker", 20, 10*time.Second, goodJob)
+				f.sendJobs(20, 0)
+				f.wantUndoneAfter(15*time.Second, 19)
+				f.followAdvice(cause, x.more)
+				f.wantUndoneAfter(12*time.Second, 0)
+			})
+		})
+	}
+}
