@@ -180,7 +180,8 @@ func (p *Placer) copyGroup(ctx context.Context, g MailGroup) (pending bool, err 
 	wasClear := p.clear[id].Swap(false)
 	c, err := p.AskLeader(ctx, id, nil)
 	// A replica that has kept its log may be what the group needs to elect a leader, so it does not wait for one.
-	if err == nil && !c.Added || err != nil && !g.HasLog() || p.node.DiskFull() {
+	// Nor does it wait while the disk is nearly full, because only the new rows tell it which bodies it can delete.
+	if err == nil && !c.Added || (err != nil || p.node.DiskFull()) && !g.HasLog() {
 		p.clear[id].Store(wasClear)
 		return true, nil
 	}

@@ -3,7 +3,9 @@ package clustertest
 import (
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -106,5 +108,38 @@ func TestSendsResumeAfterTheAdviceForAFullDisk(t *testing.T) {
 		c := newCrowded(t, client.TTL(2*time.Minute))
 		c.fillDisk()
 		c.resumesWithin(13 * time.Minute) // Without a receiver, an expired message can stay for 10 minutes.
+	})
+}
+
+// A voter that has to copy a group learns only from that copy which messages have gone. It must not wait for room.
+func TestLaggingVoterCatchesUpOnAFullDisk(t *testing.T) {
+	Simulate(t, testLaggingVoterCatchesUpOnAFullDisk)
+}
+
+func testLaggingVoterCatchesUpOnAFullDisk(t *testing.T) {
+	var full atomic.Bool
+	s := newSpreadFleet(t, 4, 4, WithSmallJournal, func(o *broker.Options) {
+		node := o.Node
+		o.JournalGrace = time.Second
+		o.Testing.DiskBytes = func(string) (total, free int64, err error) {
+			if node == "n3" && full.Load() {
+				return 64 << 30, 3 << 30, nil
+			}
+			return 64 << 30, 32 << 30, nil
+		}
+	})
+	s.stopLoad()
+	boxes := OneInEachGroup("box", 4)
+	box := boxes[slices.IndexFunc(boxes, func(name string) bool { return s.Node("n3").Holds(s.GroupOf(name)) })]
+	s.Create(box)
+	time.Sleep(5 * time.Second)
+	Check(t, s.Stop("n3"))
+	time.Sleep(5 * time.Second)
+	s.Send(box, 0, 12, SmallSegment)
+	time.Sleep(30 * time.Second) // The idle leader empties its cache of entries.
+	full.Store(true)
+	Check(t, s.Start("n3"))
+	Eventually(t, "a copy of the group", func() bool {
+		return strings.Contains(s.Logs.String(), "snapshot of a group installed")
 	})
 }
