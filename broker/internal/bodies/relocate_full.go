@@ -268,16 +268,16 @@ func (s *relocator) freeRemainder(ctx context.Context) error {
 // publishProgress updates the result of [Service.Progress], after a step that began with missingBytes and has freed
 // freedBytes of them.
 func (s *relocator) publishProgress(missingBytes, freedBytes int64) {
-	p := &Progress{Freed: s.shortage.freedBytes, Pending: freedBytes}
+	p := &Progress{Freed: s.shortage.freedBytes}
 	for i := range s.shortage.plan {
 		p.Pending += s.shortage.plan[i].gain()
 	}
-	if p.Pending < missingBytes {
+	if short := missingBytes - freedBytes - p.Pending; short > 0 {
 		// Dead bodies stay in the open segment, and in segments with too few of them. A segment also stays while its
 		// live bodies do not fit into the room.
 		segment := float64(s.o.SegmentBytes)
 		stays := max(2.0/gainShare+float64(s.o.Groups*runFileBytes)/segment, 1-float64(s.roomBytes())/segment)
-		p.Consume = missingBytes - p.Pending + s.o.SegmentBytes + int64(stays*float64(s.LiveBytes()))
+		p.Consume = short + s.o.SegmentBytes + int64(stays*float64(s.LiveBytes()))
 	}
 	s.progress.Store(p)
 }
