@@ -9,7 +9,7 @@
 //
 // A snapshot has no bodies, and [Service.CheckDisk] may find damaged ones. In both cases the group notes a range of
 // entries whose bodies may be missing. About once a second, [Service.Run] reclaims the journal's space and then fetches
-// missing bodies into bodies/.
+// missing bodies into bodies/. While the disk is nearly full, it frees space in the journal and in bodies/ instead.
 //
 // # Locks
 //
