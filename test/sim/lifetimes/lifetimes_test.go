@@ -104,6 +104,14 @@ var histories = []struct {
 		h.list(either(broken, 0, 2*Day), either(broken, Dead, gone), Dead, Waiting)
 		h.CheckIdle()
 	}},
+	{"a dead letter with an attempt prolongs a hold", Resumes, Settings{TTL: 3 * Day}, func(h *script, broken bool) {
+		h.Postpone(h.second, 0)
+		h.Reject(h.first)
+		h.list(13*Day, Dead, Dead)
+		h.send(false)
+		h.list(either(broken, 0, 2*Day), either(broken, Dead, gone), Dead, Waiting)
+		h.CheckIdle()
+	}},
 	{"a gap is silent", TellsGap, longLog, func(h *script, broken bool) {
 		h.Reject(h.first)
 		h.list(15*Day, gone, Waiting)

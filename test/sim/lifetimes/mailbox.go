@@ -54,7 +54,7 @@ type Message struct {
 	requeued     bool
 	passed       bool // its key may have continued without it
 	skipped      bool // its key has certainly continued without it
-	rejected     bool // a handler has failed it
+	rejected     bool // a handler has made it a dead letter
 	mayDie       bool // it has waited behind a message that failed or was refused
 	refused      bool // a receiver that cannot open it may have returned it
 	keyLost      bool // its owner has lost the key that opens it
@@ -185,7 +185,7 @@ func (b *Mailbox) Reject(m *Message) {
 // Requeue records that a dead letter was requeued.
 func (b *Mailbox) Requeue(m *Message) {
 	m.requeued, m.handedBack, m.due = true, false, b.Now()
-	m.skipped = false
+	m.skipped, m.rejected = false, false
 	b.enter(m, Waiting, later(m.until, m.sealedExpiry))
 }
 

@@ -43,12 +43,12 @@ func (b *Mailbox) noteGap(m *Message) {
 	}
 }
 
-// noteSkipped records which dead letters hold their keys no longer, because they follow a gap and no handler has seen
-// them. The history knows only some of the gaps, and not whether a receiver has refused a message.
+// noteSkipped records which dead letters hold their keys no longer, because they follow a gap and have expired.
+// The history knows only some of the gaps, and not whether a receiver has refused a message.
 func (b *Mailbox) noteSkipped() {
 	for _, m := range b.In(Dead) {
 		before := b.predecessors(m)
-		if m.rejected || m.handedBack || m.skipped || !b.mayFollowGap(m) ||
+		if m.rejected || m.skipped || !b.mayFollowGap(m) ||
 			slices.ContainsFunc(before, func(p *Message) bool { return p.holdsKey() && b.Before(p.until) }) {
 			continue
 		}

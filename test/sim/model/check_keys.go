@@ -87,7 +87,7 @@ func (x *message) blocks(d *Delivery) bool {
 	if d.receiver.wildcard() { // the subscription of an earlier call can have fetched the message
 		granted = x.sent()
 	}
-	// After a gap, a key skips a dead letter that has expired unseen (docs/reference/delivery.md, "Held keys").
+	// After a gap, a key skips a dead letter that has expired (docs/reference/delivery.md, "Held keys").
 	mayBeSkipped := x.mayHaveWaited() && x.mayHaveExpired(d.at, b.model.skew(x.sent()))
 	if proof >= 0 && !((b.Continue || mayBeSkipped) && x.mayBeRequeued(granted, x.deliveries[proof].at)) {
 		return true
