@@ -16,11 +16,14 @@ const (
 	StrictHandled  Case = "message of a strict mailbox handled after its predecessor"
 	PriorityAhead  Case = "message overtook one of a lower priority"
 	PriorityInTurn Case = "message of a lower priority got its turn"
+	LeasesLimited  Case = "message took the last place under max-leased"
+	RatePaced      Case = "ready message waited for the delivery rate"
+	RetriedEarly   Case = "message delivered before the end of its retry delay, on request"
 )
 
 // Cases lists all cases.
 var Cases = []Case{KeyRetried, KeyReleased, KeyContinued, KeyDelayed, KeyHandedOver, KeyRepeated, StrictHandled,
-	PriorityAhead, PriorityInTurn}
+	PriorityAhead, PriorityInTurn, LeasesLimited, RatePaced, RetriedEarly}
 
 // Reached counts the messages that were in each case.
 func (m *Model) Reached() map[Case]int {
@@ -49,6 +52,14 @@ func (x *message) cases() map[Case]bool {
 		PriorityAhead: slices.ContainsFunc(b.messages, func(y *message) bool {
 			return y.Priority < x.Priority && y.storedBefore(x) && y.readyDuring(d.call.begin, d.call.end)
 		}),
+		LeasesLimited: b.MaxLeased > 0 && b.countLeased(d.at) == b.MaxLeased,
+		RatePaced: b.DeliveryEvery > 0 && x.sends[0].by(d.call.begin) == yes && x.Delay == 0 &&
+			d.call.end.Sub(d.call.begin) > b.DeliveryEvery/2 && !d.receiver.Worker,
+	}
+	for before, next := range x.successions() {
+		if before.ended(Nack, Reject) == yes && next.at.Add(precision).Before(before.settled.begin.Add(before.delay)) {
+			cases[RetriedEarly] = cases[RetriedEarly] || !before.delayedUntil(b).After(next.at)
+		}
 	}
 	for _, later := range x.deliveries[1:] {
 		if d.refundable() && d.ended(Release) == no && later.era == d.era && later.Attempt == d.Attempt {

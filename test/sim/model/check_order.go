@@ -22,6 +22,9 @@ func checkDeliveryOrder(x *message) string {
 		if d.receiver.blind() || d.receiver.SQS { // Under the SQS rules, messages that come back take turns.
 			continue
 		}
+		if x.box.Turns && !x.box.transparent(d.call.end) { // An unseen lease can have made any message come back.
+			continue
+		}
 		for _, y := range x.box.messages {
 			if y.Priority == x.Priority && y.storedBefore(x) && y.readyDuring(d.call.begin, d.call.end) {
 				return fmt.Sprintf("attempt %d overtook %v\nthe later message", d.Attempt, y)

@@ -82,6 +82,9 @@ func (x *message) failureBounds(era, attempts int, t time.Time) (least, most int
 			crashes++
 		}
 		failed := d.ended(Reject, Final)
+		if d.verdict == Reject && d.mayBeSpared(x.box) {
+			failed = min(failed, maybe)
+		}
 		switch d.ended() {
 		case no:
 			failed = d.expiryFails(x.box, crashes)
@@ -108,7 +111,7 @@ func checkFailures(x *message) string {
 	for _, d := range x.deliveries {
 		least, most := x.failureBounds(d.era, d.Attempt-1, d.call.end)
 		switch {
-		case d.Failures >= x.box.Failures || d.LastTry != (d.Failures+1 == x.box.Failures):
+		case d.Failures >= x.box.Failures || d.LastTry != (d.Failures+1 == x.box.Failures) && !d.mayBeSpared(x.box):
 			return fmt.Sprintf("attempt %d has %d of %d failures, and LastTry is %t",
 				d.Attempt, d.Failures, x.box.Failures, d.LastTry)
 		case (d.Failures < least || d.Failures > most) && !x.mayRepeat():

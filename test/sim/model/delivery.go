@@ -222,11 +222,29 @@ func (d *Delivery) hiddenUntil(b *mailbox, granted time.Time) time.Time {
 	}
 	switch d.ended() {
 	case yes:
-		return d.settled.begin.Add(d.delay)
+		return d.delayedUntil(b)
 	case maybe:
-		return earliest(expiry, d.settled.begin.Add(d.delay))
+		return earliest(expiry, d.delayedUntil(b))
 	}
 	return expiry
+}
+
+// delayedUntil returns the earliest time at which the delay of the verdict can have ended.
+func (d *Delivery) delayedUntil(b *mailbox) time.Time {
+	until := d.settled.begin.Add(d.delay)
+	for _, c := range b.retries {
+		if c.outcome != Refused && c.by(d.settled.begin) != yes {
+			until = earliest(until, latest(c.begin, d.settled.begin))
+		}
+	}
+	return until
+}
+
+// mayBeSpared reports whether d is a late try whose reject need not count, because its worker may have been failing
+// beside a healthier one (docs/reference/delivery.md, "Competing workers").
+func (d *Delivery) mayBeSpared(b *mailbox) bool {
+	late := d.Failures > 0 && d.Failures+1 == b.Failures || d.Failures >= max(b.Failures/2, 2)
+	return late && d.receiver.Worker && !d.LastTry
 }
 
 // expiryFails reports whether the expiry of this lease counts as a failure, if the message has had at most the given

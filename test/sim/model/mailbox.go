@@ -19,6 +19,7 @@ type mailbox struct {
 	unreadable []*Call // calls that discard the messages whose keys are lost
 	bursts     []burst
 	purges     []*Purge
+	retries    []*Call // calls that end the retry delays of some or all messages
 }
 
 // Declare introduces a mailbox. Call it once, before the first attempt to create the mailbox.
@@ -144,6 +145,15 @@ func (m *Model) DiscardUnreadable(mailbox string) *Call {
 	defer m.mu.Unlock()
 	b, c := m.mailboxes[mailbox], m.begin()
 	b.unreadable = append(b.unreadable, c)
+	return c
+}
+
+// RetryNow begins a call that ends the retry delays of some or all messages of a mailbox.
+func (m *Model) RetryNow(mailbox string) *Call {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	b, c := m.mailboxes[mailbox], m.begin()
+	b.retries = append(b.retries, c)
 	return c
 }
 

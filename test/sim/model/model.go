@@ -71,6 +71,9 @@ type Settings struct {
 	Keep                                       time.Duration
 	KeepMessages                               int
 	Signs                                      bool // receipts=signed
+	Turns                                      bool // retry-order=turns
+	MaxLeased                                  int
+	DeliveryEvery                              time.Duration // delivery-rate; at least 100 ms, so that a burst is one
 }
 
 // These figures come from docs/reference/limits.md.

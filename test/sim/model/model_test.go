@@ -111,7 +111,7 @@ type history struct {
 	play       func(h *script, broken bool)
 }
 
-var histories = slices.Concat(basicHistories, orderHistories, readingHistories, receiptHistories)
+var histories = slices.Concat(basicHistories, orderHistories, readingHistories, receiptHistories, limitHistories)
 
 var basicHistories = []history{
 	{"confirmed send vanishes", "not lost", Settings{}, func(h *script, broken bool) {

@@ -68,12 +68,12 @@ func (l *Workload) declareStanding() {
 	l.log = add(billing, "feed.log", model.Settings{TTL: longTTL, Failures: 2, Keep: longTTL, KeepMessages: 3})
 	l.feeds = []*mailbox{
 		add(billing, "feed.a", model.Settings{Failures: 2}),
-		add(billing, "feed.b", model.Settings{TTL: longTTL, MaxMessages: 12, Keep: day}),
+		add(billing, "feed.b", model.Settings{TTL: longTTL, MaxMessages: 12, Keep: day, Turns: true}),
 		l.log,
 	}
 	l.feeds[0].plain = true
 	l.ordered = []*mailbox{
-		add(billing, "feed.events", model.Settings{TTL: longTTL, Failures: 2, Continue: true}),
+		add(billing, "feed.events", model.Settings{TTL: longTTL, Failures: 2, Continue: true, Turns: true}),
 		add(billing, "feed.ledger", model.Settings{TTL: longTTL, Failures: 2, Continue: true, Strict: true}),
 	}
 	l.pulled = []*mailbox{
@@ -150,8 +150,12 @@ func (b *mailbox) spec() client.MailboxSpec {
 		client.DropOldestSetting(s.DropOldest), client.StrictOrderSetting(s.Strict),
 		client.ContinueOnDeadSetting(s.Continue), client.KeepSetting(s.Keep),
 		client.KeepMessagesSetting(uint64(s.KeepMessages)), client.SignedReceiptsSetting(s.Signs),
-		client.AuditSetting(b.audited), client.KeysLastSetting(b.extended),
+		client.AuditSetting(b.audited), client.KeysLastSetting(b.extended), client.RetryInTurnsSetting(s.Turns),
+		client.MaxLeasedSetting(uint64(s.MaxLeased)),
 	}, func(s client.Setting) bool { return s.Value == 0 })
+	if s.DeliveryEvery > 0 {
+		settings = append(settings, client.DeliveryRateSetting(1, s.DeliveryEvery))
+	}
 	if !b.plain {
 		settings = append(settings, client.OpensSetting(client.OpensAll))
 	}

@@ -288,7 +288,7 @@ func requeueBeforeDeadKeep(t *turn) {
 // poisonWorker gives a worker a message that crashes it while it handles other messages, until that message is dead.
 func poisonWorker(t *turn) {
 	s := t.fragile
-	b, ok := t.create(s, "jobs", model.Settings{Lease: 2 * time.Second, Failures: 1})
+	b, ok := t.create(s, "jobs", model.Settings{Lease: 2 * time.Second, Failures: 1, Turns: t.chance(50)})
 	if !ok || !t.sendPlain(t.anySender(), b, header(fate, poison)) {
 		return
 	}

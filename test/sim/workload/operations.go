@@ -37,6 +37,8 @@ var operations = []operation{
 	{name: "resume an upload", weight: 4, when: withLarge, run: resumeUpload},
 	{name: "schedule and cancel", weight: 2, run: scheduleAndCancel},
 	{name: "exceed the rate limit", weight: 3, run: exceedRate},
+	{name: "receive under limits", weight: 2, run: receiveUnderLimits},
+	{name: "retry now", weight: 2, run: retryNow},
 	{name: "request", weight: 2, run: request},
 	{name: "receive", weight: 28, run: receiveSome},
 	{name: "receive with a pattern", weight: 3, run: receiveWithPattern},

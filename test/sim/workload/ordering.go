@@ -58,7 +58,7 @@ func sendInOrder(t *turn) {
 // workInOrder lets two workers compete for the keys of a new mailbox, while its dead letters are requeued.
 func workInOrder(t *turn) {
 	s := model.Settings{TTL: longTTL, Lease: 3 * time.Second, Failures: 1 + t.rng.IntN(2), Strict: t.chance(30),
-		Continue: t.chance(30)}
+		Continue: t.chance(30), Turns: t.chance(50)}
 	b, ok := t.create(t.jobs.owner, "pipeline", s)
 	if !ok {
 		return
@@ -120,7 +120,7 @@ func (t *turn) probeKeys() {
 
 // sendByPriority buries two messages under so many of a higher priority that they need their turns.
 func sendByPriority(t *turn) {
-	b, ok := t.create(t.owners[1], "ranked", model.Settings{TTL: longTTL, Lease: 5 * time.Second})
+	b, ok := t.create(t.owners[1], "ranked", model.Settings{TTL: longTTL, Lease: 5 * time.Second, Turns: t.chance(30)})
 	if !ok {
 		return
 	}
