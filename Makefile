@@ -299,6 +299,7 @@ sim: ## whole clusters through faults in simulated time, for two or three CPU mi
 	  -test.run '^TestSchedules$$' -sim -failures bin $(if $(FROM),-from $(FROM)) $(if $(SEEDS),-seeds $(SEEDS)) \
 	  $(if $(FOR),-for $(FOR)) $(if $(CUTS),-cuts $(CUTS)) $(if $(JOBS),-jobs $(JOBS)) $(if $(KEEP_GOING),-keep-going))
 	$(if $(SEED)$(PROFILE)$(FROM)$(SEEDS)$(FOR)$(CUTS),,@$(MAKE) --no-print-directory sim PROFILE=months)
+	$(if $(SEED)$(PROFILE)$(FROM)$(SEEDS)$(FOR)$(CUTS),,@$(MAKE) --no-print-directory sim PROFILE=stalls)
 	$(if $(SEED)$(PROFILE)$(FROM)$(SEEDS)$(FOR)$(CUTS),,@$(MAKE) --no-print-directory sim-years)
 
 sim-years: ## ten years of one cluster, crossed in hops; SEED= for other years; YEARS= or HOPS= (more in each year) for more

@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sealmq/sealmq/test/sim/months"
 	"github.com/sealmq/sealmq/test/sim/world"
 )
 
@@ -67,7 +66,7 @@ func TestSchedules(t *testing.T) {
 	writeResult(t, b.summary)
 	// One profile, or fewer seeds than usual, cannot be expected to reach everything. But many schedules of the
 	// membership profile must reach its own events.
-	complete := requiresEvents() && b.Schedules >= defaultSeeds ||
+	complete := requiresEvents() && b.Schedules >= usualSeeds() ||
 		*profileFlag == membershipProfile.name && b.Schedules >= longSeeds
 	if b.Schedules == 0 {
 		t.Error("no schedule was run")
@@ -80,7 +79,20 @@ func TestSchedules(t *testing.T) {
 }
 
 // requiresEvents reports whether the default number of schedules must reach all events of their kind.
-func requiresEvents() bool { return *profileFlag == "" || *profileFlag == monthsProfile.name }
+func requiresEvents() bool { return *profileFlag == "" || ownRuns[*profileFlag].run != nil }
+
+// usualSeeds returns the default number of schedules.
+func usualSeeds() int { return cmp.Or(ownRuns[*profileFlag].seeds, defaultSeeds) }
+
+// findOwnPrefix returns the prefix of an event that belongs to one of ownRuns, and otherwise "".
+func findOwnPrefix(e world.Event) string {
+	for _, own := range ownRuns {
+		if strings.HasPrefix(e.Name, own.eventPrefix) {
+			return own.eventPrefix
+		}
+	}
+	return ""
+}
 
 // batch is a run of many schedules.
 type batch struct {
@@ -98,7 +110,7 @@ func (b *batch) nextSeed() (seed uint64, ok bool) {
 	defer b.mu.Unlock()
 	seeds := *seedsFlag
 	if seeds == 0 && *forFlag == 0 && *cutsFlag == 0 {
-		if seeds = defaultSeeds; requiresEvents() && len(b.missing()) > 0 {
+		if seeds = usualSeeds(); requiresEvents() && len(b.missing()) > 0 {
 			seeds = spareSeeds
 		}
 	}
@@ -117,7 +129,7 @@ func (b *batch) missing() (names []string) {
 		exempt := b.Schedules < longSeeds || strings.HasPrefix(e.Name, "excused") ||
 			slices.Contains(yearsMustReach, e.Name)
 		ofOthers := *profileFlag == membershipProfile.name && !strings.HasPrefix(e.Name, world.NodesPrefix) ||
-			(*profileFlag == monthsProfile.name) != strings.HasPrefix(e.Name, months.EventPrefix)
+			findOwnPrefix(e) != ownRuns[*profileFlag].eventPrefix
 		if b.Events[e.Name] == 0 && !(e.Rare && exempt) && !ofOthers {
 			names = append(names, e.Name)
 		}

@@ -75,6 +75,9 @@ var serviceProfile = profile{name: "service", nodes: 3, groups: 3, fixed: lastin
 // monthsProfile injects no faults, and runs package months instead of the workload.
 var monthsProfile = profile{name: "months", nodes: 1, groups: 2}
 
+// stallsProfile runs package stalls instead of the faults and the workload.
+var stallsProfile = profile{name: "stalls", nodes: 3, groups: 2}
+
 // longestPause bounds the pause before a fault, and the time for which a node stays down.
 func (p profile) longestPause() time.Duration {
 	if p.hasty {
@@ -89,7 +92,7 @@ func profileOf(name string, seed uint64) (profile, error) {
 		return rotation[seed%uint64(len(rotation))].vary(seed), nil
 	}
 	var names []string
-	for _, p := range append(slices.Clone(rotation), monthsProfile, serviceProfile, smokeProfile) {
+	for _, p := range append(slices.Clone(rotation), monthsProfile, stallsProfile, serviceProfile, smokeProfile) {
 		if p.name == name {
 			return p.vary(seed), nil
 		}

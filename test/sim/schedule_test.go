@@ -17,6 +17,7 @@ import (
 
 	"github.com/sealmq/sealmq/test/sim/bubble"
 	"github.com/sealmq/sealmq/test/sim/months"
+	"github.com/sealmq/sealmq/test/sim/stalls"
 	"github.com/sealmq/sealmq/test/sim/world"
 )
 
@@ -99,12 +100,24 @@ func TestSchedule(t *testing.T) {
 	}
 }
 
+// An ownRun replaces the faults and the workload in a profile.
+type ownRun struct {
+	run         func(*world.World)
+	eventPrefix string // of the events that only this profile reaches
+	seeds       int    // the default number of schedules, which must reach those events
+}
+
+var ownRuns = map[string]ownRun{
+	monthsProfile.name: {months.Run, months.EventPrefix, defaultSeeds},
+	stallsProfile.name: {stalls.Run, stalls.EventPrefix, 2},
+}
+
 // runToEnd returns when a schedule has ended, or as soon as it has failed.
 func runToEnd(w *world.World, p profile) result {
 	res, ended := result{Seed: w.Seed, Profile: p.name}, make(chan time.Duration, 1)
 	w.Go(func() {
-		if p.name == monthsProfile.name {
-			months.Run(w)
+		if own, ok := ownRuns[p.name]; ok {
+			own.run(w)
 			ended <- 0
 			return
 		}

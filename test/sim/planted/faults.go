@@ -256,4 +256,17 @@ var faults = []fault{
 		edits: replace("broker/internal/names/past_statements.go", "if control.Level() < machine.LevelPastTitles {",
 			"if true || control.Level() < machine.LevelPastTitles {"),
 	},
+	{
+		// The rejects of a broken worker count, also for late tries.
+		name: "late-tries-count", profile: "stalls",
+		symptom: "broken worker kills no job|recovers beside",
+		edits:   replace("broker/server/conn_ack.go", "g.spared.hasAny(", "false && g.spared.hasAny("),
+	},
+	{
+		// Nothing wakes the workers when the delivery rate allows the next message.
+		name: "rate-wakes-nobody", profile: "stalls",
+		symptom: "delivery-rate holds.*good jobs were complete",
+		edits: replace("broker/server/pacing.go", "g.waits.wake(mailbox, uint64(t.Messages))",
+			"_ = t.Messages"),
+	},
 }

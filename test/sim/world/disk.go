@@ -194,6 +194,17 @@ func (n *Node) FreeDisk() {
 	n.applySpace()
 }
 
+// ShrinkDisk gives the disk a size, of which other programs leave freeBytes, until restore is called. Unlike
+// [Node.FillDisk], it excuses no failure of the node. The node must keep running meanwhile.
+func (n *Node) ShrinkDisk(totalBytes, freeBytes int64) (restore func()) {
+	n.disk.SetCapacity(totalBytes)
+	n.disk.SetFree(freeBytes)
+	return func() {
+		n.disk.SetCapacity(diskBytes)
+		n.FreeDisk()
+	}
+}
+
 // applySpace tells the disk how much space other programs take. A dead process gets all the space, so that it can be
 // closed. applySpace must be called with the mutex held.
 func (n *Node) applySpace() {
