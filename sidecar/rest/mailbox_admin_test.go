@@ -12,7 +12,7 @@ import (
 func TestStoredMessages(t *testing.T) {
 	run(t, map[string]func(*testing.T, fixture){
 		"dead letters": testDeadLetters, "replay": testReplay, "mailboxes": testMailboxAdmin,
-		"time of delivery": testDeliverAt, "deployment token": testDeploymentToken,
+		"time of delivery": testDeliverAt, "deployment token": testDeploymentToken, "retry now": testRetryNow,
 	})
 }
 
@@ -28,6 +28,21 @@ func testDeadLetters(t *testing.T, f fixture) {
 	moved = s.call(200, "POST /v1/mailboxes/dead/dead/discard", `{"seqs":["1","2"]}`, asJSON...)
 	equal(t, "discarded and missing", list(moved.Messages, moved.Missing), "[1 1]")
 	equal(t, "what is left", bodies(s.receive("dead", 1)), "[a]")
+}
+
+func testRetryNow(t *testing.T, f fixture) {
+	s, route := f.billing, "POST /v1/mailboxes/retry/retry"
+	s.create("retry", "")
+	s.send("retry", "a")
+	s.send("retry", "b")
+	s.settle(200, "nack", `,"delay":"1h"`, s.receive("retry", 2)...)
+	for _, body := range []string{`{}`, `{"seqs":[]}`, `{"all":false}`, `{"all":true,"seqs":["1"]}`} {
+		says(t, s.call(400, route, body, asJSON...), "bad_request", "seqs")
+	}
+	some := s.call(200, route, `{"seqs":["2","2","9"]}`, asJSON...)
+	equal(t, "retried and missing", list(some.Messages, some.Missing), "[1 1]")
+	equal(t, "all others", s.call(200, route, `{"all":true}`, asJSON...).Messages, 1)
+	equal(t, "what is ready", bodies(s.receive("retry", 2)), "[a b]")
 }
 
 func testReplay(t *testing.T, f fixture) {

@@ -331,6 +331,19 @@ def move_dead_letters(verb: str, mailbox: str, seqs: Iterable[int]) -> list[Call
     ]
 
 
+def retry_now(mailbox: str, seqs: Iterable[int]) -> list[Call[int]]:
+    """Return the calls that end the delays of some messages."""
+    return [_make_retry_call(mailbox, {"seqs": part}) for part in _split([str(seq) for seq in seqs])]
+
+
+def retry_all_now(mailbox: str) -> Call[int]:
+    return _make_retry_call(mailbox, {"all": True})
+
+
+def _make_retry_call(mailbox: str, selection: Document) -> Call[int]:
+    return make_json_call("POST", build_mailbox_path(mailbox, "/retry"), selection, lambda d: int(d["messages"]))
+
+
 def add_up(parts: Sequence[Requeued]) -> Requeued:
     return Requeued(sum(part.messages for part in parts), sum(part.expired for part in parts))
 

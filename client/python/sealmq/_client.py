@@ -255,6 +255,17 @@ class Client:
         calls = _calls.move_dead_letters("requeue", mailbox, seqs)
         return _calls.add_up([self._transport.perform(call) for call in calls])
 
+    def retry_now(self, mailbox: str, seqs: Iterable[int]) -> int:
+        """Make messages ready that wait for a backoff or were postponed, and return their number.
+
+        They keep their attempts and failures. Other numbers are ignored, and a sender's own delay stays.
+        """
+        return sum(self._transport.perform(call) for call in _calls.retry_now(mailbox, seqs))
+
+    def retry_all_now(self, mailbox: str) -> int:
+        """Like `retry_now`, for all messages that wait for a retry."""
+        return self._transport.perform(_calls.retry_all_now(mailbox))
+
     def discard_dead(self, mailbox: str, seqs: Iterable[int]) -> int:
         """Delete dead letters, and return their number."""
         calls = _calls.move_dead_letters("discard", mailbox, seqs)

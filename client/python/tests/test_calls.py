@@ -256,6 +256,16 @@ def test_dead_letters(shop, billing, box):
     assert [(m.state, m.message.text()) for m in billing.peek(box)] == [("ready", "a")]
 
 
+def test_retry_now(shop, billing, box):
+    assert billing.ensure_mailbox(box, delivery_rate="6000/m", max_leased=5).settings["delivery_rate"] == "100/s"
+    shop.send_batch(box, ["a", "b", "c"])
+    for _ in range(3):
+        receive(billing, box).nack(delay=3600)
+    assert (billing.retry_now(box, []), billing.retry_now(box, [2, 999])) == (0, 1)
+    assert billing.retry_all_now(box) == 2
+    assert [m.state for m in billing.peek(box)] == ["ready"] * 3
+
+
 def test_replay(shop, billing, box):
     billing.ensure_mailbox(box, keep=timedelta(hours=1))
     bodies = [b"%d" % n for n in range(1100)]

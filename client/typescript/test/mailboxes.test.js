@@ -38,13 +38,13 @@ test('every setting means the same as in Go', async () => {
     ...{ pause: 'receive', backoff: 6000, backoffMax: 7000, dedupWindow: HOUR, deadKeep: DAY, keys: 'local' },
     ...{ targetAge: 8000, opens: ['compressed', 'shared'], order: 'strict', onDead: 'continue', keep: 2 * HOUR },
     ...{ keepMessages: 9, keepBytes: 10_000, receipts: 'signed', audit: 'access', keysLast: 'ttl' },
-    leaseExpiry: 'failure',
+    ...{ leaseExpiry: 'failure', maxLeased: 11, deliveryRate: '30/m', retryOrder: 'turns' },
   }
   const words =
     'ttl=31d lease=2s failures=3 max-messages=4 max-bytes=5000 overflow=drop-oldest pause=receive backoff=6s ' +
     'backoff-max=7s dedup-window=1h dead-keep=1d keys=local target-age=8s opens=compressed,shared order=strict ' +
     'on-dead=continue keep=2h keep-messages=9 keep-bytes=10000 receipts=signed audit=access keys-last=ttl ' +
-    'lease-expiry=failure'
+    'lease-expiry=failure max-leased=11 delivery-rate=0.5/s retry-order=turns'
   await cluster.go(`--as bob mailbox create by-go --set ${words.replaceAll(' ', ' --set ')}`)
   const box = await mailbox(settings)
   for (const name of ['by-go', box]) assert.deepEqual((await bob.showMailbox(name)).settings, settings)
@@ -175,6 +175,26 @@ test('dead letters keep the error of their handler, and can be requeued or disca
   assert.deepEqual(await take(bob, box, 2), ['thrown', 'kept'])
   for (const seqs of [1n, [-1], [1.5], ['x'], [null], [2 ** 53]])
     await assert.rejects(bob.requeue(box, seqs), { code: 'bad_request' })
+})
+
+test('a backoff ends on request, and the delay of a sender does not', async () => {
+  const box = await mailbox({}, 'a', 'b', 'c')
+  await ann.send(box, 'later', { delay: HOUR })
+  for (let i = 0; i < 3; i++) await (await next(bob, box)).reject({ delay: HOUR })
+  assert.deepEqual([await bob.retryNow(box, []), await bob.retryNow(box, [2, 2n, 4, 99])], [0, 1])
+  assert.equal(await bob.retryAllNow(box), 2)
+  assert.deepEqual((await take(bob, box, 3)).sort(), ['a', 'b', 'c'])
+  assert.equal((await bob.showMailbox(box)).delayed, 1n)
+})
+
+test('a rate is checked, and one that lets the backlog expire gives a warning', async () => {
+  const box = await mailbox({ ttl: HOUR }, 'a', 'b', 'c')
+  for (const deliveryRate of [5, '5', '-5/s', '0/s', '0.5/h', '5/d'])
+    await assert.rejects(bob.setMailbox(box, { deliveryRate }), { code: 'bad_request', message: /such as 50\/s/ })
+  const warned = once(bob, 'warning')
+  for (const deliveryRate of ['1/m', '1/h', 'none']) await bob.setMailbox(box, { deliveryRate })
+  assert.match((await warned)[0].message, /at 1\/h, some of the 3 messages/)
+  assert.equal((await bob.showMailbox(box)).settings.deliveryRate, undefined)
 })
 
 test('delayed messages are listed, and cancelled by the owner or by their sender', async () => {

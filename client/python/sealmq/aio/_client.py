@@ -215,6 +215,12 @@ class Client:
         calls = _calls.move_dead_letters("requeue", mailbox, seqs)
         return _calls.add_up([await self._transport.perform(call) for call in calls])
 
+    async def retry_now(self, mailbox: str, seqs: Iterable[int]) -> int:
+        return sum([await self._transport.perform(call) for call in _calls.retry_now(mailbox, seqs)])
+
+    async def retry_all_now(self, mailbox: str) -> int:
+        return await self._transport.perform(_calls.retry_all_now(mailbox))
+
     async def discard_dead(self, mailbox: str, seqs: Iterable[int]) -> int:
         calls = _calls.move_dead_letters("discard", mailbox, seqs)
         return _calls.add_up([await self._transport.perform(call) for call in calls]).messages

@@ -32,6 +32,7 @@ import {
   encodeSettings,
   type MailboxSettings,
   needsSignature,
+  parseRate,
   readSettings,
   type Setting,
   signsReceipts,
@@ -108,6 +109,20 @@ export async function setMailbox(keeper: Keeper, wanted: MailboxSettings, option
     await placeKeys(keeper, settings)
   })
   await renewInPassing(keeper)
+  if (wanted.deliveryRate) await warnOfLowRate(box, options)
+}
+
+/** Emits a warning if messages may expire before the delivery rate lets them go. Without `stat` it cannot tell. */
+async function warnOfLowRate(box: Mailbox, options: CallOptions): Promise<void> {
+  const info = await showMailbox(box, options).catch(() => undefined)
+  const { deliveryRate, ttl = 0 } = info?.settings ?? {}
+  if (!info?.oldestAt || !deliveryRate) return
+  const backlog = Number(info.ready + info.delayed + info.behind)
+  const drain = ((backlog - 1) * 3_600_000) / parseRate('deliveryRate', deliveryRate)
+  if (backlog < 2 || drain <= ttl - (Date.now() - info.oldestAt.getTime())) return
+  const detail = `at ${deliveryRate}, some of the ${backlog} messages in ${box.name} may expire unread`
+  const hint = 'Raise the rate, or raise the TTL and prolong the messages.'
+  box.core.emit('warning', new SealMQError('config', detail, { hint }))
 }
 
 export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Promise<{ created: boolean }> {

@@ -488,6 +488,19 @@ export class Client extends EventEmitter<Events> {
     return parked.moveDead(this.#ends(mailbox).inbox.box, seqs, false, options)
   }
 
+  /**
+   * Makes messages ready that wait for a backoff or were postponed, and returns how many. They keep their counters, and
+   * a sender's own delay stays. It requires feature level 7, and ownership or `manage`.
+   */
+  async retryNow(mailbox: string, seqs: readonly Seq[], options: CallOptions = {}): Promise<number> {
+    return parked.retryNow(this.#ends(mailbox).inbox.box, seqs, options)
+  }
+
+  /** Is like `retryNow` for all messages that wait for a retry. `timeout` applies to each request. */
+  async retryAllNow(mailbox: string, options: CallOptions = {}): Promise<number> {
+    return parked.retryAllNow(this.#ends(mailbox).inbox.box, options)
+  }
+
   /** Deletes dead letters, and returns how many it has deleted. It requires `manage`. */
   async discardDead(mailbox: string, seqs: readonly Seq[], options: CallOptions = {}): Promise<number> {
     return (await parked.moveDead(this.#ends(mailbox).inbox.box, seqs, true, options)).messages

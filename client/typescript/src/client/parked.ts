@@ -1,4 +1,4 @@
-// Dead letters and delayed messages: listing, requeuing and deleting them.
+// Dead letters and delayed messages: listing, requeuing, retrying and deleting them.
 import { hex, Reader, unhex } from '../internal/bytes.js'
 import { MINUTE, SECOND } from '../internal/time.js'
 import { BATCH_MAX, type Fields, type MailboxRef, OPTION, option, rangesOf } from '../wire/index.js'
@@ -104,15 +104,15 @@ function sorted(seqs: readonly Seq[]): bigint[] {
 }
 
 /** Makes a request for each batch of items, and returns the replies. */
-async function inBatches<T>(
+async function inBatches<T, Reply>(
   box: Mailbox,
   options: CallOptions,
   action: string,
   items: T[],
-  ask: (mailbox: MailboxRef, batch: T[]) => Promise<Fields<'lease_reply'>>,
-): Promise<Fields<'lease_reply'>[]> {
+  ask: (mailbox: MailboxRef, batch: T[]) => Promise<Reply>,
+): Promise<Reply[]> {
   const mailbox = await call(box, options, 'asks', action, () => locate(box))
-  const replies: Fields<'lease_reply'>[] = []
+  const replies: Reply[] = []
   try {
     for (let at = 0; at < items.length; at += BATCH_MAX)
       replies.push(await call(box, options, 'changes', action, () => ask(mailbox, items.slice(at, at + BATCH_MAX))))
@@ -133,6 +133,28 @@ export async function moveDead(box: Mailbox, seqs: readonly Seq[], remove: boole
   const counts = replies.map((reply) => option(reply.options, OPTION.lease_reply.requeued))
   const expired = counts.reduce((n, bytes) => n + (bytes ? new Reader(bytes).count(BATCH_MAX) : 0), 0)
   return { messages: accepted(replies), expired }
+}
+
+/** Ends the delays of those of the given messages that wait for a retry. */
+export async function retryNow(box: Mailbox, seqs: readonly Seq[], options: CallOptions): Promise<number> {
+  const replies = await inBatches(box, options, 'manage', sorted(seqs), (mailbox, batch) =>
+    box.core.routes.ask(box, 'mailbox_retry', { mailbox, seqs: rangesOf(batch), from: 0n }),
+  )
+  return replies.reduce((n, reply) => n + Number(reply.retried), 0)
+}
+
+/** Ends the delays of all messages that wait for a retry. */
+export async function retryAllNow(box: Mailbox, options: CallOptions): Promise<number> {
+  const mailbox = await call(box, options, 'asks', 'manage', () => locate(box))
+  for (let from = 0n, retried = 0; ; ) {
+    const ask = () => box.core.routes.ask(box, 'mailbox_retry', { mailbox, seqs: [], from })
+    const reply = await call(box, options, 'changes', 'manage', ask).catch((e) => {
+      throw retried ? withOutcome(asError(e), true) : e
+    })
+    retried += Number(reply.retried)
+    if (reply.next <= from) return retried
+    from = reply.next
+  }
 }
 
 export async function cancelScheduled(box: Mailbox, seqs: readonly Seq[], options: CallOptions): Promise<number> {

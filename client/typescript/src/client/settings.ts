@@ -26,8 +26,26 @@ export const formsOf = (bits: number): Form[] => flagsOf(OPENS, bits)
 export const SIGN_RECEIPTS: Setting = { setting: SETTING_RECEIPTS, value: 1n }
 export const signsReceipts = ({ setting, value }: Setting): boolean => setting === SETTING_RECEIPTS && value === 1n
 
+const UNITS_IN_HOUR = { s: 3600, m: 60, h: 1 }
+
+/** Reads a rate such as `50/s`, and returns it per hour. */
+export function parseRate(name: string, text: unknown): number {
+  if (text === 'none') return 0
+  const parts = typeof text === 'string' ? /^(\d{1,12}(?:\.\d{1,6})?)\/([smh])$/.exec(text) : null
+  // The margin absorbs the error of the multiplication.
+  const perHour = parts ? Math.floor(Number(parts[1]) * UNITS_IN_HOUR[parts[2] as 's' | 'm' | 'h'] + 1e-6) : 0
+  if (!perHour) throw usual('bad_request', `the setting ${name} must be a rate of at least 1/h, such as 50/s, or none`)
+  return perHour
+}
+
+function formatRate(perHour: number): string {
+  const [unit, n] = Object.entries(UNITS_IN_HOUR).find(([, n]) => perHour % n === 0) ?? ['h', 1]
+  return `${perHour / n}/${unit}`
+}
+
 function numberOf(name: keyof MailboxSettings, value: unknown): number {
-  const { words, bits } = SETTINGS[name]
+  const { words, bits, rate } = SETTINGS[name]
+  if (rate) return parseRate(name, value)
   if (bits) {
     const flags = Object.keys(bits)
     if (Array.isArray(value) && value.every((flag) => flags.includes(flag)))
@@ -61,8 +79,9 @@ export function readSettings(bytes: Buffer = Buffer.of()): Map<number, bigint> {
 /** It leaves out the settings and the words that this version does not know. */
 export function decodeSettings(values: Map<number, bigint>): MailboxSettings {
   const entries = NAMES.filter((name) => values.has(SETTINGS[name].number)).map((name) => {
-    const { number, words, bits } = SETTINGS[name]
+    const { number, words, bits, rate } = SETTINGS[name]
     const value = Number(values.get(number))
+    if (rate) return [name, formatRate(value)]
     return [name, bits ? flagsOf(bits, value) : words ? words[value] : value]
   })
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined))

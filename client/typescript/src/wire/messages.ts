@@ -695,6 +695,8 @@ export const MESSAGES = {
   mailbox_prolong_reply: [231, message({ prolonged: varint(), earlier: varint(), next: varint() })],
   browse: [232, browse],
   browse_reply: [233, browseReply],
+  mailbox_retry: [234, message({ mailbox, seqs: anySeqs, from: varint() })],
+  mailbox_retry_reply: [235, message({ retried: varint(), next: varint() })],
   retained_discard: [238, message({ mailbox, epoch: u32(), after: varint() })],
   retained_discard_reply: [239, message({ removed: u32(), next: varint() })],
   receipt_resolve: [240, message({ mailbox, lease: fixed(8), seq: varint(1n) })],

@@ -68,6 +68,7 @@ const REPLIES = {
   mailbox_delete: 'done',
   mailbox_prolong: 'mailbox_prolong_reply',
   mailbox_purge: 'mailbox_purge_reply',
+  mailbox_retry: 'mailbox_retry_reply',
   key_record_publish: 'done',
   key_lookup: 'key_lookup_reply',
   labels_get: 'labels_reply',
