@@ -99,7 +99,7 @@ packages: python-tools ## deb, rpm, archives, wheels, the npm tarball, SBOMs and
 	cd tools/release && GOTOOLCHAIN=$(shell sed -n 's/^toolchain //p' go.mod) $(GO) run . -python '$(PACKAGE_ENV)/bin/python' -npm '$(shell command -v npm)' -key '$(abspath $(or $(wildcard $(KEY)),$(KEY)))' $(SYSTEMS)
 
 test-packages: python-tools ## install what make packages has built, and pass messages with it; needs root, dpkg, rpm, systemd and Node.js 24
-	PATH='$(PACKAGE_ENV)/bin':"$$PATH" $(GOTEST) -C tools/release -count=1 -vet=off -timeout $(TIMEOUT_MINUTES)m -run '^TestDist' -dist
+	cd tools/release && PATH='$(PACKAGE_ENV)/bin':"$$PATH" $(GOTEST) -count=1 -vet=off -timeout $(TIMEOUT_MINUTES)m -run '^TestDist' -dist
 
 release-check: ## all that a release must pass beyond CI, for hours; needs root on Debian; PARTS= for some
 	@.ci/release $(PARTS)

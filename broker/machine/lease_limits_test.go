@@ -17,7 +17,8 @@ func TestDeliverySettingsNeedLevel7(t *testing.T) {
 	b := newLimitBox(t)
 	b.run(&Raise{6})
 	for _, setting := range []uint8{SettingMaxLeased, SettingDeliveryRate, SettingRetryOrder} {
-		set := &MailboxSet{Principal: "ada", Mailbox: boxID(1), Settings: []storage.Setting{{Number: setting, Value: 1}}}
+		set := &MailboxSet{Principal: "ada", Mailbox: boxID(1)}
+		set.Settings = []storage.Setting{{Number: setting, Value: 1}}
 		mustEqual(t, "the code", b.run(set)[0].Code, CodeUnsupported)
 	}
 }

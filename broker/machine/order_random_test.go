@@ -416,7 +416,8 @@ func (v *orderView) locks(m *orderMessage) bool { return m.leased() && (v.strict
 func (v *orderView) due() (all []*orderMessage) {
 	for i := range v.messages {
 		m := &v.messages[i]
-		if !v.paused && v.state.Leased < v.maxLeased && m.free() && !slices.ContainsFunc(v.messages, func(o orderMessage) bool {
+		open := !v.paused && v.state.Leased < v.maxLeased
+		if open && m.free() && !slices.ContainsFunc(v.messages, func(o orderMessage) bool {
 			return v.related(m, &o) && (v.locks(&o) || o.Seq < m.Seq && !v.passed(&o))
 		}) {
 			all = append(all, m)

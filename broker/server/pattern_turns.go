@@ -1,6 +1,12 @@
 package server
 
-import "time"
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+)
 
 // All wildcard subscriptions hear of a message at once, so the worker with the shortest round trip would get every one.
 // A worker therefore leaves messages to the idle workers that have waited longer. The lock of the group's patterns
@@ -66,4 +72,33 @@ func (p *patternReceiver) reclaimTurns() {
 		m.schedule()
 	}
 	p.turn.yielded = nil
+}
+
+// owedTurn is the turn that a worker which names its mailbox owes to wildcard subscriptions. Such a worker leases
+// before they have heard of a message, so one that fails or postpones every job would get all retries. After a retry,
+// it therefore leaves the next offer to them.
+type owedTurn struct{ owed, yielding atomic.Bool }
+
+// noteLease makes the worker owe a turn if it has got a retry.
+func (t *owedTurn) noteLease(o *machine.Outcome) {
+	if slices.ContainsFunc(o.Deliveries, func(d machine.Delivery) bool { return d.Attempts > 1 }) {
+		t.owed.Store(true)
+	}
+}
+
+// yieldsToPatterns reports whether the receiver leaves an offer to wildcard subscriptions. It asks for what is left
+// after turnTimeout. The caller holds no lock.
+func (r *receiver) yieldsToPatterns() bool {
+	t := &r.turnOwed
+	if !t.owed.Load() || r.group.patterns.countMatches(r.mailbox.ID) == 0 {
+		return false
+	}
+	if t.yielding.CompareAndSwap(false, true) {
+		time.AfterFunc(turnTimeout, func() {
+			t.owed.Store(false)
+			t.yielding.Store(false)
+			r.tryStartRound()
+		})
+	}
+	return true
 }

@@ -332,7 +332,7 @@ func totalBodyBytes(messages []machine.Delivery) (n int64) {
 }
 
 // matchingReceivers returns a stand-in receiver for each wildcard subscription that matches a mailbox. A stand-in has
-// only the connection and the key epochs.
+// only the connection, the key epochs, and some credit if the subscription can take a message.
 func (w *patterns) matchingReceivers(mb *storage.Mailbox) (receivers []*receiver) {
 	for _, p := range w.receivers() {
 		if !p.wantsMailbox(mb) {
@@ -342,6 +342,9 @@ func (w *patterns) matchingReceivers(mb *storage.Mailbox) (receivers []*receiver
 		w.mu.Lock()
 		if m := p.matches[mb.ID]; m != nil {
 			r.epochs = m.epochs
+		}
+		if p.turn.idle || p.messages > 0 {
+			r.messages, r.bytes = 1, 1
 		}
 		w.mu.Unlock()
 		receivers = append(receivers, r)

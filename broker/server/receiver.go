@@ -36,6 +36,7 @@ type receiver struct {
 	route    wire.ReplyRoute // of a pull that waits for replies
 	// leasedMillis is the group's time at which a subscription began, or last got messages.
 	leasedMillis atomic.Int64
+	turnOwed     owedTurn
 
 	mu          sync.Mutex
 	messages    uint32 // credit left, in messages
@@ -92,6 +93,9 @@ func (r *receiver) tryStartRound() { r.startRound(0, leaseMessages) }
 // round is the round of the wait list that offers them, or 0 if the receiver starts by itself. It returns how many new
 // messages the receiver has asked for.
 func (r *receiver) startRound(round, share uint64) uint64 {
+	if round != 0 && r.yieldsToPatterns() {
+		return 0
+	}
 	command, held := r.prepareRound(round, share)
 	if held != nil {
 		r.enqueueDelivery(held)
@@ -248,6 +252,7 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	leased := &leasedMessages{Outcome: new(*o)}
 	if r.workers > 0 {
 		r.leasedMillis.Store(o.TimeMillis)
+		r.turnOwed.noteLease(o)
 		leased.Deliveries = r.asWorker().screenLease(o.Lease, o.Deliveries)
 	}
 	// Bodies may have to be read from the disk, and other commands must not wait for that.

@@ -121,3 +121,9 @@ func (r censusReceiver) HasKey(epoch uint32) bool {
 	defer r.mu.Unlock()
 	return containsEpoch(r.epochs, epoch)
 }
+
+func (r censusReceiver) HasCredit() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.messages > 0 && r.bytes > 0
+}

@@ -113,7 +113,8 @@ func TestBadLimitsAreRefused(t *testing.T) {
 		client.DeliveryRateSetting(1, -time.Second), client.DeliveryRateSetting(2, time.Microsecond),
 	} {
 		_, err := b.owner.SetMailbox(t.Context(), b.name, s)
-		if wantCode(t, err, client.CodeBadRequest); !strings.Contains(err.Error(), s.Setting.String()+" must be from 1") {
+		wantCode(t, err, client.CodeBadRequest)
+		if !strings.Contains(err.Error(), s.Setting.String()+" must be from 1") {
 			t.Error(err)
 		}
 	}
@@ -220,5 +221,21 @@ func TestMailboxWhoseDeliveriesAllFailIsInTrouble(t *testing.T) {
 		repaired.Store(true)
 		f.send()
 		after(time.Second, 0)
+	})
+}
+
+func TestLongJobAfterFailuresIsNoTrouble(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+		f := fleet{newBox(t, cluster, "shop.jobs"), cluster, "shop.jobs"}
+		f.start("worker", 1, time.Hour, func(m *client.Message) error {
+			if m.Failures < 2 {
+				return errJob
+			}
+			return nil
+		})
+		f.sendJobs(1, 2*time.Minute)
+		if c, err := f.owner.ExplainMailbox(t.Context(), f.name); err != nil || c.Troubles != 0 {
+			t.Errorf("the troubles are %v: %v", c.Troubles.Names(), err)
+		}
 	})
 }

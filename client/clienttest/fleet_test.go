@@ -333,6 +333,26 @@ func TestFleetRecoversBesideAWorkerThatFinishesNothing(t *testing.T) {
 	}
 }
 
+// A worker that names the mailbox hears of a message first. Here it is always idle, and finishes nothing.
+func TestWildcardWorkerGetsRetriesBesideANamedOne(t *testing.T) {
+	for name, job := range map[string]func(*client.Message) error{
+		"broken": failingJob, "postponing": func(*client.Message) error { return client.NotNow(time.Second) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+				f := fleet{newBox(t, cluster, "shop.jobs"), cluster, "shop.jobs"}
+				f.set(client.MaxBackOffSetting(2 * time.Second))
+				for range 2 {
+					f.start(name, 4, 0, job)
+				}
+				fleet{f.box, cluster, "shop.*"}.start("healthy", 4, 0, goodJob)
+				f.sendJobs(5, 3*time.Second)
+				f.wantUndoneAfter(time.Minute, 0)
+			})
+		})
+	}
+}
+
 // The workers of a sidecar share its connection. The broken one also subscribes again and again.
 func TestBrokenWorkerKillsNoGoodJobOnASharedConnection(t *testing.T) {
 	withFleets(t, 5, func(t *testing.T, f fleet) {

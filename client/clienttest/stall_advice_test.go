@@ -2,6 +2,7 @@ package clienttest_test
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -184,6 +185,34 @@ func TestAdviceOnLimits(t *testing.T) {
 				f.wantUndoneAfter(15*time.Second, 19)
 				f.followAdvice(cause, x.more)
 				f.wantUndoneAfter(12*time.Second, 0)
+			})
+		})
+	}
+}
+
+func TestExplainBlamesOnlyWhatLimitsAMailbox(t *testing.T) {
+	for name, x := range map[string]struct {
+		perHour uint64
+		takes   time.Duration
+		never   string
+	}{
+		"a low rate":    {12, 20 * time.Second, "no_progress"},
+		"a slow worker": {360, 15 * time.Second, "delivery_rate"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+				f := fleet{newBox(t, cluster, "shop.jobs", client.TargetAgeSetting(time.Minute)), cluster, "shop.jobs"}
+				f.set(client.DeliveryRateSetting(x.perHour, time.Hour))
+				f.start("worker", 1, x.takes, goodJob)
+				f.sendJobs(30, 0)
+				for range 25 {
+					time.Sleep(12700 * time.Millisecond)
+					if causes := f.explain(); slices.ContainsFunc(causes, func(c api.Finding) bool {
+						return c.ID == x.never
+					}) {
+						t.Fatalf("the causes are %+v", causes)
+					}
+				}
 			})
 		})
 	}

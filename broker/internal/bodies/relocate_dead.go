@@ -17,7 +17,7 @@ const (
 // deadSearch says when the relocator should look for dead segments.
 type deadSearch struct {
 	lastLive int64 // the size of the live bodies in the previous round
-	wanted   bool  // that size has fallen since the last search
+	wanted   bool  // that size has changed since the last search; one mailbox may grow while another drains
 	next     time.Time
 }
 
@@ -25,7 +25,7 @@ type deadSearch struct {
 // so a backlog that is consumed in order is still written only once. A node without an old backlog keeps no segments.
 func (s *relocator) dropDeadSegments() error {
 	search, began, live := &s.deadSearch, time.Now(), s.LiveBytes()
-	search.wanted = len(s.kept) > 0 && (search.wanted || live < search.lastLive)
+	search.wanted = len(s.kept) > 0 && (search.wanted || live != search.lastLive)
 	search.lastLive = live
 	if !search.wanted || began.Before(search.next) {
 		return nil

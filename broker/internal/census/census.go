@@ -51,6 +51,8 @@ type Receiver interface {
 	Principal() string
 	// HasKey reports whether the receiver can open the messages of a key epoch.
 	HasKey(epoch uint32) bool
+	// HasCredit reports whether the receiver would take another message.
+	HasCredit() bool
 }
 
 // OwnerCheck finds the troubles that the signed names and titles of a mailbox's owner cause. It may cache them.

@@ -3,7 +3,6 @@ package census
 import (
 	"strings"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -22,7 +21,7 @@ func (s *Service) Explain(group uint16, mb *storage.Mailbox) (wire.MailboxCondit
 		return wire.MailboxCondition{}, err
 	}
 	c, err := g.assessMailbox(rows, mb, &state, g.NowMillis(), s.o.NewOwnerCheck())
-	if machine.UsesWholeRate(mb, &state, g.NowMillis()) {
+	if g.isBoundByRate(mb, &state) {
 		c.SetUsesWholeRate()
 	}
 	if err == nil {

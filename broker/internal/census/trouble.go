@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -35,9 +36,9 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 	if err != nil {
 		return c, err
 	}
-	// Receivers are not at fault if the order of the messages or the delivery rate leaves nothing for them.
+	// Receivers are not at fault if the order of the messages leaves nothing for them.
 	blocked := s.Features.Order.StrictDead+s.Features.Order.StrictDelayed != 0 ||
-		order.HeldKeys > 0 && c.Ready+c.Leased == 0 || c.Leased == 0 && machine.UsesWholeRate(mb, s, now)
+		order.HeldKeys > 0 && c.Ready+c.Leased == 0
 
 	seen := g.service.sightings.observeMailbox(mb.ID, s, front.Undated.Seq, now, attended || s.Parked.Any())
 	seen.addLastAck(g.FindLastAck(mb, now), now)
@@ -64,13 +65,17 @@ func (g *mailGroup) assessMailbox(rows storage.Reader, mb *storage.Mailbox, s *s
 		handedBack = waited > target && !paused
 	}
 	if c.WaitedMillis > target {
+		quietTarget := target // A low delivery rate leaves long breaks between acks.
+		if rate := settings[machine.SettingDeliveryRate]; rate != 0 {
+			quietTarget += uint64(schema.DrainTime(1, rate).Milliseconds())
+		}
 		switch {
 		case paused, blocked, handedBack && c.Ready+c.Leased == 0: // receivers have nothing that they could acknowledge
 		case c.Keyless > 0:
 			c.Troubles = wire.TroubleNoKey
-		case attended && c.QuietMillis > target:
+		case attended && c.QuietMillis > quietTarget:
 			c.Troubles = wire.TroubleNoProgress
-		case !attended && millisBetween(seen.ackedAfter, now) > target: // else one comes and goes
+		case !attended && millisBetween(seen.ackedAfter, now) > quietTarget: // else one comes and goes
 			c.Troubles = wire.TroubleNoReceiver
 		}
 		c.Troubles |= wire.TroubleTooOld

@@ -1,6 +1,8 @@
 package census
 
 import (
+	"slices"
+
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/storage"
@@ -21,9 +23,9 @@ type Failures struct {
 	firstMillis, lastMillis int64
 }
 
-// Add counts n failures at a time. After a long break, the count begins anew.
+// Add counts n failures at a time. If the time was set back, the count begins anew.
 func (f *Failures) Add(n uint32, nowMillis int64) {
-	if gap := nowMillis - f.lastMillis; gap < 0 || gap > failuresMillis {
+	if f.count == 0 || nowMillis < f.lastMillis {
 		*f = Failures{firstMillis: nowMillis}
 	}
 	f.count += uint64(n)
@@ -35,7 +37,11 @@ func (f *Failures) Add(n uint32, nowMillis int64) {
 func (g *mailGroup) findDeliveryTroubles(mb *storage.Mailbox, c *wire.MailboxCondition, now int64) (t wire.Troubles) {
 	settings, f := machine.SettingsOf(mb), g.FindFailures(mb)
 	recent := millisBetween(f.lastMillis, now) < failuresMillis+settings[machine.SettingBackOffMost]
-	if f.count >= failingFrom && now-f.firstMillis > failingMillis && recent && c.Seq != 0 &&
+	until := now
+	if c.Leased > 0 { // A job that is running may yet succeed.
+		until = f.lastMillis
+	}
+	if f.count >= failingFrom && until-f.firstMillis > failingMillis && recent && c.Seq != 0 &&
 		!machine.Paused(mb, machine.PauseReceiving) {
 		t |= wire.TroubleFailing
 	}
@@ -44,4 +50,10 @@ func (g *mailGroup) findDeliveryTroubles(mb *storage.Mailbox, c *wire.MailboxCon
 		t |= wire.TroubleRateTooLow
 	}
 	return t
+}
+
+// isBoundByRate reports whether a mailbox's delivery rate limits its receivers, and not their own speed.
+func (g *mailGroup) isBoundByRate(mb *storage.Mailbox, s *storage.MailboxState) bool {
+	return machine.UsesWholeRate(mb, s, g.NowMillis()) &&
+		(s.Leased == 0 || slices.ContainsFunc(g.ListReceivers(mb), Receiver.HasCredit))
 }

@@ -79,8 +79,8 @@ var rules = []*Rule{
 		"reference/delivery.md#poison-message-isolation", checkFailures},
 	{"a dead letter is not delivered until it is requeued", "guides/retries.md#dead-letter-queue", checkStaysDead},
 	{"a mailbox stays within its size limits", "guides/mailboxes.md#size-limits-and-full-mailboxes", checkSize},
-	{"a mailbox leases no more than max-leased", "reference/settings.md", checkMaxLeased},
-	{"a mailbox stays within its delivery rate", "reference/settings.md", checkDeliveryRate},
+	{"a mailbox leases no more than max-leased", "reference/delivery.md#delivery-limits", checkMaxLeased},
+	{"a mailbox stays within its delivery rate", "reference/delivery.md#delivery-limits", checkDeliveryRate},
 	{"a sender stays within its rate limit", "operating/access-control.md#bursts", checkRate},
 }
 

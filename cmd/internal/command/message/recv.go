@@ -234,6 +234,9 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 		}
 		wait = 0
 	}
+	if r.taken > 0 && (r.why == wire.EmptyMaxLeased || r.why == wire.EmptyRate) {
+		r.Out.Say("more messages are ready, but %s", emptyTexts[r.why])
+	}
 	if err := finish(); err != nil || r.taken > 0 {
 		return err
 	}
