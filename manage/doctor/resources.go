@@ -15,7 +15,7 @@ const (
 	fillingTrend = time.Hour
 	slowFsync    = 800 * time.Millisecond
 
-	findAndPurge = "sealmq mailbox ls --sort bytes, and then sealmq mailbox purge NAME"
+	findAndPurge = "sealmq mailbox ls --sort bytes, and then delete with sealmq mailbox purge NAME"
 	makeRoom     = "enlarge the disk, or consume or purge messages: " + findAndPurge
 )
 
