@@ -311,6 +311,10 @@ func (e *ensureCall) completeMailbox(ctx context.Context, w wantedMailbox, diffe
 	if known, err = box.keys.RenewForEnsure(ctx, known, w.spec.policy(), w.Changed); err != nil {
 		return err
 	}
+	if differs && settinglist.ValueOf(w.spec.Settings, wire.SettingDeliveryRate) != 0 {
+		shown, _ := e.c.ShowMailbox(ctx, w.Name) // A failure costs only the warning.
+		e.c.warnOfLowRate(shown)
+	}
 	return w.spec.checkCompatible(box, known) // another host may have published the first keys
 }
 

@@ -256,14 +256,19 @@ func (c *Client) SetMailbox(ctx context.Context, name string, settings ...Settin
 	if errs.Is(err, CodePermissionDenied) {
 		return Mailbox{Name: name, ID: known.ID, Group: known.Group, Owner: known.Owner}, nil
 	}
-	if tooLow := shown.CheckDeliveryRate(); tooLow != nil {
-		c.warn(name, "%v", tooLow)
-	}
+	c.warnOfLowRate(shown)
 	return shown, err
 }
 
+// warnOfLowRate reports the result of [Mailbox.CheckDeliveryRate].
+func (c *Client) warnOfLowRate(m Mailbox) {
+	if tooLow := m.CheckDeliveryRate(); tooLow != nil {
+		c.warn(m.Name, "%v", tooLow)
+	}
+}
+
 // CheckDeliveryRate returns an error if messages may expire before the mailbox's delivery rate lets them be delivered.
-// [Client.SetMailbox] reports it as an [EventWarning].
+// [Client.SetMailbox] and [Client.EnsureMailboxes] report it as an [EventWarning].
 func (m Mailbox) CheckDeliveryRate() error {
 	rate := Setting{Setting: wire.SettingDeliveryRate, Value: settinglist.ValueOf(m.Settings, wire.SettingDeliveryRate)}
 	backlog := m.Ready + m.Parked + m.Behind

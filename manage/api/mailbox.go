@@ -87,6 +87,9 @@ type Prolongation struct {
 type MailboxDetails struct {
 	Mailbox
 	Prolongation
+	// RateTooLow means that messages may expire before the delivery rate lets them be delivered.
+	RateTooLow bool `json:"rate_too_low,omitempty"`
+
 	DiskBytes uint64 `json:"disk_bytes"` // about what the messages take on the disk of each node
 	// UploadBytes are the pieces of large bodies whose message has not come.
 	UploadBytes uint64 `json:"upload_bytes,omitempty"`
@@ -115,7 +118,7 @@ type MailboxDetails struct {
 func MailboxDetailsOf(m client.Mailbox) MailboxDetails {
 	return MailboxDetails{
 		Mailbox: MailboxOf("Mailbox", m), DiskBytes: m.DiskBytes, UploadBytes: m.UploadBytes, Ordered: m.Settings,
-		Retained: m.Retained, RetainedBytes: m.RetainedBytes,
+		Retained: m.Retained, RetainedBytes: m.RetainedBytes, RateTooLow: m.CheckDeliveryRate() != nil,
 	}
 }
 

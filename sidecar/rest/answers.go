@@ -196,6 +196,7 @@ var mailboxType = object("Mailbox", "A mailbox with its settings and message cou
 	optional("prolonged", anyInteger, "The number of messages that the request has given a later expiry time."),
 	optional("expire_earlier", anyInteger, "After a change of the TTL or with prolong, the number of waiting "+
 		"messages that expire before the TTL has passed."),
+	optional("rate_too_low", route.Bool, "Whether messages may expire before delivery-rate lets them be delivered."),
 	optional("keys_from", timeType, "The date of keys that a wrong clock has dated in the future."),
 	optional("keys_last_unsigned", route.Bool, "Whether senders ignore keys-last=ttl, which the owner has not signed."),
 	optional("keys_until", timeType, "When sends begin to fail, if the owner has not renewed the keys for long."),

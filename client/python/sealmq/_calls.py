@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 from binascii import b2a_base64
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -31,6 +32,8 @@ from ._options import (
 from ._settings import MailboxSettings
 
 T = TypeVar("T")
+
+_log = logging.getLogger("sealmq")
 
 MAX_WAIT = 20.0
 """The longest poll. A longer wait is made of several, because a proxy may close a connection that is silent."""
@@ -276,12 +279,18 @@ def download(message: Contents) -> Call[None]:
     return _make_query(path, lambda _: None)
 
 
+def _parse_ensured(d: Document) -> Mailbox:
+    if d.get("rate_too_low"):
+        _log.warning("messages in %s may expire before its delivery_rate lets them be delivered", d["name"])
+    return Mailbox._parse(d, d["http_status"] == 201)
+
+
 def ensure_mailbox(mailbox: str, signed: bool, prolong: bool, settings: MailboxSettings) -> Call[Mailbox]:
     check_names(settings, MailboxSettings)
     texts = {name.replace("_", "-"): text for name, text in encode_texts(settings).items()}
     spec = {"settings": texts, "signed": signed} | ({"prolong": True} if prolong else {})
     path = build_mailbox_path(mailbox)
-    call = make_json_call("PUT", path, spec, lambda d: Mailbox._parse(d, d["http_status"] == 201))
+    call = make_json_call("PUT", path, spec, _parse_ensured)
     call.wait = None if prolong else 0
     return _repeat_safely(call)
 

@@ -266,6 +266,14 @@ def test_retry_now(shop, billing, box):
     assert [m.state for m in billing.peek(box)] == ["ready"] * 3
 
 
+def test_rate_that_lets_the_backlog_expire(shop, billing, box, caplog):
+    shop.send_batch(box, ["a", "b", "c"])
+    billing.ensure_mailbox(box, ttl=timedelta(hours=1), delivery_rate="1/m")
+    assert "may expire" not in caplog.text
+    billing.ensure_mailbox(box, delivery_rate="1/h")
+    assert "may expire" in caplog.text
+
+
 def test_replay(shop, billing, box):
     billing.ensure_mailbox(box, keep=timedelta(hours=1))
     bodies = [b"%d" % n for n in range(1100)]

@@ -195,6 +195,7 @@ test('a rate is checked, and one that lets the backlog expire gives a warning', 
   for (const deliveryRate of ['1/m', '1/h', 'none']) await bob.setMailbox(box, { deliveryRate })
   assert.match((await warned)[0].message, /at 1\/h, some of the 3 messages/)
   assert.equal((await bob.showMailbox(box)).settings.deliveryRate, undefined)
+  await Promise.all([once(bob, 'warning'), bob.ensureMailbox(box, { settings: { deliveryRate: '1/h' } })])
 })
 
 test('delayed messages are listed, and cancelled by the owner or by their sender', async () => {

@@ -180,6 +180,8 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
   try {
     const result = await retry(life, options, 'changes', attempt)
     await warnIfUntitled(box)
+    const { settings, signed: _, ...limits } = options
+    if (settings?.deliveryRate && !result.created) await warnOfLowRate(box, limits)
     return result
   } catch (e) {
     throw lacking(asError(e), nodes.hello.principal, 'manage', box.name)
