@@ -262,15 +262,13 @@ test('a broken worker leaves the last try to a healthy one', async () => {
   await until(() => healthy.jobs.length === 1)
   let failures = 0
   const broken = start(await cluster.client('bob'), box, {}, () => assert.fail(`failure ${++failures}`))
-  for (const n of [2, 4]) {
-    await bob.send(box, 'good')
-    await until(() => failures >= n)
-  }
+  await bob.send(box, 'good')
+  await until(() => failures >= 5)
   await broken.stop()
   const stopped = healthy.stop()
   healthy.jobs[0].resolve()
   await stopped
-  assert.equal(failures, 4)
+  assert.equal((await bob.showMailbox(box)).dead, 0n)
 })
 
 test('a message that fails without end is reported', async () => {
