@@ -88,18 +88,20 @@ func TestRateThatLetsABacklogExpireIsReported(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
 		f := fleet{box: newBox(t, cluster, "shop.jobs", client.TTLSetting(time.Hour))}
 		f.sendJobs(10, 0)
-		o, warnings := cluster.Identity("billing"), 0
+		o, warnings := cluster.Identity("billing"), new(atomic.Int32)
 		o.OnEvent = func(e client.Event) {
 			if e.Kind == client.EventWarning && strings.Contains(e.Err.Error(), "delivery-rate=5/h") {
-				warnings++
+				warnings.Add(1)
 			}
 		}
 		f.owner = cluster.Connect(o)
 		for i, perHour := range []uint64{20, 5} {
 			f.set(client.DeliveryRateSetting(perHour, time.Hour))
+			time.Sleep(time.Second)
 			c, err := f.owner.ExplainMailbox(t.Context(), f.name)
-			if err != nil || warnings != i || c.Troubles != wire.TroubleRateTooLow*wire.Troubles(i) {
-				t.Errorf("at %d an hour: %d warnings, the troubles %v, %v", perHour, warnings, c.Troubles.Names(), err)
+			n := int(warnings.Load())
+			if err != nil || n != i || c.Troubles != wire.TroubleRateTooLow*wire.Troubles(i) {
+				t.Errorf("at %d an hour: %d warnings, the troubles %v, %v", perHour, n, c.Troubles.Names(), err)
 			}
 		}
 	})

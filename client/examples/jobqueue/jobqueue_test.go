@@ -66,14 +66,14 @@ func TestJobs(t *testing.T) {
 		t.Errorf("at first: %+v", box)
 	}
 
-	for range 4 {
+	for range 8 { // A late try does not count if it goes to a worker that has had only failures of late.
 		cluster.Advance(time.Hour)
 		cluster.WaitIdle(mailbox)
 	}
 	dead, err := client.Collect(owner.DeadMessages(t.Context(), client.DeadFilter{Mailbox: mailbox}))
 	must(t, err)
 	if len(dead) != 2 || dead[0].Reason != "verdict" || dead[1].Failures != 5 || !compressed(dir, "later") {
-		t.Fatalf("dead after four hours: %+v", dead)
+		t.Fatalf("dead after eight hours: %+v", dead)
 	}
 
 	must(t, dir.WriteFile("missing", []byte("missing"), 0o600))
