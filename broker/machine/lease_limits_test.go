@@ -50,6 +50,14 @@ func TestMaxLeasedWakesForAnotherKey(t *testing.T) {
 	mustEqual(t, "the end of the delay wakes", b.run(&Expire{boxID(1), everyMessage})[0].Wake, true)
 }
 
+// The count of free places stays the same, but the next message may be for a receiver with other keys.
+func TestMaxLeasedWakesForTheNextMessageInStrictOrder(t *testing.T) {
+	b := newLimitedBox(t, SettingMaxLeased, 1, 5)
+	b.setOne(SettingOrder, OrderStrict)
+	o := b.run(&Discard{Mailbox: boxID(1), Ranges: []SeqRange{{1, 1}}})[0]
+	mustEqual(t, "the removal of the first message wakes", o.Wake, true)
+}
+
 // A leader that wakes its receivers a millisecond late must still reach the rate, and no stretch of time may exceed it.
 func TestDeliveryRate(t *testing.T) {
 	for _, perSecond := range []int64{1, 7, 10, 19, 333, 2000} {

@@ -25,7 +25,7 @@ type ordering struct {
 
 	// These fields describe the current command.
 	listed      bool        // the mailbox is in shared.ordered
-	readyBefore uint64      // the result of mailbox.countReady when it was listed
+	dueBefore   uint64      // the result of mailbox.countDue when it was listed
 	freed       bool        // a message that waited for its key has become ready
 	lost        bool        // leases end without a verdict, so a handler may have seen any of their messages
 	moved       []*keyQueue // the queues that resumeOrder must examine
@@ -55,7 +55,7 @@ func (mb *mailbox) touchOrder(rows mailboxRows) *ordering {
 	order := mb.orderState()
 	if !order.listed {
 		order.listed = true
-		order.readyBefore = mb.countReady()
+		order.dueBefore = mb.countDue()
 		order.freed = false
 		order.lost = false
 		rows.ordered = append(rows.ordered, mb)
@@ -279,10 +279,9 @@ func (m *Mail) resumeOrder(o *Outcome) {
 		order := mb.order
 		if !mb.deleted && m.err == nil {
 			mb.resumeOrder(m.rowsOf(mb.number))
-			ready := mb.countReady()
+			ready, due := mb.countReady(), mb.countDue()
 			// If a strict mailbox has lost its first message, the next one may be for a receiver with other keys.
-			more := ready > 0 &&
-				(order.freed || ready > order.readyBefore || mb.settings.strict && ready < order.readyBefore)
+			more := ready > 0 && (order.freed || due > order.dueBefore || mb.settings.strict && due < order.dueBefore)
 			if of := outcomeFor(o, mb.row.ID); of != nil {
 				if of.Pace.Exhausted {
 					ready = 0
