@@ -24,14 +24,14 @@ type ordering struct {
 	changed []*keyQueue           // since the last write
 
 	// These fields describe the current command.
-	listed      bool        // the mailbox is in shared.ordered
-	dueBefore   uint64      // the result of mailbox.countDue when it was listed
-	freed       bool        // a message that waited for its key has become ready
-	lost        bool        // leases end without a verdict, so a handler may have seen any of their messages
-	moved       []*keyQueue // the queues that resumeOrder must examine
-	cuts        []leaseCut  // only in a strict mailbox
-	gaps        []gap
-	skippable   []uint64 // the dead letters that skipUnseen must examine
+	listed    bool        // the mailbox is in shared.ordered
+	dueBefore uint64      // the result of mailbox.countDue when it was listed
+	freed     bool        // a message that waited for its key has become ready
+	lost      bool        // leases end without a verdict, so a handler may have seen any of their messages
+	moved     []*keyQueue // the queues that resumeOrder must examine
+	cuts      []leaseCut  // only in a strict mailbox
+	gaps      []gap
+	skippable []uint64 // the dead letters that skipUnseen must examine
 
 	// strictFrom is a sequence number below which no message has a place in strict order.
 	strictFrom uint64
