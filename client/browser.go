@@ -116,7 +116,7 @@ func (b *browser) fetchAll(ctx context.Context, pages chan<- *browsePage) error 
 	for !b.done {
 		page, err := b.fetchPage(ctx)
 		if err != nil {
-			if b.follow && b.request.Continues && errs.As(err).Retryable && beat.Sleep(ctx, pace.BackoffMost) == nil {
+			if b.follow && errs.As(err).Retryable && beat.Sleep(ctx, pace.BackoffMost) == nil {
 				continue // the client reports the outage as an event
 			}
 			return err

@@ -190,3 +190,25 @@ func testFollowers(t *testing.T) {
 		}
 	}
 }
+
+func TestFollowerStartsInAnOutage(t *testing.T) { Simulate(t, testFollowerStartsInAnOutage) }
+
+func testFollowerStartsInAnOutage(t *testing.T) {
+	s := NewSite(t, 3, 1)
+	s.LargeBox(t, "log", client.KeepSetting(time.Hour))
+	s.Send("log", 1, 2, 1)
+	s.Kill()
+	first := make(chan error, 1)
+	go func() {
+		defer close(first)
+		for _, err := range s.Owner.Replay(t.Context(), "log", client.ReplayOptions{From: 1, Follow: true}) {
+			first <- err
+			break
+		}
+	}()
+	time.Sleep(time.Minute) // This is longer than the timeout of a request.
+	Check(t, s.Start("n1", "n2", "n3"))
+	if err, yielded := <-first; err != nil || !yielded {
+		t.Errorf("the follower yielded: %v, with the error %v", yielded, err)
+	}
+}
