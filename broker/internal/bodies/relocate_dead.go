@@ -16,18 +16,19 @@ const (
 
 // deadSearch says when the relocator should look for dead segments.
 type deadSearch struct {
-	lastLive int64 // the size of the live bodies in the previous round
-	wanted   bool  // that size has changed since the last search; one mailbox may grow while another drains
-	next     time.Time
+	applied uint64 // the sum of the logs' applied indexes at the last search, or 0 to search again in any case
+	next    time.Time
 }
 
 // dropDeadSegments drops the kept segments whose messages have all gone since they were weighed. It relocates nothing,
 // so a backlog that is consumed in order is still written only once. A node without an old backlog keeps no segments.
 func (s *relocator) dropDeadSegments() error {
-	search, began, live := &s.deadSearch, time.Now(), s.LiveBytes()
-	search.wanted = len(s.kept) > 0 && (search.wanted || live != search.lastLive)
-	search.lastLive = live
-	if !search.wanted || began.Before(search.next) {
+	// The live bytes would not show that messages have gone, because one mailbox may grow while another drains.
+	search, began, applied := &s.deadSearch, time.Now(), uint64(0)
+	for log := range s.node.Logs() {
+		applied += log.AppliedIndex()
+	}
+	if len(s.kept) == 0 || applied == search.applied || began.Before(search.next) {
 		return nil
 	}
 	first := s.firstIndexes()
@@ -38,7 +39,7 @@ func (s *relocator) dropDeadSegments() error {
 	if err != nil {
 		return err
 	}
-	search.wanted, search.next = false, began.Add(max(deadEvery, deadPart*time.Since(began)))
+	search.applied, search.next = applied, began.Add(max(deadEvery, deadPart*time.Since(began)))
 	var dead []journal.Segment
 	for _, w := range weighed {
 		if w.live == 0 {

@@ -18,7 +18,8 @@ import (
 const (
 	// gainShare is the limit of what is worth rewriting: 1/gainShare of a segment or file must be dead.
 	gainShare = 32
-	// runFileBytes is about the space that two new files need besides their rows. Relocating a group's run adds them.
+	// runFileBytes is about the space that two new files need besides their rows. Relocating adjacent segments adds
+	// them for each group.
 	runFileBytes = 6 << 10
 	// weighPause is how many times as long as a weighing the relocator waits before the next one. If no message has
 	// gone since, it waits quietPause times longer still.
@@ -53,15 +54,46 @@ type shortage struct {
 	rewritten map[storage.BodyRange]bool
 }
 
-// candidate is a segment or a range of bodies/ that is worth rewriting.
+// candidate is some adjacent segments, or a range of bodies/, that may be worth rewriting.
 type candidate struct {
-	segment     *journal.Segment
+	segments    []journal.Segment
 	bodies      *storage.BodyRange
 	bytes, live int64 // the disk space that it takes before and after
 }
 
 // gain returns how much space rewriting the candidate frees.
 func (c *candidate) gain() int64 { return c.bytes - c.live }
+
+// isWorthRewriting reports whether enough of the candidate is dead.
+func (c *candidate) isWorthRewriting() bool { return c.bytes > 0 && c.gain()*gainShare >= c.bytes }
+
+// countJoinable returns how many of the first segments are adjacent, and fit into mostBytes together. The first one
+// always counts.
+func countJoinable(weighed []weighedSegment, mostBytes int64) int {
+	bytes := weighed[0].Bytes
+	for n := 1; n < len(weighed); n++ {
+		bytes += weighed[n].Bytes
+		if bytes > mostBytes || weighed[n].Number != weighed[n-1].Number+1 {
+			return n
+		}
+	}
+	return len(weighed)
+}
+
+// joinSegments returns the candidate for relocating adjacent segments together.
+func joinSegments(weighed []weighedSegment) (c candidate) {
+	groups := map[uint16]bool{}
+	for _, w := range weighed {
+		c.segments = append(c.segments, w.Segment)
+		c.bytes += w.Bytes
+		c.live += w.relocatedBytes
+		for _, r := range w.Runs {
+			groups[r.Group] = true
+		}
+	}
+	c.live += int64(len(groups)) * runFileBytes
+	return c
+}
 
 // makeRoom takes one step towards enough free space. It reports whether the relocator is still freeing space.
 func (s *relocator) makeRoom(ctx context.Context) (busy bool, err error) {
@@ -102,6 +134,12 @@ func (s *relocator) endShortage() {
 
 // roomBytes returns how much one step may write. The other half of the free space is for the logs and the stores.
 func (s *relocator) roomBytes() int64 { return s.node.FreeBytes() / 2 }
+
+// joinedBytes returns the size up to which adjacent segments are relocated together, because the new files would
+// otherwise take up much of the gain.
+func (s *relocator) joinedBytes() int64 {
+	return min(gainShare*int64(s.o.Groups)*runFileBytes, s.roomBytes())
+}
 
 // isPlanDue reports whether the segments and files should be weighed again.
 func (s *relocator) isPlanDue() bool {
@@ -162,23 +200,31 @@ func (s *relocator) compactAllLogs(ctx context.Context) error {
 
 // planSegments adds the segments that are worth rewriting to the plan, and returns the dead ones.
 func (s *relocator) planSegments() (dead []journal.Segment, err error) {
-	closed, first := s.journal.Closed(), s.firstIndexes()
-	weighed, err := s.weighSegments(closed)
+	first := s.firstIndexes()
+	weighed, err := s.weighSegments(s.journal.Closed())
 	if err != nil {
 		return nil, err
 	}
 	s.retryUnreadableIfDue()
 	s.shortage.pinnedBytes = 0
+	var movable []weighedSegment
 	for i, w := range weighed {
-		c := candidate{segment: &closed[i], bytes: w.Bytes, live: w.relocatedBytes + int64(len(w.Runs))*runFileBytes}
 		switch {
-		case isReferenced(c.segment, first):
+		case isReferenced(&w.Segment, first):
+			c := joinSegments(weighed[i : i+1])
 			s.shortage.pinnedBytes += max(c.gain(), 0)
 		case w.live == 0:
 			dead = append(dead, w.Segment)
-		case c.gain()*gainShare >= c.bytes && s.kept[w.Number] != unreadable:
+		case s.kept[w.Number] != unreadable:
+			movable = append(movable, w)
+		}
+	}
+	for most := s.joinedBytes(); len(movable) > 0; {
+		n := countJoinable(movable, most)
+		if c := joinSegments(movable[:n]); c.isWorthRewriting() {
 			s.shortage.plan = append(s.shortage.plan, c)
 		}
+		movable = movable[n:]
 	}
 	return dead, nil
 }
@@ -194,7 +240,7 @@ func (s *relocator) planRanges(ctx context.Context, g *Group) error {
 	}
 	for i, r := range ranges {
 		c := candidate{bodies: &ranges[i], bytes: r.Bytes, live: r.LiveBytes}
-		if c.bytes > 0 && c.gain()*gainShare >= c.bytes && !s.shortage.rewritten[r] {
+		if c.isWorthRewriting() && !s.shortage.rewritten[r] {
 			s.shortage.plan = append(s.shortage.plan, c)
 		}
 	}
@@ -231,13 +277,13 @@ func (s *relocator) rewriteEmptiest(ctx context.Context, missingBytes int64) (fr
 	return freed, err
 }
 
-// rewriteCandidate rewrites a range, or relocates and drops a segment. It reports whether the old files can go.
+// rewriteCandidate rewrites a range, or relocates and drops segments. It reports whether all old files can go.
 func (s *relocator) rewriteCandidate(ctx context.Context, c *candidate) (done bool, err error) {
-	if c.segment != nil {
-		// Each segment is relocated alone. A file with the bodies of two distant segments would overlap all files
+	if c.bodies == nil {
+		// Each candidate is relocated alone. A file with the bodies of two distant segments would overlap all files
 		// between them, and Pebble would merge these.
-		err := s.relocateThenDrop(ctx, []journal.Segment{*c.segment})
-		return s.kept[c.segment.Number] == 0, err
+		err := s.relocateThenDrop(ctx, c.segments)
+		return !slices.ContainsFunc(c.segments, func(old journal.Segment) bool { return s.kept[old.Number] != 0 }), err
 	}
 	g, unpin := s.node.PinGroup(c.bodies.Group)
 	defer unpin()
@@ -276,7 +322,8 @@ func (s *relocator) publishProgress(missingBytes, freedBytes int64) {
 		// Dead bodies stay in the open segment, and in segments with too few of them. A segment also stays while its
 		// live bodies do not fit into the room.
 		segment := float64(s.o.SegmentBytes)
-		stays := max(2.0/gainShare+float64(s.o.Groups*runFileBytes)/segment, 1-float64(s.roomBytes())/segment)
+		overhead := float64(s.o.Groups*runFileBytes) / max(segment, float64(s.joinedBytes())-segment)
+		stays := max(2.0/gainShare+overhead, 1-float64(s.roomBytes())/segment)
 		p.Consume = short + s.o.SegmentBytes + int64(stays*float64(s.LiveBytes()))
 	}
 	s.progress.Store(p)

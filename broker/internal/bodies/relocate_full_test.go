@@ -82,13 +82,12 @@ func TestFullDiskIsFreedWhicheverMessagesDie(t *testing.T) {
 		"the newest":  func(i int) bool { return i >= backlog-30 },
 		"every third": func(i int) bool { return i%3 == 0 },
 		"every sixth": func(i int) bool { return i%6 == 0 },
+		"every ninth": func(i int) bool { return i%9 == 0 }, // One segment gains less than its new files take.
 	} {
 		inBothPlaces(t, name, func(t *testing.T, n *fakeNode) {
-			n.fillDisk(400<<10, 100<<10)
+			n.fillDisk(40<<10, 150<<10) // The node weighs its files, but has no room to rewrite any.
 			n.runFor(time.Minute)
-			if missing := n.MissingBytes(); missing != 100<<10 {
-				t.Fatalf("%d bytes are missing before any message is gone", missing)
-			}
+			n.fillDisk(400<<10, 150<<10) // Without dead messages, rewriting the journal frees about 90 KiB.
 			left := n.deleteMessages(dies)
 			n.runFor(time.Minute)
 			if n.DiskFull() {
@@ -174,5 +173,24 @@ func TestDeadSegmentsOfABacklogGoWithinAMinute(t *testing.T) {
 			t.Errorf("%d bytes are freed, and %d are relocated", freed, n.group.relocatedBytes)
 		}
 		n.checkIntact(left)
+	})
+}
+
+// The size of all live messages is the same before and after.
+func TestDeadSegmentsGoWhileAnotherMailboxGrows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startFakeNode(t)
+		n.storeBacklog(false)
+		oldest, live := n.journal.Closed()[0].Number, n.service.LiveBytes()
+		left := n.deleteMessages(func(i int) bool { return i < 15 })
+		n.send(15, 1)
+		if n.service.LiveBytes() != live {
+			t.Fatalf("the live bytes have changed from %d to %d", live, n.service.LiveBytes())
+		}
+		n.runFor(time.Minute)
+		if n.journal.Closed()[0].Number == oldest {
+			t.Error("the oldest segment is still there")
+		}
+		n.checkIntact(left + 15)
 	})
 }

@@ -76,7 +76,7 @@ func (s *relocator) forgetReleasedPoints() {
 			s.lowestExcess = 0
 			s.lowestIdleExcess = 0
 			s.weighedLive = -1
-			s.deadSearch.wanted = true
+			s.deadSearch.applied = 0
 		}
 	}
 }

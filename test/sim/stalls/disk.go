@@ -11,10 +11,9 @@ import (
 )
 
 const (
-	// A small disk has roomBytes for messages before it counts as nearly full, which it does in its last tenth.
-	// Rewriting one of the simulator's tiny segments adds files whose overhead takes up to half of the gain. The
-	// removed mail must therefore be well over twice the space that the disk lacks.
-	smallDiskBytes, roomBytes = 16 << 20, 6 << 20
+	// A small disk has from minRoomMiB to maxRoomMiB for messages before it counts as nearly full, which it does in its
+	// last tenth.
+	smallDiskBytes, minRoomMiB, maxRoomMiB = 16 << 20, 2, 6
 	// A segment of the journal holds fewer than ten letters.
 	letterBytes = 6 << 10
 	// letterEvery is slow enough for nodes that measure their disks once a second.
@@ -48,10 +47,10 @@ func (s *scene) fillAndFreeDisk(l layout) error {
 	if !s.world.AwaitFloor(s.ctx) {
 		return s.ctx.Err()
 	}
-	nodes := s.world.Nodes()
+	nodes, roomBytes := s.world.Nodes(), s.between(minRoomMiB, maxRoomMiB)<<20
 	for _, i := range s.rng.Perm(len(nodes))[:s.between(1, len(nodes))] {
 		s.world.Logf("the disk of %s is small", nodes[i])
-		defer nodes[i].ShrinkDisk(smallDiskBytes, smallDiskBytes/10+roomBytes)()
+		defer nodes[i].ShrinkDisk(smallDiskBytes, int64(smallDiskBytes/10+roomBytes))()
 	}
 	f := &filler{scene: s, layout: l}
 	for i := range f.mailboxes {
