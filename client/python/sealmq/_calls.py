@@ -36,8 +36,7 @@ T = TypeVar("T")
 _log = logging.getLogger("sealmq")
 
 MAX_WAIT = 20.0
-"""The longest poll. A longer wait is made of several, because a proxy may close a connection that is silent."""
-"""The longest wait of one request, in seconds."""
+"""The longest poll, in seconds. A longer wait is made of several, because a proxy may close a silent connection."""
 MAX_LIST = 1000
 """The most handles or sequence numbers in one request."""
 _MAX_DELAY = 12 * 3600.0
