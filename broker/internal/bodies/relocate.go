@@ -3,6 +3,7 @@ package bodies
 import (
 	"context"
 	"errors"
+	"math"
 	"sort"
 	"time"
 
@@ -259,9 +260,12 @@ func (s *relocator) relocateAndDrop(ctx context.Context, free []journal.Segment)
 		return err
 	}
 	for len(sparse) > 0 && ctx.Err() == nil {
-		n := countFitting(sparse, s.node.FreeBytes()/4)
+		n := countFitting(sparse, s.node.FreeBytes()/roomShare)
 		if n == 0 {
 			return nil // there is no space to relocate them; the next look finds them again
+		}
+		if isDiskTight(s.node) {
+			n = countJoinable(sparse[:n], math.MaxInt64)
 		}
 		segments := make([]journal.Segment, n)
 		for i := range segments {

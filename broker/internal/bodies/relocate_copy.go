@@ -168,6 +168,9 @@ func (g *Group) sweepRelocated(ctx context.Context) error {
 	if err := g.replica.WriteOut(); err != nil {
 		return err
 	}
+	if isDiskTight(g.node) {
+		return g.sweepInSteps(ctx)
+	}
 	left, err := g.stores.SweepExcept(ctx, g.id, g.retainBackupRows)
 	if err == nil && ctx.Err() == nil {
 		g.relocatedBytes = left

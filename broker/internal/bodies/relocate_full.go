@@ -294,9 +294,7 @@ func (s *relocator) rewriteCandidate(ctx context.Context, c *candidate) (done bo
 		s.shortage.rewritten = map[storage.BodyRange]bool{}
 	}
 	s.shortage.rewritten[*c.bodies] = true
-	deleted, err := s.stores.RewriteBodies(ctx, c.bodies, g.retainBackupRows)
-	g.relocatedBytes = max(g.relocatedBytes-deleted, 0)
-	return true, err
+	return true, g.rewriteRange(ctx, c.bodies)
 }
 
 // freeRemainder frees the space that no plan covers: segments that only the last entries of idle groups hold, and

@@ -162,6 +162,24 @@ func TestMakingRoomNeedsNoMoreThanThereIs(t *testing.T) {
 	})
 }
 
+// The disk does not count as full, but has no room to merge all files of bodies/ at once.
+func TestSweepOnATightDiskNeedsNoMoreThanThereIs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startFakeNode(t)
+		n.storeBacklog(true)
+		left := n.deleteMessages(func(i int) bool { return i%3 != 0 })
+		time.Sleep(time.Minute) // The journal prepares its spare segments.
+		n.disk.SetFree(400 << 10)
+		n.runFor(time.Minute)
+		n.must(n.FlushStores(t.Context()))
+		synctest.Wait()
+		if free := n.FreeBytes(); free < 1400<<10 {
+			t.Errorf("only %d bytes are free", free)
+		}
+		n.checkIntact(left)
+	})
+}
+
 func TestDeadSegmentsOfABacklogGoWithinAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startFakeNode(t)
